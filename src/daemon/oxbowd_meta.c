@@ -206,9 +206,9 @@ static int meta_start(void *ctx, struct meta **out, char *words)
 		const struct meta_kube_options kube = {.config = metastore.options->kube,
 						       .holder = metastore.options->node_name};
 		struct meta *m = meta_kube_open(&kube);
-		(void)!meta_log_load(m); /* if it fails, the node's first read finds out why */
-		shift = told;		 /* it may have been restored or deleted since it was last open */
+		shift = told; /* it may have been restored or deleted since it was last open */
 		*out = meta_guard_new(m, shift, &told);
+		meta_guard_stay(*out);
 		return 0;
 	}
 	if (!endpoints) {

@@ -27,7 +27,7 @@ PROGRAMS = os.environ.get("OXBOW_KUBERNETES") or os.path.join(ROOT, "build/kuber
 # All that the metastore needs in its namespace.
 METASTORE_RULES = [
     {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get", "list", "watch", "create", "update", "delete"]},
-    {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["list", "create", "patch", "delete"]},
+    {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["list", "watch", "create", "patch", "delete"]},
 ]
 
 

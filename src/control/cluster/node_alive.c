@@ -6,32 +6,51 @@
  * act on it. So a store that was away, after which every lease begins anew, makes no node look dead; and when nothing happens the store
  * hears of leases alone.
  *
+ * Kubernetes' API server is shared with others, and may be slow (meta/meta_pace.h). There a lease is renewed just before it is overdue, by a fiber that
+ * waits for nothing else. A node that is late is probed, and keeps its heartbeat for half of the fail-over time if it answers.
+ *
  * A daemon that restarts faster than its lease ends never looks dead. So its heartbeat counts such starts, until it has served for a while.
  */
 #include "control/cluster/cluster.h"
 
 #include "control/context/node_impl.h"
+#include "control/meta/meta_pace.h"
+#include "control/peer/peer.h"
 #include "control/peer/reach.h"
 #include "control/volume/mirrored/mirrored.h"
 
-#define RETRY_NS     (200 * NS_PER_MS)
-#define LAPSE_MIN_NS (2 * NS_PER_S)
-#define LATE_NS	     (750 * NS_PER_MS) /* of a renewal; etcd takes longer to elect a leader */
-#define KEEPS	     4		       /* times in the life of a lease */
-#define SERVED_NS    NS_PER_S	       /* a start has succeeded once all volumes have served for so long, */
-#define STEADY_NS    (10 * NS_PER_S)   /* or the daemon has run for so long */
-#define LOOP_NS	     (4 * NS_PER_S)    /* quick restarts that are over sooner are no crash loop */
+#define RETRY_NS       (200 * NS_PER_MS)
+#define LAPSE_MIN_NS   (2 * NS_PER_S)
+#define LATE_NS	       (750 * NS_PER_MS)  /* of a renewal; etcd takes longer to elect a leader */
+#define KEEPS	       4		  /* times in the life of a lease */
+#define PACED_KEEP_NS  (2250 * NS_PER_MS) /* between renewals, at least, */
+#define PACED_TTL_S    3		  /* of a lease that lasts so long */
+#define PACED_LAPSE_NS (2500 * NS_PER_MS)
+#define SERVED_NS      NS_PER_S	       /* a start has succeeded once all volumes have served for so long, */
+#define STEADY_NS      (10 * NS_PER_S) /* or the daemon has run for so long */
+#define LOOP_NS	       (4 * NS_PER_S)  /* quick restarts that are over sooner are no crash loop */
 
 bool node_has_lease(const struct node *n)
 {
 	return n->cluster->lease && rt_now_ns(n->options.rt) < n->cluster->lease_until_ns;
 }
 
+/* Enough for what is harmless if the lease has ended after all. */
+static bool probably_has_lease(const struct node *n)
+{
+	const struct meta_pace *pace = node_meta_pace(n);
+	uint64_t now_ns = rt_now_ns(n->options.rt), until_ns = n->cluster->lease_until_ns;
+	if (!pace || !until_ns)
+		return node_has_lease(n);
+	return now_ns < until_ns + node_heartbeat_overtime_ns(n) + meta_pace_slack_ns(pace, now_ns);
+}
+
 /* Another one if it has ended: whatever hung on it has gone. */
 static int lease_keep(struct node *n, struct meta *m)
 {
 	uint64_t until_ns = 0;
-	int err = node_has_lease(n) ? meta_lease_keep(m, n->cluster->lease, &until_ns) : OXE_NOENT;
+	bool may_last = node_has_lease(n) || (meta_pace_of(m) && n->cluster->lease_until_ns);
+	int err = may_last ? meta_lease_keep(m, n->cluster->lease, &until_ns) : OXE_NOENT;
 	if (err == OXE_NOENT) {
 		n->cluster->lease = rt_random_u64(n->options.rt) % META_LEASE_MAX_ID + 1;
 		n->cluster->lease_until_ns = 0;
@@ -105,11 +124,19 @@ static int signs_put(struct node *n)
 struct lapse {
 	struct rt_timer timer;
 	struct node *node;
+	uint64_t wait_ns;
 };
 
+/* A store that answers this node's other requests is slow, and not silent. */
 static void lapse_note(struct rt_timer *timer)
 {
-	container_of(timer, struct lapse, timer)->node->meta->is_silent = true;
+	struct lapse *lapse = container_of(timer, struct lapse, timer);
+	struct node *n = lapse->node;
+	const struct meta_pace *pace = node_meta_pace(n);
+	if (pace && pace->answered_ns + lapse->wait_ns > rt_now_exact_ns(n->options.rt))
+		timer_arm(n->options.rt, timer, pace->answered_ns + lapse->wait_ns);
+	else
+		n->meta->is_silent = true;
 }
 
 static void lateness_note(struct node *n, uint64_t began_ns, int err)
@@ -122,25 +149,120 @@ static void lateness_note(struct node *n, uint64_t began_ns, int err)
 	c->renewal_failed = err != 0;
 }
 
-static void alive_step(struct node *n)
+/* The caller cancels the timer of `lapse`. */
+static int lease_renew(struct node *n, struct lapse *lapse)
 {
+	*lapse = (struct lapse){.node = n, .wait_ns = LAPSE_MIN_NS};
+	timer_init(&lapse->timer, lapse_note);
 	struct meta *m = n->meta->is_known ? node_meta_enter(n) : NULL;
 	if (!m) { /* a client that was just opened has seen no fault yet, and may never be answered */
 		n->meta->is_silent |= n->meta->is_known && n->cluster->lease && !node_has_lease(n);
-		return;
+		return OXE_NOTREADY;
 	}
 	/* A lost call takes longer to fail than the lease lasts, and status must not wait for that. */
-	struct lapse lapse = {.node = n};
-	timer_init(&lapse.timer, lapse_note);
-	timer_arm(n->options.rt, &lapse.timer,
-		  u64_max(n->cluster->lease_until_ns, rt_now_ns(n->options.rt) + LAPSE_MIN_NS));
 	uint64_t began_ns = rt_now_ns(n->options.rt);
+	if (meta_pace_of(m))
+		lapse->wait_ns = u64_max(PACED_LAPSE_NS, meta_pace_slack_ns(meta_pace_of(m), began_ns));
+	timer_arm(n->options.rt, &lapse->timer,
+		  u64_max(n->cluster->lease_until_ns, began_ns + lapse->wait_ns));
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
 	lateness_note(n, began_ns, err);
 	n->meta->is_silent = err && !node_has_lease(n);
-	if (!err)
+	return err;
+}
+
+/* ---- with a store that is shared and may be slow ---- */
+
+/* A lease that no heartbeat names is that of a node which is about to store one, or has nothing left that matters. */
+static enum meta_holder holder_ask(void *ctx, uint64_t lease, uint64_t timeout_ns)
+{
+	struct node *n = ctx;
+	const struct fact_sign *sign;
+	list_for_each (sign, &n->meta->facts.signs, link) {
+		if (!sign->is_there || sign->lease != lease || uuid_equal(&sign->id, &n->id))
+			continue;
+		const struct uuid id = sign->id;
+		const struct fact_node *f = facts_node(&n->meta->facts, &id);
+		if (!f || !f->address_count || node_lacks_address(n, f))
+			return META_HOLDER_UNKNOWN;
+		uint64_t began_ns = rt_now_exact_ns(n->options.rt);
+		int err = node_probe(n, &id, timeout_ns);
+		bool has_stood_still =
+			rt_now_exact_ns(n->options.rt) - began_ns > timeout_ns + timeout_ns / 2;
+		return !err || has_stood_still ? META_HOLDER_RUNS : META_HOLDER_SILENT;
+	}
+	return META_HOLDER_RUNS;
+}
+
+/* 0.2.0 asks no holder, and ends a lease that is only a little late. */
+static bool has_older_node(const struct node *n)
+{
+	const struct fact_sign *sign;
+	list_for_each (sign, &n->meta->facts.signs, link)
+		if (sign->is_there && sign->release < RELEASE_0_3)
+			return true;
+	return false;
+}
+
+static bool has_sign(const struct node *n)
+{
+	const struct fact_sign *sign = facts_sign(&n->meta->facts, &n->id);
+	return sign && sign->is_there;
+}
+
+static void renewer_main(void *arg)
+{
+	struct node *n = arg;
+	const uint32_t ttl_s = node_heartbeat_ttl_s(n);
+	const uint64_t keep_ns = ttl_s * NS_PER_S / KEEPS;
+	uint64_t began_ns = n->cluster->lease_until_ns - ttl_s * NS_PER_S;
+	bool had_sign = false;
+	int err = 0;
+	while (!n->meta->leaving) {
+		struct meta_pace *pace = node_meta_pace(n);
+		bool is_mixed = has_older_node(n);
+		if (pace) {
+			pace->holder_ask = holder_ask;
+			pace->ctx = n;
+			pace->patience_ns = is_mixed ? 0 : n->options.fail_over_ns / 2;
+		}
+		uint64_t due_ns =
+			began_ns +
+			(err || is_mixed || ttl_s < PACED_TTL_S ? keep_ns : u64_max(keep_ns, PACED_KEEP_NS));
+		bool has_ended = had_sign && !has_sign(n);
+		had_sign = has_sign(n);
+		if (!has_ended && rt_now_ns(n->options.rt) < due_ns) {
+			waitq_wait_until(&n->meta->facts_changed, due_ns);
+			continue;
+		}
+		struct lapse lapse;
+		began_ns = rt_now_ns(n->options.rt);
+		err = lease_renew(n, &lapse);
+		timer_cancel(n->options.rt, &lapse.timer);
+	}
+	group_done(&n->keepers);
+}
+
+/* ---- the heartbeat ---- */
+
+static void alive_step(struct node *n, bool *has_renewer)
+{
+	struct lapse lapse;
+	if (*has_renewer) {
+		if (probably_has_lease(n) && identity_is_held(n))
+			(void)!signs_put(n);
+		return;
+	}
+	int err = lease_renew(n, &lapse);
+	if (!err && node_meta_pace(n)) {
+		*has_renewer = true;
+		group_add(&n->keepers, 1);
+		fiber_spawn(n->options.rt, "alive.renewer", renewer_main, n);
+		timer_cancel(n->options.rt, &lapse.timer);
+	} else if (!err) {
 		timer_arm(n->options.rt, &lapse.timer, n->cluster->lease_until_ns);
+	}
 	if (!err && identity_is_held(n))
 		(void)!signs_put(n);
 	timer_cancel(n->options.rt, &lapse.timer);
@@ -158,9 +280,10 @@ static void alive_main(void *arg)
 {
 	struct node *n = arg;
 	uint64_t keep_ns = node_heartbeat_ttl_s(n) * NS_PER_S / KEEPS;
+	bool has_renewer = false;
 	while (!n->meta->leaving) {
 		bool was_held = identity_is_held(n);
-		alive_step(n);
+		alive_step(n, &has_renewer);
 		uint64_t now_ns = rt_now_ns(n->options.rt),
 			 until_ns = now_ns + (is_missing(n) || n->cluster->starts ? RETRY_NS : keep_ns);
 		while (!n->meta->leaving && rt_now_ns(n->options.rt) < until_ns &&
@@ -193,5 +316,6 @@ bool node_leads(const struct node *n)
 	const struct facts *f = &n->meta->facts;
 	if (!n->options.meta_is_shared)
 		return n->meta->is_known;
-	return node_has_lease(n) && uuid_equal(&f->leader_id, &n->id) && f->leader_lease == n->cluster->lease;
+	return probably_has_lease(n) && uuid_equal(&f->leader_id, &n->id) &&
+	       f->leader_lease == n->cluster->lease;
 }

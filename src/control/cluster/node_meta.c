@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/meta/meta_guard.h"
+#include "control/meta/meta_pace.h"
 #include "control/volume/master_keys.h"
 
 #include <stdio.h>
@@ -131,6 +132,7 @@ static void client_close(struct node *n)
 {
 	n->meta->must_close = true; /* nobody enters */
 	n->meta->is_admitted = false;
+	meta_hurry(n->meta->client);
 	while (n->meta->users > 0)
 		waitq_wait(&n->meta->changed);
 	struct meta *m = n->meta->client;
@@ -464,6 +466,8 @@ void node_meta_start(struct node *n)
 void node_meta_stop(struct node *n)
 {
 	n->meta->leaving = true;
+	if (n->meta->client)
+		meta_hurry(n->meta->client);
 	if (n->meta->watch)
 		meta_watch_cancel(n->meta->watch);
 	waitq_wake_all(&n->meta->changed);

@@ -392,6 +392,7 @@ uint64_t manager_look(struct manager *m)
 	m->stats.looks++;
 	if (!facts)
 		return rt_now_ns(rt) + AWAY_NS;
+	m->options.fail_over_ns = node_silence_ns(m->node) - node_heartbeat_overtime_ns(m->node);
 	/* A node that has not yet followed a move to etcd has no heartbeat there, and lacks the secret with which it is probed. */
 	uint64_t moved_ns = node_meta_moved_ns(m->node);
 	if (moved_ns)

@@ -2,9 +2,10 @@
 sqlite_dep = dependency('sqlite3')
 meta_sources = files('meta.c', 'etcd/meta_etcd.c', 'etcd/meta_etcd_codec.c', 'etcd/meta_etcd_http.c',
   'etcd/meta_etcd_resolver.c', 'meta_fault.c', 'meta_guard.c', 'sqlite/meta_sqlite_lock.c',
-  'meta_memory.c', 'meta_move.c', 'sqlite/meta_sqlite.c', 'sqlite/meta_sqlite_db.c',
+  'meta_memory.c', 'meta_move.c', 'meta_pace.c', 'sqlite/meta_sqlite.c', 'sqlite/meta_sqlite_db.c',
   'meta_state.c', 'kubernetes/kube_client.c', 'kubernetes/meta_kube.c', 'log/meta_log.c', 'log/meta_log_format.c',
-  'log/meta_log_leases.c', 'log/meta_log_sync.c', 'log/meta_log_upkeep.c')
+  'log/meta_log_leases.c', 'log/meta_log_observer.c', 'log/meta_log_requests.c', 'log/meta_log_sync.c', 'log/meta_log_turn.c',
+  'log/meta_log_upkeep.c')
 meta_needs = [rt_dep, js_dep, sqlite_dep, dependency('libcurl'), dependency('threads')]
 meta_lib = static_library('meta', meta_sources, include_directories: inc, dependencies: meta_needs)
 meta_dep = declare_dependency(link_with: meta_lib, dependencies: meta_needs)

@@ -9,6 +9,7 @@
 
 #include "control/meta/meta.h"
 #include "control/meta/meta_fault.h"
+#include "control/meta/meta_pace.h"
 #include "rt/rt.h"
 
 #define META_CALL_LIMIT_NS (5 * NS_PER_S)
@@ -38,11 +39,13 @@ struct meta_ops {
 	int (*lease_revoke)(struct meta *m, uint64_t lease);
 	void (*close)(struct meta *m);
 	struct meta_fault (*fault)(const struct meta *m); /* NULL: it has none to report */
+	void (*hurry)(struct meta *m);			  /* NULL: its calls are short */
 };
 
 struct meta {
 	const struct meta_ops *ops;
 	struct rt *rt;
+	struct meta_pace *pace; /* may be NULL */
 };
 
 struct meta_watch {

@@ -7,6 +7,7 @@ struct guard {
 	struct meta meta;
 	struct meta *inner;
 	uint64_t shift, *told;
+	bool stays;
 };
 
 struct guard_watch {
@@ -78,7 +79,7 @@ static int guard_commit(struct meta *m, const struct meta_txn *txn, uint64_t *re
 	guarded.compares = compares;
 	guarded.compare_count++;
 	int err = g->inner->ops->commit(g->inner, &guarded, revision);
-	if (err == OXE_DIFFERS && has_moved(g))
+	if (err == OXE_DIFFERS && !g->stays && has_moved(g))
 		return OXE_NOTREADY;
 	if (err)
 		return err;
@@ -173,6 +174,11 @@ static struct meta_fault guard_fault(const struct meta *m)
 	return fault;
 }
 
+static void guard_hurry(struct meta *m)
+{
+	meta_hurry(guard_of(m)->inner);
+}
+
 static const struct meta_ops guard_ops = {
 	.read = guard_read,
 	.commit = guard_commit,
@@ -185,16 +191,22 @@ static const struct meta_ops guard_ops = {
 	.lease_revoke = guard_lease_revoke,
 	.close = guard_close,
 	.fault = guard_fault,
+	.hurry = guard_hurry,
 };
 
 struct meta *meta_guard_new(struct meta *inner, uint64_t shift, uint64_t *told)
 {
 	struct guard *g = mem_zalloc(sizeof(*g));
-	g->meta = (struct meta){.ops = &guard_ops, .rt = inner->rt};
+	g->meta = (struct meta){.ops = &guard_ops, .rt = inner->rt, .pace = inner->pace};
 	g->inner = inner;
 	g->shift = shift;
 	g->told = told;
 	return &g->meta;
+}
+
+void meta_guard_stay(struct meta *m)
+{
+	guard_of(m)->stays = true;
 }
 
 struct meta *meta_guard_inner(const struct meta *m)

@@ -17,6 +17,8 @@
 
 /* Takes `inner`, which is closed with it. *told is kept at the largest revision that anybody heard of, and stays the caller's. */
 struct meta *meta_guard_new(struct meta *inner, uint64_t shift, uint64_t *told);
+/* Its store is never left, so a compare that fails need not be followed by a read of META_MOVED. */
+void meta_guard_stay(struct meta *m);
 /* What is behind it. */
 struct meta *meta_guard_inner(const struct meta *m);
 /* Of any client; 0 if it is not a guard. */

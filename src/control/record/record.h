@@ -72,6 +72,12 @@ bool node_meta_fault(const struct node *n, struct meta_fault *out);
 bool node_meta_is_usable(const struct node *n);
 /* Logs a fault that has begun or ended since the last call. */
 void node_meta_fault_log(struct node *n);
+/* For waits that depend on the metastore: `deadline_ns`, or a moment from now while a slow one holds this node up, for at most 5 minutes more. */
+uint64_t node_meta_deadline_ns(const struct node *n, uint64_t deadline_ns);
+/* If the metastore is not usable but may only be slow, waits until that is known. Returns whether it has waited and can be used now. Suspends. */
+bool node_meta_return_wait(struct node *n);
+/* Of the open client (meta/meta_pace.h); NULL: there is none. */
+struct meta_pace *node_meta_pace(const struct node *n);
 /* Says why there is none. OXE_NOTREADY. */
 int node_meta_away(struct node *n, struct node_why *why);
 /* The store is closed and opened again, wherever it is then. */
@@ -113,5 +119,7 @@ bool node_fails_over_early(const struct node *n);
 uint64_t node_meta_moved_ns(const struct node *n);
 /* The lifetime of a heartbeat: 3 s, or half of a given fail-over time. */
 uint32_t node_heartbeat_ttl_s(const struct node *n);
+/* By how much the heartbeat of a node that answers probes outlasts that. It is part of that node's fail-over time. */
+uint64_t node_heartbeat_overtime_ns(const struct node *n);
 
 #endif

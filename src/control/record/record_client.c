@@ -3,11 +3,14 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/meta/meta_pace.h"
 
 #include <stdio.h>
 
 #define CATCH_UP_NS	(250 * NS_PER_MS)
 #define CATCH_UP_MAX_NS (2 * NS_PER_S)
+#define DELAY_MAX_NS	(300 * NS_PER_S)
+#define RETURN_NS	(30 * NS_PER_S)
 #define COMMIT_NS	(10 * NS_PER_S)
 
 void node_meta_init(struct node *n)
@@ -61,6 +64,35 @@ bool node_meta_fault(const struct node *n, struct meta_fault *out)
 bool node_meta_is_usable(const struct node *n)
 {
 	return n->meta->is_known && node_meta_answers(n) && client_fault(n).kind == META_FAULT_NONE;
+}
+
+struct meta_pace *node_meta_pace(const struct node *n)
+{
+	return n->meta->client ? meta_pace_of(n->meta->client) : NULL;
+}
+
+uint64_t node_meta_deadline_ns(const struct node *n, uint64_t deadline_ns)
+{
+	const struct meta_pace *pace = node_meta_pace(n);
+	uint64_t now_ns = rt_now_ns(n->options.rt);
+	if (!pace || n->meta->leaving || !meta_pace_is_delaying(pace, now_ns))
+		return deadline_ns;
+	return u64_max(deadline_ns, u64_min(now_ns + CATCH_UP_NS, deadline_ns + DELAY_MAX_NS));
+}
+
+bool node_meta_return_wait(struct node *n)
+{
+	uint64_t deadline_ns = rt_now_ns(n->options.rt) + RETURN_NS;
+	for (bool has_waited = false;; has_waited = true) {
+		const struct meta_pace *pace = node_meta_pace(n);
+		const struct meta_fault fault = client_fault(n);
+		if (node_meta_is_usable(n))
+			return has_waited;
+		if (!pace || pace->is_failing || meta_fault_is_specific(&fault) || n->meta->leaving ||
+		    rt_now_ns(n->options.rt) >= deadline_ns)
+			return false;
+		fiber_sleep(CATCH_UP_NS);
+	}
 }
 
 /* The client itself logs members that do not respond. */
@@ -154,7 +186,8 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 			node_facts_wait(n, n->meta->revision, rt_now_ns(n->options.rt) + CATCH_UP_NS);
 		return err;
 	}
-	node_facts_wait(n, revision - 1, deadline_ns);
+	/* A slow store may have answered after the deadline. */
+	node_facts_wait(n, revision - 1, u64_max(deadline_ns, rt_now_ns(n->options.rt) + CATCH_UP_MAX_NS));
 	return 0;
 }
 

@@ -2,6 +2,7 @@
 #include "control/record/record.h"
 
 #include "control/context/node_impl.h"
+#include "control/meta/meta_pace.h"
 
 #include <stdio.h>
 
@@ -65,6 +66,13 @@ uint32_t node_heartbeat_ttl_s(const struct node *n)
 	if (n->fails_over_early)
 		return SHORT_HEARTBEAT_TTL_S;
 	return (uint32_t)u64_max(n->options.fail_over_ns / 2 / NS_PER_S, 1);
+}
+
+uint64_t node_heartbeat_overtime_ns(const struct node *n)
+{
+	const struct meta_pace *pace = node_meta_pace(n);
+	uint64_t ttl_ns = node_heartbeat_ttl_s(n) * NS_PER_S;
+	return pace && pace->patience_ns > ttl_ns ? pace->patience_ns - ttl_ns : 0;
 }
 
 uint64_t node_silence_ns(const struct node *n)

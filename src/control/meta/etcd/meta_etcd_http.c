@@ -119,12 +119,13 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
 	curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
 	curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
-	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_LIMIT_MS);
+	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS,
+			 call->connect_ms ? (long)call->connect_ms : CONNECT_LIMIT_MS);
 	curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)call->limit_ms);
 	curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE,
 			 1L); /* a stream may be silent for days, and a firewall forget it */
-	curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L);
-	curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 2L);
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, call->probes_often ? 1L : 10L);
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, call->probes_often ? 1L : 2L);
 	curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, request_begins);
 	curl_easy_setopt(easy, CURLOPT_PREREQDATA, call);
 	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, answer_comes);

@@ -10,6 +10,8 @@
 #define TOKEN_MAX_BYTES (16 * KiB)
 #define TOKEN_FRESH_NS	(60 * NS_PER_S)
 #define THROTTLE_NS	(200 * NS_PER_MS) /* if the server names no time */
+#define CONNECT_MIN_MS	1000
+#define CONNECT_MAX_MS	3000 /* the kernel repeats a lost SYN less and less often */
 #define PAGE_ITEMS	200
 #define PAGES_MAX	1000
 #define HEADER_COUNT	5
@@ -20,12 +22,17 @@ struct kube_client {
 	struct etcd_http *http;
 	char *token; /* NULL: not read yet */
 	uint64_t token_read_ns;
+	struct list exchanges; /* of calls under way */
+	struct waitq pauses;
+	bool is_abandoned;
 };
 
 struct kube_client *kube_client_new(const struct kube_config *config)
 {
 	struct kube_client *client = mem_zalloc(sizeof(*client));
 	client->rt = rt_current();
+	list_init(&client->exchanges);
+	waitq_init(&client->pauses);
 	client->config = (struct kube_config){.server = mem_strdup(config->server),
 					      .ca_file = config->ca_file ? mem_strdup(config->ca_file) : NULL,
 					      .token_file = mem_strdup(config->token_file),
@@ -101,6 +108,7 @@ static void token_ensure(struct kube_client *client)
 /* ---- one exchange --------------------------------------------------------------------------------------------------------- */
 
 struct exchange {
+	struct list link;
 	struct etcd_call call;
 	char *url, *body, *headers[HEADER_COUNT];
 	struct kube_reply *reply;
@@ -180,6 +188,21 @@ static void reply_read(void *ctx, long status, const char *text, size_t len_byte
 	}
 }
 
+void kube_client_abandon(struct kube_client *client)
+{
+	struct exchange *x;
+	client->is_abandoned = true;
+	list_for_each (x, &client->exchanges, link)
+		etcd_http_stop(client->http, &x->call);
+	waitq_wake_all(&client->pauses);
+}
+
+void kube_client_pause(struct kube_client *client, uint64_t for_ns)
+{
+	if (!client->is_abandoned)
+		waitq_wait_until(&client->pauses, rt_now_exact_ns(client->rt) + for_ns);
+}
+
 static int call(struct kube_client *client, const struct kube_request *request, const char *metadata_kind,
 		struct kube_reply *reply)
 {
@@ -189,6 +212,10 @@ static int call(struct kube_client *client, const struct kube_request *request, 
 	for (;;) {
 		struct exchange x;
 		*reply = (struct kube_reply){0};
+		if (client->is_abandoned) {
+			snprintf(reply->message, KUBE_MESSAGE_SIZE, "the client is closing");
+			return OXE_NOTREADY;
+		}
 		if (!client->token) {
 			snprintf(reply->message, KUBE_MESSAGE_SIZE, "cannot read a token from %s",
 				 client->config.token_file);
@@ -199,7 +226,11 @@ static int call(struct kube_client *client, const struct kube_request *request, 
 		x.call.read = reply_read;
 		x.call.ctx = &x;
 		x.call.limit_ms = (uint32_t)(limit_ns / NS_PER_MS) + 1;
+		x.call.connect_ms =
+			(uint32_t)u64_min(u64_max(x.call.limit_ms * 2 / 5, CONNECT_MIN_MS), CONNECT_MAX_MS);
+		list_add_tail(&client->exchanges, &x.link);
 		etcd_http_call(client->http, &x.call);
+		list_del(&x.link);
 		if (x.call.outcome != ETCD_ANSWERED) {
 			x.err = x.call.outcome == ETCD_UNSENT ? OXE_NOTREADY : OXE_INDOUBT;
 			reply->is_tls_failure = x.call.is_tls_failure;
@@ -208,6 +239,7 @@ static int call(struct kube_client *client, const struct kube_request *request, 
 		int err = x.err == OXE_INDOUBT && x.call.may_be_resent ? OXE_NOTREADY : x.err;
 		uint64_t wait_ns = x.call.retry_after_s ? x.call.retry_after_s * NS_PER_S : THROTTLE_NS;
 		bool has_new_token = false;
+		reply->retry_after_ns = reply->status == 429 ? wait_ns : 0;
 		if (reply->status == 401) { /* another fiber may have read the new token already */
 			token_refresh(client);
 			has_new_token =
@@ -218,8 +250,7 @@ static int call(struct kube_client *client, const struct kube_request *request, 
 		uint64_t again_ns = rt_now_exact_ns(client->rt) + wait_ns;
 		if ((reply->status != 429 && !has_new_token) || again_ns >= deadline_ns)
 			return err;
-		fiber_sleep(wait_ns);
-		limit_ns = deadline_ns - again_ns;
+		kube_client_pause(client, wait_ns);
 	}
 }
 
@@ -327,6 +358,8 @@ struct kube_watch *kube_watch_open(struct kube_client *client, const struct kube
 	*watch = (struct kube_watch){.client = client, .event = event, .ctx = ctx};
 	token_ensure(client);
 	exchange_init(&watch->exchange, client, &get, "PartialObjectMetadata");
+	watch->exchange.call.connect_ms = CONNECT_MAX_MS;
+	watch->exchange.call.probes_often = true;
 	watch->exchange.call.line = line_read;
 	watch->exchange.call.over = stream_over;
 	watch->exchange.call.ctx = watch;

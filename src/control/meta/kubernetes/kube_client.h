@@ -8,7 +8,8 @@
  *
  *   threading   a client belongs to the reactor that made it. Any number of fibers may call at once
  *   tokens      the token file is read again every minute, and at once when the server answers 401
- *   retries     a request that was throttled (429) is repeated within its time limit, and so is a GET whose connection broke
+ *   retries     a request that was throttled (429) is sent again, with its whole time limit, until that limit has passed.
+ *               A GET whose connection broke is sent again too
  *   errors      OXE_NOENT (404), OXE_EXISTS (409 AlreadyExists), OXE_DIFFERS (409 Conflict), OXE_COMPACTED (410), OXE_PERM (401, 403),
  *               OXE_INVAL (other 4xx), OXE_NOTREADY (not done, and it never will be), OXE_INDOUBT (a change that may have been
  *               applied, or may still be), OXE_PROTO (the reply to a GET is not JSON)
@@ -38,6 +39,10 @@ struct kube_config {
 struct kube_client *kube_client_new(const struct kube_config *config);
 /* No call is under way, and its watches are closed. Suspends. */
 void kube_client_free(struct kube_client *client);
+/* The calls under way end soon, as if they had timed out, and later ones fail. Does not suspend. */
+void kube_client_abandon(struct kube_client *client);
+/* Suspends for this time, or until the client is abandoned. */
+void kube_client_pause(struct kube_client *client, uint64_t for_ns);
 const struct kube_config *kube_client_config(const struct kube_client *client);
 
 struct kube_request {
@@ -50,8 +55,9 @@ struct kube_request {
 };
 
 struct kube_reply {
-	long status;	 /* HTTP; 0: there was no reply */
-	struct js *body; /* the caller frees it; NULL after an error */
+	long status;		 /* HTTP; 0: there was no reply */
+	struct js *body;	 /* the caller frees it; NULL after an error */
+	uint64_t retry_after_ns; /* after 429 */
 	bool is_tls_failure;
 	char message
 		[KUBE_MESSAGE_SIZE]; /* after an error: the server's own words, or why there was no reply */

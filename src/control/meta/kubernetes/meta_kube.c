@@ -9,11 +9,21 @@
 
 #define REFUSAL_NS (10 * NS_PER_S) /* for which a refusal is reported, although other requests succeed */
 
+#define POSITION	   "oxbow.storage/position"
+#define RETRY_AFTER_MAX_NS (30 * NS_PER_S)
+
+struct watcher {
+	struct kube_store *store;
+	enum log_object_kind kind;
+	struct kube_watch *watch;
+};
+
 struct kube_store {
 	struct rt *rt;
 	struct kube_client *client;
 	char *name, *holder, *secrets_path, *leases_path;
-	struct kube_watch *watch;
+	struct watcher head, leases;
+	bool is_abandoned;
 	struct meta *meta;
 	struct meta_fault fault;
 	uint64_t fault_until_ns;
@@ -63,6 +73,22 @@ static void fault_note(struct kube_store *s, int err, const struct kube_reply *r
 	free(message);
 }
 
+/* Notes what a request came to, and returns the error for the log. */
+static int request_end(struct kube_store *s, int err, const struct kube_reply *reply, uint64_t began_ns,
+		       uint32_t limit_ms)
+{
+	/* The server may only be slow: the next request has the time to find out. */
+	bool has_timed_out = !reply->status && rt_now_exact_ns(s->rt) - began_ns >= limit_ms * NS_PER_MS;
+	bool was_impatient = has_timed_out ? limit_ms < LOG_PATIENT_LIMIT_MS
+					   : reply->status == 429 && limit_ms < LOG_REQUEST_LIMIT_MS;
+	if (!was_impatient && !s->is_abandoned)
+		fault_note(s, err, reply);
+	if (reply->status != 429)
+		return err;
+	kube_client_pause(s->client, u64_min(reply->retry_after_ns, RETRY_AFTER_MAX_NS));
+	return OXE_BUSY;
+}
+
 static const char *collection(const struct kube_store *s, enum log_object_kind kind)
 {
 	return kind == LOG_LEASE ? s->leases_path : s->secrets_path;
@@ -89,6 +115,7 @@ static int object_call(struct kube_store *s, const char *method, const struct lo
 						     strcmp(method, "PATCH") == 0 ? KUBE_MERGE_PATCH : NULL,
 					     .metadata_only = result && !is_read,
 					     .limit_ms = limit_ms};
+	uint64_t began_ns = rt_now_exact_ns(s->rt);
 	int err = kube_call(s->client, &request, &reply);
 	if (creates && err == OXE_NOENT) /* the namespace */
 		err = OXE_INVAL;
@@ -96,7 +123,7 @@ static int object_call(struct kube_store *s, const char *method, const struct lo
 		snprintf(reply.message, sizeof(reply.message), "its reply is not the object %s", name);
 		err = is_read ? OXE_PROTO : OXE_INDOUBT;
 	}
-	fault_note(s, err, &reply);
+	err = request_end(s, err, &reply, began_ns, limit_ms);
 	js_free(reply.body);
 	js_free(body);
 	free(path);
@@ -120,6 +147,8 @@ int meta_kube_object_read(const struct js *json, const char *prefix, struct log_
 	snprintf(object->version, sizeof(object->version), "%s", version);
 	if (js_u64(js_get(js_get(json, "spec"), "leaseDurationSeconds"), &ttl_s))
 		object->ttl_s = (uint32_t)u64_min(ttl_s, META_LEASE_MAX_S);
+	const char *position = js_text(js_get(js_get(js_get(json, "metadata"), "annotations"), POSITION));
+	object->position = position ? strtoull(position, NULL, 10) : 0;
 	if (!data)
 		return 0;
 	object->data = mem_alloc(BASE64_BYTES_MAX(strlen(data)) + 1);
@@ -148,12 +177,12 @@ static struct js *lease_spec(const struct kube_store *s)
 	return spec;
 }
 
-static int kube_get(void *ctx, struct log_object *object)
+static int kube_get(void *ctx, struct log_object *object, uint32_t limit_ms)
 {
-	return object_call(ctx, "GET", object, NULL, LOG_REQUEST_LIMIT_MS, object);
+	return object_call(ctx, "GET", object, NULL, limit_ms, object);
 }
 
-static int kube_put(void *ctx, struct log_object *object)
+static int kube_put(void *ctx, struct log_object *object, uint32_t limit_ms)
 {
 	struct kube_store *s = ctx;
 	char *name = object_name(s, object);
@@ -176,8 +205,7 @@ static int kube_put(void *ctx, struct log_object *object)
 		free(text);
 	}
 	struct log_object result = {0};
-	int err = object_call(s, *object->version ? "PUT" : "POST", object, body, LOG_REQUEST_LIMIT_MS,
-			      &result);
+	int err = object_call(s, *object->version ? "PUT" : "POST", object, body, limit_ms, &result);
 	if (!err)
 		memcpy(object->version, result.version, sizeof(object->version));
 	free(result.data);
@@ -189,32 +217,37 @@ static int kube_renew(void *ctx, const struct log_object *lease, uint32_t limit_
 {
 	struct kube_store *s = ctx;
 	struct js *body = js_object(), *metadata = js_object();
-	char nonce[17];
+	char nonce[17], position[21];
 	snprintf(nonce, sizeof(nonce), "%016llx", (unsigned long long)rt_random_u64(s->rt));
-	js_set(metadata, "annotations", one_text("oxbow.storage/renewal", nonce));
+	snprintf(position, sizeof(position), "%llu", (unsigned long long)lease->position);
+	struct js *annotations = one_text("oxbow.storage/renewal", nonce);
+	js_set_text(annotations, POSITION, position);
+	js_set(metadata, "annotations", annotations);
 	js_set(body, "metadata", metadata);
 	js_set(body, "spec", lease_spec(s));
 	return object_call(s, "PATCH", lease, body, limit_ms, NULL);
 }
 
-static int kube_remove(void *ctx, const struct log_object *object)
+static int kube_remove(void *ctx, const struct log_object *object, uint32_t limit_ms)
 {
 	struct js *body = js_object();
 	if (*object->version)
 		js_set(body, "preconditions", one_text("resourceVersion", object->version));
-	return object_call(ctx, "DELETE", object, body, LOG_REQUEST_LIMIT_MS, NULL);
+	return object_call(ctx, "DELETE", object, body, limit_ms, NULL);
 }
 
-static int kube_objects_list(void *ctx, enum log_object_kind kind, struct log_object **out, size_t *count)
+static int kube_objects_list(void *ctx, enum log_object_kind kind, struct log_object **out, size_t *count,
+			     uint32_t limit_ms)
 {
 	struct kube_store *s = ctx;
 	struct kube_reply reply;
 	char *path = mem_printf("%s?labelSelector=%s%%3D%s", collection(s, kind), META_KUBE_LABEL, s->name);
 	const struct kube_request request = {
-		.path = path, .metadata_only = kind == LOG_PART, .limit_ms = LOG_REQUEST_LIMIT_MS};
+		.path = path, .metadata_only = kind == LOG_PART, .limit_ms = limit_ms};
+	uint64_t began_ns = rt_now_exact_ns(s->rt);
 	int err = kube_list(s->client, &request, &reply);
 	free(path);
-	fault_note(s, err, &reply);
+	err = request_end(s, err, &reply, began_ns, limit_ms);
 	if (err)
 		return err;
 	const struct js *items = js_get(reply.body, "items");
@@ -234,23 +267,44 @@ static int kube_objects_list(void *ctx, enum log_object_kind kind, struct log_ob
 
 /* ---- the watch and the store -------------------------------------------------------------------------------------------------- */
 
-static void head_event(void *ctx, const struct js *event)
+static void watch_event(void *ctx, const struct js *event)
 {
-	struct kube_store *s = ctx;
-	meta_log_hear(s->meta, event ? kube_metadata(js_get(event, "object"), "resourceVersion") : NULL);
+	const struct watcher *w = ctx;
+	struct log_object object = {.kind = w->kind};
+	if (!event) {
+		meta_log_hear(w->store->meta, w->kind, NULL);
+	} else if (meta_kube_object_read(js_get(event, "object"), w->store->name, &object) == 0) {
+		if (strcmp(js_text(js_get(event, "type")), "DELETED") == 0)
+			object.version[0] = '\0';
+		meta_log_hear(w->store->meta, w->kind, &object);
+		free(object.data);
+	}
 }
 
-/* It names no resourceVersion, so it starts with the present head, and needs no history that could have expired. */
-static void kube_head_watch(void *ctx, struct meta *m)
+/* It names no resourceVersion, so it starts with the present objects, and needs no history that could have expired. */
+static void kube_objects_watch(void *ctx, struct meta *m, const struct log_object *which)
 {
 	struct kube_store *s = ctx;
-	if (s->watch)
-		kube_watch_close(s->watch);
-	char *path = mem_printf("%s?watch=true&fieldSelector=metadata.name%%3D%s", s->secrets_path, s->name);
+	struct watcher *w = which->kind == LOG_HEAD ? &s->head : &s->leases;
+	if (w->watch)
+		kube_watch_close(w->watch);
+	char *name = object_name(s, which);
+	char *path = mem_printf("%s?watch=true&%s%%3D%s", collection(s, which->kind),
+				which->kind == LOG_HEAD || *which->name ? "fieldSelector=metadata.name"
+									: "labelSelector=" META_KUBE_LABEL,
+				name);
 	s->meta = m;
-	s->watch = kube_watch_open(s->client, &(struct kube_request){.path = path, .metadata_only = true},
-				   head_event, s);
+	*w = (struct watcher){.store = s, .kind = which->kind};
+	w->watch = kube_watch_open(s->client, &(struct kube_request){.path = path}, watch_event, w);
 	free(path);
+	free(name);
+}
+
+static void kube_abandon(void *ctx)
+{
+	struct kube_store *s = ctx;
+	s->is_abandoned = true;
+	kube_client_abandon(s->client);
 }
 
 static struct meta_fault kube_fault(void *ctx)
@@ -261,8 +315,10 @@ static struct meta_fault kube_fault(void *ctx)
 static void kube_close(void *ctx)
 {
 	struct kube_store *s = ctx;
-	if (s->watch)
-		kube_watch_close(s->watch);
+	if (s->head.watch)
+		kube_watch_close(s->head.watch);
+	if (s->leases.watch)
+		kube_watch_close(s->leases.watch);
 	kube_client_free(s->client);
 	free(s->name);
 	free(s->holder);
@@ -277,7 +333,8 @@ static const struct log_objects_ops kube_ops = {
 	.renew = kube_renew,
 	.remove = kube_remove,
 	.list = kube_objects_list,
-	.watch = kube_head_watch,
+	.watch = kube_objects_watch,
+	.abandon = kube_abandon,
 	.fault = kube_fault,
 	.close = kube_close,
 };

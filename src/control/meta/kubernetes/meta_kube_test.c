@@ -182,7 +182,6 @@ static void size_run(void)
 	group_wait(&group);
 	uint64_t written_ns = rt_now_exact_ns(rt_current()), revision = 0;
 	struct meta *late = meta_kube_open(&options);
-	CHECK_OK(meta_log_load(late));
 	char after[32] = "a";
 	size_t count = 0;
 	for (bool more = true; more;) {

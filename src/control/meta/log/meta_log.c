@@ -10,18 +10,18 @@ static int log_read(struct meta *m, const struct meta_query *query, struct meta_
 {
 	struct log_client *c = log_client_of(m);
 	bool is_known = query->revision && query->revision <= c->state->keys.revision && !c->stopped;
-	int err = is_known ? 0 : log_sync(c, log_now_ns(c) + META_CALL_LIMIT_NS);
+	int err = is_known ? 0 : log_sync(c, log_now_ns(c));
 	return err ? err : meta_state_read(&c->state->keys, query, out);
 }
 
 static int log_commit(struct meta *m, const struct meta_txn *txn, uint64_t *revision)
 {
 	struct log_client *c = log_client_of(m);
-	uint64_t deadline_ns = log_now_ns(c) + META_CALL_LIMIT_NS;
+	uint64_t began_ns = log_now_ns(c);
 	const struct meta_txn compares = {txn->compares, txn->compare_count};
 	/* What will change nothing is answered like a read, and stays out of the log. */
 	if (c->stopped || !txn->write_count || meta_state_commit(&c->state->keys, &compares, revision) != 0) {
-		int err = log_sync(c, deadline_ns);
+		int err = log_sync(c, began_ns);
 		if (!err)
 			err = meta_state_commit(&c->state->keys, &compares, revision);
 		if (err || !txn->write_count)
@@ -30,7 +30,7 @@ static int log_commit(struct meta *m, const struct meta_txn *txn, uint64_t *revi
 	struct text bytes = {0};
 	uint64_t tag = rt_random_u64(m->rt);
 	log_encode_txn(&bytes, tag, txn);
-	return log_submit(c, tag, &bytes, deadline_ns, revision);
+	return log_submit(c, tag, &bytes, began_ns, revision);
 }
 
 /* ---- watches ------------------------------------------------------------------------------------------------------------------ */
@@ -102,15 +102,35 @@ static struct meta_fault log_fault(const struct meta *m)
 	return fault;
 }
 
-static void log_close(struct meta *m)
+static void closing_begin(struct rt_timer *timer)
 {
-	struct log_client *c = log_client_of(m);
+	struct log_client *c = container_of(timer, struct log_client, hurry);
 	c->is_closing = true;
+	c->ops->abandon(c->ctx);
 	waitq_wake_all(&c->work);
 	waitq_wake_all(&c->changed);
 	waitq_wake_all(&c->idle);
+}
+
+static void log_hurry(struct meta *m)
+{
+	struct log_client *c = log_client_of(m);
+	if (!c->is_hurried)
+		timer_arm(m->rt, &c->hurry, log_now_ns(c) + LOG_REQUEST_LIMIT_MS * NS_PER_MS);
+	c->is_hurried = true;
+}
+
+static void log_close(struct meta *m)
+{
+	struct log_client *c = log_client_of(m);
+	c->is_hurried = true;
+	timer_cancel(m->rt, &c->hurry);
+	closing_begin(&c->hurry);
 	group_wait(&c->fibers);
 	c->ops->close(c->ctx);
+	log_observer_free(c->observer);
+	for (uint32_t i = 0; i < c->news_count; i++)
+		log_head_free(&c->news[i].head);
 	assert(list_empty(&c->commands));
 	log_head_free(&c->head);
 	log_state_free(c->state);
@@ -130,18 +150,24 @@ static const struct meta_ops log_ops = {
 	.lease_revoke = log_lease_revoke,
 	.close = log_close,
 	.fault = log_fault,
+	.hurry = log_hurry,
 };
 
-int meta_log_load(struct meta *m)
+void meta_log_hear(struct meta *m, enum log_object_kind kind, const struct log_object *object)
 {
-	return log_sync(log_client_of(m), UINT64_MAX);
+	struct log_client *c = log_client_of(m);
+	if (kind == LOG_HEAD)
+		log_sync_hear(c, object);
+	else
+		log_observer_hear(c->observer, object);
 }
 
 struct meta *meta_log_open(struct rt *rt, const struct log_objects_ops *ops, void *ctx,
 			   const struct meta_log_options *options)
 {
 	struct log_client *c = mem_alloc(sizeof(*c));
-	*c = (struct log_client){.meta = {&log_ops, rt}, .ops = ops, .ctx = ctx, .options = *options};
+	*c = (struct log_client){
+		.meta = {&log_ops, rt, &c->pace}, .ops = ops, .ctx = ctx, .options = *options};
 	if (!c->options.keep_revisions)
 		c->options.keep_revisions = META_KEEP_REVISIONS;
 	if (!c->options.tail_bytes)
@@ -150,6 +176,8 @@ struct meta *meta_log_open(struct rt *rt, const struct log_objects_ops *ops, voi
 		c->options.snapshot_segments = SNAPSHOT_SEGMENTS;
 	c->state = mem_alloc(sizeof(*c->state));
 	log_state_init(c->state, c->options.keep_revisions);
+	c->observer = log_observer_new(c);
+	timer_init(&c->hurry, closing_begin);
 	list_init(&c->commands);
 	waitq_init(&c->work);
 	waitq_init(&c->changed);
@@ -157,7 +185,7 @@ struct meta *meta_log_open(struct rt *rt, const struct log_objects_ops *ops, voi
 	group_init(&c->fibers);
 	group_add(&c->fibers, 3);
 	fiber_spawn(rt, "meta-sync", log_sync_main, c);
-	fiber_spawn(rt, "meta-leases", log_leases_main, c);
+	fiber_spawn(rt, "meta-observer", log_observer_main, c);
 	fiber_spawn(rt, "meta-upkeep", log_upkeep_main, c);
 	return &c->meta;
 }

@@ -2,6 +2,7 @@
  * meta_log_sync.c: the fiber that follows the head and appends to it.
  *
  * Each round is one read or one swap. A swap carries all commands that wait, so a busy client makes few requests.
+ * The watch brings the heads that others write, so following them takes no request. It may lag, so it answers no read (L2).
  */
 #include "control/meta/log/meta_log_impl.h"
 
@@ -9,51 +10,72 @@
 
 #include <stdio.h>
 
-#define CHECK_NS	 (2 * NS_PER_S) /* the head is read this often, whatever the watch says */
+#define CHECK_NS	 (2 * NS_PER_S)	 /* the head is read this often while the watch disagrees, */
+#define IDLE_CHECK_NS	 (40 * NS_PER_S) /* and this often while renewals would show a silent watch */
+#define THROTTLED_NS	 (30 * NS_PER_S) /* a store that lets nothing through for so long is failing */
 #define REWATCH_NS	 NS_PER_S
 #define RETRY_MIN_NS	 (50 * NS_PER_MS)
 #define RETRY_MAX_NS	 (500 * NS_PER_MS)
-#define CONFLICT_NS	 (8 * NS_PER_MS)
 #define BATCH_BYTES	 (128 * KiB)
 #define SNAPSHOT_RETRIES 8 /* segments after which a snapshot that is overdue is tried again */
 
-struct log_command {
-	struct list link; /* unlinked once it has a result */
-	uint64_t tag, revision;
-	const struct text *bytes;
-	uint32_t swaps; /* of the head's present version that carry it, and may have succeeded or still may */
-	bool is_in_batch;
-	int result;
-};
-
 /* ---- for callers -------------------------------------------------------------------------------------------------------------- */
 
-int log_sync(struct log_client *c, uint64_t deadline_ns)
+/* Until the next round ends. False: the call is over. */
+static bool round_wait(struct log_client *c, uint64_t began_ns, uint64_t until_ns)
+{
+	uint64_t deadline_ns = log_deadline_ns(c, began_ns);
+	if (c->stopped || c->is_closing || log_now_ns(c) >= deadline_ns)
+		return false;
+	c->pace.calls++;
+	waitq_wait_until(&c->changed, u64_min(deadline_ns, until_ns));
+	c->pace.calls--;
+	c->pace.call_ended_ns = log_now_ns(c);
+	return true;
+}
+
+int log_sync(struct log_client *c, uint64_t began_ns)
 {
 	uint64_t number = ++c->asked;
 	waitq_wake_all(&c->work);
-	while (c->served < number && c->refused < number && !c->stopped && !c->is_closing &&
-	       waitq_wait_until(&c->changed, deadline_ns))
+	while (c->served < number && c->refused < number && round_wait(c, began_ns, UINT64_MAX))
 		continue;
 	return c->served >= number && !c->stopped ? 0 : OXE_NOTREADY;
 }
 
-int log_submit(struct log_client *c, uint64_t tag, struct text *bytes, uint64_t deadline_ns,
-	       uint64_t *revision)
+void log_command_add(struct log_client *c, struct log_command *command)
 {
-	struct log_command command = {.tag = tag, .bytes = bytes};
-	list_add_tail(&c->commands, &command.link);
+	list_add_tail(&c->commands, &command->link);
 	waitq_wake_all(&c->work);
-	while (list_linked(&command.link) && !c->stopped && !c->is_closing &&
-	       waitq_wait_until(&c->changed, deadline_ns))
-		continue;
-	if (list_linked(&command.link)) {
-		list_del(&command.link);
-		command.result = command.swaps || command.is_in_batch ? OXE_INDOUBT : OXE_NOTREADY;
+}
+
+bool log_command_wait(struct log_client *c, const struct log_command *command, uint64_t began_ns,
+		      uint64_t until_ns)
+{
+	while (list_linked(&command->link) && round_wait(c, began_ns, until_ns))
+		if (list_linked(&command->link) && log_now_ns(c) >= until_ns)
+			return false;
+	return true;
+}
+
+int log_command_finish(struct log_command *command, uint64_t *revision)
+{
+	if (list_linked(&command->link)) {
+		list_del(&command->link);
+		command->result = command->swaps || command->is_in_batch ? OXE_INDOUBT : OXE_NOTREADY;
 	}
-	text_free(bytes);
-	*revision = command.revision;
-	return command.result;
+	text_free(&command->bytes);
+	*revision = command->revision;
+	return command->result;
+}
+
+int log_submit(struct log_client *c, uint64_t tag, struct text *bytes, uint64_t began_ns, uint64_t *revision)
+{
+	struct log_command command = {.tag = tag, .bytes = *bytes};
+	*bytes = (struct text){0};
+	log_command_add(c, &command);
+	log_command_wait(c, &command, began_ns, UINT64_MAX);
+	return log_command_finish(&command, revision);
 }
 
 static void command_end(struct log_command *command, int result)
@@ -88,9 +110,9 @@ static int part_read(struct log_client *c, const struct log_head *head, const st
 		     size_t skip_bytes, struct log_object *object, struct text *out)
 {
 	*object = log_part_object(head->store_id, part);
-	int err = c->is_closing ? OXE_NOTREADY : log_count(c, c->ops->get(c->ctx, object));
-	if (err == OXE_NOTREADY && !c->is_closing) /* giving up would waste the parts before it */
-		err = log_count(c, c->ops->get(c->ctx, object));
+	int err = log_get(c, object);
+	if (err == OXE_NOTREADY || err == OXE_BUSY) /* giving up would waste the parts before it */
+		err = log_get(c, object);
 	if (err)
 		return err;
 	if (object->len_bytes != part->len_bytes || crc32c(0, object->data, object->len_bytes) != part->crc)
@@ -146,6 +168,7 @@ static int head_adopt(struct log_client *c, struct log_head *head, const char *v
 	*head = (struct log_head){0};
 	snprintf(c->version, sizeof(c->version), "%s", version);
 	c->damage[0] = '\0';
+	c->is_stale = false;
 	list_for_each (command, &c->commands, link)
 		command->swaps = 0; /* L3: they were swaps of an earlier version */
 	return 0;
@@ -179,7 +202,7 @@ static int head_follow(struct log_client *c, struct log_head *head, const char *
 
 	/* A snapshot has replaced the part since the head was read, or somebody deleted it. */
 	struct log_object now = {.kind = LOG_HEAD};
-	err = log_count(c, c->ops->get(c->ctx, &now));
+	err = log_get(c, &now);
 	free(now.data);
 	if (!err && strcmp(now.version, version) == 0)
 		return damaged(c, "missing part ", part.name);
@@ -192,7 +215,10 @@ static int head_write(struct log_client *c, const struct log_head *head, struct 
 	log_head_encode(head, &bytes);
 	object->data = bytes.data;
 	object->len_bytes = bytes.len_bytes;
-	int err = log_count(c, c->ops->put(c->ctx, object));
+	uint64_t began_ns = log_now_ns(c);
+	int err = log_put(c, object);
+	if (!err || err == OXE_DIFFERS)
+		log_turn_measure(&c->turn, log_now_ns(c) - began_ns);
 	text_free(&bytes);
 	return err;
 }
@@ -202,7 +228,7 @@ static int head_read(struct log_client *c)
 {
 	struct log_object object = {.kind = LOG_HEAD};
 	struct log_head head = {0};
-	int err = log_count(c, c->ops->get(c->ctx, &object));
+	int err = log_get(c, &object);
 	if (err == OXE_NOENT && *c->version)
 		return c->stopped = OXE_RANGE;
 	if (err == OXE_NOENT) {
@@ -235,7 +261,7 @@ int log_parts_write(struct log_client *c, struct log_head *head, uint64_t first_
 		struct log_object object = log_part_object(head->store_id, &part);
 		object.data = data->data + at;
 		object.len_bytes = part.len_bytes;
-		int err = c->is_closing ? OXE_NOTREADY : log_count(c, c->ops->put(c->ctx, &object));
+		int err = log_put(c, &object);
 		if (err && err != OXE_EXISTS)
 			return err;
 		log_head_add(head, &part);
@@ -286,9 +312,9 @@ static int head_swap(struct log_client *c)
 	struct log_head next = head_next(c);
 	bool has_snapshot = c->snapshot, seals = c->head.tail.len_bytes >= c->options.tail_bytes;
 	list_for_each (command, &c->commands, link) {
-		if (batch.len_bytes && batch.len_bytes + command->bytes->len_bytes > BATCH_BYTES)
+		if (batch.len_bytes && batch.len_bytes + command->bytes.len_bytes > BATCH_BYTES)
 			break;
-		text_add_bytes(&batch, command->bytes->data, command->bytes->len_bytes);
+		text_add_bytes(&batch, command->bytes.data, command->bytes.len_bytes);
 		command->is_in_batch = true;
 	}
 	next.end_log_crc = crc32c(c->head.end_log_crc, text_get(&batch), batch.len_bytes);
@@ -334,92 +360,169 @@ static int head_swap(struct log_client *c)
 	return err == OXE_NOENT ? OXE_DIFFERS : err;
 }
 
-/* ---- the fiber ---------------------------------------------------------------------------------------------------------------- */
+/* ---- the watch ---------------------------------------------------------------------------------------------------------------- */
 
-void meta_log_hear(struct meta *m, const char *version)
+static void news_drop_first(struct log_client *c)
 {
-	struct log_client *c = log_client_of(m);
-	snprintf(c->heard_version, sizeof(c->heard_version), "%s", version ? version : "");
-	c->heard_count += version != NULL;
-	c->watch_has_ended |= !version;
-	c->has_news = true;
+	memmove(&c->news[0], &c->news[1], --c->news_count * sizeof(c->news[0]));
+}
+
+void log_sync_hear(struct log_client *c, const struct log_object *object)
+{
+	struct log_news news;
+	snprintf(c->heard_version, sizeof(c->heard_version), "%s", object ? object->version : "");
 	waitq_wake_all(&c->work);
+	c->watch_has_ended |= !object;
+	if (!object)
+		return;
+	c->heard_ns = log_now_ns(c);
+	if (!*object->version || log_head_decode(object->data, object->len_bytes, &news.head) != 0) {
+		c->must_read = true;
+		return;
+	}
+	memcpy(news.version, object->version, sizeof(news.version));
+	/* A head with the same parts has all that the one before it had. Otherwise that one saves reading the new part. */
+	struct log_head *last = c->news_count ? &c->news[c->news_count - 1].head : NULL;
+	if (last && last->epoch == news.head.epoch && last->part_count == news.head.part_count) {
+		log_head_free(last);
+		c->news_count--;
+	} else if (c->news_count == LOG_NEWS_MAX) {
+		log_head_free(&c->news[0].head);
+		news_drop_first(c);
+	}
+	c->news[c->news_count++] = news;
+}
+
+/* Follows the heads that are ahead of the known one. Only a read can tell whether any other is merely old, or was restored (L6). */
+static void news_follow(struct log_client *c)
+{
+	while (c->news_count && !c->stopped) {
+		struct log_news news = c->news[0];
+		const struct log_head *head = &news.head;
+		news_drop_first(c);
+		if (!*c->version || head->store_id != c->head.store_id) {
+			c->must_read = true;
+		} else if (head->epoch > c->head.epoch || log_head_end(head) > log_head_end(&c->head)) {
+			c->must_read |= head_follow(c, &news.head, news.version) != 0;
+			log_turn_passed(&c->turn, log_now_ns(c));
+		}
+		log_head_free(&news.head);
+		waitq_wake_all(&c->changed);
+	}
 }
 
 struct watching {
-	uint64_t opened_ns, check_ns, heard_count;
-	bool was_behind;
+	uint64_t opened_ns;
+	uint64_t checked_ns; /* when a request last showed the head */
+	uint64_t differs_ns; /* since when the watch has not agreed with the known head; 0: it does */
 };
 
-/* Opens the watch again if it has ended, or has missed a change from one check to the next. Returns whether a check is due. */
-static bool watch_maintain(struct log_client *c, struct watching *w)
+/* Opens the watch again if it has ended or fallen silent. Returns when the head is to be read, or this to be called again. */
+static uint64_t watch_maintain(struct log_client *c, struct watching *w)
 {
-	uint64_t now_ns = log_now_ns(c);
-	bool is_due = now_ns >= w->check_ns;
-	if (is_due) {
-		c->watch_has_ended |= w->was_behind && w->heard_count == c->heard_count;
-		w->was_behind = strcmp(c->heard_version, c->version) != 0;
-		w->heard_count = c->heard_count;
-		w->check_ns = now_ns + CHECK_NS;
-	}
-	if (c->watch_has_ended && (!w->opened_ns || now_ns >= w->opened_ns + REWATCH_NS)) {
-		c->watch_has_ended = w->was_behind = false;
+	uint64_t now_ns = log_now_ns(c), limit_ns = log_limit_ms(c, LOG_REQUEST_LIMIT_MS) * NS_PER_MS;
+	if (!c->watch_has_ended && strcmp(c->heard_version, c->version) == 0 &&
+	    c->hinted_position <= log_head_end(&c->head))
+		w->differs_ns = 0;
+	else if (!w->differs_ns)
+		w->differs_ns = now_ns | 1;
+	if (w->differs_ns && now_ns > u64_max(u64_max(w->differs_ns, w->opened_ns), c->heard_ns) + limit_ns)
+		c->watch_has_ended = true;
+	uint64_t reopen_ns = w->opened_ns + REWATCH_NS + meta_pace_slowest_ns(&c->pace, now_ns);
+	if (c->watch_has_ended && (!w->opened_ns || now_ns >= reopen_ns)) {
+		c->watch_has_ended = false;
+		c->heard_version[0] = '\0';
 		w->opened_ns = now_ns | 1;
-		c->ops->watch(c->ctx, &c->meta);
+		c->ops->watch(c->ctx, &c->meta, &(struct log_object){.kind = LOG_HEAD});
 	}
-	return is_due;
+	uint64_t check_ns = w->differs_ns
+				    ? u64_max(w->differs_ns, w->checked_ns) + CHECK_NS
+				    : w->checked_ns + (c->state->lease_count ? IDLE_CHECK_NS : CHECK_NS);
+	c->must_read |= now_ns >= check_ns;
+	return c->watch_has_ended ? u64_min(check_ns, reopen_ns) : check_ns;
 }
 
-/* After two failures in a row, callers whose requests are surely not done hear so, and need not wait for their deadline. */
-static void callers_refuse(struct log_client *c, uint64_t asked)
+/* ---- the fiber ---------------------------------------------------------------------------------------------------------------- */
+
+struct trouble {
+	uint32_t failures;     /* rounds in a row */
+	uint64_t throttled_ns; /* since when; 0: it is not */
+};
+
+/* Once the store is failing, callers whose requests are surely not done hear so, and need not wait for their deadline. */
+static void round_failed(struct log_client *c, struct trouble *t, int err, uint64_t asked)
 {
 	struct log_command *command, *next;
-	c->refused = asked;
-	list_for_each_safe (command, next, &c->commands, link) {
-		if (!command->swaps)
-			command_end(command, OXE_NOTREADY);
+	if (err != OXE_BUSY)
+		t->failures++;
+	else if (!t->throttled_ns)
+		t->throttled_ns = log_now_ns(c) | 1;
+	c->pace.is_failing =
+		t->failures >= 2 || (t->throttled_ns && log_now_ns(c) > t->throttled_ns + THROTTLED_NS);
+	if (c->pace.is_failing) {
+		c->refused = asked;
+		list_for_each_safe (command, next, &c->commands, link) {
+			if (!command->swaps)
+				command_end(command, OXE_NOTREADY);
+		}
 	}
+	waitq_wake_all(&c->changed);
+	if (!c->stopped && !c->is_closing)
+		fiber_sleep(rt_backoff_ns(c->meta.rt, RETRY_MIN_NS, RETRY_MAX_NS,
+					  t->failures ? t->failures - 1 : 0));
 }
 
 void log_sync_main(void *client)
 {
 	struct log_client *c = client;
-	struct watching watching = {0};
-	uint32_t failures = 0;
-	bool is_stale = true; /* a swap of the known version would probably fail */
-	c->watch_has_ended = true;
+	struct watching watching = {.checked_ns = log_now_ns(c)};
+	struct trouble trouble = {0};
+	c->watch_has_ended = c->must_read = true;
 	while (!c->is_closing && !c->stopped) {
-		bool is_due = watch_maintain(c, &watching);
-		is_stale |= c->has_news && strcmp(c->heard_version, c->version) != 0;
-		c->has_news = false;
+		news_follow(c);
+		uint64_t wake_ns = watch_maintain(c, &watching);
+		if (c->news_count || c->is_closing || c->stopped)
+			continue;
 		if (c->snapshot && c->snapshot->head.epoch != c->head.epoch) {
 			c->snapshot = NULL; /* it has entered the head, or another one has (L4) */
 			waitq_wake_all(&c->changed);
 		}
+		uint64_t asked = c->asked, began_ns = log_now_ns(c);
 		bool has_changes = !list_empty(&c->commands) || c->snapshot;
-		if (!is_stale && !is_due && !has_changes && c->asked == c->served) {
-			waitq_wait_until(&c->work, c->watch_has_ended ? watching.opened_ns + REWATCH_NS
-								      : watching.check_ns);
+		bool has_turn = log_turn_has_come(&c->turn, began_ns) && has_changes;
+		if (!has_turn && !c->must_read && asked == c->served) {
+			waitq_wait_until(&c->work,
+					 has_changes ? u64_min(wake_ns, c->turn.slot_end_ns) : wake_ns);
 			continue;
 		}
-		uint64_t asked = c->asked, began_ns = log_now_ns(c);
-		bool swaps = has_changes && !is_stale;
+
+		bool swaps = has_turn && !c->must_read && !c->is_stale;
+		c->must_read = false;
 		int err = swaps ? head_swap(c) : head_read(c);
-		is_stale = err != 0;
-		if (!err)
+		size_t writers = c->state->lease_count;
+		if (!err) {
 			c->served = asked;
-		if (!err && (swaps || !has_changes))
-			failures = 0;
-		if (err && err != OXE_DIFFERS && ++failures >= 2)
-			callers_refuse(c, asked);
+			c->hinted_position = 0;
+			c->is_stale = false;
+			watching.checked_ns = log_now_ns(c);
+		}
+		if (swaps && !err)
+			log_turn_won(&c->turn, writers, began_ns, log_now_ns(c));
+		if (swaps && err == OXE_DIFFERS) {
+			log_turn_lost(&c->turn, writers, rt_random_u64(c->meta.rt), log_now_ns(c));
+			c->is_stale = true;
+		} else if (err) {
+			c->must_read = true;
+		}
+		if (err && err != OXE_DIFFERS) {
+			round_failed(c, &trouble, err, asked);
+			continue;
+		}
+		if (swaps || (!err && !has_changes)) {
+			trouble = (struct trouble){0};
+			c->pace.is_failing = false;
+		}
 		waitq_wake_all(&c->changed);
-		if (err == OXE_DIFFERS) /* a random pause, so that the nearest writer does not always win */
-			fiber_sleep(rt_random_u64(c->meta.rt) %
-				    (u64_min(log_now_ns(c) - began_ns, CONFLICT_NS) + 1));
-		else if (err && !c->stopped)
-			fiber_sleep(rt_backoff_ns(c->meta.rt, RETRY_MIN_NS, RETRY_MAX_NS, failures - 1));
-		else if (!swaps) /* the read has overtaken what the watch said before */
-			c->has_news &= !has_changes;
 	}
 	c->snapshot = NULL;
 	waitq_wake_all(&c->changed);

@@ -11,13 +11,15 @@
 #include <stdio.h>
 
 #define CLIENTS 5u
+#define CROWD	50u
 #define TTL_S	3u
+#define KEEP_NS (2250 * NS_PER_MS) /* how often a node renews */
 
 /* ---- the world ---------------------------------------------------------------------------------------------------------------- */
 
 static struct world {
 	struct objects store;
-	struct objects_link *links[CLIENTS];
+	struct objects_link *links[CROWD]; /* a world begins with CLIENTS */
 	struct meta_log_options options;
 	struct rt_group fibers;
 	uint64_t seed;
@@ -27,7 +29,7 @@ static struct world {
 	/* For the counter. */
 	unsigned done, in_doubt;
 	/* For leases: until when each holder is sure of its key. */
-	uint64_t sure_until_ns[CLIENTS];
+	uint64_t sure_until_ns[CROWD];
 } w;
 
 static uint64_t now_ns(void)
@@ -59,7 +61,7 @@ static void world_main(void *arg)
 	for (unsigned i = 0; i < CLIENTS; i++)
 		w.links[i] = objects_client(&w.store, &w.options);
 	w.scenario();
-	for (unsigned i = 0; i < CLIENTS; i++)
+	for (unsigned i = 0; i < CROWD; i++)
 		if (w.links[i])
 			meta_close(client(i));
 	objects_free(&w.store);
@@ -92,7 +94,7 @@ static void sweep(uint64_t seeds, void (*scenario)(void))
 /* `fn` gets a client's index, and ends with group_done(&w.fibers). */
 static void spawn(unsigned count, void (*fn)(void *arg))
 {
-	static unsigned indexes[CLIENTS];
+	static unsigned indexes[CROWD];
 	group_add(&w.fibers, count);
 	for (unsigned i = 0; i < count; i++) {
 		indexes[i] = i;
@@ -309,10 +311,21 @@ static void holder_main(void *arg)
 	group_done(&w.fibers);
 }
 
+/* What is said of a holder may prolong its lease, and never shortens it. */
+static enum meta_holder holder_guess(void *ctx, uint64_t lease, uint64_t timeout_ns)
+{
+	(void)ctx;
+	(void)lease;
+	fiber_sleep(draw(2) ? draw(timeout_ns) : 0);
+	return draw(2) ? META_HOLDER_SILENT : draw(2) ? META_HOLDER_RUNS : META_HOLDER_UNKNOWN;
+}
+
 static void holders_run(void)
 {
 	faults_set(true);
+	w.store.refuses_lease_watches = w.seed % 5 == 0;
 	for (unsigned i = 0; i < CLIENTS; i++) {
+		meta_pace_of(client(i))->holder_ask = w.seed % 4 ? holder_guess : NULL;
 		w.links[i]->fault_one_in *= 10;
 		w.links[i]->delay_max_ns = 150 * NS_PER_MS;
 	}
@@ -429,6 +442,293 @@ static void lease_deleted_run(void)
 TEST(a_lease_whose_object_was_deleted_lasts_as_long_as_its_holder_is_sure)
 {
 	sweep(5, lease_deleted_run);
+}
+
+/* ---- what a cluster costs, and a slow store ------------------------------------------------------------------------------------- */
+
+static enum meta_holder holder_ask(void *ctx, uint64_t lease, uint64_t timeout_ns)
+{
+	(void)ctx;
+	if (w.sure_until_ns[lease - 1])
+		return META_HOLDER_RUNS;
+	fiber_sleep(timeout_ns);
+	return META_HOLDER_SILENT;
+}
+
+static const char *key_of(char key[static 8], char kind, unsigned i)
+{
+	snprintf(key, 8, "%c%u", kind, i % CROWD);
+	return key;
+}
+
+/* As a node does. It dies when its sure_until_ns is set to 0. */
+static void node_main(void *arg)
+{
+	unsigned i = *(unsigned *)arg;
+	fiber_sleep(draw(KEEP_NS));
+	while (!w.is_over && w.sure_until_ns[i]) {
+		uint64_t until_ns, began_ns = now_ns();
+		int err = meta_lease_keep(client(i), i + 1, &until_ns);
+		w.violations += err == OXE_NOENT && w.sure_until_ns[i] && !w.links[i]->is_cut;
+		uint64_t next_ns = began_ns + (err ? KEEP_NS / 3 : KEEP_NS);
+		fiber_sleep(next_ns - u64_min(next_ns, now_ns()));
+	}
+	group_done(&w.fibers);
+}
+
+/* With the product's sizes. */
+static void nodes_start(unsigned count)
+{
+	w.options = (struct meta_log_options){0};
+	for (unsigned i = 0; i < count; i++) {
+		if (w.links[i])
+			meta_close(client(i));
+		w.links[i] = objects_client(&w.store, &w.options);
+		*meta_pace_of(client(i)) = (struct meta_pace){holder_ask, NULL, 10 * NS_PER_S};
+		CHECK_OK(meta_lease_grant(client(i), i + 1, TTL_S, &w.sure_until_ns[i]));
+		put(client(i), key_of((char[8]){0}, 'l', i), i + 1);
+	}
+	spawn(count, node_main);
+	fiber_sleep(10 * NS_PER_S);
+}
+
+static void nodes_stop(void)
+{
+	w.is_over = true;
+	group_wait(&w.fibers);
+}
+
+static void node_kill(unsigned i)
+{
+	w.links[i]->is_cut = true;
+	w.sure_until_ns[i] = 0;
+}
+
+/* All but renewals. */
+static uint64_t requests_count(void)
+{
+	uint64_t count = 0;
+	for (unsigned i = 0; i < CROWD && w.links[i]; i++)
+		count += w.links[i]->requests;
+	return count - w.store.writes[LOG_LEASE];
+}
+
+/* As a command does: it reads, and then swaps. */
+static void change_main(void *arg)
+{
+	char key[8];
+	uint64_t revision;
+	unsigned i = *(unsigned *)arg;
+	key_of(key, 'c', i);
+	CHECK_OK(meta_put(client(i), key, "x", 1, mod_of(client(i), key), 0, &revision));
+	w.done++;
+	group_done(&w.fibers);
+}
+
+static void all_change(unsigned count)
+{
+	w.done = 0;
+	spawn(count, change_main);
+	while (w.done < count)
+		fiber_sleep(NS_PER_MS);
+}
+
+static unsigned crowd;
+
+static void crowd_run(void)
+{
+	nodes_start(crowd);
+	for (unsigned i = 0; i < crowd; i++)
+		w.links[i]->delay_max_ns = (2 + w.seed % 4 * 10) * NS_PER_MS;
+	uint64_t before = requests_count();
+	all_change(crowd);
+	CHECK(requests_count() - before <= 5 * crowd);
+	nodes_stop();
+}
+
+TEST(one_change_from_each_node_at_once_costs_at_most_five_requests_for_each)
+{
+	crowd = 16;
+	sweep(20, crowd_run);
+	crowd = CROWD;
+	sweep(4, crowd_run);
+}
+
+static void follow_run(void)
+{
+	struct meta_watch *watch;
+	struct meta_list changes;
+	char value[1000] = "";
+	nodes_start(CLIENTS);
+	CHECK_OK(meta_watch_open(client(1), "", put(client(1), "first", 0) + 1, &watch));
+	uint64_t revision, before = requests_count(), parts = w.store.writes[LOG_PART];
+	for (unsigned i = 0; i < 100; i++) {
+		fiber_sleep(10 * NS_PER_MS);
+		CHECK_OK(meta_put(client(0), "k", value, sizeof(value), META_ANY, 0, &revision));
+		CHECK_OK(meta_watch_next(watch, UINT64_MAX, &changes));
+		CHECK_EQ(changes.revision, revision);
+		meta_list_free(&changes);
+	}
+	CHECK(w.store.writes[LOG_PART] > parts);
+	CHECK_EQ(requests_count() - before, 100 + w.store.writes[LOG_PART] - parts);
+	meta_watch_close(watch);
+	nodes_stop();
+}
+
+TEST(following_the_changes_of_others_takes_no_request)
+{
+	sweep(4, follow_run);
+}
+
+static void silent_watch_run(void)
+{
+	struct meta_watch *watch;
+	struct meta_list changes;
+	unsigned deaf = (unsigned)w.seed % CLIENTS;
+	nodes_start(CLIENTS);
+	CHECK_OK(meta_watch_open(client(deaf), "", put(client(deaf), "first", 0) + 1, &watch));
+	fiber_sleep(NS_PER_S);
+	w.links[deaf]->watches[LOG_HEAD].is_open = false;
+	w.links[deaf]->watches[LOG_LEASE].is_open = w.seed > CLIENTS;
+	put(client((deaf + 1) % CLIENTS), "k", 0);
+	CHECK_OK(meta_watch_next(watch, now_ns() + (w.seed > CLIENTS ? 5 : 8) * NS_PER_S, &changes));
+	meta_list_free(&changes);
+	meta_watch_close(watch);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK(w.links[deaf]->watches[LOG_HEAD].is_open && w.links[deaf]->watches[LOG_LEASE].is_open);
+	nodes_stop();
+}
+
+TEST(a_watch_that_has_fallen_silent_is_noticed_and_opened_again)
+{
+	sweep(2 * CLIENTS, silent_watch_run);
+}
+
+static void busy_main(void *arg)
+{
+	while (!w.is_over)
+		put(client(*(unsigned *)arg), "busy", 0);
+	group_done(&w.fibers);
+}
+
+static void fair_run(void)
+{
+	nodes_start(CLIENTS);
+	w.links[1]->delay_max_ns = 2 * w.links[0]->delay_max_ns;
+	spawn(1, busy_main);
+	uint64_t first = put(client(1), "k", 0), last = first;
+	for (unsigned i = 0; i < 20; i++)
+		last = put(client(1), "k", 0);
+	CHECK(last - first < 20 * 15);
+	nodes_stop();
+}
+
+TEST(a_near_writer_that_never_rests_lets_others_write)
+{
+	sweep(10, fair_run);
+}
+
+static void idle_run(void)
+{
+	nodes_start(CROWD);
+	for (unsigned i = 0; i < CROWD; i++)
+		w.links[i]->requests = w.links[i]->events = 0;
+	fiber_sleep(240 * NS_PER_S);
+	uint64_t events = 0;
+	for (unsigned i = 0; i < CROWD; i++) {
+		CHECK(w.links[i]->requests <= 120);
+		events += w.links[i]->events;
+	}
+	CHECK(events <= 4 * 120 * CROWD);
+	nodes_stop();
+}
+
+TEST(an_idle_node_sends_at_most_one_request_in_two_seconds)
+{
+	sweep(2, idle_run);
+}
+
+/* In simulated time. */
+static void lease_end_expect(unsigned i, uint64_t least_ms, uint64_t most_ms)
+{
+	struct meta_watch *watch;
+	struct meta_list changes;
+	char key[8];
+	uint64_t began_ns = now_ns();
+	struct meta *m = client(CLIENTS - 1);
+	CHECK_OK(meta_watch_open(m, key_of(key, 'l', i), mod_of(m, key_of(key, 'l', i)) + 1, &watch));
+	CHECK_OK(meta_watch_next(watch, began_ns + most_ms * NS_PER_MS, &changes));
+	CHECK(changes.entries[0].deleted && now_ns() >= began_ns + least_ms * NS_PER_MS);
+	meta_list_free(&changes);
+	meta_watch_close(watch);
+}
+
+static void death_run(void)
+{
+	w.store.refuses_lease_watches = w.seed % 2;
+	nodes_start(CLIENTS);
+	node_kill((unsigned)w.seed % 4);
+	lease_end_expect((unsigned)w.seed % 4, 0, w.store.refuses_lease_watches ? 4000 : 3500);
+	unsigned cut = (unsigned)(w.seed + 1) % 4;
+	w.links[cut]->is_cut = true;
+	lease_end_expect(cut, 7500, 11000);
+	nodes_stop();
+}
+
+TEST(a_lease_ends_on_time_if_its_holder_is_silent_and_later_if_it_runs)
+{
+	sweep(16, death_run);
+}
+
+static void slow_run(void)
+{
+	nodes_start(16);
+	w.store.slow_ns = w.seed % 6 * NS_PER_S;
+	w.store.throttle_percent = w.seed % 6 == 0 ? 60 : w.seed % 4 == 0 ? 20 : 0;
+	all_change(16);
+	all_change(16);
+	w.store.slow_ns = w.store.throttle_percent = 0;
+	for (unsigned i = 0; i < 16; i++)
+		CHECK(mod_of(client(0), key_of((char[8]){0}, 'l', i)));
+	nodes_stop();
+}
+
+TEST(a_slow_or_throttling_store_fails_no_call_and_ends_no_lease)
+{
+	sweep(18, slow_run);
+}
+
+static void slow_death_run(void)
+{
+	nodes_start(CLIENTS);
+	w.store.slow_ns = 3 * NS_PER_S;
+	fiber_sleep(20 * NS_PER_S);
+	node_kill(0);
+	lease_end_expect(0, 0, 40000);
+	nodes_stop();
+}
+
+TEST(a_dead_holder_loses_its_lease_although_the_store_is_slow)
+{
+	sweep(4, slow_death_run);
+}
+
+static void hurry_run(void)
+{
+	uint64_t revision, began_ns = now_ns();
+	w.store.throttle_percent = 100;
+	CHECK_ERR(meta_put(client(0), "k", "", 0, META_ANY, 0, &revision), OXE_NOTREADY);
+	CHECK(now_ns() - began_ns > 20 * NS_PER_S && now_ns() - began_ns < 60 * NS_PER_S);
+	client_reopen(0);
+	began_ns = now_ns();
+	meta_hurry(client(0));
+	CHECK_ERR(meta_put(client(0), "k", "", 0, META_ANY, 0, &revision), OXE_NOTREADY);
+	CHECK(now_ns() - began_ns < META_CALL_LIMIT_NS);
+}
+
+TEST(a_store_that_lets_nothing_through_is_not_waited_for_without_end)
+{
+	sweep(2, hurry_run);
 }
 
 /* ---- L6: deleted and restored objects --------------------------------------------------------------------------------------------- */

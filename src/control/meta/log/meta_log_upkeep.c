@@ -50,8 +50,7 @@ static bool parts_review(struct log_client *c)
 	struct log_object *listed = NULL;
 	size_t count = 0;
 	/* The head after the list: if it is still this store's, the listed parts of other stores are of deleted ones. */
-	if (log_count(c, c->ops->list(c->ctx, LOG_PART, &listed, &count)) != 0 ||
-	    log_sync(c, log_now_ns(c) + META_CALL_LIMIT_NS) != 0) {
+	if (log_list(c, LOG_PART, &listed, &count) != 0 || log_sync(c, log_now_ns(c)) != 0) {
 		free(listed);
 		return false;
 	}
@@ -63,7 +62,7 @@ static bool parts_review(struct log_client *c)
 		if (log_part_name_parse(listed[i].name, &store_id, &part) &&
 		    (store_id != c->head.store_id ||
 		     (part.epoch < c->head.epoch && !head_names(&c->head, &part))))
-			err = log_count(c, c->ops->remove(c->ctx, &listed[i]));
+			err = log_remove(c, &listed[i]);
 	}
 	bool is_missing = false;
 	for (uint32_t i = 0; i < c->head.part_count && !is_missing && !c->is_closing; i++) {
@@ -71,7 +70,7 @@ static bool parts_review(struct log_client *c)
 		struct log_object object = log_part_object(c->head.store_id, &part);
 		if (is_listed(listed, count, object.name))
 			continue;
-		err = log_count(c, c->ops->get(c->ctx, &object)); /* it may be newer than the list */
+		err = log_get(c, &object); /* it may be newer than the list */
 		free(object.data);
 		is_missing = err == OXE_NOENT && head_names(&c->head, &part);
 	}
@@ -88,10 +87,13 @@ void log_upkeep_main(void *client)
 			waitq_wait_until(&c->idle, review_ns);
 			continue;
 		}
+		/* Whoever takes a snapshot tidies after it. Otherwise one client is enough. */
+		size_t rank = log_lease_rank(c);
+		bool reviews = c->wants_snapshot || rank == 0 || rank == c->state->lease_count;
 		if (c->wants_snapshot)
 			snapshot_take(c, false);
 		c->wants_snapshot = false;
-		if (*c->version && !c->is_closing && parts_review(c))
+		if (reviews && *c->version && !c->is_closing && parts_review(c))
 			snapshot_take(c, true);
 		review_ns = log_now_ns(c) + REVIEW_NS;
 	}
