@@ -610,7 +610,7 @@ static void reply_result(struct api_reply *reply, struct call *c)
 }
 
 /* A call that lost a compare-and-swap is made again from the start. So it reads the records anew, and checks again whatever its caller made it
- * depend on. Every route can be repeated, as it is by a client that lost the answer. */
+ * depend on. Every route can be repeated, as it is by a client that lost the answer. So is a change that met a metastore which was only slow. */
 static int route_run(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -619,8 +619,12 @@ static int route_run(struct call *c)
 		int err = c->route->fn(c);
 		if (!tries) /* the first attempt may have waited for long */
 			deadline_ns = rt_now_ns(node_rt(n)) + CONFLICTS_NS;
-		if (!err || !c->why.is_conflict || node_is_stopping(n) ||
-		    rt_now_ns(node_rt(n)) >= deadline_ns)
+		if (!err || node_is_stopping(n) ||
+		    rt_now_ns(node_rt(n)) >= node_meta_deadline_ns(n, deadline_ns))
+			return err;
+		bool was_delayed = err == OXE_NOTREADY && strcmp(c->route->method, "GET") != 0 &&
+				   node_meta_return_wait(n);
+		if (!c->why.is_conflict && !was_delayed)
 			return err;
 		js_free(c->result);
 		c->result = NULL;

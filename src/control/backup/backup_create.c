@@ -119,9 +119,9 @@ static void snapshot_wait(struct node *n, const struct uuid *id)
 	uint64_t deadline_ns = rt_now_ns(node_rt(n)) + SNAPSHOT_WAIT_NS;
 	const struct document *d;
 	while ((d = document_find_id(node_facts(n), DOCUMENT_JOB, id)) && !js_get(d->value, "checkpoint") &&
-	       !document_u64(d->value, "ended_wall_ns") && rt_now_ns(node_rt(n)) < deadline_ns &&
-	       !node_is_stopping(n))
-		node_facts_wait(n, node_facts_revision(n), deadline_ns);
+	       !document_u64(d->value, "ended_wall_ns") &&
+	       rt_now_ns(node_rt(n)) < node_meta_deadline_ns(n, deadline_ns) && !node_is_stopping(n))
+		node_facts_wait(n, node_facts_revision(n), node_meta_deadline_ns(n, deadline_ns));
 }
 
 int backup_create(struct backups *b, const struct backup_request *request, bool *created,

@@ -149,8 +149,8 @@ void inventory_await(struct node *n, const struct uuid *pool_id, const struct uu
 	n->cluster->is_inventory_awaited = true;
 	node_register_kick(n);
 	while (!facts_local(&n->meta->facts, pool_id, volume_id) && node_meta_is_usable(n) &&
-	       identity_is_held(n) && waitq_wait_until(&n->meta->facts_changed, deadline_ns))
-		continue;
+	       identity_is_held(n) && rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns))
+		waitq_wait_until(&n->meta->facts_changed, node_meta_deadline_ns(n, deadline_ns));
 }
 
 void inventory_refresh(struct node *n)

@@ -495,8 +495,9 @@ static void record_wait(struct node *n, const struct uuid *id)
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + RECORD_WAIT_NS;
 	while (n->meta->is_known && node_meta_answers(n) && !node_is_stopping(n) &&
-	       !facts_pool(&n->meta->facts, id) && rt_now_ns(n->options.rt) < deadline_ns)
-		node_facts_wait(n, n->meta->revision, deadline_ns);
+	       !facts_pool(&n->meta->facts, id) &&
+	       rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns))
+		node_facts_wait(n, n->meta->revision, node_meta_deadline_ns(n, deadline_ns));
 }
 
 int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *created,

@@ -169,6 +169,16 @@ int mirrored_adopted_pool_enter(struct node *n, const struct uuid *volume_id, st
 	return *out ? pool_enter(*out, why) : why_set(why, OXE_NOTREADY, "its pool is not on this node");
 }
 
+static int serve_wait(struct node *n, struct mirror *mirror)
+{
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + START_NS;
+	int err;
+	do
+		err = mirror_wait(mirror, node_meta_deadline_ns(n, deadline_ns));
+	while (err == OXE_TIMEOUT && rt_now_exact_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns));
+	return err;
+}
+
 static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, struct pool *pool,
 			     struct node_why *why)
 {
@@ -177,7 +187,7 @@ static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, st
 	char copy_name[POOL_NAME_MAX + 1];
 	int err = mirrored_engine_new(v, f, &served);
 	if (!err)
-		err = mirror_wait(served.mirror, rt_now_ns(n->options.rt) + START_NS);
+		err = serve_wait(n, served.mirror);
 	if (!err)
 		err = engines_adopt(n->options.engines, &served, pool, way_copy_name(&v->id, copy_name));
 	return why_failed(why, mirrored_engine_keep(v, f, served.mirror, err), "cannot start replication");

@@ -213,7 +213,8 @@ int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why)
 	int err = engine_give_up(n, &volume_id, why);
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + GONE_WAIT_NS;
 	while (!err && facts_volume(&n->meta->facts, &volume_id)) {
-		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
+		if (!waitq_wait_until(&n->meta->facts_changed, node_meta_deadline_ns(n, deadline_ns)) &&
+		    node_meta_deadline_ns(n, deadline_ns) <= rt_now_ns(n->options.rt)) {
 			err = why_set(why, OXE_NOTREADY,
 				      "the volume is marked for deletion, but is not deleted yet");
 			why_hint(why, "deletion continues in the background; see 'oxbow volume list'");

@@ -222,8 +222,8 @@ static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, st
 {
 	struct node *n = v->node;
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + ERRAND_WAIT_NS;
-	while (v->is_on_errand && waitq_wait_until(&v->changed, deadline_ns))
-		continue;
+	while (v->is_on_errand && rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns))
+		waitq_wait_until(&v->changed, node_meta_deadline_ns(n, deadline_ns));
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 	if (v->is_on_errand || !v->mirror || !f) {
 		why_set(why, OXE_BUSY, "another change to the replicas of %s is in progress", v->name);

@@ -13,6 +13,7 @@ struct erasure {
 	struct meta_compare compares[META_TXN_MAX_COUNT];
 	struct meta_write writes[META_TXN_MAX_COUNT];
 	size_t count;
+	uint64_t read_revision; /* 0: nothing was read yet */
 };
 
 static char *erasure_key(struct erasure *e)
@@ -32,18 +33,20 @@ static void erasure_add(struct erasure *e, uint64_t revision, char *value)
 					   .is_delete = !value};
 }
 
-/* What the metastore itself has of a key now. */
+/* What the metastore itself has of a key. All keys are read as of one moment, which some forms can do with one request. */
 static int erasure_add_as_is(struct node *n, struct erasure *e)
 {
 	struct meta_list found;
 	struct meta *m = node_meta_enter(n);
 	if (!m)
 		return OXE_NOTREADY;
-	int err = meta_get(m, erasure_key(e), &found);
+	const struct meta_range range = {.prefix = erasure_key(e), .revision = e->read_revision, .limit = 1};
+	int err = meta_range(m, &range, &found);
 	node_meta_leave(n, err);
 	if (err)
 		return err;
-	if (found.count)
+	e->read_revision = found.revision;
+	if (found.count && strcmp(found.entries[0].key, erasure_key(e)) == 0)
 		erasure_add(e, found.entries[0].mod_revision, NULL);
 	meta_list_free(&found);
 	return 0;

@@ -58,7 +58,7 @@ int mirrored_lease_wait(struct node *n, const struct uuid *id, struct node_why *
 			return mirrored_elsewhere(n, f, why);
 		if (v && v->mirror && mirrored_record_keep(v, f) && mirror_record_hurry(v->mirror))
 			return 0;
-		if (rt_now_ns(n->options.rt) >= deadline_ns || node_is_stopping(n))
+		if (rt_now_ns(n->options.rt) >= node_meta_deadline_ns(n, deadline_ns) || node_is_stopping(n))
 			return mirrored_waits(n, f, why);
 		fiber_sleep(rt_backoff_ns(n->options.rt, NS_PER_MS, POLL_MAX_NS, tries));
 	}

@@ -160,7 +160,7 @@ int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored
 			(*out)->users++;
 			return 0;
 		}
-		if (rt_now_ns(n->options.rt) >= deadline_ns)
+		if (rt_now_ns(n->options.rt) >= node_meta_deadline_ns(n, deadline_ns))
 			return mirrored_waits(n, f, why);
 		fiber_sleep(LOOK_NS);
 	}
@@ -191,7 +191,8 @@ int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
 	const struct fact_volume *f;
-	while (is_ours(n, id) && !serves_on_record(n, id) && rt_now_ns(n->options.rt) < deadline_ns) {
+	while (is_ours(n, id) && !serves_on_record(n, id) &&
+	       rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns)) {
 		struct mirrored *v = mirrored_find(n, id);
 		if (v && v->has_condition && v->failures > 3)
 			break;
