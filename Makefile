@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts kubernetes delete50 lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -67,6 +67,11 @@ lab-parts: deps image
 lab: lab-parts      ## start a Kubernetes of three nodes on this machine, to try the Helm chart in; needs root and micromamba
 	@tests/kubernetes/lab up
 
+fifty-nodes: deps   ## run 50 daemons with 2,000 volumes on a real kube-apiserver, kill one, and report requests and pauses; NODES, VOLUMES: other sizes
+	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
+	@scripts/build release cmd/oxbowd
+	@tests/kubernetes/fifty_nodes $(if $(NODES),--nodes $(NODES)) $(if $(VOLUMES),--volumes $(VOLUMES))
+
 DELETIONS ?= 50
 delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) times under a writing pod, with 1 replica and with 3
 	@tests/kubernetes/delete50 --deletions $(DELETIONS)
@@ -114,6 +119,8 @@ compat: deps        ## test replication between this tree and each release, buil
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/daemon/encryption_test.py release_0_1_0
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/encryption_cluster_test.py release_0_1_0
 	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/encryption_cluster_test.py release_0_2_0
+	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
+	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/kubernetes/metastore_test.py nodes_of_0_2_0
 
 rolling: deps       ## upgrade from 0.2.0 (built from git history, or OXBOW_0_2_0_BIN), restart and replace three nodes under verified load; needs root
 	@scripts/build release

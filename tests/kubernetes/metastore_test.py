@@ -4,8 +4,10 @@
     tests/kubernetes/metastore_test.py [NAME ...]
 
 Each test has a namespace of its own, and a service account with only the rights of apiserver.METASTORE_RULES.
+With OXBOW_0_2_0_BIN, a folder with the programs of 0.2.0, one test runs those beside this tree's.
 """
 import base64
+import concurrent.futures
 import contextlib
 import http.client
 import http.server
@@ -17,6 +19,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -24,14 +27,17 @@ from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
 from cluster.metastore_faults_test import fault_of, log_of, said  # noqa: E402
 import harness  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
-from kubernetes.apiserver import METASTORE_RULES, apiserver_running  # noqa: E402
+from kubernetes import audit  # noqa: E402
+from kubernetes.apiserver import METASTORE_RULES  # noqa: E402
 
 CONTRACT = os.path.join(harness.BUILD, "src/control/meta/meta_kube_test")
 HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
 OURS = "?labelSelector=oxbow.storage/metastore"
 LIMIT_S = 60
+SLOW_S = 3
+SHORT_FAIL_OVER = ("--fail-over", "8")
 
-server = None
+server = audit_log = None
 numbers = itertools.count()
 
 
@@ -60,17 +66,17 @@ class Space:
 class Node(harness.Daemon):
     pool_path, pool_make = cluster_test.Node.pool_path, cluster_test.Node.pool_make
 
-    def __init__(self, directory, index, space, url=None):
+    def __init__(self, directory, index, space, url=None, options=SHORT_FAIL_OVER):
         self.index, self.name, self.pool = index, f"n{index}", f"p{index}"
         host = f"127.0.0.{index + 2}"
         self.address = f"{host}:{harness.free_port(host)}"
         super().__init__(os.path.join(directory, self.name), "--metastore=kubernetes", *server.flags(space.name, space.token_file),
-                         f"--kube-server={url or server.url}", "--node", self.name, "--nvme", "tcp:" + self.address, "--fail-over", "8")
+                         f"--kube-server={url or server.url}", "--node", self.name, "--nvme", "tcp:" + self.address, *options)
 
 
 @contextlib.contextmanager
-def cluster(space, url=None):
-    with cluster_test.cluster(lambda directory, index: Node(directory, index, space, url)) as (directory, nodes):
+def cluster(space, url=None, options=SHORT_FAIL_OVER):
+    with cluster_test.cluster(lambda directory, index: Node(directory, index, space, url, options)) as (directory, nodes):
         wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeats of all nodes", LIMIT_S, 0.1)
         yield directory, nodes
 
@@ -124,6 +130,8 @@ class Faulty(http.server.BaseHTTPRequestHandler):
         if fault == "expired":
             status = {"kind": "Status", "status": "Failure", "reason": "Expired", "code": 410, "message": "too old resource version"}
             return self.answer(200, json.dumps({"type": "ERROR", "object": status}).encode() + b"\n")
+        if fault == "slow":
+            time.sleep(SLOW_S)
         if fault == "sent twice":
             self.forward(body)[0].close()
         upstream, reply = self.forward(body)
@@ -196,7 +204,7 @@ def a_list_has_all_pages():
 
 # ---- daemons ---------------------------------------------------------------------------------------------------------------------
 
-def renewals_wait(space, count):
+def renewals_wait(space, count, nodes=cluster_test.NODES):
     """Until every Lease has been renewed so often: the cluster's own measure of time."""
     seen = {}
 
@@ -205,7 +213,7 @@ def renewals_wait(space, count):
         for lease in space.items(space.leases):
             names.append(lease["metadata"]["name"])
             seen.setdefault(names[-1], set()).add(lease["metadata"]["resourceVersion"])
-        return len(names) == cluster_test.NODES and all(len(seen[name]) > count for name in names)
+        return len(names) == nodes and all(len(seen[name]) > count for name in names)
     wait_until(is_over, f"{count} renewals of each node's Lease", LIMIT_S, 0.3)
 
 
@@ -227,6 +235,98 @@ def daemons_form_a_cluster_write_only_leases_when_idle_and_fail_over():
         verifier.daemon = primary_of(nodes)
         verifier.check("db")
         expect(sorted(lease["spec"]["holderIdentity"] for lease in space.items(space.leases)) == ["n1", "n2"], "a dead node's Lease")
+
+
+def at_once(work, nodes):
+    with concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
+        list(pool.map(work, nodes))
+
+
+def leases_of(space):
+    return sorted(lease["metadata"]["name"] for lease in space.items(space.leases))
+
+
+def sixteen_nodes_make_few_requests_for_a_change_each_and_when_idle():
+    space = Space()
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(harness.running(Node(directory, index, space, options=()))) for index in range(16)]
+        renewals_wait(space, 2, len(nodes))
+        requests, began = audit.Requests(audit_log, space.name), time.monotonic()
+        renewals_wait(space, 5, len(nodes))
+        counts, took_s = requests.take(), time.monotonic() - began
+        print(f"   idle for {took_s:.1f} s: {dict(counts)}")
+        expect(counts.total() <= len(nodes) * (took_s / 2 + 1), f"idle for {took_s:.1f} s: {counts}")
+        at_once(lambda node: node.api.call("PATCH", f"/v1/nodes/{node.name}", {"duty": "cordoned"}), nodes)
+        counts = requests.take()
+        print(f"   one change each: {dict(counts)}")
+        expect(counts["update secrets"] >= len(nodes) - 1 and audit.besides_renewals(counts) <= 5 * len(nodes), counts)
+
+
+def a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat():
+    space, faults = Space(), [itertools.repeat(None)]
+    with proxy_running(lambda *_: next(faults[0])) as proxy, cluster(space, proxy.url, ()) as (directory, nodes):
+        cluster_test.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        leases, before = leases_of(space), mirror_test.mirror_of(nodes[0])
+        faults[0] = itertools.cycle(["slow", "slow", "throttled", "slow", "throttled"])
+        at_once(lambda node: node.oxbow("volume", "label", "db", f"{node.name}=yes"), nodes)
+        nodes[1].oxbow("volume", "create", "more", "--size", "16M", "--replicas", "3")
+        nodes[2].oxbow("snapshot", "create", "more", "s")
+        write(verifier, "db", 2)
+        nodes[1].oxbow("volume", "delete", "more", "--yes")
+        faults[0] = itertools.repeat(None)
+        expect(proxy.met >= {"slow", "throttled"} and leases_of(space) == leases, f"{leases} became {leases_of(space)}")
+        expect(len(nodes[0].api.volume("db")["labels"]) == len(nodes), "a label was lost")
+        after = mirror_test.mirror_of(nodes[0])
+        expect((after["home"], after["epoch"]) == (before["home"], before["epoch"]), f"{before} became {after}")
+
+
+def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
+    if not os.environ.get("OXBOW_0_2_0_BIN"):
+        return "OXBOW_0_2_0_BIN is not set (make compat)"
+    space, released = Space(), os.path.join(os.environ["OXBOW_0_2_0_BIN"], "oxbowd")
+
+    def old_node(directory, index):
+        node = Node(directory, index, space, options=())
+        node.program = released
+        return node
+
+    def restart(node, program):
+        node.stop()
+        node.program = program
+        node.start()
+        cluster_test.wait_healthy(primary_of(nodes))
+
+    def all_work(round_name):
+        renewals_wait(space, 2)
+        leases = leases_of(space)
+        at_once(lambda node: [cluster_test.volume_make(node, name=f"{round_name}-{node.name}-{k}") for k in range(8)], nodes)
+        renewals_wait(space, 6)
+        expect(leases_of(space) == leases and manager_test.all_are_alive(nodes), f"{leases} became {leases_of(space)}")
+        lists = [sorted(volume["name"] for volume in node.api.volumes()) for node in nodes]
+        expect(all(names == lists[0] for names in lists) and sum(name.startswith(round_name) for name in lists[0]) == 24, lists)
+
+    def fail_over(victim):
+        """The others must end its heartbeat, whichever release they run."""
+        if primary_of(nodes) is not victim:
+            victim.oxbow("volume", "move", "db", "--to", victim.name)
+        wait_until(lambda: mirror_test.serves(victim, "db"), "the move", LIMIT_S, 0.1)
+        victim.kill()
+        verifier.daemon = primary_of(nodes)
+        verifier.check("db")
+        victim.start()
+        cluster_test.wait_healthy(verifier.daemon)
+
+    with cluster_test.cluster(old_node) as (directory, nodes):
+        cluster_test.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        for node in nodes:
+            restart(node, harness.OXBOWD)
+            all_work(f"new{node.index}")
+            fail_over(nodes[2 * node.index % 3])
+        restart(nodes[0], released)  # it joins nodes that renew rarely
+        all_work("back")
+    return None
 
 
 def a_token_is_replaced_and_a_refusal_is_named():
@@ -391,6 +491,9 @@ def wrong_options_are_named():
 
 TESTS = [wrong_options_are_named, the_contract_is_kept, each_key_is_one_register_although_requests_are_throttled_repeated_or_not_answered,
          thousands_of_volumes_take_few_objects, a_list_has_all_pages, daemons_form_a_cluster_write_only_leases_when_idle_and_fail_over,
+         sixteen_nodes_make_few_requests_for_a_change_each_and_when_idle,
+         a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat,
+         nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead,
          a_token_is_replaced_and_a_refusal_is_named, volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards,
          changes_arrive_although_watches_expire_and_throttling_is_named,
          volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons,
@@ -399,5 +502,5 @@ TESTS = [wrong_options_are_named, the_contract_is_kept, each_key_is_one_register
          volumes_serve_while_the_api_server_is_dead_and_nothing_fails_over_afterwards]
 
 if __name__ == "__main__":
-    with apiserver_running() as server:
+    with audit.audited_apiserver() as (server, audit_log):
         sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
