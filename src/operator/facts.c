@@ -24,7 +24,9 @@ struct js *memory_encode(const struct plan_memory *m)
 	js_set_bool(o, "wasInKubernetes", m->was_in_kubernetes);
 	js_set_bool(o, "replaced", m->is_replaced);
 	js_set_bool(o, "drained", m->is_drained);
-	if (m->duty_set != PLAN_SERVES) {
+	if (m->duty_left != PLAN_SERVES)
+		js_set_text(o, "dutyLeft", duty_name(m->duty_left));
+	if (m->duty_set != PLAN_SERVES || m->duty_left != PLAN_SERVES) {
 		js_set_text(o, "dutySet", duty_name(m->duty_set));
 		js_set_text(o, "dutyBefore", duty_name(m->duty_before));
 	}
@@ -42,6 +44,7 @@ static struct plan_memory memory_of(struct pass *p, const char *node_id, const s
 				    .is_replaced = js_true(js_get(o, "replaced")),
 				    .is_drained = js_true(js_get(o, "drained")),
 				    .duty_set = duty_named(field_text(o, "dutySet")),
+				    .duty_left = duty_named(field_text(o, "dutyLeft")),
 				    .duty_before = duty_named(field_text(o, "dutyBefore"))};
 }
 
@@ -67,11 +70,22 @@ static struct plan_node node_facts(struct pass *p, const struct js *node, const 
 			      .duty = duty_named(field_text(node, "duty")),
 			      .has_heartbeat = js_true(js_get(node, "is_alive")),
 			      .is_reachable = !field_is(node, "health", "unavailable"),
+			      .has_pool = field_u64(node, "pool_count") > 0,
+			      .is_lost = js_true(js_get(node, "is_lost")),
 			      .is_in_kubernetes = kube != NULL,
 			      .is_cordoned = js_true(field(kube, "spec.unschedulable")),
 			      .allows_outage = allowed && strcmp(allowed, "true") == 0,
 			      .gone_ns = gone_since_ns ? rt_now_exact_ns(p->op->rt) - gone_since_ns : 0,
 			      .memory = memory_of(p, id, objects)};
+	const struct js *conditions = field(kube, "status.conditions");
+	for (size_t i = 0; i < js_length(conditions); i++)
+		n.is_not_ready |= field_is(js_at(conditions, i), "type", "Ready") &&
+				  !field_is(js_at(conditions, i), "status", "True");
+	if (mark_find(&p->op->options, kube, &n.mark))
+		n.is_cordoned = true; /* some tools drain without a cordon */
+	/* The eviction of one of its two guards is the only sign that a queued node's turn has come. */
+	if (n.mark == PLAN_REPLACE_LATER && (!p->op->options.guard_template || guards_count(p, id) == 1))
+		n.mark = PLAN_REPLACE;
 	kubelet_facts(p->op, &n);
 	return n;
 }
@@ -119,6 +133,34 @@ static void claims_index(struct pass *p)
 			    pass_text(p, "%s/%s", field_text(pv, "spec.claimRef.namespace"),
 				      field_text(pv, "spec.claimRef.name")),
 			    js_get(volumes, id));
+	}
+}
+
+/* The holder of a ReadWriteMany file system's lease serves it, and gives way when it leaves service. That needs another client. */
+static void nfs_server_find(struct pass *p, const struct js *volume, const struct js *nodes,
+			    struct plan_volume *v)
+{
+	const struct js *spec = js_get(js_get(p->bound_pvs, field_text(volume, "id")), "spec");
+	const struct js *modes = js_get(spec, "accessModes");
+	const char *holder = field_text(js_at(field(volume, "lease.holders"), 0), "node_id");
+	v->nfs_server = index_of(nodes, holder);
+	if (v->nfs_server == PLAN_NONE || field_is(spec, "volumeMode", "Block"))
+		return;
+	for (size_t i = 0; i < js_length(modes); i++)
+		v->has_nfs_server |=
+			js_text(js_at(modes, i)) && strcmp(js_text(js_at(modes, i)), "ReadWriteMany") == 0;
+	if (!v->has_nfs_server || !p->facts.nodes[v->nfs_server].is_cordoned)
+		return;
+	const struct js *clients = js_get(
+		pass_keep(p,
+			  daemon_read(p->op, pass_text(p, "/v1/volumes/%s/share", field_text(volume, "id")))),
+		"clients");
+	v->has_nfs_server = false;
+	for (size_t i = 0; i < js_length(clients); i++) {
+		const struct js *client = js_at(clients, i);
+		v->has_nfs_server |=
+			!field_is(client, "node_id", holder) && field_is(client, "state", "online") &&
+			js_true(js_get(client, "is_in_service")) && !js_true(js_get(client, "is_revoked"));
 	}
 }
 
@@ -214,6 +256,8 @@ bool facts_gather(struct pass *p)
 				       .nodes = nodes,
 				       .volumes = volumes};
 	claims_index(p);
+	for (uint32_t i = 0; i < volume_count; i++)
+		nfs_server_find(p, js_at(p->volumes, i), indexes, &volumes[i]);
 	return true;
 }
 

@@ -1,20 +1,15 @@
-/*
- * nodes.c: carries out each node's plan: its OxbowNode, its duty, its guard, and its removal.
- *
- * `kubectl drain` skips the pods of a DaemonSet, so each node has a guard: an idle pod whose PodDisruptionBudget allows no eviction.
- * A drain keeps trying to evict it, and ends when the operator deletes it. The PodTemplate owns both, so uninstalling removes them.
- */
+/* nodes.c: carries out each node's plan: its OxbowNode, its duty and zone, and its removal. */
 #include "operator/operator_impl.h"
 
 #include "base/log.h"
-
-#define IMAGE_NOTE GROUP "/guard-image" /* the template's, because admission may rewrite the pod's */
 
 static const char *const state_reasons[PLAN_STATES] = {[PLAN_IN_SERVICE] = "InService",
 						       [PLAN_LAST_REPLICA] = "DrainBlocked",
 						       [PLAN_DEVICE_ATTACHED] = "WaitingForDetach",
 						       [PLAN_MOVING] = "MovingPrimaries",
 						       [PLAN_DRAINED] = "Drained",
+						       [PLAN_QUEUED] = "ReplacementQueued",
+						       [PLAN_EMPTYING] = "MovingReplicas",
 						       [PLAN_REMOVING] = "Removing",
 						       [PLAN_REMOVABLE] = "Removing"};
 
@@ -30,6 +25,32 @@ static const char *removal_message(struct pass *p, uint32_t node)
 		return pass_text(p, "The node was %s, and is kept because its pools may hold local volumes.",
 				 how);
 	return pass_text(p, "The node was %s. Oxbow removes it once its daemon has stopped.", how);
+}
+
+static const char *replacement_message(struct pass *p, uint32_t node)
+{
+	enum plan_mark mark;
+	const char *name = p->facts.nodes[node].name;
+	const char *sign = mark_find(&p->op->options, js_get(p->kube[KIND_NODE], name), &mark);
+	const struct forecast forecast = forecast_of(p, node);
+	assert(sign);
+	if (p->plans[node].state == PLAN_QUEUED)
+		return pass_text(p,
+				 "The node will be replaced (%s). Its replicas move when its drain begins, "
+				 "or when there are enough new nodes.",
+				 sign);
+	if (!*forecast.obstacle)
+		return pass_text(
+			p,
+			"The node is being replaced (%s). Its drain ends once other nodes have its replicas.",
+			sign);
+	return pass_text(
+		p,
+		"The node is being replaced (%s), but %s. %s: oxbow node drain %s --dry-run. To let it go "
+		"with its replicas: kubectl annotate node %s " GROUP "/replace=false",
+		sign, forecast.obstacle,
+		forecast.lacks_pool ? "Add a node with a pool, and the drain goes on. Details" : "See", name,
+		name);
 }
 
 static const char *state_message(struct pass *p, uint32_t node)
@@ -61,6 +82,9 @@ static const char *state_message(struct pass *p, uint32_t node)
 			       : "The node is entering maintenance.";
 	case PLAN_DRAINED:
 		return "Oxbow is ready for the node to go down.";
+	case PLAN_QUEUED:
+	case PLAN_EMPTYING:
+		return replacement_message(p, node);
 	case PLAN_REMOVING:
 	case PLAN_REMOVABLE:
 		return removal_message(p, node);
@@ -70,7 +94,7 @@ static const char *state_message(struct pass *p, uint32_t node)
 	}
 }
 
-static bool node_publish(struct pass *p, uint32_t index, const char *name, const char *guard_phase)
+static bool node_publish(struct pass *p, uint32_t index, const char *name)
 {
 	const struct js *node = js_at(p->nodes, index);
 	const struct node_plan *plan = &p->plans[index];
@@ -78,6 +102,8 @@ static bool node_publish(struct pass *p, uint32_t index, const char *name, const
 	const char *why = field_text(node, "health_message"), *health = field_text(node, "health");
 	const char *state =
 		plan->is_gone && plan->state == PLAN_IN_SERVICE ? "Gone" : state_reasons[plan->state];
+	const bool is_blocked = plan->state == PLAN_EMPTYING && *forecast_of(p, index).obstacle;
+	state = is_blocked ? "ReplacementBlocked" : state;
 	const char *message = state_message(p, index);
 	bool is_in_service = plan->state == PLAN_IN_SERVICE && !plan->is_gone;
 	const struct js *about = plan->memory.was_in_kubernetes ? node_reference(p, node_name) : NULL;
@@ -89,7 +115,7 @@ static bool node_publish(struct pass *p, uint32_t index, const char *name, const
 	js_set_text(status, "duty", field_text(node, "duty"));
 	js_set_text(status, "state", state);
 	js_set_text(status, "reason", is_in_service ? why : message);
-	js_set_text(status, "guard", guard_phase);
+	js_set_text(status, "guard", guard_phase(p, name));
 	js_set_u64(status, "pools", field_u64(node, "pool_count"));
 	js_set_u64(status, "primaries", field_u64(node, "volume_count"));
 	js_set(status, "operator", memory_encode(&plan->memory));
@@ -102,94 +128,11 @@ static bool node_publish(struct pass *p, uint32_t index, const char *name, const
 	if (about)
 		notice_send(p, &(struct notice){.subject = pass_text(p, "%s state", id),
 						.about = about,
-						.is_warning = plan->state == PLAN_LAST_REPLICA,
+						.is_warning = plan->state == PLAN_LAST_REPLICA || is_blocked,
 						.is_news = !is_in_service,
 						.reason = pass_text(p, "Oxbow%s", state),
 						.message = message});
 	return object_put(p, KIND_OXBOW_NODE, name, status);
-}
-
-/* ---- guards ---- */
-
-/* Without a controller, `kubectl drain` would demand --force. */
-static struct js *guard_object(const struct js *template, const char *name, const char *node_id)
-{
-	const struct js *wanted = field(template, "template.metadata");
-	struct js *object = js_object(), *metadata = child_add(object, "metadata");
-	struct js *labels = js_get(wanted, "labels") ? js_copy(js_get(wanted, "labels")) : js_object();
-	struct js *owners = js_array(), *owner = js_object();
-	js_set_text(metadata, "name", name);
-	js_set_text(labels, GUARD_LABEL, node_id);
-	js_set(metadata, "labels", labels);
-	if (js_get(wanted, "annotations"))
-		js_set_also(metadata, "annotations", js_get(wanted, "annotations"));
-	js_set_text(owner, "apiVersion", "v1");
-	js_set_text(owner, "kind", "PodTemplate");
-	js_set_text(owner, "name", kube_metadata(template, "name"));
-	js_set_text(owner, "uid", kube_metadata(template, "uid"));
-	js_set_bool(owner, "controller", true);
-	js_push(owners, owner);
-	js_set(metadata, "ownerReferences", owners);
-	return object;
-}
-
-static bool guards_node(const struct js *object, const char *node_id)
-{
-	const char *label = js_text(js_get(field(object, "metadata.labels"), GUARD_LABEL));
-	return label && strcmp(label, node_id) == 0;
-}
-
-/* An admission policy or a quota may refuse it, and the node's drain would then not be held back. */
-static void guard_create(struct pass *p, uint32_t node, enum kind kind, struct js *object)
-{
-	const char *id = field_text(js_at(p->nodes, node), "id");
-	if (kube_write(p->op, "POST", p->op->caches[kind].path, object) || !*p->op->failure)
-		return;
-	notice_send(
-		p, &(struct notice){.subject = pass_text(p, "%s guard %d", id, (int)kind),
-				    .about = node_reference(p, p->facts.nodes[node].name),
-				    .is_warning = true,
-				    .reason = "OxbowGuardFailed",
-				    .message = pass_text(p, "Oxbow cannot hold back a drain of this node: %s",
-							 p->op->failure)});
-}
-
-/* What is not reserved in p->names is deleted by the pruning, and created anew in the next pass. */
-static void guard_keep(struct pass *p, uint32_t node, const char *name, const struct js *template)
-{
-	const char *id = field_text(js_at(p->nodes, node), "id");
-	const struct js *budget = js_get(p->kube[KIND_GUARD_BUDGET], name),
-			*pod = js_get(p->kube[KIND_GUARD_POD], name);
-	if (guards_node(budget, id))
-		js_set_bool(p->names[KIND_GUARD_BUDGET], name, true);
-	if (!budget) {
-		struct js *object = guard_object(template, name, id), *spec = child_add(object, "spec");
-		js_set_u64(spec, "minAvailable", 1);
-		js_set_text(child_add(child_add(spec, "selector"), "matchLabels"), GUARD_LABEL, id);
-		guard_create(p, node, KIND_GUARD_BUDGET, object);
-	}
-
-	/* A pod that has ended or is ending can be evicted whatever its budget says. So can a pending one, which may still start,
-	 * unless its image was wrong and has been corrected since. */
-	const char *image = field_text(js_at(field(template, "template.spec.containers"), 0), "image");
-	const char *had = js_text(js_get(field(pod, "metadata.annotations"), IMAGE_NOTE));
-	bool is_stuck = field_is(pod, "status.phase", "Pending") && had && strcmp(had, image) != 0;
-	bool has_ended = field_is(pod, "status.phase", "Failed") ||
-			 field_is(pod, "status.phase", "Succeeded") ||
-			 *kube_metadata(pod, "deletionTimestamp");
-	if (guards_node(pod, id) && !has_ended && !is_stuck)
-		js_set_bool(p->names[KIND_GUARD_POD], name, true);
-	if (!pod) {
-		struct js *object = guard_object(template, name, id),
-			  *spec = js_copy(field(template, "template.spec"));
-		struct js *metadata = js_get(object, "metadata"), *given = js_get(metadata, "annotations");
-		struct js *annotations = given ? js_copy(given) : js_object();
-		js_set_text(annotations, IMAGE_NOTE, image);
-		js_set(metadata, "annotations", annotations);
-		js_set_text(spec, "nodeName", p->facts.nodes[node].name);
-		js_set(object, "spec", spec);
-		guard_create(p, node, KIND_GUARD_POD, object);
-	}
 }
 
 /* ---- removal ---- */
@@ -229,32 +172,49 @@ static void node_remove(struct pass *p, uint32_t node)
 
 /* ---- one node ---- */
 
+/* What placement and the CSI driver need to know of Kubernetes' node. Older daemons show and take none of it. */
+static void node_annotate(struct pass *p, uint32_t index)
+{
+	const struct js *node = js_at(p->nodes, index);
+	const struct node_plan *plan = &p->plans[index];
+	const struct js *kube = plan->is_gone ? NULL : js_get(p->kube[KIND_NODE], field_text(node, "name"));
+	const char *key = p->op->options.zone_label;
+	if (!js_get(node, "is_lost") || !plan->memory.was_in_kubernetes)
+		return;
+	struct js *body = js_object();
+	if (kube && key && !js_true(js_get(node, "zone_is_fixed"))) {
+		const char *zone = js_text(js_get(field(kube, "metadata.labels"), key));
+		if (!field_is(node, "zone", zone ? zone : ""))
+			js_set_text(body, "zone", zone ? zone : "");
+	}
+	if (kube && mark_is_outdated(kube) != js_true(js_get(node, "is_outdated")))
+		js_set_bool(body, "is_outdated", mark_is_outdated(kube));
+	if (plan->is_lost != p->facts.nodes[index].is_lost)
+		js_set_bool(body, "is_lost", plan->is_lost);
+	if (js_length(body))
+		p->op->has_news |= daemon_write(p->op, "PATCH",
+						pass_text(p, "/v1/nodes/%s", field_text(node, "id")), body);
+	else
+		js_free(body);
+}
+
 static void node_reconcile(struct pass *p, uint32_t index, struct js *states)
 {
 	const struct plan_node *node = &p->facts.nodes[index];
 	const struct node_plan *plan = &p->plans[index];
 	const char *id = field_text(js_at(p->nodes, index), "id");
 	const char *name = object_name(p, KIND_OXBOW_NODE, node->name, id);
-	const char *guard = pass_text(p, "oxbow-guard-%s", name),
-		   *template_name = p->op->options.guard_template;
-	const struct js *template =
-		template_name ? js_get(p->kube[KIND_GUARD_TEMPLATE], template_name) : NULL;
-	if (template_name && !template)
-		complain(p->op, template_name,
-			 "the PodTemplate for guards does not exist, so drains are not held back");
 
 	/* The next leader must know of a duty or a finished drain before either takes effect. */
-	bool is_stored = node_publish(p, index, name,
-				      field_text(js_get(p->kube[KIND_GUARD_POD], guard), "status.phase"));
+	bool is_stored = node_publish(p, index, name);
 	struct js *state = child_add(states, id);
 	js_set(state, "memory", memory_encode(&plan->memory));
 	if (plan->is_gone)
 		js_set_u64(state, "gone_since_ns", rt_now_exact_ns(p->op->rt) - node->gone_ns);
 
-	bool is_released =
-		plan->state == PLAN_DRAINED && (is_stored || !js_get(p->kube[KIND_GUARD_POD], guard));
-	if (template && node->is_in_kubernetes && !plan->is_gone && !is_released)
-		guard_keep(p, index, guard, template);
+	if (plan->is_guarded || (plan->state == PLAN_DRAINED && !is_stored && *guard_phase(p, name)))
+		guards_keep(p, index, name);
+	node_annotate(p, index);
 	if (is_stored && plan->duty != node->duty) {
 		struct js *body = js_object();
 		js_set_text(body, "duty", duty_name(plan->duty));

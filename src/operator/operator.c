@@ -30,6 +30,7 @@ static uint32_t pass_run(struct kube_operator *op)
 		p.notices = js_object();
 		p.plans = mem_alloc(p.facts.node_count * sizeof(*p.plans));
 		plan_nodes(&p.facts, p.plans);
+		forecasts_refresh(&p);
 		nodes_reconcile(&p);
 		pods_fail_over(&p);
 
@@ -53,7 +54,8 @@ static void term_end(struct kube_operator *op)
 	for (enum kind kind = 0; kind < KINDS; kind++)
 		cache_drop(&op->caches[kind]);
 	js_free(op->node_states);
-	op->node_states = NULL;
+	js_free(op->forecasts);
+	op->node_states = op->forecasts = NULL;
 }
 
 static void daemon_probe(struct kube_operator *op)

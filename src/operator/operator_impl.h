@@ -15,6 +15,7 @@
 #define GROUP	    "oxbow.storage"
 #define DRIVER	    "csi." GROUP
 #define GUARD_LABEL GROUP "/guard"
+#define MARKERS_MAX 16u
 #define TICK_NS	    (2 * NS_PER_S)
 
 struct operator_options {
@@ -24,6 +25,11 @@ struct operator_options {
 	const char *guard_template; /* a PodTemplate in the namespace; NULL: drains are not held back */
 	uint64_t fail_over_ns;	    /* 0: the pods of dead nodes are left to Kubernetes */
 	uint64_t remove_after_ns;   /* 0: deleted nodes are kept */
+	const char *zone_label;	    /* NULL: zones are left as they are */
+	bool replaces_cordoned;	    /* a bare cordon is a replacement, not a reboot */
+	const char *markers
+		[MARKERS_MAX]; /* KEY or KEY=VALUE, of taints, labels or annotations that mean a replacement */
+	uint32_t marker_count;
 };
 
 int operator_run(const struct operator_options *options);
@@ -74,6 +80,7 @@ struct kube_operator {
 	/* Kept between the passes of one term. */
 	uint64_t pass_term;
 	struct js *node_states; /* by node id */
+	struct js *forecasts;	/* the same */
 	struct js *notices;	/* the last event of each subject */
 };
 
@@ -148,6 +155,36 @@ struct js *memory_encode(const struct plan_memory *memory);
 const char *duty_name(enum plan_duty duty);
 /* Its claim if it has one, else its name. */
 const char *volume_label(const struct pass *p, uint32_t volume);
+
+/* ---- marks.c: `node` is a Kubernetes Node, or NULL ---- */
+
+/* For people: the first sign that its machine is going to be deleted. NULL: there is none. A person may overrule it, and
+ * `mark` is then PLAN_UNMARKED. */
+const char *mark_find(const struct operator_options *options, const struct js *node, enum plan_mark *mark);
+bool mark_is_outdated(const struct js *node);
+/* Its tool checks budgets before it marks a node, or marks more nodes than it drains. */
+bool mark_needs_two_guards(const struct js *node);
+
+/* ---- forecast.c ---- */
+
+/* What the daemon expects of a drain. The text lasts until the next pass. */
+struct forecast {
+	bool is_known;
+	bool lacks_pool;      /* a new node would help */
+	const char *obstacle; /* "": all its data can leave */
+};
+/* Asks again where the answer may have changed. Suspends. */
+void forecasts_refresh(struct pass *p);
+struct forecast forecast_of(const struct pass *p, uint32_t node);
+
+/* ---- guards.c ---- */
+
+/* Of the Oxbow node with this id, those that have not ended. */
+uint32_t guards_count(struct pass *p, const char *node_id);
+/* `name` is that of its OxbowNode. "": it has none. */
+const char *guard_phase(struct pass *p, const char *name);
+/* Creates or keeps them. Others are deleted when their kinds are pruned. */
+void guards_keep(struct pass *p, uint32_t node, const char *name);
 
 /* ---- objects.c ---- */
 

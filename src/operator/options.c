@@ -21,6 +21,11 @@ static const char usage[] =
 	"  --guard-template NAME      the PodTemplate of the pods that hold drains back [none]\n"
 	"  --pod-fail-over TIME       run a dead node's pods elsewhere after this time, at least 20s [off]\n"
 	"  --remove-nodes-after TIME  remove a node this long after Kubernetes deleted it, or off [5m]\n"
+	"  --replace-marker KEY[=VALUE]\n"
+	"                             a taint, label or annotation of nodes that are being replaced; "
+	"repeatable\n"
+	"  --replace-cordoned         move the replicas off every cordoned node, unless kured reboots it\n"
+	"  --zone-label KEY           the node label that names zones, or off [topology.kubernetes.io/zone]\n"
 	"  --kube-server URL, --kube-ca FILE, --kube-token-file FILE, --kube-namespace NAME\n"
 	"                             [those of the pod's service account]\n";
 
@@ -52,6 +57,16 @@ static const char *name_checked(const char *option, const char *name)
 	if (!*name || name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-.")])
 		refuse(option, "a Kubernetes name has only lower-case letters, digits, \"-\" and \".\"");
 	return name;
+}
+
+/* The key ends at one of `ends`, or with the text. */
+static const char *key_checked(const char *option, const char *text, const char *ends)
+{
+	size_t len_bytes = strcspn(text, ends);
+	if (!len_bytes ||
+	    strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_./") != len_bytes)
+		refuse(option, "a key has only letters, digits, \"-\", \"_\", \".\" and \"/\"");
+	return text;
 }
 
 static const char *environment(const char *name, const char *otherwise)
@@ -108,6 +123,9 @@ int operator_command(int argc, char **argv)
 					      {"guard-template", required_argument, NULL, 't'},
 					      {"pod-fail-over", required_argument, NULL, 'f'},
 					      {"remove-nodes-after", required_argument, NULL, 'r'},
+					      {"replace-marker", required_argument, NULL, 'm'},
+					      {"replace-cordoned", no_argument, NULL, 'c'},
+					      {"zone-label", required_argument, NULL, 'z'},
 					      {"kube-server", required_argument, NULL, 'S'},
 					      {"kube-ca", required_argument, NULL, 'C'},
 					      {"kube-token-file", required_argument, NULL, 'T'},
@@ -116,7 +134,8 @@ int operator_command(int argc, char **argv)
 					      {0}};
 	struct operator_options o = {.socket = environment("OXBOW_SOCKET", "/var/lib/oxbow/oxbow.sock"),
 				     .name = environment("POD_NAME", environment("NODE_NAME", "oxbow")),
-				     .remove_after_ns = 300 * NS_PER_S};
+				     .remove_after_ns = 300 * NS_PER_S,
+				     .zone_label = "topology.kubernetes.io/zone"};
 	bool is_guard = false;
 	for (int option; (option = getopt_long(argc, argv, "h", table, NULL)) != -1;) {
 		switch (option) {
@@ -136,6 +155,18 @@ int operator_command(int argc, char **argv)
 			break;
 		case 'r':
 			o.remove_after_ns = duration_or_off("--remove-nodes-after", optarg, NS_PER_S);
+			break;
+		case 'm':
+			if (o.marker_count == MARKERS_MAX)
+				refuse("--replace-marker", "it can be given at most 16 times");
+			o.markers[o.marker_count++] = key_checked("--replace-marker", optarg, "=");
+			break;
+		case 'c':
+			o.replaces_cordoned = true;
+			break;
+		case 'z':
+			o.zone_label =
+				strcmp(optarg, "off") == 0 ? NULL : key_checked("--zone-label", optarg, "");
 			break;
 		case 'S':
 			o.kube.server = optarg;

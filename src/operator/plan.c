@@ -4,8 +4,8 @@
 /* What the node's duty would be without the operator. A person who sets another one takes it over. */
 static enum plan_duty own_duty(const struct plan_node *n)
 {
-	return n->memory.duty_set != PLAN_SERVES && n->duty == n->memory.duty_set ? n->memory.duty_before
-										  : n->duty;
+	const bool is_operators = n->duty == n->memory.duty_set || n->duty == n->memory.duty_left;
+	return n->duty != PLAN_SERVES && is_operators ? n->memory.duty_before : n->duty;
 }
 
 static bool is_offline(const struct plan_node *n)
@@ -23,7 +23,7 @@ static bool has_replica_on(const struct plan_volume *v, uint32_t node, bool in_s
 
 static bool is_leaving(const struct node_plan *p)
 {
-	return p->state != PLAN_IN_SERVICE && p->state != PLAN_LAST_REPLICA;
+	return p->state != PLAN_IN_SERVICE && p->state != PLAN_LAST_REPLICA && p->state != PLAN_QUEUED;
 }
 
 static bool may_go_down(const struct plan_node *n, const struct node_plan *p)
@@ -44,6 +44,19 @@ static bool is_safe_without(const struct plan_facts *f, const struct node_plan *
 		staying += n->is_reachable && !may_go_down(n, &plans[other]);
 	}
 	return staying >= u64_max(v->min_in_sync, 1);
+}
+
+static void data_find(const struct plan_facts *f, struct node_plan *plans)
+{
+	for (const struct plan_volume *v = f->volumes; v < f->volumes + f->volume_count; v++) {
+		if (v->primary != PLAN_NONE)
+			plans[v->primary].has_data = true;
+		if (v->has_nfs_server)
+			plans[v->nfs_server].has_data = true;
+		for (uint32_t i = 0; i < v->replica_count; i++)
+			if (v->replicas[i].node != PLAN_NONE)
+				plans[v->replicas[i].node].has_data = true;
+	}
 }
 
 /* ---- deleted and replaced nodes ---- */
@@ -75,6 +88,7 @@ static void removal_plan(const struct plan_facts *f, uint32_t node, struct node_
 			p->volume = i;
 	bool is_empty = p->volume == PLAN_NONE && !n->has_local_volumes;
 	p->state = is_empty && is_offline(n) ? PLAN_REMOVABLE : PLAN_REMOVING;
+	p->is_lost = is_offline(n) && (n->gone_ns >= f->remove_after_ns || n->is_lost);
 }
 
 bool plan_discards_replica(const struct plan_facts *f, const struct node_plan *plans, uint32_t volume,
@@ -84,6 +98,67 @@ bool plan_discards_replica(const struct plan_facts *f, const struct node_plan *p
 	uint32_t node = v->replicas[replica].node;
 	return node != PLAN_NONE && plans[node].state == PLAN_REMOVING && is_offline(&f->nodes[node]) &&
 	       !v->replicas[replica].is_in_sync && v->is_served && is_safe_without(f, plans, v, node);
+}
+
+/* ---- nodes that are being replaced ---- */
+
+static bool is_marked(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
+{
+	return f->nodes[node].mark != PLAN_UNMARKED && !plans[node].is_gone;
+}
+
+static bool takes_replicas(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
+{
+	const struct plan_node *n = &f->nodes[node];
+	return n->has_pool && n->is_reachable && !n->is_cordoned && !plans[node].is_gone &&
+	       own_duty(n) == PLAN_SERVES;
+}
+
+/* If not, a queued node could fill the new nodes that the one whose turn it is needs, and no drain would ever end. */
+static bool all_marked_can_leave(const struct plan_facts *f, const struct node_plan *plans)
+{
+	uint32_t leaving = 0, taking = 0;
+	for (uint32_t i = 0; i < f->node_count; i++) {
+		leaving += is_marked(f, plans, i) && plans[i].has_data;
+		taking += takes_replicas(f, plans, i);
+	}
+	for (const struct plan_volume *v = f->volumes; v < f->volumes + f->volume_count; v++) {
+		uint32_t needed = 0;
+		for (uint32_t i = 0; i < v->replica_count; i++) {
+			uint32_t node = v->replicas[i].node;
+			needed += node != PLAN_NONE &&
+				  (is_marked(f, plans, node) || takes_replicas(f, plans, node));
+		}
+		if (needed > taking)
+			return false;
+	}
+	return leaving <= taking;
+}
+
+static void replacements_plan(const struct plan_facts *f, struct node_plan *plans)
+{
+	const bool all_can_leave = all_marked_can_leave(f, plans);
+	for (uint32_t i = 0; i < f->node_count; i++) {
+		const struct plan_node *n = &f->nodes[i];
+		if (!is_marked(f, plans, i) || (is_offline(n) && n->is_not_ready))
+			continue;
+		/* Its new replicas count as needed, so a node that has begun goes on. */
+		if (n->mark == PLAN_REPLACE_LATER && plans[i].has_data && !all_can_leave &&
+		    n->duty != PLAN_DRAINING)
+			plans[i].state = PLAN_QUEUED;
+		else
+			plans[i].state =
+				plans[i].has_data || n->duty != PLAN_DRAINING ? PLAN_EMPTYING : PLAN_DRAINED;
+	}
+}
+
+/* No marked node is drained while another could still receive its replicas. */
+static enum plan_duty marked_duty(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
+{
+	bool must_wait = plans[node].state == PLAN_QUEUED;
+	for (uint32_t i = 0; i < f->node_count; i++)
+		must_wait |= is_marked(f, plans, i) && f->nodes[i].duty == PLAN_SERVES;
+	return must_wait && f->nodes[node].duty != PLAN_DRAINING ? PLAN_CORDONED : PLAN_DRAINING;
 }
 
 /* ---- drains ---- */
@@ -117,7 +192,13 @@ static void leaving_plan(const struct plan_facts *f, struct node_plan *plans, ui
 	/* Only now is it known which nodes are left for its primaries. */
 	if (n->allows_outage)
 		verdict_ask(f, plans, node);
-	const bool is_prepared = p->verdict.is_known ? !p->verdict.is_unprepared : n->allows_outage;
+	bool is_prepared = p->verdict.is_known ? !p->verdict.is_unprepared : n->allows_outage;
+	for (uint32_t i = 0; is_prepared && !n->allows_outage && !is_offline(n) && i < f->volume_count; i++) {
+		if (f->volumes[i].has_nfs_server && f->volumes[i].nfs_server == node) {
+			is_prepared = false;
+			p->volume = i;
+		}
+	}
 	if (p->verdict.has_device && n->duty != PLAN_MAINTENANCE)
 		p->state = PLAN_DEVICE_ATTACHED;
 	else if ((is_prepared || n->memory.is_drained) &&
@@ -152,16 +233,26 @@ static void duty_plan(const struct plan_facts *f, struct node_plan *plans, uint3
 		p->duty = PLAN_DRAINING;
 	else if (p->is_gone) /* it may register again in a moment */
 		p->duty = n->duty;
+	else if (n->mark != PLAN_UNMARKED)
+		p->duty = marked_duty(f, plans, node);
 	else if (wants_maintenance && own != PLAN_DRAINING)
 		p->duty = PLAN_MAINTENANCE;
 
-	/* The memory holds one duty, so it must describe the node whether or not this change arrives. */
-	if (n->duty != own && n->duty != p->duty) {
-		p->duty = own;
-		return;
-	}
+	/* The memory must describe the node whether or not this change arrives. */
 	p->memory.duty_set = p->duty == own ? PLAN_SERVES : p->duty;
-	p->memory.duty_before = p->duty == own ? PLAN_SERVES : own;
+	p->memory.duty_left = n->duty == own || n->duty == p->duty ? PLAN_SERVES : n->duty;
+	p->memory.duty_before = p->duty == own && n->duty == own ? PLAN_SERVES : own;
+}
+
+/* Draining the last schedulable node evicts the operator, which could then not release the guard. */
+static bool needs_guard(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
+{
+	const struct plan_node *n = &f->nodes[node];
+	bool is_last = n->allows_outage && n->mark == PLAN_UNMARKED;
+	for (uint32_t i = 0; is_last && i < f->node_count; i++)
+		is_last = i == node || !f->nodes[i].is_in_kubernetes || f->nodes[i].is_cordoned;
+	return n->is_in_kubernetes && !plans[node].is_gone && plans[node].has_data &&
+	       plans[node].state != PLAN_DRAINED && !is_last;
 }
 
 /* ---- dead nodes ---- */
@@ -193,15 +284,21 @@ static void liveness_plan(const struct plan_facts *f, struct node_plan *plans)
 void plan_nodes(const struct plan_facts *f, struct node_plan *plans)
 {
 	for (uint32_t i = 0; i < f->node_count; i++) {
-		plans[i] = (struct node_plan){.volume = PLAN_NONE, .memory = f->nodes[i].memory};
+		plans[i] = (struct node_plan){.volume = PLAN_NONE,
+					      .has_data = f->nodes[i].has_local_volumes,
+					      .memory = f->nodes[i].memory};
+		assert(f->nodes[i].is_cordoned || f->nodes[i].mark == PLAN_UNMARKED);
 		removal_plan(f, i, &plans[i]);
 	}
+	data_find(f, plans);
+	replacements_plan(f, plans);
 
 	/* One at a time, so that two nodes never count on each other. */
 	for (unsigned rank = 0; rank < RANKS; rank++) {
 		for (uint32_t i = 0; i < f->node_count; i++) {
 			const struct plan_node *n = &f->nodes[i];
-			if (!n->is_cordoned || plans[i].is_gone || drain_rank(n) != rank)
+			if (!n->is_cordoned || plans[i].is_gone || plans[i].state != PLAN_IN_SERVICE ||
+			    drain_rank(n) != rank)
 				continue;
 			if (!n->allows_outage)
 				verdict_ask(f, plans, i);
@@ -214,6 +311,7 @@ void plan_nodes(const struct plan_facts *f, struct node_plan *plans)
 	for (uint32_t i = 0; i < f->node_count; i++) {
 		duty_plan(f, plans, i);
 		plans[i].memory.is_drained = plans[i].state == PLAN_DRAINED;
+		plans[i].is_guarded = needs_guard(f, plans, i);
 	}
 	liveness_plan(f, plans);
 }

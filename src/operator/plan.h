@@ -6,11 +6,16 @@
  *     facts, in this order                                               state            Oxbow's node
  *     its Kubernetes node has been deleted or replaced for long enough   REMOVING         is drained
  *       and it is offline, and no volume needs it                        REMOVABLE        is forgotten
+ *     it is queued for replacement, with more nodes than can leave now   QUEUED           is cordoned
+ *     it is marked for replacement, is not dead, and has data            EMPTYING         is drained, once all marked nodes are cordoned
+ *       and has none                                                     DRAINED          is drained
  *     it is not cordoned                                                 IN_SERVICE       is left as people set it
  *     the daemon's check says blocked or waiting                         LAST_REPLICA     is in maintenance, unless primaries must move to it
  *     the check names a ublk or NBD device                               DEVICE_ATTACHED  is left as people set it
- *     the check says unprepared, or gives no answer                      MOVING           is in maintenance
+ *     it is unprepared, the check gives no answer, or it serves NFS      MOVING           is in maintenance
  *     otherwise                                                          DRAINED          is in maintenance; only now may `kubectl drain` end
+ *
+ * A marked node that is dead cannot give its replicas away. It takes the last four rows, and is drained all the same.
  */
 #ifndef OXBOW_OPERATOR_PLAN_H
 #define OXBOW_OPERATOR_PLAN_H
@@ -28,9 +33,18 @@ enum plan_state {
 	PLAN_DEVICE_ATTACHED,
 	PLAN_MOVING,
 	PLAN_DRAINED,
+	PLAN_QUEUED,
+	PLAN_EMPTYING,
 	PLAN_REMOVING,
 	PLAN_REMOVABLE,
 	PLAN_STATES
+};
+
+/* Is the machine going to be deleted? */
+enum plan_mark {
+	PLAN_UNMARKED,
+	PLAN_REPLACE_LATER, /* its whole group is marked, and will be drained one by one */
+	PLAN_REPLACE
 };
 
 /* What the facts do not show. It is stored before the plan is carried out, and comes back with the next facts. All zero at first. */
@@ -39,6 +53,7 @@ struct plan_memory {
 	bool is_replaced;
 	bool is_drained;
 	enum plan_duty duty_set;    /* by the operator; PLAN_SERVES: none */
+	enum plan_duty duty_left;   /* that it had set before, until the change is seen */
 	enum plan_duty duty_before; /* and what it restores */
 };
 
@@ -46,11 +61,13 @@ struct plan_node {
 	const char *name; /* the same in Oxbow and Kubernetes; not unique while a node is being replaced */
 	enum plan_duty duty;
 	bool has_heartbeat, is_reachable;
-	bool has_local_volumes;
+	bool has_pool, has_local_volumes, is_lost;
 
 	bool is_in_kubernetes, is_cordoned;
-	bool allows_outage; /* a person accepts that draining it makes volumes unavailable */
-	uint64_t gone_ns;   /* for how long the plan has said is_gone */
+	bool is_not_ready;   /* Kubernetes says so */
+	enum plan_mark mark; /* a marked node counts as cordoned */
+	bool allows_outage;  /* a person accepts that draining it makes volumes unavailable */
+	uint64_t gone_ns;    /* for how long the plan has said is_gone */
 
 	uint64_t
 		kubelet_silent_ns; /* without a renewal of its Lease, while the API server answered throughout */
@@ -67,6 +84,8 @@ struct plan_replica {
 struct plan_volume {
 	uint32_t primary; /* an index, or PLAN_NONE */
 	bool is_served;
+	bool has_nfs_server;  /* that pods on other nodes may need */
+	uint32_t nfs_server;  /* its node */
 	bool enforces_lease;  /* on every node that could become its primary */
 	bool was_leased;      /* ever; a host that attached it without a lease cannot be fenced */
 	uint32_t min_in_sync; /* 0 is the same as 1 */
@@ -98,6 +117,9 @@ struct node_plan {
 	struct plan_verdict verdict; /* of a cordoned node */
 	enum plan_duty duty;
 	bool is_gone;  /* its Kubernetes node was deleted, or is another Oxbow node now */
+	bool is_lost;  /* gone and offline for so long that volumes which only it has may be deleted */
+	bool has_data; /* a replica in any state, a primary, a local volume or an NFS server */
+	bool is_guarded;
 	bool is_dead;  /* its pods are to run elsewhere */
 	bool is_alive; /* certainly: pods may be scheduled there again */
 	struct plan_memory memory;

@@ -79,6 +79,7 @@ static void world_start(uint32_t node_count, const char *volume)
 		w.nodes[i] = (struct plan_node){.name = names[i],
 						.has_heartbeat = true,
 						.is_reachable = true,
+						.has_pool = true,
 						.is_in_kubernetes = true,
 						.kubelet_renewed = true};
 	if (volume)
@@ -262,7 +263,142 @@ TEST(whatever_is_cordoned_and_whichever_change_is_lost_a_replica_stays_and_all_i
 	}
 }
 
+TEST(only_a_node_with_data_is_guarded_and_an_nfs_server_moves_before_its_drain_ends)
+{
+	world_start(4, "Po--");
+	w.nodes[2].has_local_volumes = true;
+	settle();
+	CHECK(w.plans[0].is_guarded && w.plans[1].is_guarded && w.plans[2].is_guarded &&
+	      !w.plans[3].is_guarded);
+	w.volumes[0].has_nfs_server = w.nodes[3].is_cordoned = true;
+	w.volumes[0].nfs_server = 3;
+	settle();
+	CHECK(w.plans[3].is_guarded && w.plans[3].state == PLAN_MOVING &&
+	      w.nodes[3].duty == PLAN_MAINTENANCE);
+	w.volumes[0].nfs_server = 2;
+	settle();
+	CHECK(!w.plans[3].is_guarded && w.plans[3].state == PLAN_DRAINED);
+}
+
+TEST(the_only_schedulable_node_is_not_guarded_if_its_outage_is_accepted)
+{
+	world_start(1, "P");
+	settle();
+	CHECK(w.plans[0].is_guarded);
+	w.nodes[0].allows_outage = true;
+	settle();
+	CHECK(!w.plans[0].is_guarded);
+}
+
+/* ---- nodes that are being replaced ---- */
+
+static void mark(uint32_t node, enum plan_mark mark)
+{
+	w.nodes[node].mark = mark;
+	w.nodes[node].is_cordoned = mark != PLAN_UNMARKED;
+}
+
+TEST(a_marked_node_is_guarded_until_it_is_empty_even_if_its_outage_is_accepted)
+{
+	world_start(4, "sPs-");
+	mark(0, PLAN_REPLACE);
+	w.nodes[0].allows_outage = true;
+	settle();
+	CHECK(w.plans[0].state == PLAN_EMPTYING && w.plans[0].is_guarded && w.nodes[0].duty == PLAN_DRAINING);
+	w.volumes[0].replicas[0].node = 3;
+	settle();
+	CHECK(w.plans[0].state == PLAN_DRAINED && !w.plans[0].is_guarded && w.plans[3].is_guarded);
+	mark(0, PLAN_UNMARKED);
+	settle();
+	CHECK(w.plans[0].state == PLAN_IN_SERVICE && w.nodes[0].duty == PLAN_SERVES);
+}
+
+TEST(a_marked_node_that_is_dead_holds_its_drain_only_with_a_last_replica)
+{
+	world_start(3, "oPs");
+	mark(0, PLAN_REPLACE);
+	daemon_stop(0);
+	settle();
+	CHECK(w.plans[0].is_guarded); /* only its storage pod is down */
+	w.nodes[0].is_not_ready = true;
+	settle();
+	CHECK(!w.plans[0].is_guarded && w.nodes[0].duty == PLAN_DRAINING);
+	volume_add("o--");
+	settle();
+	CHECK(w.plans[0].state == PLAN_LAST_REPLICA && w.plans[0].is_guarded);
+}
+
+TEST(a_queued_node_leaves_the_new_nodes_to_the_one_whose_turn_it_is)
+{
+	world_start(3, "Ps-");
+	mark(0, PLAN_REPLACE_LATER);
+	mark(1, PLAN_REPLACE_LATER);
+	settle();
+	CHECK(w.plans[0].state == PLAN_QUEUED && w.nodes[0].duty == PLAN_CORDONED && w.plans[0].is_guarded);
+	mark(1, PLAN_REPLACE);
+	settle();
+	CHECK(w.nodes[0].duty == PLAN_CORDONED && w.nodes[1].duty == PLAN_DRAINING);
+	w.facts.node_count = 4;
+	settle();
+	CHECK_EQ(w.nodes[0].duty, PLAN_DRAINING);
+}
+
+TEST(whatever_is_marked_and_whichever_change_is_lost_no_replica_can_move_to_a_marked_node_and_all_is_undone)
+{
+	uint64_t state = 1;
+	for (unsigned run = 0; run < 3000; run++) {
+		world_start(NODES, "Pss-");
+		volume_add("-sPs");
+		const enum plan_duty own = (enum plan_duty)(run % 2);
+		w.nodes[0].duty = own;
+		for (unsigned step = 0; step < 20; step++) {
+			state = state * 6364136223846793005u + 1442695040888963407u;
+			if (state >> 50 & 1) {
+				mark((uint32_t)(state >> 62), (enum plan_mark)((state >> 52 & 255) % 3));
+				w.nodes[state >> 62].is_cordoned |= state >> 51 & 1;
+			}
+			plan_nodes(&w.facts, w.plans);
+			for (unsigned i = 0; i < NODES; i++) {
+				const bool begins =
+					w.plans[i].duty == PLAN_DRAINING && w.nodes[i].duty != PLAN_DRAINING;
+				for (unsigned k = 0; k < NODES; k++)
+					CHECK(!begins || !w.nodes[k].mark || w.nodes[k].duty != PLAN_SERVES);
+				CHECK(!w.nodes[i].mark ||
+				      (w.plans[i].is_guarded && w.plans[i].duty != PLAN_SERVES));
+			}
+			pass((uint32_t)(state >> 40));
+		}
+		for (unsigned i = 0; i < NODES; i++)
+			mark(i, PLAN_UNMARKED);
+		settle();
+		for (unsigned i = 0; i < NODES; i++)
+			CHECK_EQ(w.nodes[i].duty, i ? PLAN_SERVES : own);
+	}
+}
+
 /* ---- deleted nodes ---- */
+
+TEST(a_node_is_lost_only_while_it_is_deleted_and_offline_and_after_the_whole_wait)
+{
+	world_start(2, "s-");
+	mark(0, PLAN_REPLACE);
+	settle();
+	daemon_stop(0);
+	mark(0, PLAN_UNMARKED);
+	w.nodes[0].is_in_kubernetes = false;
+	settle();
+	CHECK(w.plans[0].state == PLAN_REMOVING && !w.plans[0].is_lost);
+	w.nodes[0].gone_ns = w.facts.remove_after_ns;
+	settle();
+	CHECK(w.plans[0].is_lost);
+	w.nodes[0].is_reachable = true;
+	settle();
+	CHECK(!w.plans[0].is_lost);
+	daemon_stop(0);
+	w.nodes[0].is_in_kubernetes = w.nodes[0].is_lost = true;
+	settle();
+	CHECK(!w.plans[0].is_lost);
+}
 
 TEST(a_deleted_node_loses_its_replicas_but_never_a_last_one)
 {

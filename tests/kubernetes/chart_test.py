@@ -34,6 +34,7 @@ EVERYTHING = {
         {"name": "ssd", "disk": "/dev/disk/by-id/nvme-A:1", "nodes": ["n1"]},
         {"name": "ssd", "disk": "/dev/sdb", "nodes": ["n2"]},
         {"name": "bulk", "folder": "/mnt/bulk/", "size": "1.5 TiB"},
+        {"name": "nvme", "blankDisks": "/dev/disk/by-id/nvme-B*", "minSize": "100Gi", "nodeSelector": {"fast": True, "rack": 1}},
     ],
     "nodeSelector": {"storage": True},
     "tolerations": [{"key": "dedicated", "operator": "Exists"}],
@@ -46,6 +47,7 @@ EVERYTHING = {
         }
     },
     "network": {"cidr": "fd00:1::/64", "port": 4421, "tls": True},
+    "replacement": {"onCordon": True, "markers": ["example.com/retire=soon"]},
     "podFailOver": False,
     "drainProtection": False,
     "storageClass": {"name": "fast", "isDefault": True, "replicas": 2, "parameters": {"iops": 5000000}},
@@ -121,6 +123,8 @@ def wrong_values_are_refused_by_name():
         ({"pools": [{"name": "a", "folder": "/dev/sdb"}]}, "write `disk:`"),
         ({"pools": [{"name": "a"}, {"name": "a", "nodes": ["n1"]}]}, "Two pools named a"),
         ({"pools": [{"name": "a", "disk": "/dev/sdb"}, {"name": "b", "disk": "/dev/sdb"}]}, "the same disk"),
+        ({"pools": [{"name": "a", "blankDisks": "/dev/sd*"}]}, "blankDisks"),
+        ({"pools": [{"name": "a", "minSize": "1Ti"}]}, "minSize needs blankDisks"),
         ({"zones": {"a": ["n1"], "b": ["n1"]}}, "n1 is listed twice"),
     ):
         helm("template", CHART, IMAGE, values=values, refusal=said)
@@ -150,14 +154,16 @@ def values_reach_the_containers_as_people_write_them():
     node = objects["DaemonSet", "oxbow-node"]
     daemon = containers(node)["daemon"]
     variables = {v["name"]: v.get("value") for v in daemon["env"]}
+    config = objects["ConfigMap", "oxbow-node"]["data"]
     expect(
-        [line.split() for line in variables["OXBOW_POOLS"].splitlines()]
-        == [["ssd", "/dev/disk/by-id/nvme-A:1", "-", "n1"], ["ssd", "/dev/sdb", "-", "n2"], ["bulk", "/mnt/bulk/bulk.pool", "1.5TiB"]],
-        f"pools: {variables}",
+        config["pools"].splitlines() == ["ssd /dev/disk/by-id/nvme-A:1 - n1 -", "ssd /dev/sdb - n2 -", "bulk /mnt/bulk/bulk.pool 1.5TiB - -",
+                                         "nvme /dev/disk/by-id/nvme-B* +100Gi - fast=true,rack=1"],
+        f"pools: {config}",
     )
     expect(
-        variables["OXBOW_ZONES"].split() == ["rack-1", "n1,n2"] and variables["OXBOW_NETWORK"] == "fd00:1::/64",
-        f"zones and network: {variables}",
+        (config["zones"], config["zone-label"], variables["OXBOW_NETWORK"], variables["OXBOW_FOLDERS"])
+        == ("rack-1 n1,n2\n", "", "fd00:1::/64", "/var/lib/oxbow /mnt/bulk"),
+        f"zones, network and folders: {config}, {variables}",
     )
     expect(
         daemon["image"] == "registry.example.com:5000/oxbow:20260101" and "--cluster-tls=on" in daemon["args"],
@@ -187,6 +193,26 @@ def values_reach_the_containers_as_people_write_them():
     ):
         expect(objects["PrometheusRule", "oxbow"]["spec"] == yaml.safe_load(alerts), "the alerts arrive whole")
         expect(objects["ConfigMap", "oxbow-dashboard"]["data"]["oxbow.json"] == dashboard.read(), "and the dashboard")
+
+
+def disks_and_zones_change_no_pod_and_no_pod_is_in_an_autoscalers_way():
+    def pods(values):
+        objects = rendered(values=values)
+        return {name: o.get("spec", o)["template"] for (kind, name), o in objects.items() if kind in ("DaemonSet", "Deployment", "PodTemplate")}
+
+    def tolerates(name, key):
+        return any(t.get("key", key) == key and t.get("effect") != "NoExecute" for t in before[name]["spec"]["tolerations"])
+
+    disks = [{"name": "ssd", "disk": "/dev/sdb", "nodeSelector": {"type": kind}} for kind in ("a", "b")]
+    before = pods({"zones": {"a": ["n1"]}})
+    expect(before == pods({"zones": {"a": ["n1"], "b": ["n2"]}, "pools": disks}), "a pod would be replaced")
+    expect(not tolerates("oxbow-controller", "node.kubernetes.io/unschedulable"), "a controller may return to a cordoned node")
+    expect(before["oxbow-controller"]["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "true", "it is not evicted")
+    expect(all(tolerates("oxbow-node", key) for key in ("karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler")), "the daemon is evicted")
+    before = pods({"tolerations": [{"operator": "Exists"}]})
+    expect(not tolerates("oxbow-guard", "karpenter.sh/disrupted"), "Karpenter would not wait for the guard")
+    # As `helm upgrade --reuse-values` gives them from a release without these keys.
+    expect("--zone-label=topology.kubernetes.io/zone" in str(pods({"zoneLabel": None, "replacement": None})), "the label is not read")
 
 
 def the_programs_know_every_option_that_the_chart_gives_them():
@@ -385,6 +411,7 @@ TESTS = (
     the_chart_passes_lint_and_has_the_projects_version,
     wrong_values_are_refused_by_name,
     values_reach_the_containers_as_people_write_them,
+    disks_and_zones_change_no_pod_and_no_pod_is_in_an_autoscalers_way,
     a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone,
     the_programs_know_every_option_that_the_chart_gives_them,
     a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_upgrade_and_reinstall,

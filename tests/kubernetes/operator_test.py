@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The operator against a real API server: status objects, events, drains, and nodes that die or are deleted.
+"""The operator against a real API server: status objects, events, drains, zones, and nodes that die, or are replaced or deleted.
 
     tests/kubernetes/operator_test.py [NAME ...]
 """
@@ -106,10 +106,10 @@ def kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease()
         quota = "/api/v1/namespaces/oxbow/resourcequotas"
         SERVER.call("POST", quota, {"metadata": {"name": "none"}, "spec": {"hard": {"pods": "0"}}})
         w.patch(f"{quota}/none/status", {"status": {"hard": {"pods": "0"}, "used": {"pods": "3"}}})
-        SERVER.kubectl("delete", "pod", "-n", "oxbow", "oxbow-guard-n1", "--wait=false")
-        wait(lambda: "OxbowGuardFailed" in w.events("n1"), "an event of the refused guard")
+        SERVER.kubectl("delete", "pod", "-n", "oxbow", "oxbow-guard-n0", "--wait=false")
+        wait(lambda: "OxbowGuardFailed" in w.events("n0"), "an event of the refused guard")
         SERVER.call("DELETE", f"{quota}/none")
-        wait(lambda: len(w.guards()) == 3, "the guard, created again")
+        wait(lambda: w.guards() == ["n0"], "the guard, created again, on the only node with data")
         SERVER.kubectl("delete", "podtemplate", "-n", "oxbow", "oxbow-guard")
         wait(lambda: not w.items("/api/v1/namespaces/oxbow/pods") and not w.items("/apis/policy/v1/namespaces/oxbow/poddisruptionbudgets"),
              "no guard after uninstalling")
@@ -226,6 +226,7 @@ def a_deleted_node_is_removed_only_when_no_volume_needs_it():
         wait(lambda: w.volume("three")["replicas"] == "2/2", "its replica of the other volume removed")
         w.wait_node("n2", state="Removing")
         renewals_pass(w, 3)
+        wait(lambda: [n["name"] for n in n0.api.call("GET", "/v1/nodes")["nodes"] if n["is_lost"]] == ["n2"], "n2 marked as lost")
         expect("gone/one" in w.oxbow_nodes()["n2"]["reason"] and w.guards() == ["n0", "n1"], f"{w.oxbow_nodes()}, {w.guards()}")
 
         n2.start()
@@ -264,8 +265,109 @@ def a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas():
             expect(duties(n0) == ["serves"] * 3, f"{duties(n0)}")
 
 
+def each_tools_mark_begins_a_replacement_that_can_be_called_off_and_a_reboot_is_none():
+    outdated, eks = "node.cluster.x-k8s.io/outdated-revision", "eks.amazonaws.com/nodegroup"
+    with world(SERVER, "marks") as w:
+        w.claim_make("db", "p0,p1,p2")
+        w.nodes[0].oxbow("volume", "set", "marks/db", "--replicas", "3")
+        for state, how in (
+                ("ReplacementBlocked", {"taints": ["ToBeDeletedByClusterAutoscaler=1700000000"]}),
+                ("Drained", {"taints": [outdated], "is_cordoned": True, "annotations": {"weave.works/kured-reboot-in-progress": "now"}}),
+                ("ReplacementBlocked", {"taints": [outdated], "is_cordoned": True}),
+                ("InService", {"taints": [outdated], "labels": {"example.com/retire": "later"}}),
+                ("ReplacementBlocked", {"labels": {"example.com/retire": "now"}}),
+                ("Drained", {"is_cordoned": True, "labels": {eks: "workers"}}),
+                ("ReplacementBlocked", {"annotations": {"oxbow.storage/replace": "true"}}),
+                ("Drained", {"taints": ["karpenter.sh/disrupted"], "annotations": {"oxbow.storage/replace": "false"}}),
+                ("InService", {})):
+            old = w.server.call("GET", "/api/v1/nodes/n2")["metadata"]
+            changes = {kind: {**dict.fromkeys(old.get(kind, {})), **how.get(kind, {})} for kind in ("labels", "annotations")}
+            w.node_set("n2", **{**how, **changes})
+            w.wait_node("n2", state=state, duty={"ReplacementBlocked": "draining", "Drained": "maintenance", "InService": "serves"}[state])
+            wait(lambda state=state: ("n2" in w.guards()) == (state != "Drained"), f"the guard of a node that is {state}")
+        expect(w.replica_nodes("db") == ["n0", "n1", "n2"], f"{w.replica_nodes('db')}")
+
+
+def karpenter_may_choose_a_node_with_data_and_its_drain_waits_for_a_new_node_to_have_the_replicas():
+    with world(SERVER, "karpenter") as w:
+        n0, _, n2 = w.nodes
+        w.node_set("n2", labels={"karpenter.sh/nodepool": "default"})
+        w.claim_make("db", "p2,p0,p1")
+        n0.oxbow("volume", "set", "karpenter/db", "--replicas", "3")
+        expect(qemu_io(n2, "pvc-karpenter-db", "write -P 5 0 1M"), "cannot write")
+        wait(lambda: (w.evictions_allowed("n0"), w.evictions_allowed("n2")) == (0, 1), "a budget that passes Karpenter's check")
+        expect("podAntiAffinity" in w.oxbow_pods()["oxbow-guard-n2"]["spec"]["affinity"], "Karpenter would start no new node")
+
+        w.node_set("n2", taints=["karpenter.sh/disrupted"])
+        w.wait_node("n2", state="ReplacementBlocked")
+        reason = w.oxbow_nodes()["n2"]["reason"]
+        expect("karpenter/db cannot leave it: no pool can take" in reason and "Add a node" in reason, reason)
+        wait(lambda: not w.evict_all("n2") and "oxbow-spare-n2" in w.oxbow_pods(), "a pod that asks for a node")
+        renewals_pass(w, 2)
+        expect(not w.evict_all("n2") and not w.evict_all("n2") and "OxbowReplacementBlocked" in w.events("n2"), "the drain is not held")
+
+        n3 = w.node_add()
+        wait(lambda: w.evict_all("n2"), "the end of the drain")
+        replicas = [(r["node"], r["state"]) for r in n0.api.call("GET", "/v1/volumes/pvc-karpenter-db")["status"]["replicas"]]
+        expect(sorted(replicas) == [(name, "in-sync") for name in ("n0", "n1", "n3")], f"{replicas}")
+        n2.kill()
+        w.kubelets.remove("n2")
+        SERVER.kubectl("delete", "node", "n2")
+        wait(lambda: sorted(w.oxbow_nodes()) == w.guards() == ["n0", "n1", "n3"] and "oxbow-spare-n2" not in w.oxbow_pods(), "n2 removed")
+        expect(qemu_io(n3, "pvc-karpenter-db", "read -P 5 0 1M"), "its data is lost")
+
+
+def eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains():
+    with world(SERVER, "eks") as w:
+        for name in ("n1", "n2"):
+            w.node_set(name, labels={"eks.amazonaws.com/nodegroup": "workers"})
+        w.claim_make("db", "p1,p2")
+        w.nodes[0].oxbow("volume", "set", "eks/db", "--replicas", "2")
+        wait(lambda: w.evictions_allowed("n1") == w.evictions_allowed("n2") == 1 and
+             all("cluster-autoscaler.kubernetes.io/safe-to-evict" in p["metadata"]["annotations"] for p in w.oxbow_pods().values()) and
+             [p["status"]["phase"] for p in w.oxbow_pods().values()] == ["Running"] * 4, "two guards on each, which say that the data can move")
+        w.node_set("n0", is_cordoned=True)  # it joins after both are marked
+        w.wait_node("n0", duty="maintenance")
+        w.node_set("n1", taints=["eks.amazonaws.com/nodegroup=unschedulable"])
+        w.node_set("n2", labels={"node.kubernetes.io/exclude-from-external-load-balancers": "true"}, is_cordoned=True)
+        w.node_set("n0")
+        for name in ("n1", "n2"):
+            w.wait_node(name, state="ReplacementQueued", duty="cordoned")
+        expect(w.drain("n2").wait(LIMIT_S) == 0, w.log("drain-n2"))
+        wait(lambda: w.replica_nodes("db") == ["n0", "n1"], "the replica of n2 on the new node")
+        w.wait_node("n1", state="ReplacementQueued")
+
+
+def zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_without_a_gap():
+    with world(SERVER, "zones") as w:
+        n0, _, n2 = w.nodes
+        for name, zone in (("n0", "a"), ("n1", "a"), ("n2", "b")):
+            w.node_set(name, labels={"topology.kubernetes.io/zone": zone}, taints=["node.cluster.x-k8s.io/outdated-revision"] * (name == "n0"))
+        w.wait_node("n2", zone="b")
+        n2.stop()
+        n2.start()
+        nodes = n2.api.call("GET", "/v1/nodes")["nodes"]
+        expect(sorted((n["zone"], n["is_outdated"]) for n in nodes) == [("a", False), ("a", True), ("b", False)] and not w.oxbow_pods(), f"{nodes}")
+        wait(lambda: all(n["health"] == "healthy" for n in n0.api.call("GET", "/v1/health/cluster")["nodes"]), "n2 back")
+        for i in range(3):
+            n0.api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": MIB, "replicas": 2, "locality": "none"})
+        places = {tuple(sorted(c["node"] for c in v["mirror"]["copies"])) for v in n0.api.volumes()}
+        expect(places == {("n1", "n2")}, f"replicas on {places}")
+        wait(lambda: {"n1", "n2"} <= set(w.guards()), "guards on the nodes with replicas")
+
+        def are_new():
+            pods = [p for p in w.oxbow_pods().values() if p["spec"]["nodeName"] == "n1"]
+            expect(any(p["status"]["phase"] == "Running" for p in pods), "n1 has no running guard")
+            return [(p["metadata"]["name"], p["spec"]["terminationGracePeriodSeconds"]) for p in pods] == [("oxbow-guard-n1", 2)]
+        w.patch("/api/v1/namespaces/oxbow/podtemplates/oxbow-guard", {"template": {"spec": {"terminationGracePeriodSeconds": 2}}})
+        wait(are_new, "a guard from the new template")
+        w.node_set("n2", labels={"topology.kubernetes.io/zone": None})
+        w.wait_node("n2", zone="")
+
+
 def wrong_options_are_named():
     for option, words in (("--pod-fail-over=5s", "--pod-fail-over"), ("--remove-nodes-after=soon", "soon"),
+                          ("--replace-marker==x", "--replace-marker"), ("--zone-label=a=b", "--zone-label"),
                           ("--guard-template=a/b", "--guard-template"), ("--kube-server=http://127.0.0.1:1", "https://")):
         done = subprocess.run([operator_world.OXBOW_CSI, "--operator", option], capture_output=True, text=True, check=False, env={})
         expect(done.returncode == 2 and words in done.stderr, f"{option}: {done.returncode}, {done.stderr}")
@@ -276,7 +378,11 @@ TESTS = [wrong_options_are_named, kubectl_shows_health_and_events_and_an_idle_op
          of_two_nodes_drained_at_once_that_share_a_volume_one_waits,
          the_pods_of_a_dead_node_are_fenced_and_deleted_although_the_leader_died_with_it,
          neither_a_stopped_storage_pod_nor_an_outage_of_the_api_server_moves_a_pod,
-         a_deleted_node_is_removed_only_when_no_volume_needs_it, a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas]
+         a_deleted_node_is_removed_only_when_no_volume_needs_it, a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas,
+         each_tools_mark_begins_a_replacement_that_can_be_called_off_and_a_reboot_is_none,
+         karpenter_may_choose_a_node_with_data_and_its_drain_waits_for_a_new_node_to_have_the_replicas,
+         eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains,
+         zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_without_a_gap]
 
 if __name__ == "__main__":
     with operator_world.control_plane() as SERVER:

@@ -13,7 +13,7 @@ import threading
 
 import harness
 from cluster import cluster_test, manager_test
-from harness import MIB, ROOT, wait_until
+from harness import GIB, MIB, ROOT, wait_until
 from kubernetes import apiserver
 
 OXBOW_CSI = os.path.join(os.path.dirname(harness.OXBOWD), "oxbow-csi")
@@ -95,7 +95,7 @@ class World:
             self.patch(f"{NODE_LEASES}/{name}", {"spec": {"renewTime": now}})
         for pod in self.items("/api/v1/pods"):
             path = "/api/v1/namespaces/{namespace}/pods/{name}".format(**pod["metadata"])
-            if pod["spec"]["nodeName"] not in self.kubelets:
+            if pod["spec"].get("nodeName") not in self.kubelets:
                 continue
             if "deletionTimestamp" in pod["metadata"]:
                 self.server.call("DELETE", path, {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}})
@@ -122,7 +122,7 @@ class World:
     def operator_start(self, node):
         self.operators[node.name] = self.stack.enter_context(process(
             f"{self.directory}/operator-{node.name}.log", OXBOW_CSI, "--operator", f"--socket={node.socket}",
-            "--guard-template=oxbow-guard", f"--pod-fail-over={FAIL_OVER_S}s", "--remove-nodes-after=3s",
+            "--guard-template=oxbow-guard", f"--pod-fail-over={FAIL_OVER_S}s", "--remove-nodes-after=3s", "--replace-marker=example.com/retire=now",
             *self.server.flags("oxbow", self.server.token_file),
             env={**os.environ, "POD_NAME": node.name}))
 
@@ -145,7 +145,41 @@ class World:
         self.patch(f"/api/v1/persistentvolumes/{pv}/status", {"status": {"phase": "Bound"}})
         self.patch(f"{claims}/{name}/status", {"status": {"phase": "Bound"}})
         wait(lambda: self.volume(name).get("health") == "healthy", f"a healthy OxbowVolume for {name}")
+        wait(lambda: {f"n{pool[1]}" for pool in pools.split(",")} <= set(self.guards()), f"guards beside the replicas of {name}")
         return volume_id
+
+    def node_add(self):
+        node = self.stack.enter_context(harness.running(node_make(self.server, self.namespace, self.directory, len(self.nodes))))
+        self.node_register(node.name)
+        node.pool_make(GIB)
+        self.nodes = [*self.nodes, node]
+        return node
+
+    def node_set(self, name, labels=None, annotations=None, taints=(), is_cordoned=False):
+        """Labels and annotations are merged, and None removes one. A taint is KEY or KEY=VALUE."""
+        taints = [{"key": t.partition("=")[0], "value": t.partition("=")[2], "effect": "NoSchedule"} for t in taints]
+        self.patch(f"/api/v1/nodes/{name}", {"metadata": {"labels": labels or {}, "annotations": annotations or {}},
+                                             "spec": {"taints": taints, "unschedulable": is_cordoned}})
+
+    def oxbow_pods(self):
+        return {p["metadata"]["name"]: p for p in self.items("/api/v1/namespaces/oxbow/pods")}
+
+    def evictions_allowed(self, node):
+        budgets = self.items(f"/apis/policy/v1/namespaces/oxbow/poddisruptionbudgets?fieldSelector=metadata.name%3Doxbow-guard-{node}")
+        return budgets[0]["status"]["disruptionsAllowed"] if budgets else None
+
+    def evict_all(self, node):
+        """One round of a drain that does not cordon. True if the node has no pods left."""
+        names = [name for name, pod in self.oxbow_pods().items() if pod["spec"].get("nodeName") == node]
+        for name in names:
+            with contextlib.suppress(apiserver.Refused):
+                self.server.call("POST", f"/api/v1/namespaces/oxbow/pods/{name}/eviction",
+                                 {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+        return not names
+
+    def replica_nodes(self, claim):
+        statuses = (o["status"] for o in self.items(f"{GROUP}/oxbowreplicas"))
+        return sorted(s["node"] for s in statuses if s.get("claim") == f"{self.namespace}/{claim}")
 
     def volume(self, claim):
         statuses = (o["status"] for o in self.items(f"{GROUP}/oxbowvolumes"))
@@ -209,7 +243,7 @@ def world(server, namespace):
                 w.operator_start(nodes[0])
                 wait(lambda: w.leader() == "n0", "a leader")
                 w.operator_start(nodes[1])
-                wait(lambda: w.guards() == ["n0", "n1", "n2"], "a guard on each node")
+                wait(lambda: len(w.oxbow_nodes()) == 3, "an object for each node")
                 yield w
         except Exception:
             for name in w.operators:

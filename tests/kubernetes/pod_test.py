@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What the storage pod runs, without Kubernetes: oxbow-pod, the pools and the key that it gives the daemon, and the startup probe.
+"""What the storage pod runs, without a kubelet: oxbow-pod, oxbow-setup, the pools and the key that it gives the daemon, and the startup probe.
 
     tests/kubernetes/pod_test.py [NAME ...]
 
@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -21,6 +22,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from cluster import cluster_test, mirror_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
+from kubernetes import apiserver  # noqa: E402
 
 POD = os.path.join(harness.ROOT, "deploy/image/oxbow-pod")
 KERNEL = {
@@ -39,8 +41,15 @@ def write(path, text):
     return path
 
 
-def environment(directory, kernel=None, **variables):
+def configure(directory, name, text):
+    """At once, as the kubelet changes a ConfigMap's files."""
+    os.rename(write(f"{directory}/config/new", text), f"{directory}/config/{name}")
+
+
+def environment(directory, kernel=None, pools="", zones="", **variables):
     """`kernel` changes files of KERNEL; None removes one. Its modprobe loads nothing."""
+    configure(directory, "pools", pools)
+    configure(directory, "zones", zones)
     for path, text in {**KERNEL, **(kernel or {})}.items():
         if text is not None:
             write(f"{directory}/kernel/{path}", text)
@@ -49,6 +58,9 @@ def environment(directory, kernel=None, **variables):
         "PATH": f"{directory}/bin:{os.path.dirname(harness.OXBOWD)}:{os.environ['PATH']}:/usr/sbin",
         "OXBOW_ROOT": f"{directory}/kernel",
         "OXBOW_SOCKET": f"{directory}/data/oxbow.sock",
+        "OXBOW_CONFIG": f"{directory}/config",
+        "OXBOW_FOLDERS": directory,
+        "OXBOW_POLL": "0.1",
         "NODE_NAME": "node-a",
         "NODE_IP": "127.0.0.1",
         "OXBOW_PORT": str(harness.free_port()),
@@ -80,7 +92,8 @@ class Container(harness.Daemon):
             )
 
     def kill(self):
-        os.killpg(self.process.pid, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
 
     def daemon_pid(self):
@@ -113,12 +126,12 @@ def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
 
 def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
     with harness.scratch_dir() as directory:
-        pools = f"all {directory}/all.pool 64Mi \nshare {directory}/share.pool 1% node-b,node-a\n"
-        pools += f"other {directory}/other.pool 64Mi node-aa,node-b\n"
+        pools = f"all {directory}/all.pool 64Mi - -\nshare {directory}/share.pool 1% node-b,node-a -\n"
+        pools += f"other {directory}/other.pool 64Mi node-aa,node-b -\n"
         container = Container(
             directory,
-            OXBOW_POOLS=pools,
-            OXBOW_ZONES="rack-1 node-b\nrack-2 node-c,node-a\n",
+            pools=pools,
+            zones="rack-1 node-b\nrack-2 node-c,node-a\n",
             NODE_IP="127.0.0.9",
             OXBOW_NETWORK="127.0.0.0/8",
         )
@@ -185,7 +198,7 @@ def a_disk_that_holds_something_is_named_by_the_probe_and_left_alone():
 
         before = contents()
         container = Container(
-            directory, OXBOW_POOLS="".join(f"{name} {directory}/{name} - \n" for name in ("ext4", "raw", "blank", "missing"))
+            directory, pools="".join(f"{name} {directory}/{name} - - -\n" for name in ("ext4", "raw", "blank", "missing"))
         )
         container.process = container.spawn()
         try:
@@ -201,8 +214,89 @@ def a_disk_that_holds_something_is_named_by_the_probe_and_left_alone():
             )
             wait_until(lambda: [pool["name"] for pool in container.api.pools()] == ["blank"], "a pool on the blank disk alone")
             expect(contents() == before and not os.path.exists(f"{directory}/missing"), "nothing else was written")
+            configure(directory, "pools", f"blank {directory}/blank - - -")
+            wait_until(lambda: container.process.poll() == 0, "the container's end, once the list is corrected", every_s=0.1)
         finally:
             container.kill()
+
+
+def disk_plug(directory, name, size_mib=32, device="pci0/nvme/nvme0", files=None, content=b""):
+    """A file under the fake root, which its sysfs describes as a disk."""
+    root = f"{directory}/kernel"
+    for path, text in {"size": str(size_mib * 2048), "ro": "0", "removable": "0"}.items():
+        write(f"{root}/sys/block/{name}/{path}", text)
+    if device:
+        os.makedirs(f"{root}/sys/devices/{name}/{device}")
+        os.symlink(f"{root}/sys/devices/{name}/{device}", f"{root}/sys/block/{name}/device")
+    for path, text in (files or {}).items():
+        write(f"{root}/sys/block/{name}/{path}", text)
+    os.makedirs(f"{root}/dev/disk/by-id", exist_ok=True)
+    with open(f"{root}/dev/{name}", "wb") as disk:
+        disk.write(content)
+        disk.truncate(size_mib * MIB)
+    os.symlink(f"../../{name}", f"{root}/dev/disk/by-id/id-{name}")
+
+
+def pool_files(container):
+    return sorted(os.path.basename(pool["path"]) for pool in container.api.pools())
+
+
+def a_pattern_takes_only_unused_local_disks_and_changes_need_no_restart():
+    with harness.scratch_dir() as directory, harness.running(Container(directory, zones="rack-1 node-a")) as container:
+        pid = container.daemon_pid()
+        refused = {"small": {"size_mib": 24}, "virtual": {"device": None}, "iscsi": {"device": "host2/session1/target2"},
+                   "fabric": {"files": {"device/nvme1/transport": "tcp"}}, "own": {"files": {"device/model": "Oxbow volume"}},
+                   "held": {"files": {"holders/dm-0": ""}}, "parted": {"files": {"parted1/partition": "1"}},
+                   "stick": {"files": {"removable": "1"}}, "data": {"content": b"somebody's"}}
+        for name, how in refused.items():
+            disk_plug(directory, name, **how)
+        disk_plug(directory, "zero", files={"device/transport": "pcie"})
+        disks = ["cksum", *(f"{directory}/kernel/dev/{name}" for name in refused)]
+        before = subprocess.check_output(disks)
+        with harness.scratch_dir() as unmounted:
+            configure(directory, "pools", f"early {unmounted}/early.pool 32Mi - -\nssd /dev/disk/by-id/id-* +32Mi - -")
+            wait_until(lambda: "id-zero" in pool_files(container), "a pool on the last disk", every_s=0.1)
+            expect(pool_files(container) == ["id-zero"] and subprocess.check_output(disks) == before, f"{pool_files(container)}")
+
+        # Neither a disk that was refused nor one that was exported is taken later.
+        os.truncate(f"{directory}/kernel/dev/data", 0)
+        os.truncate(f"{directory}/kernel/dev/data", 32 * MIB)
+        container.oxbow("pool", "export", container.api.pools()[0]["name"])
+        disk_plug(directory, "zulu")
+        configure(directory, "zones", "rack-2 node-a")
+        wait_until(lambda: "id-zulu" in pool_files(container), "a pool on the disk that was plugged in", every_s=0.1)
+        wait_until(lambda: container.api.call("GET", "/v1/nodes")["nodes"][0]["zone"] == "rack-2", "the new zone", every_s=0.1)
+        expect(pool_files(container) == ["id-zulu"] and container.daemon_pid() == pid, f"{pool_files(container)}")
+
+
+def a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_event():
+    with harness.scratch_dir() as directory, apiserver.apiserver_running() as api:
+        api.namespace("oxbow")
+        chart = subprocess.check_output([f"{apiserver.PROGRAMS}/helm", "template", "oxbow", f"{harness.ROOT}/deploy/helm/oxbow", "--namespace=oxbow",
+                                         "--set=image.repository=oxbow", "--kube-version=1.34.0", "--show-only=templates/rbac.yaml"], text=True)
+        api.kubectl("apply", "-f-", stdin=chart)
+        flags = dict(zip(*[iter(" ".join(api.flags("oxbow", api.token("oxbow", "oxbow-node"))).replace("=", " ").split())] * 2))
+        account = f"{directory}/kernel/var/run/secrets/kubernetes.io/serviceaccount"
+        os.makedirs(account)
+        shutil.copy(flags["--kube-ca"], f"{account}/ca.crt")
+        shutil.copy(flags["--kube-token-file"], f"{account}/token")
+        host, port = flags["--kube-server"].removeprefix("https://").split(":")
+        api.call("POST", "/api/v1/nodes", {"metadata": {"name": "node-a", "labels": {"example.com/zone": "z1", "size": "large"},
+                                                        "annotations": {"size": "small"}}})
+        container = Container(directory, pools="".join(f"{size} {directory}/{size} 32Mi - size={size}\n" for size in ("small", "large")),
+                              KUBERNETES_SERVICE_HOST=host, KUBERNETES_SERVICE_PORT=port, NAMESPACE="oxbow", POD_NAME="pod")
+        configure(directory, "zone-label", "example.com/zone")
+        with harness.running(container):
+            wait_until(lambda: pool_files(container) == ["large"], "the pool that its label chooses", every_s=0.1)
+            expect(container.api.call("GET", "/v1/nodes")["nodes"][0]["zone"] == "z1", "it started without its zone")
+            disk_plug(directory, "a")
+            disk_plug(directory, "b")
+            disk_plug(directory, "c", content=b"somebody's")
+            api.kubectl("annotate", "node", "node-a", 'oxbow.storage/disks=/dev/disk/by-id/id-a, /dev/c,"sdb",fast=/dev/b')
+            wait_until(lambda: pool_files(container) == ["b", "id-a", "large"], "pools on the annotated disks", every_s=0.1)
+            said = [event["message"] for event in api.call("GET", "/api/v1/namespaces/oxbow/events")["items"]]
+            expect(len(said) == 2 and "/dev/c contains" in str(said) and "sdb" in str(said), f"{said}")
+            expect("fast" in [pool["name"] for pool in container.api.pools()], "the annotation's name was not used")
 
 
 def wrong_pools_and_keys_are_refused_with_their_cause():
@@ -295,6 +389,8 @@ TESTS = (
     a_killed_daemon_is_restarted_in_its_container_and_a_wrong_option_ends_the_container,
     a_container_waits_for_the_daemon_of_the_pod_that_it_replaces,
     a_disk_that_holds_something_is_named_by_the_probe_and_left_alone,
+    a_pattern_takes_only_unused_local_disks_and_changes_need_no_restart,
+    a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_event,
     wrong_pools_and_keys_are_refused_with_their_cause,
     the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_never_does,
     metrics_are_served_on_the_pods_address,

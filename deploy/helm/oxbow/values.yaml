@@ -9,11 +9,13 @@ image:
 # As in a pod: [{name: SECRET}]
 imagePullSecrets: []
 
-# Where the data goes. Each pool is on every node, or on those that it names.
+# Where the data goes. Each pool is on every node, or on those that its `nodes` or `nodeSelector` choose.
 #   - {name: ssd, disk: /dev/disk/by-id/nvme-EXAMPLE, nodes: [node-a]}
+#   - {name: nvme, blankDisks: /dev/disk/by-id/nvme-SAMSUNG_*, minSize: 100Gi, nodeSelector: {example.com/storage: "true"}}
 #   - {name: bulk, folder: /mnt/bulk, size: 500Gi}
 # A disk must be blank or hold an Oxbow pool. A folder (by default dataDir) gets the sparse file NAME.pool.
 # Its size counts when it is created, and may be a share of the file system; the default is 50%.
+# blankDisks makes a pool on each unused local disk that matches. The node annotation oxbow.storage/disks names more disks.
 pools:
   - name: default
 
@@ -28,7 +30,9 @@ modulesDir: /lib/modules
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# Replicas spread across zones: {rack-1: [node-a, node-b], rack-2: [node-c]}. Other nodes are each a zone of their own.
+# Replicas spread across the zones that this node label names. A node without it is a zone of its own.
+zoneLabel: topology.kubernetes.io/zone
+# Instead of the label: {rack-1: [node-a, node-b], rack-2: [node-c]}. Other nodes are each a zone of their own.
 zones: {}
 
 network:
@@ -88,6 +92,13 @@ schedules: []
 
 # Holds back `kubectl drain` while a node has the last in-sync replica of a volume.
 drainProtection: true
+# A node that is being replaced gives its replicas away before its drain ends; one that is rebooted keeps them.
+# Oxbow knows the marks of Cluster API, EKS, Karpenter and the cluster autoscaler (docs/kubernetes-operations.md).
+replacement:
+  # More taints, labels or annotations that mean a replacement, as KEY or KEY=VALUE.
+  markers: []
+  # Every cordon means one. Set this if your nodes are never rebooted in place.
+  onCordon: false
 # When the pods of a dead node are started elsewhere, and when a deleted node is removed from Oxbow. Both may be "off".
 podFailOver: 25s
 removeNodesAfter: 5m

@@ -133,7 +133,7 @@ spec:
                 id: {type: string, description: "The node's UUID in Oxbow."}
                 node: {type: string, description: "The node's name."}
                 health: {type: string, description: "healthy, rebuilding, degraded, unavailable, faulted or unknown."}
-                state: {type: string, description: "InService, DrainBlocked, WaitingForDetach, MovingPrimaries, Drained, Gone or Removing."}
+                state: {type: string, description: "InService, DrainBlocked, WaitingForDetach, MovingPrimaries, ReplacementQueued, MovingReplicas, ReplacementBlocked, Drained, Gone or Removing."}
                 reason: {type: string, description: "What it waits for, or why it is not healthy."}
                 duty: {type: string, description: "serves, cordoned, draining or maintenance."}
                 address: {type: string, description: "Where other nodes reach it."}

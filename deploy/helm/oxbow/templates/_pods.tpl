@@ -71,6 +71,11 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 {{- end }}
 {{- end }}
 
+{{/* Empty if the value `zones` says where the nodes are. */}}
+{{- define "oxbow.zoneLabel" -}}
+{{- if not .Values.zones }}{{ dig "zoneLabel" "topology.kubernetes.io/zone" .Values.AsMap }}{{ end }}
+{{- end }}
+
 {{- define "oxbow.identity" -}}
 - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
 - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}

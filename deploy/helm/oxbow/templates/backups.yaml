@@ -63,6 +63,7 @@ spec:
   template:
     metadata:
       labels: {{ include "oxbow.labels" "backups" }}
+      annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "true"}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -6,7 +6,12 @@
 {{- end }}
 
 {{- range $i, $pool := .Values.pools }}
-  {{- if and .disk (or .folder .size) }}
+  {{- if and .disk .blankDisks }}
+    {{- fail (printf "Pool %s: give either disk or blankDisks." .name) }}
+  {{- else if and .minSize (not .blankDisks) }}
+    {{- fail (printf "Pool %s: minSize needs blankDisks." .name) }}
+  {{- end }}
+  {{- if and (or .disk .blankDisks) (or .folder .size) }}
     {{- fail (printf "Pool %s: a disk is used whole, so it takes neither folder nor size." .name) }}
   {{- end }}
   {{- if regexMatch "^/(dev|proc|sys|etc|usr|bin|sbin|lib|lib64)(/|$)" (.folder | default "" | clean) }}
@@ -24,6 +29,10 @@
   {{- range $other := slice $.Values.pools 0 $i }}
     {{- $shared := or (not $pool.nodes) (not $other.nodes) }}
     {{- range $pool.nodes }}{{ $shared = or $shared (has . ($other.nodes | default list)) }}{{ end }}
+    {{- $labels := include "oxbow.strings" $other.nodeSelector | fromJson }}
+    {{- range $key, $value := include "oxbow.strings" $pool.nodeSelector | fromJson }}
+      {{- if and (hasKey $labels $key) (ne (get $labels $key) $value) }}{{ $shared = false }}{{ end }}
+    {{- end }}
     {{- if and $shared (eq $pool.name $other.name) }}
       {{- fail (printf "Two pools named %s are on one node. Rename one, or give each its own nodes." $pool.name) }}
     {{- else if and $shared $pool.disk (eq $pool.disk ($other.disk | default "")) }}

@@ -12,15 +12,17 @@ spec:
   template:
     metadata:
       labels: {{ include "oxbow.labels" "controller" }}
-      annotations: {kubectl.kubernetes.io/default-container: driver}
+      annotations:
+        kubectl.kubernetes.io/default-container: driver
+        # Its host folder and emptyDir hold only sockets.
+        cluster-autoscaler.kubernetes.io/safe-to-evict: "true"
     spec:
       serviceAccountName: oxbow-controller
       priorityClassName: {{ .Values.priorityClassName | default "" | quote }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10
       {{- include "oxbow.placement" (list . .Values.controller.nodeSelector) | nindent 6 }}
-      # The operator ends a drain, so it must keep running when every node is cordoned.
-      tolerations: {{ append (.Values.tolerations | default list) (dict "key" "node.kubernetes.io/unschedulable" "operator" "Exists") | toJson }}
+      tolerations: {{ .Values.tolerations | default list | toJson }}
       affinity: {{ .Values.affinity | default dict | toJson }}
       # One must survive the node that dies, to detach its volumes. Only the pods of one revision count, or an update could leave both on one node.
       topologySpreadConstraints:
@@ -47,6 +49,13 @@ spec:
           args:
             - --pod-fail-over={{ include "oxbow.onOff" .Values.podFailOver }}
             - --remove-nodes-after={{ include "oxbow.onOff" .Values.removeNodesAfter }}
+            - --zone-label={{ include "oxbow.zoneLabel" . | default "off" }}
+            {{- if dig "replacement" "onCordon" false .Values.AsMap }}
+            - --replace-cordoned
+            {{- end }}
+            {{- range dig "replacement" "markers" list .Values.AsMap }}
+            - {{ printf "--replace-marker=%s" . | quote }}
+            {{- end }}
             {{- if .Values.drainProtection }}
             - --guard-template=oxbow-guard
             {{- end }}
@@ -95,7 +104,7 @@ spec:
         {{- end }}
 {{- if .Values.drainProtection }}
 ---
-# The operator runs one such pod on each node. `kubectl drain` ignores a DaemonSet's pods, but must evict this one.
+# The operator runs one such pod on each node with data. `kubectl drain` ignores a DaemonSet's pods, but must evict this one.
 apiVersion: v1
 kind: PodTemplate
 metadata: {name: oxbow-guard, namespace: {{ .Release.Namespace | quote }}}
@@ -104,8 +113,15 @@ template:
     labels: {{ include "oxbow.labels" "guard" }}
   spec:
     priorityClassName: {{ .Values.priorityClassName | default "" | quote }}
-    imagePullSecrets: {{ .Values.imagePullSecrets | default list | toJson }}
-    tolerations: [{operator: Exists}]
+    # Autoscalers look for another node for this pod, and that must be one of Oxbow's.
+    {{- include "oxbow.placement" (list . dict) | nindent 4 }}
+    affinity: {{ .Values.affinity | default dict | toJson }}
+    # Karpenter does not wait for a pod that tolerates its NoSchedule taint.
+    {{- $tolerations := list (dict "operator" "Exists" "effect" "NoExecute") }}
+    {{- range .Values.tolerations }}
+      {{- if and .key (not (hasPrefix "karpenter.sh/disrupt" .key)) }}{{ $tolerations = append $tolerations . }}{{ end }}
+    {{- end }}
+    tolerations: {{ toJson $tolerations }}
     enableServiceLinks: false
     terminationGracePeriodSeconds: 1
     {{- include "oxbow.nobody" . | nindent 4 }}

@@ -7,6 +7,26 @@
 {{- range .Values.pools }}
   {{- if and .folder (not (hasPrefix "/var/lib/oxbow/" (printf "%s/" (clean .folder)))) }}{{ $folders = append $folders (clean .folder) | uniq }}{{ end }}
 {{- end -}}
+# Not in the pod's template, so that a new disk or node restarts nothing. oxbow-setup describes the format.
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: oxbow-node, namespace: {{ .Release.Namespace | quote }}}
+data:
+  pools: |
+    {{- range .Values.pools }}
+    {{- $labels := list }}
+    {{- range $key, $value := include "oxbow.strings" .nodeSelector | fromJson }}{{ $labels = append $labels (printf "%s=%s" $key $value) }}{{ end }}
+    {{- $where := printf "%s/%s.pool %s" (.folder | default "/var/lib/oxbow" | clean) .name (.size | default "50%" | nospace) }}
+    {{- if .disk }}{{ $where = printf "%s -" .disk }}{{ end }}
+    {{- if .blankDisks }}{{ $where = printf "%s +%s" .blankDisks (.minSize | default "1Gi") }}{{ end }}
+    {{ .name }} {{ $where }} {{ .nodes | default (list "-") | join "," }} {{ $labels | default (list "-") | join "," }}
+    {{- end }}
+  zones: |
+    {{- range $zone, $nodes := .Values.zones }}
+    {{ $zone }} {{ join "," $nodes }}
+    {{- end }}
+  zone-label: {{ include "oxbow.zoneLabel" . | quote }}
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -21,7 +41,10 @@ spec:
   template:
     metadata:
       labels: {{ include "oxbow.labels" "node" }}
-      annotations: {kubectl.kubernetes.io/default-container: daemon}
+      annotations:
+        kubectl.kubernetes.io/default-container: daemon
+        # The cluster autoscaler would stop it while the node's replicas are still moving.
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
     spec:
       serviceAccountName: oxbow-node
       priorityClassName: {{ .Values.priorityClassName | default "" | quote }}
@@ -33,7 +56,12 @@ spec:
       terminationGracePeriodSeconds: 10
       {{- include "oxbow.placement" (list . dict) | nindent 6 }}
       affinity: {{ .Values.affinity | default dict | toJson }}
-      tolerations: {{ append (.Values.tolerations | default list) (dict "key" "oxbow.storage/unreachable" "operator" "Exists") | toJson }}
+      # A node that is being replaced needs this pod to the end. Karpenter evicts it unless it tolerates the taint.
+      {{- $tolerations := .Values.tolerations | default list }}
+      {{- range concat (list "oxbow.storage/unreachable" "karpenter.sh/disrupted" "karpenter.sh/disruption" "ToBeDeletedByClusterAutoscaler" "eks.amazonaws.com/nodegroup" "oxbow.storage/replace") (dig "replacement" "markers" list .Values.AsMap | default list) }}
+        {{- $tolerations = append $tolerations (dict "key" (splitList "=" . | first) "operator" "Exists") }}
+      {{- end }}
+      tolerations: {{ toJson $tolerations }}
       securityContext: {runAsUser: 0, seLinuxOptions: {type: spc_t}}
       # Volumes pause until the daemon runs, so it starts first, and there is no init container.
       containers:
@@ -47,16 +75,8 @@ spec:
             - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: OXBOW_NETWORK, value: {{ .Values.network.cidr | default "" | quote }}}
             - {name: OXBOW_PORT, value: {{ quote .Values.network.port }}}
-            - name: OXBOW_POOLS
-              value: |
-                {{- range .Values.pools }}
-                {{ .name }} {{ .disk | default (printf "%s/%s.pool" (.folder | default "/var/lib/oxbow" | clean) .name) }} {{ if .disk }}-{{ else }}{{ .size | default "50%" | nospace }}{{ end }} {{ .nodes | default list | join "," }}
-                {{- end }}
-            - name: OXBOW_ZONES
-              value: |
-                {{- range $zone, $nodes := .Values.zones }}
-                {{ $zone }} {{ join "," $nodes }}
-                {{- end }}
+            - {name: OXBOW_FOLDERS, value: {{ prepend $folders "/var/lib/oxbow" | join " " | quote }}}
+            - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
           ports: [{name: nvme, containerPort: {{ .Values.network.port }}}]
           # Not a readiness probe: a rolling update replaces all pods that are not ready at once, so a fault that every node sees,
           # such as a slow API server, must not make them so. A rebuild takes as long as it takes, and a restart would not help it.
@@ -80,6 +100,7 @@ spec:
             - {name: data, mountPath: /var/lib/oxbow}
             - {name: dev, mountPath: /dev}
             - {name: secret, mountPath: /etc/oxbow, readOnly: true}
+            - {name: config, mountPath: /etc/oxbow-node, readOnly: true}
             {{- range $i, $folder := $folders }}
             - {name: folder-{{ $i }}, mountPath: {{ quote $folder }}}
             {{- end }}
@@ -116,6 +137,7 @@ spec:
         - {name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}
         - {name: dev, hostPath: {path: /dev, type: Directory}}
         - {name: secret, secret: {secretName: {{ .Values.network.existingSecret | default "oxbow-cluster-secret" | quote }}, defaultMode: 0400}}
+        - {name: config, configMap: {name: oxbow-node}}
         - {name: kubelet, hostPath: {path: {{ quote $kubelet }}, type: Directory}}
         # The kubelet makes this folder, so a wrong kubeletDir fails here, with an event on the pod.
         - {name: registration, hostPath: {path: {{ printf "%s/plugins_registry" $kubelet | quote }}, type: Directory}}

@@ -1,9 +1,16 @@
-{{- /* The storage pods have rights in their own namespace only. All that concerns the whole cluster is the controller's. */}}
+{{- /* Outside their namespace, the storage pods may only read a Node. All else that concerns the whole cluster is the controller's. */}}
 
 {{- define "oxbow.rules.node" -}}
 # The metastore, and the nodes' heartbeats.
 - {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update, delete]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, create, patch, delete]}
+# A disk that was refused.
+- {apiGroups: [""], resources: [events], verbs: [create]}
+{{- end }}
+
+{{- define "oxbow.rules.nodeLabels" -}}
+# A Node's labels and annotations choose its disks.
+- {apiGroups: [""], resources: [nodes], verbs: [get]}
 {{- end }}
 
 {{- define "oxbow.rules.controller" -}}
@@ -80,5 +87,6 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: oxbow-controller, namespace: {{ .Release.Namespace | quote }}}
 {{- include "oxbow.role" (list . "oxbow-node" "Role" "oxbow.rules.node") }}
+{{- include "oxbow.role" (list . "oxbow-node" "ClusterRole" "oxbow.rules.nodeLabels") }}
 {{- include "oxbow.role" (list . "oxbow-controller" "Role" "oxbow.rules.controller") }}
 {{- include "oxbow.role" (list . "oxbow-controller" "ClusterRole" "oxbow.rules.cluster") }}
