@@ -130,6 +130,49 @@ def a_silent_node_loses_its_volume_and_stages_anew_only_on_a_new_device():
         a.end()
 
 
+def as_a_sidecar(it, name, **fields):
+    """A new primary may not have heard yet that it is one."""
+    import grpc
+
+    def succeeds():
+        try:
+            it.controller(name, **fields)
+        except grpc.RpcError as why:
+            expect(why.code().name == "UNAVAILABLE", f"{name}: {why}")
+            return False
+        return True
+    wait_until(succeeds, f"success of {name}", 60, every_s=0.2)
+
+
+def volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_is_waited_for():
+    with two_drivers() as (a, b, replicated):
+        it, gone = a.it, b.it.daemon
+        used, held = (create(b.it, name, SIZE, parameters=pairs(replicas=1, locality="strict")) for name in ("used", "held"))
+        snapshot_of(b.it, used, "s")
+        snapshot, kept = snapshot_of(b.it, held, "t"), snapshot_of(it, replicated, "u")
+        b.it.controller("DeleteVolume", volume_id=held.volume_id)
+        it.controller("ControllerPublishVolume", volume_id=used.volume_id, node_id="n1", volume_capability=FILES)
+        gone.kill()
+        wait_until(lambda: sum(n["is_alive"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]) == 2, "the end of its heartbeat")
+        it.daemon.api.call("PATCH", "/v1/nodes/n1", {"duty": "draining"})
+        expect_code(it, "UNAVAILABLE", it.controller, "DeleteVolume", volume_id=used.volume_id)
+        expect_code(it, "UNAVAILABLE", it.controller, "DeleteSnapshot", snapshot_id=snapshot.snapshot_id)
+
+        it.daemon.api.call("PATCH", "/v1/nodes/n1", {"is_lost": True})
+        it.daemon.api.call("PATCH", "/v1/nodes/n0", {"duty": "maintenance"})
+        as_a_sidecar(it, "ControllerUnpublishVolume", volume_id=used.volume_id, node_id="n1")
+        as_a_sidecar(it, "DeleteVolume", volume_id=used.volume_id)
+        as_a_sidecar(it, "DeleteSnapshot", snapshot_id=snapshot.snapshot_id)
+        as_a_sidecar(it, "DeleteVolume", volume_id=replicated.volume_id)
+        expect(it.controller("ListSnapshots", snapshot_id=kept.snapshot_id).entries, "a volume with replicas elsewhere lost its snapshot")
+        gone.start()
+        wait_until(lambda: gone.api.call("GET", "/v1/pools/p1")["volume_count"] == 1, "the deletion of its replicas")
+        expect([v["id"] for v in gone.api.volumes()] == [replicated.volume_id], f"{gone.api.volumes()}")
+        gone.kill()
+        wait_until(lambda: sum(n["is_alive"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]) == 2, "the end of its heartbeat")
+        expect(not any(n["is_lost"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]), "the mark outlasted its return")
+
+
 def a_published_volume_is_one_nodes_until_it_is_unpublished():
     with two_drivers() as (a, b, volume):
         it, one = b.it, {"volume_id": volume.volume_id}
@@ -184,6 +227,7 @@ TESTS = [
     a_stage_that_fails_releases_the_lease,
     a_silent_node_loses_its_volume_and_stages_anew_only_on_a_new_device,
     a_published_volume_is_one_nodes_until_it_is_unpublished,
+    volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_is_waited_for,
 ]
 GUEST_TESTS = [by_nvme_an_unpublished_node_is_cut_off_and_its_dead_mount_is_replaced]
 

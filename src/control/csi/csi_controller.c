@@ -1,4 +1,5 @@
 /* csi_controller.c: volumes validated, expanded, modified and deleted, for whoever provides them to a cluster of Kubernetes. */
+#include "control/csi/csi_lost.h"
 #include "control/csi/csi_request.h"
 
 CSI_VERB(validate_capabilities)
@@ -66,6 +67,10 @@ CSI_VERB(delete_volume)
 	if (!id) /* it was never here */
 		return;
 	const char *target = csi_text(c, "/v1/volumes/%s", id);
+	if (csi_lost_take_over(c, id)) {
+		csi_ask(c, "DELETE", target, NULL);
+		return;
+	}
 	const struct js *volume = csi_find(c, csi_text(c, "%s?home=true", target));
 	if (!volume)
 		return;

@@ -6,6 +6,7 @@
  *
  * ReadOnlyMany and ReadWriteMany take shared leases, one for each node, so each node can be cut off alone.
  */
+#include "control/csi/csi_lost.h"
 #include "control/csi/csi_request.h"
 
 #include "base/log.h"
@@ -130,6 +131,7 @@ CSI_VERB(controller_unpublish)
 		return;
 	if (!csi_leases_exist(volume))
 		csi_fail(c, CSI_UNAVAILABLE, "this node's oxbowd is 0.1.0, which has no leases: restart it");
+	csi_lost_take_over(c, id);
 	const char *query = *q->node_id ? csi_text(c, "?node=%s", csi_escape(c, q->node_id)) : "";
 	csi_ask_or(c, "DELETE", csi_text(c, "/v1/volumes/%s/lease%s", id, query), NULL, 404);
 	csi_admission_end(c, id, q->node_id);

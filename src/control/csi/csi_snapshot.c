@@ -5,6 +5,7 @@
  * (csi_controller.c), and is removed here with the last of them.
  */
 #include "control/csi/csi_backup.h"
+#include "control/csi/csi_lost.h"
 
 const struct js *csi_element(const struct js *list, const char *key, const char *value)
 {
@@ -193,6 +194,12 @@ CSI_VERB(delete_snapshot)
 	if (csi_is_backup_handle(q->snapshot_id))
 		csi_backup_delete(c, q->snapshot_id);
 	if (!csi_snapshot_id_split(c, q->snapshot_id, &volume_id, &snapshot_id))
+		return;
+	/* The snapshot went with its nodes. */
+	const struct js *lost = csi_lost_take_over(c, volume_id);
+	if (csi_has_prefix(csi_field(lost, "name"), CSI_DELETED))
+		csi_ask(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL);
+	if (lost)
 		return;
 	const struct js *snapshots = csi_snapshots(c, volume_id);
 	const struct js *snapshot = csi_element(snapshots, "id", snapshot_id);
