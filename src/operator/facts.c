@@ -84,7 +84,7 @@ static struct plan_node node_facts(struct pass *p, const struct js *node, const 
 	if (mark_find(&p->op->options, kube, &n.mark))
 		n.is_cordoned = true; /* some tools drain without a cordon */
 	/* The eviction of one of its two guards is the only sign that a queued node's turn has come. */
-	if (n.mark == PLAN_REPLACE_LATER && (!p->op->options.guard_template || guards_count(p, id) == 1))
+	if (n.mark == PLAN_REPLACE_LATER && (!p->op->options.guard_template || guard_was_evicted(p, id)))
 		n.mark = PLAN_REPLACE;
 	kubelet_facts(p->op, &n);
 	return n;

@@ -56,6 +56,16 @@ uint32_t guards_count(struct pass *p, const char *node_id)
 	return count;
 }
 
+static bool is_replacing_guard(const struct pass *p, const char *node_id)
+{
+	return js_true(js_get(js_get(p->op->node_states, node_id), "is_replacing_guard"));
+}
+
+bool guard_was_evicted(struct pass *p, const char *node_id)
+{
+	return guards_count(p, node_id) == 1 && !is_replacing_guard(p, node_id);
+}
+
 static const char *guard_name(struct pass *p, const char *name, bool is_second)
 {
 	return pass_text(p, "oxbow-guard%s-%s", is_second ? "2" : "", name);
@@ -198,7 +208,7 @@ static struct guard guard_find(const struct guards *g, const char *name)
 	return guard;
 }
 
-void guards_keep(struct pass *p, uint32_t node, const char *name)
+void guards_keep(struct pass *p, uint32_t node, const char *name, struct js *state)
 {
 	const char *template_name = p->op->options.guard_template;
 	const struct js *template =
@@ -230,7 +240,9 @@ void guards_keep(struct pass *p, uint32_t node, const char *name)
 			   second = guard_find(&g, guard_name(p, name, true));
 	const bool needs_two = mark_needs_two_guards(js_get(p->kube[KIND_NODE], n->name));
 	bool wants_first, wants_second;
-	if (n->is_cordoned) {
+	if (n->mark == PLAN_REPLACE_LATER && needs_two) {
+		wants_first = wants_second = true; /* or its turn could not be seen */
+	} else if (n->is_cordoned) {
 		/* A drain may have listed the pods already. A guard that started now would let it evict the last one that it knows. */
 		wants_first = first.is_usable || !second.is_usable;
 		wants_second = second.is_usable ? needs_two || second.is_running || !first.is_usable
@@ -244,6 +256,9 @@ void guards_keep(struct pass *p, uint32_t node, const char *name)
 			       (!second.is_usable || second.is_current || !first.is_running);
 	}
 	assert(wants_first || wants_second);
+	js_set_bool(state, "is_replacing_guard",
+		    (first.is_usable && !wants_first) || (second.is_usable && !wants_second) ||
+			    (is_replacing_guard(p, g.node_id) && !(first.is_usable && second.is_usable)));
 	for (unsigned i = 0; i < 2; i++) {
 		const struct guard *guard = i ? &second : &first;
 		if (!(i ? wants_second : wants_first))

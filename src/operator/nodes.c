@@ -213,7 +213,7 @@ static void node_reconcile(struct pass *p, uint32_t index, struct js *states)
 		js_set_u64(state, "gone_since_ns", rt_now_exact_ns(p->op->rt) - node->gone_ns);
 
 	if (plan->is_guarded || (plan->state == PLAN_DRAINED && !is_stored && *guard_phase(p, name)))
-		guards_keep(p, index, name);
+		guards_keep(p, index, name, state);
 	node_annotate(p, index);
 	if (is_stored && plan->duty != node->duty) {
 		struct js *body = js_object();

@@ -179,12 +179,14 @@ struct forecast forecast_of(const struct pass *p, uint32_t node);
 
 /* ---- guards.c ---- */
 
+/* Has a drain evicted one of the node's two guards? */
+bool guard_was_evicted(struct pass *p, const char *node_id);
 /* Of the Oxbow node with this id, those that have not ended. */
 uint32_t guards_count(struct pass *p, const char *node_id);
 /* `name` is that of its OxbowNode. "": it has none. */
 const char *guard_phase(struct pass *p, const char *name);
-/* Creates or keeps them. Others are deleted when their kinds are pruned. */
-void guards_keep(struct pass *p, uint32_t node, const char *name);
+/* Creates or keeps them. Others are deleted when their kinds are pruned. `state` is the node's in node_states. */
+void guards_keep(struct pass *p, uint32_t node, const char *name, struct js *state);
 
 /* ---- objects.c ---- */
 
