@@ -102,6 +102,23 @@ static void order_maintenance(struct volume *v)
 	api(NULL, "PATCH", "{\"duty\":\"serves\"}", "/v1/nodes/%s", m->name);
 }
 
+/* As the Kubernetes operator follows a rollout: several nodes are marked, change zones, and are closed before they are drained. */
+static void order_replacement(struct volume *v)
+{
+	static const char *const steps[] = {"{\"is_outdated\":true}", "{\"duty\":\"cordoned\"}",
+					    "{\"duty\":\"draining\"}",
+					    "{\"duty\":\"serves\",\"is_outdated\":false}"};
+	const struct machine *old[] = {machine_random(), machine_random()};
+	(void)v;
+	api(NULL, "PATCH", world_chance(2) ? "{\"zone\":\"a\"}" : "{\"zone\":\"b\"}", "/v1/nodes/%s",
+	    machine_random()->name);
+	for (size_t step = 0; step < ARRAY_COUNT(steps); step++) {
+		for (size_t i = 0; i < ARRAY_COUNT(old); i++)
+			api(NULL, "PATCH", steps[step], "/v1/nodes/%s", old[i]->name);
+		fiber_sleep(world_chance(5 * NS_PER_S));
+	}
+}
+
 static void order_evacuation(struct volume *v)
 {
 	const char *body = world_chance(3) ? "{\"is_evacuating\":true}" : "{\"is_evacuating\":false}";
@@ -223,10 +240,10 @@ static void order_snapshot(struct volume *v)
 static void order_main(void *arg)
 {
 	static void (*const orders[])(struct volume *) = {
-		order_duty,	order_maintenance, order_evacuation, order_job_rate,
-		order_policy,	order_policy,	   order_move,	     order_move,
-		order_replica,	order_replica,	   order_scrub,	     order_growth,
-		order_creation, order_snapshot,	   order_snapshot,   order_snapshot};
+		order_duty,	order_maintenance, order_evacuation, order_job_rate, order_policy,
+		order_policy,	order_move,	   order_move,	     order_replica,  order_replica,
+		order_scrub,	order_growth,	   order_creation,   order_snapshot, order_snapshot,
+		order_snapshot, order_replacement};
 	orders[world_chance(ARRAY_COUNT(orders))](arg);
 	group_done(&run.orders);
 }
