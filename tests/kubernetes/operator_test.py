@@ -325,7 +325,7 @@ def eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains
         w.nodes[0].oxbow("volume", "set", "eks/db", "--replicas", "2")
         wait(lambda: w.evictions_allowed("n1") == w.evictions_allowed("n2") == 1 and
              all("cluster-autoscaler.kubernetes.io/safe-to-evict" in p["metadata"]["annotations"] for p in w.oxbow_pods().values()) and
-             [p["status"]["phase"] for p in w.oxbow_pods().values()] == ["Running"] * 4, "two guards on each, which say that the data can move")
+             [p["status"]["phase"] for p in w.oxbow_pods().values()] == ["Running"] * 4, "two guards on each, safe to evict")
         w.node_set("n0", is_cordoned=True)  # it joins after both are marked
         w.wait_node("n0", duty="maintenance")
         w.node_set("n1", taints=["eks.amazonaws.com/nodegroup=unschedulable"])
@@ -342,12 +342,14 @@ def zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_witho
     with world(SERVER, "zones") as w:
         n0, _, n2 = w.nodes
         for name, zone in (("n0", "a"), ("n1", "a"), ("n2", "b")):
-            w.node_set(name, labels={"topology.kubernetes.io/zone": zone}, taints=["node.cluster.x-k8s.io/outdated-revision"] * (name == "n0"))
+            w.node_set(name, labels={"topology.kubernetes.io/zone": zone},
+                       taints=["node.cluster.x-k8s.io/outdated-revision"] * (name == "n0"))
         w.wait_node("n2", zone="b")
         n2.stop()
         n2.start()
         nodes = n2.api.call("GET", "/v1/nodes")["nodes"]
-        expect(sorted((n["zone"], n["is_outdated"]) for n in nodes) == [("a", False), ("a", True), ("b", False)] and not w.oxbow_pods(), f"{nodes}")
+        expect(sorted((n["zone"], n["is_outdated"]) for n in nodes) == [("a", False), ("a", True), ("b", False)], f"{nodes}")
+        expect(not w.oxbow_pods(), "a node without data has a guard")
         wait(lambda: all(n["health"] == "healthy" for n in n0.api.call("GET", "/v1/health/cluster")["nodes"]), "n2 back")
         for i in range(3):
             n0.api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": MIB, "replicas": 2, "locality": "none"})

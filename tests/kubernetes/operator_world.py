@@ -122,7 +122,8 @@ class World:
     def operator_start(self, node):
         self.operators[node.name] = self.stack.enter_context(process(
             f"{self.directory}/operator-{node.name}.log", OXBOW_CSI, "--operator", f"--socket={node.socket}",
-            "--guard-template=oxbow-guard", f"--pod-fail-over={FAIL_OVER_S}s", "--remove-nodes-after=3s", "--replace-marker=example.com/retire=now",
+            "--guard-template=oxbow-guard", f"--pod-fail-over={FAIL_OVER_S}s", "--remove-nodes-after=3s",
+            "--replace-marker=example.com/retire=now",
             *self.server.flags("oxbow", self.server.token_file),
             env={**os.environ, "POD_NAME": node.name}))
 

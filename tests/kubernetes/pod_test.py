@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What the storage pod runs, without a kubelet: oxbow-pod, oxbow-setup, the pools and the key that it gives the daemon, and the startup probe.
+"""What the storage pod runs, without a kubelet: oxbow-pod and oxbow-setup, the pools and key of the daemon, and the startup probe.
 
     tests/kubernetes/pod_test.py [NAME ...]
 
@@ -272,10 +272,11 @@ def a_pattern_takes_only_unused_local_disks_and_changes_need_no_restart():
 def a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_event():
     with harness.scratch_dir() as directory, apiserver.apiserver_running() as api:
         api.namespace("oxbow")
-        chart = subprocess.check_output([f"{apiserver.PROGRAMS}/helm", "template", "oxbow", f"{harness.ROOT}/deploy/helm/oxbow", "--namespace=oxbow",
-                                         "--set=image.repository=oxbow", "--kube-version=1.34.0", "--show-only=templates/rbac.yaml"], text=True)
+        chart = subprocess.check_output([f"{apiserver.PROGRAMS}/helm", "template", "oxbow", f"{harness.ROOT}/deploy/helm/oxbow",
+                                         "--namespace=oxbow", "--set=image.repository=oxbow", "--kube-version=1.34.0",
+                                         "--show-only=templates/rbac.yaml"], text=True)
         api.kubectl("apply", "-f-", stdin=chart)
-        flags = dict(zip(*[iter(" ".join(api.flags("oxbow", api.token("oxbow", "oxbow-node"))).replace("=", " ").split())] * 2))
+        flags = dict(flag.split("=", 1) for flag in api.flags("oxbow", api.token("oxbow", "oxbow-node")))
         account = f"{directory}/kernel/var/run/secrets/kubernetes.io/serviceaccount"
         os.makedirs(account)
         shutil.copy(flags["--kube-ca"], f"{account}/ca.crt")
