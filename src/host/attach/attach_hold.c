@@ -208,14 +208,16 @@ static void swap_look(struct search *s, char *line)
 static void process_look(struct search *s, const char *pid)
 {
 	char path[ATTACH_PATH_SIZE], inside[ATTACH_PATH_SIZE], name[64];
-	struct stat st;
+	struct statx st;
 	struct dirent *e;
 	bool has = false;
 	path_format(path, "/proc/%s/fd", pid);
 	DIR *dir = opendir(path);
 	while (dir && !has && (e = readdir(dir))) {
 		path_format(inside, "%s/%s", path, e->d_name);
-		has = stat(inside, &st) == 0 && S_ISBLK(st.st_mode) && is_searched(s, st.st_rdev);
+		/* A plain stat would wait for the server of a network file system, which may be waiting for this command. */
+		has = statx(AT_FDCWD, inside, AT_STATX_DONT_SYNC, STATX_TYPE, &st) == 0 && S_ISBLK(st.stx_mode) &&
+		      is_searched(s, makedev(st.stx_rdev_major, st.stx_rdev_minor));
 	}
 	if (dir)
 		closedir(dir);
