@@ -2,6 +2,7 @@
 #include "control/access/access.h"
 
 #include "control/record/labels.h"
+#include "control/record/share.h"
 #include "data/export/engine_incomplete.h"
 #include "data/export/engine_instant.h"
 
@@ -22,6 +23,8 @@ static int volume_delete_unused(struct node *n, const char *ref, struct node_why
 		lease_forget_local(n, &v.id);
 	if (!err)
 		labels_forget(n, &v.id);
+	if (!err)
+		share_forget(n, &v.id);
 	return err;
 }
 

@@ -13,6 +13,7 @@
 #include "control/api/routes_keys.h"
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
+#include "control/api/routes_share.h"
 
 void result_created(struct call *c, bool created, struct js *value)
 {
@@ -462,7 +463,12 @@ const struct route api_routes[] = {
 	 .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/lease/release", volume_lease_release_post, API_OPERATE,
 	 .body = {{"claim", FIELD_UUID, false}, {"node", FIELD_REF, false}}, .statuses = "204 404"},
-	{"DELETE", "/v1/volumes/{volume}/lease", volume_lease_delete, API_OPERATE, .query = {{"node", FIELD_REF, false}}, .statuses = "204 404"},
+	{"DELETE", "/v1/volumes/{volume}/lease", volume_lease_delete, API_OPERATE,
+	 .query = {{"node", FIELD_REF, false}, {"keep_share", FIELD_BOOL, false}}, .statuses = "204 404"},
+	{"GET",    "/v1/volumes/{volume}/share", volume_share_get, API_ADMIN, .statuses = "200 404"},
+	{"PUT",    "/v1/volumes/{volume}/share/{node}", volume_share_put, API_ADMIN,
+	 .body = {{"readmit", FIELD_BOOL, false}, {"address", FIELD_TEXT, false}, {"file_system_bytes", FIELD_BYTES, false}}, .statuses = "204 404 409"},
+	{"DELETE", "/v1/volumes/{volume}/share/{node}", volume_share_delete, API_ADMIN, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/reservation", volume_reservation_get, API_READ, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/reservation", volume_reservation_delete, API_ADMIN, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, ANY_NODE, .statuses = "200 404"},

@@ -1,6 +1,8 @@
 /* routes_lease.c: /v1/volumes/{volume}/lease: which hosts may write to a volume (node_lease.h). */
 #include "control/api/route.h"
+#include "control/api/routes_share.h"
 #include "control/record/record.h"
+#include "control/record/share.h"
 
 #include <stdio.h>
 
@@ -32,6 +34,7 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	js_set_text(o, "mode", !l->count ? "none" : lease_is_exclusive(l) ? "exclusive" : "shared");
 	js_set_u64(o, "generation", l->generation);
 	js_set(o, "holders", holders);
+	js_set(o, "shared_with", show_share_names(n, volume_id));
 	js_set(o, "warnings", warnings);
 	return o;
 }
@@ -104,7 +107,13 @@ int volume_lease_release_post(struct call *c)
 	return release(c, LEASE_DETACHED, uuid_format(&arg(c, "claim")->uuid, claim));
 }
 
+/* A node that mounts the volume over NFS can write to it too. It is cut off first, or it would take the lease that becomes free. */
 int volume_lease_delete(struct call *c)
 {
-	return release(c, LEASE_REVOKED, arg_text_or_null(c, "node"));
+	const struct share_change cut = {.kind = SHARE_REVOKE, .node = arg_text_or_null(c, "node")};
+	struct uuid id;
+	int err = volume_id_of(c, &id);
+	if (!err && !arg_bool(c, "keep_share") && !c->request->is_passed_on)
+		err = share_change(c->api->node, &id, &cut, &c->why);
+	return err ? err : release(c, LEASE_REVOKED, cut.node);
 }

@@ -28,6 +28,7 @@
 	X(LABELS, "labels/")                                                                                 \
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
 	X(REBALANCE, "rebalance/")                                                                           \
+	X(SHARE, "share/")                                                                                   \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")
 

@@ -12,6 +12,7 @@ record_sources = files(
   'node_bounds.c', 'pool_ref.c',
   'record_client.c',
   'record_lookup.c',
+  'share.c',
   'views.c',
   'planned_stop.c',
   'quorum.c',
