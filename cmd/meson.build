@@ -25,9 +25,12 @@ executable('oxbow-bench', 'oxbow-bench.c', bench_sources, client_sources,
   install: true)
 
 if products
+  # It runs inside nfs-ganesha, which has no sanitizer's library.
+  ganesha_preload = shared_module('oxbow-ganesha', '../src/csi_server/ganesha_preload.c', name_prefix: '', override_options: ['b_sanitize=none'],
+    c_args: '-fno-sanitize=all', dependencies: dependency('threads'), install: true, install_dir: 'lib/oxbow')
   executable('oxbow-csi', 'oxbow-csi.c', csi_server_sources, operator_sources, client_sources, include_directories: inc,
-    dependencies: [csi_dep, nvme_dep, meta_dep, host_dep, host_text_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
-    install: true)
+    dependencies: [csi_dep, nvme_dep, meta_dep, host_dep, host_text_dep, openssl_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],
+    link_depends: ganesha_preload, install: true)
 endif
 
 # dist/oxbow.1 and dist/oxbow.bash are made by `oxbow generate`; tests/cli_test.py holds them against it.

@@ -8,6 +8,7 @@
 #include "csi_server/csi_server.h"
 #include "csi_server/freezer.h"
 #include "csi_server/give_way.h"
+#include "csi_server/shares.h"
 #include "operator/operator.h"
 
 #include <getopt.h>
@@ -30,6 +31,9 @@ static void usage(FILE *out)
 		"]\n  --socket PATH       oxbowd's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
 		"  --topology          create volumes on their pod's node, and keep a replica there\n"
 		"  --max-volumes N     how many volumes a node can attach [no limit]\n"
+		"  --share-listen ADDRESS\n"
+		"                      where other nodes reach ReadWriteMany file systems that this one\n"
+		"                      serves: HOST:PORT, or a port at oxbowd's address [4421]\n"
 		"  --keep-attachments  also run 'oxbow attachment keep', as a container's first process\n"
 		"  --give-way          exit while oxbowd is down, so that other sidecars take over, even\n"
 		"                      if a kubelet uses this driver too\n"
@@ -51,6 +55,17 @@ static uint32_t max_volumes_parse(const char *text)
 	exit(2);
 }
 
+static void share_address_parse(const char *text)
+{
+	if (address_read(text, (struct address_form){.default_port = SHARES_PORT}, &shares_address) != 0) {
+		fprintf(stderr, "oxbow-csi: --share-listen: %s\nhint: oxbow-csi --help\n",
+			shares_address.message);
+		exit(2);
+	}
+	if (!text[strspn(text, "0123456789")])
+		shares_address.host[0] = '\0';
+}
+
 static const char *options_parse(int argc, char **argv)
 {
 	static const struct option table[] = {{"endpoint", required_argument, NULL, 'e'},
@@ -58,6 +73,7 @@ static const char *options_parse(int argc, char **argv)
 					      {"topology", no_argument, NULL, 't'},
 					      {"max-volumes", required_argument, NULL, 'm'},
 					      {"keep-attachments", no_argument, NULL, 'k'},
+					      {"share-listen", required_argument, NULL, 'l'},
 					      {"give-way", no_argument, NULL, 'g'},
 					      {"version", no_argument, NULL, 'v'},
 					      {"help", no_argument, NULL, 'h'},
@@ -75,6 +91,8 @@ static const char *options_parse(int argc, char **argv)
 			csi_settings.max_volumes = max_volumes_parse(optarg);
 		else if (option == 'k')
 			keeps_attachments = true;
+		else if (option == 'l')
+			share_address_parse(optarg);
 		else if (option == 'g')
 			give_way_always();
 		else if (option == 'v' || option == 'h') {
@@ -114,6 +132,8 @@ static void on_signal(int number)
 	(void)number;
 	/* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): it calls only shutdown, poll and clock_gettime */
 	freezer_stop();
+	/* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): it takes no lock, and allocates nothing */
+	shares_stop();
 	_exit(0);
 }
 

@@ -11,6 +11,7 @@
 #include "client/oxbow_client.h"
 #include "csi_server/freezer.h"
 #include "csi_server/give_way.h"
+#include "csi_server/shares.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -341,6 +342,9 @@ int csi_serve(const char *endpoint, const char *socket_path)
 	freezer_start(frozen_dir, daemon_socket, &programs);
 	if (access(notes_dir, F_OK) == 0) /* it has staged volumes before */
 		freezer_serve();
+	shares_start(
+		notes_dir, daemon_socket,
+		&(struct csi_outside){outside_ask, outside_run, outside_note_get, outside_note_set, NULL});
 	unlink(path_of(endpoint));
 	if (!grpc_server_add_http2_port(server, endpoint, grpc_insecure_server_credentials_create())) {
 		fprintf(stderr,

@@ -3,4 +3,8 @@ csi_server_sources = files(
   'csi_server.c',
   'freezer.c',
   'give_way.c',
+  'nfs_server.c',
+  'share_keeper.c',
+  'share_relay.c',
+  'shares.c',
 )

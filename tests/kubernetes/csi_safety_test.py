@@ -467,7 +467,7 @@ def a_repeat_with_other_arguments_and_a_second_single_writer_are_refused():
                 ("FAILED_PRECONDITION", "NodePublishVolume", {**second, "volume_capability": mode(FILES, 7)}),
                 ("FAILED_PRECONDITION", "NodePublishVolume", {**second, **other.stage, "volume_capability": FILES}),
                 ("FAILED_PRECONDITION", "NodePublishVolume", {**second, "staging_target_path": ""}),
-                ("FAILED_PRECONDITION", "NodeStageVolume", {**pod.stage, "volume_capability": mode(FILES, 5)}),
+                ("FAILED_PRECONDITION", "NodeStageVolume", {**pod.stage, "volume_capability": mode(FILES, 4)}),
                 ("INVALID_ARGUMENT", "NodeStageVolume", {**pod.stage, "volume_capability": {"mount": {}}}),
                 ("NOT_FOUND", "NodeExpandVolume", {"volume_id": "unknown", "volume_path": "some/path"}),
                 ("NOT_FOUND", "NodeExpandVolume", elsewhere),

@@ -361,7 +361,7 @@ def mistakes_have_the_codes_that_kubernetes_waits_for():
                 ("INVALID_ARGUMENT", it.controller, "CreateVolume", {"volume_capabilities": [FILES]}),
                 ("INVALID_ARGUMENT", it.controller, "CreateVolume", {"name": "x"}),
                 ("INVALID_ARGUMENT", it.controller, "CreateVolume",
-                 {"name": "x", "volume_capabilities": [{"mount": {}, "access_mode": {"mode": 5}}]}),
+                 {"name": "x", "volume_capabilities": [{"mount": {}, "access_mode": {"mode": 4}}]}),
                 ("INVALID_ARGUMENT", it.controller, "CreateVolume",
                  {"name": "x", "capacity_range": one, "volume_capabilities": [FILES], "parameters": [{"key": "replica", "value": "3"}]}),
                 ("RESOURCE_EXHAUSTED", it.controller, "CreateVolume",
@@ -385,7 +385,7 @@ def mistakes_have_the_codes_that_kubernetes_waits_for():
         it.controller("DeleteVolume", volume_id="not-one-of-ours")
         fits = it.controller("ValidateVolumeCapabilities", volume_id=volume.volume_id, volume_capabilities=[FILES])
         expect(fits.HasField("confirmed"), f"{fits}")
-        fits = it.controller("ValidateVolumeCapabilities", volume_id=volume.volume_id, volume_capabilities=[{"mount": {}, "access_mode": {"mode": 5}}])
+        fits = it.controller("ValidateVolumeCapabilities", volume_id=volume.volume_id, volume_capabilities=[{"mount": {}, "access_mode": {"mode": 4}}])
         expect(not fits.HasField("confirmed") and fits.message, f"{fits}")
 
 

@@ -5,7 +5,7 @@
  *     then         the question; and of each answer which one it is
  */
 #include "base/fuzz.h"
-#include "control/csi/csi.h"
+#include "control/csi/csi_share.h"
 
 #include <stdlib.h>
 
@@ -60,6 +60,7 @@ static int run(void *ctx, const char *const *words, const char *input, char **ou
 		"1 2 7:0 / /a rw shared:1 - ext4 /dev/x rw\n3 2 0:5 /x /b\\040c ro - devtmpfs udev rw\n4 \\7",
 		" 58 46 53 42 00\n zz",
 		"/dev/loop1 1 /dev/x\n/dev/loop2",
+		"1 2 0:9 / /a rw - tmpfs oxbow rw\n3 1 0:8 / /a/nfs rw - nfs4 " ID CSI_SHARE_SOURCE " rw",
 	};
 	uint8_t n = (uint8_t)take(&in, 1);
 	(void)ctx;
@@ -72,7 +73,8 @@ static int run(void *ctx, const char *const *words, const char *input, char **ou
 
 static char *note_get(void *ctx, const char *key)
 {
-	static const char *const notes[] = {"block,1 0", "mount,6,ext4,0 0", ID " block,6 ro", " ", "x"};
+	static const char *const notes[] = {"block,1 0", "mount,6,ext4,0 0", ID " block,6 ro", " ", "x",
+					    "/a"};
 	uint8_t n = (uint8_t)take(&in, 1);
 	(void)ctx;
 	if (strchr(key, '/'))
@@ -88,10 +90,42 @@ static const char *note_set(void *ctx, const char *key, const char *text)
 	return take(&in, 1) == 255 ? "no space" : NULL;
 }
 
+static void share_stop(struct csi_call *c, const char *volume_id, const char *path)
+{
+	if (take(&in, 1) % 4 == 3)
+		csi_fail(c, take(&in, 1) % 2 ? CSI_UNAVAILABLE : CSI_INTERNAL, "%s at %s", volume_id, path);
+}
+
+static void share_start(struct csi_call *c, const char *path, const Csi__NodeStageVolumeRequest *disk)
+{
+	if (!protobuf_c_message_check(&disk->base))
+		abort();
+	share_stop(c, disk->volume_id, path);
+}
+
+static void share_look(struct csi_call *c, const char *volume_id, struct csi_share_state *out)
+{
+	(void)c;
+	*out = (struct csi_share_state){take(&in, 1) % 2 ? volume_id : NULL, "3 2 1", "3 2 1"};
+}
+
+static void share_await_size(struct csi_call *c, const char *volume_id, uint64_t size_bytes)
+{
+	share_stop(c, volume_id, size_bytes ? "/a" : "");
+}
+
+static bool share_has_files(const char *root)
+{
+	return *root && take(&in, 1) % 2;
+}
+
 static void verb_try(const struct csi_verb *verb, const ProtobufCMessage *question)
 {
 	static const struct csi_outside outside = {ask, run, note_get, note_set, NULL};
+	static const struct csi_sharing sharing = {share_start, share_stop, share_look, share_await_size,
+						   share_has_files};
 	struct csi_call c = {.outside = &outside};
+	csi_sharing = &sharing;
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
 	verb->out->message_init(out);
 	csi_call_run(&c, verb, question, out);

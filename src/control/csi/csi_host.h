@@ -20,6 +20,7 @@ struct csi_mount {
 
 struct csi_host {
 	const char *volume_id;
+	const char *share;	     /* the staging path, if it is one (csi_share.h); else NULL */
 	const struct js *attachment; /* NULL: none */
 	const char *disk;	     /* the volume's block device; "": it has none */
 	const char *device;	     /* what pods use: the disk, or its open LUKS container */
@@ -51,6 +52,13 @@ const char *csi_loop_make(struct csi_call *c, struct csi_host *host);
 /* Removes it unless a mount uses it. */
 void csi_loop_release(struct csi_call *c, struct csi_host *host);
 uint64_t csi_device_bytes(struct csi_call *c, const char *device);
+
+/* ---- csi_node.c ---- */
+
+/* "": there is none. */
+const char *csi_note_get(struct csi_call *c, const char *key);
+/* NULL removes it. */
+void csi_note_set(struct csi_call *c, const char *key, const char *text);
 
 /* ---- csi_admit.c ---- */
 

@@ -4,10 +4,11 @@
  *     ControllerPublishVolume     assigns the lease to a node, until ControllerUnpublishVolume revokes it
  *     NodeStageVolume             reserves it for this node, which changes nothing if it is assigned here; attaching then makes it this host's
  *
- * ReadOnlyMany and ReadWriteMany take shared leases, one for each node, so each node can be cut off alone.
+ * ReadOnlyMany and ReadWriteMany block volumes take shared leases, one for each node, so each node can be cut off alone. A ReadWriteMany file
+ * system is published by listing the node as its client, and its lease goes to whichever client serves it (csi_share.h).
  */
 #include "control/csi/csi_lost.h"
-#include "control/csi/csi_request.h"
+#include "control/csi/csi_share.h"
 
 #include "base/log.h"
 
@@ -71,13 +72,22 @@ static const struct js *assignment_of(const struct js *volume, const char *node)
 	return NULL;
 }
 
+static bool is_published(const struct js *volume, const char *node)
+{
+	const struct js *clients = js_get(js_get(volume, "lease"), "shared_with");
+	for (size_t i = 0; i < js_length(clients); i++)
+		if (js_text(js_at(clients, i)) && strcmp(js_text(js_at(clients, i)), node) == 0)
+			return true;
+	return assignment_of(volume, node) != NULL;
+}
+
 /* The scheduler keeps to the limit by itself, so calls that pass this check at the same time are no concern. */
 static void volume_count_check(struct csi_call *c, const char *node)
 {
 	const struct js *volumes = js_get(csi_ask(c, "GET", "/v1/volumes", NULL), "volumes");
 	uint32_t count = 0;
 	for (size_t i = 0; i < js_length(volumes); i++)
-		count += assignment_of(js_at(volumes, i), node) != NULL;
+		count += is_published(js_at(volumes, i), node);
 	if (count >= csi_settings.max_volumes)
 		csi_fail(c, CSI_NO_ROOM, "node %s already has %u volumes, which is the limit (--max-volumes)",
 			 node, count);
@@ -99,22 +109,29 @@ CSI_VERB(controller_publish)
 	bool is_shared = csi_is_shared(q->volume_capability);
 	bool was_shared = strcmp(csi_field(js_get(volume, "lease"), "mode"), "shared") == 0;
 	const struct js *assignment = assignment_of(volume, q->node_id);
-	if (assignment &&
-	    (was_shared != is_shared || js_true(js_get(assignment, "is_read_only")) != !!q->readonly))
+	bool is_share = csi_is_share(q->volume_capability);
+	if (assignment ? is_share || was_shared != is_shared ||
+				 js_true(js_get(assignment, "is_read_only")) != !!q->readonly
+		       : !is_share && is_published(volume, q->node_id))
 		csi_fail(c, CSI_EXISTS,
 			 "volume %s is already published to node %s with a different access mode or "
 			 "read-only flag",
 			 q->volume_id, q->node_id);
-	if (!assignment && csi_settings.max_volumes)
+	if (!is_published(volume, q->node_id) && csi_settings.max_volumes)
 		volume_count_check(c, q->node_id);
 
-	struct js *body = js_object();
-	js_set_bool(body, "assign", true);
 	if (q->readonly) {
-		js_set_bool(body, "read_only", true);
 		r->n_publish_context = 1;
 		r->publish_context = csi_pair_list(c, CSI_READ_ONLY_KEY, "true");
 	}
+	if (is_share) {
+		csi_share_admit(c, q->volume_id, q->node_id);
+		return;
+	}
+	struct js *body = js_object();
+	js_set_bool(body, "assign", true);
+	if (q->readonly)
+		js_set_bool(body, "read_only", true);
 	lease_take(c, q->volume_id, q->node_id, is_shared, body);
 }
 

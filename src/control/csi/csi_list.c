@@ -63,7 +63,13 @@ static void volume_report(struct csi_call *c, const struct js *volume, Csi__Cont
 	Csi__VolumeStatus *status = out->status = CSI_NEW(c, volume_status);
 	out->volume = csi_volume_describe(c, volume);
 	status->volume_condition = csi_volume_condition(c, volume);
-	status->published_node_ids = csi_memory(c, js_length(holders) * sizeof(*status->published_node_ids));
+	const struct js *clients = js_get(js_get(volume, "lease"), "shared_with");
+	status->published_node_ids = csi_memory(c, (js_length(holders) + js_length(clients)) *
+							   sizeof(*status->published_node_ids));
+	for (size_t i = 0; i < js_length(clients); i++)
+		if (js_text(js_at(clients, i)))
+			status->published_node_ids[status->n_published_node_ids++] =
+				csi_text(c, "%s", js_text(js_at(clients, i)));
 	for (size_t i = 0; i < js_length(holders); i++)
 		if (js_true(js_get(js_at(holders, i), "is_assigned")))
 			status->published_node_ids[status->n_published_node_ids++] =

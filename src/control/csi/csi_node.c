@@ -11,11 +11,13 @@
  *     key             text
  *     VOLUME          CAPABILITY PATH-HASH        where and how the volume is staged; counts only while it is attached
  *     VOLUME.luks     open                        it was last staged as a LUKS container
+ *     VOLUME.files    shared                      its pods get the folder that it shared as ReadWriteMany
+ *     VOLUME.share    PATH                        see csi_share.h
  *     PATH-HASH       VOLUME CAPABILITY ro|rw     what is published there; counts only while something is mounted there
  *
  * A mount without a note (version 0.1.0 kept none) is compared as far as the mount table allows.
  */
-#include "control/csi/csi_host.h"
+#include "control/csi/csi_share.h"
 
 #include "base/log.h"
 #include "base/prng.h"
@@ -43,7 +45,7 @@ static struct use use_of(const Csi__VolumeCapability *how, Csi__Pair *const *pub
 
 /* ---- notes ---- */
 
-static const char *note_get(struct csi_call *c, const char *key)
+const char *csi_note_get(struct csi_call *c, const char *key)
 {
 	char *text = c->outside->note_get(c->outside->ctx, key);
 	const char *note = csi_text(c, "%s", text ? text : "");
@@ -51,7 +53,7 @@ static const char *note_get(struct csi_call *c, const char *key)
 	return note;
 }
 
-static void note_set(struct csi_call *c, const char *key, const char *text)
+void csi_note_set(struct csi_call *c, const char *key, const char *text)
 {
 	const char *why = c->code ? NULL : c->outside->note_set(c->outside->ctx, key, text);
 	if (why)
@@ -85,7 +87,7 @@ static const char *capability_text(struct csi_call *c, struct use use)
 /* The note of how the volume is staged; "" if it is not, or if there is none. */
 static const char *stage_note(struct csi_call *c, const struct csi_host *host)
 {
-	const char *note = host->is_ours ? note_get(c, host->volume_id) : "";
+	const char *note = host->is_ours ? csi_note_get(c, host->volume_id) : "";
 	bool is_mounted = false;
 	for (size_t i = 0; i < host->mount_count; i++)
 		is_mounted |= csi_mount_is_of(host, &host->mounts[i]);
@@ -112,7 +114,19 @@ static bool is_publication(struct csi_call *c, const struct csi_host *host, cons
 {
 	return csi_mount_is_of(host, mount) &&
 	       (mount->is_block || strcmp(tail_of(mount->target), tail_of(staging_path)) != 0 ||
-		*note_get(c, hash_text(c, mount->target)));
+		*csi_note_get(c, hash_text(c, mount->target)));
+}
+
+/* The volume as the call about `path` means it. */
+static bool host_read(struct csi_call *c, const char *volume_id, const char *path, struct csi_host *host)
+{
+	return csi_share_read(c, volume_id, path, host) || csi_host_read(c, volume_id, host);
+}
+
+/* For mount and umount: they must not look at an NFS mount, whose server may be away. NULL, which ends the words, for others. */
+static const char *unseen(const struct csi_host *host)
+{
+	return host->share ? "-ci" : NULL;
 }
 
 /* ---- the disk ---- */
@@ -236,16 +250,21 @@ static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_share
 
 /* ---- stage ---- */
 
+/* A bound device node would outlive its device, and lead to the next volume that gets the same number. */
+static void unpublished_check(struct csi_call *c, const struct csi_host *host, const char *path)
+{
+	for (const struct csi_mount *m = host->mounts; m < host->mounts + host->mount_count; m++)
+		if (is_publication(c, host, m, path) &&
+		    (m->is_block || *csi_note_get(c, hash_text(c, m->target))))
+			csi_fail(c, CSI_PRECONDITION, "volume %s is still published at %s", host->volume_id,
+				 m->target);
+}
+
 /* Unmounts the staging path and detaches. */
 static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 {
 	const struct csi_mount *staged = csi_mount_at(host, path);
-	/* A bound device node would outlive its device, and lead to the next volume that gets the same number. */
-	for (const struct csi_mount *m = host->mounts; m < host->mounts + host->mount_count; m++)
-		if (is_publication(c, host, m, path) &&
-		    (m->is_block || *note_get(c, hash_text(c, m->target))))
-			csi_fail(c, CSI_PRECONDITION, "volume %s is still published at %s", host->volume_id,
-				 m->target);
+	unpublished_check(c, host, path);
 	/* A revoked device may queue I/O for ever, and umount would wait for it. Nothing that it still holds may be written anyway. */
 	if (host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER, "--force"));
@@ -257,7 +276,8 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 	csi_luks_close(c, host);
 	if (!host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
-	note_set(c, host->volume_id, NULL);
+	csi_note_set(c, host->volume_id, NULL);
+	csi_note_set(c, csi_text(c, "%s.files", host->volume_id), NULL);
 	if (c->code)
 		return;
 
@@ -293,14 +313,18 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 {
 	const Csi__VolumeCapability *how = use.how;
 	const char *id = host->volume_id;
+	if (host->share)
+		return csi_fail(
+			c, is_for_publish || strcmp(host->share, path) != 0 ? CSI_PRECONDITION : CSI_EXISTS,
+			"volume %s is staged at %s as a ReadWriteMany file system", id, host->share);
 	const struct csi_mount *mount = csi_mount_at(host, path);
 	/* The device has failed or was revoked; or it was removed since, and only the note says whose mount that is. */
 	bool is_stale = mount && !host->is_attached &&
-			(csi_mount_is_of(host, mount) ||
-			 (note_has_path(c, note_get(c, id), path) && !csi_mount_is_foreign(c, host, mount)));
+			(csi_mount_is_of(host, mount) || (note_has_path(c, csi_note_get(c, id), path) &&
+							  !csi_mount_is_foreign(c, host, mount)));
 	/* A driver was killed while it replayed the journal. */
 	is_stale |= use.is_read_only && csi_mount_is_of(host, mount) &&
-		    strcmp(mount->device, host->loop) != 0 && strstr(note_get(c, id), NOTE_READ_ONLY);
+		    strcmp(mount->device, host->loop) != 0 && strstr(csi_note_get(c, id), NOTE_READ_ONLY);
 	is_stale |= *host->mapping && !host->is_attached;
 	if (is_stale || host->is_revoked) {
 		unstage(c, host, path);
@@ -342,19 +366,19 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 	}
 	/* A publish that has to stage may come without the stage's Secret. The pod would get the container itself as its disk. */
 	const char *luks_key = csi_text(c, "%s.luks", id);
-	if (is_for_publish && !use.passphrase && !*host->mapping && *note_get(c, luks_key))
+	if (is_for_publish && !use.passphrase && !*host->mapping && *csi_note_get(c, luks_key))
 		return csi_fail(c, CSI_PRECONDITION,
 				"volume %s is a LUKS container and is not staged: it needs a "
 				"nodePublishSecretRef too",
 				id);
-	note_set(c, id, NULL);
+	csi_note_set(c, id, NULL);
 	disk_attach(c, host, csi_is_shared(how));
 	if (use.passphrase)
 		csi_luks_open(c, host, use.passphrase);
-	note_set(c, luks_key, *host->mapping ? "open" : NULL);
+	csi_note_set(c, luks_key, *host->mapping ? "open" : NULL);
 	if (csi_is_block(how) && !use.is_read_only)
 		csi_format_abandon(c, host);
-	note_set(c, id, wanted);
+	csi_note_set(c, id, wanted);
 	if (!csi_is_block(how) && !c->code && use.is_read_only)
 		csi_file_system_mount_read_only(c, host, how->mount, path);
 	else if (!csi_is_block(how) && !c->code)
@@ -374,8 +398,14 @@ CSI_VERB(node_stage)
 		return;
 	struct use use = use_of(q->volume_capability, q->publish_context, q->n_publish_context);
 	use.passphrase = csi_luks_passphrase(c, q->secrets, q->n_secrets);
-	if (csi_volume(c, q->volume_id) && csi_host_read(c, csi_uuid_canonical(c, q->volume_id), &host))
-		stage(c, &host, use, csi_path_resolve(c, q->staging_target_path), false);
+	if (!csi_volume(c, q->volume_id))
+		return;
+	const char *id = csi_uuid_canonical(c, q->volume_id),
+		   *path = csi_path_resolve(c, q->staging_target_path);
+	if (csi_is_share(use.how))
+		csi_share_stage(c, id, path, use.how, q->secrets, q->n_secrets);
+	else if (host_read(c, id, path, &host))
+		stage(c, &host, use, path, false);
 }
 
 /* Unstaging and unpublishing do not ask whether the volume exists: a node has to be able to clean up after one that is gone. */
@@ -385,11 +415,17 @@ CSI_VERB(node_unstage)
 	struct csi_host host;
 	(void)out;
 	const char *id = csi_uuid_canonical(c, q->volume_id);
-	if (!is_named(c, q->volume_id, q->staging_target_path) || !id || !csi_host_read(c, id, &host))
+	if (!is_named(c, q->volume_id, q->staging_target_path) || !id)
 		return;
-	const char *path = csi_path_resolve(c, q->staging_target_path), *note = stage_note(c, &host);
-	if (!*note || note_has_path(c, note, path))
+	const char *path = csi_path_resolve(c, q->staging_target_path);
+	if (!host_read(c, id, path, &host))
+		return;
+	const char *note = stage_note(c, &host);
+	if (host.share && strcmp(host.share, path) == 0)
+		unpublished_check(c, &host, path);
+	else if (!host.share && (!*note || note_has_path(c, note, path)))
 		unstage(c, &host, path);
+	csi_share_unstage(c, id, path);
 }
 
 /* ---- publish ---- */
@@ -403,7 +439,8 @@ static bool is_read_only(struct csi_call *c, const Csi__NodePublishVolumeRequest
 }
 
 /* The flags that belong to a mount point. The others belong to the file system, and were applied when it was staged. */
-static void flags_apply(struct csi_call *c, const Csi__NodePublishVolumeRequest *q, const char *target)
+static void flags_apply(struct csi_call *c, const Csi__NodePublishVolumeRequest *q,
+			const struct csi_host *host, const char *target)
 {
 	static const char *const of_mount_point[] = {"nosuid",	 "nodev",      "noexec",     "noatime",
 						     "relatime", "nodiratime", "strictatime"};
@@ -412,23 +449,24 @@ static void flags_apply(struct csi_call *c, const Csi__NodePublishVolumeRequest 
 		if (csi_mount_has_flag(c, q->volume_capability->mount, of_mount_point[i]))
 			flags = csi_text(c, "%s,%s", flags, of_mount_point[i]);
 	if (*flags)
-		csi_run(c, CSI_WORDS("mount", "-o", csi_text(c, "remount,bind%s", flags), target));
+		csi_run(c,
+			CSI_WORDS("mount", "-o", csi_text(c, "remount,bind%s", flags), target, unseen(host)));
 }
 
 static void unpublish(struct csi_call *c, const char *volume_id, const char *target)
 {
 	struct csi_host host;
-	if (!csi_host_read(c, volume_id, &host))
+	if (!host_read(c, volume_id, target, &host))
 		return;
 	const struct csi_mount *mount = csi_mount_at(&host, target);
-	const char *key = hash_text(c, target), *note = note_get(c, key);
+	const char *key = hash_text(c, target), *note = csi_note_get(c, key);
 	if (mount && (*note ? !csi_has_prefix(note, volume_id) : csi_mount_is_foreign(c, &host, mount)))
 		return; /* another volume is published there */
-	if (mount && csi_run(c, CSI_WORDS("umount", target)) && *host.loop)
+	if (mount && csi_run(c, CSI_WORDS("umount", target, unseen(&host), "--lazy")) && *host.loop)
 		csi_host_read(c, volume_id, &host);
 	csi_loop_release(c, &host);
 	csi_run(c, CSI_WORDS("rm", "-df", target)); /* a file, or an empty directory */
-	note_set(c, key, NULL);
+	csi_note_set(c, key, NULL);
 }
 
 /* Something is mounted at the target. Returns true if that settles the call. */
@@ -436,9 +474,11 @@ static bool publish_repeat(struct csi_call *c, const Csi__NodePublishVolumeReque
 			   const struct csi_host *host, const struct csi_mount *mount, const char *wanted)
 {
 	const Csi__VolumeCapability *how = q->volume_capability;
-	const char *note = note_get(c, hash_text(c, mount->target));
+	const char *note = csi_note_get(c, hash_text(c, mount->target));
 	bool is_same = csi_mount_is_of(host, mount) &&
-		       (mount->is_block ? csi_is_block(how) : has_fs_type(mount, how)) &&
+		       (host->share	  ? csi_is_share(how)
+			: mount->is_block ? csi_is_block(how)
+					  : has_fs_type(mount, how)) &&
 		       (*note ? strcmp(note, wanted) == 0 : mount->is_read_only == is_read_only(c, q));
 	if (!is_same) {
 		csi_fail(c, CSI_EXISTS,
@@ -451,7 +491,7 @@ static bool publish_repeat(struct csi_call *c, const Csi__NodePublishVolumeReque
 		/* Version 0.1.0 bound the writable device. */
 		return !csi_run(c, CSI_WORDS("umount", "--lazy", mount->target));
 	}
-	flags_apply(c, q, mount->target); /* the driver may have been killed before it */
+	flags_apply(c, q, host, mount->target); /* the driver may have been killed before it */
 	return true;
 }
 
@@ -461,11 +501,26 @@ static void single_user_check(struct csi_call *c, const struct csi_host *host, c
 {
 	for (const struct csi_mount *m = host->mounts; m < host->mounts + host->mount_count; m++)
 		if (strcmp(m->target, target) != 0 && is_publication(c, host, m, staging_path) &&
-		    (strstr(wanted, ",single-") || strstr(note_get(c, hash_text(c, m->target)), ",single-")))
+		    (strstr(wanted, ",single-") ||
+		     strstr(csi_note_get(c, hash_text(c, m->target)), ",single-")))
 			csi_fail(c, CSI_PRECONDITION,
 				 "volume %s is already published at %s, and its access mode allows only one "
 				 "user",
 				 host->volume_id, m->target);
+}
+
+/* A volume that was shared keeps its files in a folder. That is looked for only while no pod has the volume: a pod could swap it for a link. */
+static const char *files_path(struct csi_call *c, const struct csi_host *host, const char *staging_path)
+{
+	if (host->share)
+		return csi_text(c, "%s/nfs", staging_path);
+	const char *key = csi_text(c, "%s.files", host->volume_id);
+	bool is_in_use = false;
+	for (size_t i = 0; i < host->mount_count; i++)
+		is_in_use |= is_publication(c, host, &host->mounts[i], staging_path);
+	if (!is_in_use)
+		csi_note_set(c, key, csi_sharing->has_files(staging_path) ? "shared" : NULL);
+	return *csi_note_get(c, key) ? csi_text(c, "%s/" CSI_SHARE_FILES, staging_path) : staging_path;
 }
 
 CSI_VERB(node_publish)
@@ -480,10 +535,10 @@ CSI_VERB(node_publish)
 		csi_fail(c, *q->staging_target_path ? CSI_INVALID : CSI_PRECONDITION,
 			 "an absolute staging path is required");
 	const char *id = csi_uuid_canonical(c, q->volume_id);
-	if (!csi_volume(c, q->volume_id) || !csi_host_read(c, id, &host))
-		return;
 	const char *staging_path = csi_path_resolve(c, q->staging_target_path);
 	const char *target = csi_path_resolve(c, q->target_path);
+	if (!csi_volume(c, q->volume_id) || !host_read(c, id, target, &host))
+		return;
 	struct use use = use_of(how, q->publish_context, q->n_publish_context);
 	use.passphrase = csi_luks_passphrase(c, q->secrets, q->n_secrets);
 	const char *wanted =
@@ -493,20 +548,24 @@ CSI_VERB(node_publish)
 		return;
 	single_user_check(c, &host, wanted, staging_path, target);
 	/* A kubelet that heard of an error while it unstaged takes the volume for staged still, and for the next pod asks for this at once. */
-	bool has_staged = !c->code && stage(c, &host, use, staging_path, true);
+	bool has_staged = !c->code && !csi_is_share(how) && stage(c, &host, use, staging_path, true);
+	if (csi_is_share(how) && !(host.share && host.is_attached && strcmp(host.share, staging_path) == 0)) {
+		csi_share_stage(c, id, staging_path, how, q->secrets, q->n_secrets);
+		host_read(c, id, target, &host);
+	}
 	if (c->code)
 		return;
 
-	const char *source = !csi_is_block(how)	  ? staging_path
+	const char *source = !csi_is_block(how)	  ? files_path(c, &host, staging_path)
 			     : is_read_only(c, q) ? csi_loop_make(c, &host)
 						  : host.device;
-	note_set(c, hash_text(c, target), wanted);
+	csi_note_set(c, hash_text(c, target), wanted);
 	if (csi_is_block(how))
 		csi_run(c, CSI_WORDS("install", "-DT", "-m", "0600", "/dev/null", target));
 	else
 		csi_run(c, CSI_WORDS("mkdir", "-p", target));
-	csi_run(c, CSI_WORDS("mount", "--bind", source, target));
-	flags_apply(c, q, target);
+	csi_run(c, CSI_WORDS("mount", "--bind", source, target, unseen(&host)));
+	flags_apply(c, q, &host, target);
 	if (!c->code)
 		return;
 	const struct csi_failure failure = csi_cleanup_begin(c);
@@ -536,10 +595,11 @@ static const struct js *volume_at(struct csi_call *c, const char *volume_id, con
 		return NULL;
 	}
 	const struct js *volume = csi_volume(c, volume_id);
-	if (!volume || !csi_host_read(c, csi_uuid_canonical(c, volume_id), host))
-		return NULL;
 	path = csi_path_resolve(c, path);
-	*mount = csi_mount_at(host, path);
+	if (!volume || !host_read(c, csi_uuid_canonical(c, volume_id), path, host))
+		return NULL;
+	*mount = csi_mount_at(host, host->share && strcmp(host->share, path) == 0 ? files_path(c, host, path)
+										  : path);
 	const char *note = stage_note(c, host);
 	if (*mount ? !csi_mount_is_of(host, *mount)
 		   : !csi_has_prefix(note, "block") || !note_has_path(c, note, path))
@@ -558,7 +618,8 @@ CSI_VERB(node_expand)
 	    (q->volume_capability && !csi_capability_check(c, q->volume_capability, CSI_INVALID)))
 		return;
 	uint64_t required_bytes = q->capacity_range ? (uint64_t)q->capacity_range->required_bytes : 0;
-	uint64_t device_bytes = csi_device_bytes(c, host.disk);
+	uint64_t device_bytes =
+		host.share ? csi_number(volume, "size_bytes") : csi_device_bytes(c, host.disk);
 	if (required_bytes > u64_max(device_bytes, csi_number(volume, "size_bytes")))
 		csi_fail(c, CSI_OUT_OF_RANGE, "volume %s has %llu bytes: call ControllerExpandVolume first",
 			 q->volume_id, (unsigned long long)csi_number(volume, "size_bytes"));
@@ -568,6 +629,11 @@ CSI_VERB(node_expand)
 			 "again",
 			 host.disk);
 	r->capacity_bytes = (int64_t)device_bytes;
+	if (host.share) {
+		if (!c->code)
+			csi_sharing->await_size(c, host.volume_id, device_bytes);
+		return;
+	}
 	csi_luks_grow(c, &host);
 	if (*host.loop)
 		csi_run(c, CSI_WORDS("losetup", "--set-capacity", host.loop));
@@ -630,7 +696,19 @@ CSI_VERB(node_stats)
 		return;
 	r->volume_condition = condition_here(c, volume, &host, mount);
 	r->usage = csi_memory(c, 2 * sizeof(*r->usage));
-	if (!host.is_attached) { /* its device may hang, and the kubelet drops an answer without a usage */
+	struct csi_share_state share = {0};
+	if (host.share)
+		csi_sharing->look(c, host.volume_id, &share);
+	if (share.trouble) {
+		r->volume_condition->abnormal = true;
+		r->volume_condition->message = csi_text(c, "%s", share.trouble);
+	} else if (host.share) {
+		usage_add(c, r, share.bytes, CSI__VOLUME_USAGE__UNIT__BYTES);
+		usage_add(c, r, share.inodes, CSI__VOLUME_USAGE__UNIT__INODES);
+		return;
+	}
+	if (!host.is_attached ||
+	    share.trouble) { /* its device may hang, and the kubelet drops an answer without a usage */
 		usage_add(c, r, csi_text(c, "%llu", (unsigned long long)csi_number(volume, "size_bytes")),
 			  CSI__VOLUME_USAGE__UNIT__BYTES);
 		return;

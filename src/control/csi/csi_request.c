@@ -50,16 +50,11 @@ const char *csi_capability_objection(struct csi_call *c, const Csi__VolumeCapabi
 	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER:
 	case CSI__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
 	case CSI__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY:
-		return fs_type_objection(c, how);
 	case CSI__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER:
-		return csi_is_block(how)
-			       ? NULL
-			       : "ReadWriteMany needs volumeMode: Block, because ext4 and XFS can be "
-				 "written by only one node at a time";
+		return fs_type_objection(c, how);
 	default:
 		return "this access mode is not supported: use ReadWriteOnce, ReadWriteOncePod, "
-		       "ReadOnlyMany, "
-		       "or ReadWriteMany with volumeMode: Block";
+		       "ReadOnlyMany or ReadWriteMany";
 	}
 }
 
