@@ -44,6 +44,8 @@ network:
   # A Secret with the key `secret`, of at least 32 random characters, with which nodes authenticate each other.
   # By default one is generated and kept. Name your own if you deploy with `helm template` or Argo CD.
   existingSecret: ""
+  # The daemon asks the cluster's DNS first, so that a backup target can be a Service. false: only the host's name servers.
+  clusterDns: true
 
 preflight:
   # false lets a node without NVMe/TCP or multipath become ready, to store replicas. Keep pods that use volumes off it.

@@ -51,7 +51,14 @@ spec:
       # The kernel reconnects to the address that it was given, from the network namespace in which the driver attached the volume.
       # Both must outlive the pod.
       hostNetwork: true
+      {{- $clusterDns := dig "network" "clusterDns" true .Values.AsMap }}
+      {{- if $clusterDns }}
+      # For backup targets in the cluster. oxbow-pod adds the host's name servers, which are asked after a second if the cluster's are silent.
+      dnsPolicy: ClusterFirstWithHostNet
+      dnsConfig: {options: [{name: ndots, value: "2"}, {name: timeout, value: "1"}, {name: attempts, value: "3"}]}
+      {{- else }}
       dnsPolicy: Default
+      {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: 10
       {{- include "oxbow.placement" (list . dict) | nindent 6 }}
@@ -100,6 +107,9 @@ spec:
             - {name: data, mountPath: /var/lib/oxbow}
             - {name: dev, mountPath: /dev}
             - {name: secret, mountPath: /etc/oxbow, readOnly: true}
+            {{- if $clusterDns }}
+            - {name: resolver, mountPath: /run/host/resolv.conf, readOnly: true}
+            {{- end }}
             - {name: config, mountPath: /etc/oxbow-node, readOnly: true}
             {{- range $i, $folder := $folders }}
             - {name: folder-{{ $i }}, mountPath: {{ quote $folder }}}
@@ -142,6 +152,9 @@ spec:
         # The kubelet makes this folder, so a wrong kubeletDir fails here, with an event on the pod.
         - {name: registration, hostPath: {path: {{ printf "%s/plugins_registry" $kubelet | quote }}, type: Directory}}
         - {name: socket, hostPath: {path: {{ printf "%s/plugins/csi.oxbow.storage" $kubelet | quote }}, type: DirectoryOrCreate}}
+        {{- if $clusterDns }}
+        - {name: resolver, hostPath: {path: /etc/resolv.conf, type: FileOrCreate}}
+        {{- end }}
         {{- with .Values.modulesDir }}
         - {name: modules, hostPath: {path: {{ quote . }}}}
         {{- end }}
