@@ -174,6 +174,8 @@ def values_reach_the_containers_as_people_write_them():
         folders
         == {
             "/var/mnt/oxbow",
+            "/var/mnt/oxbow/metrics-socket",
+            "/etc/resolv.conf",
             "/dev",
             "/mnt/bulk",
             "/var/lib/k0s/kubelet",
@@ -229,6 +231,8 @@ def the_programs_know_every_option_that_the_chart_gives_them():
                     re.fullmatch(r"registry\.k8s\.io/sig-storage/[a-z-]+:v\d+\.\d+\.\d+", container["image"]),
                     f"a pinned sidecar: {container['image']}",
                 )
+                continue
+            if container["name"] == "metrics":  # chart_platform_test.py runs it
                 continue
             line = " ".join(container["command"] + container.get("args", [])).replace("/etc/oxbow/secret", key)
             start = next(start for start in programs if line.startswith(start))

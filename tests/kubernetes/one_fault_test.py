@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""One broken volume, one daemon that is down, or a dead DNS server holds up no claim and no upgrade.
+"""One broken volume, or one daemon that is down, holds up no claim and no upgrade.
 
     tests/kubernetes/one_fault_test.py [NAME ...]
 """

@@ -57,7 +57,7 @@ def control_plane():
                                     "--set=image.repository=oxbow", "--set=snapshots.enabled=false", "--kube-version=1.34.0"],
                                    capture_output=True, text=True, check=True).stdout.split("\n---\n")
             server.guard = next(part for part in chart if "\nkind: PodTemplate" in part)
-            wanted = ("CustomResourceDefinition", "ServiceAccount", "Role", "ClusterRole")
+            wanted = ("CustomResourceDefinition", "ServiceAccount", "Role", "ClusterRole", "ValidatingAdmissionPolicy")
             server.kubectl("apply", "--validate=strict", "-f-",
                            stdin="\n---\n".join(part for part in chart if any(f"\nkind: {kind}" in part for kind in wanted)))
             server.token_file = server.token("oxbow", "oxbow-controller")

@@ -6,6 +6,8 @@ image:
   # The default is the chart's appVersion. A tag or digest in `repository` works too.
   tag: ""
   pullPolicy: IfNotPresent
+  # amd64 or arm64, if the image is for only one and the cluster has both. Oxbow then runs on the nodes of that one.
+  architecture: ""
 # As in a pod: [{name: SECRET}]
 imagePullSecrets: []
 
@@ -60,11 +62,15 @@ storageClass:
   reclaimPolicy: Delete
   # More parameters (docs/csi.md).
   parameters: {}
+  # If the cluster has KubeVirt's CDI, fills in the class's empty StorageProfile, so that virtual machines can migrate.
+  storageProfile: true
 
 encryption:
-  # Nodes read master keys from the Secrets in this namespace that have the label oxbow.storage/master-key (docs/encryption.md).
-  # A StorageClass names one in master_key_secret. It is on if the chart's own class does.
+  # Nodes read master keys from the Secrets that have the label oxbow.storage/master-key (docs/encryption.md).
+  # A StorageClass names one in master_key_secret. It is on if the chart's own class does, or if `namespace` is set.
   enabled: false
+  # An existing namespace for those Secrets alone. The default is Oxbow's, and deleting that would delete the keys.
+  namespace: ""
 
 snapshots:
   enabled: true
@@ -116,6 +122,22 @@ monitoring:
   labels: {}
   dashboardLabels: {grafana_dashboard: "1"}
   interval: 30s
+  # Scrapes need a bearer token, which the ServiceMonitor sends.
+  authentication: true
+  # A Secret with that token under the key `token`. By default one is generated. Name your own with `helm template` or Argo CD.
+  existingSecret: ""
+
+# Denies all traffic to and from the pods that are not on the host's network, except what they need.
+networkPolicy:
+  enabled: true
+  # Who may connect, as in a NetworkPolicy's `from`. Empty: anybody, who must still authenticate.
+  #   - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+  metricsFrom: []
+  snapshotMetadataFrom: []
+
+# ValidatingAdmissionPolicies that narrow the controller's rights further than RBAC can.
+admissionPolicy:
+  enabled: true
 
 daemon:
   # More options for oxbowd, such as ["--reactors=4"].
@@ -135,6 +157,8 @@ resources:
   driver: {requests: {cpu: 10m, memory: 32Mi}}
   sidecars: {requests: {cpu: 5m, memory: 24Mi}}
 
+# Where Kubernetes 1.31 to 1.33 serves the beta VolumeAttributesClass, the default provisioner and resizer are replaced
+# by v5.3.0 and v1.14.0, the last that know it. With your own registry, name those two yourself.
 sidecars:
   registry: registry.k8s.io/sig-storage
   registrar: csi-node-driver-registrar:v2.17.0

@@ -5,7 +5,7 @@
 {{- $count := 0 }}
 {{- range $node := (lookup "v1" "Node" "" "").items }}
   {{- $fits := true }}
-  {{- range $key, $value := include "oxbow.strings" $.Values.nodeSelector | fromJson }}
+  {{- range $key, $value := include "oxbow.nodeSelector" $ | fromJson }}
     {{- $labels := $node.metadata.labels | default dict }}
     {{- $fits = and $fits (hasKey $labels $key) (eq (get $labels $key) $value) }}
   {{- end }}
@@ -63,4 +63,14 @@
 
 {{- define "oxbow.hasGroupSnapshots" -}}
 {{- if and .Values.snapshots.enabled (or (include "oxbow.providesGroupApi" .) (.Capabilities.APIVersions.Has "groupsnapshot.storage.k8s.io/v1")) }}true{{ end }}
+{{- end }}
+
+{{- define "oxbow.isOpenShift" -}}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}true{{ end }}
+{{- end }}
+
+{{/* "true" if VolumeAttributesClass is served, but not in its stable version. */}}
+{{- define "oxbow.hasBetaAttributes" -}}
+{{- $versions := .Capabilities.APIVersions }}
+{{- if and ($versions.Has "storage.k8s.io/v1beta1/VolumeAttributesClass") (not ($versions.Has "storage.k8s.io/v1/VolumeAttributesClass")) }}true{{ end }}
 {{- end }}

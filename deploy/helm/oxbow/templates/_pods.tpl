@@ -32,11 +32,28 @@ image: {{ include "oxbow.imageName" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
-{{/* Takes (list $ KEY), a key of the value `sidecars`. Root owns the CSI socket. */}}
+{{/* Takes (list $ KEY), a key of the value `sidecars`. A mirror may lack the older images, so only the public registry's are exchanged. */}}
+{{- define "oxbow.sidecarImage" -}}
+{{- $sidecars := (first .).Values.sidecars }}
+{{- $image := get $sidecars (last .) }}
+{{- $older := dict "csi-provisioner:v6.3.0" "csi-provisioner:v5.3.0" "csi-resizer:v2.2.1" "csi-resizer:v1.14.0" }}
+{{- if and (include "oxbow.hasBetaAttributes" (first .)) (eq $sidecars.registry "registry.k8s.io/sig-storage") }}
+{{- $image = get $older $image | default $image }}
+{{- end }}
+{{- printf "%s/%s" (trimSuffix "/" $sidecars.registry) $image }}
+{{- end }}
+
+{{/* Takes the same. The end of the arguments of the provisioner or the resizer: those that know the beta API leave it off by default. */}}
+{{- define "oxbow.attributesGate" -}}
+{{- if and (include "oxbow.hasBetaAttributes" (first .)) (regexMatch "(provisioner:v5\\.[1-9]|resizer:v1\\.1[2-9])" (include "oxbow.sidecarImage" .)) -}}
+, --feature-gates=VolumeAttributesClass=true
+{{- end }}
+{{- end }}
+
+{{/* Takes the same. Root owns the CSI socket. */}}
 {{- define "oxbow.sidecar" -}}
-{{- $values := (first .).Values -}}
 name: {{ last . | kebabcase }}
-image: {{ printf "%s/%s" (trimSuffix "/" $values.sidecars.registry) (get $values.sidecars (last .)) | quote }}
+image: {{ include "oxbow.sidecarImage" . | quote }}
 {{ include "oxbow.confined" (list (first .) "sidecars") }}
 {{- end }}
 
@@ -47,11 +64,26 @@ terminationMessagePolicy: FallbackToLogsOnError
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}
 
+{{/* The labels of the nodes that run the daemon, but for their operating system. */}}
+{{- define "oxbow.nodeSelector" -}}
+{{- $labels := deepCopy (.Values.nodeSelector | default dict) }}
+{{- with .Values.image.architecture }}{{ $_ := set $labels "kubernetes.io/arch" . }}{{ end }}
+{{- include "oxbow.strings" $labels }}
+{{- end }}
+
 {{/* Takes (list $ MORE-NODE-LABELS). Puts a pod on the nodes that run the daemon. */}}
 {{- define "oxbow.placement" -}}
 {{- $values := (first .).Values -}}
-nodeSelector: {{ include "oxbow.strings" (merge (dict "kubernetes.io/os" "linux") ($values.nodeSelector | default dict) (last . | default dict)) }}
+nodeSelector: {{ include "oxbow.strings" (merge (dict "kubernetes.io/os" "linux") (include "oxbow.nodeSelector" (first .) | fromJson) (last . | default dict)) }}
 imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
+{{- end }}
+
+{{/* The namespace of the master keys. Empty if the daemons read none. */}}
+{{- define "oxbow.keyNamespace" -}}
+{{- $namespace := dig "encryption" "namespace" "" .Values.AsMap }}
+{{- if or $namespace (dig "encryption" "enabled" false .Values.AsMap) (.Values.storageClass.parameters | default dict).master_key_secret }}
+{{- $namespace | default .Release.Namespace }}
+{{- end }}
 {{- end }}
 
 {{- define "oxbow.daemonArgs" -}}
@@ -63,8 +95,11 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 - --api=tcp:127.0.0.1:{{ . }}
 - --api-optional
 {{- end }}
-{{- if or (dig "encryption" "enabled" false .Values.AsMap) (.Values.storageClass.parameters | default dict).master_key_secret }}
+{{- with include "oxbow.keyNamespace" . }}
 - --master-key-secrets
+{{- if ne . $.Release.Namespace }}
+- --master-key-namespace={{ . }}
+{{- end }}
 {{- end }}
 {{- range .Values.daemon.extraArgs }}
 - {{ quote . }}
@@ -87,9 +122,19 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 securityContext: {runAsUser: 0, seLinuxOptions: {type: spc_t}, seccompProfile: {type: RuntimeDefault}}
 {{- end }}
 
+{{/* The host folder that has nothing but the socket on which the storage pod serves its metrics. */}}
+{{- define "oxbow.metricsFolder" -}}
+{name: metrics, hostPath: {path: {{ printf "%s/metrics-socket" (clean .Values.dataDir) | quote }}, type: DirectoryOrCreate}}
+{{- end }}
+
+{{/* OpenShift assigns the user, and refuses any other. */}}
+{{- define "oxbow.nonRoot" -}}
+securityContext: {runAsNonRoot: true, {{ if not (include "oxbow.isOpenShift" .) }}runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, {{ end }}seccompProfile: {type: RuntimeDefault}}
+{{- end }}
+
 {{- define "oxbow.nobody" -}}
 automountServiceAccountToken: false
-securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
+{{ include "oxbow.nonRoot" . }}
 {{- end }}
 
 {{/* YAML reads a bare off as false. */}}

@@ -49,6 +49,10 @@ all are stored. It outlives the last of them in the values, to delete that one.
 {{- end }}
 
 {{- if or $targets $schedules (lookup "apps/v1" "Deployment" .Release.Namespace "oxbow-backups") }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: oxbow-backups, namespace: {{ .Release.Namespace | quote }}}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -65,6 +69,7 @@ spec:
       labels: {{ include "oxbow.labels" "backups" }}
       annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "true"}
     spec:
+      serviceAccountName: oxbow-backups
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 1

@@ -2,7 +2,7 @@
 {{- $nodes := list }}
 {{- range (lookup "v1" "Node" "" "").items }}{{ $nodes = append $nodes .metadata.name }}{{ end }}
 {{- if and $nodes (eq (include "oxbow.nodeCount" .) "0") }}
-  {{- fail (printf "None of the %d nodes matches nodeSelector %s and has only tolerated taints. See `kubectl describe nodes`, and set nodeSelector or tolerations." (len $nodes) (toJson .Values.nodeSelector)) }}
+  {{- fail (printf "None of the %d nodes matches nodeSelector %s and has only tolerated taints. See `kubectl describe nodes`, and set nodeSelector or tolerations." (len $nodes) (include "oxbow.nodeSelector" .)) }}
 {{- end }}
 
 {{- range $i, $pool := .Values.pools }}
@@ -58,6 +58,23 @@
 {{- with .Values.network.existingSecret }}
   {{- if and $nodes (lt (dig "data" "secret" "" (lookup "v1" "Secret" $.Release.Namespace .) | b64dec | trim | len) 32) }}
     {{- fail (printf "network.existingSecret: no Secret %s has a key `secret` of 32 or more characters. Create it: kubectl -n %s create secret generic %s --from-literal=secret=$(openssl rand -hex 32)" . $.Release.Namespace .) }}
+  {{- end }}
+{{- end }}
+
+{{- $keys := include "oxbow.keyNamespace" . }}
+{{- if and $nodes $keys (ne $keys .Release.Namespace) }}
+  {{- if not (lookup "v1" "Namespace" "" $keys) }}
+    {{- fail (printf "encryption.namespace: there is no namespace %s. Create it: kubectl create namespace %s" $keys $keys) }}
+  {{- end }}
+  {{- /* A key that stays behind would make its volumes unavailable. */}}
+  {{- range (lookup "v1" "Secret" .Release.Namespace "").items }}
+    {{- if hasKey (.metadata.labels | default dict) "oxbow.storage/master-key" }}
+      {{- $copy := lookup "v1" "Secret" $keys .metadata.name }}
+      {{- $held := list (dig "data" "key" "" $copy) (dig "data" "previous-key" "" $copy) }}
+      {{- if not (and (hasKey (dig "metadata" "labels" dict $copy) "oxbow.storage/master-key") (has (dig "data" "key" "" .) $held) (has (dig "data" "previous-key" (first $held) .) $held)) }}
+        {{- fail (printf "encryption.namespace: the master key %s/%s would no longer be read. Copy that Secret to the namespace %s, with its label, or delete it if it is out of use." $.Release.Namespace .metadata.name $keys) }}
+      {{- end }}
+    {{- end }}
   {{- end }}
 {{- end }}
 

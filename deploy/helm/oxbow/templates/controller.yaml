@@ -69,7 +69,7 @@ spec:
         - {{ include "oxbow.sidecar" (list . "provisioner") | indent 10 | trim }}
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=30s, --kube-api-qps=50, --kube-api-burst=100,
                  --default-fstype=ext4, --extra-create-metadata, --strict-topology, --immediate-topology=false,
-                 --enable-capacity, --capacity-poll-interval=10s, --capacity-ownerref-level=2]
+                 --enable-capacity, --capacity-poll-interval=10s, --capacity-ownerref-level=2{{ include "oxbow.attributesGate" (list . "provisioner") }}]
           env:
             {{- include "oxbow.identity" . | nindent 12 }}
           volumeMounts: [{name: socket, mountPath: /csi}]
@@ -77,7 +77,7 @@ spec:
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=5s, --kube-api-qps=50, --kube-api-burst=100]
           volumeMounts: [{name: socket, mountPath: /csi}]
         - {{ include "oxbow.sidecar" (list . "resizer") | indent 10 | trim }}
-          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=30s, --handle-volume-inuse-error=false]
+          args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=30s, --handle-volume-inuse-error=false{{ include "oxbow.attributesGate" (list . "resizer") }}]
           volumeMounts: [{name: socket, mountPath: /csi}]
         {{- if .Values.snapshots.enabled }}
         - {{ include "oxbow.sidecar" (list . "snapshotter") | indent 10 | trim }}

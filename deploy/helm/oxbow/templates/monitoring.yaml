@@ -1,5 +1,21 @@
 {{- if .Values.monitoring.enabled }}
-{{- $labels := include "oxbow.strings" .Values.monitoring.labels -}}
+{{- $labels := include "oxbow.strings" .Values.monitoring.labels }}
+{{- $token := "" }}
+{{- if dig "monitoring" "authentication" true .Values.AsMap }}
+{{- $token = .Values.monitoring.existingSecret | default "oxbow-metrics-token" }}
+{{- end }}
+{{- if and $token (not .Values.monitoring.existingSecret) }}
+apiVersion: v1
+kind: Secret
+metadata: {name: {{ $token }}, namespace: {{ .Release.Namespace | quote }}}
+data:
+  token: {{ dig "data" "token" (randAlphaNum 48 | b64enc) (lookup "v1" "Secret" .Release.Namespace $token) | quote }}
+{{- end }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: oxbow-metrics, namespace: {{ .Release.Namespace | quote }}}
+---
 # Apart from the storage pods, so that the port is not on the hosts' network, and switching this on pauses no volume.
 apiVersion: apps/v1
 kind: DaemonSet
@@ -14,22 +30,36 @@ spec:
     metadata:
       labels: {{ include "oxbow.labels" "metrics" }}
     spec:
+      serviceAccountName: oxbow-metrics
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- include "oxbow.placement" (list . dict) | nindent 6 }}
       affinity: {{ .Values.affinity | default dict | toJson }}
       tolerations: {{ .Values.tolerations | default list | toJson }}
-      {{- include "oxbow.hostSockets" . | nindent 6 }}
+      # SELinux keeps a socket in a host folder from ordinary containers.
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seLinuxOptions: {type: spc_t}, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: metrics
           {{- include "oxbow.image" . | nindent 10 }}
           command: [oxbow-pod, metrics]
-          env: [{name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
+          env:
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: OXBOW_SOCKET, value: /metrics/metrics.sock}
+            {{- if $token }}
+            - {name: OXBOW_METRICS_TOKEN_FILE, value: /etc/oxbow-metrics/token}
+            {{- end }}
           ports: [{name: metrics, containerPort: 9467}]
           {{- include "oxbow.confined" (list . "sidecars") | nindent 10 }}
-          volumeMounts: [{name: data, mountPath: /var/lib/oxbow, readOnly: true}]
+          volumeMounts:
+            - {name: metrics, mountPath: /metrics, readOnly: true}
+            {{- if $token }}
+            - {name: token, mountPath: /etc/oxbow-metrics, readOnly: true}
+            {{- end }}
       volumes:
-        - {name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}
+        - {{ include "oxbow.metricsFolder" . }}
+        {{- with $token }}
+        - {name: token, secret: {secretName: {{ quote . }}, items: [{key: token, path: token}]}}
+        {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -53,6 +83,9 @@ spec:
   endpoints:
     - port: metrics
       interval: {{ .Values.monitoring.interval }}
+      {{- with $token }}
+      authorization: {credentials: {name: {{ quote . }}, key: token}}
+      {{- end }}
       relabelings: [{action: replace, sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: instance}]
 ---
 apiVersion: monitoring.coreos.com/v1

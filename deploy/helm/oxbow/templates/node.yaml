@@ -138,6 +138,14 @@ spec:
             {{- if .Values.modulesDir }}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
+        # Gives the metrics pod a socket that answers nothing else. It always runs, so that switching monitoring on pauses no volume.
+        - name: metrics
+          {{- include "oxbow.image" . | nindent 10 }}
+          command: [socat, -t, "10", "UNIX-LISTEN:/metrics/metrics.sock,unlink-early,mode=666,fork,max-children=8", "EXEC:oxbow metrics --http"]
+          {{- include "oxbow.confined" (list . "sidecars") | nindent 10 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/oxbow, readOnly: true}
+            - {name: metrics, mountPath: /metrics}
         - {{ include "oxbow.sidecar" (list . "registrar") | indent 10 | trim }}
           args: [--csi-address=/csi/csi.sock, --timeout=30s, {{ printf "--kubelet-registration-path=%s/plugins/csi.oxbow.storage/csi.sock" $kubelet | quote }}]
           volumeMounts:
@@ -145,6 +153,7 @@ spec:
             - {name: registration, mountPath: /registration}
       volumes:
         - {name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}
+        - {{ include "oxbow.metricsFolder" . }}
         - {name: dev, hostPath: {path: /dev, type: Directory}}
         - {name: secret, secret: {secretName: {{ .Values.network.existingSecret | default "oxbow-cluster-secret" | quote }}, defaultMode: 0400}}
         - {name: config, configMap: {name: oxbow-node}}

@@ -1,4 +1,4 @@
-{{- /* Outside their namespace, the storage pods may only read a Node. All else that concerns the whole cluster is the controller's. */}}
+{{- /* Outside their namespace, the storage pods may only read a Node and the master keys. All else that concerns the whole cluster is the controller's. */}}
 
 {{- define "oxbow.rules.node" -}}
 # The metastore, and the nodes' heartbeats.
@@ -90,3 +90,17 @@ metadata: {name: oxbow-controller, namespace: {{ .Release.Namespace | quote }}}
 {{- include "oxbow.role" (list . "oxbow-node" "ClusterRole" "oxbow.rules.nodeLabels") }}
 {{- include "oxbow.role" (list . "oxbow-controller" "Role" "oxbow.rules.controller") }}
 {{- include "oxbow.role" (list . "oxbow-controller" "ClusterRole" "oxbow.rules.cluster") }}
+{{- $keys := include "oxbow.keyNamespace" . }}
+{{- if and $keys (ne $keys .Release.Namespace) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: oxbow-master-keys, namespace: {{ quote $keys }}}
+rules: [{apiGroups: [""], resources: [secrets], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: oxbow-master-keys, namespace: {{ quote $keys }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: oxbow-master-keys}
+subjects: [{kind: ServiceAccount, name: oxbow-node, namespace: {{ .Release.Namespace | quote }}}]
+{{- end }}

@@ -1,4 +1,4 @@
-{{- /* The snapshot classes, and the SnapshotMetadata service. */}}
+{{- /* The snapshot classes, the SnapshotMetadata service, and KubeVirt's StorageProfile. */}}
 {{- $snapshots := .Values.snapshots }}
 {{- $objects := dict }}
 {{- $class := dict "driver" "csi.oxbow.storage" "deletionPolicy" $snapshots.deletionPolicy }}
@@ -59,11 +59,28 @@ does not have yet. It marks them as Helm's, and the next upgrade takes them over
 {{- end }}
 {{- end }}
 
+{{- /* CDI creates an empty profile for each StorageClass, so Helm cannot own it. The Job fills it in, unless somebody has. */}}
+{{- $storageClass := .Values.storageClass }}
+{{- if and $storageClass.create (dig "storageProfile" true $storageClass) (.Capabilities.APIVersions.Has "cdi.kubevirt.io/v1beta1") }}
+  {{- $found := dig "spec" dict (lookup "cdi.kubevirt.io/v1beta1" "StorageProfile" "" $storageClass.name) }}
+  {{- if not $found.claimPropertySets }}
+    {{- /* CDI takes the first that fits. Live migration needs ReadWriteMany, and a block device needs no NFS server. */}}
+    {{- $sets := list }}
+    {{- range list "Block ReadWriteMany" "Block ReadWriteOnce" "Filesystem ReadWriteOnce" "Filesystem ReadWriteMany" }}
+      {{- $sets = append $sets (dict "volumeMode" (splitList " " . | first) "accessModes" (splitList " " . | rest)) }}
+    {{- end }}
+    {{- $spec := dict "claimPropertySets" $sets "cloneStrategy" ($found.cloneStrategy | default "csi-clone") }}
+    {{- $profile := dict "apiVersion" "cdi.kubevirt.io/v1beta1" "kind" "StorageProfile" "metadata" (dict "name" $storageClass.name) "spec" $spec }}
+    {{- $arguments = concat $arguments (list (printf "/apis/cdi.kubevirt.io/v1beta1/storageprofiles/%s" $storageClass.name) (toJson $profile)) }}
+  {{- end }}
+{{- end }}
+
 {{- define "oxbow.rules.classes" -}}
 - apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io, cbt.storage.k8s.io]
   resources: [volumesnapshotclasses, volumegroupsnapshotclasses, snapshotmetadataservices]
   resourceNames: [{{ quote .Values.snapshots.className }}, {{ quote .Values.backups.snapshotClass.name }}, csi.oxbow.storage]
   verbs: [create, patch]
+- {apiGroups: [cdi.kubevirt.io], resources: [storageprofiles], resourceNames: [{{ quote .Values.storageClass.name }}], verbs: [create, patch]}
 {{- end }}
 
 {{- if $arguments }}
@@ -88,7 +105,7 @@ spec:
       serviceAccountName: oxbow-classes
       {{- include "oxbow.placement" (list . .Values.controller.nodeSelector) | nindent 6 }}
       tolerations: {{ .Values.tolerations | default list | toJson }}
-      securityContext: {runAsNonRoot: true, runAsUser: 65534, seccompProfile: {type: RuntimeDefault}}
+      {{- include "oxbow.nonRoot" . | nindent 6 }}
       containers:
         - name: apply
           {{- include "oxbow.image" . | nindent 10 }}

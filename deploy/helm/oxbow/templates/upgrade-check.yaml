@@ -1,10 +1,12 @@
 {{- /*
 A storage pod is deleted before its successor's image is pulled, and the node's volumes pause in between. So the nodes pull
 the image first. An image that does not exist, or an option that the daemon refuses, fails the upgrade before any pod is touched.
+Argo CD renders the chart without a cluster, and runs this hook before every sync. The nodes are unknown then, so one pulls the image.
 */}}
 {{- $nodes := list }}
 {{- $image := include "oxbow.imageName" . }}
-{{- $changes := false }}
+{{- $isBlind := not (lookup "v1" "Namespace" "" "kube-system") }}
+{{- $changes := $isBlind }}
 {{- $arguments := include "oxbow.daemonArgs" . | fromYamlArray }}
 {{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
   {{- if eq (dig "metadata" "labels" "app.kubernetes.io/component" "" .) "node" }}
@@ -23,13 +25,14 @@ the image first. An image that does not exist, or an option that the daemon refu
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: oxbow-upgrade-check
+  {{- /* `kubectl apply` knows no hooks, and cannot change a Job. */}}
+  name: oxbow-upgrade-check{{ if $isBlind }}-{{ toJson (list .Values .Chart.Version) | sha256sum | trunc 8 }}{{ end }}
   namespace: {{ .Release.Namespace | quote }}
   annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded"}
 spec:
-  completions: {{ len $nodes }}
-  parallelism: {{ len $nodes }}
-  activeDeadlineSeconds: 1800
+  completions: {{ len $nodes | max 1 }}
+  parallelism: {{ len $nodes | max 1 }}
+  activeDeadlineSeconds: {{ ternary 600 1800 $isBlind }}
   ttlSecondsAfterFinished: 3600
   # Keeps every pod, so that the one that failed can be read.
   completionMode: Indexed
@@ -39,9 +42,14 @@ spec:
       labels: {{ include "oxbow.labels" "upgrade-check" }}
     spec:
       restartPolicy: Never
+      enableServiceLinks: false
+      {{- if $isBlind }}
+      {{- include "oxbow.placement" (list . dict) | nindent 6 }}
+      tolerations: {{ .Values.tolerations | default list | toJson }}
+      affinity: {{ .Values.affinity | default dict | toJson }}
+      {{- else }}
       imagePullSecrets: {{ .Values.imagePullSecrets | default list | toJson }}
       tolerations: [{operator: Exists}]
-      enableServiceLinks: false
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -54,6 +62,7 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {{ include "oxbow.labels" "upgrade-check" }}
+      {{- end }}
       {{- include "oxbow.nobody" . | nindent 6 }}
       containers:
         - name: check

@@ -6,7 +6,7 @@ metadata:
   name: oxbow-test
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ include "oxbow.labels" "test" }}
-  annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded"}
+  annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded", openshift.io/required-scc: restricted-v2}
 spec:
   restartPolicy: Never
   {{- include "oxbow.placement" (list . dict) | nindent 2 }}
