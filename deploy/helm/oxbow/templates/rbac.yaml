@@ -3,7 +3,7 @@
 {{- define "oxbow.rules.node" -}}
 # The metastore, and the nodes' heartbeats.
 - {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update, delete]}
-- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, create, patch, delete]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list, watch, create, patch, delete]}
 # A disk that was refused.
 - {apiGroups: [""], resources: [events], verbs: [create]}
 {{- end }}
