@@ -156,8 +156,8 @@ def values_reach_the_containers_as_people_write_them():
     variables = {v["name"]: v.get("value") for v in daemon["env"]}
     config = objects["ConfigMap", "oxbow-node"]["data"]
     expect(
-        config["pools"].splitlines() == ["ssd /dev/disk/by-id/nvme-A:1 - n1 -", "ssd /dev/sdb - n2 -", "bulk /mnt/bulk/bulk.pool 1.5TiB - -",
-                                         "nvme /dev/disk/by-id/nvme-B* +100Gi - fast=true,rack=1"],
+        config["pools"].splitlines() == ["ssd /dev/disk/by-id/nvme-A:1 - n1 -", "ssd /dev/sdb - n2 -",
+                                         "bulk /mnt/bulk/bulk.pool 1.5TiB - -", "nvme /dev/disk/by-id/nvme-B* +100Gi - fast=true,rack=1"],
         f"pools: {config}",
     )
     expect(
@@ -200,7 +200,8 @@ def values_reach_the_containers_as_people_write_them():
 def disks_and_zones_change_no_pod_and_no_pod_is_in_an_autoscalers_way():
     def pods(values):
         objects = rendered(values=values)
-        return {name: o.get("spec", o)["template"] for (kind, name), o in objects.items() if kind in ("DaemonSet", "Deployment", "PodTemplate")}
+        kinds = ("DaemonSet", "Deployment", "PodTemplate")
+        return {name: o.get("spec", o)["template"] for (kind, name), o in objects.items() if kind in kinds}
 
     def tolerates(name, key):
         return any(t.get("key", key) == key and t.get("effect") != "NoExecute" for t in before[name]["spec"]["tolerations"])
@@ -209,8 +210,8 @@ def disks_and_zones_change_no_pod_and_no_pod_is_in_an_autoscalers_way():
     before = pods({"zones": {"a": ["n1"]}})
     expect(before == pods({"zones": {"a": ["n1"], "b": ["n2"]}, "pools": disks}), "a pod would be replaced")
     expect(not tolerates("oxbow-controller", "node.kubernetes.io/unschedulable"), "a controller may return to a cordoned node")
-    expect(before["oxbow-controller"]["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "true", "it is not evicted")
-    expect(all(tolerates("oxbow-node", key) for key in ("karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler")), "the daemon is evicted")
+    expect(before["oxbow-controller"]["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "true", "it stays")
+    expect(all(tolerates("oxbow-node", key) for key in ("karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler")), "it is evicted")
     before = pods({"tolerations": [{"operator": "Exists"}]})
     expect(not tolerates("oxbow-guard", "karpenter.sh/disrupted"), "Karpenter would not wait for the guard")
     # As `helm upgrade --reuse-values` gives them from a release without these keys.
