@@ -14,9 +14,10 @@ allowHostPID: false
 allowHostIPC: false
 allowHostDirVolumePlugin: true
 readOnlyRootFilesystem: {{ not $isNode }}
-{{- if not $isNode }}
-requiredDropCapabilities: [ALL]
-{{- end }}
+allowedCapabilities: []
+defaultAddCapabilities: []
+requiredDropCapabilities: [{{ if not $isNode }}ALL{{ end }}]
+priority: 0
 runAsUser: {type: RunAsAny}
 seLinuxContext: {type: RunAsAny}
 fsGroup: {type: RunAsAny}
