@@ -367,6 +367,22 @@ def zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_witho
         w.wait_node("n2", zone="")
 
 
+def an_nfs_server_holds_a_drain_only_while_another_node_could_take_it_over():
+    with world(SERVER, "nfs") as w:
+        n0 = w.nodes[0]
+        volume = f"/v1/volumes/{w.claim_make('files', 'p0,p1', 'ReadWriteMany')}"
+        for name in ("n1", "n2"):
+            n0.api.call("PUT", f"{volume}/share/{name}", {})
+        n0.api.call("POST", f"{volume}/lease", {"node": "n2", "assign": True})
+        wait(lambda: "n2" in w.guards(), "a guard on the server's node")
+        drain = w.drain("n2")
+        w.wait_node("n2", state="MovingPrimaries", duty="maintenance", reason="Waiting for other nodes to take over nfs/files.")
+        renewals_pass(w, 2)
+        expect(drain.poll() is None, "the drain has ended")
+        n0.api.call("DELETE", f"{volume}/share/n1")
+        expect(drain.wait(LIMIT_S) == 0, w.log("drain-n2"))
+
+
 def wrong_options_are_named():
     for option, words in (("--pod-fail-over=5s", "--pod-fail-over"), ("--remove-nodes-after=soon", "soon"),
                           ("--replace-marker==x", "--replace-marker"), ("--zone-label=a=b", "--zone-label"),
@@ -384,7 +400,8 @@ TESTS = [wrong_options_are_named, kubectl_shows_health_and_events_and_an_idle_op
          each_tools_mark_begins_a_replacement_that_can_be_called_off_and_a_reboot_is_none,
          karpenter_may_choose_a_node_with_data_and_its_drain_waits_for_a_new_node_to_have_the_replicas,
          eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains,
-         zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_without_a_gap]
+         zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_without_a_gap,
+         an_nfs_server_holds_a_drain_only_while_another_node_could_take_it_over]
 
 if __name__ == "__main__":
     with operator_world.control_plane() as SERVER:

@@ -131,11 +131,11 @@ class World:
         leases = self.items("/apis/coordination.k8s.io/v1/namespaces/oxbow/leases?fieldSelector=metadata.name%3Doxbow-operator")
         return leases[0]["spec"].get("holderIdentity", "").split("_")[0] if leases else ""
 
-    def claim_make(self, name, pools):
+    def claim_make(self, name, pools, mode="ReadWriteOnce"):
         """A volume with replicas in these pools, served by the first one's node, and bound to a claim."""
         node, pv = self.nodes[int(pools[1])], f"pvc-{self.namespace}-{name}"
         volume_id = cluster_test.volume_make(node, pools, pv, 32 * MIB)
-        size, modes = {"storage": "32Mi"}, ["ReadWriteOnce"]
+        size, modes = {"storage": "32Mi"}, [mode]
         claims = f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims"
         claim = self.server.call("POST", claims, {"metadata": {"name": name},
                                                   "spec": {"accessModes": modes, "resources": {"requests": size}, "volumeName": pv}})
