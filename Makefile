@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -75,6 +75,14 @@ fifty-nodes: deps   ## run 50 daemons with 2,000 volumes on a real kube-apiserve
 DELETIONS ?= 50
 delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) times under a writing pod, with 1 replica and with 3
 	@tests/kubernetes/delete50 --deletions $(DELETIONS)
+
+released-image:
+	@scripts/deps build image
+	@tests/released/build 0.2.0 >/dev/null
+	@build/released-0.2.0/scripts/image
+
+lifetime: lab-parts released-image ## in such a cluster, upgrade from 0.2.0, cut the power of a shared file system's server, and replace every node
+	@tests/kubernetes/lifetime_test.py
 
 kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then the driver and the host packages: an hour
 	@scripts/build release

@@ -29,6 +29,8 @@ from kubernetes.kubernetes_node import PROGRAMS, call  # noqa: E402
 from kubernetes.lab_api import Api, Refused  # noqa: E402
 
 NODES = ("node-1", "node-2", "node-3")
+SUCCESSORS = {"node-1": "node-4", "node-2": "node-5", "node-3": "node-6"}  # machines of the same kind, which are off until they are added
+MACHINES = (*NODES, *SUCCESSORS.values())
 CONTROL = "10.77.0.1"
 API_SERVICE = "10.78.0.1"
 TOKEN = "administrator"
@@ -110,7 +112,7 @@ def supervise(d):
         address add {API_SERVICE}/32 dev lo
         """.rstrip(" "))
     pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-    parts = control_plane(d) | {node: node_connect(d, node, node in Lab(d).guests()) for node in NODES}
+    parts = control_plane(d) | {node: node_connect(d, node, Lab(d).is_guest(node)) for node in MACHINES}
     running, not_before = {}, {}
     while True:
         for name, command in parts.items():
@@ -140,6 +142,9 @@ class Lab:
     def guests(self):
         return self.path("guests").read_text().split()
 
+    def is_guest(self, node):
+        return any(node in (first, SUCCESSORS[first]) for first in self.guests())
+
     def pid(self):
         """Of the process that holds the namespaces, or None."""
         with contextlib.suppress(OSError):
@@ -160,11 +165,11 @@ class Lab:
         self.configure(guest_count)
         for cgroup in kubernetes_node.cgroups(self.directory):
             kubernetes_node.controllers_pass(os.path.dirname(cgroup))
-            for node in NODES:
+            for node in MACHINES:
                 os.makedirs(f"{cgroup}/{node}")
             kubernetes_node.controllers_pass(cgroup)
         later = [part for part in control_plane(self.directory) if part not in ("etcd", "kube-apiserver")] + list(NODES)
-        for part in later:
+        for part in (*later, *SUCCESSORS.values()):
             self.path("off", part).touch()
         with self.path("supervisor.log").open("ab") as log:
             holder = subprocess.Popen(
@@ -212,7 +217,7 @@ class Lab:
 
     def node_configure(self, node):
         """Its disk has the images and nothing else."""
-        home, is_guest = self.path(node), node in self.guests()
+        home, is_guest = self.path(node), self.is_guest(node)
         for folder in ("disk", "log", "cni"):
             (home / folder).mkdir(parents=True)
         if is_guest:
@@ -247,7 +252,7 @@ class Lab:
         if logs:
             shutil.rmtree(logs, ignore_errors=True)
             os.makedirs(logs)
-            for node in NODES:
+            for node in MACHINES:
                 with contextlib.suppress(FileNotFoundError):
                     shutil.copytree(self.path(node, "log"), f"{logs}/{node}", symlinks=True)
             for log in self.path().glob("*.log"):
@@ -264,9 +269,9 @@ class Lab:
         self.path("off", part).unlink(missing_ok=True)
         wait_until(self.path("on", part).exists, f"start of {part}", 60, 0.05)
 
-    def replace(self, node):
-        """Another machine takes the name and address of a stopped node."""
-        shutil.rmtree(self.path(node))
+    def add(self, node):
+        """A new machine joins, as one of the successors or under the name and address of a stopped node."""
+        shutil.rmtree(self.path(node), ignore_errors=True)
         self.node_configure(node)
         self.start(node)
 
@@ -276,8 +281,9 @@ class Lab:
     def load_images(self):
         """After `make image`. Pods use the new image from their next start."""
         lab_images.write_all(self.path("images"))
+        running = [node for node in MACHINES if self.path("on", node).exists()]
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            list(pool.map(lambda node: self.shell(node, f"{NODE_INIT} import-images", 900), NODES))
+            list(pool.map(lambda node: self.shell(node, f"{NODE_INIT} import-images", 900), running))
 
     def shell(self, node, script, limit_s=120):
         """Runs a script on a node. Returns what it printed."""

@@ -18,13 +18,16 @@ from kubernetes.kubernetes_node import PROGRAMS, add, call
 HERE = os.path.dirname(os.path.abspath(__file__))
 CHART = os.path.join(harness.ROOT, "deploy/helm/oxbow")
 OXBOW_ARCHIVE = os.path.join(harness.ROOT, "build/image/oxbow.tar")
+RELEASED_TREE = os.path.join(harness.ROOT, "build/released-0.2.0")  # of tests/released/build
+RELEASED_CHART = os.path.join(RELEASED_TREE, "deploy/helm/oxbow")
+RELEASED_ARCHIVE = os.path.join(RELEASED_TREE, "build/image/oxbow.tar")
 SIDECARS = os.environ.get("OXBOW_SIDECARS")
 PAUSE = "oxbow.test/pause:1"
 WORKLOAD = "oxbow.test/workload:1"  # busybox and lab_writer.c
 
 
-def oxbow_name():
-    with tarfile.open(OXBOW_ARCHIVE) as archive:
+def oxbow_name(path=OXBOW_ARCHIVE):
+    with tarfile.open(path) as archive:
         return json.load(archive.extractfile("index.json"))["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"]
 
 
@@ -94,8 +97,10 @@ def write_all(folder):
     sleeps = {"Cmd": ["sleep", "1000000"]}
     archive_write(folder / "workload.tar", layer_of({"/bin/busybox": "/bin/busybox", "/bin/writer": writer}, applets),
                   {PAUSE: sleeps, WORKLOAD: sleeps})
-    (folder / "oxbow.tar").unlink(missing_ok=True)
-    subprocess.run(["cp", "--preserve=timestamps", OXBOW_ARCHIVE, folder / "oxbow.tar"], check=True)
+    for name, archive in (("oxbow.tar", OXBOW_ARCHIVE), ("released.tar", RELEASED_ARCHIVE)):
+        (folder / name).unlink(missing_ok=True)
+        if os.path.exists(archive):
+            subprocess.run(["cp", "--preserve=timestamps", archive, folder / name], check=True)
     if not SIDECARS:
         archive_write(folder / "stand-ins.tar", stand_in_layer(),
                       {name: {"Entrypoint": ["python3", "-u", "/sidecar/lab_sidecar.py", program_of(name)]} for name in sidecar_names()})

@@ -41,9 +41,14 @@ def is_ready(pod):
 
 
 class Oxbow:
-    def __init__(self, lab):
+    def __init__(self, lab, is_released=False):
+        """This tree's chart and image, or those of 0.2.0."""
         self.lab, self.api, self.wait = lab, lab.api, lab.wait
-        self.image = lab_images.oxbow_name()
+        archive = lab_images.RELEASED_ARCHIVE if is_released else lab_images.OXBOW_ARCHIVE
+        expect(os.path.exists(archive), f"{archive} does not exist: run make {'released-image' if is_released else 'image'}")
+        self.chart = lab_images.RELEASED_CHART if is_released else lab_images.CHART
+        self.image = lab_images.oxbow_name(archive)
+        self.asked = "node-3"  # whose daemon answers, unless a call names another
 
     def usual_values(self):
         """A node on this machine's kernel may lack NVMe/TCP, and runs the controller's programs far more cheaply than a guest."""
@@ -56,7 +61,7 @@ class Oxbow:
     def helm_apply(self, values):
         repository, tag = self.image.rsplit(":", 1)
         self.lab.path("values.json").write_text(json.dumps({"image": {"repository": repository, "tag": tag}, **values}))
-        self.lab.helm("upgrade", "--install", "oxbow", lab_images.CHART, "--namespace", NAMESPACE, "--create-namespace",
+        self.lab.helm("upgrade", "--install", "oxbow", self.chart, "--namespace", NAMESPACE, "--create-namespace",
                       "--values", str(self.lab.path("values.json")))
 
     def install(self, **values):
@@ -85,18 +90,20 @@ class Oxbow:
         expect(len(found) == 1, f"{node} has {len(found)} storage pods")
         return found[0]
 
-    def command(self, *words, node="node-3"):
+    def command(self, *words, node=None):
         """Runs `oxbow` as the manual says."""
-        return self.lab.kubectl("exec", "--namespace", NAMESPACE, self.storage_pod(node)["metadata"]["name"], "--", "oxbow", *words)
+        pod = self.storage_pod(node or self.asked)["metadata"]["name"]
+        return self.lab.kubectl("exec", "--namespace", NAMESPACE, pod, "--", "oxbow", *words)
 
-    def ask(self, path, node="node-3"):
+    def ask(self, path, node=None):
         """A daemon's API, without the API server."""
-        return json.loads(self.lab.shell(node, f"curl --silent --show-error --fail-with-body --unix-socket {SOCKET} http://oxbow{path}"))
+        command = f"curl --silent --show-error --fail-with-body --unix-socket {SOCKET} http://oxbow{path}"
+        return json.loads(self.lab.shell(node or self.asked, command))
 
-    def volume(self, claim, node="node-3"):
+    def volume(self, claim, node=None):
         return self.ask(f"/v1/volumes/{self.api.get('persistentvolumeclaims', claim)['spec']['volumeName']}", node)
 
-    def wait_healthy(self, claim, replicas, node="node-3"):
+    def wait_healthy(self, claim, replicas, node=None):
         def healthy_volume():
             volume = self.volume(claim, node)
             expect(volume["health"] == "healthy" and volume["status"]["in_sync"] == replicas, f"{volume['health']}: {volume['status']}")
@@ -141,13 +148,13 @@ class Oxbow:
     def writer(self, name, node, *claims, rest_ms=100):
         return self.pod(name, node, ["writer", str(rest_ms), *(f"/{claim}/records" for claim in claims)], *claims)
 
-    def stateful_writer(self, name, claim):
+    def stateful_writer(self, name, claim, file="records"):
         """A writer that Kubernetes starts again on another guest. Returns the name of its pod."""
-        labels = {TEST_LABEL: "yes", "app": name}
+        labels, guests = {TEST_LABEL: "yes", "app": name}, filter(self.lab.is_guest, lab_cluster.MACHINES)
         self.api.create("statefulsets", name, metadata={"labels": labels}, spec={
             "selector": {"matchLabels": labels}, "serviceName": name,
             "template": {"metadata": {"labels": labels},
-                         "spec": self.pod_spec(["writer", "100", f"/{claim}/records"], [claim], self.lab.guests())}})
+                         "spec": self.pod_spec(["writer", "100", f"/{claim}/{file}"], [claim], guests)}})
         return f"{name}-0"
 
     def scheduled(self, name, but=None):

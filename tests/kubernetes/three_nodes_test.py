@@ -284,8 +284,9 @@ def volumes_keep_serving_while_the_api_server_is_down(it):
     figure(f"longest pause during the outage of the API server: {writer.longest_s(since):.1f} s")
 
 
-def drain(it, node, limit):
-    it.wait(lambda: lab_oxbow.is_ready(it.api.get("pods", f"oxbow-guard-{node}", NAMESPACE)), "guard of the node")
+def drain(it, node, limit, is_guarded=True):
+    if is_guarded:
+        it.wait(lambda: lab_oxbow.is_ready(it.api.get("pods", f"oxbow-guard-{node}", NAMESPACE)), "guard of the node")
     command = [it.lab.path("bin/kubectl"), "drain", node, "--ignore-daemonsets", "--delete-emptydir-data", f"--timeout={limit}"]
     return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
 
@@ -357,7 +358,7 @@ def a_deleted_node_is_removed_and_its_replacement_gets_the_replicas(it):
     it.wait(lambda: old not in [node["id"] for node in it.ask("/v1/nodes")["nodes"]], "removal of the node from Oxbow", 600, 1)
     it.wait(lambda: "node-2" not in [s["node"] for kind in ("oxbownodes", "oxbowpools", "oxbowreplicas") for s in shown(it, kind)],
             "end of the node's objects")
-    it.lab.replace("node-2")
+    it.lab.add("node-2")
     it.lab.wait_for_node("node-2")
     it.wait_healthy("kept", 3)
     writer.expect_undisturbed()
