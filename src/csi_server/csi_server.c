@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "control/csi/csi.h"
 #include "client/oxbow_client.h"
+#include "csi_server/csi_files.h"
 #include "csi_server/freezer.h"
 #include "csi_server/give_way.h"
 #include "csi_server/shares.h"
@@ -33,8 +34,8 @@
 #include <unistd.h>
 
 #define THREADS		 16
-#define STREAMS_MAX	 8	    /* a stream keeps its thread for as long as its reader likes */
-#define OUTPUT_MAX_BYTES (64 * MiB) /* the mount table of a large node has several MiB */
+#define STREAMS_MAX	 8 /* a stream keeps its thread for as long as its reader likes */
+#define OUTPUT_MAX_BYTES (64 * MiB)
 #define NOTE_MAX_BYTES	 256
 
 static const char *daemon_socket;
@@ -327,6 +328,7 @@ int csi_serve(const char *endpoint, const char *socket_path)
 	static struct worker workers[THREADS];
 	pthread_t thread;
 	daemon_socket = socket_path;
+	csi_settings.files = &csi_host_files;
 	grpc_init();
 	server = grpc_server_create(NULL, NULL);
 	for (unsigned i = 0; i < THREADS; i++) {

@@ -5,6 +5,7 @@
 #include "client/oxbow_client.h"
 #include "control/csi/csi.h"
 #include "csi_server/freezer.h"
+#include "csi_server/shares.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -40,6 +41,7 @@ static void *watch_main(void *daemon)
 				  "over",
 				  F_STR("daemon", client_socket(daemon)));
 			freezer_stop();
+			shares_stop();
 			_exit(1);
 		}
 	}

@@ -1,4 +1,5 @@
 csi_server_sources = files(
+  'csi_files.c',
   'csi_process.c',
   'csi_server.c',
   'freezer.c',

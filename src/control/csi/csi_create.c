@@ -5,6 +5,9 @@
  * of them are done, and renaming it commits. So a volume under its real name is always complete. One under its temporary name was never handed
  * out: it is deleted when the call fails or, if the driver was killed, when the call is repeated. Only a restore goes on between calls, which
  * answer ABORTED until it is done.
+ *
+ * An empty replicated volume without limits or labels takes one request, so it gets its real name at once. That saves two changes in the
+ * metastore. The daemon finishes it whatever becomes of the driver, and no call hands it out before then.
  */
 #include "control/csi/csi_backup.h"
 
@@ -128,16 +131,16 @@ static void placement_check(struct csi_call *c, const struct creation *w, uint64
 				     csi_class_query(c, &w->class, w->node)));
 }
 
-/* Posts to `target` under the temporary name and the first id that is free. */
-static const struct js *unfinished_make(struct csi_call *c, const struct creation *w, const char *target,
-					uint64_t size_bytes, bool is_clone)
+/* Posts to `target` under `name` and the first id that is free. */
+static const struct js *volume_make(struct csi_call *c, const struct creation *w, const char *name,
+				    const char *target, uint64_t size_bytes, bool is_clone)
 {
 	for (unsigned i = 0; !c->code && i < CSI_ID_VARIANTS; i++) {
 		const struct uuid id = csi_id_variant(w->id, i);
 		if (csi_find(c, csi_text(c, "/v1/volumes/%s", csi_uuid_text(c, &id))))
 			continue;
 		struct js *body = js_object();
-		js_set_text(body, "name", w->temporary);
+		js_set_text(body, "name", name);
 		js_set_uuid(body, "id", &id);
 		js_set_u64(body, "size_bytes", size_bytes);
 		if (!is_clone) {
@@ -152,13 +155,15 @@ static const struct js *unfinished_make(struct csi_call *c, const struct creatio
 			csi_ask_or(c, "POST", target, body, i + 1 < CSI_ID_VARIANTS ? 409 : -1);
 		if (volume)
 			return volume;
+		if (name == w->name && csi_find(c, csi_text(c, "/v1/volumes/%s", name)))
+			csi_fail(c, CSI_ABORTED, "volume \"%s\" is being created by another call", name);
 	}
 	csi_fail(c, CSI_NO_ROOM, "%u deleted volumes named \"%s\" still have snapshots", CSI_ID_VARIANTS,
 		 w->name);
 	return NULL;
 }
 
-static const struct js *empty_make(struct csi_call *c, const struct creation *w)
+static const struct js *empty_make(struct csi_call *c, const struct creation *w, const char *name)
 {
 	const Csi__CreateVolumeRequest *q = w->request;
 	uint64_t size_bytes = csi_size_choose(c, q->capacity_range, 0);
@@ -168,7 +173,7 @@ static const struct js *empty_make(struct csi_call *c, const struct creation *w)
 		    size_bytes < XFS_MIN_BYTES)
 			size_bytes = csi_size_choose(c, q->capacity_range, XFS_MIN_BYTES);
 	}
-	return unfinished_make(c, w, "/v1/volumes", size_bytes, false);
+	return volume_make(c, w, name, "/v1/volumes", size_bytes, false);
 }
 
 static const char *cloning_name(struct csi_call *c, const struct creation *w)
@@ -193,7 +198,7 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 		source = csi_snapshot_take(c, w->volume_id, cloning_name(c, w));
 	const char *target = csi_text(c, "/v1/snapshots/%s@%s/clone", csi_field(source, "volume_id"),
 				      csi_field(source, "name"));
-	const struct js *volume = unfinished_make(c, w, target, size_bytes, true);
+	const struct js *volume = volume_make(c, w, w->temporary, target, size_bytes, true);
 	const char *difference = volume ? csi_class_encryption_difference(&w->class, volume) : NULL;
 	if (difference)
 		csi_fail(c, CSI_INVALID,
@@ -307,13 +312,17 @@ static const struct js *create(struct csi_call *c, struct creation *w)
 		leftovers_remove(c, w);
 	if (c->code)
 		return NULL;
+	struct js *limits = csi_class_limits(&w->class);
+	if (!w->snapshot_id && !w->volume_id && w->class.replicas && !limits && !w->class.labels &&
+	    !w->class.schedules)
+		return empty_make(c, w, w->name);
 	const struct js *volume = is_restore			   ? restore_make(c, w, &is_pending)
 				  : w->snapshot_id || w->volume_id ? clone_make(c, w)
-								   : empty_make(c, w);
+								   : empty_make(c, w, w->temporary);
 	if (!is_restore)
 		csi_class_label(c, &w->class, volume);
 	const char *target = csi_text(c, "/v1/volumes/%s", csi_field(volume, "id"));
-	struct js *limits = csi_class_limits(&w->class), *rename = js_object();
+	struct js *rename = js_object();
 	if (limits)
 		csi_ask(c, "PUT", csi_text(c, "%s/limits", target), limits);
 	cloning_snapshot_remove(c, w);
@@ -334,6 +343,27 @@ static const struct js *create(struct csi_call *c, struct creation *w)
 	if (!is_clean)
 		c->code = CSI_UNAVAILABLE;
 	return NULL;
+}
+
+/* Repeats the request of an earlier call. If a replica cannot be created, the daemon deletes the volume, and the next call chooses other pools.
+ * Only the primary can do that safely: another driver may be about to hand the volume out. */
+static const struct js *creation_finish(struct csi_call *c, const struct creation *w, const struct js *volume)
+{
+	struct uuid id;
+	if (uuid_parse(csi_field(volume, "id"), &id) != 0 || memcmp(&id, &w->id, CSI_ID_NAME_BYTES) != 0)
+		return volume;
+	struct js *body = js_object();
+	js_set_text(body, "name", w->name);
+	js_set_uuid(body, "id", &id);
+	js_set_u64(body, "size_bytes", csi_number(volume, "size_bytes"));
+	js_set_bool(body, "cancel_if_stuck", true);
+	csi_class_policy(&w->class, body);
+	csi_class_encryption(&w->class, body);
+	volume = csi_ask(c, "POST", "/v1/volumes", body);
+	/* A final code, such as from a daemon before 0.3.0, would tell the provisioner that nothing is left. */
+	if (c->code)
+		c->code = CSI_UNAVAILABLE;
+	return volume;
 }
 
 Csi__Volume *csi_volume_describe(struct csi_call *c, const struct js *volume)
@@ -358,6 +388,8 @@ CSI_VERB(create_volume)
 	if (!request_read(c, q, &w))
 		return;
 	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s", w.name));
+	if (strcmp(csi_field(js_get(volume, "mirror"), "state"), "creating") == 0)
+		volume = creation_finish(c, &w, volume);
 	if (volume)
 		existing_check(c, &w, volume);
 	else

@@ -48,21 +48,18 @@ static uint64_t head_number(const struct content *content, unsigned offset, unsi
 static void content_read(struct csi_call *c, const char *device, struct content *out)
 {
 	enum { BLKID_FOUND_NOTHING = 2 };
-	const char *hex = "";
 	*out = (struct content){.signature = ""};
 	int status = csi_try(c, CSI_WORDS("blkid", "-p", "-o", "export", device), &out->signature);
 	const char *lines = status == 0 ? csi_text(c, "\n%s\n", out->signature) : "";
 	out->has_no_signature = status == BLKID_FOUND_NOTHING;
 	out->fs_type = strstr(lines, "\nTYPE=ext4\n") ? "ext4" : strstr(lines, "\nTYPE=xfs\n") ? "xfs" : "";
-	out->is_readable =
-		csi_try(c, CSI_WORDS("od", "-An", "-v", "-tx1", csi_text(c, "-N%u", HEAD_BYTES), device),
-			&hex) == 0;
-	for (size_t i = 0; out->is_readable && i < HEAD_BYTES; i++) {
-		char *end;
-		out->head[i] = (uint8_t)strtoul(hex, &end, 16);
-		out->is_readable = end != hex;
-		hex = end;
-	}
+	char *head = NULL;
+	size_t len_bytes = 0;
+	out->is_readable = !c->code && !csi_settings.files->read(device, HEAD_BYTES, &head, &len_bytes) &&
+			   len_bytes == HEAD_BYTES;
+	if (out->is_readable)
+		memcpy(out->head, head, HEAD_BYTES);
+	free(head);
 }
 
 /* mkfs.xfs writes the superblock first, flagged until all is written, and the kernel mounts none that is flagged. The other two conditions keep
@@ -262,7 +259,7 @@ void csi_file_system_mount(struct csi_call *c, const struct csi_host *host, cons
 	/* After a crash the journal is enough: ext4 stays "clean" unless the kernel has met an error. */
 	if (!is_xfs && head_number(&content, EXT4_STATE, 2, false) != EXT4_STATE_CLEAN)
 		ext4_check(c, host->device);
-	csi_run(c, CSI_WORDS("mkdir", "-p", path));
+	csi_directory_make(c, path);
 	csi_run(c, mount);
 
 	/* A clone may be larger than its origin, and a volume may have grown. */
@@ -295,7 +292,7 @@ void csi_file_system_mount_read_only(struct csi_call *c, struct csi_host *host, 
 	const char *loop = csi_loop_make(c, host), *type = content.fs_type;
 	const char *own_flags = strcmp(type, "xfs") == 0 ? "nouuid,ro" : "ro";
 	const char *flags = csi_text(c, "%s,ro", flags_join(c, how, own_flags));
-	csi_run(c, CSI_WORDS("mkdir", "-p", path));
+	csi_directory_make(c, path);
 	if (csi_try(c, CSI_WORDS("mount", "-t", type, "-o", flags, loop, path), &said) == 0)
 		return;
 

@@ -58,8 +58,8 @@ static int run(void *ctx, const char *const *words, const char *input, char **ou
 		"\",\"device\":\"/dev/x\",\"state\":\"revoked\",\"owners\":[\"csi\",1]}]}",
 		"{\"error\":\"BUSY\"}",
 		"1 2 7:0 / /a rw shared:1 - ext4 /dev/x rw\n3 2 0:5 /x /b\\040c ro - devtmpfs udev rw\n4 \\7",
-		" 58 46 53 42 00\n zz",
-		"/dev/loop1 1 /dev/x\n/dev/loop2",
+		"/dev/x (deleted)\n",
+		"/sys/block/loop1\n/sys/block/dm-0\nx",
 		"1 2 0:9 / /a rw - tmpfs oxbow rw\n3 1 0:8 / /a/nfs rw - nfs4 " ID CSI_SHARE_SOURCE " rw",
 	};
 	uint8_t n = (uint8_t)take(&in, 1);
@@ -69,6 +69,44 @@ static int run(void *ctx, const char *const *words, const char *input, char **ou
 			abort();
 	*output = n / 16 < ARRAY_COUNT(outputs) ? mem_strdup(outputs[n / 16]) : NULL;
 	return n % 4 ? 0 : n % 16 / 4;
+}
+
+/* Files hold what programs print. */
+static const char *path_resolve(const char *path, char **resolved)
+{
+	char *text;
+	if (run(NULL, CSI_WORDS(path), NULL, &text) == 0 && text) {
+		*resolved = text;
+		return NULL;
+	}
+	free(text);
+	return "no such file";
+}
+
+static const char *file_read(const char *path, size_t max_bytes, char **bytes, size_t *len_bytes)
+{
+	if (max_bytes <= 4 * KiB && take(&in, 1) % 2) { /* the start of a device */
+		*bytes = mem_zalloc(max_bytes + 1);
+		*len_bytes = max_bytes;
+		memcpy(*bytes, "XFSB", take(&in, 1) % 5);
+		(*bytes)[take(&in, 2) % max_bytes] = 1;
+		return NULL;
+	}
+	const char *why = path_resolve(path, bytes);
+	if (!why)
+		*len_bytes = strlen(*bytes);
+	return why;
+}
+
+static char *paths_find(const char *pattern)
+{
+	char *text;
+	return path_resolve(pattern, &text) ? mem_strdup("") : text;
+}
+
+static const char *directory_make(const char *path)
+{
+	return *path && take(&in, 1) != 255 ? NULL : "no space";
 }
 
 static char *note_get(void *ctx, const char *key)
@@ -146,7 +184,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 {
 	in = (struct input){data, data + size_bytes};
 	const struct csi_verb *verb = csi_verb_at((size_t)take(&in, 1));
-	csi_settings = (struct csi_settings){.has_topology = size_bytes % 2,
+	static const struct csi_files files = {file_read, paths_find, path_resolve, directory_make};
+	csi_settings = (struct csi_settings){.files = &files,
+					     .has_topology = size_bytes % 2,
 					     .max_volumes = size_bytes % 3,
 					     .host_tag = "0",
 					     .host_secret = "s",

@@ -1,6 +1,8 @@
 /* csi_host.c: see csi_host.h. */
 #include "control/csi/csi_host.h"
 
+#define MOUNTS_MAX_BYTES (64 * MiB) /* the mount table of a large node has several MiB */
+
 /* Cuts the text up to `separator` off *rest; "" at the end. */
 static char *word_take(char **rest, char separator)
 {
@@ -48,10 +50,45 @@ static struct csi_mount mount_parse(struct csi_call *c, char *line)
 	return mount;
 }
 
+/* Frees `text`, which may be NULL, and returns a copy that lives as long as the call. */
+static char *text_keep(struct csi_call *c, char *text)
+{
+	char *kept = csi_text(c, "%s", text ? text : "");
+	free(text);
+	return kept;
+}
+
+char *csi_paths_find(struct csi_call *c, const char *pattern)
+{
+	return text_keep(c, c->code ? NULL : csi_settings.files->find(pattern));
+}
+
+const char *csi_attribute(struct csi_call *c, const char *path)
+{
+	char *text = NULL;
+	size_t len_bytes;
+	(void)csi_settings.files->read(path, 4 * KiB, &text, &len_bytes);
+	char *lines = text_keep(c, text);
+	return word_take(&lines, '\n');
+}
+
+void csi_directory_make(struct csi_call *c, const char *path)
+{
+	const char *why = c->code ? NULL : csi_settings.files->directory_make(path);
+	if (why)
+		csi_fail(c, CSI_INTERNAL, "cannot create the directory %s: %s", path, why);
+}
+
 void csi_mounts_read(struct csi_call *c, struct csi_host *host)
 {
-	const char *table = csi_run(c, CSI_WORDS("cat", "/proc/self/mountinfo"));
-	char *rest = csi_text(c, "%s", table ? table : "");
+	char *table = NULL;
+	size_t len_bytes;
+	const char *why = c->code ? NULL
+				  : csi_settings.files->read("/proc/self/mountinfo", MOUNTS_MAX_BYTES, &table,
+							     &len_bytes);
+	if (why)
+		csi_fail(c, CSI_INTERNAL, "cannot read the mount table: %s", why);
+	char *rest = text_keep(c, table);
 	size_t lines = 1;
 	for (const char *at = rest; *at; at++)
 		lines += *at == '\n';
@@ -67,19 +104,15 @@ void csi_mounts_read(struct csi_call *c, struct csi_host *host)
 
 static void loop_find(struct csi_call *c, struct csi_host *host)
 {
-	const char *list = "";
-	if (csi_try(c, CSI_WORDS("losetup", "--list", "--raw", "--noheadings", "-O", "NAME,RO,BACK-FILE"),
-		    &list))
-		return; /* a host without losetup has none of ours */
-	for (char *rest = csi_text(c, "%s", list); *rest;) {
-		char *line = word_take(&rest, '\n');
-		const char *name = word_take(&line, ' '), *read_only = word_take(&line, ' ');
-		char *deleted = strstr(line, "\\x20(deleted)");
+	for (char *rest = csi_paths_find(c, "/sys/block/loop*"); *rest;) {
+		const char *loop = word_take(&rest, '\n');
+		char *file = csi_text(c, "%s", csi_attribute(c, csi_text(c, "%s/loop/backing_file", loop)));
+		char *deleted = strstr(file, " (deleted)");
 		if (deleted)
 			*deleted = '\0';
-		if (strcmp(read_only, "1") == 0 && *line &&
-		    (strcmp(line, host->device) == 0 || strcmp(line, host->mapping) == 0))
-			host->loop = name;
+		if (*file && (strcmp(file, host->device) == 0 || strcmp(file, host->mapping) == 0) &&
+		    strcmp(csi_attribute(c, csi_text(c, "%s/ro", loop)), "1") == 0)
+			host->loop = csi_text(c, "/dev%s", strrchr(loop, '/') ? strrchr(loop, '/') : "");
 	}
 }
 
@@ -135,8 +168,11 @@ bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *o
 
 const char *csi_path_resolve(struct csi_call *c, const char *path)
 {
-	const char *resolved = *path == '/' ? csi_run(c, CSI_WORDS("realpath", "-m", path)) : NULL;
-	return resolved ? resolved : path;
+	char *resolved = NULL;
+	const char *why = c->code || *path != '/' ? NULL : csi_settings.files->resolve(path, &resolved);
+	if (why)
+		csi_fail(c, CSI_INTERNAL, "cannot resolve the path %s: %s", path, why);
+	return resolved ? text_keep(c, resolved) : path;
 }
 
 const struct csi_mount *csi_mount_at(const struct csi_host *host, const char *path)

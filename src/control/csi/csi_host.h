@@ -39,6 +39,11 @@ struct csi_host {
 bool csi_host_read(struct csi_call *c, const char *volume_id, struct csi_host *out);
 /* Reads only the mounts again. */
 void csi_mounts_read(struct csi_call *c, struct csi_host *host);
+/* The paths that match a shell pattern, one a line. */
+char *csi_paths_find(struct csi_call *c, const char *pattern);
+/* The first line of a file in /sys; "" if it is gone. */
+const char *csi_attribute(struct csi_call *c, const char *path);
+void csi_directory_make(struct csi_call *c, const char *path);
 /* The path as the mount table has it. */
 const char *csi_path_resolve(struct csi_call *c, const char *path);
 /* The topmost mount at a resolved path, or NULL. */

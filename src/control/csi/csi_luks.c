@@ -21,16 +21,19 @@ static const char *mapping_name(struct csi_call *c, const struct csi_host *host)
 
 void csi_luks_find(struct csi_call *c, struct csi_host *host)
 {
-	/* Prints "/sys/block/dm-N/dm/name", and on the next line the disk below that device. */
-	static const char script[] = "f=$(grep -lsx -e \"$0\" /sys/block/dm-*/dm/name); "
-				     "[ -z \"$f\" ] || { echo \"$f\"; ls \"${f%/dm/name}/slaves\"; }";
-	const char *said = csi_run(c, CSI_WORDS("sh", "-c", script, mapping_name(c, host)));
-	if (!said || !csi_has_prefix(said, "/sys/block/dm-"))
+	char *rest, *all = csi_paths_find(c, "/sys/block/dm-*");
+	for (const char *dm = strtok_r(all, "\n", &rest); dm; dm = strtok_r(NULL, "\n", &rest)) {
+		if (!csi_has_prefix(dm, "/sys/block/") ||
+		    strcmp(csi_attribute(c, csi_text(c, "%s/dm/name", dm)), mapping_name(c, host)) != 0)
+			continue;
+		const char *below = csi_paths_find(c, csi_text(c, "%s/slaves/*", dm));
+		host->is_attached &=
+			csi_has_prefix(host->disk, "/dev/") &&
+			strcmp(below, csi_text(c, "%s/slaves/%s\n", dm, host->disk + strlen("/dev/"))) == 0;
+		host->device = csi_text(c, "/dev/%s", dm + strlen("/sys/block/"));
+		host->mapping = csi_text(c, "/dev/mapper/%s", mapping_name(c, host));
 		return;
-	const char *node = said + strlen("/sys/block/"), *below = strchr(said, '\n');
-	host->is_attached &= below && strcmp(host->disk, csi_text(c, "/dev/%s", below + 1)) == 0;
-	host->device = csi_text(c, "/dev/%.*s", (int)strcspn(node, "/"), node);
-	host->mapping = csi_text(c, "/dev/mapper/%s", mapping_name(c, host));
+	}
 }
 
 const char *csi_luks_passphrase(struct csi_call *c, Csi__Pair *const *secrets, size_t count)

@@ -182,6 +182,19 @@ static void primary_hand_over(struct csi_call *c, const char *volume_id)
 	c->code = CSI_OK;
 }
 
+/* A reservation changes nothing if the lease is assigned to this node. Only the primary's word for that is recent enough. */
+static const struct js *lease_ensure(struct csi_call *c, const struct js *volume, const struct js *node,
+				     bool is_shared)
+{
+	const struct js *lease = js_get(volume, "lease");
+	const struct js *holder = csi_element(js_get(lease, "holders"), "node_id", csi_field(node, "id"));
+	if (js_true(js_get(js_get(volume, "mirror"), "is_here")) && js_true(js_get(holder, "is_assigned")) &&
+	    strcmp(csi_field(lease, "mode"), is_shared ? "shared" : "exclusive") == 0 &&
+	    !js_length(js_get(lease, "warnings")))
+		return lease;
+	return csi_lease_reserve(c, csi_field(volume, "id"), node, is_shared);
+}
+
 /* Where several nodes answer for the volume it has to be NVMe: by that a disk stays when the volume is served by another. After a
  * reboot the pod may be somewhere else, and must not find the volume in use here. */
 static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_shared)
@@ -198,7 +211,7 @@ static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_share
 		const struct js *volume = csi_volume(c, id), *node = csi_node_here(c);
 		/* The lease comes first: a node that is refused must not have moved the primary away from the holder. */
 		const struct js *lease =
-			csi_leases_exist(volume) ? csi_lease_reserve(c, id, node, is_shared) : NULL;
+			csi_leases_exist(volume) ? lease_ensure(c, volume, node, is_shared) : NULL;
 		if (lease)
 			words[count++] = is_shared ? "--shared" : "--exclusive";
 		else if (is_shared)
@@ -563,7 +576,7 @@ CSI_VERB(node_publish)
 	if (csi_is_block(how))
 		csi_run(c, CSI_WORDS("install", "-DT", "-m", "0600", "/dev/null", target));
 	else
-		csi_run(c, CSI_WORDS("mkdir", "-p", target));
+		csi_directory_make(c, target);
 	csi_run(c, CSI_WORDS("mount", "--bind", source, target, unseen(&host)));
 	flags_apply(c, q, &host, target);
 	if (!c->code)
