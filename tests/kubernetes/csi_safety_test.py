@@ -337,6 +337,31 @@ def a_create_that_is_refused_leaves_nothing_and_a_repeat_must_be_the_same():
         expect(len(snapshot_names(it)) == 2, "a user's name was taken for one of the driver's")
 
 
+def a_half_made_volume_is_never_handed_out_and_gives_way_to_a_new_one():
+    with cluster_test.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
+        it = Driver(directory, nodes[0], attach_test.Host(directory, nodes[0].socket))
+        it.start()
+        stack.callback(it.kill)
+        request = {"capacity_range": {"required_bytes": SIZE}, "volume_capabilities": [FILES], "parameters": pairs(replicas=2)}
+        nodes[0].api.call("PATCH", "/v1/pool-records/p0", {"tags": "near"})
+        ids = {name: create(it, name, SIZE, parameters=pairs(tags="near")).volume_id for name in ("old", "stuck")}
+        nodes[0].api.call("PATCH", "/v1/volumes/old", {"name": f"csi-creating-{ids['old']}"})  # as a killed driver of 0.2.0 leaves it
+        it.controller("CreateVolume", name="old", **request)
+        expect(volume_names(it) == ["old", "stuck"], f"{volume_names(it)}")
+
+        def is_stuck():  # as if the driver and a node had died during the request
+            with contextlib.suppress(harness.Refused):
+                nodes[0].api.call("POST", "/v1/volumes", {"name": "stuck", "id": ids["stuck"], "size_bytes": SIZE, "copies": "p0,p2"})
+            return "stuck" in volume_names(it)
+        it.controller("DeleteVolume", volume_id=ids["stuck"])
+        nodes[2].kill()
+        wait_until(is_stuck, "a volume that is being created")
+        expect_code(it, "UNAVAILABLE", it.controller, "CreateVolume", name="stuck", **request)
+        wait_until(lambda: "stuck" not in volume_names(it), "its cancellation")
+        made = nodes[0].api.volume(it.controller("CreateVolume", name="stuck", **request).volume.volume_id)["mirror"]
+        expect(made["state"] == "live" and sorted(c["pool"] for c in made["copies"]) == ["p0", "p1"], f"{made}")
+
+
 class Relay(socketserver.ThreadingUnixStreamServer):
     """Stands between driver and daemon, and kills the driver when `changes_left` changes have been made."""
     daemon_threads, changes_left, victim = True, None, None
@@ -524,6 +549,7 @@ TESTS = [
     a_class_that_allows_it_gets_a_degraded_volume,
     class_parameters_take_units_and_a_repeat_in_other_words_is_the_same,
     a_create_that_is_refused_leaves_nothing_and_a_repeat_must_be_the_same,
+    a_half_made_volume_is_never_handed_out_and_gives_way_to_a_new_one,
     a_controller_killed_after_any_change_finishes_when_it_is_asked_again,
     a_read_only_block_device_refuses_writes_beside_one_that_takes_them,
     a_repeat_with_other_arguments_and_a_second_single_writer_are_refused,

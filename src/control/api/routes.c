@@ -410,7 +410,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
 		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
 	 .statuses = "200 404"},
-	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .creates = true, .query = {ALL},
+	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .creates = true, .query = {ALL, {"cancel_if_stuck", FIELD_BOOL, false}},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},
 		  {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, LIMITS,
 		  {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, {"labels", FIELD_LABELS, false}, ENCRYPTION_FIELDS},

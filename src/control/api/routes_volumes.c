@@ -9,6 +9,7 @@
 #include "control/record/limits.h"
 #include "control/record/record.h"
 #include "control/scrub/scrub.h"
+#include "control/volume/mirrored/mirrored.h"
 #include "control/volume/volume_io.h"
 
 #include <stdio.h>
@@ -196,6 +197,9 @@ int volumes_create(struct call *c)
 		err = volume_repeat_route(c, &spec);
 	if (!err)
 		err = volume_create_somewhere(c, &spec, "", NULL, &created, &v);
+	/* A repeat does not know whether the pools were empty, so it takes the caller's word that nothing was stored. */
+	if (err == OXE_NOTREADY && arg_bool(c, "cancel_if_stuck"))
+		mirrored_create_cancel(c->api->node, &spec.id, &c->why);
 	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
 		err = node_volume_limit(c->api->node, uuid_format(&v.info.id, id), &limits, &v, &c->why);
 	if (!err && js_length(c->labels))

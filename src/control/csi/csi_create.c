@@ -356,10 +356,9 @@ static const struct js *creation_finish(struct csi_call *c, const struct creatio
 	js_set_text(body, "name", w->name);
 	js_set_uuid(body, "id", &id);
 	js_set_u64(body, "size_bytes", csi_number(volume, "size_bytes"));
-	js_set_bool(body, "cancel_if_stuck", true);
 	csi_class_policy(&w->class, body);
 	csi_class_encryption(&w->class, body);
-	volume = csi_ask(c, "POST", "/v1/volumes", body);
+	volume = csi_ask(c, "POST", "/v1/volumes?cancel_if_stuck=true", body);
 	/* A final code, such as from a daemon before 0.3.0, would tell the provisioner that nothing is left. */
 	if (c->code)
 		c->code = CSI_UNAVAILABLE;
