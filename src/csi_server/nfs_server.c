@@ -95,17 +95,20 @@ static bool entries_move(int from_fd, int to_fd)
 	return !err;
 }
 
+bool nfs_server_admits(const struct js *client)
+{
+	const char *state = csi_field(client, "state");
+	return js_text(js_get(client, "address")) && !js_true(js_get(client, "is_revoked")) &&
+	       (strcmp(state, "online") == 0 || strcmp(state, "restarting") == 0);
+}
+
 /* The server would wait its whole grace period for a client that is gone. That client loses its locks instead. */
 static bool will_reclaim(const struct share *s, const char *record)
 {
 	const struct js *clients = js_get(s->view, "clients");
-	for (size_t i = 0; i < js_length(clients); i++) {
-		const struct js *client = js_at(clients, i);
-		const char *state = csi_field(client, "state");
-		if (strstr(record, csi_field(client, "node_id")))
-			return js_text(js_get(client, "address")) && !js_true(js_get(client, "is_revoked")) &&
-			       (strcmp(state, "online") == 0 || strcmp(state, "restarting") == 0);
-	}
+	for (size_t i = 0; i < js_length(clients); i++)
+		if (strstr(record, csi_field(js_at(clients, i), "node_id")))
+			return nfs_server_admits(js_at(clients, i));
 	return false;
 }
 

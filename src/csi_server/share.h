@@ -49,6 +49,7 @@ struct share {
 	/* Read by a signal handler too. */
 	atomic_int server_pid; /* 0: none */
 	atomic_uint disk_reads;
+	atomic_bool is_changing; /* the keeper mounts, grows or unmounts the volume */
 
 	/* The rest is under shares_lock(). */
 	enum share_phase phase;
@@ -112,6 +113,8 @@ int share_server_connect(const struct share *s);
 
 /* Fails the call unless this node has what a server needs. */
 void nfs_server_check(struct csi_call *c);
+/* Would a server that starts now let this client of the view reclaim its locks? */
+bool nfs_server_admits(const struct js *client);
 /* In the keeper, with the volume mounted. Returns when the server takes connections. It is killed if that thread ends. */
 void nfs_server_start(struct csi_call *c, struct share *s);
 /* Safe in a signal handler. */

@@ -30,6 +30,7 @@ struct keeper {
 	int64_t alone_ms;    /* since when the kernel has had no server; 0: it has one */
 	int64_t down_ms; /* since when the holder of down_generation has taken no connection; 0: it does */
 	uint64_t down_generation;
+	struct js *admitted; /* the nodes that the running server may know as clients: an object with their ids for keys */
 };
 
 static const char *marker_path(struct csi_call *c, const struct share *s)
@@ -69,7 +70,7 @@ static void retire(struct csi_call *c, struct keeper *k)
 	Csi__NodeUnstageVolumeRequest *q = CSI_NEW(c, node_unstage_volume_request);
 	q->volume_id = s->volume_id;
 	q->staging_target_path = s->request->staging_target_path;
-	k->is_retiring = true;
+	k->is_retiring = s->is_changing = true;
 	server_end(c, s);
 	csi_node_unstage(c, q, NULL);
 	if (c->code) { /* something holds the mount, and the other nodes must not wait for that */
@@ -86,6 +87,22 @@ static void retire(struct csi_call *c, struct keeper *k)
 	k->has_volume = k->is_retiring = false;
 	LOG_INFO("csi.share_left", "this node no longer serves the volume over NFS",
 		 F_STR("of", s->volume_id));
+}
+
+/* The locks of a node that was cut off would stay for the NFS lease, while its pods start elsewhere. A restart of the server frees them.
+ * Notes the clients that the server has now. */
+static bool has_lost_a_client(struct keeper *k)
+{
+	const struct js *clients = js_get(k->share->view, "clients");
+	for (size_t i = 0; i < js_length(clients); i++) {
+		const struct js *client = js_at(clients, i);
+		if (nfs_server_admits(client))
+			js_set_bool(k->admitted, csi_field(client, "node_id"), true);
+		else if (js_true(js_get(client, "is_revoked")) && js_text(js_get(client, "address")) &&
+			 js_get(k->admitted, csi_field(client, "node_id")))
+			return true;
+	}
+	return false;
 }
 
 /* Takes the lease if it can be had, and starts the server; or starts it again. */
@@ -108,7 +125,10 @@ static void serve(struct csi_call *c, struct keeper *k)
 			unlink(marker_path(c, s));
 		return;
 	}
-	k->has_volume = true;
+	k->has_volume = s->is_changing = true;
+	js_free(k->admitted);
+	k->admitted = js_object();
+	has_lost_a_client(k);
 	k->generation = csi_number(lease, "generation");
 	server_end(c, s);
 	csi_node_stage(c, s->request, NULL);
@@ -145,6 +165,7 @@ static void grow(struct csi_call *c, struct keeper *k)
 	q->volume_path = s->request->staging_target_path;
 	q->capacity_range = CSI_NEW(c, capacity_range);
 	q->capacity_range->required_bytes = (int64_t)size_bytes;
+	s->is_changing = true;
 	csi_node_expand(c, q, CSI_NEW(c, node_expand_volume_response));
 	struct js *body = js_object();
 	js_set_u64(body, "file_system_bytes", size_bytes);
@@ -250,7 +271,7 @@ static void step(struct csi_call *c, struct keeper *k)
 		share_put(c, s, body);
 	} else if (c->code) {
 		return;
-	} else if (nfs_server_runs(s)) {
+	} else if (nfs_server_runs(s) && !has_lost_a_client(k)) {
 		grow(c, k);
 	} else if (k->has_volume || is_holder || !*server_id) {
 		serve(c, k);
@@ -273,6 +294,7 @@ void share_keep(struct share *s, const struct csi_outside *outside)
 			break;
 		c.code = CSI_OK;
 		is_stopping ? retire(&c, &k) : step(&c, &k);
+		s->is_changing = false;
 		if (c.code)
 			share_fail(s, c.code, "%s", c.message);
 		csi_call_free(&c);
@@ -292,5 +314,6 @@ void share_keep(struct share *s, const struct csi_outside *outside)
 			continue;
 		shares_unlock();
 	}
+	js_free(k.admitted);
 	csi_call_free(&c);
 }

@@ -449,7 +449,7 @@ void shares_stop(void)
 		if (s->server_pid)
 			kill(s->server_pid, SIGKILL);
 	for (const struct share *s = shares; s < shares + SHARES_MAX; s++) {
-		pid_t child = nfs_server_kill(s, began_ms) ? -1 : _Fork();
+		pid_t child = nfs_server_kill(s, began_ms) && !s->is_changing ? -1 : _Fork();
 		if (child == 0) {
 			execvp("oxbow", (char *const *)SHARE_DETACH_WORDS(s));
 			_exit(1);

@@ -238,14 +238,17 @@ def only_the_nodes_that_mount_it_reach_it(a, b):
     expect(not admits(client["node_id"], "00" * 32) and not admits(harness.new_id(), client["key"]), "a stranger was admitted")
 
     writer = Writer(b, pods[1])
+    first = a.processes("ganesha.nfsd")
     a.controller("ControllerUnpublishVolume", volume_id=volume.volume_id, node_id=b.name)
+    until(lambda: a.processes("ganesha.nfsd") - first, "restart of the server")
+    expect(not is_locked(a, f"{pods[0].path}/{b.name}.log"), "a node that was cut off has kept its lock")
     until(writer.has_ended, "error for the pod of a node that was cut off")
     until(lambda: not admits(client["node_id"], client["key"]), "refusal of its key")
     expect("revoked" in stats(b, pods[1]).volume_condition.message, f"{stats(b, pods[1])}")
     b.leave(pods[1])
     pods[1] = b.pod(volume, SHARED)
     pods[1].begin()
-    expect(not is_locked(b, f"{pods[1].path}/{b.name}.log"), "the lock of its earlier mount is left")
+    b.sh(f"touch {pods[1].path}/back")
     all_leave((a, b), pods)
 
 
