@@ -41,6 +41,8 @@ network:
   # The storage network, such as 10.1.0.0/24. The default is each node's address in Kubernetes.
   cidr: ""
   port: 4420
+  # For ReadWriteMany file systems, between nodes. It is opened once a node uses one, and is always encrypted.
+  sharePort: 4421
   # Encrypts replication: off, on or required. In a running cluster, go through "on" first.
   tls: "off"
   # A Secret with the key `secret`, of at least 32 random characters, with which nodes authenticate each other.

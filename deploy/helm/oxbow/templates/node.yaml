@@ -122,7 +122,8 @@ spec:
         - name: driver
           {{- include "oxbow.image" . | nindent 10 }}
           command: [oxbow-pod, driver]
-          args: [--endpoint=unix:///csi/csi.sock, --topology, --keep-attachments]
+          {{- $sharePort := .Values.network.sharePort | default 4421 | int }}
+          args: [--endpoint=unix:///csi/csi.sock, --topology, --keep-attachments{{ if ne $sharePort 4421 }}, --share-listen={{ $sharePort }}{{ end }}]
           env:
             {{- include "oxbow.identity" . | nindent 12 }}
             - {name: OXBOW_REQUIRE_NVME, value: {{ quote .Values.preflight.requireNvme }}}
