@@ -7,10 +7,10 @@ struct js *lease_lines(const struct js *lease)
 {
 	const struct js *holders = js_get(lease, "holders"), *warnings = js_get(lease, "warnings");
 	struct js *lines = js_array();
+	struct text line = {0};
 	for (size_t i = 0; i < js_length(holders); i++) {
 		const struct js *h = js_at(holders, i);
 		const char *node = js_path_text(h, "node");
-		struct text line = {0};
 		text_printf(&line, "%s, %s %s %s (generation %llu, since %.19sZ)",
 			    js_path_text(lease, "mode"),
 			    js_is_null(js_get(h, "claim")) ? "reserved for" : "held by",
@@ -19,6 +19,12 @@ struct js *lease_lines(const struct js *lease)
 		js_push_text(lines, text_get(&line));
 		text_free(&line);
 	}
+	const struct js *clients = js_get(lease, "shared_with");
+	for (size_t i = 0; js_length(holders) && i < js_length(clients); i++)
+		text_printf(&line, "%s%s", i ? ", " : "shared over NFS with ", js_text(js_at(clients, i)));
+	if (line.len_bytes)
+		js_push_text(lines, text_get(&line));
+	text_free(&line);
 	if (js_length(holders))
 		js_push_all(lines, warnings);
 	return lines;
