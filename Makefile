@@ -88,6 +88,7 @@ kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then
 	@scripts/build release
 	@tests/kubernetes/three_nodes_test.py
 	@tests/kubernetes/csi_shared_test.py
+	@tests/kubernetes/csi_nfs_test.py
 	@tests/kubernetes/csi_many_test.py
 	@tests/kubernetes/csi_sanity_test.py || [ $$? = 77 ]
 	@tests/kubernetes/csi_sidecars_test.py || [ $$? = 77 ]

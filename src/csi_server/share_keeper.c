@@ -30,7 +30,8 @@ struct keeper {
 	int64_t alone_ms;    /* since when the kernel has had no server; 0: it has one */
 	int64_t down_ms; /* since when the holder of down_generation has taken no connection; 0: it does */
 	uint64_t down_generation;
-	struct js *admitted; /* the nodes that the running server may know as clients: an object with their ids for keys */
+	struct js *
+		admitted; /* the nodes that the running server may know as clients: an object with their ids for keys */
 };
 
 static const char *marker_path(struct csi_call *c, const struct share *s)

@@ -833,7 +833,20 @@ def walk_leases(check):
     check.call("PUT", f"/v1/attachments/l/{node}", {"exclusive": True}, status=409)
     check.call("POST", "/v1/volumes/l/lease/release", {"claim": claim}, status=204)
     check.call("POST", "/v1/volumes/l/lease", {"node": node, "assign": True})
+    for method, path in (("GET", "nobody/share"), ("PUT", "l/share/nobody"), ("DELETE", f"nobody/share/{node}")):
+        check.call(method, f"/v1/volumes/{path}", {} if method == "PUT" else None, status=404)
+    check.call("PUT", f"/v1/volumes/l/share/{node}", {"address": "no port"}, status=400)
+    check.call("PUT", f"/v1/volumes/l/share/{node}", {"address": "tcp:127.0.0.1:4421"}, status=204)
+    (client,) = check.call("GET", "/v1/volumes/l/share")["clients"]
+    check.call("DELETE", f"/v1/volumes/l/lease?node={node}&keep_share=true", status=204)
+    expect(check.call("GET", "/v1/volumes/l/lease")["shared_with"] == [node], "a client that was to be kept is gone")
     check.call("DELETE", f"/v1/volumes/l/lease?node={node}", status=204)
+    for readmits in (False, True):
+        check.call("PUT", f"/v1/volumes/l/share/{node}", {"readmit": readmits}, status=204)
+        (now,) = check.call("GET", "/v1/volumes/l/share")["clients"]
+        expect(now["is_revoked"] != readmits and (now["key"] != client["key"]) == readmits, f"{now}")
+    check.call("DELETE", f"/v1/volumes/l/share/{node}", status=204)
+    expect(check.call("GET", "/v1/volumes/l/share")["clients"] == [], "a client that has left is listed")
     check.call("DELETE", "/v1/volumes/l", status=204)
 
 
@@ -1011,6 +1024,7 @@ NEVER_HERE = {
     **{key: "makes a block device, which tests/frontends/ublk_kernel_test.py does in a guest" for key in (
         ("post", "/v1/ublk", "200"), ("post", "/v1/ublk", "201"), ("post", "/v1/ublk", "507"), ("get", "/v1/ublk/{volume}", "200"),
         ("post", "/v1/ublk/{volume}/detach", "409"), ("post", "/v1/ublk/{volume}/detach", "507"))},
+    ("put", "/v1/volumes/{volume}/share/{node}", "409"): "needs 129 nodes",
     ("post", "/v1/volumes/{volume}/move", "409"): "needs a creation or deletion to be under way",
     ("put", "/v1/volumes/{volume}/copies/{pool}", "409"): "needs a copy that was given up to be just being removed",
     ("put", "/v1/volumes/{volume}/copies/{pool}", "507"): "needs a pool that is smaller than those that have the volume",

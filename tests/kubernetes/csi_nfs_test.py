@@ -3,11 +3,13 @@
 
     tests/kubernetes/csi_nfs_test.py [NAME ...]       only the tests whose names contain NAME
 
-The nodes are those of csi_shared_test.py. Needs what that needs, and nfs-ganesha.
+The nodes are those of csi_shared_test.py. The first driver runs as a host's service does, and the others as in a container.
+Needs what that needs, and nfs-ganesha.
 """
 
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import subprocess
 import sys
@@ -42,6 +44,7 @@ class Node(csi_shared_test.Node):
     def boot(self):
         wait_until(self.is_up, f"the guest of {self.name}", 200, 0.1)
         self.oxbow_wrap("")
+        self.sh("mount --make-shared /tmp")
         self.start()
 
     def pod(self, volume, how):
@@ -52,7 +55,8 @@ class Node(csi_shared_test.Node):
         self.program("oxbow", f'{before}\nexec {harness.OXBOW} "$@" {csi_shared_test.STATE}')
 
     def start(self, program=csi_test.CSI):
-        super().start(f"{program} --share-listen {self.address}")
+        container = "unshare --mount --propagation unchanged --pid --fork --mount-proc" if self.daemon.index else ""
+        super().start(f"{container} {program} --share-listen {self.address}")
 
     def kill(self):
         self.run("p=$(cat /tmp/node/pid); kill -9 $(ps -o pid= --ppid $p) $p")
@@ -60,7 +64,7 @@ class Node(csi_shared_test.Node):
 
     def stop(self):
         """As when its pod is deleted."""
-        self.sh("kill $(cat /tmp/node/pid)")
+        self.sh("kill $(ps -o pid= --ppid $(cat /tmp/node/pid))")
         until(lambda: not self.processes("oxbow-csi") and not self.processes("ganesha.nfsd"), "end of the driver and its servers")
 
     def processes(self, name):
@@ -165,8 +169,11 @@ def two_nodes_share_files_and_locks_and_the_server_moves_when_its_node_unstages(
     published = a.controller("ControllerGetVolume", volume_id=volume.volume_id).status.published_node_ids
     expect(sorted(published) == [a.name, b.name] and server(b, volume) == a.name, f"{published} {share(b, volume)}")
     expect(b.sh(f"ls -A {pods[1].path}") == "", "a new volume is not empty")
-    a.sh(f"echo one >{pods[0].path}/file")
-    expect(b.sh(f"cat {pods[1].path}/file") == "one", "the other node's file")
+    for (one, source), (other, sink) in itertools.permutations(zip((a, b), pods)):
+        written = one.sh(f"head -c 5M /dev/urandom | tee {source.path}/file | cksum")
+        expect(other.sh(f"cksum <{sink.path}/file") == written, "the other node reads something else")
+    shown = a.sh(f"{harness.OXBOW} lease show move")
+    expect(f"shared over NFS with {a.name}, {b.name}" in shown, shown)
     writer = Writer(b, pods[1])
     expect(is_locked(a, f"{pods[0].path}/{b.name}.log"), "the other node's lock")
     expect_code(a, "FAILED_PRECONDITION", a.node, "NodeUnstageVolume", **pods[0].stage)
@@ -183,8 +190,9 @@ def two_nodes_share_files_and_locks_and_the_server_moves_when_its_node_unstages(
     a.controller("DeleteVolume", volume_id=volume.volume_id)
 
 
-def restarts_of_the_server_the_drivers_and_the_daemons_cost_no_lock_and_no_handle(a, b):
-    _, pods = mounted((a, b), "restarts")
+def restarts_of_the_server_the_drivers_and_the_daemons_cost_no_lock_and_no_handle(b, a):
+    """The server is in the container."""
+    volume, pods = mounted((a, b), "restarts")
     writers = [Writer(a, pods[0]), Writer(b, pods[1])]
     a.sh(f"kill -9 {a.processes('ganesha.nfsd').pop()}")
     all_go_on("the NFS server is killed", writers)
@@ -197,6 +205,10 @@ def restarts_of_the_server_the_drivers_and_the_daemons_cost_no_lock_and_no_handl
         node.daemon.start()
         node.start()
         all_go_on(f"the {role}'s storage pod restarts", writers)
+    for node in (a, b):
+        a.daemon.api.call("DELETE", f"/v1/volumes/{volume.volume_id}/share/{node.name}")
+    until(lambda: len(share(a, volume)["clients"]) == 2, "return of the clients")
+    all_go_on("the metastore loses its list of clients", writers)
     for pod in pods:
         pod.begin()
     all_leave((a, b), pods, writers)
@@ -269,6 +281,17 @@ def no_node_hangs_when_the_volume_never_returns(a, b):
     began = time.monotonic()
     pods[1].end()
     print(f"    unstaging without a server: {time.monotonic() - began:.1f} s", flush=True)
+    b.expect_clean()
+    a.daemon.start()
+    a.start()
+
+    pods[1].begin()
+    writer = Writer(b, pods[1])
+    a.kill()
+    a.daemon.kill()
+    b.sh(f"{harness.OXBOW} lease revoke lost --yes || true")  # it cannot tell the primary
+    until(writer.has_ended, "error for a pod that waits to write")
+    pods[1].end()
     b.expect_clean()
     a.daemon.start()
     a.start()
@@ -403,18 +426,18 @@ def a_server_that_was_cut_off_is_fenced_and_returns_as_a_client(a, b):
 def two_clients_go_on_when_the_servers_node_loses_power(a, b, c):
     """Last, since a stays off."""
     volume, pods = mounted((a, b, c), "power")
+    _, (_, quiet) = mounted((a, b), "quiet")  # where no other write commits the journal
     lost, *writers = [Writer(node, pod) for node, pod in zip((a, b, c), pods)]
     rounds = lost.look()[0]
-    for writer in writers:
-        writer.node.sh(f"touch {writer.pod.path}/{writer.node.name}.sized")
-    b.sh(f"cd {pods[1].path}; truncate -s 12345 {b.name}.sized; chmod 604 {b.name}.sized; sync {b.name}.sized")
+    b.sh(f"cd {quiet.path}; touch file; truncate -s 12345 file; chmod 604 file; sync file")
     a.cut_off()
     a.process.terminate()
     until(lambda: server(b, volume) in (b.name, c.name), "new server")
     all_go_on("the server's node loses power", writers)
     expect_log(c, pods[2], a.name, rounds)
-    expect(c.sh(f"stat --cached=never -c '%s %a' {pods[2].path}/{b.name}.sized") == "12345 604", "a size or a mode was lost")
+    expect(b.sh(f"stat --cached=never -c '%s %a' {quiet.path}/file") == "12345 604", "a size or a mode was lost")
     expect(not is_locked(b, f"{pods[1].path}/{a.name}.log"), "the dead node has kept its lock")
+    b.leave(quiet)
     all_leave((b, c), pods[1:], writers)
 
 
