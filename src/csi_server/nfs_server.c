@@ -85,7 +85,7 @@ static bool entries_move(int from_fd, int to_fd)
 {
 	DIR *dir = fdopendir(folder_open(from_fd, "."));
 	int err = dir ? 0 : errno;
-	for (struct dirent *e; !err && (e = readdir(dir));)
+	for (struct dirent *e; dir && !err && (e = readdir(dir));)
 		if (!is_special(e->d_name) &&
 		    renameat2(from_fd, e->d_name, to_fd, e->d_name, RENAME_NOREPLACE) != 0 && errno != EEXIST)
 			err = errno;

@@ -71,7 +71,8 @@ static void retire(struct csi_call *c, struct keeper *k)
 	Csi__NodeUnstageVolumeRequest *q = CSI_NEW(c, node_unstage_volume_request);
 	q->volume_id = s->volume_id;
 	q->staging_target_path = s->request->staging_target_path;
-	k->is_retiring = s->is_changing = true;
+	k->is_retiring = true;
+	s->is_changing = true;
 	server_end(c, s);
 	csi_node_unstage(c, q, NULL);
 	if (c->code) { /* something holds the mount, and the other nodes must not wait for that */
@@ -126,7 +127,8 @@ static void serve(struct csi_call *c, struct keeper *k)
 			unlink(marker_path(c, s));
 		return;
 	}
-	k->has_volume = s->is_changing = true;
+	k->has_volume = true;
+	s->is_changing = true;
 	js_free(k->admitted);
 	k->admitted = js_object();
 	has_lost_a_client(k);

@@ -500,7 +500,7 @@ static void share_look(struct csi_call *c, const char *volume_id, struct csi_sha
 	} else if (s && js_true(js_get(share_client(s, "this_node_id"), "is_revoked"))) {
 		out->trouble = "this node's access to the volume was revoked: restart the pod";
 	} else {
-		out->trouble = csi_text(c, "the volume's NFS server does not answer%s%s",
+		out->trouble = csi_text(c, "the volume's NFS server is unreachable%s%s",
 					s && s->failure ? ": " : "", s && s->failure ? s->message : "");
 	}
 	shares_unlock();

@@ -216,8 +216,8 @@ static void process_look(struct search *s, const char *pid)
 	while (dir && !has && (e = readdir(dir))) {
 		path_format(inside, "%s/%s", path, e->d_name);
 		/* A plain stat would wait for the server of a network file system, which may be waiting for this command. */
-		has = statx(AT_FDCWD, inside, AT_STATX_DONT_SYNC, STATX_TYPE, &st) == 0 && S_ISBLK(st.stx_mode) &&
-		      is_searched(s, makedev(st.stx_rdev_major, st.stx_rdev_minor));
+		has = statx(AT_FDCWD, inside, AT_STATX_DONT_SYNC, STATX_TYPE, &st) == 0 &&
+		      S_ISBLK(st.stx_mode) && is_searched(s, makedev(st.stx_rdev_major, st.stx_rdev_minor));
 	}
 	if (dir)
 		closedir(dir);
