@@ -89,7 +89,8 @@ class Writer:
 
     def __init__(self, node, pod):
         self.node, self.pod, self.state = node, pod, f"/tmp/node/{pod.stage['volume_id']}"
-        self.pid = node.sh(f"rm -f {self.state}*; /usr/bin/python3 -ISB {POD} {pod.path} {node.name} {self.state} >/dev/null 2>&1 & echo $!")
+        node.sh(f"rm -f {self.state}*")
+        self.pid = node.sh(f"/usr/bin/python3 -ISB {POD} {pod.path} {node.name} {self.state} >/dev/null 2>&1 & echo $!")
         self.goes_on()
 
     def look(self):
@@ -269,7 +270,7 @@ def no_node_hangs_when_the_volume_never_returns(a, b):
     volume, pods = mounted((a, b), "lost", parameters={"replicas": 1, "locality": "strict"})
     writer = Writer(b, pods[1])
     a.daemon.kill()
-    until(lambda: "does not answer" in stats(b, pods[1]).volume_condition.message, "report of the outage")
+    until(lambda: "unreachable" in stats(b, pods[1]).volume_condition.message, "report of the outage")
     a.stop()
     a.daemon.start()
     a.start()
@@ -306,7 +307,8 @@ def a_driver_that_is_killed_at_any_step_finishes_the_call_next_time(a):
         kills = 0
         for call, fields in (("NodeStageVolume", {"volume_capability": SHARED}), ("NodeUnstageVolume", {})):
             a.sh("rm -f /tmp/node/calls")
-            a.oxbow_wrap(f'case "$*" in *keep*) ;; *) echo >>/tmp/node/calls; [ $(wc -l </tmp/node/calls) != {step} ] || kill -9 $PPID ;; esac')
+            count = f"echo >>/tmp/node/calls; [ $(wc -l </tmp/node/calls) != {step} ] || kill -9 $PPID"
+            a.oxbow_wrap(f'case "$*" in *keep*) ;; *) {count} ;; esac')
             with contextlib.suppress(Exception):
                 a.node(call, **pod.stage, **fields)
             a.oxbow_wrap("")
@@ -335,6 +337,12 @@ def a_stage_that_cannot_work_says_why_and_leaves_nothing(a):
         a.sh(f"rm /tmp/node/bin/{program}")
         expect(words in said, said)
         a.expect_clean()
+    a.stop()
+    csi_shared_test.Node.start(a)  # by default it listens at its daemon's address, which is outside this guest
+    said = expect_code(a, "FAILED_PRECONDITION", a.node, "NodeStageVolume", **pod.stage, volume_capability=SHARED)
+    expect("10.0.9.1:4421" in said and "--share-listen" in said, said)
+    a.stop()
+    a.start()
     pod.begin()
     expect_code(a, "ALREADY_EXISTS", a.node, "NodeStageVolume", **pod.stage, volume_capability=FILES)
     expect_code(a, "ALREADY_EXISTS", a.node, "NodeStageVolume", **pod.stage, volume_capability=mode(XFS, 5))
