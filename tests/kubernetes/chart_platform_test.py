@@ -30,7 +30,11 @@ PLAIN = (IMAGE, "--set=snapshots.enabled=false")
 
 def pods_of(objects):
     """The pod templates, by component."""
-    templates = (o.get("spec", o).get("template", o) for (kind, _), o in objects.items() if kind in ("DaemonSet", "Deployment", "Job", "PodTemplate", "Pod"))
+    templates = (
+        o.get("spec", o).get("template", o)
+        for (kind, _), o in objects.items()
+        if kind in ("DaemonSet", "Deployment", "Job", "PodTemplate", "Pod")
+    )
     return {t["metadata"]["labels"]["app.kubernetes.io/component"]: t["spec"] for t in templates}
 
 
@@ -46,8 +50,12 @@ def installed(*words):
 def the_values_of_the_last_release_give_what_the_present_defaults_give():
     older = shutil.copytree(CHART, f"{chart_test.home()}/reused")
     shutil.copy(pathlib.Path(__file__).with_name("chart_values_0.2.0.yaml"), f"{older}/values.yaml")
-    words = (IMAGE, "--set=monitoring.enabled=true,monitoring.existingSecret=m,network.existingSecret=n,encryption.enabled=true", "--no-hooks",
-             "--api-versions=snapshot.storage.k8s.io/v1,groupsnapshot.storage.k8s.io/v1,security.openshift.io/v1")
+    words = (
+        IMAGE,
+        "--set=monitoring.enabled=true,monitoring.existingSecret=m,network.existingSecret=n,encryption.enabled=true",
+        "--no-hooks",
+        "--api-versions=snapshot.storage.k8s.io/v1,groupsnapshot.storage.k8s.io/v1,security.openshift.io/v1",
+    )
     now, reused = (helm("template", "oxbow", chart, *words).splitlines() for chart in (CHART, older))
     expect(now == reused, f"--reuse-values would differ in {set(now) ^ set(reused)}")
 
@@ -73,7 +81,10 @@ def the_beta_attributes_class_gets_sidecars_that_know_it():
         ((beta, stable), ("v6", "v2", 0)),
         ((beta,), ("v5", "v1", 2)),
         ((beta, "--set=sidecars.registry=mirror"), ("v6", "v2", 0)),
-        ((beta, "--set=sidecars.registry=mirror,sidecars.provisioner=csi-provisioner:v5.2.0,sidecars.resizer=csi-resizer:v1.13.2"), ("v5", "v1", 2)),
+        (
+            (beta, "--set=sidecars.registry=mirror,sidecars.provisioner=csi-provisioner:v5.2.0,sidecars.resizer=csi-resizer:v1.13.2"),
+            ("v5", "v1", 2),
+        ),
     ):
         all_ = containers(rendered(*words)["Deployment", "oxbow-controller"])
         pair = [all_["provisioner"], all_["resizer"]]
@@ -83,21 +94,37 @@ def the_beta_attributes_class_gets_sidecars_that_know_it():
 
 def every_pod_has_a_network_policy_and_on_openshift_a_constraint_that_admits_it():
     prometheus = [{"namespaceSelector": {"matchLabels": {"team": "monitoring"}}}]
-    objects = rendered("--api-versions=security.openshift.io/v1", values={**EVERYTHING, "drainProtection": True, "networkPolicy": {"metricsFrom": prometheus}})
-    policies = {component: o["spec"] for (kind, _), o in objects.items() if kind == "NetworkPolicy"
-                for component in o["spec"]["podSelector"]["matchExpressions"][0]["values"]}
-    constraints = {subject["name"]: objects["SecurityContextConstraints", objects["Role", name]["rules"][0]["resourceNames"][0]]
-                   for (kind, name), o in objects.items() if kind == "RoleBinding" and name.endswith("-scc") for subject in o["subjects"]}
+    objects = rendered(
+        "--api-versions=security.openshift.io/v1",
+        values={**EVERYTHING, "drainProtection": True, "networkPolicy": {"metricsFrom": prometheus}},
+    )
+    policies = {
+        component: o["spec"]
+        for (kind, _), o in objects.items()
+        if kind == "NetworkPolicy"
+        for component in o["spec"]["podSelector"]["matchExpressions"][0]["values"]
+    }
+    constraints = {
+        subject["name"]: objects["SecurityContextConstraints", objects["Role", name]["rules"][0]["resourceNames"][0]]
+        for (kind, name), o in objects.items()
+        if kind == "RoleBinding" and name.endswith("-scc")
+        for subject in o["subjects"]
+    }
     expect(policies["metrics"]["ingress"][0]["from"] == prometheus, f"{policies['metrics']}")
     for name, pod in pods_of(objects).items():
         all_ = pod["containers"] + pod.get("initContainers", [])
         if not pod.get("hostNetwork"):
             opened = {port["port"] for rule in policies[name].get("ingress", []) for port in rule["ports"]}
             expect(opened == {port["containerPort"] for c in all_ for port in c.get("ports", [])}, f"{name} is open on {opened}")
-            expect(("egress" in policies[name]) == pod.get("automountServiceAccountToken", True), f"{name}: only the API's clients call out")
+            expect(
+                ("egress" in policies[name]) == pod.get("automountServiceAccountToken", True), f"{name}: only the API's clients call out"
+            )
         kinds = {kind for volume in pod.get("volumes", []) for kind in volume} - {"name"}
         contexts = [c["securityContext"] for c in all_]
-        is_confined = all(c.get("allowPrivilegeEscalation") is False and c["readOnlyRootFilesystem"] and c["capabilities"] == {"drop": ["ALL"]} for c in contexts)
+        is_confined = all(
+            c.get("allowPrivilegeEscalation") is False and c["readOnlyRootFilesystem"] and c["capabilities"] == {"drop": ["ALL"]}
+            for c in contexts
+        )
         if scc := constraints.get(pod.get("serviceAccountName")):
             expect(kinds <= set(scc["volumes"]) and (is_confined or scc["allowPrivilegedContainer"]), f"{name}: {scc}")
             expect(all(scc[f"allowHost{part}"] or not pod.get(f"host{part}") for part in ("Network", "PID", "IPC")), f"{name}: {scc}")
@@ -106,7 +133,7 @@ def every_pod_has_a_network_policy_and_on_openshift_a_constraint_that_admits_it(
             expect(is_restricted and is_confined and "hostPath" not in kinds, f"restricted-v2 would refuse {name}: {pod}")
 
 
-# Runs in namespaces of its own, with the pod's resolv.conf. Each server knows one name, and the cluster's forwards the host's until it is silent.
+# Runs in namespaces of its own, with the pod's resolv.conf. The cluster's server knows the host's names too, until it falls silent.
 RESOLVING = """
 import socket, subprocess, sys, threading
 subprocess.run(f"ip link set lo up && mount --bind {sys.argv[1]} /etc/resolv.conf", shell=True, check=True)
@@ -118,7 +145,8 @@ def serve(server, address):
         name = "".join(chr(b) if b > 32 else "." for b in query[13:end])
         answer = bytes.fromhex("c00c 0001 0001 00000000 0004 7f000063") if name in known[address] else b""
         if known[address]:
-            server.sendto(query[:2] + bytes([0x81, 0x80 if answer else 0x83, 0, 1, 0, bool(answer), 0, 0, 0, 0]) + query[12:end + 5] + answer, peer)
+            header = bytes([0x81, 0x80 if answer else 0x83, 0, 1, 0, bool(answer), 0, 0, 0, 0])
+            server.sendto(query[:2] + header + query[12:end + 5] + answer, peer)
 for address in known:
     server = socket.socket(type=socket.SOCK_DGRAM)
     server.bind((address, 53))
@@ -134,17 +162,28 @@ def the_daemon_resolves_services_and_the_hosts_names_even_while_the_clusters_dns
         return "it needs root"
     pod = pods_of(rendered())["node"]
     (mount,) = (m for m in pod["containers"][0]["volumeMounts"] if m["name"] == "resolver")
-    expect(pod["dnsPolicy"] == "ClusterFirstWithHostNet" and pods_of(rendered("--set=network.clusterDns=false"))["node"]["dnsPolicy"] == "Default", "dnsPolicy")
+    expect(
+        pod["dnsPolicy"] == "ClusterFirstWithHostNet"
+        and pods_of(rendered("--set=network.clusterDns=false"))["node"]["dnsPolicy"] == "Default",
+        "dnsPolicy",
+    )
     options = " ".join(f"{o['name']}:{o['value']}" for o in pod["dnsConfig"]["options"])
     with harness.scratch_dir() as directory:
         own = f"{directory}/kernel/etc/resolv.conf"
-        environment = pod_test.environment(directory, {
-            "etc/resolv.conf": f"search oxbow.svc.cluster.local svc.cluster.local cluster.local\nnameserver 127.0.0.10\noptions {options}",
-            mount["mountPath"]: "# nameserver 127.0.0.54\nnameserver\t127.0.0.53 # the stub"})
+        environment = pod_test.environment(
+            directory,
+            {
+                "etc/resolv.conf": f"search oxbow.svc.cluster.local svc.cluster.local cluster.local\n"
+                f"nameserver 127.0.0.10\noptions {options}",
+                mount["mountPath"]: "# nameserver 127.0.0.54\nnameserver\t127.0.0.53 # the stub",
+            },
+        )
         for _ in range(2):  # the file outlives a restart of the container
             subprocess.run([pod_test.POD, "daemon", "--version"], env=environment, stdout=subprocess.DEVNULL, check=True)
         expect(pathlib.Path(own).read_text("ascii").count("nameserver") == 2, pathlib.Path(own).read_text("ascii"))
-        done = subprocess.run(["unshare", "--mount", "--net", sys.executable, "-c", RESOLVING, own], capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            ["unshare", "--mount", "--net", sys.executable, "-c", RESOLVING, own], capture_output=True, text=True, check=False
+        )
         expect(done.stdout.split() == ["127.0.0.99"] * 4, f"{done.stdout} {done.stderr}")
     return None
 
@@ -162,7 +201,9 @@ def the_metrics_pod_is_nobody_and_reaches_only_metrics_which_need_the_token():
             shutil.copy(program, directory)
         pathlib.Path(f"{directory}/token").write_text(token, "ascii")
         path = {"PATH": f"{directory}:{os.environ['PATH']}"}
-        variables = {v["name"]: f"{directory}/{os.path.basename(v['value'])}" if "value" in v else address for v in pod["containers"][0]["env"]}
+        variables = {
+            v["name"]: f"{directory}/{os.path.basename(v['value'])}" if "value" in v else address for v in pod["containers"][0]["env"]
+        }
         for command, environment, user in (
             ([word.replace(":/metrics/", f":{directory}/") for word in relay["command"]], {"OXBOW_SOCKET": daemon.socket}, None),
             (pod["containers"][0]["command"], variables, pod["securityContext"]["runAsUser"] if os.geteuid() == 0 else None),
@@ -171,7 +212,9 @@ def the_metrics_pod_is_nobody_and_reaches_only_metrics_which_need_the_token():
             stack.callback(process.kill)
 
         def scrape(bearer):
-            request = urllib.request.Request(f"http://{address}:9467/metrics", headers={"Authorization": f"Bearer {bearer}"} if bearer else {})
+            request = urllib.request.Request(
+                f"http://{address}:9467/metrics", headers={"Authorization": f"Bearer {bearer}"} if bearer else {}
+            )
             try:
                 with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as reply:
                     return b"\noxbow_ready 1" in reply.read()
@@ -205,14 +248,24 @@ def the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods():
 
         def may_create(pod=None, container=None, labels=None):
             spec = {**guard["spec"], "containers": [{**guard["spec"]["containers"][0], **(container or {})}], **(pod or {})}
-            return may("POST", "/api/v1/namespaces/oxbow/pods", {"metadata": {"name": "p", "labels": labels or guard["metadata"]["labels"]}, "spec": spec})
+            return may(
+                "POST",
+                "/api/v1/namespaces/oxbow/pods",
+                {"metadata": {"name": "p", "labels": labels or guard["metadata"]["labels"]}, "spec": spec},
+            )
 
         def may_delete(name, namespace, owner=None, has_claim=False, **metadata):
             owners = [{"apiVersion": "apps/v1", "kind": owner, "name": "o", "uid": "1", "controller": True}] if owner else []
             volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}] if has_claim else []
             pods = f"/api/v1/namespaces/{namespace}/pods"
-            api.call("POST", pods, {"metadata": {"name": name, "ownerReferences": owners, **metadata},
-                                    "spec": {"containers": [{"name": "c", "image": "none"}], "volumes": volumes}})
+            api.call(
+                "POST",
+                pods,
+                {
+                    "metadata": {"name": name, "ownerReferences": owners, **metadata},
+                    "spec": {"containers": [{"name": "c", "image": "none"}], "volumes": volumes},
+                },
+            )
             return may("DELETE", f"{pods}/{name}")
 
         def may_provision(**source):
@@ -230,8 +283,19 @@ def the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods():
             return may("PATCH", node, {"spec": {"taints": [*taints, {"key": key, "effect": effect}]}})
 
         wait_until(lambda: chart_test.allowed(api, "oxbow-controller", "create", "pods", "oxbow"), "the controller's role")
-        wait_until(lambda: not (may_create({"hostPID": True}) or may_taint("a", "NoExecute") or may_provision(hostPath={"path": "/"})
-                                or may_elect("oxbow-meta-1")), "the policies in force", 60, 0.2)
+        wait_until(
+            lambda: (
+                not (
+                    may_create({"hostPID": True})
+                    or may_taint("a", "NoExecute")
+                    or may_provision(hostPath={"path": "/"})
+                    or may_elect("oxbow-meta-1")
+                )
+            ),
+            "the policies in force",
+            60,
+            0.2,
+        )
         for what, is_allowed in {
             "create a guard": may_create({"nodeName": "n1"}),
             "delete a guard": may_delete("guard", "oxbow", labels=guard["metadata"]["labels"]),
@@ -245,7 +309,9 @@ def the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods():
         secret = "oxbow-cluster-secret"
         for what, is_allowed in {
             "mount a Secret": may_create({"volumes": [{"name": "v", "secret": {"secretName": secret}}]}),
-            "put one in a variable": may_create(container={"env": [{"name": "S", "valueFrom": {"secretKeyRef": {"name": secret, "key": "secret"}}}]}),
+            "put one in a variable": may_create(
+                container={"env": [{"name": "S", "valueFrom": {"secretKeyRef": {"name": secret, "key": "secret"}}}]}
+            ),
             "put one in the environment": may_create(container={"envFrom": [{"secretRef": {"name": secret}}]}),
             "add an init container": may_create({"initContainers": [{"name": "i", "image": "none"}]}),
             "borrow the nodes' account": may_create({"serviceAccountName": "oxbow-node"}),
@@ -258,12 +324,16 @@ def the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods():
             "delete a guard's double": may_delete("guard", "kube-system", labels=guard["metadata"]["labels"]),
             "delete a DaemonSet's pod": may_delete("agent", "default", "DaemonSet", True),
             "delete a bare pod": may_delete("bare", "default", None, True),
-            "delete a pod that opted out": may_delete("single", "default", "StatefulSet", True, annotations={"oxbow.storage/fail-over": "false"}),
+            "delete a pod that opted out": may_delete(
+                "single", "default", "StatefulSet", True, annotations={"oxbow.storage/fail-over": "false"}
+            ),
             "evict by its own taint": may_taint("oxbow.storage/unreachable", "NoExecute"),
             "remove a taint": may("PATCH", node, {"spec": {"taints": None}}),
             "cordon": may("PATCH", node, {"spec": {"unschedulable": True}}),
             "relabel a node": may("PATCH", node, {"metadata": {"labels": {"storage": None}}}),
-            "have a node collected": may("PATCH", node, {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "o", "uid": "1"}]}}),
+            "have a node collected": may(
+                "PATCH", node, {"metadata": {"ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "o", "uid": "1"}]}}
+            ),
             "call a node not ready": may("PATCH", f"{node}/status", {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}),
             "detach another driver's volume": may("PATCH", f"{node}/status", {"status": {"volumesInUse": [ours]}}),
             "provision for another driver": may_provision(csi={"driver": "other", "volumeHandle": "1"}),
@@ -285,8 +355,13 @@ def master_keys_are_read_from_their_own_namespace_and_none_is_left_behind():
         api.call("DELETE", "/api/v1/namespaces/oxbow/secrets/shop")
         words = containers(api.call("GET", "/apis/apps/v1/namespaces/oxbow/daemonsets/oxbow-node"))["daemon"]["args"]
         wait_until(lambda: chart_test.allowed(api, "oxbow-node", "list", "secrets", "vault"), "the nodes' role")
-        expect(not any(chart_test.allowed(api, account, verb, "secrets", "vault") for account, verb in
-                       (("oxbow-node", "delete"), ("oxbow-node", "update"), ("oxbow-controller", "list"))), "more than the nodes' reading")
+        expect(
+            not any(
+                chart_test.allowed(api, account, verb, "secrets", "vault")
+                for account, verb in (("oxbow-node", "delete"), ("oxbow-node", "update"), ("oxbow-controller", "list"))
+            ),
+            "more than the nodes' reading",
+        )
         options = [word for word in words if word.startswith("--master-key")] + api.flags("oxbow", api.token("oxbow", "oxbow-node"))
         with harness.running_daemon(directory, "--init-pool", f"{directory}/pool,16M", *options) as daemon:
             expect(daemon.oxbow("volume", "create", "db", "--size", "1M", "--master-key", "shop")["encrypted"], "it is not encrypted")
@@ -295,16 +370,31 @@ def master_keys_are_read_from_their_own_namespace_and_none_is_left_behind():
 def cdis_empty_storage_profile_is_filled_in_once():
     api, profiles = server(), "/apis/cdi.kubevirt.io/v1beta1/storageprofiles"
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    api.call("POST", chart_test.CRDS, {"metadata": {"name": "storageprofiles.cdi.kubevirt.io"}, "spec": {
-        "group": "cdi.kubevirt.io", "scope": "Cluster", "names": {"kind": "StorageProfile", "plural": "storageprofiles"},
-        "versions": [{"name": "v1beta1", "served": True, "storage": True, "schema": schema}]}})
+    api.call(
+        "POST",
+        chart_test.CRDS,
+        {
+            "metadata": {"name": "storageprofiles.cdi.kubevirt.io"},
+            "spec": {
+                "group": "cdi.kubevirt.io",
+                "scope": "Cluster",
+                "names": {"kind": "StorageProfile", "plural": "storageprofiles"},
+                "versions": [{"name": "v1beta1", "served": True, "storage": True, "schema": schema}],
+            },
+        },
+    )
     wait_until(lambda: "cdi.kubevirt.io/v1beta1" in api.kubectl("api-versions"), "discovery of the CRD", 120, 0.5)
-    api.call("POST", profiles, {"apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "StorageProfile", "metadata": {"name": "oxbow"}, "spec": {}})
+    api.call(
+        "POST", profiles, {"apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "StorageProfile", "metadata": {"name": "oxbow"}, "spec": {}}
+    )
     with installed():
         chart_test.run_the_job(api)
         spec = api.call("GET", f"{profiles}/oxbow")["spec"]
         expect(spec["claimPropertySets"][0] == {"accessModes": ["ReadWriteMany"], "volumeMode": "Block"}, f"{spec}")
-        expect("storageprofiles/" not in helm("upgrade", "oxbow", CHART, *PLAIN, "--dry-run=server", api=api), "a filled profile is overwritten")
+        expect(
+            "storageprofiles/" not in helm("upgrade", "oxbow", CHART, *PLAIN, "--dry-run=server", api=api),
+            "a filled profile is overwritten",
+        )
 
 
 TESTS = (

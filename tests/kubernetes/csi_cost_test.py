@@ -46,8 +46,17 @@ def programs_watch(it):
 def a_claim_is_mounted_with_few_requests_and_programs():
     with harness.scratch_dir() as directory:
         policy, audit = pathlib.Path(directory, "policy.json"), pathlib.Path(directory, "audit.log")
-        policy.write_text(json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["ResponseStarted", "ResponseComplete"],
-                                      "rules": [{"level": "Metadata", "namespaces": ["oxbow"]}]}), "ascii")
+        policy.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "audit.k8s.io/v1",
+                    "kind": "Policy",
+                    "omitStages": ["ResponseStarted", "ResponseComplete"],
+                    "rules": [{"level": "Metadata", "namespaces": ["oxbow"]}],
+                }
+            ),
+            "ascii",
+        )
         with apiserver.apiserver_running([f"--audit-policy-file={policy}", f"--audit-log-path={audit}"]) as api:
             api.namespace("oxbow")
             options = (*api.flags("oxbow"), "--cluster-key-file", api.write("key", "k" * 48), "--nvme-listed-hosts")
@@ -74,8 +83,10 @@ def a_claim_is_mounted_with_few_requests_and_programs():
 def claim_cost(it, name, audit, started):
     def so_far():
         events = [json.loads(line) for line in audit.read_text("utf-8").splitlines(keepends=True) if line.endswith("\n")]
-        return (collections.Counter(e["verb"] for e in events if e["objectRef"]["resource"] != "leases"),
-                collections.Counter(started.read_text("utf-8").split()))
+        return (
+            collections.Counter(e["verb"] for e in events if e["objectRef"]["resource"] != "leases"),
+            collections.Counter(started.read_text("utf-8").split()),
+        )
 
     before = so_far()
     volume = csi_test.create(it, name, 64 * MIB, parameters=[{"key": "replicas", "value": "3"}])

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """One broken volume, or one daemon that is down, holds up no claim and no upgrade.
 
-    tests/kubernetes/one_fault_test.py [NAME ...]
+tests/kubernetes/one_fault_test.py [NAME ...]
 """
 
 import contextlib
@@ -36,8 +36,9 @@ def driver_beside(daemon, name, *options):
 
 def a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon, contextlib.ExitStack() as stack:
-        node, unused, host, controller = (stack.enter_context(driver_beside(daemon, *words))
-                                          for words in (["node"], ["unused"], ["host", "--give-way"], ["controller"]))
+        node, unused, host, controller = (
+            stack.enter_context(driver_beside(daemon, *words)) for words in (["node"], ["unused"], ["host", "--give-way"], ["controller"])
+        )
         for it in (node, host):
             it.ask("Node/NodeGetCapabilities", "Nothing", "GetCapabilitiesResponse")
         for it in (node, host, controller):
@@ -53,11 +54,15 @@ def a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays():
 
 def probe(socket, *words):
     """The volumes that it waits for and those that it skips, or else the daemon's own reasons."""
-    done = subprocess.run([harness.OXBOW, "-s", socket, "-o", "json", "ready", "--in-sync", *words], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [harness.OXBOW, "-s", socket, "-o", "json", "ready", "--in-sync", *words], capture_output=True, text=True, check=False
+    )
     answer = json.loads(done.stdout)
     expect(answer["ready"] == (done.returncode == 0) == (not answer["reasons"]), f"{done}")
-    return tuple(sorted(r["hint"].split()[-1].strip("'") if r["reason"] == "NotInSync" else r["reason"] for r in answer.get(key, []))
-                 for key in ("reasons", "skipped"))
+    return tuple(
+        sorted(r["hint"].split()[-1].strip("'") if r["reason"] == "NotInSync" else r["reason"] for r in answer.get(key, []))
+        for key in ("reasons", "skipped")
+    )
 
 
 def a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller():
@@ -107,8 +112,15 @@ class Daemon(socketserver.ThreadingUnixStreamServer):
 def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node():
     def volume(name, health, reason, states, primary="here"):
         replicas = [{"node": node, "pool": node, "pool_id": node, "state": state} for node, state in states.items()]
-        return {"name": name, "node": primary, "node_id": primary, "health": health, "mirror": {"serves": reason == "TooFewReplicas"},
-                "encryption": {"master_key_id": "1"}, "status": {"reason": reason, "replicas": replicas}}
+        return {
+            "name": name,
+            "node": primary,
+            "node_id": primary,
+            "health": health,
+            "mirror": {"serves": reason == "TooFewReplicas"},
+            "encryption": {"master_key_id": "1"},
+            "status": {"reason": reason, "replicas": replicas},
+        }
 
     def degraded(name, state):
         return volume(name, "degraded", "TooFewReplicas", {"here": state, "live": "in-sync"}, "live")
