@@ -519,7 +519,7 @@ const struct verb verbs[] = {
 	 "Exits with status 1 if this node is not ready. With --check, also if anything needs attention; a rebuild in progress does not.",
 	 OPTIONS(OPT_CHECK, OPT_WHOLE_CLUSTER), 0, 0, 0, status_run},
 	{"ready", NULL, "", "check that every known pool is open, and list any problems",
-	 "After a restart, --in-sync tells when the next node may follow: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding.",
+	 "After a restart, --in-sync tells when the next node may follow: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding. It skips, with a warning, a broken volume that waiting cannot help.",
 	 OPTIONS(OPT_WAIT_S, OPT_IN_SYNC), 0, 0, 0, ready_run},
 	{"version", NULL, "", "print the versions of this command and the daemon", NULL, 0, 0, 0, 0, version_run},
 	{"generate", NULL, "man|bash|markdown", "print the man page, the bash completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
