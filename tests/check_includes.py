@@ -133,7 +133,7 @@ FOREIGN_FILES = {
     "src/control/meta/sqlite/meta_sqlite_db.c": Foreign(
         r"sqlite3\.h", r"sqlite3_\w+|strerror", "the metastore of one machine; it runs on worker threads and never in the simulator"),
     "src/control/meta/etcd/meta_etcd_http.c": Foreign(
-        r"curl/curl\.h|pthread\.h|signal\.h|time\.h", r"curl_\w+|pthread_\w+|sig(fill|empty)set|clock_gettime",
+        r"curl/curl\.h|netinet/(in|tcp)\.h|pthread\.h|signal\.h|time\.h", r"curl_\w+|pthread_\w+|sig(fill|empty)set|clock_gettime|setsockopt",
         "HTTP to etcd, on a thread of its own; it never runs in the simulator"),
     "src/control/meta/etcd/meta_etcd_resolver.c": Foreign(
         r"arpa/inet\.h|netdb\.h|pthread\.h|time\.h", r"pthread_\w+|(get|free)addrinfo|getnameinfo|gai_strerror|inet_pton|clock_gettime",

@@ -14,6 +14,8 @@
 #include "control/meta/meta_form.h"
 
 #include <curl/curl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
@@ -23,6 +25,7 @@
 #define RESOLVE_LIMIT_MS  400
 #define RESOLVE_WAIT_MS	  5
 #define CONNECTION_LIFE_S 300L /* so that replaced certificates, on either side, come into use */
+#define CONNECTION_IDLE_S 50L  /* a change that meets a connection which the server has closed is in doubt */
 #define IDLE_WAIT_MS	  60000
 #define ANSWER_MAX_BYTES  (8 * MiB)
 
@@ -51,6 +54,17 @@ static int request_begins(void *ctx, char *server_ip, char *own_ip, int server_p
 	(void)own_port;
 	bool is_refused = call->begun++ > 0 && !call->may_be_resent && !META_MUTANT(ETCD_RESENDS);
 	return is_refused ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+}
+
+/* A busy server's kernel still answers at once. If this fails, the time limits remain. */
+static int socket_prepare(void *ctx, curl_socket_t fd, curlsocktype purpose)
+{
+	const int syn_repeats = 1, keepalives = 4;
+	(void)ctx;
+	(void)purpose;
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &syn_repeats, sizeof(syn_repeats));
+	(void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &keepalives, sizeof(keepalives));
+	return CURL_SOCKOPT_OK;
 }
 
 static void lines_take(struct etcd_call *call)
@@ -107,6 +121,7 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	curl_easy_setopt(easy, CURLOPT_RESOLVE, call->addresses);
 	curl_easy_setopt(easy, CURLOPT_CERTINFO, (long)!call->line);
 	curl_easy_setopt(easy, CURLOPT_MAXLIFETIME_CONN, CONNECTION_LIFE_S);
+	curl_easy_setopt(easy, CURLOPT_MAXAGE_CONN, CONNECTION_IDLE_S);
 	curl_easy_setopt(easy, CURLOPT_URL, call->url);
 	if (call->body)
 		curl_easy_setopt(easy, CURLOPT_POSTFIELDS, call->body);
@@ -120,12 +135,14 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
 	curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
 	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS,
-			 call->connect_ms ? (long)call->connect_ms : CONNECT_LIMIT_MS);
+			 call->handshake_ms ? (long)call->handshake_ms : CONNECT_LIMIT_MS);
 	curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)call->limit_ms);
 	curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE,
 			 1L); /* a stream may be silent for days, and a firewall forget it */
-	curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, call->probes_often ? 1L : 10L);
-	curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, call->probes_often ? 1L : 2L);
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, call->handshake_ms ? 1L : 10L);
+	curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, call->handshake_ms ? 1L : 2L);
+	if (call->handshake_ms)
+		curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, socket_prepare);
 	curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, request_begins);
 	curl_easy_setopt(easy, CURLOPT_PREREQDATA, call);
 	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, answer_comes);

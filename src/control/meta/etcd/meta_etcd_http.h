@@ -42,9 +42,9 @@ struct etcd_call {
 	const char *method;   /* NULL: POST */
 	char *const *headers; /* ends with NULL; NULL: those for etcd */
 	uint32_t limit_ms;    /* of all of it; 0, for a stream: of connecting alone */
-	uint32_t connect_ms;  /* with the TLS handshake; 0: 1 s */
-	bool probes_often;    /* of a stream: a dead server is noticed in 10 s, not in 30 s */
-	bool may_be_resent;   /* asking twice is as good as once */
+	/* Not 0: the server may take so long for the TLS handshake, instead of 1 s. TCP itself then finds a dead machine within 5 s. */
+	uint32_t handshake_ms;
+	bool may_be_resent; /* asking twice is as good as once */
 	void (*read)(void *ctx, long status, const char *text, size_t len_bytes);
 	void (*line)(void *ctx, const char *text,
 		     size_t len_bytes); /* of a stream: each line as it comes, in place of `read` */

@@ -6,15 +6,14 @@
 #include <ctype.h>
 #include <stdio.h>
 
-#define LIMIT_MS	5000
-#define TOKEN_MAX_BYTES (16 * KiB)
-#define TOKEN_FRESH_NS	(60 * NS_PER_S)
-#define THROTTLE_NS	(200 * NS_PER_MS) /* if the server names no time */
-#define CONNECT_MIN_MS	1000
-#define CONNECT_MAX_MS	3000 /* the kernel repeats a lost SYN less and less often */
-#define PAGE_ITEMS	200
-#define PAGES_MAX	1000
-#define HEADER_COUNT	5
+#define LIMIT_MS	   5000
+#define TOKEN_MAX_BYTES	   (16 * KiB)
+#define TOKEN_FRESH_NS	   (60 * NS_PER_S)
+#define THROTTLE_NS	   (200 * NS_PER_MS) /* if the server names no time */
+#define WATCH_HANDSHAKE_MS 15000
+#define PAGE_ITEMS	   200
+#define PAGES_MAX	   1000
+#define HEADER_COUNT	   5
 
 struct kube_client {
 	struct rt *rt;
@@ -226,8 +225,7 @@ static int call(struct kube_client *client, const struct kube_request *request, 
 		x.call.read = reply_read;
 		x.call.ctx = &x;
 		x.call.limit_ms = (uint32_t)(limit_ns / NS_PER_MS) + 1;
-		x.call.connect_ms =
-			(uint32_t)u64_min(u64_max(x.call.limit_ms * 2 / 5, CONNECT_MIN_MS), CONNECT_MAX_MS);
+		x.call.handshake_ms = x.call.limit_ms;
 		list_add_tail(&client->exchanges, &x.link);
 		etcd_http_call(client->http, &x.call);
 		list_del(&x.link);
@@ -358,8 +356,7 @@ struct kube_watch *kube_watch_open(struct kube_client *client, const struct kube
 	*watch = (struct kube_watch){.client = client, .event = event, .ctx = ctx};
 	token_ensure(client);
 	exchange_init(&watch->exchange, client, &get, "PartialObjectMetadata");
-	watch->exchange.call.connect_ms = CONNECT_MAX_MS;
-	watch->exchange.call.probes_often = true;
+	watch->exchange.call.handshake_ms = WATCH_HANDSHAKE_MS;
 	watch->exchange.call.line = line_read;
 	watch->exchange.call.over = stream_over;
 	watch->exchange.call.ctx = watch;

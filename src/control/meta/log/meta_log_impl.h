@@ -11,7 +11,8 @@
 #include "control/meta/log/meta_log_format.h"
 #include "control/meta/log/meta_log_turn.h"
 
-#define LOG_NEWS_MAX 8
+#define LOG_NEWS_MAX  8
+#define LOG_OBSERVERS 3 /* the holders of the oldest leases */
 
 /* A command that waits for its result, on its caller's stack. */
 struct log_command {

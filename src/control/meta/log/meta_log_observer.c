@@ -10,7 +10,6 @@
  */
 #include "control/meta/log/meta_log_impl.h"
 
-#define OBSERVERS      3
 #define POLL_NS	       (500 * NS_PER_MS)
 #define POLL_CREDIT_NS (750 * NS_PER_MS) /* the most that one poll counts for */
 #define SLOW_POLL_NS   (5 * NS_PER_S)	 /* of the others, while they have no watch */
@@ -244,7 +243,7 @@ static void observer_poll(struct log_observer *o)
 		else if (s->poll == o->polls && !sighting_update(o, s, ""))
 			sighting_count(o, s);
 	}
-	o->is_watching &= !err && !(has_missed && o->has_missed);
+	o->is_watching &= !(has_missed && o->has_missed);
 	o->has_missed |= has_missed;
 }
 
@@ -272,6 +271,9 @@ static void observer_expire(struct log_observer *o)
 		int err = s->is_gone ? 0 : log_remove(c, &object);
 		if (!err || err == OXE_NOENT)
 			sighting_update(o, s, "");
+		if (err ==
+		    OXE_NOENT) /* another client is at work, and the next poll shows what it has left */
+			break;
 		if (err)
 			continue;
 		sighting_restart(o, s);
@@ -290,8 +292,7 @@ static void watch_maintain(struct log_observer *o)
 	struct log_client *c = o->client;
 	size_t rank = log_lease_rank(c);
 	uint64_t now_ns = log_now_ns(c);
-	uint64_t wanted =
-		rank < OBSERVERS || rank == c->state->lease_count ? 0 : c->state->leases[0].incarnation;
+	uint64_t wanted = rank < LOG_OBSERVERS ? 0 : c->state->leases[0].incarnation;
 	if (o->watch_opened_ns && wanted == o->watched &&
 	    (o->is_watching || now_ns < o->watch_opened_ns + REWATCH_NS))
 		return;

@@ -37,9 +37,9 @@ static int request_end(struct log_client *c, struct request r, int err)
 	c->failures += has_failed;
 	if (!has_failed)
 		c->pace.answered_ns = now_ns;
-	if (err == OXE_NOTREADY ||
-	    err == OXE_INDOUBT) { /* the server that has gone may be the one with the watch */
-		c->watch_has_ended = true;
+	/* The server that has gone may be the one with the watch. */
+	if (err == OXE_NOTREADY || err == OXE_INDOUBT) {
+		c->must_read = true;
 		waitq_wake_all(&c->work);
 	}
 	if (has_failed && err != OXE_BUSY && took_ns >= r.limit_ms * NS_PER_MS)
@@ -63,7 +63,10 @@ int log_put(struct log_client *c, struct log_object *object)
 int log_renew(struct log_client *c, const struct log_object *lease, uint32_t least_ms)
 {
 	struct request r = request_begin(c, least_ms);
-	return c->is_closing ? OXE_NOTREADY : request_end(c, r, c->ops->renew(c->ctx, lease, r.limit_ms));
+	int err = c->is_closing ? OXE_NOTREADY : request_end(c, r, c->ops->renew(c->ctx, lease, r.limit_ms));
+	if (!err && log_turn_speed_up(&c->turn, log_now_ns(c) - r.began_ns, log_now_ns(c)))
+		waitq_wake_all(&c->work);
+	return err;
 }
 
 int log_remove(struct log_client *c, const struct log_object *object)

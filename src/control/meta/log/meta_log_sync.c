@@ -509,17 +509,21 @@ void log_sync_main(void *client)
 		if (swaps && !err)
 			log_turn_won(&c->turn, writers, began_ns, log_now_ns(c));
 		if (swaps && err == OXE_DIFFERS) {
+			/* A fail-over waits for an observer's revocation, so observers queue only among themselves. */
+			if (log_lease_rank(c) < LOG_OBSERVERS)
+				writers = u64_min(writers, LOG_OBSERVERS);
 			log_turn_lost(&c->turn, writers, rt_random_u64(c->meta.rt), log_now_ns(c));
 			c->is_stale = true;
-		} else if (err) {
+		} else if (err && !(swaps && err == OXE_BUSY)) {
 			c->must_read = true;
 		}
 		if (err && err != OXE_DIFFERS) {
 			round_failed(c, &trouble, err, asked);
 			continue;
 		}
+		trouble.throttled_ns = 0;
 		if (swaps || (!err && !has_changes)) {
-			trouble = (struct trouble){0};
+			trouble.failures = 0;
 			c->pace.is_failing = false;
 		}
 		waitq_wake_all(&c->changed);

@@ -695,7 +695,32 @@ static void slow_run(void)
 
 TEST(a_slow_or_throttling_store_fails_no_call_and_ends_no_lease)
 {
-	sweep(18, slow_run);
+	sweep(24, slow_run);
+}
+
+static void late_main(void *arg)
+{
+	fiber_sleep(*(uint64_t *)arg);
+	w.store.slow_ns = 0;
+	group_done(&w.fibers);
+}
+
+static void recovery_run(void)
+{
+	nodes_start(16);
+	w.store.slow_ns = 5 * NS_PER_S;
+	all_change(16);
+	uint64_t slow_for_ns = 15 * NS_PER_S, began_ns = now_ns();
+	group_add(&w.fibers, 1);
+	fiber_spawn(rt_current(), "late", late_main, &slow_for_ns);
+	all_change(16);
+	CHECK(now_ns() - began_ns < slow_for_ns + 10 * NS_PER_S);
+	nodes_stop();
+}
+
+TEST(writers_that_queued_while_the_store_was_slow_hurry_once_it_is_fast)
+{
+	sweep(4, recovery_run);
 }
 
 static void slow_death_run(void)

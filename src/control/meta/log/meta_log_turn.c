@@ -1,10 +1,10 @@
 /* meta_log_turn.c: see meta_log_turn.h. */
 #include "control/meta/log/meta_log_turn.h"
 
-#define PLACE		  1024u
-#define PLACES_PER_WRITER 2u
-#define STREAK_MAX	  8u
-#define SLOT_MIN_NS	  (2 * NS_PER_MS)
+#define PLACE	     1024u
+#define STREAK_MAX   8u
+#define FIRST_MAX_NS (500 * NS_PER_MS) /* the first request also connects */
+#define SLOT_MIN_NS  (2 * NS_PER_MS)
 
 /* Time for a swap, and for the watch to report it. */
 static uint64_t slot_ns(const struct log_turn *t)
@@ -15,12 +15,22 @@ static uint64_t slot_ns(const struct log_turn *t)
 /* One slow reply must not make every slot long. */
 void log_turn_measure(struct log_turn *t, uint64_t took_ns)
 {
-	t->swap_ns = t->swap_ns ? u64_min(took_ns, 8 * (t->swap_ns + SLOT_MIN_NS)) : took_ns;
+	t->swap_ns = t->swap_ns ? u64_min(took_ns, 8 * (t->swap_ns + SLOT_MIN_NS))
+				: u64_min(took_ns, FIRST_MAX_NS);
+}
+
+bool log_turn_speed_up(struct log_turn *t, uint64_t took_ns, uint64_t now_ns)
+{
+	if (t->swap_ns <= 4 * took_ns)
+		return false;
+	t->swap_ns = 4 * took_ns;
+	t->slot_end_ns = u64_min(t->slot_end_ns, now_ns + slot_ns(t));
+	return t->distance != 0;
 }
 
 void log_turn_lost(struct log_turn *t, size_t writers, uint64_t random, uint64_t now_ns)
 {
-	t->distance = 1 + random % (u64_max(writers, 2) * PLACES_PER_WRITER * PLACE);
+	t->distance = 1 + random % (u64_max(writers, 2) * PLACE);
 	t->slot_end_ns = now_ns + slot_ns(t);
 	t->streak = 0;
 }
@@ -47,7 +57,7 @@ void log_turn_passed(struct log_turn *t, uint64_t now_ns)
 bool log_turn_has_come(struct log_turn *t, uint64_t now_ns)
 {
 	while (t->distance && now_ns >= t->slot_end_ns) {
-		t->distance -= u64_min(t->distance, u64_max(PLACE, t->distance / 3));
+		t->distance -= u64_min(t->distance, u64_max(PLACE, t->distance / 4));
 		t->slot_end_ns += slot_ns(t);
 	}
 	return !t->distance;

@@ -22,6 +22,8 @@ struct log_turn {
 
 /* A request for the head was answered after this time. */
 void log_turn_measure(struct log_turn *t, uint64_t took_ns);
+/* Another write has taken this time, so the store may be fast again. Returns whether slot_end_ns has moved. */
+bool log_turn_speed_up(struct log_turn *t, uint64_t took_ns, uint64_t now_ns);
 void log_turn_lost(struct log_turn *t, size_t writers, uint64_t random, uint64_t now_ns);
 void log_turn_won(struct log_turn *t, size_t writers, uint64_t began_ns, uint64_t now_ns);
 /* Another client's swap has succeeded. */
