@@ -33,6 +33,11 @@ def join(it, node):
     it.wait(lambda: lab_oxbow.is_ready(it.storage_pod(node)), f"storage pod on {node}", 900, 1)
 
 
+def status_from_primary(it, claim):
+    """A busy guest may miss a probe, and its replicas are then shown as offline."""
+    return it.wait(lambda: (status := it.volume(claim)["status"])["reason"] != "PrimaryUnreachable" and status, f"status of {claim}")
+
+
 def the_chart_is_upgraded_from_0_2_0_under_writers(it):
     lab_oxbow.Oxbow(it.lab, is_released=True).install()
     single = it.storage_class("single", replicas="1")
@@ -63,7 +68,7 @@ def a_shared_file_system_goes_on_when_its_server_loses_power(it):
     it.lab.stop("node-1")
     for writer, first in zip(others, since):
         writer.writes(10).expect_undisturbed()
-        figure(f"pause on {writer.node} when the server's node lost power: {writer.longest_s(first):.1f} s")
+        figure(f"pause of {writer.name} when the server's node lost power: {writer.longest_s(first):.1f} s")
     found = int(others[0].shell("writer check /team/node-1").split()[1])
     expect(found >= lost.read().acknowledged, f"{lost.acknowledged} records of node-1 were acknowledged, and {found} are there")
     it.lab.start("node-1")
@@ -97,7 +102,7 @@ def every_node_is_replaced_under_writers(it):
         done = drain(it, node, "15m", is_guarded=False)
         expect(done.returncode == 0, done.stdout)
         for claim in wanted:
-            status = it.volume(claim)["status"]
+            status = status_from_primary(it, claim)
             expect(node not in [replica["node"] for replica in status["replicas"]], f"the drain of {node} has ended: {status}")
             expect(status["in_sync"] >= wanted[claim], f"{claim} is degraded after the drain of {node}: {status}")
         it.lab.stop(node)
