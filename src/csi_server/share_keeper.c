@@ -254,12 +254,12 @@ static void step(struct csi_call *c, struct keeper *k)
 	bool gives_way = has_better_server(s);
 	if (gives_way && *server_id && !is_holder)
 		k->serve_ms = shares_now_ms() + RETRY_MS;
-	if (k->has_volume && gives_way && !k->has_offered)
-		k->serve_ms = shares_now_ms() + RETRY_MS;
 	if (k->has_volume && (k->is_retiring || is_fenced || is_revoked || has_disk_failed ||
 			      (gives_way && !k->has_offered))) {
 		k->has_offered = gives_way;
 		retire(c, k);
+		if (gives_way)
+			k->serve_ms = shares_now_ms() + RETRY_MS;
 		return;
 	}
 	k->has_offered &= gives_way;
