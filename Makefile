@@ -194,10 +194,11 @@ deb:                ## build Debian packages in build/deb: daemon, client, CSI d
 	@scripts/deps build console deb
 	@scripts/deb
 
-image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG
+image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG; ARCH: amd64,arm64
 	@scripts/deps build console image
 	@OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
-	@scripts/image $(IMAGE)
+	@case "$$(dpkg --print-architecture) $(ARCH)" in amd64*arm64*) scripts/deps arm64 image-arm64 && OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/arm64 --programs ;; esac
+	@ARCH=$(ARCH) scripts/image $(IMAGE)
 
 debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; needs root
 	@scripts/deps test debtest
