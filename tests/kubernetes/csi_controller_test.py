@@ -109,7 +109,7 @@ def capacity_is_what_can_be_created():
         expect(capacity() == (large + medium + small, large), f"one replica: {capacity()}")
         expect(capacity(replicas=2) == (medium + small, medium), f"two: {capacity(replicas=2)}")
         expect(capacity(replicas=3) == (small, small), f"three: {capacity(replicas=3)}")
-        for none in (capacity(replicas=4), capacity(tags="absent"), capacity("absent"), capacity(how=mode(FILES, READ_WRITE_MANY))):
+        for none in (capacity(replicas=4), capacity(tags="absent"), capacity("absent"), capacity(how=mode(FILES, SINGLE_WRITER_MANY))):
             expect(none == (0, 0), f"{none}")
         expect(capacity(replicas=4, allow_degraded="true")[1] == large, "a degraded volume")
         for wrong in ({"replicas": "many"}, {"locality": "off"}, {"replica": "3"}):
@@ -185,7 +185,7 @@ def publishing_is_reported_and_keeps_modes_apart():
             ("ALREADY_EXISTS", {"volume_capability": DISK}),
             ("ALREADY_EXISTS", {"readonly": True}),
             ("RESOURCE_EXHAUSTED", {"volume_id": create(it, "other", SIZE).volume_id}),
-            ("INVALID_ARGUMENT", {"volume_capability": mode(FILES, READ_WRITE_MANY)}),
+            ("INVALID_ARGUMENT", {"volume_capability": mode(FILES, SINGLE_WRITER_MANY)}),
             ("INVALID_ARGUMENT", {"volume_capability": mode(DISK, SINGLE_WRITER_MANY)}),
         ):
             expect_code(
