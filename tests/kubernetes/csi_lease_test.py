@@ -165,7 +165,9 @@ def volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_
         as_a_sidecar(it, "DeleteSnapshot", snapshot_id=snapshot.snapshot_id)
         as_a_sidecar(it, "DeleteVolume", volume_id=replicated.volume_id)
         expect(it.controller("ListSnapshots", snapshot_id=kept.snapshot_id).entries, "a volume with replicas elsewhere lost its snapshot")
+        gone.arguments += ["--zone", "back"]  # shows when it has rewritten its record: the mark is hidden while it runs
         gone.start()
+        wait_until(lambda: "back" in [n["zone"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]], "its new record")
         wait_until(lambda: gone.log_tail(1000).count("copy.reaped") == 2, "the deletion of its two replicas")
         expect([v["id"] for v in gone.api.volumes()] == [replicated.volume_id], f"{gone.api.volumes()}")
         gone.kill()
