@@ -3,7 +3,7 @@
 .PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
-	@sed -n 's/^\([a-z0-9]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
+	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
 build:              ## make a release build in build/release
 	@scripts/deps build
@@ -76,7 +76,7 @@ DELETIONS ?= 50
 delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) times under a writing pod, with 1 replica and with 3
 	@tests/kubernetes/delete50 --deletions $(DELETIONS)
 
-released-image:
+released-image:     ## build the container image of 0.2.0 from git history, for the lab
 	@scripts/deps build image
 	@tests/released/build 0.2.0 >/dev/null
 	@build/released-0.2.0/scripts/image

@@ -17,7 +17,7 @@ import sys
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 NAMED_FILE = re.compile(r"`((?:src|tests|docs|scripts|cmd|dist|deploy)/[A-Za-z0-9_./-]+)`")
-MAKE_TARGET = re.compile(r"`make ([a-z0-9]+)")
+MAKE_TARGET = re.compile(r"`make ([a-z0-9-]+)")
 NAMED_TESTS = re.compile(r"((?:`[a-z]\w+`, )*`[a-z]\w+`) \(`([\w/]+_test\.(?:c|py))`\)")
 HEADING = re.compile(r"^#+ +(.*)$", re.MULTILINE)
 FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)

@@ -35,7 +35,7 @@ static struct js *show_client(const struct node *n, const struct js *client, con
 	/* The metastore alone does not give the key away. */
 	const char *secret = node_cluster_secret(n);
 	char *seed =
-		mem_printf("oxbow share key\n%s\n%s", document_text(client, "grant"), secret ? secret : "");
+		mem_printf("oxbow-share-key\n%s\n%s", document_text(client, "grant"), secret ? secret : "");
 	uint8_t key[DIGEST_BYTES];
 	char hex[2 * DIGEST_BYTES + 1];
 	digest(seed, strlen(seed), key);
