@@ -139,10 +139,11 @@ static void lapse_note(struct rt_timer *timer)
 		n->meta->is_silent = true;
 }
 
-static void lateness_note(struct node *n, uint64_t began_ns, int err)
+/* Every node answers a late renewal by probing all primaries, so a store that stays slow counts only once. */
+static void lateness_note(struct node *n, uint64_t began_ns, bool was_slow, int err)
 {
 	struct node_membership *c = n->cluster;
-	if (!err && (c->renewal_failed || rt_now_ns(n->options.rt) - began_ns >= LATE_NS)) {
+	if (!err && (c->renewal_failed || (!was_slow && rt_now_ns(n->options.rt) - began_ns >= LATE_NS))) {
 		c->late_renewals++;
 		waitq_wake_all(&n->meta->facts_changed);
 	}
@@ -165,9 +166,10 @@ static int lease_renew(struct node *n, struct lapse *lapse)
 		lapse->wait_ns = u64_max(PACED_LAPSE_NS, meta_pace_slack_ns(meta_pace_of(m), began_ns));
 	timer_arm(n->options.rt, &lapse->timer,
 		  u64_max(n->cluster->lease_until_ns, began_ns + lapse->wait_ns));
+	bool was_slow = meta_pace_of(m) && meta_pace_slowest_ns(meta_pace_of(m), began_ns) >= LATE_NS / 2;
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
-	lateness_note(n, began_ns, err);
+	lateness_note(n, began_ns, was_slow, err);
 	n->meta->is_silent = err && !node_has_lease(n);
 	return err;
 }

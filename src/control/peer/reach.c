@@ -7,6 +7,8 @@
 #include "control/record/document.h"
 
 #define REFEREES     4u
+#define FEW_REPORTS  8u
+#define REPORT_NS    (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
 #define PATROL_NS    (2 * NS_PER_S)
 #define PROBE_NS     NS_PER_S		/* between two probes of a node */
 #define TIMEOUT_NS   (1200 * NS_PER_MS) /* a lost SYN is sent again after 1 s */
@@ -27,7 +29,8 @@ struct node_reach {
 	struct list probes;
 	uint32_t probe_count;
 	bool has_news; /* of a probe */
-	bool is_storing;
+	bool is_storing, is_referee;
+	uint64_t stored_ns;
 	struct reach_reports reports;
 	enum reach_verdict verdict;
 	uint64_t started_ns, verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
@@ -189,13 +192,22 @@ static void own_report(const struct node *n, struct reach_report *out)
 			(struct reach_entry){p->id, p->result, now_of(n) < p->asked_until_ns};
 }
 
+/* In a large, busy cluster results change all the time, and reports would crowd out all other changes. The referees' are never held back. */
+static bool may_store(const struct node *n)
+{
+	const struct node_reach *r = n->reach;
+	const uint64_t count = document_count(node_facts(n), DOCUMENT_REACH);
+	return r->is_referee || count <= FEW_REPORTS ||
+	       now_of(n) >= r->stored_ns + (count - FEW_REPORTS) * REPORT_NS;
+}
+
 /* Until the metastore has this node's report. In a fiber of its own, because a lost call takes seconds. */
 static void store_main(void *arg)
 {
 	struct node *n = arg;
 	char key[FACT_KEY_SIZE], name[UUID_TEXT_LEN + 1];
 	document_key(key, DOCUMENT_REACH, uuid_format(&n->id, name));
-	for (int err = 0; !err && !node_is_stopping(n);) {
+	for (int err = 0; !err && !node_is_stopping(n) && may_store(n);) {
 		const struct document *stored = document_find(node_facts(n), DOCUMENT_REACH, name);
 		const struct fact_sign *sign = facts_sign(&n->meta->facts, &n->id);
 		struct reach_report report;
@@ -217,6 +229,7 @@ static void store_main(void *arg)
 					     .write_count = 1};
 		struct node_why why;
 		err = node_meta_commit(n, &txn, key, &why);
+		n->reach->stored_ns = now_of(n);
 		free(text);
 	}
 	n->reach->is_storing = false;
@@ -251,6 +264,7 @@ static void probes_choose(struct node *n)
 		after = referees[count++] = f->id;
 		is_referee |= uuid_equal(&f->id, &n->id);
 	}
+	n->reach->is_referee = is_referee;
 	for (const struct reach_report *r = all->of; r < all->of + all->count; r++) {
 		for (const struct reach_entry *e = r->entries; e < r->entries + r->count; e++) {
 			if (!e->is_asked || !(is_referee || r == all->of || uuid_equal(&e->id, &n->id)))
