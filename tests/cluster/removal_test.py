@@ -173,7 +173,6 @@ def an_offline_replica_outlasts_a_lower_count_and_a_clone_if_it_has_the_only_goo
         primary.oxbow("volume", "clone", "db@old", "clone")
 
         def is_refused_for_its_origin():
-            """At first the clone's own offline replica may be the reason."""
             refused = primary.oxbow("volume", "accept-damage", "clone", "--yes", check=False)
             expect(refused.returncode == 1 and "is not in sync, and may hold the right data" in refused.stderr, f"{refused}")
             return "which may share the damaged blocks" in refused.stderr

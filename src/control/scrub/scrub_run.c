@@ -299,18 +299,20 @@ static int accept_check(struct scrubs *ss, const struct volume_ref *ref, struct 
 	}
 	if (!own)
 		return 0;
+	/* Another volume is named first: the user can see this one's replicas. */
+	const struct fact_volume *lagging = NULL;
 	list_for_each (f, &facts->volumes, link) {
 		const struct fact_volume *theirs = family_of(facts, f), *ours = family_of(facts, own);
-		if (!subject_of(facts, &f->id, &(struct uuid){0}, 0).is_out_of_sync ||
-		    (theirs && ours && theirs != ours))
-			continue;
-		why_set(why, OXE_BUSY,
-			"a replica of volume \"%s\"%s is not in sync, and may hold the right data", f->name,
-			f == own ? "" : ", which may share the damaged blocks,");
-		why_hint(why, "bring it back or remove it first; see 'oxbow volume why %s'", f->name);
-		return OXE_BUSY;
+		if ((!lagging || lagging == own) && (!theirs || !ours || theirs == ours) &&
+		    subject_of(facts, &f->id, &(struct uuid){0}, 0).is_out_of_sync)
+			lagging = f;
 	}
-	return 0;
+	if (!lagging)
+		return 0;
+	why_set(why, OXE_BUSY, "a replica of volume \"%s\"%s is not in sync, and may hold the right data",
+		lagging->name, lagging == own ? "" : ", which may share the damaged blocks,");
+	why_hint(why, "bring it back or remove it first; see 'oxbow volume why %s'", lagging->name);
+	return OXE_BUSY;
 }
 
 /* `options` NULL: cancel. */
