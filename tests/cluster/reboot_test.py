@@ -153,7 +153,7 @@ def disk_swap(node, content=b""):
 
     def has_noticed():
         with contextlib.suppress(harness.Gone, harness.Refused):
-            return node.api.call("GET", "/v1/pools")["pools"][0]["conditions"] and node.api.call("GET", "/v1/nodes")["nodes"]
+            return any(p["conditions"] for p in node.api.call("GET", "/v1/pools")["pools"]) and node.api.call("GET", "/v1/nodes")["nodes"]
         return False
     wait_until(has_noticed, "a condition of the pool", every_s=0.05)
 
