@@ -72,7 +72,7 @@ def test_complaints(text):
 
 
 def make_targets():
-    return set(re.findall(r"^([a-z0-9]+):", read(os.path.join(ROOT, "Makefile")), re.MULTILINE))
+    return set(re.findall(r"^([a-z0-9-]+):", read(os.path.join(ROOT, "Makefile")), re.MULTILINE))
 
 
 def options_of_help(program):
