@@ -315,8 +315,9 @@ static void double_close(void *ctx)
 		if (link->store->links[i] == link)
 			link->store->links[i] = NULL;
 	timer_cancel(rt_current(), &link->delivery);
-	while (!list_empty(&link->events_due))
-		event_free(list_first(&link->events_due, struct event, link));
+	struct event *e, *next;
+	list_for_each_safe (e, next, &link->events_due, link)
+		event_free(e);
 	free(link);
 }
 

@@ -28,7 +28,8 @@ class Requests:
                     break
                 self.offset += len(line)
                 event = json.loads(line)
-                if event["user"]["username"].startswith(self.prefix) and (event["verb"] == "watch") == (event["stage"] == "ResponseStarted"):
+                is_counted = (event["verb"] == "watch") == (event["stage"] == "ResponseStarted")
+                if is_counted and event["user"]["username"].startswith(self.prefix):
                     is_conflict = event.get("responseStatus", {}).get("code") == 409
                     counts["conflict" if is_conflict else f"{event['verb']} {event['objectRef']['resource']}"] += 1
         return counts

@@ -371,6 +371,16 @@ def volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwar
         outage_check(space, nodes, verifier, "the Kubernetes API server is unreachable", server.thaw)
 
 
+def a_daemon_stops_although_its_request_to_a_frozen_api_server_is_under_way():
+    with harness.scratch_dir() as directory, harness.running(Node(directory, 0, Space())) as node:
+        server.freeze()
+        try:
+            wait_until(lambda: "the Kubernetes API server is unreachable" in said(node, "status"), "word of the outage", LIMIT_S, 0.3)
+            expect(node.stop() == 0, node.fate())
+        finally:
+            server.thaw()
+
+
 def volumes_serve_while_the_api_server_is_dead_and_nothing_fails_over_afterwards():
     space = Space()
     with cluster(space) as (directory, nodes):
@@ -495,6 +505,7 @@ TESTS = [wrong_options_are_named, the_contract_is_kept, each_key_is_one_register
          a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat,
          nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead,
          a_token_is_replaced_and_a_refusal_is_named, volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards,
+         a_daemon_stops_although_its_request_to_a_frozen_api_server_is_under_way,
          changes_arrive_although_watches_expire_and_throttling_is_named,
          volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons,
          after_a_reinstall_a_volume_waits_for_all_replicas_that_were_in_sync,

@@ -337,8 +337,9 @@ struct log_observer *log_observer_new(struct log_client *c)
 
 void log_observer_free(struct log_observer *o)
 {
-	while (!list_empty(&o->sightings))
-		sighting_free(list_first(&o->sightings, struct sighting, link));
+	struct sighting *s, *next;
+	list_for_each_safe (s, next, &o->sightings, link)
+		sighting_free(s);
 	free(o);
 }
 
