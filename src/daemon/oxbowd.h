@@ -178,6 +178,7 @@ int files_ublk_save(void *ctx, const char *text);
 /* The same for NVMe over TCP. */
 void nvmf_start(const struct daemon_options *options, struct node *node, struct engines *engines,
 		struct api *api);
+void nvmf_stop(struct rt *rt);
 void nvmf_pool_evict(const char *pool_name);
 void nvmf_volume_evict(const struct uuid *volume_id);
 void nvmf_volumes_changed(void *ctx);

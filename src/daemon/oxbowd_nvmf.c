@@ -7,6 +7,7 @@
 #include "host/host_text.h"
 
 #define CHANGES_LATE_NS (100 * NS_PER_MS)
+#define QUIESCE_NS	(2 * NS_PER_S)
 
 static struct nvmf_server *server; /* NULL: not asked for, or not started yet */
 
@@ -113,4 +114,10 @@ void nvmf_start(const struct daemon_options *o, struct node *node, struct engine
 		address_init(a, &kind, node, o->nvme[i], i);
 		fiber_spawn(node_rt(node), "nvmf-listener", listener_main, a);
 	}
+}
+
+void nvmf_stop(struct rt *rt)
+{
+	if (server)
+		nvmf_server_quiesce(server, rt_now_ns(rt) + QUIESCE_NS);
 }

@@ -165,6 +165,7 @@ static void stop_main(void *arg)
 	api_hand_over(d->api);
 	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
 	node_shutdown(d->node);
+	nvmf_stop(d->rt);
 	host_rt_stop(d->rt);
 }
 

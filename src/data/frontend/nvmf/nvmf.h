@@ -107,6 +107,9 @@ void nvmf_server_access_changed(struct nvmf_server *server, const struct uuid *v
 void nvmf_server_evict(struct nvmf_server *server, const char *pool_name);
 /* The same of one volume and its snapshots: a mirror is over, and another may come in its place. */
 void nvmf_server_evict_volume(struct nvmf_server *server, const struct uuid *volume_id);
+/* For a process that is about to exit: stops listening, and waits until no host is half-way through connecting. Linux does not notice a
+ * connection that ends then. It waits for a minute, in which that host connects to nothing else. Suspends. */
+void nvmf_server_quiesce(struct nvmf_server *server, uint64_t deadline_ns);
 /* Stops listening, ends every connection (commands under way are carried out, unanswered), and frees. A command inside a mirror that
  * waits ends when it serves again, or is stopped (mirror_stop): so mirrors are stopped first. */
 void nvmf_server_close(struct nvmf_server *server);

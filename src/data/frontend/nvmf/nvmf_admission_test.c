@@ -121,6 +121,29 @@ WITH_OPTIONS(hosts_get_fewer_queues_and_are_then_refused_as_connections_run_out,
 	CHECK_EQ(connect_status(target.nqn), 0);
 }
 
+static void quiesce_main(void *has_ended)
+{
+	nvmf_server_quiesce(target.server, UINT64_MAX);
+	*(bool *)has_ended = true;
+}
+
+WITH_OPTIONS(a_stop_waits_only_for_hosts_that_are_still_connecting, .requests_max = 8)
+{
+	struct pair connected = pair_new();
+	struct host before_connect = host_open(ADDRESS, 0, 0), before_io = host_begin(ADDRESS, target.nqn, 0);
+	bool has_ended = false;
+	fiber_spawn(rt_current(), "quiesce", quiesce_main, &has_ended);
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(host_connect(&before_connect, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, NVME_NQN_DISCOVERY, 32), 0);
+	fiber_sleep(NS_PER_S);
+	CHECK(!has_ended);
+	host_close(&before_io);
+	fiber_sleep(NS_PER_S);
+	CHECK(has_ended);
+	host_close(&before_connect);
+	detach(&connected);
+}
+
 /* ---- another node, whose commands wait until the test lets them end ---- */
 
 #define NODE_NQN "nqn.2026-11.test:replica"

@@ -278,6 +278,28 @@ void nvmf_server_evict_volume(struct nvmf_server *server, const struct uuid *vol
 			nvmf_controller_end(ctrl, "the volume is no longer served on this node");
 }
 
+/* A host that is refused its first I/O queue gives up at once. One that has had none for long wants none. */
+static bool is_connecting(const struct nvmf_conn *c)
+{
+	const struct nvmf_controller *ctrl = c->controller;
+	return !ctrl || (ctrl->subsystem && !ctrl->queues[1] &&
+			 rt_wall_ns(c->server->rt) < ctrl->since_wall_ns + 10 * NS_PER_S);
+}
+
+void nvmf_server_quiesce(struct nvmf_server *server, uint64_t deadline_ns)
+{
+	listeners_close(&server->listeners);
+	while (rt_now_ns(server->rt) < deadline_ns) {
+		const struct nvmf_conn *c;
+		bool any = false;
+		list_for_each (c, &server->connections, link_in_server)
+			any |= is_connecting(c);
+		if (!any)
+			return;
+		fiber_sleep(10 * NS_PER_MS);
+	}
+}
+
 void nvmf_server_close(struct nvmf_server *server)
 {
 	struct nvmf_conn *c;
