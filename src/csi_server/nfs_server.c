@@ -28,7 +28,7 @@
 
 #define PROGRAM	 "ganesha.nfsd"
 #define PRELOAD	 "oxbow-ganesha.so"
-#define START_MS 30000
+#define START_MS 120000
 #define KILL_MS	 2000
 
 /* The lease is how long a client's driver may be down before its locks are lost. The grace period is shorter, because clients are made to
@@ -198,11 +198,11 @@ struct server_log {
 	char volume_id[UUID_TEXT_LEN + 1];
 };
 
-/* Each start complains of the services that the server is kept from. */
+/* Each start complains of the services that the server is kept from, and of the connection that finds it listening. */
 static void *log_main(void *server_log)
 {
 	static const char *const noise[] = {":LOG :NULL :", ":DBUS :", "Cannot register NFS V4",
-					    "gssd_refresh_krb5"};
+					    "gssd_refresh_krb5", "svc_rqst_hook_events"};
 	struct server_log *log = server_log;
 	for (char line[1024]; fgets(line, sizeof(line), log->lines);) {
 		bool is_noise = false;
@@ -274,8 +274,9 @@ void nfs_server_start(struct csi_call *c, struct share *s)
 		}
 		pause_briefly();
 	}
-	csi_fail(c, CSI_INTERNAL, "the NFS server of volume %s did not start: see the driver's log",
-		 s->volume_id);
+	csi_fail(c, CSI_INTERNAL, "the NFS server of volume %s %s", s->volume_id,
+		 nfs_server_runs(s) ? "took no connection for 2 minutes: is the node overloaded?"
+				    : "ended while it started: see csi.nfs_server in the driver's log");
 }
 
 bool nfs_server_runs(const struct share *s)

@@ -17,6 +17,7 @@
 #define CALM_MS	   1000 /* between looks at the daemon, while the kernel is connected to the server */
 #define URGENT_MS  100
 #define RETRY_MS   3000
+#define MOVE_MS	   6000
 #define RESTART_MS 20000 /* for the server's driver, or its node if that has announced a stop, to come back */
 
 struct keeper {
@@ -46,15 +47,19 @@ static void share_put(struct csi_call *c, const struct share *s, struct js *body
 		body);
 }
 
-/* Afterwards nothing of this driver has the volume open. */
-static void server_end(struct csi_call *c, struct share *s)
+/* Afterwards nothing of this driver has the volume open. A volume that is still this node's may only be pausing for a move of its primary. */
+static void server_end(struct csi_call *c, struct share *s, bool is_planned)
 {
 	const char *said = "";
 	shares_lock();
 	s->is_serving = s->has_disk_failed = false;
 	shares_unlock_changed();
-	if (!nfs_server_kill(s, shares_now_ms()))
+	if (!nfs_server_kill(s, shares_now_ms() + (is_planned ? MOVE_MS : 0))) {
+		LOG_WARN("csi.share_detached",
+			 "the NFS server still waits for the volume, so its device is removed by force",
+			 F_STR("of", s->volume_id));
 		csi_try(c, SHARE_DETACH_WORDS(s), &said);
+	}
 	nfs_server_reap(s);
 	while (s->disk_reads)
 		usleep(10000);
@@ -64,7 +69,7 @@ static void server_end(struct csi_call *c, struct share *s)
 }
 
 /* Gives the volume up. If that fails, it is to be called again. */
-static void retire(struct csi_call *c, struct keeper *k)
+static void retire(struct csi_call *c, struct keeper *k, bool is_planned)
 {
 	struct share *s = k->share;
 	const char *said = "";
@@ -73,7 +78,7 @@ static void retire(struct csi_call *c, struct keeper *k)
 	q->staging_target_path = s->request->staging_target_path;
 	k->is_retiring = true;
 	s->is_changing = true;
-	server_end(c, s);
+	server_end(c, s, is_planned);
 	csi_node_unstage(c, q, NULL);
 	if (c->code) { /* something holds the mount, and the other nodes must not wait for that */
 		c->code = CSI_OK;
@@ -133,7 +138,7 @@ static void serve(struct csi_call *c, struct keeper *k)
 	k->admitted = js_object();
 	has_lost_a_client(k);
 	k->generation = csi_number(lease, "generation");
-	server_end(c, s);
+	server_end(c, s, false);
 	csi_node_stage(c, s->request, NULL);
 	csi_mounts_read(c, &host);
 	const struct csi_mount *disk = csi_mount_at(&host, s->request->staging_target_path);
@@ -145,7 +150,7 @@ static void serve(struct csi_call *c, struct keeper *k)
 	k->serve_ms = shares_now_ms() + (c->code ? RETRY_MS : 500);
 	if (c->code) {
 		const struct csi_failure failure = csi_cleanup_begin(c);
-		retire(c, k);
+		retire(c, k, false);
 		csi_cleanup_end(c, failure);
 		return;
 	}
@@ -257,7 +262,7 @@ static void step(struct csi_call *c, struct keeper *k)
 	if (k->has_volume && (k->is_retiring || is_fenced || is_revoked || has_disk_failed ||
 			      (gives_way && !k->has_offered))) {
 		k->has_offered = gives_way;
-		retire(c, k);
+		retire(c, k, !is_fenced && !is_revoked && !has_disk_failed);
 		if (gives_way)
 			k->serve_ms = shares_now_ms() + RETRY_MS;
 		return;
@@ -296,7 +301,7 @@ void share_keep(struct share *s, const struct csi_outside *outside)
 		if (is_stopping && !k.has_volume)
 			break;
 		c.code = CSI_OK;
-		is_stopping ? retire(&c, &k) : step(&c, &k);
+		is_stopping ? retire(&c, &k, true) : step(&c, &k);
 		s->is_changing = false;
 		if (c.code)
 			share_fail(s, c.code, "%s", c.message);
