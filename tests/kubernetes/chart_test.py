@@ -122,6 +122,7 @@ def wrong_values_are_refused_by_name():
         ({"pools": [{"name": "a", "disk": "/dev/sdb", "size": "1Ti"}]}, "a disk is used whole"),
         ({"pools": [{"name": "a", "folder": "/dev/sdb"}]}, "write `disk:`"),
         ({"pools": [{"name": "a"}, {"name": "a", "nodes": ["n1"]}]}, "Two pools named a"),
+        ({"network": {"sharePort": 4420}}, "network.sharePort is 4420"),
         ({"pools": [{"name": "a", "disk": "/dev/sdb"}, {"name": "b", "disk": "/dev/sdb"}]}, "the same disk"),
         ({"pools": [{"name": "a", "blankDisks": "/dev/sd*"}]}, "blankDisks"),
         ({"pools": [{"name": "a", "minSize": "1Ti"}]}, "minSize needs blankDisks"),

@@ -61,6 +61,12 @@
   {{- end }}
 {{- end }}
 
+{{- /* Values that name only the other two stay valid. The driver then reports the conflict at the first shared claim. */}}
+{{- $sharePort := .Values.network.sharePort | default 4421 | int }}
+{{- if and (ne $sharePort 4421) (has $sharePort (list (int .Values.network.port) (int .Values.console.port))) }}
+  {{- fail (printf "network.sharePort is %d, which network.port or console.port uses too. Choose another." $sharePort) }}
+{{- end }}
+
 {{- $keys := include "oxbow.keyNamespace" . }}
 {{- if and $nodes $keys (ne $keys .Release.Namespace) }}
   {{- if not (lookup "v1" "Namespace" "" $keys) }}
