@@ -79,6 +79,17 @@ def the_values_become_targets_and_schedules_and_follow_changes():
                   "limit_bytes_per_s": 50000000}
         expect(targets == {"a": True, "b": False, "nas": False} and wanted.items() <= nightly.items(), f"{targets}, {nightly}")
 
+        pod, is_ready = pod_start(node, values, secrets), pathlib.Path(node.directory, "pod/run/oxbow-backups/applied").exists
+        try:
+            wait_until(is_ready, "the pod's readiness", 60, 0.1)
+            node.kill()
+            wait_until(lambda: not is_ready(), "a round without the daemon", 120, 0.1)
+            node.start()
+            wait_until(is_ready, "the pod's readiness after the daemon's return", 60, 0.1)
+        finally:
+            os.killpg(pod.pid, 15)
+            pod.communicate()
+
         node.oxbow("schedule", "pause", "nightly")
         values["schedules"] = [{**NIGHTLY, "target": "nas"}]
         values["backups"]["targets"][1]["readOnly"] = True
