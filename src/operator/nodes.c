@@ -19,7 +19,8 @@ static const char *removal_message(struct pass *p, uint32_t node)
 	const char *how = plan->memory.is_replaced ? "replaced" : "deleted";
 	if (plan->volume != PLAN_NONE)
 		return pass_text(p,
-				 "The node was %s, and is kept while %s needs it. See: oxbow volume why %s",
+				 "The node was %s, and is kept while %s needs it. Bring the node or its disk "
+				 "back, or delete that claim. See: oxbow volume why %s",
 				 how, volume_label(p, plan->volume), volume_label(p, plan->volume));
 	if (p->facts.nodes[node].has_local_volumes)
 		return pass_text(p, "The node was %s, and is kept because its pools may hold local volumes.",
