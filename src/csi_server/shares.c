@@ -25,6 +25,7 @@
 
 #define MOUNT_WAIT_MS	  30000
 #define PATIENCE_MS	  8000 /* with a server or a volume that does not answer, when unstaging */
+#define RESUME_WAIT_MS	  20000
 #define ANSWER_WAIT_MS	  3000
 #define GROW_WAIT_MS	  20000
 #define PING_MS		  10000
@@ -546,4 +547,12 @@ void shares_start(const char *notes, const char *socket_path, const struct csi_o
 	}
 	if (dir)
 		closedir(dir);
+
+	/* The driver listens only afterwards, so a rolling upgrade stops the next node when this one's shares work again. */
+	const int64_t deadline_ms = shares_now_ms() + RESUME_WAIT_MS;
+	shares_lock();
+	for (const struct share *s = shares; s < shares + SHARES_MAX; s++)
+		while (s->phase == SHARE_RUNNING && !s->usage_ms && shares_wait(deadline_ms))
+			continue;
+	shares_unlock();
 }

@@ -127,6 +127,12 @@ spec:
           env:
             {{- include "oxbow.identity" . | nindent 12 }}
             - {name: OXBOW_REQUIRE_NVME, value: {{ quote .Values.preflight.requireNvme }}}
+          # It listens once the node's ReadWriteMany file systems work again, so the pauses of an upgrade do not add up.
+          startupProbe:
+            exec: {command: [socat, -u, /dev/null, "UNIX-CONNECT:/csi/csi.sock"]}
+            periodSeconds: 1
+            timeoutSeconds: 30
+            failureThreshold: 1000000000
           resources: {{ dig "resources" "driver" dict .Values.AsMap | toJson }}
           terminationMessagePolicy: FallbackToLogsOnError
           terminationMessagePath: /run/termination-log # the default is in the host's /dev
