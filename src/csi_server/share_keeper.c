@@ -27,6 +27,7 @@ struct keeper {
 	bool has_offered;    /* the volume to other nodes, since this one went out of service */
 	uint64_t generation; /* of the lease that this node took; 0: an earlier driver did */
 	int64_t serve_ms;    /* no attempt to serve before that */
+	int64_t displace_ms; /* nor to take a lease that another node holds */
 	int64_t grow_ms;     /* nor to grow */
 	int64_t alone_ms;    /* since when the kernel has had no server; 0: it has one */
 	int64_t down_ms; /* since when the holder of down_generation has taken no connection; 0: it does */
@@ -126,7 +127,7 @@ static void serve(struct csi_call *c, struct keeper *k)
 		/* Another node was faster; or the primary is failing over, which needs no more than a moment. */
 		bool is_lost = c->code == CSI_PRECONDITION &&
 			       (!*csi_field(s->view, "server_id") || share_client(s, "server_id"));
-		k->serve_ms = shares_now_ms() + (*csi_field(s->view, "server_id") ? RETRY_MS : 300);
+		k->serve_ms = shares_now_ms() + 300;
 		c->code = is_lost ? CSI_OK : CSI_UNAVAILABLE;
 		if (!k->has_volume)
 			unlink(marker_path(c, s));
@@ -213,9 +214,11 @@ static void watch(struct csi_call *c, struct keeper *k, bool is_mounted)
 		k->serve_ms = 0;
 		return;
 	}
-	if (is_alone &&
-	    (!err || is_online)) /* the daemon displaces a holder that has rebooted, or never attached */
+	/* The daemon displaces a holder that has rebooted, or never attached. */
+	if (is_alone && (!err || is_online) && now_ms >= k->displace_ms) {
+		k->displace_ms = now_ms + RETRY_MS;
 		serve(c, k);
+	}
 	if (err && !k->has_volume)
 		csi_fail(c, CSI_UNAVAILABLE, "node %s serves the volume, and is unreachable at %s: %s",
 			 csi_field(server, "node"), address, strerror(err));
@@ -230,7 +233,8 @@ static bool has_better_server(const struct share *s)
 		has_one |= js_true(js_get(other, "is_in_service")) && !js_true(js_get(other, "is_revoked")) &&
 			   *csi_field(other, "address") && strcmp(csi_field(other, "state"), "online") == 0;
 	}
-	return has_one && !js_true(js_get(share_client(s, "this_node_id"), "is_in_service"));
+	const struct js *own = share_client(s, "this_node_id"); /* a restored metastore may lack it */
+	return has_one && own && !js_true(js_get(own, "is_in_service"));
 }
 
 static void step(struct csi_call *c, struct keeper *k)
