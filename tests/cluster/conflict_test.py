@@ -6,6 +6,7 @@
 import concurrent.futures
 import os
 import sys
+import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -14,6 +15,7 @@ from cluster import cluster_test  # noqa: E402
 from harness import MIB, wait_until  # noqa: E402
 
 ROUNDS = 4
+MOVES = 12
 
 
 def together(nodes, *calls):
@@ -57,5 +59,33 @@ def concurrent_changes_of_one_record_all_take_effect():
             together(nodes, *[("POST", "/v1/volumes", {"name": f"v{i}", "id": harness.new_id(), "size_bytes": MIB, "replicas": 2})] * 3)
 
 
+def a_forwarded_call_follows_a_primary_that_moves_meanwhile():
+    with cluster_test.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes), concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
+        nodes[0].oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3")
+        for node in nodes:
+            cluster_test.wait_known(node)
+        cluster_test.wait_healthy(nodes[0])
+        done, calls = threading.Event(), [0] * len(nodes)
+
+        def ask(index):
+            while not done.is_set():
+                nodes[index].api.call("GET", "/v1/volumes/db/extents?length_bytes=0")
+                calls[index] += 1
+        askers = [pool.submit(ask, index) for index in range(len(nodes))]
+        try:
+            for move in range(1, MOVES + 1):
+                node = nodes[move % len(nodes)]
+                node.api.call("POST", "/v1/volumes/db/move", {"node": node.name})
+                before = list(calls)
+                wait_until(lambda before=before: all(now > then + 1 for now, then in zip(calls, before)) or any(a.done() for a in askers),
+                           "answers from every node")
+        finally:
+            done.set()
+        for asker in askers:
+            asker.result()
+
+
+TESTS = [concurrent_changes_of_one_record_all_take_effect, a_forwarded_call_follows_a_primary_that_moves_meanwhile]
+
 if __name__ == "__main__":
-    sys.exit(harness.run_tests([concurrent_changes_of_one_record_all_take_effect], sys.argv[1:]))
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

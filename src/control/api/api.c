@@ -20,6 +20,7 @@
 
 #define LONG_OBJECTS (4 * API_TURN_OBJECTS)
 #define CONFLICTS_NS (20 * NS_PER_S) /* for so long a call that meets other changes is made again */
+#define HOPS_MAX     4u		     /* nodes that one call is forwarded to, while its volume keeps moving */
 
 struct api *api_new(struct node *node, struct manager *manager, struct events *events)
 {
@@ -609,6 +610,14 @@ static void reply_result(struct api_reply *reply, struct call *c)
 				    .stream = c->stream};
 }
 
+static void call_reset(struct call *c)
+{
+	js_free(c->result);
+	c->result = NULL;
+	c->status = 200;
+	c->why = (struct node_why){0};
+}
+
 /* A call that lost a compare-and-swap is made again from the start. So it reads the records anew, and checks again whatever its caller made it
  * depend on. Every route can be repeated, as it is by a client that lost the answer. So is a change that met a metastore which was only slow. */
 static int route_run(struct call *c)
@@ -626,10 +635,7 @@ static int route_run(struct call *c)
 				   node_meta_return_wait(n);
 		if (!c->why.is_conflict && !was_delayed)
 			return err;
-		js_free(c->result);
-		c->result = NULL;
-		c->status = 200;
-		c->why = (struct node_why){0};
+		call_reset(c);
 		fiber_sleep(rt_backoff_ns(node_rt(n), NS_PER_MS, 100 * NS_PER_MS, tries));
 		node_facts_catch_up(n);
 	}
@@ -637,37 +643,53 @@ static int route_run(struct call *c)
 
 static int call_run(struct call *c)
 {
-	const char *target = c->request->target, *mark = strchr(target, '?');
-	int err = query_decode(c, mark ? mark + 1 : "");
-	if (!err && !c->route->takes_bytes)
-		err = body_decode(c, c->request->body, c->request->body_len_bytes);
-	if (!err && c->route->reaches_other_nodes)
-		err = other_volume_route(c);
+	int err = c->route->reaches_other_nodes ? other_volume_route(c) : 0;
 	if (!err && c->route->creates)
 		err = call_creation_admit(c);
 	if (!err)
 		err = route_run(c);
 	if (err == OXE_NOENT)
 		other_volume_hint(c);
+	if (err) {
+		js_free(c->result);
+		c->result = NULL;
+	}
 	return err;
 }
 
+/* A node that refuses a forwarded call may have lost the volume a moment ago. Its reply brings this node up to date, so the call is tried here
+ * again, and follows the volume. The refusal stands if it comes from the node that is still responsible. */
 static void call_answer(struct call *c, struct api_reply *reply)
 {
-	int err = call_run(c);
-	if (!err) {
-		reply_result(reply, c);
-		return;
+	const char *mark = strchr(c->request->target, '?');
+	int err = query_decode(c, mark ? mark + 1 : "");
+	if (!err && !c->route->takes_bytes)
+		err = body_decode(c, c->request->body, c->request->body_len_bytes);
+	if (!err)
+		err = call_run(c);
+	for (unsigned hops = 1; err && !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
+	     hops++) {
+		const struct uuid asked_id = c->why.elsewhere_id;
+		if (c->route->role == API_ADMIN) {
+			api_reply_error(reply, 403, OXE_PERM, c->why.message,
+					"send the request to that node: requests that need the admin role "
+					"are not forwarded");
+			return;
+		}
+		if (elsewhere_ask(c, reply) != 0)
+			break;
+		if (reply->status != 503 || hops == HOPS_MAX)
+			return;
+		call_reset(c);
+		err = call_run(c);
+		if (err && uuid_equal(&c->why.elsewhere_id, &asked_id))
+			return;
+		api_reply_free(reply);
 	}
-	js_free(c->result);
-	c->result = NULL;
-	bool is_elsewhere = !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
-	if (is_elsewhere && c->route->role == API_ADMIN)
-		api_reply_error(
-			reply, 403, OXE_PERM, c->why.message,
-			"send the request to that node: requests that need the admin role are not forwarded");
-	else if (!is_elsewhere || elsewhere_ask(c, reply) != 0)
+	if (err)
 		reply_why(reply, err, &c->why);
+	else
+		reply_result(reply, c);
 }
 
 /* A change with an Idempotency-Key is made once. */

@@ -3,7 +3,7 @@
  *
  *     oxbow -> this node -> elsewhere_ask() ~~~ api_answer() of the node that serves it -> api_handle()
  *
- * It is passed on once: where the volume has moved on meanwhile, the caller hears so. The other node believes us who asks, as it believes us what we write to its
+ * The other node never passes it on; this one follows a volume that has moved meanwhile (call_answer). The other node believes us who asks, as it believes us what we write to its
  * pools; but nobody is more to it than an operator.
  *
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
