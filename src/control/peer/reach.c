@@ -32,6 +32,7 @@ struct node_reach {
 	bool is_storing, is_referee;
 	uint64_t stored_ns;
 	struct reach_reports reports;
+	uint64_t *revisions; /* of the record that each report was decoded from */
 	enum reach_verdict verdict;
 	uint64_t started_ns, verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
 };
@@ -236,20 +237,35 @@ static void store_main(void *arg)
 	group_done(&n->keepers);
 }
 
-/* This node's own comes first, and as it is now. */
+/* This node's own comes first, and as it is now. Every node looks at each change, so only what has changed is decoded again. */
 static void reports_read(struct node *n)
 {
 	struct reach_reports *all = &n->reach->reports;
 	const struct facts *facts = node_meta_is_usable(n) ? node_facts(n) : NULL;
-	all->of = mem_realloc(all->of, (1 + document_count(facts, DOCUMENT_REACH)) * sizeof(*all->of));
+	const struct reach_reports old = *all;
+	uint64_t *old_revisions = n->reach->revisions;
+	const size_t capacity = 1 + document_count(facts, DOCUMENT_REACH);
+	uint64_t *revisions = n->reach->revisions = mem_zalloc(capacity * sizeof(*revisions));
+	all->of = mem_alloc(capacity * sizeof(*all->of));
 	all->count = 1;
 	own_report(n, &all->of[0]);
 	document_for_each(d, facts, DOCUMENT_REACH)
 	{
 		struct uuid id;
-		if (uuid_parse(d->name, &id) == 0 && !uuid_equal(&id, &n->id) && node_is_alive(n, &id))
-			reach_report_decode(d->value, &id, &all->of[all->count++]);
+		if (uuid_parse(d->name, &id) != 0 || uuid_equal(&id, &n->id) || !node_is_alive(n, &id))
+			continue;
+		size_t i = 1;
+		while (i < old.count &&
+		       (old_revisions[i] != d->revision || !uuid_equal(&old.of[i].author_id, &id)))
+			i++;
+		if (i < old.count)
+			all->of[all->count] = old.of[i];
+		else
+			reach_report_decode(d->value, &id, &all->of[all->count]);
+		revisions[all->count++] = d->revision;
 	}
+	free(old.of);
+	free(old_revisions);
 }
 
 /* A node that asks, or is asked about, probes the referees. A referee probes whoever is asked about; and the other referees, so that the former has something to compare with. */
@@ -366,5 +382,6 @@ void reach_free(struct node *n)
 {
 	assert(list_empty(&n->reach->probes));
 	free(n->reach->reports.of);
+	free(n->reach->revisions);
 	free(n->reach);
 }
