@@ -14,11 +14,19 @@
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #define SECRET_BYTES	32
 #define TAG_DIGITS	32
 #define RESTART_DELAY_S 1
+
+int64_t csi_now_ms(void)
+{
+	struct timespec now;
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
 
 /* ---- identity ---- */
 

@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "client/oxbow_client.h"
+#include "csi_server/csi_process.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -42,19 +43,12 @@ struct job {
 	char volume_id[UUID_TEXT_LEN + 1];
 };
 
-static int64_t now_ms(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 /* True: there is something to read, or the other end is closed. */
 static bool wait_readable(int fd, int64_t deadline_ms)
 {
 	int ready;
 	do {
-		int64_t left_ms = deadline_ms - now_ms();
+		int64_t left_ms = deadline_ms - csi_now_ms();
 		ready = poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, left_ms > 0 ? (int)left_ms : 0);
 	} while (ready < 0 && errno == EINTR);
 	return ready > 0;
@@ -99,7 +93,7 @@ static _Noreturn void child_main(int channel, int mount_fd, int note_fd, const c
 	/* Writers go on during this, and the freeze then has little left to write. */
 	if (!err)
 		syncfs(mount_fd);
-	if (!err && (wait_readable(channel, 0) || now_ms() >= deadline_ms))
+	if (!err && (wait_readable(channel, 0) || csi_now_ms() >= deadline_ms))
 		err = ETIMEDOUT;
 	if (!err && pwrite(note_fd, path, strlen(path), 0) != (ssize_t)strlen(path))
 		err = errno ? errno : ENOSPC;
@@ -217,12 +211,12 @@ static void freeze(const struct job *job, const char *path)
 	int err = pid < 0 ? errno : ETIMEDOUT;
 	if (pid > 0 && wait_readable(channel, job->deadline_ms) && recv(channel, &err, sizeof(err), 0) <= 0)
 		err = ECHILD;
-	int64_t frozen_ms = now_ms();
+	int64_t frozen_ms = csi_now_ms();
 	report(job, !err || err == EBUSY ? "frozen" : "failed",
 	       !err	      ? ""
 	       : err == EBUSY ? "another program had frozen it"
 			      : strerror(err));
-	bool ran_out = now_ms() >= job->deadline_ms - 1000;
+	bool ran_out = csi_now_ms() >= job->deadline_ms - 1000;
 	if (channel >= 0)
 		shutdown(channel, SHUT_WR);
 	while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
@@ -237,7 +231,7 @@ static void freeze(const struct job *job, const char *path)
 		       ran_out ? "thawed a file system at the time limit: its snapshot may be only "
 				 "crash-consistent"
 			       : "froze a file system for a snapshot, and thawed it",
-		       F_STR("of", job->volume_id), F_U64("frozen_ms", (uint64_t)(now_ms() - frozen_ms)));
+		       F_STR("of", job->volume_id), F_U64("frozen_ms", (uint64_t)(csi_now_ms() - frozen_ms)));
 }
 
 static void *job_main(void *arg)
@@ -260,7 +254,7 @@ static void job_start(const struct js *request)
 {
 	struct job *job = mem_zalloc(sizeof(*job));
 	job->serial = csi_number(request, "serial");
-	job->deadline_ms = now_ms() + FREEZER_LIMIT_MS;
+	job->deadline_ms = csi_now_ms() + FREEZER_LIMIT_MS;
 	snprintf(job->volume_id, sizeof(job->volume_id), "%.36s", csi_field(request, "volume_id"));
 	for (size_t i = 0; !job->channel && i < JOBS_MAX; i++)
 		if (channels[i] == 0) /* only this thread takes slots */
@@ -314,12 +308,12 @@ void freezer_serve(void)
 
 void freezer_stop(void)
 {
-	int64_t deadline_ms = now_ms() + STOP_WAIT_MS;
+	int64_t deadline_ms = csi_now_ms() + STOP_WAIT_MS;
 	for (size_t i = 0; i < JOBS_MAX; i++)
 		if (channels[i] > 0)
 			shutdown(channels[i], SHUT_WR);
 	/* The child's end closes when it exits. */
 	for (size_t i = 0; i < JOBS_MAX; i++)
-		if (channels[i] > 0 && deadline_ms > now_ms())
-			poll(&(struct pollfd){.fd = channels[i]}, 1, (int)(deadline_ms - now_ms()));
+		if (channels[i] > 0 && deadline_ms > csi_now_ms())
+			poll(&(struct pollfd){.fd = channels[i]}, 1, (int)(deadline_ms - csi_now_ms()));
 }

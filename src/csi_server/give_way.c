@@ -4,12 +4,12 @@
 #include "base/log.h"
 #include "client/oxbow_client.h"
 #include "control/csi/csi.h"
+#include "csi_server/csi_process.h"
 #include "csi_server/freezer.h"
 #include "csi_server/shares.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <time.h>
 #include <unistd.h>
 
 #define ASK_LIMIT_MS 5000
@@ -17,25 +17,18 @@
 static bool is_unconditional;
 static atomic_bool serves_kubelet, is_watching;
 
-static time_t now_s(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec;
-}
-
 static void *watch_main(void *daemon)
 {
 	client_time_limit_set(daemon, ASK_LIMIT_MS);
-	for (time_t due_s = 0; is_unconditional || !serves_kubelet; sleep(1)) {
+	for (int64_t due_ms = 0; is_unconditional || !serves_kubelet; sleep(1)) {
 		struct answer answer;
-		const time_t asked_s = now_s();
+		const int64_t asked_ms = csi_now_ms();
 		client_call(daemon, "GET", "/v1/ready", NULL, CLIENT_ONCE, &answer);
 		const bool is_usable = csi_daemon_is_usable(answer.status, answer.body);
 		answer_free(&answer);
-		if (is_usable || !due_s) {
-			due_s = is_usable ? 0 : asked_s + GIVE_WAY_S;
-		} else if (now_s() >= due_s) {
+		if (is_usable || !due_ms) {
+			due_ms = is_usable ? 0 : asked_ms + GIVE_WAY_S * 1000L;
+		} else if (csi_now_ms() >= due_ms) {
 			LOG_ERROR("csi.giving_way",
 				  "this node's oxbowd is down; exiting, so that another node's sidecars take "
 				  "over",

@@ -29,7 +29,6 @@
 #define PROGRAM	 "ganesha.nfsd"
 #define PRELOAD	 "oxbow-ganesha.so"
 #define START_MS 120000
-#define KILL_MS	 2000
 
 /* The lease is how long a client's driver may be down before its locks are lost. The grace period is shorter, because clients are made to
  * notice a new server at once. It ends as soon as all have reclaimed. */
@@ -265,8 +264,8 @@ void nfs_server_start(struct csi_call *c, struct share *s)
 	if (log_fd >= 0)
 		close(log_fd);
 	s->server_pid = child > 0 ? child : 0;
-	for (int64_t deadline_ms = shares_now_ms() + START_MS;
-	     nfs_server_runs(s) && shares_now_ms() < deadline_ms;) {
+	for (int64_t deadline_ms = csi_now_ms() + START_MS;
+	     nfs_server_runs(s) && csi_now_ms() < deadline_ms;) {
 		int fd = share_server_connect(s);
 		if (fd >= 0) {
 			close(fd);
@@ -286,13 +285,13 @@ bool nfs_server_runs(const struct share *s)
 	return pid && waitid(P_PID, (id_t)pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && !info.si_pid;
 }
 
-bool nfs_server_kill(const struct share *s, int64_t began_ms)
+bool nfs_server_kill(const struct share *s, int64_t deadline_ms)
 {
 	pid_t pid = s->server_pid;
 	if (pid)
 		kill(pid, SIGKILL);
 	while (nfs_server_runs(s) || s->disk_reads) {
-		if (shares_now_ms() >= began_ms + KILL_MS)
+		if (csi_now_ms() >= deadline_ms)
 			return false;
 		pause_briefly();
 	}

@@ -20,6 +20,7 @@
 #define OXBOW_CSI_SERVER_SHARE_H
 
 #include "control/csi/csi_share.h"
+#include "csi_server/csi_process.h"
 #include "csi_server/shares.h"
 
 #include <stdatomic.h>
@@ -28,6 +29,7 @@
 
 #define SHARES_MAX	64 /* on one node, which may serve all of them */
 #define SHARE_PATH_SIZE 256
+#define SHARE_KILL_MS	2000 /* for a killed server to end, unless it waits for its volume */
 /* In the share's network namespace. */
 #define SHARE_RELAY_PORT  2049
 #define SHARE_SERVER_PORT 2050
@@ -69,7 +71,6 @@ struct share {
 
 /* ---- shares.c ---- */
 
-int64_t shares_now_ms(void);
 /* One lock for all shares. Nothing that may block is done under it. */
 void shares_lock(void);
 void shares_unlock(void);
@@ -119,8 +120,8 @@ bool nfs_server_admits(const struct js *client);
 void nfs_server_start(struct csi_call *c, struct share *s);
 /* Safe in a signal handler. */
 bool nfs_server_runs(const struct share *s);
-/* Kills it, and waits up to two seconds for that and for reads of the disk. False: they wait for the volume. Safe in a signal handler. */
-bool nfs_server_kill(const struct share *s, int64_t began_ms);
+/* Kills it, and waits for that and for reads of the disk. False: at the deadline they still wait for the volume. Safe in a signal handler. */
+bool nfs_server_kill(const struct share *s, int64_t deadline_ms);
 /* Waits for a killed server to end. */
 void nfs_server_reap(struct share *s);
 bool nfs_server_has_files(const char *root);

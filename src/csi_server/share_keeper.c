@@ -17,7 +17,7 @@
 #define CALM_MS	   1000 /* between looks at the daemon, while the kernel is connected to the server */
 #define URGENT_MS  100
 #define RETRY_MS   3000
-#define MOVE_MS	   6000
+#define MOVE_MS	   8000
 #define RESTART_MS 20000 /* for the server's driver, or its node if that has announced a stop, to come back */
 
 struct keeper {
@@ -55,7 +55,7 @@ static void server_end(struct csi_call *c, struct share *s, bool is_planned)
 	shares_lock();
 	s->is_serving = s->has_disk_failed = false;
 	shares_unlock_changed();
-	if (!nfs_server_kill(s, shares_now_ms() + (is_planned ? MOVE_MS : 0))) {
+	if (!nfs_server_kill(s, csi_now_ms() + (is_planned ? MOVE_MS : SHARE_KILL_MS))) {
 		LOG_WARN("csi.share_detached",
 			 "the NFS server still waits for the volume, so its device is removed by force",
 			 F_STR("of", s->volume_id));
@@ -118,7 +118,7 @@ static void serve(struct csi_call *c, struct keeper *k)
 {
 	struct share *s = k->share;
 	struct csi_host host = {.mapping = ""};
-	if (shares_now_ms() < k->serve_ms)
+	if (csi_now_ms() < k->serve_ms)
 		return;
 	if (mknod(marker_path(c, s), S_IFREG | 0600, 0) != 0 && errno != EEXIST)
 		csi_fail(c, CSI_INTERNAL, "cannot write to %s: %s", s->path, strerror(errno));
@@ -127,7 +127,7 @@ static void serve(struct csi_call *c, struct keeper *k)
 		/* Another node was faster; or the primary is failing over, which needs no more than a moment. */
 		bool is_lost = c->code == CSI_PRECONDITION &&
 			       (!*csi_field(s->view, "server_id") || share_client(s, "server_id"));
-		k->serve_ms = shares_now_ms() + 300;
+		k->serve_ms = csi_now_ms() + 300;
 		c->code = is_lost ? CSI_OK : CSI_UNAVAILABLE;
 		if (!k->has_volume)
 			unlink(marker_path(c, s));
@@ -148,7 +148,7 @@ static void serve(struct csi_call *c, struct keeper *k)
 			 disk ? strerror(errno) : "it is not mounted");
 	if (!c->code)
 		nfs_server_start(c, s);
-	k->serve_ms = shares_now_ms() + (c->code ? RETRY_MS : 500);
+	k->serve_ms = csi_now_ms() + (c->code ? RETRY_MS : 500);
 	if (c->code) {
 		const struct csi_failure failure = csi_cleanup_begin(c);
 		retire(c, k, false);
@@ -167,7 +167,7 @@ static void grow(struct csi_call *c, struct keeper *k)
 {
 	struct share *s = k->share;
 	uint64_t size_bytes = csi_number(s->view, "size_bytes");
-	if (csi_number(s->view, "file_system_bytes") >= size_bytes || shares_now_ms() < k->grow_ms)
+	if (csi_number(s->view, "file_system_bytes") >= size_bytes || csi_now_ms() < k->grow_ms)
 		return;
 	Csi__NodeExpandVolumeRequest *q = CSI_NEW(c, node_expand_volume_request);
 	q->volume_id = s->volume_id;
@@ -179,7 +179,7 @@ static void grow(struct csi_call *c, struct keeper *k)
 	struct js *body = js_object();
 	js_set_u64(body, "file_system_bytes", size_bytes);
 	share_put(c, s, body);
-	k->grow_ms = c->code ? shares_now_ms() + RETRY_MS : 0;
+	k->grow_ms = c->code ? csi_now_ms() + RETRY_MS : 0;
 	if (c->code) /* it is served all the same */
 		c->code = CSI_UNAVAILABLE;
 }
@@ -191,7 +191,7 @@ static void watch(struct csi_call *c, struct keeper *k, bool is_mounted)
 	const struct js *server = share_client(s, "server_id");
 	const char *state = csi_field(server, "state"), *address = csi_field(server, "address");
 	bool is_online = strcmp(state, "online") == 0;
-	int64_t now_ms = shares_now_ms();
+	int64_t now_ms = csi_now_ms();
 	bool is_alone = k->alone_ms && now_ms - k->alone_ms > CALM_MS;
 	int err = *address && (is_alone || !is_online) ? share_probe(address) : 0;
 	if (!err || !k->down_ms || k->down_generation != csi_number(s->view, "generation"))
@@ -250,7 +250,7 @@ static void step(struct csi_call *c, struct keeper *k)
 	shares_lock();
 	s->view = copy;
 	bool is_mounted = s->is_mounted, has_disk_failed = s->has_disk_failed;
-	k->alone_ms = s->is_connected ? 0 : k->alone_ms ? k->alone_ms : shares_now_ms();
+	k->alone_ms = s->is_connected ? 0 : k->alone_ms ? k->alone_ms : csi_now_ms();
 	is_news ? shares_unlock_changed() : shares_unlock();
 	js_free(old);
 
@@ -262,13 +262,13 @@ static void step(struct csi_call *c, struct keeper *k)
 	bool is_fenced = !is_holder && csi_number(view, "generation") >= k->generation;
 	bool gives_way = has_better_server(s);
 	if (gives_way && *server_id && !is_holder)
-		k->serve_ms = shares_now_ms() + RETRY_MS;
+		k->serve_ms = csi_now_ms() + RETRY_MS;
 	if (k->has_volume && (k->is_retiring || is_fenced || is_revoked || has_disk_failed ||
 			      (gives_way && !k->has_offered))) {
 		k->has_offered = gives_way;
 		retire(c, k, !is_fenced && !is_revoked && !has_disk_failed);
 		if (gives_way)
-			k->serve_ms = shares_now_ms() + RETRY_MS;
+			k->serve_ms = csi_now_ms() + RETRY_MS;
 		return;
 	}
 	k->has_offered &= gives_way;
@@ -313,7 +313,7 @@ void share_keep(struct share *s, const struct csi_outside *outside)
 		if (is_stopping && !k.has_volume)
 			break;
 
-		int64_t now_ms = shares_now_ms();
+		int64_t now_ms = csi_now_ms();
 		shares_lock();
 		if (s->is_connected && !c.code)
 			s->failure = CSI_OK;

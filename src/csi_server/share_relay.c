@@ -220,7 +220,7 @@ static bool link_is_wanted(const struct link *l)
 static bool disk_answers(struct share *s)
 {
 	alignas(4096) uint8_t block[4096];
-	int64_t began_ms = shares_now_ms();
+	int64_t began_ms = csi_now_ms();
 	shares_lock();
 	bool is_serving = s->is_serving, is_due = is_serving && began_ms - s->disk_read_ms >= DISK_FRESH_MS;
 	s->disk_reads += is_due; /* keeps disk_fd open */
@@ -271,9 +271,9 @@ static void link_carry(struct link *l)
 					{l->server.fd, l->server.events, 0}};
 		if (is_open && !has_moved && poll(fds, 2, LOOK_MS) > 0)
 			is_open = !((fds[0].revents | fds[1].revents) & (POLLERR | POLLHUP));
-		if (is_open && shares_now_ms() >= look_ms) {
+		if (is_open && csi_now_ms() >= look_ms) {
 			is_open = link_is_wanted(l);
-			look_ms = shares_now_ms() + LOOK_MS;
+			look_ms = csi_now_ms() + LOOK_MS;
 		}
 	}
 	free(flows[0].data);
@@ -343,7 +343,7 @@ static bool handshake(struct link *l, struct end *e)
 		return false;
 	SSL_set_app_data(e->tls, l);
 	SSL_set_verify(e->tls, l->is_guest ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
-	for (int64_t deadline_ms = shares_now_ms() + HANDSHAKE_MS; shares_now_ms() < deadline_ms;) {
+	for (int64_t deadline_ms = csi_now_ms() + HANDSHAKE_MS; csi_now_ms() < deadline_ms;) {
 		e->events = 0;
 		int outcome = tls_outcome(e, l->is_guest ? SSL_accept(e->tls) : SSL_connect(e->tls));
 		if (outcome)
@@ -461,7 +461,7 @@ static bool server_dial(struct link *l)
 {
 	struct share *s = l->share;
 	char address[ADDRESS_TEXT_SIZE];
-	for (int64_t began_ms = shares_now_ms();; end_close(&l->server)) {
+	for (int64_t began_ms = csi_now_ms();; end_close(&l->server)) {
 		shares_lock();
 		const char *node_id = csi_field(s->view, "this_node_id"),
 			   *server_id = csi_field(s->view, "server_id");
@@ -480,11 +480,11 @@ static bool server_dial(struct link *l)
 				is_here ? share_server_connect(s) : socket_outside(address, socket_connect);
 		if (l->server.fd >= 0 && (is_here || handshake(l, &l->server)))
 			return true;
-		if (l->server.fd >= 0 && shares_now_ms() - began_ms > HANDSHAKE_MS)
+		if (l->server.fd >= 0 && csi_now_ms() - began_ms > HANDSHAKE_MS)
 			share_fail(s, CSI_UNAVAILABLE,
 				   "the driver at %s does not serve the volume to this node yet: see its log",
 				   address);
-		poll(NULL, 0, shares_now_ms() - began_ms < 30000 ? REDIAL_MS : 1000);
+		poll(NULL, 0, csi_now_ms() - began_ms < 30000 ? REDIAL_MS : 1000);
 	}
 }
 

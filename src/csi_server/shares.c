@@ -49,13 +49,6 @@ static atomic_bool is_exiting;
 
 /* ---- for all threads ---- */
 
-int64_t shares_now_ms(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 /* Once the driver is exiting, no thread gets any further: the keeper would start a killed server again. */
 void shares_lock(void)
 {
@@ -193,7 +186,7 @@ static void *mounter_main(void *share)
 	shares_lock();
 	while (s->phase == SHARE_RUNNING) {
 		struct statfs usage;
-		int64_t began_ms = shares_now_ms();
+		int64_t began_ms = csi_now_ms();
 		snprintf(node_id, sizeof(node_id), "%s", csi_field(s->view, "this_node_id"));
 		s->is_mounted = is_mounted;
 		s->wants_ping = false;
@@ -207,7 +200,7 @@ static void *mounter_main(void *share)
 		}
 		s->is_mounted = is_mounted;
 		pthread_cond_broadcast(&changed);
-		int64_t until_ms = shares_now_ms() + (has_answer ? PING_MS : *node_id ? 1000 : 20);
+		int64_t until_ms = csi_now_ms() + (has_answer ? PING_MS : *node_id ? 1000 : 20);
 		while (s->phase == SHARE_RUNNING && !(has_answer && s->wants_ping) && shares_wait(until_ms))
 			continue;
 	}
@@ -379,7 +372,7 @@ static void share_start(struct csi_call *c, const char *path, const Csi__NodeSta
 		return;
 	}
 
-	int64_t deadline_ms = shares_now_ms() + MOUNT_WAIT_MS;
+	int64_t deadline_ms = csi_now_ms() + MOUNT_WAIT_MS;
 	shares_lock();
 	while (!s->is_mounted && (!s->failure || s->failure == CSI_UNAVAILABLE) && shares_wait(deadline_ms))
 		continue;
@@ -412,12 +405,11 @@ static void share_stop(struct csi_call *c, const char *volume_id, const char *pa
 	for (unsigned round = 0; round < 2 && s->has_mounter; round++) {
 		s->gives_up |= round > 0;
 		pthread_cond_broadcast(&changed);
-		for (int64_t until_ms = shares_now_ms() + PATIENCE_MS;
-		     s->has_mounter && shares_wait(until_ms);)
+		for (int64_t until_ms = csi_now_ms() + PATIENCE_MS; s->has_mounter && shares_wait(until_ms);)
 			continue;
 	}
 	/* The kernel may still be telling the server that it has left. */
-	for (int64_t until_ms = shares_now_ms() + 1000; s->is_connected && shares_wait(until_ms);)
+	for (int64_t until_ms = csi_now_ms() + 1000; s->is_connected && shares_wait(until_ms);)
 		continue;
 	if (!s->has_mounter)
 		s->phase = SHARE_STOPPING;
@@ -426,7 +418,7 @@ static void share_stop(struct csi_call *c, const char *volume_id, const char *pa
 		if (round > 0) /* the keeper waits for a volume that is unavailable */
 			csi_try(c, SHARE_DETACH_WORDS(s), &said);
 		shares_lock();
-		for (int64_t until_ms = shares_now_ms() + PATIENCE_MS; s->threads && shares_wait(until_ms);)
+		for (int64_t until_ms = csi_now_ms() + PATIENCE_MS; s->threads && shares_wait(until_ms);)
 			continue;
 	}
 	if (s->threads)
@@ -445,12 +437,12 @@ void shares_stop(void)
 	pid_t children[SHARES_MAX];
 	size_t count = 0;
 	is_exiting = true;
-	int64_t began_ms = shares_now_ms();
+	int64_t began_ms = csi_now_ms();
 	for (const struct share *s = shares; s < shares + SHARES_MAX; s++)
 		if (s->server_pid)
 			kill(s->server_pid, SIGKILL);
 	for (const struct share *s = shares; s < shares + SHARES_MAX; s++) {
-		pid_t child = nfs_server_kill(s, began_ms) && !s->is_changing ? -1 : _Fork();
+		pid_t child = nfs_server_kill(s, began_ms + SHARE_KILL_MS) && !s->is_changing ? -1 : _Fork();
 		if (child == 0) {
 			execvp("oxbow", (char *const *)SHARE_DETACH_WORDS(s));
 			_exit(1);
@@ -458,7 +450,7 @@ void shares_stop(void)
 		if (child > 0)
 			children[count++] = child;
 	}
-	while (count && shares_now_ms() < began_ms + PATIENCE_MS) {
+	while (count && csi_now_ms() < began_ms + PATIENCE_MS) {
 		count -= waitpid(children[count - 1], NULL, WNOHANG) != 0;
 		nanosleep(&(struct timespec){.tv_nsec = 10 * NS_PER_MS}, NULL);
 	}
@@ -469,7 +461,7 @@ void shares_stop(void)
 /* Under the lock. True: the server has answered a question that was asked just now. */
 static bool ping(const char *volume_id, int64_t deadline_ms)
 {
-	int64_t asked_ms = shares_now_ms();
+	int64_t asked_ms = csi_now_ms();
 	struct share *s = share_find(volume_id);
 	if (s)
 		s->wants_ping = true;
@@ -490,7 +482,7 @@ static const char *usage_text(struct csi_call *c, unsigned long long total, unsi
 static void share_look(struct csi_call *c, const char *volume_id, struct csi_share_state *out)
 {
 	shares_lock();
-	bool has_answer = ping(volume_id, shares_now_ms() + ANSWER_WAIT_MS);
+	bool has_answer = ping(volume_id, csi_now_ms() + ANSWER_WAIT_MS);
 	const struct share *s = share_find(volume_id);
 	*out = (struct csi_share_state){0};
 	if (has_answer) {
@@ -509,7 +501,7 @@ static void share_look(struct csi_call *c, const char *volume_id, struct csi_sha
 
 static void share_await_size(struct csi_call *c, const char *volume_id, uint64_t size_bytes)
 {
-	int64_t deadline_ms = shares_now_ms() + GROW_WAIT_MS;
+	int64_t deadline_ms = csi_now_ms() + GROW_WAIT_MS;
 	shares_lock();
 	const struct share *s = share_find(volume_id);
 	while (s && csi_number(s->view, "file_system_bytes") < size_bytes && shares_wait(deadline_ms))
@@ -549,7 +541,7 @@ void shares_start(const char *notes, const char *socket_path, const struct csi_o
 		closedir(dir);
 
 	/* The driver listens only afterwards, so a rolling upgrade stops the next node when this one's shares work again. */
-	const int64_t deadline_ms = shares_now_ms() + RESUME_WAIT_MS;
+	const int64_t deadline_ms = csi_now_ms() + RESUME_WAIT_MS;
 	shares_lock();
 	for (const struct share *s = shares; s < shares + SHARES_MAX; s++)
 		while (s->phase == SHARE_RUNNING && !s->usage_ms && shares_wait(deadline_ms))
