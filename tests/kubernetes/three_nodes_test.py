@@ -9,6 +9,7 @@ sidecars, in $OXBOW_SIDECARS. Lines that begin with FIGURE are measurements, whi
 import base64
 import collections
 import contextlib
+import datetime
 import json
 import os
 import re
@@ -411,9 +412,10 @@ def claims_are_mounted_one_by_one_and_a_hundred_at_once(it):
 
 
 def usage_of(it, node):
-    """(CPU seconds so far, resident MiB that are not file cache) of each container of Oxbow's on a node."""
+    """(CPU seconds so far, resident MiB that are not file cache, when the kubelet took that sample) of each container of Oxbow's on a node."""
     pods = it.api.call("GET", f"/api/v1/nodes/{node}/proxy/stats/summary")["pods"]
-    return {(pod["podRef"]["name"], c["name"]): (c["cpu"]["usageCoreNanoSeconds"] / 1e9, c["memory"]["rssBytes"] / MIB)
+    return {(pod["podRef"]["name"], c["name"]): (c["cpu"]["usageCoreNanoSeconds"] / 1e9, c["memory"]["rssBytes"] / MIB,
+                                                datetime.datetime.fromisoformat(c["cpu"]["time"]).timestamp())
             for pod in pods if pod["podRef"]["namespace"] == NAMESPACE for c in pod["containers"]}
 
 
@@ -430,13 +432,18 @@ def an_idle_cluster_writes_only_leases(it):
                                    and r["user"]["username"].startswith(f"system:serviceaccount:{NAMESPACE}:"))
     # The file system's first writes reach the volume's usage late, and are rightly reported.
     it.wait(lambda: set(writes_in(30)) == {"leases"}, "half a minute in which only leases are written", 600)
-    before, began = usage_of(it, "node-3"), time.monotonic()
+    before = usage_of(it, "node-3")
     writes = writes_in(90)
-    after, seconds = usage_of(it, "node-3"), time.monotonic() - began
+
+    def newer_usage():
+        """The kubelet samples an idle container only every minute or two."""
+        now = usage_of(it, "node-3")
+        return all(now[key][2] >= before[key][2] + 60 for key in before) and now
+    after = it.wait(newer_usage, "new sample of every container", every_s=5)
     for pod in sorted({pod for pod, _ in after}):
-        cpu_s = sum(after[key][0] - before[key][0] for key in after if key[0] == pod)
+        cores = sum((after[key][0] - before[key][0]) / (after[key][2] - before[key][2]) for key in after if key[0] == pod)
         mib = sum(after[key][1] for key in after if key[0] == pod)
-        figure(f"idle {pod} on node-3: {cpu_s / seconds * 100:.2f} % of a core, {mib:.0f} MiB")
+        figure(f"idle {pod} on node-3: {cores * 100:.2f} % of a core, {mib:.0f} MiB")
     figure(f"API server writes in 90 idle seconds: {dict(writes)}")
     expect(set(writes) == {"leases"}, f"an idle cluster wrote {dict(writes)}")
 
