@@ -229,6 +229,21 @@ STORY(a_cut_of_the_primary_that_ends_at_any_moment_costs_no_other_replica, 14, 3
 	CHECK(io.is_done && !strpbrk(removed, "bc"));
 }
 
+/* Calls and the watch that the cut has lost are repeated only seconds later, so the primary cannot ask other nodes in time. */
+STORY(a_primary_that_drops_large_packets_soon_after_it_lost_the_metastore_costs_no_other_replica, 12, 3)
+{
+	volume_make("a,b,c");
+	a->is_cut_from_metastore = true;
+	machine_faults_set(a);
+	fiber_sleep(NS_PER_S);
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	fiber_sleep(variant * NS_PER_S / 2);
+	sim_net_degrade(a->sim_node, 1500, 0);
+	write_within(2 * PROGRESS_NS, false);
+	CHECK(!strpbrk(removed, "bc"));
+}
+
 STORY(a_given_fail_over_time_delays_the_hand_over_and_costs_no_other_replica, 1, 3,
       .fail_over_ns = 2 * PROGRESS_NS)
 {

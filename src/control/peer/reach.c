@@ -34,6 +34,7 @@ struct node_reach {
 	struct reach_reports reports;
 	uint64_t *revisions; /* of the record that each report was decoded from */
 	enum reach_verdict verdict;
+	uint64_t unheard_ns; /* since when it has had a report that the records lack; 0: it has none */
 	uint64_t started_ns, verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
 };
 
@@ -299,7 +300,13 @@ static void self_judge(struct node *n)
 	enum reach_verdict verdict = reach_verdict(&r->reports, &n->id);
 	if (verdict || r->verdict)
 		r->in_doubt_until_ns = now_of(n) + RECONNECT_NS;
-	if (node_facts(n) && !node_meta_answers(n))
+	/* Until its own report has come back, nobody has heard its questions, although the metastore may answer. */
+	if (!r->probe_count || document_find_id(node_facts(n), DOCUMENT_REACH, &n->id))
+		r->unheard_ns = 0;
+	else if (!r->unheard_ns)
+		r->unheard_ns = now_of(n);
+	if (node_facts(n) &&
+	    (!node_meta_answers(n) || (r->unheard_ns && now_of(n) > r->unheard_ns + PROBE_NS)))
 		r->lacks_reports_until_ns = now_of(n) + RECONNECT_NS;
 	/* Until the others have probed again, their reports are about the time when this daemon was down. */
 	if (verdict == r->verdict || now_of(n) < r->started_ns + PROBE_NS + TIMEOUT_NS)

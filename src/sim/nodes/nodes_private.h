@@ -95,12 +95,13 @@ struct path {
 struct client {
 	struct volume *v;
 	struct path path;
-	uint64_t began_ns;    /* the request that has not succeeded yet; 0: there is none */
-	uint64_t waiting_ns;  /* since then it has had no answer at all */
-	uint64_t failed_ns;   /* its last error; 0: none */
-	uint64_t wrote_ns;    /* when its last successful write began */
-	int err;	      /* its last answer */
-	bool has_tried_other; /* its last connection was to a node that is not the primary */
+	uint64_t began_ns;	/* the request that has not succeeded yet; 0: there is none */
+	uint64_t waiting_ns;	/* since then it has had no answer at all */
+	uint64_t unadmitted_ns; /* when it last waited for a node that had no metastore to admit it */
+	uint64_t failed_ns;	/* its last error; 0: none */
+	uint64_t wrote_ns;	/* when its last successful write began */
+	int err;		/* its last answer */
+	bool has_tried_other;	/* its last connection was to a node that is not the primary */
 };
 
 /* Moments are counted, not timed. */

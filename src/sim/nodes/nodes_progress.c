@@ -9,6 +9,8 @@
 #include "control/volume/mirrored/mirrored.h"
 #include "sim/nodes/nodes_private.h"
 
+#include "data/nvme/host/nvme_host.h"
+
 bool machine_is_sound(const struct machine *m)
 {
 	const struct fault *f = fault_of(m);
@@ -129,9 +131,14 @@ void progress_check(struct volume *v)
 {
 	uint64_t waiting_ns = UINT64_MAX;
 	served_note(v);
-	for (const struct client *c = v->clients; c < v->clients + CLIENTS; c++)
+	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
+		/* Only the metastore knows that a host is still allowed. Its wait must not be added to another client's request. */
+		if (c->path.nvme && !nvme_host_info(c->path.nvme)->size_bytes &&
+		    (now_ns() < run.metastore_since_ns || !has_metastore(c->path.m)))
+			c->unadmitted_ns = now_ns();
 		if (c->began_ns && !v->awaits_lease)
-			waiting_ns = u64_min(waiting_ns, c->waiting_ns);
+			waiting_ns = u64_min(waiting_ns, u64_max(c->waiting_ns, c->unadmitted_ns));
+	}
 	const struct machine *primary = waiting_ns == UINT64_MAX ? NULL : primary_of(v);
 	bool is_same = primary && primary == v->primary && is_dead(primary) == v->is_failing_over &&
 		       (v->is_failing_over || primary->starts == v->primary_starts);

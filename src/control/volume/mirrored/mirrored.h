@@ -139,6 +139,7 @@ struct mirrored {
 	bool had_engine;      /* somewhere, before the present one */
 	bool was_fenced;      /* its last engine, and no other has started yet */
 	bool is_poked;
+	bool has_reviewer;	     /* a fiber is about to review the suspects in the keeper's place */
 	bool was_incomplete;	     /* by its engine, at the last step */
 	struct mirror_policy policy; /* as its engine was told last */
 	struct fmutex lock;	     /* the keeper's step, or a verb that stops the engine */
@@ -441,6 +442,9 @@ bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept);
 
 /* Names another primary if this one is cut off from its replicas. False: there was no need or no way, and it did not suspend. */
 bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
+/* Pokes the keeper. If that is busy, the suspects are reviewed without it: it may wait for the metastore for longer than their grace lasts.
+ * Does not suspend. */
+void mirrored_suspects_poke(struct mirrored *v);
 /* Asks other nodes about the engine's suspects, and tells it which to spare. Does not suspend. */
 void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 /* For reach_start: wakes the keepers that news of the network concerns. */

@@ -117,7 +117,7 @@ static void change_arrive(void *keeper)
 {
 	struct mirrored *v = keeper;
 	v->is_change_posted = false;
-	mirrored_poke(v);
+	mirrored_suspects_poke(v);
 }
 
 /* The keeper outlives the message, which arrives before mirror_close has returned. */
@@ -126,7 +126,7 @@ static void changed(void *keeper, const struct uuid *volume_id)
 	struct mirrored *v = keeper;
 	assert(uuid_equal(volume_id, &v->id));
 	if (rt_may_change(rt_control(v->rt)))
-		mirrored_poke(v);
+		mirrored_suspects_poke(v);
 	else if (!atomic_exchange(&v->is_change_posted, true))
 		rt_post(rt_control(v->rt), change_arrive, v);
 }

@@ -94,7 +94,10 @@ static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
 		if (c->role != VIEW_MEMBER || !pool)
 			continue;
 		r.all |= 1u << i;
-		r.connected |= (uint32_t)(c->session == MIRROR_OPEN) << i;
+		/* A link that drops large packets keeps an idle session open. */
+		const enum reach_link link = reach_link(reach_reports(n), &n->id, &pool->node_id);
+		const bool link_fails = link == REACH_DOWN || link == REACH_SILENT;
+		r.connected |= (uint32_t)(c->session == MIRROR_OPEN && !link_fails) << i;
 		if (!pool_is_served(n, pool) || pool->is_stalled ||
 		    facts_keeps_restarting(&n->meta->facts, &pool->node_id))
 			continue;
@@ -102,9 +105,7 @@ static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
 		r.working |= 1u << i;
 		r.vouched |= (uint32_t)(reach_best(reach_reports(n), &pool->node_id, &n->id) >= REACH_LATE)
 			     << i;
-		r.reached |= r.vouched |
-			     (uint32_t)(reach_link(reach_reports(n), &n->id, &pool->node_id) == REACH_GOOD)
-				     << i;
+		r.reached |= r.vouched | (uint32_t)(link == REACH_GOOD) << i;
 		r.whole |= (uint32_t)(!c->may_lack && c->session != MIRROR_STALE) << i;
 	}
 	return r;
@@ -159,6 +160,29 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 	}
 }
 
+static void review_main(void *arg)
+{
+	struct mirrored *v = arg;
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	v->has_reviewer = false;
+	if (v->mirror && f && f->state == FACT_LIVE && uuid_equal(&f->home_id, &v->node->id)) {
+		struct mirror_status s;
+		mirror_status(v->mirror, &s);
+		mirrored_suspects_review(v, f, &s);
+	}
+	(void)mirrored_engine_leave(v, 0);
+}
+
+void mirrored_suspects_poke(struct mirrored *v)
+{
+	mirrored_poke(v);
+	if (!v->mirror || !v->lock.holder || v->has_reviewer)
+		return;
+	v->has_reviewer = true;
+	v->users++;
+	fiber_spawn(v->node->options.rt, "mirrored.suspects", review_main, v);
+}
+
 /* Thousands of idle volumes may have a suspect for hours. So they look only when the evidence has changed, and often enough to keep their questions open. */
 void mirrored_blame_review(struct node *n)
 {
@@ -174,7 +198,7 @@ void mirrored_blame_review(struct node *n)
 	all->blame_hash = hash;
 	all->blame_due_ns = now_ns + REVIEW_NS;
 	list_for_each (v, &all->suspecting, suspecting)
-		mirrored_poke(v);
+		mirrored_suspects_poke(v);
 	if (must_leave(n, &self)) {
 		list_for_each (v, &all->list, link)
 			mirrored_poke(v);
