@@ -7,6 +7,9 @@
  *     4. take those volumes off the node's volumesInUse, or Kubernetes would wait six minutes before it detaches them
  *
  * Kubernetes' own out-of-service taint would do 3 and 4 for every pod of the node, also for those whose storage nobody has fenced.
+ *
+ * A Node that was deleted with volumes in use cannot be changed any more, and Kubernetes would wait those six minutes. So its VolumeAttachments
+ * are deleted. The attacher then revokes the leases, and Kubernetes notices within a minute.
  */
 #include "operator/operator_impl.h"
 
@@ -14,6 +17,7 @@
 
 #define TAINT	      GROUP "/unreachable"
 #define IN_USE_PREFIX "kubernetes.io/csi/" DRIVER "^"
+#define ATTACHMENTS   "/apis/storage.k8s.io/v1/volumeattachments"
 
 static const char *const why_it_stays[POD_VERDICTS] = {
 	[POD_OPTED_OUT] = "it has the annotation oxbow.storage/fail-over=false",
@@ -207,13 +211,42 @@ static void node_fail_over(struct pass *p, const struct js *kube_node, uint32_t 
 	free(facts);
 }
 
+/* False: it is to be tried again. */
+static bool attachments_delete(struct pass *p, const char *node_name)
+{
+	const struct js *all = js_get(pass_keep(p, kube_read_list(p->op, ATTACHMENTS)), "items");
+	bool is_done = all != NULL;
+	for (size_t i = 0; i < js_length(all); i++) {
+		const struct js *attachment = js_at(all, i);
+		if (!field_is(attachment, "spec.attacher", DRIVER) ||
+		    !field_is(attachment, "spec.nodeName", node_name) ||
+		    *kube_metadata(attachment, "deletionTimestamp"))
+			continue;
+		if (kube_delete(p, ATTACHMENTS, attachment))
+			LOG_INFO("operator.volume_detached",
+				 "detaching a volume from a node that was deleted",
+				 F_STR("node_name", node_name),
+				 F_STR("pv", field_text(attachment, "spec.source.persistentVolumeName")));
+		else
+			is_done = false;
+	}
+	return is_done;
+}
+
 void pods_fail_over(struct pass *p)
 {
+	struct js *detached = js_object();
 	for (uint32_t i = 0; i < p->facts.node_count; i++) {
 		const struct js *kube_node = js_get(p->kube[KIND_NODE], p->facts.nodes[i].name);
+		const char *id = field_text(js_at(p->nodes, i), "id");
+		if (p->plans[i].is_abandoned &&
+		    (js_get(p->op->detached, id) || attachments_delete(p, p->facts.nodes[i].name)))
+			js_set_bool(detached, id, true);
 		if (p->plans[i].is_dead)
 			node_fail_over(p, kube_node, i);
 		else if (kube_node && p->plans[i].is_alive && !p->plans[i].is_gone)
 			taint_set(p, kube_node, false);
 	}
+	js_free(p->op->detached);
+	p->op->detached = detached;
 }

@@ -277,6 +277,8 @@ static void liveness_plan(const struct plan_facts *f, struct node_plan *plans)
 		plans[i].is_dead = f->fail_over_ns && n->is_in_kubernetes && !plans[i].is_gone &&
 				   is_offline(n) && n->kubelet_silent_ns >= f->fail_over_ns &&
 				   2 * heard >= members;
+		plans[i].is_abandoned = f->fail_over_ns && plans[i].is_gone && !n->is_in_kubernetes &&
+					!plans[i].memory.is_replaced && is_offline(n);
 		assert(!plans[i].is_alive || !plans[i].is_dead);
 	}
 }

@@ -120,8 +120,9 @@ struct node_plan {
 	bool is_lost;  /* gone and offline for so long that volumes which only it has may be deleted */
 	bool has_data; /* a replica in any state, a primary, a local volume or an NFS server */
 	bool is_guarded;
-	bool is_dead;  /* its pods are to run elsewhere */
-	bool is_alive; /* certainly: pods may be scheduled there again */
+	bool is_dead;	   /* its pods are to run elsewhere */
+	bool is_abandoned; /* deleted and offline, so its volumes are to be detached */
+	bool is_alive;	   /* certainly: pods may be scheduled there again */
 	struct plan_memory memory;
 };
 

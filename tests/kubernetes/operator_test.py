@@ -238,6 +238,24 @@ def a_deleted_node_is_removed_only_when_no_volume_needs_it():
         expect(qemu_io(primary, "pvc-gone-one", "read -P 5 0 1M"), "its data is lost")
 
 
+def the_volumes_of_a_node_that_was_deleted_in_use_are_detached_once_it_is_offline():
+    with world(SERVER, "used") as w:
+        _, n1, n2 = w.nodes
+        for claim, node in (("stays", n1), ("leaves", n2)):
+            w.claim_make(claim, "p0,p1,p2")
+            pod_make(w, claim, node, [claim])
+        wait(lambda: attached(w) == ["leaves", "stays"], "two VolumeAttachments")
+        SERVER.call("POST", "/apis/storage.k8s.io/v1/volumeattachments", {
+            "metadata": {"name": "foreign"}, "spec": {"attacher": "example.com", "nodeName": "n2", "source": {"persistentVolumeName": "foreign"}}})
+        w.kubelets.remove("n2")
+        SERVER.kubectl("delete", "node", "n2")
+        renewals_pass(w, 3)
+        expect("leaves" in attached(w), "a node that still runs was cut off")
+        n2.kill()
+        wait(lambda: "leaves" not in attached(w), "the detachment")
+        expect(attached(w) == ["foreign", "stays"], f"{attached(w)}")
+
+
 def a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas():
     with world(SERVER, "swap") as w:
         n0, _, n2 = w.nodes
@@ -397,6 +415,7 @@ TESTS = [wrong_options_are_named, kubectl_shows_health_and_events_and_an_idle_op
          the_pods_of_a_dead_node_are_fenced_and_deleted_although_the_leader_died_with_it,
          neither_a_stopped_storage_pod_nor_an_outage_of_the_api_server_moves_a_pod,
          a_deleted_node_is_removed_only_when_no_volume_needs_it, a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas,
+         the_volumes_of_a_node_that_was_deleted_in_use_are_detached_once_it_is_offline,
          each_tools_mark_begins_a_replacement_that_can_be_called_off_and_a_reboot_is_none,
          karpenter_may_choose_a_node_with_data_and_its_drain_waits_for_a_new_node_to_have_the_replicas,
          eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains,

@@ -43,7 +43,8 @@
 # The operator.
 - {apiGroups: [oxbow.storage], resources: [oxbowvolumes, oxbowreplicas, oxbownodes, oxbowpools], verbs: [list, watch, create, update, delete]}
 {{- if ne (include "oxbow.onOff" .Values.podFailOver) "off" }}
-# It taints a dead node, and deletes its pods.
+# It taints a dead node, deletes its pods, and detaches the volumes of a deleted one.
+- {apiGroups: [storage.k8s.io], resources: [volumeattachments], verbs: [delete]}
 - {apiGroups: [""], resources: [nodes, nodes/status], verbs: [patch]}
 - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list]}
