@@ -14,10 +14,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define CALM_MS	   1000 /* between looks at the daemon, while the kernel is connected to the server */
-#define URGENT_MS  100
-#define RETRY_MS   3000
-#define MOVE_MS	   8000
+#define CALM_MS	  1000 /* between looks at the daemon, while the kernel is connected to the server */
+#define URGENT_MS 100
+#define RETRY_MS  3000
+#define MOVE_MS	  8000
+#define SETTLE_MS                                                                                            \
+	2000 /* in which the manager has moved a leaving node's primary, and begun to move its replica */
 #define RESTART_MS 20000 /* for the server's driver, or its node if that has announced a stop, to come back */
 
 struct keeper {
@@ -29,6 +31,7 @@ struct keeper {
 	int64_t serve_ms;    /* no attempt to serve before that */
 	int64_t displace_ms; /* nor to take a lease that another node holds */
 	int64_t grow_ms;     /* nor to grow */
+	int64_t offer_ms;    /* nor to offer the volume; 0: no other node is a better server */
 	int64_t alone_ms;    /* since when the kernel has had no server; 0: it has one */
 	int64_t down_ms; /* since when the holder of down_generation has taken no connection; 0: it does */
 	uint64_t down_generation;
@@ -77,9 +80,11 @@ static void retire(struct csi_call *c, struct keeper *k, bool is_planned)
 	Csi__NodeUnstageVolumeRequest *q = CSI_NEW(c, node_unstage_volume_request);
 	q->volume_id = s->volume_id;
 	q->staging_target_path = s->request->staging_target_path;
+	const int64_t began_ms = csi_now_ms();
 	k->is_retiring = true;
 	s->is_changing = true;
 	server_end(c, s, is_planned);
+	const int64_t ended_ms = csi_now_ms();
 	csi_node_unstage(c, q, NULL);
 	if (c->code) { /* something holds the mount, and the other nodes must not wait for that */
 		c->code = CSI_OK;
@@ -94,7 +99,8 @@ static void retire(struct csi_call *c, struct keeper *k, bool is_planned)
 	unlink(marker_path(c, s));
 	k->has_volume = k->is_retiring = false;
 	LOG_INFO("csi.share_left", "this node no longer serves the volume over NFS",
-		 F_STR("of", s->volume_id));
+		 F_STR("of", s->volume_id), F_U64("stop_ms", (uint64_t)(ended_ms - began_ms)),
+		 F_U64("unstage_ms", (uint64_t)(csi_now_ms() - ended_ms)));
 }
 
 /* The locks of a node that was cut off would stay for the NFS lease, while its pods start elsewhere. A restart of the server frees them.
@@ -140,7 +146,9 @@ static void serve(struct csi_call *c, struct keeper *k)
 	has_lost_a_client(k);
 	k->generation = csi_number(lease, "generation");
 	server_end(c, s, false);
+	const int64_t began_ms = csi_now_ms();
 	csi_node_stage(c, s->request, NULL);
+	const int64_t staged_ms = csi_now_ms();
 	csi_mounts_read(c, &host);
 	const struct csi_mount *disk = csi_mount_at(&host, s->request->staging_target_path);
 	if (!disk || (s->disk_fd = open(disk->device, O_RDONLY | O_DIRECT | O_CLOEXEC)) < 0)
@@ -160,7 +168,8 @@ static void serve(struct csi_call *c, struct keeper *k)
 	s->failure = CSI_OK;
 	shares_unlock_changed();
 	LOG_INFO("csi.share_serving", "this node serves the volume over NFS", F_STR("of", s->volume_id),
-		 F_U64("generation", k->generation));
+		 F_U64("generation", k->generation), F_U64("stage_ms", (uint64_t)(staged_ms - began_ms)),
+		 F_U64("start_ms", (uint64_t)(csi_now_ms() - staged_ms)));
 }
 
 static void grow(struct csi_call *c, struct keeper *k)
@@ -263,8 +272,13 @@ static void step(struct csi_call *c, struct keeper *k)
 	bool gives_way = has_better_server(s);
 	if (gives_way && *server_id && !is_holder)
 		k->serve_ms = csi_now_ms() + RETRY_MS;
-	if (k->has_volume && (k->is_retiring || is_fenced || is_revoked || has_disk_failed ||
-			      (gives_way && !k->has_offered))) {
+	/* Clients pause from the unmount here to the start there, and both would wait for a primary that moves or a disk that rebuilds. */
+	if (!gives_way)
+		k->offer_ms = 0;
+	else if (!k->offer_ms || js_true(js_get(view, "replica_is_leaving")))
+		k->offer_ms = csi_now_ms() + SETTLE_MS;
+	bool offers = gives_way && !k->has_offered && (csi_now_ms() >= k->offer_ms || !nfs_server_runs(s));
+	if (k->has_volume && (k->is_retiring || is_fenced || is_revoked || has_disk_failed || offers)) {
 		k->has_offered = gives_way;
 		retire(c, k, !is_fenced && !is_revoked && !has_disk_failed);
 		if (gives_way)

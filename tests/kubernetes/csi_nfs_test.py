@@ -237,6 +237,28 @@ def a_drain_moves_the_server_to_another_device_and_an_idle_pod_keeps_its_lock(a,
     all_leave((b, a), pods[::-1], [writer])
 
 
+def the_server_of_a_node_that_is_being_emptied_moves_after_its_replica(a, b):
+    volume, pods = mounted((a, b), "emptied", parameters={"replicas": 2, "locality": "best-effort"})
+    writer = Writer(b, pods[1])
+
+    def holders():
+        return [replica["node"] for replica in b.daemon.api.volume(volume.volume_id)["status"]["replicas"]]
+    until(lambda: a.name in holders() and len(holders()) == 2, "a replica on the server's node")
+    b.sh(f"dd if=/dev/urandom of={pods[1].path}/data bs=1M count=8 conv=fsync status=none")
+    for node in (a, b):
+        node.daemon.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": MIB})
+    a.daemon.api.call("PATCH", f"/v1/nodes/{a.name}", {"duty": "draining"})
+    until(lambda: share(a, volume)["replica_is_leaving"], "a new replica")
+    until(lambda: server(b, volume) != a.name, "end of the server")
+    expect(not share(a, volume)["replica_is_leaving"], f"the server has left during the rebuild: {holders()}")
+    until(lambda: server(b, volume) == b.name, "new server")
+    print(f"    the server's node is emptied: a pause of {writer.goes_on()} s", flush=True)
+    a.daemon.api.call("PATCH", f"/v1/nodes/{a.name}", {"duty": "serves"})
+    for node in (a, b):
+        node.daemon.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
+    all_leave((b, a), pods[::-1], [writer])
+
+
 def only_the_nodes_that_mount_it_reach_it(a, b):
     volume, pods = mounted((a, b), "private")
     listening = {line.split()[3] for line in a.sh("ss -Hltun | cut -c6-").splitlines()}
@@ -453,6 +475,7 @@ TESTS = [
     two_nodes_share_files_and_locks_and_the_server_moves_when_its_node_unstages,
     restarts_of_the_server_the_drivers_and_the_daemons_cost_no_lock_and_no_handle,
     a_drain_moves_the_server_to_another_device_and_an_idle_pod_keeps_its_lock,
+    the_server_of_a_node_that_is_being_emptied_moves_after_its_replica,
     only_the_nodes_that_mount_it_reach_it,
     no_node_hangs_when_the_volume_never_returns,
     a_driver_that_is_killed_at_any_step_finishes_the_call_next_time,

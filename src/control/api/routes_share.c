@@ -58,6 +58,22 @@ static struct js *show_client(const struct node *n, const struct js *client, con
 	return o;
 }
 
+/* This node is being drained, and a replacement for its replica has been placed. */
+static bool replica_is_leaving(const struct node *n, const struct uuid *volume_id)
+{
+	const struct facts *facts = node_facts(n);
+	const struct fact_volume *f = facts_volume(facts, volume_id);
+	const struct fact_node *self = facts_node(facts, node_id(n));
+	if (!f || !self || self->duty != DUTY_DRAINING || f->placed_count <= f->wish.replicas)
+		return false;
+	for (uint32_t i = 0; i < f->placed_count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &f->placed[i]);
+		if (pool && uuid_equal(&pool->node_id, &self->id))
+			return true;
+	}
+	return false;
+}
+
 int volume_share_get(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -78,6 +94,7 @@ int volume_share_get(struct call *c)
 	js_set_uuid(c->result, "server_id",
 		    lease_is_exclusive(lease) ? &lease->holders[0].node_id : &(struct uuid){0});
 	js_set_u64(c->result, "generation", lease->generation);
+	js_set_bool(c->result, "replica_is_leaving", replica_is_leaving(n, &v.info.id));
 	js_set_u64(c->result, "size_bytes", v.info.size_bytes);
 	js_set_u64(c->result, "file_system_bytes", document_u64(share, "file_system_bytes"));
 	return 0;
