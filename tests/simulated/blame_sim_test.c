@@ -229,19 +229,44 @@ STORY(a_cut_of_the_primary_that_ends_at_any_moment_costs_no_other_replica, 14, 3
 	CHECK(io.is_done && !strpbrk(removed, "bc"));
 }
 
-/* Calls and the watch that the cut has lost are repeated only seconds later, so the primary cannot ask other nodes in time. */
-STORY(a_primary_that_drops_large_packets_soon_after_it_lost_the_metastore_costs_no_other_replica, 12, 3)
+static const struct uuid remote_id = {{2, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
+
+static void remote_read_main(void *arg)
 {
+	struct engine *e;
+	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, BLOCK);
+	CHECK_EQ(engine_open_volume(a->engines, &remote_id, &e), 0);
+	if (engine_admit(e, &(struct engine_client){0}) == 0 && engine_wait(e, UINT64_MAX) == 0)
+		(void)!engine_read(e, data, 0, BLOCK);
+	engine_close(e);
+	free(data);
+	*(bool *)arg = true;
+}
+
+/* Another volume's read blocks the connection to c. The session with b stays open, because only small packets come from there. */
+STORY(a_primary_that_gets_no_large_packets_while_it_lacks_the_metastore_costs_no_other_replica, 6, 3)
+{
+	static struct write io;
+	static bool has_read;
+	const char *remote = "{\"name\":\"r\",\"id\":\"02000000-0000-4000-8000-000000000000\",\"size_bytes\":"
+			     "1048576,\"copies\":\"c\"}";
 	volume_make("a,b,c");
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes", remote), UINT64_MAX, NULL), 201);
 	a->is_cut_from_metastore = true;
 	machine_faults_set(a);
-	fiber_sleep(NS_PER_S);
+	fiber_sleep(4 * NS_PER_S);
+	sim_net_degrade(a->sim_node, 1500, 0);
+	has_read = false;
+	fiber_spawn_big(a->rt, "read", remote_read_main, &has_read);
+	fiber_sleep(2 * NS_PER_S);
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	fiber_sleep((6 + variant) * NS_PER_S / 2);
+	sim_net_degrade(a->sim_node, 0, 0);
 	a->is_cut_from_metastore = false;
 	machine_faults_set(a);
-	fiber_sleep(variant * NS_PER_S / 2);
-	sim_net_degrade(a->sim_node, 1500, 0);
-	write_within(2 * PROGRESS_NS, false);
-	CHECK(!strpbrk(removed, "bc"));
+	fiber_sleep(2 * PROGRESS_NS);
+	CHECK(io.is_done && has_read && !strpbrk(removed, "bc"));
 }
 
 STORY(a_given_fail_over_time_delays_the_hand_over_and_costs_no_other_replica, 1, 3,

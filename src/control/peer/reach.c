@@ -361,12 +361,16 @@ struct reach_self reach_self(const struct node *n)
 	const struct node_reach *r = n->reach;
 	const struct probe *p;
 	bool reaches_any = false;
-	list_for_each (p, &r->probes, link)
+	uint32_t failing_count = 0;
+	list_for_each (p, &r->probes, link) {
 		reaches_any |= p->result == REACH_GOOD;
+		failing_count += p->result == REACH_DOWN || p->result == REACH_SILENT;
+	}
 	return (struct reach_self){.verdict = r->verdict,
 				   .verdict_ns = now_of(n) - r->verdict_since_ns,
 				   .is_in_doubt = now_of(n) < r->in_doubt_until_ns ||
 						  (r->probe_count && !reaches_any),
+				   .failing_count = failing_count,
 				   .lacks_reports = now_of(n) < r->lacks_reports_until_ns};
 }
 

@@ -31,9 +31,10 @@ bool reach_is_cut_off(const struct node *n, const struct uuid *node_id);
 /* What this node knows of its own network. */
 struct reach_self {
 	enum reach_verdict verdict;
-	uint64_t verdict_ns; /* for how long it has been that */
-	bool is_in_doubt;    /* it is blamed, was so a moment ago, or has asked and has reached nobody yet */
-	bool lacks_reports;  /* it has no metastore, or had none a moment ago */
+	uint64_t verdict_ns;	/* for how long it has been that */
+	uint32_t failing_count; /* of its own probes */
+	bool is_in_doubt;   /* it is blamed, was so a moment ago, or has asked and has reached nobody yet */
+	bool lacks_reports; /* it has no metastore, or had none a moment ago */
 };
 struct reach_self reach_self(const struct node *n);
 

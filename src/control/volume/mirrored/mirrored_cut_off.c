@@ -190,8 +190,12 @@ void mirrored_blame_review(struct node *n)
 	struct mirrored *v;
 	const struct reach_self self = reach_self(n);
 	const uint64_t now_ns = rt_now_ns(n->options.rt);
-	const uint64_t evidence[] = {document_changes(node_facts(n), DOCUMENT_REACH), self.verdict,
-				     self.is_in_doubt, self.lacks_reports, must_leave(n, &self)};
+	const uint64_t evidence[] = {document_changes(node_facts(n), DOCUMENT_REACH),
+				     self.verdict,
+				     self.is_in_doubt,
+				     self.lacks_reports,
+				     must_leave(n, &self),
+				     self.failing_count};
 	const uint64_t hash = hash_bytes(evidence, sizeof(evidence));
 	if (hash == all->blame_hash && now_ns < all->blame_due_ns)
 		return;
