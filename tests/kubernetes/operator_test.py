@@ -246,7 +246,8 @@ def the_volumes_of_a_node_that_was_deleted_in_use_are_detached_once_it_is_offlin
             pod_make(w, claim, node, [claim])
         wait(lambda: attached(w) == ["leaves", "stays"], "two VolumeAttachments")
         SERVER.call("POST", "/apis/storage.k8s.io/v1/volumeattachments", {
-            "metadata": {"name": "foreign"}, "spec": {"attacher": "example.com", "nodeName": "n2", "source": {"persistentVolumeName": "foreign"}}})
+            "metadata": {"name": "foreign"},
+            "spec": {"attacher": "example.com", "nodeName": "n2", "source": {"persistentVolumeName": "foreign"}}})
         w.kubelets.remove("n2")
         SERVER.kubectl("delete", "node", "n2")
         renewals_pass(w, 3)

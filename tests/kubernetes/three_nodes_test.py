@@ -412,7 +412,7 @@ def claims_are_mounted_one_by_one_and_a_hundred_at_once(it):
 
 
 def usage_of(it, node):
-    """(CPU seconds so far, resident MiB that are not file cache, when the kubelet took that sample) of each container of Oxbow's on a node."""
+    """(CPU seconds so far, resident MiB that are not file cache, the time of that sample) of each container of Oxbow's on a node."""
     pods = it.api.call("GET", f"/api/v1/nodes/{node}/proxy/stats/summary")["pods"]
     return {(pod["podRef"]["name"], c["name"]): (c["cpu"]["usageCoreNanoSeconds"] / 1e9, c["memory"]["rssBytes"] / MIB,
                                                 datetime.datetime.fromisoformat(c["cpu"]["time"]).timestamp())
