@@ -55,8 +55,7 @@ static void term_end(struct kube_operator *op)
 		cache_drop(&op->caches[kind]);
 	js_free(op->node_states);
 	js_free(op->forecasts);
-	js_free(op->detached);
-	op->node_states = op->forecasts = op->detached = NULL;
+	op->node_states = op->forecasts = NULL;
 }
 
 static void daemon_probe(struct kube_operator *op)

@@ -81,7 +81,6 @@ struct kube_operator {
 	uint64_t pass_term;
 	struct js *node_states; /* by node id */
 	struct js *forecasts;	/* the same */
-	struct js *detached;	/* the ids of deleted nodes that have no VolumeAttachment left */
 	struct js *notices;	/* the last event of each subject */
 };
 
