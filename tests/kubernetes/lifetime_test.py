@@ -84,15 +84,18 @@ def every_node_is_replaced_under_writers(it):
     it.install(removeNodesAfter="10s")
     if not it.api.find("persistentvolumeclaims", "team"):
         it.claim("team", access="ReadWriteMany")
+    join(it, "node-4")
+    it.lab.kubectl("cordon", "node-4")  # so that the pods, and the file system's server, begin on old nodes
     names = [it.stateful_writer("own", it.claim("own")),
              it.stateful_writer("alone", it.claim("alone", storage_class=it.storage_class("single", replicas="1"))),
              it.stateful_writer("sharing", "team")]
     writers = [it.scheduled(name).writes() for name in names]
-    join(it, "node-4")
+    it.lab.kubectl("uncordon", "node-4")
     staying = it.pod("staying", "node-4", ["writer", "100", "/team/staying"], "team").writes()
     wanted = {"own": 3, "alone": 1, "team": 3}
     for claim, replicas in wanted.items():
         it.wait_healthy(claim, replicas)
+    expect(it.volume("team")["lease"]["holders"][0]["node"] in NODES, "the file system's server would not have to move")
     for node in SUCCESSORS.values():
         join(it, node)
     it.asked, began = "node-6", time.monotonic()
