@@ -18,6 +18,8 @@
 #define TAINT	      GROUP "/unreachable"
 #define IN_USE_PREFIX "kubernetes.io/csi/" DRIVER "^"
 #define ATTACHMENTS   "/apis/storage.k8s.io/v1/volumeattachments"
+/* Kubernetes makes new attachments until it has collected the node's pods. After this time it has detached all by itself. */
+#define DETACH_NS (600 * NS_PER_S)
 
 static const char *const why_it_stays[POD_VERDICTS] = {
 	[POD_OPTED_OUT] = "it has the annotation oxbow.storage/fail-over=false",
@@ -211,11 +213,9 @@ static void node_fail_over(struct pass *p, const struct js *kube_node, uint32_t 
 	free(facts);
 }
 
-/* False: it is to be tried again. */
-static bool attachments_delete(struct pass *p, const char *node_name)
+static void attachments_delete(struct pass *p, const char *node_name)
 {
 	const struct js *all = js_get(pass_keep(p, kube_read_list(p->op, ATTACHMENTS)), "items");
-	bool is_done = all != NULL;
 	for (size_t i = 0; i < js_length(all); i++) {
 		const struct js *attachment = js_at(all, i);
 		if (!field_is(attachment, "spec.attacher", DRIVER) ||
@@ -227,26 +227,18 @@ static bool attachments_delete(struct pass *p, const char *node_name)
 				 "detaching a volume from a node that was deleted",
 				 F_STR("node_name", node_name),
 				 F_STR("pv", field_text(attachment, "spec.source.persistentVolumeName")));
-		else
-			is_done = false;
 	}
-	return is_done;
 }
 
 void pods_fail_over(struct pass *p)
 {
-	struct js *detached = js_object();
 	for (uint32_t i = 0; i < p->facts.node_count; i++) {
 		const struct js *kube_node = js_get(p->kube[KIND_NODE], p->facts.nodes[i].name);
-		const char *id = field_text(js_at(p->nodes, i), "id");
-		if (p->plans[i].is_abandoned &&
-		    (js_get(p->op->detached, id) || attachments_delete(p, p->facts.nodes[i].name)))
-			js_set_bool(detached, id, true);
+		if (p->plans[i].is_abandoned && p->facts.nodes[i].gone_ns < DETACH_NS)
+			attachments_delete(p, p->facts.nodes[i].name);
 		if (p->plans[i].is_dead)
 			node_fail_over(p, kube_node, i);
 		else if (kube_node && p->plans[i].is_alive && !p->plans[i].is_gone)
 			taint_set(p, kube_node, false);
 	}
-	js_free(p->op->detached);
-	p->op->detached = detached;
 }

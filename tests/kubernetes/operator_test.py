@@ -244,6 +244,7 @@ def the_volumes_of_a_node_that_was_deleted_in_use_are_detached_once_it_is_offlin
         for claim, node in (("stays", n1), ("leaves", n2)):
             w.claim_make(claim, "p0,p1,p2")
             pod_make(w, claim, node, [claim])
+        w.claim_make("only", "p2")  # keeps the node listed
         wait(lambda: attached(w) == ["leaves", "stays"], "two VolumeAttachments")
         SERVER.call("POST", "/apis/storage.k8s.io/v1/volumeattachments", {
             "metadata": {"name": "foreign"},
@@ -255,6 +256,9 @@ def the_volumes_of_a_node_that_was_deleted_in_use_are_detached_once_it_is_offlin
         n2.kill()
         wait(lambda: "leaves" not in attached(w), "the detachment")
         expect(attached(w) == ["foreign", "stays"], f"{attached(w)}")
+        SERVER.call("POST", "/apis/storage.k8s.io/v1/volumeattachments", {
+            "metadata": {"name": "late"}, "spec": {"attacher": DRIVER, "nodeName": "n2", "source": {"persistentVolumeName": "late"}}})
+        wait(lambda: "late" not in attached(w), "the end of an attachment that Kubernetes made afterwards")
 
 
 def a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas():
