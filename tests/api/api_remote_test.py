@@ -255,6 +255,26 @@ def a_flood_of_connections_is_refused_at_the_limit_and_the_other_door_stays_open
             connection.close()
 
 
+def connections_without_credentials_give_way_to_a_valid_caller_and_its_own_stay():
+    with served() as place:
+        token = place.token("t", "read")
+        ask = f"GET /v1/version HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n\r\n".encode()
+        kept = knock(place, "tls", host=6)
+        kept.sendall(ask)
+        expect(b" 200 " in kept.recv(65536), "the first request")
+        idle = []
+        for hosts in ([6] * 3, range(10, 15)):  # the limit of one address, then that of all
+            idle += [socket.create_connection(("127.0.0.1", place.port), source_address=(f"127.0.0.{host}", 0))
+                     for host in hosts for _ in range(PER_ADDRESS)]
+            for host in (6, 7):
+                expect(Remote(place, token, host=host).status("GET", "/v1/version") == 200, f"from host {host}, beside {len(idle)}")
+        last = answer_to(kept, ask.replace(b"/v1/version", b"/v1/pools").replace(b"Host: x", b"Host: x\r\nConnection: close"))
+        expect(b'"pools"' in last, f"the connection with a token was closed: {last}")
+        harness.wait_until(lambda: place.daemon.log_tail(50).count("api.connections_dropped") == 1, "one event")
+        for connection in idle:
+            connection.close()
+
+
 SMUGGLED = b"DELETE /v1/volumes/v HTTP/1.1\r\nHost: x\r\n\r\n"
 
 
@@ -387,6 +407,7 @@ TESTS = [
     the_api_in_the_clear_is_for_this_host_unless_that_is_waived_out_loud,
     who_sends_a_byte_now_and_then_is_gone_in_half_a_minute_and_others_are_served,
     a_flood_of_connections_is_refused_at_the_limit_and_the_other_door_stays_open,
+    connections_without_credentials_give_way_to_a_valid_caller_and_its_own_stay,
     a_request_whose_length_is_in_doubt_is_refused_and_nothing_hides_in_it,
     headers_beyond_measure_and_half_requests_end_with_a_word_or_the_connection,
     requests_sent_in_one_go_are_answered_in_order_and_who_has_stopped_sending_is_answered_too,

@@ -26,16 +26,20 @@
 
 #define CONNECTIONS_MAX	     256
 #define CONNECTIONS_PER_PEER 64
-#define IDLE_TIMEOUT_S	     30
-#define READ_MAX_NS	     (20 * NS_PER_S)  /* for a whole request */
-#define SEND_MAX_NS	     (300 * NS_PER_S) /* for a whole reply, unless it is one that goes on */
-#define SOCKET_LOOK_MS	     1000
-#define DISCARD_MAX_BYTES    (16 * MiB)
-#define BODIES_MAX_BYTES     (64 * MiB)
-#define CONNECTION_MEMORY    (32 * 1024)
-#define STREAM_BLOCK_BYTES   (16 * 1024)
-#define THREADS_NICE	     10 /* the reactor has nine times as much of a processor they both want */
-#define BODY_TOO_LARGE_TEXT  "the body is larger than 1 MiB"
+#define DROPPED_MAX                                                                                          \
+	32 /* connections that were shut down to make room, and that the library has yet to close */
+#define DROP_WAIT_MS	    1000
+#define DROP_LOG_NS	    (60 * NS_PER_S)
+#define IDLE_TIMEOUT_S	    30
+#define READ_MAX_NS	    (20 * NS_PER_S)  /* for a whole request */
+#define SEND_MAX_NS	    (300 * NS_PER_S) /* for a whole reply, unless it is one that goes on */
+#define SOCKET_LOOK_MS	    1000
+#define DISCARD_MAX_BYTES   (16 * MiB)
+#define BODIES_MAX_BYTES    (64 * MiB)
+#define CONNECTION_MEMORY   (32 * 1024)
+#define STREAM_BLOCK_BYTES  (16 * 1024)
+#define THREADS_NICE	    10 /* the reactor has nine times as much of a processor they both want */
+#define BODY_TOO_LARGE_TEXT "the body is larger than 1 MiB"
 
 #define CONSOLE_POLICY                                                                                       \
 	"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "      \
@@ -47,7 +51,8 @@ struct http_daemon {
 	struct http_server *server;
 	struct MHD_Daemon *mhd; /* NULL: not started */
 	bool is_remote, is_tls;
-	unsigned connection_count;
+	unsigned connection_count, dropped_count; /* the first includes the second */
+	uint64_t drop_log_ns;			  /* no drop is logged before that */
 };
 
 struct http_server {
@@ -73,6 +78,8 @@ struct http_connection {
 	uint64_t peer;
 	struct http_tls_credentials *credentials;
 	uint64_t deadline_ns; /* for what the client is doing; 0: it is us */
+	bool is_trusted;      /* it has shown valid credentials */
+	bool is_dropped;
 };
 
 enum request_state { REQUEST_READING, REQUEST_TOO_LARGE, REQUEST_RUNNING, REQUEST_DONE };
@@ -160,15 +167,29 @@ static void deadline_set(struct http_server *s, struct MHD_Connection *connectio
 	pthread_mutex_unlock(&s->lock);
 }
 
-/* NULL: there is no room. With the lock. */
+/* NULL: there is no room. At a limit, the oldest TCP connection that has shown no credentials gives way, so that strangers cannot keep
+ * a valid caller out, even behind the same proxy. With the lock. */
 static struct http_connection *connection_new(struct http_daemon *d, int fd, uint64_t peer)
 {
-	struct http_connection *c;
+	struct http_connection *c, *oldest = NULL, *oldest_of_peer = NULL;
 	unsigned of_peer = 0;
-	list_for_each (c, &d->server->connections, link)
-		of_peer += c->daemon == d && c->peer == peer;
-	if (d->connection_count == CONNECTIONS_MAX || (d->is_remote && of_peer == CONNECTIONS_PER_PEER))
-		return NULL;
+	list_for_each (c, &d->server->connections, link) {
+		if (c->daemon != d || c->is_dropped || !d->is_remote)
+			continue;
+		of_peer += c->peer == peer;
+		if (!c->is_trusted && !oldest)
+			oldest = c;
+		if (!c->is_trusted && !oldest_of_peer && c->peer == peer)
+			oldest_of_peer = c;
+	}
+	if (of_peer == CONNECTIONS_PER_PEER || d->connection_count - d->dropped_count == CONNECTIONS_MAX) {
+		c = of_peer == CONNECTIONS_PER_PEER ? oldest_of_peer : oldest;
+		if (!c || d->dropped_count == DROPPED_MAX)
+			return NULL;
+		c->is_dropped = true;
+		d->dropped_count++;
+		shutdown(c->fd, SHUT_RDWR);
+	}
 	c = mem_zalloc(sizeof(*c));
 	*c = (struct http_connection){
 		.daemon = d, .fd = fd, .peer = peer, .deadline_ns = clock_ns(CLOCK_MONOTONIC) + READ_MAX_NS};
@@ -180,6 +201,7 @@ static struct http_connection *connection_new(struct http_daemon *d, int fd, uin
 static void connection_free(struct http_connection *c)
 {
 	c->daemon->connection_count--;
+	c->daemon->dropped_count -= c->is_dropped;
 	http_tls_credentials_put(c->credentials);
 	list_del(&c->link);
 	free(c);
@@ -283,6 +305,9 @@ static enum guard_answer caller_remote(struct http_request *r)
 	enum guard_answer answer = caller_prove(r, http_peer_number(address));
 	http_peer_text(address, peer, sizeof(peer));
 	size_t used = strlen(r->caller.name);
+	pthread_mutex_lock(&r->server->lock);
+	connection_of(r->connection)->is_trusted |= answer == GUARD_PASSES;
+	pthread_mutex_unlock(&r->server->lock);
 	if (answer == GUARD_PASSES)
 		snprintf(r->caller.name + used, sizeof(r->caller.name) - used, " from %s", peer);
 	else if (answer == GUARD_UNKNOWN)
@@ -576,9 +601,27 @@ static void connection_give(struct http_daemon *d, int fd, const struct sockaddr
 			    socklen_t peer_len)
 {
 	struct http_server *s = d->server;
+	char address[64];
+	const uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
 	pthread_mutex_lock(&s->lock);
+	/* Connections can arrive faster than the library closes others. They wait in the listener's queue meanwhile. */
+	for (unsigned waited_ms = 0; d->dropped_count == DROPPED_MAX && waited_ms < DROP_WAIT_MS;
+	     waited_ms++) {
+		pthread_mutex_unlock(&s->lock);
+		poll(NULL, 0, 1);
+		pthread_mutex_lock(&s->lock);
+	}
 	struct http_connection *c = connection_new(d, fd, http_peer_number((const struct sockaddr *)peer));
+	const bool is_news = d->is_remote && (!c || d->dropped_count) && now_ns >= d->drop_log_ns;
+	if (is_news)
+		d->drop_log_ns = now_ns + DROP_LOG_NS;
 	pthread_mutex_unlock(&s->lock);
+	if (is_news) {
+		http_peer_text((const struct sockaddr *)peer, address, sizeof(address));
+		LOG_WARN("api.connections_dropped",
+			 "the API has too many connections; those without credentials are closed first",
+			 F_STR("peer", address));
+	}
 	if (!c) {
 		close(fd);
 		return;
