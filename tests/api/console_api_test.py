@@ -95,6 +95,40 @@ def a_link_logs_in_once_and_can_do_nothing_else():
         expect(daemon.oxbow("ui", "proxy.test", check=False).returncode == 2, "a URL without a scheme")
 
 
+def the_streams_links_and_sessions_of_a_token_end_with_it():
+    with served() as (daemon, ask, port):
+        def made(target, token, field):
+            status, _, body = ask("POST", target, token)
+            expect(status == 201, f"{target}: {body}")
+            return json.loads(body)[field]
+
+        def offspring(token):
+            """A session from its link, a session from that one's link, and a link that is unused."""
+            session = made("/v1/session", made("/v1/login-links", token, "code"), "token")
+            return session, made("/v1/session", made("/v1/login-links", session, "code"), "token"), made("/v1/login-links", token, "code")
+        other = offspring(daemon.oxbow("token", "create", "other", "--role", "admin")["token"])
+        for ending in (("revoke", "ci"), ("create", "ci", "--role", "read")):
+            token = daemon.oxbow("token", "create", "ci", "--role", "admin")["token"]
+            earlier = offspring(token)[0]
+            daemon.kill()
+            daemon.start()
+            *sessions, link = offspring(token)
+            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+            connection.request("GET", "/v1/events/stream", None, {"Authorization": f"Bearer {token}"})
+            stream = connection.getresponse()
+            daemon.oxbow("token", *ending)
+            daemon.api.volume_create(f"after-{ending[0]}", MIB)
+            while line := stream.readline():
+                expect(f"after-{ending[0]}".encode() not in line, f"the stream goes on after '{ending[0]}'")
+            connection.close()
+            statuses = [ask("GET", "/v1/session", session)[0] for session in (earlier, *sessions)] + [ask("POST", "/v1/session", link)[0]]
+            expect(statuses == [401] * 4, f"after '{ending[0]}': {statuses}")
+            expect([ask("GET", "/v1/session", session)[0] for session in other[:2]] == [200, 200], "another token's sessions have ended")
+
+        brief = daemon.api.call("PUT", "/v1/tokens/brief", {"role": "admin", "expires_s": 300})
+        expect(made("/v1/session", brief["token"], "expires") == brief["expires"], "a session outlives its token")
+
+
 def the_history_adds_up_to_what_was_written():
     with served() as (daemon, _, _):
         busy, quiet = (daemon.api.volume_create(name, 64 * MIB)["id"] for name in ("busy", "quiet"))
@@ -256,6 +290,7 @@ TESTS = [
     the_files_need_no_token_and_come_with_a_strict_policy,
     only_requests_of_the_consoles_own_origin_pass,
     a_link_logs_in_once_and_can_do_nothing_else,
+    the_streams_links_and_sessions_of_a_token_end_with_it,
     the_history_adds_up_to_what_was_written,
     without_a_tcp_address_or_node_js_that_is_said,
     a_taken_port_does_not_keep_a_node_from_storing,

@@ -72,6 +72,7 @@ struct api_caller {
 	enum api_role role;
 	char name[160]; /* "uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
 	char token[POOL_NAME_MAX + 1]; /* the name of the token that it showed, or "" */
+	uint64_t token_id; /* tells that token from a later one of its name (tokens.h); 0: it showed none */
 };
 
 struct api_request {
@@ -98,9 +99,9 @@ struct api_reply {
 };
 
 void api_handle(struct api *api, const struct api_request *request, struct api_reply *reply);
-/* What follows in a reply that goes on, appended to `out`: at least a line, after some seconds of silence an empty one. There is no end to it. Suspends.
+/* What follows in a reply that goes on, appended to `out`: at least a line, after some seconds of silence an empty one. False: the caller's token has ended, and so has the reply. Suspends.
  * The stream is the caller's: taken out of the reply, it is freed with this, else with the reply; on the reactor. */
-void api_stream_next(struct api_stream *stream, struct text *out);
+bool api_stream_next(struct api_stream *stream, struct text *out);
 void api_stream_free(struct api_stream *stream);
 void api_reply_free(struct api_reply *reply);
 /* What another node asks (peer.h): the answer is appended (api_elsewhere.c), and its status returned. `ctx` is the api. Suspends; on a big stack. */

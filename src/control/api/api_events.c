@@ -175,6 +175,7 @@ int events_get(struct call *c)
 
 struct api_stream {
 	struct api *api;
+	uint64_t token_id; /* of its caller; 0: it showed none */
 	struct reader reader;
 };
 
@@ -212,6 +213,7 @@ int events_stream_get(struct call *c)
 	}
 	struct api_stream *s = mem_zalloc(sizeof(*s));
 	s->api = c->api;
+	s->token_id = c->request->caller->token_id;
 	s->reader.print = stream_print;
 	s->reader.limit = STREAM_EVENTS;
 	reader_init(&s->reader, c, after);
@@ -222,18 +224,23 @@ int events_stream_get(struct call *c)
 	return 0;
 }
 
-void api_stream_next(struct api_stream *s, struct text *out)
+bool api_stream_next(struct api_stream *s, struct text *out)
 {
 	struct reader *r = &s->reader;
 	struct text page = {0};
 	r->out = &page;
 	uint32_t found = reader_wait(r, rt_now_ns(rt_current()) + STREAM_SILENCE_NS);
+	if (s->token_id && !tokens_by_id(&s->api->tokens, s->token_id, rt_wall_ns(rt_current()))) {
+		text_free(&page);
+		return false;
+	}
 	if (r->lost)
 		text_printf(out, "event: lost\ndata: {\"lost\":%llu}\n\n", (unsigned long long)r->lost);
 	s->api->events_lost += r->lost;
 	r->lost = 0;
 	text_add(out, found ? text_get(&page) : ": nothing new\n\n");
 	text_free(&page);
+	return true;
 }
 
 void api_stream_free(struct api_stream *s)

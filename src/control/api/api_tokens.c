@@ -1,6 +1,6 @@
 /*
- * api_tokens.c: tokens made, listed and taken away. A change is in the file before it counts, and counts for who asks next; what was asked before
- * goes on.
+ * api_tokens.c: tokens made, listed and taken away. A change is in the file before it counts, and counts for who asks next. A request that was
+ * made before goes on, but a token's event streams, login links and sessions end with it.
  */
 #include "control/api/route.h"
 
@@ -24,6 +24,7 @@ int api_tokens_open(struct api *api, const struct api_token_store *store)
 			  F_ERR(err));
 		return err;
 	}
+	tokens_remove_orphans(&api->tokens);
 	api->token_store = store;
 	store->changed(store->ctx, &api->tokens);
 	return 0;
@@ -70,6 +71,7 @@ void tokens_publish(struct api *api)
 	for (size_t i = 0; i < LOGIN_LINKS_MAX; i++)
 		if (*api->links[i].code.name && tokens_put(&all, &api->links[i].code) != 0)
 			break; /* no session could be stored either */
+	tokens_remove_orphans(&all);
 	api->token_store->changed(api->token_store->ctx, &all);
 	tokens_free(&all);
 }
@@ -79,6 +81,7 @@ static int tokens_become(struct call *c, struct tokens *next)
 {
 	struct api *api = c->api;
 	const struct api_token_store *store = api->token_store;
+	tokens_remove_orphans(next);
 	char *text = tokens_print(next);
 	int err = store->save(store->ctx, text);
 	free(text);

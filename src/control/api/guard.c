@@ -55,5 +55,6 @@ enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *autho
 	out->role = token->role;
 	snprintf(out->name, sizeof(out->name), "token %s", token->name);
 	memcpy(out->token, token->name, sizeof(out->token));
+	out->token_id = token_id(token);
 	return GUARD_PASSES;
 }

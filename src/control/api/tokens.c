@@ -59,6 +59,8 @@ char *tokens_print(const struct tokens *t)
 		js_set_text(o, "digest", hex);
 		js_set_u64(o, "created_wall_ns", t->list[i].created_wall_ns);
 		js_set_u64(o, "expires_wall_ns", t->list[i].expires_wall_ns);
+		if (t->list[i].parent_id)
+			js_set_u64(o, "parent", t->list[i].parent_id);
 		js_push(list, o);
 	}
 	js_set_u64(root, "format", TOKENS_FORMAT);
@@ -74,6 +76,9 @@ static int token_parse(const struct js *o, struct token *out)
 	if (!name || !node_name_is_valid(name) || !role || api_role_parse(role, &out->role) != 0 ||
 	    !js_u64(js_get(o, "created_wall_ns"), &out->created_wall_ns) ||
 	    !js_u64(js_get(o, "expires_wall_ns"), &out->expires_wall_ns))
+		return OXE_CORRUPT;
+	out->parent_id = 0;
+	if (js_get(o, "parent") && !js_u64(js_get(o, "parent"), &out->parent_id))
 		return OXE_CORRUPT;
 	snprintf(out->name, sizeof(out->name), "%s", name);
 	return digest_parse(js_text(js_get(o, "digest")), out->digest);
@@ -149,6 +154,37 @@ bool tokens_remove(struct tokens *t, const char *name)
 	return token != NULL;
 }
 
+uint64_t token_id(const struct token *token)
+{
+	uint64_t id = 1; /* of 57 bits, so that JSON holds it as an integer */
+	for (size_t i = 0; i < 7; i++)
+		id = id << 8 | token->digest[i];
+	return id;
+}
+
+static bool is_expired(const struct token *token, uint64_t wall_ns)
+{
+	return token->expires_wall_ns && wall_ns >= token->expires_wall_ns;
+}
+
+const struct token *tokens_by_id(const struct tokens *t, uint64_t id, uint64_t wall_ns)
+{
+	for (size_t i = 0; i < t->count; i++)
+		if (token_id(&t->list[i]) == id)
+			return is_expired(&t->list[i], wall_ns) ? NULL : &t->list[i];
+	return NULL;
+}
+
+void tokens_remove_orphans(struct tokens *t)
+{
+	for (size_t before = SIZE_MAX; t->count < before;) {
+		before = t->count;
+		for (size_t i = t->count; i-- > 0;)
+			if (t->list[i].parent_id && !tokens_by_id(t, t->list[i].parent_id, 0))
+				t->list[i] = t->list[--t->count];
+	}
+}
+
 /* Looks at every byte, wherever the first one differs. */
 static bool digest_equal(const uint8_t *a, const uint8_t *b)
 {
@@ -167,5 +203,5 @@ const struct token *tokens_find(const struct tokens *t, const char *text, uint64
 		return NULL;
 	digest(text, strlen(text), shown);
 	bool is_right = digest_equal(shown, token->digest);
-	return is_right && (!token->expires_wall_ns || wall_ns < token->expires_wall_ns) ? token : NULL;
+	return is_right && !is_expired(token, wall_ns) ? token : NULL;
 }

@@ -3,6 +3,7 @@
  *
  * A link's code is a token without a role, kept only in memory: the guard lets it in, and the one route that it may call exchanges it for a
  * session. A session is an ordinary token that expires, so it survives a restart, and is listed and revoked like any other.
+ * Both end with the token that they came from.
  */
 #include "control/api/console/routes_console.h"
 #include "control/record/record.h"
@@ -26,6 +27,22 @@ static bool is_session_name(const char *name)
 	const size_t prefix_bytes = strlen(SESSION_PREFIX);
 	return strlen(name) == prefix_bytes + ID_DIGITS && strncmp(name, SESSION_PREFIX, prefix_bytes) == 0 &&
 	       strspn(name + prefix_bytes, "0123456789abcdef") == ID_DIGITS;
+}
+
+/* Makes `token` end with its parent at the latest. Fails if that has ended since the guard let the request in. */
+static int parent_set(struct call *c, struct token *token, uint64_t parent_id)
+{
+	const struct token *parent =
+		tokens_by_id(&c->api->tokens, parent_id, rt_wall_ns(node_rt(c->api->node)));
+	if (parent_id && !parent) {
+		why_set(&c->why, OXE_PERM, "the token behind this login was revoked, or has expired");
+		why_hint(&c->why, "get a new link with 'oxbow ui'");
+		return OXE_PERM;
+	}
+	token->parent_id = parent_id;
+	if (parent && parent->expires_wall_ns)
+		token->expires_wall_ns = u64_min(token->expires_wall_ns, parent->expires_wall_ns);
+	return 0;
 }
 
 /* LOGIN_LINKS_MAX: the caller has none. */
@@ -64,12 +81,14 @@ int login_links_create(struct call *c)
 	char text[TOKEN_TEXT_SIZE];
 	if (arg_is_set(c, "role") && api_role_parse(arg_text(c, "role"), &role) != 0)
 		return why_set(&c->why, OXE_INVAL, "\"role\" must be read, operate or admin");
+	struct token code = {.expires_wall_ns = rt_wall_ns(node_rt(api->node)) + LINK_NS};
 	int err = tokens_usable(c);
+	if (!err)
+		err = parent_set(c, &code, c->request->caller->token_id);
 	if (err)
 		return err;
 	struct login_link *link = &api->links[api->links_made++ % LOGIN_LINKS_MAX];
-	*link = (struct login_link){.role = role,
-				    .code.expires_wall_ns = rt_wall_ns(node_rt(api->node)) + LINK_NS};
+	*link = (struct login_link){.role = role, .code = code};
 	name_make(api, "link-", &link->code);
 	rt_random(node_rt(api->node), secret, sizeof(secret));
 	token_make(&link->code, secret, text);
@@ -94,6 +113,8 @@ int session_create(struct call *c)
 							      : c->request->caller->role,
 			      .created_wall_ns = now_ns,
 			      .expires_wall_ns = now_ns + SESSION_NS};
+	const uint64_t parent_id =
+		index < LOGIN_LINKS_MAX ? api->links[index].code.parent_id : c->request->caller->token_id;
 	int err = tokens_usable(c);
 	if (err)
 		return err;
@@ -110,7 +131,9 @@ int session_create(struct call *c)
 		if (is_session_name(old.name) && old.expires_wall_ns && old.expires_wall_ns < now_ns)
 			tokens_remove(&api->tokens, old.name);
 	}
-	err = token_add(c, &token);
+	err = parent_set(c, &token, parent_id);
+	if (!err)
+		err = token_add(c, &token);
 	fmutex_unlock(&api->tokens_change);
 	return err;
 }

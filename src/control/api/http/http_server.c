@@ -102,6 +102,7 @@ struct http_request {
 	struct api_stream *stream;
 	struct text piece;
 	size_t piece_sent_bytes;
+	bool has_stream_ended;
 };
 
 /* ---- on the reactor -------------------------------------------------------------------------------------------------- */
@@ -135,7 +136,7 @@ static void stream_go_on(void *arg)
 	struct http_request *r = arg;
 	text_free(&r->piece);
 	r->piece_sent_bytes = 0;
-	api_stream_next(r->stream, &r->piece);
+	r->has_stream_ended = !api_stream_next(r->stream, &r->piece);
 	MHD_resume_connection(r->connection);
 }
 
@@ -323,6 +324,8 @@ static ssize_t stream_read(void *ctx, uint64_t position, char *to, size_t size_b
 	(void)position;
 	struct http_request *r = ctx;
 	size_t len_bytes = u64_min(r->piece.len_bytes - r->piece_sent_bytes, size_bytes);
+	if (r->has_stream_ended)
+		return MHD_CONTENT_READER_END_OF_STREAM;
 	if (!len_bytes) {
 		MHD_suspend_connection(r->connection);
 		rt_post(r->server->rt, stream_go_on, r);
