@@ -5,6 +5,7 @@
 """
 import concurrent.futures
 import contextlib
+import hashlib
 import json
 import os
 import pathlib
@@ -1377,6 +1378,21 @@ def no_more_than_64_follow_events_and_their_places_are_free_when_they_leave():
         harness.wait_until(lambda: streams() == "0", "the places of those who left")
 
 
+def metrics_show_no_name_that_a_volume_admits():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
+        name, queues = wire.host_nqn(wire.HOST_ID), []
+        for volume in ("early", "late"):  # listed before it connects, and afterwards
+            daemon.api.volume_create(volume, MIB)
+        daemon.api.call("PUT", f"/v1/volumes/early/hosts/{name}", {})
+        queues += [*reserve(daemon, "early"), *reserve(daemon, "late")]
+        daemon.api.call("PUT", f"/v1/volumes/late/hosts/{name}", {})
+        text = daemon.api.call("GET", "/metrics")["text"]
+        for queue in queues:
+            queue.socket.close()
+        label = f"sha256:{hashlib.sha256(name.encode()).hexdigest()[:12]}"
+        expect(name not in text and all(f'io_queues{{host="{label}",volume="default/{v}"}} 1' in text for v in ("early", "late")), text)
+
+
 def metrics_tell_of_volumes_copies_and_hosts():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.api.volume_create("v", MIB)
@@ -1579,6 +1595,7 @@ TESTS = [
     what_happened_before_a_kill_is_known_after_it_and_a_damaged_line_costs_itself,
     events_are_streamed_from_where_a_client_was_and_only_those_it_asked_for,
     no_more_than_64_follow_events_and_their_places_are_free_when_they_leave,
+    metrics_show_no_name_that_a_volume_admits,
     metrics_tell_of_volumes_copies_and_hosts,
     the_sockets_come_back_within_seconds_when_somebody_removes_them,
     a_moved_disk_is_found_where_scan_allows_and_its_new_place_is_remembered,

@@ -1,5 +1,6 @@
 /* metrics_collect.c: where the numbers of GET /metrics come from; see metrics.h. */
 #include "control/api/metrics/metrics.h"
+#include "base/lease_token.h"
 #include "control/scrub/scrub.h"
 #include "control/api/resources.h"
 #include "control/api/route.h"
@@ -385,7 +386,17 @@ static bool host_add(void *ctx, const struct nvmf_association *a)
 {
 	if (uuid_is_nil(&a->id)) /* whoever asks for the list is gone soon */
 		return true;
-	size_t labels = LABELS(ctx, {"host", a->hostnqn}, {"volume", a->name});
+	/* A scrape needs no token, so it shows neither a lease's token nor a name that a volume admits. */
+	char host[NVMF_NQN_SIZE];
+	uint8_t sum[DIGEST_BYTES];
+	struct uuid lease_token;
+	snprintf(host, sizeof(host), "%.*s", (int)lease_token_split(a->hostnqn, &lease_token), a->hostnqn);
+	if (a->is_listed) {
+		digest(host, strlen(host), sum);
+		snprintf(host, sizeof(host), "sha256:%02x%02x%02x%02x%02x%02x", sum[0], sum[1], sum[2],
+			 sum[3], sum[4], sum[5]);
+	}
+	size_t labels = LABELS(ctx, {"host", host}, {"volume", a->name});
 	metric_add(ctx, METRIC_HOST_IO_QUEUES, labels, a->io_queues);
 	metric_add(ctx, METRIC_HOST_IS_REGISTRANT, labels, a->is_registrant);
 	metric_add(ctx, METRIC_HOST_IS_HOLDER, labels, a->is_holder);
