@@ -128,6 +128,23 @@ def a_token_counts_over_a_kill_until_it_is_revoked_or_replaced():
             expect(second.token.split(".")[1] not in file.read(), "the secret is in the file")
 
 
+def who_read_and_who_deleted_a_volume_is_found_by_its_name_afterwards():
+    with served() as place:
+        reader, remover = (Remote(place, place.token(name, "operate")) for name in ("reader", "remover"))
+        for name, more in (("local", {}), ("replicated", {"replicas": 1})):
+            volume_id = place.daemon.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, **more})["id"]
+            snapshot_id = place.daemon.api.call("POST", f"/v1/volumes/{name}/snapshots", {"name": "s"})["id"]
+            for snapshot in (f"{name}@s", snapshot_id):
+                for offset in range(0, MIB, MIB // 4):
+                    expect(reader.status("GET", f"/v1/snapshots/{snapshot}/data?offset_bytes={offset}&length_bytes=4096") == 200, snapshot)
+            expect(remover.status("DELETE", f"/v1/volumes/{volume_id}") == 204, "the deletion")
+            place.daemon.stop()
+            place.daemon.start()
+            found = [(e["event"], e["method"], e["who"].split()[1]) for e in place.daemon.api.call("GET", f"/v1/events?about={name}")["events"]
+                     if e.get("who", "").startswith("token")]
+            expect(found == [("api.read", "GET", "reader")] * 2 + [("api.change", "DELETE", "remover")], f"{name}: {found}")
+
+
 def who_tries_tokens_is_not_heard_for_a_while_and_others_are():
     with served() as place:
         right = place.token("t", "read")
@@ -400,6 +417,7 @@ def a_flood_of_requests_leaves_the_data_path_to_those_who_read_and_write():
 TESTS = [
     each_route_lets_in_its_role_and_those_above_and_nobody_without_one,
     a_token_counts_over_a_kill_until_it_is_revoked_or_replaced,
+    who_read_and_who_deleted_a_volume_is_found_by_its_name_afterwards,
     who_tries_tokens_is_not_heard_for_a_while_and_others_are,
     a_certificate_counts_if_our_authority_signed_it_and_it_says_a_role,
     a_page_in_a_browser_that_has_a_certificate_may_not_ask,

@@ -665,8 +665,10 @@ static void call_answer(struct call *c, struct api_reply *reply)
 	int err = query_decode(c, mark ? mark + 1 : "");
 	if (!err && !c->route->takes_bytes)
 		err = body_decode(c, c->request->body, c->request->body_len_bytes);
-	if (!err)
+	if (!err) {
+		api_audit_begin(c);
 		err = call_run(c);
+	}
 	for (unsigned hops = 1; err && !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
 	     hops++) {
 		const struct uuid asked_id = c->why.elsewhere_id;

@@ -1,13 +1,16 @@
 /*
- * api_audit.c: who may do what, and who did. An event says who asked for which change, of what, and what came of it. Never what the body said: there
+ * api_audit.c: who may do what, and who did. An event says who asked for which change or data, of what, and what came of it. Never what the body said: there
  * are secrets in some.
  */
 #include "control/api/route.h"
 
 #include "base/log.h"
+#include "base/prng.h"
 #include "control/record/pool_ref.h"
 
 #include <stdio.h>
+
+#define READ_LOG_NS (60 * NS_PER_S)
 
 static const char *const role_names[] = {"nobody", "read", "operate", "admin"};
 
@@ -67,8 +70,9 @@ static const char *request_id(const struct call *c)
 }
 
 /* The command line sends uuids, so that a request can be repeated safely. People know volumes and pools by name. */
-static void names_for_ids(const struct facts *facts, const char *path, struct text *out)
+static void names_for_ids(const struct call *c, const char *path, struct text *out)
 {
+	const struct facts *facts = node_facts(c->api->node);
 	while (*path) {
 		char part[UUID_TEXT_LEN + 1], pool[POOL_REF_SIZE];
 		struct uuid id;
@@ -79,6 +83,8 @@ static void names_for_ids(const struct facts *facts, const char *path, struct te
 		const struct fact_volume *v = is_id ? facts_volume(facts, &id) : NULL;
 		if (v)
 			text_add(out, v->name);
+		else if (is_id && *c->volume_name && uuid_equal(&id, &c->volume_id))
+			text_add(out, c->volume_name);
 		else if (is_id)
 			text_add(out, facts_pool_ref(facts, &id, pool));
 		else
@@ -87,19 +93,91 @@ static void names_for_ids(const struct facts *facts, const char *path, struct te
 	}
 }
 
-void api_audit(const struct call *c, int status)
+static bool is_logged(const struct route *route)
+{
+	return route->returns_data || (strcmp(route->method, "GET") != 0 && !route->is_report);
+}
+
+static void volume_note(struct call *c, const char *ref)
+{
+	char volume_ref[REF_TEXT_MAX];
+	struct node_why unknown;
+	struct node_volume *volume = mem_alloc(sizeof(*volume));
+	snprintf(volume_ref, sizeof(volume_ref), "%.*s", (int)strcspn(ref, "@"), ref);
+	if (node_volume_get(c->api->node, volume_ref, volume, &unknown) == 0) {
+		c->volume_id = volume->info.id;
+		snprintf(c->volume_name, sizeof(c->volume_name), "%s", volume->info.name);
+	}
+	free(volume);
+}
+
+void api_audit_begin(struct call *c)
+{
+	static const char volumes[] = "/v1/volumes/{volume}", snapshots[] = "/v1/snapshots/{snapshot}";
+	const char *ref = NULL;
+	if (!is_logged(c->route) || c->route->returns_data)
+		return;
+	if (strncmp(c->route->path, volumes, strlen(volumes)) == 0 ||
+	    strncmp(c->route->path, snapshots, strlen(snapshots)) == 0)
+		ref = param(c, 0);
+	for (size_t i = 0; !ref && c->route->body[i].name; i++)
+		if (strcmp(c->route->body[i].name, "volume") == 0 && c->body[i].set)
+			ref = c->body[i].text;
+	if (ref)
+		volume_note(c, ref);
+}
+
+/* An image is read in thousands of pieces, which would push everything else out of the ring. */
+static bool is_first_read(const struct call *c, const char *what, int status)
+{
+	const uint64_t now_ns = rt_now_ns(node_rt(c->api->node));
+	const uint64_t hash = hash_bytes(who_asks(c), strlen(who_asks(c))) ^
+			      (hash_bytes(what, strlen(what)) + (status >= 400));
+	struct logged_read *oldest = c->api->reads;
+	for (struct logged_read *r = c->api->reads; r < c->api->reads + LOGGED_READS_MAX; r++) {
+		if (r->hash == hash && now_ns < r->until_ns)
+			return false;
+		oldest = r->until_ns < oldest->until_ns ? r : oldest;
+	}
+	*oldest = (struct logged_read){hash, now_ns + READ_LOG_NS};
+	return true;
+}
+
+/* A read leaves its snapshot there, so that is looked up only for the few pieces that are logged. It may be given by its id alone. */
+static void read_volume_note(struct call *c, int status)
+{
+	struct node_snapshot snapshot;
+	struct node_why unknown;
+	char id[UUID_TEXT_LEN + 1];
+	if (strchr(param(c, 0), '@'))
+		volume_note(c, param(c, 0));
+	else if (status < 400 && node_snapshot_get(c->api->node, param(c, 0), &snapshot, &unknown) == 0)
+		volume_note(c, uuid_format(&snapshot.info.volume_id, id));
+}
+
+void api_audit(struct call *c, int status)
 {
 	char what[240];
-	if (strcmp(c->route->method, "GET") == 0 || c->route->is_report)
+	if (!is_logged(c->route))
 		return;
 	what_print(c, what, sizeof(what));
+	if (c->route->returns_data && !is_first_read(c, what, status))
+		return;
+	if (c->route->returns_data)
+		read_volume_note(c, status);
 	struct text message = {0};
 	text_printf(&message, "%s ", c->route->method);
-	names_for_ids(node_facts(c->api->node), what, &message);
+	names_for_ids(c, what, &message);
 	text_printf(&message, " by %s%s", who_asks(c), status >= 400 ? " failed" : "");
-	LOG_INFO("api.change", text_get(&message), F_STR("who", who_asks(c)),
-		 F_STR("method", c->route->method), F_STR("what", what), F_U64("status", (uint64_t)status),
-		 F_STR("request_id", request_id(c)));
+	const struct log_field fields[] = {F_STR("who", who_asks(c)),
+					   F_STR("method", c->route->method),
+					   F_STR("what", what),
+					   F_U64("status", (uint64_t)status),
+					   F_STR("request_id", request_id(c)),
+					   F_UUID("volume", &c->volume_id),
+					   F_STR("volume_name", c->volume_name)};
+	log_emit(LOG_LEVEL_INFO, c->route->returns_data ? "api.read" : "api.change", text_get(&message),
+		 fields, ARRAY_COUNT(fields) - (*c->volume_name ? 0 : 2));
 	text_free(&message);
 }
 

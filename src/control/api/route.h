@@ -63,6 +63,7 @@ struct route {
 	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
 	bool creates;	      /* something that goes on using memory, so it is refused when that is full */
 	bool is_report;	      /* it tells what is so, and asks for nothing: no event */
+	bool returns_data;    /* of a volume, so it is logged although it is a GET */
 	bool takes_bytes;     /* its body is no JSON, and the function reads it from the request */
 	bool takes_no_body;   /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
@@ -78,6 +79,8 @@ struct unreachable {
 };
 
 #define LOGIN_LINKS_MAX 32u /* unused ones; a further one takes the place of the oldest */
+
+#define LOGGED_READS_MAX 16u
 
 struct login_link {
 	struct token code;  /* without a role; without a name: the slot is free */
@@ -109,6 +112,9 @@ struct api {
 	struct history *history;     /* NULL: it was not started */
 	struct census_cache *census; /* NULL until it is first needed */
 	struct repeats repeats;
+	struct logged_read {
+		uint64_t hash, until_ns; /* of caller and object; no other piece is logged before then */
+	} reads[LOGGED_READS_MAX];
 	uint64_t forbidden_due_ns; /* when the next refusal is logged */
 	uint64_t started_ns, started_wall_ns;
 	uint32_t stream_count;
@@ -131,6 +137,8 @@ struct call {
 	struct api_stream *stream; /* beside text: what follows it */
 	unsigned shown;		   /* objects of a long list so far */
 	struct node_why why;
+	struct uuid volume_id; /* that the call is about, as it was before the call; nil: none is known */
+	char volume_name[POOL_NAME_MAX + 1];
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
 	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
 	struct js *refs; /* of FIELD_REFS */
@@ -244,7 +252,9 @@ OX_CHECKED int token_remove(struct call *c, const char *name); /* Suspends. */
 OX_CHECKED int api_permit(const struct api *api, const struct route *route, const struct api_request *request,
 			  struct node_why *why);
 /* What was asked, if it is a change, and what came of it. */
-void api_audit(const struct call *c, int status);
+/* Before the call runs: notes its volume, which may be gone afterwards. */
+void api_audit_begin(struct call *c);
+void api_audit(struct call *c, int status);
 /* It was not permitted. */
 void api_audit_forbidden(const struct call *c);
 

@@ -621,7 +621,7 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/exports/{export}", export_patch, API_OPERATE, .body = {{"done_bytes", FIELD_BYTES, false}, {"total_bytes", FIELD_BYTES, false}},
 	 .is_report = true, .statuses = "204 404 409"},
 	{"DELETE", "/v1/exports/{export}", export_delete, API_OPERATE, .statuses = "204 404"},
-	{"GET",    "/v1/snapshots/{snapshot}/data", snapshot_data_get, API_OPERATE,
+	{"GET",    "/v1/snapshots/{snapshot}/data", snapshot_data_get, API_OPERATE, .returns_data = true,
 	 .query = {{"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}, {"node", FIELD_REF, false}}, .statuses = "200 404 409"},
 
 	{"GET",    "/v1/jobs", jobs_list, API_READ, .query = {{"ended", FIELD_BOOL, false}}, .statuses = "200"},
