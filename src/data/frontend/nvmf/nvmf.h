@@ -154,7 +154,6 @@ struct nvmf_association {
 	uint64_t since_wall_ns, commands, errors;
 	bool is_tls, is_authenticated, header_digest, data_digest; /* as the admin queue has it */
 	bool is_registrant, is_holder;				   /* of the volume's reservation */
-	bool is_listed;	   /* on the volume's access list, so its name may be all that admits it */
 	bool is_elsewhere; /* the volume is served by another node, which the host is told */
 };
 /* Of associations that are not about to end. Does not suspend, nor may `fn`; it returns false to stop. */

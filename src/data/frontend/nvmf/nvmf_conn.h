@@ -153,7 +153,6 @@ struct nvmf_controller {
 	uint16_t cntlid;
 	bool has_lease_checked;
 	bool is_tls;	  /* its connections came through TLS, by the host's key */
-	bool is_listed;	  /* on the volume's access list */
 	bool must_prove;  /* itself, on every queue: the list has a secret for it */
 	bool is_near;	  /* the host is this node: what takes our memory away takes the host, too (V11), */
 	bool has_paths;	  /* but it may have other ways to the volume, and not know of a write cache */

@@ -37,7 +37,7 @@ void nvmf_gate_free(struct nvmf_access *access)
 
 /* How a list takes a host. */
 struct admission {
-	bool is_admitted, is_listed;
+	bool is_admitted;
 	bool must_prove; /* itself, then */
 	bool by_tls;	 /* the list has a key for it: it must come through TLS */
 	const char *because;
@@ -48,7 +48,6 @@ static struct admission admission_of(const struct nvmf_server *server, const str
 {
 	const struct nvmf_access_host *host = nvmf_access_find(access, hostnqn);
 	struct admission a = {.because = "the host is not on the volume's access list",
-			      .is_listed = host != NULL,
 			      .must_prove = host && nvme_secret_is_set(&host->secret),
 			      .by_tls = host && nvme_secret_is_set(&host->tls_key)};
 	if (a.by_tls && !is_tls)
@@ -78,7 +77,6 @@ uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer)
 	}
 	struct admission a = admission_of(ctrl->server, access, ctrl->hostnqn, ctrl->is_tls);
 	nvmf_gate_free(access);
-	ctrl->is_listed = a.is_listed;
 	ctrl->must_prove = a.must_prove;
 	if (a.is_admitted)
 		return 0;
@@ -111,7 +109,6 @@ static void end_refused(struct nvmf_server *server, const struct uuid *volume_id
 			continue;
 		if (access)
 			a = admission_of(server, access, ctrl->hostnqn, ctrl->is_tls);
-		ctrl->is_listed |= a.is_listed;
 		if (!a.is_admitted)
 			nvmf_controller_end(ctrl,
 					    a.by_tls ? "this host must now use TLS"

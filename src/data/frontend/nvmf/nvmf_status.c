@@ -49,7 +49,6 @@ static void describe_volume(const struct nvmf_controller *ctrl, struct nvmf_asso
 	out->id = nvmf_info(ctrl)->id;
 	out->volume_id = ctrl->subsystem->volume_id;
 	snprintf(out->name, sizeof(out->name), "%s", nvmf_name(ctrl));
-	out->is_listed = ctrl->is_listed;
 	out->is_elsewhere = !ctrl->engine;
 	if (out->is_elsewhere)
 		return;
