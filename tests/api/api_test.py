@@ -1381,16 +1381,15 @@ def no_more_than_64_follow_events_and_their_places_are_free_when_they_leave():
 def metrics_show_no_name_that_a_volume_admits():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         name, queues = wire.host_nqn(wire.HOST_ID), []
-        for volume in ("early", "late"):  # listed before it connects, and afterwards
+        for volume in ("listed", "open"):
             daemon.api.volume_create(volume, MIB)
-        daemon.api.call("PUT", f"/v1/volumes/early/hosts/{name}", {})
-        queues += [*reserve(daemon, "early"), *reserve(daemon, "late")]
-        daemon.api.call("PUT", f"/v1/volumes/late/hosts/{name}", {})
+        daemon.api.call("PUT", f"/v1/volumes/listed/hosts/{name}", {})
+        queues += [*reserve(daemon, "listed"), *reserve(daemon, "open")]
         text = daemon.api.call("GET", "/metrics")["text"]
         for queue in queues:
             queue.socket.close()
         label = f"sha256:{hashlib.sha256(name.encode()).hexdigest()[:12]}"
-        expect(name not in text and all(f'io_queues{{host="{label}",volume="default/{v}"}} 1' in text for v in ("early", "late")), text)
+        expect(name not in text and all(f'io_queues{{host="{label}",volume="default/{v}"}} 1' in text for v in ("listed", "open")), text)
 
 
 def metrics_tell_of_volumes_copies_and_hosts():
@@ -1401,7 +1400,7 @@ def metrics_tell_of_volumes_copies_and_hosts():
         queues = reserve(daemon, "v")
         daemon.api.call("POST", "/v1/volumes", {"name": "m", "size_bytes": MIB, "copies": "default"})
         text = daemon.api.call("GET", "/metrics")["text"]
-        host = f'host="{wire.host_nqn(wire.HOST_ID)}",volume="default/v"'
+        host = f'host="sha256:{hashlib.sha256(wire.host_nqn(wire.HOST_ID).encode()).hexdigest()[:12]}",volume="default/v"'
         for queue in queues:
             queue.socket.close()
         for series, value in (('oxbow_mirror_serves{volume="m"}', 1), (f"oxbow_nvme_host_is_holder{{{host}}}", 1),

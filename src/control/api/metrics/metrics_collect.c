@@ -386,16 +386,13 @@ static bool host_add(void *ctx, const struct nvmf_association *a)
 {
 	if (uuid_is_nil(&a->id)) /* whoever asks for the list is gone soon */
 		return true;
-	/* A scrape needs no token, so it shows neither a lease's token nor a name that a volume admits. */
+	/* A scrape needs no token, and a host's name may admit it, to this volume or another. */
 	char host[NVMF_NQN_SIZE];
 	uint8_t sum[DIGEST_BYTES];
 	struct uuid lease_token;
-	snprintf(host, sizeof(host), "%.*s", (int)lease_token_split(a->hostnqn, &lease_token), a->hostnqn);
-	if (a->is_listed) {
-		digest(host, strlen(host), sum);
-		snprintf(host, sizeof(host), "sha256:%02x%02x%02x%02x%02x%02x", sum[0], sum[1], sum[2],
-			 sum[3], sum[4], sum[5]);
-	}
+	digest(a->hostnqn, lease_token_split(a->hostnqn, &lease_token), sum);
+	snprintf(host, sizeof(host), "sha256:%02x%02x%02x%02x%02x%02x", sum[0], sum[1], sum[2], sum[3],
+		 sum[4], sum[5]);
 	size_t labels = LABELS(ctx, {"host", host}, {"volume", a->name});
 	metric_add(ctx, METRIC_HOST_IO_QUEUES, labels, a->io_queues);
 	metric_add(ctx, METRIC_HOST_IS_REGISTRANT, labels, a->is_registrant);
