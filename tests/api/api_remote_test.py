@@ -137,12 +137,13 @@ def who_read_and_who_deleted_a_volume_is_found_by_its_name_afterwards():
             for snapshot in (f"{name}@s", snapshot_id):
                 for offset in range(0, MIB, MIB // 4):
                     expect(reader.status("GET", f"/v1/snapshots/{snapshot}/data?offset_bytes={offset}&length_bytes=4096") == 200, snapshot)
+            expect(remover.status("DELETE", f"/v1/snapshots/{snapshot_id}") == 204, "the snapshot's deletion")
             expect(remover.status("DELETE", f"/v1/volumes/{volume_id}") == 204, "the deletion")
             place.daemon.stop()
             place.daemon.start()
-            found = [(e["event"], e["method"], e["who"].split()[1]) for e in place.daemon.api.call("GET", f"/v1/events?about={name}")["events"]
-                     if e.get("who", "").startswith("token")]
-            expect(found == [("api.read", "GET", "reader")] * 2 + [("api.change", "DELETE", "remover")], f"{name}: {found}")
+            events = place.daemon.api.call("GET", f"/v1/events?about={name}")["events"]
+            found = [(e["event"], e["method"], e["who"].split()[1]) for e in events if e.get("who", "").startswith("token")]
+            expect(found == [("api.read", "GET", "reader")] * 2 + [("api.change", "DELETE", "remover")] * 2, f"{name}: {found}")
 
 
 def who_tries_tokens_is_not_heard_for_a_while_and_others_are():

@@ -102,8 +102,12 @@ static void volume_note(struct call *c, const char *ref)
 {
 	char volume_ref[REF_TEXT_MAX];
 	struct node_why unknown;
+	struct node_snapshot snapshot;
 	struct node_volume *volume = mem_alloc(sizeof(*volume));
 	snprintf(volume_ref, sizeof(volume_ref), "%.*s", (int)strcspn(ref, "@"), ref);
+	if (strstr(c->route->path, "{snapshot}") && !strchr(ref, '@') &&
+	    node_snapshot_get(c->api->node, ref, &snapshot, &unknown) == 0)
+		uuid_format(&snapshot.info.volume_id, volume_ref);
 	if (node_volume_get(c->api->node, volume_ref, volume, &unknown) == 0) {
 		c->volume_id = volume->info.id;
 		snprintf(c->volume_name, sizeof(c->volume_name), "%s", volume->info.name);
@@ -143,18 +147,6 @@ static bool is_first_read(const struct call *c, const char *what, int status)
 	return true;
 }
 
-/* A read leaves its snapshot there, so that is looked up only for the few pieces that are logged. It may be given by its id alone. */
-static void read_volume_note(struct call *c, int status)
-{
-	struct node_snapshot snapshot;
-	struct node_why unknown;
-	char id[UUID_TEXT_LEN + 1];
-	if (strchr(param(c, 0), '@'))
-		volume_note(c, param(c, 0));
-	else if (status < 400 && node_snapshot_get(c->api->node, param(c, 0), &snapshot, &unknown) == 0)
-		volume_note(c, uuid_format(&snapshot.info.volume_id, id));
-}
-
 void api_audit(struct call *c, int status)
 {
 	char what[240];
@@ -163,8 +155,8 @@ void api_audit(struct call *c, int status)
 	what_print(c, what, sizeof(what));
 	if (c->route->returns_data && !is_first_read(c, what, status))
 		return;
-	if (c->route->returns_data)
-		read_volume_note(c, status);
+	if (c->route->returns_data) /* its snapshot is still there, and few pieces get this far */
+		volume_note(c, param(c, 0));
 	struct text message = {0};
 	text_printf(&message, "%s ", c->route->method);
 	names_for_ids(c, what, &message);

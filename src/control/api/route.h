@@ -80,7 +80,7 @@ struct unreachable {
 
 #define LOGIN_LINKS_MAX 32u /* unused ones; a further one takes the place of the oldest */
 
-#define LOGGED_READS_MAX 16u
+#define LOGGED_READS_MAX 256u /* as many as there can be connections */
 
 struct login_link {
 	struct token code;  /* without a role; without a name: the slot is free */
