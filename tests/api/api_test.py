@@ -1318,7 +1318,7 @@ def events_arrive_while_somebody_waits_for_them():
 def what_happened_before_a_kill_is_known_after_it_and_a_damaged_line_costs_itself():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         def names():
-            return [e.get("volume_name") for e in daemon.api.call("GET", "/v1/events?about=v")["events"]]
+            return [(e["event"], e.get("volume_name")) for e in daemon.api.call("GET", "/v1/events?about=v")["events"]]
         file = pathlib.Path(daemon.data_dir, "events")
         daemon.api.volume_create("v", MIB)
         before = daemon.api.call("GET", "/v1/events")["events"]
@@ -1327,7 +1327,7 @@ def what_happened_before_a_kill_is_known_after_it_and_a_damaged_line_costs_itsel
         with open(file, "ab") as end:
             end.write(b"a line that is none\n0123abcd 99999999999999999 1 \"half")
         daemon.start()
-        harness.wait_until(lambda: names() == ["v"], "the event of before")
+        harness.wait_until(lambda: names() == [("volume.created", "v")], "the event of before")
         events = daemon.api.call("GET", "/v1/events")["events"]
         expect(events[:len(before)] == before, f"{events[:len(before)]}, and before the kill: {before}")
         expect([e["id"] for e in events] == sorted({e["id"] for e in events}), "ids grow")
@@ -1335,7 +1335,7 @@ def what_happened_before_a_kill_is_known_after_it_and_a_damaged_line_costs_itsel
         daemon.stop()
         daemon.start()
         harness.wait_until(lambda: any(e["event"] == "daemon.stopped" for e in daemon.api.call("GET", "/v1/events")["events"]), "the last word of the process before")
-        expect(names() == ["v", "v"], f"{names()}")
+        expect(names() == [("volume.created", "v"), ("volume.changed", "v"), ("api.change", "v")], f"{names()}")
 
 
 def events_are_streamed_from_where_a_client_was_and_only_those_it_asked_for():
