@@ -213,9 +213,8 @@ static void node_fail_over(struct pass *p, const struct js *kube_node, uint32_t 
 	free(facts);
 }
 
-static void attachments_delete(struct pass *p, const char *node_name)
+static void attachments_delete(struct pass *p, const struct js *all, const char *node_name)
 {
-	const struct js *all = js_get(pass_keep(p, kube_read_list(p->op, ATTACHMENTS)), "items");
 	for (size_t i = 0; i < js_length(all); i++) {
 		const struct js *attachment = js_at(all, i);
 		if (!field_is(attachment, "spec.attacher", DRIVER) ||
@@ -232,10 +231,15 @@ static void attachments_delete(struct pass *p, const char *node_name)
 
 void pods_fail_over(struct pass *p)
 {
+	const struct js *attachments = NULL; /* listed once, if a node needs them */
 	for (uint32_t i = 0; i < p->facts.node_count; i++) {
 		const struct js *kube_node = js_get(p->kube[KIND_NODE], p->facts.nodes[i].name);
-		if (p->plans[i].is_abandoned && p->facts.nodes[i].gone_ns < DETACH_NS)
-			attachments_delete(p, p->facts.nodes[i].name);
+		if (p->plans[i].is_abandoned && p->facts.nodes[i].gone_ns < DETACH_NS) {
+			if (!attachments)
+				attachments =
+					js_get(pass_keep(p, kube_read_list(p->op, ATTACHMENTS)), "items");
+			attachments_delete(p, attachments, p->facts.nodes[i].name);
+		}
 		if (p->plans[i].is_dead)
 			node_fail_over(p, kube_node, i);
 		else if (kube_node && p->plans[i].is_alive && !p->plans[i].is_gone)
