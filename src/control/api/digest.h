@@ -7,5 +7,7 @@
 #define DIGEST_BYTES 32
 
 void digest(const void *data, size_t len_bytes, uint8_t out[DIGEST_BYTES]);
+/* `out` gets 2 * count lower-case digits and a NUL. `count` is at least 1. */
+void hex_print(const uint8_t *bytes, size_t count, char *out);
 
 #endif

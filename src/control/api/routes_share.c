@@ -6,8 +6,6 @@
 #include "control/record/document.h"
 #include "control/record/share.h"
 
-#include <stdio.h>
-
 /* NULL: its node was removed. */
 static const struct fact_node *node_of(const struct node *n, const struct js *client)
 {
@@ -40,8 +38,7 @@ static struct js *show_client(const struct node *n, const struct js *client, con
 	char hex[2 * DIGEST_BYTES + 1];
 	digest(seed, strlen(seed), key);
 	free(seed);
-	for (size_t i = 0; i < DIGEST_BYTES; i++)
-		snprintf(hex + 2 * i, 3, "%02x", key[i]);
+	hex_print(key, DIGEST_BYTES, hex);
 
 	struct js *o = js_object();
 	js_set_text(o, "node", node->name);

@@ -23,12 +23,6 @@ void tokens_copy(const struct tokens *from, struct tokens *to)
 
 /* ---- as text --------------------------------------------------------------------------------------------------------- */
 
-static void hex_print(const uint8_t *bytes, size_t count, char *out)
-{
-	for (size_t i = 0; i < count; i++)
-		snprintf(out + 2 * i, 3, "%02x", bytes[i]);
-}
-
 static int hex_digit(char c)
 {
 	return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;

@@ -387,12 +387,11 @@ static bool host_add(void *ctx, const struct nvmf_association *a)
 	if (uuid_is_nil(&a->id)) /* whoever asks for the list is gone soon */
 		return true;
 	/* A scrape needs no token, and a host's name may admit it, to this volume or another. */
-	char host[NVMF_NQN_SIZE];
+	char host[32] = "sha256:";
 	uint8_t sum[DIGEST_BYTES];
 	struct uuid lease_token;
 	digest(a->hostnqn, lease_token_split(a->hostnqn, &lease_token), sum);
-	snprintf(host, sizeof(host), "sha256:%02x%02x%02x%02x%02x%02x", sum[0], sum[1], sum[2], sum[3],
-		 sum[4], sum[5]);
+	hex_print(sum, 6, host + strlen(host));
 	size_t labels = LABELS(ctx, {"host", host}, {"volume", a->name});
 	metric_add(ctx, METRIC_HOST_IO_QUEUES, labels, a->io_queues);
 	metric_add(ctx, METRIC_HOST_IS_REGISTRANT, labels, a->is_registrant);
