@@ -153,10 +153,11 @@ void api_audit(struct call *c, int status)
 	if (!is_logged(c->route))
 		return;
 	what_print(c, what, sizeof(what));
-	if (c->route->returns_data && !is_first_read(c, what, status))
-		return;
-	if (c->route->returns_data) /* its snapshot is still there, and few pieces get this far */
-		volume_note(c, param(c, 0));
+	if (c->route->returns_data) {
+		if (!is_first_read(c, what, status))
+			return;
+		volume_note(c, param(c, 0)); /* its snapshot is still there, and few pieces get this far */
+	}
 	struct text message = {0};
 	text_printf(&message, "%s ", c->route->method);
 	names_for_ids(c, what, &message);

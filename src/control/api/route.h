@@ -251,9 +251,9 @@ OX_CHECKED int token_remove(struct call *c, const char *name); /* Suspends. */
 /* api_audit.c: may the caller do this? If not `why` says so. */
 OX_CHECKED int api_permit(const struct api *api, const struct route *route, const struct api_request *request,
 			  struct node_why *why);
-/* What was asked, if it is a change, and what came of it. */
 /* Before the call runs: notes its volume, which may be gone afterwards. */
 void api_audit_begin(struct call *c);
+/* What was asked, if it is a change or a read of data, and what came of it. */
 void api_audit(struct call *c, int status);
 /* It was not permitted. */
 void api_audit_forbidden(const struct call *c);

@@ -34,7 +34,7 @@ struct reach_self {
 	uint64_t verdict_ns;	/* for how long it has been that */
 	uint32_t failing_count; /* of its own probes */
 	bool is_in_doubt;   /* it is blamed, was so a moment ago, or has asked and has reached nobody yet */
-	bool lacks_reports; /* it has no metastore, or had none a moment ago */
+	bool lacks_reports; /* now or a moment ago, it had no metastore, or its own report was missing there */
 };
 struct reach_self reach_self(const struct node *n);
 
