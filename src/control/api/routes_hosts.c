@@ -96,6 +96,7 @@ int nvme_get(struct call *c)
 	result_list(c, "associations", list);
 	js_set_bool(c->result, "is_served", is_served);
 	js_set_bool(c->result, "requires_listing", stats.requires_listing);
+	js_set_bool(c->result, "is_open_on_loopback", stats.is_open_on_loopback);
 	js_set(c->result, "stats", show_nvme_stats(&stats));
 	return 0;
 }

@@ -193,6 +193,8 @@ void node_cluster_confirm(const struct node *n);
 const char *node_cluster_secret(const struct node *n);
 /* Are other nodes asked through TLS? Its key follows from the secret. */
 bool node_cluster_tls(const struct node *n);
+/* As `cluster_tls` of the options, for connections that are made from now on. */
+void node_cluster_tls_set(struct node *n, bool is_on);
 
 /* ---- node_signals.c ------------------------------------------------------------------------------------ */
 

@@ -12,7 +12,7 @@ static void place_far(const struct node *n, const struct uuid *pool_id, struct w
 	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
 	const struct fact_node *node = p ? facts_node(&n->meta->facts, &p->node_id) : NULL;
 	const char *secret = node_cluster_secret(n);
-	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) : 0;
+	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) + node_cluster_tls(n) : 0;
 	if (!p)
 		snprintf(out->why, sizeof(out->why), "no node has registered this pool");
 	else if (uuid_equal(&p->node_id, &n->id))

@@ -30,7 +30,8 @@
 struct way_place {
 	struct replica_door *door;
 	char address[WAY_ADDRESS_SIZE];
-	uint64_t secret_hash; /* of what is proved there: with another one it is another place */
+	uint64_t
+		secret_hash; /* of what is proved there, and whether through TLS: with another one it is another place */
 	char why[WAY_WHY_SIZE];
 };
 

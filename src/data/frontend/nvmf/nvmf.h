@@ -102,6 +102,8 @@ OX_CHECKED int nvmf_server_listen(struct nvmf_server *server, const char *addres
 void nvmf_server_changed(struct nvmf_server *server);
 /* Who may connect to this volume has changed (nvmf_access.h): whoever may not any more is disconnected. Suspends. */
 void nvmf_server_access_changed(struct nvmf_server *server, const struct uuid *volume_id);
+/* As `listed_only`, but only on listeners that are not bound to a loopback address, and for whoever connects from now on. Does not suspend. */
+void nvmf_server_listed_beyond_loopback(struct nvmf_server *server, bool is_on);
 /* End the associations with this pool's volumes: the pool failed, and can only be opened again once nobody holds it. Hosts
  * connect anew by themselves and go on when it is back. Does not suspend. */
 void nvmf_server_evict(struct nvmf_server *server, const char *pool_name);
@@ -125,8 +127,9 @@ struct nvmf_stats {
 	uint64_t connections_dropped;			    /* for breaking the protocol, or its pace */
 	uint64_t commands, errors;			    /* errors: commands answered with a status */
 	uint64_t hosts_refused;				    /* by a volume's list */
-	bool requires_listing;				    /* an empty list admits nobody */
-	uint64_t hosts_proved, proofs_failed;		    /* authentications, a queue each */
+	bool requires_listing;				    /* an empty list admits nobody, */
+	bool is_open_on_loopback;	      /* except on a listener that is bound to loopback */
+	uint64_t hosts_proved, proofs_failed; /* authentications, a queue each */
 	uint32_t connections, controllers;
 	uint32_t client_connections; /* to volumes */
 	uint64_t clients_refused;    /* beyond client_connections_max */

@@ -91,6 +91,7 @@ struct nvmf_server {
 	struct nvme_secret foreign_secret, foreign_tls_key;
 	struct nvmf_paths paths; /* find is NULL: there are none */
 	uint64_t access_changes; /* of all lists: what hosts discover may be another */
+	bool listed_beyond_loopback;
 	struct rt_group fibers;
 	struct nvmf_stats stats; /* but what the listeners and the shards count */
 };
@@ -152,8 +153,9 @@ struct nvmf_controller {
 	bool is_forwarded; /* it is foreign, but carries a client's requests and gets a client's share */
 	uint16_t cntlid;
 	bool has_lease_checked;
-	bool is_tls;	  /* its connections came through TLS, by the host's key */
-	bool must_prove;  /* itself, on every queue: the list has a secret for it */
+	bool is_tls;	     /* its connections came through TLS, by the host's key */
+	bool is_on_loopback; /* they came to a listener that is bound to a loopback address */
+	bool must_prove;     /* itself, on every queue: the list has a secret for it */
 	bool is_near;	  /* the host is this node: what takes our memory away takes the host, too (V11), */
 	bool has_paths;	  /* but it may have other ways to the volume, and not know of a write cache */
 	bool was_flushed; /* it knows of one */
@@ -242,7 +244,7 @@ struct nvmf_conn {
 	struct link link;
 	struct nvmetcp_terms terms;
 	const char *dropped_because; /* static text; NULL: the host left in order */
-	bool tls_required;
+	bool tls_required, is_on_loopback;
 	struct nvmf_tls_peer *tls_peer; /* whose key it came with; NULL: in the clear */
 
 	/* What Connect agreed upon. */
@@ -445,9 +447,8 @@ OX_CHECKED int nvmf_gate_read(struct nvmf_server *server, const struct uuid *vol
 void nvmf_gate_free(struct nvmf_access *access);
 /* May this host have the volume? 0, or a status; a refusal is logged. Suspends. */
 OX_CHECKED uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer);
-/* Is the volume there for this host; and only through TLS? Suspends. */
-bool nvmf_gate_shows(struct nvmf_server *server, const struct uuid *volume_id, const char *hostnqn,
-		     bool *by_tls);
+/* Is the volume there for the host of this discovery controller; and only through TLS? Suspends. */
+bool nvmf_gate_shows(const struct nvmf_controller *ctrl, const struct uuid *volume_id, bool *by_tls);
 
 /* ---- nvmf_lease.c ----------------------------------------------------------------------------------------------------------- */
 

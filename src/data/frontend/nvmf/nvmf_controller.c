@@ -261,6 +261,7 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	ctrl->queues_granted = nvmf_queues_to_grant(server);
 	ctrl->since_wall_ns = rt_wall_ns(server->rt);
 	ctrl->is_tls = c->tls_peer != NULL;
+	ctrl->is_on_loopback = c->is_on_loopback;
 	ctrl->is_near = where_is_near(rt_conn_local(c->link.conn), rt_conn_peer(c->link.conn));
 	memcpy(ctrl->hostid, data->hostid, sizeof(ctrl->hostid));
 	memcpy(ctrl->hostnqn, data->hostnqn, sizeof(ctrl->hostnqn));
@@ -459,6 +460,8 @@ uint16_t nvmf_controller_join(struct nvmf_conn *c, const struct nvme_connect *sq
 	if (!ctrl || ctrl->is_ending)
 		return ANSWER(NVME_CONNECT_IN_DATA(cntlid), NVME_STATUS_CONNECT_INVALID | NVME_STATUS_DNR);
 	if (!nvmf_is_of_host(ctrl, data) || ctrl->is_tls != (c->tls_peer != NULL))
+		return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
+	if (ctrl->is_on_loopback && !c->is_on_loopback) /* the gate may be stricter there */
 		return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 	if (!(ctrl->csts & NVME_CSTS_RDY))
 		return NVME_STATUS_SEQUENCE_ERROR | NVME_STATUS_DNR;

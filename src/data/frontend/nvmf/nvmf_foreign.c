@@ -28,6 +28,11 @@ void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret)
 			nvmf_controller_end(ctrl, "the cluster secret changed");
 }
 
+void nvmf_server_foreign_tls_require(struct nvmf_server *server, bool is_required)
+{
+	server->foreign.tls_required = is_required;
+}
+
 void nvmf_foreign_init(struct nvmf_server *server, const struct nvmf_foreign *foreign)
 {
 	if (!foreign)

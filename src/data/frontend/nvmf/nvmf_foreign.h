@@ -63,5 +63,7 @@ struct nvmf_server;
 
 /* Another secret, or NULL for none, for whoever connects from now on. Upgraded connections are ended, because new sessions could begin on them. */
 void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret);
+/* As `tls_required`, for whoever connects from now on. Does not suspend. */
+void nvmf_server_foreign_tls_require(struct nvmf_server *server, bool is_required);
 
 #endif

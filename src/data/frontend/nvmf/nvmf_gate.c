@@ -43,10 +43,13 @@ struct admission {
 	const char *because;
 };
 
-static struct admission admission_of(const struct nvmf_server *server, const struct nvmf_access *access,
-				     const char *hostnqn, bool is_tls)
+static struct admission admission_of(const struct nvmf_controller *ctrl, const struct nvmf_access *access,
+				     bool is_tls)
 {
-	const struct nvmf_access_host *host = nvmf_access_find(access, hostnqn);
+	const struct nvmf_server *server = ctrl->server;
+	const struct nvmf_access_host *host = nvmf_access_find(access, ctrl->hostnqn);
+	const bool must_be_listed =
+		server->options.listed_only || (server->listed_beyond_loopback && !ctrl->is_on_loopback);
 	struct admission a = {.because = "the host is not on the volume's access list",
 			      .must_prove = host && nvme_secret_is_set(&host->secret),
 			      .by_tls = host && nvme_secret_is_set(&host->tls_key)};
@@ -57,7 +60,7 @@ static struct admission admission_of(const struct nvmf_server *server, const str
 	else if (server->options.authenticated_only)
 		a.is_admitted = a.must_prove || a.by_tls;
 	else
-		a.is_admitted = host || (access->count == 0 && !server->options.listed_only);
+		a.is_admitted = host || (access->count == 0 && !must_be_listed);
 	return a;
 }
 
@@ -75,7 +78,7 @@ uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer)
 		log_refusal(ctrl, peer, err_text(err));
 		return NVME_STATUS_INTERNAL;
 	}
-	struct admission a = admission_of(ctrl->server, access, ctrl->hostnqn, ctrl->is_tls);
+	struct admission a = admission_of(ctrl, access, ctrl->is_tls);
 	nvmf_gate_free(access);
 	ctrl->must_prove = a.must_prove;
 	if (a.is_admitted)
@@ -85,13 +88,13 @@ uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer)
 	return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 }
 
-bool nvmf_gate_shows(struct nvmf_server *server, const struct uuid *volume_id, const char *hostnqn,
-		     bool *by_tls)
+bool nvmf_gate_shows(const struct nvmf_controller *ctrl, const struct uuid *volume_id, bool *by_tls)
 {
+	struct nvmf_server *server = ctrl->server;
 	struct nvmf_access *access;
 	if (nvmf_gate_read(server, volume_id, &access))
 		return false;
-	struct admission a = admission_of(server, access, hostnqn, server->options.tls != NVMF_TLS_OFF);
+	struct admission a = admission_of(ctrl, access, server->options.tls != NVMF_TLS_OFF);
 	nvmf_gate_free(access);
 	*by_tls = a.by_tls;
 	return a.is_admitted;
@@ -108,7 +111,7 @@ static void end_refused(struct nvmf_server *server, const struct uuid *volume_id
 		if (!nvmf_is_volume(ctrl) || !uuid_equal(&ctrl->subsystem->volume_id, volume_id))
 			continue;
 		if (access)
-			a = admission_of(server, access, ctrl->hostnqn, ctrl->is_tls);
+			a = admission_of(ctrl, access, ctrl->is_tls);
 		if (!a.is_admitted)
 			nvmf_controller_end(ctrl,
 					    a.by_tls ? "this host must now use TLS"
@@ -126,6 +129,15 @@ void nvmf_server_access_changed(struct nvmf_server *server, const struct uuid *v
 	end_refused(server, volume_id, access);
 	if (access)
 		nvmf_gate_free(access);
+	server->access_changes++;
+	nvmf_server_changed(server);
+}
+
+void nvmf_server_listed_beyond_loopback(struct nvmf_server *server, bool is_on)
+{
+	if (server->listed_beyond_loopback == is_on)
+		return;
+	server->listed_beyond_loopback = is_on;
 	server->access_changes++;
 	nvmf_server_changed(server);
 }

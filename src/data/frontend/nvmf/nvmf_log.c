@@ -315,7 +315,7 @@ static void generation_update(struct nvmf_server *server, uint64_t hash)
 
 /* A host is told of what it may connect to, and of nothing else. A volume's snapshots follow it, and its list is read once for
  * all of them. Suspends. */
-static void discovery_filter(struct discovery *d, const char *hostnqn)
+static void discovery_filter(struct discovery *d, const struct nvmf_controller *ctrl)
 {
 	struct uuid volume_id = {0};
 	bool is_shown = false;
@@ -324,7 +324,7 @@ static void discovery_filter(struct discovery *d, const char *hostnqn)
 	for (size_t i = 0; i < d->count; i++) {
 		struct subject s = d->subjects[i];
 		if (!uuid_equal(&s.volume_id, &volume_id))
-			is_shown = nvmf_gate_shows(d->server, &s.volume_id, hostnqn, &by_tls);
+			is_shown = nvmf_gate_shows(ctrl, &s.volume_id, &by_tls);
 		volume_id = s.volume_id;
 		s.by_tls = by_tls;
 		if (is_shown)
@@ -338,7 +338,7 @@ static void discovery_show(struct discovery *d, struct nvmf_controller *ctrl)
 {
 	uint64_t now_ns = rt_now_ns(d->server->rt);
 	if (!ctrl->shown || ctrl->shown_hash != d->hash || now_ns > ctrl->shown_ns + SHOWN_NS) {
-		discovery_filter(d, ctrl->hostnqn);
+		discovery_filter(d, ctrl);
 		free(ctrl->shown);
 		ctrl->shown = d->subjects;
 		ctrl->shown_count = d->count;

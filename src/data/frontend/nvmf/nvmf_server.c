@@ -129,6 +129,8 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	list_add_tail(&c->shard->connections, &c->link_in_shard);
 	c->terms = terms_at_first();
 	c->tls_required = nvmf_tls_is_required(server, l->address);
+	const struct where bound = where_of(l->address);
+	c->is_on_loopback = where_is_loopback(&bound);
 	c->entries = 1;
 	link_init(&c->link, server->rt, conn, NVMF_RECEIVE_MIN, server->options.stall_timeout_ns);
 	fmutex_init(&c->memory_turn);

@@ -5,11 +5,25 @@
 
 #include <stdio.h>
 
+static bool has_loopback_listener(const struct nvmf_server *server)
+{
+	const struct listener *l;
+	list_for_each (l, &server->listeners.all, link) {
+		const struct where bound = where_of(l->address);
+		if (where_is_loopback(&bound))
+			return true;
+	}
+	return false;
+}
+
 void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 {
 	*out = server->stats;
 	out->connections = server->listeners.connections + server->node_connections;
-	out->requires_listing = server->options.listed_only || server->options.authenticated_only;
+	const bool is_everywhere = server->options.listed_only || server->options.authenticated_only;
+	out->requires_listing = is_everywhere || server->listed_beyond_loopback;
+	out->is_open_on_loopback =
+		!is_everywhere && server->listed_beyond_loopback && has_loopback_listener(server);
 	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused + server->stats.clients_refused;
