@@ -122,7 +122,8 @@ int node_ask(struct node *n, const struct uuid *node_id, const char *question, u
 	if (!err) {
 		memcpy(address, f->addresses[0], sizeof(address));
 		options.secret = node_cluster_secret(n);
-		options.tls = node_cluster_tls(n);
+		/* Calls and replies hold secrets. Every release takes TLS from a node with the secret, whatever its --cluster-tls. */
+		options.tls = options.secret != NULL;
 		err = question_ask(n, f, &options, question, answer, status, words);
 		if (err)
 			failed(n, &q.node_id, err, words, why);

@@ -85,7 +85,8 @@ static int client_open(struct engine_remote *remote, const struct engine_wanted 
 		       struct engine_grant *out, char why[ENGINE_WHY_SIZE])
 {
 	struct client *c = client_of(remote);
-	struct forward_open_wire open;
+	struct forward_open_wrapped wire;
+	struct nvme_secret secret;
 	if (c->is_aborted)
 		return OXE_CANCELLED;
 	int err = c->host ? 0 : client_connect(c);
@@ -96,8 +97,15 @@ static int client_open(struct engine_remote *remote, const struct engine_wanted 
 		snprintf(why, ENGINE_WHY_SIZE, "%s", *status.why ? status.why : err_text(err));
 		return OXE_CLOSED;
 	}
-	forward_open_encode(wanted, &c->options.key, &open);
-	err = command_run(c, &(struct forward_command){.opcode = FORWARD_OPEN}, &open, sizeof(open), NULL);
+	forward_open_encode(wanted, &c->options.key, &wire.open);
+	if (c->options.secret) {
+		err = nvme_secret_parse(c->options.secret, &secret);
+		assert(!err); /* it has connected with it */
+		nvme_wrap(c->rt, &secret, &wire.open, sizeof(wire.open), &wire.wrap);
+		explicit_bzero(&secret, sizeof(secret));
+	}
+	err = command_run(c, &(struct forward_command){.opcode = FORWARD_OPEN}, &wire,
+			  c->options.secret ? sizeof(wire) : sizeof(wire.open), NULL);
 	if (err == OXE_PERM)
 		snprintf(why, ENGINE_WHY_SIZE, "it does not accept this node as a member of its cluster");
 	c->is_open = !err;

@@ -19,6 +19,7 @@ struct forward_server {
 	struct rt *rt;
 	bool (*is_key)(void *ctx, const struct uuid *key);
 	void *ctx;
+	struct nvme_secret secret;
 	struct list open;    /* sessions that have a handle */
 	struct waitq closed; /* one has left that list */
 };
@@ -29,7 +30,8 @@ struct session {
 	struct forward_server *server;
 	struct engine_pin pin;
 	struct uuid node_id, generation;
-	struct engine *handle; /* NULL: not open yet, or closed */
+	struct nvme_secret secret; /* that its connections proved */
+	struct engine *handle;	   /* NULL: not open yet, or closed */
 	bool is_opening, is_ended;
 	struct rt_group running;
 };
@@ -94,14 +96,18 @@ static int other_generations_end(const struct session *s, uint64_t deadline_ns)
 	}
 }
 
-static int session_open(struct session *s, const struct forward_open_wire *wire)
+static int session_open(struct session *s, struct forward_open_wrapped *wire, uint32_t data_bytes)
 {
 	struct forward_server *server = s->server;
 	struct engine_wanted wanted;
 	struct engine *handle;
 	struct uuid key;
 	RT_VISIT(server->rt);
-	if (forward_open_decode(wire, &wanted, &key) || s->handle || s->is_opening || s->is_ended)
+	if (nvme_secret_is_set(&s->secret) &&
+	    (data_bytes < sizeof(*wire) ||
+	     nvme_unwrap(&s->secret, &wire->open, sizeof(wire->open), &wire->wrap)))
+		return OXE_PROTO;
+	if (forward_open_decode(&wire->open, &wanted, &key) || s->handle || s->is_opening || s->is_ended)
 		return OXE_PROTO;
 	if (!server->is_key(server->ctx, &key))
 		return OXE_PERM;
@@ -242,6 +248,12 @@ static int request_run(struct session *s, const struct forward_command *c, void 
 
 /* ---- the subsystem ---- */
 
+static void secret_set(void *ctx, const struct nvme_secret *secret)
+{
+	struct forward_server *server = ctx;
+	server->secret = *secret;
+}
+
 static bool knows(void *ctx, const char *subnqn)
 {
 	struct uuid volume_id;
@@ -255,6 +267,7 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 	assert(err == 0);
 	struct session *s = mem_zalloc(sizeof(*s));
 	s->server = ctx;
+	s->secret = s->server->secret;
 	list_init(&s->link);
 	group_init(&s->running);
 	engines_pin(s->server->engines, id, &s->pin);
@@ -266,6 +279,7 @@ static void detach(void *session)
 	struct session *s = session;
 	session_close(s);
 	engines_unpin(&s->pin);
+	explicit_bzero(&s->secret, sizeof(s->secret));
 	free(s);
 }
 
@@ -275,7 +289,7 @@ static uint16_t run(void *session, const struct nvme_sqe *sqe, void *data, uint3
 	struct forward_command c;
 	int err = forward_command_decode(sqe, data_bytes, &c);
 	if (!err && c.opcode == FORWARD_OPEN)
-		err = session_open(session, data);
+		err = session_open(session, data, data_bytes);
 	else if (!err && c.opcode == FORWARD_CLOSE)
 		session_close(session);
 	else if (!err)
@@ -301,6 +315,7 @@ static struct rt *reactor(const void *session)
 struct nvmf_foreign forward_service(struct forward_server *server)
 {
 	return (struct nvmf_foreign){.ctx = server,
+				     .secret_set = secret_set,
 				     .knows = knows,
 				     .attach = attach,
 				     .detach = detach,
@@ -322,5 +337,6 @@ struct forward_server *forward_server_new(struct engines *engines, struct rt *rt
 void forward_server_free(struct forward_server *server)
 {
 	assert(list_empty(&server->open));
+	explicit_bzero(&server->secret, sizeof(server->secret));
 	free(server);
 }

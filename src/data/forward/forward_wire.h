@@ -7,6 +7,7 @@
 
 #include "data/export/engine_route.h"
 #include "data/nvme/nvme_format.h"
+#include "data/nvme/nvme_wrap.h"
 
 /* As in NVMe, the two low bits say which way the data goes. */
 enum forward_opcode {
@@ -36,6 +37,12 @@ struct forward_open_wire {
 	uint8_t key[16], node_id[16], generation[16], token[16], id[16];
 	char snapshot[POOL_NAME_MAX + 1];
 	uint8_t accepts_read_only, is_read_only, reserved[14];
+};
+
+/* Where there is a cluster secret. */
+struct forward_open_wrapped {
+	struct forward_open_wire open;
+	struct nvme_wrap wrap;
 };
 
 struct forward_status_wire {

@@ -1,5 +1,5 @@
 nvme_lib = static_library('nvme',
-  'nvme_auth_crypto.c', 'nvme_auth_proof.c', 'nvme_nqn.c', 'nvme_psk.c', 'nvme_secret.c', 'nvme_status.c', 'nvmetcp_pdu.c',
+  'nvme_auth_crypto.c', 'nvme_auth_proof.c', 'nvme_nqn.c', 'nvme_psk.c', 'nvme_secret.c', 'nvme_status.c', 'nvme_wrap.c', 'nvmetcp_pdu.c',
   include_directories: inc, dependencies: tls_dep)
 nvme_dep = declare_dependency(link_with: nvme_lib, dependencies: tls_dep)
 

@@ -41,6 +41,8 @@ struct channel_server {
 	struct replica_shard *shard;
 	struct intake *intake;
 	struct uuid pool_id;
+	struct nvme_secret secret; /* that its connections proved */
+	uint64_t secret_hash;
 	struct lane lanes[CHANNEL_LANES];
 	bool is_broken, is_misplaced;
 	struct list sessions; /* that have not ended */
@@ -117,7 +119,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 		return OXE_PROTO;
 	if (ch->is_misplaced)
 		return OXE_CLOSED; /* the pool came after the channel, and the next channel will be beside it */
-	if (ch->unfreed.pending >= CHANNEL_SESSIONS_MAX)
+	if (ch->unfreed.pending >= CHANNEL_SESSIONS_MAX || ch->secret_hash != ch->server->secret_hash)
 		return 0;
 	for (struct hnode *n = htab_first(&ch->shard->sessions_by_client, uuid_hash(&client_id)); n;
 	     n = htab_next(n)) {
@@ -137,7 +139,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 	s->info = (struct channel_session_info){
 		.volume_id = volume_id, .client_id = client_id, .since_wall_ns = rt_wall_ns(rt_current())};
 	s->number = number;
-	s->replica = replica_session_new_in(ch->server, ch->shard, &ch->pool_id, &volume_id);
+	s->replica = replica_session_new_in(ch->server, ch->shard, &ch->pool_id, &volume_id, &ch->secret);
 	list_add_tail(&ch->sessions, &s->link);
 	htab_insert(&ch->by_number, &s->by_number, number);
 	htab_insert(&ch->shard->sessions_by_client, &s->by_client, uuid_hash(&client_id));
@@ -474,6 +476,8 @@ struct channel_server *channel_server_new(struct replica_server *server, const s
 	ch->server = server;
 	ch->shard = replica_server_shard(server, pool_id);
 	ch->pool_id = *pool_id;
+	ch->secret = server->secret;
+	ch->secret_hash = server->secret_hash;
 	list_init(&ch->sessions);
 	group_init(&ch->unfreed);
 	for (size_t i = 0; i < CHANNEL_LANES; i++) {
@@ -508,5 +512,6 @@ void channel_server_free(struct channel_server *ch)
 	if (--ch->shard->channel_count == 0)
 		rt_bufpool_free(ch->shard->payloads);
 	htab_free(&ch->by_number);
+	explicit_bzero(&ch->secret, sizeof(ch->secret));
 	free(ch);
 }

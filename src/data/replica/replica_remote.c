@@ -32,6 +32,7 @@ struct remote {
 	struct rt *rt;
 	struct replica_remote_options options; /* defaults filled in; texts owned */
 	char *address, *secret;
+	struct nvme_secret key; /* the same secret */
 	char hostnqn[NVME_NQN_FIELD], subnqn[NVME_NQN_FIELD];
 	struct uuid user_id;		/* of this struct, as the target knows it */
 	struct channel_peer *peer;	/* NULL: it shares no connections */
@@ -40,6 +41,7 @@ struct remote {
 	struct fmutex opening;
 	uint64_t session; /* its number */
 	bool is_open;
+	bool wraps;    /* REPLICA_WIRE_WRAPS */
 	bool was_told; /* that it cannot be reached, since it was the last time */
 	uint64_t intents_count;
 	char why[200];
@@ -343,13 +345,20 @@ static int remote_made_good(struct replica *r)
 /* Data is whole words, padded with zeroes: how long it is goes with the kind. */
 static int remote_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
-	uint8_t words[POOL_NOTE_BYTES_MAX] = {0};
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_KEEP, NULL, (uint64_t)len_bytes << 32 | kind);
-	if (len_bytes > sizeof(words))
+	struct remote *m = remote_of(r);
+	uint8_t words[POOL_NOTE_BYTES_MAX + sizeof(struct nvme_wrap)] = {0};
+	struct replica_wire_sqe w =
+		entry_of(REPLICA_WIRE_KEEP, NULL,
+			 (uint64_t)len_bytes << 32 | kind | (m->wraps ? REPLICA_WIRE_KEEP_WRAPPED : 0));
+	if (len_bytes > POOL_NOTE_BYTES_MAX)
 		return OXE_INVAL;
 	if (len_bytes)
 		memcpy(words, data, len_bytes);
-	return do_control(remote_of(r), &w, words, u64_align_up(len_bytes, sizeof(le32)));
+	if (m->wraps) {
+		nvme_wrap(m->rt, &m->key, words, len_bytes, (struct nvme_wrap *)(words + len_bytes));
+		len_bytes += sizeof(struct nvme_wrap);
+	}
+	return do_control(m, &w, words, u64_align_up(len_bytes, sizeof(le32)));
 }
 
 /* ---- layers --------------------------------------------------------------------------------------------------------------------- */
@@ -789,12 +798,18 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 				out->size_bytes <= VOLUME_SIZE_MAX && out->size_bytes % out->lba_bytes == 0);
 }
 
-static bool answer_take(const struct replica_wire_open *w, uint64_t got_bytes, struct replica_state *out)
+static bool answer_take(struct remote *m, struct replica_wire_open_wrapped *answer, uint64_t got_bytes,
+			struct replica_state *out)
 {
+	struct replica_wire_open *w = &answer->open;
+	m->wraps = m->secret && (w->state.flags & REPLICA_WIRE_WRAPS);
 	if (got_bytes == sizeof(w->state))
 		return state_take(&w->state, out);
+	if (got_bytes != (m->wraps ? sizeof(*answer) : sizeof(*w)) ||
+	    (m->wraps && nvme_unwrap(&m->key, &w->keepsake, sizeof(w->keepsake), &answer->wrap)))
+		return false;
 	uint32_t len_bytes = le32_get(w->keepsake.len_bytes);
-	if (got_bytes != sizeof(*w) || len_bytes > sizeof(out->keepsake) || !state_take(&w->state, out))
+	if (len_bytes > sizeof(out->keepsake) || !state_take(&w->state, out))
 		return false;
 	out->keepsake_is_known = true;
 	out->keepsake_bytes = len_bytes;
@@ -826,13 +841,13 @@ static int open_await(struct remote *m, struct nvme_host_io *io)
 static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_id, struct replica_state *out)
 {
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_OPEN, engine_id, epoch);
-	struct replica_wire_open *state = mem_zalloc(sizeof(*state));
+	struct replica_wire_open_wrapped *state = mem_zalloc(sizeof(*state));
 	w.version = (struct replica_wire_version){.major = le16_of(REPLICA_WIRE_MAJOR),
 						  .minor = le16_of(REPLICA_WIRE_MINOR)};
-	struct nvme_host_io io = io_of(&w, state, sizeof(*state));
+	struct nvme_host_io io = io_of(&w, state, m->secret ? sizeof(*state) : sizeof(state->open));
 	io.timeout_ns = m->options.control_timeout_ns;
 	int err = open_await(m, &io);
-	bool is_whole = answer_take(state, io.got_bytes, out);
+	bool is_whole = answer_take(m, state, io.got_bytes, out);
 	free(state);
 	err = said(m, m->session, err ? err : is_whole ? 0 : OXE_PROTO, true);
 	if (err == OXE_VERSION)
@@ -899,6 +914,7 @@ static void remote_close(struct replica *r)
 		channel_peer_put(m->peer);
 	if (m->secret)
 		explicit_bzero(m->secret, strlen(m->secret));
+	explicit_bzero(&m->key, sizeof(m->key));
 	free(m->secret);
 	free(m->address);
 	free(m);
@@ -979,6 +995,8 @@ struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_op
 	m->options.address = m->options.secret = NULL; /* the texts are the caller's */
 	m->address = mem_strdup(options->address);
 	m->secret = options->secret ? mem_strdup(options->secret) : NULL;
+	int err = m->secret ? nvme_secret_parse(m->secret, &m->key) : 0;
+	assert(!err);
 	m->user_id = rt_random_uuid(rt);
 	fmutex_init(&m->opening);
 	names_put(m, &options->host_id);

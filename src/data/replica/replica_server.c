@@ -5,6 +5,7 @@
 #include "data/replica/replica_server.h"
 
 #include "base/log.h"
+#include "base/prng.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/replica/replica_server_impl.h"
 #include "data/replica/replica_wire.h"
@@ -18,7 +19,8 @@ struct replica_session {
 	struct replica_shard *shard;
 	struct list link;
 	struct uuid pool_id, volume_id;
-	struct replica *replica; /* NULL: never opened, or evicted */
+	struct nvme_secret secret; /* that its connections proved */
+	struct replica *replica;   /* NULL: never opened, or evicted */
 	struct fmutex opening;
 	struct rt_group under_way; /* of the replica */
 	bool is_closing, is_misplaced;
@@ -217,12 +219,20 @@ static int verb_open(struct asked *a)
 	s->intents_number = 0;
 	state_put(&state, a->data);
 	a->answer_bytes = sizeof(struct replica_wire_state);
+	const bool wraps = nvme_secret_is_set(&s->secret) &&
+			   le16_get(a->wire->version.minor) >= REPLICA_WIRE_MINOR_WRAP &&
+			   a->data_bytes >= sizeof(struct replica_wire_open_wrapped);
+	if (wraps)
+		((struct replica_wire_state *)a->data)->flags |= REPLICA_WIRE_WRAPS;
 	if (!state.keepsake_is_known || a->data_bytes < sizeof(struct replica_wire_open))
 		return 0;
 	struct replica_wire_keepsake *keepsake = &((struct replica_wire_open *)a->data)->keepsake;
 	*keepsake = (struct replica_wire_keepsake){.len_bytes = le32_of(state.keepsake_bytes)};
 	memcpy(keepsake->bytes, state.keepsake, state.keepsake_bytes);
-	a->answer_bytes = sizeof(struct replica_wire_open);
+	a->answer_bytes = wraps ? sizeof(struct replica_wire_open_wrapped) : sizeof(struct replica_wire_open);
+	if (wraps)
+		nvme_wrap(rt_current(), &s->secret, keepsake, sizeof(*keepsake),
+			  &((struct replica_wire_open_wrapped *)a->data)->wrap);
 	return 0;
 }
 
@@ -244,9 +254,15 @@ static int verb_made_good(struct asked *a)
 
 static int verb_keep(struct asked *a)
 {
-	uint32_t kind = (uint32_t)value_of(a), len_bytes = (uint32_t)(value_of(a) >> 32);
-	if (kind >= POOL_NOTE_KINDS || len_bytes > POOL_NOTE_BYTES_MAX || len_bytes > a->data_bytes)
+	uint32_t kind = (uint32_t)value_of(a) & ~REPLICA_WIRE_KEEP_WRAPPED,
+		 len_bytes = (uint32_t)(value_of(a) >> 32);
+	const size_t wrap_bytes = value_of(a) & REPLICA_WIRE_KEEP_WRAPPED ? sizeof(struct nvme_wrap) : 0;
+	if (kind >= POOL_NOTE_KINDS || len_bytes > POOL_NOTE_BYTES_MAX ||
+	    len_bytes + wrap_bytes > a->data_bytes)
 		return malformed(a);
+	if (wrap_bytes && nvme_unwrap(&a->session->secret, a->data, len_bytes,
+				      (const struct nvme_wrap *)((uint8_t *)a->data + len_bytes)))
+		return OXE_PROTO;
 	return a->replica->ops->keep(a->replica, (enum pool_note_kind)kind, a->data, len_bytes);
 }
 
@@ -624,13 +640,15 @@ uint16_t replica_session_command(struct replica_session *s, const struct nvme_sq
 }
 
 struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
-					       const struct uuid *pool_id, const struct uuid *volume_id)
+					       const struct uuid *pool_id, const struct uuid *volume_id,
+					       const struct nvme_secret *secret)
 {
 	RT_CLAIM(shard->rt);
 	struct replica_session *s = mem_zalloc(sizeof(*s));
 	s->server = server;
 	s->pool_id = *pool_id;
 	s->volume_id = *volume_id;
+	s->secret = *secret;
 	fmutex_init(&s->opening);
 	group_init(&s->under_way);
 	waitq_init(&s->closed);
@@ -644,7 +662,8 @@ struct replica_session *replica_session_new(struct replica_server *server, const
 	struct uuid pool_id, volume_id;
 	if (nvme_nqn_to_copy(subnqn, &pool_id, &volume_id))
 		return NULL;
-	return replica_session_new_in(server, replica_server_shard(server, &pool_id), &pool_id, &volume_id);
+	return replica_session_new_in(server, replica_server_shard(server, &pool_id), &pool_id, &volume_id,
+				      &server->secret);
 }
 
 bool replica_session_is_misplaced(const struct replica_session *s)
@@ -674,6 +693,7 @@ void replica_session_end(struct replica_session *s)
 		session_close(s);
 	assert(s->under_way.pending == 0 && waitq_empty(&s->closed));
 	list_del(&s->link);
+	explicit_bzero(&s->secret, sizeof(s->secret));
 	free(s);
 }
 
@@ -728,12 +748,19 @@ void replica_server_set_payload_budget(struct replica_server *server, uint64_t b
 	server->payload_budget_bytes = bytes;
 }
 
+void replica_server_set_secret(struct replica_server *server, const struct nvme_secret *secret)
+{
+	server->secret = *secret;
+	server->secret_hash = hash_bytes(secret->key, secret->len_bytes);
+}
+
 void replica_server_free(struct replica_server *server)
 {
 	for (size_t i = 0; i < RT_REACTORS_MAX; i++) {
 		assert(list_empty(&server->shards[i].sessions));
 		htab_free(&server->shards[i].sessions_by_client);
 	}
+	explicit_bzero(&server->secret, sizeof(server->secret));
 	free(server);
 }
 

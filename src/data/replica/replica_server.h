@@ -15,6 +15,7 @@
 
 #include "data/replica/replica.h"
 
+struct nvme_secret;
 struct nvme_sqe;
 struct replica_server;
 struct replica_session;
@@ -28,6 +29,9 @@ void replica_server_set_reactors(struct replica_server *server,
 				 struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id));
 /* The memory for payloads that its channels divide among them; 256 MiB unless this is called, before the first one. */
 void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes);
+/* The secret that sessions and channels have proved if they are made from now on; it may be none. Notes cross wrapped with it. A channel that
+ * proved another keeps its sessions, and gets no new one. On the reactor that makes them. Does not suspend. */
+void replica_server_set_secret(struct replica_server *server, const struct nvme_secret *secret);
 void replica_server_free(struct replica_server *server);
 /* Ends what every association has of this pool, and waits for what is under way: when it returns no replica of the pool's door is
  * left here, and none will be made while door_find says NULL. Commands that come are OXE_CLOSED, and an open is OXE_NOTREADY. */

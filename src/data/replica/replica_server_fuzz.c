@@ -147,6 +147,7 @@ static void main_fiber(void *arg)
 	(void)arg;
 	f.server = replica_server_new(NULL, NULL);
 	f.server->replica_new = copy_new;
+	replica_server_set_secret(f.server, &(struct nvme_secret){.len_bytes = 32});
 	f.session = replica_session_new(f.server, nvme_nqn_of_copy(&f.pool_id, &f.volume_id, nqn));
 	if (!f.session)
 		abort();

@@ -4,6 +4,7 @@
 
 #include "base/htab.h"
 #include "base/list.h"
+#include "data/nvme/nvme_secret.h"
 #include "data/replica/replica_server.h"
 
 /* What belongs to one reactor: the sessions and channels of its pools. */
@@ -28,6 +29,8 @@ struct replica_server {
 	struct replica *(*replica_new)(struct replica_server *server, const struct uuid *pool_id,
 				       const struct uuid *volume_id);
 	uint64_t payload_budget_bytes;
+	struct nvme_secret secret;
+	_Atomic uint64_t secret_hash; /* for other reactors to see that it has changed */
 	struct replica_shard shards[RT_REACTORS_MAX];
 };
 
@@ -35,7 +38,8 @@ struct replica_server {
 struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id);
 struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id);
 struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
-					       const struct uuid *pool_id, const struct uuid *volume_id);
+					       const struct uuid *pool_id, const struct uuid *volume_id,
+					       const struct nvme_secret *secret);
 /* Its last open failed because the pool came later, and is on another reactor. The primary has to connect again. */
 bool replica_session_is_misplaced(const struct replica_session *s);
 

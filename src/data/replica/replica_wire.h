@@ -12,12 +12,14 @@
 #define OXBOW_DATA_REPLICA_REPLICA_WIRE_H
 
 #include "data/nvme/nvme_vendor.h"
+#include "data/nvme/nvme_wrap.h"
 #include "data/replica/replica.h"
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR	      1u
-#define REPLICA_WIRE_MINOR	      7u
+#define REPLICA_WIRE_MINOR	      8u
 #define REPLICA_WIRE_MINOR_UNVERIFIED 7u /* from here on a primary decides about unverified blocks */
+#define REPLICA_WIRE_MINOR_WRAP	      8u /* from here on notes cross wrapped, where there is a secret */
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {
@@ -111,7 +113,11 @@ enum {
 	REPLICA_WIRE_LACKS_THE_LAST = 0x08,
 	REPLICA_WIRE_HAS_CHECKSUMS = 0x10,
 	REPLICA_WIRE_WAS_OFF = 0x20,
+	REPLICA_WIRE_WRAPS = 0x40, /* in this session, notes cross wrapped */
 };
+
+/* In the kind of a keep: the bytes are wrapped, and a struct nvme_wrap follows them at once. */
+#define REPLICA_WIRE_KEEP_WRAPPED 0x80000000u
 
 struct replica_wire_state {
 	le16 major, minor; /* what the server speaks */
@@ -142,6 +148,12 @@ struct replica_wire_open {
 	struct replica_wire_keepsake keepsake;
 };
 static_assert(sizeof(struct replica_wire_open) == 4160 + 3088, "layout");
+
+/* With REPLICA_WIRE_WRAPS: all of the keepsake is wrapped. */
+struct replica_wire_open_wrapped {
+	struct replica_wire_open open;
+	struct nvme_wrap wrap;
+};
 
 struct replica_wire_name { /* padded with zeroes; the last byte is one */
 	char name[POOL_NAME_MAX + 1];

@@ -21,11 +21,23 @@ void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret)
 	assert(!err);
 	bool has_changed = memcmp(&before, &server->foreign_secret, sizeof(before)) != 0;
 	explicit_bzero(&before, sizeof(before));
-	if (!has_changed || server->stats.controllers == 0)
+	if (server->foreign.secret_set)
+		server->foreign.secret_set(server->foreign.ctx, &server->foreign_secret);
+	if (!has_changed)
 		return;
-	list_for_each (ctrl, &server->controllers, link_in_server)
-		if (ctrl->is_upgraded)
+	/* Nodes that took the new secret sooner have been failing, and must not wait for that. */
+	memset(server->auth_failures, 0, sizeof(server->auth_failures));
+	if (server->stats.controllers == 0)
+		return;
+	list_for_each (ctrl, &server->controllers, link_in_server) {
+		if (!ctrl->foreign)
+			continue;
+		RT_CLAIM(ctrl->rt);
+		/* One that has yet to prove itself would use another secret than its session was attached with. */
+		const struct nvmf_conn *admin = ctrl->queues[NVME_ADMIN_QUEUE];
+		if (secret ? !admin || !nvmf_auth_has_proved(admin) : ctrl->is_upgraded)
 			nvmf_controller_end(ctrl, "the cluster secret changed");
+	}
 }
 
 void nvmf_server_foreign_tls_require(struct nvmf_server *server, bool is_required)

@@ -19,6 +19,7 @@
 #define NVMF_FOREIGN_LBA 512u
 
 struct link;
+struct nvme_secret;
 struct nvme_sqe;
 struct rt;
 
@@ -37,6 +38,8 @@ struct nvmf_foreign {
 	bool tls_required;
 	bool insecure;
 	void *ctx;
+	/* Associations that are attached from now on prove this secret, which may be none. May be NULL. Does not suspend. */
+	void (*secret_set)(void *ctx, const struct nvme_secret *secret);
 	/* Is that the name of one of these? Does not suspend. */
 	bool (*knows)(void *ctx, const char *subnqn);
 	/* A session for an association with a subsystem that it knows, and the namespace's UUID. Does not suspend. */
@@ -61,7 +64,8 @@ struct nvmf_foreign {
 
 struct nvmf_server;
 
-/* Another secret, or NULL for none, for whoever connects from now on. Upgraded connections are ended, because new sessions could begin on them. */
+/* Another secret, or NULL for none, for whoever connects from now on. Associations that have proved an earlier one go on, but an upgraded one
+ * takes no new session, and ends if there is no secret any more. Does not suspend. */
 void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret);
 /* As `tls_required`, for whoever connects from now on. Does not suspend. */
 void nvmf_server_foreign_tls_require(struct nvmf_server *server, bool is_required);

@@ -15,6 +15,11 @@ struct association {
 	struct uuid pool_id;
 };
 
+static void secret_set(void *ctx, const struct nvme_secret *secret)
+{
+	replica_server_set_secret(ctx, secret);
+}
+
 static bool knows(void *ctx, const char *subnqn)
 {
 	struct uuid pool_id, volume_id;
@@ -105,6 +110,7 @@ struct nvmf_foreign copy_service(struct replica_server *server)
 	return (struct nvmf_foreign){
 		.model = "Oxbow copy",
 		.ctx = server,
+		.secret_set = secret_set,
 		.knows = knows,
 		.attach = attach,
 		.detach = detach,

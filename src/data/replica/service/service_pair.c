@@ -6,6 +6,15 @@ struct pair_session {
 	void *inner;
 };
 
+static void secret_set(void *ctx, const struct nvme_secret *secret)
+{
+	const struct service_pair *pair = ctx;
+	if (pair->first.secret_set)
+		pair->first.secret_set(pair->first.ctx, secret);
+	if (pair->second.secret_set)
+		pair->second.secret_set(pair->second.ctx, secret);
+}
+
 static bool knows(void *ctx, const char *subnqn)
 {
 	const struct service_pair *pair = ctx;
@@ -69,6 +78,7 @@ struct nvmf_foreign service_pair(struct service_pair *pair)
 {
 	return (struct nvmf_foreign){.model = pair->first.model,
 				     .ctx = pair,
+				     .secret_set = secret_set,
 				     .knows = knows,
 				     .attach = attach,
 				     .detach = detach,
