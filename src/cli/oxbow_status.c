@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #define PROBLEMS_MAX 10
+#define NAMES_MAX    5 /* of nodes in one line */
 
 /* The members of -o json. The first ones are all that the screen needs. */
 static const struct {
@@ -250,6 +251,46 @@ static size_t attachments_waiting(const struct js *attachments, bool print)
 	return waiting;
 }
 
+/* One line for each thing that nodes leave open. It is their configuration, and no problem. */
+static void exposures_print(const struct js *nodes)
+{
+	static const struct {
+		const char *name, *what, *remedy;
+	} kinds[] = {
+		{"no-cluster-secret", "replication has no authentication or TLS",
+		 "use --cluster-secret-file"},
+		{"replication-in-clear", "replication is not encrypted",
+		 "use --cluster-tls on, then required"},
+		{"clear-replication-accepted", "unencrypted replication is accepted",
+		 "use --cluster-tls required"},
+		{"any-nvme-host", "volumes without an access list admit any host", "use --nvme-listed-hosts"},
+		{"nbd-without-tls", "NBD is served without TLS", "use --tls required"},
+		{"api-without-tls", "the API is served without TLS", "use --api-cert and --api-key"},
+		{"older-release", "an older release can exchange secrets in clear text",
+		 "upgrade, or use --cluster-tls required"},
+	};
+	for (size_t k = 0; k < ARRAY_COUNT(kinds); k++) {
+		struct text names = {0};
+		size_t count = 0;
+		for (size_t i = 0; i < js_length(nodes); i++) {
+			const struct js *exposures = js_get(js_at(nodes, i), "exposures");
+			bool has_it = false;
+			for (size_t e = 0; e < js_length(exposures); e++) {
+				const char *name = js_text(js_at(exposures, e));
+				has_it |= name && strcmp(name, kinds[k].name) == 0;
+			}
+			if (has_it && ++count <= NAMES_MAX)
+				text_printf(&names, "%s%s", count > 1 ? ", " : "",
+					    js_path_text(js_at(nodes, i), "name"));
+		}
+		if (count > NAMES_MAX)
+			text_printf(&names, " and %zu more", count - NAMES_MAX);
+		if (count)
+			printf("security: %s on %s; %s\n", kinds[k].what, text_get(&names), kinds[k].remedy);
+		text_free(&names);
+	}
+}
+
 /* ---- all of it -------------------------------------------------------------------------------------------------------------------------- */
 
 static void screen_print(struct cli *cli, const struct answer *ready, struct answer *all,
@@ -278,6 +319,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	backup_problems_print(health);
 	failing_schedules_print(js_get(health, "failing_schedules"));
 	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
+	exposures_print(js_get(health, "nodes"));
 	if (js_length(js_get(health, "nodes")) > 1) {
 		printf("\n");
 		show_list(cli, &all[HEALTH], "nodes", node_columns, ARRAY_COUNT(node_columns));

@@ -4,7 +4,7 @@ openapi = custom_target('openapi', input: '../../../docs/openapi.json', output: 
 api_lib = static_library('api', openapi,
   'api.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_releases.c',
   'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c',
-  'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c',
+  'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c', 'health/exposure.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
   'health/census.c', 'health/report.c', 'health/routes_reboot.c', 'health/volume_entries.c', 'health/volume_pages.c',
   'console/history.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',

@@ -1,5 +1,6 @@
 /* assess_nodes.c: the health of pools and nodes. See assess.h. */
 #include "control/api/health/assess.h"
+#include "control/api/health/exposure.h"
 #include "control/api/routes_balance.h"
 
 #include "control/volume/master_keys.h"
@@ -167,6 +168,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 		js_push_all(delays, report.delays);
 		js_set_text(shown, "limit_reached", limit);
 		js_set(shown, "delays", delays);
+		js_set(shown, "exposures", exposures_of(s, &node->id));
 		js_set_text(shown, "master_key_error", report.master_key_error);
 		summary_set(shown, summary);
 		js_set_time(shown, "unreachable_since",

@@ -2,6 +2,7 @@
 #include "control/api/health/assess.h"
 #include "control/api/health/backup_problems.h"
 #include "control/api/health/census.h"
+#include "control/api/health/exposure.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_balance.h"
@@ -81,6 +82,7 @@ int health_report_get(struct call *c)
 	js_set(c->result, "pools", show_pools(&s, false));
 	js_set_text(c->result, "version", OXBOW_VERSION);
 	js_set(c->result, "metastore_members", show_metastore_members(c->api->node));
+	js_set(c->result, "exposures", exposures_own(c->api));
 	js_set(c->result, "master_keys", master_keys_report(c->api->node));
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)

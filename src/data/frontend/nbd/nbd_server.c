@@ -245,6 +245,7 @@ void nbd_server_walk(const struct nbd_server *server, void (*fn)(void *ctx, cons
 void nbd_server_stats(const struct nbd_server *server, struct nbd_stats *out)
 {
 	*out = server->stats;
+	out->requires_tls = server->options.tls.mode == NBD_TLS_REQUIRED;
 	out->connections = server->listeners.connections;
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused;

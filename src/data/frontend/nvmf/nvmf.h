@@ -129,6 +129,8 @@ struct nvmf_stats {
 	uint64_t hosts_refused;				    /* by a volume's list */
 	bool requires_listing;				    /* an empty list admits nobody, */
 	bool is_open_on_loopback;	      /* except on a listener that is bound to loopback */
+	bool is_open_beyond_loopback;	      /* there, it admits any host that reaches a listener */
+	bool takes_clear_replication;	      /* from other machines */
 	uint64_t hosts_proved, proofs_failed; /* authentications, a queue each */
 	uint32_t connections, controllers;
 	uint32_t client_connections; /* to volumes */

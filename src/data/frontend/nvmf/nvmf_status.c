@@ -5,12 +5,12 @@
 
 #include <stdio.h>
 
-static bool has_loopback_listener(const struct nvmf_server *server)
+static bool has_listener(const struct nvmf_server *server, bool on_loopback)
 {
 	const struct listener *l;
 	list_for_each (l, &server->listeners.all, link) {
 		const struct where bound = where_of(l->address);
-		if (where_is_loopback(&bound))
+		if (where_is_loopback(&bound) == on_loopback)
 			return true;
 	}
 	return false;
@@ -23,7 +23,13 @@ void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 	const bool is_everywhere = server->options.listed_only || server->options.authenticated_only;
 	out->requires_listing = is_everywhere || server->listed_beyond_loopback;
 	out->is_open_on_loopback =
-		!is_everywhere && server->listed_beyond_loopback && has_loopback_listener(server);
+		!is_everywhere && server->listed_beyond_loopback && has_listener(server, true);
+	const bool is_reachable = has_listener(server, false);
+	out->is_open_beyond_loopback =
+		is_reachable && !out->requires_listing && server->options.tls != NVMF_TLS_REQUIRED;
+	out->takes_clear_replication =
+		is_reachable && !server->foreign.tls_required && server->options.tls != NVMF_TLS_REQUIRED &&
+		(nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure);
 	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused + server->stats.clients_refused;

@@ -1,0 +1,66 @@
+/* exposure.c: see exposure.h. */
+#include "control/api/health/exposure.h"
+
+#include "data/frontend/where.h"
+
+#define HTTP "http://"
+
+static bool is_beyond_loopback(const char *address)
+{
+	const struct where where = where_of(address);
+	return strncmp(address, "unix:", 5) != 0 && !where_is_loopback(&where);
+}
+
+struct js *exposures_own(const struct api *api)
+{
+	const struct node *n = api->node;
+	struct js *names = js_array();
+
+	struct nvmf_stats nvme = {0};
+	node_nvme_stats(n, &nvme);
+	if (nvme.takes_clear_replication)
+		js_push_text(names, !node_cluster_secret(n) ? "no-cluster-secret"
+				    : node_cluster_tls(n)   ? "clear-replication-accepted"
+							    : "replication-in-clear");
+	if (nvme.is_open_beyond_loopback)
+		js_push_text(names, "any-nvme-host");
+
+	struct nbd_stats nbd = {0};
+	const struct node_address *addresses;
+	const size_t count = node_addresses(n, &addresses);
+	bool has_nbd = false;
+	for (size_t i = 0; i < count; i++)
+		has_nbd |= addresses[i].protocol == NODE_NBD && is_beyond_loopback(addresses[i].text);
+	if (has_nbd && node_nbd_stats(n, &nbd) && !nbd.requires_tls)
+		js_push_text(names, "nbd-without-tls");
+
+	bool has_http = false;
+	for (size_t i = 0; i < js_length(api->urls); i++) {
+		const char *url = js_text(js_at(api->urls, i));
+		has_http |= strncmp(url, HTTP, strlen(HTTP)) == 0 && is_beyond_loopback(url + strlen(HTTP));
+	}
+	if (has_http)
+		js_push_text(names, "api-without-tls");
+	return names;
+}
+
+struct js *exposures_of(const struct survey *s, const struct uuid *id)
+{
+	const struct node *n = s->api->node;
+	if (uuid_equal(id, node_id(n)))
+		return exposures_own(s->api);
+
+	struct js *names = js_array();
+	const struct js *said = js_get(elsewhere_answer(s->nodes, id), "exposures");
+	for (size_t i = 0; i < js_length(said); i++)
+		if (js_text(js_at(said, i)))
+			js_push_text(names, js_text(js_at(said, i)));
+
+	const struct fact_node *f = node_facts(n) ? facts_node(node_facts(n), id) : NULL;
+	bool is_reachable = false;
+	for (uint32_t i = 0; f && i < f->address_count; i++)
+		is_reachable |= is_beyond_loopback(f->addresses[i]);
+	if (is_reachable && f->release < RELEASE_0_3)
+		js_push_text(names, "older-release");
+	return names;
+}
