@@ -11,6 +11,7 @@ cli_sources = files(
   'host/oxbow_archive.c',
   'host/oxbow_attach.c',
   'host/oxbow_attach_lease.c',
+  'host/oxbow_attach_listing.c',
   'host/oxbow_attach_on.c',
   'host/oxbow_keep.c',
   'host/oxbow_run.c',

@@ -105,13 +105,25 @@ int volume_allow(struct cli *cli)
 
 static int volume_disallow_all(struct cli *cli, const char *id)
 {
-	bool is_sure = confirm(cli, "Allow any host that can reach the listener to connect to volume %s?",
-			       cli->args[0]);
+	struct answer mode = daemon_get(cli, "/v1/nvme", "", "");
+	const bool requires_listing = js_true(js_get(mode.body, "requires_listing"));
+	answer_free(&mode);
+	bool is_sure =
+		requires_listing
+			? confirm(cli,
+				  "Remove all hosts from the access list of volume %s, also those that have "
+				  "it attached?",
+				  cli->args[0])
+			: confirm(cli, "Allow any host that can reach the listener to connect to volume %s?",
+				  cli->args[0]);
 	if (!is_sure)
 		return EXIT_FAILED;
 	struct answer a =
 		daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, "/hosts?to_anyone=true"), NULL);
-	show_done(cli, &a, "any host may now connect to volume %s", cli->args[0]);
+	show_done(cli, &a,
+		  requires_listing ? "the access list of volume %s is empty"
+				   : "any host may now connect to volume %s",
+		  cli->args[0]);
 	return answer_done(&a);
 }
 

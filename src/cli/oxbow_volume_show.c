@@ -3,6 +3,7 @@
  * reservation) is put into the one object as lines for people.
  */
 #include "health_output.h"
+#include "data/nvme/nvme_nqn.h"
 #include "restore.h"
 #include "scrubs.h"
 
@@ -214,21 +215,25 @@ static const struct column volume_details[] = {
 };
 
 /* A line a host, never its secret. */
-static struct js *hosts_as_text(const struct js *hosts, bool requires_listing)
+static struct js *hosts_as_text(const struct js *hosts, const char *if_empty)
 {
 	struct js *lines = js_array();
+	bool is_empty = true;
 	for (size_t i = 0; i < js_length(hosts); i++) {
 		const struct js *h = js_at(hosts, i);
 		struct text line = {0};
-		text_printf(&line, "%s%s%s%s", js_path_text(h, "nqn"),
+		const char *attached = nvme_nqn_to_attachment(js_path_text(h, "nqn"), NULL);
+		is_empty &= attached != NULL;
+		text_printf(&line, "%s%s%s%s%s", attached ? attached : js_path_text(h, "nqn"),
+			    attached ? ", while attached" : "",
 			    js_true(js_get(h, "has_tls_key")) ? ", with TLS" : "",
 			    js_true(js_get(h, "has_secret")) ? ", with a secret" : "",
 			    js_true(js_get(h, "has_controller_secret")) ? " (mutual authentication)" : "");
 		js_push_text(lines, text_get(&line));
 		text_free(&line);
 	}
-	if (js_length(hosts) == 0)
-		js_push_text(lines, requires_listing ? "none" : "any");
+	if (js_length(hosts) == 0 || (is_empty && if_empty))
+		js_push_text(lines, if_empty ? if_empty : "none");
 	return lines;
 }
 
@@ -285,7 +290,9 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 	    (strcmp(health, "unavailable") == 0 || strcmp(health, "unknown") == 0))
 		return;
 	struct answer a = get_or_not(cli, "/v1/nvme?volume=", id, "");
-	bool requires_listing = a.status == 200 && js_true(js_get(a.body, "requires_listing"));
+	const char *if_empty = js_true(js_get(a.body, "is_open_on_loopback")) ? "any on loopback"
+			       : js_true(js_get(a.body, "requires_listing"))  ? NULL
+									      : "any";
 	if (a.status == 200)
 		js_set(volume, "connected", connected_as_text(js_get(a.body, "associations")));
 	answer_free(&a);
@@ -304,8 +311,7 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 	if (is_unreachable)
 		return;
 	a = get_or_not(cli, "/v1/volumes/", id, "/hosts");
-	struct js *lines =
-		a.status == 200 ? hosts_as_text(js_get(a.body, "hosts"), requires_listing) : js_array();
+	struct js *lines = a.status == 200 ? hosts_as_text(js_get(a.body, "hosts"), if_empty) : js_array();
 	if (a.status != 200 && a.status != 503)
 		js_push_text(
 			lines,

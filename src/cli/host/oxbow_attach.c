@@ -6,6 +6,7 @@
  * what is not by ublk, or to connect to a volume that another node serves (--at).
  */
 #include "oxbow_attach_lease.h"
+#include "oxbow_attach_listing.h"
 
 #include "base/address.h"
 #include "base/err.h"
@@ -261,6 +262,7 @@ static void work_begin(struct work *w, struct cli *cli)
 				    .etc = "/etc",
 				    .ublk = &way_ublk,
 				    .leases = &attach_leases_by_api,
+				    .listing = &attach_listing_by_api,
 				    .paths = on_paths,
 				    .note = on_note};
 }

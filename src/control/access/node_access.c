@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "data/frontend/nvmf/nvmf_access.h"
+#include "data/nvme/nvme_nqn.h"
 
 #include <stdio.h>
 
@@ -99,6 +100,35 @@ static void tell_frontend(struct node *n, const struct access *a, const char *ev
 		platform->access_changed(platform->ctx, &a->volume.id);
 }
 
+/* Makes way for the entry of an attachment, or says why there is to be none. Nodes that were removed could not take theirs back, so they go now. */
+static int attachment_prepare(struct node *n, struct access *a, struct node_why *why)
+{
+	const struct facts *facts = node_facts(n);
+	const struct fact_node *f;
+	for (uint32_t i = a->list.count; i-- > 0;) {
+		const struct nvmf_access_host *h = &a->list.hosts[i];
+		struct uuid id;
+		if (nvme_secret_is_set(&h->secret) || nvme_secret_is_set(&h->tls_key))
+			return why_set(
+				why, OXE_INVAL,
+				"other hosts on the list have secrets, and a name alone would weaken it");
+		if (facts && nvme_nqn_to_attachment(h->nqn, &id) && !uuid_equal(&id, &n->id) &&
+		    !facts_node(facts, &id)) {
+			int err = nvmf_access_remove(&a->list, h->nqn);
+			assert(!err);
+		}
+	}
+	if (!facts || !facts_volume(facts, &a->volume.id))
+		return 0;
+	/* An older node would take the entry for another host's, and refuse everybody. */
+	list_for_each (f, &facts->nodes, link)
+		if (f->release < RELEASE_0_3 && !uuid_equal(&f->id, &n->id))
+			return why_set(why, OXE_INVAL,
+				       "hosts are added automatically once node %s runs 0.3.0 or later",
+				       f->name);
+	return 0;
+}
+
 static int allow(struct node *n, const char *ref, const struct nvmf_access_host *host, bool *created,
 		 struct node_why *why)
 {
@@ -106,6 +136,11 @@ static int allow(struct node *n, const char *ref, const struct nvmf_access_host 
 	int err = access_enter(n, ref, &a, why);
 	if (err)
 		return err;
+	err = nvme_nqn_to_attachment(host->nqn, NULL) ? attachment_prepare(n, a, why) : 0;
+	if (err) {
+		access_leave(a, 0);
+		return err;
+	}
 	err = nvmf_access_put(&a->list, host, created);
 	if (err) {
 		why_set(why, err, "the access list of \"%s\" is full (%u hosts)", a->volume.name,
@@ -143,17 +178,14 @@ int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 	return err;
 }
 
-static int list_remove(struct access *a, const char *nqn, bool to_anyone, struct node_why *why)
+/* On this node; others may have other options. */
+static const char *who_connects_without_list(const struct node *n)
 {
-	if (a->list.count == 1 && !to_anyone) {
-		why_set(why, OXE_BUSY,
-			"this is the last host on the access list of \"%s\": without it, any host can "
-			"connect",
-			a->volume.name);
-		why_hint(why, "allow another host first, or confirm with --yes");
-		return OXE_BUSY;
-	}
-	return nvmf_access_remove(&a->list, nqn);
+	struct nvmf_stats stats = {0};
+	node_nvme_stats(n, &stats);
+	return !stats.requires_listing	   ? "any host can connect"
+	       : stats.is_open_on_loopback ? "any host can connect on loopback, and others are refused"
+					   : "hosts are refused until they are listed";
 }
 
 static int disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone, struct node_why *why)
@@ -162,15 +194,26 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 	int err = access_enter(n, ref, &a, why);
 	if (err)
 		return err;
-	if (!nvmf_access_find(&a->list, nqn)) { /* it is so already */
-		access_leave(a, 0);
-		return 0;
+	const uint32_t count = a->list.count, listed_count = nvmf_access_listed_count(&a->list);
+	if (nvmf_access_find(&a->list, nqn))
+		err = nvmf_access_remove(&a->list, nqn);
+	/* Its attachments would go on admitting it. */
+	for (uint32_t i = a->list.count; !err && i-- > 0;) {
+		const char *host = nvme_nqn_to_attachment(a->list.hosts[i].nqn, NULL);
+		if (host && strcmp(host, nqn) == 0)
+			err = nvmf_access_remove(&a->list, a->list.hosts[i].nqn);
 	}
-	err = list_remove(a, nqn, to_anyone, why);
-	if (!err)
+	if (!err && !to_anyone && listed_count > 0 && nvmf_access_listed_count(&a->list) == 0) {
+		err = why_set(why, OXE_BUSY,
+			      "this is the last host on the access list of \"%s\": without it, %s",
+			      a->volume.name, who_connects_without_list(n));
+		why_hint(why, "allow another host first, or confirm with --yes");
+	}
+	if (!err && a->list.count < count) { /* else it is so already */
 		err = list_write(a, why);
-	if (!err)
-		tell_frontend(n, a, "host removed from the volume's access list", nqn);
+		if (!err)
+			tell_frontend(n, a, "host removed from the volume's access list", nqn);
+	}
 	access_leave(a, err);
 	return err;
 }
@@ -195,7 +238,7 @@ static int disallow_all(struct node *n, const char *ref, struct node_why *why)
 	if (err == OXE_CORRUPT)
 		why_hint(why, "the metadata page that stores it is damaged: take a snapshot and clone it");
 	if (!err)
-		tell_frontend(n, a, "the volume's access list was removed: any host can connect", "");
+		tell_frontend(n, a, "the volume's access list was removed", "");
 	access_leave(a, err);
 	return err;
 }
@@ -203,7 +246,7 @@ static int disallow_all(struct node *n, const char *ref, struct node_why *why)
 int node_volume_disallow_all(struct node *n, const char *ref, bool to_anyone, struct node_why *why)
 {
 	if (!to_anyone) {
-		why_set(why, OXE_BUSY, "without an access list, any host can connect");
+		why_set(why, OXE_BUSY, "without an access list, %s", who_connects_without_list(n));
 		why_hint(why, "confirm with --yes");
 		return OXE_BUSY;
 	}

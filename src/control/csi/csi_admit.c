@@ -46,7 +46,7 @@ static const char *node_of(struct csi_call *c, const struct js *host)
 		       : NULL;
 }
 
-/* Under --nvme-listed-hosts the list that is left empty admits nobody. */
+/* Where hosts must be listed, the list that is left empty admits nobody. */
 static void host_remove(struct csi_call *c, const char *volume_id, const struct js *host)
 {
 	csi_ask_or(c, "DELETE",

@@ -1,7 +1,10 @@
 /* nvme_nqn.c: see nvme_nqn.h. */
 #include "data/nvme/nvme_nqn.h"
 
+#include "base/crc32c.h"
 #include "base/err.h"
+
+#include <stdio.h>
 
 bool nvme_nqn_is_valid(const char field[NVME_NQN_FIELD])
 {
@@ -99,6 +102,29 @@ int nvme_nqn_to_copy(const char *name, struct uuid *pool_id, struct uuid *volume
 	if (!err)
 		err = uuid_parse(name + prefix_bytes + UUID_TEXT_LEN + 1, volume_id);
 	return err ? OXE_NOENT : 0;
+}
+
+int nvme_nqn_of_attachment(const struct uuid *node_id, const struct uuid *id, const char *hostnqn,
+			   char field[NVME_NQN_FIELD])
+{
+	char node[UUID_TEXT_LEN + 1];
+	memset(field, 0, NVME_NQN_FIELD);
+	int length = snprintf(field, NVME_NQN_FIELD, NVME_NQN_ATTACH_PREFIX "%s:%08x:%s",
+			      uuid_format(node_id, node), crc32c(0, id->b, sizeof(id->b)), hostnqn);
+	return length > (int)NVME_NQN_MAX ? OXE_TOOBIG : 0;
+}
+
+const char *nvme_nqn_to_attachment(const char *name, struct uuid *node_id)
+{
+	const size_t node_at = strlen(NVME_NQN_ATTACH_PREFIX), tag_at = node_at + UUID_TEXT_LEN + 1,
+		     host_at = tag_at + 8 + 1;
+	char node[UUID_TEXT_LEN + 1] = "";
+	struct uuid id;
+	if (strncmp(name, NVME_NQN_ATTACH_PREFIX, node_at) != 0 || strlen(name) <= host_at ||
+	    name[tag_at - 1] != ':' || name[host_at - 1] != ':')
+		return NULL;
+	memcpy(node, name + node_at, UUID_TEXT_LEN);
+	return uuid_parse(node, node_id ? node_id : &id) == 0 ? name + host_at : NULL;
 }
 
 enum log_level nvme_nqn_log_level(const char *name)

@@ -15,6 +15,8 @@
 #define NVME_NQN_COPY_PREFIX	 "nqn.2026-11.dev.oxbow:copy:"
 #define NVME_NQN_NODE_PREFIX	 "nqn.2026-11.dev.oxbow:node:"
 #define NVME_NQN_FORWARD_PREFIX	 "nqn.2026-11.dev.oxbow:forward:"
+#define NVME_NQN_ATTACH_PREFIX	 "nqn.2026-11.dev.oxbow:attach:"
+#define NVME_NQN_CSI_PREFIX	 "nqn.2026-11.dev.oxbow:csi:" /* hosts of the CSI driver */
 #define NVME_NQN_HOST_PREFIX	 "nqn.2014-08.org.nvmexpress:uuid:"
 
 /* A field from outside: true if it is terminated, not empty, at most NVME_NQN_MAX bytes, printable, and begins as an NQN. */
@@ -37,6 +39,12 @@ OX_CHECKED int nvme_nqn_to_node(const char *name, struct uuid *node_id);
 /* The same of a volume, for clients that another node forwards. */
 char *nvme_nqn_of_forward(const struct uuid *volume_id, char field[NVME_NQN_FIELD]);
 OX_CHECKED int nvme_nqn_to_forward(const char *name, struct uuid *volume_id);
+/* The entry on a volume's access list that 'oxbow attach' makes for a node's host: PREFIX NODE ":" TAG ":" HOSTNQN. The tag stands for the
+ * volume or snapshot, so that each attachment has its own entry. OXE_TOOBIG. */
+OX_CHECKED int nvme_nqn_of_attachment(const struct uuid *node_id, const struct uuid *id, const char *hostnqn,
+				      char field[NVME_NQN_FIELD]);
+/* The host that it admits, inside `name`; NULL: it is no such entry. `node_id` may be NULL. */
+const char *nvme_nqn_to_attachment(const char *name, struct uuid *node_id);
 /* Nodes connect to each other for every question, also for each metrics scrape, so those connections are logged only for debugging. */
 enum log_level nvme_nqn_log_level(const char *name);
 

@@ -317,6 +317,14 @@ static int take_down(struct attach *a, struct attach_record *r, bool force)
 				  "the device of %s was removed, but its lease was not released: %s",
 				  r->volume, because);
 	}
+	if (!err && a->listing && (err = a->listing->take_back(a, r)) != 0) {
+		char because[sizeof(a->why)];
+		memcpy(because, a->why, sizeof(because));
+		return attach_why(
+			a, err, detach_hint("run", r, "' again, or 'oxbow attachment reap'"),
+			"the device of %s was removed, but this host is still on its access list: %s",
+			r->volume, because);
+	}
 	return err ? err : state_remove(a, &r->id);
 }
 

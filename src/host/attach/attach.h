@@ -56,6 +56,15 @@ struct attach_leases {
 	bool (*is_revoked)(struct attach *a, const struct attach_record *r);
 };
 
+/* The daemon's side of a volume's list of allowed hosts, for attachments by NVMe. */
+struct attach_listing {
+	/* Has this host put on the list, where it must and may be. `lacks_path`: a connection is about to be made. An error does not keep that
+	 * from being tried, and explains a refusal. */
+	int (*ensure)(struct attach *a, const struct attach_record *r, bool lacks_path);
+	/* Removes what `ensure` has added for this attachment, and nothing else. */
+	int (*take_back)(struct attach *a, const struct attach_record *r);
+};
+
 /* Where nodes answer for a volume over NVMe: HOST:PORT, with a blank between them. */
 struct attach_paths {
 	char now[ATTACH_PATHS_SIZE];
@@ -71,19 +80,23 @@ struct attach {
 	const char *state_dir, *links_dir;
 	const char *boot_id; /* of this machine since it was switched on; "": not known */
 	bool until_reboot; /* attach_make: attachments end with it, unless somebody else wants them to stay */
-	const char *host_nqn;		    /* attach_make: of a new attachment; NULL: the host's own */
-	const char *sys, *dev, *etc;	    /* "/sys", "/dev", "/etc", but for tests */
-	const struct attach_way *ublk;	    /* NULL: cannot be done here */
-	const struct attach_leases *leases; /* needed for records that have a lease */
+	const char *host_nqn;		      /* attach_make: of a new attachment; NULL: the host's own */
+	const char *sys, *dev, *etc;	      /* "/sys", "/dev", "/etc", but for tests */
+	const struct attach_way *ublk;	      /* NULL: cannot be done here */
+	const struct attach_leases *leases;   /* needed for records that have a lease */
+	const struct attach_listing *listing; /* NULL: lists are left alone */
 	/* False: nobody can say more than the record does. NULL: the same. */
 	bool (*paths)(struct attach *a, const struct attach_record *r, struct attach_paths *out);
 	/* A sentence that a person should read though nothing failed. Whoever needs more has this struct in one of its own. */
 	void (*note)(struct attach *a, const char *text);
-	char why[600], hint[300];
+	char why[600], hint[600];
 };
 
 /* OXE_UNSUPPORTED: this kernel has no NVMe/TCP host; a->why says what is missing. May load the module. */
 OX_CHECKED int attach_nvme_probe(struct attach *a);
+/* Sets a->hint to the 'oxbow volume allow' command for this attachment, between two texts. `after` closes the quote. */
+void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before,
+		       const char *after);
 /* OXE_UNSUPPORTED: no FUSE, loop devices or nbdfuse. */
 OX_CHECKED int attach_nbd_probe(struct attach *a);
 

@@ -309,6 +309,13 @@ static int secret_read(struct attach *a, const char *file, char secret[SECRET_SI
 		       : attach_why(a, OXE_INVAL, "'oxbow volume allow' creates one", "%s", message);
 }
 
+void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before, const char *after)
+{
+	const char *volume = r->volume + (*r->volume == '/');
+	snprintf(a->hint, sizeof(a->hint), "%s 'oxbow volume allow %.*s %s%s", before,
+		 (int)strcspn(volume, "@"), volume, r->host_nqn, after);
+}
+
 static int refused(struct attach *a, const struct attach_record *r, const char *host, const char *port,
 		   int os_errno)
 {
@@ -327,9 +334,13 @@ static int refused(struct attach *a, const struct attach_record *r, const char *
 		hint = "the kernel does not support one of the options (too old, or built without "
 		       "authentication), the volume is not served there, or this host is not allowed; see "
 		       "'dmesg'";
-	return attach_why(a, os_errno == ECONNREFUSED ? OXE_CLOSED : err_from_errno(os_errno), hint,
-			  "the kernel could not connect to %s at %s:%s: %s", r->volume, host, port,
-			  strerror(os_errno));
+	int err = attach_why(a, os_errno == ECONNREFUSED ? OXE_CLOSED : err_from_errno(os_errno), hint,
+			     "the kernel could not connect to %s at %s:%s: %s", r->volume, host, port,
+			     strerror(os_errno));
+	if (os_errno == EIO) /* all that the kernel says of a refusal by the target */
+		attach_allow_hint(a, r, "see 'dmesg'; if it says that this host is not allowed, run",
+				  "' on a node");
+	return err;
 }
 
 /* The same, through TLS. */

@@ -9,6 +9,7 @@
  */
 #include "host/attach/attach_impl.h"
 
+#include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <sys/socket.h>
@@ -106,19 +107,36 @@ int paths_connect(struct attach *a, const struct attach_record *r, const struct 
 {
 	char at[ATTACH_NAME_SIZE], why[sizeof(a->why)] = "", hint[sizeof(a->hint)] = "";
 	unsigned count = f->controller_count;
-	int first_err = 0;
+	int first_err = 0, unlisted_err = 0;
+	bool lacks_path = false;
+	for (const char *list = r->at; paths_next(&list, at);) {
+		unsigned i = 0;
+		while (i < f->controller_count && strcmp(f->addresses[i], at) != 0)
+			i++;
+		lacks_path |= i == f->controller_count;
+	}
+	if (a->listing && (unlisted_err = a->listing->ensure(a, r, lacks_path)) != 0) {
+		memcpy(why, a->why, sizeof(why));
+		memcpy(hint, a->hint, sizeof(hint));
+	}
+
 	for (const char *list = r->at; paths_next(&list, at);) {
 		int err = count ? path_ensure_soon(a, r, f, at) : path_ensure(a, r, f, at);
 		count += !err;
 		if (!err || first_err)
 			continue;
-		first_err = err;
+		const bool is_refusal = err == err_from_errno(EIO);
+		first_err = unlisted_err && is_refusal ? unlisted_err : err;
+		if (unlisted_err && is_refusal)
+			continue;
 		memcpy(why, a->why, sizeof(why));
 		memcpy(hint, a->hint, sizeof(hint));
 	}
 	if (count && first_err)
-		attach_note(a, "%s; other paths are connected, and 'oxbow attachment reap' retries this one",
-			    why);
+		attach_note(a,
+			    "%s; other paths are connected, and 'oxbow attachment reap' retries this one%s%s",
+			    why, first_err == unlisted_err && *hint ? "; " : "",
+			    first_err == unlisted_err ? hint : "");
 	if (count)
 		return 0;
 	memcpy(a->why, why, sizeof(why));

@@ -30,7 +30,7 @@ int attach_why(struct attach *a, int err, const char *hint, const char *format, 
 
 void attach_note(struct attach *a, const char *format, ...)
 {
-	char text[400];
+	char text[sizeof(a->why) + sizeof(a->hint)];
 	va_list args;
 	va_start(args, format);
 	vsnprintf(text, sizeof(text), format, args);

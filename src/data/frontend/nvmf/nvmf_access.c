@@ -70,6 +70,26 @@ const struct nvmf_access_host *nvmf_access_find(const struct nvmf_access *a, con
 	return i < a->count ? &a->hosts[i] : NULL;
 }
 
+bool nvmf_access_is_attached(const struct nvmf_access *a, const char *nqn)
+{
+	struct uuid token;
+	const size_t length = lease_token_split(nqn, &token);
+	for (uint32_t i = 0; i < a->count; i++) {
+		const char *host = nvme_nqn_to_attachment(a->hosts[i].nqn, NULL);
+		if (host && strlen(host) == length && memcmp(host, nqn, length) == 0)
+			return true;
+	}
+	return false;
+}
+
+uint32_t nvmf_access_listed_count(const struct nvmf_access *a)
+{
+	uint32_t count = 0;
+	for (uint32_t i = 0; i < a->count; i++)
+		count += !nvme_nqn_to_attachment(a->hosts[i].nqn, NULL);
+	return count;
+}
+
 /* The uuid of a name that has one, written as we would write it. */
 static bool short_name(const char *nqn, struct uuid *id)
 {

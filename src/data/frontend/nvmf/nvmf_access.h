@@ -3,6 +3,8 @@
  * the one the volume proves to it (or none), and the key it has to come through TLS with (or none). Kept in the volume's note POOL_NOTE_ACCESS (nvmf_access_format.h).
  *
  *   an empty list     anybody who reaches the listener may connect
+ *   attachments       entries that 'oxbow attach' made (nvme_nqn_of_attachment). One admits its host by name, unless that has an entry of its
+ *                     own, and changes nothing for others: a list that has only these counts as empty
  *   who owns memory   lists are plain values; wipe one that held secrets (nvmf_access_wipe)
  *   errors            0 or OXE_; a note that cannot be read is never taken for an empty list
  *
@@ -36,6 +38,10 @@ OX_CHECKED int nvmf_access_host_make(const char *nqn, const struct nvmf_access_t
 
 /* A lease token at the end of the name (base/lease_token.h) does not make it another host. */
 const struct nvmf_access_host *nvmf_access_find(const struct nvmf_access *a, const char *nqn);
+/* Is there an attachment's entry for this host? The same about a lease token. */
+bool nvmf_access_is_attached(const struct nvmf_access *a, const char *nqn);
+/* How many entries are not those of attachments. */
+uint32_t nvmf_access_listed_count(const struct nvmf_access *a);
 /* Add, or replace the one with this NQN. OXE_RANGE: 32 are there, or the note would have no room. */
 OX_CHECKED int nvmf_access_put(struct nvmf_access *a, const struct nvmf_access_host *host, bool *is_new);
 /* OXE_NOENT. */

@@ -60,7 +60,8 @@ static struct admission admission_of(const struct nvmf_controller *ctrl, const s
 	else if (server->options.authenticated_only)
 		a.is_admitted = a.must_prove || a.by_tls;
 	else
-		a.is_admitted = host || (access->count == 0 && !must_be_listed);
+		a.is_admitted = host || nvmf_access_is_attached(access, ctrl->hostnqn) ||
+				(!must_be_listed && nvmf_access_listed_count(access) == 0);
 	return a;
 }
 
