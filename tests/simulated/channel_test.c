@@ -461,6 +461,25 @@ TEST(no_session_begins_on_a_channel_that_proved_an_earlier_secret)
 	world_end();
 }
 
+static void write_and_keep(void)
+{
+	struct replica *r = w.volumes[1].remote;
+	fiber_sleep(NS_PER_S);
+	CHECK_OK(volume_write(&w.volumes[1], MiB));
+	CHECK_OK(r->ops->keep(r, POOL_NOTE_ACCESS, "a list", 6));
+	CHECK_EQ(w.volumes[1].losses, 0);
+}
+
+TEST(open_sessions_go_on_when_the_secret_is_replaced)
+{
+	world_start(1, SECRET, false);
+	run_on(w.here, open_three_and_write);
+	w.secret = OTHER_SECRET;
+	run_on(w.there, secret_set);
+	run_on(w.here, write_and_keep);
+	world_end();
+}
+
 /* ---- frames written by hand ---- */
 
 static void raw_connect(struct link lanes[CHANNEL_LANES])

@@ -12,6 +12,9 @@ test('nvme_secret', executable('nvme_secret_test', 'nvme_secret_test.c',
 test('nvme_auth_crypto', executable('nvme_auth_crypto_test', 'nvme_auth_crypto_test.c',
   dependencies: [nvme_dep, gnutls_dep, test_dep]), suite: 'unit', timeout: 60)
 
+test('nvme_wrap', executable('nvme_wrap_test', 'nvme_wrap_test.c',
+  dependencies: [nvme_dep, test_dep]), suite: 'unit', timeout: 60)
+
 test('nvme_psk', executable('nvme_psk_test', 'nvme_psk_test.c',
   dependencies: [nvme_dep, test_dep]), suite: 'unit', timeout: 60)
 

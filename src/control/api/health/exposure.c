@@ -60,7 +60,10 @@ struct js *exposures_of(const struct survey *s, const struct uuid *id)
 	bool is_reachable = false;
 	for (uint32_t i = 0; f && i < f->address_count; i++)
 		is_reachable |= is_beyond_loopback(f->addresses[i]);
-	if (is_reachable && f->release < RELEASE_0_3)
+	/* It does not say whether it uses TLS, but it must if this node requires that. */
+	struct nvmf_stats nvme = {0};
+	node_nvme_stats(n, &nvme);
+	if (is_reachable && f->release < RELEASE_0_3 && (nvme.takes_clear_replication || !node_cluster_tls(n)))
 		js_push_text(names, "older-release");
 	return names;
 }

@@ -152,6 +152,39 @@ WITH_OPTIONS(where_hosts_must_be_listed_a_name_is_enough_and_an_empty_list_admit
 	expect_connect(HOST_NQN, 0);
 }
 
+WITH_TARGET(listing_beyond_loopback_leaves_the_loopback_listener_as_it_was)
+{
+	static const char public[] = "tcp:10.0.0.1:4420";
+	struct host mine = host_begin(ADDRESS, target.nqn, 0);
+	struct nvmf_stats stats;
+	CHECK_OK(nvmf_server_listen(target.server, public, NULL));
+	for (int is_on = 1; is_on >= 0; is_on--) {
+		nvmf_server_listed_beyond_loopback(target.server, is_on);
+		nvmf_server_access_changed(target.server, &frame.volume);
+		nvmf_server_stats(target.server, &stats);
+		CHECK(stats.requires_listing == is_on && stats.is_open_on_loopback == is_on && stats.is_open_beyond_loopback != is_on);
+		expect_connect(OTHER, 0);
+
+		struct host h = host_open(public, 0, 0);
+		h.hostnqn = OTHER;
+		CHECK_EQ(host_connect(&h, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, target.nqn, 32), is_on ? REFUSED : 0);
+		host_close(&h);
+	}
+	CHECK_EQ(host_property_set(&mine, NVME_PROPERTY_CC, NVME_CC_EN), 0);
+	host_close(&mine);
+}
+
+WITH_OPTIONS(the_entry_of_an_attachment_admits_exactly_its_host, .listed_only = true)
+{
+	char entry[NVME_NQN_FIELD];
+	CHECK_OK(nvme_nqn_of_attachment(&frame.volume, &frame.volume, OTHER, entry));
+	allow_only(entry);
+	expect_connect(OTHER, 0);
+	expect_connect(HOST_NQN, REFUSED);
+	expect_connect(OTHER "x", REFUSED);
+	expect_connect("nqn.2026-11.test:another-hos", REFUSED);
+}
+
 WITH_OPTIONS(where_all_must_prove_themselves_an_empty_list_lets_nobody_in, .authenticated_only = true)
 {
 	expect_connect(HOST_NQN, REFUSED);

@@ -1,0 +1,226 @@
+#!/usr/bin/python3
+"""What crosses the network between nodes, and what `oxbow status` says that they leave open.
+
+    tests/cluster/closed_test.py [NAME ...]
+
+Runs in a network namespace of its own, whose packets it captures, so it needs root. The test with 0.2.0 needs $OXBOW_0_2_0_BIN.
+"""
+import base64
+import os
+import pathlib
+import re
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import uuid
+import zlib
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import encryption  # noqa: E402
+import harness  # noqa: E402
+from cluster import forward_test, manager_test, mirror_test  # noqa: E402
+from cluster.cluster_test import Node, cluster, wait_healthy, wait_known  # noqa: E402
+from frontends import nvme_wire  # noqa: E402
+from harness import MIB, expect, new_id, wait_until  # noqa: E402
+
+HOST = "nqn.2026-11.test:listed-host"
+POOLS = (128 * MIB,) * 3
+OLD_BIN = os.environ.get("OXBOW_0_2_0_BIN")
+ETH_P_ALL, SOL_PACKET, PACKET_STATISTICS, SO_RCVBUFFORCE = 3, 263, 6, 33
+
+
+class Capture:
+    """Every packet of this namespace."""
+
+    def __init__(self):
+        self.tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
+        self.tap.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 256 * MIB)
+        self.tap.bind(("lo", 0))
+        self.last, self.packets = os.urandom(16), bytearray()
+        self.reader = threading.Thread(target=self.read, daemon=True)
+        self.reader.start()
+
+    def read(self):
+        while self.last not in (packet := self.tap.recv(MIB)):
+            self.packets += packet
+
+    def end(self):
+        with self.tap, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+            sender.sendto(self.last, ("127.0.0.1", 9))
+            self.reader.join(60)
+            dropped = struct.unpack("II", self.tap.getsockopt(SOL_PACKET, PACKET_STATISTICS, 8))[1]
+        expect(not self.reader.is_alive() and not dropped, f"the capture lost packets: {dropped}")
+        return bytes(self.packets)
+
+
+def node_with(options_of):
+    """On 10.0.9.x, which is not loopback to a daemon."""
+    def make(directory, index):
+        for name, text in (("secret", harness.SECRET), ("master", bytes(range(32)).hex())):
+            pathlib.Path(directory, name).touch(0o600)
+            pathlib.Path(directory, name).write_text(text + "\n", encoding="ascii")
+        host = f"10.0.9.{index + 1}"
+        return Node(directory, index, f"{host}:{harness.free_port(host)}",
+                    ("--cluster-secret-file", f"{directory}/secret", "--master-key-file", f"{directory}/master", *options_of(index)))
+    return make
+
+
+def as_text(kind, key):
+    return f"{kind}:{base64.b64encode(key + zlib.crc32(key).to_bytes(4, 'little')).decode()}:"
+
+
+def allow(node, volume="db"):
+    """Returns the keys."""
+    keys = {name: os.urandom(32) for name in ("secret", "controller_secret", "tls_key")}
+    node.api.call("PUT", f"/v1/volumes/{volume}/hosts/{HOST}-with-keys",
+                  {name: as_text("NVMeTLSkey-1:01" if name == "tls_key" else "DHHC-1:00", key) for name, key in keys.items()})
+    return keys
+
+
+def wait_stored(node, key):
+    """As it is, where every release and every later cluster secret can read it."""
+    wait_until(lambda: key in pathlib.Path(node.pool_path()).read_bytes(), f"the access list in the pool of {node.name}", every_s=0.1)
+
+
+def admits(node, hostnqn):
+    host, port = node.address.split(":")
+    with nvme_wire.Queue((host, int(port))) as queue:
+        return queue.connect(node.api.volume("db")["nqn"], hostnqn=hostnqn).status == 0
+
+
+def security_lines(node):
+    done = subprocess.run([harness.OXBOW, "-s", node.socket, "status", "--check"], capture_output=True, text=True, check=False)
+    expect(done.returncode == 0, f"status --check: {done.returncode}\n{done.stdout}{done.stderr}")
+    return [line for line in done.stdout.splitlines() if line.startswith("security: ")]
+
+
+def exposures(node):
+    return {one["name"]: one["exposures"] for one in node.oxbow("status")["health"]["nodes"]}
+
+
+def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
+    with cluster(node_with(lambda _: ("--nvme-listed-hosts",)), POOLS) as (directory, (first, second, third)):
+        wait_until(lambda: manager_test.all_are_alive((first, second, third)), "the heartbeats")
+        capture = Capture()
+        first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1"})
+        wait_known(second)
+        wait_known(third)
+        secrets = allow(second)
+        wait_stored(second, secrets["secret"])
+
+        token = third.api.call("POST", "/v1/volumes/db/lease", {"claim": new_id()})["token"]
+        secrets |= {"a lease token": token.encode(), "a lease token's bytes": uuid.UUID(token).bytes}
+        stored = b"".join(file.read_bytes() for file in pathlib.Path(directory).glob("metastore.db*"))
+        for index, key in enumerate(set(re.findall(rb'"ask_key": ?"([0-9a-f-]{36})"', stored))):
+            secrets |= {f"a node's key {index}": key, f"the bytes of a node's key {index}": uuid.UUID(key.decode()).bytes}
+        expect("a node's key 2" in secrets, "the nodes' keys were not found in the metastore")
+        plain = os.urandom(32)
+        client = forward_test.connect(third, f"db:lease:{token}")
+        client.pwrite(plain * 128, 0)
+        client.shutdown()
+
+        secrets["an image for an encrypted volume"] = os.urandom(32)
+        image, back = pathlib.Path(directory, "image"), pathlib.Path(directory, "back")
+        image.write_bytes(secrets["an image for an encrypted volume"] * (MIB // 32))
+        third.oxbow("volume", "import", str(image), "vault", "--encrypt", "--pools", "p0,p1")
+        wait_known(second, "vault")
+        other = third if mirror_test.serves(second, "vault") else second
+        other.oxbow("volume", "export", "vault", str(back))
+        expect(back.read_bytes() == image.read_bytes() == encryption.read(other, "vault"), "the image came back changed")
+
+        first.oxbow("replica", "add", "db", "p2")
+        wait_stored(third, secrets["secret"])
+        wait_healthy(first)
+        third.api.snapshot_create("db", "s")
+        third.api.clone("db@s", "clone")
+        first.kill()
+        wait_until(lambda: mirror_test.serves(second, "db") or mirror_test.serves(third, "db"), "a fail-over", 60, every_s=0.05)
+        secrets |= {f"the next {name}": key for name, key in allow(third).items()}
+        for node in (second, third):
+            wait_stored(node, secrets["the next secret"])
+
+        packets = capture.end()
+        expect(plain * 2 in packets, "the data of a plain volume is not in clear: it pays for TLS, or the capture is blind")
+        seen = [name for name, key in secrets.items() if key in packets or base64.b64encode(key[:30]) in packets]
+        expect(not seen, f"in clear between the nodes: {seen}")
+
+
+def status_names_what_each_node_leaves_open_and_does_not_fail():
+    options = (("--nvme-insecure", "--nbd", "tcp:10.0.9.1:10809", "--nbd-insecure", "--api", "tcp:0.0.0.0:7443", "--api-insecure"),
+               ("--nvme-insecure", "--cluster-tls", "on", "--nbd", "tcp:127.0.0.1:10809", "--api", "tcp:127.0.0.1:7444"),
+               ("--nvme-listed-hosts", "--cluster-tls", "required"))
+    with cluster(node_with(options.__getitem__), POOLS) as (_, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+        for node in nodes[1:]:
+            found = exposures(node)
+            expect(found == {"n0": ["replication-in-clear", "any-nvme-host", "nbd-without-tls", "api-without-tls"],
+                             "n1": ["clear-replication-accepted", "any-nvme-host"], "n2": []}, f"{found}")
+        lines = security_lines(nodes[2])
+        expect(lines == ["security: replication is not encrypted on n0; use --cluster-tls on, then required",
+                         "security: unencrypted replication is accepted on n1; use --cluster-tls required",
+                         "security: volumes without an access list admit any host on n0, n1; use --nvme-listed-hosts",
+                         "security: NBD is served without TLS on n0; use --tls required",
+                         "security: the API is served without TLS on n0; use --api-cert and --api-key"], f"{lines}")
+
+
+def a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so():
+    for address, wanted in (("127.0.0.1", []), ("[::1]", []), ("10.0.9.1", ["no-cluster-secret", "any-nvme-host"])):
+        with harness.scratch_dir() as directory, harness.running_daemon(
+                directory, "--node", "n", "--nvme", f"tcp:{address}:4420", "--nvme-insecure", "--nbd", "tcp:[::1]:10809",
+                "--api", "tcp:[::1]:7443", "--init-pool", f"{directory}/pool,{POOLS[0]}") as daemon:
+            found = wait_until(lambda: exposures(daemon), "the node's record")
+            expect(found == {"n": wanted} and len(security_lines(daemon)) == len(wanted), f"{address}: {found}")
+
+
+def with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade():
+    if not OLD_BIN:
+        return "no $OXBOW_0_2_0_BIN"
+
+    def make(directory, index):
+        node = node_with(lambda _: ("--nvme-listed-hosts", "--fail-over", "600"))(directory, index)
+        node.program = f"{OLD_BIN}/oxbowd" if index == 2 else node.program
+        return node
+
+    with cluster(make, POOLS) as (_, (first, second, old)):
+        first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1,p2"})
+        wait_healthy(first)
+        wait_known(old)
+        first.api.call("PUT", f"/v1/volumes/db/hosts/{HOST}", {})
+        expect(exposures(first)["n2"] == ["older-release"] and "an older release" in security_lines(first)[-1], f"{exposures(first)}")
+        entry = f"nqn.2026-11.dev.oxbow:attach:{first.api.call('GET', '/v1/host/paths')['node_id']}:00000000:{HOST}-attached"
+        expect("node n2 runs 0.3.0" in first.oxbow("volume", "allow", "db", entry, check=False).stderr, "0.2.0 got an attachment's entry")
+        wait_stored(old, allow(first)["secret"])
+
+        forward_test.move(old)
+        capture = Capture()
+        first.api.snapshot_create("db", "asked-through-tls")
+        expect(b"/snapshots" not in capture.end(), "a call to 0.2.0 crossed in clear")
+        wait_stored(second, allow(old)["secret"])
+
+        second.stop()
+        second.program = old.program
+        second.start()
+        wait_healthy(old)
+        forward_test.move(second)
+        expect(admits(second, HOST) and not admits(second, HOST + "-not"), "the list does not hold after a downgrade")
+    return None
+
+
+TESTS = [
+    without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear,
+    status_names_what_each_node_leaves_open_and_does_not_fail,
+    a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so,
+    with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade,
+]
+
+if __name__ == "__main__":
+    if os.geteuid() != 0:
+        harness.skip("a network namespace needs root")
+    if not os.environ.get("OXBOW_HAS_OWN_NETWORK"):
+        os.execvpe("unshare", ["unshare", "--net", sys.executable, *sys.argv], {**os.environ, "OXBOW_HAS_OWN_NETWORK": "1"})
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    subprocess.run(["ip", "address", "add", "10.0.9.1/24", "dev", "lo"], check=True)
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
