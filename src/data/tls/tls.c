@@ -17,6 +17,7 @@
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <stdatomic.h>
 
 #define IN_BYTES     (64 * KiB)	 /* several records of 16 KiB, with their frames */
 #define BATCH_BYTES  (256 * KiB) /* ciphertext that goes out at once */
@@ -88,17 +89,20 @@ static long control(BIO *bio, int what, long number, void *pointer)
 	return what == BIO_CTRL_FLUSH;
 }
 
-/* One for the life of the process. */
+/* One for the life of the process. Reactors may ask at once. */
 static const BIO_METHOD *buffers_method(void)
 {
-	static BIO_METHOD *method;
-	if (!method) {
-		method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "buffers");
-		BIO_meth_set_read(method, pull);
-		BIO_meth_set_write(method, push);
-		BIO_meth_set_ctrl(method, control);
-	}
-	return method;
+	static _Atomic(BIO_METHOD *) shared;
+	BIO_METHOD *method = shared, *none = NULL;
+	if (method)
+		return method;
+	method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "buffers");
+	BIO_meth_set_read(method, pull);
+	BIO_meth_set_write(method, push);
+	BIO_meth_set_ctrl(method, control);
+	if (!atomic_compare_exchange_strong(&shared, &none, method))
+		BIO_meth_free(method);
+	return shared;
 }
 
 /* ---- the socket's side ------------------------------------------------------------------------------------------------------ */
@@ -398,25 +402,35 @@ static SSL_CTX *context_make(const SSL_METHOD *method, int least_version)
 	return ctx;
 }
 
-/* A session of its own; the context goes with it. */
-static struct tls *key_session_new(const SSL_METHOD *method, struct rt_conn *conn)
+/* One for the life of the process, as making it costs more than a handshake. It holds no key. NULL: no memory. */
+static SSL_CTX *key_context(void)
 {
-	SSL_CTX *ctx = context_make(method, TLS1_3_VERSION);
-	struct tls *t = NULL;
+	static _Atomic(SSL_CTX *) shared;
+	SSL_CTX *ctx = shared, *none = NULL;
+	if (ctx)
+		return ctx;
+	ctx = context_make(TLS_method(), TLS1_3_VERSION);
 	if (ctx)
 		SSL_CTX_set_client_hello_cb(ctx, hello_came, NULL);
-	if (ctx && SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384") == 1)
-		t = session_new(ctx, conn);
+	if (!ctx || SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384") != 1 ||
+	    !atomic_compare_exchange_strong(&shared, &none, ctx))
+		SSL_CTX_free(ctx);
+	return shared;
+}
+
+static struct tls *key_session_new(struct rt_conn *conn)
+{
+	SSL_CTX *ctx = key_context();
+	struct tls *t = ctx ? session_new(ctx, conn) : NULL;
 	if (t)
 		t->psk = mem_zalloc(sizeof(*t->psk));
-	SSL_CTX_free(ctx);
 	return t;
 }
 
 int tls_accept_key(const struct tls_keys *keys, struct rt_conn *conn, const void *early, size_t early_bytes,
 		   struct tls **out, const char **because)
 {
-	struct tls *t = key_session_new(TLS_server_method(), conn);
+	struct tls *t = key_session_new(conn);
 	*because = "out of memory";
 	if (!t)
 		return OXE_NOMEM;
@@ -430,7 +444,7 @@ int tls_accept_key(const struct tls_keys *keys, struct rt_conn *conn, const void
 
 int tls_connect_key(const struct tls_psk *psk, struct rt_conn *conn, struct tls **out, const char **because)
 {
-	struct tls *t = key_session_new(TLS_client_method(), conn);
+	struct tls *t = key_session_new(conn);
 	*because = "out of memory";
 	if (!t)
 		return OXE_NOMEM;

@@ -212,8 +212,12 @@ static void negotiate(struct nvmf_auth *a, const void *message, size_t len_bytes
 		return refuse(a, NVME_AUTH_FAILED, "too many failed authentication attempts");
 	if (!take_secrets(a))
 		return refuse(a, NVME_AUTH_FAILED, "no secret is configured for this host");
-	explanation = nvmf_auth_choose(&offer, x->secret.len_bytes, server->options.auth_group, &x->hash,
-				       &x->group);
+	/* Nodes connect for every API call. Inside TLS by the same secret, Diffie-Hellman adds only cost. */
+	const struct nvmf_controller *ctrl = a->conn->controller;
+	const bool needs_no_group = ctrl->foreign && ctrl->is_tls && !server->options.auth_group;
+	explanation = nvmf_auth_choose(&offer, x->secret.len_bytes,
+				       needs_no_group ? 1 + NVME_AUTH_GROUP_NULL : server->options.auth_group,
+				       &x->hash, &x->group);
 	if (explanation)
 		return refuse(a, (uint8_t)explanation, "the host offered no acceptable hash or DH group");
 	x->sequence = (uint32_t)rt_random_u64(server->rt) | 1;

@@ -86,11 +86,11 @@ struct nvme_host_options {	   /* 0 means the default in brackets */
 	const char *secret;	   /* [none] DHHC-1:...: what it proves to a target that asks for that */
 	const char *
 		controller_secret; /* [none] what the target must prove, whether it asks for anything or not */
-	uint8_t least_group;	   /* [ffdhe2048] 1 + the least enum nvme_auth_group */
-	uint32_t namespace_id;	   /* [1] */
-	uint32_t queues;	   /* [1] fewer if the target allows fewer */
-	uint32_t queue_depth;	   /* [127] fewer if the target allows fewer */
-	uint32_t waiting_max;	   /* [4096] */
+	uint8_t least_group;   /* [ffdhe2048; with tls_by_secret, null] 1 + the least enum nvme_auth_group */
+	uint32_t namespace_id; /* [1] */
+	uint32_t queues;       /* [1] fewer if the target allows fewer */
+	uint32_t queue_depth;  /* [127] fewer if the target allows fewer */
+	uint32_t waiting_max;  /* [4096] */
 	bool header_digest, data_digest; /* asked for; used if the target agrees */
 	bool no_in_capsule;		 /* wait to be asked for every byte of data */
 	enum nvme_host_lost lost;

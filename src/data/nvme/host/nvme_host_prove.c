@@ -92,7 +92,10 @@ int nvme_host_prove(struct nvme_queue *q)
 	a->subnqn = h->subsystem_nqn;
 	a->secret = h->secret;
 	a->controller_secret = h->controller_secret;
-	a->least_group = h->options.least_group ? h->options.least_group - 1 : NVME_AUTH_FFDHE2048;
+	/* Inside TLS by the same secret, Diffie-Hellman adds only cost. */
+	a->least_group = h->options.least_group	    ? h->options.least_group - 1
+			 : h->options.tls_by_secret ? NVME_AUTH_GROUP_NULL
+						    : NVME_AUTH_FFDHE2048;
 	a->t_id = (uint16_t)rt_random_u64(h->rt);
 	a->host_sequence = (uint32_t)rt_random_u64(h->rt) | 1;
 	rt_random(h->rt, a->exponent, sizeof(a->exponent));
