@@ -1,6 +1,7 @@
 cli_sources = files(
   'backup_targets.c',
   'backups.c',
+  'cluster_managed.c',
   'cluster_rebalance.c',
   'cluster_settings.c',
   'command_line.c',

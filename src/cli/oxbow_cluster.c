@@ -1,6 +1,6 @@
 /*
  * oxbow_cluster.c: nodes that share an etcd: the first one makes the cluster, and its ticket brings the others. A ticket is a secret: it is read from a file or
- * standard input, never from the command line, and printed to who asks for it.
+ * standard input, never from the command line, and printed to who asks for it. cluster_managed.c has what differs if Oxbow manages the etcd.
  */
 #include "health_output.h"
 #include "oxbow_verbs.h"
@@ -11,6 +11,8 @@
 
 #include <stdio.h>
 #include <unistd.h>
+
+#define NEVER_EXPIRES "the join token for an etcd of your own cannot expire"
 
 /* The whole of a file, "-" being standard input; to be wiped and free()d. */
 static char *file_text(const char *path, const char *what)
@@ -41,6 +43,8 @@ static struct answer ticket_use(struct cli *cli, const char *ticket, bool is_new
 	struct js *body = js_object();
 	js_set_text(body, "ticket", ticket);
 	js_set_bool(body, "create", is_new);
+	if (cli->values[OPT_ADDRESS])
+		js_set_text(body, "address", cli->values[OPT_ADDRESS]);
 	return daemon_ask(cli, "PUT", mem_strdup("/v1/cluster"), body);
 }
 
@@ -62,6 +66,10 @@ int cluster_init(struct cli *cli)
 {
 	char name[] = "oxbow", id[UUID_TEXT_LEN + 1];
 	struct text urls = {0};
+	if (!cli->arg_count)
+		return cluster_init_managed(cli);
+	if (cli->values[OPT_EXPIRES])
+		fail(EXIT_USAGE, "leave the URLs out to let Oxbow manage etcd", NEVER_EXPIRES);
 	if (address_etcd_urls(cli->args[0], cli->values[OPT_CA] || cli->values[OPT_CERT], &urls) != 0)
 		fail(EXIT_USAGE, "", "%s", text_get(&urls));
 	struct ticket ticket = {.name = cli->values[OPT_CLUSTER_NAME]
@@ -94,10 +102,24 @@ int cluster_init(struct cli *cli)
 
 int cluster_join(struct cli *cli)
 {
-	char *ticket = secret_value(cli->arg_count ? cli->args[0] : "-", SECRET_JOIN_TOKEN);
+	const char *given = cli->arg_count ? cli->args[0] : "-", *cause;
+	/* Only a token that expires may stand in a command line. */
+	char *ticket = strstr(given, INVITATION_PREFIX) ? secret_text_find(SECRET_JOIN_TOKEN, given, strlen(given), &cause)
+							: secret_value(given, SECRET_JOIN_TOKEN);
+	if (!ticket)
+		fail(EXIT_FAILED, "", "cannot read the join token: %s", cause);
+	if (strncmp(ticket, INVITATION_PREFIX, strlen(INVITATION_PREFIX)) == 0) {
+		char *invitation = ticket;
+		ticket = invitation_redeem(invitation);
+		ticket_text_free(invitation);
+	}
 	struct answer a = ticket_use(cli, ticket, false);
 	ticket_text_free(ticket);
+	if (js_get(a.body, "managed"))
+		cluster_settle(cli, &a);
 	show_done(cli, &a, "this node joined cluster %s", js_path_text(a.body, "name"));
+	if (js_get(a.body, "managed") && !cli->json && !cli->quiet)
+		cluster_tolerance_print(a.body);
 	return answer_done(&a);
 }
 
@@ -112,7 +134,14 @@ int cluster_leave(struct cli *cli)
 
 int cluster_ticket(struct cli *cli)
 {
-	struct answer a = daemon_get(cli, "/v1/cluster/ticket", "", "");
+	struct answer a = daemon_get(cli, "/v1/cluster", "", "");
+	const bool is_managed = js_get(a.body, "managed") != NULL;
+	answer_free(&a);
+	if (is_managed)
+		return cluster_invite(cli);
+	a = daemon_get(cli, "/v1/cluster/ticket", "", "");
+	if (cli->values[OPT_EXPIRES])
+		fail(EXIT_USAGE, "", NEVER_EXPIRES);
 	ticket_print(cli, js_path_text(a.body, "ticket"));
 	return answer_done(&a);
 }
@@ -173,6 +202,32 @@ static void nodes_print(struct cli *cli, struct answer *check)
 	text_free(&reasons);
 }
 
+/* The daemon's client knows only the voters. */
+static void managed_members_print(struct cli *cli, struct answer *a)
+{
+	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},	{"NODE", "node", COLUMN_TEXT},
+						{"ROLE", "role", COLUMN_TEXT},		{"REACHABLE", "answers", COLUMN_YES},
+						{"LEADER", "is_leader", COLUMN_YES},	{"REASON", "message", COLUMN_TEXT}};
+	const struct js *voters = js_get(a->body, "members");
+	struct js *rows = js_copy(js_path(a->body, "managed.members"));
+	for (size_t i = 0; i < js_length(rows); i++) {
+		struct js *row = js_at(rows, i);
+		for (size_t k = 0; k < js_length(voters); k++) {
+			const struct js *voter = js_at(voters, k);
+			if (!js_equal(js_get(voter, "endpoint"), js_get(row, "endpoint")))
+				continue;
+			for (size_t c = 3; c < ARRAY_COUNT(columns); c++)
+				js_set_also(row, columns[c].path, js_get(voter, columns[c].path));
+		}
+	}
+	js_set(a->body, "members", rows);
+	list_sort(a->body, "members", "node", "endpoint");
+	show_list(cli, a, "members", columns, ARRAY_COUNT(columns));
+	cluster_tolerance_print(a->body);
+	if (js_true(js_path(a->body, "managed.is_rotating")))
+		printf("The secret is being replaced; waiting for %s.\n", js_path_text(a->body, "managed.rotation_waits_for"));
+}
+
 int cluster_status(struct cli *cli)
 {
 	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},
@@ -201,7 +256,9 @@ int cluster_status(struct cli *cli)
 	else if (!cli->json && !cli->quiet)
 		printf("cluster %s%s%s\n", *name ? name : "configured with --metastore", *name ? ", " : "",
 		       js_path_text(a.body, "id"));
-	if (cli->json || js_length(js_get(a.body, "members")))
+	if (!cli->json && !cli->quiet && js_get(a.body, "managed"))
+		managed_members_print(cli, &a);
+	else if (cli->json || js_length(js_get(a.body, "members")))
 		show_list(cli, &a, "members", columns, ARRAY_COUNT(columns));
 	const struct js *fault = js_get(a.body, "fault");
 	if (!cli->json && !cli->quiet && js_is_object(fault) &&

@@ -82,6 +82,19 @@ static void notices_print(struct cli *cli, const struct answer *stats)
 	answer_free(&answer);
 }
 
+/* What an etcd that Oxbow manages would not survive, or how to bring it back. */
+static void managed_etcd_print(struct cli *cli, const struct answer *stats)
+{
+	struct answer cluster;
+	client_call(cli->client, "GET", "/v1/cluster", NULL, CLIENT_RESEND, &cluster);
+	if (js_get(cluster.body, "managed") && js_true(js_get(stats->body, "metastore_is_away")))
+		printf("  hint: if most of etcd's voters are lost for good, run 'oxbow cluster recover'\n");
+	else if (js_path_u64(cluster.body, "managed.node_count") > 1 &&
+		 js_path_u64(cluster.body, "managed.voter_count") < 3)
+		cluster_tolerance_print(cluster.body);
+	answer_free(&cluster);
+}
+
 /* ---- problems ------------------------------------------------------------------------------------------------------------ */
 
 static void members_problems_print(const struct js *members)
@@ -305,6 +318,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	struct js *health = all[HEALTH].body;
 	summary_print(health, needs_attention);
 	daemon_print(ready, all);
+	managed_etcd_print(cli, &all[STATS]);
 	notices_print(cli, &all[STATS]);
 	certificates_problems(js_get(all[STATS].body, "certificates"), true);
 	if (all[HEALTH].status != 200)

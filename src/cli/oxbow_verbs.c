@@ -142,7 +142,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 		      "read; operate (also change volumes, snapshots and jobs); or admin (everything)"},
 	[OPT_DRY_RUN] = {"dry-run", NULL, "change nothing; show what would happen"},
 	[OPT_EXPIRES] = {"expires", "DAYS",
-			 "the token's lifetime, like 90 or 12h; by default it is valid until revoked"},
+			 "the token's lifetime, like 90 or 12h; by default a day for a join token, and else until it is revoked"},
 	[OPT_NONE] = {"none", NULL, "remove all limits"},
 	[OPT_ACCEPT_LOSS] = {"accept-loss", NULL,
 			     "perform the salvage; without this, only report what would be lost"},
@@ -206,6 +206,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_SORT] = {"sort", "KEY", "requests, bytes, latency or name [requests]"},
 	[OPT_HTTP] = {"http", NULL, "serve one HTTP request from standard input, for oxbow-metrics.socket"},
 	[OPT_CLUSTER_NAME] = {"name", "NAME", "the cluster's name [oxbow]"},
+	[OPT_ADDRESS] = {"address", "IP", "this node's address, for a machine that has several"},
 	[OPT_CA] = {"ca", "FILE",
 		    "the CA that signed the etcd members' certificates, PEM [the system's CAs]"},
 	[OPT_CERT] = {"cert", "FILE", "the client certificate that nodes present to etcd, PEM"},
@@ -361,13 +362,14 @@ const struct verb verbs[] = {
 	 "Refused while the node is online, is a volume's primary or holds a replica: run 'oxbow node drain' first. If the node returns, it registers again.", 0, 0, 1, 1,
 	 node_forget},
 
-	{"cluster", "init", "URL,URL,...", "create a cluster from this node and an empty etcd, and print its join token",
-	 "This node's replicated volumes are migrated to etcd while in use. The URLs are the etcd members: https://HOST:2379. The join token\n"
-"contains everything that another node needs, including keys: keep it secret. To replace the URLs or certificates,\n"
-"repeat this on one node, and join the others with the new token.",
-	 OPTIONS(OPT_CLUSTER_NAME, OPT_CA, OPT_CERT, OPT_KEY), 0, 1, 1, cluster_init},
-	{"cluster", "join", "[FILE]", "join a cluster, using its join token from a file or standard input",
-	 "Refused if this node has replicated volumes or backup targets of its own.", 0, 0, 0, 1, cluster_join},
+	{"cluster", "init", "[URL,URL,...]", "create a cluster from this node, and print how to join it",
+	 "Oxbow starts etcd, and manages its members, certificates and snapshots. This node's replicated volumes are migrated to etcd while in use.\n"
+"To use an empty etcd of your own, give its members' URLs: https://HOST:2379. That join token holds its keys, and does not expire. To replace\n"
+"those URLs or certificates, repeat this on one node, and join the others with the new token.",
+	 OPTIONS(OPT_CLUSTER_NAME, OPT_ADDRESS, OPT_EXPIRES, OPT_CA, OPT_CERT, OPT_KEY), 0, 0, 1, cluster_init},
+	{"cluster", "join", "[TOKEN|FILE]", "join a cluster, using its join token",
+	 "Without an argument, the token is read from standard input, which keeps it out of the shell's history. Refused if this node has replicated volumes or backup targets of its own.",
+	 OPTIONS(OPT_ADDRESS), 0, 0, 1, cluster_join},
 	{"cluster", "leave", "", "remove this node from its cluster", "Refused while this node is a volume's primary or holds a replica.", OPTIONS(OPT_YES), 0, 0, 0,
 	 cluster_leave},
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
@@ -379,7 +381,13 @@ const struct verb verbs[] = {
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points. This command goes on to 2 points, and also works after 'oxbow cluster set --rebalance off'. "
 	 "Replicas move one at a time, and each is rebuilt before the old one is removed.",
 	 OPTIONS(OPT_DRY_RUN, OPT_WAIT, OPT_CANCEL), 0, 0, 0, cluster_rebalance},
-	{"cluster", "ticket", "", "print the cluster's join token, which is a secret", NULL, 0, 0, 0, 0, cluster_ticket},
+	{"cluster", "ticket", "", "print a join token, which is a secret",
+	 "Also called join-token. If Oxbow manages etcd, each token is new, needs this node to be up, and is listed by 'oxbow token list'.", OPTIONS(OPT_EXPIRES), 0, 0, 0, cluster_ticket},
+	{"cluster", "rotate-secret", "", "replace the cluster's secret and CA, and revoke its join tokens",
+	 "For a cluster whose etcd Oxbow manages. Every node must be online. Volumes stay in use.", 0, 0, 0, 0, cluster_rotate_secret},
+	{"cluster", "recover", "", "bring etcd back after it has lost its majority",
+	 "For a cluster whose etcd Oxbow manages. This node becomes the only voter, from its own member's data or its latest snapshot. Other nodes follow by themselves. "
+	 "Refused while etcd has a majority, or another node that answers has later records.", OPTIONS(OPT_YES, OPT_ADDRESS), 0, 0, 0, cluster_recover},
 	{"cluster", "rebuild-meta", "", "rebuild a lost metastore from the replicas",
 	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing replicas return, or until 'oxbow volume salvage'.",
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},

@@ -180,6 +180,18 @@ int cluster_rebalance(struct cli *cli);
 int cluster_set(struct cli *cli);
 int cluster_ticket(struct cli *cli);
 
+/* ---- cluster_managed.c -------------------------------------------------------------------------------------------- */
+
+int cluster_init_managed(struct cli *cli);
+int cluster_invite(struct cli *cli); /* prints a new join token */
+/* The cluster's ticket, from the node that issued this join token; for ticket_text_free. */
+char *invitation_redeem(const char *text);
+/* Waits until etcd's members are as they should be, and replaces `joined` by the cluster as it is then. */
+void cluster_settle(struct cli *cli, struct answer *joined);
+void cluster_tolerance_print(const struct js *cluster);
+int cluster_recover(struct cli *cli);
+int cluster_rotate_secret(struct cli *cli);
+
 /* ---- oxbow_nvme.c ------------------------------------------------------------------------------------------------- */
 
 int volume_allow(struct cli *cli);

@@ -20,6 +20,7 @@ struct client {
 	void (*on_wait)(void *ctx);
 	void *on_wait_ctx;
 	long limit_ms;
+	char *pin, *token; /* in place of `proof`; NULL: none */
 };
 
 bool client_prove_with(const struct client_proof *with, char message[SECRET_MESSAGE_SIZE])
@@ -57,8 +58,18 @@ struct client *client_new(const char *where)
 	return c;
 }
 
+struct client *client_new_pinned(const char *url, const char *key_sha256, const char *own_token)
+{
+	struct client *c = client_new(url);
+	c->pin = mem_printf("sha256//%s", key_sha256);
+	c->token = mem_strdup(own_token);
+	return c;
+}
+
 void client_free(struct client *c)
 {
+	free(c->pin);
+	secret_text_free(c->token);
 	curl_easy_cleanup(c->curl);
 	free(c->where);
 	free(c);
@@ -110,9 +121,10 @@ static bool may_be_told(const struct client *c)
 static struct curl_slist *proof_add(const struct client *c, struct curl_slist *headers)
 {
 	char line[600];
-	if (!c->is_far || !token || !may_be_told(c))
+	const char *shown = c->token ? c->token : token;
+	if (!c->is_far || !shown || !may_be_told(c))
 		return headers;
-	snprintf(line, sizeof(line), "Authorization: Bearer %s", token);
+	snprintf(line, sizeof(line), "Authorization: Bearer %s", shown);
 	return curl_slist_append(headers, line);
 }
 
@@ -123,6 +135,13 @@ static void place_prepare(struct client *c)
 		return;
 	}
 	curl_easy_setopt(c->curl, CURLOPT_CONNECTTIMEOUT, 10L);
+	if (c->pin) {
+		if (curl_easy_setopt(c->curl, CURLOPT_PINNEDPUBLICKEY, c->pin) != CURLE_OK)
+			return; /* the certificate is then verified as usual, and fails */
+		curl_easy_setopt(c->curl, CURLOPT_SSL_VERIFYPEER, 0L);
+		curl_easy_setopt(c->curl, CURLOPT_SSL_VERIFYHOST, 0L);
+		return;
+	}
 	if (proof.ca_file)
 		curl_easy_setopt(c->curl, CURLOPT_CAINFO, proof.ca_file);
 	if (proof.certificate)

@@ -34,6 +34,8 @@ struct client_proof {
 bool client_prove_with(const struct client_proof *proof, char message[SECRET_MESSAGE_SIZE]);
 /* `where` is the path of a socket or of its directory, or an address (base/address.h); http:// is for this host alone. */
 struct client *client_new(const char *where);
+/* For a server at `url` that is known by the SHA-256 of its public key, in base64, and is shown `token`. */
+struct client *client_new_pinned(const char *url, const char *key_sha256, const char *token);
 void client_free(struct client *client);
 /* While a call waits for its answer `fn` is called now and then: several times a second at first, then about once. It may call
  * through another client. NULL: nothing is called. */

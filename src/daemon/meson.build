@@ -1,4 +1,13 @@
 daemon_sources = files(
+  'etcd/etcd_address.c',
+  'etcd/etcd_admin.c',
+  'etcd/etcd_host.c',
+  'etcd/etcd_pki.c',
+  'etcd/etcd_plan.c',
+  'etcd/etcd_state.c',
+  'etcd/managed.c',
+  'etcd/managed_commands.c',
+  'etcd/managed_members.c',
   'oxbowd_api.c',
   'oxbowd_certificates.c',
   'oxbowd_cgroup.c', 'oxbowd_check.c',
@@ -19,3 +28,8 @@ daemon_sources = files(
   'oxbowd_ublk.c',
   'oxbowd_zones.c',
 )
+
+test('etcd_plan', executable('etcd_plan_test', 'etcd/etcd_plan_test.c', 'etcd/etcd_plan.c', dependencies: test_dep), suite: 'unit')
+if fuzzing
+  executable('etcd_state_fuzz', 'etcd/etcd_state_fuzz.c', 'etcd/etcd_state.c', dependencies: js_dep, link_args: '-fsanitize=fuzzer')
+endif

@@ -17,6 +17,7 @@
  *     oxbowd_keys.c     where master keys come from
  *     oxbowd_kube.c     how the Kubernetes API server is reached
  *     oxbowd_cluster.c  the cluster that this node is one of: coming, going, who answers
+ *     etcd/             an etcd that Oxbow manages (etcd/managed.h)
  *     oxbowd_certificates.c  reloading TLS files; when certificates expire
  *     oxbowd_copies.c   copies in this node's pools, for engines of others
  *     oxbowd_check.c    --check: a pool examined without a daemon
@@ -63,6 +64,7 @@ struct daemon_options {
 	const char *node_name;	    /* NULL: the host's */
 	const char *cluster_secret; /* of copies behind NVMe; NULL: none */
 	enum cluster_tls cluster_tls;
+	bool cluster_tls_is_given;
 	uint64_t copy_timeout_ns, copy_grace_ns; /* 0: the usual */
 	const char *advertise;			 /* "tcp:IP:PORT"; NULL: the first --nvme address */
 	const char *zone;			 /* of this node; NULL: one of its own */
@@ -163,6 +165,11 @@ struct http_server;
 void api_start(const struct daemon_options *options, struct node *node, struct api *api,
 	       struct http_server *http);
 
+/* For a managed cluster: the API on this IP address too, with the node's certificate; and that certificate anew. These two suspend. */
+void api_cluster_listen(const char *address);
+void api_cluster_reload(void);
+bool api_cluster_is_listening(void);
+
 /* In a fiber: starts to serve the addresses, and holds back readiness until each stands. */
 void nbd_start(const struct daemon_options *options, struct node *node, struct engines *engines);
 /* For struct node_platform. */
@@ -178,6 +185,10 @@ int files_ublk_save(void *ctx, const char *text);
 /* The same for NVMe over TCP. */
 void nvmf_start(const struct daemon_options *options, struct node *node, struct engines *engines,
 		struct api *api);
+/* For a managed cluster, after nvmf_start: other machines reach the node at this IP address. Unless the options serve them already, only listed hosts
+ * are admitted there. These two do not suspend. */
+void nvmf_cluster_listen(const char *address);
+void nvmf_cluster_tls_require(bool is_required);
 void nvmf_stop(struct rt *rt);
 void nvmf_pool_evict(const char *pool_name);
 void nvmf_volume_evict(const struct uuid *volume_id);

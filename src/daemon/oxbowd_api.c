@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "control/api/http/http_server.h"
+#include "daemon/etcd/etcd_host.h"
 #include "daemon/oxbowd_limits.h"
 
 #include <stdio.h>
@@ -38,6 +39,7 @@ static const struct api_token_store store = {
 /* ---- addresses ------------------------------------------------------------------------------------------------------- */
 
 struct work {
+	enum http_service service;
 	const char *address, *bound;
 	int err;
 };
@@ -45,22 +47,27 @@ struct work {
 static void listen_work(void *arg)
 {
 	struct work *w = arg;
-	w->err = http_server_listen(server, w->address + strlen("tcp:"), &w->bound);
+	w->err = http_server_listen(server, w->service, w->address + strlen("tcp:"), &w->bound);
 }
 
 /* Looking up a name may take its time. */
-static int api_listen(const char *address, const char **bound)
+static int service_listen(enum http_service service, const char *address, const char **bound)
 {
-	struct work w = {.address = address};
+	struct work w = {.service = service, .address = address};
 	rt_offload(listen_work, &w);
 	*bound = w.bound;
 	if (w.err)
 		return w.err;
 	char url[200];
-	snprintf(url, sizeof(url), "http%s://%s/", tls.certificate ? "s" : "", w.bound + strlen("tcp:"));
+	snprintf(url, sizeof(url), "http%s://%s/", tls.certificate || service == HTTP_CLUSTER ? "s" : "", w.bound + strlen("tcp:"));
 	api_url_add(served_api, url);
 	LOG_INFO("api.listening", "listening for API requests", F_STR("address", w.bound));
 	return 0;
+}
+
+static int api_listen(const char *address, const char **bound)
+{
+	return service_listen(HTTP_CONFIGURED, address, bound);
 }
 
 static const struct address_kind kind = {
@@ -90,7 +97,7 @@ static void listeners_start(const struct daemon_options *o, struct node *node)
 static void reload_work(void *arg)
 {
 	const char *file;
-	*(int *)arg = http_server_tls_reload(server, &tls, &file);
+	*(int *)arg = http_server_tls_reload(server, HTTP_CONFIGURED, &tls, &file);
 }
 
 static int tls_reload(void)
@@ -100,17 +107,86 @@ static int tls_reload(void)
 	return err;
 }
 
+/* ---- in a managed cluster ------------------------------------------------------------------------------------------------- */
+
+static struct {
+	struct node *node;
+	char address[ETCD_ADDRESS_SIZE];
+	bool has_service, is_listening;
+} cluster;
+
+static int cluster_listen(const char *address, const char **bound)
+{
+	int err = service_listen(HTTP_CLUSTER, address, bound);
+	cluster.is_listening |= !err;
+	return err;
+}
+
+static void cluster_tls_work(void *arg)
+{
+	const char *file;
+	char *path = etcd_host_path("node.pem");
+	const struct http_tls_files files = {path, path};
+	int *err = arg;
+	*err = cluster.has_service ? http_server_tls_reload(server, HTTP_CLUSTER, &files, &file)
+				       : http_server_remote(server, HTTP_CLUSTER, &files, &file);
+	free(path);
+}
+
+static int cluster_tls_load(void)
+{
+	int err;
+	rt_offload(cluster_tls_work, &err);
+	if (err)
+		LOG_ERROR("api.tls_unusable", "the API cannot use this node's certificate from the cluster's CA", F_ERR(err));
+	return err;
+}
+
+void api_cluster_listen(const char *address)
+{
+	static struct address_kind cluster_kind;
+	char text[ETCD_URL_SIZE];
+	if (strcmp(cluster.address, address) == 0)
+		return;
+	snprintf(cluster.address, sizeof(cluster.address), "%s", address);
+	if (cluster_tls_load() != 0)
+		return;
+	cluster.has_service = true;
+	cluster.is_listening = false;
+	cluster_kind = kind;
+	cluster_kind.listen = cluster_listen;
+	struct address *a = mem_alloc(sizeof(*a)); /* listeners are never closed */
+	address_init(a, &cluster_kind, cluster.node, mem_strdup(etcd_url("tcp:", address, CLUSTER_API_PORT, text)),
+		     OPTION_LIST_MAX);
+	a->is_optional = true;
+	fiber_spawn(node_rt(cluster.node), "api-listener", listener_main, a);
+}
+
+void api_cluster_reload(void)
+{
+	if (cluster.has_service)
+		cluster_tls_load();
+}
+
+bool api_cluster_is_listening(void)
+{
+	return cluster.is_listening;
+}
+
+/* ---- start ---------------------------------------------------------------------------------------------------------------- */
+
 void api_start(const struct daemon_options *o, struct node *node, struct api *api, struct http_server *http)
 {
 	tls = (struct http_tls_files){o->api_certificate, o->api_key, o->api_client_ca};
 	const char *file;
 	server = http;
 	served_api = api;
+	cluster.node = node;
 	api_jobs_fit(api, limits_get()->memory_bytes);
 	(void)api_tokens_open(api, &store); /* it has said why */
 	if (!o->api_count)
 		return;
-	int err = http_server_remote(server, &tls, &file);
+	int err = http_server_remote(server, HTTP_CONFIGURED, &tls, &file);
 	if (!err) {
 		certificates_watch(&(struct certificate_files){"api", "api-ca", tls.certificate, tls.key,
 							       tls.client_ca, tls_reload});

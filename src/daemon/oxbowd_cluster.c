@@ -3,6 +3,7 @@
 
 #include "control/meta/meta_guard.h"
 #include "control/meta/meta_move.h"
+#include "daemon/etcd/managed.h"
 
 #include <stdio.h>
 
@@ -105,31 +106,39 @@ static bool leaves_a_running_etcd(const char *endpoints)
 	return responds && !is_kept;
 }
 
-/* Replaces the ticket in the file, if its etcd has this cluster's records. */
-static int ticket_replace(const struct ticket *next, bool is_new, char *words)
+int metastore_ticket_save(const struct ticket *ticket, char *words)
 {
 	struct meta *file;
 	struct meta_move move;
-	int err = etcd_check(next, false, words);
-	if (err == OXE_NOENT && is_new)
-		return refused(words, OXE_EXISTS, IN_ANOTHER);
+	int err = metastore_file_open(rt_current(), &file, words);
 	if (err)
 		return err;
-	if (leaves_a_running_etcd(next->endpoints))
-		return refused(
-			words, OXE_BUSY,
-			"the cluster's etcd still responds at its old endpoints, and the new ones may be a "
-			"copy of it: keep one old endpoint in the list, or stop the old etcd first");
-	err = metastore_file_open(rt_current(), &file, words);
-	if (err)
-		return err;
-	char *text = ticket_text(next);
+	char *text = ticket_text(ticket);
 	err = meta_move_look(file, &move);
 	if (!err)
 		err = meta_move_renew(file, &move, text);
 	ticket_text_free(text);
 	meta_move_free(&move);
 	metastore_file_close(file);
+	return err;
+}
+
+/* Replaces the ticket in the file, if its etcd has this cluster's records. */
+static int ticket_replace(const struct ticket *next, bool is_new, char *words)
+{
+	int err = etcd_check(next, false, words);
+	if (err == OXE_NOENT && is_new)
+		return refused(words, OXE_EXISTS, IN_ANOTHER);
+	if (err)
+		return err;
+	if (!next->state && leaves_a_running_etcd(next->endpoints))
+		return refused(
+			words, OXE_BUSY,
+			"the cluster's etcd still responds at its old endpoints, and the new ones may be a "
+			"copy of it: keep one old endpoint in the list, or stop the old etcd first");
+	err = metastore_ticket_save(next, words);
+	if (!err)
+		managed_ticket_take(next, true);
 	return err;
 }
 
@@ -152,7 +161,7 @@ static int cluster_renew(const char *text, bool is_new, bool *has_changed, char 
 		struct ticket next = given;
 		next.id = now->id;
 		next.name = now->name;
-		next.secret = now->secret;
+		next.secret = given.state ? given.secret : now->secret;
 		err = ticket_replace(&next, is_new, words);
 		*has_changed = !err;
 	}
@@ -173,8 +182,11 @@ static int cluster_leave(char *words)
 	if (metastore.options->metastore)
 		return refused(words, OXE_UNSUPPORTED,
 			       "other daemons on this machine share the --metastore file");
+	int err = managed_hand_over(words);
+	if (err)
+		return err;
 	fmutex_lock(&metastore.file_turn);
-	int err = metastore_file_open(rt_current(), &file, words);
+	err = metastore_file_open(rt_current(), &file, words);
 	if (err) {
 		fmutex_unlock(&metastore.file_turn);
 		return err;
@@ -188,6 +200,8 @@ static int cluster_leave(char *words)
 		ticket_free(&metastore.ticket);
 	fmutex_unlock(&metastore.file_turn);
 	nvmf_secret_changed();
+	if (!err)
+		managed_leave();
 	return err == OXE_NOENT ? 0 : err;
 }
 
@@ -219,7 +233,10 @@ static void cluster_confirm(void)
 
 static char *cluster_ticket(void)
 {
-	return metastore.ticket.name ? ticket_text(&metastore.ticket) : NULL;
+	struct ticket shared = metastore.ticket;
+	if (shared.state)
+		shared.cert = shared.key = shared.address = NULL;
+	return shared.name ? ticket_text(&shared) : NULL;
 }
 
 const struct node_cluster_platform cluster_platform = {.join = cluster_join,
@@ -228,4 +245,5 @@ const struct node_cluster_platform cluster_platform = {.join = cluster_join,
 						       .look = cluster_look,
 						       .confirm = cluster_confirm,
 						       .ticket = cluster_ticket,
-						       .secret = cluster_secret};
+						       .secret = cluster_secret,
+.managed = &managed_etcd};

@@ -11,6 +11,7 @@
 #include "control/meta/kubernetes/meta_kube.h"
 #include "control/meta/meta_guard.h"
 #include "control/meta/meta_move.h"
+#include "daemon/etcd/managed.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -128,6 +129,7 @@ static int move_follow(struct rt *rt, struct meta *file, const struct meta_move 
 			 "this node is in a cluster whose join token this version of Oxbow cannot read");
 		return err;
 	}
+	managed_ticket_take(&ticket, move->is_over);
 	err = metastore_ticket_open(rt, &ticket, out, words);
 	if (!err && !move->is_over) {
 		err = meta_move_run(file, move, *out, &ticket.id, lonely, words);
@@ -145,6 +147,7 @@ static int move_follow(struct rt *rt, struct meta *file, const struct meta_move 
 			 F_UUID("cluster", &ticket.id), F_STR("endpoints", ticket.endpoints));
 	ticket_free(&metastore.ticket);
 	metastore.ticket = ticket;
+	managed_ticket_take(&ticket, true);
 	nvmf_secret_changed();
 	return 0;
 }
@@ -154,6 +157,7 @@ static int move_refused(struct meta *file, const struct meta_move *move, char *w
 {
 	snprintf(metastore.refusal, sizeof(metastore.refusal), "%s", words);
 	LOG_ERROR("metastore.move_refused", words);
+	managed_ticket_take(NULL, false);
 	words[0] = '\0';
 	int err = meta_move_cancel(file, move);
 	return err ? err : OXE_NOENT;

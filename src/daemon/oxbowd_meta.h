@@ -24,6 +24,8 @@ OX_CHECKED int metastore_file_open(struct rt *rt, struct meta **out, char *words
 void metastore_file_close(struct meta *m);
 OX_CHECKED int metastore_ticket_open(struct rt *rt, const struct ticket *ticket, struct meta **out,
 				     char *words);
+/* With file_turn: the file names this ticket from now on. */
+OX_CHECKED int metastore_ticket_save(const struct ticket *ticket, char *words);
 /* Each member of an etcd that does not answer, and why. */
 void metastore_say(const struct meta *etcd, char *words);
 

@@ -3,8 +3,12 @@
  */
 #include "oxbowd.h"
 
+#include "base/address.h"
+#include "daemon/etcd/etcd_state.h"
 #include "daemon/oxbowd_limits.h"
 #include "host/host_text.h"
+
+#include <stdio.h>
 
 #define CHANGES_LATE_NS (100 * NS_PER_MS)
 #define QUIESCE_NS	(2 * NS_PER_S)
@@ -81,9 +85,19 @@ static void listener_main(void *arg)
 	address_bring_up(arg, false);
 }
 
-void nvmf_start(const struct daemon_options *o, struct node *node, struct engines *engines, struct api *api)
+static struct {
+	const struct daemon_options *options;
+	struct node *node;
+	struct engines *engines;
+	struct api *api;
+	size_t listener_count;
+} host;
+
+static void server_make(void)
 {
-	struct nvmf_foreign foreign = copies_start(o, node, api);
+	const struct daemon_options *o = host.options;
+	struct node *node = host.node;
+	struct nvmf_foreign foreign = copies_start(o, node, host.api);
 	struct nvmf_paths paths = node_nvme_paths(node);
 	const struct daemon_limits *limits = limits_get();
 	struct nvmf_options options = {
@@ -104,16 +118,66 @@ void nvmf_start(const struct daemon_options *o, struct node *node, struct engine
 	};
 	static_assert(OPTION_LIST_MAX <= NVMF_REFERRALS_MAX, "as many as can be given");
 	memcpy(options.referrals, o->nvme_referrals, sizeof(o->nvme_referrals));
+	server = nvmf_server_new(host.engines, &options);
+	node_nvme_set(node, server);
+}
+
+static void listener_start(const char *text)
+{
+	struct address *a = mem_alloc(sizeof(*a));
+	if (!server)
+		server_make();
+	address_init(a, &kind, host.node, text, host.listener_count++);
+	fiber_spawn(node_rt(host.node), "nvmf-listener", listener_main, a);
+}
+
+void nvmf_start(const struct daemon_options *o, struct node *node, struct engines *engines, struct api *api)
+{
+	host.options = o;
+	host.node = node;
+	host.engines = engines;
+	host.api = api;
 	changes.rt = node_rt(node);
 	timer_init(&changes.timer, changes_tell);
-	if (o->nvme_count > 0)
-		server = nvmf_server_new(engines, &options);
-	node_nvme_set(node, server);
-	for (size_t i = 0; i < o->nvme_count; i++) {
-		struct address *a = mem_alloc(sizeof(*a));
-		address_init(a, &kind, node, o->nvme[i], i);
-		fiber_spawn(node_rt(node), "nvmf-listener", listener_main, a);
+	for (size_t i = 0; i < o->nvme_count; i++)
+		listener_start(o->nvme[i]);
+}
+
+void nvmf_cluster_listen(const char *address)
+{
+	static char known[ETCD_ADDRESS_SIZE];
+	const struct daemon_options *o = host.options;
+	char text[ETCD_URL_SIZE], ip[ETCD_ADDRESS_SIZE];
+	unsigned port = 0;
+	if (strcmp(known, address) == 0)
+		return;
+	snprintf(known, sizeof(known), "%s", address);
+	for (size_t i = 0; i < o->nvme_count && !port; i++) {
+		struct net_address a;
+		if (address_read(o->nvme[i], (struct address_form){.is_listener = true}, &a) != 0)
+			continue;
+		const bool is_specific = etcd_address_parse(a.host, ip);
+		if (is_specific && strcmp(ip, address) != 0 && address_is_loopback(&a))
+			continue;
+		/* The user has chosen an address for other machines, and its security. It may be on a network of its own. */
+		if (is_specific && strcmp(ip, address) != 0)
+			return;
+		port = is_specific || !address_is_loopback(&a) ? a.port : 0;
 	}
+	/* Listeners are never closed, so the text stays. */
+	const char *own = mem_strdup(etcd_url("tcp:", address, port ? port : CLUSTER_NVME_PORT, text));
+	if (!o->advertise)
+		node_address_advertise(host.node, own);
+	if (port)
+		return;
+	listener_start(own);
+	nvmf_server_listed_beyond_loopback(server, !o->nvme_insecure);
+}
+
+void nvmf_cluster_tls_require(bool is_required)
+{
+	if (server)
+		nvmf_server_foreign_tls_require(server, is_required);
 }
 
 void nvmf_stop(struct rt *rt)

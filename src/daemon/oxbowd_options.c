@@ -48,7 +48,8 @@ static const char help[] =
 	"  --cluster-key-file FILE derive that secret from 32 or more random characters instead\n"
 	"  --cluster-tls off|on|required\n"
 	"                          TLS 1.3 between nodes, keyed from the cluster secret; on: use it;\n"
-	"                          required: also refuse nodes that do not [off]\n"
+	"                          required: also refuse nodes that do not [required in a cluster\n"
+	"                          whose etcd Oxbow manages, else off]\n"
 	"  --copy-timeout SECONDS  time until an unresponsive replica counts as unreachable [3]\n"
 	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it [2]\n"
 	"  --zone NAME             this node's failure zone, such as a rack; replicas spread across zones\n"
@@ -327,6 +328,7 @@ static void cluster_tls_option(const char *value)
 {
 	static const char *const modes[] = {"off", "on", "required", NULL};
 	given.cluster_tls = (enum cluster_tls)choice("cluster-tls", value, modes);
+	given.cluster_tls_is_given = true;
 }
 
 /* 1 + its number. */

@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "control/api/http/http_server.h"
+#include "daemon/etcd/managed.h"
 #include "daemon/oxbowd_limits.h"
 #include "daemon/oxbowd_memory.h"
 #include "host/host.h"
@@ -141,6 +142,7 @@ static void start_main(void *arg)
 	nbd_start(&d->options, d->node, d->engines);
 	nvmf_start(&d->options, d->node, d->engines, d->api);
 	ublk_start(&d->options, d->node, d->engines);
+	managed_start();
 	node_release(d->node, "start");
 }
 
@@ -237,6 +239,7 @@ static void rooms_make(struct daemon *d)
 	d->node = node_new(&node);
 	node_hold(d->node, "start", "Starting", "the daemon is starting", "");
 	pools_hold(&d->options, d->node);
+	managed_init(&d->options, d->node);
 	d->manager =
 		manager_new(&(struct manager_options){.node = d->node,
 						      .replace_ns = d->options.replace_ns,

@@ -360,6 +360,9 @@ struct js *show_metastore_members(const struct node *n); /* of etcd; else empty 
 struct js *show_certificates(const struct node *n);
 int cluster_get(struct call *c);
 int cluster_put(struct call *c);
+int cluster_post(struct call *c);
+int cluster_recover_post(struct call *c);
+int cluster_rotate_post(struct call *c);
 int cluster_delete(struct call *c);
 int cluster_ticket_get(struct call *c);
 

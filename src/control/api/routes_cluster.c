@@ -71,13 +71,47 @@ int cluster_get(struct call *c)
 				      : "file");
 	js_set(c->result, "members", show_metastore_members(c->api->node));
 	js_set(c->result, "fault", show_metastore_fault(c->api->node));
+	if (node_managed_etcd(c->api->node))
+		node_managed_etcd(c->api->node)->show(c->result);
 	return 0;
 }
 
 int cluster_put(struct call *c)
 {
-	int err = node_cluster_join(c->api->node, c->ticket, arg_bool(c, "create"), &c->why);
+	if (strncmp(c->ticket, INVITATION_PREFIX, strlen(INVITATION_PREFIX)) == 0) {
+		why_set(&c->why, OXE_INVAL, "this join token must first be exchanged for the cluster's credentials");
+		why_hint(&c->why, "use 'oxbow cluster join', or send what GET /v1/cluster/ticket returns on a node of the cluster");
+		return OXE_INVAL;
+	}
+	int err = node_cluster_enter(c->api->node, c->ticket, arg_bool(c, "create"), NULL,
+				     arg_text_or_null(c, "address"), &c->why);
 	return err ? err : cluster_get(c);
+}
+
+int cluster_post(struct call *c)
+{
+	int err = node_cluster_enter(c->api->node, NULL, true, arg_text_or_null(c, "name"),
+				     arg_text_or_null(c, "address"), &c->why);
+	return err ? err : cluster_get(c);
+}
+
+static int no_managed_etcd(struct call *c)
+{
+	return why_set(&c->why, OXE_UNSUPPORTED, "this daemon cannot manage an etcd");
+}
+
+int cluster_recover_post(struct call *c)
+{
+	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
+	c->result = js_object();
+	return managed ? managed->recover(arg_text_or_null(c, "address"), c->result, &c->why) : no_managed_etcd(c);
+}
+
+int cluster_rotate_post(struct call *c)
+{
+	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
+	c->status = 204;
+	return managed ? managed->rotate(&c->why) : no_managed_etcd(c);
 }
 
 int cluster_delete(struct call *c)

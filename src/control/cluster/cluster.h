@@ -14,6 +14,27 @@
 #include "control/access/access.h"
 #include "control/cluster/node_identity.h"
 
+struct js;
+
+/* What the daemon does for an etcd that it manages. All suspend, and need a big stack. An `address` may be NULL, and is then found. */
+struct node_managed_etcd {
+	/* The ticket that this node is to use, for ticket_text_free: the cluster's `ticket` with a certificate for this node, or unchanged if its etcd
+	 * is not managed. Without a ticket, that of a new cluster, whose etcd then runs. */
+	int (*ticket_prepare)(const char *ticket, const char *name, const char *address, char **out, struct node_why *why);
+	/* Makes this node the only voter, from the latest records that it has, and says in `result` where those came from. OXE_BUSY: etcd has a
+	 * majority, or another node has later records. */
+	int (*recover)(const char *address, struct js *result, struct node_why *why);
+	/* Begins to replace the CA and the cluster secret, unless that is under way. */
+	int (*rotate)(struct node_why *why);
+	/* Adds "managed" to what the API shows of the cluster; or else "addresses", for one that might be made. */
+	void (*show)(struct js *cluster);
+};
+
+/* NULL: this daemon cannot manage one. */
+const struct node_managed_etcd *node_managed_etcd(const struct node *n);
+/* node_cluster_join after ticket_prepare, for one caller at a time. */
+OX_CHECKED int node_cluster_enter(struct node *n, const char *ticket, bool is_new, const char *name, const char *address,
+				  struct node_why *why);
 /* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once.
  * A node that is in that cluster already takes the ticket's etcd endpoints and certificates. Suspends. */
 OX_CHECKED int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why);
@@ -25,6 +46,8 @@ OX_CHECKED int node_cluster_ticket(const struct node *n, char **ticket, struct n
 /* Where clients can connect: "unix:/path", "tcp:host:port". For the URIs the API shows. Do not suspend. */
 enum node_protocol { NODE_NBD, NODE_NVME_TCP, NODE_API /* by which no volume is reached */ };
 void node_address_add(struct node *n, const char *address, enum node_protocol protocol, bool tls);
+/* In place of advertised_address in the options; the text stays the caller's. */
+void node_address_advertise(struct node *n, const char *address);
 struct node_address {
 	char text[NODE_PATH_MAX];
 	enum node_protocol protocol;
@@ -124,6 +147,7 @@ OX_CHECKED int node_rebuild(struct node *n, unsigned flags,
 struct node_membership {
 	struct node_identity identity;
 	struct fmutex registering; /* held while this node's records are written, or removed when it leaves */
+	struct fmutex entering;
 	uint64_t lease, lease_until_ns; /* node_alive.c; 0: none */
 	uint64_t late_renewals;		/* of that lease, as in node_late_renewal_wait() */
 	bool renewal_failed;		/* the last one */

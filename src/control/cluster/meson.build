@@ -1,4 +1,8 @@
-cluster_deps = [access_dep, health_dep]
+# Apart, because the command line tool links nothing else of a node.
+ticket_dep = declare_dependency(dependencies: js_dep,
+  link_with: static_library('ticket', 'ticket.c', include_directories: inc, dependencies: js_dep))
+
+cluster_deps = [access_dep, health_dep, ticket_dep]
 cluster_sources = files(
   'identity_record.c',
   'inventory.c',
@@ -15,10 +19,6 @@ cluster_sources = files(
 )
 cluster_dep = declare_dependency(dependencies: cluster_deps,
   link_with: static_library('cluster', cluster_sources, include_directories: inc, dependencies: cluster_deps))
-
-# Apart, because the command line tool links nothing else of a node.
-ticket_dep = declare_dependency(dependencies: js_dep,
-  link_with: static_library('ticket', 'ticket.c', include_directories: inc, dependencies: js_dep))
 
 test('rebuild', executable('rebuild_test', 'rebuild_test.c', dependencies: [test_dep, cluster_dep]), suite: 'unit')
 test('ticket', executable('ticket_test', 'ticket_test.c', dependencies: [test_dep, ticket_dep]), suite: 'unit')

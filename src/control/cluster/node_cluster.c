@@ -2,6 +2,7 @@
 #include "control/cluster/cluster.h"
 
 #include "base/log.h"
+#include "control/cluster/ticket.h"
 #include "control/context/node_impl.h"
 
 #define JOIN_NS (60 * NS_PER_S)
@@ -98,6 +99,26 @@ int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct no
 	err = join_wait(n, &id, why);
 	if (!err)
 		LOG_INFO("cluster.joined", "this node joined the cluster", F_UUID("cluster", &id));
+	return err;
+}
+
+const struct node_managed_etcd *node_managed_etcd(const struct node *n)
+{
+	return platform_of(n) ? platform_of(n)->managed : NULL;
+}
+
+int node_cluster_enter(struct node *n, const char *ticket, bool is_new, const char *name, const char *address,
+		       struct node_why *why)
+{
+	char *own = NULL;
+	if (!node_managed_etcd(n))
+		return ticket ? node_cluster_join(n, ticket, is_new, why) : no_clusters(why);
+	fmutex_lock(&n->cluster->entering);
+	int err = node_managed_etcd(n)->ticket_prepare(ticket, name, address, &own, why);
+	if (!err)
+		err = node_cluster_join(n, own, is_new, why);
+	fmutex_unlock(&n->cluster->entering);
+	ticket_text_free(own);
 	return err;
 }
 

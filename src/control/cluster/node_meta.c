@@ -256,6 +256,12 @@ void node_address_add(struct node *n, const char *address, enum node_protocol pr
 	node_register_kick(n);
 }
 
+void node_address_advertise(struct node *n, const char *address)
+{
+	n->options.advertised_address = address;
+	node_register_kick(n);
+}
+
 size_t node_addresses(const struct node *n, const struct node_address **out)
 {
 	*out = n->cluster->addresses;
@@ -444,6 +450,7 @@ void membership_init(struct node *n)
 {
 	n->cluster = mem_zalloc(sizeof(*n->cluster));
 	fmutex_init(&n->cluster->registering);
+	fmutex_init(&n->cluster->entering);
 }
 
 void membership_free(struct node *n)

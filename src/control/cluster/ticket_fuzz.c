@@ -19,6 +19,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		ticket_free(&first);
 		ticket_text_free(again);
 	}
+	struct invitation one = {0}, other = {0};
+	if (invitation_read(text, &one) == 0) {
+		char *again = invitation_text(&one);
+		int err = invitation_read(again, &other);
+		assert(err == 0 && memcmp(&one, &other, sizeof(one)) == 0);
+		ticket_text_free(again);
+	}
 	free(text);
 	return 0;
 }

@@ -18,6 +18,7 @@ struct engines;
 struct keyring;
 struct meta;
 struct node_cluster_platform;
+struct node_managed_etcd;
 struct node;
 struct replica_door;
 struct text;
@@ -183,6 +184,7 @@ struct node_cluster_platform {
 	void (*confirm)(void);
 	char *(*ticket)(void);	     /* NULL: there is none */
 	const char *(*secret)(void); /* that nodes prove to each other for copies; NULL: none */
+	const struct node_managed_etcd *managed; /* control/cluster/cluster.h; NULL: it cannot manage an etcd */
 };
 
 /* False: this daemon can be in none. */

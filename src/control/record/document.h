@@ -27,6 +27,7 @@
 	X(REACH, "reach/")                                                                                   \
 	X(LABELS, "labels/")                                                                                 \
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
+	X(ETCD, "etcd/")                                                                                     \
 	X(REBALANCE, "rebalance/")                                                                           \
 	X(SHARE, "share/")                                                                                   \
 	X(SCRUB, "scrub/")                                                                                   \

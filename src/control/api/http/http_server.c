@@ -53,20 +53,20 @@ struct http_daemon {
 	bool is_remote, is_tls;
 	unsigned connection_count, dropped_count; /* the first includes the second */
 	uint64_t drop_log_ns;			  /* no drop is logged before that */
+	struct http_tls_texts texts;
+	struct http_tls_credentials *credentials; /* for new connections, under the server's lock; NULL: those of `texts` */
 };
 
 struct http_server {
 	struct rt *rt;
 	struct api *api;
-	struct http_daemon local, remote;
+	struct http_daemon local, remote[HTTP_SERVICES];
 	struct http_unix socket;
 	pthread_t accept_thread;
 	_Atomic uint64_t body_bytes; /* that requests hold */
 	pthread_mutex_t lock;	     /* for what follows */
 	struct guard guard;
 	struct list connections;
-	struct http_tls_credentials
-		*credentials; /* for new connections; NULL: those the library started with */
 };
 
 /* A connection, from before the library has it until it has it no more. The limits are ours: libmicrohttpd 0.9.75 locks itself out when it comes to its
@@ -229,9 +229,9 @@ static void on_connection(void *ctx, struct MHD_Connection *connection, void **c
 		connection_free(*context);
 	struct http_connection *c = what == MHD_CONNECTION_NOTIFY_STARTED ? *context : NULL;
 	/* The library cannot replace its own, and has not begun the handshake yet. */
-	if (c && c->daemon->is_tls && s->credentials)
+	if (c && c->daemon->is_tls && c->daemon->credentials)
 		c->credentials = http_tls_credentials_use(
-			s->credentials,
+			c->daemon->credentials,
 			MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION)->tls_session);
 	pthread_mutex_unlock(&s->lock);
 }
@@ -661,7 +661,8 @@ static void *accept_main(void *arg)
 		if (clock_ns(CLOCK_MONOTONIC) - looked_ns > NS_PER_S) {
 			connections_look(s);
 			daemon_wake(&s->local);
-			daemon_wake(&s->remote);
+			for (size_t i = 0; i < HTTP_SERVICES; i++)
+				daemon_wake(&s->remote[i]);
 			looked_ns = clock_ns(CLOCK_MONOTONIC);
 		}
 	}
@@ -669,7 +670,7 @@ static void *accept_main(void *arg)
 }
 
 struct http_listener {
-	struct http_server *server;
+	struct http_daemon *daemon;
 	int fd;
 	char bound[160];
 };
@@ -678,7 +679,7 @@ static void *accept_remote_main(void *arg)
 {
 	const struct http_listener *l = arg;
 	for (;;)
-		connection_accept(&l->server->remote, l->fd);
+		connection_accept(l->daemon, l->fd);
 	return NULL;
 }
 
@@ -753,8 +754,9 @@ int http_server_start(struct rt *rt, struct api *api, const char *path, struct h
 	struct http_server *s = mem_zalloc(sizeof(*s));
 	s->rt = rt;
 	s->api = api;
-	s->local.server = s->remote.server = s;
-	s->remote.is_remote = true;
+	s->local.server = s;
+	for (size_t i = 0; i < HTTP_SERVICES; i++)
+		s->remote[i] = (struct http_daemon){.server = s, .is_remote = true};
 	pthread_mutex_init(&s->lock, NULL);
 	list_init(&s->connections);
 	int err = http_unix_open(&s->socket, path);
@@ -770,26 +772,26 @@ int http_server_start(struct rt *rt, struct api *api, const char *path, struct h
 	return 0;
 }
 
-int http_server_remote(struct http_server *s, const struct http_tls_files *tls, const char **file)
+int http_server_remote(struct http_server *s, enum http_service service, const struct http_tls_files *tls, const char **file)
 {
-	static struct http_tls_texts texts;
-	int err = tls->certificate ? http_tls_load(tls, &texts, file) : 0;
+	struct http_daemon *d = &s->remote[service];
+	int err = tls->certificate ? http_tls_load(tls, &d->texts, file) : 0;
 	if (err)
 		return err;
 	*file = NULL;
-	s->remote.is_tls = tls->certificate != NULL;
-	return daemon_begin(&s->remote, s->remote.is_tls ? &texts : NULL);
+	d->is_tls = tls->certificate != NULL;
+	return daemon_begin(d, d->is_tls ? &d->texts : NULL);
 }
 
-int http_server_tls_reload(struct http_server *s, const struct http_tls_files *tls, const char **file)
+int http_server_tls_reload(struct http_server *s, enum http_service service, const struct http_tls_files *tls, const char **file)
 {
 	struct http_tls_credentials *loaded;
 	int err = http_tls_credentials_load(tls, &loaded, file);
 	if (err)
 		return err;
 	pthread_mutex_lock(&s->lock);
-	http_tls_credentials_put(s->credentials);
-	s->credentials = loaded;
+	http_tls_credentials_put(s->remote[service].credentials);
+	s->remote[service].credentials = loaded;
 	pthread_mutex_unlock(&s->lock);
 	return 0;
 }
@@ -800,11 +802,11 @@ static void *listener_main(void *arg)
 	return accept_remote_main(arg);
 }
 
-int http_server_listen(struct http_server *s, const char *address, const char **bound)
+int http_server_listen(struct http_server *s, enum http_service service, const char *address, const char **bound)
 {
 	struct http_listener *l = mem_zalloc(sizeof(*l));
 	pthread_t thread;
-	l->server = s;
+	l->daemon = &s->remote[service];
 	int err = http_tcp_open(address, &l->fd, l->bound, sizeof(l->bound));
 	if (!err && pthread_create(&thread, NULL, listener_main, l) != 0) {
 		close(l->fd);

@@ -46,6 +46,7 @@ struct client {
 	uint64_t keep_revisions;
 	struct member members[META_ETCD_MEMBERS_MAX];
 	unsigned member_count, at;  /* the one that answered last */
+	uint64_t member_lists;	    /* how often they were replaced, which voids every index */
 	enum meta_fault_kind alarm; /* that etcd has raised */
 	bool is_denied;
 	struct list watches;
@@ -154,8 +155,13 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 				 .ctx = r};
 	snprintf(url, sizeof(url), "%s/v3/%s", c->members[index].endpoint, r->path);
 	r->fault = META_FAULT_NONE;
+	const uint64_t member_lists = c->member_lists;
 	etcd_http_call(c->http, &call);
 	int err = request_meaning(r, call.outcome);
+	if (member_lists != c->member_lists) {
+		free(call.server_certificate);
+		return err;
+	}
 	if (call.outcome != ETCD_ANSWERED)
 		member_away(c, index, call.words);
 	else if (err == OXE_NOTREADY || err == OXE_INDOUBT)
@@ -204,9 +210,10 @@ static int ask(struct client *c, struct request *r)
 			fiber_sleep(u64_min(PAUSE_NS, end_ns - at_ns));
 			tried = 0;
 		} else {
+			const uint64_t member_lists = c->member_lists;
 			err = member_ask(c, r, (unsigned)index, limit_of(c, r, tried, end_ns - at_ns));
-			tried |= 1u << index;
-			if (!c->members[index].is_away)
+			tried = member_lists == c->member_lists ? tried | 1u << index : 0;
+			if (tried && !c->members[index].is_away)
 				c->at = (unsigned)index;
 		}
 		at_ns = now_ns(c);
@@ -616,7 +623,8 @@ static void watch_step(struct watch *w, uint64_t deadline_ns)
 	if (w->is_running && (w->is_heard || w->is_ending)) {
 		waitq_wait_until(&w->changed, deadline_ns);
 	} else if (w->is_running) {
-		if (!waitq_wait_until(&w->changed, u64_min(deadline_ns, limit_ns)) && now_ns(c) >= limit_ns)
+		if (!waitq_wait_until(&w->changed, u64_min(deadline_ns, limit_ns)) && now_ns(c) >= limit_ns &&
+		    !w->is_ending)
 			member_away(c, w->member, "a watch timed out");
 	} else {
 		int err = watch_connect(w);
@@ -727,8 +735,10 @@ static void member_look(struct client *c, unsigned index)
 {
 	char body[] = "{}";
 	struct request r = {.path = "maintenance/status", .body = body, .read = status_read};
+	const uint64_t member_lists = c->member_lists;
 	int err = member_ask(c, &r, index, LOOK_LIMIT_NS);
-	c->members[index].is_leader = !err && r.is_leader;
+	if (member_lists == c->member_lists)
+		c->members[index].is_leader = !err && r.is_leader;
 	if (!err)
 		c->alarm = r.fault;
 }
@@ -858,6 +868,33 @@ static int endpoints_take(struct client *c, const char *text, char *why)
 		text = next ? next + 1 : NULL;
 	}
 	return 0;
+}
+
+void meta_etcd_endpoints_set(struct meta *m, const char *endpoints)
+{
+	struct client *c = client_of(m);
+	char why[META_ETCD_WHY_BYTES];
+	struct member old[META_ETCD_MEMBERS_MAX];
+	const unsigned old_count = c->member_count, old_at = c->at;
+	memcpy(old, c->members, sizeof(old));
+	memset(c->members, 0, sizeof(c->members));
+	c->member_count = c->at = 0;
+	c->member_lists++;
+	const int err = endpoints_take(c, endpoints, why);
+	assert(!err);
+	for (unsigned i = 0; i < old_count; i++) {
+		watches_leave(c, i);
+		for (unsigned k = 0; old[i].endpoint && k < c->member_count; k++) {
+			if (strcmp(old[i].endpoint, c->members[k].endpoint) != 0)
+				continue;
+			free(c->members[k].endpoint);
+			c->members[k] = old[i];
+			c->at = i == old_at ? k : c->at;
+			old[i] = (struct member){0};
+		}
+		free(old[i].endpoint);
+		free(old[i].certificate);
+	}
 }
 
 int meta_etcd_open(struct rt *rt, const struct meta_etcd_options *options, struct meta **out,

@@ -37,6 +37,9 @@ struct meta_etcd_options {
 OX_CHECKED int meta_etcd_open(struct rt *rt, const struct meta_etcd_options *options, struct meta **out,
 			      char why[META_ETCD_WHY_BYTES]);
 
+/* Other members of the same etcd, from now on; calls and watches go on. The endpoints must be valid. Does not suspend. */
+void meta_etcd_endpoints_set(struct meta *m, const char *endpoints);
+
 struct meta_etcd_member {
 	const char *endpoint;
 	bool answers, is_leader; /* when it was last asked */

@@ -1,0 +1,503 @@
+#!/usr/bin/python3
+"""A cluster whose etcd Oxbow manages, with real daemons and Debian's etcd, in a network namespace of its own. Needs root.
+
+    tests/cluster/managed_test.py [NAME ...]
+
+There is no systemd here, so each member is a detached process. tests/daemon/deb_cluster_test.py has the unit.
+"""
+import base64
+import contextlib
+import fcntl
+import itertools
+import json
+import os
+import pathlib
+import pty
+import re
+import shutil
+import signal
+import socket
+import sqlite3
+import struct
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from cluster.rolling_machine import BLOCKS, VOLUME_BYTES, Qemu, Writer  # noqa: E402
+from daemon.catalogue_test import crc32c  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+SUBNETS = itertools.count(1)
+HOST_NQN = "nqn.2014-08.org.nvmexpress:uuid:0d41ef3c-8a0e-4b13-9a4e-5f6bb2a4c0de"
+SO_RCVBUFFORCE = 33
+
+
+def run(*command, **options):
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=240, **options)
+
+
+def unwrap(token):
+    return json.loads(base64.b64decode(token.split(":", 1)[1]))
+
+
+def wrap(prefix, fields):
+    return prefix + base64.b64encode(json.dumps(fields, separators=(",", ":")).encode()).decode()
+
+
+class Node(harness.Daemon):
+    def __init__(self, directory, name, address, *options):
+        super().__init__(os.path.join(directory, f"{name}'s disk"), "--node", name, "--reactors", "1", *options)
+        self.name, self.address = name, address
+        self.etcd_dir = pathlib.Path(self.data_dir, "etcd")
+        run("ip", "address", "add", f"{address}/32", "dev", "lo")
+
+    def cli(self, *words, **options):
+        return run(harness.OXBOW, "-s", self.socket, *words, **({"stdin": subprocess.DEVNULL} if "input" not in options else {}), **options)
+
+    def says(self, *words):
+        done = self.cli(*words)
+        expect(done.returncode == 0, f"oxbow {' '.join(words)[:80]} on {self.name}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def refuses(self, sentence, *words):
+        done = self.cli(*words)
+        expect(done.returncode != 0 and sentence in done.stderr, f"oxbow {' '.join(words)[:80]}: status {done.returncode}: {done.stderr}")
+
+    def token(self, *options):
+        return self.says("-q", "cluster", "join-token", *options).strip()
+
+    def join(self, other):
+        return self.says("cluster", "join", other.token(), "--address", self.address)
+
+    def pool_make(self):
+        self.oxbow("pool", "create", f"{self.directory}/pool", "--name", f"{self.name}-1", "--size", "128M")
+
+    def cluster(self):
+        return self.api.call("GET", "/v1/cluster")
+
+    def etcd_pid(self):
+        """None: no member runs."""
+        with contextlib.suppress(FileNotFoundError), open(self.etcd_dir / "pid", encoding="ascii") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return int(file.read() or 0) or None
+        return None
+
+    def etcdctl(self, *words, at=None, **options):
+        pem = self.etcd_dir / "node.pem"
+        return run("etcdctl", f"--endpoints=https://{(at or self).address}:4423", f"--cacert={self.etcd_dir}/ca.pem", f"--cert={pem}",
+                   f"--key={pem}", "--dial-timeout=2s", *words, **options)
+
+    def power_off(self):
+        if self.process and self.process.poll() is None:
+            self.kill()
+        if pid := self.etcd_pid():
+            os.kill(pid, signal.SIGKILL)
+            wait_until(lambda: not self.etcd_pid(), f"end of etcd on {self.name}")
+
+    def boot(self):
+        """Without waiting for a metastore."""
+        self.process = self.spawn()
+
+    def logged(self, event):
+        return [line for line in pathlib.Path(self.log).read_text().splitlines() if f" {event}: " in line]
+
+    def snapshots(self):
+        return sorted(self.etcd_dir.glob("snapshots/*.db"))
+
+
+@contextlib.contextmanager
+def nodes(*options_of_each):
+    """Started, and in no cluster. They are called a, b, c ..."""
+    subnet = next(SUBNETS)
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
+        made = [Node(directory, chr(ord("a") + i), f"10.0.{subnet}.{i + 1}", *options) for i, options in enumerate(options_of_each)]
+        for node in made:
+            stack.callback(node.power_off)
+            node.start()
+        yield made
+
+
+def form(first, *others):
+    first.says("cluster", "init", "--address", first.address)
+    for node in others:
+        node.join(first)
+
+
+def wait_members(everyone, voters, learners=(), limit_s=90):
+    """As each node says, and as etcd itself lists them."""
+    wanted = {**{n.address: False for n in voters}, **{n.address: True for n in learners}}
+
+    def agrees(node):
+        with contextlib.suppress(harness.Gone):
+            cluster = node.cluster()
+            return (cluster.get("managed", {}).get("is_settled") and all(m["answers"] for m in cluster["members"]) and
+                    {m["endpoint"] for m in cluster["members"]} == {f"https://{n.address}:4423" for n in voters} and
+                    {m["node"] for m in cluster["managed"]["members"]} == {n.name for n in (*voters, *learners)})
+        return False
+    wait_until(lambda: all(map(agrees, everyone)), f"members {wanted}", limit_s, 0.2)
+    listed = json.loads(voters[0].etcdctl("member", "list", "-w", "json").stdout)["members"]
+    expect({m["name"]: m.get("isLearner", False) for m in listed} == wanted, f"etcd lists {listed}")
+    wait_until(lambda: all(bool(n.etcd_pid()) == (n.address in wanted) for n in everyone), "etcd on just these nodes", every_s=0.1)
+
+
+def wait_roles(everyone, voter_count, learner_count):
+    """Whichever nodes they are. Returns the voters."""
+    def chosen():
+        members = everyone[0].cluster()["managed"]["members"]
+        roles = [[n for n in everyone for m in members if (m["node"], m["role"]) == (n.name, role)] for role in ("voter", "learner")]
+        return roles if (len(roles[0]), len(roles[1]), len(members)) == (voter_count, learner_count, voter_count + learner_count) else None
+    voters, learners = wait_until(chosen, f"{voter_count} voters and {learner_count} learners", 90, 0.2)
+    wait_members(everyone, voters, learners)
+    return voters
+
+
+@contextlib.contextmanager
+def writing(node, volume, versions):
+    """Verified writes through `node` meanwhile. Afterwards every block is read once more."""
+    writer = Writer(Qemu(node.nbd, volume), versions)
+    writer.start()
+    try:
+        yield
+        rounds = writer.rounds
+        wait_until(lambda: writer.failure or writer.rounds > rounds + BLOCKS, "another pass over the volume", 120, 0.1)
+        expect(not writer.failure, writer.failure)
+    finally:
+        writer.is_wanted = False
+        writer.join(5)
+        writer.disk.process.kill()
+        writer.disk.process.wait()
+
+
+def volume_make(node, holders):
+    for holder in holders:
+        holder.pool_make()
+    wait_until(lambda: len(node.api.call("GET", "/v1/pool-records")["pools"]) == len(holders), "all pools", every_s=0.05)
+    node.oxbow("volume", "create", "db", "--size", str(VOLUME_BYTES), "--replicas", str(len(holders)))
+    return [0] * BLOCKS
+
+
+def forget(node, lost):
+    wait_until(lambda: not any(n["is_alive"] for n in node.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == lost.name),
+               f"end of the heartbeat of {lost.name}", every_s=0.1)
+    node.says("node", "forget", lost.name)
+
+
+def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
+    with nodes((), (), (), ()) as (a, b, c, d):
+        printed = a.says("cluster", "init", "--address", a.address)
+        expect(re.fullmatch(r"oxbow cluster join oxbow-cluster-2:\S+\n", printed), f"init printed: {printed}")
+        said = b.says(*printed.split()[1:], "--address", b.address)
+        expect("does not survive the loss of a" in said and "join a third node" in said, f"the second node said: {said}")
+        wait_members((a, b), voters=(a,), learners=(b,))
+        expect("does not survive the loss of a" in b.says("cluster", "status"), b.says("cluster", "status"))
+        said = c.join(b)
+        expect("3 voters" in said, f"the third node said: {said}")
+        wait_members((a, b, c), voters=(a, b, c))
+
+        before = a.etcd_pid()
+        a.kill()
+        a.start()
+        a.stop()
+        a.start()
+        expect(a.etcd_pid() == before, "a restart of oxbowd touched etcd")
+
+        a.power_off()
+        forget(b, a)
+        wait_roles((b, c), 1, 1)
+        d.join(c)
+        wait_members((b, c, d), voters=(b, c, d))
+        wait_until(lambda: all(n.snapshots() for n in (b, c, d)), "a snapshot on every node", 90, 0.2)
+
+
+def a_further_node_is_a_client_unless_it_brings_another_zone():
+    with nodes(("--zone", "x"), ("--zone", "x"), ("--zone", "y"), ("--zone", "y"), ("--zone", "z")) as (a, b, c, d, e):
+        form(a, b, c, d)
+        wait_members((a, b, c, d), voters=(a, b, c))
+        versions = volume_make(d, (a, b, d))
+        with writing(d, "db", versions):
+            e.join(d)
+            voters = wait_roles((a, b, c, d, e), 3, 0)
+        expect(c in voters and e in voters, f"the voters are {[n.name for n in voters]}")
+
+
+def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
+    with nodes((), ()) as (a, b):
+        form(a, b)
+        a.says("cluster", "set", "--default-replicas", "2")
+        b.power_off()
+        wait_until(lambda: sum(n["is_alive"] for n in a.api.call("GET", "/v1/nodes")["nodes"]) == 1, "end of a heartbeat", every_s=0.1)
+        a.refuses("etcd needs this node while b is offline", "cluster", "leave", "--yes")
+        b.start()
+        wait_members((a, b), voters=(a,), learners=(b,))
+        a.says("cluster", "leave", "--yes")
+        expect(not a.etcd_dir.exists() and a.cluster()["metastore"] == "file", "the node that left kept the cluster's files")
+        wait_members((b,), voters=(b,))
+        expect(b.oxbow("cluster", "settings")["default_replicas"] == 2, "the records did not survive")
+        a.join(b)
+        wait_members((a, b), voters=(b,), learners=(a,))
+        a.says("cluster", "leave", "--yes")
+        b.says("cluster", "leave", "--yes")
+        expect(not b.etcd_dir.exists() and run("pgrep", "-f", f"name={b.address} ").returncode == 1, "etcd outlived its cluster")
+        form(b)
+
+
+def a_member_whose_data_is_lost_never_starts_empty_and_is_replaced():
+    with nodes((), (), ()) as (a, b, c):
+        form(a, b, c)
+        wait_members((a, b, c), voters=(a, b, c))
+        c.power_off()
+        shutil.rmtree(c.etcd_dir)
+        c.start()
+        wait_until(lambda: c.logged("etcd.data_lost"), "the loss in the log", every_s=0.1)
+        expect(not c.etcd_pid(), "a voter was started without its data")
+        wait_until(lambda: any("does not work" in line for n in (a, b, c) for line in n.logged("etcd.member_removed")), "removal", 90, 0.2)
+        wait_members((a, b, c), voters=(a, b, c))
+
+
+def a_node_that_was_off_while_etcd_moved_finds_it():
+    with nodes(*[()] * 6) as (a, b, c, d, e, f):
+        form(a, b, c, d, e, f)
+        wait_members((a, b, c, d, e, f), voters=(a, b, c))
+        d.power_off()
+        for node in (a, b, c):
+            node.says("cluster", "leave", "--yes")
+        d.start()
+        wait_members((d, e, f), voters=(d, e, f))
+
+
+def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_return():
+    with nodes((), (), ()) as (a, b, c):
+        form(a, b, c)
+        wait_members((a, b, c), voters=(a, b, c))
+        versions = volume_make(c, (a, b, c))
+        with writing(c, "db", versions):
+            c.refuses("has a majority", "cluster", "recover", "--yes")
+        c.oxbow("volume", "label", "db", "last=change")
+        a.power_off()
+        b.power_off()
+        wait_until(lambda: "oxbow cluster recover" in c.cli("status").stdout, "the advice to recover", every_s=0.5)
+        c.refuses("--yes", "cluster", "recover")
+        expect("from this node's member" in c.says("cluster", "recover", "--yes"), "another source was used")
+        expect(c.api.volume("db")["labels"] == {"last": "change"}, "the last change was lost")
+        c.says("cluster", "set", "--default-replicas", "2")
+        a.boot()
+        b.boot()
+        wait_members((a, b, c), voters=(a, b, c))
+        expect(all(n.oxbow("cluster", "settings")["default_replicas"] == 2 for n in (a, b)), "the old majority formed again")
+        expect((a.etcd_dir / "removed/member/snap/db").exists(), "the old member's data was not kept")
+        with writing(a, "db", versions):
+            wait_until(lambda: a.cli("status", "--check").returncode == 0, "a healthy cluster", 90, 0.5)
+
+
+def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
+    with nodes((), (), (), ()) as (a, b, c, d):
+        form(a, b, c, d)
+        wait_members((a, b, c, d), voters=(a, b, c))
+        a.says("cluster", "set", "--default-replicas", "2")
+        wait_until(d.snapshots, "a first snapshot", 60, 0.2)
+        shutil.rmtree(d.etcd_dir / "snapshots")
+        wait_until(d.snapshots, "another snapshot", 90, 0.2)
+        a.says("cluster", "set", "--default-replicas", "3")
+        a.power_off()
+        b.power_off()
+        wait_until(lambda: not any(m["is_leader"] for m in c.cluster()["members"]), "the loss of the leader", every_s=0.2)
+        d.refuses("member on c has later records", "cluster", "recover", "--yes")
+
+        c.power_off()
+        for lost in (*c.etcd_dir.glob("data-*"), c.etcd_dir / "snapshots"):
+            shutil.rmtree(lost, ignore_errors=True)
+        c.boot()
+        wait_until(lambda: c.logged("etcd.data_lost"), "the loss in the log", every_s=0.1)
+        c.refuses("neither a copy of etcd's database nor a snapshot", "cluster", "recover", "--yes")
+        expect("snapshot of" in d.says("cluster", "recover", "--yes"), "another source was used")
+        wait_members((c, d), voters=(d,), learners=(c,))
+        expect(c.oxbow("cluster", "settings")["default_replicas"] == 2, "the records are not those of the snapshot")
+
+
+def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
+    with nodes((), (), (), ()) as (a, b, c, d):
+        form(a, b, c, d)
+        versions = volume_make(a, (a, b, c))
+        token, old = b.token(), unwrap(a.api.call("GET", "/v1/cluster/ticket")["ticket"])
+        d.power_off()
+        wait_until(lambda: sum(n["is_alive"] for n in a.api.call("GET", "/v1/nodes")["nodes"]) == 3, "end of a heartbeat", every_s=0.1)
+        a.refuses("offline: d", "cluster", "rotate-secret")
+        a.says("node", "forget", "d")
+        expect(d.etcdctl("get", "oxbow/format", at=a).returncode == 0, "a forgotten node's certificate is refused even before")
+        with writing(a, "db", versions):
+            b.says("cluster", "rotate-secret")
+        wait_members((a, b, c), voters=(a, b, c))
+        new = [unwrap(n.api.call("GET", "/v1/cluster/ticket")["ticket"]) for n in (a, b, c)]
+        expect(len({t["secret"] for t in new}) == 1 and new[0]["secret"] != old["secret"], "the secret is not new on every node")
+        shutil.copy(a.etcd_dir / "ca.pem", d.etcd_dir)
+        for voter in (a, b, c):
+            expect(d.etcdctl("get", "oxbow/format", at=voter).returncode != 0, f"etcd on {voter.name} still admits the old certificate")
+        expect(not [t for t in a.oxbow("token", "list")["tokens"] if t["name"].startswith("join-")], "join tokens are left")
+
+        # New connections between the nodes use the new secret, and a node that missed it comes back with a new token.
+        with writing(a, "db", versions):
+            c.kill()
+            c.start()
+            c.says("ready", "--in-sync", "--wait", "60")
+        d.boot()
+        wait_until(lambda: d.cli("cluster", "status").returncode == 0, "the API of the forgotten node", every_s=0.1)
+        d.refuses("another key", "cluster", "join", token)
+        d.says("cluster", "join", b.token())
+        wait_members((a, b, c, d), voters=(a, b, c))
+
+
+def a_join_token_expires_and_wrong_ones_change_nothing():
+    with nodes((), (), ()) as (a, b, other):
+        a.refuses("not an IP address", "cluster", "init", "--address", "0.0.0.0")
+        a.refuses("does not have the address", "cluster", "init", "--address", "10.99.0.1")
+        a.refuses("no network address", "cluster", "init")
+        a.refuses("not in a cluster whose etcd Oxbow manages", "cluster", "recover", "--yes")
+        form(a)
+        form(other)
+        first = a.cluster()["id"]
+        a.says("cluster", "init")
+        expect(a.cluster()["id"] == first, "a second init made another cluster")
+        good, brief = a.token(), a.token("--expires", "1s")
+        other.refuses("in another cluster", "cluster", "join", good)
+        wait_until(lambda: "has expired" in other.cli("cluster", "join", brief).stderr, "the end of the token", every_s=0.3)
+        revoked = a.oxbow("cluster", "join-token")
+        a.says("token", "revoke", revoked["name"])
+        elsewhere = wrap("oxbow-cluster-2:", {**unwrap(good), "url": f"https://{other.address}:4422"})
+        nobody = wrap("oxbow-cluster-2:", {**unwrap(good), "url": f"https://{b.address}:4422"})
+        for token, sentence in ((brief, "has expired"), (revoked["ticket"], "was revoked"), (good[:-12], "invalid or incomplete"),
+                                (elsewhere, "another key"), (nobody, "cannot reach")):
+            b.refuses(sentence, "cluster", "join", token, "--address", b.address)
+        expect(b.cluster()["metastore"] == "file" and not b.etcd_dir.exists(), "a refused token left something")
+
+        # As it arrives in a mail that is saved on Windows.
+        mail = pathlib.Path(b.directory, "mail.txt")
+        mail.write_text("Run this:\r\n  oxbow cluster join " + "\r\n".join(re.findall(".{1,72}", good)) + "\r\nThanks\r\n", encoding="utf-16")
+        b.says("cluster", "join", str(mail), "--address", f" {b.address}/24")
+        wait_members((a, b), voters=(a,), learners=(b,))
+
+
+def init_finds_the_only_address_and_asks_among_several():
+    with nodes((), ()) as (a, b), contextlib.ExitStack() as stack:
+        run("ip", "link", "add", "one", "up", "type", "veth", "peer", "name", "two")
+        stack.callback(run, "ip", "link", "delete", "one")
+        run("ip", "link", "set", "two", "up")
+        run("ip", "address", "add", "10.1.0.1/24", "dev", "one")
+        wait_until(lambda: a.cluster()["addresses"] == ["10.1.0.1"], "a carrier", every_s=0.05)
+        a.says("cluster", "init")
+        expect(a.cluster()["managed"]["address"] == "10.1.0.1", a.cluster())
+        run("ip", "address", "add", "10.2.0.1/24", "dev", "two")
+        b.refuses("several addresses", "cluster", "init")
+        ours, theirs = pty.openpty()
+        os.write(ours, f"{b.cluster()['addresses'].index('10.2.0.1') + 1}\n".encode())
+        done = run(harness.OXBOW, "-s", b.socket, "cluster", "init", stdin=theirs)
+        expect("Which address" in done.stderr and b.cluster()["managed"]["address"] == "10.2.0.1", done.stderr)
+
+
+def certificates_are_renewed_and_the_database_is_defragmented():
+    with nodes((), ()) as (a, b):
+        form(a)
+        token, pid = a.token(), a.etcd_pid()
+        a.kill()
+        with contextlib.closing(sqlite3.connect(f"{a.data_dir}/metastore.db")) as file, file:
+            seq, revision, value = file.execute("SELECT seq, revision, value FROM version WHERE key = 'moved' ORDER BY seq DESC").fetchone()
+            text = re.search(rb"oxbow-cluster-1:[A-Za-z0-9+/=]+", value)[0].decode()
+            ticket = unwrap(text)
+            scratch = pathlib.Path(a.directory)
+            ca = json.loads(ticket["state"])["ca"]
+            (scratch / "ca.pem").write_text(ca["certificate"] + ca["key"])
+            (scratch / "key.pem").write_text(ticket["key"])
+            ticket["cert"] = run("openssl", "req", "-x509", "-key", "key.pem", "-CA", "ca.pem", "-days", "2", "-subj", "/CN=old", "-addext",
+                                 f"subjectAltName=IP:{a.address}", "-addext", "basicConstraints=CA:FALSE", cwd=scratch).stdout
+            expect("BEGIN CERTIFICATE" in ticket["cert"], "openssl made no certificate")
+            value = value.replace(text.encode(), wrap("oxbow-cluster-1:", ticket).encode())
+            crc = crc32c(struct.pack("<QQ", revision, 0) + b"moved\0" + value)
+            file.execute("UPDATE version SET value = ?, crc = ? WHERE seq = ?", (value, crc, seq))
+        (a.etcd_dir / "node.pem").write_text(ticket["cert"] + ticket["key"])
+
+        def serves_for_months(port):
+            shown = run("openssl", "s_client", "-connect", f"{a.address}:{port}", input="").stdout
+            return run("openssl", "x509", "-checkend", str(100 * 86400), input=shown).returncode == 0
+        expect(not serves_for_months(4423), "the old certificate is not in use")
+        a.start()
+        wait_until(lambda: serves_for_months(4423) and serves_for_months(4422), "the new certificate at etcd and the API", every_s=0.2)
+        expect(a.etcd_pid() == pid and a.logged("certificate.renewed"), "etcd was restarted, or nothing was logged")
+        b.says("cluster", "join", token, "--address", b.address)
+
+        def status():
+            return json.loads(a.etcdctl("endpoint", "status", "-w", "json").stdout)[0]["Status"]
+        for _ in range(24):
+            a.etcdctl("put", "ballast", input="x" * MIB)
+        expect(status()["dbSize"] > 20 * MIB, "the database did not grow")
+        a.etcdctl("del", "ballast")
+        a.etcdctl("put", "ballast", "gone")
+        a.etcdctl("compact", "--physical", str(status()["header"]["revision"]))
+        wait_until(lambda: a.etcdctl("put", "ballast", "x") and status()["dbSize"] < 4 * MIB, "a small database", 60, 0.5)
+
+
+def is_written_in_clear(node):
+    """Does a block that is written to db through `node` pass the network as it is?"""
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)) as tap:
+        tap.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 64 * MIB)
+        tap.setblocking(False)
+        done = run("qemu-io", "-f", "raw", "-c", "write -P 0x5a 0 4k", "-c", "flush", node.uri("db").replace("'", "%27").replace(" ", "%20"))
+        expect(done.returncode == 0, done.stdout + done.stderr)
+        with contextlib.suppress(BlockingIOError):
+            while b"Z" * 1024 not in tap.recv(1 << 17):
+                pass
+            return True
+    return False
+
+
+def is_admitted(node):
+    return run(os.path.join(harness.BUILD, "cmd", "oxbow-bench"), "--address", f"tcp:{node.address}:4420", "--host-nqn", HOST_NQN, "--nqn",
+               node.api.volume("db")["nqn"], "--time", "0.1", "--depth", "1", "--connect", "2").returncode == 0
+
+
+def a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_relax_that():
+    with nodes((), ()) as (a, b):
+        form(a, b)
+        volume_make(a, (a, b))
+        a.says("volume", "move", "db", "--to", "a")
+        expect(not is_written_in_clear(a), "replication is in clear")
+        expect(not is_admitted(a), "a host that is on no list was admitted")
+        a.says("volume", "allow", "db", HOST_NQN)
+        expect(is_admitted(a), "a listed host was refused")
+        a.says("volume", "disallow", "db", HOST_NQN, "--yes")
+        expect(not is_admitted(a), "an empty list admits a host")
+
+        for node in (a, b):
+            node.kill()
+            node.arguments += ["--nvme-insecure", "--cluster-tls", "off"]
+        for node in (a, b):
+            node.start()
+        wait_until(lambda: a.cli("status", "--check").returncode == 0, "a healthy cluster", 90, 0.3)
+        a.says("volume", "move", "db", "--to", "a")
+        expect(is_written_in_clear(a) and is_admitted(a), "the options relax nothing")
+
+
+TESTS = (
+    the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten,
+    a_join_token_expires_and_wrong_ones_change_nothing,
+    init_finds_the_only_address_and_asks_among_several,
+    a_further_node_is_a_client_unless_it_brings_another_zone,
+    the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it,
+    a_member_whose_data_is_lost_never_starts_empty_and_is_replaced,
+    a_node_that_was_off_while_etcd_moved_finds_it,
+    one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_return,
+    recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others,
+    a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written,
+    certificates_are_renewed_and_the_database_is_defragmented,
+    a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_relax_that,
+)
+
+if __name__ == "__main__":
+    if os.geteuid() != 0 or not all(map(shutil.which, ("etcd", "etcdctl", "qemu-io"))):
+        harness.skip("needs root, etcd, etcdctl and qemu-io (make deps)")
+    if not os.environ.get("OXBOW_HAS_OWN_NETWORK"):
+        os.execvpe("unshare", ["unshare", "--net", sys.executable, *sys.argv], {**os.environ, "OXBOW_HAS_OWN_NETWORK": "1"})
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
