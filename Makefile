@@ -200,10 +200,12 @@ image:              ## build the container image build/image/oxbow.tar, without 
 	@case "$$(dpkg --print-architecture) $(ARCH)" in amd64*arm64*) scripts/deps arm64 image-arm64 && OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/arm64 --programs ;; esac
 	@ARCH=$(ARCH) scripts/image $(IMAGE)
 
-debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; needs root
+debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; follow the install page on four machines; needs root
 	@scripts/deps test debtest
 	@scripts/build release
 	@tests/daemon/deb_test.py
+	@tests/guest.py || tests/uml/build
+	@tests/daemon/deb_cluster_test.py
 
 install: build      ## install the programs, man pages, bash completion and systemd units (DESTDIR, PREFIX)
 	@meson configure build/release $(if $(PREFIX),--prefix $(PREFIX)) >/dev/null

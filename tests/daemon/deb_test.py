@@ -122,15 +122,19 @@ def newer(package, directory):
     return made
 
 
+def apt_prepare(root):
+    shutil.copy("/etc/resolv.conf", os.path.join(root, "etc/resolv.conf"))
+    with open(os.path.join(root, "etc/apt/apt.conf.d/90host"), "w", encoding="utf-8") as file:
+        file.write(run("apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::Check-Valid-Until", "Acquire::Check-Date"))
+    run("chroot", root, "apt-get", "update", "-q")
+
+
 def install_packages(root, paths):
     """Beside a systemd that does not run yet, with what they depend on from Debian."""
     os.makedirs(os.path.join(root, "debs"))
     for path in paths:
         shutil.copy(path, os.path.join(root, "debs"))
-    shutil.copy("/etc/resolv.conf", os.path.join(root, "etc/resolv.conf"))
-    with open(os.path.join(root, "etc/apt/apt.conf.d/90host"), "w", encoding="utf-8") as file:
-        file.write(run("apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::Check-Valid-Until", "Acquire::Check-Date"))
-    run("chroot", root, "apt-get", "update", "-q")
+    apt_prepare(root)
     names = [f"/debs/{os.path.basename(path)}" for path in paths if "newer" not in path]
     run("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-q", "--no-install-recommends", *names)
 

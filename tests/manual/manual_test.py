@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The commands of the README, the quick start and the installation guide, taken from the pages and run as they are written.
+"""The commands of the README, the quick start and the guides for one node and your own etcd, taken from the pages and run as they are written.
 
     tests/manual/manual_test.py [NAME ...]      needs root; MANUAL_SHOW=1 prints what the commands print
 
@@ -10,6 +10,8 @@ Only these are substituted (stand_in.py):
     systemctl       runs the real unit file's command and waits for it to be ready, without the unit's sandboxing
     ssh             enters the other machine's namespaces
     modprobe        does nothing, so on a kernel without nvme-tcp, `oxbow attach` falls back to nbdfuse
+
+docs/install.md needs the packages and systemd; tests/daemon/deb_cluster_test.py follows it.
 
 Of `make run`, only the last command runs: a machine has no network to install packages from, and the build exists already.
 """
@@ -208,15 +210,15 @@ def the_quick_start_shows_what_its_commands_print():
 
 def the_guide_for_one_node_works():
     with machines("node-a") as nodes:
-        follow_guide(section("docs/install.md", "One node"), nodes)
+        follow_guide(section("docs/hosts.md", "One node"), nodes)
         expect(nodes["node-a"].run("oxbow -q volume list").split() in (["data"], ["main/data"]), "the volume is missing")
 
 
-def the_cluster_guide_makes_a_cluster_that_replicates():
+def the_guide_for_your_own_etcd_makes_a_cluster_that_replicates():
     if not all(map(os.path.exists, ("/dev/fuse", "/dev/loop-control"))):
         return "its last step needs FUSE and loop devices"
     with machines(*NODES) as nodes:
-        output = follow_guide(section("docs/install.md", "A cluster of three nodes"), nodes)
+        output = follow_guide(section("docs/own-etcd.md", "A cluster of three nodes"), nodes)
         expect(re.search(r"^db .* healthy +3/3", output, re.M), f"db is not healthy:\n{output}")
         # The file that the guide wrote through node-a must be in node-c's replica. The majority rule would make that wait.
         expect(re.search(r"^Quorum:? +majority", nodes["node-c"].run("oxbow volume show db"), re.M), "db lacks the majority rule")
@@ -250,7 +252,7 @@ TESTS = (
     the_readme_shows_what_its_commands_print,
     the_quick_start_shows_what_its_commands_print,
     the_guide_for_one_node_works,
-    the_cluster_guide_makes_a_cluster_that_replicates,
+    the_guide_for_your_own_etcd_makes_a_cluster_that_replicates,
 )
 
 if __name__ == "__main__":

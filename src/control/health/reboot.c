@@ -26,7 +26,7 @@ static const struct {
 	[REBOOT_NEEDS_METASTORE] =
 		{"NeedsMetastore", REBOOT_BLOCKED,
 		 "etcd stops with it, and these volumes cannot go on without etcd",
-		 "run etcd on three machines: etcdctl member add. Otherwise stop the clients "
+		 "run etcd on three nodes (see 'oxbow cluster status'). Otherwise stop the clients "
 		 "of these volumes before the reboot"},
 	[REBOOT_KEY_MISSING] = {"MasterKeyMissing", REBOOT_BLOCKED, "it stays the primary of these volumes",
 				"give the other nodes that key; 'oxbow key list' shows which keys each has"},
@@ -58,7 +58,7 @@ static const struct {
 				"these volumes run on only one replica while it is down", ""},
 	[REBOOT_ETCD_PAUSES] = {"EtcdStops", REBOOT_READY,
 				"nothing can fail over or change while it is down, because etcd needs it",
-				"to avoid that, run etcd on three machines: etcdctl member add"},
+				"to avoid that, run etcd on three nodes; see 'oxbow cluster status'"},
 	[REBOOT_METASTORE_FILE] = {"MetastoreFile", REBOOT_READY, "the metastore is a file on its machine",
 				   "to stop only this node, restart its oxbowd"},
 };
