@@ -60,8 +60,8 @@ static bool pem_take(struct scan *s)
 /* What a secret begins with, if one begins there. */
 static const char *mark_at(const char *p)
 {
-	static const char *const marks[] = {"DHHC-1:", "NVMeTLSkey-1:", "oxbow-cluster-1:", "oxbow-cluster-2:", "Bearer ",
-					    "Basic "};
+	static const char *const marks[] = {
+		"DHHC-1:", "NVMeTLSkey-1:", "oxbow-cluster-1:", "oxbow-cluster-2:", "Bearer ", "Basic "};
 	for (size_t i = 0; i < ARRAY_COUNT(marks); i++) {
 		if (begins_with(p, marks[i]))
 			return marks[i];

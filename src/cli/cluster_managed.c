@@ -48,16 +48,21 @@ int cluster_invite(struct cli *cli)
 	js_set_u64(body, "expires_s", lifetime_s(cli));
 	struct answer cluster = cluster_await(cli, "managed.api_url", true, API_WAIT_S);
 	if (!*js_path_text(cluster.body, "managed.api_url"))
-		fail(EXIT_FAILED, "'oxbow events' says why. Then run 'oxbow cluster join-token', here or on another node",
+		fail(EXIT_FAILED,
+		     "'oxbow events' says why. Then run 'oxbow cluster join-token', here or on another node",
 		     "this node cannot issue a join token, because its API does not listen on %s",
 		     js_path_text(cluster.body, "managed.address"));
-	struct answer made = daemon_ask(cli, "PUT", mem_printf("/v1/tokens/" JOIN_TOKEN_START "%.8s", new_id(id)), body);
+	struct answer made =
+		daemon_ask(cli, "PUT", mem_printf("/v1/tokens/" JOIN_TOKEN_START "%.8s", new_id(id)), body);
 	snprintf(invitation.url, sizeof(invitation.url), "%s", js_path_text(cluster.body, "managed.api_url"));
-	snprintf(invitation.key, sizeof(invitation.key), "%s", js_path_text(cluster.body, "managed.api_key_sha256"));
+	snprintf(invitation.key, sizeof(invitation.key), "%s",
+		 js_path_text(cluster.body, "managed.api_key_sha256"));
 	snprintf(invitation.token, sizeof(invitation.token), "%s", js_path_text(made.body, "token"));
 	char *text = invitation_text(&invitation);
 	const char *expires = js_path_text(made.body, "expires");
-	show_remark(cli, "To add a node, run this on it before %.10s %.5s UTC. Keep it secret: it gives control of the cluster.\n",
+	show_remark(cli,
+		    "To add a node, run this on it before %.10s %.5s UTC. Keep it secret: it gives control "
+		    "of the cluster.\n",
 		    expires, strlen(expires) > 11 ? expires + 11 : "");
 	if (cli->json) {
 		char *json = mem_printf("{\"ticket\": \"%s\", \"name\": \"%s\", \"expires\": \"%s\"}", text,
@@ -83,15 +88,18 @@ char *invitation_redeem(const char *text)
 	client_time_limit_set(issuer, 30 * 1000L);
 	client_call(issuer, "GET", "/v1/cluster/ticket", NULL, CLIENT_RESEND, &a);
 	if (!a.status && strstr(a.why, "pinned"))
-		fail(EXIT_FAILED, hint, "%s has another key than the node that issued the join token", invitation.url);
+		fail(EXIT_FAILED, hint, "%s has another key than the node that issued the join token",
+		     invitation.url);
 	if (!a.status)
 		fail(EXIT_FAILED,
-		     "open TCP ports 4420 to 4424 between the nodes. If that node is down, run 'oxbow cluster join-token' on another",
+		     "open TCP ports 4420 to 4424 between the nodes. If that node is down, run 'oxbow "
+		     "cluster join-token' on another",
 		     "cannot reach %s, which issued the join token: %s", invitation.url, a.why);
 	if (a.status == 401)
 		fail(EXIT_FAILED, hint, "the join token has expired, or was revoked");
 	if (a.status != 200)
-		fail(EXIT_FAILED, hint, "%s refuses the join token: %s", invitation.url, js_path_text(a.body, "message"));
+		fail(EXIT_FAILED, hint, "%s refuses the join token: %s", invitation.url,
+		     js_path_text(a.body, "message"));
 	char *ticket = mem_strdup(js_path_text(a.body, "ticket"));
 	answer_free(&a);
 	client_free(issuer);
@@ -100,12 +108,15 @@ char *invitation_redeem(const char *text)
 
 void cluster_settle(struct cli *cli, struct answer *joined)
 {
-	show_remark(cli, "Joining from %s. Waiting for etcd to settle...", js_path_text(joined->body, "managed.address"));
+	show_remark(cli, "Joining from %s. Waiting for etcd to settle...",
+		    js_path_text(joined->body, "managed.address"));
 	answer_free(joined);
 	*joined = cluster_await(cli, "managed.is_settled", true, SETTLE_WAIT_S);
 	if (!js_true(js_path(joined->body, "managed.is_settled")))
-		show_warning(cli, "etcd is still changing its members. Check that TCP ports 4423 and 4424 are open "
-				  "between the nodes, and see 'oxbow events'");
+		show_warning(
+			cli,
+			"etcd is still changing its members. Check that TCP ports 4423 and 4424 are open "
+			"between the nodes, and see 'oxbow events'");
 }
 
 /* ---- init ---- */
@@ -138,14 +149,16 @@ int cluster_init_managed(struct cli *cli)
 	client_call(cli->client, "POST", "/v1/cluster", body, CLIENT_RESEND, &a);
 	if (strcmp(js_path_text(a.body, "reason"), "SeveralAddresses") == 0 && isatty(STDIN_FILENO)) {
 		struct answer cluster = daemon_get(cli, "/v1/cluster", "", "");
-		js_set_text(body, "address", address_ask(js_get(cluster.body, "addresses"), line, sizeof(line)));
+		js_set_text(body, "address",
+			    address_ask(js_get(cluster.body, "addresses"), line, sizeof(line)));
 		answer_free(&cluster);
 		answer_free(&a);
 		client_call(cli->client, "POST", "/v1/cluster", body, CLIENT_RESEND, &a);
 	}
 	js_free(body);
 	if (a.status == 405)
-		fail(EXIT_FAILED, "upgrade oxbowd, or give the URLs of your own etcd", "this oxbowd is too old to manage etcd");
+		fail(EXIT_FAILED, "upgrade oxbowd, or give the URLs of your own etcd",
+		     "this oxbowd is too old to manage etcd");
 	if (a.status != 200)
 		fail_answer(cli, &a);
 	show_remark(cli, "This node is in cluster %s, at %s.", js_path_text(a.body, "name"),
@@ -158,7 +171,8 @@ int cluster_init_managed(struct cli *cli)
 
 int cluster_recover(struct cli *cli)
 {
-	if (!confirm(cli, "Recover only if etcd's other voters are gone for good, or switched off. Changes that this node has "
+	if (!confirm(cli, "Recover only if etcd's other voters are gone for good, or switched off. Changes "
+			  "that this node has "
 			  "not seen are lost. Make this node the only voter?"))
 		return EXIT_FAILED;
 	struct js *body = js_object();
@@ -166,11 +180,14 @@ int cluster_recover(struct cli *cli)
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/cluster/recover"), body);
 	const char *time = js_path_text(a.body, "snapshot_time");
 	if (strlen(time) > 11)
-		show_done(cli, &a, "etcd runs again, from this node's snapshot of %.10s %.5s UTC. Later changes to the metastore are lost.",
+		show_done(cli, &a,
+			  "etcd runs again, from this node's snapshot of %.10s %.5s UTC. Later changes to "
+			  "the metastore are lost.",
 			  time, time + 11);
 	else
 		show_done(cli, &a, "etcd runs again, from this node's member.");
-	show_remark(cli, "The other nodes follow by themselves. Check 'oxbow status', and remove lost nodes with 'oxbow node forget NODE'.");
+	show_remark(cli, "The other nodes follow by themselves. Check 'oxbow status', and remove lost nodes "
+			 "with 'oxbow node forget NODE'.");
 	return answer_done(&a);
 }
 
@@ -185,13 +202,16 @@ int cluster_rotate_secret(struct cli *cli)
 	const struct js *list = js_get(tokens.body, "tokens");
 	for (size_t i = 0; i < js_length(list); i++) {
 		const char *name = js_path_text(js_at(list, i), "name");
-		const char *id = strncmp(name, JOIN_TOKEN_START, strlen(JOIN_TOKEN_START)) == 0 ? name + strlen(JOIN_TOKEN_START) : "";
+		const char *id = strncmp(name, JOIN_TOKEN_START, strlen(JOIN_TOKEN_START)) == 0
+					 ? name + strlen(JOIN_TOKEN_START)
+					 : "";
 		if (strlen(id) != 8 || strspn(id, "0123456789abcdef") != 8)
 			continue;
 		char *target = target_of("/v1/tokens/", name, "");
 		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
 		if (a.status != 204 && a.status != 404)
-			show_warning(cli, "cannot revoke the join token %s; run 'oxbow token revoke %s'", name, name);
+			show_warning(cli, "cannot revoke the join token %s; run 'oxbow token revoke %s'",
+				     name, name);
 		answer_free(&a);
 		free(target);
 	}
@@ -199,9 +219,13 @@ int cluster_rotate_secret(struct cli *cli)
 	show_remark(cli, "Replacing the cluster's secret and CA. Volumes stay in use...");
 	a = cluster_await(cli, "managed.is_rotating", false, ROTATE_WAIT_S);
 	if (js_true(js_path(a.body, "managed.is_rotating")))
-		fail(EXIT_FAILED, "it continues in the background. Start those nodes, or remove them with 'oxbow node forget NODE'",
-		     "the old secret is not replaced yet: waiting for %s", js_path_text(a.body, "managed.rotation_waits_for"));
+		fail(EXIT_FAILED,
+		     "it continues in the background. Start those nodes, or remove them with 'oxbow node "
+		     "forget NODE'",
+		     "the old secret is not replaced yet: waiting for %s",
+		     js_path_text(a.body, "managed.rotation_waits_for"));
 	show_done(cli, &a, "The cluster has a new secret and a new CA, and earlier join tokens are revoked.");
-	show_remark(cli, "Clients of the API on port 4422 need the new %s.", js_path_text(a.body, "managed.ca_file"));
+	show_remark(cli, "Clients of the API on port 4422 need the new %s.",
+		    js_path_text(a.body, "managed.ca_file"));
 	return answer_done(&a);
 }

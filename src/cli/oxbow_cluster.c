@@ -104,8 +104,9 @@ int cluster_join(struct cli *cli)
 {
 	const char *given = cli->arg_count ? cli->args[0] : "-", *cause;
 	/* Only a token that expires may stand in a command line. */
-	char *ticket = strstr(given, INVITATION_PREFIX) ? secret_text_find(SECRET_JOIN_TOKEN, given, strlen(given), &cause)
-							: secret_value(given, SECRET_JOIN_TOKEN);
+	char *ticket = strstr(given, INVITATION_PREFIX)
+			       ? secret_text_find(SECRET_JOIN_TOKEN, given, strlen(given), &cause)
+			       : secret_value(given, SECRET_JOIN_TOKEN);
 	if (!ticket)
 		fail(EXIT_FAILED, "", "cannot read the join token: %s", cause);
 	if (strncmp(ticket, INVITATION_PREFIX, strlen(INVITATION_PREFIX)) == 0) {
@@ -205,9 +206,10 @@ static void nodes_print(struct cli *cli, struct answer *check)
 /* The daemon's client knows only the voters. */
 static void managed_members_print(struct cli *cli, struct answer *a)
 {
-	static const struct column columns[] = {{"ETCD", "endpoint", COLUMN_TEXT},	{"NODE", "node", COLUMN_TEXT},
-						{"ROLE", "role", COLUMN_TEXT},		{"REACHABLE", "answers", COLUMN_YES},
-						{"LEADER", "is_leader", COLUMN_YES},	{"REASON", "message", COLUMN_TEXT}};
+	static const struct column columns[] = {
+		{"ETCD", "endpoint", COLUMN_TEXT},   {"NODE", "node", COLUMN_TEXT},
+		{"ROLE", "role", COLUMN_TEXT},	     {"REACHABLE", "answers", COLUMN_YES},
+		{"LEADER", "is_leader", COLUMN_YES}, {"REASON", "message", COLUMN_TEXT}};
 	const struct js *voters = js_get(a->body, "members");
 	struct js *rows = js_copy(js_path(a->body, "managed.members"));
 	for (size_t i = 0; i < js_length(rows); i++) {
@@ -225,7 +227,8 @@ static void managed_members_print(struct cli *cli, struct answer *a)
 	show_list(cli, a, "members", columns, ARRAY_COUNT(columns));
 	cluster_tolerance_print(a->body);
 	if (js_true(js_path(a->body, "managed.is_rotating")))
-		printf("The secret is being replaced; waiting for %s.\n", js_path_text(a->body, "managed.rotation_waits_for"));
+		printf("The secret is being replaced; waiting for %s.\n",
+		       js_path_text(a->body, "managed.rotation_waits_for"));
 }
 
 int cluster_status(struct cli *cli)

@@ -343,6 +343,69 @@ int replica_remove(struct cli *cli)
 	return answer_done(&a);
 }
 
+void lost_node_replicas_remove(struct cli *cli, const char *ref)
+{
+	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
+	const struct js *list = js_get(nodes.body, "nodes"), *node = NULL;
+	size_t matches = 0, count = 0;
+	for (size_t i = 0; i < js_length(list); i++) {
+		if (strcmp(js_path_text(js_at(list, i), "name"), ref) == 0 ||
+		    strcmp(js_path_text(js_at(list, i), "id"), ref) == 0) {
+			node = js_at(list, i);
+			matches++;
+		}
+	}
+	if (matches != 1 || js_true(js_get(node, "is_alive"))) { /* the daemon says what is wrong */
+		answer_free(&nodes);
+		return;
+	}
+	struct answer pools = daemon_get(cli, "/v1/pool-records", "", "");
+	struct answer all = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/volumes")));
+	const struct js *volumes = js_get(all.body, "volumes"), *records = js_get(pools.body, "pools");
+	struct js *its_pools = js_array();
+	for (size_t i = 0; i < js_length(records); i++) {
+		if (strcmp(js_path_text(js_at(records, i), "node_id"), js_path_text(node, "id")) != 0)
+			continue;
+		struct js *entry = js_object();
+		js_set_text(entry, "pool_id", js_path_text(js_at(records, i), "id"));
+		js_push(its_pools, entry);
+	}
+	/* A node that a volume still needs keeps all its replicas. */
+	bool is_needed = false;
+	for (size_t v = 0; v < js_length(volumes); v++) {
+		const struct js *volume = js_at(volumes, v), *replicas = replicas_of(volume);
+		bool has_one = false, has_other = false;
+		for (size_t i = 0; i < js_length(replicas); i++) {
+			const bool is_its =
+				replica_in(its_pools, js_path_text(js_at(replicas, i), "pool_id"));
+			count += is_its;
+			has_one |= is_its;
+			has_other |= !is_its && is_in_sync(js_at(replicas, i));
+		}
+		is_needed |= (has_one && !has_other) ||
+			     strcmp(js_path_text(volume, "mirror.home_id"), js_path_text(node, "id")) == 0;
+	}
+	if (count && !is_needed && !cli->values[OPT_YES])
+		show_remark(cli, "With --yes, the replicas on this node are removed first (%zu).", count);
+	for (size_t v = 0; cli->values[OPT_YES] && !is_needed && v < js_length(volumes); v++) {
+		const struct js *volume = js_at(volumes, v);
+		const struct pool_list replicas = {replicas_of(volume), "pool", "pool_id", NULL};
+		for (size_t i = 0; i < js_length(replicas.entries); i++) {
+			const struct pool_choice pool = choice_of(&replicas, js_at(replicas.entries, i));
+			if (!replica_in(its_pools, pool.id))
+				continue;
+			struct answer a = removal_ask(cli, volume, &pool);
+			show_remark(cli, "Removed the replica of %s in %s.", js_path_text(volume, "name"),
+				    pool.label);
+			answer_free(&a);
+		}
+	}
+	js_free(its_pools);
+	answer_free(&all);
+	answer_free(&pools);
+	answer_free(&nodes);
+}
+
 /* Nothing in the cluster remembers this order, so the command stays for both steps. If it is interrupted, it can be run again. */
 static struct answer replace_by_hand(struct cli *cli, const struct js *volume, const struct pool_choice *from,
 				     struct pool_choice *to)

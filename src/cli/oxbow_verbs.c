@@ -142,7 +142,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 		      "read; operate (also change volumes, snapshots and jobs); or admin (everything)"},
 	[OPT_DRY_RUN] = {"dry-run", NULL, "change nothing; show what would happen"},
 	[OPT_EXPIRES] = {"expires", "DAYS",
-			 "the token's lifetime, like 90 or 12h; by default a day for a join token, and else until it is revoked"},
+			 "the token's lifetime, like 90 or 12h; by default a day for a join token, and else "
+			 "until it is revoked"},
 	[OPT_NONE] = {"none", NULL, "remove all limits"},
 	[OPT_ACCEPT_LOSS] = {"accept-loss", NULL,
 			     "perform the salvage; without this, only report what would be lost"},
@@ -359,7 +360,8 @@ const struct verb verbs[] = {
 	 "'oxbow node uncordon' or --cancel ends the maintenance.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, node_maintenance},
 	{"node", "uncordon", "NODE", "end a cordon, a drain or maintenance: allow new volumes and replicas on a node again", NULL, 0, 0, 1, 1, node_uncordon},
 	{"node", "forget", "NODE", "remove a permanently lost node and its pools from the cluster",
-	 "Refused while the node is online, is a volume's primary or holds a replica: run 'oxbow node drain' first. If the node returns, it registers again.", 0, 0, 1, 1,
+	 "Refused while the node is online, is a volume's primary or holds a replica. With --yes its replicas are removed first, and rebuilt elsewhere, unless one is a volume's last in sync. "
+	 "If the node returns, it registers again.", OPTIONS(OPT_YES), 0, 1, 1,
 	 node_forget},
 
 	{"cluster", "init", "[URL,URL,...]", "create a cluster from this node, and print how to join it",

@@ -59,7 +59,8 @@ static int service_listen(enum http_service service, const char *address, const 
 	if (w.err)
 		return w.err;
 	char url[200];
-	snprintf(url, sizeof(url), "http%s://%s/", tls.certificate || service == HTTP_CLUSTER ? "s" : "", w.bound + strlen("tcp:"));
+	snprintf(url, sizeof(url), "http%s://%s/", tls.certificate || service == HTTP_CLUSTER ? "s" : "",
+		 w.bound + strlen("tcp:"));
 	api_url_add(served_api, url);
 	LOG_INFO("api.listening", "listening for API requests", F_STR("address", w.bound));
 	return 0;
@@ -129,7 +130,7 @@ static void cluster_tls_work(void *arg)
 	const struct http_tls_files files = {path, path};
 	int *err = arg;
 	*err = cluster.has_service ? http_server_tls_reload(server, HTTP_CLUSTER, &files, &file)
-				       : http_server_remote(server, HTTP_CLUSTER, &files, &file);
+				   : http_server_remote(server, HTTP_CLUSTER, &files, &file);
 	free(path);
 }
 
@@ -138,7 +139,8 @@ static int cluster_tls_load(void)
 	int err;
 	rt_offload(cluster_tls_work, &err);
 	if (err)
-		LOG_ERROR("api.tls_unusable", "the API cannot use this node's certificate from the cluster's CA", F_ERR(err));
+		LOG_ERROR("api.tls_unusable",
+			  "the API cannot use this node's certificate from the cluster's CA", F_ERR(err));
 	return err;
 }
 
@@ -156,8 +158,8 @@ void api_cluster_listen(const char *address)
 	cluster_kind = kind;
 	cluster_kind.listen = cluster_listen;
 	struct address *a = mem_alloc(sizeof(*a)); /* listeners are never closed */
-	address_init(a, &cluster_kind, cluster.node, mem_strdup(etcd_url("tcp:", address, CLUSTER_API_PORT, text)),
-		     OPTION_LIST_MAX);
+	address_init(a, &cluster_kind, cluster.node,
+		     mem_strdup(etcd_url("tcp:", address, CLUSTER_API_PORT, text)), OPTION_LIST_MAX);
 	a->is_optional = true;
 	fiber_spawn(node_rt(cluster.node), "api-listener", listener_main, a);
 }

@@ -246,4 +246,4 @@ const struct node_cluster_platform cluster_platform = {.join = cluster_join,
 						       .confirm = cluster_confirm,
 						       .ticket = cluster_ticket,
 						       .secret = cluster_secret,
-.managed = &managed_etcd};
+						       .managed = &managed_etcd};

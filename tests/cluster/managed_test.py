@@ -180,10 +180,9 @@ def volume_make(node, holders):
     return [0] * BLOCKS
 
 
-def forget(node, lost):
+def wait_offline(node, lost):
     wait_until(lambda: not any(n["is_alive"] for n in node.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == lost.name),
                f"end of the heartbeat of {lost.name}", every_s=0.1)
-    node.says("node", "forget", lost.name)
 
 
 def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
@@ -205,8 +204,20 @@ def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
         a.start()
         expect(a.etcd_pid() == before, "a restart of oxbowd touched etcd")
 
+        volume_make(a, (a, b, c))
+        a.oxbow("volume", "create", "solo", "--size", "4M", "--pools", "a-1")
+        b.says("volume", "move", "db", "--to", "b")
+        b.refuses("is online", "node", "forget", "a", "--yes")
         a.power_off()
-        forget(b, a)
+        wait_offline(b, a)
+        b.refuses('"solo"', "node", "forget", "a", "--yes")
+        expect(len(b.api.volume("db")["mirror"]["copies"]) == 3, "a refused command removed a replica")
+        a.start()
+        b.says("volume", "delete", "solo", "--yes")
+        a.power_off()
+        wait_offline(b, a)
+        b.refuses("With --yes", "node", "forget", "a")
+        b.says("node", "forget", "a", "--yes")
         wait_roles((b, c), 1, 1)
         d.join(c)
         wait_members((b, c, d), voters=(b, c, d))
@@ -229,7 +240,7 @@ def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
         form(a, b)
         a.says("cluster", "set", "--default-replicas", "2")
         b.power_off()
-        wait_until(lambda: sum(n["is_alive"] for n in a.api.call("GET", "/v1/nodes")["nodes"]) == 1, "end of a heartbeat", every_s=0.1)
+        wait_offline(a, b)
         a.refuses("etcd needs this node while b is offline", "cluster", "leave", "--yes")
         b.start()
         wait_members((a, b), voters=(a,), learners=(b,))
@@ -324,7 +335,7 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
         versions = volume_make(a, (a, b, c))
         token, old = b.token(), unwrap(a.api.call("GET", "/v1/cluster/ticket")["ticket"])
         d.power_off()
-        wait_until(lambda: sum(n["is_alive"] for n in a.api.call("GET", "/v1/nodes")["nodes"]) == 3, "end of a heartbeat", every_s=0.1)
+        wait_offline(a, d)
         a.refuses("offline: d", "cluster", "rotate-secret")
         a.says("node", "forget", "d")
         expect(d.etcdctl("get", "oxbow/format", at=a).returncode == 0, "a forgotten node's certificate is refused even before")

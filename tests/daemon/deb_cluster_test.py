@@ -149,16 +149,15 @@ def through_a_loss(a, b, c, d, directory):
     a.power_off()
     wait_until(lambda: re.search(r"^db .* degraded +2/3 +node-[bc]", remotely(b, "volume", "list").stdout, re.M), "a fail-over", 180, 1)
     print(remotely(b, "status").stdout, flush=True)
-    for words in (("replica", "remove", "db", "node-a/node-a-1", "--yes"), ("node", "forget", "node-a")):
-        done = remotely(b, *words)
-        expect(done.returncode == 0, f"oxbow {' '.join(words)}: {done.stderr}")
+    done = remotely(b, "node", "forget", "node-a", "--yes")
+    expect(done.returncode == 0, f"node-a cannot be forgotten: {done.stderr}")
 
     d.boot()
     follow_page([], [d], remotely(c, "-q", "cluster", "join-token").stdout.strip())
     wait_until(lambda: all(m.voters() == {"node-b", "node-c", "node-d"} for m in (b, c, d)), "three voters again", 180, 1)
     wait_until(lambda: remotely(d, "status", "--check").returncode == 0 and "3/3" in remotely(d, "volume", "list").stdout, "three replicas", 300, 2)
     print(d.run("oxbow cluster status; oxbow volume list"), flush=True)
-    d.run("oxbow lease revoke db --yes; oxbow attach db --exclusive; mount /dev/oxbow/db /mnt")
+    d.run("oxbow attach db --exclusive; mount /dev/oxbow/db /mnt")
     expect(d.run("sha256sum /mnt/file") == checksum, "the file differs")
 
     # A voter's power cut: nothing but oxbowd is enabled, and it starts etcd.

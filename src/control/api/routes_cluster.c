@@ -79,8 +79,10 @@ int cluster_get(struct call *c)
 int cluster_put(struct call *c)
 {
 	if (strncmp(c->ticket, INVITATION_PREFIX, strlen(INVITATION_PREFIX)) == 0) {
-		why_set(&c->why, OXE_INVAL, "this join token must first be exchanged for the cluster's credentials");
-		why_hint(&c->why, "use 'oxbow cluster join', or send what GET /v1/cluster/ticket returns on a node of the cluster");
+		why_set(&c->why, OXE_INVAL,
+			"this join token must first be exchanged for the cluster's credentials");
+		why_hint(&c->why, "use 'oxbow cluster join', or send what GET /v1/cluster/ticket returns on "
+				  "a node of the cluster");
 		return OXE_INVAL;
 	}
 	int err = node_cluster_enter(c->api->node, c->ticket, arg_bool(c, "create"), NULL,
@@ -104,7 +106,8 @@ int cluster_recover_post(struct call *c)
 {
 	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
 	c->result = js_object();
-	return managed ? managed->recover(arg_text_or_null(c, "address"), c->result, &c->why) : no_managed_etcd(c);
+	return managed ? managed->recover(arg_text_or_null(c, "address"), c->result, &c->why)
+		       : no_managed_etcd(c);
 }
 
 int cluster_rotate_post(struct call *c)

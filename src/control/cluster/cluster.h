@@ -20,7 +20,8 @@ struct js;
 struct node_managed_etcd {
 	/* The ticket that this node is to use, for ticket_text_free: the cluster's `ticket` with a certificate for this node, or unchanged if its etcd
 	 * is not managed. Without a ticket, that of a new cluster, whose etcd then runs. */
-	int (*ticket_prepare)(const char *ticket, const char *name, const char *address, char **out, struct node_why *why);
+	int (*ticket_prepare)(const char *ticket, const char *name, const char *address, char **out,
+			      struct node_why *why);
 	/* Makes this node the only voter, from the latest records that it has, and says in `result` where those came from. OXE_BUSY: etcd has a
 	 * majority, or another node has later records. */
 	int (*recover)(const char *address, struct js *result, struct node_why *why);
@@ -33,8 +34,8 @@ struct node_managed_etcd {
 /* NULL: this daemon cannot manage one. */
 const struct node_managed_etcd *node_managed_etcd(const struct node *n);
 /* node_cluster_join after ticket_prepare, for one caller at a time. */
-OX_CHECKED int node_cluster_enter(struct node *n, const char *ticket, bool is_new, const char *name, const char *address,
-				  struct node_why *why);
+OX_CHECKED int node_cluster_enter(struct node *n, const char *ticket, bool is_new, const char *name,
+				  const char *address, struct node_why *why);
 /* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once.
  * A node that is in that cluster already takes the ticket's etcd endpoints and certificates. Suspends. */
 OX_CHECKED int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why);

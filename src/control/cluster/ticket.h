@@ -24,8 +24,8 @@ struct ticket {
 	char *ca, *cert, *key; /* PEM, for that; NULL: none */
 	char *secret;	       /* what nodes prove to each other for copies, DHHC-1:...; NULL: none */
 	/* Of a managed etcd (daemon/etcd/managed.h); else NULL. The certificate, its key and the address are then this node's alone. */
-	char *state;   /* the record, in JSON */
-	char *peers;   /* the addresses of the nodes, with commas between them */
+	char *state; /* the record, in JSON */
+	char *peers; /* the addresses of the nodes, with commas between them */
 	char *address;
 };
 

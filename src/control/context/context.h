@@ -184,7 +184,8 @@ struct node_cluster_platform {
 	void (*confirm)(void);
 	char *(*ticket)(void);	     /* NULL: there is none */
 	const char *(*secret)(void); /* that nodes prove to each other for copies; NULL: none */
-	const struct node_managed_etcd *managed; /* control/cluster/cluster.h; NULL: it cannot manage an etcd */
+	const struct node_managed_etcd
+		*managed; /* control/cluster/cluster.h; NULL: it cannot manage an etcd */
 };
 
 /* False: this daemon can be in none. */

@@ -11,7 +11,8 @@
 static bool address_text(const struct sockaddr *address, char out[ETCD_ADDRESS_SIZE])
 {
 	char host[NI_MAXHOST];
-	const socklen_t len = address->sa_family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
+	const socklen_t len =
+		address->sa_family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
 	return getnameinfo(address, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST) == 0 &&
 	       etcd_address_parse(host, out);
 }
@@ -39,7 +40,8 @@ struct js *etcd_host_addresses(void)
 /* Binding or connecting a UDP socket sends nothing, and lets the kernel say which address it would use. */
 static bool own_address(const char *address, bool is_peer, char out[ETCD_ADDRESS_SIZE])
 {
-	const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_DGRAM};
+	const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV,
+				       .ai_socktype = SOCK_DGRAM};
 	struct addrinfo *a;
 	struct sockaddr_storage own = {0};
 	socklen_t len = sizeof(own);
@@ -47,7 +49,8 @@ static bool own_address(const char *address, bool is_peer, char out[ETCD_ADDRESS
 		return false;
 	const int fd = socket(a->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 	const bool ok = fd >= 0 &&
-			(is_peer ? connect(fd, a->ai_addr, a->ai_addrlen) : bind(fd, a->ai_addr, a->ai_addrlen)) == 0 &&
+			(is_peer ? connect(fd, a->ai_addr, a->ai_addrlen)
+				 : bind(fd, a->ai_addr, a->ai_addrlen)) == 0 &&
 			getsockname(fd, (struct sockaddr *)&own, &len) == 0 &&
 			address_text((const struct sockaddr *)&own, out);
 	if (fd >= 0)

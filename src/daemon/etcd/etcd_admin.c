@@ -53,7 +53,8 @@ struct js *etcd_admin_call(struct etcd_http *http, const char *address, const ch
 struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address)
 {
 	char words[ETCD_HTTP_WORDS_SIZE];
-	struct js *answer = etcd_admin_call(http, address, "maintenance/status", mem_strdup("{}"), READ_MS, words);
+	struct js *answer =
+		etcd_admin_call(http, address, "maintenance/status", mem_strdup("{}"), READ_MS, words);
 	const struct js *header = js_get(answer, "header");
 	const uint64_t leader = etcd_number(answer, "leader");
 	const struct etcd_status status = {.answers = answer != NULL,
@@ -90,7 +91,8 @@ int etcd_admin_members(struct etcd_http *http, const char *address, struct etcd_
 {
 	char words[ETCD_HTTP_WORDS_SIZE];
 	struct etcd_member members[ETCD_MEMBERS_MAX] = {0};
-	struct js *answer = etcd_admin_call(http, address, "cluster/member/list", mem_strdup("{}"), READ_MS, words);
+	struct js *answer =
+		etcd_admin_call(http, address, "cluster/member/list", mem_strdup("{}"), READ_MS, words);
 	const struct js *list = js_get(answer, "members");
 	const uint64_t etcd_id = etcd_number(js_get(answer, "header"), "cluster_id");
 	const size_t count = js_length(list);
@@ -113,7 +115,8 @@ int etcd_admin_record(struct etcd_http *http, const char *address, struct etcd_s
 {
 	static const char key[] = META_ETCD_SPACE "etcd/" ETCD_RECORD_NAME;
 	char words[ETCD_HTTP_WORDS_SIZE], key_text[BASE64_TEXT_SIZE(sizeof(key))];
-	char *body = mem_printf("{\"key\":\"%s\",\"serializable\":true}", base64_encode(key, strlen(key), key_text));
+	char *body = mem_printf("{\"key\":\"%s\",\"serializable\":true}",
+				base64_encode(key, strlen(key), key_text));
 	struct js *answer = etcd_admin_call(http, address, "kv/range", body, READ_MS, words);
 	const char *encoded = js_text(js_get(js_at(js_get(answer, "kvs"), 0), "value"));
 	int err = OXE_NOENT;

@@ -152,8 +152,9 @@ static void file_work(void *arg)
 	free(path);
 	if (w->was_same || !w->may_write)
 		return;
-	w->err = mkdir(directory, 0700) == 0 || errno == EEXIST ? host_text_replace(directory, w->name, w->text)
-								: err_from_errno(errno);
+	w->err = mkdir(directory, 0700) == 0 || errno == EEXIST
+			 ? host_text_replace(directory, w->name, w->text)
+			 : err_from_errno(errno);
 }
 
 int etcd_host_file_put(const char *name, const char *text, bool *has_changed)
@@ -182,7 +183,8 @@ char *etcd_host_data_name(const struct etcd_state *state, const struct etcd_memb
 /* Only such names go into commands. */
 static bool is_our_name(const char *name, const char *prefix, const char *suffix)
 {
-	if (strlen(name) > ETCD_PATH_SIZE - sizeof("snapshots/") || strncmp(name, prefix, strlen(prefix)) != 0)
+	if (strlen(name) > ETCD_PATH_SIZE - sizeof("snapshots/") ||
+	    strncmp(name, prefix, strlen(prefix)) != 0)
 		return false;
 	name += strlen(prefix);
 	return strcmp(name + strspn(name, "0123456789-TZ"), suffix) == 0;
@@ -215,7 +217,8 @@ static void look_work(void *arg)
 	snprintf(text, sizeof(text), "%s/member/wal", w->data_name ? w->data_name : "");
 	out->has_data = w->data_name && fstatat(dirfd(top), text, &st, 0) == 0;
 	for (const struct dirent *e; (e = readdir(top));)
-		if (is_our_name(e->d_name, "data-", "") && !(w->data_name && strcmp(e->d_name, w->data_name) == 0))
+		if (is_our_name(e->d_name, "data-", "") &&
+		    !(w->data_name && strcmp(e->d_name, w->data_name) == 0))
 			snprintf(out->other_data, sizeof(out->other_data), "%.50s", e->d_name);
 	closedir(top);
 
@@ -256,7 +259,8 @@ static char *identity_flags(const struct etcd_state *state, const struct etcd_me
 	return flags.data;
 }
 
-int etcd_host_start(const struct etcd_state *state, const struct etcd_member *member, bool is_new, char *words)
+int etcd_host_start(const struct etcd_state *state, const struct etcd_member *member, bool is_new,
+		    char *words)
 {
 	char data[ETCD_PATH_SIZE], client[ETCD_URL_SIZE], peer[ETCD_URL_SIZE];
 	char *identity = identity_flags(state, member);
@@ -264,19 +268,22 @@ int etcd_host_start(const struct etcd_state *state, const struct etcd_member *me
 	/* Without pre-vote, a member that was cut off forces an election when it returns. A machine with several addresses may connect from one
 	 * that its certificate does not name. */
 	char *etcd = mem_printf(
-		ARCHITECTURE "etcd %s --initial-cluster-state=%s --data-dir=%s --listen-client-urls='%s' "
-			     "--advertise-client-urls='%s' --listen-peer-urls='%s' --pre-vote --snapshot-count=10000 "
-			     "--logger=zap --log-level=warn --client-cert-auth --trusted-ca-file=member-ca.pem "
-			     "--cert-file=node.pem --key-file=node.pem --peer-client-cert-auth "
-			     "--peer-trusted-ca-file=member-ca.pem --peer-cert-file=node.pem --peer-key-file=node.pem "
-			     "--experimental-peer-skip-client-san-verification",
-		identity, is_new ? "new" : "existing", etcd_host_data_name(state, member, data), client, client,
-		etcd_url("https://", member->address, ETCD_PEER_PORT, peer));
+		ARCHITECTURE
+		"etcd %s --initial-cluster-state=%s --data-dir=%s --listen-client-urls='%s' "
+		"--advertise-client-urls='%s' --listen-peer-urls='%s' --pre-vote --snapshot-count=10000 "
+		"--logger=zap --log-level=warn --client-cert-auth --trusted-ca-file=member-ca.pem "
+		"--cert-file=node.pem --key-file=node.pem --peer-client-cert-auth "
+		"--peer-trusted-ca-file=member-ca.pem --peer-cert-file=node.pem --peer-key-file=node.pem "
+		"--experimental-peer-skip-client-san-verification",
+		identity, is_new ? "new" : "existing", etcd_host_data_name(state, member, data), client,
+		client, etcd_url("https://", member->address, ETCD_PEER_PORT, peer));
 	int err = etcd_host_stop(words); /* systemd may be about to start it again, with earlier flags */
 	if (!err)
 		err = run(words, "cp ca.pem member-ca.pem; : >pid");
 	if (!err && unit)
-		err = run(words, CLEAN "systemd-run --quiet --collect --unit=%s " UNIT_PROPERTIES "flock --no-fork pid %s",
+		err = run(words,
+			  CLEAN "systemd-run --quiet --collect --unit=%s " UNIT_PROPERTIES
+				"flock --no-fork pid %s",
 			  unit, etcd);
 	else if (!err)
 		err = run(words,
@@ -327,7 +334,8 @@ static int directory_end(const char *command, char *words)
 
 int etcd_host_set_aside(char *words)
 {
-	return directory_end("if ls etcd | grep -Eq '^(data-|snapshots)'; then mv -T etcd etcd.old-$(date +%s); else rm -rf etcd; fi",
+	return directory_end("if ls etcd | grep -Eq '^(data-|snapshots)'; then mv -T etcd etcd.old-$(date "
+			     "+%s); else rm -rf etcd; fi",
 			     words);
 }
 
@@ -370,7 +378,9 @@ int etcd_host_restore(const char *path, bool is_snapshot, const struct etcd_stat
 	char data[ETCD_PATH_SIZE];
 	assert(state->member_count == 1);
 	char *identity = identity_flags(state, &state->members[0]);
-	int err = run(words, "rm -rf restoring; " ETCDUTL "snapshot restore %s %s --data-dir=restoring %s; mv restoring %s; sync -f .",
+	int err = run(words,
+		      "rm -rf restoring; " ETCDUTL
+		      "snapshot restore %s %s --data-dir=restoring %s; mv restoring %s; sync -f .",
 		      path, is_snapshot ? "" : "--skip-hash-check", identity,
 		      etcd_host_data_name(state, &state->members[0], data));
 	free(identity);

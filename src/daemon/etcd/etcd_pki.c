@@ -81,9 +81,12 @@ static char *certificate_make(EVP_PKEY *key, const char *name, int days, const c
 
 int etcd_ca_make(struct etcd_ca *out)
 {
-	static const char *const extensions[] = {"basicConstraints",	 "critical,CA:TRUE,pathlen:0",
-						 "keyUsage",		 "critical,keyCertSign",
-						 "subjectKeyIdentifier", "hash",
+	static const char *const extensions[] = {"basicConstraints",
+						 "critical,CA:TRUE,pathlen:0",
+						 "keyUsage",
+						 "critical,keyCertSign",
+						 "subjectKeyIdentifier",
+						 "hash",
 						 NULL};
 	char name[40];
 	/* Two CAs are trusted during a rotation, and TLS libraries look them up by name. */
@@ -133,17 +136,22 @@ int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char 
 			     X509_check_ip_asc(old, address, 0) == 1;
 	if (!is_ours || !lasts(old, NODE_DAYS / 3)) {
 		names_format(address, names, sizeof(names));
-		const char *const extensions[] = {"basicConstraints",	    "critical,CA:FALSE",
-						  "keyUsage",		    "critical,digitalSignature",
-						  "extendedKeyUsage",	    "serverAuth,clientAuth",
-						  "authorityKeyIdentifier", "keyid",
-						  "subjectAltName",	    names,
+		const char *const extensions[] = {"basicConstraints",
+						  "critical,CA:FALSE",
+						  "keyUsage",
+						  "critical,digitalSignature",
+						  "extendedKeyUsage",
+						  "serverAuth,clientAuth",
+						  "authorityKeyIdentifier",
+						  "keyid",
+						  "subjectAltName",
+						  names,
 						  NULL};
 		EVP_PKEY *issuer_key = key_read(ca->key), *own = is_ours ? key_read(*key) : NULL;
 		own = own ? own : EVP_EC_gen("P-256");
-		char *made = issuer && issuer_key && own
-				     ? certificate_make(own, address, NODE_DAYS, extensions, issuer, issuer_key)
-				     : NULL;
+		char *made = issuer && issuer_key && own ? certificate_make(own, address, NODE_DAYS,
+									    extensions, issuer, issuer_key)
+							 : NULL;
 		char *key_text = made ? pem_of(NULL, own) : NULL;
 		if (key_text) {
 			ticket_text_free(*certificate);

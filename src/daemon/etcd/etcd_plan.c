@@ -48,7 +48,8 @@ struct etcd_step etcd_plan(const struct etcd_place *places, size_t count)
 		}
 		staying++;
 		is_crowded |= shares_zone(places, count, i);
-		const unsigned rank = 1 + 4u * shares_zone(places, count, i) + 2u * !p->is_online + !p->is_leader;
+		const unsigned rank =
+			1 + 4u * shares_zone(places, count, i) + 2u * !p->is_online + !p->is_leader;
 		if (rank > surplus_rank) {
 			surplus = i;
 			surplus_rank = rank;
@@ -71,7 +72,8 @@ struct etcd_step etcd_plan(const struct etcd_place *places, size_t count)
 	const bool spreads = goal == 3 && staying == 3 && is_crowded && spare != NONE &&
 			     !shares_zone(places, count, spare);
 	/* Beside a single voter, a learner is a current copy to recover from. */
-	const bool wants_learner = spare != NONE && (needs_voter || spreads || (staying == 1 && leaving == NONE));
+	const bool wants_learner =
+		spare != NONE && (needs_voter || spreads || (staying == 1 && leaving == NONE));
 	if (wants_learner && learner == NONE)
 		return (struct etcd_step){ETCD_ADD, spare};
 	if (wants_learner && learner != spare)

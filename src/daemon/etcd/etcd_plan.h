@@ -19,9 +19,9 @@ enum etcd_role { ETCD_CLIENT, ETCD_LEARNER, ETCD_VOTER };
 struct etcd_place {
 	const char *zone; /* "": one of its own */
 	enum etcd_role role;
-	bool can_run;	/* a node of the cluster has this address, and etcd is installed there */
-	bool is_online; /* that node */
-	bool is_overdue; /* it has been offline for so long that its replicas are being replaced */
+	bool can_run;		 /* a node of the cluster has this address, and etcd is installed there */
+	bool is_online;		 /* that node */
+	bool is_overdue;	 /* it has been offline for so long that its replicas are being replaced */
 	bool answers, is_leader; /* the member */
 	bool is_broken;		 /* the member has long been silent, although its node is online */
 	unsigned failures;	 /* how often a member here was broken */

@@ -40,7 +40,8 @@ static unsigned settle(void)
 			CHECK(p->role == ETCD_LEARNER && p->answers && all_answer);
 			p->role = ETCD_VOTER;
 		} else {
-			CHECK(p->role == ETCD_LEARNER || (p->role == ETCD_VOTER && (all_answer || !p->answers)));
+			CHECK(p->role == ETCD_LEARNER ||
+			      (p->role == ETCD_VOTER && (all_answer || !p->answers)));
 			p->role = ETCD_CLIENT;
 			p->answers = p->is_broken = false;
 		}
@@ -173,7 +174,8 @@ TEST(whatever_happens_healthy_nodes_end_with_the_right_voters_in_the_most_zones)
 		for (size_t i = 0; i < PLACES; i++) {
 			places[i].is_online = places[i].can_run;
 			places[i].is_overdue = false;
-			places[i].answers |= places[i].can_run && places[i].role != ETCD_CLIENT && !places[i].is_broken;
+			places[i].answers |=
+				places[i].can_run && places[i].role != ETCD_CLIENT && !places[i].is_broken;
 			able += places[i].can_run;
 		}
 		settle();

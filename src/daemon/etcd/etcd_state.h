@@ -17,8 +17,9 @@ enum { CLUSTER_NVME_PORT = 4420, CLUSTER_API_PORT = 4422, ETCD_CLIENT_PORT = 442
 
 struct etcd_member {
 	char address[ETCD_ADDRESS_SIZE];
-	uint64_t id;	/* 0: not read from etcd yet */
-	uint64_t since; /* the serial at which it was added. It names the data directory, so that none is used for two members */
+	uint64_t id; /* 0: not read from etcd yet */
+	uint64_t
+		since; /* the serial at which it was added. It names the data directory, so that none is used for two members */
 	bool is_learner;
 	bool is_started; /* it has had data, and may have voted: it must never start without that */
 };
@@ -32,7 +33,7 @@ enum etcd_rotation {
 	ROTATION_NONE,
 	ROTATION_TRUST_NEXT, /* next_ca is trusted too */
 	ROTATION_USE_NEXT,   /* certificates come from next_ca */
-	ROTATION_DROP_OLD,   /* that has become `ca`. The secret is replaced last, when the old certificates can no longer read it */
+	ROTATION_DROP_OLD, /* that has become `ca`. The secret is replaced last, when the old certificates can no longer read it */
 };
 
 struct etcd_state {

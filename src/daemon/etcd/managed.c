@@ -8,12 +8,13 @@
 
 #include <stdio.h>
 
-#define TICK_MIN_NS	  (200 * NS_PER_MS)
-#define TICK_NS		  (3 * NS_PER_S)
-#define RENEW_LOOK_NS	  (600 * NS_PER_S)
-#define PROBE_NS	  (3 * NS_PER_S)  /* without a metastore */
-#define PROBE_OFFLINE_NS  (15 * NS_PER_S) /* while a node is offline: it may have recovered the cluster without us */
-#define START_NS	  (2 * NS_PER_S)  /* doubles with each start */
+#define TICK_MIN_NS   (200 * NS_PER_MS)
+#define TICK_NS	      (3 * NS_PER_S)
+#define RENEW_LOOK_NS (600 * NS_PER_S)
+#define PROBE_NS      (3 * NS_PER_S) /* without a metastore */
+#define PROBE_OFFLINE_NS                                                                                     \
+	(15 * NS_PER_S) /* while a node is offline: it may have recovered the cluster without us */
+#define START_NS	  (2 * NS_PER_S) /* doubles with each start */
 #define START_MAX_NS	  (30 * NS_PER_S)
 #define SNAPSHOT_NS	  (3600 * NS_PER_S)
 #define SNAPSHOT_LOOK_NS  (5 * NS_PER_S)
@@ -88,7 +89,8 @@ int managed_ticket_store(struct standing *s, char *words)
 	if (!err) {
 		const bool is_renewed = strcmp(old->ticket.cert, s->ticket.cert) != 0;
 		if (is_renewed)
-			LOG_INFO("certificate.renewed", "this node has a new certificate from the cluster's CA");
+			LOG_INFO("certificate.renewed",
+				 "this node has a new certificate from the cluster's CA");
 		if (old->state.generation != s->state.generation)
 			LOG_WARN("cluster.recovered", "etcd was recovered after the loss of its majority",
 				 F_STR("endpoints", s->ticket.endpoints));
@@ -119,7 +121,8 @@ int managed_credentials_use(const struct ticket *ticket)
 		return err;
 	if (managed.http)
 		etcd_http_free(managed.http);
-	managed.http = etcd_http_new(&(struct etcd_tls){.ca = ticket->ca, .cert = ticket->cert, .key = ticket->key});
+	managed.http =
+		etcd_http_new(&(struct etcd_tls){.ca = ticket->ca, .cert = ticket->cert, .key = ticket->key});
 	api_cluster_reload();
 	return err;
 }
@@ -136,13 +139,15 @@ uint64_t managed_record_revision(const struct etcd_state *state)
 {
 	struct etcd_state stored;
 	const struct document *d = node_meta_is_usable(managed.node) ? record_read(&stored) : NULL;
-	return d && stored.generation == state->generation && stored.serial == state->serial ? d->revision : 0;
+	return d && stored.generation == state->generation && stored.serial == state->serial ? d->revision
+											     : 0;
 }
 
 int managed_record_put(struct etcd_state *next, uint64_t revision, struct node_why *why)
 {
 	next->serial++;
-	return document_put(managed.node, DOCUMENT_ETCD, ETCD_RECORD_NAME, etcd_state_encode(next), revision, why);
+	return document_put(managed.node, DOCUMENT_ETCD, ETCD_RECORD_NAME, etcd_state_encode(next), revision,
+			    why);
 }
 
 struct probe {
@@ -155,7 +160,8 @@ static void probe_main(void *arg)
 {
 	struct probe *p = arg;
 	struct etcd_state theirs;
-	if (etcd_admin_record(managed.http, p->address, &theirs) == 0 && etcd_state_is_newer(&theirs, p->newest))
+	if (etcd_admin_record(managed.http, p->address, &theirs) == 0 &&
+	    etcd_state_is_newer(&theirs, p->newest))
 		*p->newest = theirs;
 	group_done(p->all);
 	free(p);
@@ -195,9 +201,10 @@ static bool record_follow(struct standing *s, bool is_member_stopped)
 		s->state = stored;
 	/* The cluster is new, or was recovered from a snapshot. A failure is tried again at the next look. */
 	else if (is_usable && (!d || stored.generation < s->state.generation)) {
-		const struct document *any = document_find(node_facts(managed.node), DOCUMENT_ETCD, ETCD_RECORD_NAME);
-		(void)!document_put(managed.node, DOCUMENT_ETCD, ETCD_RECORD_NAME, etcd_state_encode(&s->state),
-				    any ? any->revision : 0, &why);
+		const struct document *any =
+			document_find(node_facts(managed.node), DOCUMENT_ETCD, ETCD_RECORD_NAME);
+		(void)!document_put(managed.node, DOCUMENT_ETCD, ETCD_RECORD_NAME,
+				    etcd_state_encode(&s->state), any ? any->revision : 0, &why);
 	}
 
 	roster_take(&s->state, &roster);
@@ -228,9 +235,12 @@ static void node_record_put(const struct standing *s, bool has_rotated)
 	if (!managed_record_revision(&s->state) || !facts_node(facts, node_id(managed.node)))
 		return;
 	const struct document *d = document_find_id(facts, DOCUMENT_ETCD, node_id(managed.node));
-	const uint64_t steps = has_rotated ? s->state.rotation_steps : d ? document_u64(d->value, "rotation_steps") : 0;
+	const uint64_t steps = has_rotated ? s->state.rotation_steps
+			       : d	   ? document_u64(d->value, "rotation_steps")
+					   : 0;
 	if (d && strcmp(document_text(d->value, "address"), s->ticket.address) == 0 &&
-	    js_true(js_get(d->value, "has_etcd")) == has_etcd && document_u64(d->value, "rotation_steps") == steps)
+	    js_true(js_get(d->value, "has_etcd")) == has_etcd &&
+	    document_u64(d->value, "rotation_steps") == steps)
 		return;
 	struct js *value = js_object();
 	js_set_text(value, "address", s->ticket.address);
@@ -248,7 +258,8 @@ static bool may_restart(const struct standing *s, const struct etcd_member *own)
 	struct roster roster;
 	bool may = managed_record_revision(&s->state) != 0;
 	roster_take(&s->state, &roster);
-	for (const struct etcd_member *m = s->state.members; may && m < s->state.members + s->state.member_count; m++) {
+	for (const struct etcd_member *m = s->state.members;
+	     may && m < s->state.members + s->state.member_count; m++) {
 		const struct site *site = &roster.sites[m - s->state.members];
 		if (m < own && site->has_node && !site->has_rotated)
 			may = false;
@@ -299,18 +310,21 @@ static bool member_tend(const struct standing *s)
 		return !files.is_running;
 	if (!files.has_data && own->is_started) {
 		trouble("etcd.data_lost", "this node's etcd member cannot start", "its data is gone",
-			"Oxbow replaces it if the other voters have a majority; otherwise run 'oxbow cluster recover'");
+			"Oxbow replaces it if the other voters have a majority; otherwise run 'oxbow cluster "
+			"recover'");
 		return true;
 	}
 	if (!files.is_running && managed.starts >= 3)
-		trouble("etcd.start_failed", "this node's etcd member keeps ending", "it ends soon after each start",
-			etcd_host_log_hint());
+		trouble("etcd.start_failed", "this node's etcd member keeps ending",
+			"it ends soon after each start", etcd_host_log_hint());
 	const int err = etcd_host_start(&s->state, own, false, words);
 	if (err)
-		trouble("etcd.start_failed", "cannot start this node's etcd member", words, etcd_host_log_hint());
+		trouble("etcd.start_failed", "cannot start this node's etcd member", words,
+			etcd_host_log_hint());
 	else if (files.is_running || !managed.starts)
-		LOG_INFO("etcd.started", files.is_running ? "this node's etcd member was restarted for a change of CA"
-							  : "this node's etcd member was started");
+		LOG_INFO("etcd.started", files.is_running
+						 ? "this node's etcd member was restarted for a change of CA"
+						 : "this node's etcd member was started");
 	managed.start_ns = now_ns() + u64_min(START_NS << u64_min(managed.starts++, 8), START_MAX_NS);
 	return !err;
 }
@@ -332,8 +346,10 @@ static bool tick(struct standing *s)
 	if (s->is_joined && (record_follow(s, may_start) || now_ns() >= renew_ns)) {
 		const int store_err = managed_ticket_store(s, words);
 		if (store_err && store_err != OXE_DIFFERS)
-			trouble("cluster.ticket_unsaved", "cannot store the cluster's new addresses or certificates",
-				*words ? words : err_text(store_err), "check the free space in the data directory");
+			trouble("cluster.ticket_unsaved",
+				"cannot store the cluster's new addresses or certificates",
+				*words ? words : err_text(store_err),
+				"check the free space in the data directory");
 		if (store_err)
 			return false;
 		renew_ns = now_ns() + RENEW_LOOK_NS;
@@ -349,7 +365,8 @@ static bool tick(struct standing *s)
 	/* A clone of a node has the ticket of the original. */
 	if (!etcd_host_has_address(s->ticket.address)) {
 		trouble("cluster.address_lost", "this machine lacks the address that it has in the cluster",
-			s->ticket.address, "restore the address, or repeat 'oxbow cluster join' with --address");
+			s->ticket.address,
+			"restore the address, or repeat 'oxbow cluster join' with --address");
 		return false;
 	}
 	const bool has_rotated = member_tend(s);
@@ -363,7 +380,8 @@ static void loop_main(void *arg)
 	struct node *n = arg;
 	while (!node_is_stopping(n)) {
 		const struct facts *facts = node_facts(n);
-		const uint64_t changes = document_changes(facts, DOCUMENT_ETCD), version = managed.now.version;
+		const uint64_t changes = document_changes(facts, DOCUMENT_ETCD),
+			       version = managed.now.version;
 		fmutex_lock(&managed.turn);
 		struct standing *s = standing_copy();
 		const bool is_busy = tick(s);
@@ -392,7 +410,8 @@ static void snapshots_main(void *arg)
 		const struct etcd_state *state = &managed.now.state;
 		const uint64_t wall_ns = rt_wall_ns(node_rt(n));
 		if (!is_installed || !managed.now.is_joined || !managed_record_revision(state) ||
-		    (files.snapshot_generation == state->generation && wall_ns < files.snapshot_wall_ns + SNAPSHOT_NS))
+		    (files.snapshot_generation == state->generation &&
+		     wall_ns < files.snapshot_wall_ns + SNAPSHOT_NS))
 			continue;
 		/* This node's own member if it votes, and another after each failure. */
 		const struct etcd_member *own = standing_member(&managed.now);
@@ -400,7 +419,8 @@ static void snapshots_main(void *arg)
 		while (state->members[index % state->member_count].is_learner)
 			index++;
 		const struct etcd_member source = state->members[index % state->member_count];
-		failures = etcd_host_snapshot_save(source.address, state->generation, words) ? failures + 1 : 0;
+		failures =
+			etcd_host_snapshot_save(source.address, state->generation, words) ? failures + 1 : 0;
 		wait_ns = failures ? SNAPSHOT_RETRY_NS : wait_ns;
 		if (failures >= 3)
 			trouble("etcd.snapshot_failed", "cannot take a snapshot of etcd", words,
@@ -415,7 +435,8 @@ static void settings_apply(void)
 {
 	const struct daemon_options *o = managed.options;
 	const struct standing *s = &managed.now;
-	const enum cluster_tls tls = s->is_joined && !o->cluster_tls_is_given ? CLUSTER_TLS_REQUIRED : o->cluster_tls;
+	const enum cluster_tls tls =
+		s->is_joined && !o->cluster_tls_is_given ? CLUSTER_TLS_REQUIRED : o->cluster_tls;
 	node_cluster_tls_set(managed.node, tls != CLUSTER_TLS_OFF);
 	if (!is_started)
 		return;
@@ -439,8 +460,9 @@ void managed_ticket_take(const struct ticket *ticket, bool is_joined)
 	ticket_free(&s->ticket);
 	s->version++;
 	s->is_joined = false;
-	if (value && etcd_state_decode(value, &s->state) == 0 && etcd_address_parse(ticket->address, address) &&
-	    ticket->ca && ticket->cert && ticket->key && ticket->peers) {
+	if (value && etcd_state_decode(value, &s->state) == 0 &&
+	    etcd_address_parse(ticket->address, address) && ticket->ca && ticket->cert && ticket->key &&
+	    ticket->peers) {
 		ticket_copy(ticket, &s->ticket);
 		s->is_joined = is_joined;
 	}

@@ -54,7 +54,8 @@ static void sole_member_set(struct etcd_state *state, const char *address)
 /* ---- init and join ---- */
 
 /* `peer` is a member of the cluster that is joined; NULL: none. */
-static int address_choose(const char *given, const char *peer, char out[ETCD_ADDRESS_SIZE], struct node_why *why)
+static int address_choose(const char *given, const char *peer, char out[ETCD_ADDRESS_SIZE],
+			  struct node_why *why)
 {
 	const struct daemon_options *o = managed.options;
 	struct net_address a;
@@ -63,7 +64,8 @@ static int address_choose(const char *given, const char *peer, char out[ETCD_ADD
 		text_value_trim(trimmed, sizeof(trimmed), given);
 		trimmed[strcspn(trimmed, "/]")] = '\0'; /* as 'ip address' prints it, or a URL holds it */
 		if (!etcd_address_parse(trimmed + (*trimmed == '['), out))
-			why_set(why, OXE_INVAL, "\"%.60s\" is not an IP address that other nodes can connect to", given);
+			why_set(why, OXE_INVAL,
+				"\"%.60s\" is not an IP address that other nodes can connect to", given);
 		else if (!etcd_host_has_address(out))
 			why_set(why, OXE_INVAL, "this machine does not have the address %s", out);
 		else
@@ -84,8 +86,8 @@ static int address_choose(const char *given, const char *peer, char out[ETCD_ADD
 		text_printf(&list, "%s%s", i ? ", " : "", js_text(js_at(all, i)));
 	const int err = js_length(all) == 1 && etcd_address_parse(text_get(&list), out) ? 0 : OXE_INVAL;
 	if (err) {
-		why_set(why, err, "this machine has %s%.300s", js_length(all) ? "several addresses: " : "no network address",
-			text_get(&list));
+		why_set(why, err, "this machine has %s%.300s",
+			js_length(all) ? "several addresses: " : "no network address", text_get(&list));
 		why_hint(why, "add --address IP, with the address that the other nodes will connect to");
 		why->reason = js_length(all) ? "SeveralAddresses" : NULL;
 	}
@@ -98,7 +100,8 @@ static int found(struct standing *s, const char *name, const char *given_address
 {
 	char address[ETCD_ADDRESS_SIZE], words[NODE_WORDS_SIZE] = "OpenSSL cannot make a certificate";
 	if (!etcd_host_is_installed())
-		return refuse(why, OXE_UNSUPPORTED, "etcd or etcdctl is not installed on this node", INSTALL_HINT);
+		return refuse(why, OXE_UNSUPPORTED, "etcd or etcdctl is not installed on this node",
+			      INSTALL_HINT);
 	int err = address_choose(given_address, NULL, address, why);
 	if (err)
 		return err;
@@ -125,8 +128,8 @@ static int found(struct standing *s, const char *name, const char *given_address
 		if (now_ns() > began_ns + (files.is_running ? FOUND_NS : FOUND_NS / 10)) {
 			(void)!etcd_host_stop(words);
 			snprintf(words, sizeof(words), "it %s; are TCP ports %d and %d free on %s?",
-				 files.is_running ? "does not answer" : "ended at once", ETCD_CLIENT_PORT, ETCD_PEER_PORT,
-				 address);
+				 files.is_running ? "does not answer" : "ended at once", ETCD_CLIENT_PORT,
+				 ETCD_PEER_PORT, address);
 			err = OXE_FAILED;
 		}
 		fiber_sleep(LOOK_NS);
@@ -150,17 +153,19 @@ static int adopt(struct standing *s, struct ticket *given, const char *given_add
 		return refuse(why, OXE_INVAL, "the join token is invalid or incomplete", "");
 	const bool is_back = s->ticket.name != NULL;
 	if (is_back && !uuid_equal(&given->id, &s->ticket.id))
-		return refuse(why, OXE_EXISTS, "this node is in another cluster", "run 'oxbow cluster leave' first");
+		return refuse(why, OXE_EXISTS, "this node is in another cluster",
+			      "run 'oxbow cluster leave' first");
 	if (is_back && etcd_state_is_newer(&s->state, &state))
 		state = s->state;
 	const bool has_old = is_back && etcd_host_has_address(s->ticket.address);
-	err = address_choose(!given_address && has_old ? s->ticket.address : given_address, state.members[0].address,
-			     address, why);
+	err = address_choose(!given_address && has_old ? s->ticket.address : given_address,
+			     state.members[0].address, address, why);
 	if (err)
 		return err;
 	if (has_old && standing_member(s) && strcmp(address, s->ticket.address) != 0) {
 		why_set(why, OXE_BUSY, "this node runs a member of etcd at %s", s->ticket.address);
-		why_hint(why, "take that address off the machine first, or leave the cluster and join it again");
+		why_hint(why,
+			 "take that address off the machine first, or leave the cluster and join it again");
 		return OXE_BUSY;
 	}
 	if (!is_back && etcd_host_set_aside(words) != 0)
@@ -177,7 +182,8 @@ static int adopt(struct standing *s, struct ticket *given, const char *given_add
 	return err ? refuse(why, OXE_INVAL, "the join token's CA cannot be used", "") : 0;
 }
 
-static int ticket_prepare(const char *text, const char *name, const char *address, char **out, struct node_why *why)
+static int ticket_prepare(const char *text, const char *name, const char *address, char **out,
+			  struct node_why *why)
 {
 	const struct daemon_options *o = managed.options;
 	struct ticket given = {0};
@@ -188,7 +194,8 @@ static int ticket_prepare(const char *text, const char *name, const char *addres
 			return refuse(why, OXE_EXISTS, "this node is in a cluster whose etcd Oxbow manages",
 				      "run 'oxbow cluster leave' first");
 		if (is_valid && address)
-			return refuse(why, OXE_INVAL, "--address is only for a cluster whose etcd Oxbow manages",
+			return refuse(why, OXE_INVAL,
+				      "--address is only for a cluster whose etcd Oxbow manages",
 				      "set this node's address with 'oxbowd --nvme'");
 		*out = mem_strdup(text);
 		return 0;
@@ -200,7 +207,8 @@ static int ticket_prepare(const char *text, const char *name, const char *addres
 		err = refuse(why, OXE_EXISTS, "this daemon was given its metastore with --metastore",
 			     "remove that option to let Oxbow manage etcd");
 	else if (o->cluster_secret)
-		err = refuse(why, OXE_EXISTS, "this daemon was given a cluster secret, and the cluster makes its own",
+		err = refuse(why, OXE_EXISTS,
+			     "this daemon was given a cluster secret, and the cluster makes its own",
 			     "remove --cluster-secret-file or --cluster-key-file, and restart oxbowd");
 	else if (metastore.ticket.name && !s->ticket.name)
 		err = refuse(why, OXE_EXISTS, "this node is in a cluster with an etcd of your own",
@@ -221,7 +229,8 @@ static int ticket_prepare(const char *text, const char *name, const char *addres
 
 int managed_hand_over(char *words)
 {
-	for (const uint64_t end_ns = now_ns() + WAIT_NS; standing_member(&managed.now); fiber_sleep(LOOK_NS)) {
+	for (const uint64_t end_ns = now_ns() + WAIT_NS; standing_member(&managed.now);
+	     fiber_sleep(LOOK_NS)) {
 		struct roster roster;
 		roster_take(&managed.now.state, &roster);
 		const size_t own = (size_t)(standing_member(&managed.now) - managed.now.state.members);
@@ -234,7 +243,8 @@ int managed_hand_over(char *words)
 		else if (is_stuck)
 			snprintf(words, NODE_WORDS_SIZE, "no other node has etcd installed; " INSTALL_HINT);
 		else
-			snprintf(words, NODE_WORDS_SIZE, "no other node has taken over its part in etcd; see 'oxbow events'");
+			snprintf(words, NODE_WORDS_SIZE,
+				 "no other node has taken over its part in etcd; see 'oxbow events'");
 		roster_free(&roster);
 		if (is_last)
 			break;
@@ -253,7 +263,8 @@ void managed_leave(void)
 	managed_ticket_take(NULL, false);
 	fmutex_lock(&managed.turn);
 	if (etcd_host_erase(words) != 0)
-		LOG_ERROR("etcd.stop_failed", "cannot remove this node's former etcd member", F_STR("cause", words));
+		LOG_ERROR("etcd.stop_failed", "cannot remove this node's former etcd member",
+			  F_STR("cause", words));
 	fmutex_unlock(&managed.turn);
 }
 
@@ -263,7 +274,8 @@ void managed_leave(void)
 static int survivors_check(const struct standing *s, const struct etcd_member **best, uint64_t *revision,
 			   struct node_why *why)
 {
-	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count; m++) {
+	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count;
+	     m++) {
 		const struct etcd_status status = etcd_admin_status(managed.http, m->address);
 		if (status.is_leader)
 			return refuse(why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
@@ -276,16 +288,19 @@ static int survivors_check(const struct standing *s, const struct etcd_member **
 	return 0;
 }
 
-static int recover_in_turn(struct standing *s, const char *given_address, struct js *result, struct node_why *why)
+static int recover_in_turn(struct standing *s, const char *given_address, struct js *result,
+			   struct node_why *why)
 {
-	char address[ETCD_ADDRESS_SIZE], name[ETCD_PATH_SIZE], path[2 * ETCD_PATH_SIZE], words[NODE_WORDS_SIZE];
+	char address[ETCD_ADDRESS_SIZE], name[ETCD_PATH_SIZE], path[2 * ETCD_PATH_SIZE],
+		words[NODE_WORDS_SIZE];
 	const struct etcd_member *best = NULL;
 	uint64_t best_revision = 0;
 	struct etcd_host_files files;
 	if (!s->is_joined)
 		return not_managed(why);
 	if (!etcd_host_is_installed())
-		return refuse(why, OXE_UNSUPPORTED, "etcd or etcdctl is not installed on this node", INSTALL_HINT);
+		return refuse(why, OXE_UNSUPPORTED, "etcd or etcdctl is not installed on this node",
+			      INSTALL_HINT);
 	int err = address_choose(given_address ? given_address : s->ticket.address, NULL, address, why);
 	if (err)
 		return err;
@@ -319,8 +334,10 @@ static int recover_in_turn(struct standing *s, const char *given_address, struct
 		return OXE_BUSY;
 	}
 	if (revision <= EMPTY_REVISION)
-		return refuse(why, OXE_NOENT, "this node has neither a copy of etcd's database nor a snapshot that can be read",
-			      "run 'oxbow cluster recover' on another node");
+		return refuse(
+			why, OXE_NOENT,
+			"this node has neither a copy of etcd's database nor a snapshot that can be read",
+			"run 'oxbow cluster recover' on another node");
 
 	sole_member_set(&s->state, address);
 	err = etcd_host_restore(uses_snapshot ? files.snapshot : path, uses_snapshot, &s->state, words);
@@ -343,9 +360,11 @@ static int recover(const char *address, struct js *result, struct node_why *why)
 	standing_free(s);
 	managed.start_ns = 0;
 	fmutex_unlock(&managed.turn);
-	for (const uint64_t end_ns = now_ns() + WAIT_NS; !err && !managed_record_revision(&managed.now.state);) {
+	for (const uint64_t end_ns = now_ns() + WAIT_NS;
+	     !err && !managed_record_revision(&managed.now.state);) {
 		if (now_ns() > end_ns)
-			err = refuse(why, OXE_FAILED, "etcd was restored, but does not answer", etcd_host_log_hint());
+			err = refuse(why, OXE_FAILED, "etcd was restored, but does not answer",
+				     etcd_host_log_hint());
 		fiber_sleep(LOOK_NS);
 	}
 	return err;
@@ -362,7 +381,8 @@ static int rotate(struct node_why *why)
 	const uint64_t revision = managed_record_revision(&next);
 	if (!revision) {
 		node_meta_away(managed.node, why);
-		why->is_conflict = node_meta_is_usable(managed.node); /* this node's copy follows in a moment */
+		why->is_conflict =
+			node_meta_is_usable(managed.node); /* this node's copy follows in a moment */
 		return OXE_NOTREADY;
 	}
 	if (next.rotation != ROTATION_NONE)
@@ -370,7 +390,8 @@ static int rotate(struct node_why *why)
 	roster_take(&next, &roster);
 	int err = 0;
 	if (roster.offline.len_bytes) {
-		err = why_set(why, OXE_BUSY, "every node must learn the new secret, and these are offline: %.300s",
+		err = why_set(why, OXE_BUSY,
+			      "every node must learn the new secret, and these are offline: %.300s",
 			      text_get(&roster.offline) + 2);
 		why_hint(why, "start them, or remove them with 'oxbow node forget NODE'");
 	} else if (managed_rotation_begin(&next) != 0) {
@@ -380,9 +401,11 @@ static int rotate(struct node_why *why)
 	if (!err)
 		err = managed_record_put(&next, revision, why);
 	/* The caller goes on to wait for the end, and must not take the state before for that. */
-	for (const uint64_t end_ns = now_ns() + WAIT_NS; !err && etcd_state_is_newer(&next, &managed.now.state);) {
+	for (const uint64_t end_ns = now_ns() + WAIT_NS;
+	     !err && etcd_state_is_newer(&next, &managed.now.state);) {
 		if (now_ns() > end_ns)
-			err = refuse(why, OXE_FAILED, "the change has begun, but this node cannot follow it", "see 'oxbow events'");
+			err = refuse(why, OXE_FAILED, "the change has begun, but this node cannot follow it",
+				     "see 'oxbow events'");
 		fiber_sleep(LOOK_NS);
 	}
 	return err;
@@ -400,19 +423,24 @@ static void tolerance_describe(const struct roster *roster, struct js *out)
 		if (roster->sites[i].has_node && !roster->places[i].can_run)
 			text_printf(&lacking, "%s%s", lacking.len_bytes ? ", " : "", roster->sites[i].name);
 	}
-	char *message = count >= 3 ? mem_printf("etcd has %zu voters, and goes on without any one of them.", count)
-			: roster->node_count < 2
-				? mem_strdup("This cluster has one node. From the third on, it survives the loss of any one.")
-				: mem_printf("This cluster does not survive the loss of %s, because etcd stops with it. Nothing "
-					     "fails over, and volumes with a replica there may pause, until it returns or you "
-					     "run 'oxbow cluster recover' on another node.",
-					     text_get(&voters));
+	char *message =
+		count >= 3 ? mem_printf("etcd has %zu voters, and goes on without any one of them.", count)
+		: roster->node_count < 2 ? mem_strdup("This cluster has one node. From the third on, it "
+						      "survives the loss of any one.")
+					 : mem_printf("This cluster does not survive the loss of %s, because "
+						      "etcd stops with it. Nothing "
+						      "fails over, and volumes with a replica there may "
+						      "pause, until it returns or you "
+						      "run 'oxbow cluster recover' on another node.",
+						      text_get(&voters));
 	char *hint = count >= 3 || roster->node_count < 2 ? mem_strdup("")
 		     : roster->node_count == 2		  ? mem_strdup("join a third node")
-		     : lacking.len_bytes ? mem_printf("on %s, run: apt install etcd-server etcd-client", text_get(&lacking))
+		     : lacking.len_bytes ? mem_printf("on %s, run: apt install etcd-server etcd-client",
+						      text_get(&lacking))
 		     : roster->offline.len_bytes
 			     ? mem_printf("start %s, or join another node", text_get(&roster->offline) + 2)
-			     : mem_printf("Oxbow is adding voters. If that lasts, open TCP ports %d and %d between the "
+			     : mem_printf("Oxbow is adding voters. If that lasts, open TCP ports %d and %d "
+					  "between the "
 					  "nodes, and see 'oxbow events'",
 					  ETCD_CLIENT_PORT, ETCD_PEER_PORT);
 	js_set_u64(out, "voter_count", count);
@@ -440,12 +468,14 @@ static void show(struct js *cluster)
 	struct js *out = js_object(), *members = js_array();
 	char *ca_file = etcd_host_path("ca.pem");
 	roster_take(&s->state, &roster);
-	bool is_settled = managed_record_revision(&s->state) && etcd_plan(roster.places, roster.count).action == ETCD_KEEP &&
+	bool is_settled = managed_record_revision(&s->state) &&
+			  etcd_plan(roster.places, roster.count).action == ETCD_KEEP &&
 			  document_find_id(node_facts(managed.node), DOCUMENT_ETCD, node_id(managed.node));
 	for (size_t i = 0; i < s->state.member_count; i++) {
 		struct js *member = js_object();
 		js_set_text(member, "node", roster.sites[i].name);
-		js_set_text(member, "endpoint", etcd_url("https://", roster.sites[i].address, ETCD_CLIENT_PORT, url));
+		js_set_text(member, "endpoint",
+			    etcd_url("https://", roster.sites[i].address, ETCD_CLIENT_PORT, url));
 		js_set_text(member, "role", s->state.members[i].is_learner ? "learner" : "voter");
 		js_push(members, member);
 		is_settled &= s->state.members[i].is_started;
@@ -453,14 +483,18 @@ static void show(struct js *cluster)
 	etcd_key_digest(s->ticket.cert, digest);
 	js_set_text(out, "address", s->ticket.address);
 	js_set_text(out, "api_url",
-		    api_cluster_is_listening() ? etcd_url("https://", s->ticket.address, CLUSTER_API_PORT, url) : NULL);
+		    api_cluster_is_listening()
+			    ? etcd_url("https://", s->ticket.address, CLUSTER_API_PORT, url)
+			    : NULL);
 	js_set_text(out, "api_key_sha256", digest);
 	js_set_text(out, "ca_file", ca_file);
 	js_set(out, "members", members);
 	js_set_bool(out, "is_settled", is_settled);
 	js_set_bool(out, "is_rotating",
-		    s->state.rotation != ROTATION_NONE || (s->state.rotation_steps && roster.unrotated.len_bytes));
-	js_set_text(out, "rotation_waits_for", roster.unrotated.len_bytes ? text_get(&roster.unrotated) + 2 : "");
+		    s->state.rotation != ROTATION_NONE ||
+			    (s->state.rotation_steps && roster.unrotated.len_bytes));
+	js_set_text(out, "rotation_waits_for",
+		    roster.unrotated.len_bytes ? text_get(&roster.unrotated) + 2 : "");
 	js_set_time(out, "snapshot_time", files.snapshot_wall_ns);
 	tolerance_describe(&roster, out);
 	js_set(cluster, "managed", out);

@@ -53,7 +53,7 @@ struct roster {
 		char address[ETCD_ADDRESS_SIZE];
 		char name[NODE_NAME_SIZE], zone[NODE_NAME_SIZE]; /* of the node; without one, the address */
 		bool has_node, has_rotated;
-	} *sites;
+	} * sites;
 	size_t count, node_count;
 	struct text unrotated, offline; /* names of nodes, each after ", " */
 };

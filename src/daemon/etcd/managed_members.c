@@ -62,7 +62,8 @@ void roster_take(const struct etcd_state *state, struct roster *out)
 		const struct document *d = document_find_id(facts, DOCUMENT_ETCD, &node->id);
 		const bool is_online = uuid_equal(&node->id, node_id(managed.node)) ||
 				       !facts_is_silent(facts, &node->id, &silent_ns);
-		const bool has_rotated = d && document_u64(d->value, "rotation_steps") == state->rotation_steps;
+		const bool has_rotated =
+			d && document_u64(d->value, "rotation_steps") == state->rotation_steps;
 		out->node_count++;
 		if (!is_online)
 			text_printf(&out->offline, ", %s", node->name);
@@ -81,7 +82,8 @@ void roster_take(const struct etcd_state *state, struct roster *out)
 		site->has_rotated = has_rotated;
 		place->can_run = js_true(js_get(d->value, "has_etcd"));
 		place->is_online = place->answers = is_online;
-		place->is_overdue = !is_online && node->duty != DUTY_MAINTENANCE && now_ns() > silent_ns + overdue_ns;
+		place->is_overdue =
+			!is_online && node->duty != DUTY_MAINTENANCE && now_ns() > silent_ns + overdue_ns;
 	}
 }
 
@@ -97,13 +99,14 @@ void roster_free(struct roster *roster)
 static bool stale_node_record_delete(void)
 {
 	const struct facts *facts = node_facts(managed.node);
-	document_for_each (d, facts, DOCUMENT_ETCD) {
+	document_for_each(d, facts, DOCUMENT_ETCD)
+	{
 		char name[UUID_TEXT_LEN + 1];
 		struct node_why why;
 		struct uuid id;
 		if (uuid_parse(d->name, &id) == 0 && !facts_node(facts, &id))
-			return document_put(managed.node, DOCUMENT_ETCD, uuid_format(&id, name), NULL, d->revision,
-					    &why) == 0;
+			return document_put(managed.node, DOCUMENT_ETCD, uuid_format(&id, name), NULL,
+					    d->revision, &why) == 0;
 	}
 	return false;
 }
@@ -156,9 +159,12 @@ static void step_take(const struct etcd_state *state, const struct roster *roste
 	static const struct {
 		const char *path, *event, *message;
 	} actions[] = {
-		[ETCD_ADD] = {"cluster/member/add", "etcd.member_added", "a node was added to etcd as a learner"},
-		[ETCD_PROMOTE] = {"cluster/member/promote", "etcd.member_promoted", "a learner of etcd became a voter"},
-		[ETCD_REMOVE] = {"cluster/member/remove", "etcd.member_removed", "a member was removed from etcd"},
+		[ETCD_ADD] = {"cluster/member/add", "etcd.member_added",
+			      "a node was added to etcd as a learner"},
+		[ETCD_PROMOTE] = {"cluster/member/promote", "etcd.member_promoted",
+				  "a learner of etcd became a voter"},
+		[ETCD_REMOVE] = {"cluster/member/remove", "etcd.member_removed",
+				 "a member was removed from etcd"},
 	};
 	static uint64_t refused_ns, warned_ns;
 	char words[ETCD_HTTP_WORDS_SIZE], url[ETCD_URL_SIZE];
@@ -172,12 +178,14 @@ static void step_take(const struct etcd_state *state, const struct roster *roste
 		if (i != leader && roster->places[i].role == ETCD_VOTER && roster->places[i].can_run)
 			subject = i;
 	const bool hands_over = subject != step.place;
-	char *body = step.action == ETCD_ADD ? mem_printf("{\"peerURLs\":[\"%s\"],\"isLearner\":true}",
-							  etcd_url("https://", site->address, ETCD_PEER_PORT, url))
-					     : mem_printf("{\"%s\":\"%llu\"}", hands_over ? "targetID" : "ID",
-							  (unsigned long long)state->members[subject].id);
+	char *body = step.action == ETCD_ADD
+			     ? mem_printf("{\"peerURLs\":[\"%s\"],\"isLearner\":true}",
+					  etcd_url("https://", site->address, ETCD_PEER_PORT, url))
+			     : mem_printf("{\"%s\":\"%llu\"}", hands_over ? "targetID" : "ID",
+					  (unsigned long long)state->members[subject].id);
 	struct js *answer = etcd_admin_call(managed.http, state->members[leader].address,
-					    hands_over ? "maintenance/transfer-leadership" : path, body, CHANGE_MS, words);
+					    hands_over ? "maintenance/transfer-leadership" : path, body,
+					    CHANGE_MS, words);
 	if (!answer) {
 		refused_ns = refused_ns ? refused_ns : now_ns();
 		if (now_ns() > refused_ns + REFUSED_NS && warned_ns < refused_ns) {
@@ -225,14 +233,14 @@ static void defragment(const struct etcd_state *state, const struct etcd_status 
 	if (chosen == SIZE_MAX || now_ns() < not_before_ns)
 		return;
 	const char *address = state->members[chosen].address;
-	struct js *answer =
-		etcd_admin_call(managed.http, address, "maintenance/defragment", mem_strdup("{}"), DEFRAGMENT_MS, words);
+	struct js *answer = etcd_admin_call(managed.http, address, "maintenance/defragment", mem_strdup("{}"),
+					    DEFRAGMENT_MS, words);
 	if (answer) {
 		LOG_INFO("etcd.defragmented", "an etcd member was defragmented", F_STR("address", address),
 			 F_U64("freed_bytes", statuses[chosen].size_bytes - statuses[chosen].used_bytes));
 	} else {
-		LOG_WARN("etcd.defragment_failed", "cannot defragment an etcd member", F_STR("address", address),
-			 F_STR("cause", words));
+		LOG_WARN("etcd.defragment_failed", "cannot defragment an etcd member",
+			 F_STR("address", address), F_STR("cause", words));
 		not_before_ns = now_ns() + DEFRAGMENT_RETRY_NS;
 	}
 	js_free(answer);
@@ -293,7 +301,8 @@ bool managed_members_review(const struct standing *s)
 		statuses[i] = etcd_admin_status(managed.http, s->state.members[i].address);
 		leader = statuses[i].is_leader ? i : leader;
 	}
-	if (leader == SIZE_MAX || etcd_admin_members(managed.http, s->state.members[leader].address, &next) != 0)
+	if (leader == SIZE_MAX ||
+	    etcd_admin_members(managed.http, s->state.members[leader].address, &next) != 0)
 		return true;
 	node_facts_catch_up(managed.node);
 	const uint64_t revision = managed_record_revision(&s->state);
@@ -311,7 +320,8 @@ bool managed_members_review(const struct standing *s)
 
 	roster_take(&s->state, &roster);
 	for (size_t i = 0; i < roster.count; i++)
-		place_judge(&roster.places[i], roster.sites[i].address, i < s->state.member_count ? &statuses[i] : NULL);
+		place_judge(&roster.places[i], roster.sites[i].address,
+			    i < s->state.member_count ? &statuses[i] : NULL);
 	const struct etcd_step step = etcd_plan(roster.places, roster.count);
 	bool is_busy = true;
 	if (!roster.unrotated.len_bytes && rotation_advance(&next)) {

@@ -54,7 +54,8 @@ struct http_daemon {
 	unsigned connection_count, dropped_count; /* the first includes the second */
 	uint64_t drop_log_ns;			  /* no drop is logged before that */
 	struct http_tls_texts texts;
-	struct http_tls_credentials *credentials; /* for new connections, under the server's lock; NULL: those of `texts` */
+	struct http_tls_credentials
+		*credentials; /* for new connections, under the server's lock; NULL: those of `texts` */
 };
 
 struct http_server {
@@ -772,7 +773,8 @@ int http_server_start(struct rt *rt, struct api *api, const char *path, struct h
 	return 0;
 }
 
-int http_server_remote(struct http_server *s, enum http_service service, const struct http_tls_files *tls, const char **file)
+int http_server_remote(struct http_server *s, enum http_service service, const struct http_tls_files *tls,
+		       const char **file)
 {
 	struct http_daemon *d = &s->remote[service];
 	int err = tls->certificate ? http_tls_load(tls, &d->texts, file) : 0;
@@ -783,7 +785,8 @@ int http_server_remote(struct http_server *s, enum http_service service, const s
 	return daemon_begin(d, d->is_tls ? &d->texts : NULL);
 }
 
-int http_server_tls_reload(struct http_server *s, enum http_service service, const struct http_tls_files *tls, const char **file)
+int http_server_tls_reload(struct http_server *s, enum http_service service, const struct http_tls_files *tls,
+			   const char **file)
 {
 	struct http_tls_credentials *loaded;
 	int err = http_tls_credentials_load(tls, &loaded, file);
@@ -802,7 +805,8 @@ static void *listener_main(void *arg)
 	return accept_remote_main(arg);
 }
 
-int http_server_listen(struct http_server *s, enum http_service service, const char *address, const char **bound)
+int http_server_listen(struct http_server *s, enum http_service service, const char *address,
+		       const char **bound)
 {
 	struct http_listener *l = mem_zalloc(sizeof(*l));
 	pthread_t thread;

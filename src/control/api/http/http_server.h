@@ -35,12 +35,14 @@ enum http_service {
 };
 
 /* Before the first http_server_listen. OXE_INVAL and others: *file names what cannot be used; NULL: the server thread does not start. Blocks for a moment. */
-OX_CHECKED int http_server_remote(struct http_server *s, enum http_service service, const struct http_tls_files *tls, const char **file);
+OX_CHECKED int http_server_remote(struct http_server *s, enum http_service service,
+				  const struct http_tls_files *tls, const char **file);
 /* New connections use what the files hold now; after an error nothing has changed. Blocks for a moment: for a worker thread. */
-OX_CHECKED int http_server_tls_reload(struct http_server *s, enum http_service service, const struct http_tls_files *tls,
-				      const char **file);
+OX_CHECKED int http_server_tls_reload(struct http_server *s, enum http_service service,
+				      const struct http_tls_files *tls, const char **file);
 /* "HOST:PORT", also one more. *bound is where, as "tcp:...", and stays. Blocks for a moment: for a worker thread. */
-OX_CHECKED int http_server_listen(struct http_server *s, enum http_service service, const char *address, const char **bound);
+OX_CHECKED int http_server_listen(struct http_server *s, enum http_service service, const char *address,
+				  const char **bound);
 /* Who may come in by a token from now on. From any thread. */
 void http_server_tokens(struct http_server *s, const struct tokens *tokens);
 
