@@ -65,7 +65,7 @@ void event_names_load(struct event_names *names)
 	list_learn(names, js_get(a.body, "nodes"), NULL);
 	list_learn(names, js_get(a.body, "pools"), "node");
 	answer_free(&a);
-	client_call(names->cli->client, "GET", "/v1/volumes", NULL, CLIENT_ONCE, &a);
+	daemon_call_all(names->cli, "GET", "/v1/volumes", NULL, &a);
 	list_learn(names, js_get(a.body, "volumes"), NULL);
 	answer_free(&a);
 }
@@ -158,7 +158,7 @@ static bool field_adds_nothing(const struct event_line *line, const char *key, c
 
 static bool field_add(void *ctx, const char *key, struct js *value)
 {
-	static const char *const in_front[] = {"id", "time", "level", "event", "message", NULL};
+	static const char *const in_front[] = {"id", "time", "level", "event", "message", "reported_by", NULL};
 	struct event_line *line = ctx;
 	const char *text = js_text(value) ? js_text(value) : "?";
 	uint64_t number;
@@ -185,7 +185,8 @@ void event_line_print(struct event_names *names, const struct js *event, bool as
 		event_text_add(names, &line.text, message ? message : "");
 	}
 	js_walk(event, field_add, &line);
-	printf("%s %-5s %s: %s\n", js_path_text(event, "time"), js_path_text(event, "level"),
+	const char *node = names->shows_nodes ? js_path_text(event, "reported_by") : "";
+	printf("%s %s%s%-5s %s: %s\n", js_path_text(event, "time"), node, *node ? " " : "", js_path_text(event, "level"),
 	       js_path_text(event, "event"), terminal_line(text_get(&line.text)));
 	text_free(&line.text);
 }

@@ -7,6 +7,7 @@
 /* The names of volumes, pools and nodes by UUID. Start with {cli}, and end with event_names_free. */
 struct event_names {
 	struct cli *cli;
+	bool shows_nodes; /* a line names the node that logged it */
 	struct js *by_id; /* NULL: the daemon has not been asked yet */
 };
 

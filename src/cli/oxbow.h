@@ -27,6 +27,7 @@
  *     console.c             the link to the web console, and what a drain would do
  *     oxbow_job.c           background work
  *     oxbow_token.c         who may use the API from elsewhere
+ *     sso.c, audit.c        single sign-on; the audit trail
  *     oxbow_daemon.c        events, readiness
  *     oxbow_status.c        one screen of daemon, volumes, nodes and pools
  *     oxbow_metrics.c       what the daemon counts
@@ -190,6 +191,19 @@ enum verb_option {
 	OPT_NO_ENCRYPT,
 	OPT_MASTER_KEY,
 	OPT_ROTATE_WAIT,
+	OPT_POOL_NODE,
+	OPT_ONE_NODE,
+	OPT_EVERY_NODE,
+	OPT_ISSUER,
+	OPT_CLIENT_ID,
+	OPT_CLIENT_SECRET_FILE,
+	OPT_ISSUER_CA,
+	OPT_GROUPS_CLAIM,
+	OPT_AUDIENCE,
+	OPT_AUDIT_ABOUT,
+	OPT_AUDIT_WHO,
+	OPT_AUDIT_SINCE,
+	OPT_AUDIT_LAST,
 	OPT_COUNT
 };
 /* A list of options for the table of verbs. NULL is the empty list. */

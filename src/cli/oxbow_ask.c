@@ -28,7 +28,8 @@ void daemon_call_all(struct cli *cli, const char *method, const char *target, co
 	text_printf(&all, "%s%call=true", target, strchr(target, '?') ? '&' : '?');
 	client_call(cli->client, method, text_get(&all), body, CLIENT_RESEND, out);
 	text_free(&all);
-	if (out->status == 400 && strstr(js_path_text(out->body, "message"), "query has no \"all\"")) {
+	const char *message = js_path_text(out->body, "message");
+	if (out->status == 400 && (strstr(message, "query has no \"all\"") || strstr(message, "unknown field \"all\""))) {
 		answer_free(out);
 		client_call(cli->client, method, target, body, CLIENT_RESEND, out);
 	}
@@ -41,6 +42,13 @@ void reach_other_nodes(struct cli *cli)
 	const char *ref = cli->arg_count ? cli->args[0] : "";
 	snprintf(volume, sizeof(volume), "%.*s", (int)strcspn(ref, "@"), ref);
 	cli->reaches_other_nodes = strchr(ref, '/') || uuid_parse(volume, &id) == 0;
+}
+
+void nodes_left_out_warn(const struct cli *cli, const struct js *body, const char *what)
+{
+	const struct js *names = js_get(body, "left_out");
+	for (size_t i = 0; i < js_length(names); i++)
+		show_warning(cli, "node %s did not answer, so %s", terminal_line(js_text(js_at(names, i))), what);
 }
 
 static bool names_a_volume(const char *target)

@@ -33,79 +33,131 @@ static void event_print(const struct cli *cli, const struct js *event)
 		event_line_print(&names, event, cli->values[OPT_ALL_EVENTS]);
 }
 
-static void about_add(const struct cli *cli, struct text *target)
-{
-	if (!cli->values[OPT_ABOUT])
-		return;
-	text_add(target, "&about=");
-	target_add(target, cli->values[OPT_ABOUT]);
-}
-
-/* One page; the id to go on from in *after. Returns how many there were. */
-static size_t events_page(struct cli *cli, uint64_t *after)
-{
-	struct text target = {0};
-	struct answer a;
-	text_printf(&target, "/v1/events?after=%llu", (unsigned long long)*after);
-	about_add(cli, &target);
-	client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_RESEND, &a);
-	if (a.status != 200)
-		fail_answer(cli, &a);
-	const struct js *list = js_get(a.body, "events");
-	size_t count = js_length(list);
-	for (size_t i = 0; i < count; i++)
-		event_print(cli, js_at(list, i));
-	*after = js_path_u64(a.body, "next");
-	answer_free(&a);
-	text_free(&target);
-	return count;
-}
-
+/* Where the reader is: among one node's events by an id, or among all nodes' by a cursor. */
 struct follower {
 	struct cli *cli;
+	bool is_cluster, has_warned;
 	uint64_t after;
+	struct text cursor;
 	time_t heard_s;
 };
+
+/* To be free()d. */
+static char *events_target(const struct follower *f, const char *path)
+{
+	struct text target = {0};
+	if (f->is_cluster)
+		text_printf(&target, "%s?all=true&cursor=%s", path, text_get(&f->cursor));
+	else
+		text_printf(&target, "%s?after=%llu", path, (unsigned long long)f->after);
+	if (f->cli->values[OPT_ABOUT]) {
+		text_add(&target, "&about=");
+		target_add(&target, f->cli->values[OPT_ABOUT]);
+	}
+	if (f->cli->values[OPT_ONE_NODE]) {
+		text_add(&target, "&node=");
+		target_add(&target, f->cli->values[OPT_ONE_NODE]);
+	}
+	return target.data;
+}
+
+static void cursor_set(struct follower *f, const char *cursor)
+{
+	text_free(&f->cursor);
+	text_add(&f->cursor, cursor);
+}
+
+/* Not show_warning: a list of lines has no last result to carry it, and a gap must be told even with -q. */
+static void gap_warn(const struct cli *cli, const char *text)
+{
+	struct js *object = js_object(), *warnings = js_array();
+	js_push_text(warnings, text);
+	js_set(object, "warnings", warnings);
+	char *json = js_print(object, false);
+	fprintf(stderr, "%s%s\n", cli->json ? "" : "warning: ", cli->json ? json : text);
+	free(json);
+	js_free(object);
+}
+
+static void left_out_warn(const struct cli *cli, const struct js *nodes)
+{
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		char *text = mem_printf("node %s did not answer, so its events are missing", js_text(js_at(nodes, i)));
+		gap_warn(cli, text);
+		free(text);
+	}
+}
+
+/* Prints one page. Returns how many events it had. */
+static size_t events_page(struct follower *f)
+{
+	struct answer a;
+	char *target = events_target(f, "/v1/events");
+	client_call(f->cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
+	free(target);
+	if (a.status == 400 && f->is_cluster && strstr(js_path_text(a.body, "message"), "\"all\"")) {
+		f->is_cluster = false; /* the daemon is older */
+		answer_free(&a);
+		return 1;
+	}
+	if (a.status != 200)
+		fail_answer(f->cli, &a);
+	const struct js *list = js_get(a.body, "events");
+	size_t count = js_length(list);
+	names.shows_nodes = js_path_u64(a.body, "node_count") > 1;
+	for (size_t i = 0; i < count; i++)
+		event_print(f->cli, js_at(list, i));
+	if (f->cli->values[OPT_ONE_NODE] && !f->cli->values[OPT_FOLLOW] && js_length(js_get(a.body, "left_out")))
+		fail(EXIT_FAILED, "see 'oxbow node list'", "node %s did not answer", f->cli->values[OPT_ONE_NODE]);
+	if (!f->has_warned && !f->cli->values[OPT_FOLLOW])
+		left_out_warn(f->cli, js_get(a.body, "left_out"));
+	f->has_warned |= js_length(js_get(a.body, "left_out")) > 0;
+	f->after = js_path_u64(a.body, "next");
+	cursor_set(f, js_path_text(a.body, "cursor"));
+	answer_free(&a);
+	return count;
+}
 
 /* Server-sent events: of a line "data: ..." the rest is one event. */
 static bool stream_line(void *ctx, const char *line)
 {
 	struct follower *f = ctx;
-	uint64_t lost;
 	f->heard_s = clock_s();
+	if (strncmp(line, "id: ", 4) == 0)
+		cursor_set(f, line + 4);
 	if (strncmp(line, "data: ", 6) != 0)
 		return true;
 	struct js *event = js_load(line + 6, strlen(line + 6));
-	if (js_u64(js_get(event, "lost"), &lost)) {
-		/* Not show_warning: a stream has no last result to carry it, and a gap must be told even with -q. */
-		fprintf(stderr,
-			"%s%llu events were missed because they arrived faster than they were read%s\n",
-			f->cli->json ? "{\"warnings\":[\"" : "warning: ", (unsigned long long)lost,
-			f->cli->json ? "\"]}" : "");
-	} else {
+	if (js_get(event, "id")) {
 		event_print(f->cli, event);
 		f->after = js_path_u64(event, "id");
+	} else if (js_get(event, "lost")) {
+		char *text = mem_printf("%llu events were missed because they arrived faster than they were read",
+					(unsigned long long)js_path_u64(event, "lost"));
+		gap_warn(f->cli, text);
+		free(text);
+	} else {
+		left_out_warn(f->cli, js_get(event, "left_out"));
 	}
 	js_free(event);
 	return fflush(stdout) == 0;
 }
 
 /* Goes on over restarts of the daemon, from the last event that was seen. Who was never there is not waited for. */
-static int events_follow(struct cli *cli, uint64_t after)
+static int events_follow(struct follower *f)
 {
-	struct follower f = {.cli = cli, .after = after};
-	if (!cli->json) /* the client cannot ask while it reads the stream */
+	if (!f->cli->json) /* the client cannot ask while it reads the stream */
 		event_names_load(&names);
-	while (!ferror(stdout)) {
-		struct text target = {0};
+	if (f->is_cluster) /* it tells whether the daemon can do that, and how many nodes there are */
+		events_page(f);
+	while (fflush(stdout) == 0 && !ferror(stdout)) {
 		struct answer a;
-		text_printf(&target, "/v1/events/stream?after=%llu", (unsigned long long)f.after);
-		about_add(cli, &target);
-		client_lines(cli->client, text_get(&target), f.after, stream_line, &f, &a);
-		if (a.status != 200 && (a.status || clock_s() > f.heard_s + CLIENT_RETRY_S))
-			fail_answer(cli, &a);
+		char *target = events_target(f, "/v1/events/stream");
+		client_lines(f->cli->client, target, f->is_cluster ? 0 : f->after, stream_line, f, &a);
+		if (a.status != 200 && (a.status || clock_s() > f->heard_s + CLIENT_RETRY_S))
+			fail_answer(f->cli, &a);
 		answer_free(&a);
-		text_free(&target);
+		free(target);
 		usleep(100 * 1000);
 	}
 	return EXIT_FAILED;
@@ -115,13 +167,19 @@ int events_run(struct cli *cli)
 {
 	const char *after_text = cli->values[OPT_AFTER];
 	bool is_id = after_text && !after_text[strspn(after_text, "0123456789 \r\n")];
-	uint64_t after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0;
+	bool names_nodes = cli->values[OPT_EVERY_NODE] || cli->values[OPT_ONE_NODE];
+	if (is_id && names_nodes)
+		fail(EXIT_USAGE, "give a time or a duration, like 1h", "an id in --since stands only for an event of this node");
+	struct follower f = {.cli = cli,
+			     .is_cluster = names_nodes || (!is_id && !cli->json && !cli->quiet),
+			     .after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0};
 	since_wall_ns = after_text && !is_id ? past_time_value(after_text, "--since") : 0;
 	names.cli = cli;
 	if (cli->values[OPT_FOLLOW])
-		return events_follow(cli, after);
-	while (events_page(cli, &after) > 0 && !ferror(stdout))
+		return events_follow(&f);
+	while (events_page(&f) > 0 && !ferror(stdout))
 		;
+	text_free(&f.cursor);
 	event_names_free(&names);
 	return EXIT_DONE;
 }

@@ -1,5 +1,8 @@
 /* oxbow_job.c: background work: listed, followed to its end, cancelled, slowed down. */
 #include "backups.h"
+#include "health_output.h"
+
+#include "base/size.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -11,12 +14,38 @@ static const struct column job_columns[] = {{"ID", "id", COLUMN_TEXT},
 					    {"DONE", "done_bytes", COLUMN_SIZE},
 					    {"TOTAL", "total_bytes", COLUMN_SIZE},
 					    {"CANCELLABLE", "is_cancellable", COLUMN_YES},
-					    {"STATE", "state", COLUMN_TEXT}};
+					    {"STATE", "state", COLUMN_TEXT},
+{"NODE", "node", COLUMN_TEXT},
+{"THROTTLE", "throttle", COLUMN_TEXT}};
+
+/* Only durable jobs have a spec. */
+static bool is_durable(const struct js *job)
+{
+	return js_get(job, "spec") != NULL;
+}
+
+/* A durable job has a limit of its own, and the others have their node's. */
+static void throttle_set(struct js *job, const struct js *rates)
+{
+	char size[SIZE_TEXT_MAX], text[SIZE_TEXT_MAX + 2];
+	uint64_t bytes_per_s = js_path_u64(job, "limit_bytes_per_s");
+	for (size_t i = 0; !is_durable(job) && i < js_length(rates); i++)
+		if (strcmp(js_path_text(js_at(rates, i), "node"), js_path_text(job, "node")) == 0)
+			bytes_per_s = js_path_u64(js_at(rates, i), "bytes_per_s");
+	snprintf(text, sizeof(text), "%s/s", size_format(bytes_per_s, size));
+	js_set_text(job, "throttle", bytes_per_s ? text : NULL);
+}
 
 int job_list(struct cli *cli)
 {
-	struct answer a = daemon_get(cli, "/v1/jobs", "", cli->values[OPT_ENDED_JOBS] ? "?ended=true" : "");
-	const struct js *jobs = js_get(a.body, "jobs");
+	char *target = mem_strdup(cli->values[OPT_ENDED_JOBS] ? "/v1/jobs?ended=true" : "/v1/jobs"), size[SIZE_TEXT_MAX];
+	struct answer a = lists_whole_cluster(cli) || cli->values[OPT_EVERY_NODE]
+				  ? answer_checked(cli, daemon_get_all(cli, target))
+				  : daemon_ask(cli, "GET", target, NULL);
+	const struct js *jobs = js_get(a.body, "jobs"), *rates = js_get(a.body, "rates");
+	for (size_t i = 0; i < js_length(jobs); i++)
+		throttle_set(js_at(jobs, i), rates);
+	nodes_left_out_warn(cli, a.body, "its rebuilds and merges are not listed");
 	show_list(cli, &a, "jobs", job_columns, ARRAY_COUNT(job_columns));
 	for (size_t i = 0; i < js_length(jobs); i++) {
 		const struct js *job = js_at(jobs, i);
@@ -25,13 +54,11 @@ int job_list(struct cli *cli)
 				    js_path_text(job, "subject"), js_path_text(job, "state"),
 				    js_path_text(job, "message"));
 	}
+	for (size_t i = 0; i < js_length(rates); i++)
+		if (js_path_u64(js_at(rates, i), "bytes_per_s"))
+			show_remark(cli, "Background copying on %s is throttled to %s/s.", js_path_text(js_at(rates, i), "node"),
+				    size_format(js_path_u64(js_at(rates, i), "bytes_per_s"), size));
 	return answer_done(&a);
-}
-
-/* Only durable jobs have a spec. */
-static bool is_durable(const struct js *job)
-{
-	return js_get(job, "spec") != NULL;
 }
 
 static void follow(struct cli *cli, const struct js *job)
@@ -51,7 +78,7 @@ static void follow(struct cli *cli, const struct js *job)
 static int job_watch_all(struct cli *cli)
 {
 	for (;;) {
-		struct answer a = daemon_get(cli, "/v1/jobs", "", "");
+		struct answer a = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/jobs")));
 		const struct js *jobs = js_get(a.body, "jobs");
 		size_t i = 0;
 		while (strcmp(js_path_text(js_at(jobs, i), "kind"), "standby") ==
@@ -66,12 +93,17 @@ static int job_watch_all(struct cli *cli)
 
 int job_watch(struct cli *cli)
 {
+	cli->reaches_other_nodes = true;
 	if (!cli->arg_count)
 		return job_watch_all(cli);
 	struct answer a;
 	char *target = target_of("/v1/jobs/", cli->args[0], "");
 	for (;; answer_free(&a)) {
 		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &a);
+		if (a.status == 404) {
+			answer_free(&a);
+			daemon_call_all(cli, "GET", target, NULL, &a);
+		}
 		if (a.status != 503)
 			break;
 		usleep(200 * 1000); /* the daemon is starting */
@@ -97,12 +129,20 @@ int job_throttle(struct cli *cli)
 {
 	struct uuid id;
 	if (cli->arg_count == 2) {
+		if (cli->values[OPT_ONE_NODE])
+			fail(EXIT_USAGE, "", "give either a job's ID or --node");
 		bool is_id_first = uuid_parse(cli->args[0], &id) == 0;
 		return job_limit_set(cli, cli->args[!is_id_first], cli->args[is_id_first]);
 	}
 	struct js *body = js_object();
 	js_set_u64(body, "bytes_per_s", rate_value(cli, cli->args[0], "rate"));
-	struct answer a = daemon_ask(cli, "PUT", mem_strdup("/v1/jobs/rate"), body);
+	if (cli->values[OPT_ONE_NODE])
+		js_set_text(body, "node", cli->values[OPT_ONE_NODE]);
+	struct answer a;
+	daemon_call_all(cli, "PUT", "/v1/jobs/rate", body, &a);
+	js_free(body);
+	a = answer_checked(cli, a);
+	show_warnings_of(cli, a.body);
 	if (js_path_u64(a.body, "bytes_per_s"))
 		show_done(cli, &a, "background copying is limited to %s per second",
 			  answer_size(&a, "bytes_per_s"));

@@ -40,6 +40,7 @@ void lease_print(const struct js *lease, const char *prefix)
 
 int lease_show(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	struct answer a = daemon_get(cli, "/v1/volumes/", cli->args[0], "/lease");
 	if (js_length(js_get(a.body, "holders")) && !cli->json && !cli->quiet)
 		lease_print(a.body, "");
@@ -50,6 +51,7 @@ int lease_show(struct cli *cli)
 
 int lease_revoke(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	const char *volume = cli->args[0], *node = cli->values[OPT_HOLDER];
 	struct answer before = daemon_get(cli, "/v1/volumes/", volume, "/lease");
 	bool is_held = js_length(js_get(before.body, "holders")) > 0;

@@ -78,6 +78,7 @@ static char *secret_option(const struct cli *cli, enum verb_option file, enum ve
 
 int volume_allow(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	struct js *body = js_object();
@@ -129,6 +130,7 @@ static int volume_disallow_all(struct cli *cli, const char *id)
 
 int volume_disallow(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	bool is_all = cli->values[OPT_ALL];
@@ -147,6 +149,7 @@ int volume_disallow(struct cli *cli)
 
 int volume_unreserve(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);

@@ -5,12 +5,23 @@
 
 #include <stdio.h>
 
-int pool_create(struct cli *cli)
+/* Returns the path, to be free()d. */
+static char *body_set_place(const struct cli *cli, struct js *body)
 {
 	char *path = path_absolute(cli->args[0]);
 	require_utf8(path, "the path");
-	struct js *body = js_object();
 	js_set_text(body, "path", path);
+	if (cli->values[OPT_POOL_NODE] && strcmp(path, cli->args[0]) != 0)
+		fail(EXIT_USAGE, "", "with --node, the path must be absolute");
+	if (cli->values[OPT_POOL_NODE])
+		js_set_text(body, "node", cli->values[OPT_POOL_NODE]);
+	return path;
+}
+
+int pool_create(struct cli *cli)
+{
+	struct js *body = js_object();
+	char *path = body_set_place(cli, body);
 	js_set_text(body, "name", cli->values[OPT_NAME]);
 	body_set_id(cli, body, "id");
 	body_set_size(cli, body);
@@ -25,10 +36,8 @@ int pool_create(struct cli *cli)
 
 int pool_import(struct cli *cli)
 {
-	char *path = path_absolute(cli->args[0]);
-	require_utf8(path, "the path");
 	struct js *body = js_object();
-	js_set_text(body, "path", path);
+	char *path = body_set_place(cli, body);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/pools/import"), body);
 	show_done(cli, &a, "pool %s imported from %s: %llu volumes", js_path_text(a.body, "name"), path,
 		  (unsigned long long)js_path_u64(a.body, "volume_count"));
@@ -40,13 +49,13 @@ int pool_export(struct cli *cli)
 {
 	struct answer before;
 	char *target = target_of("/v1/pools/", cli->args[0], "");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &before);
+	daemon_call_all(cli, "GET", target, NULL, &before);
 	bool was_open = strcmp(js_path_text(before.body, "state"), "open") == 0;
 	answer_free(&before);
 	free(target);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
 	show_done(cli, &a, "pool %s exported: %s", cli->args[0],
-		  was_open ? "its disk can now be moved" : "this node no longer looks for its disk");
+		  was_open ? "its disk can now be moved" : "its node no longer looks for its disk");
 	return answer_done(&a);
 }
 
@@ -173,9 +182,13 @@ int pool_show(struct cli *cli)
 	struct answer a;
 	char *target = target_of("/v1/pools/", cli->args[0], "");
 	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
+	bool may_look_further = a.status == 404 && (!cli->quiet || cli->values[OPT_WHOLE_CLUSTER]);
+	if (may_look_further) {
+		answer_free(&a);
+		daemon_call_all(cli, "GET", target, NULL, &a);
+	}
 	free(target);
-	bool may_look_further = !cli->quiet || cli->values[OPT_WHOLE_CLUSTER];
-	if (a.status == 404 && may_look_further && other_pool_show(cli))
+	if (a.status != 200 && may_look_further && other_pool_show(cli)) /* from the metastore, if its node is down */
 		return answer_done(&a);
 	a = answer_checked(cli, a);
 	show_details(cli, &a, pool_details, ARRAY_COUNT(pool_details));

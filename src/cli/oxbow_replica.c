@@ -268,6 +268,7 @@ static void rebuild_wait(struct cli *cli, struct answer *a, const struct goal *g
 
 int replica_add(struct cli *cli)
 {
+	reach_other_nodes(cli);
 	const char *name = cli->args[0];
 	struct answer volume = daemon_get(cli, "/v1/volumes/", name, "");
 	struct pool_choice pool = target_pool(cli, volume.body, cli->args[1]);

@@ -292,10 +292,15 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 	struct text target = {0};
 	text_add(&target, "/v1/jobs/");
 	target_add(&target, job_id);
-	text_add(&target, "?wait=1");
+	text_add(&target, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
 		client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_PATIENT, &answer);
+		if (answer.status == 400 && strstr(target.data, "&all=")) { /* the daemon is older */
+			*strstr(target.data, "&all=") = '\0';
+			answer_free(&answer);
+			continue;
+		}
 		/* 503: the daemon was restarted and its pools are not open yet; the job goes on by itself. */
 		if (answer.status != 200 && answer.status != 404 && answer.status != 503)
 			fail_answer(cli, &answer);

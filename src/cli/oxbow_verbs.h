@@ -26,6 +26,8 @@ void daemon_call_all(struct cli *cli, const char *method, const char *target, co
 		     struct answer *out);
 /* If the first argument is an id or POOL/NAME, daemon_ask may from now on reach a local volume of another node. A bare name never does. */
 void reach_other_nodes(struct cli *cli);
+/* A warning for each node in the answer's "left_out": `what` is the consequence. */
+void nodes_left_out_warn(const struct cli *cli, const struct js *body, const char *what);
 /* The id behind a reference, so that a change can be sent twice and mean the same. */
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found);
@@ -118,6 +120,10 @@ int node_drain_dry_run(struct cli *cli);
 int token_create(struct cli *cli);
 int token_list(struct cli *cli);
 int token_revoke(struct cli *cli);
+int sso_set(struct cli *cli);
+int sso_show(struct cli *cli);
+int sso_disable(struct cli *cli);
+int audit_run(struct cli *cli);
 
 /* ---- oxbow_snapshot.c --------------------------------------------------------------------------------------------- */
 

@@ -52,6 +52,8 @@ TYPE_SCHEMAS = {
     "labels": lambda s: s["type"] == "object" and s["additionalProperties"]["type"] == "string",
     "long_text": lambda s: s["type"] == "string" and s["maxLength"] == 32768,
     "uuids": lambda s: s["type"] == "string" and (s["minLength"], s["maxLength"]) == (36, 100 * 37 - 1),
+    "object": lambda s: s["type"] == "object",
+    "cursor": lambda s: s["type"] == "string" and s["maxLength"] == 4096,
     "ticket": lambda s: s["type"] == "string" and s["maxLength"] == 32768,
 }
 
@@ -1032,6 +1034,7 @@ NEVER_HERE = {
     ("post", "/v1/volumes/{volume}/copies/{pool}/move", "507"): "needs a pool that is smaller than those that have the volume",
     ("put", "/v1/tokens/{token}", "409"): "needs a thousand tokens, each made durable",
     ("post", "/v1/snapshot-group-orders", "204"): "needs another node, which tests/cluster/group_test.py has",
+    **{("post", "/v1/token-changes", status): "is for other nodes, which tests/api/any_node_test.py has" for status in ("200", "403")},
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     ("patch", "/v1/targets/{target}", "409"): "needs another change at the same moment",
     ("put", "/v1/imports/{import}/data", "507"): "tests/backup/image_test.py fills a pool with an import",

@@ -37,6 +37,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
 	fmutex_init(&api->tokens_change);
+	fmutex_init(&api->tokens_sharing);
 	fmutex_init(&api->bundling);
 	waitq_init(&api->large_reply_ended);
 	repeats_init(&api->repeats);
@@ -270,6 +271,11 @@ static int json_value(struct call *c, const struct field *f, const struct js *va
 		c->labels = out->set ? js_copy(value) : NULL;
 		return out->set ? 0 : OXE_INVAL;
 	}
+	if (f->type == FIELD_OBJECT) {
+		out->set = js_is_object(value);
+		c->object = out->set ? js_copy(value) : NULL;
+		return out->set ? 0 : refuse(c, "\"%s\" must be a JSON object", f->name);
+	}
 	if (f->type == FIELD_LONG_TEXT) {
 		out->set = js_text(value) && strlen(js_text(value)) <= LONG_TEXT_MAX_BYTES;
 		return out->set ? 0 : refuse(c, "\"%s\" must be a string of at most 32 KiB", f->name);
@@ -322,6 +328,11 @@ static int query_value(struct call *c, const struct field *f, const char *text, 
 		return text_value(c, f, text, out);
 	if (f->type == FIELD_IDS)
 		return ids_value(c, f, text, out);
+	if (f->type == FIELD_CURSOR) {
+		c->cursor = mem_strdup(text);
+		out->set = true;
+		return 0;
+	}
 	if (f->type == FIELD_BOOL) {
 		bool is_true = strcmp(text, "true") == 0;
 		if (!is_true && strcmp(text, "false") != 0)
@@ -388,7 +399,7 @@ static bool body_member(void *ctx, const char *key, struct js *value)
 	if (is_text_type(f->type))
 		js_set_text(w->tidy, key, w->c->body[index].text);
 	else if (f->type == FIELD_BOOL || f->type == FIELD_TICKET || f->type == FIELD_LONG_TEXT ||
-		 f->type == FIELD_REFS || f->type == FIELD_LABELS)
+		 f->type == FIELD_REFS || f->type == FIELD_LABELS || f->type == FIELD_OBJECT)
 		js_set_also(w->tidy, key, value);
 	else
 		js_set_u64(w->tidy, key, w->c->body[index].number);
@@ -631,7 +642,7 @@ static int route_run(struct call *c)
 		if (!err || node_is_stopping(n) ||
 		    rt_now_ns(node_rt(n)) >= node_meta_deadline_ns(n, deadline_ns))
 			return err;
-		bool was_delayed = err == OXE_NOTREADY && strcmp(c->route->method, "GET") != 0 &&
+		bool was_delayed = err == OXE_NOTREADY && !c->is_for_a_node && strcmp(c->route->method, "GET") != 0 &&
 				   node_meta_return_wait(n);
 		if (!c->why.is_conflict && !was_delayed)
 			return err;
@@ -672,12 +683,6 @@ static void call_answer(struct call *c, struct api_reply *reply)
 	for (unsigned hops = 1; err && !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
 	     hops++) {
 		const struct uuid asked_id = c->why.elsewhere_id;
-		if (c->route->role == API_ADMIN) {
-			api_reply_error(reply, 403, OXE_PERM, c->why.message,
-					"send the request to that node: requests that need the admin role "
-					"are not forwarded");
-			return;
-		}
 		if (elsewhere_ask(c, reply) != 0)
 			break;
 		if (reply->status != 503 || hops == HOPS_MAX)
@@ -750,6 +755,8 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	ticket_text_free(c->ticket);
 	js_free(c->refs);
 	js_free(c->labels);
+	js_free(c->object);
+	free(c->cursor);
 	free(c->ids.ids);
 	secret_text_free(c->tidy_body);
 	free(c);
@@ -817,7 +824,7 @@ static const char *field_type_name(enum field_type type)
 {
 	static const char *const names[] = {"name",	  "reference",	"path",	  "uuid",      "bytes",
 					    "block_size", "count",	"wait",	  "bool",      "text",
-					    "ticket",	  "references", "labels", "long_text", "uuids"};
+					    "ticket",	  "references", "labels", "long_text", "uuids", "object", "cursor"};
 	return names[type];
 }
 

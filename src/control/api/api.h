@@ -63,16 +63,22 @@ struct api_token_store {
 };
 /* Until then, and if it fails, no token can be made. Suspends. */
 int api_tokens_open(struct api *api, const struct api_token_store *store);
+/* After that: from now on the tokens are those of the cluster. Does not suspend. */
+void api_tokens_share_start(struct api *api);
 
 enum api_role { API_NOBODY, API_READ, API_OPERATE, API_ADMIN }; /* each may do what those before it may */
 const char *api_role_name(enum api_role role);			/* "read" ... */
 OX_CHECKED int api_role_parse(const char *name, enum api_role *out);
+
+#define API_USER_SIZE 80 /* with the NUL */
 
 struct api_caller {
 	enum api_role role;
 	char name[160]; /* "uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
 	char token[POOL_NAME_MAX + 1]; /* the name of the token that it showed, or "" */
 	uint64_t token_id; /* tells that token from a later one of its name (tokens.h); 0: it showed none */
+	char user[API_USER_SIZE]; /* as single sign-on names the caller; else "" */
+	uint64_t expires_wall_ns; /* of the provider's token that it showed; 0: it showed none */
 };
 
 struct api_request {
@@ -83,6 +89,7 @@ struct api_request {
 	size_t body_len_bytes;
 	const char *request_id;	   /* the header Idempotency-Key; NULL: none */
 	const char *last_event_id; /* the header, of who follows events and was cut off; NULL: none */
+	const uint8_t *first_digest; /* of the request as the node that passed it on got it (api_repeat.h); or NULL */
 	bool is_passed_on;	   /* by another node: what cannot be done here either is refused */
 };
 
@@ -100,7 +107,7 @@ struct api_reply {
 
 void api_handle(struct api *api, const struct api_request *request, struct api_reply *reply);
 /* What follows in a reply that goes on, appended to `out`: at least a line, after some seconds of silence an empty one. False: the caller's token has ended, and so has the reply. Suspends.
- * The stream is the caller's: taken out of the reply, it is freed with this, else with the reply; on the reactor. */
+ * The stream is the caller's: taken out of the reply, it is freed with this, else with the reply; on the reactor, with a big stack. */
 bool api_stream_next(struct api_stream *stream, struct text *out);
 void api_stream_free(struct api_stream *stream);
 void api_reply_free(struct api_reply *reply);

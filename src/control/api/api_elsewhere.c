@@ -4,7 +4,7 @@
  *     oxbow -> this node -> elsewhere_ask() ~~~ api_answer() of the node that serves it -> api_handle()
  *
  * The other node never passes it on; this one follows a volume that has moved meanwhile (call_answer). The other node believes us who asks, as it believes us what we write to its
- * pools; but nobody is more to it than an operator.
+ * pools. Before 0.3.0, nobody is more to it than an operator.
  *
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
@@ -41,6 +41,11 @@ static char *question_of(const struct api_request *request)
 	js_set_text(q, "role", api_role_name(request->caller->role));
 	if (request->request_id)
 		js_set_text(q, "request_id", request->request_id);
+	if (request->first_digest) {
+		char hex[2 * DIGEST_BYTES + 1];
+		hex_print(request->first_digest, DIGEST_BYTES, hex);
+		js_set_text(q, "digest", hex);
+	}
 	free(text);
 	text = js_print(q, false);
 	js_free(q);
@@ -95,29 +100,68 @@ static void query_all_remove(char *target)
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
+	const struct fact_node *f = node_facts(c->api->node) ? facts_node(node_facts(c->api->node), &node_id) : NULL;
+	const enum release release = f ? f->release : RELEASE_CURRENT;
+	char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
+	uint8_t first_digest[DIGEST_BYTES];
+	node_call(c->api->node, &node_id, node);
+	if (c->route->role == API_ADMIN && release < RELEASE_0_3) {
+		snprintf(message, sizeof(message),
+			 "this is for node %s, whose older version of Oxbow takes no admin requests from other nodes", node);
+		api_reply_error(reply, 403, OXE_PERM, message, "send the request to that node, or upgrade it");
+		return 0;
+	}
 	struct api_request request = *c->request;
+	if (request.request_id) {
+		repeat_digest(c->request, first_digest);
+		request.first_digest = first_digest;
+	}
 	request.body = c->tidy_body;
 	request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
 	/* The other node has the volume itself, and may be too old to know "all". */
 	char *target = mem_strdup(request.target);
-	if (c->route->reaches_other_nodes)
+	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") || strstr(c->route->path, "/{job}"))
 		query_all_remove(target);
 	request.target = target;
 	int err = ask(c->api, &node_id, &request,
 		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, &c->why);
 	free(target);
+	static const char of_volume[] = "the volume's primary, ";
+	if (err && c->is_for_a_node && strncmp(c->why.message, of_volume, strlen(of_volume)) == 0) {
+		char *rest = mem_strdup(c->why.message + strlen(of_volume) + strlen(node) + strlen(", "));
+		snprintf(c->why.message, sizeof(c->why.message), "node %s %.300s", node, rest);
+		free(rest);
+	}
 	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
-		char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
-		const struct facts *facts = node_facts(c->api->node);
-		const struct fact_node *f = facts ? facts_node(facts, &node_id) : NULL;
 		snprintf(message, sizeof(message),
 			 "node %s has the volume, but runs %s, which cannot do this",
-			 node_call(c->api->node, &node_id, node),
-			 f && f->release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");
+			 node, release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");
 		api_reply_free(reply);
 		api_reply_error(reply, 409, OXE_UNSUPPORTED, message, "upgrade that node");
 	}
 	return err;
+}
+
+int call_forward(struct call *c, const struct uuid *node_id)
+{
+	char name[NODE_NAME_SIZE];
+	why_set(&c->why, OXE_NOTREADY, "this is for node %s, which cannot be asked from here", node_call(c->api->node, node_id, name));
+	why_hint(&c->why, "'oxbow node list' shows the health and address of each node");
+	c->why.elsewhere_id = *node_id;
+	c->is_for_a_node = true;
+	return OXE_NOTREADY;
+}
+
+void query_add(struct text *target, const char *before, const char *value)
+{
+	static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~";
+	text_add(target, before);
+	for (; *value; value++) {
+		if (strchr(plain, *value))
+			text_add_bytes(target, value, 1);
+		else
+			text_printf(target, "%%%02X", (unsigned char)*value);
+	}
 }
 
 int elsewhere_send(struct api *api, const struct uuid *node_id, const char *method, const char *target,
@@ -147,7 +191,7 @@ struct asking {
 	struct api *api;
 	const struct api_caller *caller;
 	uint64_t connect_ns, deadline_ns;
-	const char *target;
+	const char *method, *target, *body;
 	struct elsewhere_node *node;
 	struct api_reply reply;
 	struct rt_group *all;
@@ -211,7 +255,7 @@ static void asking_main(void *arg)
 	struct asking *a = arg;
 	struct node *n = a->api->node;
 	struct node_why why = {0};
-	const struct api_request request = {.caller = a->caller, .method = "GET", .target = a->target};
+	const struct api_request request = {.caller = a->caller, .method = a->method, .target = a->target, .body = a->body, .body_len_bytes = a->body ? strlen(a->body) : 0, .is_passed_on = true};
 	uint64_t asked_ns = rt_now_ns(node_rt(n));
 	uint32_t slot = unreachable_slot(a->api, &a->node->id);
 	bool is_doubtful =
@@ -219,7 +263,11 @@ static void asking_main(void *arg)
 		!node_is_alive(n, &a->node->id);
 	const struct patience patience = {is_doubtful ? RETRY_CONNECT_NS : a->connect_ns, LIST_ANSWER_NS,
 					  node_meta_is_usable(n) ? LIST_CATCH_UP_NS : 0, a->deadline_ns};
-	int err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &why);
+	int err = 0;
+	if (uuid_equal(&a->node->id, node_id(n)))
+		api_handle(a->api, &request, &a->reply);
+	else
+		err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &why);
 	a->node->status = err ? 0 : a->reply.status;
 	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
 	outcome_note(a->api, a->node, asked_ns);
@@ -269,6 +317,35 @@ struct elsewhere *elsewhere_all(const struct node *n, char here[NODE_NAME_SIZE])
 	return all.others;
 }
 
+struct elsewhere *elsewhere_every(const struct node *n, const struct uuid *only_id)
+{
+	struct elsewhere *e = mem_zalloc(sizeof(*e));
+	const struct facts *facts = node_facts(n);
+	const struct fact_node *f;
+	elsewhere_put(e, only_id ? only_id : node_id(n));
+	if (facts && !only_id)
+		list_for_each (f, &facts->nodes, link)
+			elsewhere_put(e, &f->id);
+	return e;
+}
+
+void elsewhere_change(struct elsewhere *e, const char *method, struct js *body)
+{
+	e->method = method;
+	e->body = js_print(body, false);
+	js_free(body);
+}
+
+struct js *elsewhere_left_out(const struct api *api, const struct elsewhere *e)
+{
+	char name[NODE_NAME_SIZE];
+	struct js *names = js_array();
+	for (uint32_t i = 0; i < e->count; i++)
+		if (!e->of[i].answer)
+			js_push_text(names, node_call(api->node, &e->of[i].id, name));
+	return names;
+}
+
 void elsewhere_fetch(struct api *api, const struct api_caller *caller, struct elsewhere *e,
 		     const char *target, uint64_t connect_ns)
 {
@@ -282,7 +359,9 @@ void elsewhere_fetch(struct api *api, const struct api_caller *caller, struct el
 				     .caller = caller,
 				     .connect_ns = connect_ns,
 				     .deadline_ns = e->deadline_ns,
-				     .target = target,
+				     .method = e->method ? e->method : "GET",
+ .target = e->of[i].target ? e->of[i].target : target,
+ .body = e->body,
 				     .node = &e->of[i],
 				     .all = &all};
 		group_add(&all, 1);
@@ -311,8 +390,11 @@ struct js *elsewhere_answer(const struct elsewhere *e, const struct uuid *node_i
 
 void elsewhere_free(struct elsewhere *e)
 {
-	for (uint32_t i = 0; i < e->count; i++)
+	for (uint32_t i = 0; i < e->count; i++) {
 		js_free(e->of[i].answer);
+		free(e->of[i].target);
+	}
+	free(e->body);
 	free(e);
 }
 
@@ -328,12 +410,15 @@ static void question_run(struct api *api, const struct js *q, struct api_reply *
 {
 	struct api_caller caller = {0};
 	const char *body = text_of(q, "body");
+	uint8_t first_digest[DIGEST_BYTES];
+	const bool has_digest = hex_parse(text_of(q, "digest"), first_digest, DIGEST_BYTES);
 	const struct api_request request = {.caller = &caller,
 					    .method = text_of(q, "method"),
 					    .target = text_of(q, "target"),
 					    .body = body,
 					    .body_len_bytes = strlen(body),
 					    .request_id = js_text(js_get(q, "request_id")),
+ .first_digest = has_digest ? first_digest : NULL,
 					    .is_passed_on = true};
 	if (api_role_parse(text_of(q, "role"), &caller.role) != 0 ||
 	    strlen(request.target) >= API_TARGET_MAX_BYTES) {
@@ -341,8 +426,6 @@ static void question_run(struct api *api, const struct js *q, struct api_reply *
 				"check that all nodes run compatible versions");
 		return;
 	}
-	if (caller.role > API_OPERATE)
-		caller.role = API_OPERATE;
 	snprintf(caller.name, sizeof(caller.name), "%.120s, via another node", text_of(q, "caller"));
 	api_handle(api, &request, reply);
 }

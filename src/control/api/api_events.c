@@ -4,7 +4,7 @@
  * The ring of events.h is the only queue there is. A reader has one page of text, and gets the next when he has taken that. One who is so slow that the
  * ring has gone on meanwhile misses events, and is told how many. So a thousand events that nobody reads cost what one costs.
  */
-#include "control/api/route.h"
+#include "control/api/cluster_events.h"
 
 #include <stdio.h>
 
@@ -149,14 +149,34 @@ static uint64_t before_last(struct events *ring, uint64_t after, uint64_t count)
 	return after;
 }
 
+static int cluster_page_get(struct call *c)
+{
+	struct event_feed *feed;
+	const uint64_t deadline_ns = arg_deadline_ns(c);
+	int err = event_feed_new(c, c->cursor, &feed);
+	while (!err) {
+		c->result = event_feed_read(feed, (uint32_t)arg_number(c, "limit", 1000), (uint32_t)arg_number(c, "last", 0), NULL);
+		c->shown = (unsigned)js_length(js_get(c->result, "events"));
+		const uint64_t now_ns = rt_now_ns(rt_current());
+		if (c->shown || now_ns >= deadline_ns)
+			break;
+		js_free(c->result);
+		fiber_sleep(u64_min(EVENT_POLL_NS, deadline_ns - now_ns));
+	}
+	event_feed_free(feed);
+	return err;
+}
+
 int events_get(struct call *c)
 {
+	if (arg_bool(c, "all"))
+		return cluster_page_get(c);
+	if (c->cursor)
+		return why_set(&c->why, OXE_INVAL, "\"cursor\" needs all=true");
 	struct uuid asked_id;
 	int err = node_argument(c, &asked_id);
-	if (!err && !uuid_equal(&asked_id, node_id(c->api->node))) {
-		err = why_set(&c->why, OXE_NOTREADY, "node %s keeps its own events", arg_text(c, "node"));
-		c->why.elsewhere_id = asked_id;
-	}
+	if (!err && !uuid_equal(&asked_id, node_id(c->api->node)))
+		err = call_forward(c, &asked_id);
 	if (err)
 		return err;
 	struct reader r = {
@@ -167,7 +187,7 @@ int events_get(struct call *c)
 	c->content_type = "application/json";
 	text_add(&c->text, "{\"events\":[");
 	reader_wait(&r, arg_deadline_ns(c));
-	text_printf(&c->text, "],\"next\":%llu}", (unsigned long long)r.after);
+	text_printf(&c->text, "],\"next\":%llu,\"lost\":%llu}", (unsigned long long)r.after, (unsigned long long)r.lost);
 	return 0;
 }
 
@@ -175,8 +195,11 @@ int events_get(struct call *c)
 
 struct api_stream {
 	struct api *api;
-	uint64_t token_id; /* of its caller; 0: it showed none */
+	struct api_caller caller;
 	struct reader reader;
+	struct event_feed *feed; /* in place of the reader, for all nodes; or NULL */
+	struct js *left_out;	 /* the nodes that the client knows to be missing from it */
+	bool is_behind;		 /* the feed may have more at once */
 };
 
 static void stream_print(struct text *out, const struct event *event, const char *time)
@@ -203,17 +226,24 @@ static int after_of(struct call *c, uint64_t *after)
 
 int events_stream_get(struct call *c)
 {
-	uint64_t after;
-	int err = after_of(c, &after);
-	if (err)
-		return err;
+	const char *header = c->request->last_event_id;
+	struct event_feed *feed = NULL;
+	uint64_t after = 0;
 	if (c->api->stream_count == STREAM_STREAMS) {
 		c->why = (struct node_why){"too many event streams are open", "poll /v1/events instead"};
 		return OXE_NOTREADY;
 	}
+	if (!arg_bool(c, "all") && (c->cursor || arg_is_set(c, "node")))
+		return why_set(&c->why, OXE_INVAL, "\"cursor\" and \"node\" need all=true");
+	int err = arg_bool(c, "all") ? event_feed_new(c, header && *header ? header : c->cursor, &feed) : after_of(c, &after);
+	if (err)
+		return err;
 	struct api_stream *s = mem_zalloc(sizeof(*s));
 	s->api = c->api;
-	s->token_id = c->request->caller->token_id;
+	s->caller = *c->request->caller;
+	s->feed = feed;
+	s->is_behind = true;
+	s->left_out = js_array();
 	s->reader.print = stream_print;
 	s->reader.limit = STREAM_EVENTS;
 	reader_init(&s->reader, c, after);
@@ -224,13 +254,42 @@ int events_stream_get(struct call *c)
 	return 0;
 }
 
+static bool caller_has_ended(const struct api_stream *s)
+{
+	const uint64_t wall_ns = rt_wall_ns(rt_current());
+	return (s->caller.token_id && !tokens_by_id(&s->api->tokens, s->caller.token_id, wall_ns)) ||
+	       (s->caller.expires_wall_ns && wall_ns >= s->caller.expires_wall_ns);
+}
+
+static void feed_wait(struct api_stream *s, uint64_t deadline_ns, struct text *out)
+{
+	for (bool is_first = true; !out->len_bytes && !caller_has_ended(s) && rt_now_ns(rt_current()) < deadline_ns; is_first = false) {
+		if (!is_first || !s->is_behind)
+			fiber_sleep(EVENT_POLL_NS);
+		struct js *page = event_feed_read(s->feed, STREAM_EVENTS, 0, out);
+		s->is_behind = js_length(js_get(page, "events")) == STREAM_EVENTS;
+		if (!js_equal(s->left_out, js_get(page, "left_out"))) {
+			js_free(s->left_out);
+			s->left_out = js_copy(js_get(page, "left_out"));
+			char *names = js_print(s->left_out, false);
+			text_printf(out, "event: left_out\ndata: {\"left_out\":%s}\n\n", names);
+			free(names);
+		}
+		js_free(page);
+	}
+}
+
 bool api_stream_next(struct api_stream *s, struct text *out)
 {
 	struct reader *r = &s->reader;
 	struct text page = {0};
 	r->out = &page;
-	uint32_t found = reader_wait(r, rt_now_ns(rt_current()) + STREAM_SILENCE_NS);
-	if (s->token_id && !tokens_by_id(&s->api->tokens, s->token_id, rt_wall_ns(rt_current()))) {
+	const uint64_t deadline_ns = rt_now_ns(rt_current()) + STREAM_SILENCE_NS;
+	if (s->feed)
+		feed_wait(s, deadline_ns, &page);
+	else
+		reader_wait(r, deadline_ns);
+	if (caller_has_ended(s)) {
 		text_free(&page);
 		return false;
 	}
@@ -238,7 +297,7 @@ bool api_stream_next(struct api_stream *s, struct text *out)
 		text_printf(out, "event: lost\ndata: {\"lost\":%llu}\n\n", (unsigned long long)r->lost);
 	s->api->events_lost += r->lost;
 	r->lost = 0;
-	text_add(out, found ? text_get(&page) : ": nothing new\n\n");
+	text_add(out, page.len_bytes ? text_get(&page) : ": nothing new\n\n");
 	text_free(&page);
 	return true;
 }
@@ -246,5 +305,7 @@ bool api_stream_next(struct api_stream *s, struct text *out)
 void api_stream_free(struct api_stream *s)
 {
 	s->api->stream_count--;
+	event_feed_free(s->feed);
+	js_free(s->left_out);
 	free(s);
 }

@@ -1,8 +1,6 @@
 /* api_repeat.c: changes that are asked for again. See api_repeat.h. */
 #include "control/api/api_repeat.h"
 
-#include "control/api/digest.h"
-
 struct repeat {
 	struct list link;
 	char key[REPEAT_KEY_MAX + 1];
@@ -32,9 +30,13 @@ void repeats_free(struct repeats *r)
 		repeat_forget(r, list_first(&r->list, struct repeat, link));
 }
 
-static void digest_of(const struct api_request *request, uint8_t out[DIGEST_BYTES])
+void repeat_digest(const struct api_request *request, uint8_t out[DIGEST_BYTES])
 {
 	struct text t = {0};
+	if (request->first_digest) {
+		memcpy(out, request->first_digest, DIGEST_BYTES);
+		return;
+	}
 	text_printf(&t, "%s %s\n", request->method, request->target);
 	text_add_bytes(&t, request->body, request->body_len_bytes);
 	digest(t.data, t.len_bytes, out);
@@ -104,7 +106,7 @@ int repeat_begin(struct repeats *r, const struct api_request *request, struct re
 	struct repeat *first;
 	if (!*key || strlen(key) > REPEAT_KEY_MAX)
 		return OXE_INVAL;
-	digest_of(request, asked);
+	repeat_digest(request, asked);
 	while ((first = repeat_find(r, key)) && !first->is_answered) /* it may be gone when we wake */
 		waitq_wait(&first->answered);
 	if (first && memcmp(first->digest, asked, sizeof(asked)) != 0)

@@ -15,6 +15,7 @@
 #define OXBOW_CONTROL_API_API_REPEAT_H
 
 #include "control/api/api.h"
+#include "control/api/digest.h"
 
 #define REPEATS_MAX	  1000u
 #define REPEATS_BYTES_MAX (4 * MiB)
@@ -35,6 +36,9 @@ void repeats_free(struct repeats *r);
 OX_CHECKED int repeat_begin(struct repeats *r, const struct api_request *request, struct repeat **out,
 			    struct api_reply *reply);
 void repeat_end(struct repeats *r, struct repeat *repeat, const struct api_reply *reply);
+
+/* What tells one request from another under the same key. A node that forwards a request rewrites it, so it sends this along. */
+void repeat_digest(const struct api_request *request, uint8_t out[DIGEST_BYTES]);
 
 /* For what the request makes and calls `name`: the same each time it is sent. It has a key. Does not suspend. */
 struct uuid repeat_id(const struct api_request *request, const char *name);

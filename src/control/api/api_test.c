@@ -680,7 +680,8 @@ static void another_node(struct world *w)
 		 asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/volumes\",\"role\":\"read\"}  ",
 				 &said));
 	CHECK(strstr(text_get(&said), "\n{\"volumes\":["));
-	CHECK_EQ(403, asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/tokens\",\"role\":\"admin\"}",
+	CHECK_EQ(403, asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/tokens\",\"role\":\"operate\"}", &said));
+	CHECK_EQ(200, asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/tokens\",\"role\":\"admin\"}",
 				      &said));
 	CHECK_EQ(404,
 		 asked_by_a_node(w, "{\"method\":\"DELETE\",\"target\":\"/v1/volumes/x\",\"role\":\"admin\"}",
@@ -688,7 +689,7 @@ static void another_node(struct world *w)
 	text_free(&said);
 }
 
-TEST(another_node_that_passes_a_call_on_is_an_operator_at_most)
+TEST(a_call_that_another_node_passes_on_has_its_callers_role)
 {
 	in_world(another_node);
 }

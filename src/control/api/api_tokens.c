@@ -1,10 +1,11 @@
 /*
- * api_tokens.c: tokens made, listed and taken away. A change is in the file before it counts, and counts for who asks next. A request that was
- * made before goes on, but a token's event streams, login links and sessions end with it.
+ * api_tokens.c: tokens made, listed and revoked; token_sharing.c takes them to the other nodes. A request that was made before a revocation goes on,
+ * but a token's event streams, login links and sessions end with it.
  */
 #include "control/api/route.h"
 
 #include "base/log.h"
+#include "control/record/record.h"
 
 #include <stdio.h>
 
@@ -24,7 +25,7 @@ int api_tokens_open(struct api *api, const struct api_token_store *store)
 			  F_ERR(err));
 		return err;
 	}
-	tokens_remove_orphans(&api->tokens);
+	tokens_tidy(&api->tokens, 0); /* the clock may not be set yet */
 	api->token_store = store;
 	store->changed(store->ctx, &api->tokens);
 	return 0;
@@ -37,16 +38,30 @@ static struct js *show_token(const struct token *t)
 	js_set_text(o, "role", api_role_name(t->role));
 	js_set_time(o, "created", t->created_wall_ns);
 	js_set_time(o, "expires", t->expires_wall_ns);
+	js_set_text(o, "user", *t->user ? t->user : NULL);
 	return o;
+}
+
+static int by_age(const void *a_arg, const void *b_arg)
+{
+	const struct token *a = a_arg, *b = b_arg;
+	if (a->created_wall_ns != b->created_wall_ns)
+		return a->created_wall_ns < b->created_wall_ns ? -1 : 1;
+	return memcmp(a->digest, b->digest, DIGEST_BYTES);
 }
 
 int tokens_list(struct call *c)
 {
+	struct tokens all;
 	struct js *list = js_array();
-	for (size_t i = 0; i < c->api->tokens.count; i++)
-		js_push(list, show_token(&c->api->tokens.list[i]));
-	c->result = js_object();
-	js_set(c->result, "tokens", list);
+	tokens_catch_up(c->api);
+	tokens_copy(&c->api->tokens, &all);
+	qsort(all.list, all.count, sizeof(*all.list), by_age);
+	for (size_t i = 0; i < all.count; i++)
+		if (!all.list[i].is_link && !all.list[i].is_revoked)
+			js_push(list, show_token(&all.list[i]));
+	tokens_free(&all);
+	result_list(c, "tokens", list);
 	return 0;
 }
 
@@ -55,45 +70,6 @@ static int cannot(struct call *c, int err, const char *message, const char *hint
 	snprintf(c->why.message, sizeof(c->why.message), "%s", message);
 	snprintf(c->why.hint, sizeof(c->why.hint), "%s", hint);
 	return err;
-}
-
-int tokens_usable(struct call *c)
-{
-	return c->api->token_store
-		       ? 0
-		       : cannot(c, OXE_NOTREADY, "the token list could not be read", "see the daemon's log");
-}
-
-void tokens_publish(struct api *api)
-{
-	struct tokens all;
-	tokens_copy(&api->tokens, &all);
-	for (size_t i = 0; i < LOGIN_LINKS_MAX; i++)
-		if (*api->links[i].code.name && tokens_put(&all, &api->links[i].code) != 0)
-			break; /* no session could be stored either */
-	tokens_remove_orphans(&all);
-	api->token_store->changed(api->token_store->ctx, &all);
-	tokens_free(&all);
-}
-
-/* Takes `next`, which is `now` with a change. */
-static int tokens_become(struct call *c, struct tokens *next)
-{
-	struct api *api = c->api;
-	const struct api_token_store *store = api->token_store;
-	tokens_remove_orphans(next);
-	char *text = tokens_print(next);
-	int err = store->save(store->ctx, text);
-	free(text);
-	if (err) {
-		tokens_free(next);
-		return cannot(c, err, "cannot write the token list",
-			      "check for free space in the data directory");
-	}
-	tokens_free(&api->tokens);
-	api->tokens = *next;
-	tokens_publish(api);
-	return 0;
 }
 
 static int token_from(struct call *c, struct token *out)
@@ -108,34 +84,36 @@ static int token_from(struct call *c, struct token *out)
 		return cannot(c, OXE_INVAL, "\"expires_s\" exceeds 100 years",
 			      "omit it for a token that never expires");
 	snprintf(out->name, sizeof(out->name), "%s", param(c, 0));
-	out->created_wall_ns = now_ns;
 	out->expires_wall_ns = expires_s ? now_ns + expires_s * NS_PER_S : 0;
 	return 0;
 }
 
-int token_add(struct call *c, struct token *token)
+int token_add(struct call *c, struct tokens *next, struct token *token)
 {
+	struct rt *rt = node_rt(c->api->node);
 	uint8_t secret[TOKEN_SECRET_BYTES];
 	char text[TOKEN_TEXT_SIZE];
-	struct tokens next;
-	tokens_copy(&c->api->tokens, &next);
-	size_t before = next.count;
-	rt_random(node_rt(c->api->node), secret, sizeof(secret));
+	size_t valid = 0;
+	bool is_everywhere;
+	for (size_t i = 0; i < next->count; i++)
+		valid += !next->list[i].is_revoked && !next->list[i].is_link;
+	token->created_wall_ns = rt_wall_ns(rt);
+	token->node_id = *node_id(c->api->node);
+	rt_random(rt, secret, sizeof(secret));
 	token_make(token, secret, text);
 	explicit_bzero(secret, sizeof(secret));
-	int err = tokens_put(&next, token);
-	if (err) {
-		tokens_free(&next);
-		return cannot(c, err, "the maximum number of tokens is reached",
-			      "revoke unused tokens; see 'oxbow token list'");
-	}
-	c->status = next.count > before ? 201 : 200;
-	err = tokens_become(c, &next);
+	int err = valid < TOKENS_MAX ? tokens_put(next, token) : OXE_BUSY;
+	if (err)
+		cannot(c, err, "the maximum number of tokens is reached",
+		       "revoke unused tokens; see 'oxbow token list'");
+	err = tokens_change_end(c, next, err, &is_everywhere);
 	if (!err) {
-		c->result = show_token(token);
-		js_set_text(c->result, "token", text);
+		c->result = token->is_link ? js_object() : show_token(token);
+		js_set_text(c->result, token->is_link ? "code" : "token", text);
 		c->is_secret = true;
 	}
+	if (!err && !is_everywhere)
+		result_warn(c, "the metastore is unavailable, so some nodes learn of this only when it is back");
 	explicit_bzero(text, sizeof(text));
 	return err;
 }
@@ -144,32 +122,39 @@ int token_add(struct call *c, struct token *token)
 int token_put(struct call *c)
 {
 	struct token token = {0};
-	int err = tokens_usable(c);
+	struct tokens next;
+	int err = token_from(c, &token);
 	if (!err)
-		err = token_from(c, &token);
+		err = tokens_change_begin(c, &next);
 	if (err)
 		return err;
-	fmutex_lock(&c->api->tokens_change);
-	err = token_add(c, &token);
-	fmutex_unlock(&c->api->tokens_change);
-	return err;
+	c->status = 201;
+	for (size_t i = 0; i < next.count; i++)
+		if (!next.list[i].is_revoked && strcmp(next.list[i].name, token.name) == 0)
+			c->status = 200;
+	tokens_revoke(&next, token.name);
+	return token_add(c, &next, &token);
 }
 
 int token_remove(struct call *c, const char *name)
 {
 	struct tokens next;
-	int err = tokens_usable(c);
+	bool is_everywhere, was_valid = false;
+	int err = tokens_change_begin(c, &next);
 	if (err)
 		return err;
-	fmutex_lock(&c->api->tokens_change);
-	tokens_copy(&c->api->tokens, &next);
-	if (tokens_remove(&next, name)) {
-		err = tokens_become(c, &next);
-	} else {
-		tokens_free(&next);
-		err = cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
-	}
-	fmutex_unlock(&c->api->tokens_change);
+	for (size_t i = 0; i < next.count; i++)
+		was_valid |= !next.list[i].is_revoked && strcmp(next.list[i].name, name) == 0;
+	if (!tokens_revoke(&next, name))
+		err = OXE_NOENT;
+	err = tokens_change_end(c, &next, err, &is_everywhere);
+	if (!err && !is_everywhere)
+		return cannot(c, OXE_INDOUBT,
+			      "the token is revoked on this node and on those that it reaches, but other nodes "
+			      "accept it until the metastore is back",
+			      "repeat the command on each node that is cut off; see 'oxbow cluster status'");
+	if (err == OXE_NOENT || (!err && !was_valid))
+		return cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
 	return err;
 }
 

@@ -47,13 +47,17 @@ enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *autho
 	if (has_to_wait(g, address, now_ns))
 		return GUARD_LATER;
 	if (strncasecmp(authorization, "Bearer ", 7) == 0)
-		token = tokens_find(&g->tokens, authorization + 7, wall_ns);
-	if (!token) {
+		token = tokens_by_text(&g->tokens, authorization + 7);
+	if (!token) /* one that was revoked is no guess, and must not shut out others behind the same proxy */
 		wrong_count(g, address, now_ns);
+	if (!token || !token_is_valid(token, wall_ns))
 		return GUARD_UNKNOWN;
-	}
-	out->role = token->role;
-	snprintf(out->name, sizeof(out->name), "token %s", token->name);
+	out->role = token->is_link ? API_NOBODY : token->role;
+	if (*token->user)
+		snprintf(out->name, sizeof(out->name), "user %s", token->user);
+	else
+		snprintf(out->name, sizeof(out->name), "token %s", token->name);
+	memcpy(out->user, token->user, sizeof(out->user));
 	memcpy(out->token, token->name, sizeof(out->token));
 	out->token_id = token_id(token);
 	return GUARD_PASSES;

@@ -116,12 +116,12 @@ TEST(tokens_come_back_from_their_file_and_what_is_none_is_refused)
 {
 	struct tokens t = {0}, found;
 	fill(&t);
-	char *text = tokens_print(&t);
+	char *text = tokens_print(&t, &t.cluster_id);
 	CHECK(!strstr(text, texts[0] + sizeof("reader"))); /* its secret */
 	CHECK_OK(tokens_parse(text, &found));
 	CHECK_EQ(found.count, 3);
 	CHECK(tokens_find(&found, texts[1], NOW));
-	CHECK(tokens_remove(&found, "ci.node-1") && !tokens_remove(&found, "ci.node-1"));
+	CHECK(tokens_revoke(&found, "ci.node-1") && !tokens_revoke(&found, "ci"));
 	CHECK(!tokens_find(&found, texts[1], NOW) && tokens_find(&found, texts[2], NOW));
 	tokens_free(&found);
 	text[strlen(text) / 2] ^= 1;

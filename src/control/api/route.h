@@ -29,6 +29,8 @@ enum field_type {
 	FIELD_LABELS, /* changes of labels, as in labels.h; only in a body, one at most */
 	FIELD_LONG_TEXT, /* up to LONG_TEXT_MAX_BYTES, and may be secret; only in a body, and read from tidy_body */
 	FIELD_IDS,	 /* 1 to FIELD_IDS_MAX UUIDs between commas; only in a query, one at most */
+	FIELD_OBJECT,	 /* a JSON object that the function checks; only in a body, one at most */
+	FIELD_CURSOR,	 /* as long as a target may be; only in a query, one at most */
 };
 
 struct field {
@@ -78,14 +80,7 @@ struct unreachable {
 	uint64_t since_ns, last_ns;
 };
 
-#define LOGIN_LINKS_MAX 32u /* unused ones; a further one takes the place of the oldest */
-
 #define LOGGED_READS_MAX 256u /* as many as there can be connections */
-
-struct login_link {
-	struct token code;  /* without a role; without a name: the slot is free */
-	enum api_role role; /* of the session that it starts */
-};
 
 struct api {
 	struct unreachable unreachable[ELSEWHERE_MAX];
@@ -102,12 +97,12 @@ struct api {
 	struct events *events;
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
-	struct fmutex tokens_change;
+	struct fmutex tokens_change;  /* of the table and its file */
+	struct fmutex tokens_sharing; /* of their records; taken first */
+	bool tokens_are_unsaved;
 	struct fmutex bundling; /* one support bundle at a time is in memory */
 	uint32_t large_replies; /* calls that hold some of the memory budget */
 	struct waitq large_reply_ended;
-	struct login_link links[LOGIN_LINKS_MAX];
-	uint64_t links_made;
 	struct js *urls;	     /* api_url_add; NULL: none */
 	struct history *history;     /* NULL: it was not started */
 	struct census_cache *census; /* NULL until it is first needed */
@@ -137,6 +132,7 @@ struct call {
 	struct api_stream *stream; /* beside text: what follows it */
 	unsigned shown;		   /* objects of a long list so far */
 	struct node_why why;
+	bool is_for_a_node;    /* call_forward: it is forwarded, but not to a volume's primary */
 	struct uuid volume_id; /* that the call is about, as it was before the call; nil: none is known */
 	char volume_name[POOL_NAME_MAX + 1];
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
@@ -144,6 +140,8 @@ struct call {
 	struct js *refs; /* of FIELD_REFS */
 	struct js *labels;  /* of FIELD_LABELS */
 	struct id_list ids; /* of FIELD_IDS */
+	struct js *object;  /* of FIELD_OBJECT */
+	char *cursor;	    /* of FIELD_CURSOR */
 };
 
 extern const struct route api_routes[];
@@ -198,6 +196,11 @@ struct js *show_process(struct node *n);
 /* api_elsewhere.c: ask the node that c->why names. On an error c->why says why it did not answer. Suspends. */
 OX_CHECKED int elsewhere_ask(struct call *c, struct api_reply *reply);
 
+/* For a function to return: that node is to answer the call. */
+OX_CHECKED int call_forward(struct call *c, const struct uuid *node_id);
+/* Appends `before` as it is, and `value` percent-encoded. */
+void query_add(struct text *target, const char *before, const char *value);
+
 /* A request of this node's own. Takes `body`, which may be NULL. Returns the HTTP status and the answer, for js_free(); or 0, and `why` says why
  * there is none. Suspends. */
 int elsewhere_send(struct api *api, const struct uuid *node_id, const char *method, const char *target,
@@ -207,17 +210,26 @@ int elsewhere_send(struct api *api, const struct uuid *node_id, const char *meth
 struct elsewhere {
 	struct elsewhere_node {
 		struct uuid id;
+		char *target;	     /* its own, which is freed with it; NULL: that of all */
 		struct js *answer;   /* NULL: none */
 		int status;	     /* of its last reply; 0: there was none */
 		bool is_unreachable; /* it was asked, and did not reply */
 	} of[ELSEWHERE_MAX];
 	uint32_t count;
+	const char *method; /* NULL: GET */
+	char *body;
 	uint64_t
 		deadline_ns; /* monotonic: a node that has not replied by then is unreachable; 0: each gets 20 s */
 };
 void elsewhere_put(struct elsewhere *e, const struct uuid *node_id); /* if it is not among them */
 /* All others that are alive; `here` is what this node is called. */
 struct elsewhere *elsewhere_all(const struct node *n, char here[NODE_NAME_SIZE]);
+/* This node and all others, with a heartbeat or not; or `only_id` alone, unless that is NULL. */
+struct elsewhere *elsewhere_every(const struct node *n, const struct uuid *only_id);
+/* They will be sent this instead of a GET. Takes `body`. */
+void elsewhere_change(struct elsewhere *e, const char *method, struct js *body);
+/* The names of those without an answer. */
+struct js *elsewhere_left_out(const struct api *api, const struct elsewhere *e);
 /* Nobody is asked if we are asked by a node ourselves. Suspends. */
 void elsewhere_get(struct call *c, struct elsewhere *e, const char *target);
 /* Asks those that have neither answered nor been unreachable. A node that was unreachable a moment ago gets less than `connect_ns`. Suspends. */
@@ -241,12 +253,19 @@ extern const char api_openapi[];
 int tokens_list(struct call *c);
 int token_put(struct call *c);
 int token_delete(struct call *c);
-OX_CHECKED int tokens_usable(struct call *c);
-/* Tells the store's `changed` of the tokens and the login links. */
-void tokens_publish(struct api *api);
-/* Gives the token a secret, stores it, and makes it the call's result. With tokens_change held. Suspends. */
-OX_CHECKED int token_add(struct call *c, struct token *token);
+/* Gives the token a secret, puts it into `next`, ends that change, and makes the token the call's result. Suspends. */
+OX_CHECKED int token_add(struct call *c, struct tokens *next, struct token *token);
 OX_CHECKED int token_remove(struct call *c, const char *name); /* Suspends. */
+
+/* token_sharing.c. All of it suspends. */
+int token_changes_post(struct call *c);
+void tokens_catch_up(struct api *api);
+/* Locks the table, and copies it into `next`. After success, tokens_change_end must follow. */
+OX_CHECKED int tokens_change_begin(struct call *c, struct tokens *next);
+/* Takes `next`, and makes it the table unless `err` is given. *is_everywhere: the metastore has the change, or all other nodes have. */
+OX_CHECKED int tokens_change_end(struct call *c, struct tokens *next, int err, bool *is_everywhere);
+/* Revokes the link in the metastore, which only one caller can. OXE_DIFFERS: another has. Other errors: the metastore cannot decide. */
+OX_CHECKED int login_link_claim(struct api *api, struct token link);
 
 /* api_audit.c: may the caller do this? If not `why` says so. */
 OX_CHECKED int api_permit(const struct api *api, const struct route *route, const struct api_request *request,
@@ -266,6 +285,16 @@ int events_stream_get(struct call *c);
 void result_created(struct call *c, bool created, struct js *value);
 int result_none(struct call *c, int err);
 void result_list(struct call *c, const char *name, struct js *list);
+/* Adds to the "warnings" of the result. */
+void result_warn(struct call *c, const char *text);
+
+/* routes_jobs.c */
+int jobs_list(struct call *c);
+int job_show(struct call *c);
+int job_delete(struct call *c);
+int jobs_rate_put(struct call *c);
+/* After OXE_NOENT, forwards the call to a node that has the job. Else it returns `err`. Suspends. */
+OX_CHECKED int job_elsewhere(struct call *c, const struct uuid *id, int err);
 
 /* routes_volumes.c */
 int volumes_create(struct call *c);

@@ -1,5 +1,5 @@
 /*
- * routes.c: the table of routes, and the functions of those about the daemon, pools, nodes, jobs and block devices; the others are in the
+ * routes.c: the table of routes, and the functions of those about the daemon, pools, nodes and block devices; the others are in the
  * routes_*.c. A function takes decoded arguments (route.h), asks the node, and shows what came of it; it holds no policy of its own.
  */
 #include "control/api/route.h"
@@ -14,6 +14,8 @@
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_share.h"
+#include "control/record/pool_ref.h"
+#include "control/record/record.h"
 
 void result_created(struct call *c, bool created, struct js *value)
 {
@@ -31,6 +33,13 @@ void result_list(struct call *c, const char *name, struct js *list)
 {
 	c->result = js_object();
 	js_set(c->result, name, list);
+}
+
+void result_warn(struct call *c, const char *text)
+{
+	if (!js_get(c->result, "warnings"))
+		js_set(c->result, "warnings", js_array());
+	js_push_text(js_get(c->result, "warnings"), text);
 }
 
 /* ---- the daemon ------------------------------------------------------------------------------------------------------ */
@@ -103,6 +112,47 @@ static int metrics_get(struct call *c)
 
 /* ---- pools ----------------------------------------------------------------------------------------------------------- */
 
+/* 0: the argument "node" names this one, or is not given. */
+static int node_route(struct call *c)
+{
+	struct uuid id;
+	int err = node_argument(c, &id);
+	return err || uuid_equal(&id, node_id(c->api->node)) ? err : call_forward(c, &id);
+}
+
+/* 0: the pool in the path is this node's, or nobody's. Each node names its own pools, and a script written for one node must not change another
+ * node's. So a bare name reaches another node only if `may_be_bare`. */
+static int pool_route(struct call *c, bool may_be_bare)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_pool *pool, *found = NULL;
+	const char *ref = param(c, 0);
+	char qualified[POOL_REF_SIZE];
+	struct node_why why;
+	struct uuid id;
+	unsigned count = 0;
+	int err;
+	if (!facts || c->request->is_passed_on || pool_by_ref(c->api->node, ref, &err, &why) || err != OXE_NOENT)
+		return 0;
+	list_for_each (pool, &facts->pools, link) {
+		if (!facts_pool_matches(facts, &pool->id, ref))
+			continue;
+		if (uuid_equal(&pool->node_id, node_id(c->api->node)))
+			return 0;
+		found = pool;
+		count++;
+	}
+	if (!found)
+		return 0;
+	if (count == 1 && (may_be_bare || strchr(ref, '/') || uuid_parse(ref, &id) == 0))
+		return call_forward(c, &found->node_id);
+	c->why = why;
+	if (count > 1)
+		why_set(&c->why, OXE_NOENT, "this node has no pool \"%.80s\", and %u other pools have that name", ref, count);
+	why_hint(&c->why, "name it with its node, as in %s", facts_pool_ref(facts, &found->id, qualified));
+	return OXE_NOENT;
+}
+
 static int pools_create(struct call *c)
 {
 	struct node_pool_spec spec = {.size_bytes = arg_number(c, "size_bytes", 0)};
@@ -113,7 +163,9 @@ static int pools_create(struct call *c)
 	memcpy(spec.name, arg_text(c, "name"), sizeof(spec.name));
 	memcpy(spec.path, arg_text(c, "path"), sizeof(spec.path));
 	memcpy(spec.force, arg_text(c, "force"), sizeof(spec.force));
-	int err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
+	int err = node_route(c);
+	if (!err)
+		err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
 	if (!err)
 		result_created(c, created, show_pool(c->api, &pool));
 	return err;
@@ -123,7 +175,9 @@ static int pools_import(struct call *c)
 {
 	struct node_pool_info pool;
 	bool created;
-	int err = node_pool_import(c->api->node, arg_text(c, "path"), &created, &pool, &c->why);
+	int err = node_route(c);
+	if (!err)
+		err = node_pool_import(c->api->node, arg_text(c, "path"), &created, &pool, &c->why);
 	if (!err)
 		result_created(c, created, show_pool(c->api, &pool));
 	return err;
@@ -132,7 +186,9 @@ static int pools_import(struct call *c)
 static int pool_show(struct call *c)
 {
 	struct node_pool_info pool;
-	int err = node_pool_get(c->api->node, param(c, 0), &pool, &c->why);
+	int err = arg_bool(c, "all") ? pool_route(c, true) : 0;
+	if (!err)
+		err = node_pool_get(c->api->node, param(c, 0), &pool, &c->why);
 	if (!err)
 		c->result = show_pool(c->api, &pool);
 	return err;
@@ -140,14 +196,17 @@ static int pool_show(struct call *c)
 
 static int pool_export_post(struct call *c)
 {
-	return result_none(c, node_pool_export(c->api->node, param(c, 0), &c->why));
+	int err = pool_route(c, false);
+	return result_none(c, err ? err : node_pool_export(c->api->node, param(c, 0), &c->why));
 }
 
 static int pool_grow_post(struct call *c)
 {
 	struct node_pool_info pool;
 	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
-	int err = node_pool_grow(c->api->node, param(c, 0), size_bytes, &pool, &c->why);
+	int err = pool_route(c, false);
+	if (!err)
+		err = node_pool_grow(c->api->node, param(c, 0), size_bytes, &pool, &c->why);
 	if (!err)
 		c->result = show_pool(c->api, &pool);
 	return err;
@@ -170,7 +229,9 @@ static int pool_check_post(struct call *c)
 {
 	struct pool_check_result r;
 	struct js *problems = js_array();
-	int err = node_pool_check(c->api->node, param(c, 0), push_problem, problems, &r, &c->why);
+	int err = pool_route(c, true);
+	if (!err)
+		err = node_pool_check(c->api->node, param(c, 0), push_problem, problems, &r, &c->why);
 	if (err) {
 		js_free(problems);
 		return err;
@@ -202,84 +263,6 @@ static int metastore_rebuild_post(struct call *c)
 	else
 		result_list(c, "volumes", list);
 	return err;
-}
-
-/* ---- jobs ------------------------------------------------------------------------------------------------------------ */
-
-#define JOB_POLL_NS (50 * NS_PER_MS)
-
-static bool push_job(void *ctx, const struct node_job *job)
-{
-	js_push(ctx, show_job(job, "running"));
-	return true;
-}
-
-static int jobs_list(struct call *c)
-{
-	struct js *list = js_array();
-	node_job_walk(c->api->node, push_job, list);
-	durable_jobs_push(c, NULL, arg_bool(c, "ended"), list);
-	result_list(c, "jobs", list);
-	js_set_u64(c->result, "rate_bytes_per_s", node_job_rate(c->api->node));
-	return 0;
-}
-
-static int job_id(struct call *c, struct uuid *id)
-{
-	if (uuid_parse(param(c, 0), id) == 0)
-		return 0;
-	struct node_why why = {"a job must be specified by its UUID", "see 'oxbow job list'"};
-	c->why = why;
-	return OXE_INVAL;
-}
-
-/* With `wait`: until it has ended, or time is up. A job is derived from what is on disk, so one that has ended is nowhere any
- * more; only who saw it running is told how it ended. */
-static int job_show(struct call *c)
-{
-	struct node *n = c->api->node;
-	struct node_job job, now;
-	struct node_why gone;
-	struct uuid id;
-	uint64_t deadline_ns = arg_deadline_ns(c);
-	int err = job_id(c, &id);
-	if (!err && is_durable_job(c, &id))
-		return durable_job_show(c, &id);
-	if (!err)
-		err = node_job_get(n, &id, &job, &c->why);
-	if (err)
-		return err;
-	bool running = true;
-	while (rt_now_ns(node_rt(n)) < deadline_ns && running) {
-		fiber_sleep(JOB_POLL_NS);
-		running = node_job_get(n, &id, &now, &gone) == 0;
-		job = running ? now : job;
-	}
-	const char *state = running ? "running" : node_job_end(n, &job);
-	if (strcmp(state, "done") == 0)
-		job.done_bytes = job.total_bytes;
-	c->result = show_job(&job, state);
-	return 0;
-}
-
-static int job_delete(struct call *c)
-{
-	struct uuid id;
-	int err = job_id(c, &id);
-	if (!err)
-		err = is_durable_job(c, &id) ? jobs_cancel(backups_jobs(c->api->backups), &id, &c->why)
-					     : node_job_cancel(c->api->node, &id, &c->why);
-	return result_none(c, err);
-}
-
-static int jobs_rate_put(struct call *c)
-{
-	int err = node_job_rate_set(c->api->node, arg_number(c, "bytes_per_s", 0), &c->why);
-	if (err)
-		return err;
-	c->result = js_object();
-	js_set_u64(c->result, "bytes_per_s", node_job_rate(c->api->node));
-	return 0;
 }
 
 /* ---- block devices --------------------------------------------------------------------------------------------------- */
@@ -390,19 +373,20 @@ const struct route api_routes[] = {
 	{"GET",    "/metrics", metrics_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/events", events_get, API_READ,
 	 .query = {{"after", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}, WAIT, {"about", FIELD_REF, false},
-		   {"last", FIELD_COUNT, false}, {"node", FIELD_REF, false}}, .statuses = "200 404"},
+		   {"last", FIELD_COUNT, false}, {"node", FIELD_REF, false}, ALL, {"cursor", FIELD_CURSOR, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/history", history_get, API_READ, .query = {{"volume", FIELD_UUID, false}, {"since_s", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/support", support_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/events/stream", events_stream_get, API_READ,
-	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}}, .statuses = "200"},
+	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}, {"node", FIELD_REF, false}, ALL, {"cursor", FIELD_CURSOR, false}},
+	 .statuses = "200"},
 
 	{"GET",    "/v1/pools", pools_list, API_READ, .query = {ALL}, .statuses = "200"},
 	{"POST",   "/v1/pools", pools_create, API_ADMIN, .creates = true,
-	 .body = {NAME, {"path", FIELD_PATH, true}, ID, SIZE, {"force", FIELD_PATH, false}},
+	 .body = {NAME, {"path", FIELD_PATH, true}, ID, SIZE, {"force", FIELD_PATH, false}, {"node", FIELD_REF, false}},
 	 .statuses = "200 201 403 404 409 507"},
-	{"POST",   "/v1/pools/import", pools_import, API_ADMIN, .creates = true, .body = {{"path", FIELD_PATH, true}},
+	{"POST",   "/v1/pools/import", pools_import, API_ADMIN, .creates = true, .body = {{"path", FIELD_PATH, true}, {"node", FIELD_REF, false}},
 	 .statuses = "200 201 403 404 409 507"},
-	{"GET",    "/v1/pools/{pool}", pool_show, API_READ, .statuses = "200 404"},
+	{"GET",    "/v1/pools/{pool}", pool_show, API_READ, .query = {ALL}, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .statuses = "204 404 409 507"},
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
@@ -433,7 +417,7 @@ const struct route api_routes[] = {
 	 .query = {{"since", FIELD_REF, false}, {"offset_bytes", FIELD_BYTES, false},
 		   {"length_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}, ALL},
 	 .statuses = "200 404"},
-	{"PUT",    "/v1/volumes/{volume}/copies/{pool}", volume_copy_put, API_OPERATE, .statuses = "200 404 409 507"},
+	{"PUT",    "/v1/volumes/{volume}/copies/{pool}", volume_copy_put, API_OPERATE, ANY_NODE, .statuses = "200 404 409 507"},
 	{"DELETE", "/v1/volumes/{volume}/copies/{pool}", volume_copy_delete, API_OPERATE, .query = {{"force", FIELD_BOOL, false}},
 	 .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/copies/{pool}/move", volume_copy_move_post, API_OPERATE, .body = {{"to", FIELD_REF, false}},
@@ -447,15 +431,15 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/move", volume_move_post, API_OPERATE, .body = {{"node", FIELD_REF, true}, {"pin", FIELD_BOOL, false}},
 	 .statuses = "200 404 409"},
 	{"DELETE", "/v1/volumes/{volume}/pin", volume_pin_delete, API_OPERATE, .statuses = "200 404"},
-	{"GET",    "/v1/volumes/{volume}/hosts", volume_hosts_list, API_READ, .statuses = "200 404"},
+	{"GET",    "/v1/volumes/{volume}/hosts", volume_hosts_list, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/hosts", volume_hosts_delete, API_ADMIN,
-	 .query = {{"to_anyone", FIELD_BOOL, false}}, .statuses = "204 404 409"},
-	{"PUT",    "/v1/volumes/{volume}/hosts/{host}", volume_host_put, API_ADMIN, .takes_no_body = true,
+	 .reaches_other_nodes = true, .query = {{"to_anyone", FIELD_BOOL, false}, ALL}, .statuses = "204 404 409"},
+	{"PUT",    "/v1/volumes/{volume}/hosts/{host}", volume_host_put, API_ADMIN, ANY_NODE, .takes_no_body = true,
 	 .body = {{"secret", FIELD_REF, false}, {"controller_secret", FIELD_REF, false}, {"tls_key", FIELD_REF, false}},
 	 .statuses = "200 201 404 507"},
 	{"DELETE", "/v1/volumes/{volume}/hosts/{host}", volume_host_delete, API_ADMIN,
-	 .query = {{"to_anyone", FIELD_BOOL, false}}, .statuses = "204 404 409"},
-	{"GET",    "/v1/volumes/{volume}/lease", volume_lease_get, API_READ, .statuses = "200 404"},
+	 .reaches_other_nodes = true, .query = {{"to_anyone", FIELD_BOOL, false}, ALL}, .statuses = "204 404 409"},
+	{"GET",    "/v1/volumes/{volume}/lease", volume_lease_get, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/lease", volume_lease_post, API_OPERATE,
 	 .body = {{"node", FIELD_REF, false}, {"claim", FIELD_UUID, false}, {"token", FIELD_UUID, false}, {"host", FIELD_TEXT, false},
 		  {"shared", FIELD_BOOL, false}, {"assign", FIELD_BOOL, false}, {"until_reboot", FIELD_BOOL, false},
@@ -464,13 +448,13 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/lease/release", volume_lease_release_post, API_OPERATE,
 	 .body = {{"claim", FIELD_UUID, false}, {"node", FIELD_REF, false}}, .statuses = "204 404"},
 	{"DELETE", "/v1/volumes/{volume}/lease", volume_lease_delete, API_OPERATE,
-	 .query = {{"node", FIELD_REF, false}, {"keep_share", FIELD_BOOL, false}}, .statuses = "204 404"},
+	 .reaches_other_nodes = true, .query = {{"node", FIELD_REF, false}, {"keep_share", FIELD_BOOL, false}, ALL}, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/share", volume_share_get, API_ADMIN, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/share/{node}", volume_share_put, API_ADMIN,
 	 .body = {{"readmit", FIELD_BOOL, false}, {"address", FIELD_TEXT, false}, {"file_system_bytes", FIELD_BYTES, false}}, .statuses = "204 404 409"},
 	{"DELETE", "/v1/volumes/{volume}/share/{node}", volume_share_delete, API_ADMIN, .statuses = "204 404"},
-	{"GET",    "/v1/volumes/{volume}/reservation", volume_reservation_get, API_READ, .statuses = "200 404"},
-	{"DELETE", "/v1/volumes/{volume}/reservation", volume_reservation_delete, API_ADMIN, .statuses = "204 404"},
+	{"GET",    "/v1/volumes/{volume}/reservation", volume_reservation_get, API_READ, ANY_NODE, .statuses = "200 404"},
+	{"DELETE", "/v1/volumes/{volume}/reservation", volume_reservation_delete, API_ADMIN, ANY_NODE, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, .creates = true, ANY_NODE, .body = {NAME, ID},
 	 .statuses = "200 201 404 409 507"},
@@ -573,6 +557,7 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/tokens/{token}", token_put, API_ADMIN,
 	 .body = {{"role", FIELD_REF, true}, {"expires_s", FIELD_BYTES, false}}, .statuses = "200 201 409 507"},
 	{"DELETE", "/v1/tokens/{token}", token_delete, API_ADMIN, .statuses = "204 404 507"},
+	{"POST",   "/v1/token-changes", token_changes_post, API_ADMIN, .is_report = true, .body = {{"changes", FIELD_OBJECT, true}}, .statuses = "200 403"},
 	{"POST",   "/v1/login-links", login_links_create, API_ADMIN, .body = {{"role", FIELD_REF, false}}, .statuses = "201"},
 	{"GET",    "/v1/session", session_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/session", session_create, API_ADMIN, .also_permits = caller_has_login_link, .statuses = "201"},
@@ -627,10 +612,10 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/snapshots/{snapshot}/data", snapshot_data_get, API_OPERATE, .returns_data = true,
 	 .query = {{"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}, {"node", FIELD_REF, false}}, .statuses = "200 404 409"},
 
-	{"GET",    "/v1/jobs", jobs_list, API_READ, .query = {{"ended", FIELD_BOOL, false}}, .statuses = "200"},
-	{"PUT",    "/v1/jobs/rate", jobs_rate_put, API_OPERATE, .body = {{"bytes_per_s", FIELD_BYTES, true}},
+	{"GET",    "/v1/jobs", jobs_list, API_READ, .query = {{"ended", FIELD_BOOL, false}, ALL}, .statuses = "200"},
+	{"PUT",    "/v1/jobs/rate", jobs_rate_put, API_OPERATE, .query = {ALL}, .body = {{"bytes_per_s", FIELD_BYTES, true}, {"node", FIELD_REF, false}},
 	 .statuses = "200 507"},
-	{"GET",    "/v1/jobs/{job}", job_show, API_READ, .query = {WAIT}, .statuses = "200 404"},
+	{"GET",    "/v1/jobs/{job}", job_show, API_READ, .query = {WAIT, ALL}, .statuses = "200 404"},
 	{"PATCH",  "/v1/jobs/{job}", job_patch, API_OPERATE, .body = {{"limit_bytes_per_s", FIELD_BYTES, true}}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/jobs/{job}", job_delete, API_OPERATE, .statuses = "204 404 409"},
 };

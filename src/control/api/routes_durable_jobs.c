@@ -128,9 +128,12 @@ int job_patch(struct call *c)
 		why_hint(&c->why, "see 'oxbow job list'");
 		return OXE_INVAL;
 	}
-	if (!is_durable_job(c, &id) && node_job_get(c->api->node, &id, &other, &c->why) == 0) {
+	if (!is_durable_job(c, &id)) {
+		int err = node_job_get(c->api->node, &id, &other, &c->why);
+		if (err)
+			return job_elsewhere(c, &id, err);
 		why_set(&c->why, OXE_UNSUPPORTED, "a %s has no limit of its own", other.kind);
-		why_hint(&c->why, "limit all background copying on this node: oxbow job throttle 10M");
+		why_hint(&c->why, "limit all background copying: oxbow job throttle 10M");
 		return OXE_UNSUPPORTED;
 	}
 	int err = jobs_throttle(backups_jobs(c->api->backups), &id, arg_number(c, "limit_bytes_per_s", 0),

@@ -1,11 +1,12 @@
 /* tokens.c: the table of tokens, as text and in memory. See tokens.h. */
 #include "control/api/tokens.h"
 
-#include "control/js.h"
+#include "control/record/document.h"
 
 #include <stdio.h>
 
 #define TOKENS_FORMAT 1
+#define ID_BYTES      7 /* so that JSON holds an id as an integer */
 
 void tokens_free(struct tokens *t)
 {
@@ -15,82 +16,261 @@ void tokens_free(struct tokens *t)
 
 void tokens_copy(const struct tokens *from, struct tokens *to)
 {
-	to->count = from->count;
+	*to = *from;
 	to->list = mem_alloc((from->count + 1) * sizeof(*to->list));
 	if (from->count)
 		memcpy(to->list, from->list, from->count * sizeof(*to->list));
 }
 
-/* ---- as text --------------------------------------------------------------------------------------------------------- */
+/* ---- finding --------------------------------------------------------------------------------------------------------- */
 
-static int hex_digit(char c)
+/* The index of the first token whose digest does not sort before these bytes. */
+static size_t position_of(const struct tokens *t, const uint8_t *prefix, size_t len_bytes)
 {
-	return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+	size_t low = 0, high = t->count;
+	while (low < high) {
+		size_t middle = low + (high - low) / 2;
+		if (memcmp(t->list[middle].digest, prefix, len_bytes) < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
 }
 
-static int digest_parse(const char *text, uint8_t out[DIGEST_BYTES])
+struct token *tokens_by_digest(const struct tokens *t, const uint8_t digest[DIGEST_BYTES])
 {
-	if (!text || strlen(text) != 2 * DIGEST_BYTES)
-		return OXE_CORRUPT;
-	for (size_t i = 0; i < DIGEST_BYTES; i++) {
-		int high = hex_digit(text[2 * i]), low = hex_digit(text[2 * i + 1]);
-		if (high < 0 || low < 0)
-			return OXE_CORRUPT;
-		out[i] = (uint8_t)(high << 4 | low);
+	size_t i = position_of(t, digest, DIGEST_BYTES);
+	return i < t->count && memcmp(t->list[i].digest, digest, DIGEST_BYTES) == 0 ? &t->list[i] : NULL;
+}
+
+/* The time that this takes can give away a digest at most, and that admits nobody. */
+struct token *tokens_by_text(const struct tokens *t, const char *text)
+{
+	uint8_t shown[DIGEST_BYTES];
+	digest(text, strlen(text), shown);
+	return tokens_by_digest(t, shown);
+}
+
+uint64_t token_id(const struct token *token)
+{
+	uint64_t id = 1;
+	for (size_t i = 0; i < ID_BYTES; i++)
+		id = id << 8 | token->digest[i];
+	return id;
+}
+
+/* In any state. */
+static const struct token *token_with_id(const struct tokens *t, uint64_t id)
+{
+	uint8_t prefix[ID_BYTES];
+	for (size_t i = 0; i < ID_BYTES; i++)
+		prefix[i] = (uint8_t)(id >> 8 * (ID_BYTES - 1 - i));
+	size_t i = position_of(t, prefix, ID_BYTES);
+	return i < t->count && token_id(&t->list[i]) == id ? &t->list[i] : NULL;
+}
+
+static bool is_expired(const struct token *token, uint64_t wall_ns)
+{
+	return token->expires_wall_ns && wall_ns >= token->expires_wall_ns;
+}
+
+bool token_is_valid(const struct token *token, uint64_t wall_ns)
+{
+	return !token->is_revoked && !is_expired(token, wall_ns);
+}
+
+const struct token *tokens_by_id(const struct tokens *t, uint64_t id, uint64_t wall_ns)
+{
+	const struct token *token = token_with_id(t, id);
+	return token && token_is_valid(token, wall_ns) ? token : NULL;
+}
+
+const struct token *tokens_find(const struct tokens *t, const char *text, uint64_t wall_ns)
+{
+	const struct token *token = tokens_by_text(t, text);
+	return token && token_is_valid(token, wall_ns) ? token : NULL;
+}
+
+/* ---- changing -------------------------------------------------------------------------------------------------------- */
+
+void token_make(struct token *token, const uint8_t secret[TOKEN_SECRET_BYTES], char text[TOKEN_TEXT_SIZE])
+{
+	int used = snprintf(text, TOKEN_TEXT_SIZE, "%s.", token->name);
+	hex_print(secret, TOKEN_SECRET_BYTES, text + used);
+	digest(text, strlen(text), token->digest);
+}
+
+void token_set_revoked(struct token *token)
+{
+	token->is_shared &= token->is_revoked;
+	token->is_revoked = true;
+}
+
+int tokens_put(struct tokens *t, const struct token *token)
+{
+	struct token *old = tokens_by_digest(t, token->digest);
+	if (old) {
+		if (token->is_revoked)
+			token_set_revoked(old);
+		if (token->is_shared) /* a restored metastore may lack the revocation again */
+			old->is_shared = old->is_revoked == token->is_revoked;
+		return 0;
 	}
+	if (t->count == TOKENS_HELD_MAX)
+		return OXE_BUSY;
+	size_t i = position_of(t, token->digest, DIGEST_BYTES);
+	t->list = mem_realloc(t->list, (t->count + 1) * sizeof(*t->list));
+	memmove(&t->list[i + 1], &t->list[i], (t->count++ - i) * sizeof(*t->list));
+	t->list[i] = *token;
 	return 0;
 }
 
-char *tokens_print(const struct tokens *t)
+bool tokens_revoke(struct tokens *t, const char *name)
 {
-	struct js *root = js_object(), *list = js_array();
-	char hex[2 * DIGEST_BYTES + 1];
-	for (size_t i = 0; i < t->count; i++) {
-		struct js *o = js_object();
-		hex_print(t->list[i].digest, DIGEST_BYTES, hex);
-		js_set_text(o, "name", t->list[i].name);
-		js_set_text(o, "role", api_role_name(t->list[i].role));
-		js_set_text(o, "digest", hex);
-		js_set_u64(o, "created_wall_ns", t->list[i].created_wall_ns);
-		js_set_u64(o, "expires_wall_ns", t->list[i].expires_wall_ns);
-		if (t->list[i].parent_id)
-			js_set_u64(o, "parent", t->list[i].parent_id);
-		js_push(list, o);
+	bool is_news = false;
+	for (struct token *token = t->list; token < t->list + t->count; token++) {
+		if (strcmp(token->name, name) != 0)
+			continue;
+		token_set_revoked(token);
+		is_news |= !token->is_shared;
 	}
+	return is_news;
+}
+
+/* Does a revocation of `a` matter for less long than one of `b`? All nodes agree on this order. */
+static bool matters_less(const struct token *a, const struct token *b)
+{
+	uint64_t a_ns = a->expires_wall_ns - 1, b_ns = b->expires_wall_ns - 1; /* 0 sorts last */
+	return a_ns != b_ns ? a_ns < b_ns : a->created_wall_ns < b->created_wall_ns;
+}
+
+void tokens_tidy(struct tokens *t, uint64_t wall_ns)
+{
+	for (bool has_changed = true; has_changed;) { /* once for each generation */
+		has_changed = false;
+		for (size_t i = 0; i < t->count; i++) {
+			struct token *token = &t->list[i];
+			const struct token *parent = token->is_revoked ? NULL : token_with_id(t, token->parent_id);
+			if (parent && parent->is_revoked) {
+				token_set_revoked(token);
+				has_changed = true;
+			}
+		}
+	}
+
+	size_t kept = 0, revoked = 0;
+	for (size_t i = 0; i < t->count; i++) {
+		if (is_expired(&t->list[i], wall_ns))
+			continue;
+		revoked += t->list[i].is_revoked && t->list[i].is_shared;
+		t->list[kept++] = t->list[i];
+	}
+	t->count = kept;
+
+	for (; revoked > TOKENS_REVOKED_MAX; revoked--) {
+		struct token *least = NULL, *end = t->list + t->count--;
+		for (struct token *token = t->list; token < end; token++)
+			if (token->is_revoked && token->is_shared && (!least || matters_less(token, least)))
+				least = token;
+		assert(least);
+		memmove(least, least + 1, (size_t)(end - least - 1) * sizeof(*least));
+	}
+}
+
+/* ---- as text --------------------------------------------------------------------------------------------------------- */
+
+struct js *token_encode(const struct token *token)
+{
+	struct js *o = js_object();
+	char hex[2 * DIGEST_BYTES + 1];
+	hex_print(token->digest, DIGEST_BYTES, hex);
+	js_set_text(o, "name", token->name);
+	js_set_text(o, "role", api_role_name(token->role));
+	js_set_text(o, "digest", hex);
+	js_set_u64(o, "created_wall_ns", token->created_wall_ns);
+	js_set_u64(o, "expires_wall_ns", token->expires_wall_ns);
+	js_set_uuid(o, "node", &token->node_id);
+	if (token->parent_id)
+		js_set_u64(o, "parent", token->parent_id);
+	if (*token->user)
+		js_set_text(o, "user", token->user);
+	if (token->is_link)
+		js_set_bool(o, "is_link", true);
+	if (token->is_revoked)
+		js_set_bool(o, "is_revoked", true);
+	if (token->is_shared)
+		js_set_bool(o, "is_shared", true);
+	return o;
+}
+
+int token_decode(const struct js *o, struct token *out)
+{
+	const char *name = document_text(o, "name");
+	memset(out, 0, sizeof(*out)); /* tables are compared as bytes */
+	if (!node_name_is_valid(name) || api_role_parse(document_text(o, "role"), &out->role) != 0 ||
+	    !js_u64(js_get(o, "created_wall_ns"), &out->created_wall_ns) ||
+	    !js_u64(js_get(o, "expires_wall_ns"), &out->expires_wall_ns) ||
+	    (js_get(o, "parent") && !js_u64(js_get(o, "parent"), &out->parent_id)) ||
+	    !hex_parse(document_text(o, "digest"), out->digest, DIGEST_BYTES))
+		return OXE_CORRUPT;
+	snprintf(out->name, sizeof(out->name), "%s", name);
+	text_utf8(out->user, sizeof(out->user), document_text(o, "user"));
+	out->node_id = document_uuid(o, "node");
+	out->is_link = js_true(js_get(o, "is_link"));
+	out->is_revoked = js_true(js_get(o, "is_revoked"));
+	out->is_shared = js_true(js_get(o, "is_shared"));
+	return 0;
+}
+
+char *tokens_print(const struct tokens *t, const struct uuid *node_id)
+{
+	struct js *root = js_object(), *list = js_array(), *own = js_array(), *others = js_array();
+	for (size_t i = 0; i < t->count; i++) {
+		const struct token *token = &t->list[i];
+		js_push(token->is_link || token->is_revoked	? others
+			: uuid_equal(&token->node_id, node_id) ? own
+							       : list,
+			token_encode(token));
+	}
+	js_push_all(list, own);
+	js_free(own);
 	js_set_u64(root, "format", TOKENS_FORMAT);
+	js_set_uuid(root, "cluster", &t->cluster_id);
+	js_set_bool(root, "is_of_older_release", t->is_of_older_release);
 	js_set(root, "tokens", list);
+	js_set(root, "others", others);
 	char *text = js_print(root, true);
 	js_free(root);
 	return text;
 }
 
-static int token_parse(const struct js *o, struct token *out)
+static int list_read(const struct js *list, struct tokens *out)
 {
-	const char *name = js_text(js_get(o, "name")), *role = js_text(js_get(o, "role"));
-	if (!name || !node_name_is_valid(name) || !role || api_role_parse(role, &out->role) != 0 ||
-	    !js_u64(js_get(o, "created_wall_ns"), &out->created_wall_ns) ||
-	    !js_u64(js_get(o, "expires_wall_ns"), &out->expires_wall_ns))
-		return OXE_CORRUPT;
-	out->parent_id = 0;
-	if (js_get(o, "parent") && !js_u64(js_get(o, "parent"), &out->parent_id))
-		return OXE_CORRUPT;
-	snprintf(out->name, sizeof(out->name), "%s", name);
-	return digest_parse(js_text(js_get(o, "digest")), out->digest);
+	struct token token;
+	int err = 0;
+	for (size_t i = 0; !err && i < js_length(list); i++) {
+		err = token_decode(js_at(list, i), &token);
+		if (!err)
+			err = tokens_put(out, &token);
+	}
+	return err;
 }
 
 static int tokens_read(const struct js *root, struct tokens *out)
 {
-	const struct js *list = js_get(root, "tokens");
-	struct token token;
+	const struct js *list = js_get(root, "tokens"), *others = js_get(root, "others");
 	uint64_t format;
 	if (!js_u64(js_get(root, "format"), &format) || !js_is_array(list))
 		return OXE_CORRUPT;
-	int err = format == TOKENS_FORMAT ? 0 : OXE_VERSION;
-	for (size_t i = 0; !err && i < js_length(list); i++) {
-		err = token_parse(js_at(list, i), &token);
-		if (!err)
-			err = tokens_put(out, &token);
-	}
+	int err = format == TOKENS_FORMAT ? list_read(list, out) : OXE_VERSION;
+	if (!err)
+		err = list_read(others, out);
+	out->cluster_id = document_uuid(root, "cluster");
+	out->is_of_older_release = !others || js_true(js_get(root, "is_of_older_release"));
+	for (size_t i = 0; !others && i < out->count; i++)
+		if (out->list[i].parent_id && !token_with_id(out, out->list[i].parent_id))
+			token_set_revoked(&out->list[i]);
 	return err;
 }
 
@@ -106,96 +286,4 @@ int tokens_parse(const char *text, struct tokens *out)
 	if (err)
 		tokens_free(out);
 	return err;
-}
-
-/* ---- the table ------------------------------------------------------------------------------------------------------- */
-
-void token_make(struct token *token, const uint8_t secret[TOKEN_SECRET_BYTES], char text[TOKEN_TEXT_SIZE])
-{
-	int used = snprintf(text, TOKEN_TEXT_SIZE, "%s.", token->name);
-	hex_print(secret, TOKEN_SECRET_BYTES, text + used);
-	digest(text, strlen(text), token->digest);
-}
-
-/* By a name that need not be terminated. */
-static struct token *token_named(const struct tokens *t, const char *name, size_t len_bytes)
-{
-	for (size_t i = 0; i < t->count; i++) {
-		if (strlen(t->list[i].name) == len_bytes && memcmp(t->list[i].name, name, len_bytes) == 0)
-			return &t->list[i];
-	}
-	return NULL;
-}
-
-int tokens_put(struct tokens *t, const struct token *token)
-{
-	struct token *old = token_named(t, token->name, strlen(token->name));
-	if (!old && t->count == TOKENS_MAX)
-		return OXE_BUSY;
-	if (!old) {
-		t->list = mem_realloc(t->list, (t->count + 1) * sizeof(*t->list));
-		old = &t->list[t->count++];
-	}
-	*old = *token;
-	return 0;
-}
-
-bool tokens_remove(struct tokens *t, const char *name)
-{
-	struct token *token = token_named(t, name, strlen(name));
-	if (token)
-		*token = t->list[--t->count];
-	return token != NULL;
-}
-
-uint64_t token_id(const struct token *token)
-{
-	uint64_t id = 1; /* of 57 bits, so that JSON holds it as an integer */
-	for (size_t i = 0; i < 7; i++)
-		id = id << 8 | token->digest[i];
-	return id;
-}
-
-static bool is_expired(const struct token *token, uint64_t wall_ns)
-{
-	return token->expires_wall_ns && wall_ns >= token->expires_wall_ns;
-}
-
-const struct token *tokens_by_id(const struct tokens *t, uint64_t id, uint64_t wall_ns)
-{
-	for (size_t i = 0; i < t->count; i++)
-		if (token_id(&t->list[i]) == id)
-			return is_expired(&t->list[i], wall_ns) ? NULL : &t->list[i];
-	return NULL;
-}
-
-void tokens_remove_orphans(struct tokens *t)
-{
-	for (size_t before = SIZE_MAX; t->count < before;) {
-		before = t->count;
-		for (size_t i = t->count; i-- > 0;)
-			if (t->list[i].parent_id && !tokens_by_id(t, t->list[i].parent_id, 0))
-				t->list[i] = t->list[--t->count];
-	}
-}
-
-/* Looks at every byte, wherever the first one differs. */
-static bool digest_equal(const uint8_t *a, const uint8_t *b)
-{
-	volatile uint8_t differs = 0;
-	for (size_t i = 0; i < DIGEST_BYTES; i++)
-		differs |= a[i] ^ b[i];
-	return differs == 0;
-}
-
-const struct token *tokens_find(const struct tokens *t, const char *text, uint64_t wall_ns)
-{
-	uint8_t shown[DIGEST_BYTES];
-	const char *dot = strrchr(text, '.');
-	const struct token *token = dot ? token_named(t, text, (size_t)(dot - text)) : NULL;
-	if (strlen(text) >= TOKEN_TEXT_SIZE || !token)
-		return NULL;
-	digest(text, strlen(text), shown);
-	bool is_right = digest_equal(shown, token->digest);
-	return is_right && !is_expired(token, wall_ns) ? token : NULL;
 }

@@ -1,8 +1,13 @@
 /*
- * tokens.h: who may ask the API from elsewhere, and what each may do: a name, a role, and a digest of the token's text.
+ * tokens.h: a table of API tokens, console sessions and login links, each known by the digest of its text.
  *
  *     text       NAME.SECRET, the secret being 32 random bytes in hex. It is told once, when it is made, and kept nowhere
- *     kept as    {"format": 1, "tokens": [{"name", "role", "digest", "created_wall_ns", "expires_wall_ns"}]}, and "parent" in a session
+ *     kept as    {"format": 1, "cluster", "tokens": [TOKEN], "others": [TOKEN]}. Releases before 0.3.0 read only "tokens", so login links
+ *                and revoked tokens are in "others"
+ *     TOKEN      {"name", "role", "digest", "created_wall_ns", "expires_wall_ns", "parent", "node", "user", "is_link", "is_revoked", "is_shared"}
+ *
+ * A token changes only once, from valid to revoked, and stays in the table until it expires. So tables can be merged in any order, and
+ * an old one never brings a revoked token back. Several tokens may have one name.
  *
  * Nothing here suspends or locks: the reactor has one table, and the threads that let people in have a copy (guard.h).
  */
@@ -11,45 +16,63 @@
 
 #include "control/api/api.h"
 #include "control/api/digest.h"
+#include "control/js.h"
 
-#define TOKENS_MAX	   1000
+#define TOKENS_MAX	   1000u /* valid ones; no further one is made */
+#define TOKENS_REVOKED_MAX 2000u /* beyond it, those are forgotten that would expire first */
+#define TOKENS_HELD_MAX	   8000u /* of all kinds, with those that joining nodes bring */
 #define TOKEN_SECRET_BYTES 32
 #define TOKEN_TEXT_SIZE	   (POOL_NAME_MAX + 1 + 2 * TOKEN_SECRET_BYTES + 1) /* with the NUL */
 
 struct token {
 	char name[POOL_NAME_MAX + 1];
-	enum api_role role;
+	char user[API_USER_SIZE]; /* of a session that began with single sign-on; else "" */
+	enum api_role role;	  /* of a login link: that of the session that it starts */
 	uint8_t digest[DIGEST_BYTES];
 	uint64_t created_wall_ns, expires_wall_ns; /* 0: it does not expire */
 	uint64_t
 		parent_id; /* of a login link or a session: the token that it came from, and ends with; 0: none */
+	struct uuid node_id; /* that made it; nil: this one, under an earlier release */
+	bool is_link, is_revoked;
+	bool is_shared; /* the metastore has had it in this state */
 };
 
 struct tokens {
-	struct token *list;
+	struct token *list; /* sorted by digest, none twice */
 	size_t count;
+	struct uuid cluster_id; /* whose tokens these are; nil: the node has joined none */
+	bool is_of_older_release; /* which wrote the file last, and revokes by deleting */
 };
 
 void tokens_free(struct tokens *t);
 void tokens_copy(const struct tokens *from, struct tokens *to); /* `to` is empty */
 
-/* Text of a file, to be free()d. */
-char *tokens_print(const struct tokens *t);
+struct js *token_encode(const struct token *token);
+OX_CHECKED int token_decode(const struct js *value, struct token *out); /* OXE_CORRUPT */
+/* Text of a file, to be free()d. An older release keeps the last token of each name, so those of `node_id` come last. */
+char *tokens_print(const struct tokens *t, const struct uuid *node_id);
 /* OXE_CORRUPT, OXE_VERSION: and `out` is empty. */
 OX_CHECKED int tokens_parse(const char *text, struct tokens *out);
 
 /* One with a new secret, whose text is told here alone. */
 void token_make(struct token *token, const uint8_t secret[TOKEN_SECRET_BYTES], char text[TOKEN_TEXT_SIZE]);
-/* In place of the one of that name. OXE_BUSY: there are TOKENS_MAX. */
-OX_CHECKED int tokens_put(struct tokens *t, const struct token *token);
-bool tokens_remove(struct tokens *t, const char *name); /* false: there is none */
-/* Removes those whose parent is not there, and theirs in turn. */
-void tokens_remove_orphans(struct tokens *t);
 /* Never 0. It comes from the digest, so a new secret makes a new id. */
 uint64_t token_id(const struct token *token);
+bool token_is_valid(const struct token *token, uint64_t wall_ns);
+void token_set_revoked(struct token *token);
+
+/* Adds it, or merges it with the one of its digest. OXE_BUSY: there are TOKENS_HELD_MAX. */
+OX_CHECKED int tokens_put(struct tokens *t, const struct token *token);
+/* All of that name. False: none was valid, and the metastore has heard of all earlier revocations of that name. */
+bool tokens_revoke(struct tokens *t, const char *name);
+/* Revokes what came from a revoked token, and removes what has expired or exceeds TOKENS_REVOKED_MAX. */
+void tokens_tidy(struct tokens *t, uint64_t wall_ns);
+
+/* In any state. NULL: there is none. */
+struct token *tokens_by_digest(const struct tokens *t, const uint8_t digest[DIGEST_BYTES]);
+struct token *tokens_by_text(const struct tokens *t, const char *text);
 /* NULL: it was revoked or replaced, or has expired. */
 const struct token *tokens_by_id(const struct tokens *t, uint64_t id, uint64_t wall_ns);
-/* Whose text is this? NULL: nobody's, or not any more. Takes as long for a wrong secret as for a right one. */
 const struct token *tokens_find(const struct tokens *t, const char *text, uint64_t wall_ns);
 
 #endif

@@ -30,6 +30,8 @@
 	X(ETCD, "etcd/")                                                                                     \
 	X(REBALANCE, "rebalance/")                                                                           \
 	X(SHARE, "share/")                                                                                   \
+	X(TOKEN, "token/")                                                                                   \
+	X(SSO, "sso/")                                                                                       \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")
 

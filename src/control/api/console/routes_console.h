@@ -9,6 +9,8 @@ int login_links_create(struct call *c);
 int session_get(struct call *c);
 int session_create(struct call *c);
 int session_delete(struct call *c);
+/* Starts a session for a user whom single sign-on has vouched for, as the call's result. Suspends. */
+OX_CHECKED int session_of_user(struct call *c, const struct api_caller *user);
 bool caller_has_login_link(const struct api *api, const struct api_caller *caller);
 bool caller_has_session(const struct api *api, const struct api_caller *caller);
 

@@ -1,9 +1,8 @@
 /*
  * sessions.c: login links, and the sessions that they start.
  *
- * A link's code is a token without a role, kept only in memory: the guard lets it in, and the one route that it may call exchanges it for a
- * session. A session is an ordinary token that expires, so it survives a restart, and is listed and revoked like any other.
- * Both end with the token that they came from.
+ * A link's code is a token without a role: the guard lets it in, and the one route that it may call exchanges it for a session. A session is an
+ * ordinary token that expires, so it is valid on every node, and is listed and revoked like any other. Both end with the token that they came from.
  */
 #include "control/api/console/routes_console.h"
 #include "control/record/record.h"
@@ -14,6 +13,8 @@
 #define SESSION_NS     (12 * 3600 * NS_PER_S)
 #define SESSION_PREFIX "console-"
 #define ID_DIGITS      16
+#define LINKS_MAX      32u /* unused ones */
+#define USER_SESSIONS_MAX 20u /* so that no user of single sign-on can fill the table */
 
 static void name_make(struct api *api, const char *prefix, struct token *token)
 {
@@ -29,35 +30,59 @@ static bool is_session_name(const char *name)
 	       strspn(name + prefix_bytes, "0123456789abcdef") == ID_DIGITS;
 }
 
-/* Makes `token` end with its parent at the latest. Fails if that has ended since the guard let the request in. */
-static int parent_set(struct call *c, struct token *token, uint64_t parent_id)
+static int login_refuse(struct call *c, const char *message)
 {
-	const struct token *parent =
-		tokens_by_id(&c->api->tokens, parent_id, rt_wall_ns(node_rt(c->api->node)));
-	if (parent_id && !parent) {
-		why_set(&c->why, OXE_PERM, "the token behind this login was revoked, or has expired");
-		why_hint(&c->why, "get a new link with 'oxbow ui'");
-		return OXE_PERM;
-	}
-	token->parent_id = parent_id;
-	if (parent && parent->expires_wall_ns)
-		token->expires_wall_ns = u64_min(token->expires_wall_ns, parent->expires_wall_ns);
-	return 0;
+	why_set(&c->why, OXE_PERM, "%s", message);
+	why_hint(&c->why, "get a new link with 'oxbow ui'");
+	return OXE_PERM;
 }
 
-/* LOGIN_LINKS_MAX: the caller has none. */
-static size_t link_index(const struct api *api, const struct api_caller *caller)
+/* Adds a link or a session to `next`, and ends that change. It ends with its parent at the latest, and takes the place of the oldest of its
+ * kind if there are too many. */
+static int login_add(struct call *c, struct tokens *next, struct token *token)
 {
-	size_t i = 0;
-	while (i < LOGIN_LINKS_MAX &&
-	       !(*caller->token && strcmp(api->links[i].code.name, caller->token) == 0))
-		i++;
-	return i;
+	const struct token *parent = tokens_by_id(next, token->parent_id, rt_wall_ns(node_rt(c->api->node)));
+	bool is_everywhere;
+	if (token->parent_id && !parent)
+		return tokens_change_end(c, next, login_refuse(c, "the token behind this login was revoked, or has expired"), &is_everywhere);
+	if (parent && parent->expires_wall_ns)
+		token->expires_wall_ns = u64_min(token->expires_wall_ns, parent->expires_wall_ns);
+
+	struct token *oldest = NULL;
+	size_t count = 0;
+	for (size_t i = 0; i < next->count; i++) {
+		struct token *other = &next->list[i];
+		if (other->is_revoked || other->is_link != token->is_link ||
+		    (!token->is_link && (!*token->user || strcmp(other->user, token->user) != 0)))
+			continue;
+		count++;
+		if (!oldest || other->created_wall_ns < oldest->created_wall_ns)
+			oldest = other;
+	}
+	if (oldest && count >= (token->is_link ? LINKS_MAX : USER_SESSIONS_MAX))
+		token_set_revoked(oldest);
+	name_make(c->api, token->is_link ? "link-" : SESSION_PREFIX, token);
+	c->status = 201;
+	return token_add(c, next, token);
+}
+
+/* A link or a session that comes from the caller. */
+static struct token login_of_caller(const struct call *c, uint64_t lifetime_ns)
+{
+	const struct api_caller *caller = c->request->caller;
+	struct token token = {.role = caller->role,
+			      .parent_id = caller->token_id,
+			      .expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + lifetime_ns};
+	memcpy(token.user, caller->user, sizeof(token.user));
+	if (caller->expires_wall_ns)
+		token.expires_wall_ns = u64_min(token.expires_wall_ns, caller->expires_wall_ns);
+	return token;
 }
 
 bool caller_has_login_link(const struct api *api, const struct api_caller *caller)
 {
-	return link_index(api, caller) < LOGIN_LINKS_MAX;
+	const struct token *token = tokens_by_id(&api->tokens, caller->token_id, rt_wall_ns(node_rt(api->node)));
+	return token && token->is_link;
 }
 
 bool caller_has_session(const struct api *api, const struct api_caller *caller)
@@ -75,67 +100,62 @@ void api_url_add(struct api *api, const char *url)
 
 int login_links_create(struct call *c)
 {
-	struct api *api = c->api;
-	enum api_role role = API_ADMIN;
-	uint8_t secret[TOKEN_SECRET_BYTES];
-	char text[TOKEN_TEXT_SIZE];
-	if (arg_is_set(c, "role") && api_role_parse(arg_text(c, "role"), &role) != 0)
+	struct token link = login_of_caller(c, LINK_NS);
+	struct tokens next;
+	link.is_link = true;
+	if (arg_is_set(c, "role") && api_role_parse(arg_text(c, "role"), &link.role) != 0)
 		return why_set(&c->why, OXE_INVAL, "\"role\" must be read, operate or admin");
-	struct token code = {.expires_wall_ns = rt_wall_ns(node_rt(api->node)) + LINK_NS};
-	int err = tokens_usable(c);
+	int err = tokens_change_begin(c, &next);
 	if (!err)
-		err = parent_set(c, &code, c->request->caller->token_id);
+		err = login_add(c, &next, &link);
 	if (err)
 		return err;
-	struct login_link *link = &api->links[api->links_made++ % LOGIN_LINKS_MAX];
-	*link = (struct login_link){.role = role, .code = code};
-	name_make(api, "link-", &link->code);
-	rt_random(node_rt(api->node), secret, sizeof(secret));
-	token_make(&link->code, secret, text);
-	tokens_publish(api);
-	result_created(c, true, js_object());
-	c->is_secret = true;
-	js_set_text(c->result, "code", text);
-	js_set_text(c->result, "role", api_role_name(role));
-	js_set_time(c->result, "expires", link->code.expires_wall_ns);
-	js_set(c->result, "urls", api->urls ? js_copy(api->urls) : js_array());
-	explicit_bzero(secret, sizeof(secret));
-	explicit_bzero(text, sizeof(text));
+	js_set_text(c->result, "role", api_role_name(link.role));
+	js_set_time(c->result, "expires", link.expires_wall_ns);
+	js_set(c->result, "urls", c->api->urls ? js_copy(c->api->urls) : js_array());
 	return 0;
+}
+
+/* Of several requests with one link, the metastore lets one through. Without it, this node does. */
+static int session_of_link(struct call *c)
+{
+	static const char used[] = "this login link was already used, or has expired";
+	const uint64_t now_ns = rt_wall_ns(node_rt(c->api->node)), link_id = c->request->caller->token_id;
+	const struct token *found = tokens_by_id(&c->api->tokens, link_id, now_ns);
+	struct tokens next;
+	bool is_everywhere;
+	if (!found || !found->is_link)
+		return login_refuse(c, used);
+	const struct token link = *found;
+	const int claim_err = login_link_claim(c->api, link);
+	int err = claim_err == OXE_DIFFERS ? login_refuse(c, used) : tokens_change_begin(c, &next);
+	if (err)
+		return err;
+	if (claim_err && !tokens_by_id(&next, link_id, now_ns))
+		return tokens_change_end(c, &next, login_refuse(c, used), &is_everywhere);
+	tokens_revoke(&next, link.name);
+	struct token session = {.role = link.role, .parent_id = link.parent_id, .expires_wall_ns = now_ns + SESSION_NS};
+	memcpy(session.user, link.user, sizeof(session.user));
+	return login_add(c, &next, &session);
 }
 
 int session_create(struct call *c)
 {
-	struct api *api = c->api;
-	size_t index = link_index(api, c->request->caller);
-	uint64_t now_ns = rt_wall_ns(node_rt(api->node));
-	struct token token = {.role = index < LOGIN_LINKS_MAX ? api->links[index].role
-							      : c->request->caller->role,
-			      .created_wall_ns = now_ns,
-			      .expires_wall_ns = now_ns + SESSION_NS};
-	const uint64_t parent_id =
-		index < LOGIN_LINKS_MAX ? api->links[index].code.parent_id : c->request->caller->token_id;
-	int err = tokens_usable(c);
-	if (err)
-		return err;
-	/* Before the first suspension, so that of two requests with one link only one gets here. */
-	if (index < LOGIN_LINKS_MAX) {
-		api->links[index] = (struct login_link){0};
-		tokens_publish(api);
-	}
-	name_make(api, SESSION_PREFIX, &token);
-	fmutex_lock(&api->tokens_change);
-	/* The next save takes expired sessions out of the file too. */
-	for (size_t i = api->tokens.count; i-- > 0;) {
-		struct token old = api->tokens.list[i];
-		if (is_session_name(old.name) && old.expires_wall_ns && old.expires_wall_ns < now_ns)
-			tokens_remove(&api->tokens, old.name);
-	}
-	err = parent_set(c, &token, parent_id);
-	if (!err)
-		err = token_add(c, &token);
-	fmutex_unlock(&api->tokens_change);
-	return err;
+	if (c->request->caller->role == API_NOBODY)
+		return session_of_link(c);
+	struct token session = login_of_caller(c, SESSION_NS);
+	struct tokens next;
+	int err = tokens_change_begin(c, &next);
+	return err ? err : login_add(c, &next, &session);
+}
+
+int session_of_user(struct call *c, const struct api_caller *user)
+{
+	struct token session = {.role = user->role, .expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + SESSION_NS};
+	struct tokens next;
+	memcpy(session.user, user->user, sizeof(session.user));
+	int err = tokens_change_begin(c, &next);
+	return err ? err : login_add(c, &next, &session);
 }
 
 int session_delete(struct call *c)
@@ -151,6 +171,7 @@ int session_get(struct call *c)
 	c->result = js_object();
 	js_set_text(c->result, "role", api_role_name(caller->role));
 	js_set_text(c->result, "caller", caller->name);
+	js_set_text(c->result, "user", *caller->user ? caller->user : NULL);
 	js_set_bool(c->result, "is_session", is_session_name(caller->token));
 	js_set_text(c->result, "node", node_call(c->api->node, node_id(c->api->node), node));
 	js_set_text(c->result, "version", OXBOW_VERSION);

@@ -132,13 +132,19 @@ static void request_run(void *arg)
 	fiber_spawn_big(r->server->rt, "api", request_fiber, r);
 }
 
-static void stream_go_on(void *arg)
+static void stream_fiber(void *arg)
 {
 	struct http_request *r = arg;
 	text_free(&r->piece);
 	r->piece_sent_bytes = 0;
 	r->has_stream_ended = !api_stream_next(r->stream, &r->piece);
 	MHD_resume_connection(r->connection);
+}
+
+static void stream_go_on(void *arg)
+{
+	struct http_request *r = arg;
+	fiber_spawn_big(r->server->rt, "api-stream", stream_fiber, r);
 }
 
 static void stream_end(void *arg)

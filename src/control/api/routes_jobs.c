@@ -1,0 +1,195 @@
+/* routes_jobs.c: /v1/jobs. Merges and rebuilds are known only to the node that runs them; routes_durable_jobs.c has the jobs that every node knows. */
+#include "control/api/route.h"
+
+#include "control/api/routes_backups.h"
+#include "control/record/document.h"
+
+#include <stdio.h>
+
+#define JOB_POLL_NS (50 * NS_PER_MS)
+#define ASK_NS	    (3 * NS_PER_S)
+
+/* A replica is named after its volume's id. */
+static struct js *job_complete(const struct api *api, struct js *job, const struct uuid *node_id)
+{
+	const struct facts *facts = node_facts(api->node);
+	const char *subject = document_text(job, "subject");
+	char node[NODE_NAME_SIZE];
+	for (size_t at = 0; facts && at + UUID_TEXT_LEN <= strlen(subject); at++) {
+		char text[UUID_TEXT_LEN + 1];
+		struct uuid id;
+		snprintf(text, sizeof(text), "%.36s", subject + at);
+		const struct fact_volume *volume = uuid_parse(text, &id) == 0 ? facts_volume(facts, &id) : NULL;
+		if (volume) {
+			js_set_text(job, "subject", volume->name);
+			break;
+		}
+	}
+	js_set_text(job, "node", node_call(api->node, node_id, node));
+	return job;
+}
+
+static struct elsewhere *nodes_to_ask(const struct call *c)
+{
+	struct elsewhere *nodes = elsewhere_every(c->api->node, NULL);
+	nodes->deadline_ns = rt_now_ns(node_rt(c->api->node)) + ASK_NS;
+	return nodes;
+}
+
+/* Adds "rates" and "left_out" to the result, from the member `key` of each node's answer. */
+static void rates_show(struct call *c, const struct elsewhere *nodes, const char *key)
+{
+	char name[NODE_NAME_SIZE];
+	struct js *rates = js_array();
+	for (uint32_t i = 0; i < nodes->count; i++) {
+		if (!nodes->of[i].answer)
+			continue;
+		struct js *rate = js_object();
+		js_set_text(rate, "node", node_call(c->api->node, &nodes->of[i].id, name));
+		js_set_u64(rate, "bytes_per_s", document_u64(nodes->of[i].answer, key));
+		js_push(rates, rate);
+	}
+	js_set(c->result, "rates", rates);
+	js_set(c->result, "left_out", elsewhere_left_out(c->api, nodes));
+}
+
+struct job_list {
+	const struct api *api;
+	struct js *list;
+};
+
+static bool push_job(void *ctx, const struct node_job *job)
+{
+	const struct job_list *l = ctx;
+	js_push(l->list, job_complete(l->api, show_job(job, "running"), node_id(l->api->node)));
+	return true;
+}
+
+int jobs_list(struct call *c)
+{
+	struct js *list = js_array();
+	result_list(c, "jobs", list);
+	if (arg_bool(c, "all")) {
+		struct elsewhere *nodes = nodes_to_ask(c);
+		elsewhere_fetch(c->api, c->request->caller, nodes, "/v1/jobs", 0);
+		for (uint32_t i = 0; i < nodes->count; i++) {
+			const struct js *jobs = js_get(nodes->of[i].answer, "jobs");
+			for (size_t k = 0; k < js_length(jobs); k++)
+				if (js_is_object(js_at(jobs, k)) && !js_get(js_at(jobs, k), "spec")) /* else durable */
+					js_push_also(list, job_complete(c->api, js_at(jobs, k), &nodes->of[i].id));
+		}
+		rates_show(c, nodes, "rate_bytes_per_s");
+		elsewhere_free(nodes);
+	} else {
+		node_job_walk(c->api->node, push_job, &(struct job_list){c->api, list});
+	}
+	durable_jobs_push(c, NULL, arg_bool(c, "ended"), list);
+	js_set_u64(c->result, "rate_bytes_per_s", node_job_rate(c->api->node));
+	return 0;
+}
+
+static int job_id(struct call *c, struct uuid *id)
+{
+	if (uuid_parse(param(c, 0), id) == 0)
+		return 0;
+	struct node_why why = {"a job must be specified by its UUID", "see 'oxbow job list'"};
+	c->why = why;
+	return OXE_INVAL;
+}
+
+int job_elsewhere(struct call *c, const struct uuid *id, int err)
+{
+	char target[64], text[UUID_TEXT_LEN + 1], name[NODE_NAME_SIZE];
+	if (err != OXE_NOENT || c->request->is_passed_on)
+		return err;
+	struct elsewhere *nodes = nodes_to_ask(c);
+	snprintf(target, sizeof(target), "/v1/jobs/%s", uuid_format(id, text));
+	elsewhere_fetch(c->api, c->request->caller, nodes, target, 0);
+	for (uint32_t i = 0; i < nodes->count && err == OXE_NOENT; i++) {
+		node_call(c->api->node, &nodes->of[i].id, name);
+		if (nodes->of[i].answer)
+			err = call_forward(c, &nodes->of[i].id);
+		else if (!nodes->of[i].status)
+			why_hint(&c->why, "it may be a job of node %s, which is unreachable", name);
+	}
+	elsewhere_free(nodes);
+	return err;
+}
+
+/* With `wait`: until it has ended, or time is up. A job is derived from what is on disk, so one that has ended is nowhere any
+ * more; only who saw it running is told how it ended. */
+int job_show(struct call *c)
+{
+	struct node *n = c->api->node;
+	struct node_job job, now;
+	struct node_why gone;
+	struct uuid id;
+	uint64_t deadline_ns = arg_deadline_ns(c);
+	int err = job_id(c, &id);
+	if (!err && is_durable_job(c, &id))
+		return durable_job_show(c, &id);
+	if (!err)
+		err = node_job_get(n, &id, &job, &c->why);
+	if (err)
+		return arg_bool(c, "all") ? job_elsewhere(c, &id, err) : err;
+	bool running = true;
+	while (rt_now_ns(node_rt(n)) < deadline_ns && running) {
+		fiber_sleep(JOB_POLL_NS);
+		running = node_job_get(n, &id, &now, &gone) == 0;
+		job = running ? now : job;
+	}
+	const char *state = running ? "running" : node_job_end(n, &job);
+	if (strcmp(state, "done") == 0)
+		job.done_bytes = job.total_bytes;
+	c->result = job_complete(c->api, show_job(&job, state), node_id(n));
+	return 0;
+}
+
+int job_delete(struct call *c)
+{
+	struct uuid id;
+	int err = job_id(c, &id);
+	if (!err)
+		err = is_durable_job(c, &id)
+			      ? jobs_cancel(backups_jobs(c->api->backups), &id, &c->why)
+			      : job_elsewhere(c, &id, node_job_cancel(c->api->node, &id, &c->why));
+	return result_none(c, err);
+}
+
+int jobs_rate_put(struct call *c)
+{
+	const uint64_t bytes_per_s = arg_number(c, "bytes_per_s", 0);
+	struct uuid only_id;
+	if (!arg_bool(c, "all") && !arg_is_set(c, "node")) {
+		int err = node_job_rate_set(c->api->node, bytes_per_s, &c->why);
+		c->result = js_object();
+		js_set_u64(c->result, "bytes_per_s", node_job_rate(c->api->node));
+		return err;
+	}
+	int err = node_argument(c, &only_id);
+	if (err)
+		return err;
+	struct elsewhere *nodes = elsewhere_every(c->api->node, arg_is_set(c, "node") ? &only_id : NULL);
+	struct js *body = js_object();
+	js_set_u64(body, "bytes_per_s", bytes_per_s);
+	c->result = js_copy(body);
+	elsewhere_change(nodes, "PUT", body);
+	nodes->deadline_ns = rt_now_ns(node_rt(c->api->node)) + ASK_NS;
+	elsewhere_fetch(c->api, c->request->caller, nodes, "/v1/jobs/rate", 0);
+	rates_show(c, nodes, "bytes_per_s");
+	for (uint32_t i = 0; i < nodes->count; i++) {
+		char name[NODE_NAME_SIZE];
+		const int status = nodes->of[i].status;
+		if (nodes->of[i].answer)
+			continue;
+		why_set(&c->why, OXE_INDOUBT, "node %s %s, and may keep its former limit",
+			node_call(c->api->node, &nodes->of[i].id, name),
+			status ? "cannot store the limit" : "is unreachable");
+		why_hint(&c->why, "%s", status ? "check for free space in its data directory" : "repeat this when it is back");
+		result_warn(c, c->why.message);
+		if (status || !js_length(js_get(c->result, "rates")))
+			err = status == 507 ? OXE_NOSPC : OXE_INDOUBT;
+	}
+	elsewhere_free(nodes);
+	return err;
+}

@@ -1,0 +1,313 @@
+#!/usr/bin/python3
+"""Any node answers for the cluster: tokens, sessions, admin calls, jobs and events, on real daemons.
+
+    tests/api/any_node_test.py [NAME ...]      tests whose name contains one of these
+"""
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import etcd  # noqa: E402
+import harness  # noqa: E402
+from cluster import cluster_test, manager_test  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+RELEASED = os.environ.get("OXBOW_RELEASED", os.path.join(harness.ROOT, "build", "released-0.2.0"))
+HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-3333-4444-555555555555"
+
+
+class Served:
+    """A daemon that is asked over TCP too."""
+
+    port = 0
+
+    def request(self, method, target, token=None, body=None, headers=()):
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        connection.request(method, target, body if body is None else json.dumps(body),
+                           {**dict(headers), **({"Authorization": f"Bearer {token}"} if token else {})})
+        return connection.getresponse()
+
+    def ask(self, *request, **more):
+        with self.request(*request, **more) as response:
+            return response.status, json.loads(response.read() or "{}")
+
+    def accepts(self, token):
+        return self.ask("GET", "/v1/session", token)[0] == 200
+
+    def token(self, name, role="admin"):
+        return self.oxbow("token", "create", name, "--role", role)["token"]
+
+    def text(self, *words, status=0):
+        done = subprocess.run([harness.OXBOW, "-s", self.socket, *words], capture_output=True, text=True, timeout=60, check=False)
+        expect(done.returncode == status, f"{done}")
+        return done.stdout + done.stderr
+
+
+class Node(Served, cluster_test.Node):
+    """One of three that share a metastore."""
+
+    def __init__(self, directory, index):
+        self.port = harness.free_port()
+        super().__init__(directory, index, options=("--api", f"tcp:127.0.0.1:{self.port}"))
+
+
+class Single(Served, harness.Daemon):
+    """With a metastore of its own, until it joins a cluster."""
+
+    def __init__(self, directory, index, **more):
+        self.port = harness.free_port()
+        super().__init__(f"{directory}/n{index}", "--node", f"n{index}", "--api", f"tcp:127.0.0.1:{self.port}",
+                         "--nvme", f"tcp:127.0.0.1:{harness.free_port()}", **more)
+
+
+@contextlib.contextmanager
+def cluster():
+    with cluster_test.cluster(Node, (256 * MIB,) * 3) as (_, nodes):
+        wait_until(lambda: manager_test.all_are_alive(nodes), "three nodes")
+        yield nodes
+
+
+@contextlib.contextmanager
+def singles_and_etcd():
+    with harness.scratch_dir() as directory, etcd.etcd_running(1) as store, contextlib.ExitStack() as stack:
+        yield store, [stack.enter_context(harness.running(Single(directory, i))) for i in range(2)]
+
+
+def join(store, first, second):
+    first.oxbow("cluster", "init", store.endpoints())
+    second.api.call("PUT", "/v1/cluster", first.api.call("GET", "/v1/cluster/ticket"))
+    wait_until(lambda: all(len(n.api.call("GET", "/v1/nodes")["nodes"]) == 2 for n in (first, second)), "two nodes", every_s=0.05)
+
+
+def released_daemon():
+    return next((str(path) for path in pathlib.Path(RELEASED).rglob("oxbowd") if path.is_file()), None)
+
+
+def messages(stream):
+    """The fields of each server-sent event."""
+    fields = {}
+    while line := stream.readline().decode():
+        key, _, value = line.rstrip("\n").partition(": ")
+        if key:
+            fields[key] = value
+        elif "data" in fields:
+            yield {**fields, "data": json.loads(fields["data"])}
+            fields = {}
+
+
+def created(events):
+    return [(e["reported_by"], e["what"].rpartition(" ")[2]) for e in events if e["event"] == "api.change" and e["what"].startswith("/v1/volumes:")]
+
+
+def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
+    with cluster() as nodes:
+        a, b, c = nodes
+        token = a.token("ci")
+        for _ in range(3):
+            link = b.ask("POST", "/v1/login-links", token, {"role": "operate"})[1]["code"]
+            with concurrent.futures.ThreadPoolExecutor(6) as pool:
+                answers = list(pool.map(lambda node, code=link: node.ask("POST", "/v1/session", code), nodes * 2))
+            sessions = [body["token"] for status, body in answers if status == 201]
+            expect(len(sessions) == 1, f"one link on three nodes at once: {answers}")
+            expect([n.ask("GET", "/v1/session", sessions[0])[1].get("role") for n in nodes] == ["operate"] * 3, "the session")
+        gone = a.token("gone")
+        c.kill()
+        b.oxbow("token", "revoke", "gone")
+        expect(not a.accepts(gone), "a token that was revoked on another node")
+        a.kill()
+        expect(b.accepts(token) and b.accepts(sessions[0]), "they have ended with their node")
+        c.start()
+        wait_until(lambda: not c.accepts(gone), "the revocation on the node that was down", every_s=0.05)
+        expect("gone" not in [t["name"] for t in c.oxbow("token", "list")["tokens"]] and not b.accepts(gone), "it has come back")
+
+        streams = [c.request("GET", "/v1/events/stream" + query, sessions[0]) for query in ("", "?all=true")]
+        b.oxbow("token", "revoke", "ci")
+        c.api.volume_create("afterwards", MIB)
+        expect(all(s.status == 200 and b"afterwards" not in s.read() for s in streams), "a stream goes on")
+        expect(not any(n.accepts(t) for n in (b, c) for t in (token, sessions[0])), "the token or its session")
+
+
+def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
+    with singles_and_etcd() as (store, (a, b)):
+        def accepted(token):
+            return [a.accepts(token), b.accepts(token)]
+
+        def records():
+            return store.ctl("get", "--prefix", "", "--keys-only").stdout.count("token/")
+        namesakes = [a.token("ci"), b.token("ci", "read")]
+        join(store, a, b)
+        expect(accepted(b.token("join-0a1b2c3d")) == [True, True], "a token that was made right after joining")
+        wait_until(lambda: [[t["role"] for t in n.oxbow("token", "list")["tokens"]] for n in (a, b)] == [["admin", "read", "admin"]] * 2,
+                   "the tokens of both nodes", every_s=0.05)
+        expect([accepted(token) for token in namesakes] == [[True, True]] * 2, "two tokens of one name")
+        a.api.call("PUT", "/v1/tokens/brief", {"role": "read", "expires_s": 1})
+        wait_until(lambda: records() == 3 and "brief" not in pathlib.Path(b.data_dir, "tokens").read_text(), "the expired token's removal", every_s=0.3)
+
+        snapshot = f"{a.directory}/snapshot"
+        store.ctl("snapshot", "save", snapshot)
+        later = a.token("later")
+        b.oxbow("token", "revoke", "ci")
+        store.members[0].kill()
+        wait_until(lambda: a.api.call("GET", "/v1/stats")["metastore_is_away"], "the outage", every_s=0.1)
+        during = a.token("during")
+        session = b.ask("POST", "/v1/session", a.oxbow("ui")["code"])[1]["token"]
+        expect([accepted(t) for t in (later, during, session)] == [[True, True]] * 3, "without the metastore")
+        b.kill()
+        expect("other nodes accept it until" in a.text("token", "revoke", "during", status=1) and not a.accepts(during), "a partial revocation")
+        b.spawn()
+        wait_until(lambda: harness.knock(("127.0.0.1", b.port)) and b.accepts(later), "a token after a restart without the metastore", every_s=0.05)
+
+        store.restore(snapshot)
+        wait_until(lambda: store.ctl("get", "--prefix", "").stdout.count('"is_revoked":true') == 4, "the revocations in the restored etcd", 60, 0.3)
+        wait_until(lambda: not b.accepts(during), "the revocation that it missed", 60, 0.1)
+        expect([accepted(t) for t in (*namesakes, later)] == [[False, False], [False, False], [True, True]], "after the restore")
+
+        b.wait_ready()
+        b.oxbow("cluster", "leave", "--yes")
+        own = b.token("own")
+        expect((accepted(later), accepted(own)) == ([True, False], [False, True]), "after leaving")
+
+
+def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
+    if not (older := released_daemon()):
+        return "needs the programs of 0.2.0, which 'make compat' builds"
+    with cluster() as (a, b, _):
+        def run(program):
+            b.stop()
+            b.program = program
+            b.start()
+        manager_test.volume_make(b, 1, locality="strict")
+        shared, own, link = a.token("shared"), b.token("own"), a.oxbow("ui")["code"]
+        run(older)
+        expect([b.accepts(t) for t in (shared, own, link)] == [True, True, False], "under 0.2.0")
+        b.api.call("DELETE", "/v1/tokens/own")
+        made = b.api.call("PUT", "/v1/tokens/made", {"role": "read"})["token"]
+        wait_until(lambda: "node.downgraded" in a.text("events"), "the downgrade on record", every_s=0.2)
+        said = a.text("pool", "grow", "n1/p1", status=1)
+        expect("node n1, whose older version" in said and "upgrade it" in said, said)
+        expect(" n1 info " in a.text("events") and a.oxbow("job", "throttle", "5M")["left_out"] == [], "its events and its throttle")
+        run(harness.OXBOWD)
+        wait_until(lambda: a.accepts(made) and not a.accepts(own), "the changes that 0.2.0 made", every_s=0.1)
+        expect(b.accepts(shared) and not b.accepts(own), "after the upgrade")
+    return None
+
+
+def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
+    with cluster() as (a, b, c):
+        admin, operator = a.token("root"), a.token("ops", "operate")
+        manager_test.volume_make(b, 1, locality="strict")
+        b.api.volume_create("solo", MIB)
+        cluster_test.wait_known(a)
+        expect([a.ask("PUT", f"/v1/volumes/db/hosts/{HOST}", token, {})[0] for token in (operator, admin)] == [403, 201], "allowing a host")
+        a.oxbow("volume", "allow", "p1/solo", HOST)
+        expect([len(b.api.call("GET", f"/v1/volumes/{name}/hosts")["hosts"]) for name in ("db", "solo")] == [1, 1], "the allowed hosts")
+        a.oxbow("volume", "disallow", "p1/solo", HOST, "--yes")
+        a.oxbow("lease", "show", "p1/solo")
+
+        path = f"{c.directory}/second"
+        a.oxbow("pool", "create", path, "--name", "extra", "--size", "128M", "--node", "n2")
+        expect("name it with its node, as in n2/extra" in wait_until(
+            lambda: "n2" in (said := a.text("pool", "grow", "extra", "--size", "192M", status=1)) and said, "the pool's record", every_s=0.05), "a bare name")
+        a.oxbow("pool", "grow", "n2/extra", "--size", "192M")
+        expect(os.path.getsize(path) == 192 * MIB and a.oxbow("pool", "show", "extra")["path"] == path, "the grown pool")
+        expect(a.oxbow("pool", "check", "extra")["problem_count"] == 0, "its check")
+        a.oxbow("pool", "export", "n2/extra")
+        expect(len(c.api.pools()) == 1, "the exported pool")
+        a.oxbow("pool", "import", path, "--node", "n2")
+        expect(len(c.api.pools()) == 2 and "absolute" in a.text("pool", "import", "second", "--node", "n2", status=2), "the imported pool")
+
+        once = [node.ask("POST", "/v1/volumes/db/snapshots", admin, {"name": "s"}, {"Idempotency-Key": "k"}) for node in (a, b, c)]
+        expect(once[0][0] == 201 and once == [once[0]] * 3, f"one key on three nodes: {once}")
+        expect(a.ask("POST", "/v1/token-changes", admin, {"changes": {}})[0] == 403, "a client passes on tokens")
+        c.kill()
+        said = a.text("pool", "grow", "n2/p2", status=1)
+        expect("node n2 is unreachable" in said, said)
+
+
+def jobs_and_throttles_cover_the_cluster():
+    with cluster() as (a, b, c):
+        manager_test.volume_make(a, 1, locality="strict")
+        a.api.volume_create("solo", 8 * MIB)
+        for name in ("db", "solo"):
+            subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 1 0 8M", a.uri(name)], check=True, capture_output=True)
+        expect([r["bytes_per_s"] for r in b.oxbow("job", "throttle", "64K")["rates"]] == [65536] * 3, "the throttle of all nodes")
+        b.oxbow("job", "throttle", "none", "--node", "n2")
+        a.oxbow("volume", "set", "db", "--replicas", "2")
+        a.api.snapshot_create("solo", "s")
+        a.api.clone("solo@s", "twin", full_copy=True)
+
+        def jobs():
+            return {job["subject"]: job for job in c.oxbow("job", "list", "--all-nodes")["jobs"]}
+        found = wait_until(lambda: len(now := jobs()) == 2 and now, "both jobs on another node", every_s=0.1)
+        expect({name: job["node"] for name, job in found.items()} == {"db": "n0", "twin": "n0"}, f"{found}")
+        table = c.text("job", "list")
+        expect(table.count("64 KiB/s") == 4 and "on n2 is throttled" not in table and c.api.jobs() == [], table)
+        expect(c.api.call("GET", f"/v1/jobs/{found['db']['id']}?all=true")["kind"] == "fill", "another node's job")
+        expect("a rebuild cannot be cancelled" in c.text("job", "cancel", found["db"]["id"], status=1), "cancelling a rebuild")
+        c.oxbow("job", "cancel", found["twin"]["id"])
+        wait_until(lambda: "twin" not in jobs(), "the cancellation", every_s=0.1)
+        c.oxbow("job", "throttle", "none")
+        c.text("job", "watch")
+        expect("db" not in jobs(), "'job watch' has ended before the rebuild")
+        b.freeze()
+        expect("node n1 did not answer" in c.text("job", "list") and "node n1 is unreachable" in c.text("job", "throttle", "1M"), "a frozen node")
+        b.process.send_signal(signal.SIGCONT)
+
+
+def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
+    with cluster() as nodes:
+        a, b, c = nodes
+        token = a.token("reader", "read")
+        wanted = [(nodes[i % 3].name, nodes[i % 3].api.volume_create(f"v{i}", MIB)["name"]) for i in range(6)]
+        events, cursor = [], ""
+        for turn in range(1000):
+            page = nodes[turn % 3].ask("GET", f"/v1/events?all=true&limit=7&cursor={cursor}", token)[1]
+            events, cursor = events + page["events"], page["cursor"]
+            if not page["events"]:
+                break
+        expect(created(events) == wanted and len({(e["reported_by"], e["id"]) for e in events}) == len(events), f"{created(events)}")
+        expect(len(a.api.call("GET", "/v1/events?all=true&last=5")["events"]) == 5, "the last five")
+        expect(a.ask("GET", "/v1/events?all=true&cursor=17", token)[0] == 400, "a cursor that is none")
+        expect(all("reported_by" not in e for e in a.api.call("GET", "/v1/events")["events"]), "the events of one node")
+        about = a.text("events", "--about", "v1")
+        expect(" n1 info " in about and "v2" not in about and " n2 " not in a.text("events", "--node", "n1"), about)
+
+        def next_created(stream):
+            return next((m["id"], created([m["data"]])[0]) for m in messages(stream) if "event" not in m and created([m["data"]]))
+        with a.request("GET", f"/v1/events/stream?all=true&cursor={cursor}", token) as stream:
+            b.api.volume_create("first", MIB)
+            cursor, seen = next_created(stream)
+            expect(seen == ("n1", "first"), f"{seen}")
+        a.api.volume_create("second", MIB)
+        a.stop()
+        expect("node n0 did not answer" in b.text("events"), "a node that is down")
+        with c.request("GET", "/v1/events/stream?all=true", token, headers={"Last-Event-ID": cursor}) as stream:
+            expect(next(m["data"] for m in messages(stream) if "event" in m) == {"left_out": ["n0"]}, "the stream names that node")
+            a.start()
+            expect(next_created(stream)[1] == ("n0", "second"), "what it logged before it stopped")
+        with subprocess.Popen([harness.OXBOW, "-s", c.socket, "events", "--follow", "--about", "third"], stdout=subprocess.PIPE, text=True) as follower:
+            b.api.volume_create("third", MIB)
+            line = follower.stdout.readline()
+            follower.kill()
+        expect(" n1 info " in line and "third" in line, line)
+
+
+TESTS = [
+    tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all,
+    tokens_follow_a_join_an_outage_a_restore_and_a_leave,
+    tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly,
+    admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role,
+    jobs_and_throttles_cover_the_cluster,
+    an_event_cursor_is_valid_on_every_node_and_misses_nothing,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
