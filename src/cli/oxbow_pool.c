@@ -18,11 +18,41 @@ static char *body_set_place(const struct cli *cli, struct js *body)
 	return path;
 }
 
+/* NODE-1, or the first number after it that no pool of the cluster has. */
+static void body_set_new_name(struct cli *cli, struct js *body)
+{
+	static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-";
+	char name[64];
+	struct answer session, pools[2];
+	client_call(cli->client, "GET", "/v1/session", NULL, CLIENT_RESEND, &session);
+	client_call(cli->client, "GET", "/v1/pools", NULL, CLIENT_RESEND, &pools[0]);
+	client_call(cli->client, "GET", "/v1/pool-records", NULL, CLIENT_RESEND, &pools[1]);
+	const char *node = cli->values[OPT_POOL_NODE] ? cli->values[OPT_POOL_NODE] : js_path_text(session.body, "node");
+	const int len = *node == '-' ? 0 : (int)u64_min(strspn(node, allowed), 48);
+	bool is_taken = true;
+	for (unsigned number = 1; is_taken; number++) {
+		snprintf(name, sizeof(name), "%.*s-%u", len ? len : 4, len ? node : "pool", number);
+		is_taken = false;
+		for (size_t k = 0; k < ARRAY_COUNT(pools); k++) {
+			const struct js *list = js_get(pools[k].body, "pools");
+			for (size_t i = 0; i < js_length(list); i++)
+				is_taken |= strcmp(js_path_text(js_at(list, i), "name"), name) == 0;
+		}
+	}
+	js_set_text(body, "name", name);
+	answer_free(&session);
+	answer_free(&pools[0]);
+	answer_free(&pools[1]);
+}
+
 int pool_create(struct cli *cli)
 {
 	struct js *body = js_object();
 	char *path = body_set_place(cli, body);
-	js_set_text(body, "name", cli->values[OPT_NAME]);
+	if (cli->values[OPT_NAME])
+		js_set_text(body, "name", cli->values[OPT_NAME]);
+	else
+		body_set_new_name(cli, body);
 	body_set_id(cli, body, "id");
 	body_set_size(cli, body);
 	if (cli->values[OPT_FORCE])

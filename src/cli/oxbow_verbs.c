@@ -150,7 +150,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_NONE] = {"none", NULL, "remove all limits"},
 	[OPT_ACCEPT_LOSS] = {"accept-loss", NULL,
 			     "perform the salvage; without this, only report what would be lost"},
-	[OPT_NAME] = {"name", "NAME", "the pool's name"},
+	[OPT_NAME] = {"name", "NAME", "the pool's name; for a new one, NODE-1, NODE-2 and so on by default"},
 	[OPT_SIZE] = {"size", "SIZE",
 		      "like 512M, 10GiB, 1.5T (powers of 1024, also GB), or bytes; rounded up to 4 KiB"},
 	[OPT_FORCE] = {"force", NULL, "overwrite existing data on the disk or in the file"},
@@ -254,9 +254,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 
 /* clang-format off */
 const struct verb verbs[] = {
-	{"pool", "create", "PATH --name NAME", "create a pool on a disk, or in a new file of --size",
+	{"pool", "create", "PATH", "create a pool on a disk, or in a new file of --size",
 	 "A disk that contains data is refused, and its contents are named. --force overwrites it.",
-	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE, OPT_ID, OPT_POOL_NODE), OPTIONS(OPT_NAME), 1, 1, pool_create},
+	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE, OPT_ID, OPT_POOL_NODE), 0, 1, 1, pool_create},
 	{"pool", "import", "PATH", "add a disk that already contains a pool",
 	 "For a known pool that is not open, look for it at PATH now.", OPTIONS(OPT_POOL_NODE), 0, 1, 1, pool_import},
 	{"pool", "export", "POOL", "close a pool and remove it from its node, so that its disk can be moved",

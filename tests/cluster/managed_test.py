@@ -72,7 +72,7 @@ class Node(harness.Daemon):
         return self.says("cluster", "join", other.token(), "--address", self.address)
 
     def pool_make(self):
-        self.oxbow("pool", "create", f"{self.directory}/pool", "--name", f"{self.name}-1", "--size", "128M")
+        self.oxbow("pool", "create", f"{self.directory}/pool", "--size", "128M")
 
     def cluster(self):
         return self.api.call("GET", "/v1/cluster")
