@@ -186,8 +186,11 @@ int cluster_recover(struct cli *cli)
 			  time, time + 11);
 	else
 		show_done(cli, &a, "etcd runs again, from this node's member.");
-	show_remark(cli, "The other nodes follow by themselves. Check 'oxbow status', and remove lost nodes "
-			 "with 'oxbow node forget NODE'.");
+	show_remark(cli, "%s Check 'oxbow status', and remove lost nodes with 'oxbow node forget NODE'.",
+		    js_true(js_get(a.body, "is_readdressed"))
+			    ? "The other nodes do not know the new address: restart oxbowd here, and run 'oxbow cluster join' on each of them "
+			      "with a token from 'oxbow cluster join-token'."
+			    : "The other nodes follow by themselves.");
 	return answer_done(&a);
 }
 

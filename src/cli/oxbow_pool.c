@@ -4,6 +4,7 @@
 #include "health_output.h"
 
 #include <stdio.h>
+#include <strings.h>
 
 /* Returns the path, to be free()d. */
 static char *body_set_place(const struct cli *cli, struct js *body)
@@ -38,6 +39,13 @@ static void body_set_new_name(struct cli *cli, struct js *body)
 			for (size_t i = 0; i < js_length(list); i++)
 				is_taken |= strcmp(js_path_text(js_at(list, i), "name"), name) == 0;
 		}
+	}
+	/* A command that is repeated with its --id must ask for the same pool. */
+	for (size_t k = 0; cli->values[OPT_ID] && k < ARRAY_COUNT(pools); k++) {
+		const struct js *list = js_get(pools[k].body, "pools");
+		for (size_t i = 0; i < js_length(list); i++)
+			if (strcasecmp(js_path_text(js_at(list, i), "id"), cli->values[OPT_ID]) == 0)
+				snprintf(name, sizeof(name), "%s", js_path_text(js_at(list, i), "name"));
 	}
 	js_set_text(body, "name", name);
 	answer_free(&session);

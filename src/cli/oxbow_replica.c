@@ -373,6 +373,12 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 	}
 	/* A node that a volume still needs keeps all its replicas. */
 	bool is_needed = false;
+	struct answer requests = daemon_get(cli, "/v1/attachments", "", "");
+	const struct js *attachments = js_get(requests.body, "attachments");
+	for (size_t i = 0; i < js_length(attachments); i++)
+		is_needed |= js_true(js_get(js_at(attachments, i), "is_wanted")) &&
+			     js_equal(js_get(js_at(attachments, i), "node_id"), js_get(node, "id"));
+	answer_free(&requests);
 	for (size_t v = 0; v < js_length(volumes); v++) {
 		const struct js *volume = js_at(volumes, v), *replicas = replicas_of(volume);
 		bool has_one = false, has_other = false;

@@ -105,6 +105,10 @@ class Node(harness.Daemon):
     def logged(self, event):
         return [line for line in pathlib.Path(self.log).read_text().splitlines() if f" {event}: " in line]
 
+    def is_listening(self, port):
+        with socket.socket() as probe:
+            return probe.connect_ex((self.address, port)) == 0
+
     def snapshots(self):
         return sorted(self.etcd_dir.glob("snapshots/*.db"))
 
@@ -241,7 +245,9 @@ def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
         a.says("cluster", "set", "--default-replicas", "2")
         b.power_off()
         wait_offline(a, b)
+        a.says("node", "cordon", "a")
         a.refuses("etcd needs this node while b is offline", "cluster", "leave", "--yes")
+        expect([n["duty"] for n in a.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "a"] == ["cordoned"], "the refusal ended the cordon")
         b.start()
         wait_members((a, b), voters=(a,), learners=(b,))
         a.says("cluster", "leave", "--yes")
@@ -253,6 +259,7 @@ def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
         a.says("cluster", "leave", "--yes")
         b.says("cluster", "leave", "--yes")
         expect(not b.etcd_dir.exists() and run("pgrep", "-f", f"name={b.address} ").returncode == 1, "etcd outlived its cluster")
+        expect(list(pathlib.Path(b.data_dir).glob("etcd.old-*/data-*/member/snap/db")), "the last records were deleted")
         form(b)
 
 
@@ -317,6 +324,10 @@ def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
         b.power_off()
         wait_until(lambda: not any(m["is_leader"] for m in c.cluster()["members"]), "the loss of the leader", every_s=0.2)
         d.refuses("member on c has later records", "cluster", "recover", "--yes")
+        c.power_off()
+        c.boot()
+        wait_until(lambda: c.is_listening(4424), "etcd on c", every_s=0.1)
+        d.refuses("member on c has later records", "cluster", "recover", "--yes")
 
         c.power_off()
         for lost in (*c.etcd_dir.glob("data-*"), c.etcd_dir / "snapshots"):
@@ -327,6 +338,35 @@ def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
         expect("snapshot of" in d.says("cluster", "recover", "--yes"), "another source was used")
         wait_members((c, d), voters=(d,), learners=(c,))
         expect(c.oxbow("cluster", "settings")["default_replicas"] == 2, "the records are not those of the snapshot")
+
+
+def nodes_get_new_addresses_as_the_manual_says():
+    def readdress(node):
+        node.power_off()
+        run("ip", "address", "delete", f"{node.address}/32", "dev", "lo")
+        node.address += "0"
+        run("ip", "address", "add", f"{node.address}/32", "dev", "lo")
+        node.boot()
+        wait_until(lambda: node.logged("cluster.address_lost"), "the complaint", every_s=0.1)
+
+    with nodes((), ()) as (a, b):
+        form(a, b)
+        versions = volume_make(a, (a, b))
+        with writing(a, "db", versions):
+            pass
+        readdress(b)
+        b.join(a)
+        b.kill()
+        b.start()
+        wait_members((a, b), voters=(a,), learners=(b,))
+        readdress(a)
+        expect("oxbow cluster join" in a.cli("cluster", "recover", "--yes", "--address", a.address).stderr, "no word about the other nodes")
+        a.kill()
+        a.start()
+        b.join(a)
+        wait_members((a, b), voters=(a,), learners=(b,))
+        with writing(b, "db", versions):
+            wait_until(lambda: a.cli("status", "--check").returncode == 0, "a healthy cluster", 90, 0.5)
 
 
 def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
@@ -500,6 +540,7 @@ TESTS = (
     a_node_that_was_off_while_etcd_moved_finds_it,
     one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_return,
     recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others,
+    nodes_get_new_addresses_as_the_manual_says,
     a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written,
     certificates_are_renewed_and_the_database_is_defragmented,
     a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_relax_that,

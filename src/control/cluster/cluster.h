@@ -27,6 +27,8 @@ struct node_managed_etcd {
 	int (*recover)(const char *address, struct js *result, struct node_why *why);
 	/* Begins to replace the CA and the cluster secret, unless that is under way. */
 	int (*rotate)(struct node_why *why);
+	/* OXE_BUSY: etcd cannot do without this node at present. */
+	int (*leave_check)(struct node_why *why);
 	/* Adds "managed" to what the API shows of the cluster; or else "addresses", for one that might be made. */
 	void (*show)(struct js *cluster);
 };

@@ -133,9 +133,13 @@ int node_cluster_leave(struct node *n, struct node_why *why)
 	if (uuid_is_nil(&now.id))
 		return failed(why, OXE_NOENT, "cannot leave the cluster", "this node is not in a cluster");
 
+	int err = node_managed_etcd(n) ? node_managed_etcd(n)->leave_check(why) : 0;
+	if (err)
+		return err;
+
 	/* The registrar would write again what is deleted here, until the cluster's metastore is closed to it. */
 	fmutex_lock(&n->cluster->registering);
-	int err = node_records_forget(n, &n->id, why);
+	err = node_records_forget(n, &n->id, why);
 	if (!err) {
 		err = platform_of(n)->leave(words);
 		if (err)

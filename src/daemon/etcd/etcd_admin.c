@@ -68,6 +68,17 @@ struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address
 	return status;
 }
 
+bool etcd_admin_is_running(struct etcd_http *http, const char *address)
+{
+	char origin[ETCD_URL_SIZE];
+	char *url = mem_printf("%s/version", etcd_url("https://", address, ETCD_PEER_PORT, origin));
+	struct etcd_call call = {.url = url, .method = "GET", .limit_ms = READ_MS, .may_be_resent = true};
+	etcd_http_call(http, &call);
+	free(call.server_certificate);
+	free(url);
+	return call.outcome == ETCD_ANSWERED;
+}
+
 static int member_read(const struct js *value, const struct etcd_state *known, struct etcd_member *out)
 {
 	struct net_address peer;

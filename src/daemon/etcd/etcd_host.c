@@ -34,10 +34,11 @@
 #define ARCHITECTURE ""
 #endif
 
-/* The member sees nothing of the data directory but its own part, and has no capability. It stops after oxbowd, which needs it to hand over. */
+/* The member can write only to its own directory, and has no capability. It stops after oxbowd, which needs it to hand over.
+ * Only oxbowd starts it again, because that must not happen without its data. */
 #define UNIT_PROPERTIES                                                                                      \
 	"--description='etcd of the Oxbow cluster' --property=Before=oxbowd.service "                        \
-	"--property=After=network.target --property=Restart=on-failure --property=RestartSec=2 "             \
+	"--property=After=network.target "             \
 	"--property=TimeoutStopSec=10 --property=OOMScoreAdjust=-900 --property=UMask=0077 "                 \
 	"--property=CapabilityBoundingSet= --property=NoNewPrivileges=yes --property=PrivateDevices=yes "    \
 	"--property=ProtectSystem=strict --property=ProtectKernelTunables=yes "                              \
@@ -277,7 +278,7 @@ int etcd_host_start(const struct etcd_state *state, const struct etcd_member *me
 		"--experimental-peer-skip-client-san-verification",
 		identity, is_new ? "new" : "existing", etcd_host_data_name(state, member, data), client,
 		client, etcd_url("https://", member->address, ETCD_PEER_PORT, peer));
-	int err = etcd_host_stop(words); /* systemd may be about to start it again, with earlier flags */
+	int err = etcd_host_stop(words);
 	if (!err)
 		err = run(words, "cp ca.pem member-ca.pem; : >pid");
 	if (!err && unit)

@@ -8,12 +8,10 @@
 
 #include <stdio.h>
 
-#define TICK_MIN_NS   (200 * NS_PER_MS)
+#define TICK_MIN_NS (50 * NS_PER_MS)
 #define TICK_NS	      (3 * NS_PER_S)
 #define RENEW_LOOK_NS (600 * NS_PER_S)
-#define PROBE_NS      (3 * NS_PER_S) /* without a metastore */
-#define PROBE_OFFLINE_NS                                                                                     \
-	(15 * NS_PER_S) /* while a node is offline: it may have recovered the cluster without us */
+#define PROBE_NS      (3 * NS_PER_S)
 #define START_NS	  (2 * NS_PER_S) /* doubles with each start */
 #define START_MAX_NS	  (30 * NS_PER_S)
 #define SNAPSHOT_NS	  (3600 * NS_PER_S)
@@ -167,11 +165,11 @@ static void probe_main(void *arg)
 	free(p);
 }
 
-bool managed_newer_find(struct standing *s)
+bool managed_newer_find(struct standing *s, const char *addresses)
 {
 	struct rt_group all;
 	const struct etcd_state before = s->state;
-	char *list = mem_strdup(s->ticket.peers ? s->ticket.peers : ""), *rest = list;
+	char *list = mem_strdup(addresses), *rest = list;
 	group_init(&all);
 	for (const char *peer; (peer = strsep(&rest, ","));) {
 		struct probe probe = {.newest = &s->state, .all = &all};
@@ -193,7 +191,7 @@ static bool record_follow(struct standing *s, bool is_member_stopped)
 	struct etcd_state stored;
 	struct node_why why;
 	struct roster roster;
-	struct text peers = {0};
+	struct text peers = {0}, offline = {0};
 	const bool is_usable = node_meta_is_usable(managed.node);
 	const struct document *d = record_read(&stored);
 	bool has_changed = d && etcd_state_is_newer(&stored, &s->state);
@@ -208,21 +206,25 @@ static bool record_follow(struct standing *s, bool is_member_stopped)
 	}
 
 	roster_take(&s->state, &roster);
-	for (size_t i = 0; i < roster.count && peers.len_bytes < PEERS_MAX_BYTES; i++)
+	for (size_t i = 0; i < roster.count && peers.len_bytes < PEERS_MAX_BYTES; i++) {
 		text_printf(&peers, "%s%s", i ? "," : "", roster.sites[i].address);
+		if (!roster.places[i].is_online)
+			text_printf(&offline, "%s,", roster.sites[i].address);
+	}
 	if (managed_record_revision(&s->state) && strcmp(text_get(&peers), s->ticket.peers) != 0) {
 		part_replace(&s->ticket.peers, mem_strdup(text_get(&peers)));
 		has_changed = true;
 	}
-	const uint64_t probe_ns = !is_usable ? PROBE_NS : roster.offline.len_bytes ? PROBE_OFFLINE_NS : 0;
 	text_free(&peers);
 	roster_free(&roster);
 
-	/* Voters that return after a recovery must hear of it before they form their old majority again. */
-	if (is_member_stopped || (probe_ns && now_ns() >= probed_ns + probe_ns)) {
-		has_changed |= managed_newer_find(s);
+	/* Voters that return after a recovery must hear of it before they form their old majority again. And a node that seems offline may have
+	 * recovered the cluster without us. */
+	if (is_member_stopped || now_ns() >= probed_ns + PROBE_NS) {
+		has_changed |= managed_newer_find(s, is_member_stopped || !is_usable ? s->ticket.peers : text_get(&offline));
 		probed_ns = now_ns();
 	}
+	text_free(&offline);
 	return has_changed;
 }
 
@@ -391,7 +393,7 @@ static void loop_main(void *arg)
 		while (!node_is_stopping(n) && now_ns() < until_ns && version == managed.now.version &&
 		       changes == document_changes(node_facts(n), DOCUMENT_ETCD)) {
 			node_facts_wait(n, node_facts_revision(n), until_ns);
-			fiber_sleep(TICK_MIN_NS / 4);
+			fiber_sleep(TICK_MIN_NS);
 		}
 	}
 }

@@ -227,29 +227,50 @@ static int ticket_prepare(const char *text, const char *name, const char *addres
 
 /* ---- leave ---- */
 
+/* Could etcd go on without this node's member, or is this the last node? */
+static bool can_spare_member(bool *is_last, char *words)
+{
+	struct roster roster;
+	const struct etcd_member *own = standing_member(&managed.now);
+	*is_last = false;
+	if (!own)
+		return true;
+	roster_take(&managed.now.state, &roster);
+	struct etcd_place *place = &roster.places[own - managed.now.state.members];
+	place->can_run = false;
+	place->answers = true;
+	const struct facts *facts = node_facts(managed.node);
+	*is_last = facts && roster.node_count == (facts_node(facts, node_id(managed.node)) != NULL);
+	const bool can = *is_last || etcd_plan(roster.places, roster.count).action != ETCD_KEEP;
+	if (roster.offline.len_bytes)
+		snprintf(words, NODE_WORDS_SIZE, "etcd needs this node while %.150s is offline", text_get(&roster.offline) + 2);
+	else
+		snprintf(words, NODE_WORDS_SIZE, "no other node has etcd installed; " INSTALL_HINT);
+	roster_free(&roster);
+	return can;
+}
+
+static int leave_check(struct node_why *why)
+{
+	char words[NODE_WORDS_SIZE];
+	bool is_last;
+	if (!node_meta_is_usable(managed.node) || can_spare_member(&is_last, words))
+		return 0;
+	why_set(why, OXE_BUSY, "cannot leave the cluster: %s", words);
+	why_hint(why, "see 'oxbow cluster status'");
+	return OXE_BUSY;
+}
+
 int managed_hand_over(char *words)
 {
-	for (const uint64_t end_ns = now_ns() + WAIT_NS; standing_member(&managed.now);
-	     fiber_sleep(LOOK_NS)) {
-		struct roster roster;
-		roster_take(&managed.now.state, &roster);
-		const size_t own = (size_t)(standing_member(&managed.now) - managed.now.state.members);
-		roster.places[own].answers = true;
-		const bool is_stuck = etcd_plan(roster.places, roster.count).action == ETCD_KEEP;
-		const bool is_last = roster.node_count == 0;
-		if (is_stuck && roster.offline.len_bytes)
-			snprintf(words, NODE_WORDS_SIZE, "etcd needs this node while %.150s is offline",
-				 text_get(&roster.offline) + 2);
-		else if (is_stuck)
-			snprintf(words, NODE_WORDS_SIZE, "no other node has etcd installed; " INSTALL_HINT);
-		else
-			snprintf(words, NODE_WORDS_SIZE,
-				 "no other node has taken over its part in etcd; see 'oxbow events'");
-		roster_free(&roster);
-		if (is_last)
-			break;
-		if (is_stuck || now_ns() > end_ns)
+	const uint64_t end_ns = now_ns() + WAIT_NS;
+	for (bool is_last = false; standing_member(&managed.now) && !is_last; fiber_sleep(LOOK_NS)) {
+		if (!can_spare_member(&is_last, words))
 			return OXE_BUSY;
+		if (now_ns() > end_ns) {
+			snprintf(words, NODE_WORDS_SIZE, "no other node has taken over its part in etcd; see 'oxbow events'");
+			return OXE_BUSY;
+		}
 	}
 	words[0] = '\0';
 	return 0;
@@ -260,31 +281,51 @@ void managed_leave(void)
 	char words[NODE_WORDS_SIZE];
 	if (!managed.now.ticket.name)
 		return;
+	/* Only the last node is still a member. Its records may hold the passphrases of backups. */
+	const bool is_last = standing_member(&managed.now) != NULL;
 	managed_ticket_take(NULL, false);
 	fmutex_lock(&managed.turn);
-	if (etcd_host_erase(words) != 0)
-		LOG_ERROR("etcd.stop_failed", "cannot remove this node's former etcd member",
-			  F_STR("cause", words));
+	if ((is_last ? etcd_host_set_aside(words) : etcd_host_erase(words)) != 0)
+		LOG_ERROR("etcd.stop_failed", "cannot remove this node's former etcd member", F_STR("cause", words));
+	else if (is_last)
+		LOG_INFO("etcd.ended", "the cluster has ended; its records are kept in etcd.old-* in the data directory");
 	fmutex_unlock(&managed.turn);
 }
 
 /* ---- recover ---- */
 
-/* The member with the latest records, other than this node's. OXE_BUSY: etcd works. */
-static int survivors_check(const struct standing *s, const struct etcd_member **best, uint64_t *revision,
-			   struct node_why *why)
+/* The other members that still run. */
+struct survivors {
+	const struct etcd_member *latest; /* of those that answer */
+	uint64_t revision;
+	const struct etcd_member *mute; /* etcd answers no client after a start until it has had a majority */
+};
+
+/* OXE_BUSY: etcd works, or could. */
+static int survivors_find(const struct standing *s, struct survivors *out, struct node_why *why)
 {
-	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count;
-	     m++) {
+	size_t voters = 0, running = 0;
+	bool has_leader = false;
+	*out = (struct survivors){0};
+	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count; m++) {
 		const struct etcd_status status = etcd_admin_status(managed.http, m->address);
-		if (status.is_leader)
-			return refuse(why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
-				      "remove a lost node with 'oxbow node forget NODE'");
-		if (m != standing_member(s) && status.revision > *revision) {
-			*best = m;
-			*revision = status.revision;
+		const bool runs = status.answers || etcd_admin_is_running(managed.http, m->address);
+		voters += !m->is_learner;
+		running += !m->is_learner && runs;
+		has_leader |= status.is_leader;
+		if (m == standing_member(s))
+			continue;
+		if (runs && !status.answers && !m->is_learner)
+			out->mute = m;
+		if (status.revision > out->revision) {
+			out->latest = m;
+			out->revision = status.revision;
 		}
 	}
+	if (has_leader || 2 * running > voters)
+		return refuse(why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
+			      has_leader ? "remove a lost node with 'oxbow node forget NODE'"
+					 : "if it elects no leader, open TCP ports 4423 and 4424 between the nodes");
 	return 0;
 }
 
@@ -293,8 +334,7 @@ static int recover_in_turn(struct standing *s, const char *given_address, struct
 {
 	char address[ETCD_ADDRESS_SIZE], name[ETCD_PATH_SIZE], path[2 * ETCD_PATH_SIZE],
 		words[NODE_WORDS_SIZE];
-	const struct etcd_member *best = NULL;
-	uint64_t best_revision = 0;
+	struct survivors others;
 	struct etcd_host_files files;
 	if (!s->is_joined)
 		return not_managed(why);
@@ -307,8 +347,8 @@ static int recover_in_turn(struct standing *s, const char *given_address, struct
 	err = managed_credentials_use(&s->ticket);
 	if (err)
 		return why_file_failed(why, err, "cannot write the certificates for etcd");
-	managed_newer_find(s); /* another node may have been faster */
-	err = survivors_check(s, &best, &best_revision, why);
+	managed_newer_find(s, s->ticket.peers); /* another node may have been faster */
+	err = survivors_find(s, &others, why);
 	if (err)
 		return err;
 	if (etcd_host_stop(words) != 0)
@@ -324,7 +364,10 @@ static int recover_in_turn(struct standing *s, const char *given_address, struct
 		snapshot_revision = u64_min(snapshot_revision, EMPTY_REVISION + 1);
 	const bool uses_snapshot = snapshot_revision > own_revision;
 	const uint64_t revision = u64_max(snapshot_revision, own_revision);
-	if (best && best_revision > u64_max(revision, EMPTY_REVISION)) {
+	const struct etcd_member *best = others.revision > u64_max(revision, EMPTY_REVISION) ? others.latest
+					 : uses_snapshot || !own_revision		     ? others.mute
+											     : NULL;
+	if (best) {
 		struct roster roster;
 		roster_take(&s->state, &roster);
 		why_set(why, OXE_BUSY, "the etcd member on %s has later records than this node",
@@ -339,6 +382,7 @@ static int recover_in_turn(struct standing *s, const char *given_address, struct
 			"this node has neither a copy of etcd's database nor a snapshot that can be read",
 			"run 'oxbow cluster recover' on another node");
 
+	js_set_bool(result, "is_readdressed", strcmp(address, s->ticket.address) != 0);
 	sole_member_set(&s->state, address);
 	err = etcd_host_restore(uses_snapshot ? files.snapshot : path, uses_snapshot, &s->state, words);
 	ticket_text_free(s->ticket.address);
@@ -503,4 +547,4 @@ static void show(struct js *cluster)
 }
 
 const struct node_managed_etcd managed_etcd = {
-	.ticket_prepare = ticket_prepare, .recover = recover, .rotate = rotate, .show = show};
+	.ticket_prepare = ticket_prepare, .recover = recover, .rotate = rotate, .leave_check = leave_check, .show = show};

@@ -38,8 +38,8 @@ OX_CHECKED int managed_ticket_fill(struct ticket *ticket, const struct etcd_stat
 OX_CHECKED int managed_ticket_store(struct standing *s, char *words);
 /* With the turn: the files and `http` for that ticket. */
 OX_CHECKED int managed_credentials_use(const struct ticket *ticket);
-/* With the turn: asks every known node's etcd for the record. True: one has a newer one, which is now in `s`. */
-bool managed_newer_find(struct standing *s);
+/* With the turn: asks etcd at these addresses, with commas between them, for the record. True: one has a newer one, which is now in `s`. */
+bool managed_newer_find(struct standing *s, const char *addresses);
 
 /* The revision of the record, if the metastore answers and has just this one; else 0. */
 uint64_t managed_record_revision(const struct etcd_state *state);
