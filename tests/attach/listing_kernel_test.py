@@ -116,7 +116,8 @@ def a_host_that_is_no_node_cannot_list_itself_and_is_given_the_command():
         pathlib.Path("/tmp/token").write_text(token + "\n", encoding="ascii")
         host.socket = "http://127.0.0.1:7443"
         error = host.refused("attach", "db", "--token-file", "/tmp/token")
-        expect(command_in(error) == ["volume", "allow", "default/db", name_of(host)] and "not on the access list" in error["message"], f"{error}")
+        expect(command_in(error) == ["volume", "allow", "default/db", name_of(host)], f"{error}")
+        expect("not on the access list" in error["message"], f"{error}")
         by_hand = subprocess.run([harness.OXBOW, "-s", host.socket, "--token-file", "/tmp/token", "volume", "allow", "db",
                                   f"{ENTRY}{new_id()}:00000000:{name_of(host)}"], capture_output=True, text=True, check=False)
         expect(by_hand.returncode == 1 and "admin" in by_hand.stderr and hosts(daemon) == [], f"{by_hand}")

@@ -12,7 +12,7 @@
 
 #include <stdatomic.h>
 
-#define HOST_PREFIX "nqn.2026-11.dev.oxbow:csi:"
+#define HOST_PREFIX "nqn.2026-11.dev.oxbow:csi:" /* NVME_NQN_CSI_PREFIX: 'oxbow attach' leaves it alone */
 #define HOSTS_LEAVE 8u /* entries of a shared volume that may be stale before they are looked at */
 
 /* The kernel's list of connect options does not tell: older ones name dhchap_secret even if they were built without it. */

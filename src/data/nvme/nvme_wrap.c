@@ -8,7 +8,7 @@
 #include <openssl/err.h>
 #include <openssl/evp.h>
 
-#define LABEL "oxbow wrap"
+#define LABEL "oxbow.wrap"
 
 /* False: the tag is wrong. */
 static bool cipher_run(const struct nvme_secret *secret, bool is_wrapping, void *data, size_t len_bytes,

@@ -1,7 +1,7 @@
 /*
  * nvme_wrap.h: encrypts a short message for another node that has the cluster secret, so that it can cross a connection without TLS.
  *
- * AES-256-GCM with a zero nonce. Each message has its own key: the HMAC-SHA-256 of "oxbow wrap" and a random salt, keyed with the secret's bytes.
+ * AES-256-GCM with a zero nonce. Each message has its own key: the HMAC-SHA-256 of "oxbow.wrap" and a random salt, keyed with the secret's bytes.
  * Nothing that is stored is wrapped, so the secret can be replaced. Nothing here suspends.
  */
 #ifndef OXBOW_DATA_NVME_NVME_WRAP_H

@@ -1,14 +1,16 @@
 /* exposure.c: see exposure.h. */
 #include "control/api/health/exposure.h"
 
-#include "data/frontend/where.h"
+#include "base/address.h"
 
 #define HTTP "http://"
 
 static bool is_beyond_loopback(const char *address)
 {
-	const struct where where = where_of(address);
-	return strncmp(address, "unix:", 5) != 0 && !where_is_loopback(&where);
+	struct net_address a;
+	return strncmp(address, "unix:", 5) != 0 &&
+	       !(address_read(address, (struct address_form){.schemes = "http"}, &a) == 0 &&
+		 address_is_loopback(&a));
 }
 
 struct js *exposures_own(const struct api *api)
@@ -37,7 +39,7 @@ struct js *exposures_own(const struct api *api)
 	bool has_http = false;
 	for (size_t i = 0; i < js_length(api->urls); i++) {
 		const char *url = js_text(js_at(api->urls, i));
-		has_http |= strncmp(url, HTTP, strlen(HTTP)) == 0 && is_beyond_loopback(url + strlen(HTTP));
+		has_http |= strncmp(url, HTTP, strlen(HTTP)) == 0 && is_beyond_loopback(url);
 	}
 	if (has_http)
 		js_push_text(names, "api-without-tls");
@@ -63,7 +65,8 @@ struct js *exposures_of(const struct survey *s, const struct uuid *id)
 	/* It does not say whether it uses TLS, but it must if this node requires that. */
 	struct nvmf_stats nvme = {0};
 	node_nvme_stats(n, &nvme);
-	if (is_reachable && f->release < RELEASE_0_3 && (nvme.takes_clear_replication || !node_cluster_tls(n)))
+	if (is_reachable && f->release < RELEASE_0_3 &&
+	    (nvme.takes_clear_replication || !node_cluster_tls(n)))
 		js_push_text(names, "older-release");
 	return names;
 }

@@ -162,12 +162,14 @@ WITH_TARGET(listing_beyond_loopback_leaves_the_loopback_listener_as_it_was)
 		nvmf_server_listed_beyond_loopback(target.server, is_on);
 		nvmf_server_access_changed(target.server, &frame.volume);
 		nvmf_server_stats(target.server, &stats);
-		CHECK(stats.requires_listing == is_on && stats.is_open_on_loopback == is_on && stats.is_open_beyond_loopback != is_on);
+		CHECK(stats.requires_listing == is_on && stats.is_open_on_loopback == is_on &&
+		      stats.is_open_beyond_loopback != is_on);
 		expect_connect(OTHER, 0);
 
 		struct host h = host_open(public, 0, 0);
 		h.hostnqn = OTHER;
-		CHECK_EQ(host_connect(&h, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, target.nqn, 32), is_on ? REFUSED : 0);
+		CHECK_EQ(host_connect(&h, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, target.nqn, 32),
+			 is_on ? REFUSED : 0);
 		host_close(&h);
 	}
 	CHECK_EQ(host_property_set(&mine, NVME_PROPERTY_CC, NVME_CC_EN), 0);
