@@ -448,6 +448,9 @@ int tls_connect_key(const struct tls_psk *psk, struct rt_conn *conn, struct tls 
 	*because = "out of memory";
 	if (!t)
 		return OXE_NOMEM;
+	/* Nodes shake hands for every API call, and that costs three times as much with P-384. A build without X25519 keeps its own list. */
+	if (SSL_set1_groups_list(t->ssl, "X25519:P-256:P-384") != 1)
+		ERR_clear_error();
 	*t->psk = *psk;
 	if (SSL_set_ciphersuites(t->ssl, suite_of(psk->hash)) != 1) {
 		tls_free(t);
