@@ -121,6 +121,7 @@ FOREIGN_FILES = {
     "src/data/tls/tls_hmac.c": Foreign(r"openssl/hmac\.h", r"EVP_\w+|HMAC", "hashes: bytes in, bytes out"),
     "src/data/nvme/nvme_auth_crypto.c": Foreign(
         r"openssl/\w+\.h", r"(BN|EVP|OSSL_PARAM)_\w+", "hashes and modular exponentiation: numbers in, numbers out"),
+    "src/data/nvme/nvme_wrap.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|ERR_clear_error", "AES-GCM: bytes in, bytes out"),
     "src/backup/longhorn/longhorn_cfg.c": Foreign(r"jansson\.h|time\.h", r"json_\w+", "Longhorn's .cfg files, and the times in them: it reads no clock"),
     "src/backup/longhorn/longhorn_codec.c": Foreign(
         r"openssl/evp\.h|lz4frame\.h|zlib\.h|zstd\.h", r"(EVP|LZ4F|ZSTD)_\w+|inflate\w*", "hashes and decompression: bytes in, bytes out"),

@@ -390,8 +390,14 @@ def nodes_change_to_tls_one_by_one_and_then_nothing_can_be_read_between_them():
         other.kill()
         other.arguments += ["--cluster-tls", "off"]
         other.start()
-        refusal(other.api.call, "GET", "/v1/volumes/db/snapshots")
-        expect("TLS is required" in home.log_tail(), f"the log does not say why it was refused:\n{home.log_tail()}")
+        expect(other.api.snapshots("db") == [], "a node without --cluster-tls does not ask through TLS")
+        with subprocess.Popen(["qemu-io", "-r", "-f", "raw", "-c", "read 0 4k", other.uri("db")],
+                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as reader:
+            try:
+                harness.wait_until(lambda: "TLS is required" in home.log_tail(), "refusal of data in clear in the primary's log")
+                expect(reader.poll() != 0, "the volume was read in clear")
+            finally:
+                reader.kill()
         wait_healthy(home)
         copies_are_the_same(nodes, volume_id)
 
