@@ -512,9 +512,10 @@ static void show(struct js *cluster)
 	struct js *out = js_object(), *members = js_array();
 	char *ca_file = etcd_host_path("ca.pem");
 	roster_take(&s->state, &roster);
+	const struct document *own = document_find_id(node_facts(managed.node), DOCUMENT_ETCD, node_id(managed.node));
 	bool is_settled = managed_record_revision(&s->state) &&
-			  etcd_plan(roster.places, roster.count).action == ETCD_KEEP &&
-			  document_find_id(node_facts(managed.node), DOCUMENT_ETCD, node_id(managed.node));
+			  etcd_plan(roster.places, roster.count).action == ETCD_KEEP && own &&
+			  strcmp(document_text(own->value, "address"), s->ticket.address) == 0;
 	for (size_t i = 0; i < s->state.member_count; i++) {
 		struct js *member = js_object();
 		js_set_text(member, "node", roster.sites[i].name);
