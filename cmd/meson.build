@@ -10,8 +10,9 @@ if products
 endif
 oxbowd = executable('oxbowd', 'oxbowd.c', daemon_sources,
   include_directories: inc,
-  dependencies: [http_dep, host_objects_dep, ticket_dep, nbd_dep, replica_service_dep, host_dep, host_text_dep, openssl_dep], build_by_default:
-  products, install: true)
+  dependencies: [http_dep, host_objects_dep, ticket_dep, nbd_dep, replica_service_dep, host_dep, host_text_dep, openssl_dep,
+    dependency('cjose'), dependency('libcurl'), dependency('sqlite3')],
+  build_by_default: products, install: true)
 
 # The NBD server without the archives under it: src/cli/offline/image_nbd.c takes their place.
 oxbow = executable('oxbow', 'oxbow.c', cli_sources, client_sources,

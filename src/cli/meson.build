@@ -43,6 +43,7 @@ cli_sources = files(
   'oxbow_snapshot.c',
   'oxbow_status.c',
   'oxbow_token.c',
+  'sso.c',
   'oxbow_ublk.c',
   'oxbow_verbs.c',
   'oxbow_volume.c',

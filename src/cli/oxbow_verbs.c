@@ -41,6 +41,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_POOL_NODE] = {"node", "NODE", "the node that has PATH, if it is not this one"},
 	[OPT_ONE_NODE] = {"node", "NODE", "only this node"},
 	[OPT_EVERY_NODE] = {"all-nodes", NULL, "with -o json or -q, include the other nodes, as text does"},
+	[OPT_ISSUER] = {"issuer", "URL", "the OpenID Connect provider, exactly as its tokens name it"},
+	[OPT_CLIENT_ID] = {"client-id", "ID", "the client that is registered there for Oxbow"},
+	[OPT_CLIENT_SECRET_FILE] = {"client-secret-file", "FILE", "that client's secret, if it has one ('-': standard input)"},
+	[OPT_ISSUER_CA] = {"issuer-ca", "FILE", "trust this CA (PEM) for the provider [the system's CAs]"},
+	[OPT_GROUPS_CLAIM] = {"groups-claim", "NAME", "the claim that lists a user's groups [groups]"},
+	[OPT_AUDIENCE] = {"audience", "NAME", "also accept bearer tokens for this audience, beside the client id"},
 	[OPT_TAGS] = {"tags", "TAG,TAG", "use only pools that have all of these tags"},
 	[OPT_LABEL] = {"label", "KEY=VALUE",
 		       "a label, by which schedules and lists select volumes; repeatable", .alias = "labels",
@@ -512,6 +518,13 @@ const struct verb verbs[] = {
 	 token_create},
 	{"token", "list", "", "list tokens, without their secrets", NULL, 0, 0, 0, 0, token_list},
 	{"token", "revoke", "NAME", "revoke a token on every node, with its sessions and event streams", NULL, 0, 0, 1, 1, token_revoke},
+
+	{"sso", "set", "[GROUP=ROLE]...", "set up or change single sign-on with an OpenID Connect provider",
+	 "ROLE is read, operate, admin or none. Settings and groups that you omit are unchanged, and '' clears an optional setting. "
+	 "Lowering a role, or changing the issuer, the client or the claim, ends all sessions of single sign-on.",
+	 OPTIONS(OPT_ISSUER, OPT_CLIENT_ID, OPT_CLIENT_SECRET_FILE, OPT_ISSUER_CA, OPT_GROUPS_CLAIM, OPT_AUDIENCE), 0, 0, INT_MAX, sso_set},
+	{"sso", "show", "", "show the settings of single sign-on, without the secret", NULL, 0, 0, 0, 0, sso_show},
+	{"sso", "disable", "", "turn single sign-on off, delete its settings and end its sessions", NULL, 0, 0, 0, 0, sso_disable},
 
 	{"job", "list", "", "list the background jobs of all nodes, and their throttles", NULL, OPTIONS(OPT_ENDED_JOBS, OPT_EVERY_NODE), 0, 0, 0, job_list},
 	{"job", "watch", "[ID]", "follow one job, or all jobs, until finished", NULL, 0, 0, 0, 1, job_watch},

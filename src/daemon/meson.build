@@ -25,6 +25,7 @@ daemon_sources = files(
   'oxbowd_options.c',
   'oxbowd_pools.c',
   'oxbowd_run.c',
+  'oxbowd_sso.c',
   'oxbowd_ublk.c',
   'oxbowd_zones.c',
 )

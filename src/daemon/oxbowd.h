@@ -10,6 +10,7 @@
  *     oxbowd_files.c    the data directory: lock, list of pools, the look around; what /proc says about us
  *     oxbowd_listen.c   what the addresses that are served have in common: patience
  *     oxbowd_api.c      the API over TCP, and who may come in there
+ *     oxbowd_sso.c      requests to the identity provider, and its signatures
  *     oxbowd_nbd.c      NBD's listeners: brought up, kept up
  *     oxbowd_nvmf.c     those of NVMe over TCP
  *     oxbowd_ublk.c     block devices of this host: record, links, readiness
@@ -159,6 +160,8 @@ void address_init(struct address *a, const struct address_kind *kind, struct nod
 		  size_t index);
 /* Suspends until it stands, however long that takes, and tells the node. */
 void address_bring_up(struct address *a, bool tls);
+
+extern const struct api_sso_platform sso_platform;
 
 struct http_server;
 /* In a fiber: the same of the API over TCP. Before it returns nobody can make a token. */

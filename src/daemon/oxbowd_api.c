@@ -187,6 +187,7 @@ void api_start(const struct daemon_options *o, struct node *node, struct api *ap
 	api_jobs_fit(api, limits_get()->memory_bytes);
 	(void)api_tokens_open(api, &store); /* it has said why */
 	api_tokens_share_start(api);
+	api_sso_start(api, &sso_platform);
 	if (!o->api_count)
 		return;
 	int err = http_server_remote(server, HTTP_CONFIGURED, &tls, &file);

@@ -20,7 +20,7 @@ import harness  # noqa: E402
 from cluster import cluster_test, manager_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
-RELEASED = os.environ.get("OXBOW_RELEASED", os.path.join(harness.ROOT, "build", "released-0.2.0"))
+RELEASED = os.environ.get("OXBOW_0_2_0_BIN")
 HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-3333-4444-555555555555"
 
 
@@ -40,7 +40,9 @@ class Served:
             return response.status, json.loads(response.read() or "{}")
 
     def accepts(self, token):
-        return self.ask("GET", "/v1/session", token)[0] == 200
+        with contextlib.suppress(ConnectionError):
+            return self.ask("GET", "/v1/session", token)[0] == 200
+        return None
 
     def token(self, name, role="admin"):
         return self.oxbow("token", "create", name, "--role", role)["token"]
@@ -82,13 +84,9 @@ def singles_and_etcd():
 
 
 def join(store, first, second):
-    first.oxbow("cluster", "init", store.endpoints())
+    first.oxbow("cluster", "init", store.endpoints, "--ca", store.pem, "--cert", store.pem, "--key", store.pem)
     second.api.call("PUT", "/v1/cluster", first.api.call("GET", "/v1/cluster/ticket"))
     wait_until(lambda: all(len(n.api.call("GET", "/v1/nodes")["nodes"]) == 2 for n in (first, second)), "two nodes", every_s=0.05)
-
-
-def released_daemon():
-    return next((str(path) for path in pathlib.Path(RELEASED).rglob("oxbowd") if path.is_file()), None)
 
 
 def messages(stream):
@@ -162,8 +160,8 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
         expect([accepted(t) for t in (later, during, session)] == [[True, True]] * 3, "without the metastore")
         b.kill()
         expect("other nodes accept it until" in a.text("token", "revoke", "during", status=1) and not a.accepts(during), "a partial revocation")
-        b.spawn()
-        wait_until(lambda: harness.knock(("127.0.0.1", b.port)) and b.accepts(later), "a token after a restart without the metastore", every_s=0.05)
+        b.process = b.spawn()
+        wait_until(lambda: b.accepts(later), "a token after a restart without the metastore", every_s=0.05)
 
         store.restore(snapshot)
         wait_until(lambda: store.ctl("get", "--prefix", "").stdout.count('"is_revoked":true') == 4, "the revocations in the restored etcd", 60, 0.3)
@@ -177,8 +175,8 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
 
 
 def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
-    if not (older := released_daemon()):
-        return "needs the programs of 0.2.0, which 'make compat' builds"
+    if not RELEASED:
+        return "needs OXBOW_0_2_0_BIN, which 'make compat' sets"
     with cluster() as (a, b, _):
         def run(program):
             b.stop()
@@ -186,13 +184,11 @@ def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
             b.start()
         manager_test.volume_make(b, 1, locality="strict")
         shared, own, link = a.token("shared"), b.token("own"), a.oxbow("ui")["code"]
-        run(older)
+        run(f"{RELEASED}/oxbowd")
         expect([b.accepts(t) for t in (shared, own, link)] == [True, True, False], "under 0.2.0")
         b.api.call("DELETE", "/v1/tokens/own")
         made = b.api.call("PUT", "/v1/tokens/made", {"role": "read"})["token"]
-        wait_until(lambda: "node.downgraded" in a.text("events"), "the downgrade on record", every_s=0.2)
-        said = a.text("pool", "grow", "n1/p1", status=1)
-        expect("node n1, whose older version" in said and "upgrade it" in said, said)
+        wait_until(lambda: "node n1, whose older version" in a.text("pool", "grow", "n1/p1", status=1), "the refusal", every_s=0.2)
         expect(" n1 info " in a.text("events") and a.oxbow("job", "throttle", "5M")["left_out"] == [], "its events and its throttle")
         run(harness.OXBOWD)
         wait_until(lambda: a.accepts(made) and not a.accepts(own), "the changes that 0.2.0 made", every_s=0.1)

@@ -1035,6 +1035,8 @@ NEVER_HERE = {
     ("put", "/v1/tokens/{token}", "409"): "needs a thousand tokens, each made durable",
     ("post", "/v1/snapshot-group-orders", "204"): "needs another node, which tests/cluster/group_test.py has",
     **{("post", "/v1/token-changes", status): "is for other nodes, which tests/api/any_node_test.py has" for status in ("200", "403")},
+    **{key: "needs an identity provider, which tests/api/sso_test.py has" for key in (
+        ("patch", "/v1/sso", "200"), ("post", "/v1/sso/login", "200"), ("post", "/v1/sso/session", "201"), ("post", "/v1/sso/session", "403"))},
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     ("patch", "/v1/targets/{target}", "409"): "needs another change at the same moment",
     ("put", "/v1/imports/{import}/data", "507"): "tests/backup/image_test.py fills a pool with an import",

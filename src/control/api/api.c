@@ -642,7 +642,7 @@ static int route_run(struct call *c)
 		if (!err || node_is_stopping(n) ||
 		    rt_now_ns(node_rt(n)) >= node_meta_deadline_ns(n, deadline_ns))
 			return err;
-		bool was_delayed = err == OXE_NOTREADY && !c->is_for_a_node && strcmp(c->route->method, "GET") != 0 &&
+		bool was_delayed = err == OXE_NOTREADY && !c->route->is_public && !c->is_for_a_node && strcmp(c->route->method, "GET") != 0 &&
 				   node_meta_return_wait(n);
 		if (!c->why.is_conflict && !was_delayed)
 			return err;
@@ -725,11 +725,20 @@ static void call_permitted(struct call *c, struct api_reply *reply)
 		reply_why(reply, OXE_PERM, &c->why);
 		return;
 	}
-	if (is_change && c->request->request_id)
+	if (is_change && c->request->request_id && !c->route->is_public)
 		call_answer_once(c, reply);
 	else
 		call_answer(c, reply);
 	api_audit(c, reply->status);
+}
+
+bool api_is_public(const char *method, const char *target)
+{
+	const size_t len_bytes = strcspn(target, "?");
+	for (const struct route *r = api_routes; r < api_routes + api_route_count; r++)
+		if (r->is_public && strcmp(r->method, method) == 0 && strlen(r->path) == len_bytes && memcmp(r->path, target, len_bytes) == 0)
+			return true;
+	return false;
 }
 
 void api_handle(struct api *api, const struct api_request *request, struct api_reply *reply)

@@ -118,6 +118,28 @@ bool api_is_node(void *ctx, const struct uuid *id);
 /* A reply made without a route, for the server's own refusals. */
 void api_reply_error(struct api_reply *reply, int status, int err, const char *message, const char *hint);
 
+/* May anybody call this, without credentials? From any thread. */
+bool api_is_public(const char *method, const char *target);
+
+/* A request to the identity provider. */
+struct api_fetch {
+	const char *url, *ca;	   /* PEM; "": those that the host trusts */
+	const char *form;	   /* to be posted; NULL: it is a GET */
+	const char *authorization; /* the header; NULL: none */
+	int status;		   /* 0: there was no answer, and `why` says why */
+	struct text body;	   /* the caller's */
+	char why[160];
+};
+/* Both suspend, for a few seconds at most. */
+struct api_sso_platform {
+	void (*fetch)(struct api_fetch *request);
+	bool (*verify)(const char *jws, const char *jwk); /* is it signed by this key? */
+};
+/* From now on single sign-on works, once it is set up. Does not suspend. */
+void api_sso_start(struct api *api, const struct api_sso_platform *platform);
+/* Who shows this token of the identity provider? After an error, `refusal` is the reply; OXE_CORRUPT: the provider has not made it. Suspends. */
+OX_CHECKED int api_jwt_prove(struct api *api, const char *text, struct api_caller *out, struct api_reply *refusal);
+
 /* Every route as a JSON array: method, path, query and body fields, statuses. */
 void api_routes_print(struct text *out);
 

@@ -35,7 +35,7 @@ int api_permit(const struct api *api, const struct route *route, const struct ap
 {
 	const struct api_caller *caller = request->caller;
 	enum api_role needs = route->role ? route->role : API_ADMIN, has = caller ? caller->role : API_NOBODY;
-	if (has >= needs || (caller && route->also_permits && route->also_permits(api, caller)))
+	if (route->is_public || has >= needs || (caller && route->also_permits && route->also_permits(api, caller)))
 		return 0;
 	snprintf(why->message, sizeof(why->message), "%s %s requires the role \"%s\", but %s has \"%s\"",
 		 route->method, route->path, api_role_name(needs), caller ? caller->name : "the caller",
@@ -172,6 +172,12 @@ void api_audit(struct call *c, int status)
 	log_emit(LOG_LEVEL_INFO, c->route->returns_data ? "api.read" : "api.change", text_get(&message),
 		 fields, ARRAY_COUNT(fields) - (*c->volume_name ? 0 : 2));
 	text_free(&message);
+}
+
+void api_audit_login(struct call *c, const struct api_caller *user)
+{
+	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", user->name), F_STR("role", api_role_name(user->role)));
+	(void)c;
 }
 
 /* Whoever is refused again and again does not push out of the ring what others did: 20 at once, and one a second, are told. */

@@ -38,16 +38,35 @@ static bool has_to_wait(struct guard *g, uint64_t address, uint64_t now_ns)
 	return p->address == address && p->due_ns > now_ns;
 }
 
+void guard_sso_failed(struct guard *g, uint64_t address, uint64_t now_ns)
+{
+	wrong_count(g, ~address, now_ns);
+}
+
+bool guard_sso_has_to_wait(struct guard *g, uint64_t address, uint64_t now_ns)
+{
+	return has_to_wait(g, ~address, now_ns);
+}
+
+/* JSON in base64, and three parts. */
+static bool is_like_jwt(const char *text)
+{
+	return strncmp(text, "ey", 2) == 0 && strchr(text, '.') != strrchr(text, '.');
+}
+
 enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *authorization, uint64_t wall_ns,
 			    uint64_t now_ns, struct api_caller *out)
 {
 	const struct token *token = NULL;
 	if (!authorization)
 		return GUARD_NOBODY;
+	if (strncasecmp(authorization, "Bearer ", 7) == 0) {
+		token = tokens_by_text(&g->tokens, authorization + 7);
+		if (!token && is_like_jwt(authorization + 7))
+			return guard_sso_has_to_wait(g, address, now_ns) ? GUARD_LATER : GUARD_JWT;
+	}
 	if (has_to_wait(g, address, now_ns))
 		return GUARD_LATER;
-	if (strncasecmp(authorization, "Bearer ", 7) == 0)
-		token = tokens_by_text(&g->tokens, authorization + 7);
 	if (!token) /* one that was revoked is no guess, and must not shut out others behind the same proxy */
 		wrong_count(g, address, now_ns);
 	if (!token || !token_is_valid(token, wall_ns))

@@ -30,6 +30,7 @@ enum guard_answer {
 	GUARD_NOBODY,  /* no token */
 	GUARD_UNKNOWN, /* a wrong one */
 	GUARD_LATER,   /* too many were wrong */
+	GUARD_JWT,     /* it looks like the identity provider's: api_jwt_prove decides */
 };
 
 /* In place of those it had; the table is copied. */
@@ -37,5 +38,9 @@ void guard_tokens(struct guard *g, const struct tokens *tokens);
 /* `authorization` is the header, or NULL. `address` is any number that stands for where it comes from. Fills `out` if it passes. */
 enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *authorization, uint64_t wall_ns,
 			    uint64_t now_ns, struct api_caller *out);
+
+/* Forged JWTs and failed logins are limited in the same way, and apart from wrong tokens. */
+void guard_sso_failed(struct guard *g, uint64_t address, uint64_t now_ns);
+bool guard_sso_has_to_wait(struct guard *g, uint64_t address, uint64_t now_ns);
 
 #endif

@@ -67,6 +67,7 @@ struct route {
 	bool is_report;	      /* it tells what is so, and asks for nothing: no event */
 	bool returns_data;    /* of a volume, so it is logged although it is a GET */
 	bool takes_bytes;     /* its body is no JSON, and the function reads it from the request */
+	bool is_public;	      /* it needs no credentials; its role is API_NOBODY */
 	bool takes_no_body;   /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
 };
@@ -95,6 +96,8 @@ struct api {
 	struct freezes *freezes;
 	struct primaries *primaries; /* NULL: it was not started */
 	struct events *events;
+	struct sso *sso;     /* NULL: it was not started */
+	struct audit *audit; /* the same */
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
 	struct fmutex tokens_change;  /* of the table and its file */
@@ -274,6 +277,8 @@ OX_CHECKED int api_permit(const struct api *api, const struct route *route, cons
 void api_audit_begin(struct call *c);
 /* What was asked, if it is a change or a read of data, and what came of it. */
 void api_audit(struct call *c, int status);
+/* Single sign-on has let this user in. */
+void api_audit_login(struct call *c, const struct api_caller *user);
 /* It was not permitted. */
 void api_audit_forbidden(const struct call *c);
 

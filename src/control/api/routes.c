@@ -14,6 +14,7 @@
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_share.h"
+#include "control/api/sso/sso.h"
 #include "control/record/pool_ref.h"
 #include "control/record/record.h"
 
@@ -562,6 +563,18 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/session", session_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/session", session_create, API_ADMIN, .also_permits = caller_has_login_link, .statuses = "201"},
 	{"DELETE", "/v1/session", session_delete, API_ADMIN, .also_permits = caller_has_session, .statuses = "204"},
+
+	{"GET",    "/v1/sso", sso_get, API_ADMIN, .statuses = "200"},
+	{"PATCH",  "/v1/sso", sso_patch, API_ADMIN,
+	 .body = {{"issuer", FIELD_REF, false}, {"client_id", FIELD_REF, false}, {"client_secret", FIELD_LONG_TEXT, false}, {"ca", FIELD_LONG_TEXT, false},
+		  {"audience", FIELD_TEXT, false}, {"groups_claim", FIELD_TEXT, false}, {"roles", FIELD_OBJECT, false}}, .statuses = "200"},
+	{"DELETE", "/v1/sso", sso_delete, API_ADMIN, .statuses = "204"},
+#define PUBLIC API_NOBODY, .is_public = true, .is_report = true
+	{"GET",    "/v1/sso/login", sso_login_get, PUBLIC, .statuses = "200"},
+	{"POST",   "/v1/sso/login", sso_login_post, PUBLIC, .body = {{"redirect_uri", FIELD_REF, true}}, .statuses = "200 404"},
+	{"POST",   "/v1/sso/session", sso_session_post, PUBLIC,
+	 .body = {{"code", FIELD_LONG_TEXT, true}, {"state", FIELD_REF, true}, {"verifier", FIELD_REF, true}, {"redirect_uri", FIELD_REF, true},
+		  {"iss", FIELD_REF, false}}, .statuses = "201 403 404"},
 
 #define TARGET {"target", FIELD_REF, false}
 #define RATE_LIMIT {"limit_bytes_per_s", FIELD_BYTES, false}

@@ -35,6 +35,7 @@
 #define SEND_MAX_NS	    (300 * NS_PER_S) /* for a whole reply, unless it is one that goes on */
 #define SOCKET_LOOK_MS	    1000
 #define DISCARD_MAX_BYTES   (16 * MiB)
+#define PUBLIC_BODY_BYTES   (16 * KiB) /* from a caller without credentials */
 #define BODIES_MAX_BYTES    (64 * MiB)
 #define CONNECTION_MEMORY   (32 * 1024)
 #define STREAM_BLOCK_BYTES  (16 * 1024)
@@ -83,7 +84,7 @@ struct http_connection {
 	bool is_dropped;
 };
 
-enum request_state { REQUEST_READING, REQUEST_TOO_LARGE, REQUEST_RUNNING, REQUEST_DONE };
+enum request_state { REQUEST_READING, REQUEST_PROVING, REQUEST_TOO_LARGE, REQUEST_RUNNING, REQUEST_DONE };
 
 /* One request. The server thread owns it until it suspends the connection, then the reactor until it resumes it. */
 struct http_request {
@@ -92,6 +93,9 @@ struct http_request {
 	struct MHD_Connection *connection;
 	enum request_state state;
 	struct api_caller caller;
+	uint64_t peer;
+	bool is_public;
+	const char *jwt; /* the library's; NULL: the caller showed none */
 	char *target;
 	char method[16];
 	const struct console_file *file;	/* that is asked for; NULL: it is a request of the API */
@@ -108,6 +112,34 @@ struct http_request {
 
 /* ---- on the reactor -------------------------------------------------------------------------------------------------- */
 
+static uint64_t clock_ns(clockid_t clock)
+{
+	struct timespec ts;
+	clock_gettime(clock, &ts);
+	return (uint64_t)ts.tv_sec * NS_PER_S + (uint64_t)ts.tv_nsec;
+}
+
+static void sso_failure_count(struct http_request *r)
+{
+	pthread_mutex_lock(&r->server->lock);
+	guard_sso_failed(&r->server->guard, r->peer, clock_ns(CLOCK_MONOTONIC));
+	pthread_mutex_unlock(&r->server->lock);
+}
+
+static void prove_fiber(void *arg)
+{
+	struct http_request *r = arg;
+	if (api_jwt_prove(r->server->api, r->jwt, &r->caller, &r->reply) == OXE_CORRUPT)
+		sso_failure_count(r);
+	MHD_resume_connection(r->connection);
+}
+
+static void prove_run(void *arg)
+{
+	struct http_request *r = arg;
+	fiber_spawn_big(r->server->rt, "api-prove", prove_fiber, r);
+}
+
 /* On a big stack: printing and parsing of JSON recurse. */
 static void request_fiber(void *arg)
 {
@@ -120,6 +152,8 @@ static void request_fiber(void *arg)
 					    .request_id = r->request_id,
 					    .last_event_id = r->last_event_id};
 	api_handle(r->server->api, &request, &r->reply);
+	if (r->is_public && r->reply.status == 403)
+		sso_failure_count(r);
 	r->stream = r->reply.stream;
 	r->reply.stream = NULL;
 	r->state = REQUEST_DONE;
@@ -153,13 +187,6 @@ static void stream_end(void *arg)
 }
 
 /* ---- connections, and how long each may take ------------------------------------------------------------------------- */
-
-static uint64_t clock_ns(clockid_t clock)
-{
-	struct timespec ts;
-	clock_gettime(clock, &ts);
-	return (uint64_t)ts.tv_sec * NS_PER_S + (uint64_t)ts.tv_nsec;
-}
 
 static struct http_connection *connection_of(struct MHD_Connection *connection)
 {
@@ -294,6 +321,15 @@ static enum guard_answer caller_prove(struct http_request *r, uint64_t peer)
 	const char *authorization = header(r, "Authorization");
 	const union MHD_ConnectionInfo *session =
 		MHD_get_connection_info(r->connection, MHD_CONNECTION_INFO_GNUTLS_SESSION);
+	if (r->state == REQUEST_PROVING)
+		return GUARD_PASSES;
+	if (r->is_public) {
+		snprintf(r->caller.name, sizeof(r->caller.name), "a stranger");
+		pthread_mutex_lock(&s->lock);
+		const bool has_to_wait = guard_sso_has_to_wait(&s->guard, peer, clock_ns(CLOCK_MONOTONIC));
+		pthread_mutex_unlock(&s->lock);
+		return has_to_wait && strcmp(r->method, "GET") != 0 ? GUARD_LATER : GUARD_PASSES;
+	}
 	if (!authorization && r->daemon->is_tls && session)
 		http_tls_caller(session->tls_session, &r->caller);
 	if (r->caller.role)
@@ -310,11 +346,13 @@ static enum guard_answer caller_remote(struct http_request *r)
 	char peer[64];
 	const struct sockaddr *address =
 		MHD_get_connection_info(r->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
-	enum guard_answer answer = caller_prove(r, http_peer_number(address));
+	r->peer = http_peer_number(address);
+	r->is_public = api_is_public(r->method, r->target);
+	enum guard_answer answer = caller_prove(r, r->peer);
 	http_peer_text(address, peer, sizeof(peer));
 	size_t used = strlen(r->caller.name);
 	pthread_mutex_lock(&r->server->lock);
-	connection_of(r->connection)->is_trusted |= answer == GUARD_PASSES;
+	connection_of(r->connection)->is_trusted |= answer == GUARD_PASSES && !r->is_public;
 	pthread_mutex_unlock(&r->server->lock);
 	if (answer == GUARD_PASSES)
 		snprintf(r->caller.name + used, sizeof(r->caller.name) - used, " from %s", peer);
@@ -535,8 +573,17 @@ static enum MHD_Result request_begin(struct http_request *r, const char *method)
 		answer = caller_remote(r);
 	else
 		caller_local(r);
+	if (answer == GUARD_JWT) { /* the body waits, and this is called again with the reactor's verdict */
+		r->state = REQUEST_PROVING;
+		r->jwt = header(r, "Authorization") + strlen("Bearer ");
+		MHD_suspend_connection(r->connection);
+		rt_post(r->server->rt, prove_run, r);
+		return MHD_YES;
+	}
 	if (answer != GUARD_PASSES)
 		return unknown_refuse(r, answer);
+	if (r->is_public && (f.encodings || f.body_bytes > PUBLIC_BODY_BYTES))
+		return refuse(r, 413, OXE_TOOBIG, "a request without credentials needs a Content-Length of at most 16 KiB", "");
 	if (f.is_odd || f.lengths + f.encodings > 1)
 		return refuse(r, 400, OXE_INVAL, "the length of the body is ambiguous",
 			      "send one Content-Length header, or Transfer-Encoding: chunked");
@@ -589,7 +636,11 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 	struct http_request *r = *request;
 	if (r->state == REQUEST_DONE)
 		return reply_send(r);
-	if (!r->method[0])
+	if (r->state == REQUEST_PROVING && r->reply.status) {
+		r->state = REQUEST_DONE;
+		return reply_send(r);
+	}
+	if (!r->method[0] || r->state == REQUEST_PROVING)
 		return request_begin(r, method);
 	if (*len_bytes)
 		return request_body(r, data, len_bytes);

@@ -1,0 +1,123 @@
+/*
+ * oxbowd_sso.c: what single sign-on needs of the host: HTTP to the provider through libcurl, and signatures through cjose.
+ *
+ * Each request has a thread of its own, because a provider that hangs must not hold the workers that the metastore uses.
+ * control/api/sso bounds how many there are.
+ */
+#include "oxbowd.h"
+
+#include "base/secret_text.h"
+
+#include <cjose/cjose.h>
+#include <curl/curl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+
+#define FETCH_MS	 5000L
+#define ANSWER_MAX_BYTES (256 * KiB)
+
+struct fetching {
+	struct api_fetch *request;
+	struct rt *rt;
+	struct rt_group ended;
+};
+
+static size_t on_body(char *data, size_t size, size_t count, void *ctx)
+{
+	struct text *body = ctx;
+	if (body->len_bytes + size * count > ANSWER_MAX_BYTES)
+		return 0;
+	text_add_bytes(body, data, size * count);
+	return size * count;
+}
+
+static void request_perform(CURL *curl, struct api_fetch *r)
+{
+	char *authorization = r->authorization ? mem_printf("Authorization: %s", r->authorization) : NULL;
+	struct curl_slist *headers = curl_slist_append(NULL, "Accept: application/json");
+	struct curl_blob ca = {(void *)(uintptr_t)r->ca, strlen(r->ca), CURL_BLOB_NOCOPY};
+	long status = 0;
+	if (authorization)
+		headers = curl_slist_append(headers, authorization);
+	curl_easy_setopt(curl, CURLOPT_URL, r->url);
+	curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
+	curl_easy_setopt(curl, CURLOPT_USERAGENT, "oxbowd/" OXBOW_VERSION);
+	curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+	curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, FETCH_MS);
+	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
+	curl_easy_setopt(curl, CURLOPT_WRITEDATA, &r->body);
+	if (strncmp(r->url, "http:", strlen("http:")) == 0) /* it is loopback, and must stay there */
+		curl_easy_setopt(curl, CURLOPT_PROXY, "");
+	if (r->form)
+		curl_easy_setopt(curl, CURLOPT_POSTFIELDS, r->form);
+	if (ca.len) {
+		curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &ca);
+		curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+	}
+	const CURLcode code = curl_easy_perform(curl);
+	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+	r->status = code == CURLE_OK ? (int)status : 0;
+	snprintf(r->why, sizeof(r->why), "%s", code == CURLE_WRITE_ERROR ? "its answer exceeds 256 KiB" : curl_easy_strerror(code));
+	curl_slist_free_all(headers);
+	secret_text_free(authorization);
+}
+
+static void fetch_end(void *arg)
+{
+	group_done(arg);
+}
+
+static void *fetch_main(void *arg)
+{
+	struct fetching *f = arg;
+	sigset_t all;
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, NULL);
+	CURL *curl = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? curl_easy_init() : NULL;
+	if (curl)
+		request_perform(curl, f->request);
+	curl_easy_cleanup(curl);
+	rt_post(f->rt, fetch_end, &f->ended);
+	return NULL;
+}
+
+static void fetch(struct api_fetch *request)
+{
+	struct fetching f = {.request = request, .rt = rt_current()};
+	pthread_t thread;
+	snprintf(request->why, sizeof(request->why), "this node is out of memory or threads");
+	group_init(&f.ended);
+	group_add(&f.ended, 1);
+	if (pthread_create(&thread, NULL, fetch_main, &f) != 0)
+		return;
+	pthread_detach(thread);
+	group_wait(&f.ended);
+}
+
+struct verifying {
+	const char *jws, *jwk;
+	bool is_signed;
+};
+
+static void verify_work(void *arg)
+{
+	struct verifying *v = arg;
+	cjose_err err;
+	cjose_jwk_t *key = cjose_jwk_import(v->jwk, strlen(v->jwk), &err);
+	cjose_jws_t *jws = key ? cjose_jws_import(v->jws, strlen(v->jws), &err) : NULL;
+	v->is_signed = jws && cjose_jws_verify(jws, key, &err);
+	if (jws)
+		cjose_jws_release(jws);
+	if (key)
+		cjose_jwk_release(key);
+}
+
+static bool verify(const char *jws, const char *jwk)
+{
+	struct verifying v = {jws, jwk, false};
+	rt_offload(verify_work, &v);
+	return v.is_signed;
+}
+
+const struct api_sso_platform sso_platform = {fetch, verify};
