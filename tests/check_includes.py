@@ -143,12 +143,12 @@ FOREIGN_FILES = {
         r"sys/stat\.h", r"stat(64)?|fopen(64)?|fgets|fclose|strtoul", "who holds the file's lock; it runs on worker threads"),
     "src/control/api/http/http_server.c": Foreign(
         r"microhttpd\.h|time\.h|pthread\.h|poll\.h|signal\.h|unistd\.h|sys/(socket|resource)\.h",
-        r"MHD_\w+|pthread_\w+|poll|accept4|socketpair|close|shutdown|sigfillset|getsockopt|setpriority|clock_gettime",
+        r"MHD_\w+|pthread_\w+|poll|accept4|socketpair|close|shutdown|sigfillset|setpriority|clock_gettime",
         "HTTP in threads of its own; the routes behind it are functions and run anywhere"),
     "src/control/api/http/http_socket.c": Foreign(
-        r"arpa/inet\.h|netdb\.h|netinet/in\.h|unistd\.h|sys/(socket|stat|un)\.h",
-        r"l?stat(64)?|unlink|umask|socket|bind|listen|connect|close|setsockopt|getsockname|(get|free)addrinfo|inet_ntop",
-        "the sockets it accepts on"),
+        r"arpa/inet\.h|netdb\.h|netinet/in\.h|pwd\.h|unistd\.h|sys/(socket|stat|un)\.h",
+        r"l?stat(64)?|unlink|umask|socket|bind|listen|connect|close|[gs]etsockopt|getsockname|(get|free)addrinfo|inet_ntop|fopen(64)?|fgets|fgetpwent_r",
+        "the sockets it accepts on, and who is at their other end"),
     "src/control/api/http/http_tls.c": Foreign(
         r"gnutls/\w+\.h", r"gnutls_\w+|fopen(64)?|fread|fclose", "certificates: ours from files, and those of clients"),
     "src/control/api/digest.c": Foreign(r"openssl/evp\.h", r"EVP_\w+", "SHA-256: bytes in, bytes out"),

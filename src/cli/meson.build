@@ -44,6 +44,7 @@ cli_sources = files(
   'oxbow_status.c',
   'oxbow_token.c',
   'sso.c',
+  'audit.c',
   'oxbow_ublk.c',
   'oxbow_verbs.c',
   'oxbow_volume.c',

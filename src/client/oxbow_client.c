@@ -120,12 +120,13 @@ static bool may_be_told(const struct client *c)
 
 static struct curl_slist *proof_add(const struct client *c, struct curl_slist *headers)
 {
-	char line[600];
 	const char *shown = c->token ? c->token : token;
 	if (!c->is_far || !shown || !may_be_told(c))
 		return headers;
-	snprintf(line, sizeof(line), "Authorization: Bearer %s", shown);
-	return curl_slist_append(headers, line);
+	char *line = mem_printf("Authorization: Bearer %s", shown);
+	headers = curl_slist_append(headers, line);
+	secret_text_free(line);
+	return headers;
 }
 
 static void place_prepare(struct client *c)

@@ -9,6 +9,7 @@ daemon_sources = files(
   'etcd/managed_commands.c',
   'etcd/managed_members.c',
   'oxbowd_api.c',
+  'oxbowd_audit.c',
   'oxbowd_certificates.c',
   'oxbowd_cgroup.c', 'oxbowd_check.c',
   'oxbowd_cluster.c',

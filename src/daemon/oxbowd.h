@@ -10,6 +10,7 @@
  *     oxbowd_files.c    the data directory: lock, list of pools, the look around; what /proc says about us
  *     oxbowd_listen.c   what the addresses that are served have in common: patience
  *     oxbowd_api.c      the API over TCP, and who may come in there
+ *     oxbowd_audit.c    the audit trail's file
  *     oxbowd_sso.c      requests to the identity provider, and its signatures
  *     oxbowd_nbd.c      NBD's listeners: brought up, kept up
  *     oxbowd_nvmf.c     those of NVMe over TCP
@@ -161,6 +162,8 @@ void address_init(struct address *a, const struct address_kind *kind, struct nod
 /* Suspends until it stands, however long that takes, and tells the node. */
 void address_bring_up(struct address *a, bool tls);
 
+/* In a fiber: from now on the API's calls are recorded in the data directory. */
+void audit_start(const struct daemon_options *options, struct api *api);
 extern const struct api_sso_platform sso_platform;
 
 struct http_server;

@@ -123,6 +123,7 @@ static void start_main(void *arg)
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	memory_watch_start(d->node);
+	audit_start(&d->options, d->api);
 	node_start(d->node);
 	manager_start(d->manager);
 	if (d->options.kube.server)

@@ -352,6 +352,16 @@ def walk_mirrored(check, daemon, directory):
     check.call("POST", "/v1/metastore/rebuild", {"accept": False})  # nothing was lost
     node, = check.call("GET", "/v1/nodes")["nodes"]
     expect(check.call("GET", "/v1/cluster")["metastore"] == "file", "it is in a cluster")
+    check.call("GET", "/v1/audit")
+    check.call("GET", "/v1/events?all=true")
+    check.call("GET", "/v1/jobs?all=true")
+    check.call("POST", "/v1/audit-copies", {"copy": {}}, status=403)
+    check.call("POST", "/v1/token-changes", {"changes": {}}, status=403)
+    check.call("GET", "/v1/sso")
+    check.call("DELETE", "/v1/sso", status=204)
+    check.call("GET", "/v1/sso/login")
+    check.call("POST", "/v1/sso/login", {"redirect_uri": "https://console.test/"}, status=404)
+    check.call("POST", "/v1/sso/session", dict.fromkeys(("code", "state", "verifier", "redirect_uri"), "x"), status=404)
     check.call("GET", "/v1/cluster/ticket", status=404)
     check.call("DELETE", "/v1/cluster", status=404)
     check.call("PUT", "/v1/cluster", {"ticket": "none"}, status=400)
@@ -1034,7 +1044,8 @@ NEVER_HERE = {
     ("post", "/v1/volumes/{volume}/copies/{pool}/move", "507"): "needs a pool that is smaller than those that have the volume",
     ("put", "/v1/tokens/{token}", "409"): "needs a thousand tokens, each made durable",
     ("post", "/v1/snapshot-group-orders", "204"): "needs another node, which tests/cluster/group_test.py has",
-    **{("post", "/v1/token-changes", status): "is for other nodes, which tests/api/any_node_test.py has" for status in ("200", "403")},
+    **{("post", path, "200"): "is for other nodes, which tests/api/any_node_test.py and audit_test.py have"
+       for path in ("/v1/token-changes", "/v1/audit-copies")},
     **{key: "needs an identity provider, which tests/api/sso_test.py has" for key in (
         ("patch", "/v1/sso", "200"), ("post", "/v1/sso/login", "200"), ("post", "/v1/sso/session", "201"), ("post", "/v1/sso/session", "403"))},
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",

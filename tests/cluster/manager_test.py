@@ -192,12 +192,12 @@ def a_volume_is_not_moved_to_a_node_that_could_not_keep_it():
         expect("n2 is offline" in refusal_of(home, "volume", "move", "db", "--to", "n2"), "to one that is dead")
 
 
-def an_administrator_is_told_which_node_to_ask():
+def an_administrator_gets_the_primarys_answer_on_any_node():
     with cluster() as (_, nodes):
         volume_make(nodes[0], 1)
         harness.wait_until(lambda: nodes[1].oxbow("volume", "show", "db", check=False).returncode == 0, "sight of the volume")
         said = refusal_of(nodes[1], "volume", "salvage", "db", "--pool", "p0")
-        expect('the primary of volume "db" is node n0' in said and "send the request to that node" in said, said)
+        expect(said == refusal_of(nodes[0], "volume", "salvage", "db", "--pool", "p0"), said)
 
 
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
@@ -401,7 +401,7 @@ TESTS = [
     a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it_returns,
     a_disk_is_of_the_machine_that_it_was_moved_to_and_an_image_of_one_in_use_is_refused,
     a_volume_is_not_moved_to_a_node_that_could_not_keep_it,
-    an_administrator_is_told_which_node_to_ask,
+    an_administrator_gets_the_primarys_answer_on_any_node,
     a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy,
     a_home_that_is_away_for_less_than_the_time_keeps_its_volumes,
     replicas_go_up_and_down_as_they_are_asked_for,

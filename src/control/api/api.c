@@ -685,6 +685,9 @@ static void call_answer(struct call *c, struct api_reply *reply)
 		const struct uuid asked_id = c->why.elsewhere_id;
 		if (elsewhere_ask(c, reply) != 0)
 			break;
+		const struct facts *facts = node_facts(c->api->node);
+ const struct fact_node *asked = facts ? facts_node(facts, &asked_id) : NULL;
+		c->is_recorded = asked && asked->release >= RELEASE_0_3;
 		if (reply->status != 503 || hops == HOPS_MAX)
 			return;
 		call_reset(c);
@@ -692,6 +695,7 @@ static void call_answer(struct call *c, struct api_reply *reply)
 		if (err && uuid_equal(&c->why.elsewhere_id, &asked_id))
 			return;
 		api_reply_free(reply);
+		c->is_recorded = false;
 	}
 	if (err)
 		reply_why(reply, err, &c->why);
@@ -711,6 +715,7 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 				"use a new key for each change");
 	else if (err)
 		api_reply_error(reply, 400, err, "an Idempotency-Key must have 1 to 64 characters", "");
+	c->is_recorded = !err && !first;
 	if (err || !first)
 		return;
 	call_answer(c, reply);
@@ -766,6 +771,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	js_free(c->labels);
 	js_free(c->object);
 	free(c->cursor);
+	text_free(&c->audited);
 	free(c->ids.ids);
 	secret_text_free(c->tidy_body);
 	free(c);

@@ -74,7 +74,7 @@ OX_CHECKED int api_role_parse(const char *name, enum api_role *out);
 
 struct api_caller {
 	enum api_role role;
-	char name[160]; /* "uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
+	char name[160]; /* "user root, uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
 	char token[POOL_NAME_MAX + 1]; /* the name of the token that it showed, or "" */
 	uint64_t token_id; /* tells that token from a later one of its name (tokens.h); 0: it showed none */
 	char user[API_USER_SIZE]; /* as single sign-on names the caller; else "" */

@@ -1,12 +1,14 @@
 /*
- * api_audit.c: who may do what, and who did. An event says who asked for which change or data, of what, and what came of it. Never what the body said: there
- * are secrets in some.
+ * api_audit.c: who may do what, and who did. An event and an entry of the audit trail (audit_trail.c) say who asked for which change or data,
+ * of what, and what came of it. Of the body they have only fields that are known to hold no secret.
  */
 #include "control/api/route.h"
 
 #include "base/log.h"
 #include "base/prng.h"
+#include "control/api/audit_store.h"
 #include "control/record/pool_ref.h"
+#include "control/record/record.h"
 
 #include <stdio.h>
 
@@ -98,38 +100,171 @@ static bool is_logged(const struct route *route)
 	return route->returns_data || (strcmp(route->method, "GET") != 0 && !route->is_report);
 }
 
-static void volume_note(struct call *c, const char *ref)
+/* A host reports its devices again and again, and says when one has just come or gone. */
+static bool is_new_attachment(const struct call *c)
 {
+	return strcmp(c->route->path, "/v1/host/attachments/{volume}") == 0 && arg_bool(c, "is_new");
+}
+
+/* ---- entries of the audit trail ---- */
+
+struct named {
+	struct uuid volume_id; /* nil: it is not known here */
+	char volume[POOL_NAME_MAX + 1], snapshot[POOL_NAME_MAX + 1];
+};
+
+/* `ref` is a volume or a snapshot, in any form. What is not known here has the names that `ref` gives it. */
+static struct named named_find(struct node *n, const char *ref)
+{
+	struct named found = {0};
 	char volume_ref[REF_TEXT_MAX];
 	struct node_why unknown;
 	struct node_snapshot snapshot;
-	struct node_volume *volume = mem_alloc(sizeof(*volume));
+	struct uuid id;
+	const char *at = strchr(ref, '@');
 	snprintf(volume_ref, sizeof(volume_ref), "%.*s", (int)strcspn(ref, "@"), ref);
-	if (strstr(c->route->path, "{snapshot}") && !strchr(ref, '@') &&
-	    node_snapshot_get(c->api->node, ref, &snapshot, &unknown) == 0)
-		uuid_format(&snapshot.info.volume_id, volume_ref);
-	if (node_volume_get(c->api->node, volume_ref, volume, &unknown) == 0) {
-		c->volume_id = volume->info.id;
-		snprintf(c->volume_name, sizeof(c->volume_name), "%s", volume->info.name);
+	snprintf(found.snapshot, sizeof(found.snapshot), "%s", at ? at + 1 : "");
+	const char *slash = strrchr(volume_ref, '/');
+	snprintf(found.volume, sizeof(found.volume), "%.63s", slash ? slash + 1 : volume_ref);
+
+	const bool is_id = uuid_parse(volume_ref, &id) == 0;
+	const struct fact_volume *record = is_id && node_facts(n) ? facts_volume(node_facts(n), &id) : NULL;
+	struct node_volume *volume = record ? NULL : mem_alloc(sizeof(*volume));
+	if (record) { /* which spares asking its reactor */
+		found.volume_id = id;
+		memcpy(found.volume, record->name, sizeof(found.volume));
+	} else if (node_volume_get(n, volume_ref, volume, &unknown) == 0) {
+		found.volume_id = volume->info.id;
+		memcpy(found.volume, volume->info.name, sizeof(found.volume));
+	} else if (is_id && !at && node_snapshot_get(n, ref, &snapshot, &unknown) == 0) {
+		found.volume_id = snapshot.info.volume_id;
+		memcpy(found.volume, snapshot.volume_name, sizeof(found.volume));
+		snprintf(found.snapshot, sizeof(found.snapshot), "%s", snapshot.info.name);
 	}
 	free(volume);
+	return found;
+}
+
+/* Appends a volume or a snapshot by its name, and makes it the call's volume. */
+static void volume_note(struct call *c, const char *ref)
+{
+	const struct named found = named_find(c->api->node, ref);
+	c->volume_id = found.volume_id;
+	memcpy(c->volume_name, found.volume, sizeof(c->volume_name));
+	text_printf(&c->audited, "%s%s%s", found.volume, *found.snapshot ? "@" : "", found.snapshot);
+}
+
+static void name_add(struct call *c, const char *ref)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	char name[NODE_NAME_SIZE];
+	struct uuid id;
+	if (!facts || uuid_parse(ref, &id) != 0)
+		text_add(&c->audited, ref);
+	else
+		text_add(&c->audited, facts_node(facts, &id) ? node_call(c->api->node, &id, name) : facts_pool_ref(facts, &id, name));
+}
+
+static bool is_one_of(const char *name, size_t len_bytes, const char *names)
+{
+	char word[64];
+	snprintf(word, sizeof(word), " %.*s ", (int)len_bytes, name);
+	return strstr(names, word) != NULL;
+}
+
+static void fields_describe(struct call *c, const struct field *fields, const struct field_value *values)
+{
+	static const char harmless[] = " name path node pool to copies role duty zone tags snapshot backup target host issuer client_id ";
+	for (const struct field *f = fields; f->name; f++) {
+		const struct field_value *value = &values[f - fields];
+		const size_t length = strlen(f->name);
+		if (!value->set || is_one_of(f->name, length, " all is_new offset_bytes length_bytes "))
+			continue;
+		if (f->type == FIELD_BOOL) {
+			text_printf(&c->audited, " %s=%s", f->name, value->number ? "true" : "false");
+		} else if (f->type == FIELD_BYTES || f->type == FIELD_COUNT) {
+			text_printf(&c->audited, " %s=%llu", f->name, (unsigned long long)value->number);
+		} else if (strcmp(f->name, "volume") == 0) {
+			text_add(&c->audited, " volume=");
+			volume_note(c, value->text);
+		} else if (is_one_of(f->name, length, harmless)) {
+			text_printf(&c->audited, " %s=", f->name);
+			name_add(c, value->text);
+		}
+	}
+}
+
+/* "PATCH /v1/volumes/db name=orders" */
+static void call_describe(struct call *c)
+{
+	unsigned index = 0;
+	text_printf(&c->audited, "%s ", c->route->method);
+	for (const char *p = c->route->path; *p;) {
+		const size_t length = *p == '{' ? strcspn(p, "}") + 1 : strcspn(p, "{");
+		if (*p != '{')
+			text_add_bytes(&c->audited, p, length);
+		else if (is_one_of(p, length, " {volume} {snapshot} {import} {backup} "))
+			volume_note(c, param(c, index++));
+		else
+			name_add(c, param(c, index++));
+		p += length;
+	}
+	fields_describe(c, c->route->query, c->query);
+	fields_describe(c, c->route->body, c->body);
+}
+
+static void volume_push(struct js *list, const struct uuid *id, const char *name)
+{
+	struct js *volume = js_object();
+	js_set_uuid(volume, "id", id);
+	js_set_text(volume, "name", name);
+	js_push(list, volume);
+}
+
+/* The call's volume, the one that it has made or renamed, and the members of a group. */
+static struct js *volumes_of(struct call *c, bool has_succeeded)
+{
+	static const char naming[] = " /v1/volumes /v1/imports /v1/snapshots/{snapshot}/clone /v1/backups/{backup}/restore /v1/volumes/{volume} ";
+	struct js *list = js_array();
+	if (*c->volume_name)
+		volume_push(list, &c->volume_id, c->volume_name);
+	if (c->route->body[0].name && is_one_of(c->route->path, strlen(c->route->path), naming) && arg_is_set(c, "name")) {
+		const bool is_rename = strcmp(c->route->method, "PATCH") == 0;
+		volume_push(list, !has_succeeded ? &(struct uuid){0} : is_rename ? &c->volume_id : &arg(c, "id")->uuid, arg_text(c, "name"));
+	}
+	for (size_t i = 0; i < js_length(c->refs); i++) {
+		const struct named found = named_find(c->api->node, js_text(js_at(c->refs, i)));
+		if (node_name_is_valid(found.volume))
+			volume_push(list, &found.volume_id, found.volume);
+	}
+	return list;
+}
+
+static void entry_record(struct call *c, const char *who, enum api_role role, int status)
+{
+	char what[800];
+	const bool is_login = role < API_OPERATE || strstr(c->route->path, "/session");
+	const enum audit_kind kind = status >= 400 ? AUDIT_FAILED : c->route->returns_data ? AUDIT_READ : is_login ? AUDIT_LOGIN : AUDIT_CHANGE;
+	if (!c->audited.len_bytes)
+		call_describe(c);
+	text_utf8(what, sizeof(what), text_get(&c->audited));
+	struct js *entry = js_object();
+	js_set_text(entry, "kind", audit_kind_names[kind]);
+	js_set_text(entry, "who", who);
+	js_set_text(entry, "role", api_role_name(role));
+	js_set_text(entry, "what", what);
+	js_set_u64(entry, "status", (uint64_t)status);
+	js_set(entry, "volumes", volumes_of(c, status < 400));
+	audit_record(c->api, entry);
 }
 
 void api_audit_begin(struct call *c)
 {
-	static const char volumes[] = "/v1/volumes/{volume}", snapshots[] = "/v1/snapshots/{snapshot}";
-	const char *ref = NULL;
-	if (!is_logged(c->route) || c->route->returns_data)
-		return;
-	if (strncmp(c->route->path, volumes, strlen(volumes)) == 0 ||
-	    strncmp(c->route->path, snapshots, strlen(snapshots)) == 0)
-		ref = param(c, 0);
-	for (size_t i = 0; !ref && c->route->body[i].name; i++)
-		if (strcmp(c->route->body[i].name, "volume") == 0 && c->body[i].set)
-			ref = c->body[i].text;
-	if (ref)
-		volume_note(c, ref);
+	if ((is_logged(c->route) && !c->route->returns_data) || is_new_attachment(c))
+		call_describe(c);
 }
+
+/* ---- what came of a call ---- */
 
 /* An image is read in thousands of pieces, which would push everything else out of the ring. */
 static bool is_first_read(const struct call *c, const char *what, int status)
@@ -150,13 +285,15 @@ static bool is_first_read(const struct call *c, const char *what, int status)
 void api_audit(struct call *c, int status)
 {
 	char what[240];
+	if (is_new_attachment(c))
+		entry_record(c, who_asks(c), c->request->caller->role, status);
 	if (!is_logged(c->route))
 		return;
 	what_print(c, what, sizeof(what));
 	if (c->route->returns_data) {
 		if (!is_first_read(c, what, status))
 			return;
-		volume_note(c, param(c, 0)); /* its snapshot is still there, and few pieces get this far */
+		call_describe(c); /* its snapshot is still there, and few pieces get this far */
 	}
 	struct text message = {0};
 	text_printf(&message, "%s ", c->route->method);
@@ -170,14 +307,19 @@ void api_audit(struct call *c, int status)
 					   F_UUID("volume", &c->volume_id),
 					   F_STR("volume_name", c->volume_name)};
 	log_emit(LOG_LEVEL_INFO, c->route->returns_data ? "api.read" : "api.change", text_get(&message),
-		 fields, ARRAY_COUNT(fields) - (*c->volume_name ? 0 : 2));
+		 fields, ARRAY_COUNT(fields) - (uuid_is_nil(&c->volume_id) ? 2 : 0));
 	text_free(&message);
+	if (!c->is_recorded)
+		entry_record(c, who_asks(c), c->request->caller->role, status);
 }
 
 void api_audit_login(struct call *c, const struct api_caller *user)
 {
-	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", user->name), F_STR("role", api_role_name(user->role)));
-	(void)c;
+	const char *from = strstr(who_asks(c), " from ");
+	char *who = mem_printf("%s%s", user->name, from ? from : "");
+	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", who), F_STR("role", api_role_name(user->role)));
+	entry_record(c, who, user->role, c->status);
+	free(who);
 }
 
 /* Whoever is refused again and again does not push out of the ring what others did: 20 at once, and one a second, are told. */
@@ -192,7 +334,7 @@ static bool is_told(struct api *api)
 	return true;
 }
 
-void api_audit_forbidden(const struct call *c)
+void api_audit_forbidden(struct call *c)
 {
 	char what[240];
 	if (!is_told(c->api))
@@ -200,4 +342,5 @@ void api_audit_forbidden(const struct call *c)
 	what_print(c, what, sizeof(what));
 	LOG_WARN("api.forbidden", "request denied: insufficient role", F_STR("who", who_asks(c)),
 		 F_STR("method", c->route->method), F_STR("what", what), F_STR("request_id", request_id(c)));
+	entry_record(c, who_asks(c), c->request->caller ? c->request->caller->role : API_NOBODY, 403);
 }

@@ -138,6 +138,8 @@ struct call {
 	bool is_for_a_node;    /* call_forward: it is forwarded, but not to a volume's primary */
 	struct uuid volume_id; /* that the call is about, as it was before the call; nil: none is known */
 	char volume_name[POOL_NAME_MAX + 1];
+	struct text audited; /* what it asks for, by the names that things had before it */
+	bool is_recorded;    /* in the audit trail already: by the node that answered it, or the first time that it came */
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
 	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
 	struct js *refs; /* of FIELD_REFS */
@@ -280,7 +282,13 @@ void api_audit(struct call *c, int status);
 /* Single sign-on has let this user in. */
 void api_audit_login(struct call *c, const struct api_caller *user);
 /* It was not permitted. */
-void api_audit_forbidden(const struct call *c);
+void api_audit_forbidden(struct call *c);
+
+/* audit_trail.c */
+int audit_get(struct call *c);
+int audit_copies_post(struct call *c);
+/* Takes the entry, and adds the node and the time. Suspends until it is stored, but only for a moment. */
+void audit_record(struct api *api, struct js *entry);
 
 /* api_events.c */
 int events_get(struct call *c);

@@ -307,11 +307,8 @@ static const char *header(const struct http_request *r, const char *name)
 
 static void caller_local(struct http_request *r)
 {
-	struct ucred peer = {0};
-	socklen_t len_bytes = sizeof(peer);
-	getsockopt(connection_of(r->connection)->fd, SOL_SOCKET, SO_PEERCRED, &peer, &len_bytes);
 	r->caller.role = API_ADMIN;
-	snprintf(r->caller.name, sizeof(r->caller.name), "uid %u, process %d", peer.uid, (int)peer.pid);
+	http_unix_peer_text(connection_of(r->connection)->fd, r->caller.name, sizeof(r->caller.name));
 }
 
 /* A certificate, unless there is a token. */

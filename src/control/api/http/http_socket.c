@@ -5,11 +5,14 @@
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
+
+#define USER_NAME_SIZE 33
 
 #define BACKLOG 128
 
@@ -162,4 +165,38 @@ void http_peer_text(const struct sockaddr *address, char *text, size_t size_byte
 				  : (const void *)&((const struct sockaddr_in *)address)->sin_addr;
 	if (!inet_ntop(address->sa_family, raw, text, (socklen_t)size_bytes))
 		snprintf(text, size_bytes, "?");
+}
+
+/* From the file alone: a directory service that hangs must not stop the API. */
+static void user_name(uid_t uid, char out[static USER_NAME_SIZE])
+{
+	struct passwd entry, *found;
+	char line[1024];
+	FILE *file = fopen("/etc/passwd", "re");
+	snprintf(out, USER_NAME_SIZE, "#%u", uid);
+	while (file && fgetpwent_r(file, &entry, line, sizeof(line), &found) == 0) {
+		if (entry.pw_uid == uid) {
+			snprintf(out, USER_NAME_SIZE, "%s", entry.pw_name);
+			break;
+		}
+	}
+	if (file)
+		fclose(file);
+}
+
+void http_unix_peer_text(int fd, char *out, size_t size_bytes)
+{
+	struct ucred peer = {.uid = (uid_t)-1};
+	socklen_t len_bytes = sizeof(peer);
+	char path[40], number[16] = "", user[USER_NAME_SIZE], login[USER_NAME_SIZE] = "";
+	getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len_bytes);
+	user_name(peer.uid, user);
+	snprintf(path, sizeof(path), "/proc/%d/loginuid", (int)peer.pid); /* sudo and su leave it as it is */
+	FILE *file = fopen(path, "re");
+	const uid_t login_uid = file && fgets(number, sizeof(number), file) ? (uid_t)strtoul(number, NULL, 10) : peer.uid;
+	if (file)
+		fclose(file);
+	if (login_uid != peer.uid && login_uid != (uid_t)-1)
+		user_name(login_uid, login);
+	snprintf(out, size_bytes, "user %s%s%s%s, uid %u, process %d", user, *login ? " (" : "", login, *login ? ")" : "", peer.uid, (int)peer.pid);
 }

@@ -1,0 +1,113 @@
+#!/usr/bin/python3
+"""The audit trail, on real daemons.
+
+    tests/api/audit_test.py [NAME ...]      tests whose name contains one of these
+"""
+import contextlib
+import os
+import pathlib
+import pwd
+import shutil
+import sqlite3
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from api import any_node_test  # noqa: E402
+from cluster import cluster_test, manager_test  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+SECRET = "DHHC-1:00:ICcuNTxDSlFYX2ZtdHuCiZCXnqWss7rByM/W3eTr8vmMpzdS:"
+USER = f"user {pwd.getpwuid(os.getuid()).pw_name}"
+
+
+def trail(node, *words):
+    """(the caller's first two words, the call) of each entry."""
+    return [(" ".join(e["who"].replace(",", "").split()[:2]), e["what"]) for e in node.oxbow("audit", *words)["entries"]]
+
+
+def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_of_nodes():
+    with any_node_test.cluster() as (a, b, c):
+        alice, bob = a.token("alice"), a.token("bob", "read")
+        volume_id = manager_test.volume_make(a, 1, "payroll", locality="strict")
+        a.api.volume_create("other", MIB)
+        snapshot_id = a.oxbow("snapshot", "create", "payroll", "s")["id"]
+        cluster_test.wait_known(b, "payroll")
+        b.ask("PUT", f"/v1/volumes/payroll/hosts/{any_node_test.HOST}", alice, {"secret": SECRET})
+        for offset in (0, 4096):
+            a.request("GET", f"/v1/snapshots/{snapshot_id}/data?offset_bytes={offset}&length_bytes=4096", alice).read()
+        a.oxbow("volume", "export", "payroll@s", f"{a.directory}/image")
+        b.ask("PUT", "/v1/attachments/payroll/n1", alice)
+        b.ask("DELETE", "/v1/attachments/payroll/n1", alice)
+        for is_new in (True, False):
+            a.api.call("PUT", f"/v1/host/attachments/{volume_id}", {"is_attached": True, "is_new": is_new, "name": "payroll"})
+        a.api.call("DELETE", f"/v1/host/attachments/{volume_id}")
+        a.oxbow("volume", "rename", "payroll", "wages")
+        expect(a.ask("DELETE", f"/v1/volumes/{volume_id}", bob)[0] == 403, "a reader deletes")
+        for _ in range(2):
+            expect(a.ask("DELETE", f"/v1/volumes/{volume_id}", alice, headers={"Idempotency-Key": "k"})[0] == 204, "the deletion")
+        a.kill()
+        a.start()
+
+        wanted = [(USER, "POST /v1/volumes name=payroll size_bytes=33554432 replicas=1"), (USER, "POST /v1/volumes/payroll/snapshots name=s"),
+                  ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST}"), ("token alice", "GET /v1/snapshots/payroll@s/data"),
+                  ("token alice", "PUT /v1/attachments/payroll/n1"), (USER, "PUT /v1/host/attachments/payroll name=payroll is_attached=true"),
+                  (USER, "PATCH /v1/volumes/payroll name=wages"), ("token bob", "DELETE /v1/volumes/wages"), ("token alice", "DELETE /v1/volumes/wages")]
+        found = trail(c, "--about", "payroll")
+        expect(all(found.count(entry) == 1 for entry in wanted), f"{[e for e in wanted if found.count(e) != 1]} in {found}")
+        expect(any(what.startswith("POST /v1/exports volume=payroll@s") for _, what in found) and "other" not in str(found), f"{found}")
+        expect(found == trail(b, "--about", "wages") == trail(a, "--about", volume_id), "by its later name, and by its id")
+        expect(trail(b, "--who", "BOB") == wanted[-2:-1] and trail(b, "--last", "1") == wanted[-1:], "by the caller, and the last")
+        expect(SECRET not in a.text("audit") and b.ask("POST", "/v1/audit-copies", alice, {"copy": {}})[0] == 403, "a secret, or a forged entry")
+        pages, before = [], 2 ** 62
+        while before:
+            page = b.api.call("GET", f"/v1/audit?limit=3&before={before}")
+            pages, before = pages + page["entries"], page["before"]
+        expect(pages[::-1] == b.oxbow("audit")["entries"], "page by page")
+
+        def has_copy(node):
+            return b'"DELETE /v1/volumes/wages","status":204' in b"".join(path.read_bytes() for path in pathlib.Path(node.data_dir).glob("audit.db*"))
+        wait_until(lambda: has_copy(b) and has_copy(c) and b"DELETE /v1/attachments" in pathlib.Path(c.data_dir, "audit.db-wal").read_bytes(),
+                   "the copies", every_s=0.05)
+        for lost in (a, b):
+            lost.kill()
+            shutil.rmtree(lost.data_dir)
+        expect(trail(c, "--about", "payroll") == found and "node n0 did not answer" in c.text("audit"), "after the loss of two nodes")
+
+
+def the_trail_is_bounded_and_only_changes_push_out_changes():
+    with harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+        reader, path = node.token("reader", "read"), pathlib.Path(node.data_dir, "audit.db")
+
+        def stopped(*statement):
+            node.kill()
+            with contextlib.closing(sqlite3.connect(path)) as db, db:
+                rows = db.execute(*statement).fetchall()
+            node.start()
+            return rows
+        for kind, count in ((0, 99_999), (3, 20_000)):
+            stopped("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?2) "
+                    "INSERT INTO entries (node, id, kind, who, json) SELECT ?1, i, ?1, '', '{}' FROM n", (kind, count))
+        counts = "SELECT kind, count(*), min(id) FROM entries GROUP BY kind"
+        for _ in range(5):
+            expect([node.ask("DELETE", "/v1/volumes/v", token)[0] for token in (None, "wrong.token", reader)] == [401, 401, 403], "the refusals")
+        expect(stopped(counts) == [(0, 100_000, 1), (3, 20_000, 6)], "after strangers and a reader")
+        node.token("another")
+        expect(stopped(counts) == [(0, 100_000, 2), (3, 20_000, 6)] and path.stat().st_mode & 0o077 == 0, "after a change")
+
+        node.kill()
+        path.write_bytes(b"rot" * 5000)
+        path.with_name("audit.db-wal").unlink()
+        node.start()
+        node.token("third")
+        expect(trail(node) == [(USER, "PUT /v1/tokens/third role=admin")] and "audit.damaged" in node.text("events"), "after damage")
+
+
+TESTS = [
+    who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_of_nodes,
+    the_trail_is_bounded_and_only_changes_push_out_changes,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
