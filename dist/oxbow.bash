@@ -17,14 +17,15 @@ _oxbow_verbs() {
 	lease) echo "show revoke" ;;
 	key) echo "list rotate" ;;
 	token) echo "create list revoke" ;;
+	sso) echo "set show disable" ;;
 	job) echo "list watch cancel throttle" ;;
 	esac
 }
 
 _oxbow_options() {
 	case "$1" in
-	"pool create") echo "--help --name --size --force --id" ;;
-	"pool import") echo "--help" ;;
+	"pool create") echo "--help --name --size --force --id --node" ;;
+	"pool import") echo "--help --node" ;;
 	"pool export") echo "--help" ;;
 	"pool list") echo "--help --all" ;;
 	"pool show") echo "--help --all" ;;
@@ -130,11 +131,15 @@ _oxbow_options() {
 	"token create") echo "--help --role --expires" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help" ;;
-	"job list") echo "--help --all" ;;
+	"sso set") echo "--help --issuer --client-id --client-secret-file --issuer-ca --groups-claim --audience" ;;
+	"sso show") echo "--help" ;;
+	"sso disable") echo "--help" ;;
+	"job list") echo "--help --all --all-nodes" ;;
 	"job watch") echo "--help" ;;
 	"job cancel") echo "--help" ;;
-	"job throttle") echo "--help" ;;
-	"events") echo "--help --follow --since --about --all" ;;
+	"job throttle") echo "--help --node" ;;
+	"events") echo "--help --follow --since --about --all --node --all-nodes" ;;
+	"audit") echo "--help --about --who --since --last" ;;
 	"top") echo "--help --interval --count --sort --all" ;;
 	"ui") echo "--help --role" ;;
 	"support") echo "--help" ;;
@@ -146,7 +151,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease key token job events top ui support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease key token sso job events audit top ui support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

@@ -10,9 +10,12 @@
 static struct answer page_get(struct cli *cli, uint64_t before, uint64_t limit, struct js *entries)
 {
 	struct text target = {0};
-	text_printf(&target, "/v1/audit?limit=%llu&before=%llu", (unsigned long long)limit, (unsigned long long)before);
+	text_printf(&target, "/v1/audit?limit=%llu&before=%llu", (unsigned long long)limit,
+		    (unsigned long long)before);
 	if (cli->values[OPT_AUDIT_SINCE])
-		text_printf(&target, "&since_s=%llu", (unsigned long long)(past_time_value(cli->values[OPT_AUDIT_SINCE], "--since") / NS_PER_S));
+		text_printf(&target, "&since_s=%llu",
+			    (unsigned long long)(past_time_value(cli->values[OPT_AUDIT_SINCE], "--since") /
+						 NS_PER_S));
 	if (cli->values[OPT_AUDIT_ABOUT]) {
 		text_add(&target, "&about=");
 		target_add(&target, cli->values[OPT_AUDIT_ABOUT]);
@@ -28,9 +31,10 @@ static struct answer page_get(struct cli *cli, uint64_t before, uint64_t limit, 
 
 int audit_run(struct cli *cli)
 {
-	static const struct column columns[] = {{"TIME", "time", COLUMN_TIME},	    {"NODE", "node", COLUMN_TEXT},
-						{"KIND", "kind", COLUMN_TEXT},	    {"WHO", "who", COLUMN_TEXT},
-						{"STATUS", "status", COLUMN_COUNT}, {"WHAT", "what", COLUMN_TEXT}};
+	static const struct column columns[] = {
+		{"TIME", "time", COLUMN_TIME},	    {"NODE", "node", COLUMN_TEXT},
+		{"KIND", "kind", COLUMN_TEXT},	    {"WHO", "who", COLUMN_TEXT},
+		{"STATUS", "status", COLUMN_COUNT}, {"WHAT", "what", COLUMN_TEXT}};
 	const char *last = cli->values[OPT_AUDIT_LAST];
 	const uint64_t wanted = last ? number_value(last, "--last", 1000000) : DEFAULT_ENTRIES;
 	struct js *latest_first = js_array(), *entries = js_array();
@@ -40,7 +44,8 @@ int audit_run(struct cli *cli)
 		fail(EXIT_USAGE, "", "--last must be at least 1");
 	while (before && js_length(latest_first) < wanted) {
 		answer_free(&a);
-		a = page_get(cli, before, u64_min(wanted - js_length(latest_first), PAGE_ENTRIES), latest_first);
+		a = page_get(cli, before, u64_min(wanted - js_length(latest_first), PAGE_ENTRIES),
+			     latest_first);
 		before = js_path_u64(a.body, "before");
 	}
 	for (size_t i = js_length(latest_first); i-- > 0;)

@@ -158,7 +158,8 @@ static bool field_adds_nothing(const struct event_line *line, const char *key, c
 
 static bool field_add(void *ctx, const char *key, struct js *value)
 {
-	static const char *const in_front[] = {"id", "time", "level", "event", "message", "reported_by", NULL};
+	static const char *const in_front[] = {"id",	  "time",	 "level", "event",
+					       "message", "reported_by", NULL};
 	struct event_line *line = ctx;
 	const char *text = js_text(value) ? js_text(value) : "?";
 	uint64_t number;
@@ -186,7 +187,8 @@ void event_line_print(struct event_names *names, const struct js *event, bool as
 	}
 	js_walk(event, field_add, &line);
 	const char *node = names->shows_nodes ? js_path_text(event, "reported_by") : "";
-	printf("%s %s%s%-5s %s: %s\n", js_path_text(event, "time"), node, *node ? " " : "", js_path_text(event, "level"),
-	       js_path_text(event, "event"), terminal_line(text_get(&line.text)));
+	printf("%s %s%s%-5s %s: %s\n", js_path_text(event, "time"), node, *node ? " " : "",
+	       js_path_text(event, "level"), js_path_text(event, "event"),
+	       terminal_line(text_get(&line.text)));
 	text_free(&line.text);
 }

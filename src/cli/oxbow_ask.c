@@ -29,7 +29,8 @@ void daemon_call_all(struct cli *cli, const char *method, const char *target, co
 	client_call(cli->client, method, text_get(&all), body, CLIENT_RESEND, out);
 	text_free(&all);
 	const char *message = js_path_text(out->body, "message");
-	if (out->status == 400 && (strstr(message, "query has no \"all\"") || strstr(message, "unknown field \"all\""))) {
+	if (out->status == 400 &&
+	    (strstr(message, "query has no \"all\"") || strstr(message, "unknown field \"all\""))) {
 		answer_free(out);
 		client_call(cli->client, method, target, body, CLIENT_RESEND, out);
 	}
@@ -48,7 +49,8 @@ void nodes_left_out_warn(const struct cli *cli, const struct js *body, const cha
 {
 	const struct js *names = js_get(body, "left_out");
 	for (size_t i = 0; i < js_length(names); i++)
-		show_warning(cli, "node %s did not answer, so %s", terminal_line(js_text(js_at(names, i))), what);
+		show_warning(cli, "node %s did not answer, so %s", terminal_line(js_text(js_at(names, i))),
+			     what);
 }
 
 static bool names_a_volume(const char *target)

@@ -82,7 +82,8 @@ static void gap_warn(const struct cli *cli, const char *text)
 static void left_out_warn(const struct cli *cli, const struct js *nodes)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
-		char *text = mem_printf("node %s did not answer, so its events are missing", js_text(js_at(nodes, i)));
+		char *text = mem_printf("node %s did not answer, so its events are missing",
+					js_text(js_at(nodes, i)));
 		gap_warn(cli, text);
 		free(text);
 	}
@@ -107,8 +108,10 @@ static size_t events_page(struct follower *f)
 	names.shows_nodes = js_path_u64(a.body, "node_count") > 1;
 	for (size_t i = 0; i < count; i++)
 		event_print(f->cli, js_at(list, i));
-	if (f->cli->values[OPT_ONE_NODE] && !f->cli->values[OPT_FOLLOW] && js_length(js_get(a.body, "left_out")))
-		fail(EXIT_FAILED, "see 'oxbow node list'", "node %s did not answer", f->cli->values[OPT_ONE_NODE]);
+	if (f->cli->values[OPT_ONE_NODE] && !f->cli->values[OPT_FOLLOW] &&
+	    js_length(js_get(a.body, "left_out")))
+		fail(EXIT_FAILED, "see 'oxbow node list'", "node %s did not answer",
+		     f->cli->values[OPT_ONE_NODE]);
 	if (!f->has_warned && !f->cli->values[OPT_FOLLOW])
 		left_out_warn(f->cli, js_get(a.body, "left_out"));
 	f->has_warned |= js_length(js_get(a.body, "left_out")) > 0;
@@ -132,8 +135,9 @@ static bool stream_line(void *ctx, const char *line)
 		event_print(f->cli, event);
 		f->after = js_path_u64(event, "id");
 	} else if (js_get(event, "lost")) {
-		char *text = mem_printf("%llu events were missed because they arrived faster than they were read",
-					(unsigned long long)js_path_u64(event, "lost"));
+		char *text =
+			mem_printf("%llu events were missed because they arrived faster than they were read",
+				   (unsigned long long)js_path_u64(event, "lost"));
 		gap_warn(f->cli, text);
 		free(text);
 	} else {
@@ -169,7 +173,8 @@ int events_run(struct cli *cli)
 	bool is_id = after_text && !after_text[strspn(after_text, "0123456789 \r\n")];
 	bool names_nodes = cli->values[OPT_EVERY_NODE] || cli->values[OPT_ONE_NODE];
 	if (is_id && names_nodes)
-		fail(EXIT_USAGE, "give a time or a duration, like 1h", "an id in --since stands only for an event of this node");
+		fail(EXIT_USAGE, "give a time or a duration, like 1h",
+		     "an id in --since stands only for an event of this node");
 	struct follower f = {.cli = cli,
 			     .is_cluster = names_nodes || (!is_id && !cli->json && !cli->quiet),
 			     .after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0};

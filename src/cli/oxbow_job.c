@@ -15,8 +15,8 @@ static const struct column job_columns[] = {{"ID", "id", COLUMN_TEXT},
 					    {"TOTAL", "total_bytes", COLUMN_SIZE},
 					    {"CANCELLABLE", "is_cancellable", COLUMN_YES},
 					    {"STATE", "state", COLUMN_TEXT},
-{"NODE", "node", COLUMN_TEXT},
-{"THROTTLE", "throttle", COLUMN_TEXT}};
+					    {"NODE", "node", COLUMN_TEXT},
+					    {"THROTTLE", "throttle", COLUMN_TEXT}};
 
 /* Only durable jobs have a spec. */
 static bool is_durable(const struct js *job)
@@ -38,7 +38,8 @@ static void throttle_set(struct js *job, const struct js *rates)
 
 int job_list(struct cli *cli)
 {
-	char *target = mem_strdup(cli->values[OPT_ENDED_JOBS] ? "/v1/jobs?ended=true" : "/v1/jobs"), size[SIZE_TEXT_MAX];
+	char *target = mem_strdup(cli->values[OPT_ENDED_JOBS] ? "/v1/jobs?ended=true" : "/v1/jobs"),
+	     size[SIZE_TEXT_MAX];
 	struct answer a = lists_whole_cluster(cli) || cli->values[OPT_EVERY_NODE]
 				  ? answer_checked(cli, daemon_get_all(cli, target))
 				  : daemon_ask(cli, "GET", target, NULL);
@@ -56,7 +57,8 @@ int job_list(struct cli *cli)
 	}
 	for (size_t i = 0; i < js_length(rates); i++)
 		if (js_path_u64(js_at(rates, i), "bytes_per_s"))
-			show_remark(cli, "Background copying on %s is throttled to %s/s.", js_path_text(js_at(rates, i), "node"),
+			show_remark(cli, "Background copying on %s is throttled to %s/s.",
+				    js_path_text(js_at(rates, i), "node"),
 				    size_format(js_path_u64(js_at(rates, i), "bytes_per_s"), size));
 	return answer_done(&a);
 }
@@ -115,6 +117,8 @@ int job_watch(struct cli *cli)
 		job_follow(cli, cli->args[0], cli->args[0]);
 	else if (a.status != 404) /* a merge that has ended is no longer known */
 		fail_answer(cli, &a);
+	else if (strstr(js_path_text(a.body, "hint"), "unreachable"))
+		show_warning(cli, "%s", js_path_text(a.body, "hint"));
 	return answer_done(&a);
 }
 

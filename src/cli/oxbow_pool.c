@@ -226,7 +226,8 @@ int pool_show(struct cli *cli)
 		daemon_call_all(cli, "GET", target, NULL, &a);
 	}
 	free(target);
-	if (a.status != 200 && may_look_further && other_pool_show(cli)) /* from the metastore, if its node is down */
+	if (a.status != 200 && may_look_further &&
+	    other_pool_show(cli)) /* from the metastore, if its node is down */
 		return answer_done(&a);
 	a = answer_checked(cli, a);
 	show_details(cli, &a, pool_details, ARRAY_COUNT(pool_details));

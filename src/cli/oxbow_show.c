@@ -293,6 +293,7 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 	text_add(&target, "/v1/jobs/");
 	target_add(&target, job_id);
 	text_add(&target, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
+	char quoted_node[160] = "";
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
 		client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_PATIENT, &answer);
@@ -304,6 +305,13 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		/* 503: the daemon was restarted and its pools are not open yet; the job goes on by itself. */
 		if (answer.status != 200 && answer.status != 404 && answer.status != 503)
 			fail_answer(cli, &answer);
+		if (answer.status == 200)
+			snprintf(quoted_node, sizeof(quoted_node), "\"%s\"",
+				 js_path_text(answer.body, "node"));
+		if (answer.status == 404 && *quoted_node &&
+		    strstr(js_path_text(answer.body, "hint"), quoted_node))
+			fail(EXIT_FAILED, "see 'oxbow job list'",
+			     "%s may not have ended: its node, %s, is unreachable", label, quoted_node);
 		running = answer.status == 503 || strcmp(js_path_text(answer.body, "state"), "running") == 0;
 		if (answer.status == 200 && *js_path_text(answer.body, "message") && !was_blocked) {
 			bar_clear(cli);

@@ -32,7 +32,7 @@ int token_list(struct cli *cli)
 						{"ROLE", "role", COLUMN_TEXT},
 						{"CREATED", "created", COLUMN_TIME},
 						{"EXPIRES", "expires", COLUMN_TIME},
-{"USER", "user", COLUMN_TEXT}};
+						{"USER", "user", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/tokens", "", "");
 	show_list(cli, &a, "tokens", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);

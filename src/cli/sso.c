@@ -38,7 +38,8 @@ static struct js *roles_of_arguments(const struct cli *cli)
 		char *group = mem_strdup(cli->args[i]), *role = strrchr(group, '=');
 		require_utf8(group, "a group's name");
 		if (!role)
-			fail(EXIT_USAGE, "the role is read, operate, admin or none", "\"%s\" is not GROUP=ROLE", group);
+			fail(EXIT_USAGE, "the role is read, operate, admin or none",
+			     "\"%s\" is not GROUP=ROLE", group);
 		*role++ = '\0';
 		text_keyword_tidy(role);
 		js_set_text(roles, group, strcmp(role, "none") == 0 ? NULL : role);
@@ -65,7 +66,9 @@ int sso_set(struct cli *cli)
 		if (!value)
 			continue;
 		char *text = settings[i].is_file && *value
-				     ? text_file_value(value, settings[i].option == OPT_ISSUER_CA ? "CA" : "client secret")
+				     ? text_file_value(value, settings[i].option == OPT_ISSUER_CA
+								      ? "CA"
+								      : "client secret")
 				     : mem_strdup(value);
 		for (size_t end = strlen(text); end && strchr(" \t\r\n", text[end - 1]);)
 			text[--end] = '\0';

@@ -11,12 +11,15 @@
 #include <unistd.h>
 
 static const char schema[] =
-	"PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA foreign_keys = ON;"
+	"PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA "
+	"foreign_keys = ON;"
 	"PRAGMA cache_size = -512; PRAGMA temp_store = MEMORY; BEGIN;"
-	"CREATE TABLE IF NOT EXISTS entries (number INTEGER PRIMARY KEY, node TEXT, id INTEGER, kind INTEGER, who TEXT, json TEXT, UNIQUE (node, id));"
+	"CREATE TABLE IF NOT EXISTS entries (number INTEGER PRIMARY KEY, node TEXT, id INTEGER, kind "
+	"INTEGER, who TEXT, json TEXT, UNIQUE (node, id));"
 	"CREATE INDEX IF NOT EXISTS entries_by_id ON entries (id);"
 	"CREATE INDEX IF NOT EXISTS entries_by_kind ON entries (kind, id);"
-	"CREATE TABLE IF NOT EXISTS volumes (entry INTEGER REFERENCES entries ON DELETE CASCADE, name TEXT, volume_id TEXT);"
+	"CREATE TABLE IF NOT EXISTS volumes (entry INTEGER REFERENCES entries ON DELETE CASCADE, name TEXT, "
+	"volume_id TEXT);"
 	"CREATE INDEX IF NOT EXISTS volumes_by_entry ON volumes (entry);"
 	"CREATE INDEX IF NOT EXISTS volumes_by_name ON volumes (name);"
 	"CREATE INDEX IF NOT EXISTS volumes_by_id ON volumes (volume_id);"
@@ -36,7 +39,9 @@ struct value {
 	const char *text; /* NULL: it is the number */
 	uint64_t number;
 };
-#define VALUES(...) (const struct value[]){__VA_ARGS__}, sizeof((const struct value[]){__VA_ARGS__}) / sizeof(struct value)
+#define VALUES(...)                                                                                          \
+	(const struct value[]){__VA_ARGS__},                                                                 \
+		sizeof((const struct value[]){__VA_ARGS__}) / sizeof(struct value)
 
 /* NULL after an error. */
 static sqlite3_stmt *statement(const char *sql, const struct value *values, size_t count)
@@ -45,8 +50,9 @@ static sqlite3_stmt *statement(const char *sql, const struct value *values, size
 	if (!file.code)
 		file.code = sqlite3_prepare_v2(file.db, sql, -1, &s, NULL);
 	for (size_t i = 0; !file.code && i < count; i++)
-		file.code = values[i].text ? sqlite3_bind_text(s, (int)i + 1, values[i].text, -1, SQLITE_STATIC)
-					   : sqlite3_bind_int64(s, (int)i + 1, (sqlite3_int64)values[i].number);
+		file.code = values[i].text
+				    ? sqlite3_bind_text(s, (int)i + 1, values[i].text, -1, SQLITE_STATIC)
+				    : sqlite3_bind_int64(s, (int)i + 1, (sqlite3_int64)values[i].number);
 	return s;
 }
 
@@ -90,14 +96,16 @@ static void entries_take(sqlite3_stmt *s, size_t max_bytes, struct js *entries)
 
 static void file_open(void)
 {
-	const int fd = open(file.path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600); /* SQLite would let everybody read it */
+	const int fd = open(file.path, O_WRONLY | O_CREAT | O_CLOEXEC,
+			    0600); /* SQLite would let everybody read it */
 	if (fd >= 0)
 		close(fd);
 	file.code = sqlite3_open_v2(file.path, &file.db, SQLITE_OPEN_READWRITE, NULL);
 	if (!file.code)
 		file.code = sqlite3_exec(file.db, schema, NULL, NULL, NULL);
 	for (unsigned kind = 0; kind < AUDIT_KINDS; kind++)
-		file.counts[kind] = run("SELECT count(*) FROM entries WHERE kind = ?", VALUES({.number = kind}));
+		file.counts[kind] =
+			run("SELECT count(*) FROM entries WHERE kind = ?", VALUES({.number = kind}));
 }
 
 struct use {
@@ -139,7 +147,10 @@ static int use(struct use *u)
 	fmutex_lock(&file.lock);
 	rt_offload(use_work, u);
 	if (u->was_damaged) {
-		LOG_ERROR("audit.damaged", "the audit trail's file is damaged; it was renamed to end in .damaged, and a new one begun", F_STR("path", file.path));
+		LOG_ERROR("audit.damaged",
+			  "the audit trail's file is damaged; it was renamed to end in .damaged, and a new "
+			  "one begun",
+			  F_STR("path", file.path));
 		rt_offload(use_work, u);
 	}
 	const int code = file.code;
@@ -154,24 +165,30 @@ static void add_work(struct use *u)
 	run("BEGIN", NULL, 0);
 	for (size_t i = 0; i < js_length(u->added); i++) {
 		const struct js *entry = js_at(u->added, i), *volumes = js_get(entry, "volumes");
-		const struct value node = {document_text(entry, "node_id")}, id = {.number = document_u64(entry, "id")};
+		const struct value node = {document_text(entry, "node_id")},
+				   id = {.number = document_u64(entry, "id")};
 		const enum audit_kind kind = audit_entry_check(entry);
 		assert(kind < AUDIT_KINDS);
 		char *json = js_print(entry, false);
-		const uint64_t number = run("INSERT OR IGNORE INTO entries (node, id, kind, who, json) VALUES (?, ?, ?, ?, ?) RETURNING number",
-					    VALUES(node, id, {.number = kind}, {document_text(entry, "who")}, {json}));
+		const uint64_t number =
+			run("INSERT OR IGNORE INTO entries (node, id, kind, who, json) VALUES (?, ?, ?, ?, "
+			    "?) RETURNING number",
+			    VALUES(node, id, {.number = kind}, {document_text(entry, "who")}, {json}));
 		free(json);
 		file.counts[kind] += number != 0;
 		for (size_t k = 0; number && k < js_length(volumes); k++)
 			run("INSERT INTO volumes VALUES (?, ?, ?)",
-			    VALUES({.number = number}, {document_text(js_at(volumes, k), "name")}, {document_text(js_at(volumes, k), "id")}));
-		run("INSERT INTO nodes VALUES (?1, ?2) ON CONFLICT DO UPDATE SET last_id = max(last_id, ?2)", VALUES(node, id));
+			    VALUES({.number = number}, {document_text(js_at(volumes, k), "name")},
+				   {document_text(js_at(volumes, k), "id")}));
+		run("INSERT INTO nodes VALUES (?1, ?2) ON CONFLICT DO UPDATE SET last_id = max(last_id, ?2)",
+		    VALUES(node, id));
 	}
 	for (unsigned kind = 0; kind < AUDIT_KINDS; kind++) {
 		const uint64_t most = kind == AUDIT_CHANGE ? AUDIT_CHANGES_MAX : AUDIT_OTHERS_MAX;
 		if (file.counts[kind] <= most)
 			continue;
-		run("DELETE FROM entries WHERE number IN (SELECT number FROM entries WHERE kind = ? ORDER BY id LIMIT ?)",
+		run("DELETE FROM entries WHERE number IN (SELECT number FROM entries WHERE kind = ? ORDER BY "
+		    "id LIMIT ?)",
 		    VALUES({.number = kind}, {.number = file.counts[kind] - most}));
 		file.counts[kind] = most;
 	}
@@ -199,7 +216,8 @@ static int store_last_id(const struct uuid *node_id, uint64_t *out)
 
 static void read_work(struct use *u)
 {
-	entries_take(statement("SELECT json FROM entries WHERE node = ? AND id > ? ORDER BY id", VALUES({u->node}, {.number = u->id})),
+	entries_take(statement("SELECT json FROM entries WHERE node = ? AND id > ? ORDER BY id",
+			       VALUES({u->node}, {.number = u->id})),
 		     u->max_bytes, u->entries);
 }
 
@@ -214,15 +232,19 @@ static void find_work(struct use *u)
 {
 	const struct audit_query *q = u->query;
 	char *ids = js_print(q->volume_ids, false);
-	char *sql = mem_printf("SELECT json FROM entries WHERE id >= ?3 AND id < ?4 AND instr(lower(who), lower(?5)) %s ORDER BY id DESC LIMIT ?6",
+	char *sql = mem_printf("SELECT json FROM entries WHERE id >= ?3 AND id < ?4 AND instr(lower(who), "
+			       "lower(?5)) %s ORDER BY id DESC LIMIT ?6",
 			       *q->name || js_length(q->volume_ids)
-				       ? "AND number IN (SELECT entry FROM volumes WHERE name = nullif(?1, '') OR volume_id IN (SELECT value FROM json_each(?2)))"
+				       ? "AND number IN (SELECT entry FROM volumes WHERE name = nullif(?1, "
+					 "'') OR volume_id IN (SELECT value FROM json_each(?2)))"
 				       : "");
-	entries_take(statement(sql, VALUES({q->name}, {ids}, {.number = q->since_id}, {.number = q->before_id}, {q->who}, {.number = q->limit})),
+	entries_take(statement(sql, VALUES({q->name}, {ids}, {.number = q->since_id},
+					   {.number = q->before_id}, {q->who}, {.number = q->limit})),
 		     SIZE_MAX, u->entries);
 	free(sql);
 	free(ids);
-	sqlite3_stmt *s = statement("SELECT volume_id FROM volumes WHERE name = nullif(?, '') AND volume_id != '' GROUP BY 1 ORDER BY max(entry) DESC LIMIT ?",
+	sqlite3_stmt *s = statement("SELECT volume_id FROM volumes WHERE name = nullif(?, '') AND volume_id "
+				    "!= '' GROUP BY 1 ORDER BY max(entry) DESC LIMIT ?",
 				    VALUES({q->name}, {.number = AUDIT_VOLUMES_MAX}));
 	while (row_next(s))
 		js_push_text(u->volume_ids, (const char *)sqlite3_column_text(s, 0));
@@ -230,7 +252,8 @@ static void find_work(struct use *u)
 
 static int store_find(const struct audit_query *query, struct js *entries, struct js *volume_ids)
 {
-	return use(&(struct use){.fn = find_work, .query = query, .entries = entries, .volume_ids = volume_ids});
+	return use(
+		&(struct use){.fn = find_work, .query = query, .entries = entries, .volume_ids = volume_ids});
 }
 
 void audit_start(const struct daemon_options *options, struct api *api)

@@ -58,7 +58,8 @@ static void request_perform(CURL *curl, struct api_fetch *r)
 	const CURLcode code = curl_easy_perform(curl);
 	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 	r->status = code == CURLE_OK ? (int)status : 0;
-	snprintf(r->why, sizeof(r->why), "%s", code == CURLE_WRITE_ERROR ? "its answer exceeds 256 KiB" : curl_easy_strerror(code));
+	snprintf(r->why, sizeof(r->why), "%s",
+		 code == CURLE_WRITE_ERROR ? "its answer exceeds 256 KiB" : curl_easy_strerror(code));
 	curl_slist_free_all(headers);
 	secret_text_free(authorization);
 }

@@ -174,6 +174,34 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
         expect((accepted(later), accepted(own)) == ([True, False], [False, True]), "after leaving")
 
 
+def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
+    with singles_and_etcd() as (store, (a, b)):
+        own = b.token("own")
+        a.oxbow("cluster", "init", store.endpoints, "--ca", store.pem, "--cert", store.pem, "--key", store.pem)
+        ticket = a.api.call("GET", "/v1/cluster/ticket")
+        b.oxbow("target", "add", "t", f"{b.directory}/backups")
+        expect(b.ask("PUT", "/v1/cluster", own, ticket)[0] == 409 and b.oxbow("token", "list")["tokens"] and b.accepts(own), "a refused join")
+        b.oxbow("target", "remove", "t", "--yes")
+        b.api.call("PUT", "/v1/cluster", ticket)
+        old = a.token("old")
+        wait_until(lambda: all(t.get("is_shared") for t in json.loads(pathlib.Path(b.data_dir, "tokens").read_text())["tokens"]) and b.accepts(old),
+                   "both tokens in the metastore", every_s=0.05)
+        b.kill()
+        a.oxbow("token", "revoke", "old")
+        a.kill()
+        path = pathlib.Path(a.data_dir, "tokens")
+        table = json.loads(path.read_text())
+        [revoked] = table["others"]
+        table["others"] += [{**revoked, "digest": f"{i:064x}", "created_wall_ns": revoked["created_wall_ns"] + 1 + i, "is_shared": False} for i in range(2040)]
+        path.write_text(json.dumps(table))
+        a.start()
+        wait_until(lambda: (keys := store.ctl("get", "--prefix", "", "--keys-only").stdout).count("token/") == 2002 and revoked["digest"] not in keys,
+                   "2,000 revocations, one token and the note", 60, 0.5)
+        b.start()
+        wait_until(lambda: [t["name"] for t in b.oxbow("token", "list")["tokens"]] == ["own"], "the end of the old token", every_s=0.1)
+        expect([node.accepts(token) for token in (old, own) for node in (a, b)] == [False, False, True, True], "afterwards")
+
+
 def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
     if not RELEASED:
         return "needs OXBOW_0_2_0_BIN, which 'make compat' sets"
@@ -207,6 +235,8 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
         expect([len(b.api.call("GET", f"/v1/volumes/{name}/hosts")["hosts"]) for name in ("db", "solo")] == [1, 1], "the allowed hosts")
         a.oxbow("volume", "disallow", "p1/solo", HOST, "--yes")
         a.oxbow("lease", "show", "p1/solo")
+        a.oxbow("replica", "add", "p1/solo", "p0", "--wait")
+        expect(manager_test.members_of(b, "solo") == ["p0", "p1"], "the replicas of another node's local volume")
 
         path = f"{c.directory}/second"
         a.oxbow("pool", "create", path, "--name", "extra", "--size", "128M", "--node", "n2")
@@ -299,6 +329,7 @@ def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
 TESTS = [
     tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all,
     tokens_follow_a_join_an_outage_a_restore_and_a_leave,
+    a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back,
     tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly,
     admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role,
     jobs_and_throttles_cover_the_cluster,

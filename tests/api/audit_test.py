@@ -9,6 +9,7 @@ import pathlib
 import pwd
 import shutil
 import sqlite3
+import subprocess
 import sys
 
 sys.dont_write_bytecode = True
@@ -32,31 +33,34 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
         alice, bob = a.token("alice"), a.token("bob", "read")
         volume_id = manager_test.volume_make(a, 1, "payroll", locality="strict")
         a.api.volume_create("other", MIB)
+        subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 1 0 64K", a.uri("payroll")], check=True, capture_output=True)
         snapshot_id = a.oxbow("snapshot", "create", "payroll", "s")["id"]
         cluster_test.wait_known(b, "payroll")
         b.ask("PUT", f"/v1/volumes/payroll/hosts/{any_node_test.HOST}", alice, {"secret": SECRET})
         for offset in (0, 4096):
             a.request("GET", f"/v1/snapshots/{snapshot_id}/data?offset_bytes={offset}&length_bytes=4096", alice).read()
-        a.oxbow("volume", "export", "payroll@s", f"{a.directory}/image")
+        a.oxbow("volume", "export", "payroll", f"{a.directory}/image")
         b.ask("PUT", "/v1/attachments/payroll/n1", alice)
         b.ask("DELETE", "/v1/attachments/payroll/n1", alice)
         for is_new in (True, False):
             a.api.call("PUT", f"/v1/host/attachments/{volume_id}", {"is_attached": True, "is_new": is_new, "name": "payroll"})
         a.api.call("DELETE", f"/v1/host/attachments/{volume_id}")
+        c.kill()
         a.oxbow("volume", "rename", "payroll", "wages")
         expect(a.ask("DELETE", f"/v1/volumes/{volume_id}", bob)[0] == 403, "a reader deletes")
         for _ in range(2):
             expect(a.ask("DELETE", f"/v1/volumes/{volume_id}", alice, headers={"Idempotency-Key": "k"})[0] == 204, "the deletion")
         a.kill()
         a.start()
+        c.start()
 
         wanted = [(USER, "POST /v1/volumes name=payroll size_bytes=33554432 replicas=1"), (USER, "POST /v1/volumes/payroll/snapshots name=s"),
                   ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST}"), ("token alice", "GET /v1/snapshots/payroll@s/data"),
-                  ("token alice", "PUT /v1/attachments/payroll/n1"), (USER, "PUT /v1/host/attachments/payroll name=payroll is_attached=true"),
+                  ("token alice", "PUT /v1/attachments/payroll/n1"), (USER, "PUT /v1/host/attachments/payroll is_attached=true name=payroll"),
                   (USER, "PATCH /v1/volumes/payroll name=wages"), ("token bob", "DELETE /v1/volumes/wages"), ("token alice", "DELETE /v1/volumes/wages")]
         found = trail(c, "--about", "payroll")
         expect(all(found.count(entry) == 1 for entry in wanted), f"{[e for e in wanted if found.count(e) != 1]} in {found}")
-        expect(any(what.startswith("POST /v1/exports volume=payroll@s") for _, what in found) and "other" not in str(found), f"{found}")
+        expect(any(what.startswith("POST /v1/exports volume=payroll") for _, what in found) and "other" not in str(found), f"{found}")
         expect(found == trail(b, "--about", "wages") == trail(a, "--about", volume_id), "by its later name, and by its id")
         expect(trail(b, "--who", "BOB") == wanted[-2:-1] and trail(b, "--last", "1") == wanted[-1:], "by the caller, and the last")
         expect(SECRET not in a.text("audit") and b.ask("POST", "/v1/audit-copies", alice, {"copy": {}})[0] == 403, "a secret, or a forged entry")
@@ -66,10 +70,9 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
             pages, before = pages + page["entries"], page["before"]
         expect(pages[::-1] == b.oxbow("audit")["entries"], "page by page")
 
-        def has_copy(node):
-            return b'"DELETE /v1/volumes/wages","status":204' in b"".join(path.read_bytes() for path in pathlib.Path(node.data_dir).glob("audit.db*"))
-        wait_until(lambda: has_copy(b) and has_copy(c) and b"DELETE /v1/attachments" in pathlib.Path(c.data_dir, "audit.db-wal").read_bytes(),
-                   "the copies", every_s=0.05)
+        def has_copy(node, what="DELETE /v1/volumes/wages"):
+            return any(f'"{what}","status":204'.encode() in path.read_bytes() for path in pathlib.Path(node.data_dir).glob("audit.db*"))
+        wait_until(lambda: has_copy(b) and has_copy(c) and has_copy(c, "DELETE /v1/attachments/payroll/n1"), "the copies", every_s=0.05)
         for lost in (a, b):
             lost.kill()
             shutil.rmtree(lost.data_dir)
@@ -98,7 +101,7 @@ def the_trail_is_bounded_and_only_changes_push_out_changes():
 
         node.kill()
         path.write_bytes(b"rot" * 5000)
-        path.with_name("audit.db-wal").unlink()
+        path.with_name("audit.db-wal").unlink(missing_ok=True)
         node.start()
         node.token("third")
         expect(trail(node) == [(USER, "PUT /v1/tokens/third role=admin")] and "audit.damaged" in node.text("events"), "after damage")

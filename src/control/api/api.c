@@ -642,8 +642,8 @@ static int route_run(struct call *c)
 		if (!err || node_is_stopping(n) ||
 		    rt_now_ns(node_rt(n)) >= node_meta_deadline_ns(n, deadline_ns))
 			return err;
-		bool was_delayed = err == OXE_NOTREADY && !c->route->is_public && !c->is_for_a_node && strcmp(c->route->method, "GET") != 0 &&
-				   node_meta_return_wait(n);
+		bool was_delayed = err == OXE_NOTREADY && !c->route->is_public && !c->is_for_a_node &&
+				   strcmp(c->route->method, "GET") != 0 && node_meta_return_wait(n);
 		if (!c->why.is_conflict && !was_delayed)
 			return err;
 		call_reset(c);
@@ -686,7 +686,7 @@ static void call_answer(struct call *c, struct api_reply *reply)
 		if (elsewhere_ask(c, reply) != 0)
 			break;
 		const struct facts *facts = node_facts(c->api->node);
- const struct fact_node *asked = facts ? facts_node(facts, &asked_id) : NULL;
+		const struct fact_node *asked = facts ? facts_node(facts, &asked_id) : NULL;
 		c->is_recorded = asked && asked->release >= RELEASE_0_3;
 		if (reply->status != 503 || hops == HOPS_MAX)
 			return;
@@ -741,7 +741,8 @@ bool api_is_public(const char *method, const char *target)
 {
 	const size_t len_bytes = strcspn(target, "?");
 	for (const struct route *r = api_routes; r < api_routes + api_route_count; r++)
-		if (r->is_public && strcmp(r->method, method) == 0 && strlen(r->path) == len_bytes && memcmp(r->path, target, len_bytes) == 0)
+		if (r->is_public && strcmp(r->method, method) == 0 && strlen(r->path) == len_bytes &&
+		    memcmp(r->path, target, len_bytes) == 0)
 			return true;
 	return false;
 }
@@ -837,9 +838,9 @@ uint64_t arg_deadline_ns(const struct call *c)
 
 static const char *field_type_name(enum field_type type)
 {
-	static const char *const names[] = {"name",	  "reference",	"path",	  "uuid",      "bytes",
-					    "block_size", "count",	"wait",	  "bool",      "text",
-					    "ticket",	  "references", "labels", "long_text", "uuids", "object", "cursor"};
+	static const char *const names[] = {"name",   "reference", "path",  "uuid",   "bytes",	"block_size",
+					    "count",  "wait",	   "bool",  "text",   "ticket", "references",
+					    "labels", "long_text", "uuids", "object", "cursor"};
 	return names[type];
 }
 

@@ -74,7 +74,8 @@ OX_CHECKED int api_role_parse(const char *name, enum api_role *out);
 
 struct api_caller {
 	enum api_role role;
-	char name[160]; /* "user root, uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
+	char name
+		[160]; /* "user root, uid 0, process 4711", "token ci", "certificate CN=ops,OU=oxbow-admin" */
 	char token[POOL_NAME_MAX + 1]; /* the name of the token that it showed, or "" */
 	uint64_t token_id; /* tells that token from a later one of its name (tokens.h); 0: it showed none */
 	char user[API_USER_SIZE]; /* as single sign-on names the caller; else "" */
@@ -89,8 +90,9 @@ struct api_request {
 	size_t body_len_bytes;
 	const char *request_id;	   /* the header Idempotency-Key; NULL: none */
 	const char *last_event_id; /* the header, of who follows events and was cut off; NULL: none */
-	const uint8_t *first_digest; /* of the request as the node that passed it on got it (api_repeat.h); or NULL */
-	bool is_passed_on;	   /* by another node: what cannot be done here either is refused */
+	const uint8_t *
+		first_digest; /* of the request as the node that passed it on got it (api_repeat.h); or NULL */
+	bool is_passed_on;    /* by another node: what cannot be done here either is refused */
 };
 
 struct api_stream;
@@ -138,7 +140,8 @@ struct api_sso_platform {
 /* From now on single sign-on works, once it is set up. Does not suspend. */
 void api_sso_start(struct api *api, const struct api_sso_platform *platform);
 /* Who shows this token of the identity provider? After an error, `refusal` is the reply; OXE_CORRUPT: the provider has not made it. Suspends. */
-OX_CHECKED int api_jwt_prove(struct api *api, const char *text, struct api_caller *out, struct api_reply *refusal);
+OX_CHECKED int api_jwt_prove(struct api *api, const char *text, struct api_caller *out,
+			     struct api_reply *refusal);
 
 /* Every route as a JSON array: method, path, query and body fields, statuses. */
 void api_routes_print(struct text *out);

@@ -37,7 +37,8 @@ int api_permit(const struct api *api, const struct route *route, const struct ap
 {
 	const struct api_caller *caller = request->caller;
 	enum api_role needs = route->role ? route->role : API_ADMIN, has = caller ? caller->role : API_NOBODY;
-	if (route->is_public || has >= needs || (caller && route->also_permits && route->also_permits(api, caller)))
+	if (route->is_public || has >= needs ||
+	    (caller && route->also_permits && route->also_permits(api, caller)))
 		return 0;
 	snprintf(why->message, sizeof(why->message), "%s %s requires the role \"%s\", but %s has \"%s\"",
 		 route->method, route->path, api_role_name(needs), caller ? caller->name : "the caller",
@@ -162,7 +163,8 @@ static void name_add(struct call *c, const char *ref)
 	if (!facts || uuid_parse(ref, &id) != 0)
 		text_add(&c->audited, ref);
 	else
-		text_add(&c->audited, facts_node(facts, &id) ? node_call(c->api->node, &id, name) : facts_pool_ref(facts, &id, name));
+		text_add(&c->audited, facts_node(facts, &id) ? node_call(c->api->node, &id, name)
+							     : facts_pool_ref(facts, &id, name));
 }
 
 static bool is_one_of(const char *name, size_t len_bytes, const char *names)
@@ -174,7 +176,8 @@ static bool is_one_of(const char *name, size_t len_bytes, const char *names)
 
 static void fields_describe(struct call *c, const struct field *fields, const struct field_value *values)
 {
-	static const char harmless[] = " name path node pool to copies role duty zone tags snapshot backup target host issuer client_id ";
+	static const char harmless[] = " name path node pool to copies role duty zone tags snapshot backup "
+				       "target host issuer client_id ";
 	for (const struct field *f = fields; f->name; f++) {
 		const struct field_value *value = &values[f - fields];
 		const size_t length = strlen(f->name);
@@ -224,13 +227,19 @@ static void volume_push(struct js *list, const struct uuid *id, const char *name
 /* The call's volume, the one that it has made or renamed, and the members of a group. */
 static struct js *volumes_of(struct call *c, bool has_succeeded)
 {
-	static const char naming[] = " /v1/volumes /v1/imports /v1/snapshots/{snapshot}/clone /v1/backups/{backup}/restore /v1/volumes/{volume} ";
+	static const char naming[] = " /v1/volumes /v1/imports /v1/snapshots/{snapshot}/clone "
+				     "/v1/backups/{backup}/restore /v1/volumes/{volume} ";
 	struct js *list = js_array();
 	if (*c->volume_name)
 		volume_push(list, &c->volume_id, c->volume_name);
-	if (c->route->body[0].name && is_one_of(c->route->path, strlen(c->route->path), naming) && arg_is_set(c, "name")) {
+	if (c->route->body[0].name && is_one_of(c->route->path, strlen(c->route->path), naming) &&
+	    arg_is_set(c, "name")) {
 		const bool is_rename = strcmp(c->route->method, "PATCH") == 0;
-		volume_push(list, !has_succeeded ? &(struct uuid){0} : is_rename ? &c->volume_id : &arg(c, "id")->uuid, arg_text(c, "name"));
+		volume_push(list,
+			    !has_succeeded ? &(struct uuid){0}
+			    : is_rename	   ? &c->volume_id
+					   : &arg(c, "id")->uuid,
+			    arg_text(c, "name"));
 	}
 	for (size_t i = 0; i < js_length(c->refs); i++) {
 		const struct named found = named_find(c->api->node, js_text(js_at(c->refs, i)));
@@ -244,7 +253,10 @@ static void entry_record(struct call *c, const char *who, enum api_role role, in
 {
 	char what[800];
 	const bool is_login = role < API_OPERATE || strstr(c->route->path, "/session");
-	const enum audit_kind kind = status >= 400 ? AUDIT_FAILED : c->route->returns_data ? AUDIT_READ : is_login ? AUDIT_LOGIN : AUDIT_CHANGE;
+	const enum audit_kind kind = status >= 400	      ? AUDIT_FAILED
+				     : c->route->returns_data ? AUDIT_READ
+				     : is_login		      ? AUDIT_LOGIN
+							      : AUDIT_CHANGE;
 	if (!c->audited.len_bytes)
 		call_describe(c);
 	text_utf8(what, sizeof(what), text_get(&c->audited));
@@ -317,7 +329,8 @@ void api_audit_login(struct call *c, const struct api_caller *user)
 {
 	const char *from = strstr(who_asks(c), " from ");
 	char *who = mem_printf("%s%s", user->name, from ? from : "");
-	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", who), F_STR("role", api_role_name(user->role)));
+	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", who),
+		 F_STR("role", api_role_name(user->role)));
 	entry_record(c, who, user->role, c->status);
 	free(who);
 }

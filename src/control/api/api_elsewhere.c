@@ -100,15 +100,19 @@ static void query_all_remove(char *target)
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
-	const struct fact_node *f = node_facts(c->api->node) ? facts_node(node_facts(c->api->node), &node_id) : NULL;
+	const struct fact_node *f =
+		node_facts(c->api->node) ? facts_node(node_facts(c->api->node), &node_id) : NULL;
 	const enum release release = f ? f->release : RELEASE_CURRENT;
 	char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
 	uint8_t first_digest[DIGEST_BYTES];
 	node_call(c->api->node, &node_id, node);
 	if (c->route->role == API_ADMIN && release < RELEASE_0_3) {
 		snprintf(message, sizeof(message),
-			 "this is for node %s, whose older version of Oxbow takes no admin requests from other nodes", node);
-		api_reply_error(reply, 403, OXE_PERM, message, "send the request to that node, or upgrade it");
+			 "this is for node %s, whose older version of Oxbow takes no admin requests from "
+			 "other nodes",
+			 node);
+		api_reply_error(reply, 403, OXE_PERM, message,
+				"send the request to that node, or upgrade it");
 		return 0;
 	}
 	struct api_request request = *c->request;
@@ -120,7 +124,8 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
 	/* The other node has the volume itself, and may be too old to know "all". */
 	char *target = mem_strdup(request.target);
-	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") || strstr(c->route->path, "/{job}"))
+	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") ||
+	    strstr(c->route->path, "/{job}"))
 		query_all_remove(target);
 	request.target = target;
 	int err = ask(c->api, &node_id, &request,
@@ -134,8 +139,8 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	}
 	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
 		snprintf(message, sizeof(message),
-			 "node %s has the volume, but runs %s, which cannot do this",
-			 node, release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");
+			 "node %s has the volume, but runs %s, which cannot do this", node,
+			 release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");
 		api_reply_free(reply);
 		api_reply_error(reply, 409, OXE_UNSUPPORTED, message, "upgrade that node");
 	}
@@ -145,7 +150,8 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 int call_forward(struct call *c, const struct uuid *node_id)
 {
 	char name[NODE_NAME_SIZE];
-	why_set(&c->why, OXE_NOTREADY, "this is for node %s, which cannot be asked from here", node_call(c->api->node, node_id, name));
+	why_set(&c->why, OXE_NOTREADY, "this is for node %s, which cannot be asked from here",
+		node_call(c->api->node, node_id, name));
 	why_hint(&c->why, "'oxbow node list' shows the health and address of each node");
 	c->why.elsewhere_id = *node_id;
 	c->is_for_a_node = true;
@@ -255,7 +261,12 @@ static void asking_main(void *arg)
 	struct asking *a = arg;
 	struct node *n = a->api->node;
 	struct node_why why = {0};
-	const struct api_request request = {.caller = a->caller, .method = a->method, .target = a->target, .body = a->body, .body_len_bytes = a->body ? strlen(a->body) : 0, .is_passed_on = true};
+	const struct api_request request = {.caller = a->caller,
+					    .method = a->method,
+					    .target = a->target,
+					    .body = a->body,
+					    .body_len_bytes = a->body ? strlen(a->body) : 0,
+					    .is_passed_on = true};
 	uint64_t asked_ns = rt_now_ns(node_rt(n));
 	uint32_t slot = unreachable_slot(a->api, &a->node->id);
 	bool is_doubtful =
@@ -360,8 +371,8 @@ void elsewhere_fetch(struct api *api, const struct api_caller *caller, struct el
 				     .connect_ns = connect_ns,
 				     .deadline_ns = e->deadline_ns,
 				     .method = e->method ? e->method : "GET",
- .target = e->of[i].target ? e->of[i].target : target,
- .body = e->body,
+				     .target = e->of[i].target ? e->of[i].target : target,
+				     .body = e->body,
 				     .node = &e->of[i],
 				     .all = &all};
 		group_add(&all, 1);
@@ -418,7 +429,7 @@ static void question_run(struct api *api, const struct js *q, struct api_reply *
 					    .body = body,
 					    .body_len_bytes = strlen(body),
 					    .request_id = js_text(js_get(q, "request_id")),
- .first_digest = has_digest ? first_digest : NULL,
+					    .first_digest = has_digest ? first_digest : NULL,
 					    .is_passed_on = true};
 	if (api_role_parse(text_of(q, "role"), &caller.role) != 0 ||
 	    strlen(request.target) >= API_TARGET_MAX_BYTES) {

@@ -5,6 +5,7 @@
  * ring has gone on meanwhile misses events, and is told how many. So a thousand events that nobody reads cost what one costs.
  */
 #include "control/api/cluster_events.h"
+#include "control/record/document.h"
 
 #include <stdio.h>
 
@@ -155,7 +156,8 @@ static int cluster_page_get(struct call *c)
 	const uint64_t deadline_ns = arg_deadline_ns(c);
 	int err = event_feed_new(c, c->cursor, &feed);
 	while (!err) {
-		c->result = event_feed_read(feed, (uint32_t)arg_number(c, "limit", 1000), (uint32_t)arg_number(c, "last", 0), NULL);
+		c->result = event_feed_read(feed, (uint32_t)arg_number(c, "limit", 1000),
+					    (uint32_t)arg_number(c, "last", 0), NULL);
 		c->shown = (unsigned)js_length(js_get(c->result, "events"));
 		const uint64_t now_ns = rt_now_ns(rt_current());
 		if (c->shown || now_ns >= deadline_ns)
@@ -187,7 +189,8 @@ int events_get(struct call *c)
 	c->content_type = "application/json";
 	text_add(&c->text, "{\"events\":[");
 	reader_wait(&r, arg_deadline_ns(c));
-	text_printf(&c->text, "],\"next\":%llu,\"lost\":%llu}", (unsigned long long)r.after, (unsigned long long)r.lost);
+	text_printf(&c->text, "],\"next\":%llu,\"lost\":%llu}", (unsigned long long)r.after,
+		    (unsigned long long)r.lost);
 	return 0;
 }
 
@@ -196,6 +199,7 @@ int events_get(struct call *c)
 struct api_stream {
 	struct api *api;
 	struct api_caller caller;
+	uint64_t sso_change; /* of the settings under which its JWT was accepted */
 	struct reader reader;
 	struct event_feed *feed; /* in place of the reader, for all nodes; or NULL */
 	struct js *left_out;	 /* the nodes that the client knows to be missing from it */
@@ -235,12 +239,14 @@ int events_stream_get(struct call *c)
 	}
 	if (!arg_bool(c, "all") && (c->cursor || arg_is_set(c, "node")))
 		return why_set(&c->why, OXE_INVAL, "\"cursor\" and \"node\" need all=true");
-	int err = arg_bool(c, "all") ? event_feed_new(c, header && *header ? header : c->cursor, &feed) : after_of(c, &after);
+	int err = arg_bool(c, "all") ? event_feed_new(c, header && *header ? header : c->cursor, &feed)
+				     : after_of(c, &after);
 	if (err)
 		return err;
 	struct api_stream *s = mem_zalloc(sizeof(*s));
 	s->api = c->api;
 	s->caller = *c->request->caller;
+	s->sso_change = document_changes(node_facts(c->api->node), DOCUMENT_SSO);
 	s->feed = feed;
 	s->is_behind = true;
 	s->left_out = js_array();
@@ -258,12 +264,16 @@ static bool caller_has_ended(const struct api_stream *s)
 {
 	const uint64_t wall_ns = rt_wall_ns(rt_current());
 	return (s->caller.token_id && !tokens_by_id(&s->api->tokens, s->caller.token_id, wall_ns)) ||
-	       (s->caller.expires_wall_ns && wall_ns >= s->caller.expires_wall_ns);
+	       (s->caller.expires_wall_ns &&
+		(wall_ns >= s->caller.expires_wall_ns ||
+		 s->sso_change != document_changes(node_facts(s->api->node), DOCUMENT_SSO)));
 }
 
 static void feed_wait(struct api_stream *s, uint64_t deadline_ns, struct text *out)
 {
-	for (bool is_first = true; !out->len_bytes && !caller_has_ended(s) && rt_now_ns(rt_current()) < deadline_ns; is_first = false) {
+	for (bool is_first = true;
+	     !out->len_bytes && !caller_has_ended(s) && rt_now_ns(rt_current()) < deadline_ns;
+	     is_first = false) {
 		if (!is_first || !s->is_behind)
 			fiber_sleep(EVENT_POLL_NS);
 		struct js *page = event_feed_read(s->feed, STREAM_EVENTS, 0, out);

@@ -630,8 +630,9 @@ static void every_route_with_every_role(struct world *w)
 	char target[200];
 	for (size_t i = 0; i < api_route_count; i++) {
 		const struct route *r = &api_routes[i];
-		CHECK(r->role >= API_READ && r->role <= API_ADMIN);
-		CHECK(r->role >= API_OPERATE || strcmp(r->method, "GET") == 0);
+		CHECK_EQ(r->is_public, strncmp(r->path, "/v1/sso/", strlen("/v1/sso/")) == 0);
+		CHECK(r->is_public || (r->role >= API_READ && r->role <= API_ADMIN));
+		CHECK(r->is_public || r->role >= API_OPERATE || strcmp(r->method, "GET") == 0);
 		target_of(r->path, target);
 		for (enum api_role role = API_NOBODY; role < r->role; role++) {
 			w->caller.role = role;
@@ -680,7 +681,9 @@ static void another_node(struct world *w)
 		 asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/volumes\",\"role\":\"read\"}  ",
 				 &said));
 	CHECK(strstr(text_get(&said), "\n{\"volumes\":["));
-	CHECK_EQ(403, asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/tokens\",\"role\":\"operate\"}", &said));
+	CHECK_EQ(403,
+		 asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/tokens\",\"role\":\"operate\"}",
+				 &said));
 	CHECK_EQ(200, asked_by_a_node(w, "{\"method\":\"GET\",\"target\":\"/v1/tokens\",\"role\":\"admin\"}",
 				      &said));
 	CHECK_EQ(404,

@@ -113,7 +113,8 @@ int token_add(struct call *c, struct tokens *next, struct token *token)
 		c->is_secret = true;
 	}
 	if (!err && !is_everywhere)
-		result_warn(c, "the metastore is unavailable, so some nodes learn of this only when it is back");
+		result_warn(c,
+			    "the metastore is unavailable, so some nodes learn of this only when it is back");
 	explicit_bzero(text, sizeof(text));
 	return err;
 }
@@ -149,10 +150,11 @@ int token_remove(struct call *c, const char *name)
 		err = OXE_NOENT;
 	err = tokens_change_end(c, &next, err, &is_everywhere);
 	if (!err && !is_everywhere)
-		return cannot(c, OXE_INDOUBT,
-			      "the token is revoked on this node and on those that it reaches, but other nodes "
-			      "accept it until the metastore is back",
-			      "repeat the command on each node that is cut off; see 'oxbow cluster status'");
+		return cannot(
+			c, OXE_INDOUBT,
+			"the token is revoked on this node and on those that it reaches, but other nodes "
+			"accept it until the metastore is back",
+			"repeat the command on each node that is cut off; see 'oxbow cluster status'");
 	if (err == OXE_NOENT || (!err && !was_valid))
 		return cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
 	return err;

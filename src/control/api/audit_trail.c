@@ -14,9 +14,10 @@
 #include <stdio.h>
 
 #define QUEUE_MAX	 10000u
-#define QUEUE_OTHERS_MAX 2000u		     /* from then on, only changes are taken */
-#define WRITE_WAIT_NS	 (50 * NS_PER_MS)    /* for which a slow disk delays a reply */
+#define QUEUE_OTHERS_MAX 2000u		  /* from then on, only changes are taken */
+#define WRITE_WAIT_NS	 (50 * NS_PER_MS) /* for which a slow disk delays a reply */
 #define RETRY_NS	 (5 * NS_PER_S)
+#define START_LOOK_NS	 (20 * NS_PER_MS)
 #define COPIES		 2u
 #define COPY_BYTES	 (32 * KiB) /* with one more entry, and escaped twice, it fits into a question */
 #define COPY_GAP_NS	 (100 * NS_PER_MS)
@@ -51,7 +52,8 @@ enum audit_kind audit_entry_check(const struct js *entry)
 	char *text = js_print(entry, false);
 	const bool fits = strlen(text) <= ENTRY_MAX_BYTES;
 	free(text);
-	while (kind < AUDIT_KINDS && !(fits && strcmp(document_text(entry, "kind"), audit_kind_names[kind]) == 0))
+	while (kind < AUDIT_KINDS &&
+	       !(fits && strcmp(document_text(entry, "kind"), audit_kind_names[kind]) == 0))
 		kind++;
 	return kind;
 }
@@ -83,7 +85,7 @@ static int batch_write(struct api *api, struct js *batch)
 	struct audit *a = api->audit;
 	const struct uuid self = *node_id(api->node);
 	uint64_t last_id;
-	int err = uuid_is_nil(&self) ? OXE_NOTREADY : a->store->last_id(&self, &last_id);
+	int err = a->store->last_id(&self, &last_id);
 	if (err)
 		return err;
 	for (size_t i = 0; i < js_length(batch); i++) {
@@ -102,14 +104,19 @@ static void writer_main(void *arg)
 	struct api *api = arg;
 	struct audit *a = api->audit;
 	struct js *batch = js_array();
+	while (uuid_is_nil(node_id(api->node)))
+		fiber_sleep(START_LOOK_NS);
 	for (;;) {
 		js_push_all(batch, a->queue);
 		js_free(a->queue);
 		a->queue = js_array();
 		int err = batch_write(api, batch);
-		if (err && !a->is_failing && js_length(batch))
-			LOG_WARN("audit.not_kept", "cannot write the audit trail: entries wait in memory, and are lost if that fills up or the daemon exits", F_ERR(err));
-		a->is_failing = err && js_length(batch);
+		if (err && !a->is_failing)
+			LOG_WARN("audit.not_kept",
+				 "cannot write the audit trail: entries wait in memory, and are lost if that "
+				 "fills up or the daemon exits",
+				 F_ERR(err));
+		a->is_failing = err != 0;
 		if (!err) {
 			a->written += js_length(batch);
 			js_free(batch);
@@ -128,7 +135,8 @@ static void writer_main(void *arg)
 /* The node that follows `after` in the ring of ids, of those that can hold copies now. That may be this one. */
 static struct uuid node_after(const struct node *n, const struct uuid *after)
 {
-	const struct uuid *lowest = node_id(n), *next = memcmp(lowest, after, sizeof(*after)) > 0 ? lowest : NULL;
+	const struct uuid *lowest = node_id(n),
+			  *next = memcmp(lowest, after, sizeof(*after)) > 0 ? lowest : NULL;
 	const struct fact_node *f;
 	if (!node_facts(n))
 		return *lowest;
@@ -137,7 +145,8 @@ static struct uuid node_after(const struct node *n, const struct uuid *after)
 			continue;
 		if (memcmp(&f->id, lowest, sizeof(*after)) < 0)
 			lowest = &f->id;
-		if (memcmp(&f->id, after, sizeof(*after)) > 0 && (!next || memcmp(&f->id, next, sizeof(*after)) < 0))
+		if (memcmp(&f->id, after, sizeof(*after)) > 0 &&
+		    (!next || memcmp(&f->id, next, sizeof(*after)) < 0))
 			next = &f->id;
 	}
 	return next ? *next : *lowest;
@@ -163,7 +172,8 @@ static bool holder_feed(struct api *api, struct holder *h)
 	const struct uuid self = *node_id(api->node);
 	struct js *entries = js_array(), *copy = js_object(), *body = js_object();
 	const bool is_known = h->last_id != UINT64_MAX;
-	if (is_known && (api->audit->store->read(&self, h->last_id, COPY_BYTES, entries) != 0 || !js_length(entries)))
+	if (is_known &&
+	    (api->audit->store->read(&self, h->last_id, COPY_BYTES, entries) != 0 || !js_length(entries)))
 		h->retry_ns = rt_now_ns(node_rt(api->node)) + RETRY_NS;
 	js_set_uuid(copy, "node_id", &self);
 	js_set_u64(copy, "after_id", is_known ? h->last_id : 0);
@@ -189,7 +199,8 @@ static void copier_main(void *arg)
 		const uint64_t last_id = a->last_id;
 		struct uuid id = *node_id(api->node);
 		bool has_sent = false;
-		for (unsigned held = 0, tried = 0; last_id && held < COPIES && tried < ELSEWHERE_MAX; tried++) {
+		for (unsigned held = 0, tried = 0; last_id && held < COPIES && tried < ELSEWHERE_MAX;
+		     tried++) {
 			id = node_after(api->node, &id);
 			if (uuid_equal(&id, node_id(api->node)))
 				break;
@@ -236,7 +247,8 @@ int audit_copies_post(struct call *c)
 			return why_set(&c->why, OXE_INVAL, "entry %zu is malformed", i + 1);
 	const struct audit_store *store = c->api->audit ? c->api->audit->store : NULL;
 	int err = store ? store->last_id(&from_id, &last_id) : OXE_NOTREADY;
-	if (!err && js_length(entries) && last_id >= document_u64(c->object, "after_id")) { /* else there would be a gap */
+	if (!err && js_length(entries) &&
+	    last_id >= document_u64(c->object, "after_id")) { /* else there would be a gap */
 		err = store->add(entries);
 		last_id = u64_max(last_id, document_u64(js_at(entries, js_length(entries) - 1), "id"));
 	}
@@ -272,13 +284,15 @@ static int own_find(struct call *c, const char *name)
 	const struct audit_query query = {name,
 					  ids,
 					  arg_text(c, "who"),
-					  u64_min(arg_number(c, "since_s", 0), UINT32_MAX) * (NS_PER_S / NS_PER_US),
+					  u64_min(arg_number(c, "since_s", 0), UINT32_MAX) *
+						  (NS_PER_S / NS_PER_US),
 					  arg_number(c, "before", INT64_MAX),
 					  (uint32_t)arg_number(c, "limit", 100)};
 	int err = c->api->audit ? c->api->audit->store->find(&query, entries, found_ids) : 0;
 	struct node_why unknown;
 	struct uuid id;
-	if (*name && node_export_id(c->api->node, name, &id, &unknown) == 0) /* it may have been renamed by an older release */
+	if (*name && node_export_id(c->api->node, name, &id, &unknown) ==
+			     0) /* it may have been renamed by an older release */
 		id_add(found_ids, uuid_format(&id, text));
 	result_list(c, "entries", entries);
 	js_set(c->result, "volume_ids", found_ids);
@@ -288,11 +302,13 @@ static int own_find(struct call *c, const char *name)
 }
 
 /* Asks the nodes that have not failed yet, again. */
-static void nodes_ask(struct call *c, struct elsewhere *nodes, const char *name, const struct js *ids, uint64_t limit)
+static void nodes_ask(struct call *c, struct elsewhere *nodes, const char *name, const struct js *ids,
+		      uint64_t limit)
 {
 	struct text target = {0};
 	text_printf(&target, "/v1/audit?limit=%llu&since_s=%llu&before=%llu", (unsigned long long)limit,
-		    (unsigned long long)u64_min(arg_number(c, "since_s", 0), UINT32_MAX), (unsigned long long)arg_number(c, "before", INT64_MAX));
+		    (unsigned long long)u64_min(arg_number(c, "since_s", 0), UINT32_MAX),
+		    (unsigned long long)arg_number(c, "before", INT64_MAX));
 	if (*name)
 		query_add(&target, "&about=", name);
 	if (arg_is_set(c, "who"))
@@ -327,9 +343,11 @@ static struct js *answers_merge(const struct elsewhere *nodes, uint64_t limit)
 	size_t count = 0;
 	for (uint32_t i = 0; i < nodes->count; i++) {
 		const struct js *entries = js_get(nodes->of[i].answer, "entries");
-		for (size_t k = 0; k < u64_min(js_length(entries), limit) && js_is_object(js_at(entries, k)); k++) {
+		for (size_t k = 0; k < u64_min(js_length(entries), limit) && js_is_object(js_at(entries, k));
+		     k++) {
 			struct js *entry = js_at(entries, k);
-			all[count++] = (struct found_entry){document_u64(entry, "id"), document_text(entry, "node_id"), entry};
+			all[count++] = (struct found_entry){document_u64(entry, "id"),
+							    document_text(entry, "node_id"), entry};
 		}
 	}
 	qsort(all, count, sizeof(*all), latest_first);
@@ -367,7 +385,9 @@ int audit_get(struct call *c)
 
 	struct js *entries = answers_merge(nodes, limit);
 	result_list(c, "entries", entries);
-	js_set(c->result, "before", js_length(entries) == limit ? js_number(document_u64(js_at(entries, limit - 1), "id")) : js_null());
+	js_set(c->result, "before",
+	       js_length(entries) == limit ? js_number(document_u64(js_at(entries, limit - 1), "id"))
+					   : js_null());
 	js_set(c->result, "left_out", elsewhere_left_out(c->api, nodes));
 	c->shown = (unsigned)js_length(entries);
 	js_free(ids);

@@ -76,7 +76,8 @@ static void place_set(struct event_feed *f, uint32_t index, const struct uuid *n
 /* Also puts the cursor in the order of the nodes that it returns. */
 static struct elsewhere *pages_fetch(struct event_feed *f, uint32_t *limit, uint32_t last)
 {
-	struct elsewhere *nodes = elsewhere_every(f->api->node, uuid_is_nil(&f->only_id) ? NULL : &f->only_id);
+	struct elsewhere *nodes =
+		elsewhere_every(f->api->node, uuid_is_nil(&f->only_id) ? NULL : &f->only_id);
 	struct text places = {0};
 	*limit = (uint32_t)u64_min(*limit, FETCH_EVENTS_MAX / nodes->count);
 	for (uint32_t i = 0; i < nodes->count; i++) {
@@ -111,7 +112,8 @@ static uint32_t oldest_of(const struct elsewhere *nodes, const size_t *taken)
 	const char *oldest_time = NULL;
 	for (uint32_t i = 0; i < nodes->count; i++) {
 		const struct js *event = js_at(events_of(nodes, i), taken[i]);
-		if (js_is_object(event) && (!oldest_time || strcmp(document_text(event, "time"), oldest_time) < 0)) {
+		if (js_is_object(event) &&
+		    (!oldest_time || strcmp(document_text(event, "time"), oldest_time) < 0)) {
 			oldest = i;
 			oldest_time = document_text(event, "time");
 		}

@@ -24,7 +24,8 @@ bool hex_parse(const char *text, uint8_t *bytes, size_t count)
 	if (strlen(text) != 2 * count || strspn(text, digits) != 2 * count)
 		return false;
 	for (size_t i = 0; i < count; i++)
-		bytes[i] = (uint8_t)((strchr(digits, text[2 * i]) - digits) << 4 | (strchr(digits, text[2 * i + 1]) - digits));
+		bytes[i] = (uint8_t)((strchr(digits, text[2 * i]) - digits) << 4 |
+				     (strchr(digits, text[2 * i + 1]) - digits));
 	return true;
 }
 

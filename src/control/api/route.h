@@ -29,8 +29,8 @@ enum field_type {
 	FIELD_LABELS, /* changes of labels, as in labels.h; only in a body, one at most */
 	FIELD_LONG_TEXT, /* up to LONG_TEXT_MAX_BYTES, and may be secret; only in a body, and read from tidy_body */
 	FIELD_IDS,	 /* 1 to FIELD_IDS_MAX UUIDs between commas; only in a query, one at most */
-	FIELD_OBJECT,	 /* a JSON object that the function checks; only in a body, one at most */
-	FIELD_CURSOR,	 /* as long as a target may be; only in a query, one at most */
+	FIELD_OBJECT, /* a JSON object that the function checks; only in a body, one at most */
+	FIELD_CURSOR, /* as long as a target may be; only in a query, one at most */
 };
 
 struct field {
@@ -100,8 +100,8 @@ struct api {
 	struct audit *audit; /* the same */
 	struct tokens tokens;
 	const struct api_token_store *token_store; /* NULL: tokens cannot be made */
-	struct fmutex tokens_change;  /* of the table and its file */
-	struct fmutex tokens_sharing; /* of their records; taken first */
+	struct fmutex tokens_change;		   /* of the table and its file */
+	struct fmutex tokens_sharing;		   /* of their records; taken first */
 	bool tokens_are_unsaved;
 	struct fmutex bundling; /* one support bundle at a time is in memory */
 	uint32_t large_replies; /* calls that hold some of the memory budget */
@@ -139,7 +139,7 @@ struct call {
 	struct uuid volume_id; /* that the call is about, as it was before the call; nil: none is known */
 	char volume_name[POOL_NAME_MAX + 1];
 	struct text audited; /* what it asks for, by the names that things had before it */
-	bool is_recorded;    /* in the audit trail already: by the node that answered it, or the first time that it came */
+	bool is_recorded; /* in the audit trail already: by the node that answered it, or the first time that it came */
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
 	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
 	struct js *refs; /* of FIELD_REFS */

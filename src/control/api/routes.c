@@ -133,7 +133,8 @@ static int pool_route(struct call *c, bool may_be_bare)
 	struct uuid id;
 	unsigned count = 0;
 	int err;
-	if (!facts || c->request->is_passed_on || pool_by_ref(c->api->node, ref, &err, &why) || err != OXE_NOENT)
+	if (!facts || c->request->is_passed_on || pool_by_ref(c->api->node, ref, &err, &why) ||
+	    err != OXE_NOENT)
 		return 0;
 	list_for_each (pool, &facts->pools, link) {
 		if (!facts_pool_matches(facts, &pool->id, ref))
@@ -149,7 +150,8 @@ static int pool_route(struct call *c, bool may_be_bare)
 		return call_forward(c, &found->node_id);
 	c->why = why;
 	if (count > 1)
-		why_set(&c->why, OXE_NOENT, "this node has no pool \"%.80s\", and %u other pools have that name", ref, count);
+		why_set(&c->why, OXE_NOENT,
+			"this node has no pool \"%.80s\", and %u other pools have that name", ref, count);
 	why_hint(&c->why, "name it with its node, as in %s", facts_pool_ref(facts, &found->id, qualified));
 	return OXE_NOENT;
 }

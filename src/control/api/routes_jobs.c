@@ -19,7 +19,8 @@ static struct js *job_complete(const struct api *api, struct js *job, const stru
 		char text[UUID_TEXT_LEN + 1];
 		struct uuid id;
 		snprintf(text, sizeof(text), "%.36s", subject + at);
-		const struct fact_volume *volume = uuid_parse(text, &id) == 0 ? facts_volume(facts, &id) : NULL;
+		const struct fact_volume *volume =
+			uuid_parse(text, &id) == 0 ? facts_volume(facts, &id) : NULL;
 		if (volume) {
 			js_set_text(job, "subject", volume->name);
 			break;
@@ -75,8 +76,10 @@ int jobs_list(struct call *c)
 		for (uint32_t i = 0; i < nodes->count; i++) {
 			const struct js *jobs = js_get(nodes->of[i].answer, "jobs");
 			for (size_t k = 0; k < js_length(jobs); k++)
-				if (js_is_object(js_at(jobs, k)) && !js_get(js_at(jobs, k), "spec")) /* else durable */
-					js_push_also(list, job_complete(c->api, js_at(jobs, k), &nodes->of[i].id));
+				if (js_is_object(js_at(jobs, k)) &&
+				    !js_get(js_at(jobs, k), "spec")) /* else durable */
+					js_push_also(list,
+						     job_complete(c->api, js_at(jobs, k), &nodes->of[i].id));
 		}
 		rates_show(c, nodes, "rate_bytes_per_s");
 		elsewhere_free(nodes);
@@ -105,13 +108,16 @@ int job_elsewhere(struct call *c, const struct uuid *id, int err)
 	struct elsewhere *nodes = nodes_to_ask(c);
 	snprintf(target, sizeof(target), "/v1/jobs/%s", uuid_format(id, text));
 	elsewhere_fetch(c->api, c->request->caller, nodes, target, 0);
+	struct text unreachable = {0};
 	for (uint32_t i = 0; i < nodes->count && err == OXE_NOENT; i++) {
-		node_call(c->api->node, &nodes->of[i].id, name);
 		if (nodes->of[i].answer)
 			err = call_forward(c, &nodes->of[i].id);
 		else if (!nodes->of[i].status)
-			why_hint(&c->why, "it may be a job of node %s, which is unreachable", name);
+			text_printf(&unreachable, " \"%s\"", node_call(c->api->node, &nodes->of[i].id, name));
 	}
+	if (err == OXE_NOENT && unreachable.data)
+		why_hint(&c->why, "it may be a job of an unreachable node:%s", unreachable.data);
+	text_free(&unreachable);
 	elsewhere_free(nodes);
 	return err;
 }
@@ -185,7 +191,9 @@ int jobs_rate_put(struct call *c)
 		why_set(&c->why, OXE_INDOUBT, "node %s %s, and may keep its former limit",
 			node_call(c->api->node, &nodes->of[i].id, name),
 			status ? "cannot store the limit" : "is unreachable");
-		why_hint(&c->why, "%s", status ? "check for free space in its data directory" : "repeat this when it is back");
+		why_hint(&c->why, "%s",
+			 status ? "check for free space in its data directory"
+				: "repeat this when it is back");
 		result_warn(c, c->why.message);
 		if (status || !js_length(js_get(c->result, "rates")))
 			err = status == 507 ? OXE_NOSPC : OXE_INDOUBT;

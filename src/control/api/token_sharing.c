@@ -70,12 +70,10 @@ static void records_merge(const struct api *api, struct tokens *t)
 {
 	const struct facts *facts = node_facts(api->node);
 	const struct uuid *self = node_id(api->node);
-	struct node_cluster cluster = {0};
-	node_cluster_look(api->node, &cluster);
-	const bool has_moved = !uuid_equal(&cluster.id, &t->cluster_id);
+	const bool has_moved = !uuid_equal(node_meta_cluster_id(api->node), &t->cluster_id);
 	if (has_moved && !uuid_is_nil(&t->cluster_id))
 		t->count = 0; /* it has left that cluster */
-	t->cluster_id = cluster.id;
+	t->cluster_id = *node_meta_cluster_id(api->node);
 
 	const bool has_forgotten = document_find(facts, DOCUMENT_TOKEN, FORGOTTEN) != NULL;
 	size_t kept = 0;
@@ -122,14 +120,16 @@ static void table_refresh(struct api *api, const struct js *pushed)
 			(void)!tokens_put(&next, &token);
 	tokens_tidy(&next, wall_now_ns(api));
 	const bool has_changed =
-		next.count != api->tokens.count || next.is_of_older_release != api->tokens.is_of_older_release ||
+		next.count != api->tokens.count ||
+		next.is_of_older_release != api->tokens.is_of_older_release ||
 		(next.count && (!uuid_equal(&next.cluster_id, &api->tokens.cluster_id) ||
 				memcmp(next.list, api->tokens.list, next.count * sizeof(*next.list)) != 0));
 	table_take(api, &next);
 	if (has_changed || api->tokens_are_unsaved) {
 		int err = table_save(api, &api->tokens);
 		if (err && !api->tokens_are_unsaved)
-			LOG_WARN("api.tokens_not_saved", "cannot write the token list; Oxbow keeps trying", F_ERR(err));
+			LOG_WARN("api.tokens_not_saved", "cannot write the token list; Oxbow keeps trying",
+				 F_ERR(err));
 		api->tokens_are_unsaved = err != 0;
 	}
 	fmutex_unlock(&api->tokens_change);
@@ -186,7 +186,8 @@ static bool is_to_be_written(const struct api *api, const struct token *token)
 	const struct document *record = record_of(api, token);
 	if (record)
 		return token->is_revoked && !record_is_revoked(record);
-	return !token->is_shared || !token->expires_wall_ns || token->expires_wall_ns > wall_now_ns(api) + SKEW_NS;
+	return !token->is_shared || !token->expires_wall_ns ||
+	       token->expires_wall_ns > wall_now_ns(api) + SKEW_NS;
 }
 
 static bool has_any_to_write(const struct api *api)
@@ -221,15 +222,15 @@ static int records_write(struct api *api, struct node_why *why)
 	return err || metastore_is_current(api->node) ? err : node_meta_away(api->node, why);
 }
 
-/* The leader deletes the records that tokens_tidy has removed from its table. */
-static void records_prune(struct api *api)
+/* The leader deletes the records that tokens_tidy has removed from its table. Returns whether there may be more. */
+static bool records_prune(struct api *api)
 {
 	const struct facts *facts = node_facts(api->node);
 	struct node_why why;
 	struct token token;
 	if (!metastore_is_current(api->node) ||
 	    (!uuid_is_nil(&facts->leader_id) && !uuid_equal(&facts->leader_id, node_id(api->node))))
-		return;
+		return false;
 	struct tokens kept;
 	struct batch *b = mem_zalloc(sizeof(*b));
 	bool forgets = false;
@@ -249,9 +250,11 @@ static void records_prune(struct api *api)
 	tokens_free(&kept);
 	if (forgets)
 		batch_add(api, b, FORGOTTEN, js_object());
-	if (b->count)
-		(void)!batch_commit(api, b, &why); /* the next look tries again */
+	const bool is_full = b->count >= BATCH_TOKENS;
+	const bool has_deleted =
+		b->count && batch_commit(api, b, &why) == 0; /* else the next look tries again */
 	free(b);
+	return is_full && has_deleted;
 }
 
 static void sharing_main(void *arg)
@@ -269,10 +272,8 @@ static void sharing_main(void *arg)
 			if (metastore_is_current(n))
 				(void)!records_write(api, &why); /* the next look tries again */
 		}
-		if (now_ns >= look_ns) {
-			records_prune(api);
-			look_ns = now_ns + LOOK_NS;
-		}
+		if (now_ns >= look_ns)
+			look_ns = now_ns + (records_prune(api) ? 0 : LOOK_NS);
 		node_facts_wait(n, revision, look_ns);
 	}
 }

@@ -151,7 +151,8 @@ void tokens_tidy(struct tokens *t, uint64_t wall_ns)
 		has_changed = false;
 		for (size_t i = 0; i < t->count; i++) {
 			struct token *token = &t->list[i];
-			const struct token *parent = token->is_revoked ? NULL : token_with_id(t, token->parent_id);
+			const struct token *parent =
+				token->is_revoked ? NULL : token_with_id(t, token->parent_id);
 			if (parent && parent->is_revoked) {
 				token_set_revoked(token);
 				has_changed = true;
@@ -228,7 +229,7 @@ char *tokens_print(const struct tokens *t, const struct uuid *node_id)
 	struct js *root = js_object(), *list = js_array(), *own = js_array(), *others = js_array();
 	for (size_t i = 0; i < t->count; i++) {
 		const struct token *token = &t->list[i];
-		js_push(token->is_link || token->is_revoked	? others
+		js_push(token->is_link || token->is_revoked    ? others
 			: uuid_equal(&token->node_id, node_id) ? own
 							       : list,
 			token_encode(token));

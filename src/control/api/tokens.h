@@ -40,7 +40,7 @@ struct token {
 struct tokens {
 	struct token *list; /* sorted by digest, none twice */
 	size_t count;
-	struct uuid cluster_id; /* whose tokens these are; nil: the node has joined none */
+	struct uuid cluster_id;	  /* whose tokens these are; nil: the node has joined none */
 	bool is_of_older_release; /* which wrote the file last, and revokes by deleting */
 };
 

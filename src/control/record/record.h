@@ -115,6 +115,8 @@ bool mirrored_has_copy(const struct node *n, const struct uuid *volume_id, const
 bool node_lacks_address(const struct node *n, const struct fact_node *other);
 /* Unless a fail-over time was given, a node that has no heartbeat and does not answer is not waited for. */
 bool node_fails_over_early(const struct node *n);
+/* The cluster whose metastore was opened last; nil: a file, or what --metastore names. */
+const struct uuid *node_meta_cluster_id(const struct node *n);
 /* When this node followed its records to a cluster's etcd; 0: not since it started. */
 uint64_t node_meta_moved_ns(const struct node *n);
 /* The lifetime of a heartbeat: 3 s, or half of a given fail-over time. */

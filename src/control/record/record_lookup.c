@@ -56,6 +56,11 @@ bool node_fails_over_early(const struct node *n)
 	return n->fails_over_early;
 }
 
+const struct uuid *node_meta_cluster_id(const struct node *n)
+{
+	return &n->meta->cluster_id;
+}
+
 uint64_t node_meta_moved_ns(const struct node *n)
 {
 	return n->meta->moved_ns;

@@ -9,11 +9,11 @@
 
 #include <stdio.h>
 
-#define LINK_NS	       (10 * 60 * NS_PER_S)
-#define SESSION_NS     (12 * 3600 * NS_PER_S)
-#define SESSION_PREFIX "console-"
-#define ID_DIGITS      16
-#define LINKS_MAX      32u /* unused ones */
+#define LINK_NS		  (10 * 60 * NS_PER_S)
+#define SESSION_NS	  (12 * 3600 * NS_PER_S)
+#define SESSION_PREFIX	  "console-"
+#define ID_DIGITS	  16
+#define LINKS_MAX	  32u /* unused ones */
 #define USER_SESSIONS_MAX 20u /* so that no user of single sign-on can fill the table */
 
 static void name_make(struct api *api, const char *prefix, struct token *token)
@@ -44,7 +44,9 @@ static int login_add(struct call *c, struct tokens *next, struct token *token)
 	const struct token *parent = tokens_by_id(next, token->parent_id, rt_wall_ns(node_rt(c->api->node)));
 	bool is_everywhere;
 	if (token->parent_id && !parent)
-		return tokens_change_end(c, next, login_refuse(c, "the token behind this login was revoked, or has expired"), &is_everywhere);
+		return tokens_change_end(
+			c, next, login_refuse(c, "the token behind this login was revoked, or has expired"),
+			&is_everywhere);
 	if (parent && parent->expires_wall_ns)
 		token->expires_wall_ns = u64_min(token->expires_wall_ns, parent->expires_wall_ns);
 
@@ -81,7 +83,8 @@ static struct token login_of_caller(const struct call *c, uint64_t lifetime_ns)
 
 bool caller_has_login_link(const struct api *api, const struct api_caller *caller)
 {
-	const struct token *token = tokens_by_id(&api->tokens, caller->token_id, rt_wall_ns(node_rt(api->node)));
+	const struct token *token =
+		tokens_by_id(&api->tokens, caller->token_id, rt_wall_ns(node_rt(api->node)));
 	return token && token->is_link;
 }
 
@@ -134,7 +137,8 @@ static int session_of_link(struct call *c)
 	if (claim_err && !tokens_by_id(&next, link_id, now_ns))
 		return tokens_change_end(c, &next, login_refuse(c, used), &is_everywhere);
 	tokens_revoke(&next, link.name);
-	struct token session = {.role = link.role, .parent_id = link.parent_id, .expires_wall_ns = now_ns + SESSION_NS};
+	struct token session = {
+		.role = link.role, .parent_id = link.parent_id, .expires_wall_ns = now_ns + SESSION_NS};
 	memcpy(session.user, link.user, sizeof(session.user));
 	return login_add(c, &next, &session);
 }
@@ -151,7 +155,8 @@ int session_create(struct call *c)
 
 int session_of_user(struct call *c, const struct api_caller *user)
 {
-	struct token session = {.role = user->role, .expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + SESSION_NS};
+	struct token session = {.role = user->role,
+				.expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + SESSION_NS};
 	struct tokens next;
 	memcpy(session.user, user->user, sizeof(session.user));
 	int err = tokens_change_begin(c, &next);

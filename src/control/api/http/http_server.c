@@ -580,7 +580,8 @@ static enum MHD_Result request_begin(struct http_request *r, const char *method)
 	if (answer != GUARD_PASSES)
 		return unknown_refuse(r, answer);
 	if (r->is_public && (f.encodings || f.body_bytes > PUBLIC_BODY_BYTES))
-		return refuse(r, 413, OXE_TOOBIG, "a request without credentials needs a Content-Length of at most 16 KiB", "");
+		return refuse(r, 413, OXE_TOOBIG,
+			      "a request without credentials needs a Content-Length of at most 16 KiB", "");
 	if (f.is_odd || f.lengths + f.encodings > 1)
 		return refuse(r, 400, OXE_INVAL, "the length of the body is ambiguous",
 			      "send one Content-Length header, or Transfer-Encoding: chunked");

@@ -193,10 +193,12 @@ void http_unix_peer_text(int fd, char *out, size_t size_bytes)
 	user_name(peer.uid, user);
 	snprintf(path, sizeof(path), "/proc/%d/loginuid", (int)peer.pid); /* sudo and su leave it as it is */
 	FILE *file = fopen(path, "re");
-	const uid_t login_uid = file && fgets(number, sizeof(number), file) ? (uid_t)strtoul(number, NULL, 10) : peer.uid;
+	const uid_t login_uid =
+		file && fgets(number, sizeof(number), file) ? (uid_t)strtoul(number, NULL, 10) : peer.uid;
 	if (file)
 		fclose(file);
 	if (login_uid != peer.uid && login_uid != (uid_t)-1)
 		user_name(login_uid, login);
-	snprintf(out, size_bytes, "user %s%s%s%s, uid %u, process %d", user, *login ? " (" : "", login, *login ? ")" : "", peer.uid, (int)peer.pid);
+	snprintf(out, size_bytes, "user %s%s%s%s, uid %u, process %d", user, *login ? " (" : "", login,
+		 *login ? ")" : "", peer.uid, (int)peer.pid);
 }

@@ -6,11 +6,11 @@
 
 #include <stdio.h>
 
-#define JWT_MAX_BYTES	 (24 * KiB)
-#define CLOCK_SKEW_S	 60 /* by which the provider's clock may be ahead */
-#define TIME_MAX_S	 (UINT64_MAX / NS_PER_S)
-#define RSA_MIN_DIGITS	 342  /* 2,048 bits in base64 */
-#define RSA_MAX_DIGITS	 1368 /* 8,192 bits */
+#define JWT_MAX_BYTES  (24 * KiB)
+#define CLOCK_SKEW_S   60 /* by which the provider's clock may be ahead */
+#define TIME_MAX_S     (UINT64_MAX / NS_PER_S)
+#define RSA_MIN_DIGITS 342  /* 2,048 bits in base64 */
+#define RSA_MAX_DIGITS 1368 /* 8,192 bits */
 
 static const struct algorithm {
 	const char *name, *key_type, *curve;
@@ -39,7 +39,8 @@ static struct js *part_parse(const char *text, size_t length)
 	struct text bytes = {0};
 	struct js *value = NULL;
 	char why[120];
-	if (!base64url_decode(text, length, &bytes) || js_parse(text_get(&bytes), bytes.len_bytes, &value, why, sizeof(why)) != 0)
+	if (!base64url_decode(text, length, &bytes) ||
+	    js_parse(text_get(&bytes), bytes.len_bytes, &value, why, sizeof(why)) != 0)
 		value = NULL;
 	text_free(&bytes);
 	return value;
@@ -60,7 +61,8 @@ const char *jwt_parse(const char *text, struct jwt *out)
 	if (js_get(out->header, "crit"))
 		return "its header requires an extension";
 	struct text signature = {0};
-	const bool is_signed = base64url_decode(second + 1, strlen(second + 1), &signature) && signature.len_bytes;
+	const bool is_signed =
+		base64url_decode(second + 1, strlen(second + 1), &signature) && signature.len_bytes;
 	text_free(&signature);
 	return is_signed ? NULL : "its signature is missing or malformed";
 }
@@ -78,7 +80,8 @@ bool jwt_key_fits(const struct jwt *jwt, const struct js *key)
 	const size_t digits = strlen(document_text(key, "n"));
 	assert(algorithm);
 	return member_is(key, "kty", algorithm->key_type) &&
-	       (*algorithm->curve ? member_is(key, "crv", algorithm->curve) : digits >= RSA_MIN_DIGITS && digits <= RSA_MAX_DIGITS) &&
+	       (*algorithm->curve ? member_is(key, "crv", algorithm->curve)
+				  : digits >= RSA_MIN_DIGITS && digits <= RSA_MAX_DIGITS) &&
 	       (!js_get(key, "use") || member_is(key, "use", "sig")) &&
 	       (!js_get(key, "alg") || member_is(key, "alg", algorithm->name)) &&
 	       (!js_get(jwt->header, "kid") || js_equal(js_get(key, "kid"), js_get(jwt->header, "kid")));
@@ -94,7 +97,8 @@ bool jwt_list_has(const struct js *value, const char *text)
 	return false;
 }
 
-const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *rules, uint64_t *expires_wall_ns)
+const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *rules,
+			     uint64_t *expires_wall_ns)
 {
 	const struct js *audiences = js_get(claims, "aud"), *not_before = js_get(claims, "nbf");
 	const uint64_t now_s = rules->wall_ns / NS_PER_S;
@@ -104,10 +108,12 @@ const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *ru
 	const bool is_for_api = !rules->nonce && *rules->audience && jwt_list_has(audiences, rules->audience);
 	if (!is_for_api && !jwt_list_has(audiences, rules->client_id))
 		return "it has another audience";
-	if (!is_for_api && (js_get(claims, "azp") || js_length(audiences) > 1) && !member_is(claims, "azp", rules->client_id))
+	if (!is_for_api && (js_get(claims, "azp") || js_length(audiences) > 1) &&
+	    !member_is(claims, "azp", rules->client_id))
 		return "it was issued to another client";
 	if (!*document_text(claims, "sub") || !js_whole_number(js_get(claims, "exp"), &expires_s) ||
-	    !js_whole_number(js_get(claims, "iat"), &issued_s) || (not_before && !js_whole_number(not_before, &not_before_s)))
+	    !js_whole_number(js_get(claims, "iat"), &issued_s) ||
+	    (not_before && !js_whole_number(not_before, &not_before_s)))
 		return "it lacks one of the claims sub, exp and iat, or a time in it is not a whole number";
 	if (expires_s <= now_s)
 		return "it has expired";

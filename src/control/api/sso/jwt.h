@@ -26,7 +26,8 @@ struct jwt_rules {
 	uint64_t wall_ns;
 };
 /* Returns NULL, or a constant text that says why it is refused. */
-const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *rules, uint64_t *expires_wall_ns);
+const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *rules,
+			     uint64_t *expires_wall_ns);
 
 /* By its name, or else by a path with dots, like "realm_access.roles". NULL: there is none. */
 const struct js *jwt_claim(const struct js *claims, const char *name);

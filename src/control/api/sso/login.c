@@ -43,14 +43,17 @@ static void login_begin(struct call *c, const struct js *settings, const struct 
 	uint8_t random[VERIFIER_BYTES];
 	rt_random(node_rt(c->api->node), random, sizeof(random));
 	base64url_add(&verifier, random, sizeof(random));
-	char *challenge = digest_of("", verifier.data), *state = digest_of("state ", verifier.data), *nonce = digest_of("nonce ", verifier.data);
+	char *challenge = digest_of("", verifier.data), *state = digest_of("state ", verifier.data),
+	     *nonce = digest_of("nonce ", verifier.data);
 	text_printf(&url, "%s%cresponse_type=code&scope=openid", endpoint, strchr(endpoint, '?') ? '&' : '?');
-	for (size_t i = 0; i < ARRAY_COUNT(scopes); i++) /* some providers refuse a scope that they do not know */
+	for (size_t i = 0; i < ARRAY_COUNT(scopes);
+	     i++) /* some providers refuse a scope that they do not know */
 		if (supported ? jwt_list_has(supported, scopes[i]) : strcmp(scopes[i], "groups") != 0)
 			text_printf(&url, "%%20%s", scopes[i]);
 	query_add(&url, "&client_id=", document_text(settings, "client_id"));
 	query_add(&url, "&redirect_uri=", arg_text(c, "redirect_uri"));
-	text_printf(&url, "&state=%s&nonce=%s&code_challenge=%s&code_challenge_method=S256", state, nonce, challenge);
+	text_printf(&url, "&state=%s&nonce=%s&code_challenge=%s&code_challenge_method=S256", state, nonce,
+		    challenge);
 	c->result = js_object();
 	c->is_secret = true;
 	js_set_text(c->result, "url", url.data);
@@ -70,7 +73,8 @@ int sso_login_post(struct call *c)
 	if (!err)
 		err = provider_configuration(c->api, settings, &configuration, &c->why);
 	if (!err && !sso_url_is_safe(document_text(configuration, "authorization_endpoint")))
-		err = why_set(&c->why, OXE_NOTREADY, "the identity provider has no authorization_endpoint with HTTPS");
+		err = why_set(&c->why, OXE_NOTREADY,
+			      "the identity provider has no authorization_endpoint with HTTPS");
 	if (!err)
 		login_begin(c, settings, configuration);
 	js_free(settings);
@@ -79,10 +83,12 @@ int sso_login_post(struct call *c)
 }
 
 /* The provider's answer has the ID token. */
-static int code_exchange(struct call *c, const struct js *settings, const struct js *configuration, struct js **out)
+static int code_exchange(struct call *c, const struct js *settings, const struct js *configuration,
+			 struct js **out)
 {
 	const struct js *methods = js_get(configuration, "token_endpoint_auth_methods_supported");
-	const char *client_id = document_text(settings, "client_id"), *secret = document_text(settings, "client_secret");
+	const char *client_id = document_text(settings, "client_id"),
+		   *secret = document_text(settings, "client_secret");
 	struct js *body = js_load(c->tidy_body, strlen(c->tidy_body));
 	struct text form = {0}, pair = {0};
 	char *authorization = NULL;
@@ -93,7 +99,8 @@ static int code_exchange(struct call *c, const struct js *settings, const struct
 	if (*secret && (!methods || jwt_list_has(methods, "client_secret_basic"))) {
 		query_add(&pair, "", client_id);
 		query_add(&pair, ":", secret);
-		char *encoded = base64_encode(pair.data, pair.len_bytes, mem_alloc(BASE64_TEXT_SIZE(pair.len_bytes)));
+		char *encoded =
+			base64_encode(pair.data, pair.len_bytes, mem_alloc(BASE64_TEXT_SIZE(pair.len_bytes)));
 		authorization = mem_printf("Basic %s", encoded);
 		secret_text_free(encoded);
 	} else {
@@ -101,7 +108,9 @@ static int code_exchange(struct call *c, const struct js *settings, const struct
 		if (*secret)
 			query_add(&form, "&client_secret=", secret);
 	}
-	const struct api_fetch request = {.url = document_text(configuration, "token_endpoint"), .form = form.data, .authorization = authorization};
+	const struct api_fetch request = {.url = document_text(configuration, "token_endpoint"),
+					  .form = form.data,
+					  .authorization = authorization};
 	int err = provider_ask(c->api, settings, request, out, &c->why);
 	secret_text_free(authorization);
 	secret_text_free(pair.data);
@@ -117,17 +126,22 @@ static bool claim_add(void *claims, const char *key, struct js *value)
 }
 
 /* Many providers keep the groups and the name out of the ID token. */
-static int user_info_add(struct call *c, const struct js *settings, const struct js *configuration, const char *access_token, struct js *claims)
+static int user_info_add(struct call *c, const struct js *settings, const struct js *configuration,
+			 const char *access_token, struct js *claims)
 {
 	const char *url = document_text(configuration, "userinfo_endpoint");
 	struct js *info;
-	if (jwt_claim(claims, document_text(settings, "groups_claim")) || !*url || !*access_token || !text_is_printable(access_token))
+	if (jwt_claim(claims, document_text(settings, "groups_claim")) || !*url || !*access_token ||
+	    !text_is_printable(access_token))
 		return 0;
 	char *authorization = mem_printf("Bearer %s", access_token);
-	int err = provider_ask(c->api, settings, (struct api_fetch){.url = url, .authorization = authorization}, &info, &c->why);
+	int err =
+		provider_ask(c->api, settings, (struct api_fetch){.url = url, .authorization = authorization},
+			     &info, &c->why);
 	secret_text_free(authorization);
 	if (!err && !js_equal(js_get(info, "sub"), js_get(claims, "sub")))
-		err = why_set(&c->why, OXE_PERM, "the identity provider's UserInfo is about another user than its ID token");
+		err = why_set(&c->why, OXE_PERM,
+			      "the identity provider's UserInfo is about another user than its ID token");
 	if (!err)
 		js_walk(info, claim_add, claims);
 	js_free(info);
@@ -143,9 +157,11 @@ static int login_finish(struct call *c, const struct js *settings, struct api_ca
 	if (!err)
 		err = code_exchange(c, settings, configuration, &tokens);
 	if (!err)
-		err = provider_verify(c->api, settings, document_text(tokens, "id_token"), nonce, &claims, &expires_wall_ns, &c->why);
+		err = provider_verify(c->api, settings, document_text(tokens, "id_token"), nonce, &claims,
+				      &expires_wall_ns, &c->why);
 	if (!err)
-		err = user_info_add(c, settings, configuration, document_text(tokens, "access_token"), claims);
+		err = user_info_add(c, settings, configuration, document_text(tokens, "access_token"),
+				    claims);
 	if (!err)
 		err = sso_caller(settings, claims, user, &c->why);
 	js_free(configuration);
@@ -162,8 +178,10 @@ int sso_session_post(struct call *c)
 	char *state = digest_of("state ", arg_text(c, "verifier"));
 	int err = sso_settings(c->api, &settings, &c->why);
 	if (!err && strcmp(state, arg_text(c, "state")) != 0)
-		err = why_set(&c->why, OXE_PERM, "this login was not started in this browser tab: its state differs");
-	if (!err && arg_is_set(c, "iss") && strcmp(arg_text(c, "iss"), document_text(settings, "issuer")) != 0)
+		err = why_set(&c->why, OXE_PERM,
+			      "this login was not started in this browser tab: its state differs");
+	if (!err && arg_is_set(c, "iss") &&
+	    strcmp(arg_text(c, "iss"), document_text(settings, "issuer")) != 0)
 		err = why_set(&c->why, OXE_PERM, "this login comes from another issuer");
 	if (err == OXE_PERM)
 		why_hint(&c->why, "log in again");
@@ -175,7 +193,8 @@ int sso_session_post(struct call *c)
 		c->api->sso->exchanges--;
 	}
 	if (!err && (sso_settings(c->api, &settings_now, &c->why) != 0 || !js_equal(settings, settings_now)))
-		err = why_set(&c->why, OXE_PERM, "the settings of single sign-on have just changed; log in again");
+		err = why_set(&c->why, OXE_PERM,
+			      "the settings of single sign-on have just changed; log in again");
 	if (!err)
 		err = session_of_user(c, &user);
 	if (!err)

@@ -9,10 +9,10 @@
 
 #include <stdio.h>
 
-#define FETCH_GAP_NS (2 * NS_PER_S)
-#define FRESH_NS     (10 * 60 * NS_PER_S)   /* a key that the provider has withdrawn is accepted for so long */
-#define USABLE_NS    (24 * 3600 * NS_PER_S) /* and for so long while the provider is unreachable */
-#define WAITERS_MAX  16u
+#define FETCH_GAP_NS   (2 * NS_PER_S)
+#define FRESH_NS       (10 * 60 * NS_PER_S) /* a key that the provider has withdrawn is accepted for so long */
+#define USABLE_NS      (24 * 3600 * NS_PER_S) /* and for so long while the provider is unreachable */
+#define WAITERS_MAX    16u
 #define TRIED_KEYS_MAX 8u /* for one token */
 
 void api_sso_start(struct api *api, const struct api_sso_platform *platform)
@@ -57,24 +57,30 @@ bool sso_url_is_safe(const char *url)
 	return is_https(url);
 }
 
-int provider_ask(struct api *api, const struct js *settings, struct api_fetch request, struct js **out, struct node_why *why)
+int provider_ask(struct api *api, const struct js *settings, struct api_fetch request, struct js **out,
+		 struct node_why *why)
 {
 	char cause[120];
 	int err = 0;
 	*out = NULL;
-	if (!sso_url_is_safe(request.url) || (is_https(document_text(settings, "issuer")) && !is_https(request.url)))
-		return why_set(why, OXE_NOTREADY, "the identity provider names an endpoint without HTTPS: \"%.200s\"", request.url);
+	if (!sso_url_is_safe(request.url) ||
+	    (is_https(document_text(settings, "issuer")) && !is_https(request.url)))
+		return why_set(why, OXE_NOTREADY,
+			       "the identity provider names an endpoint without HTTPS: \"%.200s\"",
+			       request.url);
 	request.ca = document_text(settings, "ca");
 	api->sso->platform->fetch(&request);
 	if (js_parse(text_get(&request.body), request.body.len_bytes, out, cause, sizeof(cause)) != 0)
 		*out = NULL;
 	if (!request.status)
-		err = why_set(why, OXE_NOTREADY, "the identity provider is unreachable at %.160s: %s", request.url, request.why);
+		err = why_set(why, OXE_NOTREADY, "the identity provider is unreachable at %.160s: %s",
+			      request.url, request.why);
 	else if (request.status >= 400 && request.status < 500 && *document_text(*out, "error"))
-		err = why_set(why, OXE_PERM, "the identity provider refused: %.60s (%.200s)", document_text(*out, "error"),
-			      document_text(*out, "error_description"));
+		err = why_set(why, OXE_PERM, "the identity provider refused: %.60s (%.200s)",
+			      document_text(*out, "error"), document_text(*out, "error_description"));
 	else if (request.status != 200 || !js_is_object(*out))
-		err = why_set(why, OXE_NOTREADY, "the identity provider answered %.160s with HTTP status %d%s", request.url,
+		err = why_set(why, OXE_NOTREADY,
+			      "the identity provider answered %.160s with HTTP status %d%s", request.url,
 			      request.status, request.status == 200 ? ", but not with a JSON object" : "");
 	if (err) {
 		why_hint(why, "check the provider, and 'oxbow sso show'");
@@ -85,21 +91,26 @@ int provider_ask(struct api *api, const struct js *settings, struct api_fetch re
 	return err;
 }
 
-int provider_discover(struct api *api, const struct js *settings, struct js **configuration, struct js **keys, struct node_why *why)
+int provider_discover(struct api *api, const struct js *settings, struct js **configuration, struct js **keys,
+		      struct node_why *why)
 {
 	const char *issuer = document_text(settings, "issuer");
 	const size_t length = strlen(issuer);
-	char *url = mem_printf("%.*s/.well-known/openid-configuration", (int)(length - (length && issuer[length - 1] == '/')), issuer);
+	char *url = mem_printf("%.*s/.well-known/openid-configuration",
+			       (int)(length - (length && issuer[length - 1] == '/')), issuer);
 	*keys = NULL;
 	int err = provider_ask(api, settings, (struct api_fetch){.url = url}, configuration, why);
 	free(url);
 	if (!err && strcmp(document_text(*configuration, "issuer"), issuer) != 0) {
-		err = why_set(why, OXE_NOTREADY, "the identity provider's issuer is \"%.200s\", not \"%.200s\"",
+		err = why_set(why, OXE_NOTREADY,
+			      "the identity provider's issuer is \"%.200s\", not \"%.200s\"",
 			      document_text(*configuration, "issuer"), issuer);
 		why_hint(why, "they must match exactly, including a slash at the end");
 	}
 	if (!err)
-		err = provider_ask(api, settings, (struct api_fetch){.url = document_text(*configuration, "jwks_uri")}, keys, why);
+		err = provider_ask(api, settings,
+				   (struct api_fetch){.url = document_text(*configuration, "jwks_uri")}, keys,
+				   why);
 	if (!err && !js_is_array(js_get(*keys, "keys")))
 		err = why_set(why, OXE_NOTREADY, "the identity provider's jwks_uri has no list of keys");
 	if (err) {
@@ -140,7 +151,8 @@ static void fetch_main(void *arg)
 		s->keys = keys;
 		s->fetched_ns = rt_now_ns(rt);
 	} else if (!*s->failure.message) {
-		LOG_WARN("sso.provider_failed", "cannot fetch the identity provider's keys", F_STR("cause", why.message));
+		LOG_WARN("sso.provider_failed", "cannot fetch the identity provider's keys",
+			 F_STR("cause", why.message));
 	}
 	s->failure = why;
 	s->tried_ns = rt_now_ns(rt);
@@ -176,7 +188,8 @@ static int provider_load(struct api *api, const struct js *settings, bool lacks_
 	waitq_wait(&s->fetch_ended);
 	s->waiters--;
 	if (!is_same_provider(s->settings, settings))
-		return why_set(why, OXE_NOTREADY, "the settings of single sign-on have just changed; try again");
+		return why_set(why, OXE_NOTREADY,
+			       "the settings of single sign-on have just changed; try again");
 	if (s->keys && (!lacks_key || !*s->failure.message))
 		return 0;
 	*why = s->failure;
@@ -213,8 +226,9 @@ static int signature_check(struct sso *s, const struct jwt *jwt, const char *tex
 int provider_verify(struct api *api, const struct js *settings, const char *text, const char *nonce,
 		    struct js **claims, uint64_t *expires_wall_ns, struct node_why *why)
 {
-	const struct jwt_rules rules = {document_text(settings, "issuer"), document_text(settings, "client_id"),
-					document_text(settings, "audience"), nonce, rt_wall_ns(node_rt(api->node))};
+	const struct jwt_rules rules = {
+		document_text(settings, "issuer"), document_text(settings, "client_id"),
+		document_text(settings, "audience"), nonce, rt_wall_ns(node_rt(api->node))};
 	struct jwt jwt;
 	const char *cause = jwt_parse(text, &jwt);
 	int err = cause ? OXE_CORRUPT : 0;
@@ -227,7 +241,8 @@ int provider_verify(struct api *api, const struct js *settings, const char *text
 		err = signature_check(api->sso, &jwt, text);
 	if (err && err != OXE_NOTREADY) {
 		err = err == OXE_NOENT ? OXE_CORRUPT : err;
-		why_set(why, err, "the identity provider's token is refused: %s", cause ? cause : "its signature matches none of the provider's keys");
+		why_set(why, err, "the identity provider's token is refused: %s",
+			cause ? cause : "its signature matches none of the provider's keys");
 		why_hint(why, "log in again; an administrator can check 'oxbow sso show'");
 	}
 	*claims = err ? NULL : js_copy(jwt.claims);
@@ -235,7 +250,8 @@ int provider_verify(struct api *api, const struct js *settings, const char *text
 	return err;
 }
 
-int sso_caller(const struct js *settings, const struct js *claims, struct api_caller *out, struct node_why *why)
+int sso_caller(const struct js *settings, const struct js *claims, struct api_caller *out,
+	       struct node_why *why)
 {
 	const char *claim = document_text(settings, "groups_claim");
 	const struct js *groups = jwt_claim(claims, claim);
@@ -247,7 +263,8 @@ int sso_caller(const struct js *settings, const struct js *claims, struct api_ca
 	if (groups)
 		why_set(why, OXE_PERM, "%s is in no group that has a role", out->name);
 	else
-		why_set(why, OXE_PERM, "%s has no role: the identity provider sent no claim \"%.100s\"", out->name, claim);
+		why_set(why, OXE_PERM, "%s has no role: the identity provider sent no claim \"%.100s\"",
+			out->name, claim);
 	why_hint(why, "an administrator can give a group a role: oxbow sso set GROUP=read");
 	return OXE_PERM;
 }
@@ -262,7 +279,10 @@ int api_jwt_prove(struct api *api, const char *text, struct api_caller *out, str
 	if (!err)
 		err = sso_caller(settings, claims, out, &why);
 	if (err)
-		api_reply_error(refusal, err == OXE_NOTREADY ? 503 : err == OXE_PERM ? 403 : 401,
+		api_reply_error(refusal,
+				err == OXE_NOTREADY ? 503
+				: err == OXE_PERM   ? 403
+						    : 401,
 				err == OXE_NOTREADY ? err : OXE_PERM, why.message, why.hint);
 	js_free(settings);
 	js_free(claims);

@@ -1,8 +1,8 @@
 /* routes_sso.c: the settings of single sign-on. The client secret goes in here, and is in no answer. */
 #include "control/api/sso/sso.h"
 
-#define GROUPS_MAX	    100u
-#define GROUP_MAX_BYTES	    255u
+#define GROUPS_MAX	   100u
+#define GROUP_MAX_BYTES	   255u
 #define SETTINGS_MAX_BYTES (60 * KiB)
 
 static void settings_show(struct call *c, const struct js *settings)
@@ -12,7 +12,8 @@ static void settings_show(struct call *c, const struct js *settings)
 	c->result = js_object();
 	js_set_bool(c->result, "is_enabled", settings != NULL);
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
-		js_set_text(c->result, texts[i], *document_text(settings, texts[i]) ? document_text(settings, texts[i]) : NULL);
+		js_set_text(c->result, texts[i],
+			    *document_text(settings, texts[i]) ? document_text(settings, texts[i]) : NULL);
 	js_set_bool(c->result, "has_client_secret", *document_text(settings, "client_secret"));
 	js_set_bool(c->result, "has_ca", *document_text(settings, "ca"));
 	js_set(c->result, "roles", js_is_object(roles) ? js_copy(roles) : js_object());
@@ -62,9 +63,11 @@ static bool role_take(void *ctx, const char *group, struct js *value)
 	struct role_change *r = ctx;
 	enum api_role role;
 	if (!*group || strlen(group) > GROUP_MAX_BYTES || !text_is_printable(group))
-		r->err = why_set(&r->c->why, OXE_INVAL, "a group's name must be 1 to %u printable characters", GROUP_MAX_BYTES);
+		r->err = why_set(&r->c->why, OXE_INVAL, "a group's name must be 1 to %u printable characters",
+				 GROUP_MAX_BYTES);
 	else if (!js_is_null(value) && (!js_text(value) || api_role_parse(js_text(value), &role) != 0))
-		r->err = why_set(&r->c->why, OXE_INVAL, "the role of group \"%s\" must be read, operate or admin", group);
+		r->err = why_set(&r->c->why, OXE_INVAL,
+				 "the role of group \"%s\" must be read, operate or admin", group);
 	else if (!js_is_null(value))
 		js_set_also(r->roles, group, value);
 	return !r->err;
@@ -87,7 +90,8 @@ static bool differ(const struct js *a, const struct js *b, const char *key)
 /* Fills `next` from the old settings, which may be NULL, and the request. */
 static int settings_change(struct call *c, const struct js *old, struct js *next, bool *ends_sessions)
 {
-	static const char *const texts[] = {"issuer", "client_id", "client_secret", "ca", "audience", "groups_claim"};
+	static const char *const texts[] = {"issuer", "client_id", "client_secret",
+					    "ca",     "audience",  "groups_claim"};
 	struct js *body = c->tidy_body ? js_load(c->tidy_body, strlen(c->tidy_body)) : NULL;
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
 		js_set_text(next, texts[i], document_text(js_get(body, texts[i]) ? body : old, texts[i]));
@@ -102,7 +106,8 @@ static int settings_change(struct call *c, const struct js *old, struct js *next
 	js_walk(js_get(old, "roles"), role_keep, &change);
 	js_walk(c->object, role_take, &change);
 	js_walk(js_get(old, "roles"), role_compare, &change);
-	*ends_sessions = old && (change.lowers || differ(old, next, "issuer") || differ(old, next, "client_id") || differ(old, next, "groups_claim"));
+	*ends_sessions = old && (change.lowers || differ(old, next, "issuer") ||
+				 differ(old, next, "client_id") || differ(old, next, "groups_claim"));
 	if (change.err)
 		return change.err;
 
@@ -112,18 +117,23 @@ static int settings_change(struct call *c, const struct js *old, struct js *next
 	explicit_bzero(text, strlen(text));
 	free(text);
 	if (is_too_large)
-		return why_set(&c->why, OXE_INVAL, "single sign-on takes at most %u groups, and 60 KiB of settings", GROUPS_MAX);
+		return why_set(&c->why, OXE_INVAL,
+			       "single sign-on takes at most %u groups, and 60 KiB of settings", GROUPS_MAX);
 	if (!*issuer || !*document_text(next, "client_id"))
 		return why_set(&c->why, OXE_INVAL, "single sign-on needs an issuer and a client id");
 	if (!sso_url_is_safe(issuer) || strpbrk(issuer, "?@"))
-		return why_set(&c->why, OXE_INVAL, "the issuer must be an https:// URL without a query or a password; http:// works only on loopback");
+		return why_set(&c->why, OXE_INVAL,
+			       "the issuer must be an https:// URL without a query or a password; http:// "
+			       "works only on loopback");
 	return 0;
 }
 
 /* Takes `next`; NULL turns it off. The sessions end first, so that a repeated request cannot skip that, and again for logins that came between. */
 static int settings_store(struct call *c, struct js *next, uint64_t revision, bool ends_sessions)
 {
-	int err = !node_meta_is_usable(c->api->node) ? node_meta_away(c->api->node, &c->why) : ends_sessions ? sessions_end(c) : 0;
+	int err = !node_meta_is_usable(c->api->node) ? node_meta_away(c->api->node, &c->why)
+		  : ends_sessions		     ? sessions_end(c)
+						     : 0;
 	if (err) {
 		js_free(next);
 		return err;
@@ -154,11 +164,13 @@ int sso_patch(struct call *c)
 		bool has_older = false;
 		settings_show(c, next);
 		if (!js_length(js_get(next, "roles")))
-			result_warn(c, "no group has a role, so nobody can log in yet: oxbow sso set GROUP=ROLE");
+			result_warn(
+				c, "no group has a role, so nobody can log in yet: oxbow sso set GROUP=ROLE");
 		list_for_each (f, &node_facts(n)->nodes, link)
 			has_older |= f->release < RELEASE_0_3;
 		if (has_older)
-			result_warn(c, "some nodes run an older version of Oxbow, and offer no single sign-on");
+			result_warn(c,
+				    "some nodes run an older version of Oxbow, and offer no single sign-on");
 	}
 	js_free(next);
 	js_free(configuration);
@@ -169,7 +181,8 @@ int sso_patch(struct call *c)
 int sso_delete(struct call *c)
 {
 	node_facts_catch_up(c->api->node);
-	const struct document *record = document_find(node_facts(c->api->node), DOCUMENT_SSO, SSO_SETTINGS_NAME);
+	const struct document *record =
+		document_find(node_facts(c->api->node), DOCUMENT_SSO, SSO_SETTINGS_NAME);
 	if (!record && node_meta_is_usable(c->api->node))
 		return result_none(c, 0);
 	return result_none(c, settings_store(c, NULL, record ? record->revision : 0, true));

@@ -34,17 +34,22 @@ OX_CHECKED int sso_settings(struct api *api, struct js **out, struct node_why *w
 /* HTTPS, or HTTP on loopback. Does not suspend. */
 bool sso_url_is_safe(const char *url);
 /* A JSON object from the provider, for js_free(). OXE_PERM: it refuses. OXE_NOTREADY: anything else. */
-OX_CHECKED int provider_ask(struct api *api, const struct js *settings, struct api_fetch request, struct js **out, struct node_why *why);
+OX_CHECKED int provider_ask(struct api *api, const struct js *settings, struct api_fetch request,
+			    struct js **out, struct node_why *why);
 /* Asks the provider now, and keeps nothing. Both results are for js_free(). */
-OX_CHECKED int provider_discover(struct api *api, const struct js *settings, struct js **configuration, struct js **keys, struct node_why *why);
+OX_CHECKED int provider_discover(struct api *api, const struct js *settings, struct js **configuration,
+				 struct js **keys, struct node_why *why);
 /* The provider's configuration, for js_free(); as a rule from memory. OXE_NOTREADY. */
-OX_CHECKED int provider_configuration(struct api *api, const struct js *settings, struct js **out, struct node_why *why);
+OX_CHECKED int provider_configuration(struct api *api, const struct js *settings, struct js **out,
+				      struct node_why *why);
 /* The claims of a JWT that is valid now, for js_free(); `nonce` as in struct jwt_rules. OXE_CORRUPT: the provider has not signed it.
  * OXE_INVAL: its claims are wrong. OXE_NOTREADY: the keys cannot be fetched. */
-OX_CHECKED int provider_verify(struct api *api, const struct js *settings, const char *text, const char *nonce,
-			       struct js **claims, uint64_t *expires_wall_ns, struct node_why *why);
+OX_CHECKED int provider_verify(struct api *api, const struct js *settings, const char *text,
+			       const char *nonce, struct js **claims, uint64_t *expires_wall_ns,
+			       struct node_why *why);
 /* Fills the role, the user and the name. OXE_PERM: no group has a role. Does not suspend. */
-OX_CHECKED int sso_caller(const struct js *settings, const struct js *claims, struct api_caller *out, struct node_why *why);
+OX_CHECKED int sso_caller(const struct js *settings, const struct js *claims, struct api_caller *out,
+			  struct node_why *why);
 
 /* ---- login.c ---- */
 
