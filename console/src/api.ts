@@ -5,6 +5,7 @@ export type Schemas = components["schemas"];
 export type Volume = Schemas["Volume"];
 export type Pool = Schemas["Pool"];
 export type Node = Schemas["Node"];
+export type Job = Schemas["Job"];
 export type Health = Schemas["ClusterHealth"]["health"];
 export type Role = Schemas["Session"]["role"];
 
@@ -25,11 +26,13 @@ const READ_MS = 10_000;
 export const SLOW_MS = 360_000;
 
 export class ApiError extends Error {
-  /** `status` is 0 if the daemon was not reached. */
+  /** `status` is 0 if the daemon was not reached. `code` and `reason` are the `error` and `reason` of its answer. */
   constructor(
     message: string,
     readonly hint = "",
     readonly status = 0,
+    readonly code = "",
+    readonly reason = "",
   ) {
     super(message);
   }
@@ -88,7 +91,7 @@ async function request(method: Method, url: string, body: unknown, bearer: strin
   if (response.status === 401 && bearer === token.get()) token.onRefused();
   const error = answer as Schemas["Error"] | undefined;
   if (!error?.message) throw new ApiError(`A proxy answered in place of the daemon, with status ${response.status}.`, "Check that oxbowd is running.");
-  throw new ApiError(error.message, error.hint, response.status);
+  throw new ApiError(error.message, error.hint, response.status, error.error, error.reason);
 }
 
 export function source<P extends PathWith<"get">>(path: P, input: Input<paths[P]["get"]>): Source<Answer<paths[P]["get"]>> {

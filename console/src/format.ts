@@ -75,6 +75,30 @@ export function sizeWord(bytes: number): string {
   return `${bytes / 1024 ** power}${["", "K", "M", "G", "T", "P"][power]}`;
 }
 
+const SECONDS: Record<string, number> = { w: 604_800, d: 86_400, h: 3600, m: 60, s: 1 };
+const DURATION_PART = /(\d+(?:\.\d+)?)\s*(w(?:eeks?)?|d(?:ays?)?|h(?:(?:ou)?rs?)?|m(?:in(?:ute)?s?)?|s(?:ec(?:ond)?s?)?)(?![a-z])\s*/gi;
+
+/** In seconds, from 30d, 1h30m or "2 weeks". Undefined if it is no duration, or under a second. */
+export function parseDuration(text: string): number | undefined {
+  const seconds = Math.round([...text.matchAll(DURATION_PART)].reduce((sum, [, amount, unit = ""]) => sum + Number(amount) * (SECONDS[unit.charAt(0).toLowerCase()] ?? 0), 0));
+  return seconds > 0 && Number.isSafeInteger(seconds) && !text.replace(DURATION_PART, "").trim() ? seconds : undefined;
+}
+
+/** Exact, for a field or a command line: 36h. Empty for 0. */
+export function durationWord(seconds = 0): string {
+  const [unit, length] = Object.entries(SECONDS).find(([unit, length]) => unit !== "w" && seconds % length === 0) ?? ["s", 1];
+  return seconds ? `${seconds / length}${unit}` : "";
+}
+
+/** For a command line: what was typed into a field of that kind, or `none` if it is empty. */
+export const typedDuration = (text: string, none: string) => (text ? durationWord(parseDuration(text)) || "DURATION" : none);
+export function typedRate(text: string, none: string): string {
+  const bytes = hasUnit(text) && parseSize(text);
+  return !text ? none : bytes ? sizeWord(bytes) : "RATE";
+}
+
+export const rate = (bytesPerS?: number | null) => (bytesPerS ? `${size(bytesPerS)}/s` : "no limit");
+
 type Word = string | false | undefined | Word[];
 
 /** A command line that is safe to paste into a shell. */

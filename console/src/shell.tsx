@@ -6,9 +6,11 @@ import { clock } from "./format";
 import { pageTimes, refresh, useLive } from "./live";
 import { type Place, usePlace } from "./location";
 import { Events } from "./pages/events";
+import { JobsPage } from "./pages/jobs";
 import { Nodes } from "./pages/nodes";
 import { Overview } from "./pages/overview";
 import { Protection } from "./pages/protection";
+import { Settings } from "./pages/settings";
 import { VolumePage } from "./pages/volume";
 import { Volumes } from "./pages/volumes";
 import { Badge, HEALTH_TONES, HealthBadge, Notice, PageHead } from "./parts/basics";
@@ -21,7 +23,9 @@ const PAGES = [
   { path: "volumes", title: "Volumes", icon: "volume", View: Volumes },
   { path: "nodes", title: "Nodes", icon: "node", View: Nodes },
   { path: "protection", title: "Protection", icon: "shield", View: Protection },
+  { path: "jobs", title: "Jobs", icon: "busy", View: JobsPage },
   { path: "events", title: "Events", icon: "events", View: Events },
+  { path: "settings", title: "Settings", icon: "settings", View: Settings },
 ] as const;
 
 function Page({ place }: { place: Place }) {

@@ -1,9 +1,12 @@
 // Three real daemons and a real browser, for the tests, the screenshots and the benchmark.
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
+import { type IncomingMessage, request } from "node:http";
 import { createServer } from "node:net";
 import { delimiter, join, resolve } from "node:path";
+import { text } from "node:stream/consumers";
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
 import { type Browser, chromium } from "playwright-core";
@@ -81,6 +84,21 @@ export class Daemon {
   async oxbow<T = object>(...words: string[]): Promise<T> {
     const { stdout } = await run(join(PROGRAMS, "oxbow"), ["-s", this.socket, "-o", "json", ...words], { maxBuffer: 1 << 28 });
     return JSON.parse(stdout || "{}") as T;
+  }
+
+  /** Through the unix socket. Fails unless the answer is a success. */
+  async api<T = object>(method: string, path: string, body?: object): Promise<T> {
+    const asked = request({ socketPath: this.socket, method, path, headers: body && { "Content-Type": "application/json" } }).end(body && JSON.stringify(body));
+    const [answer] = (await once(asked, "response")) as [IncomingMessage];
+    const json = await text(answer);
+    if ((answer.statusCode ?? 500) >= 300) throw new Error(`${method} ${path}: ${json}`);
+    return JSON.parse(json || "{}") as T;
+  }
+
+  /** Undefined if the token is refused. */
+  async roleOf(token: string): Promise<string | undefined> {
+    const answer = await fetch(`${this.url}v1/session`, { headers: { Authorization: `Bearer ${token}` } });
+    return answer.status === 401 ? undefined : ((await answer.json()) as Schemas["Session"]).role;
   }
 
   /** Runs a command line as a shell reads it. */

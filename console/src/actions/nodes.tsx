@@ -1,9 +1,8 @@
-// What can be done to nodes and pools.
-import { type Node, type Pool, change, read, source } from "../api";
-import type { Cluster } from "../cluster";
-import { option, oxbow, parseSize, sentence, sizeOption } from "../format";
+// What can be done to nodes.
+import { type Node, change, read, source } from "../api";
+import { oxbow, sentence } from "../format";
 import { Notice } from "../parts/basics";
-import { type Action, type Field, action } from "../parts/dialog";
+import { action } from "../parts/dialog";
 import { Consequences } from "../parts/what_if";
 
 const setDuty = (node: Node, duty: Node["duty"]) => change("patch", "/v1/nodes/{node}", { path: { node: node.id }, body: { duty } });
@@ -75,82 +74,3 @@ export const forgetNode = (node: Node) =>
       return `Removed ${node.name}.`;
     },
   });
-
-type Disk = Record<"path" | "name" | "size", string>;
-
-const diskFields = (isOptional: boolean, shownIf?: Field["shownIf"]): Record<keyof Disk, Field> => ({
-  path: { label: "New disk or file", isOptional, help: "Like /dev/disk/by-id/…. One that contains data is refused." },
-  name: { label: "Name of the new pool", shownIf },
-  size: { label: "Size", kind: "size", isOptional: true, help: "Only for a new file.", shownIf },
-});
-const poolCommand = (v: Disk) => oxbow("pool", "create", v.path || "PATH", option("name", v.name || "NAME"), sizeOption("size", v.size));
-const poolCreate = (v: Disk) => change("post", "/v1/pools", { body: { path: v.path, name: v.name, size_bytes: parseSize(v.size) } });
-
-// Nodes never pass an administrator's request on to each other, so only a node's own console can open its disks.
-const elsewhere = (node?: string) => `Only ${node} itself can open and close its disks. Use its own console, which 'oxbow ui' links to, or run this there.`;
-
-export function addPool(node: Node): Action {
-  const title = `Add a pool to ${node.name}`;
-  if (!node.is_this) return action({ title, verb: "", about: elsewhere(node.name), commands: () => [poolCommand({ path: "", name: "", size: "" })] });
-  return action({
-    title,
-    verb: "Add pool",
-    fields: diskFields(false),
-    commands: (v) => [poolCommand(v)],
-    async run(v) {
-      await poolCreate(v);
-      return `Added pool ${v.name}.`;
-    },
-  });
-}
-
-const evacuate = (pool: Pool, is_evacuating: boolean) => change("patch", "/v1/pool-records/{pool}", { path: { pool: pool.id }, body: { is_evacuating } });
-
-export function replaceDisk(pool: Pool, { session }: Cluster): Action {
-  const isHere = pool.node === session.node;
-  let madePath = "";
-  return action<keyof Disk>({
-    title: `Replace the disk of ${pool.node}/${pool.name}`,
-    verb: "Move replicas",
-    about: (
-      <>
-        <p>Its replicas are rebuilt in other pools, whether the disk is dead or alive. Once it holds none, choose Remove and take the disk out.</p>
-        {pool.record?.has_volumes && <p>Its local volumes do not move. Give them replicas first.</p>}
-        {!isHere && <p>If no other pool can take them, add the new disk in the console of {pool.node}.</p>}
-      </>
-    ),
-    fields: isHere ? diskFields(true, (v) => !!v.path) : undefined,
-    commands: (v) => [...(v.path ? [poolCommand(v)] : []), oxbow("pool", "evacuate", `${pool.node}/${pool.name}`)],
-    async run(v) {
-      if (v.path && v.path !== madePath) await poolCreate(v);
-      madePath = v.path;
-      await evacuate(pool, true);
-      return `Moving the replicas out of ${pool.node}/${pool.name}.`;
-    },
-  });
-}
-
-export const keepDisk = (pool: Pool) =>
-  action({
-    title: `Keep ${pool.node}/${pool.name}`,
-    verb: "Stop moving replicas",
-    about: "Replicas that have already moved stay where they are.",
-    commands: () => [oxbow("pool", "evacuate", `${pool.node}/${pool.name}`, "--cancel")],
-    async run() {
-      await evacuate(pool, false);
-      return `${pool.node}/${pool.name} takes replicas again.`;
-    },
-  });
-
-export function removePool(pool: Pool, { session }: Cluster): Action {
-  const common = { title: `Remove ${pool.node}/${pool.name}`, verb: "Remove", commands: () => [oxbow("pool", "export", pool.name)] };
-  if (pool.node !== session.node) return action({ ...common, about: elsewhere(pool.node) });
-  return action({
-    ...common,
-    loss: () => ({ what: `${pool.node} will close the pool. Local volumes in it are unavailable until the disk is imported again. Nothing on the disk is erased.`, name: pool.name }),
-    async run() {
-      await change("post", "/v1/pools/{pool}/export", { path: { pool: pool.id } });
-      return `Removed ${pool.name}. Its disk can be taken out.`;
-    },
-  });
-}

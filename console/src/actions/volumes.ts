@@ -112,6 +112,20 @@ export const growVolume = (volume: Volume) =>
     },
   });
 
+export const renameVolume = (volume: Volume) =>
+  action({
+    title: `Rename ${volume.name}`,
+    verb: "Rename",
+    about: "Connected hosts, schedules and backups are not affected, and links in /dev/oxbow keep their names. Scripts and NBD clients that use the old name need the new one.",
+    fields: { name: { label: "New name", initial: volume.name } },
+    isEdit: true,
+    commands: (v) => [oxbow("volume", "rename", refOf(volume), v.name || "NAME")],
+    async run(v) {
+      const renamed = await change("patch", "/v1/volumes/{volume}", { path: { volume: volume.id }, query: ANY_NODE, body: { name: v.name } });
+      return withWarnings(`Renamed ${volume.name} to ${renamed.name}.`, renamed.warnings);
+    },
+  });
+
 export function setReplicas(volumes: Volume[], cluster: Cluster) {
   const each = forEach(volumes);
   const most = Math.max(...volumes.map((volume) => volume.status?.wanted ?? 1));

@@ -1,5 +1,6 @@
 // Nodes with their pools, and what would happen without one.
-import { addPool, drainNode, forgetNode, keepDisk, maintainNode, removePool, replaceDisk, uncordonNode } from "../actions/nodes";
+import { drainNode, forgetNode, maintainNode, uncordonNode } from "../actions/nodes";
+import { addPool, growPool, keepDisk, removePool, replaceDisk, tagPool } from "../actions/pools";
 import { downloadSupport } from "../actions/support";
 import { type Node, type Pool, type Schemas, source } from "../api";
 import { byName, spaceOf, useCluster } from "../cluster";
@@ -8,6 +9,7 @@ import { useLive } from "../live";
 import { type Place, setQuery } from "../location";
 import { Badge, Empty, HealthBadge, PageHead, SpaceMeter, Table } from "../parts/basics";
 import { ActionButton, Menu } from "../parts/dialog";
+import { Rebalance } from "../parts/rebalance";
 import { WhatIf } from "../parts/what_if";
 
 type Growth = Schemas["History"]["pools"][number];
@@ -36,7 +38,7 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
   return (
     <tr>
       <td class="lead">
-        <strong>{pool.name}</strong> {pool.record?.tags && <span class="tag">{pool.record.tags}</span>}
+        <strong>{pool.name}</strong> {pool.record?.tags.split(",").map((tag) => tag && <span class="tag">{tag}</span>)}
         <small>{pool.path}</small>
       </td>
       <td data-label="Health">
@@ -64,9 +66,11 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
               )}
             </>
           ) : (
-            <ActionButton role="admin" label={`Replace disk of ${name}`} opens={() => replaceDisk(pool, cluster)}>
-              Replace disk
-            </ActionButton>
+            <Menu role="admin" label={`More for ${name}`}>
+              {pool.space && <ActionButton opens={() => growPool(pool)}>Grow pool</ActionButton>}
+              {pool.record && <ActionButton opens={() => tagPool(pool)}>Set tags</ActionButton>}
+              <ActionButton opens={() => replaceDisk(pool, cluster)}>Replace disk</ActionButton>
+            </Menu>
           )}
         </div>
       </td>
@@ -141,6 +145,7 @@ export function Nodes({ place }: { place: Place }) {
       {health?.nodes
         .toSorted(byName)
         .map((node) => <NodeCard key={node.id} node={node} pools={health.pools.filter((pool) => pool.node_id === node.id)} growths={growths} isAsked={place.query.get("what-if") === node.name} />)}
+      {!!health && health.pools.length > 1 && <Rebalance />}
     </>
   );
 }

@@ -233,7 +233,7 @@ export function Overview({ place }: { place: Place }) {
         </Card>
       </div>
       {jobs.length > 0 && (
-        <Card title="In progress">
+        <Card title="In progress" tools={<a href="#/jobs">All jobs</a>}>
           <Jobs jobs={jobs} />
         </Card>
       )}

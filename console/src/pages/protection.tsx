@@ -1,15 +1,17 @@
 // How each volume is protected, the least protected first; and the schedules and targets that do it.
 import { useState } from "preact/hooks";
-import { addTarget, backUp, createSchedule, deleteSchedule, pauseSchedule, removeTarget, runSchedule } from "../actions/protection";
-import { type Schemas, type Volume, read, source } from "../api";
+import { backUp } from "../actions/backups";
+import { hasEnded } from "../actions/jobs";
+import { createSchedule, deleteSchedule, editSchedule, pauseSchedule, runSchedule } from "../actions/schedules";
+import { addTarget, checkTarget, editTarget, removeTarget } from "../actions/targets";
+import { type Job, type Schemas, type Volume, read, source } from "../api";
 import { plural, sentence, size } from "../format";
 import { type Live, useLive, useLoad } from "../live";
 import { type Place, setQuery } from "../location";
 import { Badge, Card, Empty, HealthBadge, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, Time, type Tone, VolumeLink, isUnprotected, offsetOf, replicasText } from "../parts/basics";
 import { ActionButton, Menu } from "../parts/dialog";
-import { BackupEntry, hasEnded, useBackups, useJobs } from "../parts/timeline";
-
-type Job = Schemas["Job"];
+import { GroupSnapshots } from "../parts/groups";
+import { BackupEntry, useBackups, useJobs } from "../parts/timeline";
 
 const SCHEDULE_TONES: Record<Schemas["Schedule"]["state"], Tone> = { new: "info", ok: "good", running: "busy", failing: "bad", paused: "warn" };
 const BACKUPS_STEP = 20;
@@ -130,6 +132,7 @@ function Schedules() {
       <td class="actions">
         <div class="buttons">
           <Menu label={`More for ${schedule.name}`}>
+            <ActionButton opens={() => editSchedule(schedule)}>Edit schedule</ActionButton>
             <ActionButton opens={() => runSchedule(schedule)}>Run now</ActionButton>
             <ActionButton opens={() => pauseSchedule(schedule)}>{schedule.is_paused ? "Resume" : "Pause"}</ActionButton>
             <ActionButton look="risky" opens={() => deleteSchedule(schedule)}>
@@ -218,9 +221,15 @@ function Targets({ opened, failing }: { opened: string | null; failing: Schemas[
           <button aria-expanded={opened === target.name} aria-label={`Backups in ${target.name}`} onClick={() => setQuery({ target: opened === target.name ? "" : target.name })}>
             Backups
           </button>
-          <ActionButton role="admin" look="risky" label={`Remove ${target.name}`} opens={() => removeTarget(target)}>
-            Remove
-          </ActionButton>
+          <Menu label={`More for target ${target.name}`}>
+            <ActionButton opens={() => checkTarget(target)}>Test target</ActionButton>
+            <ActionButton role="admin" opens={() => editTarget(target)}>
+              Edit target
+            </ActionButton>
+            <ActionButton role="admin" look="risky" opens={() => removeTarget(target)}>
+              Remove target
+            </ActionButton>
+          </Menu>
         </div>
       </td>
     </tr>
@@ -258,6 +267,7 @@ export function Protection({ place: { query } }: { place: Place }) {
       <PageHead title="Protection" about="The least protected volumes come first." />
       <VolumeProtection list={list} query={query} endedJobs={endedJobs} />
       <Schedules />
+      <GroupSnapshots />
       <Targets opened={target} failing={list.data?.failing_targets} />
       {target && <TargetBackups key={target} target={target} endedJobs={endedJobs} />}
     </>

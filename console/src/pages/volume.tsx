@@ -1,13 +1,16 @@
 // One volume: its health and data path, its performance, its snapshots and backups, and its history.
 import { useEffect, useRef } from "preact/hooks";
-import { backUp, createSchedule } from "../actions/protection";
-import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
+import { backUp, promoteStandby } from "../actions/backups";
+import { addReplica, movePrimary, moveReplica, removeReplica, salvageVolume, unpinPrimary } from "../actions/placement";
+import { createSchedule } from "../actions/schedules";
+import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, renameVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
 import { type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
 import { type LoggedEvent, isInternal, useNames } from "../event_text";
 import { clock, sentence, size } from "../format";
 import { useLive, useLoad } from "../live";
 import type { Place } from "../location";
+import { AllowedHosts, Lease } from "../parts/access";
 import { Advice, Badge, Card, Empty, HEALTH_TONES, HealthBadge, Loaded, Meter, Notice, PageHead, Time } from "../parts/basics";
 import { ActionButton, Menu } from "../parts/dialog";
 import { Drawing } from "../parts/drawing";
@@ -114,6 +117,27 @@ function Details({ volume }: { volume: Volume }) {
   );
 }
 
+function PlacementActions({ volume }: { volume: Volume }) {
+  const cluster = useCluster();
+  return (
+    <>
+      {(volume.health === "faulted" || volume.health === "unavailable") && (
+        <ActionButton role="admin" look="risky" opens={() => salvageVolume(volume, cluster)}>
+          Salvage
+        </ActionButton>
+      )}
+      <ActionButton opens={() => movePrimary(volume, cluster)}>Move primary</ActionButton>
+      <Menu label="More for the data path">
+        {volume.mirror?.pinned_to && <ActionButton opens={() => unpinPrimary(volume)}>Unpin primary</ActionButton>}
+        {volume.mirror?.wish ? <ActionButton opens={() => moveReplica(volume, cluster)}>Move a replica</ActionButton> : <ActionButton opens={() => addReplica(volume, cluster)}>Add a replica</ActionButton>}
+        <ActionButton look="risky" opens={() => removeReplica(volume, cluster)}>
+          Remove a replica
+        </ActionButton>
+      </Menu>
+    </>
+  );
+}
+
 function Found({ volume, place }: { volume: Volume; place: Place }) {
   const cluster = useCluster();
   const clients = useLive(source("/v1/clients", { query: { volume: volume.id } }), 10_000);
@@ -122,13 +146,22 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
   return (
     <>
       <PageHead title={volume.name} badge={<HealthBadge health={health} percent={status?.rebuild_percent} />} about={[size(volume.size_bytes), volume.claim && `claim ${volume.claim}`].filter(Boolean).join(" · ")}>
-        <ActionButton look="primary" opens={() => takeSnapshots([volume])}>
-          Snapshot
-        </ActionButton>
-        <ActionButton opens={() => backUp([volume])}>Back up</ActionButton>
-        <ActionButton opens={() => growVolume(volume)}>Grow</ActionButton>
+        {restore?.kind === "standby" ? (
+          <ActionButton look="primary" opens={() => promoteStandby(volume)}>
+            Promote
+          </ActionButton>
+        ) : (
+          <>
+            <ActionButton look="primary" opens={() => takeSnapshots([volume])}>
+              Snapshot
+            </ActionButton>
+            <ActionButton opens={() => backUp([volume])}>Back up</ActionButton>
+            <ActionButton opens={() => growVolume(volume)}>Grow</ActionButton>
+          </>
+        )}
         <Menu label="More actions">
           <ActionButton opens={() => attachVolume(volume, cluster)}>Attach</ActionButton>
+          <ActionButton opens={() => renameVolume(volume)}>Rename</ActionButton>
           <ActionButton opens={() => setReplicas([volume], cluster)}>Set replicas</ActionButton>
           <ActionButton opens={() => setLimits(volume)}>Set limits</ActionButton>
           <ActionButton opens={() => setLabels(volume)}>Set labels</ActionButton>
@@ -147,15 +180,19 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
       )}
       {restore && (
         <Notice tone="busy">
-          <strong>
-            {sentence(`${restore.kind} ${restore.state}`)} {restore.source}
-          </strong>
+          <strong>{sentence(`${restore.kind}${restore.source ? ` from ${restore.source}` : ""}: ${restore.state}`)}</strong>
+          {restore.standby?.backup_created && (
+            <p>
+              It has backup {restore.standby.backup}, made <Time at={restore.standby.backup_created} />. Clients are refused until it is promoted.
+            </p>
+          )}
+          {restore.standby?.behind && <p>{sentence(restore.standby.behind)}</p>}
           {restore.message && <p>{restore.message}</p>}
           {restore.hint && <p>{sentence(restore.hint)}</p>}
-          {restore.total_bytes > 0 && <Meter label="Restore" percent={(100 * restore.done_bytes) / restore.total_bytes} tone="busy" />}
+          {restore.total_bytes > 0 && restore.state !== "following" && <Meter label="Restore" percent={(100 * restore.done_bytes) / restore.total_bytes} tone="busy" />}
         </Notice>
       )}
-      <Card title="Data path">
+      <Card title="Data path" tools={volume.mirror && <PlacementActions volume={volume} />}>
         <Drawing volume={volume} clients={clients.data?.clients} />
       </Card>
       <Graphs volume={volume.id} query={place.query} />
@@ -166,6 +203,10 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
         <Card title="Details">
           <Details volume={volume} />
         </Card>
+      </div>
+      <div class="columns">
+        <Lease volume={volume} />
+        <AllowedHosts volume={volume} />
       </div>
       <Card title="History">
         <History id={volume.id} />

@@ -1,6 +1,8 @@
 // All volumes, a page at a time. The daemon searches and sorts.
 import { useEffect, useState } from "preact/hooks";
-import { backUp, createSchedule } from "../actions/protection";
+import { backUp } from "../actions/backups";
+import { takeGroupSnapshot } from "../actions/groups";
+import { createSchedule } from "../actions/schedules";
 import { createVolume, deleteVolumes, setReplicas, takeSnapshots } from "../actions/volumes";
 import { type Volume, source } from "../api";
 import { useCluster, useMay } from "../cluster";
@@ -101,6 +103,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
           <div class="selection buttons" role="group" aria-label="Actions on the selected volumes">
             <strong>{selected.length} selected</strong>
             <ActionButton opens={() => takeSnapshots(selected)}>Snapshot</ActionButton>
+            {selected.length > 1 && <ActionButton opens={() => takeGroupSnapshot(selected)}>Group snapshot</ActionButton>}
             <ActionButton opens={() => backUp(selected)}>Back up</ActionButton>
             <ActionButton opens={() => createSchedule(selected)}>Schedule</ActionButton>
             <ActionButton opens={() => setReplicas(selected, cluster)}>Set replicas</ActionButton>

@@ -63,18 +63,18 @@ export function Card({ title, tools, children }: { title: string; tools?: Compon
   );
 }
 
-export function Command({ text }: { text: string }) {
+export function Command({ text, what = "command" }: { text: string; what?: string }) {
   const code = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
   const copy = () => {
     // Without HTTPS there is no clipboard API, and the selection is left for the user to copy.
     if (code.current) getSelection()?.selectAllChildren(code.current);
-    void navigator.clipboard?.writeText(text).then(() => setCopied(text));
+    navigator.clipboard?.writeText(text).then(() => setCopied(text), () => {});
   };
   return (
     <div class="command">
       <code ref={code}>{text.split(/(--[\w-]+)/).map((part, i) => (i % 2 ? <span class="nowrap">{part}</span> : part))}</code>
-      <button type="button" class="plain" onClick={copy} aria-label={copied === text ? "Copied" : "Copy the command"}>
+      <button type="button" class="plain" onClick={copy} aria-label={copied === text ? "Copied" : `Copy the ${what}`}>
         <Icon name={copied === text ? "good" : "copy"} />
       </button>
     </div>

@@ -3,14 +3,14 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, type Role, asApiError } from "../api";
 import { useMay } from "../cluster";
-import { hasUnit, parseSize } from "../format";
+import { hasUnit, parseDuration, parseSize, sizeWord } from "../format";
 import { refresh } from "../live";
 import { Command, Failure, Notice } from "./basics";
 import { Icon } from "./icon";
 
 export interface Field {
   label: string;
-  kind?: "size" | "number" | "secret" | "checkbox";
+  kind?: "size" | "duration" | "number" | "secret" | "checkbox";
   /** Values and their labels. */
   options?: [string, string][];
   initial?: string;
@@ -21,24 +21,46 @@ export interface Field {
   shownIf?: (values: Record<string, string>) => boolean;
 }
 
+/** Bytes per second. Empty is no limit. */
+export function rateField(label: string, now?: number | null): Field {
+  return { label, kind: "size", isOptional: true, initial: now ? sizeWord(now).replace(/\d$/, "$&B") : "", help: "Per second, like 100M. Empty: no limit." };
+}
+
+/** A hidden field is empty. `changed` has the values that differ from the initial ones. An edit sends only those, so that it undoes nobody else's change. */
 export interface Action<Key extends string = string> {
   title: string;
   /** On the button that carries it out. */
   verb: string;
   about?: ComponentChildren;
   fields?: Record<Key, Field>;
+  /** It can be carried out only once a field has changed. */
+  isEdit?: boolean;
   /** What would be lost, and the name that has to be typed. */
   loss?(values: Record<Key, string>): { what: string; name: string } | undefined;
-  warning?(values: Record<Key, string>): string | undefined;
-  commands(values: Record<Key, string>): string[];
-  /** Resolves to the sentence that reports success. Without it, the dialog only explains. */
-  run?(values: Record<Key, string>): Promise<string>;
+  warning?(values: Record<Key, string>, changed: Partial<Record<Key, string>>): string | undefined;
+  commands?(values: Record<Key, string>, changed: Partial<Record<Key, string>>): string[];
+  /** Resolves to the sentence that reports success, or to the next dialog. Without it, the dialog only explains. */
+  run?(values: Record<Key, string>, changed: Partial<Record<Key, string>>): Promise<string | Action>;
 }
 
 /** Infers the names of the fields. */
 export function action<Key extends string = never>(definition: Action<Key>): Action {
   return definition as Action;
 }
+
+/** Only this dialog holds the secret, so it is gone once that closes. */
+export const secretOnce = (title: string, what: string, secret: string, use: string) =>
+  action({
+    title,
+    verb: "",
+    about: (
+      <>
+        <Notice tone="warn">Copy the {what} now. It cannot be shown again.</Notice>
+        <Command text={secret} what={what} />
+        <p>{use}</p>
+      </>
+    ),
+  });
 
 type Opener = () => Action | Promise<Action>;
 
@@ -88,6 +110,7 @@ function tidied(field: Field, typed: string): string {
 function mistakeIn(field: Field, value: string, values: Record<string, string>): string {
   if (!value) return field.isOptional || field.options || field.kind === "checkbox" ? "" : "This is required.";
   if (field.kind === "size" && !parseSize(value)) return "Write a size like 512M, 10G or 1.5T.";
+  if (field.kind === "duration" && !parseDuration(value)) return "Write a duration with its unit, like 12h or 30d.";
   const mistake = field.check?.(value, values);
   if (mistake) return mistake;
   if (field.kind === "size" && !hasUnit(value)) return `Add a unit, like ${value}M or ${value}G.`;
@@ -134,33 +157,38 @@ type Result = { text?: string; error?: ApiError };
 function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: () => void; onResult: (result: Result) => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const fields = Object.entries(action.fields ?? {});
-  const [typed, setTyped] = useState(() => Object.fromEntries(fields.map(([name, field]) => [name, field.initial ?? field.options?.[0]?.[0] ?? ""])));
+  const initial = Object.fromEntries(fields.map(([name, field]) => [name, field.initial ?? field.options?.[0]?.[0] ?? ""]));
+  const [typed, setTyped] = useState(initial);
   const [confirmation, setConfirmation] = useState("");
   const [wasTried, setTried] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<ApiError>();
   useLayoutEffect(() => {
     dialog.current?.showModal();
-    dialog.current?.querySelector<HTMLElement>("input, select, .dialog-foot button")?.focus();
+    // With a secret, its copy button: one Enter too many must not close the dialog.
+    dialog.current?.querySelector<HTMLElement>("input, select, .about > .command button, .dialog-foot button")?.focus();
   }, []);
 
-  const shown = fields.filter(([, field]) => field.shownIf?.(typed) ?? true);
-  const values = Object.fromEntries(fields.map(([name]) => [name, ""]));
-  for (const [name, field] of shown) values[name] = tidied(field, typed[name] ?? "");
+  const shownWith = (texts: typeof typed) => fields.filter(([, field]) => field.shownIf?.(texts) ?? true);
+  const valuesOf = (texts: typeof typed) => Object.fromEntries([...fields.map(([name]) => [name, ""] as const), ...shownWith(texts).map(([name, field]) => [name, tidied(field, texts[name] ?? "")] as const)]);
+  const [shown, values, before] = [shownWith(typed), valuesOf(typed), valuesOf(initial)];
+  const changed = Object.fromEntries(Object.entries(values).filter(([name, value]) => value !== before[name]));
   const loss = action.loss?.(values);
-  const warning = action.warning?.(values);
-  const isConfirmed = !loss || confirmation.trim() === loss.name;
+  const warning = action.warning?.(values, changed);
+  const isReady = (!loss || confirmation.trim() === loss.name) && (!action.isEdit || Object.keys(changed).length > 0);
   const submit = async (event: Event) => {
     event.preventDefault();
     setTried(true);
     const wrong = shown.find(([name, field]) => mistakeIn(field, values[name] ?? "", values));
     if (wrong) document.getElementById(`field-${wrong[0]}`)?.focus();
-    if (wrong || isBusy || !isConfirmed || !action.run) return;
+    if (wrong || isBusy || !isReady || !action.run) return;
     setBusy(true);
     setError(undefined);
     try {
-      onResult({ text: await action.run(values) });
+      const outcome = await action.run(values, changed);
       dialog.current?.close();
+      if (typeof outcome === "string") onResult({ text: outcome });
+      else open(() => outcome);
     } catch (thrown) {
       // A browser lets a second Escape close even a busy dialog.
       if (dialog.current?.open) setError(asApiError(thrown));
@@ -187,17 +215,19 @@ function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: 
             <FieldInput name="confirmation" field={{ label: `Type ${loss.name} to confirm` }} value={confirmation} mistake="" set={setConfirmation} />
           </>
         )}
-        <div>
-          <small>{action.run ? "The same on the command line" : "On the command line"}</small>
-          <Command text={action.commands(values).join("\n")} />
-        </div>
+        {action.commands && (
+          <div>
+            <small>{action.run ? "The same on the command line" : "On the command line"}</small>
+            <Command text={action.commands(values, changed).join("\n")} />
+          </div>
+        )}
         {error && <Failure error={error} />}
         <div class="dialog-foot">
           <button type="button" disabled={isBusy} onClick={() => dialog.current?.close()}>
             {action.run ? "Cancel" : "Close"}
           </button>
           {action.run && (
-            <button type="submit" class={loss ? "danger" : "primary"} disabled={!isConfirmed} aria-busy={isBusy}>
+            <button type="submit" class={loss ? "danger" : "primary"} disabled={!isReady} aria-busy={isBusy}>
               {isBusy ? "Working…" : action.verb}
             </button>
           )}
@@ -225,7 +255,7 @@ export function Actions() {
   }, [toast]);
   return (
     <>
-      {current && <ActionDialog key={current.serial} action={current.action} onClose={() => setCurrent(undefined)} onResult={setToast} />}
+      {current && <ActionDialog key={current.serial} action={current.action} onClose={() => setCurrent((now) => (now === current ? undefined : now))} onResult={setToast} />}
       <div class="toast" role="status">
         {toast && (toast.error ? <Failure error={toast.error} /> : <Notice tone="good">{toast.text}</Notice>)}
       </div>

@@ -51,6 +51,7 @@ export function Drawing({ volume, clients }: { volume: Volume; clients?: Schemas
               {volume.node}
             </strong>
             <Badge tone={tone}>{isServed ? "serving" : isUnreachable || primary?.is_alive === false ? "unreachable" : "not serving"}</Badge>
+            {volume.mirror?.pinned_to && <small>pinned to {volume.mirror.pinned_to}</small>}
             {status?.next?.action === "fail-over" && <small>failing over to {status.next.target}</small>}
           </li>
         </ul>

@@ -1,6 +1,8 @@
 // A volume's snapshots and backups, the latest first.
 import { useState } from "preact/hooks";
-import { deleteBackup, restoreBackup, verifyBackup } from "../actions/protection";
+import { deleteBackup, restoreBackup, verifyBackup } from "../actions/backups";
+import { deleteGroupSnapshot } from "../actions/groups";
+import { hasEnded } from "../actions/jobs";
 import { ANY_NODE, cloneSnapshot, deleteSnapshot, revertVolume, snapshotPath } from "../actions/volumes";
 import { SLOW_MS, type Schemas, type Volume, read, source } from "../api";
 import { clock, relative, size } from "../format";
@@ -16,6 +18,7 @@ function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snaps
   // The daemon walks the snapshot's maps for this, so it is asked again only when the chain has changed.
   const url = source("/v1/snapshots/{snapshot}/usage", { path: snapshotPath(snapshot), query: ANY_NODE });
   const usage = useLoad(`${url} ${neighbours}`, () => read(url, { timeoutMs: SLOW_MS }), 300_000, { ignoreNews: true, keepPrevious: true });
+  const { group } = snapshot;
   const isForBackups = snapshot.name.startsWith("backup-") && snapshot.name.endsWith(`-${snapshot.id.slice(0, 8)}`);
   return (
     <li>
@@ -24,6 +27,7 @@ function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snaps
         <strong>{snapshot.name}</strong>
         <small>
           Snapshot{snapshot.schedule && ` by ${snapshot.schedule}`}
+          {group && ` in group ${group.name}`}
           {isForBackups && " that Oxbow keeps, so that the next backup reads only what changed"} · {snapshot.created && clock(snapshot.created)}
           {usage.data && ` · deleting frees ${size(usage.data.exclusive_bytes)}`}
         </small>
@@ -34,9 +38,15 @@ function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snaps
         </ActionButton>
         <Menu label={`More for ${snapshot.name}`}>
           <ActionButton opens={() => revertVolume(volume, snapshot)}>Revert to this</ActionButton>
-          <ActionButton look="risky" opens={() => deleteSnapshot(volume, snapshot)}>
-            Delete snapshot
-          </ActionButton>
+          {group ? (
+            <ActionButton look="risky" opens={async () => deleteGroupSnapshot(await read(source("/v1/snapshot-groups/{group}", { path: { group: group.id } })))}>
+              Delete group snapshot
+            </ActionButton>
+          ) : (
+            <ActionButton look="risky" opens={() => deleteSnapshot(volume, snapshot)}>
+              Delete snapshot
+            </ActionButton>
+          )}
         </Menu>
       </div>
     </li>
@@ -82,8 +92,6 @@ export function useBackups(query: { volume?: string; target?: string }, jobs: Sc
 export function useJobs(): Schemas["Job"][] {
   return useLive(source("/v1/jobs", { query: { ended: true } }), 120_000).data?.jobs ?? [];
 }
-
-export const hasEnded = (job: Schemas["Job"]) => ["done", "cancelled", "failed"].includes(job.state);
 
 export function Timeline({ volume }: { volume: Volume }) {
   const [shown, setShown] = useState(STEP);

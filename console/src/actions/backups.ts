@@ -1,0 +1,130 @@
+// Backups, and the volumes that are restored from them.
+import { ApiError, SLOW_MS, type Schemas, type Volume, change, read, source } from "../api";
+import { clock, option, oxbow, sentence, stamp, withWarnings } from "../format";
+import { type Action, action } from "../parts/dialog";
+import { hasEnded } from "./jobs";
+import { writableTargets } from "./targets";
+import { ANY_NODE, forEach, nameOf, refOf, replicaOptions } from "./volumes";
+
+type Backup = Schemas["Backup"];
+
+export async function backUp(volumes: Volume[]): Promise<Action> {
+  const [each, targets] = [forEach(volumes), await writableTargets()];
+  const title = `Back up ${nameOf(volumes)}`;
+  if (!targets.length) {
+    const about = "There is no backup target yet. An administrator can add one on the Protection page.";
+    return action({ title, verb: "", about, commands: () => [oxbow("target", "add", "NAME", "s3://BUCKET/PREFIX")] });
+  }
+  return action({
+    title,
+    verb: "Back up",
+    about: "Takes a snapshot, and sends what the target lacks in the background.",
+    fields: { name: { label: "Name", initial: `backup-${stamp()}` }, target: { label: "Target", options: targets } },
+    commands: (v) => volumes.map((volume) => oxbow("backup", "create", refOf(volume), v.name || "NAME", option("target", v.target))),
+    async run(v) {
+      await each(({ id }) => change("post", "/v1/volumes/{volume}/backups", { path: { volume: id }, query: ANY_NODE, body: v }));
+      return `Backing up ${nameOf(volumes)} to ${v.target}.`;
+    },
+  });
+}
+
+/** Volumes of the same name may have been backed up to one target, so requests name the volume by its id. */
+const backupRef = (backup: Backup) => `${backup.volume_id}@${backup.name}`;
+
+const STANDBY = "standby";
+
+/** `volume` is the backup's own, if it still exists. */
+export function restoreBackup(backup: Backup, volume?: Volume): Action {
+  const isNew = (v: Record<string, string>) => !v.into || v.into === STANDBY;
+  const places: [string, string][] = [["", "A new volume"], [STANDBY, "A standby, which follows new backups"]];
+  if (volume) places.push([volume.id, `${volume.name}, replacing its content`]);
+  return action({
+    title: `Restore ${backup.reference}`,
+    verb: "Restore",
+    fields: {
+      into: { label: "Restore into", options: places },
+      name: { label: "Name of the new volume", initial: `${backup.volume}-restored`, shownIf: isNew },
+      replicas: { label: "Replicas", options: [["", "As at the backup"], ...replicaOptions()], shownIf: isNew },
+      instant: { label: "Use it at once, while the data is fetched", kind: "checkbox", shownIf: (v) => !v.into },
+    },
+    loss: (v) => (volume && !isNew(v) ? { what: `The content of ${volume.name} will be replaced, and no host can use it meanwhile. Oxbow takes a snapshot of it first.`, name: volume.name } : undefined),
+    commands: (v) => [
+      oxbow("backup", "restore", backup.reference, volume && !isNew(v) ? option("into", refOf(volume)) : v.name || "NAME", option("target", backup.target), option("replicas", v.replicas), !!v.instant && "--instant", v.into === STANDBY && "--standby"),
+    ],
+    async run(v) {
+      const { target } = backup;
+      const job = !isNew(v)
+        ? await change("post", "/v1/volumes/{volume}/restore", { path: { volume: v.into }, query: ANY_NODE, body: { backup: backupRef(backup), target } })
+        : await change("post", "/v1/backups/{backup}/restore", { path: { backup: backupRef(backup) }, body: { name: v.name, target, replicas: Number(v.replicas) || undefined, instant: !!v.instant, standby: v.into === STANDBY } });
+      if (job.volume_id) location.hash = `#/volumes/${job.volume_id}`;
+      return withWarnings(`Restoring ${backup.reference}.`, job.warnings);
+    },
+  });
+}
+
+const PROMOTION_WAIT_S = 20;
+
+interface Promotion {
+  backup?: string;
+  backup_created?: string;
+  not_caught_up?: string | null;
+  has_damaged_blocks?: boolean;
+  source_name?: string;
+  source_renamed_from?: string | null;
+}
+
+export function promoteStandby(volume: Volume) {
+  const has = volume.restore?.standby;
+  return action({
+    title: `Promote ${volume.name}`,
+    verb: "Promote",
+    about: `Applies the latest backup, and opens the volume to clients.${has?.backup_created ? ` If the target is unreachable, it keeps ${has.backup}, from ${clock(has.backup_created)}.` : ""}`,
+    loss: () => ({ what: `${volume.name} stops following backups for good. It lacks whatever its source wrote after the last one.`, name: volume.name }),
+    commands: () => [oxbow("volume", "promote", refOf(volume))],
+    async run() {
+      let job = await change("post", "/v1/volumes/{volume}/promote", { path: { volume: volume.id }, query: ANY_NODE });
+      while (!hasEnded(job)) job = await read(source("/v1/jobs/{job}", { path: { job: job.id }, query: { wait: PROMOTION_WAIT_S } }), { timeoutMs: SLOW_MS });
+      if (job.state !== "done") throw new ApiError(`${volume.name} was not promoted: ${job.message || `its job was ${job.state}`}`, job.hint ?? "", 409);
+      const result = (job.result ?? {}) as Promotion;
+      const done = `Promoted ${volume.name}. It has backup ${result.backup ?? ""}${result.backup_created ? `, from ${clock(result.backup_created)}` : ""}.`;
+      const warnings = [
+        result.not_caught_up && `a newer backup may exist, but was not applied: ${result.not_caught_up}`,
+        result.has_damaged_blocks && "it has damaged blocks, which return I/O errors",
+        result.source_renamed_from && `its source was renamed from ${result.source_renamed_from} to ${result.source_name}. If another volume now has the old name, this is not its data`,
+        ...(job.warnings ?? []),
+      ].flatMap((warning) => warning || []);
+      // A message that fades is not enough for data that may be old.
+      return warnings.length ? action({ title: `Promoted ${volume.name}`, verb: "", about: done, warning: () => warnings.map(sentence).join("\n") }) : done;
+    },
+  });
+}
+
+export const verifyBackup = (backup: Backup) =>
+  action({
+    title: `Verify ${backup.reference}`,
+    verb: "Verify",
+    about: "Reads the backup from its target in the background, and checks it against its hashes.",
+    commands: () => [oxbow("backup", "verify", backup.reference, option("target", backup.target))],
+    async run() {
+      await change("post", "/v1/backup-verifications", { body: { backup: backupRef(backup), target: backup.target } });
+      return `Verifying ${backup.reference}.`;
+    },
+  });
+
+/** `listed` are the backups on the screen, in all targets or in this one's. */
+export function deleteBackup(backup: Backup, listed: Backup[]) {
+  const others = listed.filter((other) => other.volume_id === backup.volume_id && other.target === backup.target && other.id !== backup.id);
+  const rest = others.some((other) => other.state === "complete")
+    ? "Its other backups are not affected."
+    : `This is the last backup of ${backup.volume} there${others.length ? ", apart from damaged or unfinished ones" : ""}.`;
+  return action({
+    title: `Delete backup ${backup.name}`,
+    verb: "Delete",
+    loss: () => ({ what: `This state of ${backup.volume} can then no longer be restored from ${backup.target}. ${rest}`, name: backup.name }),
+    commands: () => [oxbow("backup", "delete", backup.reference, option("target", backup.target))],
+    async run() {
+      await change("delete", "/v1/backups/{backup}", { path: { backup: backupRef(backup) }, query: { target: backup.target } });
+      return `Deleted backup ${backup.name}.`;
+    },
+  });
+}

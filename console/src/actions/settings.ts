@@ -1,0 +1,47 @@
+// Changing the cluster's settings.
+import { type Schemas, change } from "../api";
+import { durationWord, option, oxbow, parseDuration, parseSize, typedDuration, typedRate, withWarnings } from "../format";
+import { action, rateField } from "../parts/dialog";
+import { replicaOptions } from "./volumes";
+
+export const editSettings = (now: Schemas["Settings"]) =>
+  action({
+    title: "Edit the cluster's settings",
+    verb: "Save",
+    fields: {
+      replicas: { label: "Default replicas", options: [["0", "None: a local volume"], ...replicaOptions()], initial: String(now.default_replicas) },
+      rebalance: { label: "Automatic rebalancing", options: [["on", "On"], ["off", "Off"]], initial: now.rebalance === false ? "off" : "on" },
+      every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
+      limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
+      checksums: { label: "Add checksums to old pools after", kind: "duration", isOptional: true, initial: now.add_checksums ? durationWord(now.add_checksums_after_s) || "1s" : "", help: "Counted from the upgrade of the last node. Empty: never." },
+    },
+    isEdit: true,
+    warning(v, changed) {
+      const warnings = [
+        changed.every === "" && "Without scrubs, damage is found only when a client reads it.",
+        !!changed.checksums && "Release 0.1.0 cannot open a pool that has gained checksums.",
+        "replicas" in changed && Number(v.replicas) > now.node_count && `The cluster has only ${now.node_count} nodes, so creating a volume with the default will fail.`,
+      ];
+      return warnings.filter(Boolean).join("\n");
+    },
+    commands(v, changed) {
+      const words = [
+        option("default-replicas", changed.replicas),
+        option("rebalance", changed.rebalance),
+        "every" in changed && option("scrub-every", typedDuration(v.every, "never")),
+        "limit" in changed && option("scrub-limit", typedRate(v.limit, "0")),
+        "checksums" in changed && option("add-checksums-after", typedDuration(v.checksums, "never")),
+      ];
+      return [oxbow("cluster", "set", words)];
+    },
+    async run(v, changed) {
+      const body = {
+        ...("replicas" in changed && { default_replicas: Number(v.replicas) }),
+        ...("rebalance" in changed && { rebalance: v.rebalance === "on" }),
+        ...("every" in changed && { scrub_interval_s: parseDuration(v.every) ?? 0 }),
+        ...("limit" in changed && { scrub_bytes_per_s: parseSize(v.limit) ?? 0 }),
+        ...("checksums" in changed && { add_checksums: !!v.checksums, add_checksums_after_s: parseDuration(v.checksums) }),
+      };
+      return withWarnings("Saved the settings.", (await change("patch", "/v1/cluster/settings", { body })).warnings);
+    },
+  });

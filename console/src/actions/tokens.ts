@@ -1,0 +1,47 @@
+// Creating and revoking API tokens.
+import { type Schemas, change, token } from "../api";
+import { option, oxbow, parseDuration, typedDuration } from "../format";
+import { action, secretOnce } from "../parts/dialog";
+
+type Token = Schemas["Token"];
+
+const ROLES: [Token["role"], string][] = [
+  ["read", "read: only look"],
+  ["operate", "operate: also change volumes"],
+  ["admin", "admin: everything"],
+];
+
+/** A token's text begins with its name. */
+export const isOwn = (name: string) => token.get()?.replace(/\.[^.]*$/, "") === name;
+
+const ending = (name: string) => `Every program that uses the token ${name} is refused at once, and its links and sessions end.${isOwn(name) ? " You are logged in with it, and will be logged out." : ""}`;
+
+export const createToken = (existing: Token[]) =>
+  action({
+    title: "Create a token",
+    verb: "Create",
+    fields: {
+      // Replacing one's own token would end the login before the new secret could be copied.
+      name: { label: "Name", help: "Of the person or program that will use it.", check: (name) => (isOwn(name) ? "You are logged in with this token. Choose another name." : undefined) },
+      role: { label: "Role", options: ROLES },
+      expires: { label: "Expires after", kind: "duration", isOptional: true, initial: "90d", help: "Empty: it is valid until it is revoked." },
+    },
+    loss: (v) => (existing.some(({ name }) => name === v.name) ? { what: `This replaces a token of that name. ${ending(v.name)}`, name: v.name } : undefined),
+    commands: (v) => [oxbow("token", "create", v.name || "NAME", option("role", v.role), option("expires", typedDuration(v.expires, "")))],
+    async run(v) {
+      const made = await change("put", "/v1/tokens/{token}", { path: { token: v.name }, body: { role: v.role, expires_s: parseDuration(v.expires) } });
+      return secretOnce(`Created token ${made.name}`, "token", made.token ?? "", "Paste it into the console's login page, or send it to the API as a bearer token.");
+    },
+  });
+
+export const revokeToken = ({ name }: Token) =>
+  action({
+    title: `Revoke ${name}`,
+    verb: "Revoke",
+    loss: () => ({ what: ending(name), name }),
+    commands: () => [oxbow("token", "revoke", name)],
+    async run() {
+      await change("delete", "/v1/tokens/{token}", { path: { token: name } });
+      return `Revoked ${name}.`;
+    },
+  });

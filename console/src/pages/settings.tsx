@@ -1,0 +1,41 @@
+// The cluster's settings, and for an administrator its tokens.
+import { editSettings } from "../actions/settings";
+import { source } from "../api";
+import { useMay } from "../cluster";
+import { duration, plural, rate } from "../format";
+import { useLive } from "../live";
+import { Card, Loaded, PageHead } from "../parts/basics";
+import { ActionButton } from "../parts/dialog";
+import { Tokens } from "../parts/tokens";
+
+export function Settings() {
+  const settings = useLive(source("/v1/cluster/settings", {}), 30_000);
+  const now = settings.data;
+  const edit = now && (
+    <ActionButton role="admin" opens={() => editSettings(now)}>
+      Edit settings
+    </ActionButton>
+  );
+  return (
+    <>
+      <PageHead title="Settings" />
+      <Card title="Cluster" tools={edit}>
+        <Loaded from={settings}>
+          {({ default_replicas, rebalance, scrub_interval_s, scrub_bytes_per_s, add_checksums, add_checksums_after_s = 0 }) => (
+            <dl>
+              <dt>New volumes</dt>
+              <dd>{default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
+              <dt>Rebalancing</dt>
+              <dd>{rebalance === false ? "only on request" : "automatic"}</dd>
+              <dt>Scrubs</dt>
+              <dd>{scrub_interval_s ? `every ${duration(scrub_interval_s)}, ${scrub_bytes_per_s ? "at most " : "with "}${rate(scrub_bytes_per_s)}` : "never by themselves"}</dd>
+              <dt>Old pools</dt>
+              <dd>{add_checksums ? `gain checksums ${duration(add_checksums_after_s)} after all nodes are upgraded` : "do not gain checksums"}</dd>
+            </dl>
+          )}
+        </Loaded>
+      </Card>
+      {useMay("admin") && <Tokens />}
+    </>
+  );
+}

@@ -1,0 +1,133 @@
+// Backups, standbys, and what counts as protection.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdirSync, readdirSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { request } from "node:http";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import type { Schemas } from "../../src/api";
+import { until } from "../cluster";
+import { type Tests, act, button, go, inspect } from "../world";
+
+export const tests: Tests = {
+  async "backups are made, verified, restored and scheduled"({ nodes: [a, b], folder, visit }) {
+    const { id } = await a.oxbow<Schemas["Volume"]>("volume", "create", "db", "--size", "64M", "--replicas", "2", "--label", "tier=db");
+    await a.io("db", "write -P 1 0 4M");
+    mkdirSync(join(folder, "share"));
+    const page = await visit(await b.link());
+    await go(page, "protection", "replicas only");
+    const settings = { Name: "nas", URL: `file://${folder}/share`, Passphrase: "correct horse battery" };
+    await button(page, "Add target").click();
+    const dialog = page.getByRole("dialog");
+    for (const [label, value] of Object.entries({ ...settings, Repeat: "correct hrose battery" })) await dialog.getByLabel(new RegExp(`^${label}`)).fill(value);
+    await dialog.locator("[type=submit]").click();
+    await dialog.getByText("The two passphrases differ.").waitFor();
+    await button(page, "Cancel").click();
+    const command = await act(page, ["Add target"], { ...settings, "Repeat the passphrase": settings.Passphrase });
+    await page.getByText("keep these outside it: URL, passphrase.").waitFor();
+    assert(command.includes("--passphrase-file") && !command.includes("horse"), command);
+    await act(page, ["Back up db"], { Name: "first" });
+    await page.getByText("replicas and backup").waitFor();
+
+    await go(page, `volumes/${id}`, "not verified");
+    await act(page, ["More for first", "Verify"]);
+    await page.getByText(/· verified/).waitFor();
+    await a.io("db", "write -P 2 0 4M");
+    await until("the client to be gone", async () => !(await a.volume("db")).open_count);
+    await act(page, ["Restore first"], { "Restore into": "db, replacing its content" }, "db");
+    await until("the restored content", () => a.io("db", "read -P 1 0 4M").catch(() => false));
+
+    await go(page, "protection?target=nas", "db@first");
+    await page.getByRole("row", { name: /^db / }).locator("[data-label='Last verified'] time").waitFor();
+    await act(page, ["Create schedule"], { Name: "nightly", "What to do": "Back up to nas", "Volumes with these labels": "tier=db" });
+    await act(page, ["More for nightly", "Run now"]);
+    await until("a scheduled backup", async () => (await a.oxbow<Schemas["Schedule"]>("schedule", "show", "nightly")).state === "ok");
+    await act(page, ["More for nightly", "Pause"]);
+    await page.getByText("paused", { exact: true }).waitFor();
+    await act(page, ["More for nightly", "Delete schedule"], {}, "nightly");
+    await act(page, ["Restore db@first"]);
+    await until("the new volume's content", () => b.io("db-restored", "read -P 1 0 4M").catch(() => false));
+    await go(page, "protection?target=nas", "db@first");
+    await act(page, ["More for db@first", "Delete backup"], {}, "first");
+    await page.getByText("db@first").waitFor({ state: "detached" });
+  },
+
+  async "only a backup that can be restored counts as protection"({ nodes: [a, b], folder, visit }) {
+    const share = join(folder, "share");
+    mkdirSync(share);
+    await a.shell(`oxbow volume create solo --size 64M --replicas 1; oxbow target add nas file://${share}`);
+    await a.io("solo", "write -P 1 0 4M");
+    const page = await visit(await b.link());
+    const row = page.getByRole("row", { name: /^solo / });
+    const isSafe = () => go(page, "", "Your data is safe");
+    const isUnprotected = async (mark: string) => {
+      await go(page, "", "without a usable backup: solo");
+      assert.match(await page.locator("h1").innerText(), /not all are protected/);
+      await go(page, "protection?target=nas", "unprotected");
+      await row.getByText(mark, { exact: true }).waitFor();
+    };
+    const { id, status } = await a.volume("solo");
+    const node = status?.replicas[0]?.node;
+    const losing = async () => (await a.shell(`oxbow node drain ${node} --dry-run`)).stdout;
+    const lastSuccess = async () => {
+      const [answer] = (await once(request({ socketPath: a.socket, path: "/metrics" }).end(), "response")) as [NodeJS.ReadableStream];
+      return Number(/^oxbow_backup_last_success_timestamp_seconds\S* (\S+)/m.exec(await text(answer))?.[1]);
+    };
+
+    await a.shell("oxbow backup create solo first --wait; oxbow backup create solo second --wait; oxbow backup delete solo@second --yes");
+    await isSafe();
+    assert((await lastSuccess()) > 0);
+    assert.match(await losing(), /solo +if the node never returns, all that was written since the last backup is lost/);
+    await go(page, `volumes/${id}`, "first");
+    await page.getByLabel("More for first").click();
+    await button(page, "Delete backup").click();
+    await page.getByText("This is the last backup of solo").waitFor();
+    await page.keyboard.press("Escape");
+    await a.shell("oxbow backup delete solo@first --yes");
+    await isUnprotected("none");
+    assert.equal(await lastSuccess(), 0);
+    assert.match(await losing(), /solo +if the node never returns, all its data is lost/);
+    await go(page, `nodes?what-if=${node}`, "data lost");
+
+    await a.shell("oxbow backup create solo third --wait");
+    await isSafe();
+    await until("the collections to end", async () => !(await a.oxbow<Schemas["JobList"]>("job", "list")).jobs.some((job) => job.state !== "done"));
+    renameSync(share, `${share}.away`);
+    mkdirSync(share);
+    await isUnprotected("backup target failing");
+    await page.getByRole("row", { name: /^nas / }).getByText("failing", { exact: true }).waitFor();
+    renameSync(`${share}.away`, share);
+    await isSafe();
+
+    const filesIn = (path: string): string[] => (statSync(path).isDirectory() ? readdirSync(path).flatMap((name) => filesIn(join(path, name))) : [path]);
+    for (const pack of filesIn(share).filter((path) => path.slice(share.length).includes("pack"))) writeFileSync(pack, Buffer.alloc(statSync(pack).size));
+    await assert.rejects(a.shell("oxbow backup verify solo"));
+    await isUnprotected("backup damaged");
+    assert.equal(await row.locator("time").count(), 0);
+  },
+
+  async "a standby is made and promoted, and a promotion without its target warns"({ nodes: [a, b], folder, visit }) {
+    const share = join(folder, "share");
+    mkdirSync(share);
+    await a.shell(`oxbow volume create db --size 64M --replicas 2; oxbow target add nas file://${share}`);
+    await a.io("db", "write -P 1 0 4M");
+    await a.shell("oxbow backup create db first --wait; oxbow backup restore db late --standby --wait");
+    const page = await visit(await b.link("--role", "operate"));
+    await go(page, "protection?target=nas", "db@first");
+    assert.match(await act(page, ["Restore db@first"], { "Restore into": "A standby, which follows new backups", "Name of the new volume": "spare" }), /spare --target nas --standby$/);
+    await page.getByText(/It has backup \S*first/).waitFor();
+    await inspect(page, "standby");
+    await a.io("db", "write -P 2 0 4M");
+    await a.shell("oxbow backup create db second --wait");
+    await act(page, ["Promote"], {}, "spare");
+    await page.getByRole("status").getByText(/Promoted spare. It has backup \S*second/).waitFor();
+    assert.equal((await b.volume("spare")).restore, null);
+    await b.io("spare", "read -P 2 0 4M");
+
+    renameSync(share, `${share}.away`);
+    await go(page, `volumes/${(await a.volume("late")).id}`, "Clients are refused until it is promoted.");
+    await act(page, ["Promote"], {}, "late");
+    await page.getByRole("dialog").getByText("A newer backup may exist, but was not applied").waitFor();
+    assert.equal((await a.volume("late")).restore, null);
+  },
+};

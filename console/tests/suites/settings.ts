@@ -1,0 +1,60 @@
+// The cluster's settings and tokens.
+import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
+import type { Schemas } from "../../src/api";
+import { until } from "../cluster";
+import { type Tests, act, actByCommand, actionsOn, go, inspect, openAction, submit, takeSecret } from "../world";
+
+export const tests: Tests = {
+  async "the cluster's settings are edited"({ nodes: [a, b], visit }) {
+    const settings = async () => {
+      const s = await a.api<Schemas["Settings"]>("GET", "/v1/cluster/settings");
+      return [s.default_replicas, s.rebalance, s.scrub_interval_s, s.scrub_bytes_per_s, s.add_checksums, s.add_checksums_after_s];
+    };
+    const becomes = (expected: unknown[]) => until(`the settings ${expected.join()}`, async () => isDeepStrictEqual(await settings(), expected));
+    const page = await visit(await b.link());
+    await go(page, "settings", "every 30 days");
+    const some = { "Default replicas": "2 replicas", "Automatic rebalancing": "Off", "Scrub each volume every": "1 week", "Limit of those scrubs": "20M", "Add checksums to old pools after": "1h30m" };
+    const none = { "Default replicas": "None: a local volume", "Automatic rebalancing": "On", "Scrub each volume every": "", "Limit of those scrubs": "", "Add checksums to old pools after": "" };
+    for (const carryOut of [(fields: typeof some) => act(page, ["Edit settings"], fields), (fields: typeof some) => actByCommand(page, b, ["Edit settings"], fields)]) {
+      await carryOut(some);
+      await becomes([2, false, 7 * 86400, 20 << 20, true, 5400]);
+      await page.getByText("every 7 days, at most 20 MiB/s").waitFor();
+      await carryOut(none);
+      await becomes([0, true, 0, 0, false, 5400]);
+      await page.getByText("never by themselves").waitFor();
+    }
+    await openAction(page, ["Edit settings"], { "Default replicas": "5 replicas" });
+    await page.getByText("The cluster has only 3 nodes").waitFor();
+    await inspect(page, "edit-settings");
+    await page.keyboard.press("Escape");
+
+    const operator = await visit(await b.link("--role", "operate"));
+    await go(operator, "settings", "New volumes");
+    assert.deepEqual(await actionsOn(operator), []);
+    assert.equal(await operator.getByText("API tokens").count(), 0);
+  },
+
+  async "a token is replaced, and a session is revoked"({ nodes: [a], visit }) {
+    const { token: old = "" } = await a.oxbow<Schemas["Token"]>("token", "create", "ci", "--role", "read");
+    const other = await visit(await a.link("--role", "read"));
+    const page = await visit(await a.link());
+    await go(page, "settings", "this login");
+    await inspect(page, "settings");
+    await (await openAction(page, ["Create token"], { Name: "ci", Role: "operate: also change volumes", "Expires after": "" })).getByText("This replaces a token of that name.").waitFor();
+    assert.equal(await submit(page, "ci"), "oxbow token create ci --role operate");
+    assert.deepEqual([await a.roleOf(await takeSecret(page)), await a.roleOf(old)], ["operate", undefined]);
+    await actByCommand(page, a, ["Create token"], { Name: "short", "Expires after": "12 hours" });
+    await page.getByRole("row", { name: /^short / }).getByText("in 12 h").waitFor();
+
+    const sessions = page.getByRole("table", { name: "Console sessions" }).getByRole("row");
+    for (const [row, loser] of [[sessions.filter({ hasText: "read" }), other], [sessions.filter({ hasText: "this login" }), page]] as const) {
+      const name = (await row.getByRole("button").getAttribute("aria-label"))?.replace("Revoke ", "") ?? "";
+      const dialog = await openAction(page, [`Revoke ${name}`]);
+      assert.equal(await dialog.getByText("will be logged out").count(), Number(loser === page));
+      await dialog.getByLabel(`Type ${name} to confirm`).fill(name);
+      await page.keyboard.press("Enter");
+      await loser.getByText("Your login has expired, or was revoked.").waitFor();
+    }
+  },
+};
