@@ -22,16 +22,16 @@ type Input<Operation> = (Operation extends { parameters: { path: infer P } } ? {
 export type Source<T> = string & { readonly answer?: T };
 
 const READ_MS = 10_000;
+const READ_TRIES = 3;
 /** For changes, and for reads that reach a backup target or walk a volume. */
 export const SLOW_MS = 360_000;
 
 export class ApiError extends Error {
-  /** `status` is 0 if the daemon was not reached. `code` and `reason` are the `error` and `reason` of its answer. */
+  /** `status` is 0 if the daemon was not reached. `reason` names the condition behind a refusal, if there is one. */
   constructor(
     message: string,
     readonly hint = "",
     readonly status = 0,
-    readonly code = "",
     readonly reason = "",
   ) {
     super(message);
@@ -66,7 +66,8 @@ function urlOf(path: string, input: { path?: unknown; query?: unknown }): string
   return path.slice(1).replace(/{(\w+)}/g, (_, key: string) => encodeURIComponent(values[key] ?? "")) + (query.length ? `?${query.join("&")}` : "");
 }
 
-async function request(method: Method, url: string, body: unknown, bearer: string | null, timeoutMs: number): Promise<unknown> {
+async function request(method: Method, url: string, body: unknown, bearer: string | null, signal: AbortSignal): Promise<unknown> {
+  const doubt = method === "get" ? "" : " The change may or may not have been made.";
   let response: Response;
   let text: string;
   try {
@@ -74,34 +75,42 @@ async function request(method: Method, url: string, body: unknown, bearer: strin
       method: method.toUpperCase(),
       headers: { ...(bearer && { Authorization: `Bearer ${bearer}` }), ...(body !== undefined && { "Content-Type": "application/json" }) },
       body: body === undefined ? undefined : JSON.stringify(body),
-      signal: AbortSignal.timeout(timeoutMs),
+      signal,
     });
     text = await response.text();
   } catch {
-    const doubt = method === "get" ? "" : " The change may or may not have been made.";
-    throw new ApiError(`The daemon does not answer.${doubt}`, "Check that oxbowd is running, or open the console of another node.");
+    throw new ApiError(`The daemon does not answer.${doubt}`, "Check that oxbowd is running.");
   }
+  const fromProxy = () => new ApiError(`A proxy answered in place of the daemon, with status ${response.status}.${doubt}`, "Check that oxbowd is running.");
   let answer: unknown;
   try {
     answer = text ? JSON.parse(text) : undefined;
   } catch {
-    throw new ApiError(`A proxy answered in place of the daemon, with status ${response.status}.`, "Check that oxbowd is running.");
+    throw fromProxy();
   }
   if (response.ok) return answer;
   if (response.status === 401 && bearer === token.get()) token.onRefused();
   const error = answer as Schemas["Error"] | undefined;
-  if (!error?.message) throw new ApiError(`A proxy answered in place of the daemon, with status ${response.status}.`, "Check that oxbowd is running.");
-  throw new ApiError(error.message, error.hint, response.status, error.error, error.reason);
+  if (!error?.message) throw fromProxy();
+  throw new ApiError(error.message, error.hint, response.status, error.reason);
 }
 
 export function source<P extends PathWith<"get">>(path: P, input: Input<paths[P]["get"]>): Source<Answer<paths[P]["get"]>> {
   return urlOf(path, input);
 }
 
-export function read<T>(url: Source<T>, { bearer = token.get(), timeoutMs = READ_MS } = {}): Promise<T> {
-  return request("get", url, undefined, bearer, timeoutMs) as Promise<T>;
+/** A load balancer takes a while to notice a dead node, so a read that reaches no daemon is repeated. A change never is. */
+export async function read<T>(url: Source<T>, { bearer = token.get(), timeoutMs = READ_MS } = {}): Promise<T> {
+  const signal = AbortSignal.timeout(timeoutMs);
+  for (let tries = 1; ; tries++) {
+    try {
+      return (await request("get", url, undefined, bearer, signal)) as T;
+    } catch (thrown) {
+      if (asApiError(thrown).status || signal.aborted || tries === READ_TRIES) throw thrown;
+    }
+  }
 }
 
 export function change<M extends Exclude<Method, "get">, P extends PathWith<M>>(method: M, path: P, input: Input<paths[P][M]>, bearer = token.get()) {
-  return request(method, urlOf(path, input), input.body, bearer, SLOW_MS) as Promise<Answer<paths[P][M]>>;
+  return request(method, urlOf(path, input), input.body, bearer, AbortSignal.timeout(SLOW_MS)) as Promise<Answer<paths[P][M]>>;
 }

@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Schemas, source } from "./api";
 import { ClusterContext } from "./cluster";
-import { clock } from "./format";
+import { clock, sentence } from "./format";
 import { pageTimes, refresh, useLive } from "./live";
 import { type Place, usePlace } from "./location";
 import { Events } from "./pages/events";
@@ -105,7 +105,7 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
             <div class="banner" role="alert">
               <Notice tone="warn">
                 <strong>{shownAt ? `Stale: this is how things were at ${clock(shownAt)}.` : "This page has no current data."}</strong>{" "}
-                {error.status ? error.message : `${session.node}, which serves this page, does not answer.`} Trying again; the console of any other node shows the same cluster.
+                {sentence(error.message)} Trying again.
               </Notice>
             </div>
           )}

@@ -79,7 +79,7 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
 }
 
 function NodeCard({ node, pools, growths, isAsked }: { node: Node; pools: Pool[]; growths?: Growth[]; isAsked: boolean }) {
-  const facts = [`primary of ${plural(node.volume_count, "volume")}`, node.address.replace(/^tcp:/, ""), node.zone && `zone ${node.zone}`, node.leads && "runs the manager", node.is_this && "serves this console"];
+  const facts = [`primary of ${plural(node.volume_count, "volume")}`, node.address.replace(/^tcp:/, ""), node.zone && `zone ${node.zone}`, node.leads && "runs the manager"];
   return (
     <section class="card node" aria-label={`Node ${node.name}`}>
       <div class="card-head">
