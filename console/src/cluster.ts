@@ -26,3 +26,6 @@ export function spaceOf(pool: Pool): { total: number; used: number; free: number
   const free = pool.space?.free_bytes ?? pool.record?.free_bytes ?? 0;
   return { total, free, used: Math.max(0, total - free) };
 }
+
+/** Empty after a login link, which names nobody. */
+export const callerOf = ({ user, caller, is_session }: Schemas["Session"]) => user || (is_session ? "" : caller.replace(/ from \S+$/, ""));

@@ -5,7 +5,7 @@ import { useCluster } from "./cluster";
 export type LoggedEvent = Schemas["Event"] & Record<string, unknown>;
 
 const UUID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
-const NOT_DETAILS = /^(id|time|level|event|message|on_node|engine|epoch|epoch_before|joining|members|request_id|who|method|what)$/;
+const NOT_DETAILS = /^(id|time|level|event|message|on_node|reported_by|engine|epoch|epoch_before|joining|members|request_id|who|method|what)$/;
 
 /** Connections and the replication engine's own steps, which `oxbow events` hides too. */
 export function isInternal({ event, level }: LoggedEvent): boolean {
@@ -20,11 +20,11 @@ const VOLUME_NAMES_MAX = 20_000;
 /** By UUID. A volume that is gone, and that no event names, keeps its UUID. */
 const volumeNames = new Map<string, string>();
 
-/** Many events know their volume only by its UUID. Each call looks up some more of those, the latest first. */
+/** Many events know their volume only by its UUID. Each call looks up some more of those, from the end. */
 export async function learnVolumeNames(events: LoggedEvent[]): Promise<void> {
   if (volumeNames.size > VOLUME_NAMES_MAX) volumeNames.clear();
   const unknown = new Set<string>();
-  for (const { volume, volume_name } of events.toSorted((a, b) => b.id - a.id)) {
+  for (const { volume, volume_name } of [...events].reverse()) {
     if (typeof volume !== "string" || volume.match(UUID)?.[0] !== volume || volumeNames.has(volume)) continue;
     if (typeof volume_name === "string") volumeNames.set(volume, volume_name);
     else unknown.add(volume);

@@ -1,9 +1,9 @@
 // What surrounds every page: which cluster this is, the navigation, and whether the data is current.
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Schemas, source } from "./api";
-import { ClusterContext } from "./cluster";
+import { type Schemas, read, source } from "./api";
+import { ClusterContext, byName, callerOf } from "./cluster";
 import { clock, sentence } from "./format";
-import { pageTimes, refresh, useLive } from "./live";
+import { pageTimes, refresh, useLive, useLoad } from "./live";
 import { type Place, usePlace } from "./location";
 import { Events } from "./pages/events";
 import { JobsPage } from "./pages/jobs";
@@ -34,10 +34,16 @@ function Page({ place }: { place: Place }) {
   return View ? <View place={place} /> : <PageHead title="No such page" about={<a href="#/">Go to the overview</a>} />;
 }
 
+/** In one order, whichever node answers. */
+async function readHealth(): Promise<Schemas["ClusterHealth"]> {
+  const health = await read(source("/v1/health/cluster", { query: { cached: true } }));
+  return { ...health, nodes: health.nodes.toSorted(byName), pools: health.pools.toSorted((a, b) => byName(a, b) || a.id.localeCompare(b.id)) };
+}
+
 export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLogout: () => void }) {
   const place = usePlace();
   const main = useRef<HTMLElement>(null);
-  const { data: health, error, updated } = useLive(source("/v1/health/cluster", { query: { cached: true } }), 2000, { ignoreNews: true, isShared: true });
+  const { data: health, error, updated } = useLoad("health", readHealth, 2000, { ignoreNews: true, isShared: true });
   const name = useLive(source("/v1/cluster", {}), 600_000, { ignoreNews: true }).data?.name || session.node;
 
   const news = health && JSON.stringify([health.revision, health.volume_counts, health.problems.map(({ status }) => status.rebuild_percent), !error]);
@@ -91,8 +97,9 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
                 {error ? <Badge tone="unknown">stale</Badge> : health.needs_attention ? <Badge tone={HEALTH_TONES[health.health] === "bad" ? "bad" : "warn"}>needs attention</Badge> : <HealthBadge health={health.health} />}
               </a>
             )}
-            <small title={session.caller}>
-              {session.role === "read" ? "read-only" : session.role} on {session.node}
+            <small>
+              {callerOf(session) && <strong>{callerOf(session)}</strong>}
+              {session.role === "read" ? "read-only" : session.role}
             </small>
             <button class="plain" aria-label="Switch between light and dark" onClick={toggleTheme}>
               <Icon name="theme" />

@@ -6,6 +6,7 @@ import { existsSync, mkdirSync, mkdtempSync, openSync, rmSync, writeFileSync } f
 import { type IncomingMessage, request } from "node:http";
 import { createServer } from "node:net";
 import { delimiter, join, resolve } from "node:path";
+import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -28,6 +29,19 @@ export function background(program: string, words: string[], log?: string): Chil
   children.add(child);
   child.on("exit", () => children.delete(child));
   return child;
+}
+
+/** Runs a server that prints one line when it is ready, and stops at the end of its input. */
+export async function withServer(program: string, words: string[], use: (line: string) => Promise<void>): Promise<void> {
+  const child = spawn(program, words, { stdio: ["pipe", "pipe", "inherit"] });
+  const ended = once(child, "exit");
+  try {
+    const [line] = (await Promise.race([once(createInterface(child.stdout), "line"), ended.then(() => Promise.reject(new Error(`${program} did not start`)))])) as [string];
+    await use(line);
+  } finally {
+    child.stdin.end();
+    await ended;
+  }
 }
 
 export async function stop(child?: ChildProcess): Promise<void> {

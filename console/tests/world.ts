@@ -107,7 +107,7 @@ export async function act(page: Page, buttons: string[], fields: Fields = {}, co
 /** Tries the open action, which has to say this instead. */
 export async function refused(page: Page, message: string | RegExp): Promise<void> {
   await page.getByRole("dialog").locator("[type=submit]").click();
-  await page.getByRole("dialog").getByText(message).waitFor();
+  await page.getByRole("dialog").locator("[role=alert], .mistake").filter({ hasText: message }).waitFor();
 }
 
 /** Runs the command line that an action shows on this node, in place of the action. */
@@ -146,13 +146,13 @@ export async function takeSecret(page: Page): Promise<string> {
   const secret = await page.getByRole("dialog").locator("code").innerText();
   await button(page, "Close").click();
   await page.locator("dialog").waitFor({ state: "detached" });
-  const kept = await page.evaluate(() => JSON.stringify([document.documentElement.outerHTML, location.href, document.cookie, { ...localStorage }, { ...sessionStorage }]));
+  const kept = (await page.content()) + (await page.evaluate(() => JSON.stringify([location.href, document.cookie, { ...localStorage }, { ...sessionStorage }])));
   assert(!kept.includes(secret), "the secret is still in the browser");
   return secret;
 }
 
 /** Every view, with a text that shows when it has loaded. */
-export const viewsOf = (id: string) => [["", "Capacity"], ["volumes", "db"], [`volumes/${id}`, "deleting frees"], ["nodes?what-if=node-a", "If node-a is drained"], ["protection", "unprotected"], ["jobs", "No job is running"], ["settings", "New volumes"], ["events", "snapshot created"]] as const;
+export const viewsOf = (id: string): [string, string][] => [["", "Capacity"], ["volumes", "db"], [`volumes/${id}`, "deleting frees"], ["nodes?what-if=node-a", "If node-a is drained"], ["protection", "unprotected"], ["jobs", "No job is running"], ["settings", "New volumes"], ["events", "snapshot created"]];
 
 export async function populate({ nodes: [a] }: World): Promise<string> {
   await a.shell("oxbow volume create db --size 1G --replicas 3 --label tier=db; oxbow snapshot create db first; oxbow volume create scratch --size 1G");

@@ -3,7 +3,7 @@ import { type Schemas, type Volume, change } from "../api";
 import { option, oxbow } from "../format";
 import { newSecret } from "../nvme_secret";
 import { action, secretOnce } from "../parts/dialog";
-import { refOf } from "./volumes";
+import { ANY_NODE, refOf } from "./volumes";
 
 type Host = Schemas["Host"];
 
@@ -37,7 +37,7 @@ export const allowHost = (volume: Volume, listed: Host[]) =>
       const made = v.proof.startsWith("generate") && newSecret(isKey ? "NVMeTLSkey-1" : "DHHC-1");
       const text = made || v.own.trim() || undefined;
       if (v.proof && !text) throw new Error("The secret or key has only spaces.");
-      await change("put", "/v1/volumes/{volume}/hosts/{host}", { path: { volume: volume.id, host: v.nqn }, body: isKey ? { tls_key: text } : { secret: text } });
+      await change("put", "/v1/volumes/{volume}/hosts/{host}", { path: { volume: volume.id, host: v.nqn }, query: ANY_NODE, body: isKey ? { tls_key: text } : { secret: text } });
       if (!made) return `${v.nqn} may use ${volume.name}.`;
       const attach = oxbow("attach", refOf(volume), isKey ? "--tls-key-file" : "--secret-file", "FILE");
       return secretOnce(`The host may use ${volume.name}`, isKey ? "TLS key" : "secret", made, `Save it on the host in a file that only root can read, and run: ${attach}`);
@@ -54,7 +54,7 @@ export function disallowHost(volume: Volume, host: Host, listed: Host[]) {
     loss: () => ({ what: `${host.nqn} will be disconnected, and loses what it has not yet written.${secrets}${last}`, name: volume.name }),
     commands: () => [oxbow("volume", "disallow", refOf(volume), host.nqn)],
     async run() {
-      await change("delete", "/v1/volumes/{volume}/hosts/{host}", { path: { volume: volume.id, host: host.nqn }, query: { to_anyone: isLast || undefined } });
+      await change("delete", "/v1/volumes/{volume}/hosts/{host}", { path: { volume: volume.id, host: host.nqn }, query: { ...ANY_NODE, to_anyone: isLast || undefined } });
       return `Removed ${host.nqn} from the allowed hosts of ${volume.name}.`;
     },
   });
@@ -75,7 +75,7 @@ export function revokeLease(volume: Volume, { holders, shared_with = [] }: Schem
     },
     commands: (v) => [oxbow("lease", "revoke", refOf(volume), option("node", v.node))],
     async run(v) {
-      await change("delete", "/v1/volumes/{volume}/lease", { path: { volume: volume.id }, query: { node: v.node } });
+      await change("delete", "/v1/volumes/{volume}/lease", { path: { volume: volume.id }, query: { ...ANY_NODE, node: v.node } });
       return `Revoked the lease of ${volume.name}${v.node && ` from ${v.node}`}.`;
     },
   });

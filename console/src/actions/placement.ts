@@ -1,6 +1,6 @@
 // Where a replicated volume's primary and replicas are, and its salvage.
 import { ApiError, type Schemas, type Volume, asApiError, change } from "../api";
-import { type Cluster, byName, spaceOf } from "../cluster";
+import { type Cluster, spaceOf } from "../cluster";
 import { clock, option, oxbow, sentence, size, withWarnings } from "../format";
 import { type Action, action } from "../parts/dialog";
 
@@ -27,7 +27,7 @@ const noPool = (title: string) => action({ title, verb: "", about: "Every availa
 export function movePrimary(volume: Volume, { health }: Cluster): Action {
   const title = `Move the primary of ${volume.name}`;
   const isInSync = (node: string) => replicasOf(volume).some((replica) => replica.node === node && replica.state === "in-sync");
-  const nodes = health?.nodes.filter((node) => node.is_alive && node.id !== volume.node_id).sort(byName).map(({ name }) => name) ?? [];
+  const nodes = health?.nodes.filter((node) => node.is_alive && node.id !== volume.node_id).map(({ name }) => name) ?? [];
   if (!nodes.length) return action({ title, verb: "", about: "No other node is running." });
   return action({
     title,

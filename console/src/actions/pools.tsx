@@ -1,6 +1,6 @@
 // What can be done to pools.
 import { type Node, type Pool, change } from "../api";
-import { type Cluster, spaceOf } from "../cluster";
+import { spaceOf } from "../cluster";
 import { option, oxbow, parseSize, size, sizeOption } from "../format";
 import { type Action, type Field, action } from "../parts/dialog";
 
@@ -11,26 +11,20 @@ const diskFields = (isOptional: boolean, shownIf?: Field["shownIf"]): Record<key
   name: { label: "Name of the new pool", shownIf },
   size: { label: "Size", kind: "size", isOptional: true, help: "Only for a new file.", shownIf },
 });
-const poolCommand = (v: Disk) => oxbow("pool", "create", v.path || "PATH", option("name", v.name || "NAME"), sizeOption("size", v.size));
-const poolCreate = (v: Disk) => change("post", "/v1/pools", { body: { path: v.path, name: v.name, size_bytes: parseSize(v.size) } });
+const poolCommand = (v: Disk, node?: string) => oxbow("pool", "create", v.path || "PATH", option("name", v.name || "NAME"), sizeOption("size", v.size), option("node", node));
+const poolCreate = (v: Disk, node: string) => change("post", "/v1/pools", { body: { path: v.path, name: v.name, size_bytes: parseSize(v.size), node } });
 
-// Nodes never pass an administrator's request on to each other, so only a node's own console can open its disks.
-const elsewhere = (node?: string) => `Only ${node} itself can open and close its disks. Use its own console, which 'oxbow ui' links to, or run this there.`;
-
-export function addPool(node: Node): Action {
-  const title = `Add a pool to ${node.name}`;
-  if (!node.is_this) return action({ title, verb: "", about: elsewhere(node.name), commands: () => [poolCommand({ path: "", name: "", size: "" })] });
-  return action({
-    title,
+export const addPool = (node: Node) =>
+  action({
+    title: `Add a pool to ${node.name}`,
     verb: "Add pool",
     fields: diskFields(false),
-    commands: (v) => [poolCommand(v)],
+    commands: (v) => [poolCommand(v, node.name)],
     async run(v) {
-      await poolCreate(v);
-      return `Added pool ${v.name}.`;
+      await poolCreate(v, node.id);
+      return `Added pool ${node.name}/${v.name}.`;
     },
   });
-}
 
 export const growPool = (pool: Pool) =>
   action({
@@ -67,8 +61,9 @@ export const tagPool = (pool: Pool) =>
 
 const evacuate = (pool: Pool, is_evacuating: boolean) => change("patch", "/v1/pool-records/{pool}", { path: { pool: pool.id }, body: { is_evacuating } });
 
-export function replaceDisk(pool: Pool, { session }: Cluster): Action {
-  const isHere = pool.node === session.node;
+export function replaceDisk(pool: Pool): Action {
+  // Never left out: the node that happens to answer would open its own disk of that path.
+  const node = pool.node_id ?? pool.record?.node_id ?? "unknown";
   let madePath = "";
   return action<keyof Disk>({
     title: `Replace the disk of ${pool.node}/${pool.name}`,
@@ -77,13 +72,12 @@ export function replaceDisk(pool: Pool, { session }: Cluster): Action {
       <>
         <p>Its replicas are rebuilt in other pools, whether the disk is dead or alive. Once it holds none, choose Remove and take the disk out.</p>
         {pool.record?.has_volumes && <p>Its local volumes do not move. Give them replicas first.</p>}
-        {!isHere && <p>If no other pool can take them, add the new disk in the console of {pool.node}.</p>}
       </>
     ),
-    fields: isHere ? diskFields(true, (v) => !!v.path) : undefined,
-    commands: (v) => [...(v.path ? [poolCommand(v)] : []), oxbow("pool", "evacuate", `${pool.node}/${pool.name}`)],
+    fields: diskFields(true, (v) => !!v.path),
+    commands: (v) => [...(v.path ? [poolCommand(v, pool.node)] : []), oxbow("pool", "evacuate", `${pool.node}/${pool.name}`)],
     async run(v) {
-      if (v.path && v.path !== madePath) await poolCreate(v);
+      if (v.path && v.path !== madePath) await poolCreate(v, node);
       madePath = v.path;
       await evacuate(pool, true);
       return `Moving the replicas out of ${pool.node}/${pool.name}.`;
@@ -103,15 +97,14 @@ export const keepDisk = (pool: Pool) =>
     },
   });
 
-export function removePool(pool: Pool, { session }: Cluster): Action {
-  const common = { title: `Remove ${pool.node}/${pool.name}`, verb: "Remove", commands: () => [oxbow("pool", "export", pool.name)] };
-  if (pool.node !== session.node) return action({ ...common, about: elsewhere(pool.node) });
-  return action({
-    ...common,
+export const removePool = (pool: Pool) =>
+  action({
+    title: `Remove ${pool.node}/${pool.name}`,
+    verb: "Remove",
     loss: () => ({ what: `${pool.node} will close the pool. Local volumes in it are unavailable until the disk is imported again. Nothing on the disk is erased.`, name: pool.name }),
+    commands: () => [oxbow("pool", "export", `${pool.node}/${pool.name}`)],
     async run() {
       await change("post", "/v1/pools/{pool}/export", { path: { pool: pool.id } });
       return `Removed ${pool.name}. Its disk can be taken out.`;
     },
   });
-}

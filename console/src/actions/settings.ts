@@ -1,6 +1,6 @@
 // Changing the cluster's settings.
 import { type Schemas, change } from "../api";
-import { durationWord, option, oxbow, parseDuration, parseSize, typedDuration, typedRate, withWarnings } from "../format";
+import { durationWord, option, oxbow, parseDuration, parseSize, plural, typedDuration, typedRate, withWarnings } from "../format";
 import { action, rateField } from "../parts/dialog";
 import { replicaOptions } from "./volumes";
 
@@ -20,7 +20,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
       const warnings = [
         changed.every === "" && "Without scrubs, damage is found only when a client reads it.",
         !!changed.checksums && "Release 0.1.0 cannot open a pool that has gained checksums.",
-        "replicas" in changed && Number(v.replicas) > now.node_count && `The cluster has only ${now.node_count} nodes, so creating a volume with the default will fail.`,
+        "replicas" in changed && Number(v.replicas) > now.node_count && `The cluster has only ${plural(now.node_count, "node")}, so creating a volume with the default will fail.`,
       ];
       return warnings.filter(Boolean).join("\n");
     },

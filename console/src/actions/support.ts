@@ -21,14 +21,14 @@ function tar(files: { name: string; text: string }[]): Blob {
   return new Blob([...parts, new Uint8Array(2 * BLOCK)]);
 }
 
-export const downloadSupport = (node: string) =>
+export const downloadSupport = () =>
   action({
     title: "Download a support bundle",
     verb: "Download",
-    about: `It has the state, events and metrics of ${node}, with names and addresses but no secrets. The command, run on that node, adds the host's logs and configuration.`,
+    about: "It has the state, events and metrics of the node that answers, with names and addresses but no secrets. The command adds the logs and configuration of the host that runs it.",
     commands: () => [oxbow("support")],
     async run() {
-      const top = `oxbow-support-${node.replace(/[^\w-]/g, "_").slice(0, 30)}-${stamp()}`;
+      const top = `oxbow-support-${stamp()}`;
       const { files } = await read(source("/v1/support", {}), { timeoutMs: SLOW_MS });
       const archive = tar(files.map(({ name, text }) => ({ name: `${top}/${name}`, text })));
       const packed = await new Response(archive.stream().pipeThrough(new CompressionStream("gzip"))).blob();

@@ -1,6 +1,6 @@
 // Creating and revoking API tokens.
 import { type Schemas, change, token } from "../api";
-import { option, oxbow, parseDuration, typedDuration } from "../format";
+import { option, oxbow, parseDuration, typedDuration, withWarnings } from "../format";
 import { action, secretOnce } from "../parts/dialog";
 
 type Token = Schemas["Token"];
@@ -14,7 +14,7 @@ const ROLES: [Token["role"], string][] = [
 /** A token's text begins with its name. */
 export const isOwn = (name: string) => token.get()?.replace(/\.[^.]*$/, "") === name;
 
-const ending = (name: string) => `Every program that uses the token ${name} is refused at once, and its links and sessions end.${isOwn(name) ? " You are logged in with it, and will be logged out." : ""}`;
+const ending = (name: string) => `Whoever uses ${name} is refused at once, on every node. The links and sessions that it made end too.${isOwn(name) ? " You are logged in with it, and will be logged out." : ""}`;
 
 export const createToken = (existing: Token[]) =>
   action({
@@ -30,7 +30,7 @@ export const createToken = (existing: Token[]) =>
     commands: (v) => [oxbow("token", "create", v.name || "NAME", option("role", v.role), option("expires", typedDuration(v.expires, "")))],
     async run(v) {
       const made = await change("put", "/v1/tokens/{token}", { path: { token: v.name }, body: { role: v.role, expires_s: parseDuration(v.expires) } });
-      return secretOnce(`Created token ${made.name}`, "token", made.token ?? "", "Paste it into the console's login page, or send it to the API as a bearer token.");
+      return secretOnce(`Created token ${made.name}`, "token", made.token ?? "", withWarnings("Paste it into the console's login page, or send it to any node's API as a bearer token.", made.warnings));
     },
   });
 

@@ -1,6 +1,6 @@
 // What can be done to volumes and their snapshots.
 import { ApiError, type Schemas, type Volume, asApiError, change, read, source } from "../api";
-import { type Cluster, byName } from "../cluster";
+import type { Cluster } from "../cluster";
 import { clock, option, oxbow, parseSize, plural, size, sizeOption, sizeWord, stamp, withWarnings } from "../format";
 import { type Field, action } from "../parts/dialog";
 
@@ -231,7 +231,7 @@ export const attachVolume = (volume: Volume, { health }: Cluster) =>
     verb: "Attach",
     about: "The node's host gets the volume as a block device in /dev/oxbow, and keeps it across reboots. It must run oxbow-attachments.service.",
     fields: {
-      node: { label: "Node", options: health?.nodes.toSorted(byName).map(({ name }) => [name, name]) ?? [], initial: volume.node },
+      node: { label: "Node", options: health?.nodes.map(({ name }) => [name, name]) ?? [], initial: volume.node },
       exclusive: { label: "Only this host may write", kind: "checkbox", initial: "yes" },
     },
     commands: (v) => [oxbow("attach", refOf(volume), option("on", v.node), !!v.exclusive && "--exclusive")],

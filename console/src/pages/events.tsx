@@ -1,14 +1,14 @@
-// The events of all nodes, as they happen. Each node keeps its own.
+// The events of all nodes, as they happen.
 import { useState } from "preact/hooks";
 import { read, source } from "../api";
-import { byName, useCluster } from "../cluster";
+import { useCluster } from "../cluster";
 import { type LoggedEvent, detailsOf, isInternal, learnVolumeNames, useNames } from "../event_text";
 import { clock } from "../format";
 import { useLoad } from "../live";
 import type { Place } from "../location";
 import { Badge, Empty, Filter, Loaded, Notice, PageHead, Search, Table } from "../parts/basics";
 
-const KEPT = 1000; // of each node
+const KEPT = 3000;
 const STEP = 100;
 const TONES = { info: "info", warn: "warn", error: "bad" } as const;
 const LEVELS: [string, string][] = [
@@ -18,49 +18,41 @@ const LEVELS: [string, string][] = [
   ["all", "Everything"],
 ];
 
-/** By node. */
-type Logs = Record<string, { events: LoggedEvent[]; next?: number; isUnreachable: boolean }>;
+interface Log {
+  events: LoggedEvent[];
+  /** Any node can go on from it. */
+  cursor?: string;
+  unreachable: string[];
+}
 
-async function follow(nodes: { name: string; is_this: boolean; is_alive: boolean }[], last: Logs = {}): Promise<Logs> {
-  const one = async ({ name, is_this, is_alive }: (typeof nodes)[number]): Promise<[string, Logs[string]]> => {
-    const { events = [], next } = last[name] ?? {};
-    try {
-      if (is_alive || is_this) {
-        const news = await read(source("/v1/events", { query: { node: is_this ? undefined : name, after: next, last: KEPT } }));
-        const added = news.events.map((event) => ({ ...event, on_node: name }));
-        return [name, { events: [...events, ...added].slice(-KEPT), next: news.next, isUnreachable: false }];
-      }
-    } catch (error) {
-      if (is_this) throw error;
-    }
-    return [name, { events, next, isUnreachable: true }];
-  };
-  const logs = await Promise.all(nodes.map(one));
-  await learnVolumeNames(logs.flatMap(([, log]) => log.events));
-  return Object.fromEntries(logs);
+async function follow(node: string, last?: Log): Promise<Log> {
+  const news = await read(source("/v1/events", { query: { all: true, node, cursor: last?.cursor, last: KEPT, limit: KEPT } }));
+  const events = [...(last?.events ?? []), ...(news.events as LoggedEvent[])].slice(-KEPT);
+  await learnVolumeNames(events);
+  return { events, cursor: news.cursor, unreachable: news.left_out?.toSorted() ?? [] };
 }
 
 export function Events({ place: { query } }: { place: Place }) {
   const { health } = useCluster();
   const named = useNames();
   const [shown, setShown] = useState(STEP);
-  const [frozen, setFrozen] = useState<Logs>();
-  const nodes = health?.nodes.toSorted(byName) ?? [];
-  const logs = useLoad<Logs>(health ? "events" : null, (last) => follow(nodes, last), 2000, { ignoreNews: true });
-  const [level, node, words] = [query.get("level"), query.get("node"), (query.get("search") ?? "").toLowerCase().split(/\s+/).filter(Boolean)];
+  const [frozen, setFrozen] = useState<Log>();
+  const nodes = health?.nodes ?? [];
+  const [level, node, words] = [query.get("level"), query.get("node") ?? "", (query.get("search") ?? "").toLowerCase().split(/\s+/).filter(Boolean)];
+  const log = useLoad<Log>(`events ${node}`, (last) => follow(node, last), 2000, { ignoreNews: true });
 
   const isWanted = (event: LoggedEvent) => {
     const hasLevel = level === "all" || (level === "error" ? event.level === "error" : !isInternal(event) && (level !== "warn" || event.level !== "info"));
     const text = words.length ? named(Object.values(event).join(" ")).toLowerCase() : "";
-    return hasLevel && (!node || event.on_node === node) && words.every((word) => text.includes(word));
+    return hasLevel && (!node || event.reported_by === node) && words.every((word) => text.includes(word));
   };
   const row = (event: LoggedEvent) => (
-    <tr key={`${String(event.on_node)} ${event.id}`}>
+    <tr key={`${event.reported_by} ${event.id}`}>
       <td class="nowrap">{event.time && <time dateTime={event.time}>{clock(event.time)}</time>}</td>
       <td>
         <Badge tone={TONES[event.level]}>{event.level === "warn" ? "warning" : event.level}</Badge>
       </td>
-      <td class="nowrap">{String(event.on_node)}</td>
+      <td class="nowrap">{event.reported_by}</td>
       <td class="long">
         {named(event.message)}
         <small>{[event.event, ...detailsOf(event, named).map(([key, value]) => `${key}=${value}`)].join("  ·  ")}</small>
@@ -69,8 +61,8 @@ export function Events({ place: { query } }: { place: Place }) {
   );
   return (
     <>
-      <PageHead title="Events" about={`The latest ${KEPT.toLocaleString("en")} of each node, as they happen.`}>
-        <button onClick={() => setFrozen(frozen ? undefined : logs.data)}>{frozen ? "Resume" : "Pause"}</button>
+      <PageHead title="Events" about={`The latest ${KEPT.toLocaleString("en")} of the cluster, as they happen.`}>
+        <button onClick={() => setFrozen(frozen ? undefined : log.data)}>{frozen ? "Resume" : "Pause"}</button>
       </PageHead>
       <div class="card events">
         <div class="toolbar">
@@ -78,13 +70,10 @@ export function Events({ place: { query } }: { place: Place }) {
           <Filter label="Level" name="level" options={LEVELS} query={query} />
           <Filter label="Node" name="node" options={[["", "All nodes"], ...nodes.map(({ name }): [string, string] => [name, name])]} query={query} />
         </div>
-        <Loaded from={logs}>
+        <Loaded from={log}>
           {(live) => {
-            const unreachable = Object.keys(live).filter((name) => live[name]?.isUnreachable);
-            const events = Object.values(frozen ?? live)
-              .flatMap((log) => log.events)
-              .filter(isWanted)
-              .sort((a, b) => (b.time ?? "").localeCompare(a.time ?? "") || b.id - a.id);
+            const { unreachable } = live;
+            const events = (frozen ?? live).events.filter(isWanted).sort((a, b) => (b.time ?? "").localeCompare(a.time ?? "") || b.id - a.id);
             return (
               <>
                 {unreachable.length > 0 && <Notice tone="unknown">The latest events of {unreachable.join(", ")} cannot be read now.</Notice>}

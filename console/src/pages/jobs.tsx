@@ -1,12 +1,12 @@
 // The cluster's background jobs: those under way, and those that ended within a day.
 import { useState } from "preact/hooks";
-import { cancelJob, hasEnded, kindOf, throttleCopying, throttleJob, titleOf } from "../actions/jobs";
+import { byTitle, cancelJob, hasEnded, kindOf, ratesText, throttleCopying, throttleJob, titleOf } from "../actions/jobs";
 import { type Job, source } from "../api";
 import { useNames } from "../event_text";
 import { rate, sentence, size } from "../format";
 import { useLive } from "../live";
 import type { Place } from "../location";
-import { Badge, Card, Empty, Loaded, Meter, PageHead, Search, Table, Time, type Tone } from "../parts/basics";
+import { Badge, Card, Empty, Loaded, Meter, Notice, PageHead, Search, Table, Time, type Tone } from "../parts/basics";
 import { ActionButton } from "../parts/dialog";
 
 const STEP = 25;
@@ -79,22 +79,23 @@ function JobTable({ title, head, jobs, none }: { title: string; head: string[]; 
 }
 
 export function JobsPage({ place: { query } }: { place: Place }) {
-  const list = useLive(source("/v1/jobs", {}), 2000, { ignoreNews: true });
+  const list = useLive(source("/v1/jobs", { query: { all: true } }), 2000, { ignoreNews: true });
   // A day of jobs can be long, so it is read seldom. They are in the metastore, so news tells when one ends.
   const ended = useLive(source("/v1/jobs", { query: { ended: true } }), 30_000).data?.jobs.filter(hasEnded) ?? [];
   const words = (query.get("search") ?? "").toLowerCase().split(/\s+/).filter(Boolean);
   const matching = (jobs: Job[]) => jobs.filter((job) => words.every((word) => [titleOf(job), job.state, job.node, job.target].join(" ").toLowerCase().includes(word)));
-  const limit = list.data?.rate_bytes_per_s;
+  const rates = list.data?.rates;
   return (
     <>
-      <PageHead title="Jobs" about={limit !== undefined && `Background copying: ${rate(limit)}`}>
+      <PageHead title="Jobs" about={rates && `Background copying: ${ratesText(rates)}`}>
         <Search label="Search jobs" hint="Search" query={query} />
-        {limit !== undefined && <ActionButton opens={() => throttleCopying(limit)}>Throttle copying</ActionButton>}
+        {rates && <ActionButton opens={() => throttleCopying(rates)}>Throttle copying</ActionButton>}
       </PageHead>
       <Loaded from={list}>
-        {({ jobs }) => (
+        {({ jobs, left_out = [] }) => (
           <>
-            <JobTable title="In progress" head={["Progress", "Actions"]} jobs={matching(jobs.filter((job) => !hasEnded(job)))} none={words.length ? "No job matches" : "No job is running"} />
+            {left_out.length > 0 && <Notice tone="unknown">The rebuilds and merges of {left_out.toSorted().join(", ")} cannot be listed now.</Notice>}
+            <JobTable title="In progress" head={["Progress", "Actions"]} jobs={matching(jobs.filter((job) => !hasEnded(job))).sort(byTitle)} none={words.length ? "No job matches" : "No job is running"} />
             <JobTable title="Ended within a day" head={["Ended"]} jobs={matching(ended).sort((a, b) => (b.ended ?? "").localeCompare(a.ended ?? ""))} none={words.length ? "No job matches" : "No backup, restore or verification has ended"} />
           </>
         )}

@@ -37,7 +37,7 @@ export function Login({ error: earlier, onLogin }: { error?: ApiError; onLogin: 
     event.preventDefault();
     // As it may have been copied: from a header, a quoted string, or a file with a byte-order mark.
     const bearer = text.trim().replace(/^(authorization:\s*)?bearer\s+/i, "").replace(/^["']|["']$/g, "");
-    const refused = new ApiError("This node does not know that token.", "Tokens belong to the node that made them, and may have expired.", 401);
+    const refused = new ApiError("The cluster does not know that token.", "It may have expired, or been revoked.", 401);
     try {
       if (!/^[\w.-]+$/.test(bearer)) throw refused;
       const session = await read(SESSION, { bearer });
@@ -57,7 +57,7 @@ export function Login({ error: earlier, onLogin }: { error?: ApiError; onLogin: 
         </div>
         {shown && <Failure error={shown} />}
         <div>
-          <p>For a link that logs you in, run this on the node:</p>
+          <p>For a link that logs you in, run this on any node:</p>
           <Command text={oxbow("ui")} />
         </div>
         <div class="field">

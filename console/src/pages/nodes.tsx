@@ -3,7 +3,7 @@ import { drainNode, forgetNode, maintainNode, uncordonNode } from "../actions/no
 import { addPool, growPool, keepDisk, removePool, replaceDisk, tagPool } from "../actions/pools";
 import { downloadSupport } from "../actions/support";
 import { type Node, type Pool, type Schemas, source } from "../api";
-import { byName, spaceOf, useCluster } from "../cluster";
+import { spaceOf, useCluster } from "../cluster";
 import { duration, plural, sentence, size } from "../format";
 import { useLive } from "../live";
 import { type Place, setQuery } from "../location";
@@ -32,7 +32,6 @@ function fullIn(pool: Pool, growth?: Growth) {
 }
 
 function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
-  const cluster = useCluster();
   const space = spaceOf(pool);
   const name = `${pool.node}/${pool.name}`;
   return (
@@ -60,7 +59,7 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
                 Keep
               </ActionButton>
               {!pool.record.copy_count && (
-                <ActionButton role="admin" look="risky" label={`Remove ${name}`} opens={() => removePool(pool, cluster)}>
+                <ActionButton role="admin" look="risky" label={`Remove ${name}`} opens={() => removePool(pool)}>
                   Remove
                 </ActionButton>
               )}
@@ -69,7 +68,7 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
             <Menu role="admin" label={`More for ${name}`}>
               {pool.space && <ActionButton opens={() => growPool(pool)}>Grow pool</ActionButton>}
               {pool.record && <ActionButton opens={() => tagPool(pool)}>Set tags</ActionButton>}
-              <ActionButton opens={() => replaceDisk(pool, cluster)}>Replace disk</ActionButton>
+              <ActionButton opens={() => replaceDisk(pool)}>Replace disk</ActionButton>
             </Menu>
           )}
         </div>
@@ -133,18 +132,16 @@ function NodeCard({ node, pools, growths, isAsked }: { node: Node; pools: Pool[]
 }
 
 export function Nodes({ place }: { place: Place }) {
-  const { health, session } = useCluster();
+  const { health } = useCluster();
   // A start in the future asks for no I/O history.
   const growths = useLive(source("/v1/history", { query: { since_s: Number.MAX_SAFE_INTEGER } }), 30_000).data?.pools;
   return (
     <>
       <PageHead title="Nodes and pools" about={health && `${plural(health.nodes.length, "node")}, ${plural(health.pools.length, "pool")}`}>
-        <ActionButton opens={() => downloadSupport(session.node)}>Support bundle</ActionButton>
+        <ActionButton opens={downloadSupport}>Support bundle</ActionButton>
       </PageHead>
       {!health && <p class="loading">Loading…</p>}
-      {health?.nodes
-        .toSorted(byName)
-        .map((node) => <NodeCard key={node.id} node={node} pools={health.pools.filter((pool) => pool.node_id === node.id)} growths={growths} isAsked={place.query.get("what-if") === node.name} />)}
+      {health?.nodes.map((node) => <NodeCard key={node.id} node={node} pools={health.pools.filter((pool) => pool.node_id === node.id)} growths={growths} isAsked={place.query.get("what-if") === node.name} />)}
       {!!health && health.pools.length > 1 && <Rebalance />}
     </>
   );

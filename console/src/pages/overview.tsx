@@ -171,7 +171,7 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
 export function Overview({ place }: { place: Place }) {
   const { health } = useCluster();
   const protection = useLive(source("/v1/volumes", { query: { sort: "protection", limit: VOLUMES_SHOWN } }), 30_000).data;
-  const jobs = useLive(source("/v1/jobs", {}), 5000).data?.jobs ?? [];
+  const jobs = useLive(source("/v1/jobs", { query: { all: true } }), 5000).data?.jobs ?? [];
   if (!health) return <p class="loading">Checking every volume…</p>;
 
   const counts = Object.entries(health.volume_counts).filter(([, amount]) => amount) as [Health, number][];

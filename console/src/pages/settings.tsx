@@ -1,7 +1,7 @@
 // The cluster's settings, and for an administrator its tokens.
 import { editSettings } from "../actions/settings";
 import { source } from "../api";
-import { useMay } from "../cluster";
+import { callerOf, useCluster, useMay } from "../cluster";
 import { duration, plural, rate } from "../format";
 import { useLive } from "../live";
 import { Card, Loaded, PageHead } from "../parts/basics";
@@ -10,6 +10,7 @@ import { Tokens } from "../parts/tokens";
 
 export function Settings() {
   const settings = useLive(source("/v1/cluster/settings", {}), 30_000);
+  const { session } = useCluster();
   const now = settings.data;
   const edit = now && (
     <ActionButton role="admin" opens={() => editSettings(now)}>
@@ -18,7 +19,7 @@ export function Settings() {
   );
   return (
     <>
-      <PageHead title="Settings" />
+      <PageHead title="Settings" about={`Logged in ${session.user ? "as" : "with"} ${callerOf(session) || "a link"}, in the role ${session.role}.`} />
       <Card title="Cluster" tools={edit}>
         <Loaded from={settings}>
           {({ default_replicas, rebalance, scrub_interval_s, scrub_bytes_per_s, add_checksums, add_checksums_after_s = 0 }) => (

@@ -1,5 +1,6 @@
 // A volume's lease and its allowed hosts.
 import { allowHost, disallowHost, holderName, revokeLease } from "../actions/access";
+import { ANY_NODE } from "../actions/volumes";
 import { type Schemas, type Volume, source } from "../api";
 import { sentence } from "../format";
 import { useLive } from "../live";
@@ -7,7 +8,7 @@ import { Badge, Card, Loaded, Notice, Time } from "./basics";
 import { ActionButton } from "./dialog";
 
 export function Lease({ volume }: { volume: Volume }) {
-  const lease = useLive(source("/v1/volumes/{volume}/lease", { path: { volume: volume.id } }), 10_000);
+  const lease = useLive(source("/v1/volumes/{volume}/lease", { path: { volume: volume.id }, query: ANY_NODE }), 10_000);
   const held = lease.data?.holders.length ? lease.data : undefined;
   const revoke = held && (
     <ActionButton look="risky" opens={() => revokeLease(volume, held)}>
@@ -46,7 +47,7 @@ export function Lease({ volume }: { volume: Volume }) {
 const proofsOf = (host: Schemas["Host"]) => [host.has_secret && "a secret", host.has_tls_key && "a TLS key"].filter(Boolean).join(" and ");
 
 export function AllowedHosts({ volume }: { volume: Volume }) {
-  const list = useLive(source("/v1/volumes/{volume}/hosts", { path: { volume: volume.id } }), 30_000);
+  const list = useLive(source("/v1/volumes/{volume}/hosts", { path: { volume: volume.id }, query: ANY_NODE }), 30_000);
   const listed = list.data?.hosts;
   const allow = listed && (
     <ActionButton role="admin" opens={() => allowHost(volume, listed)}>

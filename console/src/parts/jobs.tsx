@@ -1,5 +1,5 @@
 // Background work that is under way.
-import { kindOf, titleOf } from "../actions/jobs";
+import { byTitle, kindOf, titleOf } from "../actions/jobs";
 import type { Job } from "../api";
 import { size } from "../format";
 import { Meter } from "./basics";
@@ -9,8 +9,8 @@ const SHOWN = 10;
 export function Jobs({ jobs }: { jobs: Job[] }) {
   return (
     <ul class="rows">
-      {jobs.slice(0, SHOWN).map((job) => (
-        <li key={job.id}>
+      {jobs.toSorted(byTitle).slice(0, SHOWN).map((job) => (
+        <li key={`${job.id} ${job.node} ${job.pool}`}>
           <div class="spread">
             <span>
               <strong>{kindOf(job)}</strong> {job.subject}

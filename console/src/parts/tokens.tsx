@@ -15,9 +15,10 @@ function TokenTable({ label, tokens }: { label: string; tokens: Token[] }) {
   return (
     <Table label={label} head={["Name", "Role", "Created", "Expires", "Actions"]}>
       {tokens.map((token) => (
-        <tr key={token.name}>
+        <tr key={`${token.name} ${token.created}`}>
           <td class="lead">
-            <strong>{token.name}</strong> {isOwn(token.name) && <span class="tag">this login</span>}
+            <strong>{token.user || token.name}</strong> {isOwn(token.name) && <span class="tag">this login</span>}
+            {token.user && <small>{token.name}</small>}
           </td>
           <td data-label="Role">{token.role}</td>
           <td data-label="Created">

@@ -7,7 +7,9 @@ import { join } from "node:path";
 import { pipeline } from "node:stream";
 import type { Page } from "playwright-core";
 import type { Schemas } from "../../src/api";
-import { type Tests, act, button, go, populate } from "../world";
+import { balancer } from "../balancer";
+import { type Daemon, until } from "../cluster";
+import { type Tests, act, button, go, inspect, populate, takeSecret, viewsOf } from "../world";
 
 export const tests: Tests = {
   async "an unavailable volume comes first, and an old page is not shown as current"({ nodes: [a, b, c], folder, visit }) {
@@ -70,5 +72,54 @@ export const tests: Tests = {
 
     await a.kill();
     await page?.getByRole("alert").getByText("Stale").waitFor();
+  },
+
+  async "behind a load balancer it uses every node, and goes on when the node of its login dies"(world) {
+    const [a, b, c] = world.nodes;
+    const id = await populate(world);
+    const front = await balancer([a]);
+    const page = await world.visit(await a.link(front.url));
+    await go(page, "volumes", "scratch");
+    front.nodes = [a, b, c];
+    for (const [view, text] of viewsOf(id).concat([[`volumes/${(await a.volume("scratch")).id}`, "None is listed"]])) {
+      await go(page, view, text);
+      assert.deepEqual(await page.getByRole("alert").allInnerTexts(), [], view);
+    }
+    await go(page, "nodes", "node-c");
+    for (const name of ["p1", "p2", "p3"]) await act(page, ["More for node-c", "Add a pool"], { "New disk or file": join(c.folder, name), "Name of the new pool": name, Size: "1G" });
+    assert.deepEqual((await c.api<Schemas["PoolList"]>("GET", "/v1/pools")).pools.map(({ name }) => name).sort(), ["p1", "p2", "p3", "ssd1"]);
+    assert.deepEqual([...front.answered].sort(), ["node-a", "node-b", "node-c"]);
+
+    // Each event appears once, whichever nodes are asked for the news.
+    await go(page, "events?search=volume.created+mark-", "No event matches");
+    const marked = async (node: Daemon) => {
+      await node.oxbow("volume", "create", `mark-${node.name}`, "--size", "1M", "--pool", "ssd1");
+      await page.getByRole("row").filter({ hasText: `mark-${node.name}` }).waitFor();
+    };
+    for (const node of [a, b, c]) await marked(node);
+    assert.deepEqual(await page.locator("tbody td:nth-child(3)").allInnerTexts(), ["node-c", "node-b", "node-a"]);
+    await inspect(page, "events");
+
+    await a.kill();
+    await page.getByText(/The latest events of node-a.* cannot be read now/).waitFor();
+    await go(page, "", "Node node-a is unavailable");
+    front.nodes = [b, c];
+    // The balancer's last mistakes hit the request that finds out who is logged in.
+    await page.route("**/v1/session", (route) => route.fulfill({ status: 502, body: "Bad gateway" }), { times: 2 });
+    await page.reload();
+    await page.getByRole("navigation", { name: "Main" }).waitFor();
+    await until("the fail-over", async () => (await b.volume("db")).health === "degraded");
+    await go(page, `volumes/${id}`, "first");
+    await act(page, ["Snapshot"], { Name: "after" });
+    await c.oxbow("snapshot", "show", "db@after");
+    await go(page, "settings", "this login");
+    await act(page, ["Create token"], { Name: "late" });
+    const secret = await takeSecret(page);
+    assert.deepEqual([await b.roleOf(secret), await c.roleOf(secret)], ["read", "read"]);
+
+    const session = await page.evaluate(() => localStorage.getItem("oxbow-token:/") ?? "");
+    assert.equal(await b.roleOf(session), "admin");
+    await button(page, "Log out").click();
+    await until("the session to end on every node", async () => !(await b.roleOf(session)) && !(await c.roleOf(session)));
   },
 };

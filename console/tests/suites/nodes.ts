@@ -8,9 +8,9 @@ import { type Tests, act, actByCommand, actionsOn, button, fill, go, inspect, op
 
 export const tests: Tests = {
   async "nodes are drained and maintained, a disk is replaced, and a support bundle is saved"(world) {
-    const [a, b] = world.nodes;
+    const [a, b, c] = world.nodes;
     await populate(world);
-    const page = await world.visit(await b.link());
+    const page = await world.visit(await c.link());
     const duties = async () => (await a.oxbow<Schemas["NodeList"]>("node", "list")).nodes.map(({ name, duty }) => `${name} ${duty}`);
     await a.oxbow("volume", "create", "db2", "--size", "1M", "--replicas", "3");
     await go(page, "nodes?what-if=node-a", "1 volume unavailable");
@@ -36,20 +36,20 @@ export const tests: Tests = {
     await go(page, "", "Node node-a cannot load its master keys");
   },
 
-  async "a pool is added, grown and tagged"({ nodes: [a, b], visit }) {
-    const page = await visit(await a.link());
+  async "another node's pool is added, grown and tagged"({ nodes: [a, b], visit }) {
+    const page = await visit(await b.link());
     await go(page, "nodes", "node-a");
     const pool = () => a.api<Schemas["Pool"]>("GET", "/v1/pools/small");
     await act(page, ["More for node-a", "Add a pool"], { "New disk or file": join(a.folder, "small"), "Name of the new pool": "small", Size: "1G" });
     await openAction(page, ["More for node-a/small", "Grow pool"], { "New size": "512M" });
-    await refused(page, /shrink|smaller/);
+    await refused(page, "cannot be shrunk");
     await fill(page, { "New size": "2 GiB" });
     await submit(page);
     assert.equal((await pool()).space?.total_bytes, 2 * 2 ** 30);
     truncateSync(join(a.folder, "small"), 3 * 2 ** 30);
     await act(page, ["More for node-a/small", "Grow pool"]);
     assert.equal((await pool()).space?.total_bytes, 3 * 2 ** 30);
-    await actByCommand(page, a, ["More for node-a/small", "Grow pool"], { "New size": "4G" });
+    await actByCommand(page, b, ["More for node-a/small", "Grow pool"], { "New size": "4G" });
     assert.equal((await pool()).space?.total_bytes, 4 * 2 ** 30);
 
     const tags = async () => (await b.api<Schemas["PoolRecordList"]>("GET", "/v1/pool-records")).pools.find(({ name }) => name === "small")?.tags;
@@ -58,6 +58,8 @@ export const tests: Tests = {
     await page.getByText("nvme", { exact: true }).waitFor();
     await actByCommand(page, b, ["More for node-a/small", "Set tags"], { Tags: "" });
     await until("no tags", async () => (await tags()) === "");
+    await actByCommand(page, b, ["More for node-a", "Add a pool"], { "New disk or file": join(a.folder, "third"), "Name of the new pool": "third", Size: "1G" });
+    await a.api("GET", "/v1/pools/third");
   },
 
   async "a rebalance is shown, started and stopped"({ nodes: [a, b], visit }) {

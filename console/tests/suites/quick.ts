@@ -18,15 +18,15 @@ export const tests: Tests = {
     // Names and labels cannot hold markup, but the event of such an attempt does.
     const refused = request({ socketPath: a.socket, method: "DELETE", path: "/v1/volumes/<b>bold" }).end();
     await once(refused, "response");
-    const { token = "" } = await b.oxbow<Schemas["Token"]>("token", "create", "viewer", "--role", "read");
+    const { token = "" } = await a.oxbow<Schemas["Token"]>("token", "create", "viewer", "--role", "read");
 
     const page = await world.visit(b.url);
     await page.getByLabel("Or paste an API token").fill(`viewer.${"0".repeat(64)}`);
     await page.keyboard.press("Enter");
-    await page.getByText("This node does not know that token.").waitFor();
+    await page.getByText("The cluster does not know that token.").waitFor();
     await page.getByLabel("Or paste an API token").fill(` Bearer ${token} `);
     await page.keyboard.press("Enter");
-    await page.getByText("read-only on node-b").waitFor();
+    await page.getByText(/^token viewer\s*read-only$/).waitFor();
     for (const [view, text] of viewsOf(id)) {
       await go(page, view, text);
       assert.deepEqual(await violations(page), [], view);

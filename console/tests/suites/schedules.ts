@@ -3,7 +3,16 @@ import assert from "node:assert/strict";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Schemas } from "../../src/api";
+import { withServer } from "../cluster";
 import { type Tests, act, actByCommand, button, fill, go, inspect, openAction, refused, submit } from "../world";
+
+const S3_SERVER = `
+import sys
+sys.path.insert(0, "../tests/backup")
+from s3_server import ACCESS_KEY, SECRET_KEY, s3_running
+with s3_running() as s3:
+    print(s3.bucket(), s3.endpoint, ACCESS_KEY, SECRET_KEY, flush=True)
+    sys.stdin.read()`;
 
 export const tests: Tests = {
   async "a schedule is edited, and what somebody else changed meanwhile stays"({ nodes: [a, b], folder, visit }) {
@@ -82,4 +91,25 @@ export const tests: Tests = {
     await assert.rejects(a.oxbow("target", "add", "nas", `file://${moved}`, "--passphrase-file", `${folder}/old`), /passphrase/);
     await a.oxbow("target", "add", "nas", `file://${moved}`, "--passphrase-file", `${folder}/new`);
   },
+
+  "the keys of an S3 target are replaced only by ones that work": ({ nodes: [a, b], visit }) =>
+    withServer("python3", ["-c", S3_SERVER], async (line) => {
+      const [url = "", endpoint = "", key = "", secret = ""] = line.split(" ");
+      const page = await visit(await b.link());
+      await go(page, "protection", "There is no backup target");
+      await act(page, ["Add target"], { Name: "cloud", URL: url, Endpoint: endpoint, "Access key": key, "Secret key": secret });
+      await openAction(page, ["More for target cloud", "Edit target"], { "New access key": key });
+      await refused(page, "Give the secret key too.");
+      await fill(page, { "New secret key": "not the secret" });
+      await refused(page, /SignatureDoesNotMatch|signature|secret key is/i);
+      await inspect(page, "edit-s3");
+      await fill(page, { "New secret key": secret, Timeout: "45 s" });
+      assert.equal(await submit(page), "oxbow target update cloud --timeout 45s --credentials-file FILE");
+      assert.equal((await b.api<Schemas["Target"]>("GET", "/v1/targets/cloud")).timeout_s, 45);
+      await page.getByRole("status").getByText("Saved target cloud.").waitFor();
+      await page.reload();
+      await act(page, ["More for target cloud", "Edit target"], { Timeout: "" });
+      assert.equal((await b.api<Schemas["Target"]>("GET", "/v1/targets/cloud")).timeout_s, null);
+      await a.oxbow("target", "check", "cloud");
+    }),
 };
