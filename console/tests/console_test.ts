@@ -12,11 +12,12 @@ import { tests as placement } from "./suites/placement";
 import { tests as quick } from "./suites/quick";
 import { tests as schedules } from "./suites/schedules";
 import { tests as settings } from "./suites/settings";
+import { tests as sso } from "./suites/sso";
 import { tests as usability } from "./suites/usability";
 import { tests as volumes } from "./suites/volumes";
 import { inWorld } from "./world";
 
-const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...network, ...usability };
+const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...network, ...usability };
 
 const words = process.argv.slice(2).filter((word) => word !== "--quick");
 const chosen = Object.entries({ ...quick, ...(!process.argv.includes("--quick") && LONG) }).filter(([name]) => !words.length || words.some((word) => name.includes(word)));

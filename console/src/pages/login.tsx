@@ -1,8 +1,10 @@
-// Logging in: with a link, a stored or pasted token, or a client certificate.
+// Logging in: with single sign-on, a link, a stored or pasted token, or a client certificate.
 import { useState } from "preact/hooks";
 import { ApiError, type Schemas, asApiError, change, read, source, token } from "../api";
 import { oxbow } from "../format";
+import { useLive } from "../live";
 import { Command, Failure } from "../parts/basics";
+import { beginSingleSignOn, finishSingleSignOn } from "../sso";
 
 type Session = Schemas["Session"];
 
@@ -11,20 +13,20 @@ const SESSION = source("/v1/session", {});
 /** Undefined: the user has to log in. */
 export async function resumeSession(): Promise<Session | undefined> {
   const code = /^#login=([\w.-]+)/.exec(location.hash)?.[1];
-  let linkError: ApiError | undefined;
+  let loginError = await finishSingleSignOn().then(() => undefined, asApiError);
   if (code) {
     history.replaceState(null, "", "#/");
     try {
       token.set((await change("post", "/v1/session", {}, code)).token ?? "", true);
     } catch (thrown) {
-      linkError = asApiError(thrown);
-      if (linkError.status === 401 || linkError.status === 403) linkError = new ApiError("This link has been used, or has expired.", "Run 'oxbow ui' for a new one.", 401);
+      loginError = asApiError(thrown);
+      if (loginError.status === 401 || loginError.status === 403) loginError = new ApiError("This link has been used, or has expired.", "Run 'oxbow ui' for a new one.", 401);
     }
   }
   try {
     return await read(SESSION);
   } catch (thrown) {
-    if (linkError || asApiError(thrown).status !== 401) throw linkError ?? thrown;
+    if (loginError || asApiError(thrown).status !== 401) throw loginError ?? thrown;
     return undefined;
   }
 }
@@ -47,6 +49,7 @@ export function Login({ error: earlier, onLogin }: { error?: ApiError; onLogin: 
       setError(asApiError(thrown).status === 401 ? refused : asApiError(thrown));
     }
   };
+  const hasSingleSignOn = useLive(source("/v1/sso/login", {}), 30_000).data?.is_enabled;
   const shown = error ?? earlier;
   return (
     <main class="login">
@@ -56,6 +59,11 @@ export function Login({ error: earlier, onLogin }: { error?: ApiError; onLogin: 
           <h1>Log in to Oxbow</h1>
         </div>
         {shown && <Failure error={shown} />}
+        {hasSingleSignOn && (
+          <button class="primary" type="button" onClick={() => void beginSingleSignOn().catch((thrown) => setError(asApiError(thrown)))}>
+            Log in with single sign-on
+          </button>
+        )}
         <div>
           <p>For a link that logs you in, run this on any node:</p>
           <Command text={oxbow("ui")} />
@@ -68,7 +76,7 @@ export function Login({ error: earlier, onLogin }: { error?: ApiError; onLogin: 
           <label for="kept">Remember it in this browser</label>
           <input id="kept" type="checkbox" checked={isKept} onChange={(event) => setKept(event.currentTarget.checked)} />
         </div>
-        <button class="primary" type="submit">
+        <button class={hasSingleSignOn ? undefined : "primary"} type="submit">
           Log in
         </button>
       </form>
