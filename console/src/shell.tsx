@@ -5,6 +5,7 @@ import { ClusterContext, byName, callerOf } from "./cluster";
 import { clock, sentence } from "./format";
 import { pageTimes, refresh, useLive, useLoad } from "./live";
 import { type Place, usePlace } from "./location";
+import { Audit } from "./pages/audit";
 import { Events } from "./pages/events";
 import { JobsPage } from "./pages/jobs";
 import { Nodes } from "./pages/nodes";
@@ -31,6 +32,7 @@ const PAGES = [
 function Page({ place }: { place: Place }) {
   const View = PAGES.find(({ path }) => path === place.page)?.View;
   if (place.page === "volumes" && place.id) return <VolumePage key={place.id} place={place} id={place.id} />;
+  if (place.page === "events" && place.id === "audit") return <Audit place={place} />;
   return View ? <View place={place} /> : <PageHead title="No such page" about={<a href="#/">Go to the overview</a>} />;
 }
 

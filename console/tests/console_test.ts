@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { withBrowser } from "./cluster";
 import { tests as access } from "./suites/access";
+import { tests as audit } from "./suites/audit";
 import { tests as backups } from "./suites/backups";
 import { tests as jobs } from "./suites/jobs";
 import { tests as network } from "./suites/network";
@@ -17,7 +18,7 @@ import { tests as usability } from "./suites/usability";
 import { tests as volumes } from "./suites/volumes";
 import { inWorld } from "./world";
 
-const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...network, ...usability };
+const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...audit, ...network, ...usability };
 
 const words = process.argv.slice(2).filter((word) => word !== "--quick");
 const chosen = Object.entries({ ...quick, ...(!process.argv.includes("--quick") && LONG) }).filter(([name]) => !words.length || words.some((word) => name.includes(word)));

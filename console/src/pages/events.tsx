@@ -62,6 +62,7 @@ export function Events({ place: { query } }: { place: Place }) {
   return (
     <>
       <PageHead title="Events" about={`The latest ${KEPT.toLocaleString("en")} of the cluster, as they happen.`}>
+        <a href="#/events/audit">Audit trail</a>
         <button onClick={() => setFrozen(frozen ? undefined : log.data)}>{frozen ? "Resume" : "Pause"}</button>
       </PageHead>
       <div class="card events">

@@ -208,7 +208,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
         <Lease volume={volume} />
         <AllowedHosts volume={volume} />
       </div>
-      <Card title="History">
+      <Card title="History" tools={<a href={`#/events/audit?search=${volume.id}`}>Audit trail</a>}>
         <History id={volume.id} />
       </Card>
     </>
@@ -241,7 +241,9 @@ export function VolumePage({ place, id }: { place: Place; id: string }) {
       {volume.error?.status === 404 ? (
         <>
           <PageHead title="No such volume" />
-          <p>It may have been deleted. If it had backups, they are listed under their target on the Protection page.</p>
+          <p>
+            It may have been deleted: the <a href={`#/events/audit?search=${id}`}>audit trail</a> says by whom. If it had backups, they are listed under their target on the Protection page.
+          </p>
         </>
       ) : (
         <Loaded from={volume}>{(found) => <Found volume={found} place={place} />}</Loaded>

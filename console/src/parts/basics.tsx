@@ -185,9 +185,9 @@ export function Pager({ offset, total }: { offset: number; total: number }) {
   );
 }
 
-export function Search({ label, hint, query }: { label: string; hint: string; query: URLSearchParams }) {
+export function Search({ label, name = "search", hint, query }: { label: string; name?: string; hint: string; query: URLSearchParams }) {
   return (
-    <input type="search" aria-label={label} placeholder={hint} maxLength={100} value={query.get("search") ?? ""} onInput={(event) => setQuery({ search: event.currentTarget.value, page: "" })} />
+    <input type="search" aria-label={label} placeholder={hint} maxLength={100} value={query.get(name) ?? ""} onInput={(event) => setQuery({ [name]: event.currentTarget.value, page: "" })} />
   );
 }
 

@@ -29,7 +29,8 @@ export const tests: Tests = {
       assert.deepEqual(await actionsOn(viewer), []);
 
       const command = await act(page, ["Allow a host"], { "Host NQN": TWO, "It proves itself with": "A secret that it has", "Secret or key": `${secret} ` }, name);
-      assert(!command.includes(secret), command);
+      const logged = JSON.stringify([command, await b.api("GET", "/v1/audit"), await b.api("GET", "/v1/events?all=true")]);
+      assert(!logged.includes(secret.split(":")[2] ?? ""), "the secret is in the command line, the audit trail or the events");
       assert.deepEqual(await hosts(), [[ONE, true, false], [TWO, true, false]]);
       await act(page, [`Remove ${ONE}`], {}, name);
       await page.getByRole("region", { name: "Allowed hosts" }).getByText(ONE).waitFor({ state: "detached" });
