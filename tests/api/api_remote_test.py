@@ -106,6 +106,9 @@ def each_route_lets_in_its_role_and_those_above_and_nobody_without_one():
         for route in json.loads(done.stdout):
             method, target = route["method"], re.sub(r"{\w+}", "none", route["path"])
             body = {"none": 1} if method != "GET" else None  # which no route takes: what gets past is refused for that
+            if target in ("/v1/sso/login", "/v1/sso/session"):
+                expect(route["role"] == "nobody" and nobody.status(method, target, body) == (400 if body else 200), f"{method} {target} is public")
+                continue
             expect(nobody.status(method, target, body) == 401, f"{method} {target} without a token")
             for role, client in clients.items():
                 status = client.status(method, target, body)

@@ -143,6 +143,8 @@ static struct named named_find(struct node *n, const char *ref)
 		snprintf(found.snapshot, sizeof(found.snapshot), "%s", snapshot.info.name);
 	}
 	free(volume);
+	if (at && uuid_parse(at + 1, &id) == 0 && node_snapshot_get(n, ref, &snapshot, &unknown) == 0)
+		snprintf(found.snapshot, sizeof(found.snapshot), "%s", snapshot.info.name);
 	return found;
 }
 

@@ -84,8 +84,8 @@ static int batch_write(struct api *api, struct js *batch)
 {
 	struct audit *a = api->audit;
 	const struct uuid self = *node_id(api->node);
-	uint64_t last_id;
-	int err = a->store->last_id(&self, &last_id);
+	uint64_t last_id = a->last_id;
+	int err = last_id ? 0 : a->store->last_id(&self, &last_id);
 	if (err)
 		return err;
 	for (size_t i = 0; i < js_length(batch); i++) {

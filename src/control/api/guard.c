@@ -4,6 +4,10 @@
 #include <stdio.h>
 #include <strings.h>
 
+/* Each address has three counts, under three numbers. */
+#define ENDED_MASK UINT64_C(0x5555555555555555)
+#define SSO_MASK   UINT64_C(0xaaaaaaaaaaaaaaaa)
+
 void guard_tokens(struct guard *g, const struct tokens *tokens)
 {
 	tokens_free(&g->tokens);
@@ -40,12 +44,12 @@ static bool has_to_wait(struct guard *g, uint64_t address, uint64_t now_ns)
 
 void guard_sso_failed(struct guard *g, uint64_t address, uint64_t now_ns)
 {
-	wrong_count(g, ~address, now_ns);
+	wrong_count(g, address ^ SSO_MASK, now_ns);
 }
 
 bool guard_sso_has_to_wait(struct guard *g, uint64_t address, uint64_t now_ns)
 {
-	return has_to_wait(g, ~address, now_ns);
+	return has_to_wait(g, address ^ SSO_MASK, now_ns);
 }
 
 /* JSON in base64, and three parts. */
@@ -67,10 +71,14 @@ enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *autho
 	}
 	if (has_to_wait(g, address, now_ns))
 		return GUARD_LATER;
-	if (!token) /* one that was revoked is no guess, and must not shut out others behind the same proxy */
-		wrong_count(g, address, now_ns);
-	if (!token || !token_is_valid(token, wall_ns))
+	if (!token || !token_is_valid(token, wall_ns)) {
+		/* A token that has ended is no guess, and must not shut out others behind the same proxy. It is counted only to bound the log. */
+		const bool has_ended = token || strncasecmp(authorization, "Bearer " SESSION_PREFIX, strlen("Bearer " SESSION_PREFIX)) == 0;
+		if (has_ended && has_to_wait(g, address ^ ENDED_MASK, now_ns))
+			return GUARD_NOBODY;
+		wrong_count(g, has_ended ? address ^ ENDED_MASK : address, now_ns);
 		return GUARD_UNKNOWN;
+	}
 	out->role = token->is_link ? API_NOBODY : token->role;
 	if (*token->user)
 		snprintf(out->name, sizeof(out->name), "user %s", token->user);

@@ -27,7 +27,7 @@ struct guard {
 
 enum guard_answer {
 	GUARD_PASSES,
-	GUARD_NOBODY,  /* no token */
+	GUARD_NOBODY,  /* no token, or one that has ended and is not worth another event */
 	GUARD_UNKNOWN, /* a wrong one */
 	GUARD_LATER,   /* too many were wrong */
 	GUARD_JWT,     /* it looks like the identity provider's: api_jwt_prove decides */

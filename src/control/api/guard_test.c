@@ -99,6 +99,17 @@ TEST(who_tries_too_many_is_not_heard_for_a_while_and_others_are)
 	guard_end(g);
 }
 
+TEST(tokens_that_have_ended_shut_out_nobody_and_are_told_of_only_at_first)
+{
+	struct guard *g = guard_new();
+	struct api_caller c;
+	CHECK(tokens_revoke(&g->tokens, "root"));
+	for (unsigned i = 0; i < 3 * GUARD_WRONG_AT_ONCE; i++)
+		CHECK_EQ(ask(g, HERE, i % 2 ? texts[2] : "console-0123456789abcdef.00", NOW, &c), i < GUARD_WRONG_AT_ONCE ? GUARD_UNKNOWN : GUARD_NOBODY);
+	CHECK_EQ(ask(g, HERE, texts[0], NOW, &c), GUARD_PASSES);
+	guard_end(g);
+}
+
 /* Or a crowd would clear the memory of one who tries. */
 TEST(more_addresses_than_are_remembered_do_not_free_the_one_that_tries_most)
 {

@@ -11,7 +11,6 @@
 
 #define LINK_NS		  (10 * 60 * NS_PER_S)
 #define SESSION_NS	  (12 * 3600 * NS_PER_S)
-#define SESSION_PREFIX	  "console-"
 #define ID_DIGITS	  16
 #define LINKS_MAX	  32u /* unused ones */
 #define USER_SESSIONS_MAX 20u /* so that no user of single sign-on can fill the table */
