@@ -74,6 +74,20 @@ def without_a_cluster_the_image_is_checked_before_a_sync():
     expect("argocd.argoproj.io/hook" not in str(objects), "one hook of Argo CD's own makes it ignore all of Helm's")
 
 
+def with_a_certificate_the_console_is_served_behind_a_service():
+    expect(("Service", "oxbow-console") not in rendered(), "there is a Service for a console on loopback")
+    expect(("Service", "oxbow-console") not in rendered("--set=console.tlsSecret=web,console.port=0"), "there is a Service for no console")
+    port = 9500
+    objects = rendered(f"--set=console.tlsSecret=web,console.port={port}")
+    service, node = objects["Service", "oxbow-console"]["spec"], objects["DaemonSet", "oxbow-node"]
+    expect(service["selector"] == node["spec"]["selector"]["matchLabels"] and service["ports"][0]["targetPort"] == port, f"{service}")
+    daemon = containers(node)["daemon"]
+    (volume,) = (v for v in pods_of(objects)["node"]["volumes"] if v.get("secret", {}).get("secretName") == "web")
+    (folder,) = (m["mountPath"] for m in daemon["volumeMounts"] if m["name"] == volume["name"])
+    wanted = [f"--api=tcp:0.0.0.0:{port}", f"--api-cert={folder}/tls.crt", f"--api-key={folder}/tls.key", "--api-optional"]
+    expect([word for word in daemon["args"] if word.startswith("--api")] == wanted, f"{daemon['args']}")
+
+
 def the_beta_attributes_class_gets_sidecars_that_know_it():
     beta, stable = (f"--api-versions=storage.k8s.io/{version}/VolumeAttributesClass" for version in ("v1beta1", "v1"))
     for words, wanted in (
@@ -400,6 +414,7 @@ def cdis_empty_storage_profile_is_filled_in_once():
 TESTS = (
     the_values_of_the_last_release_give_what_the_present_defaults_give,
     without_a_cluster_the_image_is_checked_before_a_sync,
+    with_a_certificate_the_console_is_served_behind_a_service,
     the_beta_attributes_class_gets_sidecars_that_know_it,
     every_pod_has_a_network_policy_and_on_openshift_a_constraint_that_admits_it,
     the_daemon_resolves_services_and_the_hosts_names_even_while_the_clusters_dns_is_silent,

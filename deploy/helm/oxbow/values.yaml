@@ -116,6 +116,10 @@ removeNodesAfter: 5m
 console:
   # The web console, on each node's loopback address, for `kubectl port-forward`. 0 turns it off.
   port: 9468
+  # A TLS Secret in this namespace. The console then listens on all addresses of the nodes, behind the Service oxbow-console.
+  tlsSecret: ""
+  # Set this too if the nodes have IPv6 addresses only.
+  ipv6: false
 
 monitoring:
   # A ServiceMonitor, a PrometheusRule with the alerts, and the Grafana dashboard. Needs the Prometheus operator.

@@ -92,7 +92,13 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 - --cluster-tls={{ include "oxbow.onOff" .Values.network.tls }}
 - --nvme-listed-hosts
 {{- with dig "console" "port" 0 .Values.AsMap }}
+{{- if dig "console" "tlsSecret" "" $.Values.AsMap }}
+- --api=tcp:{{ ternary "[::]" "0.0.0.0" (dig "console" "ipv6" false $.Values.AsMap) }}:{{ . }}
+- --api-cert=/etc/oxbow-console/tls.crt
+- --api-key=/etc/oxbow-console/tls.key
+{{- else }}
 - --api=tcp:127.0.0.1:{{ . }}
+{{- end }}
 - --api-optional
 {{- end }}
 {{- with include "oxbow.keyNamespace" . }}

@@ -1,4 +1,5 @@
 {{- $kubelet := clean .Values.kubeletDir }}
+{{- $consoleSecret := and .Values.console.port (dig "console" "tlsSecret" "" .Values.AsMap) }}
 {{- $folders := list }}
 {{- $targets := list }}
 {{- range .Values.backups.targets }}
@@ -111,6 +112,9 @@ spec:
             - {name: resolver, mountPath: /run/host/resolv.conf, readOnly: true}
             {{- end }}
             - {name: config, mountPath: /etc/oxbow-node, readOnly: true}
+            {{- if $consoleSecret }}
+            - {name: console, mountPath: /etc/oxbow-console, readOnly: true}
+            {{- end }}
             {{- range $i, $folder := $folders }}
             - {name: folder-{{ $i }}, mountPath: {{ quote $folder }}}
             {{- end }}
@@ -164,6 +168,10 @@ spec:
         - {name: dev, hostPath: {path: /dev, type: Directory}}
         - {name: secret, secret: {secretName: {{ .Values.network.existingSecret | default "oxbow-cluster-secret" | quote }}, defaultMode: 0400}}
         - {name: config, configMap: {name: oxbow-node}}
+        {{- with $consoleSecret }}
+        # Optional, so that volumes are served without it. The daemon then says why it is not ready.
+        - {name: console, secret: {secretName: {{ quote . }}, defaultMode: 0400, optional: true}}
+        {{- end }}
         - {name: kubelet, hostPath: {path: {{ quote $kubelet }}, type: Directory}}
         # The kubelet makes this folder, so a wrong kubeletDir fails here, with an event on the pod.
         - {name: registration, hostPath: {path: {{ printf "%s/plugins_registry" $kubelet | quote }}, type: Directory}}
@@ -180,6 +188,15 @@ spec:
         {{- range $i, $folder := $targets }}
         - {name: target-{{ $i }}, hostPath: {path: {{ quote $folder }}, type: DirectoryOrCreate}}
         {{- end }}
+{{- if $consoleSecret }}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: oxbow-console, namespace: {{ .Release.Namespace | quote }}}
+spec:
+  selector: {{ include "oxbow.labels" "node" }}
+  ports: [{name: https, port: 443, targetPort: {{ .Values.console.port }}, appProtocol: https}]
+{{- end }}
 {{- if and (hasPrefix "system-" (.Values.priorityClassName | default "")) (contains "gke" .Capabilities.KubeVersion.Version) }}
 ---
 # GKE admits system priorities outside kube-system only under a quota.
