@@ -51,15 +51,15 @@ static struct js *roles_of_arguments(const struct cli *cli)
 int sso_set(struct cli *cli)
 {
 	static const struct {
-		enum verb_option option;
 		const char *field;
+		enum verb_option option;
 		bool is_file;
-	} settings[] = {{OPT_ISSUER, "issuer", false},
-			{OPT_CLIENT_ID, "client_id", false},
-			{OPT_AUDIENCE, "audience", false},
-			{OPT_GROUPS_CLAIM, "groups_claim", false},
-			{OPT_CLIENT_SECRET_FILE, "client_secret", true},
-			{OPT_ISSUER_CA, "ca", true}};
+	} settings[] = {{"issuer", OPT_ISSUER, false},
+			{"client_id", OPT_CLIENT_ID, false},
+			{"audience", OPT_AUDIENCE, false},
+			{"groups_claim", OPT_GROUPS_CLAIM, false},
+			{"client_secret", OPT_CLIENT_SECRET_FILE, true},
+			{"ca", OPT_ISSUER_CA, true}};
 	struct js *body = js_object();
 	for (size_t i = 0; i < ARRAY_COUNT(settings); i++) {
 		const char *value = cli->values[settings[i].option];

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 """Any node answers for the cluster: tokens, sessions, admin calls, jobs and events, on real daemons.
 
-    tests/api/any_node_test.py [NAME ...]      tests whose name contains one of these
+tests/api/any_node_test.py [NAME ...]      tests whose name contains one of these
 """
+
 import concurrent.futures
 import contextlib
 import http.client
@@ -31,8 +32,12 @@ class Served:
 
     def request(self, method, target, token=None, body=None, headers=()):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
-        connection.request(method, target, body if body is None else json.dumps(body),
-                           {**dict(headers), **({"Authorization": f"Bearer {token}"} if token else {})})
+        connection.request(
+            method,
+            target,
+            body if body is None else json.dumps(body),
+            {**dict(headers), **({"Authorization": f"Bearer {token}"} if token else {})},
+        )
         return connection.getresponse()
 
     def ask(self, *request, **more):
@@ -66,8 +71,16 @@ class Single(Served, harness.Daemon):
 
     def __init__(self, directory, index, **more):
         self.port = harness.free_port()
-        super().__init__(f"{directory}/n{index}", "--node", f"n{index}", "--api", f"tcp:127.0.0.1:{self.port}",
-                         "--nvme", f"tcp:127.0.0.1:{harness.free_port()}", **more)
+        super().__init__(
+            f"{directory}/n{index}",
+            "--node",
+            f"n{index}",
+            "--api",
+            f"tcp:127.0.0.1:{self.port}",
+            "--nvme",
+            f"tcp:127.0.0.1:{harness.free_port()}",
+            **more,
+        )
 
 
 @contextlib.contextmanager
@@ -102,7 +115,11 @@ def messages(stream):
 
 
 def created(events):
-    return [(e["reported_by"], e["what"].rpartition(" ")[2]) for e in events if e["event"] == "api.change" and e["what"].startswith("/v1/volumes:")]
+    return [
+        (e["reported_by"], e["what"].rpartition(" ")[2])
+        for e in events
+        if e["event"] == "api.change" and e["what"].startswith("/v1/volumes:")
+    ]
 
 
 def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
@@ -135,19 +152,28 @@ def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
 
 def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
     with singles_and_etcd() as (store, (a, b)):
+
         def accepted(token):
             return [a.accepts(token), b.accepts(token)]
 
         def records():
             return store.ctl("get", "--prefix", "", "--keys-only").stdout.count("token/")
+
         namesakes = [a.token("ci"), b.token("ci", "read")]
         join(store, a, b)
         expect(accepted(b.token("join-0a1b2c3d")) == [True, True], "a token that was made right after joining")
-        wait_until(lambda: [[t["role"] for t in n.oxbow("token", "list")["tokens"]] for n in (a, b)] == [["admin", "read", "admin"]] * 2,
-                   "the tokens of both nodes", every_s=0.05)
+        wait_until(
+            lambda: [[t["role"] for t in n.oxbow("token", "list")["tokens"]] for n in (a, b)] == [["admin", "read", "admin"]] * 2,
+            "the tokens of both nodes",
+            every_s=0.05,
+        )
         expect([accepted(token) for token in namesakes] == [[True, True]] * 2, "two tokens of one name")
         a.api.call("PUT", "/v1/tokens/brief", {"role": "read", "expires_s": 1})
-        wait_until(lambda: records() == 3 and "brief" not in pathlib.Path(b.data_dir, "tokens").read_text(), "the expired token's removal", every_s=0.3)
+        wait_until(
+            lambda: records() == 3 and "brief" not in pathlib.Path(b.data_dir, "tokens").read_text(),
+            "the expired token's removal",
+            every_s=0.3,
+        )
 
         snapshot = f"{a.directory}/snapshot"
         store.ctl("snapshot", "save", snapshot)
@@ -159,12 +185,16 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
         session = b.ask("POST", "/v1/session", a.oxbow("ui")["code"])[1]["token"]
         expect([accepted(t) for t in (later, during, session)] == [[True, True]] * 3, "without the metastore")
         b.kill()
-        expect("other nodes accept it until" in a.text("token", "revoke", "during", status=1) and not a.accepts(during), "a partial revocation")
+        expect(
+            "other nodes accept it until" in a.text("token", "revoke", "during", status=1) and not a.accepts(during), "a partial revocation"
+        )
         b.process = b.spawn()
         wait_until(lambda: b.accepts(later), "a token after a restart without the metastore", every_s=0.05)
 
         store.restore(snapshot)
-        wait_until(lambda: store.ctl("get", "--prefix", "").stdout.count('"is_revoked":true') == 4, "the revocations in the restored etcd", 60, 0.3)
+        wait_until(
+            lambda: store.ctl("get", "--prefix", "").stdout.count('"is_revoked":true') == 4, "the revocations in the restored etcd", 60, 0.3
+        )
         wait_until(lambda: not b.accepts(during), "the revocation that it missed", 60, 0.1)
         expect([accepted(t) for t in (*namesakes, later)] == [[False, False], [False, False], [True, True]], "after the restore")
 
@@ -180,23 +210,39 @@ def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
         a.oxbow("cluster", "init", store.endpoints, "--ca", store.pem, "--cert", store.pem, "--key", store.pem)
         ticket = a.api.call("GET", "/v1/cluster/ticket")
         b.oxbow("target", "add", "t", f"{b.directory}/backups")
-        expect(b.ask("PUT", "/v1/cluster", own, ticket)[0] == 409 and b.oxbow("token", "list")["tokens"] and b.accepts(own), "a refused join")
+        expect(
+            b.ask("PUT", "/v1/cluster", own, ticket)[0] == 409 and b.oxbow("token", "list")["tokens"] and b.accepts(own), "a refused join"
+        )
         b.oxbow("target", "remove", "t", "--yes")
         b.api.call("PUT", "/v1/cluster", ticket)
         old = a.token("old")
-        wait_until(lambda: all(t.get("is_shared") for t in json.loads(pathlib.Path(b.data_dir, "tokens").read_text())["tokens"]) and b.accepts(old),
-                   "both tokens in the metastore", every_s=0.05)
+        wait_until(
+            lambda: (
+                all(t.get("is_shared") for t in json.loads(pathlib.Path(b.data_dir, "tokens").read_text())["tokens"]) and b.accepts(old)
+            ),
+            "both tokens in the metastore",
+            every_s=0.05,
+        )
         b.kill()
         a.oxbow("token", "revoke", "old")
         a.kill()
         path = pathlib.Path(a.data_dir, "tokens")
         table = json.loads(path.read_text())
         [revoked] = table["others"]
-        table["others"] += [{**revoked, "digest": f"{i:064x}", "created_wall_ns": revoked["created_wall_ns"] + 1 + i, "is_shared": False} for i in range(2040)]
+        table["others"] += [
+            {**revoked, "digest": f"{i:064x}", "created_wall_ns": revoked["created_wall_ns"] + 1 + i, "is_shared": False}
+            for i in range(2040)
+        ]
         path.write_text(json.dumps(table))
         a.start()
-        wait_until(lambda: (keys := store.ctl("get", "--prefix", "", "--keys-only").stdout).count("token/") == 2002 and revoked["digest"] not in keys,
-                   "2,000 revocations, one token and the note", 60, 0.5)
+        wait_until(
+            lambda: (
+                (keys := store.ctl("get", "--prefix", "", "--keys-only").stdout).count("token/") == 2002 and revoked["digest"] not in keys
+            ),
+            "2,000 revocations, one token and the note",
+            60,
+            0.5,
+        )
         b.start()
         wait_until(lambda: [t["name"] for t in b.oxbow("token", "list")["tokens"]] == ["own"], "the end of the old token", every_s=0.1)
         expect([node.accepts(token) for token in (old, own) for node in (a, b)] == [False, False, True, True], "afterwards")
@@ -206,10 +252,12 @@ def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
     if not RELEASED:
         return "needs OXBOW_0_2_0_BIN, which 'make compat' sets"
     with cluster() as (a, b, _):
+
         def run(program):
             b.stop()
             b.program = program
             b.start()
+
         manager_test.volume_make(b, 1, locality="strict")
         shared, own, link = a.token("shared"), b.token("own"), a.oxbow("ui")["code"]
         run(f"{RELEASED}/oxbowd")
@@ -240,8 +288,15 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
 
         path = f"{c.directory}/second"
         a.oxbow("pool", "create", path, "--name", "extra", "--size", "128M", "--node", "n2")
-        expect("name it with its node, as in n2/extra" in wait_until(
-            lambda: "n2" in (said := a.text("pool", "grow", "extra", "--size", "192M", status=1)) and said, "the pool's record", every_s=0.05), "a bare name")
+        expect(
+            "name it with its node, as in n2/extra"
+            in wait_until(
+                lambda: "n2" in (said := a.text("pool", "grow", "extra", "--size", "192M", status=1)) and said,
+                "the pool's record",
+                every_s=0.05,
+            ),
+            "a bare name",
+        )
         a.oxbow("pool", "grow", "n2/extra", "--size", "192M")
         expect(os.path.getsize(path) == 192 * MIB and a.oxbow("pool", "show", "extra")["path"] == path, "the grown pool")
         expect(a.oxbow("pool", "check", "extra")["problem_count"] == 0, "its check")
@@ -252,6 +307,9 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
 
         once = [node.ask("POST", "/v1/volumes/db/snapshots", admin, {"name": "s"}, {"Idempotency-Key": "k"}) for node in (a, b, c)]
         expect(once[0][0] == 201 and once == [once[0]] * 3, f"one key on three nodes: {once}")
+        for old, new in (("db", "d1"), ("d1", "d2"), ("d2", "d3")):
+            b.api.volume_rename(old, new)
+            expect(a.ask("GET", f"/v1/snapshots/{new}@s", operator)[0] == 200, "a name that another node has just given")
         expect(a.ask("POST", "/v1/token-changes", admin, {"changes": {}})[0] == 403, "a client passes on tokens")
         c.kill()
         said = a.text("pool", "grow", "n2/p2", status=1)
@@ -272,6 +330,7 @@ def jobs_and_throttles_cover_the_cluster():
 
         def jobs():
             return {job["subject"]: job for job in c.oxbow("job", "list", "--all-nodes")["jobs"]}
+
         found = wait_until(lambda: len(now := jobs()) == 2 and now, "both jobs on another node", every_s=0.1)
         expect({name: job["node"] for name, job in found.items()} == {"db": "n0", "twin": "n0"}, f"{found}")
         table = c.text("job", "list")
@@ -284,7 +343,10 @@ def jobs_and_throttles_cover_the_cluster():
         c.text("job", "watch")
         expect("db" not in jobs(), "'job watch' has ended before the rebuild")
         b.freeze()
-        expect("node n1 did not answer" in c.text("job", "list") and "node n1 is unreachable" in c.text("job", "throttle", "1M"), "a frozen node")
+        expect(
+            "node n1 did not answer" in c.text("job", "list") and "node n1 is unreachable" in c.text("job", "throttle", "1M"),
+            "a frozen node",
+        )
         b.process.send_signal(signal.SIGCONT)
 
 
@@ -308,6 +370,7 @@ def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
 
         def next_created(stream):
             return next((m["id"], created([m["data"]])[0]) for m in messages(stream) if "event" not in m and created([m["data"]]))
+
         with a.request("GET", f"/v1/events/stream?all=true&cursor={cursor}", token) as stream:
             b.api.volume_create("first", MIB)
             cursor, seen = next_created(stream)
@@ -319,7 +382,9 @@ def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
             expect(next(m["data"] for m in messages(stream) if "event" in m) == {"left_out": ["n0"]}, "the stream names that node")
             a.start()
             expect(next_created(stream)[1] == ("n0", "second"), "what it logged before it stopped")
-        with subprocess.Popen([harness.OXBOW, "-s", c.socket, "events", "--follow", "--about", "third"], stdout=subprocess.PIPE, text=True) as follower:
+        with subprocess.Popen(
+            [harness.OXBOW, "-s", c.socket, "events", "--follow", "--about", "third"], stdout=subprocess.PIPE, text=True
+        ) as follower:
             b.api.volume_create("third", MIB)
             line = follower.stdout.readline()
             follower.kill()

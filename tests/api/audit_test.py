@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 """The audit trail, on real daemons.
 
-    tests/api/audit_test.py [NAME ...]      tests whose name contains one of these
+tests/api/audit_test.py [NAME ...]      tests whose name contains one of these
 """
+
 import contextlib
 import os
 import pathlib
@@ -54,17 +55,27 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
         a.start()
         c.start()
 
-        wanted = [(USER, "POST /v1/volumes name=payroll size_bytes=33554432 replicas=1"), (USER, "POST /v1/volumes/payroll/snapshots name=s"),
-                  ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST}"), ("token alice", "GET /v1/snapshots/payroll@s/data"),
-                  ("token alice", "PUT /v1/attachments/payroll/n1"), (USER, "PUT /v1/host/attachments/payroll is_attached=true name=payroll"),
-                  (USER, "PATCH /v1/volumes/payroll name=wages"), ("token bob", "DELETE /v1/volumes/wages"), ("token alice", "DELETE /v1/volumes/wages")]
+        wanted = [
+            (USER, "POST /v1/volumes name=payroll size_bytes=33554432 replicas=1"),
+            (USER, "POST /v1/volumes/payroll/snapshots name=s"),
+            ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST}"),
+            ("token alice", "GET /v1/snapshots/payroll@s/data"),
+            ("token alice", "PUT /v1/attachments/payroll/n1"),
+            (USER, "PUT /v1/host/attachments/payroll is_attached=true name=payroll"),
+            (USER, "PATCH /v1/volumes/payroll name=wages"),
+            ("token bob", "DELETE /v1/volumes/wages"),
+            ("token alice", "DELETE /v1/volumes/wages"),
+        ]
         found = trail(c, "--about", "payroll")
         expect(all(found.count(entry) == 1 for entry in wanted), f"{[e for e in wanted if found.count(e) != 1]} in {found}")
         expect(any(what.startswith("POST /v1/exports volume=payroll") for _, what in found) and "other" not in str(found), f"{found}")
         expect(found == trail(b, "--about", "wages") == trail(a, "--about", volume_id), "by its later name, and by its id")
         expect(trail(b, "--who", "BOB") == wanted[-2:-1] and trail(b, "--last", "1") == wanted[-1:], "by the caller, and the last")
-        expect(SECRET not in a.text("audit") and b.ask("POST", "/v1/audit-copies", alice, {"copy": {}})[0] == 403, "a secret, or a forged entry")
-        pages, before = [], 2 ** 62
+        expect(
+            SECRET not in a.text("audit") and b.ask("POST", "/v1/audit-copies", alice, {"copy": {}})[0] == 403,
+            "a secret, or a forged entry",
+        )
+        pages, before = [], 2**62
         while before:
             page = b.api.call("GET", f"/v1/audit?limit=3&before={before}")
             pages, before = pages + page["entries"], page["before"]
@@ -72,6 +83,7 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
 
         def has_copy(node, what="DELETE /v1/volumes/wages"):
             return any(f'"{what}","status":204'.encode() in path.read_bytes() for path in pathlib.Path(node.data_dir).glob("audit.db*"))
+
         wait_until(lambda: has_copy(b) and has_copy(c) and has_copy(c, "DELETE /v1/attachments/payroll/n1"), "the copies", every_s=0.05)
         for lost in (a, b):
             lost.kill()
@@ -89,12 +101,19 @@ def the_trail_is_bounded_and_only_changes_push_out_changes():
                 rows = db.execute(*statement).fetchall()
             node.start()
             return rows
+
         for kind, count in ((0, 99_999), (3, 20_000)):
-            stopped("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?2) "
-                    "INSERT INTO entries (node, id, kind, who, json) SELECT ?1, i, ?1, '', '{}' FROM n", (kind, count))
+            stopped(
+                "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?2) "
+                "INSERT INTO entries (node, id, kind, who, json) SELECT ?1, i, ?1, '', '{}' FROM n",
+                (kind, count),
+            )
         counts = "SELECT kind, count(*), min(id) FROM entries GROUP BY kind"
         for _ in range(5):
-            expect([node.ask("DELETE", "/v1/volumes/v", token)[0] for token in (None, "wrong.token", reader)] == [401, 401, 403], "the refusals")
+            expect(
+                [node.ask("DELETE", "/v1/volumes/v", token)[0] for token in (None, "wrong.token", reader)] == [401, 401, 403],
+                "the refusals",
+            )
         expect(stopped(counts) == [(0, 100_000, 1), (3, 20_000, 6)], "after strangers and a reader")
         node.token("another")
         expect(stopped(counts) == [(0, 100_000, 2), (3, 20_000, 6)] and path.stat().st_mode & 0o077 == 0, "after a change")

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 """Single sign-on against a real provider on loopback (tests/oidc/provider.js).
 
-    tests/api/sso_test.py [NAME ...]      tests whose name contains one of these
+tests/api/sso_test.py [NAME ...]      tests whose name contains one of these
 """
+
 import concurrent.futures
 import contextlib
 import json
@@ -22,7 +23,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import etcd  # noqa: E402
 import harness  # noqa: E402
 from api import any_node_test  # noqa: E402
-from harness import MIB, expect, wait_until  # noqa: E402
+from harness import MIB, expect  # noqa: E402
 
 FOLDER = os.path.join(harness.ROOT, "tests", "oidc")
 CONSOLE = "http://127.0.0.1:1/console/"
@@ -42,8 +43,12 @@ class Provider:
         expect(self.issuer, "the provider did not start")
 
     def browser(self):
-        return urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor(), StopAtConsole(),
-                                           urllib.request.HTTPSHandler(context=self.tls))
+        return urllib.request.build_opener(
+            urllib.request.ProxyHandler({}),
+            urllib.request.HTTPCookieProcessor(),
+            StopAtConsole(),
+            urllib.request.HTTPSHandler(context=self.tls),
+        )
 
     def control(self, route, body=None):
         with self.browser().open(f"{self.issuer}/test/{route}", json.dumps(body).encode(), 30) as response:
@@ -51,8 +56,16 @@ class Provider:
 
     def jwt(self, header=None, **claims):
         now = int(time.time())
-        claims = {"iss": self.issuer, "aud": "oxbow", "sub": "1", "preferred_username": "alice", "groups": ["storage-admins"],
-                  "iat": now, "exp": now + 600, **claims}
+        claims = {
+            "iss": self.issuer,
+            "aud": "oxbow",
+            "sub": "1",
+            "preferred_username": "alice",
+            "groups": ["storage-admins"],
+            "iat": now,
+            "exp": now + 600,
+            **claims,
+        }
         return self.control("sign", {"header": header, "claims": {key: value for key, value in claims.items() if value is not None}})
 
     def log_in(self, node, user, change_url=lambda url: url):
@@ -96,8 +109,12 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
         secret.write_text(SECRET + "\r\n")
         settings = ("sso", "set", "--client-id", "oxbow", "--client-secret-file", str(secret), *ROLES, "--issuer")
         ca = ("--issuer-ca", f"{a.directory}/provider.crt")
-        for words, said in (((provider.issuer,), "certificate"), ((provider.issuer + "/", *ca), "match exactly"),
-                            (("http://127.0.0.1.invalid",), "https://"), ((provider.issuer, *ca, "staff=root"), "read, operate or admin")):
+        for words, said in (
+            ((provider.issuer,), "certificate"),
+            ((provider.issuer + "/", *ca), "match exactly"),
+            (("http://127.0.0.1.invalid",), "https://"),
+            ((provider.issuer, *ca, "staff=root"), "read, operate or admin"),
+        ):
             expect(said in a.text(*settings, *words, status=1), f"{words} without '{said}'")
         shown = a.text(*settings, provider.issuer, *ca) + json.dumps(c.oxbow("sso", "show")) + a.text("events", "--all")
         expect("cn=ops,dc=example" in shown and SECRET not in shown and b.oxbow("sso", "show")["has_client_secret"], shown)
@@ -111,14 +128,20 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
             seen = c.ask("GET", "/v1/session", session["token"])[1]
             expect((seen["user"], seen["role"], seen["is_session"]) == (user, role, True), f"{seen}")
         c.ask("POST", "/v1/volumes", sessions["carol"], {"name": "hers", "size_bytes": MIB})
-        expect("user carol from 127.0.0.1" in a.text("audit", "--about", "hers") and "login" in a.text("audit", "--who", "bob"), "the audit trail")
+        expect(
+            "user carol from 127.0.0.1" in a.text("audit", "--about", "hers") and "login" in a.text("audit", "--who", "bob"),
+            "the audit trail",
+        )
 
         other = provider.log_in(a, "bob")
-        for body, said in ((callback, "invalid_grant"), (provider.log_in(a, "mallory"), "user mallory is in no group"),
-                           ({**provider.log_in(a, "alice"), "verifier": other["verifier"]}, "state differs"),
-                           ({**other, "code": provider.log_in(a, "alice")["code"]}, "invalid_grant"),
-                           ({**other, "iss": "https://other.invalid"}, "another issuer"),
-                           (provider.log_in(a, "alice", lambda url: url.replace("&nonce=", "&nonce=x")), "another login")):
+        for body, said in (
+            (callback, "invalid_grant"),
+            (provider.log_in(a, "mallory"), "user mallory is in no group"),
+            ({**provider.log_in(a, "alice"), "verifier": other["verifier"]}, "state differs"),
+            ({**other, "code": provider.log_in(a, "alice")["code"]}, "invalid_grant"),
+            ({**other, "iss": "https://other.invalid"}, "another issuer"),
+            (provider.log_in(a, "alice", lambda url: url.replace("&nonce=", "&nonce=x")), "another login"),
+        ):
             status, refusal = b.ask("POST", "/v1/sso/session", body=body)
             expect(status == 403 and said in refusal["message"], f"{status} {refusal} without '{said}'")
 
@@ -138,21 +161,34 @@ def only_valid_tokens_of_the_provider_pass():
         now, good = int(time.time()), provider.jwt()
         header, _, signature = provider.jwt(groups=["staff"]).split(".")
         for jwt, status, said in (
-                (good, 200, "admin"), (provider.jwt(groups="staff"), 200, "read"), (provider.jwt(aud="oxbow-public"), 200, "admin"),
-                (provider.jwt({"kid": None}), 401, "signature"),
-                (provider.jwt(exp=now - 1), 401, "expired"), (provider.jwt(exp=None), 401, "lacks"), (provider.jwt(nbf=now + 3600), 401, "not valid yet"),
-                (provider.jwt(aud="another"), 401, "audience"), (provider.jwt(aud=["oxbow-public", "another"], azp="another"), 401, "another client"),
-                (provider.jwt(iss=provider.issuer + "/"), 401, "issuer"),
-                (provider.jwt({"alg": "none"}), 401, "algorithm"), (provider.jwt({"alg": "HS256"}), 401, "algorithm"),
-                (provider.jwt({"alg": "PS256"}), 401, "signature"), (provider.jwt({"crit": ["x"]}), 401, "extension"),
-                (f"{header}.{good.split('.')[1]}.{signature}", 401, "signature"),
-                (provider.jwt(groups=["guests"]), 403, "no group"), (provider.jwt(groups=None), 403, 'no claim "groups"')):
+            (good, 200, "admin"),
+            (provider.jwt(groups="staff"), 200, "read"),
+            (provider.jwt(aud="oxbow-public"), 200, "admin"),
+            (provider.jwt({"kid": None}), 401, "signature"),
+            (provider.jwt(exp=now - 1), 401, "expired"),
+            (provider.jwt(exp=None), 401, "lacks"),
+            (provider.jwt(nbf=now + 3600), 401, "not valid yet"),
+            (provider.jwt(aud="another"), 401, "audience"),
+            (provider.jwt(aud=["oxbow-public", "another"], azp="another"), 401, "another client"),
+            (provider.jwt(iss=provider.issuer + "/"), 401, "issuer"),
+            (provider.jwt({"alg": "none"}), 401, "algorithm"),
+            (provider.jwt({"alg": "HS256"}), 401, "algorithm"),
+            (provider.jwt({"alg": "PS256"}), 401, "signature"),
+            (provider.jwt({"crit": ["x"]}), 401, "extension"),
+            (f"{header}.{good.split('.')[1]}.{signature}", 401, "signature"),
+            (provider.jwt(groups=["guests"]), 403, "no group"),
+            (provider.jwt(groups=None), 403, 'no claim "groups"'),
+        ):
             found = verdict(node, jwt)
             expect(found[0] == status and said in found[1], f"{found}, wanted {status} and '{said}'")
         expect(node.ask("PUT", "/v1/tokens/made", good, {"role": "read"})[0] == 201, "a request with a body")
         token_file = pathlib.Path(node.directory, "jwt")
         token_file.write_text(good + "\n")
-        subprocess.run([harness.OXBOW, "-s", f"http://127.0.0.1:{node.port}", "--token-file", token_file, "token", "list"], check=True, capture_output=True)
+        subprocess.run(
+            [harness.OXBOW, "-s", f"http://127.0.0.1:{node.port}", "--token-file", token_file, "token", "list"],
+            check=True,
+            capture_output=True,
+        )
         node.oxbow("sso", "set", "--groups-claim", "realm.roles")
         expect(verdict(node, provider.jwt(realm={"roles": ["staff"]})) == (200, "read"), "a claim inside another")
 
@@ -172,7 +208,9 @@ def keys_are_rotated_and_a_provider_that_is_down_holds_nobody_up():
         expect(node.accepts(second) and node.accepts(first), "both keys")
         provider.control("rotate?alg=PS256")
         third = provider.jwt()
-        expect(node.ask("POST", "/v1/sso/session", body=provider.log_in(node, "bob"))[0] == 201, "a login with a new key and no client secret")
+        expect(
+            node.ask("POST", "/v1/sso/session", body=provider.log_in(node, "bob"))[0] == 201, "a login with a new key and no client secret"
+        )
         expect(node.accepts(third) and not node.accepts(first), "a key that was withdrawn")
 
         with concurrent.futures.ThreadPoolExecutor(24) as pool:

@@ -194,10 +194,11 @@ def a_volume_is_not_moved_to_a_node_that_could_not_keep_it():
 
 def an_administrator_gets_the_primarys_answer_on_any_node():
     with cluster() as (_, nodes):
-        volume_make(nodes[0], 1)
+        volume_make(nodes[0], 1, locality="strict")
         harness.wait_until(lambda: nodes[1].oxbow("volume", "show", "db", check=False).returncode == 0, "sight of the volume")
-        said = refusal_of(nodes[1], "volume", "salvage", "db", "--pool", "p0")
-        expect(said == refusal_of(nodes[0], "volume", "salvage", "db", "--pool", "p0"), said)
+        nodes[1].oxbow("volume", "salvage", "db", "--pool", "p0")
+        done = nodes[1].oxbow("audit", "--last", "1")["entries"][0]
+        expect((done["node"], done["role"], done["status"]) == ("n0", "admin", 200) and "/db/salvage" in done["what"], f"{done}")
 
 
 def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():

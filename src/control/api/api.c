@@ -659,6 +659,13 @@ static int call_run(struct call *c)
 		err = call_creation_admit(c);
 	if (!err)
 		err = route_run(c);
+	/* Behind a load balancer, the caller may have created or renamed it a moment ago on another node. */
+	const struct api_caller *caller = c->request->caller;
+	if (err == OXE_NOENT && caller && (caller->token_id || *caller->user) &&
+	    node_facts_catch_up(c->api->node)) {
+		call_reset(c);
+		err = route_run(c);
+	}
 	if (err == OXE_NOENT)
 		other_volume_hint(c);
 	if (err) {

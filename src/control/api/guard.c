@@ -73,7 +73,8 @@ enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *autho
 		return GUARD_LATER;
 	if (!token || !token_is_valid(token, wall_ns)) {
 		/* A token that has ended is no guess, and must not shut out others behind the same proxy. It is counted only to bound the log. */
-		const bool has_ended = token || strncasecmp(authorization, "Bearer " SESSION_PREFIX, strlen("Bearer " SESSION_PREFIX)) == 0;
+		const bool has_ended = token || strncasecmp(authorization, "Bearer " SESSION_PREFIX,
+							    strlen("Bearer " SESSION_PREFIX)) == 0;
 		if (has_ended && has_to_wait(g, address ^ ENDED_MASK, now_ns))
 			return GUARD_NOBODY;
 		wrong_count(g, has_ended ? address ^ ENDED_MASK : address, now_ns);

@@ -105,7 +105,8 @@ TEST(tokens_that_have_ended_shut_out_nobody_and_are_told_of_only_at_first)
 	struct api_caller c;
 	CHECK(tokens_revoke(&g->tokens, "root"));
 	for (unsigned i = 0; i < 3 * GUARD_WRONG_AT_ONCE; i++)
-		CHECK_EQ(ask(g, HERE, i % 2 ? texts[2] : "console-0123456789abcdef.00", NOW, &c), i < GUARD_WRONG_AT_ONCE ? GUARD_UNKNOWN : GUARD_NOBODY);
+		CHECK_EQ(ask(g, HERE, i % 2 ? texts[2] : "console-0123456789abcdef.00", NOW, &c),
+			 i < GUARD_WRONG_AT_ONCE ? GUARD_UNKNOWN : GUARD_NOBODY);
 	CHECK_EQ(ask(g, HERE, texts[0], NOW, &c), GUARD_PASSES);
 	guard_end(g);
 }

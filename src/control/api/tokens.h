@@ -18,10 +18,10 @@
 #include "control/api/digest.h"
 #include "control/js.h"
 
-#define TOKENS_MAX	   1000u /* valid ones; no further one is made */
-#define TOKENS_REVOKED_MAX 2000u /* beyond it, those are forgotten that would expire first */
-#define TOKENS_HELD_MAX	   8000u /* of all kinds, with those that joining nodes bring */
-#define SESSION_PREFIX "console-" /* of a session's name */
+#define TOKENS_MAX	   1000u      /* valid ones; no further one is made */
+#define TOKENS_REVOKED_MAX 2000u      /* beyond it, those are forgotten that would expire first */
+#define TOKENS_HELD_MAX	   8000u      /* of all kinds, with those that joining nodes bring */
+#define SESSION_PREFIX	   "console-" /* of a session's name */
 #define TOKEN_SECRET_BYTES 32
 #define TOKEN_TEXT_SIZE	   (POOL_NAME_MAX + 1 + 2 * TOKEN_SECRET_BYTES + 1) /* with the NUL */
 
