@@ -13,17 +13,19 @@
 
 #include <stdio.h>
 
-#define QUEUE_MAX	 10000u
-#define QUEUE_OTHERS_MAX 2000u		  /* from then on, only changes are taken */
-#define WRITE_WAIT_NS	 (50 * NS_PER_MS) /* for which a slow disk delays a reply */
-#define RETRY_NS	 (5 * NS_PER_S)
-#define START_LOOK_NS	 (20 * NS_PER_MS)
-#define COPIES		 2u
-#define COPY_BYTES	 (32 * KiB) /* with one more entry, and escaped twice, it fits into a question */
-#define COPY_GAP_NS	 (100 * NS_PER_MS)
-#define ASK_NS		 (3 * NS_PER_S)
-#define ENTRY_MAX_BYTES	 (16 * KiB)
-#define FETCH_MAX	 20000u /* entries from all nodes together */
+#define QUEUE_MAX	  10000u
+#define QUEUE_OTHERS_MAX  2000u		   /* from then on, only changes are taken */
+#define WRITE_WAIT_NS	  (50 * NS_PER_MS) /* for which a slow disk delays a reply */
+#define RETRY_NS	  (5 * NS_PER_S)
+#define START_LOOK_NS	  (20 * NS_PER_MS)
+#define COPIES		  2u
+#define COPY_BYTES	  (32 * KiB) /* with one more entry, and escaped twice, it fits into a question */
+#define COPY_GAP_NS	  (100 * NS_PER_MS)
+#define ASK_NS		  (3 * NS_PER_S)
+#define ENTRY_MAX_BYTES	  (24 * KiB) /* more than the largest that api_audit.c can make */
+#define FETCH_MAX	  20000u     /* entries from all nodes together */
+#define SMALL_ENTRIES	  1000u	     /* a page that is served even when memory is short */
+#define SHOWN_ENTRY_BYTES (2 * KiB)
 
 struct holder {
 	struct uuid node_id;
@@ -370,6 +372,8 @@ int audit_get(struct call *c)
 	if (c->request->is_passed_on)
 		return own_find(c, name);
 
+	if (arg_number(c, "limit", 0) > SMALL_ENTRIES && call_memory_take(c, FETCH_MAX * SHOWN_ENTRY_BYTES))
+		return OXE_NOMEM;
 	struct elsewhere *nodes = elsewhere_every(c->api->node, NULL);
 	struct js *ids = js_array();
 	const uint64_t limit = u64_min(arg_number(c, "limit", 100), FETCH_MAX / nodes->count);
