@@ -23,7 +23,7 @@ export const tests: Tests = {
     await page.getByRole("table", { name: "Protection of volumes" }).getByRole("row").nth(1).filter({ hasText: /zed\s*unavailable/ }).waitFor();
     await go(page, "", "not counting 1 unavailable");
     await go(page, "nodes", "node-a");
-    await page.getByLabel("More for node-a").click();
+    await page.getByLabel("More for node-a", { exact: true }).click();
     await button(page, "Start maintenance").click();
     await page.getByText("run on only one replica while it is down: db (node-c is offline)").waitFor();
     await page.keyboard.press("Escape");

@@ -74,7 +74,7 @@ export const tests: Tests = {
     await page.getByRole("alert").getByText("Stale").waitFor();
     assert.equal(await replicas.getByRole("listitem").count(), 3);
     await b.start();
-    await page.getByRole("alert").waitFor({ state: "detached" });
+    await until("all alerts to go", async () => !(await page.getByRole("alert").count()));
     await until("a healthy volume", async () => (await c.volume("logs")).health === "healthy");
     await c.oxbow("volume", "grow", "logs", "--size", "2G");
     await page.getByText("2 GiB").first().waitFor();
