@@ -188,7 +188,8 @@ int cluster_recover(struct cli *cli)
 		show_done(cli, &a, "etcd runs again, from this node's member.");
 	show_remark(cli, "%s Check 'oxbow status', and remove lost nodes with 'oxbow node forget NODE'.",
 		    js_true(js_get(a.body, "is_readdressed"))
-			    ? "The other nodes do not know the new address: restart oxbowd here, and run 'oxbow cluster join' on each of them "
+			    ? "The other nodes do not know the new address: restart oxbowd here, and run "
+			      "'oxbow cluster join' on each of them "
 			      "with a token from 'oxbow cluster join-token'."
 			    : "The other nodes follow by themselves.");
 	return answer_done(&a);

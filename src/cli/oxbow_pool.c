@@ -28,7 +28,8 @@ static void body_set_new_name(struct cli *cli, struct js *body)
 	client_call(cli->client, "GET", "/v1/session", NULL, CLIENT_RESEND, &session);
 	client_call(cli->client, "GET", "/v1/pools", NULL, CLIENT_RESEND, &pools[0]);
 	client_call(cli->client, "GET", "/v1/pool-records", NULL, CLIENT_RESEND, &pools[1]);
-	const char *node = cli->values[OPT_POOL_NODE] ? cli->values[OPT_POOL_NODE] : js_path_text(session.body, "node");
+	const char *node =
+		cli->values[OPT_POOL_NODE] ? cli->values[OPT_POOL_NODE] : js_path_text(session.body, "node");
 	const int len = *node == '-' ? 0 : (int)u64_min(strspn(node, allowed), 48);
 	bool is_taken = true;
 	for (unsigned number = 1; is_taken; number++) {

@@ -38,7 +38,7 @@
  * Only oxbowd starts it again, because that must not happen without its data. */
 #define UNIT_PROPERTIES                                                                                      \
 	"--description='etcd of the Oxbow cluster' --property=Before=oxbowd.service "                        \
-	"--property=After=network.target "             \
+	"--property=After=network.target "                                                                   \
 	"--property=TimeoutStopSec=10 --property=OOMScoreAdjust=-900 --property=UMask=0077 "                 \
 	"--property=CapabilityBoundingSet= --property=NoNewPrivileges=yes --property=PrivateDevices=yes "    \
 	"--property=ProtectSystem=strict --property=ProtectKernelTunables=yes "                              \

@@ -8,10 +8,10 @@
 
 #include <stdio.h>
 
-#define TICK_MIN_NS (50 * NS_PER_MS)
-#define TICK_NS	      (3 * NS_PER_S)
-#define RENEW_LOOK_NS (600 * NS_PER_S)
-#define PROBE_NS      (3 * NS_PER_S)
+#define TICK_MIN_NS	  (50 * NS_PER_MS)
+#define TICK_NS		  (3 * NS_PER_S)
+#define RENEW_LOOK_NS	  (600 * NS_PER_S)
+#define PROBE_NS	  (3 * NS_PER_S)
 #define START_NS	  (2 * NS_PER_S) /* doubles with each start */
 #define START_MAX_NS	  (30 * NS_PER_S)
 #define SNAPSHOT_NS	  (3600 * NS_PER_S)
@@ -221,7 +221,8 @@ static bool record_follow(struct standing *s, bool is_member_stopped)
 	/* Voters that return after a recovery must hear of it before they form their old majority again. And a node that seems offline may have
 	 * recovered the cluster without us. */
 	if (is_member_stopped || now_ns() >= probed_ns + PROBE_NS) {
-		has_changed |= managed_newer_find(s, is_member_stopped || !is_usable ? s->ticket.peers : text_get(&offline));
+		has_changed |= managed_newer_find(s, is_member_stopped || !is_usable ? s->ticket.peers
+										     : text_get(&offline));
 		probed_ns = now_ns();
 	}
 	text_free(&offline);

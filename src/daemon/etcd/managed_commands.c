@@ -128,7 +128,7 @@ static int found(struct standing *s, const char *name, const char *given_address
 		if (now_ns() > began_ns + (files.is_running ? FOUND_NS : FOUND_NS / 10)) {
 			(void)!etcd_host_stop(words);
 			snprintf(words, sizeof(words), "it %s; are TCP ports %d and %d free on %s?",
-				 files.is_running ? "does not answer" : "ended at once", ETCD_CLIENT_PORT,
+				 files.is_running ? "is unreachable" : "ended at once", ETCD_CLIENT_PORT,
 				 ETCD_PEER_PORT, address);
 			err = OXE_FAILED;
 		}
@@ -243,7 +243,8 @@ static bool can_spare_member(bool *is_last, char *words)
 	*is_last = facts && roster.node_count == (facts_node(facts, node_id(managed.node)) != NULL);
 	const bool can = *is_last || etcd_plan(roster.places, roster.count).action != ETCD_KEEP;
 	if (roster.offline.len_bytes)
-		snprintf(words, NODE_WORDS_SIZE, "etcd needs this node while %.150s is offline", text_get(&roster.offline) + 2);
+		snprintf(words, NODE_WORDS_SIZE, "etcd needs this node while %.150s is offline",
+			 text_get(&roster.offline) + 2);
 	else
 		snprintf(words, NODE_WORDS_SIZE, "no other node has etcd installed; " INSTALL_HINT);
 	roster_free(&roster);
@@ -268,7 +269,8 @@ int managed_hand_over(char *words)
 		if (!can_spare_member(&is_last, words))
 			return OXE_BUSY;
 		if (now_ns() > end_ns) {
-			snprintf(words, NODE_WORDS_SIZE, "no other node has taken over its part in etcd; see 'oxbow events'");
+			snprintf(words, NODE_WORDS_SIZE,
+				 "no other node has taken over its part in etcd; see 'oxbow events'");
 			return OXE_BUSY;
 		}
 	}
@@ -286,9 +288,11 @@ void managed_leave(void)
 	managed_ticket_take(NULL, false);
 	fmutex_lock(&managed.turn);
 	if ((is_last ? etcd_host_set_aside(words) : etcd_host_erase(words)) != 0)
-		LOG_ERROR("etcd.stop_failed", "cannot remove this node's former etcd member", F_STR("cause", words));
+		LOG_ERROR("etcd.stop_failed", "cannot remove this node's former etcd member",
+			  F_STR("cause", words));
 	else if (is_last)
-		LOG_INFO("etcd.ended", "the cluster has ended; its records are kept in etcd.old-* in the data directory");
+		LOG_INFO("etcd.ended",
+			 "the cluster has ended; its records are kept in etcd.old-* in the data directory");
 	fmutex_unlock(&managed.turn);
 }
 
@@ -307,7 +311,8 @@ static int survivors_find(const struct standing *s, struct survivors *out, struc
 	size_t voters = 0, running = 0;
 	bool has_leader = false;
 	*out = (struct survivors){0};
-	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count; m++) {
+	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count;
+	     m++) {
 		const struct etcd_status status = etcd_admin_status(managed.http, m->address);
 		const bool runs = status.answers || etcd_admin_is_running(managed.http, m->address);
 		voters += !m->is_learner;
@@ -323,9 +328,11 @@ static int survivors_find(const struct standing *s, struct survivors *out, struc
 		}
 	}
 	if (has_leader || 2 * running > voters)
-		return refuse(why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
-			      has_leader ? "remove a lost node with 'oxbow node forget NODE'"
-					 : "if it elects no leader, open TCP ports 4423 and 4424 between the nodes");
+		return refuse(
+			why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
+			has_leader
+				? "remove a lost node with 'oxbow node forget NODE'"
+				: "if it elects no leader, open TCP ports 4423 and 4424 between the nodes");
 	return 0;
 }
 
@@ -407,7 +414,7 @@ static int recover(const char *address, struct js *result, struct node_why *why)
 	for (const uint64_t end_ns = now_ns() + WAIT_NS;
 	     !err && !managed_record_revision(&managed.now.state);) {
 		if (now_ns() > end_ns)
-			err = refuse(why, OXE_FAILED, "etcd was restored, but does not answer",
+			err = refuse(why, OXE_FAILED, "etcd was restored, but is unreachable",
 				     etcd_host_log_hint());
 		fiber_sleep(LOOK_NS);
 	}
@@ -512,7 +519,8 @@ static void show(struct js *cluster)
 	struct js *out = js_object(), *members = js_array();
 	char *ca_file = etcd_host_path("ca.pem");
 	roster_take(&s->state, &roster);
-	const struct document *own = document_find_id(node_facts(managed.node), DOCUMENT_ETCD, node_id(managed.node));
+	const struct document *own =
+		document_find_id(node_facts(managed.node), DOCUMENT_ETCD, node_id(managed.node));
 	bool is_settled = managed_record_revision(&s->state) &&
 			  etcd_plan(roster.places, roster.count).action == ETCD_KEEP && own &&
 			  strcmp(document_text(own->value, "address"), s->ticket.address) == 0;
@@ -547,5 +555,8 @@ static void show(struct js *cluster)
 	free(ca_file);
 }
 
-const struct node_managed_etcd managed_etcd = {
-	.ticket_prepare = ticket_prepare, .recover = recover, .rotate = rotate, .leave_check = leave_check, .show = show};
+const struct node_managed_etcd managed_etcd = {.ticket_prepare = ticket_prepare,
+					       .recover = recover,
+					       .rotate = rotate,
+					       .leave_check = leave_check,
+					       .show = show};
