@@ -226,7 +226,7 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_damage, feature_groups,
-	feature_keys, feature_leases, feature_primaries, feature_quorum, feature_restores;
+	feature_keys, feature_leases, feature_primaries, feature_quorum, feature_restores, feature_tokens;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -300,6 +300,11 @@ bool link_is_impaired(const struct machine *a, const struct machine *b);
 void balance_logged(const struct log_event *event);
 /* Once the faults have stopped: asks for rebalancing, which must come to an end. */
 complaint_fn balance_goes_on;
+
+/* ---- nodes_tokens.c ---- */
+
+void tokens_process_begin(struct machine *m);
+void tokens_world_end(void);
 
 /* ---- nodes_viewer.c ---- */
 

@@ -15,17 +15,10 @@
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores,
-					  &feature_backups,
-					  &feature_groups,
-					  &feature_keys,
-					  &feature_leases,
-					  &feature_damage,
-					  &feature_quorum,
-					  &feature_bulk,
-					  &feature_primaries,
-					  &feature_balance,
-					  NULL};
+const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups,
+					  &feature_keys,     &feature_leases,  &feature_damage,
+					  &feature_quorum,   &feature_bulk,    &feature_primaries,
+					  &feature_balance,  &feature_tokens,  NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -318,7 +311,8 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes) + BULK_POOL_BYTES,
 					  .replace_ns = REPLACE_NS,
 					  .objects = objects_memory_factory(run.objects),
-					  .master_keys_load = key_file_load});
+					  .master_keys_load = key_file_load,
+					  .process_begin = tokens_process_begin});
 	log_sink_set(log_take, NULL, LOG_LEVEL_INFO);
 	sim_shuffle(w.sim, spec->seed % 4 == 0);
 	sim_net_spare(w.host);
@@ -334,6 +328,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 	report->hash = sim_trace_hash(w.sim);
 	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
 	world_free();
+	tokens_world_end();
 	objects_memory_free(run.objects);
 	volumes_for_each (v)
 		for (uint32_t cell = 0; cell < CELLS; cell++)

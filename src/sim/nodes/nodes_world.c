@@ -169,6 +169,8 @@ static void process_main(void *arg)
 	frontends_start(m);
 	node_start(m->node);
 	manager_start(m->manager);
+	if (w.options.process_begin)
+		w.options.process_begin(m);
 	while (node_pool_ensure(m->node, WORLD_DISK_PATH, 0, m->name, &why) != 0)
 		fiber_sleep(NS_PER_S);
 	if (w.options.objects) {

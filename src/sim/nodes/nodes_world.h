@@ -24,6 +24,8 @@
 #define WORLD_DISK_PATH	   "/dev/sda"
 #define WORLD_NBD_PORT	   10809
 
+struct machine;
+
 struct world_options { /* 0 means the product's default */
 	uint64_t seed;
 	uint32_t machine_count;
@@ -33,6 +35,7 @@ struct world_options { /* 0 means the product's default */
 	struct objects_factory *objects;
 	/* As in struct node_platform; `ctx` is the machine. */
 	void (*master_keys_load)(void *ctx, bool is_urgent, struct keyring *out, char *words);
+	void (*process_begin)(struct machine *m); /* in each new process, once its node has started */
 };
 
 struct machine {
