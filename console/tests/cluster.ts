@@ -31,12 +31,18 @@ export function background(program: string, words: string[], log?: string): Chil
   return child;
 }
 
+/** This machine lacks something that the test needs. */
+export class Skipped extends Error {}
+
+const SKIPPED_STATUS = 77; // as in tests/harness.py
+
 /** Runs a server that prints one line when it is ready, and stops at the end of its input. */
 export async function withServer(program: string, words: string[], use: (line: string) => Promise<void>): Promise<void> {
   const child = spawn(program, words, { stdio: ["pipe", "pipe", "inherit"] });
   const ended = once(child, "exit");
   try {
-    const [line] = (await Promise.race([once(createInterface(child.stdout), "line"), ended.then(() => Promise.reject(new Error(`${program} did not start`)))])) as [string];
+    const failed = ended.then(([status]) => Promise.reject(status === SKIPPED_STATUS ? new Skipped("its server is not installed") : new Error(`${program} did not start`)));
+    const [line] = (await Promise.race([once(createInterface(child.stdout), "line"), failed])) as [string];
     await use(line);
   } finally {
     child.stdin.end();

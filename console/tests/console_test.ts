@@ -2,7 +2,7 @@
 //
 //     scripts/console run console_test [--quick] [NAME ...]     tests whose name contains one of these; --quick: those of `make test`
 import assert from "node:assert/strict";
-import { withBrowser } from "./cluster";
+import { Skipped, withBrowser } from "./cluster";
 import { tests as access } from "./suites/access";
 import { tests as audit } from "./suites/audit";
 import { tests as backups } from "./suites/backups";
@@ -30,6 +30,10 @@ await withBrowser(async (browser) => {
       await inWorld(browser, test);
       console.log(`ok ${name} (${((Date.now() - began) / 1000).toFixed(1)} s)`);
     } catch (error) {
+      if (error instanceof Skipped) {
+        console.log(`skipped ${name}: ${error.message}`);
+        continue;
+      }
       console.log(`FAILED ${name}`, error);
       process.exitCode = 1;
     }

@@ -28,7 +28,8 @@ static const char schema[] =
 static struct {
 	char *path;
 	struct fmutex lock;
-	sqlite3 *db; /* NULL: it is opened at the next use */
+	struct fmutex finding; /* taken first, so that a write waits for one search at most */
+	sqlite3 *db;	       /* NULL: it is opened at the next use */
 	uint64_t counts[AUDIT_KINDS];
 	int code; /* SQLite's first error in this use; later statements are then skipped */
 } file;
@@ -76,8 +77,8 @@ static uint64_t run(const char *sql, const struct value *values, size_t count)
 	return number;
 }
 
-/* Appends the entries that it selects, until they make `max_bytes`. */
-static void entries_take(sqlite3_stmt *s, size_t max_bytes, struct js *entries)
+/* Appends the entries that it selects, until they make `max_bytes`. Returns whether they do. */
+static bool entries_take(sqlite3_stmt *s, size_t max_bytes, struct js *entries)
 {
 	for (size_t bytes = 0; row_next(s);) {
 		const char *json = (const char *)sqlite3_column_text(s, 0);
@@ -87,12 +88,20 @@ static void entries_take(sqlite3_stmt *s, size_t max_bytes, struct js *entries)
 		js_free(entry);
 		if (json && (bytes += strlen(json)) >= max_bytes) {
 			sqlite3_finalize(s);
-			return;
+			return true;
 		}
 	}
+	return false;
 }
 
 /* ---- the file ---- */
+
+static void entries_count(void)
+{
+	for (unsigned kind = 0; kind < AUDIT_KINDS; kind++)
+		file.counts[kind] =
+			run("SELECT count(*) FROM entries WHERE kind = ?", VALUES({.number = kind}));
+}
 
 static void file_open(void)
 {
@@ -103,9 +112,7 @@ static void file_open(void)
 	file.code = sqlite3_open_v2(file.path, &file.db, SQLITE_OPEN_READWRITE, NULL);
 	if (!file.code)
 		file.code = sqlite3_exec(file.db, schema, NULL, NULL, NULL);
-	for (unsigned kind = 0; kind < AUDIT_KINDS; kind++)
-		file.counts[kind] =
-			run("SELECT count(*) FROM entries WHERE kind = ?", VALUES({.number = kind}));
+	entries_count();
 }
 
 struct use {
@@ -116,7 +123,7 @@ struct use {
 	uint64_t id;
 	size_t max_bytes;
 	struct js *entries, *volume_ids;
-	bool was_damaged;
+	bool was_damaged, is_cut;
 };
 
 /* After an error the file is closed, which rolls back. A damaged one is put aside: other nodes have copies, and new entries must go somewhere. */
@@ -238,9 +245,10 @@ static void find_work(struct use *u)
 				       ? "AND number IN (SELECT entry FROM volumes WHERE name = nullif(?1, "
 					 "'') OR volume_id IN (SELECT value FROM json_each(?2)))"
 				       : "");
-	entries_take(statement(sql, VALUES({q->name}, {ids}, {.number = q->since_id},
-					   {.number = q->before_id}, {q->who}, {.number = q->limit})),
-		     SIZE_MAX, u->entries);
+	u->is_cut =
+		entries_take(statement(sql, VALUES({q->name}, {ids}, {.number = q->since_id},
+						   {.number = q->before_id}, {q->who}, {.number = q->limit})),
+			     q->max_bytes, u->entries);
 	free(sql);
 	free(ids);
 	sqlite3_stmt *s = statement("SELECT volume_id FROM volumes WHERE name = nullif(?, '') AND volume_id "
@@ -250,16 +258,39 @@ static void find_work(struct use *u)
 		js_push_text(u->volume_ids, (const char *)sqlite3_column_text(s, 0));
 }
 
-static int store_find(const struct audit_query *query, struct js *entries, struct js *volume_ids)
+static int store_find(const struct audit_query *query, struct js *entries, struct js *volume_ids,
+		      bool *is_cut)
 {
-	return use(
-		&(struct use){.fn = find_work, .query = query, .entries = entries, .volume_ids = volume_ids});
+	struct use u = {.fn = find_work, .query = query, .entries = entries, .volume_ids = volume_ids};
+	fmutex_lock(&file.finding);
+	int err = use(&u);
+	fmutex_unlock(&file.finding);
+	*is_cut = u.is_cut;
+	return err;
+}
+
+static void keep_only_work(struct use *u)
+{
+	run("BEGIN", NULL, 0);
+	run("DELETE FROM entries WHERE node != ?", VALUES({u->node}));
+	run("DELETE FROM nodes WHERE node != ?", VALUES({u->node}));
+	run("COMMIT", NULL, 0);
+	entries_count();
+}
+
+static int store_keep_only(const struct uuid *node_id)
+{
+	struct use u = {.fn = keep_only_work};
+	uuid_format(node_id, u.node);
+	return use(&u);
 }
 
 void audit_start(const struct daemon_options *options, struct api *api)
 {
-	static const struct audit_store store = {store_add, store_last_id, store_read, store_find};
+	static const struct audit_store store = {store_add, store_last_id, store_read, store_find,
+						 store_keep_only};
 	file.path = mem_printf("%s/audit.db", options->data_dir);
 	fmutex_init(&file.lock);
+	fmutex_init(&file.finding);
 	api_audit_start(api, &store);
 }

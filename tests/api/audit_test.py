@@ -4,6 +4,7 @@
 tests/api/audit_test.py [NAME ...]      tests whose name contains one of these
 """
 
+import concurrent.futures
 import contextlib
 import os
 import pathlib
@@ -12,6 +13,7 @@ import shutil
 import sqlite3
 import subprocess
 import sys
+import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -40,6 +42,7 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
         b.ask("PUT", f"/v1/volumes/payroll/hosts/{any_node_test.HOST}", alice, {"secret": SECRET})
         for offset in (0, 4096):
             a.request("GET", f"/v1/snapshots/{snapshot_id}/data?offset_bytes={offset}&length_bytes=4096", alice).read()
+        b.request("GET", "/v1/snapshots/payroll@s/data?offset_bytes=0&length_bytes=4096", b.token("carol")).read()
         a.oxbow("volume", "export", "payroll", f"{a.directory}/image")
         b.ask("PUT", "/v1/attachments/payroll/n1", alice)
         b.ask("DELETE", "/v1/attachments/payroll/n1", alice)
@@ -60,6 +63,7 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
             (USER, "POST /v1/volumes/payroll/snapshots name=s"),
             ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST}"),
             ("token alice", "GET /v1/snapshots/payroll@s/data"),
+            ("token carol", "GET /v1/snapshots/payroll@s/data"),
             ("token alice", "PUT /v1/attachments/payroll/n1"),
             (USER, "PUT /v1/host/attachments/payroll is_attached=true name=payroll"),
             (USER, "PATCH /v1/volumes/payroll name=wages"),
@@ -126,7 +130,70 @@ def the_trail_is_bounded_and_only_changes_push_out_changes():
         expect(trail(node) == [(USER, "PUT /v1/tokens/third role=admin")] and "audit.damaged" in node.text("events"), "after damage")
 
 
+def entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret():
+    with harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+        node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
+        alice = node.token("alice")
+        for first, maker in ((node.oxbow("ui")["code"], USER), (alice, "token alice")):
+            session = node.ask("POST", "/v1/session", first)[1]["token"]
+            node.ask("DELETE", "/v1/volumes/none", node.ask("POST", "/v1/session", session)[1]["token"])
+            who = node.oxbow("audit", "--last", "1")["entries"][0]["who"]
+            expect(who.startswith("token console-") and f", made by {maker}" in who, who)
+
+        for target in (f"/v1/tokens/{alice}", f"/v1/volumes/{alice}", f"/v1/volumes/v/hosts/{urllib.parse.quote(SECRET, safe='')}"):
+            node.ask("DELETE", target, alice)
+        node.ask("PATCH", "/v1/sso", alice, {"issuer": "https://u:p/hunter2@id.invalid", "audience": "a", "roles": {"mine": "admin"}})
+        said = node.text("audit") + node.text("-o", "json", "audit") + node.text("-o", "json", "events")
+        expect(not [secret for secret in (alice[6:30], SECRET[10:30], "hunter2") if secret in said], said)
+        expect("audience=a roles: mine=admin" in said, said)
+
+        noisy, quiet = node.token("noisy", "read"), node.token("quiet", "read")
+        for token in [noisy] * 40 + [quiet] * 3:
+            node.ask("DELETE", "/v1/volumes/v", token)
+        expect(len(trail(node, "--who", "quiet")) == 3, "one reader has hidden another's refusals")
+
+        volume_id = node.api.volume_create("db", MIB)["id"]
+        node.api.call("POST", "/v1/snapshot-groups", {"name": "g", "volumes": ["db"]})
+        node.api.call("DELETE", "/v1/snapshot-groups/g")
+        node.oxbow("target", "add", "t", f"{directory}/target")
+        job_id = node.oxbow("backup", "create", "db", "b", "--wait")["id"]
+        node.ask("DELETE", f"/v1/jobs/{job_id}", alice)
+        node.api.volume_delete("db")
+        node.api.call("DELETE", f"/v1/backups/{volume_id}@b")
+        found = {what for _, what in trail(node, "--about", "db")}
+        expect({"DELETE /v1/snapshot-groups/g", f"DELETE /v1/jobs/{job_id}", f"DELETE /v1/backups/{volume_id}@b"} <= found, f"{found}")
+
+
+def pages_of_large_entries_are_shorter_and_miss_none():
+    with harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+        token = node.token("t")
+        for i in range(80):
+            node.ask("PUT", f"/v1/freezes/f{i}", token, {"volumes": [f"{k:063}" for k in range(100)]})
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            pages = list(pool.map(lambda _: node.ask("GET", "/v1/audit?limit=1000", token)[1], range(8)))
+        expect(all(0 < len(page["entries"]) < 80 and page["before"] for page in pages), "the bound on a page")
+        expect(len(trail(node, "--who", "token t")) == 80, "page by page")
+
+
+def the_cluster_learns_who_joined_and_left_and_its_entries_stay_behind():
+    with any_node_test.singles_and_etcd() as (store, (a, b)):
+        any_node_test.join(store, a, b)
+        a.token("stays")
+
+        def has_copy():
+            return any(b"/v1/tokens/stays" in path.read_bytes() for path in pathlib.Path(b.data_dir).glob("audit.db*"))
+
+        wait_until(has_copy, "the copy", every_s=0.05)
+        b.oxbow("cluster", "leave", "--yes")
+        found = [(e["node"], e["kind"], e["what"]) for e in a.oxbow("audit")["entries"]]
+        expect({("n0", "change", "GET /v1/cluster/ticket"), ("n1", "change", "DELETE /v1/cluster")} <= set(found), f"{found}")
+        expect({e["node"] for e in b.oxbow("audit")["entries"]} == {"n1"}, "the node that left has others' entries")
+
+
 TESTS = [
+    entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret,
+    pages_of_large_entries_are_shorter_and_miss_none,
+    the_cluster_learns_who_joined_and_left_and_its_entries_stay_behind,
     who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_of_nodes,
     the_trail_is_bounded_and_only_changes_push_out_changes,
 ]

@@ -23,7 +23,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import etcd  # noqa: E402
 import harness  # noqa: E402
 from api import any_node_test  # noqa: E402
-from harness import MIB, expect  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
 
 FOLDER = os.path.join(harness.ROOT, "tests", "oidc")
 CONSOLE = "http://127.0.0.1:1/console/"
@@ -84,7 +84,8 @@ class Provider:
 @contextlib.contextmanager
 def provider_running(pem=None):
     if not os.path.isdir(f"{FOLDER}/node_modules"):
-        subprocess.run(["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--silent"], cwd=FOLDER, check=True)
+        if subprocess.run(["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--silent"], cwd=FOLDER, check=False).returncode:
+            harness.skip("npm could not install the provider")
     command = ["node", "provider.js", *(("--tls", f"{pem},{pem}") if pem else ()), CONSOLE]
     with subprocess.Popen(command, cwd=FOLDER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         yield Provider(process, pem)
@@ -152,7 +153,9 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
         expect(not c.accepts(sessions["alice"]), "a session has kept a role that was taken away")
         session = b.ask("POST", "/v1/sso/session", body=provider.log_in(c, "alice"))[1]
         expect(session["role"] == "read", f"{session}")
+        by_link = b.ask("POST", "/v1/session", b.oxbow("ui")["code"])[1]["token"]
         b.oxbow("sso", "disable")
+        expect(b.accepts(by_link), "a session that owes nothing to single sign-on has ended")
         expect(not c.accepts(session["token"]) and not b.accepts(provider.jwt(groups=["staff"])), "after it was turned off")
 
 
@@ -234,7 +237,25 @@ def keys_are_rotated_and_a_provider_that_is_down_holds_nobody_up():
         expect(status == 503 and "identity provider is unreachable" in said and node.accepts(token), said)
 
 
+def strangers_are_counted_and_a_login_needs_the_metastore():
+    with provider_running() as provider, any_node_test.singles_and_etcd() as (store, (a, b)):
+        any_node_test.join(store, a, b)
+        a.oxbow("sso", "set", "--issuer", provider.issuer, "--client-id", "oxbow-public", "--audience", "oxbow", *ROLES)
+        b.oxbow("sso", "show")
+        expired = provider.jwt(exp=1)
+        expect(b.accepts(provider.jwt()) and {verdict(b, expired)[0] for _ in range(15)} == {401}, "a token that has merely expired")
+        forged = f"{expired.rpartition('.')[0]}.{provider.jwt().rpartition('.')[2]}"
+        expect(429 in [verdict(b, forged)[0] for _ in range(15)], "forged tokens with wrong claims")
+
+        callback = provider.log_in(a, "alice")
+        store.members[0].kill()
+        wait_until(lambda: a.api.call("GET", "/v1/stats")["metastore_is_away"], "the outage", every_s=0.1)
+        statuses = [a.ask("POST", "/v1/sso/session", body=callback)[0] for _ in range(15)]
+        expect(statuses[0] == 503 and 429 in statuses, f"logins without the metastore: {statuses}")
+
+
 TESTS = [
+    strangers_are_counted_and_a_login_needs_the_metastore,
     a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_name,
     only_valid_tokens_of_the_provider_pass,
     keys_are_rotated_and_a_provider_that_is_down_holds_nobody_up,

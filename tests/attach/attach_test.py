@@ -198,7 +198,7 @@ def it_falls_back_says_so_and_holds_a_file_system():
 
 
 def done_again_it_is_the_same_device_and_what_is_not_attached_is_detached():
-    with host_and_daemon("disk") as (host, _):
+    with host_and_daemon("disk") as (host, daemon):
         expect(host.detach("disk")["state"] == "detached", "nothing to detach")
         expect(host.detach("no-such-volume")["state"] == "detached", "nothing of that name")
         first, again = host.attach("disk"), host.attach("disk")
@@ -208,6 +208,8 @@ def done_again_it_is_the_same_device_and_what_is_not_attached_is_detached():
             host.detach(name)
             host.expect_nothing(f"detached as {name}")
             host.attach("disk")
+        calls = [entry["what"].split()[1] for entry in daemon.oxbow("audit", "--about", "disk")["entries"]]
+        expect([calls.count(f"/v1/volumes/disk/{what}") for what in ("attached", "detached")] == [6, 4], f"the audit trail: {calls}")
 
 
 def a_process_that_has_it_open_is_named():

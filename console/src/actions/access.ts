@@ -15,11 +15,15 @@ const PROOFS = {
   "": "Nothing: its name is enough",
 };
 
-export const allowHost = (volume: Volume, listed: Host[]) =>
+/** Made by `oxbow attach`, and removed by `oxbow detach`. Such entries do not close a volume to other hosts. */
+export const isWhileAttached = (host: Host) => host.nqn.startsWith("nqn.2026-11.dev.oxbow:attach:");
+
+const hasList = (hosts: Host[]) => !hosts.every(isWhileAttached);
+
+export const allowHost = (volume: Volume, listed: Host[], requiresListing: boolean) =>
   action({
     title: `Allow a host to use ${volume.name}`,
     verb: "Allow",
-    about: listed.length ? undefined : "Once one host is listed, all others are refused over NVMe/TCP.",
     fields: {
       nqn: { label: "Host NQN", help: "From /etc/nvme/hostnqn on the host." },
       proof: { label: "It proves itself with", options: Object.entries(PROOFS) },
@@ -28,8 +32,11 @@ export const allowHost = (volume: Volume, listed: Host[]) =>
     warning: (v) => (v.proof ? undefined : "Any host can claim this name."),
     loss(v) {
       const old = listed.find(({ nqn }) => nqn === v.nqn);
-      const isLost = old && (old.has_secret || old.has_tls_key);
-      return isLost ? { what: "This host is already listed. Its present secrets and key stop working from its next connection.", name: volume.name } : undefined;
+      const lose = (what: string) => ({ what, name: volume.name });
+      if (old?.has_secret || old?.has_tls_key) return lose("This host is already listed. Its present secrets and key stop working from its next connection.");
+      if (v.proof && (old ?? listed.some((host) => isWhileAttached(host) && host.nqn.endsWith(`:${v.nqn}`)))) return lose("This host is listed by its name alone. It is cut off until it has the secret or key, and may lose what it has not yet written.");
+      if (hasList(listed) || requiresListing) return undefined;
+      return lose("Once one host is listed, all others are refused over NVMe/TCP. Those that use the volume now may be disconnected, and lose what they have not yet written.");
     },
     commands: (v) => [oxbow("volume", "allow", refOf(volume), v.nqn || "HOSTNQN", !!v.proof && `--${v.proof}`, v.proof.endsWith("-file") && "FILE")],
     async run(v) {
@@ -45,7 +52,7 @@ export const allowHost = (volume: Volume, listed: Host[]) =>
   });
 
 export function disallowHost(volume: Volume, host: Host, listed: Host[]) {
-  const isLast = listed.length === 1;
+  const isLast = listed.length === 1 || (!isWhileAttached(host) && !hasList(listed.filter(({ nqn }) => nqn !== host.nqn)));
   const secrets = host.has_secret || host.has_tls_key ? " Oxbow forgets its secrets and key." : "";
   const last = isLast ? " It is the last one listed: afterwards any host may connect, unless the cluster admits only listed hosts." : "";
   return action({

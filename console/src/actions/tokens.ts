@@ -1,5 +1,5 @@
 // Creating and revoking API tokens.
-import { type Schemas, change, token } from "../api";
+import { ApiError, type Schemas, change, token } from "../api";
 import { option, oxbow, parseDuration, typedDuration, withWarnings } from "../format";
 import { action, secretOnce } from "../parts/dialog";
 
@@ -16,6 +16,8 @@ export const isOwn = (name: string) => token.get()?.replace(/\.[^.]*$/, "") === 
 
 const ending = (name: string) => `Whoever uses ${name} is refused at once, on every node. The links and sessions that it made end too.${isOwn(name) ? " You are logged in with it, and will be logged out." : ""}`;
 
+const isAmong = (tokens: Token[], name: string) => tokens.some((other) => other.name === name);
+
 export const createToken = (existing: Token[]) =>
   action({
     title: "Create a token",
@@ -26,10 +28,16 @@ export const createToken = (existing: Token[]) =>
       role: { label: "Role", options: ROLES },
       expires: { label: "Expires after", kind: "duration", isOptional: true, initial: "90d", help: "Empty: it is valid until it is revoked." },
     },
-    loss: (v) => (existing.some(({ name }) => name === v.name) ? { what: `This replaces a token of that name. ${ending(v.name)}`, name: v.name } : undefined),
-    commands: (v) => [oxbow("token", "create", v.name || "NAME", option("role", v.role), option("expires", typedDuration(v.expires, "")))],
+    loss: (v) => (isAmong(existing, v.name) ? { what: `This replaces a token of that name. ${ending(v.name)}`, name: v.name } : undefined),
+    commands: (v) => [...(isAmong(existing, v.name) ? [oxbow("token", "revoke", v.name)] : []), oxbow("token", "create", v.name || "NAME", option("role", v.role), option("expires", typedDuration(v.expires, "")))],
     async run(v) {
-      const made = await change("put", "/v1/tokens/{token}", { path: { token: v.name }, body: { role: v.role, expires_s: parseDuration(v.expires) } });
+      const body = { role: v.role, expires_s: parseDuration(v.expires) };
+      // Creating one does not replace a token that another node made.
+      if (isAmong(existing, v.name))
+        await change("delete", "/v1/tokens/{token}", { path: { token: v.name } }).catch((error: unknown) => {
+          if (!(error instanceof ApiError && error.status === 404)) throw error;
+        });
+      const made = await change("put", "/v1/tokens/{token}", { path: { token: v.name }, body });
       return secretOnce(`Created token ${made.name}`, "token", made.token ?? "", withWarnings("Paste it into the console's login page, or send it to any node's API as a bearer token.", made.warnings));
     },
   });

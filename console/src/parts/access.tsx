@@ -1,5 +1,5 @@
 // A volume's lease and its allowed hosts.
-import { allowHost, disallowHost, holderName, revokeLease } from "../actions/access";
+import { allowHost, disallowHost, holderName, isWhileAttached, revokeLease } from "../actions/access";
 import { ANY_NODE } from "../actions/volumes";
 import { type Schemas, type Volume, source } from "../api";
 import { sentence } from "../format";
@@ -49,8 +49,9 @@ const proofsOf = (host: Schemas["Host"]) => [host.has_secret && "a secret", host
 export function AllowedHosts({ volume }: { volume: Volume }) {
   const list = useLive(source("/v1/volumes/{volume}/hosts", { path: { volume: volume.id }, query: ANY_NODE }), 30_000);
   const listed = list.data?.hosts;
+  const requiresListing = useLive(source("/v1/nvme", { query: { volume: volume.id } }), 30_000).data?.requires_listing ?? false;
   const allow = listed && (
-    <ActionButton role="admin" opens={() => allowHost(volume, listed)}>
+    <ActionButton role="admin" opens={() => allowHost(volume, listed, requiresListing)}>
       Allow a host
     </ActionButton>
   );
@@ -64,7 +65,7 @@ export function AllowedHosts({ volume }: { volume: Volume }) {
                 <li key={host.nqn} class="spread">
                   <span>
                     <code>{host.nqn}</code>
-                    <small>{proofsOf(host) ? `Needs ${proofsOf(host)}` : "Needs only its name, which any host can claim"}</small>
+                    <small>{isWhileAttached(host) ? "While attached: added by oxbow attach" : proofsOf(host) ? `Needs ${proofsOf(host)}` : "Needs only its name, which any host can claim"}</small>
                   </span>
                   <ActionButton role="admin" look="risky" label={`Remove ${host.nqn}`} opens={() => disallowHost(volume, host, hosts)}>
                     Remove

@@ -15,9 +15,11 @@ export const tests: Tests = {
       const hosts = async () => (await a.api<Schemas["HostList"]>("GET", `/v1/volumes/${id}/hosts`)).hosts.map((host) => [host.nqn, host.has_secret, host.has_tls_key]).sort();
       await go(page, `volumes/${id}`, "None is listed");
       await openAction(page, ["Allow a host"], { "Host NQN": "web-1" });
+      await page.getByLabel(`Type ${name} to confirm`).fill(name);
       await refused(page, /nqn\./);
       await fill(page, { "Host NQN": ` ${ONE} ` });
-      await submit(page);
+      await page.getByText("Those that use the volume now may be disconnected").waitFor();
+      await submit(page, name);
       if (name === "db") await inspect(page, "secret");
       const secret = await takeSecret(page);
       await act(page, ["Allow a host"], { "Host NQN": TWO, "It proves itself with": "A new TLS key" });
@@ -39,6 +41,10 @@ export const tests: Tests = {
       assert.deepEqual(await hosts(), []);
       await actByCommand(page, a, ["Allow a host"], { "Host NQN": ONE });
       assert.deepEqual(await hosts(), [[ONE, true, false]]);
+      await act(page, ["Allow a host"], { "Host NQN": TWO, "It proves itself with": "Nothing: its name is enough" });
+      await page.getByText("Needs only its name").waitFor();
+      await (await openAction(page, ["Allow a host"], { "Host NQN": TWO })).getByText("It is cut off until it has the secret or key").waitFor();
+      await page.keyboard.press("Escape");
     }
   },
 

@@ -42,7 +42,7 @@ export const tests: Tests = {
     await go(page, "settings", "this login");
     await inspect(page, "settings");
     await (await openAction(page, ["Create token"], { Name: "ci", Role: "operate: also change volumes", "Expires after": "" })).getByText("This replaces a token of that name.").waitFor();
-    assert.equal(await submit(page, "ci"), "oxbow token create ci --role operate");
+    assert.equal(await submit(page, "ci"), "oxbow token revoke ci\noxbow token create ci --role operate");
     assert.deepEqual([await a.roleOf(await takeSecret(page)), await a.roleOf(old)], ["operate", undefined]);
     await actByCommand(page, a, ["Create token"], { Name: "short", "Expires after": "12 hours" });
     await page.getByRole("row", { name: /^short / }).getByText("in 12 h").waitFor();

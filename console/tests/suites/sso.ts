@@ -4,7 +4,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
 import { balancer } from "../balancer";
-import { run, withServer } from "../cluster";
+import { Skipped, run, withServer } from "../cluster";
 import { type Tests, act, actionsOn, button, go, inspect } from "../world";
 
 const PROVIDER = "../tests/oidc";
@@ -12,7 +12,8 @@ const BUTTON = "Log in with single sign-on";
 
 export const tests: Tests = {
   async "users log in with single sign-on through a load balancer, and get their groups' roles"({ nodes: [a, b, c], folder, visit }) {
-    if (!existsSync(join(PROVIDER, "node_modules"))) await run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"], { cwd: PROVIDER });
+    if (!existsSync(join(PROVIDER, "node_modules", "oidc-provider")))
+      await run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"], { cwd: PROVIDER }).catch(() => Promise.reject(new Skipped("npm could not install the provider")));
     const front = await balancer([a, b, c]);
     await withServer("node", [join(PROVIDER, "provider.js"), front.url], async (issuer) => {
       const page = await visit(`${front.url}#/settings`);

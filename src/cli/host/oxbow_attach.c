@@ -23,6 +23,7 @@
 #define DEFAULT_OWNER	  "admin"
 #define UBLK_CONTROL	  "/dev/ublk-control"
 #define UBLK_TIMEOUT_MS	  30000
+#define AUDIT_TIMEOUT_MS  1000
 #define REASONS_SIZE	  2400
 
 struct work {
@@ -53,6 +54,27 @@ static void ask(const struct work *w, const char *method, const char *before, co
 	target_add(&target, ref);
 	text_add(&target, after);
 	client_call(w->cli->client, method, text_get(&target), body, CLIENT_RESEND, out);
+	text_free(&target);
+}
+
+/* For the audit trail: NVMe and NBD need no other call that leaves an entry. A daemon that is down, frozen or older gets none. */
+static void audit_tell(const struct work *w, const struct attach_record *r, const char *owner,
+		       const char *what)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct text target = {0};
+	struct answer answer;
+	struct js *body = js_object();
+	js_set_text(body, "by", attach_by_name(r->by));
+	js_set_text(body, "owner", owner);
+	text_add(&target, "/v1/volumes/");
+	target_add(&target, strchr(r->volume, '@') ? r->volume : uuid_format(&r->id, id));
+	text_printf(&target, "/%s", what);
+	client_time_limit_set(w->cli->client, AUDIT_TIMEOUT_MS);
+	client_call(w->cli->client, "POST", text_get(&target), body, CLIENT_ONCE, &answer);
+	client_time_limit_set(w->cli->client, 0);
+	answer_free(&answer);
+	js_free(body);
 	text_free(&target);
 }
 
@@ -763,6 +785,7 @@ int attach_run(struct cli *cli)
 	int err = is_foreign(cli, &r) ? foreign_make(&w, &r, owner) : volume_make(&w, &r, owner);
 	if (err)
 		fail_attach(&w, err);
+	audit_tell(&w, &r, owner, "attached");
 	hints_give(&w, &r);
 	show_attached(&w, &r);
 	return work_end(&w, EXIT_DONE);
@@ -886,6 +909,8 @@ int detach_run(struct cli *cli)
 		if (err)
 			fail_attach(&w, err);
 	}
+	if (*r.device)
+		audit_tell(&w, &r, owner, "detached");
 	show_detached(&w, &r);
 	return work_end(&w, EXIT_DONE);
 }

@@ -780,6 +780,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	js_free(c->object);
 	free(c->cursor);
 	text_free(&c->audited);
+	js_free(c->audited_volumes);
 	free(c->ids.ids);
 	secret_text_free(c->tidy_body);
 	free(c);

@@ -1,12 +1,15 @@
 /*
  * api_audit.c: who may do what, and who did. An event and an entry of the audit trail (audit_trail.c) say who asked for which change or data,
- * of what, and what came of it. Of the body they have only fields that are known to hold no secret.
+ * of what, and what came of it. Of the body they have only fields that are not meant for a secret, and one that is given by mistake is removed.
  */
 #include "control/api/route.h"
 
 #include "base/log.h"
 #include "base/prng.h"
+#include "base/redact.h"
 #include "control/api/audit_store.h"
+#include "control/api/routes_backups.h"
+#include "control/api/routes_groups.h"
 #include "control/record/pool_ref.h"
 #include "control/record/record.h"
 
@@ -50,6 +53,15 @@ int api_permit(const struct api *api, const struct route *route, const struct ap
 	return OXE_PERM;
 }
 
+static bool has_secret(const char *value)
+{
+	struct text clean = {0};
+	redact(value, &clean);
+	const bool differs = strcmp(text_get(&clean), value) != 0;
+	text_free(&clean);
+	return differs;
+}
+
 /* "/v1/volumes/db", and of what is made by a POST its name as well: "/v1/volumes: db". */
 static void what_print(const struct call *c, char *out, size_t size_bytes)
 {
@@ -58,8 +70,11 @@ static void what_print(const struct call *c, char *out, size_t size_bytes)
 		if (strcmp(c->route->body[i].name, "name") == 0)
 			name = c->body[i].text;
 	}
-	snprintf(out, size_bytes, "%.*s%s%s", (int)strcspn(c->request->target, "?"), c->request->target,
-		 *name ? ": " : "", name);
+	/* Percent-encoding hides a secret from redact(), so such a path is shown without its values. */
+	const char *path =
+		has_secret(param(c, 0)) || has_secret(param(c, 1)) ? c->route->path : c->request->target;
+	snprintf(out, size_bytes, "%.*s%s%s", (int)strcspn(path, "?"), path, *name ? ": " : "",
+		 has_secret(name) ? REDACTED : name);
 }
 
 static const char *who_asks(const struct call *c)
@@ -98,7 +113,8 @@ static void names_for_ids(const struct call *c, const char *path, struct text *o
 
 static bool is_logged(const struct route *route)
 {
-	return route->returns_data || (strcmp(route->method, "GET") != 0 && !route->is_report);
+	return route->returns_data || route->returns_credentials ||
+	       (strcmp(route->method, "GET") != 0 && !route->is_report);
 }
 
 /* A host reports its devices again and again, and says when one has just come or gone. */
@@ -122,6 +138,8 @@ static struct named named_find(struct node *n, const char *ref)
 	struct node_why unknown;
 	struct node_snapshot snapshot;
 	struct uuid id;
+	if (has_secret(ref)) /* before it is cut to the length of a name */
+		return (struct named){.volume = REDACTED};
 	const char *at = strchr(ref, '@');
 	snprintf(volume_ref, sizeof(volume_ref), "%.*s", (int)strcspn(ref, "@"), ref);
 	snprintf(found.snapshot, sizeof(found.snapshot), "%s", at ? at + 1 : "");
@@ -141,6 +159,8 @@ static struct named named_find(struct node *n, const char *ref)
 		found.volume_id = snapshot.info.volume_id;
 		memcpy(found.volume, snapshot.volume_name, sizeof(found.volume));
 		snprintf(found.snapshot, sizeof(found.snapshot), "%s", snapshot.info.name);
+	} else if (is_id) { /* deleted, or another node's: earlier entries lead from its name to this id */
+		found.volume_id = id;
 	}
 	free(volume);
 	if (at && uuid_parse(at + 1, &id) == 0 && node_snapshot_get(n, ref, &snapshot, &unknown) == 0)
@@ -157,13 +177,62 @@ static void volume_note(struct call *c, const char *ref)
 	text_printf(&c->audited, "%s%s%s", found.volume, *found.snapshot ? "@" : "", found.snapshot);
 }
 
+static void volume_push(struct js *list, const struct uuid *id, const char *name)
+{
+	struct js *volume = js_object();
+	js_set_uuid(volume, "id", id);
+	js_set_text(volume, "name", name);
+	js_push(list, volume);
+}
+
+/* Makes the entry findable by a further volume. */
+static void volume_also(struct call *c, const char *ref)
+{
+	const struct named found = named_find(c->api->node, ref);
+	if (!c->audited_volumes)
+		c->audited_volumes = js_array();
+	if (node_name_is_valid(found.volume))
+		volume_push(c->audited_volumes, &found.volume_id, found.volume);
+}
+
+static void group_volumes_note(struct call *c, const char *ref)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct fact_group group;
+	struct node_why unknown;
+	if (group_get(c->api->groups, ref, &group, &unknown) != 0)
+		return;
+	for (uint32_t i = 0; i < group.count; i++)
+		volume_also(c, uuid_format(&group.members[i].volume_id, text));
+}
+
+static void job_volume_note(struct call *c, const char *ref)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct uuid id, volume_id = {0};
+	struct node_why unknown;
+	struct node_job local;
+	struct job job;
+	if (uuid_parse(ref, &id) != 0)
+		return;
+	if (is_durable_job(c, &id)) {
+		if (jobs_get(backups_jobs(c->api->backups), &id, &job, &unknown) == 0)
+			volume_id = job.volume_id;
+		job_clear(&job);
+	} else if (node_job_get(c->api->node, &id, &local, &unknown) == 0) {
+		volume_id = uuid_is_nil(&local.volume_id) ? local.id : local.volume_id;
+	}
+	if (!uuid_is_nil(&volume_id))
+		volume_also(c, uuid_format(&volume_id, text));
+}
+
 static void name_add(struct call *c, const char *ref)
 {
 	const struct facts *facts = node_facts(c->api->node);
 	char name[NODE_NAME_SIZE];
 	struct uuid id;
 	if (!facts || uuid_parse(ref, &id) != 0)
-		text_add(&c->audited, ref);
+		redact(ref, &c->audited);
 	else
 		text_add(&c->audited, facts_node(facts, &id) ? node_call(c->api->node, &id, name)
 							     : facts_pool_ref(facts, &id, name));
@@ -176,10 +245,20 @@ static bool is_one_of(const char *name, size_t len_bytes, const char *names)
 	return strstr(names, word) != NULL;
 }
 
+static bool role_describe(void *call, const char *group, struct js *role)
+{
+	struct call *c = call;
+	text_add(&c->audited, " ");
+	redact(group, &c->audited);
+	text_add(&c->audited, "=");
+	redact(js_text(role) ? js_text(role) : "none", &c->audited);
+	return true;
+}
+
 static void fields_describe(struct call *c, const struct field *fields, const struct field_value *values)
 {
 	static const char harmless[] = " name path node pool to copies role duty zone tags snapshot backup "
-				       "target host issuer client_id ";
+				       "target host issuer client_id audience groups_claim by owner ";
 	for (const struct field *f = fields; f->name; f++) {
 		const struct field_value *value = &values[f - fields];
 		const size_t length = strlen(f->name);
@@ -192,9 +271,16 @@ static void fields_describe(struct call *c, const struct field *fields, const st
 		} else if (strcmp(f->name, "volume") == 0) {
 			text_add(&c->audited, " volume=");
 			volume_note(c, value->text);
+		} else if (strcmp(f->name, "roles") == 0) {
+			text_add(&c->audited, " roles:");
+			js_walk(c->object, role_describe, c);
+		} else if (strcmp(f->name, "issuer") == 0 && strpbrk(value->text, "?@")) {
+			text_add(&c->audited, " issuer=" REDACTED); /* its password may have any character */
 		} else if (is_one_of(f->name, length, harmless)) {
 			text_printf(&c->audited, " %s=", f->name);
 			name_add(c, value->text);
+			if (strcmp(f->name, "backup") == 0)
+				volume_also(c, value->text);
 		}
 	}
 }
@@ -212,18 +298,14 @@ static void call_describe(struct call *c)
 			volume_note(c, param(c, index++));
 		else
 			name_add(c, param(c, index++));
+		if (is_one_of(p, length, " {group} "))
+			group_volumes_note(c, param(c, index - 1));
+		else if (is_one_of(p, length, " {job} "))
+			job_volume_note(c, param(c, index - 1));
 		p += length;
 	}
 	fields_describe(c, c->route->query, c->query);
 	fields_describe(c, c->route->body, c->body);
-}
-
-static void volume_push(struct js *list, const struct uuid *id, const char *name)
-{
-	struct js *volume = js_object();
-	js_set_uuid(volume, "id", id);
-	js_set_text(volume, "name", name);
-	js_push(list, volume);
 }
 
 /* The call's volume, the one that it has made or renamed, and the members of a group. */
@@ -248,6 +330,7 @@ static struct js *volumes_of(struct call *c, bool has_succeeded)
 		if (node_name_is_valid(found.volume))
 			volume_push(list, &found.volume_id, found.volume);
 	}
+	js_push_all(list, c->audited_volumes);
 	return list;
 }
 
@@ -320,11 +403,17 @@ void api_audit(struct call *c, int status)
 					   F_STR("request_id", request_id(c)),
 					   F_UUID("volume", &c->volume_id),
 					   F_STR("volume_name", c->volume_name)};
-	log_emit(LOG_LEVEL_INFO, c->route->returns_data ? "api.read" : "api.change", text_get(&message),
-		 fields, ARRAY_COUNT(fields) - (uuid_is_nil(&c->volume_id) ? 2 : 0));
+	log_emit(LOG_LEVEL_INFO, strcmp(c->route->method, "GET") == 0 ? "api.read" : "api.change",
+		 text_get(&message), fields, ARRAY_COUNT(fields) - (uuid_is_nil(&c->volume_id) ? 2 : 0));
 	text_free(&message);
 	if (!c->is_recorded)
 		entry_record(c, who_asks(c), c->request->caller->role, status);
+}
+
+void api_audit_announce(struct call *c)
+{
+	entry_record(c, who_asks(c), c->request->caller->role, 202);
+	audit_copies_wait(c->api);
 }
 
 void api_audit_login(struct call *c, const struct api_caller *user)
@@ -337,22 +426,29 @@ void api_audit_login(struct call *c, const struct api_caller *user)
 	free(who);
 }
 
-/* Whoever is refused again and again does not push out of the ring what others did: 20 at once, and one a second, are told. */
-static bool is_told(struct api *api)
+/* Whoever is refused again and again does not push out of the ring what others did: of each caller, 20 at once and one a second are told. */
+static bool is_told(const struct call *c)
 {
 	const uint64_t each_ns = NS_PER_S, saved_ns = 20 * each_ns;
-	uint64_t now_ns = rt_now_ns(node_rt(api->node));
-	if (api->forbidden_due_ns > now_ns)
+	const uint64_t now_ns = rt_now_ns(node_rt(c->api->node));
+	const char *who = who_asks(c), *from = strstr(who, " from "); /* a caller may have many addresses */
+	const uint64_t hash = hash_bytes(who, from ? (size_t)(from - who) : strlen(who));
+	struct logged_read *all = c->api->refusals, *r = all;
+	for (struct logged_read *other = all; other < all + LOGGED_READS_MAX && r->hash != hash; other++)
+		if (other->hash == hash || other->until_ns < r->until_ns)
+			r = other;
+	if (r->hash != hash)
+		*r = (struct logged_read){hash, 0};
+	if (r->until_ns > now_ns)
 		return false;
-	api->forbidden_due_ns =
-		u64_max(api->forbidden_due_ns, now_ns > saved_ns ? now_ns - saved_ns : 0) + each_ns;
+	r->until_ns = u64_max(r->until_ns, now_ns > saved_ns ? now_ns - saved_ns : 0) + each_ns;
 	return true;
 }
 
 void api_audit_forbidden(struct call *c)
 {
 	char what[240];
-	if (!is_told(c->api))
+	if (!is_told(c))
 		return;
 	what_print(c, what, sizeof(what));
 	LOG_WARN("api.forbidden", "request denied: insufficient role", F_STR("who", who_asks(c)),

@@ -28,6 +28,7 @@ struct audit_query {
 	const char *who;	     /* a part of the caller's description; "": any */
 	uint64_t since_id, before_id;
 	uint32_t limit;
+	size_t max_bytes; /* of JSON: the entry that reaches it is the last */
 };
 
 struct audit_store {
@@ -37,8 +38,10 @@ struct audit_store {
 	int (*last_id)(const struct uuid *node_id, uint64_t *out);
 	/* Appends that node's entries after an id to the list, oldest first: about `max_bytes` of them. */
 	int (*read)(const struct uuid *node_id, uint64_t after_id, size_t max_bytes, struct js *entries);
-	/* Appends the latest entries that match, and the ids of the latest volumes that have had the name. */
-	int (*find)(const struct audit_query *query, struct js *entries, struct js *volume_ids);
+	/* Appends the latest entries that match, and the ids of the latest volumes that have had the name. *is_cut: max_bytes was reached. */
+	int (*find)(const struct audit_query *query, struct js *entries, struct js *volume_ids, bool *is_cut);
+	/* Deletes all that it has of other nodes. */
+	int (*keep_only)(const struct uuid *node_id);
 };
 
 /* From now on calls are recorded, until the process ends. Does not suspend. */

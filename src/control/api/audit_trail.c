@@ -26,6 +26,9 @@
 #define FETCH_MAX	  20000u     /* entries from all nodes together */
 #define SMALL_ENTRIES	  1000u	     /* a page that is served even when memory is short */
 #define SHOWN_ENTRY_BYTES (2 * KiB)
+#define FOUND_ENTRY_BYTES (600u) /* of JSON. A page of larger entries has fewer than its limit */
+#define QUERIES_MAX	  4u	 /* at once; others wait */
+#define QUERY_WAIT_NS	  (20 * NS_PER_S)
 
 struct holder {
 	struct uuid node_id;
@@ -38,8 +41,10 @@ struct audit {
 	struct js *queue;
 	uint64_t queued, written; /* counts since the start */
 	uint64_t last_id;	  /* in the store */
+	uint64_t copied_id;	  /* up to it, no node that answers lacks anything */
+	uint32_t queries;
 	bool is_failing;
-	struct waitq has_queued, has_written;
+	struct waitq has_queued, has_written, has_copied, query_ended;
 	struct holder holders[ELSEWHERE_MAX];
 };
 
@@ -214,11 +219,32 @@ static void copier_main(void *arg)
 				has_sent = true;
 			}
 		}
-		if (has_sent)
+		if (has_sent) {
 			fiber_sleep(COPY_GAP_NS);
-		else if (a->last_id == last_id)
+			continue;
+		}
+		a->copied_id = last_id;
+		waitq_wake_all(&a->has_copied);
+		if (a->last_id == last_id)
 			waitq_wait_until(&a->has_written, rt_now_ns(rt) + RETRY_NS);
 	}
+}
+
+void audit_copies_wait(struct api *api)
+{
+	struct audit *a = api->audit;
+	const uint64_t deadline_ns = rt_now_ns(node_rt(api->node)) + 2 * ASK_NS;
+	while (a && !a->is_failing && (a->written < a->queued || a->copied_id < a->last_id) &&
+	       waitq_wait_until(&a->has_copied, deadline_ns))
+		continue;
+}
+
+void audit_copies_drop(struct api *api)
+{
+	int err = api->audit ? api->audit->store->keep_only(node_id(api->node)) : 0;
+	if (err)
+		LOG_WARN("audit.not_kept", "cannot delete other nodes' entries from the audit trail",
+			 F_ERR(err));
 }
 
 void api_audit_start(struct api *api, const struct audit_store *store)
@@ -228,6 +254,8 @@ void api_audit_start(struct api *api, const struct audit_store *store)
 	a->queue = js_array();
 	waitq_init(&a->has_queued);
 	waitq_init(&a->has_written);
+	waitq_init(&a->has_copied);
+	waitq_init(&a->query_ended);
 	fiber_spawn_big(node_rt(api->node), "audit-write", writer_main, api);
 	fiber_spawn_big(node_rt(api->node), "audit-copy", copier_main, api);
 }
@@ -279,6 +307,10 @@ static void id_add(struct js *ids, const char *text)
 /* What this node's store has. */
 static int own_find(struct call *c, const char *name)
 {
+	const uint32_t limit = (uint32_t)arg_number(c, "limit", 100);
+	bool is_cut = false;
+	if (limit > SMALL_ENTRIES && call_memory_take(c, limit * SHOWN_ENTRY_BYTES))
+		return OXE_NOMEM;
 	struct js *ids = js_array(), *entries = js_array(), *found_ids = js_array();
 	char text[UUID_TEXT_LEN + 1];
 	for (size_t i = 0; i < c->ids.count; i++)
@@ -289,8 +321,9 @@ static int own_find(struct call *c, const char *name)
 					  u64_min(arg_number(c, "since_s", 0), UINT32_MAX) *
 						  (NS_PER_S / NS_PER_US),
 					  arg_number(c, "before", INT64_MAX),
-					  (uint32_t)arg_number(c, "limit", 100)};
-	int err = c->api->audit ? c->api->audit->store->find(&query, entries, found_ids) : 0;
+					  limit,
+					  u64_max(limit, SMALL_ENTRIES) * FOUND_ENTRY_BYTES};
+	int err = c->api->audit ? c->api->audit->store->find(&query, entries, found_ids, &is_cut) : 0;
 	struct node_why unknown;
 	struct uuid id;
 	if (*name && node_export_id(c->api->node, name, &id, &unknown) ==
@@ -298,6 +331,9 @@ static int own_find(struct call *c, const char *name)
 		id_add(found_ids, uuid_format(&id, text));
 	result_list(c, "entries", entries);
 	js_set(c->result, "volume_ids", found_ids);
+	if (is_cut && js_length(entries))
+		js_set_u64(c->result, "cut_at_id",
+			   document_u64(js_at(entries, js_length(entries) - 1), "id"));
 	c->shown = (unsigned)js_length(entries);
 	js_free(ids);
 	return store_failed(c, err);
@@ -338,8 +374,8 @@ static int latest_first(const void *a_arg, const void *b_arg)
 	return a->id != b->id ? (a->id > b->id ? -1 : 1) : strcmp(a->node_id, b->node_id);
 }
 
-/* Each node has sent its latest `limit`, so the latest `limit` of all are among them. */
-static struct js *answers_merge(const struct elsewhere *nodes, uint64_t limit)
+/* Each node has sent its latest `limit`, so the latest `limit` of all are among them. Before `cut_at_id`, some node has left entries out. */
+static struct js *answers_merge(const struct elsewhere *nodes, uint64_t limit, uint64_t cut_at_id)
 {
 	struct found_entry *all = mem_alloc(nodes->count * limit * sizeof(*all));
 	size_t count = 0;
@@ -354,24 +390,16 @@ static struct js *answers_merge(const struct elsewhere *nodes, uint64_t limit)
 	}
 	qsort(all, count, sizeof(*all), latest_first);
 	struct js *list = js_array();
-	for (size_t i = 0; i < count && js_length(list) < limit; i++)
+	for (size_t i = 0; i < count && js_length(list) < limit && all[i].id >= cut_at_id; i++)
 		if (!i || latest_first(&all[i - 1], &all[i]) != 0)
 			js_push_also(list, all[i].entry);
 	free(all);
 	return list;
 }
 
-int audit_get(struct call *c)
+static int cluster_find(struct call *c, const char *name)
 {
-	char name[REF_TEXT_MAX], text[UUID_TEXT_LEN + 1];
-	const char *about = arg_text(c, "about"), *slash = strrchr(about, '/');
-	const char *volume = slash ? slash + 1 : about;
-	snprintf(name, sizeof(name), "%.*s", (int)strcspn(volume, "@"), volume);
-	if (*about && !*name)
-		return why_set(&c->why, OXE_INVAL, "\"about\" must be the name or the UUID of a volume");
-	if (c->request->is_passed_on)
-		return own_find(c, name);
-
+	char text[UUID_TEXT_LEN + 1];
 	if (arg_number(c, "limit", 0) > SMALL_ENTRIES && call_memory_take(c, FETCH_MAX * SHOWN_ENTRY_BYTES))
 		return OXE_NOMEM;
 	struct elsewhere *nodes = elsewhere_every(c->api->node, NULL);
@@ -387,14 +415,44 @@ int audit_get(struct call *c)
 			id_add(ids, js_text(js_at(js_get(nodes->of[i].answer, "volume_ids"), k)));
 	nodes_ask(c, nodes, name, ids, limit);
 
-	struct js *entries = answers_merge(nodes, limit);
+	uint64_t cut_at_id = 0;
+	for (uint32_t i = 0; i < nodes->count; i++)
+		cut_at_id = u64_max(cut_at_id, document_u64(nodes->of[i].answer, "cut_at_id"));
+	struct js *entries = answers_merge(nodes, limit, cut_at_id);
 	result_list(c, "entries", entries);
 	js_set(c->result, "before",
 	       js_length(entries) == limit ? js_number(document_u64(js_at(entries, limit - 1), "id"))
+	       : cut_at_id		   ? js_number(cut_at_id)
 					   : js_null());
 	js_set(c->result, "left_out", elsewhere_left_out(c->api, nodes));
 	c->shown = (unsigned)js_length(entries);
 	js_free(ids);
 	elsewhere_free(nodes);
 	return 0;
+}
+
+int audit_get(struct call *c)
+{
+	struct audit *a = c->api->audit;
+	char name[REF_TEXT_MAX];
+	const char *about = arg_text(c, "about"), *slash = strrchr(about, '/');
+	const char *volume = slash ? slash + 1 : about;
+	snprintf(name, sizeof(name), "%.*s", (int)strcspn(volume, "@"), volume);
+	if (*about && !*name)
+		return why_set(&c->why, OXE_INVAL, "\"about\" must be the name or the UUID of a volume");
+	if (c->request->is_passed_on)
+		return own_find(c, name);
+	if (!a)
+		return cluster_find(c, name);
+
+	const uint64_t deadline_ns = rt_now_ns(node_rt(c->api->node)) + QUERY_WAIT_NS;
+	while (a->queries == QUERIES_MAX)
+		if (!waitq_wait_until(&a->query_ended, deadline_ns))
+			return why_set(&c->why, OXE_NOTREADY,
+				       "too many queries of the audit trail are in progress; try again");
+	a->queries++;
+	int err = cluster_find(c, name);
+	a->queries--;
+	waitq_wake_all(&a->query_ended);
+	return err;
 }

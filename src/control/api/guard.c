@@ -81,11 +81,12 @@ enum guard_answer guard_ask(struct guard *g, uint64_t address, const char *autho
 		return GUARD_UNKNOWN;
 	}
 	out->role = token->is_link ? API_NOBODY : token->role;
-	if (*token->user)
+	if (token_is_of_sso(token))
 		snprintf(out->name, sizeof(out->name), "user %s", token->user);
 	else
-		snprintf(out->name, sizeof(out->name), "token %s", token->name);
-	memcpy(out->user, token->user, sizeof(out->user));
+		snprintf(out->name, sizeof(out->name), "token %s%s%s", token->name, *token->user ? ", " : "",
+			 token->user);
+	snprintf(out->user, sizeof(out->user), "%s", token_is_of_sso(token) ? token->user : "");
 	memcpy(out->token, token->name, sizeof(out->token));
 	out->token_id = token_id(token);
 	return GUARD_PASSES;

@@ -16,6 +16,19 @@
 #define GUARD_WRONG_NS	    (6 * NS_PER_S)
 #define GUARD_PEERS	    1024u /* addresses remembered; the one that was wrong least lately is forgotten */
 
+/* A link or a session that does not come from single sign-on has this and its maker as its `user`: "made by token ci". */
+#define MAKER_PREFIX "made by "
+
+static inline bool user_is_maker(const char *user)
+{
+	return strncmp(user, MAKER_PREFIX, strlen(MAKER_PREFIX)) == 0;
+}
+
+static inline bool token_is_of_sso(const struct token *token)
+{
+	return *token->user && !user_is_maker(token->user);
+}
+
 struct guard_peer {
 	uint64_t address, due_ns;
 };

@@ -63,12 +63,13 @@ struct route {
 			     const struct api_caller *caller); /* whatever its role; or NULL */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
 	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
-	bool creates;	      /* something that goes on using memory, so it is refused when that is full */
-	bool is_report;	      /* it tells what is so, and asks for nothing: no event */
-	bool returns_data;    /* of a volume, so it is logged although it is a GET */
-	bool takes_bytes;     /* its body is no JSON, and the function reads it from the request */
-	bool is_public;	      /* it needs no credentials; its role is API_NOBODY */
-	bool takes_no_body;   /* a PUT that may come without one, because that clears nothing */
+	bool creates;	   /* something that goes on using memory, so it is refused when that is full */
+	bool is_report;	   /* it tells what is so, and asks for nothing: no event */
+	bool returns_data; /* of a volume, so it is logged although it is a GET */
+	bool returns_credentials; /* so it is recorded as a change although it is a GET */
+	bool takes_bytes;	  /* its body is no JSON, and the function reads it from the request */
+	bool is_public;		  /* it needs no credentials; its role is API_NOBODY */
+	bool takes_no_body;	  /* a PUT that may come without one, because that clears nothing */
 	const char *statuses; /* "200 404"; what every route may answer is not repeated: 400, 413, 500, 503 */
 };
 
@@ -113,7 +114,7 @@ struct api {
 	struct logged_read {
 		uint64_t hash, until_ns; /* of caller and object; no other piece is logged before then */
 	} reads[LOGGED_READS_MAX];
-	uint64_t forbidden_due_ns; /* when the next refusal is logged */
+	struct logged_read refusals[LOGGED_READS_MAX]; /* of a caller: when its next refusal is logged */
 	uint64_t started_ns, started_wall_ns;
 	uint32_t stream_count;
 	uint64_t volumes_reported; /* in GET /v1/health/report */
@@ -138,7 +139,8 @@ struct call {
 	bool is_for_a_node;    /* call_forward: it is forwarded, but not to a volume's primary */
 	struct uuid volume_id; /* that the call is about, as it was before the call; nil: none is known */
 	char volume_name[POOL_NAME_MAX + 1];
-	struct text audited; /* what it asks for, by the names that things had before it */
+	struct text audited;	    /* what it asks for, by the names that things had before it */
+	struct js *audited_volumes; /* that it is about, beside volume_id; NULL: none */
 	bool is_recorded; /* in the audit trail already: by the node that answered it, or the first time that it came */
 	char *tidy_body; /* the body as plain JSON, for another node of any version; NULL if there is none */
 	char *ticket;	 /* of FIELD_TICKET: a secret, and longer than a value; wiped with the call */
@@ -279,6 +281,8 @@ OX_CHECKED int api_permit(const struct api *api, const struct route *route, cons
 void api_audit_begin(struct call *c);
 /* What was asked, if it is a change or a read of data, and what came of it. */
 void api_audit(struct call *c, int status);
+/* For a call that cuts this node off: records it with status 202, and waits briefly until other nodes have that. Suspends. */
+void api_audit_announce(struct call *c);
 /* Single sign-on has let this user in. */
 void api_audit_login(struct call *c, const struct api_caller *user);
 /* It was not permitted. */
@@ -289,6 +293,10 @@ int audit_get(struct call *c);
 int audit_copies_post(struct call *c);
 /* Takes the entry, and adds the node and the time. Suspends until it is stored, but only for a moment. */
 void audit_record(struct api *api, struct js *entry);
+/* Until the nodes that answer have all that was recorded, for a few seconds at most. Suspends. */
+void audit_copies_wait(struct api *api);
+/* Deletes the copies of other nodes' entries. Suspends. */
+void audit_copies_drop(struct api *api);
 
 /* api_events.c */
 int events_get(struct call *c);

@@ -270,6 +270,12 @@ static int metastore_rebuild_post(struct call *c)
 
 /* ---- block devices --------------------------------------------------------------------------------------------------- */
 
+/* The call is made for its entry in the audit trail. */
+static int record_only(struct call *c)
+{
+	return result_none(c, 0);
+}
+
 static bool push_ublk(void *ctx, const struct ublk_info *a)
 {
 	js_push(ctx, show_ublk(a));
@@ -515,6 +521,8 @@ const struct route api_routes[] = {
 	 .statuses = "204"},
 	{"DELETE", "/v1/host/attachments/{volume}", host_attachment_delete, API_OPERATE, .is_report = true,
 	 .query = {{"is_new", FIELD_BOOL, false}}, .statuses = "204"},
+	{"POST",   "/v1/volumes/{volume}/attached", record_only, API_OPERATE, .body = {{"by", FIELD_REF, false}, {"owner", FIELD_REF, false}}, .statuses = "204"},
+	{"POST",   "/v1/volumes/{volume}/detached", record_only, API_OPERATE, .body = {{"by", FIELD_REF, false}, {"owner", FIELD_REF, false}}, .statuses = "204"},
 
 	{"GET",    "/v1/ublk", ublk_list, API_READ, .statuses = "200"},
 	{"POST",   "/v1/ublk", ublk_attach, API_OPERATE, .body = {{"volume", FIELD_REF, true}, {"token", FIELD_UUID, false}},
@@ -552,7 +560,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/cluster/rebalance", rebalance_post, API_ADMIN, .statuses = "200"},
 	{"DELETE", "/v1/cluster/rebalance", rebalance_delete, API_ADMIN, .statuses = "200"},
-	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .statuses = "200 404"},
+	{"GET",    "/v1/cluster/ticket", cluster_ticket_get, API_ADMIN, .returns_credentials = true, .statuses = "200 404"},
 
 	{"GET",    "/v1/master-keys", master_keys_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/master-keys/rotate", master_keys_rotate_post, API_ADMIN, .query = {{"wait", FIELD_WAIT, false}}, .statuses = "200 409"},

@@ -119,8 +119,13 @@ int cluster_rotate_post(struct call *c)
 
 int cluster_delete(struct call *c)
 {
-	c->status = 204;
-	return node_cluster_leave(c->api->node, &c->why);
+	struct node_cluster now;
+	if (node_cluster_look(c->api->node, &now) && !uuid_is_nil(&now.id))
+		api_audit_announce(c);
+	int err = node_cluster_leave(c->api->node, &c->why);
+	if (!err)
+		audit_copies_drop(c->api);
+	return result_none(c, err);
 }
 
 int cluster_ticket_get(struct call *c)

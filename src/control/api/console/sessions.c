@@ -5,6 +5,7 @@
  * ordinary token that expires, so it is valid on every node, and is listed and revoked like any other. Both end with the token that they came from.
  */
 #include "control/api/console/routes_console.h"
+#include "control/api/guard.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -54,7 +55,7 @@ static int login_add(struct call *c, struct tokens *next, struct token *token)
 	for (size_t i = 0; i < next->count; i++) {
 		struct token *other = &next->list[i];
 		if (other->is_revoked || other->is_link != token->is_link ||
-		    (!token->is_link && (!*token->user || strcmp(other->user, token->user) != 0)))
+		    (!token->is_link && (!token_is_of_sso(token) || strcmp(other->user, token->user) != 0)))
 			continue;
 		count++;
 		if (!oldest || other->created_wall_ns < oldest->created_wall_ns)
@@ -67,6 +68,26 @@ static int login_add(struct call *c, struct tokens *next, struct token *token)
 	return token_add(c, next, token);
 }
 
+/* Who is behind the caller. A chain of links and sessions keeps the name that it began with. */
+static void maker_name(const struct call *c, char out[API_USER_SIZE])
+{
+	const struct api_caller *caller = c->request->caller;
+	const struct token *shown =
+		tokens_by_id(&c->api->tokens, caller->token_id, rt_wall_ns(node_rt(c->api->node)));
+	if (*caller->user || (shown && *shown->user)) {
+		memcpy(out, *caller->user ? caller->user : shown->user, API_USER_SIZE);
+		return;
+	}
+	const char *end = strstr(caller->name, ", uid ");
+	if (!end)
+		end = strstr(caller->name, " from ");
+	char *maker =
+		mem_printf(MAKER_PREFIX "%.*s",
+			   (int)(end ? (size_t)(end - caller->name) : strlen(caller->name)), caller->name);
+	text_utf8(out, API_USER_SIZE, maker);
+	free(maker);
+}
+
 /* A link or a session that comes from the caller. */
 static struct token login_of_caller(const struct call *c, uint64_t lifetime_ns)
 {
@@ -74,7 +95,7 @@ static struct token login_of_caller(const struct call *c, uint64_t lifetime_ns)
 	struct token token = {.role = caller->role,
 			      .parent_id = caller->token_id,
 			      .expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + lifetime_ns};
-	memcpy(token.user, caller->user, sizeof(token.user));
+	maker_name(c, token.user);
 	if (caller->expires_wall_ns)
 		token.expires_wall_ns = u64_min(token.expires_wall_ns, caller->expires_wall_ns);
 	return token;

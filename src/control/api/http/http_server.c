@@ -152,7 +152,10 @@ static void request_fiber(void *arg)
 					    .request_id = r->request_id,
 					    .last_event_id = r->last_event_id};
 	api_handle(r->server->api, &request, &r->reply);
-	if (r->is_public && r->reply.status == 403)
+	/* A made-up code can make the provider fail or hang. Beginning a login while the provider is down is nobody's fault. */
+	if (r->is_public &&
+	    (r->reply.status == 403 || (r->reply.status == 503 && strncmp(r->target, "/v1/sso/session",
+									  strlen("/v1/sso/session")) == 0)))
 		sso_failure_count(r);
 	r->stream = r->reply.stream;
 	r->reply.stream = NULL;

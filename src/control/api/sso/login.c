@@ -9,6 +9,7 @@
 #include "base/base64.h"
 #include "base/secret_text.h"
 #include "control/api/console/routes_console.h"
+#include "control/record/record.h"
 
 #define VERIFIER_BYTES 32
 #define EXCHANGES_MAX  8u /* at once */
@@ -171,10 +172,32 @@ static int login_finish(struct call *c, const struct js *settings, struct api_ca
 	return !err || err == OXE_NOTREADY ? err : OXE_PERM;
 }
 
+/* The session is stored by now. So a later change of the settings ends it, and an earlier one is seen here. */
+static int session_confirm(struct call *c, const struct js *settings)
+{
+	struct node *n = c->api->node;
+	struct js *settings_now = NULL;
+	int err = 0;
+	node_facts_catch_up(n);
+	if (!node_meta_is_usable(n) || js_get(c->result, "warnings"))
+		err = node_meta_away(n, &c->why);
+	else if (sso_settings(c->api, &settings_now, &c->why) != 0 || !js_equal(settings, settings_now))
+		err = why_set(&c->why, OXE_PERM,
+			      "the settings of single sign-on have just changed; log in again");
+	js_free(settings_now);
+	if (err) {
+		const struct node_why why = c->why;
+		(void)!token_remove(
+			c, document_text(c->result, "name")); /* if that fails, still nobody has its secret */
+		c->why = why;
+	}
+	return err;
+}
+
 int sso_session_post(struct call *c)
 {
 	struct api_caller user = {0};
-	struct js *settings, *settings_now = NULL;
+	struct js *settings;
 	char *state = digest_of("state ", arg_text(c, "verifier"));
 	int err = sso_settings(c->api, &settings, &c->why);
 	if (!err && strcmp(state, arg_text(c, "state")) != 0)
@@ -185,6 +208,8 @@ int sso_session_post(struct call *c)
 		err = why_set(&c->why, OXE_PERM, "this login comes from another issuer");
 	if (err == OXE_PERM)
 		why_hint(&c->why, "log in again");
+	if (!err && !node_meta_is_usable(c->api->node)) /* the settings may be stale */
+		err = node_meta_away(c->api->node, &c->why);
 	if (!err && c->api->sso->exchanges == EXCHANGES_MAX)
 		err = why_set(&c->why, OXE_NOTREADY, "too many logins are in progress; try again");
 	if (!err) {
@@ -192,15 +217,13 @@ int sso_session_post(struct call *c)
 		err = login_finish(c, settings, &user);
 		c->api->sso->exchanges--;
 	}
-	if (!err && (sso_settings(c->api, &settings_now, &c->why) != 0 || !js_equal(settings, settings_now)))
-		err = why_set(&c->why, OXE_PERM,
-			      "the settings of single sign-on have just changed; log in again");
 	if (!err)
 		err = session_of_user(c, &user);
 	if (!err)
+		err = session_confirm(c, settings);
+	if (!err)
 		api_audit_login(c, &user);
 	js_free(settings);
-	js_free(settings_now);
 	free(state);
 	return err;
 }

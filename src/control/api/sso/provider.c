@@ -6,6 +6,7 @@
 #include "control/api/sso/sso.h"
 
 #include "base/log.h"
+#include "control/api/guard.h"
 
 #include <stdio.h>
 
@@ -208,7 +209,7 @@ int provider_configuration(struct api *api, const struct js *settings, struct js
 /* OXE_NOENT: the key may be one that this node has not fetched yet. */
 static int signature_check(struct sso *s, const struct jwt *jwt, const char *text)
 {
-	struct js *keys = js_copy(js_get(s->keys, "keys"));
+	struct js *keys = s->keys ? js_copy(js_get(s->keys, "keys")) : js_array();
 	unsigned tried = 0;
 	bool is_signed = false;
 	for (size_t i = 0; i < js_length(keys) && !is_signed && tried < TRIED_KEYS_MAX; i++) {
@@ -232,9 +233,9 @@ int provider_verify(struct api *api, const struct js *settings, const char *text
 	struct jwt jwt;
 	const char *cause = jwt_parse(text, &jwt);
 	int err = cause ? OXE_CORRUPT : 0;
-	/* The claims come first, so that a token for somebody else causes no fetch. */
+	/* The claims come first, so that a token for somebody else causes no fetch. The keys at hand tell whether it is forged. */
 	if (!err && (cause = jwt_claims_check(jwt.claims, &rules, expires_wall_ns)))
-		err = OXE_INVAL;
+		err = signature_check(api->sso, &jwt, text) == 0 ? OXE_INVAL : OXE_CORRUPT;
 	if (!err && (err = provider_load(api, settings, false, why)) == 0)
 		err = signature_check(api->sso, &jwt, text);
 	if (err == OXE_NOENT && (err = provider_load(api, settings, true, why)) == 0)
@@ -256,6 +257,8 @@ int sso_caller(const struct js *settings, const struct js *claims, struct api_ca
 	const char *claim = document_text(settings, "groups_claim");
 	const struct js *groups = jwt_claim(claims, claim);
 	jwt_user(claims, out->user);
+	if (user_is_maker(out->user)) /* or its sessions would outlast the loss of its role */
+		*strchr(out->user, ' ') = '_';
 	snprintf(out->name, sizeof(out->name), "user %s", out->user);
 	out->role = jwt_role(groups, js_get(settings, "roles"));
 	if (out->role)

@@ -1,6 +1,8 @@
 /* routes_sso.c: the settings of single sign-on. The client secret goes in here, and is in no answer. */
 #include "control/api/sso/sso.h"
 
+#include "control/api/guard.h"
+
 #define GROUPS_MAX	   100u
 #define GROUP_MAX_BYTES	   255u
 #define SETTINGS_MAX_BYTES (60 * KiB)
@@ -38,7 +40,7 @@ static int sessions_end(struct call *c)
 	if (err)
 		return err;
 	for (size_t i = 0; i < next.count; i++)
-		if (*next.list[i].user)
+		if (token_is_of_sso(&next.list[i]))
 			token_set_revoked(&next.list[i]);
 	return tokens_change_end(c, &next, 0, &is_everywhere);
 }
