@@ -821,6 +821,8 @@ def walk_attachments(check):
     tale = {"is_attached": True, "is_new": True, "name": "a", "by": "nbd", "device": "/dev/loop7", "link": "/dev/oxbow/a", "owners": "cluster"}
     check.call("PUT", f"/v1/host/attachments/{volume['id']}", tale, status=204)
     check.call("PUT", "/v1/host/attachments/a", tale, status=400)
+    for what in ("attached", "detached"):
+        check.call("POST", f"/v1/volumes/a/{what}", {"by": "nbd", "owner": "admin"}, status=204)
     told = check.call("GET", "/v1/attachments?volume=a")["attachments"][0]
     expect(told["is_attached"] and told["device"] == "/dev/loop7" and not told["conditions"], f"{told}")
     expect("oxbow detach a --on" in check.call("DELETE", "/v1/volumes/a", status=409)["hint"], "it is to be attached")

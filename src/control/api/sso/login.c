@@ -182,8 +182,9 @@ static int session_confirm(struct call *c, const struct js *settings)
 	if (!node_meta_is_usable(n) || js_get(c->result, "warnings"))
 		err = node_meta_away(n, &c->why);
 	else if (sso_settings(c->api, &settings_now, &c->why) != 0 || !js_equal(settings, settings_now))
-		err = why_set(&c->why, OXE_PERM,
-			      "the settings of single sign-on have just changed; log in again");
+		err = why_set(&c->why, OXE_PERM, "the settings of single sign-on have just changed");
+	if (err == OXE_PERM)
+		why_hint(&c->why, "log in again");
 	js_free(settings_now);
 	if (err) {
 		const struct node_why why = c->why;
