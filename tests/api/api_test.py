@@ -365,6 +365,8 @@ def walk_mirrored(check, daemon, directory):
     check.call("GET", "/v1/cluster/ticket", status=404)
     check.call("DELETE", "/v1/cluster", status=404)
     check.call("PUT", "/v1/cluster", {"ticket": "none"}, status=400)
+    check.call("POST", "/v1/cluster/recover", status=409)
+    check.call("POST", "/v1/cluster/rotate-secret", status=409)
     pinned = check.call("POST", "/v1/volumes/mirrored/move", {"node": node["name"]})["mirror"]["pinned_to"]
     expect(pinned == node["name"], f"a move has pinned the primary to {pinned!r}")
     expect(not check.call("POST", "/v1/volumes/mirrored/move", {"node": pinned, "pin": False})["mirror"]["pinned_to"], "the pin stays")
@@ -1058,6 +1060,9 @@ NEVER_HERE = {
     **{key: "needs an etcd, which tests/cluster/etcd_test.py has" for key in (
         ("put", "/v1/cluster", "200"), ("put", "/v1/cluster", "404"), ("put", "/v1/cluster", "409"), ("get", "/v1/cluster/ticket", "200"),
         ("delete", "/v1/cluster", "204"), ("delete", "/v1/cluster", "409"))},
+    **{key: "starts an etcd, as tests/cluster/managed_test.py does" for key in (
+        ("post", "/v1/cluster", "200"), ("post", "/v1/cluster", "409"), ("post", "/v1/cluster/recover", "200"),
+        ("post", "/v1/cluster/recover", "404"), ("post", "/v1/cluster/rotate-secret", "204"))},
 }
 NEEDS_NO_UBLK = {("post", "/v1/ublk", "409")}
 NEEDS_ROOT = {key for key in (
