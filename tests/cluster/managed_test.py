@@ -247,7 +247,8 @@ def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
         wait_offline(a, b)
         a.says("node", "cordon", "a")
         a.refuses("etcd needs this node while b is offline", "cluster", "leave", "--yes")
-        expect([n["duty"] for n in a.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "a"] == ["cordoned"], "the refusal ended the cordon")
+        duties = {n["name"]: n["duty"] for n in a.api.call("GET", "/v1/nodes")["nodes"]}
+        expect(duties["a"] == "cordoned", "the refusal ended the cordon")
         b.start()
         wait_members((a, b), voters=(a,), learners=(b,))
         a.says("cluster", "leave", "--yes")
@@ -426,7 +427,8 @@ def a_join_token_expires_and_wrong_ones_change_nothing():
 
         # As it arrives in a mail that is saved on Windows.
         mail = pathlib.Path(b.directory, "mail.txt")
-        mail.write_text("Run this:\r\n  oxbow cluster join " + "\r\n".join(re.findall(".{1,72}", good)) + "\r\nThanks\r\n", encoding="utf-16")
+        wrapped = "\r\n".join(re.findall(".{1,72}", good))
+        mail.write_text(f"Run this:\r\n  oxbow cluster join {wrapped}\r\nThanks\r\n", encoding="utf-16")
         b.says("cluster", "join", str(mail), "--address", f" {b.address}/24")
         wait_members((a, b), voters=(a,), learners=(b,))
 
@@ -494,7 +496,8 @@ def is_written_in_clear(node):
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)) as tap:
         tap.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 64 * MIB)
         tap.setblocking(False)
-        done = run("qemu-io", "-f", "raw", "-c", "write -P 0x5a 0 4k", "-c", "flush", node.uri("db").replace("'", "%27").replace(" ", "%20"))
+        uri = node.uri("db").replace("'", "%27").replace(" ", "%20")
+        done = run("qemu-io", "-f", "raw", "-c", "write -P 0x5a 0 4k", "-c", "flush", uri)
         expect(done.returncode == 0, done.stdout + done.stderr)
         with contextlib.suppress(BlockingIOError):
             while b"Z" * 1024 not in tap.recv(1 << 17):

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""docs/install.md, word for word, with the built packages, on machines that each have their own kernel and systemd; then one is lost and replaced.
+"""docs/install.md, word for word, with the built packages, on machines with their own kernel and systemd. Then one is lost.
 
     make debtest
 
-A machine is the guest kernel (tests/guest.py) with a clean Debian and an empty disk, whose id is DISK. It has no network beyond the others, so
+A machine is the guest kernel (tests/guest.py) with a clean Debian and an empty disk, whose id is DISK. It reaches only the others, so
 the packages that apt will want are in its cache. Only TOKEN is replaced, by what the page says prints it.
 """
 import contextlib
@@ -29,8 +29,10 @@ SHELL_PORT = 7000
 BASE_PACKAGES = ("udev", "e2fsprogs", "iproute2", "ca-certificates", "tzdata")  # as on any installed Debian
 FILES = {
     "etc/systemd/system/shell.socket": f"[Socket]\nListenStream={SHELL_PORT}\nAccept=yes\n",
-    "etc/systemd/system/shell@.service": "[Service]\nExecStart=-/bin/bash\nStandardInput=socket\nWorkingDirectory=/root\nKillMode=process\n",
-    "etc/systemd/system/network.service": "[Unit]\nBefore=network.target\nWants=network.target\n[Service]\nType=oneshot\nRemainAfterExit=yes\n"
+    "etc/systemd/system/shell@.service": "[Service]\nExecStart=-/bin/bash\nStandardInput=socket\nWorkingDirectory=/root\n"
+    "KillMode=process\n",
+    "etc/systemd/system/network.service": "[Unit]\nBefore=network.target\nWants=network.target\n[Service]\nType=oneshot\n"
+    "RemainAfterExit=yes\n"
                                           "ExecStart=ip link set vec0 up\nExecStart=ip address add ${ADDRESS}/24 dev vec0\n",
     "etc/udev/rules.d/70-disk.rules": 'KERNEL=="ubdb", SYMLINK+="disk/by-id/DISK"\n',
     "etc/apt/apt.conf.d/90yes": 'APT::Get::Assume-Yes "true";\nDPkg::Options {"--force-unsafe-io";};\n',
@@ -72,10 +74,11 @@ class Machine:
     def boot(self):
         cores = sorted(os.sched_getaffinity(0))  # a guest's processes take turns, which is much faster on one core
         command = ["unshare", "--pid", "--fork", "--kill-child", "sh", "-c", '"$@"; exit', "sh", "taskset", "-c",
-                   str(cores[self.number % len(cores)]), "env", f"LD_PRELOAD={guest.XSTATE}", guest.LINUX, "mem=1G", f"uml_dir={self.directory}",
-                   f"ubd0={self.directory}/root.img", f"ubd1={self.directory}/disk.img", "root=/dev/ubda", "rw", "con=null", "con0=null,fd:1",
-                   f"vec0:transport=tap,ifname={self.name},depth=128,gro=1,mac=02:00:00:00:00:0{self.number}", f"systemd.hostname={self.name}",
-                   f"systemd.setenv=ADDRESS={self.address}", "systemd.mask=getty.target"]
+                   str(cores[self.number % len(cores)]), "env", f"LD_PRELOAD={guest.XSTATE}", guest.LINUX, "mem=1G",
+                   f"uml_dir={self.directory}", f"ubd0={self.directory}/root.img", f"ubd1={self.directory}/disk.img",
+                   "root=/dev/ubda", "rw", "con=null", "con0=null,fd:1",
+                   f"vec0:transport=tap,ifname={self.name},depth=128,gro=1,mac=02:00:00:00:00:0{self.number}",
+                   f"systemd.hostname={self.name}", f"systemd.setenv=ADDRESS={self.address}", "systemd.mask=getty.target"]
         with open(self.directory / "console", "ab") as console:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=console, stderr=console)
         wait_until(lambda: self.ask("systemctl is-system-running")[1].strip() in ("running", "degraded"), f"boot of {self.name}", 300, 1)
@@ -87,10 +90,10 @@ class Machine:
 
     def ask(self, commands):
         """The status and output of a root shell, which stops at the first command that fails. Status None: there was no shell."""
-        script = f"DEBIAN_FRONTEND=noninteractive bash -e -o pipefail -c {shlex.quote(commands)} </dev/null >/tmp/out.$$ 2>&1; echo $?; cat /tmp/out.$$"
+        script = f"DEBIAN_FRONTEND=noninteractive bash -e -o pipefail -c {shlex.quote(commands)} </dev/null >/tmp/out.$$ 2>&1"
         with contextlib.suppress(OSError, ValueError), socket.create_connection((self.address, SHELL_PORT), 5) as shell:
             shell.settimeout(900)
-            shell.sendall(f"{script}; exit\n".encode())
+            shell.sendall(f"{script}; echo $?; cat /tmp/out.$$; exit\n".encode())
             status, _, output = shell.makefile(errors="replace").read().partition("\n")
             return int(status), output
         return None, ""
@@ -131,7 +134,8 @@ def through_a_loss(a, b, c, d, directory):
     expect("https://10.0.0.1:4422/#login=" in output, f"there is no link to the console:\n{output}")
     expect(a.run("findmnt -n -o SOURCE /mnt").startswith("/dev/nvme"), "the volume is not mounted over NVMe/TCP")
     wait_until(lambda: b.voters() == {"node-a", "node-b", "node-c"}, "three voters", 120, 1)
-    expect(a.run("md5sum /etc/default/oxbowd").split()[0] in a.run("dpkg-query -W -f '${Conffiles}' oxbow"), "/etc/default/oxbowd was edited")
+    shipped = a.run("dpkg-query -W -f '${Conffiles}' oxbow")
+    expect(a.run("md5sum /etc/default/oxbowd").split()[0] in shipped, "/etc/default/oxbowd was edited")
 
     etcd_pid = "systemctl show -p MainPID -p ActiveState oxbow-etcd"
     before = c.run(etcd_pid)
@@ -155,7 +159,8 @@ def through_a_loss(a, b, c, d, directory):
     d.boot()
     follow_page([], [d], remotely(c, "-q", "cluster", "join-token").stdout.strip())
     wait_until(lambda: all(m.voters() == {"node-b", "node-c", "node-d"} for m in (b, c, d)), "three voters again", 180, 1)
-    wait_until(lambda: remotely(d, "status", "--check").returncode == 0 and "3/3" in remotely(d, "volume", "list").stdout, "three replicas", 300, 2)
+    wait_until(lambda: "3/3" in remotely(d, "volume", "list").stdout, "three replicas", 300, 2)
+    wait_until(lambda: remotely(d, "status", "--check").returncode == 0, "a healthy cluster", 60, 2)
     print(d.run("oxbow cluster status; oxbow volume list"), flush=True)
     d.run("oxbow attach db --exclusive; mount /dev/oxbow/db /mnt")
     expect(d.run("sha256sum /mnt/file") == checksum, "the file differs")

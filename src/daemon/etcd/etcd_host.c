@@ -108,7 +108,8 @@ OX_PRINTF(2, 3) static int run(char *words, const char *format, ...)
 static bool is_in_path(const char *program)
 {
 	bool is_there = false;
-	for (const char *at = getenv("PATH") ? getenv("PATH") : "/usr/bin"; *at && !is_there;) {
+	const char *folders = getenv("PATH");
+	for (const char *at = folders ? folders : "/usr/bin"; *at && !is_there;) {
 		const size_t len = strcspn(at, ":");
 		char *path = mem_printf("%.*s/%s", (int)len, at, program);
 		is_there = access(path, X_OK) == 0;
