@@ -4,6 +4,7 @@
  */
 #include "oxbow_verbs.h"
 
+#include "data/nvme/nvme_nqn.h"
 #include "data/nvme/nvme_secret.h"
 
 #include <stdio.h>
@@ -76,6 +77,25 @@ static char *secret_option(const struct cli *cli, enum verb_option file, enum ve
 	return cli->values[generate] ? secret_new(format) : NULL;
 }
 
+/* 'oxbow attach' adds no name to a list that has secrets, but those that it added before are still there. */
+static void bare_attachments_warn(struct cli *cli, const char *id)
+{
+	struct answer a;
+	char *target = target_of("/v1/volumes/", id, "/hosts");
+	daemon_call_all(cli, "GET", target, NULL, &a);
+	const struct js *hosts = js_get(a.body, "hosts");
+	for (size_t i = 0; i < js_length(hosts); i++) {
+		const char *host = nvme_nqn_to_attachment(js_path_text(js_at(hosts, i), "nqn"), NULL);
+		if (host)
+			show_warning(cli,
+				     "%s has the volume attached and is still admitted by its name alone; "
+				     "detach it there, and give it a secret too",
+				     terminal_line(host));
+	}
+	answer_free(&a);
+	free(target);
+}
+
 int volume_allow(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -97,6 +117,8 @@ int volume_allow(struct cli *cli)
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
 	struct answer a = daemon_ask(cli, "PUT", host_target(cli, id, ""), body);
+	if (secret || tls_key)
+		bare_attachments_warn(cli, id);
 	show_allowed(cli, &a, &made);
 	free(secret);
 	free(controller_secret);

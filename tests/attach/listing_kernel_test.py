@@ -83,6 +83,13 @@ def what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off():
         expect(admits(daemon, OTHER), "attach has displaced a listed host")
         daemon.oxbow("volume", "disallow", "db", name_of(host))
         wait_until(lambda: not connections(), "end of the connection")
+        for words in (("attachment", "reap"), ("attach", "db", "--owner", "cluster")):  # what the keeper runs
+            done = host.run(*words)
+            expect(hosts(daemon) == [OTHER], f"{words} has undone it: {done}")
+        host.attach("db")
+        expect(len(hosts(daemon)) == 2, "a user's attach has not added the host again")
+        warnings = daemon.oxbow("volume", "allow", "db", OTHER, "--generate-secret")["warnings"]
+        expect("by its name alone" in warnings[0], f"{warnings}")
         host.detach("db")
         expect(hosts(daemon) == [OTHER], f"{hosts(daemon)}")
 
@@ -107,6 +114,15 @@ def a_list_with_secrets_gets_no_bare_name_and_the_error_says_what_to_do():
         host.expect_nothing("refused")
         pathlib.Path("/tmp/secret").write_text(daemon.oxbow(*command_in(error))["secret"] + "\n", encoding="ascii")
         host.attach("db", "--secret-file", "/tmp/secret")
+
+
+def a_full_list_is_named_as_the_cause():
+    with host_and_daemon("db", options=LISTED) as (host, daemon):
+        for index in range(32):
+            daemon.api.call("PUT", f"/v1/volumes/db/hosts/{OTHER}-{index}")
+        error = host.refused("attach", "db")
+        expect("is full" in error["message"] and "detach one" in error["hint"], f"{error}")
+        host.expect_nothing("refused")
 
 
 def a_host_that_is_no_node_cannot_list_itself_and_is_given_the_command():
@@ -176,6 +192,7 @@ TESTS = [
     what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off,
     an_attachment_changes_nothing_for_other_hosts_where_an_empty_list_admits_all,
     a_list_with_secrets_gets_no_bare_name_and_the_error_says_what_to_do,
+    a_full_list_is_named_as_the_cause,
     a_host_that_is_no_node_cannot_list_itself_and_is_given_the_command,
     a_killed_attach_or_detach_leaves_no_entry_behind,
     attach_on_a_node_has_every_path_and_goes_on_through_a_fail_over,

@@ -4,6 +4,7 @@
  * As with the CSI driver, the entry is made through the admin routes and is told from an administrator's by its name (nvme_nqn_of_attachment).
  * The file ID.listed in the state directory has the volume's id and that name. It is written before the entry is asked for, so the entry
  * can be removed whatever came of that. It is not part of the attachment's record, which earlier releases must be able to read.
+ * The file ID.admitted says that the host has been on the list. If it is not there now, an administrator has removed it, and only a user adds it again.
  */
 #include "oxbow_attach_listing.h"
 
@@ -17,10 +18,12 @@
 
 #define LOOK_TIMEOUT_MS 3000
 #define FILE_SUFFIX	".listed"
+#define ADMITTED_SUFFIX ".admitted"
 
 struct entry {
 	char volume_id[UUID_TEXT_LEN + 1], nqn[NVME_NQN_FIELD];
 	char file[UUID_TEXT_LEN + sizeof(FILE_SUFFIX)], path[PATH_MAX];
+	char admitted_file[UUID_TEXT_LEN + sizeof(ADMITTED_SUFFIX)], admitted_path[PATH_MAX];
 };
 
 /* False: this attachment has asked for none. The names of the file are filled in either way. */
@@ -30,6 +33,8 @@ static bool entry_load(const struct attach *a, const struct attach_record *r, st
 	*out = (struct entry){0};
 	snprintf(out->file, sizeof(out->file), "%s" FILE_SUFFIX, uuid_format(&r->id, id));
 	snprintf(out->path, sizeof(out->path), "%s/%s", a->state_dir, out->file);
+	snprintf(out->admitted_file, sizeof(out->admitted_file), "%s" ADMITTED_SUFFIX, id);
+	snprintf(out->admitted_path, sizeof(out->admitted_path), "%s/%s", a->state_dir, out->admitted_file);
 	FILE *file = fopen(out->path, "re");
 	if (!file)
 		return false;
@@ -108,6 +113,15 @@ static int not_listed(struct attach *a, const struct attach_record *r, bool need
 	return OXE_PERM;
 }
 
+static int admitted_note(struct attach *a, const struct entry *e)
+{
+	int err = access(e->admitted_path, F_OK) == 0 ? 0
+						      : host_text_replace(a->state_dir, e->admitted_file, "");
+	if (err)
+		snprintf(a->why, sizeof(a->why), "cannot write %.400s: %s", e->admitted_path, err_text(err));
+	return err;
+}
+
 static int ensure(struct attach *a, const struct attach_record *r, bool lacks_path)
 {
 	struct entry e;
@@ -117,7 +131,7 @@ static int ensure(struct attach *a, const struct attach_record *r, bool lacks_pa
 	    strncmp(r->host_nqn, NVME_NQN_CSI_PREFIX, strlen(NVME_NQN_CSI_PREFIX)) == 0)
 		return 0;
 	const bool was_asked = entry_load(a, r, &e);
-	const struct uuid *node_id = was_asked && !lacks_path ? NULL : listing_node(a);
+	const struct uuid *node_id = was_asked && !lacks_path && !a->is_by_user ? NULL : listing_node(a);
 	if (!node_id)
 		return 0;
 	int err = was_asked ? 0 : volume_find(a, r, e.volume_id);
@@ -134,11 +148,19 @@ static int ensure(struct attach *a, const struct attach_record *r, bool lacks_pa
 		is_listed |= strcmp(nqn, r->host_nqn) == 0 || strcmp(nqn, e.nqn) == 0;
 		has_secrets |= js_true(js_get(host, "has_secret")) || js_true(js_get(host, "has_tls_key"));
 	}
-	is_listed |= answer.status == 404; /* with --at, it may be another cluster's */
-	err = answer.status == 200 || is_listed ? 0 : attach_answer_failed(a, &answer);
+	const bool is_unknown = answer.status == 404; /* with --at, it may be another cluster's */
+	err = answer.status == 200 || is_unknown ? 0 : attach_answer_failed(a, &answer);
 	answer_free(&answer);
-	if (err || is_listed)
+	if (err || is_unknown)
 		return err;
+	if (is_listed)
+		return admitted_note(a, &e);
+	if (!a->is_by_user && access(e.admitted_path, F_OK) == 0) {
+		snprintf(a->why, sizeof(a->why),
+			 "it was removed from the list, and is added again only if you attach the volume "
+			 "again");
+		return not_listed(a, r, has_secrets);
+	}
 
 	/* A daemon behind a unix socket runs on this host. One behind TCP may be anywhere. */
 	const bool is_node = !strstr(client_socket(attach_client(a)), "://");
@@ -160,8 +182,16 @@ static int ensure(struct attach *a, const struct attach_record *r, bool lacks_pa
 	err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
 	if (answer.status / 100 == 4)
 		unlink(e.path);
+	const bool is_full = strstr(js_path_text(answer.body, "message"), "is full") != NULL;
 	answer_free(&answer);
-	return err ? not_listed(a, r, has_secrets) : 0;
+	if (!err)
+		return admitted_note(a, &e);
+	err = not_listed(a, r, has_secrets);
+	if (is_full) /* 'oxbow volume allow' would be refused too */
+		snprintf(a->hint, sizeof(a->hint),
+			 "the list holds about 20 attachments of a volume and its snapshots; detach one, or "
+			 "list each host once with 'oxbow volume allow' before it attaches");
+	return err;
 }
 
 static int take_back(struct attach *a, const struct attach_record *r)
@@ -180,6 +210,9 @@ static int take_back(struct attach *a, const struct attach_record *r)
 	snprintf(beside, sizeof(beside), "%s.new", e.path);
 	unlink(beside);
 	unlink(e.path);
+	snprintf(beside, sizeof(beside), "%s.new", e.admitted_path);
+	unlink(beside);
+	unlink(e.admitted_path);
 	return 0;
 }
 

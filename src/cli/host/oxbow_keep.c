@@ -12,6 +12,7 @@
  * One that fails is tried again after 1, 2, 4 ... 60 s, and holds up no other. While the daemon is away, or does not know what is wanted, nothing is
  * changed. Killed at any moment, the records say how far it was, and the next one goes on.
  */
+#include "host/attach/attach.h"
 #include "oxbow_run.h"
 #include "cli/oxbow_verbs.h"
 
@@ -20,7 +21,6 @@
 
 #include <stdio.h>
 
-#define OWNER	     "cluster"
 #define RUNS_MAX     32u	     /* at once */
 #define LOOK_NS	     (10 * NS_PER_S) /* a disk may go without anybody's word; */
 #define LOOK_SHARE   30u	     /* with many of them it is looked more seldom: a thirtieth of the time */
@@ -105,7 +105,7 @@ static bool command_start(const struct keep *k, struct run *r, const char *noun,
 	unsigned count = 7;
 	const struct {
 		const char *option, *value;
-	} given[] = {{"--owner", is_owned ? OWNER : NULL},
+	} given[] = {{"--owner", is_owned ? ATTACH_KEEPER_OWNER : NULL},
 		     {"--state-dir", k->cli->values[OPT_STATE_DIR]},
 		     {"--links", k->cli->values[OPT_LINKS]}};
 	for (size_t i = 0; i < ARRAY_COUNT(given); i++) {
@@ -129,7 +129,7 @@ static void have_read(const struct js *record, struct have *out)
 			     .is_attached = strcmp(text_in(record, "state"), "attached") == 0};
 	for (size_t i = 0; i < js_length(owners); i++) {
 		const char *owner = js_text(js_at(owners, i));
-		out->is_ours |= owner && strcmp(owner, OWNER) == 0;
+		out->is_ours |= owner && strcmp(owner, ATTACH_KEEPER_OWNER) == 0;
 		text_printf(&all, "%s%s", i ? ", " : "", owner ? owner : "");
 	}
 	snprintf(out->owners, sizeof(out->owners), "%s", text_get(&all));

@@ -441,6 +441,7 @@ int attach_make(struct attach *a, struct attach_record *r, const char *owner, bo
 	if (err)
 		return err;
 	snprintf(r->boot_id, sizeof(r->boot_id), "%s", a->until_reboot ? a->boot_id : "");
+	a->is_by_user = strcmp(owner, ATTACH_KEEPER_OWNER) != 0;
 	err = make_locked(a, r, owner, any_way);
 	close(lock);
 	return err;

@@ -76,11 +76,14 @@ struct attach_paths {
 /* Once; what has no room is left out. */
 void attach_path_add(char list[ATTACH_PATHS_SIZE], const char *at);
 
+#define ATTACH_KEEPER_OWNER "cluster" /* of what the keeper attaches for 'oxbow attach --on' */
+
 struct attach {
 	const char *state_dir, *links_dir;
 	const char *boot_id; /* of this machine since it was switched on; "": not known */
 	bool until_reboot; /* attach_make: attachments end with it, unless somebody else wants them to stay */
 	const char *host_nqn;		      /* attach_make: of a new attachment; NULL: the host's own */
+	bool is_by_user;		      /* set by attach_make, unless it is the keeper that attaches */
 	const char *sys, *dev, *etc;	      /* "/sys", "/dev", "/etc", but for tests */
 	const struct attach_way *ublk;	      /* NULL: cannot be done here */
 	const struct attach_leases *leases;   /* needed for records that have a lease */
