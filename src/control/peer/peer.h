@@ -52,10 +52,15 @@ struct peer_server {
 	bool (*is_node)(void *ctx, const struct uuid *id);
 	/* Appends the answer, and returns its status. Has a big stack. */
 	uint32_t (*answer)(void *ctx, const char *question, size_t len_bytes, struct text *answer);
+	/* The same for another machine that has proved no secret. NULL: `answer` does that too. */
+	uint32_t (*answer_unproven)(void *ctx, const char *question, size_t len_bytes, struct text *answer);
 };
 
 /* Does not suspend. `server` outlives it. */
 struct peer_session *peer_session_new(const struct peer_server *server);
+void peer_session_set_unproven(struct peer_session *s);
+/* It takes no further question. The answer to an earlier one can still be read. */
+void peer_session_set_outdated(struct peer_session *s);
 /* Nothing is under way. Does not suspend. */
 void peer_session_end(struct peer_session *s);
 /* As replica_session_command. */

@@ -8,6 +8,7 @@
 struct peer_session {
 	const struct peer_server *server;
 	struct text answer;
+	bool is_unproven, is_outdated;
 };
 
 struct peer_session *peer_session_new(const struct peer_server *server)
@@ -15,6 +16,16 @@ struct peer_session *peer_session_new(const struct peer_server *server)
 	struct peer_session *s = mem_zalloc(sizeof(*s));
 	s->server = server;
 	return s;
+}
+
+void peer_session_set_unproven(struct peer_session *s)
+{
+	s->is_unproven = true;
+}
+
+void peer_session_set_outdated(struct peer_session *s)
+{
+	s->is_outdated = true;
 }
 
 void peer_session_end(struct peer_session *s)
@@ -26,7 +37,7 @@ void peer_session_end(struct peer_session *s)
 /* ---- a question -------------------------------------------------------------------------------------------------------------- */
 
 struct asking {
-	const struct peer_server *server;
+	const struct peer_session *session;
 	const char *question;
 	size_t len_bytes;
 	struct text answer;
@@ -37,13 +48,17 @@ struct asking {
 static void asking_main(void *arg)
 {
 	struct asking *a = arg;
-	a->status = a->server->answer(a->server->ctx, a->question, a->len_bytes, &a->answer);
+	const struct peer_server *server = a->session->server;
+	if (a->session->is_unproven && server->answer_unproven)
+		a->status = server->answer_unproven(server->ctx, a->question, a->len_bytes, &a->answer);
+	else
+		a->status = server->answer(server->ctx, a->question, a->len_bytes, &a->answer);
 	group_done(&a->end);
 }
 
 static uint64_t ask(struct peer_session *s, const char *question, size_t len_bytes)
 {
-	struct asking a = {.server = s->server, .question = question, .len_bytes = len_bytes};
+	struct asking a = {.session = s, .question = question, .len_bytes = len_bytes};
 	group_init(&a.end);
 	group_add(&a.end, 1);
 	fiber_spawn_big(rt_current(), "peer-answer", asking_main, &a);
@@ -60,6 +75,8 @@ uint16_t peer_session_command(struct peer_session *s, const struct nvme_sqe *sqe
 {
 	const struct replica_wire_sqe *wire = (const struct replica_wire_sqe *)sqe;
 	uint64_t at = le64_get(wire->value);
+	if (sqe->opcode == PEER_WIRE_ASK && s->is_outdated)
+		return REFUSED(NVME_STATUS_SEQUENCE_ERROR);
 	if (sqe->opcode == PEER_WIRE_ASK && data_bytes && data_bytes <= PEER_QUESTION_MAX_BYTES) {
 		*result = ask(s, data, data_bytes);
 		return 0;

@@ -17,6 +17,14 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 	return peer_session_new(ctx);
 }
 
+static void doubt(void *session, enum nvmf_doubt which)
+{
+	if (which == NVMF_OUTDATED)
+		peer_session_set_outdated(session);
+	else
+		peer_session_set_unproven(session);
+}
+
 static void detach(void *session)
 {
 	peer_session_end(session);
@@ -39,6 +47,7 @@ struct nvmf_foreign peer_service(struct peer_server *server)
 	return (struct nvmf_foreign){.ctx = server,
 				     .knows = knows,
 				     .attach = attach,
+				     .doubt = doubt,
 				     .detach = detach,
 				     .run = run,
 				     .size_bytes = size_bytes};

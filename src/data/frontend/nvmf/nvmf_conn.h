@@ -89,8 +89,9 @@ struct nvmf_server {
 	struct nvmf_auth_failures auth_failures[NVMF_AUTH_FAILURES_KEPT]; /* by key; a newcomer displaces */
 	struct nvmf_foreign foreign;					  /* run is NULL: there is none */
 	struct nvme_secret foreign_secret, foreign_tls_key;
-	struct nvmf_paths paths; /* find is NULL: there are none */
-	uint64_t access_changes; /* of all lists: what hosts discover may be another */
+	struct rt_timer outdated; /* for the earliest ends_ns of a controller */
+	struct nvmf_paths paths;  /* find is NULL: there are none */
+	uint64_t access_changes;  /* of all lists: what hosts discover may be another */
 	bool listed_beyond_loopback;
 	struct rt_group fibers;
 	struct nvmf_stats stats; /* but what the listeners and the shards count */
@@ -150,6 +151,7 @@ struct nvmf_controller {
 	struct nvmf_path_volume away;	  /* then this is what is on record of it */
 	void *foreign;			  /* the session; NULL: it is not foreign */
 	struct uuid foreign_id;
+	uint64_t ends_ns;  /* it is foreign, and was admitted on terms that have changed; 0: it is not */
 	bool is_forwarded; /* it is foreign, but carries a client's requests and gets a client's share */
 	uint16_t cntlid;
 	bool has_lease_checked;

@@ -10,6 +10,38 @@
 
 #define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
 
+static void outdated_end(struct rt_timer *timer)
+{
+	struct nvmf_server *server = container_of(timer, struct nvmf_server, outdated);
+	struct nvmf_controller *ctrl;
+	uint64_t next_ns = UINT64_MAX;
+	list_for_each (ctrl, &server->controllers, link_in_server) {
+		if (ctrl->ends_ns > timer->deadline_ns)
+			next_ns = u64_min(next_ns, ctrl->ends_ns);
+		else if (ctrl->ends_ns)
+			nvmf_controller_end(ctrl, "the cluster secret or the TLS setting changed");
+	}
+	if (next_ns != UINT64_MAX)
+		timer_arm(server->rt, timer, next_ns);
+}
+
+static void outdate(struct nvmf_controller *ctrl)
+{
+	struct nvmf_server *server = ctrl->server;
+	struct uuid node_id;
+	if (ctrl->is_ending || ctrl->ends_ns)
+		return;
+	if (server->foreign.doubt)
+		server->foreign.doubt(ctrl->foreign, NVMF_OUTDATED);
+	if (nvme_nqn_to_node(ctrl->subnqn, &node_id) == 0)
+		return;
+	ctrl->ends_ns = rt_now_ns(server->rt) + NVMF_OUTDATED_NS;
+	if (!server->outdated.heap_index) {
+		timer_init(&server->outdated, outdated_end);
+		timer_arm(server->rt, &server->outdated, ctrl->ends_ns);
+	}
+}
+
 void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret)
 {
 	struct nvme_secret before = server->foreign_secret;
@@ -37,12 +69,17 @@ void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret)
 		const struct nvmf_conn *admin = ctrl->queues[NVME_ADMIN_QUEUE];
 		if (secret ? !admin || !nvmf_auth_has_proved(admin) : ctrl->is_upgraded)
 			nvmf_controller_end(ctrl, "the cluster secret changed");
+		outdate(ctrl);
 	}
 }
 
 void nvmf_server_foreign_tls_require(struct nvmf_server *server, bool is_required)
 {
+	struct nvmf_controller *ctrl;
 	server->foreign.tls_required = is_required;
+	list_for_each (ctrl, &server->controllers, link_in_server)
+		if (is_required && ctrl->foreign && !ctrl->is_tls)
+			outdate(ctrl);
 }
 
 void nvmf_foreign_init(struct nvmf_server *server, const struct nvmf_foreign *foreign)
@@ -106,6 +143,9 @@ uint16_t nvmf_foreign_check(struct nvmf_controller *ctrl, const char *peer)
 {
 	const char *because = why_not(ctrl, peer);
 	ctrl->must_prove = nvme_secret_is_set(&ctrl->server->foreign_secret);
+	const struct where where = where_of(peer);
+	if (!ctrl->must_prove && !ctrl->is_near && !where_is_loopback(&where) && ctrl->server->foreign.doubt)
+		ctrl->server->foreign.doubt(ctrl->foreign, NVMF_UNPROVEN);
 	if (!because)
 		return 0;
 	ctrl->server->stats.hosts_refused++;

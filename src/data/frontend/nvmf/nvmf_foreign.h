@@ -17,6 +17,13 @@
 #include "base/uuid.h"
 
 #define NVMF_FOREIGN_LBA 512u
+/* How long an association outlives the terms that admitted it: until every node has the new ones, so that it can be made again at once. */
+#define NVMF_OUTDATED_NS (10 * NS_PER_S)
+
+enum nvmf_doubt {
+	NVMF_UNPROVEN, /* its host is another machine, and there is no secret to prove */
+	NVMF_OUTDATED, /* the secret has changed since, or it lacks TLS, which is required now */
+};
 
 struct link;
 struct nvme_secret;
@@ -44,6 +51,8 @@ struct nvmf_foreign {
 	bool (*knows)(void *ctx, const char *subnqn);
 	/* A session for an association with a subsystem that it knows, and the namespace's UUID. Does not suspend. */
 	void *(*attach)(void *ctx, const char *subnqn, struct uuid *id);
+	/* On the control reactor. May be NULL. Does not suspend. */
+	void (*doubt)(void *session, enum nvmf_doubt doubt);
 	/* The association is over, and no command of it under way. Suspends. */
 	void (*detach)(void *session);
 	/* One I/O command, any number at once; returns a status. `data` holds data_bytes, or has room for as many; what it sets
@@ -64,10 +73,11 @@ struct nvmf_foreign {
 
 struct nvmf_server;
 
-/* Another secret, or NULL for none, for whoever connects from now on. Associations that have proved an earlier one go on, but an upgraded one
- * takes no new session, and ends if there is no secret any more. Does not suspend. */
+/* Another secret, or NULL for none, for whoever connects from now on. Associations that have proved an earlier one end after NVMF_OUTDATED_NS.
+ * Until then an upgraded one takes no new session; it ends at once if there is no secret any more. One with a node's own subsystem is only told
+ * (`doubt`), so that it can finish a call. Does not suspend. */
 void nvmf_server_foreign_secret(struct nvmf_server *server, const char *secret);
-/* As `tls_required`, for whoever connects from now on. Does not suspend. */
+/* As `tls_required`, for whoever connects from now on. Associations without TLS end as above. Does not suspend. */
 void nvmf_server_foreign_tls_require(struct nvmf_server *server, bool is_required);
 
 #endif

@@ -309,6 +309,7 @@ void nvmf_server_close(struct nvmf_server *server)
 	list_for_each (c, &server->connections, link_in_server)
 		nvmf_conn_break(c);
 	group_wait(&server->fibers);
+	timer_cancel(server->rt, &server->outdated);
 	listeners_fini(&server->listeners);
 	shards_free(server->shards);
 	htab_free(&server->controllers_by_name);

@@ -30,6 +30,13 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 	return s;
 }
 
+static void doubt(void *session, enum nvmf_doubt which)
+{
+	const struct pair_session *s = session;
+	if (s->service->doubt)
+		s->service->doubt(s->inner, which);
+}
+
 static void detach(void *session)
 {
 	struct pair_session *s = session;
@@ -81,6 +88,7 @@ struct nvmf_foreign service_pair(struct service_pair *pair)
 				     .secret_set = secret_set,
 				     .knows = knows,
 				     .attach = attach,
+				     .doubt = doubt,
 				     .detach = detach,
 				     .run = run,
 				     .size_bytes = size_bytes,
