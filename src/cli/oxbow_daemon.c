@@ -82,8 +82,11 @@ static void gap_warn(const struct cli *cli, const char *text)
 static void left_out_warn(const struct cli *cli, const struct js *nodes)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
-		char *text = mem_printf("node %s did not answer, so its events are missing",
-					js_text(js_at(nodes, i)));
+		const char *name = js_text(js_at(nodes, i));
+		char *text = strcmp(name, "all other nodes") == 0
+				     ? mem_strdup("this node has not read the metastore yet, so the other "
+						  "nodes' events are missing")
+				     : mem_printf("node %s did not answer, so its events are missing", name);
 		gap_warn(cli, text);
 		free(text);
 	}

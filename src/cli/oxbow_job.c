@@ -16,7 +16,8 @@ static const struct column job_columns[] = {{"ID", "id", COLUMN_TEXT},
 					    {"CANCELLABLE", "is_cancellable", COLUMN_YES},
 					    {"STATE", "state", COLUMN_TEXT},
 					    {"NODE", "node", COLUMN_TEXT},
-					    {"THROTTLE", "throttle", COLUMN_TEXT}};
+					    {"THROTTLE", "throttle", COLUMN_TEXT},
+					    {"REPLICA", "replica", COLUMN_TEXT}};
 
 /* Only durable jobs have a spec. */
 static bool is_durable(const struct js *job)
@@ -63,6 +64,38 @@ int job_list(struct cli *cli)
 	return answer_done(&a);
 }
 
+/* Waits while the daemon is starting. */
+static struct answer job_find(struct cli *cli, const char *id)
+{
+	struct answer a;
+	char *target = target_of("/v1/jobs/", id, "");
+	for (;; answer_free(&a)) {
+		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &a);
+		if (a.status == 404) {
+			answer_free(&a);
+			daemon_call_all(cli, "GET", target, NULL, &a);
+		}
+		if (a.status != 503)
+			break;
+		usleep(200 * 1000);
+	}
+	free(target);
+	return a;
+}
+
+/* A job that is not found has ended only if its node says so. */
+static void node_job_follow(struct cli *cli, const struct js *job, const char *label)
+{
+	job_follow(cli, js_path_text(job, "id"), label);
+	struct answer a = job_find(cli, js_path_text(job, "id"));
+	char *node = mem_printf("\"%s\"", js_path_text(job, "node"));
+	if (a.status == 404 && strstr(js_path_text(a.body, "hint"), node))
+		fail(EXIT_FAILED, "see 'oxbow job list'",
+		     "%s may not have ended: its node, %s, is unreachable", label, node);
+	free(node);
+	answer_free(&a);
+}
+
 static void follow(struct cli *cli, const struct js *job)
 {
 	char label[192];
@@ -71,7 +104,7 @@ static void follow(struct cli *cli, const struct js *job)
 		struct answer done = job_await(cli, js_path_text(job, "id"), label);
 		answer_free(&done);
 	} else {
-		job_follow(cli, js_path_text(job, "id"), label);
+		node_job_follow(cli, job, label);
 	}
 	if (!cli->quiet && !cli->json)
 		printf("%s: done\n", label);
@@ -86,6 +119,10 @@ static int job_watch_all(struct cli *cli)
 		while (strcmp(js_path_text(js_at(jobs, i), "kind"), "standby") ==
 		       0) /* it never ends by itself */
 			i++;
+		if (!js_at(jobs, i) && js_length(js_get(a.body, "left_out")))
+			fail(EXIT_FAILED, "see 'oxbow node list'",
+			     "jobs may still be running on %s, which did not answer",
+			     terminal_line(js_text(js_at(js_get(a.body, "left_out"), 0))));
 		if (!js_at(jobs, i))
 			return answer_done(&a);
 		follow(cli, js_at(jobs, i));
@@ -98,27 +135,16 @@ int job_watch(struct cli *cli)
 	cli->reaches_other_nodes = true;
 	if (!cli->arg_count)
 		return job_watch_all(cli);
-	struct answer a;
-	char *target = target_of("/v1/jobs/", cli->args[0], "");
-	for (;; answer_free(&a)) {
-		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &a);
-		if (a.status == 404) {
-			answer_free(&a);
-			daemon_call_all(cli, "GET", target, NULL, &a);
-		}
-		if (a.status != 503)
-			break;
-		usleep(200 * 1000); /* the daemon is starting */
-	}
-	free(target);
+	struct answer a = job_find(cli, cli->args[0]);
 	if (a.status == 200 && is_durable(a.body))
 		follow(cli, a.body);
 	else if (a.status == 200)
-		job_follow(cli, cli->args[0], cli->args[0]);
+		node_job_follow(cli, a.body, cli->args[0]);
 	else if (a.status != 404) /* a merge that has ended is no longer known */
 		fail_answer(cli, &a);
 	else if (strstr(js_path_text(a.body, "hint"), "unreachable"))
-		show_warning(cli, "%s", js_path_text(a.body, "hint"));
+		fail(EXIT_FAILED, js_path_text(a.body, "hint"), "cannot tell whether job %s has ended",
+		     cli->args[0]);
 	return answer_done(&a);
 }
 

@@ -126,6 +126,10 @@ def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
     with cluster() as nodes:
         a, b, c = nodes
         token = a.token("ci")
+        namesakes = [node.token("prom", "read") for node in nodes]
+        expect("created on other nodes stay valid" in a.text("token", "create", "prom", "--role", "read"), "no word of the others")
+        expect([c.accepts(one) for one in namesakes] == [False, True, True], "one name on each node, and again on the first")
+        expect(a.ask("DELETE", "/v1/tokens/prom", token)[0] == 204 and not any(map(c.accepts, namesakes)), "revoking them all")
         for _ in range(3):
             link = b.ask("POST", "/v1/login-links", token, {"role": "operate"})[1]["code"]
             with concurrent.futures.ThreadPoolExecutor(6) as pool:
@@ -135,7 +139,7 @@ def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
             expect([n.ask("GET", "/v1/session", sessions[0])[1].get("role") for n in nodes] == ["operate"] * 3, "the session")
         gone = a.token("gone")
         c.kill()
-        b.oxbow("token", "revoke", "gone")
+        expect("node n2 did not confirm the revocation" in b.text("token", "revoke", "gone"), "a node that was not reached")
         expect(not a.accepts(gone), "a token that was revoked on another node")
         a.kill()
         expect(b.accepts(token) and b.accepts(sessions[0]), "they have ended with their node")
@@ -160,20 +164,20 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
             return store.ctl("get", "--prefix", "", "--keys-only").stdout.count("token/")
 
         namesakes = [a.token("ci"), b.token("ci", "read")]
+        earlier = b.token("earlier", "operate")
         join(store, a, b)
         expect(accepted(b.token("join-0a1b2c3d")) == [True, True], "a token that was made right after joining")
         wait_until(
-            lambda: [[t["role"] for t in n.oxbow("token", "list")["tokens"]] for n in (a, b)] == [["admin", "read", "admin"]] * 2,
+            lambda: all([t["role"] for t in n.oxbow("token", "list")["tokens"]] == ["admin", "read", "operate", "admin"] for n in (a, b)),
             "the tokens of both nodes",
             every_s=0.05,
         )
         expect([accepted(token) for token in namesakes] == [[True, True]] * 2, "two tokens of one name")
-        a.api.call("PUT", "/v1/tokens/brief", {"role": "read", "expires_s": 1})
-        wait_until(
-            lambda: records() == 3 and "brief" not in pathlib.Path(b.data_dir, "tokens").read_text(),
-            "the expired token's removal",
-            every_s=0.3,
-        )
+        brief = a.api.call("PUT", "/v1/tokens/brief", {"role": "read", "expires_s": 1})["token"]
+        wait_until(lambda: "brief" not in b.text("token", "list"), "the token's expiry", every_s=0.3)
+        expect(accepted(brief) == [False, False], "an expired token")
+        expect(records() == 5 and "brief" in pathlib.Path(b.data_dir, "tokens").read_text(), "a wrong clock would have deleted it")
+        cursor = b.api.call("GET", "/v1/events?all=true")["cursor"]
 
         snapshot = f"{a.directory}/snapshot"
         store.ctl("snapshot", "save", snapshot)
@@ -190,6 +194,11 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
         )
         b.process = b.spawn()
         wait_until(lambda: b.accepts(later), "a token after a restart without the metastore", every_s=0.05)
+        expect(b.ask("PUT", "/v1/tokens/heir", during, {"role": "admin"})[0] == 503, "a revoked token has made another")
+        expect(len(b.api.call("GET", f"/v1/events?all=true&cursor={cursor}")["cursor"]) == len(cursor), "the cursor has lost a node")
+        for words in (("events",), ("job", "list"), ("job", "throttle", "none")):
+            expect("has not read the metastore yet" in b.text(*words), f"{words} looks complete")
+        expect(b.accepts(b.token("by-socket")), "the unix socket without the metastore")
 
         store.restore(snapshot)
         wait_until(
@@ -202,6 +211,7 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
         b.oxbow("cluster", "leave", "--yes")
         own = b.token("own")
         expect((accepted(later), accepted(own)) == ([True, False], [False, True]), "after leaving")
+        expect(b.accepts(earlier) and not b.accepts(namesakes[1]), "the tokens that it had before it joined")
 
 
 def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
@@ -333,6 +343,12 @@ def jobs_and_throttles_cover_the_cluster():
 
         found = wait_until(lambda: len(now := jobs()) == 2 and now, "both jobs on another node", every_s=0.1)
         expect({name: job["node"] for name, job in found.items()} == {"db": "n0", "twin": "n0"}, f"{found}")
+        expect(found["db"]["volume_id"] == a.api.volume("db")["id"] and found["db"]["replica"] in ("n1/p1", "n2/p2"), f"{found}")
+        a.freeze()
+        expect("may still be running on n0" in c.text("job", "watch", status=1), "watching all jobs of a frozen node")
+        expect("cannot tell whether" in c.text("job", "watch", found["twin"]["id"], status=1), "watching one")
+        a.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: "twin" in jobs() and "db" in jobs() and manager_test.all_are_alive((a, b, c)), "its return", every_s=0.1)
         table = c.text("job", "list")
         expect(table.count("64 KiB/s") == 4 and "on n2 is throttled" not in table and c.api.jobs() == [], table)
         expect(c.api.call("GET", f"/v1/jobs/{found['db']['id']}?all=true")["kind"] == "fill", "another node's job")
@@ -348,6 +364,18 @@ def jobs_and_throttles_cover_the_cluster():
             "a frozen node",
         )
         b.process.send_signal(signal.SIGCONT)
+
+
+def a_replicas_job_is_named_after_its_volume_only_with_all():
+    with cluster() as (a, _, _):
+        manager_test.volume_make(a, 1, locality="strict")
+        a.oxbow("job", "throttle", "1")
+        subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 1 0 8M", a.uri("db")], check=True, capture_output=True)
+        a.api.snapshot_create("db", "s")
+        a.api.clone("db@s", "twin", full_copy=True)
+        job = wait_until(a.api.jobs, "the flattening", every_s=0.05)[0]
+        named = a.api.call("GET", f"/v1/jobs/{job['id']}?all=true")
+        expect(a.api.volume("twin")["id"] in job["subject"] and named["subject"] == "twin", f"{job}, {named}")
 
 
 def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
@@ -398,6 +426,7 @@ TESTS = [
     tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly,
     admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role,
     jobs_and_throttles_cover_the_cluster,
+    a_replicas_job_is_named_after_its_volume_only_with_all,
     an_event_cursor_is_valid_on_every_node_and_misses_nothing,
 ]
 

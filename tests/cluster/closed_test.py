@@ -175,6 +175,23 @@ def a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so():
             expect(found == {"n": wanted} and len(security_lines(daemon)) == len(wanted), f"{address}: {found}")
 
 
+def without_a_secret_another_machine_is_at_most_an_operator():
+    def make(directory, index):
+        host = f"10.0.9.{index + 1}"  # connections come from 10.0.9.1, so only n0 takes its callers for its own machine
+        return Node(directory, index, f"{host}:{harness.free_port(host)}", ("--nvme-insecure",))
+
+    with cluster(make, POOLS) as (_, nodes):
+        near, far, _ = nodes
+        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+        far.oxbow("pool", "grow", "n0/p0", "--size", "192M")
+        said = near.oxbow("pool", "grow", "n1/p1", "--size", "192M", check=False).stderr
+        expect("has no cluster secret" in said and os.path.getsize(far.pool_path()) == POOLS[1], said)
+        expect(near.oxbow("job", "throttle", "1M")["left_out"] == [], "an operator's call")
+        near.oxbow("token", "create", "ci", "--role", "admin")
+        expect("ci" in [token["name"] for token in far.oxbow("token", "list")["tokens"]], "the token in the metastore")
+        expect("node n1 did not confirm" in str(near.oxbow("token", "revoke", "ci")), "tokens were pushed in clear")
+
+
 def with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade():
     if not OLD_BIN:
         return "no $OXBOW_0_2_0_BIN"
@@ -213,6 +230,7 @@ TESTS = [
     without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear,
     status_names_what_each_node_leaves_open_and_does_not_fail,
     a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so,
+    without_a_secret_another_machine_is_at_most_an_operator,
     with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade,
 ]
 

@@ -4,10 +4,12 @@
  *     oxbow -> this node -> elsewhere_ask() ~~~ api_answer() of the node that serves it -> api_handle()
  *
  * The other node never passes it on; this one follows a volume that has moved meanwhile (call_answer). The other node believes us who asks, as it believes us what we write to its
- * pools. Before 0.3.0, nobody is more to it than an operator.
+ * pools. Before 0.3.0, and between machines without a cluster secret, nobody is more to it than an operator.
  *
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
+#include "control/api/api_elsewhere.h"
+
 #include "control/api/route.h"
 #include "control/record/record.h"
 
@@ -340,6 +342,22 @@ struct elsewhere *elsewhere_every(const struct node *n, const struct uuid *only_
 	return e;
 }
 
+bool elsewhere_is_unknown(const struct api *api)
+{
+	struct node_cluster cluster;
+	if (node_facts(api->node))
+		return false;
+	node_cluster_look(api->node, &cluster);
+	return cluster.has_etcd || cluster.is_kubernetes || !uuid_is_nil(&api->tokens.cluster_id);
+}
+
+struct js *elsewhere_unknown_add(const struct api *api, struct js *names)
+{
+	if (elsewhere_is_unknown(api))
+		js_push_text(names, "all other nodes");
+	return names;
+}
+
 void elsewhere_change(struct elsewhere *e, const char *method, struct js *body)
 {
 	e->method = method;
@@ -417,7 +435,7 @@ static const char *text_of(const struct js *q, const char *key)
 	return text ? text : "";
 }
 
-static void question_run(struct api *api, const struct js *q, struct api_reply *reply)
+static void question_run(struct api *api, const struct js *q, enum api_role most, struct api_reply *reply)
 {
 	struct api_caller caller = {0};
 	const char *body = text_of(q, "body");
@@ -438,10 +456,25 @@ static void question_run(struct api *api, const struct js *q, struct api_reply *
 		return;
 	}
 	snprintf(caller.name, sizeof(caller.name), "%.120s, via another node", text_of(q, "caller"));
+	/* An operator can add to the audit trail anyway, and it must outlive its node. */
+	const bool is_capped = caller.role > most && strcmp(request.target, "/v1/audit-copies") != 0;
+	caller.role = is_capped ? most : caller.role;
 	api_handle(api, &request, reply);
+	if (is_capped && reply->status == 403) {
+		char name[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
+		snprintf(message, sizeof(message),
+			 "node %s takes no admin requests from other machines, because it has no cluster "
+			 "secret",
+			 node_call(api->node, node_id(api->node), name));
+		api_reply_free(reply);
+		api_reply_error(
+			reply, 403, OXE_PERM, message,
+			"run the command on that node, or give all nodes the same --cluster-secret-file");
+	}
 }
 
-uint32_t question_answer(struct api *api, const char *question, size_t len_bytes, struct text *answer)
+static uint32_t answer_up_to(struct api *api, enum api_role most, const char *question, size_t len_bytes,
+			     struct text *answer)
 {
 	char why[200];
 	struct js *q = NULL;
@@ -452,7 +485,7 @@ uint32_t question_answer(struct api *api, const char *question, size_t len_bytes
 	else if (js_parse(question, len_bytes, &q, why, sizeof(why)) != 0)
 		api_reply_error(&reply, 400, OXE_INVAL, why, "");
 	else
-		question_run(api, q, &reply);
+		question_run(api, q, most, &reply);
 	text_printf(answer, "%llu\n", question ? (unsigned long long)node_store_revision(api->node) : 0ull);
 	if (!reply.stream)
 		text_add_bytes(answer, reply.body, reply.body_len_bytes);
@@ -460,6 +493,11 @@ uint32_t question_answer(struct api *api, const char *question, size_t len_bytes
 	uint32_t status = (uint32_t)reply.status;
 	api_reply_free(&reply);
 	return status;
+}
+
+uint32_t question_answer(struct api *api, const char *question, size_t len_bytes, struct text *answer)
+{
+	return answer_up_to(api, API_ADMIN, question, len_bytes, answer);
 }
 
 bool api_is_node(void *ctx, const struct uuid *id)
@@ -473,4 +511,13 @@ uint32_t api_answer(void *ctx, const char *text, size_t len_bytes, struct text *
 	struct api *api = ctx;
 	const char *question = node_question(api->node, text, len_bytes);
 	return question_answer(api, question, question ? len_bytes - (size_t)(question - text) : 0, answer);
+}
+
+/* The key has crossed the network in clear, so whoever listens there has it too. */
+uint32_t api_answer_unproven(void *ctx, const char *text, size_t len_bytes, struct text *answer)
+{
+	struct api *api = ctx;
+	const char *question = node_question(api->node, text, len_bytes);
+	return answer_up_to(api, API_OPERATE, question, question ? len_bytes - (size_t)(question - text) : 0,
+			    answer);
 }

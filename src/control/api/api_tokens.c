@@ -2,9 +2,10 @@
  * api_tokens.c: tokens made, listed and revoked; token_sharing.c takes them to the other nodes. A request that was made before a revocation goes on,
  * but a token's event streams, login links and sessions end with it.
  */
-#include "control/api/route.h"
+#include "control/api/token_sharing.h"
 
 #include "base/log.h"
+#include "control/api/api_elsewhere.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -25,7 +26,7 @@ int api_tokens_open(struct api *api, const struct api_token_store *store)
 			  F_ERR(err));
 		return err;
 	}
-	tokens_tidy(&api->tokens, 0); /* the clock may not be set yet */
+	tokens_tidy(&api->tokens, 0, 0); /* the clock may not be set yet */
 	api->token_store = store;
 	store->changed(store->ctx, &api->tokens);
 	return 0;
@@ -40,6 +41,11 @@ static struct js *show_token(const struct token *t)
 	js_set_time(o, "expires", t->expires_wall_ns);
 	js_set_text(o, "user", *t->user ? t->user : NULL);
 	return o;
+}
+
+static bool is_valid_now(const struct call *c, const struct token *token)
+{
+	return token_is_valid(token, rt_wall_ns(node_rt(c->api->node)));
 }
 
 static int by_age(const void *a_arg, const void *b_arg)
@@ -58,7 +64,7 @@ int tokens_list(struct call *c)
 	tokens_copy(&c->api->tokens, &all);
 	qsort(all.list, all.count, sizeof(*all.list), by_age);
 	for (size_t i = 0; i < all.count; i++)
-		if (!all.list[i].is_link && !all.list[i].is_revoked)
+		if (!all.list[i].is_link && is_valid_now(c, &all.list[i]))
 			js_push(list, show_token(&all.list[i]));
 	tokens_free(&all);
 	result_list(c, "tokens", list);
@@ -96,7 +102,7 @@ int token_add(struct call *c, struct tokens *next, struct token *token)
 	size_t valid = 0;
 	bool is_everywhere;
 	for (size_t i = 0; i < next->count; i++)
-		valid += !next->list[i].is_revoked && !next->list[i].is_link;
+		valid += is_valid_now(c, &next->list[i]) && !next->list[i].is_link;
 	token->created_wall_ns = rt_wall_ns(rt);
 	token->node_id = *node_id(c->api->node);
 	rt_random(rt, secret, sizeof(secret));
@@ -119,7 +125,28 @@ int token_add(struct call *c, struct tokens *next, struct token *token)
 	return err;
 }
 
-/* Again, it is another secret, and the one before is good for nothing: whoever lost the answer asks once more. */
+/* A new token does not end with the caller's, so the caller's must be known to be valid. */
+static int maker_check(struct call *c, const struct tokens *table)
+{
+	const uint64_t id = c->request->caller->token_id;
+	if (id && elsewhere_is_unknown(c->api))
+		return cannot(c, OXE_NOTREADY,
+			      "this node has not read the metastore yet, and cannot tell whether your token "
+			      "was revoked",
+			      "use another node, or this node's unix socket");
+	if (id && !tokens_by_id(table, id, rt_wall_ns(node_rt(c->api->node))))
+		return cannot(c, OXE_PERM, "your token was revoked, or has expired", "");
+	return 0;
+}
+
+/* Before 0.3.0 each node had its own names, and scripts make a token of one name on each. */
+static bool is_of_other_node(const struct node *n, const struct token *token)
+{
+	return !uuid_is_nil(&token->node_id) && !uuid_equal(&token->node_id, node_id(n)) &&
+	       (!node_facts(n) || facts_node(node_facts(n), &token->node_id));
+}
+
+/* Again on this node, it is another secret, and the one before is good for nothing: whoever lost the answer asks once more. */
 int token_put(struct call *c)
 {
 	struct token token = {0};
@@ -129,15 +156,32 @@ int token_put(struct call *c)
 		err = tokens_change_begin(c, &next);
 	if (err)
 		return err;
+	bool is_everywhere, has_namesakes = false;
+	if ((err = maker_check(c, &next)) != 0)
+		return tokens_change_end(c, &next, err, &is_everywhere);
 	c->status = 201;
-	for (size_t i = 0; i < next.count; i++)
-		if (!next.list[i].is_revoked && strcmp(next.list[i].name, token.name) == 0)
-			c->status = 200;
-	tokens_revoke(&next, token.name);
-	return token_add(c, &next, &token);
+	for (struct token *old = next.list; old < next.list + next.count; old++) {
+		if (strcmp(old->name, token.name) != 0)
+			continue;
+		if (is_of_other_node(c->api->node, old)) {
+			has_namesakes |= is_valid_now(c, old);
+			continue;
+		}
+		c->status = is_valid_now(c, old) ? 200 : c->status;
+		token_set_revoked(old);
+	}
+	err = token_add(c, &next, &token);
+	if (!err && has_namesakes) {
+		char *text = mem_printf("tokens named %s that were created on other nodes stay valid; "
+					"'oxbow token revoke %s' ends them all, and this one too",
+					token.name, token.name);
+		result_warn(c, text);
+		free(text);
+	}
+	return err;
 }
 
-int token_remove(struct call *c, const char *name)
+static int revoke_all(struct call *c, const char *name, struct js *missed)
 {
 	struct tokens next;
 	bool is_everywhere, was_valid = false;
@@ -145,10 +189,10 @@ int token_remove(struct call *c, const char *name)
 	if (err)
 		return err;
 	for (size_t i = 0; i < next.count; i++)
-		was_valid |= !next.list[i].is_revoked && strcmp(next.list[i].name, name) == 0;
+		was_valid |= is_valid_now(c, &next.list[i]) && strcmp(next.list[i].name, name) == 0;
 	if (!tokens_revoke(&next, name))
 		err = OXE_NOENT;
-	err = tokens_change_end(c, &next, err, &is_everywhere);
+	err = tokens_change_spread(c, &next, err, &is_everywhere, missed);
 	if (!err && !is_everywhere)
 		return cannot(
 			c, OXE_INDOUBT,
@@ -160,7 +204,24 @@ int token_remove(struct call *c, const char *name)
 	return err;
 }
 
+int token_remove(struct call *c, const char *name)
+{
+	return revoke_all(c, name, NULL);
+}
+
 int token_delete(struct call *c)
 {
-	return result_none(c, token_remove(c, param(c, 0)));
+	struct js *missed = js_array();
+	int err = revoke_all(c, param(c, 0), missed);
+	if (!err && js_length(missed))
+		c->result = js_object();
+	for (size_t i = 0; !err && i < js_length(missed); i++) {
+		char *text = mem_printf("node %s did not confirm the revocation, and accepts the token until "
+					"it has read the metastore",
+					js_text(js_at(missed, i)));
+		result_warn(c, text);
+		free(text);
+	}
+	js_free(missed);
+	return c->result ? 0 : result_none(c, err);
 }

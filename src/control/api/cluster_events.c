@@ -1,6 +1,7 @@
 /* cluster_events.c: see cluster_events.h. */
 #include "control/api/cluster_events.h"
 
+#include "control/api/api_elsewhere.h"
 #include "control/record/document.h"
 
 #include <stdio.h>
@@ -73,7 +74,20 @@ static void place_set(struct event_feed *f, uint32_t index, const struct uuid *n
 	place_encode(node_id, after, (uint8_t *)f->places.data + (size_t)index * PLACE_BYTES);
 }
 
-/* Also puts the cursor in the order of the nodes that it returns. */
+/* Appends the places of `from` whose nodes `to` lacks. */
+static void places_carry_over(const struct text *from, struct text *to)
+{
+	for (size_t at = 0; at < from->len_bytes && to->len_bytes < (size_t)ELSEWHERE_MAX * PLACE_BYTES;
+	     at += PLACE_BYTES) {
+		bool is_there = false;
+		for (size_t k = 0; k < to->len_bytes; k += PLACE_BYTES)
+			is_there |= memcmp(from->data + at, to->data + k, NODE_BYTES) == 0;
+		if (!is_there)
+			text_add_bytes(to, from->data + at, PLACE_BYTES);
+	}
+}
+
+/* Also puts the cursor in the order of the nodes that it returns. Only a node that is known to be gone loses its place. */
 static struct elsewhere *pages_fetch(struct event_feed *f, uint32_t *limit, uint32_t last)
 {
 	struct elsewhere *nodes =
@@ -93,6 +107,8 @@ static struct elsewhere *pages_fetch(struct event_feed *f, uint32_t *limit, uint
 			query_add(&target, "&about=", f->about);
 		nodes->of[i].target = target.data;
 	}
+	if (!node_facts(f->api->node) || !uuid_is_nil(&f->only_id))
+		places_carry_over(&f->places, &places);
 	text_free(&f->places);
 	f->places = places;
 	nodes->deadline_ns = rt_now_ns(node_rt(f->api->node)) + ASK_NS;
@@ -171,6 +187,8 @@ struct js *event_feed_read(struct event_feed *f, uint32_t limit, uint32_t last, 
 	js_set_u64(page, "lost", lost);
 	js_set_u64(page, "node_count", nodes->count);
 	js_set(page, "left_out", elsewhere_left_out(f->api, nodes));
+	if (uuid_is_nil(&f->only_id))
+		elsewhere_unknown_add(f->api, js_get(page, "left_out"));
 	text_free(&cursor);
 	free(taken);
 	elsewhere_free(nodes);

@@ -1,15 +1,30 @@
 /* routes_jobs.c: /v1/jobs. Merges and rebuilds are known only to the node that runs them; routes_durable_jobs.c has the jobs that every node knows. */
 #include "control/api/route.h"
 
+#include "control/api/api_elsewhere.h"
 #include "control/api/routes_backups.h"
 #include "control/record/document.h"
+#include "control/record/pool_ref.h"
 
 #include <stdio.h>
 
 #define JOB_POLL_NS (50 * NS_PER_MS)
 #define ASK_NS	    (3 * NS_PER_S)
 
-/* A replica is named after its volume's id. */
+static struct js *own_job_show(const struct api *api, const struct node_job *job, const char *state)
+{
+	const struct facts *facts = node_facts(api->node);
+	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
+	struct js *o = show_job(job, state);
+	js_set_text(o, "node", node_call(api->node, node_id(api->node), node));
+	if (facts && !uuid_is_nil(&job->volume_id)) {
+		js_set_uuid(o, "volume_id", &job->volume_id);
+		js_set_text(o, "replica", facts_pool_ref(facts, &job->pool_id, pool));
+	}
+	return o;
+}
+
+/* For all=true. A replica is named after its volume's id, which is the subject that callers without it get. */
 static struct js *job_complete(const struct api *api, struct js *job, const struct uuid *node_id)
 {
 	const struct facts *facts = node_facts(api->node);
@@ -62,7 +77,7 @@ struct job_list {
 static bool push_job(void *ctx, const struct node_job *job)
 {
 	const struct job_list *l = ctx;
-	js_push(l->list, job_complete(l->api, show_job(job, "running"), node_id(l->api->node)));
+	js_push(l->list, own_job_show(l->api, job, "running"));
 	return true;
 }
 
@@ -82,6 +97,7 @@ int jobs_list(struct call *c)
 						     job_complete(c->api, js_at(jobs, k), &nodes->of[i].id));
 		}
 		rates_show(c, nodes, "rate_bytes_per_s");
+		elsewhere_unknown_add(c->api, js_get(c->result, "left_out"));
 		elsewhere_free(nodes);
 	} else {
 		node_job_walk(c->api->node, push_job, &(struct job_list){c->api, list});
@@ -112,7 +128,7 @@ int job_elsewhere(struct call *c, const struct uuid *id, int err)
 	for (uint32_t i = 0; i < nodes->count && err == OXE_NOENT; i++) {
 		if (nodes->of[i].answer)
 			err = call_forward(c, &nodes->of[i].id);
-		else if (!nodes->of[i].status)
+		else if (nodes->of[i].status != 404) /* it may be starting */
 			text_printf(&unreachable, " \"%s\"", node_call(c->api->node, &nodes->of[i].id, name));
 	}
 	if (err == OXE_NOENT && unreachable.data)
@@ -147,7 +163,9 @@ int job_show(struct call *c)
 	const char *state = running ? "running" : node_job_end(n, &job);
 	if (strcmp(state, "done") == 0)
 		job.done_bytes = job.total_bytes;
-	c->result = job_complete(c->api, show_job(&job, state), node_id(n));
+	c->result = own_job_show(c->api, &job, state);
+	if (arg_bool(c, "all") || c->request->is_passed_on)
+		job_complete(c->api, c->result, node_id(n));
 	return 0;
 }
 
@@ -183,6 +201,10 @@ int jobs_rate_put(struct call *c)
 	nodes->deadline_ns = rt_now_ns(node_rt(c->api->node)) + ASK_NS;
 	elsewhere_fetch(c->api, c->request->caller, nodes, "/v1/jobs/rate", 0);
 	rates_show(c, nodes, "bytes_per_s");
+	if (!arg_is_set(c, "node") && elsewhere_is_unknown(c->api)) {
+		elsewhere_unknown_add(c->api, js_get(c->result, "left_out"));
+		result_warn(c, "only this node has the new limit, because it has not read the metastore yet");
+	}
 	for (uint32_t i = 0; i < nodes->count; i++) {
 		char name[NODE_NAME_SIZE];
 		const int status = nodes->of[i].status;

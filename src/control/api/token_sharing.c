@@ -9,9 +9,10 @@
  * That repairs a restored or emptied metastore, and shares the tokens of a node that joins or is upgraded.
  * Once a revocation has been forgotten, a token that the metastore had and has no longer may be that one, so it is dropped instead.
  */
-#include "control/api/route.h"
+#include "control/api/token_sharing.h"
 
 #include "base/log.h"
+#include "control/api/api_elsewhere.h"
 #include "control/record/document.h"
 
 #define FORGOTTEN    "forgotten"
@@ -22,10 +23,17 @@
 #define LOOK_NS	     (5 * NS_PER_S)
 /* A node whose clock is ahead deletes a record early. The others do not write it back for its last minutes. */
 #define SKEW_NS (300 * NS_PER_S)
+/* An expired token's record goes this much earlier than its entry in the table, which the record would bring back. */
+#define PRUNE_LEAD_NS (300 * NS_PER_S)
 
 static uint64_t wall_now_ns(const struct api *api)
 {
 	return rt_wall_ns(node_rt(api->node));
+}
+
+static void table_tidy(const struct api *api, struct tokens *t)
+{
+	tokens_tidy(t, wall_now_ns(api), rt_now_ns(node_rt(api->node)));
 }
 
 /* Are the facts those of a metastore that is open? Just after a node has joined or left, they are still the former one's. */
@@ -71,14 +79,15 @@ static void records_merge(const struct api *api, struct tokens *t)
 	const struct facts *facts = node_facts(api->node);
 	const struct uuid *self = node_id(api->node);
 	const bool has_moved = !uuid_equal(node_meta_cluster_id(api->node), &t->cluster_id);
-	if (has_moved && !uuid_is_nil(&t->cluster_id))
-		t->count = 0; /* it has left that cluster */
+	const bool has_left = has_moved && !uuid_is_nil(&t->cluster_id);
 	t->cluster_id = *node_meta_cluster_id(api->node);
 
 	const bool has_forgotten = document_find(facts, DOCUMENT_TOKEN, FORGOTTEN) != NULL;
 	size_t kept = 0;
 	for (size_t i = 0; i < t->count; i++) {
 		struct token *token = &t->list[i];
+		if (has_left && !token->is_from_before_join)
+			continue;
 		token->is_shared &= !has_moved;
 		if (uuid_is_nil(&token->node_id) && !record_of(api, token))
 			token->node_id = *self;
@@ -94,6 +103,7 @@ static void records_merge(const struct api *api, struct tokens *t)
 			continue;
 		struct token *known = tokens_by_digest(t, token.digest);
 		token.is_shared = true;
+		token.is_from_before_join = false;
 		if (known && uuid_is_nil(&known->node_id)) { /* an older release has dropped these fields */
 			known->node_id = token.node_id;
 			known->parent_id = token.parent_id;
@@ -103,6 +113,8 @@ static void records_merge(const struct api *api, struct tokens *t)
 			token_set_revoked(&token);
 		(void)!tokens_put(t, &token); /* a full table admits no more */
 	}
+	for (size_t i = 0; has_moved && !has_left && i < t->count; i++)
+		t->list[i].is_from_before_join |= uuid_equal(&t->list[i].node_id, self);
 	t->is_of_older_release = false;
 }
 
@@ -115,10 +127,13 @@ static void table_refresh(struct api *api, const struct js *pushed)
 	tokens_copy(&api->tokens, &next);
 	if (metastore_is_current(api->node))
 		records_merge(api, &next);
-	for (size_t i = 0; i < js_length(pushed); i++)
-		if (token_decode(js_at(pushed, i), &token) == 0)
-			(void)!tokens_put(&next, &token);
-	tokens_tidy(&next, wall_now_ns(api));
+	for (size_t i = 0; i < js_length(pushed); i++) {
+		if (token_decode(js_at(pushed, i), &token) != 0)
+			continue;
+		token.is_from_before_join = false;
+		(void)!tokens_put(&next, &token);
+	}
+	table_tidy(api, &next);
 	const bool has_changed =
 		next.count != api->tokens.count ||
 		next.is_of_older_release != api->tokens.is_of_older_release ||
@@ -236,7 +251,7 @@ static bool records_prune(struct api *api)
 	bool forgets = false;
 	tokens_copy(&api->tokens, &kept);
 	records_merge(api, &kept);
-	tokens_tidy(&kept, wall_now_ns(api));
+	tokens_tidy(&kept, wall_now_ns(api), rt_now_ns(node_rt(api->node)) + PRUNE_LEAD_NS);
 	document_for_each(d, facts, DOCUMENT_TOKEN)
 	{
 		if (b->count == BATCH_TOKENS || token_decode(d->value, &token) != 0 ||
@@ -308,16 +323,14 @@ int tokens_change_begin(struct call *c, struct tokens *next)
 }
 
 /* Have all other nodes taken it? Takes `list`. */
-static bool others_tell(struct api *api, struct js *list)
+static bool others_tell(struct api *api, struct js *list, struct js *missed)
 {
 	static const struct api_caller caller = {API_ADMIN, "oxbowd"};
 	const struct facts *facts = node_facts(api->node);
 	const struct fact_node *f;
-	struct node_cluster cluster = {0};
 	if (!facts) {
 		js_free(list);
-		node_cluster_look(api->node, &cluster);
-		return !cluster.has_etcd && !cluster.is_kubernetes && uuid_is_nil(&api->tokens.cluster_id);
+		return !elsewhere_is_unknown(api);
 	}
 	struct elsewhere *others = mem_zalloc(sizeof(*others));
 	list_for_each (f, &facts->nodes, link)
@@ -330,17 +343,25 @@ static bool others_tell(struct api *api, struct js *list)
 	elsewhere_change(others, "POST", body);
 	others->deadline_ns = rt_now_ns(node_rt(api->node)) + PUSH_NS;
 	elsewhere_fetch(api, &caller, others, "/v1/token-changes", 0);
-	for (uint32_t i = 0; i < others->count; i++)
-		have_all &= others->of[i].answer != NULL;
+	struct js *names = elsewhere_left_out(api, others);
+	have_all &= !js_length(names);
+	if (missed)
+		js_push_all(missed, names);
+	js_free(names);
 	elsewhere_free(others);
 	return have_all;
 }
 
 int tokens_change_end(struct call *c, struct tokens *next, int err, bool *is_everywhere)
 {
+	return tokens_change_spread(c, next, err, is_everywhere, NULL);
+}
+
+int tokens_change_spread(struct call *c, struct tokens *next, int err, bool *is_everywhere, struct js *missed)
+{
 	struct api *api = c->api;
 	struct node_why why;
-	tokens_tidy(next, wall_now_ns(api));
+	table_tidy(api, next);
 	if (!err && (err = table_save(api, next)) != 0) {
 		why_set(&c->why, err, "cannot write the token list");
 		why_hint(&c->why, "check for free space in the data directory");
@@ -358,7 +379,7 @@ int tokens_change_end(struct call *c, struct tokens *next, int err, bool *is_eve
 		if (!api->tokens.list[i].is_shared)
 			js_push(news, token_encode(&api->tokens.list[i]));
 	const bool is_stored = metastore_is_current(api->node) && records_write(api, &why) == 0;
-	*is_everywhere = others_tell(api, news) || is_stored;
+	*is_everywhere = others_tell(api, news, missed) || is_stored;
 	return 0;
 }
 

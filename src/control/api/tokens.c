@@ -145,7 +145,7 @@ static bool matters_less(const struct token *a, const struct token *b)
 	return a_ns != b_ns ? a_ns < b_ns : a->created_wall_ns < b->created_wall_ns;
 }
 
-void tokens_tidy(struct tokens *t, uint64_t wall_ns)
+void tokens_tidy(struct tokens *t, uint64_t wall_ns, uint64_t now_ns)
 {
 	for (bool has_changed = true; has_changed;) { /* once for each generation */
 		has_changed = false;
@@ -162,7 +162,12 @@ void tokens_tidy(struct tokens *t, uint64_t wall_ns)
 
 	size_t kept = 0, revoked = 0;
 	for (size_t i = 0; i < t->count; i++) {
-		if (is_expired(&t->list[i], wall_ns))
+		struct token *token = &t->list[i];
+		if (!is_expired(token, wall_ns))
+			token->remove_ns = 0;
+		else if (!token->remove_ns)
+			token->remove_ns = now_ns + TOKENS_EXPIRED_KEPT_NS;
+		if (token->remove_ns && (now_ns >= token->remove_ns || t->count > TOKENS_CROWDED))
 			continue;
 		revoked += t->list[i].is_revoked && t->list[i].is_shared;
 		t->list[kept++] = t->list[i];
@@ -202,6 +207,8 @@ struct js *token_encode(const struct token *token)
 		js_set_bool(o, "is_revoked", true);
 	if (token->is_shared)
 		js_set_bool(o, "is_shared", true);
+	if (token->is_from_before_join)
+		js_set_bool(o, "is_from_before_join", true);
 	return o;
 }
 
@@ -221,6 +228,7 @@ int token_decode(const struct js *o, struct token *out)
 	out->is_link = js_true(js_get(o, "is_link"));
 	out->is_revoked = js_true(js_get(o, "is_revoked"));
 	out->is_shared = js_true(js_get(o, "is_shared"));
+	out->is_from_before_join = js_true(js_get(o, "is_from_before_join"));
 	return 0;
 }
 

@@ -4,9 +4,10 @@
  *     text       NAME.SECRET, the secret being 32 random bytes in hex. It is told once, when it is made, and kept nowhere
  *     kept as    {"format": 1, "cluster", "tokens": [TOKEN], "others": [TOKEN]}. Releases before 0.3.0 read only "tokens", so login links
  *                and revoked tokens are in "others"
- *     TOKEN      {"name", "role", "digest", "created_wall_ns", "expires_wall_ns", "parent", "node", "user", "is_link", "is_revoked", "is_shared"}
+ *     TOKEN      {"name", "role", "digest", "created_wall_ns", "expires_wall_ns", "parent", "node", "user", "is_link", "is_revoked", "is_shared",
+ *                "is_from_before_join"}
  *
- * A token changes only once, from valid to revoked, and stays in the table until it expires. So tables can be merged in any order, and
+ * A token changes only once, from valid to revoked, and stays in the table until after it has expired. So tables can be merged in any order, and
  * an old one never brings a revoked token back. Several tokens may have one name.
  *
  * Nothing here suspends or locks: the reactor has one table, and the threads that let people in have a copy (guard.h).
@@ -18,12 +19,15 @@
 #include "control/api/digest.h"
 #include "control/js.h"
 
-#define TOKENS_MAX	   1000u      /* valid ones; no further one is made */
-#define TOKENS_REVOKED_MAX 2000u      /* beyond it, those are forgotten that would expire first */
-#define TOKENS_HELD_MAX	   8000u      /* of all kinds, with those that joining nodes bring */
-#define SESSION_PREFIX	   "console-" /* of a session's name */
-#define TOKEN_SECRET_BYTES 32
-#define TOKEN_TEXT_SIZE	   (POOL_NAME_MAX + 1 + 2 * TOKEN_SECRET_BYTES + 1) /* with the NUL */
+#define TOKENS_MAX	   1000u /* valid ones; no further one is made */
+#define TOKENS_REVOKED_MAX 2000u /* beyond it, those are forgotten that would expire first */
+#define TOKENS_HELD_MAX	   8000u /* of all kinds, with those that joining nodes bring */
+/* An expired token is removed after this much monotonic time, because the wall clock may be wrong for a while. */
+#define TOKENS_EXPIRED_KEPT_NS (65 * 60 * NS_PER_S)
+#define TOKENS_CROWDED	       4000u	  /* in a table of more, it is removed at once */
+#define SESSION_PREFIX	       "console-" /* of a session's name */
+#define TOKEN_SECRET_BYTES     32
+#define TOKEN_TEXT_SIZE	       (POOL_NAME_MAX + 1 + 2 * TOKEN_SECRET_BYTES + 1) /* with the NUL */
 
 struct token {
 	char name[POOL_NAME_MAX + 1];
@@ -35,7 +39,9 @@ struct token {
 		parent_id; /* of a login link or a session: the token that it came from, and ends with; 0: none */
 	struct uuid node_id; /* that made it; nil: this one, under an earlier release */
 	bool is_link, is_revoked;
-	bool is_shared; /* the metastore has had it in this state */
+	bool is_shared;		  /* the metastore has had it in this state */
+	bool is_from_before_join; /* this node had it before it joined a cluster, and keeps it when it leaves */
+	uint64_t remove_ns;	  /* monotonic, and not stored; 0: it was not seen expired */
 };
 
 struct tokens {
@@ -66,8 +72,8 @@ void token_set_revoked(struct token *token);
 OX_CHECKED int tokens_put(struct tokens *t, const struct token *token);
 /* All of that name. False: none was valid, and the metastore has heard of all earlier revocations of that name. */
 bool tokens_revoke(struct tokens *t, const char *name);
-/* Revokes what came from a revoked token, and removes what has expired or exceeds TOKENS_REVOKED_MAX. */
-void tokens_tidy(struct tokens *t, uint64_t wall_ns);
+/* Revokes what came from a revoked token, and removes what has long expired or exceeds TOKENS_REVOKED_MAX. */
+void tokens_tidy(struct tokens *t, uint64_t wall_ns, uint64_t now_ns);
 
 /* In any state. NULL: there is none. */
 struct token *tokens_by_digest(const struct tokens *t, const uint8_t digest[DIGEST_BYTES]);
