@@ -48,9 +48,15 @@ void reach_other_nodes(struct cli *cli)
 void nodes_left_out_warn(const struct cli *cli, const struct js *body, const char *what)
 {
 	const struct js *names = js_get(body, "left_out");
-	for (size_t i = 0; i < js_length(names); i++)
-		show_warning(cli, "node %s did not answer, so %s", terminal_line(js_text(js_at(names, i))),
-			     what);
+	for (size_t i = 0; i < js_length(names); i++) {
+		const char *name = js_text(js_at(names, i));
+		if (strcmp(name, "all other nodes") == 0)
+			show_warning(
+				cli,
+				"this node has not read the metastore yet, so all other nodes are left out");
+		else
+			show_warning(cli, "node %s did not answer, so %s", terminal_line(name), what);
+	}
 }
 
 static bool names_a_volume(const char *target)

@@ -1,5 +1,5 @@
 /* oxbow_token.c: who may use the API from elsewhere. */
-#include "oxbow_verbs.h"
+#include "health_output.h"
 
 #include <stdio.h>
 
@@ -40,7 +40,12 @@ int token_list(struct cli *cli)
 
 int token_revoke(struct cli *cli)
 {
-	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/tokens/", cli->args[0], ""), NULL);
+	struct answer a;
+	char *target = target_of("/v1/tokens/", cli->args[0], "");
+	daemon_call_all(cli, "DELETE", target, NULL, &a);
+	free(target);
+	a = answer_checked(cli, a);
+	show_warnings_of(cli, a.body);
 	show_done(cli, &a, "token %s revoked", cli->args[0]);
 	return answer_done(&a);
 }

@@ -164,9 +164,14 @@ int volume_clients(struct cli *cli)
 					 : daemon_get(cli, "/v1/clients", "", "");
 	show_list(cli, &a, "clients", columns, ARRAY_COUNT(columns));
 	const struct js *silent = js_get(a.body, "left_out");
-	for (size_t i = 0; i < js_length(silent); i++)
-		show_remark(cli, "Node %s is unreachable, so its clients are not listed.",
-			    js_text(js_at(silent, i)));
+	for (size_t i = 0; i < js_length(silent); i++) {
+		const char *name = js_text(js_at(silent, i));
+		if (strcmp(name, "all other nodes") == 0)
+			show_remark(cli, "The metastore has not been read yet, so other nodes' clients are "
+					 "not listed.");
+		else
+			show_remark(cli, "Node %s is unreachable, so its clients are not listed.", name);
+	}
 	return answer_done(&a);
 }
 

@@ -15,7 +15,8 @@ static struct replica_server *copies; /* NULL: NVMe is not served */
 
 struct nvmf_foreign copies_start(const struct daemon_options *o, struct node *node, struct api *api)
 {
-	static struct peer_server of_node = {.is_node = api_is_node, .answer = api_answer};
+	static struct peer_server of_node = {
+		.is_node = api_is_node, .answer = api_answer, .answer_unproven = api_answer_unproven};
 	static struct service_pair services, node_services;
 	copies = replica_server_new(node_door_find, node);
 	replica_server_set_reactors(copies, node_pool_reactor_find);

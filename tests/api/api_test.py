@@ -1037,6 +1037,7 @@ def walk_full_file_system(check, directory):
 
 # (method, path, status) in the file that no test can bring about here, and why not.
 NEVER_HERE = {
+    ("delete", "/v1/tokens/{token}", "200"): "needs a node that is down, as in tests/api/any_node_test.py",
     ("post", "/v1/pools/{pool}/grow", "507"): "needs a file system that allocates when a file is made longer",
     **{key: "makes a block device, which tests/frontends/ublk_kernel_test.py does in a guest" for key in (
         ("post", "/v1/ublk", "200"), ("post", "/v1/ublk", "201"), ("post", "/v1/ublk", "507"), ("get", "/v1/ublk/{volume}", "200"),

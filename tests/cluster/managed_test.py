@@ -380,8 +380,14 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
         a.refuses("offline: d", "cluster", "rotate-secret")
         a.says("node", "forget", "d")
         expect(d.etcdctl("get", "oxbow/format", at=a).returncode == 0, "a forgotten node's certificate is refused even before")
-        with writing(a, "db", versions):
+        a.says("ready", "--in-sync", "--wait", "60")
+        a.says("volume", "move", "db", "--to", "a")  # which pins it
+        wait_until(lambda: a.api.volume("db")["mirror"]["is_here"], "the primary", every_s=0.1)
+        with writing(b, "db", versions):  # which forwards to the primary
             b.says("cluster", "rotate-secret")
+            wait_until(lambda: all("the TLS setting changed" in pathlib.Path(n.log).read_text() for n in (a, b, c)),
+                       "end of the connections that proved the old secret", every_s=0.2)
+        expect(not a.logged("view.removed"), "a replica has left the in-sync set")
         wait_members((a, b, c), voters=(a, b, c))
         new = [unwrap(n.api.call("GET", "/v1/cluster/ticket")["ticket"]) for n in (a, b, c)]
         expect(len({t["secret"] for t in new}) == 1 and new[0]["secret"] != old["secret"], "the secret is not new on every node")

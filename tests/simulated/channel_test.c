@@ -470,13 +470,35 @@ static void write_and_keep(void)
 	CHECK_EQ(w.volumes[1].losses, 0);
 }
 
-TEST(open_sessions_go_on_when_the_secret_is_replaced)
+static void wait_for_the_end(void)
+{
+	fiber_sleep(NVMF_OUTDATED_NS);
+	CHECK_EQ(w.volumes[1].losses, 1);
+}
+
+TEST(open_sessions_go_on_for_a_while_when_the_secret_is_replaced)
 {
 	world_start(1, SECRET, false);
 	run_on(w.here, open_three_and_write);
 	w.secret = OTHER_SECRET;
 	run_on(w.there, secret_set);
 	run_on(w.here, write_and_keep);
+	run_on(w.here, wait_for_the_end);
+	world_end();
+}
+
+static void tls_require(void)
+{
+	nvmf_server_foreign_tls_require(w.nvmf, true);
+}
+
+TEST(sessions_in_clear_end_a_while_after_tls_becomes_required)
+{
+	world_start(1, SECRET, false);
+	run_on(w.here, open_three_and_write);
+	run_on(w.there, tls_require);
+	run_on(w.here, write_and_keep);
+	run_on(w.here, wait_for_the_end);
 	world_end();
 }
 

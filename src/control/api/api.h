@@ -115,6 +115,8 @@ void api_stream_free(struct api_stream *stream);
 void api_reply_free(struct api_reply *reply);
 /* What another node asks (peer.h): the answer is appended (api_elsewhere.c), and its status returned. `ctx` is the api. Suspends; on a big stack. */
 uint32_t api_answer(void *ctx, const char *question, size_t len_bytes, struct text *answer);
+/* The same, but nobody is more than an operator. For peer_server.answer_unproven. */
+uint32_t api_answer_unproven(void *ctx, const char *text, size_t len_bytes, struct text *answer);
 /* The other half of struct peer_server. */
 bool api_is_node(void *ctx, const struct uuid *id);
 /* A reply made without a route, for the server's own refusals. */

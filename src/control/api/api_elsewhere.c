@@ -8,8 +8,6 @@
  *
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
-#include "control/api/api_elsewhere.h"
-
 #include "control/api/route.h"
 #include "control/record/record.h"
 

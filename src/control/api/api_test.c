@@ -4,6 +4,8 @@
 #include "base/test.h"
 #include "control/api/metrics/metrics.h"
 #include "control/api/route.h"
+#include "control/peer/peer.h"
+#include "data/nvme/nvme_format.h"
 
 #include <stdio.h>
 
@@ -668,6 +670,27 @@ static uint32_t asked_by_a_node(struct world *w, const char *question, struct te
 {
 	text_free(answer);
 	return question_answer(w->api, question, strlen(question), answer);
+}
+
+static void outdated_peer(struct world *w)
+{
+	const struct peer_server server = {.ctx = w->api, .answer = api_answer};
+	const struct nvme_sqe ask = {.opcode = PEER_WIRE_ASK}, read = {.opcode = PEER_WIRE_ANSWER};
+	struct peer_session *s = peer_session_new(&server);
+	char data[4] = "{} ";
+	uint32_t answer_bytes = 0;
+	uint64_t result;
+	CHECK_EQ(0, peer_session_command(s, &ask, data, sizeof(data), &answer_bytes, &result));
+	peer_session_set_outdated(s);
+	CHECK_EQ(0, peer_session_command(s, &read, data, sizeof(data), &answer_bytes, &result));
+	CHECK_EQ(sizeof(data), answer_bytes);
+	CHECK(peer_session_command(s, &ask, data, sizeof(data), &answer_bytes, &result) != 0);
+	peer_session_end(s);
+}
+
+TEST(a_node_that_proved_an_earlier_secret_gets_its_answer_and_asks_no_more)
+{
+	in_world(outdated_peer);
 }
 
 static void another_node(struct world *w)

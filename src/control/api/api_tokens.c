@@ -2,10 +2,9 @@
  * api_tokens.c: tokens made, listed and revoked; token_sharing.c takes them to the other nodes. A request that was made before a revocation goes on,
  * but a token's event streams, login links and sessions end with it.
  */
-#include "control/api/token_sharing.h"
+#include "control/api/route.h"
 
 #include "base/log.h"
-#include "control/api/api_elsewhere.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -212,7 +211,8 @@ int token_remove(struct call *c, const char *name)
 int token_delete(struct call *c)
 {
 	struct js *missed = js_array();
-	int err = revoke_all(c, param(c, 0), missed);
+	/* Programs that were written for one node expect 204. */
+	int err = revoke_all(c, param(c, 0), arg_bool(c, "all") ? missed : NULL);
 	if (!err && js_length(missed))
 		c->result = js_object();
 	for (size_t i = 0; !err && i < js_length(missed); i++) {

@@ -424,7 +424,7 @@ static int cluster_find(struct call *c, const char *name)
 	       js_length(entries) == limit ? js_number(document_u64(js_at(entries, limit - 1), "id"))
 	       : cut_at_id		   ? js_number(cut_at_id)
 					   : js_null());
-	js_set(c->result, "left_out", elsewhere_left_out(c->api, nodes));
+	js_set(c->result, "left_out", elsewhere_unknown_add(c->api, elsewhere_left_out(c->api, nodes)));
 	c->shown = (unsigned)js_length(entries);
 	js_free(ids);
 	elsewhere_free(nodes);

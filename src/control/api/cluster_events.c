@@ -1,7 +1,6 @@
 /* cluster_events.c: see cluster_events.h. */
 #include "control/api/cluster_events.h"
 
-#include "control/api/api_elsewhere.h"
 #include "control/record/document.h"
 
 #include <stdio.h>

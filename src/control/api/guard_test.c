@@ -124,6 +124,22 @@ TEST(more_addresses_than_are_remembered_do_not_free_the_one_that_tries_most)
 	guard_end(g);
 }
 
+TEST(a_token_outlasts_a_clock_that_is_briefly_ahead_and_is_removed_long_after_it_expired)
+{
+	struct tokens t = {0};
+	const struct token token = {.name = "ci", .expires_wall_ns = 1000};
+	CHECK_OK(tokens_put(&t, &token));
+	tokens_tidy(&t, 2000, 0);
+	CHECK(t.count == 1 && !tokens_by_id(&t, token_id(&token), 2000));
+	tokens_tidy(&t, 500, 1);
+	CHECK(tokens_by_id(&t, token_id(&token), 500));
+	tokens_tidy(&t, 2000, TOKENS_EXPIRED_KEPT_NS);
+	CHECK_EQ(t.count, 1);
+	tokens_tidy(&t, 2000, 2 * TOKENS_EXPIRED_KEPT_NS);
+	CHECK_EQ(t.count, 0);
+	tokens_free(&t);
+}
+
 TEST(tokens_come_back_from_their_file_and_what_is_none_is_refused)
 {
 	struct tokens t = {0}, found;

@@ -249,6 +249,10 @@ const struct elsewhere_node *elsewhere_find(const struct elsewhere *e,
 /* The elsewhere's; NULL: none. */
 struct js *elsewhere_answer(const struct elsewhere *e, const struct uuid *node_id);
 void elsewhere_free(struct elsewhere *e);
+/* Is this node in a cluster whose metastore it has not read since its start? Then "all nodes" are only this one. */
+bool elsewhere_is_unknown(const struct api *api);
+/* If so, adds "all other nodes" to the names that a list has under "left_out". Returns `names`. */
+struct js *elsewhere_unknown_add(const struct api *api, struct js *names);
 
 /* What api_answer does once it is known that a node asks; NULL: it is none of ours. */
 uint32_t question_answer(struct api *api, const char *question, size_t len_bytes, struct text *answer);
@@ -271,6 +275,9 @@ void tokens_catch_up(struct api *api);
 OX_CHECKED int tokens_change_begin(struct call *c, struct tokens *next);
 /* Takes `next`, and makes it the table unless `err` is given. *is_everywhere: the metastore has the change, or all other nodes have. */
 OX_CHECKED int tokens_change_end(struct call *c, struct tokens *next, int err, bool *is_everywhere);
+/* The same, and appends the names of the nodes that did not take the change to `missed`, unless that is NULL. */
+OX_CHECKED int tokens_change_spread(struct call *c, struct tokens *next, int err, bool *is_everywhere,
+				    struct js *missed);
 /* Revokes the link in the metastore, which only one caller can. OXE_DIFFERS: another has. Other errors: the metastore cannot decide. */
 OX_CHECKED int login_link_claim(struct api *api, struct token link);
 

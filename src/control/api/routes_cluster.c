@@ -131,6 +131,8 @@ int cluster_delete(struct call *c)
 int cluster_ticket_get(struct call *c)
 {
 	char *ticket;
+	if (c->request->caller->token_id && elsewhere_is_unknown(c->api))
+		return node_meta_away(c->api->node, &c->why); /* the token may have been revoked meanwhile */
 	int err = node_cluster_ticket(c->api->node, &ticket, &c->why);
 	if (err)
 		return err;

@@ -228,7 +228,7 @@ int clients_list(struct call *c)
 	if (!c->request->is_passed_on)
 		node_walk(c->api->node, push_silent, &silent);
 	result_list(c, "clients", is_one ? clients_of(l.list, &v.info.id) : l.list);
-	js_set(c->result, "left_out", silent.names);
+	js_set(c->result, "left_out", elsewhere_unknown_add(c->api, silent.names));
 	elsewhere_free(others);
 	return 0;
 }

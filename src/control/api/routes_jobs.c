@@ -1,7 +1,6 @@
 /* routes_jobs.c: /v1/jobs. Merges and rebuilds are known only to the node that runs them; routes_durable_jobs.c has the jobs that every node knows. */
 #include "control/api/route.h"
 
-#include "control/api/api_elsewhere.h"
 #include "control/api/routes_backups.h"
 #include "control/record/document.h"
 #include "control/record/pool_ref.h"

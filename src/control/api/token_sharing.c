@@ -9,10 +9,9 @@
  * That repairs a restored or emptied metastore, and shares the tokens of a node that joins or is upgraded.
  * Once a revocation has been forgotten, a token that the metastore had and has no longer may be that one, so it is dropped instead.
  */
-#include "control/api/token_sharing.h"
+#include "control/api/route.h"
 
 #include "base/log.h"
-#include "control/api/api_elsewhere.h"
 #include "control/record/document.h"
 
 #define FORGOTTEN    "forgotten"
