@@ -1,5 +1,5 @@
 /* oxbow_token.c: who may use the API from elsewhere. */
-#include "health_output.h"
+#include "oxbow_verbs.h"
 
 #include <stdio.h>
 
@@ -44,7 +44,8 @@ int token_revoke(struct cli *cli)
 	char *target = target_of("/v1/tokens/", cli->args[0], "");
 	daemon_call_all(cli, "DELETE", target, NULL, &a);
 	free(target);
-	a = answer_checked(cli, a);
+	if (a.status / 100 != 2)
+		fail_answer(cli, &a);
 	show_warnings_of(cli, a.body);
 	show_done(cli, &a, "token %s revoked", cli->args[0]);
 	return answer_done(&a);
