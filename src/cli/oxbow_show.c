@@ -33,6 +33,11 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 	if (access(socket, F_OK) == 0 && access(socket, W_OK) != 0)
 		fail(EXIT_UNREACHED, "run it as root, or as a user with write access to the socket",
 		     "no permission to reach oxbowd at %s", socket);
+	if (strstr(answer->why, "SSL peer certificate"))
+		fail(EXIT_UNREACHED,
+		     "give its CA with --ca-file, and use a name or address that its certificate has. 'oxbow "
+		     "cluster rotate-secret' replaces a cluster's ca.pem",
+		     "cannot verify the certificate of oxbowd at %s", socket);
 	fail(EXIT_UNREACHED,
 	     "start it ('systemctl start oxbowd' or 'oxbowd'), or give its socket with -s or $OXBOW_SOCKET",
 	     "cannot reach oxbowd at %s: %s", socket, answer->why);

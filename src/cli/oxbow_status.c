@@ -87,7 +87,10 @@ static void managed_etcd_print(struct cli *cli, const struct answer *stats)
 {
 	struct answer cluster;
 	client_call(cli->client, "GET", "/v1/cluster", NULL, CLIENT_RESEND, &cluster);
-	if (js_get(cluster.body, "managed") && js_true(js_get(stats->body, "metastore_is_away")))
+	if (strcmp(js_path_text(cluster.body, "fault.reason"), "MetastoreTlsFailed") == 0 &&
+	    js_get(cluster.body, "managed"))
+		cluster_tolerance_print(cluster.body);
+	else if (js_get(cluster.body, "managed") && js_true(js_get(stats->body, "metastore_is_away")))
 		printf("  hint: if most of etcd's voters are lost for good, run 'oxbow cluster recover'\n");
 	else if (js_path_u64(cluster.body, "managed.node_count") > 1 &&
 		 js_path_u64(cluster.body, "managed.voter_count") < 3)

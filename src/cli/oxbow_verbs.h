@@ -149,7 +149,7 @@ int replica_add(struct cli *cli);
 int replica_remove(struct cli *cli);
 int replica_replace(struct cli *cli);
 /* With --yes, removes every replica on a node that is offline, unless a volume still needs that node. */
-void lost_node_replicas_remove(struct cli *cli, const char *node);
+void lost_node_replicas_remove(struct cli *cli, const char *ref);
 
 /* ---- oxbow_mirror.c ----------------------------------------------------------------------------------------------- */
 

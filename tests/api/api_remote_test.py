@@ -196,7 +196,8 @@ def the_command_line_asks_a_daemon_elsewhere_and_believes_its_certificate_alone(
         refused = oxbow("token", "list")
         expect(refused.returncode == 1 and '"admin"' in refused.stderr, f"{refused}")
         authority(place.directory, "stranger")
-        expect(oxbow("volume", "list", ca="stranger.pem").returncode == 3, "a certificate that nobody vouches for")
+        unverified = oxbow("volume", "list", ca="stranger.pem")
+        expect(unverified.returncode == 3 and "--ca-file" in unverified.stderr, f"a certificate that nobody vouches for: {unverified}")
 
 
 def the_api_in_the_clear_is_for_this_host_unless_that_is_waived_out_loud():

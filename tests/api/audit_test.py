@@ -153,6 +153,10 @@ def entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret():
         expect(len(trail(node, "--who", "quiet")) == 3, "one reader has hidden another's refusals")
 
         volume_id = node.api.volume_create("db", MIB)["id"]
+        node.oxbow("snapshot", "create", "db", "empty")
+        node.oxbow("volume", "export", "db@empty", f"{directory}/image")
+        expect((USER, "GET /v1/snapshots/db@empty/data node=n0") in trail(node, "--about", "db"), "the export of an empty snapshot")
+        node.oxbow("snapshot", "delete", "db@empty")
         node.api.call("POST", "/v1/snapshot-groups", {"name": "g", "volumes": ["db"]})
         node.api.call("DELETE", "/v1/snapshot-groups/g")
         node.oxbow("target", "add", "t", f"{directory}/target")

@@ -114,10 +114,12 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
             ((provider.issuer,), "certificate"),
             ((provider.issuer + "/", *ca), "match exactly"),
             (("http://127.0.0.1.invalid",), "https://"),
+            ((provider.issuer, "--issuer-ca", str(secret)), "PEM"),
             ((provider.issuer, *ca, "staff=root"), "read, operate or admin"),
         ):
             expect(said in a.text(*settings, *words, status=1), f"{words} without '{said}'")
-        shown = a.text(*settings, provider.issuer, *ca) + json.dumps(c.oxbow("sso", "show")) + a.text("events", "--all")
+        shown = a.text(*settings, provider.issuer + "/.well-known/openid-configuration", *ca)
+        shown += json.dumps(c.oxbow("sso", "show")) + a.text("events", "--all")
         expect("cn=ops,dc=example" in shown and SECRET not in shown and b.oxbow("sso", "show")["has_client_secret"], shown)
 
         sessions = {}

@@ -250,6 +250,7 @@ def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
         duties = {n["name"]: n["duty"] for n in a.api.call("GET", "/v1/nodes")["nodes"]}
         expect(duties["a"] == "cordoned", "the refusal ended the cordon")
         b.start()
+        wait_until(lambda: all(n["is_alive"] for n in a.api.call("GET", "/v1/nodes")["nodes"]), "the heartbeat of b", every_s=0.1)
         wait_members((a, b), voters=(a,), learners=(b,))
         a.says("cluster", "leave", "--yes")
         expect(not a.etcd_dir.exists() and a.cluster()["metastore"] == "file", "the node that left kept the cluster's files")
@@ -297,8 +298,11 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
             c.refuses("has a majority", "cluster", "recover", "--yes")
         c.oxbow("volume", "label", "db", "last=change")
         a.power_off()
+        wait_until(lambda: "is going on without a." in c.cli("cluster", "status").stdout, "the lost voter in the status", every_s=0.5)
         b.power_off()
         wait_until(lambda: "oxbow cluster recover" in c.cli("status").stdout, "the advice to recover", every_s=0.5)
+        wait_until(lambda: "reaches no majority" in c.cli("cluster", "status").stdout, "the outage in the status", every_s=0.5)
+        c.refuses("metastore", "node", "forget", "b", "--yes")
         c.refuses("--yes", "cluster", "recover")
         expect("from this node's member" in c.says("cluster", "recover", "--yes"), "another source was used")
         expect(c.api.volume("db")["labels"] == {"last": "change"}, "the last change was lost")
@@ -343,7 +347,10 @@ def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
 
 def nodes_get_new_addresses_as_the_manual_says():
     def readdress(node):
-        node.power_off()
+        node.kill()
+        if pid := node.etcd_pid():  # in order, or its database may be behind the learner's
+            os.kill(pid, signal.SIGTERM)
+            wait_until(lambda: not node.etcd_pid(), f"end of etcd on {node.name}")
         run("ip", "address", "delete", f"{node.address}/32", "dev", "lo")
         node.address += "0"
         run("ip", "address", "add", f"{node.address}/32", "dev", "lo")
@@ -361,7 +368,8 @@ def nodes_get_new_addresses_as_the_manual_says():
         b.start()
         wait_members((a, b), voters=(a,), learners=(b,))
         readdress(a)
-        expect("oxbow cluster join" in a.cli("cluster", "recover", "--yes", "--address", a.address).stderr, "no word about the other nodes")
+        done = a.cli("cluster", "recover", "--yes", "--address", a.address)
+        expect(done.returncode == 0 and "oxbow cluster join" in done.stderr, f"no word about the other nodes: {done}")
         a.kill()
         a.start()
         b.join(a)
@@ -403,9 +411,27 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
             c.says("ready", "--in-sync", "--wait", "60")
         d.boot()
         wait_until(lambda: d.cli("cluster", "status").returncode == 0, "the API of the forgotten node", every_s=0.1)
+        wait_until(lambda: "run 'oxbow cluster join' here" in d.cli("status").stdout, "the hint for a node with the old CA", every_s=0.2)
+        d.refuses("does not share this node's CA", "cluster", "recover", "--yes")
         d.refuses("another key", "cluster", "join", token)
         d.says("cluster", "join", b.token())
         wait_members((a, b, c, d), voters=(a, b, c))
+
+
+def a_node_that_recovered_apart_from_a_cluster_with_a_new_secret_is_not_said_to_have_joined():
+    with nodes((), ()) as (a, b):
+        form(a, b)
+        wait_members((a, b), voters=(a,), learners=(b,))
+        b.power_off()
+        wait_offline(a, b)
+        a.says("node", "forget", "b")
+        a.says("cluster", "rotate-secret")
+        a.power_off()
+        b.boot()
+        wait_until(lambda: "reaches no majority" in b.cli("cluster", "status").stdout, "the outage in the status", every_s=0.2)
+        b.says("cluster", "recover", "--yes")
+        a.start()
+        b.refuses("no longer share a CA", "cluster", "join", a.token())
 
 
 def a_join_token_expires_and_wrong_ones_change_nothing():
@@ -541,6 +567,7 @@ def a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_re
 
 TESTS = (
     the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten,
+    a_node_that_recovered_apart_from_a_cluster_with_a_new_secret_is_not_said_to_have_joined,
     a_join_token_expires_and_wrong_ones_change_nothing,
     init_finds_the_only_address_and_asks_among_several,
     a_further_node_is_a_client_unless_it_brings_another_zone,

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The commands of the README, the quick start and the guides for one node and your own etcd, taken from the pages and run as they are written.
+"""The commands of the README, the quick start and the guides for one node and your own etcd, run as the pages have them.
 
     tests/manual/manual_test.py [NAME ...]      needs root; MANUAL_SHOW=1 prints what the commands print
 

@@ -401,6 +401,14 @@ int volume_export(struct cli *cli)
 	snapshot_runs(cli, ref, &data);
 
 	heartbeat.total_bytes = data.total_bytes;
+	if (!data.count) { /* the audit trail knows an export by its reads */
+		struct answer a =
+			ask(cli, "GET",
+			    mem_printf("/v1/snapshots/%s/data?node=%s&offset_bytes=0&length_bytes=%llu", ref,
+				       node_id, (unsigned long long)u64_min(4 * KiB, file.size_bytes)),
+			    NULL, NULL, 0);
+		answer_free(&a);
+	}
 	for (const struct data_run *run = data.runs; run < data.runs + data.count; run++) {
 		for (uint64_t done = 0, step; done < run->len_bytes; done += step) {
 			step = u64_min(PIECE_BYTES, run->len_bytes - done);

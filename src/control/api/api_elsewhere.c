@@ -27,7 +27,7 @@ struct patience {
 	uint64_t connect_ns, answer_ns, catch_up_ns, deadline_ns;
 };
 
-static char *question_of(const struct api_request *request)
+static char *question_of(const struct node *n, const struct api_request *request)
 {
 	struct js *q = js_object();
 	const char *body = request->body_len_bytes ? request->body : "";
@@ -37,7 +37,13 @@ static char *question_of(const struct api_request *request)
 	js_set_text(q, "method", request->method);
 	js_set_text(q, "target", request->target);
 	js_set_text(q, "body", text);
-	js_set_text(q, "caller", request->caller->name);
+	/* A user of the unix socket is only known together with its machine. */
+	char *caller = strstr(request->caller->name, ", process ") && !request->is_passed_on
+			       ? mem_printf("%s on %s", request->caller->name,
+					    node_call(n, node_id(n), (char[NODE_NAME_SIZE]){0}))
+			       : mem_strdup(request->caller->name);
+	js_set_text(q, "caller", caller);
+	free(caller);
 	js_set_text(q, "role", api_role_name(request->caller->role));
 	if (request->request_id)
 		js_set_text(q, "request_id", request->request_id);
@@ -76,7 +82,7 @@ static int ask(struct api *api, const struct uuid *node_id, const struct api_req
 {
 	struct text answer = {0};
 	uint32_t status;
-	char *question = question_of(request);
+	char *question = question_of(api->node, request);
 	int err = node_ask(api->node, node_id, question, patience->connect_ns, patience->answer_ns,
 			   patience->deadline_ns, &answer, &status, why);
 	free(question);

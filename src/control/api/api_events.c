@@ -57,8 +57,11 @@ static void about_set(struct reader *r, struct node *n, const char *word)
 	struct uuid id;
 	char text[UUID_TEXT_LEN + 1];
 	about_add(r, word);
+	const struct fact_volume *record = node_facts(n) ? facts_volume_named(node_facts(n), word) : NULL;
 	if (node_export_id(n, word, &id, &unknown) == 0)
 		about_add(r, uuid_format(&id, text));
+	else if (record) /* this node may have been its primary, under another name */
+		about_add(r, uuid_format(&record->id, text));
 	if (node_pool_get(n, word, &pool, &unknown) == 0)
 		about_add(r, uuid_format(&pool.id, text));
 	node_walk(n, about_node, &search);

@@ -151,6 +151,8 @@ int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
 		return a_pool_of(&n->meta->facts, &id) ? node_records_forget(n, &id, why) : 0;
 	if (err)
 		return err;
+	if (!uuid_equal(&id, node_id(n)) && !node_meta_answers(n)) /* who is online is not known then */
+		return node_meta_away(n, why);
 	if (node_is_alive(n, &id)) {
 		why_set(why, OXE_BUSY, "node %s is online", ref);
 		why_hint(why, "run 'oxbow node drain %s --wait', then 'oxbow cluster leave' on that node",

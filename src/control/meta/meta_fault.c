@@ -10,11 +10,11 @@ static const struct {
 	[META_FAULT_NONE] = {"", "", ""},
 	[META_FAULT_UNREACHABLE] = {"MetastoreAway", "the metastore is unreachable",
 				    "'oxbow cluster status' shows which etcd members respond"},
-	[META_FAULT_TLS] =
-		{"MetastoreTlsFailed", "TLS with etcd fails",
-		 "check etcd's certificate and this node's. To replace them, repeat 'oxbow cluster "
-		 "init' on one node and 'oxbow cluster join' on the others, or update the "
-		 "--metastore-ca, -cert and -key files"},
+	[META_FAULT_TLS] = {"MetastoreTlsFailed", "TLS with etcd fails",
+			    "check etcd's certificate and this node's. To replace those of your own etcd, "
+			    "repeat 'oxbow cluster "
+			    "init' on one node and 'oxbow cluster join' on the others, or update the "
+			    "--metastore-ca, -cert and -key files"},
 	[META_FAULT_NO_GATEWAY] =
 		{"MetastoreNoGateway", "etcd's JSON gateway is disabled, or this is not etcd's client port",
 		 "start etcd with --enable-grpc-gateway, or set 'enable-grpc-gateway: true' in "

@@ -68,7 +68,7 @@ struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address
 	return status;
 }
 
-bool etcd_admin_is_running(struct etcd_http *http, const char *address)
+enum etcd_presence etcd_admin_presence(struct etcd_http *http, const char *address)
 {
 	char origin[ETCD_URL_SIZE];
 	char *url = mem_printf("%s/version", etcd_url("https://", address, ETCD_PEER_PORT, origin));
@@ -76,7 +76,9 @@ bool etcd_admin_is_running(struct etcd_http *http, const char *address)
 	etcd_http_call(http, &call);
 	free(call.server_certificate);
 	free(url);
-	return call.outcome == ETCD_ANSWERED;
+	/* In libcurl's words. A member that refuses this node's certificate may only mind its address. */
+	const bool is_unverified = call.is_tls_failure && strstr(call.words, "SSL certificate problem");
+	return call.outcome == ETCD_ANSWERED ? ETCD_RUNNING : is_unverified ? ETCD_OTHER_CA : ETCD_ABSENT;
 }
 
 static int member_read(const struct js *value, const struct etcd_state *known, struct etcd_member *out)

@@ -14,7 +14,8 @@ struct etcd_status {
 
 struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address);
 /* Does it answer on the port for its peers? It does that even before it serves clients. */
-bool etcd_admin_is_running(struct etcd_http *http, const char *address);
+enum etcd_presence { ETCD_ABSENT, ETCD_RUNNING, ETCD_OTHER_CA };
+enum etcd_presence etcd_admin_presence(struct etcd_http *http, const char *address);
 /* `path` follows /v3/, and `body` is freed. Returns the answer; or NULL, and `words` say why. */
 struct js *etcd_admin_call(struct etcd_http *http, const char *address, const char *path, char *body,
 			   uint32_t limit_ms, char words[ETCD_HTTP_WORDS_SIZE]);

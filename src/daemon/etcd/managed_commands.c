@@ -16,6 +16,8 @@
 #define EMPTY_REVISION 1 /* of an etcd that nothing was written to */
 
 #define INSTALL_HINT "install it: apt install etcd-server etcd-client"
+#define REJOIN_HINT                                                                                          \
+	"run 'oxbow cluster join' here, with a token from 'oxbow cluster join-token' on another node"
 
 static uint64_t now_ns(void)
 {
@@ -155,6 +157,15 @@ static int adopt(struct standing *s, struct ticket *given, const char *given_add
 	if (is_back && !uuid_equal(&given->id, &s->ticket.id))
 		return refuse(why, OXE_EXISTS, "this node is in another cluster",
 			      "run 'oxbow cluster leave' first");
+	/* Nodes follow a later recovery by themselves, but only if they can reach its etcd. */
+	if (is_back && s->state.generation > state.generation &&
+	    !strstr(s->ticket.ca, state.ca.certificate) &&
+	    !(given->ca && strstr(given->ca, s->state.ca.certificate)))
+		return refuse(
+			why, OXE_EXISTS,
+			"this node recovered etcd apart from that cluster, and the two no longer share a CA",
+			"stop oxbowd and oxbow-etcd, move the data directory away, start oxbowd, join, and "
+			"run 'oxbow pool import' for each pool");
 	if (is_back && etcd_state_is_newer(&s->state, &state))
 		state = s->state;
 	const bool has_old = is_back && etcd_host_has_address(s->ticket.address);
@@ -314,7 +325,18 @@ static int survivors_find(const struct standing *s, struct survivors *out, struc
 	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count;
 	     m++) {
 		const struct etcd_status status = etcd_admin_status(managed.http, m->address);
-		const bool runs = status.answers || etcd_admin_is_running(managed.http, m->address);
+		const enum etcd_presence presence =
+			status.answers ? ETCD_RUNNING : etcd_admin_presence(managed.http, m->address);
+		const bool runs = presence == ETCD_RUNNING;
+		if (presence == ETCD_OTHER_CA && m != standing_member(s)) {
+			why_set(why, OXE_BUSY,
+				"etcd runs at %s and does not share this node's CA, so the cluster may have "
+				"gone on without this node",
+				m->address);
+			why_hint(why, REJOIN_HINT ". If that machine is in another cluster now, switch it "
+						  "off during the recovery");
+			return OXE_BUSY;
+		}
 		voters += !m->is_learner;
 		running += !m->is_learner && runs;
 		has_leader |= status.is_leader;
@@ -464,6 +486,50 @@ static int rotate(struct node_why *why)
 
 /* ---- how it stands ---- */
 
+/* Replaces what etcd would survive by what has happened to it, if anything. */
+static void outage_describe(const struct roster *roster, const struct js *cluster, struct js *out)
+{
+	char url[ETCD_URL_SIZE];
+	struct text silent = {0};
+	size_t voters = 0, answering = 0;
+	const struct js *members = js_get(cluster, "members");
+	const char *fault = document_text(js_get(cluster, "fault"), "reason");
+	for (size_t i = 0; i < roster->count; i++) {
+		if (roster->places[i].role != ETCD_VOTER)
+			continue;
+		bool answers = !*fault; /* if the client does not list it */
+		etcd_url("https://", roster->sites[i].address, ETCD_CLIENT_PORT, url);
+		for (size_t k = 0; k < js_length(members); k++)
+			if (strcmp(document_text(js_at(members, k), "endpoint"), url) == 0)
+				answers = js_true(js_get(js_at(members, k), "answers"));
+		voters++;
+		answering += answers;
+		if (!answers)
+			text_printf(&silent, "%s%s", silent.len_bytes ? ", " : "", roster->sites[i].name);
+	}
+	char *message = NULL;
+	const char *hint = "start that node, or remove it with 'oxbow node forget NODE'";
+	if (strcmp(fault, "MetastoreTlsFailed") == 0) {
+		message = mem_strdup("This node and etcd do not share a CA. The cluster may have replaced "
+				     "its secret without it.");
+		hint = REJOIN_HINT;
+	} else if (*fault && 2 * answering <= voters) {
+		message =
+			mem_strdup("This node reaches no majority of etcd's voters, so nothing fails over.");
+		hint = "start them. If most are lost for good, run 'oxbow cluster recover'";
+	} else if (voters >= 3 && silent.len_bytes) {
+		message = mem_printf("etcd has %zu voters, and is going on without %s. It may not survive "
+				     "the loss of another.",
+				     voters, text_get(&silent));
+	}
+	if (message) {
+		js_set_text(out, "message", message);
+		js_set_text(out, "hint", hint);
+	}
+	free(message);
+	text_free(&silent);
+}
+
 static void tolerance_describe(const struct roster *roster, struct js *out)
 {
 	struct text voters = {0}, lacking = {0};
@@ -550,6 +616,7 @@ static void show(struct js *cluster)
 		    roster.unrotated.len_bytes ? text_get(&roster.unrotated) + 2 : "");
 	js_set_time(out, "snapshot_time", files.snapshot_wall_ns);
 	tolerance_describe(&roster, out);
+	outage_describe(&roster, cluster, out);
 	js_set(cluster, "managed", out);
 	roster_free(&roster);
 	free(ca_file);

@@ -553,7 +553,8 @@ static enum MHD_Result unknown_refuse(struct http_request *r, enum guard_answer 
 		return refuse(r, 429, OXE_PERM, "too many failed authentication attempts from this address",
 			      "wait a minute, then retry with a valid token");
 	return refuse(r, 401, OXE_PERM, "authentication failed: token missing or invalid",
-		      "use a client certificate with a role, or create a token on the daemon's host: oxbow "
+		      "it may have expired or been revoked. Use a client certificate with a role, or create "
+		      "a token on the daemon's host: oxbow "
 		      "token create NAME --role read");
 }
 

@@ -76,7 +76,8 @@ int provider_ask(struct api *api, const struct js *settings, struct api_fetch re
 	if (!request.status)
 		err = why_set(why, OXE_NOTREADY, "the identity provider is unreachable at %.160s: %s",
 			      request.url, request.why);
-	else if (request.status >= 400 && request.status < 500 && *document_text(*out, "error"))
+	else if (request.status >= 400 && request.status < 500 && *document_text(*out, "error") &&
+		 !strstr(request.url, "/.well-known/"))
 		err = why_set(why, OXE_PERM, "the identity provider refused: %.60s (%.200s)",
 			      document_text(*out, "error"), document_text(*out, "error_description"));
 	else if (request.status != 200 || !js_is_object(*out))

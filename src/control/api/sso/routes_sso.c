@@ -98,6 +98,13 @@ static int settings_change(struct call *c, const struct js *old, struct js *next
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
 		js_set_text(next, texts[i], document_text(js_get(body, texts[i]) ? body : old, texts[i]));
 	js_free(body);
+	char *issuer_given =
+		mem_strdup(document_text(next, "issuer")); /* providers show it with this suffix */
+	char *suffix = strstr(issuer_given, "/.well-known/openid-configuration");
+	if (suffix)
+		*suffix = '\0';
+	js_set_text(next, "issuer", issuer_given);
+	free(issuer_given);
 	if (!*document_text(next, "groups_claim"))
 		js_set_text(next, "groups_claim", "groups");
 	if (differ(old, next, "issuer") && !arg_is_set(c, "client_secret"))
@@ -127,6 +134,8 @@ static int settings_change(struct call *c, const struct js *old, struct js *next
 		return why_set(&c->why, OXE_INVAL,
 			       "the issuer must be an https:// URL without a query or a password; http:// "
 			       "works only on loopback");
+	if (*document_text(next, "ca") && !strstr(document_text(next, "ca"), "-----BEGIN CERTIFICATE-----"))
+		return why_set(&c->why, OXE_INVAL, "the provider's CA is not a certificate in PEM form");
 	return 0;
 }
 
