@@ -91,6 +91,8 @@ uint64_t node_host_paths_version(const struct node *n);
 void node_nvme_set(struct node *n, struct nvmf_server *server);
 /* False: NVMe is not served. Does not suspend. */
 bool node_nvme_stats(const struct node *n, struct nvmf_stats *out);
+/* As nvmf_server_admission. */
+void node_nvme_admission(const struct node *n, struct nvmf_stats *out);
 /* As nvmf_server_walk; of one volume or snapshot only, unless `id` is NULL. Does not suspend, nor may fn. */
 void node_nvme_walk(const struct node *n, const struct uuid *id,
 		    bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx);

@@ -182,7 +182,7 @@ int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 static const char *who_connects_without_list(const struct node *n)
 {
 	struct nvmf_stats stats = {0};
-	node_nvme_stats(n, &stats);
+	node_nvme_admission(n, &stats);
 	return !stats.requires_listing	   ? "any host can connect"
 	       : stats.is_open_on_loopback ? "any host can connect on loopback, and others are refused"
 					   : "hosts are refused until they are listed";

@@ -20,6 +20,12 @@ bool node_nvme_stats(const struct node *n, struct nvmf_stats *out)
 	return n->access->nvmf;
 }
 
+void node_nvme_admission(const struct node *n, struct nvmf_stats *out)
+{
+	if (n->access->nvmf)
+		nvmf_server_admission(n->access->nvmf, out);
+}
+
 struct one_export {
 	const struct uuid *id; /* NULL: all */
 	bool (*fn)(void *ctx, const struct nvmf_association *a);

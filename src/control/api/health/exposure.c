@@ -19,7 +19,7 @@ struct js *exposures_own(const struct api *api)
 	struct js *names = js_array();
 
 	struct nvmf_stats nvme = {0};
-	node_nvme_stats(n, &nvme);
+	node_nvme_admission(n, &nvme);
 	if (nvme.takes_clear_replication)
 		js_push_text(names, !node_cluster_secret(n) ? "no-cluster-secret"
 				    : node_cluster_tls(n)   ? "clear-replication-accepted"
@@ -64,7 +64,7 @@ struct js *exposures_of(const struct survey *s, const struct uuid *id)
 		is_reachable |= is_beyond_loopback(f->addresses[i]);
 	/* It does not say whether it uses TLS, but it must if this node requires that. */
 	struct nvmf_stats nvme = {0};
-	node_nvme_stats(n, &nvme);
+	node_nvme_admission(n, &nvme);
 	if (is_reachable && f->release < RELEASE_0_3 &&
 	    (nvme.takes_clear_replication || !node_cluster_tls(n)))
 		js_push_text(names, "older-release");

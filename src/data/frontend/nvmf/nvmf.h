@@ -143,6 +143,8 @@ struct nvmf_stats {
 };
 /* Does not suspend. */
 void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out);
+/* Only the fields that say whom it admits, which claims no reactor. */
+void nvmf_server_admission(const struct nvmf_server *server, struct nvmf_stats *out);
 void nvmf_server_delays_walk(const struct nvmf_server *server, delay_fn fn, void *ctx);
 
 /* One host's association with one volume, or with discovery. */

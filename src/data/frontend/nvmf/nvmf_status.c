@@ -16,10 +16,8 @@ static bool has_listener(const struct nvmf_server *server, bool on_loopback)
 	return false;
 }
 
-void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
+void nvmf_server_admission(const struct nvmf_server *server, struct nvmf_stats *out)
 {
-	*out = server->stats;
-	out->connections = server->listeners.connections + server->node_connections;
 	const bool is_everywhere = server->options.listed_only || server->options.authenticated_only;
 	out->requires_listing = is_everywhere || server->listed_beyond_loopback;
 	out->is_open_on_loopback =
@@ -30,6 +28,13 @@ void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
 	out->takes_clear_replication =
 		is_reachable && !server->foreign.tls_required && server->options.tls != NVMF_TLS_REQUIRED &&
 		(nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure);
+}
+
+void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
+{
+	*out = server->stats;
+	nvmf_server_admission(server, out);
+	out->connections = server->listeners.connections + server->node_connections;
 	out->is_full = nvmf_is_full(server);
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused + server->stats.clients_refused;
