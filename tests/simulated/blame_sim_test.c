@@ -212,6 +212,17 @@ STORY(a_primary_behind_a_firewall_hands_over_to_the_only_other_node, 1, 2)
 	AWAIT(PROGRESS_NS, primary() == b);
 }
 
+STORY(an_idle_primary_behind_a_firewall_hands_over_although_a_replica_was_shut_down, 3, 3)
+{
+	volume_make("b,c");
+	machine_shut_down(c);
+	AWAIT(PROGRESS_NS, !c->rt);
+	CHECK(primary() == a);
+	sim_net_firewall(a->sim_node, true);
+	AWAIT(PROGRESS_NS, primary() == b);
+	write_within(PROGRESS_NS, false);
+}
+
 STORY(a_cut_of_the_primary_that_ends_at_any_moment_costs_no_other_replica, 14, 3)
 {
 	static struct write io;

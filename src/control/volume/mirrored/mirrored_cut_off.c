@@ -219,8 +219,11 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 	    (self.verdict && s->suspects && s->waited_ns >= u64_or(given_fail_over_ns(n), OVERDUE_NS))) {
 		/* A successor may need a majority of the set, so a replica that has really failed is removed first. */
 		const struct remotes r = remotes_ask(n, s);
-		if (!(s->suspects & ~r.reached))
-			successor = successor_on_network(v, f, s, &r);
+		successor = successor_on_network(v, f, s, &r);
+		if (successor && (s->suspects & ~r.reached)) {
+			mirror_wake(v->mirror); /* it seems idle only because its clients cannot reach it */
+			successor = NULL;
+		}
 	}
 	if (!successor && s->cut_off_from && s->cut_off_ns >= given_fail_over_ns(n)) {
 		kind = DEED_HOME_CUT_OFF;
