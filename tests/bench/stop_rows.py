@@ -1,4 +1,4 @@
-"""How long a client on another node waits when a daemon is stopped on request or a primary is moved, at the default settings."""
+"""How long a client on another node waits when a daemon is stopped or killed, or a primary is moved, at the default settings."""
 import os
 import statistics
 import sys
@@ -15,8 +15,9 @@ from etcd import etcd_running  # noqa: E402
 from harness import wait_until  # noqa: E402
 
 HEADER = ["pause of a writer", "median", "worst", "goal"]
-GOALS = {"a replica's node is stopped": "100 ms", "that replica rejoins": "", "the primary's node is stopped": "250 ms",
-         "`volume move`": "100 ms", "the writer's own daemon restarts": ""}
+GOALS = {"a replica's node is stopped": "100 ms", "that replica rejoins": "", "a replica's daemon is killed": "100 ms",
+         "that replica is resynced": "", "the primary's node is stopped": "250 ms", "`volume move`": "100 ms",
+         "the writer's own daemon restarts": ""}
 
 
 class Writer(threading.Thread):
@@ -77,8 +78,8 @@ def rows(rounds: int) -> list[list[str]]:
         try:
             for _ in range(2 * rounds):
                 primary, other, _ = roles()
-                steps = (other.stop, lambda node=other: rejoin(node), primary.stop,
-                         lambda node=primary: move(node), lambda: (own.stop(), own.start()))
+                steps = (other.stop, lambda node=other: rejoin(node), other.kill, lambda node=other: rejoin(node),
+                         primary.stop, lambda node=primary: move(node), lambda: (own.stop(), own.start()))
                 for title, step in zip(GOALS, steps, strict=True):
                     pauses[title].append(writer.pause_s(step))
                     if step == primary.stop:

@@ -9,12 +9,14 @@ import os
 import sys
 import time
 
+import nbd
+
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
 from cluster.etcd_test import cluster_init, options_of  # noqa: E402
 from etcd import etcd_running  # noqa: E402
-from harness import expect, run_tests, wait_until  # noqa: E402
+from harness import MIB, expect, run_tests, wait_until  # noqa: E402
 
 SILENCE_S = 17  # the default fail-over time, less the heartbeat's
 
@@ -44,6 +46,28 @@ def a_killed_primary_is_replaced_early():
 
 def a_frozen_primary_is_replaced_early():
     primary_is_replaced_because_it_does_not_answer(cluster_test.Node.freeze, "unanswered")
+
+
+def writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little():
+    with cluster_test.cluster() as (_, nodes):
+        home, killed = nodes[0], nodes[2]
+        volume_id = cluster_test.volume_make(home)
+        cluster_test.wait_healthy(home)
+        writer = nbd.NBD()
+        writer.connect_uri(home.uri("db"))
+        for offset in range(0, cluster_test.VOLUME_BYTES, MIB):
+            writer.pwrite(b"a" * MIB, offset)
+        writer.flush()
+        killed.kill()
+        writer.pwrite(b"b" * 4096, 5 * MIB)
+        writer.shutdown()
+        causes = [str(event) for event in logged([home], "copy.out")]
+        expect(len(causes) == 1 and "'refused'" in causes[0], f"{causes}")
+        killed.start()
+        cluster_test.wait_healthy(home)
+        compared = mirror_test.copy_of(home, "p2")["compared_bytes"]
+        expect(compared < MIB, f"{compared} bytes were compared")
+        cluster_test.copies_are_the_same(nodes, volume_id)
 
 
 def a_primary_that_lacks_only_etcd_is_named_and_waited_for():
@@ -81,6 +105,7 @@ def a_node_that_is_slow_to_follow_the_move_to_etcd_gets_the_full_wait():
 TESTS = [
     a_killed_primary_is_replaced_early,
     a_frozen_primary_is_replaced_early,
+    writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little,
     a_primary_that_lacks_only_etcd_is_named_and_waited_for,
     a_node_that_is_slow_to_follow_the_move_to_etcd_gets_the_full_wait,
 ]

@@ -109,6 +109,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.may_join = is_replacement && !is_shut_down && !c->rebuild.holds_space &&
 			    !mirror_rescue_is_due(c),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
+		.is_dead = c->is_dead && c->session == MIRROR_LOST && !mirror_copy_is_spared(c),
 		.is_shut_down = is_shut_down,
 		.is_announced = is_announced && (c->session != MIRROR_OPEN || role == VIEW_ABSENT ||
 						 rt_now_ns(m->rt) >= m->announced.retry_ns),
@@ -146,6 +147,7 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 		.wait_until_ns = m->first_open_ns + mirror_lease_wait_ns(m->options.lease_ns),
 		.has_unfinished = m->unfinished > 0,
 		.is_idle = !mirror_is_awaited(m) && regions_empty(&m->unsettled) && !m->scrub.wanted,
+		.has_client = !list_empty(&m->waits),
 		.was_used = m->announced.was_used,
 		.has_order = !list_empty(&m->orders) && regions_empty(&m->unsettled)};
 	if (!m->claimed)
@@ -466,6 +468,8 @@ void mirror_close(struct mirror *m)
 		struct copy *c = m->copies[i];
 		if (c && c->replica)
 			c->replica->ops->close(c->replica);
+		if (c)
+			mirror_departure_forget(c);
 		free(c);
 	}
 	for (unsigned kind = 0; kind < POOL_NOTE_REPLICA; kind++)
@@ -475,6 +479,7 @@ void mirror_close(struct mirror *m)
 	free(m->snapshots);
 	free(m->pins);
 	free(m->rewrites.slots);
+	free(m->recent.list.extents);
 	free(m->settle_from);
 	free(m);
 }

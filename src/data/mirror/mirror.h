@@ -104,6 +104,8 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool expects_checksums; /* pools may gain them while their replicas are open */
 	bool flatten;		/* as mirror_flatten(m, true) */
 	uint64_t grace_ns;	/* [2 s] how long a silent copy is waited for */
+	/* A write does not wait for a replica whose node refuses connections, if the volume can do without it (mirror_plan.h). */
+	bool skips_grace_if_refused;
 	/* [3 s, and never less] of the replicas' transport. A replica that is behind the others holds a request up for this plus grace_ns, as a dead one does. */
 	uint64_t ping_timeout_ns;
 	uint64_t lease_ns; /* [2 s] the same in every engine of the volume; each clock may run a tenth off */

@@ -217,6 +217,8 @@ static struct detached *detached_new(struct calls *calls, struct call *call, con
 		d->args.in = memcpy(d->data, a->in, a->data_bytes);
 	if (a->out)
 		d->args.out = d->data;
+	if (a->verb == VERB_OPEN) /* it may answer in part even if it fails */
+		memset(d->data, 0, a->data_bytes);
 	if (a->id)
 		d->args.id = memcpy(&d->id, a->id, sizeof(d->id));
 	if (a->other_id)
@@ -268,7 +270,7 @@ static int call_detached(struct calls *calls, struct call *call, const struct ar
 		*a->filled_count = d->filled_count;
 	if (a->out && a->item_bytes)
 		memcpy(a->out, d->data, u64_min(d->count * a->item_bytes, a->data_bytes));
-	else if (a->out && !err)
+	else if (a->out && (!err || a->verb == VERB_OPEN))
 		memcpy(a->out, d->data, a->data_bytes);
 	call->detached = NULL;
 	detached_free(d);

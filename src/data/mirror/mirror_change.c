@@ -28,6 +28,7 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 			      : c->failed		   ? "error"
 			      : c->session == MIRROR_STALE ? "stale"
 			      : c->left_as_dropped	   ? "earlier-primary"
+			      : c->is_dead		   ? "refused"
 							   : "timeout"));
 	if ((role_before == VIEW_JOINING && !c->left_as_announced) || c->failed)
 		mirror_copy_join_later(c, c->failed);
@@ -81,6 +82,7 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
 		c->full_ns = 0;
 		mirror_stall_admitted(c);
+		mirror_departure_forget(c);
 		c->joins_failed = 0;
 		c->refused_err = 0;
 		c->refused_since_wall_ns = 0;
@@ -397,7 +399,7 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	c->left_as_announced = mirror_copy_is_announced(c) && !c->failed && c->session != MIRROR_STALE;
 	assert(c->failed || c->session == MIRROR_STALE || was_dropped || c->left_as_announced ||
 	       (c->session != MIRROR_OPEN &&
-		(c->stall.until_ns ||
+		(c->stall.until_ns || c->is_dead ||
 		 rt_now_ns(m->rt) - c->silent_since_ns >=
 			 m->options.grace_ns / (m->view.has_majority_rule ? 2 : 1)))); /* V12 */
 	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
@@ -413,6 +415,7 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 		e->missed_shift = replica_region_shift(m->size_bytes);
 		if (!MUTANT(206))
 			e->missed = mirror_regions_at_risk(m);
+		mirror_departure_note(c, seal_id);
 	} else if (c->was_grafted) {
 		memset(&e->seal_id, 0, sizeof(e->seal_id));
 		memset(&e->missed, 0, sizeof(e->missed));

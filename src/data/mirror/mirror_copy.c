@@ -383,6 +383,8 @@ static void copy_open(struct copy *c)
 		copy_opened(c, state);
 	}
 	c->last_err = err ? err : c->last_err;
+	c->is_dead =
+		err && state->is_refused && c->session == MIRROR_LOST && c->m->options.skips_grace_if_refused;
 	if (err)
 		copy_refused(c, asked_ns);
 	free(state);
@@ -481,6 +483,7 @@ void mirror_copy_release(struct copy *c)
 	if (c->is_forgotten) {
 		if (c->replica)
 			c->replica->ops->close(c->replica);
+		mirror_departure_forget(c);
 		free(c);
 	}
 }

@@ -634,10 +634,16 @@ static int layer_fill(struct filling *f)
 	const bool is_head = !fill_source_id(f, f->next);
 	for (w.offset_bytes = 0; said == FILL_OK && !head_is_past(f) && w.offset_bytes < f->next->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
-		w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
+		w.len_bytes = goes_by_regions(f) ? mirror_departure_skip(f->to, &f->next->id, w.offset_bytes,
+									 f->next->size_bytes)
+						 : 0;
+		if (w.len_bytes == 0)
+			w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
 		if (w.len_bytes > 0)
 			continue;
 		w.len_bytes = mirror_piece_bytes(f->m, w.offset_bytes, f->next->size_bytes);
+		if (goes_by_regions(f))
+			w.len_bytes = mirror_departure_span(f->to, &f->next->id, w.offset_bytes, w.len_bytes);
 		said = window_from_any(f, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
 			said = is_head ? seal_ask(f)

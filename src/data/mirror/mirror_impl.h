@@ -20,6 +20,7 @@
  *     mirror_window.c  bytes in flight to a pool                  mirror_spare.c    replicas that other nodes reach
  *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
+ *     mirror_recent.c  what was written since the last progress mark
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -33,6 +34,7 @@
 #include "data/mirror/mirror_lost.h"
 #include "data/mirror/mirror_mutants.h"
 #include "data/mirror/mirror_range.h"
+#include "data/mirror/mirror_recent.h"
 #include "rt/pacer.h"
 
 #define WINDOW_BYTES  (256 * KiB) /* of copying and comparing */
@@ -79,6 +81,7 @@ struct copy {
 	bool ask_now;	   /* its way says that it may be lost */
 	bool open_now;	   /* without the pause between tries */
 	bool is_awaited;   /* it is being opened, and has not said no */
+	bool is_dead;	   /* its session has ended, and its node refused the last open */
 	bool has_answered; /* something in this session, after it was opened */
 	struct replica_state state;
 	uint64_t lost_nth; /* its machine was off: 0 before this engine's time, else in this order */
@@ -115,6 +118,8 @@ struct copy {
 	bool is_damaged; /* its own metadata is: it does not join before it has been made anew (mirror_anew.c) */
 	bool is_needed;	 /* damaged, and kept: the members cannot read all there is, and it may have that */
 	bool is_rescued; /* V20: since its role last changed, the members were given what only it can read */
+
+	struct departure departure;
 
 	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
 	bool must_let_go;			      /* no layers are to be kept for it any more */
@@ -327,6 +332,7 @@ struct mirror {
 		uint32_t capacity, used;
 		uint64_t flushed; /* as cached_writes_flushed, by its own flushes */
 	} rewrites;
+	struct mirror_recent recent;
 	uint64_t written_bytes;	   /* of clients, so far */
 	uint64_t cleaned_epoch;	   /* in which the janitor last found no layer left to delete */
 	uint64_t merging_until_ns; /* the layers that it deleted may take space until then */

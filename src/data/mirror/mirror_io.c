@@ -508,6 +508,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	if (ch->whole)
 		rt_buf_put(m->buffers, ch->whole, ch->whole_bytes);
 	mirror_progress_changed(m);
+	mirror_recent_note(m, offset_bytes, len_bytes);
 	if (!err && (ch->q.flags & VOL_FUA))
 		mirror_progress_wait(m, MIRROR_PROMISE_WRITE);
 	return err;

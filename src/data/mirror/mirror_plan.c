@@ -96,16 +96,30 @@ static uint32_t copies_that_may_lack(const struct mirror_facts *f)
 	return set;
 }
 
-/* The replicas whose nodes are about to stop, if the volume does without them. With only two replicas no majority is left, so that is worth it
- * only for a volume that is in use. */
-static uint32_t copies_dispensable(const struct mirror_facts *f, bool is_in_use)
+/* Do enough stay in sync without the replicas that are unreachable or about to stop? With only two replicas no majority is left, so that is worth
+ * it only for a volume that is in use. */
+static bool enough_stay(const struct mirror_facts *f, bool is_in_use)
 {
-	const uint32_t announced = copies_announced(f), count = copies_count(f);
-	const uint32_t staying = copies_size(copies_of(f, VIEW_MEMBER) & plan_open(f) & ~announced &
+	const uint32_t count = copies_count(f);
+	const uint32_t staying = copies_size(copies_of(f, VIEW_MEMBER) & plan_open(f) & ~copies_announced(f) &
 					     ~copies_failed(f) & ~copies_that_may_lack(f));
 	const bool is_pair = count == 2 && staying == 1 && f->min_in_sync <= 1;
-	return mirror_plan_are_enough(staying, count, f->min_in_sync) || (is_pair && is_in_use) ? announced
-												: 0;
+	return mirror_plan_are_enough(staying, count, f->min_in_sync) || (is_pair && is_in_use);
+}
+
+/* The replicas whose nodes are about to stop, if the volume does without them. */
+static uint32_t copies_dispensable(const struct mirror_facts *f, bool is_in_use)
+{
+	return enough_stay(f, is_in_use) ? copies_announced(f) : 0;
+}
+
+/* V12: the dead replicas that get no grace. One that holds nobody up keeps it, because a restart within it costs no resync at all. */
+static uint32_t copies_dead(const struct mirror_facts *f)
+{
+	uint32_t set = 0;
+	for (uint32_t i = 0; f->has_client && f->has_unfinished && i < copies_count(f); i++)
+		set |= (uint32_t)f->copies[i].is_dead << i;
+	return enough_stay(f, true) ? set : set & copies_of(f, VIEW_JOINING);
 }
 
 static uint64_t grace_ends_ns(const struct mirror_facts *f, uint32_t silent)
@@ -281,7 +295,7 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 		return plan_salvage(f);
 
 	uint32_t members = copies_of(f, VIEW_MEMBER), in_view = members | copies_of(f, VIEW_JOINING);
-	uint32_t open = plan_open(f), silent = copies_silent(f) & in_view,
+	uint32_t open = plan_open(f), silent = (copies_silent(f) | copies_dead(f)) & in_view,
 		 failed = copies_failed(f) & in_view;
 	if (MUTANT(276) && silent)
 		return step_of(MIRROR_PUT_OUT, silent);

@@ -18,7 +18,8 @@
  *     nobody uses the volume, the silent members' nodes were shut down,
  *     and at most half of the replicas would be left in sync                -> WAIT       dormant: the whole cluster may be shutting down
  *     a copy in the view has failed, is stale, or is silent for grace_ns
- *     (no grace if its node announced that it would stop),
+ *     (no grace if its node announced that it would stop; nor if it is
+ *     dead, holds a client up, and enough others stay in sync),
  *     and a member is left without it that has everything                   -> PUT_OUT    V2: before anything it missed is acknowledged
  *     a replica's node is about to stop, and enough others stay in sync,
  *     or it is one of two and the volume is in use                          -> PUT_OUT    V12; it does not join while that holds
@@ -69,6 +70,7 @@ struct mirror_copy_facts {
 	bool may_join;	     /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
 	bool must_let_go;  /* absent, and the layers kept for it are to be merged */
+	bool is_dead;	   /* it was open, and its node refuses connections */
 	bool is_shut_down; /* its node stopped on request */
 	bool is_announced; /* its node is about to, or has just done so */
 };
@@ -85,6 +87,7 @@ struct mirror_facts {
 	uint64_t wait_until_ns; /* of view->must_wait: 0 if no member has been opened yet */
 	bool has_unfinished;	/* requests that some copies have and others may not have */
 	bool is_idle;		/* no client, order, resync or scrub waits for it */
+	bool has_client;	/* whose request is under way */
 	bool was_used;		/* by a client, since a replica was last announced */
 	bool has_order;
 	bool has_placement_order; /* a replica is to be added or forgotten */

@@ -149,6 +149,7 @@ static void marking_fiber(void *arg)
 			continue;
 		}
 		uint64_t changes = p->changes, cached_writes = m->cached_writes;
+		const struct recent_position recent = mirror_recent_position(m);
 		p->is_awaited = false;
 		p->next_ns = rt_now_ns(m->rt) + m->options.mark_interval_ns;
 		struct request first = {.kind = REQUEST_MARK, .inside = mark_choose};
@@ -157,8 +158,10 @@ static void marking_fiber(void *arg)
 		struct request second = {.kind = REQUEST_MARK, .mark = first.mark, .inside = floor_raise};
 		if (mirror_request_run(m, &second))
 			continue;
-		if (p->floor >= first.mark)
+		if (p->floor >= first.mark) {
 			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+			mirror_recent_marked(m, recent, first.mark);
+		}
 		mirror_rewrites_prune(m);
 		p->changes_marked = changes;
 		mirror_progress_record(m);

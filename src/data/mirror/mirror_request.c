@@ -249,6 +249,9 @@ static void wait_for_copies(struct mirror *m, struct request *q)
 	if (!q->has_begun) {
 		q->has_begun = true;
 		m->unfinished++;
+		for (uint32_t i = 0; i < m->view.replica_count; i++)
+			if ((q->pending >> i & 1) && m->copies[i]->is_dead)
+				mirror_kick(m);
 	}
 	if (q->lacks_space & q->pending)
 		mirror_space_wait(m, q);

@@ -393,6 +393,9 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	else if (role == VIEW_MEMBER)
 		floor_learn(m, kept->progress.floor);
 
+	if (kept->progress.floor < c->departure.mark)
+		mirror_departure_forget(c);
+
 	/* A replica behind release 0.1.0 reports only its epoch. Its mark is the one that this engine gave it last, if any. */
 	if (!is_known)
 		mark = c->mark_is_known ? c->mark : m->progress.floor;

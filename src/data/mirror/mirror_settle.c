@@ -470,6 +470,7 @@ static int region_settle(struct mirror *m, uint32_t region)
 	/* Else a copy has lost windows that were equal already: all of it again. */
 	if (!err && (m->lacks_seen == lacks_seen || MUTANT(263))) {
 		regions_remove(&m->unsettled, region);
+		m->recent.gaps++;
 		if (m->settle_from)
 			m->settle_from[region] = 0;
 	}

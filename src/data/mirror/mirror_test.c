@@ -52,6 +52,7 @@ struct place {
 	struct uuid pool_id;
 	struct mirror_pool_space space; /* as reported; nothing is, without free bytes */
 	bool away;			/* since it was told so, or to answer OXE_CLOSED */
+	bool refuses;			/* and nothing listens on its node */
 	uint64_t bad_end;		/* it cannot read the byte before; 0: it can read all */
 	bool lost_power;		/* its machine did: it may lack what it has intents for */
 	bool was_lost;			/* the same, and nobody has opened it since */
@@ -95,7 +96,7 @@ struct world {
 	unsigned alone;		       /* fibers of a test's own that have ended */
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
 	unsigned claims_refused;
-	bool refuses_claims, estimates_fills, expects_checksums;
+	bool refuses_claims, estimates_fills, expects_checksums, skips_grace_if_refused;
 	struct mirror_queue *queues; /* of the next mirror */
 	bool has_keepsakes;	     /* the next mirror keeps them, and so gives progress marks */
 	bool power_cut_tears;
@@ -156,6 +157,7 @@ static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	int err = told(r, OPEN);
 	if (!err)
 		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->open(r, epoch, engine_id, out);
+	out->is_refused = err && p->refuses;
 	if (p->is_blank)
 		out->exists = false;
 	if (!err && p->is_old) {
@@ -511,6 +513,7 @@ static void mirror_up(struct world *w)
 					 .expects_checksums = w->expects_checksums,
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
+					 .skips_grace_if_refused = w->skips_grace_if_refused,
 					 .queues = w->queues,
 					 .absent_max_ns = w->absent_max_ns,
 					 .absent_max_bytes = w->absent_max_bytes};
@@ -4121,6 +4124,91 @@ MIRROR_TEST(2, a_replica_that_returns_as_it_left_is_resynced_only_where_it_misse
 	mirror_status(w->m, &status);
 	CHECK(status.copies[0].compared_bytes < MiB);
 	CHECK(copy_reads_as(w, 0, 0, 2));
+}
+
+/* Every region has an intent, and a mark follows all of these writes. */
+static void all_is_written_and_marked(struct world *w)
+{
+	marks_begin(w);
+	overwrites_all(w, 1);
+	CHECK_OK(mirror_flush(w->m));
+}
+
+MIRROR_TEST(3, a_replica_that_dies_under_load_is_compared_only_where_writes_followed_the_last_mark)
+{
+	all_is_written_and_marked(w);
+	writes(w, MiB + 3 * BLOCK, BLOCK, 2);
+	writes(w, MiB + 5 * BLOCK + 512, 512, 3);
+	w->places[2].away = true;
+	copy_changes(w, 2, MiB + 3 * BLOCK, 1); /* as a power cut may leave it */
+	writes(w, 3 * MiB, BLOCK, 4);		/* under way when it leaves */
+	CHECK(regions_count(&w->view.replicas[2].missed) == VOLUME_BYTES / MiB);
+	comes_back(w, 2);
+	CHECK_EQ(copy_status(w, 2).compared_bytes, 4 * BLOCK);
+	CHECK_EQ(copy_status(w, 2).filled_bytes, 2 * BLOCK);
+	CHECK(copy_reads_as(w, 2, MiB + 3 * BLOCK, 2) && copy_reads_as(w, 2, 3 * MiB, 4));
+}
+
+MIRROR_TEST(3, a_replica_that_returns_without_the_last_floor_is_compared_wherever_there_were_intents)
+{
+	const struct uuid id = an_id(VOLUME_ID);
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	uint8_t note[POOL_NOTE_BYTES_MAX];
+	uint32_t note_bytes;
+	all_is_written_and_marked(w);
+	w->places[2].away = true;
+	/* As a copy of its disk, made after the mark had reached it and before the flush had ended. */
+	CHECK_OK(pool_note_get(w->places[2].pool, &id, KEEPSAKE_NOTE, note, &note_bytes));
+	CHECK_OK(keepsake_decode(note, note_bytes, k));
+	k->view.progress.floor--;
+	note_bytes = keepsake_encode(&k->view, "record", 6, note);
+	CHECK_OK(pool_note_set(w->places[2].pool, &id, KEEPSAKE_NOTE, note, note_bytes));
+	copy_changes(w, 2, 2 * MiB, 0);
+	writes(w, 0, BLOCK, 2);
+	comes_back(w, 2);
+	CHECK(copy_reads_as(w, 2, 2 * MiB, 1) && copy_reads_as(w, 2, 0, 2));
+	free(k);
+}
+
+MIRROR_TEST(3, a_replica_that_leaves_just_after_a_resync_is_compared_wherever_there_were_intents)
+{
+	all_is_written_and_marked(w);
+	w->places[1].answer[WRITE] = OXE_NOSPC;
+	CHECK_EQ(mirror_write(w->m, (const uint8_t[BLOCK]){0}, 0, BLOCK, 0), OXE_NOSPC);
+	w->places[1].answer[WRITE] = 0;
+	CHECK(reads_as(w, 0, BLOCK, 1)); /* which waits for the resync */
+	w->places[2].away = true;
+	writes(w, 3 * MiB, BLOCK, 4);
+	comes_back(w, 2);
+	CHECK(copy_status(w, 2).compared_bytes >= MiB);
+}
+
+MIRROR_TEST(3, a_write_does_not_wait_for_a_replica_whose_node_refuses_connections)
+{
+	w->skips_grace_if_refused = true;
+	all_is_written_and_marked(w);
+	w->places[2].away = w->places[2].refuses = true;
+	fiber_sleep(NS_PER_S);
+	CHECK(reads_as(w, 0, BLOCK, 1) && all_are_members(w)); /* nothing needs it yet */
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	writes(w, 0, BLOCK, 2);
+	CHECK(rt_now_ns(rt_current()) - begin_ns < 100 * NS_PER_MS && one_is_out(w));
+
+	/* The second would leave no majority in sync, and the whole cluster may be going down. */
+	w->places[1].away = w->places[1].refuses = true;
+	begin_ns = rt_now_ns(rt_current());
+	writes(w, 0, BLOCK, 3);
+	CHECK(rt_now_ns(rt_current()) - begin_ns >= 2 * NS_PER_S);
+}
+
+MIRROR_TEST(3, a_replica_that_is_only_silent_keeps_its_grace)
+{
+	w->skips_grace_if_refused = true;
+	all_is_written_and_marked(w);
+	w->places[2].away = true;
+	const uint64_t begin_ns = rt_now_ns(rt_current());
+	writes(w, 0, BLOCK, 2);
+	CHECK(rt_now_ns(rt_current()) - begin_ns >= 2 * NS_PER_S);
 }
 
 MIRROR_TEST(2, a_replica_that_went_back_to_before_a_snapshot_does_not_take_it_away)

@@ -33,7 +33,7 @@ struct channel_peer {
 	uint64_t silence_ns;
 	uint32_t users;
 	struct channel *channel; /* NULL: none is live */
-	bool is_unsupported, is_connecting;
+	bool is_unsupported, is_connecting, has_refused;
 	struct waitq connected;
 	struct rt_group fibers; /* of all its channels */
 	char why[CHANNEL_WHY_SIZE];
@@ -596,6 +596,7 @@ static void peer_connect(struct channel_peer *peer)
 		peer->is_unsupported = err == OXE_UNSUPPORTED;
 	}
 	nvme_host_status(host, &status);
+	peer->has_refused = err && status.last_error == OXE_CLOSED;
 	snprintf(peer->why, sizeof(peer->why), "%s",
 		 *status.why ? status.why : "the connection ended as soon as it was made");
 	nvme_host_close(host);
@@ -643,6 +644,11 @@ int channel_attach(struct channel_peer *peer, const struct channel_user *user, s
 }
 
 /* ---- peers ---- */
+
+bool channel_peer_refused(const struct channel_peer *peer)
+{
+	return !peer->channel && peer->has_refused;
+}
 
 static bool peer_matches(const struct channel_peer *peer, const struct uuid *pool_id,
 			 const struct nvme_host_options *o)

@@ -41,6 +41,8 @@ struct channel_user {
  * reached, and `why` says why. Suspends, for about the connect timeout at most. */
 OX_CHECKED int channel_attach(struct channel_peer *peer, const struct channel_user *user,
 			      struct channel_session **out, char why[CHANNEL_WHY_SIZE]);
+/* Did the node refuse or close the last connection, rather than leave it unanswered? */
+bool channel_peer_refused(const struct channel_peer *peer);
 /* Ends the session and gives it up. Commands in flight end soon. */
 void channel_detach(struct channel_session *s);
 /* Ends the session, for this reason. Commands in flight end soon. A timer may call it. */

@@ -101,6 +101,8 @@ struct replica_state {
 	bool keepsake_is_known;
 	uint32_t keepsake_bytes;
 	uint8_t keepsake[POOL_NOTE_BYTES_MAX];
+	/* All that an open says if it fails: the replica's machine refused or closed the connection, so the network is not at fault. */
+	bool is_refused;
 };
 
 struct replica; /* a copy, and how to reach it */

@@ -883,6 +883,7 @@ static int remote_open(struct replica *r, uint64_t epoch, const struct uuid *eng
 	fmutex_lock(&m->opening);
 	host_end(m);
 	int err = session_start(m);
+	out->is_refused = err && m->peer && channel_peer_refused(m->peer);
 	if (!err)
 		err = ask_open(m, epoch, engine_id, out);
 	tell(m, err);

@@ -415,6 +415,7 @@ static int link_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 		c->owner->there = c->there;
 		c->owner->there_incarnation = c->there_incarnation;
 	}
+	out->is_refused = err == OXE_CLOSED && !c->to->is_up;
 	call_release(c);
 	return err;
 }

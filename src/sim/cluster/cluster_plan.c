@@ -80,6 +80,7 @@ static void volume_draw(struct run *r, struct cluster_volume *v)
 	v->options.fill_bytes_per_s = chance(r, 4) ? 0 : (1 + chance(r, 8)) * MiB;
 	v->options.estimates_fills = !is_huge && chance(r, 2);
 	v->options.flatten = chance(r, 4) == 0;
+	v->options.skips_grace_if_refused = v->id.b[0] & 1;
 }
 
 /* The first volume has a replica on the first node, whose disk is the one that loses sectors and pages. */

@@ -59,8 +59,9 @@ void blame_removed(const struct machine *primary, const struct log_event *event)
 {
 	char id[UUID_TEXT_LEN + 1];
 	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
+	const char *cause = event_field(event, "cause")->str;
 	if (!m || strcmp(event_field(event, "role")->str, view_role_name(VIEW_MEMBER)) != 0 ||
-	    strcmp(event_field(event, "cause")->str, "timeout") != 0)
+	    (strcmp(cause, "timeout") != 0 && strcmp(cause, "refused") != 0))
 		return;
 	struct mirror_status s;
 	if (!engine_status(primary, event_field(event, "volume")->uuid, &s))

@@ -247,6 +247,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					 .estimates_fills = true,
 					 .expects_checksums = !n->options.no_checksums,
 					 .grace_ns = n->options.copy_grace_ns,
+					 .skips_grace_if_refused = !n->options.copy_grace_ns,
 					 .ping_timeout_ns = n->options.copy_timeout_ns,
 					 .fill_bytes_per_s = n->pools->background_bytes_per_s};
 	options.policy = v->policy = mirrored_policy(n, f);
