@@ -327,6 +327,7 @@ struct mirror {
 	/* V11: writes acknowledged from a volatile cache, counted, and how many of them were flushed since; how often every cache that held some was lost,
 	 * and how many of those losses a flush has reported. */
 	uint64_t cached_writes, cached_writes_flushed, cache_losses, cache_losses_told;
+	uint64_t flushed_stamp; /* see mirror_flush; 0: this engine has not answered one */
 	struct mirror_rewrites {
 		struct rewrite_slot *slots;
 		uint32_t capacity, used;

@@ -682,7 +682,13 @@ int mirror_flush(struct mirror *m)
 	if (err)
 		return err;
 	uint64_t cached_writes = m->cached_writes, losses_told = m->cache_losses_told;
-	err = mirror_request_run(m, &q);
+	/* The replicas are not asked again while every change since the last flush was written through, as a far client's are (V11). A hold may have
+	 * brought another replica. */
+	const uint64_t stamp = 1 + cached_writes + m->holds;
+	if (m->flushed_stamp != stamp || !m->serves || flush_inside(m, &q) != 0)
+		err = mirror_request_run(m, &q);
+	if (!err)
+		m->flushed_stamp = u64_max(m->flushed_stamp, stamp);
 	if (!err && losses_told < m->cache_losses) {
 		m->cache_losses_told = m->cache_losses;
 		err = OXE_IO; /* V11 */

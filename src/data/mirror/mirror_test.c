@@ -4201,6 +4201,22 @@ MIRROR_TEST(3, a_write_does_not_wait_for_a_replica_whose_node_refuses_connection
 	CHECK(rt_now_ns(rt_current()) - begin_ns >= 2 * NS_PER_S);
 }
 
+MIRROR_TEST(3, a_flush_after_durable_writes_asks_no_replica)
+{
+	static const _Alignas(BLOCK) uint8_t block[BLOCK] = {1};
+	CHECK_OK(mirror_flush(w->m)); /* for an earlier engine's writes */
+	CHECK_EQ(w->places[1].calls[FLUSH], 1);
+	CHECK_OK(mirror_write(w->m, block, 0, BLOCK, VOL_FUA));
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_EQ(w->places[1].calls[FLUSH], 1);
+	CHECK_OK(mirror_trim(w->m, 0, BLOCK));
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_EQ(w->places[1].calls[FLUSH], 2);
+	writes(w, 0, BLOCK, 2);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_EQ(w->places[1].calls[FLUSH], 3);
+}
+
 MIRROR_TEST(3, a_replica_that_is_only_silent_keeps_its_grace)
 {
 	w->skips_grace_if_refused = true;
