@@ -59,6 +59,7 @@ def rows(rounds: int) -> list[list[str]]:
     # The writer's node has no replica, so the primary does not follow it.
     with etcd_running(3) as etcd, joined(etcd, 4, options=()) as (*servers, own):
         cluster_test.volume_make(servers[0])
+        servers[0].oxbow("volume", "set", "db", "--quorum", "majority")  # as where etcd runs on the nodes
         writer = Writer(own.uri("db"))
         writer.start()
 

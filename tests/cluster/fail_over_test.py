@@ -53,6 +53,8 @@ def writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little
         home, killed = nodes[0], nodes[2]
         volume_id = cluster_test.volume_make(home)
         cluster_test.wait_healthy(home)
+        home.oxbow("volume", "set", "db", "--quorum", "majority")  # which a metastore file would not get by itself
+        wait_until(lambda: logged([home], "view.rule"), "the majority rule")
         writer = nbd.NBD()
         writer.connect_uri(home.uri("db"))
         for offset in range(0, cluster_test.VOLUME_BYTES, MIB):

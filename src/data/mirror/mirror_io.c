@@ -440,6 +440,10 @@ static int change_inside(struct mirror *m, struct request *q)
 	}
 	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q);
 	if (must_be_durable(m) || q->is_staggered) {
+		if (!(q->flags & VOL_FUA)) { /* those that have done it already have only cached it */
+			q->pending |= q->done;
+			q->done = 0;
+		}
 		q->flags |= VOL_FUA;
 		if (q->kind == REQUEST_TRIM && !MUTANT(299))
 			q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
@@ -667,6 +671,12 @@ static int flush_outside(struct mirror *m, struct request *q)
 	return 0;
 }
 
+static int ping_ask(struct replica *r, struct reading *reading)
+{
+	(void)reading;
+	return r->ops->ping(r);
+}
+
 bool mirror_owes_flush_error(const struct mirror *m)
 {
 	RT_CLAIM(m->rt);
@@ -682,11 +692,13 @@ int mirror_flush(struct mirror *m)
 	if (err)
 		return err;
 	uint64_t cached_writes = m->cached_writes, losses_told = m->cache_losses_told;
-	/* The replicas are not asked again while every change since the last flush was written through, as a far client's are (V11). A hold may have
-	 * brought another replica. */
+	/* The replicas are not flushed again while every change since the last flush was written through, as a far client's are (V11). A hold may have
+	 * brought another replica. But a newer engine may have cached writes, so it takes the same proof as a read that there is none (V5). */
 	const uint64_t stamp = 1 + cached_writes + m->holds;
 	if (m->flushed_stamp != stamp || !m->serves || flush_inside(m, &q) != 0)
 		err = mirror_request_run(m, &q);
+	else
+		err = mirror_reading_run(m, &(struct reading){.ask = ping_ask});
 	if (!err)
 		m->flushed_stamp = u64_max(m->flushed_stamp, stamp);
 	if (!err && losses_told < m->cache_losses) {

@@ -19,7 +19,7 @@
  *     and at most half of the replicas would be left in sync                -> WAIT       dormant: the whole cluster may be shutting down
  *     a copy in the view has failed, is stale, or is silent for grace_ns
  *     (no grace if its node announced that it would stop; nor if it is
- *     dead, holds a client up, and enough others stay in sync),
+ *     dead, holds a client up, and a majority can drop it),
  *     and a member is left without it that has everything                   -> PUT_OUT    V2: before anything it missed is acknowledged
  *     a replica's node is about to stop, and enough others stay in sync,
  *     or it is one of two and the volume is in use                          -> PUT_OUT    V12; it does not join while that holds

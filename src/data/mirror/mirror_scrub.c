@@ -255,7 +255,9 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 {
 	struct copy *c = s->m->copies[i];
 	uint64_t session = c->session_number;
-	int err = c->replica->ops->write(c->replica, s->data, offset_bytes, len_bytes, 0);
+	int err = c->replica->ops->write(c->replica, s->data, offset_bytes, len_bytes, VOL_FUA);
+	mirror_progress_changed(s->m);
+	mirror_recent_note(s->m, offset_bytes, len_bytes);
 	if (mirror_copy_answered(c, session, err) && err)
 		c->last_err = err;
 	if (err == OXE_CORRUPT) /* it is no bad sector, which writing makes good */

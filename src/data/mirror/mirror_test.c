@@ -514,6 +514,7 @@ static void mirror_up(struct world *w)
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
 					 .skips_grace_if_refused = w->skips_grace_if_refused,
+					 .policy.has_majority_rule = w->skips_grace_if_refused,
 					 .queues = w->queues,
 					 .absent_max_ns = w->absent_max_ns,
 					 .absent_max_bytes = w->absent_max_bytes};
@@ -4192,7 +4193,8 @@ MIRROR_TEST(3, a_write_does_not_wait_for_a_replica_whose_node_refuses_connection
 	CHECK(reads_as(w, 0, BLOCK, 1) && all_are_members(w)); /* nothing needs it yet */
 	uint64_t begin_ns = rt_now_ns(rt_current());
 	writes(w, 0, BLOCK, 2);
-	CHECK(rt_now_ns(rt_current()) - begin_ns < 100 * NS_PER_MS && one_is_out(w));
+	CHECK(rt_now_ns(rt_current()) - begin_ns < 100 * NS_PER_MS);
+	waits_for(w, one_is_out);
 
 	/* The second would leave no majority in sync, and the whole cluster may be going down. */
 	w->places[1].away = w->places[1].refuses = true;
@@ -4201,7 +4203,7 @@ MIRROR_TEST(3, a_write_does_not_wait_for_a_replica_whose_node_refuses_connection
 	CHECK(rt_now_ns(rt_current()) - begin_ns >= 2 * NS_PER_S);
 }
 
-MIRROR_TEST(3, a_flush_after_durable_writes_asks_no_replica)
+MIRROR_TEST(3, a_flush_after_durable_writes_flushes_no_replica)
 {
 	static const _Alignas(BLOCK) uint8_t block[BLOCK] = {1};
 	CHECK_OK(mirror_flush(w->m)); /* for an earlier engine's writes */
@@ -4215,6 +4217,51 @@ MIRROR_TEST(3, a_flush_after_durable_writes_asks_no_replica)
 	writes(w, 0, BLOCK, 2);
 	CHECK_OK(mirror_flush(w->m));
 	CHECK_EQ(w->places[1].calls[FLUSH], 3);
+
+	struct mirror *deposed = w->m;
+	mirror_up(w);
+	serves(w);
+	writes(w, 0, BLOCK, 3);
+	CHECK_ERR(mirror_flush(deposed), OXE_FENCED);
+	mirror_close(deposed);
+}
+
+static void first_block_write(void *arg)
+{
+	struct world *w = arg;
+	writes(w, 0, BLOCK, 2);
+	w->alone++;
+}
+
+MIRROR_TEST(3, a_write_that_has_to_be_durable_only_on_its_retry_is_repeated_on_all_replicas)
+{
+	second_is_local(w);
+	writes(w, 0, BLOCK, 1);
+	w->places[2].away = true;
+	fiber_spawn_big(rt_current(), "write", first_block_write, w);
+	fiber_sleep(NS_PER_MS * 10);
+	const uint64_t calls = w->places[0].calls[WRITE], cached = w->places[0].cached_changes;
+	w->places[1].away = true;
+	while (copy_status(w, 1).session == MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	w->places[2].away = false;
+	while (copy_status(w, 2).session != MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	fiber_sleep(NS_PER_MS * 10);
+	w->places[1].away = false;
+	while (!w->alone)
+		fiber_sleep(NS_PER_MS);
+	CHECK(w->places[0].calls[WRITE] == calls + 1 && w->places[0].cached_changes == cached);
+}
+
+MIRROR_TEST(2, a_dead_replica_that_only_the_metastore_can_remove_keeps_its_grace)
+{
+	w->skips_grace_if_refused = true;
+	all_is_written_and_marked(w);
+	w->places[1].away = w->places[1].refuses = true;
+	const uint64_t begin_ns = rt_now_ns(rt_current());
+	writes(w, 0, BLOCK, 2);
+	CHECK(rt_now_ns(rt_current()) - begin_ns >= 2 * NS_PER_S);
 }
 
 MIRROR_TEST(3, a_replica_that_is_only_silent_keeps_its_grace)
