@@ -23,7 +23,7 @@ run:                ## build, start three nodes in ./var with a replicated volum
 check: deps         ## run the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
 	@tests/run --quick
 
-test: deps          ## run everything that CI runs: under 25 minutes on 2 cores
+test: deps          ## run everything that CI runs: under 30 minutes on 2 cores
 	@[ -n "$$OXBOW_KUBERNETES" ] || ! command -v micromamba >/dev/null || tests/kubernetes/install
 	@tests/run
 

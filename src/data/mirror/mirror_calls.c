@@ -217,7 +217,7 @@ static struct detached *detached_new(struct calls *calls, struct call *call, con
 		d->args.in = memcpy(d->data, a->in, a->data_bytes);
 	if (a->out)
 		d->args.out = d->data;
-	if (a->verb == VERB_OPEN) /* it may answer in part even if it fails */
+	if (a->out && a->verb == VERB_OPEN) /* it may answer in part even if it fails */
 		memset(d->data, 0, a->data_bytes);
 	if (a->id)
 		d->args.id = memcpy(&d->id, a->id, sizeof(d->id));
