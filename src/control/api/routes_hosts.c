@@ -121,7 +121,7 @@ int host_paths_get(struct call *c)
 	result_list(c, "paths", list);
 	js_set_u64(c->result, "version", node_host_paths_version(c->api->node));
 	struct nvmf_stats stats = {0};
-	node_nvme_stats(c->api->node, &stats);
+	node_nvme_admission(c->api->node, &stats);
 	js_set_bool(c->result, "requires_listing", stats.requires_listing);
 	js_set_uuid(c->result, "node_id", node_id(c->api->node));
 	return 0;

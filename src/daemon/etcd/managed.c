@@ -23,11 +23,6 @@ struct managed managed;
 
 static bool is_started, has_fibers;
 
-static uint64_t now_ns(void)
-{
-	return rt_now_ns(node_rt(managed.node));
-}
-
 /* ---- the ticket ---- */
 
 struct standing *standing_copy(void)

@@ -19,11 +19,6 @@
 #define REJOIN_HINT                                                                                          \
 	"run 'oxbow cluster join' here, with a token from 'oxbow cluster join-token' on another node"
 
-static uint64_t now_ns(void)
-{
-	return rt_now_ns(node_rt(managed.node));
-}
-
 static int refuse(struct node_why *why, int err, const char *message, const char *hint)
 {
 	why_set(why, err, "%s", message);

@@ -26,6 +26,11 @@ struct managed {
 };
 extern struct managed managed;
 
+static inline uint64_t now_ns(void)
+{
+	return rt_now_ns(node_rt(managed.node));
+}
+
 /* A copy of managed.now, for standing_free. */
 struct standing *standing_copy(void);
 void standing_free(struct standing *s);

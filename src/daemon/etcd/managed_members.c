@@ -21,11 +21,6 @@
 #define DEFRAGMENT_BYTES    (16 * MiB) /* unused, at least */
 #define DEFRAGMENT_RETRY_NS (3600 * NS_PER_S)
 
-static uint64_t now_ns(void)
-{
-	return rt_now_ns(node_rt(managed.node));
-}
-
 /* ---- the nodes ---- */
 
 static size_t site_find(struct roster *roster, const char *address)
