@@ -89,6 +89,7 @@ static int token_from(struct call *c, struct token *out)
 		return cannot(c, OXE_INVAL, "\"expires_s\" exceeds 100 years",
 			      "omit it for a token that never expires");
 	snprintf(out->name, sizeof(out->name), "%s", param(c, 0));
+	out->created_wall_ns = now_ns;
 	out->expires_wall_ns = expires_s ? now_ns + expires_s * NS_PER_S : 0;
 	return 0;
 }
@@ -102,7 +103,7 @@ int token_add(struct call *c, struct tokens *next, struct token *token)
 	bool is_everywhere;
 	for (size_t i = 0; i < next->count; i++)
 		valid += is_valid_now(c, &next->list[i]) && !next->list[i].is_link;
-	token->created_wall_ns = rt_wall_ns(rt);
+	assert(token->created_wall_ns); /* from the same reading of the clock as its expiry */
 	token->node_id = *node_id(c->api->node);
 	rt_random(rt, secret, sizeof(secret));
 	token_make(token, secret, text);

@@ -92,9 +92,11 @@ static void maker_name(const struct call *c, char out[API_USER_SIZE])
 static struct token login_of_caller(const struct call *c, uint64_t lifetime_ns)
 {
 	const struct api_caller *caller = c->request->caller;
+	const uint64_t now_ns = rt_wall_ns(node_rt(c->api->node));
 	struct token token = {.role = caller->role,
 			      .parent_id = caller->token_id,
-			      .expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + lifetime_ns};
+			      .created_wall_ns = now_ns,
+			      .expires_wall_ns = now_ns + lifetime_ns};
 	maker_name(c, token.user);
 	if (caller->expires_wall_ns)
 		token.expires_wall_ns = u64_min(token.expires_wall_ns, caller->expires_wall_ns);
@@ -157,8 +159,10 @@ static int session_of_link(struct call *c)
 	if (claim_err && !tokens_by_id(&next, link_id, now_ns))
 		return tokens_change_end(c, &next, login_refuse(c, used), &is_everywhere);
 	tokens_revoke(&next, link.name);
-	struct token session = {
-		.role = link.role, .parent_id = link.parent_id, .expires_wall_ns = now_ns + SESSION_NS};
+	struct token session = {.role = link.role,
+				.parent_id = link.parent_id,
+				.created_wall_ns = now_ns,
+				.expires_wall_ns = now_ns + SESSION_NS};
 	memcpy(session.user, link.user, sizeof(session.user));
 	return login_add(c, &next, &session);
 }
@@ -175,8 +179,9 @@ int session_create(struct call *c)
 
 int session_of_user(struct call *c, const struct api_caller *user)
 {
-	struct token session = {.role = user->role,
-				.expires_wall_ns = rt_wall_ns(node_rt(c->api->node)) + SESSION_NS};
+	const uint64_t now_ns = rt_wall_ns(node_rt(c->api->node));
+	struct token session = {
+		.role = user->role, .created_wall_ns = now_ns, .expires_wall_ns = now_ns + SESSION_NS};
 	struct tokens next;
 	memcpy(session.user, user->user, sizeof(session.user));
 	int err = tokens_change_begin(c, &next);
