@@ -203,6 +203,8 @@ def a_pool_that_goes_and_returns_is_filled_with_what_it_missed_alone():
         verifier = harness.Verifier(daemon, directory, 65536, VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=16, commands=2000)
         verifier.load_end(may_be_lost=False)
+        # A pool that is away when a daemon starts loses its checksum log, and would be sent its unflushed blocks too.
+        qemu_io(daemon, "flush")
         daemon.kill()
         os.rename(pool_path(daemon, "b"), pool_path(daemon, "b.away"))
         daemon.process = daemon.spawn()
@@ -212,13 +214,13 @@ def a_pool_that_goes_and_returns_is_filled_with_what_it_missed_alone():
         expect("pool b" in mirror["conditions"][0]["message"], f"without pool b: {mirror['conditions']}")
         verifier.check("db")
         verifier.load_start("db", seed=2, depth=4, commands=20)  # what pool b misses
-        verifier.load_end(may_be_lost=False)
+        missed = int(verifier.load_end(may_be_lost=False).partition("changed=")[2].split()[0])
         os.rename(pool_path(daemon, "b.away"), pool_path(daemon, "b"))
         daemon.api.call("POST", "/v1/pools/import", {"path": pool_path(daemon, "b")})
         wait_whole(daemon)
         moved = copy_of(daemon, "b")["filled_bytes"]
-        print(f"   {moved} bytes moved")
-        expect(moved <= 8 * MIB, f"{moved} bytes moved for 20 commands that were missed")
+        print(f"   {moved} bytes moved for {missed}")
+        expect(0 < moved <= missed, f"{moved} bytes moved for {missed} that were missed")
         verifier.check("db")
         daemon.kill()
         copies_are_the_same(daemon, volume_id)

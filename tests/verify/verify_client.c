@@ -63,7 +63,7 @@ struct load {
 	struct prng rng;
 	struct slot slots[DEPTH_MAX];
 	uint32_t depth, in_flight, reads_bytes;
-	uint64_t commands, limit, refused;
+	uint64_t commands, limit, refused, changed_bytes;
 	uint8_t *unit_busy;
 	uint32_t *flush_acked; /* what was acknowledged when the flush in flight was sent */
 	bool flushing;
@@ -168,6 +168,7 @@ static bool slot_send(struct load *l, struct slot *s)
 	units_mark(l, s, true);
 	if (s->command.type == NBD_READ)
 		l->reads_bytes += s->command.len_bytes;
+	l->changed_bytes += s->seq ? s->command.len_bytes : 0;
 	s->busy = true;
 	l->in_flight++;
 	l->commands++;
@@ -305,8 +306,9 @@ static int command_load(char **args, int count)
 	l.flush_acked = mem_zalloc(l.ledger->unit_count * sizeof(*l.flush_acked));
 	l.buffer = mem_alloc((size_t)COMMAND_UNITS_MAX * l.ledger->unit_bytes);
 	bool stayed = load_run(&l);
-	printf("%s after commands=%llu refused=%llu\n", stayed ? "stopped" : "lost",
-	       (unsigned long long)l.commands, (unsigned long long)l.refused);
+	printf("%s after commands=%llu changed=%llu refused=%llu\n", stayed ? "stopped" : "lost",
+	       (unsigned long long)l.commands, (unsigned long long)l.changed_bytes,
+	       (unsigned long long)l.refused);
 	nbd_client_close(&l.nbd);
 	free(l.unit_busy);
 	free(l.flush_acked);
