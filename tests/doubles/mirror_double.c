@@ -114,7 +114,7 @@ static int way_made_good(struct replica *r)
 	return CALL(r, made_good);
 }
 
-static int way_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int way_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	return CALL(r, keep, kind, data, len_bytes);
 }

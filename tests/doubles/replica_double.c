@@ -62,7 +62,7 @@ static int double_flatten(struct replica *r, bool start)
 	return answer(r);
 }
 
-static int double_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int double_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	look(&kind, sizeof(kind));
 	look(data, len_bytes);

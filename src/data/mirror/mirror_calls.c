@@ -122,7 +122,7 @@ static int verb_run(struct replica *r, const struct args *a)
 	case VERB_MADE_GOOD:
 		return ops->made_good(r);
 	case VERB_KEEP:
-		return ops->keep(r, (enum pool_note_kind)a->flags, a->in, (uint32_t)a->data_bytes);
+		return ops->keep(r, a->flags, a->in, (uint32_t)a->data_bytes);
 	case VERB_SEAL:
 		return ops->seal(r, a->epoch, a->id, a->name, a->created_wall_ns);
 	case VERB_LAYER_DELETE:
@@ -484,7 +484,7 @@ static int calls_made_good(struct replica *r)
 	return CALL(r, VERB_MADE_GOOD);
 }
 
-static int calls_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int calls_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	return CALL(r, VERB_KEEP, .flags = kind, .in = data, .data_bytes = len_bytes);
 }

@@ -350,6 +350,13 @@ struct mirror {
 		uint64_t claim_floor;  /* which the store of views had then */
 		uint64_t members_epoch, claim_members; /* likewise; the second is a view_members_hash */
 		uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
+		struct {
+			uint64_t mark; /* whose first round a client's request has carried; 0: none */
+			uint64_t changes,
+				holds; /* it stands for that round only while these are the engine's */
+		} carried;
+		bool is_in_round; /* a request carries a mark, or the marking fiber is at one; never both */
+		bool floor_is_cached; /* the last floor went to the replicas without a flush */
 		bool is_awaited, is_marking, is_recording;
 		bool is_swapping; /* the floor is on its way to the store of views */
 	} progress;
@@ -448,7 +455,10 @@ struct request {
 	const struct uuid *layer_id, *head_id;
 	const char *name;
 	uint64_t epoch, created_wall_ns;
-	uint64_t mark, whole_mark; /* MARK; 0: each replica's stays what it is */
+	uint64_t mark,
+		whole_mark; /* MARK, or the mark that a write or flush carries; 0: each replica's stays what it is */
+	bool may_carry, has_carried; /* see mirror_progress_carry */
+	bool is_cached;		     /* MARK: it only raises the floor, which may wait for the next flush */
 	/* Called inside the gate before the copies are, each time; may suspend, and change what is asked. Returns 0; OXE_BUSY: outside the gate something
 	 * has to happen first, see `outside`; or another error, which ends it. */
 	int (*inside)(struct mirror *m, struct request *q);
@@ -853,7 +863,13 @@ enum mirror_promise { MIRROR_PROMISE_WRITE, MIRROR_PROMISE_FLUSH, MIRROR_PROMISE
 void mirror_progress_wait(struct mirror *m, enum mirror_promise promise);
 /* Both, for a change to the snapshots or the size. */
 void mirror_progress_mark(struct mirror *m);
-/* A replica's own part of REQUEST_MARK. */
+/* A client has changed the data, and its flush may be about to carry the mark: mirror_progress_changed, with a moment's delay. */
+void mirror_progress_written(struct mirror *m);
+/* Around the first time that the replicas are asked for a client's flush or durable write. If q->mark is set in between, each replica stores that
+ * mark with the request's own device flush, and the request then owes a mirror_progress_wait. Neither suspends. */
+void mirror_progress_carry(struct mirror *m, struct request *q);
+void mirror_progress_carried(struct mirror *m, struct request *q);
+/* A replica's own part of REQUEST_MARK. For a request that carries a mark, it stands for the flush. */
 int mirror_progress_write(struct copy *c, const struct request *q);
 /* Inside a hold: all in the view keep it (keepsake.h). False: not all of them answered. */
 bool mirror_keep_view(struct mirror *m);

@@ -511,10 +511,10 @@ static int change_run(struct mirror *m, struct change *ch)
 	mirror_intents_unpin(m, &pin);
 	if (ch->whole)
 		rt_buf_put(m->buffers, ch->whole, ch->whole_bytes);
-	mirror_progress_changed(m);
+	mirror_progress_written(m);
 	mirror_recent_note(m, offset_bytes, len_bytes);
 	if (!err && (ch->q.flags & VOL_FUA))
-		mirror_progress_wait(m, MIRROR_PROMISE_WRITE);
+		mirror_progress_wait(m, ch->q.has_carried ? MIRROR_PROMISE_ALWAYS : MIRROR_PROMISE_WRITE);
 	return err;
 }
 
@@ -523,12 +523,14 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 {
 	int err = len_bytes > 0 ? CHANGE_LATER : 0;
 	while (err == CHANGE_LATER) {
-		struct change ch = {.q = {.kind = kind,
-					  .flags = flags & ~MIRROR_WRITE_STAGGERED,
-					  .is_staggered = flags & MIRROR_WRITE_STAGGERED,
-					  .data = data,
-					  .offset_bytes = offset_bytes,
-					  .len_bytes = len_bytes}};
+		struct change ch = {
+			.q = {.kind = kind,
+			      .flags = flags & ~MIRROR_WRITE_STAGGERED,
+			      .is_staggered = flags & MIRROR_WRITE_STAGGERED,
+			      .may_carry = kind == REQUEST_WRITE && !(flags & MIRROR_WRITE_STAGGERED),
+			      .data = data,
+			      .offset_bytes = offset_bytes,
+			      .len_bytes = len_bytes}};
 		err = change_run(m, &ch);
 		/* V23. With its blocks unlocked, because the rebuild may need a resync of them. */
 		if (unlikely(m->minimum.is_unmet) && mirror_minimum_wait(m, true))
@@ -686,7 +688,8 @@ bool mirror_owes_flush_error(const struct mirror *m)
 int mirror_flush(struct mirror *m)
 {
 	RT_VISIT(m->rt);
-	struct request q = {.kind = REQUEST_FLUSH, .inside = flush_inside, .outside = flush_outside};
+	struct request q = {
+		.kind = REQUEST_FLUSH, .inside = flush_inside, .outside = flush_outside, .may_carry = true};
 	struct client_wait wait;
 	int err = mirror_call_begin(m, &wait);
 	if (err)
@@ -707,7 +710,7 @@ int mirror_flush(struct mirror *m)
 	}
 	if (!err) {
 		m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
-		mirror_progress_wait(m, MIRROR_PROMISE_FLUSH);
+		mirror_progress_wait(m, q.has_carried ? MIRROR_PROMISE_ALWAYS : MIRROR_PROMISE_FLUSH);
 	}
 	return mirror_call_end(m, &wait, err);
 }

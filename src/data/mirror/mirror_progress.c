@@ -11,6 +11,8 @@
  *
  * No cached write waits for a mark: one follows in the background, within mark_interval_ns. A flush or a durable write waits for the mark that follows
  * it, so that the evidence is on disk before the promise is made; but only within a budget, beyond which it is left to the background as well.
+ * A lone flush or durable write carries round 1, so that one device flush serves both. Round 2 is then written without a flush: it survives a kill,
+ * and the next commit or recording_fiber makes it durable. A power cut before that leaves the floor before, which is the case above.
  * The floor also goes into the view, which is the only witness when every reachable replica went back. That has a much smaller budget.
  */
 #include "data/mirror/mirror_impl.h"
@@ -18,6 +20,8 @@
 /* Budgets: so many at once, then one for each refill. Durable writes leave half of theirs to flushes. */
 #define WAIT_BURST	      16u
 #define WAIT_REFILL_INTERVALS 2u
+#define CARRY_WAIT_PART	      8u /* of an interval: how long a mark waits for the flush that may follow a write */
+#define FLOOR_FLUSH_INTERVALS 4u /* of quiet, after which a cached floor is flushed */
 #define RECORD_BURST	      8u
 #define RECORD_QUIET_NS	      (15 * NS_PER_S)
 #define RECORD_REFILL_NS      (60 * NS_PER_S)
@@ -33,6 +37,18 @@ static uint64_t budget_ready_ns(uint64_t budget_ns, uint64_t refill_ns, uint32_t
 static void budget_spend(uint64_t *budget_ns, uint64_t refill_ns, uint64_t now_ns)
 {
 	*budget_ns = u64_max(*budget_ns, now_ns) + refill_ns;
+}
+
+/* False: the client does not wait for a mark this time. */
+static bool wait_budget_take(struct mirror *m, enum mirror_promise promise)
+{
+	const uint64_t refill_ns = WAIT_REFILL_INTERVALS * m->options.mark_interval_ns,
+		       now_ns = rt_now_ns(m->rt);
+	const uint32_t burst = promise == MIRROR_PROMISE_FLUSH ? WAIT_BURST : WAIT_BURST / 2;
+	if (now_ns < budget_ready_ns(m->progress.wait_budget_ns, refill_ns, burst))
+		return false;
+	budget_spend(&m->progress.wait_budget_ns, refill_ns, now_ns);
+	return true;
 }
 
 static bool keeps_keepsakes(const struct mirror *m)
@@ -67,11 +83,20 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	const uint32_t dropped = view->dropped;
 	uint32_t len_bytes = keepsake_encode(view, record->bytes, record->len_bytes, bytes);
 	free(view);
-	int err = c->replica->ops->keep(c->replica, KEEPSAKE_NOTE, bytes, len_bytes);
+	/* A lease, a key or a dropped replica counts as durable once it is kept. */
+	const bool has_only_floor = q->is_cached && c->kept[KEEPSAKE_NOTE] == version &&
+				    c->kept_epoch == epoch && c->note.stored == dropped &&
+				    c->mark == progress.mark;
+	const unsigned flags = q->kind != REQUEST_MARK ? REPLICA_KEEP_FLUSH
+			       : has_only_floor	       ? REPLICA_KEEP_CACHED
+						       : 0;
+	int err = c->replica->ops->keep(c->replica, KEEPSAKE_NOTE | flags, bytes, len_bytes);
 	if (!mirror_copy_answered(c, session, err))
 		return err;
 	if (session != c->session_number)
 		return OXE_INDOUBT; /* what the next open said of its marks counts: it is asked again */
+	if (err && flags == REPLICA_KEEP_FLUSH)
+		return c->replica->ops->flush(c->replica);
 	c->kept[KEEPSAKE_NOTE] = version;
 	c->kept_epoch = epoch;
 	if (!err) {
@@ -131,6 +156,35 @@ bool mirror_progress_note_whole(struct mirror *m, uint32_t set)
 
 /* ---- after changes --------------------------------------------------------------------------------------------------------- */
 
+void mirror_progress_carry(struct mirror *m, struct request *q)
+{
+	struct mirror_progress *p = &m->progress;
+	const bool is_write = q->kind == REQUEST_WRITE;
+	assert(m->inside > 0 && !q->mark && (is_write || q->kind == REQUEST_FLUSH));
+	q->may_carry = false;
+	/* Beside other requests, a change would outdate the mark before its second round. */
+	if (m->requests > 1 || p->is_in_round || !keeps_keepsakes(m) ||
+	    (is_write ? !(q->flags & VOL_FUA) : p->changes_marked == p->changes) ||
+	    !wait_budget_take(m, is_write ? MIRROR_PROMISE_WRITE : MIRROR_PROMISE_FLUSH))
+		return;
+	p->is_in_round = q->has_carried = true;
+	q->mark = q->whole_mark = mark_next(m);
+	p->carried.mark = 0;
+	p->carried.changes = p->changes + is_write;
+	p->carried.holds = m->holds;
+}
+
+void mirror_progress_carried(struct mirror *m, struct request *q)
+{
+	struct mirror_progress *p = &m->progress;
+	assert(p->is_in_round && q->has_carried);
+	if (!q->pending && !q->refused && p->carried.changes == p->changes + (q->kind == REQUEST_WRITE))
+		p->carried.mark = q->mark;
+	q->mark = q->whole_mark = 0; /* a replica that is asked again gets the plain request */
+	p->is_in_round = false;
+	mirror_kick(m);
+}
+
 /* The mark is chosen inside the gate, so that it is of the epoch under which it is written. */
 static int mark_choose(struct mirror *m, struct request *q)
 {
@@ -144,20 +198,33 @@ static void marking_fiber(void *arg)
 	struct mirror *m = arg;
 	struct mirror_progress *p = &m->progress;
 	while (!mirror_over(m) && p->changes_marked < p->changes) {
-		if (!m->serves || (!p->is_awaited && rt_now_ns(m->rt) < p->next_ns)) {
-			mirror_pause(m, m->serves ? p->next_ns : UINT64_MAX);
+		const bool may_begin = m->serves && !p->is_in_round;
+		if (!may_begin || (!p->is_awaited && rt_now_ns(m->rt) < p->next_ns)) {
+			mirror_pause(m, may_begin ? p->next_ns : UINT64_MAX);
 			continue;
 		}
 		uint64_t changes = p->changes, cached_writes = m->cached_writes;
 		const struct recent_position recent = mirror_recent_position(m);
 		p->is_awaited = false;
 		p->next_ns = rt_now_ns(m->rt) + m->options.mark_interval_ns;
-		struct request first = {.kind = REQUEST_MARK, .inside = mark_choose};
-		if (mirror_request_run(m, &first))
+		const bool was_carried =
+			p->carried.mark && p->carried.changes == changes && p->carried.holds == m->holds;
+		struct request first = {.kind = REQUEST_MARK,
+					.mark = was_carried ? p->carried.mark : 0,
+					.inside = mark_choose};
+		p->carried.mark = 0;
+		p->is_in_round = true;
+		int err = was_carried ? 0 : mirror_request_run(m, &first);
+		struct request second = {.kind = REQUEST_MARK,
+					 .mark = first.mark,
+					 .inside = floor_raise,
+					 .is_cached = was_carried};
+		if (!err)
+			err = mirror_request_run(m, &second);
+		p->is_in_round = false;
+		if (err)
 			continue;
-		struct request second = {.kind = REQUEST_MARK, .mark = first.mark, .inside = floor_raise};
-		if (mirror_request_run(m, &second))
-			continue;
+		p->floor_is_cached = was_carried;
 		if (p->floor >= first.mark) {
 			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
 			mirror_recent_marked(m, recent, first.mark);
@@ -183,19 +250,22 @@ void mirror_progress_changed(struct mirror *m)
 	fiber_spawn(m->rt, "mirror-mark", marking_fiber, m);
 }
 
+void mirror_progress_written(struct mirror *m)
+{
+	struct mirror_progress *p = &m->progress;
+	if (unlikely(!p->is_marking))
+		p->next_ns =
+			u64_max(p->next_ns, rt_now_ns(m->rt) + m->options.mark_interval_ns / CARRY_WAIT_PART);
+	mirror_progress_changed(m);
+}
+
 void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 {
 	struct mirror_progress *p = &m->progress;
-	uint64_t changes = p->changes, now_ns = rt_now_ns(m->rt);
-	if (p->changes_marked == changes)
+	uint64_t changes = p->changes;
+	if (p->changes_marked == changes ||
+	    (promise != MIRROR_PROMISE_ALWAYS && !wait_budget_take(m, promise)))
 		return;
-	if (promise != MIRROR_PROMISE_ALWAYS) {
-		uint64_t refill_ns = WAIT_REFILL_INTERVALS * m->options.mark_interval_ns;
-		uint32_t burst = promise == MIRROR_PROMISE_FLUSH ? WAIT_BURST : WAIT_BURST / 2;
-		if (now_ns < budget_ready_ns(p->wait_budget_ns, refill_ns, burst))
-			return;
-		budget_spend(&p->wait_budget_ns, refill_ns, now_ns);
-	}
 	p->is_awaited = true;
 	mirror_kick(m);
 	while (p->changes_marked < changes && !mirror_over(m))
@@ -273,6 +343,12 @@ static void recording_fiber(void *arg)
 				budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
 			tried_ns = changed_ns = now_ns;
 			floor_swap(m);
+		}
+		if (p->floor_is_cached && m->view.progress.floor < p->floor &&
+		    now_ns - changed_ns >= FLOOR_FLUSH_INTERVALS * m->options.mark_interval_ns) {
+			struct request flush = {.kind = REQUEST_FLUSH};
+			p->floor_is_cached = false;
+			(void)!mirror_request_run(m, &flush); /* a failed flush fails the pool */
 		}
 		if (m->view.progress.floor < p->floor)
 			mirror_rest(m,

@@ -99,11 +99,24 @@ static int copy_lose(struct replica *r, const struct request *q)
 	return err || !(q->flags & VOL_FUA) ? err : r->ops->flush(r);
 }
 
+/* The mark follows the data, and one flush makes both durable. */
+static int copy_write_marked(struct copy *c, const struct request *q)
+{
+	const uint64_t session = c->session_number;
+	int err = c->replica->ops->write(c->replica, q->data, q->offset_bytes, q->len_bytes,
+					 q->flags & ~VOL_FUA);
+	if (!err && session != c->session_number)
+		return OXE_INDOUBT; /* its machine may have lost power in between */
+	return err ? err : mirror_progress_write(c, q);
+}
+
 static int copy_call(struct copy *c, struct request *q)
 {
 	struct replica *r = c->replica;
 	switch (q->kind) {
 	case REQUEST_WRITE:
+		if (unlikely(q->mark))
+			return copy_write_marked(c, q);
 		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, MUTANT(261) ? 0 : q->flags);
 	case REQUEST_ZERO:
 		if (q->flags & REQUEST_ZERO_LOSES)
@@ -112,7 +125,7 @@ static int copy_call(struct copy *c, struct request *q)
 	case REQUEST_TRIM:
 		return r->ops->trim(r, q->offset_bytes, q->len_bytes);
 	case REQUEST_FLUSH:
-		return r->ops->flush(r);
+		return q->mark ? mirror_progress_write(c, q) : r->ops->flush(r);
 	case REQUEST_INTENTS:
 		return r->ops->intents_set(r, q->regions);
 	case REQUEST_LAYER_DELETE:
@@ -289,7 +302,11 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 	for (uint32_t i = 0; unlikely(q->is_staggered) && i < m->view.replica_count; i++)
 		if (!(q->done & mirror_copies_members(m)))
 			mirror_request_ask(m, q, mirror_copies_members(m) & 1u << i);
+	if (q->may_carry)
+		mirror_progress_carry(m, q);
 	mirror_request_ask(m, q, q->pending);
+	if (unlikely(q->mark) && q->kind != REQUEST_MARK)
+		mirror_progress_carried(m, q);
 	if (MUTANT(210) && q->done)
 		q->pending &= mirror_copies_open(m);
 	if (unlikely(q->err == OXE_IO) && q->is_partial && !q->must_widen) { /* V20 */

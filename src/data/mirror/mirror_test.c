@@ -240,7 +240,7 @@ static int told_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_byte
 	return real_ops->trim(r, offset_bytes, len_bytes);
 }
 
-static int told_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int told_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	TOLD(KEEP, keep(r, kind, data, len_bytes));
 }

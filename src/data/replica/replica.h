@@ -60,6 +60,10 @@
 /* The note in which an engine keeps its keepsake. A replica has no limits of its own: they are its volume's. */
 #define REPLICA_KEEPSAKE_NOTE POOL_NOTE_LIMITS
 
+#define REPLICA_KEEP_CACHED 0x100u /* the note need not be durable before the next flush */
+#define REPLICA_KEEP_FLUSH  0x200u /* it is a flush of the replica too, and one device flush serves both */
+#define REPLICA_KEEP_FLAGS  (REPLICA_KEEP_CACHED | REPLICA_KEEP_FLUSH)
+
 /* Which regions. Bit n is [n << shift, (n + 1) << shift). */
 struct replica_regions {
 	uint8_t bits[REPLICA_REGIONS / 8];
@@ -147,8 +151,9 @@ struct replica_ops {
 	int (*made_good)(struct replica *r);
 
 	/* Keep these bytes with the copy, in place of those of the kind before; 0 bytes: none. For who comes when all records of the volume are lost: they
-	 * are found as the notes of the volume in the pool, of any kind but POOL_NOTE_REPLICA. OXE_UNSUPPORTED as above: it keeps nothing. */
-	int (*keep)(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes);
+	 * are found as the notes of the volume in the pool, of any kind but POOL_NOTE_REPLICA. OXE_UNSUPPORTED as above: it keeps nothing.
+	 * `kind` is an enum pool_note_kind, with at most one REPLICA_KEEP_ flag. */
+	int (*keep)(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes);
 
 	/* Seal the head as a layer (S6); from then on the copy's epoch is at least `epoch`. A joining replica seals its new head. 0 if the chain
 	 * has the layer. The caller has no write under way. created_wall_ns: what the layer says of its age, the same in every copy; 0: now. An

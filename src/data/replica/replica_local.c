@@ -116,13 +116,21 @@ static int local_made_good(struct replica *r)
 }
 
 /* With the old head, which stays the volume when the new one is put upon it. */
-static int local_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int local_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = kind >= POOL_NOTE_REPLICA ? OXE_INVAL : vol_note_set(l->copy->vol, kind, data, len_bytes);
+	const unsigned note = kind & ~REPLICA_KEEP_FLAGS;
+	if (note >= POOL_NOTE_REPLICA)
+		err = OXE_INVAL;
+	else if (kind & REPLICA_KEEP_FLAGS)
+		err = vol_note_write(l->copy->vol, note, data, len_bytes);
+	else
+		err = vol_note_set(l->copy->vol, note, data, len_bytes);
+	if (!err && (kind & REPLICA_KEEP_FLUSH))
+		err = vol_flush(copy_top(l->copy));
 	return call_leave(l, err, true);
 }
 

@@ -40,6 +40,7 @@ struct remote {
 	struct nvme_host *host;		/* or this; both NULL: none */
 	struct fmutex opening;
 	uint64_t session; /* its number */
+	uint16_t minor;	  /* of the protocol, as the server speaks it */
 	bool is_open;
 	bool wraps;    /* REPLICA_WIRE_WRAPS */
 	bool was_told; /* that it cannot be reached, since it was the last time */
@@ -343,13 +344,14 @@ static int remote_made_good(struct replica *r)
 }
 
 /* Data is whole words, padded with zeroes: how long it is goes with the kind. */
-static int remote_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int remote_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	struct remote *m = remote_of(r);
 	uint8_t words[POOL_NOTE_BYTES_MAX + sizeof(struct nvme_wrap)] = {0};
-	struct replica_wire_sqe w =
-		entry_of(REPLICA_WIRE_KEEP, NULL,
-			 (uint64_t)len_bytes << 32 | kind | (m->wraps ? REPLICA_WIRE_KEEP_WRAPPED : 0));
+	const unsigned unknown = m->minor < REPLICA_WIRE_MINOR_KEEP_FLAGS ? kind & REPLICA_KEEP_FLAGS : 0;
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_KEEP, NULL,
+					     (uint64_t)len_bytes << 32 | (kind & ~unknown) |
+						     (m->wraps ? REPLICA_WIRE_KEEP_WRAPPED : 0));
 	if (len_bytes > POOL_NOTE_BYTES_MAX)
 		return OXE_INVAL;
 	if (len_bytes)
@@ -358,7 +360,8 @@ static int remote_keep(struct replica *r, enum pool_note_kind kind, const void *
 		nvme_wrap(m->rt, &m->key, words, len_bytes, (struct nvme_wrap *)(words + len_bytes));
 		len_bytes += sizeof(struct nvme_wrap);
 	}
-	return do_control(m, &w, words, u64_align_up(len_bytes, sizeof(le32)));
+	int err = do_control(m, &w, words, u64_align_up(len_bytes, sizeof(le32)));
+	return !err && (unknown & REPLICA_KEEP_FLUSH) ? remote_flush(r) : err;
 }
 
 /* ---- layers --------------------------------------------------------------------------------------------------------------------- */
@@ -802,6 +805,7 @@ static bool answer_take(struct remote *m, struct replica_wire_open_wrapped *answ
 			struct replica_state *out)
 {
 	struct replica_wire_open *w = &answer->open;
+	m->minor = le16_get(w->state.minor);
 	m->wraps = m->secret && (w->state.flags & REPLICA_WIRE_WRAPS);
 	if (got_bytes == sizeof(w->state))
 		return state_take(&w->state, out);

@@ -257,13 +257,13 @@ static int verb_keep(struct asked *a)
 	uint32_t kind = (uint32_t)value_of(a) & ~REPLICA_WIRE_KEEP_WRAPPED,
 		 len_bytes = (uint32_t)(value_of(a) >> 32);
 	const size_t wrap_bytes = value_of(a) & REPLICA_WIRE_KEEP_WRAPPED ? sizeof(struct nvme_wrap) : 0;
-	if (kind >= POOL_NOTE_KINDS || len_bytes > POOL_NOTE_BYTES_MAX ||
+	if ((kind & ~REPLICA_KEEP_FLAGS) >= POOL_NOTE_KINDS || len_bytes > POOL_NOTE_BYTES_MAX ||
 	    len_bytes + wrap_bytes > a->data_bytes)
 		return malformed(a);
 	if (wrap_bytes && nvme_unwrap(&a->session->secret, a->data, len_bytes,
 				      (const struct nvme_wrap *)((uint8_t *)a->data + len_bytes)))
 		return OXE_PROTO;
-	return a->replica->ops->keep(a->replica, (enum pool_note_kind)kind, a->data, len_bytes);
+	return a->replica->ops->keep(a->replica, kind, a->data, len_bytes);
 }
 
 /* ---- layers ---------------------------------------------------------------------------------------------------------------------- */

@@ -17,9 +17,10 @@
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR	      1u
-#define REPLICA_WIRE_MINOR	      8u
+#define REPLICA_WIRE_MINOR	      9u
 #define REPLICA_WIRE_MINOR_UNVERIFIED 7u /* from here on a primary decides about unverified blocks */
 #define REPLICA_WIRE_MINOR_WRAP	      8u /* from here on notes cross wrapped, where there is a secret */
+#define REPLICA_WIRE_MINOR_KEEP_FLAGS 9u /* from here on the kind of a keep may have REPLICA_KEEP_FLAGS */
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {
@@ -187,6 +188,7 @@ static_assert(sizeof(struct replica_wire_name) == 64 && sizeof(struct replica_wi
 		      sizeof(struct replica_wire_layer) == 96 && sizeof(struct replica_wire_extent) == 24 &&
 		      sizeof(struct replica_regions) == 2048,
 	      "what goes with a verb");
+static_assert(REPLICA_KEEP_CACHED == 0x100 && REPLICA_KEEP_FLUSH == 0x200, "they cross as they are");
 static_assert(VOL_EXTENT_HOLE == 1 && VOL_EXTENT_ZERO == 2 && VOL_EXTENT_CHANGED == 4,
 	      "they cross as they are");
 

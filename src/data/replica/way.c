@@ -195,7 +195,7 @@ static int way_made_good(struct replica *r)
 	return THROUGH(r, made_good);
 }
 
-static int way_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int way_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	return THROUGH(r, keep, kind, data, len_bytes);
 }

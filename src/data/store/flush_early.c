@@ -41,7 +41,8 @@ uint64_t flush_early_take(struct vol *vol)
 	bool covers = e->number && e->changes == changes &&
 		      e->journal_seq == journal_written_seq(vol->pool->journal);
 	uint64_t number = covers ? e->number : flush_next(vol->pool->flush);
-	e->streak = changes == e->flushed_changes + 1 ? (uint32_t)u64_min(e->streak + 1, STREAK_MIN) : 0;
+	const bool was_right = changes == e->flushed_changes + 1 && (covers || !e->number);
+	e->streak = was_right ? (uint32_t)u64_min(e->streak + 1, STREAK_MIN) : 0;
 	e->flushed_changes = changes;
 	e->number = 0;
 	return number;

@@ -249,6 +249,9 @@ OX_CHECKED int pool_note_get(struct pool *pool, const struct uuid *volume_id, en
  * writes; and what replaces a note has room on a full pool. Calls for one kind may overlap, and take effect in the order they were made
  * unless the note has to be read from disk first. What cannot be believed is not set: OXE_CORRUPT. A set costs a journal record of the note's length and a shared device flush. */
 OX_CHECKED int vol_note_set(struct vol *vol, enum pool_note_kind kind, const void *data, uint32_t len_bytes);
+/* Without the flush: like a write, it survives a kill, and a power cut only after the next flush. */
+OX_CHECKED int vol_note_write(struct vol *vol, enum pool_note_kind kind, const void *data,
+			      uint32_t len_bytes);
 OX_CHECKED int vol_note_get(struct vol *vol, enum pool_note_kind kind, void *data, uint32_t *len_bytes);
 
 /* ---- for copies of a volume (data/replica) ---------------------------------------------------------------------------- */

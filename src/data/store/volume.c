@@ -811,7 +811,7 @@ static int vol_note_put(struct vol *vol, enum pool_note_kind kind, const void *d
 }
 
 /* The handle keeps the volume, and the gate makes it wait for a check: so it need not wait for control operations. */
-int vol_note_set(struct vol *vol, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+int vol_note_write(struct vol *vol, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
 	if ((unsigned)kind >= NOTE_KINDS || len_bytes > NOTE_BYTES_MAX || !vol->volume)
 		return OXE_INVAL;
@@ -823,6 +823,14 @@ int vol_note_set(struct vol *vol, enum pool_note_kind kind, const void *data, ui
 	gate_enter(vol->volume);
 	int err = vol_note_put(vol, kind, data, len_bytes);
 	gate_leave(vol->volume);
+	group_done(&vol->calls);
+	return err;
+}
+
+int vol_note_set(struct vol *vol, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+{
+	group_add(&vol->calls, 1);
+	int err = vol_note_write(vol, kind, data, len_bytes);
 	if (!err && !MUTANT(78))
 		err = flush_wait(vol->pool->flush);
 	group_done(&vol->calls);

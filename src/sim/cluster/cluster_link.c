@@ -166,7 +166,7 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_ERASE:
 		return r->ops->erase(r);
 	case CALL_KEEP:
-		return r->ops->keep(r, (enum pool_note_kind)c->flags, c->data, (uint32_t)c->len_bytes);
+		return r->ops->keep(r, c->flags, c->data, (uint32_t)c->len_bytes);
 	case CALL_INTENTS:
 		return r->ops->intents_set(r, (struct replica_regions *)c->data);
 	case CALL_MADE_GOOD:
@@ -746,7 +746,7 @@ static int link_repair(struct replica *r, const struct uuid *layer_id, const voi
 	return call_finish(c);
 }
 
-static int link_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int link_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	struct call *c = call_new(r, CALL_KEEP);
 	range_put(c, 0, len_bytes, kind);

@@ -171,7 +171,7 @@ static int probe_flush(struct replica *r)
 	return fence_check(r, was_over, probe_of(r)->real->flush(r));
 }
 
-static int probe_keep(struct replica *r, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
+static int probe_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
 {
 	probe_of(r)->was_sent_note |= kind == POOL_NOTE_ACCESS;
 	bool was_over = session_is_over(r);
