@@ -97,11 +97,12 @@ struct rt_ops {
 #define RT_STACK_BYTES	   (64 * 1024)
 #define RT_BIG_STACK_BYTES (256 * 1024)
 
-/* What a node's reactors share for pacer.c. */
+/* What a node's reactors share for pacer.c and fairness.c. */
 struct rt_pacer {
 	_Atomic uint32_t pieces; /* under way */
 	_Atomic uint64_t busy_since_ns, piece_ended_ns, clients_until_ns, rest_until_ns, resumed_ns,
 		floor_booked_ns;
+	_Atomic uint64_t congested_until_ns[3]; /* by enum fairness_hops */
 };
 
 /* The common head of a reactor. The fields are the core's; a platform sets now_ns and lag_ns, and reads the rest. */

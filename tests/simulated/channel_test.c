@@ -13,6 +13,7 @@
 #include "data/replica/service/copy_service.h"
 #include "doubles/replica_double.h"
 #include "sim/sim.h"
+#include "rt/fairness.h"
 
 #define ADDRESS	     "tcp:10.0.0.1:4420"
 #define VOLUMES	     200u
@@ -40,6 +41,7 @@ static struct {
 	struct volume volumes[VOLUMES];
 	const char *secret;
 	bool is_old;
+	bool signals, was_signalled; /* the server's node, whenever it answers */
 	void (*step)(void);
 	bool is_done;
 } w;
@@ -56,6 +58,9 @@ static int volume_answer(void *ctx)
 	while (v->hangs)
 		fiber_sleep(50 * NS_PER_MS);
 	v->hanging--;
+	w.was_signalled = fairness_is_signalled(FAIRNESS_BY_REQUEST);
+	if (w.signals)
+		fairness_signal(FAIRNESS_OWN);
 	return 0;
 }
 
@@ -458,6 +463,32 @@ TEST(no_session_begins_on_a_channel_that_proved_an_earlier_secret)
 	w.secret = OTHER_SECRET;
 	run_on(w.there, secret_set);
 	run_on(w.here, open_is_refused);
+	world_end();
+}
+
+static void signals_cross(void)
+{
+	open_first(1);
+	CHECK_OK(volume_write(&w.volumes[0], 4 * KiB));
+	CHECK(!w.was_signalled && !fairness_is_signalled(FAIRNESS_BY_REPLY));
+	fairness_signal(FAIRNESS_OWN);
+	CHECK_OK(volume_write(&w.volumes[0], 4 * KiB));
+	CHECK(w.was_signalled);
+
+	fiber_sleep(NS_PER_S);
+	w.signals = true;
+	CHECK_OK(volume_write(&w.volumes[0], 4 * KiB));
+	CHECK(fairness_is_signalled(FAIRNESS_BY_REPLY) && !fairness_is_signalled(FAIRNESS_BY_REQUEST));
+	w.signals = false;
+	for (unsigned i = 0; i < 1000; i++)
+		CHECK_OK(volume_write(&w.volumes[0], 4 * KiB));
+	CHECK(!w.was_signalled && !fairness_is_signalled(FAIRNESS_BY_REPLY));
+}
+
+TEST(a_congestion_signal_goes_with_commands_and_replies_and_does_not_circle)
+{
+	world_start(1, NULL, false);
+	run_on(w.here, signals_cross);
 	world_end();
 }
 

@@ -156,7 +156,7 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	}
 	e->read_only = engine_info(e)->read_only;
 	e->gate = engine_target_is_snapshot(target) ? ENGINE_GATE_OPEN : ENGINE_GATE_UNCHECKED;
-	e->stats = engine_record_get(set, target, &e->room);
+	e->stats = engine_record_get(set, target, &e->room, &e->fairness);
 	open_count_add(e, 1);
 	e->limit = engine_limit_find(set, target);
 	engine_limit_flow_init(&e->reads, ENGINE_READS);
@@ -407,6 +407,9 @@ static int op_end(struct engine *e, enum engine_op op, struct engine_call *call,
 	uint64_t took_ns = rt_now_exact_ns(e->rt) - call->begin_ns;
 	hist_add(&s->latency_ns[op], took_ns);
 	pacer_request_end(&e->paced[op != ENGINE_READ], call->arrival_ns, call->begin_ns + took_ns);
+	if (!e->is_job)
+		fairness_request_end(e->fairness, op == ENGINE_READ, len_bytes, s->in_flight,
+				     call->begin_ns + took_ns - call->arrival_ns);
 	if (unlikely(took_ns >= ENGINE_SLOW_CALL_NS) && len_bytes <= GiB)
 		engine_slow_call_note(e, call->begin_ns, call->begin_ns + took_ns);
 	list_del(&call->link);
@@ -443,6 +446,23 @@ static int write_end(struct engine *e, enum engine_op op, struct engine_call *ca
 	return op_end(e, op, call, len_bytes, err);
 }
 
+/* In one piece, unless a neighbour suffers. */
+static int transfer(struct engine *e, enum engine_op op, uint8_t *data, uint64_t offset_bytes,
+		    uint64_t len_bytes, unsigned vol_flags)
+{
+	for (;;) {
+		const uint64_t piece_bytes = fairness_enter(e->fairness, offset_bytes, len_bytes);
+		int err = op == ENGINE_READ ? e->ops->read(e, data, offset_bytes, piece_bytes)
+					    : e->ops->write(e, data, offset_bytes, piece_bytes, vol_flags);
+		fairness_leave(e->fairness, piece_bytes);
+		if (likely(err || piece_bytes == len_bytes))
+			return err;
+		data += piece_bytes;
+		offset_bytes += piece_bytes;
+		len_bytes -= piece_bytes;
+	}
+}
+
 int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct engine_call call;
@@ -455,7 +475,7 @@ int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t le
 	op_begin(e, &call, &e->reads, len_bytes, len_bytes);
 	int err = gate_pass(e, false);
 	if (!err)
-		err = e->ops->read(e, data, offset_bytes, len_bytes);
+		err = transfer(e, ENGINE_READ, data, offset_bytes, len_bytes, 0);
 	return op_end(e, ENGINE_READ, &call, len_bytes, err);
 }
 
@@ -476,7 +496,7 @@ int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint
 	op_begin(e, &call, &e->writes, len_bytes, len_bytes);
 	int err = write_begin(e);
 	if (!err)
-		err = e->ops->write(e, data, offset_bytes, len_bytes, vol_flags);
+		err = transfer(e, ENGINE_WRITE, (void *)data, offset_bytes, len_bytes, vol_flags);
 	return write_end(e, ENGINE_WRITE, &call, len_bytes, err);
 }
 

@@ -22,6 +22,7 @@
 #include "data/export/engine_limit.h"
 #include "data/export/engine_route.h"
 #include "data/export/volume_cipher.h"
+#include "rt/fairness.h"
 #include "rt/pacer.h"
 
 struct engine_pool {
@@ -130,6 +131,7 @@ struct engine {
 	struct volume_cipher *cipher; /* NULL: it is not encrypted */
 	struct engine_stats *stats;   /* shared; counts opens and calls in flight, too */
 	struct waitq *room;	      /* shared */
+	struct fairness *fairness;    /* shared */
 	struct engine_limit *limit;   /* the volume's; NULL: none */
 	struct limit_flow reads, writes;
 	struct pacer_client paced[2]; /* reads, and the rest */
@@ -261,7 +263,7 @@ OX_CHECKED int engine_mirror_snapshot(const struct engine_mirror *m, const char 
 
 /* The record of a target, new or from an earlier open; and where those wait for whom there is no room. */
 struct engine_stats *engine_record_get(struct engines *set, const struct engine_target *target,
-				       struct waitq **room);
+				       struct waitq **room, struct fairness **fairness);
 /* Does the pool, or the mirror, still have it? Does not suspend. */
 bool engine_target_exists(const struct engine_target *t);
 /* On the export's reactor, for each request. */

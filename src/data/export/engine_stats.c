@@ -12,6 +12,7 @@ struct record {
 	struct engine_target target;
 	struct engine_stats stats;
 	struct waitq room;
+	struct fairness fairness;
 
 	bool is_used; /* since it was collected; it is then in newly_used or in used_records */
 	struct record *next_used;
@@ -105,7 +106,7 @@ static void forget_the_gone(struct engines *set)
 }
 
 struct engine_stats *engine_record_get(struct engines *set, const struct engine_target *target,
-				       struct waitq **room)
+				       struct waitq **room, struct fairness **fairness)
 {
 	struct record *r = find(set, target);
 	if (!r) {
@@ -113,10 +114,12 @@ struct engine_stats *engine_record_get(struct engines *set, const struct engine_
 		r = mem_zalloc(sizeof(*r));
 		r->serial = ++set->records_made;
 		waitq_init(&r->room);
+		fairness_init(&r->fairness);
 		list_add_tail(&set->records, &r->link);
 	}
 	r->target = *target;
 	*room = &r->room;
+	*fairness = &r->fairness;
 	return &r->stats;
 }
 

@@ -20,6 +20,9 @@ test('engine', executable('engine_test', 'engine_test.c',
 test('engine_limit', executable('engine_limit_test', 'engine_limit_test.c',
   dependencies: [engine_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
 
+test('fairness', executable('fairness_test', '../../rt/fairness_test.c',
+  dependencies: [engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
+
 test('keyring', executable('keyring_test', 'keyring_test.c', dependencies: [engine_dep, test_dep]), suite: 'unit')
 if fuzzing
   executable('keyring_fuzz', 'keyring_fuzz.c', dependencies: engine_dep, link_args: '-fsanitize=fuzzer')

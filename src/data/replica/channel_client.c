@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/replica/channel_sender.h"
+#include "rt/fairness.h"
 
 #include <stdio.h>
 
@@ -203,6 +204,8 @@ static void command_start(struct channel_session *s, struct nvme_host_io *io)
 	timer_need(ch, c->deadline_ns);
 
 	struct channel_request request = {.type = CHANNEL_COMMAND,
+					  .flags =
+						  fairness_is_signalled(FAIRNESS_OWN) ? CHANNEL_CONGESTED : 0,
 					  .tag = le16_of(c->tag),
 					  .data_bytes = le32_of(data_bytes),
 					  .session = le64_of(s->number)};
@@ -489,6 +492,8 @@ static int reply_receive(struct lane *lane)
 	if (window_bytes < CHANNEL_WINDOW_MIN_BYTES)
 		return OXE_PROTO;
 	ch->window_bytes = u64_min(window_bytes, CHANNEL_WINDOW_MAX_BYTES);
+	if (reply.flags & CHANNEL_CONGESTED)
+		fairness_signal(FAIRNESS_BY_REPLY);
 	if (reply.type == CHANNEL_ECHO && data_bytes == 0 && lane->is_echoing && lane->echo.is_begun) {
 		lane->is_echoing = false;
 		return 0;

@@ -6,6 +6,7 @@
 #include "data/replica/channel_mutants.h"
 #include "data/replica/channel_sender.h"
 #include "data/replica/replica_server_impl.h"
+#include "rt/fairness.h"
 
 #define IDLE_NS	      (240 * NS_PER_S) /* a client sends something every minute */
 #define DRAIN_WAIT_NS (3 * NS_PER_S)   /* of an open, for the commands of its client's older sessions */
@@ -262,6 +263,7 @@ static void reply_prepare(const struct channel_server *ch, struct channel_frame 
 	uint64_t share_bytes = budget_bytes(ch) / ch->shard->channel_count;
 	reply->window_bytes = le32_of(
 		(uint32_t)u64_min(u64_max(share_bytes, CHANNEL_WINDOW_MIN_BYTES), CHANNEL_WINDOW_MAX_BYTES));
+	reply->flags = fairness_is_signalled(FAIRNESS_BY_REQUEST) ? CHANNEL_CONGESTED : 0;
 	memcpy(frame->head, reply, sizeof(*reply));
 	frame->head_bytes = sizeof(*reply);
 }
@@ -345,6 +347,8 @@ static int command_receive(struct lane *lane, const struct channel_request *requ
 	int err = link_read(link, &sqe, sizeof(sqe));
 	if (err)
 		return err;
+	if (request->flags & CHANNEL_CONGESTED)
+		fairness_signal(FAIRNESS_BY_REQUEST);
 	bool is_write = sqe.opcode & NVME_OPCODE_DATA_TO_CONTROLLER;
 	bool is_read = sqe.opcode & NVME_OPCODE_DATA_TO_HOST;
 	if (data_bytes > CHANNEL_DATA_MAX_BYTES || (data_bytes > 0 && is_write == is_read))

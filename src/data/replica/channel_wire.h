@@ -24,9 +24,11 @@ enum channel_frame_type {
 	CHANNEL_ECHO,
 };
 
+#define CHANNEL_CONGESTED 0x01u /* in the flags of a command or a reply: the signal of rt/fairness.h */
+
 /* Followed by a channel_attach, or by a command's struct nvme_sqe and the data that it sends. */
 struct channel_request {
-	uint8_t type, reserved;
+	uint8_t type, flags;
 	le16 tag;
 	le32 data_bytes; /* that the command sends, or has space for */
 	le64 session;	 /* a client counts them up, across all its channels */
@@ -39,7 +41,7 @@ struct channel_attach {
 
 /* Followed by data_bytes of data. */
 struct channel_reply {
-	uint8_t type, reserved;
+	uint8_t type, flags;
 	le16 tag;
 	le32 data_bytes;
 	le64 result;
