@@ -10,6 +10,7 @@
 #define UNSETTLED_MAX	  24576u   /* blocks; then first touches wait: a recovery has to verify them (S5) */
 #define SETTLE_AFTER_NS	  NS_PER_S /* from the first, and from when some were settled last */
 #define UNSETTLED_BUCKETS 4096u
+#define GATHER_MIN_NS	  (500 * NS_PER_US) /* a faster flush is not worth waiting for */
 
 struct unsettled {
 	struct unsettled *hash_next;
@@ -26,8 +27,12 @@ struct flush {
 	struct pool *pool;
 	uint64_t begun, finished; /* flushes, counted */
 	bool running, closing;	  /* closing: waiting for ahead writes to leave */
+	bool is_gathering;
 	uint32_t ahead;
-	struct waitq done, ahead_left, defined;
+	uint32_t askers,
+		expected_askers; /* of the next flush: so far, and if all come back who were there at the last */
+	uint64_t took_ns;	 /* by a device flush, smoothed */
+	struct waitq done, ahead_left, defined, asked_for;
 
 	struct list defines; /* in flight, by seq */
 	uint64_t flushed_seq, settled_seq, moved_seq, changed_seq;
@@ -54,6 +59,7 @@ struct flush *flush_new(struct pool *pool)
 	waitq_init(&f->done);
 	waitq_init(&f->ahead_left);
 	waitq_init(&f->defined);
+	waitq_init(&f->asked_for);
 	waitq_init(&f->work);
 	waitq_init(&f->ended);
 	return f;
@@ -223,21 +229,42 @@ void flush_ahead_leave(struct flush *f)
 		waitq_wake_all(&f->ahead_left);
 }
 
+/* Group commit. Whoever just misses a slow flush waits for two, and on a disk that holds writes back meanwhile, for three. So the flush waits for
+ * the others for as long as they keep coming, but for half of its own time at most. A lone client never waits. */
+static void flush_gather(struct flush *f)
+{
+	struct rt *rt = f->pool->rt;
+	const uint64_t until_ns = rt_now_ns(rt) + f->took_ns / 2;
+	f->is_gathering = true;
+	while (f->took_ns >= GATHER_MIN_NS && f->askers < f->expected_askers && !f->pool->failed &&
+	       waitq_wait_until(&f->asked_for, u64_min(until_ns, rt_now_ns(rt) + f->took_ns / 8)))
+		continue;
+	f->is_gathering = false;
+}
+
 /* One device flush. What it covers is noted before it is sent. */
 static void flush_run(struct flush *f)
 {
 	struct pool *pool = f->pool;
+	flush_gather(f);
 	f->closing = true;
 	while (f->ahead > 0)
 		waitq_wait(&f->ahead_left);
 	f->closing = false;
 	f->running = true;
 	uint64_t number = ++f->begun;
-	f->unflushed_blocks = 0;
+	const uint32_t askers = f->askers;
+	f->unflushed_blocks = f->askers = 0;
 	uint64_t complete = complete_seq(f), written = journal_written_seq(pool->journal);
 	uint64_t mark = journal_written_mark(pool->journal);
 	checksums_store(pool);
+	const uint64_t begin_ns = rt_now_ns(pool->rt);
 	int err = pool->failed ? OXE_FAILED : rt_disk_flush(pool->disk);
+	/* One stall does not make a slow disk. */
+	f->took_ns =
+		(7 * f->took_ns + u64_min(rt_now_ns(pool->rt) - begin_ns, 2 * f->took_ns + GATHER_MIN_NS)) /
+		8;
+	f->expected_askers = askers + f->askers;
 	f->running = false;
 	if (err) {
 		pool_fail(pool, err, "a device flush failed");
@@ -262,8 +289,10 @@ bool flush_moves_are_durable(const struct flush *f)
 	return f->moved_seq <= f->durable_seq || MUTANT(16);
 }
 
-uint64_t flush_next(const struct flush *f)
+uint64_t flush_next(struct flush *f)
 {
+	f->askers++;
+	waitq_wake_one(&f->asked_for);
 	return f->begun + (MUTANT(27) && f->running ? 0 : 1);
 }
 
@@ -275,7 +304,7 @@ int flush_wait(struct flush *f)
 int flush_wait_for(struct flush *f, uint64_t wanted)
 {
 	while (f->finished < wanted && !f->pool->failed) {
-		if (f->running || f->closing)
+		if (f->running || f->closing || f->is_gathering)
 			waitq_wait(&f->done);
 		else
 			flush_run(f);
