@@ -344,6 +344,8 @@ struct mirror {
 		uint64_t last;			  /* the highest mark that was given out or seen */
 		uint64_t changes, changes_marked; /* counted; and how many of them the last mark follows */
 		uint64_t next_ns;		  /* no mark before, unless somebody waits for it */
+		uint64_t
+			floor_cached_ns; /* when the floor went to the replicas without a flush; 0: it had one */
 		uint64_t wait_budget_ns, record_budget_ns;
 		uint64_t repair_epoch; /* that it gave a restored store, on the word of a member; else 0 */
 		uint64_t claim_epoch;  /* this engine's first */
@@ -356,7 +358,6 @@ struct mirror {
 				holds; /* it stands for that round only while these are the engine's */
 		} carried;
 		bool is_in_round; /* a request carries a mark, or the marking fiber is at one; never both */
-		bool floor_is_cached; /* the last floor went to the replicas without a flush */
 		bool is_awaited, is_marking, is_recording;
 		bool is_swapping; /* the floor is on its way to the store of views */
 	} progress;

@@ -164,9 +164,11 @@ static int intents_note(struct mirror *m, struct replica_regions *set)
 
 /* ---- marking ahead ---- */
 
-#define BURST_UPDATES	  32u /* before anything is marked ahead */
-#define BURST_BUSY_ONE_IN 10u /* a burst lasts while the bitmap is being updated for this share of the time */
-#define AREA_PARTS	  16u
+#define BURST_UPDATES	   32u /* before anything is marked ahead */
+#define BURST_BUSY_ONE_IN  10u /* a burst lasts while the bitmap is being updated for this share of the time */
+#define AREA_PARTS	   16u
+#define STREAM_REGIONS	   4u /* written in a row, which makes a stream */
+#define STREAM_AHEAD_BYTES (64 * MiB)
 
 /* The updates of the bitmap since it last had a rest, or idle regions were last cleared. */
 struct burst {
@@ -210,6 +212,22 @@ static void wanted_widen(struct mirror *m, const struct burst *b)
 	}
 }
 
+/* A stream would wait for a flush at each region. So it gets as many ahead as it has just written, like read-ahead. */
+static void wanted_extend(struct mirror *m)
+{
+	const uint32_t count = region_of(m, m->size_bytes - 1) + 1;
+	const uint32_t most = (uint32_t)(STREAM_AHEAD_BYTES >> replica_region_shift(m->size_bytes));
+	for (uint32_t r = regions_next(&m->wanted, 0), next; r < count; r = regions_next(&m->wanted, next)) {
+		uint32_t behind = 0;
+		while (behind < u64_min(most, r) && regions_has(&m->active, r - behind - 1) &&
+		       regions_has(&m->used, r - behind - 1))
+			behind++;
+		const uint32_t ahead = behind >= u64_min(STREAM_REGIONS, most) ? behind : 0;
+		for (next = r + 1; next < count && next <= r + ahead; next++)
+			regions_add(&m->wanted, next);
+	}
+}
+
 /* ---- marking and clearing ---- */
 
 static int add_wanted(struct mirror *m, struct burst *b)
@@ -224,6 +242,7 @@ static int add_wanted(struct mirror *m, struct burst *b)
 	regions_or(b->missed, &m->wanted);
 	if (++b->updates > BURST_UPDATES)
 		wanted_widen(m, b);
+	wanted_extend(m);
 
 	struct replica_regions set = mirror_regions_at_risk(m);
 	regions_or(&set, &m->wanted);

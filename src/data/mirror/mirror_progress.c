@@ -21,7 +21,7 @@
 #define WAIT_BURST	      16u
 #define WAIT_REFILL_INTERVALS 2u
 #define CARRY_WAIT_PART	      8u /* of an interval: how long a mark waits for the flush that may follow a write */
-#define FLOOR_FLUSH_INTERVALS 4u /* of quiet, after which a cached floor is flushed */
+#define FLOOR_FLUSH_INTERVALS 4u /* after which a cached floor is flushed, if no commit has followed */
 #define RECORD_BURST	      8u
 #define RECORD_QUIET_NS	      (15 * NS_PER_S)
 #define RECORD_REFILL_NS      (60 * NS_PER_S)
@@ -224,7 +224,7 @@ static void marking_fiber(void *arg)
 		p->is_in_round = false;
 		if (err)
 			continue;
-		p->floor_is_cached = was_carried;
+		p->floor_cached_ns = was_carried ? rt_now_ns(m->rt) : 0;
 		if (p->floor >= first.mark) {
 			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
 			mirror_recent_marked(m, recent, first.mark);
@@ -344,10 +344,10 @@ static void recording_fiber(void *arg)
 			tried_ns = changed_ns = now_ns;
 			floor_swap(m);
 		}
-		if (p->floor_is_cached && m->view.progress.floor < p->floor &&
-		    now_ns - changed_ns >= FLOOR_FLUSH_INTERVALS * m->options.mark_interval_ns) {
+		if (p->floor_cached_ns && m->view.progress.floor < p->floor &&
+		    now_ns >= p->floor_cached_ns + FLOOR_FLUSH_INTERVALS * m->options.mark_interval_ns) {
 			struct request flush = {.kind = REQUEST_FLUSH};
-			p->floor_is_cached = false;
+			p->floor_cached_ns = 0;
 			(void)!mirror_request_run(m, &flush); /* a failed flush fails the pool */
 		}
 		if (m->view.progress.floor < p->floor)

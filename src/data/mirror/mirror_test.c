@@ -4053,6 +4053,142 @@ MIRROR_TEST(2, a_cached_write_is_followed_by_a_mark_and_waits_for_none)
 	CHECK_EQ(w->places[0].calls[KEEP], keeps + 2);
 }
 
+static void checksums_enable(struct world *w, uint32_t first);
+
+static uint64_t device_flushes(const struct world *w, uint32_t index)
+{
+	struct pool_stats stats;
+	pool_stats(w->places[index].pool, &stats);
+	return stats.device_flushes;
+}
+
+/* A durable write, or a write and a flush. */
+static void commits(struct world *w, int value, bool is_one_request)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK];
+	memset(data, value, sizeof(data));
+	CHECK_OK(mirror_write(w->m, data, 0, sizeof(data), is_one_request ? VOL_FUA : 0));
+	if (!is_one_request)
+		CHECK_OK(mirror_flush(w->m));
+}
+
+MIRROR_TEST(3, an_occasional_commit_has_its_mark_before_its_reply_and_costs_one_flush)
+{
+	struct mirror_status before, after;
+	checksums_enable(w, 0);
+	marks_begin(w);
+	commits(w, 1, true);
+	for (int is_one_request = 0; is_one_request < 2; is_one_request++) {
+		fiber_sleep(1200 * NS_PER_MS);
+		const uint64_t flushes = device_flushes(w, 2);
+		for (int value = 2; value < 52; value++) {
+			mirror_status(w->m, &before);
+			commits(w, value, is_one_request);
+			mirror_status(w->m, &after);
+			CHECK(after.is_marked && after.progress > before.progress);
+			fiber_sleep(1200 * NS_PER_MS);
+		}
+		CHECK(device_flushes(w, 2) - flushes >= 50 && device_flushes(w, 2) - flushes <= 55);
+	}
+}
+
+MIRROR_TEST(2, a_commit_that_carries_a_mark_survives_a_power_cut_also_if_the_mark_is_refused)
+{
+	marks_begin(w);
+	for (int round = 0; round < 4; round++) {
+		commits(w, 100, true);
+		fiber_sleep(3 * NS_PER_S);
+		w->places[1].answer[KEEP] = round / 2 ? OXE_NOSPC : 0;
+		commits(w, round, round % 2);
+		w->places[1].answer[KEEP] = 0;
+		const uint64_t epoch = w->view.epoch;
+		power_goes(w, 0, 0);
+		CHECK(copy_reads_as(w, 0, 0, round) && copy_reads_as(w, 1, 0, round));
+		serves(w);
+		fiber_sleep(5 * NS_PER_S);
+		CHECK_EQ(w->view.epoch, epoch + 1); /* neither is taken for stale */
+	}
+}
+
+MIRROR_TEST(2, the_floor_of_the_last_commit_is_flushed_if_the_metastore_does_not_get_it)
+{
+	marks_begin(w);
+	w->m->options.intent_idle_ns = 60 * NS_PER_S; /* clearing intents would flush too */
+	w->swaps_are_in_doubt = true;
+	for (int value = 1; value < 4; value++) {
+		fiber_sleep(1200 * NS_PER_MS);
+		commits(w, value, true);
+	}
+	const uint64_t flushes = device_flushes(w, 1);
+	fiber_sleep(3 * NS_PER_S);
+	CHECK(w->view.progress.floor < w->m->progress.floor);
+	CHECK_EQ(device_flushes(w, 1), flushes + 1);
+	w->swaps_are_in_doubt = false;
+}
+
+static struct {
+	uint64_t until_ns, commits;
+	struct rt_group fibers;
+} committers;
+
+static void committer(void *arg)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK];
+	struct world *w = the_world;
+	for (; rt_now_ns(rt_current()) < committers.until_ns; committers.commits++) {
+		CHECK_OK(mirror_write(w->m, data, (uintptr_t)arg * BLOCK, BLOCK, VOL_FUA));
+		fiber_sleep(prng_below(&w->rng, 500 * NS_PER_US));
+	}
+	group_done(&committers.fibers);
+}
+
+/* In a second, on disks whose flushes take 2 ms. */
+static uint64_t commits_of(struct world *w, uintptr_t clients)
+{
+	char path[20];
+	for (uint32_t i = 0; i < w->copies; i++) {
+		disk_path(i, path);
+		*sim_disk_faults(sim_disk_find(w->node, path)) =
+			(struct sim_disk_faults){.latency_min_ns = 30 * NS_PER_US,
+						 .latency_max_ns = 100 * NS_PER_US,
+						 .flush_ns = 2 * NS_PER_MS};
+	}
+	committers.until_ns = rt_now_ns(rt_current()) + NS_PER_S;
+	committers.commits = 0;
+	group_init(&committers.fibers);
+	group_add(&committers.fibers, (uint32_t)clients);
+	for (uintptr_t i = 0; i < clients; i++)
+		fiber_spawn_big(rt_current(), "committer", committer, (void *)i);
+	group_wait(&committers.fibers);
+	return committers.commits;
+}
+
+MIRROR_TEST(3, clients_share_a_slow_flush_and_a_lone_one_waits_for_nobody)
+{
+	checksums_enable(w, 0);
+	prng_seed(&w->rng, 1);
+	writes(w, 0, MiB, 1);
+	CHECK_OK(mirror_flush(w->m));
+	const uint64_t alone = commits_of(w, 1), flushes = device_flushes(w, 0), together = commits_of(w, 16);
+	CHECK(together >= 14 * (device_flushes(w, 0) - flushes) && together >= 12 * alone);
+	CHECK(100 * commits_of(w, 1) >= 98 * alone);
+}
+
+MIRROR_TEST(2, a_stream_has_its_intents_marked_ahead_and_scattered_writes_have_not)
+{
+	CHECK_OK(mirror_grow(w->m, 1024 * MiB));
+	fiber_sleep(10 * NS_PER_S);
+	for (uint64_t at = 512 * MiB; at < 552 * MiB; at += 2 * MiB)
+		writes(w, at, BLOCK, 1);
+	CHECK_EQ(regions_count(&w->places[0].noted), 20);
+	fiber_sleep(10 * NS_PER_S);
+	const uint64_t updates = w->places[0].calls[INTENTS];
+	for (uint64_t at = 0; at < 256 * MiB; at += MiB)
+		writes(w, at, BLOCK, 1);
+	CHECK(w->places[0].calls[INTENTS] - updates <= 12);
+	CHECK(regions_count(&w->places[0].noted) <= 256 + 64);
+}
+
 MIRROR_TEST(2, marks_and_their_records_are_bounded_and_end_when_the_volume_is_idle)
 {
 	marks_begin(w);
