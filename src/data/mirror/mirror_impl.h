@@ -328,6 +328,7 @@ struct mirror {
 	 * and how many of those losses a flush has reported. */
 	uint64_t cached_writes, cached_writes_flushed, cache_losses, cache_losses_told;
 	uint64_t flushed_stamp; /* see mirror_flush; 0: this engine has not answered one */
+	uint32_t commit_score;	/* see write_is_commit */
 	struct mirror_rewrites {
 		struct rewrite_slot *slots;
 		uint32_t capacity, used;

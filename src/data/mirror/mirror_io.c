@@ -17,7 +17,10 @@
 #define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
 #define HOLE_PIECE_BYTES   NARROW(GiB, 16 * KiB) /* 512 records, if all of it is stored */
 #define ZEROES_PIECE_BYTES NARROW(32 * MiB, 16 * KiB)
-#define CHANGE_LATER	   1   /* no replica has seen it, and too few are in sync */
+#define CHANGE_LATER	   1  /* no replica has seen it, and too few are in sync */
+#define COMMIT_SCORE_WRITE 2u /* off for each write, */
+#define COMMIT_SCORE_FLUSH 3u /* and on for each flush: so it rises while two of three writes have a flush */
+#define COMMIT_SCORE_MAX   64u
 #define READ_PARTS	   16u /* into which a read that fails is divided */
 
 /* ---- in and out ------------------------------------------------------------------------------------------------------------ */
@@ -575,6 +578,17 @@ static int clear_checked(struct mirror *m, struct client_wait *wait, enum reques
 	return err;
 }
 
+/* Will a flush follow this write, as it does in a database's log? Then the write is made durable at once, and that flush asks no replica, which
+ * saves a round trip. With no replica across the network, the store's early flush does better. */
+static bool write_is_commit(struct mirror *m)
+{
+	m->commit_score -= (uint32_t)u64_min(m->commit_score, COMMIT_SCORE_WRITE);
+	for (uint32_t i = 0; m->commit_score >= COMMIT_SCORE_MAX / 2 && i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_MEMBER && !m->copies[i]->replica->is_local)
+			return true;
+	return false;
+}
+
 int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		 unsigned vol_flags)
 {
@@ -586,7 +600,8 @@ int mirror_write(struct mirror *m, const void *data, uint64_t offset_bytes, uint
 		return err;
 	err = range_check(m, offset_bytes, len_bytes);
 	if (!err)
-		err = write_checked(m, data, offset_bytes, len_bytes, vol_flags);
+		err = write_checked(m, data, offset_bytes, len_bytes,
+				    vol_flags | (write_is_commit(m) ? VOL_FUA : 0));
 	return mirror_call_end(m, &wait, err);
 }
 
@@ -694,6 +709,7 @@ int mirror_flush(struct mirror *m)
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
+	m->commit_score = (uint32_t)u64_min(m->commit_score + COMMIT_SCORE_FLUSH, COMMIT_SCORE_MAX);
 	uint64_t cached_writes = m->cached_writes, losses_told = m->cache_losses_told;
 	/* The replicas are not flushed again while every change since the last flush was written through, as a far client's are (V11). A hold may have
 	 * brought another replica. But a newer engine may have cached writes, so it takes the same proof as a read that there is none (V5). */

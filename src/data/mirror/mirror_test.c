@@ -4126,6 +4126,25 @@ MIRROR_TEST(2, the_floor_of_the_last_commit_is_flushed_if_the_metastore_does_not
 	w->swaps_are_in_doubt = false;
 }
 
+MIRROR_TEST(3, a_client_that_flushes_each_write_costs_one_call_of_each_replica_and_others_stay_cached)
+{
+	second_is_local(w);
+	for (int i = 0; i < 40; i++)
+		commits(w, i, false);
+	const uint64_t flushes = w->places[0].calls[FLUSH], cached = w->places[0].cached_changes;
+	for (int i = 0; i < 100; i++) {
+		commits(w, i, false);
+		if (i % 4 == 0) /* a page of the database */
+			writes(w, MiB, BLOCK, i);
+	}
+	CHECK(w->places[0].calls[FLUSH] == flushes && w->places[0].cached_changes == cached);
+	for (uint64_t i = 0; i < 100; i++)
+		writes(w, i * BLOCK, BLOCK, 1);
+	CHECK(w->places[0].cached_changes - cached >= 100 - 16);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_EQ(w->places[0].calls[FLUSH], flushes + 1);
+}
+
 static struct {
 	uint64_t until_ns, commits;
 	struct rt_group fibers;
