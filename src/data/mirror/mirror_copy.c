@@ -235,6 +235,27 @@ static void look_for_lacks(struct copy *c)
 			m->copies[i]->failed = 0;
 }
 
+/* V14: a power cut may take the last floor. A member that is a mark behind another may then be an image from before the last commit, which also lacks
+ * that commit's intent. So it is not preferred where only the other has an intent. If it is merely late, they are equal there (V6). */
+static void lacks_share(struct mirror *m)
+{
+	const uint32_t set = mirror_copies_members(m) & mirror_copies_open(m);
+	for (uint32_t i = 0; !m->has_served && i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		for (uint32_t k = 0; (set >> i & 1) && k < m->view.replica_count; k++) {
+			const struct copy *other = m->copies[k];
+			if (!(set >> k & 1) || !c->mark_is_known || !other->mark_is_known ||
+			    c->whole_mark >= other->whole_mark ||
+			    c->state.size_bytes != other->state.size_bytes)
+				continue;
+			struct replica_regions doubtful = other->state.may_lack;
+			regions_subtract(&doubtful, &c->state.intents);
+			regions_or(&c->state.may_lack, &doubtful);
+			c->lost_cache = mirror_copy_may_lack(c);
+		}
+	}
+}
+
 /* V11: this member has lost its cache. The local one can, too, when its disk fails and comes back. If no member is left that has not, unflushed writes may
  * be gone while their client lives on, and its next flush has to say so. */
 static void cache_loss_note(struct copy *c)
@@ -319,6 +340,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 			m->first_open_ns = rt_now_exact_ns(m->rt); /* not before the open was answered (V5) */
 	}
 	look_for_lacks(c);
+	lacks_share(m);
 	LOG_INFO("copy.open", "replica connected", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch),
 		 F_U64("epoch_before", state->epoch_before));

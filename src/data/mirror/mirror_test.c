@@ -4037,6 +4037,22 @@ MIRROR_TEST(2, a_replica_that_went_back_one_flush_is_told_by_the_other_when_the_
 	is_resynced(w, 0, 2);
 }
 
+MIRROR_TEST(2, a_replica_that_went_back_one_flush_is_no_source_although_a_power_cut_took_the_floor)
+{
+	static struct image image;
+	for (uint32_t stale = 0; stale < 2; stale++) {
+		image_take(w, stale, &image);
+		w->places[0].away = w->places[1].away = true;
+		power_goes(w, 0, 0);
+		mirror_close(w->m);
+		w->view.progress.floor = 0; /* the view is no witness */
+		image_restore(w, stale, &image);
+		w->places[0].away = w->places[1].away = false;
+		mirror_up(w);
+		is_resynced(w, stale, 2);
+	}
+}
+
 MIRROR_TEST(2, a_cached_write_is_followed_by_a_mark_and_waits_for_none)
 {
 	struct mirror_status before, after;
