@@ -233,7 +233,7 @@ void flush_ahead_leave(struct flush *f)
  * the others for as long as they keep coming, but for half of its own time at most. A lone client never waits. */
 static void flush_gather(struct flush *f)
 {
-	struct rt *rt = f->pool->rt;
+	struct rt *rt = rt_current();
 	const uint64_t until_ns = rt_now_ns(rt) + f->took_ns / 2;
 	f->is_gathering = true;
 	while (f->took_ns >= GATHER_MIN_NS && f->askers < f->expected_askers && !f->pool->failed &&
