@@ -651,10 +651,13 @@ static void slow_calls_story(void)
 		sim_net_degrade(a->sim_node, 0, 35);
 	fiber_sleep(4 * NS_PER_S);
 	sim_net_degrade(a->sim_node, 0, 0);
-	*sim_disk_faults(disk_of(b)) = (struct sim_disk_faults){.stall_one_in = 1, .stall_ns = NS_PER_S};
+	*sim_disk_faults(disk_of(b)) =
+		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 1250 * NS_PER_MS};
 	uint64_t began_ns = now_ns();
 	(void)io_on(a, 2, began_ns + PROGRESS_NS);
-	CHECK(now_ns() >= began_ns + 13 * NS_PER_S / 2); /* long enough for a hand-over */
+	CHECK(variant ||
+	      now_ns() >=
+		      began_ns + 13 * NS_PER_S / 2); /* long enough for a hand-over, which cuts it short */
 	CHECK(primary_known_to(c) == (variant ? b : a));
 }
 
