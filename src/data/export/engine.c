@@ -451,7 +451,9 @@ static int transfer(struct engine *e, enum engine_op op, uint8_t *data, uint64_t
 		    uint64_t len_bytes, unsigned vol_flags)
 {
 	for (;;) {
+		const uint64_t since_ns = rt_now_ns(e->rt);
 		const uint64_t piece_bytes = fairness_enter(e->fairness, offset_bytes, len_bytes);
+		e->stats->yielded_ns += rt_now_ns(e->rt) - since_ns;
 		int err = op == ENGINE_READ ? e->ops->read(e, data, offset_bytes, piece_bytes)
 					    : e->ops->write(e, data, offset_bytes, piece_bytes, vol_flags);
 		fairness_leave(e->fairness, piece_bytes);

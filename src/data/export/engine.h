@@ -225,6 +225,8 @@ struct engine_stats {
 	uint64_t ops[ENGINE_OPS], bytes[ENGINE_OPS], errors[ENGINE_OPS];
 	struct hist latency_ns[ENGINE_OPS]; /* without what the volume's limits held them */
 	struct hist held_ns;		    /* of those that were */
+	uint64_t
+		yielded_ns; /* that requests waited for the sake of a light neighbour; part of their latency */
 	uint32_t in_flight, held, open_count;
 };
 /* Statistics outlive engine_close, per export name, until the volume, or its mirror, is gone. Does not suspend. */

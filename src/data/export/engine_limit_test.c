@@ -1,8 +1,10 @@
 /* engine_limit_test.c: the sums of limits as a table, and clients that share them, on virtual time. */
+#include "base/prng.h"
 #include "base/test.h"
 #include "data/export/engine_limit.h"
 #include "doubles/engine_testrt.h"
 #include "doubles/pool_double.h"
+#include "rt/fairness.h"
 
 #include <stdio.h>
 
@@ -205,6 +207,53 @@ static void expect_about(const char *what, uint64_t value, uint64_t wanted)
 	if (value * 100 < wanted * 97 || value * 100 > wanted * 103)
 		test_fail(__FILE__, __LINE__, "%s: %llu, wanted %llu", what, (unsigned long long)value,
 			  (unsigned long long)wanted);
+}
+
+static uint64_t neighbour_until_ns;
+
+/* At an odd offset, so that the first and the last piece are short. */
+static void verifying_lane(void *arg)
+{
+	const uint64_t offset_bytes = (uintptr_t)arg * 2 * LARGE + 512;
+	uint8_t *written = mem_alloc(LARGE), *read = mem_alloc(LARGE);
+	struct prng rng;
+	struct engine *e;
+	prng_seed(&rng, offset_bytes);
+	CHECK_OK(engine_open(t.set, "disk", &e));
+	while (rt_now_ns(t.rt) < neighbour_until_ns) {
+		prng_fill(&rng, written, LARGE);
+		CHECK_OK(engine_write(e, written, offset_bytes, LARGE, VOL_FUA));
+		CHECK_OK(engine_read(e, read, offset_bytes, LARGE));
+		CHECK(memcmp(read, written, LARGE) == 0);
+	}
+	engine_close(e);
+	free(written);
+	free(read);
+	group_done(&running);
+}
+
+static bool stats_take(void *ctx, const char *name, const struct engine_stats *s)
+{
+	(void)name;
+	*(struct engine_stats *)ctx = *s;
+	return false;
+}
+
+WITH_POOL(requests_that_are_cut_up_for_a_neighbour_keep_their_bytes_and_their_durability)
+{
+	static struct engine_stats stats;
+	pool_double_delay(t.pool, 2 * NS_PER_MS);
+	neighbour_until_ns = rt_now_ns(t.rt) + 80 * NS_PER_MS;
+	group_init(&running);
+	group_add(&running, 4);
+	for (uintptr_t i = 0; i < 4; i++)
+		fiber_spawn_big(t.rt, "client", verifying_lane, (void *)i);
+	for (; rt_now_ns(t.rt) < neighbour_until_ns; fiber_sleep(NS_PER_MS))
+		fairness_signal(FAIRNESS_BY_REPLY);
+	group_wait(&running);
+	engines_stats_walk(t.set, stats_take, &stats);
+	CHECK(stats.yielded_ns > 0 && pool_double_durable(t.pool) > stats.ops[ENGINE_WRITE]);
+	CHECK_EQ(stats.bytes[ENGINE_WRITE], stats.ops[ENGINE_WRITE] * LARGE);
 }
 
 WITH_POOL(all_who_have_a_volume_open_share_its_limit)

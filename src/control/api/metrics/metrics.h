@@ -95,6 +95,7 @@
 	X(VOLUME_IN_FLIGHT, "oxbow_volume_in_flight", GAUGE, "Requests in flight.") \
 	X(VOLUME_HELD, "oxbow_volume_held_total", COUNTER, "Requests delayed by the volume's I/O limits.") \
 	X(VOLUME_HELD_SECONDS, "oxbow_volume_held_seconds_total", COUNTER, "Total time that requests were delayed by I/O limits.") \
+	X(VOLUME_YIELDED_SECONDS, "oxbow_volume_yielded_seconds_total", COUNTER, "Total time that requests waited because a lightly loaded volume nearby was being slowed down.") \
 	X(VOLUME_LATENCY, "oxbow_volume_latency_seconds", HISTOGRAM, "Request latency, excluding delays from I/O limits.") \
 	X(MIRROR_STATE, "oxbow_mirror_state", GAUGE, "Always 1; the label is the replicated volume's stored state: creating, adopting, live or deleting.") \
 	X(MIRROR_SERVES, "oxbow_mirror_serves", GAUGE, "1 if the replicated volume is serving I/O, 0 if it is unavailable.") \

@@ -365,6 +365,8 @@ static bool export_add(void *ctx, const char *name, const struct engine_stats *s
 	}
 	size_t labels = LABELS(m, {"volume", name});
 	metric_add(m, METRIC_VOLUME_IN_FLIGHT, labels, s->in_flight);
+	if (s->yielded_ns)
+		metric_add(m, METRIC_VOLUME_YIELDED_SECONDS, labels, (double)s->yielded_ns / 1e9);
 	if (s->held_ns.count) {
 		metric_add(m, METRIC_VOLUME_HELD, labels, (double)s->held_ns.count);
 		metric_add(m, METRIC_VOLUME_HELD_SECONDS, labels, (double)s->held_ns.sum / 1e9);
