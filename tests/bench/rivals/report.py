@@ -1,0 +1,91 @@
+"""The figures of a comparison, and their tables. Every title is unique, because docs/performance.md takes rows by their titles."""
+import collections
+import statistics
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import headline
+import measure
+from rivals.loads import Figures
+from rivals.system import System
+
+RAW = "raw disks"
+DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "flushes": ("flushes", 2),
+           "kib": ("KiB written", 1), "packets": ("packets", 1), "disk_us": ("a durable write just before, µs", 0)}
+Rounds = dict[int, Figures]  # without those that failed
+
+
+class Line(NamedTuple):
+    goal: float
+    columns: dict[str, Rounds]  # by the name of the system. Lines share the rounds of a peer
+
+
+def table(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
+    rows = ["| " + " | ".join(cells) + " |\n" for cells in (header, *lines)]
+    return "".join([rows[0], "|---" + "|---:" * (len(header) - 1) + "|\n", *rows[1:]])
+
+
+def median(rounds: Rounds, key: str = "rate") -> float:
+    return statistics.median(figures[key] for figures in rounds.values())
+
+
+def paired(ours: Rounds, theirs: Rounds) -> tuple[list[float], list[float]]:
+    """The rates of the rounds that both have."""
+    both = [number for number in ours if number in theirs]
+    return [ours[number]["rate"] for number in both], [theirs[number]["rate"] for number in both]
+
+
+class Report:
+    def __init__(self, kinds: Sequence[type[System]]) -> None:
+        """Oxbow comes first."""
+        self.kinds = kinds
+        self.lines: dict[str, Line] = {}
+        self.facts: dict[str, dict[str, str]] = collections.defaultdict(dict)  # by title, then by system
+        self.probes_us: dict[str, list[float]] = collections.defaultdict(list)
+        self.failures: list[str] = []
+
+    def speed_cells(self, title: str, line: Line, durable_peers: Sequence[str], others: Sequence[str]) -> list[str]:
+        ours = line.columns.get(self.kinds[0].name, {})
+
+        def cell(name: str) -> str:
+            if not (rounds := line.columns.get(name)):
+                return "" if name == RAW and rounds is None else "failed"
+            ratios = [a / b for a, b in zip(*paired(ours, rounds))] if name in others else []
+            return f"{median(rounds):,.0f}" + (f" ({statistics.median(ratios):.2f}x)" if ratios else "")
+
+        cells = [title, *map(cell, (self.kinds[0].name, *durable_peers, *others))]
+        if not durable_peers:
+            return cells
+        if not all(paired(ours, line.columns.get(name, {}))[0] for name in durable_peers):
+            return [*cells, "", "", "", ""]  # the best one may be the one that failed
+        best = max(durable_peers, key=lambda name: median(line.columns[name]))
+        our_rates, their_rates = paired(ours, line.columns[best])
+        found = dict(zip(headline.HEADER, headline.row(title, our_rates, best, their_rates, "", headline.Goal(line.goal))))
+        return [*cells, best, found["ratio"], found["range"], found["goal"]]
+
+    def speed_table(self) -> str:
+        durable_peers = [kind.name for kind in self.kinds if kind.is_peer and kind.is_durable]
+        others = [*(kind.name for kind in self.kinds[1:] if kind.name not in durable_peers), RAW]
+        header = ["", self.kinds[0].name, *durable_peers, *others, *(["compared with", "ratio", "range", "goal"] if durable_peers else [])]
+        return table(header, (self.speed_cells(title, line, durable_peers, others) for title, line in self.lines.items()))
+
+    def details_table(self) -> str:
+        lines, shown = [], set()
+        for title, line in self.lines.items():
+            for name, rounds in line.columns.items():
+                if rounds and id(rounds) not in shown:
+                    shown.add(id(rounds))
+                    lines.append([title, name, *(f"{median(rounds, key):,.{digits}f}" for key, (_, digits) in DETAILS.items())])
+        return table(["", "", *(heading for heading, _ in DETAILS.values())], lines)
+
+    def text(self) -> str:
+        names = [kind.name for kind in self.kinds]
+        parts = [self.speed_table(), "Requests a second. In parentheses: Oxbow's ratio to that column. Bold ratios miss their goal.\n"]
+        parts = parts if self.lines else []
+        parts.append(table(["", *names], ([title, *(found.get(name, "failed") for name in names)] for title, found in self.facts.items())))
+        parts.append(table(["", "median, µs", "range"], ([title, f"{statistics.median(found):,.0f}", f"{min(found):,.0f}–{max(found):,.0f}"]
+                                                        for title, found in self.probes_us.items())))
+        parts += [f"Failed: {failure}\n" for failure in self.failures]
+        if self.lines:
+            parts += [measure.DETAILS.lstrip(), "CPU time and counts are for one request, and all nodes together.\n", self.details_table()]
+        return "\n".join(parts)
