@@ -44,10 +44,10 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 	@scripts/build asan
 	@tests/fuzz --seconds $(FUZZ_SECONDS) build/asan
 
-bench:              ## benchmark against other servers and update docs/performance.md; QUICK=1: short run, no update; ONLY=headline, many ...: some parts; SPDK_DIR=PATH: beside SPDK
+bench:              ## benchmark against other systems and update docs/performance.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
 	@scripts/deps build console test bench
 	@scripts/build release
-	@tests/bench/run $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
+	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/performance.md)) $(if $(ONLY),--only $(ONLY))
 
 field: deps         ## test with failing daemons, networks, disks, metastores and allocations, and interrupted attaches: 30 minutes
 	@scripts/build release

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 HEADER = ("", "Oxbow", "compared with", "ratio", "range", "with checksums", "goal")
+MET, AHEAD, BEHIND = "#2166ac", "#c98a00", "#d6604d"
 Runs = dict[str, list[float]]
 
 
@@ -52,33 +53,42 @@ def cells(line: str) -> list[str]:
 
 
 def rows_replaced(page: str, measured: str) -> str:
-    """Each table row of `measured` in place of the page's row with the same title. Rows that the page lacks are left out."""
-    new = {cells(line)[0]: line for line in measured.splitlines() if line.startswith("| ") and cells(line)[0]}
+    """Each table row of `measured` in place of the page's row with the same title. Rows that the page lacks are left out,
+    and so are those in which a system failed: it might have been the best one."""
+    new = {cells(line)[0]: line for line in measured.splitlines()
+           if line.startswith("| ") and cells(line)[0] and "failed" not in cells(line)}
     return "".join(new.get(cells(line)[0], line.rstrip("\n")) + "\n" if line.startswith("| ") else line
                    for line in page.splitlines(keepends=True))
 
 
 def chart(page: str) -> str:
-    """An SVG of the page's first table: a bar from 1 to each ratio on a logarithmic axis, with its range and its goal."""
+    """An SVG of the page's first table: a bar from 1 to each ratio on a logarithmic axis, with its range and its goal.
+
+    A ratio to Longhorn, which is never the baseline because it does not flush, is a ring."""
     first_table = re.search(r"(^\|.*\n)+", page, re.MULTILINE)
     assert first_table
-    rows = [dict(zip(HEADER, cells(line), strict=True)) for line in first_table[0].splitlines()[2:]]
+    header, _, *lines = map(cells, first_table[0].splitlines())
+    rows = [dict(zip(header, line, strict=True)) for line in lines]
     rows = [found for found in rows if re.search(r"\d", found["ratio"])]
-    left, width, top, step = 470, 360, 52, 22
+    left, width, top, step = 470, 400, 52, 22
     bottom = top + step * len(rows)
+    ticks = (0.25, 0.5, 1, 2, 4, 8)
 
     def x(ratio: float) -> float:
-        return round(left + width * (math.log2(min(max(ratio, 0.25), 4)) + 2) / 4, 1)
+        return round(left + width * math.log2(min(max(ratio, ticks[0]), ticks[-1]) / ticks[0]) / (len(ticks) - 1), 1)
 
-    shapes = [f'<rect width="100%" height="100%" fill="#fff"/><text x="{left + width + 50}" y="18" text-anchor="end">'
-              '<tspan fill="#2166ac">■</tspan> goal met  <tspan fill="#d6604d">■</tspan> goal missed  ◆ goal  — range of the rounds</text>']
-    for tick in (0.25, 0.5, 1, 2, 4):
+    ring_legend = "  ○ against Longhorn, which does not flush" if "Longhorn" in header else ""
+    shapes = [f'<rect width="100%" height="100%" fill="#fff"/><text x="{left + width + 50}" y="18" text-anchor="end" xml:space="preserve">'
+              f'<tspan fill="{MET}">■</tspan> goal met  <tspan fill="{AHEAD}">■</tspan> ahead, but goal missed  '
+              f'<tspan fill="{BEHIND}">■</tspan> behind  ◆ goal  — range of the rounds{ring_legend}</text>']
+    for tick in ticks:
         shapes.append(f'<path d="M{x(tick)} {top - 6}V{bottom}" stroke="{"#555" if tick == 1 else "#ddd"}"/>'
                       f'<text x="{x(tick)}" y="{top - 11}" text-anchor="middle">{tick:g}</text>')
     for index, found in enumerate(rows):
-        y, ratio = top + step * index + step // 2, float(found["ratio"].strip("*"))
-        colour = "#d6604d" if "*" in found["ratio"] else "#2166ac" if found["goal"] else "#999"
-        label = f"{found['']} / {found['compared with'].partition(':')[0]}" + (" (lower is better)" if "at most" in found["goal"] else "")
+        y, ratio, is_limit = top + step * index + step // 2, float(found["ratio"].strip("*")), "at most" in found["goal"]
+        missed = AHEAD if Goal(1, is_limit).is_met(ratio) else BEHIND
+        colour = missed if "*" in found["ratio"] else MET if found["goal"] else "#999"
+        label = f"{found['']} / {found['compared with'].partition(':')[0]}" + (" (lower is better)" if is_limit else "")
         shapes.append(f'<text x="{left - 10}" y="{y + 4}" text-anchor="end">{html.escape(label)}</text>'
                       f'<path d="M{x(1)} {y}H{x(ratio)}" stroke="{colour}" stroke-width="14"/>'
                       f'<text x="{left + width + 50}" y="{y + 4}" text-anchor="end" fill="{colour}" font-weight="bold">{ratio:.2f}</text>')
@@ -87,6 +97,8 @@ def chart(page: str) -> str:
             shapes.append(f'<path d="M{x(low)} {y}H{x(high)}" stroke="#222"/>')
         if found["goal"]:
             shapes.append(f'<path d="M{x(float(found["goal"].split()[-1]))} {y - 5}l5 5l-5 5l-5 -5z" fill="#222" stroke="#fff"/>')
+        if ring := re.search(r"\(([\d.]+)x\)", found.get("Longhorn", "")):
+            shapes.append(f'<circle cx="{x(float(ring[1]))}" cy="{y}" r="4" fill="#fff" stroke="#222"/>')
     return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {left + width + 60} {bottom + 10}" '
             'font-family="sans-serif" font-size="12">\n'
             "<title>Headline ratios and their goals</title>\n" + "\n".join(shapes) + "\n</svg>\n")

@@ -9,7 +9,7 @@ import uuid
 
 from harness import MIB
 from rivals.loads import Fio
-from rivals.system import System, patiently
+from rivals.system import System
 from rivals.testbed import NODES, Machine, run, written_file
 
 GROUPS = 32
@@ -68,7 +68,7 @@ class Ceph(System):
         for number, machine in enumerate(NODES):
             if machine.name not in self.servers or self.servers[machine.name].poll() is not None:
                 self.servers[machine.name] = self.daemon("osd", str(number), machine)
-        patiently(self.is_whole, "three replicas of Ceph in sync")
+        self.wait(self.is_whole, "three replicas of Ceph in sync")
 
     def is_whole(self) -> bool:
         status = json.loads(self.call("ceph", "status", "-f", "json"))

@@ -53,7 +53,9 @@ int main(int argc, char **argv)
 {
 	long delay_us = argc > 1 ? strtol(argv[1], NULL, 10) : 0;
 	if (argc < 4 || argc > DEVICES_MAX + 2 || delay_us <= 0 || delay_us >= 1000000) {
-		fputs("usage: delay_relay ONE_WAY_US FD..., with ONE_WAY_US from 1 to 999999, and 2 to 16 descriptors\n", stderr);
+		fputs("usage: delay_relay ONE_WAY_US FD..., with ONE_WAY_US from 1 to 999999, and 2 to 16 "
+		      "descriptors\n",
+		      stderr);
 		return 2;
 	}
 	size_t count = (size_t)argc - 2;
@@ -83,7 +85,8 @@ int main(int argc, char **argv)
 			continue;
 		for (size_t i = 0; i < count && queued < QUEUE_MAX; i++) {
 			if (devices[i].revents & ~POLLIN) {
-				fprintf(stderr, "delay_relay: descriptor %d is not a working TUN device\n", devices[i].fd);
+				fprintf(stderr, "delay_relay: descriptor %d is not a working TUN device\n",
+					devices[i].fd);
 				return 1;
 			}
 			if (devices[i].revents)

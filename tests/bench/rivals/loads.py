@@ -84,8 +84,7 @@ class Fio(Client):
     def measure(self, load: Load, extent: Extent, seconds: float) -> Figures:
         words = [f"--rw={load.pattern}", f"--bs={load.block_bytes}", *self.shape(load)]
         if load.count:
-            # fio does not time a flush at the end, so the last request has one of its own.
-            words += [f"--io_size={load.count * load.block_bytes}", f"--fsync={1 if load.flushes else load.count - 1}"]
+            words += [f"--io_size={load.count * load.block_bytes}", "--end_fsync=1"]
         else:
             words += ["--norandommap", "--time_based", f"--runtime={seconds * 1000:.0f}ms"]
             if load.direction == "write":

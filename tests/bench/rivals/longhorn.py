@@ -10,7 +10,7 @@ import socket
 import subprocess
 
 from rivals.loads import Fio
-from rivals.system import System, patiently
+from rivals.system import System
 from rivals.testbed import NEAR, NODES, Machine, run
 
 CONTROLLER, REPLICA_PORT = f"{NEAR.address}:9501", 9502
@@ -46,11 +46,11 @@ class Longhorn(System):
                                                 "--disableRevCounter")
         with machine.entered():
             for port in (REPLICA_PORT, REPLICA_PORT + 2):  # the second is its agent for rebuilds
-                patiently(lambda: socket.create_connection((machine.address, port)).close() or True, "answer of a replica of Longhorn")
+                self.wait(lambda: socket.create_connection((machine.address, port)).close() or True, "answer of a replica of Longhorn")
         return f"tcp://{machine.address}:{REPLICA_PORT}"
 
     def wait_whole(self) -> None:
-        patiently(lambda: os.path.exists(SOCKET) and self.cli("ls").count(" RW ") == len(NODES), "three replicas of Longhorn in sync")
+        self.wait(lambda: os.path.exists(SOCKET) and self.cli("ls").count(" RW ") == len(NODES), "three replicas of Longhorn in sync")
 
     def version(self) -> str:
         return str(json.loads(run(self.program, "version", "--client-only"))["clientVersion"]["version"]).removeprefix("v")

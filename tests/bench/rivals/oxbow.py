@@ -9,7 +9,7 @@ import harness
 from cluster import cluster_test, mirror_test
 from harness import MIB
 from rivals.loads import Client, Fio, NvmeHost
-from rivals.system import System, patiently
+from rivals.system import System
 from rivals.testbed import FAR, NEAR, NODES, SUBNETS, Machine, run, written_file
 
 NVME_PORT, NBD_PORT = 4420, 10809
@@ -17,7 +17,7 @@ NVME_PORT, NBD_PORT = 4420, 10809
 
 class Node(harness.Daemon):
     def __init__(self, directory: str, machine: Machine, programs: str, subnet: str) -> None:
-        self.machine, self.address = machine, f"{subnet}.{machine.number}"
+        self.machine, self.name, self.address = machine, machine.name, f"{subnet}.{machine.number}"
         super().__init__(os.path.join(directory, machine.name), "--node", machine.name, "--no-discard",
                          "--nvme", f"tcp:{self.address}:{NVME_PORT}", "--nvme-insecure", "--nbd-insecure",
                          "--nbd", f"tcp:{self.address}:{NBD_PORT}", program=os.path.join(programs, "oxbowd"))
@@ -41,8 +41,8 @@ class Oxbow(System):
             pool = written_file(os.path.join(disk, "pool"), self.space_bytes + 192 * MIB)
             self.node_add(machine).cli("pool", "create", pool, "--name", machine.name)
         first = self.nodes[0]
-        patiently(lambda: cluster_test.pools_known(first) == len(NODES), "pools of all nodes")
-        patiently(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
+        self.wait(lambda: cluster_test.pools_known(first) == len(NODES), "pools of all nodes")
+        self.wait(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
         first.cli("volume", "create", "db", "--size", str(self.volume_bytes), "--block-size", "4096",
                   "--pools", ",".join(machine.name for machine in NODES))
         cluster_test.wait_healthy(first)
@@ -80,9 +80,9 @@ class Oxbow(System):
         for node in self.nodes:
             if node.process.poll() is not None:
                 node.start()
-                self.servers[node.machine.name] = node.process
+                self.servers[node.name] = node.process
         nodes = self.nodes[:len(NODES)]
-        serving = patiently(lambda: next((node for node in nodes if mirror_test.serves(node) and cluster_test.is_healthy(node)), None),
+        serving = self.wait(lambda: next((node for node in nodes if mirror_test.serves(node) and cluster_test.is_healthy(node)), None),
                             "three replicas in sync")
         return next(node.process for node in nodes if (node is serving) == primary)
 

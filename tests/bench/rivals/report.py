@@ -56,9 +56,9 @@ class Report:
         cells = [title, *map(cell, (self.kinds[0].name, *durable_peers, *others))]
         if not durable_peers:
             return cells
-        if not all(paired(ours, line.columns.get(name, {}))[0] for name in durable_peers):
-            return [*cells, "", "", "", ""]  # the best one may be the one that failed
-        best = max(durable_peers, key=lambda name: median(line.columns[name]))
+        if not (measured := [name for name in durable_peers if paired(ours, line.columns.get(name, {}))[0]]):
+            return [*cells, "", "", "", ""]
+        best = max(measured, key=lambda name: median(line.columns[name]))
         our_rates, their_rates = paired(ours, line.columns[best])
         found = dict(zip(headline.HEADER, headline.row(title, our_rates, best, their_rates, "", headline.Goal(line.goal))))
         return [*cells, best, found["ratio"], found["range"], found["goal"]]
@@ -83,8 +83,9 @@ class Report:
         parts = [self.speed_table(), "Requests a second. In parentheses: Oxbow's ratio to that column. Bold ratios miss their goal.\n"]
         parts = parts if self.lines else []
         parts.append(table(["", *names], ([title, *(found.get(name, "failed") for name in names)] for title, found in self.facts.items())))
-        parts.append(table(["", "median, µs", "range"], ([title, f"{statistics.median(found):,.0f}", f"{min(found):,.0f}–{max(found):,.0f}"]
-                                                        for title, found in self.probes_us.items())))
+        if probes := [[title, f"{statistics.median(found):,.0f}", f"{min(found):,.0f}–{max(found):,.0f}"]
+                      for title, found in self.probes_us.items() if found]:
+            parts.append(table(["", "median, µs", "range"], probes))
         parts += [f"Failed: {failure}\n" for failure in self.failures]
         if self.lines:
             parts += [measure.DETAILS.lstrip(), "CPU time and counts are for one request, and all nodes together.\n", self.details_table()]

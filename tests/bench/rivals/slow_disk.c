@@ -29,11 +29,13 @@ static bool is_inside(off_t offset, size_t length)
 
 static void disk_getattr(fuse_req_t request, fuse_ino_t inode, struct fuse_file_info *file)
 {
-	struct stat attributes = {.st_ino = inode, .st_mode = S_IFREG | 0600, .st_nlink = 1, .st_size = (off_t)size_bytes};
+	struct stat attributes = {
+		.st_ino = inode, .st_mode = S_IFREG | 0600, .st_nlink = 1, .st_size = (off_t)size_bytes};
 	fuse_reply_attr(request, &attributes, 86400);
 }
 
-static void disk_read(fuse_req_t request, fuse_ino_t inode, size_t length, off_t offset, struct fuse_file_info *file)
+static void disk_read(fuse_req_t request, fuse_ino_t inode, size_t length, off_t offset,
+		      struct fuse_file_info *file)
 {
 	if (is_inside(offset, length))
 		fuse_reply_buf(request, content + offset, length);
@@ -73,7 +75,8 @@ int main(int argc, char **argv)
 	}
 	flush_time.tv_nsec = flush_us * 1000;
 	prctl(PR_SET_TIMERSLACK, 1);
-	content = mmap(NULL, size_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+	content = mmap(NULL, size_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE,
+		       -1, 0);
 	if (content == MAP_FAILED)
 		return fail("map the disk's memory");
 	madvise(content, size_bytes, MADV_HUGEPAGE);

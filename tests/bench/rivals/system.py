@@ -14,24 +14,6 @@ from rivals.loads import Client, Fio
 FAILURES = (harness.Broken, harness.Gone, harness.Refused, OSError, subprocess.SubprocessError)
 
 
-def patiently(attempt: Callable[[], Any], what: str) -> Any:
-    """The first true result. A server that is starting may refuse, so failures count only at the end."""
-    failure: object = ""
-
-    def tried() -> Any:
-        nonlocal failure
-        try:
-            return attempt()
-        except FAILURES as why:
-            failure = why
-            return None
-
-    try:
-        return harness.wait_until(tried, what, 120, every_s=0.2)
-    except harness.Broken as late:
-        raise harness.Broken(f"{late}. {failure}") from None
-
-
 class System:
     name = ""
     variables: Sequence[str] = ()  # it is left out unless all are set
@@ -46,6 +28,7 @@ class System:
         self.directory, self.disks = os.path.join(directory, key), [os.path.join(disk, key) for disk in disks]
         self.volume_bytes, self.space_bytes = volume_bytes, space_bytes
         self.servers: dict[str, subprocess.Popen] = {}  # the processes that requests pass through
+        self.spawned: dict[str, subprocess.Popen] = {}
         for path in (self.directory, *self.disks):
             os.mkdir(path)
 
@@ -76,7 +59,28 @@ class System:
 
     def spawn(self, name: str, machine: testbed.Machine, *command: str) -> subprocess.Popen:
         with open(os.path.join(self.directory, f"{name}.log"), "ab") as log:
-            return subprocess.Popen([*machine.wrapper, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
+            process = subprocess.Popen([*machine.wrapper, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
+        self.spawned[name] = process
+        return process
+
+    def wait(self, attempt: Callable[[], Any], what: str) -> Any:
+        """The first true result. A server that is starting may refuse, so failures count only at the end, or if it has given up."""
+        failure: object = ""
+
+        def tried() -> Any:
+            nonlocal failure
+            for name, process in self.spawned.items():
+                harness.expect(process.poll() in (None, -signal.SIGKILL), f"{name} ended with status {process.returncode}")
+            try:
+                return attempt()
+            except FAILURES as why:
+                failure = why
+                return None
+
+        try:
+            return harness.wait_until(tried, what, 120, every_s=0.2)
+        except harness.Broken as late:
+            raise harness.Broken(f"{late}. {failure}") from None
 
     def pids(self) -> list[int]:
         """Its servers and monitors, and what they started: all that run in its directories, or have been told of them."""
@@ -98,8 +102,8 @@ class System:
         return servers, sum(sizes.values())
 
     def stop(self) -> None:
-        for server in self.servers.values():
-            testbed.end(server)
+        for process in (*self.servers.values(), *self.spawned.values()):
+            testbed.end(process)
         for pid in self.pids():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

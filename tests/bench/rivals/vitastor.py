@@ -6,7 +6,7 @@ from typing import Any
 
 from harness import MIB
 from rivals.loads import Fio
-from rivals.system import System, patiently
+from rivals.system import System
 from rivals.testbed import NODES, Machine, run, written_file
 
 GROUPS = 16
@@ -27,7 +27,7 @@ class Vitastor(System):
         self.spawn("etcd", MONITOR, "etcd", "--name", "m", "--data-dir", "etcd", "--max-txn-ops=100000", "--listen-client-urls", ETCD,
                    "--advertise-client-urls", ETCD, "--listen-peer-urls", ETCD_PEER, "--initial-advertise-peer-urls", ETCD_PEER,
                    "--initial-cluster", f"m={ETCD_PEER}")
-        patiently(lambda: self.put("config/global", {"immediate_commit": "none"}), "answer of Vitastor's etcd")
+        self.wait(lambda: self.put("config/global", {"immediate_commit": "none"}), "answer of Vitastor's etcd")
         self.put("config/pools", {"1": {"name": "p", "scheme": "replicated", "pg_size": 3, "pg_minsize": 2, "pg_count": GROUPS,
                                         "failure_domain": "osd"}})
         self.spawn("monitor", MONITOR, "node", os.path.join(self.tree, "mon", "mon-main.js"), "--config_path", self.config)
@@ -48,7 +48,7 @@ class Vitastor(System):
 
     def make_whole(self) -> None:
         running = {name for name, server in self.servers.items() if server.poll() is None}
-        patiently(lambda: len(self.get("osd/state/")) == len(running), "end of the killed OSD's lease")
+        self.wait(lambda: len(self.get("osd/state/")) == len(running), "end of the killed OSD's lease")
         for machine, disk in zip(NODES, self.disks):
             if machine.name not in running:
                 self.servers[machine.name] = self.spawn(
@@ -56,7 +56,7 @@ class Vitastor(System):
                     "--osd_num", str(machine.number), "--bind_address", machine.address, "--immediate_commit", "none",
                     "--data_csum_type", "crc32c", "--csum_block_size", "4096", "--meta_format", "3", "--data_device", f"{disk}/osd",
                     "--journal_offset", "0", "--meta_offset", str(32 * MIB), "--data_offset", str(64 * MIB))
-        patiently(lambda: len(self.get("osd/state/")) == len(NODES)
+        self.wait(lambda: len(self.get("osd/state/")) == len(NODES)
                   and [group["state"] for group in self.get("pg/state/")] == [["active"]] * GROUPS, "three replicas of Vitastor in sync")
 
     def version(self) -> str:
