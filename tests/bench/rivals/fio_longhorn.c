@@ -44,6 +44,13 @@ static int client_open(struct thread_data *td, struct fio_file *file)
 	return connect(fileno(c->stream), (struct sockaddr *)&address, sizeof(address)) != 0;
 }
 
+/* The protocol does not tell it. Without an answer fio would take --size for it, and skip a job with an --offset. */
+static int client_size(struct thread_data *td, struct fio_file *file)
+{
+	file->real_file_size = td->o.start_offset + td->o.size;
+	return 0;
+}
+
 static void client_end(struct thread_data *td)
 {
 	struct client *c = td->io_ops_data;
@@ -95,6 +102,7 @@ struct ioengine_ops ioengine = {
 	.version = FIO_IOOPS_VERSION,
 	.flags = FIO_DISKLESSIO | FIO_NOEXTEND,
 	.open_file = client_open,
+	.get_file_size = client_size,
 	.cleanup = client_end,
 	.queue = client_queue,
 	.getevents = client_wait,

@@ -78,10 +78,10 @@ class Report:
                     lines.append([title, name, *(f"{median(rounds, key):,.{digits}f}" for key, (_, digits) in DETAILS.items())])
         return table(["", "", *(heading for heading, _ in DETAILS.values())], lines)
 
-    def text(self) -> str:
+    def text(self, method: str) -> str:
         names = [kind.name for kind in self.kinds]
-        parts = [self.speed_table(), "Requests a second. In parentheses: Oxbow's ratio to that column. Bold ratios miss their goal.\n"]
-        parts = parts if self.lines else []
+        caption = f"Requests a second. {method} In parentheses: Oxbow's ratio to that column. Bold ratios miss their goal.\n"
+        parts = [self.speed_table(), caption] if self.lines else []
         parts.append(table(["", *names], ([title, *(found.get(name, "failed") for name in names)] for title, found in self.facts.items())))
         if probes := [[title, f"{statistics.median(found):,.0f}", f"{min(found):,.0f}–{max(found):,.0f}"]
                       for title, found in self.probes_us.items() if found]:

@@ -96,17 +96,26 @@ class Network:
                      for other in MACHINES if other != one for net in SUBNETS))
 
     @contextlib.contextmanager
-    def delayed(self, round_trip_us: int) -> Iterator[None]:
+    def relayed(self, one_way_us: float) -> Iterator[None]:
+        command = [*REAL_TIME, os.path.join(PROGRAMS, "delay_relay"), f"{max(one_way_us, 1):.0f}", *map(str, self.tunnels)]
         with contextlib.ExitStack() as stack:
-            if round_trip_us:
-                command = [*REAL_TIME, os.path.join(PROGRAMS, "delay_relay"), str(round_trip_us // 2), *map(str, self.tunnels)]
-                stack.callback(end, subprocess.Popen(command, pass_fds=self.tunnels))
-                stack.callback(self.route, through_relay=False)
-                self.route(through_relay=True)
+            stack.callback(end, subprocess.Popen(command, pass_fds=self.tunnels))
+            stack.callback(time.sleep, 0.02)  # a packet that is lost in the relay would stall its connection for 200 ms
+            stack.callback(self.route, through_relay=False)
+            self.route(through_relay=True)
             yield
 
-    def round_trip_us(self) -> float:
-        """The median, of one byte over TCP between two nodes."""
+    def delayed(self, round_trip_us: int) -> contextlib.AbstractContextManager[None]:
+        """The relay's own work and its timer add about 0.1 ms, which a trial measures so that it can be taken off."""
+        if not round_trip_us:
+            return contextlib.nullcontext()
+        with self.relayed(round_trip_us / 2):
+            excess_us = min(self.round_trips_us()) - round_trip_us  # the least, so that the delay is never too short
+        harness.expect(excess_us >= 0, "packets bypass the relay")
+        return self.relayed((round_trip_us - excess_us) / 2)
+
+    def round_trips_us(self) -> list[float]:
+        """Samples, of one byte over TCP between two nodes."""
         with NODES[1].entered():
             listener = socket.create_server((NODES[1].address, 0))
         with NEAR.entered():
@@ -120,7 +129,7 @@ class Network:
                 callee.send(callee.recv(1))
                 caller.recv(1)
                 samples.append((time.perf_counter() - began) * 1e6)
-        return statistics.median(samples)
+        return samples
 
 
 @contextlib.contextmanager
