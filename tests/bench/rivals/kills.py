@@ -1,6 +1,9 @@
 """How long a client's commit waits when a server's process is killed. The machine stays up, and refuses connections."""
 import concurrent.futures
+import os
 import statistics
+import sys
+import tempfile
 from collections.abc import Sequence
 
 import harness
@@ -9,34 +12,29 @@ from rivals.loads import Extent
 from rivals.system import System
 
 TITLES = {False: "longest commit when a replica's process is killed", True: "longest commit when the primary's process is killed"}
-WRITER = ["--name=writer", "--rw=randwrite", "--bs=4k", "--norandommap", "--fsync=1", "--time_based", "--runtime=3"]
-WRITES_BEFORE = 100
-
-
-def written_bytes(pid: int) -> int:
-    with open(f"/proc/{pid}/io", encoding="ascii") as counts:
-        return next(int(line.split()[1]) for line in counts if line.startswith("write_bytes"))
+COMMITS = 500
+WRITER = ["--name=writer", "--rw=randwrite", "--bs=4k", "--norandommap", "--fsync=1", f"--io_size={COMMITS * 4}k", "--rate_iops=500"]
 
 
 def pause_s(system: System, primary: bool, extent: Extent) -> float | None:
-    """None: the client got an error."""
+    """None: the client got an error.
+
+    A kill before the client has connected would hide the pause in its start. So the kill waits for fio's log of requests, which
+    is written in pieces of about 100 commits."""
     client = system.surviving_client()
     victim = system.victim(primary)
-    packets = testbed.counters(())["packets"]
-    witness = system.servers[testbed.NODES[1].name].pid
-    before = written_bytes(witness)
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        writer = pool.submit(client.run, extent, *WRITER)
-        # A server also writes and sends by itself, but not that much of both.
-        harness.wait_until(lambda: writer.done() or (written_bytes(witness) > before + WRITES_BEFORE * 4096
-                                                     and testbed.counters(())["packets"] > packets + WRITES_BEFORE * 10), "writes",
-                           every_s=0.05)
+    with tempfile.NamedTemporaryFile(prefix="fio.") as log, concurrent.futures.ThreadPoolExecutor() as pool:
+        writer = pool.submit(client.run, extent, *WRITER, f"--write_iolog={log.name}")
+        harness.wait_until(lambda: writer.done() or os.path.getsize(log.name), "commits", 60)
         harness.expect(not writer.done(), f"the writer ended before the kill: {writer.done() and writer.exception()}")
         testbed.end(victim)
+        logged_bytes = os.path.getsize(log.name)
         try:
             job = writer.result()["writer"]
-        except harness.Broken:
+        except harness.Broken as why:
+            print(f"{system.name}: {why}", file=sys.stderr)
             return None
+        harness.expect(logged_bytes < os.path.getsize(log.name) / 2, "the kill came too late")
     return float(max(job["write"]["lat_ns"]["max"], job["sync"]["lat_ns"]["max"])) / 1e9
 
 
