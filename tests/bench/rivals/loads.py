@@ -21,7 +21,7 @@ class Load(NamedTuple):
     jobs: int = 1
     flushes: bool = False  # after each write
     beside: Sequence[str] = ()  # fio's words for another job, which is not counted
-    count: int = 0  # so many requests, each to a new block, in place of a time
+    requests: int = 0  # so many, each to a new block, in place of a time
 
     @property
     def direction(self) -> str:
@@ -40,8 +40,8 @@ READ_1 = Load("4 KiB read, depth 1", "randread", 4 * KIB)
 READ_32 = Load("4 KiB read, depth 32", "randread", 4 * KIB, depth=32)
 READ_LARGE = Load("1 MiB read, depth 4", "read", MIB, depth=4)
 # Counted, because in a fixed time a faster system would get further, to space that it has already allocated.
-FIRST_COMMITS = COMMIT_1._replace(count=256)
-FIRST_LARGE = WRITE_LARGE._replace(title="1 MiB write, depth 4, then a flush", count=64)
+FIRST_COMMITS = COMMIT_1._replace(requests=256)
+FIRST_LARGE = WRITE_LARGE._replace(title="1 MiB write, depth 4, then a flush", requests=64)
 
 
 class Extent(NamedTuple):
@@ -83,8 +83,8 @@ class Fio(Client):
 
     def measure(self, load: Load, extent: Extent, seconds: float) -> Figures:
         words = [f"--rw={load.pattern}", f"--bs={load.block_bytes}", *self.shape(load)]
-        if load.count:
-            words += [f"--io_size={load.count * load.block_bytes}", "--end_fsync=1"]
+        if load.requests:
+            words += [f"--io_size={load.requests * load.block_bytes}", "--end_fsync=1"]
         else:
             words += ["--norandommap", "--time_based", f"--runtime={seconds * 1000:.0f}ms"]
             if load.direction == "write":
@@ -121,7 +121,7 @@ class NvmeHost(Client):
         self.command = command
 
     def measure(self, load: Load, extent: Extent, seconds: float) -> Figures:
-        assert extent.offset_bytes == 0 and not load.count and not load.beside
+        assert extent.offset_bytes == 0 and not load.requests and not load.beside
         sides = [json.loads(run(*self.machine.wrapper, *self.command, "--rw", load.pattern, "--block", str(load.block_bytes),
                                 "--depth", str(load.depth * load.jobs), "--size", str(extent.size_bytes), "--time", str(time_s),
                                 "--json"))[load.direction]

@@ -46,7 +46,7 @@ class Longhorn(System):
                                                 "--disableRevCounter")
         with machine.entered():
             for port in (REPLICA_PORT, REPLICA_PORT + 2):  # the second is its agent for rebuilds
-                self.wait(lambda: socket.create_connection((machine.address, port)).close() or True, "answer of a replica of Longhorn")
+                self.wait(lambda: socket.create_connection((machine.address, port)), "answer of a replica of Longhorn").close()
         return f"tcp://{machine.address}:{REPLICA_PORT}"
 
     def wait_whole(self) -> None:
