@@ -45,9 +45,9 @@ static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 	return CALL(r, open, epoch, engine_id, out);
 }
 
-static int way_ping(struct replica *r)
+static int way_ping(struct replica *r, uint64_t lease_ns)
 {
-	return CALL(r, ping);
+	return CALL(r, ping, lease_ns);
 }
 
 static int way_create(struct replica *r, const struct volume_spec *spec)

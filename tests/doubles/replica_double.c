@@ -38,8 +38,14 @@ static int double_open(struct replica *r, uint64_t epoch, const struct uuid *eng
 	return answer(r);
 }
 
-static int double_ping(struct replica *r)
+static int double_plain(struct replica *r)
 {
+	return answer(r);
+}
+
+static int double_ping(struct replica *r, uint64_t lease_ns)
+{
+	(void)lease_ns;
 	return answer(r);
 }
 
@@ -223,17 +229,17 @@ static const struct replica_ops double_ops = {
 	.create = double_create,
 	.clone = double_clone,
 	.flatten = double_flatten,
-	.erase = double_ping,
+	.erase = double_plain,
 	.layer_usage = double_layer_usage,
 	.keep = double_keep,
 	.read = double_read,
 	.write = double_write,
 	.zero = double_zero,
 	.trim = double_trim,
-	.flush = double_ping,
+	.flush = double_plain,
 	.lose = double_lose,
 	.intents_set = double_intents_set,
-	.made_good = double_ping,
+	.made_good = double_plain,
 	.seal = double_seal,
 	.layer_delete = double_layer_delete,
 	.layer_rename = double_named,
@@ -247,7 +253,7 @@ static const struct replica_ops double_ops = {
 	.fill = double_fill,
 	.fill_grow = double_size,
 	.fill_seal = double_fill_seal,
-	.join_end = double_ping,
+	.join_end = double_plain,
 	.close = double_close,
 };
 

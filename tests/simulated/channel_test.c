@@ -302,7 +302,7 @@ static void all_hang(void)
 		v->remote->ops->abort(v->remote);
 	}
 	CHECK_EQ(hanging * MiB, CHANNEL_WINDOW_MAX_BYTES);
-	CHECK_OK(last->remote->ops->ping(last->remote));
+	CHECK_OK(last->remote->ops->ping(last->remote, 0));
 	CHECK_ERR(volume_write(last, 4096), OXE_CLOSED);
 
 	for (struct volume *v = w.volumes; v < last; v++)
@@ -404,7 +404,7 @@ static void large_packets_dropped(void)
 	open_first(2);
 	sim_net_degrade(w.there, 1500, 0);
 	writes_start(&w.volumes[0], 1, MiB);
-	CHECK_OK(w.volumes[0].remote->ops->ping(w.volumes[0].remote));
+	CHECK_OK(w.volumes[0].remote->ops->ping(w.volumes[0].remote, 0));
 	fiber_sleep(4 * NS_PER_S);
 	CHECK_EQ(w.volumes[0].in_doubt, 1);
 	CHECK_EQ(w.volumes[1].losses, 1);

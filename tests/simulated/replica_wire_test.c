@@ -393,11 +393,11 @@ static int intents(struct replica *r, unsigned first, unsigned count)
 
 static void tell_births(struct replica *r)
 {
-	TELL(r->ops->ping(r));
+	TELL(r->ops->ping(r, 0));
 	TELL(write_pattern(r, 0, 4096, 1, 0));
 	tell_layers(r, 4);
 	tell_open(r, 3, ENGINE);
-	TELL(r->ops->ping(r));
+	TELL(r->ops->ping(r, 0));
 	tell_read(r, 0, 4096);
 	TELL(r->ops->flush(r));
 	TELL(create(r, VOLUME_ID + 7, "~copy", VOLUME_BYTES));
@@ -439,7 +439,7 @@ static void tell_head(struct replica *r)
 	TELL(r->ops->trim(r, MiB + 512, 512));
 	TELL(r->ops->trim(r, VOLUME_BYTES, 4096));
 	TELL(r->ops->flush(r));
-	TELL(r->ops->ping(r));
+	TELL(r->ops->ping(r, 0));
 	tell_read(r, 0, VOLUME_BYTES);
 	TELL(r->ops->lose(r, 12288, 512, false));
 	TELL(r->ops->lose(r, 12288, 4096, false));
@@ -674,7 +674,7 @@ static void reopen(struct replica *r)
 {
 	struct replica_state state;
 	int err;
-	CHECK_ERR(r->ops->ping(r), OXE_CLOSED);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
 	CHECK_ERR(write_pattern(r, 0, 4096, 77, 0), OXE_CLOSED);
 	while (is_broken(err = open_as(r, the_epoch, ENGINE, &state)))
 		fiber_sleep(NS_PER_MS);
@@ -739,7 +739,7 @@ static void every_verb_once(void)
 	DO(intents(r, 0, 2));
 	DO(r->ops->made_good(r));
 	DO(read_some(r, 0, 2 * MiB));
-	DO(r->ops->ping(r));
+	DO(r->ops->ping(r, 0));
 	DO(seal(r, 3, LAYER, "monday"));
 	DO(write_pattern(r, 8192, 4096, 3, 0));
 	DO(seal(r, 3, LAYER + 1, "tuesday"));
@@ -860,7 +860,7 @@ static void silent_peer(void)
 		net_cut(way);
 		bg_start(bg_write);
 		fiber_sleep(NS_PER_MS);
-		CHECK_ERR(r->ops->ping(r), OXE_CLOSED);
+		CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
 		bg_wait();
 		CHECK_ERR(bg.err, OXE_INDOUBT);
 		CHECK(bg.ended_ns - began_ns < 5 * NS_PER_S);
@@ -907,7 +907,7 @@ static void dead_peer(void)
 	bg_wait();
 	CHECK_ERR(bg.err, OXE_INDOUBT);
 	CHECK(bg.ended_ns - began_ns < 200 * NS_PER_MS);
-	CHECK_ERR(r->ops->ping(r), OXE_CLOSED);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
 	began_ns = rt_now_ns(rt_current());
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_CLOSED); /* nobody listens there */
 	CHECK(rt_now_ns(rt_current()) - began_ns < 200 * NS_PER_MS);
@@ -1014,13 +1014,13 @@ static void two_engines(void)
 {
 	struct replica *r = opened(3, ENGINE), *newer = opened(4, ENGINE + 1);
 	CHECK_ERR(write_pattern(r, 0, 4096, 1, 0), OXE_FENCED);
-	CHECK_ERR(r->ops->ping(r), OXE_FENCED);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_FENCED);
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_FENCED);
 	CHECK_OK(write_pattern(newer, 0, 4096, 2, 0));
 	CHECK_OK(open_as(r, 5, ENGINE + 2, NULL));
-	CHECK_ERR(newer->ops->ping(newer), OXE_FENCED);
+	CHECK_ERR(newer->ops->ping(newer, 0), OXE_FENCED);
 	newer->ops->close(newer);
-	CHECK_OK(r->ops->ping(r));
+	CHECK_OK(r->ops->ping(r, 0));
 	r->ops->close(r);
 }
 
@@ -1069,7 +1069,7 @@ static void ghosts(void)
 		net_cut(false);
 		bg_start(bg_write);
 		fiber_sleep(rt_random_u64(rt_current()) % NS_PER_S);
-		(void)!r->ops->ping(r);
+		(void)!r->ops->ping(r, 0);
 		bg_wait();
 		CHECK_ERR(bg.err, OXE_INDOUBT);
 		sim_net_heal_all(w.sim);
@@ -1083,7 +1083,7 @@ static void ghosts(void)
 			continue;
 		CHECK_OK(err);
 		CHECK(memcmp(data, wanted, 4096) == 0);
-		CHECK_OK(r->ops->ping(r));
+		CHECK_OK(r->ops->ping(r, 0));
 	}
 	free(wanted);
 	free(data);
@@ -1124,7 +1124,7 @@ static void after_eviction(void)
 	struct replica *r = bg.r;
 	CHECK_ERR(write_pattern(r, 0, 4096, 2, 0), OXE_CLOSED);
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_NOTREADY);
-	CHECK_ERR(r->ops->ping(r), OXE_CLOSED);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
 	CHECK_ERR(open_as(bg.other, 3, ENGINE, NULL), OXE_NOTREADY);
 	w.pool_is_away = false;
 	CHECK_OK(open_as(r, 3, ENGINE, NULL));
@@ -1160,7 +1160,7 @@ static void may_not_connect(void)
 	CHECK(strlen(replica_remote_why(r)) > 0);
 	if (getenv("TELL"))
 		puts(replica_remote_why(r));
-	CHECK_ERR(r->ops->ping(r), OXE_CLOSED);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
 	r->ops->close(r);
 }
 
@@ -1252,6 +1252,33 @@ TEST(a_client_that_connects_anew_ends_all_that_it_had)
 	world_end();
 }
 
+static void names_no_lease(void)
+{
+	struct nvme_host *h = client_new();
+	struct replica_wire_sqe open = {.opcode = REPLICA_WIRE_OPEN, .value = le64_of(3)};
+	struct replica_wire_state state;
+	uint64_t value;
+	open.version.major = le16_of(REPLICA_WIRE_MAJOR);
+	open.id[0] = 1;
+	CHECK_OK(ask(h, &open, &state, sizeof(state), &value));
+	for (uint64_t lease_ns = 0; lease_ns <= NS_PER_S; lease_ns += NS_PER_S) {
+		const struct replica_wire_sqe ping = {.opcode = REPLICA_WIRE_PING,
+						      .value = le64_of(lease_ns)};
+		fiber_sleep(3 * NS_PER_S);
+		CHECK_ERR(ask(h, &ping, NULL, 0, &value), OXE_NOENT);
+		CHECK_OK(ask(h, &open, &state, sizeof(state), &value));
+		CHECK_EQ(le32_get(state.lease_wait_us) / 100000, lease_ns ? 12 : 24);
+	}
+	nvme_host_close(h);
+}
+
+TEST(a_ping_of_an_older_release_is_granted_the_longest_lease)
+{
+	world_start(1, NULL, false);
+	run_body(w.here, names_no_lease);
+	world_end();
+}
+
 static void nonsense_client(void)
 {
 	struct replica *r = opened(3, ENGINE);
@@ -1284,7 +1311,7 @@ static void nonsense_client(void)
 			test_fail(__FILE__, __LINE__, "command %02x with %llu bytes: %s", e.opcode,
 				  (unsigned long long)len_bytes, err_name(err));
 	}
-	CHECK_OK(r->ops->ping(r)); /* nobody noticed */
+	CHECK_OK(r->ops->ping(r, 0)); /* nobody noticed */
 	CHECK_OK(write_pattern(r, 0, 4096, 1, 0));
 	nvme_host_close(h);
 	r->ops->close(r);
@@ -1459,7 +1486,7 @@ static void believe_nothing(void)
 		(void)!r->ops->layer_checksums(r, NULL, 0, 8 * 4096, crcs);
 		(void)!read_some(r, LAYER, 65536);
 		(void)!read_some(r, 0, 65536);
-		(void)!r->ops->ping(r);
+		(void)!r->ops->ping(r, 0);
 		(void)!r->ops->flush(r);
 		(void)!write_pattern(r, 0, 65536, 1, 0);
 	}

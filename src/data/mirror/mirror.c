@@ -9,7 +9,6 @@
 #define GRACE_NS	 (2 * NS_PER_S)
 #define PING_TIMEOUT_NS	 (3 * NS_PER_S)
 #define LATE_GRACES	 10
-#define LEASE_NS	 (2 * NS_PER_S)
 #define RETRY_NS	 (50 * NS_PER_MS)
 #define RETRIES_MOST	 20  /* times the first pause */
 #define REFUSALS_MOST	 900 /* 3 minutes */
@@ -110,6 +109,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 			    !mirror_rescue_is_due(c),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.is_dead = c->is_dead && c->session == MIRROR_LOST && !mirror_copy_is_spared(c),
+		.is_confirmed_dead = mirror_copy_is_confirmed_dead(c),
 		.is_shut_down = is_shut_down,
 		.is_announced = is_announced && (c->session != MIRROR_OPEN || role == VIEW_ABSENT ||
 						 rt_now_ns(m->rt) >= m->announced.retry_ns),
@@ -144,7 +144,7 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 		.seals_done = m->seals_done && (!mirror_seal_deferred_for(m) || mirror_seal_may_wait(m)),
 		.defers_seal = mirror_seal_may_wait(m),
 		.serves = m->serves,
-		.wait_until_ns = m->first_open_ns + mirror_lease_wait_ns(m->options.lease_ns),
+		.wait_until_ns = mirror_lease_wait_until_ns(m),
 		.has_unfinished = m->unfinished > 0,
 		.is_idle = !mirror_is_awaited(m) && regions_empty(&m->unsettled) && !m->scrub.wanted,
 		.has_client = !list_empty(&m->waits),
@@ -226,7 +226,7 @@ static void others_tell(struct mirror *m, const struct mirror_facts *f)
 
 static void serve(struct mirror *m)
 {
-	assert(!m->view.must_wait || rt_now_ns(m->rt) - m->first_open_ns >= m->options.lease_ns); /* V5 */
+	assert(!m->view.must_wait || rt_now_ns(m->rt) >= mirror_lease_wait_until_ns(m)); /* V5 */
 	m->majority.knows_set = true; /* every member has answered, and none was dropped */
 	if (!m->agreed && !mirror_copies_agree(m))
 		return;
@@ -330,7 +330,7 @@ static int options_fill(struct rt *rt, const struct mirror_options *from, struct
 		o->engine_id = rt_random_uuid(rt);
 	o->grace_ns = o->grace_ns ? o->grace_ns : GRACE_NS;
 	o->ping_timeout_ns = u64_max(o->ping_timeout_ns, PING_TIMEOUT_NS);
-	o->lease_ns = o->lease_ns ? o->lease_ns : LEASE_NS;
+	o->lease_ns = u64_min(u64_or(o->lease_ns, UINT64_MAX), REPLICA_LEASE_NS);
 	o->retry_ns = o->retry_ns ? o->retry_ns : RETRY_NS;
 	o->intent_idle_ns = o->intent_idle_ns ? o->intent_idle_ns : INTENT_IDLE_NS;
 	o->mark_interval_ns = o->mark_interval_ns ? o->mark_interval_ns : MARK_INTERVAL_NS;

@@ -108,7 +108,8 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool skips_grace_if_refused;
 	/* [3 s, and never less] of the replicas' transport. A replica that is behind the others holds a request up for this plus grace_ns, as a dead one does. */
 	uint64_t ping_timeout_ns;
-	uint64_t lease_ns; /* [2 s] the same in every engine of the volume; each clock may run a tenth off */
+	uint64_t
+		lease_ns; /* [REPLICA_LEASE_NS, and never more] the same in every engine of the volume (mirror_lease.c) */
 	uint64_t retry_ns; /* [50 ms] first pause before something is tried again; doubles to 20 times that */
 	uint64_t intent_idle_ns; /* [5 s] an untouched region keeps its intent at least so long */
 	uint64_t
@@ -142,6 +143,13 @@ struct mirror_announced {
 };
 /* In place of those of the last call. Does not suspend. */
 void mirror_announce(struct mirror *m, const struct mirror_announced *announced);
+/* Replicas whose daemons the cluster has found dead. They get no grace while they refuse connections and a client waits. */
+struct mirror_dead {
+	size_t count;
+	struct uuid pool_ids[VIEW_REPLICAS_MAX];
+};
+/* In place of those of the last call. Does not suspend. */
+void mirror_confirm_dead(struct mirror *m, const struct mirror_dead *dead);
 /* A request that is about to arrive has waited elsewhere since then. That counts towards its 10 s (Progress). Does not suspend. */
 void mirror_client_waited(struct mirror *m, uint64_t since_ns);
 /* For an engine that another is to follow: requests that still come wait, those inside end, and then no region has an intent any more, so

@@ -50,7 +50,7 @@ enum verb {
 struct args {
 	enum verb verb;
 	unsigned flags;
-	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns;
+	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns, lease_ns;
 	const struct uuid *id, *other_id;
 	const char *name;
 	const void *in; /* a verb has data in at most one direction */
@@ -94,7 +94,7 @@ static int verb_run(struct replica *r, const struct args *a)
 	case VERB_OPEN:
 		return ops->open(r, a->epoch, a->id, a->out);
 	case VERB_PING:
-		return ops->ping(r);
+		return ops->ping(r, a->lease_ns);
 	case VERB_CREATE:
 		return ops->create(r, a->in);
 	case VERB_CLONE:
@@ -410,9 +410,9 @@ static int calls_open(struct replica *r, uint64_t epoch, const struct uuid *engi
 	return err;
 }
 
-static int calls_ping(struct replica *r)
+static int calls_ping(struct replica *r, uint64_t lease_ns)
 {
-	return CALL(r, VERB_PING);
+	return CALL(r, VERB_PING, .lease_ns = lease_ns);
 }
 
 static int calls_create(struct replica *r, const struct volume_spec *spec)

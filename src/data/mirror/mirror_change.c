@@ -399,10 +399,14 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	c->left_as_announced = mirror_copy_is_announced(c) && !c->failed && c->session != MIRROR_STALE;
 	assert(c->failed || c->session == MIRROR_STALE || was_dropped || c->left_as_announced ||
 	       (c->session != MIRROR_OPEN &&
-		(c->stall.until_ns || c->is_dead ||
+		(c->stall.until_ns || (c->is_dead && c->session == MIRROR_LOST) ||
+		 mirror_copy_is_confirmed_dead(c) ||
 		 rt_now_ns(m->rt) - c->silent_since_ns >=
 			 m->options.grace_ns / (m->view.has_majority_rule ? 2 : 1)))); /* V12 */
-	next->must_wait |= was_member && !c->was_opened && !MUTANT(208);
+	if (was_member && !c->was_opened && !MUTANT(208)) {
+		mirror_lease_unfenced(c);
+		next->must_wait = true;
+	}
 	e->role = VIEW_ABSENT;
 	memset(&e->join_id, 0, sizeof(e->join_id));
 	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS ||

@@ -291,6 +291,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	bool was_off = !c->was_opened || !uuid_equal(&c->state.boot_id, &state->boot_id);
 	if (was_off && c->was_opened && mirror_copy_entry(c)->role == VIEW_MEMBER)
 		cache_loss_note(c);
+	mirror_lease_hear(c, state);
 	c->state = *state;
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
@@ -379,12 +380,13 @@ static void copy_open(struct copy *c)
 	}
 	if (!err && !c->is_forgotten && mirror_rollback_check(c, state)) {
 		c->heard_ns = MUTANT(220) ? asked_ns + 20 * NS_PER_S : asked_ns;
+		c->lease_until_ns = c->heard_ns + c->m->options.lease_ns;
 		c->opened_epoch = epoch;
 		copy_opened(c, state);
 	}
 	c->last_err = err ? err : c->last_err;
-	c->is_dead =
-		err && state->is_refused && c->session == MIRROR_LOST && c->m->options.skips_grace_if_refused;
+	c->is_dead = err && state->is_refused && c->session != MIRROR_STALE &&
+		     c->m->options.skips_grace_if_refused;
 	if (err)
 		copy_refused(c, asked_ns);
 	free(state);
@@ -419,13 +421,16 @@ static void wait_to_ask(struct copy *c)
 static void copy_ask(struct copy *c)
 {
 	uint64_t session = c->session_number, asked_ns = rt_now_ns(c->m->rt);
-	int err = c->replica->ops->ping(c->replica);
+	const uint64_t lease_ns = mirror_lease_wanted_ns(c);
+	int err = c->replica->ops->ping(c->replica, lease_ns);
 	if (!mirror_copy_answered(c, session, err))
 		return;
 	if (rt_now_ns(c->m->rt) - asked_ns >= RESENT_NS)
 		c->stall.late_ping_ns = rt_now_ns(c->m->rt);
-	bool was_late = c->m->options.lease_ns < asked_ns - c->heard_ns;
+	c->ask_now |= mirror_lease_wanted_ns(c) > lease_ns && mirror_is_used(c->m);
+	bool was_late = rt_now_ns(c->m->rt) >= c->lease_until_ns;
 	c->heard_ns = asked_ns;
+	c->lease_until_ns = u64_max(c->lease_until_ns, asked_ns + lease_ns);
 	if (was_late)
 		mirror_kick(c->m); /* reads may wait for the lease */
 }

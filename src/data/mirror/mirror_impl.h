@@ -21,6 +21,7 @@
  *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *     mirror_recent.c  what was written since the last progress mark
+ *     mirror_lease.c   the read lease
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -77,12 +78,13 @@ struct copy {
 	struct copy_stall stall;
 	enum mirror_session session;
 	uint64_t session_number, silent_since_ns;
-	uint64_t heard_ns; /* when the last question that it answered was asked (V5) */
-	bool ask_now;	   /* its way says that it may be lost */
-	bool open_now;	   /* without the pause between tries */
-	bool is_awaited;   /* it is being opened, and has not said no */
-	bool is_dead;	   /* its session has ended, and its node refused the last open */
-	bool has_answered; /* something in this session, after it was opened */
+	uint64_t heard_ns;	 /* when the last question that it answered was asked (V5) */
+	uint64_t lease_until_ns; /* of the leases that it has granted (V5) */
+	bool ask_now;		 /* its way says that it may be lost */
+	bool open_now;		 /* without the pause between tries */
+	bool is_awaited;	 /* it is being opened, and has not said no */
+	bool is_dead;		 /* its node refused the last open */
+	bool has_answered;	 /* something in this session, after it was opened */
 	struct replica_state state;
 	uint64_t lost_nth; /* its machine was off: 0 before this engine's time, else in this order */
 	bool was_opened;
@@ -220,7 +222,12 @@ struct mirror {
 	bool seals_done;
 	bool layers_agreed; /* all copies in the view have the same layers, as far as nobody is at it */
 	bool agreed;	    /* since the last change all copies in the view have the same size and intents */
-	uint64_t first_open_ns;	    /* 0: no member has been opened */
+	uint64_t first_open_ns;		 /* 0: no member has been opened */
+	struct {			 /* what is known of earlier engines' read leases (mirror_lease.c) */
+		uint64_t end_ns;	 /* of those that the members which were opened had granted */
+		struct uuid unfenced_id; /* the one member that was removed without an open; nil: none */
+		bool is_unknown;
+	} earlier_leases;
 	uint64_t answered_since_ns; /* when a member was opened while no other was */
 	enum mirror_todo doing;
 	uint32_t awaited;
@@ -264,6 +271,7 @@ struct mirror {
 	uint64_t piece_ns; /* how long the last window of a rebuild or a scrub took */
 
 	struct mirror_spared spared;
+	struct mirror_dead dead;
 	uint32_t suspects, were_spared; /* by bit, at the last sample */
 	struct {
 		struct mirror_announced replicas;
@@ -581,9 +589,23 @@ void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out);
 /* ---- mirror_spare.c: nothing suspends ---- */
 
 bool mirror_copy_is_spared(const struct copy *c);
+bool mirror_copy_is_confirmed_dead(const struct copy *c);
 /* The plan waits for these replicas, and the volume could serve without them. */
 bool mirror_spares_while_idle(const struct mirror *m, uint32_t awaited);
 void mirror_suspects_sample(struct mirror *m);
+
+/* ---- mirror_lease.c: V5. None suspends ---- */
+
+/* May it read now? */
+bool mirror_lease_lasts(const struct mirror *m);
+/* What the next ping asks of this replica. */
+uint64_t mirror_lease_wanted_ns(const struct copy *c);
+/* This replica has answered an open. Before it counts as opened. */
+void mirror_lease_hear(const struct copy *c, const struct replica_state *state);
+/* This member is about to be removed without having been opened. */
+void mirror_lease_unfenced(const struct copy *c);
+/* When the wait that the view asks for is over. */
+uint64_t mirror_lease_wait_until_ns(const struct mirror *m);
 
 /* ---- mirror_announced.c ---- */
 

@@ -89,27 +89,6 @@ void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes
 
 /* ---- reads ----------------------------------------------------------------------------------------------------------------- */
 
-/* V5: until then no newer engine can have served: it would have fenced a member first. By the clock itself, and not by what the reactor
- * remembers of it: the process may have been stopped since. Should it be stopped after this, what the copy has is what it had. */
-static uint64_t lease_ends_ns(const struct mirror *m)
-{
-	uint32_t members = mirror_copies_members(m);
-	uint64_t heard_ns = UINT64_MAX / 2;
-	if (copies_at_most_one(members) || MUTANT(207))
-		return UINT64_MAX;
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (members >> i & 1)
-			heard_ns = MUTANT(243) ? m->copies[i]->heard_ns
-					       : u64_min(heard_ns, m->copies[i]->heard_ns);
-	return heard_ns + m->options.lease_ns;
-}
-
-static bool lease_lasts(const struct mirror *m)
-{
-	uint64_t ends_ns = lease_ends_ns(m);
-	return ends_ns == UINT64_MAX || (MUTANT(245) ? rt_now_ns(m->rt) : rt_now_exact_ns(m->rt)) < ends_ns;
-}
-
 bool mirror_may_read_yet(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes,
 			 uint64_t len_bytes, int err)
 {
@@ -161,7 +140,7 @@ static void source_assert(const struct mirror *m, const struct copy *c)
 static void read_once(struct mirror *m, struct reading *r)
 {
 	struct copy *c;
-	while (!m->was_fenced && lease_lasts(m) && (c = mirror_copy_to_ask(m, r->could_not))) {
+	while (!m->was_fenced && mirror_lease_lasts(m) && (c = mirror_copy_to_ask(m, r->could_not))) {
 		uint64_t session = c->session_number;
 		source_assert(m, c);
 		c->reads++;
@@ -674,7 +653,7 @@ static int flush_outside(struct mirror *m, struct request *q)
 static int ping_ask(struct replica *r, struct reading *reading)
 {
 	(void)reading;
-	return r->ops->ping(r);
+	return r->ops->ping(r, 0);
 }
 
 bool mirror_owes_flush_error(const struct mirror *m)

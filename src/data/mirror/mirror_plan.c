@@ -114,13 +114,16 @@ static uint32_t copies_dispensable(const struct mirror_facts *f, bool is_in_use)
 }
 
 /* V12: the dead replicas that get no grace. One that holds nobody up keeps it, because a restart within it costs no resync at all. So does one that
- * no majority can drop: the store of views might hang, and the refusal might come from this node's own firewall. */
+ * no majority can drop, until its death is confirmed: the store of views might hang, and the refusal might come from this node's own firewall. */
 static uint32_t copies_dead(const struct mirror_facts *f)
 {
-	uint32_t set = 0;
-	for (uint32_t i = 0; f->has_client && f->has_unfinished && i < copies_count(f); i++)
-		set |= (uint32_t)f->copies[i].is_dead << i;
-	return set && enough_stay(f, false) && mirror_plan_may_drop(f, set) ? set : 0;
+	const bool write_waits = f->has_client && f->has_unfinished, start_waits = !f->serves && !f->is_idle;
+	uint32_t set = 0, confirmed = 0;
+	for (uint32_t i = 0; i < copies_count(f); i++) {
+		set |= (uint32_t)(f->copies[i].is_dead && write_waits) << i;
+		confirmed |= (uint32_t)(f->copies[i].is_confirmed_dead && (write_waits || start_waits)) << i;
+	}
+	return confirmed | (set && enough_stay(f, false) && mirror_plan_may_drop(f, set) ? set : 0);
 }
 
 static uint64_t grace_ends_ns(const struct mirror_facts *f, uint32_t silent)

@@ -19,7 +19,8 @@
  *     and at most half of the replicas would be left in sync                -> WAIT       dormant: the whole cluster may be shutting down
  *     a copy in the view has failed, is stale, or is silent for grace_ns
  *     (no grace if its node announced that it would stop; nor if it is
- *     dead, holds a client up, and a majority can drop it),
+ *     dead, holds a client up, and a majority can drop it or its
+ *     death is confirmed),
  *     and a member is left without it that has everything                   -> PUT_OUT    V2: before anything it missed is acknowledged
  *     a replica's node is about to stop, and enough others stay in sync,
  *     or it is one of two and the volume is in use                          -> PUT_OUT    V12; it does not join while that holds
@@ -69,10 +70,11 @@ struct mirror_copy_facts {
 	bool is_replacement; /* absent: it is open, and can join once the engine serves */
 	bool may_join;	     /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
-	bool must_let_go;  /* absent, and the layers kept for it are to be merged */
-	bool is_dead;	   /* it was open, and its node refuses connections */
-	bool is_shut_down; /* its node stopped on request */
-	bool is_announced; /* its node is about to, or has just done so */
+	bool must_let_go;	/* absent, and the layers kept for it are to be merged */
+	bool is_dead;		/* it was open, and its node refuses connections */
+	bool is_confirmed_dead; /* its node refuses connections, and has not denied that in the metastore */
+	bool is_shut_down;	/* its node stopped on request */
+	bool is_announced;	/* its node is about to, or has just done so */
 };
 
 struct mirror_facts {
@@ -153,12 +155,6 @@ static inline bool mirror_plan_are_enough(uint32_t staying, uint32_t count, uint
 bool mirror_plan_may_drop(const struct mirror_facts *f, uint32_t leaving);
 /* V23: which of these replicas must stay in the recorded set? */
 uint32_t mirror_plan_needed(const struct mirror_facts *f, uint32_t leaving);
-
-/* V5: how long the fastest clock has to say so that on the slowest a lease is over. Each may run a tenth off: 1.1 / 0.9 is less than five quarters. */
-static inline uint64_t mirror_lease_wait_ns(uint64_t lease_ns)
-{
-	return lease_ns + lease_ns / 4;
-}
 
 /* V9: may the copy be gone on with alone, if a person says so? 0. OXE_NOENT: there is no such copy, or the volume is not in it. OXE_EXISTS: there
  * is no need, the members that answer have what there is. OXE_NOTREADY: it does not answer. OXE_BUSY: its chain was being filled. */

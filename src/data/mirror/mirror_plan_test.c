@@ -347,7 +347,7 @@ TEST(an_older_engine_s_lease_is_waited_out_before_the_first_request)
 TEST(a_lease_on_the_slowest_clock_is_over_before_the_fastest_has_waited_for_it)
 {
 	for (uint64_t lease_ns = NS_PER_MS; lease_ns < 100 * NS_PER_S; lease_ns *= 3)
-		CHECK(mirror_lease_wait_ns(lease_ns) * 9 > lease_ns * 11);
+		CHECK(replica_lease_wait_ns(lease_ns) * 9 > lease_ns * 11);
 }
 
 TEST(a_joining_copy_with_its_chain_is_admitted_and_before_any_order)

@@ -148,6 +148,7 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		next->engine_id = (struct uuid){0};
 		next->epoch = u64_max(u64_max(stored_epoch, kept->epoch), replica_epoch);
 		next->must_wait = true; /* V5: an engine of the forgotten epochs may still read */
+		m->earlier_leases.is_unknown = true;
 		next->progress = (struct view_progress){.floor = next->progress.floor,
 							.restored_epoch = u64_max(restored_epoch, 1),
 							.members_epoch = members_epoch};
@@ -290,6 +291,7 @@ static void copy_stale(struct copy *c, uint64_t mark)
 	c->stale_mark = mark;
 	c->silent_since_ns = rt_now_ns(m->rt);
 	c->was_opened = false; /* V5: the original of a clone has not been fenced */
+	m->earlier_leases.is_unknown = true;
 	mirror_kick(m);
 }
 

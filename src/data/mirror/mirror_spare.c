@@ -3,6 +3,7 @@
  *
  * An engine cannot tell a dead replica from a fault of its own network. So its status names the *suspects* before their grace is over, and whoever
  * keeps the volume asks other nodes and calls mirror_spare(). The engine never waits for that answer: without one, a suspect is removed on time.
+ * If the answer is that the suspect's daemon is dead, mirror_confirm_dead() ends its grace.
  */
 #include "data/mirror/mirror_impl.h"
 
@@ -12,6 +13,22 @@ void mirror_spare(struct mirror *m, const struct mirror_spared *spared)
 	assert(spared->count <= VIEW_REPLICAS_MAX);
 	m->spared = *spared;
 	mirror_kick(m);
+}
+
+void mirror_confirm_dead(struct mirror *m, const struct mirror_dead *dead)
+{
+	RT_CLAIM(m->rt);
+	assert(dead->count <= VIEW_REPLICAS_MAX);
+	m->dead = *dead;
+	mirror_kick(m);
+}
+
+bool mirror_copy_is_confirmed_dead(const struct copy *c)
+{
+	for (size_t i = 0; c->is_dead && i < c->m->dead.count; i++)
+		if (uuid_equal(&c->m->dead.pool_ids[i], &c->pool_id))
+			return !mirror_copy_is_spared(c);
+	return false;
 }
 
 /* A replica that answers with an error of its own has been reached. */

@@ -163,6 +163,7 @@ static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	if (!err && p->is_old) {
 		out->keepsake_is_known = false;
 		out->keepsake_bytes = 0;
+		out->lease_wait_ns = 0;
 	}
 	if (err || !p->losses)
 		return err;
@@ -184,9 +185,9 @@ static int told_made_good(struct replica *r)
 	return real_ops->made_good(r);
 }
 
-static int told_ping(struct replica *r)
+static int told_ping(struct replica *r, uint64_t lease_ns)
 {
-	TOLD(PING, ping(r));
+	TOLD(PING, ping(r, lease_ns));
 }
 
 /* V5. */
@@ -1063,6 +1064,48 @@ MIRROR_TEST(2, an_engine_without_patience_takes_no_writes_while_the_one_before_m
 	while (w->places[1].replica == w->places[1].only)
 		fiber_sleep(NS_PER_MS);
 	next_engine_takes_writes(w, before);
+}
+
+/* How long after the last pings an engine serves that has the replicas from `first` on, while the one before keeps the others. */
+static uint64_t takeover_ms(struct world *w, uint32_t first)
+{
+	struct mirror *before = w->m;
+	uint8_t data[BLOCK];
+	writes(w, 0, BLOCK, 1);
+	fiber_sleep(3 * NS_PER_S); /* the leases of the opens end */
+	for (uint32_t i = 0; i < w->copies; i++)
+		w->places[i].only = w->places[i].replica;
+	const uint64_t asked_ns = w->places[w->copies - 1].asked_ns;
+	w->grace_ns = 300 * NS_PER_MS;
+	mirror_up(w);
+	for (uint32_t i = first; i < w->copies; i++) {
+		while (w->places[i].replica == w->places[i].only)
+			fiber_sleep(NS_PER_MS);
+		w->places[i].only = w->places[i].replica;
+	}
+	serves(w);
+	const uint64_t took_ns = rt_now_ns(rt_current()) - asked_ns;
+	writes(w, 0, BLOCK, 2);
+	CHECK_ERR(mirror_read(before, data, 0, BLOCK), OXE_FENCED);
+	mirror_close(before);
+	return took_ns / NS_PER_MS;
+}
+
+MIRROR_TEST(3, an_engine_that_fences_all_but_one_waits_only_for_the_short_lease)
+{
+	const uint64_t took_ms = takeover_ms(w, 1);
+	CHECK(took_ms >= 1500 && took_ms < 1600);
+}
+
+MIRROR_TEST(3, an_engine_that_leaves_two_unfenced_waits_for_the_longest_lease)
+{
+	CHECK(takeover_ms(w, 2) >= 2500);
+}
+
+MIRROR_TEST(3, an_engine_waits_for_the_longest_lease_if_a_replica_does_not_say_what_it_granted)
+{
+	w->places[1].is_old = true;
+	CHECK(takeover_ms(w, 1) >= 2500);
 }
 
 /* Should the view still have it as a member, the next engine may go on with it alone. */

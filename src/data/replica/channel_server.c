@@ -465,9 +465,17 @@ void channel_server_serve(struct channel_server *ch, unsigned lane_index, struct
 			channel_sender_stop(&ch->lanes[i].sender);
 		waitq_wake_one(&ch->lanes[i].memory);
 	}
-	while (!list_empty(&ch->sessions))
-		session_end(list_first(&ch->sessions, struct session, link));
+	struct uuid volume_id = {0};
+	while (!list_empty(&ch->sessions)) {
+		struct session *s = list_first(&ch->sessions, struct session, link);
+		volume_id = s->info.volume_id;
+		session_end(s);
+	}
 	group_wait(&lane->sending);
+	if (!uuid_is_nil(&volume_id) && ch->server->primary_lost) {
+		RT_VISIT(rt_control(ch->shard->rt));
+		ch->server->primary_lost(ch->server->ctx, &volume_id);
+	}
 }
 
 struct channel_server *channel_server_new(struct replica_server *server, const struct uuid *pool_id)

@@ -57,6 +57,15 @@
 #define REPLICA_REGION_SHIFT_MIN 20u   /* 1 MiB */
 #define REPLICA_CHECKSUM_BYTES	 4096u /* what one checksum is of */
 
+/* V5: the longest read lease. An open grants it, and so does every ping of releases up to 0.2.0. */
+#define REPLICA_LEASE_NS (2000 * UINT64_C(1000000))
+
+/* How long the fastest clock has to say so that on the slowest a lease is over. Each may run a tenth off: 1.1 / 0.9 is less than five quarters. */
+static inline uint64_t replica_lease_wait_ns(uint64_t lease_ns)
+{
+	return lease_ns + lease_ns / 4;
+}
+
 /* The note in which an engine keeps its keepsake. A replica has no limits of its own: they are its volume's. */
 #define REPLICA_KEEPSAKE_NOTE POOL_NOTE_LIMITS
 
@@ -86,6 +95,8 @@ struct replica_state {
 	uint64_t epoch_before; /* the epoch it was opened with the time before */
 	struct uuid boot_id;   /* of its machine, now */
 	uint64_t size_bytes;   /* of the head that takes the writes */
+	/* V5: so long after this answer, on any clock, every read lease that it granted to earlier sessions is over. 0: it does not say. */
+	uint64_t lease_wait_ns;
 	uint32_t lba_bytes;
 	bool exists;	 /* there is such a volume in the pool */
 	bool is_joining; /* it has a new head, begun for the join layer join_id */
@@ -113,8 +124,9 @@ struct replica_ops {
 	 * answers that with OXE_FENCED. */
 	int (*open)(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
 		    struct replica_state *out);
-	/* Is the session alive? Answered by the copy itself, so that an answer proves that at the time of asking nobody newer had it. */
-	int (*ping)(struct replica *r);
+	/* Is the session alive? Answered by the copy itself, so that an answer proves that at the time of asking nobody newer had it. The
+	 * caller may rely on that for lease_ns, at most REPLICA_LEASE_NS, and the next open says what is left of that time. */
+	int (*ping)(struct replica *r, uint64_t lease_ns);
 	/* An empty copy, where there is none. 0 if there is one of the same facts. The name is what the volume is called in that pool, and
 	 * may be a system's (pool.h). */
 	int (*create)(struct replica *r, const struct volume_spec *spec);

@@ -5,6 +5,8 @@
 #include "base/log.h"
 #include "base/mutant.h"
 
+#define LEASE_SLOTS 256u
+
 struct replica_door {
 	struct pool *pool;
 	struct uuid boot_id;
@@ -12,7 +14,14 @@ struct replica_door {
 	struct uuid *
 		off_ids; /* volumes whose replicas were found to have lost power; that outlasts their sessions */
 	size_t off_count;
+	/* V5: leases outlast sessions. Volumes that share a slot only wait longer. */
+	uint64_t leases_end_ns[LEASE_SLOTS];
 };
+
+static uint64_t *door_leases_end_ns(struct replica_door *d, const struct uuid *volume_id)
+{
+	return &d->leases_end_ns[uuid_hash(volume_id) % LEASE_SLOTS];
+}
 
 static bool door_saw_off(const struct replica_door *d, const struct uuid *volume_id)
 {
@@ -27,6 +36,10 @@ struct replica_door *replica_door_new(struct pool *pool, const struct uuid *boot
 	struct replica_door *d = mem_zalloc(sizeof(*d));
 	d->pool = pool;
 	d->boot_id = *boot_id;
+	/* An earlier process may have granted the longest lease a moment ago. */
+	const uint64_t end_ns = rt_now_exact_ns(rt_current()) + replica_lease_wait_ns(REPLICA_LEASE_NS);
+	for (size_t i = 0; i < LEASE_SLOTS; i++)
+		d->leases_end_ns[i] = end_ns;
 	return d;
 }
 
@@ -78,6 +91,7 @@ static struct copy *copy_get(struct replica_door *d, const struct uuid *volume_i
 	c->pool = d->pool;
 	c->volume_id = *volume_id;
 	c->fresh_id = fresh_id_of(volume_id);
+	c->leases_end_ns = *door_leases_end_ns(d, volume_id);
 	fmutex_init(&c->control);
 	group_init(&c->calls);
 	waitq_init(&c->released);
@@ -141,6 +155,8 @@ void local_close(struct replica *r)
 	free(l);
 	if (--c->replicas > 0)
 		return;
+	uint64_t *end_ns = door_leases_end_ns(c->door, &c->volume_id);
+	*end_ns = u64_max(*end_ns, c->leases_end_ns);
 	htab_remove(&c->door->copies, &c->node);
 	free(c);
 }
@@ -352,6 +368,14 @@ int control_leave(struct local *l, int err, bool changes)
 	return answer(l, err, changes);
 }
 
+/* By the clock itself: the time that the reactor remembers may be from before the question was asked. */
+void copy_lease_grant(struct copy *c, uint64_t lease_ns)
+{
+	assert(lease_ns <= REPLICA_LEASE_NS);
+	c->leases_end_ns =
+		u64_max(c->leases_end_ns, rt_now_exact_ns(rt_current()) + replica_lease_wait_ns(lease_ns));
+}
+
 void copy_hold(struct copy *c)
 {
 	c->held = true;
@@ -469,6 +493,9 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	l->serial++;
 	c->current = l;
 	c->left = c->note.intents;
+	const uint64_t now_ns = rt_now_exact_ns(rt_current());
+	out->lease_wait_ns = c->leases_end_ns > now_ns ? c->leases_end_ns - now_ns : 1;
+	copy_lease_grant(c, REPLICA_LEASE_NS);
 	state_tell(c, out);
 	return 0;
 }

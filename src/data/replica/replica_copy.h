@@ -39,8 +39,9 @@ struct copy {
 	struct replica_note note; /* as it is, or is about to be, on disk */
 	struct replica_regions
 		left; /* of a joining copy: intents of earlier sessions, which stay until they are filled over */
-	bool was_off;	    /* the machine was, and nobody has opened it since */
-	uint64_t off_epoch; /* with which it was opened then; 0: before this process's time */
+	bool was_off;		/* the machine was, and nobody has opened it since */
+	uint64_t off_epoch;	/* with which it was opened then; 0: before this process's time */
+	uint64_t leases_end_ns; /* V5: of all that it has granted, with the margin for other clocks */
 	bool fill_begun_durable;
 	uint64_t note_wanted, note_written; /* versions of `note` */
 	bool note_busy;
@@ -58,6 +59,9 @@ OX_CHECKED int control_enter(struct local *l);
 int control_leave(struct local *l, int err, bool changes);
 /* As call_enter, for a call that changes the old head of a rebuilding replica. */
 OX_CHECKED int fill_enter(struct local *l);
+
+/* Before the answer that grants it is sent. Does not suspend. */
+void copy_lease_grant(struct copy *c, uint64_t lease_ns);
 
 /* With `control` held: calls wait, and none is under way, until it is released. */
 void copy_hold(struct copy *c);

@@ -12,10 +12,13 @@
 #define EXTENTS	     16u
 #define SUMS_A_YIELD 65536u
 
-static int local_ping(struct replica *r)
+static int local_ping(struct replica *r, uint64_t lease_ns)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
+	/* A primary takes OXE_NOENT for an answer too. */
+	if (!err || err == OXE_NOENT)
+		copy_lease_grant(l->copy, lease_ns);
 	return err ? err : call_leave(l, copy_has_failed(l->copy) ? OXE_FAILED : 0, false);
 }
 

@@ -266,7 +266,7 @@ REPLICA_TEST(a_copy_that_is_not_there_is_made_and_is_there_after)
 	uint8_t *data = a_pattern(0, BLOCK, 1);
 	CHECK_OK(open_as(r, 5, ENGINE, &state));
 	CHECK(!state.exists && r->is_local);
-	CHECK_ERR(r->ops->ping(r), OXE_NOENT);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_NOENT);
 	CHECK_ERR(r->ops->write(r, data, 0, BLOCK, 0), OXE_NOENT);
 	CHECK_ERR(seal_as(r, 5, LAYER, "~a"), OXE_NOENT);
 	create(r);
@@ -275,7 +275,7 @@ REPLICA_TEST(a_copy_that_is_not_there_is_made_and_is_there_after)
 	CHECK_ERR(r->ops->create(r, &spec), OXE_EXISTS);
 	spec.id = an_id(77);
 	CHECK_ERR(r->ops->create(r, &spec), OXE_INVAL);
-	CHECK_OK(r->ops->ping(r));
+	CHECK_OK(r->ops->ping(r, 0));
 	write_at(r, 8 * BLOCK, 64 * KiB, 1);
 	r = copy_again(w, r, 6, &state);
 	CHECK(state.exists && !state.is_joining && !state.fill_begun);
@@ -295,10 +295,42 @@ REPLICA_TEST(an_open_of_an_older_epoch_is_fenced_also_after_a_restart)
 		other = new_replica(w);
 		CHECK_ERR(open_as(other, 4, ENGINE, NULL), OXE_FENCED);
 		CHECK_ERR(open_as(other, 4, ENGINE + 1, NULL), OXE_FENCED);
-		CHECK_ERR(other->ops->ping(other), OXE_CLOSED);
+		CHECK_ERR(other->ops->ping(other, 0), OXE_CLOSED);
 		close_it(other);
 		r = copy_again(w, r, 5, NULL);
 	}
+	close_it(r);
+}
+
+/* By a replica of its own, after the last one is closed. */
+static uint64_t lease_wait_ms(struct world *w, struct replica **r, uint64_t epoch)
+{
+	struct replica_state state;
+	close_it(*r);
+	*r = new_replica(w);
+	CHECK_OK(open_as(*r, epoch, ENGINE, &state));
+	CHECK(state.lease_wait_ns > 0);
+	return state.lease_wait_ns / NS_PER_MS;
+}
+
+REPLICA_TEST(an_open_says_how_long_the_leases_of_earlier_sessions_may_last)
+{
+	struct replica_state state;
+	struct replica *r = a_copy(w, 1);
+	fiber_sleep(3 * NS_PER_S);
+	CHECK_EQ(lease_wait_ms(w, &r, 2), 0);
+	CHECK_OK(r->ops->ping(r, NS_PER_S));
+	CHECK(lease_wait_ms(w, &r, 3) > 2400); /* that of the open */
+	fiber_sleep(3 * NS_PER_S);
+	CHECK_OK(r->ops->ping(r, NS_PER_S));
+	uint64_t wait_ms = lease_wait_ms(w, &r, 4);
+	CHECK(wait_ms > 1200 && wait_ms <= 1250);
+	fiber_sleep(3 * NS_PER_S);
+	close_it(r);
+	pool_again(w);
+	r = new_replica(w);
+	CHECK_OK(open_as(r, 5, ENGINE, &state));
+	CHECK(state.lease_wait_ns > 2400 * NS_PER_MS); /* it knows nothing */
 	close_it(r);
 }
 
@@ -306,13 +338,13 @@ REPLICA_TEST(an_open_of_the_same_epoch_is_fenced_for_another_engine_and_not_for_
 {
 	struct replica *r = a_copy(w, 5), *other = new_replica(w);
 	CHECK_ERR(open_as(other, 5, ENGINE + 1, NULL), OXE_FENCED);
-	CHECK_OK(r->ops->ping(r)); /* who is fenced ends nobody's session */
+	CHECK_OK(r->ops->ping(r, 0)); /* who is fenced ends nobody's session */
 	CHECK_OK(open_as(other, 5, ENGINE, NULL));
-	CHECK_ERR(r->ops->ping(r), OXE_FENCED);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_FENCED);
 	CHECK_OK(open_as(r, 6, ENGINE + 1, NULL));
-	CHECK_ERR(other->ops->ping(other), OXE_FENCED);
+	CHECK_ERR(other->ops->ping(other, 0), OXE_FENCED);
 	close_it(other);
-	CHECK_OK(r->ops->ping(r));
+	CHECK_OK(r->ops->ping(r, 0));
 	close_it(r);
 	pool_again(w);
 	r = new_replica(w);
@@ -343,7 +375,7 @@ static void expect_everything_is(struct replica *r, int err)
 	size_t count;
 	uint32_t crc;
 	const struct replica_ops *o = r->ops;
-	CHECK_ERR(o->ping(r), err);
+	CHECK_ERR(o->ping(r, 0), err);
 	CHECK_ERR(o->create(r, &spec), err);
 	CHECK_ERR(o->read(r, data, 0, BLOCK), err);
 	CHECK_ERR(o->write(r, data, 0, BLOCK, 0), err);
@@ -502,7 +534,7 @@ REPLICA_TEST(a_session_that_is_closed_while_another_opens_takes_the_volume_from_
 		close_it(r);
 		group_wait(&group);
 		CHECK_OK(b.err);
-		CHECK_OK(newer->ops->ping(newer));
+		CHECK_OK(newer->ops->ping(newer, 0));
 		write_at(newer, 0, BLOCK, 3);
 		close_it(newer);
 	}
@@ -1141,7 +1173,7 @@ REPLICA_TEST(a_copy_that_is_erased_is_made_anew_and_an_older_epoch_is_still_fenc
 	fill_at(r, BLOCK, BLOCK, 2);
 	CHECK_OK(r->ops->erase(r));
 	CHECK_OK(r->ops->erase(r));
-	CHECK_ERR(r->ops->ping(r), OXE_NOENT);
+	CHECK_ERR(r->ops->ping(r, 0), OXE_NOENT);
 	CHECK_ERR(open_as(other, 4, ENGINE + 1, NULL), OXE_FENCED);
 	create(r);
 	CHECK_ERR(open_as(other, 4, ENGINE + 1, NULL), OXE_FENCED);

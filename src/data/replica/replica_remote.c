@@ -653,10 +653,10 @@ static int remote_join_end(struct replica *r)
 
 /* ---- sessions --------------------------------------------------------------------------------------------------------------------- */
 
-static int remote_ping(struct replica *r)
+static int remote_ping(struct replica *r, uint64_t lease_ns)
 {
 	struct remote *m = remote_of(r);
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_PING, NULL, 0);
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_PING, NULL, u64_max(lease_ns, 1));
 	struct nvme_host_io io = io_of(&w, NULL, 0);
 	io.timeout_ns = m->options.ping_timeout_ns;
 	io.is_urgent = true;
@@ -782,6 +782,7 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 	*out = (struct replica_state){
 		.epoch_before = le64_get(w->epoch_before),
 		.size_bytes = le64_get(w->size_bytes),
+		.lease_wait_ns = le32_get(w->lease_wait_us) * NS_PER_US,
 		.lba_bytes = le32_get(w->lba_bytes),
 		.exists = w->flags & REPLICA_WIRE_EXISTS,
 		.is_joining = w->flags & REPLICA_WIRE_JOINING,

@@ -134,7 +134,7 @@ static void ask_all(struct replica *r)
 	(void)!r->ops->layer_read(r, &id, data, 0, BYTES);
 	(void)!r->ops->read(r, data, 512, BYTES);
 	(void)!r->ops->write(r, data, 0, BYTES, 0);
-	(void)!r->ops->ping(r);
+	(void)!r->ops->ping(r, 0);
 	(void)!r->ops->seal(r, 1, &id, "~x", 0);
 	free(crcs);
 	free(data);

@@ -142,9 +142,10 @@ static int verb_flush(struct asked *a)
 
 /* ---- sessions' own ------------------------------------------------------------------------------------------------------------- */
 
+/* Older releases name no lease, and take the longest. */
 static int verb_ping(struct asked *a)
 {
-	return a->replica->ops->ping(a->replica);
+	return a->replica->ops->ping(a->replica, u64_min(u64_or(value_of(a), UINT64_MAX), REPLICA_LEASE_NS));
 }
 
 /* As both have it; layer_id NULL: the copy is empty. */
@@ -199,6 +200,7 @@ static void state_put(const struct replica_state *state, struct replica_wire_sta
 		.epoch_before = le64_of(state->epoch_before),
 		.size_bytes = le64_of(state->size_bytes),
 		.lba_bytes = le32_of(state->lba_bytes),
+		.lease_wait_us = le32_of((uint32_t)u64_div_up(state->lease_wait_ns, NS_PER_US)),
 		.intents = state->intents,
 		.may_lack = state->may_lack,
 	};
@@ -741,6 +743,12 @@ void replica_server_set_reactors(struct replica_server *server,
 				 struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id))
 {
 	server->reactor_find = reactor_find;
+}
+
+void replica_server_watch_primaries(struct replica_server *server,
+				    void (*primary_lost)(void *ctx, const struct uuid *volume_id))
+{
+	server->primary_lost = primary_lost;
 }
 
 void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes)

@@ -27,6 +27,9 @@ struct replica_server *replica_server_new(struct replica_door *(*door_find)(void
 /* The reactor of a pool, open or not; for one that is unknown, any. Does not suspend. Without this, a session stays where it was made. */
 void replica_server_set_reactors(struct replica_server *server,
 				 struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id));
+/* `primary_lost` is called on the control reactor when a channel ends under its sessions, with the volume of one of them. It must not suspend. */
+void replica_server_watch_primaries(struct replica_server *server,
+				    void (*primary_lost)(void *ctx, const struct uuid *volume_id));
 /* The memory for payloads that its channels divide among them; 256 MiB unless this is called, before the first one. */
 void replica_server_set_payload_budget(struct replica_server *server, uint64_t bytes);
 /* The secret that sessions and channels have proved if they are made from now on; it may be none. Notes cross wrapped with it. A channel that

@@ -24,6 +24,7 @@ struct replica_shard {
 struct replica_server {
 	struct replica_door *(*door_find)(void *ctx, const struct uuid *pool_id);
 	struct rt *(*reactor_find)(void *ctx, const struct uuid *pool_id); /* NULL: the caller's */
+	void (*primary_lost)(void *ctx, const struct uuid *volume_id);	   /* NULL: nobody is told */
 	void *ctx;
 	/* A copy that is here, not opened yet; NULL: its pool is not open on this reactor. May suspend. */
 	struct replica *(*replica_new)(struct replica_server *server, const struct uuid *pool_id,

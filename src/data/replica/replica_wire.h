@@ -17,7 +17,7 @@
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR	      1u
-#define REPLICA_WIRE_MINOR	      8u
+#define REPLICA_WIRE_MINOR	      9u
 #define REPLICA_WIRE_MINOR_UNVERIFIED 7u /* from here on a primary decides about unverified blocks */
 #define REPLICA_WIRE_MINOR_WRAP	      8u /* from here on notes cross wrapped, where there is a secret */
 
@@ -124,7 +124,7 @@ struct replica_wire_state {
 	uint8_t flags, reserved_5[3];
 	le64 epoch_before, size_bytes;
 	le32 lba_bytes;
-	uint8_t reserved_28[4];
+	le32 lease_wait_us; /* 0 before minor 9 */
 	uint8_t boot_id[16], join_id[16];
 	struct replica_regions intents, may_lack;
 };

@@ -113,9 +113,9 @@ static void behind_return(struct rt *caller)
 /* A verb with its arguments, carried to what is behind. */
 #define THROUGH(r, verb, ...) THROUGH_CALL(r, behind_->ops->verb(behind_, ##__VA_ARGS__))
 
-static int way_ping(struct replica *r)
+static int way_ping(struct replica *r, uint64_t lease_ns)
 {
-	return THROUGH(r, ping);
+	return THROUGH(r, ping, lease_ns);
 }
 
 static struct volume_spec named_there(const struct volume_spec *spec)

@@ -38,8 +38,9 @@ static int far_open(struct replica *r, uint64_t epoch, const struct uuid *engine
 	return far_call();
 }
 
-static int far_ping(struct replica *r)
+static int far_ping(struct replica *r, uint64_t lease_ns)
 {
+	(void)lease_ns;
 	(void)r;
 	return far_call();
 }
@@ -120,13 +121,13 @@ static void unknown(struct replica *r)
 	struct way_status s;
 	snprintf(w.place.why, sizeof(w.place.why), "no node has it");
 	CHECK(open_it(r) == OXE_NOTREADY);
-	CHECK(r->ops->ping(r) == OXE_CLOSED);
+	CHECK(r->ops->ping(r, 0) == OXE_CLOSED);
 	way_status(&w.ways, &pool_id, &volume_id, &s);
 	CHECK(s.is_there && s.lost_since_wall_ns != 0);
 	CHECK_STR(s.why, "no node has it");
 	snprintf(w.place.address, sizeof(w.place.address), "tcp:b:1");
 	CHECK_OK(open_it(r));
-	CHECK_OK(r->ops->ping(r));
+	CHECK_OK(r->ops->ping(r, 0));
 	way_status(&w.ways, &pool_id, &volume_id, &s);
 	CHECK(s.lost_since_wall_ns == 0);
 	CHECK(w.made == 1);
@@ -144,7 +145,7 @@ static void moves(struct replica *r)
 	CHECK_OK(open_it(r));
 	CHECK(w.made == 1);
 	snprintf(w.place.address, sizeof(w.place.address), "tcp:c:1");
-	CHECK_OK(r->ops->ping(r)); /* a session goes on where it is */
+	CHECK_OK(r->ops->ping(r, 0)); /* a session goes on where it is */
 	CHECK(w.made == 1);
 	CHECK_OK(open_it(r));
 	CHECK(w.made == 2 && w.left == 1);
@@ -197,7 +198,7 @@ static int under_way_err = -1;
 static void ping_main(void *arg)
 {
 	struct replica *r = arg;
-	under_way_err = r->ops->ping(r);
+	under_way_err = r->ops->ping(r, 0);
 }
 
 static void waits(struct replica *r)
@@ -230,7 +231,7 @@ static void named(struct replica *r)
 	CHECK_OK(pool_system_name_check(w.name));
 	w.answer = OXE_INDOUBT;
 	struct way_status s;
-	CHECK(r->ops->ping(r) == OXE_INDOUBT);
+	CHECK(r->ops->ping(r, 0) == OXE_INDOUBT);
 	way_status(&w.ways, &pool_id, &volume_id, &s);
 	CHECK(s.lost_since_wall_ns != 0);
 }

@@ -72,7 +72,8 @@ struct cluster_node {
 	struct channel_peers channels; /* of the process, with the real protocol */
 	enum ailment ailment;
 	uint64_t ailing_until_ns;
-	uint64_t restart_ns; /* when to start again; 0: nothing planned */
+	uint64_t rejects_until_ns; /* a firewall refuses opens, and new engines are told that it is dead */
+	uint64_t restart_ns;	   /* when to start again; 0: nothing planned */
 };
 
 struct cluster {

@@ -315,6 +315,8 @@ static void engine_replace(struct run *r, struct cluster_volume *v)
 			continue;
 		isolate(r, n);
 		r->cluster.views_cut[i] = chance(r, 2);
+		if (v->options.skips_grace_if_refused) /* or the grace would outlast a short lease */
+			n->rejects_until_ns = now_ns(r) + NS_PER_S;
 		break;
 	}
 	engine_start(r, v);

@@ -55,7 +55,7 @@ struct call {
 	struct list link;
 	struct link_replica *owner;
 	enum call_kind kind;
-	uint64_t epoch, offset_bytes, len_bytes, created_wall_ns;
+	uint64_t epoch, offset_bytes, len_bytes, created_wall_ns, lease_ns;
 	unsigned flags;
 	struct uuid id, other_id;
 	bool has_id, has_other_id, wants_filled;
@@ -156,7 +156,7 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_OPEN:
 		return r->ops->open(r, c->epoch, &c->id, &c->state);
 	case CALL_PING:
-		return r->ops->ping(r);
+		return r->ops->ping(r, c->lease_ns);
 	case CALL_CREATE:
 		return r->ops->create(r, &c->spec);
 	case CALL_CLONE:
@@ -402,6 +402,11 @@ static void range_put(struct call *c, uint64_t offset_bytes, uint64_t len_bytes,
 static int link_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
 		     struct replica_state *out)
 {
+	const struct link_replica *l = container_of(r, struct link_replica, replica);
+	if (l->to != l->from && sim_now_ns(l->to->cluster->sim) < l->to->rejects_until_ns) {
+		*out = (struct replica_state){.is_refused = true};
+		return OXE_CLOSED;
+	}
 	struct call *c = call_new(r, CALL_OPEN);
 	c->epoch = epoch;
 	id_put(c, engine_id);
@@ -411,6 +416,7 @@ static int link_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 		if (c->to->is_old) { /* it stores a keepsake, and does not send it back */
 			out->keepsake_is_known = false;
 			out->keepsake_bytes = 0;
+			out->lease_wait_ns = 0;
 		}
 		c->owner->there = c->there;
 		c->owner->there_incarnation = c->there_incarnation;
@@ -420,9 +426,11 @@ static int link_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	return err;
 }
 
-static int link_ping(struct replica *r)
+static int link_ping(struct replica *r, uint64_t lease_ns)
 {
-	return call_finish(call_new(r, CALL_PING));
+	struct call *c = call_new(r, CALL_PING);
+	c->lease_ns = lease_ns;
+	return call_finish(c);
 }
 
 static int link_create(struct replica *r, const struct volume_spec *spec)

@@ -17,7 +17,7 @@ static int refusal(struct replica *r, bool is_done)
 	uint32_t one_in = node_of(r)->refuses_one_in;
 	if (!one_in || is_done || chance(the_run, one_in))
 		return 0;
-	int err = probe_of(r)->real->ping(r);
+	int err = probe_of(r)->real->ping(r, 0);
 	return err ? err : OXE_NOSPC;
 }
 

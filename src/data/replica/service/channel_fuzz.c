@@ -177,7 +177,7 @@ static void call_main(void *arg)
 	size_t len_bytes = how & 4 ? DATA_MAX_BYTES : 4096;
 	void *data = mem_zalloc(len_bytes); /* freed on return, so that a late use is seen */
 	if (how % 4 == 0)
-		(void)!r->ops->ping(r);
+		(void)!r->ops->ping(r, 0);
 	else if (how % 4 == 1)
 		(void)!r->ops->write(r, data, 0, len_bytes, 0);
 	else
