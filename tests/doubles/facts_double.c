@@ -24,7 +24,7 @@ void facts_double_node_as(const struct facts_double *d, uint32_t number, struct 
 	const struct uuid id = facts_double_id(number);
 	snprintf(node->name, sizeof(node->name), "n%u", number);
 	put(d, "node", number, fact_node_value(node));
-	put(d, "alive", number, fact_sign_value(&id, 1, 0, 0));
+	put(d, "alive", number, fact_sign_value(&id, 1, 0, 0, false));
 }
 
 void facts_double_node(const struct facts_double *d, uint32_t number, enum node_duty duty)

@@ -65,8 +65,8 @@ static int lease_keep(struct node *n, struct meta *m)
 static int sign_put(struct node *n, const char *key, uint64_t revision)
 {
 	struct node_why why;
-	char *value =
-		fact_sign_value(&n->id, n->cluster->lease, n->cluster->starts, n->cluster->first_wall_ns);
+	char *value = fact_sign_value(&n->id, n->cluster->lease, n->cluster->starts,
+				      n->cluster->first_wall_ns, node_fails_over_early(n));
 	const struct meta_compare compare = {.key = key, .mod_revision = revision};
 	const struct meta_write write = {
 		.key = key, .value = value, .value_len_bytes = strlen(value), .lease = n->cluster->lease};
@@ -100,6 +100,13 @@ static void starts_count(struct node *n, const struct fact_sign *sign)
 	c->steady_ns = u64_min(c->steady_ns, now_ns + SERVED_NS);
 }
 
+/* Two leaders for a moment are harmless, so a dead one's lease is not waited for. */
+static bool lacks_leader(struct node *n)
+{
+	const struct uuid *id = &n->meta->facts.leader_id;
+	return uuid_is_nil(id) || reach_is_dead(n, id);
+}
+
 static int signs_put(struct node *n)
 {
 	char key[FACT_KEY_SIZE];
@@ -115,7 +122,7 @@ static int signs_put(struct node *n)
 		err = OXE_NOTREADY;
 	if (!err)
 		n->cluster->identity.heartbeat_lease = n->cluster->lease;
-	bool is_free = uuid_is_nil(&f->leader_id) || uuid_equal(&f->leader_id, &n->id);
+	bool is_free = lacks_leader(n) || uuid_equal(&f->leader_id, &n->id);
 	if (!err && is_free && f->leader_lease != n->cluster->lease)
 		err = sign_put(n, "leader", f->leader_revision);
 	return err;
@@ -271,11 +278,11 @@ static void alive_step(struct node *n, bool *has_renewer)
 }
 
 /* Is there something to be put on record? */
-static bool is_missing(const struct node *n)
+static bool is_missing(struct node *n)
 {
 	const struct facts *f = &n->meta->facts;
 	const struct fact_sign *sign = facts_sign(f, &n->id);
-	return !sign || !sign->is_there || uuid_is_nil(&f->leader_id);
+	return !sign || !sign->is_there || lacks_leader(n);
 }
 
 static void alive_main(void *arg)

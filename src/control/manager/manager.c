@@ -37,7 +37,9 @@ static const char *const said[] = {
 static void order_log(const struct order *o)
 {
 	bool is_home = o->todo == MANAGER_HOME;
-	LOG_INFO(is_home ? "volume.home_changed" : "volume.placed", said[o->deed.kind],
+	LOG_INFO(is_home ? "volume.home_changed" : "volume.placed",
+		 o->is_for_dead ? "failover: the primary's daemon is not running, so another node took over"
+				: said[o->deed.kind],
 		 F_UUID("volume", &o->next.id), F_STR("volume_name", o->next.name),
 		 F_UUID(is_home ? "node" : "pool", &o->deed.id), F_UUID("from", &o->deed.from_id));
 }
@@ -110,6 +112,7 @@ struct manager *manager_new(const struct manager_options *o)
 	m->node = o->node;
 	m->options = (struct picture_options){
 		.reach = reach_reports(o->node),
+		.node = o->node,
 		.fail_over_ns = node_silence_ns(o->node),
 		.replace_ns = o->replace_ns ? o->replace_ns : REPLACE_NS,
 		.overcommit_percent = o->overcommit_percent ? o->overcommit_percent : OVERCOMMIT,

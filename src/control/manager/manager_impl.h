@@ -31,6 +31,7 @@ struct order {
 	struct fact_volume next;
 	enum manager_todo todo;
 	struct fact_deed deed;
+	bool is_for_dead; /* CAUSE_HOME_DEAD, which is stored as DEED_HOME_SILENT so that every release reads it */
 	uint64_t rank; /* the highest is carried out first, */
 	size_t number; /* and then the first that was decided */
 };
@@ -53,6 +54,7 @@ struct manager {
 	struct htab by_id;	    /* of both */
 	struct manager_stats stats;
 	uint64_t seen;	      /* facts.changes, as of the last look */
+	uint64_t dead_hash;   /* reach_dead_hash(), likewise */
 	uint64_t next_ns;     /* no managed volume is to be looked at before */
 	struct order *orders; /* of this look */
 	size_t order_count, order_capacity, order_next;

@@ -5,6 +5,7 @@
  *
  *     since the last look                                   it decides for
  *     all records were read again; it leads, or no longer      every volume
+ *     it leads and a daemon was found dead; none is now        every volume
  *     a node or a pool came, went or changed                   the volumes that use it, and those that wait for something
  *     a volume's own record or view                            that volume
  *     a pool has more room                                     those that found none
@@ -186,7 +187,8 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 			const struct manager_facts *facts, const struct manager_step *step)
 {
 	const struct fact_node *home = facts_node(p->facts, &f->home_id);
-	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT		    ? DEED_HOME_SILENT
+	const bool is_dead = step->cause == CAUSE_HOME_DEAD;
+	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT || is_dead	    ? DEED_HOME_SILENT
 				   : step->cause == CAUSE_HOME_RESTARTING	    ? DEED_HOME_RESTARTING
 				   : quorum_is_refused_by(p->facts, f, &f->home_id) ? DEED_HOME_DOWNGRADED
 				   : home && home->duty == DUTY_MAINTENANCE	    ? DEED_HOME_MAINTENANCE
@@ -194,6 +196,7 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 	struct order *o = manager_order_add(m, f, MANAGER_HOME, kind);
 	/* Thousands of fail-overs take seconds. Volumes in use go first: their primaries store progress marks in the view at least once a minute. */
 	const struct fact_view *view = facts_view(p->facts, &f->id);
+	o->is_for_dead = is_dead;
 	o->rank = view ? view->revision : 0;
 	o->next.homes_lost = facts->homes_lost + (step->cause != CAUSE_HOME_DRAINED);
 	o->deed.from_id = f->home_id;
@@ -211,6 +214,8 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 	/* A leader that was downgraded cannot read the volume's records, and will never act. A downgraded primary may become that leader. */
 	const bool has_leader = !quorum_is_refused_by(p->facts, f, &p->facts->leader_id) &&
 				!quorum_is_refused_by(p->facts, f, &f->home_id);
+	if (step.cause == CAUSE_HOME_DEAD) /* a leader that is dead too is replaced at once */
+		return;
 	if (!own || (has_leader && (step.cause == CAUSE_HOME_DRAINED || !m->options.probes)))
 		return;
 	if (step.cause == CAUSE_HOME_SILENT) {
@@ -385,7 +390,10 @@ uint64_t manager_look(struct manager *m)
 	struct picture p;
 	struct rt *rt = node_rt(m->node);
 	const struct facts *facts = node_facts(m->node);
-	bool leads = node_leads(m->node), is_all = leads != m->stats.leads;
+	const uint64_t dead_hash = reach_dead_hash(m->node);
+	bool leads = node_leads(m->node),
+	     is_all = leads != m->stats.leads || ((leads || !dead_hash) && dead_hash != m->dead_hash);
+	m->dead_hash = dead_hash;
 	m->order_count = m->order_next = 0;
 	m->awaits_fail_over = m->sees_refusal = false;
 	m->stats.leads = leads;

@@ -273,7 +273,10 @@ struct manager_step manager_plan(const struct manager_facts *f)
 		return wait(CAUSE_HOME_ALONE, 0, UINT64_MAX);
 	if (!f->home_lives)
 		return step_silent(f);
-	uint32_t copy = crash_loop_successor(f);
+	uint32_t copy = f->home_is_dead && f->homes_lost < PROMPT_FAIL_OVERS ? home_find(f, false) : NONE;
+	if (copy != NONE && !f->copies[copy].keeps_restarting && !f->copies[copy].lacks_key)
+		return step(MANAGER_HOME, CAUSE_HOME_DEAD, copy);
+	copy = crash_loop_successor(f);
 	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_RESTARTING, copy);
 	copy = f->home_must_go ? home_find(f, true) : NONE;

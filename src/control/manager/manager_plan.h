@@ -9,6 +9,7 @@
  *     its home gives no sign of life, and no living node has a member     -> WAIT   HOME_ALONE: for that home, or its pools
  *                                     not yet for fail_over_ns            -> WAIT   HOME_SILENT
  *                                     for longer, or a probe is unanswered -> HOME   a living node with a member; epochs fence the old one (V3, V5)
+ *     its primary's daemon is dead, and another node has a member         -> HOME   HOME_DEAD
  *     its primary keeps restarting, and another node has a member         -> HOME   HOME_RESTARTING
  *     its home is to be left alone, and another node has a member         -> HOME   HOME_DRAINED
  *     its copies are placed by hand                                     -> REST   BY_HAND, if one of them is to leave its pool
@@ -22,7 +23,8 @@
  * How long a silent home is waited for doubles with each home that was lost lately: nodes that are only so busy that they give no sign of life
  * must not be made busier by volumes that are handed to and fro. A primary whose probe times out is only given 3 s more, from the fourth
  * on, which keeps the fail-over within the Progress bound.
- * One that refuses connections is not busy but dead, and is never waited for. A volume that has left three crash loops lately may be their cause,
+ * One that refuses connections is not busy but dead, and is never waited for once its heartbeat has ended. The first three do not wait for that
+ * either (peer/reach.h). A volume that has left three crash loops lately may be their cause,
  * so each further primary gets twice as many starts.
  *
  * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
@@ -68,6 +70,7 @@ struct manager_facts {
 	enum fact_state state;
 	struct uuid home_id;
 	bool home_lives, home_must_go;
+	bool home_is_dead; /* although its heartbeat lasts */
 	/* The former primary, if it could use no replica and handed over; and until when a drain does not send the volume back there. */
 	struct uuid cut_off_id;
 	uint64_t cut_off_until_ns;
@@ -93,6 +96,7 @@ enum manager_cause {
 	CAUSE_NONE,
 	CAUSE_HOME_ALONE,
 	CAUSE_HOME_SILENT,
+	CAUSE_HOME_DEAD,
 	CAUSE_HOME_RESTARTING,
 	CAUSE_HOME_DRAINED,
 	CAUSE_BY_HAND,

@@ -224,7 +224,8 @@ static const struct deed_words {
 	const char *before, *between, *after;
 } words[DEED_KINDS] = {
 	[DEED_HOME_ASKED] = {"Made ", " the primary in place of ", ", on request."},
-	[DEED_HOME_SILENT] = {"Failed over to ", ": the primary, ", ", missed its heartbeats."},
+	[DEED_HOME_SILENT] = {"Failed over to ", ": the primary, ",
+			      ", was unreachable or missed its heartbeats."},
 	[DEED_HOME_RESTARTING] = {"Failed over to ", ": the primary, ", ", kept restarting."},
 	[DEED_HOME_CUT_OFF] = {"Failed over to ", ": the primary, ", ", could use no in-sync replica."},
 	[DEED_HOME_NO_NETWORK] = {"Failed over to ", ": the primary, ",

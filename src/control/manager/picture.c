@@ -14,7 +14,7 @@ struct picture_node {
 	struct hnode by_id;
 	struct uuid id;
 	const char *zone;
-	bool lives, is_about_to_stop, is_outdated;
+	bool lives, is_dead, is_about_to_stop, is_outdated;
 	enum node_duty duty;
 	uint32_t homes, homes_max; /* homes_max 0: no bound */
 };
@@ -70,6 +70,8 @@ static void nodes_make(struct picture *p)
 		*n = (struct picture_node){.id = f->id,
 					   .zone = f->zone,
 					   .lives = node_lives(p, &f->id, &since_ns),
+					   .is_dead = p->options->node &&
+						      reach_is_dead(p->options->node, &f->id),
 					   .is_about_to_stop = facts_is_about_to_stop(p->facts, &f->id),
 					   .is_outdated = f->is_outdated,
 					   .duty = f->duty,
@@ -283,7 +285,7 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 		return c;
 	uint64_t most = pool->size_bytes / 100 * p->options->overcommit_percent;
 	c->node_id = pool->node_id;
-	c->lives = !pool->is_away;
+	c->lives = !pool->is_away && !(node && node->is_dead);
 	c->room_bytes = most - u64_min(most, pool->promised_bytes);
 	const struct fact_pool *f = facts_pool(p->facts, pool_id);
 	c->must_go = is_to_be_emptied(f) || (node && node->duty == DUTY_DRAINING);
@@ -391,6 +393,7 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		.replace_ns = p->options->replace_ns,
 		.state = v->state,
 		.home_id = v->home_id,
+		.home_is_dead = home && home->is_dead,
 		.home_must_go = home && (home->duty == DUTY_DRAINING || home->duty == DUTY_MAINTENANCE),
 		.wanted = v->wish.replicas,
 		.locality = v->wish.locality,

@@ -18,6 +18,7 @@ struct picture_options {
 	struct probes *probes; /* NULL: heartbeats alone decide */
 	uint64_t probes_count_from_ns;
 	const struct reach_reports *reach; /* NULL: no node is cut off */
+	struct node *node;		   /* for reach_is_dead; NULL: none is */
 	uint32_t starts_max;		   /* as in struct manager_facts */
 	uint32_t overcommit_percent,
 		fills_max; /* fills: volumes in the cluster that have a copy on its way */

@@ -2,6 +2,7 @@
 #include "control/peer/reach.h"
 
 #include "base/log.h"
+#include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "control/peer/peer.h"
 #include "control/record/document.h"
@@ -14,6 +15,9 @@
 #define TIMEOUT_NS   (1200 * NS_PER_MS) /* a lost SYN is sent again after 1 s */
 #define RESENT_NS    (200 * NS_PER_MS)	/* and other packets after this */
 #define RECONNECT_NS (5 * NS_PER_S)	/* within which engines notice that a network works again */
+#define HURRY_NS     (100 * NS_PER_MS)	/* between two probes of a node that may have died */
+#define DENIAL_NS    (800 * NS_PER_MS)	/* that a daemon has to deny its death, or to start again */
+#define START_NS     (6 * NS_PER_S)	/* in which other nodes may be starting together with this one */
 
 /* A node that is being probed, by a fiber of its own. */
 struct probe {
@@ -22,6 +26,10 @@ struct probe {
 	struct uuid id;
 	enum reach_link result;
 	uint64_t wanted_until_ns, asked_until_ns;
+	uint64_t lost_ns;	/* when a connection from it last ended; 0: none has */
+	uint64_t refused_lease; /* as in struct reach_entry */
+	uint64_t told_ns;	/* when the metastore showed that in this node's report; 0: it has not yet */
+	bool is_dead;
 };
 
 struct node_reach {
@@ -30,6 +38,8 @@ struct node_reach {
 	uint32_t probe_count;
 	bool has_news; /* of a probe */
 	bool is_storing, is_referee;
+	bool denies_death;
+	uint64_t read_changes; /* of the reports in the records, when they were last decoded */
 	uint64_t stored_ns;
 	struct reach_reports reports;
 	uint64_t *revisions; /* of the record that each report was decoded from */
@@ -87,7 +97,8 @@ static const struct fact_node *reporter_after(const struct node *n, const struct
 /* ---- probes ---- */
 
 /* The kernel accepts a connection however busy the daemon is, so only a fault of the network, or a dead daemon, gives REACH_DOWN. */
-static enum reach_link link_try(struct node *n, const struct fact_node *f, bool with_handshake)
+static enum reach_link link_try(struct node *n, const struct fact_node *f, bool with_handshake,
+				bool *is_refused)
 {
 	struct rt *rt = n->options.rt;
 	struct rt_conn *conn;
@@ -95,7 +106,9 @@ static enum reach_link link_try(struct node *n, const struct fact_node *f, bool 
 	char address[FACT_TEXT_MAX];
 	memcpy(address, f->addresses[0], sizeof(address));
 	uint64_t began_ns = rt_now_exact_ns(rt);
-	if (rt_connect(rt, address, began_ns + TIMEOUT_NS, &conn) != 0) {
+	const int err = rt_connect(rt, address, began_ns + TIMEOUT_NS, &conn);
+	*is_refused = err == OXE_CLOSED;
+	if (err) {
 		bool has_stood_still = rt_now_exact_ns(rt) > began_ns + TIMEOUT_NS + TIMEOUT_NS / 2;
 		return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
 	}
@@ -103,6 +116,43 @@ static enum reach_link link_try(struct node *n, const struct fact_node *f, bool 
 	if (with_handshake && node_probe(n, &id, TIMEOUT_NS) != 0)
 		return REACH_SILENT;
 	return rt_now_exact_ns(rt) - began_ns >= RESENT_NS ? REACH_LATE : REACH_GOOD;
+}
+
+/* The heartbeat's lease, of a node that can be found dead; else 0. */
+static uint64_t mortal_lease(const struct node *n, const struct uuid *id)
+{
+	const struct fact_sign *sign = facts_sign(&n->meta->facts, id);
+	return node_fails_over_early(n) && sign && sign->is_there && sign->denies_death ? sign->lease : 0;
+}
+
+/* `lease`: of the daemon that has refused a connection; 0: the last one was not refused. */
+static void refusal_note(struct probe *p, uint64_t lease)
+{
+	struct node *n = p->node;
+	if (!p->lost_ns && now_of(n) < n->reach->started_ns + START_NS)
+		lease = 0;
+	if (lease != p->refused_lease) {
+		p->refused_lease = lease;
+		p->told_ns = 0;
+		p->is_dead = false;
+		news_tell(n);
+	}
+	if (p->is_dead || !p->told_ns || now_of(n) < p->told_ns + DENIAL_NS)
+		return;
+	p->is_dead = true;
+	news_tell(n);
+}
+
+/* A killed daemon's port may stay open for a moment after its connections have ended. */
+static uint64_t probe_next_ns(const struct probe *p, uint64_t last_ns)
+{
+	if (p->lost_ns > last_ns)
+		return 0;
+	if (p->told_ns && !p->is_dead)
+		return u64_min(last_ns + HURRY_NS, p->told_ns + DENIAL_NS);
+	const bool may_be_dying = p->lost_ns && last_ns < p->lost_ns + PROBE_NS && p->result <= REACH_SILENT;
+	const bool is_untold = p->refused_lease && !p->told_ns && node_meta_answers(p->node);
+	return last_ns + (may_be_dying || is_untold ? HURRY_NS : PROBE_NS);
 }
 
 static void probe_main(void *arg)
@@ -114,7 +164,10 @@ static void probe_main(void *arg)
 		const struct fact_node *f = facts_node(&n->meta->facts, &p->id);
 		if (!can_be_probed(n, f))
 			break;
-		enum reach_link result = link_try(n, f, true);
+		const uint64_t lease = mortal_lease(n, &p->id);
+		bool is_refused;
+		enum reach_link result = link_try(n, f, true, &is_refused);
+		refusal_note(p, is_refused ? lease : 0);
 		if (result == REACH_DOWN || result == REACH_SILENT)
 			p->asked_until_ns = now_of(n) + RECONNECT_NS;
 		/* Some handshakes get through a lossy network unharmed. */
@@ -125,7 +178,9 @@ static void probe_main(void *arg)
 		if (result != p->result)
 			news_tell(n);
 		p->result = result;
-		rest(n, PROBE_NS);
+		const uint64_t last_ns = now_of(n);
+		while (!node_is_stopping(n) && now_of(n) < probe_next_ns(p, last_ns))
+			waitq_wait_until(&n->meta->facts_changed, probe_next_ns(p, last_ns));
 	}
 	list_del(&p->link);
 	n->reach->probe_count--;
@@ -166,6 +221,17 @@ void reach_ask(struct node *n, const struct uuid *node_id)
 	p->asked_until_ns = now_of(n) + RECONNECT_NS;
 }
 
+void reach_primary_lost(void *node, const struct uuid *volume_id)
+{
+	struct node *n = node;
+	const struct fact_volume *v = facts_volume(&n->meta->facts, volume_id);
+	struct probe *p = v && mortal_lease(n, &v->home_id) ? probe_want(n, &v->home_id) : NULL;
+	if (!p)
+		return;
+	p->lost_ns = now_of(n);
+	news_tell(n);
+}
+
 static void patrol_main(void *arg)
 {
 	struct node *n = arg;
@@ -176,7 +242,8 @@ static void patrol_main(void *arg)
 		if (!load || !load->homes || uuid_equal(&next->id, &n->id))
 			continue;
 		const struct uuid id = next->id;
-		if (link_try(n, next, false) == REACH_DOWN)
+		bool is_refused;
+		if (link_try(n, next, false, &is_refused) == REACH_DOWN)
 			reach_ask(n, &id);
 	}
 	group_done(&n->keepers);
@@ -187,19 +254,22 @@ static void patrol_main(void *arg)
 static void own_report(const struct node *n, struct reach_report *out)
 {
 	const struct probe *p;
-	*out = (struct reach_report){.author_id = n->id};
+	*out = (struct reach_report){.author_id = n->id, .denies_death = n->reach->denies_death};
 	assert(n->reach->probe_count <= REACH_ENTRIES_MAX);
 	list_for_each (p, &n->reach->probes, link)
-		out->entries[out->count++] =
-			(struct reach_entry){p->id, p->result, now_of(n) < p->asked_until_ns};
+		out->entries[out->count++] = (struct reach_entry){.id = p->id,
+								  .link = p->result,
+								  .is_asked = now_of(n) < p->asked_until_ns,
+								  .is_dead = p->is_dead,
+								  .refused_lease = p->refused_lease};
 }
 
-/* In a large, busy cluster results change all the time, and reports would crowd out all other changes. The referees' are never held back. */
+/* In a large, busy cluster results change all the time, and reports would crowd out all other changes. The referees' are never held back, nor is a denial. */
 static bool may_store(const struct node *n)
 {
 	const struct node_reach *r = n->reach;
 	const uint64_t count = document_count(node_facts(n), DOCUMENT_REACH);
-	return r->is_referee || count <= FEW_REPORTS ||
+	return r->is_referee || r->denies_death || count <= FEW_REPORTS ||
 	       now_of(n) >= r->stored_ns + (count - FEW_REPORTS) * REPORT_NS;
 }
 
@@ -215,7 +285,8 @@ static void store_main(void *arg)
 		struct reach_report report;
 		own_report(n, &report);
 		struct js *value = reach_report_encode(&report);
-		if (!sign || !sign->is_there || (stored ? js_equal(stored->value, value) : !report.count)) {
+		const bool is_empty = !report.count && !report.denies_death;
+		if (!sign || !sign->is_there || (stored ? js_equal(stored->value, value) : is_empty)) {
 			js_free(value);
 			break;
 		}
@@ -227,7 +298,7 @@ static void store_main(void *arg)
 		const struct meta_write removal = {.key = key, .is_delete = true};
 		const struct meta_txn txn = {.compares = &compare,
 					     .compare_count = 1,
-					     .writes = report.count ? &put : &removal,
+					     .writes = is_empty ? &removal : &put,
 					     .write_count = 1};
 		struct node_why why;
 		err = node_meta_commit(n, &txn, key, &why);
@@ -236,6 +307,24 @@ static void store_main(void *arg)
 	}
 	n->reach->is_storing = false;
 	group_done(&n->keepers);
+}
+
+/* What this node says of a refusal counts only once the metastore shows it: a denial that was stored earlier has then arrived too. */
+static void own_refusals_confirm(struct node *n, const struct facts *facts, struct reach_report *own)
+{
+	const struct document *d = document_find_id(facts, DOCUMENT_REACH, &n->id);
+	struct reach_report stored = {0};
+	struct reach_entry *e = own->entries;
+	struct probe *p;
+	if (d)
+		reach_report_decode(d->value, &n->id, &stored);
+	list_for_each (p, &n->reach->probes, link) {
+		const struct reach_entry *told = reach_entry_find(&stored, &p->id);
+		const bool is_told = told && p->refused_lease && told->refused_lease == p->refused_lease;
+		assert(uuid_equal(&e->id, &p->id));
+		p->told_ns = is_told ? u64_or(p->told_ns, now_of(n)) : 0;
+		e++->is_dead &= is_told && told->is_dead;
+	}
 }
 
 /* This node's own comes first, and as it is now. Every node looks at each change, so only what has changed is decoded again. */
@@ -249,7 +338,9 @@ static void reports_read(struct node *n)
 	uint64_t *revisions = n->reach->revisions = mem_zalloc(capacity * sizeof(*revisions));
 	all->of = mem_alloc(capacity * sizeof(*all->of));
 	all->count = 1;
+	n->reach->read_changes = document_changes(node_facts(n), DOCUMENT_REACH);
 	own_report(n, &all->of[0]);
+	own_refusals_confirm(n, facts, &all->of[0]);
 	document_for_each(d, facts, DOCUMENT_REACH)
 	{
 		struct uuid id;
@@ -282,8 +373,11 @@ static void probes_choose(struct node *n)
 		is_referee |= uuid_equal(&f->id, &n->id);
 	}
 	n->reach->is_referee = is_referee;
+	n->reach->denies_death = false;
 	for (const struct reach_report *r = all->of; r < all->of + all->count; r++) {
 		for (const struct reach_entry *e = r->entries; e < r->entries + r->count; e++) {
+			n->reach->denies_death |= uuid_equal(&e->id, &n->id) && e->refused_lease &&
+						  e->refused_lease == mortal_lease(n, &n->id);
 			if (!e->is_asked || !(is_referee || r == all->of || uuid_equal(&e->id, &n->id)))
 				continue;
 			takes_part = true;
@@ -348,6 +442,28 @@ static void reach_main(void *arg)
 const struct reach_reports *reach_reports(const struct node *n)
 {
 	return &n->reach->reports;
+}
+
+bool reach_is_dead(struct node *n, const struct uuid *node_id)
+{
+	const struct fact_node *f = facts_node(&n->meta->facts, node_id);
+	const uint64_t lease = mortal_lease(n, node_id);
+	if (!lease || !f || f->is_restarting || uuid_equal(node_id, &n->id))
+		return false;
+	if (n->reach->read_changes != document_changes(node_facts(n), DOCUMENT_REACH))
+		reports_read(n); /* the caller has woken before reach_main */
+	return reach_reports_dead(&n->reach->reports, node_id, lease);
+}
+
+uint64_t reach_dead_hash(struct node *n)
+{
+	const struct fact_node *f;
+	uint64_t hash = 0;
+	if (!document_count(node_facts(n), DOCUMENT_REACH))
+		return 0;
+	list_for_each (f, &n->meta->facts.nodes, link)
+		hash += reach_is_dead(n, &f->id) ? uuid_hash(&f->id) : 0;
+	return hash;
 }
 
 bool reach_is_cut_off(const struct node *n, const struct uuid *node_id)

@@ -7,6 +7,10 @@
  *
  * Nobody may need to connect to a primary, so each node also tries the port of the next node by id every 2 s.
  *
+ * A port that refuses connections means a dead daemon, or a firewall. The report says so, and a daemon that reads this of itself *denies* its death in
+ * its own. If the port still refuses 0.8 s later, and there is no denial, the daemon counts as *dead*. That is no proof, and only ends waits that
+ * safety does not need. A daemon that systemd restarts is back sooner.
+ *
  * All of it runs on the control reactor, and no function suspends.
  */
 #ifndef OXBOW_CONTROL_PEER_REACH_H
@@ -23,6 +27,12 @@ void reach_start(struct node *n, void (*review)(struct node *n));
 
 /* This node has trouble with that one. The question stands for some seconds, and for as long as its own probes fail. */
 void reach_ask(struct node *n, const struct uuid *node_id);
+/* A connection from this volume's primary has ended, so its node is probed at once. For replica_server_watch_primaries. */
+void reach_primary_lost(void *node, const struct uuid *volume_id);
+/* Has that node a heartbeat, although its daemon is dead? Never if either of the two was given --fail-over. */
+bool reach_is_dead(struct node *n, const struct uuid *node_id);
+/* Changes whenever the set of those nodes does; 0: it is empty. */
+uint64_t reach_dead_hash(struct node *n);
 /* Those of nodes with a heartbeat; without the metastore, only this node's. The pointer is valid as long as the node. */
 const struct reach_reports *reach_reports(const struct node *n);
 /* Does it still run, and do the reports call it cut off? Its own report tells it from a node that has just died. */

@@ -5,7 +5,7 @@
 
 static const char *const link_names[REACH_LINKS] = {"unknown", "down", "silent", "late", "good"};
 
-static const struct reach_entry *entry_find(const struct reach_report *report, const struct uuid *id)
+const struct reach_entry *reach_entry_find(const struct reach_report *report, const struct uuid *id)
 {
 	for (const struct reach_entry *e = report->entries; e < report->entries + report->count; e++)
 		if (uuid_equal(&e->id, id))
@@ -21,8 +21,14 @@ struct js *reach_report_encode(const struct reach_report *report)
 		js_set_uuid(node, "id", &e->id);
 		js_set_text(node, "link", link_names[e->link]);
 		js_set_bool(node, "is_asked", e->is_asked);
+		if (e->refused_lease)
+			js_set_u64(node, "refused_lease", e->refused_lease);
+		if (e->is_dead)
+			js_set_bool(node, "is_dead", true);
 		js_push(nodes, node);
 	}
+	if (report->denies_death)
+		js_set_bool(value, "denies_death", true);
 	js_set_u64(value, "format", FACT_FORMAT);
 	js_set(value, "nodes", nodes);
 	return value;
@@ -31,15 +37,18 @@ struct js *reach_report_encode(const struct reach_report *report)
 void reach_report_decode(const struct js *value, const struct uuid *author_id, struct reach_report *out)
 {
 	const struct js *nodes = js_get(value, "nodes");
-	*out = (struct reach_report){.author_id = *author_id};
+	*out = (struct reach_report){.author_id = *author_id,
+				     .denies_death = js_true(js_get(value, "denies_death"))};
 	for (size_t i = 0; js_is_array(nodes) && i < u64_min(js_length(nodes), REACH_ENTRIES_MAX); i++) {
 		const struct js *node = js_at(nodes, i);
 		struct reach_entry e = {.id = document_uuid(node, "id"),
-					.is_asked = js_true(js_get(node, "is_asked"))};
+					.is_asked = js_true(js_get(node, "is_asked")),
+					.is_dead = js_true(js_get(node, "is_dead")),
+					.refused_lease = document_u64(node, "refused_lease")};
 		for (enum reach_link link = 0; link < REACH_LINKS; link++)
 			if (strcmp(document_text(node, "link"), link_names[link]) == 0)
 				e.link = link;
-		if (!uuid_is_nil(&e.id) && !uuid_equal(&e.id, author_id) && !entry_find(out, &e.id))
+		if (!uuid_is_nil(&e.id) && !uuid_equal(&e.id, author_id) && !reach_entry_find(out, &e.id))
 			out->entries[out->count++] = e;
 	}
 }
@@ -48,7 +57,7 @@ enum reach_link reach_link(const struct reach_reports *all, const struct uuid *f
 			   const struct uuid *to_id)
 {
 	for (size_t i = 0; i < all->count; i++) {
-		const struct reach_entry *e = entry_find(&all->of[i], to_id);
+		const struct reach_entry *e = reach_entry_find(&all->of[i], to_id);
 		if (e && uuid_equal(&all->of[i].author_id, from_id))
 			return e->link;
 	}
@@ -60,11 +69,23 @@ enum reach_link reach_best(const struct reach_reports *all, const struct uuid *i
 {
 	enum reach_link best = REACH_UNKNOWN;
 	for (size_t i = 0; i < all->count; i++) {
-		const struct reach_entry *e = entry_find(&all->of[i], id);
+		const struct reach_entry *e = reach_entry_find(&all->of[i], id);
 		if (e && e->link > best && !uuid_equal(&all->of[i].author_id, except_id))
 			best = e->link;
 	}
 	return best;
+}
+
+bool reach_reports_dead(const struct reach_reports *all, const struct uuid *id, uint64_t lease)
+{
+	bool is_dead = false;
+	for (const struct reach_report *r = all->of; r < all->of + all->count; r++) {
+		const struct reach_entry *e = reach_entry_find(r, id);
+		if ((e && e->link > REACH_DOWN) || (r->denies_death && uuid_equal(&r->author_id, id)))
+			return false;
+		is_dead |= e && e->is_dead && e->refused_lease == lease;
+	}
+	return is_dead;
 }
 
 enum reach_verdict reach_verdict(const struct reach_reports *all, const struct uuid *id)
@@ -73,7 +94,7 @@ enum reach_verdict reach_verdict(const struct reach_reports *all, const struct u
 	uint32_t failed_in = 0, worse_out = 0;
 	bool any_link_works = false; /* else the whole network is down */
 	for (size_t i = 0; i < all->count; i++) {
-		const struct reach_entry *e = entry_find(&all->of[i], id);
+		const struct reach_entry *e = reach_entry_find(&all->of[i], id);
 		for (uint32_t k = 0; k < all->of[i].count; k++)
 			any_link_works |= all->of[i].entries[k].link >= REACH_LATE;
 		failed_in += e && e->link == REACH_DOWN;

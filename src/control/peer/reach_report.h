@@ -1,7 +1,9 @@
 /*
  * reach_report.h: what nodes report about reaching each other on the storage network, and who is cut off by that evidence. Pure.
  *
- *     reach/NODE    {"format": 1, "nodes": [{"id", "link", "is_asked"}, ...]}    under that node's heartbeat lease
+ *     reach/NODE    {"format": 1, "denies_death", "nodes": [{"id", "link", "is_asked", "refused_lease", "is_dead"}, ...]}
+ *
+ * It is stored under that node's heartbeat lease.
  */
 #ifndef OXBOW_CONTROL_PEER_REACH_REPORT_H
 #define OXBOW_CONTROL_PEER_REACH_REPORT_H
@@ -26,10 +28,14 @@ struct reach_entry {
 	struct uuid id;
 	enum reach_link link;
 	bool is_asked; /* the author wants other nodes to try it too */
+	bool is_dead;  /* it has refused connections for so long that it could have denied its death */
+	uint64_t
+		refused_lease; /* of the heartbeat that it had when it began to refuse them; 0: it does not */
 };
 
 struct reach_report {
 	struct uuid author_id;
+	bool denies_death; /* the author has read that it refuses connections */
 	uint32_t count;
 	struct reach_entry entries[REACH_ENTRIES_MAX]; /* no node twice, and not the author */
 };
@@ -43,6 +49,11 @@ struct reach_reports {
 struct js *reach_report_encode(const struct reach_report *report);
 /* Leaves out whatever it does not understand. */
 void reach_report_decode(const struct js *value, const struct uuid *author_id, struct reach_report *out);
+
+/* NULL: it has none for that node. */
+const struct reach_entry *reach_entry_find(const struct reach_report *report, const struct uuid *id);
+/* Is the daemon that holds this heartbeat lease dead? A report says so, no node can connect to it, and it does not deny it. */
+bool reach_reports_dead(const struct reach_reports *all, const struct uuid *id, uint64_t lease);
 
 enum reach_link reach_link(const struct reach_reports *all, const struct uuid *from_id,
 			   const struct uuid *to_id);

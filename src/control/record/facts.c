@@ -709,6 +709,7 @@ static void sign_apply(struct facts *f, const struct meta_entry *e, const struct
 	sign->release = (enum release)u64_min(release, UINT8_MAX);
 	sign->first_wall_ns = 0;
 	(void)!js_u64(js_get(o, "first_wall_ns"), &sign->first_wall_ns);
+	sign->denies_death = js_true(js_get(o, "denies_death"));
 	sign->is_there = !e->deleted;
 	sign->revision = e->deleted ? 0 : e->mod_revision;
 	sign->lease = e->lease;

@@ -99,6 +99,7 @@ struct fact_sign {
 	struct uuid id;
 	uint64_t revision;
 	bool is_there;
+	bool denies_death; /* its daemon does that while it runs (peer/reach.h), and was given no --fail-over */
 	enum release release; /* of its daemon, at least: 0.2.0 does not say */
 	uint64_t lease, since_ns;
 	uint32_t
@@ -386,8 +387,8 @@ void fact_note_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, unsign
 /* Values, to be free()d; their length is that of the text. */
 char *fact_format_value(void);
 char *fact_node_value(const struct fact_node *node);
-char *fact_sign_value(const struct uuid *node_id, uint64_t lease, uint32_t starts,
-		      uint64_t first_wall_ns); /* of alive/ and leader */
+char *fact_sign_value(const struct uuid *node_id, uint64_t lease, uint32_t starts, uint64_t first_wall_ns,
+		      bool denies_death); /* of alive/ and leader */
 char *fact_pool_value(const struct fact_pool *pool);
 char *fact_volume_value(const struct fact_volume *volume);
 char *fact_name_value(const struct uuid *volume_id);

@@ -263,7 +263,7 @@ TEST(a_wish_is_kept_with_where_copies_are_placed_and_what_was_done)
 TEST(a_node_is_silent_since_its_sign_went_also_when_the_table_is_read_anew)
 {
 	struct facts f, fresh;
-	char key[FACT_KEY_SIZE], *value = fact_sign_value(&an_id, 3, 0, 0);
+	char key[FACT_KEY_SIZE], *value = fact_sign_value(&an_id, 3, 0, 0, false);
 	uint64_t since_ns;
 	facts_init(&f);
 	fact_key(key, "alive", &an_id);

@@ -72,12 +72,15 @@ char *fact_node_value(const struct fact_node *node)
 	return record_end(o);
 }
 
-char *fact_sign_value(const struct uuid *node_id, uint64_t lease, uint32_t starts, uint64_t first_wall_ns)
+char *fact_sign_value(const struct uuid *node_id, uint64_t lease, uint32_t starts, uint64_t first_wall_ns,
+		      bool denies_death)
 {
 	struct js *o = record_begin();
 	js_set_uuid(o, "node", node_id);
 	js_set_u64(o, "lease", lease);
 	js_set_u64(o, "release", RELEASE_CURRENT);
+	if (denies_death)
+		js_set_bool(o, "denies_death", true);
 	if (starts) {
 		js_set_u64(o, "starts", starts);
 		js_set_u64(o, "first_wall_ns", first_wall_ns);
