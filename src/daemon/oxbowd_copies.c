@@ -7,6 +7,7 @@
 #include "data/replica/service/copy_service.h"
 #include "data/replica/service/service_pair.h"
 #include "control/peer/peer_service.h"
+#include "control/peer/reach.h"
 #include "daemon/oxbowd_limits.h"
 
 #include <stdio.h>
@@ -20,6 +21,7 @@ struct nvmf_foreign copies_start(const struct daemon_options *o, struct node *no
 	static struct service_pair services, node_services;
 	copies = replica_server_new(node_door_find, node);
 	replica_server_set_reactors(copies, node_pool_reactor_find);
+	replica_server_watch_primaries(copies, reach_primary_lost);
 	replica_server_set_payload_budget(copies, limits_get()->buffer_bytes);
 	of_node.ctx = api;
 	node_services = (struct service_pair){peer_service(&of_node), node_forward_service(node)};

@@ -169,6 +169,7 @@ struct mirrored {
 	struct mirrored_verify verify;
 	struct mirror_spared spared;	   /* as its engine was last told */
 	struct mirror_announced announced; /* likewise */
+	struct mirror_dead dead;	   /* likewise */
 	struct list suspecting;		   /* on node_mirrors.suspecting */
 	struct mirrored_errand errand;
 	bool is_on_errand;

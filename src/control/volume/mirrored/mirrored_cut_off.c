@@ -132,11 +132,27 @@ static bool must_leave(const struct node *n, const struct reach_self *self)
 	       self->verdict_ns >= u64_or(given_fail_over_ns(n), CUT_OFF_NS);
 }
 
+static void deaths_follow(struct mirrored *v, const struct mirror_status *s)
+{
+	struct mirror_dead dead = {0};
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		const struct fact_pool *pool =
+			c->session == MIRROR_OPEN ? NULL : facts_pool(&v->node->meta->facts, &c->pool_id);
+		if (pool && reach_is_dead(v->node, &pool->node_id))
+			dead.pool_ids[dead.count++] = pool->id;
+	}
+	if (memcmp(&dead, &v->dead, sizeof(dead)) != 0) {
+		v->dead = dead;
+		mirror_confirm_dead(v->mirror, &dead);
+	}
+}
+
 void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
 	const struct reach_self self = reach_self(n);
 	struct mirror_spared spared = {0};
+	deaths_follow(v, s);
 	list_del(&v->suspecting);
 	if (s->suspects) {
 		list_add_tail(&n->mirrors->suspecting, &v->suspecting);

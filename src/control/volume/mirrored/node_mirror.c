@@ -26,6 +26,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
 #include "control/record/document.h"
 #include "control/record/labels.h"
 #include "control/record/planned_stop.h"
@@ -272,6 +273,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->was_fenced = v->was_incomplete = false;
 	v->spared = (struct mirror_spared){0};
 	v->announced = (struct mirror_announced){0};
+	v->dead = (struct mirror_dead){0};
 	n->mirrors->engine_count++;
 	n->mirrors->engines_on[rt_index(v->rt)]++;
 	v->hand_over_until_ns = 0;
@@ -431,7 +433,7 @@ static bool must_wait(struct mirrored *v, const struct fact_volume *f)
 {
 	uint64_t now_ns = rt_now_ns(v->node->options.rt);
 	if (uuid_is_nil(&f->leaving_id) || uuid_equal(&f->leaving_id, &v->node->id) ||
-	    !node_is_alive(v->node, &f->leaving_id))
+	    !node_is_alive(v->node, &f->leaving_id) || reach_is_dead(v->node, &f->leaving_id))
 		return false;
 	if (!v->hand_over_until_ns)
 		v->hand_over_until_ns = now_ns + HAND_OVER_NS;
