@@ -53,11 +53,12 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 		if (!node || fact_node_lacks_key(node, &f->key) || facts_keeps_restarting(facts, &node->id) ||
 		    !bounds_volumes_left(facts, &node->id))
 			continue;
-		bool is_blamed = reach_verdict(reach_reports(n), &node->id) != REACH_NOT_BLAMED;
+		const enum reach_verdict verdict = reach_verdict(reach_reports(n), &node->id);
+		const bool is_blamed = verdict != REACH_NOT_BLAMED;
 		bool is_new_fault =
 			v->was_served && (kind == DEED_HOME_CUT_OFF || s->copies[i].session != MIRROR_NEVER);
 		if (!may_return_to(v, f, &node->id, is_new_fault) ||
-		    (is_blamed && kind == DEED_HOME_NO_NETWORK))
+		    (verdict == REACH_CUT_OFF && kind == DEED_HOME_NO_NETWORK))
 			continue;
 		bool would_be_moved_back = (node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE) &&
 					   mirrored_member_here(n, &v->id);
@@ -236,6 +237,9 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 		/* A successor may need a majority of the set, so a replica that has really failed is removed first. */
 		const struct remotes r = remotes_ask(n, s);
 		successor = successor_on_network(v, f, s, &r);
+		/* A node behind a saturated link counts as impaired, and is better only than one that is cut off. */
+		if (successor && reach_verdict(reach_reports(n), &successor->id) >= self.verdict)
+			successor = NULL;
 		if (successor && (s->suspects & ~r.reached)) {
 			mirror_wake(v->mirror); /* it seems idle only because its clients cannot reach it */
 			successor = NULL;
