@@ -213,6 +213,8 @@ void sim_net_degrade(struct sim_node *to, size_t segment_bytes_max, uint32_t los
 void sim_net_throttle(struct sim_node *node, uint64_t bytes_per_s);
 /* A firewall drops what other machines send to its listening ports. Its own connections work. */
 void sim_net_firewall(struct sim_node *node, bool is_closed);
+/* The same, but it rejects new connections, as if the process were dead. That answer passes every cut. */
+void sim_net_reject(struct sim_node *node, bool is_closed);
 /* What this node sends passes even to a node that is degraded, and its connections are not throttled. */
 void sim_net_spare(struct sim_node *from);
 /* "10.0.0.1" */

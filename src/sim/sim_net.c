@@ -125,6 +125,12 @@ void sim_net_throttle(struct sim_node *node, uint64_t bytes_per_s)
 void sim_net_firewall(struct sim_node *node, bool is_closed)
 {
 	node->is_firewalled = is_closed;
+	node->rejects = false;
+}
+
+void sim_net_reject(struct sim_node *node, bool is_closed)
+{
+	node->is_firewalled = node->rejects = is_closed;
 }
 
 void sim_net_spare(struct sim_node *from)
@@ -654,7 +660,7 @@ int net_op_connect(struct rt *rt, const char *address, uint64_t deadline_ns, str
 		struct port *port = open ? port_find(to, &t, from) : NULL;
 		if (node_clock_ns(from) >= deadline_ns)
 			return OXE_TIMEOUT;
-		if (open && !port)
+		if ((open && !port) || (to->rejects && from != to))
 			return t.is_unix ? OXE_NOENT : OXE_CLOSED;
 		if (port && port->pending_count < BACKLOG) {
 			handshake(from, port, out);

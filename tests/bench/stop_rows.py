@@ -10,6 +10,7 @@ import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from cluster import cluster_test, mirror_test  # noqa: E402
+from cluster.manager_test import wait_home  # noqa: E402
 from cluster.metastore_faults_test import joined  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import wait_until  # noqa: E402
@@ -18,6 +19,7 @@ HEADER = ["pause of a writer", "median", "worst", "goal"]
 GOALS = {"a replica's node is stopped": "100 ms", "that replica rejoins": "", "a replica's daemon is killed": "100 ms",
          "that replica is resynced": "", "the primary's node is stopped": "250 ms", "`volume move`": "100 ms",
          "the writer's own daemon restarts": ""}
+KILLED = "the primary's daemon is killed"
 
 
 class Writer(threading.Thread):
@@ -54,6 +56,25 @@ class Writer(threading.Thread):
         return self.worst_s
 
 
+def killed_primary_pause_s(servers: list[cluster_test.Node], own: cluster_test.Node, name: str) -> float:
+    """On a new volume, because one that keeps losing its primary fails over later."""
+    primary = servers[0]
+    cluster_test.volume_make(primary, name=name)
+    primary.oxbow("volume", "set", name, "--quorum", "majority")
+    cluster_test.wait_known(own, name)
+    writer = Writer(own.uri(name))
+    writer.start()
+    try:
+        time.sleep(3)  # a primary begins with the longest read lease
+        pause_s = writer.pause_s(primary.kill)
+    finally:
+        writer.over.set()
+        writer.join()
+    primary.start()
+    cluster_test.wait_healthy(wait_home(servers, primary, name), name=name)
+    return pause_s
+
+
 def rows(rounds: int) -> list[list[str]]:
     pauses: dict[str, list[float]] = {title: [] for title in GOALS}
     # The writer's node has no replica, so the primary does not follow it.
@@ -88,5 +109,7 @@ def rows(rounds: int) -> list[list[str]]:
         finally:
             writer.over.set()
             writer.join()
-    return [[title, f"{statistics.median(found) * 1000:.0f} ms", f"{max(found) * 1000:.0f} ms", GOALS[title]]
+        pauses[KILLED] = [killed_primary_pause_s(servers, own, f"killed{turn}") for turn in range(2 * rounds)]
+    goals = {**GOALS, KILLED: "2000 ms"}
+    return [[title, f"{statistics.median(found) * 1000:.0f} ms", f"{max(found) * 1000:.0f} ms", goals[title]]
             for title, found in pauses.items()]

@@ -25,7 +25,8 @@ def logged(nodes, event):
     return [e for node in nodes for e in manager_test.events_of(node, event)]
 
 
-def primary_is_replaced_because_it_does_not_answer(fail, outcome):
+def primary_is_replaced(fail):
+    """Returns what the other nodes logged about their reasons."""
     with cluster_test.cluster() as (_, nodes):
         wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
         cluster_test.volume_make(nodes[0])
@@ -34,18 +35,23 @@ def primary_is_replaced_because_it_does_not_answer(fail, outcome):
         try:
             successor = manager_test.wait_home(nodes, nodes[0])
             mirror_test.qemu_io(successor, "read -P 1 0 1M")
-            probes = logged(nodes[1:], "node.probe_unanswered")
-            expect(any(f"'{outcome}'" in str(event) for event in probes), f"no probe was {outcome}: {probes}")
+            return str(wait_until(lambda: logged(nodes[1:], "volume.home_changed"), "the event") + logged(nodes[1:], "node.probe_unanswered"))
         finally:
             nodes[0].kill()
 
 
 def a_killed_primary_is_replaced_early():
-    primary_is_replaced_because_it_does_not_answer(cluster_test.Node.kill, "refused")
+    for _ in range(3):  # on a busy machine its heartbeat may end first
+        reasons = primary_is_replaced(cluster_test.Node.kill)
+        if "daemon is not running" in reasons:
+            return
+        expect("'refused'" in reasons, f"no probe was refused: {reasons}")
+    expect(False, "the daemon was never found dead before its heartbeat ended")
 
 
 def a_frozen_primary_is_replaced_early():
-    primary_is_replaced_because_it_does_not_answer(cluster_test.Node.freeze, "unanswered")
+    reasons = primary_is_replaced(cluster_test.Node.freeze)
+    expect("'unanswered'" in reasons, f"no probe was unanswered: {reasons}")
 
 
 def writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little():

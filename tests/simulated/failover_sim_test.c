@@ -5,6 +5,8 @@
 #include "base/log.h"
 #include "base/test.h"
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
+#include "control/record/document.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "data/export/engine_internal.h"
 #include "doubles/nodes_double.h"
@@ -592,6 +594,203 @@ TEST(a_primary_that_restarts_only_briefly_or_serves_in_between_keeps_its_volumes
 	story_run(restarts_story, 2);
 }
 
+/* ---- dead daemons ---- */
+
+static void move(const char *body)
+{
+	CHECK_EQ(world_call_end(world_call_begin(c, "POST", "/v1/volumes/v/move", body), UINT64_MAX, NULL),
+		 200);
+}
+
+/* Until the leases of the opens have ended, and then a part of the time between two pings. */
+static void keep_in_use(void)
+{
+	CHECK_EQ(io_within(SETTLE_NS, 0), 1);
+	fiber_sleep(3 * NS_PER_S + variant * 130 * NS_PER_MS);
+}
+
+static void leader_make(struct machine *leader)
+{
+	while (!node_leads(leader->node)) {
+		machines_for_each (m) {
+			if (m == leader || !node_leads(m->node))
+				continue;
+			sim_node_pause(m->sim_node);
+			fiber_sleep(4 * NS_PER_S);
+			resume(m);
+		}
+		fiber_sleep(NS_PER_S);
+	}
+}
+
+static void killed_story(void)
+{
+	const bool is_pair = variant & 2;
+	fiber_sleep(NS_PER_S);
+	leader_make(variant & 1 ? a : c);
+	volume_make(is_pair ? "a,b" : "a,b,c");
+	keep_in_use();
+	machine_kill(a, 0);
+	fiber_sleep(POLL_NS);
+	CHECK_EQ(io_within((is_pair ? 2600 : 1600) * NS_PER_MS, 2), 2);
+	machine_start(a);
+	AWAIT(SETTLE_NS, in_sync_on(primary_known_to(c)) == (is_pair ? 2 : 3));
+	CHECK_EQ(record_on(c)->deed_count, 1);
+}
+
+TEST(a_killed_primary_is_replaced_before_its_heartbeat_ends_also_if_it_was_the_leader)
+{
+	story_run(killed_story, 4);
+}
+
+static void prompt_restart_story(void)
+{
+	volume_make("a,b,c");
+	keep_in_use();
+	machine_kill(a, 0);
+	fiber_sleep(700 * NS_PER_MS);
+	machine_start(a);
+	CHECK_EQ(io_within(NS_PER_S, 2), 2);
+	fiber_sleep(PROGRESS_NS);
+	CHECK_EQ(record_on(c)->deed_count, 0);
+	CHECK_EQ(document_count(node_facts(c->node), DOCUMENT_REACH), 0);
+}
+
+TEST(a_killed_primary_that_is_restarted_at_once_keeps_its_volumes)
+{
+	story_run(prompt_restart_story, 2);
+}
+
+/* Only the primary was given it, or only the others. */
+static void given_time_story(void)
+{
+	fiber_sleep(NS_PER_S);
+	w.options.fail_over_ns = 20 * NS_PER_S;
+	machines_for_each (m) {
+		if ((m == a) == (variant == 0)) {
+			machine_kill(m, 0);
+			machine_start(m);
+		}
+	}
+	fiber_sleep(PROGRESS_NS);
+	volume_make("a,b,c");
+	machine_kill(a, 0);
+	fiber_sleep(8 * NS_PER_S);
+	CHECK(primary_known_to(c) == a);
+}
+
+TEST(a_fail_over_time_that_was_given_applies_to_a_killed_primary)
+{
+	story_run(given_time_story, 2);
+}
+
+static void repeated_kills_story(void)
+{
+	volume_make("a,b,c");
+	for (int turn = 0; turn < 4; turn++) {
+		move("{\"node\":\"a\"}");
+		AWAIT(SETTLE_NS, in_sync_on(a) == 3);
+		fiber_sleep(2 * NS_PER_S);
+		machine_kill(a, 0);
+		fiber_sleep(2 * NS_PER_S);
+		CHECK_EQ(primary_known_to(c) == a, turn == 3);
+		AWAIT(PROGRESS_NS, primary_known_to(c) != a);
+		machine_start(a);
+		AWAIT(SETTLE_NS, in_sync_on(primary_known_to(c)) == 3);
+	}
+}
+
+TEST(a_volume_that_keeps_losing_its_primary_waits_for_the_heartbeat_again)
+{
+	story_run(repeated_kills_story, 1);
+}
+
+static bool is_refusal_reported(const struct machine *by, const struct machine *m)
+{
+	const struct reach_entry *e = reach_entry_find(reach_reports(by->node)->of, node_id(m->node));
+	return e && e->is_dead;
+}
+
+static void rejecting_story(void)
+{
+	volume_make("a,b,c");
+	sim_net_reject(a->sim_node, true);
+	AWAIT(SETTLE_NS, is_refusal_reported(b, a) || is_refusal_reported(c, a));
+	for (uint64_t until_ns = now_ns() + SETTLE_NS; now_ns() < until_ns; fiber_sleep(POLL_NS))
+		CHECK(!reach_is_dead(b->node, node_id(a->node)) && !reach_is_dead(c->node, node_id(a->node)));
+	CHECK_EQ(record_on(c)->deed_count, 1);
+	CHECK_EQ(record_on(c)->deeds[0].kind, DEED_HOME_NO_NETWORK);
+}
+
+TEST(a_primary_behind_a_firewall_that_rejects_is_not_taken_for_dead)
+{
+	story_run(rejecting_story, 2);
+}
+
+static void primary_lost_main(void *machine)
+{
+	reach_primary_lost(((struct machine *)machine)->node, &spec.id);
+}
+
+/* a runs, but cannot deny its death. Then it hears nothing more from the other replicas, and reads from its own until its lease ends. */
+static void taken_for_dead_story(void)
+{
+	volume_make("a,b,c");
+	fiber_sleep(PROGRESS_NS);
+	keep_in_use();
+	a->is_cut_from_metastore = true;
+	machine_faults_set(a);
+	sim_net_reject(a->sim_node, true);
+	rt_call(b->rt, primary_lost_main, b);
+	AWAIT(NS_PER_S, is_refusal_reported(b, a));
+	sim_net_cut(w.sim, b->sim_node, a->sim_node);
+	sim_net_cut(w.sim, c->sim_node, a->sim_node);
+	AWAIT(NS_PER_S / 4, primary_known_to(c) != a);
+	CHECK_EQ(io_on(a, 0, now_ns() + NS_PER_S / 10), 1);
+	CHECK_EQ(io_within(1600 * NS_PER_MS, 2), 2);
+	CHECK_EQ(io_on(a, 0, now_ns() + NS_PER_S), NO_ANSWER);
+}
+
+TEST(a_primary_that_is_wrongly_taken_for_dead_reads_nothing_stale)
+{
+	story_run(taken_for_dead_story, 4);
+}
+
+/* One replica stands still for most of the long lease, or all of them answer late. */
+static void slow_replicas_story(void)
+{
+	volume_make("a,b,c");
+	keep_in_use();
+	if (variant < 2)
+		sim_node_pause(b->sim_node);
+	else
+		sim_net_faults(w.sim)->latency_min_ns = sim_net_faults(w.sim)->latency_max_ns =
+			300 * NS_PER_MS;
+	for (uint64_t until_ns = now_ns() + (variant < 2 ? 1400 * NS_PER_MS : PROGRESS_NS);
+	     now_ns() < until_ns;)
+		CHECK_EQ(io_on(a, 0, now_ns() + 2 * POLL_NS), 1);
+	resume(b);
+}
+
+TEST(a_short_lease_stalls_no_read_beside_a_slow_replica_or_on_a_slow_network)
+{
+	story_run(slow_replicas_story, 4);
+}
+
+static void killed_replica_story(void)
+{
+	volume_make("a,b");
+	fiber_sleep(PROGRESS_NS);
+	keep_in_use();
+	machine_kill(b, 0);
+	CHECK_EQ(io_on(a, 2, now_ns() + 1300 * NS_PER_MS), 2);
+}
+
+TEST(one_of_two_replicas_gets_no_more_grace_once_its_daemon_is_found_dead)
+{
+	story_run(killed_replica_story, 3);
+}
+
 /* a has no replica, or its disk hangs. */
 static void cut_off_story(void)
 {
@@ -797,12 +996,6 @@ static void freezes_story(void)
 TEST(a_volume_whose_primaries_keep_freezing_fails_over_in_time_every_time)
 {
 	story_run(freezes_story, 1);
-}
-
-static void move(const char *body)
-{
-	CHECK_EQ(world_call_end(world_call_begin(c, "POST", "/v1/volumes/v/move", body), UINT64_MAX, NULL),
-		 200);
 }
 
 static void unanswered_call_story(void)

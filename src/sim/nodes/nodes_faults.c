@@ -207,7 +207,7 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 		sim_node_pause(m->sim_node);
 		break;
 	case FAULT_FIREWALL:
-		sim_net_firewall(m->sim_node, true);
+		(f->until_ns % 2 ? sim_net_reject : sim_net_firewall)(m->sim_node, true);
 		break;
 	case FAULT_SLOW_LINK:
 		sim_net_throttle(m->sim_node, SLOW_LINK_BYTES_PER_S);

@@ -3,6 +3,7 @@
 
 #include "control/meta/meta_guard.h"
 #include "control/peer/peer_service.h"
+#include "control/peer/reach.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/replica/service/copy_service.h"
 
@@ -141,6 +142,7 @@ static void frontends_start(struct machine *m)
 	char nbd_address[32];
 	m->copies = replica_server_new(node_door_find, m->node);
 	replica_server_set_reactors(m->copies, node_pool_reactor_find);
+	replica_server_watch_primaries(m->copies, reach_primary_lost);
 	m->peers = (struct peer_server){.ctx = m->api, .is_node = api_is_node, .answer = api_answer};
 	m->node_services = (struct service_pair){peer_service(&m->peers), node_forward_service(m->node)};
 	m->services = (struct service_pair){copy_service(m->copies), service_pair(&m->node_services)};
