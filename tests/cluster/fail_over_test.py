@@ -35,7 +35,8 @@ def primary_is_replaced(fail):
         try:
             successor = manager_test.wait_home(nodes, nodes[0])
             mirror_test.qemu_io(successor, "read -P 1 0 1M")
-            return str(wait_until(lambda: logged(nodes[1:], "volume.home_changed"), "the event") + logged(nodes[1:], "node.probe_unanswered"))
+            changes = wait_until(lambda: logged(nodes[1:], "volume.home_changed"), "the event")
+            return str(changes + logged(nodes[1:], "node.probe_unanswered"))
         finally:
             nodes[0].kill()
 

@@ -705,6 +705,25 @@ TEST(a_volume_that_keeps_losing_its_primary_waits_for_the_heartbeat_again)
 	story_run(repeated_kills_story, 1);
 }
 
+static void primary_lost_main(void *machine)
+{
+	reach_primary_lost(((struct machine *)machine)->node, &spec.id);
+}
+
+static void moves_story(void)
+{
+	volume_make("a,b,c");
+	move("{\"node\":\"b\"}");
+	rt_call(c->rt, primary_lost_main, c);
+	for (uint64_t until_ns = now_ns() + 3 * NS_PER_S; now_ns() < until_ns; fiber_sleep(POLL_NS))
+		CHECK_EQ(document_count(node_facts(c->node), DOCUMENT_REACH), 0);
+}
+
+TEST(a_connection_that_ends_in_a_healthy_cluster_causes_no_report)
+{
+	story_run(moves_story, 1);
+}
+
 static bool is_refusal_reported(const struct machine *by, const struct machine *m)
 {
 	const struct reach_entry *e = reach_entry_find(reach_reports(by->node)->of, node_id(m->node));
@@ -725,11 +744,6 @@ static void rejecting_story(void)
 TEST(a_primary_behind_a_firewall_that_rejects_is_not_taken_for_dead)
 {
 	story_run(rejecting_story, 2);
-}
-
-static void primary_lost_main(void *machine)
-{
-	reach_primary_lost(((struct machine *)machine)->node, &spec.id);
 }
 
 /* a runs, but cannot deny its death. Then it hears nothing more from the other replicas, and reads from its own until its lease ends. */

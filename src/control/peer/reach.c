@@ -221,15 +221,38 @@ void reach_ask(struct node *n, const struct uuid *node_id)
 	p->asked_until_ns = now_of(n) + RECONNECT_NS;
 }
 
+struct loss {
+	struct node *node;
+	struct uuid id;
+};
+
+/* Connections also end when a volume moves. A node that answers must cost no report. */
+static void loss_main(void *arg)
+{
+	const struct loss loss = *(struct loss *)arg;
+	struct node *n = loss.node;
+	const struct fact_node *f = facts_node(&n->meta->facts, &loss.id);
+	bool is_refused;
+	free(arg);
+	const bool fails = can_be_probed(n, f) && link_try(n, f, true, &is_refused) <= REACH_SILENT;
+	struct probe *p = fails ? probe_want(n, &loss.id) : NULL;
+	if (p) {
+		p->lost_ns = now_of(n);
+		news_tell(n);
+	}
+	group_done(&n->keepers);
+}
+
 void reach_primary_lost(void *node, const struct uuid *volume_id)
 {
 	struct node *n = node;
 	const struct fact_volume *v = facts_volume(&n->meta->facts, volume_id);
-	struct probe *p = v && mortal_lease(n, &v->home_id) ? probe_want(n, &v->home_id) : NULL;
-	if (!p)
+	if (!v || !n->reach->review || node_is_stopping(n) || uuid_equal(&v->home_id, &n->id) ||
+	    !mortal_lease(n, &v->home_id))
 		return;
-	p->lost_ns = now_of(n);
-	news_tell(n);
+	struct loss *loss = mem_alloc(sizeof(*loss));
+	*loss = (struct loss){n, v->home_id};
+	spawn(n, "reach.loss", loss_main, loss);
 }
 
 static void patrol_main(void *arg)
