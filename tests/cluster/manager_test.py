@@ -225,7 +225,7 @@ def a_home_killed_for_good_under_load_is_replaced_and_so_is_its_copy():
         verifier.check("db")
         why = new.api.call("GET", "/v1/volumes/db/why")
         texts = [d["text"] for d in why["decisions"]]
-        expect(any(f"Failed over to {new.name}: the primary, n0, missed its heartbeats." == t for t in texts), f"why: {texts}")
+        expect(f"Failed over to {new.name}: the primary, n0, was unreachable or missed its heartbeats." in texts, f"why: {texts}")
         home.start()  # what it has is nobody's any more, and goes
         harness.wait_until(lambda: mirror_test.reaped(home) == 1, "the old copy gone", SLACK_S)
         expect(home_of(home) == new.name, "the old home came back as the home")
