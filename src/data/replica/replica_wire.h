@@ -125,7 +125,7 @@ struct replica_wire_state {
 	uint8_t flags, reserved_5[3];
 	le64 epoch_before, size_bytes;
 	le32 lba_bytes;
-	uint8_t reserved_28[4];
+	le32 lease_wait_us; /* 0 before minor 9 */
 	uint8_t boot_id[16], join_id[16];
 	struct replica_regions intents, may_lack;
 };
