@@ -46,6 +46,13 @@ static void line_char(struct line *l, char c)
 		l->text[l->used++] = c;
 }
 
+static void line_add(struct line *l, const char *text)
+{
+	const size_t len = u64_min(strlen(text), l->size - 1 - l->used);
+	memcpy(l->text + l->used, text, len);
+	l->used += len;
+}
+
 OX_PRINTF(2, 3) static void line_printf(struct line *l, const char *format, ...)
 {
 	va_list args;
@@ -60,6 +67,10 @@ OX_PRINTF(2, 3) static void line_printf(struct line *l, const char *format, ...)
 static void line_escaped(struct line *l, const char *text, bool is_quoted)
 {
 	for (const char *p = text ? text : ""; *p;) {
+		if (likely(*p >= ' ' && *p <= '~' && *p != '"' && *p != '\\')) {
+			line_char(l, *p++);
+			continue;
+		}
 		char escape[TEXT_ESCAPE_SIZE];
 		size_t len = text_escape_next(p, escape);
 		if (is_quoted && (*p == '"' || *p == '\\' || (*escape && escape[1] == 'x')))
@@ -67,7 +78,7 @@ static void line_escaped(struct line *l, const char *text, bool is_quoted)
 		if (*p == '\r' || *p == '\t')
 			line_printf(l, "\\u%04x", *p);
 		else if (*escape)
-			line_printf(l, "%s", escape);
+			line_add(l, escape);
 		else if (l->used + len < l->size)
 			line_printf(l, "%.*s", (int)len, p);
 		p += len;
@@ -116,16 +127,19 @@ static void line_value(struct line *l, const struct log_field *f, bool json)
 	if (json || !text_is_plain(text))
 		line_quoted(l, text);
 	else
-		line_printf(l, "%s", text);
+		line_add(l, text);
 }
 
 size_t log_format_text(const struct log_event *event, char *text, size_t size_bytes)
 {
 	struct line l = {text, 0, size_bytes};
-	line_printf(&l, "%s: ", event->event);
+	line_add(&l, event->event);
+	line_add(&l, ": ");
 	line_escaped(&l, event->message, false);
 	for (size_t i = 0; i < event->field_count; i++) {
-		line_printf(&l, " %s=", event->fields[i].key);
+		line_char(&l, ' ');
+		line_add(&l, event->fields[i].key);
+		line_char(&l, '=');
 		line_value(&l, &event->fields[i], false);
 	}
 	text[l.used] = '\0';
@@ -135,12 +149,16 @@ size_t log_format_text(const struct log_event *event, char *text, size_t size_by
 size_t log_format_json(const struct log_event *event, char *text, size_t size_bytes)
 {
 	struct line l = {text, 0, size_bytes};
-	line_printf(&l, "\"level\":\"%s\",\"event\":", log_level_name(event->level));
+	line_add(&l, "\"level\":\"");
+	line_add(&l, log_level_name(event->level));
+	line_add(&l, "\",\"event\":");
 	line_quoted(&l, event->event);
-	line_printf(&l, ",\"message\":");
+	line_add(&l, ",\"message\":");
 	line_quoted(&l, event->message);
 	for (size_t i = 0; i < event->field_count; i++) {
-		line_printf(&l, ",\"%s\":", event->fields[i].key);
+		line_add(&l, ",\"");
+		line_add(&l, event->fields[i].key);
+		line_add(&l, "\":");
 		line_value(&l, &event->fields[i], true);
 	}
 	text[l.used] = '\0';

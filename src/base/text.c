@@ -83,6 +83,10 @@ void text_utf8(char *to, size_t size_bytes, const char *from)
 {
 	size_t used = 0;
 	while (*from) {
+		if (likely((signed char)*from > 0 && used + 1 < size_bytes)) {
+			to[used++] = *from++;
+			continue;
+		}
 		size_t n = text_utf8_length(from);
 		if (used + (n ? n : 1) >= size_bytes)
 			break;

@@ -45,11 +45,15 @@ struct page {
 static void line_add(void *ctx, const struct event *event)
 {
 	struct page *page = ctx;
-	struct text line = {0};
-	text_printf(&line, "%llu %llu %s", (unsigned long long)event->id, (unsigned long long)event->wall_ns,
-		    event->json);
-	text_printf(&page->text, "%08x %s\n", crc32c(0, line.data, line.len_bytes), text_get(&line));
-	text_free(&line);
+	char numbers[48], crc[CRC_DIGITS + 2];
+	const int len = snprintf(numbers, sizeof(numbers), "%llu %llu ", (unsigned long long)event->id,
+				 (unsigned long long)event->wall_ns);
+	snprintf(crc, sizeof(crc), "%08x ",
+		 crc32c(crc32c(0, numbers, (size_t)len), event->json, strlen(event->json)));
+	text_add(&page->text, crc);
+	text_add(&page->text, numbers);
+	text_add(&page->text, event->json);
+	text_add(&page->text, "\n");
 	page->last_id = event->id;
 }
 
