@@ -54,6 +54,7 @@ struct volume {
 	uint64_t cluster_count; /* of these layers */
 	uint32_t snapshot_count;
 	struct tree notes;
+	uint64_t note_seq; /* the journal block that last changed one */
 	/* Writers pass the gate; sealing the head waits until none is inside (write.c). */
 	uint32_t writers;
 	uint64_t changes; /* writers that have left the gate */

@@ -638,9 +638,9 @@ static int prepare_note_set(struct pool *pool, const void *record, struct pins *
 
 static int apply_note_set(struct pool *pool, uint64_t seq, const void *record)
 {
-	(void)seq;
 	const struct record_note_set *r = record;
 	struct volume *v = catalog_volume(pool->catalog, number_get(r->volume));
+	v->note_seq = seq;
 	struct page *p = page_peek(&v->notes, 0, r->kind, NULL);
 	assert(p || pool->replaying);
 	if (!p)

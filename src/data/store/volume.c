@@ -802,6 +802,10 @@ int pool_note_get(struct pool *pool, const struct uuid *volume_id, enum pool_not
 static int vol_note_put(struct vol *vol, enum pool_note_kind kind, const void *data, uint32_t len_bytes)
 {
 	struct page *page;
+	/* Each new engine repeats a replica's notes. The record that made this one may still be on its way to the journal. */
+	int is_so = note_is(vol->volume, kind, data, len_bytes);
+	if (is_so)
+		return is_so < 0 ? is_so : journal_wait(vol->pool->journal, vol->volume->note_seq);
 	int before = note_page(vol->volume, kind, &page);
 	if (!before)
 		page_unpin(page);
