@@ -22,6 +22,8 @@ static inline void regions_remove(struct replica_regions *r, uint32_t region)
 
 static inline void regions_or(struct replica_regions *r, const struct replica_regions *other)
 {
+	if (bytes_are_zero(other->bits, sizeof(other->bits))) /* the usual case, and much faster to see */
+		return;
 	for (size_t i = 0; i < sizeof(r->bits); i++)
 		r->bits[i] |= other->bits[i];
 }

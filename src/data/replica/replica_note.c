@@ -144,11 +144,7 @@ static int lacks_decode(const struct replica_note_wire *w, const uint8_t *data, 
 			regions_add(&out->may_lack, region);
 		at++;
 	}
-	for (; at < REPLICA_REGIONS; at++) {
-		if (regions_has(&bits, at))
-			return OXE_CORRUPT;
-	}
-	return 0;
+	return regions_next(&bits, at) < REPLICA_REGIONS ? OXE_CORRUPT : 0;
 }
 
 /* *header_bytes: how long it is, in that version. */
