@@ -94,8 +94,8 @@ struct mirror_options { /* 0 means the default in brackets */
 	 * an earlier one with its id. Both or neither; they may suspend. [none is looked for] */
 	size_t (*pools_list)(void *ctx, struct uuid **out);
 	bool (*is_own_keepsake)(void *ctx, const struct keepsake *kept);
-	/* Is shown each in-sync replica's keepsake before the engine first serves. False stops the engine, and the keepsake stays as it is (V18). May
-	 * suspend. [it goes on] */
+	/* Is shown each in-sync replica's keepsake before the engine first serves, unless it has the engine's own record. False stops the engine, and
+	 * the keepsake stays as it is (V18). May suspend. [it goes on] */
 	bool (*accepts_keepsake)(void *ctx, const struct keepsake *kept);
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */

@@ -422,8 +422,11 @@ bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	bool is_known = kept_view(c->m, state, k);
 	const struct mirror_options *o = &c->m->options;
+	const struct mirror_kept *own = &c->m->kept[KEEPSAKE_NOTE];
+	const bool has_other_record = k->record_bytes && (k->record_bytes != own->len_bytes ||
+							  memcmp(k->record, own->bytes, own->len_bytes) != 0);
 	/* A later view goes first: the next engine's epoch may be too high to tell it by, while the record is shown to that engine again. */
-	bool is_refused = o->accepts_keepsake && k->record_bytes && !c->m->has_served &&
+	bool is_refused = o->accepts_keepsake && has_other_record && !c->m->has_served &&
 			  mirror_copy_entry(c)->role == VIEW_MEMBER && !is_forgotten_view(c->m, &k->view) &&
 			  !o->accepts_keepsake(o->ctx, k);
 	if (is_refused)
