@@ -114,8 +114,8 @@ static const struct mirrored *first_unserved(const struct node *n)
 {
 	const struct mirrored *v;
 	list_for_each (v, &n->mirrors->list, link) {
-		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
-		if (!v->was_served && f && (f->state == FACT_LIVE || f->state == FACT_ADOPTING))
+		const struct fact_volume *f = v->was_served ? NULL : facts_volume(&n->meta->facts, &v->id);
+		if (f && (f->state == FACT_LIVE || f->state == FACT_ADOPTING))
 			return v;
 	}
 	return NULL;
