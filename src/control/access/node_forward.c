@@ -185,6 +185,11 @@ static void troubled(void *ctx)
 		timer_arm(n->options.rt, &n->access->forward.timer, rt_now_ns(n->options.rt) + LOOK_NS);
 }
 
+static void awaited(void *ctx, const struct uuid *volume_id)
+{
+	mirrored_start_hurry(ctx, volume_id);
+}
+
 static bool is_key(void *ctx, const struct uuid *key)
 {
 	const struct node *n = ctx;
@@ -203,6 +208,7 @@ void forward_init(struct node *n)
 								       .locate = locate,
 								       .remote_new = remote_new,
 								       .reactor = replica_reactor,
+								       .awaited = awaited,
 								       .troubled = troubled,
 								       .walk = volumes_walk});
 }

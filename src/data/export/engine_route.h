@@ -152,6 +152,8 @@ struct engine_router {
 					    const struct uuid *route_id);
 	/* The reactor of this node's replica; NULL: it has none. */
 	struct rt *(*reactor)(void *ctx, const struct uuid *volume_id);
+	/* A client waits for the engine of a volume whose primary may be this node. May be NULL. */
+	void (*awaited)(void *ctx, const struct uuid *volume_id);
 	/* A route has begun to have trouble. May be NULL. */
 	void (*troubled)(void *ctx);
 	/* As engines_walk, of all replicated volumes. */
@@ -159,6 +161,9 @@ struct engine_router {
 };
 /* It is copied. NULL: every volume is treated as a local one. */
 void engines_router_set(struct engines *set, const struct engine_router *router);
+/* As the router's `records_wait` and `awaited`, if there is one. Only the first suspends. */
+void engines_records_wait(struct engines *set);
+void engines_await(struct engines *set, const struct uuid *volume_id);
 /* Each route that has had no primary for a second or more. `is_reported`: it reaches the primary, which counts it as a client that waits. */
 struct engine_route_trouble {
 	const struct uuid *volume_id;

@@ -40,6 +40,18 @@ void engines_unpin(struct engine_pin *pin)
 
 /* ---- opening ---- */
 
+void engines_records_wait(struct engines *set)
+{
+	if (set->router.records_wait)
+		set->router.records_wait(set->router.ctx);
+}
+
+void engines_await(struct engines *set, const struct uuid *volume_id)
+{
+	if (set->router.awaited)
+		set->router.awaited(set->router.ctx, volume_id);
+}
+
 static int mirror_served_wait(struct engine_mirror *m, uint64_t deadline_ns)
 {
 	m->users++;
@@ -55,6 +67,7 @@ int engines_mirror_wait(struct engines *set, const struct uuid *volume_id, uint6
 		int err = m ? mirror_served_wait(m, deadline_ns) : OXE_SHUTDOWN;
 		if (!engine_is_lost(err))
 			return err;
+		engines_await(set, volume_id);
 		if (!waitq_wait_until(&set->mirror_added, deadline_ns))
 			return OXE_TIMEOUT;
 	}

@@ -176,6 +176,7 @@ struct mirrored {
 	uint32_t errand_failures;
 	uint64_t errand_retry_ns,
 		errand_seen;	/* not before, unless something has changed since (facts.changes) */
+	bool is_awaited;	/* by a client or a command, while it has no engine */
 	struct list start_link; /* in line for a place to start (mirrored_start.c); */
 	uint64_t start_ns,
 		start_until_ns; /* it has had one since then, which is reviewed then; 0: it has none */
@@ -185,7 +186,7 @@ struct node_mirrors {
 	struct published_pools *pools[RT_REACTORS_MAX]; /* each reactor's pointer to the same table */
 	struct list list;				/* of struct mirrored */
 	struct htab by_id;
-	struct list start_line;
+	struct list start_line, awaited_line;
 	uint32_t starts;    /* of engines, under way */
 	uint32_t verifying; /* scrubs that a removal waits for */
 	uint32_t engine_count;
@@ -483,6 +484,8 @@ OX_CHECKED int mirrored_erase(struct node *n, const struct fact_volume *known);
 
 /* May its engine start now? If not its keeper is woken when it may. */
 bool mirrored_start_take(struct mirrored *v);
+/* Somebody waits for this volume, so it starts before those that nobody waits for. Harmless if it has an engine, or no keeper. */
+void mirrored_start_hurry(struct node *n, const struct uuid *id);
 /* The next one may, once this one has started, as far as it will: `is_over`. */
 void mirrored_start_review(struct mirrored *v, bool is_over);
 /* The keeper ends. */

@@ -894,6 +894,7 @@ void mirrored_init(struct node *n)
 	n->mirrors = mem_zalloc(sizeof(*n->mirrors));
 	list_init(&n->mirrors->list);
 	list_init(&n->mirrors->start_line);
+	list_init(&n->mirrors->awaited_line);
 	list_init(&n->mirrors->suspecting);
 	for (unsigned i = 0; i < RT_REACTORS_MAX; i++)
 		list_init(&n->mirrors->windows[i]);

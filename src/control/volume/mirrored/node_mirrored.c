@@ -137,10 +137,11 @@ int mirrored_waits(struct node *n, const struct fact_volume *f, struct node_why 
 	return OXE_NOTREADY;
 }
 
-static bool serves(const struct node *n, const struct uuid *id)
+static bool serves(struct node *n, const struct uuid *id)
 {
 	struct mirror_status s;
 	struct mirrored *v = mirrored_find(n, id);
+	mirrored_start_hurry(n, id);
 	if (!v || !v->mirror || facts_is_adopting(&n->meta->facts, id))
 		return false;
 	mirror_status(v->mirror, &s);
@@ -175,7 +176,7 @@ int mirrored_engine_leave(struct mirrored *v, int err)
 }
 
 /* And everybody can know it: until then its origin's snapshot is not deleted. */
-static bool serves_on_record(const struct node *n, const struct uuid *id)
+static bool serves_on_record(struct node *n, const struct uuid *id)
 {
 	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
 	return serves(n, id) && f && f->state != FACT_CREATING;
