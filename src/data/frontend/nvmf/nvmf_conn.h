@@ -78,7 +78,8 @@ struct nvmf_server {
 	struct shard *shards;	 /* their extra_bytes: data in capsules, of connections that are not broken */
 	struct waitq changes;	 /* of volumes */
 	struct waitq departures; /* hosts that connect anew, until what they left has ended */
-	struct list connections, subsystems, controllers;
+	struct list connections, controllers;
+	struct htab subsystems;		 /* by id */
 	struct htab controllers_by_name; /* of their subsystem */
 	struct listeners listeners;
 	uint32_t node_connections;    /* of other nodes; the listeners do not count them */
@@ -116,7 +117,8 @@ struct nvmf_notices {
 
 /* A volume or a snapshot that some host holds. */
 struct nvmf_subsystem {
-	struct list link, controllers;
+	struct hnode by_id;
+	struct list controllers;
 	struct nvmf_server *server;
 	uint32_t users;		   /* beside the controllers */
 	bool is_awaited;	   /* a fiber waits for it to be served here */

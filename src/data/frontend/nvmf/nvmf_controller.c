@@ -10,6 +10,7 @@
 #include "data/frontend/nvmf/nvmf_conn.h"
 
 #include "base/log.h"
+#include "data/export/engine_route.h"
 #include "base/prng.h"
 #include "data/nvme/nvme_status.h"
 
@@ -28,10 +29,11 @@ static_assert((NVMF_NODES_MAX + 1) * CNTLIDS_OF_NODE <= CNTLID_MAX, "each node h
 
 struct nvmf_subsystem *nvmf_subsystem_find(struct nvmf_server *server, const struct uuid *id)
 {
-	struct nvmf_subsystem *s;
-	list_for_each (s, &server->subsystems, link)
+	for (struct hnode *n = htab_first(&server->subsystems, uuid_hash(id)); n; n = htab_next(n)) {
+		struct nvmf_subsystem *s = container_of(n, struct nvmf_subsystem, by_id);
 		if (uuid_equal(&s->id, id))
 			return s;
+	}
 	return NULL;
 }
 
@@ -109,7 +111,7 @@ static struct nvmf_subsystem *subsystem_take(struct nvmf_server *server, const s
 	list_init(&s->fused);
 	waitq_init(&s->ranges);
 	nvmf_fence_init(&s->fence);
-	list_add_tail(&server->subsystems, &s->link);
+	htab_insert(&server->subsystems, &s->by_id, uuid_hash(id));
 	return s;
 }
 
@@ -119,7 +121,7 @@ static void subsystem_drop(struct nvmf_subsystem *s)
 		return;
 	assert(list_empty(&s->writes) && list_empty(&s->fused) && list_empty(&s->fence.inside));
 	assert(s->lent_bytes == 0);
-	list_del(&s->link);
+	htab_remove(&s->server->subsystems, &s->by_id);
 	free(s);
 }
 
@@ -309,6 +311,10 @@ static int open_snapshot(struct nvmf_server *server, const struct uuid *id, stru
 static int open_volume(struct nvmf_server *server, const struct uuid *id, struct subject *out)
 {
 	int err = engine_open_volume(server->engines, id, &out->engine);
+	if (err == OXE_NOENT) {
+		engines_records_wait(server->engines); /* a host that is refused waits a second or more */
+		err = engine_open_volume(server->engines, id, &out->engine);
+	}
 	if (err)
 		out->engine = NULL;
 	out->is_away = err && nvmf_path_find(server, id, &out->away);

@@ -17,6 +17,7 @@
 #include "data/frontend/nvmf/nvmf_conn.h"
 
 #include "base/log.h"
+#include "data/export/engine_route.h"
 
 #define WAIT_STEP_NS (NS_PER_S / 2)
 #define RETRY_MIN_NS (10 * NS_PER_MS)
@@ -103,6 +104,7 @@ static int wait_until_served(const struct nvmf_subsystem *s, struct engine *e)
 /* Who has a reservation is known before anybody passes. */
 static int engine_take(struct nvmf_subsystem *s, struct engine **out)
 {
+	engines_await(s->server->engines, &s->volume_id);
 	int err = is_snapshot(s) ? engine_open_id(s->server->engines, &s->id, out)
 				 : engine_open_volume(s->server->engines, &s->id, out);
 	if (err)

@@ -223,7 +223,6 @@ struct nvmf_server *nvmf_server_new(struct engines *engines, const struct nvmf_o
 	waitq_init(&server->departures);
 	list_init(&server->connections);
 	listeners_init(&server->listeners, server->rt, &listening, server, server->options.connections_max);
-	list_init(&server->subsystems);
 	list_init(&server->controllers);
 	group_init(&server->fibers);
 	return server;
@@ -313,6 +312,7 @@ void nvmf_server_close(struct nvmf_server *server)
 	listeners_fini(&server->listeners);
 	shards_free(server->shards);
 	htab_free(&server->controllers_by_name);
+	htab_free(&server->subsystems);
 	explicit_bzero(server, sizeof(*server));
 	free(server);
 }
