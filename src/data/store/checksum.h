@@ -40,6 +40,7 @@ struct checksum_write {
 	uint16_t
 		overwritten; /* set it after preparing: the blocks of the mask whose present data is in use */
 	bool has_begun, is_logged;
+	bool awaits_page; /* it was prepared while its page was being read */
 	struct list link; /* among those in the log, oldest first */
 	uint64_t log_position;
 	uint64_t generation; /* of the journal's batch that has it, */
@@ -54,12 +55,15 @@ struct checksum_write {
  * it has begun. Several are prepared in the order of their offsets in the volume. Suspends. */
 OX_CHECKED int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster,
 				      uint16_t mask);
+/* The same for blocks that all hold data in use. It does not wait for their page, which is read beside the write of the data. */
+OX_CHECKED int checksum_overwrite_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster,
+					  uint16_t mask);
 /* `data` has the whole blocks of the mask, which is one run; NULL: it follows checksum_copy_read. Does not suspend. */
 void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uint8_t *data);
 /* A flush is about to follow the writes that have begun: stores their checksums while the data is on its way, to spare it that. Suspends. */
 void checksum_writes_hurry(struct pool *pool);
-/* With the device's result; or to give up before the beginning. Harmless if it is not prepared. Suspends only if a write over data in
- * use has failed, to read what it has left. */
+/* With the device's result; or to give up before the beginning. Harmless if it is not prepared. Suspends only after a write over data in
+ * use: until its page is loaded, and to read what a failed one has left. */
 void checksum_write_end(struct pool *pool, struct checksum_write *w, int err);
 
 /* Before a read of this part of the disk: its pages are loaded meanwhile. Does not suspend. */

@@ -127,13 +127,19 @@ static void page_read_again(struct checksum_page *p)
 	free(image);
 }
 
-struct checksum_page *checksum_page_get(struct checksums *cs, uint32_t index)
+void checksum_page_wait(struct checksum_page *p)
 {
-	struct checksum_page *p = checksum_page_pin(cs, index);
+	assert(p->pins);
 	while (p->is_loading)
 		waitq_wait(&p->changed);
 	if (unlikely(p->is_unread))
 		page_read_again(p);
+}
+
+struct checksum_page *checksum_page_get(struct checksums *cs, uint32_t index)
+{
+	struct checksum_page *p = checksum_page_pin(cs, index);
+	checksum_page_wait(p);
 	return p;
 }
 

@@ -194,6 +194,8 @@ void checksum_pages_init(struct checksums *cs);
 struct checksum_page *checksum_page_pin(struct checksums *cs, uint32_t index);
 /* Pinned and loaded; one that cannot be read has only unknown checksums. Suspends. */
 struct checksum_page *checksum_page_get(struct checksums *cs, uint32_t index);
+/* Makes a pinned page as checksum_page_get returns it. Suspends. */
+void checksum_page_wait(struct checksum_page *p);
 void checksum_page_unpin(struct checksum_page *p);
 /* Of a pinned page. The block loses its mark. Neither suspends. */
 void checksum_page_set(struct checksum_page *p, uint32_t cluster, unsigned block, uint32_t sum);

@@ -20,7 +20,8 @@ void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
 
 /* ---- writing ---- */
 
-int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster, uint16_t mask)
+static int write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster, uint16_t mask,
+			 bool is_overwrite)
 {
 	struct checksums *cs = pool->checksums;
 	uint32_t index = cluster / CHECKSUM_PAGE_CLUSTERS;
@@ -31,7 +32,11 @@ int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t
 	if (err)
 		return err;
 	uint32_t region = region_of_page(cs, index);
-	struct checksum_page *p = checksum_page_get(cs, index);
+	struct checksum_page *p = checksum_page_pin(cs, index);
+	/* Only the page tells whether its place must be reserved. An earlier write of these blocks has done that, unless a power cut undid it. */
+	w->awaits_page = is_overwrite && p->is_loading && !regions_have(&cs->suspect, region);
+	if (!w->awaits_page)
+		checksum_page_wait(p);
 	cs->regions[region].writers++;
 	checksum_blocks_lock(p, cluster, mask);
 	w->page = p;
@@ -45,6 +50,16 @@ int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t
 	if (err)
 		checksum_write_end(pool, w, err);
 	return err;
+}
+
+int checksum_write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster, uint16_t mask)
+{
+	return write_prepare(pool, w, cluster, mask, false);
+}
+
+int checksum_overwrite_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster, uint16_t mask)
+{
+	return write_prepare(pool, w, cluster, mask, true);
 }
 
 /* The page keeps the old checksums meanwhile: a read that sees the old data matches them, and any other is repeated (C6). */
@@ -110,6 +125,8 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 	if (MUTANT(CHECKSUM_MUTANT_FAILED_WRITE_TRUSTED))
 		err = 0;
 	if (w->has_begun) {
+		if (w->awaits_page) /* its blocks stay locked (C6), and its entries in the log in flight (C3) */
+			checksum_page_wait(p);
 		const uint16_t intact =
 			err && w->overwritten && !pool->failed ? intact_blocks_find(pool, w, err) : 0;
 		for (unsigned left = w->mask; left; left &= left - 1) {

@@ -144,8 +144,8 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 	io_batch_init(&b, ios, BATCH);
 	if (in_place_enter_all(pool, head, data, offset_bytes, len_bytes, cuts, clusters, &count)) {
 		for (err = 0; !err && prepared < count; prepared++)
-			err = checksum_write_prepare(pool, &sums[prepared], clusters[prepared],
-						     cuts[prepared].mask);
+			err = checksum_overwrite_prepare(pool, &sums[prepared], clusters[prepared],
+							 cuts[prepared].mask);
 		for (uint32_t i = 0; !err && i < count; data += cuts[i++].len_bytes) {
 			sums[i].overwritten = cuts[i].mask;
 			checksum_write_begin(pool, &sums[i], data);
@@ -282,7 +282,10 @@ static int pieces_ready(struct write *w)
 		for (uint32_t i = 0; !err && i < w->count; i++) {
 			struct piece *p = &w->pieces[i];
 			clusters[i] = piece_cluster(p);
-			if (clusters[i])
+			if ((data_blocks(map_entry_view(p->leaf, p->cut.index)) & p->cut.mask) == p->cut.mask)
+				err = checksum_overwrite_prepare(w->pool, &p->checksum, clusters[i],
+								 p->cut.mask);
+			else if (clusters[i])
 				err = checksum_write_prepare(w->pool, &p->checksum, clusters[i], p->cut.mask);
 		}
 		for (uint32_t i = 0; !err && i < w->count; i++)

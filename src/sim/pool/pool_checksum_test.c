@@ -1127,6 +1127,51 @@ TEST(each_rule_against_false_alarms_after_a_crash_is_needed)
 
 /* ---- the cache ---- */
 
+static void pages_drop(void)
+{
+	struct checksums *cs = w.pool->checksums;
+	fmutex_lock(&cs->sync_lock);
+	CHECK_OK(checksum_sync(cs, UINT64_MAX)); /* the regions stay dirty */
+	fmutex_unlock(&cs->sync_lock);
+	while (!list_empty(&cs->idle_pages))
+		cs->quota.evict(&cs->quota);
+	CHECK_EQ(stats().cache_bytes, 0);
+}
+
+static void uncached_overwrite_story(void)
+{
+	struct sim_disk_faults *faults = sim_disk_faults(w.disk);
+	overwrite_some();
+	faults->latency_min_ns = faults->latency_max_ns = NS_PER_MS;
+	pages_drop();
+	const uint64_t misses = stats().cache_misses, began_ns = sim_now_ns(w.sim);
+	CHECK_OK(block_write(38, 3));
+	CHECK_EQ((sim_now_ns(w.sim) - began_ns) / NS_PER_MS,
+		 1); /* requests to the disk, one after the other */
+	CHECK_EQ(stats().cache_misses - misses, 1);
+
+	pages_drop();
+	faults->fail_read_nth = 1;
+	CHECK_OK(block_write(39, 3));
+	CHECK_EQ(faults->fail_read_nth, 0);
+}
+
+static void overwrites_are_verified(void)
+{
+	vol_refuse_unverified(w.vol, true);
+	block_rot(39, 3);
+	for (uint64_t block = 0; block < 40; block++)
+		CHECK_EQ(block_read(block, block < 38 ? 2 : 3), block == 39 ? OXE_IO : 0);
+	CHECK_EQ(stats().errors, 1);
+}
+
+TEST(an_overwrite_reads_its_page_of_checksums_beside_the_write_of_its_data)
+{
+	world_new(1);
+	live(uncached_overwrite_story, sim_node_kill);
+	live(overwrites_are_verified, sim_node_kill);
+}
+
 #define OWN_PAGES     1024u /* the least that a pool takes */
 #define RESERVE_PAGES 512u
 
