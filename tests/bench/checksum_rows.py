@@ -40,6 +40,7 @@ WRITE = Row("128 KiB sequential write, depth 8", "write", PIECE, 8)
 COLD_WRITE = WRITE._replace(title="the same, where nothing was written for 30 s")
 FLUSHED_WRITE = Row("4 KiB overwrite and flush, depth 1", "randwrite", 4 * KIB, 1)
 FLUSHED_FIRST_WRITE = Row("4 KiB first write and flush, depth 1", "write", 4 * KIB, 1)
+LONE_WRITE = Row("4 KiB random write, depth 1", "randwrite", 4 * KIB, 1)
 ROWS = (RANDOM_READ, READ, RANDOM_WRITE, WRITE)  # the random writes leave every region of the pool dirty for the sequential ones
 
 
@@ -166,7 +167,7 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
             daemon.stop()
             daemon.arguments += ["--cache-size", str(SMALL_CACHE)]
             daemon.start()
-        beyond = column(pair, size, (RANDOM_READ, RANDOM_WRITE), sparse_run)
+        beyond = column(pair, size, (RANDOM_READ, RANDOM_WRITE, LONE_WRITE), sparse_run)
 
     covered = SMALL_CACHE * COVERED_PER_CACHE_BYTE
     header = [f"{size.small_bytes / GIB:g} GiB volume", f"{size.data_bytes / GIB:g} GiB in {size.sparse_bytes / GIB:g} GiB",
@@ -174,7 +175,7 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
 
     def lines(show: Callable[[Cell], str]) -> list[list[str]]:
         return [[row.title, *(show(cells[row]) if row in cells else "" for cells in (small, sparse, beyond))]
-                for row in (RANDOM_READ, RANDOM_WRITE, READ, WRITE, COLD_WRITE, FLUSHED_WRITE, FLUSHED_FIRST_WRITE)]
+                for row in (RANDOM_READ, RANDOM_WRITE, LONE_WRITE, READ, WRITE, COLD_WRITE, FLUSHED_WRITE, FLUSHED_FIRST_WRITE)]
 
     def cpu_us(cell: Cell) -> str:
         return "{:.1f} / {:.1f}".format(*cell.per_request(lambda run: run.cpu_s * 1e6))
@@ -199,7 +200,7 @@ That holds the checksums of {covered / GIB:.1f} GiB, and also limits the map cac
   The rows with a flush are driven by fio over NBD.
 - **The first write to an idle 63 MiB of the pool** waits for a durable write, which flushes the cache of a disk without FUA.
   The longest pause in such a run was {pauses[0]:.0f} ms, against {pauses[1]:.0f} ms (medians).
-- **Beyond the cache**, a request also reads a page of checksums, and a write stores it again.
+- **Beyond the cache**, a request also reads a page of checksums, at the same time as its data moves. A write stores the page again later.
   The disk moved {blocks(RANDOM_READ)} for a read, and {blocks(RANDOM_WRITE)} for a write.
   Pages are stored once half of `--cache-size` has changed.
   They are also stored when 6,600 blocks have been written since the last time and a flush comes.

@@ -94,13 +94,30 @@ def logged(node, since_bytes, events):
             yield found[2], datetime.datetime.fromisoformat(found[1] + "+00:00").timestamp()
 
 
-def back_after_kill(nodes, count, attached):
-    """Seconds until the first volume was healthy, and until all were; CPU seconds of a daemon; replicas marked failed; fail-overs.
+def first_read(node, name):
+    """When a client that keeps trying has read from the volume."""
+    def has_read():
+        try:
+            handle = nbd.NBD()
+            handle.connect_uri(node.uri(name))
+            return bool(handle.pread(4096, 0))
+        except nbd.Error:
+            return False
+    harness.wait_until(has_read, f"a read of {name}", LIMIT_S, every_s=0.02)
+    return time.time()
+
+
+def back_after_kill(nodes, ids, attached):
+    """Seconds until a client had read the volume that is last in line, until the first volume was healthy, and until all were; CPU seconds of a daemon;
+    replicas marked failed; fail-overs.
     The daemons' logs tell, and nobody who asks keeps them from their work. The hosts reconnect meanwhile."""
     ends = [os.path.getsize(node.log) for node in nodes]
+    count = len(ids)
+    last = max(range(len(attached), count), key=ids.__getitem__)  # a node starts them in the order of their ids
     began = time.time()
     kill_and_start(nodes)
     with idle_hosts.Hosts([node.address for node in nodes], attached) as hosts:
+        awaited_s = first_read(nodes[last % len(nodes)], f"v{last}") - began
         for node in nodes:
             harness.wait_until(node.is_ready, "ready daemon", LIMIT_S, every_s=0.2)
         hosts.wait_connected()
@@ -117,7 +134,7 @@ def back_after_kill(nodes, count, attached):
     # Its engine, a copy in each node, and the return of any that was marked failed.
     healthy = [max(steps) for steps in times("engine.claimed", "copy.open", "view.admitted").values()]
     harness.expect(len(healthy) == count, f"the logs tell of {len(healthy)} of {count} volumes")
-    return min(healthy), max(healthy), cpu_s, *(sum(map(len, times(event).values())) for event in ("copy.out", "volume.home_changed"))
+    return awaited_s, min(healthy), max(healthy), cpu_s, *(sum(map(len, times(event).values())) for event in ("copy.out", "volume.home_changed"))
 
 
 def longest_pause(nodes, name, stop):
@@ -217,10 +234,10 @@ def line(nodes, ids, count, empty_mib):
         hosts.wait_connected()
         attached_percent, attached_mib, (descriptors, mappings) = cpu_percent(nodes), resident(nodes), held(nodes)
         hosts.check_connected()
-        first_s, all_s, cpu_s, failed, moved = back_after_kill(nodes, count, attached)
+        awaited_s, first_s, all_s, cpu_s, failed, moved = back_after_kill(nodes, ids, attached)
     return ([f"{count:,}", f"{(count - before) / made_s:,.0f} a second", f"{(idle_mib - empty_mib) * 1024 / count:,.0f} KiB", f"{idle_percent:.2f} %", f"{written:.0f}",
              f"{attached_mib:,.0f} MiB", f"{attached_percent:.1f} %", f"{descriptors:,.0f}", f"{mappings:,.0f}"],
-            [f"{count:,}", f"{first_s:.2f} s", f"{all_s:.1f} s", f"{cpu_s:.1f} s", f"{failed:,}", f"{moved:,}"])
+            [f"{count:,}", f"{awaited_s:.2f} s", f"{first_s:.2f} s", f"{all_s:.1f} s", f"{cpu_s:.1f} s", f"{failed:,}", f"{moved:,}"])
 
 
 def lines(counts):
@@ -259,9 +276,9 @@ Then one in {ATTACHED_PARTS} is attached as Linux would: a host with {idle_hosts
 
 {table(["volumes", "created", "memory per idle volume", "idle CPU", "idle metastore writes per minute", "memory when attached", "CPU when attached", "descriptors", "mappings"], costs)}
 
-All daemons are then killed and started again, while the hosts reconnect:
+All daemons are then killed and started again, while the hosts reconnect. One more client waits for the volume that would otherwise start last:
 
-{table(["volumes", "first healthy", "all healthy", "CPU time per daemon", "replicas marked failed", "fail-overs"], restarts)}
+{table(["volumes", "a waiting client is served", "first healthy", "all healthy", "CPU time per daemon", "replicas marked failed", "fail-overs"], restarts)}
 
 Then {WRITERS} volumes are written to, and one daemon is killed. It is started again once its replicas have all been marked failed:
 
