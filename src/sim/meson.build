@@ -46,7 +46,7 @@ if fuzzing
 endif
 # With the planted bugs, to show that the loss would be seen.
 if products
-  foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_large', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
+  foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_large', 'pool_note', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
   'pool_readahead']
     test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep]),
       suite: ['unit', 'solo', 'planted'])
