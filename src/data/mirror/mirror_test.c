@@ -5634,9 +5634,12 @@ static void power_goes_and_third_is_filled_before_the_resync(struct world *w, st
 {
 	w->places[2].away = true;
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	w->places[0].away = true; /* the one that answers first becomes the source */
 	power_goes(w, SIZE_MAX, SIZE_MAX);
 	mirror_range_lock(&w->m->ranges, held, 0, BLOCK, true);
-	w->places[2].away = false;
+	while (!(mirror_copies_open(w->m) & 1u << 1))
+		fiber_sleep(NS_PER_MS);
+	w->places[0].away = w->places[2].away = false;
 	serves(w);
 	while (!w->m->copies[2]->has_chain)
 		fiber_sleep(NS_PER_MS);
