@@ -60,10 +60,11 @@ struct host {
 
 	/* The node's, kept by its control reactor. */
 	struct host_workers *workers;
-	struct host_workers *bulk_workers; /* started at their first use */
-	struct list listeners;		   /* all, so that ones nobody asks again are freed in the end */
-	_Atomic uint32_t open_objects;	   /* disks and connections */
-	_Atomic uint32_t connections;	   /* also those that are being made */
+	struct host_workers *bulk_workers;	      /* started at their first use */
+	struct host_workers *_Atomic request_workers; /* likewise, by any reactor */
+	struct list listeners;	       /* all, so that ones nobody asks again are freed in the end */
+	_Atomic uint32_t open_objects; /* disks and connections */
+	_Atomic uint32_t connections;  /* also those that are being made */
 	uint32_t connections_max;
 	_Atomic uint64_t connections_refused, refusing_until_ns, full_quiet_until_ns;
 	uint32_t connections_at_trim;
@@ -152,6 +153,7 @@ struct host_workers *host_workers_start(unsigned count);
 void host_workers_stop(struct host_workers *w); /* after what is queued */
 void host_job_start(struct host *h, struct host_job *job);
 void host_offload(struct rt *rt, void (*fn)(void *arg), void *arg);
+void host_offload_request(struct rt *rt, void (*fn)(void *arg), void *arg);
 void host_offload_bulk(struct rt *rt, void (*fn)(void *arg), void *arg);
 
 /* ---- host_disk.c, host_mem.c, host_probe.c ---- */

@@ -533,6 +533,7 @@ static const struct rt_ops host_ops = {
 	.release = host_reactor_release,
 	.stats = host_reactor_stats,
 	.offload = host_offload,
+	.offload_request = host_offload_request,
 	.offload_bulk = host_offload_bulk,
 	.disk_open = host_disk_open,
 	.disk_close = host_disk_close,
@@ -660,6 +661,8 @@ void host_rt_free(struct rt *rt)
 	host_workers_stop(h->workers);
 	if (h->bulk_workers)
 		host_workers_stop(h->bulk_workers);
+	if (h->request_workers)
+		host_workers_stop(h->request_workers);
 	for (unsigned i = rt_reactor_count(rt); i-- > 0;)
 		reactor_free(host_of(rt_reactor(rt, i)));
 }

@@ -56,6 +56,12 @@ static void *bulk_worker_main(void *arg)
 	return worker_main(arg);
 }
 
+static void *request_worker_main(void *arg)
+{
+	pthread_setname_np(pthread_self(), "oxbow-cipher");
+	return worker_main(arg);
+}
+
 /* Signals are for the threads that know them: a worker is born with all of them blocked. */
 static struct host_workers *workers_start(unsigned count, void *(*thread_main)(void *arg))
 {
@@ -148,6 +154,19 @@ static void offload_to(struct host *h, struct host_workers *w, void (*fn)(void *
 void host_offload(struct rt *rt, void (*fn)(void *arg), void *arg)
 {
 	offload_to(host_of(rt_current()), host_control(rt)->workers, fn, arg);
+}
+
+void host_offload_request(struct rt *rt, void (*fn)(void *arg), void *arg)
+{
+	static pthread_mutex_t starting = PTHREAD_MUTEX_INITIALIZER;
+	struct host *control = host_control(rt);
+	if (unlikely(!control->request_workers)) {
+		pthread_mutex_lock(&starting);
+		if (!control->request_workers)
+			control->request_workers = workers_start(rt_data_count(rt), request_worker_main);
+		pthread_mutex_unlock(&starting);
+	}
+	offload_to(host_of(rt), control->request_workers, fn, arg);
 }
 
 void host_offload_bulk(struct rt *rt, void (*fn)(void *arg), void *arg)

@@ -99,6 +99,13 @@ void rt_offload(void (*fn)(void *arg), void *arg)
 	rt->ops->offload(rt, fn, arg);
 }
 
+void rt_offload_request(void (*fn)(void *arg), void *arg)
+{
+	struct rt *rt = rt_current();
+	assert(rt);
+	(rt->ops->offload_request ? rt->ops->offload_request : rt->ops->offload)(rt, fn, arg);
+}
+
 void rt_offload_bulk(void (*fn)(void *arg), void *arg)
 {
 	struct rt *rt = rt_current();

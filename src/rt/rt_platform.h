@@ -64,7 +64,8 @@ struct rt_ops {
 	void (*release)(struct rt *data);
 	struct rt_reactor_stats (*stats)(struct rt *rt); /* or NULL */
 	void (*offload)(struct rt *rt, void (*fn)(void *arg), void *arg);
-	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
+	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg);	  /* NULL: offload */
+	void (*offload_request)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
 
 	int (*disk_open)(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,
 			 struct rt_disk **out);
