@@ -51,12 +51,14 @@ static const struct engine_ops *below(const struct engine *e)
 	return engine_target_ops(&e->target);
 }
 
+static int ciphertext_load(void *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return below(e)->read(e, data, offset_bytes, len_bytes);
+}
+
 static int encrypted_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	int err = below(e)->read(e, data, offset_bytes, len_bytes);
-	if (!err)
-		volume_cipher_decrypt(e->cipher, data, offset_bytes, len_bytes);
-	return err;
+	return volume_cipher_read(e->cipher, data, offset_bytes, len_bytes, ciphertext_load, e);
 }
 
 struct write {

@@ -24,3 +24,6 @@ test('keyring', executable('keyring_test', 'keyring_test.c', dependencies: [engi
 if fuzzing
   executable('keyring_fuzz', 'keyring_fuzz.c', dependencies: engine_dep, link_args: '-fsanitize=fuzzer')
 endif
+
+test('volume_cipher', executable('volume_cipher_test', 'volume_cipher_test.c',
+  dependencies: [engine_dep, engine_test_dep, test_dep]), suite: 'unit')

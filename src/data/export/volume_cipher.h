@@ -5,7 +5,7 @@
  * its neighbours. A sector that is stored as zeroes reads as zeroes, so holes, trims and zeroes pass unchanged.
  *
  *   who owns memory   it is counted; the last volume_cipher_put wipes the key
- *   which reactor     that of `rt`; only volume_cipher_write suspends
+ *   which reactor     that of `rt`; reads and writes suspend. A large one that is not alone is ciphered by a worker (rt/bulk.h)
  *   bounds            32 MiB of ciphertext in flight. Each volume has its own, so one that hangs holds up no other
  */
 #ifndef OXBOW_DATA_EXPORT_VOLUME_CIPHER_H
@@ -13,7 +13,9 @@
 
 #include "data/export/keyring.h"
 
-#define CIPHER_SECTOR_BYTES 512u
+#define CIPHER_SECTOR_BYTES  512u
+#define CIPHER_OFFLOAD_BYTES (64 * KiB) /* less is done sooner than a worker wakes */
+#define CIPHER_OFFLOADED_MAX 8u		/* of one volume */
 
 struct volume_cipher;
 
@@ -26,6 +28,10 @@ void volume_cipher_put(struct volume_cipher *c);
 
 /* In place, of whole sectors that were read at this offset. */
 void volume_cipher_decrypt(struct volume_cipher *c, void *data, uint64_t offset_bytes, uint64_t len_bytes);
+/* Decrypts what `load` reads, unless that fails. */
+OX_CHECKED int volume_cipher_read(
+	struct volume_cipher *c, void *data, uint64_t offset_bytes, uint64_t len_bytes,
+	int (*load)(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes), void *ctx);
 /* Hands the ciphertext to `store` in pieces of up to 1 MiB, until one fails. OXE_ALIGN unless it is whole sectors. */
 OX_CHECKED int volume_cipher_write(
 	struct volume_cipher *c, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
