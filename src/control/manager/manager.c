@@ -41,7 +41,8 @@ static void order_log(const struct order *o)
 		 o->is_for_dead ? "failover: the primary's daemon is not running, so another node took over"
 				: said[o->deed.kind],
 		 F_UUID("volume", &o->next.id), F_STR("volume_name", o->next.name),
-		 F_UUID(is_home ? "node" : "pool", &o->deed.id), F_UUID("from", &o->deed.from_id));
+		 F_UUID(is_home ? "node" : "pool", &o->deed.id), F_UUID("from", &o->deed.from_id),
+		 F_U64("recent_fail_overs", o->next.homes_lost));
 }
 
 static void order_run(struct manager *m, struct order *o)
