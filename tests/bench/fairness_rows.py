@@ -14,6 +14,7 @@ from harness import GIB, KIB, MIB  # noqa: E402
 HEADER = ["4 KiB at depth 1, beside", "p99 alone", "p99 beside it", "ratio", "goal", "the neighbour keeps"]
 VOLUME_BYTES = 256 * MIB
 SECONDS = 2.0
+GOAL = 3
 
 
 class Case(NamedTuple):
@@ -62,6 +63,10 @@ def rows(rounds: int) -> list[list[str]]:
         for _ in range(rounds):
             for case in CASES:
                 found[case].append(round_of(case, home, other))
-    return [[case.title(), f"{statistics.median(r[0] for r in runs):,.0f} µs", f"{statistics.median(r[1] for r in runs):,.0f} µs",
-             f"{statistics.median(r[1] / r[0] for r in runs):.1f}x", "3x", f"{statistics.median(r[2] for r in runs):.0%}"]
-            for case, runs in found.items()]
+    lines = []
+    for case, runs in found.items():
+        alone_us, beside_us, share = map(statistics.median, zip(*runs))
+        ratio = f"{beside_us / alone_us:.1f}x"
+        lines.append([case.title(), f"{alone_us:,.0f} µs", f"{beside_us:,.0f} µs", f"**{ratio}**" if beside_us > GOAL * alone_us else ratio,
+                      f"{GOAL}x", f"{share:.0%}"])
+    return lines
