@@ -118,6 +118,7 @@ static size_t events_page(struct follower *f)
 	if (!f->has_warned && !f->cli->values[OPT_FOLLOW])
 		left_out_warn(f->cli, js_get(a.body, "left_out"));
 	f->has_warned |= js_length(js_get(a.body, "left_out")) > 0;
+	f->heard_s = clock_s();
 	f->after = js_path_u64(a.body, "next");
 	cursor_set(f, js_path_text(a.body, "cursor"));
 	answer_free(&a);
