@@ -141,17 +141,25 @@ def a_requested_rebalance_does_what_its_dry_run_showed():
         expect(home.oxbow("cluster", "set", "--rebalance", "off")["rebalance"] is False, "the setting stayed on")
         for node in nodes[1:]:
             home.oxbow("node", "cordon", node.name)
-        for name in ("a", "b"):  # of equals, the lower id would move
-            create(home, name, 16, replicas=1, id=f"{name * 8}-0000-4000-8000-000000000000")
+        for name in ("a", "b"):
+            create(home, name, 16, replicas=1)
         create(home, "manual", 16, copies="p0")
         for name in ("a", "b", "manual"):
             write(home, name, 1, range(10))
-        client = nbd.NBD()
-        client.connect_uri(home.uri("a"))
         home.oxbow("node", "uncordon", nodes[1].name)
-        plan = harness.wait_until(lambda: (p := home.oxbow("cluster", "rebalance", "--dry-run"))["spread_percent"] > 40
-                                  and [move["volume"] for move in p["moves"]] == ["b"] and p,
-                                  "a plan that spares the volume with a client", 40)
+
+        def plan_that_moves(volume):
+            plan = home.oxbow("cluster", "rebalance", "--dry-run")
+            return plan["spread_percent"] >= 46 and [move["volume"] for move in plan["moves"]] == [volume] and plan
+
+        first = harness.wait_until(lambda: plan_that_moves("a") or plan_that_moves("b"), "a plan", 40)["moves"][0]["volume"]
+        for leaves in (True, False):  # by the second time, no record changes any more: only the client can change the plan
+            client = nbd.NBD()
+            client.connect_uri(home.uri(first))
+            plan = harness.wait_until(lambda: plan_that_moves("b" if first == "a" else "a"), "a plan that spares the volume with a client", 40)
+            if leaves:
+                client.shutdown()
+                harness.wait_until(lambda: plan_that_moves(first), "the first plan again", 40)
         (move,) = plan["moves"]
         expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False), f"{plan}")
         expect(home.oxbow("cluster", "rebalance")["is_requested"], "nothing was requested")

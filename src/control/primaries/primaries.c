@@ -31,10 +31,12 @@ struct sighting {
 
 	enum primary_clients clients;
 	struct uuid client_node_id;
+	bool has_near_client;
 	struct {
 		uint32_t handles,
 			located; /* located: on node_id, and there are no others if the two are equal */
 		struct uuid node_id;
+		bool has_near_client;
 	} count; /* during clients_observe */
 };
 
@@ -148,10 +150,14 @@ static void client_locate(struct primaries *p, const struct uuid *volume_id, con
 	s->count.located += uuid_equal(&s->count.node_id, node_id);
 }
 
-static void forwarded_locate(void *ctx, const struct uuid *volume_id, const struct engine_client *client)
+static void writer_locate(void *ctx, const struct uuid *volume_id, const struct engine_client *client)
 {
+	struct primaries *p = ctx;
+	struct sighting *s = sighting_find(&p->volumes, volume_id);
 	if (!client->is_near)
-		client_locate(ctx, volume_id, &client->node_id);
+		client_locate(p, volume_id, &client->node_id);
+	else if (s)
+		s->count.has_near_client = true;
 }
 
 /* By its lease, or else by its address if exactly one node has that. Nil: not known. */
@@ -197,7 +203,7 @@ static void clients_observe(struct primaries *p)
 	const uint64_t now_ns = rt_now_ns(node_rt(n));
 	struct sighting *s, *next;
 	engines_open_walk(n->options.engines, handle_count, p);
-	engines_clients_walk(n->options.engines, NULL, forwarded_locate, p);
+	engines_clients_walk(n->options.engines, NULL, writer_locate, p);
 	node_nvme_walk(n, NULL, nvme_locate, p);
 	list_for_each_safe (s, next, &p->volumes.all, link) {
 		const bool is_one = s->count.handles && s->count.located == s->count.handles &&
@@ -210,6 +216,11 @@ static void clients_observe(struct primaries *p)
 			s->since_ns = now_ns;
 		s->clients = clients;
 		s->client_node_id = node_id;
+		/* The keeper records this for rebalancing, but sleeps while its volume is healthy. */
+		struct mirrored *v = mirrored_find(n, &s->id);
+		if (v && s->has_near_client != s->count.has_near_client)
+			mirrored_poke(v);
+		s->has_near_client = s->count.has_near_client;
 		memset(&s->count, 0, sizeof(s->count));
 		if (clients == CLIENTS_NONE && now_ns >= s->since_ns + PRIMARY_CLIENTS_NS)
 			sighting_free(&p->volumes, s);
