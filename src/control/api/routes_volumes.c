@@ -325,7 +325,7 @@ int volume_scrub_post(struct call *c)
 {
 	struct node_volume v;
 	const struct scrub_options options = {.bytes_per_s = arg_number(c, "bytes_per_s", 0)};
-	return volume_result(c, scrub_start(c->api->scrubs, param(c, 0), &options, &v, &c->why), &v);
+	return volume_result(c, scrub_start(c->api->scrubs, param(c, 0), &options, NULL, &v, &c->why), &v);
 }
 
 int volume_scrub_delete(struct call *c)
@@ -338,7 +338,7 @@ int volume_accept_damage_post(struct call *c)
 {
 	struct node_volume v;
 	const struct scrub_options options = {.accepts_damage = true};
-	return volume_result(c, scrub_start(c->api->scrubs, param(c, 0), &options, &v, &c->why), &v);
+	return volume_result(c, scrub_start(c->api->scrubs, param(c, 0), &options, NULL, &v, &c->why), &v);
 }
 
 int volume_move_post(struct call *c)

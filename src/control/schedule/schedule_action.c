@@ -205,11 +205,12 @@ static int scrub_run(struct attempt *a)
 {
 	struct node_volume v;
 	const struct node_scrub_info *scrub = &v.mirror.scrub;
+	uint64_t runs_before;
 	int err = scrub_start(a->ss->scrubs, a->volume_ref,
-			      &(struct scrub_options){.bytes_per_s = a->s->bytes_per_s}, &v, &a->why);
+			      &(struct scrub_options){.bytes_per_s = a->s->bytes_per_s}, &runs_before, &v,
+			      &a->why);
 	if (err)
 		return err;
-	uint64_t runs_before = scrub->runs_done;
 	while (!err && scrub->is_running && scrub->runs_done == runs_before && is_ours(a)) {
 		fiber_sleep(POLL_NS / 4);
 		err = node_volume_get(a->node, a->volume_ref, &v, &a->why);

@@ -23,9 +23,9 @@ void scrubs_free(struct scrubs *ss);
 void scrubs_start(struct scrubs *ss);
 
 /* Of one that runs already, only the limit changes; or it is OXE_BUSY if damage is to be accepted. OXE_NOTREADY: the volume is unavailable, or
- * another node serves it. */
+ * another node serves it. A short scrub may have ended by the time of `out`; *runs_before (optional) is the engine's runs_done without it. */
 OX_CHECKED int scrub_start(struct scrubs *ss, const char *ref, const struct scrub_options *options,
-			   struct node_volume *out, struct node_why *why);
+			   uint64_t *runs_before, struct node_volume *out, struct node_why *why);
 /* None starts by itself for a day then. */
 OX_CHECKED int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volume *out,
 			    struct node_why *why);

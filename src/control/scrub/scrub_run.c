@@ -317,7 +317,7 @@ static int accept_check(struct scrubs *ss, const struct volume_ref *ref, struct 
 
 /* `options` NULL: cancel. */
 static int scrub_order(struct scrubs *ss, const char *text, const struct scrub_options *options,
-		       struct node_volume *out, struct node_why *why)
+		       uint64_t *runs_before, struct node_volume *out, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct node *n = ss->node;
@@ -332,7 +332,9 @@ static int scrub_order(struct scrubs *ss, const char *text, const struct scrub_o
 	if (options && options->accepts_damage)
 		err = accept_check(ss, &ref, why);
 	if (!err && options)
-		(void)run_begin(ss, &ref.id, v ? v->mirror : NULL, v ? NULL : ref.local.p, options);
+		run = run_begin(ss, &ref.id, v ? v->mirror : NULL, v ? NULL : ref.local.p, options);
+	if (!err && runs_before)
+		*runs_before = run->runs_before;
 	if (!options && run)
 		run->is_cancelled = true;
 	if (!options && v)
@@ -351,14 +353,14 @@ static int scrub_order(struct scrubs *ss, const char *text, const struct scrub_o
 }
 
 int scrub_start(struct scrubs *ss, const char *ref, const struct scrub_options *options,
-		struct node_volume *out, struct node_why *why)
+		uint64_t *runs_before, struct node_volume *out, struct node_why *why)
 {
-	return scrub_order(ss, ref, options, out, why);
+	return scrub_order(ss, ref, options, runs_before, out, why);
 }
 
 int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volume *out, struct node_why *why)
 {
-	return scrub_order(ss, ref, NULL, out, why);
+	return scrub_order(ss, ref, NULL, NULL, out, why);
 }
 
 struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v)
