@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -196,6 +196,10 @@ deb:                ## build Debian packages in build/deb: daemon, client, CSI d
 	@scripts/deps build console deb
 	@scripts/deb
 
+rpm:                ## build RPM packages in build/rpm
+	@scripts/deps build console rpm
+	@scripts/rpm
+
 image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG; ARCH: amd64,arm64
 	@scripts/deps build console image
 	@OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
@@ -208,6 +212,11 @@ debtest: deb        ## install, upgrade, remove and purge the packages in a clea
 	@tests/daemon/deb_test.py
 	@tests/guest.py || tests/uml/build
 	@tests/daemon/deb_cluster_test.py
+
+rpmtest: rpm        ## install, upgrade and remove the RPM packages in a clean Debian with systemd and rpm; needs root
+	@scripts/deps test debtest
+	@scripts/build release
+	@tests/daemon/rpm_test.py
 
 install: build      ## install the programs, man pages, bash completion and systemd units (DESTDIR, PREFIX)
 	@meson configure build/release $(if $(PREFIX),--prefix $(PREFIX)) >/dev/null

@@ -3,10 +3,12 @@
 
     make debtest
 
-Run as root, after `make deb`. The clean root is fetched once, by debootstrap, and kept in build/deb-root.
+Run as root, after `make deb`. The clean root is fetched once, by debootstrap, and kept in build/.
+It has this machine's release of Debian. For packages that were built on another, set OXBOW_DEBIAN (such as trixie) and OXBOW_PACKAGES (their folder).
 """
 import glob
 import os
+import platform
 import pty
 import re
 import shutil
@@ -19,8 +21,9 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from harness import MIB, ROOT, expect  # noqa: E402
 
-BASE = os.path.join(ROOT, "build", "deb-root")
-PACKAGES = os.path.join(ROOT, "build", "deb")
+SUITE = os.environ.get("OXBOW_DEBIAN") or platform.freedesktop_os_release()["VERSION_CODENAME"]
+BASE = os.path.join(ROOT, "build", f"deb-root-{SUITE}")
+PACKAGES = os.environ.get("OXBOW_PACKAGES", os.path.join(ROOT, "build", "deb"))
 BOOT = os.path.join(ROOT, "tests", "boot_root")
 STATE = "var/lib/oxbow"
 
@@ -41,7 +44,7 @@ def clean_root():
     if not os.path.exists(BASE):
         shutil.rmtree(BASE + ".part", ignore_errors=True)
         mirror = run(os.path.join(ROOT, "scripts/debian-mirror")).strip()
-        run("debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus", "bookworm", BASE + ".part", mirror,
+        run("debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus", SUITE, BASE + ".part", mirror,
             env={**os.environ, **apt_proxies()})
         os.rename(BASE + ".part", BASE)
     return BASE

@@ -1,0 +1,143 @@
+# Built by `make rpm`. It makes the same packages as debian/, but for oxbow-proxmox.
+# The scriptlets call systemctl themselves, because the daemon starts at installation whatever the distribution's presets say.
+%bcond_without console
+%global unitdir %{_prefix}/lib/systemd/system
+# Fibers switch stacks in top-level assembly, whose symbols link-time optimisation does not see.
+%global _lto_cflags %{nil}
+
+Name:           oxbow
+Version:        0.3.0~dev
+Release:        1%{?dist}
+Summary:        Replicated block store (daemon)
+License:        Apache-2.0 AND MIT
+Source0:        oxbow-%{version}.tar.gz
+ExclusiveArch:  x86_64 aarch64
+
+BuildRequires:  gcc meson >= 1.0 python3 /usr/bin/protoc-c
+BuildRequires:  pkgconfig(blkid) pkgconfig(cjose) pkgconfig(expat) pkgconfig(gnutls) pkgconfig(grpc) pkgconfig(jansson)
+BuildRequires:  pkgconfig(libcurl) >= 7.80 pkgconfig(liblz4) pkgconfig(libmicrohttpd) pkgconfig(libprotobuf-c) pkgconfig(liburing)
+BuildRequires:  pkgconfig(libzstd) pkgconfig(openssl) >= 3.0 pkgconfig(sqlite3) pkgconfig(zlib)
+%if %{with console}
+BuildRequires:  nodejs >= 18 /usr/bin/npm
+%endif
+Requires:       oxbow-client = %{version}-%{release}
+Requires(pre):  /usr/sbin/groupadd
+Recommends:     ca-certificates tzdata
+Suggests:       etcd
+
+%description
+Oxbow stores volumes in pools on disks or files, optionally replicated across
+nodes, and serves them over NVMe/TCP, NBD and ublk. This package contains
+oxbowd, the daemon that runs on every storage node.
+
+%package client
+Summary:        Replicated block store (command-line client)
+Recommends:     ca-certificates nvme-cli
+
+%description client
+The oxbow command, which manages daemons and attaches volumes as block devices.
+It does not need a daemon on the same host.
+
+%package csi
+Summary:        Replicated block store (Kubernetes CSI driver)
+Requires:       oxbow-client = %{version}-%{release}
+Requires:       e2fsprogs util-linux
+Recommends:     cryptsetup nfs-ganesha-vfs nvme-cli oxbow xfsprogs
+
+%description csi
+The Container Storage Interface driver of Oxbow. It runs next to oxbowd on each
+Kubernetes node.
+
+%package tools
+Summary:        Replicated block store (load generator and simulator)
+
+%description tools
+A load generator that verifies its data, and a deterministic cluster simulator
+with fault injection.
+
+%prep
+%setup -q
+
+%build
+%{?set_build_flags}
+# npm fetches the web console's libraries. "rpmbuild --without console" needs no network.
+export OXBOW_CONSOLE=%{?with_console:required}%{!?with_console:no}
+meson setup --prefix=%{_prefix} --buildtype=plain -Db_pie=true -Dwerror=false obj
+ninja -C obj %{?_smp_mflags} cmd/oxbowd cmd/oxbow cmd/oxbow-bench cmd/oxbow-sim cmd/oxbow-csi
+
+%install
+meson install -C obj --no-rebuild --destdir %{buildroot}
+install -D -m 644 dist/group.conf %{buildroot}%{unitdir}/oxbowd.service.d/group.conf
+install -D -m 644 debian/oxbow.oxbowd.default %{buildroot}%{_sysconfdir}/default/oxbowd
+
+%pre
+getent group oxbow >/dev/null || groupadd --system oxbow
+
+%post
+[ "$1" != 1 ] || systemctl -q enable oxbowd.service || :
+if [ -d /run/systemd/system ]; then
+	systemctl daemon-reload
+	if [ "$1" = 1 ]; then systemctl start oxbowd.service; else systemctl try-restart oxbowd.service; fi
+fi || :
+
+# Pools and /var/lib/oxbow may be data, and are never deleted. oxbowd starts oxbow-etcd, and leaves it running across upgrades.
+%preun
+if [ "$1" = 0 ]; then
+	systemctl -q disable oxbowd.service oxbow-metrics.socket
+	for unit in oxbow-metrics.socket oxbowd.service oxbow-etcd.service; do systemctl stop $unit 2>/dev/null; done
+fi || :
+
+%post client
+[ "$1" != 1 ] || systemctl -q enable oxbow-attach.service || :
+[ ! -d /run/systemd/system ] || { systemctl daemon-reload; systemctl try-restart oxbow-attachments.service; } || :
+
+%preun client
+[ "$1" != 0 ] || { systemctl -q disable oxbow-attach.service oxbow-attachments.service; systemctl stop oxbow-attachments.service; } || :
+
+%post csi
+[ "$1" != 1 ] || systemctl -q enable oxbow-csi.service || :
+if [ -d /run/systemd/system ]; then
+	systemctl daemon-reload
+	if [ "$1" = 1 ]; then systemctl start oxbow-csi.service; else systemctl try-restart oxbow-csi.service; fi
+fi || :
+
+%preun csi
+[ "$1" != 0 ] || { systemctl -q disable oxbow-csi.service; systemctl stop oxbow-csi.service; } || :
+
+%files
+%license LICENSE
+%doc README.md
+%config(noreplace) %{_sysconfdir}/default/oxbowd
+%{_bindir}/oxbowd
+%{unitdir}/oxbowd.service
+%{unitdir}/oxbowd.service.d
+%{unitdir}/oxbow-metrics.socket
+%{unitdir}/oxbow-metrics@.service
+%{_mandir}/man8/oxbowd.8*
+%dir %{_datadir}/oxbow
+%{_datadir}/oxbow/oxbow-alerts.yml
+%{_datadir}/oxbow/oxbow-grafana.json
+
+%files client
+%license LICENSE
+%{_bindir}/oxbow
+%{unitdir}/oxbow-attach.service
+%{unitdir}/oxbow-attachments.service
+%{_prefix}/lib/udev/rules.d/60-oxbow.rules
+%{_datadir}/bash-completion/completions/oxbow
+%{_mandir}/man1/oxbow.1*
+
+%files csi
+%{_bindir}/oxbow-csi
+%{_prefix}/lib/oxbow
+%{unitdir}/oxbow-csi.service
+%{_mandir}/man1/oxbow-csi.1*
+%dir %{_datadir}/oxbow
+%{_datadir}/oxbow/kubernetes.yaml
+
+%files tools
+%license LICENSE
+%{_bindir}/oxbow-bench
+%{_bindir}/oxbow-sim
+%{_mandir}/man1/oxbow-bench.1*
+%{_mandir}/man1/oxbow-sim.1*
