@@ -190,7 +190,15 @@ def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
         hosts = primary.api.call("GET", "/v1/nvme?volume=db")["associations"]
         expect(not [host for host in hosts if ":forward:" in host["subsystem"]], f"it is listed as an NVMe host: {hosts}")
         primary.oxbow("volume", "limit", "db", "--iops", "200")
-        wait_until(lambda: client.pread(BLOCK, 0) and stats_of(primary)["held"]["ops"], "a request that the limit holds", every_s=0)
+
+        def is_held():
+            for _ in range(100):  # at once, because a busy machine stays below the limit with one at a time
+                client.aio_pread(nbd.Buffer(BLOCK), 0)
+            while client.aio_in_flight():
+                client.poll(-1)
+            return stats_of(primary)["held"]["ops"]
+
+        wait_until(is_held, "a request that the limit holds", every_s=0)
         expect(is_in_use(node), "a volume with a forwarded client was deleted")
         move(other)
         wait_until(lambda: (stats_of(other) or {}).get("open_count"), "the idle client on the new primary")
