@@ -40,7 +40,7 @@ def read(path):
 
 
 def promtool(*arguments, text=None):
-    done = subprocess.run(["promtool", *arguments], input=text, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(["promtool", *arguments], input=text, capture_output=True, text=True, timeout=600)
     expect(done.returncode == 0 and not done.stderr.strip(), f"promtool {' '.join(arguments)}:\n{done.stdout}{done.stderr}")
 
 

@@ -112,20 +112,29 @@ def claims(node):
 def lists_health_and_metrics_claim_no_reactor_for_each_volume():
     with cluster_test.cluster() as (_, nodes):
         node = nodes[0]
-        for number in range(VOLUMES):
-            cluster_test.volume_make(node, name=f"v{number}", size_bytes=MIB)
-            node.api.call("POST", "/v1/volumes", {"name": f"local{number}", "size_bytes": MIB, "pool": node.pool})
-            for name in f"v{number}", f"local{number}":
-                node.api.snapshot_create(name, "s")
-        for command in ("volume", "list"), ("status",), ("metrics",):
-            def is_cheap(command=command):
-                """Volumes that have just been created still cause claims of their own."""
-                before = claims(node)
-                expect(node.oxbow(*command, check=False).returncode == 0, f"{command} failed")
-                cost = claims(node) - before
-                print(f"{' '.join(command)} and a scrape: {cost:.0f} claims")
-                return 0 < cost < VOLUMES
-            wait_until(is_cheap, f"{command} with fewer claims than volumes", 20, every_s=1)
+        commands = ("volume", "list"), ("status",), ("metrics",)
+
+        def volumes_make(numbers):
+            for number in numbers:
+                cluster_test.volume_make(node, name=f"v{number}", size_bytes=MIB)
+                node.api.call("POST", "/v1/volumes", {"name": f"local{number}", "size_bytes": MIB, "pool": node.pool})
+                for name in f"v{number}", f"local{number}":
+                    node.api.snapshot_create(name, "s")
+
+        def cost(command):
+            before = claims(node)
+            expect(node.oxbow(*command, check=False).returncode == 0, f"{command} failed")
+            made = claims(node) - before
+            print(f"{' '.join(command)} and a scrape: {made:.0f} claims")
+            return made
+
+        # Background work and volumes that have just been created cause claims too, so only the least of several tries says something.
+        volumes_make([0])
+        fixed = {command: min(cost(command) for _ in range(5)) for command in commands}
+        volumes_make(range(1, VOLUMES + 1))
+        for command in commands:
+            wait_until(lambda command=command: 0 < cost(command) < fixed[command] + VOLUMES * 3 / 4,
+                       f"{command} with fewer new claims than new volumes", 60, every_s=1)
 
 
 if __name__ == "__main__":
