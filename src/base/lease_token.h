@@ -12,6 +12,8 @@
 
 #define LEASE_SUFFIX	 ":lease:"
 #define LEASE_SUFFIX_LEN (sizeof(LEASE_SUFFIX) - 1 + UUID_TEXT_LEN)
+/* Ends an NBD export name that is the same on every node. The node then supplies the token of its own lease. */
+#define LEASE_SUFFIX_NODE LEASE_SUFFIX "node"
 
 static inline struct uuid lease_token_make(uint32_t generation, bool is_shared, struct uuid random)
 {

@@ -1,7 +1,17 @@
-/* oxbow_lease.c: `oxbow lease show` and `oxbow lease revoke`, and the lease as other verbs print it (docs/attaching.md). */
+/* oxbow_lease.c: the verbs of `oxbow lease`, and the lease as other verbs print it (docs/attaching.md). */
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
+
+static void host_line_add(struct js *lines, const struct js *h, const char *mode, const char *relation)
+{
+	const char *node = js_path_text(h, "node");
+	char *line = mem_printf("%s, %s %s %s (generation %llu, since %.19sZ)", mode, relation,
+				*node ? "node" : "host", *node ? node : js_path_text(h, "host"),
+				(unsigned long long)js_path_u64(h, "generation"), js_path_text(h, "since"));
+	js_push_text(lines, line);
+	free(line);
+}
 
 struct js *lease_lines(const struct js *lease)
 {
@@ -10,15 +20,11 @@ struct js *lease_lines(const struct js *lease)
 	struct text line = {0};
 	for (size_t i = 0; i < js_length(holders); i++) {
 		const struct js *h = js_at(holders, i);
-		const char *node = js_path_text(h, "node");
-		text_printf(&line, "%s, %s %s %s (generation %llu, since %.19sZ)",
-			    js_path_text(lease, "mode"),
-			    js_is_null(js_get(h, "claim")) ? "reserved for" : "held by",
-			    *node ? "node" : "host", *node ? node : js_path_text(h, "host"),
-			    (unsigned long long)js_path_u64(h, "generation"), js_path_text(h, "since"));
-		js_push_text(lines, text_get(&line));
-		text_free(&line);
+		host_line_add(lines, h, js_path_text(lease, "mode"),
+			      js_is_null(js_get(h, "claim")) ? "reserved for" : "held by");
 	}
+	if (js_is_object(js_get(lease, "incoming")))
+		host_line_add(lines, js_get(lease, "incoming"), "incoming", "passes at its first write to");
 	const struct js *clients = js_get(lease, "shared_with");
 	for (size_t i = 0; js_length(holders) && i < js_length(clients); i++)
 		text_printf(&line, "%s%s", i ? ", " : "shared over NFS with ", js_text(js_at(clients, i)));
@@ -46,6 +52,57 @@ int lease_show(struct cli *cli)
 		lease_print(a.body, "");
 	else
 		show_done(cli, &a, "No host holds a lease on %s.", cli->args[0]);
+	return answer_done(&a);
+}
+
+/* A request about the lease of the daemon's own node, whose claim is the node's id. */
+static struct js *own_claim_new(struct cli *cli)
+{
+	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
+	const struct js *nodes = js_get(a.body, "nodes");
+	struct js *body = js_object();
+	for (size_t i = 0; i < js_length(nodes); i++)
+		if (js_true(js_get(js_at(nodes, i), "is_this")))
+			js_set_text(body, "claim", js_path_text(js_at(nodes, i), "id"));
+	answer_free(&a);
+	if (!js_get(body, "claim"))
+		fail(EXIT_FAILED, "see 'oxbow ready', then try again",
+		     "oxbowd has not registered this node in the metastore yet");
+	return body;
+}
+
+static struct answer lease_post(struct cli *cli, const char *rest, struct js *body)
+{
+	struct text target = {0};
+	text_add(&target, "/v1/volumes/");
+	target_add(&target, cli->args[0]);
+	text_add(&target, rest);
+	return daemon_ask(cli, "POST", target.data, body);
+}
+
+int lease_take(struct cli *cli)
+{
+	if (cli->values[OPT_INCOMING] && cli->values[OPT_FORCE_LEASE])
+		fail(EXIT_USAGE, "", "--incoming and --force cannot be combined");
+	struct js *body = own_claim_new(cli);
+	js_set_text(body, "node", js_path_text(body, "claim"));
+	js_set_bool(body, "until_reboot", true);
+	if (cli->values[OPT_INCOMING])
+		js_set_bool(body, "incoming", true);
+	if (cli->values[OPT_FORCE_LEASE])
+		js_set_bool(body, "force", true);
+	struct answer a = lease_post(cli, "/lease", body);
+	if (strcmp(js_path_text(a.body, "token"), js_path_text(a.body, "incoming.token")) == 0)
+		show_done(cli, &a, "The lease on %s passes to this node at its first write.", cli->args[0]);
+	else
+		show_done(cli, &a, "This node holds the lease on %s.", cli->args[0]);
+	return answer_done(&a);
+}
+
+int lease_give_up(struct cli *cli)
+{
+	struct answer a = lease_post(cli, "/lease/release", own_claim_new(cli));
+	show_done(cli, &a, "This node has no lease of its own on %s now.", cli->args[0]);
 	return answer_done(&a);
 }
 

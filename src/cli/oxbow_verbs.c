@@ -234,6 +234,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 		 "take the volume's lease: no other host can write until this one detaches or is gone"},
 	[OPT_SHARED] = {"shared", NULL,
 			"take a shared lease: others may write too, but none can take it exclusively"},
+	[OPT_INCOMING] = {"incoming", NULL,
+			  "for a live migration: read now, and take over the lease at the first write"},
+	[OPT_FORCE_LEASE] = {"force", NULL, "take the lease at once, and cut off a holder that is running"},
 	[OPT_HOLDER] = {"node", "NODE", "revoke only this node's lease"},
 	[OPT_WHOLE_CLUSTER] =
 		{"all", NULL,
@@ -493,7 +496,7 @@ const struct verb verbs[] = {
 	{"attach", NULL, "VOLUME", "attach a volume as a block device on this host and print its path",
 	 "Run it as root on the host that needs the device. VOLUME@SNAPSHOT also works. Repeating it gives the same device, which stays\n"
 "until 'oxbow detach'. With --at, the volume can be on another host; name it by its UUID.",
-	 OPTIONS(OPT_EXCLUSIVE, OPT_SHARED, OPT_BY, OPT_AS, OPT_OWNER, OPT_UNTIL_REBOOT, OPT_AT, OPT_HOST_NQN, OPT_HOST_SECRET_FILE, OPT_VOLUME_SECRET_FILE, OPT_HOST_TLS_KEY_FILE, OPT_STATE_DIR, OPT_LINKS, OPT_ON),
+	 OPTIONS(OPT_EXCLUSIVE, OPT_SHARED, OPT_INCOMING, OPT_FORCE_LEASE, OPT_BY, OPT_AS, OPT_OWNER, OPT_UNTIL_REBOOT, OPT_AT, OPT_HOST_NQN, OPT_HOST_SECRET_FILE, OPT_VOLUME_SECRET_FILE, OPT_HOST_TLS_KEY_FILE, OPT_STATE_DIR, OPT_LINKS, OPT_ON),
 	 0, 1, 1, attach_run},
 	{"detach", NULL, "VOLUME", "detach a block device, by volume, link, device or UUID",
 	 "Refused while the device is in use; the error names its users. Detaching a volume that is not attached succeeds.",
@@ -510,6 +513,12 @@ const struct verb verbs[] = {
 	 attachment_link},
 
 	{"lease", "show", "VOLUME", "show which hosts hold a volume's lease", NULL, 0, 0, 1, 1, lease_show},
+	{"lease", "take", "VOLUME", "give this node a volume's lease, for a virtual machine",
+	 "NBD clients on this node's unix socket use the lease through the export name VOLUME:lease:node. Repeating it changes nothing.",
+	 OPTIONS(OPT_INCOMING, OPT_FORCE_LEASE), 0, 1, 1, lease_take},
+	{"lease", "release", "VOLUME", "give up the lease that this node has taken",
+	 "It succeeds if this node has none. The leases of other nodes and of attached devices stay.",
+	 0, 0, 1, 1, lease_give_up},
 	{"lease", "revoke", "VOLUME", "revoke a volume's lease, even from connected hosts",
 	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach --exclusive' displaces it.",
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},

@@ -213,6 +213,8 @@ int nvme_list(struct cli *cli);
 struct js *lease_lines(const struct js *lease);
 void lease_print(const struct js *lease, const char *prefix);
 int lease_show(struct cli *cli);
+int lease_take(struct cli *cli);
+int lease_give_up(struct cli *cli);
 int lease_revoke(struct cli *cli);
 
 /* ---- oxbow_ublk.c ------------------------------------------------------------------------------------------------- */

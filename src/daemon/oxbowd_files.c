@@ -341,6 +341,38 @@ static void process_stats(void *ctx, struct node_process *out)
 	rt_offload(process_work, out);
 }
 
+struct process_start {
+	uint32_t pid;
+	uint64_t ticks;
+};
+
+/* Field 22 of /proc/PID/stat. The second is the program's name, in parentheses, and may contain anything. */
+static void process_start_work(void *arg)
+{
+	struct process_start *p = arg;
+	char path[32], line[1024];
+	snprintf(path, sizeof(path), "/proc/%u/stat", p->pid);
+	FILE *file = fopen(path, "re");
+	if (!file) {
+		p->ticks = errno == ENOENT || errno == ESRCH ? 0 : NODE_PROCESS_UNKNOWN;
+		return;
+	}
+	line[fread(line, 1, sizeof(line) - 1, file)] = '\0';
+	fclose(file);
+	const char *at = strrchr(line, ')');
+	for (unsigned field = 2; at && field < 22; field++)
+		at = strchr(at + 1, ' ');
+	p->ticks = at ? strtoull(at + 1, NULL, 10) + 1 : 0;
+}
+
+static uint64_t process_started(void *ctx, uint32_t pid)
+{
+	struct process_start p = {.pid = pid};
+	(void)ctx;
+	rt_offload(process_start_work, &p);
+	return p.ticks;
+}
+
 struct node_platform files_platform(const struct daemon_options *o)
 {
 	struct timespec now;
@@ -353,6 +385,7 @@ struct node_platform files_platform(const struct daemon_options *o)
 				      .attached_save = attached_save,
 				      .leases_load = leases_load,
 				      .leases_save = leases_save,
+				      .process_started = process_started,
 				      .paths_scan = paths_scan,
 				      .data_dir_lock = *lock_name ? lock_name : NULL,
 				      .data_dir_was_copied = was_copied,

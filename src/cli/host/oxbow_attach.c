@@ -327,7 +327,12 @@ static enum attach_lease lease_of(const struct cli *cli)
 {
 	if (cli->values[OPT_EXCLUSIVE] && cli->values[OPT_SHARED])
 		fail(EXIT_USAGE, "", "--exclusive and --shared cannot be combined");
-	if (cli->values[OPT_EXCLUSIVE])
+	if (cli->values[OPT_INCOMING] && (cli->values[OPT_SHARED] || cli->values[OPT_FORCE_LEASE]))
+		fail(EXIT_USAGE, "", "--incoming and --%s cannot be combined",
+		     cli->values[OPT_SHARED] ? "shared" : "force");
+	if (cli->values[OPT_FORCE_LEASE] && !cli->values[OPT_EXCLUSIVE])
+		fail(EXIT_USAGE, "", "--force needs --exclusive");
+	if (cli->values[OPT_EXCLUSIVE] || cli->values[OPT_INCOMING])
 		return ATTACH_LEASE_EXCLUSIVE;
 	return cli->values[OPT_SHARED] ? ATTACH_LEASE_SHARED : ATTACH_LEASE_NONE;
 }
@@ -452,7 +457,7 @@ static void record_fill(const struct work *w, const struct found *f, struct atta
 	if (r->lease && r->read_only)
 		fail(EXIT_USAGE, "omit the option",
 		     "a snapshot is read-only and has no lease, so --%s does not apply",
-		     attach_lease_name(r->lease));
+		     w->cli->values[OPT_INCOMING] ? "incoming" : attach_lease_name(r->lease));
 	r->block_size_bytes = (uint32_t)js_path_u64(f->volume.body, "block_size_bytes");
 	names_set(w, f, r);
 }
@@ -781,6 +786,8 @@ int attach_run(struct cli *cli)
 	if (cli->values[OPT_HOST_NQN] && !lease_of(cli))
 		fail(EXIT_USAGE, "", "--host-nqn needs --exclusive or --shared");
 	w.attach.host_nqn = cli->values[OPT_HOST_NQN];
+	w.attach.is_incoming = cli->values[OPT_INCOMING] != NULL;
+	w.attach.is_forced = cli->values[OPT_FORCE_LEASE] != NULL;
 	w.attach.until_reboot = cli->values[OPT_UNTIL_REBOOT] != NULL;
 	int err = is_foreign(cli, &r) ? foreign_make(&w, &r, owner) : volume_make(&w, &r, owner);
 	if (err)

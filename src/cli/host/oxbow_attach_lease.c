@@ -56,6 +56,10 @@ static int acquire(struct attach *a, struct attach_record *r, bool *is_in_doubt)
 	js_set_text(body, "claim", r->lease_claim);
 	js_set_bool(body, "shared", r->lease == ATTACH_LEASE_SHARED);
 	js_set_bool(body, "until_reboot", *r->boot_id);
+	if (a->is_incoming) /* older daemons refuse these two, even if they are false */
+		js_set_bool(body, "incoming", true);
+	if (a->is_forced)
+		js_set_bool(body, "force", true);
 	if (!is_new)
 		js_set_text(body, "token", r->lease_token);
 	volume_call(a, r, "POST", "/lease", body, &answer);
@@ -103,6 +107,7 @@ static bool is_revoked(struct attach *a, const struct attach_record *r)
 	bool is_gone = lease_token_generation(&token) <= js_path_u64(answer.body, "lease.generation");
 	for (size_t i = 0; i < js_length(holders); i++)
 		is_gone &= strcmp(js_path_text(js_at(holders, i), "token"), r->lease_token) != 0;
+	is_gone &= strcmp(js_path_text(answer.body, "lease.incoming.token"), r->lease_token) != 0;
 	answer_free(&answer);
 	return is_gone;
 }

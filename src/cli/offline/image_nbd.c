@@ -155,6 +155,10 @@ int engine_wait(struct engine *e, uint64_t deadline_ns)
 	return 0;
 }
 
+void engine_use_note(struct engine *e, enum engine_use use)
+{
+}
+
 int engine_refusal(const struct engine *e)
 {
 	return 0;

@@ -160,6 +160,8 @@ struct node_leases {
 	struct list served;
 	struct htab by_id;
 	struct fmutex changing, saving;
+	struct list users; /* node_lease_users.c */
+	struct fmutex users_lock;
 	bool is_restarting;
 };
 

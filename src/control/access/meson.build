@@ -9,6 +9,7 @@ access_sources = files(
   'node_forward.c',
   'node_lease.c',
   'node_lease_table.c',
+  'node_lease_users.c',
   'node_nvme.c',
   'node_paths.c',
   'node_ublk.c',

@@ -4,7 +4,8 @@
  * Besides the rules of node_lease_table.c, these are asserted (V13):
  *
  *   - Only the node that serves a volume grants its lease, unless that node runs 0.1.0.
- *   - A holder that is connected is displaced only by a token that is later than the lease, as after a restore of the metastore.
+ *   - A holder that is connected is displaced only by force, by the first write of the incoming host, by its own node after a reboot,
+ *     or by a token that is later than the lease, as after a restore of the metastore.
  *   - The requester's token is admitted by the lease that results, and an exclusive holder keeps out hosts without a token.
  *   - After a revocation, no holder that it named is left.
  */
@@ -61,16 +62,16 @@ bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char
 struct connections {
 	const struct lease *lease;
 	const struct uuid *asking; /* the requester's own token */
-	uint32_t holders;	   /* a bit for each that is connected */
+	uint32_t holders;	   /* a bit for each that is connected, and LEASE_INCOMING */
 	uint32_t others;	   /* writers that hold no lease */
 };
 
 static void writer_count(void *ctx, const struct uuid *token)
 {
 	struct connections *c = ctx;
-	const struct lease_holder *h = lease_holder_of(c->lease, token);
-	if (h)
-		c->holders |= 1u << (h - c->lease->holders);
+	const uint32_t index = lease_index_of(c->lease, token);
+	if (index <= LEASE_INCOMING)
+		c->holders |= 1u << index;
 	else if (uuid_is_nil(token) || !uuid_equal(token, c->asking))
 		c->others++;
 }
@@ -80,7 +81,7 @@ static bool waiting_host_count(void *ctx, const struct nvmf_association *a)
 {
 	struct uuid token;
 	lease_token_split(a->hostnqn, &token);
-	if (a->is_elsewhere && lease_holder_of(((struct connections *)ctx)->lease, &token))
+	if (a->is_elsewhere && lease_index_of(((struct connections *)ctx)->lease, &token) <= LEASE_INCOMING)
 		writer_count(ctx, &token);
 	return true;
 }
@@ -120,8 +121,8 @@ static uint64_t protected_for_ns(const struct node *n, const struct uuid *volume
 static uint32_t stale_holders(const struct node *n, const struct uuid *volume_id, const struct connections *c)
 {
 	uint32_t stale = 0;
-	for (uint32_t i = 0; i < c->lease->count; i++)
-		if (!(c->holders >> i & 1u) && protected_for_ns(n, volume_id, &c->lease->holders[i]) == 0)
+	lease_for_each (i, c->lease)
+		if (!(c->holders >> i & 1u) && protected_for_ns(n, volume_id, lease_host(c->lease, i)) == 0)
 			stale |= 1u << i;
 	return stale;
 }
@@ -129,7 +130,7 @@ static uint32_t stale_holders(const struct node *n, const struct uuid *volume_id
 static int held_by(const struct node *n, const struct uuid *volume_id, const char *name,
 		   const struct connections *c, uint32_t index, struct node_why *why)
 {
-	const struct lease_holder *h = &c->lease->holders[index];
+	const struct lease_holder *h = lease_host(c->lease, index);
 	const struct fact_node *node = facts_node(&n->meta->facts, &h->node_id);
 	char holder[HOLDER_NAME_SIZE], state[160];
 	uint64_t left_ns = protected_for_ns(n, volume_id, h);
@@ -141,9 +142,17 @@ static int held_by(const struct node *n, const struct uuid *volume_id, const cha
 		snprintf(state, sizeof(state), "which is %s and can be displaced in %llu s",
 			 node && node->is_restarting ? "restarting" : "not connected",
 			 (unsigned long long)u64_div_up(left_ns, NS_PER_S));
-	why_set(why, OXE_BUSY, "%s is in use: it is held %s by %s, %s", name,
-		lease_is_exclusive(c->lease) ? "exclusively" : "shared", holder_name(n, h, holder), state);
-	if (c->holders >> index & 1u || left_ns == UINT64_MAX)
+	why_set(why, OXE_BUSY, "%s is in use: it is %s %s, %s", name,
+		index == LEASE_INCOMING	       ? "being handed over to"
+		: lease_is_exclusive(c->lease) ? "held exclusively by"
+					       : "held shared by",
+		holder_name(n, h, holder), state);
+	if (lease_is_nodes_own(h) && (c->holders >> index & 1u || left_ns == UINT64_MAX))
+		why_hint(why,
+			 "stop its virtual machine and run 'oxbow lease release %s' there, or cut that host "
+			 "off: oxbow lease revoke %s",
+			 name, name);
+	else if (c->holders >> index & 1u || left_ns == UINT64_MAX)
 		why_hint(why, "detach it there, or cut that host off: oxbow lease revoke %s", name);
 	else
 		why_hint(why, "try again in %llu s: the lease is free then, unless that host has returned",
@@ -156,7 +165,7 @@ int lease_held_check(struct node *n, const struct uuid *volume_id, const char *n
 	const struct connections c =
 		connections_of(n, volume_id, node_lease(n, volume_id), &(struct uuid){0});
 	uint32_t stale = stale_holders(n, volume_id, &c);
-	for (uint32_t i = 0; i < c.lease->count; i++)
+	lease_for_each (i, c.lease)
 		if (!(stale >> i & 1u))
 			return held_by(n, volume_id, name, &c, i, why);
 	return 0;
@@ -168,25 +177,48 @@ static void changes_log(const struct node *n, const struct uuid *volume_id, cons
 			const struct lease *was, const struct lease *is, const char *event, const char *verb)
 {
 	char holder[HOLDER_NAME_SIZE], message[400];
-	for (uint32_t i = 0; i < was->count; i++) {
-		const struct lease_holder *h = &was->holders[i];
-		if (lease_holder_of(is, &h->token))
+	lease_for_each (i, was) {
+		const struct lease_holder *h = lease_host(was, i);
+		if (lease_index_of(is, &h->token) <= LEASE_INCOMING)
 			continue;
-		snprintf(message, sizeof(message), "The lease of %s on %s %s.", holder_name(n, h, holder),
-			 name, verb);
+		const bool is_replaced = i == LEASE_INCOMING && lease_host(is, LEASE_INCOMING);
+		snprintf(message, sizeof(message), "The %slease of %s on %s %s.",
+			 i == LEASE_INCOMING ? "incoming " : "", holder_name(n, h, holder), name,
+			 is_replaced ? "was revoked: another host is incoming instead" : verb);
 		LOG_INFO(event, message, F_UUID("volume", volume_id), F_STR("volume_name", name),
 			 F_UUID("node", &h->node_id), F_U64("generation", lease_token_generation(&h->token)));
 	}
-	for (uint32_t i = 0; i < is->count; i++) {
-		const struct lease_holder *h = &is->holders[i];
-		if (lease_holder_of(was, &h->token))
+	lease_for_each (i, is) {
+		const struct lease_holder *h = lease_host(is, i);
+		if (lease_index_of(was, &h->token) <= LEASE_INCOMING)
 			continue;
 		snprintf(message, sizeof(message), "Granted %s lease on %s to %s.",
-			 lease_is_exclusive(is) ? "an exclusive" : "a shared", name,
-			 holder_name(n, h, holder));
+			 i == LEASE_INCOMING	  ? "an incoming"
+			 : lease_is_exclusive(is) ? "an exclusive"
+						  : "a shared",
+			 name, holder_name(n, h, holder));
 		LOG_INFO("lease.granted", message, F_UUID("volume", volume_id), F_STR("volume_name", name),
 			 F_UUID("node", &h->node_id), F_U64("generation", lease_token_generation(&h->token)));
 	}
+}
+
+/* If the incoming host of `was` holds `is`, tells that in an event and in the audit trail. Suspends. */
+static void hand_over_log(struct node *n, const struct uuid *volume_id, const char *name,
+			  const struct lease *was, const struct lease *is, const char *because)
+{
+	char from[HOLDER_NAME_SIZE], to[HOLDER_NAME_SIZE], message[500];
+	if (!lease_holder_of(is, &was->incoming.token))
+		return;
+	holder_name(n, &was->holders[0], from);
+	holder_name(n, &was->incoming, to);
+	snprintf(message, sizeof(message), "The lease on %s passed from %s to %s, because %s.", name, from,
+		 to, because);
+	LOG_INFO("lease.handed_over", message, F_UUID("volume", volume_id), F_STR("volume_name", name),
+		 F_UUID("node", &was->incoming.node_id), F_UUID("from_node", &was->holders[0].node_id),
+		 F_U64("generation", lease_token_generation(&was->incoming.token)));
+	snprintf(message, sizeof(message), "hand-over of the lease on %s from %s to %s", name, from, to);
+	if (n->signals->audit)
+		n->signals->audit(n->signals->audit_ctx, volume_id, name, to, message);
 }
 
 /* Fills `name`. With the lease refreshed first, nothing that follows has to suspend before the swap. */
@@ -254,10 +286,41 @@ static int unleased_users_check(const struct node *n, const struct uuid *volume_
 	return 0;
 }
 
-static bool keeps_connected_holders(const struct lease *next, const struct connections *c)
+/* A node of release 0.2.0 would refuse the incoming host's paths, and as a primary its I/O. */
+static int releases_check(const struct node *n, const struct uuid *volume_id, const char *name,
+			  const struct lease_request *request, struct node_why *why)
+{
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	const struct fact_node *node;
+	list_for_each (node, &n->meta->facts.nodes, link) {
+		if (!f || node->release >= RELEASE_0_3 || uuid_equal(&node->id, &n->id))
+			continue;
+		if (request->is_incoming) {
+			why_set(why, OXE_UNSUPPORTED,
+				"the lease on %s cannot be handed over: node %s runs 0.2.0 or older", name,
+				node->name);
+			why_hint(why, "upgrade every node before a live migration");
+			return OXE_UNSUPPORTED;
+		}
+		if (request->is_forced && uuid_equal(&node->id, &f->home_id)) {
+			why_set(why, OXE_UNSUPPORTED,
+				"the lease on %s cannot be taken by force: its primary, %s, runs 0.2.0 or "
+				"older",
+				name, node->name);
+			why_hint(why, "run 'oxbow lease revoke %s', then try again without --force", name);
+			return OXE_UNSUPPORTED;
+		}
+	}
+	return 0;
+}
+
+static bool keeps_connected_holders(const struct lease *next, const struct connections *c,
+				    const struct lease_holder *asks)
 {
 	for (uint32_t i = 0; i < c->lease->count; i++)
-		if (c->holders >> i & 1u && !lease_holder_of(next, &c->lease->holders[i].token))
+		if (c->holders >> i & 1u && !lease_holder_of(next, &c->lease->holders[i].token) &&
+		    !(lease_is_nodes_own(&c->lease->holders[i]) &&
+		      uuid_equal(&c->lease->holders[i].claim, &asks->claim)))
 			return false;
 	return true;
 }
@@ -273,7 +336,12 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	const struct lease was = *node_lease(n, volume_id);
 	/* Any node can confirm a grant, or say that it was revoked: neither depends on who is connected. */
 	const struct uuid *token = &request->holder.token;
-	if (uuid_is_nil(token) || lease_token_generation(token) > was.generation)
+	const bool is_grant =
+		uuid_is_nil(token) || lease_token_generation(token) > was.generation || request->is_forced;
+	/* With no holder, an incoming lease is an exclusive one, which every release knows. */
+	if (is_grant && (was.count || request->is_forced))
+		err = releases_check(n, volume_id, name, request, why);
+	if (!err && is_grant)
 		err = grantor_check(n, volume_id, why);
 	if (!err)
 		err = volume_attach_check(n, volume_id, name, why);
@@ -297,11 +365,13 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 			       was.count);
 	assert(next.serial == was.serial || lease_is_served_here(n, volume_id) ||
 	       !primary_enforces(n, facts_volume(&n->meta->facts, volume_id)));
-	assert(keeps_connected_holders(&next, &c) || lease_token_generation(token) > was.generation);
-	assert(index < next.count && lease_check(&next, &next.holders[index].token) == 0);
-	assert(lease_token_is_shared(&next.holders[index].token) ||
-	       lease_check(&next, &(struct uuid){0}) == OXE_BUSY);
-	if (next.generation != was.generation && lease_is_exclusive(&next))
+	assert(request->is_forced || keeps_connected_holders(&next, &c, &request->holder) ||
+	       lease_token_generation(token) > was.generation);
+	const struct lease_holder *own = lease_host(&next, index);
+	assert(own && lease_check(&next, &own->token) == 0);
+	assert(lease_token_is_shared(&own->token) || lease_check(&next, &(struct uuid){0}) == OXE_BUSY);
+	if (next.generation != was.generation && lease_is_exclusive(&next) && !request->is_forced &&
+	    index != LEASE_INCOMING)
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
 	if (!err && next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
@@ -309,8 +379,12 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 		return err;
 	lease_touch(n, volume_id);
 	changes_log(n, volume_id, name, &was, &next, "lease.displaced",
-		    "was revoked: the holder is gone, and another host requested the volume");
-	*out = next.holders[index];
+		    request->is_forced
+			    ? "was revoked: another host took the volume by force"
+			    : "was revoked: the holder is gone, and another host requested the volume");
+	hand_over_log(n, volume_id, name, &was, &next,
+		      request->is_forced ? "it was taken by force" : "the former holder is gone");
+	*out = *own;
 	return 0;
 }
 
@@ -327,8 +401,8 @@ static int holder_resolve(const struct node *n, const char *ref, const struct le
 	list_for_each (node, &n->meta->facts.nodes, link) {
 		if (strcmp(node->name, ref) != 0)
 			continue;
-		for (uint32_t i = 0; lease && i < lease->count; i++) {
-			if (uuid_equal(&lease->holders[i].node_id, &node->id)) {
+		for (uint32_t i = 0; lease && i <= LEASE_INCOMING; i++) {
+			if (lease_host(lease, i) && uuid_equal(&lease_host(lease, i)->node_id, &node->id)) {
 				*id = node->id;
 				return 0;
 			}
@@ -357,7 +431,8 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	filled.holder.since_wall_ns = rt_wall_ns(n->options.rt);
 
 	/* V13: the replicas may know a later lease than the metastore, and no host gets a token before they know of it. */
-	const bool asks_replicas = uuid_is_nil(&request->holder.token) && lease_is_served_here(n, volume_id);
+	const bool is_grant = uuid_is_nil(&request->holder.token) || request->is_forced;
+	const bool asks_replicas = is_grant && lease_is_served_here(n, volume_id);
 	err = asks_replicas ? mirrored_lease_wait(n, volume_id, why) : 0;
 	if (err)
 		return err;
@@ -366,13 +441,52 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 		err = acquire_once(n, volume_id, &filled, out, why);
 	fmutex_unlock(&n->access->leases.changing);
-	if (!err && uuid_is_nil(&request->holder.token) &&
-	    (asks_replicas || lease_is_served_here(n, volume_id)))
+	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id)))
 		err = mirrored_lease_wait(n, volume_id, why);
-	if (!err && uuid_is_nil(&request->holder.token) &&
-	    node_lease_warning(n, volume_id, warning, sizeof(warning)))
+	if (!err && is_grant && node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+/* ---- handing over ------------------------------------------------------------------------------------------------------- */
+
+static int hand_over_once(struct node *n, const struct uuid *volume_id, const struct uuid *token,
+			  struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	int err = volume_look(n, volume_id, name, why);
+	if (err)
+		return err;
+	const struct lease was = *node_lease(n, volume_id);
+	if (!lease_is_served_here(n, volume_id) || lease_index_of(&was, token) != LEASE_INCOMING)
+		return 0;
+	struct lease next = was;
+	lease_hand_over(&next);
+	err = lease_store(n, volume_id, &next, why);
+	if (!err)
+		hand_over_log(n, volume_id, name, &was, &next, "the incoming host began to write");
+	return err;
+}
+
+int lease_hand_over_try(struct node *n, const struct uuid *volume_id, const struct uuid *token,
+			struct node_why *why)
+{
+	int err = 0;
+	/* A host that is the holder already does not need the metastore. */
+	if (lease_index_of(node_lease(n, volume_id), token) == LEASE_INCOMING) {
+		err = mirrored_lease_wait(n, volume_id, why); /* V13: the replicas may know a later lease */
+		if (err)
+			return err;
+		fmutex_lock(&n->access->leases.changing);
+		err = OXE_DIFFERS;
+		for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+			err = hand_over_once(n, volume_id, token, why);
+		fmutex_unlock(&n->access->leases.changing);
+	}
+	if (!err && !lease_holder_of(node_lease(n, volume_id), token))
+		err = OXE_REVOKED;
+	/* V13: else a restored metastore could admit the former holder again, after this one has written. */
+	return err ? err : mirrored_lease_wait(n, volume_id, why);
 }
 
 /* ---- releasing ---------------------------------------------------------------------------------------------------------- */
@@ -387,14 +501,19 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 	const struct lease was = *node_lease(n, volume_id);
 	struct lease next = was;
 	lease_release(&next, how, id, rt_random_uuid(n->options.rt));
-	for (uint32_t i = 0; how == LEASE_REVOKED && i < next.count; i++)
-		assert(!uuid_is_nil(id) && !uuid_equal(&next.holders[i].node_id, id));
+	lease_for_each (i, &next)
+		assert(how != LEASE_REVOKED ||
+		       (!uuid_is_nil(id) && !uuid_equal(&lease_host(&next, i)->node_id, id)));
 	if (next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (!err && how == LEASE_REVOKED)
 		changes_log(n, volume_id, name, &was, &next, "lease.revoked", "was revoked on request");
 	else if (!err)
 		changes_log(n, volume_id, name, &was, &next, "lease.released", "was released");
+	if (!err)
+		hand_over_log(n, volume_id, name, &was, &next,
+			      how == LEASE_REVOKED ? "the former holder's lease was revoked"
+						   : "the former holder released it");
 	return err;
 }
 

@@ -18,7 +18,8 @@ OX_CHECKED int node_lease_refresh(struct node *n, const struct uuid *volume_id, 
 bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes);
 
 /* `node_ref` (NULL: none) fills the request's node, and `until_reboot` its boot. Errors of lease_acquire; OXE_BUSY also if a client without
- * a lease has the volume open. OXE_NOTREADY, with why->elsewhere_id if another node serves the volume. */
+ * a lease has the volume open. OXE_NOTREADY, with why->elsewhere_id if another node serves the volume. OXE_UNSUPPORTED: a node runs a release
+ * that knows no incoming or forced leases. */
 OX_CHECKED int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref,
 				  bool until_reboot, const struct lease_request *request,
 				  struct lease_holder *out, struct node_why *why);

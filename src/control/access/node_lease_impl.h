@@ -1,4 +1,4 @@
-/* node_lease_impl.h: what node_lease.c, which decides, needs of node_lease_table.c, which stores and enforces. */
+/* node_lease_impl.h: what node_lease.c, which decides, needs of node_lease_table.c, which stores and enforces, and the reverse. */
 #ifndef OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 #define OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 
@@ -12,5 +12,24 @@ void lease_touch(struct node *n, const struct uuid *volume_id);
 /* `next` must follow from node_lease() with no suspension in between. OXE_DIFFERS: decide again. Suspends. */
 OX_CHECKED int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next,
 			   struct node_why *why);
+/* Writes the data directory's copy. A failure is logged. Suspends. */
+void lease_table_save(struct node *n);
+
+/* ---- node_lease.c ---- */
+
+/* One attempt to make the incoming host with this token the holder. 0: it is the holder, and every in-sync replica knows that. Suspends. */
+OX_CHECKED int lease_hand_over_try(struct node *n, const struct uuid *volume_id, const struct uuid *token,
+				   struct node_why *why);
+
+/* ---- node_lease_users.c ---- */
+
+/* As in struct engine_lease_policy, whose ctx is the node. */
+int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
+void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, const struct uuid *token,
+		     enum engine_use use);
+/* For the data directory's copy. OXE_CORRUPT. */
+struct js *lease_users_encode(const struct node *n);
+OX_CHECKED int lease_users_decode(struct node *n, const struct js *list);
+void lease_users_free(struct node *n);
 
 #endif

@@ -10,7 +10,8 @@
  *
  *   - A node makes one change at a time, and decides it on the lease that it knows at that moment.
  *   - The serial rises by one. It stays only when a known lease is written back to a restored metastore.
- *   - The generation never falls, and every new holder has a later one than the lease had, so a revoked token never returns.
+ *   - The generation never falls, and every new host has a later one than the lease had, so a revoked token never returns.
+ *   - A holder never becomes the incoming host.
  */
 #include "control/access/access.h"
 
@@ -21,9 +22,10 @@
 
 #include <stdio.h>
 
-#define FILE_FORMAT	1
-#define REFRESH_NS	(2 * NS_PER_S)
-#define REPAIR_RETRY_NS NS_PER_S
+#define FILE_FORMAT	   1
+#define REFRESH_NS	   (2 * NS_PER_S)
+#define REPAIR_RETRY_NS	   NS_PER_S
+#define HAND_OVER_RETRY_NS (200 * NS_PER_MS)
 
 struct served_lease {
 	struct list link;
@@ -32,6 +34,10 @@ struct served_lease {
 	struct lease lease;
 	bool is_local;	    /* the volume is in a pool here, and the metastore does not list it */
 	uint64_t active_ns; /* when a holder was last connected, or asked for it */
+	/* A host that was incoming writes only once the replicas know that it is the holder. */
+	struct uuid handed_token; /* the last of which they are known to */
+	uint64_t hand_over_ns;	  /* no attempt begins before this; UINT64_MAX while one runs */
+	struct uuid failed_token; /* the last for which a failed attempt was logged */
 };
 
 static struct served_lease *served_find(const struct node *n, const struct uuid *volume_id)
@@ -101,12 +107,12 @@ void lease_touch(struct node *n, const struct uuid *volume_id)
 
 /* ---- the copy in the data directory ------------------------------------------------------------------------------------ */
 
-static int table_save(struct node *n)
+void lease_table_save(struct node *n)
 {
 	const struct node_platform *platform = &n->options.platform;
 	const struct served_lease *s;
 	if (!platform->leases_save)
-		return 0;
+		return;
 	fmutex_lock(&n->access->leases.saving);
 	struct js *file = js_object(), *list = js_array();
 	list_for_each (s, &n->access->leases.served, link) {
@@ -118,6 +124,7 @@ static int table_save(struct node *n)
 	}
 	js_set_u64(file, "format", FILE_FORMAT);
 	js_set(file, "leases", list);
+	js_set(file, "users", lease_users_encode(n));
 	char *text = js_print(file, false);
 	js_free(file);
 	int err = platform->leases_save(platform->ctx, text);
@@ -125,7 +132,6 @@ static int table_save(struct node *n)
 	free(text);
 	if (err)
 		LOG_ERROR("lease.unsaved", "cannot save the leases in the data directory", F_ERR(err));
-	return err;
 }
 
 static int table_load(struct node *n)
@@ -149,6 +155,8 @@ static int table_load(struct node *n)
 		else
 			served_put(n, &id, &l)->is_local = js_true(js_get(js_at(list, i), "is_local"));
 	}
+	if (!err)
+		err = lease_users_decode(n, js_get(file, "users"));
 	js_free(file);
 	free(text);
 	return err;
@@ -181,11 +189,13 @@ static bool lease_follows(const struct lease *next, const struct lease *known)
 	if (is_written_back ? next->count != known->count || next->generation != known->generation
 			    : next->serial != known->serial + 1 || next->generation < known->generation)
 		return false;
-	for (const struct lease_holder *h = next->holders; h < next->holders + next->count; h++)
-		if (!lease_holder_of(known, &h->token) &&
-		    (is_written_back || lease_token_generation(&h->token) <= known->generation))
+	lease_for_each (i, next) {
+		const struct uuid *token = &lease_host(next, i)->token;
+		if (lease_index_of(known, token) > LEASE_INCOMING &&
+		    (is_written_back || lease_token_generation(token) <= known->generation))
 			return false;
-	return true;
+	}
+	return !lease_holder_of(known, &next->incoming.token);
 }
 
 int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next, struct node_why *why)
@@ -214,7 +224,7 @@ int lease_store(struct node *n, const struct uuid *volume_id, const struct lease
 		return err;
 	served_put(n, volume_id, next);
 	engines_lease_changed(n->options.engines, volume_id);
-	(void)table_save(n); /* it is logged, and the metastore has the lease */
+	lease_table_save(n); /* it is logged, and the metastore has the lease */
 	return 0;
 }
 
@@ -225,7 +235,7 @@ void lease_forget_local(struct node *n, const struct uuid *volume_id)
 	struct served_lease *s = served_find(n, volume_id);
 	if (s) {
 		served_drop(n, s);
-		(void)table_save(n);
+		lease_table_save(n);
 	}
 	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
 	fact_key(key, "lease", volume_id);
@@ -361,8 +371,61 @@ static void policy_disconnected(void *ctx, const struct uuid *volume_id)
 	lease_touch(ctx, volume_id);
 }
 
+static bool policy_is_incoming(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	const struct lease *l = node_lease(ctx, volume_id);
+	const struct served_lease *s = served_find(ctx, volume_id);
+	const uint32_t index = lease_index_of(l, token);
+	return index == LEASE_INCOMING || (index < l->count && l->holders[index].was_incoming &&
+					   !(s && uuid_equal(&s->handed_token, token)));
+}
+
+struct hand_over {
+	struct node *node;
+	struct uuid volume_id, token;
+};
+
+static void hand_over_main(void *arg)
+{
+	struct hand_over *h = arg;
+	struct node *n = h->node;
+	struct node_why why = {0};
+	int err = lease_hand_over_try(n, &h->volume_id, &h->token, &why);
+	struct served_lease *s = served_find(n, &h->volume_id);
+	if (s)
+		s->hand_over_ns = err ? rt_now_ns(n->options.rt) + HAND_OVER_RETRY_NS : 0;
+	if (s && !err) {
+		s->handed_token = h->token;
+		engines_lease_changed(n->options.engines, &h->volume_id);
+	} else if (s && err == OXE_NOTREADY && !uuid_equal(&s->failed_token, &h->token)) {
+		s->failed_token = h->token;
+		LOG_WARN(
+			"lease.hand_over_waiting",
+			"the first write of the incoming host waits, because the lease cannot pass to it yet",
+			F_UUID("volume", &h->volume_id), F_STR("why", why.message));
+	}
+	free(h);
+	group_done(&n->keepers);
+}
+
+/* In a fiber of its own, so that a slow metastore does not keep the waiting write from following the primary. */
+static void policy_hand_over(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	struct node *n = ctx;
+	struct served_lease *s = served_find(n, volume_id);
+	if (!s || rt_now_ns(n->options.rt) < s->hand_over_ns || n->meta->leaving)
+		return;
+	s->hand_over_ns = UINT64_MAX;
+	struct hand_over *h = mem_alloc(sizeof(*h));
+	*h = (struct hand_over){.node = n, .volume_id = *volume_id, .token = *token};
+	group_add(&n->keepers, 1);
+	fiber_spawn_big(n->options.rt, "lease-hand-over", hand_over_main, h);
+}
+
 void leases_init(struct node *n)
 {
+	list_init(&n->access->leases.users);
+	fmutex_init(&n->access->leases.users_lock);
 	list_init(&n->access->leases.served);
 	fmutex_init(&n->access->leases.changing);
 	fmutex_init(&n->access->leases.saving);
@@ -375,7 +438,11 @@ void leases_start(struct node *n)
 	const struct engine_lease_policy policy = {.ctx = n,
 						   .check = policy_check,
 						   .refresh = policy_refresh,
-						   .disconnected = policy_disconnected};
+						   .disconnected = policy_disconnected,
+						   .is_incoming = policy_is_incoming,
+						   .hand_over = policy_hand_over,
+						   .node_token = lease_user_token,
+						   .node_token_use = lease_user_note};
 	int err = table_load(n);
 	if (err)
 		LOG_ERROR("lease.unreadable",
@@ -390,4 +457,5 @@ void leases_free(struct node *n)
 	while (!list_empty(&n->access->leases.served))
 		served_drop(n, list_first(&n->access->leases.served, struct served_lease, link));
 	htab_free(&n->access->leases.by_id);
+	lease_users_free(n);
 }

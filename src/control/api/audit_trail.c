@@ -247,8 +247,25 @@ void audit_copies_drop(struct api *api)
 			 F_ERR(err));
 }
 
+static void node_change_record(void *api, const struct uuid *volume_id, const char *volume_name,
+			       const char *who, const char *what)
+{
+	struct js *entry = js_object(), *volumes = js_array(), *volume = js_object();
+	js_set_uuid(volume, "id", volume_id);
+	js_set_text(volume, "name", volume_name);
+	js_push(volumes, volume);
+	js_set_text(entry, "kind", audit_kind_names[AUDIT_CHANGE]);
+	js_set_text(entry, "who", who);
+	js_set_text(entry, "role", api_role_name(API_OPERATE)); /* which its lease took */
+	js_set_text(entry, "what", what);
+	js_set_u64(entry, "status", 200);
+	js_set(entry, "volumes", volumes);
+	audit_record(api, entry);
+}
+
 void api_audit_start(struct api *api, const struct audit_store *store)
 {
+	node_audit_set(api->node, node_change_record, api);
 	struct audit *a = api->audit = mem_zalloc(sizeof(*a));
 	a->store = store;
 	a->queue = js_array();

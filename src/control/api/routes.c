@@ -456,7 +456,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/lease", volume_lease_post, API_OPERATE,
 	 .body = {{"node", FIELD_REF, false}, {"claim", FIELD_UUID, false}, {"token", FIELD_UUID, false}, {"host", FIELD_TEXT, false},
 		  {"shared", FIELD_BOOL, false}, {"assign", FIELD_BOOL, false}, {"until_reboot", FIELD_BOOL, false},
-		  {"read_only", FIELD_BOOL, false}},
+		  {"read_only", FIELD_BOOL, false}, {"incoming", FIELD_BOOL, false}, {"force", FIELD_BOOL, false}},
 	 .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/lease/release", volume_lease_release_post, API_OPERATE,
 	 .body = {{"claim", FIELD_UUID, false}, {"node", FIELD_REF, false}}, .statuses = "204 404"},

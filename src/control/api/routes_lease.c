@@ -34,6 +34,7 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	js_set_text(o, "mode", !l->count ? "none" : lease_is_exclusive(l) ? "exclusive" : "shared");
 	js_set_u64(o, "generation", l->generation);
 	js_set(o, "holders", holders);
+	js_set(o, "incoming", lease_host(l, LEASE_INCOMING) ? show_holder(n, &l->incoming) : js_null());
 	js_set(o, "shared_with", show_share_names(n, volume_id));
 	js_set(o, "warnings", warnings);
 	return o;
@@ -68,7 +69,9 @@ int volume_lease_post(struct call *c)
 						   .claim = arg(c, "claim")->uuid,
 						   .is_assigned = arg_bool(c, "assign"),
 						   .is_read_only = arg_bool(c, "read_only")},
-					.is_shared = arg_bool(c, "shared")};
+					.is_shared = arg_bool(c, "shared"),
+					.is_incoming = arg_bool(c, "incoming"),
+					.is_forced = arg_bool(c, "force")};
 	bool has_claim = !uuid_is_nil(&request.holder.claim);
 	if (!arg_is_set(c, "node") && (!has_claim || request.holder.is_assigned))
 		return why_set(&c->why, OXE_INVAL, "\"node\" is required unless a host sends its \"claim\"");
@@ -76,6 +79,12 @@ int volume_lease_post(struct call *c)
 		return why_set(&c->why, OXE_INVAL, "\"read_only\" requires \"assign\"");
 	if (arg_is_set(c, "token") && !has_claim)
 		return why_set(&c->why, OXE_INVAL, "\"token\" requires \"claim\"");
+	if (request.is_shared + request.is_incoming + request.is_forced > 1)
+		return why_set(&c->why, OXE_INVAL,
+			       "only one of \"shared\", \"incoming\" and \"force\" can be true");
+	if (request.is_incoming && (!has_claim || request.holder.is_assigned))
+		return why_set(&c->why, OXE_INVAL,
+			       "\"incoming\" requires \"claim\", and cannot be combined with \"assign\"");
 	if (strlen(arg_text(c, "host")) >= LEASE_HOST_SIZE)
 		return why_set(&c->why, OXE_INVAL, "\"host\" is longer than %u bytes", LEASE_HOST_SIZE - 1);
 	snprintf(request.holder.host, LEASE_HOST_SIZE, "%s", arg_text(c, "host"));

@@ -81,6 +81,9 @@ struct node_platform {
 	/* As state_load and state_save, for the leases of the volumes served here. NULL: only the metastore has them. */
 	int (*leases_load)(void *ctx, char **text);
 	int (*leases_save)(void *ctx, const char *text);
+	/* A number that tells this process from earlier ones with its pid in this boot; 0: there is no such process. Suspends. NULL: none is known. */
+#define NODE_PROCESS_UNKNOWN UINT64_MAX
+	uint64_t (*process_started)(void *ctx, uint32_t pid);
 	/* Returns how many. NULL: there are none. Does not suspend, and needs a big stack. */
 	size_t (*certificates)(struct node_certificate out[NODE_CERTIFICATES_MAX]);
 	/* Adds the master keys to `out`; `words`, of NODE_WORDS_SIZE bytes, say which source cannot be read. Unless it is urgent, slow sources need not
@@ -209,6 +212,11 @@ struct node_hold {
 
 struct lease;
 
+/* Adds a change that no API call has made to the audit trail. Suspends briefly. */
+typedef void node_audit_fn(void *ctx, const struct uuid *volume_id, const char *volume_name, const char *who,
+			   const char *what);
+void node_audit_set(struct node *n, node_audit_fn *fn, void *ctx);
+
 struct node_signals {
 	struct list holds; /* of node_hold */
 	struct waitq ready_changed;
@@ -225,6 +233,8 @@ struct node_signals {
 	/* Set by control/access: the lease that this node enforces, and one that a replica has kept. Neither suspends, and the first changes nothing. */
 	void (*lease_get)(const struct node *n, const struct uuid *volume_id, struct lease *out);
 	void (*lease_learn)(struct node *n, const struct uuid *volume_id, const struct lease *kept);
+	node_audit_fn *audit; /* NULL: there is no audit trail */
+	void *audit_ctx;
 };
 
 /* A part of the daemon that is not up (a listener, the pool asked for at start) holds back readiness under its own name

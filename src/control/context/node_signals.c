@@ -81,3 +81,9 @@ void node_volume_grown(struct node *n, const struct uuid *volume_id)
 	if (n->signals->volume_grown)
 		n->signals->volume_grown(n, volume_id);
 }
+
+void node_audit_set(struct node *n, node_audit_fn *fn, void *ctx)
+{
+	n->signals->audit = fn;
+	n->signals->audit_ctx = ctx;
+}

@@ -164,7 +164,8 @@ static struct uuid nvme_host_node(const struct facts *facts, const struct nvmf_a
 	if (where_is_loopback(&peer))
 		return found;
 	lease_token_split(a->hostnqn, &token);
-	const struct lease_holder *holder = lease ? lease_holder_of(&lease->lease, &token) : NULL;
+	const struct lease_holder *holder =
+		lease ? lease_host(&lease->lease, lease_index_of(&lease->lease, &token)) : NULL;
 	if (holder && !uuid_is_nil(&holder->node_id))
 		return holder->node_id;
 	list_for_each (node, &facts->nodes, link) {
@@ -305,6 +306,8 @@ static bool move_find(const struct primaries *p, const struct uuid *volume_id, u
 	}
 	/* A holder of the lease that is not connected is about to be, as at the start of a live migration. */
 	const struct fact_lease *lease = facts_lease(facts, volume_id);
+	if (lease && lease_host(&lease->lease, LEASE_INCOMING))
+		return false;
 	for (uint32_t i = 0; lease && i < lease->lease.count; i++) {
 		const struct uuid *holder_id = &lease->lease.holders[i].node_id;
 		if (f.clients == CLIENTS_NONE ||

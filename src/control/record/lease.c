@@ -11,16 +11,32 @@ bool lease_is_exclusive(const struct lease *l)
 	return l->count > 0 && !is_shared(&l->holders[0]);
 }
 
-/* V13: an exclusive holder is alone, and no holder is newer than the record. */
+const struct lease_holder *lease_host(const struct lease *l, uint32_t index)
+{
+	if (index == LEASE_INCOMING)
+		return uuid_is_nil(&l->incoming.token) ? NULL : &l->incoming;
+	return index < l->count ? &l->holders[index] : NULL;
+}
+
+uint32_t lease_index_of(const struct lease *l, const struct uuid *token)
+{
+	lease_for_each (i, l)
+		if (uuid_equal(&lease_host(l, i)->token, token))
+			return i;
+	return UINT32_MAX;
+}
+
+/* V13: an exclusive holder is alone, only it has an incoming host beside it, and no host is newer than the record. */
 static bool is_consistent(const struct lease *l)
 {
-	for (uint32_t i = 0; i < l->count; i++) {
-		uint32_t generation = lease_token_generation(&l->holders[i].token);
-		if (generation == 0 || generation > l->generation ||
-		    (l->count > 1 && !is_shared(&l->holders[i])))
+	lease_for_each (i, l) {
+		const struct lease_holder *h = lease_host(l, i);
+		uint32_t generation = lease_token_generation(&h->token);
+		if (generation == 0 || generation > l->generation || (l->count > 1 && !is_shared(h)))
 			return false;
 	}
-	return true;
+	return !lease_host(l, LEASE_INCOMING) ||
+	       (lease_is_exclusive(l) && !is_shared(&l->incoming) && !lease_holder_of(l, &l->incoming.token));
 }
 
 const struct lease_holder *lease_holder_of(const struct lease *l, const struct uuid *token)
@@ -35,7 +51,7 @@ int lease_check(const struct lease *l, const struct uuid *token)
 {
 	if (uuid_is_nil(token))
 		return lease_is_exclusive(l) ? OXE_BUSY : 0;
-	if (lease_holder_of(l, token))
+	if (lease_index_of(l, token) <= LEASE_INCOMING)
 		return 0;
 	if (lease_token_generation(token) <= l->generation)
 		return OXE_REVOKED;
@@ -45,18 +61,43 @@ int lease_check(const struct lease *l, const struct uuid *token)
 
 /* ---- changes ------------------------------------------------------------------------------------------------------------ */
 
-/* The holder that a request repeats or completes; l->count if there is none. */
+/* Leaves the serial to the caller. */
+static void incoming_promote(struct lease *l)
+{
+	assert(lease_host(l, LEASE_INCOMING));
+	l->holders[0] = l->incoming;
+	l->holders[0].was_incoming = true;
+	l->count = 1;
+	l->incoming = (struct lease_holder){0};
+}
+
+void lease_hand_over(struct lease *l)
+{
+	incoming_promote(l);
+	l->serial++;
+	assert(is_consistent(l));
+}
+
+/* The virtual machines that a node took the lease for have ended with its last boot. */
+static bool has_rebooted(const struct lease_holder *h, const struct lease_holder *asks)
+{
+	return lease_is_nodes_own(h) && uuid_equal(&h->claim, &asks->claim) && !uuid_is_nil(&h->boot_id) &&
+	       !uuid_is_nil(&asks->boot_id) && !uuid_equal(&h->boot_id, &asks->boot_id);
+}
+
+/* The host that a request repeats or completes; UINT32_MAX if there is none. */
 static uint32_t own_holder(const struct lease *l, const struct lease_request *request)
 {
 	const struct lease_holder *asks = &request->holder;
-	uint32_t found = l->count;
-	for (uint32_t i = 0; i < l->count; i++) {
-		const struct lease_holder *h = &l->holders[i];
-		if (is_shared(h) != request->is_shared)
+	uint32_t found = UINT32_MAX;
+	lease_for_each (i, l) {
+		const struct lease_holder *h = lease_host(l, i);
+		if (is_shared(h) != request->is_shared || has_rebooted(h, asks))
 			continue;
 		if (!uuid_is_nil(&asks->claim) && uuid_equal(&h->claim, &asks->claim))
 			return i;
-		if (!uuid_is_nil(&asks->node_id) && uuid_equal(&h->node_id, &asks->node_id) &&
+		if (i != LEASE_INCOMING && !uuid_is_nil(&asks->node_id) &&
+		    uuid_equal(&h->node_id, &asks->node_id) &&
 		    (uuid_is_nil(&asks->claim) || uuid_is_nil(&h->claim)))
 			found = i;
 	}
@@ -70,6 +111,7 @@ static void own_holder_update(struct lease *l, struct lease_holder *h, const str
 		attached.token = h->token;
 		attached.is_assigned = h->is_assigned;
 		attached.is_read_only = h->is_read_only;
+		attached.was_incoming = h->was_incoming;
 		*h = attached;
 		l->serial++;
 	}
@@ -80,24 +122,47 @@ static void own_holder_update(struct lease *l, struct lease_holder *h, const str
 	}
 }
 
+/* The incoming host asks again. Unless it only wants to be next, it needs the holder out of the way. */
+static int incoming_repeat(struct lease *l, const struct lease_request *request, uint32_t stale,
+			   uint32_t *index)
+{
+	const bool is_confirmation = !uuid_is_nil(&request->holder.token) && !request->is_forced;
+	*index = request->is_incoming || is_confirmation ? LEASE_INCOMING : 0;
+	if (*index == LEASE_INCOMING)
+		return 0;
+	if (!(stale & 1u))
+		return OXE_BUSY;
+	lease_hand_over(l);
+	return 0;
+}
+
 int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t stale, struct uuid random,
 		  uint32_t *index)
 {
 	struct lease_holder granted = request->holder;
+	assert(request->is_shared + request->is_incoming + request->is_forced <= 1);
+	lease_for_each (i, l)
+		stale |= (uint32_t)(request->is_forced || has_rebooted(lease_host(l, i), &granted)) << i;
 	if (!uuid_is_nil(&granted.token)) {
-		const struct lease_holder *h = lease_holder_of(l, &granted.token);
+		const uint32_t own = lease_index_of(l, &granted.token);
+		const struct lease_holder *h = lease_host(l, own);
 		if (h && !uuid_is_nil(&h->node_id) && !uuid_is_nil(&granted.node_id) &&
 		    !uuid_equal(&h->node_id, &granted.node_id))
 			return OXE_REVOKED; /* a clone of the holder's machine has inherited its token */
+		if (own == LEASE_INCOMING)
+			return incoming_repeat(l, request, stale, index);
 		if (h) {
-			*index = (uint32_t)(h - l->holders);
+			*index = own;
 			return 0;
 		}
 		if (lease_token_generation(&granted.token) <= l->generation)
 			return OXE_REVOKED;
-		stale = UINT32_MAX; /* a later grant than the record knows had displaced those in its way */
+		if (!request->is_incoming)
+			stale = UINT32_MAX; /* a later grant than the record knows had displaced those in its way */
 	} else {
 		*index = own_holder(l, request);
+		if (*index == LEASE_INCOMING)
+			return incoming_repeat(l, request, stale, index);
 		if (*index < l->count) {
 			own_holder_update(l, &l->holders[*index], &granted);
 			return 0;
@@ -108,6 +173,23 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 	}
 
 	struct lease next = {.serial = l->serial + 1, .generation = lease_token_generation(&granted.token)};
+	/* If the holder is gone and the incoming host is not, the guest may be running there, without having written yet. */
+	const uint32_t user = !(stale & 1u) ? 0
+			      : lease_host(l, LEASE_INCOMING) && !(stale >> LEASE_INCOMING & 1u)
+				      ? LEASE_INCOMING
+				      : UINT32_MAX;
+	if (lease_is_exclusive(l) && user != UINT32_MAX) {
+		*index = request->is_incoming ? LEASE_INCOMING : user;
+		if (!request->is_incoming)
+			return OXE_BUSY;
+		if (user == LEASE_INCOMING)
+			incoming_promote(l);
+		l->incoming = granted;
+		l->serial = next.serial;
+		l->generation = next.generation;
+		assert(is_consistent(l));
+		return 0;
+	}
 	for (uint32_t i = 0; i < l->count; i++) {
 		const struct lease_holder *h = &l->holders[i];
 		bool conflicts = !is_shared(h) || !is_shared(&granted), is_stale = stale >> i & 1u;
@@ -161,14 +243,27 @@ void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, s
 		if (stays)
 			l->holders[kept++] = h;
 	}
-	l->serial += is_changed || kept != l->count;
+	is_changed |= kept != l->count;
 	l->count = kept;
+	if (lease_host(l, LEASE_INCOMING)) {
+		const bool goes = how == LEASE_DETACHED
+					  ? uuid_equal(&l->incoming.claim, id)
+					  : how == LEASE_REVOKED &&
+						    (uuid_is_nil(id) || uuid_equal(&l->incoming.node_id, id));
+		if (goes)
+			l->incoming = (struct lease_holder){0};
+		else if (kept == 0)
+			incoming_promote(l);
+		is_changed |= goes;
+	}
+	l->serial += is_changed;
 	assert(is_consistent(l));
 }
 
 static bool admits_the_same(const struct lease *a, const struct lease *b)
 {
-	bool is_same = a->generation == b->generation && a->count == b->count;
+	bool is_same = a->generation == b->generation && a->count == b->count &&
+		       uuid_equal(&a->incoming.token, &b->incoming.token);
 	for (uint32_t i = 0; is_same && i < a->count; i++)
 		is_same = lease_holder_of(b, &a->holders[i].token) != NULL;
 	return is_same;
@@ -183,6 +278,12 @@ bool lease_merge(struct lease *l, const struct lease *other)
 	for (uint32_t i = 0; i < later->count; i++)
 		if (lease_check(earlier, &later->holders[i].token) != OXE_REVOKED)
 			next.holders[next.count++] = later->holders[i];
+	if (lease_host(later, LEASE_INCOMING) &&
+	    lease_check(earlier, &later->incoming.token) != OXE_REVOKED) {
+		next.incoming = later->incoming;
+		if (next.count == 0 || lease_holder_of(earlier, &next.incoming.token))
+			incoming_promote(&next);
+	}
 	const bool has_changed = !admits_the_same(&next, l);
 	next.serial += (l->serial == next.serial && has_changed) ||
 		       (other->serial == next.serial && !admits_the_same(&next, other));
@@ -193,28 +294,37 @@ bool lease_merge(struct lease *l, const struct lease *other)
 
 /* ---- as JSON ------------------------------------------------------------------------------------------------------------ */
 
+static struct js *host_encode(const struct lease_holder *h, bool is_brief)
+{
+	struct js *o = js_object();
+	js_set_uuid(o, "token", &h->token);
+	if (!is_brief || lease_is_nodes_own(h)) {
+		js_set_uuid(o, "claim", &h->claim);
+		js_set_uuid(o, "node", &h->node_id);
+	}
+	if (!is_brief) {
+		js_set_uuid(o, "boot", &h->boot_id);
+		js_set_bool(o, "is_assigned", h->is_assigned);
+		if (h->is_read_only)
+			js_set_bool(o, "is_read_only", true);
+	}
+	if (h->was_incoming)
+		js_set_bool(o, "was_incoming", true);
+	js_set_u64(o, "since_wall_ns", is_brief ? 0 : h->since_wall_ns);
+	js_set_text(o, "host", is_brief ? "" : h->host);
+	return o;
+}
+
 static void encode(const struct lease *l, bool is_brief, struct js *object)
 {
 	struct js *holders = js_array();
-	for (uint32_t i = 0; i < l->count; i++) {
-		const struct lease_holder *h = &l->holders[i];
-		struct js *o = js_object();
-		js_set_uuid(o, "token", &h->token);
-		if (!is_brief) {
-			js_set_uuid(o, "claim", &h->claim);
-			js_set_uuid(o, "node", &h->node_id);
-			js_set_uuid(o, "boot", &h->boot_id);
-			js_set_bool(o, "is_assigned", h->is_assigned);
-			if (h->is_read_only)
-				js_set_bool(o, "is_read_only", true);
-		}
-		js_set_u64(o, "since_wall_ns", is_brief ? 0 : h->since_wall_ns);
-		js_set_text(o, "host", is_brief ? "" : h->host);
-		js_push(holders, o);
-	}
+	for (uint32_t i = 0; i < l->count; i++)
+		js_push(holders, host_encode(&l->holders[i], is_brief));
 	js_set_u64(object, "serial", l->serial);
 	js_set_u64(object, "generation", l->generation);
 	js_set(object, "holders", holders);
+	if (lease_host(l, LEASE_INCOMING))
+		js_set(object, "incoming", host_encode(&l->incoming, is_brief));
 }
 
 void lease_encode(const struct lease *l, struct js *object)
@@ -233,6 +343,22 @@ static bool optional_uuid(const struct js *o, const char *key, struct uuid *out)
 	return js_is_null(value) || (js_text(value) && uuid_parse(js_text(value), out) == 0);
 }
 
+static bool host_decode(const struct js *o, struct lease_holder *h)
+{
+	const char *host = js_text(js_get(o, "host"));
+	if (!optional_uuid(o, "token", &h->token) || uuid_is_nil(&h->token) ||
+	    !optional_uuid(o, "claim", &h->claim) || !optional_uuid(o, "node", &h->node_id) ||
+	    !optional_uuid(o, "boot", &h->boot_id) ||
+	    !js_u64(js_get(o, "since_wall_ns"), &h->since_wall_ns) || !host ||
+	    strlen(host) >= sizeof(h->host))
+		return false;
+	memcpy(h->host, host, strlen(host) + 1);
+	h->is_assigned = js_true(js_get(o, "is_assigned"));
+	h->is_read_only = js_true(js_get(o, "is_read_only"));
+	h->was_incoming = js_true(js_get(o, "was_incoming"));
+	return true;
+}
+
 int lease_decode(const struct js *object, struct lease *out)
 {
 	const struct js *holders = js_get(object, "holders");
@@ -243,18 +369,11 @@ int lease_decode(const struct js *object, struct lease *out)
 	    !js_is_array(holders) || js_length(holders) > LEASE_HOLDERS_MAX)
 		return OXE_CORRUPT;
 	out->generation = (uint32_t)generation;
-	for (; out->count < js_length(holders); out->count++) {
-		const struct js *o = js_at(holders, out->count);
-		struct lease_holder *h = &out->holders[out->count];
-		const char *host = js_text(js_get(o, "host"));
-		if (!optional_uuid(o, "token", &h->token) || !optional_uuid(o, "claim", &h->claim) ||
-		    !optional_uuid(o, "node", &h->node_id) || !optional_uuid(o, "boot", &h->boot_id) ||
-		    !js_u64(js_get(o, "since_wall_ns"), &h->since_wall_ns) || !host ||
-		    strlen(host) >= sizeof(h->host))
+	for (; out->count < js_length(holders); out->count++)
+		if (!host_decode(js_at(holders, out->count), &out->holders[out->count]))
 			return OXE_CORRUPT;
-		memcpy(h->host, host, strlen(host) + 1);
-		h->is_assigned = js_true(js_get(o, "is_assigned"));
-		h->is_read_only = js_true(js_get(o, "is_read_only"));
-	}
+	const struct js *incoming = js_get(object, "incoming");
+	if (!js_is_null(incoming) && !host_decode(incoming, &out->incoming))
+		return OXE_CORRUPT;
 	return is_consistent(out) ? 0 : OXE_CORRUPT;
 }

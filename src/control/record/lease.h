@@ -11,6 +11,10 @@
  *         +-- release, unless it is assigned ------+  +---- release of an assigned one: a new ---+   |
  *         |                                                 generation                               |
  *         +------------------------- release, revoke, or displaced when stale -----------------------+
+ *
+ * For a live migration, an exclusive holder can have an *incoming* host beside it. That host has a token and may read. It becomes the holder,
+ * with the same token, at its first write or when the holder's lease ends. Release 0.2.0 does not know the member `incoming`: it takes that
+ * token for a revoked one, and revokes it by rewriting the record.
  */
 #ifndef OXBOW_CONTROL_NODE_LEASE_H
 #define OXBOW_CONTROL_NODE_LEASE_H
@@ -19,6 +23,7 @@
 #include "control/js.h"
 
 #define LEASE_HOLDERS_MAX 8u
+#define LEASE_INCOMING	  LEASE_HOLDERS_MAX /* the index of the incoming host, also in sets of bits */
 #define LEASE_HOST_SIZE	  72u
 
 struct lease_holder {
@@ -30,6 +35,7 @@ struct lease_holder {
 	uint64_t since_wall_ns;
 	bool is_assigned;	    /* the node keeps it between attachments */
 	bool is_read_only;	    /* the assignment asks the node not to write; the node enforces that */
+	bool was_incoming;	    /* it had its token before it became the holder */
 	char host[LEASE_HOST_SIZE]; /* for people */
 };
 
@@ -39,24 +45,44 @@ struct lease {
 	uint32_t generation; /* of the latest grant */
 	uint32_t count;
 	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
+	struct lease_holder incoming;			/* its token is nil if there is none */
 };
 
 struct lease_request {
 	struct lease_holder holder; /* a token in it asks to confirm an earlier grant, never for a new one */
+	/* At most one of these. */
 	bool is_shared;
+	bool is_incoming; /* if another host holds the volume exclusively, be the next */
+	bool is_forced;	  /* displace everybody */
 };
+
+/* `oxbow lease take` gives a node itself the lease, for its NBD clients. The claim is then the node's id. */
+static inline bool lease_is_nodes_own(const struct lease_holder *h)
+{
+	return !uuid_is_nil(&h->claim) && uuid_equal(&h->claim, &h->node_id);
+}
 
 bool lease_is_exclusive(const struct lease *l);
 /* NULL: no holder has it. */
 const struct lease_holder *lease_holder_of(const struct lease *l, const struct uuid *token);
+/* The holder with this index, or the incoming host. NULL: there is none. */
+const struct lease_holder *lease_host(const struct lease *l, uint32_t index);
+#define lease_for_each(index, l)                                                                             \
+	for (uint32_t index = 0; index <= LEASE_INCOMING; index++)                                           \
+		if (lease_host(l, index))
+/* The index of the holder or incoming host with this token; above LEASE_INCOMING if there is none. */
+uint32_t lease_index_of(const struct lease *l, const struct uuid *token);
 /* As struct engine_lease_policy's check. */
 OX_CHECKED int lease_check(const struct lease *l, const struct uuid *token);
 
-/* `stale` has a bit for each holder that may be displaced. On success *index is the requester's holder, and the serial tells whether
- * anything changed. On an error nothing changes. OXE_BUSY: holder *index is in the way. OXE_REVOKED: the token to confirm was revoked.
+/* `stale` has a bit for each host that may be displaced. On success *index is the requester's, and the serial tells whether
+ * anything changed. On an error nothing changes. OXE_BUSY: host *index is in the way. OXE_REVOKED: the token to confirm was revoked.
  * OXE_TOOBIG: there are LEASE_HOLDERS_MAX shared holders, or no generation is left. */
 OX_CHECKED int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t stale,
 			     struct uuid random, uint32_t *index);
+
+/* The incoming host becomes the holder. There must be one. */
+void lease_hand_over(struct lease *l);
 
 enum lease_end {
 	LEASE_DETACHED,	  /* the host with this claim has removed its device */
@@ -64,7 +90,7 @@ enum lease_end {
 	LEASE_UNASSIGNED, /* this node keeps the lease only while it is attached */
 	LEASE_REVOKED,	  /* this node (nil: everybody) loses it now */
 };
-/* Changes nothing if there is no such holder. */
+/* Changes nothing if there is no such host. If the holder goes and the incoming host stays, that becomes the holder. */
 void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, struct uuid random);
 
 /* Makes *l the lease that follows from two records of it, in either order: the later grants, without the holders that either has revoked. If one
@@ -73,7 +99,7 @@ bool lease_merge(struct lease *l, const struct lease *other);
 
 /* Adds its members to an object, and reads them back. OXE_CORRUPT. */
 void lease_encode(const struct lease *l, struct js *object);
-/* The same in less space: of the holders, only their tokens. */
+/* The same in less space: of the holders, only their tokens, and which are nodes' own. */
 void lease_encode_brief(const struct lease *l, struct js *object);
 OX_CHECKED int lease_decode(const struct js *object, struct lease *out);
 

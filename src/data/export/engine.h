@@ -83,7 +83,14 @@ OX_CHECKED int engines_limit_set(struct engines *set, const struct uuid *volume_
 void engines_limit_get(const struct engines *set, const struct uuid *volume_id, struct engine_limits *out);
 bool engine_limits_any(const struct engine_limits *limits);
 
-/* ---- leases: which clients may write (V13, engine_lease.c). Only refresh and drain suspend ------------------------------- */
+/* ---- leases: which clients may write (V13, engine_lease.c). Calls suspend only if they say so ------------- */
+
+/* What has become of a connection under the node's own lease. */
+enum engine_use {
+	ENGINE_USE_BEGINS,
+	ENGINE_USE_BREAKS, /* this side has ended it, so the client may connect again */
+	ENGINE_USE_ENDS,   /* the client has closed it */
+};
 
 /* A token (base/lease_token.h) is nil for a client that has no lease. */
 struct engine_lease_policy {
@@ -94,16 +101,24 @@ struct engine_lease_policy {
 	void (*refresh)(void *ctx, const struct uuid *volume_id);
 	/* Optional. A lease holder closed a handle. */
 	void (*disconnected)(void *ctx, const struct uuid *volume_id);
+	/* Optional, both or neither. `check` admits the token, but its writes must wait until the lease has passed to it. */
+	bool (*is_incoming)(void *ctx, const struct uuid *volume_id, const struct uuid *token);
+	/* Such a write waits. Repeated for as long as it does; engines_lease_changed tells of the result. */
+	void (*hand_over)(void *ctx, const struct uuid *volume_id, const struct uuid *token);
+	/* Optional, both or neither. The token for a process that asks for this node's own lease; nil: the node has none. OXE_NOTREADY. Both suspend. */
+	int (*node_token)(void *ctx, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
+	void (*node_token_use)(void *ctx, const struct uuid *volume_id, uint32_t pid,
+			       const struct uuid *token, enum engine_use use);
 };
 /* NULL: every client may write. */
 void engines_lease_policy_set(struct engines *set, const struct engine_lease_policy *policy);
 OX_CHECKED int engines_lease_check(const struct engines *set, const struct uuid *volume_id,
 				   const struct uuid *token);
-/* Call before admitting a client, so that it is not refused on old information. */
+/* Call before admitting a client, so that it is not refused on old information. Suspends. */
 void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, const struct uuid *token);
 /* Revokes the handles of this volume (NULL: of all) that the policy now refuses. */
 void engines_lease_changed(struct engines *set, const struct uuid *volume_id);
-/* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. */
+/* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. Suspends. */
 OX_CHECKED int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns);
 /* The token of each handle that may write to the volume. */
 void engines_writers_walk(const struct engines *set, const struct uuid *volume_id,
@@ -115,6 +130,9 @@ struct engine_client {
 	bool is_near;		/* it runs on this machine */
 	bool accepts_read_only; /* instead of OXE_BUSY */
 	bool is_read_only;	/* it will not write, so the lease does not concern it */
+	/* For engine_connect, instead of a token: it is this process (0: not known), and uses the node's own lease. Without one it is read-only. */
+	bool uses_node_lease;
+	uint32_t pid;
 	/* All optional. None may suspend or close the handle. */
 	void (*revoked)(void *ctx);
 	void (*lost)(void *ctx);    /* the handle is of no more use (engine_is_lost), and is to be closed */
@@ -156,7 +174,7 @@ OX_CHECKED int engine_open_volume(struct engines *set, const struct uuid *volume
 /* The same for a volume or a snapshot. */
 OX_CHECKED int engine_open_id(struct engines *set, const struct uuid *id, struct engine **out);
 void engine_close(struct engine *e);
-/* Its client has gone or is being sent away: requests that wait for a backup (engine_instant.h) soon end with OXE_SHUTDOWN. Does not suspend. */
+/* Its client has gone or is being sent away: requests that wait for a backup (engine_instant.h) or a lease soon end with OXE_SHUTDOWN. Does not suspend. */
 void engine_abandon(struct engine *e);
 /* Is any handle or route open? Does not suspend. */
 bool engines_are_in_use(const struct engines *set);

@@ -4,8 +4,7 @@
 #include "base/mutant.h"
 
 #define WRITE_BUFFERS_BYTES (16 * MiB)
-#define SOURCE_SLOTS	    16u		   /* calls for clients, each with buffers of up to two pieces */
-#define ABANDONED_NS	    (2 * NS_PER_S) /* a client that has only stopped sending may still want its answers */
+#define SOURCE_SLOTS	    16u		      /* calls for clients, each with buffers of up to two pieces */
 #define RETRY_NS	    (100 * NS_PER_MS) /* between checks of a waiting request */
 #define SOURCE_RETRY_NS	    NS_PER_S
 /* Up to this length, a zero or trim writes tombstones without asking the backup whether it has data there. */
@@ -191,7 +190,7 @@ int engine_instant_check(struct engine *e)
 /* Why a request is to wait no longer. A revoked client's must end, because its successor waits for that (V13). */
 static int waiter_check(struct engine *e, const struct instant_waiter *w)
 {
-	if (e->is_abandoned && rt_now_ns(e->rt) >= w->since_ns + ABANDONED_NS)
+	if (e->is_abandoned && rt_now_ns(e->rt) >= w->since_ns + ENGINE_ABANDONED_NS)
 		return OXE_SHUTDOWN;
 	return e->gate == ENGINE_GATE_REFUSED ? e->refusal : engine_instant_check(e);
 }

@@ -64,7 +64,7 @@ struct engines {
 		      const struct uuid *volume_id); /* of each opening and closing; NULL: nobody */
 	void *heard_ctx;
 	struct engine_lease_policy lease;
-	struct waitq drained; /* a revoked handle's write ended, or a handle was revoked */
+	struct waitq drained; /* a revoked handle's write ended, or a lease changed */
 	struct list reservations;
 	struct list holds[RT_REACTORS_MAX]; /* by the reactor of their volumes */
 	_Atomic uint64_t holds_started;
@@ -107,7 +107,13 @@ extern const struct engine_ops engine_store_ops, engine_mirror_ops, engine_layer
 const struct engine_ops *engine_target_ops(const struct engine_target *target);
 const struct engine_ops *engine_ops_of(const struct engine *e);
 
-enum engine_gate { ENGINE_GATE_OPEN, ENGINE_GATE_UNCHECKED, ENGINE_GATE_DRAINING, ENGINE_GATE_REFUSED };
+enum engine_gate {
+	ENGINE_GATE_OPEN,
+	ENGINE_GATE_UNCHECKED,
+	ENGINE_GATE_INCOMING,
+	ENGINE_GATE_DRAINING,
+	ENGINE_GATE_REFUSED
+};
 
 /* A request in flight, on its fiber's stack. */
 struct engine_call {
@@ -164,6 +170,9 @@ static inline bool engine_target_equal(const struct engine_target *a, const stru
 	return a->pool == b->pool && a->mirror == b->mirror && uuid_equal(&a->id, &b->id);
 }
 
+/* For how long the waiting request of an abandoned handle goes on: a client that has only stopped sending may still want its answers. */
+#define ENGINE_ABANDONED_NS (2 * NS_PER_S)
+
 /* ---- engine.c ---- */
 
 OX_CHECKED int engine_open_for_job(struct engines *set, const struct uuid *volume_id, struct engine **out);
@@ -190,7 +199,7 @@ OX_CHECKED int engine_cipher_get(struct engines *set, const struct engine_target
 
 /* ---- engine_lease.c ---- */
 
-/* For a request that finds the gate not open: 0 once it may go on, or the refusal. Suspends. */
+/* For a request that finds the gate not open: 0 once it may go on, the refusal, or an error of engine_is_lost. Suspends. */
 OX_CHECKED int engine_gate_wait(struct engine *e, bool is_write);
 /* A refused handle's last write has ended. Suspends. */
 void engine_gate_drained(struct engine *e);

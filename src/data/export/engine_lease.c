@@ -3,13 +3,17 @@
  *
  * Each client's handle has a gate that every request passes:
  *
- *     UNCHECKED --admit--> DRAINING --no refused handle has a write in flight--> OPEN
- *         |                    |                                                   |
- *         +--------------------+-------- the policy refuses its token -------------+--> REFUSED, for good
+ *     UNCHECKED --admit--> [INCOMING --the lease has passed to it-->] DRAINING --no refused handle has a write in flight--> OPEN
+ *         |                     |                                        |                                                   |
+ *         +---------------------+------ the policy refuses its token ----+---------------------------------------------------+--> REFUSED, for good
  *
+ * INCOMING lets reads and flushes pass. A write there asks for the hand-over, and waits.
  * Nothing suspends between passing the gate and counting a write as in flight, so a drain misses none.
  */
 #include "data/export/engine_internal.h"
+
+#define HAND_OVER_LOOK_NS                                                                                    \
+	(100 * NS_PER_MS) /* how late a waiting write notices that its handle is of no use */
 
 void engines_lease_policy_set(struct engines *set, const struct engine_lease_policy *policy)
 {
@@ -48,6 +52,8 @@ void engines_lease_changed(struct engines *set, const struct uuid *volume_id)
 		if (!e->is_writer || (volume_id && !is_admitted_to(e, volume_id)))
 			continue;
 		int err = engines_lease_check(set, &e->target.volume_id, &e->client.token);
+		if (!err && e->gate == ENGINE_GATE_INCOMING)
+			waitq_wake_all(&set->drained);
 		if (!err)
 			continue;
 		gate_set(e, ENGINE_GATE_REFUSED, err);
@@ -70,6 +76,13 @@ static bool has_refused_writes(const struct engines *set, const struct uuid *vol
 	return false;
 }
 
+static bool is_incoming(const struct engine *e)
+{
+	const struct engine_lease_policy *policy = &e->set->lease;
+	return policy->is_incoming &&
+	       policy->is_incoming(policy->ctx, &e->target.volume_id, &e->client.token);
+}
+
 int engine_admit(struct engine *e, const struct engine_client *client)
 {
 	assert(!e->route && !e->is_writer && e->gate != ENGINE_GATE_REFUSED);
@@ -87,7 +100,14 @@ int engine_admit(struct engine *e, const struct engine_client *client)
 	}
 	/* Opened here if it can be, so that the first request does not need the control reactor. */
 	bool must_drain = has_refused_writes(e->set, &e->target.volume_id);
-	gate_set(e, err ? ENGINE_GATE_REFUSED : must_drain ? ENGINE_GATE_DRAINING : ENGINE_GATE_OPEN, err);
+	if (!err && is_incoming(e))
+		gate_set(e, ENGINE_GATE_INCOMING, 0);
+	else
+		gate_set(e,
+			 err	      ? ENGINE_GATE_REFUSED
+			 : must_drain ? ENGINE_GATE_DRAINING
+				      : ENGINE_GATE_OPEN,
+			 err);
 	return err;
 }
 
@@ -133,14 +153,41 @@ int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint6
 	return 0;
 }
 
+/* Returns 0 once the gate has left INCOMING, for better or worse. */
+static int hand_over_wait(struct engine *e)
+{
+	struct engines *set = e->set;
+	const uint64_t since_ns = rt_now_ns(set->rt);
+	while (e->gate == ENGINE_GATE_INCOMING) {
+		if (!is_incoming(e)) {
+			/* V13: the former holder is refused first. So is this handle, if it is no longer incoming because it was revoked. */
+			engines_lease_changed(set, &e->target.volume_id);
+			if (e->gate == ENGINE_GATE_INCOMING)
+				gate_set(e, ENGINE_GATE_DRAINING, 0);
+			break;
+		}
+		int err = e->target.mirror ? engine_mirror_over(e->target.mirror) : 0;
+		if (!err && e->is_abandoned && rt_now_ns(set->rt) >= since_ns + ENGINE_ABANDONED_NS)
+			err = OXE_SHUTDOWN;
+		if (err)
+			return err;
+		set->lease.hand_over(set->lease.ctx, &e->target.volume_id, &e->client.token);
+		waitq_wait_until(&set->drained, rt_now_ns(set->rt) + HAND_OVER_LOOK_NS);
+	}
+	return 0;
+}
+
 /* Admission looks at other handles, so it runs on the control reactor. What counts is the gate as it is after the way back. */
 int engine_gate_wait(struct engine *e, bool is_write)
 {
-	if (e->gate == ENGINE_GATE_UNCHECKED && !is_write)
+	if ((e->gate == ENGINE_GATE_UNCHECKED || e->gate == ENGINE_GATE_INCOMING) && !is_write)
 		return 0;
 	if (e->gate != ENGINE_GATE_REFUSED) {
 		RT_VISIT(e->set->rt);
 		int err = e->gate == ENGINE_GATE_UNCHECKED ? engine_admit(e, &(struct engine_client){0}) : 0;
+		const int lost = hand_over_wait(e);
+		if (lost)
+			return lost;
 		while (!err && e->gate == ENGINE_GATE_DRAINING) {
 			if (has_refused_writes(e->set, &e->target.volume_id))
 				waitq_wait(&e->set->drained);

@@ -618,6 +618,14 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 	if (err)
 		return err;
 	wanted.client.changed = NULL;
+	if (client->uses_node_lease) {
+		if (set->lease.node_token && uuid_equal(&wanted.id, &wanted.volume_id))
+			err = set->lease.node_token(set->lease.ctx, &wanted.volume_id, client->pid,
+						    &wanted.client.token);
+		if (err)
+			return err;
+		wanted.client.is_read_only |= uuid_is_nil(&wanted.client.token);
+	}
 
 	struct engine_route *r = mem_zalloc(sizeof(*r));
 	struct engine *e = mem_zalloc(sizeof(*e));
@@ -637,6 +645,15 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 	route_review(r);
 	*out = e;
 	return 0;
+}
+
+void engine_use_note(struct engine *e, enum engine_use use)
+{
+	const struct engine_lease_policy *policy = &e->set->lease;
+	const struct engine_wanted *wanted = &e->route->wanted;
+	if (wanted->client.uses_node_lease && !uuid_is_nil(&wanted->client.token) && policy->node_token_use)
+		policy->node_token_use(policy->ctx, &wanted->volume_id, wanted->client.pid,
+				       &wanted->client.token, use);
 }
 
 int engine_route_wait(struct engine *e, uint64_t deadline_ns)

@@ -24,7 +24,8 @@ struct engine_ref {
 };
 
 /*
- * A route for this client, which is admitted wherever the volume is served. OXE_NOENT, OXE_INVAL: as engine_open. Suspends.
+ * A route for this client, which is admitted wherever the volume is served. OXE_NOENT, OXE_INVAL: as engine_open. OXE_NOTREADY: the node's own
+ * lease is not known. Suspends.
  *
  * Nothing may be asked of it before engine_wait has returned 0. That can also fail as engine_open does, and with an error of the router's `locate`.
  * Of engine.h, it takes the requests, the calls that only look, engine_refuse, engine_abandon and engine_close. Its engine_snapshot_walk suspends.
@@ -32,6 +33,9 @@ struct engine_ref {
  */
 OX_CHECKED int engine_connect(struct engines *set, const struct engine_ref *ref,
 			      const struct engine_client *client, struct engine **out);
+/* Tells the lease policy of a route that uses the node's own lease: ENGINE_USE_BEGINS before its first request, one of the others after its last.
+ * Does nothing for other routes. Suspends. */
+void engine_use_note(struct engine *e, enum engine_use use);
 /* The lease's refusal, with which every request fails; 0: there is none. Also of an ordinary handle. */
 int engine_refusal(const struct engine *e);
 /* Why the route has had no primary for a second or more, or has failed to get its first; NULL: nothing is wrong. Valid until the caller suspends. */

@@ -257,10 +257,12 @@ static int old_device_remove(struct attach *a, const struct attach_record *r)
 static int lease_ensure(struct attach *a, struct attach_record *r)
 {
 	bool is_in_doubt = false;
-	/* Only a revocation matters here. If the daemon cannot be asked, whoever serves the volume checks the token. */
-	if (*r->lease_token && a->leases->acquire(a, r, &is_in_doubt) != OXE_REVOKED)
-		return 0;
-	int err = *r->lease_token ? old_device_remove(a, r) : 0;
+	/* Only a revocation matters here. If the daemon cannot be asked, whoever serves the volume checks the token. But a guest that is about
+	 * to move here must not be told that a lease is good when that is not known. */
+	int err = *r->lease_token ? a->leases->acquire(a, r, &is_in_doubt) : OXE_REVOKED;
+	if (err != OXE_REVOKED)
+		return a->is_incoming || a->is_forced ? err : 0;
+	err = *r->lease_token ? old_device_remove(a, r) : 0;
 	if (err)
 		return err;
 	bool was_asked = *r->lease_claim && !*r->lease_token;

@@ -82,7 +82,9 @@ struct attach {
 	const char *state_dir, *links_dir;
 	const char *boot_id; /* of this machine since it was switched on; "": not known */
 	bool until_reboot; /* attach_make: attachments end with it, unless somebody else wants them to stay */
-	const char *host_nqn;		      /* attach_make: of a new attachment; NULL: the host's own */
+	const char *host_nqn; /* attach_make: of a new attachment; NULL: the host's own */
+	/* attach_make: how an exclusive lease is asked for. The record does not keep that, so nobody is displaced when a device is made again. */
+	bool is_incoming, is_forced;
 	bool is_by_user;		      /* set by attach_make, unless it is the keeper that attaches */
 	const char *sys, *dev, *etc;	      /* "/sys", "/dev", "/etc", but for tests */
 	const struct attach_way *ublk;	      /* NULL: cannot be done here */

@@ -70,7 +70,7 @@ struct nbd_conn {
 	struct list link_in_server;
 	struct listener_guest guest; /* until it has an export */
 	struct link link;
-	bool tls_required;
+	bool tls_required, is_unix;
 	bool is_near; /* the client is on this node: what takes our memory away takes it, too (V11) */
 	const char *dropped_because; /* static text; NULL: the client left in order */
 

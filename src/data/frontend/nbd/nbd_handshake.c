@@ -140,8 +140,23 @@ static int connect_named(struct nbd_conn *c, const char *name, const struct engi
 		engines_walk_cluster(c->server->engines, count_volume, &only);
 	if (!name[0] && only.count != 1)
 		return OXE_NOENT;
-	return engine_connect(c->server->engines, &(struct engine_ref){.name = name[0] ? name : only.name},
-			      client, out);
+	struct engine_ref ref = {.name = name[0] ? name : only.name};
+	int err = engine_connect(c->server->engines, &ref, client, out);
+	if (err == OXE_NOENT && uuid_parse(name, &ref.id) == 0 && !uuid_is_nil(&ref.id))
+		err = engine_connect(c->server->engines, &ref, client, out);
+	return err;
+}
+
+/* 0: not known, as for a client in another PID namespace. */
+static uint32_t peer_pid(const struct nbd_conn *c)
+{
+	static const char prefix[] = "unix:pid=";
+	const char *peer = rt_conn_peer(c->link.conn);
+	uint32_t pid = 0;
+	if (strncmp(peer, prefix, strlen(prefix)) == 0)
+		for (peer += strlen(prefix); *peer >= '0' && *peer <= '9'; peer++)
+			pid = pid * 10 + (uint32_t)(*peer - '0');
+	return pid;
 }
 
 static bool may_wait(const struct nbd_conn *c)
@@ -170,9 +185,25 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 				       .lost = volume_lost,
 				       .ctx = c};
 	int name_len = (int)lease_token_split(name_and_token, &client.token);
+	const int before_node = name_len - (int)strlen(LEASE_SUFFIX_NODE);
+	if (before_node > 0 && strcmp(name_and_token + before_node, LEASE_SUFFIX_NODE) == 0) {
+		name_len = before_node;
+		client.uses_node_lease = true;
+		client.pid = peer_pid(c);
+		/* If it were disconnected, QEMU would hold its guest's requests and reconnect. They are to fail. */
+		client.revoked = NULL;
+	}
 	snprintf(name, sizeof(name), "%.*s", name_len, name_and_token);
 	*c->refusal = '\0';
+	if (client.uses_node_lease && !c->is_unix) {
+		snprintf(c->refusal, sizeof(c->refusal),
+			 "the node's lease can be used only on its unix socket");
+		return OXE_PERM;
+	}
 	int err = connect_named(c, name, &client, out);
+	if (err == OXE_NOTREADY)
+		snprintf(c->refusal, sizeof(c->refusal),
+			 "this node cannot look up its lease: the metastore is unreachable");
 	if (err)
 		return err;
 	do
@@ -183,7 +214,10 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		nbd_drop(c, "no replica of the volume responded in time");
 	if (!err && engine_refusal(*out))
 		err = OXE_REVOKED;
-	if (err && err != OXE_NOENT && engine_trouble(*out))
+	if (err == OXE_REVOKED && client.uses_node_lease)
+		snprintf(c->refusal, sizeof(c->refusal),
+			 "this process has used a lease on the volume that has ended; restart it");
+	else if (err && err != OXE_NOENT && engine_trouble(*out))
 		snprintf(c->refusal, sizeof(c->refusal), "this node cannot serve the volume: %s",
 			 engine_trouble(*out));
 	if (err)
@@ -390,7 +424,7 @@ static enum next option_info_or_go(struct nbd_conn *c, uint32_t option, struct n
 	if (!nbd_cursor_name(&in, name) || !decode_wants(&in, &wants))
 		return refuse(c, option, NBD_REP_ERR_INVALID, "malformed");
 	int err = nbd_export_open(c, name, &e);
-	if (err == OXE_REVOKED)
+	if (err == OXE_REVOKED && !*c->refusal)
 		return refuse(c, option, NBD_REP_ERR_POLICY, "this lease on the volume was revoked");
 	if (err == OXE_BUSY)
 		return refuse(c, option, NBD_REP_ERR_POLICY,

@@ -100,12 +100,14 @@ static void conn_run(void *arg)
 		listener_guest_leave(&c->guest);
 		LOG_INFO("nbd.attached", "client connected", F_STR("peer", rt_conn_peer(c->link.conn)),
 			 F_STR("export", engine_name(c->engine)), F_U64("tls", c->link.tls != NULL));
+		engine_use_note(c->engine, ENGINE_USE_BEGINS);
 		c->shard = &server->shards[rt_index(engine_reactor(c->engine))];
 		link_move(&c->link, c->shard->rt);
 		fiber_move(c->shard->rt);
 		nbd_transmission(c);
 		fiber_move(server->rt);
 		link_move(&c->link, server->rt);
+		engine_use_note(c->engine, c->is_broken ? ENGINE_USE_BREAKS : ENGINE_USE_ENDS);
 	}
 	conn_free(c);
 	group_done(&server->fibers);
@@ -117,6 +119,7 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	struct nbd_conn *c = mem_zalloc(sizeof(*c));
 	c->server = server;
 	c->tls_required = server->options.tls.mode == NBD_TLS_REQUIRED && !l->is_unix;
+	c->is_unix = l->is_unix;
 	c->is_near = l->is_unix || where_is_near(rt_conn_local(conn), rt_conn_peer(conn));
 	link_init(&c->link, server->rt, conn, HANDSHAKE_BYTES, server->options.stall_timeout_ns);
 	waitq_init(&c->room);
