@@ -286,30 +286,33 @@ static int unleased_users_check(const struct node *n, const struct uuid *volume_
 	return 0;
 }
 
-/* A node of release 0.2.0 would refuse the incoming host's paths, and as a primary its I/O. */
-static int releases_check(const struct node *n, const struct uuid *volume_id, const char *name,
-			  const struct lease_request *request, struct node_why *why)
+static int primary_release_check(const struct node *n, const struct uuid *volume_id,
+				 const struct lease_request *request, struct node_why *why)
+{
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	const struct fact_node *primary = f ? facts_node(&n->meta->facts, &f->home_id) : NULL;
+	if ((!request->is_incoming && !request->is_forced) || lease_is_served_here(n, volume_id) ||
+	    !primary || primary->release >= RELEASE_0_3)
+		return 0;
+	why_set(why, OXE_UNSUPPORTED, "the lease on %s cannot be %s: its primary, %s, runs 0.2.0 or older",
+		f->name, request->is_forced ? "taken by force" : "handed over", primary->name);
+	why_hint(why, "upgrade that node, or move the primary: oxbow volume move %s --to NODE", f->name);
+	return OXE_UNSUPPORTED;
+}
+
+/* A node of release 0.2.0 would refuse the incoming host's paths, and revoke its lease by rewriting the record. */
+static int node_releases_check(const struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct fact_node *node;
 	list_for_each (node, &n->meta->facts.nodes, link) {
 		if (!f || node->release >= RELEASE_0_3 || uuid_equal(&node->id, &n->id))
 			continue;
-		if (request->is_incoming) {
-			why_set(why, OXE_UNSUPPORTED,
-				"the lease on %s cannot be handed over: node %s runs 0.2.0 or older", name,
-				node->name);
-			why_hint(why, "upgrade every node before a live migration");
-			return OXE_UNSUPPORTED;
-		}
-		if (request->is_forced && uuid_equal(&node->id, &f->home_id)) {
-			why_set(why, OXE_UNSUPPORTED,
-				"the lease on %s cannot be taken by force: its primary, %s, runs 0.2.0 or "
-				"older",
-				name, node->name);
-			why_hint(why, "run 'oxbow lease revoke %s', then try again without --force", name);
-			return OXE_UNSUPPORTED;
-		}
+		why_set(why, OXE_UNSUPPORTED,
+			"the lease on %s cannot be handed over: node %s runs 0.2.0 or older", f->name,
+			node->name);
+		why_hint(why, "upgrade every node before a live migration");
+		return OXE_UNSUPPORTED;
 	}
 	return 0;
 }
@@ -338,9 +341,8 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	const struct uuid *token = &request->holder.token;
 	const bool is_grant =
 		uuid_is_nil(token) || lease_token_generation(token) > was.generation || request->is_forced;
-	/* With no holder, an incoming lease is an exclusive one, which every release knows. */
-	if (is_grant && (was.count || request->is_forced))
-		err = releases_check(n, volume_id, name, request, why);
+	if (is_grant)
+		err = primary_release_check(n, volume_id, request, why);
 	if (!err && is_grant)
 		err = grantor_check(n, volume_id, why);
 	if (!err)
@@ -370,8 +372,9 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	const struct lease_holder *own = lease_host(&next, index);
 	assert(own && lease_check(&next, &own->token) == 0);
 	assert(lease_token_is_shared(&own->token) || lease_check(&next, &(struct uuid){0}) == OXE_BUSY);
-	if (next.generation != was.generation && lease_is_exclusive(&next) && !request->is_forced &&
-	    index != LEASE_INCOMING)
+	if (next.generation != was.generation && index == LEASE_INCOMING)
+		err = node_releases_check(n, volume_id, why);
+	else if (next.generation != was.generation && lease_is_exclusive(&next) && !request->is_forced)
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
 	if (!err && next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);

@@ -155,7 +155,8 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 			*index = own;
 			return 0;
 		}
-		if (lease_token_generation(&granted.token) <= l->generation)
+		if (lease_token_generation(&granted.token) <= l->generation ||
+		    (request->is_incoming && is_shared(&granted)))
 			return OXE_REVOKED;
 		if (!request->is_incoming)
 			stale = UINT32_MAX; /* a later grant than the record knows had displaced those in its way */
@@ -174,15 +175,13 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 
 	struct lease next = {.serial = l->serial + 1, .generation = lease_token_generation(&granted.token)};
 	/* If the holder is gone and the incoming host is not, the guest may be running there, without having written yet. */
-	const uint32_t user = !(stale & 1u) ? 0
-			      : lease_host(l, LEASE_INCOMING) && !(stale >> LEASE_INCOMING & 1u)
-				      ? LEASE_INCOMING
-				      : UINT32_MAX;
-	if (lease_is_exclusive(l) && user != UINT32_MAX) {
-		*index = request->is_incoming ? LEASE_INCOMING : user;
+	const bool is_holder_gone = stale & 1u;
+	const bool has_live_incoming = lease_host(l, LEASE_INCOMING) && !(stale >> LEASE_INCOMING & 1u);
+	if (lease_is_exclusive(l) && (!is_holder_gone || has_live_incoming)) {
+		*index = request->is_incoming || is_holder_gone ? LEASE_INCOMING : 0;
 		if (!request->is_incoming)
 			return OXE_BUSY;
-		if (user == LEASE_INCOMING)
+		if (is_holder_gone)
 			incoming_promote(l);
 		l->incoming = granted;
 		l->serial = next.serial;

@@ -1,6 +1,7 @@
 /* lease_test.c: the rules of a lease, without a node. */
 #include "control/record/lease.h"
 
+#include "base/prng.h"
 #include "base/test.h"
 
 #define NONE_STALE 0u
@@ -22,7 +23,7 @@ static struct uuid ask(struct lease *l, struct lease_request request, unsigned n
 	request.holder.node_id = id_of(node);
 	request.holder.claim = id_of(claim);
 	*err = lease_acquire(l, &request, stale, id_of(++draws % 200 + 1), &index);
-	return *err ? nil : l->holders[index].token;
+	return *err ? nil : lease_host(l, index)->token;
 }
 
 static struct uuid take(struct lease *l, unsigned node, unsigned claim, uint32_t stale)
@@ -232,4 +233,154 @@ TEST(records_that_have_diverged_keep_every_revocation_and_get_a_later_serial)
 	CHECK(!lease_merge(&a, &b) && a.serial == b.serial + 1);
 	for (unsigned i = 0; i < 3; i++)
 		CHECK_EQ(lease_check(&a, &tokens[i]), i < 2 ? OXE_REVOKED : 0);
+}
+
+/* ---- the hand-over ---- */
+
+static struct uuid arrive(struct lease *l, unsigned node, unsigned claim, uint32_t stale)
+{
+	int err;
+	struct uuid token = ask(l, (struct lease_request){.is_incoming = true}, node, claim, stale, &err);
+	CHECK_OK(err);
+	return token;
+}
+
+static bool hosts_are(const struct lease *l, struct uuid holder, struct uuid incoming)
+{
+	return l->count == 1 && lease_holder_of(l, &holder) && uuid_equal(&l->incoming.token, &incoming);
+}
+
+TEST(an_incoming_host_keeps_its_token_when_it_becomes_the_holder)
+{
+	for (unsigned by_release = 0; by_release < 2; by_release++) {
+		struct lease l = {0};
+		const struct uuid source = arrive(&l, 1, 11, NONE_STALE),
+				  target = arrive(&l, 2, 12, NONE_STALE);
+		CHECK(hosts_are(&l, source, target) && lease_check(&l, &target) == 0);
+		CHECK_ERR(refusal(&l, (struct lease_request){.is_incoming = true}, 1, 11), 0);
+		CHECK_ERR(refusal(&l, (struct lease_request){.is_incoming = true}, 2, 12), 0);
+		CHECK_ERR(refusal(&l, (struct lease_request){.holder.token = target}, 2, 12), 0);
+		CHECK_ERR(refusal(&l, (struct lease_request){0}, 2, 12), OXE_BUSY);
+		if (by_release)
+			release(&l, LEASE_DETACHED, 11);
+		else
+			lease_hand_over(&l);
+		CHECK(hosts_are(&l, target, nil) && l.holders[0].was_incoming && l.serial == 3);
+		CHECK_ERR(lease_check(&l, &source), OXE_REVOKED);
+	}
+}
+
+TEST(an_incoming_host_that_leaves_or_is_replaced_is_revoked)
+{
+	struct lease l = {0};
+	const struct uuid source = take(&l, 1, 11, NONE_STALE), first = arrive(&l, 2, 12, NONE_STALE);
+	const struct uuid second = arrive(&l, 3, 13, NONE_STALE);
+	CHECK(hosts_are(&l, source, second) && lease_check(&l, &first) == OXE_REVOKED);
+	release(&l, LEASE_DETACHED, 13);
+	CHECK(hosts_are(&l, source, nil) && lease_check(&l, &second) == OXE_REVOKED);
+	arrive(&l, 2, 12, NONE_STALE);
+	release(&l, LEASE_REVOKED, 0);
+	CHECK(l.count == 0 && !lease_host(&l, LEASE_INCOMING));
+}
+
+TEST(a_live_incoming_host_is_protected_when_the_holder_is_gone_except_from_force)
+{
+	struct lease l = {0};
+	int err;
+	take(&l, 1, 11, NONE_STALE);
+	const struct uuid target = arrive(&l, 2, 12, NONE_STALE);
+	ask(&l, (struct lease_request){0}, 3, 13, 1u, &err);
+	CHECK_ERR(err, OXE_BUSY);
+	const struct uuid third = arrive(&l, 3, 13, 1u);
+	CHECK(hosts_are(&l, target, third));
+	const struct uuid forced =
+		ask(&l, (struct lease_request){.is_forced = true}, 4, 14, NONE_STALE, &err);
+	CHECK(!err && hosts_are(&l, forced, nil));
+}
+
+TEST(no_host_is_incoming_beside_shared_holders)
+{
+	struct lease l = {0};
+	int err;
+	ask(&l, (struct lease_request){.is_shared = true}, 1, 11, NONE_STALE, &err);
+	CHECK_ERR(refusal(&l, (struct lease_request){.is_incoming = true}, 2, 12), OXE_BUSY);
+}
+
+TEST(a_node_that_has_rebooted_does_not_take_its_lease_back_from_the_incoming_host)
+{
+	struct lease l = {0};
+	int err;
+	const struct lease_request rebooted = {.holder.boot_id = id_of(102)};
+	const struct uuid before =
+		ask(&l, (struct lease_request){.holder.boot_id = id_of(101)}, 1, 1, NONE_STALE, &err);
+	arrive(&l, 2, 2, NONE_STALE);
+	CHECK_ERR(refusal(&l, rebooted, 1, 1), OXE_BUSY);
+	release(&l, LEASE_DETACHED, 2);
+	const struct uuid after = ask(&l, rebooted, 1, 1, NONE_STALE, &err);
+	CHECK(!err && hosts_are(&l, after, nil) && lease_check(&l, &before) == OXE_REVOKED);
+}
+
+TEST(no_record_from_before_a_hand_over_undoes_it)
+{
+	struct lease before = {0}, brief;
+	take(&before, 1, 1, NONE_STALE);
+	const struct uuid target = arrive(&before, 2, 2, NONE_STALE);
+	struct lease after = before;
+	lease_hand_over(&after);
+	for (before.serial = 2; before.serial < 5;
+	     before.serial++) { /* it may have gone on after a restore */
+		struct lease one = before, other = after;
+		CHECK(lease_merge(&one, &after) && hosts_are(&one, target, nil) &&
+		      one.holders[0].was_incoming);
+		CHECK(!lease_merge(&other, &before) && other.serial == one.serial);
+	}
+	struct js *o = js_object();
+	lease_encode_brief(&before, o);
+	CHECK_OK(lease_decode(o, &brief));
+	CHECK(lease_is_nodes_own(&brief.incoming) && uuid_equal(&brief.incoming.token, &target));
+	js_set(o, "incoming", js_null()); /* as release 0.2.0 reads it */
+	CHECK_OK(lease_decode(o, &brief));
+	CHECK_ERR(lease_check(&brief, &target), OXE_REVOKED);
+	js_free(o);
+}
+
+TEST(no_sequence_of_requests_admits_a_revoked_token_again)
+{
+	struct prng random;
+	prng_seed(&random, 1);
+	for (unsigned round = 0; round < 300; round++) {
+		struct lease l = {0}, older = {0};
+		struct uuid tokens[40] = {0};
+		bool is_revoked[ARRAY_COUNT(tokens)] = {0};
+		for (unsigned step = 0; step < ARRAY_COUNT(tokens); step++) {
+			const unsigned host = 1 + (unsigned)prng_below(&random, 4),
+				       kind = (unsigned)prng_below(&random, 12);
+			struct lease_request request = {.is_shared = kind == 0,
+							.is_forced = kind == 1,
+							.is_incoming = kind >= 2 && kind < 6,
+							.holder.boot_id =
+								id_of(100 + (prng_below(&random, 8) == 0))};
+			int err;
+			if (prng_below(&random, 8) == 0) /* as after a restore of the metastore */
+				request.holder.token = lease_token_make(
+					l.generation + 1, prng_below(&random, 2), id_of(step + 1));
+			if (kind < 8)
+				tokens[step] = ask(&l, request, host, host,
+						   (uint32_t)(prng_u64(&random) & prng_u64(&random)), &err);
+			else if (kind < 10)
+				release(&l, kind == 8 ? LEASE_DETACHED : LEASE_REVOKED, host);
+			else if (kind == 10 && lease_host(&l, LEASE_INCOMING))
+				lease_hand_over(&l);
+			else
+				older = l;
+			struct lease merged = older;
+			(void)lease_merge(&merged, &l);
+			CHECK(!lease_merge(&merged, &l) && merged.serial == l.serial);
+			for (unsigned i = 0; i <= step; i++) {
+				CHECK(!is_revoked[i] || lease_check(&l, &tokens[i]) == OXE_REVOKED);
+				CHECK_EQ(lease_index_of(&merged, &tokens[i]), lease_index_of(&l, &tokens[i]));
+				is_revoked[i] = lease_check(&l, &tokens[i]) == OXE_REVOKED;
+			}
+		}
+	}
 }

@@ -176,6 +176,8 @@ static int loop_configure(const struct attach *a, const struct attach_record *r,
 	label_of(a, &r->id, label);
 	memcpy(config.info.lo_file_name, label, sizeof(label));
 	config.info.lo_flags = r->read_only ? LO_FLAGS_READ_ONLY : 0;
+	if (r->lease)
+		config.info.lo_flags |= LO_FLAGS_DIRECT_IO;
 	snprintf(device, ATTACH_NAME_SIZE, "%s/loop%d", a->dev, number);
 	int fd = open(device, (r->read_only ? O_RDONLY : O_RDWR) | O_CLOEXEC);
 	if (fd < 0)
@@ -189,7 +191,9 @@ static int loop_make(struct attach *a, struct attach_record *r, const char *file
 {
 	char device[ATTACH_NAME_SIZE];
 	int failed = EBUSY, control = open("/dev/loop-control", O_RDWR | O_CLOEXEC);
-	int file = open(file_path, (r->read_only ? O_RDONLY : O_RDWR) | O_CLOEXEC);
+	/* An incoming or shared lease reads what another host is writing, so the file's page cache would return old data. */
+	int file =
+		open(file_path, (r->read_only ? O_RDONLY : O_RDWR) | (r->lease ? O_DIRECT : 0) | O_CLOEXEC);
 	if (control < 0 || file < 0)
 		failed = errno;
 	for (unsigned i = 0; i < LOOP_TRIES && failed == EBUSY && control >= 0 && file >= 0; i++)
