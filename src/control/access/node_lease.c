@@ -492,6 +492,21 @@ int lease_hand_over_try(struct node *n, const struct uuid *volume_id, const stru
 	return err ? err : mirrored_lease_wait(n, volume_id, why);
 }
 
+void lease_hand_over_end(struct node *n, const struct uuid *volume_id, const struct uuid *token)
+{
+	struct node_why why;
+	fmutex_lock(&n->access->leases.changing);
+	const int err = node_lease_refresh(n, volume_id, &why);
+	struct lease next = *node_lease(n, volume_id);
+	if (!err && lease_is_served_here(n, volume_id) && lease_holder_of(&next, token) &&
+	    next.holders[0].was_incoming) {
+		next.holders[0].was_incoming = false;
+		next.serial++;
+		(void)!lease_store(n, volume_id, &next, &why);
+	}
+	fmutex_unlock(&n->access->leases.changing);
+}
+
 /* ---- releasing ---------------------------------------------------------------------------------------------------------- */
 
 static int release_once(struct node *n, const struct uuid *volume_id, enum lease_end how,

@@ -20,6 +20,8 @@ void lease_table_save(struct node *n);
 /* One attempt to make the incoming host with this token the holder. 0: it is the holder, and every in-sync replica knows that. Suspends. */
 OX_CHECKED int lease_hand_over_try(struct node *n, const struct uuid *volume_id, const struct uuid *token,
 				   struct node_why *why);
+/* After that, records it, so that a later primary need not make the holder wait. A failure costs only that wait. Suspends. */
+void lease_hand_over_end(struct node *n, const struct uuid *volume_id, const struct uuid *token);
 
 /* ---- node_lease_users.c ---- */
 

@@ -397,6 +397,7 @@ static void hand_over_main(void *arg)
 	if (s && !err) {
 		s->handed_token = h->token;
 		engines_lease_changed(n->options.engines, &h->volume_id);
+		lease_hand_over_end(n, &h->volume_id, &h->token);
 	} else if (s && err == OXE_NOTREADY && !uuid_equal(&s->failed_token, &h->token)) {
 		s->failed_token = h->token;
 		LOG_WARN(

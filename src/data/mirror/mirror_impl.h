@@ -368,7 +368,9 @@ struct mirror {
 		} carried;
 		bool is_in_round; /* a request carries a mark, or the marking fiber is at one; never both */
 		bool is_awaited, is_marking, is_recording;
-		bool is_swapping; /* the floor is on its way to the store of views */
+		uint64_t record_awaited_since_ns,
+			record_awaited_until_ns; /* by a caller of mirror_record_hurry */
+		bool is_swapping;		 /* the floor is on its way to the store of views */
 	} progress;
 	struct {
 		uint64_t search_ns;   /* of the next search for replicas that the view does not name */
@@ -582,6 +584,8 @@ void mirror_stall_watch(struct mirror *m);
 uint64_t mirror_stall_waited_ns(const struct mirror *m);
 /* Ends the wait of the clients that could not connect. */
 void mirror_stall_connected(struct mirror *m);
+/* While this is repeated, it counts as a request that waits: the first write of an incoming host waits so for its lease (V13). */
+void mirror_stall_record_awaited(struct mirror *m);
 void mirror_wait_begin(struct mirror *m, struct client_wait *w);
 static inline int mirror_wait_end(struct client_wait *w, int err)
 {

@@ -25,6 +25,7 @@
 #define BACKGROUND_STALLS 12u
 #define START_NS	  NS_PER_S /* a starting volume gets so much longer, because thousands may start at once */
 #define RECONNECT_NS	  (2 * NS_PER_S) /* within which a host that waited to connect sends its requests */
+#define AWAITED_NS	  (500 * NS_PER_MS) /* for which a call of mirror_stall_record_awaited counts */
 
 #define SLOW_FACTOR    5u
 #define SLOW_MIN_NS    (50 * NS_PER_MS)
@@ -57,7 +58,17 @@ static uint64_t waited_ns(const struct mirror *m)
 	uint64_t since_ns = m->wanted_since_ns ? u64_min(m->wanted_since_ns + START_NS, now_ns) : now_ns;
 	if (!list_empty(&m->waits) && !m->minimum.is_unmet) /* V23: else they wait for a whole rebuild */
 		since_ns = u64_min(since_ns, list_first(&m->waits, struct client_wait, link)->since_ns);
+	if (now_ns < m->progress.record_awaited_until_ns && !m->minimum.is_unmet)
+		since_ns = u64_min(since_ns, m->progress.record_awaited_since_ns);
 	return now_ns - since_ns;
+}
+
+void mirror_stall_record_awaited(struct mirror *m)
+{
+	const uint64_t now_ns = rt_now_ns(m->rt);
+	if (now_ns >= m->progress.record_awaited_until_ns)
+		m->progress.record_awaited_since_ns = now_ns;
+	m->progress.record_awaited_until_ns = now_ns + AWAITED_NS;
 }
 
 void mirror_client_waited(struct mirror *m, uint64_t since_ns)
