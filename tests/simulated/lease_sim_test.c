@@ -57,14 +57,19 @@ static int successor_use(struct engine *e, void *found)
 	return err ? err : engine_write(e, block, sizeof(block), sizeof(block), VOL_FUA);
 }
 
-/* Each host has one claim. */
-static int lease_ask(struct machine *m, const struct machine *host, struct uuid *token)
+/* Each host has one claim. `more` has further fields. */
+static int lease_ask_with(struct machine *m, const struct machine *host, const char *more, struct uuid *token)
 {
 	int status = call(m, "POST", VOLUME "/lease",
-			  "{\"node\":\"%s\",\"claim\":\"0%s000000-0000-4000-8000-000000000000\"}", host->name,
-			  host->name);
+			  "{\"node\":\"%s\",\"claim\":\"0%s000000-0000-4000-8000-000000000000\"%s}",
+			  host->name, host->name, more);
 	EXPECT(status / 100 != 2 || uuid_parse(replied("token"), token) == 0);
 	return status;
+}
+
+static int lease_ask(struct machine *m, const struct machine *host, struct uuid *token)
+{
+	return lease_ask_with(m, host, "", token);
 }
 
 static void story_begin(struct machine *host)
@@ -163,6 +168,107 @@ TEST(a_revocation_and_a_grant_that_meet_a_fault_at_any_step_leave_one_writer)
 						FLAKY_METASTORE | MOVE);
 }
 
+/* ---- the hand-over ---- */
+
+static void incoming_grant(const struct machine *host, struct uuid *token)
+{
+	unsigned turn = 0;
+	AWAIT(lease_ask_with(&w.machines[turn++ % 3], host, ",\"incoming\":true", token) / 100 == 2);
+}
+
+static int incoming_look(struct engine *e, void *token)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS];
+	const uint64_t writes = story.writes;
+	int err = engine_admit(e, &(struct engine_client){.token = *(struct uuid *)token});
+	if (!err)
+		err = engine_read(e, block, 0, sizeof(block));
+	EXPECT(err || block[0] >= writes);
+	return err ? err : engine_flush(e);
+}
+
+/* Of the block that the holder does not write. */
+static int incoming_write(struct engine *e, void *token)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS] = {0};
+	int err = engine_admit(e, &(struct engine_client){.token = *(struct uuid *)token});
+	return err ? err : engine_write(e, block, sizeof(block), sizeof(block), VOL_FUA);
+}
+
+static void holder_goes_on(void)
+{
+	const uint64_t writes = story.writes;
+	AWAIT(story.writes > writes);
+}
+
+static void hand_over_plot(void)
+{
+	story_begin(b);
+	moments_begin(AT_RECORDS, a);
+	incoming_grant(c, &story.successor);
+	client_insist("v", incoming_look, &story.successor);
+	holder_goes_on();
+	client_insist("v", incoming_write, &story.successor);
+	story.is_succeeded = true;
+	moments_end();
+	successor_check();
+}
+
+TEST(a_hand_over_that_meets_a_fault_at_any_step_leaves_one_writer)
+{
+	scenario_sweep(hand_over_plot, NO_FAULT | RESTART | KILL | POWER_CUT | PAUSE | CUT | NO_METASTORE |
+					       FLAKY_METASTORE | MOVE);
+}
+
+/* The incoming host releases its lease, or another takes its place. */
+static void cancellation_plot(void)
+{
+	struct uuid cancelled;
+	story_begin(b);
+	incoming_grant(c, &cancelled);
+	client_insist("v", incoming_look, &cancelled);
+	if (scenario.variant % 2)
+		must("POST", VOLUME "/lease/release", "{\"claim\":\"0c000000-0000-4000-8000-000000000000\"}");
+	else
+		incoming_grant(a, &story.successor);
+	if (scenario.variant / 2)
+		fault_inject(KILL, a);
+	struct machine *m = NULL;
+	AWAIT((m = m == a   ? b
+		   : m == b ? c
+			    : a) &&
+	      client_run(m, "v", incoming_write, &cancelled) == OXE_REVOKED);
+	holder_goes_on();
+}
+
+TEST(an_incoming_host_that_has_left_or_was_replaced_does_not_disturb_the_holder)
+{
+	scenario_play(cancellation_plot, 4);
+}
+
+/* The source is idle, as a guest is at the end of its migration, so no other request shows that a disk hangs. */
+static void hung_disk_plot(void)
+{
+	story = (struct story){0};
+	volume_make(MiB);
+	AWAIT(lease_ask(a, b, &story.first) / 100 == 2);
+	incoming_grant(c, &story.successor);
+	fiber_sleep(2 * NS_PER_S);
+	struct sim_disk_faults *disk =
+		sim_disk_faults(sim_disk_find(w.machines[scenario.variant].sim_node, WORLD_DISK_PATH));
+	disk->stall_one_in = 1;
+	disk->stall_ns = 100 * NS_PER_S;
+	const uint64_t began_ns = sim_now_ns(w.sim);
+	client_insist("v", incoming_write, &story.successor);
+	EXPECT(sim_now_ns(w.sim) - began_ns <= 10 * NS_PER_S); /* Progress */
+	disk->stall_one_in = 0;
+}
+
+TEST(a_hand_over_waits_no_longer_for_a_hung_disk_than_any_write)
+{
+	scenario_play(hung_disk_plot, 3);
+}
+
 /* ---- a restored metastore ---- */
 
 /* Does not wait for the engine to serve, so that its write is the first that the engine gets. */
@@ -179,7 +285,8 @@ static void eager_device_main(void *machine)
 	}
 }
 
-/* The primary dies as soon as it has granted generation 2. In odd variants the metastore forgets generation 1 too. */
+/* The primary dies as soon as generation 2 is the holder's: by a grant, by its first write, or by a release and its first write. In odd
+ * variants the metastore forgets generation 1 too. */
 static void restore_plot(void)
 {
 	struct uuid third;
@@ -189,15 +296,23 @@ static void restore_plot(void)
 	uint64_t revision = meta_memory_revision(w.store);
 	AWAIT(lease_ask(a, b, &story.first) / 100 == 2);
 	revision = scenario.variant % 2 ? revision : meta_memory_revision(w.store);
-	must("DELETE", VOLUME "/lease", "%s", "");
-	AWAIT(lease_ask(a, c, &story.successor) / 100 == 2);
+	if (scenario.variant < 4) {
+		must("DELETE", VOLUME "/lease", "%s", "");
+		AWAIT(lease_ask(a, c, &story.successor) / 100 == 2);
+	} else {
+		incoming_grant(c, &story.successor);
+		if (scenario.variant >= 8)
+			must("POST", VOLUME "/lease/release",
+			     "{\"claim\":\"0b000000-0000-4000-8000-000000000000\"}");
+		EXPECT(client_run(a, "v", incoming_write, &story.successor) == 0);
+	}
 	story.is_succeeded = true;
 	machine_power_cut(a, 1);
 	meta_memory_outage(w.store, NS_PER_S);
 	meta_memory_restore(w.store, revision);
 	fiber_spawn_big(b->rt, "device", eager_device_main, b);
 	fiber_spawn_big(c->rt, "device", eager_device_main, c);
-	fiber_sleep(scenario.variant < 2 ? NS_PER_S : 2 * FAIL_OVER_NS);
+	fiber_sleep(scenario.variant % 4 < 2 ? NS_PER_S : 2 * FAIL_OVER_NS);
 	free(a->leases); /* its own copy must not help */
 	a->leases = NULL;
 	machine_start(a);
@@ -211,5 +326,5 @@ static void restore_plot(void)
 
 TEST(a_restored_metastore_and_a_new_primary_do_not_admit_a_revoked_host_again)
 {
-	scenario_play(restore_plot, 4);
+	scenario_play(restore_plot, 12);
 }

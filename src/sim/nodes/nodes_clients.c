@@ -4,6 +4,7 @@
  * nodes_model.c judges what they read. The seed also fails if a volume is smaller than it was said to have grown, or a client gets an error that no
  * fault explains.
  */
+#include "base/lease_token.h"
 #include "sim/nodes/nodes_private.h"
 
 #define RETRY_NS   (250 * NS_PER_MS)
@@ -61,8 +62,11 @@ static bool request(struct client *c, enum path_op op, uint32_t cell, uint64_t *
 			c->waiting_ns = now_ns(); /* the flush is a request of its own */
 			err = path_io(&c->path, PATH_FLUSH, 0, NULL);
 		}
-		if (!err && op != PATH_READ)
+		if (!err && op != PATH_READ) {
 			c->wrote_ns = sent_ns;
+			v->written_generation = (uint32_t)u64_max(v->written_generation,
+								  lease_token_generation(&c->path.token));
+		}
 		if (!err || (op == PATH_READ && err == OXE_IO &&
 			     damage_explains_error(v, cell, least, v->head.most[cell], true)))
 			break;

@@ -1,16 +1,19 @@
 /*
- * nodes_leases.c: the clients of the first volume hold an exclusive lease, which passes from host to host through the API (V13).
+ * nodes_leases.c: the clients of the first volume hold an exclusive lease, which passes from host to host through the API (V13):
+ * by a revocation and a grant, or by a hand-over as in a live migration.
  *
  * The former host keeps its connection, and makes new ones to every node that has an engine. Once its successor has written, it tries to write
  * bytes that the data checker does not know. The seed fails if that succeeds, or a generation is granted twice, even after a metastore restore.
  */
 #include "base/lease_token.h"
+#include "control/record/document.h"
 #include "sim/nodes/nodes_private.h"
 
 #define TRY_NS (2 * NS_PER_S)
 
 static struct {
 	uint32_t grants;
+	struct uuid claim; /* of the latest */
 } leases;
 
 static void leases_reset(bool is_drawn)
@@ -32,14 +35,15 @@ static void holder_revoke(const struct volume *v)
 	js_free(lease);
 }
 
-/* For a new host, whoever holds it. Returns once it is granted. */
-static void lease_take(struct volume *v)
+/* The clients move to a new host, whoever holds the lease. Returns once that host has a token. */
+static void token_get(struct volume *v, bool is_incoming)
 {
-	char body[120], text[UUID_TEXT_LEN + 1];
+	char body[140], text[UUID_TEXT_LEN + 1];
 	const struct uuid claim = rt_random_uuid(rt_current());
 	struct uuid token;
-	snprintf(body, sizeof(body), "{\"node\":\"%.11s\",\"claim\":\"%s\"}",
-		 w.machines[leases.grants++ % w.machine_count].name, uuid_format(&claim, text));
+	snprintf(body, sizeof(body), "{\"node\":\"%.11s\",\"claim\":\"%s\",\"incoming\":%s}",
+		 w.machines[leases.grants++ % w.machine_count].name, uuid_format(&claim, text),
+		 is_incoming ? "true" : "false");
 	v->awaits_lease = true;
 	for (bool is_granted = false; !is_granted;) {
 		struct js *reply;
@@ -55,6 +59,11 @@ static void lease_take(struct volume *v)
 		nodes_fail("leases: generation %u of %s is granted after generation %u",
 			   lease_token_generation(&token), v->name, lease_token_generation(&v->token));
 	v->token = token;
+	leases.claim = claim;
+}
+
+static void wait_end(struct volume *v)
+{
 	v->awaits_lease = false;
 	/* The new holder's requests begin now, and have not failed yet. */
 	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
@@ -67,15 +76,44 @@ static void lease_take(struct volume *v)
 
 static void leases_begin(void)
 {
-	lease_take(&run.volumes[0]);
+	token_get(&run.volumes[0], false);
+	wait_end(&run.volumes[0]);
 }
 
-static bool successor_has_written(const struct volume *v, uint64_t granted_ns)
+static bool successor_has_written(const struct volume *v)
 {
-	for (const struct client *c = v->clients; c < v->clients + CLIENTS; c++)
-		if (c->wrote_ns > granted_ns && uuid_equal(&c->path.token, &v->token))
-			return true;
-	return false;
+	return v->written_generation == lease_token_generation(&v->token);
+}
+
+/* A delayed request of an earlier host can replace the incoming one. */
+static bool is_revoked(const struct volume *v)
+{
+	char token[UUID_TEXT_LEN + 1];
+	struct js *lease;
+	uuid_format(&v->token, token);
+	api_for(v, &lease, "GET", NULL, "/lease");
+	const bool is = document_u64(lease, "generation") >= lease_token_generation(&v->token) &&
+			strcmp(json_text(js_get(lease, "incoming"), "token"), token) != 0 &&
+			strcmp(json_text(js_at(js_get(lease, "holders"), 0), "token"), token) != 0;
+	js_free(lease);
+	return is;
+}
+
+/* The clients' first write takes the lease, unless the former host's release comes first. False: their token was revoked instead. */
+static bool hand_over(struct volume *v)
+{
+	char release[80], text[UUID_TEXT_LEN + 1];
+	snprintf(release, sizeof(release), "{\"claim\":\"%s\"}", uuid_format(&leases.claim, text));
+	token_get(v, true);
+	if (world_chance(3) == 0)
+		api_for(v, NULL, "POST", release, "/lease/release");
+	while (!successor_has_written(v)) {
+		clients_hurry(v, 30 * NS_PER_MS);
+		fiber_sleep(NS_PER_S);
+		if (!successor_has_written(v) && is_revoked(v))
+			return false;
+	}
+	return true;
 }
 
 static void revoked_write_try(const struct volume *v, struct path *p)
@@ -102,12 +140,14 @@ static void leases_order(struct volume *any)
 		return;
 	}
 	clients_hurry(v, 30 * NS_PER_MS);
-	lease_take(v);
+	if (world_chance(2) || !hand_over(v))
+		token_get(v, false);
+	wait_end(v);
 	clients_hurry(v, 30 * NS_PER_MS);
 	const uint64_t granted_ns = now_ns();
-	while (!successor_has_written(v, granted_ns) && now_ns() < granted_ns + PROGRESS_NS)
+	while (!successor_has_written(v) && now_ns() < granted_ns + PROGRESS_NS)
 		fiber_sleep(TICK_NS);
-	bool is_fenced = successor_has_written(v, granted_ns);
+	bool is_fenced = v->written_generation > lease_token_generation(&former.token);
 	if (former.m && is_fenced)
 		revoked_write_try(v, &former);
 	path_close(&former);
@@ -123,7 +163,7 @@ static void leases_order(struct volume *any)
 
 static const char *leases_finish(void)
 {
-	return run.volumes[0].awaits_lease ? "the lease of v0 is not granted" : NULL;
+	return run.volumes[0].awaits_lease ? "the lease of v0 is not granted, or not handed over" : NULL;
 }
 
 static const char *leases_verify(void)

@@ -149,7 +149,8 @@ struct volume {
 	bool had_user_removal; /* the operator has asked for the removal of a replica */
 	bool is_snapshot_busy;
 	bool is_encrypted;
-	struct uuid token;     /* of the lease that its clients show; nil: none */
+	struct uuid token;	     /* of the lease that its clients show; nil: none */
+	uint32_t written_generation; /* the latest of a token under which one of them has written */
 	bool awaits_lease;     /* that token may have been revoked, and their host is asking for a new one */
 	uint64_t size_bytes;   /* at least */
 	struct versions head;  /* acknowledged, and sent */
