@@ -285,6 +285,13 @@ static void eager_device_main(void *machine)
 	}
 }
 
+static int cached_write(struct engine *e, void *token)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS] = {0};
+	int err = engine_admit(e, &(struct engine_client){.token = *(struct uuid *)token, .is_near = true});
+	return err ? err : engine_write(e, block, sizeof(block), sizeof(block), 0);
+}
+
 /* The primary dies as soon as generation 2 is the holder's: by a grant, by its first write, or by a release and its first write. In odd
  * variants the metastore forgets generation 1 too. */
 static void restore_plot(void)
@@ -301,10 +308,17 @@ static void restore_plot(void)
 		AWAIT(lease_ask(a, c, &story.successor) / 100 == 2);
 	} else {
 		incoming_grant(c, &story.successor);
+		machines_for_each (m) /* so that a write can overtake the replicas' copy of the lease */
+			sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->flush_ns =
+				100 * NS_PER_MS;
 		if (scenario.variant >= 8)
 			must("POST", VOLUME "/lease/release",
 			     "{\"claim\":\"0b000000-0000-4000-8000-000000000000\"}");
-		EXPECT(client_run(a, "v", incoming_write, &story.successor) == 0);
+		EXPECT(client_run(a, "v", cached_write, &story.successor) == 0);
+		for (struct machine *m = b; m <= c; m++) {
+			machine_power_cut(m, 1);
+			machine_start(m);
+		}
 	}
 	story.is_succeeded = true;
 	machine_power_cut(a, 1);

@@ -11,14 +11,12 @@
 
 #include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
-#include "control/record/document.h"
+#include "control/record/lease_user.h"
 
 /* The list changes only under `users_lock`, or before the node starts. */
-struct lease_user {
+struct user {
 	struct list link;
-	struct uuid volume_id, token;
-	uint32_t pid;
-	uint64_t started; /* the platform's process_started */
+	struct lease_user stored;
 	uint32_t connections;
 };
 
@@ -29,28 +27,35 @@ static uint64_t process_started(const struct node *n, uint32_t pid)
 					 : NODE_PROCESS_UNKNOWN;
 }
 
-static void user_drop(struct lease_user *u)
+static void user_add(struct node *n, const struct lease_user *stored, uint32_t connections)
+{
+	struct user *u = mem_alloc(sizeof(*u));
+	*u = (struct user){.stored = *stored, .connections = connections};
+	list_add_tail(&n->access->leases.users, &u->link);
+}
+
+static void user_drop(struct user *u)
 {
 	list_del(&u->link);
 	free(u);
 }
 
 /* Forgets the user if its process has ended. In doubt it is the same process, which is the safe side. Suspends. */
-static bool user_review(const struct node *n, struct lease_user *u)
+static bool user_review(const struct node *n, struct user *u)
 {
-	const uint64_t started = u->connections ? u->started : process_started(n, u->pid);
-	const bool is_there = started == u->started || started == NODE_PROCESS_UNKNOWN ||
-			      (started && u->started == NODE_PROCESS_UNKNOWN);
+	const uint64_t started = u->connections ? u->stored.started : process_started(n, u->stored.pid);
+	const bool is_there = started == u->stored.started || started == NODE_PROCESS_UNKNOWN ||
+			      (started && u->stored.started == NODE_PROCESS_UNKNOWN);
 	if (!is_there)
 		user_drop(u);
 	return is_there;
 }
 
-static struct lease_user *user_find(const struct node *n, const struct uuid *volume_id, uint32_t pid)
+static struct user *user_find(const struct node *n, const struct uuid *volume_id, uint32_t pid)
 {
-	struct lease_user *u;
+	struct user *u;
 	list_for_each (u, &n->access->leases.users, link)
-		if (u->pid == pid && uuid_equal(&u->volume_id, volume_id))
+		if (u->stored.pid == pid && uuid_equal(&u->stored.volume_id, volume_id))
 			return u;
 	return NULL;
 }
@@ -71,8 +76,8 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 	struct node *n = node;
 	struct node_why why;
 	fmutex_lock(&n->access->leases.users_lock);
-	struct lease_user *u = user_find(n, volume_id, pid);
-	*token = u && user_review(n, u) ? u->token : (struct uuid){0};
+	struct user *u = user_find(n, volume_id, pid);
+	*token = u && user_review(n, u) ? u->stored.token : (struct uuid){0};
 	fmutex_unlock(&n->access->leases.users_lock);
 	if (!uuid_is_nil(token))
 		return 0;
@@ -87,11 +92,11 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, con
 		     enum engine_use use)
 {
 	struct node *n = node;
-	struct lease_user *other, *next;
+	struct user *other, *next;
 	if (!pid)
 		return;
 	fmutex_lock(&n->access->leases.users_lock);
-	struct lease_user *u = user_find(n, volume_id, pid);
+	struct user *u = user_find(n, volume_id, pid);
 	if (use != ENGINE_USE_BEGINS) {
 		assert(u && u->connections > 0);
 		if (--u->connections == 0 && use == ENGINE_USE_ENDS) {
@@ -103,13 +108,12 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, con
 	} else {
 		list_for_each_safe (other, next, &n->access->leases.users, link)
 			(void)user_review(n, other);
-		u = mem_alloc(sizeof(*u));
-		*u = (struct lease_user){.volume_id = *volume_id,
-					 .token = *token,
-					 .pid = pid,
-					 .started = process_started(n, pid),
-					 .connections = 1};
-		list_add_tail(&n->access->leases.users, &u->link);
+		const struct lease_user stored = {.volume_id = *volume_id,
+						  .token = *token,
+						  .boot_id = n->options.boot_id,
+						  .pid = pid,
+						  .started = process_started(n, pid)};
+		user_add(n, &stored, 1);
 		lease_table_save(n);
 	}
 	fmutex_unlock(&n->access->leases.users_lock);
@@ -118,35 +122,21 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, con
 struct js *lease_users_encode(const struct node *n)
 {
 	struct js *list = js_array();
-	const struct lease_user *u;
-	list_for_each (u, &n->access->leases.users, link) {
-		struct js *o = js_object();
-		js_set_uuid(o, "volume", &u->volume_id);
-		js_set_uuid(o, "token", &u->token);
-		js_set_uuid(o, "boot", &n->options.boot_id);
-		js_set_u64(o, "pid", u->pid);
-		js_set_u64(o, "started", u->started);
-		js_push(list, o);
-	}
+	const struct user *u;
+	list_for_each (u, &n->access->leases.users, link)
+		js_push(list, lease_user_encode(&u->stored));
 	return list;
 }
 
 int lease_users_decode(struct node *n, const struct js *list)
 {
 	for (size_t i = 0; i < js_length(list); i++) {
-		const struct js *o = js_at(list, i);
-		const struct uuid boot_id = document_uuid(o, "boot");
-		const struct lease_user read = {.volume_id = document_uuid(o, "volume"),
-						.token = document_uuid(o, "token"),
-						.pid = (uint32_t)document_u64(o, "pid"),
-						.started = document_u64(o, "started")};
-		if (uuid_is_nil(&read.token) || !read.pid)
-			return OXE_CORRUPT;
-		if (!uuid_equal(&boot_id, &n->options.boot_id))
-			continue;
-		struct lease_user *u = mem_alloc(sizeof(*u));
-		*u = read;
-		list_add_tail(&n->access->leases.users, &u->link);
+		struct lease_user stored;
+		int err = lease_user_decode(js_at(list, i), &stored);
+		if (err)
+			return err;
+		if (uuid_equal(&stored.boot_id, &n->options.boot_id))
+			user_add(n, &stored, 0);
 	}
 	return 0;
 }
@@ -154,5 +144,5 @@ int lease_users_decode(struct node *n, const struct js *list)
 void lease_users_free(struct node *n)
 {
 	while (!list_empty(&n->access->leases.users))
-		user_drop(list_first(&n->access->leases.users, struct lease_user, link));
+		user_drop(list_first(&n->access->leases.users, struct user, link));
 }

@@ -82,7 +82,7 @@ struct node_platform {
 	int (*leases_load)(void *ctx, char **text);
 	int (*leases_save)(void *ctx, const char *text);
 	/* A number that tells this process from earlier ones with its pid in this boot; 0: there is no such process. Suspends. NULL: none is known. */
-#define NODE_PROCESS_UNKNOWN UINT64_MAX
+#define NODE_PROCESS_UNKNOWN ((uint64_t)INT64_MAX) /* the most that JSON holds */
 	uint64_t (*process_started)(void *ctx, uint32_t pid);
 	/* Returns how many. NULL: there are none. Does not suspend, and needs a big stack. */
 	size_t (*certificates)(struct node_certificate out[NODE_CERTIFICATES_MAX]);

@@ -1,5 +1,6 @@
 /* facts_fuzz.c: any bytes as the key and value of a record: refused, or a fact whose own value says the same again. */
 #include "control/record/group_record.h"
+#include "control/record/lease_user.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -15,6 +16,36 @@ static void again(const char *key, char *value)
 	assert(err == 0);
 	facts_clear(&f);
 	free(value);
+}
+
+/* Whatever is accepted can be handed over, and merged with what it was. */
+static void lease_again(const char *key, const struct lease *l)
+{
+	struct lease next = *l;
+	again(key, fact_lease_value(l));
+	if (!lease_host(l, LEASE_INCOMING) || l->serial >= INT64_MAX - 1)
+		return;
+	lease_hand_over(&next);
+	(void)lease_merge(&next, l);
+	assert(lease_holder_of(&next, &l->incoming.token) &&
+	       lease_check(&next, &l->holders[0].token) == OXE_REVOKED);
+	again(key, fact_lease_value(&next));
+}
+
+/* It is not in the metastore, but lies beside the leases in a node's own copy. */
+static void user_again(const struct meta_entry *e)
+{
+	struct lease_user read, reread;
+	struct js *o = js_load(e->value, e->value_len_bytes);
+	int err = lease_user_decode(o, &read);
+	js_free(o);
+	if (err)
+		return;
+	o = lease_user_encode(&read);
+	err = lease_user_decode(o, &reread);
+	assert(err == 0 && reread.pid == read.pid && reread.started == read.started &&
+	       uuid_equal(&reread.token, &read.token));
+	js_free(o);
 }
 
 /* The key ends at the first newline. */
@@ -36,6 +67,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct uuid node_id;
 	if (strncmp(key, "number/", 7) == 0 && fact_number_decode(&e, &number, &node_id) == 0)
 		free(fact_number_value(&node_id));
+	if (strcmp(key, "user") == 0)
+		user_again(&e);
 	if (facts_apply(&f, &e, 0) == 0) {
 		if (!list_empty(&f.volumes))
 			again(key, fact_volume_value(list_first(&f.volumes, struct fact_volume, link)));
@@ -44,7 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		if (!list_empty(&f.nodes))
 			again(key, fact_node_value(list_first(&f.nodes, struct fact_node, link)));
 		if (!list_empty(&f.leases))
-			again(key, fact_lease_value(&list_first(&f.leases, struct fact_lease, link)->lease));
+			lease_again(key, &list_first(&f.leases, struct fact_lease, link)->lease);
 		if (!list_empty(&f.locals))
 			again(key, fact_local_value(list_first(&f.locals, struct fact_local, link)));
 		if (!list_empty(&f.groups))

@@ -8,6 +8,7 @@ record_sources = files(
   'key_record.c',
   'labels.c',
   'lease.c',
+  'lease_user.c',
   'limits.c',
   'node_bounds.c', 'pool_ref.c',
   'record_client.c',

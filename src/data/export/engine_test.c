@@ -460,6 +460,72 @@ WITH_POOLS(a_successor_waits_for_the_writes_that_a_revoked_client_has_in_flight)
 	engine_close(next);
 }
 
+static bool hand_over_works;
+
+static int incoming_check(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	return uuid_equal(token, &second_token) ? 0 : holder_check(ctx, volume_id, token);
+}
+
+static bool is_incoming(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	return uuid_equal(token, &second_token) && holder_check(ctx, volume_id, token) != 0;
+}
+
+static void hand_over(void *ctx, const struct uuid *volume_id, const struct uuid *token)
+{
+	(void)ctx;
+	(void)volume_id;
+	if (hand_over_works)
+		holder_token = *token;
+}
+
+static struct engine *incoming_open(bool works)
+{
+	struct engine *e;
+	hand_over_works = works;
+	engines_lease_policy_set(t.set, &(struct engine_lease_policy){.check = incoming_check,
+								      .is_incoming = is_incoming,
+								      .hand_over = hand_over});
+	CHECK_OK(engine_open(t.set, "disk", &e));
+	CHECK_OK(engine_admit(e, &(struct engine_client){.token = second_token}));
+	return e;
+}
+
+WITH_POOLS(the_first_write_of_an_incoming_client_revokes_the_holder_and_waits_for_its_writes)
+{
+	uint8_t block[512];
+	unsigned revocations = 0;
+	struct engine *old = holder_open(&first_token, &revocations), *next = incoming_open(true);
+	CHECK_OK(engine_read(next, block, 0, sizeof(block)));
+	CHECK_OK(engine_flush(next));
+	pool_double_delay(t.tank, NS_PER_S);
+	fiber_spawn(t.rt, "old", old_block_write, old);
+	fiber_sleep(NS_PER_MS);
+	pool_double_delay(t.tank, 0);
+	CHECK_EQ(revocations, 0);
+
+	block[0] = 'n';
+	CHECK_OK(engine_write(next, block, 0, sizeof(block), 0));
+	CHECK_EQ(revocations, 1);
+	fiber_sleep(2 * NS_PER_S);
+	CHECK_OK(engine_read(next, block, 0, sizeof(block)));
+	CHECK_EQ(block[0], 'n');
+	engine_close(old);
+	engine_close(next);
+}
+
+WITH_POOLS(a_write_that_waits_for_a_hand_over_ends_when_its_client_has_gone)
+{
+	unsigned revocations = 0;
+	struct engine *old = holder_open(&first_token, &revocations), *next = incoming_open(false);
+	engine_abandon(next);
+	CHECK_ERR(engine_trim(next, 0, 4096), OXE_SHUTDOWN);
+	old_block_write(old);
+	engine_close(old);
+	engine_close(next);
+}
+
 WITH_POOLS(a_revoked_client_is_refused_for_good_and_one_without_a_token_only_reads)
 {
 	uint8_t block[512] = {0};

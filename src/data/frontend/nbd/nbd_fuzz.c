@@ -65,7 +65,9 @@ static void say_option(uint32_t option, uint32_t claimed, const void *data, size
 	say(data, len_bytes);
 }
 
-static const char *const names[] = {"disk", "", "disk@mon", "tank/disk", "nobody", "disk@none"};
+static const char *const names[] = {
+	"disk",	  "",	       "disk@mon",	  "tank/disk",
+	"nobody", "disk@none", "disk:lease:node", "00000001-0000-4000-8000-000000000000"};
 static const char *const queries[] = {
 	"base:allocation", "oxbow:changed-since:mon", "base:", "oxbow:", "oxbow:changed-since:", "x"};
 
