@@ -13,7 +13,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import guest  # noqa: E402
+from attach import hand_over_test  # noqa: E402
 from attach.attach_kernel_test import ADDRESS, GuestHost, connections, host_and_daemon, read  # noqa: E402
+from attach.lease_test import can_write  # noqa: E402
 from cluster.cluster_test import cluster, volume_make, wait_known  # noqa: E402
 from cluster.field_kernel_test import SIZES  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
@@ -111,12 +113,44 @@ def the_holder_follows_the_primary_and_loses_every_path_when_it_is_revoked():
         host.expect_nothing("detached")
 
 
+def handed_over(way):
+    """The primary is a third node. The target's daemon restarts before the first write."""
+    with cluster(pool_bytes=SIZES) as (directory, nodes):
+        volume_make(nodes[0], size_bytes=24 * MIB)
+        for node in nodes:
+            wait_known(node)
+        nodes[1].oxbow("lease", "take", "db")
+        source = hand_over_test.guest(nodes[1])
+        host = GuestHost(directory, nodes[2].socket)
+        target = Device(host.attach("db", "--incoming", "--by", way)["device"])
+        nodes[2].kill()
+        nodes[2].start()
+        source.pwrite(b"s" * 4096, 0)
+        expect(target.first_byte() == b"s" and can_write(source), "the target cannot read, or has taken the lease")
+        expect(target.write(b"t") and not can_write(source), "the wrong side writes")
+        source.shutdown()
+        nodes[1].oxbow("lease", "take", "db", "--incoming")
+        expect(target.write(b"t") and can_write(hand_over_test.guest(nodes[1])) and not target.write(b"x"), "it did not migrate back")
+        target.close()
+        host.detach("db")
+
+
+def an_incoming_nvme_device_takes_the_lease_at_its_first_write():
+    handed_over("nvme")
+
+
+def an_incoming_ublk_device_takes_the_lease_at_its_first_write():
+    handed_over("ublk")
+
+
 TESTS = [
     a_revoked_nvme_device_fails_for_good_and_the_host_can_attach_anew,
     a_revoked_ublk_device_fails_for_good_and_the_host_can_attach_anew,
     a_held_volume_refuses_devices_that_are_made_by_hand,
     a_holder_authenticates_under_its_own_name_beside_other_volumes,
     the_holder_follows_the_primary_and_loses_every_path_when_it_is_revoked,
+    an_incoming_nvme_device_takes_the_lease_at_its_first_write,
+    an_incoming_ublk_device_takes_the_lease_at_its_first_write,
 ]
 
 

@@ -15,6 +15,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from attach.hand_over_test import guest, take, take_refusal  # noqa: E402
+from attach.lease_test import can_write, is_admitted  # noqa: E402
 from cluster import cluster_test, health_test  # noqa: E402
 import harness  # noqa: E402
 from cluster import mirror_test, quorum_test  # noqa: E402
@@ -316,6 +318,39 @@ def a_lease_names_the_nodes_that_cannot_enforce_it():
         c.finish()
 
 
+def a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder():
+    def replace(node, version):
+        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+        node.program = program_of(version)
+        node.start()
+
+    with mixed((OLD, NEW, NEW), options=("--fail-over", "600")) as c:
+        back, source, target = c.nodes
+        for node in (source, target):
+            cluster_test.wait_known(node)
+        held = wait_until(lambda: not take_refusal(source) and take(source), "the lease")
+        for option in ("--incoming", "--force"):
+            expect("its primary, n0, runs 0.2.0 or older" in take_refusal(target, option), take_refusal(target, option))
+        wait_healthy(back)
+        c.move(source)
+        wait_until(lambda: "node n0 runs 0.2.0 or older" in take_refusal(target, "--incoming"), "the refusal")
+        running = guest(source)
+        replace(back, NEW)
+        incoming = wait_until(lambda: not take_refusal(target, "--incoming") and take(target, "--incoming"), "the incoming lease")
+        expect(can_write(running), "the holder lost its lease in an upgrade")
+        running.shutdown()
+        replace(back, OLD)
+        wait_healthy(source)
+        c.move(back)
+        expect(is_admitted(back, held) and not is_admitted(back, incoming) and not is_admitted(back), "the wrong host writes")
+        wait_healthy(back)
+        c.move(source)
+        expect(can_write(guest(target)), "the incoming host lost its lease")
+        wait_healthy(source)
+        c.move(back)
+        expect(is_admitted(back, incoming) and not is_admitted(back, held), "an old primary undid the hand-over")
+
+
 def health_covers_the_volumes_of_an_old_node():
     with mixed((OLD, NEW, NEW), options=health_test.PATIENT) as c:
         old, new, other = c.nodes
@@ -434,6 +469,7 @@ TESTS_OF = {
     ],
     "0.2.0": [
         what_needs_every_node_works_beside_0_2_0,
+        a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder,
         a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded,
     ],
 }
