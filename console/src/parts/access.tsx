@@ -18,7 +18,7 @@ export function Lease({ volume }: { volume: Volume }) {
   return (
     <Card title="Lease" tools={revoke}>
       <Loaded from={lease}>
-        {({ mode, holders, shared_with = [], warnings }) => (
+        {({ mode, holders, incoming, shared_with = [], warnings }) => (
           <>
             <p class="muted">{mode === "exclusive" ? "Only the holder may write." : mode === "shared" ? "No host can take the volume exclusively." : "Nobody holds the lease, so any client may write."}</p>
             {holders.length > 0 && (
@@ -35,6 +35,7 @@ export function Lease({ volume }: { volume: Volume }) {
                 ))}
               </ul>
             )}
+            {incoming && <p>The lease passes to {holderName(incoming)} at its first write.</p>}
             {shared_with.length > 0 && <p>Shared over NFS with {shared_with.join(", ")}.</p>}
             {holders.length > 0 && warnings.map((warning) => <Notice tone="warn">{sentence(warning)}</Notice>)}
           </>
