@@ -143,6 +143,7 @@ int lease_users_decode(struct node *n, const struct js *list)
 
 void lease_users_free(struct node *n)
 {
-	while (!list_empty(&n->access->leases.users))
-		user_drop(list_first(&n->access->leases.users, struct user, link));
+	struct user *u, *next;
+	list_for_each_safe (u, next, &n->access->leases.users, link)
+		user_drop(u);
 }

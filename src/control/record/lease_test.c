@@ -365,8 +365,8 @@ TEST(no_sequence_of_requests_admits_a_revoked_token_again)
 				request.holder.token = lease_token_make(
 					l.generation + 1, prng_below(&random, 2), id_of(step + 1));
 			if (kind < 8)
-				tokens[step] = ask(&l, request, host, host,
-						   (uint32_t)(prng_u64(&random) & prng_u64(&random)), &err);
+				tokens[step] =
+					ask(&l, request, host, host, (uint32_t)prng_u64(&random), &err);
 			else if (kind < 10)
 				release(&l, kind == 8 ? LEASE_DETACHED : LEASE_REVOKED, host);
 			else if (kind == 10 && lease_host(&l, LEASE_INCOMING))
