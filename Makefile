@@ -179,7 +179,7 @@ kill50: deps        ## kill the daemon KILLS (50) times under a mounted file sys
 	@tests/guest.py || tests/uml/build
 	@tests/kill50 --kills $(KILLS)
 
-lint: deps          ## check formatting, includes, symbols and doc links, and run clang-tidy, ruff, mypy and shellcheck
+lint: deps          ## check formatting, includes, symbols and doc links, and run clang-tidy, ruff, mypy, shellcheck and perlcritic
 	@OXBOW_LINT_NODES=225000 tests/run format 'lint*' includes 'symbols*' docs
 
 format:             ## format every C file with clang-format-14

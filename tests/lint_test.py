@@ -25,6 +25,8 @@ FAULTS = {  # path: (content, what the tool says)
     "scripts/untyped": ("#!/usr/bin/python3\ndef f(x):\n    return x\n", "no-untyped-def"),
     "scripts/mistyped.py": ('def f() -> int:\n    return "one"\n', "return-value"),
     "scripts/unquoted": ("#!/bin/sh\nrm $1\n", "SC2086"),
+    "deploy/Open.pm": ("package Open;\nuse strict;\nuse warnings;\nopen my $file, $ARGV[0];\n1;\n", "ProhibitTwoArgOpen"),
+    "scripts/lax": ("#!/usr/bin/perl\nprint 1;\n", "RequireUseStrict"),
 }
 CLEAN = {"src/clean.c": "int f(void)\n{\n\treturn 0;\n}\n", "tests/untyped_test.py": "def f(x):\n    return x\n"}
 
@@ -39,7 +41,7 @@ def lint(files, exempt, edits=None):
         for path, content in files.items():
             (root / path).parent.mkdir(parents=True, exist_ok=True)
             (root / path).write_text(content)
-        for path in ("tests/lint", ".clang-tidy", "ruff.toml"):
+        for path in ("tests/lint", ".clang-tidy", "ruff.toml", ".perlcriticrc"):
             shutil.copy(os.path.join(harness.ROOT, path), root / path)
         (root / "scripts").mkdir(exist_ok=True)
         (root / "scripts/ruff").symlink_to(os.path.join(harness.ROOT, "scripts/ruff"))
@@ -60,13 +62,13 @@ def each_planted_fault_is_named_and_fails_the_run():
     expect(status == 1, f"status {status}: {output}")
     for path, (_, finding) in FAULTS.items():
         expect(path in output and finding in output, f"{finding} in {path} is not reported: {output}")
-    for tool in ("clang-tidy-14", "ruff", "mypy", "shellcheck"):
+    for tool in ("clang-tidy-14", "ruff", "mypy", "shellcheck", "perlcritic"):
         expect(f"FAILED {tool}" in output, f"{tool} did not fail: {output}")
 
 
 def clean_files_and_exempt_files_pass():
     status, output = lint({**CLEAN, **{path: content for path, (content, _) in FAULTS.items()}}, FAULTS)
-    expect(status == 0 and "checking 1 C, 1 Python and 0 shell files" in output, f"status {status}: {output}")
+    expect(status == 0 and "checking 1 C, 1 Python, 0 shell and 0 Perl files" in output, f"status {status}: {output}")
 
 
 def an_exempt_file_that_does_not_exist_fails_the_run():
@@ -78,7 +80,7 @@ def only_uncommitted_files_are_checked_on_request():
     faults = {path: content for path, (content, _) in FAULTS.items()}
     edits = {"tests/untyped_test.py": "import sys\n", "scripts/new": faults["scripts/unquoted"]}
     status, output = lint({**CLEAN, **faults}, [], edits)
-    expect(status == 1 and "checking 0 C, 1 Python and 1 shell files" in output, f"status {status}: {output}")
+    expect(status == 1 and "checking 0 C, 1 Python, 1 shell and 0 Perl files" in output, f"status {status}: {output}")
     expect(all(path in output for path in edits), output)
 
 
