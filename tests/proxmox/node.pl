@@ -1,24 +1,24 @@
 #!/usr/bin/perl -T
 # One Proxmox node, as far as storage goes: calls PVE::Storage's functions for proxmox_test.py, in taint mode like pvedaemon.
 #
-#     perl -T -I ... node.pl NAME NODE_DIR ETC_PVE
+#     perl -T -I ... node.pl NODE_DIR ETC_PVE
 #
 # Reads lines of {"call", "args", "env"}, and answers each with {"result", "error", "log"}. The argument {"open": [MODE, PATH]} is a file.
 use strict;
 use warnings;
+no warnings qw(once);    ## no critic (ProhibitNoWarnings): the plugin's variables
 
 use IO::Handle;
 use JSON qw(decode_json encode_json);
 use Scalar::Util qw(tainted);
 
-my ($name, $directory, $etc) = map { /\A(.*)\z/s } @ARGV;
+my ($directory, $etc) = map { /\A(.*)\z/s } @ARGV;
 my $taint = substr $ARGV[0], 0, 0;
 local %ENV = (PATH => "$directory/bin:/usr/sbin:/usr/bin:/sbin:/bin");
 
 # These need Proxmox's compiled code or other packages, and nothing here calls them.
 local @INC{qw(PVE/APIClient/LWP.pm PVE/DataCenterConfig.pm PVE/RADOS.pm PVE/RPCEnvironment.pm PVE/SSHInfo.pm)} = (__FILE__) x 5;
 require PVE::Cluster;
-require PVE::INotify;
 PVE::Cluster::mount_at($etc, $directory);
 
 # Installed, the plugin is loaded by PVE::Storage itself. Either way, it is registered before the schema is made.
@@ -28,8 +28,6 @@ if (!-e '/usr/share/perl5/PVE/Storage/Custom/OxbowPlugin.pm') {
 }
 require PVE::Storage;
 
-no warnings qw(once redefine);    ## no critic (ProhibitNoWarnings)
-local *PVE::INotify::nodename = sub { return $name };
 $PVE::Storage::Custom::OxbowPlugin::LINKS_DIR = "$directory/links";
 $PVE::Storage::Custom::OxbowPlugin::NODES_DIR = "$etc/nodes";
 

@@ -57,7 +57,8 @@ class Pve:
             (self.directory / "bin" / program).write_text(f"#!/bin/sh\n{text}\n")
             (self.directory / "bin" / program).chmod(0o755)
         includes = [f"-I{path}" for path in (f"{HERE}/pmxcfs", PLUGIN_DIR, *MODULES)]
-        self.command = ["perl", "-T", *includes, f"{HERE}/node.pl", self.name, self.directory, self.etc]
+        self.command = ["unshare", "--uts", "sh", "-c", 'echo "$0.example" >/proc/sys/kernel/hostname && exec "$@"', self.name,
+                        "perl", "-T", *includes, f"{HERE}/node.pl", self.directory, self.etc]
         self.process = None
 
     def call(self, function, *arguments, env=None):
@@ -154,12 +155,15 @@ def disks_are_allocated_listed_and_freed_and_each_storage_sees_only_its_own():
         wait_until(lambda: b.disks() == wanted and b.disks("two", 999999999) == states, "the same disks on another node")
         expect(all(b.volume_size_info(volid) == size for volid, size in wanted.items()), "a size differs from the list's")
         expect([disk["volid"] for disk in b.vdisk_list("ox", None, [DISK])["ox"]] == [DISK], "the list is not the one asked for")
-        mirror = a.daemon.api.volume("lab-2.vm-100-disk-0")["mirror"]
-        expect((len(mirror["copies"]), mirror["min_in_sync"]) == (2, 2), f"the storage's settings were not used: {mirror}")
+        a.volume_snapshot("two:vm-100-disk-0", "one")
+        clone = a.vdisk_clone("two:vm-100-disk-0", 101, "one")
+        for name in ("lab-2.vm-100-disk-0", "lab-2.vm-101-disk-0"):
+            mirror = a.daemon.api.volume(name)["mirror"]
+            expect((mirror["wish"]["replicas"], mirror["min_in_sync"]) == (2, 2), f"{name} lacks the storage's settings: {mirror}")
         for byte, volid in zip((b"a", b"b"), states, strict=True):
             a.put(volid, byte)
         expect([a.get(volid) for volid in states] == [b"a", b"b"], "two long names share a volume")
-        for volid in (*wanted, *states):
+        for volid in (*wanted, *states, clone):
             a.vdisk_free(volid)
         expect(not a.disks() and list(a.disks("two")) == ["two:vm-100-disk-0"], "the wrong disks were freed")
         a.host.expect_nothing("after the disks were freed")
@@ -353,12 +357,14 @@ def a_live_migration_hands_the_disk_over_at_the_targets_first_write():
 
 
 def a_guest_that_has_not_written_since_its_migration_is_migrated_again():
-    with proxmox() as (a, b, c):
-        with running_guest(a):
-            idle = b.opened(DISK, migrated_from=a.name).thing
-        b.guest(100, f"scsi0: {DISK}")
-        a.deactivate_volumes([DISK])
-        migrate(b, c, idle, b"a").close()
+    for is_released in (True, False):
+        with proxmox() as (a, b, c):
+            with running_guest(a):
+                idle = b.opened(DISK, migrated_from=a.name).thing
+            b.guest(100, f"scsi0: {DISK}")
+            if is_released:
+                a.deactivate_volumes([DISK])
+            migrate(b, c, idle, b"a").close()
 
 
 def a_failed_migration_leaves_the_disk_with_the_source():
@@ -406,16 +412,21 @@ def ha_restarts_a_guest_whose_node_died_with_the_primary_and_disks_can_still_be_
             expect(old.write(b"a"), "the guest cannot write")
             stopped = a.allocate(200)
             a.put(stopped, b"s")
+            a.daemon.oxbow("volume", "create", "lab.vm-300-disk-0", "--size=8M", "--pools=p0")
             a.daemon.kill()
         b.guest(100, f"scsi0: {DISK}")
         b.guest(200, f"scsi0: {stopped}")
-        expect(b.disks() == {DISK: 8 * MIB, stopped: 8 * MIB} and b.storage_info()["ox"]["active"], f"{b.disks()}")
+        expect(b.disks() == dict.fromkeys((DISK, stopped, "ox:vm-300-disk-0"), 8 * MIB), f"{b.disks()}")
+        expect(b.storage_info()["ox"]["active"], f"{b.log}")
         expect(b.get(DISK) == b"a", "the guest lost data")
         b.put(DISK, b"b")
         b.put(b.allocate(name="vm-100-fleece-0"), b"f")
+        expect("2 of 3" in b.log[-1], f"the task log does not say that a replica is missing: {b.log}")
         wait_until(lambda: b.daemon.api.volume("lab.vm-200-disk-0")["health"] == "degraded", "fail-over of the other disk")
         b.vdisk_free(stopped)
-        a.limit_waits()
+        for node in (a, b):
+            node.limit_waits()
+        b.refuses("lab.vm-300-disk-0 is unavailable: ", "activate_volumes", ["ox:vm-300-disk-0"])
         a.refuses("cannot reach oxbowd", "activate_volumes", [DISK])
         a.daemon.start()
 
@@ -456,7 +467,8 @@ def proxmox_loads_the_plugin_without_a_warning_and_each_new_storage_gets_its_own
             a.pvesm_add({"type": "oxbow", "storage": "a.long.name.for.a.storage", "oxbow-replicas": 2})
             prefixes.update(line for line in (a.etc / "storage.cfg").read_text().splitlines() if "oxbow-prefix a-long-name" in line)
             expect(a.allocate(storage="a.long.name.for.a.storage").endswith(":vm-100-disk-0"), "the other cluster's disk is seen")
-        expect(len(prefixes) == 2 and a.storage_info("images")["a.long.name.for.a.storage"]["shared"] and not a.log, f"{prefixes} {a.log}")
+        expect(len(prefixes) == 2 and a.storage_info("images")["a.long.name.for.a.storage"]["shared"], f"{prefixes}")
+        expect(not a.log, f"Proxmox warns: {a.log}")
         a.refuses("oxbow-prefix", "pvesm_add", {"type": "oxbow", "storage": "bad", "oxbow-prefix": "-a.b"})
     return None
 

@@ -1,7 +1,13 @@
-# node.pl supplies nodename(), which is all that the plugin needs of this module.
+# A stand-in for the module that knows a Proxmox node's name.
 package PVE::INotify;
 
 use strict;
 use warnings;
+
+use Sys::Hostname qw(hostname);
+
+sub nodename {
+    return hostname() =~ s/\..*//r;
+}
 
 1;

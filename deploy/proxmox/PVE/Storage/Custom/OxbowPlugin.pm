@@ -4,8 +4,8 @@
 #     its snapshot monday         snapshot pve.monday, so that it never has the name of one of Oxbow's own
 #     template base-100-disk-0    the snapshot pve-template of its volume: read-only, so any number of nodes can attach it
 #
-# The plugin keeps no state. Its one decision is whether a node may take a disk from another (must_fence), because only Proxmox
-# knows where a guest belongs. pvedaemon runs in taint mode, so whatever reaches a command or a caller passes a pattern first.
+# The plugin keeps no state. Its one decision is whether a node may take a disk from another, because only Proxmox knows where
+# a guest belongs. pvedaemon runs in taint mode, so whatever reaches a command passes a pattern first.
 package PVE::Storage::Custom::OxbowPlugin;
 
 use strict;
@@ -42,6 +42,7 @@ my $TEMPLATE_SNAPSHOT = 'pve-template';
 my $NAME_LABEL = 'proxmox/disk';
 my $PREFIX = qr/[A-Za-z0-9][A-Za-z0-9_-]{0,23}/;    # no dot, so that no storage's names begin with another's prefix
 my $TAGS = qr/[A-Za-z0-9._-]+(?:,[A-Za-z0-9._-]+)*/;
+my $UUID = qr/[0-9a-f-]{36}/;
 my $DISK = qr/(?:vm|base)-[1-9][0-9]*-[A-Za-z0-9._-]+/;
 
 # ---- the command --------------------------------------------------------------------------------------------------------
@@ -277,6 +278,18 @@ sub must_fence {
     return 1;
 }
 
+# If the previous migration's source never released the disk and the guest has not written to it since, this migration's source is
+# itself only the incoming host. The target would replace it as that, and cut the running guest off. So it becomes the holder first.
+sub finish_hand_over {
+    my ($storeid, $scfg, $volname, $source_node) = @_;
+    my $volume = volume_of($scfg, $volname);
+    my $lease = oxbow([qw(lease show)], [$volume]);
+    return if ($lease->{incoming}{host} // '') !~ /\A\Q$source_node\E(?:\.|\z)/;
+    return if any { $_->{node} ne $source_node } guests_using($storeid, $volname);
+    oxbow([qw(lease revoke --yes), '--node=' . checked($lease->{holders}[0]{node_id}, $UUID, 'node')], [$volume]);
+    return;
+}
+
 sub attach {
     my ($source, @lease) = @_;
     my @verb = ('attach', "--as=$source", '--until-reboot', @lease);
@@ -284,7 +297,7 @@ sub attach {
     return if $device && $device->{link} eq "$LINKS_DIR/$source";
     die "oxbow: $error->{text}\n" if $error && $error->{error} ne 'EXISTS';
     # A device was left here, and its volume was since renamed or deleted on another node. One that is in use is not detached.
-    oxbow(['detach'], [$device ? checked($device->{id}, qr/[0-9a-f-]+/, 'UUID') : $source]);
+    oxbow(['detach'], [$device ? checked($device->{id}, $UUID, 'UUID') : $source]);
     oxbow(\@verb, [$source]);
     return;
 }
@@ -311,6 +324,7 @@ sub activate_volume {
     if ($source =~ /@/) {
         attach($source);
     } elsif ($ENV{PVE_MIGRATED_FROM}) {    # qemu-server sets it in the process that starts a live migration's target
+        finish_hand_over($storeid, $scfg, $volname, $ENV{PVE_MIGRATED_FROM});
         attach($source, '--incoming');
     } else {
         attach($source, '--exclusive', must_fence($storeid, $scfg, $volname) ? '--force' : ());
@@ -358,7 +372,8 @@ sub create {
     push @options, '--tags=' . checked($scfg->{'oxbow-tags'}, $TAGS, 'list of tags') if length $scfg->{'oxbow-tags'};
     push @options, '--encrypt' if $scfg->{'oxbow-encrypt'};
     push @options, "--label=$NAME_LABEL=$disk" if $volume ne prefix_of($scfg) . ".$disk";
-    oxbow([qw(volume create), @options], [$volume]);
+    my $made = oxbow([qw(volume create), @options], [$volume]);
+    warn "oxbow: $volume is $made->{health}: $made->{status}{message}\n" if $made->{health} ne 'healthy';
     return $disk;
 }
 
