@@ -183,6 +183,9 @@ def errors_are_in_oxbows_words_and_names_stay_names():
         for name in ("--yes", "ae8400e2-9b41-4d4a-a716-446655440000", "A" * 40, "a" * 40, "__migration__"):
             a.volume_snapshot(DISK, name)
             a.volume_rollback_is_possible(DISK, name)
+        for setting, text in (("oxbow-encrypt 1", "master key"), ("oxbow-tags nvme", "tag")):
+            (a.etc / "storage.cfg").write_text(f"oxbow: ox\n\toxbow-prefix lab\n\t{setting}\n")
+            a.refuses(text, "vdisk_alloc", "ox", 100, "raw", None, 4)
         expect(list(a.disks()) == [DISK], f"{a.disks()}")
 
 
