@@ -454,8 +454,10 @@ int bench_command_run(int argc, char **argv)
 	log_sink_set(log_line, NULL, LOG_LEVEL_WARN);
 	volumes_resolve();
 	run.rt = host_rt_new(&(struct host_options){.worker_threads = 1});
-	if (!run.rt)
+	if (!run.rt) {
+		fprintf(stderr, "oxbow-bench: cannot start: %s\n", host_rt_refusal());
 		return EXIT_FAILED;
+	}
 	fiber_spawn_big(run.rt, "bench", main_fiber, NULL);
 	host_rt_run(run.rt);
 	targets_free();

@@ -53,6 +53,9 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	       ready->status == 200 ? "ready" : "not ready", (unsigned long long)up_s / 3600,
 	       (unsigned long long)up_s / 60 % 60, (unsigned long long)up_s % 60,
 	       answer_size(stats, "process.resident_bytes"), jobs, jobs == 1 ? "" : "s");
+	if (*js_path_text(stats->body, "process.io_backend"))
+		printf("I/O back end: %s (%s)\n", js_path_text(stats->body, "process.io_backend"),
+		       js_path_text(stats->body, "process.io_backend_reason"));
 	const struct js *fault = js_get(stats->body, "metastore_fault");
 	/* For an etcd that is away, 'oxbow cluster status' says more than the fault does. */
 	if (js_is_object(fault) &&

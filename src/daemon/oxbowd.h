@@ -33,6 +33,7 @@
 #include "control/node/node.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/frontend/nvmf/nvmf.h"
+#include "host/host.h"
 
 #define OPTION_LIST_MAX 16
 
@@ -61,6 +62,7 @@ struct daemon_options {
 	enum log_level log_level;
 	uint64_t cache_bytes;
 	unsigned reactors;	/* 0: fitted to the process */
+	enum host_backend io_backend;
 	const char *ublk_links; /* directory */
 	bool no_discard, no_checksums;
 	const char *node_name;	    /* NULL: the host's */

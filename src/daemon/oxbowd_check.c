@@ -59,9 +59,9 @@ static void check_main(void *arg)
 
 int check_run(const struct daemon_options *options)
 {
-	struct check c = {.options = options, .rt = host_rt_new(&(struct host_options){0}), .status = 1};
+	struct check c = {.options = options, .rt = host_rt_new(&(struct host_options){.backend = options->io_backend}), .status = 1};
 	if (!c.rt) {
-		fprintf(stderr, "oxbowd: io_uring is not available on this kernel\n");
+		fprintf(stderr, "oxbowd: cannot start: %s\n", host_rt_refusal());
 		return 1;
 	}
 	fiber_spawn(c.rt, "check", check_main, &c);

@@ -339,6 +339,8 @@ static void process_stats(void *ctx, struct node_process *out)
 {
 	(void)ctx;
 	rt_offload(process_work, out);
+	out->io_backend = host_rt_backend(rt_current())->name;
+	out->io_backend_reason = host_rt_backend(rt_current())->reason;
 }
 
 struct node_platform files_platform(const struct daemon_options *o)

@@ -74,6 +74,9 @@ static const char help[] =
 	"  --master-key-namespace NAME  where those Secrets are [the pod's namespace]\n"
 	"  --reactors N            I/O threads, 1 to 32 [one for each CPU of its affinity and cgroup quota, "
 	"up to 16]\n"
+	"  --io-backend auto|io_uring|epoll\n"
+	"                          auto: io_uring, or epoll where that is refused; ublk needs io_uring\n"
+	"                          [$OXBOW_IO_BACKEND, else auto]\n"
 	"  --no-checksums          create pools without data checksums\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
@@ -200,6 +203,12 @@ static void reactors_option(const char *value)
 {
 	given.reactors =
 		(unsigned)quantity_option("reactors", value, QUANTITY_COUNT, 1, RT_DATA_REACTORS_MAX);
+}
+
+static void io_backend_option(const char *value)
+{
+	if (!host_backend_parse(value, &given.io_backend))
+		mistake("--io-backend does not accept \"%s\"; use auto, io_uring or epoll", value);
 }
 
 static void copy_timeout_option(const char *value)
@@ -424,6 +433,7 @@ static const struct option_row {
 	{"check", .text = &given.check_path},
 	{"ublk-links", .text = &given.ublk_links},
 	{"reactors", .take = reactors_option},
+	{"io-backend", .take = io_backend_option},
 	{"routes", .flag = &given.print_routes},
 	{"version", .take = version_option, .is_bare = true},
 	{"help", .take = help_option, .is_bare = true},

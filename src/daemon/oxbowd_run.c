@@ -120,6 +120,9 @@ static void start_main(void *arg)
 		 F_U64("nbd_connections", limits->nbd_connections), F_U64("requests", limits->requests),
 		 F_U64("volumes", limits->volumes), F_U64("replicas", limits->replicas),
 		 F_U64("reactors", limits->reactors));
+	const struct host_backend_info *backend = host_rt_backend(d->rt);
+	LOG_INFO("daemon.io_backend", "chose the I/O back end", F_STR("backend", backend->name),
+		 F_STR("reason", backend->reason));
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
 	memory_watch_start(d->node);
@@ -255,12 +258,14 @@ int daemon_run(const struct daemon_options *options)
 	struct daemon *d = &daemon;
 	static char stopping[] = "STOPPING=1";
 	d->options = *options;
-	d->rt = host_rt_new(&(struct host_options){.worker_threads = DAEMON_WORKERS,
+	d->rt = host_rt_new(&(struct host_options){.backend = options->io_backend,
+						   .worker_threads = DAEMON_WORKERS,
 						   .data_reactors = limits_get()->reactors,
 						   .connections_max = limits_get()->connections});
-	if (!d->rt)
-		return failed("cannot start", OXE_SYS,
-			      "the kernel must allow io_uring (see sysctl kernel.io_uring_disabled)");
+	if (!d->rt) {
+		fprintf(stderr, "oxbowd: cannot start: %s\n", host_rt_refusal());
+		return 1;
+	}
 	rooms_make(d);
 	signals_set(d->rt);
 	int err = http_server_start(d->rt, d->api, d->options.socket_path, &d->http);

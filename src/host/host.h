@@ -1,5 +1,5 @@
 /*
- * host.h: the door to the real world: a reactor on io_uring, sockets, clocks and a few worker threads.
+ * host.h: the door to the real world: a reactor on io_uring or epoll, sockets, clocks and a few worker threads.
  *
  *     struct rt *rt = host_rt_new(&(struct host_options){0});
  *     fiber_spawn(rt, "main", main_fiber, NULL);
@@ -13,7 +13,19 @@
 
 #include "rt/rt.h"
 
+/* How reactors wait for sockets and disks. All of them in a node use the same. */
+enum host_backend {
+	HOST_BACKEND_DEFAULT, /* what the environment variable OXBOW_IO_BACKEND says, else AUTO */
+	HOST_BACKEND_AUTO,    /* io_uring, or epoll if that is refused */
+	HOST_BACKEND_IO_URING,
+	HOST_BACKEND_EPOLL, /* cannot serve ublk devices */
+};
+
+/* "auto", "io_uring" or "epoll", as people type them. False: it is none of them. */
+OX_CHECKED bool host_backend_parse(const char *text, enum host_backend *out);
+
 struct host_options {
+	enum host_backend backend;
 	unsigned
 		ring_entries; /* submissions queued between two system calls; 0: 1024. More are sent on at once. */
 	unsigned worker_threads; /* for rt_offload; 0: 2 */
@@ -29,6 +41,15 @@ struct host_options {
 OX_CHECKED int host_survivor_start(void);
 /* From any thread; it may be another than the one that runs it. NULL if the kernel refuses (logged as "host.refused"). */
 struct rt *host_rt_new(const struct host_options *options);
+/* Why host_rt_new() last returned NULL on this thread, as a sentence. */
+const char *host_rt_refusal(void);
+struct host_backend_info {
+	enum host_backend backend; /* IO_URING or EPOLL */
+	const char *name;	   /* static */
+	char reason[160];	   /* why this one */
+};
+/* Of the whole node. It never changes, so any thread may read it. */
+const struct host_backend_info *host_rt_backend(struct rt *rt);
 /* Turn the loop on the calling thread until host_rt_stop(). May be called again, by the same thread. */
 void host_rt_run(struct rt *rt);
 /* Make host_rt_run() return at the end of its turn. From any thread, and from a signal handler. */

@@ -1,5 +1,5 @@
 /*
- * host_disk.c: regular files and block devices, direct I/O through the ring.
+ * host_disk.c: regular files and block devices, direct I/O through the ring, or without one through host_aio.c and threads.
  *
  * A file is held by flock(): exclusive, or shared by readers; a block device by O_EXCL, which mount, LVM and RAID honour too.
  * Opening and growing block, so they run on a worker. A new file appears whole or not at all: it is made without a name,
@@ -22,6 +22,9 @@
  *
  * Where that is not known of the file system, and on block devices, the descriptor that does the I/O is the one that holds,
  * and a successor waits for the kernel to be done with the ring.
+ *
+ * Without a ring all this holds, too, and more: a killed process keeps its files, and so the lock, until its threads have left their system
+ * calls and its AIO requests have ended (exit_aio() comes before exit_files()).
  */
 #include "host/host_internal.h"
 
@@ -36,11 +39,13 @@
 #include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <sys/vfs.h>
 #include <time.h>
 #include <unistd.h>
 
 #define CHUNK_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
+#define CALLERS_MAX 16 /* threads of one disk; where there is no AIO, its queue depth */
 
 /* ---- requests ------------------------------------------------------------------------------------------------------ */
 
@@ -147,18 +152,27 @@ static void io_complete(struct host_op *op, int res, uint32_t flags)
 }
 
 /* The part of a read or write that is still to move. */
-static void transfer_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
+struct transfer {
+	char *data;
+	uint64_t offset_bytes;
+	unsigned len_bytes;
+	int flags; /* RWF_ */
+};
+
+static struct transfer transfer_of(struct rt_io *io)
 {
 	uint64_t moved_bytes = io_state(io)->moved_bytes;
-	char *data = (char *)io->data + moved_bytes;
-	uint64_t offset_bytes = io->offset_bytes + moved_bytes;
-	unsigned len_bytes = (unsigned)u64_min(io->len_bytes - moved_bytes, CHUNK_MAX_BYTES);
-	if (io->op == RT_IO_READ) {
-		io_uring_prep_read(sqe, fd, data, len_bytes, offset_bytes);
-	} else {
-		io_uring_prep_write(sqe, fd, data, len_bytes, offset_bytes);
-		sqe->rw_flags = io->flags & RT_IO_FUA ? RWF_DSYNC : 0;
-	}
+	return (struct transfer){(char *)io->data + moved_bytes, io->offset_bytes + moved_bytes,
+				 (unsigned)u64_min(io->len_bytes - moved_bytes, CHUNK_MAX_BYTES),
+				 io->op == RT_IO_WRITE && io->flags & RT_IO_FUA ? RWF_DSYNC : 0};
+}
+
+static void transfer_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
+{
+	struct transfer t = transfer_of(io);
+	io_uring_prep_rw(io->op == RT_IO_READ ? IORING_OP_READ : IORING_OP_WRITE, sqe, fd, t.data, t.len_bytes,
+			 t.offset_bytes);
+	sqe->rw_flags = t.flags;
 }
 
 static void io_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
@@ -172,10 +186,86 @@ static void io_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
 		transfer_prep(sqe, io, fd);
 }
 
+/* A request as a system call that blocks, on a thread. */
+struct io_call {
+	struct host_job job;
+	struct rt_io *io;
+	int res;
+};
+
+static void io_call_work(struct host_job *job)
+{
+	struct io_call *call = container_of(job, struct io_call, job);
+	struct rt_io *io = call->io;
+	struct host_disk *d = disk_of(io->disk);
+	ssize_t n;
+	if (io->op == RT_IO_FLUSH) {
+		n = fdatasync(d->fd);
+	} else if (io->op == RT_IO_DISCARD && d->disk.info.is_block_device) {
+		n = ioctl(d->fd, BLKDISCARD, (uint64_t[]){io->offset_bytes, io->len_bytes});
+	} else if (io->op == RT_IO_DISCARD) {
+		n = fallocate(d->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)io->offset_bytes,
+			      (off_t)io->len_bytes);
+	} else {
+		struct transfer t = transfer_of(io);
+		n = (io->op == RT_IO_READ ? preadv2 : pwritev2)(d->fd, &(struct iovec){t.data, t.len_bytes}, 1,
+								(off_t)t.offset_bytes, t.flags);
+	}
+	call->res = n < 0 ? -errno : (int)n;
+}
+
+static void io_call_finish(struct host_job *job)
+{
+	struct io_call call = *container_of(job, struct io_call, job);
+	free(job);
+	io_complete(&io_state(call.io)->op, call.res, 0);
+}
+
+static void io_call_start(struct rt_io *io)
+{
+	struct host_disk *d = disk_of(io->disk);
+	struct io_call *call = mem_alloc(sizeof(*call));
+	*call = (struct io_call){.job = {.work = io_call_work, .finish = io_call_finish}, .io = io};
+	host_job_start_on(host_of(d->disk.rt), d->callers ? d->callers : host_control(d->disk.rt)->workers,
+			  &call->job);
+}
+
+static void aio_complete(struct host_op *op, int res, uint32_t flags)
+{
+	struct rt_io *io = io_of(container_of(op, struct io_state, op));
+	if (res == -EOPNOTSUPP)
+		disk_of(io->disk)->takes_aio = false;
+	if (res == -EOPNOTSUPP || res == -EAGAIN)
+		io_call_start(io);
+	else
+		io_complete(op, res, flags);
+}
+
+static void aio_issue(struct host *h, struct host_disk *d, struct rt_io *io)
+{
+	struct transfer t = transfer_of(io);
+	struct iocb request = {.aio_lio_opcode = io->op == RT_IO_READ ? IOCB_CMD_PREAD : IOCB_CMD_PWRITE,
+			       .aio_fildes = (uint32_t)d->fd,
+			       .aio_buf = (uintptr_t)t.data,
+			       .aio_nbytes = t.len_bytes,
+			       .aio_offset = (int64_t)t.offset_bytes,
+			       .aio_rw_flags = t.flags};
+	io_state(io)->op.complete = aio_complete;
+	host_aio_queue(h, io->op == RT_IO_WRITE ? d->submitter : NULL, request, &io_state(io)->op);
+}
+
 static void io_issue(struct rt_io *io)
 {
 	struct host_disk *d = disk_of(io->disk);
 	struct host *h = host_of(d->disk.rt);
+	if (d->takes_aio && (io->op == RT_IO_READ || io->op == RT_IO_WRITE) && host_aio_is_there(h)) {
+		aio_issue(h, d, io);
+		return;
+	}
+	if (h->epoll || (io->op == RT_IO_DISCARD && d->disk.info.is_block_device)) {
+		io_call_start(io);
+		return;
+	}
 	if (unlikely(!d->was_slot_sought))
 		slot_take(h, d);
 	struct io_uring_sqe *sqe = host_sqe(h);
@@ -184,36 +274,6 @@ static void io_issue(struct rt_io *io)
 	if (has_slot)
 		io_uring_sqe_set_flags(sqe, IOSQE_FIXED_FILE);
 	io_uring_sqe_set_data(sqe, &io_state(io)->op);
-}
-
-struct device_discard {
-	struct host_job job;
-	struct rt_io *io;
-	int res;
-};
-
-static void device_discard_work(struct host_job *job)
-{
-	struct device_discard *dd = container_of(job, struct device_discard, job);
-	uint64_t range[2] = {dd->io->offset_bytes, dd->io->len_bytes};
-	dd->res = ioctl(disk_of(dd->io->disk)->fd, BLKDISCARD, range) ? -errno : 0;
-}
-
-static void device_discard_finish(struct host_job *job)
-{
-	struct device_discard *dd = container_of(job, struct device_discard, job);
-	struct rt_io *io = dd->io;
-	int result = discard_result(disk_of(io->disk), dd->res);
-	free(dd);
-	io_finish(io, result);
-}
-
-static void device_discard_start(struct host *h, struct rt_io *io)
-{
-	struct device_discard *dd = mem_alloc(sizeof(*dd));
-	*dd = (struct device_discard){.job = {.work = device_discard_work, .finish = device_discard_finish},
-				      .io = io};
-	host_job_start(h, &dd->job);
 }
 
 /* A file in memory (tmpfs) never makes anybody wait, but the ring does not know and hands each request to a kernel thread:
@@ -262,10 +322,7 @@ void host_io_submit(struct rt_io *io)
 		h->disk_in_flight++;
 		h->flushes_in_flight += needs_flush(io);
 		*io_state(io) = (struct io_state){.op = {io_complete}};
-		if (io->op == RT_IO_DISCARD && d->disk.info.is_block_device)
-			device_discard_start(h, io);
-		else
-			io_issue(io);
+		io_issue(io);
 	}
 }
 
@@ -590,6 +647,25 @@ void host_disk_leave(struct rt_disk *disk)
 	d->was_slot_sought = false;
 }
 
+static bool threads_start(struct host_disk *d, bool is_direct)
+{
+	d->takes_aio = is_direct && !d->is_memory_file;
+	d->callers = host_disk_workers_start(CALLERS_MAX);
+	if (!d->callers || !d->takes_aio || d->read_only || d->disk.info.is_block_device)
+		return d->callers;
+	d->submitter = host_disk_workers_start(1);
+	return d->submitter;
+}
+
+/* No request is under way, so none of them is in a call that blocks. */
+static void threads_stop(struct host_disk *d)
+{
+	if (d->callers)
+		host_workers_stop(d->callers);
+	if (d->submitter)
+		host_workers_stop(d->submitter);
+}
+
 static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flags, uint64_t size_bytes)
 {
 	struct disk_task t = {
@@ -614,7 +690,13 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 	d->fd = t.fd;
 	d->is_memory_file = d->disk.info.never_waits = t.fs_type == TMPFS_MAGIC;
 	d->hold_fd = t.hold_fd;
-	return 0;
+	if (!host_of(d->disk.rt)->epoll || threads_start(d, !t.buffered))
+		return 0;
+	LOG_WARN("disk.no_thread", "cannot start a thread for the disk; raise the limit on processes",
+		 F_STR("path", path));
+	threads_stop(d);
+	fds_close(d->fd, d->hold_fd);
+	return OXE_SYS;
 }
 
 int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes, struct rt_disk **out)
@@ -646,6 +728,7 @@ void host_disk_close(struct rt_disk *disk)
 		mem_disk_close(d);
 	} else {
 		host_disk_leave(disk);
+		threads_stop(d);
 		if (!disk->info.is_block_device)
 			flock(d->hold_fd, LOCK_UN);
 		fds_close(d->fd, d->hold_fd);

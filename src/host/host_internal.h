@@ -8,6 +8,7 @@
 #include "rt/rt_platform.h"
 
 #include <liburing.h>
+#include <linux/aio_abi.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -16,7 +17,7 @@ struct host_op {
 	void (*complete)(struct host_op *op, int res, uint32_t flags);
 };
 
-/* A completion copied out of the ring when the ring had to be emptied in the middle of a turn. */
+/* A completion copied out of the ring when the ring had to be emptied in the middle of a turn. With epoll, every completion. */
 struct host_cqe {
 	struct host_op *op;
 	int res;
@@ -41,6 +42,7 @@ struct host_workers;
 
 struct host {
 	struct rt rt;
+	struct host_epoll *epoll; /* NULL: it has a ring */
 	struct io_uring ring;
 	bool ring_enabled, plain_ring_fd, has_file_slots;
 	uint64_t file_slots_used; /* a bit each */
@@ -58,7 +60,13 @@ struct host {
 	bool wake_armed;
 	struct host_op wake_op;
 
+	/* With epoll: host_aio.c. */
+	aio_context_t aio; /* 0: none, or not yet */
+	bool was_aio_sought;
+	struct list aio_batches; /* of this turn */
+
 	/* The node's, kept by its control reactor. */
+	struct host_backend_info backend;
 	struct host_workers *workers;
 	struct host_workers *bulk_workers;	      /* started at their first use */
 	struct host_workers *_Atomic request_workers; /* likewise, by any reactor */
@@ -108,6 +116,13 @@ static inline void host_cpu_relax(void)
 
 /* ---- host_loop.c ---- */
 
+struct host_refusal {
+	const char *what; /* static */
+	int os_errno;	  /* of io_uring, EOPNOTSUPP: it lacks a feature */
+};
+/* A control reactor with its data reactors and workers; or NULL, and `refusal` says why. */
+struct rt *host_node_new(const struct host_options *options, bool uses_epoll, struct host_refusal *refusal);
+
 /* A fresh ring entry; if the ring is full, what is queued goes to the kernel first. The caller preps it, then sets op. */
 struct io_uring_sqe *host_sqe(struct host *h);
 
@@ -117,13 +132,44 @@ struct host_wait {
 	struct fiber *fiber;
 	int res;
 	bool done;
+	bool is_armed; /* with epoll: `fd` is in the set `set_fd`, and has not fired */
+	int fd, set_fd;
 };
 int host_await(struct io_uring_sqe *sqe, struct host_wait *wait);
-/* Ask the kernel to give up what `op` waits for; it completes with -ECANCELED, or as it would have. */
-void host_cancel(struct host *h, struct host_op *op);
+/* The same for whoever completes wait->op without a ring. */
+void host_wait_init(struct host_wait *wait);
+/* Ask the kernel to give up what is waited for; it completes with -ECANCELED, or as it would have. */
+void host_cancel(struct host *h, struct host_wait *wait);
+/* `op` completes at the start of the next turn. */
+void host_complete_later(struct host *h, struct host_op *op, int res);
 
 /* From any thread. */
 void host_msg_send(struct host *h, struct host_msg *msg);
+_Noreturn void host_die(const char *what, int os_errno);
+
+/* ---- host_epoll.c: results are the kernel's, -errno or more ---- */
+
+int host_epoll_open(struct host *h);
+void host_epoll_close(struct host *h);
+/* Collects what has completed, for the next turn. If `sleeps`, waits for that, for the bell or for h->deadline_ns. */
+void host_epoll_collect(struct host *h, bool sleeps);
+/* Suspends until `fd` has EPOLLIN or EPOLLOUT, or has ended. For each of the two, a later wait for `fd` displaces an earlier one. */
+int host_epoll_await(struct host *h, int fd, uint32_t event, struct host_wait *wait);
+void host_epoll_cancel(struct host *h, struct host_wait *wait);
+/* As the system calls, but they suspend. After -EAGAIN, call again. */
+int host_epoll_recv(struct host *h, int fd, void *data, size_t len_bytes);
+int host_epoll_send(struct host *h, int fd, const struct msghdr *msg);
+
+/* ---- host_aio.c ---- */
+
+/* Whether this reactor has Linux AIO. The first call asks the kernel. */
+bool host_aio_is_there(struct host *h);
+/* For the end of this turn. `submitter` is the thread that hands it in; NULL: the reactor does, with RWF_NOWAIT. `op` completes with -EAGAIN if
+ * only a call that blocks can do it now, and with -EOPNOTSUPP if that will always be so for this file. */
+void host_aio_queue(struct host *h, struct host_workers *submitter, struct iocb request, struct host_op *op);
+void host_aio_submit(struct host *h);
+void host_aio_collect(struct host *h);
+void host_aio_close(struct host *h);
 
 /* ---- host_reactors.c ---- */
 
@@ -140,7 +186,8 @@ void host_gate_leave(struct host *h);
 
 /* ---- host_worker.c ---- */
 
-/* `work` runs on a worker thread, then `finish` on the loop's stack of `home`. The caller owns the memory until then. */
+/* `work` runs on a worker thread, then `finish` on the loop's stack of `home`. The caller owns the memory until then.
+ * If `finish` is NULL after `work`, the worker free()s the job instead. */
 struct host_job {
 	struct host_msg msg;
 	struct host *home;
@@ -150,7 +197,10 @@ struct host_job {
 };
 
 struct host_workers *host_workers_start(unsigned count);
+/* One thread with a small stack, and up to `count_max` when jobs have to wait. NULL if there can be none. */
+struct host_workers *host_disk_workers_start(unsigned count_max);
 void host_workers_stop(struct host_workers *w); /* after what is queued */
+void host_job_start_on(struct host *h, struct host_workers *w, struct host_job *job);
 void host_job_start(struct host *h, struct host_job *job);
 void host_offload(struct rt *rt, void (*fn)(void *arg), void *arg);
 void host_offload_request(struct rt *rt, void (*fn)(void *arg), void *arg);
@@ -168,6 +218,11 @@ struct host_disk {
 	uint32_t in_flight;
 	struct mem_disk *mem;
 	struct host_scratch *scratch; /* or NULL */
+
+	/* With epoll. They are the disk's own, so that one that hangs holds up no other. */
+	struct host_workers *callers;	/* for calls that block */
+	struct host_workers *submitter; /* for direct writes to a file, or NULL */
+	bool takes_aio;
 };
 
 int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,

@@ -7,10 +7,11 @@
  * Overload. Submission ring full: what is queued is submitted at once and the turn goes on. Completion ring full: the
  * kernel keeps the rest and says so; should it refuse new work meanwhile, completions are copied aside (never run in the
  * middle of somebody's turn) and it is asked again.
+ *
+ * Where io_uring is refused, a turn ends in host_epoll.c instead, and its completions take the way of those that were copied aside.
  */
 #include "host/host_internal.h"
 
-#include "base/log.h"
 #include "host/host_buffers.h"
 #include "host/host_stacks.h"
 
@@ -38,7 +39,7 @@
 #define SPIN_DISK_LONG_NS 100000ull /* what a flash disk takes for a read */
 #define SPIN_REAPED_MAX	  2	    /* more completions than this in one turn: see spin_pays() */
 
-_Noreturn static void host_die(const char *what, int os_errno)
+_Noreturn void host_die(const char *what, int os_errno)
 {
 	fprintf(stderr, "oxbow: %s: %s\n", what, strerror(os_errno));
 	abort();
@@ -204,6 +205,17 @@ static const unsigned ring_flags[] = {
 	0,
 };
 
+/* A seccomp filter may allow a ring to be made, and not to be used. The kernel itself would find fault with the descriptor. */
+static int ring_calls_check(void)
+{
+	const int results[] = {io_uring_enter(~0u, 0, 0, 0, NULL),
+			       io_uring_register(~0u, IORING_REGISTER_ENABLE_RINGS, NULL, 0)};
+	for (size_t i = 0; i < ARRAY_COUNT(results); i++)
+		if (results[i] == -EPERM || results[i] == -EACCES || results[i] == -ENOSYS)
+			return results[i];
+	return 0;
+}
+
 /* Disabled until the thread that will run it enables it: SINGLE_ISSUER binds to that thread. */
 static int ring_open(struct host *h, unsigned entries)
 {
@@ -216,11 +228,13 @@ static int ring_open(struct host *h, unsigned entries)
 		};
 		ret = io_uring_queue_init_params(entries, &h->ring, &params);
 	}
-	unsigned needed = IORING_FEAT_NODROP | IORING_FEAT_EXT_ARG;
-	if (ret == 0 && (h->ring.features & needed) != needed) {
+	if (ret < 0)
+		return ret == -EINVAL ? -EOPNOTSUPP : ret;
+	/* The last stands for Linux 5.13, which has the multishot poll of the bell. */
+	unsigned needed = IORING_FEAT_NODROP | IORING_FEAT_EXT_ARG | IORING_FEAT_RSRC_TAGS;
+	ret = (h->ring.features & needed) == needed ? ring_calls_check() : -EOPNOTSUPP;
+	if (ret < 0)
 		io_uring_queue_exit(&h->ring);
-		ret = -ENOSYS;
-	}
 	return ret;
 }
 
@@ -260,14 +274,30 @@ static size_t cqes_copy(struct host *h, struct host_cqe *out, size_t max)
 	return count;
 }
 
+static void stash_reserve(struct host *h, size_t room)
+{
+	if (h->stash_count + room > h->stash_capacity) {
+		h->stash_capacity = u64_max((h->stash_count + room) * 2, 64);
+		h->stash = mem_realloc(h->stash, h->stash_capacity * sizeof(*h->stash));
+	}
+}
+
 static void cqes_stash(struct host *h)
 {
 	size_t room = io_uring_cq_ready(&h->ring);
-	if (h->stash_count + room > h->stash_capacity) {
-		h->stash_capacity = (h->stash_count + room) * 2;
-		h->stash = mem_realloc(h->stash, h->stash_capacity * sizeof(*h->stash));
-	}
+	stash_reserve(h, room);
 	h->stash_count += cqes_copy(h, h->stash + h->stash_count, room);
+}
+
+void host_complete_later(struct host *h, struct host_op *op, int res)
+{
+	stash_reserve(h, 1);
+	h->stash[h->stash_count++] = (struct host_cqe){op, res, 0};
+}
+
+static size_t cqes_ready(struct host *h)
+{
+	return h->epoll ? 0 : io_uring_cq_ready(&h->ring);
 }
 
 static void cqes_run(const struct host_cqe *cqes, size_t count)
@@ -282,7 +312,7 @@ static void cqes_run(const struct host_cqe *cqes, size_t count)
 static void cqes_reap(struct host *h)
 {
 	struct host_cqe batch[128];
-	h->last_reaped = (uint32_t)(h->stash_count + io_uring_cq_ready(&h->ring));
+	h->last_reaped = (uint32_t)(h->stash_count + cqes_ready(h));
 	if (h->stash_count) {
 		struct host_cqe *stash = h->stash;
 		size_t count = h->stash_count;
@@ -291,7 +321,7 @@ static void cqes_reap(struct host *h)
 		cqes_run(stash, count);
 		free(stash);
 	}
-	for (size_t left = io_uring_cq_ready(&h->ring); left;) {
+	for (size_t left = cqes_ready(h); left;) {
 		size_t count = cqes_copy(h, batch, u64_min(left, ARRAY_COUNT(batch)));
 		cqes_run(batch, count);
 		left -= count;
@@ -330,19 +360,28 @@ static void wait_complete(struct host_op *op, int res, uint32_t flags)
 	fiber_ready(w->fiber);
 }
 
-int host_await(struct io_uring_sqe *sqe, struct host_wait *w)
+void host_wait_init(struct host_wait *w)
 {
 	*w = (struct host_wait){.op = {wait_complete}, .fiber = fiber_current()};
+}
+
+int host_await(struct io_uring_sqe *sqe, struct host_wait *w)
+{
+	host_wait_init(w);
 	io_uring_sqe_set_data(sqe, &w->op);
 	fiber_park();
 	assert(w->done);
 	return w->res;
 }
 
-void host_cancel(struct host *h, struct host_op *op)
+void host_cancel(struct host *h, struct host_wait *w)
 {
+	if (h->epoll) {
+		host_epoll_cancel(h, w);
+		return;
+	}
 	struct io_uring_sqe *sqe = host_sqe(h);
-	io_uring_prep_cancel64(sqe, (uintptr_t)op, 0);
+	io_uring_prep_cancel64(sqe, (uintptr_t)&w->op, 0);
 	io_uring_sqe_set_data(sqe, NULL);
 }
 
@@ -396,16 +435,18 @@ static int ring_wait(struct host *h)
 
 static bool ring_is_quiet(struct host *h)
 {
-	return !ring_has_news(h) && !io_uring_cq_ready(&h->ring) && nothing_to_run(h);
+	return (h->epoll || (!ring_has_news(h) && !io_uring_cq_ready(&h->ring))) && nothing_to_run(h);
 }
 
 /* Look for so long, or until the next timer, whether something comes. Reads memory only: whoever brings news to a reactor that
- * is awake just leaves it there. */
+ * is awake just leaves it there. Only epoll has to be asked. */
 static bool spin(struct host *h, uint64_t limit_ns)
 {
 	uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
 	uint64_t end_ns = u64_min(now_ns + limit_ns, h->deadline_ns);
 	while (now_ns < end_ns) {
+		if (h->epoll)
+			host_epoll_collect(h, false);
 		for (int i = 0; i < 16; i++) {
 			if (!ring_is_quiet(h))
 				return true;
@@ -424,7 +465,7 @@ static bool spin_pays(struct host *h)
 	struct bet *s = &h->spin[!for_disk ? 0 : h->flushes_in_flight ? 2 : 1];
 	if (h->last_reaped > SPIN_REAPED_MAX || !ring_is_quiet(h) || !bet_wanted(s))
 		return false;
-	if (io_uring_sq_ready(&h->ring)) {
+	if (!h->epoll && io_uring_sq_ready(&h->ring)) {
 		int ret = io_uring_submit(&h->ring);
 		if (ring_result_is_fatal(ret))
 			host_die("io_uring_submit", -ret);
@@ -448,7 +489,6 @@ static int ring_poll(struct host *h)
 static void ring_turn(struct host *h, bool busy)
 {
 	int ret;
-	bell_ring_ordered(h);
 	if (!h->wake_armed)
 		wake_arm(h);
 	h->is_behind = busy || !ring_is_quiet(h);
@@ -462,6 +502,19 @@ static void ring_turn(struct host *h, bool busy)
 	atomic_store_explicit(&h->asleep, false, memory_order_relaxed);
 	if (ring_result_is_fatal(ret))
 		host_die("io_uring_enter", -ret);
+}
+
+static void epoll_turn(struct host *h, bool busy)
+{
+	host_aio_submit(h);
+	host_epoll_collect(h, false);
+	h->is_behind = busy || !nothing_to_run(h);
+	if (h->is_behind || spin_pays(h))
+		return;
+	atomic_store(&h->asleep, true);
+	if (nothing_to_run(h))
+		host_epoll_collect(h, true);
+	atomic_store_explicit(&h->asleep, false, memory_order_relaxed);
 }
 
 /* True if there is more to run. */
@@ -489,7 +542,8 @@ static bool turn_run(struct host *h)
 void host_rt_run(struct rt *rt)
 {
 	struct host *h = host_of(rt);
-	ring_enable(h);
+	if (!h->epoll)
+		ring_enable(h);
 	rt_core_enter(rt);
 	/* Data reactors run only while their control reactor does, so a program may start and exit without regard to them. */
 	for (unsigned i = 1; i < rt->reactor_count; i++)
@@ -498,13 +552,17 @@ void host_rt_run(struct rt *rt)
 		host_gate_enter(h);
 		bool busy = turn_run(h);
 		host_gate_leave(h);
-		ring_turn(h, busy);
+		bell_ring_ordered(h);
+		if (h->epoll)
+			epoll_turn(h, busy);
+		else
+			ring_turn(h, busy);
 	}
 	for (unsigned i = 1; i < rt->reactor_count; i++)
 		host_reactor_claim(rt->reactors[i]);
 	rt_core_enter(NULL);
 	atomic_store(&h->stopping, false);
-	if (!h->plain_ring_fd)
+	if (!h->epoll && !h->plain_ring_fd)
 		io_uring_unregister_ring_fd(&h->ring);
 }
 
@@ -560,47 +618,45 @@ static const struct rt_ops host_ops = {
 	.blk = &host_blk_ops,
 };
 
-static struct rt *host_refused(struct host *h, const char *what, int os_errno)
-{
-	LOG_ERROR("host.refused", "the kernel refused a feature that Oxbow needs", F_STR("what", what),
-		  F_STR("reason", strerror(os_errno)));
-	if (h->wake_fd >= 0)
-		close(h->wake_fd);
-	free(h);
-	return NULL;
-}
-
-static struct rt *reactor_new(const struct host_options *options)
+static struct rt *reactor_new(const struct host_options *options, bool uses_epoll, struct host_refusal *refusal)
 {
 	struct host *h = mem_alloc_aligned(CACHE_LINE, sizeof(*h));
 	memset(h, 0, sizeof(*h));
 	h->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	if (h->wake_fd < 0)
-		return host_refused(h, "eventfd", errno);
-	int ret = ring_open(h, options->ring_entries ? options->ring_entries : 1024);
-	if (ret < 0)
-		return host_refused(h, "io_uring", -ret);
+	int ret = h->wake_fd < 0 ? -errno
+		  : uses_epoll	 ? host_epoll_open(h)
+				 : ring_open(h, options->ring_entries ? options->ring_entries : 1024);
+	if (ret < 0) {
+		*refusal = (struct host_refusal){h->wake_fd < 0 ? "eventfd" : uses_epoll ? "epoll" : "io_uring", -ret};
+		if (h->wake_fd >= 0)
+			close(h->wake_fd);
+		free(h);
+		return NULL;
+	}
 	rt_core_init(&h->rt, &host_ops);
 	h->rt.now_ns = clock_ns(CLOCK_MONOTONIC);
 	h->plain_ring_fd = options->plain_ring_fd;
 	h->connections_max = (uint32_t)u64_or(options->connections_max, UINT32_MAX);
 	list_init(&h->done_ios);
+	list_init(&h->aio_batches);
 	list_init(&h->listeners);
 	return &h->rt;
 }
 
-struct rt *host_rt_new(const struct host_options *options)
+struct rt *host_node_new(const struct host_options *options, bool uses_epoll, struct host_refusal *refusal)
 {
-	struct rt *rt = reactor_new(options);
+	struct rt *rt = reactor_new(options, uses_epoll, refusal);
 	if (!rt)
 		return NULL;
 	host_of(rt)->workers = host_workers_start(options->worker_threads ? options->worker_threads : 2);
 	for (unsigned i = 0; i < options->data_reactors; i++) {
-		struct rt *data = reactor_new(options);
-		if (!data || host_reactor_start(host_of(rt), host_of(data))) {
-			host_rt_free(rt);
-			return NULL;
-		}
+		struct rt *data = reactor_new(options, uses_epoll, refusal);
+		if (data && host_reactor_start(host_of(rt), host_of(data)) == 0)
+			continue;
+		if (data)
+			*refusal = (struct host_refusal){"a thread", EAGAIN};
+		host_rt_free(rt);
+		return NULL;
 	}
 	return rt;
 }
@@ -646,7 +702,11 @@ static void reactor_free(struct host *h)
 	}
 	host_listeners_free(h);
 	host_ublk_free(h);
-	io_uring_queue_exit(&h->ring);
+	host_aio_close(h);
+	if (h->epoll)
+		host_epoll_close(h);
+	else
+		io_uring_queue_exit(&h->ring);
 	close(h->wake_fd);
 	free(h->stash);
 	rt_core_fini(rt);

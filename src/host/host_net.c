@@ -5,6 +5,8 @@
  * directly first was measured (host_bench, one and 32 connections): it never won beyond the noise, and with many
  * connections it lost. Sockets stay in blocking mode, because the ring waits for those and returns EAGAIN for others.
  *
+ * A reactor without a ring waits for readiness and then makes the call itself (host_epoll.c).
+ *
  * A connection has nothing in a ring between two calls, so each call uses the ring of the reactor that makes it.
  *
  * Accepting is one at a time, when rt_accept() asks: connections nobody asked for yet wait in the kernel's backlog, which is
@@ -165,8 +167,11 @@ static int net_error(int os_errno)
 
 static int recv_once(struct host_conn *c, void *data, size_t len_bytes)
 {
+	struct host *h = host_of(rt_current());
+	if (h->epoll)
+		return host_epoll_recv(h, c->fd, data, u64_min(len_bytes, PART_MAX_BYTES));
 	struct host_wait wait;
-	struct io_uring_sqe *sqe = host_sqe(host_of(rt_current()));
+	struct io_uring_sqe *sqe = host_sqe(h);
 	io_uring_prep_recv(sqe, c->fd, data, u64_min(len_bytes, PART_MAX_BYTES), 0);
 	return host_await(sqe, &wait);
 }
@@ -215,13 +220,16 @@ static void cursor_advance(struct send_cursor *at, size_t sent_bytes)
 	}
 }
 
-/* The kernel goes on until all of the window is sent, or the connection fails. */
+/* A ring goes on until all of the window is sent, or the connection fails. */
 static int send_once(struct host_conn *c, const struct send_cursor *at)
 {
 	struct iovec window[SEND_PARTS];
 	struct msghdr msg = {.msg_iov = window, .msg_iovlen = cursor_window(at, window)};
+	struct host *h = host_of(rt_current());
+	if (h->epoll)
+		return host_epoll_send(h, c->fd, &msg);
 	struct host_wait wait;
-	struct io_uring_sqe *sqe = host_sqe(host_of(rt_current()));
+	struct io_uring_sqe *sqe = host_sqe(h);
 	if (msg.msg_iovlen == 1)
 		io_uring_prep_send(sqe, c->fd, window[0].iov_base, window[0].iov_len,
 				   MSG_NOSIGNAL | MSG_WAITALL);
@@ -302,7 +310,23 @@ static void connect_expired(struct rt_timer *timer)
 	if (limit->wait.done)
 		return;
 	limit->expired = true;
-	host_cancel(limit->host, &limit->wait.op);
+	host_cancel(limit->host, &limit->wait);
+}
+
+/* Nothing tells when the full backlog of a unix socket has room again, so that is tried again and again. */
+static int connect_without_ring(struct connect_limit *limit, int fd, const struct host_addr *addr)
+{
+	int os_errno;
+	while ((os_errno = connect(fd, &addr->any, addr->len_bytes) ? errno : 0) == EAGAIN &&
+	       addr_is_unix(addr) && !limit->expired)
+		fiber_sleep(HOST_BUSY_PAUSE_NS);
+	if (os_errno != EINPROGRESS)
+		return -os_errno;
+	int res = host_epoll_await(limit->host, fd, EPOLLOUT, &limit->wait);
+	if (res < 0)
+		return res;
+	socklen_t len_bytes = sizeof(os_errno);
+	return getsockopt(fd, SOL_SOCKET, SO_ERROR, &os_errno, &len_bytes) ? -errno : -os_errno;
 }
 
 static int connect_wait(struct host *h, int fd, struct host_addr *addr, uint64_t deadline_ns)
@@ -311,9 +335,14 @@ static int connect_wait(struct host *h, int fd, struct host_addr *addr, uint64_t
 	timer_init(&limit.timer, connect_expired);
 	if (deadline_ns != UINT64_MAX)
 		timer_arm(&h->rt, &limit.timer, deadline_ns);
-	struct io_uring_sqe *sqe = host_sqe(h);
-	io_uring_prep_connect(sqe, fd, &addr->any, addr->len_bytes);
-	int res = host_await(sqe, &limit.wait);
+	int res;
+	if (h->epoll) {
+		res = connect_without_ring(&limit, fd, addr);
+	} else {
+		struct io_uring_sqe *sqe = host_sqe(h);
+		io_uring_prep_connect(sqe, fd, &addr->any, addr->len_bytes);
+		res = host_await(sqe, &limit.wait);
+	}
 	timer_cancel(&h->rt, &limit.timer);
 	if (res == 0)
 		return 0;
@@ -328,7 +357,7 @@ int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struc
 		return result;
 	if (!connection_fits(rt))
 		return OXE_TOOBIG;
-	int fd = socket(addr.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	int fd = socket(addr.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | (host_of(rt)->epoll ? SOCK_NONBLOCK : 0), 0);
 	if (fd < 0)
 		return err_from_errno(errno);
 	host_control(rt)->connections++;
@@ -530,15 +559,31 @@ const char *host_listener_address(const struct rt_listener *l)
 	return container_of(l, const struct host_listener, listener)->address;
 }
 
-/* Until somebody knocks, or the listener is closed. */
-static void accept_wait(struct host_listener *l)
+static void acceptors_wake(struct host_listener *l)
 {
+	struct acceptor *a;
+	list_for_each (a, &l->acceptors, link)
+		host_cancel(host_of(l->listener.rt), &a->wait);
+}
+
+/* Until somebody knocks, or the listener is closed. */
+static int accept_wait(struct host_listener *l)
+{
+	struct host *h = host_of(l->listener.rt);
 	struct acceptor a;
-	struct io_uring_sqe *sqe = host_sqe(host_of(l->listener.rt));
-	io_uring_prep_poll_add(sqe, l->gate_fd, POLLIN);
+	int res;
 	list_add_tail(&l->acceptors, &a.link);
-	host_await(sqe, &a.wait);
+	if (h->epoll) {
+		res = host_epoll_await(h, l->gate_fd, EPOLLIN, &a.wait);
+	} else {
+		struct io_uring_sqe *sqe = host_sqe(h);
+		io_uring_prep_poll_add(sqe, l->gate_fd, POLLIN);
+		res = host_await(sqe, &a.wait);
+	}
 	list_del(&a.link);
+	if (h->epoll && res != -ECANCELED) /* only the last that came was told */
+		acceptors_wake(l);
+	return res;
 }
 
 static int accept_closed(struct host_listener *l)
@@ -559,9 +604,11 @@ int host_accept(struct rt_listener *listener, struct rt_conn **out)
 	struct host_listener *l = listener_of(listener);
 	l->asked = true;
 	while (!l->closed) {
-		accept_wait(l);
+		int res = accept_wait(l);
 		if (l->closed)
 			break;
+		if (res == -ENOMEM || res == -ENOSPC) /* of epoll */
+			return OXE_SYS;
 		int fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC);
 		if (fd >= 0 && !connection_fits(listener->rt)) {
 			close(fd);
@@ -586,9 +633,7 @@ void host_listener_close(struct rt_listener *listener)
 	if (addr_is_unix(&l->addr))
 		unix_unlink(l);
 	shutdown(l->fd, SHUT_RDWR);
-	struct acceptor *a;
-	list_for_each (a, &l->acceptors, link)
-		host_cancel(host_of(listener->rt), &a->wait.op);
+	acceptors_wake(l);
 	close(l->gate_fd);
 	close(l->fd);
 	if (!l->asked)

@@ -199,8 +199,10 @@ int host_survivor_start(void)
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair))
 		return err_from_errno(errno);
 	pid_t child = fork();
-	if (child == 0)
+	if (child == 0) {
+		close(pair[0]); /* by itself, because old kernels and seccomp profiles lack close_range() */
 		survivor_main(pair[1]);
+	}
 	close(pair[1]);
 	if (child < 0) {
 		close(pair[0]);

@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "base/test.h"
 #include "host/host.h"
+#include "rt/reactors.h"
 #include "rt/rt_sanitize.h"
 
 #include <fcntl.h>
@@ -582,6 +583,44 @@ TEST(more_requests_than_the_ring_has_places_all_complete_and_none_inside_submit)
 	run_with(&(struct host_options){.ring_entries = 8}, overload);
 }
 
+#define MIXERS	     48 /* more than a disk has threads */
+#define MIXER_BYTES (64 * KiB)
+
+static struct rt_disk *mixed_disk;
+
+static void mix(void *arg)
+{
+	const uint64_t at_bytes = (uintptr_t)arg * MIXER_BYTES;
+	uint8_t *out = pages(MIXER_BYTES, (int)(uintptr_t)arg + 1), *in = pages(MIXER_BYTES, 0);
+	CHECK_OK(rt_disk_write(mixed_disk, in, MIXER_BYTES, at_bytes, 0));
+	CHECK_OK(rt_disk_discard(mixed_disk, MIXER_BYTES, at_bytes));
+	CHECK_OK(rt_disk_write(mixed_disk, out, MIXER_BYTES, at_bytes, RT_IO_FUA));
+	CHECK_OK(rt_disk_flush(mixed_disk));
+	CHECK_OK(rt_disk_read(mixed_disk, in, MIXER_BYTES, at_bytes));
+	CHECK(memcmp(in, out, MIXER_BYTES) == 0);
+	CHECK_ERR(rt_disk_read(mixed_disk, in, 8192, MIXERS * MIXER_BYTES - 4096), OXE_IO);
+	free(out);
+	free(in);
+	group_done(&group);
+}
+
+static void mixed_requests(void)
+{
+	CHECK_OK(rt_disk_open(rt_current(), scratch_path("mixed"), RT_DISK_CREATE, MIXERS * MIXER_BYTES,
+			      &mixed_disk));
+	group_init(&group);
+	group_add(&group, MIXERS);
+	for (uintptr_t i = 0; i < MIXERS; i++)
+		fiber_spawn(rt_current(), "mix", mix, (void *)i);
+	group_wait(&group);
+	rt_disk_close(mixed_disk);
+}
+
+TEST(requests_of_every_kind_at_once_each_get_their_own_result)
+{
+	run(mixed_requests);
+}
+
 /* ---- probing -------------------------------------------------------------------------------------------------------- */
 
 static void probe_expect(const char *path, const char *wanted)
@@ -884,6 +923,61 @@ static void shutdowns(void)
 TEST(a_shutdown_wakes_the_receiver_and_the_sender)
 {
 	run(shutdowns);
+}
+
+static void accept_one(void *arg)
+{
+	struct rt_conn *c;
+	CHECK_OK(rt_accept(arg, &c));
+	rt_conn_close(c);
+	group_done(&group);
+}
+
+static void three_acceptors(void)
+{
+	struct rt_listener *l;
+	CHECK_OK(rt_listen(rt_current(), "tcp:127.0.0.1:0", &l));
+	group_init(&group);
+	group_add(&group, 3);
+	for (int i = 0; i < 3; i++)
+		fiber_spawn(rt_current(), "accept", accept_one, l);
+	for (int i = 0; i < 3; i++) {
+		struct rt_conn *c;
+		size_t got;
+		CHECK_OK(rt_connect(rt_current(), rt_listener_address(l), soon(), &c));
+		CHECK_OK(rt_recv(c, &(char){0}, 1, &got));
+		CHECK_EQ(got, 0);
+		rt_conn_close(c);
+	}
+	group_wait(&group);
+	rt_listener_close(l);
+}
+
+TEST(each_of_several_acceptors_gets_a_connection)
+{
+	run(three_acceptors);
+}
+
+static void moving_connection(void)
+{
+	struct rt *rt = rt_current();
+	struct rt_listener *l = echo_start("tcp:127.0.0.1:0");
+	struct rt_conn *c;
+	CHECK_OK(rt_connect(rt, rt_listener_address(l), soon(), &c));
+	for (uint8_t i = 0, back; i < 30; i++) {
+		RT_VISIT(rt_reactor(rt, i % 3));
+		CHECK_OK(rt_send(c, &(struct rt_iovec){&i, 1}, 1));
+		recv_all(c, &back, 1);
+		CHECK_EQ(back, i);
+	}
+	rt_conn_close(c);
+	rt_listener_close(l);
+	group_wait(&group);
+}
+
+TEST(a_connection_is_used_by_one_reactor_after_another)
+{
+	run_with(&(struct host_options){.data_reactors = 2}, moving_connection);
 }
 
 static void peer_end(void)

@@ -156,16 +156,18 @@ static int blk_list(struct rt *rt, struct rt_blk_info *infos, size_t max, size_t
 	struct host_ublk *u;
 	int err = host_ublk_open(host_of(rt), &u);
 	*count = 0;
-	if (err)
+	if (err && !host_of(rt)->epoll)
 		return err;
 	struct listing *l = mem_zalloc(sizeof(*l));
 	host_offload(rt, listing_work, l);
-	for (size_t i = 0; i < l->count && *count < max; i++) {
+	if (err && l->count) /* one may be left from a start with io_uring, and only a ring can ask */
+		err = OXE_PERM;
+	for (size_t i = 0; !err && i < l->count && *count < max; i++) {
 		if (info_get(u, l->numbers[i], &infos[*count]) == 0)
 			(*count)++; /* else it has gone meanwhile */
 	}
 	free(l);
-	return 0;
+	return err;
 }
 
 static void tag_complete(struct host_op *op, int res, uint32_t flags);

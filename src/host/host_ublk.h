@@ -15,7 +15,7 @@
 
 struct host_ublk;
 
-/* The reactor's way to the driver, made at the first call. OXE_UNSUPPORTED: no driver, or one older than Linux 6.5. Suspends. */
+/* The reactor's way to the driver, made at the first call. OXE_UNSUPPORTED: no driver, one older than Linux 6.5, or no ring. Suspends. */
 OX_CHECKED int host_ublk_open(struct host *h, struct host_ublk **out);
 uint64_t ublk_features(const struct host_ublk *u);
 

@@ -180,6 +180,8 @@ static int ublk_new(struct host *h)
 
 int host_ublk_open(struct host *h, struct host_ublk **out)
 {
+	if (h->epoll)
+		return OXE_UNSUPPORTED;
 	int err = h->ublk ? 0 : ublk_new(h);
 	if (!err && !h->ublk->features)
 		err = features_ask(h->ublk);

@@ -8,13 +8,17 @@
 
 #define BULK_THREADS_MAX 8
 #define BULK_NICE	 10
+#define DISK_STACK_BYTES (256 * KiB)
 
 struct host_workers {
 	pthread_mutex_t lock;
 	pthread_cond_t work;
 	struct host_job *first, **last;
 	bool stopping;
-	unsigned count;
+	unsigned count, count_max;
+	unsigned idle_count, job_count; /* threads that wait for a job; jobs that wait for a thread */
+	void *(*thread_main)(void *arg);
+	size_t stack_bytes; /* 0: the default */
 	pthread_t threads[];
 };
 
@@ -22,10 +26,13 @@ struct host_workers {
 static struct host_job *job_next(struct host_workers *w)
 {
 	pthread_mutex_lock(&w->lock);
+	w->idle_count++;
 	while (!w->first && !w->stopping)
 		pthread_cond_wait(&w->work, &w->lock);
+	w->idle_count--;
 	struct host_job *job = w->first;
 	if (job) {
+		w->job_count--;
 		w->first = job->next;
 		if (!w->first)
 			w->last = &w->first;
@@ -38,7 +45,10 @@ static void *worker_main(void *arg)
 {
 	for (struct host_job *job; (job = job_next(arg));) {
 		job->work(job);
-		host_msg_send(job->home, &job->msg);
+		if (job->finish)
+			host_msg_send(job->home, &job->msg);
+		else
+			free(job);
 	}
 	return NULL;
 }
@@ -62,24 +72,60 @@ static void *request_worker_main(void *arg)
 	return worker_main(arg);
 }
 
-/* Signals are for the threads that know them: a worker is born with all of them blocked. */
-static struct host_workers *workers_start(unsigned count, void *(*thread_main)(void *arg))
+static void *disk_worker_main(void *arg)
 {
-	struct host_workers *w = mem_zalloc(sizeof(*w) + count * sizeof(w->threads[0]));
+	pthread_setname_np(pthread_self(), "oxbow-disk");
+	return worker_main(arg);
+}
+
+/* Signals are for the threads that know them: a worker is born with all of them blocked. */
+static bool thread_add(struct host_workers *w)
+{
 	sigset_t all, old;
+	pthread_attr_t attributes;
+	pthread_attr_init(&attributes);
+	if (w->stack_bytes)
+		pthread_attr_setstacksize(&attributes, w->stack_bytes);
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &old);
+	bool is_added = pthread_create(&w->threads[w->count], &attributes, w->thread_main, w) == 0;
+	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	pthread_attr_destroy(&attributes);
+	w->count += is_added;
+	return is_added;
+}
+
+static struct host_workers *workers_new(unsigned count_max, void *(*thread_main)(void *arg))
+{
+	struct host_workers *w = mem_zalloc(sizeof(*w) + count_max * sizeof(w->threads[0]));
 	pthread_mutex_init(&w->lock, NULL);
 	pthread_cond_init(&w->work, NULL);
 	w->last = &w->first;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	for (; w->count < count; w->count++) {
-		if (pthread_create(&w->threads[w->count], NULL, thread_main, w)) {
+	w->count_max = count_max;
+	w->thread_main = thread_main;
+	return w;
+}
+
+static struct host_workers *workers_start(unsigned count, void *(*thread_main)(void *arg))
+{
+	struct host_workers *w = workers_new(count, thread_main);
+	while (w->count < count) {
+		if (!thread_add(w)) {
 			fprintf(stderr, "oxbow: cannot start a worker thread\n");
 			abort();
 		}
 	}
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
 	return w;
+}
+
+struct host_workers *host_disk_workers_start(unsigned count_max)
+{
+	struct host_workers *w = workers_new(count_max, disk_worker_main);
+	w->stack_bytes = DISK_STACK_BYTES;
+	if (thread_add(w))
+		return w;
+	host_workers_stop(w);
+	return NULL;
 }
 
 struct host_workers *host_workers_start(unsigned count)
@@ -106,7 +152,7 @@ static void job_home(struct host_msg *msg)
 	job->finish(job);
 }
 
-static void job_start(struct host *h, struct host_workers *w, struct host_job *job)
+void host_job_start_on(struct host *h, struct host_workers *w, struct host_job *job)
 {
 	job->home = h;
 	job->msg.run = job_home;
@@ -114,13 +160,15 @@ static void job_start(struct host *h, struct host_workers *w, struct host_job *j
 	pthread_mutex_lock(&w->lock);
 	*w->last = job;
 	w->last = &job->next;
-	pthread_cond_signal(&w->work);
+	if (++w->job_count > w->idle_count && w->count < w->count_max)
+		(void)thread_add(w); /* else the job waits for one of those that there are */
 	pthread_mutex_unlock(&w->lock);
+	pthread_cond_signal(&w->work);
 }
 
 void host_job_start(struct host *h, struct host_job *job)
 {
-	job_start(h, host_control(&h->rt)->workers, job);
+	host_job_start_on(h, host_control(&h->rt)->workers, job);
 }
 
 struct offload {
@@ -147,7 +195,7 @@ static void offload_to(struct host *h, struct host_workers *w, void (*fn)(void *
 			    .fn = fn,
 			    .arg = arg,
 			    .fiber = fiber_current()};
-	job_start(h, w, &o.job);
+	host_job_start_on(h, w, &o.job);
 	fiber_park();
 }
 

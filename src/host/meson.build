@@ -3,7 +3,8 @@ host_text_lib = static_library('host_text', 'host_command.c', 'host_secret.c', '
 host_text_dep = declare_dependency(link_with: host_text_lib, include_directories: inc, dependencies: base_dep)
 
 host_lib = static_library('host',
-  'host_addr.c', 'host_buffers.c', 'host_disk.c', 'host_loop.c', 'host_mem.c', 'host_net.c', 'host_pages.c', 'host_probe.c', 'host_reactors.c', 'host_scratch.c',
+  'host_addr.c', 'host_aio.c', 'host_backend.c', 'host_buffers.c', 'host_disk.c', 'host_epoll.c',
+  'host_loop.c', 'host_mem.c', 'host_net.c', 'host_pages.c', 'host_probe.c', 'host_reactors.c', 'host_scratch.c',
   'host_stacks.c', 'host_survivor.c', 'host_ublk.c', 'host_ublk_control.c', 'host_worker.c',
   include_directories: inc,
   dependencies: [rt_dep, dependency('liburing'), dependency('blkid'), dependency('threads')])
@@ -12,8 +13,10 @@ host_dep = declare_dependency(link_with: host_lib, include_directories: inc,
 
 host_test = executable('host_test', 'host_test.c', dependencies: [host_dep, test_dep])
 test('host', host_test, suite: 'unit', timeout: 120)
-test('host_reactors', executable('host_reactors_test', 'host_reactors_test.c', dependencies: [host_dep, test_dep]),
-  suite: 'unit', timeout: 120)
+test('host_epoll', host_test, env: ['OXBOW_IO_BACKEND=epoll'], suite: 'unit', timeout: 120)
+host_reactors_test = executable('host_reactors_test', 'host_reactors_test.c', dependencies: [host_dep, test_dep])
+test('host_reactors', host_reactors_test, suite: 'unit', timeout: 120)
+test('host_reactors_epoll', host_reactors_test, env: ['OXBOW_IO_BACKEND=epoll'], suite: 'unit', timeout: 120)
 test('host_buffers', executable('host_buffers_test', 'host_buffers_test.c', dependencies: [host_dep, test_dep]), suite: 'unit', timeout: 120)
 test('host_pages', executable('host_pages_test', 'host_pages_test.c', dependencies: [host_dep, test_dep],
   link_args: ['-Wl,--wrap=sysconf', '-Wl,--wrap=madvise']), suite: 'unit', timeout: 120)

@@ -116,8 +116,7 @@ int operator_run(const struct operator_options *options)
 	op = (struct kube_operator){.options = *options,
 				    .rt = host_rt_new(&(struct host_options){.ring_entries = 64})};
 	if (!op.rt) {
-		fprintf(stderr, "oxbow-csi: the operator needs io_uring\nhint: give its container the "
-				"seccomp profile Unconfined\n");
+		fprintf(stderr, "oxbow-csi: cannot start the operator: %s\n", host_rt_refusal());
 		return 1;
 	}
 	op.daemon = client_new(options->socket);

@@ -194,7 +194,7 @@ def what_keeps_the_demo_from_starting_is_named():
     with harness.scratch_dir() as directory:
         demo = Demo(directory)
         without_io_uring = f"strace -f -o {directory}/trace -e trace=io_uring_setup -e inject=io_uring_setup:error=ENOSYS"
-        said = demo.shell(f"{without_io_uring} scripts/demo up", 1)
+        said = demo.shell(f"OXBOW_IO_BACKEND=io_uring {without_io_uring} scripts/demo up", 1)
         expect("node-1 could not start" in said and "io_uring" in said, said)
         for setting, cause in ((f"OXBOW_VAR={directory}/{'x' * 120}", "too long"), (f"OXBOW_VAR={directory}/{'x' * 250}", "too long"),
                                (f"OXBOW_VAR={directory}/trace/var", "Not a directory"), ("OXBOW_DEMO_PORT=http", "must be a number"),

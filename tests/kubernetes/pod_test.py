@@ -103,10 +103,11 @@ class Container(harness.Daemon):
 
 def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
     multipath = "sys/module/nvme_core/parameters/multipath"
-    expect_refusal(finished(["daemon"], {"proc/sys/kernel/osrelease": "5.4.0-200-generic"}), "node-a runs Linux 5.4.0", "5.11 or later")
-    expect_refusal(
-        finished(["daemon"], {"proc/sys/kernel/io_uring_disabled": "2"}), "node-a forbids io_uring", "sysctl kernel.io_uring_disabled=1"
-    )
+    daemon = ["daemon", "--version"]
+    done = finished(daemon, {"proc/sys/kernel/osrelease": "5.4.0-200-generic"})
+    expect_refusal(done, "WARNING: Node node-a runs Linux 5.4.0", "uses epoll", "5.13 or later", status=0)
+    done = finished(daemon, {"proc/sys/kernel/io_uring_disabled": "2"})
+    expect_refusal(done, "WARNING: Node node-a forbids io_uring", "uses epoll", "sysctl kernel.io_uring_disabled=1", status=0)
     expect_refusal(finished(["daemon"], OXBOW_NETWORK="192.0.2.128/31"), "node-a has no address in the storage network 192.0.2.128/31")
     driver = ["driver", "--version"]
     expect_refusal(
@@ -120,8 +121,8 @@ def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
     expect_refusal(done, "WARNING: Node node-a lacks the kernel module nvme-tcp", "I/O errors", status=0)
     done = finished(driver)
     expect(done.stdout.startswith("oxbow-csi ") and not done.stderr, f"a node that lacks nothing runs the driver: {done}")
-    done = finished(["daemon", "--version"], {"proc/sys/kernel/osrelease": "5.11.0", "proc/sys/kernel/io_uring_disabled": None})
-    expect(done.returncode == 0 and done.stdout.startswith("oxbowd "), f"and the daemon: {done}")
+    done = finished(daemon, {"proc/sys/kernel/osrelease": "5.13.0", "proc/sys/kernel/io_uring_disabled": None})
+    expect(done.returncode == 0 and done.stdout.startswith("oxbowd ") and "WARNING" not in done.stderr, f"and the daemon: {done}")
 
 
 def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():

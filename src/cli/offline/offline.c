@@ -114,10 +114,7 @@ int offline_run(struct cli *cli, int (*verb)(struct cli *cli, struct target *tar
 	struct rt *rt =
 		host_rt_new(&(struct host_options){.ring_entries = 64, .worker_threads = IMAGE_BULK_READS});
 	if (!rt)
-		fail(EXIT_FAILED,
-		     "in a container, allow io_uring in its seccomp profile; on a host, see the sysctl "
-		     "kernel.io_uring_disabled",
-		     "this command needs io_uring, and the kernel refused it");
+		fail(EXIT_FAILED, "", "cannot start: %s", host_rt_refusal());
 	fiber_spawn_big(rt, "main", session_main, &s);
 	host_rt_run(rt);
 	return s.status;

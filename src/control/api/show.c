@@ -565,5 +565,9 @@ struct js *show_process(struct node *n)
 	js_set_u64(o, "cpu_ms", p.cpu_ns / NS_PER_MS);
 	js_set_u64(o, "open_files", p.open_files);
 	js_set_u64(o, "threads", p.threads);
+	if (p.io_backend) {
+		js_set_text(o, "io_backend", p.io_backend);
+		js_set_text(o, "io_backend_reason", p.io_backend_reason);
+	}
 	return o;
 }

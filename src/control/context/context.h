@@ -36,6 +36,7 @@ struct node_why {
 struct node_process {
 	uint64_t resident_bytes, virtual_bytes, cpu_ns, start_wall_ns;
 	uint32_t open_files, threads;
+	const char *io_backend, *io_backend_reason; /* live as long as the node; NULL in the simulator */
 };
 
 #define NODE_CERTIFICATES_MAX 8

@@ -410,8 +410,10 @@ static int come_up(struct attachment *a)
 
 /* ---- the keeper ---------------------------------------------------------------------------------------------------------- */
 
-static const char *why_waiting(int err)
+static const char *why_waiting(const struct ublk_server *s, int err)
 {
+	if (s->options.why_unable && (err == OXE_UNSUPPORTED || err == OXE_PERM))
+		return s->options.why_unable;
 	switch (err) {
 	case OXE_NOENT:
 		return "no open pool contains this volume";
@@ -438,7 +440,7 @@ static const char *why_waiting(int err)
 
 static const char *why_not_up(const struct attachment *a, int err)
 {
-	return *a->trouble ? a->trouble : why_waiting(err);
+	return *a->trouble ? a->trouble : why_waiting(a->server, err);
 }
 
 /* Until it is over or the time is up. The longer it lasts, the longer the pauses. */
@@ -533,7 +535,9 @@ static void go_down(struct attachment *a)
 	link_make(a, false);
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
-		state_say(a, UBLK_LEAVING, "the kernel has not released the device yet; retrying");
+		state_say(a, UBLK_LEAVING,
+			  a->server->options.why_unable ? a->server->options.why_unable
+							: "the kernel has not released the device yet; retrying");
 		fiber_sleep(u64_min(u64_max((rt_now_ns(a->server->rt) - since_ns) / 8, RETRY_MIN_NS),
 				    RETRY_MAX_NS));
 	}
@@ -565,7 +569,7 @@ static void keep(struct attachment *a)
 			a->leaving = true;
 		} else if (err && !is_over(a)) {
 			bool is_long = rt_now_ns(a->server->rt) - since_ns > SAY_AFTER_NS;
-			(is_long ? state_say : state_set)(a, UBLK_WAITING, why_waiting(err));
+			(is_long ? state_say : state_set)(a, UBLK_WAITING, why_waiting(a->server, err));
 			if (*a->trouble)
 				snprintf(a->info.message, sizeof(a->info.message), "%s", a->trouble);
 			pause_before_retry(a, since_ns);
@@ -623,7 +627,7 @@ static int attach_possible(struct ublk_server *s, struct ublk_info *out)
 	if (err)
 		snprintf(out->message, sizeof(out->message), "%s",
 			 s->start_err ? "the list of attached devices could not be read at startup"
-				      : why_waiting(err));
+				      : why_waiting(s, err));
 	return err;
 }
 
