@@ -437,8 +437,8 @@ def running(daemon):
 class DiskHolder:
     """tests/verify/disk_holder.c on `file`."""
 
-    def __init__(self, file, writes):
-        self.process = subprocess.Popen([DISK_HOLDER, file, str(writes)],
+    def __init__(self, file, writes, backend="auto"):
+        self.process = subprocess.Popen([DISK_HOLDER, file, str(writes)], env=dict(os.environ, OXBOW_IO_BACKEND=backend),
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
 
     def has_spoken(self):

@@ -61,7 +61,7 @@ struct daemon_options {
 	bool log_json;
 	enum log_level log_level;
 	uint64_t cache_bytes;
-	unsigned reactors;	/* 0: fitted to the process */
+	unsigned reactors; /* 0: fitted to the process */
 	enum host_backend io_backend;
 	const char *ublk_links; /* directory */
 	bool no_discard, no_checksums;

@@ -59,7 +59,9 @@ static void check_main(void *arg)
 
 int check_run(const struct daemon_options *options)
 {
-	struct check c = {.options = options, .rt = host_rt_new(&(struct host_options){.backend = options->io_backend}), .status = 1};
+	struct check c = {.options = options,
+			  .rt = host_rt_new(&(struct host_options){.backend = options->io_backend}),
+			  .status = 1};
 	if (!c.rt) {
 		fprintf(stderr, "oxbowd: cannot start: %s\n", host_rt_refusal());
 		return 1;

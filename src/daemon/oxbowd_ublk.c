@@ -164,7 +164,8 @@ void ublk_start(const struct daemon_options *o, struct node *node, struct engine
 				       .link = device_link,
 				       .identity = o->data_dir};
 	if (host_rt_backend(node_rt(node))->backend == HOST_BACKEND_EPOLL)
-		options.why_unable = "ublk needs io_uring, and oxbowd runs on epoll ('oxbow status' says why)";
+		options.why_unable =
+			"ublk needs io_uring, and oxbowd runs on epoll ('oxbow status' says why)";
 	the.options = o;
 	the.node = node;
 	node_hold(node, HOLD, "UblkNotServing", "recovering ublk devices", "");

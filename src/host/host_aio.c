@@ -141,10 +141,12 @@ void host_aio_collect(struct host *h)
 {
 	struct io_event events[EVENTS_MAX];
 	for (long count = EVENTS_MAX; h->aio && h->disk_in_flight && count == EVENTS_MAX;) {
-		count = syscall(SYS_io_getevents, h->aio, 0L, (long)EVENTS_MAX, events, &(struct timespec){0});
+		count = syscall(SYS_io_getevents, h->aio, 0L, (long)EVENTS_MAX, events,
+				&(struct timespec){0});
 		if (count < 0 && errno != EINTR) /* which it says only if there is none */
 			host_die("io_getevents", errno);
 		for (long i = 0; i < count; i++)
-			host_complete_later(h, (struct host_op *)(uintptr_t)events[i].data, (int)events[i].res);
+			host_complete_later(h, (struct host_op *)(uintptr_t)events[i].data,
+					    (int)events[i].res);
 	}
 }

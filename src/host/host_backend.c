@@ -46,7 +46,8 @@ static void refusal_describe(struct host_refusal refusal, char *text, size_t siz
 	if (why)
 		snprintf(text, size_bytes, "io_uring %s", why);
 	else
-		snprintf(text, size_bytes, "the kernel refused %s: %s", refusal.what, strerror(refusal.os_errno));
+		snprintf(text, size_bytes, "the kernel refused %s: %s", refusal.what,
+			 strerror(refusal.os_errno));
 }
 
 struct rt *host_rt_new(const struct host_options *options)
@@ -79,8 +80,8 @@ struct rt *host_rt_new(const struct host_options *options)
 		return rt;
 	}
 
-	LOG_ERROR("host.refused", "the kernel refused a feature that Oxbow needs", F_STR("what", refusal.what),
-		  F_STR("reason", strerror(refusal.os_errno)));
+	LOG_ERROR("host.refused", "the kernel refused a feature that Oxbow needs",
+		  F_STR("what", refusal.what), F_STR("reason", strerror(refusal.os_errno)));
 	refusal_describe(refusal, last_refusal, sizeof(last_refusal));
 	const size_t used = strlen(last_refusal);
 	if (strcmp(refusal.what, "io_uring") == 0)

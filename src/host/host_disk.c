@@ -45,7 +45,7 @@
 #include <unistd.h>
 
 #define CHUNK_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
-#define CALLERS_MAX 16 /* threads of one disk; where there is no AIO, its queue depth */
+#define CALLERS_MAX	16  /* threads of one disk; where there is no AIO, its queue depth */
 
 /* ---- requests ------------------------------------------------------------------------------------------------------ */
 
@@ -170,8 +170,8 @@ static struct transfer transfer_of(struct rt_io *io)
 static void transfer_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
 {
 	struct transfer t = transfer_of(io);
-	io_uring_prep_rw(io->op == RT_IO_READ ? IORING_OP_READ : IORING_OP_WRITE, sqe, fd, t.data, t.len_bytes,
-			 t.offset_bytes);
+	io_uring_prep_rw(io->op == RT_IO_READ ? IORING_OP_READ : IORING_OP_WRITE, sqe, fd, t.data,
+			 t.len_bytes, t.offset_bytes);
 	sqe->rw_flags = t.flags;
 }
 
@@ -208,8 +208,8 @@ static void io_call_work(struct host_job *job)
 			      (off_t)io->len_bytes);
 	} else {
 		struct transfer t = transfer_of(io);
-		n = (io->op == RT_IO_READ ? preadv2 : pwritev2)(d->fd, &(struct iovec){t.data, t.len_bytes}, 1,
-								(off_t)t.offset_bytes, t.flags);
+		n = (io->op == RT_IO_READ ? preadv2 : pwritev2)(d->fd, &(struct iovec){t.data, t.len_bytes},
+								1, (off_t)t.offset_bytes, t.flags);
 	}
 	call->res = n < 0 ? -errno : (int)n;
 }

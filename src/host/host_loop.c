@@ -618,7 +618,8 @@ static const struct rt_ops host_ops = {
 	.blk = &host_blk_ops,
 };
 
-static struct rt *reactor_new(const struct host_options *options, bool uses_epoll, struct host_refusal *refusal)
+static struct rt *reactor_new(const struct host_options *options, bool uses_epoll,
+			      struct host_refusal *refusal)
 {
 	struct host *h = mem_alloc_aligned(CACHE_LINE, sizeof(*h));
 	memset(h, 0, sizeof(*h));
@@ -627,7 +628,10 @@ static struct rt *reactor_new(const struct host_options *options, bool uses_epol
 		  : uses_epoll	 ? host_epoll_open(h)
 				 : ring_open(h, options->ring_entries ? options->ring_entries : 1024);
 	if (ret < 0) {
-		*refusal = (struct host_refusal){h->wake_fd < 0 ? "eventfd" : uses_epoll ? "epoll" : "io_uring", -ret};
+		*refusal = (struct host_refusal){h->wake_fd < 0 ? "eventfd"
+						 : uses_epoll	? "epoll"
+								: "io_uring",
+						 -ret};
 		if (h->wake_fd >= 0)
 			close(h->wake_fd);
 		free(h);

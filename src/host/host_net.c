@@ -357,7 +357,8 @@ int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struc
 		return result;
 	if (!connection_fits(rt))
 		return OXE_TOOBIG;
-	int fd = socket(addr.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | (host_of(rt)->epoll ? SOCK_NONBLOCK : 0), 0);
+	int fd = socket(addr.any.sa_family,
+			SOCK_STREAM | SOCK_CLOEXEC | (host_of(rt)->epoll ? SOCK_NONBLOCK : 0), 0);
 	if (fd < 0)
 		return err_from_errno(errno);
 	host_control(rt)->connections++;

@@ -583,7 +583,7 @@ TEST(more_requests_than_the_ring_has_places_all_complete_and_none_inside_submit)
 	run_with(&(struct host_options){.ring_entries = 8}, overload);
 }
 
-#define MIXERS	     48 /* more than a disk has threads */
+#define MIXERS	    48 /* more than a disk has threads */
 #define MIXER_BYTES (64 * KiB)
 
 static struct rt_disk *mixed_disk;

@@ -392,6 +392,32 @@ def without_nvme_it_is_ublk_and_an_attach_killed_around_any_request_is_finished_
         attach_test.killed_at_every_step(host, lambda: None, ("attach", "disk"), ("sendto", "rename", "symlink"))
 
 
+def on_epoll_ublk_is_passed_over_and_a_device_of_before_waits_for_io_uring():
+    reason = "ublk needs io_uring, and oxbowd runs on epoll"
+    with host_and_daemon("disk", "before", options=("--io-backend=epoll",)) as (host, daemon):
+        def restart_on(backend):
+            daemon.stop()
+            daemon.arguments.append(f"--io-backend={backend}")
+            daemon.process = daemon.spawn()
+
+        def is_passed_over():
+            done = host.attach("disk")
+            expect(done["by"] == "nbd" and reason in done["notes"][0], f"{done}")
+            host.detach("disk")
+
+        is_passed_over()
+        expect(reason in host.refused("attach", "disk", "--by", "ublk")["message"], "the refusal has no reason")
+        restart_on("io_uring")
+        daemon.wait_ready()
+        device = host.attach("before", "--by", "ublk")["device"]
+        restart_on("epoll")
+        wait_until(lambda: reason in daemon.oxbow("status", check=False).stdout, "reason in the status", 60, 0.2)
+        is_passed_over()
+        restart_on("io_uring")
+        daemon.wait_ready()
+        expect(host.attach("before")["device"] == device, "the device was not recovered")
+
+
 def each_way_is_taken_when_it_is_asked_for():
     with host_and_daemon("disk") as (host, _):
         for way, name in (("nvme", "nvme"), ("ublk", "ublkb"), ("nbd", "loop")):
@@ -453,6 +479,7 @@ TESTS = [
     what_this_host_is_to_have_is_the_same_disk_over_a_kill_and_there_again_when_somebody_takes_it,
     a_snapshot_is_a_read_only_disk,
     each_way_is_taken_when_it_is_asked_for,
+    on_epoll_ublk_is_passed_over_and_a_device_of_before_waits_for_io_uring,
     udev_makes_the_link_and_follows_the_device,
     an_attach_killed_at_any_step_is_finished_or_undone,
     a_detach_killed_at_any_step_is_finished_or_undone,

@@ -230,6 +230,25 @@ def kill_while_writing(daemon, device, file):
                                           f"{new_blocks(file)} in the end")
 
 
+def kill_while_writing_on_epoll(daemon, device, file):
+    """The killed process keeps the lock for as long as a write of it is under way."""
+    with open(file, "wb") as pool:
+        pool.write(b"O" * (1 << 20))
+        os.fsync(pool.fileno())
+    with harness.DiskHolder(file, WRITES, "epoll") as first:
+        first.expect_word("held")
+        with standing_still(daemon):
+            first.send_writes()
+            harness.wait_until(lambda: writes_under_way(device), "first write that the disk has")
+            first.process.kill()
+            with harness.DiskHolder(file, WRITES, "epoll") as early:
+                early.expect_word("")
+                expect(early.process.wait() == 2, "the disk was not refused while writes of a dead process were under way")
+    with harness.DiskHolder(file, WRITES, "epoll") as second:
+        second.expect_word("held")
+        expect(not writes_under_way(device) and new_blocks(file) > 0, "the disk was opened before the last write had arrived")
+
+
 def last_writes_are_awaited(kind):
     mkfs, _ = FILESYSTEMS[kind]
     if not shutil.which(mkfs[0]):
@@ -244,6 +263,7 @@ def last_writes_are_awaited(kind):
                     file = os.path.join(mountpoint, "pool")
                     try:
                         kill_while_writing(daemon, device, file)
+                        kill_while_writing_on_epoll(daemon, device, file)
                     finally:
                         harness.wait_until(lambda: is_let_go(file), "end of the holders' rings", limit_s=120)
     return None

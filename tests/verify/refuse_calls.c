@@ -33,7 +33,8 @@ static const struct name calls[] = {
 	{"timerfd_create", SYS_timerfd_create},
 	{0},
 };
-static const struct name errors[] = {{"EPERM", EPERM}, {"ENOSYS", ENOSYS}, {"EAGAIN", EAGAIN}, {"EINVAL", EINVAL}, {0}};
+static const struct name errors[] = {
+	{"EPERM", EPERM}, {"ENOSYS", ENOSYS}, {"EAGAIN", EAGAIN}, {"EINVAL", EINVAL}, {0}};
 
 static uint32_t number_of(const struct name *names, const char *text)
 {
@@ -52,10 +53,10 @@ int main(int argc, char **argv)
 	int at = 1;
 	for (char *error; at < argc && at <= RULES_MAX && (error = strchr(argv[at], '=')); at++) {
 		*error++ = '\0';
-		code[count++] =
-			(struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, number_of(calls, argv[at]), 0, 1);
-		code[count++] =
-			(struct sock_filter)BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | number_of(errors, error));
+		code[count++] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K,
+							     number_of(calls, argv[at]), 0, 1);
+		code[count++] = (struct sock_filter)BPF_STMT(BPF_RET | BPF_K,
+							     SECCOMP_RET_ERRNO | number_of(errors, error));
 	}
 	code[count++] = (struct sock_filter)BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
 	if (at == 1 || at == argc) {

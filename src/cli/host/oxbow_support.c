@@ -40,8 +40,9 @@ static const struct {
 	{"host/space", "df -h; df -i"},
 	{"host/mounts", "cat /proc/mounts"},
 	{"host/modules", "lsmod"},
-	{"host/settings", "sysctl kernel.io_uring_disabled fs.aio-nr fs.aio-max-nr kernel.pid_max fs.file-nr vm.swappiness "
-			  "vm.dirty_ratio net.core.somaxconn net.ipv4.tcp_congestion_control"},
+	{"host/settings",
+	 "sysctl kernel.io_uring_disabled fs.aio-nr fs.aio-max-nr kernel.pid_max fs.file-nr vm.swappiness "
+	 "vm.dirty_ratio net.core.somaxconn net.ipv4.tcp_congestion_control"},
 	{"host/network", "ip -s address; ip route"},
 	{"host/sockets", "ss -anp | grep -E 'State|oxbow|:4420|:10809'"},
 	{"host/nvme", "nvme list-subsys"},

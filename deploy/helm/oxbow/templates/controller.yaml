@@ -63,8 +63,7 @@ spec:
             {{- include "oxbow.identity" . | nindent 12 }}
           resources: {{ dig "resources" "driver" dict .Values.AsMap | toJson }}
           terminationMessagePolicy: FallbackToLogsOnError
-          # The default seccomp profiles deny io_uring.
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}, seccompProfile: {type: Unconfined}}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: data, mountPath: /var/lib/oxbow, readOnly: true}]
         - {{ include "oxbow.sidecar" (list . "provisioner") | indent 10 | trim }}
           args: [--csi-address=/csi/csi.sock, --leader-election, --timeout=120s, --retry-interval-max=30s, --kube-api-qps=50, --kube-api-burst=100,

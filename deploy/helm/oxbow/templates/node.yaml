@@ -102,7 +102,7 @@ spec:
           resources: {{ dig "resources" "daemon" dict .Values.AsMap | toJson }}
           terminationMessagePolicy: FallbackToLogsOnError
           terminationMessagePath: /run/termination-log # the default is in the host's /dev
-          # It opens disks, and the default seccomp profiles deny io_uring.
+          # It opens disks, and is faster with io_uring, which the default seccomp profiles deny.
           securityContext: {privileged: true}
           volumeMounts:
             - {name: data, mountPath: /var/lib/oxbow}

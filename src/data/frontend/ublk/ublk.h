@@ -46,7 +46,7 @@ struct ublk_options {
 	/* Tells this server's devices from those of other ones on this machine; the same at every start. */
 	const char *identity;
 	uint64_t buffer_budget_bytes; /* 0: 64 MiB */
-	const char *why_unable; /* the runtime cannot serve devices, whatever the kernel has; or NULL */
+	const char *why_unable;	      /* the runtime cannot serve devices, whatever the kernel has; or NULL */
 };
 
 enum ublk_state { UBLK_STARTING, UBLK_SERVING, UBLK_WAITING, UBLK_LEAVING };

@@ -536,8 +536,9 @@ static void go_down(struct attachment *a)
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
 		state_say(a, UBLK_LEAVING,
-			  a->server->options.why_unable ? a->server->options.why_unable
-							: "the kernel has not released the device yet; retrying");
+			  a->server->options.why_unable
+				  ? a->server->options.why_unable
+				  : "the kernel has not released the device yet; retrying");
 		fiber_sleep(u64_min(u64_max((rt_now_ns(a->server->rt) - since_ns) / 8, RETRY_MIN_NS),
 				    RETRY_MAX_NS));
 	}
