@@ -55,7 +55,8 @@ def cpu_seconds(nodes: Nodes) -> float:
 def run(nodes: Nodes, row: Row) -> Run:
     before = cpu_seconds(nodes)
     if row == FLUSHED:
-        iops = measure.fio(nodes[0].uri("vol"), row.rw, row.block_bytes, row.depth, f"{SECONDS * 1000:.0f}ms", VOLUME_BYTES, ["--fsync=1"])["iops"]
+        runtime = f"{SECONDS * 1000:.0f}ms"
+        iops = measure.fio(nodes[0].uri("vol"), row.rw, row.block_bytes, row.depth, runtime, VOLUME_BYTES, ["--fsync=1"])["iops"]
     else:
         iops = mirror_rows.bench_end(mirror_rows.bench_start(nodes[0], "vol", row.rw, row.block_bytes, row.depth, SECONDS))["iops"]
     cpu_s = cpu_seconds(nodes) - before

@@ -136,7 +136,7 @@ def every_flush_reaches_the_device():
                 client.pwrite(bytes([number + 1]) * 4096, 0, nbd.CMD_FLAG_FUA if is_fua else 0)
                 if not is_fua:
                     client.flush()
-                expect(flushes_of(device) > before, f"{pool}: {'a FUA write' if is_fua else 'a flush'} was acknowledged before the device had one")
+                expect(flushes_of(device) > before, f"{pool}: {'a FUA write' if is_fua else 'a flush'} did not flush the device")
             client.shutdown()
     return None
 
