@@ -91,7 +91,7 @@ def text(rounds: int, table: Callable[[list[str], list[list[str]]], str]) -> str
             lines += [line(f"{layout.title}: {row.title}", pair, row, rounds) for row in rows]
             if layout is FILE:
                 ring_idle, epoll_idle = idle_percents(pair)
-    return f"""## Without io_uring
+    return f"""## The epoll back end
 
 `tests/bench/run --only backends`: `--io-backend epoll` against `io_uring`, under `oxbow-bench` over NVMe/TCP. The goal is {GOAL}x.
 A figure is the median of {rounds} pairs of {SECONDS} s runs, with the range of the pairs.
