@@ -160,6 +160,18 @@ def qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease():
         expect(connect(nodes[2]).pread(BLOCK, 0) == b"\7" * BLOCK, "a refused write was applied")
 
 
+def a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration():
+    with three_nodes(60) as (_, nodes):
+        take(nodes[0])
+        take(nodes[1], "--incoming")
+        running = guest(nodes[1])
+        said = take_refusal(nodes[2], "--incoming")
+        expect("the last migration of db has not ended" in said, f"the next migration: {said!r}")
+        nodes[0].oxbow("lease", "release", "db")
+        take(nodes[2], "--incoming")
+        expect(can_write(running), "the running guest was cut off")
+
+
 def the_first_write_waits_for_the_metastore_while_the_holder_goes_on():
     with three_nodes(60) as (directory, nodes):
         take(nodes[1])
@@ -235,6 +247,7 @@ TESTS = [
     a_guest_migrates_there_and_back_with_the_primary_on_either_side_or_neither,
     a_migration_ends_without_a_write_by_a_release_another_target_or_force,
     qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease,
+    a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration,
     the_first_write_waits_for_the_metastore_while_the_holder_goes_on,
     a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody,
     a_device_is_handed_over_and_taken_by_force,

@@ -365,6 +365,19 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	if (err)
 		return why_set(why, OXE_BUSY, "%s already has %u holders, which is the limit", name,
 			       was.count);
+	/* A guest that has arrived stays incoming while its source has not released the volume and it has not written. */
+	if (request->is_incoming && c.holders == 1u << LEASE_INCOMING &&
+	    lease_index_of(&next, &was.incoming.token) > LEASE_INCOMING) {
+		char source[HOLDER_NAME_SIZE], target[HOLDER_NAME_SIZE];
+		why_set(why, OXE_BUSY,
+			"the last migration of %s has not ended: %s uses it, but %s has not released it",
+			name, holder_name(n, &was.incoming, target), holder_name(n, &was.holders[0], source));
+		why_hint(
+			why,
+			"on the host where its guest does not run, detach it or run 'oxbow lease release %s'",
+			name);
+		return OXE_BUSY;
+	}
 	assert(next.serial == was.serial || lease_is_served_here(n, volume_id) ||
 	       !primary_enforces(n, facts_volume(&n->meta->facts, volume_id)));
 	assert(request->is_forced || keeps_connected_holders(&next, &c, &request->holder) ||
