@@ -46,6 +46,9 @@ foreach unit : ['oxbowd.service', 'oxbow-attach.service', 'oxbow-attachments.ser
 endforeach
 install_data('../dist/kubernetes.yaml', '../deploy/helm/oxbow/files/oxbow-alerts.yml', '../deploy/helm/oxbow/files/oxbow-grafana.json',
   install_dir: get_option('datadir') / 'oxbow')
+configure_file(input: '../dist/libvirt-hook', output: 'libvirt-hook', configuration: {'bindir': get_option('prefix') / get_option('bindir')})
+install_data(meson.current_build_dir() / 'libvirt-hook', rename: 'oxbow', install_mode: 'rwxr-xr-x',
+  install_dir: get_option('sysconfdir') / 'libvirt' / 'hooks' / 'qemu.d')
 configure_file(input: '../dist/60-oxbow.rules', output: '60-oxbow.rules',
   configuration: {'bindir': get_option('prefix') / get_option('bindir')},
   install: true, install_dir: get_option('prefix') / 'lib' / 'udev' / 'rules.d')

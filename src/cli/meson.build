@@ -22,6 +22,11 @@ cli_sources = files(
   'image/image_file.c',
   'image/image_format.c',
   'image/volume_image.c',
+  'libvirt/libvirt_disk.c',
+  'libvirt/libvirt_hook.c',
+  'libvirt/libvirt_snapshot.c',
+  'libvirt/libvirt_virsh.c',
+  'libvirt/libvirt_xml.c',
   'master_keys.c', 'node_maintenance.c',
   'offline/backup_export.c',
   'offline/backup_serve.c',
@@ -66,4 +71,6 @@ cli_sources = files(
 
 if fuzzing
   executable('image_format_fuzz', 'image/image_format_fuzz.c', 'image/image_format.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')
+  executable('libvirt_xml_fuzz', 'libvirt/libvirt_xml_fuzz.c', 'libvirt/libvirt_xml.c', dependencies: [base_dep, dependency('expat')],
+    link_args: '-fsanitize=fuzzer')
 endif

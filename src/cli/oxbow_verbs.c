@@ -523,6 +523,18 @@ const struct verb verbs[] = {
 	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach --exclusive' displaces it.",
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},
 
+	{"libvirt", "disk", "VOLUME [TARGET]", "print the XML that makes a volume a disk of a libvirt guest",
+	 "TARGET is the disk's name in the guest's XML: vda (the default), vdb ... for virtio, or sda ... for SCSI. The XML is the same on every node, and after a rename.",
+	 OPTIONS(OPT_LINKS), 0, 1, 2, libvirt_disk},
+	{"libvirt", "attach", "GUEST VOLUME [TARGET]", "add a volume to a guest as a disk, also while it runs",
+	 "Run it as root on the guest's host. TARGET is the first free one of vda to vdz by default.", OPTIONS(OPT_BY, OPT_STATE_DIR, OPT_LINKS), 0, 2, 3, libvirt_attach},
+	{"libvirt", "snapshot", "GUEST NAME", "take a group snapshot of a guest's disks, frozen through its agent",
+	 "Run it on the guest's host. The guest is thawed even if the command fails or is killed. Without an agent, the snapshot is as after a power loss.",
+	 OPTIONS(OPT_LINKS), 0, 2, 2, libvirt_snapshot},
+	{"libvirt", "hook", "OPERATION", "attach or detach the volumes of the guest on standard input, for libvirt's hook",
+	 "Run by /etc/libvirt/hooks/qemu.d/oxbow. The operations are migrate, prepare and release; others do nothing.", OPTIONS(OPT_BY, OPT_STATE_DIR, OPT_LINKS), 0, 1, 1,
+	 libvirt_hook},
+
 	{"key", "list", "", "list the master keys, the volumes under them, and the nodes that have them", NULL, 0, 0, 0, 0, key_list},
 	{"key", "rotate", "", "put every encrypted volume under a current master key",
 	 "First put the new key above the old one on every node. This command then has the data keys wrapped again, while the volumes stay in use. Remove the old key only after this command has succeeded.",

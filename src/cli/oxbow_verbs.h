@@ -217,6 +217,13 @@ int lease_take(struct cli *cli);
 int lease_give_up(struct cli *cli);
 int lease_revoke(struct cli *cli);
 
+/* ---- libvirt/ ----------------------------------------------------------------------------------------------------- */
+
+int libvirt_disk(struct cli *cli);
+int libvirt_attach(struct cli *cli);
+int libvirt_snapshot(struct cli *cli);
+int libvirt_hook(struct cli *cli);
+
 /* ---- oxbow_ublk.c ------------------------------------------------------------------------------------------------- */
 
 int ublk_attach(struct cli *cli);
