@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling backups console arm64 lint format docs deb image debtest install uninstall clean
+.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling libvirt backups console arm64 lint format docs deb image debtest install uninstall clean
 
 help:               ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -137,6 +137,12 @@ rolling: deps       ## upgrade from 0.2.0 (built from git history, or OXBOW_0_2_
 	@scripts/build release
 	@tests/guest.py || tests/uml/build
 	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/rolling_test.py
+
+libvirt: deps       ## run guests of libvirt and QEMU on three nodes: migrations, faults, an upgrade from 0.2.0, snapshots; needs root
+	@scripts/deps libvirt
+	@scripts/build release
+	@tests/guest.py || tests/uml/build
+	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/libvirt/libvirt_test.py
 
 backups: deps       ## run all tests of backups, with the long ones: large volumes, a thousand backups, a hanging target, 0.1.0
 	@scripts/build release
