@@ -14,7 +14,8 @@ _oxbow_verbs() {
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link" ;;
-	lease) echo "show revoke" ;;
+	lease) echo "show take release revoke" ;;
+	libvirt) echo "disk attach snapshot hook" ;;
 	key) echo "list rotate" ;;
 	token) echo "create list revoke" ;;
 	sso) echo "set show disable" ;;
@@ -120,14 +121,20 @@ _oxbow_options() {
 	"ublk attach") echo "--help" ;;
 	"ublk detach") echo "--help --force" ;;
 	"ublk list") echo "--help" ;;
-	"attach") echo "--help --by --as --owner --until-reboot --at --host-nqn --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared" ;;
+	"attach") echo "--help --by --as --owner --until-reboot --at --host-nqn --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared --incoming --force" ;;
 	"detach") echo "--help --force --owner --state-dir --links --on" ;;
 	"attachment list") echo "--help --state-dir --links --all" ;;
 	"attachment keep") echo "--help --state-dir --links" ;;
 	"attachment reap") echo "--help --paths-only --state-dir --links" ;;
 	"attachment link") echo "--help --state-dir" ;;
 	"lease show") echo "--help" ;;
+	"lease take") echo "--help --incoming --force" ;;
+	"lease release") echo "--help" ;;
 	"lease revoke") echo "--help --yes --node" ;;
+	"libvirt disk") echo "--help --links" ;;
+	"libvirt attach") echo "--help --by --state-dir --links" ;;
+	"libvirt snapshot") echo "--help --links" ;;
+	"libvirt hook") echo "--help --by --state-dir --links" ;;
 	"key list") echo "--help" ;;
 	"key rotate") echo "--help --timeout" ;;
 	"token create") echo "--help --role --expires" ;;
@@ -153,7 +160,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease key token sso job events audit top ui support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease libvirt key token sso job events audit top ui support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

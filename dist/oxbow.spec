@@ -121,6 +121,7 @@ fi || :
 %files client
 %license LICENSE
 %{_bindir}/oxbow
+%config(noreplace) %{_sysconfdir}/libvirt/hooks/qemu.d/oxbow
 %{unitdir}/oxbow-attach.service
 %{unitdir}/oxbow-attachments.service
 %{_prefix}/lib/udev/rules.d/60-oxbow.rules
