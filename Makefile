@@ -1,9 +1,15 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
+.PHONY: help help-all build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
 
-help:               ## list the targets
-	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
+FIRST := run build check test deb image install bench clean help-all
+DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
+
+help:               ## list the targets that a newcomer needs
+	@for target in $(FIRST); do $(DESCRIBED) | grep "^$$target "; done
+
+help-all:           ## list every target, with the long tests
+	@$(DESCRIBED)
 
 build:              ## make a release build in build/release
 	@scripts/deps build
@@ -198,7 +204,7 @@ docs:               ## regenerate docs/cli.md, the man page and the bash complet
 	@build/release/cmd/oxbow generate man >dist/oxbow.1
 	@build/release/cmd/oxbow generate bash >dist/oxbow.bash
 
-deb:                ## build Debian packages in build/deb: daemon, client, CSI driver and tools
+deb:                ## build Debian packages in build/deb: daemon, client, CSI driver, Proxmox plugin and tools
 	@scripts/deps build console deb
 	@scripts/deb
 
