@@ -27,7 +27,7 @@ _oxbow_options() {
 	case "$1" in
 	"pool create") echo "--help --name --size --force --id --node" ;;
 	"pool import") echo "--help --node" ;;
-	"pool export") echo "--help" ;;
+	"pool export") echo "--help --yes" ;;
 	"pool list") echo "--help --all" ;;
 	"pool show") echo "--help --all" ;;
 	"pool grow") echo "--help --size" ;;
@@ -87,12 +87,12 @@ _oxbow_options() {
 	"snapshot create") echo "--help --id" ;;
 	"snapshot list") echo "--help --all" ;;
 	"snapshot show") echo "--help" ;;
-	"snapshot delete") echo "--help --wait" ;;
+	"snapshot delete") echo "--help --yes --wait" ;;
 	"snapshot rename") echo "--help" ;;
 	"snapshot usage") echo "--help" ;;
 	"snapshot create-group") echo "--help --id" ;;
 	"snapshot list-groups") echo "--help" ;;
-	"snapshot delete-group") echo "--help" ;;
+	"snapshot delete-group") echo "--help --yes" ;;
 	"target add") echo "--help --id --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --read-only --timeout --single-writer --take-over --immutable --recover --force" ;;
 	"target list") echo "--help" ;;
 	"target show") echo "--help" ;;
@@ -107,7 +107,7 @@ _oxbow_options() {
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image" ;;
 	"backup serve") echo "--help --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image --listen" ;;
-	"backup cancel") echo "--help --target" ;;
+	"backup cancel") echo "--help --yes --target" ;;
 	"backup throttle") echo "--help --target" ;;
 	"schedule create") echo "--help --id --label --cron --time-zone --snapshot --backup --scrub --volume --all-volumes --keep-last --keep-hourly --keep-daily --keep-weekly --keep-monthly --keep-yearly --keep-within --parallel --verify --limit" ;;
 	"schedule list") echo "--help" ;;
@@ -116,13 +116,13 @@ _oxbow_options() {
 	"schedule pause") echo "--help" ;;
 	"schedule resume") echo "--help" ;;
 	"schedule run") echo "--help --wait" ;;
-	"schedule delete") echo "--help" ;;
+	"schedule delete") echo "--help --yes" ;;
 	"nvme list") echo "--help" ;;
 	"ublk attach") echo "--help" ;;
 	"ublk detach") echo "--help --force" ;;
 	"ublk list") echo "--help" ;;
 	"attach") echo "--help --by --as --owner --until-reboot --at --host-nqn --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared --incoming --force" ;;
-	"detach") echo "--help --force --owner --state-dir --links --on" ;;
+	"detach") echo "--help --yes --force --owner --state-dir --links --on" ;;
 	"attachment list") echo "--help --state-dir --links --all" ;;
 	"attachment keep") echo "--help --state-dir --links" ;;
 	"attachment reap") echo "--help --paths-only --state-dir --links" ;;
@@ -139,13 +139,13 @@ _oxbow_options() {
 	"key rotate") echo "--help --timeout" ;;
 	"token create") echo "--help --role --expires" ;;
 	"token list") echo "--help" ;;
-	"token revoke") echo "--help" ;;
+	"token revoke") echo "--help --yes" ;;
 	"sso set") echo "--help --issuer --client-id --client-secret-file --issuer-ca --groups-claim --audience" ;;
 	"sso show") echo "--help" ;;
-	"sso disable") echo "--help" ;;
+	"sso disable") echo "--help --yes" ;;
 	"job list") echo "--help --all --all-nodes" ;;
 	"job watch") echo "--help" ;;
-	"job cancel") echo "--help" ;;
+	"job cancel") echo "--help --yes" ;;
 	"job throttle") echo "--help --node" ;;
 	"events") echo "--help --follow --since --about --all --node --all-nodes" ;;
 	"audit") echo "--help --about --who --since --last" ;;

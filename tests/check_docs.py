@@ -75,9 +75,10 @@ def make_targets():
     return set(re.findall(r"^([a-z0-9-]+):", read(os.path.join(ROOT, "Makefile")), re.MULTILINE))
 
 
-def options_of_help(program):
-    done = subprocess.run([program, "--help"], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=10)
-    return set(OPTION.findall(done.stdout + done.stderr))
+def options_of_help(program, *words):
+    done = subprocess.run([program, *words, "--help"], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=10)
+    nouns = re.findall(r"^  ([a-z]+) ", done.stdout, re.M) if os.path.basename(program) == "oxbow" and not words else ()
+    return set(OPTION.findall(done.stdout + done.stderr)).union(*(options_of_help(program, noun) for noun in nouns))
 
 
 def options_of_man(page):

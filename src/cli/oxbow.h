@@ -71,6 +71,7 @@ enum verb_option {
 	OPT_DRY_RUN,
 	OPT_ID,
 	OPT_YES,
+	OPT_YES_UNASKED,
 	OPT_FULL,
 	OPT_CANCEL,
 	OPT_SINCE,
@@ -246,6 +247,7 @@ struct verb {
 	const char *summary;
 	const char *details;			    /* more sentences, may be NULL */
 	const enum verb_option *options, *required; /* OPTIONS(...) */
+#define ARGS_EACH (INT_MAX - 1) /* as max_args: `run` takes one name, and is run for each that is given */
 	int min_args, max_args;
 	int (*run)(struct cli *cli);
 };

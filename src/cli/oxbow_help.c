@@ -39,17 +39,51 @@ void verb_help(const struct verb *v)
 	}
 }
 
+static const struct {
+	const char *noun, *about;
+} nouns[] = {
+	{"pool", "disks and files that hold volumes: create, grow, replace, evacuate"},
+	{"volume", "create, clone, grow, revert, import, export; 'volume why' explains a problem"},
+	{"replica", "list, add, remove and replace a volume's replicas"},
+	{"node", "list nodes; drain them, or prepare them for a reboot"},
+	{"cluster", "create, join and leave a cluster; its settings and its etcd"},
+	{"snapshot", "snapshots of one volume, or of several at one instant"},
+	{"target", "places for backups, in S3 or a folder"},
+	{"backup", "create, verify and restore backups; read them without a daemon"},
+	{"schedule", "snapshots, backups and scrubs at set times"},
+	{"nvme", "hosts that are connected over NVMe/TCP"},
+	{"ublk", "ublk devices on the daemon's host"},
+	{"attachment", "the volumes that are attached to this host"},
+	{"lease", "which host may write to a volume"},
+	{"libvirt", "volumes as disks of virtual machines"},
+	{"key", "master keys of encrypted volumes"},
+	{"token", "tokens for the API and the web console"},
+	{"sso", "single sign-on with OpenID Connect"},
+	{"job", "background work: list, watch, cancel, throttle"},
+};
+
+static void commands_print(void)
+{
+	size_t noun_count = 0;
+	for (size_t i = 0; i < verb_count; i++) {
+		if (!verbs[i].name || (i > 0 && strcmp(verbs[i - 1].noun, verbs[i].noun) == 0))
+			continue;
+		assert(noun_count < ARRAY_COUNT(nouns) && strcmp(nouns[noun_count].noun, verbs[i].noun) == 0);
+		printf("  %-12s %s\n", verbs[i].noun, nouns[noun_count++].about);
+	}
+	printf("\n");
+	for (size_t i = 0; i < verb_count; i++)
+		if (!verbs[i].name)
+			printf("  %-12s %s\n", verbs[i].noun, verbs[i].summary);
+}
+
 static void summary_print(const char *noun)
 {
 	char left[64];
 	for (size_t i = 0; i < verb_count; i++) {
 		const struct verb *v = &verbs[i];
-		if (noun && strcmp(noun, v->noun) != 0)
+		if (strcmp(noun, v->noun) != 0)
 			continue;
-		if (!noun && i > 0 && v->name && strcmp(verbs[i - 1].noun, v->noun) != 0)
-			printf("\n");
-		if (!v->name && i > 0 && verbs[i - 1].name)
-			printf("\n");
 		snprintf(left, sizeof(left), "%s%s%s %s", v->noun, v->name ? " " : "", v->name ? v->name : "",
 			 v->args);
 		printf("  %-36s %s\n", left, v->summary);
@@ -62,8 +96,7 @@ static void options_summary(const char *noun)
 	bool taken[OPT_COUNT] = {0};
 	for (size_t i = 0; i < verb_count; i++) {
 		for (int o = 0; o < OPT_COUNT; o++)
-			taken[o] |= (!noun || strcmp(noun, verbs[i].noun) == 0) &&
-				    has_option(verbs[i].options, o);
+			taken[o] |= strcmp(noun, verbs[i].noun) == 0 && has_option(verbs[i].options, o);
 	}
 	printf("\nOptions:");
 	for (int i = 0; i < OPT_COUNT; i++) {
@@ -79,8 +112,12 @@ static void options_summary(const char *noun)
 void general_help(const char *noun)
 {
 	printf("Usage: oxbow [-s SOCKET] [-o table|json] [-q] %s ...\n\n", noun ? noun : "NOUN VERB");
-	summary_print(noun);
-	options_summary(noun);
+	if (noun) {
+		summary_print(noun);
+		options_summary(noun);
+	} else {
+		commands_print();
+	}
 	printf("\n  -s, --socket PATH     the daemon's socket [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"
 	       "                        or https://HOST:PORT for a remote daemon (oxbowd --api)\n"
 	       "      --token-file FILE  API token from 'oxbow token create' [$OXBOW_TOKEN_FILE]\n"
@@ -90,7 +127,7 @@ void general_help(const char *noun)
 	       "  -o, --output FORMAT   table, or json for the API's response\n"
 	       "  -q, --quiet           print only names in lists, and nothing for other commands\n"
 	       "      --help, --version\n\n"
-	       "Run 'oxbow NOUN VERB --help' for details. Name a volume as VOLUME, POOL/VOLUME or by its "
-	       "UUID.\n"
+	       "'oxbow NOUN --help' lists a noun's verbs, and 'oxbow NOUN VERB --help' explains one.\n"
+	       "Name a volume as VOLUME, POOL/VOLUME or by its UUID.\n"
 	       "Exit status: 0 success, 1 failure, 2 usage error, 3 daemon unreachable.\n");
 }

@@ -335,7 +335,12 @@ int node_pools(struct cli *cli)
 int pool_tag(struct cli *cli)
 {
 	struct js *body = js_object();
-	js_set_text(body, "tags", cli->arg_count > 1 ? cli->args[1] : "");
+	struct text tags = {0};
+	for (int i = 1; i < cli->arg_count; i++)
+		text_printf(&tags, "%s%s", i > 1 && tags.data[tags.len_bytes - 1] != ',' ? "," : "",
+			    cli->args[i]);
+	js_set_text(body, "tags", text_get(&tags));
+	text_free(&tags);
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/pool-records/", cli->args[0], ""), body);
 	show_done(cli, &a, "pool %s: tags set to %s", cli->args[0],
 		  *js_path_text(a.body, "tags") ? js_path_text(a.body, "tags") : "none");

@@ -115,6 +115,32 @@ def commands_are_understood_in_the_words_of_other_tools():
         expect("sage:" in run(os.path.join(harness.BUILD, "cmd", program), "-h")[0], f"{program} -h")
 
 
+def several_names_go_in_one_call_and_whatever_deletes_takes_yes():
+    with with_a_volume() as daemon:
+        def listed(noun):
+            return sorted(name.rpartition("/")[2] for name in oxbow(daemon, "-q", noun, "list")[0].split())
+
+        for name in "abc":
+            oxbow(daemon, "snapshot", "create", "db", name)
+            oxbow(daemon, "volume", "create", name, "--size", "1M")
+        expect('"db" is not of the form VOLUME@SNAPSHOT' in oxbow(daemon, "snapshot", "delete", "db", "a", status=2)[1], "a forgotten @")
+        expect("nothing" in oxbow(daemon, "snapshot", "delete", "db@a", "db@nothing", "db@b", "-y", status=1)[1], "the failure has no name")
+        expect(listed("snapshot") == ["c"], f"after a name that fails: {listed('snapshot')}")
+        oxbow(daemon, "volume", "delete", "db", "monday", "--yes", status=1)
+        oxbow(daemon, "volume", "delete", "a", "b", status=2)
+        expect("Usage:" in oxbow(daemon, "volume", "delete", "db", "help", "--yes")[0], "help was taken for a name")
+        expect(listed("volume") == ["a", "b", "c", "db"], "a call that was refused has deleted something")
+        oxbow(daemon, "volume", "delete", "a", "c", "--yes")
+        expect(listed("volume") == ["b", "db"], f"{listed('volume')}")
+        expect("fast,new,ssd" in oxbow(daemon, "pool", "tag", "default", "fast,", "new", "ssd")[0], "several tags")
+
+        usage = oxbow(daemon, "--help")[0]
+        expect(len(usage.splitlines()) <= 50, "--help no longer fits a screen")
+        for noun in re.findall(r"^  ([a-z]+) ", usage, re.M):
+            for verb in re.findall(rf"^  {noun} (delete\S*|remove|revoke|forget|leave|cancel|disable) ", oxbow(daemon, noun, "--help")[0], re.M):
+                expect("--yes" in oxbow(daemon, noun, verb, "--help")[0], f"{noun} {verb} takes no --yes")
+
+
 def a_snapshot_named_after_a_time_answers_to_that_name():
     with with_a_volume() as daemon:
         name = "2026-01-31T02:00:00+01:00"
@@ -265,6 +291,7 @@ TESTS = [
     sizes_rates_and_durations_are_read_as_they_were_meant,
     events_are_chosen_by_id_age_or_time,
     commands_are_understood_in_the_words_of_other_tools,
+    several_names_go_in_one_call_and_whatever_deletes_takes_yes,
     a_snapshot_named_after_a_time_answers_to_that_name,
     standard_output_has_the_result_and_nothing_else,
     addresses_and_secret_files_are_read_by_every_program,
