@@ -258,6 +258,8 @@ extern const size_t verb_count;
 
 /* Print "oxbow: ..." and, unless hint is "", "hint: ..." on stderr, and end with `status`. */
 _Noreturn void fail(int status, const char *hint, const char *format, ...) OX_PRINTF(3, 4);
+/* What helps against a refusal, or "". */
+const char *answer_hint(const struct answer *answer);
 _Noreturn void fail_answer(const struct cli *cli, const struct answer *answer);
 
 enum column_kind { COLUMN_TEXT, COLUMN_SIZE, COLUMN_COUNT, COLUMN_TIME, COLUMN_YES, COLUMN_LIST };

@@ -43,17 +43,26 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 	     "cannot reach oxbowd at %s: %s", socket, answer->why);
 }
 
+const char *answer_hint(const struct answer *answer)
+{
+	/* This program sends no field that a daemon of its own release would refuse. */
+	if (answer->status == 400 && strstr(js_path_text(answer->body, "message"), "has an unknown field"))
+		return "the daemon is too old for this: compare the two in 'oxbow version', and upgrade its "
+		       "node";
+	return js_path_text(answer->body, "hint");
+}
+
 void fail_answer(const struct cli *cli, const struct answer *answer)
 {
 	const char *message = js_text(js_get(answer->body, "message"));
-	const char *hint = js_text(js_get(answer->body, "hint"));
 	if (!answer->status)
 		fail_unreached(cli, answer);
 	if (cli->json) {
 		fprintf(stderr, "%s\n", text_get(&answer->raw));
 		exit(EXIT_FAILED);
 	}
-	fail(EXIT_FAILED, hint ? hint : "", "%s", message ? message : "the daemon sent an invalid response");
+	fail(EXIT_FAILED, answer_hint(answer), "%s",
+	     message ? message : "the daemon sent an invalid response");
 }
 
 /* ---- values ---------------------------------------------------------------------------------------------------------- */

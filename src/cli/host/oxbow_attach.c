@@ -95,7 +95,7 @@ int attach_answer_failed(struct attach *a, const struct answer *answer)
 		err = strcmp(name, errors[i].name) == 0 ? errors[i].err : err;
 	snprintf(a->why, sizeof(a->why), "%s%s", answer->status ? "" : "cannot reach oxbowd: ",
 		 answer->status ? js_path_text(answer->body, "message") : answer->why);
-	snprintf(a->hint, sizeof(a->hint), "%s", js_path_text(answer->body, "hint"));
+	snprintf(a->hint, sizeof(a->hint), "%s", answer_hint(answer));
 	return err;
 }
 
