@@ -473,6 +473,10 @@ def proxmox_loads_the_plugin_without_a_warning_and_each_new_storage_gets_its_own
         expect(len(prefixes) == 2 and a.storage_info("images")["a.long.name.for.a.storage"]["shared"], f"{prefixes}")
         expect(not a.log, f"Proxmox warns: {a.log}")
         a.refuses("oxbow-prefix", "pvesm_add", {"type": "oxbow", "storage": "bad", "oxbow-prefix": "-a.b"})
+        a.refuses("oxbow-replicas", "pvesm_add", {"type": "oxbow", "storage": "bad", "oxbow-replicas": 9})
+        a.refuses("cannot be above", "pvesm_add", {"type": "oxbow", "storage": "bad", "oxbow-replicas": 2, "oxbow-min-in-sync": 3})
+        a.pvesm_add({"type": "oxbow", "storage": "first", "oxbow-prefix": "lab"})
+        a.refuses("storage first already has", "pvesm_add", {"type": "oxbow", "storage": "second", "oxbow-prefix": "lab"})
     return None
 
 

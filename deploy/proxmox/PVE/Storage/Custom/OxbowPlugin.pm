@@ -176,6 +176,7 @@ sub properties {
             description => 'The replica count of new disks.',
             type => 'integer',
             minimum => 1,
+            maximum => 7,
             default => $DEFAULT_REPLICAS,
         },
         'oxbow-min-in-sync' => {
@@ -205,6 +206,14 @@ sub on_add_hook {
     sysread($random, my $bytes, 3) or die "cannot read /dev/urandom: $!\n";
     close $random;
     $scfg->{'oxbow-prefix'} //= substr($storeid =~ tr/./-/r, 0, 16) . '-' . unpack 'H*', $bytes;
+
+    my $replicas = $scfg->{'oxbow-replicas'} // $DEFAULT_REPLICAS;
+    die "oxbow-min-in-sync cannot be above oxbow-replicas, which is $replicas\n" if ($scfg->{'oxbow-min-in-sync'} // 1) > $replicas;
+    my $storages = PVE::Storage::config()->{ids};
+    for my $other (grep { $_ ne $storeid } sort keys %$storages) {
+        die "storage $other already has the oxbow-prefix $scfg->{'oxbow-prefix'}, and the two would share their disks\n"
+            if ($storages->{$other}{'oxbow-prefix'} // '') eq $scfg->{'oxbow-prefix'};
+    }
     return;
 }
 
