@@ -41,6 +41,7 @@ static const struct {
 	{"snapshot", "revert", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
 	{"snapshot", "restore", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
 	{"snapshot", "clone", "use 'oxbow volume clone VOLUME@SNAPSHOT NEW'"},
+	{"libvirt", "detach", "use 'virsh detach-disk GUEST TARGET --persistent'"},
 	{"volume", "snapshot", "use 'oxbow snapshot create VOLUME NAME'"},
 	{"volume", "attach", "use 'oxbow attach VOLUME'"},
 	{"volume", "detach", "use 'oxbow detach VOLUME'"},

@@ -25,6 +25,8 @@ struct js *lease_lines(const struct js *lease)
 	}
 	if (js_is_object(js_get(lease, "incoming")))
 		host_line_add(lines, js_get(lease, "incoming"), "incoming", "passes at its first write to");
+	if (js_is_object(js_get(lease, "cut_off")))
+		host_line_add(lines, js_get(lease, "cut_off"), "cut off", "but not yet detached from");
 	const struct js *clients = js_get(lease, "shared_with");
 	for (size_t i = 0; js_length(holders) && i < js_length(clients); i++)
 		text_printf(&line, "%s%s", i ? ", " : "shared over NFS with ", js_text(js_at(clients, i)));
@@ -84,6 +86,8 @@ int lease_take(struct cli *cli)
 {
 	if (cli->values[OPT_INCOMING] && cli->values[OPT_FORCE_LEASE])
 		fail(EXIT_USAGE, "", "--incoming and --force cannot be combined");
+	if (strchr(cli->args[0], '@'))
+		fail(EXIT_USAGE, "", "%s is a snapshot, which is read-only and has no lease", cli->args[0]);
 	struct js *body = own_claim_new(cli);
 	js_set_text(body, "node", js_path_text(body, "claim"));
 	js_set_bool(body, "until_reboot", true);

@@ -107,6 +107,8 @@ def a_volume_has_one_guest_unless_it_is_shareable():
         expect(os.path.exists(ElementTree.fromstring(first).find("devices/disk/source").get("dev")), "the disk's path leads nowhere")
         hook(a, "prepare", second, "already attached to this host")
         hook(a, "release", second)
+        done = subprocess.run(a.command("attach", "db", "--exclusive"), capture_output=True, text=True, check=False)
+        expect(done.returncode == 1 and "is a disk of guest" in done.stderr, f"the host got a running guest's disk: {done}")
         hook(b, "prepare", first.replace(a.links, b.links), "disk vda of guest")
         expect(len(a.listed()) == 1 and not b.listed(), "a guest that was refused has changed something")
         hook(a, "release", first.replace(disk(a, daemon, "db"), ""))  # the disk was unplugged
@@ -138,6 +140,39 @@ def only_the_start_that_follows_a_migration_gets_an_incoming_lease():
         hook(b, "release", marked)
         hook(b, "prepare", marked, "disk vda of guest")
         hook(a, "release", source)
+    return None
+
+
+def a_guest_that_has_lost_its_disk_does_not_get_it_back_by_migrating():
+    if reason := why_not():
+        return reason
+    with two_hosts("db") as (a, b, daemon):
+        outdated = domain(disk(a, daemon, "db"))
+        elsewhere = outdated.replace(a.links, b.links)
+        hook(a, "prepare", outdated)
+        daemon.oxbow("lease", "revoke", "db", "--yes")
+        hook(b, "prepare", elsewhere)  # a new start is harmless
+        hook(b, "release", elsewhere)
+        daemon.kill()
+        daemon.start()
+        hook(b, "prepare", hook(b, "migrate", elsewhere), "may have an outdated copy")
+        hook(a, "release", outdated)
+        hook(a, "prepare", outdated)
+        hook(b, "prepare", hook(b, "migrate", elsewhere))
+        hook(a, "release", outdated)
+    return None
+
+
+def a_volume_under_an_overlay_of_libvirts_own_is_attached():
+    if reason := why_not():
+        return reason
+    with two_hosts("db") as (a, _, daemon):
+        source = ElementTree.fromstring(disk(a, daemon, "db")).find("source").get("dev")
+        xml = domain("<disk><source file='/2.qcow2'/><backingStore><source file='/1.qcow2'/>"
+                     f"<backingStore><source dev='{source}'/><backingStore/></backingStore></backingStore><target dev='vda'/></disk>")
+        hook(a, "prepare", xml)
+        expect(os.path.exists(source), "the backing volume is not attached")
+        hook(a, "release", xml)
     return None
 
 
@@ -203,5 +238,6 @@ if __name__ == "__main__":
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job would pass on that it is ignored
     TESTS = [a_disk_names_its_volume_by_id_and_bad_input_is_refused, other_guests_are_left_alone_without_a_daemon_or_the_command,
              a_volume_has_one_guest_unless_it_is_shareable, only_the_start_that_follows_a_migration_gets_an_incoming_lease,
+             a_guest_that_has_lost_its_disk_does_not_get_it_back_by_migrating, a_volume_under_an_overlay_of_libvirts_own_is_attached,
              a_release_outlasts_a_restart_of_the_daemon, a_guest_is_thawed_however_its_snapshot_ends]
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

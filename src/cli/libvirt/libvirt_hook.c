@@ -15,6 +15,7 @@
 #include "libvirt.h"
 
 #include "cli/host/oxbow_run.h"
+#include "host/attach/attach.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -23,15 +24,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define OWNER_PREFIX "libvirt:"
-#define MARK_DIR     "/run/oxbow-libvirt"
-#define STORED_DIR   "/etc/libvirt/qemu"
+#define MARK_DIR   "/run/oxbow-libvirt"
+#define STORED_DIR "/etc/libvirt/qemu"
 
-enum { OWNER_SIZE = sizeof(OWNER_PREFIX) + UUID_TEXT_LEN, DETACH_PATIENCE_S = 20 };
+enum { OWNER_SIZE = sizeof(ATTACH_GUEST_OWNER) + UUID_TEXT_LEN, DETACH_PATIENCE_S = 20 };
 
 static const char *owner_of(const struct guest *guest, char owner[OWNER_SIZE])
 {
-	snprintf(owner, OWNER_SIZE, OWNER_PREFIX "%s", guest->id);
+	snprintf(owner, OWNER_SIZE, ATTACH_GUEST_OWNER "%s", guest->id);
 	return owner;
 }
 
@@ -72,7 +72,8 @@ static const char *owner_find(const struct js *attachment, const char *owner, bo
 static const char *rival_of(const struct js *attachment, const char *owner, bool is_shared)
 {
 	const char *other = owner_find(attachment, owner, false);
-	bool may_share = other && is_shared && strncmp(other, OWNER_PREFIX, strlen(OWNER_PREFIX)) == 0 &&
+	bool may_share = other && is_shared &&
+			 strncmp(other, ATTACH_GUEST_OWNER, strlen(ATTACH_GUEST_OWNER)) == 0 &&
 			 strcmp(js_path_text(attachment, "lease"), "shared") == 0;
 	return may_share ? NULL : other;
 }
@@ -80,7 +81,7 @@ static const char *rival_of(const struct js *attachment, const char *owner, bool
 static _Noreturn void fail_for_rival(const struct guest *guest, const struct guest_disk *disk,
 				     const struct js *attachment, const char *rival)
 {
-	bool is_guest = strncmp(rival, OWNER_PREFIX, strlen(OWNER_PREFIX)) == 0;
+	bool is_guest = strncmp(rival, ATTACH_GUEST_OWNER, strlen(ATTACH_GUEST_OWNER)) == 0;
 	fail(EXIT_FAILED,
 	     is_guest ? "'virsh list --uuid --name' shows that guest" : "see 'oxbow attachment list'",
 	     "disk %s of guest %s: %s is already attached to this host, for %s", disk->target, guest->name,
@@ -91,7 +92,7 @@ void guest_disk_attach(struct cli *cli, const struct guest *guest, const struct 
 		       bool is_incoming)
 {
 	char owner[OWNER_SIZE], link[sizeof(GUEST_LINK_PREFIX) + UUID_TEXT_LEN];
-	const char *id = disk->volume_id, *by = cli->values[OPT_BY], *rival;
+	const char *id = disk->volume_id, *by = cli->values[OPT_GUEST_BY], *rival;
 	bool is_shared = disk->is_shareable || disk->is_read_only;
 	const char *lease = is_shared ? "--shared" : is_incoming ? "--incoming" : "--exclusive";
 	owner_of(guest, owner);
@@ -103,8 +104,33 @@ void guest_disk_attach(struct cli *cli, const struct guest *guest, const struct 
 		fail_for_rival(guest, disk, before, rival);
 	run_result_free(&done);
 
+	/* libvirt does not say where a guest comes from, and one that has lost its disk must not get it back by migrating. */
+	if (is_incoming && !is_shared) {
+		struct answer shown;
+		char *target = target_of("/v1/volumes/", id, "/lease");
+		client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &shown);
+		free(target);
+		if (shown.status != 200 && shown.status != 404)
+			fail_answer(cli, &shown);
+		const char *node = js_path_text(shown.body, "cut_off.node");
+		if (*node)
+			fail(EXIT_FAILED,
+			     "run 'virsh destroy' for it there; if it is gone already, 'oxbow attachment "
+			     "reap'",
+			     "guest %s cannot migrate while node %s may have an outdated copy of it, which "
+			     "has lost disk %s",
+			     guest->name, node, disk->target);
+		answer_free(&shown);
+	}
+
 	done = verb_run(cli, (const char *[]){"attach", id, lease, "--as", link, "--owner", owner,
 					      "--until-reboot", by ? "--by" : NULL, by, NULL});
+	if (!done.is_done && strstr(done.hint, "detach it there"))
+		snprintf(done.hint, sizeof(done.hint),
+			 "if a guest uses it there, shut that down or migrate it");
+	if (!done.is_done && strstr(done.message, "is a local volume"))
+		snprintf(done.hint, sizeof(done.hint),
+			 "only a guest with replicated volumes can run on another node");
 	if (!done.is_done)
 		fail(EXIT_FAILED, done.hint, "disk %s of guest %s: %s", disk->target, guest->name,
 		     done.message);

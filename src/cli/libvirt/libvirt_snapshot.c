@@ -141,6 +141,11 @@ int libvirt_snapshot(struct cli *cli)
 			show_warning(cli, "disk %s is not an Oxbow volume, and is left out", disk->target);
 			continue;
 		}
+		if (disk->is_under_overlay)
+			fail(EXIT_FAILED,
+			     "merge the overlay first: virsh blockcommit GUEST DISK --active --pivot --wait",
+			     "disk %s of guest %s writes to an overlay file, so its volume is not current",
+			     disk->target, guest->name);
 		if (!guest->is_active)
 			require_unused(cli, guest, disk);
 		js_push_text(volumes, disk->volume_id);

@@ -69,7 +69,8 @@ struct guest *virsh_guest(const struct cli *cli, const char *ref)
 {
 	struct text said = {0};
 	if (!virsh_run((const char *[]){"virsh", "dumpxml", "--domain", ref, NULL}, NULL, &said))
-		fail(EXIT_FAILED, "'virsh list --all' shows the guests of this host", "%s", text_get(&said));
+		fail(EXIT_FAILED, "name the guest first; 'virsh list --all' shows those of this host", "%s",
+		     text_get(&said));
 	struct guest *guest = mem_alloc(sizeof(*guest));
 	const char *error = guest_xml_read(text_get(&said), said.len_bytes, guest_links_dir(cli), guest);
 	if (error)

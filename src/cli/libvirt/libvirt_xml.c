@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #define MARK_NAMESPACE "urn:oxbow:libvirt"
+#define DISK_PATH      "/domain/devices/disk"
 #define AGENT_CHANNEL  "org.qemu.guest_agent.0"
 
 enum { VIRTIO_SERIAL_LEN = 20 };
@@ -60,7 +61,9 @@ static void on_start(void *ctx, const char *element, const char **attributes)
 {
 	struct reader *r = ctx;
 	struct guest *g = r->guest;
-	bool is_in_disk = strcmp(text_get(&r->path), "/domain/devices/disk") == 0;
+	bool is_in_disk = strcmp(text_get(&r->path), DISK_PATH) == 0;
+	bool is_in_backing = strncmp(text_get(&r->path), DISK_PATH "/backingStore",
+				     strlen(DISK_PATH "/backingStore")) == 0;
 	size_t end_bytes =
 		(size_t)XML_GetCurrentByteIndex(r->parser) + (size_t)XML_GetCurrentByteCount(r->parser);
 	text_printf(&r->path, "/%s", element);
@@ -68,6 +71,10 @@ static void on_start(void *ctx, const char *element, const char **attributes)
 
 	if (is_in_disk) {
 		disk_child_read(r, element, attributes);
+	} else if (is_in_backing && strcmp(element, "source") == 0 &&
+		   !*g->disks[g->disk_count - 1].volume_id) {
+		disk_child_read(r, element, attributes);
+		g->disks[g->disk_count - 1].is_under_overlay = true;
 	} else if (strcmp(path, "/domain") == 0) {
 		g->is_active = *attribute(attributes, "id") && *attribute(attributes, "id") != '-';
 		g->mark_at_bytes = end_bytes;
@@ -80,9 +87,9 @@ static void on_start(void *ctx, const char *element, const char **attributes)
 	} else if (strcmp(path, "/domain/devices/channel/target") == 0) {
 		g->has_agent |= strcmp(attribute(attributes, "name"), AGENT_CHANNEL) == 0 &&
 				strcmp(attribute(attributes, "state"), "connected") == 0;
-	} else if (strcmp(path, "/domain/devices/disk") == 0 && g->disk_count == GUEST_DISKS_MAX) {
+	} else if (strcmp(path, DISK_PATH) == 0 && g->disk_count == GUEST_DISKS_MAX) {
 		refuse(r, "it has more than 1024 disks");
-	} else if (strcmp(path, "/domain/devices/disk") == 0) {
+	} else if (strcmp(path, DISK_PATH) == 0) {
 		g->disk_count++;
 	}
 }

@@ -18,6 +18,7 @@ struct guest_disk {
 	char target[GUEST_TARGET_SIZE];	   /* "vda" */
 	char volume_id[UUID_TEXT_LEN + 1]; /* "": it is not on Oxbow */
 	bool is_read_only, is_shareable;
+	bool is_under_overlay; /* the volume backs a file of one of libvirt's own snapshots, which takes the writes */
 };
 
 struct guest {

@@ -389,6 +389,8 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 		err = node_releases_check(n, volume_id, why);
 	else if (next.generation != was.generation && lease_is_exclusive(&next) && !request->is_forced)
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
+	if (index != LEASE_INCOMING) /* an incoming host that is replaced never had the guest */
+		lease_cut_off_note(&next, &was);
 	if (!err && next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (err)
@@ -535,6 +537,8 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 	lease_for_each (i, &next)
 		assert(how != LEASE_REVOKED ||
 		       (!uuid_is_nil(id) && !uuid_equal(&lease_host(&next, i)->node_id, id)));
+	if (how == LEASE_REVOKED)
+		lease_cut_off_note(&next, &was);
 	if (next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (!err && how == LEASE_REVOKED)

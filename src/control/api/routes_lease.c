@@ -35,6 +35,11 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	js_set_u64(o, "generation", l->generation);
 	js_set(o, "holders", holders);
 	js_set(o, "incoming", lease_host(l, LEASE_INCOMING) ? show_holder(n, &l->incoming) : js_null());
+	/* A node that is down could only be waited for, and its next boot ends its guests. */
+	const struct fact_node *node = node_facts(n) ? facts_node(node_facts(n), &l->cut_off.node_id) : NULL;
+	const bool may_run =
+		node && uuid_equal(&node->boot_id, &l->cut_off.boot_id) && node_is_alive(n, &node->id);
+	js_set(o, "cut_off", may_run ? show_holder(n, &l->cut_off) : js_null());
 	js_set(o, "shared_with", show_share_names(n, volume_id));
 	js_set(o, "warnings", warnings);
 	return o;

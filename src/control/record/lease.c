@@ -173,7 +173,9 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 		granted.token = lease_token_make(l->generation + 1, request->is_shared, random);
 	}
 
-	struct lease next = {.serial = l->serial + 1, .generation = lease_token_generation(&granted.token)};
+	struct lease next = {.serial = l->serial + 1,
+			     .generation = lease_token_generation(&granted.token),
+			     .cut_off = l->cut_off};
 	/* If the holder is gone and the incoming host is not, the guest may be running there, without having written yet. */
 	const bool is_holder_gone = stale & 1u;
 	const bool has_live_incoming = lease_host(l, LEASE_INCOMING) && !(stale >> LEASE_INCOMING & 1u);
@@ -213,11 +215,23 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 	return 0;
 }
 
+void lease_cut_off_note(struct lease *l, const struct lease *was)
+{
+	/* The holder comes last, because a guest is likelier to run there. Guests do not outlive a reboot, so their leases name a boot. */
+	const struct lease_holder *hosts[] = {&was->incoming, &was->holders[0]};
+	for (size_t i = 0; lease_is_exclusive(was) && i < ARRAY_COUNT(hosts); i++)
+		if (!uuid_is_nil(&hosts[i]->boot_id) && lease_index_of(l, &hosts[i]->token) > LEASE_INCOMING)
+			l->cut_off = *hosts[i];
+}
+
 void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, struct uuid random)
 {
 	uint32_t kept = 0;
-	bool is_changed = false;
 	assert(how == LEASE_REVOKED || !uuid_is_nil(id));
+	bool is_changed = !uuid_is_nil(id) && ((how == LEASE_DETACHED && uuid_equal(&l->cut_off.claim, id)) ||
+					       (how == LEASE_REVOKED && uuid_equal(&l->cut_off.node_id, id)));
+	if (is_changed)
+		l->cut_off = (struct lease_holder){0};
 	for (uint32_t i = 0; i < l->count; i++) {
 		struct lease_holder h = l->holders[i];
 		bool is_meant =
@@ -273,7 +287,9 @@ bool lease_merge(struct lease *l, const struct lease *other)
 	const bool is_later = other->generation != l->generation ? other->generation > l->generation
 								 : other->serial >= l->serial;
 	const struct lease *later = is_later ? other : l, *earlier = is_later ? l : other;
-	struct lease next = {.serial = u64_max(l->serial, other->serial), .generation = later->generation};
+	struct lease next = {.serial = u64_max(l->serial, other->serial),
+			     .generation = later->generation,
+			     .cut_off = later->cut_off};
 	for (uint32_t i = 0; i < later->count; i++)
 		if (lease_check(earlier, &later->holders[i].token) != OXE_REVOKED)
 			next.holders[next.count++] = later->holders[i];
@@ -324,6 +340,8 @@ static void encode(const struct lease *l, bool is_brief, struct js *object)
 	js_set(object, "holders", holders);
 	if (lease_host(l, LEASE_INCOMING))
 		js_set(object, "incoming", host_encode(&l->incoming, is_brief));
+	if (!is_brief && !uuid_is_nil(&l->cut_off.token))
+		js_set(object, "cut_off", host_encode(&l->cut_off, false));
 }
 
 void lease_encode(const struct lease *l, struct js *object)
@@ -373,6 +391,9 @@ int lease_decode(const struct js *object, struct lease *out)
 			return OXE_CORRUPT;
 	const struct js *incoming = js_get(object, "incoming");
 	if (!js_is_null(incoming) && !host_decode(incoming, &out->incoming))
+		return OXE_CORRUPT;
+	const struct js *cut_off = js_get(object, "cut_off");
+	if (!js_is_null(cut_off) && !host_decode(cut_off, &out->cut_off))
 		return OXE_CORRUPT;
 	return is_consistent(out) ? 0 : OXE_CORRUPT;
 }

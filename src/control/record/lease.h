@@ -46,6 +46,9 @@ struct lease {
 	uint32_t count;
 	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
 	struct lease_holder incoming;			/* its token is nil if there is none */
+	/* The last host that lost an exclusive lease against its will, until it detaches. It admits nobody: it warns that a guest with outdated
+	 * memory may still run there. Its token is nil if there is none. */
+	struct lease_holder cut_off;
 };
 
 struct lease_request {
@@ -83,6 +86,9 @@ OX_CHECKED int lease_acquire(struct lease *l, const struct lease_request *reques
 
 /* The incoming host becomes the holder. There must be one. */
 void lease_hand_over(struct lease *l);
+
+/* After a change that may have displaced or revoked hosts of `was`. Leaves the serial alone. */
+void lease_cut_off_note(struct lease *l, const struct lease *was);
 
 enum lease_end {
 	LEASE_DETACHED,	  /* the host with this claim has removed its device */

@@ -400,6 +400,12 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 		return attach_why(a, OXE_EXISTS, detach_hint("run", have, "' first"),
 				  "%s is already attached without --%s", have->volume,
 				  attach_lease_name(r->lease));
+	const size_t guest_len = strlen(ATTACH_GUEST_OWNER);
+	for (unsigned i = 0; strncmp(owner, ATTACH_GUEST_OWNER, guest_len) != 0 && i < have->owner_count; i++)
+		if (strncmp(have->owners[i], ATTACH_GUEST_OWNER, guest_len) == 0)
+			return attach_why(a, OXE_BUSY, "shut the guest down first, or attach a snapshot",
+					  "%s is a disk of guest %s, which runs on this host", have->volume,
+					  have->owners[i] + guest_len);
 	memcpy(boot_id, r->boot_id, sizeof(boot_id));
 	*r = *have;
 	if (*have->boot_id) /* else somebody wants it to stay */
