@@ -137,7 +137,8 @@ def several_names_go_in_one_call_and_whatever_deletes_takes_yes():
         usage = oxbow(daemon, "--help")[0]
         expect(len(usage.splitlines()) <= 50, "--help no longer fits a screen")
         for noun in re.findall(r"^  ([a-z]+) ", usage, re.M):
-            for verb in re.findall(rf"^  {noun} (delete\S*|remove|revoke|forget|leave|cancel|disable) ", oxbow(daemon, noun, "--help")[0], re.M):
+            verbs = oxbow(daemon, noun, "--help")[0]
+            for verb in re.findall(rf"^  {noun} (delete\S*|remove|revoke|forget|leave|cancel|disable) ", verbs, re.M):
                 expect("--yes" in oxbow(daemon, noun, verb, "--help")[0], f"{noun} {verb} takes no --yes")
 
 

@@ -331,7 +331,8 @@ def a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder():
         held = wait_until(lambda: not take_refusal(source) and take(source), "the lease")
         for option in ("--incoming", "--force"):
             expect("its primary, n0, runs 0.2.0 or older" in take_refusal(target, option), take_refusal(target, option))
-        said = subprocess.run([harness.OXBOW, "-s", back.socket, "lease", "take", "db", "--incoming"], capture_output=True, text=True, check=False)
+        said = subprocess.run([harness.OXBOW, "-s", back.socket, "lease", "take", "db", "--incoming"],
+                              capture_output=True, text=True, check=False)
         expect("the daemon is too old" in said.stderr, said.stderr)
         wait_healthy(back)
         c.move(source)

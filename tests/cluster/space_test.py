@@ -156,7 +156,7 @@ def a_requested_rebalance_does_what_its_dry_run_showed():
         for leaves in (True, False):  # by the second time, no record changes any more: only the client can change the plan
             client = nbd.NBD()
             client.connect_uri(home.uri(first))
-            plan = harness.wait_until(lambda: plan_that_moves("b" if first == "a" else "a"), "a plan that spares the volume with a client", 40)
+            plan = harness.wait_until(lambda: plan_that_moves("b" if first == "a" else "a"), "a plan that spares the client's volume", 40)
             if leaves:
                 client.shutdown()
                 harness.wait_until(lambda: plan_that_moves(first), "the first plan again", 40)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The RPM packages, installed by rpm in a clean Debian with its own systemd. That tries their files and scriptlets, but not their dependencies.
+"""The RPM packages, installed by rpm in a clean Debian with its own systemd. That tries all but their dependencies.
 
     make rpmtest
 """

@@ -352,7 +352,7 @@ def a_guest_outlasts_a_fail_over(site):
 def a_guest_migrates_there_and_back_and_the_source_can_no_longer_write(site):
     """A second owner keeps the source's device open, as if its QEMU had stayed. The volume is renamed before the way back."""
     here, there = site.web()
-    device = here.sh("oxbow attach web-boot --exclusive --owner stale").strip()
+    device = here.sh("oxbow attach web-boot --exclusive --owner libvirt:stale").strip()
     writer = """exec 3<>"$1"
         write() { yes | dd bs=4096 count=1 iflag=fullblock oflag=direct,seek_bytes conv=notrunc seek="$1"M >&3; }
         write "$2" && mkfifo /tmp/go || exit
@@ -362,7 +362,7 @@ def a_guest_migrates_there_and_back_and_the_source_can_no_longer_write(site):
     there.wait_verified()
     here.sh("echo >/tmp/go")
     status = wait_until(lambda: here.sh("cat /tmp/status 2>/dev/null; true"), "end of the source's write")
-    here.sh("oxbow detach web-boot --owner stale --force")
+    here.sh("oxbow detach web-boot --owner libvirt:stale --force")
     spare = site.content("web-boot")[SPARE_AT_MIB * MIB:]
     expect(int(status) != 0 and spare[:2] == b"y\n" and not any(spare[MIB:]), f"the source has written: status {status}")
     site.expect_only_on(there)

@@ -75,8 +75,8 @@ def options_in(text):
 def command_facts():
     facts, text = set(), run("oxbow", "--help").stdout
     if "'oxbow NOUN --help'" in text:  # the releases list every verb at once
-        nouns = re.findall(r"^  ([a-z]+) ", text, re.M)
-        text = "".join(f"  {noun} \n" if (own := run("oxbow", noun, "--help").stdout).startswith(f"Usage: oxbow {noun}") else own for noun in nouns)
+        helps = {noun: run("oxbow", noun, "--help").stdout for noun in re.findall(r"^  ([a-z]+) ", text, re.M)}
+        text = "".join(f"  {noun} \n" if own.startswith(f"Usage: oxbow {noun}") else own for noun, own in helps.items())
     listed = re.findall(r"^  ([a-z]+(?: [a-z][a-z-]*)?)(?= )(?! *\|)", text, re.M)
     verbs = {tuple(found.split()) for found in listed} - {("generate", "man")}
     for verb in verbs | {("generate",)}:

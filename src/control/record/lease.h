@@ -71,7 +71,7 @@ const struct lease_holder *lease_holder_of(const struct lease *l, const struct u
 /* The holder with this index, or the incoming host. NULL: there is none. */
 const struct lease_holder *lease_host(const struct lease *l, uint32_t index);
 #define lease_for_each(index, l)                                                                             \
-	for (uint32_t index = 0; index <= LEASE_INCOMING; index++)                                           \
+	for (uint32_t index = 0; (index) <= LEASE_INCOMING; (index)++)                                       \
 		if (lease_host(l, index))
 /* The index of the holder or incoming host with this token; above LEASE_INCOMING if there is none. */
 uint32_t lease_index_of(const struct lease *l, const struct uuid *token);
