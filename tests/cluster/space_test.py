@@ -152,14 +152,16 @@ def a_requested_rebalance_does_what_its_dry_run_showed():
             plan = home.oxbow("cluster", "rebalance", "--dry-run")
             return plan["spread_percent"] >= 46 and [move["volume"] for move in plan["moves"]] == [volume] and plan
 
-        first = harness.wait_until(lambda: plan_that_moves("a") or plan_that_moves("b"), "a plan", 40)["moves"][0]["volume"]
-        for leaves in (True, False):  # by the second time, no record changes any more: only the client can change the plan
-            client = nbd.NBD()
-            client.connect_uri(home.uri(first))
-            plan = harness.wait_until(lambda: plan_that_moves("b" if first == "a" else "a"), "a plan that spares the client's volume", 40)
-            if leaves:
+        plan = harness.wait_until(lambda: plan_that_moves("a") or plan_that_moves("b"), "a plan", 40)
+        client = None
+        for _ in range(2):  # by the second time, no record changes any more: only the client's move can change the plan
+            used = plan["moves"][0]["volume"]
+            if client:
                 client.shutdown()
-                harness.wait_until(lambda: plan_that_moves(first), "the first plan again", 40)
+            client = nbd.NBD()
+            client.connect_uri(home.uri(used))
+            other = "b" if used == "a" else "a"
+            plan = harness.wait_until(lambda other=other: plan_that_moves(other), "a plan that spares the client's volume", 40)
         (move,) = plan["moves"]
         expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False), f"{plan}")
         expect(home.oxbow("cluster", "rebalance")["is_requested"], "nothing was requested")

@@ -392,7 +392,7 @@ static void fetch_offer(void *ctx, const struct engine_route_trouble *t)
 static void primaries_find(struct duty *d)
 {
 	struct primaries *p = d->ctx;
-	const struct mirrored *v;
+	struct mirrored *v;
 	const struct fact_node *node;
 	struct fact_deed move;
 	if (!p->node->options.meta_is_shared)
@@ -405,6 +405,11 @@ static void primaries_find(struct duty *d)
 	list_for_each (node, &node_facts(p->node)->nodes, link)
 		may_change |= !is_stable(p, &node->id);
 	list_for_each (v, &p->node->mirrors->list, link) {
+		/* The keeper may have recorded a client that came and went between two looks. */
+		const struct fact_volume *f = facts_volume(node_facts(p->node), &v->id);
+		const struct sighting *seen = sighting_find(&p->volumes, &v->id);
+		if (f && f->has_local_client && !(seen && seen->has_near_client))
+			mirrored_poke(v);
 		if (!move_find(p, &v->id, PRIMARY_MEMORY_NS, &move))
 			continue;
 		may_change = true;
