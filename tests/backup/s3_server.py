@@ -72,10 +72,10 @@ def minio_find():
 
 
 class S3:
-    def __init__(self, folder, tls, region):
-        self.folder, self.region, self.port = folder, region, free_port()
-        self.endpoint = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
-        self.ca_file = certificate(folder, "s3").removesuffix(".pem") + ".crt" if tls else None
+    def __init__(self, folder, tls, region, host):
+        self.folder, self.region, self.host, self.port = folder, region, host, free_port(host)
+        self.endpoint = f"{'https' if tls else 'http'}://{host}:{self.port}"
+        self.ca_file = certificate(folder, "s3", host=host).removesuffix(".pem") + ".crt" if tls else None
         self.credentials_file = os.path.join(folder, "credentials")
         pathlib.Path(self.credentials_file).write_text(
             f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n"
@@ -114,7 +114,7 @@ class S3:
             "server",
             "--quiet",
             "--address",
-            f"127.0.0.1:{self.port}",
+            f"{self.host}:{self.port}",
             "--certs-dir",
             certs,
             self.folder + "/data",
@@ -134,7 +134,7 @@ class S3:
             skip("there is no S3 server: install micromamba or Debian's radosgw, or set OXBOW_MINIO")
         folder, conf = self.folder, self.folder + "/ceph.conf"
         frontend = (
-            f"ssl_endpoint=127.0.0.1:{self.port} ssl_certificate={folder}/s3.pem" if self.ca_file else f"endpoint=127.0.0.1:{self.port}"
+            f"ssl_endpoint={self.host}:{self.port} ssl_certificate={folder}/s3.pem" if self.ca_file else f"endpoint={self.host}:{self.port}"
         )
         settings = {
             "fsid": uuid.uuid4(),
@@ -219,7 +219,7 @@ class S3:
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         path = urllib.parse.quote(path)
         query = urllib.parse.urlencode(sorted(dict(query).items()), quote_via=urllib.parse.quote)
-        signed = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": hashlib.sha256(body).hexdigest(), "x-amz-date": now}
+        signed = {"host": f"{self.host}:{self.port}", "x-amz-content-sha256": hashlib.sha256(body).hexdigest(), "x-amz-date": now}
         signed = dict(sorted((signed | dict(signed_headers)).items()))
         canonical = "\n".join(
             [method, path, query, *(f"{k}:{v}" for k, v in signed.items()), "", ";".join(signed), signed["x-amz-content-sha256"]]
@@ -233,10 +233,10 @@ class S3:
         )
         if self.ca_file:
             connection = http.client.HTTPSConnection(
-                "127.0.0.1", self.port, timeout=120, context=ssl.create_default_context(cafile=self.ca_file)
+                self.host, self.port, timeout=120, context=ssl.create_default_context(cafile=self.ca_file)
             )
         else:
-            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=120)
+            connection = http.client.HTTPConnection(self.host, self.port, timeout=120)
         with contextlib.closing(connection):
             connection.request(
                 method, path + ("?" + query if query else ""), body, {**signed, **dict(headers), "authorization": authorization}
@@ -290,11 +290,11 @@ class S3:
 
 
 @contextlib.contextmanager
-def s3_running(tls=False, region=None, place=None):
+def s3_running(tls=False, region=None, place=None, host="127.0.0.1"):
     """Its data is under `place`: by default in memory, where a flush costs nothing. Gone afterwards, whatever happened."""
     roomy = os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 2 << 30
     folder = tempfile.mkdtemp(prefix="oxbow-s3.", dir=place or ("/dev/shm" if roomy else SCRATCH))
-    s3 = S3(folder, tls, region)
+    s3 = S3(folder, tls, region, host)
     try:
         s3.start()
         yield s3
