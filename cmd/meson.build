@@ -2,7 +2,7 @@ sim_sources = [files('oxbow-sim.c'), sim_run_sources]
 wire_deps = [replica_service_dep, replica_remote_dep]
 oxbow_sim = executable('oxbow-sim', sim_sources, dependencies: [sim_pool_dep, sim_cluster_dep, wire_deps, sim_nodes_dep],
   build_by_default: products, install: true)
-oxbow_sim_mutants = executable('oxbow-sim-mutants', sim_sources, control_mutant_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
+oxbow_sim_mutants = executable('oxbow-sim-mutants', sim_sources, plant.process(control_mutant_sources), c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   dependencies: [sim_pool_dep, sim_cluster_mutants_dep, wire_deps, sim_nodes_dep])
 
 if products

@@ -16,7 +16,6 @@ LOGIC = {"&&": "||", "||": "&&"}
 # Positions in a volume, by the project's naming. Lengths are left out: nearly all have a bound far below 4 GiB.
 POSITION = re.compile(r"(\w+_)?(offset|end|size|from|to|at|next|start)_bytes")
 NOT_MUTATED = re.compile(r"\w*assert\w*|LOG_[A-Z]+|\w*invariant\w*")  # calls, and functions of such a name
-PLANTED = re.compile(r"MUTANT|PLANTED")
 DECLARATION = re.compile(r"struct|enum|union|const|static|unsigned|int|bool|char|void|double|alignas|_Alignas|\w+_t")
 CLOSER = {"(": ")", "[": "]", "{": "}"}
 
@@ -80,7 +79,7 @@ def functions(words: list[str]) -> Iterator[tuple[str, int, int]]:
 
 
 def excluded(words: list[str], first: int, last: int) -> set[int]:
-    """Tokens of asserts, log lines and planted bugs, with the operators that tie a planted bug to the real condition."""
+    """Tokens of asserts and log lines."""
     found: set[int] = set()
     for i in range(first, last):
         if words[i + 1] != "(":
@@ -88,14 +87,6 @@ def excluded(words: list[str], first: int, last: int) -> set[int]:
         end = closing(words, i + 1)
         if NOT_MUTATED.fullmatch(words[i]):
             found.update(range(i, end + 1))
-        elif PLANTED.fullmatch(words[i]):
-            is_negated = words[i - 1] == "!"
-            found.update(range(i - 1 - is_negated, end + 2) if words[i - 1 - is_negated] in LOGIC else range(i, end + 2))
-            if not is_negated and words[end + 1] in ("?", "&&"):
-                found.update(range(end, until(words, end + 2, ":", "||", ";")))
-            if words[i - 2:i] == ["if", "("] and words[end + 1] != "||":
-                body = closing(words, i - 1) + 1
-                found.update(range(i, closing(words, body) if words[body] == "{" else until(words, body, ";")))
     return found
 
 

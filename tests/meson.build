@@ -51,10 +51,14 @@ test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/
   suite: 'unit', timeout: 120)
 
 # Two of these with bugs to plant, which they must notice (oxbow-sim-mutants --by).
-executable('channel_mutants_test', 'simulated/channel_test.c', 'doubles/replica_double.c', '../src/data/replica/channel_server.c',
+executable('channel_mutants_test', 'simulated/channel_test.c', 'doubles/replica_double.c', plant.process('../src/data/replica/channel_server.c'),
   '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: replica_wire_deps)
-executable('large_volume_mutants_test', 'simulated/large_volume_test.c', '../src/data/mirror/mirror_intent.c',
+executable('large_volume_mutants_test', 'simulated/large_volume_test.c', plant.process('../src/data/mirror/mirror_intent.c'),
   '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: mirror_double_dep)
+
+if products
+  test('plant', find_program('planted/plant_test.py'), suite: ['unit', 'solo', 'planted'])
+endif
 
 # Whole nodes with their managers, on simulated machines; and one among many that are only on record.
 nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double_dep, test_dep],
@@ -66,8 +70,9 @@ test('lease_sim', lease_sim, suite: ['unit', 'heavy', 'sweep'], timeout: 240, en
 test('lease_sim_revocations', lease_sim, args: 'a_revocation', suite: 'unit', timeout: 240, env: killed_processes) # also under ASan
 if products
   # Its own copies of these sources have the planted bugs.
-  test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c', '../src/data/export/engine_hold.c',
-    group_sources, c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
+  test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c',
+    plant.process('../src/data/export/engine_hold.c', group_sources),
+    c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 endif
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep),

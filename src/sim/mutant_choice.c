@@ -1,5 +1,5 @@
-/* mutant_choice.c: linked into a test, plants the bug that $OXBOW_MUTANT names before it begins (base/mutant.h). */
-#include "base/mutant.h"
+/* mutant_choice.c: linked into a test, plants the bug that $OXBOW_MUTANT names before it begins (sim/mutant.h). */
+#include "sim/mutant.h"
 
 #include <stdlib.h>
 

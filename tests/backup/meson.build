@@ -3,20 +3,22 @@ if not products
 endif
 
 # Its own copies of these sources have the planted bugs.
-test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources, runner_sources,
+test('backup_sim', executable('backup_sim_test', '../simulated/backup_sim_test.c', '../../src/sim/mutant_choice.c',
+  plant.process(control_backup_sources, runner_sources),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
-test('schedule_sim', executable('schedule_sim_test', '../simulated/schedule_sim_test.c', '../../src/sim/mutant_choice.c', schedule_sources,
+test('schedule_sim', executable('schedule_sim_test', '../simulated/schedule_sim_test.c', '../../src/sim/mutant_choice.c', plant.process(schedule_sources),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
-test('years_sim', executable('years_sim_test', '../simulated/years_sim_test.c', '../../src/sim/mutant_choice.c', control_backup_sources,
+test('years_sim', executable('years_sim_test', '../simulated/years_sim_test.c', '../../src/sim/mutant_choice.c', plant.process(control_backup_sources),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
-test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_test.c', '../../src/sim/mutant_choice.c', restore_sources,
-  '../../src/data/export/engine_incomplete.c', c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
+test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_test.c', '../../src/sim/mutant_choice.c',
+  plant.process(restore_sources, '../../src/data/export/engine_incomplete.c'),
+  c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('instant_sim', executable('instant_sim_test', '../simulated/instant_sim_test.c', '../../src/sim/mutant_choice.c',
-  '../../src/data/export/engine_instant.c', '../../src/data/export/engine_instant_fetch.c',
+  plant.process('../../src/data/export/engine_instant.c', '../../src/data/export/engine_instant_fetch.c'),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('runner_sim', executable('runner_sim_test', '../simulated/runner_sim_test.c', '../../src/sim/mutant_choice.c',

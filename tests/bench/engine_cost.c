@@ -10,11 +10,11 @@
  * intents_cost is the same with the planted bug that writes without intents (mutant 203): one mirror of two copies, with and without, in
  * turn. All regions of the set are noted when it is measured, as they are wherever a client overwrites what it works on.
  */
-#include "base/mutant.h"
 #include "base/prng.h"
 #include "data/export/engine.h"
 #include "data/replica/replica.h"
 #include "host/host.h"
+#include "sim/mutant.h"
 
 #include <stdio.h>
 #include <sys/resource.h>

@@ -1,7 +1,7 @@
 /* scenario.c: see scenario.h. */
 #include "scenario.h"
 
-#include "base/mutant.h"
+#include "sim/mutant.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -61,7 +61,7 @@ extern struct scenario {
 
 void scenario_play(void (*plot)(void), uint32_t variants);
 void scenario_sweep(void (*plot)(void), enum fault faults);
-/* The plot must fail with that planted bug (base/mutant.h), at a check whose text has `check`. `faults` is 0 to play one variant. */
+/* The plot must fail with that planted bug (sim/mutant.h), at a check whose text has `check`. `faults` is 0 to play one variant. */
 void scenario_catch(unsigned mutant, void (*plot)(void), uint32_t variant, enum fault faults,
 		    const char *check);
 

@@ -6,6 +6,7 @@
 #include "control/backup/backup.h"
 #include "data/export/keyring.h"
 #include "doubles/scenario.h"
+#include "sim/mutant.h"
 #include "sim/sim_wall.h"
 
 #define URL	    "s3://bucket/sim"

@@ -7,6 +7,7 @@
 #include "control/group/group.h"
 #include "data/export/engine_hold.h"
 #include "doubles/scenario.h"
+#include "sim/mutant.h"
 
 #define VOLUMES	    5u
 #define WORDS	    (POOL_BLOCK_BYTES / sizeof(uint64_t))

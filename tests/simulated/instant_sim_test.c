@@ -6,13 +6,13 @@
  */
 #include "base/bytes.h"
 #include "base/log.h"
-#include "base/mutant.h"
 #include "base/test.h"
 #include "control/context/node_impl.h"
 #include "control/node/node.h"
 #include "control/volume/volume_io.h"
 #include "data/export/engine_instant_impl.h"
 #include "doubles/nodes_double.h"
+#include "sim/mutant.h"
 
 #include <stdarg.h>
 #include <stdio.h>

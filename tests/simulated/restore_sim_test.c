@@ -5,6 +5,7 @@
 #include "control/restore/restore.h"
 #include "data/mirror/incomplete.h"
 #include "doubles/scenario.h"
+#include "sim/mutant.h"
 
 #define VERSIONS 3u
 #define JOB	 ID(2)

@@ -13,12 +13,11 @@
  * OXBOW_SEED=N runs one seed; OXBOW_SEEDS=N runs more than `make test` does.
  */
 #include "backup/objects/objects_memory.h"
-#include "base/mutant.h"
 #include "base/test.h"
 #include "control/api/route.h"
 #include "control/schedule/schedule.h"
-#include "control/schedule/schedule_mutants.h"
 #include "doubles/nodes_double.h"
+#include "sim/mutant.h"
 #include "sim/sim_wall.h"
 
 #include <stdarg.h>

@@ -13,6 +13,7 @@
 #include "control/backup/backup.h"
 #include "data/export/keyring.h"
 #include "doubles/scenario.h"
+#include "sim/mutant.h"
 #include "sim/sim_wall.h"
 
 #include <stdarg.h>

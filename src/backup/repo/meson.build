@@ -4,7 +4,7 @@ test('repo', executable('repo_test', 'repo_test.c', 'repo_double.c', dependencie
 
 # Its own copy of the sources has the planted bugs.
 if products
-  test('repo_sim', executable('repo_sim_test', 'repo_sim_test.c', 'repo_double.c', '../../sim/mutant_choice.c', backup_sources,
+  test('repo_sim', executable('repo_sim_test', 'repo_sim_test.c', 'repo_double.c', '../../sim/mutant_choice.c', plant.process(backup_sources),
     c_args: '-DOXBOW_MUTANTS', dependencies: [backup_needs, sim_dep, test_dep]), suite: ['unit', 'solo', 'planted', 'sweep'], timeout: 240)
 endif
 

@@ -43,8 +43,6 @@ static void base_choose(const struct attempt *a, const struct volume_state *stat
 
 static bool is_same_snapshot(const struct backup_info *a, const struct backup_info *b)
 {
-	if (MUTANT(MUTANT_OTHER_SNAPSHOT_RESUMED))
-		return a->size_bytes == b->size_bytes;
 	return !uuid_is_nil(&a->snapshot_id) && uuid_equal(&a->snapshot_id, &b->snapshot_id) &&
 	       a->size_bytes == b->size_bytes;
 }
@@ -99,12 +97,6 @@ static int advance_change(void *ctx, struct volume_state *state, struct objects_
 {
 	struct attempt *a = ctx;
 	struct backup_record *own = state_find(state, &a->info.id);
-	if (MUTANT(MUTANT_CLOSED_SESSION_COMPLETES) && !own) {
-		state->backups = mem_realloc(state->backups, (state->count + 1) * sizeof(state->backups[0]));
-		own = &state->backups[state->count++];
-		*own = (struct backup_record){.info = a->info, .writer = a->writer};
-		own->info.sequence = state->number;
-	}
 	if (!own)
 		return objects_fail(why, OXE_NOTREADY,
 				    "Backup %s@%s was deleted or replaced in the target while it ran.",

@@ -30,8 +30,6 @@ static int rewrite_end(void *ctx, struct volume_state *state, struct objects_why
 {
 	struct rewrite *r = ctx;
 	(void)why;
-	if (MUTANT(MUTANT_CLOSED_REWRITE_COMMITS))
-		state->rewriter = r->writer;
 	if (state->rewriter != r->writer)
 		return LOG_UNCHANGED;
 	state->rewriter = 0;
@@ -124,13 +122,13 @@ static int sessions_close(void *ctx, struct volume_state *state, struct objects_
 static bool pack_is_protected(const struct collection *c, const struct walk *walk, const struct pack_id *id)
 {
 	if (id->session > c->state.number)
-		return !MUTANT(MUTANT_NEWER_SESSION_COLLECTED);
+		return true;
 	/* A node points only to packs of its own session and of earlier ones. */
 	if (id->session <= walk->unreadable_session)
-		return !MUTANT(MUTANT_UNREADABLE_INDEX_IGNORED);
+		return true;
 	for (size_t i = c->state.count; i-- > 0 && !c->state.backups[i].info.is_complete;)
 		if (c->state.backups[i].info.sequence == id->session)
-			return !MUTANT(MUTANT_OPEN_SESSION_COLLECTED);
+			return true;
 	return false;
 }
 
@@ -173,8 +171,6 @@ static int table_sweep(struct collection *c, struct objects_why *why)
 	struct walk walk = {.volume = &c->volume, .mode = WALK_COUNT, .task = c->task, .table = &c->table};
 	uint64_t chunks = 0;
 	for (const struct backup_record *b = c->state.backups; b < c->state.backups + c->state.count; b++) {
-		if (MUTANT(MUTANT_BASE_NOT_PINNED) && !b->info.is_complete)
-			continue;
 		walk_root_add(&walk, b);
 		chunks = u64_max(chunks, b->root.chunks);
 	}

@@ -26,7 +26,7 @@ static int root_refresh(struct repo_image *im, const struct entry *used_root, bo
 	struct volume_state state = {0};
 	struct objects_why cause;
 	*has_moved = !entry_same_blob(used_root, &im->root);
-	if (*has_moved || MUTANT(MUTANT_READER_KEEPS_OLD_ROOT))
+	if (*has_moved)
 		return 0;
 	int err = log_load(&im->volume, &state, &cause);
 	if (!err)

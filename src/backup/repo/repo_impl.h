@@ -5,7 +5,6 @@
 #include "backup/objects/objects_versions.h"
 #include "backup/parallel.h"
 #include "backup/repo/repo_format.h"
-#include "backup/repo/repo_mutants.h"
 #include "backup/repo/repo_owner.h"
 #include "base/htab.h"
 #include "rt/bulk.h"

@@ -258,17 +258,13 @@ static int record_append(const struct repo_volume *volume, struct volume_state *
 	rt_random(rt_current(), work.salt, sizeof(work.salt));
 	rt_offload(record_encode_work, &work);
 	record_key(volume, state->number, key);
-	if (MUTANT(MUTANT_LOG_RECORD_OVERWRITTEN))
-		err = objects_put(store, key, work.bytes.data, work.bytes.len_bytes, why);
-	else if (!uuid_is_nil(&volume->repo->owner_id))
+	if (!uuid_is_nil(&volume->repo->owner_id))
 		err = owned_record_create(volume, state->number, key, &work.bytes, why);
 	else
 		err = objects_create(store, key, work.bytes.data, work.bytes.len_bytes, why);
 	if (!err)
 		err = objects_first_version_confirm(store, key, work.bytes.data, work.bytes.len_bytes, why);
 	text_free(&work.bytes);
-	if (MUTANT(MUTANT_DOUBT_TAKEN_FOR_SUCCESS) && err == OXE_INDOUBT)
-		err = 0;
 	if (err)
 		return err;
 

@@ -294,8 +294,6 @@ int packer_flush(struct packer *p, struct objects_why *why)
 {
 	stream_send(p, &p->chunks);
 	stream_send(p, &p->nodes);
-	if (MUTANT(MUTANT_UPLOADS_NOT_AWAITED))
-		return 0;
 	group_wait(&p->uploads);
 	int err = packer_error(p, why);
 	if (!err && p->sent_count)

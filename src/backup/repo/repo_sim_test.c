@@ -7,6 +7,7 @@
 #include "backup/objects/objects_memory.h"
 #include "backup/repo/repo_double.h"
 #include "base/test.h"
+#include "sim/mutant.h"
 #include "sim/sim.h"
 
 #include <inttypes.h>

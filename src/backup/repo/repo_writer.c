@@ -327,8 +327,6 @@ static int checkpoint_make(struct writer *w, struct draft *draft, uint64_t next_
 
 static bool is_damaged(const struct writer *w, const struct entry *entry)
 {
-	if (MUTANT(MUTANT_DAMAGE_INHERITED))
-		return false;
 	return !entry_is_hole(entry) && damaged_packs_has(w->options.damaged, &entry->pack);
 }
 
@@ -376,8 +374,6 @@ static int child_plan(struct writer *w, struct draft *draft, unsigned slot, uint
 		if (err)
 			return err;
 		if (first >= end_chunk) {
-			if (MUTANT(MUTANT_HOLES_NOT_CLEARED))
-				return 0;
 			draft_set(draft, slot, &(struct entry){0});
 			return 0;
 		}

@@ -195,11 +195,4 @@ bool backup_check_is_overdue(const struct backups *b, const struct backup_last *
 /* Does not suspend, nor may fn, which returns false to stop. */
 void backup_last_walk(const struct node *n, bool (*fn)(void *ctx, const struct backup_last *last), void *ctx);
 
-/* Planted bugs (base/mutant.h), for backup_sim_test. */
-enum {
-	BACKUP_MUTANT_MISSES_ZEROES = 2301,
-	BACKUP_MUTANT_SNAPSHOTS_STAY = JOB_MUTANT_STAYS + 1,
-	BACKUP_MUTANT_RESUMED_IS_DONE,
-};
-
 #endif

@@ -9,7 +9,6 @@
  */
 #include "control/backup/backup_impl.h"
 
-#include "base/mutant.h"
 #include "control/backup/backup_settings.h"
 #include "control/volume/master_keys.h"
 
@@ -532,8 +531,6 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	const struct job *job = job_of(run);
 	struct open_target *t = NULL;
 	struct backup_info info;
-	if (MUTANT(BACKUP_MUTANT_RESUMED_IS_DONE) && job->checkpoint)
-		return 0;
 	/* Nothing is sent until the checkpoint is stored, so that a job whose snapshot was lost fails, and does not take a later one. */
 	int err = job->checkpoint ? job_checkpoint_confirm(run, why) : snapshot_secure(b->node, run, why);
 	if (!err)

@@ -2,7 +2,6 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
-#include "base/mutant.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -40,8 +39,6 @@ int own_snapshots_sweep(struct backups *b, const struct uuid *volume_id, const c
 {
 	char ref[SNAPSHOT_REF_SIZE];
 	struct sweep sweep = {.target = target};
-	if (MUTANT(BACKUP_MUTANT_SNAPSHOTS_STAY))
-		return 0;
 	int err = node_snapshot_walk(b->node, uuid_format(volume_id, ref), own_snapshot_add, &sweep, why);
 	for (size_t i = 0; !job_error_is_temporary(err) && i < sweep.ids.count; i++) {
 		const struct uuid *id = &sweep.ids.ids[i];

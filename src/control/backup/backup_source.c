@@ -9,7 +9,6 @@
  */
 #include "control/backup/backup_impl.h"
 
-#include "base/mutant.h"
 #include "control/runner/paced_io.h"
 #include "data/mirror/mirror_changes.h"
 #include "data/store/vol_changes.h"
@@ -128,8 +127,6 @@ static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, u
 			unsigned flags = extents[i].flags;
 			bool has_data =
 				(flags & VOL_EXTENT_LOST) || !(flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO));
-			if (MUTANT(BACKUP_MUTANT_MISSES_ZEROES) && !has_data)
-				continue;
 			if (changed_only ? flags & VOL_EXTENT_CHANGED : has_data)
 				has_room = image_ranges_add(ranges, max, count, extents[i].offset_bytes,
 							    extents[i].len_bytes);

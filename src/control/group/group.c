@@ -2,7 +2,6 @@
 #include "control/group/group_impl.h"
 
 #include "base/log.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -327,7 +326,7 @@ static void abandoned_find(struct duty *d)
 	const struct fact_group *g;
 	group_parts_sweep(d->ctx);
 	list_for_each (g, &node_facts(d->node)->groups, link)
-		if (is_abandoned(d->node, g) && !MUTANT(GROUP_MUTANT_NO_CLEANUP))
+		if (is_abandoned(d->node, g))
 			duty_offer(d, &g->attempt, (int64_t)rt_random_u64(node_rt(d->node)));
 }
 

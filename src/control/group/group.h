@@ -81,12 +81,4 @@ OX_CHECKED int group_order_run(struct groups *gs, const struct group_order *orde
 /* A volume's name, wherever it is; "" if it is not known (any more). Does not suspend. */
 const char *group_volume_name(struct node *n, const struct uuid *volume_id, char out[POOL_NAME_MAX + 1]);
 
-/* Planted bugs (base/mutant.h), for group_sim_test. */
-enum {
-	GROUP_MUTANT_NO_BARRIER = 2011,
-	GROUP_MUTANT_INTACT_ONLY_BEFORE,
-	GROUP_MUTANT_NO_CLEANUP,
-	GROUP_MUTANT_DISCARD_OVERTAKES_SEAL,
-};
-
 #endif

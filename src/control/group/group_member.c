@@ -7,7 +7,6 @@
  */
 #include "control/group/group_impl.h"
 
-#include "base/mutant.h"
 #include "data/export/engine_hold.h"
 
 #include <stdio.h>
@@ -197,8 +196,6 @@ static void volume_seal_main(void *arg)
 			     : 0;
 	/* V15: a write that passed while the snapshot was being taken may be in it. */
 	bool is_intact = engine_hold_is_intact(v->hold);
-	if (MUTANT(GROUP_MUTANT_INTACT_ONLY_BEFORE))
-		is_intact = was_intact;
 	engine_hold_free(v->hold);
 	v->hold = NULL;
 	if (!is_intact) {
@@ -220,8 +217,6 @@ static void volume_seal_main(void *arg)
 static int seal(struct part *p, struct node_why *why)
 {
 	p->next = GROUP_STEPS;
-	if (MUTANT(GROUP_MUTANT_NO_BARRIER))
-		holds_start(p);
 	group_add(&p->sealing, p->count);
 	for (uint32_t i = 0; i < p->count; i++)
 		fiber_spawn_big(node_rt(p->groups->node), "group-seal", volume_seal_main, &p->volumes[i]);
@@ -281,8 +276,6 @@ static int discard(struct groups *gs, const struct group_order *o, struct node_w
 	struct discard *other, mine = {.snapshot_id = group_snapshot_id(&g, member)};
 	for (bool is_busy = true; is_busy;) {
 		is_busy = part_find(gs, &o->attempt) != NULL;
-		if (MUTANT(GROUP_MUTANT_DISCARD_OVERTAKES_SEAL))
-			return snapshot_discard(n, &o->volume_id, &mine.snapshot_id, why);
 		list_for_each (other, &gs->discards, link) /* retries must not pile up behind a hung disk */
 			is_busy |= uuid_equal(&other->snapshot_id, &mine.snapshot_id);
 		if (is_busy && !waitq_wait_until(&gs->changed, deadline_ns)) {
@@ -314,8 +307,6 @@ int group_order_run(struct groups *gs, const struct group_order *order, struct n
 	if (order->step == GROUP_SEAL)
 		return seal(p, why);
 	p->next = GROUP_SEAL;
-	if (MUTANT(GROUP_MUTANT_NO_BARRIER))
-		return 0;
 	holds_start(p);
 	return 0;
 }

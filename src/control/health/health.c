@@ -1,8 +1,6 @@
 /* health.c: see health.h. */
 #include "control/health/health.h"
 
-#include "control/health/health_mutants.h"
-
 const char *health_name(enum health health)
 {
 	static const char *const names[HEALTH_COUNT] = {
@@ -217,10 +215,6 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		}
 	}
 	h.rebuild_percent = health_percent(done_bytes, total_bytes);
-	if (MUTANT(MUTANT_STALL_NOT_REPORTED))
-		t.blocking = t.awaited = 0;
-	if (MUTANT(MUTANT_FULL_POOL_NOT_REPORTED))
-		t.full = 0;
 
 	/* A local volume is served whenever its pool is open, so a heartbeat is evidence enough. A replicated one may be waiting. */
 	bool is_known =
@@ -272,8 +266,6 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	/* It looks well for a moment after each start, and its clients get nothing done. */
 	if (f->keeps_restarting && (h.health < HEALTH_UNKNOWN || h.cause == WHY_STARTING))
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_RESTARTING);
-	if (MUTANT(MUTANT_METASTORE_BLAMED) && h.cause == WHY_REPLICAS_OFFLINE)
-		h.cause = WHY_METASTORE;
 	h.is_due_to_maintenance = h.health == HEALTH_DEGRADED && h.cause == WHY_TOO_FEW_REPLICAS &&
 				  h.in_sync + t.in_maintenance >= h.wanted && !t.full &&
 				  !f->has_unreadable_blocks && !f->replicas_differ &&

@@ -1,8 +1,6 @@
 /* manager_plan.c: see manager_plan.h. */
 #include "control/manager/manager_plan.h"
 
-#include "control/manager/manager_mutants.h"
-
 #define NONE		  UINT32_MAX
 #define HOMES_LOST_MAX	  6u /* that make the wait longer */
 #define PROMPT_FAIL_OVERS 3u /* in a row, before an unanswered probe is no longer enough */
@@ -269,8 +267,6 @@ struct manager_step manager_plan(const struct manager_facts *f)
 {
 	if (f->state != FACT_LIVE)
 		return step(MANAGER_REST, CAUSE_NONE, NONE);
-	if (MUTANT(MUTANT_NO_FAIL_OVER) && !f->home_lives)
-		return wait(CAUSE_HOME_ALONE, 0, UINT64_MAX);
 	if (!f->home_lives)
 		return step_silent(f);
 	uint32_t copy = f->home_is_dead && f->homes_lost < PROMPT_FAIL_OVERS ? home_find(f, false) : NONE;
@@ -280,10 +276,6 @@ struct manager_step manager_plan(const struct manager_facts *f)
 	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_RESTARTING, copy);
 	copy = f->home_must_go ? home_find(f, true) : NONE;
-	if (MUTANT(MUTANT_PRIMARY_KEEPS_MOVING) && f->homes_lost)
-		copy = home_find(f, true);
-	if (MUTANT(MUTANT_DRAIN_IGNORED))
-		copy = NONE;
 	if (copy != NONE && f->now_ns < f->cut_off_until_ns &&
 	    uuid_equal(&f->copies[copy].node_id, &f->cut_off_id))
 		return wait(CAUSE_NONE, copy, f->cut_off_until_ns);

@@ -42,14 +42,14 @@ test('meta_etcd_call', executable('meta_etcd_call_test', 'etcd/meta_etcd_call_te
 if products
   # Against etcd itself, which tests/etcd_test.py starts; with bugs to plant, too.
   executable('meta_etcd_test', 'etcd/meta_etcd_test.c', dependencies: [meta_contract_dep, host_dep])
-  executable('meta_etcd_mutants_test', 'etcd/meta_etcd_test.c', meta_sources, meta_contract_sources,
+  executable('meta_etcd_mutants_test', 'etcd/meta_etcd_test.c', plant.process(meta_sources), meta_contract_sources,
     c_args: '-DOXBOW_MUTANTS', dependencies: [meta_needs, sim_dep, host_dep, test_dep])
 
   # Against kube-apiserver, which tests/kubernetes/metastore_test.py starts.
   executable('meta_kube_test', 'kubernetes/meta_kube_test.c', dependencies: [meta_contract_dep, host_dep])
 
   # The same with bugs to plant: never part of a product.
-  test('meta_mutants', executable('meta_mutants_test', 'meta_mutants_test.c', meta_sources, meta_contract_sources,
+  test('meta_mutants', executable('meta_mutants_test', 'meta_mutants_test.c', plant.process(meta_sources), meta_contract_sources,
       '../../../tests/meta/meta_etcd_contract.c', sqlite_contract_sources,
       c_args: '-DOXBOW_MUTANTS', dependencies: [meta_needs, sim_dep, host_dep, test_dep]),
     suite: ['unit', 'solo', 'planted'], timeout: 240)

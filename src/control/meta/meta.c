@@ -7,10 +7,6 @@
 #define SETTLE_WAIT_MIN_NS (10 * NS_PER_MS)
 #define SETTLE_WAIT_MAX_NS NS_PER_S
 
-#ifdef OXBOW_MUTANTS
-enum meta_mutant meta_mutant_active;
-#endif
-
 /* ---- lists -------------------------------------------------------------------------------------------------------- */
 
 size_t meta_entry_size_bytes(const struct meta_entry *entry)
@@ -230,10 +226,6 @@ static int sign_look(struct meta *m, const struct meta_write *sign, uint64_t *re
 static int settle_try(struct meta *m, const struct meta_txn *txn, bool *in_doubt, uint64_t *revision)
 {
 	int err = meta_commit(m, txn, revision);
-	if (err == OXE_INDOUBT && META_MUTANT(DOUBT_IS_YES))
-		return 0;
-	if (err == OXE_INDOUBT && META_MUTANT(DOUBT_IS_NO))
-		return sign_look(m, txn_sign(txn), revision);
 	if (err == OXE_INDOUBT)
 		*in_doubt = true;
 	if (err == OXE_DIFFERS && *in_doubt) /* because one before was done, or because of another writer */

@@ -59,35 +59,4 @@ void meta_list_add(struct meta_list *list, const struct meta_entry *entry);
 size_t meta_entry_size_bytes(const struct meta_entry *entry);
 bool meta_key_has_prefix(const char *key, const char *prefix);
 
-/* Bugs to plant, for meta_mutants_test. In a product META_MUTANT() is the constant false. */
-enum meta_mutant {
-	META_NO_MUTANT,
-	META_MUTANT_WATCH_SKIPS,   /* a watch that was cut goes on with what is new, not with where it was */
-	META_MUTANT_WATCH_REPEATS, /* or with the last one again */
-	META_MUTANT_WATCH_GAP,	   /* a watch is not told that history was compacted under it */
-	META_MUTANT_WATCH_SPLITS,  /* the changes of one revision come in two batches */
-	META_MUTANT_COMPARES_VALUE, /* a compare looks at the value, so that there and back again is no change */
-	META_MUTANT_COMPARES_FIRST,   /* only the first compare counts */
-	META_MUTANT_TXN_TEARS,	      /* the first write is done before the last compare is looked at */
-	META_MUTANT_LEASE_KEEPS_KEYS, /* a lease ends and its keys stay */
-	META_MUTANT_LEASE_IS_SHORT,   /* a lease ends before the time its holder was told */
-	META_MUTANT_LEASE_STICKS,     /* a key put again without its lease still vanishes with it */
-	META_MUTANT_DOUBT_IS_NO, /* what was answered in doubt and is not there when read counts as not done */
-	META_MUTANT_DOUBT_IS_YES,    /* what was answered in doubt counts as done */
-	META_MUTANT_PAGE_IS_NEW,     /* the second page is of now, not of the revision of the first */
-	META_MUTANT_READ_IS_OLD,     /* reads are answered from the past */
-	META_MUTANT_COMPACTS_LIVE,   /* compaction forgets the value that is current */
-	META_MUTANT_NO_SYNC,	     /* the SQLite form answers before the disk has it */
-	META_MUTANT_LEASE_FORGOTTEN, /* and knows nothing of leases after a start */
-	META_MUTANT_ETCD_RESENDS,    /* the etcd form sends a change again when its connection breaks */
-	META_MUTANT_ETCD_LOST_IS_NO, /* or counts one that was not answered as not done */
-	META_MUTANT_COUNT
-};
-#ifdef OXBOW_MUTANTS
-extern enum meta_mutant meta_mutant_active;
-#define META_MUTANT(name) (meta_mutant_active == META_MUTANT_##name)
-#else
-#define META_MUTANT(name) false
-#endif
-
 #endif

@@ -395,7 +395,6 @@ struct watch {
 	struct request *pending; /* asked, from next_revision on */
 	uint64_t pending_until_ns;
 	bool cancelled;
-	bool was_cut; /* the last request had no answer */
 };
 
 static struct watch *watch_of(struct meta_watch *w)
@@ -414,22 +413,13 @@ static int memory_watch_open(struct meta *m, const char *prefix, uint64_t from_r
 	return 0;
 }
 
-static uint64_t watch_resume_revision(const struct watch *w)
-{
-	if (META_MUTANT(WATCH_SKIPS) && w->was_cut)
-		return client_of(w->watch.meta)->store->state.revision + 1;
-	if (META_MUTANT(WATCH_REPEATS) && w->was_cut && w->next_revision > 1)
-		return w->next_revision - 1;
-	return w->next_revision;
-}
-
 static void watch_ask(struct watch *w)
 {
 	struct client *c = client_of(w->watch.meta);
 	struct request *r = request_new(c, EVENTS);
 	w->pending_until_ns = rt_now_exact_ns(c->meta.rt) + WATCH_LIMIT_NS;
 	r->give_up_ns = w->pending_until_ns - WATCH_LIMIT_NS + WATCH_QUIET_NS;
-	r->query = (struct meta_query){.prefix = mem_strdup(w->prefix), .revision = watch_resume_revision(w)};
+	r->query = (struct meta_query){.prefix = mem_strdup(w->prefix), .revision = w->next_revision};
 	w->pending = r;
 	request_send(r);
 }
@@ -446,7 +436,6 @@ static bool watch_wait(struct watch *w, uint64_t deadline_ns)
 	if (r->state != ANSWERED && rt_now_exact_ns(w->watch.meta->rt) >= w->pending_until_ns) {
 		request_abandon(r);
 		w->pending = NULL;
-		w->was_cut = true;
 	}
 	return w->pending && r->state == ANSWERED;
 }
@@ -460,7 +449,6 @@ static int watch_take(struct watch *w, struct meta_list *out)
 	r->list = (struct meta_list){0};
 	request_free(r);
 	w->pending = NULL;
-	w->was_cut = false;
 	if (!err)
 		w->next_revision = out->revision + 1;
 	return err;

@@ -1,13 +1,13 @@
 /*
- * meta_mutants_test.c: the tests of the metastore notice bugs: each one planted (META_MUTANT in meta_form.h), in a process of its own,
+ * meta_mutants_test.c: the tests of the metastore notice bugs: each one planted (META_MUTANT in sim/mutant.h), in a process of its own,
  * which must die of a broken promise.
  */
 #include "base/test.h"
 #include "meta/meta_etcd_contract.h"
-#include "control/meta/meta_form.h"
 #include "meta/meta_memory_contract.h"
 #include "meta/meta_sqlite_contract.h"
 #include "doubles/sqlite_disk_double.h"
+#include "sim/mutant.h"
 
 #include <ftw.h>
 #include <signal.h>
@@ -16,6 +16,8 @@
 #include <unistd.h>
 
 #define SEEDS 300u
+
+enum meta_mutant meta_mutant_active;
 
 static void run_all(void)
 {

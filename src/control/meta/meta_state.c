@@ -132,7 +132,7 @@ static void version_compact(struct meta_state *s, struct version *v)
 	if (oldest != v)
 		version_free(oldest);
 	assert(list_first(&item->versions, struct version, link) == v);
-	if (v->entry.deleted || META_MUTANT(COMPACTS_LIVE))
+	if (v->entry.deleted)
 		version_free(v);
 	if (list_empty(&item->versions))
 		item_drop(s, item);
@@ -198,14 +198,11 @@ static bool query_wants(const struct meta_query *query, const char *key)
 
 int meta_state_read(struct meta_state *s, const struct meta_query *query, struct meta_list *out)
 {
-	bool is_new = query->revision == 0 || META_MUTANT(PAGE_IS_NEW);
 	size_t len_bytes = 0;
 	int err = query->revision ? revision_check(s, query->revision) : 0;
 	if (err)
 		return err;
-	out->revision = is_new ? s->revision : query->revision;
-	if (META_MUTANT(READ_IS_OLD) && is_new && out->revision > s->compacted)
-		out->revision--;
+	out->revision = query->revision ? query->revision : s->revision;
 	for (size_t i = query_start(s, query); i < s->item_count && query_wants(query, s->items[i]->key);
 	     i++) {
 		const struct version *v = item_at(s->items[i], out->revision);
@@ -235,15 +232,14 @@ int meta_state_events(struct meta_state *s, const char *prefix, uint64_t from_re
 	size_t len_bytes = 0;
 	if (from_revision > s->revision + 1)
 		return OXE_RANGE;
-	if (from_revision <= s->compacted && !META_MUTANT(WATCH_GAP))
+	if (from_revision <= s->compacted)
 		return OXE_COMPACTED;
 	for (struct list *l = log_from(s, from_revision); l != &s->log; l = l->next) {
 		const struct version *v = list_entry(l, struct version, log_link);
 		if (!meta_key_has_prefix(v->entry.key, prefix))
 			continue;
 		bool is_full = out->count >= META_PAGE_MAX_COUNT || len_bytes > META_PAGE_FULL_BYTES;
-		is_full |= META_MUTANT(WATCH_SPLITS) && out->count > 0;
-		if (is_full && (v->entry.mod_revision != out->revision || META_MUTANT(WATCH_SPLITS)))
+		if (is_full && v->entry.mod_revision != out->revision)
 			break;
 		meta_list_add(out, &v->entry);
 		len_bytes += meta_entry_size_bytes(&v->entry);
@@ -266,28 +262,11 @@ static struct lease *lease_find(const struct meta_state *s, uint64_t id)
 	return NULL;
 }
 
-#ifdef OXBOW_MUTANTS
-/* Was the value the same when the key had this revision? */
-static bool value_was(const struct meta_state *s, const struct meta_compare *compare,
-		      const struct version *now)
-{
-	const struct meta_item *item = item_find(s, compare->key);
-	const struct version *then = item ? item_at(item, compare->mod_revision) : NULL;
-	return then && now && then->entry.value_len_bytes == now->entry.value_len_bytes &&
-	       memcmp(then->entry.value, now->entry.value, now->entry.value_len_bytes) == 0;
-}
-#else
-#define value_was(s, compare, now) false
-#endif
-
 static int txn_decide(const struct meta_state *s, const struct meta_txn *txn)
 {
 	for (size_t i = 0; i < txn->compare_count; i++) {
 		const struct version *now = key_now(s, txn->compares[i].key);
-		bool holds = (now ? now->entry.mod_revision : 0) == txn->compares[i].mod_revision;
-		if (META_MUTANT(COMPARES_VALUE) && !holds)
-			holds = value_was(s, &txn->compares[i], now);
-		if (!holds && !(META_MUTANT(COMPARES_FIRST) && i > 0))
+		if ((now ? now->entry.mod_revision : 0) != txn->compares[i].mod_revision)
 			return OXE_DIFFERS;
 	}
 	for (size_t i = 0; i < txn->write_count; i++) {
@@ -308,9 +287,9 @@ static bool write_apply(struct meta_state *s, const struct meta_write *write)
 
 int meta_state_commit(struct meta_state *s, const struct meta_txn *txn, uint64_t *revision)
 {
-	bool changed = META_MUTANT(TXN_TEARS) && txn->write_count > 1 && write_apply(s, &txn->writes[0]);
+	bool changed = false;
 	int err = txn_decide(s, txn);
-	for (size_t i = changed; i < txn->write_count && !err; i++)
+	for (size_t i = 0; i < txn->write_count && !err; i++)
 		changed |= write_apply(s, &txn->writes[i]);
 	s->revision += changed;
 	if (changed)
@@ -340,18 +319,14 @@ int meta_state_lease_keep(struct meta_state *s, uint64_t id, uint64_t now_ns, ui
 	struct lease *lease = lease_find(s, id);
 	if (!lease)
 		return OXE_NOENT;
-	lease->deadline_ns = now_ns + lease->ttl_s * NS_PER_S / (META_MUTANT(LEASE_IS_SHORT) ? 2 : 1);
+	lease->deadline_ns = now_ns + lease->ttl_s * NS_PER_S;
 	*ttl_s = lease->ttl_s;
 	return 0;
 }
 
 static bool lease_holds(const struct version *v, uint64_t id)
 {
-	if (!v || META_MUTANT(LEASE_KEEPS_KEYS))
-		return false;
-	if (META_MUTANT(LEASE_STICKS) && &v->item->versions != v->link.prev)
-		return list_entry(v->link.prev, struct version, link)->entry.lease == id;
-	return v->entry.lease == id;
+	return v && v->entry.lease == id;
 }
 
 /* Its keys go in one revision. */

@@ -86,7 +86,4 @@ OX_CHECKED int restore_snapshot_check(struct restores *r, const char *snapshot_r
 /* The member "restore" of a volume in the API: null unless its content is incomplete. `r` may be NULL. Does not suspend. */
 struct js *restore_show(struct restores *r, const struct node_volume *v);
 
-/* Planted bugs (base/mutant.h), for restore_sim_test. */
-enum { RESTORE_MUTANT_CHECKPOINT_AHEAD = 2451, RESTORE_MUTANT_SKIPS_ZEROES, RESTORE_MUTANT_KEEPS_PARTIAL };
-
 #endif

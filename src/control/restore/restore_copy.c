@@ -14,7 +14,6 @@
  */
 #include "control/restore/restore_impl.h"
 
-#include "base/mutant.h"
 #include "control/runner/paced_io.h"
 #include "rt/bulk.h"
 
@@ -234,9 +233,8 @@ static int piece_plan(struct copy *c, struct piece *p, bool *is_work)
 /* Writes part of the piece's buffer. */
 static int piece_write(const struct piece *p, uint64_t begin_bytes, uint64_t end_bytes)
 {
-	const bool overwrites = p->overwrites && !MUTANT(RESTORE_MUTANT_SKIPS_ZEROES);
 	return volume_fail(p->copy, paced_write(p->copy->io, p->buffer + (begin_bytes - p->offset_bytes),
-						begin_bytes, end_bytes - begin_bytes, overwrites));
+						begin_bytes, end_bytes - begin_bytes, p->overwrites));
 }
 
 static int damage_fail(struct copy *c, const struct objects_why *cause)
@@ -358,8 +356,6 @@ static bool is_bulk(const struct piece *p)
 static uint64_t done_offset(const struct copy *c)
 {
 	uint64_t offset_bytes = u64_min(c->next_bytes, c->failed_bytes);
-	if (MUTANT(RESTORE_MUTANT_CHECKPOINT_AHEAD))
-		return c->next_bytes;
 	for (const struct piece *p = c->pieces; p < c->pieces + PIECES_MAX; p++)
 		if (p->copy)
 			offset_bytes = u64_min(offset_bytes, p->offset_bytes);

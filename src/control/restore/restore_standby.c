@@ -13,7 +13,6 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/log.h"
-#include "base/mutant.h"
 #include "control/scrub/scrub_record.h"
 
 #include <stdio.h>
@@ -85,8 +84,6 @@ static void snapshots_delete(const struct standby *s, const struct uuid *except_
 static int head_discard(struct standby *s, struct node_why *why)
 {
 	if (uuid_equal(&s->io.marker.source_id, &s->applied.backup_id))
-		return 0;
-	if (MUTANT(RESTORE_MUTANT_KEEPS_PARTIAL))
 		return 0;
 	int err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
 	if (err)

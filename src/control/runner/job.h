@@ -153,6 +153,4 @@ OX_CHECKED int job_checkpoint_confirm(struct job_run *run, struct node_why *why)
 /* A last checkpoint that is stored with the outcome, just before `run` returns 0. Takes ownership of it. Does not suspend. */
 void job_result(struct job_run *run, struct js *result);
 
-enum { JOB_MUTANT_STAYS = 2302 }; /* a planted bug (base/mutant.h), for backup_sim_test */
-
 #endif

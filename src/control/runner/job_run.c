@@ -2,7 +2,6 @@
 #include "control/runner/job_impl.h"
 
 #include "base/log.h"
-#include "base/mutant.h"
 
 #include <stdio.h>
 
@@ -58,8 +57,6 @@ static struct uuid place_of(struct node *n, const struct uuid *volume_id, const 
 	const struct facts *facts = node_facts(n);
 	const struct fact_volume *replicated = facts_volume(facts, volume_id);
 	*is_volume_gone = replicated && replicated->state == FACT_DELETING;
-	if (MUTANT(JOB_MUTANT_STAYS))
-		return *last_node_id;
 	if (replicated)
 		return replicated->home_id;
 

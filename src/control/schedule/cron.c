@@ -1,9 +1,7 @@
 /* cron.c: see cron.h. */
 #include "control/schedule/cron.h"
 
-#include "base/mutant.h"
 #include "base/text.h"
-#include "control/schedule/schedule_mutants.h"
 
 #include <ctype.h>
 #include <stdarg.h>
@@ -183,15 +181,11 @@ int64_t cron_next(const struct cron *c, const struct zone *z, int64_t after_s)
 	for (int64_t from_s = after_s + 1;; from_s = p.begin_s) {
 		int64_t local_s = from_s + p.offset_s;
 		int64_t unseen_s = p.begin_s + zone_period_at(z, p.begin_s - 1).offset_s;
-		if (MUTANT(SCHEDULE_MUTANT_REPEATED_HOUR_RUNS_TWICE))
-			unseen_s = local_s;
 		local_s = local_match(c, names_hours && unseen_s > local_s ? unseen_s : local_s);
 		if (local_s - p.offset_s < p.end_s || p.end_s > 2 * TIME_MAX_S)
 			return local_s - p.offset_s;
 		p = zone_period_at(z, p.end_s);
 		bool is_in_gap = local_s < p.begin_s + p.offset_s;
-		if (MUTANT(SCHEDULE_MUTANT_SKIPPED_HOUR_NEVER_RUNS))
-			is_in_gap = false;
 		if (names_hours && is_in_gap)
 			return p.begin_s;
 	}

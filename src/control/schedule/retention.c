@@ -1,9 +1,6 @@
 /* retention.c: see retention.h. */
 #include "control/schedule/retention.h"
 
-#include "base/mutant.h"
-#include "control/schedule/schedule_mutants.h"
-
 #define DAMAGED_KEPT 3 /* whatever the rules say, if they are newer than the last good one */
 
 const char *keep_rule_name(enum keep_rule rule)
@@ -57,8 +54,6 @@ void retention_apply(const struct retention *r, const struct cron *c, const stru
 	uint64_t age_s = 0, damaged_count = 0;
 	const struct retained *newer = NULL;
 	bool has_good = false;
-	if (MUTANT(SCHEDULE_MUTANT_FUTURE_COUNTS_AS_NEWEST))
-		slot_s = TIME_MAX_S;
 	if (count)
 		qsort(items, count, sizeof(*items), newest_first);
 	for (size_t i = 0; i < count; i++) {

@@ -82,8 +82,6 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 	if (!slot_s || strcmp(snapshot->info.name, schedule_item_name(a->s, slot_s, name)) != 0)
 		return true;
 	struct uuid id = schedule_item_id(a->s, &a->volume.id, slot_s, 0);
-	if (MUTANT(SCHEDULE_MUTANT_OWNS_BY_NAME))
-		id = snapshot->info.id;
 	if (uuid_equal(&id, &snapshot->info.id))
 		item_add(a, &id, slot_s, false);
 	return true;
@@ -316,8 +314,6 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id)
 	schedule_run_load(a->node, &a->s->id, volume_id, &a->run);
 	enum run_due due =
 		selected_ms < 0 ? DUE_NOTHING : schedule_run_due(a->s, &clock, selected_ms, &a->run);
-	if (MUTANT(SCHEDULE_MUTANT_RESUMES_AS_NEW_RUN))
-		a->run.slot_s += due == DUE_RESUME;
 	if (due == DUE_NOTHING || due == DUE_RESUME)
 		return due == DUE_RESUME;
 	schedule_run_begin(a->s, &clock, due, &a->run);

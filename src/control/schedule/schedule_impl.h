@@ -2,9 +2,7 @@
 #ifndef OXBOW_CONTROL_SCHEDULE_SCHEDULE_IMPL_H
 #define OXBOW_CONTROL_SCHEDULE_SCHEDULE_IMPL_H
 
-#include "base/mutant.h"
 #include "control/schedule/schedule.h"
-#include "control/schedule/schedule_mutants.h"
 
 struct schedules {
 	struct node *node;

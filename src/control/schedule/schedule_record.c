@@ -1,9 +1,7 @@
 /* schedule_record.c: see schedule_record.h. */
 #include "control/schedule/schedule_record.h"
 
-#include "base/mutant.h"
 #include "base/prng.h"
-#include "control/schedule/schedule_mutants.h"
 
 #include <stdio.h>
 
@@ -192,10 +190,6 @@ bool schedule_clock_set(struct schedule_clock *clock, const struct schedule *s, 
 
 static bool was_begun(const struct schedule_run *run, int64_t slot_s)
 {
-	if (MUTANT(SCHEDULE_MUTANT_REMEMBERS_ONE_RUN))
-		return slot_s == run->slot_s;
-	if (MUTANT(SCHEDULE_MUTANT_TRUSTS_FUTURE_RUN))
-		return slot_s <= run->slot_s;
 	for (uint32_t i = 0; i < run->span_count; i++)
 		if (slot_s >= run->spans[i].first_s && slot_s <= run->spans[i].last_s)
 			return true;
@@ -213,13 +207,8 @@ enum run_due schedule_run_due(const struct schedule *s, const struct schedule_cl
 	int64_t since_s = selected_ms / MS_PER_S > s->since_s ? selected_ms / MS_PER_S : s->since_s;
 	/* A start that lies far ahead was taken from a wrong clock, and is not waited for. */
 	bool has_started = clock->latest_s > since_s || since_s > clock->now_s + SCHEDULE_SKEW_S;
-	bool is_interrupted = run->state == RUN_RUNNING;
-	if (MUTANT(SCHEDULE_MUTANT_NO_CATCH_UP))
-		has_started &= clock->now_s < clock->latest_s + S_PER_MINUTE;
-	if (MUTANT(SCHEDULE_MUTANT_CLAIM_NOT_RESUMED))
-		is_interrupted = false;
 
-	if (is_interrupted)
+	if (run->state == RUN_RUNNING)
 		return DUE_RESUME;
 	if (schedule_request_is_open(s, selected_ms, run))
 		return DUE_REQUEST;

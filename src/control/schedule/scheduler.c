@@ -117,8 +117,6 @@ static void schedules_follow(struct duty *following)
 						    volume_run,
 						    .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS),
 						    .rest_ns = REST_NS};
-			if (MUTANT(SCHEDULE_MUTANT_FAIL_OVER_UNNOTICED))
-				found->duty.news = NEWS_OF(DOCUMENT_LABELS);
 			list_add_tail(&ss->active, &found->link);
 			duty_start(ss->node, &found->duty);
 		}
@@ -126,8 +124,7 @@ static void schedules_follow(struct duty *following)
 			duty_due_at(&found->duty, 0);
 		found->schedule = *s;
 		found->is_deleted = false;
-		found->duty.parallel =
-			MUTANT(SCHEDULE_MUTANT_UNBOUNDED) ? SCHEDULE_PARALLEL_MAX : s->parallel;
+		found->duty.parallel = s->parallel;
 		found->duty.shared_workers = &ss->free_workers[s->action];
 	}
 	free(s);

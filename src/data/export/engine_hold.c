@@ -1,7 +1,6 @@
 /* engine_hold.c: see engine_hold.h. */
 #include "data/export/engine_hold.h"
 
-#include "base/mutant.h"
 #include "data/export/engine_internal.h"
 
 #define LONG_HOLD_NS NS_PER_S /* the mirror's own waits leave time for a shorter one */
@@ -49,8 +48,6 @@ void engine_hold_start(struct engine_hold *h)
 	assert(h->number == 0);
 	h->number = ++h->set->holds_started;
 	h->until_ns = rt_now_ns(h->set->rt) + ENGINE_HOLD_NS;
-	if (MUTANT(HOLD_MUTANT_NEVER_ENDS))
-		h->until_ns += 3600 * NS_PER_S;
 }
 
 bool engine_hold_is_intact(const struct engine_hold *h)
@@ -63,14 +60,6 @@ void engine_hold_end(struct engine_hold *h)
 {
 	RT_CLAIM(h->rt);
 	h->is_broken = true;
-	if (MUTANT(HOLD_MUTANT_ENDS_ALL)) {
-		struct engine_hold *other;
-		list_for_each (other, &h->set->holds[rt_index(h->rt)], link) {
-			if (uuid_equal(&other->volume_id, &h->volume_id))
-				other->number = other->number ? UINT64_MAX : 0;
-			waitq_wake_all(&other->ended);
-		}
-	}
 	waitq_wake_all(&h->ended);
 }
 
@@ -87,8 +76,6 @@ void engine_hold_free(struct engine_hold *h)
 void engine_holds_break(struct engines *set, const struct pool *pool, const struct uuid *volume_id)
 {
 	struct engine_hold *h;
-	if (MUTANT(HOLD_MUTANT_SURVIVES_MOVE))
-		return;
 	for (unsigned i = 0; i < rt_reactor_count(set->rt); i++)
 		list_for_each (h, &set->holds[i], link)
 			if (pool ? h->pool == pool : uuid_equal(&h->volume_id, volume_id))
@@ -109,8 +96,6 @@ void engine_holds_pass(struct engine *e)
 	const uint64_t began_ns = rt_now_ns(set->rt);
 	for (;;) {
 		struct engine_hold *last = NULL;
-		if (MUTANT(HOLD_MUTANT_WAITS_FOR_LATER))
-			latest = set->holds_started;
 		list_for_each (h, &set->holds[rt_index(e->rt)], link)
 			if (stops(h, e, latest) && (!last || h->until_ns > last->until_ns))
 				last = h;
@@ -120,8 +105,6 @@ void engine_holds_pass(struct engine *e)
 	}
 	if (e->target.mirror && rt_now_ns(set->rt) >= began_ns + LONG_HOLD_NS)
 		mirror_client_waited(e->target.mirror->mirror, began_ns);
-	if (MUTANT(HOLD_MUTANT_EXPIRY_UNNOTICED))
-		return;
 	list_for_each (h, &set->holds[rt_index(e->rt)], link)
 		if (stops(h, e, latest))
 			h->is_broken = true;

@@ -32,13 +32,4 @@ void engine_hold_end(struct engine_hold *h);
 /* Ends it too. NULL is harmless. */
 void engine_hold_free(struct engine_hold *h);
 
-/* Planted bugs (base/mutant.h), for group_sim_test. */
-enum {
-	HOLD_MUTANT_NEVER_ENDS = 2001,
-	HOLD_MUTANT_EXPIRY_UNNOTICED,
-	HOLD_MUTANT_SURVIVES_MOVE,
-	HOLD_MUTANT_WAITS_FOR_LATER,
-	HOLD_MUTANT_ENDS_ALL,
-};
-
 #endif

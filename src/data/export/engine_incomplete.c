@@ -1,7 +1,6 @@
 /* engine_incomplete.c: finds a volume's marker, and refuses clients because of it. See engine_incomplete.h. */
 #include "data/export/engine_incomplete.h"
 
-#include "base/mutant.h"
 #include "data/export/engine_internal.h"
 
 static bool layer_decode(void *marker, const struct replica_layer *layer)
@@ -42,8 +41,6 @@ static bool awaits_marker(const struct engine_target *t)
 bool engine_is_incomplete(const struct engine_target *t)
 {
 	struct incomplete marker;
-	if (MUTANT(INCOMPLETE_MUTANT_IS_SERVED))
-		return false;
 	bool has_marker = engine_marker_find(t, &marker);
 	if (engine_target_is_snapshot(t))
 		return has_marker && uuid_equal(&t->id, &marker.snapshot_id);

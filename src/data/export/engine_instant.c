@@ -1,8 +1,6 @@
 /* engine_instant.c: clients' requests to a volume that is still being fetched. See engine_instant.h. */
 #include "data/export/engine_instant_impl.h"
 
-#include "base/mutant.h"
-
 #define WRITE_BUFFERS_BYTES (16 * MiB)
 #define SOURCE_SLOTS	    16u		      /* calls for clients, each with buffers of up to two pieces */
 #define RETRY_NS	    (100 * NS_PER_MS) /* between checks of a waiting request */
@@ -15,8 +13,6 @@
 void instant_lock(struct engine_instant *in, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
 		  bool is_exclusive)
 {
-	if (MUTANT(INSTANT_MUTANT_NO_RANGE_LOCK))
-		is_exclusive = false;
 	mirror_range_lock(&in->ranges, r, offset_bytes, offset_bytes + len_bytes, is_exclusive);
 }
 
@@ -46,8 +42,6 @@ static bool absent_replace(uint8_t *stored, const uint8_t *backup, uint64_t len_
 	bool changed = false;
 	for (uint64_t at = 0; at < len_bytes; at += INSTANT_SECTOR_BYTES) {
 		bool is_absent = bytes_are_zero(stored + at, INSTANT_SECTOR_BYTES);
-		if (MUTANT(INSTANT_MUTANT_FETCH_OVERWRITES))
-			is_absent = true;
 		if (!is_absent || bytes_are_zero(backup + at, INSTANT_SECTOR_BYTES))
 			continue;
 		memcpy(stored + at, backup + at, INSTANT_SECTOR_BYTES);
@@ -319,8 +313,6 @@ static int piece_read(struct engine *e, uint8_t *data, uint64_t offset_bytes, ui
 	/* Before the read: a cluster that is filled during it may still be returned as zeroes. */
 	uint32_t filled = clusters_filled(e->instant, offset_bytes);
 	int err = instant_stored(e)->read(e, data, offset_bytes, len_bytes);
-	if (MUTANT(INSTANT_MUTANT_TRUSTS_LATER_POSITION))
-		filled = clusters_filled(e->instant, offset_bytes);
 
 	/* Only runs of clusters with absent sectors go to the backup, so that damage in others does no harm. */
 	uint64_t run = 0;
@@ -357,8 +349,6 @@ static int instant_extents(struct engine *e, const char *since_snapshot, uint64_
 			   size_t *extent_count)
 {
 	uint64_t fetched_bytes = e->instant->fetched_bytes;
-	if (MUTANT(INSTANT_MUTANT_ABSENT_IS_A_HOLE))
-		fetched_bytes = e->instant->size_bytes;
 	int err = request_check(e, offset_bytes, len_bytes);
 	if (err)
 		return err;
@@ -383,8 +373,6 @@ static int piece_write(struct engine *e, const uint8_t *data, uint64_t offset_by
 	struct engine_instant *in = e->instant;
 	struct range range;
 	bool has_zeroes = !data || (offset_bytes >= in->fetched_bytes && has_zero_sector(data, len_bytes));
-	if (MUTANT(INSTANT_MUTANT_WRITE_KEEPS_ZEROES))
-		has_zeroes = !data;
 	uint8_t *copy = has_zeroes ? rt_buf_get(in->write_buffers, len_bytes) : NULL;
 	instant_lock(in, &range, offset_bytes, len_bytes, false);
 	/* The position may have passed meanwhile, and the second pass would then miss a tombstone. */
@@ -450,8 +438,6 @@ static int range_clear(struct engine *e, uint64_t offset_bytes, uint64_t len_byt
 			}
 			source_call_free(call);
 		}
-		if (MUTANT(INSTANT_MUTANT_ZERO_WITHOUT_TOMBSTONES))
-			plain_end = tombstones_end;
 		if (plain_end > at) {
 			struct range range;
 			instant_lock(in, &range, at, plain_end - at, false);

@@ -77,19 +77,4 @@ struct instant_status {
 bool engines_instant_status(const struct engines *set, const struct uuid *volume_id,
 			    struct instant_status *out);
 
-/* Planted bugs (base/mutant.h), for instant_sim_test. */
-enum {
-	INSTANT_MUTANT_WRITE_KEEPS_ZEROES = 2451,
-	INSTANT_MUTANT_ZERO_WITHOUT_TOMBSTONES,
-	INSTANT_MUTANT_FETCH_OVERWRITES,
-	INSTANT_MUTANT_NO_RANGE_LOCK,
-	INSTANT_MUTANT_POSITION_NOT_STORED,
-	INSTANT_MUTANT_TRUSTS_LATER_POSITION,
-	INSTANT_MUTANT_FORGETS_OLD_TOMBSTONES,
-	INSTANT_MUTANT_ABSENT_IS_A_HOLE,
-	INSTANT_MUTANT_DAMAGE_IS_ZEROES,
-	INSTANT_MUTANT_LOSES_WRITTEN_BLOCKS,
-	INSTANT_MUTANTS_END
-};
-
 #endif

@@ -6,7 +6,6 @@
 #include "data/export/engine_instant_impl.h"
 
 #include "base/log.h"
-#include "base/mutant.h"
 #include "data/export/volume_cipher.h"
 #include "data/store/pool_checksums.h"
 #include "rt/bulk.h"
@@ -107,10 +106,6 @@ static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 		for (uint32_t i = 0; !err && i < POOL_BLOCK_BYTES; i += INSTANT_SECTOR_BYTES)
 			if (bytes_are_zero(scratch + i, INSTANT_SECTOR_BYTES))
 				absent_bytes += INSTANT_SECTOR_BYTES;
-		if (MUTANT(INSTANT_MUTANT_DAMAGE_IS_ZEROES))
-			absent_bytes = 0;
-		if (MUTANT(INSTANT_MUTANT_LOSES_WRITTEN_BLOCKS))
-			absent_bytes = POOL_BLOCK_BYTES;
 		lost_any |= absent_bytes == POOL_BLOCK_BYTES;
 		if (absent_bytes == POOL_BLOCK_BYTES)
 			err = e->target.mirror ? mirror_lose(e->target.mirror->mirror, at, POOL_BLOCK_BYTES)
@@ -222,8 +217,6 @@ static int old_tombstones_note(struct engine *e)
 	struct engine_instant *in = e->instant;
 	uint64_t region_bytes = instant_region_bytes(in), at = in->cleaned_bytes, run_bytes = 0;
 	int err = 0;
-	if (MUTANT(INSTANT_MUTANT_FORGETS_OLD_TOMBSTONES))
-		return 0;
 	while (!(err = stored_data_find(e, at, in->size_bytes, &at, &run_bytes)) && run_bytes > 0) {
 		for (uint64_t end_bytes = at + run_bytes; at < end_bytes;
 		     at = (at / region_bytes + 1) * region_bytes)
@@ -405,7 +398,7 @@ static int checkpoint(struct pass *p, uint64_t position_bytes, uint64_t flush_fa
 	}
 	incomplete_encode(&marker, name);
 	err = engine_instant_check(e);
-	if (!err && !MUTANT(INSTANT_MUTANT_POSITION_NOT_STORED))
+	if (!err)
 		err = e->target.mirror
 			      ? mirror_layer_rename(e->target.mirror->mirror, &marker.snapshot_id, name)
 			      : snapshot_rename(e->target.pool, &marker.snapshot_id, name);

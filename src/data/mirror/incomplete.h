@@ -65,7 +65,4 @@ OX_CHECKED int mirror_lose(struct mirror *m, uint64_t offset_bytes, uint64_t len
  * OXE_DIFFERS: no replica took it. */
 OX_CHECKED int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes);
 
-/* A planted bug (base/mutant.h), for restore_sim_test. */
-enum { INCOMPLETE_MUTANT_IS_SERVED = 2401 };
-
 #endif

@@ -10,7 +10,7 @@ mirror_lib = static_library('mirror', mirror_sources, include_directories: inc, 
 mirror_dep = declare_dependency(link_with: mirror_lib, dependencies: rt_dep)
 # With bugs to plant (oxbow-sim-mutants): never part of a product.
 mirror_mutants_dep = declare_dependency(
-  link_with: static_library('mirror_mutants', mirror_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
+  link_with: static_library('mirror_mutants', plant.process(mirror_sources), c_args: '-DOXBOW_MUTANTS', build_by_default: false,
     include_directories: inc, dependencies: rt_dep),
   dependencies: rt_dep)
 

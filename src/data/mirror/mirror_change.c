@@ -279,7 +279,7 @@ static int view_swap(struct mirror *m, const struct view *next)
 	m->view_is_known = false;
 	m->swap_in_doubt = true;
 	int err = m->options.views->swap(m->options.views, &m->swap_view, m->swap_revision, &revision);
-	if (!err || (MUTANT(211) && err == OXE_INDOUBT)) {
+	if (!err) {
 		mirror_view_install(m, &m->swap_view, revision);
 	} else if (err == OXE_NOTREADY || err == OXE_DIFFERS) {
 		m->view_is_known = err == OXE_NOTREADY;
@@ -373,8 +373,6 @@ void mirror_step_claim(struct mirror *m)
 	next->progress.members_epoch = u64_or(m->view.progress.members_epoch, m->view.epoch);
 	if (m->view.epoch == 1) /* a new volume needs no second swap for it */
 		next->has_majority_rule = o->policy.has_majority_rule;
-	if (MUTANT(253))
-		next->revert_layer_id = (struct uuid){0};
 	(void)mirror_change_end(m, next, "engine.claimed",
 				"this node is taking over as the volume's primary");
 }
@@ -403,7 +401,7 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 		 mirror_copy_is_confirmed_dead(c) ||
 		 rt_now_ns(m->rt) - c->silent_since_ns >=
 			 m->options.grace_ns / (m->view.has_majority_rule ? 2 : 1)))); /* V12 */
-	if (was_member && !c->was_opened && !MUTANT(208)) {
+	if (was_member && !c->was_opened) {
 		mirror_lease_unfenced(c);
 		next->must_wait = true;
 	}
@@ -411,14 +409,13 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 	memset(&e->join_id, 0, sizeof(e->join_id));
 	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS ||
 		       c->session == MIRROR_STALE || was_dropped;
-	if ((view_is_reverting(next) || is_anew) && !MUTANT(252)) {
+	if (view_is_reverting(next) || is_anew) {
 		/* It may have gone back, or not; or it is to be filled from further below, or whole: nothing is known of its head. */
 		view_replica_unknown(e);
 	} else if (was_member) {
 		e->seal_id = *seal_id;
 		e->missed_shift = replica_region_shift(m->size_bytes);
-		if (!MUTANT(206))
-			e->missed = mirror_regions_at_risk(m);
+		e->missed = mirror_regions_at_risk(m);
 		mirror_departure_note(c, seal_id);
 	} else if (c->was_grafted) {
 		memset(&e->seal_id, 0, sizeof(e->seal_id));
@@ -432,7 +429,7 @@ static bool flush_those_left(struct mirror *m, uint32_t copies)
 {
 	struct request flush = {.kind = REQUEST_FLUSH};
 	uint32_t left = mirror_copies_members(m) & mirror_copies_open(m) & ~copies;
-	return MUTANT(224) || (mirror_hold_ask(m, &flush, left) && mirror_progress_note_whole(m, left));
+	return mirror_hold_ask(m, &flush, left) && mirror_progress_note_whole(m, left);
 }
 
 /* The requests inside took their time to end, and the one that was to stay may have been lost meanwhile. */
@@ -531,8 +528,7 @@ static void entry_join(struct view_replica *e, const struct copy *c, const struc
 	if (uuid_is_nil(&e->seal_id))
 		return;
 	if (replica_region_shift(c->state.size_bytes) == e->missed_shift && !went_back) {
-		if (!MUTANT(221))
-			regions_or(&e->missed, &c->state.intents);
+		regions_or(&e->missed, &c->state.intents);
 		return;
 	}
 	memset(&e->seal_id, 0, sizeof(e->seal_id));

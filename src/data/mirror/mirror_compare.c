@@ -78,7 +78,7 @@ static int block_believe(void *ctx, struct fill_window *w)
 {
 	struct comparison *c = ctx;
 	(void)w;
-	c->differs |= pool_name_is_system(c->layer->name) || MUTANT(275);
+	c->differs |= pool_name_is_system(c->layer->name);
 	return FILL_OK;
 }
 
@@ -133,7 +133,7 @@ int fill_compare_layers(struct filling *f)
 		if ((is_known || f->to->is_compared) && !pool_name_is_system(c.layer->name))
 			continue;
 		said = layer_compare(&c);
-		if (said == FILL_OK && c.differs && !MUTANT(246))
+		if (said == FILL_OK && c.differs)
 			return layer_suspect(f, c.layer);
 	}
 	f->to->is_compared = said == FILL_OK;

@@ -133,9 +133,9 @@ bool mirror_copy_is_the_last(const struct copy *c)
 {
 	const struct mirror *m = c->m;
 	uint32_t with_all = mirror_members_with_all(m), bit = mirror_copy_bit(c);
-	uint32_t left = with_all || MUTANT(286) ? with_all : mirror_copies_members(m);
+	uint32_t left = with_all ? with_all : mirror_copies_members(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (m->copies[i]->failed && m->copies[i] != c && !MUTANT(288))
+		if (m->copies[i]->failed && m->copies[i] != c)
 			left &= ~(1u << i);
 	return left == bit;
 }
@@ -163,7 +163,7 @@ void mirror_copy_join_later(struct copy *c, int err)
 		return;
 	c->refused_err = err;
 	c->refused_since_wall_ns = c->refused_since_wall_ns ? c->refused_since_wall_ns : rt_wall_ns(m->rt);
-	c->is_damaged |= err == OXE_CORRUPT && !MUTANT(268);
+	c->is_damaged |= err == OXE_CORRUPT;
 }
 
 /* ---- opening ------------------------------------------------------------------------------------------------------------ */
@@ -174,7 +174,7 @@ static bool is_still_wanted(const struct copy *c)
 	const struct mirror_options *o = &c->m->options;
 	bool yes;
 	int err = view_store_has_copy(o->views, &o->volume_id, &c->pool_id, &yes);
-	return (!err && yes) || MUTANT(304);
+	return !err && yes;
 }
 
 static int volume_create_there(struct copy *c)
@@ -286,7 +286,7 @@ static void size_follow(struct mirror *m, uint64_t size_bytes)
 		return;
 	bool regions_differ = replica_region_shift(size_bytes) != replica_region_shift(m->size_bytes);
 	m->size_bytes = size_bytes;
-	m->agreed &= MUTANT(272);
+	m->agreed = false;
 	if (!is_first && regions_differ)
 		mirror_intents_regions_anew(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
@@ -316,13 +316,10 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	c->state = *state;
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
-	if (MUTANT(214))
-		c->state.may_lack = (struct replica_regions){{0}};
 	c->was_opened = true;
 	c->lost_cache = mirror_copy_may_lack(c);
 	c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
-	if (!MUTANT(289))
-		memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
+	memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
 	if (!c->kept[KEEPSAKE_NOTE] && m->has_served && view_role_is_in(mirror_copy_entry(c)->role))
 		mirror_progress_changed(m);
 	if (mirror_copy_entry(c)->role == VIEW_MEMBER && is_first_to_return(c))
@@ -401,7 +398,7 @@ static void copy_open(struct copy *c)
 		mirror_rollback_fenced(c);
 	}
 	if (!err && !c->is_forgotten && mirror_rollback_check(c, state)) {
-		c->heard_ns = MUTANT(220) ? asked_ns + 20 * NS_PER_S : asked_ns;
+		c->heard_ns = asked_ns;
 		c->lease_until_ns = c->heard_ns + c->m->options.lease_ns;
 		c->opened_epoch = epoch;
 		copy_opened(c, state);
@@ -581,8 +578,7 @@ static bool is_nearer(const struct copy *c, const struct copy *than, bool by_loa
 static struct copy *member_choose(struct mirror *m, uint32_t except, bool by_load)
 {
 	struct copy *best = NULL;
-	uint32_t members = MUTANT(205) ? mirror_copies_in_view(m) : mirror_copies_members(m);
-	uint32_t set = members & mirror_copies_open(m) & ~except;
+	uint32_t set = mirror_copies_members(m) & mirror_copies_open(m) & ~except;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if ((set >> i & 1) && m->copies[i]->state.exists &&
 		    (!best || is_nearer(m->copies[i], best, by_load)))

@@ -282,13 +282,10 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	}
 	bool zero = is_hole || bytes_are_zero(f->data, len_bytes);
 	uint64_t offset_bytes = w->offset_bytes + at;
-	if (MUTANT(MUTANT_REBUILD_OFFSET_32_BITS))
-		offset_bytes = (uint32_t)offset_bytes;
 	bool is_decided = !memchr(vote.is_undecided, true, WINDOW_BLOCKS);
 	if (!zero && is_decided && write_behind_start(f, offset_bytes, len_bytes))
 		return writes_behind_wait(f, WRITES_BEHIND_MAX - 1);
-	if (!zero || !MUTANT(213))
-		said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
+	said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
 	return said == FILL_OK ? undecided_lose(f, &vote) : said;
 }
 
@@ -302,7 +299,7 @@ static int window_compare(struct filling *f, struct fill_window *w)
 	int err = said ? 0 : to->ops->layer_checksums(to, NULL, w->offset_bytes, w->len_bytes, ours);
 	bool unreadable = mirror_is_unreadable(err); /* then it gets all of it */
 	if (said == FILL_OK)
-		said = fill_to_said(f, unreadable && !MUTANT(228) ? 0 : err);
+		said = fill_to_said(f, unreadable ? 0 : err);
 	f->to->compared_bytes += w->len_bytes;
 	for (uint64_t b = 0; said == FILL_OK && b < count; b++)
 		w->touched[b] &= !w->has[b] || unreadable || theirs[b] != ours[b];
@@ -356,7 +353,7 @@ int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct re
  * (mirror_settle.c), unless it is zeroes: a pool that has nothing to hide notes none. So what the copy stores in a hole of the member is looked at. */
 static bool may_have_surplus(const struct filling *f)
 {
-	return f->base && pool_name_is_system(f->base->name) && !MUTANT(302);
+	return f->base && pool_name_is_system(f->base->name);
 }
 
 /* For the same reason what any member has changed is looked at. A resync marks a lost block only on those that had another version of it, and
@@ -391,7 +388,7 @@ static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 	memset(w->has, 0, sizeof(w->has));
 	int said = fill_from_said(
 		f, fill_touched_by(f->from, fill_source_id(f, f->next), f->base, w, w->touched, w->is_hole));
-	if (said == FILL_OK && !MUTANT(217))
+	if (said == FILL_OK)
 		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
 	if (said == FILL_OK)
 		said = others_touched(f, w, elsewhere);
@@ -488,7 +485,7 @@ static int window_fill(struct filling *f, struct fill_window *w)
 bool fill_from_another(struct filling *f)
 {
 	bool could_not = f->could_not & mirror_copy_bit(f->from);
-	struct copy *c = could_not && !MUTANT(229) ? mirror_copy_to_read(f->m, f->could_not) : NULL;
+	struct copy *c = could_not ? mirror_copy_to_read(f->m, f->could_not) : NULL;
 	if (!c)
 		return false;
 	from_set(f, c);
@@ -645,7 +642,7 @@ static int layer_fill(struct filling *f)
 		if (goes_by_regions(f))
 			w.len_bytes = mirror_departure_span(f->to, &f->next->id, w.offset_bytes, w.len_bytes);
 		said = window_from_any(f, &w);
-		if (said == FILL_AGAIN && fill_nobody_can(f) && !MUTANT(274))
+		if (said == FILL_AGAIN && fill_nobody_can(f))
 			said = is_head ? seal_ask(f)
 				       : fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
 	}
@@ -662,8 +659,7 @@ static int layer_fill(struct filling *f)
 	if (said != FILL_OK)
 		return said;
 	f->to->rebuild.has_sealed_head |= is_head;
-	return fill_to_said(f, to->ops->fill_seal(to, &f->next->id, f->next->name,
-						  MUTANT(290) ? 0 : f->next->created_wall_ns));
+	return fill_to_said(f, to->ops->fill_seal(to, &f->next->id, f->next->name, f->next->created_wall_ns));
 }
 
 /* ---- the whole ------------------------------------------------------------------------------------------------------------------ */
@@ -716,7 +712,7 @@ int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const 
 {
 	const struct view_replica *e = mirror_copy_entry(f->to);
 	f->to->suspect_id = *layer_id;
-	if (e && (!uuid_is_nil(&e->seal_id) || (fill_copy_has(f, &e->join_id) && !MUTANT(271))))
+	if (e && (!uuid_is_nil(&e->seal_id) || fill_copy_has(f, &e->join_id)))
 		mirror_copy_fail(f->to, err, why);
 	return FILL_AGAIN;
 }
@@ -728,7 +724,7 @@ static int hole_look(struct filling *f)
 	size_t have = 0; /* layers of the member's chain, from the root on, that the copy has */
 	for (size_t i = 0; i < f->here_count; i++) {
 		size_t at = twin_index(f, i);
-		if (at == f->there_count || MUTANT(226))
+		if (at == f->there_count)
 			continue;
 		if (at == have) {
 			have++;
@@ -751,7 +747,7 @@ static int names_even(struct filling *f, bool out_of_the_way)
 {
 	struct replica *to = f->to->replica;
 	int said = FILL_OK;
-	for (size_t i = 0; said == FILL_OK && i < f->here_count && !MUTANT(256); i++) {
+	for (size_t i = 0; said == FILL_OK && i < f->here_count; i++) {
 		char name[POOL_NAME_MAX + 1];
 		if (!name_differs(f, i))
 			continue;
@@ -770,7 +766,7 @@ static bool regions_mislead(const struct filling *f)
 {
 	const struct view_replica *e = mirror_copy_entry(f->to);
 	size_t seal = e ? index_there(f, &e->seal_id) : f->there_count;
-	return seal < f->there_count && f->next < &f->there[seal] && !MUTANT(270);
+	return seal < f->there_count && f->next < &f->there[seal];
 }
 
 static int one_layer(struct filling *f)
@@ -805,7 +801,7 @@ static int one_layer(struct filling *f)
 	}
 	if (!none)
 		fill_estimate(f);
-	if (!none && !(MUTANT(240) && f->next == &f->there[f->there_count - 1]))
+	if (!none)
 		return layer_fill(f);
 	if (f->renames != f->m->renames)
 		return FILL_OK; /* the lists may be of before it: once more */

@@ -29,11 +29,9 @@
 #ifndef OXBOW_DATA_ENGINE_MIRROR_IMPL_H
 #define OXBOW_DATA_ENGINE_MIRROR_IMPL_H
 
-#include "base/mutant.h"
 #include "data/mirror/mirror.h"
 #include "data/mirror/mirror_calls.h"
 #include "data/mirror/mirror_lost.h"
-#include "data/mirror/mirror_mutants.h"
 #include "data/mirror/mirror_range.h"
 #include "data/mirror/mirror_recent.h"
 #include "rt/pacer.h"

@@ -17,10 +17,8 @@
 
 bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	if (copies_at_most_one(mirror_copies_in_view(m)) || MUTANT(203))
+	if (copies_at_most_one(mirror_copies_in_view(m)))
 		return true;
-	if (MUTANT(MUTANT_INTENT_OF_FIRST_REGION_ONLY))
-		len_bytes = 1;
 	for (uint32_t r = region_of(m, offset_bytes); r <= region_last(m, offset_bytes, len_bytes); r++)
 		if (!regions_has(&m->active, r))
 			return false;
@@ -30,7 +28,7 @@ bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_
 void mirror_intents_assert(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	unsigned shift = replica_region_shift(m->size_bytes);
-	if (copies_at_most_one(mirror_copies_in_view(m)) || MUTANT(203))
+	if (copies_at_most_one(mirror_copies_in_view(m)))
 		return;
 	for (uint64_t r = offset_bytes >> shift; r << shift < offset_bytes + len_bytes; r++)
 		assert(r < REPLICA_REGIONS && m->pins[r] > 0 &&
@@ -50,11 +48,6 @@ static void pin_count(struct mirror *m, struct intent_pin *pin)
 void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	*pin = (struct intent_pin){.offset_bytes = offset_bytes, .len_bytes = len_bytes};
-	if (MUTANT(203)) { /* nothing is left of intents, so that what they cost can be measured */
-		list_init(&pin->link);
-		pin->first = 1;
-		return;
-	}
 	list_add_tail(&m->pinned, &pin->link);
 	pin_count(m, pin);
 	for (uint32_t r = pin->first; r <= pin->last; r++)
@@ -120,8 +113,7 @@ struct replica_regions mirror_regions_at_risk(const struct mirror *m)
 	struct replica_regions r = m->active;
 	regions_or(&r, &m->unsettled);
 	regions_or(&r, &m->forgetting);
-	if (!MUTANT(266))
-		regions_or(&r, &m->noting);
+	regions_or(&r, &m->noting);
 	return r;
 }
 
@@ -187,8 +179,6 @@ static void burst_end(struct burst *b)
 static bool area_is_scattered(const struct burst *b, uint32_t first, uint32_t end, uint32_t part_regions)
 {
 	uint32_t parts = 0, hit = 0;
-	if (MUTANT(MUTANT_ANY_BURST_MARKS_AHEAD))
-		return true;
 	for (uint32_t at = first; at < end; at += part_regions, parts++)
 		hit += regions_any(b->missed, at, (uint32_t)u64_min(at + part_regions, end) - 1);
 	return parts >= AREA_PARTS / 2 && 4 * hit >= 3 * parts;
@@ -233,8 +223,6 @@ static void wanted_extend(struct mirror *m)
 static int add_wanted(struct mirror *m, struct burst *b)
 {
 	uint64_t began_ns = rt_now_ns(m->rt);
-	if (MUTANT(MUTANT_BURST_OUTLASTS_PAUSES))
-		b->until_ns = began_ns;
 	if (began_ns > b->until_ns || !b->missed) {
 		burst_end(b);
 		*b = (struct burst){.until_ns = began_ns, .missed = mem_zalloc(sizeof(*b->missed))};
@@ -274,7 +262,7 @@ static bool idle_regions(struct mirror *m, struct replica_regions *idle)
 	if (!many)
 		regions_subtract(idle, &m->used_before);
 	regions_for_each (r, idle)
-		if (m->pins && m->pins[r] && !MUTANT(216))
+		if (m->pins && m->pins[r])
 			regions_remove(idle, r);
 	return !regions_empty(idle);
 }
@@ -298,7 +286,7 @@ static int forget_idle(struct mirror *m)
 	    idle_changes) /* V14: without intents, only the marks tell who has those writes */
 		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
 	struct request flush = {.kind = REQUEST_FLUSH};
-	int err = MUTANT(215) ? 0 : mirror_request_run(m, &flush);
+	int err = mirror_request_run(m, &flush);
 	if (err)
 		return err; /* still at risk; the next time tries again */
 	smaller = m->active;

@@ -81,7 +81,7 @@ void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes
 	uint64_t last = u64_align_up(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
 	for (;;) {
 		mirror_settle_wait(m, offset_bytes, len_bytes);
-		mirror_range_lock(&m->ranges, r, first, MUTANT(209) ? first : last, changes);
+		mirror_range_lock(&m->ranges, r, first, last, changes);
 		if (!regions_any(&m->unsettled, region_of(m, offset_bytes),
 				 region_last(m, offset_bytes, len_bytes)) ||
 		    mirror_over(m))
@@ -251,7 +251,7 @@ static int read_by_part(struct mirror *m, const struct reading *all)
 int mirror_reading_data(struct mirror *m, struct reading *r)
 {
 	int err = mirror_reading_run(m, r);
-	if (mirror_is_unreadable(err) && !MUTANT(230))
+	if (mirror_is_unreadable(err))
 		err = read_by_part(m, r);
 	return err;
 }
@@ -273,7 +273,7 @@ int mirror_reading_head(struct mirror *m, struct reading *r)
 		lacks_seen = m->lacks_seen;
 		err = r->data ? mirror_reading_data(m, r) : mirror_reading_run(m, r);
 		mirror_range_unlock(&m->ranges, &range);
-	} while (unlikely(lacks_seen != m->lacks_seen) && !MUTANT(296));
+	} while (unlikely(lacks_seen != m->lacks_seen));
 	return err;
 }
 
@@ -314,7 +314,7 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 			    .data = block,
 			    .offset_bytes = offset_bytes,
 			    .len_bytes = u64_min(POOL_BLOCK_BYTES, m->size_bytes - offset_bytes)};
-	uint32_t sources = MUTANT(297) ? UINT32_MAX : mirror_settle_sources(m, offset_bytes);
+	uint32_t sources = mirror_settle_sources(m, offset_bytes);
 	uint64_t lacks_seen = m->lacks_seen;
 	if (!sources)
 		return OXE_BUSY;
@@ -371,8 +371,6 @@ static bool is_whole(const struct mirror *m, const struct request *q)
  * clients that were told of it, too. */
 static bool must_be_durable(const struct mirror *m)
 {
-	if (MUTANT(MUTANT_CACHE_WITHOUT_LOCAL_REPLICA))
-		return false;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct copy *c = m->copies[i];
 		if (m->view.replicas[i].role == VIEW_MEMBER && c->session == MIRROR_OPEN &&
@@ -412,8 +410,7 @@ static int change_inside(struct mirror *m, struct request *q)
 	if (!mirror_intents_cover(m, q->offset_bytes, q->len_bytes))
 		return OXE_BUSY;
 	mirror_intents_assert(m, q->offset_bytes, q->len_bytes);
-	if (q->kind == REQUEST_WRITE && (somebody_joins(m) || q->must_widen) && !is_whole(m, q) &&
-	    !MUTANT(212)) {
+	if (q->kind == REQUEST_WRITE && (somebody_joins(m) || q->must_widen) && !is_whole(m, q)) {
 		if (!ch->whole)
 			return OXE_BUSY;
 		int err = widen(m, ch);
@@ -427,7 +424,7 @@ static int change_inside(struct mirror *m, struct request *q)
 			q->done = 0;
 		}
 		q->flags |= VOL_FUA;
-		if (q->kind == REQUEST_TRIM && !MUTANT(299))
+		if (q->kind == REQUEST_TRIM)
 			q->kind = REQUEST_ZERO; /* the same, and it knows FUA */
 	}
 	change_assert(m, ch);
@@ -455,7 +452,7 @@ static int change_outside(struct mirror *m, struct request *q)
 static void change_failed(struct mirror *m, const struct request *q)
 {
 	uint32_t in_view = mirror_copies_in_view(m);
-	if (q->refused && !copies_at_most_one(in_view) && !MUTANT(219))
+	if (q->refused && !copies_at_most_one(in_view))
 		mirror_settle_mark(m, q->offset_bytes, q->len_bytes,
 				   (q->refused_by & mirror_copies_members(m))
 					   ? m->copies[__builtin_ctz(q->refused_by)]
@@ -525,7 +522,7 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 static int write_checked(struct mirror *m, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
 			 unsigned vol_flags)
 {
-	if (likely(len_bytes <= WIDEN_BYTES_MAX) || MUTANT(293))
+	if (likely(len_bytes <= WIDEN_BYTES_MAX))
 		return change_checked(m, REQUEST_WRITE, data, offset_bytes, len_bytes, vol_flags);
 	uint64_t end_bytes = offset_bytes + len_bytes;
 	const uint64_t cuts[] = {offset_bytes, u64_align_up(offset_bytes, POOL_BLOCK_BYTES),
@@ -654,8 +651,7 @@ static int flush_inside(struct mirror *m, struct request *q)
 {
 	(void)q;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (view_role_is_in(m->view.replicas[i].role) && mirror_copy_may_lack(m->copies[i]) &&
-		    !MUTANT(223))
+		if (view_role_is_in(m->view.replicas[i].role) && mirror_copy_may_lack(m->copies[i]))
 			return OXE_BUSY;
 	return 0;
 }

@@ -23,7 +23,7 @@ bool mirror_layer_is_needed(const struct mirror *m, const struct uuid *id)
 			return true;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct view_replica *e = &m->view.replicas[i];
-		if ((uuid_equal(&e->seal_id, id) && !MUTANT(277)) || uuid_equal(&e->join_id, id))
+		if (uuid_equal(&e->seal_id, id) || uuid_equal(&e->join_id, id))
 			return true;
 	}
 	return false;

@@ -44,7 +44,7 @@ static bool list_get(struct mirror *m, uint32_t index, struct lists *ls)
 	if (err == OXE_TOOBIG)
 		err = list_ask(c, index, REPLICA_LAYERS_MAX, ls, &filled);
 	if (!mirror_copy_answered(c, session, err))
-		return MUTANT(233);
+		return false;
 	if (err)
 		mirror_copy_fail(c, err, "the replica did not return its list of layers");
 	if (m->view.replicas[index].role == VIEW_JOINING)
@@ -101,14 +101,14 @@ static bool is_ordered(const struct mirror *m, const struct uuid *id)
 	const struct order *o;
 	list_for_each (o, &m->orders, link)
 		if (o->kind == ORDER_SNAPSHOT && uuid_equal(o->id, id))
-			return o->has_begun || MUTANT(300);
+			return o->has_begun;
 	return false;
 }
 
 static bool may_be_dropped(const struct mirror *m, const struct lists *ls, uint32_t owner, size_t layer)
 {
 	const struct replica_layer *l = &ls->layers[owner][layer];
-	return !MUTANT(218) && l->name[0] != '~' && !is_in_all(m, ls, owner, layer) && !is_ordered(m, &l->id);
+	return l->name[0] != '~' && !is_in_all(m, ls, owner, layer) && !is_ordered(m, &l->id);
 }
 
 static bool lists_compare(struct mirror *m, const struct lists *ls)
@@ -168,7 +168,7 @@ static bool names_even(struct mirror *m, const struct lists *ls)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		for (size_t j = ls->first[i]; done && j < ls->count[i]; j++) {
 			const struct replica_layer *l = &ls->layers[i][j], *first = named_first(ls, &l->id);
-			if (strcmp(l->name, first->name) != 0 && !MUTANT(254))
+			if (strcmp(l->name, first->name) != 0)
 				done = rename_one(m, i, first);
 		}
 	return done;

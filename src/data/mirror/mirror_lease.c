@@ -27,14 +27,12 @@ static uint64_t lease_ends_ns(const struct mirror *m)
 {
 	const uint32_t members = mirror_copies_members(m);
 	uint64_t all_ns = UINT64_MAX, latest_ns = 0, second_ns = 0;
-	if (copies_at_most_one(members) || MUTANT(207))
+	if (copies_at_most_one(members))
 		return UINT64_MAX;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct copy *c = m->copies[i];
 		if (!(members >> i & 1))
 			continue;
-		if (MUTANT(243) && members >> i == 1)
-			return c->heard_ns + m->options.lease_ns;
 		all_ns = u64_min(all_ns, c->heard_ns + m->options.lease_ns);
 		second_ns = u64_max(second_ns, u64_min(latest_ns, c->lease_until_ns));
 		latest_ns = u64_max(latest_ns, c->lease_until_ns);
@@ -47,7 +45,7 @@ static uint64_t lease_ends_ns(const struct mirror *m)
 bool mirror_lease_lasts(const struct mirror *m)
 {
 	uint64_t ends_ns = lease_ends_ns(m);
-	return ends_ns == UINT64_MAX || (MUTANT(245) ? rt_now_ns(m->rt) : rt_now_exact_ns(m->rt)) < ends_ns;
+	return ends_ns == UINT64_MAX || rt_now_exact_ns(m->rt) < ends_ns;
 }
 
 /* ---- the successor ---- */

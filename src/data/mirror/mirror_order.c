@@ -12,11 +12,11 @@
  * member that cannot, and there would be no way on. Nor is it asked if a machine was off meanwhile: it may lack what it would seal. */
 static void order_ask(struct mirror *m, struct request *q)
 {
-	uint32_t members = MUTANT(267) ? mirror_copies_in_view(m) : mirror_copies_members(m);
+	uint32_t members = mirror_copies_members(m);
 	uint64_t lacks_seen = m->lacks_seen;
 	q->pending = mirror_copies_in_view(m);
 	mirror_request_ask(m, q, members);
-	if (q->done && (lacks_seen == m->lacks_seen || MUTANT(301)))
+	if (q->done && lacks_seen == m->lacks_seen)
 		mirror_request_ask(m, q, q->pending & ~members);
 }
 
@@ -25,8 +25,6 @@ static void order_ask(struct mirror *m, struct request *q)
 static int answer_confirm(struct mirror *m, int err)
 {
 	struct request q = {.kind = REQUEST_FLUSH, .pending = mirror_copies_members(m)};
-	if (MUTANT(269))
-		return err;
 	mirror_request_ask(m, &q, q.pending);
 	return q.pending ? ORDER_AGAIN : err;
 }
@@ -39,7 +37,7 @@ static int order_snapshot(struct mirror *m, struct order *o)
 			    .created_wall_ns = o->created_wall_ns,
 			    .epoch = m->view.epoch};
 	/* A joining copy may not have been filled with it yet, and would seal its new head under that id. */
-	if (mirror_snapshot_find(m, o->id) && !MUTANT(303))
+	if (mirror_snapshot_find(m, o->id))
 		return answer_confirm(m, 0);
 	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX)
 		return OXE_TOOBIG;
@@ -48,7 +46,7 @@ static int order_snapshot(struct mirror *m, struct order *o)
 	if (q.refused && q.done)
 		(void)mirror_all_answered(m, &q, q.pending); /* those that refused are put out */
 	o->has_begun |= q.done != 0;
-	m->layers_agreed = (!q.pending || (MUTANT(257) && q.done)) && !q.refused;
+	m->layers_agreed = !q.pending && !q.refused;
 	if (m->layers_agreed)
 		mirror_snapshot_note(m, o->id, o->name, m->size_bytes, o->created_wall_ns);
 	return q.refused && !q.done ? q.err : m->layers_agreed ? 0 : ORDER_AGAIN;
@@ -86,10 +84,8 @@ static int order_grow(struct mirror *m, struct order *o)
 	if (!q.done)
 		return q.refused ? q.err : ORDER_AGAIN;
 	(void)mirror_all_answered(m, &q, mirror_copies_in_view(m));
-	bool is_even = (!q.pending || MUTANT(258)) && !q.refused;
+	bool is_even = !q.pending && !q.refused;
 	m->agreed &= is_even;
-	if (!is_even && MUTANT(264))
-		return ORDER_AGAIN;
 	m->size_bytes = o->size_bytes;
 	if (grown)
 		mirror_intents_regions_anew(m);
@@ -119,7 +115,7 @@ static int order_forget(struct mirror *m, struct order *o)
 	size_t index = (size_t)(e - m->view.replicas);
 	uint32_t left = mirror_copies_members(m) & ~(1u << index);
 	struct request flush = {.kind = REQUEST_FLUSH};
-	if (e->role == VIEW_MEMBER && !MUTANT(294) &&
+	if (e->role == VIEW_MEMBER &&
 	    (!mirror_hold_ask(m, &flush, left) || !mirror_progress_note_whole(m, left) ||
 	     !mirror_witnesses_allow(m, 1u << index) || !regions_empty(&m->unsettled))) {
 		mirror_retry_later(m);
@@ -171,7 +167,7 @@ void mirror_step_order(struct mirror *m)
 	mirror_gate_hold(m);
 	if (m->unfinished || list_empty(&m->orders) || list_first(&m->orders, struct order, link) != o)
 		return;
-	if (!regions_empty(&m->unsettled) && !MUTANT(231))
+	if (!regions_empty(&m->unsettled))
 		return; /* some refused what was under way: equal again first, or they would seal what differs */
 	assert(m->inside == 0 && !m->serves &&
 	       m->unfinished == 0); /* V1: every replica has the same writes */

@@ -1,9 +1,6 @@
 /* mirror_plan.c: see mirror_plan.h, whose table this is. */
 #include "data/mirror/mirror_plan.h"
 
-#include "base/mutant.h"
-#include "data/mirror/mirror_mutants.h"
-
 const char *mirror_todo_name(enum mirror_todo todo)
 {
 	static const char *const names[MIRROR_TODOS] = {"stop",	  "ask",  "claim", "salvage", "put out",
@@ -48,8 +45,6 @@ static uint32_t copies_stale(const struct mirror_facts *f)
 static uint32_t members_unheard(const struct mirror_facts *f)
 {
 	uint32_t set = 0;
-	if (MUTANT(MUTANT_RESTORED_VIEW_TRUSTED))
-		return 0;
 	for (uint32_t i = 0; f->view->progress.restored_epoch && i < copies_count(f); i++) {
 		const struct mirror_copy_facts *c = &f->copies[i];
 		bool has_answered =
@@ -92,7 +87,7 @@ static uint32_t copies_that_may_lack(const struct mirror_facts *f)
 {
 	uint32_t set = 0;
 	for (uint32_t i = 0; i < copies_count(f); i++)
-		set |= (uint32_t)(f->copies[i].may_lack && !MUTANT(241)) << i;
+		set |= (uint32_t)f->copies[i].may_lack << i;
 	return set;
 }
 
@@ -301,8 +296,6 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	uint32_t members = copies_of(f, VIEW_MEMBER), in_view = members | copies_of(f, VIEW_JOINING);
 	uint32_t open = plan_open(f), silent = (copies_silent(f) | copies_dead(f)) & in_view,
 		 failed = copies_failed(f) & in_view;
-	if (MUTANT(276) && silent)
-		return step_of(MIRROR_PUT_OUT, silent);
 	if (!(members & open) || !(members & ~copies_empty(f))) /* V9 */
 		return wait_for(members, UINT64_MAX);
 	if (f->unheard)

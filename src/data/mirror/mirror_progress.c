@@ -130,7 +130,7 @@ bool mirror_keep_view(struct mirror *m)
 		if (in_view >> i & 1)
 			is_kept &= c->kept[KEEPSAKE_NOTE] && c->kept_epoch == m->view.epoch;
 	}
-	if (is_kept || !keeps_keepsakes(m) || MUTANT(248))
+	if (is_kept || !keeps_keepsakes(m))
 		return true;
 	struct request q = {.kind = REQUEST_MARK};
 	q.mark = q.whole_mark = mark_next(m);

@@ -15,7 +15,7 @@ uint32_t ballot_winners(const struct ballot *b)
 		if (__builtin_popcount(same) > __builtin_popcount(best))
 			best = same;
 	}
-	if (best == b->readers || MUTANT(281))
+	if (best == b->readers)
 		return best;
 	bool overrules_checksums = !(best & b->verifiers) && (b->readers & b->verifiers);
 	return 2 * __builtin_popcount(best) > __builtin_popcount(b->voters) && !overrules_checksums ? best

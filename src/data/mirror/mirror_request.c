@@ -117,7 +117,7 @@ static int copy_call(struct copy *c, struct request *q)
 	case REQUEST_WRITE:
 		if (unlikely(q->mark))
 			return copy_write_marked(c, q);
-		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, MUTANT(261) ? 0 : q->flags);
+		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, q->flags);
 	case REQUEST_ZERO:
 		if (q->flags & REQUEST_ZERO_LOSES)
 			return copy_lose(r, q);
@@ -173,8 +173,6 @@ static void part_run(void *arg)
 	int err = copy_call(p->copy, p->q);
 	if (!err && p->q->kind == REQUEST_FLUSH) /* it knew of no later engine then (V14) */
 		p->copy->asked_as_witness_ns = u64_max(p->copy->asked_as_witness_ns, asked_ns);
-	if (MUTANT(244) && err == OXE_INDOUBT)
-		err = 0;
 	if (mirror_copy_answered(p->copy, session, err))
 		answer_note(p->q, p->copy, err);
 	p->done_ns = err ? 0 : rt_now_ns(p->copy->m->rt);
@@ -200,8 +198,6 @@ void mirror_request_ask(struct mirror *m, struct request *q, uint32_t set)
 	uint32_t count = 0;
 	group_init(&group);
 	set &= q->pending & mirror_copies_open(m);
-	if (MUTANT(260) && q->kind == REQUEST_FLUSH)
-		q->pending = set &= ~set + 1;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (set >> i & 1)
 			parts[count++] = (struct part){.q = q, .copy = m->copies[i], .group = &group};
@@ -275,7 +271,7 @@ static void wait_for_copies(struct mirror *m, struct request *q)
 /* V3: what a copy did, and then its machine was off, it does again: should it be the only one that did, nobody else would have it. */
 static void doubt(struct mirror *m, struct request *q)
 {
-	if (m->lacks_seen == q->lacks_seen || MUTANT(225))
+	if (m->lacks_seen == q->lacks_seen)
 		return;
 	q->lacks_seen = m->lacks_seen;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
@@ -307,8 +303,6 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 	mirror_request_ask(m, q, q->pending);
 	if (unlikely(q->mark) && q->kind != REQUEST_MARK)
 		mirror_progress_carried(m, q);
-	if (MUTANT(210) && q->done)
-		q->pending &= mirror_copies_open(m);
 	if (unlikely(q->err == OXE_IO) && q->is_partial && !q->must_widen) { /* V20 */
 		q->must_widen = true;
 		q->pending |= q->refused;
@@ -341,7 +335,7 @@ int mirror_request_run(struct mirror *m, struct request *q)
 		mirror_gate_leave(m);
 		if (err == OXE_BUSY && q->outside)
 			err = q->outside(m, q);
-	} while (!err && (first || (q->pending && !(MUTANT(201) && q->done))));
+	} while (!err && (first || q->pending));
 	assert(err || q->err || !(mirror_copies_in_view(m) & ~q->done)); /* V1 */
 	if (err && q->lacks_space && !q->refused) { /* the replicas differ, and the caller has to know */
 		q->refused = q->lacks_space;

@@ -57,8 +57,6 @@ static bool departure_mark(const struct view_replica *e, uint64_t *mark)
 bool mirror_copy_went_back(const struct copy *c)
 {
 	uint64_t left_at;
-	if (MUTANT(MUTANT_OFFLINE_ROLLBACK_UNSEEN))
-		return false;
 	return c->mark_is_known && departure_mark(mirror_copy_entry(c), &left_at) && c->mark < left_at;
 }
 
@@ -417,8 +415,6 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 
 bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 {
-	if (MUTANT(MUTANT_STALE_REPLICA_TRUSTED))
-		return true;
 	if (!state->exists)
 		return true; /* it has failed, or is about to be made */
 	struct keepsake *k = mem_alloc(sizeof(*k));

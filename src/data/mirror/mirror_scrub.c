@@ -291,7 +291,7 @@ static bool block_repair(struct scrub *s, uint64_t block, uint32_t right)
 	bool done = block_fetch(s, block, right);
 	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
 		if (odd >> i & 1)
-			done = MUTANT(282) || block_write(s, i, offset_bytes, REPLICA_CHECKSUM_BYTES);
+			done = block_write(s, i, offset_bytes, REPLICA_CHECKSUM_BYTES);
 	return done;
 }
 
@@ -377,7 +377,7 @@ static int head_look(struct scrub *s, bool repair)
 	struct mirror *m = s->m;
 	struct range range;
 	int said = SAME;
-	mirror_blocks_lock(m, &range, s->offset_bytes, MUTANT(283) ? 1 : s->len_bytes, repair);
+	mirror_blocks_lock(m, &range, s->offset_bytes, s->len_bytes, repair);
 	uint64_t lacks_seen = m->lacks_seen;
 	if (mirror_gate_enter(m) == 0) {
 		if (s->offset_bytes + s->len_bytes <= m->size_bytes)
@@ -543,8 +543,7 @@ static bool somebody_is_whole(const struct mirror *m)
 {
 	uint32_t set = mirror_copies_members(m) & mirror_copies_open(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if ((set >> i & 1) && (m->copies[i]->is_whole || MUTANT(285)) &&
-		    !mirror_copy_may_lack(m->copies[i]))
+		if ((set >> i & 1) && m->copies[i]->is_whole && !mirror_copy_may_lack(m->copies[i]))
 			return true;
 	return false;
 }

@@ -59,7 +59,7 @@ static bool join_began(struct copy *c, const struct uuid *join_id)
 {
 	uint64_t session = c->session_number;
 	struct replica_state *s = &c->state;
-	if (s->is_joining && uuid_equal(&s->join_id, join_id) && !MUTANT(235))
+	if (s->is_joining && uuid_equal(&s->join_id, join_id))
 		return true;
 	int err = c->replica->ops->join_begin(c->replica, join_id, c->m->size_bytes);
 	if (!mirror_copy_answered(c, session, err))
@@ -147,7 +147,7 @@ static void intents_adopt(struct mirror *m)
 			continue;
 		c->is_adopted = true;
 		if (replica_region_shift(c->state.size_bytes) == replica_region_shift(m->size_bytes))
-			regions_or(&m->unsettled, MUTANT(204) ? &m->unsettled : &c->state.intents);
+			regions_or(&m->unsettled, &c->state.intents);
 	}
 	regions_or(&m->active, &m->unsettled);
 }
@@ -175,7 +175,7 @@ static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_
 	bool has, answered = true;
 	*set = 0;
 	for (uint32_t i = 0; answered && i < m->view.replica_count; i++) {
-		if (!(in_view >> i & 1) || !mirror_copy_may_lack(m->copies[i]) || MUTANT(247))
+		if (!(in_view >> i & 1) || !mirror_copy_may_lack(m->copies[i]))
 			continue;
 		answered = copy_has_layer(m->copies[i], o->id, &has);
 		*set |= (uint32_t)!has << i;
@@ -227,7 +227,7 @@ void mirror_step_seal(struct mirror *m)
 		return;
 	bool done = mirror_majority_store(m) && begun_snapshot_end(m);
 	for (uint32_t i = 0; done && i < m->view.seal_count; i++)
-		done = MUTANT(202) || seal_one(m, &m->view.seals[i]);
+		done = seal_one(m, &m->view.seals[i]);
 	if (!done) {
 		mirror_retry_later(m);
 		return;

@@ -176,7 +176,7 @@ static uint32_t members_that_have(const struct mirror *m, uint32_t region)
 {
 	uint32_t set = mirror_copies_members(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (regions_has(&m->copies[i]->state.may_lack, region) && !MUTANT(222))
+		if (regions_has(&m->copies[i]->state.may_lack, region))
 			set &= ~(1u << i);
 	return set;
 }
@@ -186,7 +186,7 @@ static uint32_t members_that_have(const struct mirror *m, uint32_t region)
 static bool is_as_even_as_it_gets(const struct window *w, uint32_t region, const struct copy *c)
 {
 	struct mirror *m = w->m;
-	if (!mirror_copy_is_the_last(c) || MUTANT(287))
+	if (!mirror_copy_is_the_last(c))
 		return false;
 	if (m->settle_from && m->settle_from[region] == source_of(c))
 		return true;
@@ -214,8 +214,6 @@ static bool copy_even(const struct window *w, uint32_t region, uint32_t index)
  * Where that is equal or not known, the one that was off first has what is newest. */
 static bool is_better_source(const struct copy *c, const struct copy *than)
 {
-	if (MUTANT(MUTANT_POWER_ORDER_NOT_KEPT))
-		return c->lost_nth < than->lost_nth;
 	if (c->mark_is_known && than->mark_is_known && c->whole_mark != than->whole_mark)
 		return c->whole_mark > than->whole_mark;
 	return c->lost_nth < than->lost_nth;
@@ -229,8 +227,6 @@ static struct copy *first_lost(struct mirror *m, uint32_t except)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if ((set >> i & 1) && (!first || is_better_source(m->copies[i], first)))
 			first = m->copies[i];
-	if (MUTANT(262))
-		return mirror_copy_to_read(m, except);
 	return first && first->session == MIRROR_OPEN ? first : NULL;
 }
 
@@ -267,7 +263,7 @@ static struct copy *source_choose(struct mirror *m, uint32_t region, uint32_t ex
 		return (bit & mirror_copies_open(m)) ? m->copies[named - 1] : NULL;
 	if (have)
 		return mirror_copy_to_read(m, ~have);
-	return all && !MUTANT(273) ? NULL : first_lost(m, except);
+	return all ? NULL : first_lost(m, except);
 }
 
 /* V10. What cannot be read in one copy another has. Returns 0, OXE_IO: nobody can; OXE_CORRUPT: nor will anybody the next time; OXE_NOTREADY: not
@@ -358,8 +354,7 @@ static bool majority_take(struct window *w, uint32_t region)
 	struct mirror *m = w->m;
 	uint32_t voters = members_that_have(m, region);
 	bool is_named = m->settle_from && m->settle_from[region];
-	if (!w->differing || is_named || __builtin_popcount(voters) < 3 ||
-	    MUTANT(MUTANT_RESYNC_WITHOUT_MAJORITY))
+	if (!w->differing || is_named || __builtin_popcount(voters) < 3)
 		return true;
 	struct vote vote = {.offset_bytes = w->offset_bytes, .len_bytes = w->len_bytes, .data = w->data};
 	if (!mirror_vote(m, voters, &vote))
@@ -388,7 +383,7 @@ static bool window_even(struct window *w, uint32_t region)
 	uint32_t members = mirror_copies_members(m);
 	bool even = members_compare(w) && majority_take(w, region);
 	w->needs_flush |= w->differing != 0;
-	return even && (MUTANT(227) || copies_even(w, region, members & ~w->differing)) &&
+	return even && copies_even(w, region, members & ~w->differing) &&
 	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);
 }
 
@@ -419,7 +414,7 @@ static bool joining_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_b
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		uint64_t session = c->session_number;
-		if (m->view.replicas[i].role != VIEW_JOINING || MUTANT(295))
+		if (m->view.replicas[i].role != VIEW_JOINING)
 			continue;
 		if (c->session != MIRROR_OPEN ||
 		    !even_said(c, session, c->replica->ops->zero(c->replica, offset_bytes, len_bytes, 0)))
@@ -460,15 +455,13 @@ static int region_settle(struct mirror *m, uint32_t region)
 		err = window_settle(&w, region);
 	}
 	/* V11: what clients read here from now on must not be taken back by a power cut. */
-	if (MUTANT(MUTANT_RESYNC_NOT_FLUSHED))
-		w.needs_flush = false;
 	if (!err && w.needs_flush) {
 		struct request flush = {.kind = REQUEST_FLUSH};
 		(void)!mirror_request_run(m, &flush); /* a failed flush fails the pool, and is waited for */
 		err = mirror_over(m);
 	}
 	/* Else a copy has lost windows that were equal already: all of it again. */
-	if (!err && (m->lacks_seen == lacks_seen || MUTANT(263))) {
+	if (!err && m->lacks_seen == lacks_seen) {
 		regions_remove(&m->unsettled, region);
 		m->recent.gaps++;
 		if (m->settle_from)
@@ -516,7 +509,7 @@ static void make_good(struct mirror *m, uint32_t *tries)
 	bool done = true;
 	if (mirror_gate_enter(m))
 		return;
-	while (done && (regions_empty(&m->unsettled) || MUTANT(239)) && (c = one_to_make_good(m)))
+	while (done && regions_empty(&m->unsettled) && (c = one_to_make_good(m)))
 		done = copy_make_good(c);
 	mirror_gate_leave(m);
 	*tries = done ? 0 : *tries + 1;
@@ -542,9 +535,7 @@ void mirror_settle_fiber(void *arg)
 	struct turn *turn = &m->turns[MIRROR_QUEUE_RESYNCS];
 	uint32_t tries = 0;
 	while (!mirror_over(m)) {
-		uint32_t region = MUTANT(239) && m->serves && one_to_make_good(m)
-					  ? REPLICA_REGIONS
-					  : regions_next(&m->unsettled, 0);
+		uint32_t region = regions_next(&m->unsettled, 0);
 		if (!m->serves || region == REPLICA_REGIONS)
 			mirror_turn_end(turn);
 		m->resync_is_queued = m->serves && region < REPLICA_REGIONS && !mirror_turn_take(turn) &&

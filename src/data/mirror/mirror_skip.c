@@ -57,7 +57,7 @@ static uint64_t common_end(struct skip *s, const struct skip_side *sides, uint32
 	struct answer first, other;
 	/* Holes that all have are equal, even where some call them changed. A resync during a rebuild can record terabytes of those. */
 	uint64_t same_end_bytes = end_bytes, holes_end_bytes = end_bytes;
-	for (uint32_t i = 0; i < (MUTANT(292) ? 1 : count) && end_bytes > offset_bytes; i++) {
+	for (uint32_t i = 0; i < count && end_bytes > offset_bytes; i++) {
 		struct answer *a = i ? &other : &first;
 		extents_ask(s, &sides[i], offset_bytes, end_bytes, a);
 		holes_end_bytes = u64_min(holes_end_bytes, untouched_end(a, false, offset_bytes));
@@ -73,7 +73,7 @@ static uint64_t common_end(struct skip *s, const struct skip_side *sides, uint32
 
 uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t count, uint64_t offset_bytes)
 {
-	if (offset_bytes < s->next_bytes || MUTANT(291))
+	if (offset_bytes < s->next_bytes)
 		return 0;
 	if (!u64_is_aligned(offset_bytes, WINDOW_BYTES))
 		return 0;

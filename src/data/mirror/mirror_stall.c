@@ -204,7 +204,7 @@ static void judge(struct mirror *m)
 		behind[i] = sample(m->copies[i]);
 		worst = (uint32_t)u64_max(worst, behind[i]);
 	}
-	if (worst < BEHIND_TICKS || MUTANT(MUTANT_STALLED_REPLICA_KEPT))
+	if (worst < BEHIND_TICKS)
 		return;
 	/* The request may wait for the worst alone: the others get a new count. */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -368,7 +368,7 @@ void mirror_stall_left(struct copy *c)
 					 s->departures - FREE_FLAPS - 1);
 		s->trouble = MIRROR_TROUBLE_FLAPPING;
 	}
-	if (pause_ns && !MUTANT(MUTANT_STALLED_REPLICA_NOT_BACKED_OFF))
+	if (pause_ns)
 		c->join_not_before_ns = u64_max(c->join_not_before_ns, now_ns + pause_ns);
 	s->until_ns = 0;
 	s->slow_votes = 0;

@@ -3,7 +3,6 @@
 
 #include "base/budget.h"
 #include "base/log.h"
-#include "data/replica/channel_mutants.h"
 #include "data/replica/channel_sender.h"
 #include "data/replica/replica_server_impl.h"
 #include "rt/fairness.h"
@@ -127,8 +126,6 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 		struct session *other = container_of(n, struct session, by_client);
 		if (!uuid_equal(&other->info.client_id, &client_id))
 			continue;
-		if (MUTANT(MUTANT_LATE_ATTACH_ACCEPTED) && other->number >= number)
-			continue;
 		if (other->number >= number)
 			return 0; /* it comes late, by a channel that the client has given up */
 		if (!other->is_ended)
@@ -166,8 +163,6 @@ static bool has_older_commands(const struct session *s)
 static bool older_commands_wait(struct session *s)
 {
 	uint64_t deadline_ns = rt_now_ns(rt_current()) + DRAIN_WAIT_NS;
-	if (MUTANT(MUTANT_OPEN_OVERTAKES_OLDER_COMMANDS))
-		return true;
 	while (!s->is_ended && has_older_commands(s))
 		if (!waitq_wait_until(&s->channel->shard->drained, deadline_ns))
 			return false;

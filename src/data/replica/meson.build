@@ -5,7 +5,7 @@ replica_lib = static_library('replica', replica_sources, include_directories: in
 replica_dep = declare_dependency(link_with: replica_lib, dependencies: [base_dep, rt_dep])
 # With bugs to plant (oxbow-sim-mutants): never part of a product.
 replica_mutants_dep = declare_dependency(
-  link_with: static_library('replica_mutants', replica_sources, c_args: '-DOXBOW_MUTANTS', build_by_default: false,
+  link_with: static_library('replica_mutants', plant.process(replica_sources), c_args: '-DOXBOW_MUTANTS', build_by_default: false,
     include_directories: inc, dependencies: [base_dep, rt_dep]),
   dependencies: [base_dep, rt_dep])
 

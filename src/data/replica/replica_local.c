@@ -3,7 +3,6 @@
  * replica_copy.h, what a joining copy does in replica_join.c.
  */
 #include "base/crc32c.h"
-#include "base/mutant.h"
 #include "data/replica/replica_copy.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol_changes.h"
@@ -150,7 +149,7 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 	if (err || copy_has_layer(c, layer_id, true))
 		return err;
 	/* Data first. Or a power cut could leave the layer without all of it, and nobody settles what is sealed (V8). */
-	err = MUTANT(298) ? 0 : vol_flush(copy_top(c));
+	err = vol_flush(copy_top(c));
 	return err ? err : layer_seal(c->pool, copy_top_id(c), layer_id, name, created_wall_ns, NULL);
 }
 

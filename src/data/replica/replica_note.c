@@ -2,7 +2,6 @@
 #include "data/replica/replica_note.h"
 
 #include "base/crc32c.h"
-#include "base/mutant.h"
 
 void regions_rescale(struct replica_regions *r, unsigned shift, unsigned new_shift)
 {
@@ -78,8 +77,6 @@ uint32_t replica_note_encode(const struct replica_note *note, uint8_t data[REPLI
 		memcpy(data + sizeof(w), note->intents.bits, len_bytes);
 	uint32_t total = (uint32_t)(sizeof(w) + (is_list ? count * sizeof(le16) : len_bytes));
 	lacks_encode(note, &lacks);
-	if (MUTANT(234))
-		lacks = (struct replica_regions){{0}};
 	unsigned lacks_bytes = bitmap_bytes(&lacks);
 	if (lacks_bytes > REPLICA_NOTE_BYTES_MAX - total) {
 		w.flags |= REPLICA_NOTE_LACKS_ALL;
@@ -210,8 +207,7 @@ bool replica_note_boot(struct replica_note *note, const struct uuid *boot_id)
 		note->boot_id = *boot_id;
 	if (uuid_equal(&note->boot_id, boot_id))
 		return false;
-	if (!MUTANT(242))
-		regions_or(&note->may_lack, &note->intents);
+	regions_or(&note->may_lack, &note->intents);
 	note->boot_id = *boot_id;
 	return true;
 }

@@ -194,7 +194,7 @@ static struct page *page_new(struct cache *c, struct tree *t, unsigned level, ui
 /* A frozen page has its new address already, and nothing lies there yet: it could not be read again. */
 static void settle_into_lru(struct cache *c, struct page *p)
 {
-	bool is_on_disk = !p->dirty && (!p->frozen || MUTANT(95));
+	bool is_on_disk = !p->dirty && !p->frozen;
 	if (p->pins == 0 && is_on_disk && !list_linked(&p->lru_link))
 		list_add_tail(&c->lru, &p->lru_link);
 }
@@ -271,18 +271,18 @@ static const char *header_fault(struct pool *pool, const uint8_t *image, enum pa
 {
 	const struct page_header_disk *h = (const void *)image;
 	uint32_t crc = crc32c_around(image, PAGE_BYTES, offsetof(struct page_header_disk, crc));
-	if (le32_get(h->crc) != crc && !MUTANT(57))
+	if (le32_get(h->crc) != crc)
 		return "checksum mismatch";
 	if (memcmp(h->pool_id, &pool->ident.id, sizeof(h->pool_id)) != 0)
 		return "the page belongs to another pool";
-	if (le64_get(h->page) != address && !MUTANT(58))
+	if (le64_get(h->page) != address)
 		return "the page was written for another address";
-	if (h->kind != kind || h->level != level || (le64_get(h->owner) != owner && !MUTANT(59)) ||
+	if (h->kind != kind || h->level != level || le64_get(h->owner) != owner ||
 	    le64_get(h->index) != index)
 		return "the page has the wrong kind, level, owner or index";
 	if (generation == 0)
 		return "the page was invalidated earlier"; /* whatever it says of itself: see page_disown */
-	if ((uint32_t)le64_get(h->generation) != generation && !MUTANT(60))
+	if ((uint32_t)le64_get(h->generation) != generation)
 		return "the page has the wrong generation";
 	return NULL;
 }
@@ -353,8 +353,6 @@ static int page_fill(struct cache *c, struct page *p)
 	c->misses++;
 	p->loading = true;
 	p->error = page_load(p);
-	if (p->error == OXE_IO && MUTANT(61))
-		p->error = OXE_NOENT;
 	p->loading = false;
 	waitq_wake_all(&p->waiters);
 	return p->error;
@@ -415,7 +413,7 @@ int page_get(struct tree *t, unsigned level, uint64_t index, bool create, struct
 			p->address = where.page;
 			p->generation = where.generation;
 			err = page_fill(c, p);
-			if (!err || MUTANT(62))
+			if (!err)
 				*out = p;
 			return err ? page_give_up(c, p) : 0;
 		}
@@ -424,7 +422,7 @@ int page_get(struct tree *t, unsigned level, uint64_t index, bool create, struct
 	}
 	pin_resident(p);
 	int err = page_wait_loaded(c, p);
-	if (!err || MUTANT(62))
+	if (!err)
 		*out = p;
 	return err;
 }

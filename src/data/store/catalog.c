@@ -341,7 +341,7 @@ int catalog_slot_prepare(struct catalog *c, uint32_t slot)
 	if (may_move && (!slot_is_usable(c, slot) || slot / CATALOG_PER_PAGE > c->page_count))
 		return slot_move(c, slot);
 	int err = slot_page_get(c, slot);
-	if (!err && may_move && !MUTANT(70))
+	if (!err && may_move)
 		c->slots[slot].state = SLOT_TAKEN;
 	return err;
 }

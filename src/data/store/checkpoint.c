@@ -188,9 +188,9 @@ static int make_durable(struct pool *pool, struct freeze *f)
 	int err = images_write(pool, f->images, f->count, f->super.generation);
 	if (!err)
 		err = journal_wait(pool->journal, f->last_seq);
-	if (!err && !MUTANT(7))
+	if (!err)
 		err = flush_defines_wait(pool->flush, f->last_seq);
-	if (!err && !MUTANT(8))
+	if (!err)
 		err = flush_wait(pool->flush);
 	if (!err)
 		err = super_write(pool->disk, &f->super);
@@ -206,7 +206,7 @@ static void release(struct checkpoint *c, const struct freeze *f)
 	c->replay_seq = f->super.replay_seq;
 	c->newest = f->super;
 	metapages_durable(pool->metapages, f->super.generation);
-	journal_release(pool->journal, MUTANT(9) ? c->replay_seq : previous_replay_seq);
+	journal_release(pool->journal, previous_replay_seq);
 }
 
 static int checkpoint_run(struct checkpoint *c)
@@ -234,7 +234,7 @@ static void larder_fill(struct checkpoint *c)
 	struct pool *pool = c->pool;
 	uint64_t ready;
 	int err = 0;
-	if (!pool_is_thin(pool) || MUTANT(83))
+	if (!pool_is_thin(pool))
 		return;
 	while (!err && (ready = metapages_ready(pool->metapages)) < metapages_larder(pool->metapages)) {
 		if (c->asked || c->stopping || pool->failed)
@@ -259,7 +259,7 @@ static void checkpointer_wait(struct checkpoint *c)
 {
 	struct rt *rt = c->pool->rt;
 	while (!c->asked && !c->stopping && !c->pool->failed) {
-		if (c->keeps_larder || MUTANT(84))
+		if (c->keeps_larder)
 			larder_fill(c);
 		if (c->asked || c->stopping)
 			break;

@@ -109,17 +109,4 @@ void checksums_fail(struct pool *pool);
 /* No data is read or written any more; flushes still work. Suspends. */
 void checksums_close(struct pool *pool);
 
-/* Planted bugs (base/mutant.h). */
-enum {
-	CHECKSUM_MUTANT_NO_DIRTY_BIT = 2501,
-	CHECKSUM_MUTANT_CLEARED_UNFLUSHED,
-	CHECKSUM_MUTANT_LOG_IGNORED,
-	CHECKSUM_MUTANT_WRITES_OVERLAP,
-	CHECKSUM_MUTANT_NO_SECOND_READ,
-	CHECKSUM_MUTANT_FAILED_WRITE_TRUSTED,
-	CHECKSUM_MUTANT_REPAIR_UNCHECKED,
-	CHECKSUM_MUTANT_READ_UNVERIFIED,
-	CHECKSUM_MUTANT_MERGE_UNVERIFIED,
-};
-
 #endif

@@ -174,8 +174,6 @@ void checksum_page_dirty(struct checksum_page *p)
 void checksum_blocks_lock(struct checksum_page *p, uint32_t cluster, uint16_t mask)
 {
 	uint16_t *locked = &p->locked[cluster % CHECKSUM_PAGE_CLUSTERS];
-	if (MUTANT(CHECKSUM_MUTANT_WRITES_OVERLAP))
-		return;
 	while (*locked & mask)
 		waitq_wait(&p->changed);
 	*locked |= mask;

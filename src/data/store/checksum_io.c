@@ -122,8 +122,6 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 	if (!p)
 		return;
 	struct checksum_region *region = &cs->regions[region_of_page(cs, p->index)];
-	if (MUTANT(CHECKSUM_MUTANT_FAILED_WRITE_TRUSTED))
-		err = 0;
 	if (w->has_begun) {
 		if (w->awaits_page) /* its blocks stay locked (C6), and its entries in the log in flight (C3) */
 			checksum_page_wait(p);
@@ -245,8 +243,6 @@ static int block_decide(struct checksum_page *p, uint32_t cluster, unsigned bloc
 	const uint16_t mask = (uint16_t)(1u << block);
 	enum block_state state = BLOCK_DAMAGED;
 	uint32_t found;
-	if (MUTANT(CHECKSUM_MUTANT_NO_SECOND_READ))
-		return OXE_IO;
 	const uint64_t offset_bytes = reader->offset_bytes + (uint64_t)(data - reader->data);
 	const bool may_accept = reader->vol && !reader->vol->refuses_unverified &&
 				!checksum_block_is_shared(reader->vol, offset_bytes, cluster);
@@ -277,7 +273,7 @@ int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8
 	if (err || !cs)
 		return err;
 	checksums_compute(data, count, &sums[first]);
-	if (cluster / CHECKSUM_PAGE_CLUSTERS >= cs->page_count || MUTANT(CHECKSUM_MUTANT_MERGE_UNVERIFIED))
+	if (cluster / CHECKSUM_PAGE_CLUSTERS >= cs->page_count)
 		return 0;
 	struct checksum_page *p = checksum_page_get(cs, cluster / CHECKSUM_PAGE_CLUSTERS);
 	checksum_blocks_lock(p, cluster, mask);
@@ -313,8 +309,6 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 	uint64_t end =
 		cs ? u64_min((offset_bytes + len_bytes) / POOL_BLOCK_BYTES, cs->page_count * page_blocks) : 0;
 	int err = 0;
-	if (MUTANT(CHECKSUM_MUTANT_READ_UNVERIFIED))
-		return 0;
 	while (!err && block < end) {
 		struct checksum_page *p = checksum_page_get(cs, (uint32_t)(block / page_blocks));
 		/* Several at a time: what the disk has just delivered is in no CPU cache, and is fetched twice as fast so. */

@@ -90,8 +90,6 @@ static void entry_decide(const struct checksum_page *p, struct log_entry *e)
 void checksum_log_replay(struct checksums *cs)
 {
 	const struct checksum_log *log = cs->log;
-	if (MUTANT(CHECKSUM_MUTANT_LOG_IGNORED))
-		return;
 	for (uint64_t at = log->tail, ahead = at; at != log->head; at++) {
 		for (; ahead != log->head && cs->loads.pending < NARROW(128u, 2u); ahead++)
 			(void)checksum_page_pin(cs, entry_at(cs, ahead)->cluster / CHECKSUM_PAGE_CLUSTERS);

@@ -22,8 +22,6 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	checksum_blocks_lock(p, cluster, block_mask(block, block));
 	uint32_t expected = checksum_block_evidence(p, cluster, block), offered, found = CHECKSUM_UNKNOWN;
 	checksums_compute(data, 1, &offered);
-	if (MUTANT(CHECKSUM_MUTANT_REPAIR_UNCHECKED))
-		offered = expected;
 	if (rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
 		checksums_compute(buffer, 1, &found);
 	const enum block_state state = checksum_block_state(p, cluster, block, found);

@@ -99,7 +99,7 @@ static int header_write(struct checksums *cs, uint64_t generation, unsigned flag
 
 int checksum_region_dirty(struct checksums *cs, uint32_t region)
 {
-	if (likely(regions_have(&cs->durable, region)) || MUTANT(CHECKSUM_MUTANT_NO_DIRTY_BIT))
+	if (likely(regions_have(&cs->durable, region)))
 		return 0;
 	regions_put(&cs->dirty, region, true);
 	fmutex_lock(&cs->header_lock);
@@ -143,9 +143,7 @@ int checksum_sync(struct checksums *cs, uint64_t idle_ns)
 	pages_write_back(cs);
 
 	/* Not a shared flush, which may be waiting for this sync (C8). */
-	int err = pool->failed				      ? OXE_FAILED
-		  : MUTANT(CHECKSUM_MUTANT_CLEARED_UNFLUSHED) ? 0
-							      : rt_disk_flush(pool->disk);
+	int err = pool->failed ? OXE_FAILED : rt_disk_flush(pool->disk);
 	if (err)
 		pool_fail(pool, err, "a device flush failed");
 	fmutex_lock(&cs->header_lock);

@@ -164,8 +164,6 @@ static struct run run_find(struct discard *d, const struct page *page, uint8_t *
 		}
 		if (!is_pending(bits, c))
 			continue;
-		if (MUTANT(66))
-			return (struct run){(uint32_t)c, (uint32_t)c + 1};
 		if (space_is_free(s, page, c))
 			return run_from(d->pool, page, bits, c, end);
 		if (space_is_owned(page, c))

@@ -103,12 +103,11 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 		err = layer_define(pool, l, index, block_mask(block, last), buffer, NULL, &seq);
 		*last_seq = u64_max(*last_seq, seq);
 		jobs_spend(j, (last - block + 1) * POOL_BLOCK_BYTES);
-		if (err != OXE_EXISTS ||
-		    MUTANT(18)) /* else a client wrote to one of them meanwhile: look again */
+		if (err != OXE_EXISTS) /* else a client wrote to one of them meanwhile: look again */
 			block = last + 1;
 		err = err == OXE_EXISTS ? 0 : err;
 	}
-	return err || !r.lost || MUTANT(87) ? err : blocks_lose(pool, l, index, r.lost, true);
+	return err || !r.lost ? err : blocks_lose(pool, l, index, r.lost, true);
 }
 
 /* The volume may be renamed, grown, or gone, until the record that says it is not to be flattened any more commits. */
@@ -136,7 +135,7 @@ static int flatten_finish(struct pool *pool, uint64_t number, struct layer *l, u
 {
 	struct record_layer_one detach = {.head = {.type = RECORD_LAYER_DETACH, .len_bytes = sizeof(detach)},
 					  .number = number_of(l->number)};
-	int err = last_seq && !MUTANT(13) ? flush_settle(pool->flush, last_seq) : 0;
+	int err = last_seq ? flush_settle(pool->flush, last_seq) : 0;
 	if (!err && l->parent)
 		err = record_do(pool, &detach.head, false);
 	return err ? err : flatten_unmark(pool, number);

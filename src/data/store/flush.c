@@ -178,7 +178,7 @@ void flush_free(struct flush *f)
 static uint64_t complete_seq(const struct flush *f)
 {
 	uint64_t written = journal_written_seq(f->pool->journal);
-	if (list_empty(&f->defines) || MUTANT(25))
+	if (list_empty(&f->defines))
 		return written;
 	return u64_min(written, list_first(&f->defines, struct define_op, link)->seq - 1);
 }
@@ -216,7 +216,7 @@ int flush_throttle(struct flush *f)
 bool flush_ahead_enter(struct flush *f, uint64_t layer, uint32_t index)
 {
 	struct unsettled *u = unsettled_find(f, layer, index);
-	if (f->running || f->closing || !u || (u->flushes_seen != f->begun && !MUTANT(28)))
+	if (f->running || f->closing || !u || u->flushes_seen != f->begun)
 		return false;
 	f->ahead++;
 	return true;
@@ -272,7 +272,7 @@ static void flush_run(struct flush *f)
 		f->finished = number;
 		f->flushed_seq = u64_max(f->flushed_seq, complete);
 		journal_set_mark(pool->journal, f->flushed_seq);
-		settled_advance(f, MUTANT(26) ? complete : mark);
+		settled_advance(f, mark);
 		f->durable_seq = u64_max(f->durable_seq, written);
 		space_durable(pool->space, written);
 	}
@@ -286,14 +286,14 @@ void flush_moved(struct flush *f, uint64_t seq)
 
 bool flush_moves_are_durable(const struct flush *f)
 {
-	return f->moved_seq <= f->durable_seq || MUTANT(16);
+	return f->moved_seq <= f->durable_seq;
 }
 
 uint64_t flush_next(struct flush *f)
 {
 	f->askers++;
 	waitq_wake_one(&f->asked_for);
-	return f->begun + (MUTANT(27) && f->running ? 0 : 1);
+	return f->begun + 1;
 }
 
 int flush_wait(struct flush *f)

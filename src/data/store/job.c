@@ -158,7 +158,7 @@ static int name_gone_for_good(struct pool *pool)
 {
 	uint32_t chain;
 	uint64_t seq = journal_cut(pool->journal, &chain);
-	return MUTANT(14) ? 0 : flush_records(pool->flush, seq);
+	return flush_records(pool->flush, seq);
 }
 
 /* What a merge gives to the only child is that one's alone: it is written to in place, and over. Readers of the child see the old
@@ -167,8 +167,7 @@ static int name_gone_for_good(struct pool *pool)
 static void old_reads_wait(struct jobs *j)
 {
 	jobs_step_end(j); /* the device may take its time */
-	if (!MUTANT(68))
-		space_readers_wait(j->pool->space);
+	space_readers_wait(j->pool->space);
 }
 
 /* *index goes on behind what hangs under the page. */

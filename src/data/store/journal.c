@@ -101,15 +101,13 @@ static bool memory_has_room(const struct journal *j, uint32_t records, uint64_t 
 static bool ring_has_room(const struct journal *j, uint32_t blocks, uint64_t margin)
 {
 	uint64_t reserved = j->reserved.blocks + blocks;
-	if (MUTANT(69))
-		reserved = u64_min(reserved, j->block_count / 2);
 	return j->open_seq + 2 + reserved + margin - j->tail_seq < j->block_count;
 }
 
 static int wait_room(struct journal *j, struct journal_room room, uint64_t margin)
 {
 	while (!j->pool->failed) {
-		bool ring = ring_has_room(j, room.blocks, margin) || MUTANT(24);
+		bool ring = ring_has_room(j, room.blocks, margin);
 		if (ring && memory_has_room(j, room.records, margin))
 			return 0;
 		if (!ring)
@@ -167,7 +165,7 @@ static void close_block(struct journal *j)
 	h->crc = le32_of(j->chain);
 	j->open_seq++;
 	j->open_used = 0;
-	assert(j->open_seq - j->tail_seq < j->block_count || MUTANT(24) || MUTANT(69));
+	assert(j->open_seq - j->tail_seq < j->block_count);
 	assert(j->open_seq - j->written_seq < j->mem_blocks);
 }
 
@@ -387,8 +385,8 @@ static bool block_is_whole(const struct pool *pool, const uint8_t *image, uint64
 	return le32_get(h->magic) == JOURNAL_MAGIC && le64_get(h->seq) == seq &&
 	       memcmp(h->pool_id, &pool->ident.id, sizeof(h->pool_id)) == 0 &&
 	       le16_get(h->used_bytes) <= JOURNAL_PAYLOAD_BYTES &&
-	       (MUTANT(23) || le32_get(h->crc) == crc32c_around(image, JOURNAL_BLOCK_BYTES,
-								offsetof(struct journal_block_disk, crc)));
+	       le32_get(h->crc) ==
+		       crc32c_around(image, JOURNAL_BLOCK_BYTES, offsetof(struct journal_block_disk, crc));
 }
 
 int journal_block_walk(const uint8_t *image, uint64_t seq, journal_record_fn *fn, void *ctx)
@@ -453,8 +451,7 @@ static int scan_forward(struct scan *s, struct journal_position *at, uint64_t en
 		if (err)
 			return err;
 		const struct journal_block_disk *h = (const void *)image;
-		if (!block_is_whole(s->pool, image, seq) ||
-		    (le32_get(h->prev_crc) != at->chain && !MUTANT(22)))
+		if (!block_is_whole(s->pool, image, seq) || le32_get(h->prev_crc) != at->chain)
 			return 0;
 		err = fn ? journal_block_walk(image, seq, fn, ctx) : 0;
 		if (err)
@@ -497,7 +494,7 @@ int journal_scan(struct pool *pool, uint64_t block_count, struct journal_positio
 		return OXE_NOMEM;
 	int err = scan_forward(&s, at, end_seq, fn, ctx);
 	if (!err && !fn)
-		err = MUTANT(63) ? 0 : look_for_damage(&s, at);
+		err = look_for_damage(&s, at);
 	else if (!err && at->last_seq != end_seq)
 		err = OXE_CORRUPT; /* readable a moment ago */
 	free(s.buffer);

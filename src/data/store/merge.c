@@ -66,7 +66,7 @@ static int join_sides(struct merge *m, uint32_t lower, uint16_t below, uint32_t 
 {
 	bool up = __builtin_popcount(below) <= __builtin_popcount(above);
 	int err = OXE_IO;
-	for (unsigned i = 0; i < (MUTANT(94) ? 1 : 2) && err == OXE_IO; i++, up = !up) {
+	for (unsigned i = 0; i < 2 && err == OXE_IO; i++, up = !up) {
 		*kept = up ? upper : lower;
 		err = up ? copy_blocks(m, lower, upper, below) : copy_blocks(m, upper, lower, above);
 	}
@@ -75,7 +75,7 @@ static int join_sides(struct merge *m, uint32_t lower, uint16_t below, uint32_t 
 
 static bool will_be_grafted(const struct layer *l)
 {
-	return l->volume && l->volume->flags & VOLUME_FRESH && !MUTANT(76);
+	return l->volume && l->volume->flags & VOLUME_FRESH;
 }
 
 /* What the merged entry says, and which cluster it keeps. */
@@ -84,13 +84,13 @@ static int plan_one(struct merge *m, uint32_t index, struct record_merge *r)
 	const struct map_entry *p = map_entry_view(m->leaf, index), *c = map_entry_view(m->child_leaf, index);
 	uint16_t below = p->defined & (uint16_t)~p->zero & (uint16_t)~c->defined;
 	uint16_t above = c->defined & (uint16_t)~c->zero;
-	uint16_t lost = MUTANT(85) ? 0 : c->lost | (p->lost & (uint16_t)~c->defined);
+	uint16_t lost = c->lost | (p->lost & (uint16_t)~c->defined);
 	*r = (struct record_merge){.head = {.type = RECORD_MERGE, .len_bytes = sizeof(*r)},
 				   .layer = number_of(m->layer->number),
 				   .child = number_of(m->child->number),
 				   .index = index,
 				   .defined = c->defined | p->defined,
-				   .zero = c->zero | (MUTANT(38) ? 0 : p->zero & (uint16_t)~c->defined)};
+				   .zero = c->zero | (p->zero & (uint16_t)~c->defined)};
 	if (!m->layer->parent && !will_be_grafted(m->layer)) { /* nothing left to hide */
 		r->defined &= (uint16_t)~r->zero;
 		r->zero = lost;
@@ -111,7 +111,7 @@ static int settle_all(struct merge *m)
 		if (unsettled_get(f, m->child->number, m->index + i, UINT16_MAX, &seq))
 			latest = u64_max(latest, seq);
 	}
-	return latest && !MUTANT(11) ? flush_settle(f, latest) : 0;
+	return latest ? flush_settle(f, latest) : 0;
 }
 
 /* Everything is held. Copies must be durable before a record makes them the only ones. */
@@ -123,7 +123,7 @@ static int merge_copy(struct merge *m)
 		m->skipped |= (uint32_t)(err == OXE_IO) << i;
 		err = err == OXE_IO ? 0 : err;
 	}
-	if (!err && m->copied_bytes && !MUTANT(12))
+	if (!err && m->copied_bytes)
 		err = flush_wait(m->jobs->pool->flush);
 	return err;
 }

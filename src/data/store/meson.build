@@ -10,7 +10,7 @@ store_lib = static_library('store', store_sources,
 store_dep = declare_dependency(link_with: store_lib, dependencies: [base_dep, rt_dep])
 
 # The store with bugs to plant (oxbow-sim-mutants): never part of a product.
-store_mutants_lib = static_library('store_mutants', store_sources,
+store_mutants_lib = static_library('store_mutants', plant.process(store_sources),
   c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   dependencies: [base_dep, rt_dep], include_directories: inc)
 store_mutants_dep = declare_dependency(link_with: store_mutants_lib, dependencies: [base_dep, rt_dep])

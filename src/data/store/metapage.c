@@ -69,7 +69,7 @@ static bool is_given_up(const struct pool *pool, uint64_t page)
 {
 	for (size_t i = 0; i < pool->given_up_count; i++) {
 		if (pool->given_up[i] == page)
-			return !MUTANT(72);
+			return true;
 	}
 	return false;
 }
@@ -107,9 +107,7 @@ static int read_patiently(struct pool *pool, uint64_t page, uint8_t *image)
 /* The superblock that this began with could be read. If it no longer can, it is not the page. */
 static int disk_error(struct pool *pool, uint8_t *image)
 {
-	return MUTANT(73) ? 0
-			  : rt_disk_read(pool->disk, image, SUPER_BYTES,
-					 pool->ident.generation % 2 * SUPER_SLOT_BYTES);
+	return rt_disk_read(pool->disk, image, SUPER_BYTES, pool->ident.generation % 2 * SUPER_SLOT_BYTES);
 }
 
 int metapage_read(struct pool *pool, enum page_kind kind, uint64_t page, uint8_t *image)
@@ -330,8 +328,8 @@ static void held_release(struct metapages *m, struct held *h)
 
 void metapages_durable(struct metapages *m, uint64_t generation)
 {
-	struct held *h = held_by(m, MUTANT(34) ? generation : generation - 1);
-	if (!m->pin_count || MUTANT(89)) {
+	struct held *h = held_by(m, generation - 1);
+	if (!m->pin_count) {
 		held_release(m, h);
 		return;
 	}
@@ -380,11 +378,7 @@ static void table_remove(struct metapages *m, size_t index)
 /* Its bitmap page is resident. */
 static void cool(struct metapages *m, uint32_t cluster)
 {
-	if (!space_cluster_cool(m->pool->space, cluster))
-		return;
-	if (MUTANT(92))
-		space_cluster_usable(m->pool->space, cluster);
-	else
+	if (space_cluster_cool(m->pool->space, cluster))
 		cluster_list_add(&held_by(m, m->next_generation)->cooling, cluster);
 }
 

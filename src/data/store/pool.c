@@ -428,7 +428,7 @@ int pool_grow(struct pool *pool)
 				     .cluster_count = (uint32_t)clusters};
 	if (!err && clusters > pool->cluster_count)
 		err = record_do(pool, &r.head, true);
-	if (!err && !MUTANT(51))
+	if (!err)
 		err = checkpoint_wait(pool); /* the superblock knows the new size from here on */
 	if (!err)
 		err = checksums_extend(pool);

@@ -100,7 +100,7 @@ static void window_load(void *arg)
 
 static bool is_changing(const struct vol *vol)
 {
-	return vol->volume && vol->volume->writers > 0 && !MUTANT(91);
+	return vol->volume && vol->volume->writers > 0;
 }
 
 static bool window_begin(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
@@ -221,7 +221,7 @@ void readahead_changing(struct vol *vol, uint64_t offset_bytes, uint64_t len_byt
 	struct window *w, *tmp;
 	list_for_each_safe (w, tmp, &ra->windows, link)
 		if (is_of_volume(w, vol->volume) && w->offset_bytes < offset_bytes + len_bytes &&
-		    offset_bytes < w->end_bytes && !MUTANT(90))
+		    offset_bytes < w->end_bytes)
 			window_drop(ra, w);
 }
 

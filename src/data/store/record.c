@@ -93,10 +93,8 @@ static int apply_define(struct pool *pool, uint64_t seq, const void *record)
 	if (e->cluster != r->cluster)
 		return OXE_CORRUPT;
 	e->defined |= r->mask;
-	if (!MUTANT(1))
-		e->zero &= (uint16_t)~r->mask;
-	if (!MUTANT(88))
-		e->lost &= e->zero;
+	e->zero &= (uint16_t)~r->mask;
+	e->lost &= e->zero;
 	resolve_forget(pool, l, r->index);
 	return 0;
 }
@@ -175,7 +173,7 @@ static int apply_zero(struct pool *pool, uint64_t seq, const void *record)
 		struct map_entry *e = entry_edit(pool, l, r->index + i);
 		if (!e)
 			return 0;
-		entry_zero(e, r, l->parent && !MUTANT(2));
+		entry_zero(e, r, l->parent);
 		resolve_forget(pool, l, r->index + i);
 		entry_shed(pool, l, e, seq);
 	}
@@ -444,7 +442,7 @@ static void head_seal(struct pool *pool, struct layer *l, const struct record_sn
 {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1];
-	l->sealed = !(l->map.lost && MUTANT(80)); /* or volume_head() finds a lost one again */
+	l->sealed = true; /* or volume_head() finds a lost one again */
 	if (l->map.lost)
 		return;
 	memcpy(id.b, r->id, sizeof(id.b));
@@ -546,7 +544,7 @@ static void layer_adopt(struct pool *pool, struct layer *l, struct volume *v)
  * (apply_layer_remove). It has no need of that, and leaves it. */
 static bool is_fresh_root(const struct pool *pool, const struct layer *l, const struct volume *fresh)
 {
-	return l->map.lost || (l->volume == fresh && (!l->parent || (pool->records_lost && !MUTANT(79))));
+	return l->map.lost || (l->volume == fresh && (!l->parent || pool->records_lost));
 }
 
 /* The head that goes is given back like that of a revert. */

@@ -140,7 +140,7 @@ static void doubt_define(struct recovery *r, const struct record_define *d)
 		if (!(proven & bit)) {
 			if (!(t->mask & bit)) {
 				t->zero = (uint16_t)((t->zero & ~bit) | (e->zero & bit));
-				t->lost = (uint16_t)((t->lost & ~bit) | (MUTANT(86) ? 0 : e->lost & bit));
+				t->lost = (uint16_t)((t->lost & ~bit) | (e->lost & bit));
 			}
 			t->mask |= bit;
 			if (over)
@@ -200,8 +200,6 @@ static int replay(void *ctx, uint64_t seq, const struct record_head *record)
 		err = record_apply(pool, seq, record);
 		pins_release(&pins);
 		pool->recovery_records++;
-		if (!err && MUTANT(21))
-			err = record_apply(pool, seq, record);
 	}
 	if (err)
 		LOG_ERROR("pool.replay_failed", "a journal record contradicts the checkpoint",
@@ -218,8 +216,7 @@ static bool is_candidate(const struct tentative *t, unsigned block, unsigned sec
 	uint32_t crc = crc32c(0, data, len_bytes);
 	for (uint32_t i = 0; i < t->count; i++) {
 		const struct candidate *c = &t->candidates[i];
-		if (c->block == block && c->sector == sector && c->crc == crc &&
-		    !(MUTANT(20) && i + 1 < t->count))
+		if (c->block == block && c->sector == sector && c->crc == crc)
 			return true;
 	}
 	return false;
@@ -231,7 +228,7 @@ static bool matches(const struct tentative *t, unsigned block, const uint8_t *da
 	if (is_candidate(t, block, WHOLE_BLOCK, data, POOL_BLOCK_BYTES))
 		return true;
 	for (unsigned i = 0; i < SECTORS_PER_BLOCK; i++) {
-		if (!is_candidate(t, block, i, data + i * SECTOR_BYTES, SECTOR_BYTES) || MUTANT(40))
+		if (!is_candidate(t, block, i, data + i * SECTOR_BYTES, SECTOR_BYTES))
 			return false;
 	}
 	return true;
@@ -331,7 +328,7 @@ static int reject_all(struct recovery *r)
 	int err = 0;
 	struct tentative *t;
 	list_for_each (t, &r->all, link) {
-		if (!err && t->rejected && !MUTANT(10))
+		if (!err && t->rejected)
 			err = reject(r, t);
 	}
 	return err;
@@ -377,7 +374,7 @@ static int replay_journal(struct recovery *r, const struct super *s, struct jour
 		.last_seq = s->replay_seq - 1, .chain = s->replay_chain, .settled_seq = s->replay_seq - 1};
 	*at = start;
 	int err = journal_scan(pool, s->journal_blocks, at, UINT64_MAX, NULL, NULL);
-	r->mark = MUTANT(19) ? UINT64_MAX : at->settled_seq;
+	r->mark = at->settled_seq;
 	pool->replaying = true;
 	if (!err)
 		err = journal_scan(pool, s->journal_blocks, &start, at->last_seq, replay, r);
@@ -392,9 +389,7 @@ static int replay_journal(struct recovery *r, const struct super *s, struct jour
 static int make_verdict_durable(struct pool *pool, const struct super *s, const struct journal_position *at)
 {
 	bool has_rejected = pool->recovery_blocks_rejected > 0;
-	if (MUTANT(15))
-		return 0;
-	if (!has_rejected && (!s->overrules || MUTANT(67)))
+	if (!has_rejected && !s->overrules)
 		return flush_settle(pool->flush, at->last_seq);
 	pool->overruling = has_rejected;
 	int err = checkpoint_wait(pool);
@@ -491,7 +486,7 @@ static int fold_either(struct recovery *r, struct super *newest, struct super *o
  * it would be believed. */
 static int unreadable_super_wipe(struct pool *pool, const struct super *readable)
 {
-	if (pool->options.read_only || MUTANT(74))
+	if (pool->options.read_only)
 		return 0;
 	LOG_WARN("pool.super_unreadable", "one of the two superblocks is unreadable; rewriting it",
 		 F_UUID("pool", &pool->ident.id), F_U64("generation", readable->generation));

@@ -98,7 +98,7 @@ static void remember(struct resolve_cache *c, const struct layer *l, uint32_t in
 void resolve_forget(struct pool *pool, const struct layer *layer, uint32_t index)
 {
 	struct resolve_cache *c = pool->resolved;
-	if (!layer->sealed || MUTANT(3))
+	if (!layer->sealed)
 		return;
 	struct answer *set = set_of(c, index);
 	for (unsigned i = 0; i < WAYS; i++) {

@@ -203,7 +203,7 @@ static int load_single_leaf(struct space *s)
 
 static void leaf_count_take(struct space *s, uint64_t leaf, const struct inner_entry *e)
 {
-	if (e->page && e->generation == 0 && !MUTANT(97)) {
+	if (e->page && e->generation == 0) {
 		leaf_lose(s, leaf);
 		s->pool->pages_disowned++;
 	} else if (e->page && e->aux <= s->free_in_leaf[leaf]) {
@@ -267,7 +267,7 @@ void space_grow(struct space *s, uint64_t old_cluster_count)
 		u64_min(s->pool->cluster_count, s->leaf_count * BITMAP_BITS_PER_PAGE) - old_cluster_count;
 	if (!s->lost[last])
 		s->free_in_leaf[last] += (uint32_t)in_last;
-	if (!s->lost[last] && !MUTANT(96))
+	if (!s->lost[last])
 		page_edit(page_peek(&s->bitmap, 0, last, NULL));
 	s->free_bits += s->pool->cluster_count - old_cluster_count - (s->lost[last] ? in_last : 0);
 	size_to_pool(s);
@@ -359,7 +359,7 @@ int space_rebuild_lost(struct space *s)
 	int err = owners_collect(s, bits);
 	for (uint64_t leaf = 0; !err && leaf < s->leaf_count; leaf++)
 		err = s->lost[leaf] ? leaf_rebuild(s, leaf, bits) : 0;
-	if (!err && s->leaf_count > 1 && !MUTANT(98)) /* the old leaves, if it was a page above them */
+	if (!err && s->leaf_count > 1) /* the old leaves, if it was a page above them */
 		err = stray_pages_free(s->pool);
 	LOG_WARN("pool.bitmap_rebuilt", "rebuilt the free-space bitmap from the layer maps",
 		 F_UUID("pool", &s->pool->ident.id), F_ERR(err));
@@ -372,7 +372,7 @@ int space_rebuild_lost(struct space *s)
 static void release_drained(struct space *s)
 {
 	unsigned old = (s->read_generation + 1) & 1;
-	while (s->readers[old] == 0 || MUTANT(33)) {
+	while (s->readers[old] == 0) {
 		struct u32list *l = &s->draining[old];
 		bool younger_wait = s->draining[old ^ 1].count + s->waiting[old ^ 1] > 0;
 		for (size_t i = 0; i < l->count; i++) {
@@ -503,7 +503,7 @@ static bool unmark(struct space *s, uint32_t cluster)
 
 void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq)
 {
-	if (unmark(s, cluster) && !MUTANT(32))
+	if (unmark(s, cluster))
 		quarantine_add(s, cluster, seq);
 }
 
@@ -700,7 +700,7 @@ void space_untake(struct space *s, uint32_t cluster)
 /* In a sparse file it has no space until it is written, and a checkpoint must not find out that there is none. */
 static int cluster_back(struct pool *pool, uint32_t cluster)
 {
-	if (!pool_is_thin(pool) || MUTANT(82))
+	if (!pool_is_thin(pool))
 		return 0;
 	uint8_t *zeroes = io_alloc(POOL_CLUSTER_BYTES);
 	if (!zeroes)
@@ -806,17 +806,15 @@ bool space_is_free(const struct space *s, const struct page *leaf, uint64_t clus
 /* A sparse file gets the space back that it took ahead for the next writers: they have to tell it again. */
 void space_hold(struct space *s, uint32_t from, uint32_t to)
 {
-	for (uint32_t c = from; c < to && !MUTANT(65); c++)
+	for (uint32_t c = from; c < to; c++)
 		u32map_put(&s->blocked, c, 0);
-	s->held += MUTANT(65) ? 0 : to - from;
+	s->held += to - from;
 	if (from < s->ahead_to && to > s->ahead_from)
 		s->ahead_to = u64_max(s->ahead_from, from);
 }
 
 void space_unhold(struct space *s, uint32_t from, uint32_t to)
 {
-	if (MUTANT(65))
-		return;
 	for (uint32_t c = from; c < to; c++)
 		u32map_remove(&s->blocked, c);
 	s->held -= to - from;

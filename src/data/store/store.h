@@ -24,7 +24,6 @@
 #define OXBOW_DATA_STORE_STORE_H
 
 #include "base/htab.h"
-#include "base/mutant.h"
 #include "data/store/cache.h"
 #include "data/store/catalog.h"
 #include "data/store/journal_format.h"

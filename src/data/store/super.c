@@ -204,8 +204,7 @@ int super_write(struct rt_disk *disk, const struct super *s)
 {
 	uint8_t *image = page_image_alloc();
 	super_encode(s, image);
-	int err = rt_disk_write(disk, image, SUPER_BYTES, s->generation % 2 * SUPER_SLOT_BYTES,
-				MUTANT(36) ? 0 : RT_IO_FUA);
+	int err = rt_disk_write(disk, image, SUPER_BYTES, s->generation % 2 * SUPER_SLOT_BYTES, RT_IO_FUA);
 	free(image);
 	return err;
 }

@@ -61,7 +61,7 @@ static int superblocks_write(struct jobs *j)
 {
 	jobs_step_end(j);
 	int err = checkpoint_wait(j->pool);
-	return err || MUTANT(93) ? err : checkpoint_wait(j->pool);
+	return err ? err : checkpoint_wait(j->pool);
 }
 
 int sweep(struct jobs *j, uint64_t number)

@@ -91,7 +91,7 @@ static int seen_by_branches(struct count *c, struct layer *l, const struct layer
 {
 	struct layer *child;
 	list_for_each (child, &l->children, sibling) {
-		int err = child == except || MUTANT(54) ? 0 : seen_through(c, child, wanted, seen);
+		int err = child == except ? 0 : seen_through(c, child, wanted, seen);
 		if (err)
 			return err;
 	}
@@ -103,7 +103,7 @@ static int hide(struct count *c, struct layer *l, const struct layer *from)
 {
 	struct masks seen = {0};
 	int err = 0;
-	if (from && is_reader(l) && !MUTANT(53))
+	if (from && is_reader(l))
 		memset(&c->hidden, 0, sizeof(c->hidden));
 	else if (masks_any(&c->hidden))
 		err = seen_by_branches(c, l, from, &c->hidden, &seen);

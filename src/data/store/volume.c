@@ -247,7 +247,7 @@ static int volume_set(struct pool *pool, const struct volume *v, const char *nam
 	if (err)
 		return err;
 	r.flags = (v->flags | more_flags) & ~less_flags;
-	return record_end(pool, &r.head, &t, !MUTANT(37));
+	return record_end(pool, &r.head, &t, true);
 }
 
 static int key_store(struct pool *pool, const struct volume *v, const struct volume_key *key)
@@ -415,8 +415,7 @@ int volume_delete(struct pool *pool, const struct uuid *volume_id)
 static uint64_t seal(struct pool *pool, struct volume *v, const struct record_snapshot *r, uint64_t *pause_ns)
 {
 	uint64_t begin_ns = rt_now_exact_ns(pool->rt);
-	if (!MUTANT(4))
-		gate_close(v);
+	gate_close(v);
 	uint64_t seq = record_commit(pool, &r->head);
 	gate_open(v);
 	if (pause_ns)
@@ -687,7 +686,7 @@ static int graft(struct pool *pool, struct volume *v, struct volume *fresh)
 	}
 	graft_tell(v, fresh, &r);
 	jobs_kick(pool->jobs); /* they look when this waits */
-	return record_end(pool, &r.head, &t, !MUTANT(77));
+	return record_end(pool, &r.head, &t, true);
 }
 
 int volume_graft(struct pool *pool, const struct uuid *volume_id, const struct uuid *fresh_id,
@@ -769,9 +768,7 @@ int pool_note_set(struct pool *pool, const struct uuid *volume_id, enum pool_not
 	int is_so = v ? note_is(v, kind, data, len_bytes) : catalog_absent(pool->catalog);
 	if (v && is_so == OXE_CORRUPT)
 		is_so = 0; /* whatever it was, it is to be this */
-	err = is_so > 0 ? 0
-	      : is_so	? is_so
-			: note_set(pool, v, kind, data, len_bytes, len_bytes > 0, !MUTANT(39));
+	err = is_so > 0 ? 0 : is_so ? is_so : note_set(pool, v, kind, data, len_bytes, len_bytes > 0, true);
 	return control_leave(pool, err);
 }
 
@@ -835,7 +832,7 @@ int vol_note_set(struct vol *vol, enum pool_note_kind kind, const void *data, ui
 {
 	group_add(&vol->calls, 1);
 	int err = vol_note_write(vol, kind, data, len_bytes);
-	if (!err && !MUTANT(78))
+	if (!err)
 		err = flush_wait(vol->pool->flush);
 	group_done(&vol->calls);
 	return err;

@@ -72,9 +72,8 @@ static enum piece_kind classify(struct pool *pool, const struct layer *head, con
 	uint16_t stored = data_blocks(e) & c->mask;
 	/* Of all blocks, not only the stored ones: one that was zeroed since may come back if a power cut takes the ZERO, and then
 	 * its unsettled record must find its data, not ours. */
-	uint16_t asked = MUTANT(6) ? stored : c->mask;
-	uint16_t unsettled = unsettled_get(pool->flush, head->number, c->index, asked, settle_seq);
-	if (unsettled && !MUTANT(5))
+	uint16_t unsettled = unsettled_get(pool->flush, head->number, c->index, c->mask, settle_seq);
+	if (unsettled)
 		return PIECE_AHEAD;
 	return stored == c->mask ? PIECE_IN_PLACE : PIECE_FIRST;
 }
@@ -106,7 +105,7 @@ static bool in_place_enter_all(struct pool *pool, struct layer *head, const uint
 			       uint32_t clusters[BATCH], uint32_t *count)
 {
 	*count = 0;
-	if (pool->failed && !MUTANT(55)) /* its maps may say what no record on disk does */
+	if (pool->failed) /* its maps may say what no record on disk does */
 		return false;
 	for (; len_bytes > 0; ++*count) {
 		uint64_t seq;
@@ -151,7 +150,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 			checksum_write_begin(pool, &sums[i], data);
 			io_batch_add(&b, pool->disk, RT_IO_WRITE, (void *)(uintptr_t)data,
 				     place_bytes(clusters[i], &cuts[i]), cuts[i].len_bytes,
-				     by_device && !MUTANT(17) ? RT_IO_FUA : 0);
+				     by_device ? RT_IO_FUA : 0);
 		}
 		if (!err && precedes_flush && pool->checksums) {
 			io_batch_submit(&b);
@@ -445,7 +444,7 @@ static void piece_commit(struct write *w, struct piece *p)
 	/* Also if the data follows later: after a kill, the log must know of every record's write. */
 	assert(!p->checksum.page || p->checksum.cluster == cluster);
 	checksum_write_begin(w->pool, &p->checksum, p->may_be_damaged ? NULL : p->data);
-	if (!p->ahead || MUTANT(30))
+	if (!p->ahead)
 		piece_send(w, p, cluster);
 }
 
@@ -480,7 +479,7 @@ static int piece_wait(struct write *w, struct piece *p)
 {
 	struct pool *pool = w->pool;
 	int err = p->define ? journal_wait(pool->journal, p->seq) : 0;
-	if (p->ahead && !err && !MUTANT(30))
+	if (p->ahead && !err)
 		piece_send(w, p, p->cluster);
 	if (!p->ahead || !err) {
 		int io_err = io_batch_wait(&p->batch);
@@ -493,7 +492,7 @@ static int piece_wait(struct write *w, struct piece *p)
 		else if (!io_err && !p->old.cluster && rt_now_ns(pool->rt) - pool->disk_full_ns > NS_PER_S)
 			pool->disk_full_ns = 0;
 	}
-	if (err && p->define && !pool->failed && !MUTANT(56))
+	if (err && p->define && !pool->failed)
 		piece_reject(w, p);
 	return err;
 }
@@ -503,7 +502,7 @@ static void piece_finish(struct write *w, struct piece *p, int err)
 	struct pool *pool = w->pool;
 	checksum_write_end(pool, &p->checksum, err); /* if it was never sent */
 	if (p->committed && p->define) {
-		if (!err && !MUTANT(31))
+		if (!err)
 			unsettled_add(pool->flush, w->head->number, p->cut.index, p->define, p->seq,
 				      &p->crcs);
 		flush_define_end(pool->flush, &p->op);
@@ -551,7 +550,7 @@ static int write_run(struct write *w)
 	int err = write_prepare(w);
 	if (err == OXE_NOSPC && w->pool->is_cramped)
 		w->pool->disk_full_ns = rt_now_ns(w->pool->rt);
-	if (!err && w->pool->failed && !MUTANT(55)) /* while it was prepared */
+	if (!err && w->pool->failed) /* while it was prepared */
 		err = OXE_FAILED;
 	if (!err) {
 		for (uint32_t i = 0; i < w->count; i++)
@@ -645,8 +644,7 @@ static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 		offset_bytes += done_bytes;
 		len_bytes -= done_bytes;
 	}
-	return flags & VOL_FUA && !MUTANT(29) ? flush_promise(vol->pool->flush, flush_next(vol->pool->flush))
-					      : 0;
+	return flags & VOL_FUA ? flush_promise(vol->pool->flush, flush_next(vol->pool->flush)) : 0;
 }
 
 int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)

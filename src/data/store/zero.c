@@ -27,7 +27,7 @@ struct zero_run {
 
 static bool is_fresh(const struct vol *vol)
 {
-	return vol->volume->flags & VOLUME_FRESH && !MUTANT(75);
+	return vol->volume->flags & VOLUME_FRESH;
 }
 
 static void run_commit(struct zero_run *z, struct record_zero *r, struct pins *pins,
@@ -71,7 +71,7 @@ static int run_admit(const struct zero_run *z)
 	int err = page_get(&z->layer->map, 0, z->index / PAGE_FANOUT, false, &leaf);
 	if (!err)
 		page_unpin(leaf);
-	if (err == OXE_NOENT || MUTANT(99))
+	if (err == OXE_NOENT)
 		return space_admit_metadata(z->pool->space);
 	return err || checkpoint_is_affordable(z->pool) ? err : OXE_NOSPC;
 }
@@ -168,7 +168,7 @@ static int zero_blocks(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 	}
 	gate_leave(vol->volume);
 	/* What was passed over may read as zeroes by a record that is on no disk. */
-	return !err && vol->pool->failed && !MUTANT(81) ? OXE_FAILED : err;
+	return !err && vol->pool->failed ? OXE_FAILED : err;
 }
 
 static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)

@@ -1,8 +1,7 @@
 /* cluster_mutants.c: see cluster_mutants.h. */
 #include "sim/cluster/cluster_mutants.h"
 
-#include "data/mirror/mirror_mutants.h"
-#include "data/replica/channel_mutants.h"
+#include "sim/mutant.h"
 
 const struct pool_mutant cluster_mutants[] = {
 	{201, "V1: a write is acknowledged when one copy has it"},

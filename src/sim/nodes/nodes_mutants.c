@@ -1,7 +1,5 @@
 /* nodes_mutants.c: planted bugs, at least one for each checker of whole nodes. A text begins with the checker that must catch it. */
-#include "control/health/health_mutants.h"
-#include "control/manager/manager_mutants.h"
-#include "data/mirror/mirror_mutants.h"
+#include "sim/mutant.h"
 #include "sim/nodes/nodes_run.h"
 
 enum { MUTANT_FIRST_TOUCH_NOT_FLUSHED = 29 }; /* in the store (sim/pool/pool_mutants.c) */

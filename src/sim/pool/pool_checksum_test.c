@@ -1,11 +1,11 @@
 /* pool_checksum_test.c: what data checksums find (S10), when they find it, and that they never raise a false alarm. */
-#include "base/mutant.h"
 #include "base/test.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/journal.h"
 #include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
+#include "sim/mutant.h"
 #include "sim/sim.h"
 
 #define DISK	     "/dev/sda"

@@ -4,10 +4,10 @@
  * As a replica reads it, a block is right or an error (V19), and an error only if it was hit or a crash may have interrupted its write. As a local
  * volume reads it, it is an error only if it was hit, and wrong only if it was also reported as unverified.
  */
-#include "base/mutant.h"
 #include "base/test.h"
 #include "data/store/checksum.h"
 #include "data/store/pool_checksums.h"
+#include "sim/mutant.h"
 #include "sim/sim.h"
 
 #include <stdio.h>

@@ -1,13 +1,13 @@
 /*
  * pool_mutants.h: the bugs that can be planted in the store to see them caught.
  *
- * base/mutant.h says how they are planted.
+ * sim/mutant.h says how they are planted.
  */
 #ifndef OXBOW_SIM_POOL_MUTANTS_H
 #define OXBOW_SIM_POOL_MUTANTS_H
 
 #include "base/base.h"
-#include "base/mutant.h"
+#include "sim/mutant.h"
 
 struct pool_mutant {
 	unsigned number;

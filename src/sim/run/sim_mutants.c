@@ -1,4 +1,4 @@
-/* sim_mutants.c: bugs planted in the store and in the mirror, one at a time, each to be caught by a seed. See base/mutant.h. */
+/* sim_mutants.c: bugs planted in the store and in the mirror, one at a time, each to be caught by a seed. See sim/mutant.h. */
 #include "oxbow-sim.h"
 
 #include "base/narrow.h"

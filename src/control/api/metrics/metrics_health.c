@@ -2,7 +2,6 @@
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
 #include "control/api/metrics/metrics.h"
-#include "control/health/health_mutants.h"
 #include "control/volume/master_keys.h"
 
 #include <stdio.h>
@@ -20,8 +19,6 @@ static void volume_add(void *ctx, const struct volume_report *volume)
 	const struct volume_state state = volume_state(c->s, volume);
 	const char *pool = volume->pool, *health = health_name(state.health.health);
 	node_call(c->s->api->node, &state.primary_id, node);
-	if (MUTANT(MUTANT_METRIC_ALWAYS_HEALTHY))
-		health = health_name(HEALTH_HEALTHY);
 	snprintf(name, sizeof(name), "%s%s%s", pool, *pool ? "/" : "", volume->name);
 	metric_add(c->m, METRIC_VOLUME_HEALTH,
 		   LABELS(c->m, {"volume", name}, {"node", node}, {"health", health}), 1);

@@ -140,7 +140,7 @@ static int request_meaning(const struct request *r, enum etcd_outcome outcome)
 	if (outcome == ETCD_UNSENT)
 		return OXE_NOTREADY;
 	if (outcome == ETCD_LOST || r->err == OXE_INDOUBT)
-		return r->is_change && !META_MUTANT(ETCD_LOST_IS_NO) ? OXE_INDOUBT : OXE_NOTREADY;
+		return r->is_change ? OXE_INDOUBT : OXE_NOTREADY;
 	return r->err;
 }
 
@@ -485,7 +485,7 @@ static void parcel_open(void *arg)
 	w->is_heard = true;
 	if (!w->is_ending && !p->err)
 		changes_take(w, &p->news.changes, p->news.is_part);
-	if (p->news.is_compacted && !META_MUTANT(WATCH_GAP))
+	if (p->news.is_compacted)
 		w->err = OXE_COMPACTED;
 	if (p->err || p->news.is_over || w->size_bytes > WATCH_FULL_BYTES)
 		stream_stop(w);
@@ -531,12 +531,9 @@ static int revision_ask(struct client *c, uint64_t *revision)
 static void stream_start(struct watch *w)
 {
 	struct client *c = w->c;
-	uint64_t from =
-		META_MUTANT(WATCH_REPEATS) && w->next_revision > 1 ? w->next_revision - 1 : w->next_revision;
 	free(w->body);
 	free(w->url);
-	w->next_revision = from;
-	w->body = etcd_watch_text(c->space, w->prefix, u64_max(from - 1, 1));
+	w->body = etcd_watch_text(c->space, w->prefix, u64_max(w->next_revision - 1, 1));
 	w->member = c->at;
 	w->url = mem_printf("%s/v3/watch", c->members[w->member].endpoint);
 	w->call = (struct etcd_call){
@@ -609,8 +606,6 @@ static int watch_connect(struct watch *w)
 	err = history_check(w);
 	if (err)
 		return err;
-	if (META_MUTANT(WATCH_SKIPS))
-		w->next_revision = revision + 1;
 	stream_start(w);
 	return 0;
 }

@@ -50,8 +50,7 @@ char *etcd_range_text(const char *space, const struct meta_query *query, const c
 		text_add(&t, ",");
 		key_add(&t, "range_end", space, query->prefix, KEYS_END);
 	}
-	text_printf(&t, ",\"limit\":\"%u\",\"revision\":\"%llu\"%s}", limit, (unsigned long long)revision,
-		    META_MUTANT(READ_IS_OLD) ? ",\"serializable\":true" : "");
+	text_printf(&t, ",\"limit\":\"%u\",\"revision\":\"%llu\"}", limit, (unsigned long long)revision);
 	return text_take(&t);
 }
 

@@ -52,7 +52,7 @@ static int request_begins(void *ctx, char *server_ip, char *own_ip, int server_p
 	(void)own_ip;
 	(void)server_port;
 	(void)own_port;
-	bool is_refused = call->begun++ > 0 && !call->may_be_resent && !META_MUTANT(ETCD_RESENDS);
+	bool is_refused = call->begun++ > 0 && !call->may_be_resent;
 	return is_refused ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
 }
 

@@ -11,6 +11,7 @@
 #include "meta/meta_contract.h"
 #include "control/meta/meta_form.h"
 #include "host/host.h"
+#include "sim/mutant.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -68,6 +69,8 @@ static void run_main(void *arg)
 	run->fn();
 	host_rt_stop(run->rt);
 }
+
+enum meta_mutant meta_mutant_active;
 
 /* As a fiber of a new reactor. Without an etcd there is nothing to do. */
 static void run_on_host(void (*fn)(void))

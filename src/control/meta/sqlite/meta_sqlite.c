@@ -109,8 +109,6 @@ static void lease_read(void *ctx, uint64_t id, uint32_t ttl_s, uint64_t kept)
 {
 	struct meta_sqlite *store = ctx;
 	struct lease *lease = lease_find(store, id);
-	if (META_MUTANT(LEASE_FORGOTTEN))
-		return;
 	bool is_new = !lease;
 	if (is_new)
 		lease = lease_new(store, id, ttl_s);

@@ -840,8 +840,7 @@ static int set_durable(sqlite3 *sql, char why[META_WHY_BYTES])
 	if (err_from_sqlite(rc) || strcmp(words, "wal") != 0)
 		return refuse(why, err_from_sqlite(rc) ? err_from_sqlite(rc) : OXE_SYS,
 			      "it cannot be written", sqlite3_errmsg(sql));
-	return run_text(
-		sql, META_MUTANT(NO_SYNC) ? "PRAGMA synchronous = NORMAL" : "PRAGMA synchronous = FULL", why);
+	return run_text(sql, "PRAGMA synchronous = FULL", why);
 }
 
 /* All steps from a schema on and what else is asked, in one transaction. After an error it is rolled back when the file is closed. */
