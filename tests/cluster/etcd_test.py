@@ -353,8 +353,8 @@ def killed_at_any_moment_of_the_move_every_node_ends_in_the_same_store(etcd):
 
 
 def mutant_numbers():
-    """name -> number of each bug that can be planted (meta_form.h)."""
-    with open(os.path.join(ROOT, "src", "control", "meta", "meta_form.h"), encoding="utf-8") as header:
+    """name -> number of each bug that can be planted (sim/mutant.h)."""
+    with open(os.path.join(ROOT, "src", "sim", "mutant.h"), encoding="utf-8") as header:
         names = re.findall(r"^\t(?:META_NO_MUTANT|META_MUTANT_(\w+)),", header.read(), re.MULTILINE)
     return {name: number for number, name in enumerate(names)}
 
