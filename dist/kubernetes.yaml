@@ -1,4 +1,4 @@
-# Oxbow without Helm: docs/kubernetes-hosts.md. Here the driver does not run in a container: oxbow-csi.service runs on each node.
+# Oxbow without Helm: docs/kubernetes.md. Here the driver does not run in a container: oxbow-csi.service runs on each node.
 # This file installs the CSI sidecars that call it, their permissions, and a StorageClass.
 #
 #   kubectl apply -f kubernetes.yaml

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""What is watched: a running daemon's /metrics against docs/monitoring.md, the alert rules and the dashboard; `oxbow top`, and `oxbow support`.
+"""What is watched: a running daemon's /metrics against docs/metrics.md, the alert rules and the dashboard; `oxbow top`, and `oxbow support`.
 
     tests/api/monitoring_test.py [NAME ...]
-    tests/api/monitoring_test.py --table        the rows that docs/monitoring.md has to have
+    tests/api/monitoring_test.py --table        the rows that docs/metrics.md has to have
 """
 import contextlib
 import fcntl
@@ -28,7 +28,7 @@ from harness import MIB, ROOT, expect  # noqa: E402
 ALERTS = os.path.join(ROOT, "deploy/helm/oxbow/files/oxbow-alerts.yml")
 EXAMPLES = os.path.join(ROOT, "tests", "api", "alerts.yml")
 DASHBOARD = os.path.join(ROOT, "deploy/helm/oxbow/files/oxbow-grafana.json")
-DOCUMENT = os.path.join(ROOT, "docs", "monitoring.md")
+DOCUMENT = os.path.join(ROOT, "docs", "metrics.md")
 NAME = re.compile(r"\b(?:oxbow|process)_[a-z_]+\b")
 SUFFIX = re.compile(r"_(?:bucket|sum|count)$")
 PARTS = re.compile(r"^([a-z_]+)(?:{(.*)})? (\S+)$")

@@ -1,5 +1,5 @@
 /*
- * nodes_witness.c: the one restore that no product can detect (docs/limits.md).
+ * nodes_witness.c: the one restore that no product can detect (docs/recovery.md).
  *
  * A restored replica set may name replicas that have since missed writes, together with *witnesses* that know this. A primary that reaches no witness
  * cannot tell that from an ordinary failure, and rightly removes them. A seed ends without a verdict at that moment, and only then: every restore is

@@ -1,6 +1,6 @@
 # Alert rules for Prometheus: "rule_files: [/usr/share/oxbow/oxbow-alerts.yml]". tests/api/alerts.yml tests each rule, and that a healthy cluster raises none.
 #
-# `runbook` is a heading of docs/troubleshooting.md, which the package has in /usr/share/doc/oxbow. All metrics are in docs/monitoring.md.
+# `runbook` is a heading of docs/troubleshooting.md, which the package has in /usr/share/doc/oxbow. All metrics are in docs/metrics.md.
 groups:
   - name: oxbow
     rules:

@@ -4,7 +4,7 @@
  *     metrics_collect.c   on the reactor: numbers are copied, a few objects a turn, so that requests of clients pass between
  *     metrics.c           on a worker thread: sorting, and all text
  *
- * The table below is all the metrics there are; docs/monitoring.md has the same rows, which tests/api/monitoring_test.py sees to. Each is always
+ * The table below is all the metrics there are; docs/metrics.md has the same rows, which tests/api/monitoring_test.py sees to. Each is always
  * declared, also without an object that has it. Labels are names of things that exist, and words of ours: never an id, an address or an error's
  * text, so there are as many series as there are things.
  */
