@@ -117,9 +117,11 @@ soak: deps          ## kill the daemon SOAK_KILLS (1000) times under verified lo
 	@OXBOW_KILLS=$(SOAK_KILLS) tests/cluster/field_test.py all_killed
 
 FOR ?= 10m
-stability: deps     ## inject random faults into three daemons with a replicated volume, for FOR (10m)
+stability: deps     ## run a cluster with every feature in use, under two faults at a time, for FOR (10m); SEED: repeat a run; needs root
 	@scripts/build release
-	@tests/stability --for $(FOR)
+	@tests/guest.py || tests/uml/build
+	@tests/everything/checks_test.py --cluster
+	@tests/stability --for $(FOR) $(if $(SEED),--seed $(SEED))
 
 crowd: deps         ## send random concurrent commands to three ASan daemons while killing them, for FOR
 	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow cmd/oxbow-bench
