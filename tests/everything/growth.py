@@ -40,7 +40,7 @@ class Monitor:
         scrape = {"job_name": "oxbow", "scheme": "https", "authorization": {"credentials_file": "token"}, "tls_config": {"ca_file": "ca.pem"},
                   "file_sd_configs": [{"files": ["targets.json"]}]}
         (self.folder / "config.yml").write_text(json.dumps({
-            "global": {"scrape_interval": "10s", "evaluation_interval": "10s"}, "scrape_configs": [scrape],
+            "global": {"scrape_interval": "15s", "evaluation_interval": "15s"}, "scrape_configs": [scrape],
             "rule_files": [f"{harness.ROOT}/deploy/helm/oxbow/files/oxbow-alerts.yml"]}))
         self.targets_write()
         with pathlib.Path(world.directory, "prometheus.log").open("wb") as log:

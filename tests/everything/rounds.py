@@ -112,6 +112,7 @@ class Run:
         self.settle()
         healthy_s = time.monotonic() - world.calm_since
         self.verify(rng)
+        world.logs_check()
         self.monitor.sample()
         line = f"round {self.number}: {title}; {' and '.join(texts)}: longest step {world.longest_s:.1f} s, whole after {healthy_s:.0f} s"
         world.longest_s = 0.0

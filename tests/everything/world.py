@@ -23,7 +23,9 @@ from harness import Broken, expect
 PATIENCE_S = 300  # for anything, counted from the end of the last fault
 POLL_S = 1
 GONE = "not found|has no snapshot|does not exist"
-NBD_REST_S, KERNEL_REST_S = 0.04, 0.1
+# Nothing is cloned or restored from an image in this world.
+FALSE_ALARMS = re.compile(rb" (node\.data_dir_copied|node\.id_renewed|pool\.rolled_back|replica\.stale|replica\.ahead): .*")
+NBD_REST_S, KERNEL_REST_S = 0.06, 0.2
 
 
 @dataclasses.dataclass
@@ -53,6 +55,7 @@ class World:
         self.stopped = set()  # the hosts whose daemons have ended in this round
         self.longest_s, self.failure = 0.0, None
         self.rotten = None  # the server whose disk this round has damaged
+        self.log_offsets = {}
         self.names = itertools.count(1)
         self.volumes = [
             Volume("nvme-secret", 1, "nvme", is_encrypted=True, has_standby=True),
@@ -181,6 +184,15 @@ class World:
                     self.error_judge(volume.name, request, name, text)
             for host in (*self.servers, self.far, self.guest):
                 expect(not (crash := host.crash()), crash)
+
+    def logs_check(self):
+        for log in pathlib.Path(self.directory).glob("*.log"):
+            with log.open("rb") as file:
+                file.seek(self.log_offsets.get(log, 0))
+                text = file.read().rpartition(b"\n")[0]
+            self.log_offsets[log] = self.log_offsets.get(log, 0) + len(text)
+            found = FALSE_ALARMS.search(text)
+            expect(not found, f"false alarm in {log.name}: {found and found[0].decode(errors='replace')}")
 
     def image_read(self, export, on=None):
         def read():

@@ -15,7 +15,7 @@ from harness import Broken
 
 BLKZEROOUT = 0x127F
 FLUSH_EVERY = 8  # steps
-SWEEP_BLOCKS = 32  # read at each step besides, in turn
+SWEEP_BLOCKS = 64  # read at each step besides, in turn
 PASS_STEPS = BLOCKS // SWEEP_BLOCKS
 RETRY_S = 0.25
 
@@ -84,7 +84,7 @@ class Nbd:
             cookies = [
                 handle.aio_zero(len(extent) * BLOCK_BYTES, extent.start * BLOCK_BYTES)
                 if data is None
-                else handle.aio_pwrite(nbd.Buffer.from_bytearray(bytearray(data)), extent.start * BLOCK_BYTES)
+                else handle.aio_pwrite(data, extent.start * BLOCK_BYTES)
                 for extent, data in parts
             ]
             while handle.aio_in_flight():
