@@ -8,6 +8,7 @@ import pathlib
 
 import nbd
 
+import clusters
 from harness import MIB, expect, wait_until
 
 BLOCK, SECTOR = 4096, 512
@@ -24,6 +25,18 @@ def keys_put(path, *keys):
     pathlib.Path(f"{path}.new").write_text("".join(key.hex() + "\n" for key in keys), encoding="ascii")
     os.chmod(f"{path}.new", 0o600)
     os.rename(f"{path}.new", path)
+
+
+def key_file(node):
+    return f"{node.directory}.key"
+
+
+def keyed_node(directory, index, options=(), **more):
+    """With OLD in its key_file."""
+    node = clusters.Node(directory, index, **more)
+    keys_put(key_file(node), OLD)
+    node.arguments += ["--master-key-file", key_file(node), "--fail-over", "2", "--copy-grace", "0.5", *options]
+    return node
 
 
 def unwrap(master, wrapped):
@@ -58,21 +71,15 @@ def marked(mark, size_bytes):
     return b"".join((b"%s %d " % (mark, at)).ljust(SECTOR, b".") for at in range(0, size_bytes, SECTOR))
 
 
-def connect(node, export):
-    client = nbd.NBD()
-    client.connect_uri(node.uri(export))
-    return client
-
-
 def write(node, export, data, offset=0):
-    client = connect(node, export)
+    client = node.nbd_client(export)
     client.pwrite(data, offset)
     client.flush()
     client.shutdown()
 
 
 def read(node, export):
-    client = connect(node, export)
+    client = node.nbd_client(export)
     size = client.get_size()
     data = b"".join(client.pread(min(4 * MIB, size - at), at) for at in range(0, size, 4 * MIB))
     client.shutdown()
@@ -81,7 +88,7 @@ def read(node, export):
 
 def is_refused(node, export):
     try:
-        connect(node, export).shutdown()
+        node.nbd_client(export).shutdown()
     except nbd.Error:
         return True
     return False

@@ -78,6 +78,11 @@ class Etcd:
     def endpoints(self):
         return ",".join(m.client for m in self.members)
 
+    @property
+    def daemon_options(self):
+        """They make it an oxbowd's metastore."""
+        return ("--metastore", "etcd:" + self.endpoints, "--metastore-ca", self.pem, "--metastore-cert", self.pem, "--metastore-key", self.pem)
+
     def ctl(self, *words, stdin=None, check=True):
         crt, key = (os.path.join(self.folder, name) for name in ("etcd.crt", "etcd.key"))
         return subprocess.run([*self.wrapper, "etcdctl", "--endpoints", self.members[0].client, "--cacert", crt, "--cert", crt, "--key", key, *words],

@@ -36,17 +36,6 @@ IN_GUEST = "--in-guest"
 
 # ---- outside ------------------------------------------------------------------------------------------------------------
 
-class NetnsDaemon(harness.Daemon):
-    """A daemon where the guest can reach it."""
-
-    def __init__(self, namespace, directory, *arguments):
-        super().__init__(directory, *arguments)
-        self.namespace = namespace
-
-    def wrapper(self):
-        return ["ip", "netns", "exec", self.namespace]
-
-
 def netns(usual):
     """The name of a test's network namespace. Two runs on one machine need two, and what the guest's script makes stays behind: so
     $OXBOW_NETNS goes before the name, and does not replace it."""

@@ -58,6 +58,15 @@ def expect(condition, sentence):
         raise Broken(sentence)
 
 
+def refusal(call, *arguments, **more):
+    """The Refused that the call must raise."""
+    try:
+        answer = call(*arguments, **more)
+    except Refused as no:
+        return no
+    raise Broken(f"{call.__name__}{arguments} was not refused: {answer}")
+
+
 def skip(reason):
     """End this part as skipped (tests/run)."""
     print(reason)
@@ -84,6 +93,10 @@ def wait_until(condition, what, limit_s=30.0, every_s=0.005):
         if time.monotonic() > deadline:
             raise Broken(f"no {what} within {limit_s:g} s")
         time.sleep(every_s)
+
+
+def sleep_some(rng, least_s, most_s):
+    time.sleep(rng.uniform(least_s, most_s))  # the moment is the test
 
 
 def seconds_of(text):
@@ -206,6 +219,12 @@ class Api:
             raise Refused(response.status, answer)
         return answer
 
+    def nodes(self):
+        return self.call("GET", "/v1/nodes")["nodes"]
+
+    def events(self, name):
+        return [e for e in self.call("GET", "/v1/events?limit=10000")["events"] if e["event"] == name]
+
     def pools(self):
         return self.call("GET", "/v1/pools")["pools"]
 
@@ -308,15 +327,21 @@ def threads_of(pid):
 
 
 class Daemon:
-    """oxbowd on DIR/data, logging to DIR/oxbowd.log. start() as often as it is killed."""
+    """oxbowd on DIR/data, logging to DIR/oxbowd.log. start() as often as it is killed.
 
-    def __init__(self, directory, *arguments, program=OXBOWD):
+    It runs in the network namespace `namespace`, under the command `started_by` (prlimit, env, taskset ...). A change of these,
+    of `arguments` or of `program` counts from the next start.
+    """
+    cli_timeout_s = 120
+
+    def __init__(self, directory, *arguments, program=OXBOWD, namespace=None, started_by=()):
         self.directory = directory
         self.data_dir = os.path.join(directory, "data")
         self.socket = os.path.join(self.data_dir, "oxbow.sock")
         self.nbd = os.path.join(self.data_dir, "nbd.sock")
         self.log = os.path.join(directory, "oxbowd.log")
         self.arguments, self.program = list(arguments), program
+        self.namespace, self.started_by, self.boot_id_file = namespace, started_by, None
         self.process = None
         self.why_not_ready = None
         self.api = Api(self.socket)
@@ -324,7 +349,15 @@ class Daemon:
 
     def wrapper(self):
         """What the daemon is started by, as words before its own."""
-        return []
+        words = ["ip", "netns", "exec", self.namespace] if self.namespace else []
+        if self.boot_id_file:
+            words += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', self.boot_id_file]
+        return [*words, *self.started_by]
+
+    def new_boot_id(self):
+        """From its next start on, it finds that the machine was rebooted. Needs root."""
+        self.boot_id_file = os.path.join(self.directory, "boot_id")
+        pathlib.Path(self.boot_id_file).write_text(f"{uuid.uuid4()}\n", encoding="ascii")
 
     def spawn(self, *more):
         command = [*self.wrapper(), self.program, "--data-dir", self.data_dir, *OPTIONS, *self.arguments, *more]
@@ -359,13 +392,18 @@ class Daemon:
         self.process.kill()
         self.process.wait()
 
+    def restart(self):
+        """With kill -9."""
+        self.kill()
+        self.start()
+
     def wait_clients_forgotten(self):
         """After a kill, volumes that had a client cannot be deleted for a minute, and the list of them follows a disconnect with a delay."""
         attached = pathlib.Path(self.data_dir, "attached")
         wait_until(lambda: not attached.exists() or not attached.read_text(), "an empty list of volumes in use")
 
     def freeze(self):
-        """SIGSTOP, and wait until it has stopped; SIGCONT ends it. Never inside a transaction on a shared metastore file: the file's
+        """SIGSTOP, and wait until it has stopped; thaw() ends it. Never inside a transaction on a shared metastore file: the file's
         write lock would stop the other nodes too (MetastoreLocked), which is another fault than the one that the test means."""
         metastores = [value for option, value in zip(self.process.args, self.process.args[1:]) if option == "--metastore"]
         with contextlib.ExitStack() as stack:
@@ -374,6 +412,18 @@ class Daemon:
                 file.execute("BEGIN IMMEDIATE")
             self.process.send_signal(signal.SIGSTOP)
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WNOWAIT)
+
+    def thaw(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def frozen(self):
+        """It answers nothing, and no connection of its breaks."""
+        self.freeze()
+        try:
+            yield
+        finally:
+            self.thaw()
 
     def stop(self, limit_s=30):
         """The polite way: SIGTERM. Returns its exit status."""
@@ -396,10 +446,39 @@ class Daemon:
         with open(self.log, errors="replace", encoding="utf-8") as log:
             return "".join(log.readlines()[-lines:])
 
+    def log_text(self):
+        return pathlib.Path(self.log).read_text(encoding="utf-8")
+
+    def logged(self, event):
+        """The log's lines of this event."""
+        return [line for line in self.log_text().splitlines() if f" {event}: " in line]
+
+    def wait_logged(self, event):
+        return wait_until(lambda: self.logged(event), f"{event} in {self.log}", every_s=0.02)[-1]
+
+    def cli(self, *words, status=0, stdin="", **options):
+        """The command line, as a person runs it. Returns the finished process, which must have ended with `status` (None: with any)."""
+        feed = {"input": stdin} if stdin else {"stdin": subprocess.DEVNULL}
+        done = subprocess.run([OXBOW, "-s", self.socket, *words], capture_output=True, text=True, timeout=self.cli_timeout_s,
+                              **feed, **options)
+        expect(status in (None, done.returncode),
+               f"{shlex.join(map(str, done.args))}: status {done.returncode}, not {status}: {done.stdout}{done.stderr}")
+        return done
+
+    def text(self, *words, **more):
+        """All that cli() prints: standard output, then standard error."""
+        done = self.cli(*words, **more)
+        return done.stdout + done.stderr
+
+    def refuses(self, sentence, *words):
+        """The command must fail, with this in its complaint."""
+        done = self.cli(*words, status=None)
+        expect(done.returncode != 0 and sentence in done.stderr,
+               f"oxbow {' '.join(words)}: status {done.returncode}, not '{sentence}': {done.stderr}")
+
     def oxbow(self, *arguments, check=True):
         """The command line. With check, its parsed JSON output; otherwise the finished process."""
-        command = [OXBOW, "-s", self.socket, "-o", "json", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120)
+        done = self.cli("-o", "json", *arguments, status=None)
         if not check:
             return done
         if done.returncode != 0:
@@ -412,9 +491,35 @@ class Daemon:
     def uri(self, export):
         return f"nbd+unix:///{export}?socket={self.nbd}"
 
+    def qemu_io(self, export, *commands, check=True):
+        """The finished process. With check, every command must succeed."""
+        words = [word for command in commands for word in ("-c", command)]
+        done = subprocess.run(["qemu-io", "-f", "raw", *words, self.uri(export)], capture_output=True, text=True, timeout=120)
+        expect(not check or (done.returncode == 0 and "failed" not in done.stdout),
+               f"qemu-io {commands} on {self.uri(export)}: {done.stdout}{done.stderr}")
+        return done
 
-def running_daemon(directory, *arguments):
-    return running(Daemon(directory, *arguments))
+    def nbd_client(self, export, contexts=(), structured=True):
+        """A connected libnbd handle."""
+        import nbd  # python3-libnbd, which not every test needs
+        client = nbd.NBD()
+        client.set_export_name(export)
+        client.set_request_structured_replies(structured)
+        for context in contexts:
+            client.add_meta_context(context)
+        client.connect_unix(self.nbd)
+        return client
+
+    @contextlib.contextmanager
+    def connected(self, export, **more):
+        """An nbd_client that disconnects politely at the end."""
+        client = self.nbd_client(export, **more)
+        yield client
+        client.shutdown()
+
+
+def running_daemon(directory, *arguments, **more):
+    return running(Daemon(directory, *arguments, **more))
 
 
 @contextlib.contextmanager

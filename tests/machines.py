@@ -8,7 +8,7 @@ import shutil
 import subprocess
 
 import harness
-from harness import MIB, expect, wait_until
+from harness import MIB, wait_until
 
 POOL_BYTES, VOLUME_BYTES = 128 * MIB, 4 * MIB
 
@@ -31,9 +31,6 @@ class Machine(harness.Daemon):
     def node_id(self):
         return json.loads(pathlib.Path(self.data_dir, "pools.json").read_text())["node_id"]
 
-    def nodes(self):
-        return self.api.call("GET", "/v1/nodes")["nodes"]
-
     def pool_records(self):
         return {p["name"]: p for p in self.api.call("GET", "/v1/pool-records")["pools"]}
 
@@ -41,29 +38,19 @@ class Machine(harness.Daemon):
         """Of its pools."""
         return {c["reason"] for p in self.api.pools() for c in p["conditions"]}
 
-    def logged(self, event):
-        return [line for line in pathlib.Path(self.log).read_text().splitlines() if f" {event}: " in line]
-
-    def wait_logged(self, event):
-        return wait_until(lambda: self.logged(event), f"{event} in the log of {self.name}", every_s=0.02)[-1]
-
     def wait_registered(self):
         """Its node and its pools are in the metastore."""
         def is_registered():
-            own = [n for n in self.nodes() if n["id"] == self.node_id()]
+            own = [n for n in self.api.nodes() if n["id"] == self.node_id()]
             return own and own[0]["pool_count"] >= sum(not p["conditions"] for p in self.api.pools())
         wait_until(is_registered, f"registration of {self.name}")
 
     def status(self):
-        return subprocess.run([harness.OXBOW, "-s", self.socket, "status"], capture_output=True, text=True, check=False).stdout
-
-    def io(self, volume, command):
-        done = subprocess.run(["qemu-io", "-f", "raw", "-c", command, self.uri(volume)], capture_output=True, text=True, timeout=60)
-        expect(done.returncode == 0, f"{command} on {volume} through {self.name}: {done.stdout}{done.stderr}")
+        return self.cli("status", status=None).stdout
 
     def volume_make(self, name, copies, pattern, **more):
         made = self.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": VOLUME_BYTES, "copies": copies, **more})
-        self.io(name, f"write -P {pattern} 0 1M")
+        self.qemu_io(name, f"write -P {pattern} 0 1M")
         return made["id"]
 
     def clone_of(self, original):
@@ -115,7 +102,7 @@ class Site:
     @staticmethod
     def wait_known(machines, pools):
         def is_known(machine):
-            alive = {n["id"] for n in machine.nodes() if n["is_alive"]}
+            alive = {n["id"] for n in machine.api.nodes() if n["is_alive"]}
             return alive >= {m.node_id() for m in machines} and len(machine.pool_records()) == pools
         wait_until(lambda: all(map(is_known, machines)), "every machine and pool in the eyes of every machine", every_s=0.02)
 
@@ -153,6 +140,5 @@ def cluster_init(machine, etcd):
     pem = etcd.pem
     machine.oxbow("cluster", "init", etcd.endpoints, "--ca", pem, "--cert", pem, "--key", pem)
     ticket = pathlib.Path(machine.directory, "..", "ticket")
-    ticket.write_text(subprocess.run([harness.OXBOW, "-s", machine.socket, "cluster", "ticket"], capture_output=True, text=True,
-                                     check=True).stdout)
+    ticket.write_text(machine.cli("cluster", "ticket").stdout)
     return str(ticket)

@@ -5,101 +5,20 @@ tests/api/any_node_test.py [NAME ...]      tests whose name contains one of thes
 """
 
 import concurrent.futures
-import contextlib
-import http.client
 import json
 import os
 import pathlib
-import signal
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import etcd  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test, manager_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 RELEASED = os.environ.get("OXBOW_0_2_0_BIN")
 HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-3333-4444-555555555555"
-
-
-class Served:
-    """A daemon that is asked over TCP too."""
-
-    port = 0
-
-    def request(self, method, target, token=None, body=None, headers=()):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
-        connection.request(
-            method,
-            target,
-            body if body is None else json.dumps(body),
-            {**dict(headers), **({"Authorization": f"Bearer {token}"} if token else {})},
-        )
-        return connection.getresponse()
-
-    def ask(self, *request, **more):
-        with self.request(*request, **more) as response:
-            return response.status, json.loads(response.read() or "{}")
-
-    def accepts(self, token):
-        with contextlib.suppress(ConnectionError):
-            return self.ask("GET", "/v1/session", token)[0] == 200
-        return None
-
-    def token(self, name, role="admin"):
-        return self.oxbow("token", "create", name, "--role", role)["token"]
-
-    def text(self, *words, status=0):
-        done = subprocess.run([harness.OXBOW, "-s", self.socket, *words], capture_output=True, text=True, timeout=60, check=False)
-        expect(done.returncode == status, f"{done}")
-        return done.stdout + done.stderr
-
-
-class Node(Served, cluster_test.Node):
-    """One of three that share a metastore."""
-
-    def __init__(self, directory, index):
-        self.port = harness.free_port()
-        super().__init__(directory, index, options=("--api", f"tcp:127.0.0.1:{self.port}"))
-
-
-class Single(Served, harness.Daemon):
-    """With a metastore of its own, until it joins a cluster."""
-
-    def __init__(self, directory, index, **more):
-        self.port = harness.free_port()
-        super().__init__(
-            f"{directory}/n{index}",
-            "--node",
-            f"n{index}",
-            "--api",
-            f"tcp:127.0.0.1:{self.port}",
-            "--nvme",
-            f"tcp:127.0.0.1:{harness.free_port()}",
-            **more,
-        )
-
-
-@contextlib.contextmanager
-def cluster():
-    with cluster_test.cluster(Node, (256 * MIB,) * 3) as (_, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "three nodes")
-        yield nodes
-
-
-@contextlib.contextmanager
-def singles_and_etcd():
-    with harness.scratch_dir() as directory, etcd.etcd_running(1) as store, contextlib.ExitStack() as stack:
-        yield store, [stack.enter_context(harness.running(Single(directory, i))) for i in range(2)]
-
-
-def join(store, first, second):
-    first.oxbow("cluster", "init", store.endpoints, "--ca", store.pem, "--cert", store.pem, "--key", store.pem)
-    second.api.call("PUT", "/v1/cluster", first.api.call("GET", "/v1/cluster/ticket"))
-    wait_until(lambda: all(len(n.api.call("GET", "/v1/nodes")["nodes"]) == 2 for n in (first, second)), "two nodes", every_s=0.05)
 
 
 def messages(stream):
@@ -123,7 +42,7 @@ def created(events):
 
 
 def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
-    with cluster() as nodes:
+    with clusters.api_cluster() as nodes:
         a, b, c = nodes
         token = a.token("ci")
         namesakes = [node.token("prom", "read") for node in nodes]
@@ -155,7 +74,7 @@ def tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all():
 
 
 def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
-    with singles_and_etcd() as (store, (a, b)):
+    with clusters.lone_nodes_and_etcd() as (store, (a, b)):
 
         def accepted(token):
             return [a.accepts(token), b.accepts(token)]
@@ -165,7 +84,7 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
 
         namesakes = [a.token("ci"), b.token("ci", "read")]
         earlier = b.token("earlier", "operate")
-        join(store, a, b)
+        clusters.join_by_api(store, a, b)
         expect(accepted(b.token("join-0a1b2c3d")) == [True, True], "a token that was made right after joining")
         wait_until(
             lambda: all([t["role"] for t in n.oxbow("token", "list")["tokens"]] == ["admin", "read", "operate", "admin"] for n in (a, b)),
@@ -215,7 +134,7 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
 
 
 def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
-    with singles_and_etcd() as (store, (a, b)):
+    with clusters.lone_nodes_and_etcd() as (store, (a, b)):
         own = b.token("own")
         a.oxbow("cluster", "init", store.endpoints, "--ca", store.pem, "--cert", store.pem, "--key", store.pem)
         ticket = a.api.call("GET", "/v1/cluster/ticket")
@@ -261,14 +180,14 @@ def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
 def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
     if not RELEASED:
         return "needs OXBOW_0_2_0_BIN, which 'make compat' sets"
-    with cluster() as (a, b, _):
+    with clusters.api_cluster() as (a, b, _):
 
         def run(program):
             b.stop()
             b.program = program
             b.start()
 
-        manager_test.volume_make(b, 1, locality="strict")
+        clusters.placed_volume_make(b, 1, locality="strict")
         shared, own, link = a.token("shared"), b.token("own"), a.oxbow("ui")["code"]
         run(f"{RELEASED}/oxbowd")
         expect([b.accepts(t) for t in (shared, own, link)] == [True, True, False], "under 0.2.0")
@@ -283,11 +202,11 @@ def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
 
 
 def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
-    with cluster() as (a, b, c):
+    with clusters.api_cluster() as (a, b, c):
         admin, operator = a.token("root"), a.token("ops", "operate")
-        manager_test.volume_make(b, 1, locality="strict")
+        clusters.placed_volume_make(b, 1, locality="strict")
         b.api.volume_create("solo", MIB)
-        cluster_test.wait_known(a)
+        clusters.wait_known(a)
         expect([a.ask("PUT", f"/v1/volumes/db/hosts/{HOST}", token, {})[0] for token in (operator, admin)] == [403, 201], "allowing a host")
         a.oxbow("volume", "allow", "p1/solo", HOST)
         expect(b.oxbow("audit", "--about", "solo")["entries"][-1]["who"].endswith(" on n0, via another node"), "the caller's machine")
@@ -295,7 +214,7 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
         a.oxbow("volume", "disallow", "p1/solo", HOST, "--yes")
         a.oxbow("lease", "show", "p1/solo")
         a.oxbow("replica", "add", "p1/solo", "p0", "--wait")
-        expect(manager_test.members_of(b, "solo") == ["p0", "p1"], "the replicas of another node's local volume")
+        expect(clusters.members_of(b, "solo") == ["p0", "p1"], "the replicas of another node's local volume")
 
         path = f"{c.directory}/second"
         a.oxbow("pool", "create", path, "--name", "extra", "--size", "128M", "--node", "n2")
@@ -324,7 +243,7 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
         expect(a.ask("POST", "/v1/token-changes", admin, {"changes": {}})[0] == 403, "a client passes on tokens")
         a.oxbow("volume", "move", "solo", "--to", "n0")
         a.oxbow("volume", "rename", "solo", "moved")
-        cluster_test.wait_known(b, "moved")
+        clusters.wait_known(b, "moved")
         expect("volume.created" in a.text("events", "--about", "moved"), "the events from before a move and a rename")
         c.kill()
         said = a.text("pool", "grow", "n2/p2", status=1)
@@ -332,11 +251,11 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
 
 
 def jobs_and_throttles_cover_the_cluster():
-    with cluster() as (a, b, c):
-        manager_test.volume_make(a, 1, locality="strict")
+    with clusters.api_cluster() as (a, b, c):
+        clusters.placed_volume_make(a, 1, locality="strict")
         a.api.volume_create("solo", 8 * MIB)
         for name in ("db", "solo"):
-            subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 1 0 8M", a.uri(name)], check=True, capture_output=True)
+            a.qemu_io(name, "write -P 1 0 8M")
         expect([r["bytes_per_s"] for r in b.oxbow("job", "throttle", "64K")["rates"]] == [65536] * 3, "the throttle of all nodes")
         b.oxbow("job", "throttle", "none", "--node", "n2")
         a.oxbow("volume", "set", "db", "--replicas", "2")
@@ -352,8 +271,8 @@ def jobs_and_throttles_cover_the_cluster():
         a.freeze()
         expect("may still be running on n0" in c.text("job", "watch", status=1), "watching all jobs of a frozen node")
         expect("cannot tell whether" in c.text("job", "watch", found["twin"]["id"], status=1), "watching one")
-        a.process.send_signal(signal.SIGCONT)
-        wait_until(lambda: "twin" in jobs() and "db" in jobs() and manager_test.all_are_alive((a, b, c)), "its return", every_s=0.1)
+        a.thaw()
+        wait_until(lambda: "twin" in jobs() and "db" in jobs() and clusters.all_are_alive((a, b, c)), "its return", every_s=0.1)
         table = c.text("job", "list")
         expect(table.count("64 KiB/s") == 4 and "on n2 is throttled" not in table and c.api.jobs() == [], table)
         expect(c.api.call("GET", f"/v1/jobs/{found['db']['id']}?all=true")["kind"] == "fill", "another node's job")
@@ -368,14 +287,14 @@ def jobs_and_throttles_cover_the_cluster():
             "node n1 did not answer" in c.text("job", "list") and "node n1 is unreachable" in c.text("job", "throttle", "1M"),
             "a frozen node",
         )
-        b.process.send_signal(signal.SIGCONT)
+        b.thaw()
 
 
 def a_replicas_job_is_named_after_its_volume_only_with_all():
-    with cluster() as (a, _, _):
-        manager_test.volume_make(a, 1, locality="strict")
+    with clusters.api_cluster() as (a, _, _):
+        clusters.placed_volume_make(a, 1, locality="strict")
         a.oxbow("job", "throttle", "1")
-        subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 1 0 8M", a.uri("db")], check=True, capture_output=True)
+        a.qemu_io("db", "write -P 1 0 8M")
         a.api.snapshot_create("db", "s")
         a.api.clone("db@s", "twin", full_copy=True)
         job = wait_until(a.api.jobs, "the flattening", every_s=0.05)[0]
@@ -384,7 +303,7 @@ def a_replicas_job_is_named_after_its_volume_only_with_all():
 
 
 def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
-    with cluster() as nodes:
+    with clusters.api_cluster() as nodes:
         a, b, c = nodes
         token = a.token("reader", "read")
         wanted = [(nodes[i % 3].name, nodes[i % 3].api.volume_create(f"v{i}", MIB)["name"]) for i in range(6)]

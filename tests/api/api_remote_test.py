@@ -120,8 +120,7 @@ def a_token_counts_over_a_kill_until_it_is_revoked_or_replaced():
     with served() as place:
         first = Remote(place, place.token("ci", "operate"), host=2)
         expect(first.status("GET", "/v1/volumes") == 200, "a new token")
-        place.daemon.kill()
-        place.daemon.start()
+        place.daemon.restart()
         expect(first.status("GET", "/v1/volumes") == 200, "after a restart")
         second = Remote(place, place.token("ci", "operate"), host=2)
         expect((first.status("GET", "/v1/volumes"), second.status("GET", "/v1/volumes")) == (401, 200), "a replaced one")
@@ -402,13 +401,11 @@ def reads_beside_a_flood(client, place, kind, target):
 def a_flood_of_requests_leaves_the_data_path_to_those_who_read_and_write():
     """What is read while the API is flooded, beside what is read while another daemon's is: who floods takes time of the machine in any case.
     A broken pace gives less than a hundredth."""
-    import nbd  # python3-libnbd
     with served() as place, served() as other:
         for i in range(500):
             place.daemon.api.volume_create(f"v{i}", MIB)
             other.daemon.api.volume_create(f"v{i}", MIB)
-        client = nbd.NBD()
-        client.connect_uri(place.daemon.uri("v0"))
+        client = place.daemon.nbd_client("v0")
         client.pwrite(b"x" * 4096, 0)
         for kind, target in (("unix", b"/v1/version"), ("unix", b"/v1/volumes"), ("unix", b"/metrics"), ("tls", b"/v1/volumes")):
             here = there = 0

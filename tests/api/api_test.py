@@ -703,7 +703,7 @@ def walk_restores(check):
 
 def walk_backups(check, daemon, directory):
     daemon.api.volume_create("saved", 4 * MIB)
-    subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 4M", daemon.uri("saved")], capture_output=True, check=True)
+    daemon.qemu_io("saved", "write 0 4M")
     daemon.api.close_wait("volume", "saved")
     backups, target = "/v1/volumes/saved/backups", {"name": "t", "url": f"{directory}/backups", "id": new_id()}
     check.call("GET", "/v1/backups", status=404)
@@ -869,9 +869,7 @@ def walk_leases(check):
 
 def write(daemon, export, size_bytes, byte=b"x"):
     """Connects, writes from the beginning, and returns the client: still connected."""
-    import nbd  # python3-libnbd
-    client = nbd.NBD()
-    client.connect_uri(daemon.uri(export))
+    client = daemon.nbd_client(export)
     for offset in range(0, size_bytes, MIB):
         client.pwrite(byte * min(MIB, size_bytes - offset), offset)
     return client
@@ -999,8 +997,7 @@ def walk_full_pool(check):
         check.call("DELETE", "/v1/volumes/w", status=204)
         daemon.api.jobs_wait()
         check.call("POST", "/v1/volumes", {"name": "again", "size_bytes": MIB}, status=201)
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         daemon.pool_check()
 
 
@@ -1156,7 +1153,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
             if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket")):
                 names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b",
-                         "node": daemon.api.call("GET", "/v1/nodes")["nodes"][0]["id"]}
+                         "node": daemon.api.nodes()[0]["id"]}
                 target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path)
                 validator = jsonschema.Draft4Validator(answers["application/json"]["schema"], resolver=resolver)
                 wrong = [f"{'.'.join(map(str, e.path))}: {e.message}" for e in validator.iter_errors(daemon.api.call("GET", target))]
@@ -1175,8 +1172,7 @@ def a_job_survives_the_daemon_and_goes_on_under_its_id_and_its_rate():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         job = flattening(daemon)
         for _ in range(3):
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             answer = daemon.api.call("GET", "/v1/jobs")
             expect(answer["rate_bytes_per_s"] == 1, f"the limit is {answer['rate_bytes_per_s']}")
             expect([(j["id"], j["kind"]) for j in answer["jobs"]] == [(job["id"], "flatten")], f"{answer['jobs']}")
@@ -1334,8 +1330,7 @@ def events_arrive_while_somebody_waits_for_them():
             events = waiting.result()["events"]
         expect(time.monotonic() - began < 5, "the waiting call was not woken")
         expect(events[0]["event"] == "volume.created" and events[0]["id"] > last, f"{events[0]}")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         expect(daemon.api.call("GET", f"/v1/events?after={last}")["events"], "after a restart ids go on growing")
 
 
@@ -1419,8 +1414,7 @@ def metrics_show_no_name_that_a_volume_admits():
 def metrics_tell_of_volumes_copies_and_hosts():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.api.volume_create("v", MIB)
-        subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 64k", "-c", "flush", daemon.uri("v")], check=True,
-                       capture_output=True)
+        daemon.qemu_io("v", "write 0 64k", "flush")
         queues = reserve(daemon, "v")
         daemon.api.call("POST", "/v1/volumes", {"name": "m", "size_bytes": MIB, "copies": "default"})
         text = daemon.api.call("GET", "/metrics")["text"]
@@ -1575,12 +1569,10 @@ def failing_call(daemon):
 def a_pool_that_failed_is_closed_and_comes_back_by_itself_though_a_client_was_connected():
     if os.geteuid() != 0:
         return "needs root, to mount a small file system"
-    import nbd
     with harness.scratch_dir() as directory, harness.small_file_system(directory, "96M") as small, harness.loop_device(f"{small}/disk", GIB) as disk, \
             harness.running_daemon(directory, "--init-pool", f"{disk},{GIB}") as daemon:
         daemon.api.volume_create("v", 64 * MIB)
-        client = nbd.NBD()
-        client.connect_uri(daemon.uri("v"))
+        client = daemon.nbd_client("v")
         client.pwrite(b"x" * 4096, 0)
         harness.fill(small)
         harness.wait_until(lambda: failing_call(daemon), "failure of the pool")
@@ -1591,8 +1583,7 @@ def a_pool_that_failed_is_closed_and_comes_back_by_itself_though_a_client_was_co
         expect(attempts <= 3, f"{attempts} attempts in 2.5 s: a hot loop")
         os.unlink(f"{small}/ballast")
         daemon.wait_ready(limit_s=20)
-        again = nbd.NBD()
-        again.connect_uri(daemon.uri("v"))
+        again = daemon.nbd_client("v")
         expect(again.pread(4096, 0) == b"x" * 4096, "what was acknowledged before is there")
         again.shutdown()
         daemon.pool_check()

@@ -11,15 +11,14 @@ import pathlib
 import pwd
 import shutil
 import sqlite3
-import subprocess
 import sys
 import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from api import any_node_test  # noqa: E402
-from cluster import cluster_test, manager_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 SECRET = "DHHC-1:00:ICcuNTxDSlFYX2ZtdHuCiZCXnqWss7rByM/W3eTr8vmMpzdS:"
@@ -32,13 +31,13 @@ def trail(node, *words):
 
 
 def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_of_nodes():
-    with any_node_test.cluster() as (a, b, c):
+    with clusters.api_cluster() as (a, b, c):
         alice, bob = a.token("alice"), a.token("bob", "read")
-        volume_id = manager_test.volume_make(a, 1, "payroll", locality="strict")
+        volume_id = clusters.placed_volume_make(a, 1, "payroll", locality="strict")
         a.api.volume_create("other", MIB)
-        subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 1 0 64K", a.uri("payroll")], check=True, capture_output=True)
+        a.qemu_io("payroll", "write -P 1 0 64K")
         snapshot_id = a.oxbow("snapshot", "create", "payroll", "s")["id"]
-        cluster_test.wait_known(b, "payroll")
+        clusters.wait_known(b, "payroll")
         b.ask("PUT", f"/v1/volumes/payroll/hosts/{any_node_test.HOST}", alice, {"secret": SECRET})
         for offset in (0, 4096):
             a.request("GET", f"/v1/snapshots/{snapshot_id}/data?offset_bytes={offset}&length_bytes=4096", alice).read()
@@ -96,7 +95,7 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
 
 
 def the_trail_is_bounded_and_only_changes_push_out_changes():
-    with harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
         reader, path = node.token("reader", "read"), pathlib.Path(node.data_dir, "audit.db")
 
         def stopped(*statement):
@@ -131,7 +130,7 @@ def the_trail_is_bounded_and_only_changes_push_out_changes():
 
 
 def entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret():
-    with harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
         node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
         alice = node.token("alice")
         for first, maker in ((node.oxbow("ui")["code"], USER), (alice, "token alice")):
@@ -169,7 +168,7 @@ def entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret():
 
 
 def pages_of_large_entries_are_shorter_and_miss_none():
-    with harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
         token = node.token("t")
         for i in range(80):
             node.ask("PUT", f"/v1/freezes/f{i}", token, {"volumes": [f"{k:063}" for k in range(100)]})
@@ -180,8 +179,8 @@ def pages_of_large_entries_are_shorter_and_miss_none():
 
 
 def the_cluster_learns_who_joined_and_left_and_its_entries_stay_behind():
-    with any_node_test.singles_and_etcd() as (store, (a, b)):
-        any_node_test.join(store, a, b)
+    with clusters.lone_nodes_and_etcd() as (store, (a, b)):
+        clusters.join_by_api(store, a, b)
         a.token("stays")
 
         def has_copy():

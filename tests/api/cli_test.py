@@ -31,15 +31,6 @@ def pool_option(directory):
     return ["--init-pool", f"{directory}/pool,{GIB}"]
 
 
-def oxbow(daemon, *arguments, status=0, env=None):
-    """The finished process; its status must be the one given."""
-    done = subprocess.run([harness.OXBOW, "-s", daemon.socket, *arguments], capture_output=True, text=True,
-                          stdin=subprocess.DEVNULL, timeout=60, env=env)
-    expect(done.returncode == status, f"oxbow {' '.join(arguments)}: status {done.returncode}, wanted {status}\n"
-           f"{done.stdout}{done.stderr}")
-    return done
-
-
 def run(*command, **options):
     return subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=60, check=False, **options)
 
@@ -47,41 +38,41 @@ def run(*command, **options):
 # ---- nouns and verbs -----------------------------------------------------------------------------------------------------
 
 def hosts_are_allowed_and_disallowed(daemon, directory):
-    expect(re.search(r"hosts allowed +any", oxbow(daemon, "volume", "show", "data").stdout), "no list is for anybody")
-    made = oxbow(daemon, "volume", "allow", "data", "nqn.x:a", "--generate-secret").stdout.splitlines()[-1]
+    expect(re.search(r"hosts allowed +any", daemon.cli("volume", "show", "data").stdout), "no list is for anybody")
+    made = daemon.cli("volume", "allow", "data", "nqn.x:a", "--generate-secret").stdout.splitlines()[-1]
     expect(re.fullmatch(r"DHHC-1:01:[A-Za-z0-9+/]{48}:", made), made)
-    again = json.loads(oxbow(daemon, "-o", "json", "volume", "allow", "data", "nqn.x:a", "--generate-secret").stdout)
+    again = json.loads(daemon.cli("-o", "json", "volume", "allow", "data", "nqn.x:a", "--generate-secret").stdout)
     expect(again["has_secret"] and again["secret"] != made, f"{again}")
     file = os.path.join(directory, "secret")
     with open(file, "w", encoding="utf-8") as out:
         out.write(made + "\n")
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:b", "--secret-file", file, "--controller-secret-file", file)
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:c")
-    shown = oxbow(daemon, "volume", "show", "data").stdout
+    daemon.cli("volume", "allow", "data", "nqn.x:b", "--secret-file", file, "--controller-secret-file", file)
+    daemon.cli("volume", "allow", "data", "nqn.x:c")
+    shown = daemon.cli("volume", "show", "data").stdout
     for line in ("nqn.x:a, with a secret\n", "nqn.x:b, with a secret (mutual authentication)\n", "nqn.x:c\n"):
         expect(line in shown, f"{line} in {shown}")
     expect(made not in shown, "a secret is shown")
-    both = oxbow(daemon, "volume", "allow", "data", "nqn.x:c", "--generate-secret", "--generate-tls-key").stdout.splitlines()
+    both = daemon.cli("volume", "allow", "data", "nqn.x:c", "--generate-secret", "--generate-tls-key").stdout.splitlines()
     expect(both[-2].startswith("DHHC-1:01:") and both[-1].startswith("NVMeTLSkey-1:01:"), f"{both}")
-    shown = oxbow(daemon, "volume", "show", "data").stdout
+    shown = daemon.cli("volume", "show", "data").stdout
     expect("nqn.x:c, with TLS, with a secret\n" in shown and both[-1] not in shown, shown)
     with open(file, "w", encoding="utf-8") as out:
         out.write(both[-1] + "\n")
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:c", "--tls-key-file", file)
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:c", "--secret-file", file, status=1)
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:d", "--secret-file", directory + "/none", status=2)
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:d", "--secret-file", file, "--generate-secret", status=2)
-    oxbow(daemon, "volume", "disallow", "data", "nqn.x:a")
-    oxbow(daemon, "volume", "disallow", "data", "nqn.x:a")
-    oxbow(daemon, "volume", "disallow", "data", "nqn.x:b")
-    expect("--yes" in oxbow(daemon, "volume", "disallow", "data", "nqn.x:c", status=1).stderr, "the last one")
-    oxbow(daemon, "volume", "disallow", "data", "nqn.x:c", "--yes")
-    oxbow(daemon, "volume", "allow", "data", "nqn.x:c")
-    oxbow(daemon, "volume", "disallow", "data", status=2)
-    oxbow(daemon, "volume", "disallow", "data", "nqn.x:c", "--all", status=2)
-    expect("--yes" in oxbow(daemon, "volume", "disallow", "data", "--all", status=2).stderr, "nobody is there to ask")
-    oxbow(daemon, "volume", "disallow", "data", "--all", "--yes")
-    expect(re.search(r"hosts allowed +any", oxbow(daemon, "volume", "show", "data").stdout), "the list is gone")
+    daemon.cli("volume", "allow", "data", "nqn.x:c", "--tls-key-file", file)
+    daemon.cli("volume", "allow", "data", "nqn.x:c", "--secret-file", file, status=1)
+    daemon.cli("volume", "allow", "data", "nqn.x:d", "--secret-file", directory + "/none", status=2)
+    daemon.cli("volume", "allow", "data", "nqn.x:d", "--secret-file", file, "--generate-secret", status=2)
+    daemon.cli("volume", "disallow", "data", "nqn.x:a")
+    daemon.cli("volume", "disallow", "data", "nqn.x:a")
+    daemon.cli("volume", "disallow", "data", "nqn.x:b")
+    expect("--yes" in daemon.cli("volume", "disallow", "data", "nqn.x:c", status=1).stderr, "the last one")
+    daemon.cli("volume", "disallow", "data", "nqn.x:c", "--yes")
+    daemon.cli("volume", "allow", "data", "nqn.x:c")
+    daemon.cli("volume", "disallow", "data", status=2)
+    daemon.cli("volume", "disallow", "data", "nqn.x:c", "--all", status=2)
+    expect("--yes" in daemon.cli("volume", "disallow", "data", "--all", status=2).stderr, "nobody is there to ask")
+    daemon.cli("volume", "disallow", "data", "--all", "--yes")
+    expect(re.search(r"hosts allowed +any", daemon.cli("volume", "show", "data").stdout), "the list is gone")
 
 
 def hosts_and_reservations_are_listed_and_taken_away(daemon):
@@ -89,65 +80,65 @@ def hosts_and_reservations_are_listed_and_taken_away(daemon):
     with wire.Queue(("127.0.0.1", int(re.search(r"nvme\+tcp://[^/]+:(\d+)/", str(daemon.api.volume("data")["uris"]))[1]))) as host:
         host.connect(nqn)
         for arguments in ((), ("data",)):
-            listed = oxbow(daemon, "nvme", "list", *arguments).stdout
+            listed = daemon.cli("nvme", "list", *arguments).stdout
             expect(wire.host_nqn(wire.HOST_ID) in listed and "/data " in listed, listed)
-        expect(oxbow(daemon, "-q", "nvme", "list").stdout.strip() == wire.host_nqn(wire.HOST_ID), "names only")
-        shown = oxbow(daemon, "volume", "show", "data").stdout
+        expect(daemon.cli("-q", "nvme", "list").stdout.strip() == wire.host_nqn(wire.HOST_ID), "names only")
+        shown = daemon.cli("volume", "show", "data").stdout
         expect(re.search(rf"hosts connected +{wire.host_nqn(wire.HOST_ID)}, from 127.0.0.1:", shown), shown)
         expect(re.search(r"reservation +none", shown), shown)
     daemon.api.close_wait("volume", "data")
-    expect(re.search(r"hosts connected +none", oxbow(daemon, "volume", "show", "data").stdout), "it left")
-    oxbow(daemon, "nvme", "list", "nobody", status=1)
-    expect("--yes" in oxbow(daemon, "volume", "unreserve", "data", status=2).stderr, "nobody is there to ask")
+    expect(re.search(r"hosts connected +none", daemon.cli("volume", "show", "data").stdout), "it left")
+    daemon.cli("nvme", "list", "nobody", status=1)
+    expect("--yes" in daemon.cli("volume", "unreserve", "data", status=2).stderr, "nobody is there to ask")
     for _ in range(2):
-        oxbow(daemon, "volume", "unreserve", "data", "--yes")
+        daemon.cli("volume", "unreserve", "data", "--yes")
 
 
 def every_verb_does_what_its_help_says():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, "--nvme", "tcp:127.0.0.1:0") as daemon:
         disk = os.path.join(directory, "disk")
-        expect("created" in oxbow(daemon, "pool", "create", disk, "--name", "fast", "--size", "256M").stdout, "pool create")
-        oxbow(daemon, "volume", "create", "db", "--size", "1.1G", "--block-size", "4096")
+        expect("created" in daemon.cli("pool", "create", disk, "--name", "fast", "--size", "256M").stdout, "pool create")
+        daemon.cli("volume", "create", "db", "--size", "1.1G", "--block-size", "4096")
         expect(daemon.api.volume("db")["size_bytes"] % 4096 == 0, "a size is rounded up to 4 KiB")
-        oxbow(daemon, "volume", "grow", "db", "--size", "2G")
-        oxbow(daemon, "volume", "rename", "db", "data")
+        daemon.cli("volume", "grow", "db", "--size", "2G")
+        daemon.cli("volume", "rename", "db", "data")
         hosts_are_allowed_and_disallowed(daemon, directory)
         hosts_and_reservations_are_listed_and_taken_away(daemon)
-        expect("data@monday" in oxbow(daemon, "snapshot", "create", "data", "monday").stdout, "snapshot create")
-        oxbow(daemon, "snapshot", "create", "data@tuesday")
-        oxbow(daemon, "snapshot", "rename", "data@tuesday", "wednesday")
-        oxbow(daemon, "volume", "clone", "data@monday", "copy", "--size", "3G")
-        oxbow(daemon, "volume", "clone", "data@monday", "whole", "--full", "--wait")
-        oxbow(daemon, "volume", "flatten", "copy", "--wait")
-        oxbow(daemon, "volume", "flatten", "copy", "--cancel")
-        oxbow(daemon, "volume", "revert", "data@wednesday", "--yes")
-        expect("hole" in oxbow(daemon, "volume", "extents", "data", "--since", "monday").stdout, "volume extents")
-        expect("Exclusive" in oxbow(daemon, "snapshot", "usage", "data@monday").stdout, "snapshot usage")
+        expect("data@monday" in daemon.cli("snapshot", "create", "data", "monday").stdout, "snapshot create")
+        daemon.cli("snapshot", "create", "data@tuesday")
+        daemon.cli("snapshot", "rename", "data@tuesday", "wednesday")
+        daemon.cli("volume", "clone", "data@monday", "copy", "--size", "3G")
+        daemon.cli("volume", "clone", "data@monday", "whole", "--full", "--wait")
+        daemon.cli("volume", "flatten", "copy", "--wait")
+        daemon.cli("volume", "flatten", "copy", "--cancel")
+        daemon.cli("volume", "revert", "data@wednesday", "--yes")
+        expect("hole" in daemon.cli("volume", "extents", "data", "--since", "monday").stdout, "volume extents")
+        expect("Exclusive" in daemon.cli("snapshot", "usage", "data@monday").stdout, "snapshot usage")
         for command in (["pool", "list"], ["pool", "show", "fast"], ["pool", "check", "fast"], ["volume", "list"],
                         ["volume", "list", "--pool", "fast"], ["volume", "show", "fast/data"], ["snapshot", "list"],
                         ["snapshot", "list", "data"], ["snapshot", "show", "data@monday"], ["job", "list"], ["job", "watch"],
                         ["job", "throttle", "100M"], ["job", "throttle", "none"], ["events"], ["status"], ["ready"], ["version"]):
-            oxbow(daemon, *command)
-            done = oxbow(daemon, "-o", "json", *command)
+            daemon.cli(*command)
+            done = daemon.cli("-o", "json", *command)
             for line in done.stdout.splitlines():
                 json.loads(line)
-        oxbow(daemon, "snapshot", "delete", "data@monday", "--wait")
+        daemon.cli("snapshot", "delete", "data@monday", "--wait")
         for volume in ("data", "copy", "whole"):
-            oxbow(daemon, "volume", "delete", volume, "--yes", "--wait")
-        oxbow(daemon, "pool", "grow", "fast", "--size", "512M")
-        oxbow(daemon, "pool", "export", "fast")
-        oxbow(daemon, "pool", "import", disk)
+            daemon.cli("volume", "delete", volume, "--yes", "--wait")
+        daemon.cli("pool", "grow", "fast", "--size", "512M")
+        daemon.cli("pool", "export", "fast")
+        daemon.cli("pool", "import", disk)
 
 
 def tables_have_a_line_an_object_and_quiet_lists_have_names_only():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         for name in ("a", "bbbbbbbbbbbbbbbbbbbb"):
             daemon.api.volume_create(name, MIB)
-        lines = oxbow(daemon, "volume", "list").stdout.splitlines()
+        lines = daemon.cli("volume", "list").stdout.splitlines()
         expect(len(lines) == 3 and lines[0].startswith("NAME") and "1 MiB" in lines[1], f"{lines}")
         expect(lines[0].index("HEALTH") == lines[1].index("healthy") == lines[2].index("healthy"), "columns are straight")
-        expect(oxbow(daemon, "-q", "volume", "list").stdout == "a\nbbbbbbbbbbbbbbbbbbbb\n", "names only")
-        expect(oxbow(daemon, "-q", "volume", "create", "c", "--size", "1M").stdout == "", "quiet is quiet")
+        expect(daemon.cli("-q", "volume", "list").stdout == "a\nbbbbbbbbbbbbbbbbbbbb\n", "names only")
+        expect(daemon.cli("-q", "volume", "create", "c", "--size", "1M").stdout == "", "quiet is quiet")
 
 
 def options_may_stand_anywhere_and_the_environment_names_the_socket():
@@ -167,28 +158,28 @@ def mistakes_are_told_with_a_hint_and_their_own_status():
                  ["volume", "create", "a", "--size", "99999P"], ["volume", "create", "a", "--sizes", "1"], ["-o", "xml", "status"],
                  ["volume", "revert", "a", "--yes"], ["events", "--since", "x"], ["volume", "show", ""], [])
         for command in usage:
-            done = oxbow(daemon, *command, status=2)
+            done = daemon.cli(*command, status=2)
             expect(done.stderr or "Usage" in done.stdout, f"{command} says nothing")
             expect("Traceback" not in done.stderr and len(done.stderr.splitlines()) <= 3, f"{command}: {done.stderr}")
         failed = (["volume", "show", "nobody"], ["volume", "create", "../x", "--size", "1M"], ["pool", "create", "/dev/nothing", "--name", "p"],
                   ["job", "cancel", new_id()], ["snapshot", "show", "a@"])
         for command in failed:
-            done = oxbow(daemon, *command, status=1)
+            done = daemon.cli(*command, status=1)
             expect(done.stderr.startswith("oxbow: "), f"{command}: {done.stderr}")
-        done = oxbow(daemon, "cluster", "init", "https://127.0.0.1:1,http://10.0.0.1:2379", status=1)
+        done = daemon.cli("cluster", "init", "https://127.0.0.1:1,http://10.0.0.1:2379", status=1)
         expect("on another host requires TLS" in done.stderr, f"secrets of hosts in the clear: {done.stderr}")
-        done = oxbow(daemon, "volume", "show", "nobody", status=1)
+        done = daemon.cli("volume", "show", "nobody", status=1)
         expect("\nhint: " in done.stderr, f"no hint: {done.stderr}")
-        expect(json.loads(oxbow(daemon, "-o", "json", "volume", "show", "nobody", status=1).stderr)["error"] == "NOENT", "as JSON")
+        expect(json.loads(daemon.cli("-o", "json", "volume", "show", "nobody", status=1).stderr)["error"] == "NOENT", "as JSON")
         daemon.stop()
-        done = oxbow(daemon, "volume", "list", status=3)
+        done = daemon.cli("volume", "list", status=3)
         expect("hint: start it" in done.stderr, done.stderr)
 
 
 def what_cannot_be_undone_is_asked_on_a_terminal_and_refused_without_one():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.api.volume_create("v", MIB)
-        expect("--yes" in oxbow(daemon, "volume", "delete", "v", status=2).stderr, "the hint names --yes")
+        expect("--yes" in daemon.cli("volume", "delete", "v", status=2).stderr, "the hint names --yes")
         for answer, left in ((b"n\n", ["v"]), (b"y\n", [])):
             output = on_terminal([harness.OXBOW, "-s", daemon.socket, "volume", "delete", "v"], answer)
             expect("1 MiB" in output and "[y/N]" in output, output)
@@ -330,13 +321,13 @@ def after_a_kill_or_a_restart_a_volume_is_kept_for_the_client_that_is_about_to_c
                 harness.wait_until(lambda: attached.exists() and attached.read_text() == used["id"] + "\n", "the client on record")
                 end()
             daemon.start()
-            told = oxbow(daemon, "volume", "delete", "used", "--yes", status=1).stderr
+            told = daemon.cli("volume", "delete", "used", "--yes", status=1).stderr
             expect('volume "used" was in use when the daemon stopped' in told and "try again in" in told, told)
-            oxbow(daemon, "volume", "delete", "unused", "--yes")
+            daemon.cli("volume", "delete", "unused", "--yes")
             with wire.Queue(address) as host:
                 host.connect(used["nqn"])
             daemon.api.close_wait("volume", "used")
-            oxbow(daemon, "volume", "delete", "used", "--yes")
+            daemon.cli("volume", "delete", "used", "--yes")
 
 
 def ready_waits_for_a_daemon_that_is_yet_to_start():
@@ -359,8 +350,7 @@ def events_are_followed_over_a_restart():
         reader.start()
         daemon.api.volume_create("before", MIB)
         harness.wait_until(lambda: any("volume=before" in l for l in list(lines)), "the first event")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         daemon.api.volume_create("after", MIB)
         harness.wait_until(lambda: any("volume=after" in l for l in list(lines)), "the event after the restart")
         follower.kill()
@@ -374,32 +364,31 @@ def jobs_are_listed_throttled_cancelled_and_waited_for():
         run("qemu-io", "-f", "raw", "-c", "write 0 1M", daemon.uri("v"))
         daemon.api.close_wait("volume", "v")
         for name in ("s", "t"):
-            oxbow(daemon, "snapshot", "create", "v", name)
+            daemon.cli("snapshot", "create", "v", name)
         for end in (["volume", "flatten", "copy", "--cancel"], ["job", "cancel", "ID"]):
-            expect("limited to 1 B per second" in oxbow(daemon, "job", "throttle", "1").stdout, "job throttle")
+            expect("limited to 1 B per second" in daemon.cli("job", "throttle", "1").stdout, "job throttle")
             waiting = subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "volume", "clone", "v@s", "copy", "--full", "--wait"],
                                        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
             job = harness.wait_until(daemon.api.jobs, "the job")[0]
-            table = oxbow(daemon, "job", "list").stdout.splitlines()
+            table = daemon.cli("job", "list").stdout.splitlines()
             expect(len(table) == 2 and job["id"] in table[1] and "flatten" in table[1] and "copy" in table[1], f"{table}")
-            oxbow(daemon, *(job["id"] if word == "ID" else word for word in end))
-            expect(oxbow(daemon, "-q", "job", "list").stdout == "", "it is still running")
+            daemon.cli(*(job["id"] if word == "ID" else word for word in end))
+            expect(daemon.cli("-q", "job", "list").stdout == "", "it is still running")
             output, complaint = waiting.communicate(timeout=30)
             expect(waiting.returncode == 1 and "was cancelled" in complaint and not output, f"{waiting.returncode} {output} {complaint}")
-            oxbow(daemon, "volume", "delete", "copy", "--yes")
-            expect("not limited" in oxbow(daemon, "job", "throttle", "none").stdout, "job throttle none")
+            daemon.cli("volume", "delete", "copy", "--yes")
+            expect("not limited" in daemon.cli("job", "throttle", "none").stdout, "job throttle none")
             daemon.api.jobs_wait()
-        oxbow(daemon, "job", "throttle", "1")
-        oxbow(daemon, "volume", "clone", "v@s", "copy", "--full")
-        oxbow(daemon, "snapshot", "delete", "v@t")
+        daemon.cli("job", "throttle", "1")
+        daemon.cli("volume", "clone", "v@s", "copy", "--full")
+        daemon.cli("snapshot", "delete", "v@t")
         merge = harness.wait_until(lambda: [j for j in daemon.api.jobs() if j["kind"] == "merge"], "the merge")[0]
-        refused = oxbow(daemon, "job", "cancel", merge["id"], status=1)
+        refused = daemon.cli("job", "cancel", merge["id"], status=1)
         expect("a merge cannot be cancelled" in refused.stderr and "throttle" in refused.stderr, refused.stderr)
         waiting = subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "job", "watch", daemon.api.volume("copy")["id"]])
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         expect(len(daemon.api.jobs()) >= 1, "the jobs are gone")
-        oxbow(daemon, "job", "throttle", "none")
+        daemon.cli("job", "throttle", "none")
         expect(waiting.wait(timeout=30) == 0, "watching did not outlive the restart")
         daemon.api.jobs_wait()
         expect(daemon.api.volume("copy")["origin_id"] is None, "the copy was not finished")
@@ -436,7 +425,7 @@ def a_volume_tells_its_nvme_subsystem_and_where_it_is_served():
         nqn = f"nqn.2026-11.dev.oxbow:volume:{volume['id']}"
         expect(volume["nqn"] == nqn, f"{volume}")
         expect(any(re.fullmatch(rf"nvme\+tcp://127\.0\.0\.1:[1-9]\d*/{nqn}", uri) for uri in volume["uris"]), f"{volume['uris']}")
-        shown = oxbow(daemon, "volume", "show", "disk")
+        shown = daemon.cli("volume", "show", "disk")
         expect(nqn in shown.stdout, f"{shown}")
 
 

@@ -19,8 +19,8 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test, manager_test  # noqa: E402
 from harness import MIB, Refused, expect, wait_until  # noqa: E402
 
 
@@ -41,10 +41,6 @@ def served():
     with harness.scratch_dir() as directory:
         with harness.running_daemon(directory, "--init-pool", f"{directory}/pool,{256 * MIB}", "--api", f"tcp:127.0.0.1:{port}") as daemon:
             yield daemon, ask, port
-
-
-def write(node, volume, size_bytes):
-    subprocess.run(["qemu-io", "-f", "raw", "-c", f"write -P 1 0 {size_bytes}", node.uri(volume)], check=True, capture_output=True)
 
 
 def the_files_need_no_token_and_come_with_a_strict_policy():
@@ -83,8 +79,7 @@ def a_link_logs_in_once_and_can_do_nothing_else():
         expect(len(tokens) == 1, f"four at once: {answers}")
         expect(ask("POST", "/v1/session", code)[0] == 401, "the link again")
 
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         expect(json.loads(ask("GET", "/v1/session", tokens[0])[2])["role"] == "read", "the session after a restart")
         for target in ("/v1/session", "/v1/login-links"):
             expect(ask("POST", target, tokens[0])[0] == 403, f"a read-only session renews itself through {target}")
@@ -111,8 +106,7 @@ def the_streams_links_and_sessions_of_a_token_end_with_it():
         for ending in (("revoke", "ci"), ("create", "ci", "--role", "read")):
             token = daemon.oxbow("token", "create", "ci", "--role", "admin")["token"]
             earlier = offspring(token)[0]
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             *sessions, link = offspring(token)
             connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
             connection.request("GET", "/v1/events/stream", None, {"Authorization": f"Bearer {token}"})
@@ -136,10 +130,10 @@ def the_history_adds_up_to_what_was_written():
 
         def written(query=""):
             return sum(daemon.api.call("GET", "/v1/history" + query)["write_bytes"])
-        write(daemon, "busy", 3 * MIB)
-        write(daemon, "quiet", MIB)
+        daemon.qemu_io("busy", f"write -P 1 0 {3 * MIB}")
+        daemon.qemu_io("quiet", f"write -P 1 0 {MIB}")
         wait_until(lambda: written() == 4 * MIB, "history of both writes", every_s=0.2)
-        write(daemon, "busy", 2 * MIB)
+        daemon.qemu_io("busy", f"write -P 1 0 {2 * MIB}")
         wait_until(lambda: written() == 6 * MIB, "history of the third write", every_s=0.2)
         expect((written(f"?volume={busy}"), written(f"?volume={quiet}")) == (5 * MIB, MIB), "each volume's own")
         history = daemon.api.call("GET", "/v1/history")
@@ -181,7 +175,7 @@ def a_taken_port_does_not_keep_a_node_from_storing():
 
 
 def pages_are_searched_and_sorted_over_all_nodes():
-    with manager_test.cluster() as (_, nodes):
+    with clusters.quick_cluster() as (_, nodes):
         first, _, last = nodes
         for i in range(7):
             nodes[i % 3].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": (8 - i) * MIB, "replicas": 2,
@@ -214,12 +208,12 @@ def pages_are_searched_and_sorted_over_all_nodes():
 
 def the_what_if_changes_nothing_and_comes_true():
     for event in ("drained", "lost"):
-        with manager_test.cluster() as (_, nodes):
+        with clusters.quick_cluster() as (_, nodes):
             first, _, last = nodes
             for name, replicas in (("one", 1), ("two", 2), ("three", 3)):
-                manager_test.volume_make(last, replicas, name, locality="best-effort")
+                clusters.placed_volume_make(last, replicas, name, locality="best-effort")
             last.api.volume_create("local", MIB)
-            write(last, "two", 16 * MIB)
+            last.qemu_io("two", f"write -P 1 0 {16 * MIB}")
 
             def what_if(node=first):
                 return node.oxbow("node", "drain", "n2", "--dry-run")
@@ -235,11 +229,10 @@ def the_what_if_changes_nothing_and_comes_true():
             predicted = {volume["name"]: volume for volume in what_if()[event]["volumes"]}
             outcomes = {"drained": ["stays", "moved", "moved", "stays"], "lost": ["unavailable", "unavailable", "rebuilt", "degraded"]}
             expect([predicted[name]["outcome"] for name in ("local", "one", "two", "three")] == outcomes[event], f"{predicted}")
-            text = subprocess.run([harness.OXBOW, "-s", first.socket, "node", "drain", "n2", "--dry-run"], capture_output=True, text=True,
-                                  check=True).stdout
+            text = first.cli("node", "drain", "n2", "--dry-run").stdout
             said = re.search(r"If n2 is lost, about ([\d.]+) MiB would be copied\.", text)
             expect(said and 8 <= float(said[1]) <= 16 and "cannot leave (2):" in text, text)
-            expect(all(node["duty"] == "serves" for node in first.api.call("GET", "/v1/nodes")["nodes"]), "the dry run drained it")
+            expect(all(node["duty"] == "serves" for node in first.api.nodes()), "the dry run drained it")
             new_pools = {pool.rpartition("/")[2] for pool in predicted["two"]["new_replicas"]}
             expect(new_pools == {"p0", "p1"} - replicas_of("two")[1], f"the new replica of {predicted['two']}")
 
@@ -261,27 +254,25 @@ def the_what_if_knows_of_missing_keys_and_unknown_usage():
         key.write_text(os.urandom(32).hex())
 
         def only_n2_has_the_key(directory, index):
-            return manager_test.Node(directory, index, ("--master-key-file", str(key)) if index == 2 else ())
-        with cluster_test.cluster(only_n2_has_the_key) as (_, nodes):
+            return clusters.quick_node(directory, index, ("--master-key-file", str(key)) if index == 2 else ())
+        with clusters.cluster(only_n2_has_the_key, alive=True) as (_, nodes):
             first, _, last = nodes
-            wait_until(lambda: manager_test.all_are_alive(nodes), "three nodes")
-            manager_test.volume_make(last, 2, "secret", master_key="default", locality="best-effort")
-            manager_test.volume_make(first, 1, "far", locality="best-effort")
+            clusters.placed_volume_make(last, 2, "secret", master_key="default", locality="best-effort")
+            clusters.placed_volume_make(first, 1, "far", locality="best-effort")
             first.api.call("PATCH", "/v1/volumes/far/wish", {"locality": "none"})
             first.oxbow("volume", "move", "far", "--to", "n1")
 
             def predicted(node, event, name):
                 volumes = first.api.call("GET", f"/v1/nodes/{node}/what-if")[event]["volumes"]
                 return next((volume for volume in volumes if volume["name"] == name), {})
-            wait_until(lambda: manager_test.members_of(last, "secret") in (["p0", "p2"], ["p1", "p2"]), "two replicas", every_s=0.1)
+            wait_until(lambda: clusters.members_of(last, "secret") in (["p0", "p2"], ["p1", "p2"]), "two replicas", every_s=0.1)
             for event, outcome in (("lost", "unavailable"), ("drained", "stays")):
                 wait_until(lambda: "master key" in predicted("n2", event, "secret").get("reason", ""), f"the key's mention if {event}",
                            every_s=0.1)
                 expect(predicted("n2", event, "secret")["outcome"] == outcome, f"{predicted('n2', event, 'secret')}")
             expect(predicted("n0", "drained", "far")["is_unmeasured"] and not predicted("n2", "drained", "secret")["is_unmeasured"],
                    "the usage")
-            text = subprocess.run([harness.OXBOW, "-s", first.socket, "node", "drain", "n0", "--dry-run"], capture_output=True, text=True,
-                                  check=True).stdout
+            text = first.cli("node", "drain", "n0", "--dry-run").stdout
             expect("If n0 is drained, 1 volume of unknown usage would be copied." in text, text)
 
             last.kill()

@@ -10,16 +10,9 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
 from harness import MIB, expect  # noqa: E402
-
-
-def connected(daemon, export):
-    import nbd  # python3-libnbd
-    client = nbd.NBD()
-    client.connect_uri(daemon.uri(export))
-    return client
 
 
 def seconds_for(daemon, export, count, clients=1):
@@ -28,7 +21,7 @@ def seconds_for(daemon, export, count, clients=1):
         for _ in range(count // clients):
             client.pread(4096, 0)
         client.shutdown()
-    threads = [threading.Thread(target=read, args=(connected(daemon, export),)) for _ in range(clients)]
+    threads = [threading.Thread(target=read, args=(daemon.nbd_client(export),)) for _ in range(clients)]
     begin = time.monotonic()
     for thread in threads:
         thread.start()
@@ -39,7 +32,7 @@ def seconds_for(daemon, export, count, clients=1):
 
 def limits_are_kept_over_kills_and_hold_for_all_clients_together():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
-        mirror_test.pools_make(daemon, 64 * MIB, ("one", "two"))
+        clusters.pools_make(daemon, 64 * MIB, ("one", "two"))
         daemon.oxbow("volume", "create", "plain", "--size", "8M", "--pool", "one", "--iops", "100", "--burst", "0")
         daemon.oxbow("volume", "create", "mirrored", "--size", "8M", "--copies", "one,two")
         daemon.oxbow("volume", "limit", "mirrored", "--read-iops", "100", "--write-bandwidth", "8M", "--burst", "0")
@@ -47,15 +40,14 @@ def limits_are_kept_over_kills_and_hold_for_all_clients_together():
             for name in ("plain", "mirrored"):
                 took_s = seconds_for(daemon, name, 100, clients=4)
                 expect(took_s > 0.9, f"{name}: 100 reads at 100 a second took {took_s:.2f} s")
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
         listed = {v["name"]: v["limits"] for v in daemon.oxbow("volume", "list")["volumes"]}
         expect(listed["plain"]["iops"] == 100 and listed["mirrored"]["write_bytes_per_s"] == 8 * MIB, f"{listed}")
 
 
 def a_limit_that_is_taken_away_lets_those_who_wait_pass():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
-        mirror_test.pools_make(daemon, 64 * MIB, ("one", "two"))
+        clusters.pools_make(daemon, 64 * MIB, ("one", "two"))
         daemon.api.call("POST", "/v1/volumes", {"name": "v", "size_bytes": MIB, "pool": "one", "iops": 10, "burst_ms": 0})
         done = []
         reader = threading.Thread(target=lambda: done.append(seconds_for(daemon, "v", 2000)))  # 200 s

@@ -22,7 +22,6 @@ import termios
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
 from harness import MIB, ROOT, expect  # noqa: E402
 
 ALERTS = os.path.join(ROOT, "deploy/helm/oxbow/files/oxbow-alerts.yml")
@@ -54,7 +53,7 @@ def metrics_of_a_busy_daemon():
             daemon.api.snapshot_create("v", "s")
             daemon.api.call("POST", "/v1/volumes", {"name": "m", "size_bytes": MIB, "copies": "default"})
             for export in ("default/v", "m"):
-                mirror_test.qemu_io(daemon, "write 0 64k", "read 0 64k", "flush", export=export)
+                daemon.qemu_io(export, "write 0 64k", "read 0 64k", "flush")
             return daemon.api.call("GET", "/metrics")["text"]
 
 
@@ -266,7 +265,7 @@ def files_in(archive):
 
 def support(daemon, directory, name):
     archive = os.path.join(directory, name)
-    done = subprocess.run([harness.OXBOW, "-s", daemon.socket, "support", archive], capture_output=True, text=True, timeout=120, check=True)
+    done = daemon.cli("support", archive)
     expect(os.stat(archive).st_mode & 0o777 == 0o600, "others may read it")
     return done, files_in(archive)
 

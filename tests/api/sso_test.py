@@ -20,9 +20,9 @@ import urllib.request
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import etcd  # noqa: E402
 import harness  # noqa: E402
-from api import any_node_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 FOLDER = os.path.join(harness.ROOT, "tests", "oidc")
@@ -93,7 +93,7 @@ def provider_running(pem=None):
 
 @contextlib.contextmanager
 def one_node():
-    with provider_running() as provider, harness.scratch_dir() as directory, harness.running(any_node_test.Single(directory, 0)) as node:
+    with provider_running() as provider, harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
         node.oxbow("sso", "set", "--issuer", provider.issuer, "--client-id", "oxbow-public", "--audience", "oxbow", *ROLES)
         yield provider, node
 
@@ -104,7 +104,7 @@ def verdict(node, jwt):
 
 
 def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_name():
-    with any_node_test.cluster() as (a, b, c), provider_running(etcd.certificate(a.directory, "provider")) as provider:
+    with clusters.api_cluster() as (a, b, c), provider_running(etcd.certificate(a.directory, "provider")) as provider:
         expect(a.ask("GET", "/v1/sso/login") == (200, {"is_enabled": False}), "before it is set up")
         secret = pathlib.Path(a.directory, "secret")
         secret.write_text(SECRET + "\r\n")
@@ -233,15 +233,14 @@ def keys_are_rotated_and_a_provider_that_is_down_holds_nobody_up():
         expect(verdict(node, unknown)[0] == 429 and node.accepts(token), "after many forged tokens")
 
         provider.process.kill()
-        node.kill()
-        node.start()
+        node.restart()
         status, said = verdict(node, third)
         expect(status == 503 and "identity provider is unreachable" in said and node.accepts(token), said)
 
 
 def strangers_are_counted_and_a_login_needs_the_metastore():
-    with provider_running() as provider, any_node_test.singles_and_etcd() as (store, (a, b)):
-        any_node_test.join(store, a, b)
+    with provider_running() as provider, clusters.lone_nodes_and_etcd() as (store, (a, b)):
+        clusters.join_by_api(store, a, b)
         a.oxbow("sso", "set", "--issuer", provider.issuer, "--client-id", "oxbow-public", "--audience", "oxbow", *ROLES)
         b.oxbow("sso", "show")
         expired = provider.jwt(exp=1)

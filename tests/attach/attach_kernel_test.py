@@ -356,8 +356,7 @@ def what_this_host_is_to_have_is_the_same_disk_over_a_kill_and_there_again_when_
         expect(wanted["by"] == "nvme" and os.path.realpath(wanted["link"]) == wanted["device"], f"{wanted}")
         call("mkfs.ext4", "-q", wanted["link"])
         with mounted(wanted["link"], "/tmp") as mountpoint:
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             shutil.copytree("/usr/include/linux", mountpoint + "/tree", symlinks=True)
             told = lambda: (keep_test.attachment(daemon) or {}).get("is_attached")  # noqa: E731
             wait_until(told, "the new daemon to be told")

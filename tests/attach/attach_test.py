@@ -309,8 +309,7 @@ def a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it():
         done = host.attach("disk")
         call("mkfs.ext4", "-q", done["link"])
         with mounted(done["link"], daemon.directory):
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             refusal = host.refused("attach", "disk")
             expect(refusal["error"] == "BUSY" and "lost its daemon" in refusal["message"], f"{refusal}")
             call("umount", "--lazy", f"{host.state}/mnt-{host.listed()[0]['id']}")  # as when nbdfuse has gone too

@@ -141,8 +141,7 @@ def filesystem_round_trip(kind):
             write_and_compare(kind, uri, directory)
             read_from_snapshot(kind, daemon, directory)
             trim_frees(kind, daemon, uri, directory)
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             daemon.pool_check()
     return None
 
@@ -150,8 +149,7 @@ def filesystem_round_trip(kind):
 def read_from_snapshot(kind, daemon, directory):
     """The same tree from a read-only snapshot export, after a kill. xfs and ext4 must not want to replay their logs."""
     daemon.oxbow("snapshot", "create", "fs", "full")
-    daemon.kill()
-    daemon.start()
+    daemon.restart()
     options = {"ext4": "ro,noload", "xfs": "ro,norecovery"}[kind]
     with disk_of(daemon.uri("fs@full"), directory) as device, mounted(device, directory, kind, options) as mountpoint:
         compare_trees(os.path.join(mountpoint, "include"))

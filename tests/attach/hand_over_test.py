@@ -9,7 +9,6 @@ Needs root, FUSE, loop devices and qemu-io.
 import contextlib
 import os
 import select
-import signal
 import sqlite3
 import subprocess
 import sys
@@ -21,16 +20,13 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
 from attach.lease_test import LEASE, can_write, connect, device_writes, move, three_nodes  # noqa: E402
-from harness import Refused, expect, new_id, wait_until  # noqa: E402
+from harness import expect, new_id, wait_until  # noqa: E402
 
 BLOCK = 4096
 
 
 def guest(node, volume="db"):
-    client = nbd.NBD()
-    client.set_export_name(f"{volume}:lease:node")
-    client.connect_unix(node.nbd)
-    return client
+    return node.nbd_client(f"{volume}:lease:node")
 
 
 def take(node, *options):
@@ -49,7 +45,7 @@ def hosts(node):
 
 
 def events(node, name):
-    return [e["message"] for e in node.api.call("GET", "/v1/events?limit=1000")["events"] if e["event"] == name]
+    return [e["message"] for e in node.api.events(name)]
 
 
 class Qemu:
@@ -112,8 +108,7 @@ def a_migration_ends_without_a_write_by_a_release_another_target_or_force():
         expect(hosts(nodes[1]) == ("n1", None), "with no holder, an incoming lease is not an exclusive one")
         take(nodes[2], "--incoming")
         cancelled = guest(nodes[2])
-        shown = subprocess.run([harness.OXBOW, "-s", nodes[0].socket, "lease", "show", "db"], capture_output=True,
-                               text=True, check=True).stdout
+        shown = nodes[0].cli("lease", "show", "db").stdout
         expect("incoming, passes at its first write to node n2" in shown, shown)
         nodes[2].oxbow("lease", "release", "db")
         expect(not can_write(cancelled) and can_write(running), "a cancelled migration took the lease")
@@ -142,11 +137,9 @@ def qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease():
         take(nodes[2], "--incoming")
         source, target = (stack.enter_context(contextlib.closing(Qemu(node, delay))) for node, delay in ((nodes[1], 5), (nodes[2], 100)))
         for node in (nodes[2], nodes[0]):
-            node.kill()
-            node.start()
+            node.restart()
         expect(source.writes(1) and target.writes(2) and not source.writes(3), "the wrong side writes")
-        nodes[2].kill()
-        nodes[2].start()
+        nodes[2].restart()
         move(nodes, nodes[2])
         expect(target.writes(4), "QEMU lost its export in a restart")
 
@@ -196,7 +189,7 @@ def a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody()
         nodes[0].freeze()  # it is the primary too
         wait_until(lambda: "being handed over to node n1" in take_refusal(nodes[2]), "the end of the source's protection", 90, 0.5)
         expect(can_write(arriving), "the target cannot write")
-        nodes[0].process.send_signal(signal.SIGCONT)
+        nodes[0].thaw()
         expect(not can_write(running), "the source wrote after it woke up")
         wait_until(lambda: any(n.api.volume("db")["health"] == "healthy" for n in nodes), "the resync", 90, 0.2)
         nodes[1].kill()
@@ -233,11 +226,8 @@ def requests_that_make_no_sense_are_refused():
             expect(daemon.oxbow(*words.split(), check=False).returncode == 2, f"{words} is no usage error")
         for body in ({"claim": new_id(), "incoming": True, "force": True}, {"claim": new_id(), "shared": True, "force": True},
                      {"node": "n", "incoming": True}):
-            try:
-                daemon.api.call("POST", LEASE, body)
-                expect(False, f"{body} was granted")
-            except Refused as no:
-                expect(no.body["error"] == "INVAL", f"{no.body}")
+            no = harness.refusal(daemon.api.call, "POST", LEASE, body)
+            expect(no.body["error"] == "INVAL", f"{no.body}")
         remote = subprocess.run(["qemu-io", "-r", "-f", "raw", "-c", "length", f"nbd://127.0.0.1:{port}/db:lease:node"],
                                 capture_output=True, text=True, check=False)
         expect("only on its unix socket" in remote.stderr, remote.stderr)

@@ -8,14 +8,13 @@ Needs root, FUSE and loop devices; without them it says so and is skipped.
 import contextlib
 import os
 import random
-import signal
 import subprocess
 import sys
 import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_test import Host, call, host_and_daemon, mounted, why_not  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
@@ -96,7 +95,7 @@ def what_was_wanted_before_anybody_attaches_is_said_so_and_done_later():
     with host_and_daemon("disk", options=("--node", NODE)) as (host, daemon):
         daemon.api.call("PUT", f"/v1/attachments/disk/{NODE}")
         wait_until(lambda: reason(daemon) == "NobodyAttaches", "word that nobody does it")
-        screen = subprocess.run([harness.OXBOW, "-s", daemon.socket, "status"], capture_output=True, text=True, check=False).stdout
+        screen = daemon.cli("status", status=None).stdout
         expect(f"attachment of default/disk on {NODE}: the attachment service is not running" in screen, screen)
         keeper = Keeper(host)
         wait_until(lambda: attachment(daemon)["is_attached"] and not attachment(daemon)["conditions"], "the disk")
@@ -127,8 +126,7 @@ def a_disk_is_there_again_after_its_daemon_or_its_server_was_killed():
         link = attached_on(daemon)
         call("mkfs.ext4", "-q", link)
         with mounted(link, daemon.directory):
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             wait_until(lambda: reason(daemon) == "NotAttached", "word that it has failed")
             expect("no longer works" in attachment(daemon)["conditions"][0]["message"], f"{attachment(daemon)}")
         wait_until(lambda: attachment(daemon)["is_attached"], "the disk after a kill of the daemon")
@@ -169,7 +167,7 @@ def a_keeper_killed_at_any_moment_is_followed_by_one_that_goes_on():
 
 def any_node_is_told_what_a_host_is_to_have_and_what_it_has():
     """n0 is the primary, and n1 forwards to it."""
-    with cluster_test.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
+    with clusters.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
         hosts = [Host(os.path.join(directory, f"host{i}"), node.socket) for i, node in enumerate(nodes)]
         for host in hosts:
             os.makedirs(os.path.dirname(host.state))

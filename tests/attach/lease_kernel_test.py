@@ -16,8 +16,8 @@ import guest  # noqa: E402
 from attach import hand_over_test  # noqa: E402
 from attach.attach_kernel_test import ADDRESS, GuestHost, connections, host_and_daemon, read  # noqa: E402
 from attach.lease_test import can_write  # noqa: E402
-from cluster.cluster_test import cluster, volume_make, wait_known  # noqa: E402
 from cluster.field_kernel_test import SIZES  # noqa: E402
+from clusters import cluster, volume_make, wait_known  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from frontends.paths_kernel_test import wait_paths  # noqa: E402
 
@@ -47,13 +47,11 @@ class Device:
 
 def revoked_and_attached_anew(host, daemon, way):
     old = Device(host.attach("db", "--exclusive", "--by", way)["device"])
-    daemon.kill()
-    daemon.start()
+    daemon.restart()
     expect(old.write(b"a"), "the holder cannot write after a restart")
     daemon.api.call("DELETE", LEASE)
     expect(not old.write(b"x"), "a revoked device was written to")
-    daemon.kill()
-    daemon.start()
+    daemon.restart()
     expect(not old.write(b"x"), "a revoked device was written to after a restart")
     expect(host.listed()[0]["state"] == "revoked", f"{host.listed()}")
     old.close()
@@ -123,8 +121,7 @@ def handed_over(way):
         source = hand_over_test.guest(nodes[1])
         host = GuestHost(directory, nodes[2].socket)
         target = Device(host.attach("db", "--incoming", "--by", way)["device"])
-        nodes[2].kill()
-        nodes[2].start()
+        nodes[2].restart()
         source.pwrite(b"s" * 4096, 0)
         expect(target.first_byte() == b"s" and can_write(source), "the target cannot read, or has taken the lease")
         expect(target.write(b"t") and not can_write(source), "the wrong side writes")

@@ -19,8 +19,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
-from cluster.cluster_test import Node, cluster, volume_make, wait_healthy, wait_known  # noqa: E402
-from cluster.rebuild_test import copies_found, metastore_lose  # noqa: E402
+from clusters import cluster, copies_found, metastore_lose, volume_make, wait_healthy, wait_known  # noqa: E402
 from harness import Refused, expect, new_id, wait_until  # noqa: E402
 from attach.keep_test import Keeper  # noqa: E402
 
@@ -31,7 +30,7 @@ LEASE = "/v1/volumes/db/lease"
 @contextlib.contextmanager
 def three_nodes(fail_over_s=FAIL_OVER_S):
     """With the volume db, whose primary is the first."""
-    with cluster(lambda directory, i: Node(directory, i, options=("--fail-over", str(fail_over_s)))) as (directory, nodes):
+    with cluster(options=("--fail-over", str(fail_over_s))) as (directory, nodes):
         volume_make(nodes[0])
         wait_healthy(nodes[0])
         for node in nodes:
@@ -57,10 +56,7 @@ def release(node, grant):
 
 
 def connect(node, grant=None):
-    client = nbd.NBD()
-    client.set_export_name(f"db:lease:{grant['token']}" if grant else "db")
-    client.connect_unix(node.nbd)
-    return client
+    return node.nbd_client(f"db:lease:{grant['token']}" if grant else "db")
 
 
 def can_write(client):
@@ -109,8 +105,7 @@ def only_the_holder_writes_through_restarts_and_changes_of_primary():
                 expect(not is_admitted(primary) and not is_admitted(primary, old), "another host wrote")
                 expect(connect(primary).pread(4096, 0) == b"w" * 4096, "a client without a lease cannot read")
                 expect(acquire(primary)["error"] == "BUSY", "a healthy holder was displaced")
-                primary.kill()
-                primary.start()
+                primary.restart()
                 wait_healthy(primary)
         release(nodes[0], grant)
         expect(is_admitted(nodes[1]), "a volume that nobody holds refuses a plain client")
@@ -122,7 +117,7 @@ def a_holder_is_displaced_only_when_its_node_is_dead_and_it_has_no_connection():
         grant = acquire(nodes[1])
         client = connect(nodes[0], grant)
         nodes[1].kill()
-        wait_until(lambda: sum(n["is_alive"] for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"]) == 2, "missed heartbeats")
+        wait_until(lambda: sum(n["is_alive"] for n in nodes[0].api.nodes()) == 2, "missed heartbeats")
         end = time.monotonic() + FAIL_OVER_S
         while time.monotonic() < end:  # it has to hold for longer than any wait
             expect("connected to it" in acquire(nodes[2])["message"] and can_write(client), "a connected holder was displaced")
@@ -236,8 +231,7 @@ def a_local_volume_is_protected_while_the_metastore_cannot_be_opened():
         wait_until(is_open, "pool").shutdown()
         expect(not daemon.is_ready(), "the metastore was opened")
         expect(is_admitted(daemon, grant) and not is_admitted(daemon), "the wrong host writes")
-        free = nbd.NBD()
-        free.connect_uri(daemon.uri("free"))
+        free = daemon.nbd_client("free")
         expect(can_write(free), "a volume that nobody holds waits for the metastore")
 
 

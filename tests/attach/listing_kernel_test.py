@@ -14,14 +14,14 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_kernel_test import ADDRESS, GuestHost, connections, host_and_daemon, nvme, read  # noqa: E402
 from attach.keep_test import Keeper  # noqa: E402
 from attach.lease_kernel_test import Device  # noqa: E402
-from cluster import mirror_test  # noqa: E402
-from cluster.cluster_test import Node, cluster, volume_make, wait_known  # noqa: E402
 from cluster.field_kernel_test import SIZES  # noqa: E402
+from clusters import cluster, volume_make, wait_known  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from frontends.paths_kernel_test import wait_paths  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
@@ -58,8 +58,7 @@ def each_attachment_has_an_entry_until_it_is_detached_also_after_a_reboot():
         host.detach("db")
         daemon.api.volume_rename("db", "renamed")
         nvme("disconnect-all")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         host.oxbow("attachment", "reap")
         expect([one["state"] for one in host.listed()] == ["attached"], f"{host.listed()}")
         host.detach("db@s")
@@ -165,7 +164,7 @@ def a_killed_attach_or_detach_leaves_no_entry_behind():
 
 
 def attach_on_a_node_has_every_path_and_goes_on_through_a_fail_over():
-    with cluster(lambda directory, index: Node(directory, index, options=("--nvme-listed-hosts",)), SIZES) as (directory, nodes):
+    with cluster(pool_bytes=SIZES, options=("--nvme-listed-hosts",)) as (directory, nodes):
         volume_make(nodes[0], size_bytes=24 * MIB)
         for node in nodes:
             wait_known(node)
@@ -177,7 +176,7 @@ def attach_on_a_node_has_every_path_and_goes_on_through_a_fail_over():
             wait_paths(nqn, nodes[0])
             expect(len(hosts(nodes[2])) == 1 and not admits(nodes[2], OTHER, nodes[2].address), f"{hosts(nodes[2])}")
             nodes[0].kill()
-            expect(device.write(b"a") and any(mirror_test.serves(node, "db") for node in nodes[1:]), "no write after a fail-over")
+            expect(device.write(b"a") and any(clusters.serves(node, "db") for node in nodes[1:]), "no write after a fail-over")
             device.close()
             nodes[2].oxbow("detach", "db", "--on", "n1")
             wait_until(lambda: not host.listed(), "end of the attachment")

@@ -27,16 +27,8 @@ def file_with(node, name, content):
     return str(path)
 
 
-def text_of(node, *words, status=0, **more):
-    """All that the command prints for people."""
-    done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120,
-                          check=False, **more)
-    expect(done.returncode == status, f"oxbow {' '.join(words)}: status {done.returncode}, not {status}: {done.stdout}{done.stderr}")
-    return done.stdout + done.stderr
-
-
 def refused(node, wanted, *words, status=1):
-    said = text_of(node, *words, status=status)
+    said = node.text(*words, status=status)
     expect(wanted in said, f"oxbow {' '.join(words)} does not say '{wanted}': {said}")
     return said
 
@@ -50,9 +42,7 @@ class Disk:
 
     @contextlib.contextmanager
     def client(self):
-        import nbd  # python3-libnbd
-        client = nbd.NBD()
-        client.connect_uri(self.node.uri(self.name))
+        client = self.node.nbd_client(self.name)
         yield client
         client.flush()
         client.shutdown()
@@ -142,5 +132,3 @@ def packs(folder):
     return found
 
 
-def events(node, name):
-    return [e for e in node.api.call("GET", "/v1/events?limit=10000")["events"] if e["event"] == name]

@@ -9,7 +9,6 @@ import contextlib
 import functools
 import json
 import os
-import pathlib
 import pty
 import subprocess
 import sys
@@ -18,11 +17,11 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup import s3_server  # noqa: E402
-from backup.backup_site import (PASSPHRASE, Disk, events, expect_backups, file_with, job_end, job_of, job_when, listed, packs,  # noqa: E402
-                                refused, site, text_of)
-from cluster import cluster_test, mirror_test, mixed_versions_test  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, job_end, job_of, job_when, listed, packs, refused, site  # noqa: E402
+from cluster import mixed_versions_test  # noqa: E402
 from harness import KIB, MIB, expect, new_id, wait_until  # noqa: E402
 
 SERVERS = contextlib.ExitStack()
@@ -69,7 +68,7 @@ def an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_grow
             del digests[f"db@{name}"]
         node.api.jobs_wait()
         expect_backups(node, digests, node.folder)
-        expect(len(events(node, "backup.started")) == len(events(node, "backup.done")) == 7, "an event for each start and end")
+        expect(len(node.api.events("backup.started")) == len(node.api.events("backup.done")) == 7, "an event for each start and end")
         for reference in digests:
             node.oxbow("backup", "delete", reference, "--yes")
         node.api.jobs_wait()
@@ -91,7 +90,7 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
         expect(not os.path.exists(node.folder), "a mistake left a folder")
         target_id = new_id()
         for _ in range(2):
-            said = text_of(node, "target", "add", "t", f"file://{node.folder}/", "--passphrase-file", secret, "--id", target_id)
+            said = node.text("target", "add", "t", f"file://{node.folder}/", "--passphrase-file", secret, "--id", target_id)
             expect("it is new and empty" in said, said)
             expect(all(item in said.partition("keep these")[2] for item in (f"file://{node.folder}", "mount", "passphrase")), said)
         refused(node, "already exists", "target", "add", "t", node.folder + "2")
@@ -99,7 +98,7 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
         refused(node, "passphrase", "target", "update", "t", "--passphrase-file", file_with(node, "wrong", "wrong"))
         refused(node, "mounted", "target", "update", "t", "--url", node.folder + "2")
         as_windows_saves_it = file_with(node, "windows", (PASSPHRASE + "\r\n").encode("utf-16"))
-        said = text_of(node, "target", "add", "u", node.folder, "--passphrase-file", as_windows_saves_it, "--read-only")
+        said = node.text("target", "add", "u", node.folder, "--passphrase-file", as_windows_saves_it, "--read-only")
         expect("it holds no backups" in said, said)
 
         backup_id = new_id()
@@ -125,7 +124,7 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
         node.oxbow("target", "remove", "t", "--yes")
         wait_until(lambda: not disk.snapshots(), "deletion of the kept snapshot")
         expect(listed(node) == {"db@one": "complete"}, "removing the target touched its backups")
-        expect("found backups of 1 volume" in (said := text_of(node, "target", "add", "t", node.folder, "--passphrase-file", secret)), said)
+        expect("found backups of 1 volume" in (said := node.text("target", "add", "t", node.folder, "--passphrase-file", secret)), said)
 
 
 def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
@@ -137,7 +136,7 @@ def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
         job = node.oxbow("backup", "create", "db", "one", "--limit", "1K")
         expect(len(disk.snapshots()) == 2, "the request returned before the snapshot was taken")
         job_when(node, job["id"], lambda j: j["total_bytes"], "the beginning of the transfer")
-        expect(listed(node) == {"db@one": "unfinished"} and "not complete" in text_of(node, "backup", "list"), f"{listed(node)}")
+        expect(listed(node) == {"db@one": "unfinished"} and "not complete" in node.text("backup", "list"), f"{listed(node)}")
         refused(node, "backup cancel db@one", "volume", "delete", "db", "--yes")
         refused(node, "needs this snapshot", "snapshot", "delete", f"db@{disk.snapshots()[-1]}")
         refused(node, "in progress", "backup", "delete", "db@one", "--yes")
@@ -182,22 +181,22 @@ def two_backups_run_at_once_and_a_restore_does_not_wait_for_them():
 
 def secrets_reach_every_node_and_appear_nowhere():
     url = s3().bucket() + "/prefix"
-    with cluster_test.cluster() as (directory, (a, b, c)), s3_server.FaultyProxy(s3()) as proxy:
+    with clusters.cluster() as (directory, (a, b, c)), s3_server.FaultyProxy(s3()) as proxy:
         flags = (*s3().flags, "--passphrase-file", file_with(a, "secret", PASSPHRASE))
         wrong_key = "wrong/secret+key/0123456789"
         wrong = file_with(a, "wrong", f"AWS_ACCESS_KEY_ID={s3_server.ACCESS_KEY}\r\nAWS_SECRET_ACCESS_KEY={wrong_key}\r\n")
         said = refused(a, "secret", "target", "add", "t", url, "--endpoint", s3().endpoint, "--credentials-file", wrong)
         said += refused(a, "bucket", "target", "add", "t", "s3://no-such-bucket", *flags)
         said += refused(a, "password", "target", "add", "t", url, "--endpoint", f"http://user:{wrong_key}@127.0.0.1:1")
-        said += text_of(a, "target", "add", "t", url, "--endpoint", s3().endpoint, *flags[-2:],
-                        "--proxy", proxy.endpoint.replace("//", "//user:proxy-password@"),
-                        env={**os.environ, "AWS_ACCESS_KEY_ID": s3_server.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3_server.SECRET_KEY})
+        said += a.text("target", "add", "t", url, "--endpoint", s3().endpoint, *flags[-2:],
+                       "--proxy", proxy.endpoint.replace("//", "//user:proxy-password@"),
+                       env={**os.environ, "AWS_ACCESS_KEY_ID": s3_server.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3_server.SECRET_KEY})
         expect(all(item in said.partition("keep these")[2] for item in (url, s3().endpoint, "S3 keys", "passphrase")), said)
         said += refused(c, "secret", "target", "update", "t", "--credentials-file", wrong)
-        said += text_of(c, "target", "update", "t", "--credentials-file", s3().credentials_file)
+        said += c.text("target", "update", "t", "--credentials-file", s3().credentials_file)
 
         replicated, local = Disk(b, "db", 2 * MIB, copies="p0,p1,p2").fill(), Disk(c, "scratch", MIB).fill()
-        cluster_test.wait_known(a)
+        clusters.wait_known(a)
         replicated.back_up("one", asked=a)
         a.oxbow("backup", "create", "p2/scratch", "one", "--wait")
         expect(proxy.requests, "the proxy was not used")
@@ -207,11 +206,11 @@ def secrets_reach_every_node_and_appear_nowhere():
             for words in (("target", "list"), ("target", "show", "t"), ("target", "check", "t"), ("backup", "list"),
                           ("job", "list", "--all"),
                           ("events", "--all"), ("metrics",), ("status",)):
-                said += text_of(node, *words) + text_of(node, "-o", "json", *words)
-            text_of(node, "support", f"{directory}/bundle-{node.name}.tar.gz")
+                said += node.text(*words) + node.text("-o", "json", *words)
+            node.text("support", f"{directory}/bundle-{node.name}.tar.gz")
             with tarfile.open(f"{directory}/bundle-{node.name}.tar.gz") as bundle:
                 said += "".join(m.name + bundle.extractfile(m).read().decode(errors="replace") for m in bundle if m.isfile())
-            said += pathlib.Path(node.log).read_text()
+            said += node.log_text()
         expect("target.added" in said and "daemon/targets.json" in said, "the search missed the sources")
         for secret in ("horse", s3_server.SECRET_KEY, wrong_key, "proxy-password"):
             expect(secret not in said, f"{secret} appears: {said[max(0, said.find(secret) - 200):][:400]}")
@@ -236,7 +235,7 @@ def time_limits_can_be_set_and_grow_until_a_slow_target_responds():
         # The job's first run allows 1 s and 2 s, and its second 2 s and 4 s.
         proxy.fault = lambda _method, path: time.sleep(3) if "packs%2F" in path else None
         job = node.api.call("POST", "/v1/backup-verifications", {"backup": "db@one"})["id"]
-        expect(job_end(node, job)["state"] == "done" and events(node, "verify.waiting"), "the limit did not grow")
+        expect(job_end(node, job)["state"] == "done" and node.api.events("verify.waiting"), "the limit did not grow")
         expect_backups(node, {"db@one": disk.digest()}, url, *s3().flags)
         expect(node.oxbow("target", "update", "t", "--timeout", "0")["timeout_s"] is None, "the default is not back")
 
@@ -262,7 +261,7 @@ def a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired():
             job, old, key = begin(*words), key, keys_replace()
             proxy.expired.add(old)
             node.oxbow("job", "throttle", "none", job)
-            expect(job_end(node, job)["state"] == "done" and not events(node, f"{kind}.waiting"), f"the {kind} was interrupted")
+            expect(job_end(node, job)["state"] == "done" and not node.api.events(f"{kind}.waiting"), f"the {kind} was interrupted")
 
         digests = {"db@one": disk.digest(), "db@two": disk.fill().digest()}
         job = begin("create", "db", "two")
@@ -289,7 +288,7 @@ def a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated(
         denied = s3_server.s3_error(403, "AccessDenied")
         proxy.fault = lambda method, path: denied if method == "PUT" and "/keys/" in path else None
         refused(node, "keep both", *change, new)
-        expect("unfinished" in text_of(node, "target", "show", "t") and listed(node, "--target", "t"), "the old passphrase was dropped")
+        expect("unfinished" in node.text("target", "show", "t") and listed(node, "--target", "t"), "the old passphrase was dropped")
         refused(node, "another passphrase", *change, other)
 
         # The daemon dies as the target gets the new passphrase.
@@ -324,7 +323,7 @@ def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_unt
 
         before = s3().keys(url)
         refused(second, "--take-over", *add, "--single-writer")
-        expect("read-only here" in text_of(second, *add), "no remark")
+        expect("read-only here" in second.text(*add), "no remark")
         refused(second, "--take-over", "backup", "create", "logs", "one")
         refused(second, "--take-over", "target", "update", "t", "--read-write")
         second.oxbow("backup", "verify")
@@ -340,7 +339,7 @@ def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_unt
 
 
 def a_private_ca_reaches_every_node():
-    with s3_server.s3_running(tls=True) as server, cluster_test.cluster() as (_, (a, b, _c)):
+    with s3_server.s3_running(tls=True) as server, clusters.cluster() as (_, (a, b, _c)):
         url = server.bucket()
         refused(a, "certificate", "target", "add", "t", url, "--endpoint", server.endpoint, "--credentials-file", server.credentials_file)
         a.oxbow("target", "add", "t", url, *server.flags)
@@ -351,7 +350,7 @@ def a_private_ca_reaches_every_node():
 
 def a_backup_goes_on_from_where_it_was_after_a_kill_and_on_another_primary():
     size = 320 * MIB
-    with cluster_test.cluster() as (directory, (a, b, c)):
+    with clusters.cluster() as (directory, (a, b, c)):
         folder = os.path.join(directory, "backups")
         a.oxbow("target", "add", "t", folder)
         disk = Disk(a, size_bytes=size, copies="p0,p1").fill()
@@ -385,10 +384,10 @@ def a_backup_goes_on_from_where_it_was_after_a_kill_and_on_another_primary():
         disk.node = b
         disk.scatter(8).trim(5 * MIB, MIB)
         b.oxbow("replica", "add", "db", "p2")
-        wait_until(lambda: cluster_test.role_of(b, "p2") == "member", "the rebuild", 120, 0.05)
+        wait_until(lambda: clusters.role_of(b, "p2") == "member", "the rebuild", 120, 0.05)
         disk.scatter(8)
         b.oxbow("volume", "move", "db", "--to", c.name)
-        wait_until(lambda: mirror_test.serves(c), "service by the new primary")
+        wait_until(lambda: clusters.serves(c), "service by the new primary")
         disk.node = c
         expect(disk.back_up("two")["read_bytes"] < 4 * MIB, "the next backup was not incremental")
         expect_backups(c, digests | {"db@two": disk.digest()}, folder)
@@ -406,7 +405,7 @@ def a_target_that_hangs_stalls_nothing_and_the_job_says_what_it_waits_for():
         disks[0].scatter(4)
         expect(sorted(job_of(node, job)["state"] for job in jobs).count("queued") >= 2, "more than two jobs run at once")
         said = job_when(node, jobs[0], lambda job: job["state"] == "waiting", "a reason")["message"]
-        expect("target t" in said and said in text_of(node, "job", "list") and events(node, "backup.waiting"), said)
+        expect("target t" in said and said in node.text("job", "list") and node.api.events("backup.waiting"), said)
         refused(node, "backup v0@one is waiting: target t", "status", "--check")
         disks[0].back_up("near", "--target", "near")
         expect("v0@near" in refused(node, "target t", "backup", "list"), "one target hides the other's backups")
@@ -418,39 +417,38 @@ def a_target_that_hangs_stalls_nothing_and_the_job_says_what_it_waits_for():
         node.start()
         expect([job_end(node, job)["state"] for job in jobs[:3]] == ["done"] * 3, "the jobs did not go on")
         expect_backups(node, digests, url, *s3().flags)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
         proxy.fault = lambda method, path: s3_server.UNAVAILABLE if method == "PUT" and "/packs/" in path else None
         job = node.oxbow("backup", "create", disks[2].fill().name, "two", "--target", "t")["id"]
         waiting = job_when(node, job, lambda job: job["state"] == "waiting", "a reason")
         expect((waiting["done_bytes"], waiting["total_bytes"]) == (0, MIB), f"what is not stored counts as done: {waiting}")
-        expect(f"/volumes/{disks[2].id}/packs/" in (said := text_of(node, "volume", "why", "v2")), said)
+        expect(f"/volumes/{disks[2].id}/packs/" in (said := node.text("volume", "why", "v2")), said)
         node.oxbow("job", "cancel", job)
 
         denied = s3_server.s3_error(403, "AccessDenied")
         proxy.fault = lambda method, _path: denied if method == "PUT" else None
         kept = disks[1].scatter(1).snapshots()
         refused(node, "AccessDenied", "backup", "create", "v1", "two", "--target", "t", "--wait")
-        expect(events(node, "backup.failed") and disks[1].snapshots() == kept, "the failure has no event, or left its snapshot")
+        expect(node.api.events("backup.failed") and disks[1].snapshots() == kept, "the failure has no event, or left its snapshot")
 
 
 def can_mount():
     return subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode == 0
 
 
-class OwnFolder(cluster_test.Node):
+def own_folder_node(directory, index):
     """The last node has another file system at DIRECTORY/mnt."""
-
-    def wrapper(self):
-        mount = os.path.join(os.path.dirname(self.directory), "mnt")
-        os.makedirs(mount, exist_ok=True)
-        return ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs "$0" && exec "$@"', mount] if self.index == 2 else []
+    mount = os.path.join(directory, "mnt")
+    os.makedirs(mount, exist_ok=True)
+    unshared = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs "$0" && exec "$@"', mount]
+    return clusters.Node(directory, index, started_by=unshared if index == 2 else ())
 
 
 def a_folder_that_one_node_does_not_share_is_named():
     if not can_mount():
         return "needs mount namespaces"
-    with cluster_test.cluster(OwnFolder) as (directory, (a, b, c)):
+    with clusters.cluster(own_folder_node) as (directory, (a, b, c)):
         folder = os.path.join(directory, "mnt", "backups")
         expect("mounted" in refused(a, "node n2 cannot use", "target", "add", "t", folder), "the cause is not named")
         expect(not b.oxbow("target", "list")["targets"], "it was added")
@@ -466,17 +464,11 @@ def a_folder_that_one_node_does_not_share_is_named():
     return None
 
 
-class HomeHidden(harness.Daemon):
-    """As under ProtectHome=yes."""
-
-    def wrapper(self):
-        return ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o ro,mode=000 tmpfs /home && exec "$@"', "sh"]
-
-
 def a_folder_that_systemd_hides_is_explained():
     if not can_mount() or any(path.startswith("/home/") for path in (harness.BUILD, harness.SCRATCH)):
         return "needs mount namespaces, and a tree outside /home"
-    with harness.scratch_dir() as directory, harness.running(HomeHidden(directory)) as node:
+    protect_home = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o ro,mode=000 tmpfs /home && exec "$@"', "sh"]
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, started_by=protect_home) as node:
         refused(node, "under systemd", "target", "add", "t", "/home/somebody/backups")
     return None
 
@@ -485,7 +477,7 @@ def only_an_administrator_changes_targets():
     port = harness.free_port()
     with site("--api", f"tcp:127.0.0.1:{port}") as node:
         Disk(node, size_bytes=MIB)
-        tokens = {role: file_with(node, role, text_of(node, "-q", "token", "create", role, "--role", role))
+        tokens = {role: file_with(node, role, node.text("-q", "token", "create", role, "--role", role))
                   for role in ("read", "operate", "admin")}
 
         def may(role, *words):
@@ -504,15 +496,14 @@ def only_an_administrator_changes_targets():
 
 def a_primary_of_the_released_version_is_refused_and_a_job_waits_for_a_newer_one():
     def make(directory, index):
-        node = cluster_test.Node(directory, index)
-        node.program = mixed_versions_test.program_of(mixed_versions_test.OLD if index == 2 else mixed_versions_test.NEW)
-        return node
+        program = mixed_versions_test.program_of(mixed_versions_test.OLD if index == 2 else mixed_versions_test.NEW)
+        return clusters.Node(directory, index, program=program)
 
-    with cluster_test.cluster(make) as (directory, (a, b, old)):
+    with clusters.cluster(make) as (directory, (a, b, old)):
         folder = os.path.join(directory, "backups")
         expect("0.1.0" in json.dumps(a.oxbow("target", "add", "t", folder)["warnings"]), "no warning")
         disk = Disk(old, size_bytes=8 * MIB, copies="p0,p1,p2").fill()
-        cluster_test.wait_known(a)
+        clusters.wait_known(a)
         refused(a, "runs Oxbow 0.1.0", "backup", "create", "db", "one")
         Disk(old, "scratch", MIB)
         refused(a, "runs Oxbow 0.1.0", "backup", "create", "p2/scratch", "one")
@@ -533,7 +524,7 @@ def a_primary_of_the_released_version_is_refused_and_a_job_waits_for_a_newer_one
             disk.fill()
             job = b.oxbow("backup", "create", "db", name, "--limit", "1K")["id"]
             a.oxbow("volume", "move", "db", "--to", old.name)
-            wait_until(lambda: mirror_test.serves(old), "service by 0.1.0")
+            wait_until(lambda: clusters.serves(old), "service by 0.1.0")
             delete()
             if name == "two":
                 a.oxbow("volume", "move", "db", "--to", b.name)

@@ -20,11 +20,10 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup import s3_server  # noqa: E402
-from backup.backup_site import (PASSPHRASE, Disk, events, expect_backups, file_with, job_end, job_when, listed, packs,  # noqa: E402
-                                refused, site, text_of)
-from cluster import cluster_test  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, job_end, job_when, listed, packs, refused, site  # noqa: E402
 from harness import GIB, KIB, MIB, expect, wait_until  # noqa: E402
 
 SERVERS = contextlib.ExitStack()
@@ -89,7 +88,7 @@ def requests_do_not_cost_more_than_the_storage():
         node.api.jobs_wait()
         proxy.requests.clear()
         for words in (("status",), ("metrics",), ("target", "list"), ("volume", "list")):
-            text_of(node, *words)
+            node.text(*words)
         expect(not proxy.requests, f"the target is asked without need: {proxy.requests}")
 
 
@@ -114,7 +113,7 @@ def one_bad_block_neither_fails_the_whole_restore_nor_is_inherited():
         refused(node, "db@one", "backup", "verify")
         refused(node, "volume db has 1 damaged backup in target t", "status", "--check")
         disk.back_up("two")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
         expect(listed(node, "db") == {"db@one": "complete", "db@two": "complete"}, f"{listed(node)}")
         expect_backups(node, {"db@one": disk.digest(), "db@two": disk.digest()}, node.folder)
 
@@ -125,14 +124,14 @@ def a_backup_is_verified_without_restoring_it():
         disk = Disk(node, size_bytes=4 * MIB).fill()
         disk.back_up("one")
         disk.write((0, 4 * KIB)).back_up("two")
-        expect("2 backups verified" in text_of(node, "backup", "verify", "db"), "healthy backups")
+        expect("2 backups verified" in node.text("backup", "verify", "db"), "healthy backups")
         largest_pack_damage(node.folder)
         disk.fill().back_up("three")
         Disk(node, "other", MIB).fill().back_up("one")
-        text_of(node, "backup", "verify", "--quick")
-        text_of(node, "backup", "verify", "db@three")
+        node.text("backup", "verify", "--quick")
+        node.text("backup", "verify", "db@three")
         found = json.loads(node.oxbow("backup", "verify", check=False).stdout)["result"]
-        expect((found["backup_count"], sorted(found["damaged"])) == (4, ["db@one", "db@two"]) and events(node, "backup.damaged"),
+        expect((found["backup_count"], sorted(found["damaged"])) == (4, ["db@one", "db@two"]) and node.api.events("backup.damaged"),
                f"{found}")
         expect([name for name, state in listed(node).items() if state == "damaged"] == ["db@one", "db@two"], f"{listed(node)}")
         lost = next(path for path, size in packs(node.folder).items() if MIB <= size < 2 * MIB)
@@ -142,18 +141,18 @@ def a_backup_is_verified_without_restoring_it():
         expect(len(node.api.volumes()) == 2, "something was restored")
 
         def damage():
-            series = re.findall(r'oxbow_backup_damaged{volume="(\w+)".*} (\d+)', text_of(node, "metrics"))
+            series = re.findall(r'oxbow_backup_damaged{volume="(\w+)".*} (\d+)', node.text("metrics"))
             return {name: int(count) for name, count in series}
         expect(damage() == {"db": 2, "other": 1}, f"{damage()}")
         node.oxbow("backup", "delete", "db@one", "--yes")
-        text_of(node, "backup", "verify", "db@three")
+        node.text("backup", "verify", "db@three")
         expect(damage() == {"db": 1, "other": 1}, f"after a deletion: {damage()}")
         node.oxbow("backup", "delete", "db@two", "--yes")
         refused(node, "volume other has 1 damaged backup", "status", "--check")
         lost.write_bytes(content)
-        text_of(node, "backup", "verify")
+        node.text("backup", "verify")
         expect(not damage(), f"after a verification that found none: {damage()}")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
 
 def deleting_takes_no_lock_that_makes_backups_fail():
@@ -179,7 +178,7 @@ def deleting_takes_no_lock_that_makes_backups_fail():
                 deletion.result()
         for one in (node, other_cluster):
             one.api.jobs_wait()
-            expect(events(one, "collect.done") and not events(one, "collect.failed") and not events(one, "backup.waiting"),
+            expect(one.api.events("collect.done") and not one.api.events("collect.failed") and not one.api.events("backup.waiting"),
                    "a job was held up")
         expect(listed(other_cluster) == dict.fromkeys(digests, "complete"), f"{listed(other_cluster)}")
         expect_backups(node, digests, node.folder)
@@ -204,14 +203,14 @@ def a_thousand_backups_are_listed_and_deleted_without_timing_out():
         for i in range(99):
             node.api.call("DELETE", f"/v1/backups/{disks[0].id}@b{i}")
         node.api.jobs_wait()
-        expect(list(listed(node, "v0")) == ["v0@b99"] and len(events(node, "collect.done")) < 50,
+        expect(list(listed(node, "v0")) == ["v0@b99"] and len(node.api.events("collect.done")) < 50,
                "each deletion had a collection of its own")
         expect_backups(node, {"v0@b99": disks[0].digest()}, url, *s3().flags)
 
 
 def a_restore_downloads_once_for_all_replicas():
     url = s3().bucket()
-    with cluster_test.cluster() as (_, nodes), s3_server.FaultyProxy(s3()) as proxy:
+    with clusters.cluster() as (_, nodes), s3_server.FaultyProxy(s3()) as proxy:
         node, counts = nodes[0], []
         node.oxbow("target", "add", "t", url, *proxy.flags)
         disk = Disk(node, size_bytes=8 * MIB).fill()
@@ -223,7 +222,7 @@ def a_restore_downloads_once_for_all_replicas():
             counts.append(sum("/packs/" in path for _, path in proxy.requests))
         expect(0 < counts[0] == counts[1], f"packs are fetched {counts[0]} times for one replica, and {counts[1]} times for three")
         expect(digest_of(node, made) == disk.digest(), "the restored volume differs")
-        cluster_test.copies_are_the_same(nodes, node.api.volume(made)["id"])
+        clusters.copies_are_the_same(nodes, node.api.volume(made)["id"])
 
 
 def backups_are_encrypted_although_the_volume_is_not():
@@ -256,7 +255,7 @@ def a_backup_is_restored_in_place_without_a_cluster_and_one_file_at_a_time():
         node.oxbow("backup", "restore", "db@one", "--into", "db", "--yes", "--wait")
         expect(digest_of(node, "db") == digest, "the volume differs after the restore in place")
         node.kill()
-        text_of(node, "backup", "export", "db@one", image + ".back", "--from", node.folder)
+        node.text("backup", "export", "db@one", image + ".back", "--from", node.folder)
         letter = subprocess.run(["debugfs", "-R", "cat /letter", image + ".back"], capture_output=True, text=True, check=True).stdout
         expect(letter == "the one file\n", letter)
     return None

@@ -16,11 +16,11 @@ import tarfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from api import api_remote_test  # noqa: E402
-from backup.backup_site import Disk, file_with, refused, site, text_of  # noqa: E402
+from backup.backup_site import Disk, file_with, refused, site  # noqa: E402
 from backup.restore_test import expect_closed  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import GIB, KIB, MIB, expect, wait_until  # noqa: E402
 
 
@@ -113,7 +113,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
         qemu_img("convert", "-f", "raw", "-O", "qcow2", raw, made)
         qcow2 = pathlib.Path(made).read_bytes()
         without_qemu = {"env": {"PATH": "/nonexistent"}}
-        expect("qemu-utils" in text_of(node, "volume", "import", made, status=1, **without_qemu), "import without qemu-img")
+        expect("qemu-utils" in node.text("volume", "import", made, status=1, **without_qemu), "import without qemu-img")
         with tarfile.open(made, "w") as archive:
             archive.add(raw, "disk.raw")
         refused(node, "tar or OVA", "volume", "import", made)
@@ -128,7 +128,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
 
         node.oxbow("volume", "import", file_with(node, "made", qcow2), "bytes", "--image-format", "raw")
         expect_same(made, node.uri("bytes"))
-        text_of(node, "volume", "import", raw, **without_qemu)
+        node.text("volume", "import", raw, **without_qemu)
         refused(node, "already exists", "volume", "import", made, "disk")
         expect_same(raw, node.uri("disk"))
         refused(node, "--force", "volume", "export", "disk", made)
@@ -136,7 +136,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
         os.mkfifo(made + ".pipe")
         refused(node, "not a regular file", "volume", "export", "disk", made + ".pipe", "--force")
         refused(node, "not found", "volume", "export", "disk@none", made, "--force")
-        said = text_of(node, "volume", "export", "disk", made, "--force", "--image-format", "qcow2", status=1, **without_qemu)
+        said = node.text("volume", "export", "disk", made, "--force", "--image-format", "qcow2", status=1, **without_qemu)
         expect("qemu-utils" in said, said)
         expect(pathlib.Path(made).read_bytes() == qcow2, "a refused export changed the file")
         node.oxbow("volume", "export", "disk", made, "--force")
@@ -183,12 +183,11 @@ def an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon():
         with stopped_midway(node, has_begun, "volume", "import", raw):
             pass
         expect_closed(node, "big")
-        expect("incomplete" in text_of(node, "volume", "list"), "it is listed as if it were complete")
+        expect("incomplete" in node.text("volume", "list"), "it is listed as if it were complete")
         refused(node, "its import has not finished", "volume", "import", raw)
         node.api.volume_delete("big")
         with stopped_midway(node, has_begun, "volume", "import", raw) as process:
-            node.kill()
-            node.start()
+            node.restart()
             resumed(process, 0)
         expect_same(raw, node.uri("big"))
 
@@ -207,8 +206,7 @@ def an_export_is_of_one_moment_and_leaves_nothing_when_it_is_killed():
         export = ("volume", "export", "db", str(folder / "db.raw"))
         with stopped_midway(node, disk.snapshots, *export) as process:
             disk.scatter(100)
-            node.kill()
-            node.start()
+            node.restart()
             resumed(process, 0)
         expect((folder / "db.raw").read_bytes() == before and not disk.snapshots(), "it is not of the moment at which it began")
         with stopped_midway(node, disk.snapshots, *export[:-1], str(folder / "taken")) as process:
@@ -227,7 +225,7 @@ def an_export_is_of_one_moment_and_leaves_nothing_when_it_is_killed():
 
 
 def both_work_on_any_node_and_follow_the_primary():
-    with cluster_test.cluster() as (directory, nodes):
+    with clusters.cluster() as (directory, nodes):
         raw, out = raw_file(nodes[0], "db.raw", 32 * MIB, (0, 24 * MIB), (31 * MIB, 4 * KIB)), os.path.join(directory, "out.qcow2")
         with stopped_midway(nodes[0], lambda: any(v["name"] == "db" and v["own_bytes"] for v in nodes[0].api.volumes()),
                             "volume", "import", raw, "--pools", "p0,p1") as process:
@@ -256,8 +254,8 @@ def both_work_from_elsewhere_with_a_token_that_may_operate():
             raw, out = raw_file(node, "far.raw", 3 * MIB, (0, 3 * MIB)), os.path.join(directory, "out.raw")
 
             def as_role(role, *words, status=0):
-                return text_of(node, "-s", f"https://localhost:{place.port}", "--ca-file", f"{directory}/ca.pem",
-                               "--token-file", file_with(node, role, place.token(role, role)), *words, status=status)
+                return node.text("-s", f"https://localhost:{place.port}", "--ca-file", f"{directory}/ca.pem",
+                                 "--token-file", file_with(node, role, place.token(role, role)), *words, status=status)
 
             as_role("operate", "volume", "import", raw)
             node.api.snapshot_create("far", "s")

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import PASSPHRASE, Disk, events, expect_backups, file_with, listed, refused, site, text_of  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, listed, refused, site  # noqa: E402
 from backup.s3_server import s3_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
@@ -66,7 +66,7 @@ def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
             before = set(versions(s3, bucket))
             (disk.scatter(20) if name in ("two", "five") else disk.fill()).back_up(name)
             digests[f"db@{name}"] = disk.digest()
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
         # The cluster notices that the last backup's packs are gone, and records that in the target.
         for key in {key for key, _ in set(versions(s3, bucket)) - before if "/packs/" in key}:
@@ -85,7 +85,7 @@ def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
             for command in (("backup", "verify", "--quick"), ("status", "--check")):
                 expect("mounted" not in (said := refused(node, "another name with --recover", *command)), said)
         refused(new, "give --recover", "target", "add", "t", url, *flags)
-        said = text_of(new, "target", "add", "t", url, *flags, "--recover")
+        said = new.text("target", "add", "t", url, *flags, "--recover")
         expect(", --recover" in said and "not renewed" in said, said)
         until = new.oxbow("target", "show", "t")["locked_until"]
         expect(until and 37 < (datetime.datetime.fromisoformat(until).timestamp() - time.time()) / DAY_S < 38, f"locked until {until}")
@@ -104,11 +104,11 @@ def a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked()
         return {key: days_locked(s3, bucket, key, version) for key, version in versions(s3, bucket) if "/packs/" in key}
 
     def lock_for(period):
-        renewals = len(events(node, "target.locks_renewed"))
+        renewals = len(node.api.events("target.locks_renewed"))
         node.oxbow("target", "update", "t", "--immutable", period)
-        wait_until(lambda: len(events(node, "target.locks_renewed")) > renewals, "a renewal", 120, 0.05)
+        wait_until(lambda: len(node.api.events("target.locks_renewed")) > renewals, "a renewal", 120, 0.05)
         jobs_wait(node)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)

@@ -13,12 +13,12 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import encryption  # noqa: E402
 import harness  # noqa: E402
 from backup import longhorn_fixture, s3_server  # noqa: E402
-from backup.backup_site import PASSPHRASE, Disk, events, file_with, job_end, job_of, job_when, packs, refused, site, text_of  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, file_with, job_end, job_of, job_when, packs, refused, site  # noqa: E402
 from backup.restore_test import client_of, expect_content, expect_done, marked_mib, unthrottle  # noqa: E402
-from cluster import cluster_test, mirror_test, rebuild_test  # noqa: E402
 from daemon import encryption_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import GIB, KIB, MIB, expect, wait_until  # noqa: E402
@@ -81,8 +81,7 @@ def it_serves_at_once_keeps_every_change_and_ends_as_an_ordinary_volume():
         refused(node, "is still being restored from this backup", "backup", "delete", "db@one", "--yes")
         wait_until(lambda: node.api.volume("new")["open_count"] == 0, "no client")
 
-        node.kill()
-        node.start()
+        node.restart()
         copy = os.path.join(node.directory, "copy")  # qemu-img skips what block status calls zero
         subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", "raw", node.uri("new"), copy], check=True, timeout=120)
         with open(copy, "rb") as file:
@@ -140,8 +139,7 @@ def without_its_target_writes_go_on_reads_wait_and_the_target_is_named():
         job = instant(node, "db@one", "new", *CRAWL)
         instant(node, "db@one", "unwanted", *CRAWL)
         proxy.fault = lambda _method, _path: s3_server.UNAVAILABLE
-        node.kill()
-        node.start()
+        node.restart()
         with client_of(node, "new") as client:
             client.pwrite(b"w" * 512, 15 * MIB)
             expect(client.pread(512, 15 * MIB) == b"w" * 512, "a read of what was written")
@@ -150,12 +148,12 @@ def without_its_target_writes_go_on_reads_wait_and_the_target_is_named():
             cookie = client.aio_pread(buffer, 15 * MIB)
             wait_until(lambda: node.api.volume("new")["health"] == "unavailable", "an unavailable volume", 60, 0.2)
             expect("vault" in node.api.volume("new")["status"]["message"], f"{node.api.volume('new')['status']}")
-            said = text_of(node, "volume", "why", "new")
+            said = node.text("volume", "why", "new")
             expect("backup target vault" in said.splitlines()[0] and "disk" not in said, said)
             expect(said.splitlines()[0].replace('"', "").count("target vault") == 1 and ".." not in said, said)
             said = node.oxbow("status", check=False).stdout
             expect("backup target vault" in said, said)
-            expect('health="unavailable"} 1' in text_of(node, "metrics"), "no alert would fire")
+            expect('health="unavailable"} 1' in node.text("metrics"), "no alert would fire")
 
             gone = nbd.NBD()  # a client that gives up does not keep its volume from being deleted
             gone.connect_uri(node.uri("unwanted"))
@@ -184,7 +182,7 @@ def a_cancelled_one_keeps_its_writes_is_not_overwritten_and_resumes():
             change(client, disk.content, random.Random(4), 30)
         node.oxbow("job", "cancel", job)
         job_end(node, job)
-        said = text_of(node, "volume", "why", "new")
+        said = node.text("volume", "why", "new")
         expect("oxbow backup restore db@one new --instant --target t" in said and "is degraded" in said, said)
         refused(node, "cannot be snapshotted", "backup", "restore", "db@one", "--into", "new", "--yes")
         refused(node, "--instant", "backup", "restore", "db@one", "new")
@@ -212,7 +210,7 @@ def a_damaged_chunk_is_an_error_for_its_range_only():
         node.oxbow("target", "add", "t", node.folder)
         disk = Disk(node, size_bytes=8 * MIB).fill()
         disk.back_up("one")
-        mirror_test.pools_make(node, names=("a", "b"))
+        clusters.pools_make(node, names=("a", "b"))
         with max(packs(node.folder).items(), key=lambda pack: pack[1])[0].open("r+b") as pack:
             pack.seek(6 * MIB + 30 * KIB)
             pack.write(b"damage")
@@ -231,7 +229,7 @@ def a_damaged_chunk_is_an_error_for_its_range_only():
                     expect_io_error(client, end - 512)
                     result = job_end(node, job)["result"]
             expect(result["damaged"] == [{"offset_bytes": first + 8 * KIB, "length_bytes": 56 * KIB}], f"{result}")
-        expect(events(node, "restore.damaged"), "no event")
+        expect(node.api.events("restore.damaged"), "no event")
 
 
 def damage_in_the_new_volume_is_repaired_from_the_backup_or_else_named():
@@ -259,7 +257,7 @@ def damage_in_the_new_volume_is_repaired_from_the_backup_or_else_named():
         node.stop()  # the next run begins in the second pass, without the backup
         rot(12 * MIB)
         node.start()
-        job_when(node, job, lambda _: events(node, "block.repaired"), "the repair")
+        job_when(node, job, lambda _: node.api.events("block.repaired"), "the repair")
         wait_until(lambda: node.oxbow("volume", "accept-damage", "new", "--yes", check=False).returncode == 0, "the accepting scrub")
         expect_done(node, job)
         with client_of(node, "new") as client:
@@ -309,7 +307,7 @@ def absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost(
                 expect(buffer.to_bytearray() == content[768 * KIB:772 * KIB], "the read's data")
             expect(job_end(node, job)["result"]["damaged_bytes"] == 0, "something was lost")
             expect_content(node, name, content)
-            text_of(node, "status", "--check")
+            node.text("status", "--check")
 
         data_pack.unlink()
         job = stalled("db@two", "lost", "t", "is missing")
@@ -355,7 +353,7 @@ def many_at_once_stay_within_a_share_of_the_daemons_memory():
         source.backup("b1")
         node.oxbow("target", "add", "old", node.folder)
         node.stop()
-        node.wrapper = lambda: ["prlimit", f"--as={8 * 256 * MIB}"]  # which it takes for 256 MiB of memory
+        node.started_by = ["prlimit", f"--as={8 * 256 * MIB}"]  # which it takes for 256 MiB of memory
         node.start()
         before = peak_mib()
         for i in range(volumes):
@@ -374,7 +372,7 @@ def primary_of(nodes, name):
     def find():
         for node in nodes:
             with contextlib.suppress(harness.Gone, harness.Refused):
-                if node.process.poll() is None and mirror_test.serves(node, name) and mirror_test.mirror_of(node, name)["is_here"]:
+                if node.process.poll() is None and clusters.serves(node, name) and clusters.mirror_of(node, name)["is_here"]:
                     return node
         return None
     return wait_until(find, "a primary", 60, 0.05)
@@ -395,7 +393,7 @@ def unanswered_zero(verifier, node, name):
 
 def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_of_the_metastore():
     size = 32 * MIB
-    with cluster_test.cluster(lambda directory, i: cluster_test.Node(directory, i, options=("--fail-over", "4"))) as (directory, nodes):
+    with clusters.cluster(options=("--fail-over", "4")) as (directory, nodes):
         folder = os.path.join(directory, "backups")
         nodes[0].oxbow("target", "add", "t", folder)
         nodes[0].api.volume_create("db", size)
@@ -416,8 +414,7 @@ def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_
             verifier.load_stop(may_be_lost=True)
 
         def restart(node):
-            node.kill()
-            node.start()
+            node.restart()
 
         def fail_over(node):
             node.kill()
@@ -425,20 +422,20 @@ def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_
             node.start()
 
         def rebuild_and_move(node):
-            cluster_test.wait_healthy(node, name="new")
+            clusters.wait_healthy(node, name="new")
             node.oxbow("replica", "add", "new", "p2", "--wait")
             node.oxbow("volume", "move", "new", "--to", "n2")
             wait_until(lambda: primary_of(nodes, "new") is nodes[2], "the move", 60, 0.05)
 
         def lose_the_metastore(node):
-            cluster_test.wait_healthy(node, name="new")
-            rebuild_test.metastore_lose(directory, nodes)
+            clusters.wait_healthy(node, name="new")
+            clusters.metastore_lose(directory, nodes)
             for each in nodes:
                 each.start()
-            wait_until(lambda: rebuild_test.copies_found(nodes[0], "new") == 3, "three replicas found", 30, 0.05)
+            wait_until(lambda: clusters.copies_found(nodes[0], "new") == 3, "three replicas found", 30, 0.05)
             nodes[0].oxbow("cluster", "rebuild-meta", "--yes")
             primary_of(nodes, "new")
-            expect("--instant" in (said := text_of(nodes[0], "volume", "why", "new")), said)
+            expect("--instant" in (said := nodes[0].text("volume", "why", "new")), said)
             nodes[0].oxbow("target", "add", "t", folder)
             instant(nodes[0], "db@one", "new", "--limit", "512K")
 
@@ -453,13 +450,13 @@ def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_
         expect_done(primary, job)
         verifier.load_stop()
         verifier.check("new")
-        cluster_test.wait_healthy(primary, name="new")
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.wait_healthy(primary, name="new")
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 def every_node_names_the_target_that_a_volume_waits_for():
     import nbd
-    with cluster_test.cluster() as (directory, nodes):
+    with clusters.cluster() as (directory, nodes):
         folder = os.path.join(directory, "backups")
         nodes[0].oxbow("target", "add", "vault", folder)
         disk = Disk(nodes[0]).fill()
@@ -475,7 +472,7 @@ def every_node_names_the_target_that_a_volume_waits_for():
 
             for node in nodes:
                 wait_until(lambda n=node: list(reasons(n).values()) == ["WaitingForBackupTarget"] * 2, f"the cause on {node.name}", 60, 0.2)
-                for said in (text_of(node, "volume", "why", "double"), text_of(node, "volume", "why", "p0/local")):
+                for said in (node.text("volume", "why", "double"), node.text("volume", "why", "p0/local")):
                     expect("backup target vault" in said.splitlines()[0], said)
                 expect(node.oxbow("status", check=False).stdout.count("backup target vault") >= 2, f"status on {node.name}")
             os.rename(folder + ".unmounted", folder)

@@ -21,7 +21,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach import filesystem_test  # noqa: E402
 from backup import s3_server  # noqa: E402
-from backup.backup_site import refused, site, text_of  # noqa: E402
+from backup.backup_site import refused, site  # noqa: E402
 from backup.longhorn_fixture import COMPRESS, Volume, backing_image_store  # noqa: E402
 from backup.offline import backup, content, expect_refusal, listing  # noqa: E402
 from harness import KIB, MIB, expect, scratch_dir, wait_until  # noqa: E402
@@ -204,17 +204,15 @@ def a_volume_moves_by_restore_instant_restore_and_standby():
             f"  AWS_ENDPOINTS: {s3.endpoint}\n"
         )
         expect(
-            "Longhorn" in text_of(node, "target", "add", "longhorn", bucket + "@us-east-1/", "--credentials-file", str(secret)),
+            "Longhorn" in node.text("target", "add", "longhorn", bucket + "@us-east-1/", "--credentials-file", str(secret)),
             "it was not recognised",
         )
-        expect("shop/data" in text_of(node, "backup", "list"), "the table lacks the claim")
+        expect("shop/data" in node.text("backup", "list"), "the table lacks the claim")
 
         node.oxbow("backup", "restore", "shop/data", "whole", "--wait")
         expect_content(node, "whole", first)
         node.oxbow("backup", "restore", "pvc-1@backup-1", "instant", "--instant", "--limit", "1K")
-        subprocess.run(
-            ["qemu-io", "-f", "raw", "-c", f"write -P 7 {8 * MIB + 4 * KIB} 4k", node.uri("instant")], check=True, capture_output=True
-        )
+        node.qemu_io("instant", f"write -P 7 {8 * MIB + 4 * KIB} 4k")
         expect_content(node, "instant", first[: 8 * MIB + 4 * KIB] + b"\7" * 4 * KIB + first[8 * MIB + 8 * KIB :])
         refused(node, "only reads", "backup", "create", "whole", "b1", "--target", "longhorn")
         refused(node, "only reads", "backup", "delete", "pvc-1@backup-1", "--yes")
@@ -237,7 +235,7 @@ def a_volume_moves_by_restore_instant_restore_and_standby():
             s3.delete(bucket, str(volume.cfg_path(name).relative_to(node.folder)))
             volume.cfg_path(name).unlink()
         upload_in_order(s3, node.folder, bucket)
-        said = text_of(node, "volume", "promote", "standby")
+        said = node.text("volume", "promote", "standby")
         expect("backup-3" in said, said)
         expect_content(node, "standby", last)
         written = {str(path.relative_to(node.folder)) for path in pathlib.Path(node.folder).rglob("*") if path.is_file()}

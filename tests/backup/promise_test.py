@@ -12,7 +12,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import Disk, events, expect_backups, job_end, job_when, listed, packs, refused, site, text_of  # noqa: E402
+from backup.backup_site import Disk, expect_backups, job_end, job_when, listed, packs, refused, site  # noqa: E402
 from backup.restore_test import marked_mib, unthrottle  # noqa: E402
 from backup.schedule_test import NEVER, metric, results, run  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
@@ -45,10 +45,10 @@ def a_backup_sends_again_what_has_vanished_or_rotted_in_the_target():
         refused(node, "--verify", "schedule", "update", "s", "--verify", "101%", status=2)
         node.oxbow("schedule", "update", "s", "--verify", "0")
         digests = {f"db@{run(node, 's')['p/db']}": disk.digest()}
-        expect("backups: all compared with their targets since" in text_of(node, "status", "--check"), "the time of the check")
+        expect("backups: all compared with their targets since" in node.text("status", "--check"), "the time of the check")
         largest_pack(node).unlink()
         digests[f"db@{run(node, 's')['p/db']}"] = disk.digest()
-        expect(events(node, "backup.damaged"), "the loss was not reported")
+        expect(node.api.events("backup.damaged"), "the loss was not reported")
         expect_backups(node, digests, node.folder)
 
         node.oxbow("schedule", "update", "s", "--verify", "50%")
@@ -58,7 +58,7 @@ def a_backup_sends_again_what_has_vanished_or_rotted_in_the_target():
         for _ in range(2):
             digests[f"db@{run(node, 's')['p/db']}"] = disk.digest()
         expect_backups(node, digests, node.folder)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
 
 def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
@@ -69,7 +69,7 @@ def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
             with open(largest_pack(node), "r+b") as pack:
                 pack.seek(MIB + 100 * KIB)
                 pack.write(b"rot!")
-            text_of(node, "backup", "verify", "--quick")
+            node.text("backup", "verify", "--quick")
             node.oxbow("backup", "restore", "db", "copy", *options)
             wait_until(lambda: "db has 1 damaged backup" in node.oxbow("status", check=False).stdout, f"damage, {options}", 60, 0.05)
             expect_backups(node, {f"db@{run(node, 's')['p/db']}": disk.digest()}, node.folder)
@@ -85,7 +85,7 @@ def rot_in_a_read_only_target_is_remembered_and_not_written_there():
         good = pack.read_bytes()
         for finder in (("restore", "db", "copy", "--wait"), ("verify",)):
             pack.write_bytes(good)
-            text_of(node, "backup", "verify", "--quick")
+            node.text("backup", "verify", "--quick")
             expect("damaged backup" not in node.oxbow("status", check=False).stdout, "a sound pack counts as damaged")
             pack.write_bytes(good[:MIB] + b"rot!" + good[MIB + 4:])
             refused(node, "damaged", "backup", *finder)
@@ -134,7 +134,7 @@ def damaged_backups_of_a_deleted_volume_are_not_said_to_heal():
         refused(node, f"oxbow backup list {disk.id}", "status", "--check")
         node.oxbow("backup", "delete", f"{disk.id}@one", "--yes")
         wait_until(lambda: not node.api.jobs(), "the end of the collection", every_s=0.05)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
 
 def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
@@ -149,8 +149,8 @@ def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
         disk.scatter(2).back_up("three")
         node.oxbow("backup", "delete", "db@three", "--yes")
         wait_until(lambda: not node.api.jobs(), "the end of the collection", every_s=0.05)
-        text_of(node, "backup", "verify", "--quick")
-        text_of(node, "status", "--check")
+        node.text("backup", "verify", "--quick")
+        node.text("status", "--check")
         for older in (node.folder + ".old", None):
             shutil.rmtree(f"{node.folder}/volumes")
             if older:
@@ -161,7 +161,7 @@ def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
             node.oxbow("backup", "create", "db", "of-old-data", "--snapshot", "old", "--wait")
             refused(node, "the last backup of volume db has vanished from target t", "status", "--check")
             disk.scatter(2).back_up("again")
-            text_of(node, "status", "--check")
+            node.text("status", "--check")
             expect_backups(node, {"db@again": disk.digest()}, node.folder)
 
 
@@ -176,7 +176,7 @@ def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
                                         ("has vanished", 0, ("backup", "restore", "db", "older", "--wait")),
                                         ("no backup named two", 1, ("backup", "restore", "db@two", "none"))):
             disk.scatter(2).back_up("two")
-            text_of(node, "status", "--check")
+            node.text("status", "--check")
             shutil.rmtree(f"{node.folder}/volumes")
             shutil.copytree(node.folder + ".old", f"{node.folder}/volumes")
             refused(node, wanted, *command, status=status)
@@ -197,8 +197,8 @@ def a_check_that_fails_fails_the_status_until_one_succeeds():
     def put_right():
         store(good)
         wait_until(lambda: not node.api.jobs(), "the end of the jobs that wait for the target", 120, 0.05)
-        text_of(node, "backup", "verify", "--quick")
-        expect("all compared" in text_of(node, "status", "--check"), "the time of the check")
+        node.text("backup", "verify", "--quick")
+        expect("all compared" in node.text("status", "--check"), "the time of the check")
 
     with site() as node:
         node.oxbow("target", "add", "other", node.folder + ".other")
@@ -248,7 +248,7 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
         refused(node, "the automatic retry saves the rest", "schedule", "run", "s", "--wait")
         node.oxbow("schedule", "pause", "s")
         expect(not listed(node), f"{listed(node)}")
-        expect("without 64 KiB" in text_of(node, "backup", "create", "db", "one", "--wait", "--skip-damaged"), "the loss is not named")
+        expect("without 64 KiB" in node.text("backup", "create", "db", "one", "--wait", "--skip-damaged"), "the loss is not named")
         expect(listed(node) == {"db@one": "damaged"}, f"{listed(node)}")
         refused(node, "volume db has 1 damaged backup", "status", "--check")
         expect(metric(node, "oxbow_backup_last_success_timestamp_seconds", volume="p/db") == 0, "it counts as a good backup")
@@ -279,8 +279,8 @@ def a_schedule_says_that_its_backup_was_deleted():
         first, second = run(node, "s")["p/db"], run(node, "s")["p/db"]
         for name, wanted in ((second, "an older one is left"), (first, "no usable backup is left")):
             node.oxbow("backup", "delete", f"db@{name}", "--yes")
-            wait_until(lambda w=wanted: w in text_of(node, "schedule", "show", "s"), wanted, every_s=0.05)
-        expect("all compared" not in text_of(node, "status", "--check"), "the status reports a backup")
+            wait_until(lambda w=wanted: w in node.text("schedule", "show", "s"), wanted, every_s=0.05)
+        expect("all compared" not in node.text("status", "--check"), "the status reports a backup")
 
 
 def a_schedule_whose_target_is_made_read_only_is_failing():
@@ -291,10 +291,10 @@ def a_schedule_whose_target_is_made_read_only_is_failing():
         refused(node, "target t is read-only", "status", "--check")
         expect(metric(node, "oxbow_schedule_volumes", schedule="s", state="failing") == 1, "the metric")
         node.oxbow("schedule", "pause", "s")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
         node.oxbow("schedule", "resume", "s")
         node.oxbow("target", "update", "t", "--read-write")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
 
 def a_schedule_whose_volumes_are_gone_is_failing():
@@ -307,7 +307,7 @@ def a_schedule_whose_volumes_are_gone_is_failing():
             refused(node, f"schedule {name} is failing: all its volumes are gone", "status", "--check")
             expect(metric(node, "oxbow_schedule_volumes", schedule=name, state="failing") == 1, "the metric")
             node.oxbow("schedule", "pause", name)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
 
 TESTS = (

@@ -15,19 +15,17 @@ import tarfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup import longhorn_fixture, s3_server  # noqa: E402
-from backup.backup_site import PASSPHRASE, Disk, file_with, job_end, job_of, job_when, packs, refused, site, text_of  # noqa: E402
-from cluster import cluster_test, mirror_test, rebuild_test  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, file_with, job_end, job_of, job_when, packs, refused, site  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
 
 
 @contextlib.contextmanager
 def client_of(node, export):
-    import nbd  # python3-libnbd
-    client = nbd.NBD()
-    client.connect_uri(node.uri(export))
+    client = node.nbd_client(export)
     try:
         yield client
     finally:
@@ -112,8 +110,8 @@ def site_with_backup(size_bytes=16 * MIB):
 
 
 @contextlib.contextmanager
-def cluster_with_backup(size_bytes=16 * MIB, make=lambda directory, i: cluster_test.Node(directory, i, options=("--fail-over", "4"))):
-    with cluster_test.cluster(make) as (directory, nodes):
+def cluster_with_backup(size_bytes=16 * MIB, make=lambda directory, i: clusters.Node(directory, i, options=("--fail-over", "4"))):
+    with clusters.cluster(make) as (directory, nodes):
         nodes[0].oxbow("target", "add", "t", os.path.join(directory, "backups"))
         disk = Disk(nodes[0], size_bytes=size_bytes).fill()
         disk.back_up("one")
@@ -135,7 +133,7 @@ def a_new_cluster_with_only_the_url_and_the_passphrase_lists_and_restores_everyt
                     wanted[f"{disk.name}@{name}"] = bytes(disk.content)
                     if disk.name != "empty":
                         disk.scatter(5).trim(3 * MIB, 200 * KIB)
-        with cluster_test.cluster() as (_, nodes):
+        with clusters.cluster() as (_, nodes):
             nodes[1].oxbow("target", "add", "found", url, *proxy.flags, "--passphrase-file", file_with(nodes[1], "passphrase", PASSPHRASE))
             listed = [b["reference"] for b in nodes[2].oxbow("backup", "list")["backups"]]
             expect(sorted(listed) == sorted(wanted), f"{listed}")
@@ -152,7 +150,7 @@ def a_new_cluster_with_only_the_url_and_the_passphrase_lists_and_restores_everyt
                 volume_id = nodes[0].oxbow("backup", "restore", "db@one", name, *placement, "--wait")["volume_id"]
                 fetches[name] = sum("/packs/" in path for _, path in proxy.requests)
             expect(0 < fetches["triple"] == fetches["local"], f"replicas fetch for themselves: {fetches}")
-            cluster_test.copies_are_the_same(nodes, volume_id)
+            clusters.copies_are_the_same(nodes, volume_id)
 
 
 def an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_cancel():
@@ -164,9 +162,9 @@ def an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_can
         refused(node, "restore has not finished", "volume", "set", "new", "--replicas", "1")
         refused(node, "already has a restore job", "backup", "restore", "db@one", "--into", "new", "--yes")
         expect(node.oxbow("backup", "restore", "db@one", "new")["id"] == job, "a repeated command made a second job")
-        expect(re.search(r"new .* restoring \(\d+%\)", text_of(node, "volume", "list")), text_of(node, "volume", "list"))
+        expect(re.search(r"new .* restoring \(\d+%\)", node.text("volume", "list")), node.text("volume", "list"))
         for verb in ("show", "why"):
-            expect(re.search(r"Restore of db@one from target t: .* of 16 MiB", said := text_of(node, "volume", verb, "new")), said)
+            expect(re.search(r"Restore of db@one from target t: .* of 16 MiB", said := node.text("volume", verb, "new")), said)
         health = node.api.call("GET", "/v1/health/cluster")
         expect(health["health"] == "healthy" and not health["needs_attention"], f"{health}")
 
@@ -176,13 +174,13 @@ def an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_can
         node.start()
         expect_closed(node, "new")
         wait_until(lambda: restore_of(node, "new")["state"] == "waiting", "a restore that waits", 60, 0.05)
-        expect("It is waiting: target t" in (said := text_of(node, "volume", "why", "new")), said)
+        expect("It is waiting: target t" in (said := node.text("volume", "why", "new")), said)
         node.oxbow("job", "cancel", job)
         expect(job_end(node, job)["state"] == "cancelled", "it was not cancelled")
         os.rename(node.folder + ".away", node.folder)
         expect_closed(node, "new")
         refused(node, "volume new is incomplete", "status", "--check")
-        expect("To resume: oxbow backup restore db@one --into new --target t" in (said := text_of(node, "volume", "why", "new")), said)
+        expect("To resume: oxbow backup restore db@one --into new --target t" in (said := node.text("volume", "why", "new")), said)
 
         # Starting over would need the backup's beginning.
         expect(marked_mib(node, "new") >= before, "the position was lost")
@@ -191,7 +189,7 @@ def an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_can
             pack.write(bytes(MIB))
         node.oxbow("backup", "restore", "db@one", "new", "--wait")
         expect_content(node, "new", disk.content)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
         refused(node, "already exists", "backup", "restore", "db@one", "new")
         refused(node, "is damaged", "backup", "restore", "db@one", "control", "--wait")
 
@@ -200,44 +198,43 @@ def a_restore_follows_its_volume_to_a_new_primary_and_stays_closed_when_the_meta
     with cluster_with_backup() as (directory, nodes, disk):
         job = nodes[1].oxbow("backup", "restore", "db@one", "new", "--replicas", "3", "--limit", "1M")
         wait_until(lambda: marked_mib(nodes[1], "new") >= 1, "a checkpoint", 60, 0.05)
-        expect("restoring" in text_of(nodes[2], "volume", "list"), "another node does not show it")
+        expect("restoring" in nodes[2].text("volume", "list"), "another node does not show it")
         before = marked_mib(nodes[1], "new")
         nodes[1].kill()
         job_when(nodes[0], job["id"], lambda j: j["node"] != "n1", "a new primary")
         wait_until(lambda: marked_mib(nodes[0], "new") > before, "progress on the new primary", 60, 0.05)
         nodes[1].start()
-        cluster_test.wait_healthy(next(n for n in nodes if n.name == job_of(nodes[0], job["id"])["node"]), name="new")
+        clusters.wait_healthy(next(n for n in nodes if n.name == job_of(nodes[0], job["id"])["node"]), name="new")
 
-        rebuild_test.metastore_lose(directory, nodes)
+        clusters.metastore_lose(directory, nodes)
         for node in nodes:
             node.start()
-        wait_until(lambda: rebuild_test.copies_found(nodes[0], "new") == 3, "three replicas found", 30, 0.05)
+        wait_until(lambda: clusters.copies_found(nodes[0], "new") == 3, "three replicas found", 30, 0.05)
         nodes[0].oxbow("cluster", "rebuild-meta", "--yes")
 
         def is_primary(node):
-            return mirror_test.serves(node, "new") and mirror_test.mirror_of(node, "new")["is_here"]
+            return clusters.serves(node, "new") and clusters.mirror_of(node, "new")["is_here"]
 
         primary = wait_until(lambda: next(filter(is_primary, nodes), None), "a primary", 30, 0.05)
         expect_closed(primary, "new")
-        expect("has no job" in (said := text_of(nodes[0], "volume", "why", "new")), said)
+        expect("has no job" in (said := nodes[0].text("volume", "why", "new")), said)
         nodes[0].oxbow("target", "add", "t", os.path.join(directory, "backups"))
         nodes[0].oxbow("backup", "restore", "db@one", "--into", "new", "--yes", "--wait")
         expect_content(primary, "new", disk.content)
-        cluster_test.wait_healthy(primary, name="new")
-        cluster_test.copies_are_the_same(nodes, job["volume_id"])
+        clusters.wait_healthy(primary, name="new")
+        clusters.copies_are_the_same(nodes, job["volume_id"])
 
 
 def a_replica_that_missed_the_end_of_a_restore_is_not_served_when_it_is_salvaged():
     import nbd
-    with cluster_with_backup(make=cluster_test.Node) as (_, nodes, disk):
+    with cluster_with_backup(make=clusters.Node) as (_, nodes, disk):
         job = nodes[1].oxbow("backup", "restore", "db@one", "new", "--pools", "p0,p2", "--limit", "1M")["id"]
         wait_until(lambda: marked_mib(nodes[1], "new") >= 1, "a checkpoint", 60, 0.05)
         nodes[2].kill()
-        wait_until(lambda: cluster_test.role_of(nodes[1], "p2", "new") == "absent", "the replica's removal", 60, 0.05)
+        wait_until(lambda: clusters.role_of(nodes[1], "p2", "new") == "absent", "the replica's removal", 60, 0.05)
         unthrottle(nodes[1], job)
         expect_done(nodes[1], job)
-        client = nbd.NBD()
-        client.connect_uri(nodes[1].uri("new"))
+        client = nodes[1].nbd_client("new")
         expect(client.pread(4 * KIB, 15 * MIB) == disk.content[15 * MIB:15 * MIB + 4 * KIB], "it was not restored")
         nodes[0].kill()
         nodes[2].start()
@@ -256,13 +253,13 @@ def a_replica_that_missed_the_end_of_a_restore_is_not_served_when_it_is_salvaged
 def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
     import nbd
     with site_with_backup(4 * MIB) as (node, disk):
-        mirror_test.pools_make(node, names=("a", "b"))
+        clusters.pools_make(node, names=("a", "b"))
         pack = max(packs(node.folder).items(), key=lambda pack: pack[1])[0]
         sound, at = pack.read_bytes(), 2 * MIB + 30 * KIB
 
         def damage_unnoticed():
             pack.write_bytes(sound)
-            text_of(node, "backup", "verify", "--quick")
+            node.text("backup", "verify", "--quick")
             pack.write_bytes(sound[:at] + b"damage" + sound[at + 6:])
 
         for name, placement in (("local", ("--pool", "p")), ("double", ("--pools", "a,b"))):
@@ -271,16 +268,15 @@ def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
             first, last = map(int, re.search(r"is damaged in bytes (\d+) to (\d+)", said).groups())
             expect(last + 1 - first == 64 * KIB and said.count("is damaged") == 1, said)
             expect_closed(node, name)
-            said = text_of(node, "volume", "why", name)
+            said = node.text("volume", "why", name)
             expect(f"--into {name} --target t --skip-damaged" in said and "To resume" not in said and ".." not in said, said)
             refused(node, f"volume {name} is incomplete", "status", "--check")
-            said = text_of(node, "backup", "restore", "db@one", name, *placement, "--wait", "--skip-damaged")
+            said = node.text("backup", "restore", "db@one", name, *placement, "--wait", "--skip-damaged")
             expect(f"bytes {first} to {last}" in said, said)
-            node.kill()
-            node.start()
+            node.restart()
             wait_until(lambda n=name: node.oxbow("volume", "scrub", n, check=False).returncode == 0, "a scrub")
             wait_until(lambda n=name: node.api.volume(n)["scrub"]["unreadable_bytes"], "the scrub's result")
-            said = text_of(node, "volume", "why", name)
+            said = node.text("volume", "why", name)
             expect("damaged blocks" in said and "accept-damage" not in said, said)
             with client_of(node, name) as client:
                 rest = client.pread(first, 0) + client.pread(4 * MIB - last - 1, last + 1)
@@ -300,7 +296,7 @@ def damage_names_its_range_and_can_be_left_as_unreadable_blocks():
         refused(node, "Nothing was changed", *into)
         refused(node, "Nothing was changed", "backup", "restore", "db@one", "new", "--pool", "p")
         expect_content(node, "used", used.content)
-        expect("could not be restored" in (said := text_of(node, *into, "--skip-damaged")), said)
+        expect("could not be restored" in (said := node.text(*into, "--skip-damaged")), said)
 
 
 def into_takes_a_safety_snapshot_and_writes_only_what_differs():
@@ -364,12 +360,12 @@ def mistakes_are_named_and_leave_nothing_behind():
 
 def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_others():
     def restored(node, name, *more):
-        said = text_of(node, "backup", "restore", "db@one", name, "--wait", *more)
+        said = node.text("backup", "restore", "db@one", name, "--wait", *more)
         volume = node.api.volume(name)
         wish = (volume["mirror"] or {}).get("wish")
         return said, volume, wish and (wish["replicas"], wish["spread"], wish["locality"], wish["tags"] or "")
 
-    with cluster_test.cluster() as (directory, nodes), site() as small:
+    with clusters.cluster() as (directory, nodes), site() as small:
         node, folder = nodes[0], os.path.join(directory, "backups")
         node.oxbow("target", "add", "t", folder)
         for pool in ("p0", "p1", "p2"):
@@ -390,15 +386,15 @@ def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_oth
         small.oxbow("target", "add", "t", folder)
         words = ("backup", "restore", "db@one", "db", "--wait", "--id", harness.new_id())
         for _ in ("first", "repeated"):
-            said = text_of(small, *words)
+            said = small.text(*words)
             expect("db has 1 replica, and its original had 3" in said and "--locality best-effort --tags 'ssd'" in said, said)
-        text_of(small, "status", "--check")
+        small.text("status", "--check")
 
         node.oxbow("volume", "allow", "db", "nqn.2014-08.org.example:host")
         node.api.call("PATCH", "/v1/volumes/db/labels", {"labels": {f"{i}" + "k" * 100: "v" * 60 for i in range(20)}})
         disk.back_up("two")
         nodes[2].kill()
-        said = text_of(node, "backup", "restore", "db@two", "short", "--wait")
+        said = node.text("backup", "restore", "db@two", "short", "--wait")
         expect(all(words in said for words in ("has 2 of 3 replicas", "allowed hosts", "some labels")), said)
         expect_content(node, "short", disk.content)
 
@@ -409,7 +405,7 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
             return sorted(r["volume"].removeprefix("p/") for r in asked.oxbow("schedule", "show", schedule)["results"])
 
         def restore(name, *more, asked=node):
-            return text_of(asked, "backup", "restore", disk.id, name, "--wait", *more)
+            return asked.text("backup", "restore", disk.id, name, "--wait", *more)
 
         node.oxbow("target", "add", "t", node.folder)
         disk = Disk(node, size_bytes=MIB, labels={"tier": "gold"}).fill()
@@ -424,7 +420,7 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
         node.oxbow("volume", "rename", "db", "broken")
         expect("warning" not in (said := restore("db")) and covered("named") == ["broken", "db"], said)
         node.oxbow("volume", "delete", "broken", "--yes")
-        expect("warning" not in (said := text_of(node, "volume", "promote", "spare")), said)
+        expect("warning" not in (said := node.text("volume", "promote", "spare")), said)
         expect(covered("named") == ["db", "spare"] and covered("labelled") == ["db", "rehearsal", "spare"], "the promoted standby")
         node.oxbow("schedule", "run", "named", "--wait")
         expect(len({b["volume_id"] for b in node.oxbow("backup", "list")["backups"]}) == 3, "they were not backed up")
@@ -454,9 +450,9 @@ def a_standby_in_another_cluster_follows_each_backup_and_is_promoted_with_a_fina
 
         refused(node, "last backup that standby", "snapshot", "delete", f"spare@{expect_applied('one')}")
         expect_closed(node, "spare")
-        said = text_of(node, "volume", "why", "spare")
+        said = node.text("volume", "why", "spare")
         expect("Standby of db" in said and "renamed" not in said and "of spare" not in said, said)
-        expect(re.search(r"spare .* standby \(lag \d+ s\)", text_of(node, "volume", "list")), text_of(node, "volume", "list"))
+        expect(re.search(r"spare .* standby \(lag \d+ s\)", node.text("volume", "list")), node.text("volume", "list"))
         disk.scatter(10).trim(MIB, MIB)
         disk.grow(MIB)
         disk.write((8 * MIB, 4 * KIB)).back_up("two")
@@ -475,7 +471,7 @@ def a_standby_in_another_cluster_follows_each_backup_and_is_promoted_with_a_fina
         job_end(node, job)
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         disk.scatter(3).back_up("last")
-        said = text_of(node, "volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare")
         expect("it has backup last" in said and "warning" not in said, said)
         expect_content(node, "spare", disk.content)
         expect(node.api.snapshots("spare") == [] and restore_of(node, "spare") is None, "it is not an ordinary volume")
@@ -497,7 +493,7 @@ def without_its_target_a_standby_is_promoted_to_the_last_complete_backup():
         node.kill()
         os.rename(source.folder, source.folder + ".away")
         node.start()
-        said = text_of(node, "volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare")
         expect("it has backup one" in said and "a newer backup may exist" in said, said)
         expect_content(node, "spare", one)
 
@@ -505,7 +501,7 @@ def without_its_target_a_standby_is_promoted_to_the_last_complete_backup():
 def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not():
     with site_with_backup(MIB) as (source, disk), site() as node:
         def is_behind():
-            return re.search(r'oxbow_standby_behind{volume="p/spare".*} (\d)', text_of(node, "metrics"))[1] == "1"
+            return re.search(r'oxbow_standby_behind{volume="p/spare".*} (\d)', node.text("metrics"))[1] == "1"
 
         def expect_problem(words):
             wait_until(lambda: words in node.oxbow("status", check=False).stdout, f"'{words}' in the status", 60, 0.1)
@@ -523,7 +519,7 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
         expect_problem("standby spare is behind: after")
         unthrottle(node, job)
         wait_applied(node, "spare", "two")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
         expect(not is_behind(), "the metric stays")
 
         os.rename(source.folder, source.folder + ".away")
@@ -538,11 +534,11 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
         disk.fill().back_up("four")
         for pack in set(packs(source.folder)) - before:
             pack.unlink()
-        said = text_of(node, "volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare")
         expect(re.search(r"it has backup three, made at .*, so its data is \d+ s old", said) and "app@four is damaged" in said, said)
         expect("its source was renamed from db to app" in said, said)
         expect_content(node, "spare", three)
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
 
 def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake():
@@ -568,7 +564,7 @@ def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake(
         source.oxbow("backup", "create", "db", "three", "--wait")
         wait_until(lambda: "standby spare cannot follow" in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
         refused(node, f"oxbow backup restore {successor} NAME --standby", "status", "--check")
-        said = text_of(node, "volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare")
         expect("it has backup two" in said and "its source was replaced" in said and "renamed" not in said, said)
 
 
@@ -600,7 +596,7 @@ def a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted():
         node.oxbow("target", "add", "another", node.folder)
         refused(node, "standby spare has stopped following", "status", "--check")
         disk.scatter(3).back_up("two")
-        said = text_of(node, "volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare")
         expect("it has backup two" in said and "warning" not in said, said)
         expect_content(node, "spare", disk.content)
 
@@ -659,7 +655,7 @@ def longhorns_own_backups_are_restored_and_followed():
 
 
 def a_replicated_volume_reverts_to_any_snapshot_keeps_the_newer_ones_and_is_closed_meanwhile():
-    with cluster_test.cluster() as (_, nodes):
+    with clusters.cluster() as (_, nodes):
         node, states = nodes[0], {}
         disk = Disk(node, size_bytes=8 * MIB, replicas=3).write((0, 6 * MIB))
         for name in ("s1", "s2", "s3"):
@@ -669,16 +665,15 @@ def a_replicated_volume_reverts_to_any_snapshot_keeps_the_newer_ones_and_is_clos
             disk.write((MIB, 7 * MIB)).scatter(20).trim(300 * KIB, 40 * KIB)
         with disk.client():
             refused(node, "while it is in use", "volume", "revert", "db@s1", "--yes")
-        expect("stays 11 MiB" in (said := text_of(nodes[1], "volume", "revert", "db@s2", "--yes")), said)
+        expect("stays 11 MiB" in (said := nodes[1].text("volume", "revert", "db@s2", "--yes")), said)
         expect_content(node, "db", states["s2"], 11 * MIB)
 
         node.oxbow("job", "throttle", "256K")
         head_id = harness.new_id()
         expect(node.api.volume_revert("db", "s1", head_id)["restore"]["job_id"] == head_id, "it has no job")
-        node.kill()
-        node.start()
+        node.restart()
         expect_closed(node, "db")
-        expect("reverting" in text_of(nodes[2], "volume", "list"), "it is not shown")
+        expect("reverting" in nodes[2].text("volume", "list"), "it is not shown")
         refused(node, "is being reverted to this snapshot", "snapshot", "delete", "db@s1")
         node.oxbow("job", "throttle", "0")
         expect_done(node, head_id)
@@ -692,8 +687,8 @@ def a_replicated_volume_reverts_to_any_snapshot_keeps_the_newer_ones_and_is_clos
         expect_content(node, "db", states["s3"])
         for name, content in states.items():
             expect_content(node, f"db@{name}", content)
-        cluster_test.wait_healthy(node)
-        cluster_test.copies_are_the_same(nodes, disk.id)
+        clusters.wait_healthy(node)
+        clusters.copies_are_the_same(nodes, disk.id)
 
 
 # ---- with 0.1.0 ----------------------------------------------------------------------------------------------------------
@@ -704,9 +699,8 @@ def release_010_never_serves_an_unfinished_restore():
     from cluster import mixed_versions_test
 
     def make(directory, index):
-        node = cluster_test.Node(directory, index)
-        node.program = mixed_versions_test.program_of(mixed_versions_test.OLD if index == 1 else mixed_versions_test.NEW)
-        return node
+        program = mixed_versions_test.program_of(mixed_versions_test.OLD if index == 1 else mixed_versions_test.NEW)
+        return clusters.Node(directory, index, program=program)
 
     with cluster_with_backup(make=make) as (_, nodes, disk):
         old = nodes[1]
@@ -728,7 +722,7 @@ def release_010_never_serves_an_unfinished_restore():
         unthrottle(nodes[0], job)
         expect_done(nodes[0], job)
         nodes[0].oxbow("volume", "move", "new", "--to", old.name)
-        wait_until(lambda: mirror_test.serves(old, "new"), "service by 0.1.0", 60, 0.05)
+        wait_until(lambda: clusters.serves(old, "new"), "service by 0.1.0", 60, 0.05)
         expect_content(old, "new", disk.content)
         expect(sorted(v["name"] for v in nodes[0].api.volumes()) == ["db", "new"], "the refused restore left a volume")
 

@@ -16,10 +16,9 @@ import zoneinfo
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from backup.backup_site import Disk, refused, site, text_of  # noqa: E402
-from cluster import cluster_test  # noqa: E402
-from cluster.group_test import connect  # noqa: E402
+from backup.backup_site import Disk, refused, site  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 NEVER = ("--cron", "0 0 29 feb *")
@@ -45,8 +44,8 @@ def snapshots_follow_labels_and_retention_deletes_only_the_schedules_own():
         db, logs = Disk(node, "db", MIB), Disk(node, "logs", MIB)
         node.oxbow("volume", "create", "web", "--size", "1M", "--label", "tier=gold", "--label", "legacy")
         node.oxbow("volume", "label", "db", "tier=gold")
-        expect(text_of(node, "volume", "list", "-q", "-l", "tier = gold", "-l", "!legacy") == "db\n", "the selector")
-        expect("tier=gold" in text_of(node, "volume", "show", "db"), "the labels are shown")
+        expect(node.text("volume", "list", "-q", "-l", "tier = gold", "-l", "!legacy") == "db\n", "the selector")
+        expect("tier=gold" in node.text("volume", "show", "db"), "the labels are shown")
         node.oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--label", "tier=gold,!legacy", "--keep-last", "2")
         node.oxbow("snapshot", "create", "db", "s-20200101T000000Z")
         made = [run(node, "s")["p/db"] for _ in range(2)]
@@ -58,10 +57,9 @@ def snapshots_follow_labels_and_retention_deletes_only_the_schedules_own():
         node.oxbow("volume", "label", "logs", "schedule/s", "schedule/typo")
         node.oxbow("volume", "label", "db", "tier-")
         node.oxbow("schedule", "pause", "s")
-        node.kill()
-        node.start()
+        node.restart()
         expect(list(run(node, "s")) == ["p/logs"] and db.snapshots()[2:] == made[2:], "the labels decide, also after a restart")
-        said = text_of(node, "schedule", "list")
+        said = node.text("schedule", "list")
         expect("paused" in said and "there is no schedule typo" in said, said)
         node.oxbow("schedule", "delete", "s")
         expect(len(logs.snapshots()) == 1, "what it made stays")
@@ -117,12 +115,12 @@ def backups_expire_and_a_failing_schedule_shows_in_status_and_metrics_until_it_r
         expect(sorted(b["reference"] for b in backups) == sorted(digests), f"{backups}")
         for i, (reference, digest) in enumerate(digests.items()):
             node.oxbow("backup", "restore", reference, f"r{i}", "--wait")
-            client = connect(node, f"r{i}")
+            client = node.nbd_client(f"r{i}")
             expect(hashlib.sha256(client.pread(4 * MIB, 0)).hexdigest() == digest, f"{reference} differs")
             client.shutdown()
         newest = max(datetime.datetime.fromisoformat(b["created"]).timestamp() for b in backups)
         expect(metric(node, "oxbow_backup_last_success_timestamp_seconds", volume="p/db") == int(newest), "the age")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
         refused(node, "schedule s uses it", "target", "remove", "t")
         node.oxbow("target", "update", "t", "--read-only")
@@ -134,7 +132,7 @@ def backups_expire_and_a_failing_schedule_shows_in_status_and_metrics_until_it_r
         expect(len(node.oxbow("backup", "list")["backups"]) == 3, "a failed run deletes nothing")
         node.oxbow("target", "update", "t", "--read-write")
         run(node, "s")
-        text_of(node, "status", "--check")
+        node.text("status", "--check")
 
         wait_until(lambda: not node.api.jobs(), "the end of the collection", every_s=0.05)
         shutil.move(node.folder, node.folder + ".unmounted")
@@ -151,7 +149,7 @@ def a_manual_backup_that_fails_shows_in_the_metrics_until_one_succeeds():
         in_the_way = pathlib.Path(node.folder, "volumes", db.id, "packs")
         in_the_way.parent.mkdir(parents=True)
         in_the_way.touch()
-        text_of(node, "backup", "create", "db", "first", "--wait", status=1)
+        node.text("backup", "create", "db", "first", "--wait", status=1)
         names = ("last_failed", "failures_total", "successes_total", "last_success_timestamp_seconds")
         expect([metric(node, f"oxbow_backup_{name}", volume="p/db") for name in names] == [1, 1, 0, 0], "after the failure")
         in_the_way.unlink()
@@ -160,8 +158,8 @@ def a_manual_backup_that_fails_shows_in_the_metrics_until_one_succeeds():
 
 
 def any_node_runs_a_schedule_on_all_primaries_and_an_offline_node_is_named():
-    with cluster_test.cluster() as (_, nodes):
-        cluster_test.volume_make(nodes[1], size_bytes=4 * MIB)
+    with clusters.cluster() as (_, nodes):
+        clusters.volume_make(nodes[1], size_bytes=4 * MIB)
         nodes[2].api.volume_create("solo", MIB)
         nodes[0].oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--volume", "db,p2/solo", "--keep-last", "1")
         nodes[0].oxbow("volume", "label", "p2/solo", "schedule/check")
@@ -172,7 +170,7 @@ def any_node_runs_a_schedule_on_all_primaries_and_an_offline_node_is_named():
         nodes[0].oxbow("volume", "move", "db", "--to", nodes[0].name)
         nodes[2].kill()
         nodes[0].oxbow("schedule", "run", "s")
-        wait_until(lambda: f"p2/solo: its node, {nodes[2].name}, is offline" in text_of(nodes[1], "status"), "the report", 60, 0.3)
+        wait_until(lambda: f"p2/solo: its node, {nodes[2].name}, is offline" in nodes[1].text("status"), "the report", 60, 0.3)
         nodes[2].start()
         wait_until(lambda: nodes[1].oxbow("schedule", "show", "s")["state"] == "ok", "the run that was missed", 60, 0.2)
         made = results(nodes[1], "s")

@@ -8,11 +8,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import measure  # noqa: E402
 import mirror_rows  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from frontend_rows import Row  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 from speed_rows import FILE, MEMORY, REPLICATED, Layout, large, small  # noqa: E402
@@ -26,7 +26,7 @@ FLUSHED = Row("4 KiB write and flush, depth 1, NBD", "randwrite", 4096, 1)
 LOADS = ((FILE, (small("read", 1), small("write", 1), small("read", 32), small("write", 32), large("read"), large("write"), FLUSHED)),
          (MEMORY, (small("read", 1), small("read", 32), large("read"))),
          (REPLICATED, (small("write", 1), small("write", 32))))
-Nodes = list[cluster_test.Node]
+Nodes = list[clusters.Node]
 
 
 class Run(NamedTuple):
@@ -37,12 +37,12 @@ class Run(NamedTuple):
 def daemons_start(stack: contextlib.ExitStack, layout: Layout, backend: str) -> Nodes:
     """The first is the primary of a full volume named vol."""
     directory = stack.enter_context(harness.bench_dir())
-    nodes = [stack.enter_context(harness.running(cluster_test.Node(directory, index, options=("--io-backend", backend))))
+    nodes = [stack.enter_context(harness.running(clusters.Node(directory, index, options=("--io-backend", backend))))
              for index in range(layout.replicas)]
     for node in nodes:
-        path = f"mem:{GIB}:{node.pool}" if layout.in_memory else node.pool_path()
+        path = f"mem:{GIB}:{node.pool}" if layout.in_memory else node.pool_path
         node.api.call("POST", "/v1/pools", {"name": node.pool, "path": path, "size_bytes": GIB})
-    harness.wait_until(lambda: cluster_test.pools_known(nodes[0]) == len(nodes), "the pools in the metastore")
+    harness.wait_until(lambda: clusters.pools_known(nodes[0]) == len(nodes), "the pools in the metastore")
     mirror_rows.volume_make(nodes[0], "vol", VOLUME_BYTES, copies=",".join(node.pool for node in nodes))
     measure.flush(nodes[0].uri("vol"))
     return nodes

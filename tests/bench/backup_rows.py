@@ -113,9 +113,7 @@ class Site:
 
     def scatter(self, volume: str, image: str, count: int) -> None:
         """The same random blocks, to the volume and to its image."""
-        import nbd  # python3-libnbd
-        client = nbd.NBD()
-        client.connect_uri(self.node.uri(volume))
+        client = self.node.nbd_client(volume)
         with open(image, "r+b") as file:
             for block in random.sample(range(client.get_size() // BLOCK), count):
                 data = random.randbytes(BLOCK)
@@ -131,12 +129,10 @@ class Site:
 
     def first_read_seconds(self, reference: str, image: str) -> float:
         """From the command of an instant restore to a block of the volume's end, which the background fetch reaches last."""
-        import nbd
         offset = os.path.getsize(image) - BLOCK
         began = time.monotonic()
         self.node.oxbow("backup", "restore", reference, "instant", "--instant")
-        client = nbd.NBD()
-        client.connect_uri(self.node.uri("instant"))
+        client = self.node.nbd_client("instant")
         data = client.pread(BLOCK, offset)
         seconds = time.monotonic() - began
         client.shutdown()

@@ -9,7 +9,7 @@ import time
 import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
 import mirror_rows  # noqa: E402
 from harness import KIB, MIB  # noqa: E402
@@ -30,13 +30,12 @@ def rows() -> list[list[str]]:
                 image.truncate(256 * MIB)
             devices.append(subprocess.check_output(["losetup", "--find", "--show", image.name], text=True).strip())
             stack.callback(subprocess.run, ["losetup", "--detach", devices[-1]])
-        nodes = [stack.enter_context(harness.running(cluster_test.Node(directory, index))) for index in range(3)]
+        nodes = [stack.enter_context(harness.running(clusters.Node(directory, index))) for index in range(3)]
         for node, device in zip(nodes, devices):
             node.api.call("POST", "/v1/pools", {"name": node.pool, "path": device})
-        harness.wait_until(lambda: cluster_test.pools_known(nodes[0]) == 3, "the pools on record")
+        harness.wait_until(lambda: clusters.pools_known(nodes[0]) == 3, "the pools on record")
         mirror_rows.volume_make(nodes[0], "db", 4 * MIB, copies=mirror_rows.ALL_COPIES)
-        client = nbd.NBD()
-        client.connect_uri(nodes[0].uri("db"))
+        client = nodes[0].nbd_client("db")
         found = []
         for title, is_one_request in (("a write and a flush", False), ("a durable write", True)):
             for number in range(WARM_UP + COMMITS):

@@ -8,18 +8,13 @@ import time
 import urllib.request
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
 import many_rows  # noqa: E402
 import measure  # noqa: E402
 
 FILES = ("", "console.js", "console.css", "icon.svg")
 LOAD_S = 2
-
-
-class Node(many_rows.Node):
-    def __init__(self, directory, index):
-        super().__init__(directory, index, options=("--api", f"tcp:127.0.0.1:{harness.free_port()}"))
 
 
 class Browser:
@@ -61,7 +56,7 @@ def io_thread_percent(node, seconds):
 def text(short, table):
     # The window covers the time for which the cluster's health is shared, so that it includes one census.
     count, window_s, runs = (100, 4, 1) if short else (5000, 50, 4)
-    with cluster_test.cluster(Node, (many_rows.POOL_BYTES,) * cluster_test.NODES) as (_, nodes):
+    with clusters.cluster(many_rows.roomy_node, (many_rows.POOL_BYTES,) * clusters.NODES, tcp_api=True) as (_, nodes):
         first = nodes[0]
         ids = many_rows.make(nodes, 0, count)
         many_rows.until_well(nodes, count)

@@ -9,12 +9,12 @@ import time
 from collections.abc import Sequence
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import headline  # noqa: E402
 import measure  # noqa: E402
 import mirror_rows  # noqa: E402
-from cluster import cluster_test, mirror_test  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
 VOLUME_BYTES = 128 * MIB
@@ -35,7 +35,7 @@ def flush_rows(rounds: int) -> Sequence[Sequence[str]]:
         targets = {}
         for name, options in VARIANTS.items():
             daemon = stack.enter_context(harness.running_daemon(stack.enter_context(harness.bench_dir()), *options))
-            mirror_test.pools_make(daemon, GIB, ["a"])
+            clusters.pools_make(daemon, GIB, ["a"])
             mirror_rows.volume_make(daemon, "vol", VOLUME_BYTES, copies="a")
             targets[name] = daemon.uri("vol")
         targets["fio"] = os.path.join(stack.enter_context(harness.bench_dir()), "raw")
@@ -47,15 +47,15 @@ def flush_rows(rounds: int) -> Sequence[Sequence[str]]:
                          runs["checksums"])]
 
 
-def rebuild_rate(primary: cluster_test.Node, name: str) -> float:
+def rebuild_rate(primary: clusters.Node, name: str) -> float:
     """MiB a second, from the request for a second replica until that is in sync."""
     mirror_rows.volume_make(primary, name, REBUILD_BYTES, copies="p0")
     measure.flush(primary.uri(name))
     began = time.monotonic()
     primary.api.call("PUT", f"/v1/volumes/{name}/copies/p1")
-    harness.wait_until(lambda: mirror_test.copy_of(primary, "p1", name)["role"] == "member", "a second replica", 120, every_s=0.02)
+    harness.wait_until(lambda: clusters.copy_of(primary, "p1", name)["role"] == "member", "a second replica", 120, every_s=0.02)
     seconds = time.monotonic() - began
-    harness.expect(mirror_test.copy_of(primary, "p1", name)["filled_bytes"] == REBUILD_BYTES, "the rebuild did not copy the whole volume")
+    harness.expect(clusters.copy_of(primary, "p1", name)["filled_bytes"] == REBUILD_BYTES, "the rebuild did not copy the whole volume")
     return REBUILD_BYTES / MIB / seconds
 
 
@@ -72,11 +72,11 @@ def rebuild_rows(rounds: int) -> Sequence[Sequence[str]]:
     with harness.bench_dir() as directory, frontend_rows.cubic(), contextlib.ExitStack() as stack:
         primaries = {}
         for name, options in VARIANTS.items():
-            nodes = [stack.enter_context(harness.running(cluster_test.Node(os.path.join(directory, name), index, options=options)))
+            nodes = [stack.enter_context(harness.running(clusters.Node(os.path.join(directory, name), index, options=options)))
                      for index in range(2)]
             for node in nodes:
                 node.pool_make(rounds * REBUILD_BYTES + 2 * GIB)
-            harness.wait_until(lambda nodes=nodes: cluster_test.pools_known(nodes[0]) == 2, "the pools in the metastore")
+            harness.wait_until(lambda nodes=nodes: clusters.pools_known(nodes[0]) == 2, "the pools in the metastore")
             primaries[name] = nodes[0]
         source = os.path.join(directory, "source")
         measure.fio(source, "write", "1M", 4, 0, REBUILD_BYTES, ("--end_fsync=1",))

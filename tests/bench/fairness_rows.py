@@ -6,7 +6,7 @@ import sys
 from typing import NamedTuple
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
 import mirror_rows  # noqa: E402
 from harness import GIB, KIB, MIB  # noqa: E402
@@ -35,7 +35,7 @@ CASES = (Case("randread", "randread", 4 * KIB, 128, False), Case("randread", "ra
          Case("randread", "randwrite", 4 * KIB, 128, True), Case("randwrite", "write", MIB, 8, True))
 
 
-def round_of(case: Case, home: cluster_test.Node, other: cluster_test.Node) -> tuple[float, float, float]:
+def round_of(case: Case, home: clusters.Node, other: clusters.Node) -> tuple[float, float, float]:
     """The light volume's p99 in µs alone and beside the neighbour, and the share of its speed that the neighbour keeps."""
     node, name = (other, "far") if case.is_remote else (home, "near")
 
@@ -52,12 +52,12 @@ def round_of(case: Case, home: cluster_test.Node, other: cluster_test.Node) -> t
 def rows(rounds: int) -> list[list[str]]:
     found: dict[Case, list[tuple[float, float, float]]] = {case: [] for case in CASES}
     with harness.bench_dir() as directory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(cluster_test.Node(directory, i, options=("--nvme", "tcp:127.0.0.1:0"))))
+        nodes = [stack.enter_context(harness.running(clusters.Node(directory, i, options=("--nvme", "tcp:127.0.0.1:0"))))
                  for i in range(3)]
         for node in nodes:
             node.pool_make(2 * GIB)
         home, other, _ = nodes
-        harness.wait_until(lambda: cluster_test.pools_known(home) == cluster_test.pools_known(other) == 3, "the pools on record")
+        harness.wait_until(lambda: clusters.pools_known(home) == clusters.pools_known(other) == 3, "the pools on record")
         for node, name in ((home, "light"), (home, "near"), (other, "far")):
             mirror_rows.volume_make(node, name, VOLUME_BYTES, copies=mirror_rows.ALL_COPIES)
         for _ in range(rounds):

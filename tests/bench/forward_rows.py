@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import mirror_rows  # noqa: E402
@@ -31,14 +31,6 @@ def namespace() -> Iterator[None]:
         subprocess.run(["ip", "netns", "delete", NAMESPACE], check=True)
 
 
-class Node(cluster_test.Node):
-    def __init__(self, directory: str, index: int) -> None:
-        super().__init__(directory, index, options=("--nvme", f"tcp:{TARGET}:4420", "--nvme-insecure") if index == 0 else ())
-
-    def wrapper(self) -> list[str]:
-        return INSIDE
-
-
 class FarNvme:
     name = "NVMe/TCP from another machine"
 
@@ -58,12 +50,13 @@ def text(short: bool, rounds: int, table: Callable[[list[str], list[list[str]]],
         return ""
     size = mirror_rows.Size(short, rounds)
     with namespace(), harness.bench_dir(mirror_rows.MEMORY) as directory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(Node(directory, i))) for i in range(3)]
+        nodes = [stack.enter_context(harness.running(clusters.Node(directory, i, options=options, namespace=NAMESPACE)))
+                 for i, options in enumerate((("--nvme", f"tcp:{TARGET}:4420", "--nvme-insecure"), (), ()))]
         for node in nodes[:2]:  # the client's node has no replica, so the primary does not follow it
             node.pool_make(harness.GIB)
-        harness.wait_until(lambda: cluster_test.pools_known(nodes[0]) == 2, "the pools on record")
+        harness.wait_until(lambda: clusters.pools_known(nodes[0]) == 2, "the pools on record")
         mirror_rows.volume_make(nodes[0], "db", size.volume_bytes, copies="p0,p1")
-        cluster_test.wait_known(nodes[2])
+        clusters.wait_known(nodes[2])
         subjects = [FarNvme(nodes[0].api.volume("db")["nqn"]),
                     mirror_rows.OverNbd("forwarded NBD", nodes[2].uri("db"), {}, size.volume_bytes),
                     mirror_rows.OverNbd("NBD on the primary", nodes[0].uri("db"), {}, size.volume_bytes)]

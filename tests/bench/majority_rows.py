@@ -5,10 +5,9 @@ import statistics
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
-from cluster.etcd_test import Pulse  # noqa: E402
-from cluster.metastore_faults_test import joined  # noqa: E402
+import clusters  # noqa: E402
 from cluster.quorum_test import writes_go_on  # noqa: E402
+from clusters import Pulse, joined  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB  # noqa: E402
 
@@ -19,9 +18,9 @@ def pause_s(volumes: int) -> float:
     """Stopped processes stand in for the machine: like it, they neither answer nor close their connections."""
     with etcd_running(1) as etcd, joined(etcd, options=()) as (primary, other, server):
         for index in range(1, volumes):
-            cluster_test.volume_make((primary, other, server)[index % 3], name=f"idle{index}", size_bytes=MIB)
-        cluster_test.volume_make(primary)
-        cluster_test.wait_healthy(primary)
+            clusters.volume_make((primary, other, server)[index % 3], name=f"idle{index}", size_bytes=MIB)
+        clusters.volume_make(primary)
+        clusters.wait_healthy(primary)
         with Pulse(primary, "db") as pulse:
             writes_go_on(pulse)
             etcd.members[0].freeze()

@@ -14,10 +14,8 @@ import time
 import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import etcd  # noqa: E402
-from cluster import etcd_test  # noqa: E402
-from cluster import field_test  # noqa: E402
 import harness  # noqa: E402
 import idle_hosts  # noqa: E402
 import measure  # noqa: E402
@@ -39,9 +37,9 @@ WRITERS = 60
 WRITE_EVERY_S = 0.25
 
 
-class Node(cluster_test.Node):
-    def wrapper(self):
-        return ["prlimit", f"--nofile={min(DESCRIPTORS, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}"]
+def roomy_node(directory, index, **more):
+    limit = min(DESCRIPTORS, resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+    return clusters.Node(directory, index, started_by=["prlimit", f"--nofile={limit}"], **more)
 
 
 def is_well(volume):
@@ -73,14 +71,14 @@ def until_well(nodes, count):
 def make(nodes, before, count):
     """From so many volumes to so many; each asks the node that is to be its home. Their ids."""
     def one(number):
-        return cluster_test.volume_make(nodes[number % cluster_test.NODES], name=f"v{number}", size_bytes=VOLUME_BYTES)
+        return clusters.volume_make(nodes[number % clusters.NODES], name=f"v{number}", size_bytes=VOLUME_BYTES)
     with concurrent.futures.ThreadPoolExecutor(CALLERS) as pool:
         return list(pool.map(one, range(before, count)))
 
 
 def kill_and_start(nodes):
     """And start them again, without waiting for any."""
-    field_test.kill_all(nodes)
+    clusters.kill_all(nodes)
     for node in nodes:
         node.process = node.spawn()
 
@@ -98,8 +96,7 @@ def first_read(node, name):
     """When a client that keeps trying has read from the volume."""
     def has_read():
         try:
-            handle = nbd.NBD()
-            handle.connect_uri(node.uri(name))
+            handle = node.nbd_client(name)
             return bool(handle.pread(4096, 0))
         except nbd.Error:
             return False
@@ -142,8 +139,7 @@ def longest_pause(nodes, name, stop):
     longest_s, last = 0.0, time.monotonic()
     for node in itertools.cycle(nodes):
         try:
-            handle = nbd.NBD()
-            handle.connect_uri(node.uri(name))
+            handle = node.nbd_client(name)
             while True:
                 handle.pwrite(bytes([1]) * 4096, 0)
                 longest_s = max(longest_s, time.monotonic() - last)
@@ -241,7 +237,7 @@ def line(nodes, ids, count, empty_mib):
 
 
 def lines(counts):
-    with cluster_test.cluster(Node, pool_bytes=(POOL_BYTES,) * cluster_test.NODES) as (_, nodes):
+    with clusters.cluster(roomy_node, pool_bytes=(POOL_BYTES,) * clusters.NODES) as (_, nodes):
         ids, found, empty_mib = [], [], resident(nodes)
         for count in counts:
             began = time.monotonic()
@@ -252,7 +248,7 @@ def lines(counts):
 
 def idle_over_etcd():
     """As `idle`."""
-    with etcd.etcd_running() as store, etcd_test.cluster_over(store) as (_, nodes):
+    with etcd.etcd_running() as store, clusters.cluster(options=store.daemon_options) as (_, nodes):
         make(nodes, 0, ETCD_VOLUMES)
         until_well(nodes, ETCD_VOLUMES)
         return idle(nodes)

@@ -3,7 +3,6 @@ import contextlib
 import json
 import os
 import re
-import signal
 import statistics
 import subprocess
 import sys
@@ -11,11 +10,10 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import measure  # noqa: E402
-from cluster import mirror_test  # noqa: E402
 import peers  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
@@ -141,7 +139,7 @@ ONE_DAEMON = (("local", {"pool": "a"}), ("1 replica", {"copies": "a"}), ("2 repl
 def one_daemon(place, size, table):
     with harness.bench_dir(place) as directory, \
          harness.running_daemon(directory, "--nvme", "tcp:127.0.0.1:0") as daemon:
-        mirror_test.pools_make(daemon, POOL_BYTES)
+        clusters.pools_make(daemon, POOL_BYTES)
         groups, nbd, nvme = {"server": [daemon.process.pid]}, [], []
         for title, where in ONE_DAEMON:
             name = title.replace(" ", "-")
@@ -165,30 +163,20 @@ def tables(table, lists, rows, size, what):
 
 # ---- three daemons -----------------------------------------------------------------------------------------------------------
 
-class Node(cluster_test.Node):
-    """Its pool is in memory; the metastore, which pauses wait for, stays on the disk."""
-
-    def __init__(self, directory, index, memory):
-        self.memory = memory
-        super().__init__(directory, index)
-
-    def pool_path(self):
-        return os.path.join(self.memory, self.pool)
-
-    def pools_make(self):
-        """p0 in tmpfs, and m0 in the daemon's own memory, which ends with it."""
-        pool_make(self, self.pool, self.pool_path())
-        pool_make(self, MEMORY_POOLS[self.index], f"mem:{GIB}:{MEMORY_POOLS[self.index]}")
-
-
 @contextlib.contextmanager
 def cluster():
+    """p0 is in tmpfs, and m0 in the daemon's own memory. The metastore, which pauses wait for, stays on the disk."""
     with harness.bench_dir() as directory, harness.bench_dir(MEMORY) as memory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(Node(directory, i, memory))) for i in range(cluster_test.NODES)]
+        nodes = [stack.enter_context(harness.running(clusters.Node(directory, i, pool_path=f"{memory}/p{i}"))) for i in range(clusters.NODES)]
         for node in nodes:
-            node.pools_make()
-        harness.wait_until(lambda: all(n["pool_count"] == 2 for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"]), "the pools on record")
+            pools_make(node)
+        harness.wait_until(lambda: all(n["pool_count"] == 2 for n in nodes[0].api.nodes()), "the pools on record")
         yield nodes
+
+
+def pools_make(node):
+    pool_make(node, node.pool, node.pool_path)
+    pool_make(node, MEMORY_POOLS[node.index], f"mem:{GIB}:{MEMORY_POOLS[node.index]}")
 
 
 def pool_make(daemon, name, path):
@@ -307,15 +295,15 @@ def gap_without(home, victim, is_kill, detection_s):
     load_is_on(home, "db")
     victim.process.kill() if is_kill else victim.freeze()
     try:
-        harness.wait_until(lambda: mirror_test.copy_of(home, victim.pool)["role"] != "member", f"a view without {victim.pool}", 30)
+        harness.wait_until(lambda: clusters.copy_of(home, victim.pool)["role"] != "member", f"a view without {victim.pool}", 30)
         gap_ms = bench_end(load)["pause_ms"]
     finally:
         if is_kill:
             victim.process.wait()
             victim.start()
         else:
-            victim.process.send_signal(signal.SIGCONT)
-    cluster_test.wait_healthy(home)
+            victim.thaw()
+    clusters.wait_healthy(home)
     return gap_ms
 
 
@@ -343,7 +331,7 @@ def restart(nodes, size):
         home.kill()
         ready.append(home.start() * 1000)
         gaps.append(bench_end(load)["pause_ms"])
-        cluster_test.wait_healthy(home)
+        clusters.wait_healthy(home)
     return [["primary killed and restarted: longest pause", f"{statistics.median(gaps):,.0f} ms, worst {max(gaps):,.0f} ms",
              f"API ready {statistics.median(ready):,.0f} ms after the start", "1 s"]]
 
@@ -369,8 +357,8 @@ def rebuild_once(home, name, is_loaded):
         load_is_on(home, name)
     began = time.monotonic()
     home.api.call("PUT", f"/v1/volumes/{name}/copies/p2")
-    harness.wait_until(lambda: mirror_test.copy_of(home, "p2", name)["role"] == "member", "a third member", 120)
-    rate = mirror_test.copy_of(home, "p2", name)["filled_bytes"] / MIB / (time.monotonic() - began)
+    harness.wait_until(lambda: clusters.copy_of(home, "p2", name)["role"] == "member", "a third member", 120)
+    rate = clusters.copy_of(home, "p2", name)["filled_bytes"] / MIB / (time.monotonic() - began)
     stop.set()
     if is_loaded:
         loader.join()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
 import many_rows  # noqa: E402
 import measure  # noqa: E402
@@ -54,7 +54,7 @@ def paced_client(uri: str, parent: Connection) -> None:
 class Site:
     """Each kind of work runs once when it is called. Only the requests that are due within its `timed` part count."""
 
-    def __init__(self, node: cluster_test.Node, targets: str) -> None:
+    def __init__(self, node: clusters.Node, targets: str) -> None:
         self.node, self.targets, self.numbers = node, targets, itertools.count()
         self.spans: list[tuple[float, float]] = []
 
@@ -98,7 +98,7 @@ class Site:
         self.node.oxbow("replica", "remove", "other", "p2", "--yes", "--force", "--wait")
         harness.wait_until(lambda: self.node.oxbow("replica", "add", "other", "p2", check=False).returncode == 0, "new replica", 60, POLL_S)
         with self.timed():
-            harness.wait_until(lambda: cluster_test.is_healthy(self.node, "other"), "end of the rebuild", many_rows.LIMIT_S, POLL_S)
+            harness.wait_until(lambda: clusters.is_healthy(self.node, "other"), "end of the rebuild", many_rows.LIMIT_S, POLL_S)
 
 
 class Work(NamedTuple):
@@ -140,10 +140,10 @@ def beside(site: Site, work: Work, seconds: float) -> dict[str, float]:
 def text(short: bool, rounds: int, table: Callable[[list[str], list[list[str]]], str]) -> str:
     count, data_bytes, seconds = (60, 16 * MIB, 1) if short else (1500, 96 * MIB, 3)
     runs: dict[Work, list[dict[str, float]]] = {work: [] for work in WORKS}
-    pool_bytes = (many_rows.POOL_BYTES,) * cluster_test.NODES
-    with cluster_test.cluster(many_rows.Node, pool_bytes) as (_, nodes), harness.bench_dir("/dev/shm") as targets:
+    pool_bytes = (many_rows.POOL_BYTES,) * clusters.NODES
+    with clusters.cluster(many_rows.roomy_node, pool_bytes) as (_, nodes), harness.bench_dir("/dev/shm") as targets:
         for name, size_bytes in (("client", CLIENT_BYTES), ("other", data_bytes)):
-            cluster_test.volume_make(nodes[0], name=name, size_bytes=size_bytes)
+            clusters.volume_make(nodes[0], name=name, size_bytes=size_bytes)
             measure.fio(nodes[0].uri(name), "write", "1M", 4, 0, size_bytes,
                         ("--refill_buffers", "--buffer_compress_percentage=35", "--end_fsync=1"))
         many_rows.make(nodes, 2, count)

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 import measure  # noqa: E402
 from checksum_rows import KIB, ROUNDS, SECONDS, Cell, Run  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
 VOLUME_BYTES = 256 * MIB
@@ -30,16 +30,16 @@ ROWS = (Row("4 KiB random write, depth 32", "randwrite", 4 * KIB, 32),
         Row("512 B sequential write, depth 1", "write", 512, 1))
 
 
-def primary_start(stack: contextlib.ExitStack, options: tuple[str, ...]) -> cluster_test.Node:
+def primary_start(stack: contextlib.ExitStack, options: tuple[str, ...]) -> clusters.Node:
     """Of the full volumes r2 and r3."""
     directory = stack.enter_context(harness.bench_dir())
-    nodes = [stack.enter_context(harness.running(cluster_test.Node(directory, index, options=options))) for index in range(max(REPLICAS))]
+    nodes = [stack.enter_context(harness.running(clusters.Node(directory, index, options=options))) for index in range(max(REPLICAS))]
     for node in nodes:
         node.pool_make(GIB)
-    harness.wait_until(lambda: cluster_test.pools_known(nodes[0]) == len(nodes), "the pools in the metastore")
+    harness.wait_until(lambda: clusters.pools_known(nodes[0]) == len(nodes), "the pools in the metastore")
     for count in REPLICAS:
-        cluster_test.volume_make(nodes[0], ",".join(node.pool for node in nodes[:count]), f"r{count}", VOLUME_BYTES)
-        cluster_test.wait_healthy(nodes[0], name=f"r{count}")
+        clusters.volume_make(nodes[0], ",".join(node.pool for node in nodes[:count]), f"r{count}", VOLUME_BYTES)
+        clusters.wait_healthy(nodes[0], name=f"r{count}")
         measure.fio(nodes[0].uri(f"r{count}"), "write", "1M", 4, 0, VOLUME_BYTES)
         measure.flush(nodes[0].uri(f"r{count}"))
     return nodes[0]

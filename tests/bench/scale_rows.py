@@ -7,14 +7,14 @@ import sys
 import time
 from collections.abc import Sequence
 
-import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import headline  # noqa: E402
 import measure  # noqa: E402
-from cluster import cluster_test, mirror_test  # noqa: E402
+from cluster import mirror_test  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
 VOLUMES = 100
@@ -28,14 +28,12 @@ CRASH_WRITES = (20, 200)
 LARGE_GOAL = headline.Goal(0.85)
 
 
-class MemoryNode(cluster_test.Node):
-    def pool_make(self, size_bytes: int) -> None:
-        self.api.call("POST", "/v1/pools", {"name": self.pool, "path": f"mem:{size_bytes}:{self.pool}"})
+def memory_node(directory: str, index: int) -> clusters.Node:
+    return clusters.Node(directory, index, pool_path=f"mem:{GIB}:p{index}")
 
 
 def fill(daemon: harness.Daemon, name: str) -> None:
-    client = nbd.NBD()
-    client.connect_uri(daemon.uri(name))
+    client = daemon.nbd_client(name)
     for offset in range(0, client.get_size(), MIB):
         client.pwrite(b"x" * MIB, offset)
     client.flush()
@@ -52,7 +50,7 @@ def reactor_rows(rounds: int) -> list[list[str]]:
     return rows
 
 
-def write_cpu_us(nodes: Sequence[cluster_test.Node], names: Sequence[str]) -> float:
+def write_cpu_us(nodes: Sequence[clusters.Node], names: Sequence[str]) -> float:
     """CPU time of all daemons for a 4 KiB write, with VOLUMES writes in flight in all."""
     targets = [word for name in names for word in ("--volume", name)]
     command = [frontend_rows.BENCH, "--socket", nodes[0].socket, *targets, "--rw", "randwrite", "--depth", str(VOLUMES // len(names)),
@@ -65,10 +63,10 @@ def write_cpu_us(nodes: Sequence[cluster_test.Node], names: Sequence[str]) -> fl
 
 def many_rows(rounds: int) -> list[list[str]]:
     names = [f"v{number}" for number in range(VOLUMES)]
-    with cluster_test.cluster(MemoryNode) as (_, nodes):
-        cluster_test.volume_make(nodes[0], name="one", size_bytes=TOTAL_BYTES)
+    with clusters.cluster(memory_node) as (_, nodes):
+        clusters.volume_make(nodes[0], name="one", size_bytes=TOTAL_BYTES)
         for name in names:
-            cluster_test.volume_make(nodes[0], name=name, size_bytes=TOTAL_BYTES // VOLUMES)
+            clusters.volume_make(nodes[0], name=name, size_bytes=TOTAL_BYTES // VOLUMES)
         for name in ("one", *names):
             fill(nodes[0], name)
         subjects = {"one": lambda: write_cpu_us(nodes, ["one"]), "many": lambda: write_cpu_us(nodes, names)}
@@ -96,7 +94,7 @@ def used_bytes(daemon: harness.Daemon) -> int:
 
 
 def rest(daemon: harness.Daemon, names: Sequence[str]) -> None:
-    harness.wait_until(lambda: not any(mirror_test.mirror_of(daemon, name)["intents"] for name in names), "clear bitmaps", 60, every_s=0.2)
+    harness.wait_until(lambda: not any(clusters.mirror_of(daemon, name)["intents"] for name in names), "clear bitmaps", 60, every_s=0.2)
 
 
 def deep_queue(daemon: harness.Daemon, rounds: int) -> list[list[str]]:
@@ -125,18 +123,17 @@ def after_a_rest(daemon: harness.Daemon, rounds: int) -> list[str]:
 def resync_row(daemon: harness.Daemon, writes: int) -> list[str]:
     rest(daemon, ["dense"])
     scattered(daemon, "dense", "randwrite", 1, writes)
-    marked = mirror_test.mirror_of(daemon, "dense")["intents"]
-    daemon.kill()
-    daemon.start()
+    marked = clusters.mirror_of(daemon, "dense")["intents"]
+    daemon.restart()
     began = time.monotonic()
-    harness.wait_until(lambda: mirror_test.is_whole(daemon, "dense") and not mirror_test.mirror_of(daemon, "dense")["unsettled"],
+    harness.wait_until(lambda: clusters.is_whole(daemon, "dense") and not clusters.mirror_of(daemon, "dense")["unsettled"],
                        "the end of the resync", 120, every_s=0.01)
     return [f"{writes} scattered writes", f"{marked:,}", f"{time.monotonic() - began:.2f} s"]
 
 
 def large_rows(rounds: int) -> list[list[str]]:
     with harness.bench_dir() as directory, harness.running_daemon(directory) as daemon:
-        mirror_test.pools_make(daemon, 8 * GIB)
+        clusters.pools_make(daemon, 8 * GIB)
         mirror_test.volume_make(daemon, "small", size_bytes=SMALL_BYTES)
         fill(daemon, "small")
         return [after_a_rest(daemon, rounds), *deep_queue(daemon, rounds)]
@@ -145,7 +142,7 @@ def large_rows(rounds: int) -> list[list[str]]:
 def resync_rows() -> list[list[str]]:
     """A burst of scattered writes marks the whole area that it covers, and a crash soon after resyncs all data there."""
     with harness.bench_dir() as directory, harness.running_daemon(directory) as daemon:
-        mirror_test.pools_make(daemon, 2 * GIB)
+        clusters.pools_make(daemon, 2 * GIB)
         mirror_test.volume_make(daemon, "dense", size_bytes=DENSE_BYTES)
         fill(daemon, "dense")
         return [resync_row(daemon, writes) for writes in CRASH_WRITES]

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import frontend_rows  # noqa: E402
 import harness  # noqa: E402
 import headline  # noqa: E402
 import measure  # noqa: E402
 import mirror_rows  # noqa: E402
 import spdk  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from frontend_rows import Row  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
@@ -43,32 +43,28 @@ MEMORY = Layout("memory", True, 1, {small("read", 32): None, small("write", 32):
 REPLICATED = Layout("3 replicas, memory", True, 3, {small("write", 1): 1, small("write", 32): 1.5, small("write", 128): 2})
 
 
-class PinnedNode(cluster_test.Node):
-    def wrapper(self) -> list[str]:
-        return ["taskset", "-c", str(SERVER_CORE)]
-
-
 @contextlib.contextmanager
-def oxbow(layout: Layout, *options: str) -> Iterator[cluster_test.Node]:
+def oxbow(layout: Layout, *options: str) -> Iterator[clusters.Node]:
     """The primary of a full volume named vol, with a daemon for each replica."""
     with harness.bench_dir() as directory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(PinnedNode(directory, index, options=("--reactors", "1", *options))))
+        settings = {"options": ("--reactors", "1", *options), "started_by": ["taskset", "-c", str(SERVER_CORE)]}
+        nodes = [stack.enter_context(harness.running(clusters.Node(directory, index, **settings)))
                  for index in range(layout.replicas)]
         for node in nodes:
-            path = f"mem:{GIB}:{node.pool}" if layout.in_memory else node.pool_path()
+            path = f"mem:{GIB}:{node.pool}" if layout.in_memory else node.pool_path
             node.api.call("POST", "/v1/pools", {"name": node.pool, "path": path, "size_bytes": GIB})
-        harness.wait_until(lambda: cluster_test.pools_known(nodes[0]) == len(nodes), "the pools in the metastore")
+        harness.wait_until(lambda: clusters.pools_known(nodes[0]) == len(nodes), "the pools in the metastore")
         mirror_rows.volume_make(nodes[0], "vol", VOLUME_BYTES, copies=",".join(node.pool for node in nodes))
         measure.flush(nodes[0].uri("vol"))
         yield nodes[0]
 
 
-def under_spdk_client(target: spdk.Target, node: cluster_test.Node) -> Load:
+def under_spdk_client(target: spdk.Target, node: clusters.Node) -> Load:
     host, port = node.address.split(":")
     return functools.partial(target.load, spdk.Address(host, int(port), node.api.volume("vol")["nqn"]), seconds=SECONDS)
 
 
-def under_own_client(node: cluster_test.Node) -> Load:
+def under_own_client(node: clusters.Node) -> Load:
     def load(row: Row) -> float:
         client = mirror_rows.bench_start(node, "vol", row.rw, row.block_bytes, row.depth, SECONDS)
         os.sched_setaffinity(client.pid, {CLIENT_CORE})

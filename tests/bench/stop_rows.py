@@ -9,9 +9,8 @@ from collections.abc import Callable
 import nbd
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test, mirror_test  # noqa: E402
-from cluster.manager_test import wait_home  # noqa: E402
-from cluster.metastore_faults_test import joined  # noqa: E402
+import clusters  # noqa: E402
+from clusters import joined  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import wait_until  # noqa: E402
 
@@ -56,12 +55,12 @@ class Writer(threading.Thread):
         return self.worst_s
 
 
-def killed_primary_pause_s(servers: list[cluster_test.Node], own: cluster_test.Node, name: str) -> float:
+def killed_primary_pause_s(servers: list[clusters.Node], own: clusters.Node, name: str) -> float:
     """On a new volume, because one that keeps losing its primary fails over later."""
     primary = servers[0]
-    cluster_test.volume_make(primary, name=name)
+    clusters.volume_make(primary, name=name)
     primary.oxbow("volume", "set", name, "--quorum", "majority")
-    cluster_test.wait_known(own, name)
+    clusters.wait_known(own, name)
     writer = Writer(own.uri(name))
     writer.start()
     try:
@@ -71,7 +70,7 @@ def killed_primary_pause_s(servers: list[cluster_test.Node], own: cluster_test.N
         writer.over.set()
         writer.join()
     primary.start()
-    cluster_test.wait_healthy(wait_home(servers, primary, name), name=name)
+    clusters.wait_healthy(clusters.wait_primary(servers, name, but=primary), name=name)
     return pause_s
 
 
@@ -79,23 +78,23 @@ def rows(rounds: int) -> list[list[str]]:
     pauses: dict[str, list[float]] = {title: [] for title in GOALS}
     # The writer's node has no replica, so the primary does not follow it.
     with etcd_running(3) as etcd, joined(etcd, 4, options=()) as (*servers, own):
-        cluster_test.volume_make(servers[0])
+        clusters.volume_make(servers[0])
         servers[0].oxbow("volume", "set", "db", "--quorum", "majority")  # as where etcd runs on the nodes
         writer = Writer(own.uri("db"))
         writer.start()
 
-        def roles() -> list[cluster_test.Node]:
+        def roles() -> list[clusters.Node]:
             """The primary comes first."""
-            home = mirror_test.mirror_of(own)["home"]
+            home = clusters.mirror_of(own)["home"]
             return sorted(servers, key=lambda node: node.name != home)
 
-        def rejoin(node: cluster_test.Node) -> None:
+        def rejoin(node: clusters.Node) -> None:
             node.start()
-            cluster_test.wait_healthy(roles()[0])
+            clusters.wait_healthy(roles()[0])
 
-        def move(node: cluster_test.Node) -> None:
+        def move(node: clusters.Node) -> None:
             own.oxbow("volume", "move", "db", "--to", node.name)
-            wait_until(lambda: mirror_test.serves(node), "the new primary")
+            wait_until(lambda: clusters.serves(node), "the new primary")
 
         try:
             for _ in range(2 * rounds):

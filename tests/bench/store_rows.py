@@ -1,9 +1,9 @@
 """What only a store has: snapshots, long chains, many volumes, starting after a kill. qcow2 beside it where it has the same."""
+import contextlib
 import os
 import random
 import statistics
 import sys
-import tempfile
 import threading
 import time
 
@@ -31,22 +31,11 @@ class Size:
         self.pauses = 10 if quick else 50
 
 
-class Daemon:
+@contextlib.contextmanager
+def daemon_with_pool(pool_bytes):
     """oxbowd on a pool file of its own; everything goes when it is left."""
-
-    def __init__(self, pool_bytes, place=None):
-        self.scratch = tempfile.mkdtemp(prefix="oxbow-bench.", dir=place or harness.SCRATCH)
-        pool = os.path.join(self.scratch, "pool")
-        self.daemon = harness.Daemon(self.scratch, "--init-pool", f"{pool},{pool_bytes}")
-
-    def __enter__(self):
-        self.daemon.start()
-        return self.daemon
-
-    def __exit__(self, *_):
-        if self.daemon.process.poll() is None:
-            self.daemon.kill()
-        harness.remove_tree(self.scratch)
+    with harness.bench_dir() as directory, harness.running_daemon(directory, "--init-pool", f"{directory}/pool,{pool_bytes}") as daemon:
+        yield daemon
 
 
 def filled_volume(daemon, name, size_bytes):
@@ -118,7 +107,7 @@ def first_write_line(name, where, depth, plain, first):
 
 def reads_through_a_chain(size):
     lines = []
-    with Daemon(8 * GIB) as daemon:
+    with daemon_with_pool(8 * GIB) as daemon:
         for name, snapshots in (("short", 1), ("long", size.chain)):
             filled_volume(daemon, name, size.chain_bytes)
             for number in range(snapshots):
@@ -137,8 +126,7 @@ def reads_through_a_chain(size):
 
 def cold_reads(daemon, size):
     """One 4 KiB block of each cluster, at random: where it is has to be found out layer by layer, and is remembered from then on."""
-    daemon.kill()
-    daemon.start()
+    daemon.restart()
     clusters = size.chain_bytes // (64 * harness.KIB)
     return (measure.fio(daemon.uri(name), "randread", "4k", 1, 0, size.chain_bytes, more=("--blockalign=64k", f"--number_ios={clusters}"))["iops"]
             for name in ("short", "long"))
@@ -150,7 +138,7 @@ def chain_line(what, size, short, long, goal):
 
 def snapshot_create_at_many(size):
     volumes = max(1, size.snapshots // 100)
-    with Daemon(16 * GIB) as daemon:
+    with daemon_with_pool(16 * GIB) as daemon:
         for number in range(volumes):
             daemon.api.volume_create(f"v{number}", 64 * MIB)
         times = []
@@ -164,7 +152,7 @@ def snapshot_create_at_many(size):
 
 
 def snapshot_delete_under_load(size):
-    with Daemon(8 * GIB) as daemon:
+    with daemon_with_pool(8 * GIB) as daemon:
         filled_volume(daemon, "v", size.volume_bytes)
         for number in range(10):
             daemon.api.snapshot_create("v", f"s{number}")
@@ -191,7 +179,7 @@ def delete_some(daemon, numbers):
 
 
 def pause_at_snapshot(size):
-    with Daemon(8 * GIB) as daemon:
+    with daemon_with_pool(8 * GIB) as daemon:
         filled_volume(daemon, "v", size.volume_bytes)
         load = threading.Thread(target=measure.fio, args=(daemon.uri("v"), "randwrite", "4k", 32, size.seconds + 3,
                                                           size.volume_bytes))
@@ -208,7 +196,7 @@ def start_after_kill(size):
 
 
 def start_line(size, pool_bytes, name):
-    with Daemon(pool_bytes) as daemon:
+    with daemon_with_pool(pool_bytes) as daemon:
         for number in range(size.volumes):
             daemon.api.volume_create(f"v{number}", 64 * MIB)
         ready, first = [], []

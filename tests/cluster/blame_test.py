@@ -12,48 +12,38 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 os.environ["OXBOW_NETNS"] = os.environ.get("OXBOW_NETNS", "") + "blame"  # field_test.py may run at the same time
-import nbd  # noqa: E402
 
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test, field_test, mirror_test  # noqa: E402
-from cluster.cluster_test import cluster, role_of, volume_make, wait_healthy  # noqa: E402
+from clusters import cluster, role_of, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 DATA = b"\x5a" * MIB
 
 
-class Node(field_test.NetNode):
-    def __init__(self, directory, index):
-        cluster_test.Node.__init__(self, directory, index, f"10.91.0.{index + 2}:4420", ("--nvme-insecure",))
+def inside(node, command):
+    subprocess.run([*node.wrapper(), *command.split()], check=True)
 
-    def inside(self, command):
-        subprocess.run([*self.wrapper(), *command.split()], check=True)
 
-    def close_port(self):
-        self.inside("nft add table inet cut ; add chain inet cut in { type filter hook input priority 0 ; }")
-        self.inside("nft add rule inet cut in tcp dport 4420 drop")
-
-    def client(self):
-        handle = nbd.NBD()
-        handle.set_export_name("db")
-        handle.connect_unix(self.nbd)
-        return handle
+def close_port(node):
+    inside(node, "nft add table inet cut ; add chain inet cut in { type filter hook input priority 0 ; }")
+    inside(node, "nft add rule inet cut in tcp dport 4420 drop")
 
 
 def hands_over(fault):
-    if reason := field_test.why_no_network():
+    if reason := clusters.why_no_network():
         return reason
-    with field_test.network(), cluster(Node) as (_, nodes):
+    with clusters.network(), cluster(clusters.net_node) as (_, nodes):
         old, *others = nodes
         volume_make(old)
-        client = old.client()
+        client = old.nbd_client("db")
         client.pwrite(DATA, 0)
         client.shutdown()
         fault(old)
-        harness.wait_until(lambda: mirror_test.mirror_of(old)["home"] != old.name, "a hand-over", 100)
-        new = next(node for node in others if node.name == mirror_test.mirror_of(old)["home"])
-        harness.wait_until(lambda: mirror_test.serves(new), f"service by {new.name}", 100)
-        expect(new.client().pread(MIB, 0) == DATA, "the new primary lacks a write")
+        harness.wait_until(lambda: clusters.mirror_of(old)["home"] != old.name, "a hand-over", 100)
+        new = next(node for node in others if node.name == clusters.mirror_of(old)["home"])
+        harness.wait_until(lambda: clusters.serves(new), f"service by {new.name}", 100)
+        expect(new.nbd_client("db").pread(MIB, 0) == DATA, "the new primary lacks a write")
         roles = [role_of(new, node.pool) for node in nodes]
         expect(roles == ["absent", "member", "member"], f"the replicas are {roles}")
         why = str(new.api.call("GET", "/v1/volumes/db/why"))
@@ -68,23 +58,23 @@ def a_primary_without_its_storage_network_hands_over():
 
 
 def a_primary_behind_a_firewall_hands_over():
-    return hands_over(Node.close_port)
+    return hands_over(close_port)
 
 
 def a_busy_writer_on_a_slow_link_costs_no_replica():
     """Both remote replicas get 32 MiB through one link, which takes 11 s."""
-    if reason := field_test.why_no_network():
+    if reason := clusters.why_no_network():
         return reason
-    with field_test.network(), cluster(Node) as (_, nodes):
+    with clusters.network(), cluster(clusters.net_node) as (_, nodes):
         primary = nodes[0]
         volume_make(primary)
-        epoch = mirror_test.mirror_of(primary)["epoch"]
-        primary.inside("tc qdisc add dev eth0 root tbf rate 50mbit burst 256kb latency 20ms")
-        client = primary.client()
+        epoch = clusters.mirror_of(primary)["epoch"]
+        inside(primary, "tc qdisc add dev eth0 root tbf rate 50mbit burst 256kb latency 20ms")
+        client = primary.nbd_client("db")
         for cookie in [client.aio_pwrite(DATA, i * MIB) for i in range(32)]:
             while not client.aio_command_completed(cookie):
                 expect(client.poll(100_000), "the writes do not end")
-        expect(mirror_test.mirror_of(primary)["epoch"] == epoch, f"the in-sync set has changed: {mirror_test.mirror_of(primary)}")
+        expect(clusters.mirror_of(primary)["epoch"] == epoch, f"the in-sync set has changed: {clusters.mirror_of(primary)}")
     return None
 
 

@@ -15,19 +15,17 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
-from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
+from clusters import cluster, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
 
 
-class Small(cluster_test.Node):
+def small_node(directory, index):
     """The first node has 160 descriptors: 96 connections, of which NVMe hosts may have 48 and NBD clients 12."""
-
-    def wrapper(self):
-        return ["prlimit", "--nofile=160"] if self.index == 0 else []
+    return clusters.Node(directory, index, started_by=["prlimit", "--nofile=160"] if index == 0 else [])
 
 
 def resource(node, metric, name):
@@ -36,7 +34,7 @@ def resource(node, metric, name):
 
 
 def status_of(node):
-    return subprocess.run([harness.OXBOW, "-s", node.socket, "status"], capture_output=True, text=True, check=False).stdout
+    return node.cli("status", status=None).stdout
 
 
 def expect_named(nodes, limit):
@@ -56,7 +54,7 @@ def bench(node, *options) -> Iterator[subprocess.Popen]:
 
 
 def hosts_that_take_all_their_connections_leave_replication_and_the_api_working():
-    with cluster(Small) as (_, nodes), contextlib.ExitStack() as hosts:
+    with cluster(small_node) as (_, nodes), contextlib.ExitStack() as hosts:
         volume_make(nodes[0])
         wait_healthy(nodes[0])
         nodes[0].oxbow("volume", "limit", "db", "--iops", "100")
@@ -80,7 +78,7 @@ def add_pools(nodes, count):
             name = f"{node.pool}-{i}"
             node.api.call("POST", "/v1/pools", {"name": name, "path": os.path.join(node.directory, name), "size_bytes": 64 * MIB})
     total = len(nodes) + count * len(nodes[1:])
-    wait_until(lambda: all(cluster_test.pools_known(node) == total for node in nodes), "the pools on every node")
+    wait_until(lambda: all(clusters.pools_known(node) == total for node in nodes), "the pools on every node")
 
 
 def a_node_with_more_replicas_than_connections_starts_and_names_the_limit():
@@ -89,14 +87,14 @@ def a_node_with_more_replicas_than_connections_starts_and_names_the_limit():
         for i in range(12):  # four connections each, because no two share a remote pool
             volume_make(nodes[0], f"p0,p1-{i},p2-{i}", name=f"v{i}", size_bytes=4 * MIB)
         nodes[0].kill()
-        nodes[0].wrapper = lambda: ["prlimit", "--nofile=106"]
+        usual, nodes[0].started_by = nodes[0].started_by, ["prlimit", "--nofile=106"]
         nodes[0].process = nodes[0].spawn()
         line = "it has reached its limit on connections\n"
         for node in nodes:
             wait_until(lambda node=node: line in status_of(node), f"the limit in the status of {node.name}", 60, every_s=0.1)
         expect(resource(nodes[0], "used", "connections") <= 42, "more connections than the limit")
         nodes[0].kill()
-        del nodes[0].wrapper
+        nodes[0].started_by = usual
         nodes[0].start()
         for i in range(12):
             wait_healthy(nodes[0], name=f"v{i}")
@@ -108,7 +106,7 @@ def expect_refusal(node, words, *arguments):
 
 
 def replicas_in_few_pools_need_few_connections():
-    with cluster(Small) as (_, nodes):
+    with cluster(small_node) as (_, nodes):
         for i in range(60):
             volume_make(nodes[0], name=f"v{i}", size_bytes=MIB)
         for i in range(60):
@@ -117,7 +115,7 @@ def replicas_in_few_pools_need_few_connections():
 
 
 def a_node_at_its_limit_on_replicas_gets_no_more_and_the_refusal_names_the_limit():
-    with cluster(Small) as (_, nodes):
+    with cluster(small_node) as (_, nodes):
         add_pools(nodes, 17)  # connections to all of them would be more than three quarters of 96
         expect(resource(nodes[0], "limit", "replicas") == 36, "the limit was not fitted to the descriptors")
         for i in range(18):
@@ -147,7 +145,7 @@ def a_node_with_more_volumes_than_its_limit_serves_as_many_and_names_the_limit()
         with concurrent.futures.ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda i: volume_make(daemon, "p", f"v{i}", MIB), range(258)))
         daemon.kill()
-        daemon.wrapper = lambda: ["prlimit", f"--as={1024 * MIB}"]
+        daemon.started_by = ["prlimit", f"--as={1024 * MIB}"]
         daemon.process = daemon.spawn()
         wait_until(lambda: limit in status_of(daemon) and [limit in v["status"]["message"] for v in waiting()] == [True, True],
                    "two volumes that wait at the limit", 60, every_s=0.2)
@@ -169,18 +167,16 @@ def expect_delay_named(nodes, limit):
 
 
 def why_of(node, volume):
-    return subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", volume], capture_output=True, text=True, check=True).stdout
+    return node.cli("volume", "why", volume).stdout
 
 
-class LittleMemory(cluster_test.Node):
+def little_memory_node(directory, index):
     """The first node has 512 requests and 16 MiB of payload for NVMe."""
-
-    def wrapper(self):
-        return ["prlimit", f"--as={2048 * MIB}"] if self.index == 0 else []
+    return clusters.Node(directory, index, started_by=["prlimit", f"--as={2048 * MIB}"] if index == 0 else [])
 
 
 def nvme_requests_that_wait_at_a_limit_are_named_on_every_node():
-    with cluster(LittleMemory) as (_, nodes):
+    with cluster(little_memory_node) as (_, nodes):
         volume_make(nodes[0])
         volume_make(nodes[0], name="other")
         nodes[0].oxbow("volume", "limit", "db", "--iops", "20")
@@ -196,7 +192,7 @@ def nvme_requests_that_wait_at_a_limit_are_named_on_every_node():
 def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
     with harness.scratch_dir() as directory:
         daemon = harness.Daemon(directory)
-        daemon.wrapper = lambda: ["prlimit", f"--as={2048 * MIB}"]
+        daemon.started_by = ["prlimit", f"--as={2048 * MIB}"]
         with harness.running(daemon):
             daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 64 * MIB})
             daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 4 * MIB})

@@ -7,55 +7,28 @@ three daemons here, and what must happen instead is checked. Numbers are issues 
 docs/internals/testing.md lists them all, also those that other tests reproduce.
 """
 import concurrent.futures
-import contextlib
 import os
-import signal
 import sys
 import threading
 import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 from cluster import field_test  # noqa: E402
 import harness  # noqa: E402
 from cluster import mirror_test  # noqa: E402
-from daemon.catalogue_test import export_size, refusal  # noqa: E402
-from cluster.cluster_test import VOLUME_BYTES, copies_are_the_same, role_of, volume_make, wait_healthy  # noqa: E402
+from clusters import VOLUME_BYTES, copies_are_the_same, copy_of, mirror_of, reaped, role_of, volume_make, wait_healthy  # noqa: E402
+from daemon.catalogue_test import export_size  # noqa: E402
 from harness import MIB, Refused, expect  # noqa: E402
-from cluster.mirror_test import copy_of, mirror_of, qemu_io, reaped  # noqa: E402
 
 COPY_TIMEOUT_S, COPY_GRACE_S = 1, 0.5
 LOAD_BYTES = 4 * MIB  # of a volume with random writes: what they leave of a pool's file takes long to remove where the disk is told of free space
 
 
-class Node(cluster_test.Node):
-    """That does not wait long for a copy."""
-
-    def __init__(self, directory, index):
-        super().__init__(directory, index, options=("--copy-timeout", str(COPY_TIMEOUT_S), "--copy-grace", str(COPY_GRACE_S)))
-
-
 def cluster():
-    return cluster_test.cluster(Node)
-
-
-@contextlib.contextmanager
-def frozen(node):
-    """It answers nothing, and no connection of its breaks."""
-    node.freeze()
-    try:
-        yield
-    finally:
-        node.process.send_signal(signal.SIGCONT)
-
-
-def nbd_client(node, export="db"):
-    import nbd  # python3-libnbd
-
-    client = nbd.NBD()
-    client.connect_uri(node.uri(export))
-    return client
+    """Whose nodes do not wait long for a copy."""
+    return clusters.cluster(options=("--copy-timeout", str(COPY_TIMEOUT_S), "--copy-grace", str(COPY_GRACE_S)))
 
 
 def is_added(home, pool):
@@ -102,9 +75,9 @@ def issue_10033_all_nodes_restarted_at_once_have_the_snapshots_that_are_on_their
         for turn in range(3):
             verifier.load_start("db", seed=turn, depth=16)
             home.api.snapshot_create("db", f"s{turn}")
-            field_test.kill_all(nodes)
+            clusters.kill_all(nodes)
             verifier.load_end(may_be_lost=True)
-            field_test.start_all(nodes)
+            clusters.start_all(nodes)
             verifier.check("db")
             names = [s["name"] for s in home.api.snapshots("db")]
             expect(names == [f"s{n}" for n in range(turn + 1)], f"after the restart there are {names}")
@@ -134,8 +107,8 @@ def issue_13541_a_call_that_a_copy_did_not_answer_in_time_is_made_again_and_the_
     with cluster() as (_, nodes):
         home = nodes[0]
         volume_id = volume_make(home)
-        qemu_io(home, "write -P 1 0 8M")
-        with frozen(nodes[1]):
+        home.qemu_io("db", "write -P 1 0 8M")
+        with nodes[1].frozen():
             home.api.snapshot_create("db", "s")  # goes on without the copy, which is asked for it in vain
             expect(role_of(home, "p1") == "absent", f"{mirror_of(home)}")
         wait_healthy(home)
@@ -146,9 +119,9 @@ def issue_13309_writes_stand_still_for_as_long_as_a_lost_copy_is_waited_for_and_
     with cluster() as (_, nodes):
         home = nodes[0]
         volume_make(home)
-        client, longest_s = nbd_client(home), 0
+        client, longest_s = home.nbd_client("db"), 0
         client.pwrite(bytes(4096), 0)
-        with frozen(nodes[1]):
+        with nodes[1].frozen():
             while role_of(home, "p1") == "member":
                 began = time.monotonic()
                 client.pwrite(bytes(4096), 0)
@@ -163,14 +136,14 @@ def issue_7425_after_two_crashes_in_turn_the_older_copy_is_not_taken_though_it_h
     with cluster() as (_, nodes):
         home, older, newer = nodes
         volume_id = volume_make(home, copies="p1,p2")
-        qemu_io(home, "write -P 1 0 8M", "flush")
+        home.qemu_io("db", "write -P 1 0 8M", "flush")
         older.kill()
         harness.wait_until(lambda: role_of(home, "p1") == "absent", "a view without p1")
-        qemu_io(home, "discard 0 8M", "write -P 2 0 1M", "flush")
+        home.qemu_io("db", "discard 0 8M", "write -P 2 0 1M", "flush")
         newer.kill()
         older.start()
         with concurrent.futures.ThreadPoolExecutor(1) as reader:
-            answer = reader.submit(qemu_io, home, "read -P 2 0 1M", "read -P 0 1M 7M")
+            answer = reader.submit(home.qemu_io, "db", "read -P 2 0 1M", "read -P 0 1M 7M")
             harness.wait_until(lambda: copy_of(home, "p1")["session"] == "open", "an answer of the older copy")
             time.sleep(2 * COPY_GRACE_S)  # nobody is waited for longer, if there is another who has everything
             expect(mirror_test.waits_for(home, "p2 on node n2"), f"it does not say for whom it waits: {mirror_of(home)}")
@@ -179,7 +152,7 @@ def issue_7425_after_two_crashes_in_turn_the_older_copy_is_not_taken_though_it_h
             newer.start()
             answer.result(60)
         wait_healthy(home)
-        qemu_io(home, "read -P 2 0 1M", "read -P 0 1M 7M")
+        home.qemu_io("db", "read -P 2 0 1M", "read -P 0 1M 7M")
         copies_are_the_same(nodes[1:], volume_id)
 
 
@@ -190,7 +163,7 @@ def issue_9190_a_copy_deleted_again_and_again_while_it_is_filled_costs_the_volum
     with cluster() as (_, nodes):
         home = nodes[0]
         volume_id = volume_make(home, copies="p0,p1")
-        qemu_io(home, "write -P 1 0 24M")
+        home.qemu_io("db", "write -P 1 0 24M")
         for _ in range(3):
             fill_half(home, nodes[2])
             home.oxbow("copy", "forget", "db", "p2", "--yes")
@@ -199,7 +172,7 @@ def issue_9190_a_copy_deleted_again_and_again_while_it_is_filled_costs_the_volum
             expect([c["role"] for c in mirror_of(home)["copies"]] == ["member"] * 2, f"{mirror_of(home)}")
         harness.wait_until(lambda: is_added(home, "p2"), "a copy in p2")
         wait_healthy(home)
-        qemu_io(home, "read -P 1 0 24M", "read -P 0 24M 8M")
+        home.qemu_io("db", "read -P 1 0 24M", "read -P 0 24M 8M")
         copies_are_the_same(nodes, volume_id)
 
 
@@ -207,33 +180,33 @@ def issue_10340_a_clones_new_copy_is_the_same_though_nodes_are_lost_while_it_is_
     with cluster() as (_, nodes):
         home = nodes[0]
         volume_make(home, copies="p0,p1", name="base")
-        qemu_io(home, "write -P 1 0 16M", export="base")
+        home.qemu_io("base", "write -P 1 0 16M")
         home.api.snapshot_create("base", "s")
         clone_id = home.api.clone("base@s", "db")["id"]
-        qemu_io(home, "write -P 2 1M 64k", "discard 2M 64k")
+        home.qemu_io("db", "write -P 2 1M 64k", "discard 2M 64k")
         for lost in (home, nodes[2]):  # the one that fills, and the one that is filled
             fill_half(home, nodes[2])
             lost.kill()
             lost.start()
             wait_healthy(home)
-            field_test.scrub_finds_nothing(home, "db")
+            clusters.scrub_finds_nothing(home, "db")
             if lost is home:
                 give_up(home, nodes[2])
-        qemu_io(home, "read -P 1 0 1M", "read -P 2 1M 64k", "read -P 0 2M 64k", "read -P 1 3M 13M", "read -P 0 16M 16M")
+        home.qemu_io("db", "read -P 1 0 1M", "read -P 2 1M 64k", "read -P 0 2M 64k", "read -P 1 3M 13M", "read -P 0 16M 16M")
         copies_are_the_same(nodes, clone_id)
 
 
 def issue_13914_nodes_restarted_in_turn_while_a_copy_is_filled_never_delete_one_that_is_well():
     with cluster() as (_, nodes):
         volume_id = volume_make(nodes[0], copies="p0,p1")
-        qemu_io(nodes[0], "write -P 1 0 24M")
+        nodes[0].qemu_io("db", "write -P 1 0 24M")
         fill_half(nodes[0], nodes[2])
         nodes[1].oxbow("volume", "move", "db", "--to", "n1")  # which now fills the same copy
         for node in (nodes[0], nodes[2], nodes[1]):
             expect(node.stop() == 0, f"{node.name} did not end in order")
             node.start()
         wait_healthy(nodes[1])
-        qemu_io(nodes[1], "read -P 1 0 24M", "read -P 0 24M 8M")
+        nodes[1].qemu_io("db", "read -P 1 0 24M", "read -P 0 24M 8M")
         expect(sorted(c["pool"] for c in mirror_of(nodes[1])["copies"]) == ["p0", "p1", "p2"], f"{mirror_of(nodes[1])}")
         expect(not any(reaped(node) for node in nodes), "a copy was deleted")
         copies_are_the_same(nodes, volume_id)
@@ -249,7 +222,7 @@ def issue_11109_a_copy_deleted_under_load_is_drained_first_and_its_node_lives_on
         for node in nodes[1:]:
             give_up(home, node)
             node.pool_check()
-        expect(refusal(home.api.volume_delete, "db") == "BUSY", "deleted under load")
+        expect(harness.refusal(home.api.volume_delete, "db").error == "BUSY", "deleted under load")
         field_test.no_refusals(verifier.load_stop())
         verifier.check("db")
         home.api.close_wait("volume", "db")
@@ -294,7 +267,7 @@ def issue_13074_checks_of_every_pool_that_race_creates_and_deletes_lose_no_copy(
 def dirty(daemon, pool, byte):
     """Free space with something in it, that another volume left there."""
     daemon.api.call("POST", "/v1/volumes", {"name": "old", "size_bytes": 48 * MIB, "pool": pool, "id": harness.new_id()})
-    qemu_io(daemon, f"write -P {byte} 0 48M", "flush", export="old")
+    daemon.qemu_io("old", f"write -P {byte} 0 48M", "flush")
     daemon.api.close_wait("volume", "old")
     daemon.api.volume_delete("old")
     daemon.api.jobs_wait()
@@ -302,13 +275,13 @@ def dirty(daemon, pool, byte):
 
 def issue_9998_where_one_byte_was_written_the_rest_is_zero_on_both_copies():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, "--no-discard") as daemon:
-        mirror_test.pools_make(daemon, 64 * MIB, ("a", "b"))
+        clusters.pools_make(daemon, 64 * MIB, ("a", "b"))
         for pool, byte in (("a", 0xaa), ("b", 0xbb)):
             dirty(daemon, pool, byte)
         volume_id = mirror_test.volume_make(daemon, copies="a,b")["id"]
         places = [number * MIB + 1000 * number + 1 for number in range(24)]
-        qemu_io(daemon, *(f"write -P 7 {at} 1" for at in places), "flush")
-        client = nbd_client(daemon)
+        daemon.qemu_io("db", *(f"write -P 7 {at} 1" for at in places), "flush")
+        client = daemon.nbd_client("db")
         data = client.pread(VOLUME_BYTES, 0)
         client.shutdown()
         expect(all(data[at] == 7 for at in places) and data.count(0) == VOLUME_BYTES - len(places), "there are bytes nobody wrote")
@@ -321,7 +294,7 @@ def issue_drbd_125_a_buffer_that_changes_while_it_is_written_is_the_same_on_ever
 
     with cluster() as (_, nodes):
         volume_id = volume_make(nodes[0])
-        client, size_bytes = nbd_client(nodes[0]), 8 * MIB
+        client, size_bytes = nodes[0].nbd_client("db"), 8 * MIB
         for turn in range(4):
             buffer = bytearray(b"\x01" * size_bytes)
             client.aio_pwrite(nbd.Buffer.from_buffer(buffer), turn * size_bytes)  # sends what the socket takes
@@ -331,7 +304,7 @@ def issue_drbd_125_a_buffer_that_changes_while_it_is_written_is_the_same_on_ever
         found = client.pread(size_bytes, 0)
         expect(set(found) == {1, 2}, f"the buffer did not change on its way: {set(found)}")
         client.shutdown()
-        field_test.scrub_finds_nothing(nodes[0], "db")
+        clusters.scrub_finds_nothing(nodes[0], "db")
         copies_are_the_same(nodes, volume_id)
 
 

@@ -9,8 +9,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import manager_test  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 LONGEST = "n" * 63 + "/" + "c" * 253
@@ -28,19 +28,15 @@ def claim_set(nodes, volume_id, claim):
                        "the claim on every node")
 
 
-def table(node, *words):
-    return subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, check=True).stdout
-
-
 def every_verb_takes_a_claim_on_a_node_that_is_not_the_primary():
-    with manager_test.cluster() as (_, nodes):
-        volume_id = manager_test.volume_make(nodes[0], 3)
-        manager_test.wait_members(nodes[0], ["p0", "p1", "p2"])
-        expect("CLAIM" not in table(nodes[0], "volume", "list"), "a column of claims without any")
+    with clusters.quick_cluster() as (_, nodes):
+        volume_id = clusters.placed_volume_make(nodes[0], 3)
+        clusters.wait_members(nodes[0], ["p0", "p1", "p2"])
+        expect("CLAIM" not in nodes[0].cli("volume", "list").stdout, "a column of claims without any")
         claim_set(nodes, volume_id, "shop/data")
-        node = next(n for n in nodes if n.name != manager_test.home_of(nodes[0]))
+        node = next(n for n in nodes if n.name != clusters.home_of(nodes[0]))
         for words in ("volume list", "replica list", "volume show db"):
-            expect("shop/data" in table(node, *words.split()), f"{words} does not show the claim")
+            expect("shop/data" in node.cli(*words.split()).stdout, f"{words} does not show the claim")
 
         node.api.call("PUT", f"/v1/attachments/shop%2Fdata/{node.name}")
         expect(len(node.api.call("GET", "/v1/attachments?volume=shop%2Fdata")["attachments"]) == 1, "the request is not found by the claim")
@@ -59,8 +55,8 @@ def every_verb_takes_a_claim_on_a_node_that_is_not_the_primary():
 
 
 def a_claim_names_one_volume_and_never_hides_a_local_one():
-    with manager_test.cluster() as (_, nodes):
-        old, new = manager_test.volume_make(nodes[0], 1, "old"), manager_test.volume_make(nodes[0], 1, "new")
+    with clusters.quick_cluster() as (_, nodes):
+        old, new = clusters.placed_volume_make(nodes[0], 1, "old"), clusters.placed_volume_make(nodes[0], 1, "new")
         claim_set(nodes, old, "p1/data")
         claim_set(nodes, new, "p1/data")
         expect(nodes[0].api.volume(old)["claim"] is None and id_of(nodes[2], "p1/data") == new, "the claim still names its former volume")
@@ -70,17 +66,17 @@ def a_claim_names_one_volume_and_never_hides_a_local_one():
 
 
 def the_longest_claim_and_the_labels_that_fit_survive_the_loss_of_the_metastore():
-    with manager_test.cluster() as (directory, nodes):
-        volume_id = manager_test.volume_make(nodes[0], 3)
+    with clusters.quick_cluster() as (directory, nodes):
+        volume_id = clusters.placed_volume_make(nodes[0], 3)
         claim_set(nodes, volume_id, LONGEST)
         nodes[0].api.snapshot_create(volume_id, "later")
         many = {f"{i:02}" + "k" * 125: "v" * 63 for i in range(30)} | {"schedule/last-of-many": ""}
-        few_id = manager_test.volume_make(nodes[0], 3, "few", labels={"tier": "gold", "old": ""})
+        few_id = clusters.placed_volume_make(nodes[0], 3, "few", labels={"tier": "gold", "old": ""})
         nodes[1].api.call("PATCH", f"/v1/volumes/{volume_id}/labels", {"labels": many})
         nodes[0].api.call("PATCH", "/v1/volumes/few/labels", {"labels": {"old": None, "schedule/last-of-few": ""}})
 
         def is_kept(node):
-            return all(subprocess.run(["grep", "-qF", text, node.pool_path()], check=False).returncode == 0
+            return all(subprocess.run(["grep", "-qF", text, node.pool_path], check=False).returncode == 0
                        for text in (LONGEST, "last-of-many", "last-of-few"))
         harness.wait_until(lambda: all(is_kept(node) for node in nodes), "the claim and the labels in every replica", every_s=0.2)
         for node in nodes:
@@ -98,7 +94,7 @@ def the_longest_claim_and_the_labels_that_fit_survive_the_loss_of_the_metastore(
         few, kept = nodes[0].api.volume(few_id)["labels"], nodes[0].api.volume(volume_id)["labels"]
         expect(few == {"tier": "gold", "schedule/last-of-few": ""}, f"{few}")
         expect("schedule/last-of-many" in kept and len(kept) > 4 and kept.items() < many.items(), f"{kept}")
-        lost = [e for e in nodes[0].api.call("GET", "/v1/events?limit=1000")["events"] if e["event"] == "volume.labels_lost"]
+        lost = nodes[0].api.events("volume.labels_lost")
         expect(len(lost) == 1 and volume_id in str(lost), f"the events about lost labels: {lost}")
 
 

@@ -19,10 +19,11 @@ import zlib
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import encryption  # noqa: E402
 import harness  # noqa: E402
-from cluster import forward_test, manager_test, mirror_test  # noqa: E402
-from cluster.cluster_test import Node, cluster, wait_healthy, wait_known  # noqa: E402
+from cluster import forward_test  # noqa: E402
+from clusters import Node, cluster, wait_healthy, wait_known  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 
@@ -82,7 +83,7 @@ def allow(node, volume="db"):
 
 def wait_stored(node, key):
     """As it is, where every release and every later cluster secret can read it."""
-    wait_until(lambda: key in pathlib.Path(node.pool_path()).read_bytes(), f"the access list in the pool of {node.name}", every_s=0.1)
+    wait_until(lambda: key in pathlib.Path(node.pool_path).read_bytes(), f"the access list in the pool of {node.name}", every_s=0.1)
 
 
 def admits(node, hostnqn):
@@ -92,9 +93,7 @@ def admits(node, hostnqn):
 
 
 def security_lines(node):
-    done = subprocess.run([harness.OXBOW, "-s", node.socket, "status", "--check"], capture_output=True, text=True, check=False)
-    expect(done.returncode == 0, f"status --check: {done.returncode}\n{done.stdout}{done.stderr}")
-    return [line for line in done.stdout.splitlines() if line.startswith("security: ")]
+    return [line for line in node.cli("status", "--check").stdout.splitlines() if line.startswith("security: ")]
 
 
 def exposures(node):
@@ -103,7 +102,7 @@ def exposures(node):
 
 def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
     with cluster(node_with(lambda _: ("--nvme-listed-hosts",)), POOLS) as (directory, (first, second, third)):
-        wait_until(lambda: manager_test.all_are_alive((first, second, third)), "the heartbeats")
+        wait_until(lambda: clusters.all_are_alive((first, second, third)), "the heartbeats")
         capture = Capture()
         first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1"})
         wait_known(second)
@@ -118,7 +117,7 @@ def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
             secrets |= {f"a node's key {index}": key, f"the bytes of a node's key {index}": uuid.UUID(key.decode()).bytes}
         expect("a node's key 2" in secrets, "the nodes' keys were not found in the metastore")
         plain = os.urandom(32)
-        client = forward_test.connect(third, f"db:lease:{token}")
+        client = third.nbd_client(f"db:lease:{token}")
         client.pwrite(plain * 128, 0)
         client.shutdown()
 
@@ -127,7 +126,7 @@ def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
         image.write_bytes(secrets["an image for an encrypted volume"] * (MIB // 32))
         third.oxbow("volume", "import", str(image), "vault", "--encrypt", "--pools", "p0,p1")
         wait_known(second, "vault")
-        other = third if mirror_test.serves(second, "vault") else second
+        other = third if clusters.serves(second, "vault") else second
         other.oxbow("volume", "export", "vault", str(back))
         expect(back.read_bytes() == image.read_bytes() == encryption.read(other, "vault"), "the image came back changed")
 
@@ -137,7 +136,7 @@ def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
         third.api.snapshot_create("db", "s")
         third.api.clone("db@s", "clone")
         first.kill()
-        wait_until(lambda: mirror_test.serves(second, "db") or mirror_test.serves(third, "db"), "a fail-over", 60, every_s=0.05)
+        wait_until(lambda: clusters.serves(second, "db") or clusters.serves(third, "db"), "a fail-over", 60, every_s=0.05)
         secrets |= {f"the next {name}": key for name, key in allow(third).items()}
         for node in (second, third):
             wait_stored(node, secrets["the next secret"])
@@ -152,8 +151,7 @@ def status_names_what_each_node_leaves_open_and_does_not_fail():
     options = (("--nvme-insecure", "--nbd", "tcp:10.0.9.1:10809", "--nbd-insecure", "--api", "tcp:0.0.0.0:7443", "--api-insecure"),
                ("--nvme-insecure", "--cluster-tls", "on", "--nbd", "tcp:127.0.0.1:10809", "--api", "tcp:127.0.0.1:7444"),
                ("--nvme-listed-hosts", "--cluster-tls", "required"))
-    with cluster(node_with(options.__getitem__), POOLS) as (_, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+    with cluster(node_with(options.__getitem__), POOLS, alive=True) as (_, nodes):
         for node in nodes[1:]:
             found = exposures(node)
             expect(found == {"n0": ["replication-in-clear", "any-nvme-host", "nbd-without-tls", "api-without-tls"],
@@ -180,12 +178,11 @@ def without_a_secret_another_machine_is_at_most_an_operator():
         host = f"10.0.9.{index + 1}"  # connections come from 10.0.9.1, so only n0 takes its callers for its own machine
         return Node(directory, index, f"{host}:{harness.free_port(host)}", ("--nvme-insecure",))
 
-    with cluster(make, POOLS) as (_, nodes):
+    with cluster(make, POOLS, alive=True) as (_, nodes):
         near, far, _ = nodes
-        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
         far.oxbow("pool", "grow", "n0/p0", "--size", "192M")
         said = near.oxbow("pool", "grow", "n1/p1", "--size", "192M", check=False).stderr
-        expect("has no cluster secret" in said and os.path.getsize(far.pool_path()) == POOLS[1], said)
+        expect("has no cluster secret" in said and os.path.getsize(far.pool_path) == POOLS[1], said)
         expect(near.oxbow("job", "throttle", "1M")["left_out"] == [], "an operator's call")
         near.oxbow("token", "create", "ci", "--role", "admin")
         expect("ci" in [token["name"] for token in far.oxbow("token", "list")["tokens"]], "the token in the metastore")

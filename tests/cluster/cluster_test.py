@@ -8,7 +8,6 @@ import contextlib
 import os
 import random
 import re
-import signal
 import socket
 import subprocess
 import sys
@@ -16,93 +15,13 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
-from harness import GIB, MIB, SECRET, Refused, expect  # noqa: E402
+from clusters import NODES, VOLUME_BYTES, Node, cluster, copies_are_the_same, patient_node, role_of, volume_make, wait_healthy, wait_known  # noqa: E402
+from harness import MIB, SECRET, expect, refusal, sleep_some  # noqa: E402
 
-VOLUME_BYTES = 32 * MIB
-NODES = 3
 REPLICA_KILLS = 50
 HOME_KILLS = 8
-
-
-class Node(harness.Daemon):
-    """n0, with the pool p0 ..."""
-
-    def __init__(self, directory, index, address=None, options=()):
-        self.index, self.name, self.pool = index, f"n{index}", f"p{index}"
-        host = f"127.0.0.{index + 2}"
-        self.address = address or f"{host}:{harness.free_port(host)}"
-        super().__init__(os.path.join(directory, self.name), "--metastore", f"sqlite:{directory}/metastore.db", "--node", self.name,
-                         "--nvme", "tcp:" + self.address, *options)
-
-    def pool_path(self):
-        return os.path.join(self.directory, "pool")
-
-    def pool_make(self, size_bytes):
-        self.api.call("POST", "/v1/pools", {"name": self.pool, "path": self.pool_path(), "size_bytes": size_bytes})
-
-
-def patient_node(directory, index):
-    """With the default fail-over time, a primary that a test kills again and again loses its volumes as one in a crash loop."""
-    return Node(directory, index, options=("--fail-over", "600"))
-
-
-def pools_known(node):
-    """A node hears of what another has put on record a tenth of a second later."""
-    return sum(n["pool_count"] for n in node.api.call("GET", "/v1/nodes")["nodes"])
-
-
-@contextlib.contextmanager
-def cluster(make=Node, pool_bytes=(GIB,) * NODES):
-    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(make(directory, i))) for i in range(NODES)]
-        for node in nodes:
-            node.pool_make(pool_bytes[node.index])
-        harness.wait_until(lambda: all(pools_known(node) == len(nodes) for node in nodes), "the pools on record, in the eyes of every node")
-        yield directory, nodes
-
-
-def volume_make(node, copies="p0,p1,p2", name="db", size_bytes=VOLUME_BYTES):
-    return node.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": size_bytes, "copies": copies})["id"]
-
-
-def copies_are_the_same(nodes, volume_id):
-    """With every daemon gone."""
-    said = set()
-    for node in nodes:
-        if node.process.poll() is None:
-            node.kill()
-        said.add(mirror_test.run_copy_print(node.pool_path(), volume_id))
-    expect(len(said) == 1, f"the copies differ: {said}")
-
-
-def role_of(home, pool, name="db"):
-    return mirror_test.copy_of(home, pool, name)["role"]
-
-
-def is_healthy(home, name="db"):
-    try:
-        return mirror_test.is_whole(home, name)
-    except (harness.Gone, Refused):
-        return False
-
-
-def wait_healthy(home, limit_s=60, name="db"):
-    began = time.monotonic()
-    try:
-        harness.wait_until(lambda: is_healthy(home, name), "every copy a member", limit_s, every_s=0.01)
-    except harness.Broken as late:
-        raise harness.Broken(f"{late}: {mirror_test.mirror_of(home, name)}") from None
-    return time.monotonic() - began
-
-
-def wait_known(node, name="db"):
-    harness.wait_until(lambda: any(v["name"] == name for v in node.api.volumes()), f"the volume in the eyes of {node.name}")
-
-
-def sleep_some(rng, least_s, most_s):
-    time.sleep(rng.uniform(least_s, most_s))  # the moment is the test
 
 
 # ---- the tests -------------------------------------------------------------------------------------------------------
@@ -116,15 +35,14 @@ def a_replica_process_killed_fifty_times_is_healthy_each_time_and_the_client_see
         volume_id = volume_make(home)
         verifier = harness.Verifier(home, directory, 4096, VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=16)
-        epoch = mirror_test.mirror_of(home)["epoch"]
+        epoch = clusters.mirror_of(home)["epoch"]
         for _ in range(REPLICA_KILLS):
-            victim.kill()
-            victim.start()
+            victim.restart()
             times.append(wait_healthy(home))
             sleep_some(rng, 0, 0.05)
         verifier.load_stop()
         verifier.check("db")
-        changes = mirror_test.mirror_of(home)["epoch"] - epoch
+        changes = clusters.mirror_of(home)["epoch"] - epoch
         copies_are_the_same(nodes, volume_id)
     times.sort()
     print(f"   {REPLICA_KILLS} kills; healthy after it was ready: median {times[len(times) // 2] * 1000:.0f} ms, "
@@ -139,9 +57,9 @@ def a_replica_that_is_away_for_long_is_left_behind_and_brought_up_to_date_when_i
         verifier.load_start("db", seed=1, depth=8)
         victim.kill()
         harness.wait_until(lambda: role_of(home, "p2") == "absent", "a view without p2", 30)
-        message = mirror_test.mirror_of(home)["conditions"][0]["message"]
+        message = clusters.mirror_of(home)["conditions"][0]["message"]
         expect("p2 on node n2" in message, f"without n2 it says: {message}")
-        status = subprocess.run([harness.OXBOW, "-s", home.socket, "status"], capture_output=True, text=True, check=True).stdout
+        status = home.cli("status").stdout
         for wanted in (r"^volume db is degraded: 2 of 3 .* n2/p2 offline since", r"^n1 +healthy +allowed +1 +0 ", r"^p2 +n2 +unavailable +1 GiB "):
             expect(re.search(wanted, status, re.M), f"{wanted} is not in the status of the cluster:\n{status}")
         verifier.load_stop()
@@ -197,12 +115,9 @@ def a_replica_that_is_frozen_is_done_without_and_comes_back():
         verifier = harness.Verifier(home, directory, 4096, VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
         began = time.monotonic()
-        victim.freeze()
-        try:
+        with victim.frozen():
             harness.wait_until(lambda: role_of(home, "p1") == "absent", "a view without p1", 30)
             print(f"   out of the view after {time.monotonic() - began:.1f} s")
-        finally:
-            victim.process.send_signal(signal.SIGCONT)
         wait_healthy(home)
         verifier.load_stop()
         verifier.check("db")
@@ -217,25 +132,18 @@ def moved_from_a_home_that_is_dead_it_is_served_elsewhere_and_the_old_home_serve
         verifier.load_end(may_be_lost=False)
         nodes[0].kill()
         nodes[1].oxbow("volume", "move", "db", "--to", "n1")
-        harness.wait_until(lambda: mirror_test.serves(nodes[1]), "service by n1", 30)
+        harness.wait_until(lambda: clusters.serves(nodes[1]), "service by n1", 30)
         verifier.daemon = nodes[1]
         verifier.check("db")
         nodes[0].start()
         wait_healthy(nodes[1])
-        expect(not mirror_test.mirror_of(nodes[0])["is_here"], "n0 believes to be its home")
+        expect(not clusters.mirror_of(nodes[0])["is_here"], "n0 believes to be its home")
         nodes[1].oxbow("volume", "move", "db", "--to", "n2")  # from one that lives, this time
-        harness.wait_until(lambda: mirror_test.serves(nodes[2]), "service by n2", 30)
+        harness.wait_until(lambda: clusters.serves(nodes[2]), "service by n2", 30)
         verifier.daemon = nodes[2]
         verifier.check("db")
         wait_healthy(nodes[2])
         copies_are_the_same(nodes, volume_id)
-
-
-def refusal(fn, *arguments):
-    try:
-        raise harness.Broken(f"it was done: {fn(*arguments)}")
-    except Refused as no:
-        return no
 
 
 def what_only_the_home_can_do_is_done_whichever_node_is_asked():
@@ -263,8 +171,6 @@ def what_only_the_home_can_do_is_done_whichever_node_is_asked():
 
 
 def any_node_tells_who_has_a_volume_open_wherever_that_is_served():
-    import nbd  # python3-libnbd
-
     def clients(node):
         said = node.api.call("GET", "/v1/clients?volume=db")
         return [(c["by"], c["node"]) for c in said["clients"]], said["left_out"]
@@ -272,15 +178,12 @@ def any_node_tells_who_has_a_volume_open_wherever_that_is_served():
     with cluster() as (_, nodes):
         volume_make(nodes[0])
         harness.wait_until(lambda: all(len(node.api.volumes()) == 1 for node in nodes), "the volume in the eyes of every node")
-        client = nbd.NBD()
-        client.connect_uri(nodes[0].uri("db"))
+        client = nodes[0].nbd_client("db")
         for node in nodes:  # which hear of each other by and by
             harness.wait_until(lambda: clients(node) == ([("nbd", "n0")], []), "the client, told by every node")  # pylint: disable=cell-var-from-loop
-        nodes[0].freeze()
-        try:
+        with nodes[0].frozen():
             expect(clients(nodes[2]) == ([], ["n0"]), "who does not answer is not named")
-        finally:
-            nodes[0].process.send_signal(signal.SIGCONT)
+        client.shutdown()
 
 
 def any_node_tells_what_happened_to_a_volume_on_all_of_them():
@@ -291,8 +194,7 @@ def any_node_tells_what_happened_to_a_volume_on_all_of_them():
 
     with cluster() as (_, nodes):
         volume_make(nodes[0])
-        nodes[1].kill()
-        nodes[1].start()
+        nodes[1].restart()
         wait_healthy(nodes[0])
         wait_known(nodes[2])
         harness.wait_until(lambda: story(nodes[2])[1] == story(nodes[0])[1], "the same story, whoever tells it")
@@ -323,9 +225,9 @@ def what_a_mirrored_volume_and_its_snapshots_use_is_said_where_a_copy_is_and_els
     with cluster() as (_, nodes):
         volume_make(nodes[0], copies="p0,p1")
         before = nodes[0].api.volume("db")["own_bytes"]
-        mirror_test.qemu_io(nodes[0], "write 0 3M")
+        nodes[0].qemu_io("db", "write 0 3M")
         taken = nodes[0].api.snapshot_create("db", "s1")
-        mirror_test.qemu_io(nodes[0], "write 0 1M")
+        nodes[0].qemu_io("db", "write 0 1M")
         volume = nodes[0].api.volume("db")
         expect((volume["own_bytes"] - before, volume["head_bytes"]) == (4 * MIB, MIB), f"{volume}")
         first, second = nodes[0].api.snapshots("db") + [nodes[0].api.snapshot_create("db", "s2")]
@@ -342,10 +244,10 @@ def a_volume_deleted_leaves_no_copy_on_any_node():
         nodes[2].kill()
         nodes[0].api.volume_delete("db")
         nodes[2].start()
-        harness.wait_until(lambda: all(mirror_test.reaped(n) == 1 for n in nodes), "the copies gone", 30, every_s=0.05)
+        harness.wait_until(lambda: all(clusters.reaped(n) == 1 for n in nodes), "the copies gone", 30, every_s=0.05)
         for node in nodes:
             node.kill()
-            expect(mirror_test.run_copy_print(node.pool_path(), volume_id) == "absent\n", f"{node.name} still has a copy")
+            expect(clusters.run_copy_print(node.pool_path, volume_id) == "absent\n", f"{node.name} still has a copy")
 
 
 def node_with_secret(directory, index):
@@ -357,13 +259,11 @@ def node_with_secret(directory, index):
 
 def on_the_way(node, name):
     """How often what is written to the volume is seen on the loopback interface: copies here are behind unix sockets, others behind TCP."""
-    import nbd  # python3-libnbd
     data, seen = os.urandom(4096), 0
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(3)) as wire:
         wire.bind(("lo", 0))
         wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 * MIB)
-        client = nbd.NBD()
-        client.connect_uri(node.uri(name))
+        client = node.nbd_client(name)
         client.pwrite(data, 0)
         client.shutdown()
         wire.setblocking(False)

@@ -10,8 +10,8 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import MIB, wait_until  # noqa: E402
 
 ROUNDS = 4
@@ -30,10 +30,10 @@ def settles(node, path, pick, wanted):
 
 
 def concurrent_changes_of_one_record_all_take_effect():
-    with cluster_test.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes):
+    with clusters.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes):
         nodes[0].oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3")
         for node in nodes:
-            cluster_test.wait_known(node)
+            clusters.wait_known(node)
         for i in range(1, ROUNDS + 1):
             path = "/v1/pool-records/p0"
             together(nodes, ("PATCH", path, {"tags": f"t{i}"}), ("DELETE", f"{path}/errors"), ("DELETE", f"{path}/errors"))
@@ -60,11 +60,11 @@ def concurrent_changes_of_one_record_all_take_effect():
 
 
 def a_forwarded_call_follows_a_primary_that_moves_meanwhile():
-    with cluster_test.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes), concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
+    with clusters.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes), concurrent.futures.ThreadPoolExecutor(len(nodes)) as pool:
         nodes[0].oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3")
         for node in nodes:
-            cluster_test.wait_known(node)
-        cluster_test.wait_healthy(nodes[0])
+            clusters.wait_known(node)
+        clusters.wait_healthy(nodes[0])
         done, calls = threading.Event(), [0] * len(nodes)
 
         def ask(index):

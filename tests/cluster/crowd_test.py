@@ -26,10 +26,8 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
-from cluster import field_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import manager_test  # noqa: E402
 from harness import GIB, KIB, MIB, Gone, Refused, expect  # noqa: E402
 from frontends.nvme_load_test import BENCH  # noqa: E402
 
@@ -108,7 +106,7 @@ def without_a_pool(node):
     with contextlib.suppress(Refused):  # a client has a volume in it
         node.api.call("POST", f"/v1/pools/{node.pool}/export")
     yield
-    node.api.call("POST", "/v1/pools/import", {"path": node.pool_path()})
+    node.api.call("POST", "/v1/pools/import", {"path": node.pool_path})
 
 
 class Crowd:
@@ -157,7 +155,7 @@ class Crowd:
 
     def trample(self, rng):
         with contextlib.suppress(nbd.Error):
-            client = connected(rng.choice(self.nodes), rng.choice(SPARE) + rng.choice(("", "", "@s")))
+            client = rng.choice(self.nodes).nbd_client(rng.choice(SPARE) + rng.choice(("", "", "@s")))
             size = client.get_size()
             offset = 512 * rng.randrange(min(size, rng.choice((MIB, MIB, size))) // 512)
             length = min(size - offset, rng.choice((512, 64 * KIB, 64 * KIB, 32 * MIB if offset < MIB else MIB)))
@@ -169,7 +167,7 @@ class Crowd:
     def keep(self, rng):
         name = rng.choice(tuple(KEPT))
         with contextlib.suppress(nbd.Error):  # it is served elsewhere, or not any more
-            client = connected(rng.choice(self.nodes), name)
+            client = rng.choice(self.nodes).nbd_client(name)
             for slot in rng.sample(range(SLOTS), 8):
                 self.slot_check(client, name, slot)
                 self.slot_write(client, name, slot, rng.randrange(1, 1 << 64))
@@ -190,12 +188,6 @@ class Crowd:
 
 def slot_offset(name, slot):
     return slot * (KEPT[name] // SLOTS) + 512
-
-
-def connected(node, export):
-    client = nbd.NBD()
-    client.connect_uri(node.uri(export))
-    return client
 
 
 def riot(crowd, seconds, seed, kills):
@@ -248,11 +240,11 @@ def all_become_whole(crowd):
         api.call("PATCH", f"/v1/pool-records/{pool}", {"is_evacuating": False})
     wait_none(lambda: not_whole(crowd.nodes), "wholeness of every volume")
     for name in KEPT:
-        home = crowd.nodes[NODES.index(manager_test.home_of(crowd.nodes[0], name))]
-        client = connected(home, name)
+        home = crowd.nodes[NODES.index(clusters.home_of(crowd.nodes[0], name))]
+        client = home.nbd_client(name)
         for slot in range(SLOTS):
             crowd.slot_check(client, name, slot)
-        field_test.scrub_finds_nothing(home, name)
+        clusters.scrub_finds_nothing(home, name)
 
 
 def undeleted(nodes):
@@ -261,7 +253,7 @@ def undeleted(nodes):
     for node in nodes:
         for volume in served_by(node):
             with contextlib.suppress(nbd.Error):
-                connected(node, volume["name"] if volume.get("mirror") else f"{volume['pool']}/{volume['name']}").shutdown()
+                node.nbd_client(volume["name"] if volume.get("mirror") else f"{volume['pool']}/{volume['name']}").shutdown()
             try:
                 node.api.volume_delete(volume["id"])
             except Refused as refused:
@@ -277,9 +269,9 @@ def nothing_is_left(nodes):
 
 
 def run(seconds, seed, kills):
-    with cluster_test.cluster(functools.partial(manager_test.Node, options=("--overcommit", "10000")), (4 * GIB,) * 3) as (_, nodes):
+    with clusters.cluster(functools.partial(clusters.quick_node, options=("--overcommit", "10000")), (4 * GIB,) * 3) as (_, nodes):
         for node in nodes:
-            node.api.call("POST", "/v1/pools", {"name": f"q{node.index}", "path": node.pool_path() + "2", "size_bytes": 32 * MIB})
+            node.api.call("POST", "/v1/pools", {"name": f"q{node.index}", "path": node.pool_path + "2", "size_bytes": 32 * MIB})
         nodes[0].api.call("POST", "/v1/volumes", {"name": "kept", "size_bytes": KEPT["kept"], "copies": "p0,p1"})
         nodes[1].api.call("POST", "/v1/volumes", {"name": "thin", "size_bytes": KEPT["thin"], "copies": "p1,p2"})
         crowd = Crowd(nodes)

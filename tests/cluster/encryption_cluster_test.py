@@ -10,16 +10,15 @@ import glob
 import os
 import pathlib
 import shutil
-import socket
 import sys
 import tarfile
-import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from backup.backup_site import file_with, refused, text_of  # noqa: E402
-from cluster import cluster_test, field_test, manager_test, mirror_test, rebuild_test  # noqa: E402
+from backup.backup_site import file_with, refused  # noqa: E402
+from encryption import key_file, keyed_node  # noqa: E402
 from encryption import (BLOCK, NEW, OLD, OTHER, data_key_in, encrypt, is_refused, key_id, keys_of, keys_put, keys_reload, marked,  # noqa: E402
                         metrics_of, read, spellings, wait_health, write)
 from harness import MIB, expect, wait_until  # noqa: E402
@@ -27,53 +26,17 @@ from harness import MIB, expect, wait_until  # noqa: E402
 CONTENT = marked(b"top-secret", MIB)
 
 
-class Node(cluster_test.Node):
-    def __init__(self, directory, index, address=None, options=()):
-        self.key_file = f"{directory}/n{index}.key"
-        keys_put(self.key_file, OLD)
-        super().__init__(directory, index, address,
-                         ("--master-key-file", self.key_file, "--fail-over", "2", "--copy-grace", "0.5", *options))
-
-    def keys_set(self, *keys):
-        keys_put(self.key_file, *keys)
-        keys_reload(self)
-
-    def stored(self):
-        return pathlib.Path(self.pool_path()).read_bytes()
+def keys_set(node, *keys):
+    keys_put(key_file(node), *keys)
+    keys_reload(node)
 
 
-class TappedNode(Node):
-    """Other nodes reach it through a relay, which keeps all that passes."""
-
-    def __init__(self, directory, index):
-        self.host, self.streams = f"127.0.0.{index + 2}", []
-        self.port, self.listener = harness.free_port(self.host), socket.create_server((self.host, 0))
-        super().__init__(directory, index, f"{self.host}:{self.port}",
-                         ("--advertise", f"{self.host}:{self.listener.getsockname()[1]}", "--log-level", "debug"))
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            client, _ = self.listener.accept()
-            with contextlib.suppress(OSError):
-                server = socket.create_connection((self.host, self.port))
-                for ends in ((client, server), (server, client)):
-                    threading.Thread(target=self.relay, args=ends, daemon=True).start()
-
-    def relay(self, source, sink):
-        self.streams.append(seen := bytearray())
-        with contextlib.suppress(OSError):
-            while data := source.recv(MIB):
-                seen += data
-                sink.sendall(data)
-            sink.shutdown(socket.SHUT_WR)
+def pool_content(node):
+    return pathlib.Path(node.pool_path).read_bytes()
 
 
-@contextlib.contextmanager
-def cluster(make=Node):
-    with cluster_test.cluster(make, (16 * MIB,) * 3) as (directory, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
-        yield directory, nodes
+def cluster(make=keyed_node, **settings):
+    return clusters.cluster(make, (16 * MIB,) * 3, alive=True, **settings)
 
 
 def create(node, name="db", **more):
@@ -83,8 +46,7 @@ def create(node, name="db", **more):
 
 
 def primary(nodes, name="db"):
-    return wait_until(lambda: next((n for n in nodes if n.process.poll() is None and mirror_test.serves(n, name)), None),
-                      f"a primary of {name}", 60, 0.02)
+    return clusters.wait_primary(nodes, name, limit_s=60)
 
 
 def wait_holders(node, key, names):
@@ -99,7 +61,7 @@ def start_all(nodes):
 def metastore_back_up(directory, nodes):
     """Returns what restores it. Both restart the nodes."""
     def copy(source, target):
-        field_test.kill_all(nodes)
+        clusters.kill_all(nodes)
         for path in glob.glob(f"{directory}/{target}.db*"):
             os.unlink(path)
         for path in glob.glob(f"{directory}/{source}.db*"):
@@ -115,7 +77,7 @@ def metastore_back_up(directory, nodes):
 
 
 def plaintext_and_keys_are_in_no_pool_stream_log_or_bundle():
-    with cluster(TappedNode) as (directory, nodes):
+    with cluster(options=("--log-level", "debug"), relayed=True) as (directory, nodes):
         home = nodes[0]
         volume_id = create(home, pool="p0")
         home.api.snapshot_create("db", "s")
@@ -124,26 +86,26 @@ def plaintext_and_keys_are_in_no_pool_stream_log_or_bundle():
         client.load_start("busy", seed=1, depth=2)
         for name in ("db", "busy"):  # converted, and rebuilt on the others
             home.oxbow("volume", "set", name, "--replicas", "3")
-            manager_test.wait_members(home, ["p0", "p1", "p2"], name)
+            clusters.wait_members(home, ["p0", "p1", "p2"], name)
         client.load_stop()
         client.check("busy")
         write(home, "db", CONTENT)
         home.api.clone("db@s", "clone")
         home.api.volume_grow("clone", 2 * MIB)
         home.oxbow("volume", "scrub", "db")
-        wait_until(lambda: mirror_test.mirror_of(home)["scrub"]["runs_done"], "the end of the scrub")
-        expect(not mirror_test.mirror_of(home)["scrub"]["differed_bytes"], "the replicas differ")
+        wait_until(lambda: clusters.mirror_of(home)["scrub"]["runs_done"], "the end of the scrub")
+        expect(not clusters.mirror_of(home)["scrub"]["differed_bytes"], "the replicas differ")
         home.oxbow("volume", "move", "db", "--to", "n1")
         expect(read(primary(nodes[1:]), "db") == CONTENT and read(home, "clone") == CONTENT + bytes(MIB), "the data differs")
 
         def places():
             bundle = f"{directory}/bundle-{harness.new_id()}.tar.gz"
-            text_of(home, "support", bundle)
+            home.text("support", bundle)
             with tarfile.open(bundle) as archive:
                 members = [archive.extractfile(member).read() for member in archive if member.isfile()]
             files = [*glob.glob(f"{directory}/metastore.db*"), *glob.glob(f"{directory}/n?/data/*"), *(node.log for node in nodes)]
-            return {**{node.pool: node.stored() for node in nodes},
-                    "traffic": b"".join(bytes(stream) for node in nodes for stream in node.streams), "bundle": b"".join(members),
+            return {**{node.pool: pool_content(node) for node in nodes},
+                    "traffic": b"".join(bytes(stream) for node in nodes for stream in node.relay.streams), "bundle": b"".join(members),
                     "logs and records": b"".join(pathlib.Path(path).read_bytes() for path in files if os.path.isfile(path))}
 
         found = places()
@@ -162,13 +124,13 @@ def plaintext_and_keys_are_in_no_pool_stream_log_or_bundle():
         for place, content in places().items():
             wanted = (b"top-secret",) if place in ("bundle", "logs and records") else (CONTENT[BLOCK:2 * BLOCK], OLD)
             expect(all(secret in content for secret in wanted), f"the search of {place} finds nothing")
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
     with cluster() as (_, nodes):
         first, keyless, third = nodes
-        keyless.keys_set(OTHER)
+        keys_set(keyless, OTHER)
         wait_holders(first, OLD, ["n0", "n2"])
         for name in ("db", "db2", "db3"):  # by load alone, the manager would spread them
             create(first, name)
@@ -177,35 +139,35 @@ def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
         first.kill()
         for name in ("db", "db2", "db3", "pair"):  # the last has no replica there
             expect(primary(nodes, name) is third and read(third, name) == CONTENT, f"{name} is not served by the node with the key")
-        detours = [e for e in manager_test.events_of(keyless, "volume.home_changed") if "master key" in e["message"]]
+        detours = [e for e in keyless.api.events("volume.home_changed") if "master key" in e["message"]]
         expect(len(detours) == 1, f"the node without the key was chosen: {detours}")
 
         third.kill()
         volume = wait_health(keyless, "db", "unavailable", "MasterKeyMissing")
         expect(key_id(OLD).hex() in volume["status"]["message"] and is_refused(keyless, "db"), f"{volume['status']}")
-        keys_put(third.key_file, OTHER)
+        keys_put(key_file(third), OTHER)
         third.process = third.spawn()
         wait_until(lambda: os.path.exists(third.socket) and not is_refused_api(third), "n2's API")
         wait_health(third, "db", "unavailable", "MasterKeyMissing")
         expect('oxbow_volume_master_key_missing{volume="db",node="n1"} 1' in metrics_of(third), "another node has no metric")
         locked = wait_health(keyless, "db2", "unavailable", "MasterKeyMissing")
         keyless.api.volume_delete(locked["id"])
-        keyless.keys_set(OLD)
+        keys_set(keyless, OLD)
         expect(read(primary(nodes), "db") == CONTENT, "it differs")
 
 
 def a_primary_whose_key_no_other_node_has_is_named_everywhere():
     with cluster() as (_, nodes):
         first, _, third = nodes
-        third.keys_set(OTHER)
+        keys_set(third, OTHER)
         third.kill()  # it has its key on record once it is ready again
         third.start()
-        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+        wait_until(lambda: clusters.all_are_alive(nodes), "the heartbeats")
         cause = f"cannot move or fail over, because no other node has master key {key_id(OTHER).hex()}"
-        said = text_of(third, "volume", "create", "w", "--size", "1M", "--replicas", "3", "--encrypt")
+        said = third.text("volume", "create", "w", "--size", "1M", "--replicas", "3", "--encrypt")
         expect(f"warning: volume w: its primary {cause}" in said, said)
-        cluster_test.wait_healthy(third, name="w")
-        expect(cause in text_of(first, "status"), "the status does not say it")
+        clusters.wait_healthy(third, name="w")
+        expect(cause in first.text("status"), "the status does not say it")
         refused(first, cause, "node", "maintenance", "n2", "--wait")
         said = first.oxbow("volume", "why", "w", check=False).stdout
         status = first.api.volume("w")["status"]
@@ -215,7 +177,7 @@ def a_primary_whose_key_no_other_node_has_is_named_everywhere():
         for name in ("n0", "n1"):
             first.oxbow("node", "cordon", name)
         for node in nodes[:2]:
-            node.keys_set(OLD, OTHER)
+            keys_set(node, OLD, OTHER)
         wait_until(lambda: "move_obstacle" not in first.api.volume("w")["status"], "the key on the others")
         status = first.api.volume("w")["status"]
         expect("n2 is in maintenance" in status["note"] and not status["advice"] and not status["command"], f"{status}")
@@ -236,29 +198,29 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
         create(third, "solo", pool="p2")
         wait_until(lambda: keys_of(first)[key_id(OLD)]["volume_count"] == 2, "both volumes in the list")
         third.kill()
-        first.keys_set(NEW, OLD)
+        keys_set(first, NEW, OLD)
         for node in (first, second):
             said = refused(node, 'nodes disagree about the current master key "default"', "key", "rotate", "--timeout", "0")
             expect(f"{key_id(NEW).hex()} on n0" in said and f"{key_id(OLD).hex()} on n1" in said, said)
             expect([key["state"] for key in keys_of(node).values()] == ["conflicting"] * 2, f"{keys_of(node)}")
         refused(first, "nodes disagree", "key", "rotate", "--timeout", "1")
         expect(keys_of(first)[key_id(NEW)]["volume_count"] == 0, "a live node could no longer take the volume over")
-        second.keys_set(NEW, OLD)
+        keys_set(second, NEW, OLD)
         wait_until(lambda: keys_of(first)[key_id(NEW)]["volume_count"] == 1, "the rotation without the dead node")
         refused(first, "still used by solo", "key", "rotate", "--timeout", "0")
-        keys_put(third.key_file, NEW, OLD)
+        keys_put(key_file(third), NEW, OLD)
         third.start()
-        said = text_of(first, "key", "rotate")
+        said = first.text("key", "rotate")
         expect(f"can be removed: {key_id(OLD).hex()}\n" in said and said.count(" n0,n1,n2 ") == 2, said)
-        cluster_test.wait_healthy(first)
+        clusters.wait_healthy(first)
         write(first, "db", CONTENT)
 
         for node in nodes:
-            keys_put(node.key_file, NEW)
-        rebuild_test.metastore_lose(directory, nodes)
+            keys_put(key_file(node), NEW)
+        clusters.metastore_lose(directory, nodes)
         for node in nodes:
             node.start()
-        wait_until(lambda: rebuild_test.copies_found(first, "db") == 3, "the replicas")
+        wait_until(lambda: clusters.copies_found(first, "db") == 3, "the replicas")
         refused(first, "has orphaned replicas", "key", "rotate")
         first.oxbow("cluster", "rebuild-meta", "--yes")
         home = primary(nodes)
@@ -271,8 +233,8 @@ def no_key_is_called_removable_while_a_node_is_down():
         create(first)
         third.kill()
         for node in nodes:
-            keys_put(node.key_file, NEW, OLD)
-        said = text_of(primary(nodes), "key", "rotate")
+            keys_put(key_file(node), NEW, OLD)
+        said = primary(nodes).text("key", "rotate")
         expect("no answer from n2" in said and "Keep all keys" in said, said)
         expect("can be removed" not in said and "Every encrypted volume" not in said, said)
 
@@ -289,14 +251,14 @@ def a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas():
         create(nodes[0])
         restore = metastore_back_up(directory, nodes)
         for node in nodes:
-            node.keys_set(NEW, OLD)
+            keys_set(node, NEW, OLD)
         nodes[0].oxbow("key", "rotate")
         write(primary(nodes), "db", CONTENT)
         for node in nodes:
-            keys_put(node.key_file, NEW)
+            keys_put(key_file(node), NEW)
         restore()
         expect(read(primary(nodes), "db") == CONTENT, "it differs")
-        expect(any(manager_test.events_of(node, "volume.key_recovered") for node in nodes), "the metastore had the key")
+        expect(any(node.api.events("volume.key_recovered") for node in nodes), "the metastore had the key")
 
 
 def a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted():
@@ -335,7 +297,7 @@ def a_replicated_volume_is_backed_up_restored_and_reverted():
         home.oxbow("volume", "revert", "db@one", "--yes")
         wait_until(lambda: not home.api.volume("db")["restore"], "the end of the revert")
         expect(read(home, "db") == CONTENT, "the reverted volume differs")
-        expect(not any(b"top-secret" in node.stored() for node in nodes), "plaintext was stored")
+        expect(not any(b"top-secret" in pool_content(node) for node in nodes), "plaintext was stored")
 
 
 def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation():
@@ -351,21 +313,21 @@ def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_r
         def is_stored(secret):
             return any(secret in path.read_bytes() for path in pathlib.Path(directory).glob("metastore.db*"))
 
-        last.keys_set(OTHER)
+        keys_set(last, OTHER)
         wait_holders(first, OLD, ["n0", "n1"])
         expect("n2 lacks master key" in str(add("early")["warnings"]) and is_stored(b"early-horse"), "n2 was locked out, or no warning")
-        last.keys_set(OLD)
+        keys_set(last, OLD)
         wait_until(lambda: wrapping_keys() == {key_id(OLD).hex()}, "the wrapping of what was stored in clear text")
         expect("warnings" not in add("late") and not is_stored(b"late-horse"), "the passphrase is in the metastore")
         expect(sorted(keys_of(first)[key_id(OLD)]["targets"]) == ["early", "late"], f"{keys_of(first)}")
 
         restore = metastore_back_up(directory, nodes)
         for node in nodes:
-            node.keys_set(NEW, OLD)
+            keys_set(node, NEW, OLD)
         first.oxbow("key", "rotate")
         expect(wrapping_keys() == {key_id(NEW).hex()}, "the rotation was called complete too early")
         for node in nodes:
-            node.keys_set(NEW)
+            keys_set(node, NEW)
         first.oxbow("target", "check", "late")
 
         restore()
@@ -380,37 +342,29 @@ def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_r
 
 
 def release_0_1_0_keeps_a_replica_and_never_serves_it():
-    class Downgraded(Node):
-        def __init__(self, directory, index):
-            super().__init__(directory, index, options=("--no-checksums",))  # or 0.1.0 would not open the pool at all
-
-        def downgrade(self):
-            self.kill()
-            self.program = os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbowd")
-            self.arguments = [word for word in self.arguments if word not in ("--master-key-file", self.key_file, "--no-checksums")]
-            self.arguments += ["--zone", "old"]  # so that it rewrites its record
-            self.start()
-
-    with cluster(Downgraded) as (directory, nodes):
+    with cluster(options=("--no-checksums",)) as (directory, nodes):  # or 0.1.0 would not open the pool at all
         first, second, old = nodes
         create(first, copies="p0,p2")
         create(first, "plain", copies="p0,p2", encrypted=False)
-        old.downgrade()
-        wait_until(lambda: any(n["zone"] == "old" for n in first.api.call("GET", "/v1/nodes")["nodes"]), "n2's new record on n0")
+        old.program = os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbowd")
+        old.arguments = [word for word in old.arguments if word not in ("--master-key-file", key_file(old), "--no-checksums")]
+        old.arguments += ["--zone", "old"]  # so that it rewrites its record
+        old.restart()
+        wait_until(lambda: any(n["zone"] == "old" for n in first.api.nodes()), "n2's new record on n0")
         for name in ("db", "plain"):
-            cluster_test.wait_healthy(first, name=name)
+            clusters.wait_healthy(first, name=name)
         refused(first, "runs Oxbow 0.1.0", "volume", "create", "new", "--size", "1M", "--encrypt", "--replicas", "2")
-        field_test.kill_all([first, second])
+        clusters.kill_all([first, second])
         primary([old], "plain")
         expect(is_refused(old, "db") and old.oxbow("volume", "move", "db", "--to", "n2", check=False).returncode, "0.1.0 took the volume")
         first.start()
         expect(read(primary([first]), "db") == CONTENT, "it differs")
 
-        rebuild_test.metastore_lose(directory, nodes)
+        clusters.metastore_lose(directory, nodes)
         first.start()
         old.start()
-        wait_until(lambda: rebuild_test.copies_found(old, "plain") == 2, "the replicas")
-        rebuild_test.rebuilt(old, accept=True)
+        wait_until(lambda: clusters.copies_found(old, "plain") == 2, "the replicas")
+        clusters.rebuilt(old, accept=True)
         expect([v["name"] for v in old.api.volumes()] == ["plain"], "0.1.0 made an unencrypted volume of it")
 
 
@@ -418,9 +372,7 @@ def release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is
     released = os.path.join(os.environ["OXBOW_0_2_0_BIN"], "oxbowd")
 
     def make(directory, index):
-        node = Node(directory, index)
-        node.program = released if index == 2 else node.program
-        return node
+        return keyed_node(directory, index, program=released if index == 2 else harness.OXBOWD)
 
     with cluster(make) as (directory, (first, _, last)):
         def restart_as(program):

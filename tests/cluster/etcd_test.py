@@ -17,10 +17,11 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from api import api_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
+from clusters import Pulse, cluster_init  # noqa: E402
 from etcd import etcd_running  # noqa: E402
-from harness import BUILD, OXBOW, ROOT, Broken, Gone, Refused, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
+from harness import BUILD, ROOT, Broken, Gone, Refused, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
 
 META = os.path.join(BUILD, "src", "control", "meta")
 CHAOS_S = 10
@@ -95,49 +96,10 @@ def members_are_killed_and_frozen(etcd):
 # ---- three daemons --------------------------------------------------------------------------------------------------
 
 
-def options_of(etcd):
-    return ("--metastore", "etcd:" + etcd.endpoints, "--metastore-ca", etcd.pem, "--metastore-cert", etcd.pem, "--metastore-key", etcd.pem)
-
-
-def cluster_over(etcd):
-    return cluster_test.cluster(lambda directory, index: cluster_test.Node(directory, index, options=options_of(etcd)))
-
-
-class Pulse(threading.Thread):
-    """One small write after the other; how long the longest took."""
-
-    def __init__(self, daemon, name):
-        import nbd  # pylint: disable=import-outside-toplevel
-        super().__init__(daemon=True)
-        self.client, self.over, self.worst_s, self.error = nbd.NBD(), threading.Event(), 0.0, None
-        self.count = 0
-        self.client.connect_uri(daemon.uri(name))
-
-    def run(self):
-        while not self.over.wait(0.01):
-            began = time.monotonic()
-            try:
-                self.client.pwrite(bytes([self.count % 256]) * 4096, self.count % 64 * 4096)
-            except Exception as why:  # noqa: BLE001
-                self.error = why
-                return
-            self.worst_s = max(self.worst_s, time.monotonic() - began)
-            self.count += 1
-
-    def __enter__(self):
-        self.start()
-        return self
-
-    def __exit__(self, *_):
-        self.over.set()
-        self.join()
-        expect(self.error is None, f"a client's write failed: {self.error}")
-
-
 def why_refused(node, name, size_bytes=1 << 20):
     """What is said when a volume cannot be made."""
     try:
-        cluster_test.volume_make(node, name=name, size_bytes=size_bytes)
+        clusters.volume_make(node, name=name, size_bytes=size_bytes)
     except Refused as no:
         return f"{no.error} {no.body.get('message')}"
     return ""
@@ -153,17 +115,17 @@ def reasons(node):
 
 
 def clients_do_not_notice_what_happens_to_the_metastore(etcd):
-    with cluster_over(etcd) as (directory, nodes):
+    with clusters.cluster(options=etcd.daemon_options) as (directory, nodes):
         home = nodes[0]
-        cluster_test.volume_make(home)
-        cluster_test.volume_make(home, name="pulse", size_bytes=1 << 20)
-        verifier = Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
+        clusters.volume_make(home)
+        clusters.volume_make(home, name="pulse", size_bytes=1 << 20)
+        verifier = Verifier(home, directory, 4096, clusters.VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
         with Pulse(home, "pulse") as pulse:
             for member in etcd.members:  # in turn: what is asked of the others is done
                 member.kill()
                 began = time.monotonic()
-                cluster_test.volume_make(home, name="without-" + member.name, size_bytes=1 << 20)
+                clusters.volume_make(home, name="without-" + member.name, size_bytes=1 << 20)
                 print(f"   without {member.name} a volume is made in {time.monotonic() - began:.1f} s")
                 member.start()
                 wait_until(member.is_healthy, f"return of {member.name}", 30, 0.1)
@@ -172,8 +134,8 @@ def clients_do_not_notice_what_happens_to_the_metastore(etcd):
             said = why_refused(home, "late")
             print(f"   without a majority: {said}")
             expect(etcd.members[1].client in said and etcd.members[2].client in said, f"it does not say who is silent: {said}")
-            wait_until(lambda: "\noxbow_metastore_up 0\n" in oxbow(home, "metrics"), "word of it for the alert", 60, 0.2)
-            expect("the metastore is unreachable" in oxbow(home, "status"), "the status does not say so")
+            wait_until(lambda: "\noxbow_metastore_up 0\n" in home.cli("metrics").stdout, "word of it for the alert", 60, 0.2)
+            expect("the metastore is unreachable" in home.cli("status").stdout, "the status does not say so")
             began = time.monotonic()
             nodes[2].kill()
             nodes[2].process = nodes[2].spawn()
@@ -184,10 +146,10 @@ def clients_do_not_notice_what_happens_to_the_metastore(etcd):
             nodes[2].wait_ready()
             # "late" may be made yet: whether it was done was in doubt
             wait_until(lambda: not why_refused(home, f"after-{time.monotonic_ns()}"), "volume made after the majority returned", 30, 0.5)
-            wait_until(lambda: "\noxbow_metastore_up 1\n" in oxbow(home, "metrics"), "end of the alert", 60, 0.2)
+            wait_until(lambda: "\noxbow_metastore_up 1\n" in home.cli("metrics").stdout, "end of the alert", 60, 0.2)
         verifier.load_stop()
         verifier.check("db")
-        cluster_test.wait_healthy(home)
+        clusters.wait_healthy(home)
         expect(pulse.worst_s < away_s + 8, f"a client waited for {pulse.worst_s:.1f} s")
         print(f"   the longest write of a client took {pulse.worst_s * 1000:.0f} ms")
 
@@ -195,37 +157,15 @@ def clients_do_not_notice_what_happens_to_the_metastore(etcd):
 # ---- clusters that are made, joined, left ------------------------------------------------------------------------------
 
 
-def oxbow(node, *arguments, stdin=None, status=0):
-    """What it printed: standard output if it was done, else the complaint."""
-    done = subprocess.run([OXBOW, "-s", node.socket, *arguments], input=stdin, capture_output=True, text=True, timeout=120, check=False)
-    expect(done.returncode == status, f"oxbow {' '.join(arguments)}: status {done.returncode}: {done.stderr}")
-    return done.stderr if status else done.stdout
-
-
-def cluster_init(node, etcd):
-    certificate = etcd.pem.replace(".pem", ".crt")
-    return oxbow(node, "cluster", "init", etcd.endpoints, "--ca", certificate, "--cert", certificate, "--key", etcd.pem.replace(".pem", ".key"))
-
-
-class Alone(cluster_test.Node):
-    """A daemon with a metastore of its own."""
-
-    def __init__(self, directory, index):
-        super().__init__(directory, index)
-        at = self.arguments.index("--metastore")
-        del self.arguments[at:at + 2]
-
-
 def names(node):
-    return sorted(n["name"] for n in node.api.call("GET", "/v1/nodes")["nodes"])
+    return sorted(n["name"] for n in node.api.nodes())
 
 
 def no_secret_is_told(nodes, ticket):
     """In no log, and in no file that others may read."""
     secret = re.search(r'"secret":"(.*?)"', base64.b64decode(ticket.split(":")[1]).decode())[1]
     for node in nodes:
-        with open(node.log, encoding="utf-8") as log:
-            text = log.read()
+        text = node.log_text()
         expect(secret not in text and ticket.strip() not in text, f"the log of {node.name} has a secret")
         mode = os.stat(os.path.join(node.data_dir, "metastore.db")).st_mode & 0o777
         expect(mode == 0o600, f"others may read the ticket: {mode:o}")
@@ -234,7 +174,7 @@ def no_secret_is_told(nodes, ticket):
 def machines_join_with_one_command_each(etcd):
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(scratch_dir())
-        nodes = [stack.enter_context(running(Alone(directory, i))) for i in range(3)]
+        nodes = [stack.enter_context(running(clusters.Node(directory, i, metastore=None))) for i in range(3)]
         for node in nodes:
             node.pool_make(1 << 30)
         first, second, third = nodes
@@ -242,41 +182,41 @@ def machines_join_with_one_command_each(etcd):
         check = api_test.Checker(first.api)  # answers are as docs/openapi.json has them
         expect(check.call("GET", "/v1/cluster/ticket")["ticket"] == ticket.strip(), "the ticket is another one when it is asked for")
         expect(len(check.call("GET", "/v1/cluster")["members"]) == 3, "its etcd has three members")
-        oxbow(second, "cluster", "join", stdin=ticket)
-        expect("join token is invalid or incomplete" in oxbow(third, "cluster", "join", stdin=ticket[:-9], status=1), "a ticket that was cut was taken")
-        oxbow(third, "cluster", "join", stdin=ticket)
-        oxbow(third, "cluster", "join", stdin=ticket)  # twice is once
-        wait_until(lambda: all(cluster_test.pools_known(n) == 3 for n in nodes), "pools of all, in the eyes of every node")
-        cluster_test.volume_make(second)
-        cluster_test.wait_healthy(second)
-        expect("db" in oxbow(third, "cluster", "leave", "-y", status=1), "it may leave though it has a copy")
+        second.cli("cluster", "join", stdin=ticket)
+        expect("join token is invalid or incomplete" in third.cli("cluster", "join", stdin=ticket[:-9], status=1).stderr, "a ticket that was cut was taken")
+        third.cli("cluster", "join", stdin=ticket)
+        third.cli("cluster", "join", stdin=ticket)  # twice is once
+        wait_until(lambda: all(clusters.pools_known(n) == 3 for n in nodes), "pools of all, in the eyes of every node")
+        clusters.volume_make(second)
+        clusters.wait_healthy(second)
+        expect("db" in third.cli("cluster", "leave", "-y", status=1).stderr, "it may leave though it has a copy")
         for node in nodes:
             node.kill()
         for node in nodes:
             node.start()
         expect(names(first) == ["n0", "n1", "n2"], "after a restart it is in another cluster")
-        cluster_test.wait_healthy(second)
-        oxbow(second, "copy", "forget", "db", "p2", "-y")
-        oxbow(third, "cluster", "leave", "-y")
+        clusters.wait_healthy(second)
+        second.cli("copy", "forget", "db", "p2", "-y")
+        third.cli("cluster", "leave", "-y")
         expect(names(third) == ["n2"], f"it left, and knows of {names(third)}")
-        cluster_test.volume_make(third, copies="p2", name="own", size_bytes=1 << 20)
-        expect("its own replicated volumes" in oxbow(third, "cluster", "join", stdin=ticket, status=1), "it joined, and left a volume behind")
-        expect(oxbow(third, "volume", "list", "-q").strip() == "own", "a refusal cost it its records")
-        oxbow(third, "volume", "delete", "own", "-y")
-        oxbow(third, "target", "add", "own", f"{third.directory}/backups")
-        wait_until(lambda: "its own backup targets" in oxbow(third, "cluster", "join", stdin=ticket, status=1), "a refusal that names the targets")
-        wait_until(lambda: "house" not in oxbow(third, "cluster", "status"), "the node out of the cluster")
+        clusters.volume_make(third, copies="p2", name="own", size_bytes=1 << 20)
+        expect("its own replicated volumes" in third.cli("cluster", "join", stdin=ticket, status=1).stderr, "it joined, and left a volume behind")
+        expect(third.cli("volume", "list", "-q").stdout.strip() == "own", "a refusal cost it its records")
+        third.cli("volume", "delete", "own", "-y")
+        third.cli("target", "add", "own", f"{third.directory}/backups")
+        wait_until(lambda: "its own backup targets" in third.cli("cluster", "join", stdin=ticket, status=1).stderr, "a refusal that names the targets")
+        wait_until(lambda: "house" not in third.cli("cluster", "status").stdout, "the node out of the cluster")
         no_secret_is_told(nodes, ticket)
 
 
 def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
-    with cluster_test.cluster() as (directory, nodes):
+    with clusters.cluster() as (directory, nodes):
         home = nodes[0]
-        cluster_test.volume_make(home)
-        cluster_test.volume_make(home, name="pulse", size_bytes=1 << 20)
-        verifier = Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
+        clusters.volume_make(home)
+        clusters.volume_make(home, name="pulse", size_bytes=1 << 20)
+        verifier = Verifier(home, directory, 4096, clusters.VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8)
-        cluster_test.wait_healthy(home, name="pulse")
+        clusters.wait_healthy(home, name="pulse")
 
         def changes():
             """Not the epoch, which also grows when the majority rule comes into force with etcd."""
@@ -298,10 +238,10 @@ def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
             took_s, worst_s = time.monotonic() - began, pulse.worst_s
             expect(changes() == before, "the move restarted the volume or changed its in-sync replicas")
             nodes[2].kill()  # the view changes, in the new store
-            wait_until(lambda: cluster_test.role_of(home, "p2") == "absent", "view without p2", 30)
+            wait_until(lambda: clusters.role_of(home, "p2") == "absent", "view without p2", 30)
             nodes[2].start()
-            cluster_test.wait_healthy(home)
-            cluster_test.volume_make(nodes[2], name="late", size_bytes=1 << 20)
+            clusters.wait_healthy(home)
+            clusters.volume_make(nodes[2], name="late", size_bytes=1 << 20)
         verifier.load_stop()
         verifier.check("db")
         print(f"   moved in {took_s:.2f} s; the longest write of a client took {worst_s * 1000:.0f} ms meanwhile")
@@ -326,9 +266,9 @@ def killed_at_any_moment_of_the_move_every_node_ends_in_the_same_store(etcd):
     moved = 0
     for after_ms in range(20, 260, 30):
         etcd.empty()
-        with cluster_test.cluster() as (directory, nodes):
-            cluster_test.volume_make(nodes[0])
-            verifier = Verifier(nodes[0], directory, 4096, cluster_test.VOLUME_BYTES)
+        with clusters.cluster() as (directory, nodes):
+            clusters.volume_make(nodes[0])
+            verifier = Verifier(nodes[0], directory, 4096, clusters.VOLUME_BYTES)
             verifier.load_start("db", seed=after_ms, depth=8, commands=500)
             verifier.load_end(False)
             command = threading.Thread(target=cluster_init_or_not, args=(nodes[1], etcd))
@@ -342,9 +282,9 @@ def killed_at_any_moment_of_the_move_every_node_ends_in_the_same_store(etcd):
             command.join()
             wait_until(lambda: len({is_moved(n) for n in nodes}) == 1, "same store for all")
             moved += is_moved(nodes[0])
-            wait_until(lambda: cluster_test.is_healthy(nodes[0]), "healthy volume", 30)
+            wait_until(lambda: clusters.is_healthy(nodes[0]), "healthy volume", 30)
             verifier.check("db")
-            cluster_test.volume_make(nodes[2], name="late", size_bytes=1 << 20)
+            clusters.volume_make(nodes[2], name="late", size_bytes=1 << 20)
             wait_until(lambda: len(nodes[1].api.volumes()) == 2, "volume that every node knows")
     print(f"   {moved} of 8 had gone, or went on by themselves")
 

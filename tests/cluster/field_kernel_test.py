@@ -16,21 +16,20 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_kernel_test as attach_kernel  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
 from attach.attach_test import call, mounted  # noqa: E402
-from cluster.cluster_test import Node, cluster, role_of, sleep_some, volume_make, wait_healthy  # noqa: E402
-from cluster.field_test import copies_are_the_same, kill_all, no_refusals, scrub_finds_nothing, start_all  # noqa: E402
-from harness import MIB, expect, wait_until  # noqa: E402
+from cluster.field_test import no_refusals  # noqa: E402
+from clusters import Node, cluster, kill_all, replicas_are_sound_and_equal, role_of, scrub_finds_nothing, start_all, volume_make, wait_healthy  # noqa: E402
+from harness import MIB, expect, sleep_some, wait_until  # noqa: E402
 
 KILLS = int(os.environ.get("OXBOW_KILLS", "6"))
 GUEST_LIMIT_S = 280
 POOL_BYTES = 256 * MIB
 VOLUME_BYTES = 8 * MIB
-SIZES = (POOL_BYTES,) * cluster_test.NODES
+SIZES = (POOL_BYTES,) * clusters.NODES
 
 
 # ---- inside: the kernel's own host --------------------------------------------------------------------------------------
@@ -71,7 +70,7 @@ def attached_it_is_a_disk_with_ext4_whose_home_and_replicas_may_be_killed_under_
         host.expect_nothing("detached")
         wait_healthy(home)
         scrub_finds_nothing(home, "db")
-        copies_are_the_same(nodes, volume_id)
+        replicas_are_sound_and_equal(nodes, volume_id)
 
 
 # ---- inside: a disk that fails ------------------------------------------------------------------------------------------
@@ -80,8 +79,8 @@ def attached_it_is_a_disk_with_ext4_whose_home_and_replicas_may_be_killed_under_
 class DmNode(Node):
     """Whose pool is on a device that can be told to fail."""
 
-    def pool_path(self):
-        return f"/dev/mapper/{self.pool}"
+    def __init__(self, directory, index):
+        super().__init__(directory, index, pool_path=f"/dev/mapper/p{index}")
 
     def pool_make(self, size_bytes):
         file = os.path.join(self.directory, "disk")
@@ -91,7 +90,7 @@ class DmNode(Node):
         self.loop = subprocess.run(["losetup", "--find", "--show", file], check=True, capture_output=True, text=True).stdout.strip()
         call("dmsetup", "create", "--noudevsync", self.pool, "--table", self.table("well"))
         call("dmsetup", "mknodes")
-        self.api.call("POST", "/v1/pools", {"name": self.pool, "path": self.pool_path()})
+        self.api.call("POST", "/v1/pools", {"name": self.pool, "path": self.pool_path})
 
     def table(self, how):
         words = {"well": f"linear {self.loop} 0", "dead": "error", "writes fail": f"flakey {self.loop} 0 0 1000 1 error_writes",
@@ -131,7 +130,7 @@ def a_disk_that_fails_for_a_while_costs_its_copy_and_no_request_and_the_copy_com
         no_refusals(verifier.load_stop())
         verifier.check("db")
         scrub_finds_nothing(home, "db")
-        copies_are_the_same(nodes, volume_id)
+        replicas_are_sound_and_equal(nodes, volume_id)
 
 
 def a_disk_of_the_home_that_cannot_be_read_is_read_elsewhere():
@@ -143,7 +142,7 @@ def a_disk_of_the_home_that_cannot_be_read_is_read_elsewhere():
         home.disk("well")
         wait_healthy(home, 90)
         verifier.check("db")
-        copies_are_the_same(nodes, volume_id)
+        replicas_are_sound_and_equal(nodes, volume_id)
 
 
 def a_disk_that_is_dead_for_good_is_replaced_by_a_fresh_pool_under_load():
@@ -153,16 +152,16 @@ def a_disk_that_is_dead_for_good_is_replaced_by_a_fresh_pool_under_load():
         wait_out(home, "p1")
         path = os.path.join(victim.directory, "fresh")
         victim.api.call("POST", "/v1/pools", {"name": "fresh", "path": path, "size_bytes": POOL_BYTES})
-        wait_until(lambda: any(n["name"] == "n1" and n["pool_count"] >= 1 for n in home.api.call("GET", "/v1/nodes")["nodes"]), "n1's pools")
+        wait_until(lambda: any(n["name"] == "n1" and n["pool_count"] >= 1 for n in home.api.nodes()), "n1's pools")
         home.oxbow("copy", "forget", "db", "p1", "--yes")
         wait_until(lambda: home.oxbow("copy", "add", "db", "fresh", check=False).returncode == 0, "a copy in the fresh pool", 30, every_s=0.5)
         wait_healthy(home, 90)
         no_refusals(verifier.load_stop())
-        expect(sorted(c["pool"] for c in mirror_test.mirror_of(home)["copies"]) == ["fresh", "p0", "p2"], f"{mirror_test.mirror_of(home)}")
+        expect(sorted(c["pool"] for c in clusters.mirror_of(home)["copies"]) == ["fresh", "p0", "p2"], f"{clusters.mirror_of(home)}")
         verifier.check("db")
         scrub_finds_nothing(home, "db")
         kill_all(nodes)
-        said = {mirror_test.run_copy_print(p, volume_id) for p in (path, nodes[0].pool_path(), nodes[2].pool_path())}
+        said = {clusters.run_copy_print(p, volume_id) for p in (path, nodes[0].pool_path, nodes[2].pool_path)}
         expect(len(said) == 1, f"the copies differ: {said}")
 
 
@@ -175,19 +174,18 @@ def a_network_of_fifty_milliseconds_is_slow_and_nothing_else():
         volume_id = volume_make(home, size_bytes=VOLUME_BYTES)
         verifier = harness.Verifier(home, directory, 4096, VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=16)
-        epoch = mirror_test.mirror_of(home)["epoch"]
+        epoch = clusters.mirror_of(home)["epoch"]
         call("tc", "qdisc", "add", "dev", "lo", "root", "netem", "delay", "50ms")
         time.sleep(8)  # longer than a silence that counts
-        expect(mirror_test.mirror_of(home)["epoch"] == epoch, f"slow is not failed (V12): {mirror_test.mirror_of(home)}")
-        nodes[1].kill()
-        nodes[1].start()
+        expect(clusters.mirror_of(home)["epoch"] == epoch, f"slow is not failed (V12): {clusters.mirror_of(home)}")
+        nodes[1].restart()
         wait_healthy(home, 60)
         call("tc", "qdisc", "del", "dev", "lo", "root")
         no_refusals(verifier.load_stop())
         wait_healthy(home, 60)
         verifier.check("db")
         scrub_finds_nothing(home, "db")
-        copies_are_the_same(nodes, volume_id)
+        replicas_are_sound_and_equal(nodes, volume_id)
 
 
 def a_network_that_is_gone_for_25_seconds_is_a_pause_and_the_file_system_stays_writable():
@@ -213,7 +211,7 @@ def a_network_that_is_gone_for_25_seconds_is_a_pause_and_the_file_system_stays_w
         call("fsck.ext4", "-f", "-n", disk)
         host.detach("db")
         wait_healthy(home)
-        copies_are_the_same(nodes, volume_id)
+        replicas_are_sound_and_equal(nodes, volume_id)
 
 
 TESTS = [

@@ -12,17 +12,17 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
 
 import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach import lease_test  # noqa: E402
-from cluster import cluster_test, encryption_cluster_test, manager_test, mirror_test  # noqa: E402
-from cluster.cluster_test import VOLUME_BYTES, Node, wait_healthy, wait_known  # noqa: E402
+from clusters import VOLUME_BYTES, Node, wait_healthy, wait_known  # noqa: E402
 from encryption import marked  # noqa: E402
+from encryption import keyed_node  # noqa: E402
 from harness import MIB, Refused, expect, wait_until  # noqa: E402
 
 BLOCK = 4096
@@ -32,22 +32,12 @@ CHANGED = "oxbow:changed-since:s"
 @contextlib.contextmanager
 def volume(make=Node, **more):
     """db is on n0, its primary, and n1. n2 has no replica, so the primary has no reason to move there."""
-    with cluster_test.cluster(make, (128 * MIB,) * 3) as (directory, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "the heartbeats")
+    with clusters.cluster(make, (128 * MIB,) * 3, alive=True) as (directory, nodes):
         nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": VOLUME_BYTES, "copies": "p0,p1", **more})
         wait_healthy(nodes[0])
         for node in nodes:
             wait_until(lambda node=node: "db" in exports_of(node), f"the volume in the eyes of {node.name}")
         yield directory, nodes
-
-
-def connect(node, export="db", contexts=()):
-    client = nbd.NBD()
-    client.set_export_name(export)
-    for context in contexts:
-        client.add_meta_context(context)
-    client.connect_unix(node.nbd)
-    return client
 
 
 def exports_of(node):
@@ -69,7 +59,7 @@ def refusal_of(node, export="db"):
 def move(to, name="db"):
     wait_known(to, name)
     to.oxbow("volume", "move", name, "--to", to.name)
-    wait_until(lambda: mirror_test.serves(to, name), f"service by {to.name}", 60)
+    wait_until(lambda: clusters.serves(to, name), f"service by {to.name}", 60)
 
 
 def stats_of(node, export="db"):
@@ -96,37 +86,6 @@ def is_in_use(node, name="db"):
         expect(no.error == "BUSY", f"the deletion: {no}")
         return True
     return False
-
-
-class RelayedNode(Node):
-    """Other nodes reach it through a relay, which can keep back what they send for their clients, as a slow network does."""
-
-    def __init__(self, directory, index):
-        host = f"127.0.0.{index + 2}"
-        self.target, self.listener = (host, harness.free_port(host)), socket.create_server((host, 0))
-        self.delayed_mark, self.delayed = None, []
-        super().__init__(directory, index, f"{host}:{self.target[1]}",
-                         ("--advertise", f"{host}:{self.listener.getsockname()[1]}", "--fail-over", "600"))
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            client, _ = self.listener.accept()
-            with contextlib.suppress(OSError):
-                server = socket.create_connection(self.target)
-                for ends in ((client, server), (server, client)):
-                    threading.Thread(target=self.relay, args=(*ends, client, server), daemon=True).start()
-
-    def relay(self, source, sink, client, server):
-        with contextlib.suppress(OSError):
-            while data := source.recv(MIB):
-                if self.delayed_mark and self.delayed_mark in data:
-                    self.delayed_mark = None
-                    self.delayed.append((client, server, data))
-                    return
-                sink.sendall(data)
-            if not self.delayed:  # else the node is not to hear that its peer has gone
-                sink.shutdown(socket.SHUT_WR)
 
 
 # ---- the tests ----
@@ -156,7 +115,7 @@ def a_client_on_each_node_goes_on_through_moves_a_stop_and_a_fail_over():
 def a_forwarded_client_has_snapshots_block_status_growth_and_renames():
     with volume() as (_, (primary, other, node)):
         expect(node.api.volume("db")["uris"] == [f"nbd+unix:///db?socket={node.nbd}"], f"{node.api.volume('db')['uris']}")
-        client, data = connect(node), os.urandom(3 * MIB)
+        client, data = node.nbd_client("db"), os.urandom(3 * MIB)
         client.pwrite(data, 0)
         client.zero(MIB // 2, MIB, nbd.CMD_FLAG_NO_HOLE)
         client.trim(MIB // 2, MIB + MIB // 2)
@@ -164,16 +123,16 @@ def a_forwarded_client_has_snapshots_block_status_growth_and_renames():
         node.api.snapshot_create("db", "s")
         client.pwrite(b"n" * BLOCK, 4 * MIB)
         for context in ("base:allocation", CHANGED):
-            here, there = (extents_of(connect(n, "db", [context]), context, 8 * MIB) for n in (node, primary))
+            here, there = (extents_of(n.nbd_client("db", contexts=[context]), context, 8 * MIB) for n in (node, primary))
             expect(here == there and len(here) > 2, f"{context} is {here} when forwarded, and {there} on the primary")
         listed = subprocess.run(["nbdinfo", "--json", node.uri("db")], capture_output=True, text=True, check=True).stdout
         expect(CHANGED in listed, f"the contexts: {listed}")
-        snapshot = connect(node, "db@s")
+        snapshot = node.nbd_client("db@s")
         expect(snapshot.is_read_only() and not lease_test.can_write(snapshot), "a snapshot can be written")
         expect(refusal_of(node, "db@none") and refusal_of(node, "none"), "what does not exist is served")
 
         node.api.volume_grow("db", 2 * VOLUME_BYTES)
-        expect(connect(node).get_size() == 2 * VOLUME_BYTES, "a new client has the old size")
+        expect(node.nbd_client("db").get_size() == 2 * VOLUME_BYTES, "a new client has the old size")
         node.api.volume_rename("db", "renamed")
         node.api.call("PATCH", "/v1/snapshots/renamed@s", {"name": "t"})
         wait_known(other, "renamed")
@@ -184,7 +143,7 @@ def a_forwarded_client_has_snapshots_block_status_growth_and_renames():
 
 def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
     with volume() as (_, (primary, other, node)):
-        client = connect(node)
+        client = node.nbd_client("db")
         listed = primary.api.call("GET", "/v1/clients?volume=db")["clients"]
         expect([(c["node"], c["by"]) for c in listed] == [("n2", "nbd")], f"the clients: {listed}")
         hosts = primary.api.call("GET", "/v1/nvme?volume=db")["associations"]
@@ -221,7 +180,7 @@ def clients_whose_node_was_frozen_during_a_revert_or_a_restore_are_disconnected(
             if name == "db":  # what happened before it connected does not concern a client
                 primary.oxbow("volume", "revert", "db@s", "--yes")
                 primary.oxbow("backup", "restore", "db@b", "--into", "db", "--wait", "--yes")
-            clients[name] = connect(node, name)
+            clients[name] = node.nbd_client(name)
             clients[name].pwrite(b"x" * BLOCK, 0)
         node.process.send_signal(signal.SIGSTOP)
         try:
@@ -235,7 +194,7 @@ def clients_whose_node_was_frozen_during_a_revert_or_a_restore_are_disconnected(
             with contextlib.suppress(nbd.Error):
                 client.pread(BLOCK, 0)
                 raise harness.Broken(f"the client of {name} goes on with other content")
-            expect(connect(node, name).pread(BLOCK, 0) == bytes(BLOCK), f"a new client of {name}")
+            expect(node.nbd_client(name).pread(BLOCK, 0) == bytes(BLOCK), f"a new client of {name}")
 
 
 def a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client():
@@ -249,39 +208,39 @@ def a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client():
             move(other)
         node.api.call("DELETE", lease_test.LEASE)
         wait_until(lambda: len(node.api.call("GET", "/v1/clients?volume=db")["clients"]) == 1 and
-                   "write access to the volume was revoked" in pathlib.Path(node.log).read_text(), "the end of the holder's connection")
+                   "write access to the volume was revoked" in node.log_text(), "the end of the holder's connection")
         expect(not lease_test.can_write(holder) and not lease_test.is_admitted(node, grant), "a revoked token writes")
         expect(not lease_test.can_write(reader) and reader.pread(BLOCK, 0),
                "the reader has gained the right to write, or lost its connection")
 
 
 def only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear():
-    class Tapped(encryption_cluster_test.TappedNode):
-        def spawn(self, *more):
-            pathlib.Path(secret := f"{self.directory}.secret").write_text(harness.SECRET)
-            os.chmod(secret, 0o600)
-            return super().spawn("--cluster-secret-file", secret, *more)
+    def tapped_node(directory, index):
+        secret = pathlib.Path(directory, f"n{index}.secret")
+        secret.touch(0o600)
+        secret.write_text(harness.SECRET)
+        return keyed_node(directory, index, ("--log-level", "debug", "--cluster-secret-file", str(secret)), relayed=True)
 
-    with volume(Tapped, encrypted=True) as (_, nodes):
+    with volume(tapped_node, encrypted=True) as (_, nodes):
         nodes[0].api.call("POST", "/v1/volumes", {"name": "plain", "size_bytes": MIB, "copies": "p0"})
         wait_until(lambda: "plain" in exports_of(nodes[2]), "the second volume")
-        clients = {mark: connect(nodes[2], name) for mark, name in ((b"top-secret", "db"), (b"in-the-open", "plain"))}
+        clients = {mark: nodes[2].nbd_client(name) for mark, name in ((b"top-secret", "db"), (b"in-the-open", "plain"))}
         for primary in nodes[:2]:
             move(primary)
             for mark, client in clients.items():
                 client.pwrite(marked(mark, MIB), 0)
                 expect(client.pread(MIB, 0) == marked(mark, MIB), "other data")
-        seen = {mark for mark in clients for node in nodes for stream in node.streams if mark in stream}
+        seen = {mark for mark in clients for node in nodes for stream in node.relay.streams if mark in stream}
         expect(seen == {b"in-the-open"}, f"the network carried {seen}")
 
 
 def late_write_is_dropped(interrupt):
     """`interrupt` has the write repeated, and returns a client. The first copy arrives after a newer write was acknowledged."""
-    with volume(RelayedNode) as (_, (primary, _, node)):
-        client, old, new = connect(node), marked(b"first-copy", BLOCK), marked(b"newer", BLOCK)
-        primary.delayed_mark = b"first-copy"
+    with volume(lambda directory, i: Node(directory, i, options=("--fail-over", "600"), relayed=True)) as (_, (primary, _, node)):
+        client, old, new = node.nbd_client("db"), marked(b"first-copy", BLOCK), marked(b"newer", BLOCK)
+        primary.relay.delayed_mark = b"first-copy"
         cookie = client.aio_pwrite(nbd.Buffer.from_bytearray(bytearray(old)), 0)
-        (from_node, to_primary, late), = wait_until(lambda: primary.delayed, "the write in the relay")
+        (from_node, to_primary, late), = wait_until(lambda: primary.relay.delayed, "the write in the relay")
         client = interrupt(node, from_node, client, cookie, old)
         client.pwrite(new, 0)
         with contextlib.suppress(OSError):
@@ -300,15 +259,14 @@ def a_write_that_the_node_repeats_is_not_overtaken_by_its_first_copy():
 
 
 def repeat_on_new_connection(node, data):
-    client = connect(node)
+    client = node.nbd_client("db")
     client.pwrite(data, 0)
     return client
 
 
 def a_write_that_the_client_repeats_after_its_daemon_was_killed_is_not_overtaken():
     def restart(node, _connection, _client, _cookie, data):
-        node.kill()
-        node.start()
+        node.restart()
         return repeat_on_new_connection(node, data)
     late_write_is_dropped(restart)
 

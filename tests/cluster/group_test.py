@@ -15,22 +15,15 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import MIB, Gone, Refused, expect, new_id, wait_until  # noqa: E402
 
 GROUPS = "/v1/snapshot-groups"
 
 
-def connect(node, export):
-    import nbd  # python3-libnbd
-    client = nbd.NBD()
-    client.connect_uri(node.uri(export))
-    return client
-
-
 def number_in(node, export):
-    client = connect(node, export)
+    client = node.nbd_client(export)
     number = int.from_bytes(client.pread(4096, 0), "little")
     client.shutdown()
     return number
@@ -39,7 +32,7 @@ def number_in(node, export):
 @contextlib.contextmanager
 def chain(volumes):
     """Writes 1, 2, 3 ... to the (node, name) pairs in turn, each after the one before was acknowledged. Yields a list with the latest."""
-    clients, stop, latest = [connect(*v) for v in volumes], threading.Event(), [0]
+    clients, stop, latest = [node.nbd_client(name) for node, name in volumes], threading.Event(), [0]
 
     def run():
         for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
@@ -73,9 +66,9 @@ def names(node, volume):
 
 
 def no_dependent_write_is_split_across_primaries_and_local_volumes():
-    with cluster_test.cluster() as (_, nodes):
+    with clusters.cluster() as (_, nodes):
         for node, name in zip(nodes, ("db", "wal", "index"), strict=True):
-            cluster_test.volume_make(node, name=name)
+            clusters.volume_make(node, name=name)
         nodes[1].api.volume_create("scratch", MIB)
         volumes = [(nodes[0], "db"), (nodes[1], "wal"), (nodes[2], "index"), (nodes[1], "scratch")]
         with chain(volumes), concurrent.futures.ThreadPoolExecutor(2) as threads:
@@ -92,10 +85,10 @@ def no_dependent_write_is_split_across_primaries_and_local_volumes():
 
 
 def a_group_is_repeated_listed_and_deleted_as_a_whole_and_mistakes_leave_nothing():
-    with cluster_test.cluster() as (_, nodes):
+    with clusters.cluster() as (_, nodes):
         a, b, c = nodes
-        cluster_test.volume_make(a, name="db")
-        cluster_test.volume_make(b, name="wal")
+        clusters.volume_make(a, name="db")
+        clusters.volume_make(b, name="wal")
         c.api.volume_create("scratch", MIB)
         group_id, time = new_id(), "2026-01-02T03:04:05"
         first = a.oxbow("snapshot", "create-group", time, "db", "wal", "p2/scratch", "--id", group_id)
@@ -125,11 +118,11 @@ def a_group_is_repeated_listed_and_deleted_as_a_whole_and_mistakes_leave_nothing
 
 
 def a_single_snapshot_is_renamed_and_deleted_through_a_node_that_is_not_its_primary():
-    with cluster_test.cluster() as (_, (primary, other, _c)):
-        cluster_test.volume_make(primary)
+    with clusters.cluster() as (_, (primary, other, _c)):
+        clusters.volume_make(primary)
         primary.api.snapshot_create("db", "one")
         by_id = primary.api.snapshot_create("db", "two")["id"]
-        cluster_test.wait_known(other)
+        clusters.wait_known(other)
         other.oxbow("snapshot", "rename", "db@one", "first")
         other.oxbow("snapshot", "delete", "db@first", "--wait")
         for _ in range(2):
@@ -138,7 +131,7 @@ def a_single_snapshot_is_renamed_and_deleted_through_a_node_that_is_not_its_prim
 
 
 def a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns():
-    with cluster_test.cluster() as (_, (a, _b, c)):
+    with clusters.cluster() as (_, (a, _b, c)):
         a.api.volume_create("here", MIB)
         c.api.volume_create("there", MIB)
         a.oxbow("snapshot", "create-group", "old", "here", "p2/there")
@@ -152,9 +145,9 @@ def a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_retu
 
 
 def a_coordinator_that_is_killed_leaves_whole_groups_or_nothing_and_writes_go_on():
-    with cluster_test.cluster() as (_, (a, b, coordinator)):
-        cluster_test.volume_make(a, copies="p0,p1", name="db")
-        cluster_test.volume_make(b, copies="p0,p1", name="wal")
+    with clusters.cluster() as (_, (a, b, coordinator)):
+        clusters.volume_make(a, copies="p0,p1", name="db")
+        clusters.volume_make(b, copies="p0,p1", name="wal")
         volumes, numbers = [(a, "db"), (b, "wal")], itertools.count()
 
         def take_until_killed():
@@ -181,7 +174,7 @@ def a_coordinator_that_is_killed_leaves_whole_groups_or_nothing_and_writes_go_on
 
 
 def a_group_takes_a_hundred_volumes():
-    with cluster_test.cluster() as (_, nodes):
+    with clusters.cluster() as (_, nodes):
         ids = [nodes[i % 3].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": MIB})["id"] for i in range(100)]
         expect(len(nodes[0].oxbow("snapshot", "create-group", "all", *ids)["snapshots"]) == 100, "the members")
         expect(sum(len(node.api.call("GET", "/v1/snapshots")["snapshots"]) for node in nodes) == 100, "the snapshots")

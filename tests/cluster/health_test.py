@@ -9,15 +9,13 @@ import json
 import os
 import re
 import shlex
-import signal
-import subprocess
 import sys
 import uuid
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from api import api_test  # noqa: E402
-from cluster import cluster_test, etcd_test, manager_test, mirror_test  # noqa: E402
 from daemon import catalogue_test  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 import harness  # noqa: E402
@@ -30,20 +28,12 @@ PATIENT = ("--fail-over", "600", "--copy-grace", "0.5", "--copy-timeout", "2")
 
 @contextlib.contextmanager
 def cluster(options=PATIENT, pool_bytes=256 * MIB):
-    def make(directory, index):
-        return cluster_test.Node(directory, index, options=options)
-
-    with cluster_test.cluster(make, (pool_bytes,) * 3) as (_, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
+    with clusters.cluster(pool_bytes=(pool_bytes,) * 3, alive=True, options=options) as (_, nodes):
         yield nodes
 
 
 def run(node, command, status=0):
-    words = shlex.split(command.removeprefix("oxbow "))
-    done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL,
-                          timeout=120, check=False)
-    expect(status is None or done.returncode == status, f"{node.name}: {command}: status {done.returncode}: {done.stdout}{done.stderr}")
-    return done
+    return node.cli(*shlex.split(command.removeprefix("oxbow ")), status=status)
 
 
 def says(text, *patterns):
@@ -105,7 +95,7 @@ def a_volume_degrades_is_rebuilt_by_the_advised_command_and_heals():
     with cluster() as nodes:
         run(nodes[0], "volume create db --size 32M --pools p0,p2")
         run(nodes[0], "volume set db --replicas 2")
-        mirror_test.qemu_io(nodes[0], "write 0 32M")
+        nodes[0].qemu_io("db", "write 0 32M")
         expect_everywhere(nodes, "db", "healthy")
         expect(not run(nodes[1], "-q status --check").stdout, "-q prints something")
         nodes[2].kill()
@@ -169,12 +159,9 @@ def a_frozen_primary_is_unavailable_and_does_not_hold_up_the_answer():
     with cluster() as nodes:
         run(nodes[0], "volume create db --size 8M --replicas 3")
         wait_health(nodes, "db", "healthy")
-        nodes[0].freeze()
-        try:
+        with nodes[0].frozen():
             expect(listed(nodes[1])["db"]["health"] == "unavailable", "a frozen primary, at the first look")
             expect_everywhere(nodes[1:2], "db", "unavailable")
-        finally:
-            nodes[0].process.send_signal(signal.SIGCONT)
         wait_health(nodes, "db", "healthy")
 
 
@@ -184,7 +171,7 @@ def a_missing_pool_is_named_from_every_node():
         run(nodes[1], "volume create solo --size 8M")
         wait_in_inventory(nodes[0], "solo")
         nodes[1].kill()
-        os.unlink(nodes[1].pool_path())
+        os.unlink(nodes[1].pool_path)
         nodes[1].process = nodes[1].spawn()
         wait_until(lambda: healths(nodes[2], "nodes")["n1"] == "degraded", "n1 without its pool")
         why = expect_everywhere(nodes, "solo", "unavailable")
@@ -205,9 +192,9 @@ def volumes_lost_to_damaged_metadata_are_faulted():
             wait_in_inventory(nodes[0], name)
         pool_id = uuid.UUID(hurt.api.pools()[0]["id"])
         hurt.kill()
-        pages = [p for p in catalogue_test.newest_pages(hurt.pool_path(), pool_id) if p.kind == "CATALOG" and p.level == 0]
+        pages = [p for p in catalogue_test.newest_pages(hurt.pool_path, pool_id) if p.kind == "CATALOG" and p.level == 0]
         page = max(pages, key=lambda p: sum(name.encode() in p.payload for name in contents))
-        with open(hurt.pool_path(), "r+b") as file:
+        with open(hurt.pool_path, "r+b") as file:
             file.seek(page.address * catalogue_test.PAGE_BYTES + catalogue_test.HEADER.size + 100)
             file.write(bytes([page.payload[100] ^ 0x40]))
         lost = catalogue_test.start_damaged(hurt, contents, page)
@@ -219,7 +206,7 @@ def volumes_lost_to_damaged_metadata_are_faulted():
 
 def without_the_metastore_health_comes_from_the_nodes_and_is_unknown_when_none_responds():
     with etcd_running(1) as etcd:
-        with cluster((*etcd_test.options_of(etcd), "--fail-over", "4")) as nodes:
+        with cluster((*etcd.daemon_options, "--fail-over", "4")) as nodes:
             run(nodes[0], "volume create db --size 8M --replicas 3")
             wait_health(nodes, "db", "healthy")
             etcd.members[0].kill()
@@ -250,7 +237,7 @@ def scripts_reach_no_further_than_before():
         expect("one" not in run(here, "volume list --pool p2").stdout, "another pool's volume")
         run(here, "-q volume show one", 1)
         for method, target in (("GET", "one"), ("GET", "one/why"), ("DELETE", "p1%2Fone"), ("DELETE", "one?all=true")):
-            expect(catalogue_test.refusal(here.api.call, method, f"/v1/volumes/{target}") == "NOENT", f"{method} {target}")
+            expect(harness.refusal(here.api.call, method, f"/v1/volumes/{target}").error == "NOENT", f"{method} {target}")
         here.api.call("DELETE", f"/v1/volumes/{two}")  # not on this node, so deleted already
         run(here, "snapshot create p1/one s")
         for command in ("volume delete one --yes", "volume revert one@s --yes", "snapshot delete one@s", "volume rename one other"):
@@ -342,7 +329,7 @@ def a_stuck_drain_and_a_dead_disk_come_with_their_commands():
         wait_until(lambda: run(nodes[0], "status --check", None).returncode == 0, "the end of the drain")
 
         nodes[1].kill()
-        os.unlink(nodes[1].pool_path())
+        os.unlink(nodes[1].pool_path)
         nodes[1].process = nodes[1].spawn()
         why = wait_until(lambda: "new disk" in (said := run(nodes[0], "volume why db").stdout) and said, "word of the disk")
         wait_until(lambda: "'oxbow pool replace p1 PATH'" in run(nodes[1], "status", None).stdout, "the command in the status")
@@ -353,7 +340,7 @@ def a_stuck_drain_and_a_dead_disk_come_with_their_commands():
 
 def a_second_outage_has_its_own_time():
     def n2():
-        return next(n for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "n2")
+        return next(n for n in nodes[0].api.nodes() if n["name"] == "n2")
 
     def has_heartbeat():  # asks no other node, so n0 does not hear from n2 itself
         return nodes[0].api.call("PATCH", "/v1/nodes/n2", {"duty": "serves"})["is_alive"]
@@ -386,7 +373,7 @@ def a_scrape_asks_other_nodes_only_about_their_volumes_with_a_problem():
         well = {"db": "healthy", "logs": "healthy", "p1/solo": "healthy"}
         wait_until(lambda: scrape() == (well, 0), "scrape for which no volume is described")
         third.kill()
-        mirror_test.qemu_io(primary, "write 0 4k")
+        primary.qemu_io("db", "write 0 4k")
         wait_until(lambda: scrape() == ({**well, "db": "degraded"}, 1), "scrape for which only the degraded volume is described")
 
 

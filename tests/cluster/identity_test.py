@@ -4,12 +4,11 @@
     tests/cluster/identity_test.py [NAME ...]
 """
 import os
-import signal
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
@@ -22,7 +21,7 @@ def image_make(s, options, with_pool):
     if with_pool:
         image.pool_make("default")
         image.api.volume_create("local", MIB)
-        image.io("local", "write -P 7 0 1M")
+        image.qemu_io("local", "write -P 7 0 1M")
     image.wait_registered()
     image.stop()
     return image
@@ -31,16 +30,13 @@ def image_make(s, options, with_pool):
 def are_separate_nodes(s, machines, pools):
     wait_until(lambda: len({m.node_id() for m in machines}) == len(machines), "a node id for each machine")
     s.wait_known(machines, pools)
-    wait_until(lambda: len({n["name"] for n in machines[0].nodes()}) == len(machines), "a name for each machine")
-    expect(len(machines[0].nodes()) == len(machines), f"the nodes are {machines[0].nodes()}")
+    wait_until(lambda: len({n["name"] for n in machines[0].api.nodes()}) == len(machines), "a name for each machine")
+    expect(len(machines[0].api.nodes()) == len(machines), f"the nodes are {machines[0].api.nodes()}")
 
 
 def clone_make(s, original, **more):
-    original.freeze()
-    try:
+    with original.frozen():
         return s.machine(original.name, **more).clone_of(original)
-    finally:
-        original.process.send_signal(signal.SIGCONT)
 
 
 def wait_cloned_pool(machine):
@@ -49,7 +45,7 @@ def wait_cloned_pool(machine):
 
 def still_owns(machine, node_id, observer):
     def owns():
-        record = next(n for n in observer.nodes() if n["id"] == node_id)
+        record = next(n for n in observer.api.nodes() if n["id"] == node_id)
         pool = observer.pool_records()[machine.pool]
         is_own = record["address"] == machine.nvme[1] and record["name"] == machine.name and record["is_alive"]
         return is_own and pool["node_id"] == node_id and pool["is_open"]
@@ -75,11 +71,10 @@ def machines_of_one_image_that_join_a_cluster_are_separate_nodes():
         machines[1].volume_make("db", ",".join(m.pool for m in machines), 1)
         ids = [m.node_id() for m in machines]
         for machine in machines:
-            machine.kill()
-            machine.start()
+            machine.restart()
         expect([m.node_id() for m in machines] == ids, "a restart changed a node id")
         are_separate_nodes(s, machines, pools=3)
-        machines[1].io("db", "read -P 1 0 1M")
+        machines[1].qemu_io("db", "read -P 1 0 1M")
 
 
 def machines_of_one_image_that_start_at_once_are_separate_nodes_and_one_has_the_pool():
@@ -96,7 +91,7 @@ def machines_of_one_image_that_start_at_once_are_separate_nodes_and_one_has_the_
                 are_separate_nodes(s, machines, pools=1)
                 wait_until(lambda: sum("PoolCloned" in m.conditions() for m in machines) == 2, "two of three pools on hold")
                 for machine in machines:
-                    machine.io("local", "read -P 7 0 1M")
+                    machine.qemu_io("local", "read -P 7 0 1M")
 
 
 def a_machine_of_the_image_does_not_take_the_place_of_one_that_is_down():
@@ -112,7 +107,7 @@ def a_machine_of_the_image_does_not_take_the_place_of_one_that_is_down():
         first.start()
         are_separate_nodes(s, [first, second], pools=1)
         expect(first.node_id() == image.node_id(), "the first machine lost its node id")
-        first.io("db", "read -P 1 0 1M")
+        first.qemu_io("db", "read -P 1 0 1M")
 
 
 # ---- clones of a node that runs --------------------------------------------------------------------------------------
@@ -124,7 +119,7 @@ def a_clone_of_a_running_node_leaves_it_alone_and_says_what_to_do():
         node_id = original.node_id()
         primary.volume_make("db", "p0,p1", 1)
         clone = clone_make(s, original)
-        primary.io("db", "write -P 2 0 1M")
+        primary.qemu_io("db", "write -P 2 0 1M")
         epoch = primary.api.volume("db")["mirror"]["epoch"]
         clone.start()
         are_separate_nodes(s, [primary, original, clone], pools=2)
@@ -138,8 +133,8 @@ def a_clone_of_a_running_node_leaves_it_alone_and_says_what_to_do():
 
         primary.oxbow("volume", "move", "db", "--to", clone.node_id())  # it reads the real replicas
         wait_until(lambda: (m := clone.api.volume("db")["mirror"])["is_here"] and m["serves"], "service by the clone")
-        cluster_test.wait_healthy(clone)
-        clone.io("db", "read -P 2 0 1M")
+        clusters.wait_healthy(clone)
+        clone.qemu_io("db", "read -P 2 0 1M")
 
         clone.oxbow("pool", "export", "p1")
         clone.oxbow("pool", "create", clone.disk, "--name", "p2", "--force")
@@ -156,7 +151,7 @@ def a_cloned_pool_replaces_a_lost_original_only_when_a_person_says_so():
         original.kill()
         clone.kill()
         clone.start()
-        wait_until(lambda: not next(n for n in clone.nodes() if n["id"] == original.node_id())["is_alive"], "the end of the heartbeat")
+        wait_until(lambda: not next(n for n in clone.api.nodes() if n["id"] == original.node_id())["is_alive"], "the end of the heartbeat")
         expect("PoolCloned" in clone.conditions() and clone.pool_records()["p1"]["node_id"] == original.node_id(), "the clone took over")
         clone.oxbow("pool", "import", clone.disk)
         wait_until(lambda: observer.pool_records()["p1"]["node_id"] == clone.node_id(), "the pool on the clone")
@@ -167,13 +162,10 @@ def a_clone_waits_for_a_frozen_node():
     with site() as s:
         observer, original = s.cluster(2)
         node_id, clone = original.node_id(), clone_make(s, original)
-        original.freeze()
-        try:
+        with original.frozen():
             clone.process = clone.spawn()
             clone.wait_logged("node.id_contested")
             expect("still has a heartbeat" in clone.status() and not clone.is_ready(), clone.status())
-        finally:
-            original.process.send_signal(signal.SIGCONT)
         are_separate_nodes(s, [observer, original, clone], pools=2)
         still_owns(original, node_id, observer)
 
@@ -183,12 +175,9 @@ def a_node_that_was_taken_for_dead_takes_its_id_back():
     with site() as s:
         observer, original = s.cluster(2, listens=False)
         node_id, clone = original.node_id(), clone_make(s, original, listens=False)
-        original.freeze()
-        try:
+        with original.frozen():
             clone.start()
             expect(clone.node_id() == node_id, "the clone knew better than it can")
-        finally:
-            original.process.send_signal(signal.SIGCONT)
         are_separate_nodes(s, [observer, original, clone], pools=2)
         wait_cloned_pool(clone)
         expect(original.node_id() == node_id and not original.conditions(), "the original gave way")
@@ -199,13 +188,10 @@ def a_node_that_was_replaced_while_it_was_frozen_gives_way():
         observer, original = s.cluster(2, fail_over_s=4)
         node_id, clone = original.node_id(), clone_make(s, original, fail_over_s=4)
         clone.pool = original.pool
-        original.freeze()
-        try:
-            wait_until(lambda: not next(n for n in observer.nodes() if n["id"] == node_id)["is_alive"], "the end of the heartbeat")
+        with original.frozen():
+            wait_until(lambda: not next(n for n in observer.api.nodes() if n["id"] == node_id)["is_alive"], "the end of the heartbeat")
             clone.start()
             still_owns(clone, node_id, observer)
-        finally:
-            original.process.send_signal(signal.SIGCONT)
         are_separate_nodes(s, [observer, original, clone], pools=2)
         wait_cloned_pool(original)
         still_owns(clone, node_id, observer)
@@ -229,7 +215,7 @@ def a_restart_a_reboot_a_new_address_and_a_moved_disk_keep_the_node_and_wait_for
                 machine = s.machine().clone_of(machine)
                 machine.pool = "p0"
             machine.start()
-            machine.io("db", "read -P 1 0 1M")
+            machine.qemu_io("db", "read -P 1 0 1M")
             still_owns(machine, node_id, observer)
             for event in ("node.id_contested", "node.data_dir_outdated"):
                 expect(not machine.logged(event), f"after a {change}: {machine.logged(event)}")

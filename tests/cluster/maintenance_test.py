@@ -11,16 +11,15 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test, manager_test, mirror_test, rollback_test  # noqa: E402
+import clusters  # noqa: E402
+from cluster import manager_test, rollback_test  # noqa: E402
 import harness  # noqa: E402
-from cluster.cluster_test import role_of, wait_healthy  # noqa: E402
+from clusters import role_of, wait_healthy  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 
 def oxbow(node, *words, status=0):
-    done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, timeout=90)
-    expect(done.returncode == status, f"{words}: status {done.returncode}: {done.stdout}{done.stderr}")
-    return " ".join((done.stdout + done.stderr).split())
+    return " ".join(node.text(*words, status=status).split())
 
 
 def status_of(node, name="db"):
@@ -37,7 +36,7 @@ def rebooted_without_n2(end):
         rollback_test.write(nodes[0], rollback_test.NEW)
         end(nodes)
         for node in nodes:
-            node.reboot()
+            node.new_boot_id()
         rollback_test.start(nodes[:2])
         nodes[1].wait_ready()
         yield nodes, volume_id
@@ -48,8 +47,8 @@ def two_of_three_serve_after(end):
         return "another boot id needs root"
     with rebooted_without_n2(end) as (nodes, volume_id):
         nodes[0].wait_ready()
-        wait_until(lambda: any(map(mirror_test.serves, nodes[:2])), "service by one of the two")
-        nodes = sorted(nodes[:2], key=mirror_test.serves, reverse=True) + nodes[2:]
+        wait_until(lambda: any(map(clusters.serves, nodes[:2])), "service by one of the two")
+        nodes = sorted(nodes[:2], key=clusters.serves, reverse=True) + nodes[2:]
         rollback_test.expect_content(nodes[0], rollback_test.NEW)
         nodes[2].start()
         rollback_test.expect_recovery(nodes, volume_id, "p0,p1,p2")
@@ -97,10 +96,10 @@ def one_clean_shutdown_is_enough_even_if_the_primary_crashed():
 def without_a_clean_shutdown_the_volume_waits_for_the_third_replica():
     if os.geteuid() != 0:
         return "another boot id needs root"
-    with rebooted_without_n2(rollback_test.kill_all) as (nodes, _):
+    with rebooted_without_n2(clusters.kill_all) as (nodes, _):
         def waits():
             with contextlib.suppress(harness.Gone, harness.Refused):
-                return mirror_test.mirror_of(nodes[0]).get("waits_for") == "later-writes"
+                return clusters.mirror_of(nodes[0]).get("waits_for") == "later-writes"
             return False
         wait_until(waits, "a wait for the replica that may have later writes", every_s=0.05)
     return None
@@ -111,12 +110,12 @@ def without_a_clean_shutdown_the_volume_waits_for_the_third_replica():
 
 def the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why():
     with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
-        no_disk = cluster_test.Node(directory, 0)
+        no_disk = clusters.Node(directory, 0)
         no_disk.start()
         stack.callback(no_disk.kill)
         no_disk.pool_make(64 * MIB)
         no_disk.stop()
-        os.rename(no_disk.pool_path(), f"{directory}/pulled")
+        os.rename(no_disk.pool_path, f"{directory}/pulled")
         hung = stack.enter_context(socket.create_server(("127.0.0.1", 0)))  # accepts, and never answers
         secret = f"{directory}/secret"
         with open(os.open(secret, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="ascii") as file:
@@ -128,14 +127,14 @@ def the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why():
             listeners.append(stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)))
             listeners[i].bind(f"{directory}/notify{i}")
             listeners[i].settimeout(60)
-            daemon.wrapper = lambda i=i: ["env", f"NOTIFY_SOCKET={directory}/notify{i}"]
+            daemon.started_by = ["env", f"NOTIFY_SOCKET={directory}/notify{i}"]
             daemon.process = daemon.spawn()
             stack.callback(daemon.kill)
-        for daemon, listener, cause in zip((no_disk, no_etcd), listeners, (no_disk.pool_path(), "metastore")):
+        for daemon, listener, cause in zip((no_disk, no_etcd), listeners, (no_disk.pool_path, "metastore")):
             said = listener.recv(4096).decode()
             expect(said.startswith("READY=1\nSTATUS=not ready") and cause in said, said)
             expect(not daemon.is_ready(), "'oxbow ready' still tells the truth")
-        os.rename(f"{directory}/pulled", no_disk.pool_path())
+        os.rename(f"{directory}/pulled", no_disk.pool_path)
         expect(b"STATUS=all pools are open" in listeners[0].recv(4096), "the status follows the repair")
 
 
@@ -143,11 +142,11 @@ def the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why():
 
 
 def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
-    with manager_test.cluster() as (_, nodes):
-        volume_id = manager_test.volume_make(nodes[0], 3)
+    with clusters.quick_cluster() as (_, nodes):
+        volume_id = clusters.placed_volume_make(nodes[0], 3)
         rollback_test.write(nodes[0], rollback_test.OLD + 1)
         expect("can be rebooted" in oxbow(nodes[0], "node", "maintenance", "n0", "--wait"), "ready for the reboot")
-        primary = next(node for node in nodes[1:] if mirror_test.serves(node))
+        primary = next(node for node in nodes[1:] if clusters.serves(node))
         listed = oxbow(primary, "node", "list")
         expect("n0 healthy maintenance" in listed.replace(" - ", " ").replace(" no ", " "), listed)
         why = oxbow(primary, "volume", "why", "db")
@@ -171,12 +170,12 @@ def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
         oxbow(nodes[0], "node", "uncordon", "n0")
         oxbow(nodes[0], "volume", "move", "db", "--to", "n0")
         rollback_test.expect_content(nodes[0], rollback_test.NEW)
-        expect(manager_test.copies_are_the_same(nodes, volume_id) == ["p0", "p1", "p2"], "every replica stayed")
+        expect(clusters.pools_with_equal_replicas(nodes, volume_id) == ["p0", "p1", "p2"], "every replica stayed")
 
 
 def a_replica_is_not_rebuilt_on_a_spare_node_until_the_maintenance_ends():
-    with manager_test.cluster() as (_, nodes):
-        cluster_test.volume_make(nodes[0], "p0,p1")
+    with clusters.quick_cluster() as (_, nodes):
+        clusters.volume_make(nodes[0], "p0,p1")
         nodes[0].api.call("PATCH", "/v1/volumes/db/wish", {"replicas": 2})
         oxbow(nodes[0], "node", "maintenance", "n1", "--wait")
         nodes[1].stop()
@@ -190,22 +189,21 @@ def a_replica_is_not_rebuilt_on_a_spare_node_until_the_maintenance_ends():
         nodes[2].stop()
         os.remove(spare)
         nodes[2].process = nodes[2].spawn()
-        manager_test.wait_members(nodes[0], ["p0", "p2"], "clock")
-        expect(sorted(c["pool"] for c in mirror_test.mirror_of(nodes[0])["copies"]) == ["p0", "p1"], "a rebuild during maintenance")
+        clusters.wait_members(nodes[0], ["p0", "p2"], "clock")
+        expect(sorted(c["pool"] for c in clusters.mirror_of(nodes[0])["copies"]) == ["p0", "p1"], "a rebuild during maintenance")
         expect(status_of(nodes[0])["next"] is None, f"a rebuild is announced: {status_of(nodes[0])}")
         oxbow(nodes[0], "node", "uncordon", "n1")
-        manager_test.wait_members(nodes[0], ["p0", "p2"])
+        clusters.wait_members(nodes[0], ["p0", "p2"])
 
 
 # ---- creation with a node down ---------------------------------------------------------------------------------------
 
 
 def create_with_a_node_down(make):
-    with cluster_test.cluster(make) as (_, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "all heartbeats")
+    with clusters.cluster(make, alive=True) as (_, nodes):
         nodes[2].kill()
-        if make is manager_test.Node:
-            wait_until(lambda: not manager_test.all_are_alive(nodes[:1]), "the end of the heartbeat", every_s=0.05)
+        if make is clusters.quick_node:
+            wait_until(lambda: not clusters.all_are_alive(nodes[:1]), "the end of the heartbeat", every_s=0.05)
         create = ("volume", "create", "db", "--size", "4M", "--replicas", "3")
         said = oxbow(nodes[0], *create, status=1)
         expect("1 is offline" in said and "--allow-degraded" in said, said)
@@ -214,20 +212,20 @@ def create_with_a_node_down(make):
         rollback_test.write(nodes[0], rollback_test.NEW)
         expect((status_of(nodes[0])["in_sync"], status_of(nodes[0])["wanted"]) == (2, 3), f"{status_of(nodes[0])}")
         nodes[2].start()
-        manager_test.wait_members(nodes[0], ["p0", "p1", "p2"])
-        expect(len(manager_test.copies_are_the_same(nodes, nodes[0].api.volumes()[0]["id"])) == 3, "three equal replicas")
+        clusters.wait_members(nodes[0], ["p0", "p1", "p2"])
+        expect(len(clusters.pools_with_equal_replicas(nodes, nodes[0].api.volumes()[0]["id"])) == 3, "three equal replicas")
 
 
 def creation_leaves_nothing_or_a_degraded_volume_while_a_dead_node_still_has_a_heartbeat():
-    create_with_a_node_down(lambda directory, index: cluster_test.Node(directory, index, options=("--fail-over", "120")))
+    create_with_a_node_down(lambda directory, index: clusters.Node(directory, index, options=("--fail-over", "120")))
 
 
 def creation_leaves_nothing_or_a_degraded_volume_once_the_node_is_known_to_be_down():
-    create_with_a_node_down(manager_test.Node)
+    create_with_a_node_down(clusters.quick_node)
 
 
 def the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives():
-    with manager_test.cluster() as (_, nodes):
+    with clusters.quick_cluster() as (_, nodes):
         local = nodes[2].api.call("POST", "/v1/volumes", {"name": "db2", "size_bytes": 8 * MIB, "pool": "p2"})
         for placement in (("--replicas", "3"), ("--pools", "p0,p2")):
             said = oxbow(nodes[0], "volume", "create", "db", "--size", "4M", *placement, "--id", local["id"], status=1)
@@ -237,27 +235,25 @@ def the_id_of_another_nodes_local_volume_is_refused_and_that_volume_survives():
 
 
 def a_local_volume_whose_id_was_reused_while_its_node_was_down_survives():
-    with manager_test.cluster() as (_, nodes):
+    with clusters.quick_cluster() as (_, nodes):
         local = nodes[2].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 8 * MIB, "pool": "p2"})
-        mirror_test.qemu_io(nodes[2], "write -P 7 0 1M", "flush")
+        nodes[2].qemu_io("db", "write -P 7 0 1M", "flush")
         nodes[2].kill()
         with contextlib.suppress(harness.Refused):  # it is on record all the same
             nodes[0].api.call("POST", "/v1/volumes", {"name": "twin", "size_bytes": 8 * MIB, "copies": "p0,p2", "id": local["id"]})
         nodes[0].api.call("DELETE", "/v1/volumes/twin")
         nodes[2].start()
-        wait_until(lambda: manager_test.events_of(nodes[2], "copy.reaped"), "the end of the deletion order", 60, 0.05)
-        mirror_test.qemu_io(nodes[2], "read -P 7 0 1M")
+        wait_until(lambda: nodes[2].api.events("copy.reaped"), "the end of the deletion order", 60, 0.05)
+        nodes[2].qemu_io("db", "read -P 7 0 1M")
 
 
 def a_volume_whose_replica_cannot_be_created_is_deleted_again():
     """A locked metastore holds the creation up after the pools were asked, and n2 dies. If it had not answered yet, try again."""
     def connections(node):
-        with open(node.log, encoding="utf-8") as log:
-            return sum("nvme.host_live" in line and nodes[2].address in line for line in log)
+        return sum(nodes[2].address in line for line in node.logged("nvme.host_live"))
 
     options = ("--fail-over", "120", "--log-level", "debug")
-    with cluster_test.cluster(lambda *where: cluster_test.Node(*where, options=options)) as (directory, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "all heartbeats")
+    with clusters.cluster(options=options, alive=True) as (directory, nodes):
         for _ in range(10):
             before = connections(nodes[0])
             with rollback_test.metastore(directory) as db:
@@ -272,7 +268,7 @@ def a_volume_whose_replica_cannot_be_created_is_deleted_again():
             if "the volume was not created" in said:
                 break
         expect("the volume was not created" in said and "p2 on node n2" in said, said)
-        manager_test.volume_make(nodes[0], 3)
+        clusters.placed_volume_make(nodes[0], 3)
 
 
 TESTS = [

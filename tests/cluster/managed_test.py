@@ -7,7 +7,6 @@ There is no systemd here, so each member is a detached process. tests/daemon/deb
 """
 import base64
 import contextlib
-import fcntl
 import itertools
 import json
 import os
@@ -24,6 +23,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from cluster.rolling_machine import BLOCKS, VOLUME_BYTES, Qemu, Writer  # noqa: E402
 from daemon.catalogue_test import crc32c  # noqa: E402
@@ -46,87 +46,22 @@ def wrap(prefix, fields):
     return prefix + base64.b64encode(json.dumps(fields, separators=(",", ":")).encode()).decode()
 
 
-class Node(harness.Daemon):
-    def __init__(self, directory, name, address, *options):
-        super().__init__(os.path.join(directory, f"{name}'s disk"), "--node", name, "--reactors", "1", *options)
-        self.name, self.address = name, address
-        self.etcd_dir = pathlib.Path(self.data_dir, "etcd")
-        run("ip", "address", "add", f"{address}/32", "dev", "lo")
-
-    def cli(self, *words, **options):
-        return run(harness.OXBOW, "-s", self.socket, *words, **({"stdin": subprocess.DEVNULL} if "input" not in options else {}), **options)
-
-    def says(self, *words):
-        done = self.cli(*words)
-        expect(done.returncode == 0, f"oxbow {' '.join(words)[:80]} on {self.name}: {done.stdout}{done.stderr}")
-        return done.stdout
-
-    def refuses(self, sentence, *words):
-        done = self.cli(*words)
-        expect(done.returncode != 0 and sentence in done.stderr, f"oxbow {' '.join(words)[:80]}: status {done.returncode}: {done.stderr}")
-
-    def token(self, *options):
-        return self.says("-q", "cluster", "join-token", *options).strip()
-
-    def join(self, other):
-        return self.says("cluster", "join", other.token(), "--address", self.address)
-
-    def pool_make(self):
-        self.oxbow("pool", "create", f"{self.directory}/pool", "--size", "128M")
-
-    def cluster(self):
-        return self.api.call("GET", "/v1/cluster")
-
-    def etcd_pid(self):
-        """None: no member runs."""
-        with contextlib.suppress(FileNotFoundError), open(self.etcd_dir / "pid", encoding="ascii") as file:
-            try:
-                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            except BlockingIOError:
-                return int(file.read() or 0) or None
-        return None
-
-    def etcdctl(self, *words, at=None, **options):
-        pem = self.etcd_dir / "node.pem"
-        return run("etcdctl", f"--endpoints=https://{(at or self).address}:4423", f"--cacert={self.etcd_dir}/ca.pem", f"--cert={pem}",
-                   f"--key={pem}", "--dial-timeout=2s", *words, **options)
-
-    def power_off(self):
-        if self.process and self.process.poll() is None:
-            self.kill()
-        if pid := self.etcd_pid():
-            os.kill(pid, signal.SIGKILL)
-            wait_until(lambda: not self.etcd_pid(), f"end of etcd on {self.name}")
-
-    def boot(self):
-        """Without waiting for a metastore."""
-        self.process = self.spawn()
-
-    def logged(self, event):
-        return [line for line in pathlib.Path(self.log).read_text().splitlines() if f" {event}: " in line]
-
-    def is_listening(self, port):
-        with socket.socket() as probe:
-            return probe.connect_ex((self.address, port)) == 0
-
-    def snapshots(self):
-        return sorted(self.etcd_dir.glob("snapshots/*.db"))
-
-
 @contextlib.contextmanager
 def nodes(*options_of_each):
     """Started, and in no cluster. They are called a, b, c ..."""
     subnet = next(SUBNETS)
     with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
-        made = [Node(directory, chr(ord("a") + i), f"10.0.{subnet}.{i + 1}", *options) for i, options in enumerate(options_of_each)]
+        made = [clusters.ManagedEtcdNode(directory, chr(ord("a") + i), f"10.0.{subnet}.{i + 1}", *options)
+                for i, options in enumerate(options_of_each)]
         for node in made:
+            run("ip", "address", "add", f"{node.address}/32", "dev", "lo")
             stack.callback(node.power_off)
             node.start()
         yield made
 
 
 def form(first, *others):
-    first.says("cluster", "init", "--address", first.address)
+    first.cli("cluster", "init", "--address", first.address)
     for node in others:
         node.join(first)
 
@@ -185,18 +120,18 @@ def volume_make(node, holders):
 
 
 def wait_offline(node, lost):
-    wait_until(lambda: not any(n["is_alive"] for n in node.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == lost.name),
+    wait_until(lambda: not any(n["is_alive"] for n in node.api.nodes() if n["name"] == lost.name),
                f"end of the heartbeat of {lost.name}", every_s=0.1)
 
 
 def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
     with nodes((), (), (), ()) as (a, b, c, d):
-        printed = a.says("cluster", "init", "--address", a.address)
+        printed = a.cli("cluster", "init", "--address", a.address).stdout
         expect(re.fullmatch(r"oxbow cluster join oxbow-cluster-2:\S+\n", printed), f"init printed: {printed}")
-        said = b.says(*printed.split()[1:], "--address", b.address)
+        said = b.cli(*printed.split()[1:], "--address", b.address).stdout
         expect("does not survive the loss of a" in said and "join a third node" in said, f"the second node said: {said}")
         wait_members((a, b), voters=(a,), learners=(b,))
-        expect("does not survive the loss of a" in b.says("cluster", "status"), b.says("cluster", "status"))
+        expect("does not survive the loss of a" in b.cli("cluster", "status").stdout, b.cli("cluster", "status").stdout)
         said = c.join(b)
         expect("3 voters" in said, f"the third node said: {said}")
         wait_members((a, b, c), voters=(a, b, c))
@@ -210,18 +145,18 @@ def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
 
         volume_make(a, (a, b, c))
         a.oxbow("volume", "create", "solo", "--size", "4M", "--pools", "a-1")
-        b.says("volume", "move", "db", "--to", "b")
+        b.cli("volume", "move", "db", "--to", "b")
         b.refuses("is online", "node", "forget", "a", "--yes")
         a.power_off()
         wait_offline(b, a)
         b.refuses('"solo"', "node", "forget", "a", "--yes")
         expect(len(b.api.volume("db")["mirror"]["copies"]) == 3, "a refused command removed a replica")
         a.start()
-        b.says("volume", "delete", "solo", "--yes")
+        b.cli("volume", "delete", "solo", "--yes")
         a.power_off()
         wait_offline(b, a)
         b.refuses("With --yes", "node", "forget", "a")
-        b.says("node", "forget", "a", "--yes")
+        b.cli("node", "forget", "a", "--yes")
         wait_roles((b, c), 1, 1)
         d.join(c)
         wait_members((b, c, d), voters=(b, c, d))
@@ -242,24 +177,24 @@ def a_further_node_is_a_client_unless_it_brings_another_zone():
 def the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it():
     with nodes((), ()) as (a, b):
         form(a, b)
-        a.says("cluster", "set", "--default-replicas", "2")
+        a.cli("cluster", "set", "--default-replicas", "2")
         b.power_off()
         wait_offline(a, b)
-        a.says("node", "cordon", "a")
+        a.cli("node", "cordon", "a")
         a.refuses("etcd needs this node while b is offline", "cluster", "leave", "--yes")
-        duties = {n["name"]: n["duty"] for n in a.api.call("GET", "/v1/nodes")["nodes"]}
+        duties = {n["name"]: n["duty"] for n in a.api.nodes()}
         expect(duties["a"] == "cordoned", "the refusal ended the cordon")
         b.start()
-        wait_until(lambda: all(n["is_alive"] for n in a.api.call("GET", "/v1/nodes")["nodes"]), "the heartbeat of b", every_s=0.1)
+        wait_until(lambda: all(n["is_alive"] for n in a.api.nodes()), "the heartbeat of b", every_s=0.1)
         wait_members((a, b), voters=(a,), learners=(b,))
-        a.says("cluster", "leave", "--yes")
+        a.cli("cluster", "leave", "--yes")
         expect(not a.etcd_dir.exists() and a.cluster()["metastore"] == "file", "the node that left kept the cluster's files")
         wait_members((b,), voters=(b,))
         expect(b.oxbow("cluster", "settings")["default_replicas"] == 2, "the records did not survive")
         a.join(b)
         wait_members((a, b), voters=(b,), learners=(a,))
-        a.says("cluster", "leave", "--yes")
-        b.says("cluster", "leave", "--yes")
+        a.cli("cluster", "leave", "--yes")
+        b.cli("cluster", "leave", "--yes")
         expect(not b.etcd_dir.exists() and run("pgrep", "-f", f"name={b.address} ").returncode == 1, "etcd outlived its cluster")
         expect(list(pathlib.Path(b.data_dir).glob("etcd.old-*/data-*/member/snap/db")), "the last records were deleted")
         form(b)
@@ -284,7 +219,7 @@ def a_node_that_was_off_while_etcd_moved_finds_it():
         wait_members((a, b, c, d, e, f), voters=(a, b, c))
         d.power_off()
         for node in (a, b, c):
-            node.says("cluster", "leave", "--yes")
+            node.cli("cluster", "leave", "--yes")
         d.start()
         wait_members((d, e, f), voters=(d, e, f))
 
@@ -298,33 +233,34 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
             c.refuses("has a majority", "cluster", "recover", "--yes")
         c.oxbow("volume", "label", "db", "last=change")
         a.power_off()
-        wait_until(lambda: "is going on without a." in c.cli("cluster", "status").stdout, "the lost voter in the status", every_s=0.5)
+        wait_until(lambda: "is going on without a." in c.cli("cluster", "status", status=None).stdout,
+                   "the lost voter in the status", every_s=0.5)
         b.power_off()
-        wait_until(lambda: "oxbow cluster recover" in c.cli("status").stdout, "the advice to recover", every_s=0.5)
-        wait_until(lambda: "reaches no majority" in c.cli("cluster", "status").stdout, "the outage in the status", every_s=0.5)
+        wait_until(lambda: "oxbow cluster recover" in c.cli("status", status=None).stdout, "the advice to recover", every_s=0.5)
+        wait_until(lambda: "reaches no majority" in c.cli("cluster", "status", status=None).stdout, "the outage in the status", every_s=0.5)
         c.refuses("metastore", "node", "forget", "b", "--yes")
         c.refuses("--yes", "cluster", "recover")
-        expect("from this node's member" in c.says("cluster", "recover", "--yes"), "another source was used")
+        expect("from this node's member" in c.cli("cluster", "recover", "--yes").stdout, "another source was used")
         expect(c.api.volume("db")["labels"] == {"last": "change"}, "the last change was lost")
-        c.says("cluster", "set", "--default-replicas", "2")
+        c.cli("cluster", "set", "--default-replicas", "2")
         a.boot()
         b.boot()
         wait_members((a, b, c), voters=(a, b, c))
         expect(all(n.oxbow("cluster", "settings")["default_replicas"] == 2 for n in (a, b)), "the old majority formed again")
         expect((a.etcd_dir / "removed/member/snap/db").exists(), "the old member's data was not kept")
         with writing(a, "db", versions):
-            wait_until(lambda: a.cli("status", "--check").returncode == 0, "a healthy cluster", 90, 0.5)
+            wait_until(lambda: a.cli("status", "--check", status=None).returncode == 0, "a healthy cluster", 90, 0.5)
 
 
 def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
     with nodes((), (), (), ()) as (a, b, c, d):
         form(a, b, c, d)
         wait_members((a, b, c, d), voters=(a, b, c))
-        a.says("cluster", "set", "--default-replicas", "2")
+        a.cli("cluster", "set", "--default-replicas", "2")
         wait_until(d.snapshots, "a first snapshot", 60, 0.2)
         shutil.rmtree(d.etcd_dir / "snapshots")
         wait_until(d.snapshots, "another snapshot", 90, 0.2)
-        a.says("cluster", "set", "--default-replicas", "3")
+        a.cli("cluster", "set", "--default-replicas", "3")
         a.power_off()
         b.power_off()
         wait_until(lambda: not any(m["is_leader"] for m in c.cluster()["members"]), "the loss of the leader", every_s=0.2)
@@ -340,7 +276,7 @@ def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
         c.boot()
         wait_until(lambda: c.logged("etcd.data_lost"), "the loss in the log", every_s=0.1)
         c.refuses("neither a copy of etcd's database nor a snapshot", "cluster", "recover", "--yes")
-        expect("snapshot of" in d.says("cluster", "recover", "--yes"), "another source was used")
+        expect("snapshot of" in d.cli("cluster", "recover", "--yes").stdout, "another source was used")
         wait_members((c, d), voters=(d,), learners=(c,))
         expect(c.oxbow("cluster", "settings")["default_replicas"] == 2, "the records are not those of the snapshot")
 
@@ -368,14 +304,14 @@ def nodes_get_new_addresses_as_the_manual_says():
         b.start()
         wait_members((a, b), voters=(a,), learners=(b,))
         readdress(a)
-        done = a.cli("cluster", "recover", "--yes", "--address", a.address)
+        done = a.cli("cluster", "recover", "--yes", "--address", a.address, status=None)
         expect(done.returncode == 0 and "oxbow cluster join" in done.stderr, f"no word about the other nodes: {done}")
         a.kill()
         a.start()
         b.join(a)
         wait_members((a, b), voters=(a,), learners=(b,))
         with writing(b, "db", versions):
-            wait_until(lambda: a.cli("status", "--check").returncode == 0, "a healthy cluster", 90, 0.5)
+            wait_until(lambda: a.cli("status", "--check", status=None).returncode == 0, "a healthy cluster", 90, 0.5)
 
 
 def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
@@ -386,14 +322,14 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
         d.power_off()
         wait_offline(a, d)
         a.refuses("offline: d", "cluster", "rotate-secret")
-        a.says("node", "forget", "d")
+        a.cli("node", "forget", "d")
         expect(d.etcdctl("get", "oxbow/format", at=a).returncode == 0, "a forgotten node's certificate is refused even before")
-        a.says("ready", "--in-sync", "--wait", "60")
-        a.says("volume", "move", "db", "--to", "a")  # which pins it
+        a.cli("ready", "--in-sync", "--wait", "60")
+        a.cli("volume", "move", "db", "--to", "a")  # which pins it
         wait_until(lambda: a.api.volume("db")["mirror"]["is_here"], "the primary", every_s=0.1)
         with writing(b, "db", versions):  # which forwards to the primary
-            b.says("cluster", "rotate-secret")
-            wait_until(lambda: all("the TLS setting changed" in pathlib.Path(n.log).read_text() for n in (a, b, c)),
+            b.cli("cluster", "rotate-secret")
+            wait_until(lambda: all("the TLS setting changed" in n.log_text() for n in (a, b, c)),
                        "end of the connections that proved the old secret", every_s=0.2)
         expect(not a.logged("view.removed"), "a replica has left the in-sync set")
         wait_members((a, b, c), voters=(a, b, c))
@@ -408,13 +344,14 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
         with writing(a, "db", versions):
             c.kill()
             c.start()
-            c.says("ready", "--in-sync", "--wait", "60")
+            c.cli("ready", "--in-sync", "--wait", "60")
         d.boot()
-        wait_until(lambda: d.cli("cluster", "status").returncode == 0, "the API of the forgotten node", every_s=0.1)
-        wait_until(lambda: "run 'oxbow cluster join' here" in d.cli("status").stdout, "the hint for a node with the old CA", every_s=0.2)
+        wait_until(lambda: d.cli("cluster", "status", status=None).returncode == 0, "the API of the forgotten node", every_s=0.1)
+        wait_until(lambda: "run 'oxbow cluster join' here" in d.cli("status", status=None).stdout,
+                   "the hint for a node with the old CA", every_s=0.2)
         d.refuses("does not share this node's CA", "cluster", "recover", "--yes")
         d.refuses("another key", "cluster", "join", token)
-        d.says("cluster", "join", b.token())
+        d.cli("cluster", "join", b.token())
         wait_members((a, b, c, d), voters=(a, b, c))
 
 
@@ -424,12 +361,12 @@ def a_node_that_recovered_apart_from_a_cluster_with_a_new_secret_is_not_said_to_
         wait_members((a, b), voters=(a,), learners=(b,))
         b.power_off()
         wait_offline(a, b)
-        a.says("node", "forget", "b")
-        a.says("cluster", "rotate-secret")
+        a.cli("node", "forget", "b")
+        a.cli("cluster", "rotate-secret")
         a.power_off()
         b.boot()
-        wait_until(lambda: "reaches no majority" in b.cli("cluster", "status").stdout, "the outage in the status", every_s=0.2)
-        b.says("cluster", "recover", "--yes")
+        wait_until(lambda: "reaches no majority" in b.cli("cluster", "status", status=None).stdout, "the outage in the status", every_s=0.2)
+        b.cli("cluster", "recover", "--yes")
         a.start()
         b.refuses("no longer share a CA", "cluster", "join", a.token())
 
@@ -443,13 +380,13 @@ def a_join_token_expires_and_wrong_ones_change_nothing():
         form(a)
         form(other)
         first = a.cluster()["id"]
-        a.says("cluster", "init")
+        a.cli("cluster", "init")
         expect(a.cluster()["id"] == first, "a second init made another cluster")
         good, brief = a.token(), a.token("--expires", "1s")
         other.refuses("in another cluster", "cluster", "join", good)
-        wait_until(lambda: "has expired" in other.cli("cluster", "join", brief).stderr, "the end of the token", every_s=0.3)
+        wait_until(lambda: "has expired" in other.cli("cluster", "join", brief, status=None).stderr, "the end of the token", every_s=0.3)
         revoked = a.oxbow("cluster", "join-token")
-        a.says("token", "revoke", revoked["name"])
+        a.cli("token", "revoke", revoked["name"])
         elsewhere = wrap("oxbow-cluster-2:", {**unwrap(good), "url": f"https://{other.address}:4422"})
         nobody = wrap("oxbow-cluster-2:", {**unwrap(good), "url": f"https://{b.address}:4422"})
         for token, sentence in ((brief, "has expired"), (revoked["ticket"], "was revoked"), (good[:-12], "invalid or incomplete"),
@@ -461,7 +398,7 @@ def a_join_token_expires_and_wrong_ones_change_nothing():
         mail = pathlib.Path(b.directory, "mail.txt")
         wrapped = "\r\n".join(re.findall(".{1,72}", good))
         mail.write_text(f"Run this:\r\n  oxbow cluster join {wrapped}\r\nThanks\r\n", encoding="utf-16")
-        b.says("cluster", "join", str(mail), "--address", f" {b.address}/24")
+        b.cli("cluster", "join", str(mail), "--address", f" {b.address}/24")
         wait_members((a, b), voters=(a,), learners=(b,))
 
 
@@ -472,7 +409,7 @@ def init_finds_the_only_address_and_asks_among_several():
         run("ip", "link", "set", "two", "up")
         run("ip", "address", "add", "10.1.0.1/24", "dev", "one")
         wait_until(lambda: a.cluster()["addresses"] == ["10.1.0.1"], "a carrier", every_s=0.05)
-        a.says("cluster", "init")
+        a.cli("cluster", "init")
         expect(a.cluster()["managed"]["address"] == "10.1.0.1", a.cluster())
         run("ip", "address", "add", "10.2.0.1/24", "dev", "two")
         b.refuses("several addresses", "cluster", "init")
@@ -510,7 +447,7 @@ def certificates_are_renewed_and_the_database_is_defragmented():
         a.start()
         wait_until(lambda: serves_for_months(4423) and serves_for_months(4422), "the new certificate at etcd and the API", every_s=0.2)
         expect(a.etcd_pid() == pid and a.logged("certificate.renewed"), "etcd was restarted, or nothing was logged")
-        b.says("cluster", "join", token, "--address", b.address)
+        b.cli("cluster", "join", token, "--address", b.address)
 
         def status():
             return json.loads(a.etcdctl("endpoint", "status", "-w", "json").stdout)[0]["Status"]
@@ -547,12 +484,12 @@ def a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_re
     with nodes((), ()) as (a, b):
         form(a, b)
         volume_make(a, (a, b))
-        a.says("volume", "move", "db", "--to", "a")
+        a.cli("volume", "move", "db", "--to", "a")
         expect(not is_written_in_clear(a), "replication is in clear")
         expect(not is_admitted(a), "a host that is on no list was admitted")
-        a.says("volume", "allow", "db", HOST_NQN)
+        a.cli("volume", "allow", "db", HOST_NQN)
         expect(is_admitted(a), "a listed host was refused")
-        a.says("volume", "disallow", "db", HOST_NQN, "--yes")
+        a.cli("volume", "disallow", "db", HOST_NQN, "--yes")
         expect(not is_admitted(a), "an empty list admits a host")
 
         for node in (a, b):
@@ -560,8 +497,8 @@ def a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_re
             node.arguments += ["--nvme-insecure", "--cluster-tls", "off"]
         for node in (a, b):
             node.start()
-        wait_until(lambda: a.cli("status", "--check").returncode == 0, "a healthy cluster", 90, 0.3)
-        a.says("volume", "move", "db", "--to", "a")
+        wait_until(lambda: a.cli("status", "--check", status=None).returncode == 0, "a healthy cluster", 90, 0.3)
+        a.cli("volume", "move", "db", "--to", "a")
         expect(is_written_in_clear(a) and is_admitted(a), "the options relax nothing")
 
 

@@ -18,41 +18,12 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from api import api_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
-from cluster.etcd_test import Alone, Pulse, cluster_init, options_of, oxbow, reasons  # noqa: E402
+from cluster.etcd_test import reasons  # noqa: E402
+from clusters import Pulse, cluster_init, joined  # noqa: E402
 from etcd import certificate, etcd_running  # noqa: E402
-from harness import GIB, MIB, OXBOW, expect, free_port, run_tests, running, scratch_dir, wait_until  # noqa: E402
-
-
-def alone(directory, index, *options):
-    node = Alone(directory, index)
-    node.arguments += options
-    return node
-
-
-@contextlib.contextmanager
-def joined(etcd, count=3, options=("--fail-over", "4")):
-    with contextlib.ExitStack() as stack:
-        directory = stack.enter_context(scratch_dir())
-        nodes = [stack.enter_context(running(alone(directory, i, *options))) for i in range(count)]
-        token = cluster_init(nodes[0], etcd)
-        for node in nodes[1:]:
-            oxbow(node, "cluster", "join", stdin=token)
-        for node in nodes:
-            node.pool_make(GIB)
-        wait_until(lambda: all(cluster_test.pools_known(node) == count for node in nodes), "pools of all nodes on each")
-        yield nodes
-
-
-def log_of(node):
-    with open(node.log, encoding="utf-8") as log:
-        return log.read()
-
-
-def said(node, *words):
-    done = subprocess.run([OXBOW, "-s", node.socket, *words], capture_output=True, text=True, timeout=120, check=False)
-    return done.stdout + done.stderr
+from harness import GIB, MIB, expect, free_port, run_tests, running, scratch_dir, wait_until  # noqa: E402
 
 
 def fault_of(node):
@@ -65,17 +36,17 @@ def expect_named(node, reason, words):
     check = api_test.Checker(node.api)
     expect(check.call("GET", "/v1/stats")["metastore_fault"] == check.call("GET", "/v1/cluster")["fault"], "two routes disagree")
     for command in (("status",), ("cluster", "status")):
-        text = said(node, *command)
+        text = node.text(*command, status=None)
         expect(words in text, f"{command} does not say '{words}': {text}")
-    metrics = oxbow(node, "metrics")
+    metrics = node.cli("metrics").stdout
     expect(f'\noxbow_metastore_fault{{reason="{reason}"}} 1\n' in metrics, "the metrics do not name it")
     expect("\noxbow_metastore_up 0\n" in metrics, "the metastore counts as up")
-    wait_until(lambda: any("metastore.unusable" in line and words in line for line in log_of(node).splitlines()), "log line", 30, 0.1)
+    wait_until(lambda: any("metastore.unusable" in line and words in line for line in node.log_text().splitlines()), "log line", 30, 0.1)
 
 
 def expect_recovery(node):
     wait_until(lambda: fault_of(node) is None, "end of the fault", 30, 0.1)
-    expect("\noxbow_metastore_fault{" not in oxbow(node, "metrics"), "the metric stays")
+    expect("\noxbow_metastore_fault{" not in node.cli("metrics").stdout, "the metric stays")
 
 
 def tags(node):
@@ -92,21 +63,21 @@ def revision_of(etcd):
 def after_a_restore_all_nodes_have_the_same_records_and_fail_over():
     """The frozen node comes back when the restored etcd has passed the revision that it saw last."""
     with etcd_running(1) as etcd, joined(etcd) as (first, second, late):
-        cluster_test.volume_make(first)
-        cluster_test.wait_healthy(first)
+        clusters.volume_make(first)
+        clusters.wait_healthy(first)
         snapshot = os.path.join(etcd.folder, "snapshot")
         etcd.ctl("snapshot", "save", snapshot)
         before = tags(first)
         for i in range(20):
-            oxbow(first, "pool", "tag", "p0", f"lost{i}")
+            first.cli("pool", "tag", "p0", f"lost{i}")
         wait_until(lambda: tags(late) == tags(first) != before, "the change on every node")
         seen = revision_of(etcd)
 
         late.process.send_signal(signal.SIGSTOP)
         etcd.restore(snapshot)
-        wait_until(lambda: "metastore.restored" in log_of(first), "word of the restore", 30, 0.1)
+        wait_until(lambda: "metastore.restored" in first.log_text(), "word of the restore", 30, 0.1)
         while revision_of(etcd) <= seen + 5:
-            said(first, "pool", "tag", "p1", f"kept{revision_of(etcd)}")
+            first.text("pool", "tag", "p1", f"kept{revision_of(etcd)}", status=None)
         late.process.send_signal(signal.SIGCONT)
         wait_until(lambda: tags(late) == tags(second) == tags(first), "the same records on every node", 30, 0.1)
         expect(tags(late)["p0"] == before["p0"] and tags(late)["p1"] != before["p1"], f"they are not the restored etcd's: {tags(late)}")
@@ -123,10 +94,10 @@ def a_restart_of_etcd_is_not_taken_for_a_restore():
         for turn in range(2):
             etcd.members[0].kill()
             etcd.start()
-            oxbow(first, "pool", "tag", "p0", f"t{turn}")
+            first.cli("pool", "tag", "p0", f"t{turn}")
             wait_until(lambda: tags(second) == tags(first), "the change on the other node")
-        expect(all("metastore.restored" not in log_of(node) for node in (first, second)), "a restore was reported")
-        revisions = [re.search(r"\noxbow_metastore_revision (\d+)", oxbow(node, "metrics"))[1] for node in (first, second)]
+        expect(all("metastore.restored" not in node.log_text() for node in (first, second)), "a restore was reported")
+        revisions = [re.search(r"\noxbow_metastore_revision (\d+)", node.cli("metrics").stdout)[1] for node in (first, second)]
         expect(revisions == [str(revision_of(etcd))] * 2, f"nodes count revisions differently from etcd: {revisions}")
 
 
@@ -135,14 +106,14 @@ def a_restart_of_etcd_is_not_taken_for_a_restore():
 
 def an_etcd_that_is_out_of_space_is_named_until_it_has_space():
     with etcd_running(1, options=("--quota-backend-bytes", "2000000")) as etcd, joined(etcd) as (first, second, _):
-        cluster_test.volume_make(first)
-        cluster_test.wait_healthy(first)
+        clusters.volume_make(first)
+        clusters.wait_healthy(first)
         wait_until(lambda: etcd.ctl("put", "ballast", stdin="x" * 200000, check=False).returncode, "full etcd")
         expect_named(second, "MetastoreFull", "NOSPACE")
-        refusal = oxbow(second, "volume", "create", "new", "--size", "8M", "--replicas", "2", status=1)
+        refusal = second.cli("volume", "create", "new", "--size", "8M", "--replicas", "2", status=1).stderr
         expect("NOSPACE" in refusal and "pool grow" not in refusal, refusal)
         first.kill()
-        wait_until(lambda: "NOSPACE" in said(second, "volume", "why", "db"), "the cause in 'why'", 30, 0.2)
+        wait_until(lambda: "NOSPACE" in second.text("volume", "why", "db", status=None), "the cause in 'why'", 30, 0.2)
 
         etcd.ctl("del", "ballast")
         etcd.ctl("compact", "--physical", str(revision_of(etcd)))
@@ -154,13 +125,13 @@ def an_etcd_that_is_out_of_space_is_named_until_it_has_space():
 
 def a_full_etcd_and_not_the_dead_replica_is_blamed_for_a_write_that_waits():
     with etcd_running(1, options=("--quota-backend-bytes", "2000000")) as etcd, joined(etcd) as (first, _, third):
-        cluster_test.volume_make(first)
-        cluster_test.wait_healthy(first)
+        clusters.volume_make(first)
+        clusters.wait_healthy(first)
         wait_until(lambda: etcd.ctl("put", "ballast", stdin="x" * 200000, check=False).returncode, "full etcd")
         third.kill()
         with contextlib.suppress(subprocess.TimeoutExpired):  # long enough for the client to count as overdue
             subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 4k", first.uri("db")], timeout=9, capture_output=True, check=False)
-        why = said(first, "volume", "why", "db")
+        why = first.text("volume", "why", "db", status=None)
         expect("NOSPACE" in why, why)
 
 
@@ -169,8 +140,8 @@ def authentication_in_etcd_is_named():
         etcd.ctl("user", "add", "root:secret")
         etcd.ctl("auth", "enable")
         expect_named(node, "MetastoreDenied", "authentication is enabled")
-        with running(Alone(os.path.dirname(node.directory), 1)) as other:
-            refusal = oxbow(other, "cluster", "join", stdin=oxbow(node, "cluster", "ticket"), status=1)
+        with running(clusters.Node(os.path.dirname(node.directory), 1, metastore=None)) as other:
+            refusal = other.cli("cluster", "join", stdin=node.cli("cluster", "ticket").stdout, status=1).stderr
             expect("authentication is enabled" in refusal, refusal)
         etcd.ctl("--user", "root:secret", "auth", "disable")
         expect_recovery(node)
@@ -178,11 +149,11 @@ def authentication_in_etcd_is_named():
 
 def a_disabled_gateway_is_named():
     with etcd_running(1, options=("--enable-grpc-gateway=false",)) as etcd, scratch_dir() as directory:
-        with running(Alone(directory, 0)) as node:
-            refusal = oxbow(node, "cluster", "init", etcd.endpoints, "--ca", etcd.pem, "--cert", etcd.pem, "--key", etcd.pem, status=1)
+        with running(clusters.Node(directory, 0, metastore=None)) as node:
+            refusal = node.cli("cluster", "init", etcd.endpoints, "--ca", etcd.pem, "--cert", etcd.pem, "--key", etcd.pem, status=1).stderr
             expect("JSON gateway is disabled" in refusal, refusal)
             node.kill()
-            node.process = node.spawn(*options_of(etcd))
+            node.process = node.spawn(*etcd.daemon_options)
             wait_until(lambda: any("--enable-grpc-gateway" in r["hint"] for r in reasons(node)), "reason to be not ready", 30, 0.1)
             expect_named(node, "MetastoreNoGateway", "JSON gateway is disabled")
 
@@ -223,15 +194,15 @@ def gateway(etcd):
 
 def a_change_that_etcd_applies_and_then_refuses_for_space_counts_as_done():
     with etcd_running(1) as etcd, gateway(etcd) as server, scratch_dir() as directory:
-        with running(alone(directory, 0, "--metastore", f"etcd:http://127.0.0.1:{server.server_port}")) as node:
+        with running(clusters.Node(directory, 0, metastore=f"etcd:http://127.0.0.1:{server.server_port}")) as node:
             node.pool_make(GIB)
-            wait_until(lambda: cluster_test.pools_known(node) == 1, "the pool's record")
+            wait_until(lambda: clusters.pools_known(node) == 1, "the pool's record")
             before = tags(node)
             server.refusal = "etcdserver: mvcc: database space exceeded"
-            refusal = oxbow(node, "pool", "tag", "p0", "refused", status=1)
+            refusal = node.cli("pool", "tag", "p0", "refused", status=1).stderr
             expect("NOSPACE" in refusal and "may have been" not in refusal and tags(node) == before, refusal)
             server.applies = True
-            oxbow(node, "pool", "tag", "p0", "applied")
+            node.cli("pool", "tag", "p0", "applied")
             expect(tags(node) != before, "it was not applied")
 
 
@@ -241,9 +212,9 @@ def a_change_that_etcd_applies_and_then_refuses_for_space_counts_as_done():
 def new_certificates_for_etcd_are_taken_while_volumes_serve():
     with etcd_running(1) as etcd, joined(etcd, options=()) as nodes:
         first, second, third = nodes
-        cluster_test.volume_make(first, size_bytes=MIB)
-        cluster_test.wait_healthy(first)
-        cluster_id, old_token = first.api.call("GET", "/v1/cluster")["id"], oxbow(first, "cluster", "ticket")
+        clusters.volume_make(first, size_bytes=MIB)
+        clusters.wait_healthy(first)
+        cluster_id, old_token = first.api.call("GET", "/v1/cluster")["id"], first.cli("cluster", "ticket").stdout
         expect({c["use"]: c["state"] for c in first.api.call("GET", "/v1/stats")["certificates"]} ==
                {"etcd-client": "valid", "etcd-ca": "valid", "etcd-server": "valid"}, "the certificates are not listed")
         with Pulse(first, "db"):
@@ -252,36 +223,36 @@ def new_certificates_for_etcd_are_taken_while_volumes_serve():
             etcd.start()
             expect_named(second, "MetastoreTlsFailed", "TLS with etcd fails")
             token = cluster_init(first, etcd)
-            oxbow(second, "cluster", "join", stdin=token)
-            expect("TLS with etcd fails" in oxbow(second, "cluster", "join", stdin=old_token, status=1), "the old token was taken")
+            second.cli("cluster", "join", stdin=token)
+            expect("TLS with etcd fails" in second.cli("cluster", "join", stdin=old_token, status=1).stderr, "the old token was taken")
         third.kill()  # so it has never reached etcd when it gets the token
         third.process = third.spawn()
         wait_until(lambda: any("TLS" in r["message"] for r in reasons(third)), "reason to be not ready", 30, 0.1)
-        oxbow(third, "cluster", "join", stdin=token)
+        third.cli("cluster", "join", stdin=token)
         second.kill()
         second.start()
         for node in nodes:
             expect(node.api.call("GET", "/v1/cluster")["id"] == cluster_id, "the cluster has another id")
-            expect(oxbow(node, "cluster", "ticket") == token, "the nodes have different tokens")
-        wait_until(lambda: any(cluster_test.is_healthy(node) for node in nodes), "healthy volume", 60, 0.1)
-        status = said(first, "status")
+            expect(node.cli("cluster", "ticket").stdout == token, "the nodes have different tokens")
+        wait_until(lambda: any(clusters.is_healthy(node) for node in nodes), "healthy volume", 60, 0.1)
+        status = first.text("status", status=None)
         expect("the etcd-client certificate expires on" in status and "the etcd-server certificate expires on" in status, status)
 
 
 def init_with_another_etcd_changes_nothing():
     with etcd_running(1) as etcd, etcd_running(1) as other, joined(etcd, 1) as (node,):
-        token = oxbow(node, "cluster", "ticket")
+        token = node.cli("cluster", "ticket").stdout
         init = ("cluster", "init", other.endpoints, "--ca", other.pem, "--cert", other.pem, "--key", other.pem)
-        expect("in another cluster" in oxbow(node, *init, status=1), "an empty etcd was taken")
+        expect("in another cluster" in node.cli(*init, status=1).stderr, "an empty etcd was taken")
         snapshot = os.path.join(other.folder, "snapshot")
         etcd.ctl("snapshot", "save", snapshot)
         other.restore(snapshot)
-        expect("may be a copy" in oxbow(node, *init, status=1), "a copy was taken while the original runs")
-        expect(oxbow(node, "cluster", "ticket") == token, "the token has changed")
+        expect("may be a copy" in node.cli(*init, status=1).stderr, "a copy was taken while the original runs")
+        expect(node.cli("cluster", "ticket").stdout == token, "the token has changed")
         etcd.members[0].kill()
         wait_until(lambda: fault_of(node), "word that etcd is gone", 30, 0.1)
-        oxbow(node, *init)
-        oxbow(node, "pool", "tag", "p0", "moved")
+        node.cli(*init)
+        node.cli("pool", "tag", "p0", "moved")
 
 
 # ---- names ----------------------------------------------------------------------------------------------------------
@@ -303,15 +274,16 @@ def a_silent_name_server_holds_up_no_other_member_and_known_addresses_are_kept()
                 file.write(text)
             subprocess.run(["mount", "--bind", file.name, "/etc/" + name], check=True)
         endpoints = f"etcd:http://localhost:{server.server_port},https://second.test:2379"
-        with running(alone(directory, 0, "--metastore", endpoints)) as node:
+        with running(clusters.Node(directory, 0, metastore=endpoints)) as node:
             os.truncate(os.path.join(directory, "hosts"), 0)
             node.pool_make(GIB)
-            wait_until(lambda: "the name server does not respond" in said(node, "cluster", "status"), "word of the name server", 30, 0.1)
+            wait_until(lambda: "the name server does not respond" in node.text("cluster", "status", status=None),
+                       "word of the name server", 30, 0.1)
             silent.settimeout(60)
             while b"localhost" not in silent.recv(512):  # until the known name is being looked up again
                 pass
-            oxbow(node, "pool", "tag", "p0", "changed")
-            expect(not re.search("member_away.*localhost", log_of(node)), "the member that responds was given up")
+            node.cli("pool", "tag", "p0", "changed")
+            expect(not re.search("member_away.*localhost", node.log_text()), "the member that responds was given up")
     return None
 
 
@@ -319,23 +291,24 @@ def a_wildcard_address_is_named_and_an_advertised_one_is_used():
     """The second node takes the first one's port while that is down, so both are registered under one address, as on two machines."""
     with scratch_dir() as directory:
         port = free_port()
-        first, second = (cluster_test.Node(directory, i, f"0.0.0.0:{port}", ("--nvme-insecure",)) for i in range(2))
+        first, second = (clusters.Node(directory, i, f"0.0.0.0:{port}", ("--nvme-insecure",)) for i in range(2))
         with running(first):
             first.pool_make(GIB)
-            wait_until(lambda: cluster_test.pools_known(first) == 1, "the pool's record")
+            wait_until(lambda: clusters.pools_known(first) == 1, "the pool's record")
         with running(second):
             second.pool_make(GIB)
-            wait_until(lambda: f"node n0 has the address tcp:0.0.0.0:{port}" in said(second, "status"), "word of the address", 30, 0.1)
-            expect('name="n0",reason="NodeLacksAddress"' in oxbow(second, "metrics"), "no metric names it")
+            wait_until(lambda: f"node n0 has the address tcp:0.0.0.0:{port}" in second.text("status", status=None),
+                       "word of the address", 30, 0.1)
+            expect('name="n0",reason="NodeLacksAddress"' in second.cli("metrics").stdout, "no metric names it")
             expect(second.api.call("GET", "/v1/health/cluster")["needs_attention"], "the cluster counts as healthy")
             other_port = free_port()
-            first = cluster_test.Node(directory, 0, f"0.0.0.0:{other_port}", ("--nvme-insecure", "--advertise", "127.0.0.9"))
+            first = clusters.Node(directory, 0, f"0.0.0.0:{other_port}", ("--nvme-insecure", "--advertise", "127.0.0.9"))
             with running(first):
-                wait_until(lambda: [n["address"] for n in second.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "n0"] ==
+                wait_until(lambda: [n["address"] for n in second.api.nodes() if n["name"] == "n0"] ==
                            [f"tcp:127.0.0.9:{other_port}"], "the advertised address")
-                cluster_test.volume_make(second, copies="p1,p0")
-                cluster_test.wait_healthy(second)
-                expect("--advertise" not in said(second, "status"), "the warning stays")
+                clusters.volume_make(second, copies="p1,p0")
+                clusters.wait_healthy(second)
+                expect("--advertise" not in second.text("status", status=None), "the warning stays")
         for wrong, words in (("0.0.0.0", "can connect to"), ("4420", "can connect to"), ("node-a", "not an IP address")):
             ran = subprocess.run([first.program, "--data-dir", first.data_dir, "--nvme", "127.0.0.1:4420", "--advertise", wrong],
                                  capture_output=True, text=True, timeout=30, check=False)
@@ -346,10 +319,10 @@ def an_address_that_leads_to_another_node_is_named():
     """As when machines keep a loopback --nvme, or share a copied --advertise."""
     with scratch_dir() as directory:
         address = f"127.0.0.1:{free_port()}"
-        first = cluster_test.Node(directory, 0, address)
-        second = cluster_test.Node(directory, 1, f"127.0.0.1:{free_port()}", ("--advertise", address))
+        first = clusters.Node(directory, 0, address)
+        second = clusters.Node(directory, 1, f"127.0.0.1:{free_port()}", ("--advertise", address))
         with running(first), running(second):
-            wait_until(lambda: f"check that tcp:{address} leads to it" in said(first, "status"), "word of the address", 30, 0.1)
+            wait_until(lambda: f"check that tcp:{address} leads to it" in first.text("status", status=None), "word of the address", 30, 0.1)
             expect(first.api.call("GET", "/v1/health/cluster")["needs_attention"], "the cluster counts as healthy")
 
 
@@ -363,16 +336,16 @@ os.kill(os.getpid(), signal.SIGSTOP)
 
 
 def a_writer_that_is_frozen_in_the_shared_file_is_named():
-    with cluster_test.cluster(lambda directory, i: cluster_test.Node(directory, i, options=("--fail-over", "4"))) as (directory, nodes):
+    with clusters.cluster(options=("--fail-over", "4")) as (directory, nodes):
         first, second, _ = nodes
-        cluster_test.volume_make(first)
-        cluster_test.wait_healthy(first)
+        clusters.volume_make(first)
+        clusters.wait_healthy(first)
         with subprocess.Popen([sys.executable, "-c", WRITER, f"{directory}/metastore.db"]) as writer:
             try:
                 os.waitid(os.P_PID, writer.pid, os.WSTOPPED)
                 first.kill()
                 expect_named(second, "MetastoreLocked", f"pid {writer.pid}, ")
-                why = said(second, "volume", "why", "db")
+                why = second.text("volume", "why", "db", status=None)
                 expect(f"pid {writer.pid}, " in why and "which is stopped" in why, why)
             finally:
                 writer.kill()

@@ -14,11 +14,11 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
+from clusters import copy_of, is_whole, mirror_of, pools_make, reaped, rot_one_block, run_copy_print, serves  # noqa: E402
 from harness import GIB, MIB, Refused, expect  # noqa: E402
 
 VOLUME_BYTES = 32 * MIB
 POOLS = ("a", "b", "c")
-COPY_PRINT = os.path.join(os.path.dirname(harness.VERIFY), "copy_print")
 KILLS = 20
 FILL_LIMIT_S = 60
 
@@ -27,26 +27,8 @@ def pool_path(daemon, name):
     return os.path.join(daemon.directory, name)
 
 
-def pools_make(daemon, size_bytes=GIB, names=POOLS):
-    for name in names:
-        daemon.api.call("POST", "/v1/pools", {"name": name, "path": pool_path(daemon, name), "size_bytes": size_bytes})
-
-
 def volume_make(daemon, name="db", copies="a,b,c", size_bytes=VOLUME_BYTES):
     return daemon.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": size_bytes, "copies": copies})
-
-
-def mirror_of(daemon, name="db"):
-    return daemon.api.volume(name)["mirror"]
-
-
-def copy_of(daemon, pool, name="db"):
-    return next(c for c in mirror_of(daemon, name)["copies"] if c["pool"] == pool)
-
-
-def is_whole(daemon, name="db"):
-    copies = mirror_of(daemon, name)["copies"]
-    return all(c["role"] == "member" and c["session"] == "open" for c in copies)
 
 
 def wait_whole(daemon, name="db"):
@@ -54,12 +36,6 @@ def wait_whole(daemon, name="db"):
         harness.wait_until(lambda: is_whole(daemon, name), "every copy a member", FILL_LIMIT_S, every_s=0.05)
     except harness.Broken as late:
         raise harness.Broken(f"{late}: {mirror_of(daemon, name)}") from None
-
-
-def run_copy_print(path, volume_id):
-    done = subprocess.run([COPY_PRINT, path, volume_id], capture_output=True, text=True, timeout=120)
-    expect(done.returncode == 0, f"copy_print of {path}: {done.stderr}")
-    return done.stdout
 
 
 def copy_print(daemon, pool, volume_id):
@@ -102,12 +78,8 @@ def a_mirrored_volume_is_served_by_its_name_and_shown_with_its_copies():
         verifier.check("db")
         for refused, body in (("EXISTS", dict(spec, id=harness.new_id())), ("INVAL", dict(spec, id=harness.new_id(), name="x", copies="a,a")),
                               ("NOENT", dict(spec, id=harness.new_id(), name="x", copies="a,nowhere"))):
-            try:
-                daemon.api.call("POST", "/v1/volumes", body)
-            except Refused as no:
-                expect(no.error == refused, f"{body}: {no}")
-            else:
-                raise harness.Broken(f"{body} was not refused")
+            no = harness.refusal(daemon.api.call, "POST", "/v1/volumes", body)
+            expect(no.error == refused, f"{body}: {no}")
         daemon.kill()
         copies_are_the_same(daemon, volume_id, ("a", "b"))
 
@@ -152,24 +124,12 @@ def a_pool_that_the_daemon_is_opening_can_be_imported():
         pools_make(daemon)
         volume_make(daemon)
         for _ in range(10):
-            qemu_io(daemon, "write 0 16M")  # a journal to recover
+            daemon.qemu_io("db", "write 0 16M")  # a journal to recover
             daemon.kill()
             daemon.process = daemon.spawn()
             pool = harness.wait_until(imported, "an answer to the import", every_s=0)
             expect(pool["state"] == "open", f"imported, and not open: {pool}")
             daemon.wait_ready()
-
-
-def reaped(daemon):
-    events = daemon.api.call("GET", "/v1/events?limit=10000")["events"]
-    return sum(e["event"] == "copy.reaped" for e in events)
-
-
-def serves(daemon, name="db"):
-    try:
-        return mirror_of(daemon, name)["serves"]
-    except (harness.Gone, Refused):
-        return False
 
 
 def killed_under_verified_load_it_loses_nothing_and_every_copy_is_the_same():
@@ -204,7 +164,7 @@ def a_pool_that_goes_and_returns_is_filled_with_what_it_missed_alone():
         verifier.load_start("db", seed=1, depth=16, commands=2000)
         verifier.load_end(may_be_lost=False)
         # A pool that is away when a daemon starts loses its checksum log, and would be sent its unflushed blocks too.
-        qemu_io(daemon, "flush")
+        daemon.qemu_io("db", "flush")
         daemon.kill()
         os.rename(pool_path(daemon, "b"), pool_path(daemon, "b.away"))
         daemon.process = daemon.spawn()
@@ -226,12 +186,6 @@ def a_pool_that_goes_and_returns_is_filled_with_what_it_missed_alone():
         copies_are_the_same(daemon, volume_id)
 
 
-def qemu_io(daemon, *commands, export="db"):
-    arguments = [word for command in commands for word in ("-c", command)]
-    done = subprocess.run(["qemu-io", "-f", "raw", *arguments, daemon.uri(export)], capture_output=True, text=True, timeout=60)
-    expect(done.returncode == 0 and "failed" not in done.stdout, f"qemu-io {commands}: {done.stdout}{done.stderr}")
-
-
 def with_every_pool_away_it_waits_and_says_for_whom():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
         pools_make(daemon)
@@ -242,12 +196,8 @@ def with_every_pool_away_it_waits_and_says_for_whom():
         daemon.process = daemon.spawn()
         harness.wait_until(lambda: waits_for(daemon, "pool a"), "condition that names pool a", 30)
         expect("pool b" in mirror_of(daemon)["conditions"][0]["message"], f"conditions: {mirror_of(daemon)['conditions']}")
-        try:
-            daemon.api.snapshot_create("db", "s1")
-        except Refused as no:
-            expect(no.error == "NOTREADY" and "pool a" in str(no), f"a snapshot of what does not serve: {no}")
-        else:
-            raise harness.Broken("a snapshot of what does not serve")
+        no = harness.refusal(daemon.api.snapshot_create, "db", "s1")
+        expect(no.error == "NOTREADY" and "pool a" in str(no), f"a snapshot of what does not serve: {no}")
         for pool in ("a", "b"):
             os.rename(pool_path(daemon, pool + ".away"), pool_path(daemon, pool))
             daemon.api.call("POST", "/v1/pools/import", {"path": pool_path(daemon, pool)})
@@ -275,17 +225,17 @@ def salvaged_by_name_it_serves_what_that_copy_has_and_who_returns_is_made_equal(
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
         pools_make(daemon)
         volume_id = volume_make(daemon, copies="a,b")["id"]
-        qemu_io(daemon, "write -P 1 0 1M", "write -P 1 8M 1M", "flush")
+        daemon.qemu_io("db", "write -P 1 0 1M", "write -P 1 8M 1M", "flush")
         without_pools(daemon, "b")
         harness.wait_until(lambda: serves(daemon), "service without pool b", 30)
-        qemu_io(daemon, "write -P 2 0 1M", "flush")
+        daemon.qemu_io("db", "write -P 2 0 1M", "flush")
         without_pools(daemon, "a")
         harness.wait_until(lambda: waits_for(daemon, "pool a"), "condition that names pool a", 30)
         expect("oxbow volume why db" in mirror_of(daemon)["conditions"][0]["hint"], f"conditions: {mirror_of(daemon)['conditions']}")
         pool_returns(daemon, "b")
         harness.wait_until(lambda: copy_of(daemon, "b")["session"] == "open", "an answer of the copy in b", 30)
         expect(not serves(daemon), "an absent copy is not gone on with by itself")
-        advice = subprocess.run([harness.OXBOW, "-s", daemon.socket, "volume", "why", "db"], capture_output=True, text=True, check=True).stdout
+        advice = daemon.cli("volume", "why", "db").stdout
         expect(re.search(r"oxbow volume salvage db --pool (\S+/)?b --accept-loss", advice), advice)
         told = salvage(daemon, "--pool", "b")
         expect(told.returncode == 1 and "would be lost" in told.stderr and "--accept-loss" in told.stderr, f"without --accept-loss: {told}")
@@ -295,11 +245,11 @@ def salvaged_by_name_it_serves_what_that_copy_has_and_who_returns_is_made_equal(
         for _ in range(2):
             done = salvage(daemon, "--pool", "b", "--accept-loss")
             expect(done.returncode == 0, f"salvage: {done}")
-        qemu_io(daemon, "read -P 1 0 1M", "write -P 3 16M 1M", "flush")
+        daemon.qemu_io("db", "read -P 1 0 1M", "write -P 3 16M 1M", "flush")
         pool_returns(daemon, "a")
         wait_whole(daemon)
         expect(salvage(daemon, "--pool", "a", "--accept-loss").returncode == 1, "salvage of what lacks nothing")
-        qemu_io(daemon, "read -P 1 0 1M", "read -P 1 8M 1M", "read -P 3 16M 1M")
+        daemon.qemu_io("db", "read -P 1 0 1M", "read -P 1 8M 1M", "read -P 3 16M 1M")
         daemon.kill()
         copies_are_the_same(daemon, volume_id, ("a", "b"))
 
@@ -359,8 +309,7 @@ def snapshots_growth_and_names_are_the_same_on_every_copy():
         expect(daemon.api.volume("data")["size_bytes"] == 2 * VOLUME_BYTES, "it did not grow")
         verifier.check("data")
         before = verifier.hash("data@s2")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         expect([s["name"] for s in daemon.api.snapshots("data")] == ["middle", "s2"], f"{daemon.api.snapshots('data')}")
         expect(verifier.hash("data@s2") == before, "a snapshot changed over a restart")
         verifier.check("data")
@@ -379,18 +328,18 @@ def going_back_past_newer_snapshots_keeps_them():
         pools_make(daemon, names=("a",))
         volume_make(daemon, copies="a")
         for turn in range(1, 4):
-            qemu_io(daemon, f"write -P {turn} 0 64k")
+            daemon.qemu_io("db", f"write -P {turn} 0 64k")
             daemon.api.snapshot_create("db", f"s{turn}")
         daemon.oxbow("volume", "revert", "db@s1", "--yes")
-        qemu_io(daemon, "read -P 1 0 64k")
+        daemon.qemu_io("db", "read -P 1 0 64k")
         daemon.api.close_wait("volume", "db")
         daemon.oxbow("volume", "revert", "db@s2", "--yes")
-        qemu_io(daemon, "read -P 2 0 64k")
+        daemon.qemu_io("db", "read -P 2 0 64k")
         daemon.api.close_wait("volume", "db")
         for younger in ("s2", "s3"):
             daemon.api.snapshot_delete(f"db@{younger}")
         daemon.api.volume_revert("db", "s1")
-        qemu_io(daemon, "read -P 1 0 64k")
+        daemon.qemu_io("db", "read -P 1 0 64k")
 
 
 def a_copy_is_added_under_load_and_another_given_up():
@@ -405,12 +354,8 @@ def a_copy_is_added_under_load_and_another_given_up():
         verifier.load_end(may_be_lost=False, limit_s=60)
         expect(sorted(c["pool"] for c in mirror_of(daemon)["copies"]) == ["b", "c"], f"{mirror_of(daemon)}")
         harness.wait_until(lambda: reaped(daemon) == 1, "removal of the copy in pool a", 30)
-        try:
-            daemon.api.call("POST", "/v1/pools/b/export")
-        except Refused as no:
-            expect(no.error == "BUSY" and "db" in str(no), f"exporting a pool with a copy: {no}")
-        else:
-            raise harness.Broken("a pool with a copy was exported")
+        no = harness.refusal(daemon.api.call, "POST", "/v1/pools/b/export")
+        expect(no.error == "BUSY" and "db" in str(no), f"exporting a pool with a copy: {no}")
         daemon.api.call("POST", "/v1/pools/a/export")
         verifier.check("db")
         daemon.kill()
@@ -422,7 +367,7 @@ def third_copy_crawls(daemon):
     """A byte a second."""
     pools_make(daemon)
     volume_make(daemon, copies="a,b")
-    qemu_io(daemon, "write -P 1 0 8M")
+    daemon.qemu_io("db", "write -P 1 0 8M")
     daemon.oxbow("job", "throttle", "1")
     daemon.oxbow("copy", "add", "db", "c")
 
@@ -432,8 +377,7 @@ def the_limit_on_background_work_holds_for_copies_that_are_filled_also_after_a_r
         third_copy_crawls(daemon)
         for killed in (False, True):
             if killed:
-                daemon.kill()
-                daemon.start()
+                daemon.restart()
             harness.wait_until(lambda: serves(daemon) and copy_of(daemon, "c")["filled_bytes"], "the first that is copied")
             copy = copy_of(daemon, "c")
             expect(copy["role"] == "joining" and copy["filled_bytes"] <= 256 * 1024, f"a byte a second: {copy}")
@@ -447,7 +391,7 @@ def a_copy_that_is_filled_is_a_job_that_is_listed_shown_with_its_total_and_follo
         job = harness.wait_until(lambda: [j for j in daemon.api.jobs() if j["done_bytes"]], "the job")[0]
         expect((job["kind"], job["subject"], job["pool"], job["is_cancellable"]) == ("fill", "db", "c", False), f"{job}")
         expect(job["done_bytes"] < job["total_bytes"] and job["total_bytes"] == 8 * MIB, f"{job}")
-        shown = subprocess.run([harness.OXBOW, "-s", daemon.socket, "volume", "show", "db"], capture_output=True, text=True, check=True).stdout
+        shown = daemon.cli("volume", "show", "db").stdout
         # The one piece that the limit allows is the smaller one if the writer counted as a client when it began.
         progress = {64 * 1024: r"\(0%\).*, 64 KiB", 256 * 1024: r"\(3%\).*, 256 KiB"}[job["done_bytes"]]
         expect(re.search(rf"\S+/c  rebuilding {progress} of 8 MiB", shown), shown)
@@ -468,8 +412,7 @@ def a_creation_that_was_killed_is_finished_or_never_was():
             client = subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "volume", "create", spec["name"], "--size", "32M",
                                        "--copies", "a,b,c", "--id", spec["id"]], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             time.sleep(rng.uniform(0, 0.03))  # the moment is the test
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             client.wait()  # it asks again, and may be the one that made it
             made = daemon.api.call("POST", "/v1/volumes", spec)
             expect(made["mirror"]["serves"], f"{made}")
@@ -481,28 +424,20 @@ def a_full_pool_is_an_error_to_the_client_and_no_copy_is_lost():
         pools_make(daemon, size_bytes=GIB, names=("a",))
         pools_make(daemon, size_bytes=64 * MIB, names=("b",))
         volume_id = volume_make(daemon, copies="a,b", size_bytes=256 * MIB)["id"]
-        done = subprocess.run(["qemu-io", "-f", "raw", "-c", "write -P 7 0 128M", daemon.uri("db")], capture_output=True, text=True, timeout=60)
+        done = daemon.qemu_io("db", "write -P 7 0 128M", check=False)
         expect("No space" in done.stdout + done.stderr, f"writing more than fits: {done.stdout}{done.stderr}")
         expect(is_whole(daemon), f"a full pool cost a copy: {mirror_of(daemon)}")
-        qemu_io(daemon, "discard 0 256M", "write -P 9 0 1M", "read -P 9 0 1M")
+        daemon.qemu_io("db", "discard 0 256M", "write -P 9 0 1M", "read -P 9 0 1M")
         expect(is_whole(daemon), f"a full pool cost a copy: {mirror_of(daemon)}")
         daemon.kill()
         expect(copy_print(daemon, "a", volume_id) == copy_print(daemon, "b", volume_id), "the copies differ")
-
-
-def rot_one_block(path, byte):
-    """The first block in which there is nothing but `byte`."""
-    with open(path, "r+b") as pool:
-        size_bytes = os.path.getsize(path)
-        block = next(at for at in range(0, size_bytes, 4096) if os.pread(pool.fileno(), 4096, at) == bytes([byte]) * 4096)
-        os.pwrite(pool.fileno(), b"rot!" * 1024, block)
 
 
 def what_rots_in_one_copy_is_found_by_comparing_and_repaired_from_the_others():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
         pools_make(daemon, size_bytes=64 * MIB)
         volume_id = volume_make(daemon)["id"]
-        qemu_io(daemon, "write -P 0xab 0 1M", "flush")
+        daemon.qemu_io("db", "write -P 0xab 0 1M", "flush")
         harness.wait_until(lambda: mirror_of(daemon)["intents"] == 0, "regions at rest", 30, every_s=0.05)  # or the start compares them
         daemon.kill()
         rot_one_block(pool_path(daemon, "b"), 0xab)
@@ -513,7 +448,7 @@ def what_rots_in_one_copy_is_found_by_comparing_and_repaired_from_the_others():
         scrub = mirror_of(daemon)["scrub"]
         expect(scrub["repaired_bytes"] >= 4096, f"one block rotted: {scrub}")
         wait_whole(daemon)
-        qemu_io(daemon, "read -P 0xab 0 1M")
+        daemon.qemu_io("db", "read -P 0xab 0 1M")
         daemon.kill()
         copies_are_the_same(daemon, volume_id)
 

@@ -9,19 +9,19 @@ of 0.1.0 already, and OXBOW_0_2_0_BIN one with those of 0.2.0.
 import contextlib
 import functools
 import os
-import pathlib
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach.hand_over_test import guest, take, take_refusal  # noqa: E402
 from attach.lease_test import can_write, is_admitted  # noqa: E402
-from cluster import cluster_test, health_test  # noqa: E402
+from cluster import health_test  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test, quorum_test  # noqa: E402
+from cluster import quorum_test  # noqa: E402
 from cluster import forward_test  # noqa: E402
-from cluster.cluster_test import VOLUME_BYTES, wait_healthy  # noqa: E402
+from clusters import VOLUME_BYTES, wait_healthy  # noqa: E402
 from daemon import checksum_test  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
@@ -44,12 +44,12 @@ def program_of(version):
     return os.path.join(old_bin(), "oxbowd") if version == OLD else harness.OXBOWD
 
 
-class Cluster:
+class Workload:
     """Three daemons and the volume "db", with a client that knows what it must read."""
 
     def __init__(self, directory, nodes, copies):
         self.nodes, self.primary, self.seed, self.snapshots = nodes, nodes[0], 0, {}
-        self.volume_id = cluster_test.volume_make(self.primary, copies)
+        self.volume_id = clusters.volume_make(self.primary, copies)
         self.client = harness.Verifier(self.primary, directory, 4096, VOLUME_BYTES)
 
     def write(self):
@@ -72,7 +72,7 @@ class Cluster:
         self.snapshots[name] = self.client.hash(f"db@{name}")
 
     def served_by(self, node):
-        wait_until(lambda: mirror_test.serves(node) and mirror_test.mirror_of(node)["is_here"], f"service by {node.name}", 60)
+        wait_until(lambda: clusters.serves(node) and clusters.mirror_of(node)["is_here"], f"service by {node.name}", 60)
         self.primary = self.client.daemon = node
 
     def move(self, node):
@@ -87,22 +87,19 @@ class Cluster:
     def finish(self):
         wait_healthy(self.primary)
         self.check()
-        cluster_test.copies_are_the_same(self.nodes, self.volume_id)
+        clusters.copies_are_the_same(self.nodes, self.volume_id)
         for node in self.nodes:
-            with open(node.log, encoding="utf-8") as log:
-                refused = [line for line in log if "metastore.record_refused" in line]
+            refused = [line for line in node.log_text().splitlines() if "metastore.record_refused" in line]
             expect(not refused, f"{node.name} did not understand records of the other version: {refused[:3]}")
 
 
 @contextlib.contextmanager
 def mixed(versions, copies="p0,p1,p2", options=()):
     def make(directory, index):
-        node = cluster_test.Node(directory, index, options=options)
-        node.program = program_of(versions[index])
-        return node
+        return clusters.Node(directory, index, options=options, program=program_of(versions[index]))
 
-    with cluster_test.cluster(make) as (directory, nodes):
-        yield Cluster(directory, nodes, copies)
+    with clusters.cluster(make) as (directory, nodes):
+        yield Workload(directory, nodes, copies)
 
 
 def both_ways(test):
@@ -122,11 +119,10 @@ def a_killed_replica_is_resynced(versions):
     with mixed(versions) as c:
         victim = c.nodes[1]
         c.load_start()
-        victim.kill()
-        victim.start()
+        victim.restart()
         wait_healthy(c.primary)
         victim.kill()
-        wait_until(lambda: cluster_test.role_of(c.primary, victim.pool) == "absent", "the replica marked failed", 60)
+        wait_until(lambda: clusters.role_of(c.primary, victim.pool) == "absent", "the replica marked failed", 60)
         c.client.load_stop()
         c.snapshot("while-offline", c.primary)
         c.write()
@@ -154,7 +150,7 @@ def kills_of_the_primary_and_of_all_nodes_lose_nothing(versions):
 
 def a_new_replica_is_rebuilt_with_its_snapshots_under_load(versions):
     with mixed(versions, copies="p0,p1") as c:
-        cluster_test.wait_known(c.nodes[2])
+        clusters.wait_known(c.nodes[2])
         for name, asked in (("one", c.nodes[0]), ("two", c.nodes[2]), ("three", c.nodes[1])):
             c.write()
             c.snapshot(name, asked)
@@ -162,7 +158,7 @@ def a_new_replica_is_rebuilt_with_its_snapshots_under_load(versions):
         del c.snapshots["two"]
         c.load_start()
         c.primary.oxbow("copy", "add", "db", "p2")
-        wait_until(lambda: len(mirror_test.mirror_of(c.primary)["copies"]) == 3, "a third replica")
+        wait_until(lambda: len(clusters.mirror_of(c.primary)["copies"]) == 3, "a third replica")
         wait_healthy(c.primary)
         c.client.load_stop()
         c.move(c.nodes[2])
@@ -183,14 +179,14 @@ def the_primary_moves_between_versions(versions):
 def an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused():
     with mixed((NEW, OLD, NEW), copies="p0,p1") as c:
         node = c.client.daemon = c.nodes[2]
-        cluster_test.wait_known(node)
+        clusters.wait_known(node)
         c.load_start()
         c.primary.oxbow("volume", "move", "db", "--to", "n1")
-        wait_until(lambda: "volume.client_waiting" in pathlib.Path(node.log).read_text(), "a client that waits")
+        wait_until(lambda: "volume.client_waiting" in node.log_text(), "a client that waits")
         refusal = forward_test.refusal_of(node)
         expect("its primary, n1, runs a release that takes no forwarded clients" in str(refusal), f"a new client: {refusal}")
         wait_until(lambda: not node.is_ready(), "a node that says that it is not ready", every_s=0.1)
-        status = subprocess.run([harness.OXBOW, "-s", node.socket, "status"], capture_output=True, text=True, check=False).stdout
+        status = node.cli("status", status=None).stdout
         expect("a client of volume db waits" in " ".join(status.split()), f"the status: {status}")
         forward_test.move(c.primary)
         node.wait_ready()
@@ -202,10 +198,10 @@ def an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused():
 def a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits():
     with mixed((NEW, OLD, NEW), copies="p0,p1") as c:
         node = c.client.daemon = c.nodes[2]
-        cluster_test.wait_known(node)
+        clusters.wait_known(node)
         c.load_start()
         c.primary.oxbow("node", "maintenance", "n0", "--wait")
-        wait_until(lambda: mirror_test.mirror_of(node)["is_here"], "the primary on the client's node")
+        wait_until(lambda: clusters.mirror_of(node)["is_here"], "the primary on the client's node")
         forward_test.wait_written(node)
         c.client.load_stop()
         c.primary.oxbow("node", "uncordon", "n0")
@@ -219,7 +215,7 @@ def the_other_version_takes_over_from_a_dead_primary(versions):
         c.load_start()
         dead.kill()
         c.client.load_end(may_be_lost=True)
-        c.served_by(wait_until(lambda: next((n for n in c.nodes[1:] if mirror_test.serves(n) and mirror_test.mirror_of(n)["is_here"]),
+        c.served_by(wait_until(lambda: next((n for n in c.nodes[1:] if clusters.serves(n) and clusters.mirror_of(n)["is_here"]),
                                             None), "a new primary", 60))
         c.check()
         c.write()
@@ -234,7 +230,7 @@ def a_deleted_volume_is_freed_on_every_node(versions):
         c.write()
         c.primary.api.close_wait("volume", "db")
         c.primary.api.volume_delete("db")
-        wait_until(lambda: all(mirror_test.reaped(node) == 1 for node in c.nodes), "deletion of the replicas", 60, every_s=0.05)
+        wait_until(lambda: all(clusters.reaped(node) == 1 for node in c.nodes), "deletion of the replicas", 60, every_s=0.05)
 
 
 def a_rolling_upgrade_and_its_rollback_keep_the_data():
@@ -253,11 +249,6 @@ def a_rolling_upgrade_and_its_rollback_keep_the_data():
 
 
 def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared():
-    def make(directory, index):
-        node = cluster_test.Node(directory, index)
-        node.program = program_of(OLD)
-        return node
-
     def upgrade(node):
         expect(node.stop() == 0, f"{node.name} did not stop cleanly")
         node.program = program_of(NEW)
@@ -272,8 +263,8 @@ def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_co
         wait_until(lambda: (s := checksum_test.checksums(node, node.pool))["is_enabled"] and not s["unverified_bytes"],
                    f"checksums in {node.pool}", every_s=0.1)
 
-    with cluster_test.cluster(make, (32 * harness.MIB,) * 3) as (_, nodes):
-        cluster_test.volume_make(nodes[0], size_bytes=harness.MIB)
+    with clusters.cluster(pool_bytes=(32 * harness.MIB,) * 3, program=program_of(OLD)) as (_, nodes):
+        clusters.volume_make(nodes[0], size_bytes=harness.MIB)
         wait_healthy(nodes[0])
         checksum_test.fill(nodes[0])
         nodes[2].api.volume_create("filler", harness.GIB)
@@ -286,10 +277,10 @@ def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_co
         upgrade(nodes[2])
         wait_note(nodes[2], "turned off")
 
-        with checksum_test.connected(nodes[2], "filler") as handle, contextlib.suppress(checksum_test.nbd.Error):
+        with nodes[2].connected("filler") as handle, contextlib.suppress(checksum_test.nbd.Error):
             for offset in range(0, harness.GIB, 65536):
                 handle.pwrite(b"x" * 4096, offset)
-        checksum_test.flip(nodes[0].pool_path(), 7)
+        checksum_test.flip(nodes[0].pool_path, 7)
         nodes[0].oxbow("cluster", "set", "--add-checksums-after", "0")
         wait_summed(nodes[0])
         wait_summed(nodes[1])
@@ -304,8 +295,8 @@ def a_lease_names_the_nodes_that_cannot_enforce_it():
     with mixed((OLD, NEW, NEW)) as c:
         old, new = c.nodes[0], c.nodes[1]
         path = "/v1/volumes/db/lease"
-        cluster_test.wait_known(new)
-        wait_until(lambda: mirror_test.mirror_of(new)["state"] == "live", "the volume, as a new node sees it")
+        clusters.wait_known(new)
+        wait_until(lambda: clusters.mirror_of(new)["state"] == "live", "the volume, as a new node sees it")
         warnings = new.api.call("POST", path, {"node": new.name, "assign": True})["warnings"]
         expect(len(warnings) == 1 and "not enforced now" in warnings[0] and "Upgrade: n0." in warnings[0], f"{warnings}")
         expect("BUSY" in c.nodes[2].oxbow("attach", "db", "--exclusive", "--on", "n2", check=False).stderr, "two nodes hold it")
@@ -327,12 +318,11 @@ def a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder():
     with mixed((OLD, NEW, NEW), options=("--fail-over", "600")) as c:
         back, source, target = c.nodes
         for node in (source, target):
-            cluster_test.wait_known(node)
+            clusters.wait_known(node)
         held = wait_until(lambda: not take_refusal(source) and take(source), "the lease")
         for option in ("--incoming", "--force"):
             expect("its primary, n0, runs 0.2.0 or older" in take_refusal(target, option), take_refusal(target, option))
-        said = subprocess.run([harness.OXBOW, "-s", back.socket, "lease", "take", "db", "--incoming"],
-                              capture_output=True, text=True, check=False)
+        said = back.cli("lease", "take", "db", "--incoming", status=None)
         expect("the daemon is too old" in said.stderr, said.stderr)
         wait_healthy(back)
         c.move(source)
@@ -374,7 +364,7 @@ def health_covers_the_volumes_of_an_old_node():
 def a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas():
     with mixed((OLD, NEW, NEW)) as c:
         old, new, _ = c.nodes
-        cluster_test.volume_make(new, name="wal")
+        clusters.volume_make(new, name="wal")
         said = new.oxbow("snapshot", "create-group", "g", "db", "wal", check=False)
         expect(said.returncode == 1 and "node n0, which runs Oxbow 0.1.0" in said.stdout + said.stderr, f"{said}")
         expect(not new.api.snapshots("db") and not new.api.snapshots("wal"), "the refusal left a snapshot")
@@ -389,8 +379,8 @@ def a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas():
 def what_needs_every_node_works_beside_0_2_0():
     with mixed((OLD, NEW, NEW)) as c:
         old, new, _ = c.nodes
-        cluster_test.volume_make(new, name="wal")
-        cluster_test.wait_known(new)
+        clusters.volume_make(new, name="wal")
+        clusters.wait_known(new)
         c.write()
         new.oxbow("snapshot", "create-group", "g", "db", "wal")
         expect([s["name"] for s in old.api.snapshots("db")] == ["g"], "the old primary took no snapshot")
@@ -404,7 +394,7 @@ def a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded():
     def warnings():
         return "".join(new.api.call("GET", "/v1/volumes/db/lease")["warnings"])
 
-    with mixed((NEW, NEW, NEW)) as c, harness.running(cluster_test.Node(os.path.dirname(c.primary.directory), 3)) as back:
+    with mixed((NEW, NEW, NEW)) as c, harness.running(clusters.Node(os.path.dirname(c.primary.directory), 3)) as back:
         new = c.primary
         new.api.call("POST", "/v1/volumes/db/lease", {"node": new.name, "assign": True})
         for program, is_old in ((old_bin("0.1.0"), True), (old_bin("0.2.0"), False), (old_bin("0.1.0"), True),
@@ -433,7 +423,7 @@ def the_release_refuses_volumes_with_a_majority_rule_or_a_minimum():
             quorum_test.says(new, "node n0 runs an older release", "volume", "set", "db", *setting)
         restart(back, NEW)
         quorum_test.says(new, "quorum majority", "volume", "set", "db", "--quorum", "majority")
-        wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "majority", "the majority rule", 60)
+        wait_until(lambda: clusters.mirror_of(new)["quorum"] == "majority", "the majority rule", 60)
         wait_healthy(back)
         strict = new.api.call("POST", "/v1/volumes", {"name": "strict", "size_bytes": VOLUME_BYTES, "replicas": 3, "min_in_sync": 2})["id"]
         more = [f"more{index}" for index in range(4)]  # so that the other nodes have to share them out
@@ -442,10 +432,10 @@ def the_release_refuses_volumes_with_a_majority_rule_or_a_minimum():
         c.write()
         restart(back, OLD)
         wait_until(lambda: f"view/{c.volume_id}" in refused() and f"volume/{strict}" in refused(), "refusal of both records", 60)
-        wait_until(lambda: mirror_test.mirror_of(new)["home"] != back.name, "another primary", 60)
-        wait_until(lambda: mirror_test.mirror_of(new)["quorum"] == "metastore", "the end of the majority rule", 60)
+        wait_until(lambda: clusters.mirror_of(new)["home"] != back.name, "another primary", 60)
+        wait_until(lambda: clusters.mirror_of(new)["quorum"] == "metastore", "the end of the majority rule", 60)
         wait_healthy(new, name="strict")
-        wait_until(lambda: all(mirror_test.mirror_of(new, name)["home"] != back.name for name in more), "other primaries for all", 60)
+        wait_until(lambda: all(clusters.mirror_of(new, name)["home"] != back.name for name in more), "other primaries for all", 60)
         new.oxbow("volume", "move", "db", "--to", back.name)
         c.served_by(back)
         c.check()

@@ -9,16 +9,15 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from api import api_test  # noqa: E402
-from cluster import cluster_test, mirror_test  # noqa: E402
-from cluster.etcd_test import Pulse  # noqa: E402
-from cluster.metastore_faults_test import joined, said  # noqa: E402
+from clusters import Pulse, joined  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import expect, run_tests, wait_until  # noqa: E402
 
 
 def says(node, pattern, *words):
-    wait_until(lambda: re.search(pattern, said(node, *words), re.M), f"'{pattern}' from {words}", 60, 0.2)
+    wait_until(lambda: re.search(pattern, node.text(*words, status=None), re.M), f"'{pattern}' from {words}", 60, 0.2)
 
 
 def writes_go_on(pulse):
@@ -37,48 +36,50 @@ def writes_go_on_without_the_only_etcd_and_a_replica():
             writes_go_on(pulse)
             etcd.members[0].thaw()
             server.start()
-            cluster_test.wait_healthy(primary)
-        cluster_test.copies_are_the_same((primary, other, server), primary.api.call("GET", "/v1/volumes/db")["id"])
+            clusters.wait_healthy(primary)
+        clusters.copies_are_the_same((primary, other, server), primary.api.call("GET", "/v1/volumes/db")["id"])
 
 
 def writes_wait_for_the_minimum_and_say_so():
-    with cluster_test.cluster() as (_, (primary, *others)):
+    with clusters.cluster() as (_, (primary, *others)):
         for words, refusal in ((("--replicas", "2", "--min-in-sync", "3"), "more than the replica count, 2"),
                                (("--pools", "p0,p1", "--min-in-sync", "3"), "more than the replica count, 2"),
                                (("--replicas", "2", "--min-in-sync", "0"), "between 1 and"),
                                (("--min-in-sync", "2"), "require a replicated volume"),
                                (("--replicas", "2", "--quorum", "majority"), "at least 3 replicas"),
                                (("--replicas", "3", "--quorum", "most"), "auto, majority, metastore")):
-            text = said(primary, "volume", "create", "db", "--size", "8M", *words)
+            text = primary.text("volume", "create", "db", "--size", "8M", *words, status=None)
             expect(refusal in text, f"{words}: {text}")
         primary.oxbow("volume", "create", "old", "--size", "8M", "--replicas", "3", "--min-in-sync", "2")
         primary.oxbow("volume", "rename", "old", "db")
-        expect("more than the replica count, 1" in said(primary, "volume", "set", "db", "--replicas", "1"), "it was not refused")
+        expect("more than the replica count, 1" in primary.text("volume", "set", "db", "--replicas", "1", status=None),
+               "it was not refused")
 
         primary.oxbow("target", "add", "t", os.path.join(primary.directory, "backups"))
         primary.oxbow("backup", "create", "db", "first", "--wait")
         primary.oxbow("backup", "restore", "db", "again", "--wait")
-        expect(mirror_test.mirror_of(primary, "again")["min_in_sync"] == 2, "a restore drops the minimum")
+        expect(clusters.mirror_of(primary, "again")["min_in_sync"] == 2, "a restore drops the minimum")
         primary.oxbow("volume", "set", "db", "--quorum", "majority")
         primary.oxbow("backup", "create", "db", "second", "--wait")
         for name, words, kept in (("named", ("--pools", "p0,p1,p2"), (2, "majority")), ("two", ("--replicas", "2"), (2, "auto")),
                                   ("rule", ("--quorum", "metastore"), (2, "metastore")), ("one", ("--replicas", "1"), (1, "auto"))):
-            text = said(primary, "backup", "restore", "db@second", name, "--wait", *words)
-            mirror = mirror_test.mirror_of(primary, name)
+            text = primary.text("backup", "restore", "db@second", name, "--wait", *words, status=None)
+            mirror = clusters.mirror_of(primary, name)
             expect((mirror["min_in_sync"], mirror["quorum_setting"]) == kept, f"{words}: {mirror}")
             if kept[1] == "auto":
                 primary.oxbow(*re.search(r"oxbow (volume set .*--quorum.*)", text)[1].split())
-        expect("does not apply" in said(primary, "volume", "set", "named", "--replicas", "2"), "no warning about the rule")
+        expect("does not apply" in primary.text("volume", "set", "named", "--replicas", "2", status=None), "no warning about the rule")
         primary.oxbow("volume", "set", "db", "--quorum", "auto")
 
         with Pulse(primary, "db") as pulse:
             others[0].kill()
             writes_go_on(pulse)
-            expect("unavailable while it is down" in said(primary, "node", "maintenance", "n2", "--wait"), "no warning")
+            expect("unavailable while it is down" in primary.text("node", "maintenance", "n2", "--wait", status=None), "no warning")
             others[1].kill()
             says(primary, r"^db is unavailable: writes wait until 2 replicas are in sync", "volume", "why", "db")
             says(primary, r"^Bring n2/p2 back", "volume", "why", "db")
-            expect("warning: writes wait" in said(primary, "volume", "set", "db", "--min-in-sync", "3"), "no warning about the minimum")
+            expect("warning: writes wait" in primary.text("volume", "set", "db", "--min-in-sync", "3", status=None),
+                   "no warning about the minimum")
             copies = api_test.Checker(primary.api).call("GET", "/v1/volumes/db")["mirror"]["copies"]
             expect(sum(copy["role"] == "member" for copy in copies) == 2, f"the set has shrunk: {copies}")
             primary.oxbow("volume", "set", "db", "--min-in-sync", "1")

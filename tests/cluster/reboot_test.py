@@ -15,13 +15,12 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from api import api_test  # noqa: E402
-from cluster import etcd_test, manager_test, mirror_test  # noqa: E402
 import harness  # noqa: E402
-from cluster.cluster_test import role_of, wait_healthy  # noqa: E402
 from cluster.maintenance_test import oxbow  # noqa: E402
-from cluster.metastore_faults_test import joined  # noqa: E402
 from cluster.restored_test import start_all  # noqa: E402
+from clusters import joined, role_of, wait_healthy  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from machines import site  # noqa: E402
@@ -55,7 +54,7 @@ def no_reboot_is_approved_that_ends_the_majority_of_etcd():
         said = oxbow(n0, "node", "maintenance", "n1", "--wait", status=1)
         expect("etcd would lose its majority" in said and "oxbow node uncordon n2" in said, said)
         # A caller that orders the reboots itself says which nodes go down.
-        n1_id = next(n["id"] for n in n0.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == "n1")
+        n1_id = next(n["id"] for n in n0.api.nodes() if n["name"] == "n1")
         expect(verdicts(n0, f"?node=n1&down={n1_id}") == {"n1": ("ready", [])}, "n2 was vouched for")
         for name in ("n1", "n2"):
             oxbow(n0, "node", "uncordon", name)
@@ -75,8 +74,8 @@ def no_reboot_is_approved_that_ends_the_majority_of_etcd():
 
 
 def maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up():
-    with manager_test.cluster() as (_, (n0, n1, n2)):
-        manager_test.volume_make(n0, 3)
+    with clusters.quick_cluster() as (_, (n0, n1, n2)):
+        clusters.placed_volume_make(n0, 3)
         wait_healthy(n0)
         oxbow(n1, "node", "maintenance", "n2", "--wait")
         expect(role_of(n0, "p2") == "absent", "the reboot was approved before the replica had left the set")
@@ -87,7 +86,7 @@ def maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caugh
         oxbow(n1, "status", "--check")
 
         n2.stop()
-        mirror_test.qemu_io(n0, "write -P 1 0 4M", "flush")
+        n0.qemu_io("db", "write -P 1 0 4M", "flush")
         oxbow(n0, "job", "throttle", "64K")
         n2.start()
         oxbow(n0, "node", "uncordon", "n2")
@@ -102,8 +101,8 @@ def maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caugh
 
 
 def clients_and_local_volumes_of_another_node_are_named():
-    with manager_test.cluster() as (_, (n0, n1, _)):
-        manager_test.volume_make(n0, 3)
+    with clusters.quick_cluster() as (_, (n0, n1, _)):
+        clusters.placed_volume_make(n0, 3)
         client = nbd.NBD()
         client.set_export_name("db")
         client.connect_unix(os.path.join(n0.data_dir, "nbd.sock"))
@@ -145,15 +144,15 @@ def an_older_daemon_approves_nothing():
 def disk_swap(node, content=b""):
     """The daemon finds another disk at its pool's path."""
     node.kill()
-    os.rename(node.pool_path(), node.pool_path() + ".pulled")
-    with open(node.pool_path(), "wb") as disk:
+    os.rename(node.pool_path, node.pool_path + ".pulled")
+    with open(node.pool_path, "wb") as disk:
         disk.write(content)
         disk.truncate(256 * MIB)
     node.process = node.spawn()
 
     def has_noticed():
         with contextlib.suppress(harness.Gone, harness.Refused):
-            return any(p["conditions"] for p in node.api.call("GET", "/v1/pools")["pools"]) and node.api.call("GET", "/v1/nodes")["nodes"]
+            return any(p["conditions"] for p in node.api.call("GET", "/v1/pools")["pools"]) and node.api.nodes()
         return False
     wait_until(has_noticed, "a condition of the pool", every_s=0.05)
 
@@ -163,16 +162,16 @@ def pools_of(node):
 
 
 def a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted():
-    with manager_test.cluster() as (_, (n0, _, n2)):
+    with clusters.quick_cluster() as (_, (n0, _, n2)):
         for pool in ("p0", "p1", "p2"):
             oxbow(n0, "pool", "tag", pool, "ssd")
-        manager_test.volume_make(n0, 3, tags="ssd")
-        mirror_test.qemu_io(n0, "write -P 7 0 4M", "flush")
-        expect("already pool" in oxbow(n2, "pool", "replace", "p2", n2.pool_path(), "--force", status=1), "a working disk")
-        expect("run this command on n2" in oxbow(n0, "pool", "replace", "p2", n0.pool_path(), status=1), "another node's pool")
+        clusters.placed_volume_make(n0, 3, tags="ssd")
+        n0.qemu_io("db", "write -P 7 0 4M", "flush")
+        expect("already pool" in oxbow(n2, "pool", "replace", "p2", n2.pool_path, "--force", status=1), "a working disk")
+        expect("run this command on n2" in oxbow(n0, "pool", "replace", "p2", n0.pool_path, status=1), "another node's pool")
         disk_swap(n2)
         oxbow(n0, "job", "throttle", "64K")
-        words = ("pool", "replace", "p2", n2.pool_path())
+        words = ("pool", "replace", "p2", n2.pool_path)
         with subprocess.Popen([harness.OXBOW, "-s", n2.socket, *words], stderr=subprocess.PIPE, text=True) as first:
             said = first.stderr.readline()
             first.kill()
@@ -183,32 +182,32 @@ def a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted()
         oxbow(n0, "job", "throttle", "0")
         expect("replaced by p2-r2" in oxbow(n2, *words), "the repeat")
         expect("nothing to do" in oxbow(n2, *words), "a repeat after the end")
-        expect('"typo" not found' in oxbow(n2, "pool", "replace", "typo", n2.pool_path(), status=1), "a name that never was")
-        manager_test.wait_members(n0, ["p0", "p1", "p2-r2"])
+        expect('"typo" not found' in oxbow(n2, "pool", "replace", "typo", n2.pool_path, status=1), "a name that never was")
+        clusters.wait_members(n0, ["p0", "p1", "p2-r2"])
         expect(pools_of(n2) == {"p0": "ssd", "p1": "ssd", "p2-r2": "ssd"}, f"{pools_of(n2)}")
         n2.wait_ready()
         oxbow(n0, "volume", "move", "db", "--to", "n2")
-        mirror_test.qemu_io(n2, "read -P 7 0 4M")
+        n2.qemu_io("db", "read -P 7 0 4M")
 
 
 def what_may_be_the_last_copy_is_neither_erased_nor_forgotten():
-    with manager_test.cluster() as (_, (n0, _, n2)):
+    with clusters.quick_cluster() as (_, (n0, _, n2)):
         n2.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p2"})
-        mirror_test.qemu_io(n2, "write -P 7 0 1M", "flush")
+        n2.qemu_io("db", "write -P 7 0 1M", "flush")
         disk_swap(n2)
-        words = ("pool", "replace", "p2", n2.pool_path())
+        words = ("pool", "replace", "p2", n2.pool_path)
         expect("last in-sync replica" in oxbow(n2, *words, status=1), "a disk that only looks blank")
         said = oxbow(n2, *words, "--force", status=1)
         expect("do not remove it" in said and "oxbow volume delete db" in said and "--replicas" not in said, said)
         expect("p2" in pools_of(n0), "the old pool was forgotten")
-        oxbow(n2, "pool", "import", n2.pool_path() + ".pulled")
+        oxbow(n2, "pool", "import", n2.pool_path + ".pulled")
         wait_healthy(n2)
-        mirror_test.qemu_io(n2, "read -P 7 0 1M")
+        n2.qemu_io("db", "read -P 7 0 1M")
 
 
 def a_replacement_that_cannot_finish_names_the_command_that_helps():
-    with manager_test.cluster() as (directory, (n0, _, n2)):
-        manager_test.volume_make(n0, 3)
+    with clusters.quick_cluster() as (directory, (n0, _, n2)):
+        clusters.placed_volume_make(n0, 3)
         n2.api.call("POST", "/v1/volumes", {"name": "solo", "size_bytes": MIB, "pool": "p2"})
         disk_swap(n2)
         first, second = os.path.join(directory, "first"), os.path.join(directory, "second")
@@ -221,7 +220,7 @@ def a_replacement_that_cannot_finish_names_the_command_that_helps():
         said = oxbow(n2, "pool", "replace", "p2", first, "--force", status=1)
         expect("oxbow node uncordon n2" in said and "oxbow pool export p2" in said and "--replicas" not in said, said)
         oxbow(n0, "node", "uncordon", "n2")
-        wait_until(lambda: manager_test.members_of(n0) == ["p0", "p1", "p2-r2"], "the rebuild", every_s=0.05)
+        wait_until(lambda: clusters.members_of(n0) == ["p0", "p1", "p2-r2"], "the rebuild", every_s=0.05)
         said = oxbow(n2, "pool", "replace", "p2", second, "--size", "256M", status=1)
         expect("Pool p2-r3 is on" in said and "oxbow pool export p2" in said and "uncordon" not in said, said)
         expect("oxbow pool export p2" in oxbow(n2, "status", status=1), "the status")
@@ -232,23 +231,23 @@ def a_replacement_that_cannot_finish_names_the_command_that_helps():
 def a_replaced_pool_that_a_restored_metastore_lists_gets_no_replica_and_can_be_exported():
     with site() as s:
         n0, n1 = machines = s.cluster(2)
-        manager_test.volume_make(n0, 2)
+        clusters.placed_volume_make(n0, 2)
         old_id = n0.pool_records()["p1"]["id"]
         s.back_up()
         start_all(machines)
         oxbow(n1, "pool", "replace", "p1", n1.disk + ".new", "--size", "256M")
-        n0.io("db", "write -P 7 0 1M")
+        n0.qemu_io("db", "write -P 7 0 1M")
         s.restore()
         n1.start()
         wait_until(lambda: not n1.pool_records()["p1"]["is_open"] and "p1-r2" in n1.pool_records(), "n1's pools on record")
         expect("holds a replica" in oxbow(n1, "pool", "export", "p1", status=1), "the records still need the pool")
         n0.start()
-        manager_test.wait_members(n0, ["p0", "p1-r2"])
-        n0.io("db", "read -P 7 0 1M")
+        clusters.wait_members(n0, ["p0", "p1-r2"])
+        n0.qemu_io("db", "read -P 7 0 1M")
         for machine in machines:
             expect(f"oxbow pool export {old_id}" in oxbow(machine, "status", "--check", status=1), "no way out")
         expect(f"oxbow pool export {old_id}" in oxbow(n1, "pool", "replace", "p1", n1.disk + ".new", status=1), "a repeat")
-        manager_test.wait_members(n0, ["p0", "p1-r2"])
+        clusters.wait_members(n0, ["p0", "p1-r2"])
         oxbow(n1, "pool", "export", old_id)
         wait_until(lambda: sorted(n0.pool_records()) == ["p0", "p1-r2"], "the record to go")
         oxbow(n0, "status", "--check")
@@ -260,7 +259,7 @@ def a_replaced_pool_that_a_restored_metastore_lists_gets_no_replica_and_can_be_e
 def a_node_that_leaves_while_it_registers_leaves_no_record():
     """Each save of its pool list, as by `job throttle`, makes the node look at its records again."""
     with etcd_running(1) as etcd, joined(etcd, 2) as (first, second):
-        token = etcd_test.oxbow(first, "cluster", "ticket")
+        token = first.cli("cluster", "ticket").stdout
         for _ in range(2):
             has_left = threading.Event()
 
@@ -276,7 +275,7 @@ def a_node_that_leaves_while_it_registers_leaves_no_record():
                 thread.join()
             keys = [key.split("/")[1] for key in etcd.ctl("get", "--prefix", "--keys-only", "oxbow/").stdout.split()]
             expect([keys.count(kind) for kind in ("node", "pool", "identity")] == [1, 1, 1], f"{keys}")
-            etcd_test.oxbow(second, "cluster", "join", stdin=token)
+            second.cli("cluster", "join", stdin=token)
             wait_until(lambda: len(pools_of(second)) == 2, "its pool on record again", every_s=0.05)
 
 

@@ -8,30 +8,12 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
-from cluster import field_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
+from clusters import copies_found, metastore_lose, rebuilt  # noqa: E402
 from harness import expect  # noqa: E402
 
 HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
-
-
-def metastore_lose(directory, nodes):
-    field_test.kill_all(nodes)
-    lost = [name for name in os.listdir(directory) if name.startswith("metastore.db")]
-    expect(lost, "no metastore")
-    for name in lost:
-        os.unlink(os.path.join(directory, name))
-
-
-def rebuilt(node, accept=False):
-    answer = node.api.call("POST", "/v1/metastore/rebuild", {"accept": accept})
-    return {volume["name"]: volume for volume in answer["volumes"]}
-
-
-def copies_found(node, name):
-    return rebuilt(node).get(name, {"copy_count": 0})["copy_count"]
 
 
 def hosts_of(node, name):
@@ -42,10 +24,10 @@ def hosts_of(node, name):
 
 
 def a_lost_metastore_is_made_anew_and_every_byte_is_there():
-    with cluster_test.cluster() as (directory, nodes):
+    with clusters.cluster() as (directory, nodes):
         home = nodes[0]
-        volume_id = cluster_test.volume_make(home)
-        verifier = harness.Verifier(home, directory, 4096, cluster_test.VOLUME_BYTES)
+        volume_id = clusters.volume_make(home)
+        verifier = harness.Verifier(home, directory, 4096, clusters.VOLUME_BYTES)
         verifier.load_start("db", seed=1, depth=8, commands=2000)
         verifier.load_end(may_be_lost=False)
         home.api.snapshot_create("db", "s")
@@ -53,7 +35,7 @@ def a_lost_metastore_is_made_anew_and_every_byte_is_there():
         home.oxbow("volume", "rename", "copy", "second")
         home.oxbow("volume", "allow", "second", HOST)
         nodes[2].kill()  # it misses what comes, and must not be taken for up to date
-        harness.wait_until(lambda: cluster_test.role_of(home, "p2") == "absent", "a view without p2", 30)
+        harness.wait_until(lambda: clusters.role_of(home, "p2") == "absent", "a view without p2", 30)
         verifier.load_start("db", seed=2, depth=8, commands=2000)
         verifier.load_end(may_be_lost=False)
         metastore_lose(directory, nodes)
@@ -67,14 +49,14 @@ def a_lost_metastore_is_made_anew_and_every_byte_is_there():
         harness.wait_until(lambda: all(copies_found(home, name) == 3 for name in ("db", "second")), "three copies of both found", 30)
         home.oxbow("cluster", "rebuild-meta", "--yes")
         for name in ("db", "second"):
-            harness.wait_until(lambda of=name: mirror_test.serves(home, of), f"service of {name}", 30)
-            cluster_test.wait_healthy(home, name=name)
+            harness.wait_until(lambda of=name: clusters.serves(home, of), f"service of {name}", 30)
+            clusters.wait_healthy(home, name=name)
         expect([s["name"] for s in home.api.snapshots("db")] == ["s"], f"{home.api.snapshots('db')}")
         expect(hosts_of(home, "second") == [HOST] and hosts_of(home, "db") == [], "who may connect")
         expect(rebuilt(home) == {}, f"nothing is left to make anew: {rebuilt(home)}")
         verifier.check("db")
-        cluster_test.copies_are_the_same(nodes, volume_id)
-        cluster_test.copies_are_the_same(nodes, clone_id)
+        clusters.copies_are_the_same(nodes, volume_id)
+        clusters.copies_are_the_same(nodes, clone_id)
 
 
 TESTS = [a_lost_metastore_is_made_anew_and_every_byte_is_there]

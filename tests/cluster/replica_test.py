@@ -3,46 +3,31 @@
 
     tests/cluster/replica_test.py [NAME ...]
 """
-import contextlib
 import os
 import re
 import shlex
-import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
-from cluster.manager_test import all_are_alive, events_of, list_of_volumes_rots, refusal_of  # noqa: E402
-from cluster.mirror_test import qemu_io, rot_one_block, run_copy_print  # noqa: E402
+from cluster.manager_test import list_of_volumes_rots, refusal_of  # noqa: E402
+from clusters import rot_one_block, run_copy_print  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
 POOL_BYTES = 256 * MIB
 ALL = ["n0/default", "n1/default", "n2/default"]
 
 
-class Node(cluster_test.Node):
+def node_make(directory, index, options=()):
     """An offline replica is waited for ten minutes, as by default, so every rebuild here was caused by a command."""
-
-    def __init__(self, directory, index, options=()):
-        super().__init__(directory, index, options=("--fail-over", "4", "--copy-grace", "0.5", "--copy-timeout", "2", *options))
-        self.pool = "default"
+    times = ("--fail-over", "4", "--copy-grace", "0.5", "--copy-timeout", "2")
+    return clusters.Node(directory, index, options=(*times, *options), pool="default")
 
 
-@contextlib.contextmanager
-def cluster(make=Node):
-    with cluster_test.cluster(make, (POOL_BYTES,) * 3) as (directory, nodes):
-        wait_until(lambda: all_are_alive(nodes), "heartbeats of all nodes")
-        yield directory, nodes
-
-
-def run(node, *words):
-    """What a user reads."""
-    done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120,
-                          check=False)
-    expect(done.returncode == 0, f"oxbow {' '.join(words)}: status {done.returncode}: {done.stdout}{done.stderr}")
-    return done.stdout
+def cluster(**settings):
+    return clusters.cluster(node_make, (POOL_BYTES,) * 3, alive=True, **settings)
 
 
 def command_in(text, verb):
@@ -53,15 +38,15 @@ def command_in(text, verb):
 
 def follow(node, text, verb):
     """Runs the command of a hint as it was printed."""
-    return run(node, *command_in(text, verb), *(["--yes"] if verb == "replica remove" else []))
+    return node.cli(*command_in(text, verb), *(["--yes"] if verb == "replica remove" else [])).stdout
 
 
 def volume_make(nodes, *options):
     """Served by the first node, with data, and known to all."""
     volume_id = nodes[0].oxbow("volume", "create", "db", "--size", "16M", *options)["id"]
-    qemu_io(nodes[0], "write -P 0xab 0 2M", "flush")
+    nodes[0].qemu_io("db", "write -P 0xab 0 2M", "flush")
     for node in nodes:
-        cluster_test.wait_known(node)
+        clusters.wait_known(node)
     return volume_id
 
 
@@ -78,7 +63,7 @@ def wait_in_sync(node, pools):
     try:
         wait_until(lambda: roles(node) == dict.fromkeys(pools, "member"), f"replicas in {pools} alone", 60, 0.05)
     except harness.Broken as late:
-        raise harness.Broken(f"{late}: {run(node, 'volume', 'why', 'db')}") from None
+        raise harness.Broken(f"{late}: {node.cli('volume', 'why', 'db').stdout}") from None
 
 
 def wait_offline(node, pool):
@@ -90,16 +75,16 @@ def hint_of(node, reason):
 
 
 def expect_identical(primary, nodes, volume_id, paths=None):
-    qemu_io(primary, "read -P 0xab 0 2M")
+    primary.qemu_io("db", "read -P 0xab 0 2M")
     for node in nodes:
         node.kill()
-    contents = {run_copy_print(path, volume_id) for path in paths or [node.pool_path() for node in nodes]}
+    contents = {run_copy_print(path, volume_id) for path in paths or [node.pool_path for node in nodes]}
     expect(len(contents) == 1 and contents != {"absent\n"}, f"the replicas differ: {contents}")
 
 
 def disk_lose(node):
     node.kill()
-    os.unlink(node.pool_path())
+    os.unlink(node.pool_path)
     node.process = node.spawn()
     wait_until(lambda: "PoolAbsent" in node.oxbow("ready", check=False).stdout, "word of the missing disk", every_s=0.05)
 
@@ -113,11 +98,11 @@ def a_lost_disk_is_replaced_under_its_old_name_without_a_spare():
         disk_lose(nodes[1])
         wait_offline(nodes[2], "n1/default")
         follow(nodes[2], refusal_of(nodes[1], "pool", "export", "default"), "replica remove")
-        run(nodes[1], "pool", "export", "default")
+        nodes[1].cli("pool", "export", "default")
         expect("--replicas 2" in hint_of(nodes[0], "NoPool"), "the hint does not say how many replicas fit")
-        run(nodes[1], "pool", "create", nodes[1].pool_path(), "--name", "default", "--size", "256M")
+        nodes[1].cli("pool", "create", nodes[1].pool_path, "--name", "default", "--size", "256M")
         wait_in_sync(nodes[2], ALL)
-        run(nodes[1], "ready")
+        nodes[1].cli("ready")
         expect(len(nodes[1].oxbow("node", "pools")["pools"]) == 3, "the lost pool is still listed")
         expect_identical(nodes[0], nodes, volume_id)
 
@@ -127,15 +112,15 @@ def a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_
         volume_id = volume_make(nodes, "--replicas", "3")
         disk_lose(nodes[1])
         wait_offline(nodes[2], "n1/default")
-        run(nodes[1], "pool", "create", f"{directory}/new", "--name", "new", "--size", "256M")
-        run(nodes[2], "copy", "add", "db", "new")
+        nodes[1].cli("pool", "create", f"{directory}/new", "--name", "new", "--size", "256M")
+        nodes[2].cli("copy", "add", "db", "new")
         wait_in_sync(nodes[2], ["n0/default", "n1/new", "n2/default"])
-        run(nodes[2], "copy", "forget", "db", "n1/default", "--yes")
+        nodes[2].cli("copy", "forget", "db", "n1/default", "--yes")
         expect(mirror(nodes[2])["wish"]["replicas"] == 3, "the replica count changed")
-        run(nodes[2], "pool", "evacuate", "n1/default", "--wait")
-        run(nodes[1], "pool", "export", "default")
+        nodes[2].cli("pool", "evacuate", "n1/default", "--wait")
+        nodes[1].cli("pool", "export", "default")
         expect(len(nodes[1].oxbow("node", "pools")["pools"]) == 3, "the lost pool is still listed")
-        expect_identical(nodes[0], nodes, volume_id, [nodes[0].pool_path(), f"{directory}/new", nodes[2].pool_path()])
+        expect_identical(nodes[0], nodes, volume_id, [nodes[0].pool_path, f"{directory}/new", nodes[2].pool_path])
 
 
 def a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare():
@@ -144,8 +129,8 @@ def a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare():
         list_of_volumes_rots(nodes[1])
         hint_of(nodes[1], "NoPool")
         follow(nodes[1], refusal_of(nodes[1], "pool", "export", "default"), "replica remove")
-        run(nodes[1], "pool", "export", "default")
-        run(nodes[1], "pool", "create", nodes[1].pool_path(), "--name", "default", "--force")
+        nodes[1].cli("pool", "export", "default")
+        nodes[1].cli("pool", "create", nodes[1].pool_path, "--name", "default", "--force")
         wait_in_sync(nodes[2], ALL)
         expect_identical(nodes[0], nodes, volume_id)
 
@@ -158,8 +143,8 @@ def a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place():
                    nodes[1].oxbow("volume", "scrub", "db", "--cancel", check=False).returncode == 0, "a new primary", 60, 0.1)
         wait_offline(nodes[1], "n0/default")
         follow(nodes[1], refusal_of(nodes[1], "node", "forget", "n0"), "replica remove")
-        run(nodes[1], "node", "forget", "n0")
-        with harness.running(Node(directory, 3)) as new:
+        nodes[1].cli("node", "forget", "n0")
+        with harness.running(node_make(directory, 3)) as new:
             new.pool_make(POOL_BYTES)
             wait_in_sync(nodes[1], ["n1/default", "n2/default", "n3/default"])
             primary = next(n for n in nodes if n.name == mirror(nodes[1])["home"])
@@ -168,18 +153,18 @@ def a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place():
 
 def a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool():
     """With checksums the scrub would know which is wrong, and repair it."""
-    with cluster(lambda directory, index: Node(directory, index, ("--no-checksums",))) as (_, nodes):
-        run(nodes[0], "node", "cordon", "n2")
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        nodes[0].cli("node", "cordon", "n2")
         volume_id = volume_make(nodes, "--replicas", "2")
         wait_until(lambda: mirror(nodes[0])["intents"] == 0, "a clean write-intent bitmap", 60, 0.1)  # or a resync would repair it
         nodes[1].kill()
-        rot_one_block(nodes[1].pool_path(), 0xab)
+        rot_one_block(nodes[1].pool_path, 0xab)
         nodes[1].start()
-        cluster_test.wait_healthy(nodes[0])
-        run(nodes[2], "volume", "scrub", "db")
+        clusters.wait_healthy(nodes[0])
+        nodes[2].cli("volume", "scrub", "db")
         scrub = wait_until(lambda: (s := mirror(nodes[0])["scrub"])["runs_done"] and s, "the end of the scrub", 60, 0.05)
         expect(scrub["differed_bytes"] > scrub["repaired_bytes"], f"two replicas have no majority: {scrub}")
-        run(nodes[2], "replica", "remove", "db", "n1", "--yes", "--wait")
+        nodes[2].cli("replica", "remove", "db", "n1", "--yes", "--wait")
         expect(roles(nodes[0]) == dict.fromkeys(ALL[:2], "member"), f"--wait ended early: {roles(nodes[0])}")
         expect_identical(nodes[0], nodes[:2], volume_id)
 
@@ -189,7 +174,7 @@ def a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints()
         volume_id = volume_make(nodes, "--replicas", "3")
         for node in nodes[1:]:
             node.kill()
-            qemu_io(nodes[0], "flush")
+            nodes[0].qemu_io("db", "flush")
             wait_offline(nodes[0], f"{node.name}/default")
         nodes[0].kill()
         nodes[1].start()
@@ -213,46 +198,47 @@ def the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_noth
             expect(all(pool in said for pool in ALL), said)
             expect("NODE/POOL" in refusal_of(node, "copy", "forget", "db", "default", "--yes"), "the old verb guessed")
         expect("has no replica" in refusal_of(nodes[1], "replica", "remove", "db", "n7/default", "--yes"), "an unknown pool")
-        expect(not events_of(nodes[0], "copy.forgotten"), "a replica was removed")
+        expect(not nodes[0].api.events("copy.forgotten"), "a replica was removed")
         for node in nodes[1:]:
             node.kill()
         expect("last in-sync replica" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the others are dead")
-        run(nodes[0], "replica", "remove", "db", "n1/default", "--yes")
-        run(nodes[0], "replica", "remove", "db", "n2/default", "--yes")
+        nodes[0].cli("replica", "remove", "db", "n1/default", "--yes")
+        nodes[0].cli("replica", "remove", "db", "n2/default", "--yes")
         expect("last in-sync replica" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the only one")
-        qemu_io(nodes[0], "read -P 0xab 0 2M")
+        nodes[0].qemu_io("db", "read -P 0xab 0 2M")
 
 
 def replicas_are_replaced_and_added_on_any_node():
     with cluster() as (_, nodes):
         volume_id = volume_make(nodes, "--pools", "n0/default,n1/default")
         expect("name the new pool" in refusal_of(nodes[1], "replica", "replace", "db", "n1"), "placed manually, and no pool is named")
-        run(nodes[1], "replica", "replace", "db", "n1", "default")  # the only "default" without a replica
+        nodes[1].cli("replica", "replace", "db", "n1", "default")  # the only "default" without a replica
         expect(roles(nodes[1]) == dict.fromkeys(["n0/default", "n2/default"], "member"), f"placed manually: {roles(nodes[1])}")
-        run(nodes[1], "volume", "set", "db", "--replicas", "2")
-        run(nodes[1], "replica", "replace", "db", "n2/default", "--wait")
+        nodes[1].cli("volume", "set", "db", "--replicas", "2")
+        nodes[1].cli("replica", "replace", "db", "n2/default", "--wait")
         expect(roles(nodes[1]) == dict.fromkeys(ALL[:2], "member"), f"placed by the manager: {roles(nodes[1])}")
-        expect("count is now 3" in run(nodes[1], "replica", "add", "db", "n2", "--wait"), "a healthy volume gets one more")
+        expect("count is now 3" in nodes[1].cli("replica", "add", "db", "n2", "--wait").stdout, "a healthy volume gets one more")
         expect(roles(nodes[1]) == dict.fromkeys(ALL, "member"), f"added: {roles(nodes[1])}")
         expect("oxbow replica remove db n1/default" in refusal_of(nodes[2], "replica", "replace", "db", "n1"), "there is no spare")
-        wait_until(lambda: run(nodes[2], "replica", "list").count("in-sync") == 3, "three replicas in the list", every_s=0.1)
-        expect(run(nodes[2], "-q", "replica", "list", "--pool", "n1/default") == "db n1/default\n", "-q prints what the other verbs take")
+        wait_until(lambda: nodes[2].cli("replica", "list").stdout.count("in-sync") == 3, "three replicas in the list", every_s=0.1)
+        expect(nodes[2].cli("-q", "replica", "list", "--pool", "n1/default").stdout == "db n1/default\n",
+               "-q prints what the other verbs take")
         expect_identical(nodes[0], nodes, volume_id)
 
 
 def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
     with cluster() as (_, nodes):
         volume_make(nodes, "--pools", "n0/default,n1/default")
-        run(nodes[0], "node", "drain", "n1")
+        nodes[0].cli("node", "drain", "n1")
         follow(nodes[2], hint_of(nodes[0], "CopyToBeMoved"), "volume set")
         wait_in_sync(nodes[0], ["n0/default", "n2/default"])
-        run(nodes[0], "volume", "set", "db", "--replicas", "3")
+        nodes[0].cli("volume", "set", "db", "--replicas", "3")
         follow(nodes[2], hint_of(nodes[0], "NoPool"), "volume set")
         wait_until(lambda: not mirror(nodes[0])["conditions"], "the end of the condition", every_s=0.05)
-        run(nodes[0], "job", "throttle", "1")
-        run(nodes[0], "node", "uncordon", "n1")
-        wait_until(lambda: events_of(nodes[1], "copy.reaped"), "deletion of the old replica", every_s=0.05)
-        run(nodes[0], "replica", "replace", "db", "n2", "n1")
+        nodes[0].cli("job", "throttle", "1")
+        nodes[0].cli("node", "uncordon", "n1")
+        wait_until(lambda: nodes[1].api.events("copy.reaped"), "deletion of the old replica", every_s=0.05)
+        nodes[0].cli("replica", "replace", "db", "n2", "n1")
         job, = wait_until(nodes[0].api.jobs, "the rebuild", every_s=0.05)
         wait_until(lambda: len(nodes[1].api.volume("db")["mirror"]["copies"]) == 3, "the new replica, as n1 sees it", every_s=0.05)
         follow(nodes[1], refusal_of(nodes[0], "job", "cancel", job["id"]), "replica remove")
@@ -273,26 +259,26 @@ def progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync():
         listed, = nodes[2].oxbow("replica", "list", "db", "--pool", f"{node}/default")["replicas"]
         percent = 100 * rebuild_of(node)["fill_done_bytes"] // total
         expect((listed["state"], listed["rebuild_percent"]) == ("rebuilding", percent), f"{percent} %, and on another node: {listed}")
-        run(nodes[0], "job", "throttle", "none")
-        cluster_test.wait_healthy(nodes[0])
+        nodes[0].cli("job", "throttle", "none")
+        clusters.wait_healthy(nodes[0])
         end = rebuild_of(node)
         expect(end["fill_done_bytes"] == end["fill_total_bytes"] == end["filled_bytes"] == total, f"{total} were announced: {end}")
         return total
 
     with cluster() as (_, nodes):
-        run(nodes[0], "volume", "create", "db", "--size", "1T", "--pools", "n0/default")
-        cluster_test.wait_known(nodes[2])
-        qemu_io(nodes[0], "write -P 1 0 6M", f"write -P 1 {700 * GIB} 2M")
-        run(nodes[0], "snapshot", "create", "db", "s")
-        qemu_io(nodes[0], "write -P 2 1M 1M", f"write -P 2 {900 * GIB} 4k")
-        run(nodes[0], "job", "throttle", "1")
-        run(nodes[0], "replica", "add", "db", "n1")
+        nodes[0].cli("volume", "create", "db", "--size", "1T", "--pools", "n0/default")
+        clusters.wait_known(nodes[2])
+        nodes[0].qemu_io("db", "write -P 1 0 6M", f"write -P 1 {700 * GIB} 2M")
+        nodes[0].cli("snapshot", "create", "db", "s")
+        nodes[0].qemu_io("db", "write -P 2 1M 1M", f"write -P 2 {900 * GIB} 4k")
+        nodes[0].cli("job", "throttle", "1")
+        nodes[0].cli("replica", "add", "db", "n1")
         expect(total_then_finish("n1") == 9 * MIB + 4096, "a rebuild")
         nodes[1].kill()
-        qemu_io(nodes[0], "flush")
+        nodes[0].qemu_io("db", "flush")
         wait_offline(nodes[0], "n1/default")
-        qemu_io(nodes[0], "write -P 3 2M 3M")
-        run(nodes[0], "job", "throttle", "1")
+        nodes[0].qemu_io("db", "write -P 3 2M 3M")
+        nodes[0].cli("job", "throttle", "1")
         nodes[1].start()
         expect(total_then_finish("n1") == 3 * MIB, "a resync")
 
@@ -300,12 +286,13 @@ def progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync():
 def the_events_table_leaves_out_connections_and_a_request_says_what_it_was():
     with cluster() as (_, nodes):
         volume_make(nodes, "--replicas", "3")
-        run(nodes[0], "replica", "remove", "db", "n2", "--yes", "--wait")
+        nodes[0].cli("replica", "remove", "db", "n2", "--yes", "--wait")
         for node, event in ((nodes[0], "nbd.attached"), (nodes[1], "nvmf.connected")):
-            expect(event not in run(node, "events"), f"{event} is in the table")
-            expect(event in run(node, "events", "--all") and event in run(node, "-o", "json", "events"), f"{event} cannot be seen")
-        expect("copy.forgotten" in run(nodes[0], "events"), "the table lacks a change")
-        history = run(nodes[1], "volume", "why", "db")
+            expect(event not in node.cli("events").stdout, f"{event} is in the table")
+            expect(event in node.cli("events", "--all").stdout and event in node.cli("-o", "json", "events").stdout,
+                   f"{event} cannot be seen")
+        expect("copy.forgotten" in nodes[0].cli("events").stdout, "the table lacks a change")
+        history = nodes[1].cli("volume", "why", "db").stdout
         expect(re.search(r"DELETE /v1/volumes/db/copies/n2/default by \S", history), history)
         expect("Removed the replica in n2/default" in history, history)
 

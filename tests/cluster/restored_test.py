@@ -14,9 +14,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from machines import cluster_init, copy, site  # noqa: E402
@@ -57,7 +56,7 @@ def etcd_call(etcd, verb, request):
 def rebuild_meta(machine, volume):
     def is_back():
         machine.oxbow("cluster", "rebuild-meta", "--yes", check=False)
-        return mirror_test.serves(machine, volume)
+        return clusters.serves(machine, volume)
     wait_until(is_back, f"{volume} from its replicas", every_s=0.1)
 
 
@@ -80,14 +79,14 @@ def pools_that_a_restored_list_lacks_are_added_again_and_exported_ones_are_not()
             machine.oxbow("pool", "export", "gone")
             machine.pool_make("later", os.path.join(s.directory, "later"))
             machine.api.call("POST", "/v1/volumes", {"name": "local", "size_bytes": MIB, "pool": "later"})
-            machine.io("local", "write -P 1 0 1M")
+            machine.qemu_io("local", "write -P 1 0 1M")
             machine.wait_registered()
             machine.volume_make("db", "later", 2)
             restore()
             machine.wait_ready()
             expect({p["name"] for p in machine.api.pools()} == {"p0", "later"} and machine.node_id() == node_id, f"{machine.api.pools()}")
-            machine.io("local", "read -P 1 0 1M")
-            machine.io("db", "read -P 2 0 1M")
+            machine.qemu_io("local", "read -P 1 0 1M")
+            machine.qemu_io("db", "read -P 2 0 1M")
             expect("pool_name=later" in machine.wait_logged("pool.relisted"), "the log does not name the pool")
 
 
@@ -108,9 +107,8 @@ def with_its_default_metastore_restored_too_newer_pools_and_volumes_are_named_an
         expect("rebuild-meta" in machine.oxbow("volume", "why", "db", check=False).stderr, "'why' does not mention the orphan")
         machine.oxbow("pool", "import", later)
         rebuild_meta(machine, "db")
-        machine.io("db", "read -P 2 0 1M")
-        machine.kill()
-        machine.start()
+        machine.qemu_io("db", "read -P 2 0 1M")
+        machine.restart()
         expect("restored" not in machine.status(), machine.status())
 
 
@@ -118,19 +116,19 @@ def a_disk_from_a_backup_is_served_and_named():
     with site() as s:
         (machine,) = s.cluster(1, options=[])
         machine.api.volume_create("local", MIB)
-        machine.io("local", "write -P 1 0 1M")
+        machine.qemu_io("local", "write -P 1 0 1M")
         machine.kill()
         copy(machine.disk, machine.disk + ".backup")
         machine.start()
         expect(not machine.logged("pool.rolled_back"), "a restart was taken for a restore")
-        machine.io("local", "write -P 2 0 1M")
+        machine.qemu_io("local", "write -P 2 0 1M")
         machine.oxbow("pool", "export", "p0")  # ends with a checkpoint
         machine.oxbow("pool", "import", machine.disk)
         machine.kill()
         copy(machine.disk + ".backup", machine.disk)
         machine.start()
         expect(machine.logged("pool.rolled_back") and "Pool p0 is older than" in machine.status(), machine.status())
-        machine.io("local", "read -P 1 0 1M")
+        machine.qemu_io("local", "read -P 1 0 1M")
 
 
 def a_metastore_file_from_before_the_cluster_is_not_served_from():
@@ -139,19 +137,19 @@ def a_metastore_file_from_before_the_cluster_is_not_served_from():
         machine.volume_make("db", "p0", 1)
         node_id, restore = machine.node_id(), back_up(machine)
         ticket = cluster_init(machine, etcd)
-        machine.io("db", "write -P 2 0 1M")
+        machine.qemu_io("db", "write -P 2 0 1M")
         wait_until(lambda: b'"cluster":' in pathlib.Path(machine.disk).read_bytes(), "the cluster's id in the replica", every_s=0.1)
         restore()
         expect("MetastoreOutdated" in machine.wait_logged("pool.condition"), machine.log_tail())
-        expect("oxbow cluster join" in machine.status() and not mirror_test.serves(machine), machine.status())
+        expect("oxbow cluster join" in machine.status() and not clusters.serves(machine), machine.status())
 
         machine.kill()  # as the hint says
         for path in glob.glob(f"{machine.data_dir}/metastore.db*"):
             os.unlink(path)
         machine.start()
         machine.oxbow("cluster", "join", ticket)
-        wait_until(lambda: mirror_test.serves(machine), "service")
-        machine.io("db", "read -P 2 0 1M")
+        wait_until(lambda: clusters.serves(machine), "service")
+        machine.qemu_io("db", "read -P 2 0 1M")
         expect(machine.node_id() == node_id and not machine.conditions(), f"another node, or {machine.conditions()}")
 
 
@@ -168,14 +166,14 @@ def an_old_order_to_delete_a_replica_spares_the_replica_that_was_added_since():
         start_all(machines)
         other.wait_logged("copy.reaped")
         wait_until(lambda: primary.oxbow("copy", "add", "db", "p1", check=False).returncode == 0, "a new replica", every_s=0.1)
-        cluster_test.wait_healthy(primary)
-        primary.io("db", "write -P 2 0 1M")
+        clusters.wait_healthy(primary)
+        primary.qemu_io("db", "write -P 2 0 1M")
         s.restore()
-        before = mirror_test.run_copy_print(other.disk, volume_id)
+        before = clusters.run_copy_print(other.disk, volume_id)
         other.start()
         other.wait_logged("copy.reap_refused")
         other.kill()
-        expect(mirror_test.run_copy_print(other.disk, volume_id) == before != "absent\n", "the replica was touched")
+        expect(clusters.run_copy_print(other.disk, volume_id) == before != "absent\n", "the replica was touched")
 
 
 def an_old_deletion_spares_a_new_volume_with_the_same_id():
@@ -195,7 +193,7 @@ def an_old_deletion_spares_a_new_volume_with_the_same_id():
         other.wait_logged("copy.reap_refused")
         expect("CopiesUnknown" in other.conditions(), "nothing says that the volume is there")
         rebuild_meta(other, "db")
-        other.io("db", "read -P 2 0 1M")
+        other.qemu_io("db", "read -P 2 0 1M")
 
 
 def a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id():
@@ -217,7 +215,7 @@ def a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id():
         machine.start()
         machine.wait_logged("copy.reap_refused")
         rebuild_meta(machine, "db")
-        machine.io("db", "read -P 2 0 1M")
+        machine.qemu_io("db", "read -P 2 0 1M")
 
 
 def a_volume_that_was_being_created_keeps_what_was_written_since():
@@ -229,12 +227,12 @@ def a_volume_that_was_being_created_keeps_what_was_written_since():
         expect(primary.api.volume("db")["mirror"]["state"] == "creating", f"{primary.api.volume('db')}")
         s.back_up()
         start_all(machines)
-        wait_until(lambda: mirror_test.serves(primary), "service")
-        primary.io("db", "write -P 2 0 1M")
+        wait_until(lambda: clusters.serves(primary), "service")
+        primary.qemu_io("db", "write -P 2 0 1M")
         s.restore()
         start_all(machines)
-        wait_until(lambda: mirror_test.serves(primary), "service")
-        primary.io("db", "read -P 2 0 1M")
+        wait_until(lambda: clusters.serves(primary), "service")
+        primary.qemu_io("db", "read -P 2 0 1M")
 
 
 def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back():
@@ -249,7 +247,7 @@ def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_b
         for machine in machines:
             expect("CopiesUnknown" in machine.wait_logged("pool.condition") and "rebuild-meta" in machine.status(), machine.status())
         rebuild_meta(primary, "db")
-        primary.io("db", "read -P 2 0 1M")
+        primary.qemu_io("db", "read -P 2 0 1M")
         expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
 
 
@@ -274,8 +272,7 @@ def running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back():
         s.wait_known(machines, pools=0)
         ids, restore = [m.node_id() for m in machines], etcd_back_up(etcd)
         for machine in machines:
-            machine.kill()
-            machine.start()
+            machine.restart()
             machine.pool_make()
         s.wait_known(machines, pools=2)
         first.volume_make("db", "p0,p1", 2)
@@ -283,7 +280,7 @@ def running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back():
         for machine in machines:
             expect("CopiesUnknown" in machine.wait_logged("pool.condition"), machine.log_tail())
         rebuild_meta(first, "db")
-        first.io("db", "read -P 2 0 1M")
+        first.qemu_io("db", "read -P 2 0 1M")
         expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
 
 

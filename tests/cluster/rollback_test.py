@@ -6,72 +6,44 @@
 import contextlib
 import functools
 import os
-import signal
 import sqlite3
 import subprocess
 import sys
-import uuid
 
 import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
-from cluster.cluster_test import role_of, wait_healthy  # noqa: E402
-from cluster.field_test import kill_all  # noqa: E402
+from clusters import kill_all, role_of, wait_healthy  # noqa: E402
 from harness import MIB, Gone, Refused, expect, wait_until  # noqa: E402
 
 VOLUME_BYTES = 4 * MIB
 OLD, NEW = 0, 2
 
 
-class Node(cluster_test.Node):
-    def __init__(self, directory, index):
-        super().__init__(directory, index, options=("--copy-grace", "1"))
-        self.boot_file = None
-
-    def wrapper(self):
-        if not self.boot_file:
-            return []
-        return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', self.boot_file]
-
-    def reboot(self):
-        """From its next start on it has a boot id of its own. Needs root."""
-        self.boot_file = os.path.join(self.directory, "boot_id")
-        with open(self.boot_file, "w", encoding="ascii") as file:
-            file.write(f"{uuid.uuid4()}\n")
-
-    def image_take(self):
-        """As a hypervisor does it: while the daemon stands still."""
-        self.freeze()
-        subprocess.run(["cp", "--sparse=always", self.pool_path(), self.pool_path() + ".image"], check=True)
-        self.process.send_signal(signal.SIGCONT)
-
-    def image_restore(self):
-        os.replace(self.pool_path() + ".image", self.pool_path())
+def image_take(node):
+    """As a hypervisor does it: while the daemon stands still."""
+    with node.frozen():
+        subprocess.run(["cp", "--sparse=always", node.pool_path, node.pool_path + ".image"], check=True)
 
 
-@contextlib.contextmanager
-def connected(node):
-    handle = nbd.NBD()
-    handle.connect_uri(node.uri("db"))
-    yield handle
-    handle.shutdown()
+def image_restore(node):
+    os.replace(node.pool_path + ".image", node.pool_path)
 
 
 def write(node, byte, len_bytes=VOLUME_BYTES):
-    with connected(node) as handle:
+    with node.connected("db") as handle:
         handle.pwrite(bytes([byte]) * len_bytes, 0)
         handle.flush()
 
 
 def expect_content(node, byte):
     """All pieces are asked for at once, so that every replica that may be read is."""
-    wait_until(lambda: mirror_test.serves(node), f"service by {node.name}")
+    wait_until(lambda: clusters.serves(node), f"service by {node.name}")
     piece = VOLUME_BYTES // 16
-    with connected(node) as handle:
+    with node.connected("db") as handle:
         buffers = [nbd.Buffer(piece) for _ in range(16)]
         for cookie in [handle.aio_pread(buffer, i * piece) for i, buffer in enumerate(buffers)]:
             while not handle.aio_command_completed(cookie):
@@ -89,19 +61,19 @@ def start(nodes):
 def expect_reason(node, words):
     def says_so():
         with contextlib.suppress(Gone, Refused):
-            return not mirror_test.serves(node) and words in str(mirror_test.mirror_of(node)["conditions"])
+            return not clusters.serves(node) and words in str(clusters.mirror_of(node)["conditions"])
         return False
 
     wait_until(says_so, f"unavailable volume that says '{words}'", every_s=0.05)
-    why = subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", "db"], capture_output=True, text=True, check=True).stdout
+    why = node.cli("volume", "why", "db").stdout
     expect(words in " ".join(why.split()), f"volume why says: {why}")
 
 
 @contextlib.contextmanager
 def volume(copies):
     """It reads OLD, and n0 is its primary."""
-    with cluster_test.cluster(Node, (128 * MIB,) * 3) as (directory, nodes):
-        volume_id = cluster_test.volume_make(nodes[0], copies, size_bytes=VOLUME_BYTES)
+    with clusters.cluster(pool_bytes=(128 * MIB,) * 3, options=("--copy-grace", "1")) as (directory, nodes):
+        volume_id = clusters.volume_make(nodes[0], copies, size_bytes=VOLUME_BYTES)
         wait_healthy(nodes[0])
         write(nodes[0], OLD, 4096)  # so that an image has no write intent for most of what it will lack
         yield directory, nodes, volume_id
@@ -113,7 +85,7 @@ def expect_recovery(nodes, volume_id, copies):
     wait_healthy(nodes[0])
     expect_content(nodes[0], NEW)
     kill_all(nodes)
-    cluster_test.copies_are_the_same(holders, volume_id)
+    clusters.copies_are_the_same(holders, volume_id)
 
 
 @contextlib.contextmanager
@@ -131,7 +103,7 @@ def stored_floor(directory, volume_id):
 
 def kept_mark(node):
     """The highest progress mark of any keepsake in the pool's file (src/data/mirror/keepsake.c)."""
-    with open(node.pool_path(), "rb") as file:
+    with open(node.pool_path, "rb") as file:
         pieces = file.read(32 * MIB).split(b"OXBV")[1:]
     return max(int.from_bytes(piece[168:176], "little") for piece in pieces)
 
@@ -145,13 +117,13 @@ def restored(copies, victims, stopped, reboots):
         return "another boot id needs root"
     with volume(copies) as (_, nodes, volume_id):
         for i in victims:
-            nodes[i].image_take()
+            image_take(nodes[i])
         write(nodes[0], NEW)
         kill_all([nodes[i] for i in stopped])
         for i in victims:
-            nodes[i].image_restore()
+            image_restore(nodes[i])
         for i in reboots:
-            nodes[i].reboot()
+            nodes[i].new_boot_id()
         start([nodes[i] for i in stopped])
         for i in stopped:
             nodes[i].wait_ready()
@@ -168,12 +140,12 @@ def variant(name, *arguments):
 def a_replica_restored_while_it_is_marked_failed_is_resynced_whole():
     with volume("p1,p2") as (_, nodes, volume_id):
         primary, victim = nodes[0], nodes[1]
-        victim.image_take()
+        image_take(victim)
         write(primary, NEW)
-        wait_until(lambda: mirror_test.mirror_of(primary)["intents"] == 0, "an empty write-intent bitmap", every_s=0.1)
+        wait_until(lambda: clusters.mirror_of(primary)["intents"] == 0, "an empty write-intent bitmap", every_s=0.1)
         victim.kill()
         wait_until(lambda: role_of(primary, "p1") == "absent", "the replica marked failed")
-        victim.image_restore()
+        image_restore(victim)
         primary.kill()
         start([primary, victim])
         primary.wait_ready()
@@ -183,12 +155,12 @@ def a_replica_restored_while_it_is_marked_failed_is_resynced_whole():
 def the_only_replica_restored_makes_the_volume_wait_until_it_is_salvaged():
     with volume("p0") as (directory, nodes, volume_id):
         primary = nodes[0]
-        primary.image_take()
+        image_take(primary)
         mark = kept_mark(primary)
         write(primary, NEW)
         wait_until(lambda: stored_floor(directory, volume_id) > mark, "the new mark in the metastore", every_s=0.05)
         primary.kill()
-        primary.image_restore()
+        image_restore(primary)
         start([primary])
         expect_reason(primary, "rolled back")
         refused = primary.oxbow("volume", "salvage", "db", "--pool", "p0", check=False)
@@ -207,7 +179,7 @@ def restored_metastore():
         with metastore(directory) as db, contextlib.closing(sqlite3.connect(f"{directory}/backup.db")) as backup:
             db.backup(backup)
         nodes[0].oxbow("volume", "move", "db", "--to", "n1")
-        wait_until(lambda: mirror_test.serves(nodes[1]), "service by n1")
+        wait_until(lambda: clusters.serves(nodes[1]), "service by n1")
         nodes[0].kill()
         write(nodes[1], NEW)
         kill_all(nodes)

@@ -36,7 +36,7 @@ POLL_S = 1  # each question costs the guest time that its daemon needs
 IN_NAMESPACE = "--in-namespace"
 
 
-class Node:
+class Host:
     """Slot 0 is in the guest. A node's successor takes its slot."""
 
     def __init__(self, site, name, slot):
@@ -72,7 +72,7 @@ class Node:
 class Client:
     volume: str
     transport: str
-    node: Node
+    node: Host
 
     def start(self, versions):
         self.node.machine.writer_start(self.volume, self.transport, versions)
@@ -94,7 +94,7 @@ class Site:
             self.programs_copy(release, os.environ["OXBOW_0_2_0_BIN"])
         self.etcd = stack.enter_context(etcd_running(host=guest.HOST, options=("--pre-vote",)))
         self.guest_boot()
-        self.nodes = [Node(self, name, slot) for slot, name in enumerate(("a1", "b1", "c1"))]
+        self.nodes = [Host(self, name, slot) for slot, name in enumerate(("a1", "b1", "c1"))]
         for node in self.nodes:
             node.machine.start(node.programs(release))
         pem = self.etcd.pem
@@ -209,7 +209,7 @@ class Site:
     def replace(self, old):
         """The old node's clients go on while it is drained. Then they move to the new node, as their workload would."""
         with self.step(f"replace {old.name}", old, in_sync=3):
-            new = Node(self, f"{old.name[0]}2", old.slot)
+            new = Host(self, f"{old.name[0]}2", old.slot)
             new.machine.start(new.programs("tree"))
             self.join(new)
             self.wait_until(lambda: f"{new.name}-1" in [pool["name"] for pool in old.get("/v1/pool-records")["pools"]], "the new pool")

@@ -14,15 +14,14 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 
 @contextlib.contextmanager
 def cluster(*pool_mib: int) -> Iterator[list]:
-    with cluster_test.cluster(manager_test.Node, tuple(mib * MIB for mib in pool_mib)) as (_, nodes):
-        harness.wait_until(lambda: manager_test.all_are_alive(nodes), "every heartbeat on every node")
+    with clusters.cluster(clusters.quick_node, tuple(mib * MIB for mib in pool_mib), alive=True) as (_, nodes):
         yield nodes
 
 
@@ -67,11 +66,11 @@ def a_volume_that_fits_when_healthy_fits_when_degraded_and_during_the_resync():
         write(home, "db", 2, range(44))
         home.oxbow("job", "throttle", "1M")
         away.start()
-        harness.wait_until(lambda: mirror_test.copy_of(home, away.pool)["role"] == "joining", "the resync")
+        harness.wait_until(lambda: clusters.copy_of(home, away.pool)["role"] == "joining", "the resync")
         write(home, "db", 3, range(44))
         home.oxbow("job", "throttle", "0")
-        cluster_test.wait_healthy(home)
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.wait_healthy(home)
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 def the_layers_kept_for_one_volume_give_way_to_another():
@@ -95,8 +94,8 @@ def a_rebuild_that_cannot_fit_is_not_placed_and_copies_nothing_when_it_is_forced
         write(home, "db", 1, range(1))
         harness.wait_until(lambda: "1 is too full" in status_of(home, "db")["note"], "the reason for the missing replica")
         home.oxbow("replica", "add", "manual", small.pool)
-        harness.wait_until(lambda: mirror_test.copy_of(home, small.pool, "manual").get("last_error") == "NOSPC", "the refusal")
-        expect(mirror_test.copy_of(home, small.pool, "manual")["filled_bytes"] == 0 == data_mib(small), "the rebuild began")
+        harness.wait_until(lambda: clusters.copy_of(home, small.pool, "manual").get("last_error") == "NOSPC", "the refusal")
+        expect(clusters.copy_of(home, small.pool, "manual")["filled_bytes"] == 0 == data_mib(small), "the rebuild began")
 
 
 def a_full_replica_is_named_and_moved_to_a_pool_with_space():
@@ -106,12 +105,12 @@ def a_full_replica_is_named_and_moved_to_a_pool_with_space():
         volume_id = create(home, "db", 64, replicas=2)
         expect(refused_writes(home, "db", 1, range(64)) > 0, "everything fitted")
         harness.wait_until(lambda: "n1/p1 is full" in status_of(home, "db")["message"], "the name of the full pool")
-        expect(manager_test.members_of(home) == [home.pool, small.pool], "the full replica was dropped")
+        expect(clusters.members_of(home) == [home.pool, small.pool], "the full replica was dropped")
         home.oxbow("node", "uncordon", spare.name)
-        manager_test.wait_members(home, [home.pool, spare.pool])
+        clusters.wait_members(home, [home.pool, spare.pool])
         write(home, "db", 2, range(64))
         harness.wait_until(lambda: home.api.volume("db")["health"] == "healthy" and data_mib(small) == 0, "the end of the move")
-        expect(manager_test.copies_are_the_same(nodes, volume_id) == [home.pool, spare.pool], "a replica is left over")
+        expect(clusters.pools_with_equal_replicas(nodes, volume_id) == [home.pool, spare.pool], "a replica is left over")
 
 
 def one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile():
@@ -122,10 +121,10 @@ def one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile():
             write(home, name, 1, range(14))
         expect(refused_writes(home, "a", 1, range(14, 40)) > 0, "everything fitted")
         home.oxbow("job", "throttle", "1M")
-        with harness.running(manager_test.Node(os.path.dirname(home.directory), 3)) as new:
+        with harness.running(clusters.quick_node(os.path.dirname(home.directory), 3)) as new:
             new.pool_make(256 * MIB)
             for name in names:
-                harness.wait_until(lambda: any(c["role"] == "joining" for c in mirror_test.mirror_of(home, name)["copies"]),
+                harness.wait_until(lambda: any(c["role"] == "joining" for c in clusters.mirror_of(home, name)["copies"]),
                                    f"a move of {name}")
             for name in names:
                 write(home, name, 2, range(14))
@@ -158,14 +157,13 @@ def a_requested_rebalance_does_what_its_dry_run_showed():
             used = plan["moves"][0]["volume"]
             if client:
                 client.shutdown()
-            client = nbd.NBD()
-            client.connect_uri(home.uri(used))
+            client = home.nbd_client(used)
             other = "b" if used == "a" else "a"
             plan = harness.wait_until(lambda other=other: plan_that_moves(other), "a plan that spares the client's volume", 40)
         (move,) = plan["moves"]
         expect((move["from"], move["to"], plan["is_requested"]) == ("n0/p0", "n1/p1", False), f"{plan}")
         expect(home.oxbow("cluster", "rebalance")["is_requested"], "nothing was requested")
-        harness.wait_until(lambda: manager_test.members_of(home, move["volume"]) == ["p1"], "the move", 60)
+        harness.wait_until(lambda: clusters.members_of(home, move["volume"]) == ["p1"], "the move", 60)
         expect("to even out used space" in str(home.api.call("GET", f"/v1/volumes/{move['volume']}/why")), "the move is not explained")
         expect(not home.oxbow("cluster", "rebalance", "--cancel")["is_requested"], "the request stayed")
 
@@ -211,8 +209,7 @@ def full_file_system_check(directory, mounted):
         pool = daemon.api.call("GET", "/v1/pools/default")
         expect((pool["health"], pool["health_message"]) == ("degraded", "the file system that holds it is full"), f"{pool}")
         harness.wait_until(lambda: status_of(daemon, "v")["reason"] == "PoolFull", "the cause in the volume's status")
-        client = nbd.NBD()
-        client.connect_uri(daemon.uri("v"))
+        client = daemon.nbd_client("v")
         expect(client.pread(MIB, 4 * MIB) == b"\1" * MIB, "old data")
         client.shutdown()
         expect(daemon.api.call("GET", "/v1/pools/default")["opens"] == 1, "the pool stopped")

@@ -13,7 +13,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
+import clusters  # noqa: E402
 from cluster.health_test import PATIENT, expect_everywhere, run, says  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
@@ -33,9 +33,8 @@ def cluster(hung_index):
         if not succeeds("mount", "-o", "loop", image, mounted):
             harness.skip("cannot mount a loop device")
 
-        class Node(cluster_test.Node):
-            def pool_path(self):
-                return f"{mounted}/pool" if self.index == hung_index else super().pool_path()
+        def make(place, index):
+            return clusters.Node(place, index, options=PATIENT, pool_path=f"{mounted}/pool" if index == hung_index else None)
 
         @contextlib.contextmanager
         def hung():
@@ -46,8 +45,7 @@ def cluster(hung_index):
                 subprocess.run(["fsfreeze", "--unfreeze", mounted], check=True)
 
         try:
-            with cluster_test.cluster(lambda d, i: Node(d, i, options=PATIENT), (200 * MIB,) * 3) as (_, nodes):
-                wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeat of all nodes")
+            with clusters.cluster(make, (200 * MIB,) * 3, alive=True) as (_, nodes):
                 yield nodes, hung
         finally:
             wait_until(lambda: succeeds("umount", mounted), "unmounting", 60, 0.1)
@@ -55,18 +53,18 @@ def cluster(hung_index):
 
 def is_done_without(hung_index):
     with cluster(hung_index) as (nodes, hung):
-        volume_id = cluster_test.volume_make(nodes[0])
-        mirror_test.qemu_io(nodes[0], "write -P 1 0 1M", "flush")
+        volume_id = clusters.volume_make(nodes[0])
+        nodes[0].qemu_io("db", "write -P 1 0 1M", "flush")
         with hung():
             # The first write stays with the hung disk, and lands after the second was acknowledged.
-            mirror_test.qemu_io(nodes[0], "write -P 2 0 64k", "write -P 3 0 64k", "write -P 4 2M 64k", "flush", "read -P 3 0 64k")
+            nodes[0].qemu_io("db", "write -P 2 0 64k", "write -P 3 0 64k", "write -P 4 2M 64k", "flush", "read -P 3 0 64k")
             why = expect_everywhere(nodes[:1], "db", "degraded")
             says(why, rf"^  n{hung_index}/p{hung_index} +failed .*it completes no requests")
             says(run(nodes[0], "metrics").stdout, rf'^oxbow_replica_trouble{{volume="db",pool="p{hung_index}",.*trouble="hung"}} 1$')
-        cluster_test.wait_healthy(nodes[0])
-        mirror_test.qemu_io(nodes[0], "read -P 3 0 64k", "read -P 1 64k 960k", "read -P 4 2M 64k", "flush")
+        clusters.wait_healthy(nodes[0])
+        nodes[0].qemu_io("db", "read -P 3 0 64k", "read -P 1 64k 960k", "read -P 4 2M 64k", "flush")
         expect("oxbow_replica_trouble{" not in run(nodes[0], "metrics").stdout, "a replica that is in sync again has a trouble")
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 def a_hung_disk_under_the_primary_is_done_without():
@@ -79,18 +77,18 @@ def a_hung_disk_on_another_node_is_done_without():
 
 def the_last_replica_is_waited_for_and_named():
     with cluster(0) as (nodes, hung):
-        cluster_test.volume_make(nodes[0], "p0,p2")
-        mirror_test.qemu_io(nodes[0], "write -P 1 0 1M", "flush")
+        clusters.volume_make(nodes[0], "p0,p2")
+        nodes[0].qemu_io("db", "write -P 1 0 1M", "flush")
         nodes[2].kill()
-        mirror_test.qemu_io(nodes[0], "write -P 1 0 1M", "flush")
+        nodes[0].qemu_io("db", "write -P 1 0 1M", "flush")
         with hung():
             writer = subprocess.Popen(["qemu-io", "-f", "raw", "-c", "write -P 2 0 64k", nodes[0].uri("db")], stdout=subprocess.DEVNULL)
             why = expect_everywhere(nodes[:2], "db", "unavailable")
             says(why, r"requests wait for n0/p0 \(it completes no requests", r"oxbow pool show \S*p0$")
-            expect(cluster_test.role_of(nodes[0], "p0") == "member" and writer.poll() is None, "the last replica was given up")
+            expect(clusters.role_of(nodes[0], "p0") == "member" and writer.poll() is None, "the last replica was given up")
         expect(writer.wait(60) == 0, "the write that waited has failed")
         expect_everywhere(nodes[:2], "db", "degraded")
-        mirror_test.qemu_io(nodes[0], "read -P 2 0 64k")
+        nodes[0].qemu_io("db", "read -P 2 0 64k")
 
 
 def a_hung_disk_under_a_local_volume_is_named():
@@ -109,7 +107,7 @@ def a_hung_disk_under_a_local_volume_is_named():
 def a_daemon_that_cannot_finish_exiting_closes_its_connections():
     for how in (signal.SIGTERM, signal.SIGKILL):
         with cluster(0) as (nodes, hung):
-            cluster_test.volume_make(nodes[0])
+            clusters.volume_make(nodes[0])
             with hung():
                 reader = subprocess.Popen(["qemu-io", "-f", "raw", nodes[0].uri("db")],
                                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

@@ -6,15 +6,13 @@
 import concurrent.futures
 import os
 import re
-import signal
 import sys
 
-import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test, field_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import expect  # noqa: E402
 
@@ -23,7 +21,7 @@ STARTS_MAX = 64  # of mirrored_start.c
 
 def volumes_make(node, count, copies):
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        return list(pool.map(lambda number: cluster_test.volume_make(node, copies, f"v{number}"), range(count)))
+        return list(pool.map(lambda number: clusters.volume_make(node, copies, f"v{number}"), range(count)))
 
 
 def metric(node, name):
@@ -31,17 +29,16 @@ def metric(node, name):
 
 
 def nbd_read(node, name):
-    handle = nbd.NBD()
-    handle.connect_uri(node.uri(name))
+    handle = node.nbd_client(name)
     handle.pread(4096, 0)
 
 
 def volumes_that_clients_wait_for_start_before_the_others():
-    with cluster_test.cluster(cluster_test.patient_node) as (_, nodes), concurrent.futures.ThreadPoolExecutor() as clients:
+    with clusters.cluster(clusters.patient_node) as (_, nodes), concurrent.futures.ThreadPoolExecutor() as clients:
         primary, replica, other = nodes
         ids = volumes_make(primary, 6 * STARTS_MAX, "p0,p1")
         near, forwarded, over_nvme = awaited = sorted(ids)[-3:]  # the last in line
-        cluster_test.wait_known(other, f"v{ids.index(forwarded)}")
+        clusters.wait_known(other, f"v{ids.index(forwarded)}")
         primary.kill()
         replica.freeze()  # so each start keeps its place for as long as it may
         log_bytes = os.path.getsize(primary.log)
@@ -68,7 +65,7 @@ def volumes_that_clients_wait_for_start_before_the_others():
             harness.wait_until(host_connects, "an NVMe controller")
             harness.wait_until(lambda: set(awaited) <= set(started()), "engines for the clients", 60)
         finally:
-            replica.process.send_signal(signal.SIGCONT)
+            replica.thaw()
         for read in reads:
             read.result()
         places = [started().index(one) for one in awaited]
@@ -78,14 +75,14 @@ def volumes_that_clients_wait_for_start_before_the_others():
 
 def a_start_costs_a_volume_one_transaction_and_a_replica_two_journal_records():
     count = 40
-    with cluster_test.cluster(cluster_test.patient_node) as (_, nodes):
+    with clusters.cluster(clusters.patient_node) as (_, nodes):
         volumes_make(nodes[0], count, "p0,p1,p2")
 
         def restart():
-            field_test.kill_all(nodes)
-            field_test.start_all(nodes)
+            clusters.kill_all(nodes)
+            clusters.start_all(nodes)
             for number in range(count):
-                cluster_test.wait_healthy(nodes[0], name=f"v{number}")
+                clusters.wait_healthy(nodes[0], name=f"v{number}")
             return metric(nodes[0], "oxbow_metastore_revision")
 
         def records():

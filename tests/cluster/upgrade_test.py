@@ -11,12 +11,11 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
+from clusters import cluster  # noqa: E402
 from frontends import nvme_load_test as load_test  # noqa: E402
 from daemon.catalogue_test import crc32c  # noqa: E402
-from cluster.cluster_test import cluster  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 SLOTS = (0, 65536)  # docs/internals/format.md: the superblocks, and in each CRC and version
@@ -40,7 +39,7 @@ def newer_program(directory, version):
 def three_daemons_restarted_in_turn_with_a_new_program_are_pauses_to_a_host_and_no_error():
     with cluster() as (directory, nodes):
         home = nodes[0]
-        volume_id = cluster_test.volume_make(home, size_bytes=16 * MIB)
+        volume_id = clusters.volume_make(home, size_bytes=16 * MIB)
         program, version = newer_program(directory, version_of(home))
         host = load_test.start(home, "--volume", "db", "--rw", "mixed", "--depth", "32", "--queues", "2", "--verify", "--time", "16")
         for node in (nodes[1], nodes[2], home):  # those that only have copies first
@@ -48,13 +47,13 @@ def three_daemons_restarted_in_turn_with_a_new_program_are_pauses_to_a_host_and_
             expect(node.stop() == 0, f"{node.name} did not end in order")
             node.program = program
             node.start()
-            seconds = cluster_test.wait_healthy(home)  # the host has no other path, so the primary stays
+            seconds = clusters.wait_healthy(home)  # the host has no other path, so the primary stays
             expect(version_of(node) == version, f"{node.name} runs {version_of(node)}")
             print(f"   {node.name} has {version}; every copy in sync {seconds * 1000:.0f} ms after it was ready")
         report = load_test.fine(load_test.end(host))
         expect(report["errors"] == 0 and report["wrong_units"] == 0 and report["associations"] > 1, f"{report}")
         print(f"   {report['checked_units']} units checked, {report['replayed']} commands replayed, longest pause {report['longest_pause_ms']} ms")
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 # ---- back to a version that is too old --------------------------------------------------------------------------------------
@@ -125,7 +124,7 @@ def daemon_check(path):
 
 def a_metastore_of_a_newer_version_is_left_alone_with_the_reason():
     with cluster() as (directory, nodes):
-        volume_id = cluster_test.volume_make(nodes[0])
+        volume_id = clusters.volume_make(nodes[0])
         nodes[0].api.call("POST", "/v1/volumes", {"name": "plain", "size_bytes": MIB, "pool": "p0"})
         for node in nodes:
             node.kill()
@@ -135,15 +134,15 @@ def a_metastore_of_a_newer_version_is_left_alone_with_the_reason():
             store.execute(f"PRAGMA user_version = {version + 1}")
         store.close()
         refusal(nodes[0], "MetastoreTooNew")
-        mirror_test.qemu_io(nodes[0], "write 0 64k", export="plain")
+        nodes[0].qemu_io("plain", "write 0 64k")
         nodes[0].kill()
         with sqlite3.connect(path) as store:
             store.execute(f"PRAGMA user_version = {version}")
         store.close()
         for node in nodes:
             node.start()
-        cluster_test.wait_healthy(nodes[0])
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.wait_healthy(nodes[0])
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 TESTS = [

@@ -12,37 +12,34 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from cluster import forward_test  # noqa: E402
-from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
+from clusters import cluster, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect  # noqa: E402
-from cluster.rollback_test import Node, connected  # noqa: E402
 
 WRITES = 200
 FLUSHES_COLUMN = 15  # of /sys/block/DEVICE/stat
 
 
-class LoopNode(Node):
-    def __init__(self, directory, index, devices):
-        super().__init__(directory, index)
-        self.reboot()  # a boot id of its own makes it another machine
-        self.device = devices.enter_context(harness.loop_device(self.pool_path(), 128 * MIB))
-
-    def pool_make(self, _):
-        self.api.call("POST", "/v1/pools", {"name": self.pool, "path": self.device})
+def loop_node(directory, index, devices):
+    device = devices.enter_context(harness.loop_device(f"{directory}/disk{index}", 128 * MIB))
+    node = clusters.Node(directory, index, options=("--copy-grace", "1"), pool_path=device)
+    node.new_boot_id()  # which makes it another machine
+    return node
 
 
 @contextlib.contextmanager
 def volume(copies):
     """Its primary is the first node."""
-    with contextlib.ExitStack() as devices, cluster(lambda directory, i: LoopNode(directory, i, devices)) as (_, nodes):
+    with contextlib.ExitStack() as devices, cluster(loop_node, devices=devices) as (_, nodes):
         volume_make(nodes[0], copies, size_bytes=4 * MIB)
         wait_healthy(nodes[0])
         yield nodes
 
 
 def device_flushes(node):
-    with open(f"/sys/block/{os.path.basename(node.device)}/stat", encoding="ascii") as stat:
+    with open(f"/sys/block/{os.path.basename(node.pool_path)}/stat", encoding="ascii") as stat:
         return int(stat.read().split()[FLUSHES_COLUMN])
 
 
@@ -54,14 +51,14 @@ def flushes_during_writes(client, replica_node):
 
 
 def a_primary_without_a_replica_writes_through():
-    with volume("p1,p2") as nodes, connected(nodes[0]) as client:
+    with volume("p1,p2") as nodes, nodes[0].connected("db") as client:
         for node in nodes[1:]:
             flushes = flushes_during_writes(client, node)
             expect(flushes >= WRITES, f"{node.name} flushed {flushes} times for {WRITES} writes")
 
 
 def a_connected_client_loses_the_cache_with_the_local_replica():
-    with volume("p0,p1,p2") as nodes, connected(nodes[0]) as client:
+    with volume("p0,p1,p2") as nodes, nodes[0].connected("db") as client:
         flushes = flushes_during_writes(client, nodes[1])
         expect(flushes < WRITES, f"with a local replica, {WRITES} writes cost {flushes} flushes")
         nodes[0].api.call("DELETE", "/v1/volumes/db/copies/p0")
@@ -71,7 +68,7 @@ def a_connected_client_loses_the_cache_with_the_local_replica():
 
 
 def a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node():
-    with volume("p0,p1,p2") as nodes, connected(nodes[0]) as client:
+    with volume("p0,p1,p2") as nodes, nodes[0].connected("db") as client:
         for primary in (nodes[1], nodes[0]):
             forward_test.move(primary)
             flushes = flushes_during_writes(client, nodes[2])

@@ -18,15 +18,14 @@ FLUSHES = 20
 
 
 def daemon_under(rules, directory, *arguments, pool=None):
-    daemon = harness.Daemon(directory, "--pool", f"default={pool or f'{directory}/pool,128M'}", *arguments)
-    daemon.wrapper = lambda: [REFUSE_CALLS, *rules] if rules else []
-    return daemon
+    return harness.Daemon(directory, "--pool", f"default={pool or f'{directory}/pool,128M'}", *arguments,
+                          started_by=[REFUSE_CALLS, *rules] if rules else [])
 
 
 def expect_backend(daemon, name, reason):
     process = daemon.oxbow("status")["stats"]["process"]
     expect(process["io_backend"] == name and reason in process["io_backend_reason"], f"expected {name} and '{reason}': {process}")
-    screen = subprocess.run([harness.OXBOW, "-s", daemon.socket, "status"], capture_output=True, text=True, check=True).stdout
+    screen = daemon.cli("status").stdout
     expect(f"I/O back end: {name} ({process['io_backend_reason']})\n" in screen, screen)
     logged = [line for line in daemon.log_tail(1000).splitlines() if "daemon.io_backend" in line][-1]
     expect(name in logged and reason in logged, logged)
@@ -128,8 +127,7 @@ def every_flush_reaches_the_device():
         with scratch_dir() as directory, harness.loop_device(f"{directory}/image", 200 * MIB) as device, \
                 pool_on(device, directory, in_file) as pool, running(daemon_under(rules, directory, "--no-checksums", pool=pool)) as daemon:
             daemon.api.volume_create("vol", MIB)
-            client = nbd.NBD()
-            client.connect_uri(daemon.uri("vol"))
+            client = daemon.nbd_client("vol")
             for number in range(FLUSHES):
                 is_fua = number % 2
                 before = flushes_of(device)

@@ -42,15 +42,6 @@ def written_volume(daemon, directory, name="v", commands=3000, size_bytes=VOLUME
     return verifier
 
 
-def refusal(call, *arguments):
-    """The error name the API gave; Broken if it did not refuse."""
-    try:
-        call(*arguments)
-    except Refused as no:
-        return no.error
-    raise harness.Broken(f"{call.__name__}{arguments} was not refused")
-
-
 def kill_during(daemon, call, moment_s):
     """Kill the daemon `moment_s` after the call was begun (give or take): True if the call was answered first."""
     killer = threading.Timer(moment_s, daemon.process.kill)
@@ -72,8 +63,7 @@ def issue_9942_killed_again_and_again_it_is_healthy_each_time_and_has_the_same_b
         verifier = written_volume(daemon, directory)
         wanted = verifier.check("v")
         for _ in range(15):
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             found = verifier.hash("v")
             expect(found == wanted, f"the volume was {wanted} and is {found}")
         daemon.pool_check()
@@ -137,7 +127,7 @@ def issue_11188_a_create_that_comes_before_the_pool_is_open_never_makes_a_second
             harness.wait_until(lambda: create_early(daemon, volume_id, answers), "an answer that is not NOTREADY")  # noqa: B023
             expect(set(answers[:-1]) <= {"NOTREADY"}, f"before it was ready it answered {answers}")
             daemon.wait_ready()
-            expect(refusal(daemon.api.volume_create, "v", VOLUME_BYTES, new_id(RNG)) == "EXISTS", "two volumes of one name")
+            expect(harness.refusal(daemon.api.volume_create, "v", VOLUME_BYTES, new_id(RNG)).error == "EXISTS", "two volumes of one name")
             expect([v["id"] for v in daemon.api.volumes()] == [volume_id], "there is another volume")
             expect(verifier.hash("v") == wanted, "the volume has changed")
 
@@ -162,15 +152,14 @@ def issue_10474_a_delete_that_meets_another_operation_is_refused_or_done_for_goo
         verifier = written_volume(daemon, directory)
         verifier.load_start("v", RNG.getrandbits(32), 8)
         harness.wait_until(lambda: daemon.api.volume("v")["open_count"] > 0, "open volume")
-        expect(refusal(daemon.api.volume_delete, "v") == "BUSY", "deleted under a client")
+        expect(harness.refusal(daemon.api.volume_delete, "v").error == "BUSY", "deleted under a client")
         verifier.load_stop()
         verifier.check("v")
         daemon.api.close_wait("volume", "v")
         volume_id = daemon.api.volume("v")["id"]
         daemon.api.volume_delete(volume_id)
         for _ in range(3):
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             expect(daemon.api.volumes() == [], "a deleted volume came back")
         daemon.api.volume_delete(volume_id)  # again: it is done
         daemon.api.jobs_wait()
@@ -184,7 +173,7 @@ def issue_13076_a_delete_waits_for_no_io_because_it_is_refused_while_there_may_b
         verifier.load_start("v", RNG.getrandbits(32), 32)
         harness.wait_until(lambda: daemon.api.volume("v")["open_count"] > 0, "open volume")
         for _ in range(200):
-            expect(refusal(daemon.api.volume_delete, "v") == "BUSY", "deleted under load")
+            expect(harness.refusal(daemon.api.volume_delete, "v").error == "BUSY", "deleted under load")
         verifier.load_stop()
         daemon.api.close_wait("volume", "v")
         verifier.check("v")
@@ -196,11 +185,9 @@ def issue_10396_a_snapshot_deleted_while_it_is_being_read_waits_or_is_refused():
         verifier = written_volume(daemon, directory)
         snapshot = daemon.api.snapshot_create("v", "s")
         wanted = verifier.hash("v@s")
-        import nbd  # python3-libnbd
 
-        reader = nbd.NBD()
-        reader.connect_uri(daemon.uri("v@s"))
-        expect(refusal(daemon.api.snapshot_delete, snapshot["id"]) == "BUSY", "deleted under a reader")
+        reader = daemon.nbd_client("v@s")
+        expect(harness.refusal(daemon.api.snapshot_delete, snapshot["id"]).error == "BUSY", "deleted under a reader")
         expect(verifier.hash("v@s") == wanted, "the snapshot has changed")
         reader.shutdown()
         daemon.api.close_wait("snapshot", snapshot["id"])
@@ -221,8 +208,7 @@ def issue_7585_deleting_snapshots_leaves_accounting_that_adds_up():
             daemon.api.close_wait("volume", "v")
             daemon.api.snapshot_delete(f"v@s{number}")
             if number % 3 == 0:
-                daemon.kill()
-                daemon.start()
+                daemon.restart()
             verifier.check("v")
         daemon.api.jobs_wait()
         volume, space = daemon.api.volume("v"), daemon.api.space()
@@ -275,8 +261,7 @@ def issue_10718_a_full_pool_refuses_writes_and_stays_healthy():
         daemon.api.volume_create("other", MIB)  # the reserve (S8) carries control operations
         daemon.api.snapshot_create("v", "s")
         daemon.api.close_wait("volume", "v")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         verifier.check("v")
         daemon.api.close_wait("volume", "v")
         daemon.api.volume_delete("v")
@@ -296,12 +281,10 @@ def fill_up(verifier, export):
 
 def issue_10135_the_rest_of_a_newly_written_cluster_is_zero_whoever_had_it_before():
     with harness.scratch_dir() as directory, one_pool(directory, 64 * MIB) as daemon:
-        import nbd  # python3-libnbd
 
         for turn in range(4):  # more than fits at once: clusters are used again
             daemon.api.volume_create("v", 64 * MIB)
-            client = nbd.NBD()
-            client.connect_uri(daemon.uri("v"))
+            client = daemon.nbd_client("v")
             for offset in range(0, 24 * MIB, 65536):
                 client.pwrite(b"\xa5" * 512, offset + 512 * turn)
             for offset in range(0, 24 * MIB, 65536):
@@ -344,7 +327,7 @@ def issue_6125_a_disk_that_holds_something_is_never_formatted_unasked():
                 disk.truncate(512 * MIB)
             subprocess.run(make, check=True, capture_output=True)
             before = head_of(path)
-            error = refusal(daemon.api.call, "POST", "/v1/pools", {"path": path, "name": "p", "id": new_id()})
+            error = harness.refusal(daemon.api.call, "POST", "/v1/pools", {"path": path, "name": "p", "id": new_id()}).error
             expect(error == "OCCUPIED", f"{make[0]}: refused with {error}")
             expect(head_of(path) == before, f"{make[0]}: the disk was written to")
 
@@ -461,15 +444,12 @@ def read_volume(daemon, name, size_bytes):
 
 def many_small_volumes(daemon, count, size_bytes):
     """name -> content. All of it is in the last two checkpoints, so that there is nothing to fall back to."""
-    import nbd  # python3-libnbd
-
     contents = {}
     for number in range(count):
         name = f"volume-{number:02}"
         contents[name] = RNG.randbytes(size_bytes)
         daemon.api.volume_create(name, MIB)
-        client = nbd.NBD()
-        client.connect_uri(daemon.uri(name))
+        client = daemon.nbd_client(name)
         client.pwrite(contents[name], 0)
         client.shutdown()
         daemon.api.close_wait("volume", name)
@@ -486,7 +466,7 @@ def start_damaged(daemon, contents, page):
         data = read_volume(daemon, name, len(content))
         expect(data in (None, content), f"{page.kind} page {page.address} broken: {name} shows other bytes")
         lost |= {name} if data is None else set()
-    told = [e for e in daemon.api.call("GET", "/v1/events")["events"] if e["event"] == "pool.page_corrupt"]
+    told = daemon.api.events("pool.page_corrupt")
     expect(any(e["page"] == page.address for e in told), f"{page.kind} page {page.address} broken, and not named: {told}")
     return lost
 
@@ -538,14 +518,14 @@ def check_told(daemon, kind, lost, ids):
 
 
 def check_told_what_to_do(daemon, unknown, ids):
-    show = subprocess.run([harness.OXBOW, "-s", daemon.socket, "pool", "show", "default"], capture_output=True, text=True, check=True)
+    show = daemon.cli("pool", "show", "default")
     expect("MetadataDamaged" in show.stdout and "oxbow pool check default" in show.stdout, show.stdout)
     expect("MetadataDamaged" in daemon.oxbow("pool", "list")["pools"][0]["conditions"][0]["reason"], "pool list")
     for ref in [ref for name in sorted(unknown)[:1] for ref in (name, ids[name])]:
         for method in ("GET", "DELETE"):
-            answer = refusal(daemon.api.call, method, f"/v1/volumes/{ref}")
+            answer = harness.refusal(daemon.api.call, method, f"/v1/volumes/{ref}").error
             expect(answer == "CORRUPT", f"{method} of a volume that is lost, not gone: {answer}")
-    expect(refusal(daemon.api.call, "DELETE", f"/v1/volumes/{new_id()}") == "CORRUPT", "what may be lost was deleted already")
+    expect(harness.refusal(daemon.api.call, "DELETE", f"/v1/volumes/{new_id()}").error == "CORRUPT", "what may be lost was deleted already")
 
 
 def check_cost(daemon, kind, lost, listed):
@@ -558,7 +538,7 @@ def check_cost(daemon, kind, lost, listed):
         expect(listed <= lost and len(lost) <= len(listed) + 2, f"a page that lists {listed} costs {lost}")
         shown = {v["name"] for v in daemon.api.volumes()}
         expect(not shown & listed, f"shown, and lost: {shown & listed}")
-        expect(refusal(daemon.api.volume_create, "volume-99", MIB) == "CORRUPT", "names may be taken, and a new one was given")
+        expect(harness.refusal(daemon.api.volume_create, "volume-99", MIB).error == "CORRUPT", "names may be taken, and a new one was given")
     else:
         expect(not lost, f"a page of {kind} is made good, and costs {lost}")
         daemon.api.volume_create("another", MIB)

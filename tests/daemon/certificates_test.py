@@ -15,7 +15,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from harness import OXBOW, expect, free_port, run_tests, running_daemon, scratch_dir, wait_until  # noqa: E402
+from harness import expect, free_port, run_tests, running_daemon, scratch_dir, wait_until  # noqa: E402
 
 NBD_OPTION, NBD_OPT_LIST, NBD_OPT_STARTTLS, NBD_REP_ACK = b"IHAVEOPT", 3, 5, 1
 
@@ -76,7 +76,7 @@ def replace_under(use, client_class, options):
 
         with running_daemon(directory, *(word for pair in zip(options, values, strict=True) for word in pair)) as daemon:
             def run(*words):
-                return subprocess.run([OXBOW, "-s", daemon.socket, *words], capture_output=True, text=True, check=False)
+                return daemon.cli(*words, status=None)
 
             def metric(name):
                 found = re.search(rf'\noxbow_certificate_{name}{{use="{use}"}} (\S+)', run("metrics").stdout)

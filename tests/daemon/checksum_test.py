@@ -9,15 +9,14 @@ import lzma
 import os
 import re
 import shutil
-import subprocess
 import sys
 
 import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 BLOCK = 4096
@@ -32,19 +31,9 @@ def block(number):
     return (b"block %9d\n" % number) * (BLOCK // 16)
 
 
-@contextlib.contextmanager
-def connected(daemon, export="db"):
-    handle = nbd.NBD()
-    handle.connect_uri(daemon.uri(export))
-    try:
-        yield handle
-    finally:
-        handle.shutdown()
-
-
 def fill(daemon):
     """The last writes are in place, so the journal has no checksum of them."""
-    with connected(daemon) as handle:
+    with daemon.connected("db") as handle:
         for first in (1000, 0):
             handle.pwrite(b"".join(block(first + i) for i in range(BLOCKS)), 0)
             handle.flush()
@@ -58,7 +47,7 @@ def flip(path, number, at=1600):
 
 def unreadable(daemon, export="db"):
     found = []
-    with connected(daemon, export) as handle:
+    with daemon.connected(export) as handle:
         for number in range(BLOCKS):
             try:
                 expect(handle.pread(BLOCK, number * BLOCK) == block(number), f"block {number} is wrong, without an error")
@@ -95,14 +84,14 @@ def a_bit_that_flips_after_a_kill_is_an_error_for_its_block():
 
 
 def of_two_replicas_the_wrong_one_is_known_and_repaired():
-    with cluster_test.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
-        cluster_test.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
-        cluster_test.wait_healthy(nodes[0])
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(nodes[0])
         fill(nodes[0])
-        flip(nodes[0].pool_path(), 7)
+        flip(nodes[0].pool_path, 7)
         expect(unreadable(nodes[0]) == [], "the other replica was not asked")
         expect(checksums(nodes[0], "p0")["errors"] == 1, "the damage was not noticed")
-        with open(nodes[0].pool_path(), "rb") as file:
+        with open(nodes[0].pool_path, "rb") as file:
             harness.wait_until(lambda: block(7) in os.pread(file.fileno(), 16 * MIB, 0), "repair", every_s=0.05)
 
 
@@ -126,24 +115,24 @@ def the_stored_checksum_journal_verifies_what_was_flushed():
 
 
 def replicas_decide(is_late):
-    with cluster_test.cluster(cluster_test.patient_node, pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+    with clusters.cluster(clusters.patient_node, pool_bytes=(16 * MIB,) * 3) as (_, nodes):
         pair = nodes[:2]
-        cluster_test.volume_make(nodes[0], "p0,p1", size_bytes=4 * MIB)
-        cluster_test.wait_healthy(nodes[0])
+        clusters.volume_make(nodes[0], "p0,p1", size_bytes=4 * MIB)
+        clusters.wait_healthy(nodes[0])
         fill(nodes[0])
         nodes[0].stop()  # which clears the write-intent bitmap
         nodes[0].start()
         nodes[0].oxbow("volume", "move", "db", "--to", "n0")  # it has handed the primary over
-        cluster_test.wait_healthy(nodes[0])
-        with connected(nodes[0]) as handle:
+        clusters.wait_healthy(nodes[0])
+        with nodes[0].connected("db") as handle:
             handle.pwrite(block(500), 3 * MIB)
             handle.flush()
             handle.pwrite(block(501), 3 * MIB)
         for node in pair:
-            crash(node, node.pool_path())
+            crash(node, node.pool_path)
         for node, own, at in zip(pair, (7, 9), (1600, 3200), strict=True):
-            flip(node.pool_path(), own)
-            flip(node.pool_path(), 11, at)
+            flip(node.pool_path, own)
+            flip(node.pool_path, 11, at)
         if is_late:
             nodes[0].start()
             harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(10000), "the other replica to be marked failed", every_s=0.05)
@@ -151,9 +140,9 @@ def replicas_decide(is_late):
         nodes[1].start()
         if not is_late:
             nodes[0].start()
-        cluster_test.wait_healthy(nodes[0])
+        clusters.wait_healthy(nodes[0])
         expect(unreadable(nodes[0]) == [11], "not exactly the block that is damaged on both replicas is an error")
-        with connected(nodes[0]) as handle:
+        with nodes[0].connected("db") as handle:
             expect(handle.pread(BLOCK, 3 * MIB) == block(501), "the write that was not flushed is lost")
         expect(is_late or "block.unverified" not in nodes[0].log_tail(10000), "a block was accepted although the replicas could decide")
 
@@ -170,10 +159,6 @@ def pools_can_be_created_without_checksums():
     with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory, "--no-checksums")) as daemon:
         daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
         expect(not checksums(daemon, "p")["is_enabled"], "it has checksums")
-
-
-def said(daemon, *arguments):
-    return subprocess.run([harness.OXBOW, "-s", daemon.socket, *arguments], capture_output=True, text=True, check=False, timeout=60).stdout
 
 
 def scrub_of(daemon):
@@ -202,7 +187,7 @@ def local_volume(size_bytes=MIB):
 
 def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
     with local_volume() as (daemon, pool):
-        with connected(daemon) as handle:
+        with daemon.connected("db") as handle:
             handle.pwrite(block(500), 5 * BLOCK)
         crash(daemon, pool)
         daemon.start()
@@ -215,7 +200,7 @@ def a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error():
     with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
         daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
         daemon.api.volume_create("db", MIB)
-        with connected(daemon) as handle:
+        with daemon.connected("db") as handle:
             handle.pwrite(b"".join(block(i) for i in range(BLOCKS)), 0)
         daemon.stop()
         crash(daemon, f"{directory}/pool")
@@ -236,20 +221,19 @@ def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_acc
         scrub = next_scrub(daemon)
         ranges = [{"snapshot": name, "offset_bytes": 7 * BLOCK, "length_bytes": BLOCK, "kind": "unreadable"} for name in ("old", None)]
         expect(scrub["last_result"] == "damaged" and scrub["damaged_ranges"] == ranges, f"the scrub found {scrub}")
-        why = said(daemon, "volume", "why", "db")
+        why = daemon.cli("volume", "why", "db", status=None).stdout
         expect("db is degraded" in why and f"db@old: 4 KiB at offset {7 * BLOCK}, unreadable" in why, f"why says {why}")
         expect("oxbow volume accept-damage" in why, f"why says {why}")
-        expect(re.search(r"Last scrub.*8 KiB unreadable", said(daemon, "volume", "show", "db")), "show lacks the result")
+        expect(re.search(r"Last scrub.*8 KiB unreadable", daemon.cli("volume", "show", "db", status=None).stdout), "show lacks the result")
         expect(re.search(r"oxbow_scrub_unreadable_bytes{.*} 8192", daemon.api.call("GET", "/metrics")["text"]), "no metric has it")
 
         expect(daemon.oxbow("volume", "accept-damage", "db", check=False).returncode != 0, "damage was accepted without --yes")
         harness.wait_until(lambda: daemon.oxbow("volume", "accept-damage", "db", "--yes", check=False).returncode == 0,
                            "the start of the accepting scrub")
         harness.wait_until(lambda: not scrub_of(daemon)["unreadable_bytes"], "the end of the damage")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         for export in ("db", "db@old"):
-            with connected(daemon, export) as handle:
+            with daemon.connected(export) as handle:
                 expect(handle.pread(BLOCK, 7 * BLOCK) == block(7)[:1600] + b"B" + block(7)[1601:], f"{export} is not as the disk has it")
         expect(daemon.api.call("GET", "/v1/volumes/db")["health"] == "healthy", "it stays degraded")
 
@@ -258,7 +242,7 @@ def a_backup_stores_no_damaged_block():
     with local_volume() as (daemon, pool):
         daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups")
         daemon.oxbow("backup", "create", "db", "whole", "--wait")
-        with connected(daemon) as handle:
+        with daemon.connected("db") as handle:
             handle.pwrite(block(99), 7 * BLOCK)
         flip(pool, 99)
         failed = daemon.oxbow("backup", "create", "db", "damaged", "--wait", check=False)
@@ -268,42 +252,39 @@ def a_backup_stores_no_damaged_block():
 
 def a_scrub_goes_on_after_a_kill_and_stays_cancelled():
     with local_volume(32 * MIB) as (daemon, _):
-        with connected(daemon) as handle:
+        with daemon.connected("db") as handle:
             handle.pwrite(b"x" * 31 * MIB, MIB)
         daemon.oxbow("volume", "scrub", "db", "--limit", "512K")
         harness.wait_until(lambda: scrub_of(daemon)["done_bytes"] >= 3.5 * MIB, "the time of a checkpoint", every_s=0.2)
         daemon.api.snapshot_create("db", "s")
         daemon.api.call("DELETE", "/v1/snapshots/db@s")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         resumed = harness.wait_until(lambda: events(daemon, "scrub resumed"), "the scrub to go on", every_s=0.1)[0]
         expect(resumed["offset"] > 0 and resumed["bytes_per_s"] == 512 * 1024, f"it went on as {resumed}")
         daemon.oxbow("volume", "scrub", "db", "--cancel")
         harness.wait_until(lambda: not scrub_of(daemon)["is_running"], "the scrub to stop")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         harness.wait_until(lambda: not scrub_of(daemon)["is_running"], "the stored state")
         expect(scrub_of(daemon)["last_result"] is None, "a cancelled scrub has a result")
 
 
 def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared():
-    with cluster_test.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
-        cluster_test.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
-        cluster_test.wait_healthy(nodes[0])
-        cluster_test.wait_known(nodes[2])
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(nodes[0])
+        clusters.wait_known(nodes[2])
         fill(nodes[0])
         nodes[0].api.snapshot_create("db", "old")
         for number in range(10, 30):
-            flip(nodes[1].pool_path(), number)
-        flip(nodes[0].pool_path(), 7)
+            flip(nodes[1].pool_path, number)
+        flip(nodes[0].pool_path, 7)
         expect(unreadable(nodes[0], "db@old") == [], "the snapshot is not read from the other replica")
         expect(next_scrub(nodes[2])["unreadable_bytes"] == 0, "damage is left")  # the one error in p0 has asked for it
         harness.wait_until(lambda: checksums(nodes[1], "p1")["is_failing"], "the pool to count as failing", every_s=0.05)
-        with open(nodes[1].pool_path(), "rb") as file:
+        with open(nodes[1].pool_path, "rb") as file:
             image = file.read()
         expect(all(block(number) in image for number in range(10, 30)), "the remote replica was not repaired")
-        nodes[1].kill()
-        nodes[1].start()
+        nodes[1].restart()
         pool = harness.wait_until(lambda: (p := nodes[1].api.call("GET", "/v1/pools/p1"))["conditions"] and p, "the condition")
         found = pool["health"], pool["conditions"][0]["reason"], pool["checksums"]["uncleared_errors"]
         expect(found == ("degraded", "ChecksumErrors", 20), f"after a restart the pool is {json.dumps(pool)}")
@@ -315,17 +296,17 @@ def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared
 
 
 def a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back():
-    with cluster_test.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
-        cluster_test.volume_make(nodes[0], size_bytes=MIB)
-        cluster_test.wait_healthy(nodes[0])
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        clusters.volume_make(nodes[0], size_bytes=MIB)
+        clusters.wait_healthy(nodes[0])
         fill(nodes[0])
         nodes[2].kill()
         fill(nodes[0])  # without the third replica
-        flip(nodes[0].pool_path(), 7)
+        flip(nodes[0].pool_path, 7)
         expect(unreadable(nodes[0]) == [], "the other replica was not asked")
         harness.wait_until(lambda: checksums(nodes[0], "p0")["uncleared_errors"], "the pool's request", every_s=0.05)
         nodes[2].start()
-        cluster_test.wait_healthy(nodes[0])
+        clusters.wait_healthy(nodes[0])
         next_scrub(nodes[0])
 
 
@@ -345,7 +326,7 @@ def a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted():
         expect(daemon.api.volume("clone")["origin_id"] is None, "it is still a clone")
         expect(unreadable(daemon, "clone") == [7], "not exactly the damaged block is an error")
         daemon.oxbow("volume", "accept-damage", "clone", "--yes")
-        with connected(daemon, "clone") as handle:
+        with daemon.connected("clone") as handle:
             harness.wait_until(lambda: is_readable(handle, 7), "the accepted block", every_s=0.05)
 
 

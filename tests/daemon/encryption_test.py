@@ -26,8 +26,8 @@ import nbd
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import Disk, file_with, refused, text_of  # noqa: E402
-from encryption import (BLOCK, NEW, OLD, OTHER, SECTOR, connect, data_key_in, encrypt, is_refused, key_id, keys_of, keys_put,  # noqa: E402
+from backup.backup_site import Disk, file_with, refused  # noqa: E402
+from encryption import (BLOCK, NEW, OLD, OTHER, SECTOR, data_key_in, encrypt, is_refused, key_id, keys_of, keys_put,  # noqa: E402
                         keys_reload, marked, metrics_of, read, wait_health, write)
 from etcd import certificate  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
@@ -36,20 +36,13 @@ from harness import KIB, MIB, expect, wait_until  # noqa: E402
 FIXTURE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fixtures", "pool-encrypted.xz")
 
 
-class Node(harness.Daemon):
+class KeyedDaemon(harness.Daemon):
     """With the pool "p", and OLD in `key_file` unless other options are given."""
 
     def __init__(self, directory, *options, pool_bytes=64 * MIB):
-        self.key_file, self.pool_file, self.before = f"{directory}/master.key", pathlib.Path(directory, "pool"), []
+        self.key_file, self.pool_file = f"{directory}/master.key", pathlib.Path(directory, "pool")
         keys_put(self.key_file, OLD)
         super().__init__(directory, "--pool", f"p={self.pool_file},{pool_bytes}", *(options or ("--master-key-file", self.key_file)))
-
-    def wrapper(self):
-        return self.before
-
-    def restart(self):
-        self.kill()
-        self.start()
 
     def create(self, name, size="1M", *more):
         return self.oxbow("volume", "create", name, "--size", size, "--encrypt", *more)
@@ -57,7 +50,7 @@ class Node(harness.Daemon):
 
 @contextlib.contextmanager
 def node_running(*options):
-    with harness.scratch_dir() as directory, harness.running(Node(directory, *options)) as node:
+    with harness.scratch_dir() as directory, harness.running(KeyedDaemon(directory, *options)) as node:
         yield node
 
 
@@ -72,7 +65,7 @@ def the_pool_holds_what_nettle_computes():
     with node_running() as node:
         volume = node.create("db", "20T")
         expect(volume["encrypted"] and volume["encryption"]["master_key_id"] == key_id(OLD).hex(), f"{volume}")
-        plain, client = marked(b"secret", BLOCK), connect(node, "db")
+        plain, client = marked(b"secret", BLOCK), node.nbd_client("db")
         numbers = (0, 1, 255, 256, (1 << 32) + 5)
         for number in numbers:
             client.pwrite(plain, number * BLOCK)
@@ -95,7 +88,7 @@ def it_behaves_like_any_volume_through_sector_writes_trims_snapshots_clones_grow
         model, kept = bytearray(3 * MIB), {}
 
         def churn(export, content):
-            client = connect(node, export)
+            client = node.nbd_client(export)
             for _ in range(60):
                 length = rng.choice((1, 1, 3, 8, 19, 300, 2500)) * SECTOR
                 at = rng.randrange((len(content) - length) // SECTOR) * SECTOR
@@ -146,14 +139,14 @@ def it_is_thin_and_trim_gives_space_back():
         extents = node.api.call("GET", "/v1/volumes/db/extents")["extents"]
         expect([(e["offset_bytes"], e["length_bytes"]) for e in extents if not e["hole"]] == [(500 * MIB, MIB)], f"{extents}")
         expect(node.api.volume("db")["own_bytes"] == MIB, "it takes more than was written")
-        client = connect(node, "db")
+        client = node.nbd_client("db")
         client.trim(MIB, 500 * MIB)
         expect(client.pread(MIB, 500 * MIB) == bytes(MIB) and node.api.volume("db")["own_bytes"] == 0, "a trim left something")
 
 
 def the_stored_fixture_opens():
     with harness.scratch_dir() as directory:
-        node = Node(directory, pool_bytes=16 * MIB)
+        node = KeyedDaemon(directory, pool_bytes=16 * MIB)
         node.pool_file.write_bytes(lzma.decompress(pathlib.Path(FIXTURE).read_bytes()))
         with harness.running(node):
             expect(read(node, "db") == marked(b"fixture", 16 * KIB), "it differs")
@@ -162,7 +155,7 @@ def the_stored_fixture_opens():
 
 def release_0_1_0_leaves_a_pool_with_an_encrypted_volume_alone():
     with harness.scratch_dir() as directory:
-        node = Node(directory, "--master-key-file", f"{directory}/master.key", "--no-checksums")  # which lock it out too
+        node = KeyedDaemon(directory, "--master-key-file", f"{directory}/master.key", "--no-checksums")  # which lock it out too
         old = harness.Daemon(directory, program=os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbowd"))
         with harness.running(node):
             node.api.volume_create("plain", MIB)
@@ -190,7 +183,7 @@ def a_missing_or_wrong_key_is_named_and_nothing_is_served_until_the_right_one_is
         node.api.volume_create("plain", MIB)
         write(node, "db", marked(b"x", MIB))
         node.api.snapshot_create("db", "s")
-        client = connect(node, "db")
+        client = node.nbd_client("db")
         keys_put(node.key_file, OTHER)
         wait_health(node, "db", "degraded", "MasterKeyMissing")
         expect(f"{key_id(OLD).hex()} is gone from this node, but 1 volume still uses it" in node.log_tail(100), node.log_tail())
@@ -204,7 +197,7 @@ def a_missing_or_wrong_key_is_named_and_nothing_is_served_until_the_right_one_is
             refused(node, "master key", "volume", "export", "db@s", f"{node.directory}/image")
             refused(node, "master key", "volume", "set", "db", "--replicas", "1")
             for words in (("status",), ("volume", "why", "db")):
-                said = subprocess.run([harness.OXBOW, "-s", node.socket, *words], capture_output=True, text=True, check=False).stdout
+                said = node.cli(*words, status=None).stdout
                 expect(f"lacks its master key, {key_id(OLD).hex()}" in said, f"{words}: {said}")
             metrics = metrics_of(node)
             expect('oxbow_volume_master_key_missing{volume="p/db"' in metrics, "no metric")
@@ -243,18 +236,18 @@ def keys_come_from_a_raw_file_a_systemd_credential_or_a_command():
         command = f"echo {OTHER.hex()} >&2; base64 {raw}"
         for before, options in (([], ["--master-key-file", raw]), (["env", f"CREDENTIALS_DIRECTORY={node.directory}"], []),
                                 ([], ["--master-key-command", command])):
-            node.before, node.arguments = before, pool + options
+            node.started_by, node.arguments = before, pool + options
             node.restart()
             wait_health(node, "db", "healthy")
             expect(read(node, "db") == marked(b"x", MIB), f"{before} {options}")
             expect(node.log_tail(10000).count("master_key.exposed") == 1, "the file, and only it, must be warned of once")
         os.unlink(raw)
         refused(node, "--master-key-command: it exited with status 1", "key", "rotate")
-        said = text_of(node, "status")
+        said = node.text("status")
         expect("it exited with status 1" in said and "needs attention" in said, said)
         expect(read(node, "db") == marked(b"x", MIB), "a failing command took the key away")
         expect(OTHER.hex() not in node.log_tail(10000), "what the command said is in the log")
-        text_of(node, "support", f"{node.directory}/bundle.tar.gz")
+        node.text("support", f"{node.directory}/bundle.tar.gz")
         bundle = gzip.decompress(pathlib.Path(node.directory, "bundle.tar.gz").read_bytes())
         expect(b"--master-key-command [removed]" in bundle and OTHER.hex().encode() not in bundle, "the command is in the support bundle")
 
@@ -262,7 +255,7 @@ def keys_come_from_a_raw_file_a_systemd_credential_or_a_command():
 def a_slow_key_command_is_not_taken_for_a_lost_metastore():
     with harness.scratch_dir() as directory:
         os.mkfifo(gate := f"{directory}/gate")
-        node = Node(directory, "--master-key-command", f"cat {gate}")
+        node = KeyedDaemon(directory, "--master-key-command", f"cat {gate}")
         node.process = node.spawn()
         try:
             wait_until(lambda: "still reading its master keys" in node.oxbow("key", "list", check=False).stderr, "the cause", 8, 0.05)
@@ -304,7 +297,7 @@ def secrets_server(directory, secrets):
 def each_kubernetes_secret_is_a_named_key_that_is_rotated_alone():
     secrets = {"shop": {"key": OLD.hex().encode() + b"\n"}}
     with harness.scratch_dir() as directory, secrets_server(directory, secrets) as options, \
-            harness.running(Node(directory, *options)) as node:
+            harness.running(KeyedDaemon(directory, *options)) as node:
         secrets["bank"] = {"key": OTHER}
         for name in secrets:
             expect(node.create(name, "1M", "--master-key", name)["encryption"]["master_key"] == name, "another key was used")
@@ -377,9 +370,9 @@ def a_daemon_with_keys_dumps_no_core():
         return "this machine keeps core dumps elsewhere"
     for options, dumps in ((("--no-discard",), True), ((), False)):
         with harness.scratch_dir() as directory:
-            node = Node(directory, *options)
+            node = KeyedDaemon(directory, *options)
             # A shell starts background jobs with SIGQUIT ignored.
-            node.before = ["prlimit", f"--core={MIB}", "env", "--default-signal=QUIT", "-C", directory]
+            node.started_by = ["prlimit", f"--core={MIB}", "env", "--default-signal=QUIT", "-C", directory]
             with harness.running(node):
                 before = set(glob.glob(f"{directory}/*"))
                 node.process.send_signal(signal.SIGQUIT)
@@ -401,7 +394,7 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         refused(node, "target open is not", "backup", "create", "db", "one")
         nightly = ("schedule", "create", "nightly", "--cron", "0 2 * * *", "--backup", "open")
         refused(node, "target open is not", *nightly, "--volume", "db")
-        expect("target open has no passphrase" in text_of(node, *nightly, "--all-volumes"), "no warning")
+        expect("target open has no passphrase" in node.text(*nightly, "--all-volumes"), "no warning")
         node.oxbow("schedule", "delete", "nightly")
         node.oxbow("target", "remove", "open")
         node.oxbow("target", "add", "safe", f"file://{node.directory}/safe",
@@ -413,7 +406,7 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
 
         node.oxbow("backup", "restore", "db@two", "full", "--wait")
         job = node.oxbow("backup", "restore", "db@two", "instant", "--instant", "--limit", "64K")
-        client, changed = connect(node, "instant"), bytearray(content)
+        client, changed = node.nbd_client("instant"), bytearray(content)
         client.zero(BLOCK + SECTOR, 900 * KIB)
         client.pwrite(marked(b"secret", SECTOR), 800 * KIB + SECTOR)
         changed[900 * KIB:900 * KIB + BLOCK + SECTOR] = bytes(BLOCK + SECTOR)
@@ -429,14 +422,14 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         node.oxbow("volume", "import", file_with(node, "in.raw", first), "imported", "--encrypt")
         for name, wanted in (("full", content), ("instant", changed), ("db", first), ("imported", first)):
             expect(node.api.volume(name)["encrypted"] and read(node, name) == wanted, f"{name} is wrong")
-        text_of(node, "volume", "export", "imported", f"{node.directory}/out.raw")
+        node.text("volume", "export", "imported", f"{node.directory}/out.raw")
         expect(pathlib.Path(node.directory, "out.raw").read_bytes() == first, "the exported image differs")
         expect(b"secret" not in node.pool_file.read_bytes(), "a restore stored plaintext")
 
         keys_put(node.key_file)
         node.restart()
         refused(node, "oxbow target update safe --passphrase-file", "backup", "restore", "db@two", "clear")
-        said = text_of(node, "target", "update", "safe", "--passphrase-file", f"{node.directory}/passphrase")
+        said = node.text("target", "update", "safe", "--passphrase-file", f"{node.directory}/passphrase")
         expect("stored unencrypted" in said, said)
         refused(node, "--no-encrypt", "backup", "restore", "db@two", "clear")
         node.oxbow("backup", "restore", "db@two", "clear", "--no-encrypt", "--wait")

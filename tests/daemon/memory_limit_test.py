@@ -12,7 +12,6 @@ import os
 import pathlib
 import random
 import re
-import signal
 import subprocess
 import sys
 
@@ -20,23 +19,18 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
-from cluster import bounds_test, cluster_test  # noqa: E402
-from harness import GIB, MIB, Refused, expect, wait_until  # noqa: E402
+from cluster import bounds_test  # noqa: E402
+from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
 LIMIT_BYTES, POOLS, DATA_MIB, PRIMARIES = 128 * MIB, 4, 96, 16
 PATIENT = ("--fail-over", "600", "--copy-timeout", "120", "--copy-grace", "60", "--reactors", "2")
 CGROUP = pathlib.Path("/sys/fs/cgroup/oxbow")
-
-
-def announced():
-    return ["unshare", "--mount", "sh", "-c",
-            f'mount -t tmpfs none /sys/fs/cgroup && echo {LIMIT_BYTES} >/sys/fs/cgroup/memory.max && exec "$@"', "sh"]
-
-
-def enforced():
-    return ["sh", "-c", f'echo $$ >{CGROUP}/cgroup.procs && exec "$@"', "sh"]
+ANNOUNCED = ["unshare", "--mount", "sh", "-c",
+             f'mount -t tmpfs none /sys/fs/cgroup && echo {LIMIT_BYTES} >/sys/fs/cgroup/memory.max && exec "$@"', "sh"]
+ENFORCED = ["sh", "-c", f'echo $$ >{CGROUP}/cgroup.procs && exec "$@"', "sh"]
 
 
 def peak_bytes(daemon):
@@ -50,15 +44,6 @@ def secret_file(directory):
     return str(path)
 
 
-@contextlib.contextmanager
-def connected(daemon, volume, structured=True):
-    client = nbd.NBD()
-    client.set_request_structured_replies(structured)
-    client.connect_uri(daemon.uri(volume))
-    yield client
-    client.shutdown()
-
-
 def fio(daemon, volume, *options):
     subprocess.run(["fio", "--thread", "--name=load", "--ioengine=nbd", f"--uri={daemon.uri(volume)}", "--output=/dev/null", *options],
                    stdout=subprocess.DEVNULL, check=True)
@@ -70,7 +55,7 @@ def backs_up_and_restores(node, directory):
     node.oxbow("backup", "restore", "source@one", "instant", "--instant", "--pool", "d1")
     node.oxbow("backup", "restore", "source@one", "whole", "--pool", "d2", "--wait")
     for volume in ("instant", "whole"):
-        with connected(node, volume) as client:
+        with node.connected(volume) as client:
             for i in range(0, DATA_MIB, 5):
                 expect(client.pread(MIB, i * MIB) == random.Random(i).randbytes(MIB), f"MiB {i} of {volume} is wrong")
 
@@ -78,8 +63,8 @@ def backs_up_and_restores(node, directory):
 def everything_at_once(directory, wrapper, disks, target):
     """`disks` are bodies for POST /v1/pools. Returns the limited daemon's peak resident memory."""
     options = (*PATIENT, "--master-key-file", secret_file(directory))
-    node, peer = (cluster_test.Node(directory, i, options=options) for i in range(2))
-    node.wrapper = wrapper
+    node, peer = (clusters.Node(directory, i, options=options) for i in range(2))
+    node.started_by = wrapper
     with harness.running(node), harness.running(peer), concurrent.futures.ThreadPoolExecutor(32) as threads:
         expect(f"memory_bytes={LIMIT_BYTES}" in node.log_tail(100), "the daemon did not see its limit")
         peer.pool_make(GIB)
@@ -87,11 +72,11 @@ def everything_at_once(directory, wrapper, disks, target):
             node.api.call("POST", "/v1/pools", {"name": f"d{i}", **disk})
             node.oxbow("volume", "create", f"wide{i}", "--size", "900G", "--pool", f"d{i}")
             node.oxbow("volume", "create", f"out{i}", "--size", "16M", "--pools", f"d{i},p1", "--encrypt")
-            wait_until(lambda i=i: cluster_test.pools_known(peer) == i + 2, "the pool in the eyes of the peer")
+            wait_until(lambda i=i: clusters.pools_known(peer) == i + 2, "the pool in the eyes of the peer")
             peer.oxbow("volume", "create", f"in{i}", "--size", "16M", "--pools", f"p1,d{i}")
         node.oxbow("volume", "create", "db", "--size", "64M", "--pools", "d0,p1")
         node.oxbow("volume", "create", "source", "--size", f"{DATA_MIB}M", "--pool", "d0")
-        with connected(node, "source") as client:
+        with node.connected("source") as client:
             for i in range(DATA_MIB):
                 client.pwrite(random.Random(i).randbytes(MIB), i * MIB)
 
@@ -108,8 +93,7 @@ def everything_at_once(directory, wrapper, disks, target):
             expect(nvme.poll() is None, "the NVMe client failed")
         jobs.result()
         peak = peak_bytes(node)
-        node.kill()
-        node.start()
+        node.restart()
         peak = max(peak, peak_bytes(node))
         node.stop()
         return peak
@@ -119,22 +103,21 @@ def announced_everything_at_once_stays_within_the_limit():
     with harness.scratch_dir() as directory, harness.bench_dir("/dev/shm") as memory:  # ext4 takes a minute to delete such scattered files
         os.mkdir(f"{directory}/target")
         disks = [{"path": f"{memory}/d{i}", "size_bytes": 1024 * GIB} for i in range(POOLS)]
-        peak = everything_at_once(directory, announced, disks, f"{directory}/target")
+        peak = everything_at_once(directory, ANNOUNCED, disks, f"{directory}/target")
         print(f"    peak: {peak // MIB} MiB")
         expect(peak < LIMIT_BYTES, f"the daemon's peak was {peak // MIB} MiB")
 
 
 def announced_the_largest_nbd_requests_are_served_in_pieces():
     with harness.scratch_dir() as directory:
-        daemon = harness.Daemon(directory)
-        daemon.wrapper = announced
+        daemon = harness.Daemon(directory, started_by=ANNOUNCED)
         with harness.running(daemon):
             daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": GIB})
             daemon.api.call("POST", "/v1/volumes", {"name": "v", "size_bytes": 64 * MIB})
             before = peak_bytes(daemon)
             for structured, length in ((False, 32 * MIB), (True, 9 * MIB + 4096)):
                 data = random.randbytes(length)
-                with connected(daemon, "v", structured) as client:
+                with daemon.connected("v", structured=structured) as client:
                     client.pwrite(data, 4096)
                     tail = nbd.Buffer(MIB)
                     client.aio_pread(tail, 4096 + length - MIB)
@@ -145,17 +128,17 @@ def announced_the_largest_nbd_requests_are_served_in_pieces():
 
 def many_primaries(directory, wrapper, disks):
     """Each reactor of a peer is a primary with its own windows. Their writes pile up while the node is stopped."""
-    node = cluster_test.Node(directory, 0, options=PATIENT)
-    peer = cluster_test.Node(directory, 1, options=(*PATIENT[:-1], str(PRIMARIES)))
-    node.wrapper = wrapper
+    node = clusters.Node(directory, 0, options=PATIENT)
+    peer = clusters.Node(directory, 1, options=(*PATIENT[:-1], str(PRIMARIES)))
+    node.started_by = wrapper
     with harness.running(node), harness.running(peer), contextlib.ExitStack() as stack:
         clients, data = [], bytearray(random.randbytes(MIB))
         for i, disk in enumerate(disks):
             node.api.call("POST", "/v1/pools", {"name": f"d{i}", **disk})
-            wait_until(lambda i=i: cluster_test.pools_known(peer) == i + 1, "the pool in the eyes of the peer")
+            wait_until(lambda i=i: clusters.pools_known(peer) == i + 1, "the pool in the eyes of the peer")
             for name in (f"v{i}-{k}" for k in range(3 * PRIMARIES)):
                 peer.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": 2 * MIB, "copies": f"d{i}", "node": peer.name})
-                clients.append(stack.enter_context(connected(peer, name)))
+                clients.append(stack.enter_context(peer.connected(name)))
         for client in clients:
             client.pwrite(data[:4096], 0)
         buffer = nbd.Buffer.from_bytearray(data)
@@ -164,7 +147,7 @@ def many_primaries(directory, wrapper, disks):
         for client in clients:
             while client.aio_get_direction() & nbd.AIO_DIRECTION_WRITE:
                 client.poll(-1)
-        node.process.send_signal(signal.SIGCONT)
+        node.thaw()
         for client, cookie in zip(clients, cookies):
             while not client.aio_command_completed(cookie):
                 expect(client.poll(60_000), "a write does not end")
@@ -175,25 +158,20 @@ def many_primaries(directory, wrapper, disks):
 
 def announced_many_primaries_stay_within_the_limit():
     with harness.scratch_dir() as directory:
-        peak = many_primaries(directory, announced, [{"path": f"{directory}/d{i}", "size_bytes": GIB} for i in range(POOLS)])
+        peak = many_primaries(directory, ANNOUNCED, [{"path": f"{directory}/d{i}", "size_bytes": GIB} for i in range(POOLS)])
         print(f"    peak: {peak // MIB} MiB")
         expect(peak < LIMIT_BYTES, f"the daemon's peak was {peak // MIB} MiB")
 
 
 def expect_refused(daemon, words, *call):
-    try:
-        daemon.api.call(*call)
-    except Refused as refusal:
-        expect("memory limit" in str(refusal) and words in str(refusal), str(refusal))
-    else:
-        raise harness.Broken(f"{call} was not refused")
+    refusal = harness.refusal(daemon.api.call, *call)
+    expect("memory limit" in str(refusal) and words in str(refusal), str(refusal))
 
 
 def announced_at_the_limit_new_things_are_refused_by_name_and_clients_are_served():
     """A pool in the daemon's own memory stands for whatever the daemon cannot give back."""
     with harness.scratch_dir() as directory:
-        daemon = harness.Daemon(directory)
-        daemon.wrapper = announced
+        daemon = harness.Daemon(directory, started_by=ANNOUNCED)
         with harness.running(daemon):
             daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"mem:{256 * MIB}:p"})
             for name in ("ballast", *(f"v{i}" for i in range(40))):
@@ -208,7 +186,7 @@ def announced_at_the_limit_new_things_are_refused_by_name_and_clients_are_served
 
             fio(daemon, "v0", "--rw=write", "--bs=64k", "--iodepth=16", "--size=2M", "--verify=crc32c", "--verify_state_save=0")
             expect(bounds_test.resource(daemon, "limit_hits_total", "nbd_payload_bytes"), "no request waited")
-            with connected(daemon, "v0") as client:
+            with daemon.connected("v0") as client:
                 expect(client.get_block_size(nbd.SIZE_MAXIMUM) == len(client.pread(32 * MIB, 0)) == 32 * MIB, "the largest request")
 
             daemon.api.volume_delete("ballast")
@@ -234,10 +212,10 @@ def enforced_everything_at_once_is_not_killed():
     guest.call("mount", "/dev/files", "/mnt")
     os.mkdir("/mnt/target")
     disks = [{"path": path, "force": path} for path in (null_disk(f"disk{i}", 1024 * GIB) for i in range(POOLS))]
-    peak = everything_at_once("/mnt", enforced, disks, "/mnt/target")
+    peak = everything_at_once("/mnt", ENFORCED, disks, "/mnt/target")
     os.mkdir("/mnt/many")
     disks = [{"path": path, "force": path} for path in (null_disk(f"small{i}", GIB) for i in range(POOLS))]
-    peak = max(peak, many_primaries("/mnt/many", enforced, disks))
+    peak = max(peak, many_primaries("/mnt/many", ENFORCED, disks))
     events = (CGROUP / "memory.events").read_text()
     expect("\noom 0\n" in events, events)
     print(f"NOTE peak: {peak // MIB} MiB resident")

@@ -17,8 +17,8 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import mirror_test  # noqa: E402
 from harness import KIB, MIB, Gone, Refused, expect, new_id  # noqa: E402
 
 STRIDE = int(os.environ.get("OXBOW_STRIDE", 1))
@@ -29,14 +29,11 @@ class Starved(harness.Daemon):
     """The nth allocation of each operation fails."""
 
     def __init__(self, directory):
-        super().__init__(directory)
+        super().__init__(directory, started_by=["env", f"LD_PRELOAD={harness.BUILD}/tests/libno_memory.so", f"NO_MEMORY={directory}/countdown"])
         with open(f"{directory}/countdown", "w+b") as file:
             file.truncate(8)
             self.countdown = memoryview(mmap.mmap(file.fileno(), 8)).cast("q")
         self.nth, self.outcomes = 0, collections.Counter()
-
-    def wrapper(self):
-        return ["env", f"LD_PRELOAD={harness.BUILD}/tests/libno_memory.so", f"NO_MEMORY={self.directory}/countdown"]
 
     def does(self, method, path, body=None):
         self.what = f"{method} {path} with allocation {self.nth} failing"
@@ -90,8 +87,7 @@ class Starved(harness.Daemon):
                 self.api.close_wait("volume", volume["id"])
 
     def connected(self, volume):
-        client = nbd.NBD()
-        client.connect_uri(self.uri(volume))
+        client = self.nbd_client(volume)
         return client
 
     def last_words(self):
@@ -136,7 +132,7 @@ def life_of_a_volume(daemon, where):
 
 def sweep(where):
     with harness.scratch_dir() as directory, harness.running(Starved(directory)) as daemon:
-        mirror_test.pools_make(daemon, 32 * MIB, "ab")
+        clusters.pools_make(daemon, 32 * MIB, "ab")
         failed = -1
         while failed < (failed := daemon.outcomes.total()):
             daemon.nth += STRIDE

@@ -8,17 +8,16 @@ import json
 import os
 import pathlib
 import re
-import signal
 import sys
 import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from frontends.nvme_load_test import bench, fine  # noqa: E402
-from harness import GIB, MIB, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
+from harness import GIB, MIB, Verifier, expect, scratch_dir, wait_until  # noqa: E402
 
 REQUESTS = 2000
 WRITE, READ, SET_FEATURES, KEEP_ALIVE_TIMER = 0x01, 0x02, 0x09, 0x0F
@@ -62,18 +61,12 @@ def logged_reactor(daemon, event, name):
     return int(re.search(r"reactor=(\d+)", lines[-1])[1])
 
 
-class Wrapped(harness.Daemon):
-    def __init__(self, directory, wrapper, *arguments):
-        super().__init__(directory, *arguments)
-        self.wrapper = lambda: wrapper
-
-
 def node_of_three(directory, index):
-    return cluster_test.Node(directory, index, options=("--reactors", "3", "--fail-over", "600"))
+    return clusters.Node(directory, index, options=("--reactors", "3", "--fail-over", "600"))
 
 
 def data_threads(wrapper, *arguments):
-    with scratch_dir() as directory, running(Wrapped(directory, wrapper, *arguments)) as daemon:
+    with scratch_dir() as directory, harness.running_daemon(directory, *arguments, started_by=wrapper) as daemon:
         names = [task.read_text() for task in pathlib.Path(f"/proc/{daemon.process.pid}/task").glob("*/comm")]
         count = sum(name.startswith("oxbow-data-") for name in names)
         expect(len(turns(daemon)) == count + 1, f"the metrics list other reactors than the threads {names}")
@@ -141,32 +134,32 @@ def each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep():
 
 def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
     """Connections for an unknown pool go to the first data reactor, and this pool then opens on the second."""
-    with cluster_test.cluster(node_of_three) as (_, nodes):
+    with clusters.cluster(node_of_three) as (_, nodes):
         home, other = nodes[:2]
-        cluster_test.volume_make(home, "p0,p1")
-        cluster_test.wait_healthy(home)
+        clusters.volume_make(home, "p0,p1")
+        clusters.wait_healthy(home)
         other.stop()
         listed = pathlib.Path(other.data_dir, "pools.json")
         listed.write_text(json.dumps({**json.loads(listed.read_text()), "pools": []}))
         other.start()
-        other.api.call("POST", "/v1/pools", {"name": "extra", "path": other.pool_path() + "2", "size_bytes": 64 * MIB})
+        other.api.call("POST", "/v1/pools", {"name": "extra", "path": other.pool_path + "2", "size_bytes": 64 * MIB})
         wait_until(lambda: "queue=1" in other.log_tail(1000).rpartition("daemon.started")[2], "connection of the primary", 60)
-        other.api.call("POST", "/v1/pools/import", {"path": other.pool_path()})
+        other.api.call("POST", "/v1/pools/import", {"path": other.pool_path})
         expect(logged_reactor(other, "pool.opened", "p1") == 2, "the pool is not on the second data reactor")
         verifier = Verifier(home, home.directory, 4096, 16 * MIB)
         verifier.load_start("db", 1, 8, 200)
         verifier.load_end(False, 120)
-        cluster_test.wait_healthy(home)
+        clusters.wait_healthy(home)
         verifier.check("db")
 
 
 def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill():
     names = [f"v{i}" for i in range(7)]
-    with cluster_test.cluster(node_of_three) as (_, nodes), contextlib.ExitStack() as loads:
+    with clusters.cluster(node_of_three) as (_, nodes), contextlib.ExitStack() as loads:
         home = nodes[0]
         for index, name in enumerate(names):
-            cluster_test.volume_make(home, "p0" if index == 6 else "p0,p1,p2", name, 8 * MIB)
-            cluster_test.wait_healthy(home, name=name)
+            clusters.volume_make(home, "p0" if index == 6 else "p0,p1,p2", name, 8 * MIB)
+            clusters.wait_healthy(home, name=name)
         used = {logged_reactor(home, "volume.engine_started", name) for name in names}
         expect(used == {1, 2, 3}, f"seven volumes are on the reactors {used}")
         verifiers = {name: Verifier(home, home.directory, 4096, 8 * MIB) for name in names}
@@ -180,7 +173,7 @@ def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_k
         loads.close()
         home.start()
         for name, verifier in verifiers.items():
-            cluster_test.wait_healthy(home, name=name)
+            clusters.wait_healthy(home, name=name)
             verifier.check(name)
 
 
@@ -201,7 +194,7 @@ def a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_
                     try:
                         cid = queue.start(WRITE, write=b"x" * 4096, **block)
                     finally:
-                        daemon.process.send_signal(signal.SIGCONT)
+                        daemon.thaw()
                     raise harness.Broken(f"the late write was answered: {queue.end(cid)}")
 
 

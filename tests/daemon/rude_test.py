@@ -73,12 +73,8 @@ def a_second_daemon_cannot_open_the_pool_of_the_first():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.api.volume_create("v", VOLUME_BYTES)
         with harness.running_daemon(os.path.join(directory, "other")) as other:
-            try:
-                other.api.call("POST", "/v1/pools/import", {"path": os.path.join(directory, "pool")})
-            except harness.Refused as no:
-                expect(no.error == "BUSY", f"importing a pool in use: {no}")
-            else:
-                raise harness.Broken("two daemons hold one pool")
+            no = harness.refusal(other.api.call, "POST", "/v1/pools/import", {"path": os.path.join(directory, "pool")})
+            expect(no.error == "BUSY", f"importing a pool in use: {no}")
         daemon.pool_check()
 
 
@@ -95,8 +91,7 @@ def a_full_pool_says_enospc_and_lives_and_trim_gives_the_space_back():
         expect(refused, "a 64 MiB pool never got full")
         verifier.check("v")
         daemon.api.snapshots("v")
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         verifier.check("v")
         before = daemon.api.space()["free_bytes"]
         trim_everything(daemon, "v")
@@ -109,10 +104,7 @@ def a_full_pool_says_enospc_and_lives_and_trim_gives_the_space_back():
 
 
 def trim_everything(daemon, export):
-    import nbd  # python3-libnbd
-
-    client = nbd.NBD()
-    client.connect_uri(daemon.uri(export))
+    client = daemon.nbd_client(export)
     for offset in range(0, client.get_size(), 16 * MIB):
         client.trim(16 * MIB, offset)
     client.flush()
@@ -129,12 +121,6 @@ def writes(client, offset, size_bytes=MIB):
         return False
 
 
-def client_of(daemon, name):
-    client = nbd.NBD()
-    client.connect_uri(daemon.uri(name))
-    return client
-
-
 def a_full_file_system_under_the_pool_refuses_what_is_new_and_stops_nobody_else():
     if os.geteuid() != 0:
         return "needs root, to mount a small file system"
@@ -142,7 +128,7 @@ def a_full_file_system_under_the_pool_refuses_what_is_new_and_stops_nobody_else(
             harness.running_daemon(directory, *pool_option(small)) as daemon:
         for name in ("greedy", "other"):
             daemon.api.volume_create(name, 512 * MIB)
-        greedy, other = client_of(daemon, "greedy"), client_of(daemon, "other")
+        greedy, other = daemon.nbd_client("greedy"), daemon.nbd_client("other")
         expect(writes(other, 0), "there is space yet")
         refused = 0
         for number in range(2000):
@@ -177,8 +163,7 @@ def removed_socket_files_cost_connected_clients_nothing_and_are_made_anew():
         verifier.load_stop()
         verifier.check("v")
         daemon.pool_check()
-        daemon.kill()
-        daemon.start()
+        daemon.restart()
         verifier.check("v")
 
 

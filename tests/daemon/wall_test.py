@@ -10,12 +10,11 @@ import re
 import sys
 import time
 
-import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
@@ -24,20 +23,14 @@ FLUSH, WRITE, READ, KEEP_ALIVE = 0x00, 0x01, 0x02, 0x18
 BLOCK, VOLUME_BYTES, VOLUMES = 4096, 64 * MIB, 100
 
 
-class SpinningNode(cluster_test.Node):
+def spinning_node(directory, index):
     """n0 has one data reactor, and the others more."""
-
-    def __init__(self, directory, index):
-        super().__init__(directory, index, options=("--reactors", str(index + 1)))
-        self.spinning = os.path.join(self.directory, "spinning")
-
-    def wrapper(self):
-        return ["env", f"LD_PRELOAD={harness.BUILD}/tests/libspinning_handler.so", f"SPINNING={self.spinning}"]
+    preload = ["env", f"LD_PRELOAD={harness.BUILD}/tests/libspinning_handler.so", f"SPINNING={directory}/n{index}/spinning"]
+    return clusters.Node(directory, index, options=("--reactors", str(index + 1)), started_by=preload)
 
 
 def nbd_client(node, name):
-    handle = nbd.NBD()
-    handle.connect_uri(node.uri(name))
+    handle = node.nbd_client(name)
 
     def use(block, data):
         handle.pwrite(data, block * BLOCK)
@@ -63,22 +56,22 @@ def nvme_client(stack, node, name):
 
 
 def no_request_waits_while_a_handler_spins_on_every_node():
-    with (concurrent.futures.ThreadPoolExecutor(4) as threads, cluster_test.cluster(SpinningNode) as (_, nodes),
+    with (concurrent.futures.ThreadPoolExecutor(4) as threads, clusters.cluster(spinning_node) as (_, nodes),
           contextlib.ExitStack() as stack):
         names = []
         for node in nodes[:2]:
             for transport in ("nbd", "nvme"):
                 local, replicated = f"{transport}-local-{node.name}", f"{transport}-{node.name}"
                 node.api.call("POST", "/v1/volumes", {"name": local, "size_bytes": VOLUME_BYTES, "pool": node.pool})
-                cluster_test.volume_make(node, name=replicated, size_bytes=VOLUME_BYTES)
-                cluster_test.wait_healthy(node, name=replicated)
+                clusters.volume_make(node, name=replicated, size_bytes=VOLUME_BYTES)
+                clusters.wait_healthy(node, name=replicated)
                 names += [(node, local), (node, replicated)]
         # They have connected, and send their first request only once the handlers spin.
         clients = {name: nbd_client(node, name) if name.startswith("nbd") else nvme_client(stack, node, name) for node, name in names}
         calls = [threads.submit(harness.Api(node.socket).call, "POST", "/v1/volumes",
                                 {"name": "spin", "size_bytes": MIB, "pool": node.pool})
                  for node in nodes]
-        wait_until(lambda: all(os.path.exists(node.spinning) for node in nodes), "a spinning handler on every node")
+        wait_until(lambda: all(os.path.exists(f"{node.directory}/spinning") for node in nodes), "a spinning handler on every node")
 
         def load():
             rounds, longest_s, end = 0, 0.0, time.monotonic() + SPIN_S
@@ -96,11 +89,11 @@ def no_request_waits_while_a_handler_spins_on_every_node():
         print(f"{rounds} rounds on {len(clients)} volumes; the slowest write, flush and read took {longest_s * 1000:.0f} ms together")
         expect(not any(call.done() for call in calls), "a handler did not spin")
         for node in nodes:
-            os.unlink(node.spinning)
+            os.unlink(f"{node.directory}/spinning")
         for call in calls:
             call.result()
         for node in nodes[:2]:
-            cluster_test.wait_healthy(node, name=f"nbd-{node.name}")
+            clusters.wait_healthy(node, name=f"nbd-{node.name}")
             expect(clients[f"nbd-{node.name}"](0, bytes(BLOCK)) == bytes(BLOCK), "the client did not go on")
 
 
@@ -110,13 +103,13 @@ def claims(node):
 
 
 def lists_health_and_metrics_claim_no_reactor_for_each_volume():
-    with cluster_test.cluster() as (_, nodes):
+    with clusters.cluster() as (_, nodes):
         node = nodes[0]
         commands = ("volume", "list"), ("status",), ("metrics",)
 
         def volumes_make(numbers):
             for number in numbers:
-                cluster_test.volume_make(node, name=f"v{number}", size_bytes=MIB)
+                clusters.volume_make(node, name=f"v{number}", size_bytes=MIB)
                 node.api.call("POST", "/v1/volumes", {"name": f"local{number}", "size_bytes": MIB, "pool": node.pool})
                 for name in f"v{number}", f"local{number}":
                     node.api.snapshot_create(name, "s")

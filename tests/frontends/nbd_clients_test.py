@@ -66,16 +66,6 @@ def digest(path):
             hashlib.sha256(f.read()).hexdigest()
 
 
-def connect(daemon, export="disk", contexts=(), structured=True):
-    """A libnbd handle."""
-    h = nbd.NBD()
-    h.set_request_structured_replies(structured)
-    for context in contexts:
-        h.add_meta_context(context)
-    h.connect_uri(daemon.uri(export))
-    return h
-
-
 def refused(errno_name, call, *arguments):
     """The call fails at the server, with this errno."""
     try:
@@ -173,7 +163,7 @@ def changed_since_a_snapshot_names_what_was_written_trimmed_and_zeroed_after_it(
     with served_volume() as (daemon, directory):
         run("nbdcopy", image(directory), daemon.uri("disk"))
         daemon.api.snapshot_create("disk", "mon")
-        h = connect(daemon)
+        h = daemon.nbd_client("disk")
         h.pwrite(b"x" * 8 * KIB, 1 * MIB)
         h.trim(64 * KIB, 2 * MIB)
         h.zero(64 * KIB, 3 * MIB)
@@ -191,7 +181,7 @@ def what_is_trimmed_or_deleted_goes_back_to_the_file_system_under_a_sparse_pool(
         def held():
             return os.stat(f"{directory}/pool.img").st_blocks * 512
 
-        h = connect(daemon)
+        h = daemon.nbd_client("disk")
         for at in range(0, SIZE, 8 * MIB):
             h.pwrite(os.urandom(8 * MIB), at)
         h.flush()
@@ -239,19 +229,18 @@ def fio_verifies_random_writes_of_all_sizes_from_several_connections():
 
 def a_flush_on_one_connection_covers_writes_on_another():
     with served_volume() as (daemon, directory):
-        a, b = connect(daemon), connect(daemon)
+        a, b = daemon.nbd_client("disk"), daemon.nbd_client("disk")
         data = os.urandom(256 * KIB)
         a.pwrite(data, 4 * MIB)
         b.flush()
         expect(b.pread(len(data), 4 * MIB) == data, "the other connection reads something else")
-        daemon.kill()
-        daemon.start()
-        expect(connect(daemon).pread(len(data), 4 * MIB) == data, "lost by kill -9")
+        daemon.restart()
+        expect(daemon.nbd_client("disk").pread(len(data), 4 * MIB) == data, "lost by kill -9")
 
 
 def one_connection_keeps_many_requests_going_and_gets_every_answer():
     with served_volume() as (daemon, _):
-        h = connect(daemon)
+        h = daemon.nbd_client("disk")
         wanted = [os.urandom(64 * KIB) for _ in range(200)]
         answers = [nbd.Buffer(64 * KIB) for _ in wanted]
         finish(h, [h.aio_pwrite(nbd.Buffer.from_bytearray(bytearray(data)), i * 64 * KIB) for i, data in enumerate(wanted)])
@@ -271,7 +260,7 @@ def reads_are_the_same_in_one_piece_in_several_and_without_structure():
     with served_volume() as (daemon, directory):
         source = image(directory)
         run("nbdcopy", source, daemon.uri("disk"))
-        structured, simple = connect(daemon), connect(daemon, structured=False)
+        structured, simple = daemon.nbd_client("disk"), daemon.nbd_client("disk", structured=False)
         expect(not simple.get_structured_replies_negotiated(), "structured replies nobody asked for")
         with open(source, "rb") as f:
             for offset, length in ((4 * MIB, 16 * MIB), (0, 32 * MIB), (5 * MIB - 512, 1024), (20 * MIB, 64 * KIB)):
@@ -289,11 +278,11 @@ def reads_are_the_same_in_one_piece_in_several_and_without_structure():
 
 def a_snapshot_reads_as_it_was_and_refuses_every_way_of_writing():
     with served_volume() as (daemon, _):
-        h = connect(daemon)
+        h = daemon.nbd_client("disk")
         h.pwrite(b"before" + bytes(506), 0)
         daemon.api.snapshot_create("disk", "mon")
         h.pwrite(b"after!" + bytes(506), 0)
-        s = connect(daemon, "disk@mon")
+        s = daemon.nbd_client("disk@mon")
         s.set_strict_mode(0)  # the client would not even ask
         expect(s.pread(512, 0)[:6] == b"before", "the snapshot changed")
         refused("EPERM", s.pwrite, bytes(512), 0)
@@ -305,7 +294,7 @@ def a_snapshot_reads_as_it_was_and_refuses_every_way_of_writing():
 
 def what_a_client_must_not_ask_is_refused_by_number_and_it_may_go_on():
     with served_volume() as (daemon, _):
-        h = connect(daemon)
+        h = daemon.nbd_client("disk")
         h.set_strict_mode(0)
         refused("EINVAL", h.pread, 512, SIZE)
         refused("ENOSPC", h.pwrite, bytes(512), SIZE)
@@ -322,7 +311,7 @@ def what_a_client_must_not_ask_is_refused_by_number_and_it_may_go_on():
 
 def a_client_killed_in_the_middle_costs_nobody_else_anything():
     with served_volume(256 * MIB) as (daemon, directory):
-        h = connect(daemon)
+        h = daemon.nbd_client("disk")
         for _ in range(3):
             victim = subprocess.Popen(["fio", "--name=victim", "--ioengine=nbd", f"--uri={daemon.uri('disk')}",
                                        "--rw=randwrite", "--bs=1M", "--iodepth=32", "--thread", "--time_based", "--runtime=60",
@@ -445,8 +434,7 @@ def served_over_tls(mode, client_ca=True):
 
 
 def tcp_port(daemon):
-    with open(daemon.log, encoding="utf-8") as log:
-        return int(re.search(r"tcp:127\.0\.0\.1:(\d+)", log.read()).group(1))
+    return int(re.search(r"tcp:127\.0\.0\.1:(\d+)", daemon.log_text()).group(1))
 
 
 def tls_uri(port, certificates):

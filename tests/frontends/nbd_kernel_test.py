@@ -28,8 +28,8 @@ SIZE = 512 * MIB
 def kernel_round_trip(filesystem, port):
     GUEST.begin()
     with harness.scratch_dir() as directory:
-        daemon = guest.NetnsDaemon(GUEST.namespace, directory, f"--init-pool={directory}/pool.img,{GIB}", f"--nbd=tcp:{guest.HOST}:{port}",
-                                   "--nbd-insecure")
+        daemon = harness.Daemon(directory, f"--init-pool={directory}/pool.img,{GIB}", f"--nbd=tcp:{guest.HOST}:{port}",
+                                "--nbd-insecure", namespace=GUEST.namespace)
         try:
             daemon.start()
             daemon.api.volume_create("disk", SIZE)

@@ -91,7 +91,7 @@ def what_somebody_else_writes_under_it_is_noticed():
         daemon.api.volume_create("one", 16 * MIB)
         load = start(daemon, "--volume", "one", "--rw", "mixed", "--time", "3", "--verify", "--depth", "2")
         while load.poll() is None:
-            subprocess.run(["qemu-io", "-f", "raw", "-c", "write -z 0 16M", daemon.uri("one")], check=True, capture_output=True)
+            daemon.qemu_io("one", "write -z 0 16M")
         status, report, err = end(load)
         expect(status == 1 and report["wrong_units"] > 0 and "found zeroes" in err, f"{status} {report} {err}")
 

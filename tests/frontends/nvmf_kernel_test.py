@@ -69,8 +69,7 @@ class Outside:
         self.daemon.api.call("DELETE", f"/v1/volumes/disk/hosts/{nqn}")
 
     def restart(self):
-        self.daemon.kill()
-        self.daemon.start()
+        self.daemon.restart()
 
     @contextlib.contextmanager
     def listening(self, directory):
@@ -99,11 +98,11 @@ def run_guest(kept, outside, *words):
 
 
 @contextlib.contextmanager
-def daemon_beside(kept, *options, kind=guest.NetnsDaemon, size_bytes=SIZE, block_size_bytes=512):
+def daemon_beside(kept, *options, size_bytes=SIZE, block_size_bytes=512):
     """Where the guest can reach it, with a volume."""
     kept.begin()
     with harness.scratch_dir() as directory:
-        daemon = kind(kept.namespace, directory, f"--init-pool={directory}/pool.img,{2 * GIB}", f"--nvme=tcp:{guest.HOST}:{PORT}", *options)
+        daemon = harness.Daemon(directory, f"--init-pool={directory}/pool.img,{2 * GIB}", f"--nvme=tcp:{guest.HOST}:{PORT}", *options, namespace=kept.namespace)
         try:
             daemon.start()
             daemon.api.volume_create("disk", size_bytes, VOLUME_ID, block_size_bytes)

@@ -32,25 +32,6 @@ REGISTRATION_PREEMPTED, RESERVATION_RELEASED = 1, 2
 
 # ---- outside ------------------------------------------------------------------------------------------------------------
 
-class RebootedDaemon(guest.NetnsDaemon):
-    """What it believes to be the run of the machine's kernel is a file of ours."""
-
-    boots = 0
-
-    def boot(self):
-        self.boots += 1
-        path = os.path.join(self.directory, "boot_id")
-        with open(path, "w", encoding="utf-8") as file:
-            file.write(f"00000000-0000-4000-8000-{self.boots:012d}\n")
-        return path
-
-    def wrapper(self):
-        if not self.boots:
-            self.boot()
-        script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
-        return [*super().wrapper(), "unshare", "--mount", "sh", "-c", script, os.path.join(self.directory, "boot_id")]
-
-
 class Outside(kernel.Outside):
     def power_cut(self):
         """Dead at once, and what comes back knows only what was on the disk."""
@@ -58,12 +39,12 @@ class Outside(kernel.Outside):
         pool = os.path.join(self.daemon.directory, "pool.img")
         subprocess.run(["cp", "--sparse=always", pool, pool + ".found"], check=True)
         os.rename(pool + ".found", pool)
-        self.daemon.boot()
+        self.daemon.new_boot_id()
         self.daemon.start()
 
 
 def with_daemon(what):
-    with kernel.daemon_beside(GUEST, "--nvme-insecure", kind=RebootedDaemon, size_bytes=SIZE) as daemon:
+    with kernel.daemon_beside(GUEST, "--nvme-insecure", size_bytes=SIZE) as daemon:
         kernel.run_guest(GUEST, Outside(daemon), what)
 
 

@@ -53,7 +53,7 @@ def with_daemon(what, *logged, options=()):
     with kernel.daemon_beside(GUEST, "--nvme-tls=required", *options) as daemon:
         key = daemon.oxbow("volume", "allow", "disk", kernel.HOST_NQN, "--generate-tls-key")["tls_key"]
         kernel.run_guest(GUEST, Outside(daemon), what, key)
-        log = tls.log_of(daemon)
+        log = daemon.log_text()
     for pattern in logged:
         expect(re.search(pattern, log), f"{pattern} is not in the log:\n{log}")
 

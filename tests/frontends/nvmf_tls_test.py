@@ -56,11 +56,6 @@ def session_key(text, version):
 
 # ---- the frame ----------------------------------------------------------------------------------------------------------
 
-def oxbow(daemon, *arguments):
-    done = subprocess.run([harness.OXBOW, "-s", daemon.socket, *arguments], capture_output=True, text=True, check=True)
-    return done.stdout
-
-
 @contextlib.contextmanager
 def served(*options):
     """A daemon with a volume whose list has HOST with a key: (daemon, port, key)."""
@@ -68,19 +63,14 @@ def served(*options):
         pool = f"--init-pool={directory}/pool.img,{512 * MIB}"
         with harness.running_daemon(directory, pool, *options) as daemon:
             daemon.api.volume_create("disk", 64 * MIB, VOLUME_ID)
-            key = oxbow(daemon, "-q", "volume", "allow", "disk", HOST, "--generate-tls-key").strip()
-            port = re.search(r"nvmf\.listening: .*address=tcp:\S+:(\d+)", log_of(daemon))[1]
+            key = daemon.cli("-q", "volume", "allow", "disk", HOST, "--generate-tls-key").stdout.strip()
+            port = re.search(r"nvmf\.listening: .*address=tcp:\S+:(\d+)", daemon.log_text())[1]
             yield daemon, port, key
-            expect(key.split(":")[2] not in log_of(daemon) + oxbow(daemon, "events"), "a key was logged")
-
-
-def log_of(daemon):
-    with open(daemon.log, encoding="utf-8") as file:
-        return file.read()
+            expect(key.split(":")[2] not in daemon.log_text() + daemon.cli("events").stdout, "a key was logged")
 
 
 def logged(daemon, pattern):
-    wait_until(lambda: re.search(pattern, log_of(daemon)), f"{pattern} in the log", limit_s=10)
+    wait_until(lambda: re.search(pattern, daemon.log_text()), f"{pattern} in the log", limit_s=10)
 
 
 def s_client(port, identity, key, version="-tls1_3"):
@@ -154,13 +144,12 @@ def the_projects_own_host_verifies_its_load_through_tls_and_a_kill_is_a_pause():
         with bench_running(port, key, "--rw=mixed", "--verify", "--time=4", "--queues=2", "--seed=1") as load:
             for _ in range(2):
                 time.sleep(1)  # the moment is the test
-                daemon.kill()
-                daemon.start()
+                daemon.restart()
             said = bench_end(load)
         expect("associations 3" in said and "errors 0" in said and " 0 wrong" in said, said)
         said = bench(port, None, "--time=1", "--connect=2", status=3)
         expect("invalid host" in said, said)
-        oxbow(daemon, "volume", "allow", "disk", HOST, "--generate-tls-key")
+        daemon.cli("volume", "allow", "disk", HOST, "--generate-tls-key")
         said = bench(port, key, "--time=1", "--connect=2", status=3)
         expect("TLS failed" in said, said)
 

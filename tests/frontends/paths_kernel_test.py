@@ -18,14 +18,13 @@ import traceback
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_kernel_test as attach_kernel  # noqa: E402
 from cluster import field_kernel_test as field_kernel  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_test import call, mounted  # noqa: E402
-from cluster.cluster_test import cluster, volume_make, wait_healthy  # noqa: E402
-from cluster.field_test import copies_are_the_same, scrub_finds_nothing  # noqa: E402
-from cluster.manager_test import wait_home  # noqa: E402
+from clusters import cluster, replicas_are_sound_and_equal, scrub_finds_nothing, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 MOVES = int(os.environ.get("OXBOW_MOVES", "10"))
@@ -185,7 +184,7 @@ def load_on_a_volume_of_three_nodes(connect, *fio_options):
         home = next(node for node in nodes if node.api.volume("db")["mirror"]["home"] == node.name)
         wait_healthy(home)
         scrub_finds_nothing(home, "db")
-        copies_are_the_same(nodes, volume_id)
+        replicas_are_sound_and_equal(nodes, volume_id)
 
 
 def move(to):
@@ -230,7 +229,7 @@ def a_home_that_stands_still_as_a_dead_machine_does_and_is_given_up_for_another_
                 home.freeze()
                 move(to)
             times.append(pulse.pause_over(freeze_and_move))
-            home.process.send_signal(signal.SIGCONT)
+            home.thaw()
             wait_paths(nqn, to)
             if turn + 1 < DEATHS:
                 wait_healthy(to, 200)
@@ -364,7 +363,7 @@ def ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_thei
         wait_until(lambda: all(d["state"] == "waiting" and "its primary, n1, is unreachable" in d["message"]
                                for d in node.api.call("GET", "/v1/ublk")["devices"]), "devices that say why they wait", every_s=0.1)
         wait_until(lambda: not node.is_ready(), "a node that says that it is not ready", 30, every_s=0.1)
-        why = subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "why", "renamed"], capture_output=True, text=True, check=False).stdout
+        why = node.cli("volume", "why", "renamed", status=None).stdout
         expect("on n2 waits: I/O to the device is paused: its primary, n1, is unreachable" in why, why)
         read = dd(f"if={snapshot}", "iflag=direct")
         node.api.call("POST", f"/v1/ublk/{os.path.basename(os.path.realpath(snapshot))}/detach", {"force": True})
@@ -384,11 +383,10 @@ def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_
             for _ in range(DEATHS):
                 def fail(how=how):
                     nodes[0].freeze() if how == signal.SIGSTOP else nodes[0].process.send_signal(how)
-                    wait_home(nodes, nodes[0], limit_s=120)
+                    clusters.wait_primary(nodes, but=nodes[0], limit_s=120)
                 times.append(pulse.pause_over(fail))
-                nodes[0].kill()
-                nodes[0].start()
-                wait_healthy(wait_home(nodes, nodes[0]), 200)
+                nodes[0].restart()
+                wait_healthy(clusters.wait_primary(nodes, but=nodes[0]), 200)
                 move(nodes[0])
                 wait_paths(nqn, nodes[0])
                 wait_healthy(nodes[0], 200)

@@ -33,7 +33,7 @@ GUEST_LIMIT_S = 180
 
 # ---- inside: tools ------------------------------------------------------------------------------------------------------
 
-class GuestDaemon(harness.Daemon):
+class UblkDaemon(harness.Daemon):
     """Its pool is in the guest's memory: gone with the guest, and quick."""
 
     def __init__(self, pool=f"/tmp/pool.img,{GIB}"):
@@ -52,7 +52,7 @@ class GuestDaemon(harness.Daemon):
 
 @contextlib.contextmanager
 def daemon_in_guest(*arguments):
-    daemon = GuestDaemon(*arguments)
+    daemon = UblkDaemon(*arguments)
     try:
         daemon.start()
         yield daemon
@@ -129,11 +129,8 @@ def round_trip(filesystem, block_size):
         call("mount", device, MOUNTPOINT)
         call("fstrim", "-v", MOUNTPOINT)
         expect(daemon.api.space()["data_bytes"] < before, "fstrim freed nothing")
-        try:
-            daemon.detach("disk")
-            raise harness.Broken("a mounted device was detached")
-        except harness.Refused as refused:
-            expect(refused.error == "BUSY", f"refused with {refused.error}")
+        refused = harness.refusal(daemon.detach, "disk")
+        expect(refused.error == "BUSY", f"refused with {refused.error}")
         call("umount", MOUNTPOINT)
         guest.check(filesystem, device, MOUNTPOINT)
         daemon.detach("disk")
@@ -322,8 +319,7 @@ def a_file_system_in_use_survives_kills():
                                 shell=True)
         kills = 0
         while copy.poll() is None and kills < 10:
-            daemon.kill()
-            daemon.start()
+            daemon.restart()
             kills += 1
             time.sleep(0.1)
         expect(copy.wait(60) == 0, f"cp ended with status {copy.returncode}")
@@ -391,8 +387,7 @@ def a_device_on_no_record_is_removed_and_said_so():
         os.unlink(os.path.join(daemon.data_dir, "ublk"))
         daemon.start()
         expect(not os.path.exists(device) and not daemon.devices(), "it is still there")
-        with open(daemon.log, encoding="utf-8") as log:
-            expect("ublk.reaped" in log.read(), "nobody said so")
+        expect("ublk.reaped" in daemon.log_text(), "nobody said so")
 
 
 def after_a_stop_the_device_waits_for_the_next_daemon():

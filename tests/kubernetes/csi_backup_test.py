@@ -15,7 +15,6 @@ import harness  # noqa: E402
 from attach import attach_test  # noqa: E402
 from backup import longhorn_fixture  # noqa: E402
 from backup.backup_site import PASSPHRASE, file_with, packs, site  # noqa: E402
-from cluster.group_test import connect  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes.csi_snapshots_test import cluster_and_driver, expect_refusal  # noqa: E402
 from kubernetes.csi_test import DISK, Driver, create  # noqa: E402
@@ -39,7 +38,7 @@ def lone_driver():
 
 
 def filled(node, name):
-    data, client = os.urandom(SIZE), connect(node, name)
+    data, client = os.urandom(SIZE), node.nbd_client(name)
     client.pwrite(data, 0)
     client.shutdown()
     node.api.close_wait("volume", name)
@@ -47,7 +46,7 @@ def filled(node, name):
 
 
 def content(node, name):
-    client = connect(node, name)
+    client = node.nbd_client(name)
     data = b"".join(client.pread(MIB, at) for at in range(0, client.get_size(), MIB))
     client.shutdown()
     return data

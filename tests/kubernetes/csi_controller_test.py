@@ -16,8 +16,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import harness  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
@@ -41,10 +41,7 @@ def on(node):
 def three_nodes(*options, pool_bytes=(GIB,) * 3):
     """And a driver on n0."""
 
-    def node(directory, index):
-        return cluster_test.Node(directory, index, options=("--fail-over", "3", "--copy-grace", "0.5"))
-
-    with cluster_test.cluster(node, pool_bytes) as (_, nodes):
+    with clusters.cluster(pool_bytes=pool_bytes, options=("--fail-over", "3", "--copy-grace", "0.5")) as (_, nodes):
         it = Driver(nodes[0].directory, nodes[0], attach_test.Host(nodes[0].directory, nodes[0].socket), options)
         it.start()
         try:
@@ -324,8 +321,8 @@ def a_read_only_attachment_is_read_only_for_every_pod():
 
 
 def nodes_that_change_a_list_of_hosts_at_once_lose_no_entry():
-    with cluster_test.cluster() as (_, nodes), concurrent.futures.ThreadPoolExecutor(3) as threads:
-        cluster_test.volume_make(nodes[0])
+    with clusters.cluster() as (_, nodes), concurrent.futures.ThreadPoolExecutor(3) as threads:
+        clusters.volume_make(nodes[0])
         wait_until(lambda: all(node.api.volumes() for node in nodes), "the volume, in the eyes of every node")
 
         def allow(node):

@@ -14,9 +14,9 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 from kubernetes import apiserver, csi_test  # noqa: E402
 from kubernetes.csi_test import FILES  # noqa: E402
@@ -61,12 +61,7 @@ def a_claim_is_mounted_with_few_requests_and_programs():
             api.namespace("oxbow")
             options = (*api.flags("oxbow"), "--cluster-key-file", api.write("key", "k" * 48), "--nvme-listed-hosts")
 
-            def node(place, index):
-                made = cluster_test.Node(place, index, options=options)
-                made.arguments[made.arguments.index("--metastore") + 1] = "kubernetes"
-                return made
-
-            with cluster_test.cluster(node) as (_, (daemon, *_)):
+            with clusters.cluster(options=options, metastore="kubernetes") as (_, (daemon, *_)):
                 it = csi_test.Driver(daemon.directory, daemon, attach_test.Host(daemon.directory, daemon.socket), ["--topology"])
                 started = programs_watch(it)
                 it.start()

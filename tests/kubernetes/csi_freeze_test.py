@@ -16,11 +16,10 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_kernel_test import GuestHost  # noqa: E402
-from cluster import cluster_test  # noqa: E402
-from cluster.group_test import connect  # noqa: E402
 from frontends.paths_kernel_test import wait_paths  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
@@ -71,7 +70,7 @@ def descendants(pid):
 @contextlib.contextmanager
 def pods(*kinds):
     """Pods on the first node. Yields them, the nodes, and a controller's driver on the third node."""
-    with cluster_test.cluster() as (_, nodes), contextlib.ExitStack() as stack:
+    with clusters.cluster() as (_, nodes), contextlib.ExitStack() as stack:
         # The last shares the first node's daemon and mounts nothing, as a controller does that runs on that node.
         drivers = [Driver(directory, node, GuestHost(directory, node.socket))
                    for directory, node in ((nodes[0].directory, nodes[0]), (nodes[2].directory, nodes[2]), (nodes[1].directory, nodes[0]))]
@@ -106,7 +105,7 @@ def write_unsynced(pod):
 
 def image_of(node, snapshot_id):
     """The parts of the snapshot that hold data, joined; the first is from offset 0."""
-    client = connect(node, "{volume}@{name}".format(**node.api.snapshot(snapshot_id)))
+    client = node.nbd_client("{volume}@{name}".format(**node.api.snapshot(snapshot_id)))
     extents = node.api.call("GET", f"/v1/volumes/{snapshot_id}/extents")["extents"]
     data = b"".join(client.pread(min(e["length_bytes"], 8 * MIB), e["offset_bytes"]) for e in extents if not e["zero"])
     client.shutdown()

@@ -8,15 +8,14 @@ Needs what tests/kubernetes/csi_test.py needs, and for the last test the guest k
 import concurrent.futures
 import contextlib
 import os
-import signal
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_kernel_test  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
@@ -43,9 +42,7 @@ def by_nbd(it):
 @contextlib.contextmanager
 def two_drivers():
     """And a volume of three replicas. This kernel may lack NVMe/TCP, so the drivers are kept from insisting on it."""
-    def node(directory, index):
-        return cluster_test.Node(directory, index, options=("--fail-over", "3", "--copy-grace", "0.5"))
-    with cluster_test.cluster(node) as (_, nodes), contextlib.ExitStack() as stack:
+    with clusters.cluster(options=("--fail-over", "3", "--copy-grace", "0.5")) as (_, nodes), contextlib.ExitStack() as stack:
         drivers = [Driver(n.directory, n, attach_test.Host(n.directory, n.socket)) for n in nodes[:2]]
         for it in drivers:
             by_nbd(it)
@@ -110,12 +107,9 @@ def a_silent_node_loses_its_volume_and_stages_anew_only_on_a_new_device():
     with two_drivers() as (a, b, _):
         a.begin()
         a.write("first")
-        a.it.daemon.freeze()
-        try:
+        with a.it.daemon.frozen():
             wait_until(lambda: b.it.daemon.api.volume("pvc")["mirror"]["home"] != "n0", "the fail-over")
             wait_until(lambda: try_stage(b) == "OK", "the volume on the second node", 60, 0.5)
-        finally:
-            a.it.daemon.process.send_signal(signal.SIGCONT)
         b.begin()
         expect(b.read() == "first", "what the first node had flushed")
         b.write("second")
@@ -153,7 +147,7 @@ def volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_
         b.it.controller("DeleteVolume", volume_id=held.volume_id)
         it.controller("ControllerPublishVolume", volume_id=used.volume_id, node_id="n1", volume_capability=FILES)
         gone.kill()
-        wait_until(lambda: sum(n["is_alive"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]) == 2, "the end of its heartbeat")
+        wait_until(lambda: sum(n["is_alive"] for n in it.daemon.api.nodes()) == 2, "the end of its heartbeat")
         it.daemon.api.call("PATCH", "/v1/nodes/n1", {"duty": "draining"})
         expect_code(it, "UNAVAILABLE", it.controller, "DeleteVolume", volume_id=used.volume_id)
         expect_code(it, "UNAVAILABLE", it.controller, "DeleteSnapshot", snapshot_id=snapshot.snapshot_id)
@@ -167,12 +161,12 @@ def volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_
         expect(it.controller("ListSnapshots", snapshot_id=kept.snapshot_id).entries, "a volume with replicas elsewhere lost its snapshot")
         gone.arguments += ["--zone", "back"]  # shows when it has rewritten its record: the mark is hidden while it runs
         gone.start()
-        wait_until(lambda: "back" in [n["zone"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]], "its new record")
+        wait_until(lambda: "back" in [n["zone"] for n in it.daemon.api.nodes()], "its new record")
         wait_until(lambda: gone.log_tail(1000).count("copy.reaped") == 2, "the deletion of its two replicas")
         expect([v["id"] for v in gone.api.volumes()] == [replicated.volume_id], f"{gone.api.volumes()}")
         gone.kill()
-        wait_until(lambda: sum(n["is_alive"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]) == 2, "the end of its heartbeat")
-        expect(not any(n["is_lost"] for n in it.daemon.api.call("GET", "/v1/nodes")["nodes"]), "the mark outlasted its return")
+        wait_until(lambda: sum(n["is_alive"] for n in it.daemon.api.nodes()) == 2, "the end of its heartbeat")
+        expect(not any(n["is_lost"] for n in it.daemon.api.nodes()), "the mark outlasted its return")
 
 
 def a_published_volume_is_one_nodes_until_it_is_unpublished():

@@ -14,8 +14,8 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, expect  # noqa: E402
@@ -58,7 +58,7 @@ def a_hundred_claims_at_once_are_mounted():
         patiently(it.node, "NodeUnpublishVolume", **pod.target)
         patiently(it.node, "NodeUnstageVolume", **pod.stage)
 
-    with cluster_test.cluster() as (_, nodes), concurrent.futures.ThreadPoolExecutor(100) as threads:
+    with clusters.cluster() as (_, nodes), concurrent.futures.ThreadPoolExecutor(100) as threads:
         it, pods = Driver(nodes[0].directory, nodes[0], attach_test.Host(nodes[0].directory, nodes[0].socket), ("--topology",)), {}
         by_nbd(it)
         it.start()

@@ -17,9 +17,9 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from encryption import OLD, keys_put  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from kubernetes import csi_shared_test, csi_test  # noqa: E402
@@ -36,7 +36,7 @@ def until(condition, what):
     return wait_until(condition, what, PATIENCE_S, 0.2)
 
 
-class Node(csi_shared_test.Node):
+class NfsDriver(csi_shared_test.GuestDriver):
     def __init__(self, daemon, stack):
         super().__init__(daemon, stack)
         self.address = f"10.0.{self.net}.15"
@@ -360,7 +360,7 @@ def a_stage_that_cannot_work_says_why_and_leaves_nothing(a):
         expect(words in said, said)
         a.expect_clean()
     a.stop()
-    csi_shared_test.Node.start(a)  # by default it listens at its daemon's address, which is outside this guest
+    csi_shared_test.GuestDriver.start(a)  # by default it listens at its daemon's address, which is outside this guest
     said = expect_code(a, "FAILED_PRECONDITION", a.node, "NodeStageVolume", **pod.stage, volume_capability=SHARED)
     expect("10.0.9.1:4421" in said and "--share-listen" in said, said)
     a.stop()
@@ -422,7 +422,7 @@ def both_kinds_of_encryption_move_with_the_server(a, b):
         expect(b.sh(f"cat {pods[1].path}/file") == "not-in-the-pool", "the file")
         all_leave((b,), pods[1:])
         a.expect_clean()
-    expect(subprocess.run(["grep", "-qaF", "not-in-the-pool", a.daemon.pool_path()], check=False).returncode == 1, "the pool has plaintext")
+    expect(subprocess.run(["grep", "-qaF", "not-in-the-pool", a.daemon.pool_path], check=False).returncode == 1, "the pool has plaintext")
 
 
 def another_node_serves_if_the_servers_driver_stays_away(a, b):
@@ -494,7 +494,7 @@ def main(names):
         with open(os.open(f"{directory}/secret", os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
             file.write("the secret of this test's cluster, and of no other")
         options = ("--nvme-listed-hosts", f"--cluster-key-file={directory}/secret", f"--master-key-file={directory}/key")
-        return cluster_test.Node(directory, index, f"10.0.9.1:{4420 + index}", options)
+        return clusters.Node(directory, index, f"10.0.9.1:{4420 + index}", options)
 
     def bound(test):
         def run():
@@ -508,10 +508,10 @@ def main(names):
     guest.ip("addr", "add", "10.0.9.1/32", "dev", "lo")
     with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="utf-8") as setting:
         setting.write("1")
-    with cluster_test.cluster(daemon) as (_, daemons), contextlib.ExitStack() as stack:
-        nodes = [Node(d, stack) for d in daemons[: max((test.__code__.co_argcount for test in tests), default=0)]]
+    with clusters.cluster(daemon) as (_, daemons), contextlib.ExitStack() as stack:
+        nodes = [NfsDriver(d, stack) for d in daemons[: max((test.__code__.co_argcount for test in tests), default=0)]]
         with concurrent.futures.ThreadPoolExecutor(3) as threads:
-            list(threads.map(Node.boot, nodes))
+            list(threads.map(NfsDriver.boot, nodes))
         if nodes and nodes[0].run("grep -qw nfs4 /proc/filesystems")[0]:
             harness.skip("the guest kernel has no NFS client: remove build/uml, and run make guest")
         expect(harness.run_tests([bound(test) for test in tests], []) == 0, "a test has failed")

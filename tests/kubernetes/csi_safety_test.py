@@ -20,8 +20,8 @@ import types
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import harness  # noqa: E402
 from kubernetes.csi_test import DISK, FILES, XFS, Driver, Pod, create, driver  # noqa: E402
@@ -74,9 +74,7 @@ def expect_no_stage(it, pod, wanted):
 @contextlib.contextmanager
 def raw(daemon, name):
     """The volume by NBD, past the driver."""
-    import nbd
-    client = nbd.NBD()
-    client.connect_uri(daemon.uri(name))
+    client = daemon.nbd_client(name)
     yield client
     client.shutdown()
     daemon.api.close_wait("volume", name)
@@ -260,7 +258,7 @@ def snapshots_outlive_their_volume_and_the_last_one_frees_the_space():
 # ---- classes ------------------------------------------------------------------------------------------------------------------------
 
 def restores_and_clones_have_their_own_class_and_not_their_sources():
-    with cluster_test.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
+    with clusters.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
         it = Driver(directory, nodes[0], attach_test.Host(directory, nodes[0].socket))
         it.start()
         stack.callback(it.kill)
@@ -338,7 +336,7 @@ def a_create_that_is_refused_leaves_nothing_and_a_repeat_must_be_the_same():
 
 
 def a_half_made_volume_is_never_handed_out_and_gives_way_to_a_new_one():
-    with cluster_test.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
+    with clusters.cluster() as (directory, nodes), contextlib.ExitStack() as stack:
         it = Driver(directory, nodes[0], attach_test.Host(directory, nodes[0].socket))
         it.start()
         stack.callback(it.kill)

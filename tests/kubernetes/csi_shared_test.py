@@ -22,7 +22,7 @@ import zlib
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test  # noqa: E402
+import clusters  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
@@ -80,7 +80,7 @@ def in_guest(net):
             print(json.dumps([done.returncode, done.stdout.strip()]), file=peer, flush=True)
 
 
-class Node(Driver):
+class GuestDriver(Driver):
     """A guest, and the driver in it."""
 
     def __init__(self, daemon, stack):
@@ -245,7 +245,7 @@ def main():
     def daemon(directory, index):
         with open(os.open(f"{directory}/secret", os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
             file.write(secret)
-        return cluster_test.Node(
+        return clusters.Node(
             directory, index, f"10.0.9.1:{4420 + index}", ("--nvme-listed-hosts", f"--cluster-secret-file={directory}/secret")
         )
 
@@ -263,8 +263,8 @@ def main():
 
     guest.ip("link", "set", "lo", "up")
     guest.ip("addr", "add", "10.0.9.1/32", "dev", "lo")
-    with cluster_test.cluster(daemon) as (_, daemons), contextlib.ExitStack() as stack:
-        nodes = [Node(d, stack) for d in daemons[:2]]
+    with clusters.cluster(daemon) as (_, daemons), contextlib.ExitStack() as stack:
+        nodes = [GuestDriver(d, stack) for d in daemons[:2]]
         with concurrent.futures.ThreadPoolExecutor(2) as threads:
             list(threads.map(begin, nodes))
         nodes[1].program("grep", "exit 1")  # its driver finds no authentication among the kernel's symbols

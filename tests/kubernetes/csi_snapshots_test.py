@@ -12,10 +12,9 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
-from cluster.group_test import connect  # noqa: E402
 from harness import GIB, MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 from kubernetes.csi_test import DISK, Driver, create  # noqa: E402
@@ -27,7 +26,7 @@ STREAMS_MAX = 8
 
 @contextlib.contextmanager
 def cluster_and_driver():
-    with cluster_test.cluster() as (_, nodes):
+    with clusters.cluster() as (_, nodes):
         it = Driver(nodes[0].directory, nodes[0], attach_test.Host(nodes[0].directory, nodes[0].socket))
         it.start()
         try:
@@ -55,10 +54,10 @@ def expect_refusal(wanted, ask, /, *arguments, **fields):
 
 def a_group_is_taken_restored_and_deleted_after_its_volumes_and_each_call_may_come_twice():
     with cluster_and_driver() as (nodes, it):
-        ids = [cluster_test.volume_make(node, name=f"v{node.index}", size_bytes=SIZE) for node in nodes[1:]]
+        ids = [clusters.volume_make(node, name=f"v{node.index}", size_bytes=SIZE) for node in nodes[1:]]
         for node in nodes[1:]:
-            cluster_test.wait_known(nodes[0], f"v{node.index}")
-            client = connect(node, f"v{node.index}")
+            clusters.wait_known(nodes[0], f"v{node.index}")
+            client = node.nbd_client(f"v{node.index}")
             client.pwrite(node.name.encode().ljust(BLOCK), 0)
             client.shutdown()
         request = {"name": "groupsnapshot of ünicode", "source_volume_ids": ids}
@@ -121,7 +120,7 @@ def blocks(found):
 
 
 def content(node, export):
-    client = connect(node, export)
+    client = node.nbd_client(export)
     data = b"".join(client.pread(MIB, at) for at in range(0, client.get_size(), MIB))
     client.shutdown()
     return data
@@ -143,7 +142,7 @@ class History:
         self.id, self.snapshots = node.api.volume(name)["id"], []
 
     def step(self, count=40):
-        client, touched = connect(self.node, self.name), set()
+        client, touched = self.node.nbd_client(self.name), set()
         for _ in range(count):
             length = self.rng.choice((512, 1536, BLOCK, 3 * BLOCK, 65536, 200 * 1024))
             offset = self.rng.randrange(0, client.get_size() - length + 1, self.rng.choice((512, BLOCK, 65536)))
@@ -182,7 +181,7 @@ class History:
 def the_ranges_restore_every_snapshot_byte_for_byte_after_trims_growth_merges_and_in_clones():
     with cluster_and_driver() as (nodes, it):
         nodes[1].api.volume_create("local", SIZE)
-        cluster_test.volume_make(nodes[1], "p1,p2", "replicated", SIZE)
+        clusters.volume_make(nodes[1], "p1,p2", "replicated", SIZE)
         for name in ("local", "replicated"):
             volume = History(nodes[1], name, random.Random(name))
             volume.step()
@@ -203,7 +202,7 @@ def the_ranges_restore_every_snapshot_byte_for_byte_after_trims_growth_merges_an
             clone.check(it)
 
         nodes[1].oxbow("replica", "add", "replicated", "p0")
-        cluster_test.wait_healthy(nodes[1], name="replicated")
+        clusters.wait_healthy(nodes[1], name="replicated")
         nodes[0].oxbow("volume", "move", "replicated", "--to", "n0")
         volume.check(it)  # from a replica that was rebuilt
 
@@ -212,7 +211,7 @@ def a_stream_resumes_anywhere_and_mistakes_have_the_specified_codes():
     with cluster_and_driver() as (nodes, it):
         histories = []
         for name in ("one", "other"):
-            cluster_test.volume_make(nodes[2], name=name, size_bytes=SIZE)
+            clusters.volume_make(nodes[2], name=name, size_bytes=SIZE)
             histories.append(History(nodes[2], name, random.Random(name)))
             histories[-1].step()
             histories[-1].step()
@@ -242,7 +241,7 @@ def a_large_fragmented_volume_is_streamed_and_stalled_readers_block_no_other_cal
     with cluster_and_driver() as (nodes, it):
         nodes[0].api.volume_create("large", size_bytes)
         wanted = [(2 * i * BLOCK, (2 * i + 1) * BLOCK) for i in range(count)] + [(size_bytes - BLOCK, size_bytes)]
-        client = connect(nodes[0], "large")
+        client = nodes[0].nbd_client("large")
         for begin, _ in wanted:
             client.pwrite(b"x" * BLOCK, begin)
         client.shutdown()

@@ -13,8 +13,8 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 import harness  # noqa: E402
 from harness import GIB, MIB, expect  # noqa: E402
 
@@ -330,7 +330,7 @@ def a_snapshot_becomes_a_volume_and_may_go_before_it():
 
 
 def what_only_the_node_that_serves_a_volume_can_do_is_done_and_it_serves_it_again():
-    with cluster_test.cluster() as (directory, nodes):
+    with clusters.cluster() as (directory, nodes):
         it = Driver(directory, nodes[0], attach_test.Host(directory, nodes[0].socket))
         it.start()
         try:
@@ -390,12 +390,10 @@ def mistakes_have_the_codes_that_kubernetes_waits_for():
 
 
 def what_is_in_use_elsewhere_is_not_staged_and_what_holds_something_else_is_not_formatted():
-    import nbd  # python3-libnbd
     with driver() as it:
         volume = create(it, "pvc-1", 64 * MIB)
         pod = Pod(it, volume, FILES)
-        client = nbd.NBD()
-        client.connect_uri(it.daemon.uri("pvc-1"))
+        client = it.daemon.nbd_client("pvc-1")
         code, said = it.refused(it.node, "NodeStageVolume", **pod.stage, volume_capability=FILES)
         expect(code == "FAILED_PRECONDITION" and "in use elsewhere" in said, f"{code}: {said}")
         client.pwrite(b"LUKS\xba\xbe\x00\x01" + bytes(504), 0)

@@ -1,7 +1,7 @@
 """A whole Kubernetes on this machine that leaves nothing on it: one node, with its own processes, mounts, network and cgroups.
 
 What it is made of: build/kubernetes/bin (tests/kubernetes/install) or the programs in $OXBOW_KUBERNETES, and Debian's etcd, containerd and runc. `alone` runs a test's file again inside namespaces, and
-clears away what is outside of them when that has ended, however it did. Inside, `Node` has the processes, each of which can be killed and started again.
+clears away what is outside of them when that has ended, however it did. Inside, `KubernetesNode` has the processes, each of which can be killed and started again.
 """
 import contextlib
 import glob
@@ -184,7 +184,7 @@ def image_make(path):
         add(image, "manifest.json", json.dumps([{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]).encode())
 
 
-class Node:
+class KubernetesNode:
     """Each of its processes logs to DIRECTORY/NAME.log. In `shared` is the API server's certificate; `patience` times as long as elsewhere is waited for all."""
 
     def __init__(self, directory, shared, address=CONTROL, patience=1):
@@ -318,7 +318,7 @@ conf_dir = "{d}/cni"
 def node(directory):
     """All of it, started and ready for pods."""
     settle_in(directory, "lo")
-    it = Node(directory, f"{directory}/shared")
+    it = KubernetesNode(directory, f"{directory}/shared")
     it.configure()
     it.control_start()
     it.worker_start()
@@ -333,7 +333,7 @@ def guest_run(directory, arguments):
     Returns its exit status."""
     settle_in(directory, "tap0")
     shared = f"{directory}/shared"
-    it = Node(directory, shared)
+    it = KubernetesNode(directory, shared)
     it.configure()
     it.control_start()
     words = ["/usr/bin/env", f"OXBOW_BUILD={harness.BUILD}", f"OXBOW_KUBERNETES={PROGRAMS}", "OXBOW_SCRATCH=/tmp", sys.executable, os.path.abspath(sys.argv[0]), guest.IN_GUEST, *arguments]
@@ -355,7 +355,7 @@ def guest_node():
         told = "cpu MHz\t\t: 1000.000\n" + file.read()
     guest.put(f"{directory}/cpuinfo", told)
     call("mount", "--bind", f"{directory}/cpuinfo", "/proc/cpuinfo")
-    it = Node(directory, os.environ["OUT"], "10.0.2.15", patience=5)
+    it = KubernetesNode(directory, os.environ["OUT"], "10.0.2.15", patience=5)
     it.status = 1
     try:
         it.configure()

@@ -38,7 +38,7 @@ done
 """
 
 
-class Cluster:
+class Installation:
     """A node with Oxbow on it, as docs/kubernetes.md has it."""
 
     def __init__(self, node):
@@ -361,7 +361,7 @@ IN_GUEST_TESTS = [
 
 def run(tests, node, names):
     """On a node with Oxbow."""
-    it = Cluster(node)
+    it = Installation(node)
     it.start()
 
     def bound(test):

@@ -23,8 +23,8 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-from cluster import cluster_test, manager_test, mirror_test  # noqa: E402
-from cluster.metastore_faults_test import fault_of, log_of, said  # noqa: E402
+import clusters  # noqa: E402
+from cluster.metastore_faults_test import fault_of  # noqa: E402
 import harness  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 from kubernetes import audit  # noqa: E402
@@ -63,26 +63,20 @@ class Space:
         return done.stdout
 
 
-class Node(harness.Daemon):
-    pool_path, pool_make = cluster_test.Node.pool_path, cluster_test.Node.pool_make
-
-    def __init__(self, directory, index, space, url=None, options=SHORT_FAIL_OVER):
-        self.index, self.name, self.pool = index, f"n{index}", f"p{index}"
-        host = f"127.0.0.{index + 2}"
-        self.address = f"{host}:{harness.free_port(host)}"
-        super().__init__(os.path.join(directory, self.name), "--metastore=kubernetes", *server.flags(space.name, space.token_file),
-                         f"--kube-server={url or server.url}", "--node", self.name, "--nvme", "tcp:" + self.address, *options)
+def node_make(directory, index, space, url=None, options=SHORT_FAIL_OVER, **more):
+    flags = (*server.flags(space.name, space.token_file), f"--kube-server={url or server.url}")
+    return clusters.Node(directory, index, options=(*flags, *options), metastore="kubernetes", **more)
 
 
 @contextlib.contextmanager
 def cluster(space, url=None, options=SHORT_FAIL_OVER):
-    with cluster_test.cluster(lambda directory, index: Node(directory, index, space, url, options)) as (directory, nodes):
-        wait_until(lambda: manager_test.all_are_alive(nodes), "heartbeats of all nodes", LIMIT_S, 0.1)
+    with clusters.cluster(node_make, space=space, url=url, options=options) as (directory, nodes):
+        wait_until(lambda: clusters.all_are_alive(nodes), "heartbeats of all nodes", LIMIT_S, 0.1)
         yield directory, nodes
 
 
 def written(node, directory, name="db", seed=1):
-    verifier = harness.Verifier(node, directory, 4096, cluster_test.VOLUME_BYTES)
+    verifier = harness.Verifier(node, directory, 4096, clusters.VOLUME_BYTES)
     write(verifier, name, seed)
     return verifier
 
@@ -93,9 +87,7 @@ def write(verifier, name, seed):
 
 
 def primary_of(nodes, name="db"):
-    running = [node for node in nodes if node.process.poll() is None]
-    return wait_until(lambda: next((node for node in running if mirror_test.serves(node, name)), None),
-                      f"a primary of {name}", LIMIT_S, 0.1)
+    return clusters.wait_primary(nodes, name, limit_s=LIMIT_S)
 
 
 # ---- a proxy with faults ---------------------------------------------------------------------------------------------------------
@@ -204,7 +196,7 @@ def a_list_has_all_pages():
 
 # ---- daemons ---------------------------------------------------------------------------------------------------------------------
 
-def renewals_wait(space, count, nodes=cluster_test.NODES):
+def renewals_wait(space, count, nodes=clusters.NODES):
     """Until every Lease has been renewed so often: the cluster's own measure of time."""
     seen = {}
 
@@ -220,10 +212,10 @@ def renewals_wait(space, count, nodes=cluster_test.NODES):
 def daemons_form_a_cluster_write_only_leases_when_idle_and_fail_over():
     space = Space()
     with cluster(space) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
+        clusters.volume_make(nodes[0])
         verifier = written(nodes[0], directory)
         expect(nodes[1].oxbow("cluster", "status")["metastore"] == "kubernetes", "the kind of metastore")
-        expect("needs no init or join" in said(nodes[1], "cluster", "init", "http://127.0.0.1:1"), "cluster init")
+        expect("needs no init or join" in nodes[1].text("cluster", "init", "http://127.0.0.1:1", status=None), "cluster init")
 
         def is_idle():
             before = space.items(space.secrets)
@@ -249,7 +241,7 @@ def leases_of(space):
 def sixteen_nodes_make_few_requests_for_a_change_each_and_when_idle():
     space = Space()
     with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(Node(directory, index, space, options=()))) for index in range(16)]
+        nodes = [stack.enter_context(harness.running(node_make(directory, index, space, options=()))) for index in range(16)]
         renewals_wait(space, 2, len(nodes))
         requests, began = audit.Requests(audit_log, space.name), time.monotonic()
         renewals_wait(space, 5, len(nodes))
@@ -265,9 +257,9 @@ def sixteen_nodes_make_few_requests_for_a_change_each_and_when_idle():
 def a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat():
     space, faults = Space(), [itertools.repeat(None)]
     with proxy_running(lambda *_: next(faults[0])) as proxy, cluster(space, proxy.url, ()) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
+        clusters.volume_make(nodes[0])
         verifier = written(nodes[0], directory)
-        leases, before = leases_of(space), mirror_test.mirror_of(nodes[0])
+        leases, before = leases_of(space), clusters.mirror_of(nodes[0])
         faults[0] = itertools.cycle(["slow", "slow", "throttled", "slow", "throttled"])
         at_once(lambda node: node.oxbow("volume", "label", "db", f"{node.name}=yes"), nodes)
         nodes[1].oxbow("volume", "create", "more", "--size", "16M", "--replicas", "3")
@@ -277,7 +269,7 @@ def a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat(
         faults[0] = itertools.repeat(None)
         expect(proxy.met >= {"slow", "throttled"} and leases_of(space) == leases, f"{leases} became {leases_of(space)}")
         expect(len(nodes[0].api.volume("db")["labels"]) == len(nodes), "a label was lost")
-        after = mirror_test.mirror_of(nodes[0])
+        after = clusters.mirror_of(nodes[0])
         expect((after["home"], after["epoch"]) == (before["home"], before["epoch"]), f"{before} became {after}")
 
 
@@ -286,23 +278,18 @@ def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
         return "OXBOW_0_2_0_BIN is not set (make compat)"
     space, released = Space(), os.path.join(os.environ["OXBOW_0_2_0_BIN"], "oxbowd")
 
-    def old_node(directory, index):
-        node = Node(directory, index, space, options=())
-        node.program = released
-        return node
-
     def restart(node, program):
         node.stop()
         node.program = program
         node.start()
-        cluster_test.wait_healthy(primary_of(nodes))
+        clusters.wait_healthy(primary_of(nodes))
 
     def all_work(round_name):
         renewals_wait(space, 2)
         leases = leases_of(space)
-        at_once(lambda node: [cluster_test.volume_make(node, name=f"{round_name}-{node.name}-{k}") for k in range(8)], nodes)
+        at_once(lambda node: [clusters.volume_make(node, name=f"{round_name}-{node.name}-{k}") for k in range(8)], nodes)
         renewals_wait(space, 6)
-        expect(leases_of(space) == leases and manager_test.all_are_alive(nodes), f"{leases} became {leases_of(space)}")
+        expect(leases_of(space) == leases and clusters.all_are_alive(nodes), f"{leases} became {leases_of(space)}")
         lists = [sorted(volume["name"] for volume in node.api.volumes()) for node in nodes]
         expect(all(names == lists[0] for names in lists) and sum(name.startswith(round_name) for name in lists[0]) == 24, lists)
 
@@ -310,15 +297,15 @@ def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
         """The others must end its heartbeat, whichever release they run."""
         if primary_of(nodes) is not victim:
             victim.oxbow("volume", "move", "db", "--to", victim.name)
-        wait_until(lambda: mirror_test.serves(victim, "db"), "the move", LIMIT_S, 0.1)
+        wait_until(lambda: clusters.serves(victim, "db"), "the move", LIMIT_S, 0.1)
         victim.kill()
         verifier.daemon = primary_of(nodes)
         verifier.check("db")
         victim.start()
-        cluster_test.wait_healthy(verifier.daemon)
+        clusters.wait_healthy(verifier.daemon)
 
-    with cluster_test.cluster(old_node) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
+    with clusters.cluster(node_make, space=space, options=(), program=released) as (directory, nodes):
+        clusters.volume_make(nodes[0])
         verifier = written(nodes[0], directory)
         for node in nodes:
             restart(node, harness.OXBOWD)
@@ -331,33 +318,33 @@ def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
 
 def a_token_is_replaced_and_a_refusal_is_named():
     space = Space()
-    with harness.scratch_dir() as directory, harness.running(Node(directory, 0, space)) as node:
+    with harness.scratch_dir() as directory, harness.running(node_make(directory, 0, space)) as node:
         accounts = f"/api/v1/namespaces/{space.name}/serviceaccounts"
         server.call("DELETE", f"{accounts}/oxbowd")
         server.call("POST", accounts, {"metadata": {"name": "oxbowd"}})  # the old token names the old account's uid
         wait_until(lambda: fault_of(node) == "MetastoreDenied", "refusal of the old token", LIMIT_S, 0.2)
-        expect("HTTP 401" in said(node, "status"), said(node, "status"))
+        expect("HTTP 401" in node.text("status", status=None), node.text("status", status=None))
         server.token(space.name, "oxbowd")
         wait_until(lambda: fault_of(node) is None, "use of the new token", LIMIT_S, 0.2)
         node.pool_make(harness.GIB)
-        wait_until(lambda: cluster_test.pools_known(node) == 1, "the pool's record", LIMIT_S, 0.1)
+        wait_until(lambda: clusters.pools_known(node) == 1, "the pool's record", LIMIT_S, 0.1)
 
 
 def outage_check(space, nodes, verifier, words, end):
     """Writes go on and every node names the cause, for longer than a fail-over takes. Afterwards nothing has moved."""
-    before = mirror_test.mirror_of(nodes[0])
+    before = clusters.mirror_of(nodes[0])
     try:
         for node in nodes:
-            wait_until(lambda node=node: fault_of(node) == "MetastoreAway" and words in said(node, "status"),
+            wait_until(lambda node=node: fault_of(node) == "MetastoreAway" and words in node.text("status", status=None),
                        f"'{words}' on {node.name}", LIMIT_S, 0.3)
-        refusal = said(nodes[1], "volume", "create", "more", "--size", "16M", "--replicas", "2")  # it tries for 10 s
+        refusal = nodes[1].text("volume", "create", "more", "--size", "16M", "--replicas", "2", status=None)  # it tries for 10 s
         expect("Kubernetes API server" in refusal, refusal)
         write(verifier, "db", 2)
     finally:
         end()
-    wait_until(lambda: not any(map(fault_of, nodes)) and manager_test.all_are_alive(nodes), "end of the outage", LIMIT_S, 0.2)
+    wait_until(lambda: not any(map(fault_of, nodes)) and clusters.all_are_alive(nodes), "end of the outage", LIMIT_S, 0.2)
     renewals_wait(space, 10)
-    after = mirror_test.mirror_of(nodes[0])
+    after = clusters.mirror_of(nodes[0])
     expect((after["home"], after["epoch"]) == (before["home"], before["epoch"]), f"{before} became {after}")
     verifier.check("db")
 
@@ -365,17 +352,18 @@ def outage_check(space, nodes, verifier, words, end):
 def volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards():
     space = Space()
     with cluster(space) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
+        clusters.volume_make(nodes[0])
         verifier = written(nodes[0], directory)
         server.freeze()
         outage_check(space, nodes, verifier, "the Kubernetes API server is unreachable", server.thaw)
 
 
 def a_daemon_stops_although_its_request_to_a_frozen_api_server_is_under_way():
-    with harness.scratch_dir() as directory, harness.running(Node(directory, 0, Space())) as node:
+    with harness.scratch_dir() as directory, harness.running(node_make(directory, 0, Space())) as node:
         server.freeze()
         try:
-            wait_until(lambda: "the Kubernetes API server is unreachable" in said(node, "status"), "word of the outage", LIMIT_S, 0.3)
+            wait_until(lambda: "the Kubernetes API server is unreachable" in node.text("status", status=None),
+                       "word of the outage", LIMIT_S, 0.3)
             expect(node.stop() == 0, node.fate())
         finally:
             server.thaw()
@@ -384,7 +372,7 @@ def a_daemon_stops_although_its_request_to_a_frozen_api_server_is_under_way():
 def volumes_serve_while_the_api_server_is_dead_and_nothing_fails_over_afterwards():
     space = Space()
     with cluster(space) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
+        clusters.volume_make(nodes[0])
         verifier = written(nodes[0], directory)
         server.kill()
         outage_check(space, nodes, verifier, "the Kubernetes API server is unreachable", server.start)
@@ -396,8 +384,8 @@ def changes_arrive_although_watches_expire_and_throttling_is_named():
     def choose(_, is_watch):
         return "throttled" if throttling.is_set() else "expired" if is_watch else None
     with proxy_running(choose) as proxy, cluster(space, proxy.url) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
-        cluster_test.wait_known(nodes[2])
+        clusters.volume_make(nodes[0])
+        clusters.wait_known(nodes[2])
         verifier = written(nodes[0], directory)
         throttling.set()
         outage_check(space, nodes, verifier, "throttles this node", throttling.clear)
@@ -406,8 +394,8 @@ def changes_arrive_although_watches_expire_and_throttling_is_named():
 def volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons():
     space = Space()
     with cluster(space) as (directory, nodes):
-        volume_id = cluster_test.volume_make(nodes[0])
-        cluster_test.volume_make(nodes[1], "p1", "solo")
+        volume_id = clusters.volume_make(nodes[0])
+        clusters.volume_make(nodes[1], "p1", "solo")
         verifier = written(nodes[0], directory)
         nodes[0].api.snapshot_create("db", "s")
         nodes[1].oxbow("volume", "allow", "solo", HOST)
@@ -415,57 +403,58 @@ def volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons():
         verifier.load_start("db", seed=2, depth=8)
         space.wipe()
         verifier.load_end(may_be_lost=True, limit_s=LIMIT_S)  # NBD does not reconnect
-        wait_until(lambda: sum(log_of(node).count("volume.rebuilt") for node in nodes) == 2, "recovery of both volumes", LIMIT_S, 0.1)
+        wait_until(lambda: sum(node.log_text().count("volume.rebuilt") for node in nodes) == 2, "recovery of both volumes", LIMIT_S, 0.1)
         verifier.daemon = primary_of(nodes)
         verifier.check("db")
-        cluster_test.wait_healthy(verifier.daemon)
+        clusters.wait_healthy(verifier.daemon)
         expect([s["name"] for s in verifier.daemon.api.snapshots("db")] == ["s"], "the snapshot")
         solo = primary_of(nodes, "solo")
         expect([host["nqn"] for host in solo.api.call("GET", "/v1/volumes/solo/hosts")["hosts"]] == [HOST], "the allowed hosts")
         solo.api.volume_delete("solo")
         renewals_wait(space, 5)
         expect([v["name"] for v in nodes[2].api.volumes()] == ["db"], "a deleted volume came back")
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 def after_a_reinstall_a_volume_waits_for_all_replicas_that_were_in_sync():
     space = Space()
     with cluster(space) as (directory, nodes):
-        volume_id = cluster_test.volume_make(nodes[0])
+        volume_id = clusters.volume_make(nodes[0])
         verifier = written(nodes[0], directory)
         nodes[2].kill()  # it misses what follows, and its own copy of the metadata calls it in sync
         write(verifier, "db", 2)
-        wait_until(lambda: cluster_test.role_of(nodes[0], "p2") == "absent", "a set without p2", LIMIT_S)
+        wait_until(lambda: clusters.role_of(nodes[0], "p2") == "absent", "a set without p2", LIMIT_S)
         for node in nodes[:2]:
             node.stop()
         space.wipe()
         for node in (nodes[2], nodes[0]):
             node.start()
-        p1 = wait_until(lambda: next((e for node in (nodes[2], nodes[0]) for e in manager_test.events_of(node, "volume.recovery_waits")
+        p1 = wait_until(lambda: next((e for node in (nodes[2], nodes[0]) for e in node.api.events("volume.recovery_waits")
                                       if "2 replicas" in e["message"]), None), "word that the volume waits", LIMIT_S, 0.2)
         expect("db" in p1["message"] and "may have newer data" in p1["message"], p1)
-        expect(nodes[0].api.volumes() == [] and "rebuild-meta" in said(nodes[0], "status"), said(nodes[0], "status"))
+        expect(nodes[0].api.volumes() == [] and "rebuild-meta" in nodes[0].text("status", status=None),
+               nodes[0].text("status", status=None))
         nodes[1].start()
         verifier.daemon = primary_of(nodes)
         verifier.check("db")
-        cluster_test.wait_healthy(verifier.daemon)
-        cluster_test.copies_are_the_same(nodes, volume_id)
+        clusters.wait_healthy(verifier.daemon)
+        clusters.copies_are_the_same(nodes, volume_id)
 
 
 def a_person_can_salvage_a_volume_whose_in_sync_replica_is_gone_for_good():
     space = Space()
     with cluster(space) as (directory, nodes):
-        cluster_test.volume_make(nodes[0], "p0,p1")
+        clusters.volume_make(nodes[0], "p0,p1")
         verifier = written(nodes[0], directory)
         for node in nodes:
             node.kill()
         space.wipe()
         nodes[0].start()
-        wait_until(lambda: manager_test.events_of(nodes[0], "volume.recovery_waits"), "word that the volume waits", LIMIT_S, 0.2)
+        wait_until(lambda: nodes[0].api.events("volume.recovery_waits"), "word that the volume waits", LIMIT_S, 0.2)
         expect(nodes[0].oxbow("cluster", "rebuild-meta", "--yes", check=False).returncode == 1, "recorded without --incomplete")
         nodes[0].oxbow("cluster", "rebuild-meta", "--yes", "--incomplete")
-        wait_until(lambda: "salvage" in said(nodes[0], "volume", "why", "db"), "advice to salvage", LIMIT_S, 0.2)
-        expect(not mirror_test.serves(nodes[0], "db"), "it serves without p1")
+        wait_until(lambda: "salvage" in nodes[0].text("volume", "why", "db", status=None), "advice to salvage", LIMIT_S, 0.2)
+        expect(not clusters.serves(nodes[0], "db"), "it serves without p1")
         nodes[0].oxbow("volume", "salvage", "db", "--pool", "p0", "--accept-loss")
         primary_of(nodes)
         verifier.check("db")
@@ -476,10 +465,10 @@ def a_damaged_head_is_named_and_not_overwritten():
     data = {"log": base64.b64encode(b"something else").decode()}
     server.call("POST", space.secrets, {"metadata": {"name": "oxbow-meta"}, "data": data})
     with harness.scratch_dir() as directory:
-        node = Node(directory, 0, space)
+        node = node_make(directory, 0, space)
         node.process = node.spawn()
         try:
-            wait_until(lambda: "the head cannot be decoded" in said(node, "ready"), "word of the damage", LIMIT_S, 0.2)
+            wait_until(lambda: "the head cannot be decoded" in node.text("ready", status=None), "word of the damage", LIMIT_S, 0.2)
             expect(server.call("GET", f"{space.secrets}/oxbow-meta")["data"] == data, "it was overwritten")
             server.call("DELETE", f"{space.secrets}/oxbow-meta")
             node.wait_ready(LIMIT_S)

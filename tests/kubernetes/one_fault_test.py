@@ -17,9 +17,9 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster import cluster_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 
@@ -70,12 +70,12 @@ def a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller():
         key = pathlib.Path(f"{directory}/key-{index}")
         key.write_text(bytes(range(32)).hex(), "ascii")
         key.chmod(0o600)
-        return cluster_test.Node(directory, index, options=("--fail-over", "3", "--master-key-file", str(key)))
+        return clusters.Node(directory, index, options=("--fail-over", "3", "--master-key-file", str(key)))
 
-    with cluster_test.cluster(node) as (directory, nodes):
+    with clusters.cluster(node) as (directory, nodes):
         here = nodes[0]
-        cluster_test.volume_make(here, "p2", "lost")
-        cluster_test.volume_make(here, "p0,p1", "fine")
+        clusters.volume_make(here, "p2", "lost")
+        clusters.volume_make(here, "p0,p1", "fine")
         here.api.call("POST", "/v1/volumes", {"name": "secret", "size_bytes": MIB, "copies": "p0", "encrypted": True})
         for one in nodes:
             pathlib.Path(f"{directory}/key-{one.index}").write_text(bytes(range(1, 33)).hex(), "ascii")
@@ -96,7 +96,7 @@ def a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller():
             csi_test.create(it, "new", 16 * MIB)
 
 
-class Daemon(socketserver.ThreadingUnixStreamServer):
+class FakeApi(socketserver.ThreadingUnixStreamServer):
     """Answers from a table, for states that take minutes or a failing disk to reach."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -130,7 +130,7 @@ def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node()
 
     fine = [volume(f"fine{i}", "healthy", "", {"here": "in-sync"}) for i in range(2)]
     elsewhere = volume("other", "rebuilding", "TooFewReplicas", {"live": "rebuilding"}, "live")
-    with harness.scratch_dir() as directory, Daemon(f"{directory}/socket", Daemon.Handler) as daemon:
+    with harness.scratch_dir() as directory, FakeApi(f"{directory}/socket", FakeApi.Handler) as daemon:
         threading.Thread(target=daemon.serve_forever, daemon=True).start()
         for minutes, own_reason, volumes, wanted in (
             (0, "VolumeWaits", [faulted("a")], ([], ["a"])),

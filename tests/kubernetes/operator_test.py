@@ -26,7 +26,7 @@ def renewals_pass(w, count):
 
 
 def duties(node):
-    return [n["duty"] for n in sorted(node.api.call("GET", "/v1/nodes")["nodes"], key=lambda n: n["name"])]
+    return [n["duty"] for n in sorted(node.api.nodes(), key=lambda n: n["name"])]
 
 
 def pod_make(w, name, node, claims, is_controlled=True, volumes=()):
@@ -65,7 +65,7 @@ def attached(w):
 
 
 def qemu_io(node, export, command):
-    return subprocess.run(["qemu-io", "-f", "raw", "-c", command, node.uri(export)], capture_output=True, check=False).returncode == 0
+    return node.qemu_io(export, command, check=False).returncode == 0
 
 
 def kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease():
@@ -90,11 +90,11 @@ def kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease()
         wait(lambda: "VolumeDegraded" in w.events("data") and "OxbowNodeUnavailable" in w.events("n2"), "events of the outage")
         expect("shop/data is degraded" in SERVER.kubectl("describe", "pvc", "-n", "shop", "data"), "the claim does not show its event")
         SERVER.kubectl("wait", "--for=condition=Healthy=false", "oxbowvolume/pvc-shop-data", f"--timeout={LIMIT_S}s")
-        os.rename(n2.pool_path(), n2.pool_path() + ".away")
+        os.rename(n2.pool_path, n2.pool_path + ".away")
         n2.process = n2.spawn()
         wait(lambda: "OxbowPoolUnavailable" in w.events("n2"), "an event of the missing disk")
         expect("Pool p2 on n2 is unavailable" in SERVER.kubectl("describe", "node", "n2"), "the node does not show its event")
-        os.rename(n2.pool_path() + ".away", n2.pool_path())
+        os.rename(n2.pool_path + ".away", n2.pool_path)
         wait(lambda: "VolumeHealthy" in w.events("data") and "OxbowPoolHealthy" in w.events("n2"), "events of the recovery")
 
         SERVER.kubectl("delete", "oxbowvolumes", "--all", "--wait=false")
@@ -226,7 +226,7 @@ def a_deleted_node_is_removed_only_when_no_volume_needs_it():
         wait(lambda: w.volume("three")["replicas"] == "2/2", "its replica of the other volume removed")
         w.wait_node("n2", state="Removing")
         renewals_pass(w, 3)
-        wait(lambda: [n["name"] for n in n0.api.call("GET", "/v1/nodes")["nodes"] if n["is_lost"]] == ["n2"], "n2 marked as lost")
+        wait(lambda: [n["name"] for n in n0.api.nodes() if n["is_lost"]] == ["n2"], "n2 marked as lost")
         expect("gone/one" in w.oxbow_nodes()["n2"]["reason"] and w.guards() == ["n0", "n1"], f"{w.oxbow_nodes()}, {w.guards()}")
 
         n2.start()
@@ -272,17 +272,17 @@ def a_machine_that_replaces_a_node_under_its_name_takes_over_its_replicas():
             operator.kill()
         n2.kill()
         harness.remove_tree(n2.directory)
-        wait(lambda: not any(n["is_alive"] for n in n0.api.call("GET", "/v1/nodes")["nodes"] if n["id"] == old_id), "no heartbeat of n2")
+        wait(lambda: not any(n["is_alive"] for n in n0.api.nodes() if n["id"] == old_id), "no heartbeat of n2")
         with harness.running(operator_world.node_make(SERVER, w.namespace, w.directory, 2)) as new:
             new.pool_make(GIB)
-            wait(lambda: sum(n["is_alive"] for n in n0.api.call("GET", "/v1/nodes")["nodes"]) == 3, "the new machine")
+            wait(lambda: sum(n["is_alive"] for n in n0.api.nodes()) == 3, "the new machine")
             n0.api.call("DELETE", f"/v1/volumes/{volume_id}/lease?node=n2")
             expect(not n0.api.volume(volume_id)["lease"]["holders"], "the old machine's lease was not revoked by its name")
             lease = n0.api.call("POST", f"/v1/volumes/{volume_id}/lease", {"node": "n2", "assign": True})
             expect(lease["holders"][0]["node_id"] != old_id, "the name meant the old machine")
             w.operator_start(n0)
-            wait(lambda: len(n0.api.call("GET", "/v1/nodes")["nodes"]) == 3 and
-                 old_id not in [n["id"] for n in n0.api.call("GET", "/v1/nodes")["nodes"]], "the old node removed")
+            wait(lambda: len(n0.api.nodes()) == 3 and
+                 old_id not in [n["id"] for n in n0.api.nodes()], "the old node removed")
             wait(lambda: n0.api.volume(volume_id)["status"]["in_sync"] == 3, "a replica on the new machine")
             wait(lambda: sorted(w.oxbow_nodes()) == w.guards() == ["n0", "n1", "n2"], "an object and a guard for each node")
             expect(duties(n0) == ["serves"] * 3, f"{duties(n0)}")
@@ -370,7 +370,7 @@ def zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_witho
         w.wait_node("n2", zone="b")
         n2.stop()
         n2.start()
-        nodes = n2.api.call("GET", "/v1/nodes")["nodes"]
+        nodes = n2.api.nodes()
         expect(sorted((n["zone"], n["is_outdated"]) for n in nodes) == [("a", False), ("a", True), ("b", False)], f"{nodes}")
         expect(not w.oxbow_pods(), "a node without data has a guard")
         wait(lambda: all(n["health"] == "healthy" for n in n0.api.call("GET", "/v1/health/cluster")["nodes"]), "n2 back")

@@ -11,8 +11,8 @@ import os
 import subprocess
 import threading
 
+import clusters
 import harness
-from cluster import cluster_test, manager_test
 from harness import GIB, MIB, ROOT, wait_until
 from kubernetes import apiserver
 
@@ -69,10 +69,8 @@ def control_plane():
 
 def node_make(server, namespace, directory, index):
     """Its metastore is in the API server too, so an outage of that hits both."""
-    node = cluster_test.Node(directory, index, options=("--copy-grace", "0.5", *server.flags(namespace),
-                                                        "--cluster-key-file", server.write("cluster-key", "k" * 48)))
-    node.arguments[node.arguments.index("--metastore") + 1] = "kubernetes"
-    return node
+    options = ("--copy-grace", "0.5", *server.flags(namespace), "--cluster-key-file", server.write("cluster-key", "k" * 48))
+    return clusters.Node(directory, index, options=options, metastore="kubernetes")
 
 
 class World:
@@ -134,7 +132,7 @@ class World:
     def claim_make(self, name, pools, mode="ReadWriteOnce"):
         """A volume with replicas in these pools, served by the first one's node, and bound to a claim."""
         node, pv = self.nodes[int(pools[1])], f"pvc-{self.namespace}-{name}"
-        volume_id = cluster_test.volume_make(node, pools, pv, 32 * MIB)
+        volume_id = clusters.volume_make(node, pools, pv, 32 * MIB)
         size, modes = {"storage": "32Mi"}, [mode]
         claims = f"/api/v1/namespaces/{self.namespace}/persistentvolumeclaims"
         claim = self.server.call("POST", claims, {"metadata": {"name": name},
@@ -231,8 +229,8 @@ class World:
 def world(server, namespace):
     """The operator beside n0 leads, and the one beside n1 stands by."""
     server.namespace(namespace)
-    with cluster_test.cluster(functools.partial(node_make, server, namespace)) as (directory, nodes):
-        wait(lambda: manager_test.all_are_alive(nodes), "heartbeats of all nodes")
+    with clusters.cluster(functools.partial(node_make, server, namespace)) as (directory, nodes):
+        wait(lambda: clusters.all_are_alive(nodes), "heartbeats of all nodes")
         w = World(server, directory, nodes, namespace)
         server.kubectl("create", "-f-", stdin=server.guard)
         for node in nodes:

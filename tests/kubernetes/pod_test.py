@@ -19,8 +19,8 @@ import urllib.request
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster import cluster_test, mirror_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from kubernetes import apiserver  # noqa: E402
 
@@ -146,7 +146,7 @@ def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
             wanted = [("node-a", "rack-2", f"127.0.0.1:{container.environment['OXBOW_PORT']}")]
             wait_until(
                 lambda: (
-                    [(n["name"], n["zone"], n["address"].removeprefix("tcp:")) for n in container.api.call("GET", "/v1/nodes")["nodes"]]
+                    [(n["name"], n["zone"], n["address"].removeprefix("tcp:")) for n in container.api.nodes()]
                     == wanted
                 ),
                 f"the node {wanted}",
@@ -205,9 +205,7 @@ def a_disk_that_holds_something_is_named_by_the_probe_and_left_alone():
         try:
 
             def probe():
-                return subprocess.run(
-                    [harness.OXBOW, "-s", container.socket, "ready", "--in-sync"], capture_output=True, text=True, check=False
-                )
+                return container.cli("ready", "--in-sync", status=None)
 
             said = (f"{directory}/ext4 contains", f"{directory}/raw contains", f"{directory}/missing does not exist", "--name raw --force")
             wait_until(
@@ -266,7 +264,7 @@ def a_pattern_takes_only_unused_local_disks_and_changes_need_no_restart():
         disk_plug(directory, "zulu")
         configure(directory, "zones", "rack-2 node-a")
         wait_until(lambda: "id-zulu" in pool_files(container), "a pool on the disk that was plugged in", every_s=0.1)
-        wait_until(lambda: container.api.call("GET", "/v1/nodes")["nodes"][0]["zone"] == "rack-2", "the new zone", every_s=0.1)
+        wait_until(lambda: container.api.nodes()[0]["zone"] == "rack-2", "the new zone", every_s=0.1)
         expect(pool_files(container) == ["id-zulu"] and container.daemon_pid() == pid, f"{pool_files(container)}")
 
 
@@ -290,7 +288,7 @@ def a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_
         configure(directory, "zone-label", "example.com/zone")
         with harness.running(container):
             wait_until(lambda: pool_files(container) == ["large"], "the pool that its label chooses", every_s=0.1)
-            expect(container.api.call("GET", "/v1/nodes")["nodes"][0]["zone"] == "z1", "it started without its zone")
+            expect(container.api.nodes()[0]["zone"] == "z1", "it started without its zone")
             disk_plug(directory, "a")
             disk_plug(directory, "b")
             disk_plug(directory, "c", content=b"somebody's")
@@ -328,11 +326,11 @@ def wrong_pools_and_keys_are_refused_with_their_cause():
 def cluster_with_a_key():
     def node(directory, i):
         key = write(f"{directory}/key-{i}", "0123456789abcdef" * 2 + "\r" * i)
-        return cluster_test.Node(directory, i, options=("--cluster-key-file", key, "--copy-grace", "0.1"))
+        return clusters.Node(directory, i, options=("--cluster-key-file", key, "--copy-grace", "0.1"))
 
-    with cluster_test.cluster(node) as (directory, nodes):
-        cluster_test.volume_make(nodes[0])
-        cluster_test.wait_healthy(nodes[0])
+    with clusters.cluster(node) as (directory, nodes):
+        clusters.volume_make(nodes[0])
+        clusters.wait_healthy(nodes[0])
         yield directory, nodes
 
 
@@ -349,7 +347,7 @@ def the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_ne
         with open(f"{directory}/key-2", encoding="ascii") as file:
             key = file.read()
         write(f"{directory}/key-2", "another key, of 32 characters and more than that")
-        wait_until(lambda: cluster_test.role_of(nodes[0], "p2") != "member", "the replica marked failed")
+        wait_until(lambda: clusters.role_of(nodes[0], "p2") != "member", "the replica marked failed")
         expect(probe(nodes[1], "--wait", "30") == [], "another node's offline replica does not hold this one")
         nodes[2].start()
         wait_until(lambda: "auth" in nodes[2].log_tail(), "a failed authentication in the log")
@@ -359,7 +357,7 @@ def the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_ne
         write(f"{directory}/key-2", key)
         nodes[2].start()
         expect(
-            probe(nodes[2], "--wait", "60") == [] and mirror_test.is_whole(nodes[0], "db"),
+            probe(nodes[2], "--wait", "60") == [] and clusters.is_whole(nodes[0], "db"),
             "when the probe passes, the primary has all three in sync",
         )
 

@@ -18,7 +18,6 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach import attach_test  # noqa: E402
-from cluster.group_test import connect  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
 from kubernetes import apiserver, csi_test  # noqa: E402
 
@@ -103,7 +102,7 @@ def a_volume_group_snapshot_is_taken_compared_and_deleted():
         for name in CLAIMS:
             claim_bind(server, it, name)
 
-        client = connect(daemon, "db")
+        client = daemon.nbd_client("db")
         client.pwrite(b"x" * MIB, 0)
         monday = group_take(server, "monday")
         client.pwrite(b"y" * 4096, 2 * MIB)

@@ -22,19 +22,15 @@ DISK_BYTES = 640 * MIB
 OTHER_STATX = os.path.join(harness.BUILD, "tests/platform/libother_statx.so")
 
 
-class Daemon(harness.Daemon):
+def daemon_running(dio_align):
     """With dio_align, statx() tells it that memory alignment for direct I/O; 0: it does not say."""
+    preload = [] if dio_align is None else ["env", f"LD_PRELOAD={OTHER_STATX}", f"OXBOW_DIO_ALIGN={dio_align}"]
+    return harness.running_daemon("/tmp/oxbow", started_by=preload)
 
-    def __init__(self, dio_align=None):
-        super().__init__("/tmp/oxbow")
-        self.dio_align = dio_align
 
-    def wrapper(self):
-        return [] if self.dio_align is None else ["env", f"LD_PRELOAD={OTHER_STATX}", f"OXBOW_DIO_ALIGN={self.dio_align}"]
-
-    def pool_create(self, name, path):
-        more = {"force": path} if path.startswith("/dev/") else {"size_bytes": 256 * MIB}
-        self.api.call("POST", "/v1/pools", {"name": name, "path": path, **more})
+def pool_create(daemon, name, path):
+    more = {"force": path} if path.startswith("/dev/") else {"size_bytes": 256 * MIB}
+    daemon.api.call("POST", "/v1/pools", {"name": name, "path": path, **more})
 
 
 def succeeds(*command):
@@ -99,10 +95,10 @@ def xfs_works(daemon, volume):
 
 def serves(pools, dio_align=None, xfs=False):
     """One volume, with a replica in each of `pools` if there are several."""
-    with harness.running(Daemon(dio_align)) as daemon:
+    with daemon_running(dio_align) as daemon:
         names = [f"p{i}" for i in range(len(pools))]
         for name, path in zip(names, pools):
-            daemon.pool_create(name, path)
+            pool_create(daemon, name, path)
         replicas = {"copies": ",".join(names)} if len(names) > 1 else {}
         daemon.api.call("POST", "/v1/volumes", {"name": "v", "size_bytes": 320 * MIB, **replicas})
         every_sector_takes_requests(daemon, "v")
@@ -137,7 +133,7 @@ def a_file_on_dm_crypt_works_where_the_kernel_does_not_report_alignment():
 
 
 def a_disk_that_needs_more_than_4096_bytes_is_refused_with_the_reason():
-    with disk("one", 512) as device, harness.running(Daemon(dio_align=16384)) as daemon:
+    with disk("one", 512) as device, daemon_running(dio_align=16384) as daemon:
         done = daemon.oxbow("pool", "create", device, "--name", "p", check=False)
         expect(done.returncode != 0 and not daemon.api.pools(), "a pool was made")
         harness.wait_until(lambda: "alignment_bytes=16384" in daemon.log_tail(), "reason in the log")

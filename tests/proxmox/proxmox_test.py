@@ -11,7 +11,6 @@ import json
 import os
 import pathlib
 import shlex
-import signal
 import struct
 import subprocess
 import sys
@@ -21,7 +20,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach.attach_test import Host, call, mounted  # noqa: E402
 from attach.lease_kernel_test import Device  # noqa: E402
-from cluster.cluster_test import Node, cluster  # noqa: E402
+from clusters import Node, cluster  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -199,11 +198,8 @@ def status_counts_what_fits_and_does_not_wait_for_a_frozen_daemon():
         (a.etc / "storage.cfg").write_text("oxbow: ox\n\toxbow-prefix lab\n\toxbow-replicas 1\n\toxbow-tags ssd\n")
         wait_until(lambda: a.storage_info()["ox"]["total"] == 5 * GIB, "the size of the tagged pools")
         b.limit_waits()
-        b.daemon.freeze()
-        try:
+        with b.daemon.frozen():
             expect(not b.storage_info()["ox"]["active"] and "oxbowd did not answer" in b.log[-1], f"{b.log}")
-        finally:
-            b.daemon.process.send_signal(signal.SIGCONT)
 
 
 def a_disk_grows_and_so_does_its_device():

@@ -5,8 +5,8 @@ TLS between nodes is off, because no peer encrypts. OXBOW_OPTIONS='--cluster-tls
 import os
 import subprocess
 
+import clusters
 import harness
-from cluster import cluster_test, mirror_test
 from harness import MIB
 from rivals.loads import Client, Fio, NvmeHost
 from rivals.system import System
@@ -15,18 +15,17 @@ from rivals.testbed import FAR, NEAR, NODES, SUBNETS, Machine, run, written_file
 NVME_PORT, NBD_PORT = 4420, 10809
 
 
-class Node(harness.Daemon):
+class TestbedDaemon(harness.Daemon):
+    """On a machine of the testbed, with the programs of the build that is measured."""
+
     def __init__(self, directory: str, machine: Machine, programs: str, subnet: str) -> None:
         self.machine, self.name, self.address = machine, machine.name, f"{subnet}.{machine.number}"
         super().__init__(os.path.join(directory, machine.name), "--node", machine.name, "--no-discard",
                          "--nvme", f"tcp:{self.address}:{NVME_PORT}", "--nvme-insecure", "--nbd-insecure",
-                         "--nbd", f"tcp:{self.address}:{NBD_PORT}", program=os.path.join(programs, "oxbowd"))
+                         "--nbd", f"tcp:{self.address}:{NBD_PORT}", program=os.path.join(programs, "oxbowd"), started_by=machine.wrapper)
         self.arguments += ["--nbd", f"unix:{self.nbd}", *([] if "--cluster-tls" in harness.OPTIONS else ["--cluster-tls", "off"])]
 
-    def wrapper(self) -> list[str]:
-        return self.machine.wrapper
-
-    def cli(self, *words: str) -> str:
+    def command(self, *words: str) -> str:
         return run(*self.wrapper(), os.path.join(os.path.dirname(self.program), "oxbow"), "-s", self.socket, "-q", *words).strip()
 
 
@@ -36,23 +35,23 @@ class Oxbow(System):
     programs, subnet = os.path.dirname(harness.OXBOWD), SUBNETS[0]
 
     def start(self) -> None:
-        self.nodes: list[Node] = []
+        self.nodes: list[TestbedDaemon] = []
         for machine, disk in zip(NODES, self.disks):
             pool = written_file(os.path.join(disk, "pool"), self.space_bytes + 192 * MIB)
-            self.node_add(machine).cli("pool", "create", pool, "--name", machine.name)
+            self.node_add(machine).command("pool", "create", pool, "--name", machine.name)
         first = self.nodes[0]
-        self.wait(lambda: cluster_test.pools_known(first) == len(NODES), "pools of all nodes")
+        self.wait(lambda: clusters.pools_known(first) == len(NODES), "pools of all nodes")
         self.wait(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
-        first.cli("volume", "create", "db", "--size", str(self.volume_bytes), "--block-size", "4096",
+        first.command("volume", "create", "db", "--size", str(self.volume_bytes), "--block-size", "4096",
                   "--pools", ",".join(machine.name for machine in NODES))
-        cluster_test.wait_healthy(first)
+        clusters.wait_healthy(first)
 
-    def node_add(self, machine: Machine) -> Node:
-        node = Node(self.directory, machine, self.programs, self.subnet)
+    def node_add(self, machine: Machine) -> TestbedDaemon:
+        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet)
         node.start()
         self.servers[machine.name] = node.process
-        words = ["join", self.nodes[0].cli("cluster", "join-token")] if self.nodes else ["init"]
-        node.cli("cluster", *words, "--address", node.address)
+        words = ["join", self.nodes[0].command("cluster", "join-token")] if self.nodes else ["init"]
+        node.command("cluster", *words, "--address", node.address)
         self.nodes.append(node)
         return node
 
@@ -73,7 +72,7 @@ class Oxbow(System):
     def surviving_client(self) -> Fio:
         """A daemon without a pool on the client's machine follows the primary, as the peers' client libraries do."""
         if len(self.nodes) == len(NODES):
-            cluster_test.wait_known(self.node_add(FAR))
+            clusters.wait_known(self.node_add(FAR))
         return Fio(FAR, "--ioengine=nbd", f"--uri={self.nodes[-1].uri('db')}")
 
     def victim(self, primary: bool) -> subprocess.Popen:
@@ -82,7 +81,7 @@ class Oxbow(System):
                 node.start()
                 self.servers[node.name] = node.process
         nodes = self.nodes[:len(NODES)]
-        serving = self.wait(lambda: next((node for node in nodes if mirror_test.serves(node) and cluster_test.is_healthy(node)), None),
+        serving = self.wait(lambda: next((node for node in nodes if clusters.serves(node) and clusters.is_healthy(node)), None),
                             "three replicas in sync")
         return next(node.process for node in nodes if (node is serving) == primary)
 
