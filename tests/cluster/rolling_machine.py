@@ -16,7 +16,6 @@ from typing import Any
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import guest  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
@@ -139,7 +138,7 @@ class Machine:
     def __init__(self, name: str, address: str, directory: str, log: str, namespace: str) -> None:
         options = ["--node", name, "--nvme", f"tcp:{address}:4420", "--nvme-insecure", "--cluster-tls", "required", "--log-format", "json",
                    "--pool", f"{name}-1={directory}/pool,{512 * MIB}", "--ublk-links", f"{directory}/ublk"]
-        self.daemon = guest.NetnsDaemon(namespace, directory, *options) if namespace else harness.Daemon(directory, *options)
+        self.daemon = harness.Daemon(directory, *options, namespace=namespace)
         self.daemon.log = log
         self.host_options = ["--state-dir", f"{directory}/attach", "--links", f"{directory}/links"]
         self.programs = ""
