@@ -92,7 +92,7 @@ void data_dir_take(const char *dir)
 		lock_is_held(fd, dir);
 	/* Only this function writes the file, which sets both times at once. A copy that keeps the time of modification cannot
 	 * keep the other. */
-	struct stat st;
+	struct stat st = {0};
 	if (fstat(fd, &st) == 0) {
 		snprintf(lock_name, sizeof(lock_name), "%llx/%llx", (unsigned long long)st.st_dev,
 			 (unsigned long long)st.st_ino);
@@ -102,7 +102,9 @@ void data_dir_take(const char *dir)
 		snprintf(list_path, sizeof(list_path), "%s/pools.json", dir);
 		was_copied |= st.st_size == 0 && access(list_path, F_OK) == 0;
 	}
-	if (ftruncate(fd, 0) != 0 || dprintf(fd, "%d\n", (int)getpid()) < 0)
+	/* An empty file passes for a copy. So it is overwritten in place, and its first content is made durable. */
+	const int len_bytes = dprintf(fd, "%d\n", (int)getpid());
+	if (len_bytes < 0 || ftruncate(fd, len_bytes) != 0 || (st.st_size == 0 && fsync(fd) != 0))
 		fprintf(stderr, "oxbowd: cannot write %s: %s\n", path, strerror(errno));
 }
 
