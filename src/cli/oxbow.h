@@ -262,6 +262,8 @@ _Noreturn void fail(int status, const char *hint, const char *format, ...) OX_PR
 /* What helps against a refusal, or "". */
 const char *answer_hint(const struct answer *answer);
 _Noreturn void fail_answer(const struct cli *cli, const struct answer *answer);
+/* For an answer with "is_partial". show_list calls it after the rows that there are. */
+_Noreturn void fail_partial(void);
 
 enum column_kind { COLUMN_TEXT, COLUMN_SIZE, COLUMN_COUNT, COLUMN_TIME, COLUMN_YES, COLUMN_LIST };
 struct column {

@@ -27,6 +27,12 @@ void fail(int status, const char *hint, const char *format, ...)
 	exit(status);
 }
 
+void fail_partial(void)
+{
+	fail(EXIT_FAILED, "'oxbow ready' says why; or ask another node",
+	     "the list is incomplete, because this node has not read the metastore yet");
+}
+
 static _Noreturn void fail_unreached(const struct cli *cli, const struct answer *answer)
 {
 	const char *socket = client_socket(cli->client);
@@ -194,16 +200,16 @@ void show_list(const struct cli *cli, const struct answer *answer, const char *k
 	assert(count <= COLUMNS_MAX);
 	if (cli->json) {
 		raw_print(answer);
-		return;
-	}
-	if (!cli->quiet) {
+	} else if (!cli->quiet) {
 		table_print(list, columns, count);
-		return;
+	} else {
+		for (size_t row = 0; row < js_length(list); row++) {
+			cell_format(js_at(list, row), &columns[0], cell);
+			printf("%s\n", cell);
+		}
 	}
-	for (size_t row = 0; row < js_length(list); row++) {
-		cell_format(js_at(list, row), &columns[0], cell);
-		printf("%s\n", cell);
-	}
+	if (js_true(js_get(answer->body, "is_partial")))
+		fail_partial();
 }
 
 /* A list has a line an element, under the first. */

@@ -353,7 +353,36 @@ def a_writer_that_is_frozen_in_the_shared_file_is_named():
         wait_until(lambda: second.api.volume("db")["mirror"]["home"] != first.name, "fail-over", 60, 0.1)
 
 
+def a_list_says_that_it_is_incomplete_until_the_metastore_has_been_read():
+    lists = ("volume list", "-q volume list", "-o json volume list", "snapshot list", "replica list", "node list", "node pools", "pool list",
+             "job list", "token list", "attachment list --all", "volume clients")
+    with scratch_dir() as directory:
+        os.mkdir(f"{directory}/shared")
+        with running(clusters.Node(directory, 0, metastore=f"sqlite:{directory}/shared/metastore.db")) as node:
+            clusters.pools_register([node], [64 * MIB])
+            node.api.volume_create("local", MIB)
+            clusters.volume_make(node, "p0")
+            node.kill()
+            os.rename(f"{directory}/shared", f"{directory}/away")
+            os.mkfifo(f"{directory}/shared")
+            node.process = node.spawn()
+            wait_until(lambda: "local" in node.cli("-q", "volume", "list", status=None).stdout, "the local volume in the list", every_s=0.05)
+            for words in lists:
+                node.refuses("the list is incomplete", *words.split())
+            expect(node.api.call("GET", "/v1/volumes")["is_partial"], "the API's list does not say so")
+            expect(node.cli("-q", "pool", "list").stdout == "p0\n", "this node's own pools need no metastore")
+            expect("metastore is unreachable" in node.cli("status", status=1).stdout, "the status does not name the cause")
+
+            os.unlink(f"{directory}/shared")
+            os.rename(f"{directory}/away", f"{directory}/shared")
+            node.wait_ready(90)
+            for words in lists:
+                node.cli(*words.split())
+            expect("db" in node.cli("-q", "volume", "list").stdout.split(), "the replicated volume is not listed")
+
+
 TESTS = [
+    a_list_says_that_it_is_incomplete_until_the_metastore_has_been_read,
     after_a_restore_all_nodes_have_the_same_records_and_fail_over,
     a_restart_of_etcd_is_not_taken_for_a_restore,
     an_etcd_that_is_out_of_space_is_named_until_it_has_space,

@@ -11,19 +11,13 @@
 
 #include <stdio.h>
 
-#define RECORDS_WAIT_NS (2 * NS_PER_S)
 #define CUT_OFF_NS	(5 * NS_PER_S) /* longer than a dead primary keeps its heartbeat */
 #define LOOK_NS		(500 * NS_PER_MS)
 #define HOLD		"forward"
 
-/* After a restart in place, clients come back before the metastore is open. One that is known to be away is not waited for. */
 static void records_wait(void *ctx)
 {
-	struct node *n = ctx;
-	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + RECORDS_WAIT_NS;
-	while (n->options.platform.meta_open && !node_facts(n) && !n->meta->failures && !n->meta->leaving)
-		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
-			return;
+	node_records_wait(ctx);
 }
 
 static bool is_served(const struct fact_volume *f)

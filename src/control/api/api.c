@@ -657,8 +657,13 @@ static int call_run(struct call *c)
 	int err = c->route->reaches_other_nodes ? other_volume_route(c) : 0;
 	if (!err && c->route->creates)
 		err = call_creation_admit(c);
+	const bool lists_records = c->route->lists == LISTS_RECORDS ||
+				   (c->route->lists == LISTS_RECORDS_WITH_ALL && arg_bool(c, "all"));
+	const bool is_partial = lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
 	if (!err)
 		err = route_run(c);
+	if (!err && is_partial)
+		js_set_bool(c->result, "is_partial", true);
 	/* Behind a load balancer, the caller may have created or renamed it a moment ago on another node. */
 	const struct api_caller *caller = c->request->caller;
 	if (err == OXE_NOENT && caller && (caller->token_id || *caller->user) &&

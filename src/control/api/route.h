@@ -64,6 +64,8 @@ struct route {
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
 	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
 	bool creates;	   /* something that goes on using memory, so it is refused when that is full */
+	/* When its list is partial until the metastore has been read. */
+	enum { LISTS_NO_RECORDS, LISTS_RECORDS, LISTS_RECORDS_WITH_ALL } lists;
 	bool is_report;	   /* it tells what is so, and asks for nothing: no event */
 	bool returns_data; /* of a volume, so it is logged although it is a GET */
 	bool returns_credentials; /* so it is recorded as a change although it is a GET */

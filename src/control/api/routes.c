@@ -393,7 +393,7 @@ const struct route api_routes[] = {
 	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}, {"node", FIELD_REF, false}, ALL, {"cursor", FIELD_CURSOR, false}},
 	 .statuses = "200"},
 
-	{"GET",    "/v1/pools", pools_list, API_READ, .query = {ALL}, .statuses = "200"},
+	{"GET",    "/v1/pools", pools_list, API_READ, .lists = LISTS_RECORDS_WITH_ALL, .query = {ALL}, .statuses = "200"},
 	{"POST",   "/v1/pools", pools_create, API_ADMIN, .creates = true,
 	 .body = {NAME, {"path", FIELD_PATH, true}, ID, SIZE, {"force", FIELD_PATH, false}, {"node", FIELD_REF, false}},
 	 .statuses = "200 201 403 404 409 507"},
@@ -404,7 +404,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 
-	{"GET",    "/v1/volumes", volumes_list, API_READ, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
+	{"GET",    "/v1/volumes", volumes_list, API_READ, .lists = LISTS_RECORDS, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
 		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
 	 .statuses = "200 404"},
 	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .creates = true, .query = {ALL, {"cancel_if_stuck", FIELD_BOOL, false}},
@@ -472,7 +472,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, .creates = true, ANY_NODE, .body = {NAME, ID},
 	 .statuses = "200 201 404 409 507"},
 
-	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200"},
+	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .lists = LISTS_RECORDS, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200"},
 	{"GET",    "/v1/snapshots/{snapshot}", snapshot_show, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, ANY_NODE, .body = {NAME}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},
@@ -506,9 +506,9 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/host/freezes", host_freeze_post, API_OPERATE, .is_report = true,
 	 .body = {{"serial", FIELD_BYTES, true}, {"state", FIELD_REF, true}, {"message", FIELD_TEXT, false}}, .statuses = "204"},
 
-	{"GET",    "/v1/clients", clients_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
+	{"GET",    "/v1/clients", clients_list, API_READ, .lists = LISTS_RECORDS, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
 
-	{"GET",    "/v1/attachments", attachments_list, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200"},
+	{"GET",    "/v1/attachments", attachments_list, API_READ, .lists = LISTS_RECORDS, .query = {{"volume", FIELD_REF, false}}, .statuses = "200"},
 	{"PUT",    "/v1/attachments/{volume}/{node}", attachment_put, API_OPERATE, .takes_no_body = true, .body = {{"exclusive", FIELD_BOOL, false}},
 	 .statuses = "200 201 404 409"},
 	{"DELETE", "/v1/attachments/{volume}/{node}", attachment_delete, API_OPERATE, .statuses = "204 404"},
@@ -533,7 +533,7 @@ const struct route api_routes[] = {
 
 	{"GET",    "/v1/nvme", nvme_get, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200 404"},
 
-	{"GET",    "/v1/nodes", nodes_list, API_READ, .statuses = "200"},
+	{"GET",    "/v1/nodes", nodes_list, API_READ, .lists = LISTS_RECORDS, .statuses = "200"},
 	{"PATCH",  "/v1/nodes/{node}", node_patch, API_ADMIN,
 	 .body = {{"duty", FIELD_REF, false}, {"zone", FIELD_TEXT, false}, {"is_outdated", FIELD_BOOL, false}, {"is_lost", FIELD_BOOL, false}},
 	 .statuses = "200 404 409"},
@@ -542,7 +542,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/reboot-check", reboot_check_get, API_READ, .query = {{"node", FIELD_REF, false}, {"down", FIELD_IDS, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/placement", placement_get, API_READ, .query = {SIZE, WISH, {"node", FIELD_REF, false}}, .statuses = "204 404 507"},
 	{"GET",    "/v1/capacity", capacity_get, API_READ, .query = {WISH, {"node", FIELD_REF, false}}, .statuses = "200 404"},
-	{"GET",    "/v1/pool-records", pool_records_list, API_READ, .statuses = "200"},
+	{"GET",    "/v1/pool-records", pool_records_list, API_READ, .lists = LISTS_RECORDS, .statuses = "200"},
 	{"PATCH",  "/v1/pool-records/{pool}", pool_wish_patch, API_ADMIN,
 	 .body = {{"tags", FIELD_TEXT, false}, {"is_evacuating", FIELD_BOOL, false}}, .statuses = "200 404"},
 	{"DELETE", "/v1/pool-records/{pool}/errors", pool_errors_delete, API_ADMIN, .statuses = "204 404"},
@@ -568,7 +568,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/metastore/rebuild", metastore_rebuild_post, API_ADMIN, .body = {{"accept", FIELD_BOOL, false}, {"incomplete", FIELD_BOOL, false}},
 	 .statuses = "200"},
 
-	{"GET",    "/v1/tokens", tokens_list, API_ADMIN, .statuses = "200"},
+	{"GET",    "/v1/tokens", tokens_list, API_ADMIN, .lists = LISTS_RECORDS, .statuses = "200"},
 	{"PUT",    "/v1/tokens/{token}", token_put, API_ADMIN,
 	 .body = {{"role", FIELD_REF, true}, {"expires_s", FIELD_BYTES, false}}, .statuses = "200 201 409 507"},
 	{"DELETE", "/v1/tokens/{token}", token_delete, API_ADMIN, .query = {ALL}, .statuses = "200 204 404 507"},
@@ -639,7 +639,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/snapshots/{snapshot}/data", snapshot_data_get, API_OPERATE, .returns_data = true,
 	 .query = {{"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}, {"node", FIELD_REF, false}}, .statuses = "200 404 409"},
 
-	{"GET",    "/v1/jobs", jobs_list, API_READ, .query = {{"ended", FIELD_BOOL, false}, ALL}, .statuses = "200"},
+	{"GET",    "/v1/jobs", jobs_list, API_READ, .lists = LISTS_RECORDS, .query = {{"ended", FIELD_BOOL, false}, ALL}, .statuses = "200"},
 	{"PUT",    "/v1/jobs/rate", jobs_rate_put, API_OPERATE, .query = {ALL}, .body = {{"bytes_per_s", FIELD_BYTES, true}, {"node", FIELD_REF, false}},
 	 .statuses = "200 507"},
 	{"GET",    "/v1/jobs/{job}", job_show, API_READ, .query = {WAIT, ALL}, .statuses = "200 404"},

@@ -147,6 +147,8 @@ static const struct js *ask(struct csi_call *c, const char *method, const char *
 static const struct js *asked(struct csi_call *c, int status, const struct js *answer)
 {
 	const char *hint = text_or(answer, "hint", "");
+	if (!c->code && js_true(js_get(answer, "is_partial")))
+		csi_fail(c, CSI_UNAVAILABLE, "oxbowd has not read the metastore yet; see 'oxbow ready'");
 	if (c->code || status / 100 == 2)
 		return c->code ? NULL : answer;
 	csi_fail(c, code_of(status, text_or(answer, "error", "")), "%s%s%s",

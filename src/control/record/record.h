@@ -47,6 +47,9 @@ uint64_t node_store_revision(const struct node *n);
 void node_store_revision_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
 /* Until the table is past that revision or went back, the node stops, or it is deadline_ns. Suspends. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
+/* After a restart, callers come before the metastore is open. Waits briefly for its first reading, unless it is known to be away.
+ * False: there is a metastore, and it has not been read. Suspends. */
+bool node_records_wait(struct node *n);
 /* Waits, briefly, until the table has all that the metastore holds now. Returns whether the table changed. Suspends. */
 bool node_facts_catch_up(struct node *n);
 bool node_is_stopping(const struct node *n);

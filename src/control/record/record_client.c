@@ -9,6 +9,7 @@
 
 #define CATCH_UP_NS	(250 * NS_PER_MS)
 #define CATCH_UP_MAX_NS (2 * NS_PER_S)
+#define RECORDS_WAIT_NS (2 * NS_PER_S)
 #define DELAY_MAX_NS	(300 * NS_PER_S)
 #define RETURN_NS	(30 * NS_PER_S)
 #define COMMIT_NS	(10 * NS_PER_S)
@@ -236,6 +237,17 @@ void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
 		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
 			return;
 	}
+}
+
+bool node_records_wait(struct node *n)
+{
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + RECORDS_WAIT_NS;
+	while (n->options.platform.meta_open && !n->meta->is_known) {
+		if (n->meta->failures || n->meta->leaving ||
+		    !waitq_wait_until(&n->meta->facts_changed, deadline_ns))
+			return false;
+	}
+	return true;
 }
 
 bool node_facts_catch_up(struct node *n)
