@@ -100,7 +100,7 @@ def each_planted_fault_fails_a_real_cluster():
         run.settle()
 
         with failing("status --check passes"):
-            run.candour_check(faults.Fault("a fault that did nothing"), world.servers)
+            world.wait(lambda: run.candour_check(faults.Fault("a fault that did nothing"), world.servers), "verdict")
 
         world.oxbow("volume", "create", "leak", "--size", "1M", on=world.far)
         with failing("keeps growing: descriptors (far)"):

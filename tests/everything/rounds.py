@@ -143,6 +143,7 @@ class Run:
         world.wait(is_whole, "three in-sync replicas of every volume")
         for host in (*world.servers, world.guest, world.far):
             world.oxbow("status", "--check", on=host)
+        world.watch()
         goals = [(volume, volume.latest["done"] + 1) for volume in world.volumes]
         world.wait(lambda: all(volume.latest["done"] > goal for volume, goal in goals), "progress of every writer")
         world.excuses.clear()
