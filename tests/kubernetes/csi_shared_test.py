@@ -156,9 +156,18 @@ def get(pod, block):
     return f"dd if={pod.path} bs=4096 skip={block} count=1 iflag=direct status=none | tr -d '\\0'"
 
 
+def expect_not_admitted(node, volume):
+    """Without its daemon, 'oxbow attach' cannot put the host on the list."""
+    status, said = node.run(f"OXBOW_SOCKET=/tmp/node/no-daemon oxbow attach {volume.volume_id} --by nvme --at 10.0.9.1:4420,10.0.9.1:4421")
+    expect(status and "oxbow volume allow" in said, f"a host that is not on the list was not refused: status {status}: {said}")
+
+
 def a_volume_admits_only_the_node_that_has_it_staged(a, b):
     volume = create(a, "private", SIZE, how=DISK, parameters=pairs(replicas=3))
-    expect(b.run(f"oxbow attach {volume.volume_id} --by nvme")[0], "a host that is not on the list was admitted")
+    expect_not_admitted(b, volume)
+    b.sh(f"oxbow attach {volume.volume_id} --by nvme")  # the same host gets in once its node has listed it
+    expect(hosts(a, volume) == [False], f"while attached: {hosts(a, volume)}")
+    b.sh(f"oxbow detach {volume.volume_id}")
     for node, has_secret in ((a, True), (b, False)):
         pod = node.pod(volume, DISK)
         pod.begin()
@@ -170,6 +179,7 @@ def a_volume_admits_only_the_node_that_has_it_staged(a, b):
         )
         node.leave(pod)
         expect(hosts(a, volume) == [], f"afterwards: {hosts(a, volume)}")
+    expect_not_admitted(b, volume)
 
 
 def a_restart_of_the_driver_or_the_daemon_is_no_error_for_a_pod(a, _):
