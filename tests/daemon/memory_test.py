@@ -83,12 +83,8 @@ class Starved(harness.Daemon):
         """Or a volume that one had lately is kept for it."""
         for volume in self.api.volumes():
             with contextlib.suppress(nbd.Error):
-                self.connected(volume["name"]).shutdown()
+                self.nbd_client(volume["name"]).shutdown()
                 self.api.close_wait("volume", volume["id"])
-
-    def connected(self, volume):
-        client = self.nbd_client(volume)
-        return client
 
     def last_words(self):
         """What is no event, and came since the last look."""
@@ -99,7 +95,7 @@ class Starved(harness.Daemon):
 
     def swaps(self, volume, expected, data=b""):
         """It holds this, and then that."""
-        client = self.connected(volume)
+        client = self.nbd_client(volume)
         expect(client.pread(len(expected), 0) == expected, f"{volume} holds something else, after {self.what}")
         if data:
             client.pwrite(data, 0)

@@ -43,7 +43,7 @@ class Oxbow(System):
         self.wait(lambda: clusters.pools_known(first) == len(NODES), "pools of all nodes")
         self.wait(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
         first.command("volume", "create", "db", "--size", str(self.volume_bytes), "--block-size", "4096",
-                  "--pools", ",".join(machine.name for machine in NODES))
+                      "--pools", ",".join(machine.name for machine in NODES))
         clusters.wait_healthy(first)
 
     def node_add(self, machine: Machine) -> TestbedDaemon:
