@@ -465,6 +465,33 @@ TEST(a_copy_that_cannot_be_removed_is_tried_ever_more_seldom_and_at_once_when_so
 	story_run(1, reap_main);
 }
 
+static void departed_main(void *arg)
+{
+	enum { EXCESS = 3 };
+	const struct uuid departed_id = {{0xde}}, away_id = facts_double_id(POOLS);
+	(void)arg;
+	meta = meta_memory_client(w.store, w.machines[0].rt);
+	waits_for(is_created_in_one);
+	facts_double_node(&records, 2, DUTY_SERVES);
+	facts_double_pool(&records, POOLS, 2, "", false, false);
+	reap_put(&away_id, &spec.id, false);
+	for (unsigned i = 0; i < REAP_DEPARTED_MAX + EXCESS; i++)
+		reap_put(&departed_id, &(struct uuid){{1, (uint8_t)(i >> 8), (uint8_t)i}}, false);
+	fiber_sleep(10 * NS_PER_S);
+	for (unsigned i = 0; i < REAP_DEPARTED_MAX + EXCESS; i++) {
+		const struct uuid volume_id = {{1, (uint8_t)(i >> 8), (uint8_t)i}};
+		CHECK_EQ(facts_reap(node_facts(n), &departed_id, &volume_id) != NULL, i >= EXCESS);
+	}
+	CHECK(facts_reap(node_facts(n), &away_id, &spec.id)); /* the oldest, but its pool is only away */
+	meta_close(meta);
+	w.is_done = true;
+}
+
+TEST(only_the_latest_orders_are_kept_for_pools_that_have_left_the_cluster)
+{
+	story_run(1, departed_main);
+}
+
 static bool first_has_no_copy(void)
 {
 	struct uuid pool_id;

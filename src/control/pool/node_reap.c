@@ -169,6 +169,30 @@ static bool reap_all(struct node *n)
 	return all_well;
 }
 
+/* Nobody carries out the orders for a pool that has left the cluster, unless its disk returns. The leader drops the oldest of too many.
+ * A replica that returns without its order is kept, and reported. */
+static bool departed_trim(struct node *n)
+{
+	const struct facts *facts = node_facts(n);
+	while (facts && uuid_equal(&facts->leader_id, &n->id) && !n->meta->leaving) {
+		const struct fact_reap *r;
+		struct fact_reap oldest = {.revision = UINT64_MAX};
+		size_t count = 0;
+		list_for_each (r, &facts->reaps, link) {
+			if (facts_pool(facts, &r->pool_id))
+				continue;
+			count++;
+			if (r->revision < oldest.revision)
+				oldest = *r;
+		}
+		if (count <= REAP_DEPARTED_MAX)
+			break;
+		if (record(n, &oldest, NULL))
+			return false;
+	}
+	return true;
+}
+
 /* After a pool was opened, or the metastore was: only then may there be copies that nothing names. */
 static bool publish(struct node *n)
 {
@@ -199,6 +223,7 @@ static void reaper_main(void *arg)
 		uint64_t kicks = n->signals->reap_kicks;
 		bool all_well = reap_all(n);
 		all_well &= publish(n);
+		all_well &= departed_trim(n);
 		n->pools->reap_failures = all_well ? 0 : n->pools->reap_failures + 1;
 		failures = all_well ? 0 : failures + 1;
 		if (!n->meta->leaving && kicks == n->signals->reap_kicks)

@@ -12,6 +12,8 @@
 
 #include "data/mirror/keepsake.h"
 
+#define REAP_DEPARTED_MAX 4096u /* orders that are kept for pools that have left the cluster */
+
 struct reap_order {
 	bool has_begun;
 	/* 0: not known. Orders of 0.1.0 have neither, and the removal of one replica gets its epoch when the replica has left. */
