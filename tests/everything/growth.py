@@ -12,7 +12,8 @@ from everything.hosts import run
 from harness import MIB, expect
 
 SAMPLES_MIN = 16
-ENDED_JOBS_MAX = 500  # their records may grow to that number (src/control/runner/job.h)
+RECORDS_MAX = {"job": 500, "reap": 4096}  # these may grow up to their bounds: JOBS_ENDED_MAX and REAP_DEPARTED_MAX
+BLANK_BYTES = 8  # a target's old log records stay as blanks (B1)
 # By how much the lowest value must rise from each quarter of a series to the next.
 SLACK = {"memory": 2 * MIB, "descriptors": 2, "threads": 0, "pool space": 16 * MIB, "layers": 4, "records": 8, "target space": 32 * MIB,
          "target objects": 24, "data directory": 4 * MIB}
@@ -90,11 +91,12 @@ class Monitor:
         space = world.far.api.space()
         found["pool space", "far"] = space["data_bytes"] + space["metadata_bytes"]
         objects = world.s3.keys(world.bucket)
-        found["target space", "all"], found["target objects", "all"] = sum(objects.values()), len(objects)
+        found["target space", "all"] = sum(objects.values())
+        found["target objects", "all"] = sum(size != BLANK_BYTES for size in objects.values())
         for server in (*world.servers, world.far):
             found["data directory", server.name] = sum(file.stat().st_blocks * 512 for file in pathlib.Path(server.data_dir).glob("*"))
         for kind, count in world.wait(self.records, "list of etcd's keys").items():
-            found["records", kind] = max(count, ENDED_JOBS_MAX) if kind == "job" else count
+            found["records", kind] = max(count, RECORDS_MAX.get(kind, 0))
         world.note(f"sample: {', '.join(f'{kind} {whose}: {value:.0f}' for (kind, whose), value in found.items())}")
         for (kind, whose), value in found.items():
             self.series[kind, whose].append(value)
