@@ -26,6 +26,12 @@ void mirror_kick(struct mirror *m)
 	waitq_wake_all(&m->changed);
 }
 
+void mirror_status_changed(const struct mirror *m)
+{
+	if (m->options.changed)
+		m->options.changed(m->options.ctx, &m->options.volume_id);
+}
+
 void mirror_pause(struct mirror *m, uint64_t until_ns)
 {
 	if (until_ns == UINT64_MAX)
@@ -99,7 +105,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.silent_since_ns = silent_since_ns(c),
 		.failed = c->failed != 0,
 		.may_lack = mirror_copy_may_lack(c),
-		.is_empty = c->session == MIRROR_OPEN && !c->state.exists,
+		.is_empty = mirror_copy_is_empty(c),
 		.is_partial = role == VIEW_JOINING ? c->state.fill_begun && !c->state.is_joining
 						   : c->state.is_joining || c->state.fill_begun,
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
@@ -206,8 +212,7 @@ static void dormancy_note(struct mirror *m, bool is_dormant)
 			 "the volume is idle, so a replica that was shut down, or that other nodes reach, "
 			 "stays in sync",
 			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch));
-	if (m->options.changed)
-		m->options.changed(m->options.ctx, &m->options.volume_id);
+	mirror_status_changed(m);
 }
 
 static void others_tell(struct mirror *m, const struct mirror_facts *f)
@@ -218,10 +223,10 @@ static void others_tell(struct mirror *m, const struct mirror_facts *f)
 		now.roles[i] = (uint8_t)m->view.replicas[i].role;
 		now.sessions[i] = (uint8_t)f->copies[i].session;
 	}
-	if (!m->options.changed || memcmp(&now, &m->told, sizeof(now)) == 0)
+	if (memcmp(&now, &m->told, sizeof(now)) == 0)
 		return;
 	m->told = now;
-	m->options.changed(m->options.ctx, &m->options.volume_id);
+	mirror_status_changed(m);
 }
 
 static void serve(struct mirror *m)
@@ -496,7 +501,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 		.role = m->view.replicas[index].role,
 		.session = c->session,
 		.may_lack = mirror_copy_may_lack(c),
-		.is_empty = c->session == MIRROR_OPEN && !c->state.exists,
+		.is_empty = mirror_copy_is_empty(c),
 		.is_ahead = c->is_ahead,
 		.is_reserved = m->view.replicas[index].is_reserved,
 		.was_dropped = (m->majority.dropped | mirror_majority_inherited(m)) >> index & 1,

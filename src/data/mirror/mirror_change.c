@@ -39,7 +39,7 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
 	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
-	if (c->session == MIRROR_STALE || (c->session == MIRROR_OPEN && !c->state.exists))
+	if (c->session == MIRROR_STALE || mirror_copy_is_empty(c))
 		mirror_copy_open_again(c);
 	mirror_absence_begin(c);
 }
@@ -418,9 +418,7 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 		e->missed = mirror_regions_at_risk(m);
 		mirror_departure_note(c, seal_id);
 	} else if (c->was_grafted) {
-		memset(&e->seal_id, 0, sizeof(e->seal_id));
-		memset(&e->missed, 0, sizeof(e->missed));
-		e->missed_shift = 0;
+		view_replica_unknown(e);
 	}
 }
 
@@ -522,28 +520,17 @@ void mirror_step_tidy(struct mirror *m)
 /* V8. What it missed, and what it wrote when it was last written to, are where its old head may differ from the seal. */
 static void entry_join(struct view_replica *e, const struct copy *c, const struct uuid *join_id)
 {
-	bool went_back = mirror_copy_went_back(c);
+	if (replica_region_shift(c->state.size_bytes) != e->missed_shift || mirror_copy_went_back(c))
+		view_replica_unknown(e);
+	if (!uuid_is_nil(&e->seal_id))
+		regions_or(&e->missed, &c->state.intents);
 	e->role = VIEW_JOINING;
 	e->join_id = *join_id;
-	if (uuid_is_nil(&e->seal_id))
-		return;
-	if (replica_region_shift(c->state.size_bytes) == e->missed_shift && !went_back) {
-		regions_or(&e->missed, &c->state.intents);
-		return;
-	}
-	memset(&e->seal_id, 0, sizeof(e->seal_id));
-	memset(&e->missed, 0, sizeof(e->missed));
-	e->missed_shift = 0;
-}
-
-static uint32_t index_of(uint32_t copies)
-{
-	return (uint32_t)__builtin_ctz(copies);
 }
 
 void mirror_step_join(struct mirror *m, uint32_t copies)
 {
-	uint32_t i = index_of(copies);
+	uint32_t i = (uint32_t)__builtin_ctz(copies);
 	mirror_gate_hold(m);
 	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN || m->copies[i]->is_ahead ||
 	    mirror_stall_defer_join(m))
@@ -557,7 +544,7 @@ void mirror_step_join(struct mirror *m, uint32_t copies)
 
 void mirror_step_admit(struct mirror *m, uint32_t copies)
 {
-	uint32_t i = index_of(copies);
+	uint32_t i = (uint32_t)__builtin_ctz(copies);
 	struct copy *c = m->copies[i];
 	mirror_gate_hold(m);
 	if (m->unfinished || c->session != MIRROR_OPEN || !regions_empty(&m->unsettled) ||

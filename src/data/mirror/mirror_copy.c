@@ -320,7 +320,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	c->lost_cache = mirror_copy_may_lack(c);
 	c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
 	memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
-	if (!c->kept[KEEPSAKE_NOTE] && m->has_served && view_role_is_in(mirror_copy_entry(c)->role))
+	if (m->has_served && view_role_is_in(mirror_copy_entry(c)->role))
 		mirror_progress_changed(m);
 	if (mirror_copy_entry(c)->role == VIEW_MEMBER && is_first_to_return(c))
 		m->answered_since_ns = rt_now_ns(m->rt);

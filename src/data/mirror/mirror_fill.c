@@ -792,21 +792,21 @@ static int one_layer(struct filling *f)
 	int none = layer_choose(f, &join_id);
 	if (none < 0)
 		return FILL_AGAIN;
-	if (!none && regions_mislead(f)) {
+	if (none) {
+		if (f->renames != f->m->renames)
+			return FILL_OK; /* the lists may be of before it: once more */
+		f->to->has_chain = true;
+		return FILL_OVER;
+	}
+	if (regions_mislead(f)) {
 		if (!f->to->is_rescued)
 			return rescue_first(f);
 		mirror_copy_fail(f->to, OXE_DIFFERS,
 				 "the replica is missing a layer from before it went offline");
 		return FILL_OVER;
 	}
-	if (!none)
-		fill_estimate(f);
-	if (!none)
-		return layer_fill(f);
-	if (f->renames != f->m->renames)
-		return FILL_OK; /* the lists may be of before it: once more */
-	f->to->has_chain = true;
-	return FILL_OVER;
+	fill_estimate(f);
+	return layer_fill(f);
 }
 
 static void fill_fiber(void *arg)
@@ -814,6 +814,9 @@ static void fill_fiber(void *arg)
 	struct filling *f = arg;
 	struct mirror *m = f->m;
 	uint32_t tries = 0;
+	f->there = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->there));
+	f->here = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
+	f->data = rt_buf_get(m->buffers, WINDOW_BYTES);
 	while (fill_goes_on(f)) {
 		int said = one_layer(f);
 		if (said == FILL_OVER)
@@ -839,15 +842,6 @@ static void fill_fiber(void *arg)
 	free(f);
 	mirror_kick(m);
 	group_done(&m->fibers);
-}
-
-static void fill_begin(void *arg)
-{
-	struct filling *f = arg;
-	f->there = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->there));
-	f->here = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
-	f->data = rt_buf_get(f->m->buffers, WINDOW_BYTES);
-	fill_fiber(f);
 }
 
 static uint32_t fillings(const struct mirror *m)
@@ -885,7 +879,7 @@ void mirror_fill_start(struct mirror *m)
 		c->is_filling = true;
 		c->filled_bytes = c->compared_bytes = c->fill_left_bytes = 0;
 		group_add(&m->fibers, 1);
-		fiber_spawn(m->rt, "mirror-fill", fill_begin, f);
+		fiber_spawn(m->rt, "mirror-fill", fill_fiber, f);
 	}
 	if (!needs_turn && fillings(m) == 0)
 		mirror_turn_end(turn);

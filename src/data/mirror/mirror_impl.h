@@ -413,6 +413,8 @@ static inline bool mirror_view_is_recorded(const struct mirror *m)
 
 /* Something happened: whoever waits looks again. Does not suspend; a timer may call it. */
 void mirror_kick(struct mirror *m);
+/* Tells whoever keeps the volume that its status has changed. Does not suspend. */
+void mirror_status_changed(const struct mirror *m);
 /* Wait until something happens, or the time comes. */
 void mirror_pause(struct mirror *m, uint64_t until_ns);
 /* Until then, whatever happens; but for the end of the mirror. */
@@ -566,6 +568,12 @@ static inline struct copy *mirror_copy_hold(struct copy *c)
 	c->users++;
 	return c;
 }
+/* It answers, and its pool does not have the volume. */
+static inline bool mirror_copy_is_empty(const struct copy *c)
+{
+	return c->session == MIRROR_OPEN && !c->state.exists;
+}
+
 struct view_replica *mirror_copy_entry(const struct copy *c);
 /* A member that answers, the nearest; `except` by bit. NULL: none. */
 struct copy *mirror_copy_to_read(struct mirror *m, uint32_t except);
@@ -772,10 +780,9 @@ bool mirror_layers_agree(struct mirror *m);
 
 int mirror_order_rename(struct mirror *m, struct order *o);
 int mirror_order_revert(struct mirror *m, struct order *o);
-/* One more, if it is not known yet; one less. Do not suspend. */
+/* One more, if it is not known yet. Does not suspend. */
 void mirror_snapshot_note(struct mirror *m, const struct uuid *id, const char *name, uint64_t size_bytes,
 			  uint64_t created_wall_ns);
-void mirror_snapshot_forget(struct mirror *m, const struct uuid *id);
 struct replica_layer *mirror_snapshot_find(const struct mirror *m, const struct uuid *id);
 /* A copy's own part of REQUEST_REVERT. */
 int mirror_copy_revert(struct replica *r, struct request *q);
@@ -884,15 +891,16 @@ void mirror_tell_fiber(void *arg);
 
 /* The content of the replicas, or of their keepsakes, has changed: a mark follows soon. Does not suspend. */
 void mirror_progress_changed(struct mirror *m);
-enum mirror_promise { MIRROR_PROMISE_WRITE, MIRROR_PROMISE_FLUSH, MIRROR_PROMISE_ALWAYS };
-/* Before durability is promised: waits until a mark follows every change so far. Writes and flushes do so only within their budget. Outside the gate. */
-void mirror_progress_wait(struct mirror *m, enum mirror_promise promise);
-/* Both, for a change to the snapshots or the size. */
+/* Waits until a mark follows every change so far. Outside the gate. */
+void mirror_progress_wait(struct mirror *m);
+/* The same before a client's flush or durable write is answered, but only within their budget. */
+void mirror_progress_promise(struct mirror *m, const struct request *q);
+/* mirror_progress_changed and mirror_progress_wait, for a change to the snapshots or the size. */
 void mirror_progress_mark(struct mirror *m);
 /* A client has changed the data, and its flush may be about to carry the mark: mirror_progress_changed, with a moment's delay. */
 void mirror_progress_written(struct mirror *m);
 /* Around the first time that the replicas are asked for a client's flush or durable write. If q->mark is set in between, each replica stores that
- * mark with the request's own device flush, and the request then owes a mirror_progress_wait. Neither suspends. */
+ * mark with the request's own device flush, and the request then owes a mirror_progress_promise. Neither suspends. */
 void mirror_progress_carry(struct mirror *m, struct request *q);
 void mirror_progress_carried(struct mirror *m, struct request *q);
 /* A replica's own part of REQUEST_MARK. For a request that carries a mark, it stands for the flush. */

@@ -284,7 +284,7 @@ static int forget_idle(struct mirror *m)
 	m->forgetting = idle;
 	if (m->progress.changes_marked <
 	    idle_changes) /* V14: without intents, only the marks tell who has those writes */
-		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+		mirror_progress_wait(m);
 	struct request flush = {.kind = REQUEST_FLUSH};
 	int err = mirror_request_run(m, &flush);
 	if (err)

@@ -493,7 +493,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	mirror_progress_written(m);
 	mirror_recent_note(m, offset_bytes, len_bytes);
 	if (!err && (ch->q.flags & VOL_FUA))
-		mirror_progress_wait(m, ch->q.has_carried ? MIRROR_PROMISE_ALWAYS : MIRROR_PROMISE_WRITE);
+		mirror_progress_promise(m, &ch->q);
 	return err;
 }
 
@@ -701,7 +701,7 @@ int mirror_flush(struct mirror *m)
 	}
 	if (!err) {
 		m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
-		mirror_progress_wait(m, q.has_carried ? MIRROR_PROMISE_ALWAYS : MIRROR_PROMISE_FLUSH);
+		mirror_progress_promise(m, &q);
 	}
 	return mirror_call_end(m, &wait, err);
 }

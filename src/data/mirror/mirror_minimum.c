@@ -78,8 +78,7 @@ uint64_t mirror_minimum_review(struct mirror *m)
 			LOG_WARN("volume.below_minimum", "writes wait, because too few replicas are in sync",
 				 F_UUID("volume", &m->options.volume_id),
 				 F_U64("min_in_sync", m->options.policy.min_in_sync));
-		if (m->options.changed)
-			m->options.changed(m->options.ctx, &m->options.volume_id);
+		mirror_status_changed(m);
 	}
 
 	/* Only a new engine takes a reserved replica back. That disconnects the clients, so a short rebuild may finish first, and any rebuild if the

@@ -40,11 +40,11 @@ static void budget_spend(uint64_t *budget_ns, uint64_t refill_ns, uint64_t now_n
 }
 
 /* False: the client does not wait for a mark this time. */
-static bool wait_budget_take(struct mirror *m, enum mirror_promise promise)
+static bool wait_budget_take(struct mirror *m, const struct request *q)
 {
 	const uint64_t refill_ns = WAIT_REFILL_INTERVALS * m->options.mark_interval_ns,
 		       now_ns = rt_now_ns(m->rt);
-	const uint32_t burst = promise == MIRROR_PROMISE_FLUSH ? WAIT_BURST : WAIT_BURST / 2;
+	const uint32_t burst = q->kind == REQUEST_FLUSH ? WAIT_BURST : WAIT_BURST / 2;
 	if (now_ns < budget_ready_ns(m->progress.wait_budget_ns, refill_ns, burst))
 		return false;
 	budget_spend(&m->progress.wait_budget_ns, refill_ns, now_ns);
@@ -164,8 +164,7 @@ void mirror_progress_carry(struct mirror *m, struct request *q)
 	q->may_carry = false;
 	/* Beside other requests, a change would outdate the mark before its second round. */
 	if (m->requests > 1 || p->is_in_round || !keeps_keepsakes(m) ||
-	    (is_write ? !(q->flags & VOL_FUA) : p->changes_marked == p->changes) ||
-	    !wait_budget_take(m, is_write ? MIRROR_PROMISE_WRITE : MIRROR_PROMISE_FLUSH))
+	    (is_write ? !(q->flags & VOL_FUA) : p->changes_marked == p->changes) || !wait_budget_take(m, q))
 		return;
 	p->is_in_round = q->has_carried = true;
 	q->mark = q->whole_mark = mark_next(m);
@@ -259,12 +258,11 @@ void mirror_progress_written(struct mirror *m)
 	mirror_progress_changed(m);
 }
 
-void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
+void mirror_progress_wait(struct mirror *m)
 {
 	struct mirror_progress *p = &m->progress;
 	uint64_t changes = p->changes;
-	if (p->changes_marked == changes ||
-	    (promise != MIRROR_PROMISE_ALWAYS && !wait_budget_take(m, promise)))
+	if (p->changes_marked == changes)
 		return;
 	p->is_awaited = true;
 	mirror_kick(m);
@@ -272,11 +270,19 @@ void mirror_progress_wait(struct mirror *m, enum mirror_promise promise)
 		mirror_pause(m, UINT64_MAX);
 }
 
+void mirror_progress_promise(struct mirror *m, const struct request *q)
+{
+	const struct mirror_progress *p = &m->progress;
+	/* One that carried a mark has drawn on the budget already. */
+	if (p->changes_marked != p->changes && (q->has_carried || wait_budget_take(m, q)))
+		mirror_progress_wait(m);
+}
+
 void mirror_progress_mark(struct mirror *m)
 {
 	do {
 		mirror_progress_changed(m);
-		mirror_progress_wait(m, MIRROR_PROMISE_ALWAYS);
+		mirror_progress_wait(m);
 	} while (m->minimum.has_reserved && !mirror_minimum_wait(m, false)); /* the floor stood still */
 }
 

@@ -28,8 +28,8 @@ void mirror_lost_blocks_note(struct mirror *m)
 	const bool is_news = m->lost_blocks != LOST_BLOCKS_FOUND;
 	m->lost_blocks = LOST_BLOCKS_FOUND;
 	m->scrub.rules_out_loss = false;
-	if (is_news && m->options.changed)
-		m->options.changed(m->options.ctx, &m->options.volume_id);
+	if (is_news)
+		mirror_status_changed(m);
 }
 
 /* ---- one block ---- */

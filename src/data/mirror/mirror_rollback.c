@@ -199,7 +199,7 @@ bool mirror_copy_is_outdated(const struct copy *c)
 	uint64_t floor = c->m->progress.claim_floor;
 	if (c->session == MIRROR_STALE)
 		return (uint32_t)floor != 0 && c->stale_mark < floor;
-	return c->session == MIRROR_OPEN && !c->state.exists;
+	return mirror_copy_is_empty(c);
 }
 
 /* A member keeps an earlier view of the engine that made the `later` one. Every member keeps a view before anything is acknowledged under it, so

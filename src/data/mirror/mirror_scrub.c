@@ -679,8 +679,8 @@ static void scrub_fiber(void *arg)
 		 F_U64("repaired", m->scrub.status.repaired_bytes));
 	m->scrub.status.runs_done += m->scrub.wanted && !mirror_over(m);
 	if (m->scrub.rules_out_loss && !mirror_over(m)) {
-		if (m->lost_blocks == LOST_BLOCKS_FOUND && m->options.changed)
-			m->options.changed(m->options.ctx, &m->options.volume_id);
+		if (m->lost_blocks == LOST_BLOCKS_FOUND)
+			mirror_status_changed(m);
 		m->lost_blocks = LOST_BLOCKS_NONE;
 	}
 	m->scrub.status.is_running = m->scrub.wanted = false;

@@ -73,9 +73,7 @@ static uint64_t common_end(struct skip *s, const struct skip_side *sides, uint32
 
 uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t count, uint64_t offset_bytes)
 {
-	if (offset_bytes < s->next_bytes)
-		return 0;
-	if (!u64_is_aligned(offset_bytes, WINDOW_BYTES))
+	if (offset_bytes < s->next_bytes || !u64_is_aligned(offset_bytes, WINDOW_BYTES))
 		return 0;
 	s->stride_bytes =
 		s->stride_bytes ? u64_min(4 * s->stride_bytes, STRIDE_MAX_BYTES) : STRIDE_FIRST_BYTES;

@@ -47,7 +47,7 @@ void mirror_snapshot_note(struct mirror *m, const struct uuid *id, const char *n
 	m->marker_count += incomplete_name_is(name);
 }
 
-void mirror_snapshot_forget(struct mirror *m, const struct uuid *id)
+static void mirror_snapshot_forget(struct mirror *m, const struct uuid *id)
 {
 	struct replica_layer *l = mirror_snapshot_find(m, id);
 	if (!l)
@@ -293,12 +293,6 @@ int mirror_layer_rename(struct mirror *m, const struct uuid *layer_id, const cha
 
 /* ---- going back ------------------------------------------------------------------------------------------------------------ */
 
-static void entry_follow_revert(struct view_replica *e)
-{
-	if (e->role != VIEW_MEMBER)
-		view_replica_unknown(e);
-}
-
 /* A revert to a marker takes back a restore or revert that did not finish (V21). */
 static bool is_undo(struct mirror *m, const struct uuid *layer_id)
 {
@@ -312,7 +306,8 @@ static int revert_promise(struct mirror *m, const struct order *o)
 	next->revert_layer_id = *o->id;
 	next->revert_head_id = *o->head_id;
 	for (uint32_t i = 0; i < next->replica_count; i++)
-		entry_follow_revert(&next->replicas[i]);
+		if (next->replicas[i].role != VIEW_MEMBER)
+			view_replica_unknown(&next->replicas[i]);
 	(void)mirror_change_end(m, next, "view.reverting",
 				is_undo(m, o->id) ? "undoing an unfinished restore or revert"
 						  : "reverting the volume to a snapshot");
@@ -335,15 +330,6 @@ int mirror_order_revert(struct mirror *m, struct order *o)
 	return revert_promise(m, o);
 }
 
-static int above_delete(struct replica *r, const struct replica_layer *layers, size_t first, size_t count)
-{
-	int err = 0;
-	for (size_t i = first; !err && i < count; i++)
-		if (pool_name_is_system(layers[i].name))
-			err = r->ops->layer_delete(r, &layers[i].id);
-	return err;
-}
-
 int mirror_copy_revert(struct replica *r, struct request *q)
 {
 	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
@@ -352,8 +338,9 @@ int mirror_copy_revert(struct replica *r, struct request *q)
 	size_t at = err ? 0 : mirror_layer_index(layers, count, q->layer_id);
 	if (!err && at == count)
 		err = OXE_NOENT;
-	if (!err)
-		err = above_delete(r, layers, at + 1, count);
+	for (size_t i = at + 1; !err && i < count; i++)
+		if (pool_name_is_system(layers[i].name))
+			err = r->ops->layer_delete(r, &layers[i].id);
 	if (!err)
 		err = r->ops->revert(r, q->layer_id, q->head_id);
 	if (!err)

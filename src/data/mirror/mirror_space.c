@@ -139,11 +139,10 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 		if (!is_known_full(c))
 			LOG_WARN("copy.full", "writes fail because a replica's pool is full",
 				 F_UUID("volume", &o->volume_id), F_UUID("pool", &c->pool_id));
-		bool is_news = !c->full_ns || now_ns - c->full_ns >= NS_PER_S;
-		if (is_news)
+		if (!c->full_ns || now_ns - c->full_ns >= NS_PER_S) {
 			c->full_ns = now_ns;
-		if (is_news && o->changed)
-			o->changed(o->ctx, &o->volume_id);
+			mirror_status_changed(m);
+		}
 	}
 	return false;
 }

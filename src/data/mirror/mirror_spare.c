@@ -90,6 +90,6 @@ void mirror_suspects_sample(struct mirror *m)
 	/* A hand-over depends on how long a request has waited. */
 	bool is_news = suspects != m->suspects || (spared && mirror_stall_waited_ns(m));
 	m->suspects = suspects;
-	if (is_news && m->options.changed)
-		m->options.changed(m->options.ctx, &m->options.volume_id);
+	if (is_news)
+		mirror_status_changed(m);
 }

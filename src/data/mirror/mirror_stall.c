@@ -293,8 +293,8 @@ static void cut_off_sample(struct mirror *m)
 	m->cut_off_samples = wait_ns ? m->cut_off_samples << 1 | is_cut_off(m, wait_ns, &candidates) : 0;
 	uint32_t count = (uint32_t)__builtin_popcount(m->cut_off_samples & ((1u << TICKS) - 1));
 	m->cut_off_from = wait_ns >= m->stall_ns && count >= BEHIND_TICKS ? candidates : 0;
-	if (m->cut_off_from && m->options.changed)
-		m->options.changed(m->options.ctx, &m->options.volume_id);
+	if (m->cut_off_from)
+		mirror_status_changed(m);
 }
 
 static void tick(struct rt_timer *timer)

@@ -82,11 +82,6 @@ static bool answers_get(struct mirror *m, struct answer *answers, size_t count)
 
 /* ---- replicas that the view does not name ---- */
 
-static bool is_empty(const struct copy *c)
-{
-	return c->session == MIRROR_OPEN && !c->state.exists;
-}
-
 /* False: no result, for the same reason as above. */
 static bool unlisted_search(struct mirror *m)
 {
@@ -184,7 +179,7 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 		struct copy *c = m->copies[i];
 		if (!((leaving & (mirror_copies_members(m) | m->majority.dropped_members)) >> i & 1))
 			continue;
-		any_has_forgotten |= is_empty(c) || c->session == MIRROR_STALE;
+		any_has_forgotten |= mirror_copy_is_empty(c) || c->session == MIRROR_STALE;
 		if (is_recent(m, u64_max(c->heard_ns, c->asked_as_witness_ns)))
 			continue;
 		answers[count].pool_id = c->pool_id;
