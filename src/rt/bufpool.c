@@ -13,6 +13,7 @@
  */
 #include "rt/rt_internal.h"
 
+#include "base/array.h"
 #include "base/budget.h"
 #include "rt/rt_sanitize.h"
 
@@ -105,10 +106,7 @@ static void look_in(struct rt_bufpool *p, uint64_t delay_ns)
 static void kept_add(struct rt_bufpool *p, unsigned class, void *buf)
 {
 	struct shelf *s = &p->shelves[class];
-	if (s->count == s->capacity) {
-		s->capacity = s->capacity ? s->capacity * 2 : 16;
-		s->bufs = mem_realloc(s->bufs, s->capacity * sizeof(*s->bufs));
-	}
+	ARRAY_MAKE_SPACE(s->bufs, s->count, s->capacity);
 	s->bufs[s->count++] = buf;
 	san_poison(buf, class_bytes(class));
 	if (!p->looking && p->rt->ops->memory_unneeded)

@@ -11,6 +11,7 @@
  *
  * A snapshot that has younger ones stays: their layers would be in no chain any more, and no copy could be filled with them.
  */
+#include "base/array.h"
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_changes.h"
@@ -37,10 +38,7 @@ void mirror_snapshot_note(struct mirror *m, const struct uuid *id, const char *n
 {
 	if (mirror_snapshot_find(m, id))
 		return;
-	if (m->snapshot_count == m->snapshot_room) {
-		m->snapshot_room = m->snapshot_room ? 2 * m->snapshot_room : 16;
-		m->snapshots = mem_realloc(m->snapshots, m->snapshot_room * sizeof(*m->snapshots));
-	}
+	ARRAY_MAKE_SPACE(m->snapshots, m->snapshot_count, m->snapshot_room);
 	struct replica_layer *l = &m->snapshots[m->snapshot_count++];
 	*l = (struct replica_layer){.id = *id, .size_bytes = size_bytes, .created_wall_ns = created_wall_ns};
 	strncpy(l->name, name, POOL_NAME_MAX);

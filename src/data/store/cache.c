@@ -6,6 +6,7 @@
  */
 #include "data/store/cache.h"
 
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/prng.h"
@@ -666,7 +667,8 @@ uint64_t tree_leaf_capacity(uint32_t height)
 	return leaves;
 }
 
-uint32_t tree_height_for(uint64_t leaf_count)
+/* Levels needed for `leaf_count` leaves. */
+static uint32_t tree_height_for(uint64_t leaf_count)
 {
 	uint32_t height = 1;
 	while (tree_leaf_capacity(height) < leaf_count)
@@ -772,10 +774,7 @@ static void clean(struct cache *c, struct page *p)
 
 void frozen_add(struct frozen *f, struct frozen **images[], size_t *count, size_t *capacity)
 {
-	if (*count == *capacity) {
-		*capacity = *capacity ? *capacity * 2 : 64;
-		*images = mem_realloc(*images, *capacity * sizeof(**images));
-	}
+	ARRAY_MAKE_SPACE(*images, *count, *capacity);
 	(*images)[(*count)++] = f;
 }
 

@@ -87,8 +87,6 @@ void tree_discard(struct tree *t);
 void tree_give_back_lost(struct tree *t);
 /* Leaves a tree of this height can hold. */
 uint64_t tree_leaf_capacity(uint32_t height);
-/* Levels needed for `leaf_count` leaves. */
-uint32_t tree_height_for(uint64_t leaf_count);
 /* Raise the tree so that it can hold leaf_count leaves. A root that cannot be believed stays where it is, under the new one:
  * what hangs under it is lost, the rest of the tree is not. Suspends (a resident root must know what is above it now). */
 OX_CHECKED int tree_raise(struct tree *t, uint64_t leaf_count);

@@ -11,6 +11,7 @@
 #include "base/prng.h"
 #include "data/store/pool_changes.h"
 #include "data/store/store.h"
+#include "data/store/super.h"
 
 #define SLOTS_MAX (1u << 24)
 
@@ -692,16 +693,6 @@ int catalog_disown_lost(struct catalog *c)
 }
 
 /* ---- to pages ------------------------------------------------------------------------------------------------------------ */
-
-static struct root_disk root_to_disk(struct root r)
-{
-	return (struct root_disk){le64_of(r.page), le32_of(r.generation), le32_of(r.height)};
-}
-
-static struct root root_from_disk(const struct root_disk *r)
-{
-	return (struct root){le64_get(r->page), le32_get(r->generation), le32_get(r->height)};
-}
 
 static void volume_encode(const struct volume *v, struct catalog_entry_disk *e)
 {

@@ -388,20 +388,6 @@ static uint64_t pages_expected(const struct pool *pool)
 	return u64_max(count, 1);
 }
 
-static void gates_close(struct pool *pool)
-{
-	struct volume *v;
-	list_for_each (v, catalog_volumes(pool->catalog), age)
-		gate_close(v);
-}
-
-static void gates_open(struct pool *pool)
-{
-	struct volume *v;
-	list_for_each (v, catalog_volumes(pool->catalog), age)
-		gate_open(v);
-}
-
 static int check_run(struct check *c, struct pool *pool)
 {
 	*c->out = (struct pool_check_result){0};
@@ -455,13 +441,11 @@ static int check_still(struct check *c)
 {
 	struct pool *pool = c->open;
 	fmutex_lock(&pool->control);
-	jobs_pause(pool->jobs);
-	gates_close(pool);
+	pool_writers_pause(pool);
 	int err = pool->options.read_only ? 0 : checkpoint_wait(pool);
 	if (!err)
 		err = check_run(c, pool);
-	gates_open(pool);
-	jobs_resume(pool->jobs);
+	pool_writers_resume(pool);
 	fmutex_unlock(&pool->control);
 	return err;
 }

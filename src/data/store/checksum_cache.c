@@ -286,7 +286,6 @@ void checksum_pages_write(struct checksums *cs)
 		struct io_batch batch;
 		io_batch_init(&batch, ios, WRITE_PAGES);
 		for (size_t i = 0; i < batch_count; i++) {
-			uint64_t nonce;
 			p = pages[first + i];
 			while (p->is_reserving)
 				waitq_wait(&p->changed);
@@ -297,22 +296,18 @@ void checksum_pages_write(struct checksums *cs)
 			copies[i].marks_crc = le32_of(crc32c(0, copies[i].marks, sizeof(copies[i].marks)));
 			copies[i].crc = le32_of(crc32c_around(&copies[i], sizeof(copies[i]),
 							      offsetof(struct checksum_page_disk, crc)));
-			io_batch_add(&batch, cs->pool->disk, RT_IO_WRITE, &copies[i],
-				     checksum_slot_offset(cs->pool, p->index + 1ull, &nonce),
+			io_batch_add(&batch, cs->pool->disk, RT_IO_WRITE, &copies[i], p->io.offset_bytes,
 				     sizeof(copies[i]), 0);
 		}
 		io_batch_submit(&batch);
 		int err = io_batch_wait(&batch);
 		for (size_t i = 0; i < batch_count; i++) {
-			uint64_t nonce;
 			p = pages[first + i];
 			/* One page without space must not take its neighbours' checksums with it (C8). */
-			const int own_err =
-				err != OXE_NOSPC || batch_count == 1
-					? err
-					: rt_disk_write(
-						  cs->pool->disk, &copies[i], sizeof(copies[i]),
-						  checksum_slot_offset(cs->pool, p->index + 1ull, &nonce), 0);
+			const int own_err = err != OXE_NOSPC || batch_count == 1
+						    ? err
+						    : rt_disk_write(cs->pool->disk, &copies[i],
+								    sizeof(copies[i]), p->io.offset_bytes, 0);
 			if (own_err)
 				page_write_failed(p, own_err);
 			checksum_page_unpin(p);

@@ -172,11 +172,9 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 			bool is_verified)
 {
-	int err = vol_check(vol, offset_bytes, len_bytes, false);
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
-	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
-		return OXE_ALIGN;
 	if (!vol->pool->checksums || vol->pool->options.read_only)
 		return OXE_UNSUPPORTED;
 	uint8_t *buffer = io_alloc(POOL_BLOCK_BYTES);
@@ -233,11 +231,9 @@ static uint32_t block_stored_sum(struct vol *vol, uint64_t offset_bytes)
 
 int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
 {
-	int err = vol_check(vol, offset_bytes, len_bytes, false);
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
-	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
-		return OXE_ALIGN;
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
 		*sums++ = vol->pool->checksums ? block_stored_sum(vol, offset_bytes + at) : 0;
@@ -330,11 +326,9 @@ void vol_refuse_unverified(struct vol *vol, bool refuses)
 
 int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
 {
-	int err = vol_check(vol, offset_bytes, len_bytes, false);
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
-	if (!u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
-		return OXE_ALIGN;
 	memset(sums, 0, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums));
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);

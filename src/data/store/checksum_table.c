@@ -171,10 +171,7 @@ static int table_grow(struct pool *pool)
 		return stored;
 
 	/* A write that began without a checksum must have ended, and be on the disk, before its block is summed. */
-	struct volume *v;
-	jobs_pause(pool->jobs);
-	list_for_each (v, catalog_volumes(pool->catalog), age)
-		gate_close(v);
+	pool_writers_pause(pool);
 	stored = flush_wait(pool->flush);
 	if (!stored && pool->checksums) {
 		pool->checksums->page_count = table_pages(pool);
@@ -184,9 +181,7 @@ static int table_grow(struct pool *pool)
 			      journal_written_seq(pool->journal));
 		checksums_start(pool->checksums);
 	}
-	list_for_each (v, catalog_volumes(pool->catalog), age)
-		gate_open(v);
-	jobs_resume(pool->jobs);
+	pool_writers_resume(pool);
 	return stored ? stored : err;
 }
 

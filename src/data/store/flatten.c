@@ -73,8 +73,7 @@ static int damaged_cluster_copy(struct jobs *j, struct layer *l, uint32_t index,
 }
 
 /* Copy the blocks of one cluster that the layer sees only below itself. */
-static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer,
-			   uint64_t *last_seq)
+static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer)
 {
 	struct pool *pool = j->pool;
 	struct resolved r;
@@ -91,7 +90,7 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 		wanted = 0;
 	}
 	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER;) {
-		uint64_t seq = 0;
+		uint64_t seq;
 		uint16_t defined = defined_in(pool, l, index);
 		if (!((wanted & ~defined) >> block & 1)) {
 			block++;
@@ -101,7 +100,6 @@ static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint
 		while (last + 1 < BLOCKS_PER_CLUSTER && (wanted & ~defined) >> (last + 1) & 1)
 			last++;
 		err = layer_define(pool, l, index, block_mask(block, last), buffer, NULL, &seq);
-		*last_seq = u64_max(*last_seq, seq);
 		jobs_spend(j, (last - block + 1) * POOL_BLOCK_BYTES);
 		if (err != OXE_EXISTS) /* else a client wrote to one of them meanwhile: look again */
 			block = last + 1;
@@ -131,20 +129,15 @@ static int flatten_unmark(struct pool *pool, uint64_t number)
 }
 
 /* Everything is in the volume's own layers: settle it, then let go of the rest. */
-static int flatten_finish(struct pool *pool, uint64_t number, struct layer *l, uint64_t last_seq)
+static int flatten_finish(struct pool *pool, uint64_t number, struct layer *l)
 {
 	struct record_layer_one detach = {.head = {.type = RECORD_LAYER_DETACH, .len_bytes = sizeof(detach)},
 					  .number = number_of(l->number)};
-	int err = last_seq ? flush_settle(pool->flush, last_seq) : 0;
+	/* Blocks that an earlier life, or a cancelled try, left unsettled count too. */
+	int err = flush_settle(pool->flush, journal_open_seq(pool->journal) - 1);
 	if (!err && l->parent)
 		err = record_do(pool, &detach.head, false);
 	return err ? err : flatten_unmark(pool, number);
-}
-
-/* Blocks that an earlier life, or a cancelled try, left unsettled count too. */
-static uint64_t everything_so_far(const struct pool *pool)
-{
-	return journal_open_seq(pool->journal) - 1;
 }
 
 static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_t *buffer, bool *has_skipped,
@@ -152,7 +145,6 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 {
 	struct pool *pool = j->pool;
 	struct volume *v = catalog_volume(pool->catalog, number);
-	uint64_t last_seq = 0;
 	*finished = !v || !(v->flags & VOLUME_FLATTEN);
 	if (*finished)
 		return 0;
@@ -161,7 +153,7 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 	int err = l->parent ? resolve_next(pool, resolve_from, l->parent, NULL, *index, index) : OXE_NOENT;
 	j->done_clusters = *index;
 	if (!err) {
-		err = flatten_cluster(j, l, (*index)++, buffer, &last_seq);
+		err = flatten_cluster(j, l, (*index)++, buffer);
 		*has_skipped |= err == OXE_IO;
 		return err == OXE_IO ? 0 : err;
 	}
@@ -174,7 +166,7 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 		*index = 0;
 		return 0;
 	}
-	return *has_skipped ? OXE_IO : flatten_finish(pool, number, l, everything_so_far(pool));
+	return *has_skipped ? OXE_IO : flatten_finish(pool, number, l);
 }
 
 int flatten(struct jobs *j, uint64_t number)

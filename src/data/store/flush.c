@@ -296,12 +296,7 @@ uint64_t flush_next(struct flush *f)
 	return f->begun + 1;
 }
 
-int flush_wait(struct flush *f)
-{
-	return flush_wait_for(f, flush_next(f));
-}
-
-int flush_wait_for(struct flush *f, uint64_t wanted)
+static int flush_wait_for(struct flush *f, uint64_t wanted)
 {
 	while (f->finished < wanted && !f->pool->failed) {
 		if (f->running || f->closing || f->is_gathering)
@@ -310,6 +305,11 @@ int flush_wait_for(struct flush *f, uint64_t wanted)
 			flush_run(f);
 	}
 	return f->finished >= wanted ? 0 : OXE_FAILED;
+}
+
+int flush_wait(struct flush *f)
+{
+	return flush_wait_for(f, flush_next(f));
 }
 
 void flush_changed(struct flush *f, uint64_t seq)

@@ -31,10 +31,9 @@ void flush_fail(struct flush *f); /* the pool has failed: wake everybody who wai
 
 /* Everything that had completed when this was called is on stable storage when it returns 0. Suspends. */
 OX_CHECKED int flush_wait(struct flush *f);
-/* The same in two steps: the number of a flush that covers what has completed by now, and the wait for it, which suspends. */
+/* The number of a flush that covers what has completed by now. Does not suspend. */
 uint64_t flush_next(struct flush *f);
-OX_CHECKED int flush_wait_for(struct flush *f, uint64_t wanted);
-/* flush_wait_for, for whoever tells a client that its data is durable. In a pool with checksums it also settles the records so far. Recovery
+/* Waits for that flush, for whoever tells a client that its data is durable. In a pool with checksums it also settles the records so far. Recovery
  * would else take damage to a first touch, or to the end of the journal, for an interrupted write, and bring older data back (V19). Suspends. */
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
 /* Record `seq` changes what some volume reads, or where its data lies. Does not suspend. */

@@ -22,7 +22,7 @@ struct flush_early {
 bool flush_early_is_expected(const struct vol *vol);
 /* After a write that succeeded and is not durable yet. Does not suspend. */
 void flush_early_written(struct vol *vol);
-/* For a request to flush: the number of the device flush to wait for (flush_wait_for). Does not suspend. */
+/* For a request to flush: the number of the device flush to wait for (flush_promise). Does not suspend. */
 uint64_t flush_early_take(struct vol *vol);
 
 #endif

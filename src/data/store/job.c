@@ -16,6 +16,7 @@
  * A page that cannot be believed stays so while the pool is open, and the rest is gone on with. Where nobody reads the layer the page is
  * dropped, and what it named is swept up (sweep.c). Else the child may need what the page said: the layer stays with that alone.
  */
+#include "base/array.h"
 #include "base/log.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
@@ -234,10 +235,7 @@ struct todo {
 
 static void todo_add(struct todo *t, uint64_t number)
 {
-	if (t->count == t->capacity) {
-		t->capacity = t->capacity ? t->capacity * 2 : 64;
-		t->numbers = mem_realloc(t->numbers, t->capacity * sizeof(*t->numbers));
-	}
+	ARRAY_MAKE_SPACE(t->numbers, t->count, t->capacity);
 	t->numbers[t->count++] = number;
 }
 

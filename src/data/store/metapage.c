@@ -5,6 +5,7 @@
  */
 #include "data/store/metapage.h"
 
+#include "base/array.h"
 #include "base/log.h"
 #include "base/u32map.h"
 #include "data/store/space.h"
@@ -128,19 +129,13 @@ int metapage_read(struct pool *pool, enum page_kind kind, uint64_t page, uint8_t
 
 static void cluster_list_add(struct cluster_list *l, uint32_t value)
 {
-	if (l->count == l->capacity) {
-		l->capacity = l->capacity ? l->capacity * 2 : 16;
-		l->items = mem_realloc(l->items, l->capacity * sizeof(*l->items));
-	}
+	ARRAY_MAKE_SPACE(l->items, l->count, l->capacity);
 	l->items[l->count++] = value;
 }
 
 static void table_add(struct metapages *m, struct usage_entry entry)
 {
-	if (m->count == m->capacity) {
-		m->capacity = m->capacity ? m->capacity * 2 : 64;
-		m->table = mem_realloc(m->table, m->capacity * sizeof(*m->table));
-	}
+	ARRAY_MAKE_SPACE(m->table, m->count, m->capacity);
 	u32map_put(&m->index, entry.cluster, (uint32_t)m->count);
 	m->table[m->count++] = entry;
 	m->ready += (unsigned)__builtin_popcount((uint16_t) ~(entry.used | entry.held));
@@ -153,10 +148,7 @@ static struct held *held_by(struct metapages *m, uint64_t generation)
 
 static void hold_page(struct held *h, uint64_t page)
 {
-	if (h->count == h->capacity) {
-		h->capacity = h->capacity ? h->capacity * 2 : 64;
-		h->pages = mem_realloc(h->pages, h->capacity * sizeof(*h->pages));
-	}
+	ARRAY_MAKE_SPACE(h->pages, h->count, h->capacity);
 	h->pages[h->count++] = page;
 }
 

@@ -298,6 +298,22 @@ int pool_close(struct pool *pool)
 	return 0; /* an error cost the checkpoint, not the data: the next start replays */
 }
 
+void pool_writers_pause(struct pool *pool)
+{
+	struct volume *v;
+	jobs_pause(pool->jobs);
+	list_for_each (v, catalog_volumes(pool->catalog), age)
+		gate_close(v);
+}
+
+void pool_writers_resume(struct pool *pool)
+{
+	struct volume *v;
+	list_for_each (v, catalog_volumes(pool->catalog), age)
+		gate_open(v);
+	jobs_resume(pool->jobs);
+}
+
 struct write_stop {
 	struct pool *pool;
 	struct rt_group done;
@@ -307,12 +323,9 @@ struct write_stop {
 static void write_stop_main(void *arg)
 {
 	struct write_stop *stop = arg;
-	struct volume *v;
 	struct waitq never;
 	fmutex_lock(&stop->pool->control);
-	jobs_pause(stop->pool->jobs);
-	list_for_each (v, catalog_volumes(stop->pool->catalog), age)
-		gate_close(v);
+	pool_writers_pause(stop->pool);
 	group_done(&stop->done);
 	waitq_init(&never);
 	waitq_wait(&never);

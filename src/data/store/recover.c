@@ -12,6 +12,7 @@
  * Being interrupted anywhere and starting again gives the same result: until the verdict is durable nothing is written that
  * the next recovery could take for something else, and after it the records in question are not looked at again.
  */
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/prng.h"
@@ -94,10 +95,7 @@ static void tentative_free(struct recovery *r, struct tentative *t)
 
 static void candidate_add(struct tentative *t, unsigned block, unsigned sector, uint32_t crc)
 {
-	if (t->count == t->capacity) {
-		t->capacity = t->capacity ? t->capacity * 2 : 8;
-		t->candidates = mem_realloc(t->candidates, t->capacity * sizeof(*t->candidates));
-	}
+	ARRAY_MAKE_SPACE(t->candidates, t->count, t->capacity);
 	t->candidates[t->count++] = (struct candidate){(uint8_t)block, (uint8_t)sector, crc};
 }
 
@@ -353,18 +351,13 @@ static void adopt(struct pool *pool, const struct super *s)
 	pool_size_limits(pool);
 }
 
-static int load_checkpoint(struct pool *pool, const struct super *s)
+int pool_load(struct pool *pool, const struct super *s)
 {
+	adopt(pool, s);
 	int err = metapages_load(pool->metapages, s->usage_page, s->usage_pages);
 	if (!err)
 		err = space_load(pool->space, s->bitmap);
 	return err ? err : catalog_load(pool->catalog, s->catalog, s->next_number);
-}
-
-int pool_load(struct pool *pool, const struct super *s)
-{
-	adopt(pool, s);
-	return load_checkpoint(pool, s);
 }
 
 static int replay_journal(struct recovery *r, const struct super *s, struct journal_position *at)

@@ -7,6 +7,7 @@
  */
 #include "data/store/space.h"
 
+#include "base/array.h"
 #include "base/log.h"
 #include "base/u32map.h"
 #include "data/store/discard.h"
@@ -44,7 +45,7 @@ struct space {
 	uint64_t ahead_from, ahead_to; /* told to the disk as about to be written */
 
 	struct u32map blocked;
-	uint64_t windowed, held; /* held: while they are discarded */
+	uint64_t held; /* while they are discarded */
 	struct list windows;
 	struct freed_queue quarantine; /* waiting for their record */
 	struct u32list draining[2];    /* waiting for readers, by read generation & 1 */
@@ -56,10 +57,7 @@ struct space {
 
 static void u32list_add(struct u32list *l, uint32_t value)
 {
-	if (l->count == l->capacity) {
-		l->capacity = l->capacity ? l->capacity * 2 : 16;
-		l->items = mem_realloc(l->items, l->capacity * sizeof(*l->items));
-	}
+	ARRAY_MAKE_SPACE(l->items, l->count, l->capacity);
 	l->items[l->count++] = value;
 }
 
@@ -265,10 +263,10 @@ void space_grow(struct space *s, uint64_t old_cluster_count)
 	uint64_t last = s->leaf_count - 1;
 	uint64_t in_last =
 		u64_min(s->pool->cluster_count, s->leaf_count * BITMAP_BITS_PER_PAGE) - old_cluster_count;
-	if (!s->lost[last])
+	if (!s->lost[last]) {
 		s->free_in_leaf[last] += (uint32_t)in_last;
-	if (!s->lost[last])
 		page_edit(page_peek(&s->bitmap, 0, last, NULL));
+	}
 	s->free_bits += s->pool->cluster_count - old_cluster_count - (s->lost[last] ? in_last : 0);
 	size_to_pool(s);
 }
@@ -507,19 +505,12 @@ void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq)
 		quarantine_add(s, cluster, seq);
 }
 
-static bool is_marked(struct space *s, uint32_t cluster)
-{
-	uint64_t bit = cluster % BITMAP_BITS_PER_PAGE;
-	struct page *p = page_peek(&s->bitmap, 0, cluster / BITMAP_BITS_PER_PAGE, NULL);
-	const uint8_t *bits = p ? page_view(p) : NULL;
-	return bits && (bits[bit / 8] >> bit % 8 & 1);
-}
-
 int space_claim(struct space *s, uint32_t cluster)
 {
 	if (cluster < s->pool->first_cluster || cluster >= s->pool->cluster_count)
 		return OXE_CORRUPT;
-	return is_marked(s, cluster) ? 0 : space_mark_used(s, cluster);
+	const struct page *leaf = page_peek(&s->bitmap, 0, cluster / BITMAP_BITS_PER_PAGE, NULL);
+	return leaf && space_is_owned(leaf, cluster) ? 0 : space_mark_used(s, cluster);
 }
 
 static bool cluster_is_free(const struct space *s, const uint8_t *bits, uint64_t cluster)
@@ -672,9 +663,8 @@ static void window_empty(struct space_window *w)
 }
 
 /* The caller pins the bitmap page again if it suspends before the record is applied. */
-uint32_t space_window_take(struct space *s, struct space_window *w)
+uint32_t space_window_take(struct space_window *w)
 {
-	(void)s;
 	assert(w->next < w->end);
 	uint32_t cluster = w->next++;
 	if (w->next == w->end)
@@ -838,6 +828,5 @@ void space_numbers(const struct space *s, struct space_numbers *out)
 		.usable_clusters = usable(s, s->reserve_clusters),
 		.metadata_clusters = metapages_clusters(s->pool->metapages),
 		.reserve_clusters = s->reserve_clusters,
-		.quarantined_clusters = s->quarantine.count + s->draining[0].count + s->draining[1].count,
 	};
 }

@@ -43,7 +43,7 @@ struct space_window {
 /* Make the window non-empty, and keep the bitmap page of its clusters resident. OXE_NOSPC at the reserve. Suspends. */
 OX_CHECKED int space_window_fill(struct space *s, struct space_window *w);
 /* The next cluster of a non-empty window. Does not suspend. */
-uint32_t space_window_take(struct space *s, struct space_window *w);
+uint32_t space_window_take(struct space_window *w);
 /* Give back what was not taken. */
 void space_window_release(struct space *s, struct space_window *w);
 
@@ -108,7 +108,7 @@ void space_cluster_usable(struct space *s, uint32_t cluster);
 struct space_numbers {
 	uint64_t free_clusters;	  /* 0 bits */
 	uint64_t usable_clusters; /* for ordinary writes, now */
-	uint64_t metadata_clusters, reserve_clusters, quarantined_clusters;
+	uint64_t metadata_clusters, reserve_clusters;
 };
 void space_numbers(const struct space *s, struct space_numbers *out);
 

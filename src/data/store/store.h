@@ -245,6 +245,9 @@ OX_CHECKED int pool_load(struct pool *pool, const struct super *s);
 OX_CHECKED int pool_look(struct pool *pool, struct pool **out);
 bool pool_look_holds(const struct pool *look);
 void pool_look_end(struct pool *look);
+/* With pool->control. Holds the jobs and the writers of all volumes, and suspends until those under way have ended. */
+void pool_writers_pause(struct pool *pool);
+void pool_writers_resume(struct pool *pool);
 
 /* ---- job.c ---- */
 struct jobs *jobs_new(struct pool *pool);

@@ -5,16 +5,6 @@
 #include "data/store/journal_format.h"
 #include "data/store/store.h"
 
-static struct root_disk root_encode(struct root r)
-{
-	return (struct root_disk){le64_of(r.page), le32_of(r.generation), le32_of(r.height)};
-}
-
-static struct root root_decode(const struct root_disk *r)
-{
-	return (struct root){le64_get(r->page), le32_get(r->generation), le32_get(r->height)};
-}
-
 void super_encode(const struct super *s, uint8_t *image)
 {
 	struct super_disk *d = (void *)image;
@@ -33,8 +23,8 @@ void super_encode(const struct super *s, uint8_t *image)
 	d->usage_page = le64_of(s->usage_page);
 	d->next_number = le64_of(s->next_number);
 	d->free_clusters = le64_of(s->free_clusters);
-	d->bitmap = root_encode(s->bitmap);
-	d->catalog = root_encode(s->catalog);
+	d->bitmap = root_to_disk(s->bitmap);
+	d->catalog = root_to_disk(s->catalog);
 	d->features = le64_of(s->features | (s->table.run_count ? SUPER_HAS_CHECKSUMS : 0));
 	struct table_run_disk *runs = (void *)(d + 1);
 	for (uint32_t i = 0; i < s->table.run_count; i++) {
@@ -106,8 +96,8 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 		.usage_page = le64_get(d->usage_page),
 		.next_number = le64_get(d->next_number),
 		.free_clusters = le64_get(d->free_clusters),
-		.bitmap = root_decode(&d->bitmap),
-		.catalog = root_decode(&d->catalog),
+		.bitmap = root_from_disk(&d->bitmap),
+		.catalog = root_from_disk(&d->catalog),
 		.features = le64_get(d->features) & (SUPER_HAS_LOST | SUPER_HAS_KEYS),
 		.overrules = le64_get(d->flags) & SUPER_OVERRULES,
 	};

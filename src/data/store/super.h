@@ -4,7 +4,18 @@
 
 #include "data/store/cache.h"
 #include "data/store/pool.h"
+#include "data/store/super_format.h"
 #include "data/store/table_runs.h"
+
+static inline struct root_disk root_to_disk(struct root r)
+{
+	return (struct root_disk){le64_of(r.page), le32_of(r.generation), le32_of(r.height)};
+}
+
+static inline struct root root_from_disk(const struct root_disk *r)
+{
+	return (struct root){le64_get(r->page), le32_get(r->generation), le32_get(r->height)};
+}
 
 struct super {
 	struct uuid pool_id;

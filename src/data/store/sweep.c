@@ -12,6 +12,7 @@
  *
  * While another page cannot be believed, what is reachable from nowhere may be that one's, and stays. The layer does, too.
  */
+#include "base/array.h"
 #include "base/log.h"
 #include "data/store/job.h"
 #include "data/store/metapage.h"
@@ -25,10 +26,7 @@ struct garbage {
 static void garbage_add(void *ctx, uint32_t cluster, uint16_t pages)
 {
 	struct garbage *g = ctx;
-	if (g->count == g->capacity) {
-		g->capacity = g->capacity ? g->capacity * 2 : 64;
-		g->items = mem_realloc(g->items, g->capacity * sizeof(*g->items));
-	}
+	ARRAY_MAKE_SPACE(g->items, g->count, g->capacity);
 	g->items[g->count++] = (struct usage_entry){.cluster = cluster, .used = pages};
 }
 

@@ -88,6 +88,12 @@ int vol_check(const struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, 
 	return 0;
 }
 
+int vol_check_blocks(const struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool write)
+{
+	int err = vol_check(vol, offset_bytes, len_bytes, write);
+	return !err && !u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES) ? OXE_ALIGN : err;
+}
+
 /* ---- the gate ------------------------------------------------------------------------------------------------------------- */
 
 void gate_enter(struct volume *v)
@@ -443,10 +449,9 @@ static bool extents_of_cluster(struct extent_list *list, const struct cut *c, ui
 	for (unsigned block = c->offset_bytes / POOL_BLOCK_BYTES;
 	     block * POOL_BLOCK_BYTES < c->offset_bytes + c->len_bytes; block++) {
 		uint32_t start, end;
-		unsigned flags = r->lost >> block & 1	? VOL_EXTENT_LOST
-				 : r->hole >> block & 1 ? VOL_EXTENT_HOLE | VOL_EXTENT_ZERO
-				 : r->zero >> block & 1 ? VOL_EXTENT_HOLE | VOL_EXTENT_ZERO
-							: 0;
+		unsigned flags = r->lost >> block & 1		    ? VOL_EXTENT_LOST
+				 : (r->hole | r->zero) >> block & 1 ? VOL_EXTENT_HOLE | VOL_EXTENT_ZERO
+								    : 0;
 		flags |= changed >> block & 1 ? VOL_EXTENT_CHANGED : 0;
 		clip(block, c->offset_bytes, c->offset_bytes + c->len_bytes, &start, &end);
 		if (!extent_add(list, offset_bytes + start - c->offset_bytes, end - start, flags))

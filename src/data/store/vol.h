@@ -23,6 +23,8 @@ struct vol {
 
 /* Checks every door: range, alignment, failed pool. 0 or OXE_RANGE, OXE_ALIGN, OXE_FAILED, OXE_ROFS. */
 OX_CHECKED int vol_check(const struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool write);
+/* The same, for whole blocks. */
+OX_CHECKED int vol_check_blocks(const struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool write);
 struct layer *vol_top(void *vol);
 
 /* Writers of one volume pass a gate; sealing the head closes it and waits for those inside. Suspend. */

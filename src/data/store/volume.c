@@ -4,6 +4,7 @@
  * They run one at a time under pool->control, so what an operation checked is still so when it commits. Each first asks
  * whether it has been done already: the same id with the same facts is success.
  */
+#include "base/array.h"
 #include "base/log.h"
 #include "base/text.h"
 #include "data/store/flush.h"
@@ -1027,10 +1028,7 @@ static const struct layer **chain_of(const struct volume *v, uint32_t *count)
 			free(chain);
 			return NULL;
 		}
-		if (*count == capacity) {
-			capacity = capacity ? 2 * capacity : 64;
-			chain = mem_realloc(chain, capacity * sizeof(*chain));
-		}
+		ARRAY_MAKE_SPACE(chain, *count, capacity);
 		chain[*count] = l;
 		*count += l->named;
 	}

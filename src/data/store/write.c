@@ -207,7 +207,7 @@ static int piece_set_aside(struct write *w, struct piece *p)
 	int err = space_window_fill(space, &w->head->window);
 	if (err)
 		return err;
-	p->cluster = space_window_take(space, &w->head->window);
+	p->cluster = space_window_take(&w->head->window);
 	return space_bitmap_pin(space, p->cluster, &p->bitmap);
 }
 

@@ -265,9 +265,7 @@ int blocks_lose(struct pool *pool, struct layer *layer, uint32_t index, uint16_t
 int vol_lose(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	RT_VISIT(vol->pool->rt);
-	int err = vol_check(vol, offset_bytes, len_bytes, true);
-	if (!err && !u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES))
-		err = OXE_ALIGN;
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, true);
 	if (err)
 		return err;
 	group_add(&vol->calls, 1);
