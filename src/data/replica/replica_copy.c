@@ -238,7 +238,8 @@ void copy_follow_size(struct copy *c)
 	c->note.shift = shift;
 }
 
-int copy_load(struct copy *c)
+/* Find the volume, open what is there and read the note. OXE_NOENT: there is none. Suspends. */
+static int copy_load(struct copy *c)
 {
 	struct volume_info info;
 	int err = volume_get_any(c->pool, &c->volume_id, &info);

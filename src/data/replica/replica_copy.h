@@ -67,8 +67,6 @@ void copy_lease_grant(struct copy *c, uint64_t lease_ns);
 void copy_hold(struct copy *c);
 void copy_release(struct copy *c);
 
-/* Find the volume, open what is there and read the note. OXE_NOENT: there is none. Suspends. */
-OX_CHECKED int copy_load(struct copy *c);
 void copy_unload(struct copy *c);
 
 /* `note` is durable when this returns 0. Those who ask meanwhile share one write. Suspends. */
@@ -101,7 +99,6 @@ int local_join_begin(struct replica *r, const struct uuid *join_id, uint64_t siz
 /* Would this write of a rebuilding replica take the last space of a pool that other volumes use? Suspends. */
 bool copy_would_crowd(const struct copy *c, struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes);
 int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
-int local_fill_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes);
 int local_fill_grow(struct replica *r, uint64_t size_bytes);
 int local_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
 		    uint64_t created_wall_ns);

@@ -100,16 +100,6 @@ int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint6
 	return call_leave(l, err, true);
 }
 
-int local_fill_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	struct local *l = local_of(r);
-	int err = fill_enter(l);
-	if (err)
-		return err;
-	err = vol_lose(l->copy->vol, offset_bytes, len_bytes);
-	return call_leave(l, err, true);
-}
-
 int local_fill_grow(struct replica *r, uint64_t size_bytes)
 {
 	struct local *l = local_of(r);

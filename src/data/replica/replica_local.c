@@ -80,10 +80,11 @@ static int local_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 static int local_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
 {
 	struct local *l = local_of(r);
-	if (is_fill)
-		return local_fill_lose(r, offset_bytes, len_bytes);
-	int err = call_enter(l);
-	return err ? err : call_leave(l, vol_lose(copy_top(l->copy), offset_bytes, len_bytes), true);
+	int err = is_fill ? fill_enter(l) : call_enter(l);
+	if (err)
+		return err;
+	struct vol *vol = is_fill ? l->copy->vol : copy_top(l->copy);
+	return call_leave(l, vol_lose(vol, offset_bytes, len_bytes), true);
 }
 
 static int local_flush(struct replica *r)

@@ -607,6 +607,12 @@ static bool speaks_ours(struct asked *a)
 	return false;
 }
 
+static struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id)
+{
+	RT_VISIT(rt_control(rt_current()));
+	return server->reactor_find ? server->reactor_find(server->ctx, pool_id) : rt_current();
+}
+
 /* One at a time: each association has one replica. */
 static uint16_t open(struct asked *a, const struct verb *v)
 {
@@ -770,12 +776,6 @@ void replica_server_free(struct replica_server *server)
 	}
 	explicit_bzero(&server->secret, sizeof(server->secret));
 	free(server);
-}
-
-struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id)
-{
-	RT_VISIT(rt_control(rt_current()));
-	return server->reactor_find ? server->reactor_find(server->ctx, pool_id) : rt_current();
 }
 
 struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id)

@@ -36,7 +36,6 @@ struct replica_server {
 };
 
 /* Of the reactor that has this pool now. They suspend, except on the control reactor. */
-struct rt *replica_server_reactor(const struct replica_server *server, const struct uuid *pool_id);
 struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id);
 struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
 					       const struct uuid *pool_id, const struct uuid *volume_id,

@@ -1,6 +1,7 @@
 /* replica_shutdown.c: see replica_shutdown.h. */
 #include "data/replica/replica_shutdown.h"
 
+#include "base/array.h"
 #include "data/replica/replica_note.h"
 
 #define WORKERS_MAX 32u /* their flushes are shared */
@@ -17,10 +18,7 @@ struct shutdown {
 static bool volume_collect(void *ctx, const struct volume_info *v)
 {
 	struct shutdown *s = ctx;
-	if (s->count == s->capacity) {
-		s->capacity = 2 * s->capacity + 16;
-		s->volume_ids = mem_realloc(s->volume_ids, s->capacity * sizeof(*s->volume_ids));
-	}
+	ARRAY_MAKE_SPACE(s->volume_ids, s->count, s->capacity);
 	s->volume_ids[s->count++] = v->id;
 	return true;
 }
