@@ -33,6 +33,13 @@ struct shard_budget {
 	uint32_t requests;
 };
 
+/* Buffers come in powers of two, from one page on. Accounts are kept in what they really take. */
+static inline uint64_t shard_buffer_bytes(uint64_t need_bytes)
+{
+	uint64_t pages = u64_div_up(need_bytes, RT_IO_ALIGN);
+	return pages <= 1 ? RT_IO_ALIGN : (uint64_t)RT_IO_ALIGN << (64 - __builtin_clzll(pages - 1));
+}
+
 /* Must a connection that holds `held_bytes` wait for its own requests, before it takes `bytes` more? Small requests keep some depth. */
 static inline bool shard_memory_is_short(uint64_t held_bytes, uint64_t bytes)
 {

@@ -101,6 +101,7 @@ enum nvme_io_opcode {
 #define NVME_STATUS_DNR	      0x4000 /* do not retry */
 #define NVME_STATUS_MORE      0x2000
 #define NVME_STATUS_CODE_MASK 0x07ff /* type and code */
+#define NVME_NO_RETRY(status) ((uint16_t)((status) | NVME_STATUS_DNR))
 
 /*      name                      value   text */
 #define NVME_STATUSES(X)                                                                                     \

@@ -12,9 +12,6 @@
 
 #include "data/nvme/nvme_format.h"
 
-#define NVMETCP_PORT_TEXT	    "4420"
-#define NVMETCP_DISCOVERY_PORT_TEXT "8009"
-
 enum nvmetcp_type {
 	NVMETCP_ICREQ = 0x00,
 	NVMETCP_ICRESP = 0x01,

@@ -136,7 +136,6 @@ OX_CHECKED int nbd_export_open(struct nbd_conn *c, const char *name, struct engi
 struct nbd_cursor {
 	const uint8_t *at, *end;
 };
-OX_CHECKED bool nbd_cursor_u16(struct nbd_cursor *in, uint16_t *out);
 OX_CHECKED bool nbd_cursor_u32(struct nbd_cursor *in, uint32_t *out);
 /* A 32-bit length and that many bytes; `*text` points into the data. */
 OX_CHECKED bool nbd_cursor_string(struct nbd_cursor *in, const char **text, size_t *len_bytes);

@@ -25,7 +25,7 @@ enum next { NEXT_OPTION, NEXT_TRANSMISSION, NEXT_END };
 
 /* ---- decoding ----------------------------------------------------------------------------------------------------------- */
 
-bool nbd_cursor_u16(struct nbd_cursor *in, uint16_t *out)
+static bool nbd_cursor_u16(struct nbd_cursor *in, uint16_t *out)
 {
 	if (in->end - in->at < (ptrdiff_t)sizeof(be16))
 		return false;

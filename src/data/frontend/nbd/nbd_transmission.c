@@ -212,13 +212,6 @@ static uint64_t payload_need(const struct nbd_conn *c, const struct nbd_command 
 	}
 }
 
-/* Buffers come in powers of two; accounts are kept in what they really take. */
-static uint64_t buffer_bytes(uint64_t need_bytes)
-{
-	uint64_t pages = u64_div_up(need_bytes, RT_IO_ALIGN);
-	return pages <= 1 ? pages * RT_IO_ALIGN : (uint64_t)RT_IO_ALIGN << (64 - __builtin_clzll(pages - 1));
-}
-
 static bool has_own_share(const struct nbd_conn *c, uint64_t bytes)
 {
 	return c->in_flight_bytes > 0 && c->in_flight_bytes + bytes > c->server->options.connection_bytes_max;
@@ -274,7 +267,8 @@ static void wait_for_room(struct nbd_conn *c, uint64_t bytes)
 
 static struct nbd_request *request_admit(struct nbd_conn *c, const struct nbd_command *command)
 {
-	uint64_t bytes = buffer_bytes(payload_need(c, command));
+	uint64_t need_bytes = payload_need(c, command);
+	uint64_t bytes = need_bytes ? shard_buffer_bytes(need_bytes) : 0;
 	wait_for_room(c, bytes);
 	struct nbd_request *r = nbd_request_new(c, command);
 	r->payload_bytes = bytes;

@@ -3,7 +3,6 @@
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
-#define REFUSED(status)	     ((uint16_t)((status) | NVME_STATUS_DNR))
 #define FEATURE_OF_NAMESPACE 2
 #define FEATURE_CHANGEABLE   4
 
@@ -25,14 +24,14 @@ static bool has_write_cache(const struct nvmf_controller *ctrl)
 static uint16_t set_write_cache(const struct nvmf_controller *ctrl, uint32_t value)
 {
 	if (!has_write_cache(ctrl))
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
-	return value & 1 ? 0 : REFUSED(NVME_STATUS_FEATURE_NOT_CHANGEABLE);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
+	return value & 1 ? 0 : NVME_NO_RETRY(NVME_STATUS_FEATURE_NOT_CHANGEABLE);
 }
 
 static uint16_t set_queues(struct nvmf_request *r, uint32_t value)
 {
 	if ((value & 0xffff) == 0xffff || value >> 16 == 0xffff)
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	r->result = queues_answer(r->conn->controller);
 	return 0;
 }
@@ -50,9 +49,10 @@ static uint16_t check_nsid(const struct nvmf_request *r, bool all_is_one)
 {
 	uint32_t nsid = le32_get(r->sqe.nsid);
 	if (!nvmf_is_volume(r->conn->controller))
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
-	return nsid == 1 || (all_is_one && nsid == NVME_NSID_ALL) ? 0
-								  : REFUSED(NVME_STATUS_INVALID_NAMESPACE);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
+	return nsid == 1 || (all_is_one && nsid == NVME_NSID_ALL)
+		       ? 0
+		       : NVME_NO_RETRY(NVME_STATUS_INVALID_NAMESPACE);
 }
 
 static uint16_t set_reservation_mask(struct nvmf_request *r, uint32_t value)
@@ -92,10 +92,11 @@ static uint16_t run_set_features(struct nvmf_request *r)
 	struct nvmf_controller *ctrl = r->conn->controller;
 	uint32_t cdw10 = le32_get(r->sqe.cdw10), value = le32_get(r->sqe.cdw11);
 	if (cdw10 & NVME_FEATURE_SAVE)
-		return REFUSED(NVME_STATUS_FEATURE_NOT_SAVEABLE);
+		return NVME_NO_RETRY(NVME_STATUS_FEATURE_NOT_SAVEABLE);
 	switch (cdw10 & 0xff) {
 	case NVME_FEATURE_QUEUES:
-		return nvmf_is_discovery(ctrl) ? REFUSED(NVME_STATUS_INVALID_FIELD) : set_queues(r, value);
+		return nvmf_is_discovery(ctrl) ? NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD)
+					       : set_queues(r, value);
 	case NVME_FEATURE_WRITE_CACHE:
 		return set_write_cache(ctrl, value);
 	case NVME_FEATURE_KEEP_ALIVE:
@@ -112,12 +113,12 @@ static uint16_t run_set_features(struct nvmf_request *r)
 	case NVME_FEATURE_RESERVATION_PERSIST:
 		return set_reservation_persist(r, value);
 	case NVME_FEATURE_HOST_ID: /* Connect said it */
-		return REFUSED(NVME_STATUS_SEQUENCE_ERROR);
+		return NVME_NO_RETRY(NVME_STATUS_SEQUENCE_ERROR);
 	case NVME_FEATURE_TEMPERATURE:
 	case NVME_FEATURE_HOST_BEHAVIOR: /* nothing it could ask for is here to be had */
 		return 0;
 	default:
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	}
 }
 
@@ -148,7 +149,7 @@ static uint16_t get_feature(struct nvmf_request *r, uint8_t feature, bool is_def
 		return 0;
 	case NVME_FEATURE_WRITE_CACHE:
 		r->result = 1;
-		return has_write_cache(ctrl) ? 0 : REFUSED(NVME_STATUS_INVALID_FIELD);
+		return has_write_cache(ctrl) ? 0 : NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	case NVME_FEATURE_QUEUES:
 		r->result = queues_answer(r->conn->controller);
 		return 0;
@@ -163,14 +164,14 @@ static uint16_t get_feature(struct nvmf_request *r, uint8_t feature, bool is_def
 		return 0;
 	case NVME_FEATURE_HOST_ID:
 		if (r->command.data_bytes != sizeof(ctrl->hostid))
-			return REFUSED(NVME_STATUS_HOSTID_INCONSISTENT);
+			return NVME_NO_RETRY(NVME_STATUS_HOSTID_INCONSISTENT);
 		get_host_id(r);
 		return 0;
 	case NVME_FEATURE_RESERVATION_MASK:
 	case NVME_FEATURE_RESERVATION_PERSIST:
 		return get_reservation_feature(r, feature, is_default);
 	default:
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	}
 }
 
@@ -201,7 +202,7 @@ static uint16_t run_get_features(struct nvmf_request *r)
 			    (is_of_reservations(feature) ? FEATURE_OF_NAMESPACE : 0);
 		return 0;
 	default:
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	}
 }
 
@@ -234,14 +235,14 @@ uint16_t nvmf_admin_run(struct nvmf_request *r)
 	case NVME_ADMIN_IDENTIFY:
 		return is_foreign ? nvmf_foreign_identify(r) : nvmf_identify_run(r);
 	case NVME_ADMIN_GET_LOG_PAGE:
-		return is_foreign ? REFUSED(NVME_STATUS_INVALID_LOG_PAGE) : nvmf_log_run(r);
+		return is_foreign ? NVME_NO_RETRY(NVME_STATUS_INVALID_LOG_PAGE) : nvmf_log_run(r);
 	case NVME_ADMIN_SET_FEATURES:
 		return run_set_features(r);
 	case NVME_ADMIN_GET_FEATURES:
 		return run_get_features(r);
 	case NVME_ADMIN_ABORT:
-		return is_discovery ? REFUSED(NVME_STATUS_INVALID_OPCODE) : run_abort(r);
+		return is_discovery ? NVME_NO_RETRY(NVME_STATUS_INVALID_OPCODE) : run_abort(r);
 	default:
-		return REFUSED(NVME_STATUS_INVALID_OPCODE);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_OPCODE);
 	}
 }

@@ -15,8 +15,6 @@
 #include "base/log.h"
 #include "base/text.h"
 
-#define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
-
 void nvmf_fence_init(struct nvmf_fence *f)
 {
 	fmutex_init(&f->turn);
@@ -320,7 +318,7 @@ static uint16_t run_report(struct nvmf_request *r)
 {
 	struct text report = {0};
 	if (!(le32_get(r->sqe.cdw11) & NVME_RESERVATION_EXTENDED))
-		return REFUSED(NVME_STATUS_HOSTID_INCONSISTENT);
+		return NVME_NO_RETRY(NVME_STATUS_HOSTID_INCONSISTENT);
 	put_report(&report, r->conn->controller->subsystem);
 	size_t there = u64_min(report.len_bytes, r->command.data_bytes);
 	memcpy(r->payload, report.data, there);
@@ -334,7 +332,7 @@ int nvmf_fence_run(struct nvmf_request *r, uint16_t *status)
 {
 	const struct nvmf_controller *ctrl = r->conn->controller;
 	if (nvmf_info(ctrl)->read_only) { /* a snapshot: nobody can change it, so nobody need be fenced */
-		*status = REFUSED(NVME_STATUS_INVALID_OPCODE);
+		*status = NVME_NO_RETRY(NVME_STATUS_INVALID_OPCODE);
 		return 0;
 	}
 	if (r->sqe.opcode == NVME_IO_RESERVATION_REPORT) {
@@ -342,7 +340,7 @@ int nvmf_fence_run(struct nvmf_request *r, uint16_t *status)
 		return 0;
 	}
 	if (bytes_are_zero(ctrl->hostid, sizeof(ctrl->hostid))) { /* a host without an identity */
-		*status = REFUSED(NVME_STATUS_SEQUENCE_ERROR);
+		*status = NVME_NO_RETRY(NVME_STATUS_SEQUENCE_ERROR);
 		return 0;
 	}
 	return run_change(r, status);

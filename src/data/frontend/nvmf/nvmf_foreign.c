@@ -8,8 +8,6 @@
 #include "data/nvme/nvme_psk.h"
 #include "data/nvme/nvme_vendor.h"
 
-#define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
-
 static void outdated_end(struct rt_timer *timer)
 {
 	struct nvmf_server *server = container_of(timer, struct nvmf_server, outdated);
@@ -151,7 +149,7 @@ uint16_t nvmf_foreign_check(struct nvmf_controller *ctrl, const char *peer)
 	ctrl->server->stats.hosts_refused++;
 	LOG_WARN("nvmf.refused", "connection to the subsystem refused", F_STR("peer", peer),
 		 F_STR("host", ctrl->hostnqn), F_STR("subsystem", ctrl->subnqn), F_STR("because", because));
-	return REFUSED(NVME_STATUS_CONNECT_HOST);
+	return NVME_NO_RETRY(NVME_STATUS_CONNECT_HOST);
 }
 
 /* ---- what they say of themselves ---------------------------------------------------------------------------------------------- */
@@ -198,17 +196,17 @@ static uint16_t put(const struct nvmf_request *r, uint8_t cns)
 		return 0;
 	case NVME_CNS_NAMESPACE:
 		put_namespace(ctrl, r->payload);
-		return is_one ? 0 : REFUSED(NVME_STATUS_INVALID_NAMESPACE);
+		return is_one ? 0 : NVME_NO_RETRY(NVME_STATUS_INVALID_NAMESPACE);
 	case NVME_CNS_NAMESPACE_DESCRIPTORS:
 		put_descriptors(ctrl, r->payload);
-		return is_one && blocks_of(ctrl) ? 0 : REFUSED(NVME_STATUS_INVALID_NAMESPACE);
+		return is_one && blocks_of(ctrl) ? 0 : NVME_NO_RETRY(NVME_STATUS_INVALID_NAMESPACE);
 	case NVME_CNS_ACTIVE_NAMESPACES:
 		list->nsid[0] = le32_of(le32_get(r->sqe.nsid) == 0 && blocks_of(ctrl));
 		return 0;
 	case NVME_CNS_CSI_CONTROLLER: /* all zero: no limit */
 		return 0;
 	default:
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	}
 }
 

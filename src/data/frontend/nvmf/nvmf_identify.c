@@ -5,8 +5,6 @@
 
 #include <stdio.h>
 
-#define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
-
 /* Text fields are padded with spaces, and not terminated. */
 static void put_text(char *field, size_t field_bytes, const char *text)
 {
@@ -176,7 +174,7 @@ static uint16_t identify_namespaces(struct nvmf_request *r)
 	struct nvme_id_list *w = r->payload;
 	uint32_t above = le32_get(r->sqe.nsid);
 	if (above >= NVME_NSID_ALL - 1)
-		return REFUSED(NVME_STATUS_INVALID_NAMESPACE);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_NAMESPACE);
 	w->nsid[0] = le32_of(above == 0);
 	return 0;
 }
@@ -236,9 +234,9 @@ uint16_t nvmf_identify_run(struct nvmf_request *r)
 	bool is_discovery = nvmf_is_discovery(r->conn->controller);
 	if (!rule->run || (is_discovery && cns != NVME_CNS_CONTROLLER) ||
 	    (rule->wants_nvm && csi != NVME_CSI_NVM))
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	if (rule->wants_namespace && le32_get(r->sqe.nsid) != 1)
-		return REFUSED(NVME_STATUS_INVALID_NAMESPACE);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_NAMESPACE);
 	memset(r->payload, 0, NVME_IDENTIFY_BYTES);
 	r->answer_bytes = NVME_IDENTIFY_BYTES;
 	return rule->run(r);

@@ -4,11 +4,11 @@
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
+#include "base/array.h"
 #include "base/prng.h"
 
 #include <stdio.h>
 
-#define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
 #define UNIT_BYTES	512000u /* what SMART counts in */
 #define SHOWN_NS	(5 * NS_PER_S)
 #define PORTS_ELSEWHERE 0x8000u /* ids of other nodes' ports begin here; ours are 1, 2 ... */
@@ -258,10 +258,7 @@ static void subject_add(struct discovery *d, const struct subject *s)
 		d->hash = hash_u64(d->hash ^ hash_bytes(&s->id, sizeof(s->id)) ^ l->id);
 	if (!d->wants_subjects)
 		return;
-	if (d->count == d->capacity) {
-		d->capacity = d->capacity ? 2 * d->capacity : 64;
-		d->subjects = mem_realloc(d->subjects, d->capacity * sizeof(*d->subjects));
-	}
+	ARRAY_MAKE_SPACE(d->subjects, d->count, d->capacity);
 	d->subjects[d->count++] = *s;
 }
 
@@ -353,8 +350,7 @@ static void discovery_show(struct discovery *d, struct nvmf_controller *ctrl)
 
 static bool is_same(const struct where *a, const struct where *b)
 {
-	return a->host_bytes == b->host_bytes && memcmp(a->host, b->host, a->host_bytes) == 0 &&
-	       strcmp(a->port, b->port) == 0;
+	return where_is_same_host(a, b) && strcmp(a->port, b->port) == 0;
 }
 
 /* Another discovery service; not the one that is being asked, and no loopback address for somebody who came another way. */
@@ -461,13 +457,13 @@ uint16_t nvmf_log_run(struct nvmf_request *r)
 				 .groups_only = le32_get(r->sqe.cdw10) & NVME_LOG_ANA_GROUPS};
 	uint64_t end;
 	if (!rule)
-		return REFUSED(NVME_STATUS_INVALID_LOG_PAGE);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_LOG_PAGE);
 	if (page.offset_bytes % 4 || !u64_add_checked(page.offset_bytes, page.len_bytes, &end))
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	memset(r->payload, 0, page.len_bytes);
 	rule->put(ctrl, &page);
 	if (page.offset_bytes > page.at_bytes)
-		return REFUSED(NVME_STATUS_INVALID_FIELD);
+		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	r->answer_bytes = r->command.data_bytes;
 	if (!(le32_get(r->sqe.cdw10) & NVME_LOG_RETAIN))
 		notice_seen(ctrl, id);

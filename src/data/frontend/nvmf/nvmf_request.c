@@ -87,13 +87,6 @@ void nvmf_request_free(struct nvmf_request *r)
 
 /* ---- memory ------------------------------------------------------------------------------------------------------------ */
 
-/* Buffers come in powers of two; accounts are kept in what they really take. */
-static uint64_t buffer_bytes(uint64_t need_bytes)
-{
-	uint64_t pages = u64_div_up(need_bytes, RT_IO_ALIGN);
-	return pages <= 1 ? RT_IO_ALIGN : (uint64_t)RT_IO_ALIGN << (64 - __builtin_clzll(pages - 1));
-}
-
 /* Only the volume's reactor keeps its account. */
 static struct nvmf_subsystem *subsystem_of(const struct nvmf_conn *c)
 {
@@ -138,7 +131,7 @@ static void payload_take(struct nvmf_request *r, uint64_t bytes)
 int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes)
 {
 	struct nvmf_conn *c = r->conn;
-	bytes = buffer_bytes(bytes);
+	bytes = shard_buffer_bytes(bytes);
 	fmutex_lock(&c->memory_turn);
 	for (bool is_first = true; !c->is_broken; is_first = false) {
 		if (has_memory(c, bytes) && !shard_memory_is_short(c->in_flight_bytes, bytes))
@@ -177,7 +170,7 @@ static void extra_take(struct nvmf_conn *c, uint64_t bytes)
 
 void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes)
 {
-	bytes = buffer_bytes(bytes);
+	bytes = shard_buffer_bytes(bytes);
 	assert(bytes <= 2 * NVMF_CAPSULE_MAX);
 	if (!r->may_wait && has_memory(r->conn, bytes)) {
 		payload_take(r, bytes);

@@ -14,9 +14,8 @@
 #include "base/crc32c.h"
 #include "data/frontend/nvmf/nvmf_reservation_format.h"
 
-#define REFUSED(status) ((uint16_t)((status) | NVME_STATUS_DNR))
-#define CONFLICT	REFUSED(NVME_STATUS_RESERVATION_CONFLICT)
-#define INVALID		REFUSED(NVME_STATUS_INVALID_FIELD)
+#define CONFLICT NVME_NO_RETRY(NVME_STATUS_RESERVATION_CONFLICT)
+#define INVALID	 NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD)
 
 /* ---- what a state says ---------------------------------------------------------------------------------------------------- */
 
@@ -154,7 +153,7 @@ static void registrant_remove(struct nvmf_reservation *r, size_t i)
 static uint16_t add(struct nvmf_reservation *r, const uint8_t hostid[NVMF_HOSTID_BYTES], uint64_t key)
 {
 	if (r->count == NVMF_REGISTRANTS_MAX)
-		return REFUSED(NVME_STATUS_INTERNAL);
+		return NVME_NO_RETRY(NVME_STATUS_INTERNAL);
 	registrant_add(r, hostid, key);
 	return 0;
 }

@@ -12,6 +12,7 @@
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
+#include "base/array.h"
 #include "base/log.h"
 #include "data/nvme/nvme_psk.h"
 
@@ -65,10 +66,7 @@ struct volumes {
 static void remember(void *ctx, const struct uuid *volume_id)
 {
 	struct volumes *v = ctx;
-	if (v->count == v->capacity) {
-		v->capacity = v->capacity ? 2 * v->capacity : 64;
-		v->ids = mem_realloc(v->ids, v->capacity * sizeof(*v->ids));
-	}
+	ARRAY_MAKE_SPACE(v->ids, v->count, v->capacity);
 	v->ids[v->count++] = *volume_id;
 }
 

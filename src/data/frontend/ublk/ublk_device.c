@@ -66,15 +66,6 @@ static int engine_call(struct engine *e, const struct rt_blk_request *r, void *d
 	}
 }
 
-/* Buffers come in powers of two; accounts are kept in what they really take. */
-static uint64_t buffer_bytes(uint64_t need_bytes)
-{
-	uint64_t bytes = RT_IO_ALIGN;
-	while (bytes < need_bytes)
-		bytes *= 2;
-	return bytes;
-}
-
 /* A device may hold three times what it leaves for all others: what waits inside a volume whose copies do not answer keeps its buffers. */
 static bool has_memory(const struct ublk_device *d, uint64_t bytes)
 {
@@ -87,7 +78,7 @@ static bool has_memory(const struct ublk_device *d, uint64_t bytes)
 
 static void *payload_take(struct ublk_device *d, uint64_t len_bytes)
 {
-	uint64_t bytes = buffer_bytes(len_bytes);
+	uint64_t bytes = shard_buffer_bytes(len_bytes);
 	while (!has_memory(d, bytes)) {
 		delay_begin(&d->delays[DELAY_PAYLOAD], rt_now_ns(d->shard->rt));
 		waitq_wait(&d->shard->memory);
@@ -100,7 +91,7 @@ static void *payload_take(struct ublk_device *d, uint64_t len_bytes)
 
 static void payload_return(struct ublk_device *d, void *data, uint64_t len_bytes)
 {
-	uint64_t bytes = buffer_bytes(len_bytes);
+	uint64_t bytes = shard_buffer_bytes(len_bytes);
 	rt_buf_put(d->shard->payloads, data, bytes);
 	d->lent_bytes -= bytes;
 	d->shard->counts.lent_bytes -= bytes;
