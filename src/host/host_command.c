@@ -1,6 +1,8 @@
 /* host_command.c: see host_command.h. */
 #include "host/host_command.h"
 
+#include "host/host_clock.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -8,7 +10,6 @@
 #include <spawn.h>
 #include <stdio.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #define POLL_MS 10
@@ -38,13 +39,6 @@ static int command_spawn(const char *command, int out_fd, pid_t *pid)
 	return err;
 }
 
-static int64_t now_ms(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 void host_command_run(struct host_command *command)
 {
 	int fds[2] = {-1, -1}, status = 0;
@@ -53,7 +47,8 @@ void host_command_run(struct host_command *command)
 	close(fds[1]);
 	struct pollfd out = {.fd = fds[0], .events = POLLIN};
 	/* The pipe is drained after the exit, but not to its end: a helper that the command left running may hold it. */
-	for (int64_t deadline_ms = now_ms() + command->limit_ms; !err && now_ms() < deadline_ms;) {
+	for (int64_t deadline_ms = host_monotonic_ms() + command->limit_ms;
+	     !err && host_monotonic_ms() < deadline_ms;) {
 		if (poll(&out, 1, ended ? 0 : POLL_MS) > 0) {
 			ssize_t n = read(out.fd, command->output + command->len_bytes,
 					 command->size_bytes - command->len_bytes);

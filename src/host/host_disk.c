@@ -95,7 +95,8 @@ static int io_error(int os_errno)
 	}
 }
 
-void host_io_finish_later(struct host *h, struct rt_io *io, int result)
+/* Complete without the kernel, next turn. */
+static void host_io_finish_later(struct host *h, struct rt_io *io, int result)
 {
 	io->result = result;
 	list_add_tail(&h->done_ios, &io->link);
@@ -768,7 +769,7 @@ int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes)
 
 /* Nobody waits for it, so it has a descriptor of its own: the disk may be closed meanwhile. */
 struct expectation {
-	struct host_job job;
+	struct host_job job; /* first: its worker frees it */
 	int fd;
 	off_t offset_bytes, len_bytes;
 };
@@ -781,11 +782,6 @@ static void expect_work(struct host_job *job)
 	close(e->fd);
 }
 
-static void expect_finish(struct host_job *job)
-{
-	free(container_of(job, struct expectation, job));
-}
-
 void host_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	struct host_disk *d = disk_of(disk);
@@ -794,7 +790,7 @@ void host_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_
 	    end_bytes <= offset_bytes)
 		return;
 	struct expectation *e = mem_alloc(sizeof(*e));
-	*e = (struct expectation){.job = {.work = expect_work, .finish = expect_finish},
+	*e = (struct expectation){.job = {.work = expect_work},
 				  .fd = fcntl(d->fd, F_DUPFD_CLOEXEC, 0),
 				  .offset_bytes = (off_t)offset_bytes,
 				  .len_bytes = (off_t)(end_bytes - offset_bytes)};

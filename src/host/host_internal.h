@@ -236,8 +236,6 @@ void host_scratch_remove(struct rt_disk *disk);
 int host_disk_probe(struct rt *rt, const char *path, char *what, size_t what_size_bytes);
 void host_io_submit(struct rt_io *io);
 bool host_io_try(struct rt_io *io);
-/* Complete without the kernel, next turn. */
-void host_io_finish_later(struct host *h, struct rt_io *io, int result);
 
 bool mem_path(const char *path);
 int mem_disk_open(struct host_disk *d, const char *path, unsigned flags);
@@ -250,7 +248,6 @@ int mem_disk_io(struct host_disk *d, struct rt_io *io);
 /* What the bytes at both ends of a disk say by themselves: "Oxbow pool", "non-zero data" or "". */
 #define PROBE_END_BYTES MiB
 const char *probe_bytes(const uint8_t *head, size_t head_bytes, const uint8_t *tail, size_t tail_bytes);
-bool probe_is_oxbow(const uint8_t *head, size_t head_bytes);
 
 /* ---- host_net.c, host_addr.c ---- */
 

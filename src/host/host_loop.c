@@ -13,6 +13,7 @@
 #include "host/host_internal.h"
 
 #include "host/host_buffers.h"
+#include "host/host_clock.h"
 #include "host/host_stacks.h"
 
 #include <malloc.h>
@@ -47,23 +48,16 @@ _Noreturn void host_die(const char *what, int os_errno)
 
 /* ---- clock, chance, stacks ----------------------------------------------------------------------------------------- */
 
-static uint64_t clock_ns(clockid_t id)
-{
-	struct timespec ts;
-	clock_gettime(id, &ts);
-	return (uint64_t)ts.tv_sec * NS_PER_S + (uint64_t)ts.tv_nsec;
-}
-
 static uint64_t host_now_exact_ns(struct rt *rt)
 {
 	(void)rt;
-	return clock_ns(CLOCK_MONOTONIC);
+	return host_clock_ns(CLOCK_MONOTONIC);
 }
 
 static uint64_t host_wall_ns(struct rt *rt)
 {
 	(void)rt;
-	return clock_ns(CLOCK_REALTIME);
+	return host_clock_ns(CLOCK_REALTIME);
 }
 
 static void host_random(struct rt *rt, void *data, size_t len_bytes)
@@ -427,7 +421,7 @@ static int ring_wait(struct host *h)
 	uint64_t deadline_ns = h->deadline_ns;
 	if (deadline_ns == UINT64_MAX)
 		return io_uring_submit_and_wait(&h->ring, 1);
-	uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+	uint64_t now_ns = host_clock_ns(CLOCK_MONOTONIC);
 	uint64_t wait_ns = deadline_ns > now_ns ? deadline_ns - now_ns : 0;
 	struct __kernel_timespec ts = {(long long)(wait_ns / NS_PER_S), (long long)(wait_ns % NS_PER_S)};
 	return io_uring_submit_and_wait_timeout(&h->ring, &cqe, 1, &ts, NULL);
@@ -442,7 +436,7 @@ static bool ring_is_quiet(struct host *h)
  * is awake just leaves it there. Only epoll has to be asked. */
 static bool spin(struct host *h, uint64_t limit_ns)
 {
-	uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+	uint64_t now_ns = host_clock_ns(CLOCK_MONOTONIC);
 	uint64_t end_ns = u64_min(now_ns + limit_ns, h->deadline_ns);
 	while (now_ns < end_ns) {
 		if (h->epoll)
@@ -452,7 +446,7 @@ static bool spin(struct host *h, uint64_t limit_ns)
 				return true;
 			host_cpu_relax();
 		}
-		now_ns = clock_ns(CLOCK_MONOTONIC);
+		now_ns = host_clock_ns(CLOCK_MONOTONIC);
 	}
 	return false;
 }
@@ -522,7 +516,7 @@ static bool turn_run(struct host *h)
 {
 	/* Before the clock is read, so that it does not go back for a fiber that comes from another reactor. */
 	struct host_msg *mail = inbox_take(h);
-	const uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+	const uint64_t now_ns = host_clock_ns(CLOCK_MONOTONIC);
 	h->rt.lag_ns = h->is_behind ? now_ns - h->rt.now_ns : 0;
 	h->rt.now_ns = now_ns;
 	atomic_store_explicit(&h->turns, h->turns + 1, memory_order_relaxed);
@@ -534,7 +528,7 @@ static bool turn_run(struct host *h)
 	bool busy;
 	do
 		busy = rt_core_run(&h->rt, is_control ? 1 : TURN_SWITCHES);
-	while (busy && is_control && clock_ns(CLOCK_MONOTONIC) < end_ns);
+	while (busy && is_control && host_clock_ns(CLOCK_MONOTONIC) < end_ns);
 	h->deadline_ns = rt_core_next_deadline_ns(&h->rt);
 	return busy;
 }
@@ -638,7 +632,7 @@ static struct rt *reactor_new(const struct host_options *options, bool uses_epol
 		return NULL;
 	}
 	rt_core_init(&h->rt, &host_ops);
-	h->rt.now_ns = clock_ns(CLOCK_MONOTONIC);
+	h->rt.now_ns = host_clock_ns(CLOCK_MONOTONIC);
 	h->plain_ring_fd = options->plain_ring_fd;
 	h->connections_max = (uint32_t)u64_or(options->connections_max, UINT32_MAX);
 	list_init(&h->done_ios);

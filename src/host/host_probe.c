@@ -25,7 +25,7 @@ static bool magic_at(const uint8_t *head, size_t head_bytes, size_t offset_bytes
 	return offset_bytes + 8 <= head_bytes && memcmp(head + offset_bytes, OXBOW_MAGIC, 8) == 0;
 }
 
-bool probe_is_oxbow(const uint8_t *head, size_t head_bytes)
+static bool probe_is_oxbow(const uint8_t *head, size_t head_bytes)
 {
 	return magic_at(head, head_bytes, 0) || magic_at(head, head_bytes, OXBOW_SECOND_BYTES);
 }

@@ -62,11 +62,6 @@ static void orphans_remove(struct host_job *job)
 	closedir(folder);
 }
 
-static void job_free(struct host_job *job)
-{
-	free(job);
-}
-
 void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes)
 {
 	struct host_disk *d = container_of(disk, struct host_disk, disk);
@@ -99,7 +94,7 @@ void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes)
 
 	/* On a worker, since another pool's path may be on a disk that hangs. */
 	struct host_job *job = mem_alloc(sizeof(*job));
-	*job = (struct host_job){.work = orphans_remove, .finish = job_free};
+	*job = (struct host_job){.work = orphans_remove};
 	host_job_start(host_of(disk->rt), job);
 	*len_bytes = s.len_bytes - PATH_BYTES;
 	return (uint8_t *)s.memory + PATH_BYTES;

@@ -1,6 +1,7 @@
 /* host_stacks.c: see host_stacks.h. */
 #include "host/host_stacks.h"
 
+#include "base/array.h"
 #include "host/host_pages.h"
 #include "rt/rt_platform.h"
 
@@ -40,10 +41,7 @@ static size_t gap_bytes(void)
 
 static void addresses_push(struct addresses *a, char *address)
 {
-	if (a->count == a->capacity) {
-		a->capacity = a->capacity ? 2 * a->capacity : SLAB_STACKS;
-		a->at = mem_realloc(a->at, a->capacity * sizeof(*a->at));
-	}
+	ARRAY_MAKE_SPACE(a->at, a->count, a->capacity);
 	a->at[a->count++] = address;
 }
 

@@ -15,7 +15,9 @@
  */
 #include "host/host_survivor.h"
 
+#include "base/array.h"
 #include "host/host.h"
+#include "host/host_clock.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -26,7 +28,6 @@
 #include <sys/epoll.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 #define EVENTS		 64
@@ -46,10 +47,7 @@ struct held {
 
 static void held_add(struct held *h, int fd)
 {
-	if (h->count == h->capacity) {
-		h->capacity = h->capacity ? 2 * h->capacity : 64;
-		h->fds = mem_realloc(h->fds, h->capacity * sizeof(*h->fds));
-	}
+	ARRAY_MAKE_SPACE(h->fds, h->count, h->capacity);
 	h->fds[h->count++] = fd;
 }
 
@@ -103,13 +101,6 @@ static bool event_take(struct held *h, int epoll, int from, const struct epoll_e
 	return is_over;
 }
 
-static int64_t now_ms(void)
-{
-	struct timespec now;
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 /* Drops some of what there is: who sends without end does not hold up the others. False: the other side has closed. */
 static bool socket_drain(int fd)
 {
@@ -121,13 +112,13 @@ static bool socket_drain(int fd)
 static void end_all(const struct held *h)
 {
 	struct pollfd *each = mem_zalloc((h->count + 1) * sizeof(*each));
-	int64_t end_ms = now_ms() + GOODBYE_MS, left_ms;
+	int64_t end_ms = host_monotonic_ms() + GOODBYE_MS, left_ms;
 	size_t open_count = h->count;
 	for (size_t i = 0; i < h->count; i++) {
 		each[i] = (struct pollfd){.fd = h->fds[i], .events = POLLIN};
 		shutdown(h->fds[i], SHUT_WR);
 	}
-	while (open_count > 0 && (left_ms = end_ms - now_ms()) > 0) {
+	while (open_count > 0 && (left_ms = end_ms - host_monotonic_ms()) > 0) {
 		if (poll(each, h->count, (int)left_ms) <= 0)
 			continue;
 		for (size_t i = 0; i < h->count; i++) {

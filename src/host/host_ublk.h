@@ -20,7 +20,6 @@ OX_CHECKED int host_ublk_open(struct host *h, struct host_ublk **out);
 uint64_t ublk_features(const struct host_ublk *u);
 
 /* Suspend until the kernel has answered. Buffers must not move until then. */
-int ublk_control(struct host_ublk *u, uint32_t op, const struct ublk_control_wire *command);
 int ublk_control_simple(struct host_ublk *u, uint32_t op, uint32_t device, uint64_t value);
 int ublk_control_buffer(struct host_ublk *u, uint32_t op, uint32_t device, void *buffer, size_t len_bytes);
 

@@ -20,7 +20,6 @@ struct host_ublk {
 	struct host *host;
 	struct io_uring ring;
 	int control_fd, bell_fd;
-	bool bell_armed;
 	struct host_op bell_op;
 	uint64_t features;
 };
@@ -54,7 +53,6 @@ static void bell_arm(struct host_ublk *u)
 	io_uring_prep_poll_multishot(sqe, u->bell_fd, POLLIN);
 	u->bell_op.complete = bell_rang;
 	io_uring_sqe_set_data(sqe, &u->bell_op);
-	u->bell_armed = true;
 }
 
 static void bell_rang(struct host_op *op, int res, uint32_t flags)
@@ -68,7 +66,7 @@ static void bell_rang(struct host_op *op, int res, uint32_t flags)
 
 /* ---- commands ------------------------------------------------------------------------------------------------------ */
 
-int ublk_control(struct host_ublk *u, uint32_t op, const struct ublk_control_wire *command)
+static int ublk_control(struct host_ublk *u, uint32_t op, const struct ublk_control_wire *command)
 {
 	struct control_wait w = {.fiber = fiber_current()};
 	struct io_uring_sqe *sqe = io_uring_get_sqe(&u->ring);

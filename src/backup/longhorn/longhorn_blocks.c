@@ -6,6 +6,7 @@
  */
 #include "backup/longhorn/longhorn_impl.h"
 
+#include "base/hex.h"
 #include "base/prng.h"
 #include "rt/bulk.h"
 
@@ -328,7 +329,7 @@ bool longhorn_block_is_zero(const struct longhorn_blocks *b, const struct longho
 	static const char of_2_mib[] = "731859029215873fdac1c9f2f8bd25a334abf0f3a9e1b057cf2cacc2826d86b0";
 	static const char of_16_mib[] = "7e208b53e5c541b23906ef8ed8f5e12e4f1b470fbd0d3e907b1fc0c0b8d78eb1";
 	char hex[2 * LONGHORN_HASH_BYTES + 1];
-	longhorn_hex(block->hash, LONGHORN_HASH_BYTES, hex);
+	hex_encode(block->hash, LONGHORN_HASH_BYTES, hex);
 	return (b->block_bytes == 2 * MiB && strcmp(hex, of_2_mib) == 0) ||
 	       (b->block_bytes == 16 * MiB && strcmp(hex, of_16_mib) == 0);
 }
@@ -350,7 +351,7 @@ static int block_fetch(struct longhorn_blocks *b, const struct longhorn_block *b
 		       uint64_t len_bytes, struct objects_why *why)
 {
 	char hex[2 * LONGHORN_HASH_BYTES + 1], key[OBJECTS_KEY_MAX + 2 * sizeof(hex)];
-	longhorn_hex(block->hash, LONGHORN_HASH_BYTES, hex);
+	hex_encode(block->hash, LONGHORN_HASH_BYTES, hex);
 	snprintf(key, sizeof(key), "%s%.2s/%.2s/%s.blk", b->prefix, hex, hex + 2, hex);
 	while (b->fetches == b->slot_count)
 		waitq_wait(&b->changed);

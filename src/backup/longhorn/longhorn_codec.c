@@ -1,6 +1,7 @@
 /* longhorn_codec.c: the hashes and compression formats of Longhorn's blocks and of qcow2's clusters. */
 #include "backup/longhorn/longhorn_impl.h"
 
+#include "base/hex.h"
 #include "rt/bulk.h"
 
 #include <lz4frame.h>
@@ -20,16 +21,6 @@ void longhorn_hash(const void *data, size_t len_bytes, uint8_t hash[LONGHORN_HAS
 	if (!EVP_Digest(data, len_bytes, whole, NULL, EVP_sha512(), NULL))
 		mem_exhausted("a digest");
 	memcpy(hash, whole, LONGHORN_HASH_BYTES);
-}
-
-char *longhorn_hex(const uint8_t *bytes, size_t len_bytes, char *hex)
-{
-	for (size_t i = 0; i < len_bytes; i++) {
-		hex[2 * i] = "0123456789abcdef"[bytes[i] >> 4];
-		hex[2 * i + 1] = "0123456789abcdef"[bytes[i] & 15];
-	}
-	hex[2 * len_bytes] = 0;
-	return hex;
 }
 
 /* Each of these three is true if it filled `out`. None writes beyond it. */
@@ -123,7 +114,7 @@ int longhorn_file_checksum(const struct target_backing_image *file, char hex[129
 	uint8_t digest[SHA512_BYTES];
 	if (!EVP_DigestFinal_ex(step.context, digest, NULL))
 		mem_exhausted("a digest");
-	longhorn_hex(digest, sizeof(digest), hex);
+	hex_encode(digest, sizeof(digest), hex);
 	EVP_MD_CTX_free(step.context);
 	free(step.data);
 	return err;

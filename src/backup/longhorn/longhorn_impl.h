@@ -23,8 +23,6 @@
 /* ---- longhorn_codec.c: pure, and safe on any thread ---- */
 
 void longhorn_hash(const void *data, size_t len_bytes, uint8_t hash[LONGHORN_HASH_BYTES]);
-/* `hex` has space for 2 * len_bytes + 1, and is returned. */
-char *longhorn_hex(const uint8_t *bytes, size_t len_bytes, char *hex);
 /* Whatever its compression. False unless the result has exactly this length and hash. */
 bool longhorn_block_decode(const void *file, size_t file_bytes, const uint8_t hash[LONGHORN_HASH_BYTES],
 			   void *out, size_t out_bytes);

@@ -2,6 +2,7 @@
  * tests/backup/longhorn_test.py has the variants of the format. */
 #include "backup/longhorn/longhorn_impl.h"
 #include "backup/objects/objects_memory.h"
+#include "base/hex.h"
 #include "base/test.h"
 #include "doubles/engine_testrt.h"
 
@@ -61,7 +62,7 @@ static void body_run(void *arg)
 	uint8_t *block = mem_alloc(BLOCK), hash[LONGHORN_HASH_BYTES];
 	for (unsigned fill = 0; fill < ARRAY_COUNT(hashes); fill++) {
 		longhorn_hash(memset(block, (int)fill, BLOCK), BLOCK, hash);
-		longhorn_hex(hash, sizeof(hash), hashes[fill]);
+		hex_encode(hash, sizeof(hash), hashes[fill]);
 		if (fill > 0)
 			objects_memory_set(memory, block_name(fill), block, BLOCK);
 	}

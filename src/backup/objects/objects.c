@@ -2,6 +2,7 @@
 #include "backup/objects/objects_impl.h"
 #include "backup/objects/objects_versions.h"
 
+#include "base/array.h"
 #include "base/text.h"
 
 #include <stdarg.h>
@@ -86,7 +87,6 @@ void objects_count(struct objects *store, enum objects_op op)
 	store->stats.gets += op == OBJECTS_GET || op == OBJECTS_STAT;
 	store->stats.puts += op == OBJECTS_PUT || op == OBJECTS_CREATE;
 	store->stats.deletes += op == OBJECTS_DELETE;
-	store->stats.lists += op == OBJECTS_LIST;
 }
 
 bool objects_sleep(struct objects *store, uint64_t ns)
@@ -171,7 +171,7 @@ int objects_request_run(struct objects *store, struct objects_request *request, 
 		if (request->op == OBJECTS_GET)
 			store->stats.received_bytes +=
 				is_whole_get ? request->size_bytes : request->len_bytes;
-		if (request->op == OBJECTS_PUT || request->op == OBJECTS_CREATE)
+		if (is_upload)
 			store->stats.sent_bytes += request->len_bytes;
 		return 0;
 	}
@@ -247,10 +247,7 @@ int objects_delete(struct objects *store, const char *key, struct objects_why *w
 
 void objects_listing_add(struct objects_listing *listing, struct objects_entry entry)
 {
-	if (listing->count == listing->capacity) {
-		listing->capacity = u64_max(16, 2 * listing->capacity);
-		listing->entries = mem_realloc(listing->entries, listing->capacity * sizeof(entry));
-	}
+	ARRAY_MAKE_SPACE(listing->entries, listing->count, listing->capacity);
 	listing->entries[listing->count++] = entry;
 }
 

@@ -90,8 +90,7 @@ void objects_credentials_free(struct objects_credentials *credentials); /* wipes
 /* ---- opening ---- */
 
 struct objects_stats {
-	uint64_t gets, puts, lists,
-		deletes; /* requests sent, repeated ones included; a stat counts as a get */
+	uint64_t gets, puts, deletes; /* requests sent, repeated ones included; a stat counts as a get */
 	uint64_t retries,
 		failures; /* requests that were repeated; calls that failed, except with NOENT, EXISTS or CANCELLED */
 	uint64_t timeouts;		     /* requests that were abandoned for their silence */

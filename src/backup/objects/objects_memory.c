@@ -1,6 +1,7 @@
 /* objects_memory.c: object stores in memory, with seeded faults. */
 #include "backup/objects/objects_impl.h"
 
+#include "base/array.h"
 #include "base/prng.h"
 
 #include <stdio.h>
@@ -71,10 +72,7 @@ void objects_memory_set(struct objects_memory *m, const char *name, const void *
 {
 	struct object *object = object_find(m, name);
 	if (!object) {
-		if (m->count == m->capacity) {
-			m->capacity = u64_max(64, 2 * m->capacity);
-			m->objects = mem_realloc(m->objects, m->capacity * sizeof(*object));
-		}
+		ARRAY_MAKE_SPACE(m->objects, m->count, m->capacity);
 		size_t at = position_of(m, name);
 		object = &m->objects[at];
 		memmove(object + 1, object, (m->count++ - at) * sizeof(*object));

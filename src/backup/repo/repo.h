@@ -88,7 +88,7 @@ OX_CHECKED int repo_collect(struct target *target, const struct uuid *volume_id,
 struct repo_verified {
 	struct backup_list backups; /* those that were checked, each with its damaged_bytes */
 	size_t damaged_count;	    /* of these */
-	uint64_t checked_packs, damaged_packs;
+	uint64_t damaged_packs;
 	struct image_range unrecorded;	 /* holds the damage, if the target could not record it */
 	bool was_log_damaged;		 /* the newest log record was unreadable, so its change is lost */
 	struct objects_why first_damage; /* a sentence about the first damaged object; "" if there is none */

@@ -6,6 +6,8 @@
  */
 #include "backup/repo/repo_impl.h"
 
+#include "base/hex.h"
+
 #include <stdio.h>
 
 #define VOLUMES_MAX    1000000
@@ -40,9 +42,7 @@ static char *name_hash(const struct repo *repo, const char *name, char out[NAME_
 	struct cipher *cipher = cipher_new(&repo->keys);
 	cipher_hash(cipher, name, strlen(name), hash);
 	cipher_free(cipher);
-	for (size_t i = 0; i < HASH_BYTES; i++)
-		snprintf(out + 2 * i, 3, "%02x", hash[i]);
-	return out;
+	return hex_encode(hash, HASH_BYTES, out);
 }
 
 static int name_store(const struct repo_volume *volume, const char *name, struct objects_why *why)

@@ -136,12 +136,8 @@ static int backups_walk(struct verification *v, const struct uuid *backup_id, st
 static int result_fill(const struct verification *v, struct repo_verified *result, struct objects_why *why)
 {
 	backup_list_free(&result->backups);
-	result->damaged_count = result->checked_packs = 0;
-	for (size_t i = 0; i < v->table.count; i++)
-		result->checked_packs += v->table.packs[i].live_bytes &&
-					 !damaged_packs_has(&v->walk.damaged, &v->table.packs[i].id);
+	result->damaged_count = 0;
 	result->damaged_packs = v->walk.damaged.through_session ? DAMAGED_PACKS_MAX : v->walk.damaged.count;
-	result->checked_packs += result->damaged_packs;
 	result->unrecorded = v->walk.damaged_span;
 	result->first_damage = v->walk.first_damage;
 	int err = 0;

@@ -1,6 +1,8 @@
 /* repo_walk.c: visits every distinct blob of a set of backups, a level and a batch at a time. */
 #include "backup/repo/repo_walk.h"
 
+#include "base/array.h"
+
 #define LINKS_MAX    65536
 #define SIZES_CACHED 1024
 #define SLICE_CHUNKS 16 /* read together when a share of the data is verified */
@@ -56,10 +58,7 @@ int pack_table_next(const struct repo_volume *volume, struct pack_table *table, 
 					   objects_url(listing->store));
 			break;
 		}
-		if (table->count == capacity) {
-			capacity = capacity ? 2 * capacity : 64;
-			table->packs = mem_realloc(table->packs, capacity * sizeof(table->packs[0]));
-		}
+		ARRAY_MAKE_SPACE(table->packs, table->count, capacity);
 		table->packs[table->count++] = (struct table_pack){
 			.id = pack.id, .size_bytes = (uint32_t)u64_min(pack.size_bytes, UINT32_MAX)};
 	}

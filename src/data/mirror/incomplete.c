@@ -1,6 +1,8 @@
 /* incomplete.c: the marker's name, encoded and decoded. See incomplete.h. */
 #include "data/mirror/incomplete.h"
 
+#include "base/hex.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -23,8 +25,7 @@ void incomplete_encode(const struct incomplete *marker, char name[POOL_NAME_MAX 
 {
 	char source[2 * sizeof(marker->source_id) + 1];
 	assert(marker->done_bytes <= VOLUME_SIZE_MAX);
-	for (size_t i = 0; i < sizeof(marker->source_id); i++)
-		snprintf(source + 2 * i, 3, "%02x", marker->source_id.b[i]);
+	hex_encode(marker->source_id.b, sizeof(marker->source_id), source);
 	snprintf(name, POOL_NAME_MAX + 1, INCOMPLETE_PREFIX "%c.%s.%" PRIx32, kinds[marker->kind].letter,
 		 source, (uint32_t)(marker->done_bytes / INCOMPLETE_STEP_BYTES));
 }

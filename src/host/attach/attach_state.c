@@ -4,6 +4,7 @@
  * of an open file description: it is free when every process that has it is gone, and no file is left of it.
  */
 #include "host/attach/attach_impl.h"
+#include "host/host_clock.h"
 #include "host/host_text.h"
 
 #include <dirent.h>
@@ -51,22 +52,15 @@ void path_format(char path[ATTACH_PATH_SIZE], const char *format, ...)
 
 /* ---- time ------------------------------------------------------------------------------------------------------------ */
 
-static uint64_t clock_ns(void)
-{
-	struct timespec ts;
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (uint64_t)ts.tv_sec * NS_PER_S + (uint64_t)ts.tv_nsec;
-}
-
 struct deadline deadline_in(unsigned timeout_ms)
 {
-	return (struct deadline){clock_ns() + timeout_ms * NS_PER_MS};
+	return (struct deadline){host_clock_ns(CLOCK_MONOTONIC) + timeout_ms * NS_PER_MS};
 }
 
 bool deadline_wait(const struct deadline *d)
 {
 	const struct timespec step = {.tv_nsec = WAIT_STEP_NS};
-	if (clock_ns() >= d->at_ns)
+	if (host_clock_ns(CLOCK_MONOTONIC) >= d->at_ns)
 		return false;
 	nanosleep(&step, NULL);
 	return true;

@@ -2,6 +2,7 @@
 #include "host/objects/s3.h"
 
 #include "base/base64.h"
+#include "base/hex.h"
 
 #include <curl/curl.h>
 #include <inttypes.h>
@@ -221,8 +222,7 @@ static struct curl_slist *headers_make(struct s3_transfer *t, const char *method
 	if (has_md5 && t->len_bytes > SMALL_BODY_BYTES)
 		snprintf(sha256, sizeof(sha256), "%s", "UNSIGNED-PAYLOAD");
 	else if (is_upload && body_digest(t, EVP_sha256(), digest))
-		for (size_t i = 0; i < sizeof(digest); i++)
-			snprintf(sha256 + 2 * i, 3, "%02x", digest[i]);
+		hex_encode(digest, sizeof(digest), sha256);
 
 	/* The reply to HEAD has no body, and so does not tell a missing key from a missing bucket. STAT asks for one byte instead. */
 	snprintf(range, sizeof(range), "bytes=%" PRIu64 "-%" PRIu64, t->offset_bytes,

@@ -1,6 +1,7 @@
 /* s3_sign.c: AWS Signature Version 4, in the Authorization header. */
 #include "host/objects/s3.h"
 
+#include "base/hex.h"
 #include "base/secret_text.h"
 
 #include <openssl/hmac.h>
@@ -20,18 +21,12 @@ void s3_encode(struct text *out, const char *text, bool keeps_slashes)
 	}
 }
 
-static void hex_format(const uint8_t hash[HASH_BYTES], char hex[65])
-{
-	for (size_t i = 0; i < HASH_BYTES; i++)
-		snprintf(hex + 2 * i, 3, "%02x", hash[i]);
-}
-
 void s3_sha256_hex(const void *data, size_t len_bytes, char hex[65])
 {
 	uint8_t hash[HASH_BYTES];
 	if (!EVP_Digest(data, len_bytes, hash, NULL, EVP_sha256(), NULL))
 		mem_exhausted("a digest");
-	hex_format(hash, hex);
+	hex_encode(hash, sizeof(hash), hex);
 }
 
 /* `out` may be the key. */
@@ -67,7 +62,7 @@ void s3_sign(const struct s3_signing *s, struct text *out)
 	hmac(key, sizeof(key), "s3", key);
 	hmac(key, sizeof(key), "aws4_request", key);
 	hmac(key, sizeof(key), to_sign, key);
-	hex_format(key, hex);
+	hex_encode(key, sizeof(key), hex);
 	text_printf(out, "AWS4-HMAC-SHA256 Credential=%s/%s, SignedHeaders=%s, Signature=%s", s->access_key,
 		    scope, text_get(&names), hex);
 
