@@ -1,4 +1,4 @@
-/* pool_mutants.c: see pool_mutants.h. The numbers are those of MUTANT() in data/store. */
+/* pool_mutants.c: see pool_mutants.h. The numbers are those of sim/mutant.h. */
 #include "sim/pool/pool_mutants.h"
 
 unsigned mutant_active;
