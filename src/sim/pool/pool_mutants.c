@@ -87,7 +87,10 @@ const struct pool_mutant pool_mutants[] = {
 	{79, "beside damage no graft is made of a root upon what could not be removed (pool_hurt_test)",
 	 .rare = true},
 	{80, "a lost head stays the head when it is sealed (pool_hurt_test)", .rare = true},
-	{81, "a trim that finds nothing to do in a pool that has failed says that it is done"},
+	{81,
+	 "a trim that finds nothing to do in a pool that has failed says that it is done "
+	 "(pool_unsettled_test)",
+	 .rare = true},
 	{82, "a metadata cluster in a sparse file has no space under it"},
 	{83, "a pool in a sparse file keeps no larder"},
 	{84, "the larder takes clusters before what recovery found is durable"},

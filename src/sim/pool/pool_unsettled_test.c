@@ -19,7 +19,9 @@
  */
 #include "base/test.h"
 #include "data/store/pool.h"
+#include "data/store/store.h"
 #include "data/store/super_format.h"
+#include "data/store/vol.h"
 #include "sim/machine.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_value.h"
@@ -511,4 +513,33 @@ TEST(a_handle_that_flushes_after_every_write_has_the_next_flush_started_for_it)
 TEST(an_early_flush_does_not_stand_for_one_that_follows_a_later_write)
 {
 	CHECK_EQ(tag_after_power_cut(written_again_and_flushed), OVER);
+}
+
+static void pool_fails_behind_the_gate(void *arg)
+{
+	struct vol *vol = arg;
+	pool_fail(vol->pool, OXE_IO, "the test says so");
+	gate_open(vol->volume);
+}
+
+/* The trim passes its first check, and waits at the gate while the pool fails. It then finds nothing to do. */
+static void trimmed_while_the_pool_fails(struct life *l, struct vol *vol, struct pool *pool)
+{
+	(void)l, (void)pool;
+	gate_close(vol->volume);
+	fiber_spawn(rt_current(), "fail", pool_fails_behind_the_gate, vol);
+	CHECK_EQ(vol_trim(vol, 0, POOL_CLUSTER_BYTES), mutant_active ? 0 : OXE_FAILED);
+}
+
+TEST(a_trim_with_nothing_to_do_fails_if_the_pool_has_failed_meanwhile)
+{
+	static const unsigned mutants[] = {0, 81};
+	for (size_t i = 0; i < ARRAY_COUNT(mutants); i++) {
+		struct life l = {.m = machine_begin(1), .story = trimmed_while_the_pool_fails};
+		mutant_active = mutants[i];
+		l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 512);
+		machine_run(&l.m, story_main, &l);
+		life_end(&l);
+	}
+	mutant_active = 0;
 }
