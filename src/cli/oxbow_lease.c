@@ -73,15 +73,6 @@ static struct js *own_claim_new(struct cli *cli)
 	return body;
 }
 
-static struct answer lease_post(struct cli *cli, const char *rest, struct js *body)
-{
-	struct text target = {0};
-	text_add(&target, "/v1/volumes/");
-	target_add(&target, cli->args[0]);
-	text_add(&target, rest);
-	return daemon_ask(cli, "POST", target.data, body);
-}
-
 int lease_take(struct cli *cli)
 {
 	if (cli->values[OPT_INCOMING] && cli->values[OPT_FORCE_LEASE])
@@ -95,7 +86,7 @@ int lease_take(struct cli *cli)
 		js_set_bool(body, "incoming", true);
 	if (cli->values[OPT_FORCE_LEASE])
 		js_set_bool(body, "force", true);
-	struct answer a = lease_post(cli, "/lease", body);
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/lease"), body);
 	if (strcmp(js_path_text(a.body, "token"), js_path_text(a.body, "incoming.token")) == 0)
 		show_done(cli, &a, "The lease on %s passes to this node at its first write.", cli->args[0]);
 	else
@@ -105,7 +96,8 @@ int lease_take(struct cli *cli)
 
 int lease_give_up(struct cli *cli)
 {
-	struct answer a = lease_post(cli, "/lease/release", own_claim_new(cli));
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/lease/release"),
+				     own_claim_new(cli));
 	show_done(cli, &a, "This node has no lease of its own on %s now.", cli->args[0]);
 	return answer_done(&a);
 }

@@ -166,14 +166,13 @@ static uint64_t replica_count(const struct js *volume)
 	return js_path_u64(volume, "mirror.wish.replicas"); /* 0: placed by hand */
 }
 
-static struct answer replica_ask(struct cli *cli, const char *method, const struct js *volume,
-				 const struct pool_choice *pool, const char *suffix, struct js *body)
+/* To be free()d. */
+static char *replica_target(const struct js *volume, const struct pool_choice *pool, const char *suffix)
 {
-	struct text t = {0};
-	text_printf(&t, "/v1/volumes/%s/copies/", js_path_text(volume, "id"));
-	target_add(&t, pool->id);
-	text_add(&t, suffix);
-	return daemon_ask(cli, method, t.data, body);
+	char *replicas = target_of("/v1/volumes/", js_path_text(volume, "id"), "/copies/");
+	char *target = target_of(replicas, pool->id, suffix);
+	free(replicas);
+	return target;
 }
 
 /* ---- waiting --------------------------------------------------------------------------------------------------------- */
@@ -272,7 +271,7 @@ int replica_add(struct cli *cli)
 	const char *name = cli->args[0];
 	struct answer volume = daemon_get(cli, "/v1/volumes/", name, "");
 	struct pool_choice pool = target_pool(cli, volume.body, cli->args[1]);
-	struct answer a = replica_ask(cli, "PUT", volume.body, &pool, "", NULL);
+	struct answer a = daemon_ask(cli, "PUT", replica_target(volume.body, &pool, ""), NULL);
 	char raised[64] = "";
 	if (replica_count(a.body) > replica_count(volume.body))
 		snprintf(raised, sizeof(raised), " The replica count is now %llu.",
@@ -294,12 +293,9 @@ int replica_add(struct cli *cli)
 static struct answer removal_ask(struct cli *cli, const struct js *volume, const struct pool_choice *pool)
 {
 	struct answer a;
-	struct text t = {0};
-	text_printf(&t, "/v1/volumes/%s/copies/", js_path_text(volume, "id"));
-	target_add(&t, pool->id);
-	text_add(&t, cli->values[OPT_UNVERIFIED] ? "?force=true" : "");
+	char *target = replica_target(volume, pool, cli->values[OPT_UNVERIFIED] ? "?force=true" : "");
 	for (;;) {
-		client_call(cli->client, "DELETE", t.data, NULL, CLIENT_RESEND, &a);
+		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
 		if (a.status != 503 || strcmp(js_path_text(a.body, "reason"), "VerifyingReplicas") != 0)
 			break;
 		answer_free(&a);
@@ -309,7 +305,7 @@ static struct answer removal_ask(struct cli *cli, const struct js *volume, const
 		answer_free(&a);
 	}
 	bar_clear(cli);
-	text_free(&t);
+	free(target);
 	a = answer_checked(cli, a);
 	show_warnings_of(cli, a.body);
 	return a;
@@ -420,7 +416,7 @@ static struct answer replace_by_hand(struct cli *cli, const struct js *volume, c
 	if (strcmp(from->id, to->id) == 0)
 		fail(EXIT_FAILED, "'oxbow node pools' lists the other pools", "%s cannot replace itself",
 		     to->label);
-	struct answer a = replica_ask(cli, "PUT", volume, to, "", NULL);
+	struct answer a = daemon_ask(cli, "PUT", replica_target(volume, to, ""), NULL);
 	*to = pool_look_up(cli, volume, to->id);
 	rebuild_wait(cli, &a, &(struct goal){.added_id = to->id});
 	answer_free(&a);
@@ -442,7 +438,7 @@ int replica_replace(struct cli *cli)
 		struct js *body = js_object();
 		if (is_named)
 			js_set_text(body, "to", to.id);
-		a = replica_ask(cli, "POST", volume.body, &from, "/move", body);
+		a = daemon_ask(cli, "POST", replica_target(volume.body, &from, "/move"), body);
 		if (cli->values[OPT_WAIT])
 			rebuild_wait(cli, &a, &(struct goal){.removed_id = from.id});
 	}

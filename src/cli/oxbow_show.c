@@ -1,5 +1,5 @@
 /* oxbow_show.c: what people see; see oxbow.h. */
-#include "oxbow.h"
+#include "oxbow_verbs.h"
 
 #include "base/size.h"
 
@@ -303,16 +303,14 @@ void bar_clear(const struct cli *cli)
 
 void job_follow(const struct cli *cli, const char *job_id, const char *label)
 {
-	struct text target = {0};
-	text_add(&target, "/v1/jobs/");
-	target_add(&target, job_id);
-	text_add(&target, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
+	char *target =
+		target_of("/v1/jobs/", job_id, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
 	char quoted_node[160] = "";
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
-		client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_PATIENT, &answer);
-		if (answer.status == 400 && strstr(target.data, "&all=")) { /* the daemon is older */
-			*strstr(target.data, "&all=") = '\0';
+		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &answer);
+		if (answer.status == 400 && strstr(target, "&all=")) { /* the daemon is older */
+			*strstr(target, "&all=") = '\0';
 			answer_free(&answer);
 			continue;
 		}
@@ -341,5 +339,5 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		answer_free(&answer);
 	}
 	bar_clear(cli);
-	text_free(&target);
+	free(target);
 }

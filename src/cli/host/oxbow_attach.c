@@ -8,6 +8,7 @@
 #include "oxbow_attach_lease.h"
 #include "oxbow_attach_listing.h"
 
+#include "cli/oxbow_verbs.h"
 #include "base/address.h"
 #include "base/err.h"
 #include "cli/restore.h"
@@ -49,33 +50,28 @@ struct client *attach_client(struct attach *a)
 static void ask(const struct work *w, const char *method, const char *before, const char *ref,
 		const char *after, const struct js *body, struct answer *out)
 {
-	struct text target = {0};
-	text_add(&target, before);
-	target_add(&target, ref);
-	text_add(&target, after);
-	client_call(w->cli->client, method, text_get(&target), body, CLIENT_RESEND, out);
-	text_free(&target);
+	char *target = target_of(before, ref, after);
+	client_call(w->cli->client, method, target, body, CLIENT_RESEND, out);
+	free(target);
 }
 
 /* For the audit trail: NVMe and NBD need no other call that leaves an entry. A daemon that is down, frozen or older gets none. */
 static void audit_tell(const struct work *w, const struct attach_record *r, const char *owner,
-		       const char *what)
+		       const char *route)
 {
 	char id[UUID_TEXT_LEN + 1];
-	struct text target = {0};
 	struct answer answer;
 	struct js *body = js_object();
 	js_set_text(body, "by", attach_by_name(r->by));
 	js_set_text(body, "owner", owner);
-	text_add(&target, "/v1/volumes/");
-	target_add(&target, strchr(r->volume, '@') ? r->volume : uuid_format(&r->id, id));
-	text_printf(&target, "/%s", what);
+	char *target = target_of("/v1/volumes/", strchr(r->volume, '@') ? r->volume : uuid_format(&r->id, id),
+				 route);
 	client_time_limit_set(w->cli->client, AUDIT_TIMEOUT_MS);
-	client_call(w->cli->client, "POST", text_get(&target), body, CLIENT_ONCE, &answer);
+	client_call(w->cli->client, "POST", target, body, CLIENT_ONCE, &answer);
 	client_time_limit_set(w->cli->client, 0);
 	answer_free(&answer);
 	js_free(body);
-	text_free(&target);
+	free(target);
 }
 
 /* What it said, in the words of src/host/attach. */
@@ -792,7 +788,7 @@ int attach_run(struct cli *cli)
 	int err = is_foreign(cli, &r) ? foreign_make(&w, &r, owner) : volume_make(&w, &r, owner);
 	if (err)
 		fail_attach(&w, err);
-	audit_tell(&w, &r, owner, "attached");
+	audit_tell(&w, &r, owner, "/attached");
 	hints_give(&w, &r);
 	show_attached(&w, &r);
 	return work_end(&w, EXIT_DONE);
@@ -917,7 +913,7 @@ int detach_run(struct cli *cli)
 			fail_attach(&w, err);
 	}
 	if (*r.device)
-		audit_tell(&w, &r, owner, "detached");
+		audit_tell(&w, &r, owner, "/detached");
 	show_detached(&w, &r);
 	return work_end(&w, EXIT_DONE);
 }

@@ -8,6 +8,7 @@
  */
 #include "oxbow_attach_listing.h"
 
+#include "cli/oxbow_verbs.h"
 #include "data/nvme/nvme_nqn.h"
 #include "host/host_text.h"
 #include "oxbow_attach_lease.h"
@@ -56,12 +57,9 @@ static void entry_call(struct attach *a, const char *method, const struct entry 
 
 static void get(struct attach *a, const char *before, const char *ref, const char *after, struct answer *out)
 {
-	struct text target = {0};
-	text_add(&target, before);
-	target_add(&target, ref);
-	text_add(&target, after);
-	client_call(attach_client(a), "GET", text_get(&target), NULL, CLIENT_RESEND, out);
-	text_free(&target);
+	char *target = target_of(before, ref, after);
+	client_call(attach_client(a), "GET", target, NULL, CLIENT_RESEND, out);
+	free(target);
 }
 
 /* The daemon's node, if it admits only listed hosts; else NULL. A host with --at needs no daemon, so it is waited for briefly, and only once. */
