@@ -11,10 +11,7 @@
 /* Its status is 404 if the daemon is older than 0.3.0. */
 static struct answer check_ask(struct cli *cli, const char *node_id)
 {
-	struct answer a;
-	char *target = target_of("/v1/reboot-check?node=", node_id, "");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
-	free(target);
+	struct answer a = daemon_get_any(cli, "/v1/reboot-check?node=", node_id, "");
 	return a.status == 404 ? a : answer_checked(cli, a);
 }
 

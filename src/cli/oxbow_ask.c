@@ -106,6 +106,15 @@ struct answer daemon_get(struct cli *cli, const char *before, const char *ref, c
 	return daemon_ask(cli, "GET", target_of(before, ref, after), NULL);
 }
 
+struct answer daemon_get_any(const struct cli *cli, const char *before, const char *ref, const char *after)
+{
+	struct answer answer;
+	char *target = target_of(before, ref, after);
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &answer);
+	free(target);
+	return answer;
+}
+
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found)
 {

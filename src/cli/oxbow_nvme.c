@@ -2,6 +2,7 @@
  * oxbow_nvme.c: who may connect to a volume over NVMe, and who is. Secrets are read from files or made here; one that was made is shown
  * this once, with the answer.
  */
+#include "health_output.h"
 #include "oxbow_verbs.h"
 
 #include "data/nvme/nvme_nqn.h"
@@ -80,9 +81,7 @@ static char *secret_option(const struct cli *cli, enum verb_option file, enum ve
 /* 'oxbow attach' adds no name to a list that has secrets, but those that it added before are still there. */
 static void bare_attachments_warn(struct cli *cli, const char *id)
 {
-	struct answer a;
-	char *target = target_of("/v1/volumes/", id, "/hosts");
-	daemon_call_all(cli, "GET", target, NULL, &a);
+	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", id, "/hosts"));
 	const struct js *hosts = js_get(a.body, "hosts");
 	for (size_t i = 0; i < js_length(hosts); i++) {
 		const char *host = nvme_nqn_to_attachment(js_path_text(js_at(hosts, i), "nqn"), NULL);
@@ -93,7 +92,6 @@ static void bare_attachments_warn(struct cli *cli, const char *id)
 				     terminal_line(host));
 	}
 	answer_free(&a);
-	free(target);
 }
 
 int volume_allow(struct cli *cli)

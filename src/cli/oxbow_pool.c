@@ -86,12 +86,9 @@ int pool_import(struct cli *cli)
 
 int pool_export(struct cli *cli)
 {
-	struct answer before;
-	char *target = target_of("/v1/pools/", cli->args[0], "");
-	daemon_call_all(cli, "GET", target, NULL, &before);
+	struct answer before = daemon_get_all(cli, target_of("/v1/pools/", cli->args[0], ""));
 	bool was_open = strcmp(js_path_text(before.body, "state"), "open") == 0;
 	answer_free(&before);
-	free(target);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
 	show_done(cli, &a, "pool %s exported: %s", cli->args[0],
 		  was_open ? "its disk can now be moved" : "its node no longer looks for its disk");

@@ -21,6 +21,8 @@ time_t clock_s(void);
 /* Takes body and target; the answer is a good one, to be freed with answer_free() or answer_done(). */
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body);
 struct answer daemon_get(struct cli *cli, const char *before, const char *ref, const char *after);
+/* The same, but any status is returned, and it never reaches another node. */
+struct answer daemon_get_any(const struct cli *cli, const char *before, const char *ref, const char *after);
 /* As client_call, with all=true added to the query; without it if the daemon is too old for that. */
 void daemon_call_all(struct cli *cli, const char *method, const char *target, const struct js *body,
 		     struct answer *out);

@@ -292,15 +292,12 @@ static void size_remark(struct cli *cli, const struct answer *volume, const char
 {
 	if (cli->json || cli->quiet || !js_is_object(js_get(volume->body, "mirror")))
 		return;
-	struct answer a;
 	char *ref = mem_printf("%s@%s", js_path_text(volume->body, "id"), snapshot);
-	char *target = target_of("/v1/snapshots/", ref, "");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
+	struct answer a = daemon_get_any(cli, "/v1/snapshots/", ref, "");
 	if (a.status == 200 && js_path_u64(a.body, "size_bytes") < js_path_u64(volume->body, "size_bytes"))
 		show_remark(cli, "%s stays %s, and reads as zeroes beyond the snapshot's end.",
 			    js_path_text(volume->body, "name"), answer_size(volume, "size_bytes"));
 	answer_free(&a);
-	free(target);
 	free(ref);
 }
 

@@ -42,11 +42,8 @@ static void volume_add_limits(struct js *volume)
 /* One volume, or all of them (""): as the nodes see them that serve them, if those answer and know the question. */
 static struct answer ask_homes(struct cli *cli, const char *ref)
 {
-	struct answer a;
 	const char *path = *ref ? "/v1/volumes/" : "/v1/volumes";
-	char *target = target_of(path, ref, "?home=true");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
-	free(target);
+	struct answer a = daemon_get_any(cli, path, ref, "?home=true");
 	if (a.status == 200)
 		return a;
 	answer_free(&a);
@@ -278,15 +275,6 @@ static struct js *reservation_as_text(const struct js *r)
 	return lines;
 }
 
-static struct answer get_or_not(struct cli *cli, const char *before, const char *id, const char *after)
-{
-	struct answer a;
-	char *target = target_of(before, id, after);
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
-	free(target);
-	return a;
-}
-
 /* These need the primary, or the metastore. What cannot be had is left out: the volume is shown all the same. */
 static void volume_add_nvme(struct cli *cli, struct js *volume)
 {
@@ -294,7 +282,7 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 	if (js_get(volume, "health") &&
 	    (strcmp(health, "unavailable") == 0 || strcmp(health, "unknown") == 0))
 		return;
-	struct answer a = get_or_not(cli, "/v1/nvme?volume=", id, "");
+	struct answer a = daemon_get_any(cli, "/v1/nvme?volume=", id, "");
 	const char *if_empty = js_true(js_get(a.body, "is_open_on_loopback")) ? "any on loopback"
 			       : js_true(js_get(a.body, "requires_listing"))  ? NULL
 									      : "any";
@@ -302,20 +290,20 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 		js_set(volume, "connected", connected_as_text(js_get(a.body, "associations")));
 	answer_free(&a);
 	if (js_is_object(js_get(volume, "mirror"))) {
-		a = get_or_not(cli, "/v1/health/report?volumes=none", "", "");
+		a = daemon_get_any(cli, "/v1/health/report?volumes=none", "", "");
 		bool lacks_metastore = a.status == 200 && !js_true(js_get(a.body, "has_metastore"));
 		answer_free(&a);
 		if (lacks_metastore)
 			return;
 	}
-	a = get_or_not(cli, "/v1/volumes/", id, "/reservation");
+	a = daemon_get_any(cli, "/v1/volumes/", id, "/reservation");
 	if (a.status == 200)
 		js_set(volume, "reservation", reservation_as_text(a.body));
 	bool is_unreachable = a.status == 503 || a.status == 404;
 	answer_free(&a);
 	if (is_unreachable)
 		return;
-	a = get_or_not(cli, "/v1/volumes/", id, "/hosts");
+	a = daemon_get_any(cli, "/v1/volumes/", id, "/hosts");
 	struct js *lines = a.status == 200 ? hosts_as_text(js_get(a.body, "hosts"), if_empty) : js_array();
 	if (a.status != 200 && a.status != 503)
 		js_push_text(

@@ -192,9 +192,7 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 /* An earlier command with this --id has finished the import. *volume is its volume then. */
 static bool import_is_done(struct cli *cli, const struct js *request, struct answer *volume)
 {
-	char *target = target_of("/v1/volumes/", js_path_text(request, "id"), "?all=true");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, volume);
-	free(target);
+	*volume = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
 	if (volume->status == 200 && !js_is_object(js_get(volume->body, "restore")) &&
 	    strcmp(js_path_text(volume->body, "name"), js_path_text(request, "name")) == 0 &&
 	    js_path_u64(volume->body, "size_bytes") == js_path_u64(request, "size_bytes"))

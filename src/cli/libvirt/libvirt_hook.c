@@ -106,10 +106,7 @@ void guest_disk_attach(struct cli *cli, const struct guest *guest, const struct 
 
 	/* libvirt does not say where a guest comes from, and one that has lost its disk must not get it back by migrating. */
 	if (is_incoming && !is_shared) {
-		struct answer shown;
-		char *target = target_of("/v1/volumes/", id, "/lease");
-		client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &shown);
-		free(target);
+		struct answer shown = daemon_get_any(cli, "/v1/volumes/", id, "/lease");
 		if (shown.status != 200 && shown.status != 404)
 			fail_answer(cli, &shown);
 		const char *node = js_path_text(shown.body, "cut_off.node");
