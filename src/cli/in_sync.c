@@ -28,28 +28,16 @@ struct cluster {
 	const char *node; /* this one's name */
 };
 
-static bool is(const struct js *object, const char *path, const char *text)
-{
-	return strcmp(js_path_text(object, path), text) == 0;
-}
-
-static const struct js *element(const struct js *list, const char *path, const char *text)
-{
-	for (size_t i = 0; i < js_length(list); i++)
-		if (is(js_at(list, i), path, text))
-			return js_at(list, i);
-	return NULL;
-}
-
 /* By its heartbeat, which also shows a node that this one cannot reach. */
 static bool node_lives(const struct cluster *c, const struct js *of)
 {
-	return js_true(js_get(element(c->nodes, "id", js_path_text(of, "node_id")), "is_alive"));
+	return js_true(js_get(js_find(c->nodes, "id", js_path_text(of, "node_id")), "is_alive"));
 }
 
 static bool concerns_node(const struct cluster *c, const struct js *volume)
 {
-	return is(volume, "node", c->node) || element(js_path(volume, "status.replicas"), "node", c->node);
+	return js_path_is(volume, "node", c->node) ||
+	       js_find(js_path(volume, "status.replicas"), "node", c->node);
 }
 
 /* In words, to be free()d. NULL: it does not lag. */
@@ -57,16 +45,17 @@ static char *volume_lag(const struct cluster *c, const struct js *volume)
 {
 	const char *name = js_path_text(volume, "name");
 	const struct js *replicas = js_path(volume, "status.replicas");
-	const bool is_down = is(volume, "health", "unavailable") || is(volume, "health", "unknown") ||
-			     (is(volume, "health", "faulted") && !js_true(js_path(volume, "mirror.serves")));
-	if (is_down && is(volume, "node", c->node))
+	const bool is_down =
+		js_path_is(volume, "health", "unavailable") || js_path_is(volume, "health", "unknown") ||
+		(js_path_is(volume, "health", "faulted") && !js_true(js_path(volume, "mirror.serves")));
+	if (is_down && js_path_is(volume, "node", c->node))
 		return mem_printf("volume %s is %s: %s", name, js_path_text(volume, "health"),
 				  js_path_text(volume, "status.message"));
 	for (size_t i = 0; i < js_length(replicas); i++) {
 		const struct js *r = js_at(replicas, i);
 		/* This node's restart may have cost another replica its place. One that is offline is its own node's concern. */
-		if (is(r, "state", "rebuilding") || is(r, "state", "waiting") ||
-		    (is(r, "node", c->node) && !is(r, "state", "in-sync")))
+		if (js_path_is(r, "state", "rebuilding") || js_path_is(r, "state", "waiting") ||
+		    (js_path_is(r, "node", c->node) && !js_path_is(r, "state", "in-sync")))
 			return mem_printf("replica %s/%s of volume %s is not in sync (%s)",
 					  js_path_text(r, "node"), js_path_text(r, "pool"), name,
 					  js_path_text(r, "state"));
@@ -77,33 +66,36 @@ static char *volume_lag(const struct cluster *c, const struct js *volume)
 static enum outlook outlook_of(const struct cluster *c, const struct js *volume)
 {
 	const struct js *status = js_get(volume, "status"), *replicas = js_get(status, "replicas");
-	if (element(replicas, "state", "rebuilding") || is(status, "reason", "MetastoreUnreachable") ||
-	    is(status, "reason", "PrimaryRestarting") || is(status, "reason", "NotKnown") ||
-	    is(status, "next.action", "fail-over"))
+	if (js_find(replicas, "state", "rebuilding") ||
+	    js_path_is(status, "reason", "MetastoreUnreachable") ||
+	    js_path_is(status, "reason", "PrimaryRestarting") || js_path_is(status, "reason", "NotKnown") ||
+	    js_path_is(status, "next.action", "fail-over"))
 		return OUTLOOK_MAY_RECOVER;
-	if (is(status, "reason", "MasterKeyMissing") && is(volume, "health", "unavailable")) {
+	if (js_path_is(status, "reason", "MasterKeyMissing") && js_path_is(volume, "health", "unavailable")) {
 		const struct js *key =
-			element(c->keys, "id", js_path_text(volume, "encryption.master_key_id"));
+			js_find(c->keys, "id", js_path_text(volume, "encryption.master_key_id"));
 		return key && !js_length(js_get(key, "nodes")) ? OUTLOOK_OUT_OF_REACH : OUTLOOK_MAY_RECOVER;
 	}
-	if (is(status, "reason", "PrimaryUnreachable"))
+	if (js_path_is(status, "reason", "PrimaryUnreachable"))
 		return node_lives(c, volume) ? OUTLOOK_MAY_RECOVER : OUTLOOK_OUT_OF_REACH;
 
 	bool has_lost_replica = false;
 	for (size_t i = 0; i < js_length(replicas); i++) {
 		const struct js *r = js_at(replicas, i),
-				*pool = element(c->pools, "id", js_path_text(r, "pool_id"));
-		if (!is(r, "state", "offline") && !is(r, "state", "unknown"))
+				*pool = js_find(c->pools, "id", js_path_text(r, "pool_id"));
+		if (!js_path_is(r, "state", "offline") && !js_path_is(r, "state", "unknown"))
 			continue;
 		if (js_true(js_get(pool, "is_open")) && node_lives(c, pool))
 			return OUTLOOK_MAY_RECOVER;
-		has_lost_replica |= !is(r, "node", c->node); /* the record of a pool here may be behind */
+		has_lost_replica |=
+			!js_path_is(r, "node", c->node); /* the record of a pool here may be behind */
 	}
-	if (is(volume, "health", "faulted") && !js_true(js_path(volume, "mirror.serves")))
+	if (js_path_is(volume, "health", "faulted") && !js_true(js_path(volume, "mirror.serves")))
 		return OUTLOOK_FAULTED;
-	const bool needs_replica =
-		is(status, "reason", "ReplicasOffline") || is(status, "reason", "NoMajority") ||
-		is(status, "reason", "ReplicasStale") || is(status, "reason", "MetastoreRestored");
+	const bool needs_replica = js_path_is(status, "reason", "ReplicasOffline") ||
+				   js_path_is(status, "reason", "NoMajority") ||
+				   js_path_is(status, "reason", "ReplicasStale") ||
+				   js_path_is(status, "reason", "MetastoreRestored");
 	return needs_replica && has_lost_replica ? OUTLOOK_OUT_OF_REACH : OUTLOOK_UNCLEAR;
 }
 
@@ -127,7 +119,7 @@ static void volumes_judge(const struct cluster *c, const struct js *volumes, uin
 	bool has_settled = uptime_ms >= RETRIES_MS;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *volume = js_at(volumes, i);
-		has_settled &= !element(js_path(volume, "status.replicas"), "state", "rebuilding");
+		has_settled &= !js_find(js_path(volume, "status.replicas"), "state", "rebuilding");
 		char *lag = concerns_node(c, volume) ? volume_lag(c, volume) : NULL;
 		count += concerns_node(c, volume);
 		broken += lag && outlook_of(c, volume) >= OUTLOOK_FAULTED;
@@ -152,7 +144,7 @@ void in_sync_check(struct cli *cli, struct answer *ready)
 {
 	const struct js *given = js_get(ready->body, "reasons");
 	const bool volume_waits =
-		ready->status == 503 && js_length(given) == 1 && is(given, "0.reason", "VolumeWaits");
+		ready->status == 503 && js_length(given) == 1 && js_path_is(given, "0.reason", "VolumeWaits");
 	if (ready->status != 200 && !volume_waits)
 		return;
 	struct answer volumes = daemon_get(cli, "/v1/volumes?home=true", "", "");
@@ -160,13 +152,11 @@ void in_sync_check(struct cli *cli, struct answer *ready)
 		      pools = daemon_get(cli, "/v1/pool-records", "", "");
 	struct answer stats = daemon_get(cli, "/v1/stats", "", ""), keys = {0};
 	const struct js *list = js_get(volumes.body, "volumes");
-	if (element(list, "status.reason", "MasterKeyMissing")) /* it asks every node */
+	if (js_find(list, "status.reason", "MasterKeyMissing")) /* it asks every node */
 		keys = daemon_get(cli, "/v1/master-keys", "", "");
 	struct cluster c = {js_get(nodes.body, "nodes"), js_get(pools.body, "pools"),
-			    js_get(keys.body, "keys"), ""};
-	for (size_t i = 0; i < js_length(c.nodes); i++)
-		if (js_true(js_get(js_at(c.nodes, i), "is_this")))
-			c.node = js_path_text(js_at(c.nodes, i), "name");
+			    js_get(keys.body, "keys")};
+	c.node = js_path_text(own_node(c.nodes), "name");
 
 	struct js *body = js_object(), *reasons = js_array(), *skipped = js_array();
 	volumes_judge(&c, list, js_path_u64(stats.body, "uptime_ms"), reasons, skipped);

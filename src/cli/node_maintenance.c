@@ -15,11 +15,6 @@ static struct answer check_ask(struct cli *cli, const char *node_id)
 	return a.status == 404 ? a : answer_checked(cli, a);
 }
 
-static bool is(const struct js *object, const char *key, const char *text)
-{
-	return strcmp(js_path_text(object, key), text) == 0;
-}
-
 static struct answer check_wait(struct cli *cli, const char *node_id)
 {
 	uint64_t fewest = UINT64_MAX, stuck_ms = 0, blocked_ms = 0;
@@ -30,9 +25,10 @@ static struct answer check_wait(struct cli *cli, const char *node_id)
 		uint64_t left = 0, unprepared = 0;
 		for (size_t i = 0; i < js_length(obstacles); i++) {
 			const struct js *o = js_at(obstacles, i);
-			left += is(o, "state", "ready") ? 0 : js_path_u64(o, "count");
-			unprepared += is(o, "state", "unprepared");
-			if (!is(o, "reason", "ReplicaRebuilding") || !is(node, "state", "waiting"))
+			left += js_path_is(o, "state", "ready") ? 0 : js_path_u64(o, "count");
+			unprepared += js_path_is(o, "state", "unprepared");
+			if (!js_path_is(o, "reason", "ReplicaRebuilding") ||
+			    !js_path_is(node, "state", "waiting"))
 				continue;
 			stuck_ms = 0;
 			if (!has_said)
@@ -41,7 +37,7 @@ static struct answer check_wait(struct cli *cli, const char *node_id)
 		}
 		stuck_ms = left < fewest ? 0 : stuck_ms;
 		fewest = u64_min(fewest, left);
-		blocked_ms = is(node, "state", "blocked") ? blocked_ms : 0;
+		blocked_ms = js_path_is(node, "state", "blocked") ? blocked_ms : 0;
 		if (!left || stuck_ms >= STUCK_MS || (blocked_ms >= BLOCKED_MS && !unprepared))
 			return a;
 		answer_free(&a);
@@ -71,12 +67,13 @@ int node_maintenance(struct cli *cli)
 		     name);
 
 	/* The worst is first. */
-	const bool has_failed = waits && !is(node, "state", "ready");
+	const bool has_failed = waits && !js_path_is(node, "state", "ready");
 	bool has_clients = false;
 	for (size_t i = has_failed; i < js_length(obstacles); i++) {
 		const struct js *o = js_at(obstacles, i);
-		has_clients |= is(o, "reason", "ClientConnected") || is(o, "reason", "DeviceAttached");
-		if (!waits && is(o, "state", "unprepared"))
+		has_clients |= js_path_is(o, "reason", "ClientConnected") ||
+			       js_path_is(o, "reason", "DeviceAttached");
+		if (!waits && js_path_is(o, "state", "unprepared"))
 			continue;
 		show_warning(cli, "node %s: %s", name, js_path_text(o, "message"));
 		if (*js_path_text(o, "hint"))

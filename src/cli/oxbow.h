@@ -279,6 +279,11 @@ void show_done(const struct cli *cli, const struct answer *answer, const char *f
 const struct js *js_path(const struct js *value, const char *path);
 const char *js_path_text(const struct js *value, const char *path); /* "" if there is none */
 uint64_t js_path_u64(const struct js *value, const char *path);	    /* 0 if there is none */
+bool js_path_is(const struct js *value, const char *path, const char *text);
+/* The first element of `list` that has that text at `path`; NULL if there is none. */
+const struct js *js_find(const struct js *list, const char *path, const char *text);
+/* The daemon's own entry in a list of nodes; NULL until it has registered. */
+const struct js *own_node(const struct js *nodes);
 
 /* True if the person agrees; without a terminal it is a usage error to leave --yes out. */
 bool confirm(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);

@@ -61,15 +61,13 @@ int lease_show(struct cli *cli)
 static struct js *own_claim_new(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
-	const struct js *nodes = js_get(a.body, "nodes");
-	struct js *body = js_object();
-	for (size_t i = 0; i < js_length(nodes); i++)
-		if (js_true(js_get(js_at(nodes, i), "is_this")))
-			js_set_text(body, "claim", js_path_text(js_at(nodes, i), "id"));
-	answer_free(&a);
-	if (!js_get(body, "claim"))
+	const struct js *node = own_node(js_get(a.body, "nodes"));
+	if (!node)
 		fail(EXIT_FAILED, "see 'oxbow ready', then try again",
 		     "oxbowd has not registered this node in the metastore yet");
+	struct js *body = js_object();
+	js_set_text(body, "claim", js_path_text(node, "id"));
+	answer_free(&a);
 	return body;
 }
 

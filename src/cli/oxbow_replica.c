@@ -36,15 +36,6 @@ static const struct js *replicas_of(const struct js *volume)
 	return js_path(volume, "mirror.copies");
 }
 
-static const struct js *replica_in(const struct js *replicas, const char *pool_id)
-{
-	for (size_t i = 0; i < js_length(replicas); i++) {
-		if (strcmp(js_path_text(js_at(replicas, i), "pool_id"), pool_id) == 0)
-			return js_at(replicas, i);
-	}
-	return NULL;
-}
-
 static struct pool_choice choice_of(const struct pool_list *list, const struct js *entry)
 {
 	struct pool_choice c;
@@ -77,7 +68,7 @@ static bool pool_choose(const struct pool_list *list, const char *ref, struct po
 				by_node ? strcmp(ref, js_path_text(entry, "node")) == 0
 					: strcmp(ref, c.id) == 0 || strcmp(ref, c.label) == 0 ||
 						  strcmp(ref, js_path_text(entry, list->name_key)) == 0;
-			if (!is_named || replica_in(list->skipped, c.id))
+			if (!is_named || js_find(list->skipped, "pool_id", c.id))
 				continue;
 			text_printf(&matches, "%s%s (%s)", count++ ? ", " : "", c.label, c.id);
 			*out = c;
@@ -207,10 +198,10 @@ static bool goal_is_met(const struct js *volume, const struct goal *goal)
 {
 	const struct js *replicas = replicas_of(volume);
 	uint64_t in_sync = 0;
-	if (goal->removed_id && replica_in(replicas, goal->removed_id))
+	if (goal->removed_id && js_find(replicas, "pool_id", goal->removed_id))
 		return false;
 	if (goal->added_id)
-		return is_in_sync(replica_in(replicas, goal->added_id));
+		return is_in_sync(js_find(replicas, "pool_id", goal->added_id));
 	for (size_t i = 0; i < js_length(replicas); i++)
 		in_sync += is_in_sync(js_at(replicas, i));
 	return in_sync >= replica_count(volume);
@@ -219,7 +210,8 @@ static bool goal_is_met(const struct js *volume, const struct goal *goal)
 /* Why the new replica does not get on; NULL while it may. */
 static const char *rebuild_trouble(const struct js *volume, const struct goal *goal)
 {
-	const struct js *added = goal->added_id ? replica_in(replicas_of(volume), goal->added_id) : NULL;
+	const struct js *added =
+		goal->added_id ? js_find(replicas_of(volume), "pool_id", goal->added_id) : NULL;
 	if (goal->added_id && !added)
 		return *js_path_text(volume, "mirror.doing")
 			       ? "the new replica was not created, or was removed"
@@ -280,7 +272,7 @@ int replica_add(struct cli *cli)
 		pool = pool_look_up(cli, volume.body, pool.id); /* the daemon knows it by now */
 		rebuild_wait(cli, &a, &(struct goal){.added_id = pool.id});
 	}
-	if (replica_in(replicas_of(volume.body), pool.id))
+	if (js_find(replicas_of(volume.body), "pool_id", pool.id))
 		show_done(cli, &a, "%s already has a replica in %s.", name, pool.label);
 	else
 		show_done(cli, &a, "%s a replica of %s in %s.%s",
@@ -380,7 +372,7 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 		bool has_one = false, has_other = false;
 		for (size_t i = 0; i < js_length(replicas); i++) {
 			const bool is_its =
-				replica_in(its_pools, js_path_text(js_at(replicas, i), "pool_id"));
+				js_find(its_pools, "pool_id", js_path_text(js_at(replicas, i), "pool_id"));
 			count += is_its;
 			has_one |= is_its;
 			has_other |= !is_its && is_in_sync(js_at(replicas, i));
@@ -395,7 +387,7 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 		const struct pool_list replicas = {replicas_of(volume), "pool", "pool_id", NULL};
 		for (size_t i = 0; i < js_length(replicas.entries); i++) {
 			const struct pool_choice pool = choice_of(&replicas, js_at(replicas.entries, i));
-			if (!replica_in(its_pools, pool.id))
+			if (!js_find(its_pools, "pool_id", pool.id))
 				continue;
 			struct answer a = removal_ask(cli, volume, &pool);
 			show_remark(cli, "Removed the replica of %s in %s.", js_path_text(volume, "name"),

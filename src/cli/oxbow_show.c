@@ -94,6 +94,27 @@ uint64_t js_path_u64(const struct js *value, const char *path)
 	return js_u64(js_path(value, path), &number) ? number : 0;
 }
 
+bool js_path_is(const struct js *value, const char *path, const char *text)
+{
+	return strcmp(js_path_text(value, path), text) == 0;
+}
+
+const struct js *js_find(const struct js *list, const char *path, const char *text)
+{
+	for (size_t i = 0; i < js_length(list); i++)
+		if (js_path_is(js_at(list, i), path, text))
+			return js_at(list, i);
+	return NULL;
+}
+
+const struct js *own_node(const struct js *nodes)
+{
+	for (size_t i = 0; i < js_length(nodes); i++)
+		if (js_true(js_get(js_at(nodes, i), "is_this")))
+			return js_at(nodes, i);
+	return NULL;
+}
+
 static void list_format(const struct js *list, char cell[CELL_MAX * 4])
 {
 	size_t used = 0, size = (size_t)CELL_MAX * 4;

@@ -189,10 +189,7 @@ static size_t certificates_problems(const struct js *certificates, bool print)
 /* This node's closed pools are among the reasons why it is not ready, and an unreachable node's need no line each. */
 static void pools_problems_print(const struct js *pools, const struct js *nodes)
 {
-	const char *own_id = "";
-	for (size_t i = 0; i < js_length(nodes); i++)
-		if (js_true(js_get(js_at(nodes, i), "is_this")))
-			own_id = js_path_text(js_at(nodes, i), "id");
+	const char *own_id = js_path_text(own_node(nodes), "id");
 	for (size_t i = 0; i < js_length(pools); i++) {
 		const struct js *p = js_at(pools, i);
 		const char *condition = js_path_text(p, "conditions.0.message"),

@@ -226,23 +226,18 @@ int volume_promote_run(struct cli *cli)
 
 /* ---- a volume's "restore" as text ---- */
 
-static bool is(const struct js *restore, const char *member, const char *value)
-{
-	return strcmp(js_path_text(restore, member), value) == 0;
-}
-
 bool restore_refuses_clients(const struct js *volume)
 {
 	const struct js *restore = js_get(volume, "restore");
-	return js_is_object(restore) && !is(restore, "kind", "instant");
+	return js_is_object(restore) && !js_path_is(restore, "kind", "instant");
 }
 
 static const char *activity_of(const struct js *restore)
 {
-	return is(restore, "kind", "standby")	 ? "standby"
-	       : is(restore, "state", "stopped") ? "incomplete"
-	       : is(restore, "kind", "revert")	 ? "reverting"
-						 : "restoring";
+	return js_path_is(restore, "kind", "standby")	 ? "standby"
+	       : js_path_is(restore, "state", "stopped") ? "incomplete"
+	       : js_path_is(restore, "kind", "revert")	 ? "reverting"
+							 : "restoring";
 }
 
 static unsigned percent_of(const struct js *restore)
@@ -260,7 +255,7 @@ void health_cell_add(struct text *out, const struct js *volume)
 		return text_add(out, health);
 	if (strcmp(health, "healthy") != 0)
 		text_printf(out, "%s, ", health);
-	if (is(restore, "kind", "import")) /* only its client knows how far it is */
+	if (js_path_is(restore, "kind", "import")) /* only its client knows how far it is */
 		return text_add(out, "incomplete (import)");
 	text_printf(out, "%s (", activity_of(restore));
 	if (js_u64(js_path(restore, "standby.lag_s"), &lag_s)) {
@@ -269,7 +264,8 @@ void health_cell_add(struct text *out, const struct js *volume)
 	} else {
 		text_printf(out, "%u%%", percent_of(restore));
 	}
-	bool is_working = is(restore, "state", "running") || is(restore, "state", "following");
+	bool is_working =
+		js_path_is(restore, "state", "running") || js_path_is(restore, "state", "following");
 	text_printf(out, "%s%s)", is_working ? "" : ", ", is_working ? "" : js_path_text(restore, "state"));
 }
 
@@ -297,12 +293,13 @@ struct js *restore_lines(const struct js *volume)
 	struct text line = {0};
 	if (!js_is_object(restore))
 		return lines;
-	text_add(&line, js_is_object(standby)		? "standby"
-			: is(restore, "kind", "revert") ? "revert"
-			: is(restore, "kind", "import") ? "import"
-							: "restore");
+	text_add(&line, js_is_object(standby)			? "standby"
+			: js_path_is(restore, "kind", "revert") ? "revert"
+			: js_path_is(restore, "kind", "import") ? "import"
+								: "restore");
 	if (*source)
-		text_printf(&line, " %s %s", is(restore, "kind", "revert") ? "to snapshot" : "of", source);
+		text_printf(&line, " %s %s", js_path_is(restore, "kind", "revert") ? "to snapshot" : "of",
+			    source);
 	if (*target)
 		text_printf(&line, " from target %s", target);
 	if (*js_path_text(standby, "applying"))
@@ -327,14 +324,14 @@ struct js *restore_lines(const struct js *volume)
 		text_add(&line, ".");
 		line_end(lines, &line);
 	}
-	if (*js_path_text(standby, "behind") && !is(restore, "state", "stopped"))
+	if (*js_path_text(standby, "behind") && !js_path_is(restore, "state", "stopped"))
 		text_printf(&line, "it is behind: %s.", js_path_text(standby, "behind"));
 	line_end(lines, &line);
 	const char *message = js_path_text(restore, "message");
 	if (*message)
 		text_printf(&line, "%s: %s%s",
-			    is(restore, "state", "stopped") ? "it has stopped" : "it is waiting", message,
-			    full_stop_after(message));
+			    js_path_is(restore, "state", "stopped") ? "it has stopped" : "it is waiting",
+			    message, full_stop_after(message));
 	line_end(lines, &line);
 	text_add(&line, js_path_text(restore, "hint"));
 	line_end(lines, &line);

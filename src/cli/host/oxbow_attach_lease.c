@@ -26,10 +26,9 @@ static int node_add(struct attach *a, struct js *body)
 	if (strstr(client_socket(attach_client(a)), "://"))
 		return 0;
 	client_call(attach_client(a), "GET", "/v1/nodes", NULL, CLIENT_RESEND, &answer);
-	const struct js *nodes = js_get(answer.body, "nodes");
-	for (size_t i = 0; i < js_length(nodes); i++)
-		if (js_true(js_get(js_at(nodes, i), "is_this")))
-			js_set_text(body, "node", js_path_text(js_at(nodes, i), "id"));
+	const struct js *node = own_node(js_get(answer.body, "nodes"));
+	if (node)
+		js_set_text(body, "node", js_path_text(node, "id"));
 	int err = answer.status == 200 ? 0 : attach_answer_failed(a, &answer);
 	answer_free(&answer);
 	if (err || js_get(body, "node"))
