@@ -52,10 +52,7 @@ int audit_run(struct cli *cli)
 		js_push_also(entries, js_at(latest_first, i));
 	js_free(latest_first);
 	js_set(a.body, "entries", entries);
-	char *json = js_print(a.body, false);
-	text_free(&a.raw);
-	text_add(&a.raw, json);
-	free(json);
+	answer_reprint(&a);
 	nodes_left_out_warn(cli, a.body, "entries that only it has are missing");
 	show_list(cli, &a, "entries", columns, ARRAY_COUNT(columns));
 	if (before && !last)

@@ -51,9 +51,7 @@ int ui_run(struct cli *cli)
 		    js_path_text(a.body, "role"));
 	if (cli->json) {
 		js_set_text(a.body, "link", text_get(&link));
-		char *json = js_print(a.body, false);
-		show_json(json);
-		free(json);
+		show_js(a.body);
 	} else {
 		printf("%s\n", text_get(&link));
 	}

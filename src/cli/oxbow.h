@@ -304,6 +304,7 @@ void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3
 void show_warnings_of(const struct cli *cli, const struct js *object);
 /* Prints a JSON result and a newline, with the warnings so far. */
 void show_json(const char *json);
+void show_js(const struct js *value); /* the same */
 /* After the verb: prints the warnings that no JSON result has carried. */
 void show_finish(const struct cli *cli);
 

@@ -124,6 +124,14 @@ void daemon_resolve(struct cli *cli, const char *collection, const char *ref, ch
 	snprintf(resolved.typed, sizeof(resolved.typed), "%s", ref);
 }
 
+void answer_reprint(struct answer *answer)
+{
+	char *json = js_print(answer->body, false);
+	text_free(&answer->raw);
+	text_add(&answer->raw, json);
+	free(json);
+}
+
 int answer_done(struct answer *answer)
 {
 	answer_free(answer);

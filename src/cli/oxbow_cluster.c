@@ -244,10 +244,7 @@ int cluster_status(struct cli *cli)
 		client_call(cli->client, "GET", "/v1/reboot-check", NULL, CLIENT_RESEND, &check);
 	if (cli->json && check.status == 200) {
 		js_set_also(a.body, "nodes", js_get(check.body, "nodes"));
-		char *json = js_print(a.body, false);
-		text_free(&a.raw);
-		text_add(&a.raw, json);
-		free(json);
+		answer_reprint(&a);
 	}
 	const char *name = js_path_text(a.body, "name");
 	bool is_kubernetes = strcmp(js_path_text(a.body, "metastore"), "kubernetes") == 0;

@@ -41,9 +41,7 @@ static void show_made_as_json(const struct answer *a, const struct made *made)
 		js_set_text(whole, "secret", made->secret);
 	if (made->tls_key)
 		js_set_text(whole, "tls_key", made->tls_key);
-	char *text = js_print(whole, false);
-	show_json(text);
-	free(text);
+	show_js(whole);
 	js_free(whole);
 }
 

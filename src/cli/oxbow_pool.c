@@ -202,12 +202,10 @@ static bool other_pool_show(struct cli *cli)
 		one.body = js_at(pools, i);
 	}
 	if (one.body) {
-		char *json = js_print(one.body, false);
-		text_add(&one.raw, json);
+		answer_reprint(&one);
 		pool_complete(one.body);
 		show_details(cli, &one, pool_details, ARRAY_COUNT(pool_details));
 		text_free(&one.raw);
-		free(json);
 	}
 	answer_free(&all);
 	return one.body != NULL;

@@ -513,9 +513,7 @@ int replica_list(struct cli *cli)
 	answer_free(&a);
 	a = (struct answer){.status = 200, .body = js_object()};
 	js_set(a.body, "replicas", rows);
-	char *json = js_print(a.body, false);
-	text_add(&a.raw, json);
-	free(json);
+	answer_reprint(&a);
 	bool has_claims = false;
 	for (size_t i = 0; i < js_length(rows); i++)
 		has_claims |= js_text(js_get(js_at(rows, i), "claim")) != NULL;

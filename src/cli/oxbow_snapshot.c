@@ -82,11 +82,7 @@ static void other_nodes_snapshots_add(struct cli *cli, struct answer *a)
 	answer_free(&here);
 	answer_free(&all);
 
-	char *json = js_print(a->body, false);
-	text_free(&a->raw);
-	a->raw = (struct text){0};
-	text_add(&a->raw, json);
-	free(json);
+	answer_reprint(a);
 }
 
 int snapshot_list(struct cli *cli)

@@ -33,6 +33,8 @@ void nodes_left_out_warn(const struct cli *cli, const struct js *body, const cha
 /* The id behind a reference, so that a change can be sent twice and mean the same. */
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found);
+/* After its body was made or changed here, so that -o json prints that. */
+void answer_reprint(struct answer *answer);
 /* Frees it. EXIT_DONE. */
 int answer_done(struct answer *answer);
 /* A size in the answer, for people; good until the next call. */

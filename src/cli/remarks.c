@@ -81,6 +81,13 @@ void show_json(const char *json)
 	free(merged);
 }
 
+void show_js(const struct js *value)
+{
+	char *json = js_print(value, false);
+	show_json(json);
+	free(json);
+}
+
 void show_finish(const struct cli *cli)
 {
 	if (cli->json && printed_count < js_length(warnings)) {

@@ -354,20 +354,13 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 	return o;
 }
 
-static void js_show(const struct js *o)
-{
-	char *text = js_print(o, false);
-	show_json(text);
-	free(text);
-}
-
 static void show_attached(struct work *w, const struct attach_record *r)
 {
 	struct js *o = record_js(w, r, "attached");
 	js_set(o, "notes", w->notes);
 	w->notes = NULL;
 	if (w->cli->json)
-		js_show(o);
+		show_js(o);
 	else if (!w->cli->quiet)
 		printf("%s\n", js_path_text(o, "link"));
 	js_free(o);
@@ -839,9 +832,7 @@ int attachment_list(struct cli *cli)
 		fail_attach(&w, err);
 	js_set(a.body, "attachments", w.list);
 	w.list = NULL;
-	char *text = js_print(a.body, false);
-	text_add(&a.raw, text);
-	free(text);
+	answer_reprint(&a);
 	owners_join(js_get(a.body, "attachments"));
 	show_list(cli, &a, "attachments", columns, ARRAY_COUNT(columns));
 	answer_free(&a);
@@ -888,7 +879,7 @@ static void show_detached(struct work *w, const struct attach_record *r)
 	js_set(o, "notes", w->notes);
 	w->notes = NULL;
 	if (w->cli->json)
-		js_show(o);
+		show_js(o);
 	else if (!w->cli->quiet && stays)
 		printf("%s stays attached: it is still owned by %s\n", w->cli->args[0], r->owners[0]);
 	else if (!w->cli->quiet)
@@ -956,7 +947,7 @@ int attachment_reap(struct cli *cli)
 		struct js *o = js_object();
 		js_set(o, "reaped", w.list);
 		js_set_u64(o, "left", (uint64_t)left);
-		js_show(o);
+		show_js(o);
 		js_free(o);
 		w.list = NULL;
 	}

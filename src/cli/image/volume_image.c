@@ -438,12 +438,10 @@ int volume_export(struct cli *cli)
 	js_set_text(result.body, "format", format == IMAGE_RAW ? "raw" : "qcow2");
 	js_set_u64(result.body, "size_bytes", file.size_bytes);
 	js_set_u64(result.body, "copied_bytes", data.total_bytes);
-	char *json = js_print(result.body, false);
-	text_add(&result.raw, json);
+	answer_reprint(&result);
 	show_done(cli, &result, "%s exported to %s: %s, %s, %s copied", cli->args[0], path,
 		  js_path_text(result.body, "format"), size_format(file.size_bytes, size),
 		  size_format(data.total_bytes, copied));
-	free(json);
 	free(ref);
 	free(data.runs);
 	free(volume_ref);

@@ -41,9 +41,7 @@ static void disk_show_json(const struct guest_disk *disk, const char *xml)
 	js_set_text(o, "volume_id", disk->volume_id);
 	js_set_text(o, "target", disk->target);
 	js_set_text(o, "xml", xml);
-	char *text = js_print(o, false);
-	show_json(text);
-	free(text);
+	show_js(o);
 	js_free(o);
 }
 
