@@ -128,7 +128,7 @@ void replica_state_add(struct text *out, const struct js *replica)
 		text_printf(out, " (%s)", reason);
 }
 
-static void line_push(struct js *lines, struct text *line)
+void line_push(struct js *lines, struct text *line)
 {
 	if (line->len_bytes) {
 		line->data[0] = (char)toupper((unsigned char)line->data[0]);

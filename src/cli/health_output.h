@@ -25,6 +25,8 @@ void replica_count_add(struct text *out, const struct js *volume);
 void cause_add(struct text *out, const struct js *volume);
 /* "offline since 21:18:06 (node unreachable)", of one of status.replicas */
 void replica_state_add(struct text *out, const struct js *replica);
+/* Appends the line, with a capital letter, unless it is empty. Leaves it empty. */
+void line_push(struct js *lines, struct text *line);
 /* What Oxbow will do and what the user can do, a sentence a line; the caller frees the array. */
 struct js *outlook_lines(const struct js *volume);
 /* A line and a hint for each limit at which requests wait. */

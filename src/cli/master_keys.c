@@ -21,7 +21,7 @@ static void names_join(struct text *out, const struct js *names)
 			    js_text(js_at(names, i)) ? js_text(js_at(names, i)) : "?");
 }
 
-static void cell_set(struct js *key, const char *cell, const char *list)
+static void names_cell_set(struct js *key, const char *cell, const char *list)
 {
 	struct text text = {0};
 	names_join(&text, js_get(key, list));
@@ -41,9 +41,9 @@ static void keys_table(const struct cli *cli, const struct answer *a)
 	const struct js *keys = js_get(a->body, "keys");
 	struct text silent = {0};
 	for (size_t i = 0; i < js_length(keys); i++) {
-		cell_set(js_at(keys, i), "nodes_text", "nodes");
-		cell_set(js_at(keys, i), "missing_text", "missing_on");
-		cell_set(js_at(keys, i), "targets_text", "targets");
+		names_cell_set(js_at(keys, i), "nodes_text", "nodes");
+		names_cell_set(js_at(keys, i), "missing_text", "missing_on");
+		names_cell_set(js_at(keys, i), "targets_text", "targets");
 	}
 	names_join(&silent, js_get(a->body, "silent_nodes"));
 	if (silent.len_bytes)

@@ -268,6 +268,8 @@ struct column {
 	const char *title, *path; /* "space.free_bytes", "conditions.0.reason" */
 	enum column_kind kind;
 };
+/* Gives a row the member `key`, for a column to show: the text that `add` makes of the row. */
+void cell_set(struct js *row, const char *key, void (*add)(struct text *t, const struct js *row));
 /* A table of the objects in `list`; -o json: `answer` as it came; -q: the first column alone. */
 void show_list(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count);

@@ -6,13 +6,6 @@
 #include <time.h>
 #include <unistd.h>
 
-time_t clock_s(void)
-{
-	struct timespec ts;
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return ts.tv_sec;
-}
-
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
 static uint64_t since_wall_ns; /* older events are not printed */

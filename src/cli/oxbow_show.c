@@ -158,6 +158,14 @@ static void cell_format(const struct js *object, const struct column *c, char ce
 
 /* ---- tables ---------------------------------------------------------------------------------------------------------- */
 
+void cell_set(struct js *row, const char *key, void (*add)(struct text *t, const struct js *row))
+{
+	struct text t = {0};
+	add(&t, row);
+	js_set_text(row, key, text_get(&t));
+	text_free(&t);
+}
+
 static bool is_number(const struct column *c)
 {
 	return c->kind == COLUMN_SIZE || c->kind == COLUMN_COUNT;

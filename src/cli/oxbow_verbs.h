@@ -10,14 +10,10 @@
 
 #include "base/quantity.h"
 
-#include <time.h>
-
 /* ---- oxbow_ask.c: asking ----------------------------------------------------------------------------------------------- */
 
 /* "/v1/volumes/", "fast/db", "/snapshots" -> the encoded target, to be free()d. */
 char *target_of(const char *before, const char *ref, const char *after);
-/* Monotonic. */
-time_t clock_s(void);
 /* Takes body and target; the answer is a good one, to be freed with answer_free() or answer_done(). */
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body);
 struct answer daemon_get(struct cli *cli, const char *before, const char *ref, const char *after);

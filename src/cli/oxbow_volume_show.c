@@ -65,14 +65,6 @@ static void attached_add(struct text *t, const struct js *volume)
 		text_add(t, "-");
 }
 
-static void cell_set(struct js *volume, const char *key, void (*add)(struct text *t, const struct js *volume))
-{
-	struct text t = {0};
-	add(&t, volume);
-	js_set_text(volume, key, text_get(&t));
-	text_free(&t);
-}
-
 static void qualified_name_add(struct text *t, const struct js *volume)
 {
 	const char *pool = js_path_text(volume, "pool");

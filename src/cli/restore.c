@@ -5,7 +5,6 @@
 #include "base/size.h"
 #include "health_output.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -274,16 +273,6 @@ const char *full_stop_after(const char *text)
 	return *text && strchr(".?", text[strlen(text) - 1]) ? "" : ".";
 }
 
-static void line_end(struct js *lines, struct text *line)
-{
-	if (line->len_bytes) {
-		line->data[0] = (char)toupper((unsigned char)line->data[0]);
-		js_push_text(lines, line->data);
-	}
-	text_free(line);
-	*line = (struct text){0};
-}
-
 struct js *restore_lines(const struct js *volume)
 {
 	const struct js *restore = js_get(volume, "restore"), *standby = js_get(restore, "standby");
@@ -312,7 +301,7 @@ struct js *restore_lines(const struct js *volume)
 	if (restore_refuses_clients(volume))
 		text_printf(&line, " Clients are refused until it is %s.",
 			    js_is_object(standby) ? "promoted" : "complete");
-	line_end(lines, &line);
+	line_push(lines, &line);
 	if (*js_path_text(standby, "backup_id")) {
 		text_printf(&line, "it has backup %s, made at ",
 			    js_path_text(standby, *js_path_text(standby, "backup") ? "backup" : "backup_id"));
@@ -322,18 +311,18 @@ struct js *restore_lines(const struct js *volume)
 		text_add(&line, "). The target was last checked at ");
 		clock_add(&line, js_get(standby, "checked"));
 		text_add(&line, ".");
-		line_end(lines, &line);
+		line_push(lines, &line);
 	}
 	if (*js_path_text(standby, "behind") && !js_path_is(restore, "state", "stopped"))
 		text_printf(&line, "it is behind: %s.", js_path_text(standby, "behind"));
-	line_end(lines, &line);
+	line_push(lines, &line);
 	const char *message = js_path_text(restore, "message");
 	if (*message)
 		text_printf(&line, "%s: %s%s",
 			    js_path_is(restore, "state", "stopped") ? "it has stopped" : "it is waiting",
 			    message, full_stop_after(message));
-	line_end(lines, &line);
+	line_push(lines, &line);
 	text_add(&line, js_path_text(restore, "hint"));
-	line_end(lines, &line);
+	line_push(lines, &line);
 	return lines;
 }

@@ -182,14 +182,6 @@ static void limit_add(struct text *t, const struct js *s)
 			    size_format(js_path_u64(s, "limit_bytes_per_s"), size));
 }
 
-static void cell_set(struct js *s, const char *key, void (*add)(struct text *t, const struct js *s))
-{
-	struct text t = {0};
-	add(&t, s);
-	js_set_text(s, key, text_get(&t));
-	text_free(&t);
-}
-
 static void cells_set(struct js *s)
 {
 	cell_set(s, "action_text", action_add);

@@ -208,7 +208,7 @@ static bool is_lost(CURLcode code)
 	       code == CURLE_PARTIAL_FILE;
 }
 
-static time_t clock_s(void)
+time_t clock_s(void)
 {
 	struct timespec ts;
 	clock_gettime(CLOCK_MONOTONIC, &ts);

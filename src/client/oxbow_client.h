@@ -13,6 +13,8 @@
 #include "control/js.h"
 #include "host/host_secret.h"
 
+#include <time.h>
+
 #define CLIENT_RETRY_S 15
 
 struct client;
@@ -61,5 +63,7 @@ void client_lines(struct client *client, const char *target, uint64_t last_event
 void answer_free(struct answer *answer);
 /* Appends `text` percent-encoded, so that it may be one part of a path or a query's value. */
 void target_add(struct text *target, const char *text);
+/* Monotonic. */
+time_t clock_s(void);
 
 #endif
