@@ -60,8 +60,7 @@ static struct client *client_make(struct command_line *p)
  */
 static void names_fork(struct command_line *p)
 {
-	const bool is_backup = strcmp(p->verb->noun, "backup") == 0;
-	if (is_backup && p->cli.arg_count == 2 && !strchr(p->cli.args[0], '@') &&
+	if (p->verb->takes_two_words && p->cli.arg_count == 2 && !strchr(p->cli.args[0], '@') &&
 	    !strchr(p->cli.args[1], '@'))
 		return; /* VOLUME NAME */
 	struct uuid id;

@@ -327,8 +327,8 @@ static bool asks_for_help(const struct command_line *line)
 	const struct verb *v = line->verb;
 	if (!v || cli->arg_count == 0 || strcmp(cli->args[cli->arg_count - 1], "help") != 0)
 		return false;
-	/* Nor is it one of several names to delete. A backup may be named as VOLUME NAME. */
-	const int max_args = v->max_args == ARGS_EACH ? 1 + (strcmp(v->noun, "backup") == 0) : v->max_args;
+	/* Nor is it one of several names to delete. */
+	const int max_args = v->max_args == ARGS_EACH ? 1 + v->takes_two_words : v->max_args;
 	bool is_complete = cli->arg_count >= v->min_args && cli->arg_count <= max_args;
 	for (int id = 0; id < OPT_COUNT; id++)
 		is_complete &= !has_option(v->required, id) || cli->values[id];

@@ -251,6 +251,7 @@ struct verb {
 #define ARGS_EACH (INT_MAX - 1) /* as max_args: `run` takes one name, and is run for each that is given */
 	int min_args, max_args;
 	int (*run)(struct cli *cli);
+	bool takes_two_words; /* with ARGS_EACH: a single VOLUME@NAME may also be given as VOLUME NAME */
 };
 extern const struct verb verbs[];
 extern const size_t verb_count;
