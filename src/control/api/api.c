@@ -662,7 +662,7 @@ static int call_run(struct call *c)
 	/* Behind a load balancer, the caller may have created or renamed it a moment ago on another node. */
 	const struct api_caller *caller = c->request->caller;
 	if (err == OXE_NOENT && caller && (caller->token_id || *caller->user) &&
-	    node_facts_catch_up(c->api->node)) {
+	    node_facts_have_news(c->api->node)) {
 		call_reset(c);
 		err = route_run(c);
 	}

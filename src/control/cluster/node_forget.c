@@ -155,15 +155,8 @@ int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
 		return node_meta_away(n, why);
 	if (node_is_alive(n, &id)) {
 		/* An outage that has only just begun shows in nothing but a call. */
-		struct meta_list list;
-		struct meta *m = uuid_equal(&id, node_id(n)) ? NULL : node_meta_enter(n);
-		if (m) {
-			err = meta_get(m, "format", &list);
-			node_meta_leave(n, err);
-			if (err)
-				return node_meta_away(n, why);
-			meta_list_free(&list);
-		}
+		if (!uuid_equal(&id, node_id(n)) && node_facts_catch_up(n) != 0)
+			return node_meta_away(n, why);
 		why_set(why, OXE_BUSY, "node %s is online", ref);
 		why_hint(why, "run 'oxbow node drain %s --wait', then 'oxbow cluster leave' on that node",
 			 ref);

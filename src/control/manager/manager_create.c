@@ -102,7 +102,7 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 {
 	int err = pools_choose_now(m, wish, spec, choice, why);
 	/* Another node may have created a pool a moment ago. */
-	if ((err || choice->count < wish->replicas) && node_facts_catch_up(m->node))
+	if ((err || choice->count < wish->replicas) && node_facts_have_news(m->node))
 		err = pools_choose_now(m, wish, spec, choice, why);
 	for (uint32_t i = 0; !err && i < choice->count && choice->silent_count < SILENT_MAX;) {
 		enum pool_probe found = mirrored_pool_probe(m->node, &choice->pools[i++], &spec->id);

@@ -58,7 +58,7 @@ int node_pool_resolve(struct node *n, const char *ref, struct uuid *id, struct n
 	if (err != OXE_NOENT)
 		return err;
 	struct matches m = pools_matching(n, ref);
-	if (!m.count && node_facts_catch_up(n)) /* another node may have created it a moment ago */
+	if (!m.count && node_facts_have_news(n)) /* another node may have created it a moment ago */
 		m = pools_matching(n, ref);
 	if (m.count)
 		return match_take(&m, ref, id, why);

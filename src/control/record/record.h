@@ -47,8 +47,10 @@ uint64_t node_store_revision(const struct node *n);
 void node_store_revision_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
 /* Until the table is past that revision or went back, the node stops, or it is deadline_ns. Suspends. */
 void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns);
-/* Waits, briefly, until the table has all that the metastore holds now. Returns whether the table changed. Suspends. */
-bool node_facts_catch_up(struct node *n);
+/* Waits, briefly, until the table has all that the metastore holds now. After an error the table is as it was, which most callers accept. Suspends. */
+int node_facts_catch_up(struct node *n);
+/* The same. Returns whether the table changed. */
+bool node_facts_have_news(struct node *n);
 bool node_is_stopping(const struct node *n);
 /* How long after the sign of a node has gone its volumes are served by others. */
 uint64_t node_silence_ns(const struct node *n);

@@ -238,13 +238,12 @@ void node_facts_wait(struct node *n, uint64_t revision, uint64_t deadline_ns)
 	}
 }
 
-bool node_facts_catch_up(struct node *n)
+int node_facts_catch_up(struct node *n)
 {
 	struct meta_list list;
-	uint64_t before = n->meta->revision;
 	struct meta *m = node_meta_is_usable(n) ? node_meta_enter(n) : NULL;
 	if (!m)
-		return false;
+		return OXE_NOTREADY;
 	int err = meta_get(m, "format", &list); /* any key: the answer has the store's revision */
 	node_meta_leave(n, err);
 	if (!err) {
@@ -253,6 +252,13 @@ bool node_facts_catch_up(struct node *n)
 		if (revision)
 			node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + CATCH_UP_MAX_NS);
 	}
+	return err;
+}
+
+bool node_facts_have_news(struct node *n)
+{
+	const uint64_t before = n->meta->revision;
+	node_facts_catch_up(n);
 	return n->meta->revision != before;
 }
 
