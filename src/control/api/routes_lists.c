@@ -82,7 +82,7 @@ int snapshots_list(struct call *c)
 		return OXE_NOMEM;
 	struct snapshot_list l = {.c = c, .list = js_array()};
 	/* A volume that another node has just created must be listed, or named as left out. */
-	if (!arg_bool(c, "home") && node_meta_is_usable(c->api->node))
+	if (!arg_bool(c, "home"))
 		node_facts_catch_up(c->api->node);
 	int err = volumes_in_turns(c->api, "", &c->shown, push_snapshots, &l, &c->why);
 	struct js *names = left_out_ask(&l);

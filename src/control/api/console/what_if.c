@@ -14,7 +14,7 @@ static const char *const outcome_names[OUTCOME_COUNT] = {[OUTCOME_UNAVAILABLE] =
 
 struct scenario {
 	const struct node *node;
-	const struct backups *backups; /* or NULL */
+	const struct backups *backups;
 	uint64_t limit, moved_bytes, unmeasured_count, single_replica_count, counts[OUTCOME_COUNT];
 	struct js *volumes[OUTCOME_COUNT];
 };
@@ -40,8 +40,7 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 	js_set_u64(o, "moved_bytes", result->moved_bytes);
 	js_set_bool(o, "is_unmeasured", result->is_unmeasured);
 	js_set_bool(o, "loses_data", result->loses_data);
-	uint64_t backup_wall_ns =
-		result->loses_data && s->backups ? backup_protection_of(s->backups, id).wall_ns : 0;
+	uint64_t backup_wall_ns = result->loses_data ? backup_protection_of(s->backups, id).wall_ns : 0;
 	js_set_time(o, "last_backup", backup_wall_ns);
 	js_set_text(o, "reason",
 		    !result->loses_data ? result->reason
@@ -95,10 +94,8 @@ int node_what_if_get(struct call *c)
 	struct node *n = c->api->node;
 	char name[NODE_NAME_SIZE];
 	struct uuid id;
-	if (c->api->backups)
-		backup_targets_check(c->api->backups);
-	if (node_meta_is_usable(n))
-		node_facts_catch_up(n);
+	backup_targets_check(c->api->backups);
+	node_facts_catch_up(n);
 	if (!node_facts(n))
 		return node_meta_away(n, &c->why);
 	int err = node_resolve(n, param(c, 0), &id, &c->why);

@@ -87,7 +87,7 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	if (last->usable_wall_ns && last->checked_wall_ns &&
 	    job_volume_exists(s->api->node, &last->volume_id))
 		p->checked_wall_ns = u64_min(u64_or(p->checked_wall_ns, UINT64_MAX), last->checked_wall_ns);
-	const bool is_overdue = s->api->backups && backup_check_is_overdue(s->api->backups, last);
+	const bool is_overdue = backup_check_is_overdue(s->api->backups, last);
 	const bool is_unreadable = *last->check_error != '\0';
 	if ((!last->missing_wall_ns && !*last->foreign_name && !is_overdue && !is_unreadable) ||
 	    !job_volume_exists(s->api->node, &last->volume_id))
@@ -139,9 +139,8 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 	backup_last_walk(api->node, last_add, &search);
 	if (search.has_failed_check)
 		p->checked_wall_ns = 0;
-	if (api->backups)
-		jobs_walk(backups_jobs(api->backups), waiting_add,
-			  &(struct job_search){p, rt_wall_ns(node_rt(api->node))});
+	jobs_walk(backups_jobs(api->backups), waiting_add,
+		  &(struct job_search){p, rt_wall_ns(node_rt(api->node))});
 }
 
 void backup_problems_add_volume(struct backup_problems *p, const struct survey *s,

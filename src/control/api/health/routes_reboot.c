@@ -311,8 +311,7 @@ int reboot_check_get(struct call *c)
 {
 	struct node *n = c->api->node;
 	struct uuid subject_id = {0};
-	if (node_meta_is_usable(n))
-		node_facts_catch_up(n);
+	node_facts_catch_up(n);
 	node_cluster_confirm(n);
 	if (!node_facts(n))
 		return node_meta_away(n, &c->why);

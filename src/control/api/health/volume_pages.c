@@ -151,7 +151,7 @@ static size_t rows_choose(const struct api *api, const struct query *q, const st
 			continue;
 		if (q->sort != SORT_NODE)
 			r.node = NULL;
-		if (q->sort == SORT_PROTECTION && api->backups)
+		if (q->sort == SORT_PROTECTION)
 			r.backup = backup_protection_of(api->backups, &v->id);
 		if (q->sort == SORT_SIZE)
 			r.rank = v->size_bytes;
@@ -225,8 +225,7 @@ static void page_describe(struct call *c, struct page *page)
 static struct js *show_failing_targets(struct backups *b)
 {
 	struct js *list = js_array();
-	for (const char *name = b ? backup_target_next(b, "") : NULL; name;
-	     name = backup_target_next(b, name)) {
+	for (const char *name = backup_target_next(b, ""); name; name = backup_target_next(b, name)) {
 		const struct node_why *why = backup_target_failure(b, name);
 		if (!why)
 			continue;
@@ -253,7 +252,7 @@ int volumes_page(struct call *c)
 	int err = query_parse(c, &q);
 	if (err)
 		return err;
-	if (q.sort == SORT_PROTECTION && c->api->backups)
+	if (q.sort == SORT_PROTECTION)
 		backup_targets_check(c->api->backups);
 	const struct census_cache *census =
 		q.needs_census && !c->request->is_passed_on ? census_recent(c) : NULL;
