@@ -171,13 +171,11 @@ int token_put(struct call *c)
 		token_set_revoked(old);
 	}
 	err = token_add(c, &next, &token);
-	if (!err && has_namesakes) {
-		char *text = mem_printf("tokens named %s that were created on other nodes stay valid; "
-					"'oxbow token revoke %s' ends them all, and this one too",
-					token.name, token.name);
-		result_warn(c, text);
-		free(text);
-	}
+	if (!err && has_namesakes)
+		result_warn(c,
+			    "tokens named %s that were created on other nodes stay valid; "
+			    "'oxbow token revoke %s' ends them all, and this one too",
+			    token.name, token.name);
 	return err;
 }
 
@@ -216,13 +214,11 @@ int token_delete(struct call *c)
 	int err = revoke_all(c, param(c, 0), arg_bool(c, "all") ? missed : NULL);
 	if (!err && js_length(missed))
 		c->result = js_object();
-	for (size_t i = 0; !err && i < js_length(missed); i++) {
-		char *text = mem_printf("node %s did not confirm the revocation, and accepts the token until "
-					"it has read the metastore",
-					js_text(js_at(missed, i)));
-		result_warn(c, text);
-		free(text);
-	}
+	for (size_t i = 0; !err && i < js_length(missed); i++)
+		result_warn(c,
+			    "node %s did not confirm the revocation, and accepts the token until "
+			    "it has read the metastore",
+			    js_text(js_at(missed, i)));
 	js_free(missed);
 	return c->result ? 0 : result_none(c, err);
 }

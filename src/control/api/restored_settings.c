@@ -91,13 +91,6 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 
 /* ---- warnings ---- */
 
-/* Takes the text. */
-static void warn(struct call *c, char *text)
-{
-	warning_add(c, text);
-	free(text);
-}
-
 /* False: the job restores the content only. */
 static bool settings_of(const struct job *job, struct backup_settings *out)
 {
@@ -116,14 +109,16 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 	const uint32_t wanted = f ? (uint32_t)u64_or(f->wish.replicas, f->placed_count) : 1;
 	if (!arg_is_set(c, "replicas")) {
 		if (wanted < was->wish.replicas)
-			warn(c, mem_printf("%s has %u replica%s, and its original had %u. Once there are "
-					   "pools for them: oxbow volume set %s --replicas %u",
-					   name, wanted, wanted == 1 ? "" : "s", was->wish.replicas, name,
-					   was->wish.replicas));
+			result_warn(c,
+				    "%s has %u replica%s, and its original had %u. Once there are "
+				    "pools for them: oxbow volume set %s --replicas %u",
+				    name, wanted, wanted == 1 ? "" : "s", was->wish.replicas, name,
+				    was->wish.replicas);
 		else if (!f && was->is_longhorns && domains_count(facts, SPREAD_NODE) > 1)
-			warn(c, mem_printf("%s is not replicated: Longhorn's backups have no replica count. "
-					   "Once it is complete: oxbow volume set %s --replicas 2",
-					   name, name));
+			result_warn(c,
+				    "%s is not replicated: Longhorn's backups have no replica count. "
+				    "Once it is complete: oxbow volume set %s --replicas 2",
+				    name, name);
 	}
 	if (!f)
 		return;
@@ -132,8 +127,8 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 	for (uint32_t i = 0; view && i < view->count; i++)
 		in_sync += view->roles[i] == VIEW_MEMBER;
 	if (in_sync < wanted)
-		warn(c, mem_printf("%s has %u of %u replicas; Oxbow adds the rest when a pool is eligible",
-				   name, in_sync, wanted));
+		result_warn(c, "%s has %u of %u replicas; Oxbow adds the rest when a pool is eligible", name,
+			    in_sync, wanted);
 	struct text lost = {0};
 	if (!arg_is_set(c, "spread") && f->wish.spread != was->wish.spread)
 		text_printf(&lost, " --spread %s", wish_spread_name(was->wish.spread));
@@ -142,9 +137,10 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 	if (!arg_is_set(c, "tags") && strcmp(f->wish.tags, was->wish.tags) != 0)
 		text_printf(&lost, " --tags '%s'", was->wish.tags);
 	if (lost.len_bytes)
-		warn(c, mem_printf("%s lacks its original's placement policy. Once there are pools for that: "
-				   "oxbow volume set %s%s",
-				   name, name, text_get(&lost)));
+		result_warn(c,
+			    "%s lacks its original's placement policy. Once there are pools for that: "
+			    "oxbow volume set %s%s",
+			    name, name, text_get(&lost));
 	text_free(&lost);
 }
 
@@ -160,9 +156,10 @@ static void rules_warn(struct call *c, const struct job *job, const struct volum
 	if (lost.len_bytes && now.replicas < was->replicas)
 		text_printf(&lost, " --replicas %u", was->replicas);
 	if (lost.len_bytes)
-		warn(c, mem_printf("%s lacks its original's minimum of in-sync replicas or its quorum. Once "
-				   "there are enough pools: oxbow volume set %s%s",
-				   job->subject, job->subject, text_get(&lost)));
+		result_warn(c,
+			    "%s lacks its original's minimum of in-sync replicas or its quorum. Once "
+			    "there are enough pools: oxbow volume set %s%s",
+			    job->subject, job->subject, text_get(&lost));
 	text_free(&lost);
 }
 
@@ -176,13 +173,15 @@ void restored_settings_warn(struct call *c, const struct job *job)
 	if (node_facts(c->api->node))
 		rules_warn(c, job, &was.wish);
 	if (was.had_hosts)
-		warn(c, mem_printf("the original of %s had a list of allowed hosts, which backups do not "
-				   "hold. Set it again with 'oxbow volume allow %s'",
-				   job->subject, job->subject));
+		result_warn(c,
+			    "the original of %s had a list of allowed hosts, which backups do not "
+			    "hold. Set it again with 'oxbow volume allow %s'",
+			    job->subject, job->subject);
 	if (was.lacks_labels)
-		warn(c, mem_printf("some labels of the original of %s did not fit into the backup, and were "
-				   "not restored",
-				   job->subject));
+		result_warn(c,
+			    "some labels of the original of %s did not fit into the backup, and were "
+			    "not restored",
+			    job->subject);
 }
 
 /* ---- schedules ---- */
@@ -217,7 +216,7 @@ void restored_schedules_join(struct call *c, const struct job *job)
 							   strncmp(name, backup, strlen(name)) == 0,
 					   .schedules = was.schedules};
 	if (schedules_inherit(c->api->schedules, &heir, &why))
-		warn(c, mem_printf("cannot put %s under its original's schedules: %s", name, why.message));
+		result_warn(c, "cannot put %s under its original's schedules: %s", name, why.message);
 
 	struct coverage coverage = {
 		.node = n, .volume = {.id = heir.id, .is_replicated = true}, .names = js_object()};
@@ -233,24 +232,24 @@ void restored_schedules_join(struct call *c, const struct job *job)
 			text_printf(list, "%s%s", list->len_bytes ? ", " : "", schedule);
 	}
 	if (absent.len_bytes)
-		warn(c,
-		     mem_printf("this cluster lacks these schedules of the original of %s: %s. Create them "
-				"with 'oxbow schedule create' and --volume %s",
-				name, text_get(&absent), name));
+		result_warn(c,
+			    "this cluster lacks these schedules of the original of %s: %s. Create them "
+			    "with 'oxbow schedule create' and --volume %s",
+			    name, text_get(&absent), name);
 	if (missing.len_bytes)
-		warn(c, mem_printf("%s is not under these schedules of its original: %s. The label "
-				   "schedule/NAME puts it under one",
-				   name, text_get(&missing)));
+		result_warn(c,
+			    "%s is not under these schedules of its original: %s. The label "
+			    "schedule/NAME puts it under one",
+			    name, text_get(&missing));
 	else if (!absent.len_bytes && !coverage.is_backed_up &&
 		 text_has_prefix_any_case(document_text(job->spec, "origin"), "schedule/"))
-		warn(c,
-		     mem_printf(
-			     "no schedule backs %s up, and one did its original. See 'oxbow schedule list'",
-			     name));
+		result_warn(c, "no schedule backs %s up, and one did its original. See 'oxbow schedule list'",
+			    name);
 	if (was.lacks_schedules)
-		warn(c, mem_printf("the backup could not name all schedules of the original of %s. See "
-				   "'oxbow schedule list'",
-				   name));
+		result_warn(c,
+			    "the backup could not name all schedules of the original of %s. See "
+			    "'oxbow schedule list'",
+			    name);
 	text_free(&missing);
 	text_free(&absent);
 	js_free(coverage.names);

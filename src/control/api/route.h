@@ -314,7 +314,7 @@ void result_created(struct call *c, bool created, struct js *value);
 int result_none(struct call *c, int err);
 void result_list(struct call *c, const char *name, struct js *list);
 /* Adds to the "warnings" of the result. */
-void result_warn(struct call *c, const char *text);
+void result_warn(struct call *c, const char *format, ...) OX_PRINTF(2, 3);
 
 /* routes_jobs.c */
 int jobs_list(struct call *c);

@@ -18,6 +18,9 @@
 #include "control/record/pool_ref.h"
 #include "control/record/record.h"
 
+#include <stdarg.h>
+#include <stdio.h>
+
 void result_created(struct call *c, bool created, struct js *value)
 {
 	c->status = created ? 201 : 200;
@@ -36,11 +39,18 @@ void result_list(struct call *c, const char *name, struct js *list)
 	js_set(c->result, name, list);
 }
 
-void result_warn(struct call *c, const char *text)
+void result_warn(struct call *c, const char *format, ...)
 {
+	char *text;
+	va_list args;
+	va_start(args, format);
+	if (vasprintf(&text, format, args) < 0)
+		mem_exhausted("a warning");
+	va_end(args);
 	if (!js_get(c->result, "warnings"))
 		js_set(c->result, "warnings", js_array());
 	js_push_text(js_get(c->result, "warnings"), text);
+	free(text);
 }
 
 /* ---- the daemon ------------------------------------------------------------------------------------------------------ */

@@ -215,7 +215,7 @@ int jobs_rate_put(struct call *c)
 		why_hint(&c->why, "%s",
 			 status ? "check for free space in its data directory"
 				: "repeat this when it is back");
-		result_warn(c, c->why.message);
+		result_warn(c, "%s", c->why.message);
 		if (status || !js_length(js_get(c->result, "rates")))
 			err = status == 507 ? OXE_NOSPC : OXE_INDOUBT;
 	}

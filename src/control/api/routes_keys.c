@@ -54,11 +54,10 @@ void encryption_warn(struct call *c, const struct node_volume *v)
 	if (!master_keys_is_undecided(c->api->node, v->info.key.master_id))
 		return;
 	const struct master_key_info master = master_keys_describe(c->api->node, v->info.key.master_id);
-	char *text = mem_printf("volume %s uses master key %s, one of several named \"%s\". Keep that key "
-				"until 'oxbow key rotate' says that it can be removed",
-				v->info.name, master.id, master.name);
-	warning_add(c, text);
-	free(text);
+	result_warn(c,
+		    "volume %s uses master key %s, one of several named \"%s\". Keep that key "
+		    "until 'oxbow key rotate' says that it can be removed",
+		    v->info.name, master.id, master.name);
 }
 
 void encryption_show(const struct node *n, const struct node_volume *v, struct js *volume)

@@ -143,12 +143,8 @@ int volume_revert_post(struct call *c)
 	if (err)
 		return err;
 	c->result = show_volume(c->api, &v);
-	if (damaged_bytes) {
-		char *text =
-			mem_printf("%s of the snapshot is damaged, and reads as errors until it is written",
-				   size_format(damaged_bytes, (char[SIZE_TEXT_MAX]){0}));
-		warning_add(c, text);
-		free(text);
-	}
+	if (damaged_bytes)
+		result_warn(c, "%s of the snapshot is damaged, and reads as errors until it is written",
+			    size_format(damaged_bytes, (char[SIZE_TEXT_MAX]){0}));
 	return 0;
 }

@@ -13,9 +13,6 @@ int backup_restore_post(struct call *c);
 int volume_restore_post(struct call *c);
 int volume_promote_post(struct call *c);
 
-/* routes_volumes.c: adds to the "warnings" of c->result. */
-void warning_add(struct call *c, const char *text);
-
 /* routes_volumes.c, for a route with the placement fields of POST /v1/volumes. */
 
 /* Checks those fields. OXE_NOTREADY: the node that "node" names must create the volume. */

@@ -228,13 +228,6 @@ const char *snapshot_schedule_name(const struct snapshot_info *snapshot, char ou
 	return out;
 }
 
-/* Takes `text`. */
-static void warning_add(struct js *warnings, char *text)
-{
-	js_push_text(warnings, text);
-	free(text);
-}
-
 static bool unknown_schedule_add(void *ctx, const char *key, struct js *value)
 {
 	const struct report *r = ctx;
@@ -245,25 +238,23 @@ static bool unknown_schedule_add(void *ctx, const char *key, struct js *value)
 	return true;
 }
 
-static bool unknown_schedule_warn(void *warnings, const char *name, struct js *value)
+static bool unknown_schedule_warn(void *call, const char *name, struct js *value)
 {
+	struct call *c = call;
 	(void)value;
-	warning_add(warnings, mem_printf("volumes have the label " SCHEDULE_LABEL_PREFIX
-					 "%s, but there is no schedule %s",
-					 name, name));
-	return js_length(warnings) < WARNINGS_MAX;
+	result_warn(c, "volumes have the label " SCHEDULE_LABEL_PREFIX "%s, but there is no schedule %s",
+		    name, name);
+	return js_length(js_get(c->result, "warnings")) < WARNINGS_MAX;
 }
 
 /* A misspelt name in a StorageClass would otherwise leave its volumes without backups unnoticed. */
-static struct js *unknown_schedule_warnings(struct api *api)
+static void unknown_schedules_warn(struct call *c)
 {
-	struct report r = {.api = api, .list = js_object()};
-	struct js *warnings = js_array();
-	document_for_each(d, node_facts(api->node), DOCUMENT_LABELS)
+	struct report r = {.api = c->api, .list = js_object()};
+	document_for_each(d, node_facts(c->api->node), DOCUMENT_LABELS)
 		js_walk(js_get(d->value, "labels"), unknown_schedule_add, &r);
-	js_walk(r.list, unknown_schedule_warn, warnings);
+	js_walk(r.list, unknown_schedule_warn, c);
 	js_free(r.list);
-	return warnings;
 }
 
 int schedules_list(struct call *c)
@@ -272,43 +263,41 @@ int schedules_list(struct call *c)
 	if (!node_facts(c->api->node))
 		return node_meta_away(c->api->node, &c->why);
 	result_list(c, "schedules", show_schedules(c->api, &c->shown));
-	js_set(c->result, "warnings", unknown_schedule_warnings(c->api));
+	js_set(c->result, "warnings", js_array());
+	unknown_schedules_warn(c);
 	return 0;
 }
 
 static void result_schedule(struct call *c, const struct schedule *s, bool has_results)
 {
 	struct report r = report_new(c->api, &c->shown);
-	struct js *warnings = js_array();
 	r.has_results = has_results;
 	c->result = show_schedule(&r, s);
 	free(r.volumes);
+	js_set(c->result, "warnings", js_array());
 	const bool awaits_volumes =
 		!document_u64(c->result, "volume_count") && !js_is_object(js_get(c->result, "problem"));
 	if (awaits_volumes && (s->selects_all || *s->selector))
-		warning_add(warnings, mem_printf("no volume matches schedule %s yet", s->name));
+		result_warn(c, "no volume matches schedule %s yet", s->name);
 	else if (awaits_volumes)
-		warning_add(
-			warnings,
-			mem_printf("schedule %s covers no volume yet: give it --volume, --label or "
-				   "--all-volumes, or run 'oxbow volume label VOLUME " SCHEDULE_LABEL_PREFIX
-				   "%s'",
-				   s->name, s->name));
+		result_warn(c,
+			    "schedule %s covers no volume yet: give it --volume, --label or "
+			    "--all-volumes, or run 'oxbow volume label VOLUME " SCHEDULE_LABEL_PREFIX "%s'",
+			    s->name, s->name);
 	if (s->action != SCHEDULE_SCRUB && retention_keeps_all(&s->retention))
-		warning_add(warnings,
-			    mem_printf("schedule %s keeps every %s: set a limit such as --keep-daily 7",
-				       s->name, schedule_action_name(s->action)));
+		result_warn(c, "schedule %s keeps every %s: set a limit such as --keep-daily 7", s->name,
+			    schedule_action_name(s->action));
 	struct scheduled_volume refused;
 	if (schedule_finds_refused_volume(c->api->node, s, false, &refused))
-		warning_add(warnings, mem_printf("backups of encrypted volumes such as %s fail, because "
-						 "target %s has no passphrase",
-						 refused.name, s->target));
+		result_warn(c,
+			    "backups of encrypted volumes such as %s fail, because "
+			    "target %s has no passphrase",
+			    refused.name, s->target);
 	if (schedule_zone_is_outdated(c->api->schedules, s))
-		warning_add(warnings,
-			    mem_printf("this node has other rules for %s than schedule %s; to use them, run "
-				       "'oxbow schedule update %s --time-zone %s'",
-				       s->zone.name, s->name, s->name, s->zone.name));
-	js_set(c->result, "warnings", warnings);
+		result_warn(c,
+			    "this node has other rules for %s than schedule %s; to use them, run "
+			    "'oxbow schedule update %s --time-zone %s'",
+			    s->zone.name, s->name, s->name, s->zone.name);
 }
 
 int schedule_show(struct call *c)

@@ -129,21 +129,11 @@ int volume_placement_check(struct call *c, const struct volume_spec *spec)
 	return err;
 }
 
-void warning_add(struct call *c, const char *text)
-{
-	if (!js_get(c->result, "warnings"))
-		js_set(c->result, "warnings", js_array());
-	js_push_text(js_get(c->result, "warnings"), text);
-}
-
 static void move_obstacle_warn(struct call *c, const struct node_volume *v)
 {
 	char obstacle[MOVE_OBSTACLE_SIZE];
-	if (!master_keys_move_obstacle(c->api->node, &v->info.id, obstacle))
-		return;
-	char *text = mem_printf("volume %s: %s", v->info.name, obstacle);
-	warning_add(c, text);
-	free(text);
+	if (master_keys_move_obstacle(c->api->node, &v->info.id, obstacle))
+		result_warn(c, "volume %s: %s", v->info.name, obstacle);
 }
 
 /* V21: passes a repeat on to the node that has the local volume with this id, instead of making a second one. OXE_NOTREADY. */
@@ -232,7 +222,7 @@ int snapshot_clone(struct call *c)
 	namesakes_warn(c, false);
 	char warning[400];
 	if (manager_overcommit_warning(c->api->manager, &v.info.id, warning, sizeof(warning)))
-		warning_add(c, warning);
+		result_warn(c, "%s", warning);
 	move_obstacle_warn(c, &v);
 	return 0;
 }

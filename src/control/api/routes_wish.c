@@ -45,16 +45,14 @@ int wish_take(struct call *c, struct volume_wish *w)
 /* Both settings are allowed, and seldom meant. */
 static void rules_warn(struct call *c, const struct node_mirror_info *m)
 {
-	char text[120];
 	uint32_t in_sync = 0;
 	for (uint32_t i = 0; i < m->copy_count; i++)
 		in_sync += strcmp(m->copies[i].role, "member") == 0;
-	snprintf(text, sizeof(text), "writes wait until %u replicas are in sync, and %u %s",
-		 m->wish.min_in_sync, in_sync, in_sync == 1 ? "is" : "are");
 	if (m->wish.min_in_sync > u64_max(in_sync, 1))
-		warning_add(c, text);
+		result_warn(c, "writes wait until %u replicas are in sync, and %u %s", m->wish.min_in_sync,
+			    in_sync, in_sync == 1 ? "is" : "are");
 	if (m->wish.quorum == QUORUM_MAJORITY && u64_or(m->wish.replicas, m->copy_count) < 3)
-		warning_add(c, "the majority rule does not apply until the volume has 3 replicas");
+		result_warn(c, "the majority rule does not apply until the volume has 3 replicas");
 }
 
 int volume_wish_patch(struct call *c)
