@@ -9,6 +9,7 @@
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
 #include "control/api/route.h"
+#include "control/record/document.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -433,33 +434,27 @@ void elsewhere_free(struct elsewhere *e)
 
 /* ---- at the other end -------------------------------------------------------------------------------------------------------- */
 
-static const char *text_of(const struct js *q, const char *key)
-{
-	const char *text = js_text(js_get(q, key));
-	return text ? text : "";
-}
-
 static void question_run(struct api *api, const struct js *q, enum api_role most, struct api_reply *reply)
 {
 	struct api_caller caller = {0};
-	const char *body = text_of(q, "body");
+	const char *body = document_text(q, "body");
 	uint8_t first_digest[DIGEST_BYTES];
-	const bool has_digest = hex_parse(text_of(q, "digest"), first_digest, DIGEST_BYTES);
+	const bool has_digest = hex_parse(document_text(q, "digest"), first_digest, DIGEST_BYTES);
 	const struct api_request request = {.caller = &caller,
-					    .method = text_of(q, "method"),
-					    .target = text_of(q, "target"),
+					    .method = document_text(q, "method"),
+					    .target = document_text(q, "target"),
 					    .body = body,
 					    .body_len_bytes = strlen(body),
 					    .request_id = js_text(js_get(q, "request_id")),
 					    .first_digest = has_digest ? first_digest : NULL,
 					    .is_passed_on = true};
-	if (api_role_parse(text_of(q, "role"), &caller.role) != 0 ||
+	if (api_role_parse(document_text(q, "role"), &caller.role) != 0 ||
 	    strlen(request.target) >= API_TARGET_MAX_BYTES) {
 		api_reply_error(reply, 400, OXE_INVAL, "cannot parse a request forwarded by another node",
 				"check that all nodes run compatible versions");
 		return;
 	}
-	snprintf(caller.name, sizeof(caller.name), "%.120s, via another node", text_of(q, "caller"));
+	snprintf(caller.name, sizeof(caller.name), "%.120s, via another node", document_text(q, "caller"));
 	/* An operator can add to the audit trail anyway, and it must outlive its node. */
 	const bool is_capped = caller.role > most && strcmp(request.target, "/v1/audit-copies") != 0;
 	caller.role = is_capped ? most : caller.role;

@@ -189,7 +189,7 @@ static void use_count(void *ctx, uint64_t master_id, const char *volume)
 
 static uint64_t reported_id(const struct js *key)
 {
-	return master_key_id_parse(member_text(key, "id"));
+	return master_key_id_parse(document_text(key, "id"));
 }
 
 /* 0: the node reported no key of that name. */
@@ -197,7 +197,8 @@ static uint64_t current_id(const struct key_holder *h, const char *name)
 {
 	const struct js *keys = js_get(h->report, "keys");
 	for (size_t i = 0; i < js_length(keys); i++)
-		if (member_is(js_at(keys, i), "name", name) && js_true(js_get(js_at(keys, i), "is_current")))
+		if (document_is(js_at(keys, i), "name", name) &&
+		    js_true(js_get(js_at(keys, i), "is_current")))
 			return reported_id(js_at(keys, i));
 	return 0;
 }
@@ -213,7 +214,7 @@ static bool holder_has(const struct key_holder *h, uint64_t id)
 
 static void reported_key_add(struct cluster_keys *all, const struct js *key)
 {
-	const char *name = member_text(key, "name");
+	const char *name = document_text(key, "name");
 	struct key_use *use = use_of(all, reported_id(key));
 	if (!use)
 		return;
@@ -303,7 +304,7 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 		const struct js *unlisted = js_get(h->report, "unlisted_volumes");
 		for (size_t i = 0; h->report != all->own_report && i < js_length(unlisted); i++)
 			use_count(all, reported_id(js_at(unlisted, i)),
-				  member_text(js_at(unlisted, i), "volume"));
+				  document_text(js_at(unlisted, i), "volume"));
 	}
 	qsort(all->keys, all->count, sizeof(*all->keys), by_name_and_state);
 	return all;
@@ -394,10 +395,10 @@ int master_keys_get(struct call *c)
 
 static int report_check(const char *node, const struct js *report, struct node_why *why)
 {
-	const char *closed = member_text(report, "closed_pool"),
-		   *orphaned = member_text(report, "pool_with_orphans");
-	if (*member_text(report, "error"))
-		return why_set(why, OXE_NOKEY, "node %s: %s", node, member_text(report, "error"));
+	const char *closed = document_text(report, "closed_pool"),
+		   *orphaned = document_text(report, "pool_with_orphans");
+	if (*document_text(report, "error"))
+		return why_set(why, OXE_NOKEY, "node %s: %s", node, document_text(report, "error"));
 	if (*closed) {
 		why_set(why, OXE_BUSY,
 			"pool \"%s\" of node %s is not open, and its volumes may still need a previous key",
@@ -421,8 +422,8 @@ static int rotation_request(struct node *n, const struct js *keys, struct node_w
 	int err = 0;
 	for (size_t i = 0; !err && i < js_length(keys); i++) {
 		const struct js *key = js_at(keys, i);
-		const char *name = member_text(key, "name");
-		if (member_is(key, "state", "current") && pool_name_check(name) == 0)
+		const char *name = document_text(key, "name");
+		if (document_is(key, "state", "current") && pool_name_check(name) == 0)
 			err = master_keys_rotation_request(n, name, reported_id(key), why);
 	}
 	if (!err)
@@ -439,7 +440,7 @@ static struct cluster_keys *cluster_keys_gather_settled(struct api *api)
 		struct cluster_keys *all = node_meta_is_usable(api->node) ? cluster_keys_gather(api) : NULL;
 		bool has_orphans = false;
 		for (size_t i = 0; all && i < all->holder_count; i++)
-			has_orphans |= *member_text(all->holders[i].report, "pool_with_orphans") != '\0';
+			has_orphans |= *document_text(all->holders[i].report, "pool_with_orphans") != '\0';
 		if (!has_orphans || is_last || node_is_stopping(api->node))
 			return all;
 		cluster_keys_free(all);

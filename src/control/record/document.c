@@ -75,6 +75,11 @@ const char *document_text(const struct js *value, const char *field)
 	return text ? text : "";
 }
 
+bool document_is(const struct js *value, const char *field, const char *text)
+{
+	return strcmp(document_text(value, field), text) == 0;
+}
+
 uint64_t document_u64(const struct js *value, const char *field)
 {
 	uint64_t number;

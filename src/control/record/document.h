@@ -70,6 +70,7 @@ uint64_t document_changes(const struct facts *f, enum document_kind kind);
 
 /* Fields of a value. What is missing or of another type reads as "", 0 or nil. */
 const char *document_text(const struct js *value, const char *field);
+bool document_is(const struct js *value, const char *field, const char *text);
 uint64_t document_u64(const struct js *value, const char *field);
 struct uuid document_uuid(const struct js *value, const char *field);
 

@@ -227,7 +227,7 @@ int history_get(struct call *c)
 			uint64_t sum = ring_get(ring, slot, series), theirs;
 			for (uint32_t i = 0; i < others->count; i++) {
 				const struct js *answer = others->of[i].answer;
-				uint64_t first = member_u64(answer, "start_s") / SLOT_S;
+				uint64_t first = document_u64(answer, "start_s") / SLOT_S;
 				if (slot >= first &&
 				    js_u64(js_at(js_get(answer, series_names[series]), slot - first),
 					   &theirs))

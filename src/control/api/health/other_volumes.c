@@ -365,7 +365,7 @@ void other_volume_hint(struct call *c)
 void namesakes_warn(struct call *c, bool ask)
 {
 	char node[NODE_NAME_SIZE];
-	const char *name = member_text(c->result, "name");
+	const char *name = document_text(c->result, "name");
 	struct survey s = survey_new(c->api);
 	if (ask && !c->request->is_passed_on) {
 		survey_include_all(&s);

@@ -9,33 +9,10 @@
 
 static_assert(HEALTH_REPLICAS_MAX == VIEW_REPLICAS_MAX, "every replica has a health");
 
-const char *member_text(const struct js *object, const char *key)
-{
-	const char *text = js_text(js_get(object, key));
-	return text ? text : "";
-}
-
-bool member_is(const struct js *object, const char *key, const char *text)
-{
-	return strcmp(member_text(object, key), text) == 0;
-}
-
-uint64_t member_u64(const struct js *object, const char *key)
-{
-	uint64_t number;
-	return js_u64(js_get(object, key), &number) ? number : 0;
-}
-
-uint64_t member_time(const struct js *object, const char *key)
+static uint64_t member_time(const struct js *object, const char *key)
 {
 	uint64_t wall_ns;
 	return js_time(js_get(object, key), &wall_ns) ? wall_ns : 0;
-}
-
-struct uuid member_uuid(const struct js *object, const char *key)
-{
-	struct uuid id;
-	return uuid_parse(member_text(object, key), &id) == 0 ? id : (struct uuid){0};
 }
 
 /* ---- volumes ---- */
@@ -113,21 +90,21 @@ static struct replica_report replica_of(const struct node_copy_info *c)
 
 static struct replica_report replica_decode(const struct js *copy)
 {
-	return (struct replica_report){.pool_id = member_uuid(copy, "pool_id"),
-				       .role = role_named(member_text(copy, "role")),
-				       .is_open = member_is(copy, "session", "open"),
-				       .is_lost = member_is(copy, "session", "lost"),
-				       .has_error = *member_text(copy, "last_error"),
-				       .is_corrupt = member_is(copy, "last_error", err_name(OXE_CORRUPT)),
+	return (struct replica_report){.pool_id = document_uuid(copy, "pool_id"),
+				       .role = role_named(document_text(copy, "role")),
+				       .is_open = document_is(copy, "session", "open"),
+				       .is_lost = document_is(copy, "session", "lost"),
+				       .has_error = *document_text(copy, "last_error"),
+				       .is_corrupt = document_is(copy, "last_error", err_name(OXE_CORRUPT)),
 				       .is_ahead = js_true(js_get(copy, "is_ahead")),
 				       .is_stale = js_true(js_get(copy, "is_stale")),
-				       .has_trouble = *member_text(copy, "trouble"),
+				       .has_trouble = *document_text(copy, "trouble"),
 				       .blocks_requests = js_true(js_get(copy, "blocks_requests")),
 				       .is_full = js_true(js_get(copy, "is_full")),
 				       .is_needed = js_true(js_get(copy, "is_needed")),
-				       .why = member_text(copy, "why"),
-				       .done_bytes = member_u64(copy, "fill_done_bytes"),
-				       .total_bytes = member_u64(copy, "fill_total_bytes"),
+				       .why = document_text(copy, "why"),
+				       .done_bytes = document_u64(copy, "fill_done_bytes"),
+				       .total_bytes = document_u64(copy, "fill_total_bytes"),
 				       .lost_wall_ns = member_time(copy, "lost_since")};
 }
 
@@ -137,15 +114,15 @@ static struct restore_status *restore_decode(const struct js *restore)
 		return NULL;
 	const struct js *standby = js_get(restore, "standby");
 	struct restore_status *status = mem_alloc(sizeof(*status));
-	*status = (struct restore_status){.kind = mem_strdup(member_text(restore, "kind")),
-					  .state = mem_strdup(member_text(restore, "state")),
-					  .target = mem_strdup(member_text(restore, "target")),
-					  .message = mem_strdup(member_text(restore, "message")),
-					  .hint = mem_strdup(member_text(restore, "hint")),
-					  .waiting_requests = member_u64(restore, "waiting_requests"),
-					  .waiting_ms = member_u64(restore, "waiting_ms"),
+	*status = (struct restore_status){.kind = mem_strdup(document_text(restore, "kind")),
+					  .state = mem_strdup(document_text(restore, "state")),
+					  .target = mem_strdup(document_text(restore, "target")),
+					  .message = mem_strdup(document_text(restore, "message")),
+					  .hint = mem_strdup(document_text(restore, "hint")),
+					  .waiting_requests = document_u64(restore, "waiting_requests"),
+					  .waiting_ms = document_u64(restore, "waiting_ms"),
 					  .is_standby = js_is_object(standby),
-					  .behind = mem_strdup(member_text(standby, "behind")),
+					  .behind = mem_strdup(document_text(standby, "behind")),
 					  .backup_wall_ns = member_time(standby, "backup_created")};
 	return status;
 }
@@ -186,39 +163,39 @@ void volume_report_fill(struct api *api, const struct node_volume *v, struct vol
 void volume_report_decode(struct js *volume, const struct uuid *from, struct volume_report *out)
 {
 	const struct js *mirror = js_get(volume, "mirror"), *encryption = js_get(volume, "encryption");
-	const struct uuid id = member_uuid(volume, "id");
-	report_begin(out, &id, from, member_text(volume, "name"));
+	const struct uuid id = document_uuid(volume, "id");
+	report_begin(out, &id, from, document_text(volume, "name"));
 	if (js_true(js_get(encryption, "is_key_missing")))
 		snprintf(out->missing_key, sizeof(out->missing_key), "%s",
-			 member_text(encryption, "master_key_id"));
+			 document_text(encryption, "master_key_id"));
 	out->is_replicated = js_is_object(mirror);
 	out->is_damaged = js_true(js_get(volume, "is_damaged"));
-	out->is_open = member_u64(volume, "open_count") > 0;
-	out->waited_ms = member_u64(volume, "waited_ms");
+	out->is_open = document_u64(volume, "open_count") > 0;
+	out->waited_ms = document_u64(volume, "waited_ms");
 	out->restore = restore_decode(js_get(volume, "restore"));
 	out->shown = volume;
 	if (!out->is_replicated) {
 		const struct js *status = js_get(volume, "status");
-		out->pool_id = member_uuid(volume, "pool_id");
-		snprintf(out->pool, sizeof(out->pool), "%s", member_text(volume, "pool"));
-		out->disk_is_failing = member_is(status, "reason", health_cause_name(WHY_DISK_FAILING));
-		out->disk_is_stalled = member_is(status, "reason", health_cause_name(WHY_REPLICA_STALLED));
+		out->pool_id = document_uuid(volume, "pool_id");
+		snprintf(out->pool, sizeof(out->pool), "%s", document_text(volume, "pool"));
+		out->disk_is_failing = document_is(status, "reason", health_cause_name(WHY_DISK_FAILING));
+		out->disk_is_stalled = document_is(status, "reason", health_cause_name(WHY_REPLICA_STALLED));
 		return;
 	}
 	const struct js *scrub = js_get(mirror, "scrub"), *condition = js_at(js_get(mirror, "conditions"), 0);
 	const struct js *copies = js_get(mirror, "copies"), *in_sync = js_get(mirror, "in_sync");
-	out->node_id = member_uuid(mirror, "home_id");
+	out->node_id = document_uuid(mirror, "home_id");
 	out->serves = js_true(js_get(mirror, "serves"));
-	state_set(out, member_text(mirror, "state"));
-	out->wait = wait_of(member_text(mirror, "waits_for"), member_text(mirror, "doing"));
-	out->epoch = member_u64(mirror, "epoch");
+	state_set(out, document_text(mirror, "state"));
+	out->wait = wait_of(document_text(mirror, "waits_for"), document_text(mirror, "doing"));
+	out->epoch = document_u64(mirror, "epoch");
 	out->scrub = (struct node_scrub_info){.is_running = js_true(js_get(scrub, "is_running")),
-					      .differed_bytes = member_u64(scrub, "differed_bytes"),
-					      .repaired_bytes = member_u64(scrub, "repaired_bytes"),
-					      .lost_bytes = member_u64(scrub, "unreadable_bytes")};
-	out->condition.reason = member_text(condition, "reason");
-	out->condition.message = member_text(condition, "message");
-	out->condition.hint = member_text(condition, "hint");
+					      .differed_bytes = document_u64(scrub, "differed_bytes"),
+					      .repaired_bytes = document_u64(scrub, "repaired_bytes"),
+					      .lost_bytes = document_u64(scrub, "unreadable_bytes")};
+	out->condition.reason = document_text(condition, "reason");
+	out->condition.message = document_text(condition, "message");
+	out->condition.hint = document_text(condition, "hint");
 	out->condition.since_wall_ns = member_time(condition, "since");
 	for (size_t i = 0; i < js_length(copies) && out->replica_count < HEALTH_REPLICAS_MAX; i++)
 		out->replicas[out->replica_count++] = replica_decode(js_at(copies, i));
@@ -332,23 +309,23 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 struct pool_report pool_report_decode(struct js *pool, const struct uuid *from)
 {
 	const struct js *space = js_get(pool, "space"), *damage = js_get(pool, "damage");
-	struct pool_report r = {.id = member_uuid(pool, "id"),
+	struct pool_report r = {.id = document_uuid(pool, "id"),
 				.node_id = *from,
-				.disk_stalled_ms = member_u64(pool, "disk_stalled_ms"),
+				.disk_stalled_ms = document_u64(pool, "disk_stalled_ms"),
 				.shown = pool};
-	snprintf(r.name, sizeof(r.name), "%s", member_text(pool, "name"));
+	snprintf(r.name, sizeof(r.name), "%s", document_text(pool, "name"));
 	r.facts = (struct pool_health_facts){
 		.contact = CONTACT_RESPONDS,
-		.is_open = member_is(pool, "state", "open"),
+		.is_open = document_is(pool, "state", "open"),
 		.disk_is_stalled = r.disk_stalled_ms >= HEALTH_DISK_STALL_MS,
 		.disk_is_failing = js_true(js_get(pool, "disk_is_failing")),
 		.has_many_errors = js_true(js_get(js_get(pool, "checksums"), "is_failing")),
 		.lost_volumes = js_true(js_get(damage, "is_list_damaged")),
-		.lost_pages = member_u64(damage, "metadata_pages_lost") > 0,
+		.lost_pages = document_u64(damage, "metadata_pages_lost") > 0,
 		.file_system_is_full = js_true(js_get(space, "is_file_system_full")),
-		.is_full =
-			pool_space_is_full(member_u64(space, "total_bytes"), member_u64(space, "free_bytes"),
-					   member_u64(space, "reserve_bytes"))};
+		.is_full = pool_space_is_full(document_u64(space, "total_bytes"),
+					      document_u64(space, "free_bytes"),
+					      document_u64(space, "reserve_bytes"))};
 	return r;
 }
 
@@ -358,7 +335,7 @@ struct node_report node_report_decode(const struct js *report)
 	return (struct node_report){.lacks_metastore = is_ready && !js_true(js_get(report, "has_metastore")),
 				    .is_not_ready = is_ready && !js_true(is_ready),
 				    .lists_volumes = js_get(report, "volumes") != NULL,
-				    .limit_reached = member_text(report, "limit_reached"),
-				    .master_key_error = member_text(js_get(report, "master_keys"), "error"),
+				    .limit_reached = document_text(report, "limit_reached"),
+				    .master_key_error = document_text(js_get(report, "master_keys"), "error"),
 				    .delays = js_get(report, "delays")};
 }

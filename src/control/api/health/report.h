@@ -8,6 +8,7 @@
 #define OXBOW_CONTROL_API_HEALTH_REPORT_H
 
 #include "control/api/route.h"
+#include "control/record/document.h"
 #include "control/health/health.h"
 #include "control/restore/restore_status.h"
 #include "control/volume/master_keys.h"
@@ -82,12 +83,5 @@ void volume_report_of_inventory(const struct fact_local *entry, const struct fac
 /* Of a plain one: the few members that volume_report_decode needs; and a hash of them, which is the same on every node. */
 struct js *volume_report_show(const struct volume_report *r);
 uint64_t volume_report_hash(const struct volume_report *r);
-
-/* Readers for JSON from other nodes: "", 0 or nil if the member is missing. */
-const char *member_text(const struct js *object, const char *key);
-bool member_is(const struct js *object, const char *key, const char *text);
-uint64_t member_u64(const struct js *object, const char *key);
-uint64_t member_time(const struct js *object, const char *key);
-struct uuid member_uuid(const struct js *object, const char *key);
 
 #endif

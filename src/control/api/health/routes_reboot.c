@@ -63,7 +63,7 @@ static uint32_t node_at(const struct collection *k, const char *address)
 
 static const char *version_of(const struct survey *s, const struct fact_node *node)
 {
-	const char *reported = member_text(elsewhere_answer(s->nodes, &node->id), "version");
+	const char *reported = document_text(elsewhere_answer(s->nodes, &node->id), "version");
 	if (uuid_equal(&node->id, node_id(s->api->node)))
 		return OXBOW_VERSION;
 	if (*reported)
@@ -103,7 +103,7 @@ static void nodes_collect(struct collection *k, const struct call *c)
 static bool member_is_local(const struct js *members, const char *endpoint)
 {
 	for (size_t i = 0; i < js_length(members); i++)
-		if (member_is(js_at(members, i), "endpoint", endpoint))
+		if (document_is(js_at(members, i), "endpoint", endpoint))
 			return js_true(js_get(js_at(members, i), "is_local"));
 	return false;
 }
@@ -262,10 +262,10 @@ static void clients_collect(struct collection *k)
 		const struct js *list = js_get(other->answer, "attachments");
 		for (size_t i = 0; i < js_length(list); i++) {
 			const struct js *a = js_at(list, i);
-			const struct uuid volume_id = member_uuid(a, "volume_id");
+			const struct uuid volume_id = document_uuid(a, "volume_id");
 			if (js_true(js_get(a, "is_attached")))
-				client_add(k, node_index(k, &other->id), &volume_id, member_text(a, "volume"),
-					   member_text(a, "by"), true);
+				client_add(k, node_index(k, &other->id), &volume_id,
+					   document_text(a, "volume"), document_text(a, "by"), true);
 		}
 	}
 	elsewhere_free(others);
@@ -277,10 +277,10 @@ static void clients_collect(struct collection *k)
 		for (size_t i = 0; i < js_length(list); i++) {
 			const struct js *c = js_at(list, i);
 			connection_add(k, &other->id,
-				       &(struct node_client){.volume_id = member_uuid(c, "volume_id"),
-							     .volume = member_text(c, "volume"),
-							     .by = member_text(c, "by"),
-							     .from = member_text(c, "from")});
+				       &(struct node_client){.volume_id = document_uuid(c, "volume_id"),
+							     .volume = document_text(c, "volume"),
+							     .by = document_text(c, "by"),
+							     .from = document_text(c, "from")});
 		}
 	}
 	elsewhere_free(others);

@@ -144,7 +144,7 @@ static void exceptions_decode(struct survey *s)
 		pools_decode(s, node);
 		volumes_decode(s, node);
 		if (facts && plain_volumes_add(s, facts, &node->id, accounts_before) ==
-				     member_u64(node->answer, "plain_hash"))
+				     document_u64(node->answer, "plain_hash"))
 			continue;
 		accounts_truncate(s, accounts_before);
 		s->pool_count = pools_before;

@@ -20,15 +20,10 @@ static const struct algorithm {
 	{"ES256", "EC", "P-256"}, {"ES384", "EC", "P-384"}, {"ES512", "EC", "P-521"},
 };
 
-static bool member_is(const struct js *object, const char *key, const char *text)
-{
-	return strcmp(document_text(object, key), text) == 0;
-}
-
 static const struct algorithm *algorithm_of(const struct jwt *jwt)
 {
 	for (size_t i = 0; i < ARRAY_COUNT(algorithms); i++)
-		if (member_is(jwt->header, "alg", algorithms[i].name))
+		if (document_is(jwt->header, "alg", algorithms[i].name))
 			return &algorithms[i];
 	return NULL;
 }
@@ -79,11 +74,11 @@ bool jwt_key_fits(const struct jwt *jwt, const struct js *key)
 	const struct algorithm *algorithm = algorithm_of(jwt);
 	const size_t digits = strlen(document_text(key, "n"));
 	assert(algorithm);
-	return member_is(key, "kty", algorithm->key_type) &&
-	       (*algorithm->curve ? member_is(key, "crv", algorithm->curve)
+	return document_is(key, "kty", algorithm->key_type) &&
+	       (*algorithm->curve ? document_is(key, "crv", algorithm->curve)
 				  : digits >= RSA_MIN_DIGITS && digits <= RSA_MAX_DIGITS) &&
-	       (!js_get(key, "use") || member_is(key, "use", "sig")) &&
-	       (!js_get(key, "alg") || member_is(key, "alg", algorithm->name)) &&
+	       (!js_get(key, "use") || document_is(key, "use", "sig")) &&
+	       (!js_get(key, "alg") || document_is(key, "alg", algorithm->name)) &&
 	       (!js_get(jwt->header, "kid") || js_equal(js_get(key, "kid"), js_get(jwt->header, "kid")));
 }
 
@@ -103,13 +98,13 @@ const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *ru
 	const struct js *audiences = js_get(claims, "aud"), *not_before = js_get(claims, "nbf");
 	const uint64_t now_s = rules->wall_ns / NS_PER_S;
 	uint64_t expires_s, issued_s, not_before_s = 0;
-	if (!member_is(claims, "iss", rules->issuer))
+	if (!document_is(claims, "iss", rules->issuer))
 		return "it has another issuer";
 	const bool is_for_api = !rules->nonce && *rules->audience && jwt_list_has(audiences, rules->audience);
 	if (!is_for_api && !jwt_list_has(audiences, rules->client_id))
 		return "it has another audience";
 	if (!is_for_api && (js_get(claims, "azp") || js_length(audiences) > 1) &&
-	    !member_is(claims, "azp", rules->client_id))
+	    !document_is(claims, "azp", rules->client_id))
 		return "it was issued to another client";
 	if (!*document_text(claims, "sub") || !js_whole_number(js_get(claims, "exp"), &expires_s) ||
 	    !js_whole_number(js_get(claims, "iat"), &issued_s) ||
@@ -119,7 +114,7 @@ const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *ru
 		return "it has expired";
 	if (u64_max(issued_s, not_before_s) > now_s + CLOCK_SKEW_S)
 		return "it is not valid yet; compare the clocks of this node and the provider";
-	if (rules->nonce && !member_is(claims, "nonce", rules->nonce))
+	if (rules->nonce && !document_is(claims, "nonce", rules->nonce))
 		return "it belongs to another login";
 	*expires_wall_ns = u64_min(expires_s, TIME_MAX_S) * NS_PER_S;
 	return NULL;
