@@ -217,7 +217,7 @@ int history_get(struct call *c)
 		ring = w ? &w->ring : NULL;
 	}
 
-	struct js *pools = show_pools(h), *left_out = js_array();
+	struct js *pools = show_pools(h);
 	c->result = js_object();
 	js_set_u64(c->result, "start_s", start * SLOT_S);
 	js_set_u64(c->result, "interval_s", SLOT_S);
@@ -237,13 +237,10 @@ int history_get(struct call *c)
 		}
 		js_set(c->result, series_names[series], values);
 	}
-	for (uint32_t i = 0; i < others->count; i++) {
+	for (uint32_t i = 0; i < others->count; i++)
 		js_push_all(pools, js_get(others->of[i].answer, "pools"));
-		if (!others->of[i].answer)
-			js_push_text(left_out, node_call(c->api->node, &others->of[i].id, here));
-	}
 	js_set(c->result, "pools", pools);
-	js_set(c->result, "left_out", left_out);
+	js_set(c->result, "left_out", elsewhere_left_out(c->api, others));
 	elsewhere_free(others);
 	return 0;
 }

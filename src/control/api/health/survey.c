@@ -203,13 +203,7 @@ void survey_ask_for(struct survey *s, const struct uuid *volume_ids, size_t coun
 void survey_ask_about(struct survey *s, const char *collection, const char *ref)
 {
 	struct text target = {0};
-	text_add(&target, collection);
-	for (const unsigned char *p = (const unsigned char *)ref; *p; p++) {
-		if ((*p >= '0' && *p <= '9') || (*p >= 'a' && *p <= 'z') || *p == '-')
-			text_add_bytes(&target, p, 1);
-		else
-			text_printf(&target, "%%%02X", *p);
-	}
+	query_add(&target, collection, ref);
 	fetch(s, text_get(&target));
 	text_free(&target);
 	for (struct elsewhere_node *node = s->nodes->of; node < s->nodes->of + s->nodes->count; node++) {
