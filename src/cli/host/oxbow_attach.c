@@ -23,7 +23,6 @@
 #define DEFAULT_LINKS_DIR "/dev/oxbow"
 #define DEFAULT_OWNER	  "admin"
 #define UBLK_CONTROL	  "/dev/ublk-control"
-#define UBLK_TIMEOUT_MS	  30000
 #define AUDIT_TIMEOUT_MS  1000
 #define REASONS_SIZE	  2400
 

@@ -41,7 +41,7 @@ struct top_pool {
 
 struct top_look {
 	double at_s; /* on a clock that only goes forward */
-	double cpu_seconds, start_seconds, resident, cpu_share;
+	double cpu_seconds, resident, cpu_share;
 	double bounds[TOP_BUCKETS_MAX]; /* of the buckets, in seconds */
 	unsigned bound_count;
 	struct top_volume *volumes;

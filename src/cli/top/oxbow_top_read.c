@@ -209,8 +209,6 @@ static void process_take(struct top_look *look, const struct line *l, const char
 {
 	if (strcmp(what, "cpu_seconds_total") == 0)
 		look->cpu_seconds = l->number;
-	else if (strcmp(what, "start_time_seconds") == 0)
-		look->start_seconds = l->number;
 	else if (strcmp(what, "resident_memory_bytes") == 0)
 		look->resident = l->number;
 }

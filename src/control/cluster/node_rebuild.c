@@ -160,7 +160,6 @@ static void describe(struct node *n, const struct rebuild_claim *claim, const st
 		memcpy(out->name, record->name, sizeof(out->name));
 		out->size_bytes = record->size_bytes;
 	}
-	out->epoch = plan->view.epoch;
 	out->member_count = view_count(&plan->view, VIEW_MEMBER);
 	out->can = (plan->verdict == REBUILD_CAN || is_allowed) && !err;
 	if (plan->verdict == REBUILD_MISSING && !is_allowed)

@@ -11,7 +11,6 @@ struct event_slot {
 };
 
 struct events {
-	struct rt *rt;
 	struct waitq arrivals;
 	uint64_t first_id;   /* of this process */
 	uint64_t begin, end; /* events by number, from first to last; this process's begin at `capacity` */
@@ -27,7 +26,6 @@ static struct event_slot *slot_of(struct events *ring, uint64_t number)
 struct events *events_new(struct rt *rt, uint32_t capacity)
 {
 	struct events *ring = mem_zalloc(sizeof(*ring) + capacity * sizeof(ring->slots[0]));
-	ring->rt = rt;
 	ring->capacity = capacity;
 	ring->begin = ring->end = capacity;
 	ring->first_id = rt_wall_ns(rt) / NS_PER_US + 1;

@@ -60,7 +60,6 @@ struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address
 	const struct etcd_status status = {.answers = answer != NULL,
 					   .has_leader = leader != 0,
 					   .is_leader = leader && leader == etcd_number(header, "member_id"),
-					   .etcd_id = etcd_number(header, "cluster_id"),
 					   .revision = etcd_number(header, "revision"),
 					   .size_bytes = etcd_number(answer, "dbSize"),
 					   .used_bytes = etcd_number(answer, "dbSizeInUse")};

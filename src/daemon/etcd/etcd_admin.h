@@ -9,7 +9,7 @@
 
 struct etcd_status {
 	bool answers, has_leader, is_leader;
-	uint64_t etcd_id, revision, size_bytes, used_bytes;
+	uint64_t revision, size_bytes, used_bytes;
 };
 
 struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address);

@@ -23,7 +23,6 @@
 #define KUBE_SERVICE_ACCOUNT "/var/run/secrets/kubernetes.io/serviceaccount"
 
 #define KUBE_MERGE_PATCH "application/merge-patch+json"
-#define KUBE_APPLY_PATCH "application/apply-patch+yaml"
 
 struct kube_client;
 struct kube_watch;
