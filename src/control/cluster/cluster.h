@@ -35,12 +35,11 @@ struct node_managed_etcd {
 
 /* NULL: this daemon cannot manage one. */
 const struct node_managed_etcd *node_managed_etcd(const struct node *n);
-/* node_cluster_join after ticket_prepare, for one caller at a time. */
+/* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once.
+ * A node that is in that cluster already takes the ticket's etcd endpoints and certificates.
+ * If Oxbow can manage etcd, ticket_prepare comes first, for one caller at a time. Suspends. */
 OX_CHECKED int node_cluster_enter(struct node *n, const char *ticket, bool is_new, const char *name,
 				  const char *address, struct node_why *why);
-/* Done when this node uses the cluster's records. is_new: the cluster is made with it, and its etcd must be empty. Doing it twice is doing it once.
- * A node that is in that cluster already takes the ticket's etcd endpoints and certificates. Suspends. */
-OX_CHECKED int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why);
 /* OXE_BUSY: a volume has its home here, or a copy. Suspends. */
 OX_CHECKED int node_cluster_leave(struct node *n, struct node_why *why);
 /* OXE_NOENT: it is in none. */

@@ -80,7 +80,7 @@ static int renew(struct node *n, struct uuid id, const char *ticket, bool is_new
 	return is_settled(n) ? 0 : node_meta_away(n, why);
 }
 
-int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why)
+static int node_cluster_join(struct node *n, const char *ticket, bool is_new, struct node_why *why)
 {
 	char words[NODE_WORDS_SIZE];
 	struct uuid id;

@@ -65,7 +65,8 @@ static bool id_collect(void *ctx, const struct volume_info *v)
 	return true;
 }
 
-struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
+/* The volumes they are of, to be free()d; NULL: none. The pool is open. Does not suspend. */
+static struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
 {
 	struct orphan_ids found = {.pool = p};
 	if (p->node->meta->is_known && p->identity.hold != POOL_HOLD_DUPLICATE)

@@ -16,7 +16,7 @@
 
 #define STATE_FORMAT 1
 
-void place_remember(struct node *n, const char *path)
+static void place_remember(struct node *n, const char *path)
 {
 	for (size_t i = 0; i < n->pools->place_count; i++) {
 		if (strcmp(n->pools->places[i], path) == 0)

@@ -217,7 +217,6 @@ int node_state_load(struct node *n, struct node_why *why);
 int node_state_save(struct node *n, struct node_why *why);
 /* For when only checkpoint numbers have changed. The list keeps its generation, so the metastore is not written. */
 int node_state_save_checkpoints(struct node *n, struct node_why *why);
-void place_remember(struct node *n, const char *path);
 /* The pool is somewhere else than its hint says. Not saved yet. */
 void pool_path_set(struct node_pool *p, const char *path);
 /* Does pools.json list it? Does not suspend. */
@@ -262,8 +261,6 @@ void pool_limits_load(struct node_pool *p);
 /* The pool is open, and has copies that nothing on record names. False: it has none. Does not suspend. */
 bool orphans_condition(struct node_pool *p, struct node_condition *out);
 
-/* The volumes they are of, to be free()d; NULL: none. The pool is open. Does not suspend. */
-struct uuid *orphans_collect(const struct node_pool *p, size_t *count);
 /* What copies in pools here keep that nothing on record names is put there, for whoever makes records anew. Suspends. */
 OX_CHECKED int orphans_publish(struct node *n);
 /* The key under which one note of such a copy is published. */
