@@ -17,7 +17,7 @@ struct js *show_durable_job(const struct api *api, const struct job *job)
 	js_set_text(o, "pool", "");
 	js_set_u64(o, "done_bytes", job->done_bytes);
 	js_set_u64(o, "total_bytes", job->total_bytes);
-	js_set_bool(o, "is_cancellable", jobs_can_cancel(backups_jobs(api->backups), job));
+	js_set_bool(o, "is_cancellable", job->state < JOB_ENDING);
 	js_set_uuid(o, "volume_id", &job->volume_id);
 	js_set_text(o, "target", *job->target ? job->target : NULL);
 	js_set_text(o, "node", node_call(api->node, &job->node_id, node));

@@ -233,8 +233,7 @@ static void checks_request(struct duty *duty, const struct uuid *unused)
 		job.id = rt_random_uuid(node_rt(n));
 		job.spec = js_object();
 		snprintf(job.subject, sizeof(job.subject), "target %s", job.target);
-		(void)!jobs_submit(b->jobs, &job, NULL, &created,
-				   &why); /* it is still due at the next look */
+		(void)!jobs_submit(b->jobs, &job, &created, &why); /* it is still due at the next look */
 		js_free(job.spec);
 	}
 }

@@ -162,7 +162,7 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	struct rivals rivals = {.job = &job, .why = why};
 	if (!is_repeated)
 		jobs_walk(b->jobs, rival_count, &rivals);
-	err = rivals.err ? rivals.err : jobs_submit(b->jobs, &job, NULL, created, why);
+	err = rivals.err ? rivals.err : jobs_submit(b->jobs, &job, created, why);
 	job_clear(&job);
 	if (!err)
 		snapshot_wait(n, &request->id);

@@ -130,7 +130,7 @@ int backup_verify(struct backups *b, const struct uuid *id, const char *target, 
 		    uuid_is_nil(&info.id) ? ref : uuid_format(&info.volume_id, volume_id));
 	js_set_uuid(job.spec, "backup", &info.id);
 	js_set_bool(job.spec, "is_quick", is_quick);
-	err = jobs_submit(b->jobs, &job, NULL, created, why);
+	err = jobs_submit(b->jobs, &job, created, why);
 	job_clear(&job);
 	return err;
 }
@@ -274,7 +274,7 @@ int collect_request(struct backups *b, const char *target, const struct uuid *vo
 	js_set_uuid(job.spec, "volume", volume_id);
 	if (abandoned_id)
 		js_set_uuid(job.spec, "abandoned", abandoned_id);
-	int err = jobs_submit(b->jobs, &job, NULL, &created, why);
+	int err = jobs_submit(b->jobs, &job, &created, why);
 	job_clear(&job);
 	return err;
 }

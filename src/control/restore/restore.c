@@ -125,7 +125,7 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 static int job_submit(struct restores *r, struct job *job, struct job *out, struct node_why *why)
 {
 	bool created;
-	int err = jobs_submit(r->jobs, job, NULL, &created, why);
+	int err = jobs_submit(r->jobs, job, &created, why);
 	js_free(job->spec);
 	return err ? err : jobs_get(r->jobs, &job->id, out, why);
 }

@@ -187,7 +187,7 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 	job.volume_id = io.id;
 	job.spec = js_object();
 	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
-	err = jobs_submit(r->jobs, &job, NULL, &created, why);
+	err = jobs_submit(r->jobs, &job, &created, why);
 	for (uint64_t until_ns = rt_now_ns(node_rt(r->node)) + WAIT_NS; !err; fiber_sleep(WAIT_STEP_NS)) {
 		job_clear(&job);
 		err = export_find(r, id, &job, why);

@@ -72,7 +72,6 @@ struct job_kind {
 	/* Optional. Cleans up after any outcome (job_of(run)->error), also if `run` was never called or the volume is gone. It is repeated
 	 * after a temporary error or a crash. */
 	int (*finish)(void *ctx, struct job_run *run, struct node_why *why);
-	bool is_not_cancellable;
 	bool is_routine; /* such jobs have turns of their own, so that a restore never waits behind backups */
 };
 /* OXE_NOTREADY, TIMEOUT, CLOSED, INDOUBT, FENCED, SHUTDOWN and FAILED. */
@@ -89,10 +88,8 @@ void job_service_free(struct jobs *js); /* nothing may be under way */
 /* ---- for whoever wants work done, on any node ---- */
 
 /* Stores the first part of `job`, which stays the caller's. With the id of an existing job of the same kind and subject, nothing changes and
- * *created is false; of another, OXE_EXISTS. `with` may be NULL: further compares and writes for the same transaction (OXE_DIFFERS).
- * OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
-OX_CHECKED int jobs_submit(struct jobs *js, const struct job *job, const struct meta_txn *with, bool *created,
-			   struct node_why *why);
+ * *created is false; of another, OXE_EXISTS. OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
+OX_CHECKED int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why);
 /* Progress is current on the node that runs the job, and a few seconds old elsewhere. OXE_NOENT, OXE_NOTREADY. Does not suspend. */
 OX_CHECKED int jobs_get(struct jobs *js, const struct uuid *id, struct job *out, struct node_why *why);
 /* As jobs_get, once the job has ended or the deadline has passed. */
@@ -100,8 +97,7 @@ OX_CHECKED int jobs_wait(struct jobs *js, const struct uuid *id, uint64_t deadli
 			 struct node_why *why);
 /* Ended ones too. Does not suspend, nor may fn, which returns false to stop. */
 void jobs_walk(struct jobs *js, bool (*fn)(void *ctx, const struct job *job), void *ctx);
-bool jobs_can_cancel(const struct jobs *js, const struct job *job); /* Does not suspend. */
-/* Requests it; the job may still complete. OXE_BUSY: it has completed or failed. OXE_UNSUPPORTED: its kind cannot be cancelled. */
+/* Requests it; the job may still complete. OXE_BUSY: it has completed or failed. */
 OX_CHECKED int jobs_cancel(struct jobs *js, const struct uuid *id, struct node_why *why);
 OX_CHECKED int jobs_throttle(struct jobs *js, const struct uuid *id, uint64_t bytes_per_s,
 			     struct node_why *why);

@@ -299,8 +299,7 @@ static int room_check(struct node *n, struct node_why *why)
 	return OXE_NOSPC;
 }
 
-int jobs_submit(struct jobs *js, const struct job *job, const struct meta_txn *with, bool *created,
-		struct node_why *why)
+int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why)
 {
 	struct node *n = js->node;
 	char name[UUID_TEXT_LEN + 1], key[FACT_KEY_SIZE];
@@ -330,23 +329,13 @@ int jobs_submit(struct jobs *js, const struct job *job, const struct meta_txn *w
 	if (err)
 		return err;
 
-	struct meta_compare compares[META_TXN_MAX_COUNT] = {{.key = key}};
-	char *value = document_encode(job_encode(&first));
-	struct meta_write writes[META_TXN_MAX_COUNT] = {{key, value, strlen(value)}};
-	struct meta_txn txn = {compares, 1, writes, 1};
 	document_key(key, DOCUMENT_JOB, uuid_format(&job->id, name));
-	assert(!with || (with->compare_count < META_TXN_MAX_COUNT && with->write_count < META_TXN_MAX_COUNT));
-	for (size_t i = 0; with && i < with->compare_count; i++)
-		compares[txn.compare_count++] = with->compares[i];
-	for (size_t i = 0; with && i < with->write_count; i++)
-		writes[txn.write_count++] = with->writes[i];
-	err = node_meta_commit(n, &txn, "a job", why);
-	free(value);
+	err = node_meta_put(n, key, document_encode(job_encode(&first)), 0, "a job", why);
 	if (err == OXE_DIFFERS)
 		node_facts_catch_up(n);
 	if (err == OXE_DIFFERS && (d = document_find_id(node_facts(n), DOCUMENT_JOB, &job->id)))
 		return repeat_check(job, d, why);
-	if (err == OXE_DIFFERS && !with)
+	if (err == OXE_DIFFERS)
 		return metastore_behind(why);
 	if (!err && !document_find_id(node_facts(n), DOCUMENT_JOB, &job->id)) {
 		why_set(why, OXE_INDOUBT,
@@ -357,12 +346,6 @@ int jobs_submit(struct jobs *js, const struct job *job, const struct meta_txn *w
 	*created = !err;
 	jobs_reconsider(js, &job->id);
 	return err;
-}
-
-bool jobs_can_cancel(const struct jobs *js, const struct job *job)
-{
-	const struct job_kind *kind = jobs_kind_find(js, job->kind);
-	return job->state < JOB_ENDING && !(kind && kind->is_not_cancellable);
 }
 
 struct edit {
@@ -385,9 +368,6 @@ static int edit_try(struct jobs *js, struct job *job, const struct edit *edit, s
 		why_hint(why, "'oxbow job list' shows the running jobs");
 		return OXE_BUSY;
 	}
-	if (edit->cancels && !jobs_can_cancel(js, job))
-		return why_set(why, OXE_UNSUPPORTED, "the %s of %s cannot be cancelled", job->kind,
-			       job->subject);
 	job->is_cancel_requested |= edit->cancels;
 	if (edit->limit_bytes_per_s)
 		job->limit_bytes_per_s = *edit->limit_bytes_per_s;
