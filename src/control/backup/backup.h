@@ -123,27 +123,21 @@ OX_CHECKED int backup_name_check(struct backups *b, const struct backup_request 
 OX_CHECKED int backup_source_check(struct backups *b, const struct uuid *volume_id,
 				   const struct uuid *snapshot_id, struct node_why *why);
 
-/* A complete backup. */
+/* What retention needs of a complete backup. */
 struct backup_entry {
 	struct uuid id, volume_id, content_id;
-	char name[POOL_NAME_MAX + 1], volume_name[POOL_NAME_MAX + 1];
+	char name[POOL_NAME_MAX + 1];
 	char origin[BACKUP_ORIGIN_SIZE];
-	uint64_t created_wall_ns; /* when its snapshot was taken */
-	uint64_t size_bytes;	  /* of the volume */
-	uint64_t data_bytes;	  /* of that, not holes */
-	uint64_t sent_bytes;	  /* what it added to the target */
 	bool is_damaged;
 };
 
 /* Oldest first; *entries is to be free()d. `volume` is a name or an id as the target knows it, so the volume need not exist; "": all. */
 OX_CHECKED int backup_list(struct backups *b, const char *target, const char *volume,
 			   struct backup_entry **entries, size_t *count, struct node_why *why);
-/* `ref` is VOLUME@NAME, either part a name or an id. OXE_NOENT. OXE_INVAL: volumes of the same name each have such a backup. */
-OX_CHECKED int backup_find(struct backups *b, const char *target, const char *ref, struct backup_entry *out,
-			   struct node_why *why);
-/* The same two with all that the target stores. `out` also has unfinished backups, and is freed in any case. */
+/* The same with all that the target stores. `out` also has unfinished backups, and is freed in any case. */
 OX_CHECKED int backup_list_infos(struct backups *b, const char *target, const char *volume,
 				 struct backup_list *out, struct node_why *why);
+/* `ref` is VOLUME@NAME, either part a name or an id. OXE_NOENT. OXE_INVAL: volumes of the same name each have such a backup. */
 OX_CHECKED int backup_find_info(struct backups *b, const char *target, const char *ref,
 				struct backup_info *out, struct node_why *why);
 OX_CHECKED int backup_volume_count(struct backups *b, const char *target, size_t *count,

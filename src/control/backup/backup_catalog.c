@@ -98,13 +98,8 @@ static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 	*out = (struct backup_entry){.id = info->id,
 				     .volume_id = info->volume_id,
 				     .content_id = info->snapshot_id,
-				     .created_wall_ns = info->created_wall_ns,
-				     .size_bytes = info->size_bytes,
-				     .data_bytes = info->data_bytes,
-				     .sent_bytes = info->stored_bytes,
 				     .is_damaged = info->damaged_bytes != 0};
 	snprintf(out->name, sizeof(out->name), "%.*s", POOL_NAME_MAX, info->name);
-	snprintf(out->volume_name, sizeof(out->volume_name), "%.*s", POOL_NAME_MAX, info->volume_name);
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }
 
@@ -119,18 +114,6 @@ int backup_list(struct backups *b, const char *target, const char *volume, struc
 		if (list.backups[i].is_complete)
 			entry_fill(&list.backups[i], &(*entries)[(*count)++]);
 	backup_list_free(&list);
-	return err;
-}
-
-int backup_find(struct backups *b, const char *target, const char *ref, struct backup_entry *out,
-		struct node_why *why)
-{
-	struct backup_info info;
-	int err = backup_find_info(b, target, ref, &info, why);
-	if (!err && !info.is_complete)
-		err = why_set(why, OXE_NOENT, "backup %.200s is not complete", ref);
-	if (!err)
-		entry_fill(&info, out);
 	return err;
 }
 
