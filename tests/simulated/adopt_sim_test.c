@@ -290,7 +290,9 @@ static void branch(void *arg)
 	struct uuid head_id = rt_random_uuid(home->rt);
 	UNTIL(home->is_ready && node_volume_get(home->node, "v", &volume, &why) == 0);
 	snapshot_take("v", "later");
-	CHECK_OK(node_volume_revert(home->node, "v", "s", &head_id, &volume, &why));
+	struct volume_ref v;
+	CHECK_OK(volume_resolve(home->node, "v", &v, &why));
+	CHECK_OK(v.ops->revert(&v, "s", &head_id, &volume, &why));
 }
 
 static void refused_until_it_is_a_chain(void *arg)

@@ -418,7 +418,7 @@ static const struct facts_double records = {.put = record_put};
 static void reap_put(const struct uuid *pool_id, const struct uuid *volume_id, bool begun)
 {
 	char key[FACT_KEY_SIZE];
-	char *value = fact_reap_value(begun);
+	char *value = mem_printf("{\"format\":1,\"begun\":%s}", begun ? "true" : "false");
 	fact_reap_key(key, pool_id, volume_id);
 	record_put(NULL, key, value, strlen(value));
 	free(value);

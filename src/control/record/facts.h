@@ -395,7 +395,6 @@ char *fact_name_value(const struct uuid *volume_id);
 char *fact_lease_value(const struct lease *lease);
 char *fact_local_value(const struct fact_local *local);
 char *fact_settings_value(const struct fact_settings *settings);
-char *fact_reap_value(bool begun);
 char *fact_attachment_value(const struct fact_attachment *attachment);
 
 /* Which of the small numbers is whose; not in the table. */

@@ -65,8 +65,9 @@ TEST(nodes_pools_and_copies_to_be_reaped_come_back_as_they_were_written)
 			      .is_damaged = true,
 			      .size_bytes = 7,
 			      .free_bytes = 5};
-	char key[FACT_KEY_SIZE], *values[] = {fact_node_value(&n), fact_pool_value(&p), fact_reap_value(true),
-					      fact_format_value()};
+	char key[FACT_KEY_SIZE],
+		*values[] = {fact_node_value(&n), fact_pool_value(&p),
+			     mem_strdup("{\"format\":1,\"begun\":true}"), fact_format_value()};
 	facts_init(&f);
 	fact_key(key, "node", &an_id);
 	CHECK(apply(&f, key, values[0], 1) == 0);

@@ -226,13 +226,6 @@ char *fact_name_value(const struct uuid *volume_id)
 	return record_end(o);
 }
 
-char *fact_reap_value(bool begun)
-{
-	struct js *o = record_begin();
-	js_set_bool(o, "begun", begun);
-	return record_end(o);
-}
-
 char *fact_attachment_value(const struct fact_attachment *a)
 {
 	struct js *o = record_begin();

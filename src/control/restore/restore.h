@@ -73,7 +73,7 @@ OX_CHECKED int restore_into(struct restores *r, const struct restore_request *re
 /* Ends a standby; the job is done when the volume is served. OXE_INVAL: it is no standby. OXE_BUSY: it has no complete backup yet. */
 OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, struct job *out,
 			       struct node_why *why);
-/* As node_volume_revert, for any snapshot, and also of a volume that has a marker. If that takes copying, *out is the job, whose id is
+/* To any snapshot, by name, uuid or full reference, and also of a volume that has a marker. If that takes copying, *out is the job, whose id is
  * head_id; otherwise its id is nil and the revert is done. */
 OX_CHECKED int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
 			      const struct uuid *head_id, struct job *out, struct node_why *why);

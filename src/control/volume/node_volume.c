@@ -138,14 +138,6 @@ int node_volume_flatten(struct node *n, const char *ref, bool start, struct node
 	return err ? err : v.ops->flatten(&v, start, out, why);
 }
 
-int node_volume_revert(struct node *n, const char *ref, const char *snapshot, const struct uuid *head_id,
-		       struct node_volume *out, struct node_why *why)
-{
-	struct volume_ref v;
-	int err = volume_resolve(n, ref, &v, why);
-	return err ? err : v.ops->revert(&v, snapshot, head_id, out, why);
-}
-
 int export_id_find(struct node *n, const char *ref, struct uuid *id, struct node_why *why)
 {
 	struct volume_ref v;

@@ -31,9 +31,6 @@ OX_CHECKED int node_volume_limit(struct node *n, const char *ref, const struct e
 				 struct node_volume *out, struct node_why *why);
 OX_CHECKED int node_volume_flatten(struct node *n, const char *ref, bool start, struct node_volume *out,
 				   struct node_why *why);
-/* `snapshot` is a name, a uuid or a full reference. */
-OX_CHECKED int node_volume_revert(struct node *n, const char *ref, const char *snapshot,
-				  const struct uuid *head_id, struct node_volume *out, struct node_why *why);
 /* As vol_extents, of a volume or snapshot. `since` "": none; else a snapshot's name, uuid or reference. A len_bytes of
  * UINT64_MAX means to the end; *end_bytes is where the description ends. */
 OX_CHECKED int node_extents(struct node *n, const char *ref, const char *since, uint64_t offset_bytes,
