@@ -251,6 +251,7 @@ struct verb {
 #define ARGS_EACH (INT_MAX - 1) /* as max_args: `run` takes one name, and is run for each that is given */
 	int min_args, max_args;
 	int (*run)(struct cli *cli);
+	bool takes_two_words; /* with ARGS_EACH: a single VOLUME@NAME may also be given as VOLUME NAME */
 };
 extern const struct verb verbs[];
 extern const size_t verb_count;
@@ -270,6 +271,8 @@ struct column {
 	const char *title, *path; /* "space.free_bytes", "conditions.0.reason" */
 	enum column_kind kind;
 };
+/* Gives a row the member `key`, for a column to show: the text that `add` makes of the row. */
+void cell_set(struct js *row, const char *key, void (*add)(struct text *t, const struct js *row));
 /* A table of the objects in `list`; -o json: `answer` as it came; -q: the first column alone. */
 void show_list(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count);
@@ -281,6 +284,11 @@ void show_done(const struct cli *cli, const struct answer *answer, const char *f
 const struct js *js_path(const struct js *value, const char *path);
 const char *js_path_text(const struct js *value, const char *path); /* "" if there is none */
 uint64_t js_path_u64(const struct js *value, const char *path);	    /* 0 if there is none */
+bool js_path_is(const struct js *value, const char *path, const char *text);
+/* The first element of `list` that has that text at `path`; NULL if there is none. */
+const struct js *js_find(const struct js *list, const char *path, const char *text);
+/* The daemon's own entry in a list of nodes; NULL until it has registered. */
+const struct js *own_node(const struct js *nodes);
 
 /* True if the person agrees; without a terminal it is a usage error to leave --yes out. */
 bool confirm(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
@@ -301,6 +309,7 @@ void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3
 void show_warnings_of(const struct cli *cli, const struct js *object);
 /* Prints a JSON result and a newline, with the warnings so far. */
 void show_json(const char *json);
+void show_js(const struct js *value); /* the same */
 /* After the verb: prints the warnings that no JSON result has carried. */
 void show_finish(const struct cli *cli);
 

@@ -106,6 +106,15 @@ struct answer daemon_get(struct cli *cli, const char *before, const char *ref, c
 	return daemon_ask(cli, "GET", target_of(before, ref, after), NULL);
 }
 
+struct answer daemon_get_any(const struct cli *cli, const char *before, const char *ref, const char *after)
+{
+	struct answer answer;
+	char *target = target_of(before, ref, after);
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &answer);
+	free(target);
+	return answer;
+}
+
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found)
 {
@@ -113,6 +122,14 @@ void daemon_resolve(struct cli *cli, const char *collection, const char *ref, ch
 	snprintf(id, UUID_TEXT_LEN + 1, "%s", js_path_text(found->body, "id"));
 	memcpy(resolved.id, id, sizeof(resolved.id));
 	snprintf(resolved.typed, sizeof(resolved.typed), "%s", ref);
+}
+
+void answer_reprint(struct answer *answer)
+{
+	char *json = js_print(answer->body, false);
+	text_free(&answer->raw);
+	text_add(&answer->raw, json);
+	free(json);
 }
 
 int answer_done(struct answer *answer)

@@ -61,25 +61,14 @@ int lease_show(struct cli *cli)
 static struct js *own_claim_new(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
-	const struct js *nodes = js_get(a.body, "nodes");
-	struct js *body = js_object();
-	for (size_t i = 0; i < js_length(nodes); i++)
-		if (js_true(js_get(js_at(nodes, i), "is_this")))
-			js_set_text(body, "claim", js_path_text(js_at(nodes, i), "id"));
-	answer_free(&a);
-	if (!js_get(body, "claim"))
+	const struct js *node = own_node(js_get(a.body, "nodes"));
+	if (!node)
 		fail(EXIT_FAILED, "see 'oxbow ready', then try again",
 		     "oxbowd has not registered this node in the metastore yet");
+	struct js *body = js_object();
+	js_set_text(body, "claim", js_path_text(node, "id"));
+	answer_free(&a);
 	return body;
-}
-
-static struct answer lease_post(struct cli *cli, const char *rest, struct js *body)
-{
-	struct text target = {0};
-	text_add(&target, "/v1/volumes/");
-	target_add(&target, cli->args[0]);
-	text_add(&target, rest);
-	return daemon_ask(cli, "POST", target.data, body);
 }
 
 int lease_take(struct cli *cli)
@@ -95,7 +84,7 @@ int lease_take(struct cli *cli)
 		js_set_bool(body, "incoming", true);
 	if (cli->values[OPT_FORCE_LEASE])
 		js_set_bool(body, "force", true);
-	struct answer a = lease_post(cli, "/lease", body);
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/lease"), body);
 	if (strcmp(js_path_text(a.body, "token"), js_path_text(a.body, "incoming.token")) == 0)
 		show_done(cli, &a, "The lease on %s passes to this node at its first write.", cli->args[0]);
 	else
@@ -105,7 +94,8 @@ int lease_take(struct cli *cli)
 
 int lease_give_up(struct cli *cli)
 {
-	struct answer a = lease_post(cli, "/lease/release", own_claim_new(cli));
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/lease/release"),
+				     own_claim_new(cli));
 	show_done(cli, &a, "This node has no lease of its own on %s now.", cli->args[0]);
 	return answer_done(&a);
 }

@@ -86,12 +86,9 @@ int pool_import(struct cli *cli)
 
 int pool_export(struct cli *cli)
 {
-	struct answer before;
-	char *target = target_of("/v1/pools/", cli->args[0], "");
-	daemon_call_all(cli, "GET", target, NULL, &before);
+	struct answer before = daemon_get_all(cli, target_of("/v1/pools/", cli->args[0], ""));
 	bool was_open = strcmp(js_path_text(before.body, "state"), "open") == 0;
 	answer_free(&before);
-	free(target);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
 	show_done(cli, &a, "pool %s exported: %s", cli->args[0],
 		  was_open ? "its disk can now be moved" : "its node no longer looks for its disk");
@@ -205,12 +202,10 @@ static bool other_pool_show(struct cli *cli)
 		one.body = js_at(pools, i);
 	}
 	if (one.body) {
-		char *json = js_print(one.body, false);
-		text_add(&one.raw, json);
+		answer_reprint(&one);
 		pool_complete(one.body);
 		show_details(cli, &one, pool_details, ARRAY_COUNT(pool_details));
 		text_free(&one.raw);
-		free(json);
 	}
 	answer_free(&all);
 	return one.body != NULL;

@@ -36,15 +36,6 @@ static const struct js *replicas_of(const struct js *volume)
 	return js_path(volume, "mirror.copies");
 }
 
-static const struct js *replica_in(const struct js *replicas, const char *pool_id)
-{
-	for (size_t i = 0; i < js_length(replicas); i++) {
-		if (strcmp(js_path_text(js_at(replicas, i), "pool_id"), pool_id) == 0)
-			return js_at(replicas, i);
-	}
-	return NULL;
-}
-
 static struct pool_choice choice_of(const struct pool_list *list, const struct js *entry)
 {
 	struct pool_choice c;
@@ -77,7 +68,7 @@ static bool pool_choose(const struct pool_list *list, const char *ref, struct po
 				by_node ? strcmp(ref, js_path_text(entry, "node")) == 0
 					: strcmp(ref, c.id) == 0 || strcmp(ref, c.label) == 0 ||
 						  strcmp(ref, js_path_text(entry, list->name_key)) == 0;
-			if (!is_named || replica_in(list->skipped, c.id))
+			if (!is_named || js_find(list->skipped, "pool_id", c.id))
 				continue;
 			text_printf(&matches, "%s%s (%s)", count++ ? ", " : "", c.label, c.id);
 			*out = c;
@@ -166,14 +157,13 @@ static uint64_t replica_count(const struct js *volume)
 	return js_path_u64(volume, "mirror.wish.replicas"); /* 0: placed by hand */
 }
 
-static struct answer replica_ask(struct cli *cli, const char *method, const struct js *volume,
-				 const struct pool_choice *pool, const char *suffix, struct js *body)
+/* To be free()d. */
+static char *replica_target(const struct js *volume, const struct pool_choice *pool, const char *suffix)
 {
-	struct text t = {0};
-	text_printf(&t, "/v1/volumes/%s/copies/", js_path_text(volume, "id"));
-	target_add(&t, pool->id);
-	text_add(&t, suffix);
-	return daemon_ask(cli, method, t.data, body);
+	char *replicas = target_of("/v1/volumes/", js_path_text(volume, "id"), "/copies/");
+	char *target = target_of(replicas, pool->id, suffix);
+	free(replicas);
+	return target;
 }
 
 /* ---- waiting --------------------------------------------------------------------------------------------------------- */
@@ -208,10 +198,10 @@ static bool goal_is_met(const struct js *volume, const struct goal *goal)
 {
 	const struct js *replicas = replicas_of(volume);
 	uint64_t in_sync = 0;
-	if (goal->removed_id && replica_in(replicas, goal->removed_id))
+	if (goal->removed_id && js_find(replicas, "pool_id", goal->removed_id))
 		return false;
 	if (goal->added_id)
-		return is_in_sync(replica_in(replicas, goal->added_id));
+		return is_in_sync(js_find(replicas, "pool_id", goal->added_id));
 	for (size_t i = 0; i < js_length(replicas); i++)
 		in_sync += is_in_sync(js_at(replicas, i));
 	return in_sync >= replica_count(volume);
@@ -220,7 +210,8 @@ static bool goal_is_met(const struct js *volume, const struct goal *goal)
 /* Why the new replica does not get on; NULL while it may. */
 static const char *rebuild_trouble(const struct js *volume, const struct goal *goal)
 {
-	const struct js *added = goal->added_id ? replica_in(replicas_of(volume), goal->added_id) : NULL;
+	const struct js *added =
+		goal->added_id ? js_find(replicas_of(volume), "pool_id", goal->added_id) : NULL;
 	if (goal->added_id && !added)
 		return *js_path_text(volume, "mirror.doing")
 			       ? "the new replica was not created, or was removed"
@@ -272,7 +263,7 @@ int replica_add(struct cli *cli)
 	const char *name = cli->args[0];
 	struct answer volume = daemon_get(cli, "/v1/volumes/", name, "");
 	struct pool_choice pool = target_pool(cli, volume.body, cli->args[1]);
-	struct answer a = replica_ask(cli, "PUT", volume.body, &pool, "", NULL);
+	struct answer a = daemon_ask(cli, "PUT", replica_target(volume.body, &pool, ""), NULL);
 	char raised[64] = "";
 	if (replica_count(a.body) > replica_count(volume.body))
 		snprintf(raised, sizeof(raised), " The replica count is now %llu.",
@@ -281,7 +272,7 @@ int replica_add(struct cli *cli)
 		pool = pool_look_up(cli, volume.body, pool.id); /* the daemon knows it by now */
 		rebuild_wait(cli, &a, &(struct goal){.added_id = pool.id});
 	}
-	if (replica_in(replicas_of(volume.body), pool.id))
+	if (js_find(replicas_of(volume.body), "pool_id", pool.id))
 		show_done(cli, &a, "%s already has a replica in %s.", name, pool.label);
 	else
 		show_done(cli, &a, "%s a replica of %s in %s.%s",
@@ -294,12 +285,9 @@ int replica_add(struct cli *cli)
 static struct answer removal_ask(struct cli *cli, const struct js *volume, const struct pool_choice *pool)
 {
 	struct answer a;
-	struct text t = {0};
-	text_printf(&t, "/v1/volumes/%s/copies/", js_path_text(volume, "id"));
-	target_add(&t, pool->id);
-	text_add(&t, cli->values[OPT_UNVERIFIED] ? "?force=true" : "");
+	char *target = replica_target(volume, pool, cli->values[OPT_UNVERIFIED] ? "?force=true" : "");
 	for (;;) {
-		client_call(cli->client, "DELETE", t.data, NULL, CLIENT_RESEND, &a);
+		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
 		if (a.status != 503 || strcmp(js_path_text(a.body, "reason"), "VerifyingReplicas") != 0)
 			break;
 		answer_free(&a);
@@ -309,7 +297,7 @@ static struct answer removal_ask(struct cli *cli, const struct js *volume, const
 		answer_free(&a);
 	}
 	bar_clear(cli);
-	text_free(&t);
+	free(target);
 	a = answer_checked(cli, a);
 	show_warnings_of(cli, a.body);
 	return a;
@@ -384,7 +372,7 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 		bool has_one = false, has_other = false;
 		for (size_t i = 0; i < js_length(replicas); i++) {
 			const bool is_its =
-				replica_in(its_pools, js_path_text(js_at(replicas, i), "pool_id"));
+				js_find(its_pools, "pool_id", js_path_text(js_at(replicas, i), "pool_id"));
 			count += is_its;
 			has_one |= is_its;
 			has_other |= !is_its && is_in_sync(js_at(replicas, i));
@@ -399,7 +387,7 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 		const struct pool_list replicas = {replicas_of(volume), "pool", "pool_id", NULL};
 		for (size_t i = 0; i < js_length(replicas.entries); i++) {
 			const struct pool_choice pool = choice_of(&replicas, js_at(replicas.entries, i));
-			if (!replica_in(its_pools, pool.id))
+			if (!js_find(its_pools, "pool_id", pool.id))
 				continue;
 			struct answer a = removal_ask(cli, volume, &pool);
 			show_remark(cli, "Removed the replica of %s in %s.", js_path_text(volume, "name"),
@@ -420,7 +408,7 @@ static struct answer replace_by_hand(struct cli *cli, const struct js *volume, c
 	if (strcmp(from->id, to->id) == 0)
 		fail(EXIT_FAILED, "'oxbow node pools' lists the other pools", "%s cannot replace itself",
 		     to->label);
-	struct answer a = replica_ask(cli, "PUT", volume, to, "", NULL);
+	struct answer a = daemon_ask(cli, "PUT", replica_target(volume, to, ""), NULL);
 	*to = pool_look_up(cli, volume, to->id);
 	rebuild_wait(cli, &a, &(struct goal){.added_id = to->id});
 	answer_free(&a);
@@ -442,7 +430,7 @@ int replica_replace(struct cli *cli)
 		struct js *body = js_object();
 		if (is_named)
 			js_set_text(body, "to", to.id);
-		a = replica_ask(cli, "POST", volume.body, &from, "/move", body);
+		a = daemon_ask(cli, "POST", replica_target(volume.body, &from, "/move"), body);
 		if (cli->values[OPT_WAIT])
 			rebuild_wait(cli, &a, &(struct goal){.removed_id = from.id});
 	}
@@ -527,9 +515,7 @@ int replica_list(struct cli *cli)
 	answer_free(&a);
 	a = (struct answer){.status = 200, .body = js_object()};
 	js_set(a.body, "replicas", rows);
-	char *json = js_print(a.body, false);
-	text_add(&a.raw, json);
-	free(json);
+	answer_reprint(&a);
 	bool has_claims = false;
 	for (size_t i = 0; i < js_length(rows); i++)
 		has_claims |= js_text(js_get(js_at(rows, i), "claim")) != NULL;

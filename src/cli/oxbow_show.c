@@ -1,5 +1,5 @@
 /* oxbow_show.c: what people see; see oxbow.h. */
-#include "oxbow.h"
+#include "oxbow_verbs.h"
 
 #include "base/size.h"
 
@@ -100,6 +100,27 @@ uint64_t js_path_u64(const struct js *value, const char *path)
 	return js_u64(js_path(value, path), &number) ? number : 0;
 }
 
+bool js_path_is(const struct js *value, const char *path, const char *text)
+{
+	return strcmp(js_path_text(value, path), text) == 0;
+}
+
+const struct js *js_find(const struct js *list, const char *path, const char *text)
+{
+	for (size_t i = 0; i < js_length(list); i++)
+		if (js_path_is(js_at(list, i), path, text))
+			return js_at(list, i);
+	return NULL;
+}
+
+const struct js *own_node(const struct js *nodes)
+{
+	for (size_t i = 0; i < js_length(nodes); i++)
+		if (js_true(js_get(js_at(nodes, i), "is_this")))
+			return js_at(nodes, i);
+	return NULL;
+}
+
 static void list_format(const struct js *list, char cell[CELL_MAX * 4])
 {
 	size_t used = 0, size = (size_t)CELL_MAX * 4;
@@ -142,6 +163,14 @@ static void cell_format(const struct js *object, const struct column *c, char ce
 }
 
 /* ---- tables ---------------------------------------------------------------------------------------------------------- */
+
+void cell_set(struct js *row, const char *key, void (*add)(struct text *t, const struct js *row))
+{
+	struct text t = {0};
+	add(&t, row);
+	js_set_text(row, key, text_get(&t));
+	text_free(&t);
+}
 
 static bool is_number(const struct column *c)
 {
@@ -309,16 +338,14 @@ void bar_clear(const struct cli *cli)
 
 void job_follow(const struct cli *cli, const char *job_id, const char *label)
 {
-	struct text target = {0};
-	text_add(&target, "/v1/jobs/");
-	target_add(&target, job_id);
-	text_add(&target, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
+	char *target =
+		target_of("/v1/jobs/", job_id, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
 	char quoted_node[160] = "";
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
-		client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_PATIENT, &answer);
-		if (answer.status == 400 && strstr(target.data, "&all=")) { /* the daemon is older */
-			*strstr(target.data, "&all=") = '\0';
+		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &answer);
+		if (answer.status == 400 && strstr(target, "&all=")) { /* the daemon is older */
+			*strstr(target, "&all=") = '\0';
 			answer_free(&answer);
 			continue;
 		}
@@ -347,5 +374,5 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		answer_free(&answer);
 	}
 	bar_clear(cli);
-	text_free(&target);
+	free(target);
 }

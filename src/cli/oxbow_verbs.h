@@ -10,17 +10,15 @@
 
 #include "base/quantity.h"
 
-#include <time.h>
-
 /* ---- oxbow_ask.c: asking ----------------------------------------------------------------------------------------------- */
 
 /* "/v1/volumes/", "fast/db", "/snapshots" -> the encoded target, to be free()d. */
 char *target_of(const char *before, const char *ref, const char *after);
-/* Monotonic. */
-time_t clock_s(void);
 /* Takes body and target; the answer is a good one, to be freed with answer_free() or answer_done(). */
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body);
 struct answer daemon_get(struct cli *cli, const char *before, const char *ref, const char *after);
+/* The same, but any status is returned, and it never reaches another node. */
+struct answer daemon_get_any(const struct cli *cli, const char *before, const char *ref, const char *after);
 /* As client_call, with all=true added to the query; without it if the daemon is too old for that. */
 void daemon_call_all(struct cli *cli, const char *method, const char *target, const struct js *body,
 		     struct answer *out);
@@ -31,6 +29,8 @@ void nodes_left_out_warn(const struct cli *cli, const struct js *body, const cha
 /* The id behind a reference, so that a change can be sent twice and mean the same. */
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found);
+/* After its body was made or changed here, so that -o json prints that. */
+void answer_reprint(struct answer *answer);
 /* Frees it. EXIT_DONE. */
 int answer_done(struct answer *answer);
 /* A size in the answer, for people; good until the next call. */

@@ -8,6 +8,7 @@
 #include "oxbow_attach_lease.h"
 #include "oxbow_attach_listing.h"
 
+#include "cli/oxbow_verbs.h"
 #include "base/address.h"
 #include "base/err.h"
 #include "cli/restore.h"
@@ -22,7 +23,6 @@
 #define DEFAULT_LINKS_DIR "/dev/oxbow"
 #define DEFAULT_OWNER	  "admin"
 #define UBLK_CONTROL	  "/dev/ublk-control"
-#define UBLK_TIMEOUT_MS	  30000
 #define AUDIT_TIMEOUT_MS  1000
 #define REASONS_SIZE	  2400
 
@@ -49,33 +49,28 @@ struct client *attach_client(struct attach *a)
 static void ask(const struct work *w, const char *method, const char *before, const char *ref,
 		const char *after, const struct js *body, struct answer *out)
 {
-	struct text target = {0};
-	text_add(&target, before);
-	target_add(&target, ref);
-	text_add(&target, after);
-	client_call(w->cli->client, method, text_get(&target), body, CLIENT_RESEND, out);
-	text_free(&target);
+	char *target = target_of(before, ref, after);
+	client_call(w->cli->client, method, target, body, CLIENT_RESEND, out);
+	free(target);
 }
 
 /* For the audit trail: NVMe and NBD need no other call that leaves an entry. A daemon that is down, frozen or older gets none. */
 static void audit_tell(const struct work *w, const struct attach_record *r, const char *owner,
-		       const char *what)
+		       const char *route)
 {
 	char id[UUID_TEXT_LEN + 1];
-	struct text target = {0};
 	struct answer answer;
 	struct js *body = js_object();
 	js_set_text(body, "by", attach_by_name(r->by));
 	js_set_text(body, "owner", owner);
-	text_add(&target, "/v1/volumes/");
-	target_add(&target, strchr(r->volume, '@') ? r->volume : uuid_format(&r->id, id));
-	text_printf(&target, "/%s", what);
+	char *target = target_of("/v1/volumes/", strchr(r->volume, '@') ? r->volume : uuid_format(&r->id, id),
+				 route);
 	client_time_limit_set(w->cli->client, AUDIT_TIMEOUT_MS);
-	client_call(w->cli->client, "POST", text_get(&target), body, CLIENT_ONCE, &answer);
+	client_call(w->cli->client, "POST", target, body, CLIENT_ONCE, &answer);
 	client_time_limit_set(w->cli->client, 0);
 	answer_free(&answer);
 	js_free(body);
-	text_free(&target);
+	free(target);
 }
 
 /* What it said, in the words of src/host/attach. */
@@ -358,20 +353,13 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 	return o;
 }
 
-static void js_show(const struct js *o)
-{
-	char *text = js_print(o, false);
-	show_json(text);
-	free(text);
-}
-
 static void show_attached(struct work *w, const struct attach_record *r)
 {
 	struct js *o = record_js(w, r, "attached");
 	js_set(o, "notes", w->notes);
 	w->notes = NULL;
 	if (w->cli->json)
-		js_show(o);
+		show_js(o);
 	else if (!w->cli->quiet)
 		printf("%s\n", js_path_text(o, "link"));
 	js_free(o);
@@ -792,7 +780,7 @@ int attach_run(struct cli *cli)
 	int err = is_foreign(cli, &r) ? foreign_make(&w, &r, owner) : volume_make(&w, &r, owner);
 	if (err)
 		fail_attach(&w, err);
-	audit_tell(&w, &r, owner, "attached");
+	audit_tell(&w, &r, owner, "/attached");
 	hints_give(&w, &r);
 	show_attached(&w, &r);
 	return work_end(&w, EXIT_DONE);
@@ -843,9 +831,7 @@ int attachment_list(struct cli *cli)
 		fail_attach(&w, err);
 	js_set(a.body, "attachments", w.list);
 	w.list = NULL;
-	char *text = js_print(a.body, false);
-	text_add(&a.raw, text);
-	free(text);
+	answer_reprint(&a);
 	owners_join(js_get(a.body, "attachments"));
 	show_list(cli, &a, "attachments", columns, ARRAY_COUNT(columns));
 	answer_free(&a);
@@ -892,7 +878,7 @@ static void show_detached(struct work *w, const struct attach_record *r)
 	js_set(o, "notes", w->notes);
 	w->notes = NULL;
 	if (w->cli->json)
-		js_show(o);
+		show_js(o);
 	else if (!w->cli->quiet && stays)
 		printf("%s stays attached: it is still owned by %s\n", w->cli->args[0], r->owners[0]);
 	else if (!w->cli->quiet)
@@ -917,7 +903,7 @@ int detach_run(struct cli *cli)
 			fail_attach(&w, err);
 	}
 	if (*r.device)
-		audit_tell(&w, &r, owner, "detached");
+		audit_tell(&w, &r, owner, "/detached");
 	show_detached(&w, &r);
 	return work_end(&w, EXIT_DONE);
 }
@@ -960,7 +946,7 @@ int attachment_reap(struct cli *cli)
 		struct js *o = js_object();
 		js_set(o, "reaped", w.list);
 		js_set_u64(o, "left", (uint64_t)left);
-		js_show(o);
+		show_js(o);
 		js_free(o);
 		w.list = NULL;
 	}

@@ -217,7 +217,7 @@ int history_get(struct call *c)
 		ring = w ? &w->ring : NULL;
 	}
 
-	struct js *pools = show_pools(h), *left_out = js_array();
+	struct js *pools = show_pools(h);
 	c->result = js_object();
 	js_set_u64(c->result, "start_s", start * SLOT_S);
 	js_set_u64(c->result, "interval_s", SLOT_S);
@@ -227,7 +227,7 @@ int history_get(struct call *c)
 			uint64_t sum = ring_get(ring, slot, series), theirs;
 			for (uint32_t i = 0; i < others->count; i++) {
 				const struct js *answer = others->of[i].answer;
-				uint64_t first = member_u64(answer, "start_s") / SLOT_S;
+				uint64_t first = document_u64(answer, "start_s") / SLOT_S;
 				if (slot >= first &&
 				    js_u64(js_at(js_get(answer, series_names[series]), slot - first),
 					   &theirs))
@@ -237,13 +237,10 @@ int history_get(struct call *c)
 		}
 		js_set(c->result, series_names[series], values);
 	}
-	for (uint32_t i = 0; i < others->count; i++) {
+	for (uint32_t i = 0; i < others->count; i++)
 		js_push_all(pools, js_get(others->of[i].answer, "pools"));
-		if (!others->of[i].answer)
-			js_push_text(left_out, node_call(c->api->node, &others->of[i].id, here));
-	}
 	js_set(c->result, "pools", pools);
-	js_set(c->result, "left_out", left_out);
+	js_set(c->result, "left_out", elsewhere_left_out(c->api, others));
 	elsewhere_free(others);
 	return 0;
 }
