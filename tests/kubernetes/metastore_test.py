@@ -403,7 +403,17 @@ def volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons():
         verifier.load_start("db", seed=2, depth=8)
         space.wipe()
         verifier.load_end(may_be_lost=True, limit_s=LIMIT_S)  # NBD does not reconnect
-        wait_until(lambda: sum(node.log_text().count("volume.rebuilt") for node in nodes) == 2, "recovery of both volumes", LIMIT_S, 0.1)
+
+        def is_recovered():
+            volumes = []
+            for node in nodes:
+                with contextlib.suppress(harness.Refused):
+                    volumes.append(node.api.volume("db"))
+            expect(all("salvage" not in v["status"]["command"] for v in volumes), f"a salvage is advised: {volumes}")
+            return (sum(node.log_text().count("volume.rebuilt") for node in nodes) == 2
+                    and [v["health"] for v in volumes] == ["healthy"] * len(nodes))
+
+        wait_until(is_recovered, "recovery of both volumes", LIMIT_S, 0.1)
         verifier.daemon = primary_of(nodes)
         verifier.check("db")
         clusters.wait_healthy(verifier.daemon)

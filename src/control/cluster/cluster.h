@@ -130,7 +130,7 @@ struct node_rebuilt {
 enum {
 	NODE_REBUILD_ACCEPT = 1, /* do it; without this it is only a plan */
 	NODE_REBUILD_WAIT =
-		2, /* each volume serves only once all its in-sync replicas have answered its primary */
+		2, /* for each volume's in-sync replicas: to be in registered pools, then to answer */
 	NODE_REBUILD_INCOMPLETE =
 		4, /* also volumes of which in-sync replicas are missing; these always wait */
 	NODE_REBUILD_AUTOMATIC = NODE_REBUILD_ACCEPT | NODE_REBUILD_WAIT,

@@ -253,6 +253,18 @@ static bool is_first(const struct findings *f, size_t i)
 	return true;
 }
 
+/* A node reports its replicas some seconds before it may register its pools. A volume recorded in between would look as if it had lost one. */
+static void unregistered_miss(const struct node *n, struct rebuild_plan *plan)
+{
+	for (uint32_t i = 0; i < plan->view.replica_count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, &plan->view.replicas[i].pool_id);
+		if (plan->view.replicas[i].role == VIEW_MEMBER && !(pool && pool_is_served(n, pool))) {
+			plan->missing |= 1u << i;
+			plan->verdict = REBUILD_MISSING;
+		}
+	}
+}
+
 int node_rebuild(struct node *n, unsigned flags, void (*fn)(void *ctx, const struct node_rebuilt *v),
 		 void *ctx, struct node_why *why)
 {
@@ -274,6 +286,8 @@ int node_rebuild(struct node *n, unsigned flags, void (*fn)(void *ctx, const str
 			continue;
 		}
 		rebuild_plan(f->claims, f->count, &claim->volume_id, plan);
+		if (flags & NODE_REBUILD_WAIT)
+			unregistered_miss(n, plan);
 		if (plan->newest && (flags & NODE_REBUILD_WAIT || plan->verdict == REBUILD_MISSING))
 			plan->view.progress.restored_epoch = plan->newest->keepsake->view.epoch; /* V14 */
 		describe(n, claim, plan, flags, &record, &out);

@@ -101,6 +101,32 @@ static void advise_salvage(const struct volume_health_facts *f, const struct vol
 	PUT(out->command, "oxbow volume salvage %s --pool %s --accept-loss", f->ref, keep->pool_ref);
 }
 
+/* V14. A salvage fences nobody, so it is no advice while the replicas that have not answered are on running nodes. */
+static void explain_confirmation(const struct volume_health_facts *f, const struct volume_health *h,
+				 struct health_explanation *out)
+{
+	const struct replica_health_facts *awaited = NULL;
+	bool is_any_down = false;
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
+		if (r->role != ROLE_IN_SET || (r->link != LINK_NOT_REPORTED && r->link != LINK_LOST))
+			continue;
+		awaited = r;
+		is_any_down |= r->contact == CONTACT_UNREACHABLE || !r->pool_is_open;
+	}
+	PUT(out->message,
+	    "the metastore was rolled back, so every in-sync replica has to confirm the replica set%s",
+	    awaited ? "" : ". A node that runs 0.1.0 cannot do that: upgrade it");
+	if (!awaited || is_any_down) {
+		advise_salvage(f, h, out);
+		return;
+	}
+	PUT(out->advice,
+	    "Wait: %s is running, and has not answered yet. If this lasts, check its network. To see its "
+	    "address",
+	    awaited->node);
+	PUT(out->command, "oxbow node list");
+}
+
 /* V18: a restored metastore may name a key that was rotated out and destroyed. Only replicas then have the current one. */
 static void explain_key(const struct volume_health_facts *f, const struct volume_health *h,
 			struct health_explanation *out)
@@ -437,12 +463,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		next = NEXT_NEEDS_METASTORE;
 		break;
 	case WHY_CONFIRMATION:
-		PUT(out->message,
-		    "the metastore was rolled back, so every in-sync replica has to confirm the replica "
-		    "set%s",
-		    first(f, h, REPLICA_OFFLINE) ? ""
-						 : ". A node that runs 0.1.0 cannot do that: upgrade it");
-		advise_salvage(f, h, out);
+		explain_confirmation(f, h, out);
 		break;
 	case WHY_REPLICAS_OFFLINE:
 		PUT(out->message, h->in_sync ? "it waits for an offline replica that may have later writes"

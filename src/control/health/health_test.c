@@ -216,6 +216,21 @@ TEST(old_data_is_unavailable_while_a_replica_may_return_and_faulted_otherwise)
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_CONFIRMATION));
 }
 
+TEST(after_a_metastore_restore_no_salvage_is_advised_while_the_awaited_replicas_nodes_run)
+{
+	struct volume_health_facts f = whole();
+	f.serves = false;
+	f.wait = WAIT_CONFIRMATION;
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "0.1.0"));
+	f.replicas[2].link = LINK_NOT_REPORTED;
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow node list") &&
+	      !strstr(explained(&f, NEXT_NOTHING).message, "0.1.0"));
+	f.replicas[2].link = LINK_LOST;
+	CHECK(strstr(explained(&f, NEXT_NOTHING).advice, "Wait: n2 is running"));
+	lose(&f, 1, ROLE_IN_SET);
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume salvage db --pool p0 --accept-loss"));
+}
+
 TEST(damage_degrades_while_another_replica_is_whole_and_faults_otherwise)
 {
 	struct volume_health_facts f = whole();
