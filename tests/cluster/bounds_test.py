@@ -129,10 +129,17 @@ def a_node_at_its_limit_on_replicas_gets_no_more_and_the_refusal_names_the_limit
                        "volume", "create", "more", "--size", "4M", "--replicas", "3")
         nodes[1].oxbow("volume", "create", "two", "--size", "4M", "--replicas", "2")
         expect_refusal(nodes[1], limit, "replica", "add", "two", "p0")
+        expect_refusal(nodes[1], limit, "volume", "move", "two", "--to", "n0")
         nodes[1].oxbow("volume", "set", "two", "--replicas", "3")
         wait_until(lambda: "limit on replicas" in nodes[1].api.volume("two")["status"]["note"], "the limit in its status", every_s=0.05)
         nodes[0].api.volume_delete("v0")
         wait_until(lambda: nodes[1].api.volume("two")["status"]["in_sync"] == 3, "the third replica", every_s=0.05)
+
+        volume_make(nodes[1], "p1,p1-0", "stranded", 4 * MIB)
+        expect_refusal(nodes[1], limit, "volume", "move", "stranded", "--to", "n0")
+        nodes[1].kill()
+        wait_until(lambda: not clusters.all_are_alive(nodes[:1]), "end of the heartbeat of n1", every_s=0.1)
+        nodes[0].api.call("POST", "/v1/volumes/stranded/move", {"node": "n0"})  # a fail-over by hand ignores the limit
 
 
 def a_node_with_more_volumes_than_its_limit_serves_as_many_and_names_the_limit():

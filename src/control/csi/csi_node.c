@@ -148,7 +148,8 @@ static void primary_move(struct csi_call *c, const char *volume_id, const char *
 	js_set_text(body, "node", node_id);
 	if (js_get(mirror, "pinned_to"))
 		js_set_bool(body, "pin", false);
-	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body);
+	/* A node at one of its limits refuses, and then uses the volume through its present primary. */
+	csi_ask_or(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body, 507);
 }
 
 /* What a pod writes takes one way less. A primary that another user of the volume runs on stays there. */

@@ -120,3 +120,22 @@ int bounds_volume_check(const struct facts *f, const struct uuid *primary_id, co
 	int err = bounds_primary_check(f, primary_id, why);
 	return err ? err : bounds_replicas_check(f, primary_id, pool_ids, view->replica_count, why);
 }
+
+int bounds_move_check(const struct facts *f, const struct fact_volume *v, const struct uuid *primary_id,
+		      struct node_why *why)
+{
+	const struct fact_view *view = facts_view(f, &v->id);
+	uint32_t all = 0, on_new = 0, on_old = 0;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(f, &view->pools[i]);
+		all += pool != NULL;
+		on_new += pool && uuid_equal(&pool->node_id, primary_id);
+		on_old += pool && uuid_equal(&pool->node_id, &v->home_id);
+	}
+	/* A primary counts the replicas on other nodes, and any other node its own. */
+	if (all - on_new > (uint64_t)on_new + bounds_replicas_left(f, primary_id))
+		return replicas_refuse(f, primary_id, why);
+	if (on_old > (uint64_t)all - on_old + bounds_replicas_left(f, &v->home_id))
+		return replicas_refuse(f, &v->home_id, why);
+	return 0;
+}

@@ -29,5 +29,8 @@ OX_CHECKED int bounds_replicas_check(const struct facts *f, const struct uuid *p
 /* Both, for a new volume. */
 OX_CHECKED int bounds_volume_check(const struct facts *f, const struct uuid *primary_id,
 				   const struct view *view, struct node_why *why);
+/* May it move to that primary, which then reaches its replicas over the network in the old one's place? OXE_NOSPC. */
+OX_CHECKED int bounds_move_check(const struct facts *f, const struct fact_volume *v,
+				 const struct uuid *primary_id, struct node_why *why);
 
 #endif

@@ -298,6 +298,12 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, bool
 	}
 	if (is_another)
 		err = home_check(n, &home, node_ref, why);
+	f = facts_volume(&n->meta->facts, &id); /* the check may have waited */
+	if (!f)
+		return mirrored_missing(n, ref, why);
+	/* A move away from a node that is down is a fail-over, which this limit must not hold up. */
+	if (!err && is_another && node_is_alive(n, &f->home_id))
+		err = bounds_move_check(&n->meta->facts, f, &home, why);
 	struct move move = {.deed = deed};
 	if (pins && !err)
 		move.pinned_id = home;
