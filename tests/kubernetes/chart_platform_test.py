@@ -356,6 +356,23 @@ def the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods():
         api.call("DELETE", "/api/v1/namespaces/kube-system/pods/coredns")  # others are not affected
 
 
+def with_pod_fail_over_turned_off_the_controller_can_still_remove_its_taint_and_change_no_other_node():
+    node = "/api/v1/nodes/n2"
+    taints = server().call("GET", node)["spec"].get("taints", [])
+    server().call("PATCH", node, {"spec": {"taints": [*taints, {"key": "oxbow.storage/unreachable", "effect": "NoSchedule"}]}}, MERGE)
+    with installed("--set=podFailOver=off") as api:
+        controller = copy.copy(api)
+        controller.admin_token = pathlib.Path(api.token("oxbow", "oxbow-controller")).read_text("ascii")
+
+        def removes_it():
+            with contextlib.suppress(apiserver.Refused):
+                return controller.call("PATCH", node, {"spec": {"taints": taints}}, MERGE)
+            return None
+
+        wait_until(removes_it, "right to remove the taint", every_s=0.2)
+        wait_until(lambda: not chart_test.allowed(api, "oxbow-controller", "patch", "nodes", ""), "role for that node alone", every_s=0.2)
+
+
 def master_keys_are_read_from_their_own_namespace_and_none_is_left_behind():
     api = server()
     key = {"metadata": {"name": "shop", "labels": {"oxbow.storage/master-key": "true"}}, "stringData": {"key": bytes(range(32)).hex()}}
@@ -420,6 +437,7 @@ TESTS = (
     the_daemon_resolves_services_and_the_hosts_names_even_while_the_clusters_dns_is_silent,
     the_metrics_pod_is_nobody_and_reaches_only_metrics_which_need_the_token,
     the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods,
+    with_pod_fail_over_turned_off_the_controller_can_still_remove_its_taint_and_change_no_other_node,
     master_keys_are_read_from_their_own_namespace_and_none_is_left_behind,
     cdis_empty_storage_profile_is_filled_in_once,
 )

@@ -48,6 +48,15 @@
 - {apiGroups: [""], resources: [nodes, nodes/status], verbs: [patch]}
 - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [list]}
+{{- else }}
+# It still removes the taints that it set while podFailOver was on.
+{{- range $node := (lookup "v1" "Node" "" "").items }}
+{{- range dig "spec" "taints" list $node }}
+{{- if eq .key "oxbow.storage/unreachable" }}
+- {apiGroups: [""], resources: [nodes], resourceNames: [{{ quote $node.metadata.name }}], verbs: [patch]}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- if .Values.snapshots.enabled }}
 # The snapshotter.
