@@ -500,7 +500,7 @@ def issue_13944_a_broken_metadata_page_is_named_and_costs_what_hangs_under_it_an
 
 def check_told(daemon, kind, lost, ids):
     """A person who looks, a controller that matches and a graph all see it; and nothing else is called damaged."""
-    is_damaged = kind == "CATALOG"  # what is lost of a map is known to the reads that need it
+    is_damaged = kind == "CATALOG"  # of the pool: a map concerns only the volumes that need it
     pool, volumes = daemon.api.pools()[0], daemon.api.volumes()
     shown = {v["name"] for v in volumes if v["is_damaged"]}
     damage = pool["damage"]
@@ -508,7 +508,8 @@ def check_told(daemon, kind, lost, ids):
     expect(damage["is_list_damaged"] == is_damaged, f"{kind}: {damage}")
     expect((damage["metadata_pages_lost"] > 0) == is_damaged, f"{kind}: {damage}")
     expect(damage["damaged_volume_count"] == len(shown), f"{damage}, and these say so themselves: {shown}")
-    expect(is_damaged or not shown, f"{kind}: {shown} are called damaged")
+    expect(is_damaged or shown == lost, f"{kind}: {shown} are called damaged, and {lost} cannot be read")
+    expect(all(v["health"] == "faulted" for v in volumes if v["is_damaged"]), f"{kind}: a damaged volume is not faulted: {volumes}")
     metrics = daemon.api.call("GET", "/metrics")["text"]
     for name, value in (("list_damaged", int(is_damaged)), ("damaged_volumes", len(shown)),
                         ("metadata_pages_lost", damage["metadata_pages_lost"])):

@@ -2,6 +2,7 @@
 #include "base/test.h"
 #include "data/export/engine_waits.h"
 #include "data/nvme/host/nvme_host.h"
+#include "data/store/page_format.h"
 #include "doubles/nodes_double.h"
 
 #define CANDOUR_NS    (5 * NS_PER_S)
@@ -659,6 +660,58 @@ static void damaged_read_main(void *arg)
 TEST(a_volume_is_not_healthy_once_a_read_has_met_a_lost_block)
 {
 	scenario_run(damaged_read_main);
+}
+
+/* A second call undoes it. */
+static void map_pages_flip(struct machine *m)
+{
+	struct sim_disk *disk = sim_disk_find(m->sim_node, WORLD_DISK_PATH);
+	struct page_header_disk header;
+	for (uint64_t at = PAGE_BYTES; at < w.options.disk_bytes; at += PAGE_BYTES) {
+		sim_disk_peek(disk, &header, sizeof(header), at);
+		if (header.kind == PAGE_MAP && le64_get(header.page) == at / PAGE_BYTES)
+			sim_disk_flip_bit(disk, at + PAGE_HEADER_BYTES, 0);
+	}
+}
+
+static void first_block_read(void *err)
+{
+	struct engine *e;
+	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES];
+	CHECK_OK(engine_open(a->engines, "v", &e));
+	*(int *)err = engine_read(e, block, 0, sizeof(block));
+	engine_close(e);
+}
+
+static void damaged_map_main(void *arg)
+{
+	int err;
+	(void)arg;
+	volume_create_on_a("\"pool\":\"a\"");
+	writer_start(a, NS_PER_S);
+	fiber_sleep(NS_PER_S);
+	writer.stops = true;
+	fiber_sleep(120 * NS_PER_S); /* until a checkpoint has written the map */
+	machine_kill(a, 0);
+	map_pages_flip(a);
+	machine_start(a);
+	fiber_sleep(30 * NS_PER_S);
+	rt_call(a->rt, first_block_read, &err);
+	CHECK_ERR(err, OXE_CORRUPT);
+	says_within(CANDOUR_NS, WHY, "\"health\":\"faulted\"");
+	CHECK(says(c, WHY, "oxbow pool check ") && says(c, STATUS, "DataLost"));
+	CHECK(says(a, "/v1/volumes/v", "\"is_damaged\":true"));
+
+	map_pages_flip(a); /* the disk had only misread it */
+	rt_call(a->rt, first_block_read, &err);
+	CHECK_OK(err);
+	says_within(CANDOUR_NS, WHY, "\"health\":\"healthy\"");
+	w.is_done = true;
+}
+
+TEST(a_local_volume_is_faulted_while_a_page_of_its_block_map_is_damaged)
+{
+	scenario_run(damaged_map_main);
 }
 
 static void stuck_reader_main(void *arg)

@@ -417,8 +417,11 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	case WHY_DATA_LOST:
 		PUT(out->message, "part of its data is lost because metadata on disk is damaged");
 		PUT(out->advice, "Copy the readable data to another volume, and restore the rest from a "
-				 "backup. To see the damaged pools");
-		PUT(out->command, "oxbow pool list");
+				 "backup. To see the damage");
+		if (f->replica_count == 1)
+			PUT(out->command, "oxbow pool check %s", f->replicas[0].pool_ref);
+		else
+			PUT(out->command, "oxbow pool list");
 		break;
 	case WHY_DIVERGED:
 		PUT(out->message, "a replica was rolled back and then served while another was offline. Each "

@@ -344,6 +344,18 @@ static int page_load(struct page *p)
 	return err;
 }
 
+static void map_damage_note(const struct page *p)
+{
+	struct tree *t = p->tree;
+	if (t->kind == PAGE_MAP && p->error == OXE_CORRUPT) {
+		t->damaged.exists = t->pool->has_met_damaged_map = true;
+		t->damaged.level = p->level;
+		t->damaged.index = p->index;
+	} else if (!p->error && t->damaged.level == p->level && t->damaged.index == p->index) {
+		t->damaged.exists = false;
+	}
+}
+
 /* Fill a page that is in the table but not yet loaded; everybody who finds it meanwhile waits. */
 static int page_fill(struct cache *c, struct page *p)
 {
@@ -355,6 +367,7 @@ static int page_fill(struct cache *c, struct page *p)
 	p->loading = true;
 	p->error = page_load(p);
 	p->loading = false;
+	map_damage_note(p);
 	waitq_wake_all(&p->waiters);
 	return p->error;
 }

@@ -37,6 +37,11 @@ struct tree {
 	struct layer *layer;   /* whose map this is, */
 	struct volume *volume; /* or whose notes; both NULL for the pool's own trees */
 	bool lost; /* where its root is was on a page that cannot be believed: every page of it is OXE_CORRUPT */
+	struct {
+		bool exists;
+		uint8_t level;
+		uint64_t index;
+	} damaged; /* of a map: the last page that could not be believed, until it can */
 };
 
 struct frozen;

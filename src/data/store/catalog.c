@@ -649,6 +649,14 @@ bool volume_is_whole(const struct volume *v)
 	return !v->lost && !l;
 }
 
+bool volume_has_damaged_map(const struct volume *v)
+{
+	for (const struct layer *l = v->head; l && l->map.pool->has_met_damaged_map; l = l->parent)
+		if (l->map.damaged.exists)
+			return true;
+	return false;
+}
+
 /* From any layer of its own down: where one chain was grafted upon another the oldest need not be the lowest. */
 const struct layer *volume_origin(const struct volume *v)
 {
@@ -959,10 +967,10 @@ uint32_t catalog_damaged_volumes(const struct catalog *c)
 {
 	const struct volume *v;
 	uint32_t count = 0;
-	if (!c->damaged)
+	if (!c->damaged && !c->pool->has_met_damaged_map)
 		return 0;
 	list_for_each (v, &c->volumes, age)
-		count += !volume_is_whole(v);
+		count += !volume_is_whole(v) || volume_has_damaged_map(v);
 	return count;
 }
 

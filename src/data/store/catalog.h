@@ -102,6 +102,8 @@ struct layer *catalog_layer_refer(struct catalog *c, uint64_t number);
 struct volume *catalog_volume_refer(struct catalog *c, uint64_t number);
 /* Is every layer of the volume's chain there? */
 bool volume_is_whole(const struct volume *v);
+/* Has a page of a map of its chain been read, and not been believed? */
+bool volume_has_damaged_map(const struct volume *v);
 /* The layer of another volume, or of none, on which a volume that is not lost stands; NULL if on none. */
 const struct layer *volume_origin(const struct volume *v);
 /* The layer that is its head, also of a lost one; NULL if that is lost with it. */

@@ -158,7 +158,8 @@ struct volume_info {
 	bool is_clone;	       /* its chain ends in another volume's layers */
 	struct uuid origin_id; /* the snapshot layer cloned from, if is_clone */
 	bool is_flattening;
-	bool is_damaged; /* a layer of its chain is lost */
+	bool is_damaged;      /* a layer of its chain is lost */
+	bool has_damaged_map; /* of such a layer, as found since the pool was opened */
 	struct volume_key key;
 };
 

@@ -82,7 +82,8 @@ struct pool {
 	uint32_t
 		pages_lost; /* metadata pages that were needed and could not be believed, beside those of maps */
 	uint32_t pages_disowned; /* of these, known to be lost when the checkpoint was written */
-	uint64_t *given_up;	 /* pages that could not be read */
+	bool has_met_damaged_map;
+	uint64_t *given_up; /* pages that could not be read */
 	size_t given_up_count;
 	bool has_waited;	 /* for a page to become readable */
 	bool overruling;	 /* the superblock before leads to records that recovery rejected */

@@ -884,6 +884,7 @@ static void volume_describe(const struct volume *v, struct volume_info *out)
 	if (out->is_clone)
 		out->origin_id = origin->id;
 	out->is_damaged = catalog_is_damaged(v->head->map.pool->catalog) && !volume_is_whole(v);
+	out->has_damaged_map = volume_has_damaged_map(v);
 }
 
 static void snapshot_describe(const struct layer *l, struct snapshot_info *out)

@@ -505,7 +505,7 @@ static void usage_fill(const struct volume_status *status, struct node_volume *o
 	uint32_t members = 0;
 	for (uint32_t i = 0; i < out->mirror.copy_count; i++)
 		members += strcmp(out->mirror.copies[i].role, view_role_name(VIEW_MEMBER)) == 0;
-	out->info.is_damaged = info.is_damaged && members == 1;
+	out->info.is_damaged = (info.is_damaged || info.has_damaged_map) && members == 1;
 }
 
 static void describe(struct node *n, const struct fact_volume *f, const struct volume_status *status,
