@@ -101,6 +101,7 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 	struct nbd_stats nbd = {0};
 	(void)node_nvme_stats(n, &nvme);
 	(void)node_nbd_stats(n, &nbd);
+	const struct ublk_stats ublk = node_ublk_stats(n);
 	const struct fact_load *load = node_facts(n) ? facts_load(node_facts(n), node_id(n)) : NULL;
 	uint32_t replicas_max = node_facts(n) ? bounds_replicas_max(node_facts(n), node_id(n)) : 0;
 	const struct api_resource all[] = {
@@ -116,12 +117,14 @@ size_t limits_usage(struct node *n, struct api_resource *out)
 		 u64_or(nvme.payload_bytes_max, limits.buffer_bytes), nvme.payloads_delayed, false},
 		{"nbd_payload_bytes", nbd.payload_bytes, u64_or(nbd.payload_bytes_max, limits.buffer_bytes),
 		 nbd.payloads_delayed, false},
+		{"ublk_payload_bytes", ublk.payload_bytes, ublk.payload_bytes_max, ublk.payloads_delayed,
+		 false},
 		{"memory_bytes", budget_used_bytes(), budget_usable_bytes(), memory_shortages(), false},
 		{"volumes", load ? load->homes : 0, limits.volumes, 0, false},
 		{"replicas", load ? load->remote_replicas : 0, u64_or(replicas_max, limits.replicas), 0,
 		 false},
 	};
-	static_assert(ARRAY_COUNT(all) <= API_RESOURCES_MAX, "they fit");
+	static_assert(ARRAY_COUNT(all) <= API_RESOURCES_FILLED_MAX, "they fit");
 	memcpy(out, all, sizeof(all));
 	return ARRAY_COUNT(all);
 }

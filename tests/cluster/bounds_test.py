@@ -205,6 +205,8 @@ def nbd_requests_beyond_the_limit_wait_and_are_all_answered():
             daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 4 * MIB})
             daemon.oxbow("volume", "limit", "db", "--iops", "10")
             expect(resource(daemon, "limit", "nbd_requests") == 512, "the limit was not fitted to the address space")
+            for name, limit_mib in (("ublk_payload_bytes", 32), ("restore_read_bytes", 16), ("restore_cache_bytes", 32)):
+                expect(0 < resource(daemon, "limit", name) <= limit_mib * MIB, f"the limit on {name} was not fitted")
             clients, requests = [nbd.NBD() for _ in range(4)], []
             for client in clients:
                 client.connect_uri(daemon.uri("db"))

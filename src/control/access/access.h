@@ -134,6 +134,7 @@ OX_CHECKED int node_ublk_detach(struct node *n, const char *ref, bool force, str
 /* Do not suspend, nor may fn. */
 OX_CHECKED int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why);
 void node_ublk_walk(struct node *n, bool (*fn)(void *ctx, const struct ublk_info *a), void *ctx);
+struct ublk_stats node_ublk_stats(const struct node *n); /* all 0 without a server */
 const char *node_ublk_state_name(const struct ublk_info *a);
 
 /* ---- state --------------------------------------------------------------------------------------------- */

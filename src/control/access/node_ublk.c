@@ -150,6 +150,11 @@ void node_ublk_walk(struct node *n, bool (*fn)(void *ctx, const struct ublk_info
 		ublk_server_walk(n->access->ublk, fn, ctx);
 }
 
+struct ublk_stats node_ublk_stats(const struct node *n)
+{
+	return n->access->ublk ? ublk_server_stats(n->access->ublk) : (struct ublk_stats){0};
+}
+
 const char *node_ublk_state_name(const struct ublk_info *a)
 {
 	return ublk_state_name(a->state);

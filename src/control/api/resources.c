@@ -2,6 +2,8 @@
 #include "control/api/resources.h"
 
 #include "control/api/route.h"
+#include "control/restore/restore.h"
+#include "control/restore/restore_memory.h"
 
 void api_resources_set(struct api *api, size_t (*fill)(struct node *n, struct api_resource *out))
 {
@@ -10,7 +12,15 @@ void api_resources_set(struct api *api, size_t (*fill)(struct node *n, struct ap
 
 size_t api_resources(const struct api *api, struct api_resource out[API_RESOURCES_MAX])
 {
-	return api->resources_fill ? api->resources_fill(api->node, out) : 0;
+	if (!api->resources_fill)
+		return 0;
+	size_t count = api->resources_fill(api->node, out);
+	const struct restore_memory *m = restores_memory(api->restores);
+	out[count++] = (struct api_resource){"restore_read_bytes", m->call_bytes, m->calls_max_bytes,
+					     m->calls_delayed, false};
+	out[count++] = (struct api_resource){"restore_cache_bytes", m->cached_bytes, m->caches_max_bytes,
+					     m->caches_emptied, false};
+	return count;
 }
 
 const char *api_limit_reached(const struct api *api)

@@ -9,7 +9,8 @@ struct js;
 struct node;
 struct uuid;
 
-#define API_RESOURCES_MAX 12
+#define API_RESOURCES_FILLED_MAX 12
+#define API_RESOURCES_MAX	 (API_RESOURCES_FILLED_MAX + 2) /* with those of instant restores */
 
 struct api_resource {
 	const char *name; /* static */

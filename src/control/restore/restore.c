@@ -42,6 +42,11 @@ void restores_fit(struct restores *r, uint64_t memory_bytes)
 	restore_memory_fit(&r->memory, memory_bytes);
 }
 
+const struct restore_memory *restores_memory(const struct restores *r)
+{
+	return &r->memory;
+}
+
 void restores_free(struct restores *r)
 {
 	free(r);

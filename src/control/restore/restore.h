@@ -28,6 +28,7 @@
 #define STANDBY_INTERVAL_S     60u /* between two looks for a new backup, unless the request says otherwise */
 #define STANDBY_INTERVAL_MAX_S 86400u
 
+struct restore_memory;
 struct restores;
 
 /* Registers the kinds of job, so it precedes backups_start. None suspends. */
@@ -35,6 +36,7 @@ struct restores *restores_new(struct backups *b);
 void restores_start(struct restores *r);
 void restores_fit(struct restores *r, uint64_t memory_bytes); /* that the process may use */
 void restores_free(struct restores *r);			      /* nothing may be under way */
+const struct restore_memory *restores_memory(const struct restores *r);
 
 enum restore_mode { RESTORE_FULL, RESTORE_STANDBY, RESTORE_INSTANT };
 

@@ -53,6 +53,7 @@ int restore_call_begin(struct restore_reader *r, uint64_t bytes, struct restore_
 	waitq_init(&call->changed);
 	list_add_tail(&r->memory->calls, &call->link);
 	calls_admit(r->memory);
+	r->memory->calls_delayed += !call->is_running;
 	while (!call->is_running) {
 		if (r->is_closing || job_check(r->run, &ignored))
 			return OXE_CANCELLED;
@@ -105,6 +106,7 @@ void restore_reader_used(struct restore_reader *r, struct image *image)
 		struct restore_reader *oldest = container_of(m->readers.next, struct restore_reader, link);
 		image_cache_drop(oldest->image);
 		reader_forget(oldest);
+		m->caches_emptied++;
 	}
 	if (r->cached_bytes)
 		list_add_tail(&m->readers, &r->link);

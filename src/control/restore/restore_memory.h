@@ -19,10 +19,11 @@
 
 struct restore_memory {
 	uint64_t calls_max_bytes, caches_max_bytes;
-	uint64_t call_bytes;   /* the sum over the calls that are running */
-	uint64_t cached_bytes; /* the sum over the readers */
-	struct list calls;     /* running or waiting, the oldest first */
-	struct list readers;   /* those with something cached, the least recently used first */
+	uint64_t calls_delayed, caches_emptied; /* ever */
+	uint64_t call_bytes;			/* the sum over the calls that are running */
+	uint64_t cached_bytes;			/* the sum over the readers */
+	struct list calls;			/* running or waiting, the oldest first */
+	struct list readers; /* those with something cached, the least recently used first */
 };
 
 /* One instant restore. Zero it, and set the first part. */

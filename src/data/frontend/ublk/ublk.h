@@ -88,6 +88,12 @@ OX_CHECKED int ublk_server_detach(struct ublk_server *s, const struct uuid *id, 
 /* Every attachment is serving, or `fn` is told of one that is not. Do not suspend, nor may `fn`; it returns false to stop. */
 void ublk_server_walk(const struct ublk_server *s, bool (*fn)(void *ctx, const struct ublk_info *a),
 		      void *ctx);
+struct ublk_stats {
+	uint64_t payload_bytes, payload_bytes_max;
+	uint64_t payloads_delayed; /* ever */
+};
+/* Does not suspend. */
+struct ublk_stats ublk_server_stats(const struct ublk_server *s);
 /* Reports the devices whose requests have been waiting for payload memory. Does not suspend. */
 void ublk_server_delays_walk(const struct ublk_server *s, delay_fn fn, void *ctx);
 /* Suspends until some attachment changes. */

@@ -79,6 +79,7 @@ static bool has_memory(const struct ublk_device *d, uint64_t bytes)
 static void *payload_take(struct ublk_device *d, uint64_t len_bytes)
 {
 	uint64_t bytes = shard_buffer_bytes(len_bytes);
+	d->shard->counts.payloads_delayed += !has_memory(d, bytes);
 	while (!has_memory(d, bytes)) {
 		delay_begin(&d->delays[DELAY_PAYLOAD], rt_now_ns(d->shard->rt));
 		waitq_wait(&d->shard->memory);

@@ -806,6 +806,13 @@ void ublk_server_walk(const struct ublk_server *s, bool (*fn)(void *ctx, const s
 			return;
 }
 
+struct ublk_stats ublk_server_stats(const struct ublk_server *s)
+{
+	const struct shard_counts counts = shards_count(s->shards);
+	return (struct ublk_stats){counts.lent_bytes, shards_budget_bytes(s->shards),
+				   counts.payloads_delayed};
+}
+
 void ublk_server_delays_walk(const struct ublk_server *s, delay_fn fn, void *ctx)
 {
 	const struct attachment *a;

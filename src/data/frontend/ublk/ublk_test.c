@@ -734,9 +734,13 @@ WITH_SERVER(requests_that_wait_long_for_a_buffer_are_reported)
 	CHECK_EQ(devices_delayed(), 0);
 	fiber_sleep(2 * NS_PER_S);
 	CHECK_EQ(devices_delayed(), 1);
+	const struct ublk_stats stats = ublk_server_stats(t.server);
+	CHECK(stats.payloads_delayed && stats.payload_bytes);
+	CHECK(stats.payload_bytes <= stats.payload_bytes_max);
 	pool_double_delay(t.pool, 0);
 	fiber_sleep(120 * NS_PER_S);
 	CHECK_EQ(devices_delayed(), 0);
+	CHECK_EQ(ublk_server_stats(t.server).payload_bytes, 0);
 	for (int i = 0; i < USERS; i++)
 		CHECK_OK(users[i].result);
 }
