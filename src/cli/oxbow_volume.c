@@ -85,7 +85,10 @@ int volume_create(struct cli *cli)
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/volumes"), body);
 	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
 	volume_done(cli, &a, "created");
-	size_t placed = js_length(js_path(a.body, "mirror.copies"));
+	const struct js *copies = js_path(a.body, "mirror.copies");
+	size_t placed = 0;
+	for (size_t i = 0; i < js_length(copies); i++)
+		placed += strcmp(js_path_text(js_at(copies, i), "role"), "member") == 0;
 	if (cli->values[OPT_ALLOW_DEGRADED] && placed < replicas)
 		show_warning(cli, "%s has %zu of %llu replicas; Oxbow adds the rest when a pool is eligible",
 			     cli->args[0], placed, (unsigned long long)replicas);

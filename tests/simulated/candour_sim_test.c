@@ -532,6 +532,28 @@ TEST(a_hung_disk_gets_no_new_replica_and_leaves_no_half_made_volume)
 	scenario_run(hung_remote_disk_main);
 }
 
+static struct machine *hung_machine;
+
+static void degraded_creation_main(void *arg)
+{
+	(void)arg;
+	fiber_sleep(NS_PER_S);
+	disk_of(hung_machine)->stall_one_in = 1;
+	disk_of(hung_machine)->stall_ns = 60 * NS_PER_S;
+	create_says(a, "\"name\":\"v\",\"replicas\":3,\"allow_degraded\":true", 201,
+		    "2 of 3 replicas are in sync");
+	disk_of(hung_machine)->stall_one_in = 0;
+	says_within(90 * NS_PER_S, WHY, "3 of 3 replicas are in sync");
+	says_within(60 * NS_PER_S, STATUS, "\"needs_attention\":false");
+	w.is_done = true;
+}
+
+TEST(a_volume_that_may_start_degraded_does_so_if_it_is_the_first_to_find_a_disk_hung)
+{
+	for (hung_machine = a; hung_machine <= c; hung_machine++)
+		scenario_run(degraded_creation_main);
+}
+
 static void firewalled_primary_main(void *arg)
 {
 	(void)arg;

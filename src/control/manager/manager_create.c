@@ -3,7 +3,7 @@
  * what cannot be is told so, and has nothing half made. It grows within the same limit.
  *
  * A heartbeat outlives its node, so the chosen pools are asked first. If one fails after that, the volume is deleted again. On request a volume
- * starts with the replicas that can be placed, and the manager adds the others when it can.
+ * starts with the replicas that can be placed and created, and the manager adds the others when it can.
  */
 #include "control/manager/manager_impl.h"
 #include "control/record/pool_ref.h"
@@ -136,7 +136,12 @@ static int create(struct manager *m, const struct volume_wish *wish, const struc
 		pools_print(choice.pools, choice.count, pools);
 	}
 	err = node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
-	if (err == OXE_NOTREADY && choice.count && !choice.may_hold_data)
+	const bool is_fresh = choice.count && !choice.may_hold_data;
+	/* The probe reads nothing, so a disk that hung while it was idle shows only now. Strict locality cannot spare the primary's. */
+	if (err == OXE_NOTREADY && is_fresh && allows_degraded && choice.count > 1 &&
+	    wish->locality != LOCALITY_STRICT)
+		err = mirrored_create_degraded(m->node, &spec->id, out, why);
+	if (err == OXE_NOTREADY && is_fresh)
 		mirrored_create_cancel(m->node, &spec->id, why);
 	return err;
 }

@@ -46,6 +46,9 @@ enum pool_probe mirrored_pool_probe(struct node *n, const struct uuid *pool_id, 
 /* Deletes a new volume if one of its replicas could not be created, and then says so in `why`. That deletes whatever its pools have under its id, so
  * each must have been probed as PROBE_NOTHING. */
 void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_why *why);
+/* Instead: starts it without the replicas that cannot be created, which are rebuilt later. OXE_NOTREADY: it still waits. */
+OX_CHECKED int mirrored_create_degraded(struct node *n, const struct uuid *id, struct node_volume *out,
+					struct node_why *why);
 /* One less than a volume can have, so that each can be moved. */
 #define VOLUME_REPLICAS_MAX (VIEW_REPLICAS_MAX - 1)
 /* OXE_INVAL: it cannot be wanted. Does not suspend. */
@@ -176,9 +179,10 @@ struct mirrored {
 	int errand_err; /* of the last one */
 	uint32_t errand_failures;
 	uint64_t errand_retry_ns,
-		errand_seen;	/* not before, unless something has changed since (facts.changes) */
-	bool is_awaited;	/* by a client or a command, while it has no engine */
-	struct list start_link; /* in line for a place to start (mirrored_start.c); */
+		errand_seen;	 /* not before, unless something has changed since (facts.changes) */
+	bool may_start_degraded; /* see mirrored_create_degraded */
+	bool is_awaited;	 /* by a client or a command, while it has no engine */
+	struct list start_link;	 /* in line for a place to start (mirrored_start.c); */
 	uint64_t start_ns,
 		start_until_ns; /* it has had one since then, which is reviewed then; 0: it has none */
 };
@@ -322,6 +326,9 @@ OX_CHECKED int mirrored_snapshot_enter(struct node *n, const char *ref, struct m
 
 /* ---- mirrored_clone.c -------------------------------------------------------------------------------------------------- */
 
+/* Replicas of a new volume that are not in `made`, by bit, are absent from the beginning: its engine makes them, however long that takes. */
+OX_CHECKED int mirrored_leave_to_engine(struct mirrored *v, struct view *view, uint64_t revision,
+					uint32_t made);
 /* The members' copies of a clone that is being created, and the view without those that cannot be made. 0, or why not yet: *failed is one copy's index. */
 OX_CHECKED int mirrored_clone_make(struct mirrored *v, const struct fact_volume *f, struct view *view,
 				   uint64_t revision, uint32_t *failed);

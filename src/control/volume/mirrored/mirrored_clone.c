@@ -177,8 +177,7 @@ static bool will_never_be_made(int err)
 	return err == OXE_NOENT || err == OXE_UNSUPPORTED || err == OXE_INVAL || err == OXE_CORRUPT;
 }
 
-/* Those that were not made are absent from the beginning: its engine makes them, however long that takes. */
-static int leave_to_the_engine(struct mirrored *v, struct view *view, uint64_t revision, uint32_t made)
+int mirrored_leave_to_engine(struct mirrored *v, struct view *view, uint64_t revision, uint32_t made)
 {
 	struct view_store *views = &v->node->meta->views.store;
 	for (uint32_t i = 0; i < view->replica_count; i++)
@@ -231,7 +230,7 @@ int mirrored_clone_make(struct mirrored *v, const struct fact_volume *f, struct 
 		return clone_abandon(v, f);
 	if (!made || (!will_never_be_made(worst) && v->failures < MEMBER_TRIES))
 		return worst;
-	return leave_to_the_engine(v, view, revision, made);
+	return mirrored_leave_to_engine(v, view, revision, made);
 }
 
 /* ---- made to depend on nothing ----------------------------------------------------------------------------------------- */

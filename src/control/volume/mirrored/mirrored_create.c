@@ -219,11 +219,30 @@ static int edit_cancelled(struct fact_volume *f, const void *arg, struct node_wh
 	return 0;
 }
 
+static bool lacks_replica(const struct mirrored *v)
+{
+	return v && v->has_condition && strcmp(v->condition.reason, "CopyNotMade") == 0;
+}
+
+int mirrored_create_degraded(struct node *n, const struct uuid *id, struct node_volume *out,
+			     struct node_why *why)
+{
+	struct mirrored *v = mirrored_find(n, id);
+	if (!lacks_replica(v))
+		return OXE_NOTREADY;
+	v->may_start_degraded = true;
+	v->failures = 0;
+	v->retry_ns = 0;
+	mirrored_poke(v);
+	int err = mirrored_serve_wait(n, id, why);
+	return err ? err : mirrored_get(n, id, out, why);
+}
+
 void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_why *why)
 {
 	struct node_why ignored;
 	const struct mirrored *v = mirrored_find(n, id);
-	if (!v || !v->has_condition || strcmp(v->condition.reason, "CopyNotMade") != 0)
+	if (!lacks_replica(v))
 		return;
 	const struct node_condition cause = v->condition;
 	if (mirrored_record_edit(n, id, edit_cancelled, NULL, &ignored) != 0)

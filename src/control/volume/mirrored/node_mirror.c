@@ -127,15 +127,25 @@ static void went_well(struct mirrored *v)
 
 /* ---- creating ------------------------------------------------------------------------------------------------------------------- */
 
-static int copies_make(struct mirrored *v, const struct fact_volume *f, const struct view *view,
+static int copies_make(struct mirrored *v, const struct fact_volume *f, struct view *view, uint64_t revision,
 		       uint32_t *failed)
 {
-	int err = 0;
-	for (uint32_t i = 0; !err && i < view->replica_count; i++) {
+	uint32_t made = 0;
+	int last_err = 0;
+	for (uint32_t i = 0; i < view->replica_count; i++) {
+		if (view->replicas[i].role != VIEW_MEMBER)
+			continue;
+		int err = mirrored_copy_make(v, f, &view->replicas[i].pool_id);
+		if (!err) {
+			made |= 1u << i;
+			continue;
+		}
 		*failed = i;
-		err = mirrored_copy_make(v, f, &view->replicas[i].pool_id);
+		last_err = err;
+		if (!v->may_start_degraded || err == OXE_FENCED)
+			return err;
 	}
-	return err;
+	return last_err && made ? mirrored_leave_to_engine(v, view, revision, made) : last_err;
 }
 
 static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, struct view *view,
@@ -143,7 +153,7 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 {
 	char pool[POOL_NAME_MAX + NODE_NAME_SIZE + 16], hint[POOL_NAME_MAX + 80];
 	uint32_t failed = 0;
-	int err = uuid_is_nil(&f->origin_layer_id) ? copies_make(v, f, view, &failed)
+	int err = uuid_is_nil(&f->origin_layer_id) ? copies_make(v, f, view, revision, &failed)
 						   : mirrored_clone_make(v, f, view, revision, &failed);
 	snprintf(hint, sizeof(hint), "Oxbow keeps retrying; to cancel, run 'oxbow volume delete %s'",
 		 f->name);
