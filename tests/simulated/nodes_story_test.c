@@ -467,13 +467,13 @@ TEST(a_copy_that_cannot_be_removed_is_tried_ever_more_seldom_and_at_once_when_so
 
 static void departed_main(void *arg)
 {
-	enum { EXCESS = 3 };
-	const struct uuid departed_id = {{0xde}}, away_id = facts_double_id(POOLS);
+	enum { EXCESS = 3, AWAY_POOL = 100 };
+	const struct uuid departed_id = {{0xde}}, away_id = facts_double_id(AWAY_POOL);
 	(void)arg;
 	meta = meta_memory_client(w.store, w.machines[0].rt);
 	waits_for(is_created_in_one);
 	facts_double_node(&records, 2, DUTY_SERVES);
-	facts_double_pool(&records, POOLS, 2, "", false, false);
+	facts_double_pool(&records, AWAY_POOL, 2, "", false, false);
 	reap_put(&away_id, &spec.id, false);
 	for (unsigned i = 0; i < REAP_DEPARTED_MAX + EXCESS; i++)
 		reap_put(&departed_id, &(struct uuid){{1, (uint8_t)(i >> 8), (uint8_t)i}}, false);

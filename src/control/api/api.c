@@ -659,7 +659,8 @@ static int call_run(struct call *c)
 		err = call_creation_admit(c);
 	const bool lists_records = c->route->lists == LISTS_RECORDS ||
 				   (c->route->lists == LISTS_RECORDS_WITH_ALL && arg_bool(c, "all"));
-	const bool is_partial = lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
+	const bool is_partial =
+		lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
 	if (!err)
 		err = route_run(c);
 	if (!err && is_partial)

@@ -63,11 +63,11 @@ struct route {
 			     const struct api_caller *caller); /* whatever its role; or NULL */
 	struct field query[ROUTE_FIELDS_MAX + 1], body[ROUTE_FIELDS_MAX + 1];
 	bool reaches_other_nodes; /* with all=true, the path may name another node's local volume */
-	bool creates;	   /* something that goes on using memory, so it is refused when that is full */
+	bool creates; /* something that goes on using memory, so it is refused when that is full */
 	/* When its list is partial until the metastore has been read. */
 	enum { LISTS_NO_RECORDS, LISTS_RECORDS, LISTS_RECORDS_WITH_ALL } lists;
-	bool is_report;	   /* it tells what is so, and asks for nothing: no event */
-	bool returns_data; /* of a volume, so it is logged although it is a GET */
+	bool is_report;		  /* it tells what is so, and asks for nothing: no event */
+	bool returns_data;	  /* of a volume, so it is logged although it is a GET */
 	bool returns_credentials; /* so it is recorded as a change although it is a GET */
 	bool takes_bytes;	  /* its body is no JSON, and the function reads it from the request */
 	bool is_public;		  /* it needs no credentials; its role is API_NOBODY */
