@@ -353,28 +353,33 @@ def a_writer_that_is_frozen_in_the_shared_file_is_named():
         wait_until(lambda: second.api.volume("db")["mirror"]["home"] != first.name, "fail-over", 60, 0.1)
 
 
-def a_list_says_that_it_is_incomplete_until_the_metastore_has_been_read():
-    lists = ("volume list", "-q volume list", "-o json volume list", "snapshot list", "replica list", "node list", "node pools", "pool list",
-             "job list", "token list", "attachment list --all", "volume clients")
+def a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes():
+    lists = ("volume list", "-q volume list", "-o json volume list", "snapshot list", "replica list", "node list", "node pools",
+             "pool list", "job list", "token list", "attachment list --all", "volume clients")
     with scratch_dir() as directory:
-        os.mkdir(f"{directory}/shared")
-        with running(clusters.Node(directory, 0, metastore=f"sqlite:{directory}/shared/metastore.db")) as node:
-            clusters.pools_register([node], [64 * MIB])
+        link, patient = f"{directory}/link", ("--fail-over", "600")
+        os.symlink(directory, link)
+        with (running(clusters.Node(directory, 0, options=patient, metastore=f"sqlite:{link}/metastore.db")) as node,
+              running(clusters.Node(directory, 1, options=patient)) as other):
+            clusters.pools_register([node, other], [64 * MIB] * 2)
             node.api.volume_create("local", MIB)
             clusters.volume_make(node, "p0")
+            clusters.wait_known(other)
             node.kill()
-            os.rename(f"{directory}/shared", f"{directory}/away")
-            os.mkfifo(f"{directory}/shared")
+            os.unlink(link)
+            os.mkfifo(link)
             node.process = node.spawn()
-            wait_until(lambda: "local" in node.cli("-q", "volume", "list", status=None).stdout, "the local volume in the list", every_s=0.05)
+            wait_until(lambda: "local" in node.cli("-q", "volume", "list", status=None).stdout, "local volume in the list", every_s=0.05)
             for words in lists:
                 node.refuses("the list is incomplete", *words.split())
             expect(node.api.call("GET", "/v1/volumes")["is_partial"], "the API's list does not say so")
             expect(node.cli("-q", "pool", "list").stdout == "p0\n", "this node's own pools need no metastore")
             expect("metastore is unreachable" in node.cli("status", status=1).stdout, "the status does not name the cause")
+            wait_until(lambda: node.logged("nvmf.listening")[1:], "listener for other nodes")
+            other.refuses("node n0 has not read the metastore", "snapshot", "create", "db", "now")
 
-            os.unlink(f"{directory}/shared")
-            os.rename(f"{directory}/away", f"{directory}/shared")
+            os.unlink(link)
+            os.symlink(directory, link)
             node.wait_ready(90)
             for words in lists:
                 node.cli(*words.split())
@@ -382,7 +387,7 @@ def a_list_says_that_it_is_incomplete_until_the_metastore_has_been_read():
 
 
 TESTS = [
-    a_list_says_that_it_is_incomplete_until_the_metastore_has_been_read,
+    a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes,
     after_a_restore_all_nodes_have_the_same_records_and_fail_over,
     a_restart_of_etcd_is_not_taken_for_a_restore,
     an_etcd_that_is_out_of_space_is_named_until_it_has_space,

@@ -24,6 +24,9 @@
 #define RECENT_NS (30 * NS_PER_S)
 #define EXPIRY_NS (2 * NS_PER_S) /* from the end of a heartbeat's lease until every node has heard of it */
 
+/* Every release says this to all nodes until it has read the metastore, which has the key that they show. */
+#define NOT_RECOGNISED "the request does not come from a node of this cluster"
+
 struct patience {
 	uint64_t connect_ns, answer_ns, catch_up_ns, deadline_ns;
 };
@@ -143,6 +146,13 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 		char *rest = mem_strdup(c->why.message + strlen(of_volume) + strlen(node) + strlen(", "));
 		snprintf(c->why.message, sizeof(c->why.message), "node %s %.300s", node, rest);
 		free(rest);
+	}
+	if (!err && reply->status == 403 && reply->body && strstr(reply->body, NOT_RECOGNISED)) {
+		snprintf(message, sizeof(message), "node %s has not read the metastore since it started",
+			 node);
+		api_reply_free(reply);
+		api_reply_error(reply, 503, OXE_NOTREADY, message,
+				"try again; 'oxbow ready' on that node says why");
 	}
 	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
 		snprintf(message, sizeof(message),
@@ -479,8 +489,7 @@ static uint32_t answer_up_to(struct api *api, enum api_role most, const char *qu
 	struct js *q = NULL;
 	struct api_reply reply = {0};
 	if (!question)
-		api_reply_error(&reply, 403, OXE_PERM,
-				"the request does not come from a node of this cluster", "");
+		api_reply_error(&reply, 403, OXE_PERM, NOT_RECOGNISED, "");
 	else if (js_parse(question, len_bytes, &q, why, sizeof(why)) != 0)
 		api_reply_error(&reply, 400, OXE_INVAL, why, "");
 	else
