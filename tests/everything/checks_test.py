@@ -62,7 +62,8 @@ def an_image_must_be_one_state_of_its_volume():
     expect(history.image_check(TAG, late, []) == (100, 100), "the image's step was not found")
     expect(history.image_check(TAG, late + bytes(MIB), [], oldest=100) == (101, 100), "a grown image was not accepted")
     extent = history.extents(TAG, 99)[0]
-    lost = late[: extent.start * BLOCK_BYTES] + early[extent.start * BLOCK_BYTES : extent.stop * BLOCK_BYTES] + late[extent.stop * BLOCK_BYTES :]
+    start, stop = extent.start * BLOCK_BYTES, extent.stop * BLOCK_BYTES
+    lost = late[:start] + early[start:stop] + late[stop:]
     flipped = late[:-1] + bytes([late[-1] ^ 1])
     for image, oldest in ((lost, 0), (flipped, 0), (late + b"x", 0), (late[:-1], 0), (early, 99), (bytes(len(late)), 1)):
         with failing("wrong data"):

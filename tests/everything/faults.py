@@ -15,7 +15,8 @@ from everything.writer import Nbd
 from harness import MIB, expect
 
 TABLES = itertools.count()
-ETCD_PORTS, STORAGE_PORTS = "{ 4423, 4424 }", "{ 4420, 4421 }"
+ETCD_PACKETS = ["tcp sport { 4423, 4424 }", "tcp dport { 4423, 4424 }"]
+STORAGE_PACKETS = ["tcp sport 4420", "tcp dport 4420"]
 ROTTEN_BLOCKS = 12
 
 
@@ -172,14 +173,13 @@ def dropping(server, incoming, outgoing):
 def partition(world, victims):
     server = victims.rng.choice(victims.servers)
     peer = victims.rng.choice([host for host in (*world.servers, world.guest) if host is not server])
-    ports = {name: [f"tcp {end} {numbers}" for end in ("sport", "dport")] for name, numbers in (("etcd", ETCD_PORTS), ("storage", STORAGE_PORTS))}
     text, incoming, outgoing, is_evident = victims.rng.choice((
         ("cut off", [""], [""], True),
         ("deaf", [""], [], True),
         ("mute", [], [""], True),
         (f"cut from {peer.name}", [f"ip saddr {peer.address}"], [f"ip daddr {peer.address}"], False),
-        ("without etcd's network", ports["etcd"], ports["etcd"], False),
-        ("without the storage network", ports["storage"], ports["storage"], True),
+        ("without etcd's network", ETCD_PACKETS, ETCD_PACKETS, False),
+        ("without the storage network", STORAGE_PACKETS, STORAGE_PACKETS, True),
         ("losing a fifth of its packets", ["numgen random mod 5 0"], [], False),
     ))
     with dropping(server, incoming, outgoing):

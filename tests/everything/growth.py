@@ -14,6 +14,7 @@ from harness import MIB, expect
 SAMPLES_MIN = 16
 RECORDS_MAX = {"job": 500, "reap": 4096}  # these may grow up to their bounds: JOBS_ENDED_MAX and REAP_DEPARTED_MAX
 BLANK_BYTES = 8  # a target's old log records stay as blanks (B1)
+PROCESS_METRICS = {"memory": "process_resident_memory_bytes", "descriptors": "process_open_fds", "threads": "process_threads"}
 # By how much the lowest value must rise from each quarter of a series to the next.
 SLACK = {"memory": 2 * MIB, "descriptors": 2, "threads": 0, "pool space": 16 * MIB, "layers": 4, "records": 8, "target space": 32 * MIB,
          "target objects": 24, "data directory": 4 * MIB}
@@ -38,8 +39,8 @@ class Monitor:
         self.folder.mkdir()
         (self.folder / "token").write_text(world.oxbow("-q", "token", "create", "prometheus", "--role", "read"))
         (self.folder / "ca.pem").write_bytes(pathlib.Path(world.servers[0].data_dir, "etcd/ca.pem").read_bytes())
-        scrape = {"job_name": "oxbow", "scheme": "https", "authorization": {"credentials_file": "token"}, "tls_config": {"ca_file": "ca.pem"},
-                  "file_sd_configs": [{"files": ["targets.json"]}]}
+        scrape = {"job_name": "oxbow", "scheme": "https", "authorization": {"credentials_file": "token"},
+                  "tls_config": {"ca_file": "ca.pem"}, "file_sd_configs": [{"files": ["targets.json"]}]}
         (self.folder / "config.yml").write_text(json.dumps({
             "global": {"scrape_interval": "15s", "evaluation_interval": "15s"}, "scrape_configs": [scrape],
             "rule_files": [f"{harness.ROOT}/deploy/helm/oxbow/files/oxbow-alerts.yml"]}))
@@ -81,7 +82,7 @@ class Monitor:
         world.wait(lambda: len(self.by_host("up == 1")) == len(self.hosts()), "scrape of every node")
         world.wait(lambda: not self.alarms(), "end of all alerts")
         started = self.by_host("process_start_time_seconds")
-        for kind, metric in (("memory", "process_resident_memory_bytes"), ("descriptors", "process_open_fds"), ("threads", "process_threads")):
+        for kind, metric in PROCESS_METRICS.items():
             found |= {(kind, f"{name} since {started.get(name, 0):.0f}"): value for name, value in self.by_host(metric).items()}
         status = pathlib.Path(f"/proc/{world.far.process.pid}/statm").read_text()
         found["memory", "far"] = int(status.split()[1]) * os.sysconf("SC_PAGE_SIZE")
@@ -105,8 +106,8 @@ class Monitor:
         """How many keys etcd has of each kind."""
         etcd, endpoints = f"{self.world.servers[0].data_dir}/etcd", ",".join(f"https://{s.address}:4423" for s in self.world.servers)
         try:
-            keys = run("etcdctl", f"--endpoints={endpoints}", f"--cacert={etcd}/ca.pem", f"--cert={etcd}/node.pem", f"--key={etcd}/node.pem",
-                       "get", "", "--from-key", "--keys-only").split()
+            keys = run("etcdctl", f"--endpoints={endpoints}", f"--cacert={etcd}/ca.pem", f"--cert={etcd}/node.pem",
+                       f"--key={etcd}/node.pem", "get", "", "--from-key", "--keys-only").split()
         except harness.Broken as why:
             self.world.note(str(why))
             return None

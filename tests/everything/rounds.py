@@ -36,8 +36,12 @@ def isolate():
                            sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
 
 
-def seconds_of(text):
-    return datetime.datetime.fromisoformat(text).timestamp()
+def created_s(backup, key="created"):
+    return datetime.datetime.fromisoformat(backup[key]).timestamp()
+
+
+def is_scheduled(backup):
+    return backup["name"].startswith("save-")
 
 
 class Run:
@@ -134,7 +138,8 @@ class Run:
             expect(listed.keys() >= {volume.name for volume in world.volumes}, f"a volume has vanished: there are {sorted(listed)}")
             return all(volume["health"] == "healthy" and volume["status"]["in_sync"] == 3 for volume in listed.values())
         if world.rotten:
-            world.wait(lambda: all(volume["status"]["in_sync"] >= 3 for volume in world.get("volume", "list")["volumes"]), "in-sync replicas")
+            world.wait(lambda: all(volume["status"]["in_sync"] >= 3 for volume in world.get("volume", "list")["volumes"]),
+                       "in-sync replicas")
             for volume in world.volumes:
                 scrub = self.scrub(volume)
                 expect(scrub["last_result"] in ("clean", "repaired"), f"rot on one disk has damaged {volume.name}: {scrub}")
@@ -162,10 +167,11 @@ class Run:
             listed = world.get("backup", "list", volume.id)["backups"]
             damaged = [backup["reference"] for backup in listed if backup["state"] == "damaged"]
             expect(not damaged, f"damaged backups: {damaged}")
-            complete = sorted((backup for backup in listed if backup["state"] == "complete"), key=lambda backup: seconds_of(backup["created"]))
-            return any(b["name"].startswith("save-") and seconds_of(b["created"]) > time.time() - SCHEDULED_WITHIN_S for b in complete) and complete
+            complete = sorted((backup for backup in listed if backup["state"] == "complete"), key=created_s)
+            recent = [backup for backup in complete if created_s(backup) > time.time() - SCHEDULED_WITHIN_S]
+            return any(map(is_scheduled, recent)) and complete
         complete = world.wait(backups, f"scheduled backup of {volume.name}")
-        scheduled = [backup for backup in complete if backup["name"].startswith("save-")]
+        scheduled = list(filter(is_scheduled, complete))
         by_hand = [backup for backup in complete if backup not in scheduled]
         chosen = rng.choice(scheduled[-2:] + by_hand[-1:])  # retention spares those for minutes
         self.restore_check(volume, chosen["name"])
@@ -174,8 +180,8 @@ class Run:
 
         if volume.has_standby:
             standby = f"{volume.name}-standby"
-            world.wait(lambda: seconds_of(world.get("volume", "show", standby, on=world.far)["restore"]["standby"]["backup_created"])
-                       >= seconds_of(complete[-1]["created"]), f"latest backup in {standby}")
+            world.wait(lambda: created_s(world.get("volume", "show", standby, on=world.far)["restore"]["standby"], "backup_created")
+                       >= created_s(complete[-1]), f"latest backup in {standby}")
             world.wait(lambda: world.attempt(["volume", "clone", f"{standby}@{self.applied(standby)}", "drill"], world.far)[0] == 0,
                        f"clone of {standby}")
             world.image_check(volume, "drill", on=world.far)

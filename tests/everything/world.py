@@ -22,7 +22,7 @@ from harness import Broken, expect
 
 PATIENCE_S = 300  # for anything, counted from the end of the last fault
 POLL_S = 1
-GONE = "not found|has no snapshot|does not exist"
+GONE = "not found(?! in any open pool)|has no snapshot|does not exist"
 # Nothing is cloned or restored from an image in this world.
 FALSE_ALARMS = re.compile(rb" (node\.data_dir_copied|node\.id_renewed|pool\.rolled_back|replica\.stale|replica\.ahead): .*")
 NBD_REST_S, KERNEL_REST_S = 0.06, 0.2
@@ -243,7 +243,7 @@ class World:
         return status, output, errors
 
     def oxbow(self, *words, on=None, stdin="", done_if=None):
-        """Repeats the command, on any node, until it succeeds. A repeat may instead fail with words that match `done_if`. Returns its output."""
+        """Repeats the command, on any node, until it succeeds. A repeat may instead fail as `done_if` matches. Returns its output."""
         attempts = itertools.count()
 
         def succeeds():
