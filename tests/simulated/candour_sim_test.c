@@ -713,7 +713,12 @@ static void damaged_map_main(void *arg)
 	writer_start(a, NS_PER_S);
 	fiber_sleep(NS_PER_S);
 	writer.stops = true;
-	fiber_sleep(120 * NS_PER_S); /* until a checkpoint has written the map */
+	fiber_sleep(2 * NS_PER_S);
+	/* Each begins with a checkpoint. After these, the journal cannot make the map again. */
+	for (unsigned i = 0; i < 3; i++)
+		CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/pools/a/check", NULL), UINT64_MAX,
+					NULL),
+			 200);
 	machine_kill(a, 0);
 	map_pages_flip(a);
 	machine_start(a);
