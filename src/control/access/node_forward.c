@@ -11,9 +11,9 @@
 
 #include <stdio.h>
 
-#define CUT_OFF_NS	(5 * NS_PER_S) /* longer than a dead primary keeps its heartbeat */
-#define LOOK_NS		(500 * NS_PER_MS)
-#define HOLD		"forward"
+#define CUT_OFF_NS (5 * NS_PER_S) /* longer than a dead primary keeps its heartbeat */
+#define LOOK_NS	   (500 * NS_PER_MS)
+#define HOLD	   "forward"
 
 static void records_wait(void *ctx)
 {
