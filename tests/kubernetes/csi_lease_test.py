@@ -10,12 +10,14 @@ import contextlib
 import os
 import subprocess
 import sys
+import types
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 from attach import attach_kernel_test  # noqa: E402
 from attach import attach_test  # noqa: E402
+from cluster import bounds_test  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
@@ -51,6 +53,24 @@ def two_drivers():
         volume = create(drivers[0], "pvc", SIZE, parameters=pairs(replicas=3))
         wait_until(lambda: [v["name"] for v in nodes[1].api.volumes()] == ["pvc"], "the volume, in the eyes of the second node")
         yield (*(Pod(it, volume, FILES) for it in drivers), volume)
+
+
+def a_node_at_its_limit_on_replicas_stages_a_volume_and_leaves_its_primary_elsewhere():
+    with clusters.cluster(bounds_test.small_node, alive=True) as (_, nodes), contextlib.ExitStack() as stack:
+        bounds_test.add_pools(nodes, 17)
+        for i in range(18):
+            clusters.volume_make(nodes[0], name=f"v{i}", size_bytes=harness.MIB)
+        volume_id = clusters.volume_make(nodes[1], "p1,p2", "pvc", SIZE)
+        wait_until(lambda: len(nodes[0].api.volumes()) == 19, "volumes on the first node")
+        it = Driver(nodes[0].directory, nodes[0], attach_test.Host(nodes[0].directory, nodes[0].socket))
+        by_nbd(it)
+        it.start()
+        stack.callback(driver_end, it)
+        pod = Pod(it, types.SimpleNamespace(volume_id=volume_id), FILES)
+        pod.begin()
+        pod.write("through n1")
+        expect(nodes[0].api.volume("pvc")["node"] == "n1", "the primary moved beyond the limit")
+        pod.end()
 
 
 def holders(pod):
@@ -221,6 +241,7 @@ def by_nvme_an_unpublished_node_is_cut_off_and_its_dead_mount_is_replaced():
 TESTS = [
     of_two_nodes_that_stage_at_once_exactly_one_succeeds,
     a_stage_that_fails_releases_the_lease,
+    a_node_at_its_limit_on_replicas_stages_a_volume_and_leaves_its_primary_elsewhere,
     a_silent_node_loses_its_volume_and_stages_anew_only_on_a_new_device,
     a_published_volume_is_one_nodes_until_it_is_unpublished,
     volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_is_waited_for,
