@@ -120,10 +120,7 @@ static int follow(struct node *n, struct meta *m)
 	n->meta->failures = 0;
 	node_release(n, HOLD);
 	node_register_kick(n);
-	do
-		err = watch_all(n, m, n->meta->revision);
-	while (!err && !n->meta->must_close && !n->meta->leaving);
-	return err;
+	return watch_all(n, m, n->meta->revision);
 }
 
 /* ---- keeping it open -------------------------------------------------------------------------------------------------------- */

@@ -27,7 +27,6 @@ static const char *const said[] = {
 	[DEED_COPY_MISSING] = "adding a replica to reach the replica count",
 	[DEED_COPY_MOVED] = "adding a replica to replace one that is lost or must move",
 	[DEED_COPY_LOCAL] = "adding a replica on the primary for data locality",
-	[DEED_COPY_ASKED] = "moving a replica to another pool on request",
 	[DEED_COPY_FULL] = "moving a replica out of a full pool",
 	[DEED_COPY_BALANCED] = "rebalancing: moving a replica to an emptier pool",
 	[DEED_COPY_SURPLUS] =

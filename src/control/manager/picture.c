@@ -417,7 +417,7 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		const struct fact_node *host = facts_node(p->facts, &c->node_id);
 		const struct fact_sign *sign = facts_sign(p->facts, &c->node_id);
 		c->may_serve &= !quorum_is_refused_by(p->facts, v, &c->node_id);
-		c->lacks_key = volume_key_is_set(&v->key) && fact_node_lacks_key(host, &v->key);
+		c->lacks_key = fact_node_lacks_key(host, &v->key);
 		/* Just after a downgrade, only the heartbeat shows it. */
 		c->is_old = !host || host->release < RELEASE_0_3 ||
 			    (sign && sign->is_there && sign->release < RELEASE_0_3);

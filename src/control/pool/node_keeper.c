@@ -223,7 +223,6 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	pool_rollback_check(p);
 	pool_door_open(p);
 	node_register_kick(n);
-	reaper_kick(n);
 	node_volumes_changed(n);
 	node_ready_check(n);
 }
