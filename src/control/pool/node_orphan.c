@@ -20,25 +20,17 @@
 
 struct orphans {
 	const struct node_pool *pool;
-	uint32_t count;
-	struct uuid first_id;
+	struct id_list volumes;
 	uint64_t own_bytes;
 };
-
-static bool view_has(const struct fact_view *view, const struct uuid *pool_id)
-{
-	for (uint32_t i = 0; i < view->count; i++)
-		if (uuid_equal(&view->pools[i], pool_id))
-			return true;
-	return false;
-}
 
 static bool is_named(const struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	if (facts_reap(&n->meta->facts, pool_id, volume_id))
 		return true;
-	return view ? view_has(view, pool_id) : facts_volume(&n->meta->facts, volume_id) != NULL;
+	return view ? mirrored_has_copy(n, volume_id, pool_id)
+		    : facts_volume(&n->meta->facts, volume_id) != NULL;
 }
 
 static bool look(void *ctx, const struct volume_info *v)
@@ -46,33 +38,19 @@ static bool look(void *ctx, const struct volume_info *v)
 	struct orphans *o = ctx;
 	if (!way_name_is_copy(v->name) || is_named(o->pool->node, &o->pool->id, &v->id))
 		return true;
-	if (!o->count++)
-		o->first_id = v->id;
+	id_push(&o->volumes, &v->id);
 	o->own_bytes += v->own_bytes;
-	return true;
-}
-
-struct orphan_ids {
-	const struct node_pool *pool;
-	struct id_list list;
-};
-
-static bool id_collect(void *ctx, const struct volume_info *v)
-{
-	struct orphan_ids *found = ctx;
-	if (way_name_is_copy(v->name) && !is_named(found->pool->node, &found->pool->id, &v->id))
-		id_push(&found->list, &v->id);
 	return true;
 }
 
 /* The volumes they are of, to be free()d; NULL: none. The pool is open. Does not suspend. */
 static struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
 {
-	struct orphan_ids found = {.pool = p};
+	struct orphans found = {.pool = p};
 	if (p->node->meta->is_known && p->identity.hold != POOL_HOLD_DUPLICATE)
-		volume_walk_any(p->pool, id_collect, &found);
-	*count = found.list.count;
-	return found.list.ids;
+		volume_walk_any(p->pool, look, &found);
+	*count = found.volumes.count;
+	return found.volumes.ids;
 }
 
 bool orphans_condition(struct node_pool *p, struct node_condition *out)
@@ -87,16 +65,18 @@ bool orphans_condition(struct node_pool *p, struct node_condition *out)
 	if (memcmp(&stamp, &p->no_orphans, sizeof(stamp)) == 0)
 		return false;
 	volume_walk_any(p->pool, look, &o);
-	if (!o.count) {
+	const uint32_t count = (uint32_t)o.volumes.count;
+	if (!count) {
 		p->no_orphans = stamp;
 		return false;
 	}
 	*out = (struct node_condition){.reason = "CopiesUnknown"};
 	snprintf(out->message, sizeof(out->message),
 		 "%u orphaned %s (%s) in this pool %s in the metastore and cannot be served: volume %s%s",
-		 o.count, o.count == 1 ? "replica" : "replicas", size_format(o.own_bytes, size),
-		 o.count == 1 ? "is not" : "are not", uuid_format(&o.first_id, id),
-		 o.count == 1 ? "" : " and others");
+		 count, count == 1 ? "replica" : "replicas", size_format(o.own_bytes, size),
+		 count == 1 ? "is not" : "are not", uuid_format(&o.volumes.ids[0], id),
+		 count == 1 ? "" : " and others");
+	free(o.volumes.ids);
 	snprintf(out->hint, sizeof(out->hint),
 		 "the metastore may be lost, restored from a backup, or the wrong one (oxbowd --metastore, "
 		 "oxbow cluster join). Nothing in the pool is deleted. 'oxbow cluster rebuild-meta' shows "
