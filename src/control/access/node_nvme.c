@@ -61,8 +61,8 @@ static bool path_search_step(void *ctx, const struct nvmf_association *a)
 		return true;
 	for (size_t i = 0; i < js_length(s->associations); i++) {
 		const struct js *other = js_at(s->associations, i);
-		if (strcmp(document_text(other, "subsystem"), a->subnqn) == 0 &&
-		    strcmp(document_text(other, "host"), a->hostnqn) == 0 && document_u64(other, "io_queues"))
+		if (document_is(other, "subsystem", a->subnqn) && document_is(other, "host", a->hostnqn) &&
+		    document_u64(other, "io_queues"))
 			return true;
 	}
 	return s->are_all_found = false;

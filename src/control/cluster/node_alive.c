@@ -280,9 +280,7 @@ static void alive_step(struct node *n, bool *has_renewer)
 /* Is there something to be put on record? */
 static bool is_missing(struct node *n)
 {
-	const struct facts *f = &n->meta->facts;
-	const struct fact_sign *sign = facts_sign(f, &n->id);
-	return !sign || !sign->is_there || lacks_leader(n);
+	return !has_sign(n) || lacks_leader(n);
 }
 
 static void alive_main(void *arg)

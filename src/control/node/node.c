@@ -106,7 +106,7 @@ void node_stop(struct node *n)
 
 static bool pool_is_serving(const struct node_pool *p)
 {
-	return p->pool && !p->closing && p->keeper.state == KEEPER_IS_OPEN && p->has_limits;
+	return pool_is_open(p) && p->keeper.state == KEEPER_IS_OPEN && p->has_limits;
 }
 
 /* One that nobody could use since the start; a pause later on is not the daemon's affair. */

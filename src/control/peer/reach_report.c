@@ -46,7 +46,7 @@ void reach_report_decode(const struct js *value, const struct uuid *author_id, s
 					.is_dead = js_true(js_get(node, "is_dead")),
 					.refused_lease = document_u64(node, "refused_lease")};
 		for (enum reach_link link = 0; link < REACH_LINKS; link++)
-			if (strcmp(document_text(node, "link"), link_names[link]) == 0)
+			if (document_is(node, "link", link_names[link]))
 				e.link = link;
 		if (!uuid_is_nil(&e.id) && !uuid_equal(&e.id, author_id) && !reach_entry_find(out, &e.id))
 			out->entries[out->count++] = e;

@@ -366,7 +366,7 @@ static enum keeper_event keeper_look(struct node_pool *p)
 		p->poked = false;
 		return KEEPER_POKE;
 	}
-	if (p->pool && !p->closing) {
+	if (pool_is_open(p)) {
 		pool_stats(p->pool, &stats);
 		damage_look(p, &stats);
 	}

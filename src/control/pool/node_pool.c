@@ -109,7 +109,7 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 
 int pool_enter(struct node_pool *p, struct node_why *why)
 {
-	if (p->pool && !p->closing) {
+	if (pool_is_open(p)) {
 		p->users++;
 		return 0;
 	}
@@ -126,7 +126,7 @@ bool pool_is_stalled(const struct node_pool *p)
 {
 	const uint64_t limit_ns = 5 * NS_PER_S; /* after which a replica there is marked failed, too */
 	struct pool_stats stats;
-	if (!p->pool || p->closing)
+	if (!pool_is_open(p))
 		return false;
 	pool_stats(p->pool, &stats);
 	return stats.disk_stalled_ns >= limit_ns;
@@ -171,7 +171,7 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 	*out = (struct node_pool_info){.id = p->id,
 				       .state = pool_state(p),
 				       .has_condition = p->has_condition,
-				       .has_stats = p->pool && !p->closing,
+				       .has_stats = pool_is_open(p),
 				       .open_ns = p->open_ns,
 				       .opens = p->opens,
 				       .attempts = p->attempts,

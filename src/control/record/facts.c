@@ -32,29 +32,20 @@ IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id 
 
 enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, REAP, GROUP, FACT_KINDS };
 
-void facts_init(struct facts *f)
-{
-	*f = (struct facts){0};
-	list_init(&f->nodes);
-	list_init(&f->signs);
-	list_init(&f->pools);
-	list_init(&f->volumes);
-	list_init(&f->views);
-	list_init(&f->loads);
-	list_init(&f->attachments);
-	list_init(&f->leases);
-	list_init(&f->locals);
-	list_init(&f->groups);
-	list_init(&f->arriving);
-	list_init(&f->reaps);
-}
-
 static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
 	struct list *const lists[FACT_KINDS] = {&f->nodes,  &f->signs, &f->pools,	&f->volumes,
 						&f->views,  &f->loads, &f->attachments, &f->leases,
 						&f->locals, &f->reaps, &f->groups};
 	return lists[kind];
+}
+
+void facts_init(struct facts *f)
+{
+	*f = (struct facts){0};
+	for (enum fact_kind kind = NODE; kind < FACT_KINDS; kind++)
+		list_init(list_of(f, kind));
+	list_init(&f->arriving);
 }
 
 /* A volume and its view have one id, and hashes of their own. */

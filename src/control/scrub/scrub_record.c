@@ -72,7 +72,7 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 				 document_text(one, "snapshot"));
 		range->offset_bytes = document_u64(one, "offset_bytes");
 		range->len_bytes = document_u64(one, "length_bytes");
-		range->is_unreadable = strcmp(document_text(one, "kind"), "unreadable") == 0;
+		range->is_unreadable = document_is(one, "kind", "unreadable");
 	}
 }
 

@@ -395,8 +395,8 @@ int master_keys_data_key_create(struct node *n, const char *name, struct volume_
 {
 	bool is_default = !*name || strcmp(name, MASTER_KEY_DEFAULT_NAME) == 0;
 	name = is_default ? MASTER_KEY_DEFAULT_NAME : name;
-	if (!keyring_current(master_keys(n), name) && n->options.platform.master_keys_load)
-		load(n, true);
+	if (!keyring_current(master_keys(n), name))
+		master_keys_reload(n);
 	const struct master_key *master = master_keys_in_use(n, name);
 	if (master) {
 		*out = volume_key_generate(n->options.rt, master);
