@@ -186,7 +186,7 @@ struct js *manager_rebalance_show(const struct manager *m)
 	const struct rebalance_settings s = rebalance_settings_load(m->node);
 	struct balance_move *moves = mem_alloc(SHOWN_MAX * sizeof(*moves));
 	struct js *o = js_object(), *list = js_array();
-	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node), rt_now_exact_ns(rt));
+	manager_picture_make(m, &p);
 	js_set_bool(o, "is_automatic", !s.is_off);
 	js_set_bool(o, "is_requested", s.is_requested);
 	js_set_text(o, "waits_for", obstacle_text(m->node, &p, text, sizeof(text)));

@@ -76,7 +76,7 @@ static int pools_choose_now(const struct manager *m, const struct volume_wish *w
 	const struct facts *facts = node_facts(m->node);
 	if (!facts)
 		return why_set(why, OXE_NOTREADY, "the metastore has not been read yet");
-	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
+	manager_picture_make(m, &p);
 	for (size_t i = 0; i < p.pool_count; i++)
 		for (uint32_t k = 0; k < choice->silent_count; k++)
 			p.pools[i].is_away |= uuid_equal(&p.pools[i].id, &choice->silent[k]);
@@ -201,7 +201,7 @@ int manager_capacity(const struct manager *m, const struct volume_wish *wish, co
 		err = why_set(why, OXE_INVAL, "\"replicas\" must be 1 or more");
 	if (err)
 		return err;
-	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
+	manager_picture_make(m, &p);
 	struct domain *domains = mem_zalloc((p.pool_count + 1) * sizeof(*domains)), local = {0};
 	size_t count = 0;
 	for (const struct placement_pool *pool = p.pools; pool < p.pools + p.pool_count; pool++) {

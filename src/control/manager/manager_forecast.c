@@ -57,7 +57,7 @@ struct forecast manager_forecast(const struct manager *m, const struct uuid *vol
 	const struct fact_volume *v = facts ? facts_volume(facts, volume_id) : NULL;
 	if (!v || v->state != FACT_LIVE)
 		return out;
-	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(node_rt(m->node)));
+	manager_picture_make(m, &p);
 	picture_ask(&p, v, &f);
 	for (struct managed_copy *c = f.copies; c < f.copies + f.copy_count; c++) {
 		bool is_faulty = false;

@@ -65,6 +65,8 @@ struct manager {
 
 /* Looks at what has changed, and leaves in `orders` what is to be done. Returns when there is something to look at, whatever happens. */
 uint64_t manager_look(struct manager *m);
+/* The cluster as a look would see it now, to be freed with picture_free. The records must be known. */
+void manager_picture_make(const struct manager *m, struct picture *p);
 /* What a look would see of this volume. The record must be known. Does not suspend. */
 void manager_facts_now(const struct manager *m, const struct fact_volume *v, struct manager_facts *out);
 /* The volume is tried again later each time, until a change is taken: then `failures` is 0. */

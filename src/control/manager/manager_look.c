@@ -385,6 +385,12 @@ static void see(struct manager *m, struct picture *p, bool is_all)
 	see_queue(m, p);
 }
 
+void manager_picture_make(const struct manager *m, struct picture *p)
+{
+	picture_make(p, &m->options, node_facts(m->node), node_id(m->node),
+		     rt_now_exact_ns(node_rt(m->node)));
+}
+
 uint64_t manager_look(struct manager *m)
 {
 	struct picture p;
@@ -405,7 +411,7 @@ uint64_t manager_look(struct manager *m)
 	uint64_t moved_ns = node_meta_moved_ns(m->node);
 	if (moved_ns)
 		m->options.probes_count_from_ns = moved_ns + m->options.fail_over_ns;
-	picture_make(&p, &m->options, facts, node_id(m->node), rt_now_exact_ns(rt));
+	manager_picture_make(m, &p);
 	see(m, &p, is_all || facts->change_of_table > m->seen);
 	m->seen = facts->changes;
 	if (leads && m->sees_refusal)
@@ -421,8 +427,7 @@ uint64_t manager_look(struct manager *m)
 void manager_facts_now(const struct manager *m, const struct fact_volume *v, struct manager_facts *out)
 {
 	struct picture p;
-	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node),
-		     rt_now_exact_ns(node_rt(m->node)));
+	manager_picture_make(m, &p);
 	picture_ask(&p, v, out);
 	picture_free(&p);
 }

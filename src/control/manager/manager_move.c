@@ -152,8 +152,7 @@ static int target_choose(const struct manager *m, const struct fact_volume *v, s
 	struct manager_facts f;
 	struct placement_tally tally;
 	char reasons[240];
-	picture_make(&p, &m->options, node_facts(m->node), node_id(m->node),
-		     rt_now_exact_ns(node_rt(m->node)));
+	manager_picture_make(m, &p);
 	picture_ask(&p, v, &f);
 	for (uint32_t i = 0; i < f.copy_count; i++)
 		f.copies[i].must_go |= uuid_equal(&f.copies[i].pool_id, &d->from_id);
