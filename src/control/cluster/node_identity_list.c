@@ -74,20 +74,6 @@ static void unlisted_report(struct node *n, const char *path)
 		 F_STR("path", path), F_NOTICE);
 }
 
-static void paths_report(struct node *n, char **paths, size_t count)
-{
-	for (size_t i = 0; i < count; i++) {
-		fmutex_lock(&n->pools->membership);
-		fmutex_lock(&n->pools->search);
-		if (!n->meta->leaving)
-			unlisted_report(n, paths[i]);
-		fmutex_unlock(&n->pools->search);
-		fmutex_unlock(&n->pools->membership);
-		free(paths[i]);
-	}
-	free(paths);
-}
-
 static void search_main(void *arg)
 {
 	struct node *n = arg;
@@ -104,7 +90,17 @@ static void search_main(void *arg)
 	for (size_t i = 0; i < known_count; i++)
 		free(known[i]);
 	free(known);
-	paths_report(n, found, count);
+
+	for (size_t i = 0; i < count; i++) {
+		fmutex_lock(&n->pools->membership);
+		fmutex_lock(&n->pools->search);
+		if (!n->meta->leaving)
+			unlisted_report(n, found[i]);
+		fmutex_unlock(&n->pools->search);
+		fmutex_unlock(&n->pools->membership);
+		free(found[i]);
+	}
+	free(found);
 	group_done(&n->keepers);
 }
 

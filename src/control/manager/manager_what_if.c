@@ -17,11 +17,6 @@ static bool uses_node(const struct manager_facts *f, const struct uuid *id)
 	return uuid_equal(&f->home_id, id);
 }
 
-static bool lacks_key(const struct picture *p, const struct fact_volume *v, const struct uuid *node_id)
-{
-	return fact_node_lacks_key(facts_node(p->facts, node_id), &v->key);
-}
-
 /* The facts once the event has happened and every wait has passed. The pools are already marked in the picture. */
 static void event_apply(struct manager_facts *f, const struct uuid *id, enum what_if_event event)
 {
@@ -79,7 +74,8 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 									   .is_placed = true,
 									   .lives = true,
 									   .may_serve = true};
-			f->copies[f->copy_count - 1].lacks_key = lacks_key(p, v, &pool->node_id);
+			f->copies[f->copy_count - 1].lacks_key =
+				fact_node_lacks_key(facts_node(p->facts, &pool->node_id), &v->key);
 			out->pools[out->pool_count++] = pool->id;
 			out->moved_bytes += v->used_bytes;
 		} else if (step.cause == CAUSE_BY_HAND) {
