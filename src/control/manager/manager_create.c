@@ -27,9 +27,9 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 {
 	char text[MISSING_TEXT];
 	placement_tally_text(tally, wish, text, sizeof(text));
-	snprintf(why->message, sizeof(why->message), "cannot place %u replicas (only %u can be placed): %s",
-		 wish->replicas, found, text);
-	snprintf(why->hint, sizeof(why->hint), "%s",
+	why_set(why, OXE_NOSPC, "cannot place %u replicas (only %u can be placed): %s", wish->replicas, found,
+		text);
+	why_hint(why, "%s",
 		 found && (tally->away || tally->closed) ? "bring those pools back, or use --allow-degraded "
 							   "to add the missing replicas later; "
 							   "'oxbow node pools' lists the pools"
