@@ -165,7 +165,10 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 		err = pool_record(n, &id, tags, is_evacuating, why);
 	if (err)
 		return err;
-	pool_describe(n, facts_pool(&n->meta->facts, &id), out);
+	const struct fact_pool *f = facts_pool(&n->meta->facts, &id);
+	if (!f)
+		return why_set(why, OXE_NOENT, "the pool was just removed");
+	pool_describe(n, f, out);
 	LOG_INFO("pool.wish", "pool tags or evacuation state changed", F_UUID("pool", &id),
 		 F_STR("pool_name", out->name), F_STR("tags", out->tags),
 		 F_STR("evacuating", out->is_evacuating ? "yes" : "no"));
