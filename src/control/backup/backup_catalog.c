@@ -146,7 +146,7 @@ static int readers_check(struct backups *b, const struct backup_entry *backup, b
 			   has_ended = document_u64(d->value, "ended_wall_ns");
 		const struct uuid backup_id = document_uuid(is_standby ? standby : spec, "backup_id");
 		const bool is_applying = is_standby && uuid_equal(&source_id, &backup->volume_id) &&
-					 strcmp(document_text(standby, "applying"), backup->name) == 0;
+					 document_is(standby, "applying", backup->name);
 		if ((!uuid_equal(&backup_id, &backup->id) && !is_applying) ||
 		    (only_instant && strcmp(kind, "instant-restore") != 0) ||
 		    (has_ended && !job_is_resumable(b->node, d)))

@@ -22,8 +22,7 @@ int volume_backups_check(struct open_target *t, const struct uuid *volume_id, st
 {
 	struct objects_why said = {""};
 	struct node *n = t->backups->node;
-	const bool was_noted =
-		damage_is_noted(document_find(node_facts(n), DOCUMENT_TARGET, t->public.name), volume_id);
+	const bool was_noted = damage_is_noted(target_document(t->backups, t->public.name), volume_id);
 	check->suspect =
 		image_range_span(check->suspect, last_suspect(last_document(n, volume_id, t->public.name)));
 	check->suspect = image_range_span(check->suspect, damage_unrecorded(t, volume_id));
@@ -111,7 +110,7 @@ static struct id_list unchecked_find(const struct node *n, const char *target, u
 	document_for_each(d, node_facts(n), DOCUMENT_LAST_BACKUP)
 	{
 		const struct uuid volume_id = document_uuid(d->value, "volume");
-		if (strcmp(document_text(d->value, "target"), target) == 0 &&
+		if (document_is(d->value, "target", target) &&
 		    check_due_ns(n, d, age_ns) <= rt_wall_ns(node_rt(n)))
 			id_push(&due, &volume_id);
 	}
@@ -146,7 +145,7 @@ static bool has_earlier_writer(const struct node *n, const struct document *targ
 	{
 		const char *kind = document_text(d->value, "kind");
 		if ((strcmp(kind, "backup") == 0 || strcmp(kind, "collect") == 0) &&
-		    strcmp(document_text(d->value, "target"), target->name) == 0 &&
+		    document_is(d->value, "target", target->name) &&
 		    !document_u64(d->value, "ended_wall_ns") &&
 		    document_u64(d->value, "created_wall_ns") <= raised_wall_ns(target))
 			return true;
@@ -177,7 +176,7 @@ static int locks_renew(struct open_target *t, struct node_why *why)
 {
 	struct node *n = t->backups->node;
 	const char *name = t->public.name;
-	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	const struct document *d = target_document(t->backups, name);
 	const uint64_t period_ns = lock_period_ns(d), raised_ns = raised_wall_ns(d);
 	const bool covers_all = raised_ns && !has_earlier_writer(n, d);
 	const uint64_t until_ns = rt_wall_ns(node_rt(n)) + repo_lock_full_ns(period_ns);
@@ -188,7 +187,7 @@ static int locks_renew(struct open_target *t, struct node_why *why)
 		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 	LOG_INFO("target.locks_renewed", "the locks of the target's backups were renewed",
 		 F_STR("target", name), F_U64("freed_bytes", freed_bytes));
-	d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	d = target_document(t->backups, name);
 	if (lock_period_ns(d) != period_ns || raised_wall_ns(d) != raised_ns) /* changed meanwhile */
 		return 0;
 	struct js *record = js_copy(d->value);
@@ -218,11 +217,10 @@ static void checks_request(struct duty *duty, const struct uuid *unused)
 		{
 			uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
 			/* A job that has failed may fail again, unless the target's settings were changed since. */
-			const bool may_succeed =
-				strcmp(document_text(d->value, "state"), job_state_name(JOB_DONE)) == 0 ||
-				d->revision < target_revision;
-			if (strcmp(document_text(d->value, "kind"), job.kind) == 0 &&
-			    strcmp(document_text(d->value, "target"), job.target) == 0)
+			const bool may_succeed = document_is(d->value, "state", job_state_name(JOB_DONE)) ||
+						 d->revision < target_revision;
+			if (document_is(d->value, "kind", job.kind) &&
+			    document_is(d->value, "target", job.target))
 				is_due &= ended_ns &&
 					  ((is_urgent && may_succeed) ||
 					   distance_ns(n, ended_ns) > (renews ? RENEW_RETRY_NS : RETRY_NS));

@@ -37,7 +37,7 @@ static bool rival_count(void *ctx, const struct job *other)
 	    !uuid_equal(&other->volume_id, &r->job->volume_id) || uuid_equal(&other->id, &r->job->id))
 		return true;
 	if (strcmp(other->target, r->job->target) == 0 &&
-	    strcmp(document_text(other->spec, "name"), document_text(r->job->spec, "name")) == 0) {
+	    document_is(other->spec, "name", document_text(r->job->spec, "name"))) {
 		r->err = why_set(r->why, OXE_EXISTS, "backup %s is already in progress", other->subject);
 		why_hint(r->why, "follow it with 'oxbow job watch %s'", uuid_format(&other->id, id));
 	} else if (++r->count == VOLUME_BACKUPS_MAX) {

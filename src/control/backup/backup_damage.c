@@ -20,7 +20,7 @@ void backup_damage_walk(const struct node *n, void (*fn)(void *ctx, const struct
 
 static const struct document *record_of(const struct open_target *t)
 {
-	return document_find(node_facts(t->backups->node), DOCUMENT_TARGET, t->public.name);
+	return target_document(t->backups, t->public.name);
 }
 
 static const struct js *entries_of(const struct open_target *t)

@@ -72,9 +72,11 @@ int target_failed(const struct open_target *t, int err, const struct objects_why
 /* Runs `fn` in a fiber with a big stack, and waits for it: for what the repository calls back from its own fibers. */
 int target_call_big(struct backups *b, int (*fn)(void *ctx), void *ctx);
 
-/* For backup_target_change.c. The first three do not suspend. */
-#define TARGET_TIMEOUT_MAX_S 3600u
+/* NULL: there is none. Does not suspend. */
 const struct document *target_document(const struct backups *b, const char *name);
+
+/* For backup_target_change.c. The first two do not suspend. */
+#define TARGET_TIMEOUT_MAX_S 3600u
 struct open_target *open_target_new(struct backups *b, const char *name);
 void target_passphrase_advance(struct js *record); /* its "new_passphrase" becomes its passphrase */
 /* `record` must last across suspensions. Without a "kind" it is being added. If the target has its "new_passphrase" already, that

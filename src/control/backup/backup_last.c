@@ -76,7 +76,7 @@ static uint64_t usable_of(const struct js *record)
 /* The note is about the backups up to one, because release 0.2.0 keeps it when it records a later one. */
 static uint64_t missing_of(const struct js *record)
 {
-	return strcmp(document_text(record, "missing_up_to"), document_text(record, "backup")) == 0
+	return document_is(record, "missing_up_to", document_text(record, "backup"))
 		       ? document_u64(record, "missing_wall_ns")
 		       : 0;
 }
@@ -337,7 +337,7 @@ static int check_failure_store(struct node *n, const struct uuid *volume_id, con
 	const struct document *d = last_document(n, volume_id, target);
 	const struct js *known = js_get(d ? d->value : NULL, "check_failure");
 	const uint64_t now_ns = rt_wall_ns(node_rt(n));
-	if (!d || !usable_of(d->value) || strcmp(document_text(known, "message"), cause->message) == 0 ||
+	if (!d || !usable_of(d->value) || document_is(known, "message", cause->message) ||
 	    (!is_request && last_check_has_failed(d) &&
 	     now_ns - document_u64(known, "wall_ns") < REASON_KEEP_NS))
 		return 0;
@@ -364,7 +364,7 @@ void last_check_failed(struct backups *b, struct job_run *run, const char *targe
 	document_for_each(d, volume_id ? NULL : node_facts(n), DOCUMENT_LAST_BACKUP)
 	{
 		const struct uuid id = document_uuid(d->value, "volume");
-		if (strcmp(document_text(d->value, "target"), target) == 0)
+		if (document_is(d->value, "target", target))
 			id_push(&ids, &id);
 	}
 	int err = 0;

@@ -27,8 +27,7 @@ static struct target_check *check_slot(struct backups *b, const char *name)
 	for (struct target_check *c = b->checks; c < b->checks + BACKUP_TARGETS_MAX; c++) {
 		if (strcmp(c->name, name) == 0)
 			return c;
-		if (!unused && !c->is_running &&
-		    !document_find(node_facts(b->node), DOCUMENT_TARGET, c->name))
+		if (!unused && !c->is_running && !target_document(b, c->name))
 			unused = c;
 	}
 	if (unused) {
@@ -45,7 +44,7 @@ void backup_targets_check(struct backups *b)
 		return;
 	for (const char *name = backup_target_next(b, ""); name; name = backup_target_next(b, name)) {
 		struct target_check *c = check_slot(b, name);
-		uint64_t revision = document_find(node_facts(b->node), DOCUMENT_TARGET, name)->revision;
+		uint64_t revision = target_document(b, name)->revision;
 		if (!c || c->is_running ||
 		    (c->revision == revision && rt_now_ns(rt) < c->began_ns + CHECK_EVERY_NS))
 			continue;

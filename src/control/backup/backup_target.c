@@ -34,7 +34,7 @@ int backup_target_resolve(struct backups *b, const char *name, char out[POOL_NAM
 	struct text names = {0};
 	document_for_each(d, facts, DOCUMENT_TARGET)
 	{
-		if (!found && (*name ? strcmp(document_text(d->value, "id"), name) == 0 : count == 1))
+		if (!found && (*name ? document_is(d->value, "id", name) : count == 1))
 			found = d;
 		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", d->name);
 	}
@@ -103,7 +103,7 @@ int target_writable_check(struct backups *b, const char *name, struct node_why *
 	const struct document *d = target_document(b, name);
 	if (!d || !js_true(js_get(d->value, "is_read_only")))
 		return 0;
-	if (strcmp(document_text(d->value, "kind"), "longhorn") == 0) {
+	if (document_is(d->value, "kind", "longhorn")) {
 		why_set(why, OXE_ROFS, "target %s holds Longhorn's backups, which Oxbow only reads", name);
 		why_hint(why, "for Oxbow's own backups, add a target with another URL");
 	} else if (js_true(js_get(d->value, "is_recovery"))) {
@@ -219,7 +219,7 @@ static int absent_explain(const struct open_target *t, const char *url, int err,
 			? ": the folder is not mounted, or not shared between the nodes"
 			: "");
 	const struct document *d = target_document(t->backups, t->public.name);
-	if (d && document_u64(d->value, "immutable_s") && strcmp(document_text(d->value, "url"), url) == 0)
+	if (d && document_u64(d->value, "immutable_s") && document_is(d->value, "url", url))
 		why_hint(why,
 			 "to restore from its locked versions, add it under another name with --recover");
 	else
@@ -283,7 +283,7 @@ static int keys_renew(void *arg)
 		return objects_fail(r->said, OXE_NOTREADY,
 				    "%s; the metastore, which may have newer keys, is unreachable",
 				    r->said->text);
-	if (strcmp(document_text(d->value, "url"), objects_url(t->store)) != 0)
+	if (!document_is(d->value, "url", objects_url(t->store)))
 		return objects_fail(r->said, OXE_NOTREADY, "the target has moved");
 	struct js *record = js_copy(d->value);
 	struct node_why why;

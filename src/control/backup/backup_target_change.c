@@ -320,7 +320,7 @@ int backup_target_unregister(struct backups *b, const char *ref, struct node_why
 		return user.err;
 	document_for_each(d, node_facts(b->node), DOCUMENT_SCHEDULE)
 	{
-		if (strcmp(document_text(d->value, "target"), name) == 0) {
+		if (document_is(d->value, "target", name)) {
 			why_set(why, OXE_BUSY, "cannot remove target %s: schedule %s uses it", name, d->name);
 			why_hint(why, "delete the schedule, or run 'oxbow schedule update %s --backup OTHER'",
 				 d->name);

@@ -83,7 +83,7 @@ static int verify_list(struct open_target *t, const char *volume, struct backup_
 	document_for_each(d, err ? NULL : node_facts(n), DOCUMENT_LAST_BACKUP)
 	{
 		const struct backup_info entry = {.volume_id = document_uuid(d->value, "volume")};
-		if (!err && strcmp(document_text(d->value, "target"), t->public.name) == 0 &&
+		if (!err && document_is(d->value, "target", t->public.name) &&
 		    document_u64(d->value, "good_count") &&
 		    (!*volume || uuid_equal(&entry.volume_id, &only_id)))
 			err = target_failed(t, backup_list_add(out, &entry, &said), &said, why);
@@ -261,10 +261,9 @@ int collect_request(struct backups *b, const char *target, const struct uuid *vo
 	document_for_each(d, abandoned_id ? NULL : node_facts(n), DOCUMENT_JOB)
 	{
 		const struct uuid its_volume = document_uuid(js_get(d->value, "spec"), "volume");
-		if (strcmp(document_text(d->value, "kind"), job.kind) == 0 &&
-		    uuid_equal(&its_volume, volume_id) &&
-		    strcmp(document_text(d->value, "target"), target) == 0 &&
-		    !js_get(d->value, "checkpoint") && !document_u64(d->value, "ended_wall_ns") &&
+		if (document_is(d->value, "kind", job.kind) && uuid_equal(&its_volume, volume_id) &&
+		    document_is(d->value, "target", target) && !js_get(d->value, "checkpoint") &&
+		    !document_u64(d->value, "ended_wall_ns") &&
 		    !js_true(js_get(d->value, "is_cancel_requested")))
 			return 0;
 	}

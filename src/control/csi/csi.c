@@ -377,8 +377,7 @@ CSI_VERB(probe)
 	Csi__ProbeResponse *r = out;
 	int status = 0;
 	const struct js *readiness = ask(c, "GET", "/v1/ready", NULL, &status);
-	r->ready = csi_memory(c, sizeof(*r->ready));
-	csi__flag__init(r->ready);
+	r->ready = CSI_NEW(c, flag);
 	r->ready->value = csi_daemon_is_usable(status, readiness);
 }
 

@@ -26,8 +26,7 @@ CSI_VERB(validate_capabilities)
 		r->message = csi_text(c, "%s", objection);
 		return;
 	}
-	r->confirmed = csi_memory(c, sizeof(*r->confirmed));
-	csi__validate_volume_capabilities_response__confirmed__init(r->confirmed);
+	r->confirmed = CSI_NEW(c, validate_volume_capabilities_response__confirmed);
 	r->confirmed->n_volume_context = q->n_volume_context;
 	r->confirmed->volume_context = q->volume_context;
 	r->confirmed->n_volume_capabilities = q->n_volume_capabilities;

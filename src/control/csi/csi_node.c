@@ -663,9 +663,8 @@ CSI_VERB(node_expand)
 static void usage_add(struct csi_call *c, Csi__NodeGetVolumeStatsResponse *r, const char *line,
 		      Csi__VolumeUsage__Unit unit)
 {
-	Csi__VolumeUsage *u = csi_memory(c, sizeof(*u));
+	Csi__VolumeUsage *u = CSI_NEW(c, volume_usage);
 	char *rest = (char *)line;
-	csi__volume_usage__init(u);
 	u->unit = unit;
 	u->total = strtoll(rest, &rest, 10);
 	u->used = strtoll(rest, &rest, 10);

@@ -168,7 +168,7 @@ void schedule_run_decode(const struct js *value, uint64_t revision, struct sched
 				     .failure_count = document_u64(value, "failures"),
 				     .span_count = (uint32_t)u64_min(js_length(spans), SCHEDULE_SPANS_MAX)};
 	for (enum run_state state = 0; state < RUN_STATES; state++)
-		if (strcmp(document_text(value, "state"), state_names[state]) == 0)
+		if (document_is(value, "state", state_names[state]))
 			out->state = state;
 	snprintf(out->message, sizeof(out->message), "%s", document_text(value, "message"));
 	for (uint32_t i = 0; i < out->span_count; i++)
