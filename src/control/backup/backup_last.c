@@ -67,6 +67,14 @@ const struct document *last_document(const struct node *n, const struct uuid *vo
 	return document_find(node_facts(n), DOCUMENT_LAST_BACKUP, last_name(volume_id, target, name));
 }
 
+static int last_put(struct node *n, const struct uuid *volume_id, const char *target, struct js *record,
+		    uint64_t revision, struct node_why *why)
+{
+	char name[LAST_NAME_SIZE];
+	return document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, target, name), record, revision,
+			    why);
+}
+
 /* The field is absent until a deletion or damage first makes the two differ. */
 static uint64_t usable_of(const struct js *record)
 {
@@ -196,7 +204,6 @@ bool last_failure_has_sent(const struct document *last, const struct uuid *conte
 int last_record(struct backups *b, const struct job *job, struct node_why *why)
 {
 	struct node *n = b->node;
-	char name[LAST_NAME_SIZE];
 	const struct document *d = last_document(n, &job->volume_id, job->target);
 	const struct uuid counted = document_uuid(d ? d->value : NULL, job->error ? "failed_job" : "backup");
 	if (uuid_equal(&counted, &job->id))
@@ -251,8 +258,7 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 		count_add(record, "good_count", 1);
 		count_add(record, "sent_bytes", document_u64(job->checkpoint, "sent_bytes"));
 	}
-	int err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(&job->volume_id, job->target, name), record,
-			       d ? d->revision : 0, why);
+	int err = last_put(n, &job->volume_id, job->target, record, d ? d->revision : 0, why);
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
@@ -267,7 +273,6 @@ static bool is_usable(const struct backup_info *info, const struct backup_list *
 int last_deletion_announce(struct open_target *t, const struct backup_info *info, struct node_why *why)
 {
 	struct node *n = t->backups->node;
-	char name[LAST_NAME_SIZE];
 	int err = OXE_DIFFERS;
 	/* Also an older one, which another deletion may make the last meanwhile. */
 	for (unsigned tries = 0; err == OXE_DIFFERS && tries < REMEMBERED_MAX; tries++) {
@@ -277,8 +282,7 @@ int last_deletion_announce(struct open_target *t, const struct backup_info *info
 			return 0;
 		struct js *record = js_copy(d->value);
 		recent_add(record, "deleted", js_number(info->created_wall_ns));
-		err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(&info->volume_id, t->public.name, name),
-				   record, d->revision, why);
+		err = last_put(n, &info->volume_id, t->public.name, record, d->revision, why);
 	}
 	return err;
 }
@@ -294,7 +298,6 @@ static int suspect_store(struct open_target *t, const struct uuid *volume_id, st
 			 bool is_checked, struct node_why *why)
 {
 	struct node *n = t->backups->node;
-	char name[LAST_NAME_SIZE];
 	int err = OXE_DIFFERS;
 	for (unsigned tries = 0; err == OXE_DIFFERS && tries < RECOUNT_TRIES; tries++) {
 		const struct document *d = last_document(n, volume_id, t->public.name);
@@ -306,8 +309,7 @@ static int suspect_store(struct open_target *t, const struct uuid *volume_id, st
 		struct js *record = js_copy(d->value);
 		js_set_u64(record, "suspect_offset_bytes", is_checked ? 0 : both.offset_bytes);
 		js_set_u64(record, "suspect_bytes", is_checked ? 0 : both.len_bytes);
-		err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, t->public.name, name),
-				   record, d->revision, why);
+		err = last_put(n, volume_id, t->public.name, record, d->revision, why);
 	}
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
@@ -332,7 +334,6 @@ bool last_check_has_failed(const struct document *last)
 static int check_failure_store(struct node *n, const struct uuid *volume_id, const char *target,
 			       bool is_request, const struct node_why *cause)
 {
-	char name[LAST_NAME_SIZE];
 	struct node_why why;
 	const struct document *d = last_document(n, volume_id, target);
 	const struct js *known = js_get(d ? d->value : NULL, "check_failure");
@@ -346,8 +347,7 @@ static int check_failure_store(struct node *n, const struct uuid *volume_id, con
 	js_set_text(failure, "hint", cause->hint);
 	js_set_u64(failure, "wall_ns", now_ns);
 	js_set(record, "check_failure", failure);
-	return document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, target, name), record, d->revision,
-			    &why);
+	return last_put(n, volume_id, target, record, d->revision, &why);
 }
 
 void last_check_failed(struct backups *b, struct job_run *run, const char *target,
@@ -381,7 +381,7 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 		       struct node_why *why)
 {
 	struct node *n = t->backups->node;
-	char id[UUID_TEXT_LEN + 1], name[LAST_NAME_SIZE];
+	char id[UUID_TEXT_LEN + 1];
 	struct backup_list list;
 	node_facts_catch_up(n);
 	const struct document *d = last_document(n, volume_id, t->public.name);
@@ -426,8 +426,7 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 		js_set(record, "check_failure", js_null());
 		inventory_set(record, checked);
 	}
-	err = document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, t->public.name, name), record,
-			   revision, why);
+	err = last_put(n, volume_id, t->public.name, record, revision, why);
 	if (!err && has_vanished)
 		LOG_ERROR("backup.missing",
 			  "the volume's last backup is no longer in its target, and this cluster did not "

@@ -131,6 +131,17 @@ static void placement_check(struct csi_call *c, const struct creation *w, uint64
 				     csi_class_query(c, &w->class, w->node)));
 }
 
+/* To the request for an empty or a restored volume. A clone starts with those of its source. */
+static void settings_add(const struct creation *w, struct js *body)
+{
+	csi_class_policy(&w->class, body);
+	csi_class_encryption(&w->class, body);
+	if (w->node)
+		js_set_text(body, "node", w->node);
+	if (w->class.replicas && w->class.allows_degraded)
+		js_set_bool(body, "allow_degraded", true);
+}
+
 /* Posts to `target` under `name` and the first id that is free. */
 static const struct js *volume_make(struct csi_call *c, const struct creation *w, const char *name,
 				    const char *target, uint64_t size_bytes, bool is_clone)
@@ -143,14 +154,8 @@ static const struct js *volume_make(struct csi_call *c, const struct creation *w
 		js_set_text(body, "name", name);
 		js_set_uuid(body, "id", &id);
 		js_set_u64(body, "size_bytes", size_bytes);
-		if (!is_clone) {
-			csi_class_policy(&w->class, body);
-			csi_class_encryption(&w->class, body);
-		}
-		if (!is_clone && w->node)
-			js_set_text(body, "node", w->node);
-		if (!is_clone && w->class.replicas && w->class.allows_degraded)
-			js_set_bool(body, "allow_degraded", true);
+		if (!is_clone)
+			settings_add(w, body);
 		const struct js *volume =
 			csi_ask_or(c, "POST", target, body, i + 1 < CSI_ID_VARIANTS ? 409 : -1);
 		if (volume)
@@ -265,12 +270,7 @@ static const struct js *restore_begin(struct csi_call *c, const struct creation 
 		js_set_uuid(body, "job_id", &c->id);
 		js_set_text(body, "target", csi_field(backup, "target"));
 		js_set_u64(body, "size_bytes", size_bytes);
-		csi_class_policy(&w->class, body);
-		csi_class_encryption(&w->class, body);
-		if (w->node)
-			js_set_text(body, "node", w->node);
-		if (w->class.replicas && w->class.allows_degraded)
-			js_set_bool(body, "allow_degraded", true);
+		settings_add(w, body);
 		if (w->class.restores_instantly)
 			js_set_bool(body, "instant", true);
 		if (csi_ask_or(c, "POST", target, body, i + 1 < CSI_ID_VARIANTS ? 409 : -1))

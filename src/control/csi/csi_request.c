@@ -157,6 +157,13 @@ static bool number_parse(struct csi_call *c, const Csi__Pair *p, enum quantity_k
 	return true;
 }
 
+static bool truth_parse(struct csi_call *c, const Csi__Pair *p, bool *out)
+{
+	*out = strcmp(p->value, "true") == 0;
+	return *out || strcmp(p->value, "false") == 0 ||
+	       csi_fail(c, CSI_INVALID, "parameter \"%s\" must be true or false", p->key);
+}
+
 /* In the form that the daemon stores, so that a repeated request finds the volume unchanged. */
 static bool word_parse(struct csi_call *c, const Csi__Pair *p, char out[CSI_WORD_SIZE])
 {
@@ -185,16 +192,10 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 			csi_fail(c, CSI_INVALID, "parameter \"min_in_sync\" must be 1 or more"));
 	if (strcmp(p->key, "quorum") == 0)
 		return word_parse(c, p, class->quorum);
-	if (strcmp(p->key, "allow_degraded") == 0) {
-		class->allows_degraded = strcmp(p->value, "true") == 0;
-		return class->allows_degraded || strcmp(p->value, "false") == 0 ||
-		       csi_fail(c, CSI_INVALID, "parameter \"allow_degraded\" must be true or false");
-	}
-	if (strcmp(p->key, "instant_restore") == 0) {
-		class->restores_instantly = strcmp(p->value, "true") == 0;
-		return class->restores_instantly || strcmp(p->value, "false") == 0 ||
-		       csi_fail(c, CSI_INVALID, "parameter \"instant_restore\" must be true or false");
-	}
+	if (strcmp(p->key, "allow_degraded") == 0)
+		return truth_parse(c, p, &class->allows_degraded);
+	if (strcmp(p->key, "instant_restore") == 0)
+		return truth_parse(c, p, &class->restores_instantly);
 	if (strcmp(p->key, "encrypted") == 0) {
 		char word[CSI_WORD_SIZE];
 		class->has_encryption = true;
