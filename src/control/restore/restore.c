@@ -76,7 +76,6 @@ static bool active_job_find(struct restores *r, const struct uuid *volume_id, st
 	if (restore_job_find(r, volume_id, out) && !job_has_ended(out))
 		return true;
 	job_clear(out);
-	*out = (struct job){0};
 	return false;
 }
 

@@ -123,10 +123,8 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 	if (!has_marker && !(record && record->is_incomplete) && !incomplete_name_is(name))
 		return NULL;
 	/* A finished job belongs to an earlier restore. */
-	if (restore_job_find(r, volume_id, job) && job->state == JOB_DONE) {
+	if (restore_job_find(r, volume_id, job) && job->state == JOB_DONE)
 		job_clear(job);
-		*job = (struct job){0};
-	}
 	const char *kind = has_marker				       ? incomplete_kind_name(marker.kind)
 			   : strcmp(job->kind, "instant-restore") == 0 ? "instant"
 			   : *job->kind				       ? job->kind

@@ -237,7 +237,6 @@ int export_end(struct restores *r, const struct uuid *id, struct node_why *why)
 		err = jobs_spec_set(r->jobs, id, "end", js_object(), why);
 	if (err && err != OXE_BUSY)
 		return err;
-	job = (struct job){0};
 	err = jobs_wait(r->jobs, id, rt_now_ns(node_rt(r->node)) + WAIT_NS, &job, why);
 	if (!err && !job_has_ended(&job))
 		err = why_set(why, OXE_NOTREADY, "the export's snapshot is not deleted yet");

@@ -31,14 +31,6 @@ static void key_add(struct text *t, const char *name, const char *space, const c
 	text_free(&whole);
 }
 
-/* The text, to be free()d. */
-static char *text_take(struct text *t)
-{
-	char *taken = t->data;
-	*t = (struct text){0};
-	return taken;
-}
-
 char *etcd_range_text(const char *space, const struct meta_query *query, const char *after, uint64_t revision,
 		      uint32_t limit)
 {
@@ -51,7 +43,7 @@ char *etcd_range_text(const char *space, const struct meta_query *query, const c
 		key_add(&t, "range_end", space, query->prefix, KEYS_END);
 	}
 	text_printf(&t, ",\"limit\":\"%u\",\"revision\":\"%llu\"}", limit, (unsigned long long)revision);
-	return text_take(&t);
+	return t.data;
 }
 
 char *etcd_newest_text(const char *space, const char *prefix, uint64_t revision)
@@ -65,7 +57,7 @@ char *etcd_newest_text(const char *space, const char *prefix, uint64_t revision)
 		&t,
 		",\"limit\":\"4\",\"sort_order\":\"DESCEND\",\"sort_target\":\"MOD\",\"revision\":\"%llu\"}",
 		(unsigned long long)revision);
-	return text_take(&t);
+	return t.data;
 }
 
 static void compare_add(struct text *t, const char *space, const struct meta_compare *compare)
@@ -112,7 +104,7 @@ char *etcd_txn_text(const char *space, const struct meta_txn *txn)
 	if (!txn->write_count)
 		look_add(&t, space, txn->compares[0].key);
 	text_add(&t, "]}");
-	return text_take(&t);
+	return t.data;
 }
 
 char *etcd_watch_text(const char *space, const char *prefix, uint64_t from_revision)
@@ -124,14 +116,12 @@ char *etcd_watch_text(const char *space, const char *prefix, uint64_t from_revis
 	key_add(&t, "range_end", space, prefix, KEYS_END);
 	text_printf(&t, ",\"start_revision\":\"%llu\",\"fragment\":true}}",
 		    (unsigned long long)from_revision);
-	return text_take(&t);
+	return t.data;
 }
 
 char *etcd_compact_text(uint64_t revision)
 {
-	struct text t = {0};
-	text_printf(&t, "{\"revision\":\"%llu\"}", (unsigned long long)revision);
-	return text_take(&t);
+	return mem_printf("{\"revision\":\"%llu\"}", (unsigned long long)revision);
 }
 
 char *etcd_lease_text(uint64_t lease, uint32_t ttl_s)
@@ -141,7 +131,7 @@ char *etcd_lease_text(uint64_t lease, uint32_t ttl_s)
 	if (ttl_s)
 		text_printf(&t, ",\"TTL\":\"%u\"", ttl_s);
 	text_add(&t, "}");
-	return text_take(&t);
+	return t.data;
 }
 
 /* ---- answers: their parts -------------------------------------------------------------------------------------------------- */
