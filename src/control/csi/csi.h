@@ -219,9 +219,6 @@ const struct js *csi_element(const struct js *list, const char *key, const char 
 const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id);
 /* The same, also of another node's local volume; it needs a daemon newer than 0.1.0. */
 const struct js *csi_snapshot_reach(struct csi_call *c, const char *snapshot_id);
-/* Group snapshots take none of their own. */
-struct Csi__Pair;
-void csi_snapshot_parameters_check(struct csi_call *c, struct Csi__Pair *const *parameters, size_t count);
 /* The driver's own snapshots. Deleting one that is not there succeeds. */
 const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name);
 void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *name);

@@ -77,7 +77,11 @@ CSI_VERB(create_group_snapshot)
 	if (count < 1 || count > VOLUMES_MAX)
 		csi_fail(c, CSI_INVALID, "a group snapshot takes 1 to %u source volumes; got %zu",
 			 VOLUMES_MAX, count);
-	csi_snapshot_parameters_check(c, q->parameters, q->n_parameters);
+	for (size_t i = 0; i < q->n_parameters; i++)
+		if (!csi_has_prefix(q->parameters[i]->key, "csi.storage.k8s.io/"))
+			csi_fail(c, CSI_INVALID,
+				 "unknown parameter \"%s\": group snapshots take no parameters",
+				 q->parameters[i]->key);
 	if (c->code)
 		return;
 

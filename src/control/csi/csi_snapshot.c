@@ -75,15 +75,6 @@ const struct js *csi_snapshot_reach(struct csi_call *c, const char *snapshot_id)
 		       : NULL;
 }
 
-void csi_snapshot_parameters_check(struct csi_call *c, Csi__Pair *const *parameters, size_t count)
-{
-	for (size_t i = 0; i < count; i++)
-		if (!csi_has_prefix(parameters[i]->key, "csi.storage.k8s.io/"))
-			csi_fail(c, CSI_INVALID,
-				 "unknown parameter \"%s\": group snapshots take no parameters",
-				 parameters[i]->key);
-}
-
 const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name)
 {
 	struct js *body = js_object();
@@ -96,15 +87,11 @@ void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *na
 	csi_ask_or(c, "DELETE", csi_text(c, "/v1/snapshots/%s@%s", volume_id, name), NULL, 404);
 }
 
-static bool volume_is_deleted(struct csi_call *c, const char *volume_id)
-{
-	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", volume_id));
-	return csi_has_prefix(csi_field(volume, "name"), CSI_DELETED);
-}
-
 void csi_deleted_collect(struct csi_call *c, const char *volume_id)
 {
-	if (volume_is_deleted(c, volume_id) && csi_snapshots_of_users(csi_snapshots(c, volume_id)) == 0)
+	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", volume_id));
+	if (csi_has_prefix(csi_field(volume, "name"), CSI_DELETED) &&
+	    csi_snapshots_of_users(csi_snapshots(c, volume_id)) == 0)
 		csi_ask(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL);
 }
 
