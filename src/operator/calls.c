@@ -37,6 +37,12 @@ bool field_is(const struct js *object, const char *path, const char *text)
 	return strcmp(field_text(object, path), text) == 0;
 }
 
+const char *note_of(const struct js *object, const char *map, const char *key)
+{
+	const char *text = js_text(js_get(js_get(js_get(object, "metadata"), map), key));
+	return text ? text : "";
+}
+
 struct js *child_add(struct js *object, const char *key)
 {
 	struct js *child = js_object();

@@ -64,7 +64,7 @@ static struct plan_node node_facts(struct pass *p, const struct js *node, const 
 {
 	const char *id = field_text(node, "id"), *name = field_text(node, "name");
 	const struct js *kube = js_get(p->kube[KIND_NODE], name);
-	const char *allowed = js_text(js_get(field(kube, "metadata.annotations"), GROUP "/allow-outage"));
+	const char *allowed = note_of(kube, "annotations", GROUP "/allow-outage");
 	uint64_t gone_since_ns = field_u64(js_get(p->op->node_states, id), "gone_since_ns");
 	struct plan_node n = {.name = name,
 			      .duty = duty_named(field_text(node, "duty")),
@@ -74,7 +74,7 @@ static struct plan_node node_facts(struct pass *p, const struct js *node, const 
 			      .is_lost = js_true(js_get(node, "is_lost")),
 			      .is_in_kubernetes = kube != NULL,
 			      .is_cordoned = js_true(field(kube, "spec.unschedulable")),
-			      .allows_outage = allowed && strcmp(allowed, "true") == 0,
+			      .allows_outage = strcmp(allowed, "true") == 0,
 			      .gone_ns = gone_since_ns ? rt_now_exact_ns(p->op->rt) - gone_since_ns : 0,
 			      .memory = memory_of(p, id, objects)};
 	const struct js *conditions = field(kube, "status.conditions");

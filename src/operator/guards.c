@@ -29,12 +29,6 @@ struct guards {
 	bool is_movable;
 };
 
-static const char *note_of(const struct js *object, const char *map, const char *key)
-{
-	const char *text = js_text(js_get(js_get(js_get(object, "metadata"), map), key));
-	return text ? text : "";
-}
-
 static bool guards_node(const struct js *object, const char *node_id)
 {
 	return strcmp(note_of(object, "labels", GUARD_LABEL), node_id) == 0;

@@ -184,9 +184,9 @@ static void node_annotate(struct pass *p, uint32_t index)
 		return;
 	struct js *body = js_object();
 	if (kube && key && !js_true(js_get(node, "zone_is_fixed"))) {
-		const char *zone = js_text(js_get(field(kube, "metadata.labels"), key));
-		if (!field_is(node, "zone", zone ? zone : ""))
-			js_set_text(body, "zone", zone ? zone : "");
+		const char *zone = note_of(kube, "labels", key);
+		if (!field_is(node, "zone", zone))
+			js_set_text(body, "zone", zone);
 	}
 	if (kube && mark_is_outdated(kube) != js_true(js_get(node, "is_outdated")))
 		js_set_bool(body, "is_outdated", mark_is_outdated(kube));

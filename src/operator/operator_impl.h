@@ -109,6 +109,8 @@ struct js *field(const struct js *object, const char *path);
 const char *field_text(const struct js *object, const char *path);
 uint64_t field_u64(const struct js *object, const char *path);
 bool field_is(const struct js *object, const char *path, const char *text);
+/* One of its "labels" or "annotations", or "". Their keys contain dots, so they are no paths. */
+const char *note_of(const struct js *object, const char *map, const char *key);
 /* A new object under `key`, which belongs to `object`. */
 struct js *child_add(struct js *object, const char *key);
 /* The values of an object, as an array. */
