@@ -74,7 +74,7 @@ static struct plan_node node_facts(struct pass *p, const struct js *node, const 
 			      .is_lost = js_true(js_get(node, "is_lost")),
 			      .is_in_kubernetes = kube != NULL,
 			      .is_cordoned = js_true(field(kube, "spec.unschedulable")),
-			      .allows_outage = allowed && strcmp(allowed, "true") == 0,
+			      .allows_outage = allowed && strcasecmp(allowed, "true") == 0,
 			      .gone_ns = gone_since_ns ? rt_now_exact_ns(p->op->rt) - gone_since_ns : 0,
 			      .memory = memory_of(p, id, objects)};
 	const struct js *conditions = field(kube, "status.conditions");

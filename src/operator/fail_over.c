@@ -80,7 +80,7 @@ static struct plan_pod pod_facts(struct pass *p, const struct js *pod)
 	const char *setting = js_text(js_get(field(pod, "metadata.annotations"), GROUP "/fail-over"));
 	struct plan_pod facts = {.is_replaced_if_deleted = *kube_metadata(pod, "deletionTimestamp"),
 				 .has_started = !field_is(pod, "status.phase", "Pending"),
-				 .opts_out = setting && strcmp(setting, "false") == 0,
+				 .opts_out = setting && strcasecmp(setting, "false") == 0,
 				 .volumes = mem_zalloc((js_length(volumes) + 1) * sizeof(uint32_t))};
 	if (field_is(pod, "status.phase", "Succeeded") || field_is(pod, "status.phase", "Failed"))
 		return facts;

@@ -32,7 +32,7 @@ static const char *taint(const struct js *node, const char *key)
 	return NULL;
 }
 
-/* `marker` is KEY or KEY=VALUE. */
+/* `marker` is KEY or KEY=VALUE. The value may be in any case, since templates write "True". */
 static bool has_marker(const struct js *node, const char *marker)
 {
 	const char *wanted = strchr(marker, '=');
@@ -40,7 +40,7 @@ static bool has_marker(const struct js *node, const char *marker)
 	const char *const values[] = {taint(node, key), label(node, key), annotation(node, key)};
 	free(key);
 	for (size_t i = 0; i < ARRAY_COUNT(values); i++)
-		if (values[i] && (!wanted || strcmp(values[i], wanted + 1) == 0))
+		if (values[i] && (!wanted || strcasecmp(values[i], wanted + 1) == 0))
 			return true;
 	return false;
 }

@@ -300,7 +300,7 @@ def each_tools_mark_begins_a_replacement_that_can_be_called_off_and_a_reboot_is_
                 ("InService", {"taints": [outdated], "labels": {"example.com/retire": "later"}}),
                 ("ReplacementBlocked", {"labels": {"example.com/retire": "now"}}),
                 ("Drained", {"is_cordoned": True, "labels": {eks: "workers"}}),
-                ("ReplacementBlocked", {"annotations": {"oxbow.storage/replace": "true"}}),
+                ("ReplacementBlocked", {"annotations": {"oxbow.storage/replace": "True"}}),
                 ("Drained", {"taints": ["karpenter.sh/disrupted"], "annotations": {"oxbow.storage/replace": "false"}}),
                 ("InService", {})):
             old = w.server.call("GET", "/api/v1/nodes/n2")["metadata"]
