@@ -367,9 +367,14 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 		is_needed |= js_true(js_get(js_at(attachments, i), "is_wanted")) &&
 			     js_equal(js_get(js_at(attachments, i), "node_id"), js_get(node, "id"));
 	answer_free(&requests);
+	struct text locals = {0};
 	for (size_t v = 0; v < js_length(volumes); v++) {
 		const struct js *volume = js_at(volumes, v), *replicas = replicas_of(volume);
 		bool has_one = false, has_other = false;
+		if (!js_is_object(js_get(volume, "mirror")) &&
+		    js_equal(js_get(volume, "node_id"), js_get(node, "id")))
+			text_printf(&locals, "%s%s", locals.len_bytes ? ", " : "",
+				    js_path_text(volume, "name"));
 		for (size_t i = 0; i < js_length(replicas); i++) {
 			const bool is_its =
 				js_find(its_pools, "pool_id", js_path_text(js_at(replicas, i), "pool_id"));
@@ -380,6 +385,10 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 		is_needed |= (has_one && !has_other) ||
 			     strcmp(js_path_text(volume, "mirror.home_id"), js_path_text(node, "id")) == 0;
 	}
+	if (locals.len_bytes && !is_needed)
+		show_warning(cli, "these local volumes have no replica, and go with node %s: %s",
+			     js_path_text(node, "name"), text_get(&locals));
+	text_free(&locals);
 	if (count && !is_needed && !cli->values[OPT_YES])
 		show_remark(cli, "With --yes, the replicas on this node are removed first (%zu).", count);
 	for (size_t v = 0; cli->values[OPT_YES] && !is_needed && v < js_length(volumes); v++) {
