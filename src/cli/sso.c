@@ -40,9 +40,13 @@ static struct js *roles_of_arguments(const struct cli *cli)
 		if (!role)
 			fail(EXIT_USAGE, "the role is read, operate, admin or none",
 			     "\"%s\" is not GROUP=ROLE", group);
-		*role++ = '\0';
-		text_keyword_tidy(role);
-		js_set_text(roles, group, strcmp(role, "none") == 0 ? NULL : role);
+		char word[32];
+		text_value_trim(word, sizeof(word), role + 1);
+		text_keyword_tidy(word);
+		while (role > group && role[-1] == ' ')
+			role--;
+		*role = '\0';
+		js_set_text(roles, group, strcmp(word, "none") == 0 ? NULL : word);
 		free(group);
 	}
 	return roles;
@@ -72,6 +76,9 @@ int sso_set(struct cli *cli)
 				     : mem_strdup(value);
 		for (size_t end = strlen(text); end && strchr(" \t\r\n", text[end - 1]);)
 			text[--end] = '\0';
+		if (settings[i].option == OPT_CLIENT_SECRET_FILE && !text_is_utf8(text))
+			fail(EXIT_FAILED, "save it as UTF-8", "the client secret file %s is not UTF-8",
+			     value);
 		js_set_text(body, settings[i].field, text + strspn(text, " \t\r\n"));
 		secret_text_free(text);
 	}

@@ -107,8 +107,11 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
     with clusters.api_cluster() as (a, b, c), provider_running(etcd.certificate(a.directory, "provider")) as provider:
         expect(a.ask("GET", "/v1/sso/login") == (200, {"is_enabled": False}), "before it is set up")
         secret = pathlib.Path(a.directory, "secret")
-        secret.write_text(SECRET + "\r\n")
         settings = ("sso", "set", "--client-id", "oxbow", "--client-secret-file", str(secret), *ROLES, "--issuer")
+        for saved, said in ((f"# from the provider\n{SECRET}\n".encode(), "one line"), (b"caf\xe9\n", "not UTF-8")):
+            secret.write_bytes(saved)
+            expect(said in a.text(*settings, provider.issuer, status=1), f"{saved} without '{said}'")
+        secret.write_bytes((SECRET + "\r\n").encode("utf-16"))
         ca = ("--issuer-ca", f"{a.directory}/provider.crt")
         for words, said in (
             ((provider.issuer,), "certificate"),
@@ -121,6 +124,9 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
         shown = a.text(*settings, provider.issuer + "/.well-known/openid-configuration", *ca)
         shown += json.dumps(c.oxbow("sso", "show")) + a.text("events", "--all")
         expect("cn=ops,dc=example" in shown and SECRET not in shown and b.oxbow("sso", "show")["has_client_secret"], shown)
+
+        roles = a.api.call("PATCH", "/v1/sso", {"roles": {"Guests": "Read"}})["roles"]
+        expect(roles["Guests"] == "read" and "Guests" not in a.oxbow("sso", "set", "Guests = None")["roles"], f"{roles}")
 
         sessions = {}
         for user, role in (("alice", "admin"), ("bob", "read"), ("carol", "operate")):

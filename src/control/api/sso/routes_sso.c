@@ -64,14 +64,17 @@ static bool role_take(void *ctx, const char *group, struct js *value)
 {
 	struct role_change *r = ctx;
 	enum api_role role;
+	char word[32];
+	text_value_trim(word, sizeof(word), js_text(value) ? js_text(value) : "");
+	text_keyword_tidy(word);
 	if (!*group || strlen(group) > GROUP_MAX_BYTES || !text_is_printable(group))
 		r->err = why_set(&r->c->why, OXE_INVAL, "a group's name must be 1 to %u printable characters",
 				 GROUP_MAX_BYTES);
-	else if (!js_is_null(value) && (!js_text(value) || api_role_parse(js_text(value), &role) != 0))
+	else if (!js_is_null(value) && api_role_parse(word, &role) != 0)
 		r->err = why_set(&r->c->why, OXE_INVAL,
 				 "the role of group \"%s\" must be read, operate or admin", group);
 	else if (!js_is_null(value))
-		js_set_also(r->roles, group, value);
+		js_set_text(r->roles, group, word);
 	return !r->err;
 }
 
@@ -119,6 +122,11 @@ static int settings_change(struct call *c, const struct js *old, struct js *next
 				 differ(old, next, "client_id") || differ(old, next, "groups_claim"));
 	if (change.err)
 		return change.err;
+	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
+		if (strcmp(texts[i], "ca") != 0 && !text_is_printable(document_text(next, texts[i])))
+			return why_set(&c->why, OXE_INVAL,
+				       "\"%s\" must be one line, without a line break or control character",
+				       texts[i]);
 
 	const char *issuer = document_text(next, "issuer");
 	char *text = js_print(next, false);
