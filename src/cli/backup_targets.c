@@ -43,7 +43,7 @@ char *text_file_value(const char *path, const char *what)
 }
 
 /* Spaces and quotes stay: they may be part of it, and a passphrase that was silently changed cannot be typed again. */
-char *passphrase_value(const char *path)
+static char *passphrase_line(const char *path)
 {
 	char *text = text_file_value(path, "passphrase");
 	size_t len_bytes = strcspn(text, "\r\n");
@@ -52,6 +52,23 @@ char *passphrase_value(const char *path)
 		     "the passphrase file %s has more than one line", path);
 	text[len_bytes] = '\0';
 	return text;
+}
+
+/* The API carries only UTF-8, so targets exist whose passphrase has '?' for each other byte. Their file must still open them. */
+char *passphrase_value(const struct cli *cli, const char *path)
+{
+	char *line = passphrase_line(path);
+	if (text_is_utf8(line))
+		return line;
+	show_warning(
+		cli,
+		"the passphrase file %s is not UTF-8, so each accented or non-Latin letter counts as '?'. "
+		"To set a stronger passphrase: oxbow target update NAME --new-passphrase-file FILE",
+		path);
+	char *passphrase = mem_alloc(strlen(line) + 1);
+	text_utf8(passphrase, strlen(line) + 1, line);
+	secret_text_free(line);
+	return passphrase;
 }
 
 static void body_take_secret(struct js *body, const char *field, char *secret)
@@ -79,7 +96,7 @@ static void body_set_settings(const struct cli *cli, struct js *body)
 		body_take_secret(body, "credentials",
 				 text_file_value(cli->values[OPT_CREDENTIALS_FILE], "credentials"));
 	if (cli->values[OPT_PASSPHRASE_FILE])
-		body_take_secret(body, "passphrase", passphrase_value(cli->values[OPT_PASSPHRASE_FILE]));
+		body_take_secret(body, "passphrase", passphrase_value(cli, cli->values[OPT_PASSPHRASE_FILE]));
 	if (cli->values[OPT_READ_ONLY] || cli->values[OPT_READ_WRITE])
 		js_set_bool(body, "is_read_only", cli->values[OPT_READ_ONLY] != NULL);
 	if (cli->values[OPT_TARGET_TIMEOUT])
@@ -261,9 +278,13 @@ int backup_target_update(struct cli *cli)
 	body_set_settings(cli, body);
 	if (cli->values[OPT_URL])
 		js_set_text(body, "url", cli->values[OPT_URL]);
-	if (cli->values[OPT_NEW_PASSPHRASE_FILE])
-		body_take_secret(body, "new_passphrase",
-				 passphrase_value(cli->values[OPT_NEW_PASSPHRASE_FILE]));
+	if (cli->values[OPT_NEW_PASSPHRASE_FILE]) {
+		char *passphrase = passphrase_line(cli->values[OPT_NEW_PASSPHRASE_FILE]);
+		if (!text_is_utf8(passphrase))
+			fail(EXIT_FAILED, "save it as UTF-8", "the passphrase file %s is not UTF-8",
+			     cli->values[OPT_NEW_PASSPHRASE_FILE]);
+		body_take_secret(body, "new_passphrase", passphrase);
+	}
 	if (!js_length(body))
 		fail(EXIT_USAGE, "see 'oxbow target update --help'",
 		     "nothing to change: give at least one setting, such as --credentials-file");

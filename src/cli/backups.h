@@ -16,7 +16,7 @@ int backup_target_remove(struct cli *cli);
 /* A file's content as UTF-8, for secret_text_free; "-" is standard input. `what` names it in errors, which never quote it. */
 char *text_file_value(const char *path, const char *what);
 /* The one line of a passphrase file, without its line ending; for secret_text_free. */
-char *passphrase_value(const char *path);
+char *passphrase_value(const struct cli *cli, const char *path);
 
 /* ---- backups.c ---- */
 

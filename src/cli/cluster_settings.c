@@ -87,11 +87,11 @@ int cluster_set(struct cli *cli)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
 		     "give --default-replicas, --scrub-every, --scrub-limit, --add-checksums-after or "
 		     "--rebalance");
-	if (rebalance && strcmp(rebalance, "on") != 0 && strcmp(rebalance, "off") != 0)
+	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
 		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
 	struct js *body = js_object();
 	if (rebalance)
-		js_set_bool(body, "rebalance", strcmp(rebalance, "on") == 0);
+		js_set_bool(body, "rebalance", strcasecmp(rebalance, "on") == 0);
 	if (replicas)
 		js_set_u64(body, "default_replicas", number_value(replicas, "--default-replicas", 1000));
 	if (every)

@@ -11,6 +11,7 @@
 
 #define REQUEST_MAX_BYTES 8192
 #define REQUEST_MAX_S	  10
+#define TOKEN_SIZE	  1024
 
 /* Up to the empty line. False: there was none. */
 static bool request_read(char *request)
@@ -33,21 +34,40 @@ static void http_answer(const char *status, const char *type, const char *body, 
 	fwrite(body, 1, len_bytes, stdout);
 }
 
-/* False also if the file is unreadable or empty. */
+/* False if the file is unreadable, or holds anything but one word. */
+static bool token_read(const char *path, char token[TOKEN_SIZE])
+{
+	char bytes[2 * TOKEN_SIZE];
+	FILE *file = fopen(path, "re");
+	if (!file)
+		return false;
+	const size_t len_bytes = fread(bytes, 1, sizeof(bytes), file);
+	fclose(file);
+	struct text text;
+	const bool is_read =
+		text_decode(&text, bytes, len_bytes) && text_value_trim(token, TOKEN_SIZE, text.data);
+	text_free(&text);
+	return is_read && *token && !strchr(token, ' ');
+}
+
 static bool is_authenticated(const char *request, const char *token_file)
 {
 	static const char header[] = "\r\nAuthorization: Bearer ";
-	char token[1024] = "";
-	FILE *file = fopen(token_file, "re");
-	if (!file || !fgets(token, sizeof(token), file))
-		fprintf(stderr, "oxbow: cannot read a token from %s (OXBOW_METRICS_TOKEN_FILE)\n",
+	char token[TOKEN_SIZE], given[TOKEN_SIZE];
+	if (!token_read(token_file, token)) {
+		fprintf(stderr,
+			"oxbow: cannot read a token from %s (OXBOW_METRICS_TOKEN_FILE): it must hold one "
+			"word\n",
 			token_file);
-	if (file)
-		fclose(file);
-	const size_t len_bytes = strcspn(token, " \t\r\n");
-	const char *given = strcasestr(request, header);
-	given = given ? given + strlen(header) : "";
-	return len_bytes && strcspn(given, "\r") == len_bytes && CRYPTO_memcmp(given, token, len_bytes) == 0;
+		return false;
+	}
+	/* A scraper that has the same file sends its byte order mark or quotes too. */
+	const char *at = strcasestr(request, header);
+	at = at ? at + strlen(header) : "";
+	char *line = mem_printf("%.*s", (int)strcspn(at, "\r"), at);
+	const bool fits = text_value_trim(given, sizeof(given), line);
+	free(line);
+	return fits && strlen(given) == strlen(token) && CRYPTO_memcmp(given, token, strlen(token)) == 0;
 }
 
 static int http_run(struct cli *cli)

@@ -6,6 +6,7 @@
 import contextlib
 import datetime
 import http.client
+import http.server
 import json
 import os
 import pathlib
@@ -13,6 +14,7 @@ import re
 import socket
 import subprocess
 import sys
+import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -76,6 +78,7 @@ def sizes_rates_and_durations_are_read_as_they_were_meant():
             life = datetime.datetime.fromisoformat(token["expires"]) - datetime.datetime.fromisoformat(token["created"])
             expect(life.total_seconds() == seconds, f"--expires {text} lasts {life}")
         expect(daemon.oxbow("pool", "tag", "default", "ssd, nvme")["tags"] == "ssd,nvme", "a list with spaces")
+        expect(daemon.oxbow("cluster", "set", "--rebalance", "OFF")["rebalance"] is False, "a word in capitals")
         _, err = oxbow(daemon, "volume", "create", "b", "--size", "10 gigs", status=2)
         expect(re.match(r'oxbow: --size: "10 gigs" .*unknown unit "gigs".*10GiB', err), err)
 
@@ -207,6 +210,78 @@ def a_join_token_is_read_however_it_was_saved():
         oxbow(daemon, "cluster", "join", stdin=token[:-40].encode(), status=1)
 
 
+def a_passphrase_file_opens_the_target_that_it_made():
+    with with_a_volume() as daemon:
+        file, folder = pathlib.Path(daemon.directory, "passphrase"), f"{daemon.directory}/backups"
+        offline = (harness.OXBOW, "backup", "list", "--from", folder, "--passphrase-file", file)
+        change = ("target", "update", "t", "--new-passphrase-file", file)
+        file.write_bytes("Paßwort\r\n".encode("cp1252"))
+        _, err = oxbow(daemon, "target", "add", "t", f"file://{folder}", "--passphrase-file", file)
+        expect("not UTF-8" in err and "not UTF-8" in run(*offline)[1], f"no warning: {err}")
+        expect("not UTF-8" in oxbow(daemon, *change, status=1)[1], "a new passphrase must keep its letters")
+        file.write_bytes("Paßwort\r\n".encode("utf-16"))
+        oxbow(daemon, *change)
+        file.write_bytes("Paßwort".encode())
+        run(*offline)
+
+
+def the_metrics_token_is_read_however_it_was_saved():
+    with harness.scratch_dir() as directory:
+        file = pathlib.Path(directory, "token")
+
+        def scrape(token):
+            done = subprocess.run([harness.OXBOW, "-s", f"{directory}/none", "metrics", "--http"], env={"OXBOW_METRICS_TOKEN_FILE": file},
+                                  input=f"GET /metrics HTTP/1.0\r\nAuthorization: Bearer {token}\r\n\r\n".encode(),
+                                  capture_output=True, timeout=60, check=False)
+            return int(done.stdout.split()[1]), str(file) in done.stderr.decode()
+        admitted, refused, unreadable = (503, False), (401, False), (401, True)  # there is no daemon behind it
+        for saved in as_saved("Abc!123\n")[:4]:
+            file.write_bytes(saved)
+            got = [scrape(token) for token in ("Abc!123", "\ufeffAbc!123", "abc!123")]
+            expect(got == [admitted, admitted, refused], f"{saved}: {got}")
+        for text, token in (("# for Prometheus\nAbc!123\n", "#"), ("\n", "")):
+            file.write_text(text)
+            expect(scrape(token) == unreadable, f"{text!r} admits {token!r}")
+
+
+class Refuser(http.server.BaseHTTPRequestHandler):
+    """Stands for S3 and STS, and keeps the credentials that it was shown."""
+
+    def do_GET(self):  # noqa: N802
+        self.server.shown = self.headers.get("Authorization", "") + self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        self.send_error(403)
+
+    do_POST = do_GET  # noqa: N815
+
+    def log_message(self, *_):
+        pass
+
+
+def aws_files_are_read_however_they_were_saved():
+    with harness.scratch_dir() as directory, http.server.HTTPServer(("127.0.0.1", 0), Refuser) as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        config, keys, token = (pathlib.Path(directory, name) for name in ("config", "keys", "token"))
+        texts = {config: f"[default]\ncredential_process = /bin/cat {keys}\n[profile web]\nROLE_ARN=r\nweb_identity_token_file={token}\n",
+                 keys: '{"Version": 1, "AccessKeyId": "AKIAX", "SecretAccessKey": "s"}\n', token: "e30.e30.x\n"}
+
+        def list_as(profile, status=1):
+            server.shown = ""
+            return run("env", "-i", f"AWS_CONFIG_FILE={config}", f"AWS_PROFILE={profile}", f"AWS_ENDPOINT_URL={url}",
+                       harness.OXBOW, "backup", "list", "--from", "s3://bucket", status=status)[1]
+        try:
+            for form in range(4):
+                for file, text in texts.items():
+                    file.write_bytes(as_saved(text)[form])
+                err = list_as("default")
+                expect("Credential=AKIAX/" in server.shown, f"form {form}: {server.shown} {err}")
+                err = list_as("web")
+                expect(server.shown.endswith("&WebIdentityToken=e30.e30.x"), f"form {form}: {server.shown} {err}")
+            expect(f"({config}) has no credential_process" in list_as("Web", status=2), "a profile that the file lacks")
+        finally:
+            server.shutdown()
+
+
 def request_bodies_may_come_from_windows_and_from_floating_point():
     with with_a_volume() as daemon:
         for i, encoding in enumerate(("utf-8-sig", "utf-16", "utf-16-be")):
@@ -296,6 +371,9 @@ TESTS = [
     a_snapshot_named_after_a_time_answers_to_that_name,
     standard_output_has_the_result_and_nothing_else,
     addresses_and_secret_files_are_read_by_every_program,
+    a_passphrase_file_opens_the_target_that_it_made,
+    the_metrics_token_is_read_however_it_was_saved,
+    aws_files_are_read_however_they_were_saved,
     request_bodies_may_come_from_windows_and_from_floating_point,
     an_empty_put_clears_nothing,
     control_characters_in_names_are_shown_escaped,

@@ -90,7 +90,7 @@ static void session_main(void *arg)
 	struct target_backing_image backing = {(uint64_t)backing_bytes, backing_image_read, &backing_fd};
 
 	struct objects *store = store_open(s->cli);
-	char *passphrase = passphrase_file ? passphrase_value(passphrase_file) : NULL;
+	char *passphrase = passphrase_file ? passphrase_value(s->cli, passphrase_file) : NULL;
 	struct target *target;
 	struct objects_why why;
 	if (target_open(store,

@@ -27,6 +27,17 @@ void s3_file_read(void *arg)
 		text_add_bytes(&file->content, piece, got);
 	file->os_errno = ferror(stream) ? errno : file->content.len_bytes > FILE_MAX_BYTES ? EFBIG : 0;
 	fclose(stream);
+	if (file->os_errno || !file->content.len_bytes)
+		return;
+	/* What is not text stays as it is, for its parser to refuse. */
+	struct text decoded;
+	if (text_decode(&decoded, file->content.data, file->content.len_bytes)) {
+		explicit_bzero(file->content.data, file->content.len_bytes);
+		text_free(&file->content);
+		file->content = decoded;
+	} else {
+		secret_text_free(decoded.data);
+	}
 }
 
 static bool is_given(const char *text)
@@ -129,6 +140,11 @@ static int keys_find(const struct objects_location *location, struct s3_settings
 		if (err && config.os_errno && is_given(getenv("AWS_CONFIG_FILE")))
 			objects_fail(why, err, "%s; and cannot read AWS_CONFIG_FILE (%s): %s",
 				     why ? why->text : "", config.path, strerror(config.os_errno));
+		else if (err && !failure && is_given(getenv("AWS_CONFIG_FILE")))
+			objects_fail(why, err,
+				     "%s; and AWS_CONFIG_FILE (%s) has no credential_process or web identity "
+				     "for the profile",
+				     why ? why->text : "", config.path);
 		secret_text_free(config.content.data);
 		free((char *)config.path);
 	}

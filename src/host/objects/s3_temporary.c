@@ -103,7 +103,9 @@ bool s3_temporary_finish(struct s3_temporary *out, const char *expiration)
 
 bool s3_temporary_json_parse(const char *text, size_t len_bytes, bool is_process, struct s3_temporary *out)
 {
-	json_t *o = json_loadb(text, len_bytes, 0, NULL);
+	struct text decoded;
+	json_t *o = text_decode(&decoded, text, len_bytes) ? json_loads(decoded.data, 0, NULL) : NULL;
+	secret_text_free(decoded.data);
 	*out = (struct s3_temporary){0};
 	out->keys.access_key = s3_trimmed(json_string_value(json_object_get(o, "AccessKeyId")));
 	out->keys.secret_key = s3_trimmed(json_string_value(json_object_get(o, "SecretAccessKey")));
