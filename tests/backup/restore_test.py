@@ -727,7 +727,16 @@ def release_010_never_serves_an_unfinished_restore():
         expect(sorted(v["name"] for v in nodes[0].api.volumes()) == ["db", "new"], "the refused restore left a volume")
 
 
+def a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that():
+    with site_with_backup(MIB) as (node, disk):
+        node.oxbow("volume", "rename", "db", "orders")
+        for source, name in (("orders@one", "named"), ("orders", "latest")):
+            node.oxbow("backup", "restore", source, name, "--wait")
+            expect_content(node, name, disk.content)
+
+
 TESTS = [
+    a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that,
     a_new_cluster_with_only_the_url_and_the_passphrase_lists_and_restores_everything,
     an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_cancel,
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,

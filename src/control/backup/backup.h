@@ -92,6 +92,9 @@ bool backup_damage_check(struct backup_target *t, const struct image *image);
 bool backup_newer_has_vanished(struct backup_target *t, const struct uuid *volume_id, uint64_t found_wall_ns);
 /* The same record is made after the target did not have `ref`, which is VOLUME or VOLUME@NAME. */
 void backup_absence_check(struct backup_target *t, const char *ref);
+/* As target_find. VOLUME may also be what this cluster calls it: POOL/NAME, or a new name that no backup has yet. */
+OX_CHECKED int backup_target_find(struct backup_target *t, const char *ref, struct backup_info *out,
+				  struct objects_why *said);
 
 /* ---- backups ---- */
 

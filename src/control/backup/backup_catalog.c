@@ -33,9 +33,24 @@ int catalog_list(struct open_target *t, const char *volume, struct backup_list *
 	return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 }
 
-int catalog_find(struct open_target *t, const char *ref, struct backup_info *out, struct node_why *why)
+int backup_target_find(struct backup_target *t, const char *ref, struct backup_info *out,
+		       struct objects_why *said)
 {
 	char volume[BACKUP_CLAIM_SIZE], by_id[UUID_TEXT_LEN + 1 + BACKUP_NAME_SIZE], text[UUID_TEXT_LEN + 1];
+	struct node *n = container_of(t, struct open_target, public)->backups->node;
+	const char *at = strrchr(ref, '@') ? strrchr(ref, '@') : ref + strlen(ref);
+	snprintf(volume, sizeof(volume), "%.*s", (int)(at - ref), ref);
+	int err = target_find(t->target, ref, out, said);
+	const struct uuid id = err == OXE_NOENT ? volume_id_here(n, volume) : (struct uuid){0};
+	if (!uuid_is_nil(&id) && strcmp(uuid_format(&id, text), volume) != 0) {
+		snprintf(by_id, sizeof(by_id), "%s%s", text, at);
+		err = target_find(t->target, by_id, out, NULL) == 0 ? 0 : err;
+	}
+	return err;
+}
+
+int catalog_find(struct open_target *t, const char *ref, struct backup_info *out, struct node_why *why)
+{
 	struct objects_why said = {""};
 	const char *at = strrchr(ref, '@');
 	if (!at || !at[1] || at == ref) {
@@ -43,13 +58,7 @@ int catalog_find(struct open_target *t, const char *ref, struct backup_info *out
 		why_hint(why, "see 'oxbow backup list'");
 		return OXE_INVAL;
 	}
-	snprintf(volume, sizeof(volume), "%.*s", (int)(at - ref), ref);
-	int err = target_find(t->public.target, ref, out, &said);
-	const struct uuid id = err == OXE_NOENT ? volume_id_here(t->backups->node, volume) : (struct uuid){0};
-	if (!uuid_is_nil(&id) && strcmp(uuid_format(&id, text), volume) != 0) {
-		snprintf(by_id, sizeof(by_id), "%s%s", text, at);
-		err = target_find(t->public.target, by_id, out, NULL) == 0 ? 0 : err;
-	}
+	int err = backup_target_find(&t->public, ref, out, &said);
 	err = target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 	if (err == OXE_NOENT)
 		why_hint(why, "see 'oxbow backup list --target %s'", t->public.name);

@@ -152,7 +152,7 @@ static int source_find(struct restores *r, const struct restore_request *request
 		err = backup_target_open(r->backups, out->target, NULL, &t, why);
 	if (err)
 		return err;
-	err = target_find(t->target, request->backup, &out->info, &cause);
+	err = backup_target_find(t, request->backup, &out->info, &cause);
 	if (err == OXE_NOENT)
 		backup_absence_check(t, request->backup);
 	out->newer_has_vanished =
