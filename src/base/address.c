@@ -143,6 +143,18 @@ bool address_is_loopback(const struct net_address *a)
 	       strcmp(a->host, "::1") == 0 || strcmp(a->host, "localhost") == 0;
 }
 
+bool address_text_is_loopback(const char *text)
+{
+	const size_t host_bytes = strncmp(text, "127.", 4) == 0		 ? strspn(text, DIGITS ".")
+				  : strncmp(text, "[::1]:", 6) == 0	 ? 5
+				  : strncmp(text, "localhost:", 10) == 0 ? 9
+									 : 0;
+	const char *end = text + host_bytes;
+	if (*end == ':')
+		end += 1 + strspn(end + 1, DIGITS);
+	return host_bytes && (!*end || *end == '/' || *end == ',');
+}
+
 char *address_format(const struct net_address *a, const char *prefix, char text[ADDRESS_TEXT_SIZE])
 {
 	bool is_v6 = strchr(a->host, ':') != NULL;

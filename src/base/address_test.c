@@ -73,3 +73,16 @@ TEST(a_url_is_plain_http_only_on_this_host_or_when_it_says_so)
 	check_etcd("127.example.org:1", false, "https://127.example.org:1");
 	check_etcd("localhost:1", true, "https://localhost:1");
 }
+
+TEST(a_name_that_only_begins_like_a_loopback_address_is_none)
+{
+	static const char *const here[] = {"127.0.0.1:80", "127.0.0.1", "127.0.0.2/oxbow", "[::1]:80",
+					   "localhost:2379,http://a:1"};
+	static const char *const elsewhere[] = {
+		"127.example.com:80",	    "127.0.0.1.example.com",   "10.0.0.1:80", "",
+		"localhost:80@example.com", "127.0.0.1:80@example.com"};
+	for (size_t i = 0; i < ARRAY_COUNT(here); i++)
+		CHECK(address_text_is_loopback(here[i]));
+	for (size_t i = 0; i < ARRAY_COUNT(elsewhere); i++)
+		CHECK(!address_text_is_loopback(elsewhere[i]));
+}

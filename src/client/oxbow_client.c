@@ -110,12 +110,8 @@ static size_t on_data(char *data, size_t size, size_t count, void *ctx)
 /* A token in the clear is for this host alone. */
 static bool may_be_told(const struct client *c)
 {
-	static const char *const here[] = {"https://", "http://127.", "http://localhost:", "http://[::1]:"};
-	for (size_t i = 0; i < ARRAY_COUNT(here); i++) {
-		if (strncmp(c->where, here[i], strlen(here[i])) == 0)
-			return true;
-	}
-	return false;
+	return strncmp(c->where, "https://", 8) == 0 ||
+	       (strncmp(c->where, "http://", 7) == 0 && address_text_is_loopback(c->where + 7));
 }
 
 static struct curl_slist *proof_add(const struct client *c, struct curl_slist *headers)

@@ -459,12 +459,6 @@ static const char *path_in(const char *dir, const char *prefix, const char *name
 	return mem_printf("%s%s/%s", prefix, dir, name);
 }
 
-static bool is_loopback(const char *host)
-{
-	return strncmp(host, "127.", 4) == 0 || strncmp(host, "[::1]:", 6) == 0 ||
-	       strncmp(host, "localhost:", 10) == 0;
-}
-
 /* Rewrites *text as tcp:HOST:PORT or unix:PATH. */
 static struct net_address address_option(const char *name, const char **text, struct address_form form)
 {
@@ -495,7 +489,7 @@ static void nbd_address_check(const struct daemon_options *o, const char *addres
 		return;
 	if (strncmp(address, "tcp:", 4) != 0)
 		mistake("--nbd takes a socket's absolute path, like unix:/run/nbd.sock, not \"%s\"", address);
-	if (!is_loopback(address + 4) && o->tls.mode != NBD_TLS_REQUIRED && !o->nbd_insecure)
+	if (!address_text_is_loopback(address + 4) && o->tls.mode != NBD_TLS_REQUIRED && !o->nbd_insecure)
 		mistake("%s is reachable from other hosts without TLS: add --tls-cert and --tls-key, or "
 			"--nbd-insecure",
 			address);
@@ -503,7 +497,7 @@ static void nbd_address_check(const struct daemon_options *o, const char *addres
 
 static void api_address_check(const struct daemon_options *o, const char *address)
 {
-	if (!is_loopback(address + 4) && !o->api_certificate && !o->api_insecure)
+	if (!address_text_is_loopback(address + 4) && !o->api_certificate && !o->api_insecure)
 		mistake("%s is reachable from other hosts without TLS: add --api-cert and --api-key, or "
 			"--api-insecure",
 			address);
@@ -511,8 +505,8 @@ static void api_address_check(const struct daemon_options *o, const char *addres
 
 static void nvme_address_check(const struct daemon_options *o, const char *address)
 {
-	if (!is_loopback(address + 4) && o->nvme_tls != NVMF_TLS_REQUIRED && !o->nvme_authenticated &&
-	    !o->nvme_listed_hosts && !o->nvme_insecure)
+	if (!address_text_is_loopback(address + 4) && o->nvme_tls != NVMF_TLS_REQUIRED &&
+	    !o->nvme_authenticated && !o->nvme_listed_hosts && !o->nvme_insecure)
 		mistake("%s is reachable from other hosts, and a volume without an access list is open to "
 			"all: add --nvme-tls required, --nvme-authenticated, --nvme-listed-hosts or "
 			"--nvme-insecure",
@@ -581,7 +575,7 @@ bool etcd_is_in_the_clear(const char *endpoints)
 	const char *at = endpoints;
 	while ((at = strstr(at, "http://"))) {
 		at += strlen("http://");
-		if (!is_loopback(at))
+		if (!address_text_is_loopback(at))
 			return true;
 	}
 	return false;

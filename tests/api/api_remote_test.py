@@ -206,6 +206,7 @@ def the_api_in_the_clear_is_for_this_host_unless_that_is_waived_out_loud():
                                   capture_output=True, text=True, check=False)
         no = said("--api", "tcp:0.0.0.0:7443")
         expect(no.returncode == 2 and "--api-cert" in no.stderr and "--api-insecure" in no.stderr, f"{no}")
+        expect("--api-cert" in said("--api", "tcp:127.example.com:7443").stderr, "a name passed for a loopback address")
         for arguments in (("--api", "tcp:127.0.0.1:7443"), ("--api", "tcp:0.0.0.0:7443", "--api-insecure")):
             expect(said(*arguments).returncode != 2, f"{arguments}")
 

@@ -35,7 +35,8 @@ bool where_is_same_host(const struct where *a, const struct where *b)
 bool where_is_loopback(const struct where *w)
 {
 	return where_is_host(w, "::1") || where_is_host(w, "localhost") ||
-	       (!w->is_v6 && strncmp(w->host, "127.", 4) == 0);
+	       (!w->is_v6 && strncmp(w->host, "127.", 4) == 0 &&
+		strspn(w->host, "0123456789.") >= w->host_bytes);
 }
 
 bool where_is_wildcard(const struct where *w)
