@@ -162,8 +162,21 @@ def server_lose(world, rng, server):
             world.writer_start(volume, rng.choice(world.servers), writer.flushed + 1, writer.sent)
 
 
+def is_only_one_offline(volume, server):
+    return [replica["node"] for replica in volume["status"]["replicas"] if replica["state"] != "in-sync"] == [server.name]
+
+
 def replace_a_lost_node(world, _, server):
-    world.oxbow("node", "forget", server.name, "--yes", done_if=GONE)
+    """If the other two replicas lost power too, only the lost one could have shown that they lack nothing. Then it takes a salvage."""
+    def is_forgotten():
+        status, _, errors = world.attempt(["node", "forget", server.name, "--yes"])
+        if status and world.calm_since and len(world.lost_power) >= 2:
+            for volume in world.get("volume", "list")["volumes"]:
+                advised = volume["status"]["command"].split()[1:]
+                if advised[:2] == ["volume", "salvage"] and is_only_one_offline(volume, server):
+                    world.attempt(advised)
+        return status == 0 or f'node "{server.name}" does not exist' in errors
+    world.wait(is_forgotten, f"removal of {server.name}")
     if len(world.servers) < 3:
         world.join(world.server_new())
 

@@ -153,6 +153,7 @@ class Run:
         world.wait(lambda: all(volume.latest["done"] > goal for volume, goal in goals), "progress of every writer")
         world.excuses.clear()
         world.stopped.clear()
+        world.lost_power.clear()
 
     def verify(self, rng):
         """The status says that all is well, and no error has an excuse any more."""

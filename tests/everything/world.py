@@ -52,7 +52,7 @@ class World:
         self.journal = stack.enter_context(pathlib.Path(directory, "journal").open("w", buffering=1, encoding="utf-8"))
         self.calm_since = time.monotonic()  # None during a fault
         self.excuses = set()  # (volume or "*", request or "*", errno) that this round's faults explain
-        self.stopped = set()  # the hosts whose daemons have ended in this round
+        self.stopped, self.lost_power = set(), set()  # the hosts whose daemons, or whole machines, have ended in this round
         self.longest_s, self.failure = 0.0, None
         self.rotten = None  # the server whose disk this round has damaged
         self.log_offsets = {}
@@ -158,6 +158,8 @@ class World:
         """Call it before a daemon ends, and again with `loses_power` once its machine is off."""
         with self.lock:
             self.stopped.add(server)
+            if loses_power:
+                self.lost_power.add(server)
             for volume in self.volumes:
                 if volume.host is server and volume.writer:
                     self.excuses.add((volume.name, "*", "ENOTCONN"))
