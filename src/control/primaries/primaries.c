@@ -217,10 +217,6 @@ static void clients_observe(struct primaries *p)
 			s->since_ns = now_ns;
 		s->clients = clients;
 		s->client_node_id = node_id;
-		/* The keeper records this for rebalancing, but sleeps while its volume is healthy. */
-		struct mirrored *v = mirrored_find(n, &s->id);
-		if (v && s->has_near_client != s->count.has_near_client)
-			mirrored_poke(v);
 		s->has_near_client = s->count.has_near_client;
 		memset(&s->count, 0, sizeof(s->count));
 		if (clients == CLIENTS_NONE && now_ns >= s->since_ns + PRIMARY_CLIENTS_NS)
@@ -389,6 +385,18 @@ static void fetch_offer(void *ctx, const struct engine_route_trouble *t)
 
 /* ---- the duty ---- */
 
+/* The keeper records a local client where rebalancing could take its replica away (mirrored_space.c), but sleeps while its volume is healthy.
+ * Clients come and go between its looks and these, so only the record itself tells whether it has to look again. */
+static bool client_record_is_behind(const struct primaries *p, const struct uuid *volume_id)
+{
+	const struct fact_volume *f = facts_volume(node_facts(p->node), volume_id);
+	const struct sighting *seen = sighting_find(&p->volumes, volume_id);
+	if (!f || !seen || !seen->has_near_client)
+		return f && f->has_local_client;
+	return !f->has_local_client && f->used_bytes && f->wish.replicas &&
+	       f->wish.locality == LOCALITY_NONE && mirrored_member_here(p->node, volume_id);
+}
+
 static void primaries_find(struct duty *d)
 {
 	struct primaries *p = d->ctx;
@@ -405,10 +413,7 @@ static void primaries_find(struct duty *d)
 	list_for_each (node, &node_facts(p->node)->nodes, link)
 		may_change |= !is_stable(p, &node->id);
 	list_for_each (v, &p->node->mirrors->list, link) {
-		/* The keeper may have recorded a client that came and went between two looks. */
-		const struct fact_volume *f = facts_volume(node_facts(p->node), &v->id);
-		const struct sighting *seen = sighting_find(&p->volumes, &v->id);
-		if (f && f->has_local_client && !(seen && seen->has_near_client))
+		if (client_record_is_behind(p, &v->id))
 			mirrored_poke(v);
 		if (!move_find(p, &v->id, PRIMARY_MEMORY_NS, &move))
 			continue;
