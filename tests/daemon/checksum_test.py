@@ -280,7 +280,8 @@ def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared
         flip(nodes[0].pool_path, 7)
         expect(unreadable(nodes[0], "db@old") == [], "the snapshot is not read from the other replica")
         expect(next_scrub(nodes[2])["unreadable_bytes"] == 0, "damage is left")  # the one error in p0 has asked for it
-        harness.wait_until(lambda: checksums(nodes[1], "p1")["is_failing"], "the pool to count as failing", every_s=0.05)
+        harness.wait_until(lambda: checksums(nodes[1], "p1")["uncleared_errors"] >= 20, "record of all errors", every_s=0.05)
+        expect(checksums(nodes[1], "p1")["is_failing"], "the pool does not count as failing")
         with open(nodes[1].pool_path, "rb") as file:
             image = file.read()
         expect(all(block(number) in image for number in range(10, 30)), "the remote replica was not repaired")
