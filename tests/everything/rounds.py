@@ -116,7 +116,7 @@ class Run:
         self.settle()
         healthy_s = time.monotonic() - world.calm_since
         self.verify(rng)
-        world.logs_check()
+        world.logs_check(has_rot=faults.rot in drawn)
         self.monitor.sample()
         line = f"round {self.number}: {title}; {' and '.join(texts)}: longest step {world.longest_s:.1f} s, whole after {healthy_s:.0f} s"
         world.longest_s = 0.0
@@ -125,10 +125,13 @@ class Run:
     def scrub(self, volume):
         """Returns the result of one that began after this call."""
         world = self.world
-        world.wait(lambda: not world.get("volume", "show", volume.name)["scrub"]["is_running"], f"end of the scrub of {volume.name}")
+
+        def ended(after=None):
+            scrub = world.get("volume", "show", volume.name)["scrub"]
+            return not scrub["is_running"] and (not after or scrub["last_finished"] != after["last_finished"]) and scrub
+        earlier = world.wait(ended, f"end of the scrub of {volume.name}")
         world.oxbow("volume", "scrub", volume.name)
-        return world.wait(lambda: not (scrub := world.get("volume", "show", volume.name)["scrub"])["is_running"] and scrub,
-                          f"scrub of {volume.name}")
+        return world.wait(lambda: ended(earlier), f"scrub of {volume.name}")
 
     def settle(self):
         world = self.world

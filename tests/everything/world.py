@@ -25,6 +25,7 @@ POLL_S = 1
 GONE = "not found(?! in any open pool)|has no snapshot|does not exist"
 # Nothing is cloned or restored from an image in this world.
 FALSE_ALARMS = re.compile(rb" (node\.data_dir_copied|node\.id_renewed|pool\.rolled_back|replica\.stale|replica\.ahead): .*")
+DAMAGE = re.compile(rb" (scrub\.differs|pool\.checksum_error): .*")
 NBD_REST_S, KERNEL_REST_S = 0.06, 0.2
 
 
@@ -187,14 +188,15 @@ class World:
             for host in (*self.servers, self.far, self.guest):
                 expect(not (crash := host.crash()), crash)
 
-    def logs_check(self):
+    def logs_check(self, has_rot):
+        """A scheduled scrub repairs what it finds, so only its event shows that replicas had differed."""
         for log in pathlib.Path(self.directory).glob("*.log"):
             with log.open("rb") as file:
                 file.seek(self.log_offsets.get(log, 0))
                 text = file.read().rpartition(b"\n")[0]
             self.log_offsets[log] = self.log_offsets.get(log, 0) + len(text)
-            found = FALSE_ALARMS.search(text)
-            expect(not found, f"false alarm in {log.name}: {found and found[0].decode(errors='replace')}")
+            found = FALSE_ALARMS.search(text) or (not has_rot and DAMAGE.search(text))
+            expect(not found, f"an event without a cause in {log.name}: {found and found[0].decode(errors='replace')}")
 
     def image_read(self, export, on=None):
         def read():
