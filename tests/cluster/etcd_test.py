@@ -68,8 +68,9 @@ def c_test(etcd, name, program="meta_etcd_test", seconds=CHAOS_S, mutant=None):
     surroundings = {"OXBOW_ETCD": etcd.endpoints, "OXBOW_ETCD_PEM": etcd.pem, "OXBOW_ETCD_SECONDS": str(seconds)}
     if mutant is not None:
         surroundings["OXBOW_META_MUTANT"] = str(mutant)
+    limit_s = CHAOS_S + (240 if mutant is None else 50)  # the contract has 700 writes in a row, and a planted bug may hang
     try:
-        ran = subprocess.run([os.path.join(META, program), name], env={**os.environ, **surroundings}, text=True, timeout=CHAOS_S + 50,
+        ran = subprocess.run([os.path.join(META, program), name], env={**os.environ, **surroundings}, text=True, timeout=limit_s,
                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     except subprocess.TimeoutExpired:
         return None, "  (it waits for ever)"
