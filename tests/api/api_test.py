@@ -1300,12 +1300,12 @@ def what_is_not_http_harms_nothing():
 
 def clients_that_leave_while_they_wait_are_forgotten():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
-        before = open_files(daemon)
+        before = open_sockets(daemon)
         for _ in range(20):
             with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as s:
                 s.connect(daemon.socket)
                 s.sendall(b"GET /v1/events?after=9000000000000000&wait=1 HTTP/1.1\r\nHost: x\r\n\r\n")
-        harness.wait_until(lambda: open_files(daemon) <= before + 1, "release of the connections", limit_s=10, every_s=0.1)
+        harness.wait_until(lambda: open_sockets(daemon) <= before + 1, "release of the connections", limit_s=10, every_s=0.1)
 
 
 def many_clients_at_once_are_all_answered():
@@ -1432,14 +1432,14 @@ def metrics_tell_of_volumes_copies_and_hosts():
 def the_sockets_come_back_within_seconds_when_somebody_removes_them():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.api.volume_create("v", MIB)
-        before = open_files(daemon)
+        before = open_sockets(daemon)
         for _ in range(2):
             os.unlink(daemon.socket)
             os.unlink(daemon.nbd)
             harness.wait_until(lambda: is_answered(daemon.socket) and is_answered(daemon.nbd), "new sockets")
             daemon.api.volume("v")
             subprocess.run(["nbdinfo", "--size", daemon.uri("v")], check=True, capture_output=True)
-        harness.wait_until(lambda: open_files(daemon) <= before, "release of the sockets whose files are gone", limit_s=10, every_s=0.1)
+        harness.wait_until(lambda: open_sockets(daemon) <= before, "release of the sockets whose files are gone", limit_s=10, every_s=0.1)
 
 
 def is_answered(path):
@@ -1448,8 +1448,14 @@ def is_answered(path):
         return client.connect_ex(path) == 0
 
 
-def open_files(daemon):
-    return daemon.api.call("GET", "/v1/stats")["process"]["open_files"]
+def open_sockets(daemon):
+    """Not its files, some of which it opens only after it is ready. The call waits until earlier connections are accepted."""
+    daemon.api.call("GET", "/v1/ready")
+    count = 0
+    for entry in pathlib.Path(f"/proc/{daemon.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            count += os.readlink(entry).startswith("socket:")
+    return count
 
 
 # ---- pools that move ---------------------------------------------------------------------------------------------------------
