@@ -48,7 +48,7 @@ class Volume:
 
 class World:
     def __init__(self, stack, directory, limit_s):
-        self.directory, self.began = directory, time.monotonic()
+        self.directory = directory
         self.lock = threading.RLock()
         self.journal = stack.enter_context(pathlib.Path(directory, "journal").open("w", buffering=1, encoding="utf-8"))
         self.calm_since = time.monotonic()  # None during a fault
