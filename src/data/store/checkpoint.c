@@ -33,6 +33,7 @@ struct checkpoint {
 	struct super newest;	    /* that one, if it is of this life of the pool */
 	bool asked, stopping, stopped;
 	bool keeps_larder;
+	bool larder_is_due; /* it is being filled, or will be: whether there is space for it is not known yet */
 	struct waitq work, done;
 };
 
@@ -131,9 +132,14 @@ static uint64_t pages_needed(const struct pool *pool)
 	       2 * (uint64_t)metapages_table_pages(pool->metapages);
 }
 
+static bool has_pages_to_spare(const struct pool *pool)
+{
+	return metapages_ready(pool->metapages) >= pages_needed(pool) + SPARE_PAGES;
+}
+
 bool checkpoint_is_affordable(const struct pool *pool)
 {
-	return !pool->is_cramped || metapages_ready(pool->metapages) >= pages_needed(pool) + SPARE_PAGES;
+	return !pool->is_cramped || has_pages_to_spare(pool);
 }
 
 static int reserve_pages(struct pool *pool)
@@ -234,13 +240,15 @@ static void larder_fill(struct checkpoint *c)
 	struct pool *pool = c->pool;
 	uint64_t ready;
 	int err = 0;
-	if (!pool_is_thin(pool))
-		return;
+	c->larder_is_due = true;
 	while (!err && (ready = metapages_ready(pool->metapages)) < metapages_larder(pool->metapages)) {
 		if (c->asked || c->stopping || pool->failed)
 			return;
 		err = metapages_reserve(pool->metapages, ready + 1);
+		waitq_wake_all(&c->done);
 	}
+	c->larder_is_due = false;
+	waitq_wake_all(&c->done);
 	if ((err == OXE_NOSPC) == pool->is_cramped)
 		return;
 	pool->is_cramped = err == OXE_NOSPC;
@@ -299,7 +307,7 @@ void checkpoint_start(struct checkpoint *c, uint64_t replay_seq)
 
 void checkpoint_larder_start(struct checkpoint *c)
 {
-	c->keeps_larder = true;
+	c->keeps_larder = c->larder_is_due = pool_is_thin(c->pool);
 	waitq_wake_one(&c->work);
 }
 
@@ -334,14 +342,18 @@ void checkpoint_poll(struct pool *pool)
 		checkpoint_ask(pool);
 }
 
+/* Data that overtook the larder could take the file system's last space, and leave none for the pages that describe it. */
 int checkpoint_throttle(struct pool *pool)
 {
 	struct checkpoint *c = pool->checkpoint;
-	while (!pool->failed && cache_dirty_count(pool->cache) >= cache_dirty_max(pool->cache)) {
-		checkpoint_ask(pool);
+	while (!pool->failed) {
+		if (cache_dirty_count(pool->cache) >= cache_dirty_max(pool->cache))
+			checkpoint_ask(pool);
+		else if (!c->larder_is_due || c->stopping || has_pages_to_spare(pool))
+			return 0;
 		waitq_wait(&c->done);
 	}
-	return pool->failed ? OXE_FAILED : 0;
+	return OXE_FAILED;
 }
 
 int checkpoint_wait(struct pool *pool)
