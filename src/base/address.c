@@ -137,22 +137,29 @@ bool address_is_unix(const struct net_address *a)
 	return strcmp(a->scheme, "unix") == 0;
 }
 
+bool address_host_is_loopback(const char *host, size_t len_bytes)
+{
+	return (len_bytes >= 4 && strncmp(host, "127.", 4) == 0 && strspn(host, DIGITS ".") >= len_bytes) ||
+	       (len_bytes == strlen("::1") && strncmp(host, "::1", len_bytes) == 0) ||
+	       (len_bytes == strlen("localhost") && strncmp(host, "localhost", len_bytes) == 0);
+}
+
 bool address_is_loopback(const struct net_address *a)
 {
-	return (strncmp(a->host, "127.", 4) == 0 && consists_of(a->host, DIGITS ".")) ||
-	       strcmp(a->host, "::1") == 0 || strcmp(a->host, "localhost") == 0;
+	return address_host_is_loopback(a->host, strlen(a->host));
 }
 
 bool address_text_is_loopback(const char *text)
 {
-	const size_t host_bytes = strncmp(text, "127.", 4) == 0		 ? strspn(text, DIGITS ".")
-				  : strncmp(text, "[::1]:", 6) == 0	 ? 5
-				  : strncmp(text, "localhost:", 10) == 0 ? 9
-									 : 0;
-	const char *end = text + host_bytes;
+	const bool is_v6 = strncmp(text, "[:", 2) == 0;
+	const char *host = text + is_v6;
+	const size_t host_bytes = strcspn(host, is_v6 ? "]" : ":/,");
+	const char *end = host + host_bytes + (host[host_bytes] == ']');
 	if (*end == ':')
 		end += 1 + strspn(end + 1, DIGITS);
-	return host_bytes && (!*end || *end == '/' || *end == ',');
+	else if (!strspn(host, DIGITS))
+		return false;
+	return address_host_is_loopback(host, host_bytes) && (!*end || *end == '/' || *end == ',');
 }
 
 char *address_format(const struct net_address *a, const char *prefix, char text[ADDRESS_TEXT_SIZE])

@@ -32,8 +32,10 @@ struct net_address {
 
 OX_CHECKED int address_read(const char *text, struct address_form form, struct net_address *out);
 bool address_is_unix(const struct net_address *a);
+/* For a host without brackets, which need not end after `len_bytes`. A name such as 127.example.com is not. */
+bool address_host_is_loopback(const char *host, size_t len_bytes);
 bool address_is_loopback(const struct net_address *a);
-/* The same for HOST:PORT, which a path or a list may follow. A name such as 127.example.com is not. */
+/* The same for HOST:PORT, which a path or a list may follow. An IPv4 address needs no port. */
 bool address_text_is_loopback(const char *text);
 /* `prefix` and "HOST:PORT", or "unix:PATH". Returns `text`. */
 char *address_format(const struct net_address *a, const char *prefix, char text[ADDRESS_TEXT_SIZE]);

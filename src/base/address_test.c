@@ -86,3 +86,14 @@ TEST(a_name_that_only_begins_like_a_loopback_address_is_none)
 	for (size_t i = 0; i < ARRAY_COUNT(elsewhere); i++)
 		CHECK(!address_text_is_loopback(elsewhere[i]));
 }
+
+TEST(a_host_inside_a_longer_text_is_judged_by_its_own_bytes)
+{
+	CHECK(address_host_is_loopback("127.0.0.1:4420", 9) && address_host_is_loopback("::1]:4420", 3));
+	CHECK(address_host_is_loopback("localhost:4420", 9));
+	CHECK(!address_host_is_loopback("127.example.com:4420", 15));
+	CHECK(!address_host_is_loopback("127.0.0.1.example.com", 21));
+	CHECK(!address_host_is_loopback("::10]:4420", 4) && !address_host_is_loopback("::1", 2));
+	CHECK(!address_host_is_loopback("localhost.example.com", 21));
+	CHECK(!address_host_is_loopback("127.0.0.1", 3) && !address_host_is_loopback("localhost", 0));
+}

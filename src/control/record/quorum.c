@@ -1,6 +1,8 @@
 /* quorum.c: see quorum.h. */
 #include "control/record/quorum.h"
 
+#include "base/address.h"
+
 const struct fact_node *quorum_old_node(const struct facts *facts)
 {
 	const struct fact_node *node;
@@ -24,10 +26,10 @@ bool quorum_is_refused_by(const struct facts *facts, const struct fact_volume *v
 static bool is_apart(const struct facts *facts, const char *endpoint)
 {
 	const char *scheme_end = strstr(endpoint, "://"), *host = scheme_end ? scheme_end + 3 : endpoint;
-	const size_t len =
-		*host == '[' ? strspn(host, "[0123456789abcdef:") + 1 : strspn(host, "0123456789.");
-	if (!len || len >= strlen(host) || host[len] != ':' || strncmp(host, "127.", 4) == 0 ||
-	    strncmp(host, "[::1]", 5) == 0)
+	const bool is_v6 = *host == '[';
+	const size_t len = is_v6 ? strspn(host, "[0123456789abcdef:") + 1 : strspn(host, "0123456789.");
+	if (!len || len >= strlen(host) || host[len] != ':' ||
+	    address_host_is_loopback(host + is_v6, is_v6 ? len - 2 : len))
 		return false;
 	const struct fact_node *node;
 	list_for_each (node, &facts->nodes, link)

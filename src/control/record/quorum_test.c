@@ -32,6 +32,8 @@ TEST(only_a_file_or_three_etcd_members_on_other_machines_are_known_to_be_safe)
 	const char *const others[] = {"https://10.0.0.1:2379",
 				      "https://[fd00::1]:2379",
 				      "https://127.0.0.1:2379",
+				      "https://[::1]:2379",
+				      "https://127.example.com:2379",
 				      "https://etcd.example:2379",
 				      "https://1.example:2379",
 				      "https://[",

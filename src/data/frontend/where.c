@@ -1,6 +1,8 @@
 /* where.c: see where.h. */
 #include "data/frontend/where.h"
 
+#include "base/address.h"
+
 struct where where_of(const char *address)
 {
 	const char *host = strncmp(address, "tcp:", 4) == 0 ? address + 4 : address,
@@ -34,9 +36,7 @@ bool where_is_same_host(const struct where *a, const struct where *b)
 
 bool where_is_loopback(const struct where *w)
 {
-	return where_is_host(w, "::1") || where_is_host(w, "localhost") ||
-	       (!w->is_v6 && strncmp(w->host, "127.", 4) == 0 &&
-		strspn(w->host, "0123456789.") >= w->host_bytes);
+	return address_host_is_loopback(w->host, w->host_bytes);
 }
 
 bool where_is_wildcard(const struct where *w)
