@@ -452,12 +452,6 @@ static void record_fill(const struct work *w, const struct found *f, struct atta
 
 /* ---- by which way ---------------------------------------------------------------------------------------------------- */
 
-static bool is_loopback(const char *at)
-{
-	return strncmp(at, "127.", 4) == 0 || strncmp(at, "[::1]", 5) == 0 ||
-	       strncmp(at, "localhost:", 10) == 0;
-}
-
 /* Where the volume is served over NVMe; nearest first. False: nowhere. */
 static bool nvme_where(const struct found *f, char at[ATTACH_PATHS_SIZE])
 {
@@ -468,7 +462,7 @@ static bool nvme_where(const struct found *f, char at[ATTACH_PATHS_SIZE])
 		return true;
 	for (size_t i = 0; i < js_length(uris); i++) {
 		const char *uri = js_text(js_at(uris, i));
-		if (uri && strncmp(uri, "nvme+tcp://", 11) == 0 && !is_loopback(at))
+		if (uri && strncmp(uri, "nvme+tcp://", 11) == 0 && !address_text_is_loopback(at))
 			nvme_address(uri + 11, at);
 	}
 	return *at;
