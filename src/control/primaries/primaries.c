@@ -385,18 +385,6 @@ static void fetch_offer(void *ctx, const struct engine_route_trouble *t)
 
 /* ---- the duty ---- */
 
-/* The keeper records a local client where rebalancing could take its replica away (mirrored_space.c), but sleeps while its volume is healthy.
- * Clients come and go between its looks and these, so only the record itself tells whether it has to look again. */
-static bool client_record_is_behind(const struct primaries *p, const struct uuid *volume_id)
-{
-	const struct fact_volume *f = facts_volume(node_facts(p->node), volume_id);
-	const struct sighting *seen = sighting_find(&p->volumes, volume_id);
-	if (!f || !seen || !seen->has_near_client)
-		return f && f->has_local_client;
-	return !f->has_local_client && f->used_bytes && f->wish.replicas &&
-	       f->wish.locality == LOCALITY_NONE && mirrored_member_here(p->node, volume_id);
-}
-
 static void primaries_find(struct duty *d)
 {
 	struct primaries *p = d->ctx;
@@ -413,7 +401,10 @@ static void primaries_find(struct duty *d)
 	list_for_each (node, &node_facts(p->node)->nodes, link)
 		may_change |= !is_stable(p, &node->id);
 	list_for_each (v, &p->node->mirrors->list, link) {
-		if (client_record_is_behind(p, &v->id))
+		/* The keeper records a local client, but sleeps while its volume is healthy. Clients come and go between its looks and these,
+		 * so only the record itself tells whether it has to look again. */
+		const struct sighting *seen = sighting_find(&p->volumes, &v->id);
+		if (mirrored_client_record_is_behind(v, seen && seen->has_near_client))
 			mirrored_poke(v);
 		if (!move_find(p, &v->id, PRIMARY_MEMORY_NS, &move))
 			continue;

@@ -421,6 +421,8 @@ bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *o
 
 /* Has this in-sync replica refused a client's write for lack of space in the last seconds? */
 bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_status *c);
+/* Should the keeper look again, because the record disagrees about a client on this node? Does not suspend. */
+bool mirrored_client_record_is_behind(const struct mirrored *v, bool has_near_client);
 /* Updates used_bytes and full_pool_id in the record. False: there was no need, and it did not suspend. */
 bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 

@@ -23,6 +23,22 @@ struct usage {
 	bool has_local_client;
 };
 
+/* A local client is recorded only where rebalancing would otherwise take the local replica away. */
+static bool local_client_matters(const struct fact_volume *f)
+{
+	return f->wish.replicas && f->wish.locality == LOCALITY_NONE;
+}
+
+bool mirrored_client_record_is_behind(const struct mirrored *v, bool has_near_client)
+{
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	if (!f || !has_near_client)
+		return f && f->has_local_client;
+	/* The recorded usage stands in for the replica's own, which usage_of has to fetch from its pool. */
+	return !f->has_local_client && local_client_matters(f) && f->used_bytes &&
+	       mirrored_member_here(v->node, &v->id);
+}
+
 static struct usage usage_of(const struct mirrored *v, const struct fact_volume *f,
 			     const struct mirror_status *s)
 {
@@ -50,9 +66,7 @@ static struct usage usage_of(const struct mirrored *v, const struct fact_volume 
 		u.step_bytes = u64_min(USED_MIN_BYTES, own->size_bytes / POOL_PARTS);
 	/* During a recovery, the head may repeat what the layers below it hold, and those can be merged. */
 	u.used_bytes = is_whole ? info.own_bytes : u64_max(info.head_bytes, info.own_bytes - info.head_bytes);
-	/* Only where rebalancing would otherwise take this replica away. */
-	u.has_local_client = f->wish.replicas && f->wish.locality == LOCALITY_NONE &&
-			     u.used_bytes >= u.step_bytes &&
+	u.has_local_client = local_client_matters(f) && u.used_bytes >= u.step_bytes &&
 			     engines_has_near_client(n->options.engines, &v->id);
 	return u;
 }
