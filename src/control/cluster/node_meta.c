@@ -394,13 +394,12 @@ static bool pool_untold(const struct node *n, uint64_t review_revision, struct f
 	return false;
 }
 
-static int pool_register(struct node *n, const struct fact_pool *is)
+static int pool_register(struct node *n, struct fact_pool *is)
 {
 	struct node_why why;
-	char key[FACT_KEY_SIZE];
 	const struct fact_pool *was = facts_pool(&n->meta->facts, &is->id);
-	fact_key(key, "pool", &is->id);
-	return node_meta_put(n, key, fact_pool_value(is), was ? was->revision : 0, "the pool", &why);
+	is->revision = was ? was->revision : 0;
+	return node_pool_record_swap(n, is, &why);
 }
 
 static int register_all(struct node *n)

@@ -141,7 +141,6 @@ static void pool_describe(const struct node *n, const struct fact_pool *f, struc
 static int pool_record(struct node *n, const struct uuid *id, const char *tags, const bool *is_evacuating,
 		       struct node_why *why)
 {
-	char key[FACT_KEY_SIZE];
 	const struct fact_pool *f = facts_pool(&n->meta->facts, id);
 	if (!f)
 		return why_set(why, OXE_NOTREADY, "the pool is not registered in the metastore yet");
@@ -150,8 +149,7 @@ static int pool_record(struct node *n, const struct uuid *id, const char *tags, 
 		snprintf(next.tags, sizeof(next.tags), "%s", tags);
 	if (is_evacuating)
 		next.is_evacuating = *is_evacuating;
-	fact_key(key, "pool", id);
-	return node_meta_put(n, key, fact_pool_value(&next), f->revision, "the pool", why);
+	return node_pool_record_swap(n, &next, why);
 }
 
 int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const bool *is_evacuating,

@@ -63,6 +63,7 @@ bool node_is_alive(const struct node *n, const struct uuid *id);
 const char *node_call(const struct node *n, const struct uuid *id, char out[NODE_NAME_SIZE]);
 /* In place of the one of next->revision. When it returns 0 the table has it. OXE_DIFFERS: it was changed meanwhile. Suspends. */
 OX_CHECKED int node_volume_record_swap(struct node *n, const struct fact_volume *next, struct node_why *why);
+OX_CHECKED int node_pool_record_swap(struct node *n, const struct fact_pool *next, struct node_why *why);
 
 /* ---- the client (record_client.c) ---------------------------------------------------------------------- */
 

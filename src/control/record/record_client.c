@@ -286,6 +286,13 @@ int node_volume_record_swap(struct node *n, const struct fact_volume *next, stru
 	return node_meta_put(n, key, fact_volume_value(next), next->revision, "a volume", why);
 }
 
+int node_pool_record_swap(struct node *n, const struct fact_pool *next, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	fact_key(key, "pool", &next->id);
+	return node_meta_put(n, key, fact_pool_value(next), next->revision, "the pool", why);
+}
+
 void node_facts_apply(struct node *n, struct facts *f, const struct meta_entry *e)
 {
 	int err = facts_apply(f, e, rt_now_ns(n->options.rt));

@@ -14,13 +14,6 @@
 
 #define REQUEST_PAUSE_MS (SCRUB_DAY_S * 1000) /* damage that cannot be repaired is found by every scrub */
 
-static int pool_store(struct node *n, const struct fact_pool *next, struct node_why *why)
-{
-	char key[FACT_KEY_SIZE];
-	fact_key(key, "pool", &next->id);
-	return node_meta_put(n, key, fact_pool_value(next), next->revision, "the pool", why);
-}
-
 uint64_t pool_uncleared_errors(const struct node *n, const struct uuid *pool_id)
 {
 	const struct fact_pool *f = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
@@ -38,7 +31,7 @@ int pool_errors_clear(struct node *n, const char *pool_ref, struct node_why *why
 		return why_set(why, OXE_NOTREADY, "the pool is not registered in the metastore yet");
 	struct fact_pool next = *f;
 	next.checksum_errors = 0;
-	err = pool_store(n, &next, why);
+	err = node_pool_record_swap(n, &next, why);
 	if (!err)
 		LOG_INFO("pool.errors_cleared", "the pool's checksum errors were cleared",
 			 F_UUID("pool", &id), F_STR("pool_name", next.name));
@@ -57,7 +50,7 @@ static void errors_record(struct node_pool *p, struct scrub_pool *state, const s
 	next.checksum_errors += errors - state->errors_recorded;
 	if (settings->interval_s && (!f->checksum_errors || now_ms >= f->scrub_request_ms + REQUEST_PAUSE_MS))
 		next.scrub_request_ms = u64_max(now_ms, f->scrub_request_ms + 1);
-	if (pool_store(p->node, &next, &why) != 0)
+	if (node_pool_record_swap(p->node, &next, &why) != 0)
 		return;
 	state->errors_recorded = errors;
 	if (!was_failing && fact_pool_is_failing(&next))
@@ -73,7 +66,7 @@ static void unverified_request(struct node_pool *p, struct scrub_pool *state, co
 	struct node_why why;
 	struct fact_pool next = *f;
 	next.scrub_request_ms = u64_max(scrub_now_ms(p->node), f->scrub_request_ms + 1);
-	state->has_asked_for_unverified = pool_store(p->node, &next, &why) == 0;
+	state->has_asked_for_unverified = node_pool_record_swap(p->node, &next, &why) == 0;
 }
 
 /* ---- adding checksums ---- */
@@ -155,7 +148,7 @@ static void checksums_add(struct scrubs *ss, struct node_pool *p, struct scrub_p
 		return;
 	}
 	if (next.scrub_request_ms != f->scrub_request_ms)
-		(void)pool_store(n, &next, &why);
+		(void)!node_pool_record_swap(n, &next, &why);
 }
 
 /* ---- each pool ---- */
