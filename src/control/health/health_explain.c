@@ -564,7 +564,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	/* Every repair is a change in the metastore, so no other command would work. */
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,
-		    "Failover and rebuilds wait for the metastore, which is unreachable. To check it");
+		    "Fail-over and rebuilds wait for the metastore, which is unreachable. To check it");
 		if (f->metastore_fault)
 			PUT(out->advice,
 			    "Fail-over and rebuilds wait for the metastore: %.232s. To see what helps",
