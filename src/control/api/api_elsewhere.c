@@ -24,9 +24,6 @@
 #define RECENT_NS (30 * NS_PER_S)
 #define EXPIRY_NS (2 * NS_PER_S) /* from the end of a heartbeat's lease until every node has heard of it */
 
-/* Every release says this to all nodes until it has read the metastore, which has the key that they show. */
-#define NOT_RECOGNISED "the request does not come from a node of this cluster"
-
 struct patience {
 	uint64_t connect_ns, answer_ns, catch_up_ns, deadline_ns;
 };
@@ -62,39 +59,48 @@ static char *question_of(const struct node *n, const struct api_request *request
 	return text;
 }
 
-/* Takes what is in `answer`. */
-static void reply_take(struct node *n, uint32_t status, struct text *answer, uint64_t catch_up_ns,
-		       struct api_reply *reply)
-{
-	char *body;
-	uint64_t revision = strtoull(text_get(answer), &body, 10);
-	if (revision)
-		node_store_revision_wait(n, revision - 1, rt_now_ns(node_rt(n)) + catch_up_ns);
-	body += *body == '\n';
-	size_t len_bytes = strlen(body);
-	while (len_bytes > 0 && body[len_bytes - 1] == ' ') /* peer.h fills up with them */
-		body[--len_bytes] = '\0';
-	*reply = (struct api_reply){.status = status >= 200 && status < 600 ? (int)status : 500,
-				    .content_type = "application/json",
-				    .body = len_bytes ? mem_strdup(body) : NULL,
-				    .body_len_bytes = len_bytes};
-	text_free(answer);
-}
-
+/* A node that has not read the metastore since it started lacks the key that questions come with. Every release then refuses them with 403
+ * and no revision. That becomes a 503, which callers may repeat, and *lacks_records is set unless it is NULL. */
 static int ask(struct api *api, const struct uuid *node_id, const struct api_request *request,
-	       const struct patience *patience, struct api_reply *reply, struct node_why *why)
+	       const struct patience *patience, struct api_reply *reply, bool *lacks_records,
+	       struct node_why *why)
 {
+	struct node *n = api->node;
 	struct text answer = {0};
 	uint32_t status;
-	char *question = question_of(api->node, request);
-	int err = node_ask(api->node, node_id, question, patience->connect_ns, patience->answer_ns,
+	char *question = question_of(n, request), *body;
+	int err = node_ask(n, node_id, question, patience->connect_ns, patience->answer_ns,
 			   patience->deadline_ns, &answer, &status, why);
 	free(question);
-	if (err)
+	if (err) {
 		text_free(&answer);
-	else
-		reply_take(api->node, status, &answer, patience->catch_up_ns, reply);
-	return err;
+		return err;
+	}
+
+	uint64_t revision = strtoull(text_get(&answer), &body, 10);
+	if (revision)
+		node_store_revision_wait(n, revision - 1, rt_now_ns(node_rt(n)) + patience->catch_up_ns);
+	if (status == 403 && !revision) {
+		char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 60];
+		snprintf(message, sizeof(message), "node %s has not read the metastore since it started",
+			 node_call(n, node_id, node));
+		*reply = (struct api_reply){0};
+		api_reply_error(reply, 503, OXE_NOTREADY, message,
+				"try again; 'oxbow ready' on that node says why");
+		if (lacks_records)
+			*lacks_records = true;
+	} else {
+		body += *body == '\n';
+		size_t len_bytes = strlen(body);
+		while (len_bytes > 0 && body[len_bytes - 1] == ' ') /* peer.h fills up with them */
+			body[--len_bytes] = '\0';
+		*reply = (struct api_reply){.status = status >= 200 && status < 600 ? (int)status : 500,
+					    .content_type = "application/json",
+					    .body = len_bytes ? mem_strdup(body) : NULL,
+					    .body_len_bytes = len_bytes};
+	}
+	text_free(&answer);
+	return 0;
 }
 
 static void query_all_remove(char *target)
@@ -139,20 +145,14 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 		query_all_remove(target);
 	request.target = target;
 	int err = ask(c->api, &node_id, &request,
-		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, &c->why);
+		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, NULL,
+		      &c->why);
 	free(target);
 	static const char of_volume[] = "the volume's primary, ";
 	if (err && c->is_for_a_node && strncmp(c->why.message, of_volume, strlen(of_volume)) == 0) {
 		char *rest = mem_strdup(c->why.message + strlen(of_volume) + strlen(node) + strlen(", "));
 		snprintf(c->why.message, sizeof(c->why.message), "node %s %.300s", node, rest);
 		free(rest);
-	}
-	if (!err && reply->status == 403 && reply->body && strstr(reply->body, NOT_RECOGNISED)) {
-		snprintf(message, sizeof(message), "node %s has not read the metastore since it started",
-			 node);
-		api_reply_free(reply);
-		api_reply_error(reply, 503, OXE_NOTREADY, message,
-				"try again; 'oxbow ready' on that node says why");
 	}
 	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
 		snprintf(message, sizeof(message),
@@ -200,7 +200,7 @@ int elsewhere_send(struct api *api, const struct uuid *node_id, const char *meth
 	struct api_reply reply = {0};
 	js_free(body);
 	why_set(why, OXE_NOTREADY, "node %s has no address yet", node_call(api->node, node_id, node));
-	int err = ask(api, node_id, &request, &(struct patience){.answer_ns = timeout_ns}, &reply, why);
+	int err = ask(api, node_id, &request, &(struct patience){.answer_ns = timeout_ns}, &reply, NULL, why);
 	int status = err ? 0 : reply.status;
 	*answer = reply.body ? js_load(reply.body, reply.body_len_bytes) : NULL;
 	api_reply_free(&reply);
@@ -292,10 +292,12 @@ static void asking_main(void *arg)
 	const struct patience patience = {is_doubtful ? RETRY_CONNECT_NS : a->connect_ns, LIST_ANSWER_NS,
 					  node_meta_is_usable(n) ? LIST_CATCH_UP_NS : 0, a->deadline_ns};
 	int err = 0;
+	a->node->lacks_records = false;
 	if (uuid_equal(&a->node->id, node_id(n)))
 		api_handle(a->api, &request, &a->reply);
 	else
-		err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &why);
+		err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &a->node->lacks_records,
+			  &why);
 	a->node->status = err ? 0 : a->reply.status;
 	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
 	outcome_note(a->api, a->node, asked_ns);
@@ -489,7 +491,8 @@ static uint32_t answer_up_to(struct api *api, enum api_role most, const char *qu
 	struct js *q = NULL;
 	struct api_reply reply = {0};
 	if (!question)
-		api_reply_error(&reply, 403, OXE_PERM, NOT_RECOGNISED, "");
+		api_reply_error(&reply, 403, OXE_PERM,
+				"the request does not come from a node of this cluster", "");
 	else if (js_parse(question, len_bytes, &q, why, sizeof(why)) != 0)
 		api_reply_error(&reply, 400, OXE_INVAL, why, "");
 	else

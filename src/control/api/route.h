@@ -223,6 +223,7 @@ struct elsewhere {
 		struct js *answer;   /* NULL: none */
 		int status;	     /* of its last reply; 0: there was none */
 		bool is_unreachable; /* it was asked, and did not reply */
+		bool lacks_records;  /* it replied that it has not read the metastore since it started */
 	} of[ELSEWHERE_MAX];
 	uint32_t count;
 	const char *method; /* NULL: GET */

@@ -156,10 +156,7 @@ int group_order_send(void *api, const struct uuid *node_id, const struct group_o
 		return OXE_NOTREADY;
 	const char *message = js_text(js_get(answer, "message")), *hint = js_text(js_get(answer, "hint"));
 	int err = status == 204 ? 0 : error_named(js_text(js_get(answer, "error")));
-	if (status == 403) { /* it recognises other nodes once it has read the metastore */
-		err = why_set(why, OXE_NOTREADY, "node %s is still starting",
-			      node_call(((struct api *)api)->node, node_id, node));
-	} else if (status == 404 && message && strstr(message, "/v1/snapshot-group-orders")) {
+	if (status == 404 && message && strstr(message, "/v1/snapshot-group-orders")) {
 		err = why_set(why, OXE_UNSUPPORTED,
 			      "node %s runs a version of Oxbow that cannot take part in a group snapshot",
 			      node_call(((struct api *)api)->node, node_id, node));

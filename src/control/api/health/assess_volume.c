@@ -217,7 +217,7 @@ static void replicated_facts(const struct survey *s, const struct volume_report 
 	/* A primary that responds, and still does not know that it is one, gets no news from the metastore. */
 	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
 	/* One that has no records refuses the question. With a heartbeat, it has only just started. */
-	bool is_starting = primary && primary->status == 403 && s->metastore_reachable &&
+	bool is_starting = primary && primary->lacks_records && s->metastore_reachable &&
 			   node_is_alive(s->api->node, &v->primary_id);
 	if (!told && record && primary && primary->status)
 		v->facts.wait = !is_starting && rt_now_ns(node_rt(s->api->node)) > record->home_ns + NEWS_NS
@@ -281,7 +281,7 @@ static void local_facts(const struct survey *s, const struct volume_report *volu
 		return;
 	/* But one that has no records refuses the question, and may serve the volume all the same. */
 	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
-	if (primary && primary->status == 403 && !node_is_alive(s->api->node, &v->primary_id))
+	if (primary && primary->lacks_records && !node_is_alive(s->api->node, &v->primary_id))
 		v->facts.wait = WAIT_METASTORE;
 	else
 		r->pool_is_open = false;
