@@ -384,6 +384,8 @@ OX_CHECKED int mirrored_reaps_are_over(struct node *n, const struct uuid *id, st
  * there, or the origin was changed. */
 OX_CHECKED int mirrored_record_create(struct node *n, const struct fact_volume *f, const struct view *view,
 				      const struct fact_volume *origin, struct node_why *why);
+/* Marks a volume that is still being created for deletion. False: it is past that, or its record could not be changed. */
+bool mirrored_record_cancel(struct node *n, const struct uuid *id);
 
 /* ---- mirrored_copies.c --------------------------------------------------------------------------------------------- */
 

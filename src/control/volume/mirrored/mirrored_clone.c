@@ -186,21 +186,11 @@ int mirrored_leave_to_engine(struct mirrored *v, struct view *view, uint64_t rev
 	return views->swap(views, view, revision, &revision);
 }
 
-static int edit_abandoned(struct fact_volume *f, const void *arg, struct node_why *why)
-{
-	(void)arg;
-	if (f->state != FACT_CREATING)
-		return why_set(why, OXE_DIFFERS, "it is no longer being created");
-	f->state = FACT_DELETING;
-	return 0;
-}
-
 /* The origin's replicas can move away, or be removed, before the clone's are made. The clone was never served and its creation was never
  * acknowledged, so nothing is lost by deleting it; left as it is, it would keep its name and block the deletion of its origin. */
 static int clone_abandon(struct mirrored *v, const struct fact_volume *f)
 {
-	struct node_why why;
-	if (mirrored_record_edit(v->node, &v->id, edit_abandoned, NULL, &why))
+	if (!mirrored_record_cancel(v->node, &v->id))
 		return OXE_NOENT;
 	LOG_WARN("volume.clone_failed",
 		 "The clone was cancelled: its source snapshot is no longer in the pools chosen for it.",

@@ -219,6 +219,12 @@ static int edit_cancelled(struct fact_volume *f, const void *arg, struct node_wh
 	return 0;
 }
 
+bool mirrored_record_cancel(struct node *n, const struct uuid *id)
+{
+	struct node_why ignored;
+	return mirrored_record_edit(n, id, edit_cancelled, NULL, &ignored) == 0;
+}
+
 static bool lacks_replica(const struct mirrored *v)
 {
 	return v && v->has_condition && strcmp(v->condition.reason, "CopyNotMade") == 0;
@@ -245,7 +251,7 @@ void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_w
 	if (!lacks_replica(v))
 		return;
 	const struct node_condition cause = v->condition;
-	if (mirrored_record_edit(n, id, edit_cancelled, NULL, &ignored) != 0)
+	if (!mirrored_record_cancel(n, id))
 		return;
 	(void)!mirrored_delete(n, id, &ignored); /* only to wait: the keeper finishes it in any case */
 	why_set(why, OXE_NOTREADY, "the volume was not created: %.400s", cause.message);
