@@ -281,35 +281,26 @@ static int local_export_id(const struct volume_ref *v, struct uuid *id, struct n
 	return 0;
 }
 
-static int extents_range(uint64_t size_bytes, uint64_t offset_bytes, uint64_t *len_bytes,
-			 struct node_why *why)
-{
-	if (offset_bytes <= size_bytes) {
-		*len_bytes = u64_min(*len_bytes, size_bytes - offset_bytes);
-		return 0;
-	}
-	return why_set(why, OXE_RANGE, "offset %llu is beyond the end of the volume (%llu bytes)",
-		       (unsigned long long)offset_bytes, (unsigned long long)size_bytes);
-}
-
 static int local_extents(const struct volume_ref *v, const char *since, uint64_t offset_bytes,
 			 uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
 			 size_t *extent_count, uint64_t *end_bytes, struct node_why *why)
 {
 	const struct found *f = &v->local;
+	const uint64_t size_bytes = f->is_snapshot ? f->snapshot.size_bytes : f->volume.size_bytes;
 	struct uuid since_id;
 	struct vol *vol;
 	int err = *since ? find_snapshot_of(v->node, f, since, &since_id, why) : 0;
 	if (!err && !f->is_snapshot)
 		err = volume_complete_check(v->node, &f->volume.id, f->volume.name, "list the extents of",
 					    why);
-	if (!err)
-		err = extents_range(f->is_snapshot ? f->snapshot.size_bytes : f->volume.size_bytes,
-				    offset_bytes, &len_bytes, why);
+	if (!err && offset_bytes > size_bytes)
+		err = why_set(why, OXE_RANGE, "offset %llu is beyond the end of the volume (%llu bytes)",
+			      (unsigned long long)offset_bytes, (unsigned long long)size_bytes);
 	if (!err)
 		err = pool_enter(f->p, why);
 	if (err)
 		return err;
+	len_bytes = u64_min(len_bytes, size_bytes - offset_bytes);
 	*end_bytes = offset_bytes + len_bytes;
 	err = vol_open(f->p->pool, f->is_snapshot ? &f->snapshot.id : &f->volume.id, &vol);
 	if (!err) {

@@ -166,24 +166,18 @@ static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_re
 	return err ? err : copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
 }
 
-/* A volume of one pool becomes a mirrored one, but not for a pool that there is not. */
-static int copy_add_second(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
-			   struct node_why *why)
+int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
+		  struct node_why *why)
 {
+	if (mirrored_by_ref(n, ref))
+		return copy_add_by_hand(n, ref, pool_ref, out, why);
+	/* A volume of one pool becomes a mirrored one, but not for a pool that there is not. */
 	struct uuid pool_id, id;
 	char text[UUID_TEXT_LEN + 1];
 	int err = node_pool_resolve(n, pool_ref, &pool_id, why);
 	if (!err)
 		err = mirrored_adopt(n, ref, &(struct volume_wish){0}, &id, why);
 	return err ? err : copy_add_by_hand(n, uuid_format(&id, text), pool_ref, out, why);
-}
-
-int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
-		  struct node_why *why)
-{
-	if (!mirrored_by_ref(n, ref))
-		return copy_add_second(n, ref, pool_ref, out, why);
-	return copy_add_by_hand(n, ref, pool_ref, out, why);
 }
 
 /* ---- a user removes a replica that the manager has placed ------------------------------------------------------------ */

@@ -100,13 +100,6 @@ int mirrored_record_create(struct node *n, const struct fact_volume *f, const st
 	return err;
 }
 
-static void place(struct fact_volume *f, const struct volume_wish *wish, const struct view *view)
-{
-	f->wish = *wish;
-	for (uint32_t i = 0; wish->replicas && i < view->replica_count; i++)
-		f->placed[f->placed_count++] = view->replicas[i].pool_id;
-}
-
 static int create_anew(struct node *n, const char *pools, const struct volume_wish *wish,
 		       const struct volume_spec *spec, struct node_why *why)
 {
@@ -121,8 +114,10 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	*view = (struct view){.volume_id = spec->id, .epoch = 1};
 	memcpy(f.name, spec->name, sizeof(f.name));
 	int err = pools_resolve(n, pools, view, why);
-	if (!err && wish)
-		place(&f, wish, view);
+	if (wish)
+		f.wish = *wish;
+	for (uint32_t i = 0; !err && f.wish.replicas && i < view->replica_count; i++)
+		f.placed[f.placed_count++] = view->replicas[i].pool_id;
 	if (!err)
 		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
 					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);

@@ -161,20 +161,15 @@ int mirrored_note_replace(const struct volume_ref *v, enum pool_note_kind kind, 
 	return note_change(v->node, &v->id, kind, was, was_bytes, data, len_bytes);
 }
 
-static int note_keep(struct mirrored *v, enum pool_note_kind kind)
-{
-	uint8_t data[POOL_NOTE_BYTES_MAX];
-	uint32_t len_bytes = 0;
-	int err = node_note_get(v->node, &v->id, kind, data, &len_bytes);
-	if (!err || err == OXE_NOENT)
-		mirror_keep(v->mirror, kind, data, err ? 0 : len_bytes);
-	return err == OXE_NOENT ? 0 : err;
-}
-
 bool mirrored_notes_keep(struct mirrored *v)
 {
-	int err = 0;
-	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++)
-		err = note_keep(v, kind);
-	return !err;
+	uint8_t data[POOL_NOTE_BYTES_MAX];
+	for (unsigned kind = 0; kind < KEEPSAKE_NOTE; kind++) {
+		uint32_t len_bytes = 0;
+		int err = node_note_get(v->node, &v->id, kind, data, &len_bytes);
+		if (err && err != OXE_NOENT)
+			return false;
+		mirror_keep(v->mirror, kind, data, err ? 0 : len_bytes);
+	}
+	return true;
 }

@@ -413,18 +413,6 @@ static const struct node_copy_info *refused_copy(const struct node_mirror_info *
 	return NULL;
 }
 
-static void degraded_hint(const char *name, const struct node_copy_info *refused,
-			  struct node_mirror_info *out)
-{
-	const char *next = !refused		? "the replica is resynced when it returns"
-			   : refused->is_needed ? "the replica is damaged, and is kept because the others "
-						  "cannot read everything either"
-			   : refused->last_err == OXE_CORRUPT ? "the replica is damaged and will be rebuilt"
-							      : "the replica is retried at growing intervals";
-	snprintf(out->condition.hint, sizeof(out->condition.hint),
-		 "%s; 'oxbow volume why %s' shows what you can do", next, name);
-}
-
 /* It serves, and a copy is not what it was asked to be. */
 static void degraded_describe(const struct mirrored *v, struct node_mirror_info *out)
 {
@@ -438,7 +426,13 @@ static void degraded_describe(const struct mirrored *v, struct node_mirror_info 
 					.since_wall_ns = refused ? refused->refused_since_wall_ns : 0};
 	snprintf(out->condition.message, sizeof(out->condition.message),
 		 "is degraded: it is served without %s", names);
-	degraded_hint(v->name, refused, out);
+	const char *next = !refused		? "the replica is resynced when it returns"
+			   : refused->is_needed ? "the replica is damaged, and is kept because the others "
+						  "cannot read everything either"
+			   : refused->last_err == OXE_CORRUPT ? "the replica is damaged and will be rebuilt"
+							      : "the replica is retried at growing intervals";
+	snprintf(out->condition.hint, sizeof(out->condition.hint),
+		 "%s; 'oxbow volume why %s' shows what you can do", next, v->name);
 }
 
 /* A replica that the volume cannot do without holds its requests up. False: none does. */

@@ -170,28 +170,22 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 	return err;
 }
 
-static int record_live(struct mirrored *v, const struct fact_volume *f)
-{
-	struct node_why why;
-	struct fact_volume now = *f;
-	now.state = FACT_LIVE;
-	return node_volume_record_swap(v->node, &now, &why);
-}
-
 /* A view above the first is an engine's: the copies were all made then. */
 static void step_create(struct mirrored *v, const struct fact_volume *known)
 {
 	struct fact_volume f = *known; /* the table may change while we wait */
 	struct view *view = mem_zalloc(sizeof(*view));
 	struct view_store *views = &v->node->meta->views.store;
+	struct node_why why;
 	uint64_t revision;
 	int err = views->get(views, &v->id, view, &revision);
 	if (!err && view->epoch <= CREATE_EPOCH)
 		err = copies_make_or_tell(v, &f, view, revision);
 	if (err == OXE_FENCED) /* V14: an engine has had them, and the metastore went back to before that */
 		err = 0;
+	f.state = FACT_LIVE;
 	if (!err)
-		err = record_live(v, &f);
+		err = node_volume_record_swap(v->node, &f, &why);
 	if (!err) {
 		went_well(v);
 		LOG_INFO("volume.copies_made", "all replicas of the volume were created",
@@ -361,14 +355,6 @@ static void step_adopt(struct mirrored *v, const struct fact_volume *f)
 	retry_later(v);
 }
 
-static void clients_evict(struct mirrored *v)
-{
-	const struct node_platform *platform = &v->node->options.platform;
-	engines_evict(v->node->options.engines, &v->id);
-	if (platform->volume_evict)
-		platform->volume_evict(platform->ctx, &v->id);
-}
-
 int mirrored_engine_stop(struct mirrored *v, bool by_force)
 {
 	struct node *n = v->node;
@@ -378,7 +364,9 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 	if (by_force)
 		mirror_stop(v->mirror);
 	while ((err = engines_remove_mirror(n->options.engines, &v->id)) == OXE_BUSY && by_force) {
-		clients_evict(v);
+		engines_evict(n->options.engines, &v->id);
+		if (n->options.platform.volume_evict)
+			n->options.platform.volume_evict(n->options.platform.ctx, &v->id);
 		fiber_sleep(EVICT_NS);
 	}
 	if (err)
