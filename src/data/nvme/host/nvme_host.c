@@ -684,30 +684,20 @@ static void life_run(void *arg)
 
 /* ---- birth and death --------------------------------------------------------------------------------------------------------------- */
 
-static void default_u64(uint64_t *value, uint64_t otherwise)
-{
-	*value = *value ? *value : otherwise;
-}
-
-static void default_u32(uint32_t *value, uint32_t otherwise)
-{
-	*value = *value ? *value : otherwise;
-}
-
 static void options_fill(struct nvme_host_options *o, struct rt *rt)
 {
 	if (uuid_is_nil(&o->host_id))
 		o->host_id = rt_random_uuid(rt);
-	default_u32(&o->namespace_id, 1);
-	default_u32(&o->queues, 1);
-	default_u32(&o->queue_depth, 127);
-	default_u32(&o->waiting_max, 4096);
-	default_u64(&o->connect_timeout_ns, 5 * NS_PER_S);
-	default_u64(&o->command_timeout_ns, 30 * NS_PER_S);
-	default_u64(&o->abort_timeout_ns, 5 * NS_PER_S);
-	default_u64(&o->keep_alive_ns, 5 * NS_PER_S);
-	default_u64(&o->reconnect_min_ns, 20 * NS_PER_MS);
-	default_u64(&o->reconnect_max_ns, 2 * NS_PER_S);
+	o->namespace_id = (uint32_t)u64_or(o->namespace_id, 1);
+	o->queues = (uint32_t)u64_or(o->queues, 1);
+	o->queue_depth = (uint32_t)u64_or(o->queue_depth, 127);
+	o->waiting_max = (uint32_t)u64_or(o->waiting_max, 4096);
+	o->connect_timeout_ns = u64_or(o->connect_timeout_ns, 5 * NS_PER_S);
+	o->command_timeout_ns = u64_or(o->command_timeout_ns, 30 * NS_PER_S);
+	o->abort_timeout_ns = u64_or(o->abort_timeout_ns, 5 * NS_PER_S);
+	o->keep_alive_ns = u64_or(o->keep_alive_ns, 5 * NS_PER_S);
+	o->reconnect_min_ns = u64_or(o->reconnect_min_ns, 20 * NS_PER_MS);
+	o->reconnect_max_ns = u64_or(o->reconnect_max_ns, 2 * NS_PER_S);
 }
 
 static bool nqn_fits(const char *nqn)

@@ -6,43 +6,37 @@
 #include "data/nvme/host/nvme_host_auth.h"
 #include "data/nvme/host/nvme_host_impl.h"
 
-static int send_message(struct nvme_queue *q, const uint8_t *message, size_t len_bytes)
+static int message_call(struct nvme_queue *q, enum nvme_way way, void *message, uint32_t len_bytes)
 {
-	struct nvme_call call = {
-		.data = (void *)message, .len_bytes = (uint32_t)len_bytes, .way = NVME_WAY_OUT};
+	struct nvme_call call = {.data = message, .len_bytes = len_bytes, .way = way};
 	struct nvme_auth_command *w = (void *)&call.sqe;
-	uint32_t capsule_bytes = q->capsule_bytes;
 	*w = (struct nvme_auth_command){.opcode = NVME_FABRICS,
-					.fctype = NVME_FABRICS_AUTH_SEND,
+					.fctype = way == NVME_WAY_OUT ? NVME_FABRICS_AUTH_SEND
+								      : NVME_FABRICS_AUTH_RECEIVE,
 					.spsp0 = NVME_AUTH_SPSP,
 					.spsp1 = NVME_AUTH_SPSP,
 					.secp = NVME_AUTH_SECP,
-					.length = le32_of((uint32_t)len_bytes)};
-	q->capsule_bytes = NVME_HOST_ADMIN_CAPSULE; /* as Connect does it */
+					.length = le32_of(len_bytes)};
 	int err = nvme_queue_call(q, &call);
-	q->capsule_bytes = capsule_bytes;
 	if (err && err != OXE_CLOSED)
 		nvme_host_lose(q->host, OXE_PERM, "the target refused authentication: %s",
 			       nvme_status_text(call.status));
 	return err;
 }
 
+static int send_message(struct nvme_queue *q, const uint8_t *message, size_t len_bytes)
+{
+	uint32_t capsule_bytes = q->capsule_bytes;
+	q->capsule_bytes = NVME_HOST_ADMIN_CAPSULE; /* as Connect does it */
+	int err = message_call(q, NVME_WAY_OUT, (void *)message, (uint32_t)len_bytes);
+	q->capsule_bytes = capsule_bytes;
+	return err;
+}
+
 static int receive_message(struct nvme_queue *q, uint8_t message[NVME_AUTH_BYTES_MAX])
 {
-	struct nvme_call call = {.data = message, .len_bytes = NVME_AUTH_BYTES_MAX, .way = NVME_WAY_IN};
-	struct nvme_auth_command *w = (void *)&call.sqe;
-	*w = (struct nvme_auth_command){.opcode = NVME_FABRICS,
-					.fctype = NVME_FABRICS_AUTH_RECEIVE,
-					.spsp0 = NVME_AUTH_SPSP,
-					.spsp1 = NVME_AUTH_SPSP,
-					.secp = NVME_AUTH_SECP,
-					.length = le32_of(NVME_AUTH_BYTES_MAX)};
 	memset(message, 0, NVME_AUTH_BYTES_MAX);
-	int err = nvme_queue_call(q, &call);
-	if (err && err != OXE_CLOSED)
-		nvme_host_lose(q->host, OXE_PERM, "the target refused authentication: %s",
-			       nvme_status_text(call.status));
-	return err;
+	return message_call(q, NVME_WAY_IN, message, NVME_AUTH_BYTES_MAX);
 }
 
 struct work {
