@@ -201,9 +201,8 @@ struct silent {
 static bool push_silent(void *ctx, const struct node_info *i)
 {
 	const struct silent *s = ctx;
-	bool was_alive = i->is_alive; /* its heartbeat may have ended while we waited for it */
-	for (uint32_t k = 0; k < s->others->count; k++)
-		was_alive |= uuid_equal(&s->others->of[k].id, &i->id);
+	/* its heartbeat may have ended while we waited for it */
+	bool was_alive = i->is_alive || elsewhere_find(s->others, &i->id);
 	if (was_alive && !i->is_this && !elsewhere_answer(s->others, &i->id))
 		js_push_text(s->names, i->name);
 	return true;

@@ -64,10 +64,7 @@ int settings_patch(struct call *c)
 	struct node_why why;
 	if (!err && replicas &&
 	    manager_placement_check(c->api->manager, &(struct volume_wish){.replicas = next.default_replicas},
-				    node_id(c->api->node), 0, &why) != 0) {
-		struct js *warnings = js_array();
-		js_push_text(warnings, why.message);
-		js_set(c->result, "warnings", warnings);
-	}
+				    node_id(c->api->node), 0, &why) != 0)
+		result_warn(c, "%s", why.message);
 	return err;
 }

@@ -107,7 +107,7 @@ static int change(struct call *c, const struct share_change *wanted)
 int volume_share_put(struct call *c)
 {
 	struct net_address parsed;
-	const char *address = arg_is_set(c, "address") ? arg_text(c, "address") : NULL;
+	const char *address = arg_text_or_null(c, "address");
 	if (address && *address && address_read(address, (struct address_form){0}, &parsed))
 		return why_set(&c->why, OXE_INVAL, "\"address\": %s", parsed.message);
 	return change(c, &(struct share_change){.kind = SHARE_JOIN,

@@ -4,6 +4,7 @@
  * Each node keeps its own events. Those that responded when they were asked about the volume are asked for theirs, all at once.
  */
 #include "control/api/health/assess.h"
+#include "control/record/document.h"
 
 #include <stdio.h>
 
@@ -93,22 +94,14 @@ static bool push_waiting_device(void *ctx, const struct ublk_info *a)
 
 /* ---- the answer ------------------------------------------------------------------------------------------------------------------ */
 
-static int compare(const struct js *a, const struct js *b, const char *key)
-{
-	const char *x = js_text(js_get(a, key)), *y = js_text(js_get(b, key));
-	return strcmp(x ? x : "", y ? y : "");
-}
-
 /* Of one moment: by node, and there in their own order. */
 static int by_time(const void *a, const void *b)
 {
 	const struct js *x = *(struct js *const *)a, *y = *(struct js *const *)b;
-	uint64_t x_id = 0, y_id = 0;
-	int order = compare(x, y, "time");
+	const uint64_t x_id = document_u64(x, "id"), y_id = document_u64(y, "id");
+	int order = strcmp(document_text(x, "time"), document_text(y, "time"));
 	if (order == 0)
-		order = compare(x, y, "on_node");
-	js_u64(js_get(x, "id"), &x_id);
-	js_u64(js_get(y, "id"), &y_id);
+		order = strcmp(document_text(x, "on_node"), document_text(y, "on_node"));
 	return order ? order : (x_id > y_id) - (x_id < y_id);
 }
 
