@@ -735,14 +735,6 @@ struct http_listener {
 	char bound[160];
 };
 
-static void *accept_remote_main(void *arg)
-{
-	const struct http_listener *l = arg;
-	for (;;)
-		connection_accept(l->daemon, l->fd);
-	return NULL;
-}
-
 /* ---- start ----------------------------------------------------------------------------------------------------------- */
 
 /* Signals are the main thread's; and a thread has the priority of the one that made it. */
@@ -860,8 +852,11 @@ int http_server_tls_reload(struct http_server *s, enum http_service service, con
 
 static void *listener_main(void *arg)
 {
+	const struct http_listener *l = arg;
 	thread_settle();
-	return accept_remote_main(arg);
+	for (;;)
+		connection_accept(l->daemon, l->fd);
+	return NULL;
 }
 
 int http_server_listen(struct http_server *s, enum http_service service, const char *address,
