@@ -96,12 +96,8 @@ static void hint_lost_volume(struct rest *r, const char *name)
 
 static bool is_there(const struct place *place, const struct js *pools, const char *pool_id)
 {
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *pool = js_at(pools, i);
-		if (strcmp(js_path_text(pool, "id"), pool_id) == 0)
-			return strcmp(js_path_text(pool, place->key), place->id) == 0;
-	}
-	return false;
+	const struct js *pool = js_find(pools, "id", pool_id);
+	return pool && js_path_is(pool, place->key, place->id);
 }
 
 static void stays_add(struct rest *r, const char *what, const char *name, const char *where, const char *pool,

@@ -37,11 +37,7 @@ static char *successor_name(const char *old_name)
 /* NULL: no pool in this answer has that value. */
 static const struct js *pool_with(const struct answer *list, const char *key, const char *value)
 {
-	const struct js *pools = js_get(list->body, "pools");
-	for (size_t i = 0; i < js_length(pools); i++)
-		if (strcmp(js_path_text(js_at(pools, i), key), value) == 0)
-			return js_at(pools, i);
-	return NULL;
+	return js_find(js_get(list->body, "pools"), key, value);
 }
 
 /* An earlier attempt, with another disk, may have taken the next name. To be free()d. */
