@@ -384,6 +384,8 @@ OX_CHECKED int mirrored_reaps_are_over(struct node *n, const struct uuid *id, st
  * there, or the origin was changed. */
 OX_CHECKED int mirrored_record_create(struct node *n, const struct fact_volume *f, const struct view *view,
 				      const struct fact_volume *origin, struct node_why *why);
+/* Marks a volume that is still being created for deletion. False: it is past that, or its record could not be changed. */
+bool mirrored_record_cancel(struct node *n, const struct uuid *id);
 
 /* ---- mirrored_copies.c --------------------------------------------------------------------------------------------- */
 
@@ -421,6 +423,8 @@ bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *o
 
 /* Has this in-sync replica refused a client's write for lack of space in the last seconds? */
 bool mirrored_has_just_refused(const struct node *n, const struct mirror_copy_status *c);
+/* Should the keeper look again, because the record disagrees about a client on this node? Does not suspend. */
+bool mirrored_client_record_is_behind(const struct mirrored *v, bool has_near_client);
 /* Updates used_bytes and full_pool_id in the record. False: there was no need, and it did not suspend. */
 bool mirrored_usage_record(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 

@@ -100,13 +100,6 @@ int mirrored_record_create(struct node *n, const struct fact_volume *f, const st
 	return err;
 }
 
-static void place(struct fact_volume *f, const struct volume_wish *wish, const struct view *view)
-{
-	f->wish = *wish;
-	for (uint32_t i = 0; wish->replicas && i < view->replica_count; i++)
-		f->placed[f->placed_count++] = view->replicas[i].pool_id;
-}
-
 static int create_anew(struct node *n, const char *pools, const struct volume_wish *wish,
 		       const struct volume_spec *spec, struct node_why *why)
 {
@@ -121,8 +114,10 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	*view = (struct view){.volume_id = spec->id, .epoch = 1};
 	memcpy(f.name, spec->name, sizeof(f.name));
 	int err = pools_resolve(n, pools, view, why);
-	if (!err && wish)
-		place(&f, wish, view);
+	if (wish)
+		f.wish = *wish;
+	for (uint32_t i = 0; !err && f.wish.replicas && i < view->replica_count; i++)
+		f.placed[f.placed_count++] = view->replicas[i].pool_id;
 	if (!err)
 		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
 					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);
@@ -219,6 +214,12 @@ static int edit_cancelled(struct fact_volume *f, const void *arg, struct node_wh
 	return 0;
 }
 
+bool mirrored_record_cancel(struct node *n, const struct uuid *id)
+{
+	struct node_why ignored;
+	return mirrored_record_edit(n, id, edit_cancelled, NULL, &ignored) == 0;
+}
+
 static bool lacks_replica(const struct mirrored *v)
 {
 	return v && v->has_condition && strcmp(v->condition.reason, "CopyNotMade") == 0;
@@ -245,7 +246,7 @@ void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_w
 	if (!lacks_replica(v))
 		return;
 	const struct node_condition cause = v->condition;
-	if (mirrored_record_edit(n, id, edit_cancelled, NULL, &ignored) != 0)
+	if (!mirrored_record_cancel(n, id))
 		return;
 	(void)!mirrored_delete(n, id, &ignored); /* only to wait: the keeper finishes it in any case */
 	why_set(why, OXE_NOTREADY, "the volume was not created: %.400s", cause.message);
