@@ -243,7 +243,8 @@ int mirrored_flatten(struct node *n, const struct uuid *id, bool start, struct n
 	if (is_clone && f->is_flat != start)
 		err = mirrored_record_edit(n, id, edit_flat, &start, why); /* f is over */
 	if (!err && is_clone) {
-		mirror_flatten(v->mirror, start);
+		if (v->mirror) /* else it stopped meanwhile, and the next engine goes by the record */
+			mirror_flatten(v->mirror, start);
 		LOG_INFO("volume.flatten", start ? "flattening started" : "flattening cancelled",
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
 	}
