@@ -207,14 +207,17 @@ int jobs_rate_put(struct call *c)
 	for (uint32_t i = 0; i < nodes->count; i++) {
 		char name[NODE_NAME_SIZE];
 		const int status = nodes->of[i].status;
+		const bool has_failed = status && !nodes->of[i].lacks_records;
 		if (nodes->of[i].answer)
 			continue;
 		why_set(&c->why, OXE_INDOUBT, "node %s %s, and may keep its former limit",
 			node_call(c->api->node, &nodes->of[i].id, name),
-			status ? "cannot store the limit" : "is unreachable");
+			has_failed ? "cannot store the limit"
+			: status   ? "is still starting"
+				   : "is unreachable");
 		why_hint(&c->why, "%s",
-			 status ? "check for free space in its data directory"
-				: "repeat this when it is back");
+			 has_failed ? "check for free space in its data directory"
+				    : "repeat this when it is back");
 		result_warn(c, "%s", c->why.message);
 		if (status || !js_length(js_get(c->result, "rates")))
 			err = status == 507 ? OXE_NOSPC : OXE_INDOUBT;
