@@ -314,7 +314,14 @@ def snapshots_growth_and_names_are_the_same_on_every_copy():
         expect(verifier.hash("data@s2") == before, "a snapshot changed over a restart")
         verifier.check("data")
         daemon.api.close_wait("volume", "data")
-        daemon.api.volume_revert("data", "s2")
+        volume_make(daemon, "other")
+        for name in ("s2", "middle"):  # the latest is reverted to in place, an older one by copying
+            daemon.api.snapshot_create("other", name)
+            for foreign in (f"other@{name}", f"none@{name}"):
+                for no in (harness.refusal(daemon.api.volume_revert, "data", foreign),
+                           harness.refusal(daemon.api.call, "GET", f"/v1/volumes/data/extents?since={foreign}")):
+                    expect(no.error == "NOENT", f"{foreign}: {no}")
+        daemon.api.volume_revert("data", "data@s2")
         expect(daemon.api.volume("data")["size_bytes"] == VOLUME_BYTES, "a revert takes the size of then")
         expect(verifier.hash("data") == before, "reverted, the volume is not its snapshot")
         wait_whole(daemon, "data")

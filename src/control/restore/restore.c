@@ -597,11 +597,11 @@ int restore_promote(struct restores *r, const char *volume_ref, struct job *out,
 static int snapshot_of_volume(struct node *n, const struct volume_io *io, const char *snapshot,
 			      struct node_snapshot *out, struct node_why *why)
 {
-	const char *at = strchr(snapshot, '@');
-	char *ref = mem_printf("%s@%s", uuid_format(&io->id, (char[UUID_TEXT_LEN + 1]){0}),
-			       at ? at + 1 : snapshot);
-	int err = node_snapshot_get(n, ref, out, why);
+	char *ref = mem_printf("%s@%s", uuid_format(&io->id, (char[UUID_TEXT_LEN + 1]){0}), snapshot);
+	int err = node_snapshot_get(n, strchr(snapshot, '@') ? snapshot : ref, out, why);
 	free(ref);
+	if (!err && !uuid_equal(&out->info.volume_id, &io->id))
+		return why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", io->name, snapshot);
 	return err ? err : snapshot_marker_check(io->name, out->info.name, why);
 }
 

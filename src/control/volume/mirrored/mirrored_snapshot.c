@@ -70,6 +70,18 @@ static const struct fact_volume *volume_by_snapshot(const struct node *n, const 
 	return NULL;
 }
 
+/* By its name or uuid, or by a whole reference, which must name this volume. */
+static bool own_layer_find(const struct mirrored *v, const char *ref, struct replica_layer *out)
+{
+	const char *name = ref;
+	if (strchr(ref, '@')) {
+		const struct fact_volume *f = volume_by_snapshot(v->node, ref, &name);
+		if (!f || !uuid_equal(&f->id, &v->id))
+			return false;
+	}
+	return layer_find(v, name, out);
+}
+
 bool mirrored_has_snapshot(const struct node *n, const char *ref)
 {
 	const char *snapshot;
@@ -276,11 +288,10 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 {
 	struct replica_layer layer;
 	struct mirrored *v;
-	const char *at = strchr(snapshot, '@');
 	int err = mirrored_engine_enter(n, volume_id, &v, why);
 	if (err)
 		return err;
-	if (!layer_find(v, at ? at + 1 : snapshot, &layer)) {
+	if (!own_layer_find(v, snapshot, &layer)) {
 		if (mirror_was_reverted(v->mirror, head_id)) /* a repeat, after the snapshot was deleted */
 			return mirrored_engine_leave(v, 0);
 		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
@@ -316,10 +327,9 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 static int since_find(const struct mirrored *v, const char *since, struct uuid *id, struct node_why *why)
 {
 	struct replica_layer layer;
-	const char *at = strchr(since, '@');
 	if (!*since)
 		return 0;
-	if (!layer_find(v, at ? at + 1 : since, &layer))
+	if (!own_layer_find(v, since, &layer))
 		return why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, since);
 	*id = layer.id;
 	return 0;
