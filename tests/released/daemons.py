@@ -1,8 +1,10 @@
-"""The daemons that the checks of released versions run: laid out as in the stored fixtures, with a shared SQLite metastore.
+"""The daemons that the checks of released versions run: laid out as in the stored fixtures, with SQLite or a managed etcd.
 
 OXBOW_BIN names the folder of the programs under test. OXBOW_KEEP=1 keeps the scratch folder.
 """
 import atexit
+import contextlib
+import fcntl
 import http.client
 import json
 import os
@@ -21,6 +23,7 @@ import harness  # noqa: E402
 
 BIN = os.path.abspath(os.environ.get("OXBOW_BIN", os.path.join(harness.BUILD, "cmd")))
 MIB = harness.MIB
+FIXED_ROOT = "/run/oxbow-fixture"
 
 
 class Wrong(Exception):
@@ -80,15 +83,24 @@ class Node:
         self.root, self.name, self.pool = root, f"n{index}", f"p{index}"
         self.dir, self.image = f"{root}/{folder or self.name}", f"{root}/{self.pool}.img"
         self.socket, self.port, self.options, self.process = f"{self.dir}/oxbow.sock", harness.free_port(), list(options), None
-        self.host = "127.0.0.1"
+        self.host, self.metastore = "127.0.0.1", f"sqlite:{root}/metastore.db"
         os.makedirs(self.dir, exist_ok=True)
         Node.every.append(self)
 
     def spawn(self):
+        shared = ["--metastore", self.metastore, "--nvme", f"tcp:{self.host}:{self.port}"] if self.metastore else []
         with open(f"{self.root}/{self.name}.log", "ab") as log:
-            self.process = subprocess.Popen(
-                [f"{BIN}/oxbowd", "--data-dir", self.dir, "--metastore", f"sqlite:{self.root}/metastore.db", "--node", self.name,
-                 "--nvme", f"tcp:{self.host}:{self.port}", *self.options], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen([f"{BIN}/oxbowd", "--data-dir", self.dir, "--node", self.name, *shared, *self.options],
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def etcd_kill(self):
+        """A member of a managed etcd outlives its daemon. It holds a lock on its pid file, which tells it from a stale one."""
+        with contextlib.suppress(FileNotFoundError), open(f"{self.dir}/etcd/pid", encoding="ascii") as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                os.kill(int(until(file.read, "process id of etcd")), signal.SIGKILL)
+                fcntl.flock(file, fcntl.LOCK_SH)
 
     def runs(self):
         return self.process is not None and self.process.poll() is None
@@ -114,6 +126,20 @@ class Node:
         if answer.status >= 400:
             raise Refused(f"{method} {path}: {answer.status} {text[:300]}")
         return json.loads(text) if text[:1] in ("{", "[") else text
+
+    def oxbow(self, *words):
+        done = subprocess.run([f"{BIN}/oxbow", "-s", self.socket, "-o", "json", *words], capture_output=True, text=True,
+                              stdin=subprocess.DEVNULL, timeout=120, check=False)
+        if done.returncode != 0:
+            raise Refused(f"oxbow {' '.join(words)}: status {done.returncode}: {done.stderr.strip()}")
+        return done.stdout
+
+    def ask(self, question):
+        """A path of the API, or a command. An answer of one JSON value a line becomes a list."""
+        if question.startswith("/"):
+            return self.api("GET", question)
+        text = self.oxbow(*question.split())
+        return [json.loads(line) for line in text.splitlines()] if question.startswith("events") else json.loads(text)
 
     def open(self, export):
         handle = nbd.NBD()
@@ -150,11 +176,13 @@ def start(*nodes):
 
 
 def kill(*nodes):
-    nodes = [node for node in nodes if node.runs()]
-    for node in nodes:
+    running = [node for node in nodes if node.runs()]
+    for node in running:
         node.process.kill()
-    for node in nodes:
+    for node in running:
         node.process.wait()
+    for node in nodes:
+        node.etcd_kill()
 
 
 def cluster(root, count, pool_bytes, *options):
@@ -174,6 +202,34 @@ def home_of(nodes, volume):
             if node.runs() and (mirror := node.mirror(volume))["is_here"] and mirror["serves"]:
                 return node
     return until(find, f"node that serves {volume}")
+
+
+def namespaces_enter():
+    """Runs this program again, in mount, network and host name namespaces of its own."""
+    if os.environ.get("OXBOW_HAS_OWN_NAMESPACES"):
+        return
+    unshare = ["unshare", "--mount", "--net", "--uts", *(["--map-root-user"] if os.geteuid() else [])]
+    if subprocess.run([*unshare, "true"], check=False).returncode != 0:
+        harness.skip("it needs mount and network namespaces")
+    os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], {**os.environ, "OXBOW_HAS_OWN_NAMESPACES": "1"})
+
+
+def fixed_nodes(folder):
+    """After namespaces_enter: three nodes in `folder`, with the same paths and addresses on every machine.
+    From 0.3.0 on, a fixture has a managed etcd, and the file boot_id, because a lease ends with its boot."""
+    is_managed = os.path.exists(f"{folder}/boot_id")
+    script = 'mount -t tmpfs none /run; mkdir "$1"; mount --bind "$0" "$1"; ip link set lo up'
+    if is_managed:
+        script += '; mount --bind "$1/boot_id" /proc/sys/kernel/random/boot_id'
+        script += "; for i in 1 2 3; do ip address add 10.0.13.$i/32 dev lo; done"
+    subprocess.run(["sh", "-ec", script, folder, FIXED_ROOT], check=True)
+    socket.sethostname("fixture")
+    nodes = [Node(FIXED_ROOT, i, "--master-key-file", f"{FIXED_ROOT}/master.key", "--fail-over", "600", folder=f"d{i}") for i in range(3)]
+    for i, node in enumerate(nodes):
+        node.host, node.port = f"127.0.13.{i + 1}", 4420
+        if is_managed:
+            node.host, node.metastore = f"10.0.13.{i + 1}", None
+    return nodes
 
 
 def scratch(limit=600):

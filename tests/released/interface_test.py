@@ -189,10 +189,11 @@ def facts_now():
 
 
 def record(folder, now):
+    """Leaves out the time since which a new replica is not in sync, which an answer has only if it comes before the rebuild."""
     os.makedirs(folder, exist_ok=True)
     for part, facts in now.items():
         with open(f"{folder}/{part}.txt", "w") as file:
-            file.writelines(fact + "\n" for fact in sorted(facts))
+            file.writelines(fact + "\n" for fact in sorted(facts) if not fact.endswith(".status.replicas[].since string"))
 
 
 def is_of_passing_condition(fact, facts):

@@ -5,29 +5,23 @@ The fixture is what three killed daemons left: encrypted volumes, a clone, label
 settings, a standby, and two backup targets in folders, one of them encrypted. Every volume, snapshot and backup must have the sha256
 in manifest.json, every record must be as it was, and backups must continue.
 
+From 0.3.0 on, record_features.py makes it, and says what else it holds. Its etcd is managed, and one node is behind.
+
 Pools, targets and addresses are recorded as they were, so the test runs in mount and network namespaces of its own.
 """
 import hashlib
+import http.client
 import json
-import os
 import pathlib
+import ssl
 import subprocess
 import sys
 
 import nbd
 
 sys.dont_write_bytecode = True
-from daemons import BIN, Node, Refused, Wrong, harness, holds, home_of, need, scratch, settles, start, until  # noqa: E402
-
-ROOT = "/run/oxbow-fixture"
-
-
-def oxbow(*words):
-    done = subprocess.run([f"{BIN}/oxbow", "-s", nodes[0].socket, "-o", "json", *words], capture_output=True, text=True,
-                          stdin=subprocess.DEVNULL, timeout=120, check=False)
-    if done.returncode != 0:
-        raise Refused(f"oxbow {' '.join(words)}: status {done.returncode}: {done.stderr.strip()}")
-    return done.stdout
+from daemons import FIXED_ROOT as ROOT  # noqa: E402
+from daemons import Wrong, fixed_nodes, holds, home_of, namespaces_enter, need, scratch, settles, start, until  # noqa: E402
 
 
 def check_export(export, wanted):
@@ -43,26 +37,40 @@ def check_backup(backup, target, wanted):
     need(hashlib.sha256(pathlib.Path(ROOT, "image").read_bytes()).hexdigest() == wanted, f"the backup {backup} has other bytes")
 
 
-def check_record(command, wanted):
-    settles(lambda: holds(json.loads(oxbow(*command.split())), wanted, command), f"right answer to oxbow {command}")
+def check_record(question, wanted):
+    settles(lambda: holds(nodes[0].ask(question), wanted, question), f"right answer to {question}")
+
+
+def check_history(question, wanted):
+    """It begins with what was stored."""
+    def check():
+        answer = nodes[0].ask(question)
+        holds((answer["entries"] if isinstance(answer, dict) else answer)[:len(wanted)], wanted, question)
+    settles(check, f"right answer to {question}")
+
+
+def check_token(token, role):
+    """On every node, with the cluster's CA. Without a role, it was revoked."""
+    def check(node):
+        tls = ssl.create_default_context(cafile=f"{node.dir}/etcd/ca.pem")
+        link = http.client.HTTPSConnection(node.host, 4422, timeout=60, context=tls)
+        link.request("GET", "/v1/session", headers={"Authorization": f"Bearer {token}"})
+        answer = link.getresponse()
+        holds([answer.status, json.load(answer).get("role")], [200 if role else 401, role], f"a token on {node.name}")
+        link.close()
+    for node in nodes:
+        settles(lambda node=node: check(node), f"right answer to a token on {node.name}")
 
 
 if len(sys.argv) < 2:
     sys.exit(__doc__)
-if sys.argv[1] != "--in-namespace":
-    unshare = ["unshare", "--mount", "--net", *(["--map-root-user"] if os.geteuid() else [])]
-    if subprocess.run([*unshare, "true"], check=False).returncode != 0:
-        harness.skip("it needs mount and network namespaces")
-    os.execvp("unshare", [*unshare, sys.executable, os.path.abspath(__file__), "--in-namespace", sys.argv[1]])
+namespaces_enter()
 try:
     folder = scratch()
-    subprocess.run(["tar", "-C", folder, "--no-same-owner", "-xf", sys.argv[2]], check=True)
-    mounts = 'mount -t tmpfs none /run; mkdir "$1"; mount --bind "$0" "$1"; ip link set lo up'
-    subprocess.run(["sh", "-ec", mounts, folder, ROOT], check=True)
+    subprocess.run(["tar", "-C", folder, "--no-same-owner", "-xf", sys.argv[1]], check=True)
+    nodes = fixed_nodes(folder)
+    oxbow = nodes[0].oxbow
     manifest = json.loads(pathlib.Path(ROOT, "manifest.json").read_text(encoding="utf-8"))
-    nodes = [Node(ROOT, i, "--master-key-file", f"{ROOT}/master.key", "--fail-over", "600", folder=f"d{i}") for i in range(3)]
-    for i, each in enumerate(nodes):
-        each.host, each.port = f"127.0.13.{i + 1}", 4420
 
     for name, (place, digest) in manifest["backups"].items():
         check_backup(name, place, digest)
@@ -71,6 +79,13 @@ try:
         check_export(name, digest)
     for name, answer in manifest["records"].items():
         check_record(name, answer)
+    for name, entries in manifest.get("histories", {}).items():
+        check_history(name, entries)
+    for secret, its_role in manifest.get("tokens", {}).items():
+        check_token(secret, its_role)
+    for name, settings in manifest.get("restores", {}).items():
+        oxbow("backup", "restore", name, name.replace("@", "-"), "--target", manifest["backups"][name][0], "--wait")
+        check_record(f"volume show {name.replace('@', '-')}", settings)
 
     oxbow("volume", "promote", "follower")
     check_export("follower", manifest["backups"]["plain@three"][1])
