@@ -9,20 +9,25 @@ of 0.1.0 already, and OXBOW_0_2_0_BIN one with those of 0.2.0.
 import contextlib
 import functools
 import os
+import pathlib
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
+import encryption  # noqa: E402
 from attach.hand_over_test import guest, take, take_refusal  # noqa: E402
 from attach.lease_test import can_write, is_admitted  # noqa: E402
+from cluster import closed_test  # noqa: E402
 from cluster import health_test  # noqa: E402
 import harness  # noqa: E402
 from cluster import quorum_test  # noqa: E402
 from cluster import forward_test  # noqa: E402
+from cluster import rolling_machine  # noqa: E402
 from clusters import VOLUME_BYTES, wait_healthy  # noqa: E402
 from daemon import checksum_test  # noqa: E402
+from etcd import etcd_running  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
 OLD, NEW = "old", "new"
@@ -100,6 +105,68 @@ def mixed(versions, copies="p0,p1,p2", options=()):
 
     with clusters.cluster(make) as (directory, nodes):
         yield Workload(directory, nodes, copies)
+
+
+def own_oxbow(node, *words, stdin=""):
+    """With the command of the daemon's own release, as on its machine. Returns what it printed."""
+    done = subprocess.run([os.path.join(os.path.dirname(node.program), "oxbow"), "-s", node.socket, *words], input=stdin,
+                          capture_output=True, text=True, timeout=node.cli_timeout_s, check=False)
+    expect(done.returncode == 0, f"oxbow {' '.join(words)} on {node.name}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+class LoadedCluster:
+    """Made wholly by the release, on etcd. Each node has QEMU writing to a volume of its own, which reconnects after a restart."""
+    VOLUMES = ("db", "wal", "logs")
+
+    def __init__(self, stack):
+        self.directory = stack.enter_context(harness.scratch_dir())
+        self.key_option = ["--master-key-file", f"{self.directory}/master.key"]  # which 0.1.0 does not know
+        encryption.keys_put(self.key_option[1], encryption.OLD)
+        etcd = stack.enter_context(etcd_running(1))
+        self.nodes = [clusters.Node(self.directory, i, metastore=None, program=program_of(OLD)) for i in range(clusters.NODES)]
+        for node in self.nodes:
+            stack.enter_context(harness.running(node))
+        first, *others = self.nodes
+        own_oxbow(first, "cluster", "init", etcd.endpoints, "--ca", etcd.pem, "--cert", etcd.pem, "--key", etcd.pem)
+        for node in others:
+            own_oxbow(node, "cluster", "join", stdin=own_oxbow(first, "cluster", "ticket"))
+        clusters.pools_register(self.nodes, (256 * harness.MIB,) * clusters.NODES)
+        self.writers = []
+        for node, name in zip(self.nodes, self.VOLUMES, strict=True):
+            own_oxbow(node, "volume", "create", name, "--size", str(rolling_machine.VOLUME_BYTES), "--replicas", "3")
+            wait_healthy(node, name=name)
+            self.writers.append(rolling_machine.Writer(rolling_machine.Qemu(node.nbd, name), [0] * rolling_machine.BLOCKS))
+            stack.callback(self.writers[-1].disk.process.kill)
+            self.writers[-1].start()
+
+    def wait_verified(self):
+        """Until each writer has read back all of its volume."""
+        goals = [writer.rounds + rolling_machine.BLOCKS for writer in self.writers]
+        for name, writer, goal in zip(self.VOLUMES, self.writers, goals, strict=True):
+            wait_until(lambda writer=writer, goal=goal: writer.failure or writer.rounds > goal, f"writes to {name}", 90, 0.1)
+            expect(not writer.failure, f"the writer of {name}: {writer.failure}")
+
+    def install(self, node, version):
+        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+        node.program = program_of(version)
+        node.arguments = [word for word in node.arguments if word not in self.key_option]
+        node.arguments += self.key_option if version == NEW or RELEASE != "0.1.0" else []
+        node.start()
+
+    def settle(self):
+        for name in self.VOLUMES:
+            wait_until(lambda name=name: any(clusters.serves(n, name) and clusters.is_healthy(n, name) for n in self.nodes),
+                       f"health of {name}", 90, 0.1)
+        self.wait_verified()
+
+    def upgrade(self):
+        for node in self.nodes:
+            self.install(node, NEW)
+            self.settle()
+
+    def wait_quorum(self, node, rule):
+        wait_until(lambda: all(clusters.mirror_of(node, name)["quorum"] == rule for name in self.VOLUMES), f"the quorum {rule}", 60, 0.1)
 
 
 def both_ways(test):
@@ -246,6 +313,61 @@ def a_rolling_upgrade_and_its_rollback_keep_the_data():
                 c.check()
                 c.snapshot(f"{node.name}-{version}", node)
         c.finish()
+
+
+def a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_again():
+    """The numbers are those of "Going back" in docs/upgrading.md."""
+    with contextlib.ExitStack() as stack:
+        c = LoadedCluster(stack)
+        first, _, last = c.nodes
+        passphrase = pathlib.Path(c.directory, "passphrase")
+        passphrase.write_text("a passphrase\n", encoding="ascii")
+        c.wait_verified()
+        c.upgrade()
+
+        first.oxbow("cluster", "set", "--add-checksums-after", "never")
+        c.wait_quorum(first, "majority")
+        for name in c.VOLUMES:
+            first.oxbow("volume", "set", name, "--min-in-sync", "2")
+        node_id = first.api.call("GET", "/v1/host/paths")["node_id"]
+        entry = f"nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:{closed_test.HOST}"  # as 'oxbow attach' lists its host
+        first.oxbow("volume", "allow", "db", entry)
+        expect(closed_test.admits(first, closed_test.HOST), "the attached host is refused")
+        first.oxbow("target", "add", "t", f"{c.directory}/t", "--passphrase-file", str(passphrase))
+        expect(first.oxbow("target", "show", "t")["master_key_id"], "the target's secrets are not wrapped")
+        first.oxbow("backup", "create", "db", "before", "--wait")
+
+        for name in c.VOLUMES:  # 1
+            first.oxbow("volume", "set", name, "--min-in-sync", "1", "--quorum", "metastore")
+        c.wait_quorum(first, "metastore")
+        first.oxbow("volume", "allow", "db", closed_test.HOST)  # 2
+        for node, name in zip(c.nodes, c.VOLUMES, strict=True):  # 3 to 5
+            c.install(node, OLD)
+            own_oxbow(node, "volume", "move", name, "--to", node.name)
+            c.settle()
+        expect(closed_test.admits(first, closed_test.HOST), "the attached host is refused after the downgrade")
+        expect(not closed_test.admits(first, closed_test.HOST + "-not"), "any host is admitted after the downgrade")
+        if RELEASE == "0.2.0":  # 6
+            own_oxbow(first, "target", "update", "t", "--passphrase-file", str(passphrase))
+            own_oxbow(first, "backup", "create", "db", "back", "--wait")
+            own_oxbow(last, "backup", "verify", "db")
+        for node in c.nodes:
+            own_oxbow(node, "ready", "--wait", "60")
+
+        c.upgrade()
+        for name in c.VOLUMES:
+            first.oxbow("volume", "set", name, "--min-in-sync", "2", "--quorum", "auto")
+            first.oxbow("volume", "unpin", name)
+        c.wait_quorum(first, "majority")
+        wait_until(lambda: first.oxbow("target", "show", "t")["master_key_id"], "wrapped secrets", every_s=0.1)
+        first.oxbow("backup", "create", "db", "after", "--wait")
+        first.oxbow("backup", "verify", "db")
+        for writer in c.writers:
+            writer.is_wanted = False
+            writer.join()
+            expect(not writer.failure, writer.failure)
+            expect(all(writer.disk.holds(*entry) for entry in enumerate(writer.versions)), "an acknowledged write is missing")
+        clusters.replicas_are_sound_and_equal(c.nodes, *[first.api.volume(name)["id"] for name in c.VOLUMES])
 
 
 def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared():
@@ -451,6 +573,7 @@ TESTS = [
     an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,
     a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
+    a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_again,
     the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,
 ]
 TESTS_OF = {
