@@ -221,7 +221,7 @@ static void raw_print(const struct answer *answer)
 		show_json(text_get(&answer->raw));
 }
 
-void show_list(const struct cli *cli, const struct answer *answer, const char *key,
+void show_rows(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count)
 {
 	const struct js *list = js_get(answer->body, key);
@@ -237,6 +237,12 @@ void show_list(const struct cli *cli, const struct answer *answer, const char *k
 			printf("%s\n", cell);
 		}
 	}
+}
+
+void show_list(const struct cli *cli, const struct answer *answer, const char *key,
+	       const struct column *columns, size_t count)
+{
+	show_rows(cli, answer, key, columns, count);
 	if (js_true(js_get(answer->body, "is_partial")))
 		fail_partial();
 }

@@ -59,6 +59,10 @@ def a_target_that_looks_empty_for_a_moment_loses_no_backup():
         os.rename(node.folder, node.folder + ".away")
         os.mkdir(node.folder)
         refused(node, "mounted", "backup", "list")
+        os.mkdir(node.folder + ".near")
+        node.oxbow("target", "add", "near", node.folder + ".near")
+        refused(node, "mounted", "backup", "list")  # a partial list, too, says which target is missing and why
+        node.oxbow("target", "remove", "near", "--yes")
         refused(node, "mounted", "backup", "delete", "db@two")
         digests["db@four"] = disk.scatter(2).digest()
         node.oxbow("backup", "create", "db", "four")

@@ -147,7 +147,8 @@ static const struct js *ask(struct csi_call *c, const char *method, const char *
 static const struct js *asked(struct csi_call *c, int status, const struct js *answer)
 {
 	const char *hint = text_or(answer, "hint", "");
-	if (!c->code && js_true(js_get(answer, "is_partial")))
+	/* A list of backups has its own reasons to be partial, which csi_backups_list reports. */
+	if (!c->code && js_true(js_get(answer, "is_partial")) && !js_get(answer, "backups"))
 		csi_fail(c, CSI_UNAVAILABLE, "oxbowd has not read the metastore yet; see 'oxbow ready'");
 	if (c->code || status / 100 == 2)
 		return c->code ? NULL : answer;
