@@ -30,6 +30,15 @@ def keeps_growing(values, slack):
     return second + slack < third and third + slack < fourth
 
 
+def memory_keeps_growing(values):
+    """Bounded caches take an hour to fill: sessions with the target, SQLite's pages, events and the volumes' graphs.
+    So memory must still be rising at the end, at half the least rate that keeps_growing notices."""
+    if not keeps_growing(values, SLACK["memory"]):
+        return False
+    seventh, eighth = (min(values[len(values) * i // 8 : len(values) * (i + 1) // 8]) for i in (6, 7))
+    return seventh + SLACK["memory"] / 4 < eighth
+
+
 class Monitor:
     """Prometheus scrapes every node's API over TLS, and evaluates the chart's alerts."""
 
@@ -115,5 +124,6 @@ class Monitor:
 
     def growth_check(self):
         growing = [f"{kind} ({whose}) from {values[len(values) // 4]:.0f} to {values[-1]:.0f}"
-                   for (kind, whose), values in self.series.items() if keeps_growing(values, SLACK[kind])]
+                   for (kind, whose), values in self.series.items()
+                   if (memory_keeps_growing(values) if kind == "memory" else keeps_growing(values, SLACK[kind]))]
         expect(not growing, f"keeps growing: {'; '.join(growing)}")
