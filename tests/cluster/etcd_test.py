@@ -304,8 +304,11 @@ def planted_bugs_are_noticed(etcd):
     numbers = mutant_numbers()
     for mutant, name in (("DOUBT_IS_YES", "each_key_is_one_register"), ("WATCH_SKIPS", "a_watch_hears_each_change_once"), ("WATCH_REPEATS", "a_watch_hears_each_change_once"),
                          ("WATCH_GAP", "the_contract_is_kept")):
-        with Chaos(etcd, 3, 0 if name == "the_contract_is_kept" else CHAOS_S):
-            status, said = c_test(etcd, name, "meta_etcd_mutants_test", mutant=numbers[mutant])
+        for seed in range(3, 9):  # a bug shows only if a fault meets a request at the right moment, so this is a search
+            with Chaos(etcd, seed, 0 if name == "the_contract_is_kept" else CHAOS_S):
+                status, said = c_test(etcd, name, "meta_etcd_mutants_test", mutant=numbers[mutant])
+            if status != 0:
+                break
         expect(status in (None, -6), f"nobody noticed {mutant}: status {status}")
         print(f"   {mutant}: {next((line.strip() for line in said.splitlines() if re.match('  .*([.]c:|for ever)', line)), '')}", flush=True)
 
