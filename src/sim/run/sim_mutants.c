@@ -26,6 +26,8 @@ static const struct {
 #define CLUSTER_MUTANT_SEEDS 300u
 #define NODES_MUTANT_SEEDS   2000u
 
+static bool has_found_real_bug;
+
 static const struct pool_mutant *mutant_list(void)
 {
 	return options.nodes ? nodes_mutants : options.cluster ? cluster_mutants : pool_mutants;
@@ -77,18 +79,23 @@ static bool test_notices(uint32_t mutant)
 
 /* ---- by a seed ------------------------------------------------------------------------------------------------------------- */
 
+static bool seed_fails(uint64_t seed)
+{
+	uint64_t first_seed = options.first_seed;
+	options.first_seed = options.last_seed = seed;
+	bool fails = !seeds_run(false);
+	options.first_seed = first_seed;
+	return fails;
+}
+
 /* By the seed that caught it the last time. */
 static bool hint_holds(uint32_t mutant)
 {
 	const struct sim_hint *hint = sim_hint_find(mutant);
 	if (!hint || !hint->seed)
 		return false;
-	uint64_t first_seed = options.first_seed;
-	options.first_seed = options.last_seed = hint->seed;
 	options.states = hint->states;
-	bool caught = !seeds_run(false);
-	options.first_seed = first_seed;
-	return caught;
+	return seed_fails(hint->seed);
 }
 
 static bool search_finds(void)
@@ -129,6 +136,15 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	if (caught)
 		printf("            %s\n", shared->failure);
 	fflush(stdout);
+	/* A search of thousands of seeds also finds real bugs, which must not pass for the planted one. */
+	mutant_active = 0;
+	options.checker = NULL;
+	if (caught && seed_fails(shared->failed_seed)) {
+		printf("FAILED seed %llu, also with no bug planted: %s\n",
+		       (unsigned long long)shared->failed_seed, shared->failure);
+		fflush(stdout);
+		has_found_real_bug = true;
+	}
 	return caught;
 }
 
@@ -156,7 +172,7 @@ static int run_mutants(bool rare)
 		printf("SKIP %u rare mutants that no seed is known for: minutes each; oxbow-sim-mutants "
 		       "%s--mutants --rare\n",
 		       left, options.cluster ? "--cluster " : "");
-	return caught == total ? EXIT_FINE : EXIT_FAILED;
+	return caught == total && !has_found_real_bug ? EXIT_FINE : EXIT_FAILED;
 }
 
 static int hints_bad(int err, uint32_t line)
