@@ -14,6 +14,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from backup.backup_site import PASSPHRASE, site  # noqa: E402
 from backup.s3_server import s3_running  # noqa: E402
+from encryption import NEW, OLD, key_id, keys_put  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 from kubernetes import chart_test  # noqa: E402
 from kubernetes.chart_test import CHART, IMAGE, containers, helm, rendered  # noqa: E402
@@ -102,6 +103,24 @@ def the_values_become_targets_and_schedules_and_follow_changes():
         node.oxbow("target", "check", "a")
 
 
+def a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted():
+    with harness.scratch_dir() as directory:
+        keys_put(key_file := f"{directory}/key", OLD)
+        with site("--master-key-file", key_file) as node:
+            values = {"backups": {"targets": [{"name": "t", "url": f"file://{node.folder}", "passphraseSecret": "phrase"}]}}
+            pod = pod_start(node, values, {"phrase": {"passphrase": PASSPHRASE}})
+            try:
+                wait_until(pathlib.Path(node.directory, "pod/run/oxbow-backups/applied").exists, "the pod's readiness", 60, 0.1)
+                rounds = len(node.api.events("target.updated"))  # its second round sees the new target, and stores it once more
+                wait_until(lambda: len(node.api.events("target.updated")) > rounds, "the pod's second round", 60, 0.1)
+                keys_put(key_file, NEW)
+                wait_until(lambda: node.oxbow("target", "show", "t")["master_key_id"] == key_id(NEW).hex(), "the new key", 60, 0.5)
+            finally:
+                os.killpg(pod.pid, 15)
+                pod.communicate()
+            node.oxbow("target", "check", "t")
+
+
 def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     expect(("Deployment", "oxbow-backups") not in rendered(), "a pod with nothing to do")
     values = {"backups": {"targets": [{"name": "nas", "url": "file:///mnt/nas/"}], "snapshotClass": {"target": "nas"}}}
@@ -123,6 +142,7 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
 
 TESTS = (
     the_values_become_targets_and_schedules_and_follow_changes,
+    a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted,
     the_class_and_the_folder_are_rendered_and_wrong_values_are_refused,
 )
 
