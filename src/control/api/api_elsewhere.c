@@ -113,6 +113,18 @@ static void query_all_remove(char *target)
 		*all = '\0';
 }
 
+void elsewhere_blame_node(const struct node *n, const struct uuid *node_id, struct node_why *why)
+{
+	char node[NODE_NAME_SIZE], primary[NODE_NAME_SIZE + 32];
+	const size_t len = (size_t)snprintf(primary, sizeof(primary), "the volume's primary, %s, ",
+					    node_call(n, node_id, node));
+	if (strncmp(why->message, primary, len) != 0)
+		return;
+	char *rest = mem_strdup(why->message + len);
+	snprintf(why->message, sizeof(why->message), "node %s %.300s", node, rest);
+	free(rest);
+}
+
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
@@ -148,12 +160,8 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, NULL,
 		      &c->why);
 	free(target);
-	static const char of_volume[] = "the volume's primary, ";
-	if (err && c->is_for_a_node && strncmp(c->why.message, of_volume, strlen(of_volume)) == 0) {
-		char *rest = mem_strdup(c->why.message + strlen(of_volume) + strlen(node) + strlen(", "));
-		snprintf(c->why.message, sizeof(c->why.message), "node %s %.300s", node, rest);
-		free(rest);
-	}
+	if (err && c->is_for_a_node)
+		elsewhere_blame_node(c->api->node, &node_id, &c->why);
 	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
 		snprintf(message, sizeof(message),
 			 "node %s has the volume, but runs %s, which cannot do this", node,

@@ -152,6 +152,10 @@ static const struct js *asked(struct csi_call *c, int status, const struct js *a
 		csi_fail(c, CSI_UNAVAILABLE, "oxbowd has not read the metastore yet; see 'oxbow ready'");
 	if (c->code || status / 100 == 2)
 		return c->code ? NULL : answer;
+	if (strstr(hint, "--no-encrypt")) /* a claim has no options */
+		hint = "the backup is of an encrypted volume; use a StorageClass with master_key_secret, or "
+		       "with "
+		       "encrypted: \"false\"";
 	csi_fail(c, code_of(status, text_or(answer, "error", "")), "%s%s%s",
 		 text_or(answer, "message",
 			 status ? "oxbowd returned no error message" : "oxbowd is unreachable"),

@@ -472,8 +472,13 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 		return err;
 	err = pool_format(disk, &format, *spec->force != '\0');
 	if (err) {
+		const bool is_file = !rt_disk_info(disk)->is_block_device;
 		rt_disk_close(disk);
-		return why_file_failed(why, err, "cannot create a pool on %s", spec->path);
+		why_file_failed(why, err, "cannot create a pool on %s", spec->path);
+		if (err == OXE_TOOSMALL)
+			why_hint(why, "a pool needs at least %u MiB%s", (unsigned)(POOL_SIZE_MIN / MiB),
+				 is_file ? "; --size enlarges the file" : "");
+		return err;
 	}
 	LOG_INFO("pool.created", "pool created", F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
 		 F_STR("path", spec->path));
