@@ -222,6 +222,8 @@ static int checkpoint_run(struct checkpoint *c)
 	int err = reserve_pages(pool);
 	if (!err) {
 		freeze(pool, &f);
+		c->larder_is_due = c->keeps_larder &&
+				   !pool->is_cramped; /* also if the next checkpoint follows at once */
 		err = make_durable(pool, &f);
 	}
 	for (size_t i = 0; i < f.count; i++)
@@ -249,7 +251,7 @@ static void larder_fill(struct checkpoint *c)
 	}
 	c->larder_is_due = false;
 	waitq_wake_all(&c->done);
-	if ((err == OXE_NOSPC) == pool->is_cramped)
+	if ((err && err != OXE_NOSPC) || (err == OXE_NOSPC) == pool->is_cramped)
 		return;
 	pool->is_cramped = err == OXE_NOSPC;
 	if (pool->is_cramped)

@@ -197,7 +197,7 @@ struct super;
 struct checkpoint *checkpoint_new(struct pool *pool);
 void checkpoint_free(struct checkpoint *c);
 void checkpoint_start(struct checkpoint *c, uint64_t replay_seq);
-/* After recovery, which should not wait for it. Does not suspend. */
+/* Once what recovery found is durable: until then a cluster that it took for free may be needed by the next one. Does not suspend. */
 void checkpoint_larder_start(struct checkpoint *c);
 void checkpoint_stop(struct checkpoint *c); /* waits for a running one to end. Suspends. */
 void checkpoint_ask(struct pool *pool);
