@@ -93,6 +93,7 @@ const struct pool_mutant pool_mutants[] = {
 	 .rare = true},
 	{82, "a metadata cluster in a sparse file has no space under it"},
 	{83, "a pool in a sparse file keeps no larder"},
+	{84, "the larder takes clusters before what recovery found is durable", .rare = true},
 	{85, "a merge makes zeroes of what is lost"},
 	{86, "a write over a lost block that did not arrive leaves zeroes"},
 	{87, "a clone that is copied has zeroes where its origin has lost blocks"},

@@ -125,9 +125,8 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	if (!caught && test_notices(m->number))
 		return true;
 	caught = caught || (may_search && search_finds());
-	if (caught)
-		(void)sim_hint_set(&(struct sim_hint){
-			.mutant = m->number, .seed = shared->failed_seed, .states = options.states});
+	const struct sim_hint found = {
+		.mutant = m->number, .seed = shared->failed_seed, .states = options.states};
 	if (!caught && !may_search)
 		return false;
 	printf("%s %3u  seed %-5llu %7llu states %4llu s  %s\n", caught ? "caught" : "MISSED", m->number,
@@ -139,11 +138,13 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	/* A search of thousands of seeds also finds real bugs, which must not pass for the planted one. */
 	mutant_active = 0;
 	options.checker = NULL;
-	if (caught && seed_fails(shared->failed_seed)) {
+	if (caught && seed_fails(found.seed)) {
 		printf("FAILED seed %llu, also with no bug planted: %s\n",
 		       (unsigned long long)shared->failed_seed, shared->failure);
 		fflush(stdout);
 		has_found_real_bug = true;
+	} else if (caught) {
+		(void)sim_hint_set(&found);
 	}
 	return caught;
 }
