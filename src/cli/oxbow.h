@@ -276,7 +276,7 @@ void cell_set(struct js *row, const char *key, void (*add)(struct text *t, const
 /* A table of the objects in `list`; -o json: `answer` as it came; -q: the first column alone. */
 void show_list(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count);
-/* The same for a list that has its own reasons for "is_partial", which the caller prints. */
+/* The same for a caller that deals with "is_partial" itself. */
 void show_rows(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count);
 /* One object, a line a column; without those that say nothing of it. */

@@ -123,6 +123,8 @@ static int job_watch_all(struct cli *cli)
 			fail(EXIT_FAILED, "see 'oxbow node list'",
 			     "jobs may still be running on %s, which did not answer",
 			     terminal_line(js_text(js_at(js_get(a.body, "left_out"), 0))));
+		if (!js_at(jobs, i) && js_true(js_get(a.body, "is_partial")))
+			fail_partial();
 		if (!js_at(jobs, i))
 			return answer_done(&a);
 		follow(cli, js_at(jobs, i));

@@ -125,7 +125,7 @@ void pools_table(const struct cli *cli, struct answer *answer)
 	const struct js *pools = js_get(answer->body, "pools");
 	for (size_t i = 0; i < js_length(pools); i++)
 		pool_complete(js_at(pools, i));
-	show_list(cli, answer, "pools", columns, ARRAY_COUNT(columns));
+	show_rows(cli, answer, "pools", columns, ARRAY_COUNT(columns));
 }
 
 int pool_list(struct cli *cli)
@@ -142,6 +142,8 @@ int pool_list(struct cli *cli)
 			show_remark(cli, "Pool %s/%s: %s.", js_path_text(p, "node"), js_path_text(p, "name"),
 				    *condition ? condition : js_path_text(p, "health_message"));
 	}
+	if (js_true(js_get(a.body, "is_partial")))
+		fail_partial();
 	return answer_done(&a);
 }
 

@@ -204,6 +204,10 @@ static struct rest rest_look(struct cli *cli, const struct place *place)
 	struct answer p = daemon_get(cli, "/v1/pool-records", "", ""),
 		      v = daemon_get(cli, "/v1/volumes", "", "");
 	const struct js *pools = js_get(p.body, "pools"), *volumes = js_get(v.body, "volumes");
+	if (js_true(js_get(p.body, "is_partial")) || js_true(js_get(v.body, "is_partial")))
+		fail(EXIT_FAILED, "'oxbow ready' says why; repeat this command, or run it on another node",
+		     "cannot tell what is left to move: this node has not read the metastore since it "
+		     "started");
 	for (size_t i = 0; i < js_length(pools); i++) {
 		if (strcmp(js_path_text(js_at(pools, i), place->key), place->id) == 0)
 			rest_add_pool(&r, volumes, js_at(pools, i));

@@ -355,7 +355,7 @@ def a_writer_that_is_frozen_in_the_shared_file_is_named():
 
 def a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes():
     lists = ("volume list", "-q volume list", "-o json volume list", "snapshot list", "replica list", "node list", "node pools",
-             "pool list", "job list", "token list", "attachment list --all", "volume clients")
+             "pool list", "job list", "token list", "attachment list --all", "volume clients", "job watch")
     with scratch_dir() as directory:
         link, patient = f"{directory}/link", ("--fail-over", "600")
         os.symlink(directory, link)
