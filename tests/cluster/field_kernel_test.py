@@ -68,8 +68,9 @@ def attached_it_is_a_disk_with_ext4_whose_home_and_replicas_may_be_killed_under_
             call("diff", "-r", "--no-dereference", "/usr/include/linux", mountpoint + "/tree")
         host.detach("db")
         host.expect_nothing("detached")
-        wait_healthy(home)
-        scrub_finds_nothing(home, "db")
+        primary = clusters.wait_primary(nodes)  # a restart that took long was a fail-over
+        wait_healthy(primary)
+        scrub_finds_nothing(primary, "db")
         replicas_are_sound_and_equal(nodes, volume_id)
 
 
