@@ -95,7 +95,7 @@ def steady_growth_is_told_from_noise_and_from_warming_up():
     expect(not growth.keeps_growing([min(i, 30) * 10 + n for i, n in enumerate(noise)], 8), "a cache that fills was taken for a leak")
     leak = [i * MIB // 10 + rng.choice((0, 0, 2, 4)) * MIB for i in range(100)]
     expect(growth.memory_keeps_growing(leak), "a leak of memory was missed")
-    expect(not growth.memory_keeps_growing([min(i, 76) * MIB // 4 for i in range(100)]), "memory that had levelled off was taken for a leak")
+    expect(not growth.memory_keeps_growing([min(i, 76) * MIB // 4 for i in range(100)]), "memory that levelled off was taken for a leak")
 
 
 def each_planted_fault_fails_a_real_cluster():
