@@ -304,11 +304,11 @@ def authentications(daemon):
     secret = daemon.oxbow("volume", "allow", "one", load.HOST, "--generate-secret")["secret"]
     file = load.secret_file(daemon.directory, "secret", secret)
     daemon.api.call("PUT", f"/v1/volumes/one/hosts/{load.HOST}", {"secret": secret, "controller_secret": secret})
-    who = ("--volume", "one", "--host-nqn", load.HOST, "--time", "0.1", "--connect", "1", "--depth", "1")
+    who = ("--volume", "one", "--host-nqn", load.HOST, "--time", "0.1", "--depth", "1")
     for group in ("ffdhe2048", "ffdhe8192"):
-        load.fine(load.bench(daemon, *who, "--secret-file", file, "--controller-secret-file", file, "--dh-group", group))
+        load.fine(load.bench(daemon, *who, "--secret-file", file, "--controller-secret-file", file, "--dh-group", group, "--connect", "30"))
     other = daemon.oxbow("volume", "allow", "one", "nqn.2026-11.test:other", "--generate-secret")["secret"]
-    expect(load.bench(daemon, *who, "--secret-file", load.secret_file(daemon.directory, "other", other))[0] == 3, "refused")
+    expect(load.bench(daemon, *who, "--connect", "1", "--secret-file", load.secret_file(daemon.directory, "other", other))[0] == 3, "refused")
 
 
 def authentications_of_our_own_host_are_read_by_tshark():
