@@ -61,6 +61,7 @@ def a_clone_takes_no_room_in_any_pool_and_outlives_its_origin():
         daemon.api.volume_delete("db")
         harness.wait_until(lambda: clusters.reaped(daemon) == 3, "removal of the origin's copies", 30)
         daemon.qemu_io("copy", "read -P 1 0 1M", "read -P 3 1M 1M", "read -P 1 2M 6M")
+        daemon.api.close_wait("volume", "copy")
         daemon.api.volume_revert("copy", "own")
         daemon.kill()
         mirror_test.no_copy_is_left(daemon, origin_id)
