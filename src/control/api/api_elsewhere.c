@@ -61,15 +61,15 @@ static char *question_of(const struct node *n, const struct api_request *request
 
 /* A node that has not read the metastore since it started lacks the key that questions come with. Every release then refuses them with 403
  * and no revision. That becomes a 503, which callers may repeat, and *lacks_records is set unless it is NULL. */
-static int ask(struct api *api, const struct uuid *node_id, const struct api_request *request,
-	       const struct patience *patience, struct api_reply *reply, bool *lacks_records,
-	       struct node_why *why)
+static int ask(struct api *api, const struct uuid *node_id, bool is_primary,
+	       const struct api_request *request, const struct patience *patience, struct api_reply *reply,
+	       bool *lacks_records, struct node_why *why)
 {
 	struct node *n = api->node;
 	struct text answer = {0};
 	uint32_t status;
 	char *question = question_of(n, request), *body;
-	int err = node_ask(n, node_id, question, patience->connect_ns, patience->answer_ns,
+	int err = node_ask(n, node_id, is_primary, question, patience->connect_ns, patience->answer_ns,
 			   patience->deadline_ns, &answer, &status, why);
 	free(question);
 	if (err) {
@@ -113,18 +113,6 @@ static void query_all_remove(char *target)
 		*all = '\0';
 }
 
-void elsewhere_blame_node(const struct node *n, const struct uuid *node_id, struct node_why *why)
-{
-	char node[NODE_NAME_SIZE], primary[NODE_NAME_SIZE + 32];
-	const size_t len = (size_t)snprintf(primary, sizeof(primary), "the volume's primary, %s, ",
-					    node_call(n, node_id, node));
-	if (strncmp(why->message, primary, len) != 0)
-		return;
-	char *rest = mem_strdup(why->message + len);
-	snprintf(why->message, sizeof(why->message), "node %s %.300s", node, rest);
-	free(rest);
-}
-
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
@@ -156,12 +144,10 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	    strstr(c->route->path, "/{job}"))
 		query_all_remove(target);
 	request.target = target;
-	int err = ask(c->api, &node_id, &request,
+	int err = ask(c->api, &node_id, !c->is_for_a_node, &request,
 		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, NULL,
 		      &c->why);
 	free(target);
-	if (err && c->is_for_a_node)
-		elsewhere_blame_node(c->api->node, &node_id, &c->why);
 	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
 		snprintf(message, sizeof(message),
 			 "node %s has the volume, but runs %s, which cannot do this", node,
@@ -208,7 +194,8 @@ int elsewhere_send(struct api *api, const struct uuid *node_id, const char *meth
 	struct api_reply reply = {0};
 	js_free(body);
 	why_set(why, OXE_NOTREADY, "node %s has no address yet", node_call(api->node, node_id, node));
-	int err = ask(api, node_id, &request, &(struct patience){.answer_ns = timeout_ns}, &reply, NULL, why);
+	int err = ask(api, node_id, false, &request, &(struct patience){.answer_ns = timeout_ns}, &reply,
+		      NULL, why);
 	int status = err ? 0 : reply.status;
 	*answer = reply.body ? js_load(reply.body, reply.body_len_bytes) : NULL;
 	api_reply_free(&reply);
@@ -304,8 +291,8 @@ static void asking_main(void *arg)
 	if (uuid_equal(&a->node->id, node_id(n)))
 		api_handle(a->api, &request, &a->reply);
 	else
-		err = ask(a->api, &a->node->id, &request, &patience, &a->reply, &a->node->lacks_records,
-			  &why);
+		err = ask(a->api, &a->node->id, false, &request, &patience, &a->reply,
+			  &a->node->lacks_records, &why);
 	a->node->status = err ? 0 : a->reply.status;
 	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
 	outcome_note(a->api, a->node, asked_ns);

@@ -204,8 +204,6 @@ struct js *show_process(struct node *n);
 
 /* api_elsewhere.c: ask the node that c->why names. On an error c->why says why it did not answer. Suspends. */
 OX_CHECKED int elsewhere_ask(struct call *c, struct api_reply *reply);
-/* For a request that concerns no volume: rewords why that node did not answer. */
-void elsewhere_blame_node(const struct node *n, const struct uuid *node_id, struct node_why *why);
 
 /* For a function to return: that node is to answer the call. */
 OX_CHECKED int call_forward(struct call *c, const struct uuid *node_id);

@@ -43,8 +43,6 @@ static void check_elsewhere(struct node_check *check)
 			check->state = strcmp(document_text(said, "state"), "ok") == 0 ? "ok" : "failed";
 		why_set(&check->why, OXE_NOTREADY, "%s", document_text(said ? said : answer, "message"));
 		why_hint(&check->why, "%s", document_text(said, "hint"));
-	} else {
-		elsewhere_blame_node(n, &check->node_id, &check->why);
 	}
 	js_free(answer);
 }

@@ -92,21 +92,22 @@ static int question_ask(struct node *n, const struct fact_node *f, const struct 
 	return err;
 }
 
-static void failed(struct node *n, const struct uuid *node_id, int err, const char *words,
+static void failed(struct node *n, const struct uuid *node_id, bool is_primary, int err, const char *words,
 		   struct node_why *why)
 {
 	char name[NODE_NAME_SIZE];
 	bool in_doubt = err == OXE_INDOUBT;
-	why_set(why, OXE_NOTREADY, "the volume's primary, %s, %s: %s", node_call(n, node_id, name),
+	why_set(why, OXE_NOTREADY, "%s %s%s %s: %s", is_primary ? "the volume's primary," : "node",
+		node_call(n, node_id, name), is_primary ? "," : "",
 		in_doubt ? "received the request but did not report the outcome" : "is unreachable", words);
 	why_hint(why, "%s",
 		 in_doubt ? "check whether the change was applied, or try again"
 			  : "'oxbow node list' shows which nodes are online");
 }
 
-int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t connect_ns,
-	     uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer, uint32_t *status,
-	     struct node_why *why)
+int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const char *question,
+	     uint64_t connect_ns, uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer,
+	     uint32_t *status, struct node_why *why)
 {
 	char words[160], address[FACT_TEXT_MAX];
 	struct question q = {.node_id = *node_id};
@@ -126,7 +127,7 @@ int node_ask(struct node *n, const struct uuid *node_id, const char *question, u
 		options.tls = options.secret != NULL;
 		err = question_ask(n, f, &options, question, answer, status, words);
 		if (err)
-			failed(n, &q.node_id, err, words, why);
+			failed(n, &q.node_id, is_primary, err, words, why);
 	}
 	question_end(n, &q);
 	return err ? OXE_NOTREADY : 0;

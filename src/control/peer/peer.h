@@ -75,10 +75,10 @@ struct node_why;
 void peers_init(struct node *n);
 void peers_free(struct node *n);
 /* Ask another node's API (control/api). Appends its answer. On an error `why` says what came of it, or is as it was if that node cannot be
- * asked at all. The times are as in peer_options. Suspends. */
-OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, const char *question, uint64_t connect_ns,
-			uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer, uint32_t *status,
-			struct node_why *why);
+ * asked at all. With `is_primary` it calls that node the volume's primary. The times are as in peer_options. Suspends. */
+OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const char *question,
+			uint64_t connect_ns, uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer,
+			uint32_t *status, struct node_why *why);
 /* peer_probe() for a node of the cluster. Without a usable address nothing is known against it: 0. Suspends. */
 OX_CHECKED int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns);
 /* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */
