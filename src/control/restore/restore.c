@@ -597,8 +597,10 @@ int restore_promote(struct restores *r, const char *volume_ref, struct job *out,
 static int snapshot_of_volume(struct node *n, const struct volume_io *io, const char *snapshot,
 			      struct node_snapshot *out, struct node_why *why)
 {
-	char *ref = mem_printf("%s@%s", uuid_format(&io->id, (char[UUID_TEXT_LEN + 1]){0}), snapshot);
-	int err = node_snapshot_get(n, strchr(snapshot, '@') ? snapshot : ref, out, why);
+	char id[UUID_TEXT_LEN + 1];
+	char *ref = strchr(snapshot, '@') ? mem_strdup(snapshot)
+					  : mem_printf("%s@%s", uuid_format(&io->id, id), snapshot);
+	int err = node_snapshot_get(n, ref, out, why);
 	free(ref);
 	if (!err && !uuid_equal(&out->info.volume_id, &io->id))
 		return why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", io->name, snapshot);
