@@ -116,9 +116,20 @@ static void members_problems_print(const struct js *members)
 	}
 	if (up < js_length(members))
 		printf("  hint: %zu of %zu members respond, and etcd needs %zu. Start or replace it before "
-		       "you "
-		       "reboot another; see 'oxbow cluster status'\n",
+		       "you reboot another; see 'oxbow cluster status'. After replacing a member of your own "
+		       "etcd, repeat 'oxbow cluster init' and 'oxbow cluster join'\n",
 		       up, js_length(members), js_length(members) / 2 + 1);
+}
+
+static bool has_online_namesake(const struct js *nodes, const struct js *node)
+{
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		const struct js *other = js_at(nodes, i);
+		if (other != node && js_true(js_get(other, "is_alive")) &&
+		    strcmp(js_path_text(other, "name"), js_path_text(node, "name")) == 0)
+			return true;
+	}
+	return false;
 }
 
 static void nodes_problems_print(const struct js *nodes, bool has_metastore)
@@ -130,6 +141,10 @@ static void nodes_problems_print(const struct js *nodes, bool has_metastore)
 		if (since.len_bytes)
 			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
 			       text_get(&since));
+		if (has_metastore && !js_true(js_get(n, "is_alive")) && has_online_namesake(nodes, n))
+			printf("two nodes are named %s, and one of them is offline\n"
+			       "  hint: if the other one replaces it, run 'oxbow node forget %s --yes'\n",
+			       js_path_text(n, "name"), js_path_text(n, "id"));
 		if (since.len_bytes && has_metastore && js_true(js_get(n, "is_alive")) &&
 		    !*js_path_text(n, "limit_reached"))
 			printf("  hint: its heartbeat has not ended. If this lasts, it is running: check "

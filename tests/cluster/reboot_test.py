@@ -296,6 +296,20 @@ def a_node_does_not_leave_while_it_forwards_a_client():
         oxbow(second, "cluster", "leave", "--yes")
 
 
+def the_status_tells_a_lost_node_from_its_replacement_of_the_same_name():
+    with clusters.quick_cluster() as (directory, nodes):
+        lost_id = next(node["id"] for node in nodes[0].api.call("GET", "/v1/nodes")["nodes"] if node["name"] == "n2")
+        nodes[2].kill()
+        wait_until(lambda: not clusters.all_are_alive(nodes[:2]), "the end of its heartbeat", every_s=0.1)
+        expect("two nodes are named" not in nodes[0].text("status", status=None), "there is only one")
+        os.rename(nodes[2].directory, f"{directory}/lost")
+        with harness.running(clusters.quick_node(directory, 2)):
+            hint = f"oxbow node forget {lost_id} --yes"
+            wait_until(lambda: hint in nodes[0].text("status", status=None), "the lost node's UUID in the status", every_s=0.1)
+            nodes[0].cli(*hint.split()[1:])
+            expect("two nodes are named" not in nodes[0].text("status", status=None), "it is still named")
+
+
 TESTS = [
     no_reboot_is_approved_that_ends_the_majority_of_etcd,
     maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up,
@@ -307,6 +321,7 @@ TESTS = [
     a_replaced_pool_that_a_restored_metastore_lists_gets_no_replica_and_can_be_exported,
     a_node_that_leaves_while_it_registers_leaves_no_record,
     a_node_does_not_leave_while_it_forwards_a_client,
+    the_status_tells_a_lost_node_from_its_replacement_of_the_same_name,
 ]
 
 if __name__ == "__main__":

@@ -194,8 +194,8 @@ void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info,
 		 is_failing ? ", so the pool gets no new replicas" : "");
 	js_set_text(condition, "message", text);
 	snprintf(text, sizeof(text),
-		 "replace the disk after 'oxbow pool evacuate %s', or keep it with 'oxbow pool clear-errors "
-		 "%s'",
+		 "replace the disk with 'oxbow pool replace %s PATH' on its node, or keep it with "
+		 "'oxbow pool clear-errors %s'",
 		 info->name, info->name);
 	js_set_text(condition, "hint", text);
 	js_set_time(condition, "since", 0);
