@@ -108,7 +108,7 @@ void backups_table(const struct cli *cli, const struct answer *answer)
 	columns[count++] = (struct column){"DATA", "data_bytes", COLUMN_SIZE};
 	columns[count++] = (struct column){"ADDED", "sent_bytes", COLUMN_SIZE};
 	columns[count++] = (struct column){"STATE", "state", COLUMN_TEXT};
-	show_rows(cli, answer, "backups", columns, count);
+	show_list(cli, answer, "backups", columns, count);
 }
 
 int backup_list_run(struct cli *cli)

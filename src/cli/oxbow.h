@@ -263,8 +263,8 @@ _Noreturn void fail(int status, const char *hint, const char *format, ...) OX_PR
 /* What helps against a refusal, or "". */
 const char *answer_hint(const struct answer *answer);
 _Noreturn void fail_answer(const struct cli *cli, const struct answer *answer);
-/* For an answer with "is_partial". show_list calls it after the rows that there are. */
-_Noreturn void fail_partial(void);
+/* For an answer with "lacks_records". show_list calls it after the rows that there are. */
+_Noreturn void fail_lacking_records(void);
 
 enum column_kind { COLUMN_TEXT, COLUMN_SIZE, COLUMN_COUNT, COLUMN_TIME, COLUMN_YES, COLUMN_LIST };
 struct column {
@@ -276,7 +276,7 @@ void cell_set(struct js *row, const char *key, void (*add)(struct text *t, const
 /* A table of the objects in `list`; -o json: `answer` as it came; -q: the first column alone. */
 void show_list(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count);
-/* The same for a caller that deals with "is_partial" itself. */
+/* The same for a caller that deals with "lacks_records" itself. */
 void show_rows(const struct cli *cli, const struct answer *answer, const char *key,
 	       const struct column *columns, size_t count);
 /* One object, a line a column; without those that say nothing of it. */

@@ -119,16 +119,18 @@ static int job_watch_all(struct cli *cli)
 		while (strcmp(js_path_text(js_at(jobs, i), "kind"), "standby") ==
 		       0) /* it never ends by itself */
 			i++;
-		if (!js_at(jobs, i) && js_length(js_get(a.body, "left_out")))
+		if (js_at(jobs, i)) {
+			follow(cli, js_at(jobs, i));
+			answer_free(&a);
+			continue;
+		}
+		if (js_length(js_get(a.body, "left_out")))
 			fail(EXIT_FAILED, "see 'oxbow node list'",
 			     "jobs may still be running on %s, which did not answer",
 			     terminal_line(js_text(js_at(js_get(a.body, "left_out"), 0))));
-		if (!js_at(jobs, i) && js_true(js_get(a.body, "is_partial")))
-			fail_partial();
-		if (!js_at(jobs, i))
-			return answer_done(&a);
-		follow(cli, js_at(jobs, i));
-		answer_free(&a);
+		if (js_true(js_get(a.body, "lacks_records")))
+			fail_lacking_records();
+		return answer_done(&a);
 	}
 }
 

@@ -142,8 +142,8 @@ int pool_list(struct cli *cli)
 			show_remark(cli, "Pool %s/%s: %s.", js_path_text(p, "node"), js_path_text(p, "name"),
 				    *condition ? condition : js_path_text(p, "health_message"));
 	}
-	if (js_true(js_get(a.body, "is_partial")))
-		fail_partial();
+	if (js_true(js_get(a.body, "lacks_records")))
+		fail_lacking_records();
 	return answer_done(&a);
 }
 

@@ -505,8 +505,8 @@ int replica_list(struct cli *cli)
 	char *target =
 		cli->arg_count ? target_of("/v1/volumes/", cli->args[0], "") : mem_strdup("/v1/volumes");
 	struct answer a = answer_checked(cli, daemon_get_all(cli, target));
-	if (js_true(js_get(a.body, "is_partial")))
-		fail_partial();
+	if (js_true(js_get(a.body, "lacks_records")))
+		fail_lacking_records();
 	const struct js *volumes = js_get(a.body, "volumes");
 	struct uuid id;
 	if (cli->values[OPT_IN_POOL]) {

@@ -27,7 +27,7 @@ void fail(int status, const char *hint, const char *format, ...)
 	exit(status);
 }
 
-void fail_partial(void)
+void fail_lacking_records(void)
 {
 	fail(EXIT_FAILED, "'oxbow ready' says why; or ask another node",
 	     "the list is incomplete, because this node has not read the metastore yet");
@@ -243,8 +243,8 @@ void show_list(const struct cli *cli, const struct answer *answer, const char *k
 	       const struct column *columns, size_t count)
 {
 	show_rows(cli, answer, key, columns, count);
-	if (js_true(js_get(answer->body, "is_partial")))
-		fail_partial();
+	if (js_true(js_get(answer->body, "lacks_records")))
+		fail_lacking_records();
 }
 
 /* A list has a line an element, under the first. */

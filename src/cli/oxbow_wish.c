@@ -204,7 +204,7 @@ static struct rest rest_look(struct cli *cli, const struct place *place)
 	struct answer p = daemon_get(cli, "/v1/pool-records", "", ""),
 		      v = daemon_get(cli, "/v1/volumes", "", "");
 	const struct js *pools = js_get(p.body, "pools"), *volumes = js_get(v.body, "volumes");
-	if (js_true(js_get(p.body, "is_partial")) || js_true(js_get(v.body, "is_partial")))
+	if (js_true(js_get(p.body, "lacks_records")) || js_true(js_get(v.body, "lacks_records")))
 		fail(EXIT_FAILED, "'oxbow ready' says why; repeat this command, or run it on another node",
 		     "cannot tell what is left to move: this node has not read the metastore since it "
 		     "started");

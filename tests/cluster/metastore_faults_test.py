@@ -372,7 +372,7 @@ def a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes()
             wait_until(lambda: "local" in node.cli("-q", "volume", "list", status=None).stdout, "local volume in the list", every_s=0.05)
             for words in lists:
                 node.refuses("the list is incomplete", *words.split())
-            expect(node.api.call("GET", "/v1/volumes")["is_partial"], "the API's list does not say so")
+            expect(node.api.call("GET", "/v1/volumes")["lacks_records"], "the API's list does not say so")
             expect(node.cli("-q", "pool", "list").stdout == "p0\n", "this node's own pools need no metastore")
             expect("metastore is unreachable" in node.cli("status", status=1).stdout, "the status does not name the cause")
             wait_until(lambda: node.logged("nvmf.listening")[1:], "listener for other nodes")

@@ -15,6 +15,7 @@ import harness  # noqa: E402
 from attach import attach_test  # noqa: E402
 from backup import longhorn_fixture  # noqa: E402
 from backup.backup_site import PASSPHRASE, file_with, packs, site  # noqa: E402
+from encryption import OLD, keys_put  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes.csi_snapshots_test import cluster_and_driver, expect_refusal  # noqa: E402
 from kubernetes.csi_test import DISK, Driver, create  # noqa: E402
@@ -27,8 +28,8 @@ def pairs(**parameters):
 
 
 @contextlib.contextmanager
-def lone_driver():
-    with site() as node:
+def lone_driver(*options):
+    with site(*options) as node:
         it = Driver(node.directory, node, attach_test.Host(node.directory, node.socket))
         it.start()
         try:
@@ -187,6 +188,28 @@ def backups_are_paged_cancelled_and_deleted_and_mistakes_have_the_specified_code
         expect(when_ready(it, request).snapshot_id != handles[0], "the name can be used again")
 
 
+def a_missing_key_and_a_target_that_is_away_are_named_in_the_terms_of_a_claim():
+    with harness.scratch_dir() as directory:
+        keys_put(f"{directory}/key", OLD)
+        with lone_driver("--master-key-file", f"{directory}/key") as (node, it):
+            passphrase = file_with(node, "passphrase", PASSPHRASE)
+            node.oxbow("target", "add", "t", f"file://{node.folder}", "--passphrase-file", passphrase)
+            volume = create(it, "pvc-1", SIZE, how=DISK, parameters=pairs(encrypted="true"))
+            handle = when_ready(it, snapshot_request(volume, "one")).snapshot_id
+            it.controller("DeleteVolume", volume_id=volume.volume_id)
+            keys_put(f"{directory}/key")
+            node.restart()
+            node.oxbow("target", "update", "t", "--passphrase-file", passphrase)
+            code, said = it.refused(it.controller, "CreateVolume", **from_handle(handle))
+            expect("StorageClass with master_key_secret" in said and "--no-encrypt" not in said, f"{code}: {said}")
+
+            node.oxbow("target", "add", "other", f"file://{directory}/other")
+            os.rename(node.folder, f"{node.folder}.away")
+            node.restart()
+            code, said = it.refused(it.controller, "ListSnapshots")
+            expect(code == "UNAVAILABLE" and "cannot list all backups" in said, f"{code}: {said}")
+
+
 def a_longhorn_backup_is_a_snapshot_under_either_handle():
     with lone_driver() as (node, it):
         old = longhorn_fixture.Volume(node.folder, "pvc-old", SIZE)
@@ -222,6 +245,7 @@ TESTS = (
     a_backup_outlives_its_volume_and_its_cluster_and_is_restored_larger_in_another,
     an_instant_restore_is_handed_out_while_it_is_still_being_filled,
     backups_are_paged_cancelled_and_deleted_and_mistakes_have_the_specified_codes,
+    a_missing_key_and_a_target_that_is_away_are_named_in_the_terms_of_a_claim,
     a_longhorn_backup_is_a_snapshot_under_either_handle,
     a_class_puts_a_volume_under_schedules_whose_snapshots_do_not_keep_it_from_being_deleted,
 )

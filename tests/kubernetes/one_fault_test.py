@@ -107,6 +107,17 @@ class FakeApi(socketserver.ThreadingUnixStreamServer):
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
+        do_PATCH = do_GET
+
+
+def a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_nothing_yet():
+    with harness.scratch_dir() as directory, FakeApi(f"{directory}/socket", FakeApi.Handler) as daemon:
+        threading.Thread(target=daemon.serve_forever, daemon=True).start()
+        for more, status, wanted in (({}, 0, "is empty"), ({"lacks_records": True}, 1, "cannot tell what is left")):
+            daemon.answers = {"/v1/nodes/a": {"id": "1"}, "/v1/pool-records": {"pools": [], **more}, "/v1/volumes": {"volumes": [], **more}}
+            done = subprocess.run([harness.OXBOW, "-s", daemon.server_address, "node", "drain", "a", "--wait"],
+                                  capture_output=True, text=True, check=False)
+            expect(done.returncode == status and wanted in done.stdout + done.stderr, f"{done}")
 
 
 def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node():
@@ -167,6 +178,7 @@ def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node()
 TESTS = (
     a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays,
     a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller,
+    a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_nothing_yet,
     the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node,
 )
 

@@ -113,14 +113,15 @@ export function Volumes({ place: { query } }: { place: Place }) {
           </div>
         )}
         <Loaded from={list}>
-          {({ volumes, total = 0, left_out = [] }) => (
+          {({ volumes, total = 0, left_out = [], lacks_records }) => (
             <>
+              {lacks_records && <Notice tone="unknown">This node has not read the metastore yet, so the list lacks the replicated volumes.</Notice>}
               {left_out.length > 0 && <Notice tone="unknown">The local volumes in {left_out.join(", ")} cannot be listed from here.</Notice>}
               {volumes.length > 0 ? (
                 <Table label="Volumes" head={[mayChange && selectAll, sorted("Name", "name"), sorted("Health", "health"), "Replicas", sorted("Size", "size"), "Used", sorted("Primary", "node"), "Labels"]}>
                   {volumes.map(row)}
                 </Table>
-              ) : search || health ? (
+              ) : lacks_records ? null : search || health ? (
                 <Empty icon="volume" title="No volume matches">
                   <a href="#/volumes">Show all volumes</a>
                 </Empty>

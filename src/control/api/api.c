@@ -659,12 +659,12 @@ static int call_run(struct call *c)
 		err = call_creation_admit(c);
 	const bool lists_records = c->route->lists == LISTS_RECORDS ||
 				   (c->route->lists == LISTS_RECORDS_WITH_ALL && arg_bool(c, "all"));
-	const bool is_partial =
+	const bool lacks_records =
 		lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
 	if (!err)
 		err = route_run(c);
-	if (!err && is_partial)
-		js_set_bool(c->result, "is_partial", true);
+	if (!err && lacks_records)
+		js_set_bool(c->result, "lacks_records", true);
 	/* Behind a load balancer, the caller may have created or renamed it a moment ago on another node. */
 	const struct api_caller *caller = c->request->caller;
 	if (err == OXE_NOENT && caller && (caller->token_id || *caller->user) &&

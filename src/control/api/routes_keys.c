@@ -42,10 +42,12 @@ int encryption_take(struct call *c, const char *inherited, bool is_replicated, s
 	int err = is_replicated ? versions_check(c->api->node, &c->why) : 0;
 	if (!err)
 		err = master_keys_data_key_create(c->api->node, name, &spec->key, &c->why);
-	if (err == OXE_NOKEY && name == inherited && *inherited)
+	if (err == OXE_NOKEY && name == inherited && *inherited) {
+		c->why.reason = "BackupNeedsMasterKey";
 		why_hint(&c->why,
 			 "the backup is of an encrypted volume; choose a key from 'oxbow key list' with "
 			 "--master-key NAME, or restore it unencrypted with --no-encrypt");
+	}
 	return err;
 }
 

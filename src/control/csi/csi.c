@@ -147,15 +147,14 @@ static const struct js *ask(struct csi_call *c, const char *method, const char *
 static const struct js *asked(struct csi_call *c, int status, const struct js *answer)
 {
 	const char *hint = text_or(answer, "hint", "");
-	/* A list of backups has its own reasons to be partial, which csi_backups_list reports. */
-	if (!c->code && js_true(js_get(answer, "is_partial")) && !js_get(answer, "backups"))
+	if (!c->code && js_true(js_get(answer, "lacks_records")))
 		csi_fail(c, CSI_UNAVAILABLE, "oxbowd has not read the metastore yet; see 'oxbow ready'");
 	if (c->code || status / 100 == 2)
 		return c->code ? NULL : answer;
-	if (strstr(hint, "--no-encrypt")) /* a claim has no options */
+	/* The daemon's hint names options, and a claim has none. */
+	if (strcmp(csi_field(answer, "reason"), "BackupNeedsMasterKey") == 0)
 		hint = "the backup is of an encrypted volume; use a StorageClass with master_key_secret, or "
-		       "with "
-		       "encrypted: \"false\"";
+		       "with encrypted: \"false\"";
 	csi_fail(c, code_of(status, text_or(answer, "error", "")), "%s%s%s",
 		 text_or(answer, "message",
 			 status ? "oxbowd returned no error message" : "oxbowd is unreachable"),
