@@ -1,13 +1,16 @@
+# Every block of every test goes through these loops.
+loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
+  include_directories: inc, c_args: untraced, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
-  'address.c', 'base64.c', 'budget.c', 'crc32c.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c', 'prng.c',
+  'address.c', 'base64.c', 'budget.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
   'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c',
-  include_directories: inc, override_options: busy)
+  objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)
 
 # Every *_test.c links this: main() and the CHECK macros' other half. Tests themselves are compiled in half the time, and run but once.
 test_dep = declare_dependency(
   link_with: static_library('test_main', 'test_main.c', include_directories: inc),
-  compile_args: {'1': ['-O0'], '3': ['-O1']}.get(get_option('optimization'), []),
+  compile_args: {'1': ['-O0'], '3': ['-O1']}.get(get_option('optimization'), []) + untraced,
   dependencies: base_dep)
 
 test('address', executable('address_test', 'address_test.c', dependencies: test_dep), suite: 'unit')

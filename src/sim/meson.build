@@ -1,6 +1,6 @@
 sim_lib = static_library('sim',
   'sim_disk.c', 'sim_image.c', 'sim_loop.c', 'sim_medium.c', 'sim_net.c', 'sim_reactors.c', 'sim_trace.c',
-  include_directories: inc, dependencies: rt_dep, override_options: busy)
+  include_directories: inc, dependencies: rt_dep, c_args: untraced, override_options: busy)
 sim_dep = declare_dependency(link_with: sim_lib, dependencies: rt_dep, include_directories: inc)
 
 test('sim', executable('sim_test', 'sim_test.c', dependencies: [sim_dep, test_dep]), suite: 'unit')
@@ -11,7 +11,7 @@ test('sim_reactors', executable('sim_reactors_test', 'sim_reactors_test.c', depe
 sim_pool_lib = static_library('sim_pool',
   'pool/pool_content.c', 'pool/pool_damage.c', 'pool/pool_model.c', 'pool/pool_mutants.c', 'pool/pool_run.c',
   'pool/pool_spread.c', 'pool/pool_value.c', 'pool/pool_work.c',
-  c_args: '-DOXBOW_MUTANTS', # it reads pools that are narrow, too
+  c_args: ['-DOXBOW_MUTANTS'] + untraced, # it reads pools that are narrow, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_pool_dep = declare_dependency(link_with: sim_pool_lib, dependencies: sim_dep, include_directories: inc)
 
@@ -61,7 +61,7 @@ sim_cluster_lib = static_library('sim_cluster',
   'cluster/cluster_progress.c', 'cluster/cluster_quorum.c', 'cluster/cluster_refuse.c', 'cluster/cluster_repair.c', 'cluster/cluster_rest.c', 'cluster/cluster_rollback.c',
   'cluster/cluster_decay.c', 'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_status.c',
   'cluster/cluster_story.c', 'cluster/cluster_views.c',
-  c_args: '-DOXBOW_MUTANTS', # it aims at the regions and map pages of narrow pools, too
+  c_args: ['-DOXBOW_MUTANTS'] + untraced, # it aims at the regions and map pages of narrow pools, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_cluster_dep = declare_dependency(link_with: sim_cluster_lib, dependencies: [sim_dep, engine_dep, mirror_dep, replica_dep, store_dep],
   include_directories: inc)

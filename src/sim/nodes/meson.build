@@ -6,7 +6,7 @@ sim_nodes_dep = declare_dependency(dependencies: sim_nodes_deps,
     'nodes_keys.c', 'nodes_leases.c', 'nodes_model.c', 'nodes_mutants.c', 'nodes_operator.c', 'nodes_path.c', 'nodes_primaries.c',
     'nodes_progress.c', 'nodes_quorum.c', 'nodes_recovery.c', 'nodes_restores.c', 'nodes_run.c', 'nodes_tokens.c', 'nodes_viewer.c', 'nodes_witness.c',
     'nodes_world.c',
-    include_directories: inc, dependencies: sim_nodes_deps))
+    include_directories: inc, c_args: untraced, dependencies: sim_nodes_deps))
 
 # The files of the control plane that have planted bugs. oxbow-sim-mutants compiles them again.
 control_mutant_sources = files('../../control/api/metrics/metrics_health.c', '../../control/health/health.c',
