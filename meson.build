@@ -34,6 +34,8 @@ endif
 products = not fuzzing # with the fuzz targets come unit tests, and nothing that has planted bugs or is run by hand
 busy = fuzzing ? ['optimization=1'] : [] # of what tests spend their time in; it takes twice as long to compile
 untraced = fuzzing ? ['-fno-sanitize=fuzzer-no-link'] : [] # for what decodes no input: its paths tell a fuzzer nothing, and tracing them is slow
+# A process that is killed in the simulator leaves its memory behind.
+killed_processes = environment({'ASAN_OPTIONS': 'detect_leaks=0'}, method: 'append', separator: ':')
 # plant.process(sources) makes copies of them with the planted bugs. A target has its own copies, or links a *_mutants archive.
 plant = generator(find_program('tests/planted/plant.py'), output: '@PLAINNAME@', depfile: '@PLAINNAME@.d',
   arguments: ['@INPUT@', '@OUTPUT@', '@DEPFILE@'])

@@ -36,9 +36,6 @@ test('nvme_sim', executable('nvme_sim_test', 'simulated/nvme_sim_test.c', '../sr
 test('nvme_mirror', executable('nvme_mirror_test', 'simulated/nvme_mirror_test.c', '../src/bench/bench_load.c',
   dependencies: [nvmf_dep, nvme_host_dep, mirror_double_dep]), suite: ['unit', 'heavy'], timeout: 240)
 
-# A process that is killed in the simulator leaves its memory behind.
-killed_processes = environment({'ASAN_OPTIONS': 'detect_leaks=0'}, method: 'append', separator: ':')
-
 test('large_volume', executable('large_volume_test', 'simulated/large_volume_test.c', dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
 
 # A copy on another node: client, network, target, server, pool.

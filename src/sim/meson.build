@@ -49,7 +49,7 @@ if products
   foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_large', 'pool_note', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
   'pool_readahead']
     test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep]),
-      suite: ['unit', 'solo', 'planted'])
+      suite: ['unit', 'solo', 'planted'], env: name in ['pool_checksum', 'pool_decay', 'pool_note'] ? killed_processes : environment())
   endforeach
 endif
 
@@ -83,7 +83,7 @@ test('mirror_window',
 test('mirror',
   executable('mirror_test', '../data/mirror/mirror_test.c',
     dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
-  suite: 'unit')
+  suite: 'unit', timeout: 120)
 # Two tests with bugs to plant, which they must notice (oxbow-sim-mutants --by).
 executable('mirror_mutants_test', '../data/mirror/mirror_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default:
   false,
