@@ -121,12 +121,11 @@ static void members_problems_print(const struct js *members)
 		       up, js_length(members), js_length(members) / 2 + 1);
 }
 
-static bool has_online_namesake(const struct js *nodes, const struct js *node)
+static bool is_any_online_named(const struct js *nodes, const char *name)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
-		const struct js *other = js_at(nodes, i);
-		if (other != node && js_true(js_get(other, "is_alive")) &&
-		    strcmp(js_path_text(other, "name"), js_path_text(node, "name")) == 0)
+		const struct js *n = js_at(nodes, i);
+		if (js_true(js_get(n, "is_alive")) && strcmp(js_path_text(n, "name"), name) == 0)
 			return true;
 	}
 	return false;
@@ -141,7 +140,8 @@ static void nodes_problems_print(const struct js *nodes, bool has_metastore)
 		if (since.len_bytes)
 			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
 			       text_get(&since));
-		if (has_metastore && !js_true(js_get(n, "is_alive")) && has_online_namesake(nodes, n))
+		if (has_metastore && !js_true(js_get(n, "is_alive")) &&
+		    is_any_online_named(nodes, js_path_text(n, "name")))
 			printf("two nodes are named %s, and one of them is offline\n"
 			       "  hint: if the other one replaces it, run 'oxbow node forget %s --yes'\n",
 			       js_path_text(n, "name"), js_path_text(n, "id"));

@@ -147,7 +147,7 @@ static bool find_key(void *ctx, const char *identity, struct tls_psk *out)
 		return false;
 	if (nvmf_foreign_knows(c->server, name.subnqn))
 		is_found = is_key(&c->server->foreign_tls_key, identity, &name, out);
-	else if (strstr(name.subnqn, NVME_NQN_NODE_PREFIX) == name.subnqn)
+	else if (nvme_nqn_to_node(name.subnqn, &(struct uuid){0}) == 0)
 		nvmf_drop(c, "it expects another node at this address");
 	else if (c->server->options.tls == NVMF_TLS_OFF)
 		nvmf_drop(c, "TLS for volumes is disabled on this node (--nvme-tls)");
