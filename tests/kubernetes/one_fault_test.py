@@ -107,7 +107,10 @@ class FakeApi(socketserver.ThreadingUnixStreamServer):
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
-        do_PATCH = do_GET
+
+        def do_PATCH(self):
+            self.rfile.read(int(self.headers["Content-Length"]))  # closing with unread input would reset the connection
+            self.do_GET()
 
 
 def a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_nothing_yet():
