@@ -6,6 +6,7 @@ Add a release's new formats to SESSION and RECORDS first. Needs root, etcd, MinI
 """
 import hashlib
 import json
+import mmap
 import os
 import pathlib
 import subprocess
@@ -21,6 +22,7 @@ from backup.s3_server import s3_running  # noqa: E402
 from encryption import NEW, OLD  # noqa: E402
 
 ROOT = pathlib.Path(FIXED_ROOT)
+CHUNK_BYTES = 64 * 1024
 HOST = "nqn.2026-01.com.example:"
 SESSION = f"""cluster set --rebalance off --scrub-every never --default-replicas 2
 volume create secret --size 2M --replicas 3 --encrypt --min-in-sync 2 --quorum majority --label tier=gold --iops 5000
@@ -121,6 +123,22 @@ def digest(node: Node, export: str) -> str:
     return hashlib.sha256(node.read(export)).hexdigest()
 
 
+def backup_with_skipped_chunk(node: Node) -> dict[str, list[str]]:
+    """The second chunk of a volume rots before it is backed up. An export has zeroes there."""
+    good, rotten = b"a chunk that is saved".ljust(CHUNK_BYTES), b"a chunk that rots"
+    node.oxbow("volume", "create", "holed", "--size", "1M", "--pool", node.pool)
+    handle = node.open("holed")
+    handle.pwrite(good + rotten.ljust(CHUNK_BYTES) + good, 0)
+    handle.flush()
+    handle.shutdown()
+    with open(node.image, "r+b") as pool, mmap.mmap(pool.fileno(), 0) as view:
+        view[view.find(rotten)] ^= 1
+        view.flush()
+    node.oxbow("target", "add", "holed", f"file://{ROOT}/holed")
+    node.oxbow("backup", "create", "holed", "one", "--target", "holed", "--skip-damaged", "--wait")
+    return {"holed@one": ["holed", hashlib.sha256((good + bytes(CHUNK_BYTES) + good).ljust(1 << 20, b"\0")).hexdigest()]}
+
+
 def chosen(answer: dict[str, Any], paths: str) -> dict[str, Any]:
     kept: dict[str, Any] = {}
     for path in paths.split():
@@ -141,6 +159,7 @@ def features_use(nodes: list[Node]) -> dict[str, Any]:
         first.oxbow(*words)
         if step.startswith("backup create"):
             backups[f"{words[2]}@{words[3]}"] = [words[5], digest(first, words[2])]
+    damaged_backups = backup_with_skipped_chunk(first)
     for node, options in ((behind, ()), (first, ("--force",)), (second, ("--incoming",))):
         node.oxbow("lease", "take", "leased", *options)
     node_id = first.ask("/v1/host/paths")["node_id"]
@@ -165,13 +184,13 @@ def features_use(nodes: list[Node]) -> dict[str, Any]:
     records = {question: chosen(first.ask(question), paths) for question, paths in RECORDS.items()}
     restores = {"secret@three": chosen(first.ask("volume show secret"), "labels limits mirror.min_in_sync mirror.quorum_setting")}
     return {"exports": exports, "backups": backups, "records": records, "histories": histories, "restores": restores,
-            "tokens": {**tokens, revoked: None}}
+            "tokens": {**tokens, revoked: None}, "damaged_backups": damaged_backups}
 
 
 def main(fixture: str) -> None:
     namespaces_enter()
     folder = scratch()
-    for name in ("sealed", "open"):
+    for name in ("sealed", "open", "holed"):
         os.mkdir(f"{folder}/{name}")
     pathlib.Path(folder, "boot_id").write_text(f"{uuid.uuid4()}\n", encoding="ascii")
     nodes = fixed_nodes(folder)

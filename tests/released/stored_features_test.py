@@ -21,7 +21,7 @@ import nbd
 
 sys.dont_write_bytecode = True
 from daemons import FIXED_ROOT as ROOT  # noqa: E402
-from daemons import Wrong, fixed_nodes, holds, home_of, namespaces_enter, need, scratch, settles, start, until  # noqa: E402
+from daemons import Refused, Wrong, fixed_nodes, holds, home_of, namespaces_enter, need, scratch, settles, start, until  # noqa: E402
 
 
 def check_export(export, wanted):
@@ -35,6 +35,21 @@ def check_backup(backup, target, wanted):
     key = ("--passphrase-file", f"{ROOT}/passphrase") if target == "sealed" else ()
     oxbow("backup", "export", backup, f"{ROOT}/image", "--force", "--from", f"{ROOT}/{target}", *key)
     need(hashlib.sha256(pathlib.Path(ROOT, "image").read_bytes()).hexdigest() == wanted, f"the backup {backup} has other bytes")
+
+
+def check_damaged_backup(backup, target, wanted):
+    """It names its skipped chunks, and gives the rest."""
+    image = pathlib.Path(ROOT, "damaged-image")
+
+    def refusal(*options):
+        try:
+            oxbow("backup", "export", backup, str(image), "--from", f"{ROOT}/{target}", *options)
+        except Refused as why:
+            return str(why)
+        raise Wrong(f"the backup {backup} counts as whole")
+    need("could not be read when it was backed up" in (said := refusal()), said)
+    refusal("--skip-damaged")
+    need(hashlib.sha256(image.read_bytes()).hexdigest() == wanted, f"the backup {backup} has other bytes")
 
 
 def check_record(question, wanted):
@@ -74,6 +89,8 @@ try:
 
     for name, (place, digest) in manifest["backups"].items():
         check_backup(name, place, digest)
+    for name, (place, digest) in manifest.get("damaged_backups", {}).items():
+        check_damaged_backup(name, place, digest)
     start(*nodes)
     for name, digest in manifest["exports"].items():
         check_export(name, digest)
