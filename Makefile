@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -17,7 +17,7 @@ build:              ## make a release build in build/release
 	@scripts/build release
 
 deps:               ## install the Debian packages needed to build and test
-	@scripts/deps build console test
+	@scripts/deps build console linker test
 
 run:                ## build, start three nodes in ./var with a replicated volume, print what to try; Ctrl-C stops them
 	@scripts/deps build run
@@ -29,12 +29,21 @@ run:                ## build, start three nodes in ./var with a replicated volum
 check: deps         ## run the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
 	@tests/run --quick
 
-test: deps          ## run everything that CI runs: under 30 minutes on 2 cores
+# On a fresh machine, the tools of the tests are installed while the release is built.
+test-parts:
+	@scripts/deps build console linker
+	@$(MAKE) --no-print-directory --jobs 2 test-tools test-build
+
+test-tools: deps
 	@[ -n "$$OXBOW_KUBERNETES" ] || ! command -v micromamba >/dev/null || tests/kubernetes/install
+
+test-build:
+	@MAKEFLAGS= scripts/build release --quiet || true # tests/run builds again, and reports a failure
+
+test: test-parts    ## run everything that CI runs: under 30 minutes on 2 cores
 	@tests/run
 
-test-all: deps      ## run `make test` with its extra parts, and with full runs where it takes a sample: under an hour
-	@[ -n "$$OXBOW_KUBERNETES" ] || ! command -v micromamba >/dev/null || tests/kubernetes/install
+test-all: test-parts ## run `make test` with its extra parts, and with full runs where it takes a sample: under an hour
 	@tests/run --all
 
 asan: deps          ## run the unit tests, including the long ones, under gcc's ASan and UBSan (`make test` uses clang's)
@@ -47,8 +56,8 @@ tsan: deps          ## run the unit tests under ThreadSanitizer
 
 FUZZ_SECONDS ?= 60
 fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
-	@scripts/build asan
-	@tests/fuzz --seconds $(FUZZ_SECONDS) build/asan
+	@scripts/build fuzz
+	@tests/fuzz --seconds $(FUZZ_SECONDS) build/fuzz
 
 bench:              ## benchmark against other systems and update docs/performance.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
 	@scripts/deps build console test bench
