@@ -279,11 +279,12 @@ static int node_duty(struct cli *cli, const char *duty, const char *said)
 	struct js *body = js_object();
 	js_set_text(body, "duty", duty);
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/nodes/", cli->args[0], ""), body);
-	if (strcmp(duty, "draining") == 0)
+	const bool is_drain = strcmp(duty, "draining") == 0;
+	if (is_drain)
 		rest_tell(cli, &(struct place){"node_id", js_path_text(a.body, "id")}, "node");
 	show_done(cli, &a, "node %s %s", cli->args[0],
-		  cli->values[OPT_WAIT] ? "is empty: it has no volumes or replicas" : said);
-	if (strcmp(duty, "draining") == 0 && !cli->values[OPT_WAIT])
+		  is_drain && cli->values[OPT_WAIT] ? "is empty: it has no volumes or replicas" : said);
+	if (is_drain && !cli->values[OPT_WAIT])
 		show_remark(cli, "hint: 'oxbow node list' shows the progress");
 	return answer_done(&a);
 }
