@@ -91,13 +91,10 @@ static bool sends_names_as_typed(const struct cli *cli)
 /* POOL/NAME reaches a local volume from any node, unless this node has another pool of that name. */
 static bool pool_name_is_shadowed(const struct cli *cli, const struct js *volume)
 {
-	struct answer own;
-	char *target = target_of("/v1/pools/", js_path_text(volume, "pool"), "");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &own);
+	struct answer own = daemon_get_any(cli, "/v1/pools/", js_path_text(volume, "pool"), "");
 	bool is_shadowed = own.status == 200 &&
 			   strcmp(js_path_text(own.body, "id"), js_path_text(volume, "pool_id")) != 0;
 	answer_free(&own);
-	free(target);
 	return is_shadowed;
 }
 

@@ -124,12 +124,10 @@ static void tags_copy(struct cli *cli, const char *old_id, const char *new_id)
 
 int pool_replace(struct cli *cli)
 {
-	struct answer old;
-	char *path = path_absolute(cli->args[1]), *target = target_of("/v1/pools/", cli->args[0], "");
+	char *path = path_absolute(cli->args[1]);
 	require_utf8(path, "the path");
 	struct answer own_pools = daemon_get(cli, "/v1/pools", "", "");
-	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &old);
-	free(target);
+	struct answer old = daemon_get_any(cli, "/v1/pools/", cli->args[0], "");
 
 	struct answer fresh;
 	const struct js *at_path = pool_with(&own_pools, "path", path);
