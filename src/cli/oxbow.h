@@ -328,6 +328,8 @@ const char *terminal_line(const char *text);
 
 /* `path` from the root, or as it is for "mem:..."; to be free()d. */
 char *path_absolute(const char *path);
+/* The same, without a slash at its end. */
+char *directory_absolute(const char *path);
 int attach_run(struct cli *cli);
 int detach_run(struct cli *cli);
 int attachment_list(struct cli *cli);

@@ -254,7 +254,7 @@ static void on_note(struct attach *a, const char *text)
 }
 
 /* One directory has one name: what is made on the host is known by it. */
-static char *directory_absolute(const char *path)
+char *directory_absolute(const char *path)
 {
 	char *whole = path_absolute(path);
 	for (size_t len = strlen(whole); len > 1 && whole[len - 1] == '/'; len--)

@@ -6,11 +6,8 @@
 const char *guest_links_dir(const struct cli *cli)
 {
 	static char *dir;
-	if (dir)
-		return dir;
-	dir = path_absolute(cli->values[OPT_LINKS] ? cli->values[OPT_LINKS] : "/dev/oxbow");
-	for (size_t len = strlen(dir); len > 1 && dir[len - 1] == '/'; len--)
-		dir[len - 1] = '\0';
+	if (!dir)
+		dir = directory_absolute(cli->values[OPT_LINKS] ? cli->values[OPT_LINKS] : "/dev/oxbow");
 	return dir;
 }
 
