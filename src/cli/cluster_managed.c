@@ -204,6 +204,7 @@ int cluster_rotate_secret(struct cli *cli)
 	/* A join token would fetch the new secret. */
 	struct answer tokens = daemon_get(cli, "/v1/tokens", "", "");
 	const struct js *list = js_get(tokens.body, "tokens");
+	struct text left = {0};
 	for (size_t i = 0; i < js_length(list); i++) {
 		const char *name = js_path_text(js_at(list, i), "name");
 		const char *id = strncmp(name, JOIN_TOKEN_START, strlen(JOIN_TOKEN_START)) == 0
@@ -214,12 +215,14 @@ int cluster_rotate_secret(struct cli *cli)
 		char *target = target_of("/v1/tokens/", name, "");
 		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
 		if (a.status != 204 && a.status != 404)
-			show_warning(cli, "cannot revoke the join token %s; run 'oxbow token revoke %s'",
-				     name, name);
+			text_printf(&left, " %s", name);
 		answer_free(&a);
 		free(target);
 	}
 	answer_free(&tokens);
+	if (left.len_bytes)
+		fail(EXIT_FAILED, "revoke each with 'oxbow token revoke NAME', and rotate the secret again",
+		     "these join tokens could not be revoked, and can fetch the new secret:%s", text_get(&left));
 	show_remark(cli, "Replacing the cluster's secret and CA. Volumes stay in use...");
 	a = cluster_await(cli, "managed.is_rotating", false, ROTATE_WAIT_S);
 	if (js_true(js_path(a.body, "managed.is_rotating")))

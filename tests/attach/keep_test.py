@@ -91,6 +91,16 @@ def a_host_has_the_disks_that_are_wanted_for_it_until_they_are_not():
         host.detach("mine")
 
 
+def a_disk_stays_for_another_owner_with_a_similar_name():
+    with kept("disk") as (host, daemon, _):
+        host.attach("disk", "--owner", "my-cluster")
+        attached_on(daemon)
+        wait_until(lambda: len(attachment(daemon)["owners"].split(", ")) == 2, "the second owner")
+        daemon.oxbow("detach", "disk", "--on", NODE, "--yes")
+        expect([one["owners"] for one in host.listed()] == [["my-cluster"]], f"{host.listed()}")
+        host.oxbow("detach", "disk", "--owner", "my-cluster")
+
+
 def what_was_wanted_before_anybody_attaches_is_said_so_and_done_later():
     with host_and_daemon("disk", options=("--node", NODE)) as (host, daemon):
         daemon.api.call("PUT", f"/v1/attachments/disk/{NODE}")
@@ -194,6 +204,7 @@ def condition_on(daemon, node):
 
 TESTS = [
     a_host_has_the_disks_that_are_wanted_for_it_until_they_are_not,
+    a_disk_stays_for_another_owner_with_a_similar_name,
     what_was_wanted_before_anybody_attaches_is_said_so_and_done_later,
     a_new_daemon_gives_a_revision_to_wait_on,
     a_disk_that_is_in_use_stays_when_it_is_not_wanted_any_more,

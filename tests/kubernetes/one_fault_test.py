@@ -103,14 +103,16 @@ class FakeApi(socketserver.ThreadingUnixStreamServer):
         def do_GET(self):
             answer = self.server.answers[self.path.split("?")[0]]
             body = json.dumps(answer).encode()
-            self.send_response_only(200 if answer.get("ready", True) else 503)
+            self.send_response_only(200 if answer.get("ready", True) and "error" not in answer else 503)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
 
         def do_PATCH(self):
-            self.rfile.read(int(self.headers["Content-Length"]))  # closing with unread input would reset the connection
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))  # closing with unread input would reset the connection
             self.do_GET()
+
+        do_POST = do_DELETE = do_PATCH
 
 
 def a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_nothing_yet():
@@ -121,6 +123,17 @@ def a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_n
             done = subprocess.run([harness.OXBOW, "-s", daemon.server_address, "node", "drain", "a", "--wait"],
                                   capture_output=True, text=True, check=False)
             expect(done.returncode == status and wanted in done.stdout + done.stderr, f"{done}")
+
+
+def a_command_fails_and_says_why_when_one_of_its_requests_is_refused():
+    with harness.scratch_dir() as directory, FakeApi(f"{directory}/socket", FakeApi.Handler) as daemon:
+        threading.Thread(target=daemon.serve_forever, daemon=True).start()
+        refusal, token = {"error": "refused", "message": "not now"}, "join-0123abcd"
+        daemon.answers = {"/v1/cluster/rotate-secret": {}, "/v1/cluster": {}, "/v1/tokens": {"tokens": [{"name": token}]},
+                          f"/v1/tokens/{token}": refusal, "/metrics": refusal}
+        for command, wanted in (("-q cluster rotate-secret", f"can fetch the new secret: {token}"), ("top --count 1", "not now")):
+            done = subprocess.run([harness.OXBOW, "-s", daemon.server_address, *command.split()], capture_output=True, text=True, check=False)
+            expect(done.returncode == 1 and wanted in done.stderr, f"{done}")
 
 
 def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node():
@@ -182,6 +195,7 @@ TESTS = (
     a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays,
     a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller,
     a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_nothing_yet,
+    a_command_fails_and_says_why_when_one_of_its_requests_is_refused,
     the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node,
 )
 

@@ -743,7 +743,7 @@ static void hints_give(struct work *w, const struct attach_record *r)
 static void on_alone(const struct cli *cli)
 {
 	for (int i = 0; i < OPT_COUNT; i++) {
-		if (i != OPT_ON && i != OPT_EXCLUSIVE && cli->values[i])
+		if (i != OPT_ON && i != OPT_EXCLUSIVE && i != OPT_YES_UNASKED && cli->values[i])
 			fail(EXIT_USAGE, "run the command on that host, without --on",
 			     "--%s cannot be combined with --on", option_texts[i].name);
 	}

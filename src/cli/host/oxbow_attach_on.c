@@ -3,6 +3,7 @@
  * done by that host (oxbow_keep.c). These verbs wait for it, and say what it waits for; whoever goes away earlier takes nothing back.
  */
 #include "cli/oxbow_verbs.h"
+#include "host/attach/attach.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -49,8 +50,13 @@ static void note(const struct cli *cli, const struct js *one, char said[512])
 
 static bool is_done(const struct js *one, bool is_wanted)
 {
-	return is_wanted ? js_true(js_get(one, "is_attached"))
-			 : !strstr(js_path_text(one, "owners"), "cluster");
+	if (is_wanted)
+		return js_true(js_get(one, "is_attached"));
+	struct text owners = {0};
+	text_printf(&owners, ", %s, ", js_path_text(one, "owners"));
+	bool is_kept = strstr(text_get(&owners), ", " ATTACH_KEEPER_OWNER ", ") != NULL;
+	text_free(&owners);
+	return !is_kept;
 }
 
 static void show_link(const struct cli *cli, const struct js *one)

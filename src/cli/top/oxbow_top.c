@@ -178,7 +178,7 @@ static void screen_run(struct cli *cli, struct top_look *look, struct top_view *
 	screen_enter();
 	do {
 		if (clock_now_s() >= due_s) {
-			bool is_there = top_look_take(cli->client, look, &next, why);
+			bool is_there = top_look_take(cli->client, look, &next, why) == 200;
 			view->away = is_there ? NULL : why;
 			if (is_there) {
 				top_look_free(look);
@@ -253,8 +253,11 @@ static int print_run(struct cli *cli, struct top_look *look, struct top_view *vi
 	char why[256];
 	for (uint64_t i = 0; i < count; i++) {
 		usleep((useconds_t)(interval_s * 1e6));
-		if (!top_look_take(cli->client, look, &next, why))
+		int status = top_look_take(cli->client, look, &next, why);
+		if (!status)
 			fail(EXIT_UNREACHED, "", "lost the connection to oxbowd: %s", why);
+		if (status != 200)
+			fail(EXIT_FAILED, "", "oxbowd does not give its metrics: %s", why);
 		top_look_free(look);
 		*look = next;
 		look_print(cli, look, view, i == 0);
@@ -291,8 +294,11 @@ int top_run(struct cli *cli)
 	struct top_look look;
 	struct answer a = {0};
 	uint64_t looks = count ? number_value(count, "--count", UINT32_MAX) : UINT64_MAX;
-	if (!top_look_take(cli->client, NULL, &look, a.why))
+	a.status = top_look_take(cli->client, NULL, &look, a.why);
+	if (!a.status)
 		fail_answer(cli, &a);
+	if (a.status != 200)
+		fail(EXIT_FAILED, "", "oxbowd does not give its metrics: %s", a.why);
 	view.is_screen = !cli->json && !count && isatty(STDOUT_FILENO) &&
 			 tcgetattr(STDIN_FILENO, &terminal_before) == 0;
 	int status = EXIT_DONE;

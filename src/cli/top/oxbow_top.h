@@ -54,8 +54,8 @@ struct top_look {
 
 /* ---- oxbow_top_read.c ---- */
 
-/* False: the daemon did not answer, and `why` says more. `before` may be NULL. */
-bool top_look_take(struct client *client, const struct top_look *before, struct top_look *out, char why[256]);
+/* The HTTP status, or 0 if the daemon did not answer. Unless it is 200, `why` says more. `before` may be NULL. */
+int top_look_take(struct client *client, const struct top_look *before, struct top_look *out, char why[256]);
 void top_look_free(struct top_look *look);
 
 /* ---- oxbow_top_draw.c ---- */

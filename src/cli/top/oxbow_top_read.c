@@ -350,15 +350,16 @@ static void other_replicas_take(struct client *client, struct top_look *look)
 	answer_free(&a);
 }
 
-bool top_look_take(struct client *client, const struct top_look *before, struct top_look *out, char why[256])
+int top_look_take(struct client *client, const struct top_look *before, struct top_look *out, char why[256])
 {
 	struct answer a;
 	struct timespec now;
 	client_call(client, "GET", "/metrics", NULL, CLIENT_ONCE, &a);
 	clock_gettime(CLOCK_MONOTONIC, &now);
-	bool is_there = a.status == 200;
+	const int status = a.status;
+	const bool is_there = status == 200;
 	*out = (struct top_look){.at_s = (double)now.tv_sec + (double)now.tv_nsec / 1e9};
-	snprintf(why, 256, "%s", a.why);
+	snprintf(why, 256, "%s", status ? js_path_text(a.body, "message") : a.why);
 	if (is_there) {
 		node_take(client, out);
 		metrics_take(out, text_get(&a.raw));
@@ -368,7 +369,7 @@ bool top_look_take(struct client *client, const struct top_look *before, struct 
 	if (is_there && before)
 		compare(out, before);
 	answer_free(&a);
-	return is_there;
+	return status;
 }
 
 void top_look_free(struct top_look *look)
