@@ -322,10 +322,9 @@ void result_warn(struct call *c, const char *format, ...) OX_PRINTF(2, 3);
 /* routes_jobs.c */
 int jobs_list(struct call *c);
 int job_show(struct call *c);
+int job_patch(struct call *c);
 int job_delete(struct call *c);
 int jobs_rate_put(struct call *c);
-/* After OXE_NOENT, forwards the call to a node that has the job. Else it returns `err`. Suspends. */
-OX_CHECKED int job_elsewhere(struct call *c, const struct uuid *id, int err);
 
 /* routes_volumes.c */
 int volumes_create(struct call *c);

@@ -35,6 +35,5 @@ void durable_jobs_push(struct call *c, const char *kind, bool with_ended, struct
 /* Is that a durable job's id? Suspends only if it is no job that this node knows. */
 bool is_durable_job(struct call *c, const struct uuid *id);
 int durable_job_show(struct call *c, const struct uuid *id);
-int job_patch(struct call *c);
 
 #endif

@@ -118,25 +118,3 @@ int durable_job_show(struct call *c, const struct uuid *id)
 	job_clear(&job);
 	return err;
 }
-
-int job_patch(struct call *c)
-{
-	struct uuid id;
-	struct node_job other;
-	if (uuid_parse(param(c, 0), &id) != 0) {
-		why_set(&c->why, OXE_INVAL, "a job must be specified by its UUID");
-		why_hint(&c->why, "see 'oxbow job list'");
-		return OXE_INVAL;
-	}
-	if (!is_durable_job(c, &id)) {
-		int err = node_job_get(c->api->node, &id, &other, &c->why);
-		if (err)
-			return job_elsewhere(c, &id, err);
-		why_set(&c->why, OXE_UNSUPPORTED, "a %s has no limit of its own", other.kind);
-		why_hint(&c->why, "limit all background copying: oxbow job throttle 10M");
-		return OXE_UNSUPPORTED;
-	}
-	int err = jobs_throttle(backups_jobs(c->api->backups), &id, arg_number(c, "limit_bytes_per_s", 0),
-				&c->why);
-	return err ? err : result_durable_job(c, &id, false);
-}

@@ -115,7 +115,8 @@ static int job_id(struct call *c, struct uuid *id)
 	return OXE_INVAL;
 }
 
-int job_elsewhere(struct call *c, const struct uuid *id, int err)
+/* After OXE_NOENT, forwards the call to a node that has the job. Else it returns `err`. Suspends. */
+static int job_elsewhere(struct call *c, const struct uuid *id, int err)
 {
 	char target[64], text[UUID_TEXT_LEN + 1], name[NODE_NAME_SIZE];
 	if (err != OXE_NOENT || c->request->is_passed_on)
@@ -166,6 +167,26 @@ int job_show(struct call *c)
 	if (arg_bool(c, "all") || c->request->is_passed_on)
 		job_complete(c->api, c->result, node_id(n));
 	return 0;
+}
+
+int job_patch(struct call *c)
+{
+	struct uuid id;
+	struct node_job other;
+	int err = job_id(c, &id);
+	if (err)
+		return err;
+	if (!is_durable_job(c, &id)) {
+		err = node_job_get(c->api->node, &id, &other, &c->why);
+		if (err)
+			return job_elsewhere(c, &id, err);
+		why_set(&c->why, OXE_UNSUPPORTED, "a %s has no limit of its own", other.kind);
+		why_hint(&c->why, "limit all background copying: oxbow job throttle 10M");
+		return OXE_UNSUPPORTED;
+	}
+	err = jobs_throttle(backups_jobs(c->api->backups), &id, arg_number(c, "limit_bytes_per_s", 0),
+			    &c->why);
+	return err ? err : result_durable_job(c, &id, false);
 }
 
 int job_delete(struct call *c)
