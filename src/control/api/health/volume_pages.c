@@ -167,17 +167,6 @@ static size_t rows_choose(const struct api *api, const struct query *q, const st
 	return chosen;
 }
 
-struct rows {
-	struct row *rows;
-	size_t count;
-};
-
-static int by_id(const void *a, const void *b)
-{
-	const struct row *x = a, *y = b;
-	return memcmp(&x->volume->id, &y->volume->id, sizeof(struct uuid));
-}
-
 static int by_keys(const void *a, const void *b)
 {
 	const struct row *x = a, *y = b;
@@ -187,7 +176,7 @@ static int by_keys(const void *a, const void *b)
 		return x->backup.wall_ns < y->backup.wall_ns ? -1 : 1;
 	int order = x->node ? strcmp(x->node, y->node) : 0;
 	order = order ? order : strcasecmp(x->volume->name, y->volume->name);
-	return order ? order : by_id(a, b);
+	return order ? order : memcmp(&x->volume->id, &y->volume->id, sizeof(struct uuid));
 }
 
 /* ---- describing ---- */
@@ -260,20 +249,20 @@ int volumes_page(struct call *c)
 		return node_meta_away(n, &c->why);
 
 	struct volume_entry *all = volume_entries(n, &count);
-	struct rows chosen = {mem_alloc((count + 1) * sizeof(struct row))};
-	chosen.count = rows_choose(c->api, &q, census, all, count, chosen.rows);
-	qsort(chosen.rows, chosen.count, sizeof(struct row), by_keys);
+	struct row *rows = mem_alloc((count + 1) * sizeof(*rows));
+	const size_t chosen = rows_choose(c->api, &q, census, all, count, rows);
+	qsort(rows, chosen, sizeof(struct row), by_keys);
 	size_t unprotected = 0;
-	for (size_t i = 0; i < chosen.count; i++)
-		unprotected += !(chosen.rows[i].rank & (HAS_REPLICAS | HAS_BACKUP));
+	for (size_t i = 0; i < chosen; i++)
+		unprotected += !(rows[i].rank & (HAS_REPLICAS | HAS_BACKUP));
 	struct page *page = mem_zalloc(sizeof(*page));
 	for (uint64_t i = arg_number(c, "offset", 0);
-	     i < chosen.count && page->count < arg_number(c, "limit", PAGE_DEFAULT); i++) {
-		const struct row *r = &chosen.rows[q.is_descending ? chosen.count - 1 - i : i];
+	     i < chosen && page->count < arg_number(c, "limit", PAGE_DEFAULT); i++) {
+		const struct row *r = &rows[q.is_descending ? chosen - 1 - i : i];
 		page->backups[page->count] = r->backup;
 		page->ids[page->count++] = r->volume->id;
 	}
-	free(chosen.rows);
+	free(rows);
 	free(all);
 
 	page_describe(c, page);
@@ -291,7 +280,7 @@ int volumes_page(struct call *c)
 	free(page);
 	struct survey unasked = survey_new(c->api);
 	result_list(c, "volumes", volumes);
-	js_set_u64(c->result, "total", chosen.count);
+	js_set_u64(c->result, "total", chosen);
 	if (q.sort == SORT_PROTECTION) {
 		js_set_u64(c->result, "unprotected", unprotected);
 		js_set(c->result, "failing_targets", show_failing_targets(c->api->backups));
