@@ -185,30 +185,11 @@ static void pool_stats_add(struct metrics *m, size_t labels, const struct pool_s
 	metric_add(m, METRIC_POOL_PAGES_LOST, labels, s->metadata_pages_lost);
 }
 
-static bool pool_errors_add(void *ctx, const struct node_pool_info *p)
-{
-	const struct collect *c = ctx;
-	metric_add(c->m, METRIC_POOL_UNCLEARED_ERRORS, LABELS(c->m, {"pool", p->name}),
-		   (double)pool_uncleared_errors(c->node, &p->id));
-	return true;
-}
-
-static bool pool_provisioning_add(void *ctx, const struct node_pool_info *p)
-{
-	const struct collect *c = ctx;
-	struct provisioning is;
-	if (!manager_provisioning(c->api->manager, &p->id, &is))
-		return true;
-	const size_t labels = LABELS(c->m, {"pool", p->name});
-	metric_add(c->m, METRIC_POOL_PROVISIONED, labels, (double)is.provisioned_bytes);
-	metric_add(c->m, METRIC_POOL_PROVISION_LIMIT, labels, (double)is.limit_bytes);
-	metric_add(c->m, METRIC_POOL_PROVISIONABLE, labels, (double)is.left_bytes);
-	return true;
-}
-
 static bool pool_add(void *ctx, const struct node_pool_info *p)
 {
-	struct metrics *m = ctx;
+	const struct collect *c = ctx;
+	struct metrics *m = c->m;
+	struct provisioning is;
 	size_t labels = LABELS(m, {"pool", p->name});
 	metric_add(m, METRIC_POOL_UP, labels, p->state == NODE_POOL_OPEN);
 	metric_add(m, METRIC_POOL_OPENED, labels, (double)p->opens);
@@ -222,6 +203,12 @@ static bool pool_add(void *ctx, const struct node_pool_info *p)
 		pool_stats_add(m, labels, &p->stats);
 		metric_add(m, METRIC_POOL_CHECKSUMS, labels, p->checksums.is_enabled);
 		metric_add(m, METRIC_POOL_CHECKSUM_ERRORS, labels, (double)p->checksums.errors);
+	}
+	metric_add(m, METRIC_POOL_UNCLEARED_ERRORS, labels, (double)pool_uncleared_errors(c->node, &p->id));
+	if (manager_provisioning(c->api->manager, &p->id, &is)) {
+		metric_add(m, METRIC_POOL_PROVISIONED, labels, (double)is.provisioned_bytes);
+		metric_add(m, METRIC_POOL_PROVISION_LIMIT, labels, (double)is.limit_bytes);
+		metric_add(m, METRIC_POOL_PROVISIONABLE, labels, (double)is.left_bytes);
 	}
 	return true;
 }
@@ -480,9 +467,7 @@ void metrics_collect(struct api *api, struct metrics *m)
 	metrics_collect_health(api, m);
 	metrics_collect_backups(api, m);
 	daemon_add(api, m);
-	node_pool_walk(api->node, pool_add, m);
-	node_pool_walk(api->node, pool_errors_add, &c);
-	node_pool_walk(api->node, pool_provisioning_add, &c);
+	node_pool_walk(api->node, pool_add, &c);
 	node_job_walk(api->node, job_add, m);
 	volumes_add(&c);
 	exports_add(&c);
