@@ -222,7 +222,8 @@ int cluster_rotate_secret(struct cli *cli)
 	answer_free(&tokens);
 	if (left.len_bytes)
 		fail(EXIT_FAILED, "revoke each with 'oxbow token revoke NAME', and rotate the secret again",
-		     "these join tokens could not be revoked, and can fetch the new secret:%s", text_get(&left));
+		     "these join tokens could not be revoked, and can fetch the new secret:%s",
+		     text_get(&left));
 	show_remark(cli, "Replacing the cluster's secret and CA. Volumes stay in use...");
 	a = cluster_await(cli, "managed.is_rotating", false, ROTATE_WAIT_S);
 	if (js_true(js_path(a.body, "managed.is_rotating")))

@@ -88,9 +88,8 @@ uint64_t past_time_value(const char *text, const char *what)
 	bool has_unit = duration[strspn(duration, "0123456789.")] != '\0';
 	if (!has_unit ||
 	    quantity_parse(duration, (struct quantity_form){QUANTITY_DURATION, 0, UINT64_MAX}, &q) != 0)
-		fail(EXIT_USAGE, "",
-		     "%s: \"%s\" is not a duration or a time; use a form like 1h or %s",
-		     what, text, "2026-01-31T02:00:00Z");
+		fail(EXIT_USAGE, "", "%s: \"%s\" is not a duration or a time; use a form like 1h or %s", what,
+		     text, "2026-01-31T02:00:00Z");
 	struct timespec now;
 	clock_gettime(CLOCK_REALTIME, &now);
 	uint64_t now_ns = (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;

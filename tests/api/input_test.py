@@ -293,6 +293,14 @@ def request_bodies_may_come_from_windows_and_from_floating_point():
             expect(status == 400 and "whole number" in answer, f"{size}: {answer}")
 
 
+def a_mistyped_field_is_answered_with_all_that_exist():
+    with open(os.path.join(harness.ROOT, "docs/openapi.json"), encoding="utf-8") as file:
+        fields = json.load(file)["paths"]["/v1/volumes"]["post"]["requestBody"]["content"]["application/json"]["schema"]["properties"]
+    with with_a_volume() as daemon:
+        _, answer = request(daemon, "POST", "/v1/volumes", b'{"x": 1}')
+        expect(set(fields) <= set(json.loads(answer)["hint"].split()), f"{answer}")
+
+
 def an_empty_put_clears_nothing():
     with with_a_volume() as daemon:
         limits, host = "/v1/volumes/db/limits", f"/v1/volumes/db/hosts/{NQN}"
@@ -375,6 +383,7 @@ TESTS = [
     the_metrics_token_is_read_however_it_was_saved,
     aws_files_are_read_however_they_were_saved,
     request_bodies_may_come_from_windows_and_from_floating_point,
+    a_mistyped_field_is_answered_with_all_that_exist,
     an_empty_put_clears_nothing,
     control_characters_in_names_are_shown_escaped,
     a_latin1_path_is_refused_or_kept_but_never_changed,

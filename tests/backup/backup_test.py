@@ -453,6 +453,9 @@ def a_folder_that_one_node_does_not_share_is_named():
         expect("mounted" in refused(a, "node n2 cannot use", "target", "add", "t", folder), "the cause is not named")
         expect(not b.oxbow("target", "list")["targets"], "it was added")
         expect("n2" in json.dumps(a.oxbow("target", "add", "t", folder, "--force")["warnings"]), "no warning")
+        stored = a.oxbow("target", "show", "t")
+        repeated = a.api.call("POST", "/v1/targets", {key: stored[key] for key in ("id", "name", "url")})
+        expect("n2" in json.dumps(repeated["warnings"]), f"a repeated request must keep the target, and warn: {repeated}")
         states = {n["node"]: n["state"] for n in json.loads(b.oxbow("target", "check", "t", check=False).stdout)["nodes"]}
         expect(states == {"n0": "ok", "n1": "ok", "n2": "failed"}, f"{states}")
         disk = Disk(c, size_bytes=MIB, copies="p0,p2").fill()

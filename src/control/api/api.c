@@ -363,8 +363,8 @@ static int unknown_field(struct call *c, const struct field *fields, const char 
 {
 	refuse(c, "%s has an unknown field \"%.60s\"", place, name);
 	size_t used = (size_t)snprintf(c->why.hint, sizeof(c->why.hint), "%s",
-				       fields[0].name ? "valid fields:" : "no fields are accepted there");
-	for (size_t i = 0; fields[i].name; i++)
+				       fields[0].name ? "fields:" : "no fields are accepted there");
+	for (size_t i = 0; fields[i].name && used < sizeof(c->why.hint); i++)
 		used += (size_t)snprintf(c->why.hint + used, sizeof(c->why.hint) - used, " %s",
 					 fields[i].name);
 	return OXE_INVAL;

@@ -201,7 +201,8 @@ int targets_create(struct call *c)
 
 	/* The other nodes get the secrets from the metastore, so they can test the target only once it is stored. */
 	struct js *checks = nodes_check(c, name, false);
-	const struct js *failure = arg_bool(c, "force") ? NULL : failure_find(checks);
+	/* A repeated request must not remove a target that may be in use. Its answer warns instead. */
+	const struct js *failure = arg_bool(c, "force") || !created ? NULL : failure_find(checks);
 	struct node_why ignored;
 	if (failure && backup_target_unregister(c->api->backups, name, &ignored) == 0) {
 		err = why_set(&c->why, OXE_INVAL, "not added, because node %.60s cannot use %.390s",

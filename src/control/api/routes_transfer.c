@@ -101,12 +101,13 @@ static int pass_on(struct call *c, struct uuid node_id, const char *target, char
 	struct api_request request = *own;
 	request.target = target;
 	request.request_id = NULL;
+	char *own_body = c->tidy_body;
 	c->request = &request;
 	c->tidy_body = body;
 	c->why.elsewhere_id = node_id;
 	int err = elsewhere_ask(c, reply);
 	c->request = own;
-	c->tidy_body = NULL;
+	c->tidy_body = own_body;
 	c->why.elsewhere_id = (struct uuid){0};
 	if (err)
 		return OXE_NOTREADY;
