@@ -150,9 +150,9 @@ void api_cluster_listen(const char *address)
 	char text[ETCD_URL_SIZE];
 	if (strcmp(cluster.address, address) == 0)
 		return;
-	snprintf(cluster.address, sizeof(cluster.address), "%s", address);
 	if (cluster_tls_load() != 0)
 		return;
+	snprintf(cluster.address, sizeof(cluster.address), "%s", address);
 	cluster.has_service = true;
 	cluster.is_listening = false;
 	cluster_kind = kind;

@@ -215,6 +215,25 @@ def a_member_whose_data_is_lost_never_starts_empty_and_is_replaced():
         wait_members((a, b, c), voters=(a, b, c))
 
 
+def a_repeated_init_spares_etcd_while_the_metastores_file_cannot_be_opened():
+    with nodes(()) as (a,):
+        form(a)
+        before, pid = a.cluster()["id"], a.etcd_pid()
+        a.kill()
+        file = pathlib.Path(a.data_dir, "metastore.db")
+        aside = file.rename(file.with_name("aside"))
+        file.mkdir()
+        a.boot()
+        wait_until(lambda: a.cli("version", status=None).returncode == 0 and a.cli("ready", status=None).returncode == 1, "the API")
+        a.refuses("the metastore is", "cluster", "init", "--address", a.address)
+        expect(a.etcd_pid() == pid and not list(file.parent.glob("etcd.old*")), "etcd was set aside")
+        a.kill()
+        file.rmdir()
+        aside.rename(file)
+        a.start()
+        expect(a.cluster()["id"] == before, f"{a.cluster()}")
+
+
 def a_node_that_was_off_while_etcd_moved_finds_it():
     with nodes(*[()] * 6) as (a, b, c, d, e, f):
         form(a, b, c, d, e, f)
@@ -512,6 +531,7 @@ TESTS = (
     a_further_node_is_a_client_unless_it_brings_another_zone,
     the_only_voter_hands_etcd_over_when_it_leaves_and_the_last_node_ends_it,
     a_member_whose_data_is_lost_never_starts_empty_and_is_replaced,
+    a_repeated_init_spares_etcd_while_the_metastores_file_cannot_be_opened,
     a_node_that_was_off_while_etcd_moved_finds_it,
     one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_return,
     recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others,

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #define FOUND_NS (30 * NS_PER_S)
+#define OPEN_NS	 (10 * NS_PER_S) /* for the metastore of a daemon that has just started */
 #define WAIT_NS	 (60 * NS_PER_S)
 #define LOOK_NS	 (100 * NS_PER_MS)
 
@@ -205,6 +206,16 @@ static int ticket_prepare(const char *text, const char *name, const char *addres
 				      "set this node's address with 'oxbowd --nvme'");
 		*out = mem_strdup(text);
 		return 0;
+	}
+	/* Only the metastore's file tells whether this node is in a cluster. Without it, a live member of etcd would be set aside. */
+	const uint64_t began_ns = now_ns();
+	while (!o->metastore && !metastore.ticket.name && !managed.now.ticket.name &&
+	       !node_meta_is_usable(managed.node)) {
+		if (now_ns() > began_ns + OPEN_NS) {
+			ticket_free(&given);
+			return node_meta_away(managed.node, why);
+		}
+		fiber_sleep(LOOK_NS);
 	}
 	fmutex_lock(&managed.turn);
 	struct standing *s = standing_copy();
