@@ -90,6 +90,8 @@ static bool event_take(struct held *h, int epoll, int from, const struct epoll_e
 {
 	bool is_over = false;
 	if (event->data.fd != from) {
+		/* While the daemon has the socket, closing this copy does not end the watch. */
+		epoll_ctl(epoll, EPOLL_CTL_DEL, event->data.fd, NULL);
 		held_remove(h, event->data.fd);
 		return false;
 	}

@@ -1288,6 +1288,8 @@ TEST(what_a_killed_process_held_is_free_the_moment_it_is_gone)
 
 /* ---- the survivor ------------------------------------------------------------------------------------------------------------------ */
 
+static bool greeter_keeps_first;
+
 /* It greets each client, ends the first connection itself, and waits for what the second says. */
 static void greeter_main(void)
 {
@@ -1301,7 +1303,8 @@ static void greeter_main(void)
 	CHECK_EQ(write(victim_pipe, &port, sizeof(port)), sizeof(port));
 	CHECK_OK(rt_accept(l, &first));
 	CHECK_OK(rt_send(first, &hello, 1));
-	rt_conn_close(first);
+	if (!greeter_keeps_first)
+		rt_conn_close(first);
 	CHECK_OK(rt_accept(l, &second));
 	CHECK_OK(rt_send(second, &hello, 1));
 	CHECK(rt_recv(second, &(char){0}, 1, &got) != 0);
@@ -1383,6 +1386,26 @@ TEST(a_connection_ends_with_its_process_though_something_still_holds_the_socket)
 	while (count > 0)
 		close(held[--count]);
 	close(ended);
+	close(fd);
+}
+
+TEST(a_connection_ends_with_its_process_though_an_earlier_one_was_reset_and_is_still_open)
+{
+	uint16_t port;
+	int held[8];
+	greeter_keeps_first = true;
+	pid_t pid = greeter_start(&port);
+	greeter_keeps_first = false;
+	int reset = greeted_connect(port);
+	CHECK(setsockopt(reset, SOL_SOCKET, SO_LINGER, &(struct linger){.l_onoff = 1},
+			 sizeof(struct linger)) == 0);
+	close(reset);
+	int fd = greeted_connect(port);
+	size_t count = sockets_hold(pid, held, ARRAY_COUNT(held));
+	CHECK(kill(pid, SIGKILL) == 0 && waitpid(pid, NULL, 0) == pid);
+	CHECK_EQ(byte_receive(fd), 0);
+	while (count > 0)
+		close(held[--count]);
 	close(fd);
 }
 
