@@ -166,7 +166,12 @@ static char *text_read(const char *path)
 	char *text = f ? mem_alloc(2 * FILE_BYTES_MAX + 1) : NULL;
 	if (!f)
 		return NULL;
-	text[fread(text, 1, 2 * FILE_BYTES_MAX, f)] = '\0';
+	const size_t len_bytes = fread(text, 1, 2 * FILE_BYTES_MAX, f);
+	/* A power cut can leave zeroes, and later events follow them. */
+	for (size_t i = 0; i < len_bytes; i++)
+		if (!text[i])
+			text[i] = '\n';
+	text[len_bytes] = '\0';
 	fclose(f);
 	return text;
 }

@@ -18,7 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define STATE_MAX_BYTES	 (1 * MiB)
+#define STATE_MAX_BYTES	 (256 * MiB)
 #define ATTACHED	 "attached" /* which volumes clients have */
 #define NEIGHBOURS_MAX	 1024
 #define LOCK_TRIES	 100
@@ -119,14 +119,18 @@ struct state_work {
 
 static int file_read(int fd, char **text)
 {
+	struct stat st;
+	if (fstat(fd, &st) != 0)
+		return err_from_errno(errno);
+	const size_t max_bytes = u64_min((uint64_t)st.st_size + 1, STATE_MAX_BYTES);
 	size_t used = 0;
-	char *data = mem_alloc(STATE_MAX_BYTES + 1);
+	char *data = mem_alloc(max_bytes + 1);
 	ssize_t n;
-	while ((n = read(fd, data + used, STATE_MAX_BYTES - used)) > 0)
+	while ((n = read(fd, data + used, max_bytes - used)) > 0)
 		used += (size_t)n;
 	data[used] = '\0';
 	*text = data;
-	return n < 0 ? err_from_errno(errno) : used == STATE_MAX_BYTES ? OXE_TOOBIG : 0;
+	return n < 0 ? err_from_errno(errno) : used == max_bytes ? OXE_TOOBIG : 0;
 }
 
 static void state_load_work(void *arg)

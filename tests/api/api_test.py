@@ -1344,7 +1344,7 @@ def what_happened_before_a_kill_is_known_after_it_and_a_damaged_line_costs_itsel
         harness.wait_until(lambda: b"volume.created" in file.read_bytes(), "the event in its file")
         daemon.kill()
         with open(file, "ab") as end:
-            end.write(b"a line that is none\n0123abcd 99999999999999999 1 \"half")
+            end.write(bytes(100) + b"a line that is none\n0123abcd 99999999999999999 1 \"half")
         daemon.start()
         harness.wait_until(lambda: names() == [("volume.created", "v")], "the event of before")
         events = daemon.api.call("GET", "/v1/events")["events"]

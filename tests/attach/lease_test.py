@@ -223,6 +223,8 @@ def a_local_volume_is_protected_while_the_metastore_cannot_be_opened():
         daemon.name = "n"
         grant = wait_until(lambda: (answer := acquire(daemon)).get("token") and answer, "lease")
         daemon.kill()
+        with open(f"{daemon.data_dir}/leases.json", "a", encoding="ascii") as file:
+            file.write(" " * (4 << 20))  # as large as with ten thousand leases
         daemon.process = daemon.spawn("--metastore", f"sqlite:{daemon.directory}/missing/metastore.db")
 
         def is_open():
