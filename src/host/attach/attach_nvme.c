@@ -337,7 +337,8 @@ static int refused(struct attach *a, const struct attach_record *r, const char *
 	int err = attach_why(a, os_errno == ECONNREFUSED ? OXE_CLOSED : err_from_errno(os_errno), hint,
 			     "the kernel could not connect to %s at %s:%s: %s", r->volume, host, port,
 			     strerror(os_errno));
-	if (os_errno == EIO) /* all that the kernel says of a refusal by the target */
+	/* EIO is all that the kernel says of a refusal by the target. The CSI driver lists its own NQN, which is a secret. */
+	if (os_errno == EIO && strncmp(r->host_nqn, NVME_NQN_CSI_PREFIX, strlen(NVME_NQN_CSI_PREFIX)) != 0)
 		attach_allow_hint(a, r, "see 'dmesg'; if it says that this host is not allowed, run",
 				  "' on a node");
 	return err;
