@@ -219,6 +219,21 @@ def a_check_that_fails_fails_the_status_until_one_succeeds():
             put_right()
 
 
+def retention_spares_a_snapshot_that_is_being_backed_up():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=32 * MIB).fill()
+        node.oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--volume", "db", "--keep-last", "1")
+        first = f"db@{run(node, 's')['p/db']}"
+        node.oxbow("job", "throttle", "4K")
+        job = node.oxbow("backup", "create", first)
+        run(node, "s")
+        expect("needs this snapshot" in results(node, "s")["p/db"]["message"], f"{results(node, 's')}")
+        node.oxbow("job", "throttle", "0")
+        expect(job_end(node, job["id"])["state"] == "done", "the backup failed")
+        expect_backups(node, {first: disk.digest()}, node.folder)
+
+
 def retention_spares_what_a_stopped_restore_or_a_standby_needs():
     with site() as node:
         disk = scheduled(node, "--keep-last", "1", size_bytes=32 * MIB)
@@ -229,6 +244,7 @@ def retention_spares_what_a_stopped_restore_or_a_standby_needs():
         expect(first in listed(node) and "still being restored" in results(node, "s")["p/db"]["message"], f"{results(node, 's')}")
         node.oxbow("job", "cancel", job["id"])
         job_end(node, job["id"])
+        refused(node, "restor", "backup", "create", "rescued", "--wait")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         run(node, "s")
         expect({first, second} < set(listed(node)), f"{listed(node)}")
@@ -319,6 +335,7 @@ TESTS = (
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
     a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished,
     a_check_that_fails_fails_the_status_until_one_succeeds,
+    retention_spares_a_snapshot_that_is_being_backed_up,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
     a_damaged_standby_is_promoted_with_a_warning,

@@ -257,11 +257,16 @@ bool job_is_resumable(struct node *n, const struct document *job)
 	if (job_document_state(job) <= JOB_DONE || !js_get(spec, "source_volume_id") ||
 	    *document_text(spec, "safety_snapshot") || !job_volume_exists(n, &volume_id))
 		return false;
-	document_for_each(d, node_facts(n),
-			  DOCUMENT_JOB) if (strcmp(document_text(d->value, "volume"),
-						   document_text(job->value, "volume")) == 0 &&
-					    document_u64(d->value, "created_wall_ns") >
-						    document_u64(job->value, "created_wall_ns")) return false;
+	document_for_each(d, node_facts(n), DOCUMENT_JOB)
+	{
+		/* A backup shows that the volume is complete only if it succeeds. */
+		const bool takes_over = strcmp(document_text(d->value, "kind"), "backup") != 0 ||
+					job_document_state(d) == JOB_DONE;
+		if (takes_over &&
+		    strcmp(document_text(d->value, "volume"), document_text(job->value, "volume")) == 0 &&
+		    document_u64(d->value, "created_wall_ns") > document_u64(job->value, "created_wall_ns"))
+			return false;
+	}
 	return true;
 }
 

@@ -266,10 +266,12 @@ static void retention_run(struct attempt *a)
 		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&a->items[i].id, id));
 		if (is_backup)
 			node_facts_catch_up(a->node);
-		err = is_backup ? backup_unused_check(a->ss->backups, backup_of(a, &a->items[i]), &a->why)
-				: node_snapshot_delete(a->node, ref, &a->why);
-		if (is_backup && !err)
-			err = backup_delete(a->ss->backups, a->s->target, ref, &a->why);
+		err = is_backup
+			      ? backup_unused_check(a->ss->backups, backup_of(a, &a->items[i]), &a->why)
+			      : backup_source_check(a->ss->backups, &a->volume.id, &a->items[i].id, &a->why);
+		if (!err)
+			err = is_backup ? backup_delete(a->ss->backups, a->s->target, ref, &a->why)
+					: node_snapshot_delete(a->node, ref, &a->why);
 		if (err && err != OXE_NOENT)
 			snprintf(a->run.message, sizeof(a->run.message),
 				 "%s has expired and was not deleted: %.370s", name, a->why.message);
