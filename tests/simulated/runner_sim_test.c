@@ -72,6 +72,36 @@ TEST(nothing_is_searched_while_nothing_is_due_and_a_deleted_volume_leaves_no_rec
 	scenario.is_local = false;
 }
 
+/* ---- the records of failed jobs ---- */
+
+static void failure_plot(void)
+{
+	volume_make(MiB);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	objects_memory_faults(scenario.store)->latency_max_ns = 5 * NS_PER_S;
+	must("POST", VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\",\"origin\":\"csi\"}");
+	must("DELETE", "/v1/jobs/" ID(2), "");
+	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 200 &&
+	      strstr(scenario.reply, "\"state\":\"cancelled\""));
+	must("POST", VOLUME "/backups", "{\"id\":\"" ID(3) "\",\"name\":\"two\"}");
+	must("DELETE", "/v1/jobs/" ID(3), "");
+	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(3), "%s", "") == 200 &&
+	      strstr(scenario.reply, "\"state\":\"cancelled\""));
+	objects_memory_faults(scenario.store)->latency_max_ns = 0;
+	days_skip(2);
+	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(3), "%s", "") == 404);
+	EXPECT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 200);
+
+	AWAIT(call(w.machines, "DELETE", VOLUME, "%s", "") == 204);
+	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 404);
+}
+
+TEST(the_failure_of_a_backup_that_kubernetes_asked_for_is_remembered_while_its_volume_exists)
+{
+	world_limit_ns = 3600 * NS_PER_S;
+	scenario_play(failure_plot, 1);
+}
+
 /* ---- beside the client of another volume ---- */
 
 enum work { BACKUP, RESTORE, REBUILD, SCRUB, WORKS };

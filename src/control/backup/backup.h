@@ -19,6 +19,7 @@
 
 #define BACKUP_TARGETS_MAX	64u
 #define BACKUP_ORIGIN_SIZE	64
+#define BACKUP_ORIGIN_CSI	"csi"
 #define BACKUP_ORIGIN_SCHEDULE	"schedule/" /* then its id */
 #define BACKUP_CHECK_EVERY_NS	(6 * 3600 * NS_PER_S)
 #define BACKUP_CHECK_OVERDUE_NS (24 * 3600 * NS_PER_S)

@@ -1,7 +1,7 @@
 /*
  * backup_create.c: the job that makes a backup. See backup.h.
  *
- *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent
+ *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -159,6 +159,9 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	js_set_bool(job.spec, "keeps_snapshot", !request->drops_snapshot);
 	js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	js_set_u64(job.spec, "verify_percent", request->verify_percent);
+	/* Kubernetes repeats its request for ever. Once a failure is forgotten, that would back up later data under the old time. */
+	if (request->origin && strcmp(request->origin, BACKUP_ORIGIN_CSI) == 0)
+		js_set_bool(job.spec, "keeps_failure", true);
 	struct rivals rivals = {.job = &job, .why = why};
 	if (!is_repeated)
 		jobs_walk(b->jobs, rival_count, &rivals);

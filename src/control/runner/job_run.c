@@ -485,15 +485,24 @@ void jobs_reconsider(struct jobs *js, const struct uuid *id)
 
 /* ---- all jobs ---- */
 
+static bool is_kept_failure(struct node *n, const struct document *d)
+{
+	const struct uuid volume_id = document_uuid(d->value, "volume");
+	return job_document_state(d) > JOB_DONE &&
+	       js_true(js_get(js_get(d->value, "spec"), "keeps_failure")) && job_volume_exists(n, &volume_id);
+}
+
 /* The ended job whose record is to go now, or NULL. */
 static const struct document *prunable(struct duty *duty)
 {
 	struct node *n = duty->node;
 	const struct document *oldest = NULL;
 	uint64_t oldest_ns = UINT64_MAX, now_ns = rt_wall_ns(node_rt(n));
-	size_t ended = 0;
+	size_t ended = 0, kept = 0;
 	document_for_each(d, node_leads(n) ? node_facts(n) : NULL, DOCUMENT_JOB)
 	{
+		if (is_kept_failure(n, d) && ++kept <= JOBS_ENDED_MAX)
+			continue;
 		uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
 		ended += ended_ns != 0;
 		if (ended_ns && ended_ns < oldest_ns && !job_is_resumable(n, d)) {
