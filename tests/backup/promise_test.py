@@ -226,12 +226,12 @@ def retention_spares_a_snapshot_that_is_being_backed_up():
         node.oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--volume", "db", "--keep-last", "1")
         first = f"db@{run(node, 's')['p/db']}"
         node.oxbow("job", "throttle", "4K")
-        job = node.oxbow("backup", "create", first)
+        job = node.oxbow("backup", "create", first, "kept")
         run(node, "s")
         expect("needs this snapshot" in results(node, "s")["p/db"]["message"], f"{results(node, 's')}")
         node.oxbow("job", "throttle", "0")
         expect(job_end(node, job["id"])["state"] == "done", "the backup failed")
-        expect_backups(node, {first: disk.digest()}, node.folder)
+        expect_backups(node, {"db@kept": disk.digest()}, node.folder)
 
 
 def retention_spares_what_a_stopped_restore_or_a_standby_needs():
@@ -244,7 +244,7 @@ def retention_spares_what_a_stopped_restore_or_a_standby_needs():
         expect(first in listed(node) and "still being restored" in results(node, "s")["p/db"]["message"], f"{results(node, 's')}")
         node.oxbow("job", "cancel", job["id"])
         job_end(node, job["id"])
-        refused(node, "restor", "backup", "create", "rescued", "--wait")
+        refused(node, "restor", "backup", "create", "rescued", "early", "--wait")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         run(node, "s")
         expect({first, second} < set(listed(node)), f"{listed(node)}")

@@ -80,11 +80,11 @@ static void failure_plot(void)
 	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
 	objects_memory_faults(scenario.store)->latency_max_ns = 5 * NS_PER_S;
 	must("POST", VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\",\"origin\":\"csi\"}");
-	must("DELETE", "/v1/jobs/" ID(2), "");
+	must("DELETE", "/v1/jobs/" ID(2), "%s", "");
 	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 200 &&
 	      strstr(scenario.reply, "\"state\":\"cancelled\""));
 	must("POST", VOLUME "/backups", "{\"id\":\"" ID(3) "\",\"name\":\"two\"}");
-	must("DELETE", "/v1/jobs/" ID(3), "");
+	must("DELETE", "/v1/jobs/" ID(3), "%s", "");
 	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(3), "%s", "") == 200 &&
 	      strstr(scenario.reply, "\"state\":\"cancelled\""));
 	objects_memory_faults(scenario.store)->latency_max_ns = 0;
