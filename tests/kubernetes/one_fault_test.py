@@ -132,7 +132,8 @@ def a_command_fails_and_says_why_when_one_of_its_requests_is_refused():
         daemon.answers = {"/v1/cluster/rotate-secret": {}, "/v1/cluster": {}, "/v1/tokens": {"tokens": [{"name": token}]},
                           f"/v1/tokens/{token}": refusal, "/metrics": refusal}
         for command, wanted in (("-q cluster rotate-secret", f"can fetch the new secret: {token}"), ("top --count 1", "not now")):
-            done = subprocess.run([harness.OXBOW, "-s", daemon.server_address, *command.split()], capture_output=True, text=True, check=False)
+            done = subprocess.run([harness.OXBOW, "-s", daemon.server_address, *command.split()],
+                                  capture_output=True, text=True, check=False)
             expect(done.returncode == 1 and wanted in done.stderr, f"{done}")
 
 
