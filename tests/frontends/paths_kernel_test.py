@@ -375,6 +375,36 @@ def ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_thei
         host.detach(link)
 
 
+def a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_or_dead():
+    with cluster(pool_bytes=field_kernel.SIZES) as (directory, (primary, _, node)):
+        volume_make(primary, "p0,p1", size_bytes=8 * MIB)
+        primary.api.snapshot_create("db", "s")
+        wait_until(lambda: state_at(node) == "live", "the volume in the eyes of the host's node")
+        host = attach_kernel.GuestHost(directory, node.socket)
+
+        def can_write(link):
+            return dd("if=/dev/zero", f"of={link}", "oflag=direct").wait(60) == 0
+
+        def revert():
+            wait_until(lambda: primary.oxbow("volume", "revert", "db@s", "--yes", check=False).returncode == 0, "a revert", 90, 0.5)
+
+        for leave, come_back in ((node.freeze, lambda: node.process.send_signal(signal.SIGCONT)), (node.kill, node.start)):
+            revert()  # what happened before the attach does not concern the device
+            link = host.attach("db", "--by", "ublk")["link"]
+            node.kill()
+            node.start()
+            expect(can_write(link), "the device fails after a mere restart")
+            leave()
+            try:
+                revert()
+            finally:
+                come_back()
+            expect(not can_write(link), f"the device writes to the reverted volume after {leave.__name__}")
+            devices = node.api.call("GET", "/v1/ublk")["devices"]
+            expect("reverted or restored" in devices[0]["message"], f"{devices}")
+            host.detach(link)
+
+
 def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause():
     """The host and its daemon are on node 1, which is never the one that fails."""
     with load_on_a_volume_of_three_nodes(attached, GENTLE) as (nodes, nqn, pulse):
@@ -397,6 +427,7 @@ TESTS = [
     a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause,
     an_attached_snapshot_follows_the_primary_and_keeps_the_access_list,
     ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_their_daemon,
+    a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_or_dead,
     a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause,
     a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
     a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,

@@ -436,12 +436,21 @@ static bool is_final(int err)
 	return err == OXE_NOENT || err == OXE_BUSY || err == OXE_INVAL || err == OXE_NOKEY;
 }
 
+bool engine_content_was_replaced(const struct engine_content *first, const struct engine_content *now)
+{
+	return (!uuid_is_nil(&now->revert_id) && !uuid_equal(&now->revert_id, &first->revert_id)) ||
+	       now->replaced_ns > first->replaced_ns;
+}
+
+const struct engine_content *engine_content(const struct engine *e)
+{
+	return &e->content;
+}
+
 /* A primary that has lost sight of this node lets the volume be reverted or restored. The client's caches would not fit it any more. */
 static bool was_replaced(const struct engine_route *r, const struct engine_content *now)
 {
-	const struct engine_content *first = &r->handle->content;
-	if (!r->was_served ||
-	    (uuid_equal(&now->revert_id, &first->revert_id) && now->replaced_ns <= first->replaced_ns))
+	if (!r->was_served || !engine_content_was_replaced(&r->handle->content, now))
 		return false;
 	LOG_WARN("volume.client_outdated",
 		 "disconnecting a client, because its volume was reverted or restored while the primary "

@@ -86,6 +86,10 @@ struct engine_content {
 	uint64_t replaced_ns;  /* as in struct engine_primary */
 };
 
+bool engine_content_was_replaced(const struct engine_content *first, const struct engine_content *now);
+/* As it was when the handle from engine_connect was first served. */
+const struct engine_content *engine_content(const struct engine *e);
+
 /* What the primary says of the handle. */
 struct engine_grant {
 	struct vol_info info;

@@ -47,6 +47,8 @@ static void fuzz_record(const char *text)
 		assert(err == 0 && *at == '\0');
 		assert(uuid_equal(&line.id, &again.id) && line.number == again.number &&
 		       line.leaving == again.leaving && strcmp(line.name, again.name) == 0);
+		assert(line.has_content == again.has_content &&
+		       (!line.has_content || !engine_content_was_replaced(&line.content, &again.content)));
 		text_free(&written);
 	}
 }

@@ -31,6 +31,9 @@ void ublk_record_add(struct text *out, const struct ublk_line *line)
 	text_add(out, " ");
 	if (!uuid_is_nil(&line->volume_id) && strchr(line->name, '@') && !strchr(line->name, '/'))
 		text_printf(out, "%s/", uuid_format(&line->volume_id, id));
+	if (line->has_content && pool_name_check(line->name) == 0)
+		text_printf(out, "%s_%llu/", uuid_format(&line->content.revert_id, id),
+			    (unsigned long long)line->content.replaced_ns);
 	text_printf(out, "%s\n", *line->name ? line->name : "-");
 }
 
@@ -81,7 +84,22 @@ static bool number_parse(const char *text, uint32_t *out)
 static bool name_is_sane(const char *name)
 {
 	static const char allowed[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-/@";
-	return name[strspn(name, allowed)] == '\0' && !strstr(name, "..") && *name != '/';
+	return name[strspn(name, allowed)] == '\0' && *name != '.' && *name != '/' && !strstr(name, "/.");
+}
+
+static void content_parse(struct ublk_line *line)
+{
+	char id[UUID_TEXT_LEN + 1] = "";
+	if (strcspn(line->name, "_") != UUID_TEXT_LEN || !line->name[UUID_TEXT_LEN])
+		return;
+	const char *digits = line->name + UUID_TEXT_LEN + 1, *end = digits + strspn(digits, "0123456789");
+	memcpy(id, line->name, UUID_TEXT_LEN);
+	if (end == digits || *end != '/' || pool_name_check(end + 1) != 0 ||
+	    uuid_parse(id, &line->content.revert_id) != 0)
+		return;
+	line->content.replaced_ns = strtoull(digits, NULL, 10);
+	line->has_content = true;
+	memmove(line->name, end + 1, strlen(end + 1) + 1);
 }
 
 static bool want_parse(char *text, struct ublk_line *out)
@@ -104,6 +122,7 @@ int ublk_record_next(const char **at, struct ublk_line *out)
 		return OXE_CORRUPT;
 	if (strcmp(out->name, "-") == 0)
 		out->name[0] = '\0';
+	content_parse(out);
 	if (strcspn(out->name, "/") != UUID_TEXT_LEN || !strchr(out->name, '@'))
 		return 0;
 	const char *rest = out->name + UUID_TEXT_LEN + 1;

@@ -9,13 +9,14 @@
  * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet), what is wanted, with the
  * lease token if the device was made under one, and the name
  * when it was last seen (for people; '-': none). A replicated volume's snapshot has its volume's id in place of a pool's
- * name, which is how its primary is found, and which older releases can read.
+ * name, which is how its primary is found, and which older releases can read. A volume has REVERTID_REPLACEDNS there: the content
+ * that the device's users know.
  */
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
 #define OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
 
 #include "base/text.h"
-#include "data/export/engine.h"
+#include "data/export/engine_route.h"
 
 struct ublk_line {
 	struct uuid id;
@@ -23,6 +24,8 @@ struct ublk_line {
 	struct uuid token;     /* nil: none */
 	uint32_t number;       /* or UBLK_NO_NUMBER */
 	bool leaving;
+	bool has_content; /* stored only with a name that has no pool and no snapshot */
+	struct engine_content content;
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
 };
 

@@ -48,9 +48,11 @@ struct attachment {
 	struct ublk_info info;
 	struct waitq changed;
 	struct ublk_device device;
-	const char *said;			/* what of its state was last put into the log */
-	bool is_refused;			/* by the volume's lease: every request fails */
-	bool leaving, is_trial, ended, renamed; /* renamed: the record has another name */
+	const char *said;    /* what of its state was last put into the log */
+	const char *refusal; /* why every request fails; NULL: they do not */
+	bool has_content;
+	struct engine_content content;		   /* what the caches above the device belong to */
+	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
 	bool has_engine_news;
 	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
@@ -111,6 +113,8 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 				     .state = UBLK_STARTING};
 	memcpy(a->info.name, line->name, sizeof(a->info.name));
 	a->leaving = line->leaving;
+	a->has_content = line->has_content;
+	a->content = line->content;
 	a->said = "";
 	waitq_init(&a->changed);
 	ublk_device_init(&a->device, &a->changed);
@@ -135,7 +139,9 @@ static int record_save(struct ublk_server *s)
 					 .volume_id = a->info.volume_id,
 					 .token = a->info.token,
 					 .number = a->info.number,
-					 .leaving = a->leaving};
+					 .leaving = a->leaving,
+					 .has_content = a->has_content,
+					 .content = a->content};
 		memcpy(line.name, a->info.name, sizeof(line.name));
 		ublk_record_add(&text, &line);
 	}
@@ -165,7 +171,7 @@ static void name_take(struct attachment *a, const char *new_name)
 		return;
 	link_make(a, false);
 	snprintf(a->info.name, sizeof(a->info.name), "%s", name);
-	a->renamed = true;
+	a->is_unsaved = true;
 }
 
 static bool is_over(const struct attachment *a)
@@ -186,11 +192,13 @@ static int engine_wait_until_served(struct attachment *a, struct engine *e)
 }
 
 #define REFUSED_MESSAGE "the volume's lease refuses this device: see 'oxbow lease show'"
+#define OUTDATED_MESSAGE                                                                                     \
+	"the volume was reverted or restored under this device: unmount it, then detach and attach it"
 
 static void lease_revoked(void *ctx)
 {
 	struct attachment *a = ctx;
-	a->is_refused = true;
+	a->refusal = REFUSED_MESSAGE;
 	state_say(a, a->info.state, REFUSED_MESSAGE);
 }
 
@@ -220,7 +228,7 @@ static int engine_get(struct attachment *a)
 	const struct engine_ref ref = {
 		.id = a->info.id, .volume_id = a->info.volume_id, .name = a->info.name};
 	const struct engine_client client = {.token = a->info.token,
-					     .is_read_only = a->is_refused,
+					     .is_read_only = a->refusal != NULL,
 					     .revoked = lease_revoked,
 					     .lost = engine_lost,
 					     .changed = engine_changed,
@@ -235,15 +243,22 @@ static int engine_get(struct attachment *a)
 	err = engine_wait_until_served(a, e);
 	if (err && err != OXE_NOENT && engine_trouble(e))
 		snprintf(a->trouble, sizeof(a->trouble), "%s", engine_trouble(e));
-	if (!err && a->is_refused) /* its users were given errors, so it must not write again */
+	if (!err && a->has_content && engine_content_was_replaced(&a->content, engine_content(e)))
+		a->refusal = OUTDATED_MESSAGE;
+	if (!err &&
+	    a->refusal) /* its users were given errors or have stale caches, so it must not write again */
 		engine_refuse(e);
 	if (!err && engine_refusal(e)) {
-		a->is_refused = true;
+		a->refusal = a->refusal ? a->refusal : REFUSED_MESSAGE;
 		err = a->is_trial ? OXE_REVOKED : 0;
 	}
 	if (err) {
 		engine_close(e);
 		return err;
+	}
+	if (!a->has_content) {
+		a->content = *engine_content(e);
+		a->has_content = a->is_unsaved = true;
 	}
 	a->info.volume_id = *engine_volume_id(e);
 	ublk_device_engine_set(&a->device, e);
@@ -358,8 +373,8 @@ static int device_stop(struct attachment *a)
 static const char *size_follow(struct attachment *a)
 {
 	uint64_t size_bytes = engine_info(a->device.engine)->size_bytes;
-	if (a->is_refused)
-		return REFUSED_MESSAGE;
+	if (a->refusal)
+		return a->refusal;
 	if (size_bytes > a->info.size_bytes && rt_blk_grow(a->device.blk, size_bytes) == 0)
 		a->info.size_bytes = size_bytes;
 	return size_bytes <= a->info.size_bytes
@@ -375,8 +390,8 @@ static void device_up(struct attachment *a, bool recovered)
 	a->info.lba_bytes = spec->lba_bytes;
 	a->info.read_only = spec->read_only;
 	link_make(a, true);
-	if (a->renamed && record_save(a->server) == 0)
-		a->renamed = false;
+	if (a->is_unsaved && record_save(a->server) == 0)
+		a->is_unsaved = false;
 	LOG_INFO(recovered ? "ublk.recovered" : "ublk.attached",
 		 recovered ? "device recovered" : "device attached", F_STR("name", a->info.name),
 		 F_U64("number", a->info.number));
@@ -388,7 +403,12 @@ static int come_up(struct attachment *a)
 {
 	struct rt_blk *blk = NULL;
 	bool recovered = false;
-	int err = engine_get(a);
+	struct rt_blk_info found;
+	int err = a->has_content ? device_find(a, &found) : OXE_NOENT;
+	if (err == OXE_NOENT ||
+	    (!err && found.state == RT_BLK_MADE)) /* as after a reboot: nothing is cached */
+		a->has_content = false;
+	err = engine_get(a);
 	if (err)
 		return err;
 	err = device_get(a, &blk, &recovered);
@@ -462,11 +482,11 @@ static void engine_replace(struct attachment *a)
 	engine_let_go(a);
 	while (!is_over(a) && !a->device.ended && (err = engine_get(a)) != 0)
 		pause_before_retry(a, since_ns);
-	if (a->device.engine) {
+	if (a->device.engine)
 		state_say(a, UBLK_SERVING, size_follow(a));
+	if (a->device.engine && !a->refusal)
 		LOG_INFO("ublk.resumed", "the volume is served again; I/O resumed",
 			 F_STR("name", a->info.name), F_U64("number", a->info.number));
-	}
 }
 
 /* The route has logged why it waits. */
@@ -611,8 +631,13 @@ static int attach_new(struct ublk_server *s, const struct uuid *volume_id, const
 	a->is_trial = true;
 	int err = record_save(s);
 	if (err) {
+		/* Other calls may have found it meanwhile, and wait for it. */
 		list_del(&a->link);
-		free(a);
+		a->trial_err = err;
+		a->ended = true;
+		a->users++;
+		attachment_changed(a);
+		attachment_release(a);
 		return err;
 	}
 	keeper_start(a);

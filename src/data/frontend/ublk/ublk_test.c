@@ -767,6 +767,22 @@ TEST(a_record_is_read_as_it_was_written)
 	text_free(&text);
 }
 
+TEST(a_record_keeps_the_content_and_a_name_with_two_dots)
+{
+	struct text text = {0};
+	struct ublk_line out, a = {.id = {.b = {1}},
+				   .name = "a..b",
+				   .has_content = true,
+				   .content = {{.b = {9}}, UINT64_MAX}};
+	ublk_record_add(&text, &a);
+	const char *at = text_get(&text);
+	CHECK_OK(ublk_record_next(&at, &out));
+	CHECK_STR(out.name, a.name);
+	CHECK(out.has_content && uuid_equal(&out.content.revert_id, &a.content.revert_id) &&
+	      out.content.replaced_ns == UINT64_MAX);
+	text_free(&text);
+}
+
 #define ID "01020304-0506-4708-890a-0b0c0d0e0f10"
 
 TEST(a_line_that_was_not_written_by_us_is_refused)
@@ -782,6 +798,7 @@ TEST(a_line_that_was_not_written_by_us_is_refused)
 		ID " 4294967295 attached tank/disk\n",
 		ID " 99999999999 attached tank/disk\n",
 		ID " 1 attached ../etc\n",
+		ID " 1 attached tank/../../etc\n",
 		ID " 1 attached /etc/passwd\n",
 		ID " 1 attached tank/a b\n",
 		"01020304-0506-4708-890a-0b0c0d0e0f1 1 attached tank/disk\n",
