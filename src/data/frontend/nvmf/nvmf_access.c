@@ -291,7 +291,7 @@ int nvmf_access_decode(const void *note, size_t len_bytes, struct nvmf_access *o
 	bool is_right = true;
 	for (uint32_t i = 0; is_right && i < le16_get(w->count); i++) {
 		is_right = take_host(&in, le16_get(w->version), &out->hosts[i]) &&
-			   !nvmf_access_find(out, out->hosts[i].nqn);
+			   index_of(out, out->hosts[i].nqn) == out->count;
 		out->count += is_right;
 	}
 	if (is_right && in.at == in.end &&

@@ -91,6 +91,18 @@ TEST(hosts_with_long_names_are_taken_while_the_note_has_room)
 	CHECK_EQ(list.count, (NVMF_ACCESS_NOTE_MAX - 16) / (4 + NVME_NQN_MAX + 64 + 32));
 }
 
+TEST(a_host_can_be_listed_with_and_without_a_lease_token)
+{
+	uint8_t note[NVMF_ACCESS_NOTE_MAX];
+	const struct nvmf_access_host bare = host_of("nqn.2026-01.com.example:a", NULL, NULL);
+	const struct nvmf_access_host leased =
+		host_of("nqn.2026-01.com.example:a:lease:00000000-0000-4000-8000-000000000001", NULL, NULL);
+	nvmf_access_wipe(&list);
+	put(&bare, true);
+	put(&leased, true);
+	check_note(note);
+}
+
 static struct nvmf_access_host tls_host(unsigned n, const char *secret, const char *tls_key)
 {
 	struct nvmf_access_host h = uuid_host(n, secret);

@@ -70,6 +70,8 @@ static int note_read(const struct nvmf_subsystem *s, struct engine *engine, stru
 	int err = engine_note_get(engine, POOL_NOTE_RESERVATION, note, &len_bytes);
 	if (err == 0)
 		err = nvmf_reservation_note_decode(note, len_bytes, &boot_id, r);
+	else if (err == OXE_NOENT) /* another primary may have cleared what this one remembers */
+		memset(r, 0, sizeof(*r));
 	free(note);
 	return err == OXE_NOENT ? 0 : err;
 }
