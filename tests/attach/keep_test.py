@@ -192,7 +192,11 @@ def any_node_is_told_what_a_host_is_to_have_and_what_it_has():
         nodes[1].kill()
         wait_until(lambda: condition_on(nodes[0], "n1")["reason"] == "NodeAway", "word that nobody knows", 60)
         nodes[1].start()
+        nodes[0].api.volume_rename("disk", "old")
+        nodes[0].oxbow("volume", "create", "disk", "--size", "64M", "--replicas", "2")
         nodes[0].api.call("DELETE", "/v1/attachments/disk/n1")
+        expect(any(one["is_wanted"] for one in attachments(nodes[0])), "the volume that once had the name was detached")
+        nodes[0].api.call("DELETE", "/v1/attachments/old/n1")
         wait_until(lambda: not hosts[1].listed(), "its end")
 
 

@@ -120,14 +120,15 @@ int node_attachment_want(struct node *n, const char *volume_ref, const char *nod
 	return 0;
 }
 
-/* What it is called may have changed, or it may be gone: it is still on record as it was called then. */
+/* What it is called may have changed, or it may be gone: it is still on record as it was called then. A name that another volume has taken means that one. */
 static const struct fact_attachment *wanted_find(const struct node *n, const struct uuid *volume_id,
 						 const char *ref, const struct uuid *node_id)
 {
 	const struct fact_attachment *a;
 	list_for_each (a, &n->meta->facts.attachments, link) {
 		if (uuid_equal(&a->node_id, node_id) &&
-		    (uuid_equal(&a->volume_id, volume_id) || strcmp(a->volume, ref) == 0))
+		    (uuid_is_nil(volume_id) ? strcmp(a->volume, ref) == 0
+					    : uuid_equal(&a->volume_id, volume_id)))
 			return a;
 	}
 	return NULL;
