@@ -127,7 +127,7 @@ def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
 
 def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
     with harness.scratch_dir() as directory:
-        pools = f"all {directory}/all.pool 64Mi - -\nshare {directory}/share.pool 1% node-b,node-a -\n"
+        pools = f"all {directory}/all.pool 64Mi - -\nshare {directory}/new/share.pool 1% node-b,node-a -\n"
         pools += f"other {directory}/other.pool 64Mi node-aa,node-b -\n"
         container = Container(
             directory,
@@ -141,7 +141,8 @@ def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
             expect(sorted(ids) == ["all", "share"] and not os.path.exists(f"{directory}/other.pool"), f"the pools of node-a: {ids}")
             space = os.statvfs(directory)
             expect(
-                os.path.getsize(f"{directory}/share.pool") == space.f_blocks * space.f_frsize // 100 // MIB * MIB, "1% of the file system"
+                os.path.getsize(f"{directory}/new/share.pool") == space.f_blocks * space.f_frsize // 100 // MIB * MIB,
+                "1% of the file system"
             )
             wanted = [("node-a", "rack-2", f"127.0.0.1:{container.environment['OXBOW_PORT']}")]
             wait_until(
