@@ -130,6 +130,15 @@ def a_single_snapshot_is_renamed_and_deleted_through_a_node_that_is_not_its_prim
         expect(not names(primary, "db"), f"{names(primary, 'db')} are left")
 
 
+def a_snapshot_does_not_count_as_deleted_while_its_primary_is_away():
+    with clusters.cluster() as (_, (primary, other, _c)):
+        clusters.volume_make(primary, "p0")
+        by_id = primary.api.snapshot_create("db", "one")["id"]
+        clusters.wait_known(other)
+        primary.kill()
+        expect("does not answer" in refusal(other, "delete", by_id), "the refusal names the cause")
+
+
 def a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns():
     with clusters.cluster() as (_, (a, _b, c)):
         a.api.volume_create("here", MIB)
@@ -186,6 +195,7 @@ TESTS = [
     no_dependent_write_is_split_across_primaries_and_local_volumes,
     a_group_is_repeated_listed_and_deleted_as_a_whole_and_mistakes_leave_nothing,
     a_single_snapshot_is_renamed_and_deleted_through_a_node_that_is_not_its_primary,
+    a_snapshot_does_not_count_as_deleted_while_its_primary_is_away,
     a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns,
     a_coordinator_that_is_killed_leaves_whole_groups_or_nothing_and_writes_go_on,
     a_group_takes_a_hundred_volumes,

@@ -451,6 +451,20 @@ static int snapshot_primary_find(struct call *c, const char *ref)
 		err = why_set(&c->why, OXE_NOTREADY, "the primary of snapshot %.36s is another node", ref);
 		c->why.elsewhere_id = others->of[i].id;
 	}
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_volume *v;
+	if (facts && !c->request->is_passed_on)
+		list_for_each (v, &facts->volumes, link) {
+			const struct elsewhere_node *primary = elsewhere_find(others, &v->home_id);
+			if (err || v->state != FACT_LIVE || uuid_equal(&v->home_id, node_id(c->api->node)) ||
+			    (primary && primary->status == 404))
+				continue;
+			err = why_set(&c->why, OXE_NOTREADY,
+				      "snapshot %.36s was not found, but the primary of volume \"%s\" does "
+				      "not answer",
+				      ref, v->name);
+			why_hint(&c->why, "try again later, or name it as VOLUME@SNAPSHOT");
+		}
 	elsewhere_free(others);
 	return err;
 }
