@@ -34,7 +34,9 @@ static void number_note(const struct node *n, const struct meta_entry *e, struct
 	if (number == 0 || number > NVMF_NODES_MAX)
 		return;
 	out->revisions[number] = e->mod_revision;
-	out->is_taken[number] = err || facts_node(&n->meta->facts, &node_id);
+	/* The node that took it may be newer than what this one has heard of. */
+	out->is_taken[number] =
+		err || e->mod_revision > n->meta->revision || facts_node(&n->meta->facts, &node_id);
 	if (!err && uuid_equal(&node_id, &n->id))
 		out->ours = number;
 }

@@ -209,7 +209,7 @@ void pool_door_open(struct node_pool *p)
 
 static bool needs_review(const struct node_pool *p)
 {
-	if (!pool_is_open(p))
+	if (!pool_is_open(p) || p->is_shut_down)
 		return false;
 	if (!p->identity.is_checked || p->identity.hold != hold_needed(p))
 		return true;

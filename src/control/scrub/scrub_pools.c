@@ -233,6 +233,8 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 		}
 		state->opens = p->opens;
 		pool_checksum_stats(p->pool, &stats);
+		if (stats.errors < state->errors_recorded) /* exported and imported since the last look */
+			state->errors_recorded = 0;
 		if (stats.unverified_blocks && !state->has_asked_for_unverified && settings->interval_s)
 			unverified_request(p, state, f);
 		else if (stats.is_enabled)
