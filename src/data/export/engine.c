@@ -545,8 +545,11 @@ int engine_flush(struct engine *e)
 		return engine_route_request(e, &(struct engine_request){.kind = ENGINE_REQUEST_FLUSH});
 	op_begin(e, &call, NULL, 0, 0);
 	int err = gate_pass(e, false);
-	if (!err)
+	if (!err) {
 		err = e->ops->flush(e);
+		if (unlikely(e->instant))
+			err = engine_instant_flush_result(e, err);
+	}
 	return op_end(e, ENGINE_FLUSH, &call, 0, err);
 }
 

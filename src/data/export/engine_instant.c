@@ -475,6 +475,12 @@ static int instant_flush(struct engine *e)
 	struct engine_instant *in = e->instant;
 	int err = instant_stored(e)->flush(e);
 	in->flush_failures += err != 0;
+	return err;
+}
+
+int engine_instant_flush_result(struct engine *e, int err)
+{
+	struct engine_instant *in = e->instant;
 	if (!err)
 		err = in->unreported_flush_err;
 	in->unreported_flush_err = 0;

@@ -241,6 +241,8 @@ bool engine_marker_find(const struct engine_target *t, struct incomplete *out);
 /* If the volume has the marker of an instant restore, the handle's requests go through that from now on (V17). */
 void engine_instant_attach(struct engine *e);
 void engine_instant_detach(struct engine *e);
+/* `err`, or else the error that a flush of the job took from the clients. It is owed even after the restore has ended. */
+OX_CHECKED int engine_instant_flush_result(struct engine *e, int err);
 /* The volume has such a marker, and the handle knows nothing of it, or only what it said before a salvage. */
 bool engine_instant_is_missed(const struct engine *e);
 
