@@ -85,7 +85,9 @@ static bool address_take(struct scan *s)
 	if (!begins_with(s->at, "://"))
 		return false;
 	keep(s, 3);
-	size_t user = strcspn(s->at, "@/ \t\r\n\"'");
+	size_t user = strcspn(s->at, "/ \t\r\n\"'");
+	while (user && s->at[user] != '@') /* the last one: a password may have one too */
+		user--;
 	if (s->at[user] == '@') {
 		text_add(s->out, REDACTED);
 		s->at += user;
@@ -153,6 +155,10 @@ static void value_take(struct scan *s)
 	char quote = quotes ? s->at[quotes - 1] : s->in_quotes ? '"' : '\0';
 	bool is_escaped = quotes > 1 && s->at[quotes - 2] == '\\';
 	keep(s, quotes);
+	/* These go on past the blank or the line at which a value ends. */
+	const char *mark = quote ? NULL : mark_at(s->at);
+	if (pem_take(s) || (mark && strchr(mark, ' ') && mark_take(s)))
+		return;
 	size_t length = value_length(s->at, quote, is_escaped);
 	text_add(s->out, length ? REDACTED : "");
 	s->at += length;

@@ -18,6 +18,7 @@ TEST(what_looks_like_a_secret_is_taken_out_wherever_it_stands)
 {
 	becomes("host said " KEY " and left", "host said DHHC-1:[removed] and left");
 	becomes("{\"a\":\"" KEY "\",\"b\":1}", "{\"a\":\"DHHC-1:[removed]\",\"b\":1}");
+	becomes("https://me:p@ss@host/x", "https://[removed]@host/x");
 	becomes("curl said ops." HEX HEX " is", "curl said ops.[removed] is");
 	becomes("sha256:" HEX HEX, "sha256:" HEX HEX);
 	becomes("key" KEY, "keyDHHC-1:[removed]");
@@ -37,6 +38,8 @@ TEST(what_looks_like_a_secret_is_taken_out_wherever_it_stands)
 TEST(what_is_called_a_secret_is_taken_out_in_every_way_to_write_it)
 {
 	becomes("cluster_secret=abc next", "cluster_secret=[removed] next");
+	becomes("tls_key=-----BEGIN PRIVATE KEY-----\nMHcC", "tls_key=[removed]");
+	becomes("token: Bearer ey.J.x", "token: Bearer [removed]");
 	becomes("Password : abc", "Password : [removed]");
 	becomes("oxbow cluster join --token abc host", "oxbow cluster join --token [removed] host");
 	becomes("--token=abc", "--token=[removed]");
