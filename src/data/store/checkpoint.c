@@ -171,6 +171,7 @@ static void freeze(struct pool *pool, struct freeze *f)
 	cache_freeze(pool->cache, PAGE_BITMAP, low, &f->images, &f->count, &f->capacity);
 	f->super.usage_pages = metapages_table_pages(pool->metapages);
 	f->super.usage_page = metapages_table_freeze(pool->metapages, &f->images, &f->count, &f->capacity);
+	f->super.overrules = pool->overruling || metapages_are_cooling(pool->metapages);
 	metapages_frozen(pool->metapages);
 	space_numbers(pool->space, &numbers);
 	f->super.pool_id = pool->ident.id;
@@ -184,7 +185,6 @@ static void freeze(struct pool *pool, struct freeze *f)
 	f->super.free_clusters = numbers.free_clusters;
 	f->super.bitmap = space_bitmap_root(pool->space);
 	f->super.catalog = catalog_root(pool->catalog);
-	f->super.overrules = pool->overruling;
 	f->super.features = pool->features;
 	f->super.table = pool->table;
 }

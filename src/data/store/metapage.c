@@ -298,6 +298,11 @@ void metapages_free_some(struct metapages *m, uint32_t cluster, uint16_t pages)
 	}
 }
 
+bool metapages_are_cooling(struct metapages *m)
+{
+	return held_by(m, m->next_generation)->cooling.count > 0;
+}
+
 void metapages_frozen(struct metapages *m)
 {
 	m->next_generation++;

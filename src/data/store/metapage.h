@@ -42,6 +42,8 @@ bool metapage_is_used(const struct metapages *m, uint64_t page);
 uint32_t metapages_table_pages(const struct metapages *m);
 uint64_t metapages_table_freeze(struct metapages *m, struct frozen **images[], size_t *count,
 				size_t *capacity);
+/* Have clusters gone back to data that the newest durable superblock still has as used? */
+bool metapages_are_cooling(struct metapages *m);
 /* The freeze of one checkpoint is over / the superblock of `generation` is durable. */
 void metapages_frozen(struct metapages *m);
 void metapages_durable(struct metapages *m, uint64_t generation);

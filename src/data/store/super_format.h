@@ -76,7 +76,8 @@ static_assert(sizeof(struct super_disk) + SUPER_RUNS_MAX * sizeof(struct table_r
 #define SUPER_HAS_KEYS 16u
 
 /* Recovery had rejected records when it wrote this: they may still be in the journal after the superblock before, and no flush mark may
- * vouch for them. Until that superblock is overwritten no mark is written. */
+ * vouch for them. Until that superblock is overwritten no mark is written. Or clusters went back to data that the superblock
+ * before has as used, and only memory knows which. Either way, a start from this one begins with a checkpoint. */
 #define SUPER_OVERRULES 1u
 
 #endif

@@ -194,6 +194,45 @@ static bool does_harm(const struct sim_frozen *frozen, bool newest_is_lost)
 	return l.harm > 0;
 }
 
+static void restarted_main(void *arg)
+{
+	static _Alignas(POOL_BLOCK_BYTES) uint8_t data[POOL_BLOCK_BYTES];
+	struct life *l = arg;
+	struct vol *vol;
+	int err = 0;
+	CHECK_OK(pool_try_open(&l->pool));
+	CHECK_OK(vol_open(l->pool, &other_id, &vol));
+	for (uint64_t i = 0; !err && i < LATER_COUNT; i++)
+		err = vol_write(vol, data, (2 * OTHERS + i) * POOL_CLUSTER_BYTES, sizeof(data), VOL_FUA);
+	CHECK(!err || err == OXE_NOSPC);
+	moment_keep(l, l->disk);
+	vol_close(vol);
+	CHECK_OK(pool_close(l->pool));
+}
+
+/* The pool opens whole and hands out what is free. Then it is killed again, and the newest superblock is lost. */
+static bool does_harm_after_a_restart(const struct sim_frozen *frozen)
+{
+	struct life l;
+	l = (struct life){.m = machine_begin(1)};
+	l.disk = sim_disk_fork_kill(l.m.node, DISK, frozen);
+	machine_run(&l.m, restarted_main, &l);
+	machine_end(&l.m);
+	const bool harm = does_harm(l.moments[0], true);
+	sim_frozen_free(l.moments[0]);
+	return harm;
+}
+
+TEST(what_was_given_back_is_not_used_after_a_restart_while_the_older_superblock_needs_it)
+{
+	struct life l = life_begin(0);
+	sim_disk_watch(l.disk, moment_keep, &l);
+	machine_run(&l.m, delete_main, &l);
+	for (unsigned i = 0; i < l.moment_count; i++)
+		CHECK(!does_harm_after_a_restart(l.moments[i]));
+	life_end(&l);
+}
+
 static unsigned harm_of_kills(unsigned mutant)
 {
 	unsigned harm = 0;
