@@ -6,6 +6,7 @@
  * blocks of a cluster at once, as masks, and on the clusters of one leaf of the map at once, so that a layer is looked up once for
  * them. The tree stands still for a leaf: jobs are paused and control operations wait. Between leaves they have their turn.
  */
+#include "base/array.h"
 #include "data/store/store.h"
 
 #define LAYERS_A_TURN 32u /* looked at before others run */
@@ -67,35 +68,37 @@ static int let_through(struct count *c, struct layer *l, struct masks *m)
 	return 0;
 }
 
-static int seen_by_branches(struct count *c, struct layer *l, const struct layer *except,
-			    const struct masks *wanted, struct masks *seen);
-
-/* Which of `wanted`, defined below `l`, some reader at or above `l` sees through it. */
-static int seen_through(struct count *c, struct layer *l, const struct masks *wanted, struct masks *seen)
-{
-	struct masks *m = mem_alloc(sizeof(*m)); /* nameless layers may be many upon each other */
-	*m = *wanted;
-	int err = let_through(c, l, m);
-	if (!err && is_reader(l)) {
-		for (unsigned i = 0; i < PAGE_FANOUT; i++)
-			seen->of[i] |= m->of[i];
-	} else if (!err && masks_any(m)) {
-		err = seen_by_branches(c, l, NULL, m, seen);
-	}
-	free(m);
-	return err;
-}
-
+/* Which of `wanted`, defined at or below `l`, some reader above `l` sees. Without recursion: thousands of nameless layers may lie upon each other. */
 static int seen_by_branches(struct count *c, struct layer *l, const struct layer *except,
 			    const struct masks *wanted, struct masks *seen)
 {
+	struct below {
+		struct layer *layer;
+		struct masks wanted;
+	} *todo = NULL, *now = mem_alloc(sizeof(*now));
+	size_t count = 0, capacity = 0;
 	struct layer *child;
-	list_for_each (child, &l->children, sibling) {
-		int err = child == except ? 0 : seen_through(c, child, wanted, seen);
-		if (err)
-			return err;
+	int err = 0;
+	*now = (struct below){l, *wanted};
+	for (;;) {
+		list_for_each (child, &now->layer->children, sibling) {
+			if (err || child == except)
+				continue;
+			ARRAY_MAKE_SPACE(todo, count, capacity);
+			struct below *next = &todo[count];
+			*next = (struct below){child, now->wanted};
+			err = let_through(c, child, &next->wanted);
+			for (unsigned i = 0; !err && is_reader(child) && i < PAGE_FANOUT; i++)
+				seen->of[i] |= next->wanted.of[i];
+			count += !is_reader(child) && masks_any(&next->wanted);
+		}
+		if (err || !count)
+			break;
+		*now = todo[--count];
 	}
-	return 0;
+	free(now);
+	free(todo);
+	return err;
 }
 
 /* `from` is the layer above, on the way from the snapshot; NULL: this is it. */

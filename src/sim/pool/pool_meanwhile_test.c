@@ -378,3 +378,30 @@ TEST(a_volume_is_renamed_while_the_usage_of_a_snapshot_is_counted)
 	struct life l = {.operation = run_usage};
 	life_run(&l, counted_main);
 }
+
+/* Each deleted snapshot stays as a layer, because a clone needs it. */
+static void deep_main(void *arg)
+{
+	struct life *l = arg;
+	leaves_make(l);
+	for (unsigned i = 0; i < 1000; i++) {
+		const struct uuid id = {{0x0c, 1, (uint8_t)i, (uint8_t)(i >> 8)}};
+		struct volume_spec clone = {.id = {{0x0c, 2, (uint8_t)i, (uint8_t)(i >> 8)}}};
+		snprintf(clone.name, sizeof(clone.name), "c%u", i);
+		CHECK_OK(snapshot_create(l->pool, &volume_id, &id, clone.name, NULL));
+		CHECK_OK(volume_clone(l->pool, &clone, &id, false));
+		CHECK_OK(snapshot_delete(l->pool, &id));
+	}
+	group_init(&l->others);
+	group_add(&l->others, 1);
+	fiber_spawn(rt_current(), "usage", operation_main, l);
+	group_wait(&l->others);
+	CHECK_OK(l->err);
+	CHECK_OK(pool_close(l->pool));
+}
+
+TEST(the_usage_of_a_snapshot_is_counted_under_a_thousand_deleted_ones)
+{
+	struct life l = {.operation = run_usage};
+	life_run(&l, deep_main);
+}
