@@ -535,6 +535,7 @@ void mirror_step_join(struct mirror *m, uint32_t copies)
 	if (m->unfinished || m->copies[i]->session != MIRROR_OPEN || m->copies[i]->is_ahead ||
 	    mirror_stall_defer_join(m))
 		return;
+	m->joins_meanwhile = view_count(&m->view, VIEW_JOINING) ? m->joins_meanwhile + 1 : 0;
 	struct view *next = mirror_change_begin(m, true);
 	struct uuid join_id = seal_add(next, rt_random_uuid(m->rt));
 	entry_join(&next->replicas[i], m->copies[i], &join_id);

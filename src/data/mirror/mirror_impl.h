@@ -234,11 +234,12 @@ struct mirror {
 
 	struct copy *copies[VIEW_REPLICAS_MAX]; /* as in the view */
 
-	uint64_t salvages;   /* how often a copy that was not in the view became the only one in it */
-	uint32_t deletions;  /* of snapshots, under way */
-	uint64_t departures; /* how often a replica ceased to be in sync */
-	uint64_t lacks_seen; /* how often a copy was opened that may lack something */
-	uint64_t losses;     /* how often one whose machine had been off meanwhile */
+	uint64_t salvages;	  /* how often a copy that was not in the view became the only one in it */
+	uint32_t deletions;	  /* of snapshots, under way */
+	uint64_t departures;	  /* how often a replica ceased to be in sync */
+	uint32_t joins_meanwhile; /* that began while another replica was joining, since none was */
+	uint64_t lacks_seen;	  /* how often a copy was opened that may lack something */
+	uint64_t losses;	  /* how often one whose machine had been off meanwhile */
 
 	/* The gate. */
 	bool serves; /* it is open */
@@ -810,6 +811,9 @@ OX_CHECKED int mirror_reading_run(struct mirror *m, struct reading *r);
 OX_CHECKED int mirror_reading_data(struct mirror *m, struct reading *r);
 /* Either, of the head: nothing that is not settled, or just being written. */
 OX_CHECKED int mirror_reading_head(struct mirror *m, struct reading *r);
+/* mirror_extents for the mirror's own work, which must not queue behind the clients that wait for it. */
+OX_CHECKED int mirror_extents_now(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
+				  uint64_t len_bytes, struct vol_extent *extents, size_t max, size_t *count);
 /* Of a request of a client: room is waited for, and given back. */
 OX_CHECKED int mirror_call_begin(struct mirror *m, struct client_wait *wait);
 int mirror_call_end(struct mirror *m, struct client_wait *wait, int err);

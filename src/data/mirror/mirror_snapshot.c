@@ -221,6 +221,19 @@ static int extents_of_head(struct mirror *m, struct reading *r)
 	return mirror_reading_head(m, r);
 }
 
+int mirror_extents_now(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
+		       uint64_t len_bytes, struct vol_extent *extents, size_t max, size_t *count)
+{
+	struct reading r = {.ask = extents_ask,
+			    .layer_id = layer_id,
+			    .offset_bytes = offset_bytes,
+			    .len_bytes = len_bytes,
+			    .extents = extents,
+			    .max = max,
+			    .count = count};
+	return layer_id ? mirror_reading_run(m, &r) : extents_of_head(m, &r);
+}
+
 int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
 		   uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents, size_t max,
 		   size_t *count)

@@ -3012,6 +3012,24 @@ MIRROR_TEST(3, a_copy_that_cannot_be_filled_joins_again_later_each_time)
 	CHECK(all_are_members(w));
 }
 
+MIRROR_TEST(3, a_replica_that_keeps_failing_beside_a_long_rebuild_does_not_use_up_the_layers)
+{
+	writes(w, 0, BLOCK, 1);
+	goes_away(w, 1);
+	goes_away(w, 2);
+	writes(w, 0, VOLUME_BYTES, 2);
+	mirror_fill_limit(w->m, 1);
+	w->places[2].answer[FILL] = OXE_NOSPC;
+	w->places[1].away = w->places[2].away = false;
+	fiber_sleep(3 * 3600 * NS_PER_S);
+	CHECK(system_layers(w, 0) < REPLICA_LAYERS_MAX - MIRROR_SNAPSHOTS_MAX);
+	CHECK_EQ(w->view.replicas[1].role, VIEW_JOINING);
+	w->places[2].answer[FILL] = 0;
+	mirror_fill_limit(w->m, 0);
+	fiber_sleep(200 * NS_PER_S);
+	CHECK(all_are_members(w));
+}
+
 /* Another volume takes all but this much of the pool. */
 static void pool_fills_up(struct world *w, uint32_t index, uint64_t left_bytes)
 {
@@ -4968,6 +4986,22 @@ MIRROR_TEST(1, no_more_requests_are_inside_than_the_bound_and_the_rest_follow)
 	w->places[0].away = false;
 	fiber_sleep(30 * NS_PER_S);
 	CHECK_EQ(w->alone, MIRROR_REQUESTS_MAX + 2);
+}
+
+MIRROR_TEST(2, writes_that_wait_for_the_minimum_do_not_keep_a_damaged_replica_from_being_rebuilt)
+{
+	writes(w, 0, MiB, 1);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
+	fiber_sleep(NS_PER_S);
+	w->places[1].answer[WRITE] = OXE_CORRUPT;
+	for (uint32_t i = 0; i < 2 * MIRROR_REQUESTS_MAX; i++)
+		fiber_spawn(rt_current(), "write", write_and_count, w);
+	while (all_are_members(w))
+		fiber_sleep(NS_PER_MS);
+	w->places[1].answer[WRITE] = 0;
+	fiber_sleep(300 * NS_PER_S);
+	CHECK_EQ(w->alone, 2 * MIRROR_REQUESTS_MAX);
+	CHECK(all_are_members(w));
 }
 
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
