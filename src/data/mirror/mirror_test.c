@@ -3019,12 +3019,15 @@ MIRROR_TEST(3, a_replica_that_keeps_failing_beside_a_long_rebuild_does_not_use_u
 	goes_away(w, 2);
 	writes(w, 0, VOLUME_BYTES, 2);
 	mirror_fill_limit(w->m, 1);
-	w->places[2].answer[FILL] = OXE_NOSPC;
-	w->places[1].away = w->places[2].away = false;
-	fiber_sleep(3 * 3600 * NS_PER_S);
+	w->places[1].away = false;
+	for (unsigned i = 0; i < 100; i++) {
+		w->places[2].away = false;
+		fiber_sleep(20 * NS_PER_S);
+		goes_away(w, 2);
+	}
 	CHECK(system_layers(w, 0) < REPLICA_LAYERS_MAX - MIRROR_SNAPSHOTS_MAX);
 	CHECK_EQ(w->view.replicas[1].role, VIEW_JOINING);
-	w->places[2].answer[FILL] = 0;
+	w->places[2].away = false;
 	mirror_fill_limit(w->m, 0);
 	fiber_sleep(200 * NS_PER_S);
 	CHECK(all_are_members(w));
