@@ -457,7 +457,7 @@ static int snapshot_primary_find(struct call *c, const char *ref)
 		list_for_each (v, &facts->volumes, link) {
 			const struct elsewhere_node *primary = elsewhere_find(others, &v->home_id);
 			if (err || v->state != FACT_LIVE || uuid_equal(&v->home_id, node_id(c->api->node)) ||
-			    (primary && primary->status == 404))
+			    (primary && (primary->answer || primary->status == 404)))
 				continue;
 			err = why_set(&c->why, OXE_NOTREADY,
 				      "snapshot %.36s was not found, but the primary of volume \"%s\" does "
