@@ -438,8 +438,7 @@ static bool is_final(int err)
 
 bool engine_content_was_replaced(const struct engine_content *first, const struct engine_content *now)
 {
-	return (!uuid_is_nil(&now->revert_id) && !uuid_equal(&now->revert_id, &first->revert_id)) ||
-	       now->replaced_ns > first->replaced_ns;
+	return !uuid_equal(&now->revert_id, &first->revert_id) || now->replaced_ns > first->replaced_ns;
 }
 
 const struct engine_content *engine_content(const struct engine *e)

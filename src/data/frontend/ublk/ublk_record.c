@@ -31,7 +31,7 @@ void ublk_record_add(struct text *out, const struct ublk_line *line)
 	text_add(out, " ");
 	if (!uuid_is_nil(&line->volume_id) && strchr(line->name, '@') && !strchr(line->name, '/'))
 		text_printf(out, "%s/", uuid_format(&line->volume_id, id));
-	if (line->has_content && pool_name_check(line->name) == 0)
+	if (line->has_content && *line->name && !strchr(line->name, '@'))
 		text_printf(out, "%s_%llu/", uuid_format(&line->content.revert_id, id),
 			    (unsigned long long)line->content.replaced_ns);
 	text_printf(out, "%s\n", *line->name ? line->name : "-");
@@ -94,8 +94,8 @@ static void content_parse(struct ublk_line *line)
 		return;
 	const char *digits = line->name + UUID_TEXT_LEN + 1, *end = digits + strspn(digits, "0123456789");
 	memcpy(id, line->name, UUID_TEXT_LEN);
-	if (end == digits || *end != '/' || pool_name_check(end + 1) != 0 ||
-	    uuid_parse(id, &line->content.revert_id) != 0)
+	if (end == digits || *end != '/' || !end[1] || end[1] == '-' || !name_is_sane(end + 1) ||
+	    strchr(end, '@') || uuid_parse(id, &line->content.revert_id) != 0)
 		return;
 	line->content.replaced_ns = strtoull(digits, NULL, 10);
 	line->has_content = true;

@@ -9,7 +9,7 @@
  * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet), what is wanted, with the
  * lease token if the device was made under one, and the name
  * when it was last seen (for people; '-': none). A replicated volume's snapshot has its volume's id in place of a pool's
- * name, which is how its primary is found, and which older releases can read. A volume has REVERTID_REPLACEDNS there: the content
+ * name, which is how its primary is found, and which older releases can read. A volume's name follows REVERTID_REPLACEDNS/, the content
  * that the device's users know.
  */
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
@@ -24,7 +24,7 @@ struct ublk_line {
 	struct uuid token;     /* nil: none */
 	uint32_t number;       /* or UBLK_NO_NUMBER */
 	bool leaving;
-	bool has_content; /* stored only with a name that has no pool and no snapshot */
+	bool has_content; /* not stored for a snapshot */
 	struct engine_content content;
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
 };

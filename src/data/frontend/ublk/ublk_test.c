@@ -771,7 +771,7 @@ TEST(a_record_keeps_the_content_and_a_name_with_two_dots)
 {
 	struct text text = {0};
 	struct ublk_line out, a = {.id = {.b = {1}},
-				   .name = "a..b",
+				   .name = "tank/a..b",
 				   .has_content = true,
 				   .content = {{.b = {9}}, UINT64_MAX}};
 	ublk_record_add(&text, &a);
