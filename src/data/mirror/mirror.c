@@ -91,9 +91,6 @@ static uint64_t silent_since_ns(const struct copy *c)
 	return heard_ns ? u64_max(since_ns, u64_min(*heard_ns, latest_ns)) : since_ns;
 }
 
-/* Each join and departure leaves two layers, and none is merged until every rebuild has ended. */
-#define JOINS_MEANWHILE_MAX ((REPLICA_LAYERS_MAX - MIRROR_SNAPSHOTS_MAX) / 4)
-
 static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_copy_facts *f)
 {
 	const struct copy *c = m->copies[index];
@@ -115,8 +112,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.is_replacement = is_replacement,
 		.may_join = is_replacement && !is_shut_down && !c->rebuild.holds_space &&
-			    !mirror_rescue_is_due(c) &&
-			    (m->joins_meanwhile < JOINS_MEANWHILE_MAX || !view_count(&m->view, VIEW_JOINING)),
+			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.is_dead = c->is_dead && c->session == MIRROR_LOST && !mirror_copy_is_spared(c),
 		.is_confirmed_dead = mirror_copy_is_confirmed_dead(c),

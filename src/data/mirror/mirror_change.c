@@ -528,6 +528,18 @@ static void entry_join(struct view_replica *e, const struct copy *c, const struc
 	e->join_id = *join_id;
 }
 
+/* A join and a departure leave two layers, and none is merged until every rebuild has ended. The last few are for when writes wait. */
+#define JOINS_MEANWHILE_USUAL 24u
+#define JOINS_MEANWHILE_MAX   40u
+static_assert(2 * JOINS_MEANWHILE_MAX < REPLICA_LAYERS_MAX - MIRROR_SNAPSHOTS_MAX,
+	      "the layers fit in a chain");
+
+bool mirror_has_layers_to_join(const struct mirror *m)
+{
+	return !view_count(&m->view, VIEW_JOINING) ||
+	       m->joins_meanwhile < (m->minimum.is_unmet ? JOINS_MEANWHILE_MAX : JOINS_MEANWHILE_USUAL);
+}
+
 void mirror_step_join(struct mirror *m, uint32_t copies)
 {
 	uint32_t i = (uint32_t)__builtin_ctz(copies);
@@ -536,6 +548,11 @@ void mirror_step_join(struct mirror *m, uint32_t copies)
 	    mirror_stall_defer_join(m))
 		return;
 	m->joins_meanwhile = view_count(&m->view, VIEW_JOINING) ? m->joins_meanwhile + 1 : 0;
+	if (m->joins_meanwhile == JOINS_MEANWHILE_USUAL)
+		LOG_WARN("copy.joins_limited",
+			 "a replica keeps leaving during the rebuild of another; if it leaves again, it "
+			 "waits for the end of that",
+			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &m->copies[i]->pool_id));
 	struct view *next = mirror_change_begin(m, true);
 	struct uuid join_id = seal_add(next, rt_random_uuid(m->rt));
 	entry_join(&next->replicas[i], m->copies[i], &join_id);

@@ -710,6 +710,7 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies);
 void mirror_step_seal(struct mirror *m);
 void mirror_step_revert(struct mirror *m);
 void mirror_step_tidy(struct mirror *m);
+bool mirror_has_layers_to_join(const struct mirror *m);
 void mirror_step_join(struct mirror *m, uint32_t copies);
 void mirror_step_admit(struct mirror *m, uint32_t copies);
 void mirror_step_order(struct mirror *m);
