@@ -139,7 +139,7 @@ def a_snapshot_does_not_count_as_deleted_while_its_primary_is_away():
         try:
             other.api.snapshot_delete(by_id)
         except harness.Refused as why:
-            expect("does not answer" in str(why), f"{why}")
+            expect("is unreachable" in str(why), f"{why}")
         else:
             raise harness.Broken("it counts as deleted")
 

@@ -460,8 +460,8 @@ static int snapshot_primary_find(struct call *c, const char *ref)
 			    (primary && (primary->answer || primary->status == 404)))
 				continue;
 			err = why_set(&c->why, OXE_NOTREADY,
-				      "snapshot %.36s was not found, but the primary of volume \"%s\" does "
-				      "not answer",
+				      "snapshot %.36s was not found, but the primary of volume \"%s\" is "
+				      "unreachable",
 				      ref, v->name);
 			why_hint(&c->why, "try again later, or name it as VOLUME@SNAPSHOT");
 		}

@@ -2,7 +2,7 @@
  * ublk_record.h: the list of attachments as text, and the mark on a device. Pure functions over bytes from disk.
  *
  *     oxbow-ublk 1
- *     8c2f...-.... 3 attached fast/db
+ *     8c2f...-.... 3 attached 0000...-...._0/fast/db
  *     0b77...-.... - leaving fast/old@monday
  *     51d0...-.... 4 attached:lease:0000...-.... fast/logs
  *

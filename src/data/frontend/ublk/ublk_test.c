@@ -450,7 +450,7 @@ WITH_SERVER(a_volume_renamed_meanwhile_is_linked_by_its_new_name_only)
 	server_start();
 	CHECK_STR(t.unlinked, "tank/before -1");
 	CHECK_STR(t.linked, "tank/disk 0");
-	CHECK(strstr(t.saved, " 0 attached tank/disk\n"));
+	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/disk\n"));
 }
 
 static void attach_fiber(void *arg)
@@ -528,7 +528,7 @@ WITH_SERVER(after_a_reboot_a_number_somebody_else_has_taken_is_left_to_him)
 	CHECK_EQ(blk_double_count(), 2);
 	CHECK_EQ(blk_double_info(0)->spec.mark, 12);
 	CHECK_OK(io(1, RT_BLK_FLUSH, 0, 0, NULL));
-	CHECK(strstr(t.saved, " 1 attached tank/disk\n"));
+	CHECK(strstr(t.saved, " 1 attached 00000000-0000-0000-0000-000000000000_0/tank/disk\n"));
 }
 
 WITH_SERVER(a_device_of_ours_on_no_record_is_removed_and_other_peoples_are_not_touched)
