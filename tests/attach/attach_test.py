@@ -356,6 +356,22 @@ def what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away():
         host.detach("disk")
 
 
+def a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name():
+    with host_and_daemon("disk") as (host, daemon):
+        done = host.attach("disk")
+        with open(done["link"], "r+b") as disk:
+            disk.write(b"the first")
+            os.fsync(disk.fileno())
+        call("losetup", "--detach", done["device"])
+        call("umount", f"{host.state}/mnt-{done['id']}")
+        daemon.api.volume_rename(done["id"], "old")
+        daemon.oxbow("volume", "create", "disk", "--size", "16M")
+        host.oxbow("attachment", "reap")
+        with open(done["link"], "rb") as disk:
+            expect(disk.read(9) == b"the first", "it has the data of the other volume")
+        host.detach(done["id"])
+
+
 def a_disk_is_found_though_the_whole_state_directory_is_lost():
     with host_and_daemon("disk") as (host, _):
         done = host.attach("disk")
@@ -476,6 +492,7 @@ TESTS = [
     a_replicated_volume_goes_by_its_name_alone,
     without_a_daemon_it_can_be_detached_and_listed_and_not_attached,
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,
+    a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name,
     a_disk_is_found_though_the_whole_state_directory_is_lost,
     what_has_no_record_and_is_in_use_is_left_and_told,
     a_spoilt_record_is_told_and_nothing_is_touched,

@@ -262,6 +262,8 @@ char *directory_absolute(const char *path)
 	return whole;
 }
 
+static int nbd_locate(struct attach *a, struct attach_record *r);
+
 static void work_begin(struct work *w, struct cli *cli)
 {
 	const char *state_dir = cli->values[OPT_STATE_DIR], *links_dir = cli->values[OPT_LINKS];
@@ -281,6 +283,7 @@ static void work_begin(struct work *w, struct cli *cli)
 				    .leases = &attach_leases_by_api,
 				    .listing = &attach_listing_by_api,
 				    .paths = on_paths,
+				    .nbd_locate = nbd_locate,
 				    .note = on_note};
 }
 
@@ -481,6 +484,23 @@ static bool nbd_where(const struct found *f, char at[ATTACH_ADDRESS_SIZE])
 		return len < ATTACH_ADDRESS_SIZE;
 	}
 	return false;
+}
+
+static int nbd_locate(struct attach *a, struct attach_record *r)
+{
+	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
+	struct found f;
+	int err = 0;
+	uuid_format(&r->id, id);
+	if (!volume_ask(work_of(a), is_named_snapshot(work_of(a), r, id) ? r->volume : id, &f))
+		err = attach_answer_failed(a, &f.volume);
+	else if (!nbd_where(&f, at))
+		err = attach_why(a, OXE_FAILED, "", "the daemon does not serve %s on an NBD socket",
+				 r->volume);
+	else
+		snprintf(r->at, sizeof(r->at), "%s", at);
+	found_free(&f);
+	return err;
 }
 
 static int why_not(struct attach *a, const char *hint, const char *why)

@@ -423,6 +423,8 @@ static int make(struct attach *a, struct attach_record *r)
 	mountpoint_of(a, &r->id, mountpoint);
 	snprintf(file, sizeof(file), "%s/nbd", mountpoint);
 	int err = unmake(a, r, -1, false); /* the halves of an earlier try */
+	if (!err && a->nbd_locate)
+		err = a->nbd_locate(a, r);
 	if (!err)
 		err = serve(a, r, mountpoint, file);
 	return err ? err : loop_make(a, r, file);
