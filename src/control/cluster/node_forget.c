@@ -48,9 +48,11 @@ static int attachments_check(const struct facts *facts, const struct fact_node *
 	list_for_each (a, &facts->attachments, link) {
 		if (!uuid_equal(&a->node_id, &node->id))
 			continue;
+		const struct fact_volume *v = facts_volume(facts, &a->volume_id);
+		const char *name = v ? v->name : a->volume; /* it may have been renamed */
 		why_set(why, OXE_BUSY, "node %s has an attachment request for volume \"%s\"", node->name,
-			a->volume);
-		why_hint(why, "run 'oxbow detach %s --on %s' first", a->volume, node->name);
+			name);
+		why_hint(why, "run 'oxbow detach %s --on %s' first", name, node->name);
 		return OXE_BUSY;
 	}
 	return 0;
