@@ -425,6 +425,9 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         node.text("volume", "export", "imported", f"{node.directory}/out.raw")
         expect(pathlib.Path(node.directory, "out.raw").read_bytes() == first, "the exported image differs")
         expect(b"secret" not in node.pool_file.read_bytes(), "a restore stored plaintext")
+        job = node.oxbow("backup", "restore", "db@two", "hasty", "--no-encrypt", "--limit", "4K")
+        node.oxbow("job", "cancel", job["id"])
+        refused(node, "is not encrypted", "backup", "restore", "db@two", "hasty", "--encrypt", "--wait")
 
         keys_put(node.key_file)
         node.restart()

@@ -39,6 +39,7 @@ int backup_restore_post(struct call *c)
 	struct restore_volume volume = {
 		.spec = {.id = arg_uuid_or_new(c, "id"), .size_bytes = arg_number(c, "size_bytes", 0)},
 		.create = restore_volume_make,
+		.must_be_encrypted = arg_bool(c, "encrypted") || arg_is_set(c, "master_key"),
 		.ctx = c};
 	bool is_standby = arg_bool(c, "standby"), created = false;
 	struct job job;

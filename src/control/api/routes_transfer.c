@@ -137,6 +137,7 @@ int imports_create(struct call *c)
 			 .size_bytes = arg_number(c, "size_bytes", 0),
 			 .lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512)},
 		.create = restore_volume_make,
+		.must_be_encrypted = arg_bool(c, "encrypted") || arg_is_set(c, "master_key"),
 		.ctx = c};
 	bool created = false;
 	memcpy(volume.spec.name, arg_text(c, "name"), sizeof(volume.spec.name));

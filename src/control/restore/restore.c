@@ -309,9 +309,10 @@ static int volume_create_marked(struct restores *r, const struct restore_request
 	return restore_volume_create(r, &sized, modes[request->mode].marker, &source->info.id, io, why);
 }
 
-int restore_earlier_volume_open(struct restores *r, const struct volume_spec *spec, struct volume_io *io,
+int restore_earlier_volume_open(struct restores *r, const struct restore_volume *volume, struct volume_io *io,
 				struct node_why *why)
 {
+	const struct volume_spec *spec = &volume->spec;
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref v;
 	int err = volume_resolve(r->node, uuid_format(&spec->id, id), &v, why);
@@ -321,6 +322,16 @@ int restore_earlier_volume_open(struct restores *r, const struct volume_spec *sp
 		return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", v.name);
 	if (err == OXE_NOENT)
 		err = volume_resolve(r->node, spec->name, &v, why);
+	if (!err && volume->must_be_encrypted) {
+		struct node_volume *found = mem_alloc(sizeof(*found));
+		err = node_volume_get(r->node, uuid_format(&v.id, id), found, why);
+		if (!err && !volume_key_is_set(&found->info.key)) {
+			err = why_set(why, OXE_EXISTS,
+				      "a volume named \"%s\" already exists, and is not encrypted", v.name);
+			why_hint(why, "choose another name, or delete it: oxbow volume delete %s", v.name);
+		}
+		free(found);
+	}
 	return err ? err : volume_io_open(r->node, &v.id, io, why);
 }
 
@@ -340,7 +351,7 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 		      struct job *out, struct node_why *why)
 {
 	struct volume_io io = {0};
-	int err = restore_earlier_volume_open(r, &volume->spec, &io, why);
+	int err = restore_earlier_volume_open(r, volume, &io, why);
 	if (err == OXE_NOENT)
 		err = node_meta_is_usable(r->node)
 			      ? volume_create_marked(r, request, volume, source, &io, why)

@@ -57,6 +57,7 @@ struct restore_volume {
 	/* Creates an empty volume whose primary is this node, wherever the user wants it. Repeating it is harmless. */
 	int (*create)(const struct restore_volume *volume, const struct volume_spec *spec,
 		      struct node_why *why);
+	bool must_be_encrypted;		    /* the request says so itself */
 	char master_key[POOL_NAME_MAX + 1]; /* that the backup's volume had; "": it was not encrypted */
 	const struct backup_info *original; /* set for `create`: the backup whose settings it gets, or NULL */
 	void *ctx;

@@ -36,7 +36,7 @@ struct restores {
 bool restore_job_find(struct restores *r, const struct uuid *volume_id, struct job *out);
 
 /* With r->lock. The volume that an earlier attempt left under that id or name. OXE_NOENT: there is none. */
-OX_CHECKED int restore_earlier_volume_open(struct restores *r, const struct volume_spec *spec,
+OX_CHECKED int restore_earlier_volume_open(struct restores *r, const struct restore_volume *volume,
 					   struct volume_io *io, struct node_why *why);
 /* With r->lock. A new volume with a marker. */
 OX_CHECKED int restore_volume_create(struct restores *r, const struct restore_volume *volume,

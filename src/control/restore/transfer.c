@@ -33,7 +33,7 @@ int import_begin(struct restores *r, const struct restore_volume *volume, bool *
 		return why_set(why, OXE_INVAL, "names that start with \"%s\" are reserved",
 			       INCOMPLETE_PREFIX);
 	fmutex_lock(&r->lock);
-	int err = restore_earlier_volume_open(r, &volume->spec, &io, why);
+	int err = restore_earlier_volume_open(r, volume, &io, why);
 	*created = err == OXE_NOENT;
 	if (*created)
 		err = restore_volume_create(r, volume, INCOMPLETE_IMPORT, &(struct uuid){0}, &io, why);
