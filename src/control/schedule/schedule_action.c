@@ -338,7 +338,9 @@ void schedule_volume_run(struct schedules *ss, const struct duty *duty, const st
 	a.run.message[0] = '\0';
 	int err = actions[s->action](&a);
 	const struct node_why failure = a.why;
-	if ((!err || a.is_partial) && !retention_keeps_all(&s->retention))
+	/* Else a schedule that has reached a limit would never make room, even after its rules were tightened. */
+	const bool is_full = err == OXE_NOSPC || err == OXE_TOOBIG;
+	if ((!err || a.is_partial || is_full) && !retention_keeps_all(&s->retention))
 		retention_run(&a);
 	a.why = failure;
 	if (!a.is_left && is_ours(&a))
