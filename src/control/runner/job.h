@@ -10,7 +10,7 @@
  * A kind's `run` is called again after every crash, change of primary and temporary error, so it must be idempotent, and it resumes from
  * its last checkpoint. The outcome is stored before `finish` cleans up. The records of ended jobs are kept for a day, the newest
  * JOBS_ENDED_MAX of them, and for as long as job_is_resumable holds. One with "keeps_failure" in its spec that did not succeed is kept while
- * its volume exists, unless there are JOBS_ENDED_MAX such. Each job logs the events KIND.started, KIND.waiting, and KIND.done, KIND.failed or KIND.cancelled.
+ * its volume exists, unless there are JOBS_ACTIVE_MAX such. Each job logs the events KIND.started, KIND.waiting, and KIND.done, KIND.failed or KIND.cancelled.
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */

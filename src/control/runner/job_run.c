@@ -501,7 +501,7 @@ static const struct document *prunable(struct duty *duty)
 	size_t ended = 0, kept = 0;
 	document_for_each(d, node_leads(n) ? node_facts(n) : NULL, DOCUMENT_JOB)
 	{
-		if (is_kept_failure(n, d) && ++kept <= JOBS_ENDED_MAX)
+		if (is_kept_failure(n, d) && ++kept <= JOBS_ACTIVE_MAX)
 			continue;
 		uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
 		ended += ended_ns != 0;
