@@ -23,9 +23,13 @@ NIGHTLY = {"name": "nightly", "action": "backup", "cron": "0 2 * * *"}
 TARGET = {"name": "t", "url": "s3://bucket"}
 
 
-def pod_start(node, values, secrets, *arguments):
+def pod_start(node, values, secrets, *arguments, is_rolled_out=True):
     """Mounts the Secrets as the kubelet does, under node.directory/pod."""
-    deployment, root = rendered(values=values)["Deployment", "oxbow-backups"], pathlib.Path(node.directory, "pod")
+    objects, root = rendered(values=values), pathlib.Path(node.directory, "pod")
+    if is_rolled_out:
+        variables = {e["name"]: e.get("value") for e in containers(objects["DaemonSet", "oxbow-node"])["daemon"]["env"]}
+        pathlib.Path(node.socket).with_name("mounted-targets").write_text(variables["OXBOW_MOUNTED_TARGETS"].replace(" ", "\n"))
+    deployment = objects["Deployment", "oxbow-backups"]
     container, volumes = containers(deployment)["apply"], {v["name"]: v for v in deployment["spec"]["template"]["spec"]["volumes"]}
     shutil.rmtree(root, ignore_errors=True)
     for mount in container["volumeMounts"]:
@@ -40,8 +44,8 @@ def pod_start(node, values, secrets, *arguments):
                             stderr=subprocess.STDOUT, text=True, start_new_session=True)
 
 
-def applied(node, values, secrets, status=0):
-    pod = pod_start(node, values, secrets, "--once")
+def applied(node, values, secrets, status=0, **options):
+    pod = pod_start(node, values, secrets, "--once", **options)
     said = pod.communicate(timeout=120)[0]
     expect(pod.returncode == status, f"status {pod.returncode}: {said}")
     return said
@@ -121,6 +125,15 @@ def a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted():
             node.oxbow("target", "check", "t")
 
 
+def a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it():
+    with site() as node:
+        values = {"backups": {"targets": [{"name": "nas", "url": f"file://{node.folder}"}]}}
+        expect("waiting for this node's storage pod" in applied(node, values, {}, status=1, is_rolled_out=False), "it does not say why")
+        expect(not node.oxbow("target", "list")["targets"], "it was added")
+        applied(node, values, {})
+        node.oxbow("target", "check", "nas")
+
+
 def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     expect(("Deployment", "oxbow-backups") not in rendered(), "a pod with nothing to do")
     values = {"backups": {"targets": [{"name": "nas", "url": "file:///mnt/nas/"}], "snapshotClass": {"target": "nas"}}}
@@ -143,6 +156,7 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
 TESTS = (
     the_values_become_targets_and_schedules_and_follow_changes,
     a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted,
+    a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it,
     the_class_and_the_folder_are_rendered_and_wrong_values_are_refused,
 )
 

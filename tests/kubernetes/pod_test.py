@@ -135,8 +135,11 @@ def a_node_gets_its_own_pools_its_zone_and_its_address_in_the_storage_network():
             zones="rack-1 node-b\nrack-2 node-c,node-a\n",
             NODE_IP="127.0.0.9",
             OXBOW_NETWORK="127.0.0.0/8",
+            OXBOW_MOUNTED_TARGETS="file:///a file:///b",
         )
         with harness.running(container):
+            with open(f"{container.data_dir}/mounted-targets", encoding="utf-8") as file:
+                expect(file.read() == "file:///a\nfile:///b\n", "the list for oxbow-backups")
             ids = {pool["name"]: pool["id"] for pool in container.api.pools()}
             expect(sorted(ids) == ["all", "share"] and not os.path.exists(f"{directory}/other.pool"), f"the pools of node-a: {ids}")
             space = os.statvfs(directory)

@@ -2,8 +2,9 @@
 {{- $consoleSecret := and .Values.console.port (dig "console" "tlsSecret" "" .Values.AsMap) }}
 {{- $folders := list }}
 {{- $targets := list }}
+{{- $targetUrls := list }}
 {{- range .Values.backups.targets }}
-  {{- if hasPrefix "file://" .url }}{{ $targets = append $targets (trimPrefix "file://" .url | clean) | uniq }}{{ end }}
+  {{- if hasPrefix "file://" .url }}{{ $targets = append $targets (trimPrefix "file://" .url | clean) | uniq }}{{ $targetUrls = append $targetUrls .url }}{{ end }}
 {{- end }}
 {{- range .Values.pools }}
   {{- if and .folder (not (hasPrefix "/var/lib/oxbow/" (printf "%s/" (clean .folder)))) }}{{ $folders = append $folders (clean .folder) | uniq }}{{ end }}
@@ -84,6 +85,7 @@ spec:
             - {name: OXBOW_NETWORK, value: {{ .Values.network.cidr | default "" | quote }}}
             - {name: OXBOW_PORT, value: {{ quote .Values.network.port }}}
             - {name: OXBOW_FOLDERS, value: {{ prepend $folders "/var/lib/oxbow" | join " " | quote }}}
+            - {name: OXBOW_MOUNTED_TARGETS, value: {{ $targetUrls | uniq | sortAlpha | join " " | quote }}}
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
           ports: [{name: nvme, containerPort: {{ .Values.network.port }}}]
           # Not a readiness probe: a rolling update replaces all pods that are not ready at once, so a fault that every node sees,
