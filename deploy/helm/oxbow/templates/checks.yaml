@@ -72,13 +72,25 @@
   {{- if not (lookup "v1" "Namespace" "" $keys) }}
     {{- fail (printf "encryption.namespace: there is no namespace %s. Create it: kubectl create namespace %s" $keys $keys) }}
   {{- end }}
-  {{- /* A key that stays behind would make its volumes unavailable. */}}
-  {{- range (lookup "v1" "Secret" .Release.Namespace "").items }}
+{{- end }}
+
+{{- /* A key that stays behind would make its volumes unavailable. */}}
+{{- $formerly := ternary (list .Release.Namespace) list (ne $keys "") }}
+{{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node") }}
+  {{- range .args }}
+    {{- if hasPrefix "--master-key-namespace=" . }}{{ $formerly = append $formerly (trimPrefix "--master-key-namespace=" .) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- range $former := without (uniq $formerly) $keys }}
+  {{- range (lookup "v1" "Secret" $former "").items }}
     {{- if hasKey (.metadata.labels | default dict) "oxbow.storage/master-key" }}
+      {{- if not $keys }}
+        {{- fail (printf "encryption.namespace: the master key %s/%s would no longer be read. Set that value again, or delete the Secret if it is out of use." $former .metadata.name) }}
+      {{- end }}
       {{- $copy := lookup "v1" "Secret" $keys .metadata.name }}
       {{- $held := list (dig "data" "key" "" $copy) (dig "data" "previous-key" "" $copy) }}
       {{- if not (and (hasKey (dig "metadata" "labels" dict $copy) "oxbow.storage/master-key") (has (dig "data" "key" "" .) $held) (has (dig "data" "previous-key" (first $held) .) $held)) }}
-        {{- fail (printf "encryption.namespace: the master key %s/%s would no longer be read. Copy that Secret to the namespace %s, with its label, or delete it if it is out of use." $.Release.Namespace .metadata.name $keys) }}
+        {{- fail (printf "encryption.namespace: the master key %s/%s would no longer be read. Copy that Secret to the namespace %s, with its label, or delete it if it is out of use." $former .metadata.name $keys) }}
       {{- end }}
     {{- end }}
   {{- end }}
