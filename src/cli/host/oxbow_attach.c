@@ -486,6 +486,13 @@ static bool nbd_where(const struct found *f, char at[ATTACH_ADDRESS_SIZE])
 	return false;
 }
 
+static int why_not(struct attach *a, const char *hint, const char *why)
+{
+	snprintf(a->why, sizeof(a->why), "%s", why);
+	snprintf(a->hint, sizeof(a->hint), "%s", hint);
+	return OXE_UNSUPPORTED;
+}
+
 static int nbd_locate(struct attach *a, struct attach_record *r)
 {
 	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
@@ -495,19 +502,11 @@ static int nbd_locate(struct attach *a, struct attach_record *r)
 	if (!volume_ask(work_of(a), is_named_snapshot(work_of(a), r, id) ? r->volume : id, &f))
 		err = attach_answer_failed(a, &f.volume);
 	else if (!nbd_where(&f, at))
-		err = attach_why(a, OXE_FAILED, "", "the daemon does not serve %s on an NBD socket",
-				 r->volume);
+		err = why_not(a, "", "the daemon has no NBD socket");
 	else
 		snprintf(r->at, sizeof(r->at), "%s", at);
 	found_free(&f);
 	return err;
-}
-
-static int why_not(struct attach *a, const char *hint, const char *why)
-{
-	snprintf(a->why, sizeof(a->why), "%s", why);
-	snprintf(a->hint, sizeof(a->hint), "%s", hint);
-	return OXE_UNSUPPORTED;
 }
 
 /* HOST:PORT,HOST:PORT: of a mirrored volume several nodes may be named. */
