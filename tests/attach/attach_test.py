@@ -362,13 +362,14 @@ def a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name():
         with open(done["link"], "r+b") as disk:
             disk.write(b"the first")
             os.fsync(disk.fileno())
-        call("losetup", "--detach", done["device"])
-        call("umount", f"{host.state}/mnt-{done['id']}")
         daemon.api.volume_rename(done["id"], "old")
         daemon.oxbow("volume", "create", "disk", "--size", "16M")
-        host.oxbow("attachment", "reap")
-        with open(done["link"], "rb") as disk:
-            expect(disk.read(9) == b"the first", "it has the data of the other volume")
+        for socket in (daemon.socket, f"{daemon.directory}/another.sock"):
+            call("losetup", "--detach", os.path.realpath(done["link"]))
+            call("umount", f"{host.state}/mnt-{done['id']}")
+            Host(daemon.directory, socket).oxbow("attachment", "reap")
+            with open(done["link"], "rb") as disk:
+                expect(disk.read(9) == b"the first", "it has the data of the other volume")
         host.detach(done["id"])
 
 

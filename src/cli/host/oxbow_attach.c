@@ -262,7 +262,7 @@ char *directory_absolute(const char *path)
 	return whole;
 }
 
-static int nbd_locate(struct attach *a, struct attach_record *r);
+static void nbd_locate(struct attach *a, struct attach_record *r);
 
 static void work_begin(struct work *w, struct cli *cli)
 {
@@ -493,20 +493,17 @@ static int why_not(struct attach *a, const char *hint, const char *why)
 	return OXE_UNSUPPORTED;
 }
 
-static int nbd_locate(struct attach *a, struct attach_record *r)
+static void nbd_locate(struct attach *a, struct attach_record *r)
 {
 	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
 	struct found f;
-	int err = 0;
 	uuid_format(&r->id, id);
-	if (!volume_ask(work_of(a), is_named_snapshot(work_of(a), r, id) ? r->volume : id, &f))
-		err = attach_answer_failed(a, &f.volume);
-	else if (!nbd_where(&f, at))
-		err = why_not(a, "", "the daemon has no NBD socket");
-	else
-		snprintf(r->at, sizeof(r->at), "%s", at);
+	/* The record may be of a daemon with another API socket. From 0.3.0 on, that takes the id as the export's name. */
+	if (!volume_ask(work_of(a), is_named_snapshot(work_of(a), r, id) ? r->volume : id, &f) ||
+	    !nbd_where(&f, at))
+		snprintf(at, sizeof(at), "nbd+unix:///%s%s", id, r->at + strcspn(r->at, "?"));
+	snprintf(r->at, sizeof(r->at), "%s", at);
 	found_free(&f);
-	return err;
 }
 
 /* HOST:PORT,HOST:PORT: of a mirrored volume several nodes may be named. */

@@ -94,7 +94,7 @@ struct attach {
 	/* False: nobody can say more than the record does. NULL: the same. */
 	bool (*paths)(struct attach *a, const struct attach_record *r, struct attach_paths *out);
 	/* Sets r->at to the URI that leads to r->id now. An NBD export goes by its name, which may have passed to another volume. NULL: it stays. */
-	int (*nbd_locate)(struct attach *a, struct attach_record *r);
+	void (*nbd_locate)(struct attach *a, struct attach_record *r);
 	/* A sentence that a person should read though nothing failed. Whoever needs more has this struct in one of its own. */
 	void (*note)(struct attach *a, const char *text);
 	char why[600], hint[600];

@@ -424,7 +424,7 @@ static int make(struct attach *a, struct attach_record *r)
 	snprintf(file, sizeof(file), "%s/nbd", mountpoint);
 	int err = unmake(a, r, -1, false); /* the halves of an earlier try */
 	if (!err && a->nbd_locate)
-		err = a->nbd_locate(a, r);
+		a->nbd_locate(a, r);
 	if (!err)
 		err = serve(a, r, mountpoint, file);
 	return err ? err : loop_make(a, r, file);
