@@ -84,13 +84,17 @@ static int attached_find(struct node *n, const char *ref, struct ublk_info *out,
 	char id[UUID_TEXT_LEN + 1];
 	const struct fact_volume *claimed = mirrored_by_claim(n, ref);
 	struct ublk_search s = {.ref = claimed ? uuid_format(&claimed->id, id) : ref, .out = out};
-	struct volume_ref v;
+	struct volume_ref named, own;
 	struct node_why ignored;
-	/* A device keeps the name that its volume had, and another volume may have that now. */
-	if (!claimed && strncmp(ref, "ublkb", strlen("ublkb")) != 0 &&
-	    volume_resolve(n, ref, &v, &ignored) == 0)
-		s.ref = uuid_format(&v.id, id);
 	ublk_server_walk(n->access->ublk, search_one, &s);
+	/* A device keeps the name that its volume had, and another volume may have that now. */
+	const bool is_firm =
+		s.count == 1 && (is_device_meant(out, ref) ||
+				 volume_resolve(n, uuid_format(&out->id, id), &own, &ignored) != 0);
+	if (!claimed && !is_firm && volume_resolve(n, ref, &named, &ignored) == 0) {
+		s = (struct ublk_search){.ref = uuid_format(&named.id, id), .out = out};
+		ublk_server_walk(n->access->ublk, search_one, &s);
+	}
 	if (s.count > 1) {
 		why_set(why, OXE_INVAL, "%u devices match \"%s\"", s.count, ref);
 		why_hint(why, "specify the pool: POOL/%s", ref);

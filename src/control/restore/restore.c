@@ -322,7 +322,10 @@ int restore_earlier_volume_open(struct restores *r, const struct restore_volume 
 		return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", v.name);
 	if (err == OXE_NOENT)
 		err = volume_resolve(r->node, spec->name, &v, why);
-	if (!err && volume->must_be_encrypted) {
+	if (!err)
+		err = volume_io_open(r->node, &v.id, io, why);
+	/* A finished volume is refused by the caller, for its name. */
+	if (!err && volume->must_be_encrypted && volume_io_is_marked(io)) {
 		struct node_volume *found = mem_alloc(sizeof(*found));
 		err = node_volume_get(r->node, uuid_format(&v.id, id), found, why);
 		if (!err && !volume_key_is_set(&found->info.key)) {
@@ -332,7 +335,7 @@ int restore_earlier_volume_open(struct restores *r, const struct restore_volume 
 		}
 		free(found);
 	}
-	return err ? err : volume_io_open(r->node, &v.id, io, why);
+	return err;
 }
 
 /* Tells a running instant restore that what the target lacks is lost. */
