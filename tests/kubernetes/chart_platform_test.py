@@ -386,7 +386,7 @@ def master_keys_are_read_from_their_own_namespace_and_none_is_left_behind():
         api.call("DELETE", "/api/v1/namespaces/oxbow/secrets/shop")
         api.namespace("safe")
         for value in ("--set=encryption.namespace=safe", "--set=encryption.enabled=true", "--set=encryption.enabled=false"):
-            helm("upgrade", "oxbow", CHART, *PLAIN, value, api=api, refusal="the master key vault/shop would no longer be read")
+            helm("upgrade", "oxbow", CHART, *PLAIN, value, api=api, refusal="master key vault/shop would no longer be read")
         words = containers(api.call("GET", "/apis/apps/v1/namespaces/oxbow/daemonsets/oxbow-node"))["daemon"]["args"]
         wait_until(lambda: chart_test.allowed(api, "oxbow-node", "list", "secrets", "vault"), "the nodes' role")
         expect(

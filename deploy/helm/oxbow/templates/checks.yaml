@@ -78,6 +78,7 @@
 {{- $formerly := ternary (list .Release.Namespace) list (ne $keys "") }}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node") }}
   {{- range .args }}
+    {{- if eq . "--master-key-secrets" }}{{ $formerly = append $formerly $.Release.Namespace }}{{ end }}
     {{- if hasPrefix "--master-key-namespace=" . }}{{ $formerly = append $formerly (trimPrefix "--master-key-namespace=" .) }}{{ end }}
   {{- end }}
 {{- end }}
@@ -85,7 +86,7 @@
   {{- range (lookup "v1" "Secret" $former "").items }}
     {{- if hasKey (.metadata.labels | default dict) "oxbow.storage/master-key" }}
       {{- if not $keys }}
-        {{- fail (printf "encryption.namespace: the master key %s/%s would no longer be read. Set that value again, or delete the Secret if it is out of use." $former .metadata.name) }}
+        {{- fail (printf "The master key %s/%s would no longer be read. Set encryption.enabled or encryption.namespace again, or delete the Secret if it is out of use." $former .metadata.name) }}
       {{- end }}
       {{- $copy := lookup "v1" "Secret" $keys .metadata.name }}
       {{- $held := list (dig "data" "key" "" $copy) (dig "data" "previous-key" "" $copy) }}
