@@ -198,6 +198,13 @@ def the_api_answers_as_its_file_says():
         check.call("POST", "/v1/ublk/disk/detach", status=204)
         check.call("GET", "/v1/ublk/disk", status=404)
 
+        check.call("POST", "/v1/ublk", {"volume": "disk"}, status=201)
+        daemon.api.volume_rename("disk", "old")
+        daemon.api.volume_create("disk", 64 * MIB)
+        check.call("POST", "/v1/ublk/disk/detach", status=204)
+        expect(check.call("GET", "/v1/ublk/old")["id"] == again["id"], "the volume that once had the name was detached")
+        check.call("POST", "/v1/ublk/old/detach", status=204)
+
 
 def a_volume_grown_while_attached_says_that_the_device_could_not_follow():
     with daemon_in_guest() as daemon:

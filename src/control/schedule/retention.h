@@ -32,7 +32,7 @@ struct retained {
 };
 
 /*
- * Sorts the items, newest first, and sets is_kept of each that some rule keeps. slot_s is the run that has just succeeded.
+ * Sorts the items, newest first, and sets is_kept of each that some rule keeps. slot_s is the run that has just ended.
  *
  * A rule by period keeps the newest item of each of the last N hours, days ... that have one, in local time. Age is counted back from the newest
  * item, without the time in which runs were missed, so neither an outage nor a wrong clock expires anything. The newest undamaged item is always
