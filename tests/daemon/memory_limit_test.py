@@ -80,6 +80,7 @@ def everything_at_once(directory, wrapper, disks, target):
             for i in range(DATA_MIB):
                 client.pwrite(random.Random(i).randbytes(MIB), i * MIB)
 
+        patient = harness.Api(node.socket, timeout_s=500)  # a bundle is made at the lowest priority, so it may wait for the end of the load
         large = ("--rw=write", "--bs=1M", "--iodepth=16", "--loops=4")
         with bounds_test.bench(node, "--queues", "4", "--depth", "32", "--block", "1M") as nvme:
             jobs, work = threads.submit(backs_up_and_restores, node, target), []
@@ -87,7 +88,7 @@ def everything_at_once(directory, wrapper, disks, target):
                 work += [threads.submit(fio, node, f"wide{i}", "--rw=randwrite", "--bs=4k", "--iodepth=16",
                                         "--number_ios=3000", "--norandommap"),
                          threads.submit(fio, node, f"out{i}", *large), threads.submit(fio, peer, f"in{i}", *large),
-                         threads.submit(node.api.call, "GET", "/v1/support")]
+                         threads.submit(patient.call, "GET", "/v1/support")]
             for one in work:
                 one.result()
             expect(nvme.poll() is None, "the NVMe client failed")
