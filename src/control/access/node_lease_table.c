@@ -321,6 +321,10 @@ void leases_hear_anew(struct node *n)
 	bool needs_repair = false;
 	list_for_each_safe (s, next, &n->access->leases.served, link) {
 		const struct fact_volume *f = facts_volume(&n->meta->facts, &s->volume_id);
+		const struct mirrored *v = mirrored_find(n, &s->volume_id);
+		/* A restored metastore may name another primary, and then this one again. An engine that ran throughout asks no replica. */
+		if (f && !uuid_equal(&f->home_id, &n->id) && v && v->mirror)
+			continue;
 		if (f ? !uuid_equal(&f->home_id, &n->id) : !s->is_local) {
 			served_drop(n, s);
 			continue;
