@@ -261,7 +261,9 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
         wait_until(lambda: "reaches no majority" in c.cli("cluster", "status", status=None).stdout, "the outage in the status", every_s=0.5)
         c.refuses("metastore", "node", "forget", "b", "--yes")
         c.refuses("--yes", "cluster", "recover")
-        expect("from this node's member" in c.cli("cluster", "recover", "--yes").stdout, "another source was used")
+        done = wait_until(lambda: "still has a leader" not in (r := c.cli("cluster", "recover", "--yes", status=None)).stderr and r,
+                          "a leader that steps down", every_s=0.5)
+        expect(done.returncode == 0 and "from this node's member" in done.stdout, f"{done}")
         expect(c.api.volume("db")["labels"] == {"last": "change"}, "the last change was lost")
         c.cli("cluster", "set", "--default-replicas", "2")
         a.boot()

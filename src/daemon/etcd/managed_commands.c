@@ -9,11 +9,10 @@
 
 #include <stdio.h>
 
-#define FOUND_NS     (30 * NS_PER_S)
-#define OPEN_NS	     (10 * NS_PER_S) /* for the metastore of a daemon that has just started */
-#define WAIT_NS	     (60 * NS_PER_S)
-#define STEP_DOWN_NS (5 * NS_PER_S) /* for a leader to notice that it has lost its majority */
-#define LOOK_NS	     (100 * NS_PER_MS)
+#define FOUND_NS (30 * NS_PER_S)
+#define OPEN_NS	 (10 * NS_PER_S) /* for the metastore of a daemon that has just started */
+#define WAIT_NS	 (60 * NS_PER_S)
+#define LOOK_NS	 (100 * NS_PER_MS)
 
 #define EMPTY_REVISION 1 /* of an etcd that nothing was written to */
 
@@ -321,7 +320,6 @@ struct survivors {
 	const struct etcd_member *latest; /* of those that answer */
 	uint64_t revision;
 	const struct etcd_member *mute; /* etcd answers no client after a start until it has had a majority */
-	bool has_lone_leader;		/* a member says that it leads, but no majority was found */
 };
 
 /* OXE_BUSY: etcd works, or could. */
@@ -357,7 +355,12 @@ static int survivors_find(const struct standing *s, struct survivors *out, struc
 			out->revision = status.revision;
 		}
 	}
-	out->has_lone_leader = has_leader && 2 * running <= voters;
+	/* Waiting here would release two recoveries at the same moment. */
+	if (has_leader && 2 * running <= voters)
+		return refuse(why, OXE_BUSY,
+			      "etcd still has a leader, although this node reaches no majority",
+			      "a leader without a majority steps down within seconds: try again. If it "
+			      "stays, open TCP ports 4423 and 4424 between the nodes");
 	if (has_leader || 2 * running > voters)
 		return refuse(
 			why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
@@ -386,10 +389,7 @@ static int recover_in_turn(struct standing *s, const char *given_address, struct
 	if (err)
 		return why_file_failed(why, err, "cannot write the certificates for etcd");
 	managed_newer_find(s, s->ticket.peers); /* another node may have been faster */
-	const uint64_t began_ns = now_ns();
-	while ((err = survivors_find(s, &others, why)) != 0 && others.has_lone_leader &&
-	       now_ns() < began_ns + STEP_DOWN_NS)
-		fiber_sleep(LOOK_NS);
+	err = survivors_find(s, &others, why);
 	if (err)
 		return err;
 	if (etcd_host_stop(words) != 0)
