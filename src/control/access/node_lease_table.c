@@ -293,13 +293,27 @@ static void repair_start(struct node *n)
 	fiber_spawn_big(n->options.rt, "lease-repair", repair_main, n);
 }
 
+/* A restored metastore may name another primary, and then this one again. An engine that ran throughout asks no replica, so its lease stays. */
+static bool outlives_its_record(const struct node *n, const struct uuid *volume_id)
+{
+	const struct mirrored *v = mirrored_find(n, volume_id);
+	return !lease_is_served_here(n, volume_id) && v && v->mirror;
+}
+
 void leases_hear(struct node *n, const struct meta_entry *e)
 {
 	struct uuid id;
-	const char *rest = fact_key_after(e->key, "lease/");
+	const char *rest = fact_key_after(e->key, "volume/");
+	if (rest && uuid_parse(rest, &id) == 0 && facts_volume(&n->meta->facts, &id) &&
+	    lease_is_served_here(n, &id)) {
+		const struct served_lease *kept = served_find(n, &id);
+		if (kept && is_behind(n, kept))
+			repair_start(n);
+	}
+	rest = fact_key_after(e->key, "lease/");
 	if (!rest || uuid_parse(rest, &id))
 		return;
-	struct served_lease *s = served_find(n, &id);
+	struct served_lease *s = !e->deleted && outlives_its_record(n, &id) ? NULL : served_find(n, &id);
 	if (s && (e->deleted || !lease_is_served_here(n, &id))) {
 		served_drop(n, s);
 	} else if (s) {
@@ -321,9 +335,7 @@ void leases_hear_anew(struct node *n)
 	bool needs_repair = false;
 	list_for_each_safe (s, next, &n->access->leases.served, link) {
 		const struct fact_volume *f = facts_volume(&n->meta->facts, &s->volume_id);
-		const struct mirrored *v = mirrored_find(n, &s->volume_id);
-		/* A restored metastore may name another primary, and then this one again. An engine that ran throughout asks no replica. */
-		if (f && !uuid_equal(&f->home_id, &n->id) && v && v->mirror)
+		if (outlives_its_record(n, &s->volume_id))
 			continue;
 		if (f ? !uuid_equal(&f->home_id, &n->id) : !s->is_local) {
 			served_drop(n, s);
