@@ -149,7 +149,9 @@ def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
         third.process = third.spawn()
         wait_until(lambda: os.path.exists(third.socket) and not is_refused_api(third), "n2's API")
         wait_health(third, "db", "unavailable", "MasterKeyMissing")
-        expect('oxbow_volume_master_key_missing{volume="db",node="n1"} 1' in metrics_of(third), "another node has no metric")
+        # For a moment n2's record still lists the key that it had, so the volume may move there.
+        wait_until(lambda: any(f'oxbow_volume_master_key_missing{{volume="db",node="{named.name}"}} 1' in metrics_of(asked)
+                               for named, asked in ((keyless, third), (third, keyless))), "the metric on the node that is not the primary")
         locked = wait_health(keyless, "db2", "unavailable", "MasterKeyMissing")
         keyless.api.volume_delete(locked["id"])
         keys_set(keyless, OLD)
