@@ -136,12 +136,8 @@ def a_snapshot_does_not_count_as_deleted_while_its_primary_is_away():
         by_id = primary.api.snapshot_create("db", "one")["id"]
         clusters.wait_known(other)
         primary.kill()
-        try:
-            other.api.snapshot_delete(by_id)
-        except harness.Refused as why:
-            expect("is unreachable" in str(why), f"{why}")
-        else:
-            raise harness.Broken("it counts as deleted")
+        why = harness.refusal(other.api.snapshot_delete, by_id)
+        expect("is unreachable" in str(why), f"{why}")
 
 
 def a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns():

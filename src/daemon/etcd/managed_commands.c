@@ -361,7 +361,7 @@ static int survivors_find(const struct standing *s, struct survivors *out, struc
 			      "etcd still has a leader, although this node reaches no majority",
 			      "a leader without a majority steps down within seconds: try again. If it "
 			      "stays, open TCP ports 4423 and 4424 between the nodes");
-	if (has_leader || 2 * running > voters)
+	if (2 * running > voters)
 		return refuse(
 			why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
 			has_leader

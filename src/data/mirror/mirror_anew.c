@@ -34,8 +34,8 @@ static int extents_look(struct mirror *m, const struct uuid *layer_id, uint64_t 
 	int err = 0;
 	for (uint64_t at = 0; !err && at < size_bytes;) {
 		size_t count = 0;
-		err = mirror_extents_now(m, layer_id, at, u64_min(PIECE_BYTES, size_bytes - at), extents,
-					 EXTENTS, &count);
+		err = mirror_extents_now(m, layer_id, NULL, at, u64_min(PIECE_BYTES, size_bytes - at),
+					 extents, EXTENTS, &count);
 		if (!err && count == 0)
 			err = OXE_PROTO;
 		if (!err)

@@ -813,8 +813,9 @@ OX_CHECKED int mirror_reading_data(struct mirror *m, struct reading *r);
 /* Either, of the head: nothing that is not settled, or just being written. */
 OX_CHECKED int mirror_reading_head(struct mirror *m, struct reading *r);
 /* mirror_extents for the mirror's own work, which must not queue behind the clients that wait for it. */
-OX_CHECKED int mirror_extents_now(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
-				  uint64_t len_bytes, struct vol_extent *extents, size_t max, size_t *count);
+OX_CHECKED int mirror_extents_now(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
+				  uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+				  size_t max, size_t *count);
 /* Of a request of a client: room is waited for, and given back. */
 OX_CHECKED int mirror_call_begin(struct mirror *m, struct client_wait *wait);
 int mirror_call_end(struct mirror *m, struct client_wait *wait, int err);

@@ -221,11 +221,13 @@ static int extents_of_head(struct mirror *m, struct reading *r)
 	return mirror_reading_head(m, r);
 }
 
-int mirror_extents_now(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes,
-		       uint64_t len_bytes, struct vol_extent *extents, size_t max, size_t *count)
+int mirror_extents_now(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
+		       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents, size_t max,
+		       size_t *count)
 {
 	struct reading r = {.ask = extents_ask,
 			    .layer_id = layer_id,
+			    .since_id = since_id,
 			    .offset_bytes = offset_bytes,
 			    .len_bytes = len_bytes,
 			    .extents = extents,
@@ -239,21 +241,13 @@ int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct u
 		   size_t *count)
 {
 	RT_VISIT(m->rt);
-	struct reading r = {.ask = extents_ask,
-			    .layer_id = layer_id,
-			    .since_id = since_id,
-			    .offset_bytes = offset_bytes,
-			    .len_bytes = len_bytes,
-			    .extents = extents,
-			    .max = max,
-			    .count = count};
 	struct client_wait wait;
 	int err = mirror_call_begin(m, &wait);
 	if (err)
 		return err;
 	*count = 0;
 	if (len_bytes > 0)
-		err = layer_id ? mirror_reading_run(m, &r) : extents_of_head(m, &r);
+		err = mirror_extents_now(m, layer_id, since_id, offset_bytes, len_bytes, extents, max, count);
 	return mirror_call_end(m, &wait, err);
 }
 
