@@ -180,6 +180,9 @@ static int pass_over_lost(struct jobs *j, struct layer *l, uint32_t *index)
 	if (!err && !l->holds_lost) {
 		err = page_drop_lost(&l->map, leaf);
 		j->swept_in_vain = false;
+		/* The pages under it may name no cluster. Only the layer's count says, also after a restart, that a sweep is due. */
+		layer_count_clusters(l, !err);
+		catalog_layer_touch(l);
 	}
 	*index = (uint32_t)u64_min(end * PAGE_FANOUT, UINT32_MAX);
 	return err;

@@ -157,6 +157,47 @@ TEST(a_deleted_volume_gives_back_also_what_hung_under_a_page_that_is_lost)
 	life_end(&l);
 }
 
+/* The head's map has two levels, and names zeroes, and no cluster. */
+static void zeroes_story(void *arg)
+{
+	struct life *l = arg;
+	struct volume_spec spec = {.id = old_id, .size_bytes = 256 * MiB, .name = "old"};
+	struct vol *vol;
+	format();
+	CHECK_OK(pool_try_open(&l->pool));
+	CHECK_OK(volume_create(l->pool, &spec));
+	clusters_write(l, &old_id, 0, 1, OLD);
+	CHECK_OK(snapshot_create(l->pool, &old_id, &snapshot_id, "s", NULL));
+	clusters_write(l, &old_id, FAR, 1, NEW);
+	CHECK_OK(vol_open(l->pool, &old_id, &vol));
+	CHECK_OK(vol_zero(vol, FAR * POOL_CLUSTER_BYTES, POOL_CLUSTER_BYTES, 0));
+	vol_close(vol);
+	settle(l->pool);
+	CHECK_OK(pool_close(l->pool));
+}
+
+static void zeroes_delete_main(void *arg)
+{
+	struct life *l = arg;
+	CHECK_OK(pool_try_open(&l->pool));
+	CHECK_OK(volume_delete(l->pool, &old_id));
+	CHECK_OK(pool_jobs_wait(l->pool));
+	CHECK_EQ(stats_of(l).data_bytes, 0);
+	CHECK_EQ(problem_count(l), 0);
+	CHECK_OK(pool_close(l->pool));
+}
+
+TEST(the_pages_under_a_lost_page_are_given_back_though_they_name_no_cluster)
+{
+	struct life l;
+	l = (struct life){.m = machine_begin(1)};
+	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
+	machine_run(&l.m, zeroes_story, &l);
+	page_damage(l.disk, PAGE_MAP, 1, 0);
+	machine_run(&l.m, zeroes_delete_main, &l);
+	life_end(&l);
+}
+
 /* ---- killed at any write ------------------------------------------------------------------------------------------------- */
 
 static void moment_keep(void *ctx, struct sim_disk *disk)
