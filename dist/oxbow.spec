@@ -83,6 +83,10 @@ fi || :
 # Pools and /var/lib/oxbow may be data, and are never deleted. oxbowd starts oxbow-etcd, and leaves it running across upgrades.
 %preun
 if [ "$1" = 0 ]; then
+	if used=$(timeout 20 oxbow --quiet volume clients 2>/dev/null | sort -u | paste -sd' ') && [ -n "$used" ]; then
+		echo "oxbow: WARNING: the daemon stops while these volumes have clients: $used." \
+			"A client that depends on this node waits or gets I/O errors. To serve it again, install oxbow again." >&2
+	fi
 	systemctl -q disable oxbowd.service oxbow-metrics.socket
 	for unit in oxbow-metrics.socket oxbowd.service oxbow-etcd.service; do systemctl stop $unit 2>/dev/null; done
 fi || :
@@ -92,7 +96,14 @@ fi || :
 [ ! -d /run/systemd/system ] || { systemctl daemon-reload; systemctl try-restart oxbow-attachments.service; } || :
 
 %preun client
-[ "$1" != 0 ] || { systemctl -q disable oxbow-attach.service oxbow-attachments.service; systemctl stop oxbow-attachments.service; } || :
+if [ "$1" = 0 ]; then
+	if attached=$(ls -m /dev/oxbow 2>/dev/null) && [ -n "$attached" ]; then
+		echo "oxbow-client: WARNING: these volumes stay attached: $attached. They no longer follow changes of the cluster," \
+			"and do not return after a reboot. To detach them, install oxbow-client again and run 'oxbow detach'." >&2
+	fi
+	systemctl -q disable oxbow-attach.service oxbow-attachments.service
+	systemctl stop oxbow-attachments.service
+fi || :
 
 %post csi
 [ "$1" != 1 ] || systemctl -q enable oxbow-csi.service || :

@@ -16,6 +16,8 @@ import subprocess
 import sys
 import threading
 
+import nbd
+
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
@@ -162,6 +164,24 @@ def check_data(machine, verifier):
     verifier.check("default/db")
 
 
+def check_units(machine, wanted, when):
+    for unit in ("oxbow-metrics.socket", "oxbow-attachments.service"):
+        expect((machine.ask(f"systemctl is-active {unit}") == "active") == wanted, f"{when}: {machine.ask(f'systemctl status {unit}')}")
+
+
+def check_removal(machine, command):
+    """`command` removes all packages while a volume is in use. The machine has no block devices, so a link stands for one."""
+    machine.run("systemctl start oxbow-metrics.socket oxbow-attachments oxbow-attach && mkdir -p /dev/oxbow && ln -s ../null /dev/oxbow/here")
+    client = nbd.NBD()
+    client.set_export_name("default/db")
+    client.connect_unix(Installed(machine.root).nbd)
+    said = machine.run(f"{command} 2>&1")
+    expect("have clients: default/db." in said and "stay attached: here." in said, f"a removal says: {said}")
+    check_units(machine, False, "after the removal")
+    expect(machine.ask("systemctl is-active oxbow-attach") == "active", "the removal stopped the unit that mounts require")
+    machine.run("rm /dev/oxbow/here")
+
+
 def the_packages_are_installed_started_upgraded_removed_and_purged_and_no_data_is_lost():
     with harness.scratch_dir() as directory:
         root = os.path.join(directory, "root")
@@ -186,10 +206,11 @@ def through_its_life(machine, directory):
     verifier.load_end(may_be_lost=False)
     before = machine.ask("systemctl show -p MainPID oxbowd")
     machine.run("dpkg -i /debs/newer-*.deb")
+    check_units(machine, True, "after the upgrade")
     expect(machine.ask("systemctl show -p MainPID oxbowd") != before, "an upgrade that does not restart the daemon is none")
     check_data(machine, verifier)
     print("   upgraded")
-    machine.run("dpkg --remove oxbow")
+    check_removal(machine, "dpkg --remove oxbow oxbow-csi oxbow-client")
     expect(machine.ask("pgrep oxbowd; systemctl is-active oxbowd") in ("inactive", "failed", "unknown"), "it runs though it was removed")
     machine.run("dpkg -i /debs/newer-*.deb")
     check_data(machine, verifier)
