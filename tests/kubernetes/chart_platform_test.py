@@ -401,6 +401,27 @@ def master_keys_are_read_from_their_own_namespace_and_none_is_left_behind():
             expect(daemon.oxbow("volume", "create", "db", "--size", "1M", "--master-key", "shop")["encrypted"], "it is not encrypted")
 
 
+def an_upgrade_can_move_the_cluster_secret_and_cannot_change_it():
+    def upgrade(name, refusal=None):
+        helm("upgrade", "oxbow", CHART, *PLAIN, f"--set=network.existingSecret={name}", api=server(), refusal=refusal)
+
+    secrets = "/api/v1/namespaces/oxbow/secrets"
+    with installed() as api:
+        secret = base64.b64decode(chart_test.secret_of(api)).decode()
+        for name, text in (("same", secret + "\n"), ("different", secret[::-1])):
+            api.call("POST", secrets, {"metadata": {"name": name}, "stringData": {"secret": text}})
+        upgrade("different", "cannot change the cluster secret")
+        upgrade("same")
+        api.call("DELETE", f"{secrets}/oxbow-cluster-secret")
+        upgrade("", "Keep the Secret same")
+    with installed() as api:
+        api.call("DELETE", f"{secrets}/oxbow-cluster-secret")
+        upgrade("", "oxbow-cluster-secret with the cluster secret is gone")
+        api.call("POST", secrets, {"metadata": {"name": "oxbow-cluster-secret"}, "stringData": {"secret": secret}})
+        upgrade("")
+        expect(base64.b64decode(chart_test.secret_of(api)).decode() == secret, "the restored secret was replaced")
+
+
 def cdis_empty_storage_profile_is_filled_in_once():
     api, profiles = server(), "/apis/cdi.kubevirt.io/v1beta1/storageprofiles"
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -442,6 +463,7 @@ TESTS = (
     the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods,
     with_pod_fail_over_turned_off_the_controller_can_still_remove_its_taint_and_change_no_other_node,
     master_keys_are_read_from_their_own_namespace_and_none_is_left_behind,
+    an_upgrade_can_move_the_cluster_secret_and_cannot_change_it,
     cdis_empty_storage_profile_is_filled_in_once,
 )
 

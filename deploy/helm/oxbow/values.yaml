@@ -47,6 +47,7 @@ network:
   tls: "off"
   # A Secret with the key `secret`, of at least 32 random characters, with which nodes authenticate each other.
   # By default one is generated and kept. Name your own if you deploy with `helm template` or Argo CD.
+  # Its content must not change while nodes run.
   existingSecret: ""
   # The daemon asks the cluster's DNS first, so that a backup target can be a Service. false: only the host's name servers.
   clusterDns: true

@@ -55,6 +55,23 @@
   {{- end }}
 {{- end }}
 
+{{- /* Pods are replaced one at a time, and a node with another secret cannot reach the rest. The daemon ignores white space in it. */}}
+{{- range dig "spec" "template" "spec" "volumes" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node") }}
+  {{- if eq .name "secret" }}
+    {{- $old := .secret.secretName }}
+    {{- $new := $.Values.network.existingSecret | default "oxbow-cluster-secret" }}
+    {{- $secrets := dict }}
+    {{- range list $old $new }}
+      {{- $_ := set $secrets . (dig "data" "secret" "" (lookup "v1" "Secret" $.Release.Namespace .) | b64dec | nospace) }}
+    {{- end }}
+    {{- if not (get $secrets $old) }}
+      {{- fail (printf "The Secret %s with the cluster secret is gone, and a node with another secret cannot reach the rest. Restore it from a storage pod: kubectl -n %s exec daemonset/oxbow-node -- cat /etc/oxbow/secret | kubectl -n %s create secret generic %s --from-file=secret=/dev/stdin" $old $.Release.Namespace $.Release.Namespace $old) }}
+    {{- else if ne (get $secrets $old) (get $secrets $new) }}
+      {{- fail (printf "network.existingSecret: an upgrade cannot change the cluster secret, because restarted nodes could not reach the rest. Keep the Secret %s, or name a copy of it. To change the secret, stop the pods that use volumes, run `helm uninstall`, and install again." $old) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- with .Values.network.existingSecret }}
   {{- if and $nodes (lt (dig "data" "secret" "" (lookup "v1" "Secret" $.Release.Namespace .) | b64dec | trim | len) 32) }}
     {{- fail (printf "network.existingSecret: no Secret %s has a key `secret` of 32 or more characters. Create it: kubectl -n %s create secret generic %s --from-literal=secret=$(openssl rand -hex 32)" . $.Release.Namespace .) }}
