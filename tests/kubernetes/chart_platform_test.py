@@ -74,6 +74,22 @@ def without_a_cluster_the_image_is_checked_before_a_sync():
     expect("argocd.argoproj.io/hook" not in str(objects), "one hook of Argo CD's own makes it ignore all of Helm's")
 
 
+def the_upgrade_check_refuses_the_options_that_the_daemon_would():
+    for values, said in (
+        (EVERYTHING, ""),
+        ({"console": {"tlsSecret": "web"}, "encryption": {"namespace": "keys"}}, ""),
+        ({"daemon": {"extraArgs": ["--advertise=127.0.0.1", "--api=:9000", "--api-insecure"]}}, ""),
+        ({"daemon": {"extraArgs": ["--metastore", "sqlite:/var/lib/oxbow/db"]}}, ""),
+        ({"daemon": {"extraArgs": ["--reactors=0"]}}, "--reactors"),
+        ({"daemon": {"extraArgs": ["--api=:9000"]}}, "without TLS"),
+        ({"encryption": {"namespace": "my.keys"}}, "--master-key-namespace"),
+    ):
+        check = pods_of(rendered(values=values))["upgrade-check"]["containers"][0]
+        environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}
+        done = subprocess.run([harness.OXBOWD, *check["args"]], env=environment, capture_output=True, text=True, timeout=60, check=False)
+        expect(done.returncode == (2 if said else 0) and said in done.stderr, f"{values}: {done.returncode}: {done.stderr}")
+
+
 def with_a_certificate_the_console_is_served_behind_a_service():
     expect(("Service", "oxbow-console") not in rendered(), "there is a Service for a console on loopback")
     expect(("Service", "oxbow-console") not in rendered("--set=console.tlsSecret=web,console.port=0"), "there is a Service for no console")
@@ -455,6 +471,7 @@ def cdis_empty_storage_profile_is_filled_in_once():
 TESTS = (
     the_values_of_the_last_release_give_what_the_present_defaults_give,
     without_a_cluster_the_image_is_checked_before_a_sync,
+    the_upgrade_check_refuses_the_options_that_the_daemon_would,
     with_a_certificate_the_console_is_served_behind_a_service,
     the_beta_attributes_class_gets_sidecars_that_know_it,
     every_pod_has_a_network_policy_and_on_openshift_a_constraint_that_admits_it,

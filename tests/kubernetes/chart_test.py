@@ -126,6 +126,8 @@ def wrong_values_are_refused_by_name():
         ({"pools": [{"name": "a", "disk": "/dev/sdb"}, {"name": "b", "disk": "/dev/sdb"}]}, "the same disk"),
         ({"pools": [{"name": "a", "blankDisks": "/dev/sd*"}]}, "blankDisks"),
         ({"pools": [{"name": "a", "minSize": "1Ti"}]}, "minSize needs blankDisks"),
+        ({"pools": [{"name": "a", "size": "0.01 GiB"}]}, "at least 16Mi"),
+        ({"pools": [{"name": "a", "nodes": ["n1"]}, *({"name": f"p{i}"} for i in range(16))]}, "more than 16 are on n1"),
         ({"zones": {"a": ["n1"], "b": ["n1"]}}, "n1 is listed twice"),
     ):
         helm("template", CHART, IMAGE, values=values, refusal=said)
@@ -396,6 +398,14 @@ def a_clusters_own_snapshot_api_is_left_alone_and_every_object_passes_strict_val
         "Job" not in [hook["kind"] for hook in upgrade_plan()["hooks"]],
         "an upgrade that keeps the image and the options checks nothing first",
     )
+    for network, has_address in (("127.0.0.0/8", True), ("10.1.0.0/24", False)):
+        hooks = upgrade_plan(f"--set=network.cidr={network}")["hooks"]
+        (job,) = (yaml.safe_load(hook["manifest"]) for hook in hooks if hook["kind"] == "Job")
+        check = containers(job)["network"]
+        host = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
+        done = subprocess.run(host + check["command"] + check["args"], capture_output=True, text=True, timeout=60, check=False)
+        expect(job["spec"]["template"]["spec"]["hostNetwork"] and (done.returncode == 0) == has_address, f"{network}: {done}")
+        api.kubectl("create", "--dry-run=server", "--validate=strict", "--filename=-", stdin=json.dumps(job))
     plan = upgrade_plan("--set=image.tag=next", "--set=drainProtection=true")
     (job,) = (yaml.safe_load(hook["manifest"]) for hook in plan["hooks"] if hook["kind"] == "Job")
     expect(

@@ -41,6 +41,23 @@
   {{- end }}
 {{- end }}
 
+{{- /* These pools become options of the daemon at its next start, which may come long after the upgrade. "" stands for every node. */}}
+{{- $counts := dict }}
+{{- range $pool := .Values.pools }}
+  {{- if not (or .nodeSelector .blankDisks) }}
+    {{- $unit := regexFind "[MGTP]" (upper (.size | default "")) }}
+    {{- if and $unit (lt (mulf (regexFind "^[0-9.]+" .size) (get (dict "M" 1 "G" 1024 "T" 1048576 "P" 1073741824) $unit)) 16.0) }}
+      {{- fail (printf "Pool %s: the size %s is too small. A pool needs at least 16Mi." .name .size) }}
+    {{- end }}
+    {{- range .nodes | default (list "") | uniq }}{{ $_ := set $counts . (add1 (get $counts .)) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- range $node, $count := $counts }}
+  {{- if gt (add $count (ternary 0 (get $counts "") (eq $node ""))) 16 }}
+    {{- fail (printf "pools: more than 16 are on %s. Choose the others by nodeSelector or blankDisks." ($node | default "every node")) }}
+  {{- end }}
+{{- end }}
+
 {{- $zoned := list }}
 {{- range .Values.zones }}
   {{- range . }}

@@ -1,6 +1,7 @@
 {{- /*
 A storage pod is deleted before its successor's image is pulled, and the node's volumes pause in between. So the nodes pull
-the image first. An image that does not exist, or an option that the daemon refuses, fails the upgrade before any pod is touched.
+the image first. An image that does not exist, an option that the daemon refuses, or a new network in which a node has no
+address fails the upgrade before any pod is touched.
 Argo CD renders the chart without a cluster, and runs this hook before every sync. The nodes are unknown then, so one pulls the image.
 */}}
 {{- $nodes := list }}
@@ -8,6 +9,8 @@ Argo CD renders the chart without a cluster, and runs this hook before every syn
 {{- $isBlind := not (lookup "v1" "Namespace" "" "kube-system") }}
 {{- $changes := $isBlind }}
 {{- $arguments := include "oxbow.daemonArgs" . | fromYamlArray }}
+{{- $network := .Values.network.cidr | default "" }}
+{{- $checksNetwork := false }}
 {{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
   {{- if eq (dig "metadata" "labels" "app.kubernetes.io/component" "" .) "node" }}
     {{- $pod := . }}
@@ -16,7 +19,10 @@ Argo CD renders the chart without a cluster, and runs this hook before every syn
     {{- range dig "status" "conditions" list . }}
       {{- if and (eq .type "Ready") (eq .status "True") }}
         {{- $nodes = append $nodes $pod.spec.nodeName }}
-        {{- $changes = or $changes (ne $daemon.image $image) (ne (toJson $daemon.args) (toJson $arguments)) }}
+        {{- range $daemon.env }}
+          {{- if and $network (eq .name "OXBOW_NETWORK") (ne (.value | default "") $network) }}{{ $checksNetwork = true }}{{ end }}
+        {{- end }}
+        {{- $changes = or $changes $checksNetwork (ne $daemon.image $image) (ne (toJson $daemon.args) (toJson $arguments)) }}
       {{- end }}
     {{- end }}
   {{- end }}
@@ -63,13 +69,46 @@ spec:
               labelSelector:
                 matchLabels: {{ include "oxbow.labels" "upgrade-check" }}
       {{- end }}
+      {{- if $checksNetwork }}
+      # OpenShift lets only this account onto the host's network. Its token is not mounted.
+      hostNetwork: true
+      serviceAccountName: oxbow-node
+      automountServiceAccountToken: false
+      securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
+      {{- else }}
       {{- include "oxbow.nobody" . | nindent 6 }}
+      {{- end }}
       containers:
         - name: check
           {{- include "oxbow.image" . | nindent 10 }}
-          # The daemon reads its options in order, and exits at --version.
+          # With --routes the daemon checks its options, also against each other, and exits. This pod gets no secret and no token.
           command: [oxbowd]
-          args: {{ append (.Values.daemon.extraArgs | default list | toStrings) "--version" | toJson }}
+          args:
+            - --routes
+            - --nvme=tcp:192.0.2.1:{{ .Values.network.port }} # for the address that oxbow-pod adds
+            {{- range without $arguments "--cluster-key-file=/etc/oxbow/secret" }}
+            - {{ quote . }}
+            {{- end }}
+            {{- $usesKubernetes := true }}
+            {{- range regexFindAll " --metastore[= ]\\S+" (printf " %s" (join " " $arguments)) -1 }}
+              {{- $usesKubernetes = regexMatch "(?i)[= ](kubernetes|k8s)$" . }}
+            {{- end }}
+            {{- if or $usesKubernetes (has "--master-key-secrets" $arguments) }}
+            - --kube-token-file=/dev/null
+            - --kube-ca=/dev/null
+            - --kube-namespace={{ .Release.Namespace }}
+            {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+        {{- if $checksNetwork }}
+        - name: network
+          {{- include "oxbow.image" . | nindent 10 }}
+          # As oxbow-pod finds the daemon's address.
+          command: [sh, -c]
+          args:
+            - ip -o address show up primary to "$0" | grep . || { echo "This node has no address in $0 (the value network.cidr)." >&2; exit 1; }
+            - {{ quote $network }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+        {{- end }}
 {{- end }}
