@@ -188,7 +188,9 @@ def a_list_has_all_pages():
     connection = http.client.HTTPSConnection("127.0.0.1", server.port, context=server.tls)
     with contextlib.closing(connection):
         for number in range(450):
-            connection.request("POST", space.leases, json.dumps({"metadata": {"name": f"l{number}", "labels": {"paged": "yes"}}}),
+            padding = {"padding": "x" * 250000} if 200 <= number < 240 else {}
+            metadata = {"name": f"l{number:03}", "labels": {"paged": "yes"}, "annotations": padding}
+            connection.request("POST", space.leases, json.dumps({"metadata": metadata}),
                                {"Authorization": f"Bearer {server.admin_token}", "Content-Type": "application/json"})
             connection.getresponse().read()
     space.program_run("a_list_has_all_pages")

@@ -242,8 +242,10 @@ static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode co
 	call->server_certificate = call->line ? NULL : server_certificate(call->easy);
 	call->is_tls_failure = is_tls_failure(code, call->error);
 	call->is_local = code == CURLE_OK && server_is_local(call->easy);
+	call->is_too_large = code == CURLE_WRITE_ERROR; /* answer_comes() refuses nothing else */
 	text_utf8(call->words, sizeof(call->words),
 		  call->is_tls_failure && *call->error ? call->error
+		  : call->is_too_large		       ? "the reply is too large"
 		  : code			       ? curl_easy_strerror(code)
 						       : "");
 	if (code == CURLE_OK && call->read)

@@ -12,7 +12,7 @@
 #define THROTTLE_NS	   (200 * NS_PER_MS) /* if the server names no time */
 #define WATCH_HANDSHAKE_MS 15000
 #define PAGE_ITEMS	   200
-#define PAGES_MAX	   1000
+#define LIST_ITEMS_MAX	   200000
 #define HEADER_COUNT	   5
 
 struct kube_client {
@@ -232,6 +232,7 @@ static int call(struct kube_client *client, const struct kube_request *request, 
 		if (x.call.outcome != ETCD_ANSWERED) {
 			x.err = x.call.outcome == ETCD_UNSENT ? OXE_NOTREADY : OXE_INDOUBT;
 			reply->is_tls_failure = x.call.is_tls_failure;
+			reply->is_too_large = x.call.is_too_large;
 			snprintf(reply->message, KUBE_MESSAGE_SIZE, "%s", x.call.words);
 		}
 		int err = x.err == OXE_INDOUBT && x.call.may_be_resent ? OXE_NOTREADY : x.err;
@@ -259,10 +260,10 @@ int kube_call(struct kube_client *client, const struct kube_request *request, st
 
 /* ---- lists ---------------------------------------------------------------------------------------------------------------- */
 
-static char *page_path(const char *path, const char *continuation)
+static char *page_path(const char *path, unsigned limit, const char *continuation)
 {
 	struct text t = {0};
-	text_printf(&t, "%s%climit=%d%s", path, strchr(path, '?') ? '&' : '?', PAGE_ITEMS,
+	text_printf(&t, "%s%climit=%u%s", path, strchr(path, '?') ? '&' : '?', limit,
 		    *continuation ? "&continue=" : "");
 	for (const unsigned char *c = (const unsigned char *)continuation; *c; c++)
 		text_printf(&t, isalnum(*c) ? "%c" : "%%%02X", *c);
@@ -275,15 +276,22 @@ int kube_list(struct kube_client *client, const struct kube_request *request, st
 	struct kube_request page = *request;
 	int err = 0;
 	page.method = "GET";
-	for (unsigned pages = 0; !err && (!last || *kube_metadata(last, "continue")); pages++) {
-		char *path = page_path(request->path, kube_metadata(last, "continue"));
+	unsigned limit = PAGE_ITEMS, asked = 0;
+	while (!err && (!last || *kube_metadata(last, "continue"))) {
+		char *path = page_path(request->path, limit, kube_metadata(last, "continue"));
 		page.path = path;
 		err = call(client, &page, "PartialObjectMetadataList", reply);
 		free(path);
+		if (reply->is_too_large && limit > 1) {
+			limit /= 2;
+			err = 0;
+			continue;
+		}
+		asked += limit;
 		js_free(last);
 		last = reply->body;
 		js_push_all(items, js_get(last, "items"));
-		if (!err && (pages == PAGES_MAX || !*kube_metadata(last, "resourceVersion"))) {
+		if (!err && (asked > LIST_ITEMS_MAX || !*kube_metadata(last, "resourceVersion"))) {
 			snprintf(reply->message, KUBE_MESSAGE_SIZE, "the reply is not a list, or has no end");
 			err = OXE_PROTO;
 		}

@@ -57,7 +57,7 @@ struct kube_reply {
 	long status;		 /* HTTP; 0: there was no reply */
 	struct js *body;	 /* the caller frees it; NULL after an error */
 	uint64_t retry_after_ns; /* after 429 */
-	bool is_tls_failure;
+	bool is_tls_failure, is_too_large;
 	char message
 		[KUBE_MESSAGE_SIZE]; /* after an error: the server's own words, or why there was no reply */
 };
@@ -67,7 +67,7 @@ OX_CHECKED int kube_call(struct kube_client *client, const struct kube_request *
 			 struct kube_reply *reply);
 
 /* GETs all pages of a collection, as of one moment. reply->body is {"items": [...], "metadata": {"resourceVersion": ...}}.
- * OXE_COMPACTED: that moment expired between two pages; list again. Suspends. */
+ * A page that is too large is asked for again with fewer items. OXE_COMPACTED: that moment expired between two pages; list again. Suspends. */
 OX_CHECKED int kube_list(struct kube_client *client, const struct kube_request *request,
 			 struct kube_reply *reply);
 

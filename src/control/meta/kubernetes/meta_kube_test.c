@@ -208,7 +208,7 @@ TEST(a_new_client_reads_thousands_of_volumes)
 	run_on_host(size_run);
 }
 
-/* The test's namespace has 450 Leases with this label, which takes three pages. */
+/* The test's namespace has 450 Leases with this label. The second 200 are too large for one page. */
 static void pages_run(void)
 {
 	struct kube_client *client = kube_client_new(&config);
