@@ -302,6 +302,21 @@ def a_replicated_volume_is_backed_up_restored_and_reverted():
         expect(not any(b"top-secret" in pool_content(node) for node in nodes), "plaintext was stored")
 
 
+def no_node_takes_a_plaintext_restore_for_a_repeat_that_asks_for_encryption():
+    with cluster() as (directory, nodes):
+        home = nodes[0]
+        create(home)
+        home.oxbow("target", "add", "safe", f"file://{directory}/safe",
+                   "--passphrase-file", file_with(home, "passphrase", "a passphrase"))
+        home.oxbow("backup", "create", "db", "b", "--wait")
+        for name, place in (("local", {"pool": "p0"}), ("replicated", {"replicas": 2})):
+            body = {"name": name, "id": harness.new_id(), "job_id": harness.new_id(), "encrypted": False, **place}
+            home.api.call("POST", "/v1/backups/db@b/restore", body)
+            for node in nodes:
+                why = harness.refusal(node.api.call, "POST", "/v1/backups/db@b/restore", {**body, "encrypted": True})
+                expect("is not encrypted" in str(why), f"{name}: {why}")
+
+
 def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation():
     with cluster() as (directory, nodes):
         first, _, last = nodes
@@ -403,6 +418,7 @@ TESTS = [
     a_metastore_from_before_a_rotation_gets_the_key_from_the_replicas,
     a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,
     a_replicated_volume_is_backed_up_restored_and_reverted,
+    no_node_takes_a_plaintext_restore_for_a_repeat_that_asks_for_encryption,
     a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation,
     *([release_0_1_0_keeps_a_replica_and_never_serves_it] if os.environ.get("OXBOW_OLD_BIN") else []),
     *([release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is_given_its_secrets]

@@ -15,6 +15,7 @@ import lzma
 import os
 import pathlib
 import random
+import re
 import signal
 import ssl
 import subprocess
@@ -439,6 +440,29 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         expect(read(node, "clear") == content and b"secret" in node.pool_file.read_bytes(), "the backup needs the master key")
 
 
+def a_repeated_restore_that_adds_encryption_is_refused():
+    with node_running() as node:
+        node.oxbow("target", "add", "open", f"file://{node.directory}/open")
+        Disk(node, size_bytes=MIB).back_up("one")
+        volume_id = harness.new_id()
+        restore = ("backup", "restore", "db@one", "copy", "--id", volume_id, "--wait")
+        node.oxbow(*restore)
+        for option in (("--encrypt",), ("--master-key", "default")):
+            refused(node, "is not encrypted", *restore, *option)
+        node.oxbow(*restore)
+
+        # What an attempt leaves that is interrupted before the volume gets its name.
+        reserved = re.search(r"oxbow\.incomplete\.copy\.[0-9a-f]{8}", node.log_text())[0]
+        node.api.close_wait("volume", "copy")
+        node.api.volume_delete("copy")
+        node.api.volume_create(reserved, MIB, volume_id)
+        refused(node, f"oxbow volume delete {reserved}", *restore, "--encrypt")
+        node.api.volume_delete(reserved)
+        for _ in range(2):
+            node.oxbow(*restore, "--encrypt")
+            expect(node.api.volume("copy")["encrypted"], "it is not encrypted")
+
+
 TESTS = [
     the_pool_holds_what_nettle_computes,
     it_behaves_like_any_volume_through_sector_writes_trims_snapshots_clones_growth_reverts_and_kills,
@@ -454,6 +478,7 @@ TESTS = [
     a_rotation_is_not_called_complete_while_a_pool_is_missing,
     a_daemon_with_keys_dumps_no_core,
     backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again,
+    a_repeated_restore_that_adds_encryption_is_refused,
 ]
 
 if __name__ == "__main__":

@@ -18,8 +18,8 @@ static struct restore_request request_of(struct call *c, const char *backup)
 					.limit_bytes_per_s = arg_number(c, "limit_bytes_per_s", 0)};
 }
 
-int restore_volume_make(const struct restore_volume *volume, const struct volume_spec *spec,
-			struct node_why *why)
+static int restore_volume_make(const struct restore_volume *volume, const struct volume_spec *spec,
+			       struct node_why *why)
 {
 	struct call *c = volume->ctx;
 	struct node_volume *v = mem_alloc(sizeof(*v));
@@ -33,17 +33,23 @@ int restore_volume_make(const struct restore_volume *volume, const struct volume
 	return err;
 }
 
-int backup_restore_post(struct call *c)
+struct restore_volume restore_volume_of(struct call *c)
 {
-	struct restore_request request = request_of(c, param(c, 0));
 	struct restore_volume volume = {
 		.spec = {.id = arg_uuid_or_new(c, "id"), .size_bytes = arg_number(c, "size_bytes", 0)},
 		.create = restore_volume_make,
 		.must_be_encrypted = arg_bool(c, "encrypted") || arg_is_set(c, "master_key"),
 		.ctx = c};
+	memcpy(volume.spec.name, arg_text(c, "name"), sizeof(volume.spec.name));
+	return volume;
+}
+
+int backup_restore_post(struct call *c)
+{
+	struct restore_request request = request_of(c, param(c, 0));
+	const struct restore_volume volume = restore_volume_of(c);
 	bool is_standby = arg_bool(c, "standby"), created = false;
 	struct job job;
-	memcpy(volume.spec.name, arg_text(c, "name"), sizeof(volume.spec.name));
 	request.mode = is_standby ? RESTORE_STANDBY : arg_bool(c, "instant") ? RESTORE_INSTANT : RESTORE_FULL;
 	request.interval_s = arg_number(c, "interval_s", 0);
 	request.takes_settings = !arg_bool(c, "content_only") &&

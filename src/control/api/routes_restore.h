@@ -5,9 +5,8 @@
 #include "control/api/route.h"
 #include "control/restore/restore.h"
 
-/* As restore_volume's `create`, by the placement arguments of its `ctx`, a call. */
-OX_CHECKED int restore_volume_make(const struct restore_volume *volume, const struct volume_spec *spec,
-				   struct node_why *why);
+/* The new volume of a restore or an import, by the call's id, name, size, encryption and placement. */
+struct restore_volume restore_volume_of(struct call *c);
 
 int backup_restore_post(struct call *c);
 int volume_restore_post(struct call *c);

@@ -132,15 +132,9 @@ static int pass_on(struct call *c, struct uuid node_id, const char *target, char
 
 int imports_create(struct call *c)
 {
-	struct restore_volume volume = {
-		.spec = {.id = arg_uuid_or_new(c, "id"),
-			 .size_bytes = arg_number(c, "size_bytes", 0),
-			 .lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512)},
-		.create = restore_volume_make,
-		.must_be_encrypted = arg_bool(c, "encrypted") || arg_is_set(c, "master_key"),
-		.ctx = c};
+	struct restore_volume volume = restore_volume_of(c);
 	bool created = false;
-	memcpy(volume.spec.name, arg_text(c, "name"), sizeof(volume.spec.name));
+	volume.spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	int err = volume_placement_check(c, &volume.spec);
 	if (!err)
 		err = import_begin(c->api->restores, &volume, &created, &c->why);

@@ -228,6 +228,37 @@ static void safety_snapshot_inherit(struct restores *r, struct job *job)
 	job_clear(&earlier);
 }
 
+/* A repeat that adds encryption must not succeed with the plaintext volume of an earlier attempt, whichever node has that. */
+static int encryption_check(struct restores *r, const struct restore_volume *volume,
+			    const struct uuid *earlier_id, struct node_why *why)
+{
+	const struct facts *facts = node_facts(r->node);
+	const struct fact_volume *f = facts ? facts_volume(facts, earlier_id) : NULL;
+	const struct fact_pool *pool;
+	const char *plain = NULL;
+	char id[UUID_TEXT_LEN + 1];
+	struct node_why ignored;
+	struct volume_ref own;
+	if (!volume->must_be_encrypted)
+		return 0;
+	if (f) {
+		plain = volume_key_is_set(&f->key) ? NULL : f->name;
+	} else if (volume_resolve(r->node, uuid_format(earlier_id, id), &own, &ignored) == 0) {
+		plain = volume_key_is_set(&own.local.volume.key) ? NULL : own.name;
+	} else if (facts) {
+		list_for_each (pool, &facts->pools, link) {
+			const struct fact_local *local = facts_local(facts, &pool->id, earlier_id);
+			if (local && !local->master_key_id)
+				plain = local->name;
+		}
+	}
+	if (!plain)
+		return 0;
+	why_set(why, OXE_EXISTS, "a volume named \"%s\" already exists, and is not encrypted", plain);
+	why_hint(why, "choose another name, or delete it: oxbow volume delete %s", plain);
+	return OXE_EXISTS;
+}
+
 /* Creates the empty volume under a reserved name that follows from the wanted one, so that a repeated request finds what an interrupted one left. */
 static int empty_volume_open(struct restores *r, const struct restore_volume *volume, struct volume_io *io,
 			     struct node_why *why)
@@ -238,8 +269,10 @@ static int empty_volume_open(struct restores *r, const struct restore_volume *vo
 	snprintf(spec.name, sizeof(spec.name), INCOMPLETE_PREFIX "%.36s.%08x", name,
 		 (uint32_t)hash_bytes(name, strlen(name)));
 	int err = volume_resolve(r->node, spec.name, &left, why);
-	if (!err && uuid_equal(&left.id, &spec.id))
-		return volume_io_open(r->node, &spec.id, io, why);
+	if (!err && uuid_equal(&left.id, &spec.id)) {
+		err = encryption_check(r, volume, &spec.id, why);
+		return err ? err : volume_io_open(r->node, &spec.id, io, why);
+	}
 	if (!err)
 		err = node_volume_delete(r->node, spec.name, why);
 	if (!err || err == OXE_NOENT)
@@ -325,17 +358,7 @@ int restore_earlier_volume_open(struct restores *r, const struct restore_volume 
 	if (!err)
 		err = volume_io_open(r->node, &v.id, io, why);
 	/* A finished volume is refused by the caller, for its name. */
-	if (!err && volume->must_be_encrypted && volume_io_is_marked(io)) {
-		struct node_volume *found = mem_alloc(sizeof(*found));
-		err = node_volume_get(r->node, uuid_format(&v.id, id), found, why);
-		if (!err && !volume_key_is_set(&found->info.key)) {
-			err = why_set(why, OXE_EXISTS,
-				      "a volume named \"%s\" already exists, and is not encrypted", v.name);
-			why_hint(why, "choose another name, or delete it: oxbow volume delete %s", v.name);
-		}
-		free(found);
-	}
-	return err;
+	return !err && volume_io_is_marked(io) ? encryption_check(r, volume, &v.id, why) : err;
 }
 
 /* Tells a running instant restore that what the target lacks is lost. */
@@ -435,8 +458,9 @@ static bool finished_find(struct restores *r, const struct restore_request *requ
 	return !uuid_is_nil(&s.job_id) && jobs_get(r->jobs, &s.job_id, out, &ignored) == 0;
 }
 
-int restore_new(struct restores *r, const struct restore_request *request,
-		const struct restore_volume *volume, bool *created, struct job *out, struct node_why *why)
+static int new_or_repeat(struct restores *r, const struct restore_request *request,
+			 const struct restore_volume *volume, bool *created, struct job *out,
+			 struct node_why *why)
 {
 	struct source source;
 	*created = false;
@@ -458,6 +482,18 @@ int restore_new(struct restores *r, const struct restore_request *request,
 			err = 0; /* it has finished meanwhile */
 	}
 	fmutex_unlock(&r->lock);
+	return err;
+}
+
+int restore_new(struct restores *r, const struct restore_request *request,
+		const struct restore_volume *volume, bool *created, struct job *out, struct node_why *why)
+{
+	int err = new_or_repeat(r, request, volume, created, out, why);
+	if (err || *created)
+		return err;
+	err = encryption_check(r, volume, &out->volume_id, why);
+	if (err)
+		job_clear(out);
 	return err;
 }
 

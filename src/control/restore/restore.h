@@ -65,7 +65,7 @@ struct restore_volume {
 
 /* Each of these gives the job in *out, for job_clear. *created is false if the request repeats an earlier one. */
 
-/* OXE_EXISTS: a volume has that name or id, and is not an unfinished restore of the same backup. */
+/* OXE_EXISTS: a volume has that name or id, and is not a restore of the same backup, or must be encrypted and is not. */
 OX_CHECKED int restore_new(struct restores *r, const struct restore_request *request,
 			   const struct restore_volume *volume, bool *created, struct job *out,
 			   struct node_why *why);
