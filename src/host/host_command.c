@@ -14,8 +14,13 @@
 
 #define POLL_MS 10
 
+/* Nobody enforces a command's limit once this process has died, so a guard then kills its process group. PR_SET_PDEATHSIG would end only the
+ * shell. The command names its group on a pipe before it begins, and from then on only this process holds that pipe open. */
+#define GUARD	"read -r group || exit; read -r _; kill -s KILL -- \"-$group\""
+#define GUARDED "echo $$ >&0 && exec /bin/sh -c \"$1\" sh </dev/null"
+
 /* In a process group of its own, so that a pipeline can be killed whole. Its standard error may quote secrets, and is dropped. */
-static int command_spawn(const char *command, int out_fd, pid_t *pid)
+static int shell_spawn(const char *script, const char *argument, int in_fd, int out_fd, pid_t *pid)
 {
 	posix_spawn_file_actions_t actions;
 	posix_spawnattr_t attributes;
@@ -23,8 +28,8 @@ static int command_spawn(const char *command, int out_fd, pid_t *pid)
 	sigemptyset(&none);
 	sigfillset(&every);
 	posix_spawn_file_actions_init(&actions);
+	posix_spawn_file_actions_adddup2(&actions, in_fd, STDIN_FILENO);
 	posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
-	posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
 	posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
 	posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
 	posix_spawnattr_init(&attributes);
@@ -32,7 +37,8 @@ static int command_spawn(const char *command, int out_fd, pid_t *pid)
 	posix_spawnattr_setsigdefault(&attributes, &every);
 	posix_spawnattr_setflags(&attributes,
 				 POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
-	char *const argv[] = {(char *)"sh", (char *)"-c", (char *)command, NULL};
+	char *const argv[] = {(char *)"sh", (char *)"-c",     (char *)script,
+			      (char *)"sh", (char *)argument, NULL};
 	int err = posix_spawn(pid, "/bin/sh", &actions, &attributes, argv, environ);
 	posix_spawnattr_destroy(&attributes);
 	posix_spawn_file_actions_destroy(&actions);
@@ -41,9 +47,14 @@ static int command_spawn(const char *command, int out_fd, pid_t *pid)
 
 void host_command_run(struct host_command *command)
 {
-	int fds[2] = {-1, -1}, status = 0;
-	pid_t pid = 0, ended = 0;
-	int err = pipe2(fds, O_CLOEXEC) ? errno : command_spawn(command->text, fds[1], &pid);
+	int fds[2] = {-1, -1}, guard_fds[2] = {-1, -1}, status = 0;
+	pid_t pid = 0, guard = 0, ended = 0;
+	int err = pipe2(fds, O_CLOEXEC) || pipe2(guard_fds, O_CLOEXEC) ? errno : 0;
+	if (!err)
+		err = shell_spawn(GUARD, NULL, guard_fds[0], fds[1], &guard);
+	if (!err)
+		err = shell_spawn(GUARDED, command->text, guard_fds[1], fds[1], &pid);
+	close(guard_fds[0]);
 	close(fds[1]);
 	struct pollfd out = {.fd = fds[0], .events = POLLIN};
 	/* The pipe is drained after the exit, but not to its end: a helper that the command left running may hold it. */
@@ -74,4 +85,8 @@ void host_command_run(struct host_command *command)
 			 WIFEXITED(status) ? "it exited with status %d" : "signal %d ended it",
 			 WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
 	}
+	/* Before its pipe closes: what a finished command left running is meant to stay. */
+	if (guard > 0 && kill(guard, SIGKILL) == 0)
+		waitpid(guard, NULL, 0);
+	close(guard_fds[1]);
 }

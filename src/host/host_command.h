@@ -15,6 +15,7 @@ struct host_command {
 	char cause[100]; /* "" if it exited with status 0. It never quotes the command or its output */
 };
 
+/* At the limit, or if this process dies first, the command is killed with its process group. */
 void host_command_run(struct host_command *command);
 
 #endif

@@ -16,6 +16,7 @@ import os
 import pathlib
 import random
 import re
+import select
 import signal
 import ssl
 import subprocess
@@ -266,6 +267,25 @@ def a_slow_key_command_is_not_taken_for_a_lost_metastore():
             node.kill()
 
 
+def a_command_that_hangs_ends_with_its_daemon():
+    with harness.scratch_dir() as directory:
+        os.mkfifo(gate := f"{directory}/gate")
+        node = KeyedDaemon(directory, "--master-key-command", f"cat {gate} | cat")
+        node.process = node.spawn()
+
+        def writer_open():
+            with contextlib.suppress(OSError):  # until it has a reader
+                return open(os.open(gate, os.O_WRONLY | os.O_NONBLOCK), "wb")
+        try:
+            writer = wait_until(writer_open, "the command")
+        finally:
+            node.kill()
+        with writer:
+            no_reader = select.poll()
+            no_reader.register(writer, select.POLLERR)
+            wait_until(lambda: no_reader.poll(0), "the end of the command")
+
+
 @contextlib.contextmanager
 def secrets_server(directory, secrets):
     """Lists `secrets`, {name: {entry: bytes}}, as an API server lists those with the label. Yields oxbowd's options."""
@@ -473,6 +493,7 @@ TESTS = [
     a_repeated_creation_keeps_its_key_and_mistakes_are_refused,
     keys_come_from_a_raw_file_a_systemd_credential_or_a_command,
     a_slow_key_command_is_not_taken_for_a_lost_metastore,
+    a_command_that_hangs_ends_with_its_daemon,
     each_kubernetes_secret_is_a_named_key_that_is_rotated_alone,
     a_rotation_under_load_survives_a_kill_half_way,
     a_rotation_is_not_called_complete_while_a_pool_is_missing,
