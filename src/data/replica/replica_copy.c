@@ -195,8 +195,9 @@ static int note_load(struct copy *c)
 	uint32_t len_bytes;
 	c->note_wanted = c->note_written = 0;
 	int err = vol_note_get(c->vol, POOL_NOTE_REPLICA, data, &len_bytes);
-	if (err == OXE_NOENT) { /* a volume that never was a copy */
-		c->note = (struct replica_note){.shift = REPLICA_REGION_SHIFT_MIN};
+	if (err == OXE_NOENT) { /* a volume that never was a copy, and so has seen no other boot */
+		c->note = (struct replica_note){.shift = REPLICA_REGION_SHIFT_MIN,
+						.boot_id = replica_boot_clean};
 		return 0;
 	}
 	if (!err)

@@ -697,6 +697,29 @@ REPLICA_TEST(a_copy_whose_machine_was_off_may_lack_what_it_had_intents_for_until
 	close_it(r);
 }
 
+REPLICA_TEST(a_new_replica_reports_no_power_loss_until_it_has_had_one)
+{
+	struct replica *r = a_copy(w, 5);
+	struct replica_state state;
+	CHECK_OK(open_as(r, 6, ENGINE, &state));
+	CHECK(!state.lacks_the_last);
+	w->boot++;
+	r = copy_again(w, r, 7, &state);
+	CHECK(state.lacks_the_last);
+	close_it(r);
+}
+
+REPLICA_TEST(a_local_volume_that_becomes_a_replica_reports_no_power_loss)
+{
+	const struct volume_spec spec = a_spec();
+	struct replica_state state;
+	CHECK_OK(volume_create_any(w->pool, &spec));
+	struct replica *r = new_replica(w);
+	CHECK_OK(open_as(r, 5, ENGINE, &state));
+	CHECK(state.exists && !state.lacks_the_last);
+	close_it(r);
+}
+
 REPLICA_TEST(what_a_copy_may_lack_gathers_from_one_loss_of_power_to_the_next)
 {
 	struct replica *r = a_copy(w, 5);
