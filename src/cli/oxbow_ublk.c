@@ -6,6 +6,8 @@ int ublk_attach(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "volume", cli->args[0]);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/ublk"), body);
+	if (*js_path_text(a.body, "message"))
+		show_warning(cli, "%s", js_path_text(a.body, "message"));
 	show_done(cli, &a, "%s attached as %s: %s", js_path_text(a.body, "volume"),
 		  js_path_text(a.body, "device"), answer_size(&a, "size_bytes"));
 	return answer_done(&a);

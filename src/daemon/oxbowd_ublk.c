@@ -5,6 +5,7 @@
 #include "oxbowd.h"
 
 #include "base/log.h"
+#include "host/host_links.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -32,6 +33,7 @@ void ublk_pool_evict(const char *pool_name)
 struct link_work {
 	const char *dir, *name;
 	uint32_t number;
+	enum ublk_link_change change;
 	int err;
 };
 
@@ -47,50 +49,40 @@ static void parents_make(char *path)
 	}
 }
 
-static bool is_ours(const char *path)
-{
-	char target[PATH_MAX];
-	ssize_t n = readlink(path, target, sizeof(target) - 1);
-	target[n > 0 ? n : 0] = '\0';
-	return strncmp(target, "/dev/ublkb", strlen("/dev/ublkb")) == 0;
-}
-
-/* In the same directory, POOL's if the name is POOL/VOLUME. No volume's name begins with a dot, so that none is there. */
-static void link_beside(const struct link_work *w, char path[PATH_MAX])
-{
-	const char *slash = strrchr(w->name, '/');
-	size_t pool_bytes = slash ? (size_t)(slash + 1 - w->name) : 0;
-	snprintf(path, PATH_MAX, "%s/%.*s.%s.tmp", w->dir, (int)pool_bytes, w->name, w->name + pool_bytes);
-}
-
-/* Made beside and renamed over, so that it is never missing; only what we made ourselves is replaced or removed. */
+/* A link to another device stays for as long as that device does, and one that 'oxbow attach' made keeps its name. */
 static void link_work(void *arg)
 {
 	struct link_work *w = arg;
-	char path[PATH_MAX], tmp[PATH_MAX], device[32];
-	struct stat st;
+	char path[PATH_MAX], target[PATH_MAX], ours[32], attached[32];
 	snprintf(path, sizeof(path), "%s/%s", w->dir, w->name);
-	link_beside(w, tmp);
-	snprintf(device, sizeof(device), "/dev/ublkb%u", w->number);
-	if (lstat(path, &st) == 0 && !is_ours(path)) {
-		w->err = OXE_EXISTS;
-	} else if (w->number == UBLK_NO_NUMBER) {
+	snprintf(ours, sizeof(ours), UBLK_TARGET_OF_DAEMON "%u", w->number);
+	snprintf(attached, sizeof(attached), UBLK_TARGET_OF_ATTACH "%u", w->number);
+	ssize_t n = readlink(path, target, sizeof(target) - 1);
+	target[n > 0 ? n : 0] = '\0';
+	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
+	const bool is_left_over =
+		strncmp(target, UBLK_TARGET_OF_DAEMON, strlen(UBLK_TARGET_OF_DAEMON)) == 0 &&
+		access(target, F_OK) != 0;
+	if (w->change == UBLK_LINK_MAKE && (is_ours || is_attached))
+		return;
+	if (is_ours || is_left_over || (is_attached && w->change == UBLK_LINK_DEVICE_GONE))
 		w->err = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
-	} else {
+	if (!w->err && w->change == UBLK_LINK_MAKE) {
 		parents_make(path);
-		unlink(tmp);
-		w->err = symlink(device, tmp) || rename(tmp, path) ? err_from_errno(errno) : 0;
+		w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
 	}
 }
 
-static void device_link(void *ctx, const char *name, uint32_t number)
+static int device_link(void *ctx, const char *name, uint32_t number, enum ublk_link_change change)
 {
 	(void)ctx;
-	struct link_work w = {.dir = the.options->ublk_links, .name = name, .number = number};
+	struct link_work w = {
+		.dir = the.options->ublk_links, .name = name, .number = number, .change = change};
 	rt_offload(link_work, &w);
 	if (w.err)
 		LOG_WARN("ublk.link_failed", "cannot update the link to a device", F_STR("dir", w.dir),
 			 F_STR("name", name), F_ERR(w.err));
+	return w.err;
 }
 
 /* ---- readiness ------------------------------------------------------------------------------------------------------------ */

@@ -429,6 +429,54 @@ def each_way_is_taken_when_it_is_asked_for():
             host.expect_nothing(f"detached from {way}")
 
 
+# ---- inside: links that the daemon makes too ----------------------------------------------------------------------------
+
+def replicated_create(daemon, name):
+    """Its link has no pool in it, whoever makes that."""
+    return daemon.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": 8 * MIB, "replicas": 1})
+
+
+def expect_link(link, device, when):
+    expect(os.path.realpath(link) == device, f"{when}, {link} leads to {os.path.realpath(link)} and not to {device}")
+
+
+def the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment():
+    with host_and_daemon() as (host, daemon):
+        host.links = "/dev/oxbow"
+        replicated_create(daemon, "db")
+        old = host.attach("db", "--by", "ublk")
+        daemon.api.volume_rename("db", "old")
+        replicated_create(daemon, "db")
+        new = daemon.oxbow("ublk", "attach", "db")
+        expect_link(old["link"], old["device"], "with a namesake")
+        expect("belongs to another device" in new["warnings"][0], f"{new}")
+        daemon.restart()
+        expect_link(old["link"], old["device"], "after a restart")
+        daemon.oxbow("ublk", "detach", "db")
+        expect_link(old["link"], old["device"], "without the namesake")
+
+        new = daemon.oxbow("ublk", "attach", "db")
+        os.unlink(old["link"])  # as a reboot does
+        daemon.restart()
+        expect_link(old["link"], new["device"], "before the attachment is made again")
+        expect("led to another device" in host.attach(old["id"])["notes"][0], "nobody was told")
+        daemon.oxbow("ublk", "detach", "db")
+
+
+def a_link_that_the_daemon_made_stays_with_its_device():
+    with host_and_daemon() as (host, daemon):
+        host.links = "/dev/oxbow"
+        replicated_create(daemon, "db")
+        old = daemon.oxbow("ublk", "attach", "db")
+        daemon.api.volume_rename("db", "old")
+        replicated_create(daemon, "db")
+        for way in ("nvme", "ublk"):
+            expect(host.refused("attach", "db", "--by", way)["error"] == "EXISTS", f"by {way}")
+            host.detach(host.attach("db", "--by", way, "--as", "new")["link"])
+            expect_link("/dev/oxbow/db", old["device"], f"after a namesake by {way}")
+        expect(host.attach("old", "--by", "ublk", "--as", "db")["device"] == old["device"], "its own link is refused")
+
+
 # ---- inside: udev -------------------------------------------------------------------------------------------------------
 
 def udev_makes_the_link_and_follows_the_device():
@@ -479,6 +527,8 @@ TESTS = [
     a_snapshot_is_a_read_only_disk,
     each_way_is_taken_when_it_is_asked_for,
     on_epoll_ublk_is_passed_over_and_a_device_of_before_waits_for_io_uring,
+    the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment,
+    a_link_that_the_daemon_made_stays_with_its_device,
     udev_makes_the_link_and_follows_the_device,
     an_attach_killed_at_any_step_is_finished_or_undone,
     a_detach_killed_at_any_step_is_finished_or_undone,

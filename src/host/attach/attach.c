@@ -1,5 +1,6 @@
 /* attach.c: what is done in which order, so that a kill between any two steps leaves something that the next one understands. */
 #include "host/attach/attach_impl.h"
+#include "host/host_links.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -66,6 +67,14 @@ static bool is_link_to_device(const char *path)
 	return false;
 }
 
+/* Made by the daemon, for a device that is still there. */
+static bool is_link_of_daemon(const char *path)
+{
+	char target[sizeof(UBLK_TARGET_OF_DAEMON) - 1];
+	return readlink(path, target, sizeof(target)) == sizeof(target) &&
+	       memcmp(target, UBLK_TARGET_OF_DAEMON, sizeof(target)) == 0 && access(path, F_OK) == 0;
+}
+
 /* udev has done with the device, and with it with its links, when it has noted it and has nothing else to do: what it has noted
  * may be of an earlier device of the same number. False: it does not run here. */
 static bool udev_wait(const struct attach_record *r, const char *link)
@@ -82,14 +91,16 @@ static bool udev_wait(const struct attach_record *r, const char *link)
 	return true;
 }
 
-/* Made beside and renamed over, so that it is never missing. */
+/* Made beside and renamed over, so that it is never missing. The name was free when it was recorded, so the record has the older
+ * claim: after a reboot the daemon may have been quicker, with a volume that was given the name since. */
 static int link_make(struct attach *a, const struct attach_record *r)
 {
-	char path[ATTACH_PATH_SIZE], beside[ATTACH_PATH_SIZE];
+	char path[ATTACH_PATH_SIZE], beside[ATTACH_PATH_SIZE], target[ATTACH_PATH_SIZE];
 	struct stat st;
 	link_path(a, r->link, path);
 	bool has_udev = udev_wait(r, path);
-	if (same_device(path, r->device))
+	const bool is_right = same_device(path, r->device), is_of_daemon = is_link_of_daemon(path);
+	if (is_right && !is_of_daemon)
 		return 0;
 	if (lstat(path, &st) == 0 && !is_link_to_device(path))
 		return attach_why(a, OXE_EXISTS, "choose another name with --as NAME",
@@ -97,8 +108,15 @@ static int link_make(struct attach *a, const struct attach_record *r)
 	link_beside(a, r->link, beside);
 	parents_make(path, 0755);
 	unlink(beside);
-	if (symlink(r->device, beside) != 0 || rename(beside, path) != 0)
+	const size_t ublk_len = strlen(UBLK_TARGET_OF_DAEMON);
+	if (strncmp(r->device, UBLK_TARGET_OF_DAEMON, ublk_len) == 0)
+		path_format(target, UBLK_TARGET_OF_ATTACH "%s", r->device + ublk_len);
+	else
+		path_format(target, "%s", r->device);
+	if (symlink(target, beside) != 0 || rename(beside, path) != 0)
 		return attach_why(a, err_from_errno(errno), "", "cannot create link %s: %m", path);
+	if (is_of_daemon && !is_right)
+		attach_note(a, "%s led to another device, and now leads to %s", path, r->device);
 	if (r->by == ATTACH_BY_NVME)
 		attach_note(a, "%s, so this command created %s",
 			    has_udev ? "udev did not create the link (is 60-oxbow.rules installed?)"
@@ -144,6 +162,14 @@ static bool link_is_taken(struct attach *a, const struct attach_record *r)
 	return attach_walk(a, link_compare, &s) == 0 && s.is_taken;
 }
 
+/* In the daemon's use, for another volume's device. No record here tells of those. */
+static bool link_is_in_use(struct attach *a, const struct attach_record *r, const char *path)
+{
+	struct attach_device d = {0};
+	return is_link_of_daemon(path) &&
+	       !(a->ublk && a->ublk->look(a, r, &d) == 0 && same_device(path, d.path));
+}
+
 /* Is it the volume's own name, or one that was made up for it? */
 static bool is_own_name(const struct attach_record *r)
 {
@@ -160,7 +186,7 @@ static int link_choose(struct attach *a, struct attach_record *r)
 	for (unsigned i = 0; i < 2; i++) {
 		link_path(a, r->link, path);
 		bool is_directory = lstat(path, &st) == 0 && S_ISDIR(st.st_mode);
-		if (!is_directory && !link_is_taken(a, r))
+		if (!is_directory && !link_is_taken(a, r) && !link_is_in_use(a, r, path))
 			return 0;
 		if (!is_own_name(r) || !attach_link_is_sane(r->volume))
 			break;

@@ -35,14 +35,16 @@
 
 struct ublk_server;
 
+enum ublk_link_change { UBLK_LINK_MAKE, UBLK_LINK_NAME_GONE, UBLK_LINK_DEVICE_GONE };
+
 struct ublk_options {
 	void *ctx;
 	/* The saved record, to be free()d; OXE_NOENT if nothing was ever saved. Suspends. */
 	int (*record_load)(void *ctx, char **text);
 	/* Replace it, atomically and durably. Suspends. */
 	int (*record_save)(void *ctx, const char *text);
-	/* "POOL/VOLUME[@SNAPSHOT]" can be reached as /dev/ublkbN; UBLK_NO_NUMBER: no more. May suspend. */
-	void (*link)(void *ctx, const char *name, uint32_t number);
+	/* "POOL/VOLUME[@SNAPSHOT]" can be reached as /dev/ublkbN, or no longer. OXE_EXISTS: the name is taken. May suspend. */
+	int (*link)(void *ctx, const char *name, uint32_t number, enum ublk_link_change change);
 	/* Tells this server's devices from those of other ones on this machine; the same at every start. */
 	const char *identity;
 	uint64_t buffer_budget_bytes; /* 0: 64 MiB */

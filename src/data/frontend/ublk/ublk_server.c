@@ -53,7 +53,7 @@ struct attachment {
 	bool has_content;
 	struct engine_content content;		   /* what the caches above the device belong to */
 	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
-	bool has_engine_news;
+	bool has_engine_news, is_link_taken;
 	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
 	uint32_t users; /* calls that wait for it: who comes last frees */
@@ -73,10 +73,14 @@ static void attachment_changed(struct attachment *a)
 	waitq_wake_all(&a->server->any_changed);
 }
 
+#define LINK_TAKEN_MESSAGE                                                                                   \
+	"the link with this volume's name belongs to another device: use this device's path"
+
 static void state_set(struct attachment *a, enum ublk_state state, const char *message)
 {
+	const bool is_link_news = !*message && state == UBLK_SERVING && a->is_link_taken;
 	a->info.state = state;
-	snprintf(a->info.message, sizeof(a->info.message), "%s", message);
+	snprintf(a->info.message, sizeof(a->info.message), "%s", is_link_news ? LINK_TAKEN_MESSAGE : message);
 	if (!*message)
 		a->said = "";
 	attachment_changed(a);
@@ -155,11 +159,11 @@ static int record_save(struct ublk_server *s)
 
 /* ---- the engine under a device ------------------------------------------------------------------------------------------- */
 
-static void link_make(struct attachment *a, bool there)
+static void link_change(struct attachment *a, enum ublk_link_change change)
 {
 	struct ublk_options *o = &a->server->options;
 	if (o->link && *a->info.name)
-		o->link(o->ctx, a->info.name, there ? a->info.number : UBLK_NO_NUMBER);
+		a->is_link_taken = o->link(o->ctx, a->info.name, a->info.number, change) == OXE_EXISTS;
 }
 
 /* Under another name than it had, the old name's link goes. */
@@ -169,7 +173,10 @@ static void name_take(struct attachment *a, const char *new_name)
 	snprintf(name, sizeof(name), "%s", new_name); /* that may be gone after a suspension */
 	if (strcmp(a->info.name, name) == 0)
 		return;
-	link_make(a, false);
+	if (*a->info.name)
+		LOG_INFO("ublk.renamed", "the volume was renamed, and its device gives up the old name",
+			 F_STR("name", name), F_STR("old_name", a->info.name));
+	link_change(a, UBLK_LINK_NAME_GONE);
 	snprintf(a->info.name, sizeof(a->info.name), "%s", name);
 	a->is_unsaved = true;
 }
@@ -311,6 +318,8 @@ static int device_make(struct attachment *a, struct rt_blk **out)
 	}
 	if (err)
 		return err;
+	if (a->info.number != UBLK_NO_NUMBER && a->info.number != rt_blk_spec(*out)->number)
+		link_change(a, UBLK_LINK_DEVICE_GONE);
 	a->info.number = rt_blk_spec(*out)->number;
 	err = record_save(s);
 	if (err)
@@ -389,7 +398,7 @@ static void device_up(struct attachment *a, bool recovered)
 	a->info.size_bytes = spec->size_bytes;
 	a->info.lba_bytes = spec->lba_bytes;
 	a->info.read_only = spec->read_only;
-	link_make(a, true);
+	link_change(a, UBLK_LINK_MAKE);
 	if (a->is_unsaved && record_save(a->server) == 0)
 		a->is_unsaved = false;
 	LOG_INFO(recovered ? "ublk.recovered" : "ublk.attached",
@@ -552,7 +561,7 @@ static void go_down(struct attachment *a)
 {
 	uint64_t since_ns = rt_now_ns(a->server->rt);
 	int err;
-	link_make(a, false);
+	link_change(a, UBLK_LINK_DEVICE_GONE);
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
 		state_say(a, UBLK_LEAVING,

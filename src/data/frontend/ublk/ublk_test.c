@@ -50,11 +50,12 @@ static int record_save(void *ctx, const char *text)
 	return 0;
 }
 
-static void link_set(void *ctx, const char *name, uint32_t number)
+static int link_set(void *ctx, const char *name, uint32_t number, enum ublk_link_change change)
 {
 	(void)ctx;
-	char *text = number == UBLK_NO_NUMBER ? t.unlinked : t.linked;
+	char *text = change == UBLK_LINK_MAKE ? t.linked : t.unlinked;
 	snprintf(text, sizeof(t.linked), "%s %d", name, (int)number);
+	return 0;
 }
 
 static void server_new(void)
@@ -303,7 +304,7 @@ WITH_SERVER(attaching_twice_is_attaching_once_and_so_is_detaching)
 	CHECK_OK(ublk_server_detach(t.server, &t.disk, false));
 	CHECK_OK(ublk_server_detach(t.server, &t.disk, false));
 	CHECK_EQ(blk_double_count(), 0);
-	CHECK_STR(t.unlinked, "tank/disk -1");
+	CHECK_STR(t.unlinked, "tank/disk 0");
 	CHECK_STR(t.saved, "oxbow-ublk 1\n");
 }
 
@@ -448,7 +449,7 @@ WITH_SERVER(a_volume_renamed_meanwhile_is_linked_by_its_new_name_only)
 	free(t.saved);
 	CHECK(asprintf(&t.saved, "oxbow-ublk 1\n%s 0 attached tank/before\n", uuid_format(&t.disk, id)) > 0);
 	server_start();
-	CHECK_STR(t.unlinked, "tank/before -1");
+	CHECK_STR(t.unlinked, "tank/before 0");
 	CHECK_STR(t.linked, "tank/disk 0");
 	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/disk\n"));
 }
@@ -527,6 +528,8 @@ WITH_SERVER(after_a_reboot_a_number_somebody_else_has_taken_is_left_to_him)
 	server_start();
 	CHECK_EQ(blk_double_count(), 2);
 	CHECK_EQ(blk_double_info(0)->spec.mark, 12);
+	CHECK_STR(t.unlinked, "tank/disk 0");
+	CHECK_STR(t.linked, "tank/disk 1");
 	CHECK_OK(io(1, RT_BLK_FLUSH, 0, 0, NULL));
 	CHECK(strstr(t.saved, " 1 attached 00000000-0000-0000-0000-000000000000_0/tank/disk\n"));
 }
