@@ -514,7 +514,7 @@ const struct verb verbs[] = {
 	{"attachment", "reap", "", "reattach volumes after a reboot and clean up interrupted attachments",
 	 "Also disconnects devices that have no owner and are not in use. Run at boot by oxbow-attach.service.", OPTIONS(OPT_PATHS_ONLY, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,
 	 attachment_reap},
-	{"attachment", "link", "UUID", "print the link name of an attached volume, for the udev rule", NULL, OPTIONS(OPT_STATE_DIR), 0, 1, 1,
+	{"attachment", "link", "UUID [PARTITION]", "print an attached volume's or partition's link name, for udev", NULL, OPTIONS(OPT_STATE_DIR), 0, 1, 2,
 	 attachment_link},
 
 	{"lease", "show", "VOLUME", "show which hosts hold a volume's lease", NULL, 0, 0, 1, 1, lease_show},

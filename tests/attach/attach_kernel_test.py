@@ -489,7 +489,7 @@ def udev_makes_the_link_and_follows_the_device():
         out.write(rules.read().replace("@bindir@", os.path.dirname(harness.OXBOW)))
     subprocess.run([UDEVD, "--daemon"], check=True)
     wait_until(lambda: os.path.exists("/run/udev/control"), "udev's socket")
-    with host_and_daemon("disk") as (host, daemon):
+    with host_and_daemon("disk", "disk-part1") as (host, daemon):
         host.state, host.links = "/var/lib/oxbow/attach", "/dev/oxbow"
         done = host.attach("disk")
         expect(done["link"] == "/dev/oxbow/disk" and not done["notes"], f"not by udev: {done}")
@@ -500,6 +500,15 @@ def udev_makes_the_link_and_follows_the_device():
             disk.write(bytes(446) + struct.pack("<B3sB3sII", 0, bytes(3), 0x83, bytes(3), 2048, 32768) + bytes(48) + b"\x55\xaa")
         call("blockdev", "--rereadpt", done["link"])
         wait_until(lambda: os.path.exists("/dev/oxbow/disk-part1") and os.path.exists(by_id + "-part1"), "link to the partition")
+        expect(host.attach("disk-part1")["link"] == "/dev/oxbow/default/disk-part1", "a volume took the partition's link")
+        host.detach("default/disk-part1")
+        call("delpart", done["device"], "1")
+        wait_until(lambda: not os.path.lexists("/dev/oxbow/disk-part1") and not os.path.lexists(by_id + "-part1"), "end of the partition")
+        volume = host.attach("disk-part1", "--by", "ublk")
+        call("blockdev", "--rereadpt", done["link"])
+        wait_until(lambda: os.path.exists(by_id + "-part1") and not os.path.exists("/run/udev/queue"), "the partition again")
+        expect_link("/dev/oxbow/disk-part1", volume["device"], "with a partition of that name")
+        host.detach("disk-part1")
         host.detach("disk")
         wait_until(lambda: not os.path.lexists("/dev/oxbow/disk") and not os.path.lexists(by_id), "end of the links")
         connect_by_hand(nqn_of(daemon, "disk"))
@@ -542,5 +551,5 @@ def in_guest(name, *_):
 
 if __name__ == "__main__":
     guest.main(guest.booted(__file__, TESTS, "oxattach", GUEST_LIMIT_S, f"OXBOW_KILLS={KILLS}", f"OXBOW_STRIDE={attach_test.STRIDE}", f"OXBOW_UDEVD={UDEVD}"),
-               ("nvme", "fio", "strace", "mkfs.ext4", "losetup", "nbdfuse", "blockdev"),
+               ("nvme", "fio", "strace", "mkfs.ext4", "losetup", "nbdfuse", "blockdev", "delpart"),
                in_guest)

@@ -269,6 +269,14 @@ def a_volume_called_as_the_new_form_of_another_keeps_its_link():
         expect(os.path.realpath(new["link"]) == new["device"], "its link is gone")
 
 
+def a_partition_gets_no_link_that_a_volume_has():
+    with host_and_daemon("disk", "disk-part1") as (host, _):
+        disk = host.attach("disk")["id"]
+        host.attach("disk-part1")
+        answers = [host.run("attachment", "link", disk, number) for number in ("1", "2", "x")]
+        expect([(one.returncode, one.stdout) for one in answers] == [(1, ""), (0, "disk-part2\n"), (2, "")], f"{answers}")
+
+
 def a_name_that_was_asked_for_and_is_taken_is_an_error():
     with host_and_daemon("disk", "other") as (host, _):
         host.attach("disk", "--as", "mine")
@@ -486,6 +494,7 @@ TESTS = [
     a_snapshot_is_a_read_only_disk,
     a_name_that_two_pools_have_is_a_link_with_the_pool_in_it,
     a_volume_called_as_the_new_form_of_another_keeps_its_link,
+    a_partition_gets_no_link_that_a_volume_has,
     a_name_that_was_asked_for_and_is_taken_is_an_error,
     a_link_of_somebody_elses_is_left_alone,
     a_volume_with_blocks_of_4096_is_a_disk_with_such,

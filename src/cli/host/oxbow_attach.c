@@ -848,7 +848,7 @@ int attachment_list(struct cli *cli)
 	return work_end(&w, EXIT_DONE);
 }
 
-/* For udev's rule: the link of a volume, or failure. */
+/* For udev's rule: the link of a volume or of its partition, or failure. */
 int attachment_link(struct cli *cli)
 {
 	struct work w;
@@ -856,11 +856,16 @@ int attachment_link(struct cli *cli)
 	struct uuid id;
 	if (uuid_parse(cli->args[0], &id))
 		fail(EXIT_USAGE, "", "\"%s\" is not a UUID", cli->args[0]);
+	const char *number = cli->arg_count > 1 ? cli->args[1] : NULL;
+	if (number && (!*number || number[strspn(number, "0123456789")]))
+		fail(EXIT_USAGE, "", "\"%s\" is not a partition number", number);
 	work_begin(&w, cli);
-	int err = attach_load(&w.attach, &id, &r);
-	if (!err && r.phase != ATTACH_LEAVING)
-		printf("%s\n", r.link);
-	return work_end(&w, !err && r.phase != ATTACH_LEAVING ? EXIT_DONE : EXIT_FAILED);
+	char partition[ATTACH_NAME_SIZE];
+	const bool has_link = attach_load(&w.attach, &id, &r) == 0 && r.phase != ATTACH_LEAVING &&
+			      (!number || attach_partition_link(&w.attach, &r, number, partition));
+	if (has_link)
+		printf("%s\n", number ? partition : r.link);
+	return work_end(&w, has_link ? EXIT_DONE : EXIT_FAILED);
 }
 
 /* ---- detach ---------------------------------------------------------------------------------------------------------- */

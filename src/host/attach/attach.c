@@ -162,12 +162,36 @@ static bool link_is_taken(struct attach *a, const struct attach_record *r)
 	return attach_walk(a, link_compare, &s) == 0 && s.is_taken;
 }
 
-/* In the daemon's use, for another volume's device. No record here tells of those. */
+/* udev links the partitions of NAME as NAME-partN, which is a valid name for a volume too. */
+static bool is_partition(const struct attach *a, const char *path)
+{
+	char attribute[ATTACH_PATH_SIZE];
+	struct stat st;
+	if (stat(path, &st) != 0 || !S_ISBLK(st.st_mode))
+		return false;
+	path_format(attribute, "%s/dev/block/%u:%u/partition", a->sys, major(st.st_rdev), minor(st.st_rdev));
+	return access(attribute, F_OK) == 0;
+}
+
+/* For a partition, or by the daemon for another volume's device. No record here tells of those. */
 static bool link_is_in_use(struct attach *a, const struct attach_record *r, const char *path)
 {
 	struct attach_device d = {0};
-	return is_link_of_daemon(path) &&
-	       !(a->ublk && a->ublk->look(a, r, &d) == 0 && same_device(path, d.path));
+	if (!is_link_of_daemon(path))
+		return is_partition(a, path);
+	return !(a->ublk && a->ublk->look(a, r, &d) == 0 && same_device(path, d.path));
+}
+
+bool attach_partition_link(struct attach *a, const struct attach_record *r, const char *number,
+			   char link[ATTACH_NAME_SIZE])
+{
+	struct attach_record partition = {.id = r->id};
+	char path[ATTACH_PATH_SIZE];
+	if (snprintf(link, ATTACH_NAME_SIZE, "%s-part%s", r->link, number) >= ATTACH_NAME_SIZE)
+		return false;
+	snprintf(partition.link, sizeof(partition.link), "%s", link);
+	link_path(a, link, path);
+	return !link_is_taken(a, &partition) && !is_link_of_daemon(path);
 }
 
 /* Is it the volume's own name, or one that was made up for it? */

@@ -131,6 +131,9 @@ OX_CHECKED int attach_walk(struct attach *a, void (*fn)(void *ctx, const struct 
 			   void *ctx);
 /* OXE_NOENT: none. */
 OX_CHECKED int attach_load(struct attach *a, const struct uuid *id, struct attach_record *out);
+/* The link of one of its partitions. False: there is none, because a volume has that name. */
+bool attach_partition_link(struct attach *a, const struct attach_record *r, const char *number,
+			   char link[ATTACH_NAME_SIZE]);
 /* "attached", "gone" (made, and not there), "half made", "leaving", "revoked". */
 const char *attach_state(struct attach *a, const struct attach_record *r);
 
