@@ -381,6 +381,23 @@ def a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name():
         host.detach(done["id"])
 
 
+def a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now():
+    with host_and_daemon("disk") as (host, daemon):
+        daemon.api.snapshot_create("disk", "mon")
+        old = {name: host.attach(name) for name in ("disk", "disk@mon")}
+        daemon.api.volume_rename("disk", "old")
+        daemon.api.volume_create("disk", 16 * MIB)
+        daemon.api.snapshot_create("disk", "mon")
+        for name, was in old.items():
+            done = host.detach(name)
+            expect(not done["device"] and was["id"] in done["notes"][0], f"what was once {name} is detached: {done}")
+            new = host.attach(name)
+            expect(host.detach(name)["id"] == new["id"], f"both were attached as {name}")
+            host.attach(name)
+            expect(host.detach(was["link"])["id"] == was["id"], "a link is that of its device")
+            host.detach(name)
+
+
 def a_disk_is_found_though_the_whole_state_directory_is_lost():
     with host_and_daemon("disk") as (host, _):
         done = host.attach("disk")
@@ -503,6 +520,7 @@ TESTS = [
     without_a_daemon_it_can_be_detached_and_listed_and_not_attached,
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,
     a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name,
+    a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now,
     a_disk_is_found_though_the_whole_state_directory_is_lost,
     what_has_no_record_and_is_in_use_is_left_and_told,
     a_spoilt_record_is_told_and_nothing_is_touched,

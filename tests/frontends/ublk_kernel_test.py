@@ -179,6 +179,22 @@ def a_snapshot_is_a_read_only_disk():
         expect(not daemon.devices(), f"still there: {daemon.devices()}")
 
 
+def a_snapshot_is_detached_by_the_name_that_it_has_now():
+    with daemon_in_guest() as daemon:
+        for replicas in ({}, {"replicas": 1}):
+            name, old = ("db", "db-old") if replicas else ("disk", "disk-old")
+            daemon.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": 8 * MIB, **replicas})
+            daemon.api.snapshot_create(name, "mon")
+            device = daemon.attach(f"{name}@mon")
+            daemon.api.volume_rename(name, old)
+            daemon.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": 8 * MIB, **replicas})
+            daemon.api.snapshot_create(name, "mon")
+            daemon.detach(f"{name}@mon")
+            expect([one["device"] for one in daemon.devices()] == [device], "the snapshot that once had the name was detached")
+            daemon.detach(f"{old}@mon")
+            expect(not daemon.devices(), f"still there: {daemon.devices()}")
+
+
 def the_api_answers_as_its_file_says():
     from api import api_test
     with daemon_in_guest() as daemon:
@@ -415,6 +431,7 @@ TESTS = [
     xfs_is_made_filled_trimmed_and_checked_on_4096_byte_blocks,
     fio_finds_what_it_wrote_and_discarded_and_zeroed_blocks_read_as_zeroes,
     a_snapshot_is_a_read_only_disk,
+    a_snapshot_is_detached_by_the_name_that_it_has_now,
     the_api_answers_as_its_file_says,
     a_volume_grown_while_attached_says_that_the_device_could_not_follow,
     kills_under_load_cost_pauses_and_no_error,

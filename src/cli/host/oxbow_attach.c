@@ -24,6 +24,7 @@
 #define DEFAULT_OWNER	  "admin"
 #define UBLK_CONTROL	  "/dev/ublk-control"
 #define AUDIT_TIMEOUT_MS  1000
+#define NAME_TIMEOUT_MS	  5000
 #define REASONS_SIZE	  2400
 
 struct work {
@@ -616,17 +617,22 @@ struct record_search {
 	unsigned count;
 };
 
-static bool is_meant(const struct work *w, const struct attach_record *r, const char *ref)
+/* By the name that the volume had when it was attached. */
+static bool was_called(const struct attach_record *r, const char *ref)
 {
 	const char *slash = strchr(r->volume, '/');
+	return strcmp(ref, r->volume) == 0 || (slash && strcmp(ref, slash + 1) == 0);
+}
+
+static bool is_meant(const struct work *w, const struct attach_record *r, const char *ref)
+{
 	size_t links_len = strlen(w->links_dir);
 	struct uuid id;
 	if ((uuid_parse(ref, &id) == 0 || nvme_nqn_to_volume(ref, &id) == 0) && uuid_equal(&id, &r->id))
 		return true;
 	if (strncmp(ref, w->links_dir, links_len) == 0 && ref[links_len] == '/')
 		ref += links_len + 1;
-	return strcmp(ref, r->link) == 0 || strcmp(ref, r->volume) == 0 || strcmp(ref, r->device) == 0 ||
-	       (slash && strcmp(ref, slash + 1) == 0) ||
+	return strcmp(ref, r->link) == 0 || strcmp(ref, r->device) == 0 || was_called(r, ref) ||
 	       (*ref == '/' && strcmp(ref + 1, r->volume) == 0); /* as 0.1.0 listed a replicated volume */
 }
 
@@ -870,12 +876,77 @@ int attachment_link(struct cli *cli)
 
 /* ---- detach ---------------------------------------------------------------------------------------------------------- */
 
+/* A record keeps the name that its volume had, and another volume may have that now. */
+struct name_search {
+	struct work *w;
+	const char *ref;
+	struct uuid by_link; /* of the record whose link has this path; nil: none */
+	struct uuid by_name; /* of a record with this name; nil: none */
+	unsigned name_count;
+};
+
+static void name_compare(void *ctx, const struct attach_record *r, int err)
+{
+	struct name_search *s = ctx;
+	char link[ATTACH_NAME_SIZE * 2];
+	snprintf(link, sizeof(link), "%s/%s", s->w->links_dir, r->link);
+	if (!err && strcmp(s->ref, link) == 0)
+		s->by_link = r->id;
+	if (!err && was_called(r, s->ref)) {
+		s->by_name = r->id;
+		s->name_count++;
+	}
+}
+
+/* False: the daemon knows no such volume or snapshot, or is down or frozen. A detach does not depend on it. */
+static bool id_ask(const struct work *w, const char *ref, struct uuid *id)
+{
+	struct answer answer;
+	char *target = target_of(strchr(ref, '@') ? "/v1/snapshots/" : "/v1/volumes/", ref, "");
+	client_time_limit_set(w->cli->client, NAME_TIMEOUT_MS);
+	client_call(w->cli->client, "GET", target, NULL, CLIENT_ONCE, &answer);
+	client_time_limit_set(w->cli->client, 0);
+	bool is_known = answer.status == 200 && uuid_parse(js_path_text(answer.body, "id"), id) == 0;
+	answer_free(&answer);
+	free(target);
+	return is_known;
+}
+
+/* True, with the id of what has the name now, if that overrules the records. */
+static bool is_name_overruled(struct work *w, const struct name_search *s, struct uuid *id)
+{
+	char text[UUID_TEXT_LEN + 1], note[ATTACH_NAME_SIZE * 2];
+	struct attach_record r;
+	struct uuid own;
+	if (!s->name_count || uuid_parse(s->ref, &own) == 0 || !id_ask(w, s->ref, id))
+		return false;
+	if (attach_load(&w->attach, id, &r) == 0)
+		return s->name_count > 1 || !uuid_equal(id, &s->by_name);
+	/* A volume that was deleted, or whose pool is closed, has no other name. Only its primary finds a snapshot by its id. */
+	uuid_format(&s->by_name, text);
+	if (s->name_count == 1 && !strchr(s->ref, '@') && !id_ask(w, text, &own))
+		return false;
+	snprintf(note, sizeof(note),
+		 "what was attached as %s has another name now and stays attached: to detach it, run 'oxbow "
+		 "detach %s'",
+		 s->ref, text);
+	on_note(&w->attach, note);
+	return true;
+}
+
 /* On record; or known to the daemon, and connected by hand. False: nothing of that name can be attached here. */
 static bool detached_find(struct work *w, struct uuid *id)
 {
 	const char *ref = w->cli->args[0];
+	struct name_search s = {.w = w, .ref = ref};
 	struct attach_record r;
 	struct found f;
+	int err = attach_walk(&w->attach, name_compare, &s);
+	if (err)
+		fail_attach(w, err);
+	*id = s.by_link;
+	if (!uuid_is_nil(id) || is_name_overruled(w, &s, id))
+		return true;
 	bool known = records_find(w, ref, &r) == 1;
 	*id = r.id;
 	if (known || uuid_parse(ref, id) == 0 || nvme_nqn_to_volume(ref, id) == 0)

@@ -78,31 +78,6 @@ static int not_serving(struct node_why *why)
 	return why_set(why, OXE_UNSUPPORTED, "this daemon does not support ublk devices");
 }
 
-/* Among what is attached, also when its volume cannot be seen. OXE_NOENT: none; `why` is not filled then. */
-static int attached_find(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
-{
-	char id[UUID_TEXT_LEN + 1];
-	const struct fact_volume *claimed = mirrored_by_claim(n, ref);
-	struct ublk_search s = {.ref = claimed ? uuid_format(&claimed->id, id) : ref, .out = out};
-	struct volume_ref named, own;
-	struct node_why ignored;
-	ublk_server_walk(n->access->ublk, search_one, &s);
-	/* A device keeps the name that its volume had, and another volume may have that now. */
-	const bool is_firm =
-		s.count == 1 && (is_device_meant(out, ref) ||
-				 volume_resolve(n, uuid_format(&out->id, id), &own, &ignored) != 0);
-	if (!claimed && !is_firm && volume_resolve(n, ref, &named, &ignored) == 0) {
-		s = (struct ublk_search){.ref = uuid_format(&named.id, id), .out = out};
-		ublk_server_walk(n->access->ublk, search_one, &s);
-	}
-	if (s.count > 1) {
-		why_set(why, OXE_INVAL, "%u devices match \"%s\"", s.count, ref);
-		why_hint(why, "specify the pool: POOL/%s", ref);
-		return OXE_INVAL;
-	}
-	return s.count ? 0 : OXE_NOENT;
-}
-
 /* As export_id_find, wherever the primary is. Only that knows the volume's snapshots. *volume_id stays nil if it is this node. */
 static int export_find(struct node *n, const char *ref, struct uuid *volume_id, struct uuid *id,
 		       struct node_why *why)
@@ -137,6 +112,46 @@ static int export_find(struct node *n, const char *ref, struct uuid *volume_id, 
 	}
 	engine_close(e);
 	return err;
+}
+
+/* What has this name now. False: nothing, or it cannot be told. */
+static bool name_resolve(struct node *n, const char *ref, struct uuid *id)
+{
+	struct volume_ref v;
+	struct uuid volume_id;
+	struct node_why ignored;
+	if (strchr(ref, '@'))
+		return export_find(n, ref, &volume_id, id, &ignored) == 0;
+	if (volume_resolve(n, ref, &v, &ignored))
+		return false;
+	*id = v.id;
+	return true;
+}
+
+/* Among what is attached, also when its volume cannot be seen. OXE_NOENT: none; `why` is not filled then. */
+static int attached_find(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	const struct fact_volume *claimed = mirrored_by_claim(n, ref);
+	struct ublk_search s = {.ref = claimed ? uuid_format(&claimed->id, id) : ref, .out = out};
+	struct uuid named;
+	ublk_server_walk(n->access->ublk, search_one, &s);
+	/* A device keeps the name that its volume or snapshot had, and another may have that now. */
+	const bool is_firm =
+		s.count == 1 &&
+		(is_device_meant(out, ref) ||
+		 !name_resolve(n, uuid_format(strchr(out->name, '@') ? &out->volume_id : &out->id, id),
+			       &named));
+	if (!claimed && !is_firm && name_resolve(n, ref, &named)) {
+		s = (struct ublk_search){.ref = uuid_format(&named, id), .out = out};
+		ublk_server_walk(n->access->ublk, search_one, &s);
+	}
+	if (s.count > 1) {
+		why_set(why, OXE_INVAL, "%u devices match \"%s\"", s.count, ref);
+		why_hint(why, "specify the pool: POOL/%s", ref);
+		return OXE_INVAL;
+	}
+	return s.count ? 0 : OXE_NOENT;
 }
 
 int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)

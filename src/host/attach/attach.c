@@ -276,11 +276,12 @@ static int device_ensure(struct attach *a, struct attach_record *r)
 	return err;
 }
 
-/* "run 'oxbow detach db' first", and the like. Valid until the next call. */
+/* "run 'oxbow detach UUID' first", and the like: the recorded name may be another volume's by now. Valid until the next call. */
 static const char *detach_hint(const char *before, const struct attach_record *r, const char *after)
 {
 	static char hint[ATTACH_NAME_SIZE + 128];
-	snprintf(hint, sizeof(hint), "%s 'oxbow detach %s%s", before, r->volume, after);
+	char id[UUID_TEXT_LEN + 1];
+	snprintf(hint, sizeof(hint), "%s 'oxbow detach %s%s", before, uuid_format(&r->id, id), after);
 	return hint;
 }
 
