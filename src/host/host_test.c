@@ -1495,13 +1495,14 @@ static void no_driver(void)
 {
 	struct rt *rt = rt_current();
 	struct rt_blk_spec spec = {.number = RT_BLK_ANY_NUMBER, .lba_bytes = 512, .size_bytes = MiB};
-	struct rt_blk_info info;
+	struct rt_blk_info *infos;
 	struct rt_blk *blk;
 	bool can_grow;
 	size_t count;
 	CHECK_ERR(rt_blk_probe(rt, &can_grow), OXE_UNSUPPORTED);
-	CHECK_ERR(rt_blk_list(rt, &info, 1, &count), OXE_UNSUPPORTED);
+	CHECK_ERR(rt_blk_list(rt, &infos, &count), OXE_UNSUPPORTED);
 	CHECK_EQ(count, 0);
+	free(infos);
 	CHECK_ERR(rt_blk_make(rt, &spec, &blk), OXE_UNSUPPORTED);
 	CHECK_ERR(rt_blk_recover(rt, 0, 0, &blk), OXE_UNSUPPORTED);
 	CHECK_ERR(rt_blk_remove(rt, 0), OXE_UNSUPPORTED);

@@ -42,7 +42,6 @@
 #define DISCARD_SECTORS	 (GiB / UBLK_SECTOR_BYTES) /* of one request */
 #define BLOCK_SHIFT	 12			   /* what the store likes best to write */
 #define CLUSTER_SHIFT	 16
-#define DEVICES_MAX	 1024
 
 static_assert(RT_BLK_IO_BYTES <= (uint64_t)1 << UBLK_PAYLOAD_SHIFT, "a payload fits its place");
 
@@ -134,8 +133,8 @@ static int info_get(struct host_ublk *u, uint32_t number, struct rt_blk_info *ou
 }
 
 struct listing {
-	uint32_t numbers[DEVICES_MAX];
-	size_t count;
+	uint32_t *numbers;
+	size_t count, room;
 };
 
 static void listing_work(void *arg)
@@ -143,7 +142,11 @@ static void listing_work(void *arg)
 	struct listing *l = arg;
 	struct dirent *entry;
 	DIR *dir = opendir("/sys/class/ublk-char");
-	while (dir && (entry = readdir(dir)) && l->count < DEVICES_MAX) {
+	while (dir && (entry = readdir(dir))) {
+		if (l->count == l->room) {
+			l->room = 2 * l->room + 1;
+			l->numbers = mem_realloc(l->numbers, l->room * sizeof(*l->numbers));
+		}
 		if (sscanf(entry->d_name, "ublkc%u", &l->numbers[l->count]) == 1)
 			l->count++;
 	}
@@ -151,21 +154,23 @@ static void listing_work(void *arg)
 		closedir(dir);
 }
 
-static int blk_list(struct rt *rt, struct rt_blk_info *infos, size_t max, size_t *count)
+static int blk_list(struct rt *rt, struct rt_blk_info **infos, size_t *count)
 {
 	struct host_ublk *u;
 	int err = host_ublk_open(host_of(rt), &u);
-	*count = 0;
 	if (err && !host_of(rt)->epoll)
 		return err;
 	struct listing *l = mem_zalloc(sizeof(*l));
 	host_offload(rt, listing_work, l);
 	if (err && l->count) /* one may be left from a start with io_uring, and only a ring can ask */
 		err = OXE_PERM;
-	for (size_t i = 0; !err && i < l->count && *count < max; i++) {
-		if (info_get(u, l->numbers[i], &infos[*count]) == 0)
+	if (!err && l->count)
+		*infos = mem_alloc(l->count * sizeof(**infos));
+	for (size_t i = 0; !err && i < l->count; i++) {
+		if (info_get(u, l->numbers[i], &(*infos)[*count]) == 0)
 			(*count)++; /* else it has gone meanwhile */
 	}
+	free(l->numbers);
 	free(l);
 	return err;
 }

@@ -394,9 +394,11 @@ int rt_blk_probe(struct rt *rt, bool *can_grow)
 	return rt->ops->blk ? rt->ops->blk->probe(rt, can_grow) : OXE_UNSUPPORTED;
 }
 
-int rt_blk_list(struct rt *rt, struct rt_blk_info *infos, size_t max, size_t *count)
+int rt_blk_list(struct rt *rt, struct rt_blk_info **infos, size_t *count)
 {
-	return rt->ops->blk ? rt->ops->blk->list(rt, infos, max, count) : OXE_UNSUPPORTED;
+	*infos = NULL;
+	*count = 0;
+	return rt->ops->blk ? rt->ops->blk->list(rt, infos, count) : OXE_UNSUPPORTED;
 }
 
 int rt_blk_make(struct rt *rt, const struct rt_blk_spec *spec, struct rt_blk **out)

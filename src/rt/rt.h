@@ -295,8 +295,8 @@ struct rt_blk_info {
 
 /* Can devices be made at all? Then 0, and whether they can grow while in use. Suspends. */
 OX_CHECKED int rt_blk_probe(struct rt *rt, bool *can_grow);
-/* Every device of the machine, whoever made it: at most `max` of them. Suspends. */
-OX_CHECKED int rt_blk_list(struct rt *rt, struct rt_blk_info *infos, size_t max, size_t *count);
+/* Every device of the machine, whoever made it. The caller frees *infos, also after an error. Suspends. */
+OX_CHECKED int rt_blk_list(struct rt *rt, struct rt_blk_info **infos, size_t *count);
 /* A new device that nobody sees yet. OXE_EXISTS: the number is taken. Suspends. */
 OX_CHECKED int rt_blk_make(struct rt *rt, const struct rt_blk_spec *spec, struct rt_blk **out);
 /* Take over a device whose server died: waits, until deadline_ns, for the kernel to be done with that one (OXE_BUSY). Suspends. */

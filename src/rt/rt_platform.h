@@ -17,7 +17,7 @@
 /* Block devices that we serve; see rt.h. */
 struct rt_blk_ops {
 	int (*probe)(struct rt *rt, bool *can_grow);
-	int (*list)(struct rt *rt, struct rt_blk_info *infos, size_t max, size_t *count);
+	int (*list)(struct rt *rt, struct rt_blk_info **infos, size_t *count);
 	int (*make)(struct rt *rt, const struct rt_blk_spec *spec, struct rt_blk **out);
 	int (*recover)(struct rt *rt, uint32_t number, uint64_t deadline_ns, struct rt_blk **out);
 	int (*start)(struct rt_blk *blk);

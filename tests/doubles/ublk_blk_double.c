@@ -4,7 +4,7 @@
 #include "base/test.h"
 #include "rt/rt_platform.h"
 
-#define DEVICES_MAX 8
+#define DEVICES_MAX 1100
 
 struct user_io {
 	struct list link;
@@ -39,6 +39,7 @@ static struct {
 	struct device devices[DEVICES_MAX];
 	struct list servers;
 	int fail[BLK_DOUBLE_STEPS];
+	unsigned listings;
 	bool can_grow, dead;
 } k;
 
@@ -67,14 +68,15 @@ static int op_probe(struct rt *rt, bool *can_grow)
 	return failure(BLK_DOUBLE_PROBE);
 }
 
-static int op_list(struct rt *rt, struct rt_blk_info *infos, size_t max, size_t *count)
+static int op_list(struct rt *rt, struct rt_blk_info **infos, size_t *count)
 {
 	(void)rt;
 	fiber_yield();
-	*count = 0;
-	for (uint32_t i = 0; i < DEVICES_MAX && *count < max; i++)
+	k.listings++;
+	*infos = mem_alloc(DEVICES_MAX * sizeof(**infos));
+	for (uint32_t i = 0; i < DEVICES_MAX; i++)
 		if (k.devices[i].exists)
-			infos[(*count)++] = k.devices[i].info;
+			(*infos)[(*count)++] = k.devices[i].info;
 	return failure(BLK_DOUBLE_PROBE);
 }
 
@@ -401,6 +403,11 @@ unsigned blk_double_count(void)
 	for (uint32_t i = 0; i < DEVICES_MAX; i++)
 		count += k.devices[i].exists;
 	return count;
+}
+
+unsigned blk_double_listings(void)
+{
+	return k.listings;
 }
 
 const struct rt_blk_info *blk_double_info(uint32_t number)

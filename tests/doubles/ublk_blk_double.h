@@ -29,6 +29,8 @@ void blk_double_reboot(void);
 void blk_double_add(const struct rt_blk_info *info);
 
 unsigned blk_double_count(void);
+/* How often the devices were listed. */
+unsigned blk_double_listings(void);
 /* NULL: none. */
 const struct rt_blk_info *blk_double_info(uint32_t number);
 void blk_double_hold(uint32_t number, bool held);

@@ -24,7 +24,6 @@
 #define RETRY_MAX_NS	  NS_PER_S
 #define RECOVER_MAX_NS	  (10 * NS_PER_S) /* in one try; the next follows */
 #define SAY_AFTER_NS	  (5 * NS_PER_S)  /* pools take their time to open */
-#define DEVICES_MAX	  1024
 /* Of a mirror that serves nothing yet: in one try; and how soon the end of the attachment is noticed meanwhile. */
 #define SERVED_WITHIN_NS (5 * NS_PER_S)
 #define SERVED_STEP_NS	 (NS_PER_S / 10)
@@ -286,10 +285,10 @@ static void engine_let_go(struct attachment *a)
 static int device_find(struct attachment *a, struct rt_blk_info *out)
 {
 	struct ublk_server *s = a->server;
-	struct rt_blk_info *infos = mem_alloc(DEVICES_MAX * sizeof(*infos));
+	struct rt_blk_info *infos;
 	uint64_t mark = ublk_mark(s->options.identity, &a->info.id);
 	size_t count;
-	int err = rt_blk_list(s->rt, infos, DEVICES_MAX, &count), found = OXE_NOENT;
+	int err = rt_blk_list(s->rt, &infos, &count), found = OXE_NOENT;
 	for (size_t i = 0; !err && i < count; i++) {
 		if (infos[i].spec.mark != mark)
 			continue;
@@ -342,13 +341,11 @@ static int device_recover(struct attachment *a, const struct rt_blk_info *found,
 	return rt_blk_recover(rt, found->spec.number, rt_now_ns(rt) + RECOVER_MAX_NS, out);
 }
 
-static int device_get(struct attachment *a, struct rt_blk **out, bool *recovered)
+/* In place of one that was never started. That is looked for again, because what is removed must still be ours. */
+static int device_replace(struct attachment *a, struct rt_blk **out)
 {
 	struct rt_blk_info found;
 	int err = device_find(a, &found);
-	*recovered = err == 0 && found.state != RT_BLK_MADE;
-	if (*recovered)
-		return device_recover(a, &found, out);
 	if (err == 0)
 		err = rt_blk_remove(a->server->rt, found.spec.number);
 	return err && err != OXE_NOENT ? err : device_make(a, out);
@@ -411,16 +408,20 @@ static void device_up(struct attachment *a, bool recovered)
 static int come_up(struct attachment *a)
 {
 	struct rt_blk *blk = NULL;
-	bool recovered = false;
 	struct rt_blk_info found;
-	int err = a->has_content ? device_find(a, &found) : OXE_NOENT;
-	if (err == OXE_NOENT ||
-	    (!err && found.state == RT_BLK_MADE)) /* as after a reboot: nothing is cached */
+	const int find_err = device_find(a, &found);
+	const bool recovered = !find_err && found.state != RT_BLK_MADE;
+	if (find_err == OXE_NOENT || (!find_err && !recovered)) /* as after a reboot: nothing is cached */
 		a->has_content = false;
-	err = engine_get(a);
+	int err = engine_get(a);
 	if (err)
 		return err;
-	err = device_get(a, &blk, &recovered);
+	if (recovered)
+		err = device_recover(a, &found, &blk);
+	else if (!find_err)
+		err = device_replace(a, &blk);
+	else
+		err = find_err == OXE_NOENT ? device_make(a, &blk) : find_err;
 	if (!err) {
 		ublk_device_serve(&a->device, blk,
 				  &a->server->shards[rt_index(engine_reactor(a->device.engine))]);
@@ -790,9 +791,9 @@ static void reap_one(struct ublk_server *s, const struct rt_blk_info *i)
 /* Devices with our mark that the record does not know. Without a driver there are none. */
 static void reap(struct ublk_server *s)
 {
-	struct rt_blk_info *infos = mem_alloc(DEVICES_MAX * sizeof(*infos));
+	struct rt_blk_info *infos;
 	size_t count;
-	if (rt_blk_list(s->rt, infos, DEVICES_MAX, &count))
+	if (rt_blk_list(s->rt, &infos, &count))
 		count = 0;
 	for (size_t i = 0; i < count; i++) {
 		if (ublk_mark_is_ours(s->options.identity, infos[i].spec.mark) &&

@@ -441,6 +441,27 @@ WITH_SERVER(several_devices_come_back_each_as_its_own_volume)
 	CHECK_EQ(data[0], 2);
 }
 
+WITH_SERVER(a_device_is_recovered_however_many_the_machine_has)
+{
+	for (uint32_t i = 0; i < 1050; i++)
+		blk_double_add(
+			&(struct rt_blk_info){.spec = {.number = i, .mark = 12}, .state = RT_BLK_SERVED});
+	uint32_t number = attach(&t.disk).number;
+	server_restart();
+	CHECK_EQ(blk_double_count(), 1051);
+	CHECK_OK(io(number, RT_BLK_FLUSH, 0, 0, NULL));
+	CHECK_OK(ublk_server_detach(t.server, &t.disk, false));
+	CHECK_EQ(blk_double_count(), 1050);
+}
+
+WITH_SERVER(a_recovery_lists_the_devices_once)
+{
+	attach(&t.disk);
+	unsigned before = blk_double_listings();
+	server_restart();
+	CHECK_EQ(blk_double_listings() - before, 2); /* the other looks for devices that nobody wants */
+}
+
 WITH_SERVER(a_volume_renamed_meanwhile_is_linked_by_its_new_name_only)
 {
 	char id[UUID_TEXT_LEN + 1];
