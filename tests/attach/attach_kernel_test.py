@@ -500,6 +500,10 @@ def udev_makes_the_link_and_follows_the_device():
             disk.write(bytes(446) + struct.pack("<B3sB3sII", 0, bytes(3), 0x83, bytes(3), 2048, 32768) + bytes(48) + b"\x55\xaa")
         call("blockdev", "--rereadpt", done["link"])
         wait_until(lambda: os.path.exists("/dev/oxbow/disk-part1") and os.path.exists(by_id + "-part1"), "link to the partition")
+        host.detach("disk")  # after a write udev reads the partition table again, and the link comes and goes
+        wait_until(lambda: not os.path.lexists("/dev/oxbow/disk-part1"), "end of the partition's link")
+        done = host.attach("disk")
+        wait_until(lambda: os.path.exists("/dev/oxbow/disk-part1") and os.path.exists(by_id + "-part1"), "link to the partition")
         expect(host.attach("disk-part1")["link"] == "/dev/oxbow/default/disk-part1", "a volume took the partition's link")
         host.detach("default/disk-part1")
         call("delpart", done["device"], "1")
