@@ -343,7 +343,16 @@ def an_event_cursor_is_valid_on_every_node_and_misses_nothing():
         expect(" n1 info " in line and "third" in line, line)
 
 
+def a_new_name_is_known_at_once_on_the_socket_of_every_node():
+    with clusters.api_cluster() as (a, b, c):
+        volume_id = a.api.call("POST", "/v1/volumes", {"name": "v0", "size_bytes": MIB, "replicas": 2})["id"]
+        for number in range(10):
+            a.api.volume_rename(volume_id, f"v{number}")
+            expect((b, c)[number % 2].api.volume(f"v{number}")["id"] == volume_id, "another volume")
+
+
 TESTS = [
+    a_new_name_is_known_at_once_on_the_socket_of_every_node,
     tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all,
     tokens_follow_a_join_an_outage_a_restore_and_a_leave,
     a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back,

@@ -652,6 +652,18 @@ static int route_run(struct call *c)
 	}
 }
 
+/* The caller may have created or renamed it a moment ago on another node: behind a load balancer, or from a script that goes from node to node.
+ * Local programs that poll for an id are spared the read of the metastore. */
+static bool may_be_news(const struct call *c)
+{
+	const struct api_caller *caller = c->request->caller;
+	struct uuid id;
+	if (caller && (caller->token_id || *caller->user))
+		return true;
+	return (strstr(c->route->path, "/{volume}") || strstr(c->route->path, "/{snapshot}")) &&
+	       uuid_parse(param(c, 0), &id) != 0;
+}
+
 static int call_run(struct call *c)
 {
 	int err = c->route->reaches_other_nodes ? other_volume_route(c) : 0;
@@ -665,10 +677,7 @@ static int call_run(struct call *c)
 		err = route_run(c);
 	if (!err && lacks_records)
 		js_set_bool(c->result, "lacks_records", true);
-	/* Behind a load balancer, the caller may have created or renamed it a moment ago on another node. */
-	const struct api_caller *caller = c->request->caller;
-	if (err == OXE_NOENT && caller && (caller->token_id || *caller->user) &&
-	    node_facts_have_news(c->api->node)) {
+	if (err == OXE_NOENT && may_be_news(c) && node_facts_have_news(c->api->node)) {
 		call_reset(c);
 		err = route_run(c);
 	}
