@@ -9,6 +9,7 @@ the guest, too.
 import contextlib
 import mmap
 import os
+import pathlib
 import signal
 import subprocess
 import sys
@@ -365,8 +366,10 @@ def ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_thei
         wait_until(lambda: not node.is_ready(), "a node that says that it is not ready", 30, every_s=0.1)
         why = node.cli("volume", "why", "renamed", status=None).stdout
         expect("on n2 waits: I/O to the device is paused: its primary, n1, is unreachable" in why, why)
-        read = dd(f"if={snapshot}", "iflag=direct")
-        node.api.call("POST", f"/v1/ublk/{os.path.basename(os.path.realpath(snapshot))}/detach", {"force": True})
+        read, device = dd(f"if={snapshot}", "iflag=direct"), os.path.basename(os.path.realpath(snapshot))
+        # A read that begins while the device is being removed finds it empty, which is no error.
+        wait_until(lambda: pathlib.Path(f"/sys/block/{device}/inflight").read_text().split()[0] != "0", "a read that waits")
+        node.api.call("POST", f"/v1/ublk/{device}/detach", {"force": True})
         expect(read.wait(60) != 0, "a read without a primary")
         for other in nodes[:2]:
             other.process = other.spawn()
