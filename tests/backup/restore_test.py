@@ -338,6 +338,36 @@ def into_takes_a_safety_snapshot_and_writes_only_what_differs():
             expect_content(node, victim.name, before)
 
 
+def numbered(number):
+    return f"44444444-0000-4000-8000-{number:012}"
+
+
+def ids_in_sequence_do_not_collide_with_the_snapshots_of_restores_and_exports():
+    with site_with_backup(MIB) as (node, disk):
+        for number in (2, 3, 4):
+            node.oxbow("backup", "restore", "db@one", "--into", "db", "--id", numbered(number), "--yes", "--wait")
+        for number in (6, 8):
+            node.api.call("POST", "/v1/exports", {"volume": "db", "id": numbered(number)})
+        for number in (5, 7, 9):
+            node.oxbow("backup", "restore", "db@one", f"new{number}", "--id", numbered(number), "--wait")
+            expect_content(node, f"new{number}", disk.content)
+
+
+def a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took():
+    with site_with_backup(MIB) as (node, _):
+        def names():
+            return {snapshot["name"] for snapshot in node.api.snapshots("db")}
+        node.oxbow("snapshot", "create", "db", "before-restore-44444444", "--id", numbered(3))
+        before = names()
+        job = node.oxbow("backup", "restore", "db@one", "--into", "db", "--id", numbered(2), "--yes", "--wait")
+        expect(job["spec"]["safety_snapshot"] == "before-restore-44444444", f"{job}")
+        node.oxbow("snapshot", "create", "db", "export-44444444", "--id", numbered(5))
+        found = node.api.call("POST", "/v1/exports", {"volume": "db", "id": numbered(4)})
+        expect(found["id"] == numbered(5), f"{found}")
+        node.api.call("DELETE", f"/v1/exports/{numbered(4)}")
+        expect(names() == before, f"{names()}")
+
+
 def mistakes_are_named_and_leave_nothing_behind():
     with site_with_backup(MIB) as (node, _):
         for wanted, status, words in (("either the name of a new volume or --into", 2, "db@one"), ("either", 2, "db@one new --into db"),
@@ -741,6 +771,8 @@ TESTS = [
     an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_cancel,
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,
     into_takes_a_safety_snapshot_and_writes_only_what_differs,
+    ids_in_sequence_do_not_collide_with_the_snapshots_of_restores_and_exports,
+    a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took,
     mistakes_are_named_and_leave_nothing_behind,
     a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_others,
     a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_does_not,

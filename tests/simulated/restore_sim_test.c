@@ -185,7 +185,7 @@ static void in_place_plot(void)
 	watchers_start(1u << 1);
 	job_await_done(JOB);
 	story_end(1);
-	EXPECT(export_holds("v@before-restore-02000000", &story.versions[before]));
+	EXPECT(export_holds("v@before-restore-2b83b938", &story.versions[before]));
 }
 
 TEST(a_restore_into_a_volume_that_meets_a_fault_at_any_step_ends_whole_and_keeps_the_old_content)

@@ -2,6 +2,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
+#include "base/uuid_derive.h"
 
 #include <stdio.h>
 
@@ -256,8 +257,14 @@ int collect_request(struct backups *b, const char *target, const struct uuid *vo
 	struct node *n = b->node;
 	struct job job = {.id = abandoned_id ? *abandoned_id : rt_random_uuid(node_rt(n)), .kind = "collect"};
 	bool created;
-	job.id.b[0] ^= 0xff; /* so that asking again for an abandoned backup is the same job */
 	node_facts_catch_up(n);
+	/* Asking again for an abandoned backup is the same job. Release 0.2.0 may have submitted it, with this id. */
+	job.id.b[0] ^= 0xff;
+	const struct document *earlier = document_find_id(node_facts(n), DOCUMENT_JOB, &job.id);
+	const struct uuid its_backup =
+		document_uuid(earlier ? js_get(earlier->value, "spec") : NULL, "abandoned");
+	if (abandoned_id && !uuid_equal(&its_backup, abandoned_id))
+		job.id = uuid_derive(abandoned_id);
 	document_for_each(d, abandoned_id ? NULL : node_facts(n), DOCUMENT_JOB)
 	{
 		const struct uuid its_volume = document_uuid(js_get(d->value, "spec"), "volume");

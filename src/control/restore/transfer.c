@@ -99,33 +99,40 @@ int import_abort(struct restores *r, const struct uuid *volume_id, struct node_w
 
 /* ---- export ---- */
 
-/* VOLUME@SNAPSHOT by ids, to be free()d. The snapshot's is not the job's, because a merge is a job with its snapshot's id. */
-static char *snapshot_ref_of(const struct job *job, struct uuid *snapshot_id)
+struct export_snapshot {
+	struct uuid id;
+	char name[POOL_NAME_MAX + 1];
+	char ref[2 * (UUID_TEXT_LEN + 1)]; /* VOLUME@SNAPSHOT by ids */
+};
+
+static int snapshot_of(struct restores *r, const struct job *job, struct export_snapshot *out,
+		       struct node_why *why)
 {
 	char volume[UUID_TEXT_LEN + 1], snapshot[UUID_TEXT_LEN + 1];
-	*snapshot_id = job->id;
-	snapshot_id->b[sizeof(snapshot_id->b) - 1] ^= 1;
-	return mem_printf("%s@%s", uuid_format(&job->volume_id, volume), uuid_format(snapshot_id, snapshot));
+	int err = restore_job_snapshot(r, &job->id, &job->volume_id, "export", &out->id, out->name, why);
+	snprintf(out->ref, sizeof(out->ref), "%s@%s", uuid_format(&job->volume_id, volume),
+		 uuid_format(&out->id, snapshot));
+	return err;
 }
 
 /* Only until the checkpoint: from then on the client reads, and a second snapshot would give it a mixture of two. */
 static int snapshot_take(struct restores *r, struct job_run *run, struct node_why *why)
 {
-	char id[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1];
+	char id[UUID_TEXT_LEN + 1];
 	struct node_snapshot snapshot;
-	struct uuid snapshot_id;
+	struct export_snapshot s;
 	uint64_t pause_ns;
 	bool created;
 	if (job_of(run)->checkpoint)
 		return job_checkpoint_confirm(run, why);
-	free(snapshot_ref_of(job_of(run), &snapshot_id));
-	snprintf(name, sizeof(name), "export-%.8s", uuid_format(&job_of(run)->id, id));
-	int err = node_snapshot_create(r->node, uuid_format(&job_of(run)->volume_id, id), &snapshot_id, name,
-				       &created, &pause_ns, &snapshot, why);
+	int err = snapshot_of(r, job_of(run), &s, why);
+	if (!err)
+		err = node_snapshot_create(r->node, uuid_format(&job_of(run)->volume_id, id), &s.id, s.name,
+					   &created, &pause_ns, &snapshot, why);
 	if (err)
 		return err;
 	struct js *checkpoint = js_object();
-	js_set_text(checkpoint, "snapshot", name);
+	js_set_text(checkpoint, "snapshot", s.name);
 	return job_checkpoint(run, checkpoint, why);
 }
 
@@ -153,10 +160,10 @@ int export_run(void *restores, struct job_run *run, struct node_why *why)
 int export_finish(void *restores, struct job_run *run, struct node_why *why)
 {
 	struct restores *r = restores;
-	struct uuid snapshot_id;
-	char *ref = snapshot_ref_of(job_of(run), &snapshot_id);
-	int err = node_snapshot_delete(r->node, ref, why);
-	free(ref);
+	struct export_snapshot s;
+	int err = snapshot_of(r, job_of(run), &s, why);
+	if (!err)
+		err = node_snapshot_delete(r->node, s.ref, why);
 	return err == OXE_NOENT ? 0 : err == OXE_BUSY ? OXE_NOTREADY : err; /* a read may have it open */
 }
 
@@ -175,7 +182,7 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 	struct job job = {.id = *id, .kind = "export"};
 	struct volume_ref v;
 	struct volume_io io;
-	struct uuid snapshot_id;
+	struct export_snapshot s;
 	bool created;
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (!err)
@@ -203,11 +210,10 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 				      io.name);
 		}
 	}
-	if (!err) {
-		char *ref = snapshot_ref_of(&job, &snapshot_id);
-		err = node_snapshot_get(r->node, ref, out, why);
-		free(ref);
-	}
+	if (!err)
+		err = snapshot_of(r, &job, &s, why);
+	if (!err)
+		err = node_snapshot_get(r->node, s.ref, out, why);
 	job_clear(&job);
 	return err;
 }

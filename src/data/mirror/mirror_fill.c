@@ -24,6 +24,7 @@
  */
 #include "base/bytes.h"
 #include "base/log.h"
+#include "base/uuid_derive.h"
 #include "data/mirror/mirror_fill.h"
 #include "data/mirror/mirror_repair.h"
 
@@ -751,7 +752,8 @@ static int names_even(struct filling *f, bool out_of_the_way)
 		char name[POOL_NAME_MAX + 1];
 		if (!name_differs(f, i))
 			continue;
-		mirror_seal_name(&f->here[i].id, name);
+		const struct uuid spread = uuid_derive(&f->here[i].id); /* users' ids may begin alike */
+		mirror_seal_name(&spread, name);
 		const char *wanted = f->there[twin_index(f, i)].name;
 		said = fill_to_said(
 			f, to->ops->layer_rename(to, &f->here[i].id, out_of_the_way ? name : wanted));

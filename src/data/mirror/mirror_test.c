@@ -1764,10 +1764,11 @@ MIRROR_TEST(2, what_changed_since_a_snapshot_is_told_of_the_volume_and_of_a_late
 
 MIRROR_TEST(3, a_snapshot_is_renamed_on_every_member_and_on_one_that_was_away_when_it_is_filled)
 {
-	struct uuid one = an_id(LAYER), two = an_id(LAYER + 1);
+	struct uuid one = an_id(LAYER), two = one;
 	struct snapshot_info info;
+	two.b[15]++;
 	snapshot(w, LAYER, "one");
-	snapshot(w, LAYER + 1, "two");
+	CHECK_OK(mirror_snapshot(w->m, &two, "two", NULL));
 	CHECK_ERR(mirror_layer_rename(w->m, &one, "two"), OXE_EXISTS);
 	CHECK_ERR(mirror_layer_rename(w->m, &one, "~two"), OXE_INVAL);
 	CHECK_ERR(mirror_layer_rename(w->m, &(struct uuid){{1}}, "x"), OXE_NOENT);
