@@ -368,6 +368,14 @@ def a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took():
         expect(names() == before, f"{names()}")
 
 
+def a_replicated_volume_cannot_have_the_id_of_a_snapshot():
+    with site_with_backup(MIB) as (node, _):
+        node.oxbow("snapshot", "create", "db", "taken", "--id", numbered(1))
+        for command in (("volume", "create", "new", "--size", "1M"), ("backup", "restore", "db@one", "new")):
+            refused(node, 'this id belongs to snapshot "taken"', *command, "--replicas", "1", "--id", numbered(1))
+        expect([volume["name"] for volume in node.api.volumes()] == ["db"], f"left behind: {node.api.volumes()}")
+
+
 def mistakes_are_named_and_leave_nothing_behind():
     with site_with_backup(MIB) as (node, _):
         for wanted, status, words in (("either the name of a new volume or --into", 2, "db@one"), ("either", 2, "db@one new --into db"),
@@ -773,6 +781,7 @@ TESTS = [
     into_takes_a_safety_snapshot_and_writes_only_what_differs,
     ids_in_sequence_do_not_collide_with_the_snapshots_of_restores_and_exports,
     a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took,
+    a_replicated_volume_cannot_have_the_id_of_a_snapshot,
     mistakes_are_named_and_leave_nothing_behind,
     a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_others,
     a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_does_not,

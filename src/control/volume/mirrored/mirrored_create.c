@@ -100,6 +100,21 @@ int mirrored_record_create(struct node *n, const struct fact_volume *f, const st
 	return err;
 }
 
+/* A pool cannot hold a replica with the id of one of its snapshots. Other nodes' pools do not say which those are. */
+static int snapshot_id_check(struct node *n, const struct uuid *id, struct node_why *why)
+{
+	struct node_pool *p;
+	struct snapshot_info info;
+	list_for_each (p, &n->pools->list, link) {
+		if (!p->pool || p->closing || layer_get_any(p->pool, id, &info) != 0)
+			continue;
+		why_set(why, OXE_EXISTS, "this id belongs to snapshot \"%s\" in pool %s", info.name, p->name);
+		why_hint(why, "use a new id");
+		return OXE_EXISTS;
+	}
+	return 0;
+}
+
 static int create_anew(struct node *n, const char *pools, const struct volume_wish *wish,
 		       const struct volume_spec *spec, struct node_why *why)
 {
@@ -126,6 +141,8 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 		if (mirrored_pool_probe(n, &view->replicas[i].pool_id, &f.id) == PROBE_LOCAL_VOLUME)
 			err = why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
 				      node_pool_name(n, &view->replicas[i].pool_id));
+	if (!err)
+		err = snapshot_id_check(n, &f.id, why);
 	if (!err)
 		err = mirrored_name_is_free(n, f.name, NULL, why);
 	if (!err)
