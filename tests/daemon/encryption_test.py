@@ -456,11 +456,14 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         said = node.text("target", "update", "safe", "--passphrase-file", f"{node.directory}/passphrase")
         expect("stored unencrypted" in said, said)
         refused(node, "--no-encrypt", "backup", "restore", "db@two", "clear")
-        node.oxbow("backup", "restore", "db@two", "clear", "--no-encrypt", "--wait")
+        clear = ("backup", "restore", "db@two", "clear", "--id", harness.new_id(), "--wait")
+        node.oxbow(*clear, "--no-encrypt")
+        refused(node, "add --no-encrypt", *clear)
+        node.oxbow(*clear, "--no-encrypt")
         expect(read(node, "clear") == content and b"secret" in node.pool_file.read_bytes(), "the backup needs the master key")
 
 
-def a_repeated_restore_that_adds_encryption_is_refused():
+def a_repeated_restore_that_adds_or_drops_encryption_is_refused():
     with node_running() as node:
         node.oxbow("target", "add", "open", f"file://{node.directory}/open")
         Disk(node, size_bytes=MIB).back_up("one")
@@ -481,6 +484,8 @@ def a_repeated_restore_that_adds_encryption_is_refused():
         for _ in range(2):
             node.oxbow(*restore, "--encrypt")
             expect(node.api.volume("copy")["encrypted"], "it is not encrypted")
+        refused(node, "and is encrypted", *restore, "--no-encrypt")
+        node.oxbow(*restore)
 
 
 TESTS = [
@@ -499,7 +504,7 @@ TESTS = [
     a_rotation_is_not_called_complete_while_a_pool_is_missing,
     a_daemon_with_keys_dumps_no_core,
     backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again,
-    a_repeated_restore_that_adds_encryption_is_refused,
+    a_repeated_restore_that_adds_or_drops_encryption_is_refused,
 ]
 
 if __name__ == "__main__":

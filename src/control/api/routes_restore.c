@@ -39,6 +39,7 @@ struct restore_volume restore_volume_of(struct call *c)
 		.spec = {.id = arg_uuid_or_new(c, "id"), .size_bytes = arg_number(c, "size_bytes", 0)},
 		.create = restore_volume_make,
 		.must_be_encrypted = arg_bool(c, "encrypted") || arg_is_set(c, "master_key"),
+		.must_be_plain = arg_is_set(c, "encrypted") && !arg_bool(c, "encrypted"),
 		.ctx = c};
 	memcpy(volume.spec.name, arg_text(c, "name"), sizeof(volume.spec.name));
 	return volume;

@@ -229,34 +229,36 @@ static void safety_snapshot_inherit(struct restores *r, struct job *job)
 	job_clear(&earlier);
 }
 
-/* A repeat that adds encryption must not succeed with the plaintext volume of an earlier attempt, whichever node has that. */
+/* A repeat that adds or drops encryption must not succeed with the volume of an earlier attempt, whichever node has that. */
 static int encryption_check(struct restores *r, const struct restore_volume *volume,
 			    const struct uuid *earlier_id, struct node_why *why)
 {
 	const struct facts *facts = node_facts(r->node);
 	const struct fact_volume *f = facts ? facts_volume(facts, earlier_id) : NULL;
 	const struct fact_pool *pool;
-	const char *plain = NULL;
+	const char *other = NULL;
+	const bool encrypts = volume->must_be_encrypted;
 	char id[UUID_TEXT_LEN + 1];
 	struct node_why ignored;
 	struct volume_ref own;
-	if (!volume->must_be_encrypted)
+	if (!encrypts && !volume->must_be_plain)
 		return 0;
 	if (f) {
-		plain = volume_key_is_set(&f->key) ? NULL : f->name;
+		other = volume_key_is_set(&f->key) == encrypts ? NULL : f->name;
 	} else if (volume_resolve(r->node, uuid_format(earlier_id, id), &own, &ignored) == 0) {
-		plain = volume_key_is_set(&own.local.volume.key) ? NULL : own.name;
+		other = volume_key_is_set(&own.local.volume.key) == encrypts ? NULL : own.name;
 	} else if (facts) {
 		list_for_each (pool, &facts->pools, link) {
 			const struct fact_local *local = facts_local(facts, &pool->id, earlier_id);
-			if (local && !local->master_key_id)
-				plain = local->name;
+			if (local && (local->master_key_id != 0) != encrypts)
+				other = local->name;
 		}
 	}
-	if (!plain)
+	if (!other)
 		return 0;
-	why_set(why, OXE_EXISTS, "a volume named \"%s\" already exists, and is not encrypted", plain);
-	why_hint(why, "choose another name, or delete it: oxbow volume delete %s", plain);
+	why_set(why, OXE_EXISTS, "a volume named \"%s\" already exists, and is %sencrypted", other,
+		encrypts ? "not " : "");
+	why_hint(why, "choose another name, or delete it: oxbow volume delete %s", other);
 	return OXE_EXISTS;
 }
 
@@ -486,13 +488,31 @@ static int new_or_repeat(struct restores *r, const struct restore_request *reque
 	return err;
 }
 
+/* A request that says nothing of encryption asks for that of the backup's volume. */
+static int inherited_encryption_check(struct restores *r, const struct job *job, struct node_why *why)
+{
+	struct backup_info info = {0};
+	char key[POOL_NAME_MAX + 1];
+	snprintf(info.options, sizeof(info.options), "%s", document_text(job->spec, "settings"));
+	const struct restore_volume implied = {
+		.must_be_encrypted = backup_option_get(&info, "master_key", key, sizeof(key))};
+	int err = encryption_check(r, &implied, &job->volume_id, why);
+	if (err)
+		why_hint(why, "the backup is of an encrypted volume; add --no-encrypt to accept this one, or "
+			      "use another name and id");
+	return err;
+}
+
 int restore_new(struct restores *r, const struct restore_request *request,
 		const struct restore_volume *volume, bool *created, struct job *out, struct node_why *why)
 {
 	int err = new_or_repeat(r, request, volume, created, out, why);
 	if (err || *created)
 		return err;
-	err = encryption_check(r, volume, &out->volume_id, why);
+	if (volume->must_be_encrypted || volume->must_be_plain)
+		err = encryption_check(r, volume, &out->volume_id, why);
+	else if (request->mode != RESTORE_INSTANT || !request->skips_damage) /* that is an order to the job */
+		err = inherited_encryption_check(r, out, why);
 	if (err)
 		job_clear(out);
 	return err;

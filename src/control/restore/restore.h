@@ -58,6 +58,7 @@ struct restore_volume {
 	int (*create)(const struct restore_volume *volume, const struct volume_spec *spec,
 		      struct node_why *why);
 	bool must_be_encrypted;		    /* the request says so itself */
+	bool must_be_plain;		    /* likewise */
 	char master_key[POOL_NAME_MAX + 1]; /* that the backup's volume had; "": it was not encrypted */
 	const struct backup_info *original; /* set for `create`: the backup whose settings it gets, or NULL */
 	void *ctx;
@@ -65,7 +66,7 @@ struct restore_volume {
 
 /* Each of these gives the job in *out, for job_clear. *created is false if the request repeats an earlier one. */
 
-/* OXE_EXISTS: a volume has that name or id, and is not a restore of the same backup, or must be encrypted and is not. */
+/* OXE_EXISTS: a volume has that name or id, and is not a restore of the same backup, or is not encrypted as asked. */
 OX_CHECKED int restore_new(struct restores *r, const struct restore_request *request,
 			   const struct restore_volume *volume, bool *created, struct job *out,
 			   struct node_why *why);
