@@ -351,6 +351,7 @@ def ids_in_sequence_do_not_collide_with_the_snapshots_of_restores_and_exports():
         for number in (5, 7, 9):
             node.oxbow("backup", "restore", "db@one", f"new{number}", "--id", numbered(number), "--wait")
             expect_content(node, f"new{number}", disk.content)
+        refused(node, "hint: use a new id", "backup", "restore", "db@one", "other", "--id", numbered(5))
 
 
 def a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took():

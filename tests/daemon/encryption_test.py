@@ -252,6 +252,9 @@ def keys_come_from_a_raw_file_a_systemd_credential_or_a_command():
         node.text("support", f"{node.directory}/bundle.tar.gz")
         bundle = gzip.decompress(pathlib.Path(node.directory, "bundle.tar.gz").read_bytes())
         expect(b"--master-key-command [removed]" in bundle and OTHER.hex().encode() not in bundle, "the command is in the support bundle")
+        node.restart()
+        said = refused(node, "it exited with status 1", "volume", "create", "new", "--size", "1M", "--encrypt")
+        expect("--master-key-file" not in said, said)
 
 
 def a_slow_key_command_is_not_taken_for_a_lost_metastore():

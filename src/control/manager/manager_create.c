@@ -106,9 +106,12 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 		err = pools_choose_now(m, wish, spec, choice, why);
 	for (uint32_t i = 0; !err && i < choice->count && choice->silent_count < SILENT_MAX;) {
 		enum pool_probe found = mirrored_pool_probe(m->node, &choice->pools[i++], &spec->id);
-		if (found == PROBE_LOCAL_VOLUME)
-			return why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
-				       node_pool_name(m->node, &choice->pools[i - 1]));
+		if (found == PROBE_LOCAL_VOLUME) {
+			why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
+				node_pool_name(m->node, &choice->pools[i - 1]));
+			why_hint(why, "use a new id");
+			return OXE_EXISTS;
+		}
 		choice->may_hold_data |= found == PROBE_UNCERTAIN;
 		if (found != PROBE_SILENT)
 			continue;

@@ -489,8 +489,11 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 static int pool_made_before(struct node_pool *p, const struct node_pool_spec *spec,
 			    struct node_pool_info *out, struct node_why *why)
 {
-	if (strcmp(p->name, spec->name) != 0 || strcmp(p->path, spec->path) != 0)
-		return why_set(why, OXE_EXISTS, "this id belongs to pool \"%s\" on %s", p->name, p->path);
+	if (strcmp(p->name, spec->name) != 0 || strcmp(p->path, spec->path) != 0) {
+		why_set(why, OXE_EXISTS, "this id belongs to pool \"%s\" on %s", p->name, p->path);
+		why_hint(why, "use a new id");
+		return OXE_EXISTS;
+	}
 	pool_info(p, out);
 	return 0;
 }

@@ -89,6 +89,7 @@ static int repeat_find(struct restores *r, const struct uuid *job_id, const char
 	if (err || strcmp(out->kind, kind) == 0)
 		return err;
 	why_set(why, OXE_EXISTS, "this id belongs to a %s job", out->kind);
+	why_hint(why, "use a new id");
 	job_clear(out);
 	return OXE_EXISTS;
 }
@@ -354,8 +355,11 @@ int restore_earlier_volume_open(struct restores *r, const struct restore_volume 
 	int err = volume_resolve(r->node, uuid_format(&spec->id, id), &v, why);
 	if (!err && incomplete_name_is(v.name))
 		return OXE_NOENT; /* its creation is repeated */
-	if (!err && strcmp(v.name, spec->name) != 0)
-		return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", v.name);
+	if (!err && strcmp(v.name, spec->name) != 0) {
+		why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", v.name);
+		why_hint(why, "use a new id");
+		return OXE_EXISTS;
+	}
 	if (err == OXE_NOENT)
 		err = volume_resolve(r->node, spec->name, &v, why);
 	if (!err)

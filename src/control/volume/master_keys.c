@@ -404,7 +404,9 @@ int master_keys_data_key_create(struct node *n, const char *name, struct volume_
 	}
 	why_set(why, OXE_NOKEY, "cannot encrypt the volume: node %s has no master key named \"%s\"%s%s",
 		n->name, name, *n->keys->error ? ": " : "", n->keys->error);
-	if (is_default)
+	if (is_default && *n->keys->error)
+		why_hint(why, "correct that, then try again; 'oxbow key list' shows the keys");
+	else if (is_default)
 		why_hint(why, "start oxbowd with --master-key-file FILE; 'oxbow key list' shows the keys");
 	else
 		why_hint(why, "key files and commands supply only the key named \"default\". Another name "

@@ -124,7 +124,9 @@ static int same_check(const struct fact_volume *f, const struct replica_layer *l
 	if (strcmp(f->name, spec->name) == 0 && uuid_equal(&f->origin_layer_id, &layer->id) &&
 	    (!spec->size_bytes || f->size_bytes == spec->size_bytes) && f->state != FACT_DELETING)
 		return 0;
-	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", f->name);
+	why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", f->name);
+	why_hint(why, "use a new id");
+	return OXE_EXISTS;
 }
 
 /* While it is counted no snapshot of the origin is deleted. */

@@ -138,9 +138,11 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);
 	/* Deleting this volume would delete a local one with its id. The manager has probed the pools that it chose. */
 	for (uint32_t i = 0; !err && !f.wish.replicas && i < view->replica_count; i++)
-		if (mirrored_pool_probe(n, &view->replicas[i].pool_id, &f.id) == PROBE_LOCAL_VOLUME)
+		if (mirrored_pool_probe(n, &view->replicas[i].pool_id, &f.id) == PROBE_LOCAL_VOLUME) {
 			err = why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
 				      node_pool_name(n, &view->replicas[i].pool_id));
+			why_hint(why, "use a new id");
+		}
 	if (!err)
 		err = snapshot_id_check(n, &f.id, why);
 	if (!err)
@@ -172,8 +174,10 @@ static int same_check(const struct fact_volume *f, const struct volume_spec *spe
 	    f->lba_bytes == spec->lba_bytes && volume_key_is_set(&f->key) == volume_key_is_set(&spec->key) &&
 	    f->state != FACT_DELETING)
 		return 0;
-	return why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%s)", f->name,
-		       size_format(f->size_bytes, (char[SIZE_TEXT_MAX]){0}));
+	why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%s)", f->name,
+		size_format(f->size_bytes, (char[SIZE_TEXT_MAX]){0}));
+	why_hint(why, "use a new id");
+	return OXE_EXISTS;
 }
 
 int node_volume_create_mirrored(struct node *n, const char *pools, const struct volume_wish *wish,
