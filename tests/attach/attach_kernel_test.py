@@ -455,6 +455,8 @@ def the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment():
         daemon.oxbow("ublk", "detach", "db")
         expect_link(old["link"], old["device"], "without the namesake")
 
+        host.detach(old["id"])
+        old = host.attach("old", "--by", "nvme", "--as", "db")  # of which the daemon has no record
         new = daemon.oxbow("ublk", "attach", "db")
         os.unlink(old["link"])  # as a reboot does
         daemon.restart()
@@ -475,6 +477,24 @@ def a_link_that_the_daemon_made_stays_with_its_device():
             host.detach(host.attach("db", "--by", way, "--as", "new")["link"])
             expect_link("/dev/oxbow/db", old["device"], f"after a namesake by {way}")
         expect(host.attach("old", "--by", "ublk", "--as", "db")["device"] == old["device"], "its own link is refused")
+
+
+def a_link_that_the_daemon_made_outlasts_a_rename_and_restarts():
+    with host_and_daemon() as (_, daemon):
+        replicated_create(daemon, "db")
+        old = daemon.oxbow("ublk", "attach", "db")
+        daemon.api.volume_rename("db", "old")
+        replicated_create(daemon, "db")
+        daemon.oxbow("ublk", "attach", "db")
+        for lost in ((), ("db", "old")):
+            for name in lost:
+                os.unlink(f"/dev/oxbow/{name}")  # as a reboot does
+            daemon.restart()
+            for name in ("db", "old"):
+                expect_link(f"/dev/oxbow/{name}", old["device"], f"after a restart without {lost}")
+        daemon.oxbow("ublk", "detach", "old")
+        expect(not os.listdir("/dev/oxbow"), f"left: {os.listdir('/dev/oxbow')}")
+        daemon.oxbow("ublk", "detach", "db")
 
 
 # ---- inside: udev -------------------------------------------------------------------------------------------------------
@@ -542,6 +562,7 @@ TESTS = [
     on_epoll_ublk_is_passed_over_and_a_device_of_before_waits_for_io_uring,
     the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment,
     a_link_that_the_daemon_made_stays_with_its_device,
+    a_link_that_the_daemon_made_outlasts_a_rename_and_restarts,
     udev_makes_the_link_and_follows_the_device,
     an_attach_killed_at_any_step_is_finished_or_undone,
     a_detach_killed_at_any_step_is_finished_or_undone,

@@ -53,6 +53,7 @@ struct attachment {
 	struct engine_content content;		   /* what the caches above the device belong to */
 	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
 	bool has_engine_news, is_link_taken;
+	char link_name[ENGINE_EXPORT_NAME_MAX + 1]; /* the name in the record: a rename does not change it */
 	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
 	uint32_t users; /* calls that wait for it: who comes last frees */
@@ -115,6 +116,7 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 				     .number = line->number,
 				     .state = UBLK_STARTING};
 	memcpy(a->info.name, line->name, sizeof(a->info.name));
+	memcpy(a->link_name, line->name, sizeof(a->link_name));
 	a->leaving = line->leaving;
 	a->has_content = line->has_content;
 	a->content = line->content;
@@ -145,7 +147,7 @@ static int record_save(struct ublk_server *s)
 					 .leaving = a->leaving,
 					 .has_content = a->has_content,
 					 .content = a->content};
-		memcpy(line.name, a->info.name, sizeof(line.name));
+		memcpy(line.name, a->link_name, sizeof(line.name));
 		ublk_record_add(&text, &line);
 	}
 	int err = s->options.record_save(s->options.ctx, text_get(&text));
@@ -161,23 +163,49 @@ static int record_save(struct ublk_server *s)
 static void link_change(struct attachment *a, enum ublk_link_change change)
 {
 	struct ublk_options *o = &a->server->options;
+	if (o->link && strcmp(a->link_name, a->info.name) != 0)
+		o->link(o->ctx, a->link_name, a->info.number, change);
 	if (o->link && *a->info.name)
-		a->is_link_taken = o->link(o->ctx, a->info.name, a->info.number, change) == OXE_EXISTS;
+		o->link(o->ctx, a->info.name, a->info.number, change);
 }
 
-/* Under another name than it had, the old name's link goes. */
-static void name_take(struct attachment *a, const char *new_name)
+/* False: the name is taken. After a reboot no link is there to say so, and devices come up in any order, so the record decides: the
+ * name belongs to the first attachment that has it there. */
+static bool link_make(struct attachment *a, const char *name)
 {
-	char name[sizeof(a->info.name)];
-	snprintf(name, sizeof(name), "%s", new_name); /* that may be gone after a suspension */
-	if (strcmp(a->info.name, name) == 0)
-		return;
-	if (*a->info.name)
-		LOG_INFO("ublk.renamed", "the volume was renamed, and its device gives up the old name",
-			 F_STR("name", name), F_STR("old_name", a->info.name));
-	link_change(a, UBLK_LINK_NAME_GONE);
-	snprintf(a->info.name, sizeof(a->info.name), "%s", name);
+	struct ublk_options *o = &a->server->options;
+	const struct attachment *first;
+	list_for_each (first, &a->server->attachments, link) {
+		if (first->leaving || strcmp(first->link_name, name) != 0)
+			continue;
+		if (first != a)
+			return false;
+		break;
+	}
+	return !o->link || o->link(o->ctx, name, a->info.number, UBLK_LINK_MAKE) != OXE_EXISTS;
+}
+
+static void link_name_take(struct attachment *a)
+{
+	memcpy(a->link_name, a->info.name, sizeof(a->link_name));
 	a->is_unsaved = true;
+}
+
+/* A renamed volume keeps its link, and gets that of its new name too. */
+static void links_make(struct attachment *a)
+{
+	const bool is_old_taken = strcmp(a->link_name, a->info.name) != 0 && !link_make(a, a->link_name);
+	a->is_link_taken = !link_make(a, a->info.name);
+	if (is_old_taken && !a->is_link_taken)
+		link_name_take(a);
+}
+
+/* Once its volume is replicated, a snapshot is recorded without a pool: only then has the record room for the volume's id. */
+static void name_take(struct attachment *a, const char *name)
+{
+	snprintf(a->info.name, sizeof(a->info.name), "%s", name);
+	if (!*a->link_name || (strchr(name, '@') && !strchr(name, '/') && strchr(a->link_name, '/')))
+		link_name_take(a);
 }
 
 static bool is_over(const struct attachment *a)
@@ -395,7 +423,7 @@ static void device_up(struct attachment *a, bool recovered)
 	a->info.size_bytes = spec->size_bytes;
 	a->info.lba_bytes = spec->lba_bytes;
 	a->info.read_only = spec->read_only;
-	link_change(a, UBLK_LINK_MAKE);
+	links_make(a);
 	if (a->is_unsaved && record_save(a->server) == 0)
 		a->is_unsaved = false;
 	LOG_INFO(recovered ? "ublk.recovered" : "ublk.attached",

@@ -462,7 +462,7 @@ WITH_SERVER(a_recovery_lists_the_devices_once)
 	CHECK_EQ(blk_double_listings() - before, 2); /* the other looks for devices that nobody wants */
 }
 
-WITH_SERVER(a_volume_renamed_meanwhile_is_linked_by_its_new_name_only)
+WITH_SERVER(a_volume_renamed_meanwhile_keeps_its_link_and_gets_that_of_its_new_name)
 {
 	char id[UUID_TEXT_LEN + 1];
 	attach(&t.disk);
@@ -470,9 +470,9 @@ WITH_SERVER(a_volume_renamed_meanwhile_is_linked_by_its_new_name_only)
 	free(t.saved);
 	CHECK(asprintf(&t.saved, "oxbow-ublk 1\n%s 0 attached tank/before\n", uuid_format(&t.disk, id)) > 0);
 	server_start();
-	CHECK_STR(t.unlinked, "tank/before 0");
+	CHECK_STR(t.unlinked, "");
 	CHECK_STR(t.linked, "tank/disk 0");
-	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/disk\n"));
+	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/before\n"));
 }
 
 static void attach_fiber(void *arg)
