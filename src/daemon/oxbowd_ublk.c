@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "host/host_links.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -49,6 +50,31 @@ static void parents_make(char *path)
 	}
 }
 
+/* Of the links in `dir` and below it, those with either target. */
+static int links_remove(const char *dir, const char *ours, const char *attached)
+{
+	char *path, target[32];
+	DIR *d = opendir(dir);
+	int err = d || errno == ENOENT ? 0 : err_from_errno(errno);
+	for (const struct dirent *e; d && (e = readdir(d));) {
+		struct stat st;
+		if (*e->d_name == '.' || asprintf(&path, "%s/%s", dir, e->d_name) < 0)
+			continue;
+		ssize_t n = readlink(path, target, sizeof(target) - 1);
+		target[n > 0 ? n : 0] = '\0';
+		int failed = 0;
+		if (strcmp(target, ours) == 0 || strcmp(target, attached) == 0)
+			failed = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
+		else if (lstat(path, &st) == 0 && S_ISDIR(st.st_mode))
+			failed = links_remove(path, ours, attached);
+		err = err ? err : failed;
+		free(path);
+	}
+	if (d)
+		closedir(d);
+	return err;
+}
+
 /* A link to another device stays for as long as that device does, and one that 'oxbow attach' made keeps its name. */
 static void link_work(void *arg)
 {
@@ -57,6 +83,10 @@ static void link_work(void *arg)
 	snprintf(path, sizeof(path), "%s/%s", w->dir, w->name);
 	snprintf(ours, sizeof(ours), UBLK_TARGET_OF_DAEMON "%u", w->number);
 	snprintf(attached, sizeof(attached), UBLK_TARGET_OF_ATTACH "%u", w->number);
+	if (w->change == UBLK_LINK_DEVICE_GONE) {
+		w->err = links_remove(w->dir, ours, attached);
+		return;
+	}
 	ssize_t n = readlink(path, target, sizeof(target) - 1);
 	target[n > 0 ? n : 0] = '\0';
 	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
@@ -65,7 +95,7 @@ static void link_work(void *arg)
 		access(target, F_OK) != 0;
 	if (w->change == UBLK_LINK_MAKE && (is_ours || is_attached))
 		return;
-	if (is_ours || is_left_over || (is_attached && w->change == UBLK_LINK_DEVICE_GONE))
+	if (is_ours || is_left_over || is_attached)
 		w->err = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
 	if (!w->err && w->change == UBLK_LINK_MAKE) {
 		parents_make(path);

@@ -497,6 +497,19 @@ def a_link_that_the_daemon_made_outlasts_a_rename_and_restarts():
         daemon.oxbow("ublk", "detach", "db")
 
 
+def no_link_outlasts_a_device_that_the_daemon_removes():
+    with host_and_daemon("raw", "other") as (host, daemon):
+        host.links = "/dev/oxbow"
+        other = daemon.oxbow("ublk", "attach", "other")
+        for more in ((), ("--as", "some/where")):
+            link = host.attach("raw", "--by", "ublk", *more)["link"]
+            daemon.oxbow("ublk", "detach", "raw")
+            expect(not os.path.lexists(link), f"{link} will lead to the next device with that number")
+            expect_link("/dev/oxbow/default/other", other["device"], "after another's detach")
+            host.detach("raw")
+        daemon.oxbow("ublk", "detach", "other")
+
+
 # ---- inside: udev -------------------------------------------------------------------------------------------------------
 
 def udev_makes_the_link_and_follows_the_device():
@@ -563,6 +576,7 @@ TESTS = [
     the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment,
     a_link_that_the_daemon_made_stays_with_its_device,
     a_link_that_the_daemon_made_outlasts_a_rename_and_restarts,
+    no_link_outlasts_a_device_that_the_daemon_removes,
     udev_makes_the_link_and_follows_the_device,
     an_attach_killed_at_any_step_is_finished_or_undone,
     a_detach_killed_at_any_step_is_finished_or_undone,

@@ -35,6 +35,7 @@
 
 struct ublk_server;
 
+/* NAME_GONE is about one link. DEVICE_GONE is about every link to the number, whoever made it: the next device may get that. */
 enum ublk_link_change { UBLK_LINK_MAKE, UBLK_LINK_NAME_GONE, UBLK_LINK_DEVICE_GONE };
 
 struct ublk_options {

@@ -346,7 +346,7 @@ static int device_make(struct attachment *a, struct rt_blk **out)
 	if (err)
 		return err;
 	if (a->info.number != UBLK_NO_NUMBER && a->info.number != rt_blk_spec(*out)->number)
-		link_change(a, UBLK_LINK_DEVICE_GONE);
+		link_change(a, UBLK_LINK_NAME_GONE);
 	a->info.number = rt_blk_spec(*out)->number;
 	err = record_save(s);
 	if (err)
@@ -589,8 +589,11 @@ static void let_be(struct attachment *a)
 static void go_down(struct attachment *a)
 {
 	uint64_t since_ns = rt_now_ns(a->server->rt);
+	struct rt_blk_info found;
 	int err;
-	link_change(a, UBLK_LINK_DEVICE_GONE);
+	/* Without a device, as after a reboot, the recorded number may be another's. */
+	link_change(a, a->device.blk || device_find(a, &found) == 0 ? UBLK_LINK_DEVICE_GONE
+								    : UBLK_LINK_NAME_GONE);
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
 		state_say(a, UBLK_LEAVING,
@@ -810,6 +813,8 @@ static bool is_wanted(struct ublk_server *s, uint64_t mark)
 
 static void reap_one(struct ublk_server *s, const struct rt_blk_info *i)
 {
+	if (s->options.link)
+		s->options.link(s->options.ctx, "", i->spec.number, UBLK_LINK_DEVICE_GONE);
 	int err = rt_blk_remove(s->rt, i->spec.number);
 	LOG_WARN("ublk.reaped",
 		 err ? "cannot remove an orphaned ublk device" : "removed an orphaned ublk device",
