@@ -510,6 +510,16 @@ def no_link_outlasts_a_device_that_the_daemon_removes():
         daemon.oxbow("ublk", "detach", "other")
 
 
+def a_ublk_device_is_shown_by_the_name_that_its_volume_has_now():
+    with host_and_daemon("disk") as (host, daemon):
+        host.attach("disk", "--by", "ublk")
+        daemon.api.volume_rename("disk", "old")
+        shown = [daemon.oxbow("ublk", "attach", "old"), *daemon.oxbow("ublk", "list")["devices"]]
+        daemon.oxbow("ublk", "detach", "old")
+        shown += host.oxbow("attachment", "reap")["reaped"]
+        expect([one["volume"] for one in shown] == ["default/old"] * 3, f"{shown}")
+
+
 # ---- inside: udev -------------------------------------------------------------------------------------------------------
 
 def udev_makes_the_link_and_follows_the_device():
@@ -577,6 +587,7 @@ TESTS = [
     a_link_that_the_daemon_made_stays_with_its_device,
     a_link_that_the_daemon_made_outlasts_a_rename_and_restarts,
     no_link_outlasts_a_device_that_the_daemon_removes,
+    a_ublk_device_is_shown_by_the_name_that_its_volume_has_now,
     udev_makes_the_link_and_follows_the_device,
     an_attach_killed_at_any_step_is_finished_or_undone,
     a_detach_killed_at_any_step_is_finished_or_undone,

@@ -398,6 +398,21 @@ def a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now():
             host.detach(name)
 
 
+def a_list_goes_by_the_name_that_a_volume_or_snapshot_has_now():
+    with host_and_daemon("disk") as (host, daemon):
+        def names(*ref):
+            return sorted(one["volume"] for one in host.oxbow("attachment", "list", *ref)["attachments"])
+        daemon.api.snapshot_create("disk", "mon")
+        attached = [host.attach(name) for name in ("disk", "disk@mon")]
+        daemon.api.volume_rename("disk", "old")
+        expect(names() == ["default/old", "default/old@mon"], f"{names()}")
+        expect(names("old") == names("disk") == ["default/old"], "by either name")
+        daemon.api.volume_create("disk", 16 * MIB)
+        expect(not names("disk") and names(attached[0]["link"]) == ["default/old"], "another has the name")
+        for one in attached:
+            host.detach(one["id"])
+
+
 def a_disk_is_found_though_the_whole_state_directory_is_lost():
     with host_and_daemon("disk") as (host, _):
         done = host.attach("disk")
@@ -521,6 +536,7 @@ TESTS = [
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,
     a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name,
     a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now,
+    a_list_goes_by_the_name_that_a_volume_or_snapshot_has_now,
     a_disk_is_found_though_the_whole_state_directory_is_lost,
     what_has_no_record_and_is_in_use_is_left_and_told,
     a_spoilt_record_is_told_and_nothing_is_touched,

@@ -33,6 +33,7 @@ struct work {
 	struct js *notes, *list;
 	char *state_dir, *links_dir;
 	char boot_id[UUID_TEXT_LEN + 1];
+	bool is_daemon_silent;
 };
 
 static struct work *work_of(struct attach *a)
@@ -53,6 +54,53 @@ static void ask(const struct work *w, const char *method, const char *before, co
 	char *target = target_of(before, ref, after);
 	client_call(w->cli->client, method, target, body, CLIENT_RESEND, out);
 	free(target);
+}
+
+/* For what a command can do without. A daemon that is down or frozen is asked only once. True: the status is 200. */
+static bool ask_briefly(struct work *w, const char *before, const char *ref, struct answer *out)
+{
+	*out = (struct answer){0};
+	if (w->is_daemon_silent)
+		return false;
+	char *target = target_of(before, ref, "");
+	client_time_limit_set(w->cli->client, NAME_TIMEOUT_MS);
+	client_call(w->cli->client, "GET", target, NULL, CLIENT_ONCE, out);
+	client_time_limit_set(w->cli->client, 0);
+	free(target);
+	w->is_daemon_silent = !out->status;
+	return out->status == 200;
+}
+
+/* False: the daemon knows no such volume or snapshot, or does not answer. */
+static bool id_ask(struct work *w, const char *ref, struct uuid *id)
+{
+	struct answer answer;
+	bool is_known = ask_briefly(w, strchr(ref, '@') ? "/v1/snapshots/" : "/v1/volumes/", ref, &answer) &&
+			uuid_parse(js_path_text(answer.body, "id"), id) == 0;
+	answer_free(&answer);
+	return is_known;
+}
+
+/* Gives a copy of a record the name that its volume or snapshot has now, if the daemon can tell. True: that is another. */
+static bool name_update(struct work *w, struct attach_record *r)
+{
+	char id[UUID_TEXT_LEN + 1], name[sizeof(r->volume)];
+	struct answer volume = {0}, snapshot = {0};
+	const char *at = strchr(r->volume, '@') ? "@" : "";
+	if (strcmp(r->volume, uuid_format(&r->id, id)) == 0) /* attached without a name */
+		return false;
+	const bool is_known =
+		(!*at || ask_briefly(w, "/v1/snapshots/", id, &snapshot)) &&
+		ask_briefly(w, "/v1/volumes/", *at ? js_path_text(snapshot.body, "volume_id") : id, &volume);
+	const char *pool = js_path_text(volume.body, "pool");
+	snprintf(name, sizeof(name), "%s%s%s%s%s", pool, *pool ? "/" : "", js_path_text(volume.body, "name"),
+		 at, js_path_text(snapshot.body, "name"));
+	answer_free(&volume);
+	answer_free(&snapshot);
+	if (!is_known || strcmp(name, r->volume + (*r->volume == '/')) == 0)
+		return false;
+	memcpy(r->volume, name, sizeof(name));
+	return true;
 }
 
 /* For the audit trail: NVMe and NBD need no other call that leaves an entry. A daemon that is down, frozen or older gets none. */
@@ -807,9 +855,17 @@ int attach_run(struct cli *cli)
 static void record_collect(void *ctx, const struct attach_record *r, int err)
 {
 	struct work *w = ctx;
-	if (w->cli->arg_count && !is_meant(w, r, w->cli->args[0]))
+	const char *ref = w->cli->arg_count ? w->cli->args[0] : NULL;
+	struct attach_record now = *r;
+	struct uuid id;
+	if (ref && uuid_parse(ref, &id) == 0 && !is_meant(w, r, ref))
 		return;
-	struct js *o = record_js(w, r, err ? "unreadable" : attach_state(&w->attach, r));
+	const bool is_renamed = !err && name_update(w, &now);
+	/* As for a detach, the old name counts while nothing else has it. */
+	const bool is_old_name = ref && is_renamed && was_called(r, ref) && !was_called(&now, ref);
+	if (is_old_name ? id_ask(w, ref, &id) : ref && !is_meant(w, &now, ref))
+		return;
+	struct js *o = record_js(w, &now, err ? "unreadable" : attach_state(&w->attach, r));
 	if (err)
 		on_note(&w->attach, w->attach.why);
 	js_push(w->list, o);
@@ -896,20 +952,6 @@ static void name_compare(void *ctx, const struct attach_record *r, int err)
 		s->by_name = r->id;
 		s->name_count++;
 	}
-}
-
-/* False: the daemon knows no such volume or snapshot, or is down or frozen. A detach does not depend on it. */
-static bool id_ask(const struct work *w, const char *ref, struct uuid *id)
-{
-	struct answer answer;
-	char *target = target_of(strchr(ref, '@') ? "/v1/snapshots/" : "/v1/volumes/", ref, "");
-	client_time_limit_set(w->cli->client, NAME_TIMEOUT_MS);
-	client_call(w->cli->client, "GET", target, NULL, CLIENT_ONCE, &answer);
-	client_time_limit_set(w->cli->client, 0);
-	bool is_known = answer.status == 200 && uuid_parse(js_path_text(answer.body, "id"), id) == 0;
-	answer_free(&answer);
-	free(target);
-	return is_known;
 }
 
 /* True, with the id of what has the name now, if that overrules the records. */
@@ -999,9 +1041,11 @@ int detach_run(struct cli *cli)
 static void reaped(struct attach *a, const struct attach_record *r, const char *what, int err)
 {
 	struct work *w = work_of(a);
-	struct js *o = record_js(w, r, err ? "left" : "done");
+	struct attach_record now = *r;
+	name_update(w, &now);
+	struct js *o = record_js(w, &now, err ? "left" : "done");
 	char id[UUID_TEXT_LEN + 1];
-	const char *name = *r->volume ? r->volume : uuid_format(&r->id, id);
+	const char *name = *now.volume ? now.volume : uuid_format(&r->id, id);
 	js_set_text(o, "what", what);
 	js_set_text(o, "message", err ? a->why : NULL);
 	js_push(w->list, o);

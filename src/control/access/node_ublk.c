@@ -128,6 +128,21 @@ static bool name_resolve(struct node *n, const char *ref, struct uuid *id)
 	return true;
 }
 
+/* A device knows the name that its volume had when it was opened. Does not suspend. */
+static void name_update(struct node *n, struct ublk_info *a)
+{
+	char id[UUID_TEXT_LEN + 1], snapshot[POOL_NAME_MAX + 2];
+	struct volume_ref v;
+	struct found local;
+	struct node_why ignored;
+	if (find_snapshot(n, uuid_format(&a->id, id), &local, &ignored) == 0)
+		snprintf(snapshot, sizeof(snapshot), "@%s", local.snapshot.name);
+	else
+		snprintf(snapshot, sizeof(snapshot), "%s", a->name + strcspn(a->name, "@"));
+	if (volume_resolve(n, uuid_format(*snapshot ? &a->volume_id : &a->id, id), &v, &ignored) == 0)
+		snprintf(a->name, sizeof(a->name), "%s%s", v.full_name, snapshot);
+}
+
 /* Among what is attached, also when its volume cannot be seen. OXE_NOENT: none; `why` is not filled then. */
 static int attached_find(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
 {
@@ -160,6 +175,8 @@ int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct
 	if (!n->access->ublk)
 		return not_serving(why);
 	int err = attached_find(n, ref, out, why);
+	if (!err)
+		name_update(n, out);
 	if (err != OXE_NOENT)
 		return err;
 	if (export_find(n, ref, &volume_id, &id, why) == 0) {
@@ -169,10 +186,24 @@ int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct
 	return OXE_NOENT;
 }
 
+struct named_walk {
+	struct node *n;
+	bool (*fn)(void *ctx, const struct ublk_info *a);
+	void *ctx;
+};
+
+static bool named_one(void *ctx, const struct ublk_info *a)
+{
+	const struct named_walk *w = ctx;
+	struct ublk_info named = *a;
+	name_update(w->n, &named);
+	return w->fn(w->ctx, &named);
+}
+
 void node_ublk_walk(struct node *n, bool (*fn)(void *ctx, const struct ublk_info *a), void *ctx)
 {
 	if (n->access->ublk)
-		ublk_server_walk(n->access->ublk, fn, ctx);
+		ublk_server_walk(n->access->ublk, named_one, &(struct named_walk){n, fn, ctx});
 }
 
 struct ublk_stats node_ublk_stats(const struct node *n)
@@ -200,8 +231,10 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 	if (err)
 		return err;
 	err = ublk_server_attach_of(n->access->ublk, &volume_id, &id, token, created, out);
-	if (!err)
+	if (!err) {
+		name_update(n, out);
 		return 0;
+	}
 	why_failed(why, err, "cannot attach \"%s\"", ref);
 	if (*out->message)
 		why_set(why, err, "cannot attach \"%s\": %s", ref, out->message);
