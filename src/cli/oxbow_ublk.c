@@ -15,10 +15,18 @@ int ublk_attach(struct cli *cli)
 
 int ublk_detach(struct cli *cli)
 {
+	/* The answer to a detach is the same whether there was a device or not. */
+	struct answer before;
+	char *target = target_of("/v1/ublk/", cli->args[0], "");
+	client_call(cli->client, "GET", target, NULL, CLIENT_RESEND, &before);
+	const char *outcome = before.status == 404 ? "is not attached" : "detached";
+	answer_free(&before);
+	free(target);
+
 	struct js *body = js_object();
 	js_set_bool(body, "force", cli->values[OPT_TAKE_AWAY]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/ublk/", cli->args[0], "/detach"), body);
-	show_done(cli, &a, "%s detached", cli->args[0]);
+	show_done(cli, &a, "%s %s", cli->args[0], outcome);
 	return answer_done(&a);
 }
 

@@ -520,6 +520,22 @@ def a_ublk_device_is_shown_by_the_name_that_its_volume_has_now():
         expect([one["volume"] for one in shown] == ["default/old"] * 3, f"{shown}")
 
 
+def a_detach_says_what_it_left_and_what_it_cannot_know():
+    with host_and_daemon("disk") as (host, daemon):
+        device = daemon.oxbow("ublk", "attach", "disk")["device"]
+        for ref in ("disk", device, "/dev/oxbow/default/disk"):
+            done = host.detach(ref)
+            expect(done["state"] == "attached" and "oxbow ublk detach" in done["notes"][0], f"{ref}: {done}")
+        for outcome in ("detached", "is not attached"):
+            said = subprocess.check_output([harness.OXBOW, "-s", daemon.socket, "ublk", "detach", "disk"], text=True)
+            expect(said == f"disk {outcome}\n", said)
+        host.attach("disk")
+        daemon.api.volume_rename("disk", "old")
+        unserved = GuestHost("/tmp/oxbow", "/tmp/oxbow/no-socket")
+        expect("cannot reach oxbowd" in unserved.detach("old")["notes"][0], "the new name without a daemon")
+        expect("is called default/old" in host.detach("disk")["notes"][0], "the old name")
+
+
 # ---- inside: udev -------------------------------------------------------------------------------------------------------
 
 def udev_makes_the_link_and_follows_the_device():
@@ -588,6 +604,7 @@ TESTS = [
     a_link_that_the_daemon_made_outlasts_a_rename_and_restarts,
     no_link_outlasts_a_device_that_the_daemon_removes,
     a_ublk_device_is_shown_by_the_name_that_its_volume_has_now,
+    a_detach_says_what_it_left_and_what_it_cannot_know,
     udev_makes_the_link_and_follows_the_device,
     an_attach_killed_at_any_step_is_finished_or_undone,
     a_detach_killed_at_any_step_is_finished_or_undone,

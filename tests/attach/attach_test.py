@@ -391,6 +391,7 @@ def a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now():
         for name, was in old.items():
             done = host.detach(name)
             expect(not done["device"] and was["id"] in done["notes"][0], f"what was once {name} is detached: {done}")
+            expect("is called default/old" in done["notes"][0], f"{done}")
             new = host.attach(name)
             expect(host.detach(name)["id"] == new["id"], f"both were attached as {name}")
             host.attach(name)

@@ -957,7 +957,7 @@ static void name_compare(void *ctx, const struct attach_record *r, int err)
 /* True, with the id of what has the name now, if that overrules the records. */
 static bool is_name_overruled(struct work *w, const struct name_search *s, struct uuid *id)
 {
-	char text[UUID_TEXT_LEN + 1], note[ATTACH_NAME_SIZE * 2];
+	char text[UUID_TEXT_LEN + 1], note[ATTACH_NAME_SIZE * 3];
 	struct attach_record r;
 	struct uuid own;
 	if (!s->name_count || uuid_parse(s->ref, &own) == 0 || !id_ask(w, s->ref, id))
@@ -968,10 +968,10 @@ static bool is_name_overruled(struct work *w, const struct name_search *s, struc
 	uuid_format(&s->by_name, text);
 	if (s->name_count == 1 && !strchr(s->ref, '@') && !id_ask(w, text, &own))
 		return false;
+	const bool is_named = attach_load(&w->attach, &s->by_name, &r) == 0 && name_update(w, &r);
 	snprintf(note, sizeof(note),
-		 "what was attached as %s has another name now and stays attached: to detach it, run 'oxbow "
-		 "detach %s'",
-		 s->ref, text);
+		 "what was attached as %s %s%s now and stays attached: to detach it, run 'oxbow detach %s'",
+		 s->ref, is_named ? "is called " : "has another name", is_named ? r.volume : "", text);
 	on_note(&w->attach, note);
 	return true;
 }
@@ -999,10 +999,46 @@ static bool detached_find(struct work *w, struct uuid *id)
 	return known;
 }
 
-static void show_detached(struct work *w, const struct attach_record *r)
+/* Nothing was on record or connected. True: the daemon has a device of its own for it. `id` may be NULL. */
+static bool ublk_explain(struct work *w, const struct uuid *id)
+{
+	char text[UUID_TEXT_LEN + 1], note[ATTACH_NAME_SIZE * 2];
+	const char *ref = id ? uuid_format(id, text) : w->cli->args[0];
+	char *linked = *ref == '/' ? realpath(ref, NULL) : NULL;
+	struct answer answer;
+	const bool has_device = ask_briefly(w, "/v1/ublk/", linked ? linked : ref, &answer) &&
+				!is_gone(js_path_text(answer.body, "state"));
+	snprintf(note, sizeof(note),
+		 "'oxbow ublk attach' attached it: to detach it, run 'oxbow ublk detach %s'",
+		 js_path_text(answer.body, "id"));
+	if (has_device)
+		on_note(&w->attach, note);
+	else if (w->is_daemon_silent)
+		on_note(&w->attach, "cannot reach oxbowd, which alone knows new names and the devices of "
+				    "'oxbow ublk attach': see 'oxbow attachment list'");
+	answer_free(&answer);
+	free(linked);
+	return has_device;
+}
+
+static void rename_explain(struct work *w, struct attach_record *r)
+{
+	char note[ATTACH_NAME_SIZE * 3];
+	const char *ref = w->cli->args[0];
+	if (!was_called(r, ref) || !name_update(w, r) || was_called(r, ref))
+		return;
+	snprintf(note, sizeof(note), "what was attached as %s is called %s now", ref, r->volume);
+	on_note(&w->attach, note);
+}
+
+static void show_detached(struct work *w, const struct attach_record *r, bool has_ublk)
 {
 	bool stays = r->owner_count > 0;
-	struct js *o = record_js(w, r, stays ? "attached" : "detached");
+	const char *outcome = *r->device	    ? "detached"
+			      : has_ublk	    ? "stays attached"
+			      : w->is_daemon_silent ? "was not found"
+						    : "is not attached";
+	struct js *o = record_js(w, r, stays || has_ublk ? "attached" : "detached");
 	js_set(o, "notes", w->notes);
 	w->notes = NULL;
 	if (w->cli->json)
@@ -1010,7 +1046,7 @@ static void show_detached(struct work *w, const struct attach_record *r)
 	else if (!w->cli->quiet && stays)
 		printf("%s stays attached: it is still owned by %s\n", w->cli->args[0], r->owners[0]);
 	else if (!w->cli->quiet)
-		printf("%s %s\n", w->cli->args[0], *r->device ? "detached" : "is not attached");
+		printf("%s %s\n", w->cli->args[0], outcome);
 	js_free(o);
 }
 
@@ -1025,14 +1061,16 @@ int detach_run(struct cli *cli)
 	}
 	const char *owner = owner_of(cli);
 	work_begin(&w, cli);
-	if (detached_find(&w, &id)) {
+	const bool is_found = detached_find(&w, &id);
+	if (is_found) {
 		int err = attach_remove(&w.attach, &id, owner, cli->values[OPT_TAKE_AWAY], &r);
 		if (err)
 			fail_attach(&w, err);
 	}
+	rename_explain(&w, &r);
 	if (*r.device)
 		audit_tell(&w, &r, owner, "/detached");
-	show_detached(&w, &r);
+	show_detached(&w, &r, !*r.device && ublk_explain(&w, is_found ? &id : NULL));
 	return work_end(&w, EXIT_DONE);
 }
 
