@@ -395,6 +395,8 @@ def a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now():
             new = host.attach(name)
             expect(host.detach(name)["id"] == new["id"], f"both were attached as {name}")
             host.attach(name)
+            said = Host(os.path.dirname(host.state), host.socket + "-none").run("detach", name).stderr
+            expect("2 attachments match" in said and "UUID" in said and "POOL" not in said, said)
             expect(host.detach(was["link"])["id"] == was["id"], "a link is that of its device")
             host.detach(name)
 

@@ -700,7 +700,7 @@ static unsigned records_find(struct work *w, const char *ref, struct attach_reco
 	if (err)
 		fail_attach(w, err);
 	if (s.count > 1)
-		fail(EXIT_USAGE, "use POOL/VOLUME, the link or the UUID; see 'oxbow attachment list'",
+		fail(EXIT_USAGE, "use the link's path or the UUID; see 'oxbow attachment list'",
 		     "%u attachments match \"%s\"", s.count, ref);
 	return s.count;
 }

@@ -163,7 +163,7 @@ static int attached_find(struct node *n, const char *ref, struct ublk_info *out,
 	}
 	if (s.count > 1) {
 		why_set(why, OXE_INVAL, "%u devices match \"%s\"", s.count, ref);
-		why_hint(why, "specify the pool: POOL/%s", ref);
+		why_hint(why, "specify the device: see 'oxbow ublk list'");
 		return OXE_INVAL;
 	}
 	return s.count ? 0 : OXE_NOENT;
