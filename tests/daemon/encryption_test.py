@@ -452,6 +452,8 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         job = node.oxbow("backup", "restore", "db@two", "hasty", "--no-encrypt", "--limit", "4K")
         node.oxbow("job", "cancel", job["id"])
         refused(node, "is not encrypted", "backup", "restore", "db@two", "hasty", "--encrypt", "--wait")
+        node.api.jobs_wait()
+        refused(node, "add --no-encrypt", "backup", "restore", "db@two", "hasty", "--wait")
 
         keys_put(node.key_file)
         node.restart()

@@ -379,6 +379,27 @@ static int absent_give_up(struct restores *r, struct job *job, struct node_why *
 	return err == OXE_BUSY ? 0 : err; /* it has ended meanwhile */
 }
 
+/* For the job of a request that repeats or resumes an earlier one. Saying nothing of encryption asks for that of the backup's volume. */
+static int repeat_encryption_check(struct restores *r, const struct restore_request *request,
+				   const struct restore_volume *volume, const struct job *job,
+				   struct node_why *why)
+{
+	struct backup_info info = {0};
+	char key[POOL_NAME_MAX + 1];
+	if (volume->must_be_encrypted || volume->must_be_plain)
+		return encryption_check(r, volume, &job->volume_id, why);
+	if (request->mode == RESTORE_INSTANT && request->skips_damage) /* that is an order to the job */
+		return 0;
+	snprintf(info.options, sizeof(info.options), "%s", document_text(job->spec, "settings"));
+	const struct restore_volume implied = {
+		.must_be_encrypted = backup_option_get(&info, "master_key", key, sizeof(key))};
+	int err = encryption_check(r, &implied, &job->volume_id, why);
+	if (err)
+		why_hint(why, "the backup is of an encrypted volume; add --no-encrypt to accept this one, or "
+			      "use another name and id");
+	return err;
+}
+
 static int new_locked(struct restores *r, const struct restore_request *request,
 		      const struct restore_volume *volume, const struct source *source, bool *created,
 		      struct job *out, struct node_why *why)
@@ -414,6 +435,11 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 		return OXE_EXISTS;
 	}
 	struct job job = job_for(request, source, &io);
+	err = repeat_encryption_check(r, request, volume, &job, why);
+	if (err) {
+		job_clear(&job);
+		return err;
+	}
 	safety_snapshot_inherit(r, &job);
 	*created = true;
 	return job_submit(r, &job, out, why);
@@ -492,31 +518,13 @@ static int new_or_repeat(struct restores *r, const struct restore_request *reque
 	return err;
 }
 
-/* A request that says nothing of encryption asks for that of the backup's volume. */
-static int inherited_encryption_check(struct restores *r, const struct job *job, struct node_why *why)
-{
-	struct backup_info info = {0};
-	char key[POOL_NAME_MAX + 1];
-	snprintf(info.options, sizeof(info.options), "%s", document_text(job->spec, "settings"));
-	const struct restore_volume implied = {
-		.must_be_encrypted = backup_option_get(&info, "master_key", key, sizeof(key))};
-	int err = encryption_check(r, &implied, &job->volume_id, why);
-	if (err)
-		why_hint(why, "the backup is of an encrypted volume; add --no-encrypt to accept this one, or "
-			      "use another name and id");
-	return err;
-}
-
 int restore_new(struct restores *r, const struct restore_request *request,
 		const struct restore_volume *volume, bool *created, struct job *out, struct node_why *why)
 {
 	int err = new_or_repeat(r, request, volume, created, out, why);
 	if (err || *created)
 		return err;
-	if (volume->must_be_encrypted || volume->must_be_plain)
-		err = encryption_check(r, volume, &out->volume_id, why);
-	else if (request->mode != RESTORE_INSTANT || !request->skips_damage) /* that is an order to the job */
-		err = inherited_encryption_check(r, out, why);
+	err = repeat_encryption_check(r, request, volume, out, why);
 	if (err)
 		job_clear(out);
 	return err;
