@@ -73,8 +73,9 @@
 {{- end }}
 
 {{- /* Pods are replaced one at a time, and a node with another secret cannot reach the rest. The daemon ignores white space in it. */}}
-{{- range dig "spec" "template" "spec" "volumes" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node") }}
-  {{- if eq .name "secret" }}
+{{- $storagePods := lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node" }}
+{{- range dig "spec" "template" "spec" "volumes" list $storagePods }}
+  {{- if and (eq .name "secret") (ne (dig "status" "desiredNumberScheduled" 0 $storagePods | int) 1) }}
     {{- $old := .secret.secretName }}
     {{- $new := $.Values.network.existingSecret | default "oxbow-cluster-secret" }}
     {{- $secrets := dict }}
