@@ -123,7 +123,7 @@ _oxbow_options() {
 	"ublk list") echo "--help" ;;
 	"attach") echo "--help --by --as --owner --until-reboot --at --host-nqn --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared --incoming --force" ;;
 	"detach") echo "--help --yes --force --owner --state-dir --links --on" ;;
-	"attachment list") echo "--help --state-dir --links --all" ;;
+	"attachment list") echo "--help --old-names --state-dir --links --all" ;;
 	"attachment keep") echo "--help --state-dir --links" ;;
 	"attachment reap") echo "--help --paths-only --state-dir --links" ;;
 	"attachment link") echo "--help --state-dir" ;;

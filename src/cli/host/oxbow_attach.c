@@ -7,6 +7,7 @@
  */
 #include "oxbow_attach_lease.h"
 #include "oxbow_attach_listing.h"
+#include "oxbow_run.h"
 
 #include "cli/oxbow_verbs.h"
 #include "base/address.h"
@@ -34,6 +35,7 @@ struct work {
 	char *state_dir, *links_dir;
 	char boot_id[UUID_TEXT_LEN + 1];
 	bool is_daemon_silent;
+	uint64_t asked_ns; /* what ask_briefly has taken so far */
 };
 
 static struct work *work_of(struct attach *a)
@@ -56,17 +58,19 @@ static void ask(const struct work *w, const char *method, const char *before, co
 	free(target);
 }
 
-/* For what a command can do without. A daemon that is down or frozen is asked only once. True: the status is 200. */
+/* For what a command can do without. All such calls share one time limit. True: the status is 200. */
 static bool ask_briefly(struct work *w, const char *before, const char *ref, struct answer *out)
 {
 	*out = (struct answer){0};
-	if (w->is_daemon_silent)
+	const uint64_t began_ns = run_clock_ns(), asked_ms = w->asked_ns / NS_PER_MS;
+	if (w->is_daemon_silent || asked_ms >= NAME_TIMEOUT_MS)
 		return false;
 	char *target = target_of(before, ref, "");
-	client_time_limit_set(w->cli->client, NAME_TIMEOUT_MS);
+	client_time_limit_set(w->cli->client, NAME_TIMEOUT_MS - (uint32_t)asked_ms);
 	client_call(w->cli->client, "GET", target, NULL, CLIENT_ONCE, out);
 	client_time_limit_set(w->cli->client, 0);
 	free(target);
+	w->asked_ns += run_clock_ns() - began_ns;
 	w->is_daemon_silent = !out->status;
 	return out->status == 200;
 }
@@ -858,9 +862,9 @@ static void record_collect(void *ctx, const struct attach_record *r, int err)
 	const char *ref = w->cli->arg_count ? w->cli->args[0] : NULL;
 	struct attach_record now = *r;
 	struct uuid id;
-	if (ref && uuid_parse(ref, &id) == 0 && !is_meant(w, r, ref))
-		return;
-	const bool is_renamed = !err && name_update(w, &now);
+	/* Programs ask by UUID, and must not wait for a daemon or a primary that hangs. */
+	const bool needs_no_name = w->cli->values[OPT_OLD_NAMES] || (ref && uuid_parse(ref, &id) == 0);
+	const bool is_renamed = !err && !needs_no_name && name_update(w, &now);
 	/* As for a detach, the old name counts while nothing else has it. */
 	const bool is_old_name = ref && is_renamed && was_called(r, ref) && !was_called(&now, ref);
 	if (is_old_name ? id_ask(w, ref, &id) : ref && !is_meant(w, &now, ref))

@@ -184,7 +184,7 @@ static void look(struct keep *k)
 	if (k->look.pid || now_ns < k->look_ns)
 		return;
 	k->look_ns = now_ns + LOOK_NS;
-	(void)!command_start(k, &k->look, "attachment", "list", false, NULL);
+	(void)!command_start(k, &k->look, "attachment", "list", false, "--old-names");
 }
 
 static void troubles_forget(struct disk *d)

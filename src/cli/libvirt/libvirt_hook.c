@@ -173,7 +173,8 @@ static bool guest_release(struct cli *cli, const struct guest *guest, time_t pat
 	char owner[OWNER_SIZE];
 	struct text errors = {0};
 	for (time_t deadline_s = clock_s() + patience_s;; sleep(1)) {
-		struct run_result list = verb_run(cli, (const char *[]){"attachment", "list", NULL});
+		struct run_result list =
+			verb_run(cli, (const char *[]){"attachment", "list", "--old-names", NULL});
 		const struct js *attachments = js_get(list.body, "attachments");
 		if (!list.is_done && guest->volume_count) /* a user's own libvirt cannot read the list */
 			text_printf(&errors, "oxbow: guest %s: %s\n", guest->name, list.message);
