@@ -6,8 +6,11 @@ int ublk_attach(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "volume", cli->args[0]);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/ublk"), body);
-	if (*js_path_text(a.body, "message"))
-		show_warning(cli, "%s", js_path_text(a.body, "message"));
+	/* A script would go on to format what the link leads to. */
+	if (js_true(js_get(a.body, "is_link_taken")))
+		fail(EXIT_FAILED, "use the device's path, or detach both and attach this one again",
+		     "%s is attached as %s, but the link with its name belongs to another device",
+		     js_path_text(a.body, "volume"), js_path_text(a.body, "device"));
 	show_done(cli, &a, "%s attached as %s: %s", js_path_text(a.body, "volume"),
 		  js_path_text(a.body, "device"), answer_size(&a, "size_bytes"));
 	return answer_done(&a);

@@ -75,7 +75,7 @@ static int links_remove(const char *dir, const char *ours, const char *attached)
 	return err;
 }
 
-/* A link to another device stays for as long as that device does, and one that 'oxbow attach' made keeps its name. */
+/* A link that 'oxbow attach' made stays for as long as its device does. */
 static void link_work(void *arg)
 {
 	struct link_work *w = arg;
@@ -90,14 +90,13 @@ static void link_work(void *arg)
 	ssize_t n = readlink(path, target, sizeof(target) - 1);
 	target[n > 0 ? n : 0] = '\0';
 	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
-	const bool is_left_over =
-		strncmp(target, UBLK_TARGET_OF_DAEMON, strlen(UBLK_TARGET_OF_DAEMON)) == 0 &&
-		access(target, F_OK) != 0;
-	if (w->change == UBLK_LINK_MAKE && (is_ours || is_attached))
+	const bool is_of_daemon = strncmp(target, UBLK_TARGET_OF_DAEMON, strlen(UBLK_TARGET_OF_DAEMON)) == 0;
+	const bool is_wanted = w->change != UBLK_LINK_NAME_GONE;
+	if (is_wanted && (is_ours || is_attached))
 		return;
-	if (is_ours || is_left_over || is_attached)
+	if (is_ours || (is_of_daemon && (w->change == UBLK_LINK_TAKE || access(target, F_OK) != 0)))
 		w->err = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
-	if (!w->err && w->change == UBLK_LINK_MAKE) {
+	if (!w->err && is_wanted) {
 		parents_make(path);
 		w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
 	}

@@ -447,9 +447,8 @@ def the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment():
         old = host.attach("db", "--by", "ublk")
         daemon.api.volume_rename("db", "old")
         replicated_create(daemon, "db")
-        new = daemon.oxbow("ublk", "attach", "db")
+        expect("belongs to another device" in daemon.text("ublk", "attach", "db", status=1), "no word of the link")
         expect_link(old["link"], old["device"], "with a namesake")
-        expect("belongs to another device" in new["warnings"][0], f"{new}")
         daemon.restart()
         expect_link(old["link"], old["device"], "after a restart")
         daemon.oxbow("ublk", "detach", "db")
@@ -457,7 +456,8 @@ def the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment():
 
         host.detach(old["id"])
         old = host.attach("old", "--by", "nvme", "--as", "db")  # of which the daemon has no record
-        new = daemon.oxbow("ublk", "attach", "db")
+        new = daemon.api.call("POST", "/v1/ublk", {"volume": "db"})
+        expect(new["is_link_taken"], f"{new}")
         os.unlink(old["link"])  # as a reboot does
         daemon.restart()
         expect_link(old["link"], new["device"], "before the attachment is made again")
@@ -474,8 +474,8 @@ def a_link_that_the_daemon_made_stays_with_its_device():
         replicated_create(daemon, "db")
         for way in ("nvme", "ublk"):
             expect(host.refused("attach", "db", "--by", way)["error"] == "EXISTS", f"by {way}")
-            host.detach(host.attach("db", "--by", way, "--as", "new")["link"])
-            expect_link("/dev/oxbow/db", old["device"], f"after a namesake by {way}")
+        host.detach(host.attach("db", "--by", "nvme", "--as", "new")["link"])
+        expect_link("/dev/oxbow/db", old["device"], "after a namesake")
         expect(host.attach("old", "--by", "ublk", "--as", "db")["device"] == old["device"], "its own link is refused")
 
 
@@ -485,15 +485,20 @@ def a_link_that_the_daemon_made_outlasts_a_rename_and_restarts():
         old = daemon.oxbow("ublk", "attach", "db")
         daemon.api.volume_rename("db", "old")
         replicated_create(daemon, "db")
-        daemon.oxbow("ublk", "attach", "db")
-        for lost in ((), ("db", "old")):
-            for name in lost:
-                os.unlink(f"/dev/oxbow/{name}")  # as a reboot does
-            daemon.restart()
-            for name in ("db", "old"):
-                expect_link(f"/dev/oxbow/{name}", old["device"], f"after a restart without {lost}")
+
+        def restarts(devices):
+            for lost in ((), devices):
+                for name in lost:
+                    os.unlink(f"/dev/oxbow/{name}")  # as a reboot does
+                daemon.restart()
+                for name, device in devices.items():
+                    expect_link(f"/dev/oxbow/{name}", device, f"after a restart without {list(lost)}")
+        restarts({"db": old["device"], "old": old["device"]})
+        new = daemon.oxbow("ublk", "attach", "db")
+        expect_link("/dev/oxbow/db", new["device"], "after the name's new volume was attached")
+        restarts({"db": new["device"], "old": old["device"]})
         daemon.oxbow("ublk", "detach", "old")
-        expect(not os.listdir("/dev/oxbow"), f"left: {os.listdir('/dev/oxbow')}")
+        expect(os.listdir("/dev/oxbow") == ["db"], f"left: {os.listdir('/dev/oxbow')}")
         daemon.oxbow("ublk", "detach", "db")
 
 

@@ -477,6 +477,7 @@ struct js *show_ublk(const struct ublk_info *a)
 	js_set_u64(o, "size_bytes", a->size_bytes);
 	js_set_u64(o, "block_size_bytes", a->lba_bytes);
 	js_set_bool(o, "read_only", a->read_only);
+	js_set_bool(o, "is_link_taken", a->is_link_taken);
 	js_set_text(o, "message", a->message);
 	return o;
 }

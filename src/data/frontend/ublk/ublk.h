@@ -35,8 +35,12 @@
 
 struct ublk_server;
 
-/* NAME_GONE is about one link. DEVICE_GONE is about every link to the number, whoever made it: the next device may get that. */
-enum ublk_link_change { UBLK_LINK_MAKE, UBLK_LINK_NAME_GONE, UBLK_LINK_DEVICE_GONE };
+enum ublk_link_change {
+	UBLK_LINK_MAKE,
+	UBLK_LINK_TAKE,	      /* also in place of the daemon's link to another device */
+	UBLK_LINK_NAME_GONE,  /* one link of the daemon's */
+	UBLK_LINK_DEVICE_GONE /* every link to the number, whoever made it: the next device may get that */
+};
 
 struct ublk_options {
 	void *ctx;
@@ -62,6 +66,7 @@ struct ublk_info {
 	uint32_t number;		       /* N of /dev/ublkbN, or UBLK_NO_NUMBER */
 	enum ublk_state state;
 	bool read_only;
+	bool is_link_taken; /* the link with its name leads to another device */
 	uint32_t lba_bytes;
 	uint64_t
 		size_bytes; /* the device's: smaller than the volume's if that grew and the kernel cannot follow */

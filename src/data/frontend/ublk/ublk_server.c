@@ -52,7 +52,7 @@ struct attachment {
 	bool has_content;
 	struct engine_content content;		   /* what the caches above the device belong to */
 	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
-	bool has_engine_news, is_link_taken;
+	bool has_engine_news;
 	char link_name[ENGINE_EXPORT_NAME_MAX + 1]; /* the name in the record: a rename does not change it */
 	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
@@ -78,7 +78,7 @@ static void attachment_changed(struct attachment *a)
 
 static void state_set(struct attachment *a, enum ublk_state state, const char *message)
 {
-	const bool is_link_news = !*message && state == UBLK_SERVING && a->is_link_taken;
+	const bool is_link_news = !*message && state == UBLK_SERVING && a->info.is_link_taken;
 	a->info.state = state;
 	snprintf(a->info.message, sizeof(a->info.message), "%s", is_link_news ? LINK_TAKEN_MESSAGE : message);
 	if (!*message)
@@ -163,7 +163,7 @@ static int record_save(struct ublk_server *s)
 static void link_change(struct attachment *a, enum ublk_link_change change)
 {
 	struct ublk_options *o = &a->server->options;
-	if (o->link && strcmp(a->link_name, a->info.name) != 0)
+	if (o->link && *a->link_name && strcmp(a->link_name, a->info.name) != 0)
 		o->link(o->ctx, a->link_name, a->info.number, change);
 	if (o->link && *a->info.name)
 		o->link(o->ctx, a->info.name, a->info.number, change);
@@ -185,6 +185,22 @@ static bool link_make(struct attachment *a, const char *name)
 	return !o->link || o->link(o->ctx, name, a->info.number, UBLK_LINK_MAKE) != OXE_EXISTS;
 }
 
+/* Whoever attaches a name goes on to use its link, so a device whose volume once had that name gives the link up. */
+static bool link_take(struct attachment *a)
+{
+	struct ublk_options *o = &a->server->options;
+	struct attachment *other;
+	if (o->link && o->link(o->ctx, a->info.name, a->info.number, UBLK_LINK_TAKE) == OXE_EXISTS)
+		return false;
+	list_for_each (other, &a->server->attachments, link) {
+		if (other != a && strcmp(other->link_name, a->info.name) == 0) {
+			other->link_name[0] = '\0';
+			a->is_unsaved = true;
+		}
+	}
+	return true;
+}
+
 static void link_name_take(struct attachment *a)
 {
 	memcpy(a->link_name, a->info.name, sizeof(a->link_name));
@@ -195,8 +211,8 @@ static void link_name_take(struct attachment *a)
 static void links_make(struct attachment *a)
 {
 	const bool is_old_taken = strcmp(a->link_name, a->info.name) != 0 && !link_make(a, a->link_name);
-	a->is_link_taken = !link_make(a, a->info.name);
-	if (is_old_taken && !a->is_link_taken)
+	a->info.is_link_taken = a->is_trial ? !link_take(a) : !link_make(a, a->info.name);
+	if (is_old_taken && !a->info.is_link_taken)
 		link_name_take(a);
 }
 

@@ -53,7 +53,7 @@ static int record_save(void *ctx, const char *text)
 static int link_set(void *ctx, const char *name, uint32_t number, enum ublk_link_change change)
 {
 	(void)ctx;
-	char *text = change == UBLK_LINK_MAKE ? t.linked : t.unlinked;
+	char *text = change == UBLK_LINK_MAKE || change == UBLK_LINK_TAKE ? t.linked : t.unlinked;
 	snprintf(text, sizeof(t.linked), "%s %d", name, (int)number);
 	return 0;
 }
