@@ -453,7 +453,8 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         node.oxbow("job", "cancel", job["id"])
         refused(node, "is not encrypted", "backup", "restore", "db@two", "hasty", "--encrypt", "--wait")
         node.api.jobs_wait()
-        refused(node, "add --no-encrypt", "backup", "restore", "db@two", "hasty", "--wait")
+        for more in ((), ("--content-only",)):
+            refused(node, "add --no-encrypt", "backup", "restore", "db@two", "hasty", "--wait", *more)
 
         keys_put(node.key_file)
         node.restart()

@@ -379,21 +379,18 @@ static int absent_give_up(struct restores *r, struct job *job, struct node_why *
 	return err == OXE_BUSY ? 0 : err; /* it has ended meanwhile */
 }
 
-/* For the job of a request that repeats or resumes an earlier one. Saying nothing of encryption asks for that of the backup's volume. */
-static int repeat_encryption_check(struct restores *r, const struct restore_request *request,
-				   const struct restore_volume *volume, const struct job *job,
+/* For a request that repeats or resumes an earlier one. Saying nothing of encryption asks for that of the backup's volume. */
+static int repeat_encryption_check(struct restores *r, const struct restore_volume *volume,
+				   const struct backup_info *backup, const struct uuid *earlier_id,
 				   struct node_why *why)
 {
-	struct backup_info info = {0};
 	char key[POOL_NAME_MAX + 1];
 	if (volume->must_be_encrypted || volume->must_be_plain)
-		return encryption_check(r, volume, &job->volume_id, why);
-	if (request->mode == RESTORE_INSTANT && request->skips_damage) /* that is an order to the job */
-		return 0;
-	snprintf(info.options, sizeof(info.options), "%s", document_text(job->spec, "settings"));
+		return encryption_check(r, volume, earlier_id, why);
 	const struct restore_volume implied = {
-		.must_be_encrypted = backup_option_get(&info, "master_key", key, sizeof(key))};
-	int err = encryption_check(r, &implied, &job->volume_id, why);
+		.must_be_encrypted = backup_option_get(backup, "master_key", key, sizeof(key)) &&
+				     pool_name_check(key) == 0};
+	int err = encryption_check(r, &implied, earlier_id, why);
 	if (err)
 		why_hint(why, "the backup is of an encrypted volume; add --no-encrypt to accept this one, or "
 			      "use another name and id");
@@ -434,12 +431,10 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 			why_hint(why, "choose another name, or replace its content with --into %s", io.name);
 		return OXE_EXISTS;
 	}
-	struct job job = job_for(request, source, &io);
-	err = repeat_encryption_check(r, request, volume, &job, why);
-	if (err) {
-		job_clear(&job);
+	err = repeat_encryption_check(r, volume, &source->info, &io.id, why);
+	if (err)
 		return err;
-	}
+	struct job job = job_for(request, source, &io);
 	safety_snapshot_inherit(r, &job);
 	*created = true;
 	return job_submit(r, &job, out, why);
@@ -524,7 +519,11 @@ int restore_new(struct restores *r, const struct restore_request *request,
 	int err = new_or_repeat(r, request, volume, created, out, why);
 	if (err || *created)
 		return err;
-	err = repeat_encryption_check(r, request, volume, out, why);
+	/* The target is not asked, because the backup may be gone. An order to a running instant restore implies nothing. */
+	struct backup_info backup = {0};
+	if (request->mode != RESTORE_INSTANT || !request->skips_damage)
+		snprintf(backup.options, sizeof(backup.options), "%s", document_text(out->spec, "settings"));
+	err = repeat_encryption_check(r, volume, &backup, &out->volume_id, why);
 	if (err)
 		job_clear(out);
 	return err;
