@@ -410,6 +410,7 @@ def a_list_goes_by_the_name_that_a_volume_or_snapshot_has_now():
         daemon.api.volume_rename("disk", "old")
         expect(names() == ["default/old", "default/old@mon"], f"{names()}")
         expect(names("old") == names("disk") == ["default/old"], "by either name")
+        expect(names("--old-names") == ["default/disk", "default/disk@mon"], "as they were attached")
         daemon.api.volume_create("disk", 16 * MIB)
         expect(not names("disk") and names(attached[0]["link"]) == ["default/old"], "another has the name")
         for one in attached:

@@ -35,7 +35,9 @@ struct work {
 	char *state_dir, *links_dir;
 	char boot_id[UUID_TEXT_LEN + 1];
 	bool is_daemon_silent;
-	uint64_t asked_ns; /* what ask_briefly has taken so far */
+	bool shows_new_names;
+	struct uuid named_id; /* of what has the name that a list was asked for; nil: not known */
+	uint64_t asked_ns;    /* what ask_briefly has taken so far */
 };
 
 static struct work *work_of(struct attach *a)
@@ -861,14 +863,13 @@ static void record_collect(void *ctx, const struct attach_record *r, int err)
 	struct work *w = ctx;
 	const char *ref = w->cli->arg_count ? w->cli->args[0] : NULL;
 	struct attach_record now = *r;
-	struct uuid id;
-	/* Programs ask by UUID, and must not wait for a daemon or a primary that hangs. */
-	const bool needs_no_name = w->cli->values[OPT_OLD_NAMES] || (ref && uuid_parse(ref, &id) == 0);
-	const bool is_renamed = !err && !needs_no_name && name_update(w, &now);
 	/* As for a detach, the old name counts while nothing else has it. */
-	const bool is_old_name = ref && is_renamed && was_called(r, ref) && !was_called(&now, ref);
-	if (is_old_name ? id_ask(w, ref, &id) : ref && !is_meant(w, &now, ref))
+	const bool is_named = !uuid_is_nil(&w->named_id);
+	if (ref && !(is_named && uuid_equal(&r->id, &w->named_id)) &&
+	    (!is_meant(w, r, ref) || (is_named && was_called(r, ref))))
 		return;
+	if (!err && w->shows_new_names)
+		name_update(w, &now);
 	struct js *o = record_js(w, &now, err ? "unreadable" : attach_state(&w->attach, r));
 	if (err)
 		on_note(&w->attach, w->attach.why);
@@ -902,6 +903,12 @@ int attachment_list(struct cli *cli)
 	if (cli->values[OPT_ALL_NODES])
 		return attachment_list_all(cli);
 	work_begin(&w, cli);
+	/* Programs ask by UUID, and must not wait for a primary that hangs. */
+	const char *ref = cli->arg_count ? cli->args[0] : NULL;
+	struct uuid id;
+	w.shows_new_names = !cli->values[OPT_OLD_NAMES] && !(ref && uuid_parse(ref, &id) == 0);
+	if (w.shows_new_names && ref && *ref != '/' && id_ask(&w, ref, &id))
+		w.named_id = id;
 	int err = attach_walk(&w.attach, record_collect, &w);
 	if (err)
 		fail_attach(&w, err);

@@ -124,7 +124,8 @@ static bool is_attached(const struct js *attachment)
 /* Those of one volume, or with NULL all. Listing all asks the kernel and the daemon about each, which is slow on a node with many. */
 static const struct js *attachments_list(struct csi_call *c, const char *volume_id)
 {
-	const char *text = csi_run(c, CSI_WORDS("oxbow", "-o", "json", "attachment", "list", volume_id));
+	const char *text = csi_run(c, CSI_WORDS("oxbow", "-o", "json", "attachment", "list",
+						volume_id ? volume_id : "--old-names"));
 	const struct js *list = js_get(csi_parse(c, text), "attachments");
 	if (!js_is_array(list))
 		csi_fail(c, CSI_INTERNAL, "'oxbow attachment list' did not print a list");
