@@ -210,7 +210,7 @@ def through_its_life(machine, directory):
     expect(machine.ask("systemctl show -p MainPID oxbowd") != before, "an upgrade that does not restart the daemon is none")
     check_data(machine, verifier)
     print("   upgraded")
-    check_removal(machine, "dpkg --remove oxbow oxbow-csi oxbow-client")
+    check_removal(machine, "{ dpkg --remove oxbow && dpkg --remove oxbow-csi oxbow-client; }")
     expect(machine.ask("pgrep oxbowd; systemctl is-active oxbowd") in ("inactive", "failed", "unknown"), "it runs though it was removed")
     machine.run("dpkg -i /debs/newer-*.deb")
     check_data(machine, verifier)
