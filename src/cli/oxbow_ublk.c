@@ -8,7 +8,7 @@ int ublk_attach(struct cli *cli)
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/ublk"), body);
 	/* A script would go on to format what the link leads to. */
 	if (js_true(js_get(a.body, "is_link_taken")))
-		fail(EXIT_FAILED, "use the device's path, or detach both and attach this one again",
+		fail(EXIT_FAILED, "use the device's path, or detach the other and repeat this command",
 		     "%s is attached as %s, but the link with its name belongs to another device",
 		     js_path_text(a.body, "volume"), js_path_text(a.body, "device"));
 	show_done(cli, &a, "%s attached as %s: %s", js_path_text(a.body, "volume"),

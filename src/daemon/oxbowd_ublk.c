@@ -35,6 +35,7 @@ struct link_work {
 	const char *dir, *name;
 	uint32_t number;
 	enum ublk_link_change change;
+	bool is_taken;
 	int err;
 };
 
@@ -75,7 +76,7 @@ static int links_remove(const char *dir, const char *ours, const char *attached)
 	return err;
 }
 
-/* A link that 'oxbow attach' made stays for as long as its device does. */
+/* The daemon's links follow the volumes' names. One that 'oxbow attach' made stays for as long as its device does. */
 static void link_work(void *arg)
 {
 	struct link_work *w = arg;
@@ -91,15 +92,17 @@ static void link_work(void *arg)
 	target[n > 0 ? n : 0] = '\0';
 	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
 	const bool is_of_daemon = strncmp(target, UBLK_TARGET_OF_DAEMON, strlen(UBLK_TARGET_OF_DAEMON)) == 0;
-	const bool is_wanted = w->change != UBLK_LINK_NAME_GONE;
+	const bool is_wanted = w->change == UBLK_LINK_MAKE;
+	struct stat st;
 	if (is_wanted && (is_ours || is_attached))
 		return;
-	if (is_ours || (is_of_daemon && (w->change == UBLK_LINK_TAKE || access(target, F_OK) != 0)))
+	if (is_wanted ? is_of_daemon : is_ours)
 		w->err = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
 	if (!w->err && is_wanted) {
 		parents_make(path);
 		w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
 	}
+	w->is_taken = w->err && is_wanted && stat(path, &st) == 0 && S_ISBLK(st.st_mode);
 }
 
 static int device_link(void *ctx, const char *name, uint32_t number, enum ublk_link_change change)
@@ -111,7 +114,7 @@ static int device_link(void *ctx, const char *name, uint32_t number, enum ublk_l
 	if (w.err)
 		LOG_WARN("ublk.link_failed", "cannot update the link to a device", F_STR("dir", w.dir),
 			 F_STR("name", name), F_ERR(w.err));
-	return w.err;
+	return w.is_taken ? OXE_EXISTS : 0;
 }
 
 /* ---- readiness ------------------------------------------------------------------------------------------------------------ */

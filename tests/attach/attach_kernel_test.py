@@ -465,7 +465,7 @@ def the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment():
         daemon.oxbow("ublk", "detach", "db")
 
 
-def a_link_that_the_daemon_made_stays_with_its_device():
+def an_attachment_does_not_take_a_link_that_the_daemon_made():
     with host_and_daemon() as (host, daemon):
         host.links = "/dev/oxbow"
         replicated_create(daemon, "db")
@@ -477,27 +477,25 @@ def a_link_that_the_daemon_made_stays_with_its_device():
         host.detach(host.attach("db", "--by", "nvme", "--as", "new")["link"])
         expect_link("/dev/oxbow/db", old["device"], "after a namesake")
         expect(host.attach("old", "--by", "ublk", "--as", "db")["device"] == old["device"], "its own link is refused")
+        host.detach("old")
 
 
-def a_link_that_the_daemon_made_outlasts_a_rename_and_restarts():
+def the_daemons_link_leads_to_the_volume_that_was_attached_by_that_name():
     with host_and_daemon() as (_, daemon):
         replicated_create(daemon, "db")
-        old = daemon.oxbow("ublk", "attach", "db")
+        first = daemon.oxbow("ublk", "attach", "db")["device"]
         daemon.api.volume_rename("db", "old")
         replicated_create(daemon, "db")
-
-        def restarts(devices):
-            for lost in ((), devices):
-                for name in lost:
-                    os.unlink(f"/dev/oxbow/{name}")  # as a reboot does
-                daemon.restart()
-                for name, device in devices.items():
-                    expect_link(f"/dev/oxbow/{name}", device, f"after a restart without {list(lost)}")
-        restarts({"db": old["device"], "old": old["device"]})
-        new = daemon.oxbow("ublk", "attach", "db")
-        expect_link("/dev/oxbow/db", new["device"], "after the name's new volume was attached")
-        restarts({"db": new["device"], "old": old["device"]})
-        daemon.oxbow("ublk", "detach", "old")
+        second = daemon.oxbow("ublk", "attach", "db")["device"]
+        expect_link("/dev/oxbow/db", second, "after the name's new volume was attached")
+        daemon.api.volume_rename("db", "new")
+        daemon.api.volume_rename("old", "db")
+        daemon.oxbow("ublk", "attach", "db")
+        expect_link("/dev/oxbow/db", first, "after an attached volume got the name")
+        daemon.restart()
+        expect_link("/dev/oxbow/db", first, "after a restart")
+        expect_link("/dev/oxbow/new", second, "after a restart")
+        daemon.oxbow("ublk", "detach", "new")
         expect(os.listdir("/dev/oxbow") == ["db"], f"left: {os.listdir('/dev/oxbow')}")
         daemon.oxbow("ublk", "detach", "db")
 
@@ -605,8 +603,8 @@ TESTS = [
     each_way_is_taken_when_it_is_asked_for,
     on_epoll_ublk_is_passed_over_and_a_device_of_before_waits_for_io_uring,
     the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment,
-    a_link_that_the_daemon_made_stays_with_its_device,
-    a_link_that_the_daemon_made_outlasts_a_rename_and_restarts,
+    an_attachment_does_not_take_a_link_that_the_daemon_made,
+    the_daemons_link_leads_to_the_volume_that_was_attached_by_that_name,
     no_link_outlasts_a_device_that_the_daemon_removes,
     a_ublk_device_is_shown_by_the_name_that_its_volume_has_now,
     a_detach_says_what_it_left_and_what_it_cannot_know,

@@ -231,6 +231,10 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 	if (err)
 		return err;
 	err = ublk_server_attach_of(n->access->ublk, &volume_id, &id, token, created, out);
+	if (!err && !*created) {
+		name_update(n, out);
+		ublk_server_relink(n->access->ublk, out);
+	}
 	if (!err) {
 		name_update(n, out);
 		return 0;

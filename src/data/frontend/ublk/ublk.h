@@ -36,8 +36,7 @@
 struct ublk_server;
 
 enum ublk_link_change {
-	UBLK_LINK_MAKE,
-	UBLK_LINK_TAKE,	      /* also in place of the daemon's link to another device */
+	UBLK_LINK_MAKE,	      /* also in place of the daemon's link to another device */
 	UBLK_LINK_NAME_GONE,  /* one link of the daemon's */
 	UBLK_LINK_DEVICE_GONE /* every link to the number, whoever made it: the next device may get that */
 };
@@ -48,7 +47,7 @@ struct ublk_options {
 	int (*record_load)(void *ctx, char **text);
 	/* Replace it, atomically and durably. Suspends. */
 	int (*record_save)(void *ctx, const char *text);
-	/* "POOL/VOLUME[@SNAPSHOT]" can be reached as /dev/ublkbN, or no longer. OXE_EXISTS: the name is taken. May suspend. */
+	/* "POOL/VOLUME[@SNAPSHOT]" can be reached as /dev/ublkbN, or no longer. OXE_EXISTS: it leads to another device. May suspend. */
 	int (*link)(void *ctx, const char *name, uint32_t number, enum ublk_link_change change);
 	/* Tells this server's devices from those of other ones on this machine; the same at every start. */
 	const char *identity;
@@ -90,6 +89,8 @@ OX_CHECKED int ublk_server_attach_leased(struct ublk_server *s, const struct uui
 OX_CHECKED int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id,
 				     const struct uuid *id, const struct uuid *token, bool *created,
 				     struct ublk_info *out);
+/* Gives a device the link with info->name, which its volume has now, and updates *info. One that waits gets it when it serves. Suspends. */
+void ublk_server_relink(struct ublk_server *s, struct ublk_info *info);
 /* OXE_BUSY: the device is mounted or otherwise held. `force` takes it away nevertheless. Returns when it is gone. */
 OX_CHECKED int ublk_server_detach(struct ublk_server *s, const struct uuid *id, bool force);
 

@@ -8,7 +8,7 @@
  *
  * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet), what is wanted, with the
  * lease token if the device was made under one, and the name
- * of its link, which a rename does not change ('-': none). A replicated volume's snapshot has its volume's id in place of a pool's
+ * when it was last seen (for people; '-': none). A replicated volume's snapshot has its volume's id in place of a pool's
  * name, which is how its primary is found, and which older releases can read. A volume's name follows REVERTID_REPLACEDNS/, the content
  * that the device's users know.
  */

@@ -53,7 +53,8 @@ struct attachment {
 	struct engine_content content;		   /* what the caches above the device belong to */
 	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
 	bool has_engine_news;
-	char link_name[ENGINE_EXPORT_NAME_MAX + 1]; /* the name in the record: a rename does not change it */
+	char asked_name[ENGINE_EXPORT_NAME_MAX +
+			1];	       /* by which it was attached again, until that is linked */
 	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
 	uint32_t users; /* calls that wait for it: who comes last frees */
@@ -116,7 +117,6 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 				     .number = line->number,
 				     .state = UBLK_STARTING};
 	memcpy(a->info.name, line->name, sizeof(a->info.name));
-	memcpy(a->link_name, line->name, sizeof(a->link_name));
 	a->leaving = line->leaving;
 	a->has_content = line->has_content;
 	a->content = line->content;
@@ -147,7 +147,7 @@ static int record_save(struct ublk_server *s)
 					 .leaving = a->leaving,
 					 .has_content = a->has_content,
 					 .content = a->content};
-		memcpy(line.name, a->link_name, sizeof(line.name));
+		memcpy(line.name, a->info.name, sizeof(line.name));
 		ublk_record_add(&text, &line);
 	}
 	int err = s->options.record_save(s->options.ctx, text_get(&text));
@@ -163,65 +163,31 @@ static int record_save(struct ublk_server *s)
 static void link_change(struct attachment *a, enum ublk_link_change change)
 {
 	struct ublk_options *o = &a->server->options;
-	if (o->link && *a->link_name && strcmp(a->link_name, a->info.name) != 0)
-		o->link(o->ctx, a->link_name, a->info.number, change);
 	if (o->link && *a->info.name)
-		o->link(o->ctx, a->info.name, a->info.number, change);
+		a->info.is_link_taken = o->link(o->ctx, a->info.name, a->info.number, change) == OXE_EXISTS;
 }
 
-/* False: the name is taken. After a reboot no link is there to say so, and devices come up in any order, so the record decides: the
- * name belongs to the first attachment that has it there. */
-static bool link_make(struct attachment *a, const char *name)
+/* Under another name than it had, the old name's link goes. */
+static void name_take(struct attachment *a, const char *new_name)
 {
-	struct ublk_options *o = &a->server->options;
-	const struct attachment *first;
-	list_for_each (first, &a->server->attachments, link) {
-		if (first->leaving || strcmp(first->link_name, name) != 0)
-			continue;
-		if (first != a)
-			return false;
-		break;
-	}
-	return !o->link || o->link(o->ctx, name, a->info.number, UBLK_LINK_MAKE) != OXE_EXISTS;
-}
-
-/* Whoever attaches a name goes on to use its link, so a device whose volume once had that name gives the link up. */
-static bool link_take(struct attachment *a)
-{
-	struct ublk_options *o = &a->server->options;
-	struct attachment *other;
-	if (o->link && o->link(o->ctx, a->info.name, a->info.number, UBLK_LINK_TAKE) == OXE_EXISTS)
-		return false;
-	list_for_each (other, &a->server->attachments, link) {
-		if (other != a && strcmp(other->link_name, a->info.name) == 0) {
-			other->link_name[0] = '\0';
-			a->is_unsaved = true;
-		}
-	}
-	return true;
-}
-
-static void link_name_take(struct attachment *a)
-{
-	memcpy(a->link_name, a->info.name, sizeof(a->link_name));
+	char name[sizeof(a->info.name)];
+	snprintf(name, sizeof(name), "%s", new_name); /* that may be gone after a suspension */
+	if (strcmp(a->info.name, name) == 0)
+		return;
+	if (*a->info.name)
+		LOG_INFO("ublk.renamed", "the volume was renamed, and its device gives up the old name",
+			 F_STR("name", name), F_STR("old_name", a->info.name));
+	link_change(a, UBLK_LINK_NAME_GONE);
+	snprintf(a->info.name, sizeof(a->info.name), "%s", name);
 	a->is_unsaved = true;
 }
 
-/* A renamed volume keeps its link, and gets that of its new name too. */
-static void links_make(struct attachment *a)
+/* Only with a name that was just looked up: it may take the link from a device whose volume once had that name. */
+static void name_publish(struct attachment *a)
 {
-	const bool is_old_taken = strcmp(a->link_name, a->info.name) != 0 && !link_make(a, a->link_name);
-	a->info.is_link_taken = a->is_trial ? !link_take(a) : !link_make(a, a->info.name);
-	if (is_old_taken && !a->info.is_link_taken)
-		link_name_take(a);
-}
-
-/* Once its volume is replicated, a snapshot is recorded without a pool: only then has the record room for the volume's id. */
-static void name_take(struct attachment *a, const char *name)
-{
-	snprintf(a->info.name, sizeof(a->info.name), "%s", name);
-	if (!*a->link_name || (strchr(name, '@') && !strchr(name, '/') && strchr(a->link_name, '/')))
-		link_name_take(a);
+	link_change(a, UBLK_LINK_MAKE);
+	if (a->is_unsaved && record_save(a->server) == 0)
+		a->is_unsaved = false;
 }
 
 static bool is_over(const struct attachment *a)
@@ -312,6 +278,7 @@ static int engine_get(struct attachment *a)
 	}
 	a->info.volume_id = *engine_volume_id(e);
 	ublk_device_engine_set(&a->device, e);
+	*a->asked_name = '\0'; /* the engine's is newer */
 	name_take(a, engine_name(e));
 	return 0;
 }
@@ -439,9 +406,7 @@ static void device_up(struct attachment *a, bool recovered)
 	a->info.size_bytes = spec->size_bytes;
 	a->info.lba_bytes = spec->lba_bytes;
 	a->info.read_only = spec->read_only;
-	links_make(a);
-	if (a->is_unsaved && record_save(a->server) == 0)
-		a->is_unsaved = false;
+	name_publish(a);
 	LOG_INFO(recovered ? "ublk.recovered" : "ublk.attached",
 		 recovered ? "device recovered" : "device attached", F_STR("name", a->info.name),
 		 F_U64("number", a->info.number));
@@ -536,8 +501,10 @@ static void engine_replace(struct attachment *a)
 	engine_let_go(a);
 	while (!is_over(a) && !a->device.ended && (err = engine_get(a)) != 0)
 		pause_before_retry(a, since_ns);
-	if (a->device.engine)
+	if (a->device.engine) {
+		name_publish(a);
 		state_say(a, UBLK_SERVING, size_follow(a));
+	}
 	if (a->device.engine && !a->refusal)
 		LOG_INFO("ublk.resumed", "the volume is served again; I/O resumed",
 			 F_STR("name", a->info.name), F_U64("number", a->info.number));
@@ -557,6 +524,15 @@ static void engine_news_follow(struct attachment *a)
 	state_set(a, UBLK_WAITING, message);
 }
 
+static void asked_name_follow(struct attachment *a)
+{
+	name_take(a, a->asked_name);
+	name_publish(a);
+	if (strcmp(a->asked_name, a->info.name) == 0) /* else another was asked for meanwhile */
+		*a->asked_name = '\0';
+	engine_news_follow(a);
+}
+
 /* While all is well. */
 static void serve(struct attachment *a)
 {
@@ -566,6 +542,8 @@ static void serve(struct attachment *a)
 			engine_replace(a);
 		else if (a->has_engine_news)
 			engine_news_follow(a);
+		else if (*a->asked_name)
+			asked_name_follow(a);
 		else
 			waitq_wait(&a->changed);
 	}
@@ -749,6 +727,21 @@ int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id, c
 	if (*created)
 		err = attach_new(s, volume_id, id, token, &a);
 	return err ? err : attach_wait(a, out);
+}
+
+/* The keeper makes the link, so that none is made after its device has gone. */
+void ublk_server_relink(struct ublk_server *s, struct ublk_info *info)
+{
+	struct attachment *a = attachment_find(s, &info->id);
+	if (!a)
+		return;
+	a->users++;
+	memcpy(a->asked_name, info->name, sizeof(a->asked_name));
+	attachment_changed(a);
+	while (*a->asked_name && !a->ended && a->info.state == UBLK_SERVING)
+		waitq_wait(&a->changed);
+	*info = a->info;
+	attachment_release(a);
 }
 
 int ublk_server_detach(struct ublk_server *s, const struct uuid *id, bool force)

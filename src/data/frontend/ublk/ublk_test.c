@@ -53,7 +53,7 @@ static int record_save(void *ctx, const char *text)
 static int link_set(void *ctx, const char *name, uint32_t number, enum ublk_link_change change)
 {
 	(void)ctx;
-	char *text = change == UBLK_LINK_MAKE || change == UBLK_LINK_TAKE ? t.linked : t.unlinked;
+	char *text = change == UBLK_LINK_MAKE ? t.linked : t.unlinked;
 	snprintf(text, sizeof(t.linked), "%s %d", name, (int)number);
 	return 0;
 }
@@ -462,7 +462,7 @@ WITH_SERVER(a_recovery_lists_the_devices_once)
 	CHECK_EQ(blk_double_listings() - before, 2); /* the other looks for devices that nobody wants */
 }
 
-WITH_SERVER(a_volume_renamed_meanwhile_keeps_its_link_and_gets_that_of_its_new_name)
+WITH_SERVER(a_volume_renamed_meanwhile_is_linked_by_its_new_name_only)
 {
 	char id[UUID_TEXT_LEN + 1];
 	attach(&t.disk);
@@ -470,9 +470,19 @@ WITH_SERVER(a_volume_renamed_meanwhile_keeps_its_link_and_gets_that_of_its_new_n
 	free(t.saved);
 	CHECK(asprintf(&t.saved, "oxbow-ublk 1\n%s 0 attached tank/before\n", uuid_format(&t.disk, id)) > 0);
 	server_start();
-	CHECK_STR(t.unlinked, "");
+	CHECK_STR(t.unlinked, "tank/before 0");
 	CHECK_STR(t.linked, "tank/disk 0");
-	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/before\n"));
+	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/disk\n"));
+}
+
+WITH_SERVER(a_device_that_is_attached_again_by_a_new_name_gets_that_link_and_keeps_its_content)
+{
+	struct ublk_info info = attach(&t.disk);
+	snprintf(info.name, sizeof(info.name), "tank/after");
+	ublk_server_relink(t.server, &info);
+	CHECK_STR(t.unlinked, "tank/disk 0");
+	CHECK_STR(t.linked, "tank/after 0");
+	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/after\n"));
 }
 
 static void attach_fiber(void *arg)
