@@ -863,13 +863,14 @@ static void record_collect(void *ctx, const struct attach_record *r, int err)
 	struct work *w = ctx;
 	const char *ref = w->cli->arg_count ? w->cli->args[0] : NULL;
 	struct attach_record now = *r;
-	/* As for a detach, the old name counts while nothing else has it. */
-	const bool is_named = !uuid_is_nil(&w->named_id);
-	if (ref && !(is_named && uuid_equal(&r->id, &w->named_id)) &&
-	    (!is_meant(w, r, ref) || (is_named && was_called(r, ref))))
+	const bool is_name_in_use = !uuid_is_nil(&w->named_id);
+	const bool has_name = is_name_in_use && uuid_equal(&r->id, &w->named_id);
+	if (ref && !has_name && !is_meant(w, r, ref))
 		return;
-	if (!err && w->shows_new_names)
-		name_update(w, &now);
+	const bool is_renamed = !err && w->shows_new_names && name_update(w, &now);
+	/* As for a detach, the old name counts while nothing else has it. */
+	if (is_renamed && is_name_in_use && !has_name && was_called(r, ref))
+		return;
 	struct js *o = record_js(w, &now, err ? "unreadable" : attach_state(&w->attach, r));
 	if (err)
 		on_note(&w->attach, w->attach.why);
