@@ -93,7 +93,6 @@ static void link_work(void *arg)
 	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
 	const bool is_of_daemon = strncmp(target, UBLK_TARGET_OF_DAEMON, strlen(UBLK_TARGET_OF_DAEMON)) == 0;
 	const bool is_wanted = w->change == UBLK_LINK_MAKE;
-	struct stat st;
 	if (is_wanted && (is_ours || is_attached))
 		return;
 	if (is_wanted ? is_of_daemon : is_ours)
@@ -102,7 +101,7 @@ static void link_work(void *arg)
 		parents_make(path);
 		w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
 	}
-	w->is_taken = w->err && is_wanted && stat(path, &st) == 0 && S_ISBLK(st.st_mode);
+	w->is_taken = w->err && is_wanted && n > 0;
 }
 
 static int device_link(void *ctx, const char *name, uint32_t number, enum ublk_link_change change)

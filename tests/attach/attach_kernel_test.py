@@ -495,7 +495,16 @@ def the_daemons_link_leads_to_the_volume_that_was_attached_by_that_name():
         daemon.restart()
         expect_link("/dev/oxbow/db", first, "after a restart")
         expect_link("/dev/oxbow/new", second, "after a restart")
-        daemon.oxbow("ublk", "detach", "new")
+        snapshots = []
+        for _ in range(2):
+            daemon.api.snapshot_create("new", "now")
+            snapshots.append(daemon.oxbow("ublk", "attach", "new@now")["device"])
+            daemon.api.call("PATCH", "/v1/snapshots/new@now", {"name": f"s{len(snapshots)}"})
+        daemon.oxbow("ublk", "attach", "new@s1")
+        expect_link("/dev/oxbow/new@s1", snapshots[0], "after a snapshot was renamed")
+        expect_link("/dev/oxbow/new@now", snapshots[1], "after another snapshot was attached again")
+        for name in ("new@s1", "new@s2", "new"):
+            daemon.oxbow("ublk", "detach", name)
         expect(os.listdir("/dev/oxbow") == ["db"], f"left: {os.listdir('/dev/oxbow')}")
         daemon.oxbow("ublk", "detach", "db")
 

@@ -231,9 +231,15 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 	if (err)
 		return err;
 	err = ublk_server_attach_of(n->access->ublk, &volume_id, &id, token, created, out);
-	if (!err && !*created) {
+	/* Only a snapshot's primary knows its name. If that is another node, it has just confirmed the name in `ref`. */
+	const char *at = strchr(ref, '@');
+	struct uuid by_id;
+	const bool is_name_confirmed = at && uuid_parse(at + 1, &by_id) != 0;
+	if (!err && !*created && (is_name_confirmed || !strchr(out->name, '@'))) {
+		const size_t volume_len = strcspn(out->name, "@");
+		snprintf(out->name + volume_len, sizeof(out->name) - volume_len, "%s", at ? at : "");
 		name_update(n, out);
-		ublk_server_relink(n->access->ublk, out);
+		err = ublk_server_relink(n->access->ublk, out);
 	}
 	if (!err) {
 		name_update(n, out);

@@ -89,8 +89,9 @@ OX_CHECKED int ublk_server_attach_leased(struct ublk_server *s, const struct uui
 OX_CHECKED int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id,
 				     const struct uuid *id, const struct uuid *token, bool *created,
 				     struct ublk_info *out);
-/* Gives a device the link with info->name, which its volume has now, and updates *info. One that waits gets it when it serves. Suspends. */
-void ublk_server_relink(struct ublk_server *s, struct ublk_info *info);
+/* Gives a device the link with info->name, which its volume has now, and updates *info. Suspends.
+ * OXE_NOTREADY: the device waits, and has its old name until it serves. */
+OX_CHECKED int ublk_server_relink(struct ublk_server *s, struct ublk_info *info);
 /* OXE_BUSY: the device is mounted or otherwise held. `force` takes it away nevertheless. Returns when it is gone. */
 OX_CHECKED int ublk_server_detach(struct ublk_server *s, const struct uuid *id, bool force);
 

@@ -163,6 +163,13 @@ static int record_save(struct ublk_server *s)
 static void link_change(struct attachment *a, enum ublk_link_change change)
 {
 	struct ublk_options *o = &a->server->options;
+	const struct attachment *other;
+	/* After a reboot, another device may have the recorded number, and the link. */
+	list_for_each (other, &a->server->attachments, link) {
+		if (change == UBLK_LINK_NAME_GONE && other != a && other->device.blk &&
+		    other->info.number == a->info.number)
+			return;
+	}
 	if (o->link && *a->info.name)
 		a->info.is_link_taken = o->link(o->ctx, a->info.name, a->info.number, change) == OXE_EXISTS;
 }
@@ -730,18 +737,20 @@ int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id, c
 }
 
 /* The keeper makes the link, so that none is made after its device has gone. */
-void ublk_server_relink(struct ublk_server *s, struct ublk_info *info)
+int ublk_server_relink(struct ublk_server *s, struct ublk_info *info)
 {
 	struct attachment *a = attachment_find(s, &info->id);
 	if (!a)
-		return;
+		return OXE_BUSY;
 	a->users++;
 	memcpy(a->asked_name, info->name, sizeof(a->asked_name));
 	attachment_changed(a);
 	while (*a->asked_name && !a->ended && a->info.state == UBLK_SERVING)
 		waitq_wait(&a->changed);
+	const bool has_name = strcmp(info->name, a->info.name) == 0;
 	*info = a->info;
 	attachment_release(a);
+	return has_name ? 0 : OXE_NOTREADY;
 }
 
 int ublk_server_detach(struct ublk_server *s, const struct uuid *id, bool force)

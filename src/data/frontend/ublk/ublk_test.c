@@ -479,7 +479,7 @@ WITH_SERVER(a_device_that_is_attached_again_by_a_new_name_gets_that_link_and_kee
 {
 	struct ublk_info info = attach(&t.disk);
 	snprintf(info.name, sizeof(info.name), "tank/after");
-	ublk_server_relink(t.server, &info);
+	CHECK_OK(ublk_server_relink(t.server, &info));
 	CHECK_STR(t.unlinked, "tank/disk 0");
 	CHECK_STR(t.linked, "tank/after 0");
 	CHECK(strstr(t.saved, " 0 attached 00000000-0000-0000-0000-000000000000_0/tank/after\n"));
