@@ -254,6 +254,7 @@ def a_disk_without_a_node_in_dev_is_not_taken_away():
         expect(connections(), "it is gone")
         os.mknod(device, 0o600 | stat.S_IFBLK, number)
         host.detach("disk")
+        os.unlink(device)  # the kernel removes only its own nodes, and the next disk with this name may have another number
 
 
 def a_forced_detach_takes_it_away_from_a_mount_whose_daemon_is_gone():
