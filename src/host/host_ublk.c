@@ -25,6 +25,7 @@
  */
 #include "host/host_ublk.h"
 
+#include "base/array.h"
 #include "base/log.h"
 
 #include <dirent.h>
@@ -134,7 +135,7 @@ static int info_get(struct host_ublk *u, uint32_t number, struct rt_blk_info *ou
 
 struct listing {
 	uint32_t *numbers;
-	size_t count, room;
+	size_t count, capacity;
 };
 
 static void listing_work(void *arg)
@@ -143,10 +144,7 @@ static void listing_work(void *arg)
 	struct dirent *entry;
 	DIR *dir = opendir("/sys/class/ublk-char");
 	while (dir && (entry = readdir(dir))) {
-		if (l->count == l->room) {
-			l->room = 2 * l->room + 1;
-			l->numbers = mem_realloc(l->numbers, l->room * sizeof(*l->numbers));
-		}
+		ARRAY_MAKE_SPACE(l->numbers, l->count, l->capacity);
 		if (sscanf(entry->d_name, "ublkc%u", &l->numbers[l->count]) == 1)
 			l->count++;
 	}

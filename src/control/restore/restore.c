@@ -327,6 +327,12 @@ int restore_volume_create(struct restores *r, const struct restore_volume *volum
 	return err;
 }
 
+/* Of the master key that the backup's volume had. False: it was not encrypted. */
+static bool backup_master_key(const struct backup_info *backup, char name[POOL_NAME_MAX + 1])
+{
+	return backup_option_get(backup, "master_key", name, POOL_NAME_MAX + 1) && pool_name_check(name) == 0;
+}
+
 static int volume_create_marked(struct restores *r, const struct restore_request *request,
 				const struct restore_volume *volume, const struct source *source,
 				struct volume_io *io, struct node_why *why)
@@ -336,8 +342,7 @@ static int volume_create_marked(struct restores *r, const struct restore_request
 	sized.spec.size_bytes = u64_or(volume->spec.size_bytes, source->info.size_bytes);
 	sized.spec.lba_bytes = source->info.block_bytes;
 	sized.original = request->takes_settings ? &source->info : NULL;
-	if (!backup_option_get(&source->info, "master_key", sized.master_key, sizeof(sized.master_key)) ||
-	    pool_name_check(sized.master_key))
+	if (!backup_master_key(&source->info, sized.master_key))
 		sized.master_key[0] = '\0';
 	if (sized.spec.size_bytes < source->info.size_bytes)
 		return why_set(why, OXE_INVAL,
@@ -387,9 +392,7 @@ static int repeat_encryption_check(struct restores *r, const struct restore_volu
 	char key[POOL_NAME_MAX + 1];
 	if (volume->must_be_encrypted || volume->must_be_plain)
 		return encryption_check(r, volume, earlier_id, why);
-	const struct restore_volume implied = {
-		.must_be_encrypted = backup_option_get(backup, "master_key", key, sizeof(key)) &&
-				     pool_name_check(key) == 0};
+	const struct restore_volume implied = {.must_be_encrypted = backup_master_key(backup, key)};
 	int err = encryption_check(r, &implied, earlier_id, why);
 	if (err)
 		why_hint(why, "the backup is of an encrypted volume; add --no-encrypt to accept this one, or "

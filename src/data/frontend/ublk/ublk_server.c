@@ -53,8 +53,8 @@ struct attachment {
 	struct engine_content content;		   /* what the caches above the device belong to */
 	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
 	bool has_engine_news;
-	char asked_name[ENGINE_EXPORT_NAME_MAX +
-			1];	       /* by which it was attached again, until that is linked */
+	/* The name by which it was attached again, until that is linked. */
+	char asked_name[ENGINE_EXPORT_NAME_MAX + 1];
 	char trouble[ENGINE_WHY_SIZE]; /* why the last engine had no primary; "": that was not the cause */
 	int trial_err;
 	uint32_t users; /* calls that wait for it: who comes last frees */
@@ -160,16 +160,21 @@ static int record_save(struct ublk_server *s)
 
 /* ---- the engine under a device ------------------------------------------------------------------------------------------- */
 
+/* After a reboot, another device may have the recorded number, and the link. */
+static bool number_is_anothers(const struct attachment *a)
+{
+	const struct attachment *other;
+	list_for_each (other, &a->server->attachments, link)
+		if (other != a && other->device.blk && other->info.number == a->info.number)
+			return true;
+	return false;
+}
+
 static void link_change(struct attachment *a, enum ublk_link_change change)
 {
 	struct ublk_options *o = &a->server->options;
-	const struct attachment *other;
-	/* After a reboot, another device may have the recorded number, and the link. */
-	list_for_each (other, &a->server->attachments, link) {
-		if (change == UBLK_LINK_NAME_GONE && other != a && other->device.blk &&
-		    other->info.number == a->info.number)
-			return;
-	}
+	if (change == UBLK_LINK_NAME_GONE && number_is_anothers(a))
+		return;
 	if (o->link && *a->info.name)
 		a->info.is_link_taken = o->link(o->ctx, a->info.name, a->info.number, change) == OXE_EXISTS;
 }
