@@ -16,6 +16,7 @@ from harness import MIB, wait_until  # noqa: E402
 
 ROUNDS = 4
 MOVES = 12
+SNAPSHOTS = 300
 
 
 def together(nodes, *calls):
@@ -85,7 +86,41 @@ def a_forwarded_call_follows_a_primary_that_moves_meanwhile():
             asker.result()
 
 
-TESTS = [concurrent_changes_of_one_record_all_take_effect, a_forwarded_call_follows_a_primary_that_moves_meanwhile]
+def beside_snapshots(node, *call):
+    """Snapshots of db come and go on a data reactor, so a call that looks at the volume twice may see two states. A refusal raises."""
+    done = threading.Event()
+
+    def repeat():
+        while not done.is_set():
+            node.api.call(*call)
+
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        repeaters = [pool.submit(repeat) for _ in range(3)]
+        try:
+            for _ in range(SNAPSHOTS):
+                node.api.snapshot_create("db", "s")
+                node.api.call("DELETE", "/v1/snapshots/db@s")
+        finally:
+            done.set()
+        for repeater in repeaters:
+            repeater.result()
+
+
+def a_creation_succeeds_although_the_volume_pauses_for_snapshots():
+    with clusters.cluster(pool_bytes=(32 * MIB,) * 3) as (_, nodes):
+        creation = ("POST", "/v1/volumes", {"name": "db", "id": harness.new_id(), "size_bytes": MIB, "copies": "p0,p1,p2"})
+        nodes[0].api.call(*creation)
+        beside_snapshots(nodes[0], *creation)
+
+
+def a_local_volume_is_scrubbed_while_it_gains_snapshots():
+    with clusters.cluster(pool_bytes=(32 * MIB,) * 3) as (_, (node, *_)):
+        node.api.volume_create("db", MIB)
+        beside_snapshots(node, "POST", "/v1/volumes/db/scrub")
+
+
+TESTS = [concurrent_changes_of_one_record_all_take_effect, a_forwarded_call_follows_a_primary_that_moves_meanwhile,
+         a_creation_succeeds_although_the_volume_pauses_for_snapshots, a_local_volume_is_scrubbed_while_it_gains_snapshots]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -300,8 +300,9 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 		for (uint32_t i = 0; !h->report && i < KEYRING_KEYS_MAX; i++)
 			use_of(all, h->node->master_key_ids[i]);
 	}
-	master_keys_use_walk(n, use_count, all);
+	/* In this order, a volume that a pool stores between the two is counted twice instead of not at all. */
 	master_keys_unlisted_walk(n, false, use_count, all);
+	master_keys_use_walk(n, use_count, all);
 	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++) {
 		const struct js *unlisted = js_get(h->report, "unlisted_volumes");
 		for (size_t i = 0; h->report != all->own_report && i < js_length(unlisted); i++)

@@ -1,17 +1,19 @@
 /* scrub_local.c: reads a local volume and its snapshots through. There is nothing to repair from, so damage is only reported. */
 #include "control/scrub/scrub_impl.h"
 
+#include "base/array.h"
 #include "base/log.h"
 #include "rt/pacer.h"
 
 struct layers {
 	struct replica_layer *all;
-	size_t count;
+	size_t count, capacity;
 };
 
 static bool layer_add(void *ctx, const struct snapshot_info *s)
 {
 	struct layers *l = ctx;
+	ARRAY_MAKE_SPACE(l->all, l->count, l->capacity);
 	l->all[l->count] = (struct replica_layer){.id = s->id, .size_bytes = s->size_bytes};
 	memcpy(l->all[l->count++].name, s->name, sizeof(s->name));
 	return true;
@@ -101,11 +103,11 @@ int scrub_local(struct scrub_run *run)
 	int err = volume_get(p->pool, &run->volume_id, &info);
 	if (err)
 		return pool_leave(p, err);
-	struct layers l = {.all = mem_zalloc((info.snapshot_count + 1) * sizeof(*l.all))};
+	struct layers l = {0}; /* the pool's reactor may have added a snapshot since `info` */
 	snapshot_walk(p->pool, &run->volume_id, layer_add, &l);
-	assert(l.count <= info.snapshot_count);
 	pool_leave(p, 0);
-	l.all[l.count].size_bytes = info.size_bytes;
+	ARRAY_MAKE_SPACE(l.all, l.count, l.capacity);
+	l.all[l.count] = (struct replica_layer){.size_bytes = info.size_bytes};
 
 	size_t first;
 	const uint64_t from_bytes = scrub_position_find(&run->progress.position, l.all, l.count, &first);

@@ -195,6 +195,8 @@ static void limit_free(struct engine_limit *l)
 static void forget_the_gone(struct engines *set)
 {
 	struct engine_limit *l, *tmp;
+	if (set->is_adopting) /* a volume that becomes replicated seems gone for a moment */
+		return;
 	list_for_each_safe (l, tmp, &set->limits, link) {
 		if (engine_target_exists(&l->target) || engines_is_open(set, &l->target.id))
 			continue;

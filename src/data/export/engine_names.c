@@ -93,6 +93,7 @@ static int resolve_in_mirror(struct engine_target *out, const char *snapshot)
 	format_full(out->name, NULL, out->mirror->name, snapshot);
 	if (!snapshot[0])
 		return 0;
+	RT_CLAIM(mirror_reactor(out->mirror->mirror)); /* it learns its snapshots as it begins to serve */
 	int err = engine_mirror_snapshot(out->mirror, snapshot, NULL, &found);
 	if (err == 0)
 		out->id = found.id;

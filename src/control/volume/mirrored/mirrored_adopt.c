@@ -80,6 +80,7 @@ static int fitness_check(struct pool *pool, const struct uuid *id, struct node_w
 	struct volume_info v;
 	struct pool_stats stats;
 	int err = notes_check(pool, id);
+	RT_CLAIM(pool_reactor(pool)); /* the count of snapshots is compared with the chain */
 	pool_stats(pool, &stats);
 	if (!err)
 		err = stats.catalog_damaged ? OXE_CORRUPT : volume_get(pool, id, &v);

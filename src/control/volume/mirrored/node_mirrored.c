@@ -175,36 +175,26 @@ int mirrored_engine_leave(struct mirrored *v, int err)
 	return err;
 }
 
-/* And everybody can know it: until then its origin's snapshot is not deleted. */
-static bool serves_on_record(struct node *n, const struct uuid *id)
-{
-	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
-	return serves(n, id) && f && f->state != FACT_CREATING;
-}
-
-static bool is_ours(const struct node *n, const struct uuid *id)
-{
-	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
-	return f && uuid_equal(&f->home_id, &n->id);
-}
-
 int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *why)
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
-	const struct fact_volume *f;
-	while (is_ours(n, id) && !serves_on_record(n, id) &&
-	       rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns)) {
-		struct mirrored *v = mirrored_find(n, id);
-		if (v && v->has_condition && v->failures > 3)
-			break;
+	for (;;) {
+		/* Asked once for each decision: the engine runs on another thread, and pauses for every snapshot and change of replicas. */
+		const bool is_served = serves(n, id);
+		const struct fact_volume *f = facts_volume(&n->meta->facts, id);
+		const struct mirrored *v = mirrored_find(n, id);
+		const bool is_ours = f && uuid_equal(&f->home_id, &n->id);
+		const bool gives_up = !is_ours || (v && v->has_condition && v->failures > 3) ||
+				      rt_now_ns(n->options.rt) >= node_meta_deadline_ns(n, deadline_ns);
+		/* Until the record says that it is created, its origin's snapshot cannot be deleted. */
+		if (is_served && (gives_up || f->state != FACT_CREATING))
+			return 0;
+		if (!f)
+			return why_set(why, OXE_NOENT, "the volume was just deleted");
+		if (gives_up)
+			return is_ours ? mirrored_waits(n, f, why) : mirrored_elsewhere(n, f, why);
 		fiber_sleep(LOOK_NS);
 	}
-	if (serves(n, id))
-		return 0;
-	f = facts_volume(&n->meta->facts, id);
-	if (!f)
-		return why_set(why, OXE_NOENT, "the volume was just deleted");
-	return uuid_equal(&f->home_id, &n->id) ? mirrored_waits(n, f, why) : mirrored_elsewhere(n, f, why);
 }
 
 int mirrored_engine_said(struct node_why *why, int err, const char *name, const char *what)

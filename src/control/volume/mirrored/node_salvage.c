@@ -137,10 +137,13 @@ static void serve_wait(struct mirrored *v)
 {
 	struct node *n = v->node;
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
-	while (!serves(v) && rt_now_ns(n->options.rt) < deadline_ns)
+	while (!serves(v)) {
+		if (rt_now_ns(n->options.rt) >= deadline_ns)
+			return;
 		fiber_sleep(LOOK_NS);
+	}
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
-	if (!serves(v) || !f || mirror_size_bytes(v->mirror) >= f->size_bytes)
+	if (!f || mirror_size_bytes(v->mirror) >= f->size_bytes)
 		return;
 	int err = mirror_grow(v->mirror, f->size_bytes);
 	LOG_INFO("volume.salvaged_grown", "Grew the salvaged replica to the size of its volume.",
