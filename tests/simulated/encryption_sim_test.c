@@ -165,6 +165,36 @@ TEST(a_metastore_that_is_restored_to_before_a_rotation_loses_no_key)
 	scenario_play(restore_plot, 10);
 }
 
+/* The restored record can be unwrapped, because the old key is destroyed only after the nodes have served the volume again. */
+static void restore_with_both_keys_plot(void)
+{
+	story_begin();
+	const uint64_t revision = meta_memory_revision(w.store);
+	key_files_set(1, 0);
+	AWAIT(rotation_says("\"is_complete\":true"));
+	if (scenario.variant % 2) { /* so the replicas also know a later in-sync set */
+		fault_inject(KILL, a);
+		health_await();
+	}
+	machines_for_each (m)
+		machine_kill(m, 0);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	for (uint32_t i = 1; i <= w.machine_count; i++) {
+		machine_start(&w.machines[i % w.machine_count]);
+		fiber_sleep(scenario.variant / 2 * FAULT_NS);
+	}
+	volume_check();
+	health_await();
+	key_files_set(1, 1);
+	story_end();
+}
+
+TEST(a_metastore_that_is_restored_while_both_keys_are_present_does_not_undo_a_rotation)
+{
+	scenario_play(restore_with_both_keys_plot, 4);
+}
+
 static void deleted_plot(void)
 {
 	story_begin();

@@ -8,6 +8,7 @@
  *     none     the record's key cannot be unwrapped, and a replica's can    record that one: the restore undid a rotation
  *              nor can any replica's, and a live node has the master key    make that node the primary
  *     runs     an in-sync replica is of a later volume with this id         record its key, or that it has none, and start again
+ *              an in-sync replica has it under the master key's successor   record that one, and start again: the restore undid a rotation
  *              the record has another key                                   record the engine's
  *              a successor was requested, and all live nodes have it        wrap the data key with that
  */
@@ -149,8 +150,15 @@ bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept)
 {
 	struct mirrored *v = mirrored_find(node, &kept->view.volume_id);
 	struct mirrored_key later;
-	if (!v || kept_key_decode(kept, &later) || later.created_wall_ns <= v->key.created_wall_ns ||
+	if (!v || kept_key_decode(kept, &later) || later.created_wall_ns < v->key.created_wall_ns ||
 	    volume_keys_equal(&later.key, &v->key.key))
+		return true;
+	/* Only a rotation wraps a key with the successor, and its user may have been told to destroy the old master key. */
+	const struct keyring *ring = engines_keyring(v->node->options.engines);
+	const struct master_key *next = keyring_successor(ring, v->key.key.master_id);
+	const bool was_rotated =
+		next && next->id == later.key.master_id && keyring_can_unwrap(ring, &later.key);
+	if (later.created_wall_ns == v->key.created_wall_ns && !was_rotated)
 		return true;
 	v->key = later;
 	v->key.needs_new_engine = true;
