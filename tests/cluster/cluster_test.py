@@ -216,6 +216,10 @@ def snapshots_are_listed_by_the_home_and_elsewhere_not_known_rather_than_none():
         expect([v["snapshot_count"] for v in nodes[1].api.volumes()] == [None], "another node counts them")
         everything = nodes[1].api.call("GET", "/v1/snapshots")
         expect([s["name"] for s in everything["snapshots"]] == ["s1"] and everything["left_out"] == [], f"{everything}")
+        nodes[0].api.snapshot_create("db", "s10")
+        for node in nodes[:2]:
+            named = node.api.call("GET", "/v1/snapshots?name=s1")
+            expect([s["name"] for s in named["snapshots"]] == ["s1"] and named["left_out"] == [], f"{node.name}: {named}")
         nodes[0].kill()
         everything = nodes[1].api.call("GET", "/v1/snapshots")
         expect(everything == {"snapshots": [], "left_out": ["db"]}, f"{everything}")

@@ -466,6 +466,14 @@ def a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder():
         expect(is_admitted(back, incoming) and not is_admitted(back, held), "an old primary undid the hand-over")
 
 
+def the_snapshots_of_an_old_primary_are_listed_by_name():
+    with mixed((OLD, NEW, NEW)) as c:
+        for name in ("s1", "s2"):
+            c.snapshot(name, c.nodes[0])
+        named = c.nodes[1].api.call("GET", "/v1/snapshots?name=s2")
+        expect([s["name"] for s in named["snapshots"]] == ["s2"] and named["left_out"] == [], f"{named}")
+
+
 def health_covers_the_volumes_of_an_old_node():
     with mixed((OLD, NEW, NEW), options=health_test.PATIENT) as c:
         old, new, other = c.nodes
@@ -572,6 +580,7 @@ TESTS = [
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,
     a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits,
+    the_snapshots_of_an_old_primary_are_listed_by_name,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
     a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_again,
     the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,

@@ -482,7 +482,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, .creates = true, ANY_NODE, .body = {NAME, ID},
 	 .statuses = "200 201 404 409 507"},
 
-	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .lists = LISTS_RECORDS, .query = {{"home", FIELD_BOOL, false}}, .statuses = "200"},
+	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .lists = LISTS_RECORDS, .query = {{"home", FIELD_BOOL, false}, {"name", FIELD_NAME, false}}, .statuses = "200"},
 	{"GET",    "/v1/snapshots/{snapshot}", snapshot_show, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, ANY_NODE, .body = {NAME}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},

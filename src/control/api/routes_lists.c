@@ -4,6 +4,8 @@
  */
 #include "control/api/route.h"
 
+#include "control/record/document.h"
+
 /* ---- snapshots -------------------------------------------------------------------------------------------------------------- */
 
 /* A mirrored volume's snapshots are known to its home. */
@@ -14,6 +16,7 @@ struct left_out {
 
 struct snapshot_list {
 	struct call *c;
+	const char *name; /* of the snapshots that are wanted; NULL: all */
 	struct js *list;
 	struct left_out *left;
 	size_t left_count, left_room;
@@ -22,7 +25,8 @@ struct snapshot_list {
 static bool push_snapshot(void *ctx, const struct node_snapshot *s)
 {
 	struct snapshot_list *l = ctx;
-	js_push(l->list, show_snapshot(l->c->api->node, s));
+	if (!l->name || strcmp(s->info.name, l->name) == 0)
+		js_push(l->list, show_snapshot(l->c->api->node, s));
 	return true;
 }
 
@@ -61,10 +65,20 @@ static struct js *left_out_ask(struct snapshot_list *l)
 	struct elsewhere *homes = mem_zalloc(sizeof(*homes));
 	for (size_t i = 0; i < l->left_count; i++)
 		elsewhere_put(homes, &l->left[i].home_id);
+	const struct facts *facts = node_facts(l->c->api->node);
+	for (uint32_t i = 0; l->name && facts && i < homes->count; i++) {
+		const struct fact_node *home = facts_node(facts, &homes->of[i].id);
+		if (home && home->release >= RELEASE_0_3) /* older ones refuse the filter */
+			homes->of[i].target = mem_printf("/v1/snapshots?home=true&name=%s", l->name);
+	}
 	elsewhere_get(l->c, homes, "/v1/snapshots?home=true");
 	for (uint32_t i = 0; i < homes->count; i++) {
 		const struct js *snapshots = js_get(homes->of[i].answer, "snapshots");
-		js_push_all(l->list, snapshots);
+		for (size_t k = 0; l->name && k < js_length(snapshots); k++)
+			if (strcmp(document_text(js_at(snapshots, k), "name"), l->name) == 0)
+				js_push(l->list, js_copy(js_at(snapshots, k)));
+		if (!l->name)
+			js_push_all(l->list, snapshots);
 		js_push_all(names, js_get(homes->of[i].answer, "left_out"));
 		l->c->shown += (unsigned)js_length(snapshots);
 	}
@@ -78,9 +92,12 @@ static struct js *left_out_ask(struct snapshot_list *l)
 
 int snapshots_list(struct call *c)
 {
-	if (call_memory_take(c, api_object_counts(c->api).layers * SHOWN_SNAPSHOT_BYTES))
+	const char *name = arg_text_or_null(c, "name");
+	const struct object_counts counts = api_object_counts(c->api);
+	const uint64_t most = name ? u64_min(counts.layers, counts.local + counts.replicated) : counts.layers;
+	if (call_memory_take(c, most * SHOWN_SNAPSHOT_BYTES))
 		return OXE_NOMEM;
-	struct snapshot_list l = {.c = c, .list = js_array()};
+	struct snapshot_list l = {.c = c, .name = name, .list = js_array()};
 	/* A volume that another node has just created must be listed, or named as left out. */
 	if (!arg_bool(c, "home"))
 		node_facts_catch_up(c->api->node);
