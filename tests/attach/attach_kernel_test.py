@@ -20,6 +20,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from attach import attach_test  # noqa: E402
+import encryption  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_test import call, mounted  # noqa: E402
@@ -219,6 +220,17 @@ def a_host_that_has_to_come_through_tls_is_told_what_it_lacks():
         refusal = host.refused("attach", "disk", "--by", "nvme", "--tls-key-file", "/tmp/key")
         expect("tlshd" in refusal["hint"], f"{refusal}")  # nvmf_tls_kernel_test.py has one
         host.expect_nothing("refused")
+
+
+def a_missing_master_key_is_named():
+    key_file = "/tmp/master.key"
+    encryption.keys_put(key_file, encryption.OLD)
+    with host_and_daemon(options=(f"--nvme=tcp:{ADDRESS}", f"--master-key-file={key_file}")) as (host, daemon):
+        daemon.oxbow("volume", "create", "db", "--size", "1M", "--encrypt")
+        os.unlink(key_file)
+        daemon.restart()
+        error = host.refused("attach", "db", "--by", "nvme")
+        expect(f"lacks master key {encryption.key_id(encryption.OLD).hex()}" in error["message"], f"{error}")
 
 
 def a_detach_does_not_need_the_daemon():
@@ -510,6 +522,19 @@ def the_daemons_link_leads_to_the_volume_that_was_attached_by_that_name():
         daemon.oxbow("ublk", "detach", "db")
 
 
+def the_daemons_link_follows_the_name_also_to_an_attachment_with_another_link():
+    with host_and_daemon() as (host, daemon):
+        host.links = "/dev/oxbow"
+        replicated_create(daemon, "db")
+        daemon.oxbow("ublk", "attach", "db")
+        daemon.api.volume_rename("db", "old")
+        replicated_create(daemon, "db")
+        new = host.attach("db", "--by", "ublk", "--as", "new")
+        for link in ("/dev/oxbow/db", "/dev/oxbow/new"):
+            expect_link(link, new["device"], "after the name's new volume was attached")
+        daemon.oxbow("ublk", "detach", "old")
+
+
 def no_link_outlasts_a_device_that_the_daemon_removes():
     with host_and_daemon("raw", "other") as (host, daemon):
         host.links = "/dev/oxbow"
@@ -601,6 +626,7 @@ TESTS = [
     a_volume_of_another_hosts_daemon_is_attached_by_its_uuid,
     a_secret_is_read_from_a_file_and_without_it_nothing_is_left,
     a_host_that_has_to_come_through_tls_is_told_what_it_lacks,
+    a_missing_master_key_is_named,
     a_detach_does_not_need_the_daemon,
     a_daemon_that_stands_still_does_not_hold_a_detach_up_for_good,
     a_disk_without_a_node_in_dev_is_not_taken_away,
@@ -615,6 +641,7 @@ TESTS = [
     the_daemon_leaves_the_link_of_a_renamed_volume_to_its_attachment,
     an_attachment_does_not_take_a_link_that_the_daemon_made,
     the_daemons_link_leads_to_the_volume_that_was_attached_by_that_name,
+    the_daemons_link_follows_the_name_also_to_an_attachment_with_another_link,
     no_link_outlasts_a_device_that_the_daemon_removes,
     a_ublk_device_is_shown_by_the_name_that_its_volume_has_now,
     a_detach_says_what_it_left_and_what_it_cannot_know,

@@ -775,6 +775,14 @@ static int incomplete_explain(struct work *w, const struct attach_record *r, con
 	return OXE_BUSY;
 }
 
+/* NVMe cannot tell a host why it is refused. */
+static void missing_key_explain(struct work *w, const struct attach_record *r, const struct found *f)
+{
+	snprintf(w->attach.why, sizeof(w->attach.why), "cannot attach %s: its node lacks master key %s",
+		 r->volume, js_path_text(f->volume.body, "encryption.master_key_id"));
+	snprintf(w->attach.hint, sizeof(w->attach.hint), "see 'oxbow volume why %s'", r->volume);
+}
+
 static int volume_make(struct work *w, struct attach_record *r, const char *owner)
 {
 	struct found f;
@@ -795,7 +803,10 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 			err = attach_make(&w->attach, r, owner, true);
 		else
 			err = any_way_make(w, &f, r, owner);
-		if (err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn && !*r->tls_key_file)
+		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
+		if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
+			missing_key_explain(w, r, &f);
+		else if (is_refused && !*r->tls_key_file)
 			tls_explain(w, r);
 	} else {
 		err = known_make(w, &f, owner, r);
