@@ -180,9 +180,11 @@ static void restore_with_both_keys_plot(void)
 		machine_kill(m, 0);
 	meta_memory_outage(w.store, NS_PER_S);
 	meta_memory_restore(w.store, revision);
+	if (scenario.variant == 4) /* the next rotation is being prepared */
+		key_files_set(2, 0);
 	for (uint32_t i = 1; i <= w.machine_count; i++) {
 		machine_start(&w.machines[i % w.machine_count]);
-		fiber_sleep(scenario.variant / 2 * FAULT_NS);
+		fiber_sleep(scenario.variant & 2 ? FAULT_NS : 0);
 	}
 	volume_check();
 	health_await();
@@ -192,7 +194,7 @@ static void restore_with_both_keys_plot(void)
 
 TEST(a_metastore_that_is_restored_while_both_keys_are_present_does_not_undo_a_rotation)
 {
-	scenario_play(restore_with_both_keys_plot, 4);
+	scenario_play(restore_with_both_keys_plot, 5);
 }
 
 static void deleted_plot(void)

@@ -8,7 +8,7 @@
  *     none     the record's key cannot be unwrapped, and a replica's can    record that one: the restore undid a rotation
  *              nor can any replica's, and a live node has the master key    make that node the primary
  *     runs     an in-sync replica is of a later volume with this id         record its key, or that it has none, and start again
- *              an in-sync replica has it under the master key's successor   record that one, and start again: the restore undid a rotation
+ *              an in-sync replica has it under a newer master key           record that one, and start again: the restore undid a rotation
  *              the record has another key                                   record the engine's
  *              a successor was requested, and all live nodes have it        wrap the data key with that
  */
@@ -153,11 +153,11 @@ bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept)
 	if (!v || kept_key_decode(kept, &later) || later.created_wall_ns < v->key.created_wall_ns ||
 	    volume_keys_equal(&later.key, &v->key.key))
 		return true;
-	/* Only a rotation wraps a key with the successor, and its user may have been told to destroy the old master key. */
+	/* Newer master keys come first in the ring. The user who rotated may have been told to destroy the older one. */
 	const struct keyring *ring = engines_keyring(v->node->options.engines);
-	const struct master_key *next = keyring_successor(ring, v->key.key.master_id);
-	const bool was_rotated =
-		next && next->id == later.key.master_id && keyring_can_unwrap(ring, &later.key);
+	const struct master_key *ours = keyring_find(ring, v->key.key.master_id);
+	const bool was_rotated = keyring_can_unwrap(ring, &later.key) &&
+				 (!ours || keyring_find(ring, later.key.master_id) < ours);
 	if (later.created_wall_ns == v->key.created_wall_ns && !was_rotated)
 		return true;
 	v->key = later;
