@@ -65,11 +65,10 @@ static struct js *left_out_ask(struct snapshot_list *l)
 	struct elsewhere *homes = mem_zalloc(sizeof(*homes));
 	for (size_t i = 0; i < l->left_count; i++)
 		elsewhere_put(homes, &l->left[i].home_id);
-	const struct facts *facts = node_facts(l->c->api->node);
-	for (uint32_t i = 0; l->name && facts && i < homes->count; i++) {
-		const struct fact_node *home = facts_node(facts, &homes->of[i].id);
-		if (home && home->release >= RELEASE_0_3) /* older ones refuse the filter */
-			homes->of[i].target = mem_printf("/v1/snapshots?home=true&name=%s", l->name);
+	if (l->name) { /* a node before 0.3.0 refuses this, and is asked again for all */
+		char *filtered = mem_printf("/v1/snapshots?home=true&name=%s", l->name);
+		elsewhere_get(l->c, homes, filtered);
+		free(filtered);
 	}
 	elsewhere_get(l->c, homes, "/v1/snapshots?home=true");
 	for (uint32_t i = 0; i < homes->count; i++) {

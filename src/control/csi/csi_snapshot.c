@@ -112,6 +112,7 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 	const struct js *own = csi_snapshots(c, volume_id), *snapshot = named_find(own, &first_id);
 	if (snapshot)
 		return snapshot;
+	/* The cluster may have millions. One that was renamed on another volume has given up the name. */
 	const char *filtered = csi_text(c, "/v1/snapshots?name=%s", csi_name_of(c, name, &first_id));
 	const struct js *others = csi_ask_or(c, "GET", filtered, NULL, 400);
 	if (!others) /* a daemon before 0.3.0 has no filter */
