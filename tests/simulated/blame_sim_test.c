@@ -240,6 +240,25 @@ STORY(a_cut_of_the_primary_that_ends_at_any_moment_costs_no_other_replica, 14, 3
 	CHECK(io.is_done && !strpbrk(removed, "bc"));
 }
 
+/* The write has waited for c before the cut, which uses up much of the time for which b is spared. */
+STORY(a_primary_that_is_cut_off_while_a_write_waits_for_a_hung_disk_keeps_its_successors_replica, 50, 4)
+{
+	static struct write io;
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(c->sim_node, WORLD_DISK_PATH));
+	volume_make("a,b,c");
+	disk->stall_one_in = 1;
+	disk->stall_ns = 3 * PROGRESS_NS;
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	fiber_sleep(variant * 100 * NS_PER_MS);
+	storage_cut(a);
+	AWAIT(PROGRESS_NS, io.is_done && primary() == b);
+	fiber_sleep(NS_PER_S);
+	CHECK(!strchr(removed, 'b'));
+	if (*removed) /* else b waits for a or c, which are a majority (V22) */
+		write_within(PROGRESS_NS, false);
+}
+
 static const struct uuid remote_id = {{2, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
 
 static void remote_read_main(void *arg)

@@ -128,7 +128,8 @@ OX_CHECKED int mirror_new(struct rt *rt, const struct mirror_options *options, s
 OX_CHECKED int mirror_wait(struct mirror *m, uint64_t deadline_ns);
 /* Somebody waits for it to serve without calling mirror_wait: a dormant engine goes on. Does not suspend. */
 void mirror_wake(struct mirror *m);
-/* In-sync replicas whose silence may be this node's fault. They stay in the set while the volume is idle, and until a request has waited for wait_ns. */
+/* In-sync replicas whose silence may be this node's fault. They stay in the set while the volume is idle or being handed over,
+ * and until a request has waited for wait_ns. */
 struct mirror_spared {
 	uint64_t wait_ns;
 	size_t count;

@@ -49,12 +49,13 @@ static bool is_idle(const struct mirror *m)
 	       !(mirror_copies_open(m) & ~mirror_copies_members(m));
 }
 
+/* A removal during the hand-over could leave the next primary with no in-sync replica that it reaches. */
 bool mirror_copy_is_spared(const struct copy *c)
 {
 	const struct mirror *m = c->m;
 	for (uint32_t i = 0; i < m->spared.count; i++)
 		if (uuid_equal(&m->spared.pool_ids[i], &c->pool_id) && may_be_unreachable(c))
-			return mirror_stall_waited_ns(m) < m->spared.wait_ns ||
+			return m->is_handing_over || mirror_stall_waited_ns(m) < m->spared.wait_ns ||
 			       (c->session != MIRROR_OPEN && is_idle(m));
 	return false;
 }

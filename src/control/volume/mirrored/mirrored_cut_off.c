@@ -25,6 +25,9 @@
 #define SPARE_NS   (7 * NS_PER_S) /* leaves time for a removal within the Progress bound */
 #define REVIEW_NS  (3 * NS_PER_S)
 
+/* A request may have waited 5 s for a hung replica before the cut. That one is removed first, once the calls to the others have timed out. */
+#define SPARE_CUT_OFF_NS (9 * NS_PER_S)
+
 static bool may_return_to(const struct mirrored *v, const struct fact_volume *f, const struct uuid *node_id,
 			  bool is_new_fault)
 {
@@ -169,7 +172,8 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 		if (is_isolated)
 			spared.wait_ns = SPARE_NS;
 		else if (self.is_in_doubt && successor_on_network(v, f, s, &r))
-			spared.wait_ns = SPARE_NS + given_fail_over_ns(n);
+			spared.wait_ns = (self.verdict == REACH_CUT_OFF ? SPARE_CUT_OFF_NS : SPARE_NS) +
+					 given_fail_over_ns(n);
 	}
 	if (memcmp(&spared, &v->spared, sizeof(spared)) != 0) {
 		v->spared = spared;
