@@ -51,8 +51,23 @@ static void parents_make(char *path)
 	}
 }
 
+/* Also removes the folders below `root` that this empties: each would be in the way of a volume with its name. */
+static int link_remove(const char *root, const char *path)
+{
+	char parent[PATH_MAX];
+	if (unlink(path) && errno != ENOENT)
+		return err_from_errno(errno);
+	snprintf(parent, sizeof(parent), "%s", path);
+	for (char *slash; (slash = strrchr(parent, '/')) && (size_t)(slash - parent) > strlen(root);) {
+		*slash = '\0';
+		if (rmdir(parent) != 0)
+			break;
+	}
+	return 0;
+}
+
 /* Of the links in `dir` and below it, those with either target. */
-static int links_remove(const char *dir, const char *ours, const char *attached)
+static int links_remove(const char *root, const char *dir, const char *ours, const char *attached)
 {
 	char *path, target[32];
 	DIR *d = opendir(dir);
@@ -65,9 +80,9 @@ static int links_remove(const char *dir, const char *ours, const char *attached)
 		target[n > 0 ? n : 0] = '\0';
 		int failed = 0;
 		if (strcmp(target, ours) == 0 || strcmp(target, attached) == 0)
-			failed = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
+			failed = link_remove(root, path);
 		else if (lstat(path, &st) == 0 && S_ISDIR(st.st_mode))
-			failed = links_remove(path, ours, attached);
+			failed = links_remove(root, path, ours, attached);
 		err = err ? err : failed;
 		free(path);
 	}
@@ -85,7 +100,7 @@ static void link_work(void *arg)
 	snprintf(ours, sizeof(ours), UBLK_TARGET_OF_DAEMON "%u", w->number);
 	snprintf(attached, sizeof(attached), UBLK_TARGET_OF_ATTACH "%u", w->number);
 	if (w->change == UBLK_LINK_DEVICE_GONE) {
-		w->err = links_remove(w->dir, ours, attached);
+		w->err = links_remove(w->dir, w->dir, ours, attached);
 		return;
 	}
 	ssize_t n = readlink(path, target, sizeof(target) - 1);
@@ -96,10 +111,13 @@ static void link_work(void *arg)
 	if (is_wanted && (is_ours || is_attached))
 		return;
 	if (is_wanted ? is_of_daemon : is_ours)
-		w->err = unlink(path) && errno != ENOENT ? err_from_errno(errno) : 0;
+		w->err = link_remove(w->dir, path);
 	if (!w->err && is_wanted) {
-		parents_make(path);
-		w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
+		w->err = OXE_NOENT;
+		for (int i = 0; i < LINK_TRIES && w->err == OXE_NOENT; i++) {
+			parents_make(path);
+			w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
+		}
 	}
 	w->is_taken = w->err && is_wanted && n > 0;
 }

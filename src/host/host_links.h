@@ -8,4 +8,7 @@
 #define UBLK_TARGET_OF_DAEMON "/dev/ublkb"
 #define UBLK_TARGET_OF_ATTACH "/dev/./ublkb"
 
+/* Whoever removes a folder's last link removes the folder, which another may just have made or found for a new link. */
+#define LINK_TRIES 4
+
 #endif

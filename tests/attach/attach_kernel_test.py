@@ -15,6 +15,7 @@ import stat
 import struct
 import subprocess
 import sys
+import tempfile
 import time
 
 sys.dont_write_bytecode = True
@@ -102,9 +103,14 @@ def controller_of(nqn):
 # ---- inside: by NVMe ----------------------------------------------------------------------------------------------------
 
 def fio_start(mountpoint, *options):
-    return subprocess.Popen(["fio", "--name=load", f"--directory={mountpoint}", "--size=16m", "--rw=randwrite", "--bs=4k",
+    """Returns when its job has begun: a fault before that would meet no load."""
+    began = os.path.join(tempfile.mkdtemp(), "began")
+    load = subprocess.Popen(["fio", "--name=load", f"--directory={mountpoint}", "--size=16m", "--rw=randwrite", "--bs=4k",
                              "--ioengine=libaio", "--iodepth=16", "--direct=1", "--verify=crc32c", "--verify_fatal=1",
-                             "--verify_backlog=256", "--time_based", "--runtime=100000", "--eta=never", "--output=/tmp/fio.out", *guest.FIO_RESTS, *options])
+                             "--verify_backlog=256", "--time_based", "--runtime=100000", "--eta=never", "--output=/tmp/fio.out",
+                             f"--exec_prerun=touch {began}", *guest.FIO_RESTS, *options], cwd=os.path.dirname(began))
+    wait_until(lambda: os.path.exists(began), "the start of fio's job", 60)
+    return load
 
 
 def fio_end(load):
@@ -546,6 +552,9 @@ def no_link_outlasts_a_device_that_the_daemon_removes():
             expect_link("/dev/oxbow/default/other", other["device"], "after another's detach")
             host.detach("raw")
         daemon.oxbow("ublk", "detach", "other")
+        replicated_create(daemon, "default")
+        expect_link("/dev/oxbow/default", daemon.oxbow("ublk", "attach", "default")["device"], "where a pool's folder was")
+        daemon.oxbow("ublk", "detach", "default")
 
 
 def a_ublk_device_is_shown_by_the_name_that_its_volume_has_now():

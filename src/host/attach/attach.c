@@ -106,14 +106,18 @@ static int link_make(struct attach *a, const struct attach_record *r)
 		return attach_why(a, OXE_EXISTS, "choose another name with --as NAME",
 				  "%s exists and is not a link to a device", path);
 	link_beside(a, r->link, beside);
-	parents_make(path, 0755);
 	unlink(beside);
 	const size_t ublk_len = strlen(UBLK_TARGET_OF_DAEMON);
 	if (strncmp(r->device, UBLK_TARGET_OF_DAEMON, ublk_len) == 0)
 		path_format(target, UBLK_TARGET_OF_ATTACH "%s", r->device + ublk_len);
 	else
 		path_format(target, "%s", r->device);
-	if (symlink(target, beside) != 0 || rename(beside, path) != 0)
+	int failed, tries = 0;
+	do {
+		parents_make(path, 0755);
+		failed = symlink(target, beside);
+	} while (failed && errno == ENOENT && ++tries < LINK_TRIES);
+	if (failed || rename(beside, path) != 0)
 		return attach_why(a, err_from_errno(errno), "", "cannot create link %s: %m", path);
 	if (is_of_daemon && !is_right)
 		attach_note(a, "%s led to another device, and now leads to %s", path, r->device);
