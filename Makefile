@@ -114,7 +114,7 @@ kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then
 cover:              ## report line and branch coverage of the unit tests, in build/cover/report
 	@scripts/deps build test cover
 	@scripts/build cover
-	@meson test -C build/cover --no-rebuild
+	@meson test -C build/cover --no-rebuild --timeout-multiplier 10
 	@mkdir -p build/cover/report
 	@gcovr --root . --filter src/ --exclude '.*_test\.c' --html-details build/cover/report/index.html \
 		--print-summary build/cover

@@ -115,8 +115,8 @@ def tokens_follow_a_join_an_outage_a_restore_and_a_leave():
         wait_until(lambda: b.accepts(later), "a token after a restart without the metastore", every_s=0.05)
         expect(b.ask("PUT", "/v1/tokens/heir", during, {"role": "admin"})[0] == 503, "a revoked token has made another")
         expect(len(b.api.call("GET", f"/v1/events?all=true&cursor={cursor}")["cursor"]) == len(cursor), "the cursor has lost a node")
-        for words in (("events",), ("job", "list"), ("job", "throttle", "none")):
-            expect("has not read the metastore yet" in b.text(*words), f"{words} looks complete")
+        for words, status in ((("events",), 0), (("job", "list"), 1), (("job", "throttle", "none"), 0)):
+            expect("has not read the metastore yet" in b.text(*words, status=status), f"{words} looks complete")
         expect(b.accepts(b.token("by-socket")), "the unix socket without the metastore")
 
         store.restore(snapshot)

@@ -90,7 +90,7 @@ int owned_record_create(const struct repo_volume *volume, uint32_t number, const
 	if (!err)
 		err = repo_owner_check(&repo->target, why);
 	if (!err && !repo->lock)
-		err = objects_fail(why, OXE_NOTREADY, "The owner of %s has changed.", objects_url(store));
+		return objects_fail(why, OXE_NOTREADY, "The owner of %s has changed.", objects_url(store));
 	if (!err)
 		err = repo->lock->get(repo->lock->ctx, index, &claim, why);
 	if (!err)

@@ -204,7 +204,7 @@ TEST(the_only_member_of_etcd_may_go_if_every_volume_goes_on_without_it)
 
 TEST(clients_restores_and_a_metastore_file_are_named)
 {
-	const struct reboot_client clients[] = {
+	static const struct reboot_client clients[] = {
 		{0, "vm", "nbd", false}, {0, "fs", "ublk", true}, {1, "other", "nbd", false}};
 	world_start("");
 	w.facts.clients = clients;
