@@ -58,7 +58,7 @@ static void push_snapshots(void *ctx, const struct node_volume *v)
 	turn_take(&l->c->shown, err ? 0 : v->info.snapshot_count);
 }
 
-/* Each home is asked once for all it serves. Returns those that stay left out. */
+/* Each home is asked for all it serves in one call. Returns those that stay left out. */
 static struct js *left_out_ask(struct snapshot_list *l)
 {
 	struct js *names = js_array();
@@ -69,6 +69,9 @@ static struct js *left_out_ask(struct snapshot_list *l)
 		char *filtered = mem_printf("/v1/snapshots?home=true&name=%s", l->name);
 		elsewhere_get(l->c, homes, filtered);
 		free(filtered);
+		for (uint32_t i = 0; i < homes->count;
+		     i++) /* one that is overloaded must not be asked for more */
+			homes->of[i].is_unreachable |= homes->of[i].status > 400;
 	}
 	elsewhere_get(l->c, homes, "/v1/snapshots?home=true");
 	for (uint32_t i = 0; i < homes->count; i++) {
