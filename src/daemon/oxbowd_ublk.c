@@ -113,6 +113,7 @@ static void link_work(void *arg)
 	if (is_wanted ? is_of_daemon : is_ours)
 		w->err = link_remove(w->dir, path);
 	if (!w->err && is_wanted) {
+		rmdir(path); /* a release before 0.3.0 leaves empty folders */
 		w->err = OXE_NOENT;
 		for (int i = 0; i < LINK_TRIES && w->err == OXE_NOENT; i++) {
 			parents_make(path);
