@@ -250,13 +250,14 @@ STORY(a_primary_that_is_cut_off_while_a_write_waits_for_a_hung_disk_keeps_its_su
 	disk->stall_ns = 3 * PROGRESS_NS;
 	io = (struct write){.len_bytes = BLOCK};
 	write_start(&io);
+	const uint64_t deadline_ns = now_ns() + PROGRESS_NS;
 	fiber_sleep(variant * 100 * NS_PER_MS);
 	storage_cut(a);
-	AWAIT(PROGRESS_NS, io.is_done && primary() == b);
-	fiber_sleep(NS_PER_S);
+	AWAIT(deadline_ns - now_ns(), io.is_done && primary() == b);
+	if (!*removed) /* b must hear from a or c, which are a majority (V22) */
+		sim_net_heal_all(w.sim);
+	write_within(PROGRESS_NS, false);
 	CHECK(!strchr(removed, 'b'));
-	if (*removed) /* else b waits for a or c, which are a majority (V22) */
-		write_within(PROGRESS_NS, false);
 }
 
 static const struct uuid remote_id = {{2, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
