@@ -90,7 +90,8 @@ def planted(source: str, hunks: list[Hunk], shown: str) -> list[str]:
         copy += lines[done:first] + hunk.new
         done = first + len(hunk.old)
         if len(hunk.new) != len(hunk.old):
-            copy.append(f"#line {done + 1}")
+            kept = int(hunk.new[-1:] == hunk.old[-1:])  # it may begin a function, and gcovr needs that on one line in all copies
+            copy.insert(len(copy) - kept, f"#line {done + 1 - kept}")
     return copy + lines[done:]
 
 

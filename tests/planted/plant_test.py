@@ -34,7 +34,7 @@ class Planting(unittest.TestCase):
         root = self.tree()
         self.assertEqual(run("tests/planted/plant.py", "src/a.c", "a.c", "a.d", cwd=root).returncode, 0)
         self.assertEqual((root / "a.c").read_text(), '#include "sim/mutant.h"\n#line 1 "src/a.c"\n' +
-                         SOURCE.removesuffix("\treturn 1;\n}\n") + "\tif (MUTANT(7))\n\t\treturn 0;\n\treturn 1;\n#line 11\n}\n")
+                         SOURCE.removesuffix("\treturn 1;\n}\n") + "\tif (MUTANT(7))\n\t\treturn 0;\n#line 10\n\treturn 1;\n}\n")
         self.assertIn("tests/planted/a.patch", (root / "a.d").read_text())
 
     def test_a_patch_that_does_not_fit_stops_the_build(self):
