@@ -6,7 +6,9 @@ import { type Tests, act, actByCommand, button, go, inspect, openAction, refused
 
 export const tests: Tests = {
   async "a primary and a replica are moved"({ nodes: [a, b, c], visit }) {
-    await a.shell("oxbow volume create db --size 64M --replicas 2; oxbow volume create manual --size 1M --pools node-a/ssd1,node-b/ssd1");
+    // The primary must begin with a replica, and be free to lose it.
+    await a.shell("oxbow volume create db --size 64M --replicas 2 --locality strict; oxbow volume set db --locality none");
+    await a.shell("oxbow volume create manual --size 1M --pools node-a/ssd1,node-b/ssd1");
     await a.io("db", "write -P 1 0 4M");
     const replicas = async (name: string) => (await a.volume(name)).status?.replicas.map(({ node, state }) => `${node} ${state}`).sort().join(", ");
     const { id, node, status } = await a.volume("db");
