@@ -127,7 +127,8 @@ class GuestDriver(Driver):
         wait_until(lambda: self.ask("Identity/Probe", "Nothing", "ProbeResponse").ready.value, "the driver")
 
     def kill(self):
-        self.sh("p=$(cat /tmp/node/pid); kill -9 $p $(ps -o pid= --ppid $p)")
+        """The children end with their parent, so they may be gone before their own signal."""
+        self.sh("p=$(cat /tmp/node/pid); children=$(ps -o pid= --ppid $p); kill -9 $p && { kill -9 $children || true; }")
 
     def pod(self, volume, how):
         """Its volume is published to this node."""
