@@ -69,8 +69,8 @@ static struct js *left_out_ask(struct snapshot_list *l)
 		char *filtered = mem_printf("/v1/snapshots?home=true&name=%s", l->name);
 		elsewhere_get(l->c, homes, filtered);
 		free(filtered);
-		for (uint32_t i = 0; i < homes->count;
-		     i++) /* one that is overloaded must not be asked for more */
+		/* One that is overloaded must not be asked for more. */
+		for (uint32_t i = 0; i < homes->count; i++)
 			homes->of[i].is_unreachable |= homes->of[i].status > 400;
 	}
 	elsewhere_get(l->c, homes, "/v1/snapshots?home=true");
