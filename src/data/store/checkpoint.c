@@ -219,7 +219,11 @@ static int checkpoint_run(struct checkpoint *c)
 {
 	struct pool *pool = c->pool;
 	struct freeze f = {0};
-	int err = reserve_pages(pool);
+	/* After a kill, the newest superblock may be only in the device's cache until this life's first flush. The one that it replaces
+	 * needs pages that are ready here. */
+	int err = flush_wait_first(pool->flush);
+	if (!err)
+		err = reserve_pages(pool);
 	if (!err) {
 		freeze(pool, &f);
 		c->larder_is_due = c->keeps_larder &&

@@ -312,6 +312,11 @@ int flush_wait(struct flush *f)
 	return flush_wait_for(f, flush_next(f));
 }
 
+int flush_wait_first(struct flush *f)
+{
+	return flush_wait_for(f, 1);
+}
+
 void flush_changed(struct flush *f, uint64_t seq)
 {
 	f->changed_seq = seq;

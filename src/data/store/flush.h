@@ -31,6 +31,8 @@ void flush_fail(struct flush *f); /* the pool has failed: wake everybody who wai
 
 /* Everything that had completed when this was called is on stable storage when it returns 0. Suspends. */
 OX_CHECKED int flush_wait(struct flush *f);
+/* Make durable what an earlier process wrote. Returns at once if a flush has ended since the pool was opened. */
+OX_CHECKED int flush_wait_first(struct flush *f);
 /* The number of a flush that covers what has completed by now. Does not suspend. */
 uint64_t flush_next(struct flush *f);
 /* Waits for that flush, for whoever tells a client that its data is durable. In a pool with checksums it also settles the records so far. Recovery

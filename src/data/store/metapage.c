@@ -427,6 +427,12 @@ uint32_t metapages_table_pages(const struct metapages *m)
 	return (uint32_t)u64_div_up(m->count, USAGE_PER_PAGE);
 }
 
+static struct usage_entry *image_entries(const struct frozen *f)
+{
+	return (void *)(f->data + PAGE_HEADER_BYTES);
+}
+
+/* With no page held. */
 static struct frozen *usage_image(const struct metapages *m, uint32_t index)
 {
 	struct frozen *f = mem_zalloc(sizeof(*f));
@@ -436,7 +442,10 @@ static struct frozen *usage_image(const struct metapages *m, uint32_t index)
 	f->next = index + 1 < m->usage_page_count ? m->usage_pages[index + 1] : 0;
 	f->data = page_image_alloc();
 	memset(f->data, 0, PAGE_BYTES);
-	memcpy(f->data + PAGE_HEADER_BYTES, m->table + first, entries * sizeof(*m->table));
+	for (size_t i = 0; i < entries; i++) {
+		image_entries(f)[i] = m->table[first + i];
+		image_entries(f)[i].held = 0;
+	}
 	return f;
 }
 
@@ -451,6 +460,16 @@ uint64_t metapages_table_freeze(struct metapages *m, struct frozen **images[], s
 		m->usage_pages[i] = metapage_alloc(m);
 	for (uint32_t i = 0; i < m->usage_page_count; i++)
 		frozen_add(usage_image(m, i), images, count, capacity);
+
+	/* Only what this checkpoint frees is stored as held: its superblock replaces the last one that needs the rest. A start holds the stored
+	 * ones through its first checkpoint, so storing the rest too would pile them up for as long as no process lives to write a second. */
+	struct frozen *const *table = *images + *count - m->usage_page_count;
+	const struct held *h = held_by(m, m->next_generation);
+	for (size_t i = 0; i < h->count; i++) {
+		uint16_t bit;
+		const size_t index = (size_t)(usage_of(m, h->pages[i], &bit) - m->table);
+		image_entries(table[index / USAGE_PER_PAGE])[index % USAGE_PER_PAGE].held |= bit;
+	}
 	return m->usage_page_count ? m->usage_pages[0] : 0;
 }
 

@@ -49,6 +49,8 @@ const struct pool_mutant pool_mutants[] = {
 	{39, "a note is acknowledged before it is durable"},
 	{40, "recovery takes a block that is part old, part new for none at all (pool_unsettled_test)",
 	 .rare = true},
+	{41, "a checkpoint is written before the superblock that the start has read is durable"},
+	{42, "the usage table holds no page for the older superblock"},
 	{51, "growing the pool does not write the superblock"},
 	{52, "extents do not take a zeroed block for a changed one"},
 	{53, "usage does not see the older snapshots that share a block"},

@@ -332,3 +332,36 @@ TEST(what_somebody_may_need_under_a_page_that_is_lost_stays_and_is_not_tried_aga
 	machine_run(&l.m, needed_main, &l);
 	life_end(&l);
 }
+
+/* ---- pages that a checkpoint has freed ---- */
+
+#define LIVES 200u
+
+/* Each life has one checkpoint, as it closes. So what it frees in memory after that reaches no disk. */
+static void short_lives_main(void *arg)
+{
+	struct life *l = arg;
+	const struct volume_spec spec = {.id = other_id, .size_bytes = 256 * MiB, .name = "other"};
+	uint64_t early_bytes = 0;
+	format();
+	for (unsigned i = 0; i < LIVES; i++) {
+		CHECK_OK(pool_try_open(&l->pool));
+		const uint64_t metadata_bytes = stats_of(l).metadata_bytes;
+		if (i < LIVES / 10)
+			early_bytes = u64_max(early_bytes, metadata_bytes);
+		CHECK(metadata_bytes <= early_bytes + POOL_CLUSTER_BYTES);
+		if (i == 0)
+			CHECK_OK(volume_create(l->pool, &spec));
+		block_write(l->pool, &other_id, i, NEW);
+		CHECK_OK(pool_close(l->pool));
+	}
+}
+
+TEST(metadata_does_not_grow_with_each_restart)
+{
+	struct life l;
+	l = (struct life){.m = machine_begin(1)};
+	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
+	machine_run(&l.m, short_lives_main, &l);
+	life_end(&l);
+}
