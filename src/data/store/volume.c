@@ -98,10 +98,11 @@ static int created_before(struct pool *pool, const struct volume_spec *spec, con
 			    v->lba_bytes == spec->lba_bytes &&
 			    (be64_get(v->key.master_id) != 0) == volume_key_is_set(&spec->key);
 		const struct layer *l = v->head;
-		while (same && parent && l && l != parent)
-			l = l->parent;
-		/* A clone that has been flattened since has no parent to compare. */
-		return same && (!parent || l || !(v->flags & VOLUME_FLATTEN)) ? 1 : OXE_EXISTS;
+		bool shares = false;
+		for (; same && parent && l && l != parent; l = l->parent)
+			shares |= l->volume != v;
+		/* A clone that has been flattened since has no parent to compare. It loses that one record before its flag. */
+		return same && (!parent || l || !shares || !(v->flags & VOLUME_FLATTEN)) ? 1 : OXE_EXISTS;
 	}
 	if (id_is_taken(pool, &spec->id) || catalog_volume_by_name(pool->catalog, spec->name))
 		return OXE_EXISTS;
