@@ -39,30 +39,11 @@ struct link_work {
 	int err;
 };
 
-static void parents_make(char *path)
-{
-	for (char *p = path + 1; *p; p++) {
-		if (*p != '/')
-			continue;
-		*p = '\0';
-		if (mkdir(path, 0755) == 0)
-			chmod(path, 0755); /* whatever the umask is: links are for everybody */
-		*p = '/';
-	}
-}
-
-/* Also removes the folders below `root` that this empties: each would be in the way of a volume with its name. */
 static int link_remove(const char *root, const char *path)
 {
-	char parent[PATH_MAX];
 	if (unlink(path) && errno != ENOENT)
 		return err_from_errno(errno);
-	snprintf(parent, sizeof(parent), "%s", path);
-	for (char *slash; (slash = strrchr(parent, '/')) && (size_t)(slash - parent) > strlen(root);) {
-		*slash = '\0';
-		if (rmdir(parent) != 0)
-			break;
-	}
+	host_link_folders_remove(root, path);
 	return 0;
 }
 
@@ -114,11 +95,7 @@ static void link_work(void *arg)
 		w->err = link_remove(w->dir, path);
 	if (!w->err && is_wanted) {
 		rmdir(path); /* a release before 0.3.0 leaves empty folders */
-		w->err = OXE_NOENT;
-		for (int i = 0; i < LINK_TRIES && w->err == OXE_NOENT; i++) {
-			parents_make(path);
-			w->err = symlink(ours, path) ? err_from_errno(errno) : 0;
-		}
+		w->err = host_link_make(ours, path);
 	}
 	w->is_taken = w->err && is_wanted && n > 0;
 }

@@ -1,14 +1,18 @@
 /*
- * host_links.h: whose link to a ublk device it is. The daemon and 'oxbow attach' both make links in /dev/oxbow, and neither reads
- * the other's records, so each spells the target in its own way. The device's number follows.
+ * host_links.h: links in /dev/oxbow, which both the daemon and 'oxbow attach' make. The functions block.
  */
 #ifndef OXBOW_HOST_HOST_LINKS_H
 #define OXBOW_HOST_HOST_LINKS_H
 
+#include "base/base.h"
+
+/* Neither reads the other's records, so each spells a ublk device in its own way. The device's number follows. */
 #define UBLK_TARGET_OF_DAEMON "/dev/ublkb"
 #define UBLK_TARGET_OF_ATTACH "/dev/./ublkb"
 
-/* Whoever removes a folder's last link removes the folder, which another may just have made or found for a new link. */
-#define LINK_TRIES 4
+/* Makes the link's folders too, readable by all. On failure, errno is that of symlink(). */
+OX_CHECKED int host_link_make(const char *target, const char *path);
+/* Removes the empty folders between `root` and `path`: each would be in the way of a volume with its name. */
+void host_link_folders_remove(const char *root, const char *path);
 
 #endif

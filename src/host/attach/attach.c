@@ -112,12 +112,7 @@ static int link_make(struct attach *a, const struct attach_record *r)
 		path_format(target, UBLK_TARGET_OF_ATTACH "%s", r->device + ublk_len);
 	else
 		path_format(target, "%s", r->device);
-	int failed, tries = 0;
-	do {
-		parents_make(path, 0755);
-		failed = symlink(target, beside);
-	} while (failed && errno == ENOENT && ++tries < LINK_TRIES);
-	if (failed || rename(beside, path) != 0)
+	if (host_link_make(target, beside) != 0 || rename(beside, path) != 0)
 		return attach_why(a, err_from_errno(errno), "", "cannot create link %s: %m", path);
 	if (is_of_daemon && !is_right)
 		attach_note(a, "%s led to another device, and now leads to %s", path, r->device);
@@ -139,12 +134,7 @@ static void link_remove(struct attach *a, const struct attach_record *r)
 	link_path(a, r->link, path);
 	if (is_link_to_device(path) && (stat(path, &st) != 0 || same_device(path, r->device)))
 		unlink(path);
-	for (char *slash = strrchr(path, '/'); slash && (size_t)(slash - path) > strlen(a->links_dir);
-	     slash = strrchr(path, '/')) {
-		*slash = '\0';
-		if (rmdir(path) != 0)
-			break;
-	}
+	host_link_folders_remove(a->links_dir, path);
 }
 
 struct link_search {
