@@ -122,6 +122,33 @@ TEST(a_replica_that_was_left_behind_waits_for_a_majority_or_a_salvage)
 	scenario_play(successor, 2);
 }
 
+/* In variant 1 the disk hangs for longer than the request waits for the volume. */
+static void salvage_after_growth(void)
+{
+	begin("\"replicas\":3");
+	machine_kill(c, 0);
+	must("PATCH", VOLUME, "{\"size_bytes\":%u}", 2 * BLOCKS * POOL_BLOCK_BYTES);
+	machine_kill(a, 0);
+	machine_kill(b, 0);
+	machine_start(c);
+	AWAIT(says(c, WHY, "oxbow volume move"));
+	must("POST", VOLUME "/move", "{\"node\":\"c\"}");
+	AWAIT(says(c, WHY, "oxbow volume salvage v --pool c"));
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(c->sim_node, WORLD_DISK_PATH));
+	disk->stall_one_in = scenario.variant;
+	disk->stall_ns = OUTAGE_NS;
+	must("POST", VOLUME "/salvage", "{\"pool\":\"c\",\"accept_loss\":true}");
+	disk->stall_one_in = 0;
+	struct content found;
+	AWAIT(client_run(c, "v", content_read, &found) == 0 && found.block_count == 2 * BLOCKS);
+	EXPECT(content_matches(&found, &content));
+}
+
+TEST(a_salvaged_replica_that_missed_a_growth_is_grown_however_late_it_serves)
+{
+	scenario_play(salvage_after_growth, 2);
+}
+
 static void minority(void)
 {
 	c_is_left_behind();

@@ -132,22 +132,36 @@ static bool serves(const struct mirrored *v)
 	return s.serves;
 }
 
-/* It does not have to in time: it is salvaged, and goes on by itself. A copy that was away may be smaller than what is on record. */
-static void serve_wait(struct mirrored *v)
+/* Waits until the volume serves, then grows the replica, which may have missed a growth while it was offline. The engine may be replaced
+ * meanwhile. False: the deadline came first. */
+static bool serve_wait(struct mirrored *v, uint64_t deadline_ns)
 {
 	struct node *n = v->node;
-	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
-	while (!serves(v)) {
-		if (rt_now_ns(n->options.rt) >= deadline_ns)
-			return;
-		fiber_sleep(LOOK_NS);
+	for (; rt_now_ns(n->options.rt) < deadline_ns; fiber_sleep(LOOK_NS)) {
+		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+		if (!f || f->state == FACT_DELETING || !uuid_equal(&f->home_id, &n->id) || n->meta->leaving)
+			return true;
+		if (!serves(v))
+			continue;
+		if (mirror_size_bytes(v->mirror) >= f->size_bytes)
+			return true;
+		int err = mirror_grow(v->mirror, f->size_bytes);
+		if (err == OXE_FENCED || err == OXE_SHUTDOWN)
+			continue;
+		LOG_AT(err ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "volume.salvaged_grown",
+		       err ? "cannot grow the salvaged replica, so the volume gets its older size"
+			   : "Grew the salvaged replica to the size of its volume.",
+		       F_UUID("volume", &v->id), F_ERR(err));
+		return true;
 	}
-	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
-	if (!f || mirror_size_bytes(v->mirror) >= f->size_bytes)
-		return;
-	int err = mirror_grow(v->mirror, f->size_bytes);
-	LOG_INFO("volume.salvaged_grown", "Grew the salvaged replica to the size of its volume.",
-		 F_UUID("volume", &v->id), F_ERR(err));
+	return false;
+}
+
+/* Goes on waiting after the reply. While it holds the volume, the keeper does not record the replica's smaller size. */
+static void serve_wait_main(void *arg)
+{
+	serve_wait(arg, UINT64_MAX);
+	(void)mirrored_engine_leave(arg, 0);
 }
 
 static int salvage(struct mirrored *v, const char *pool_ref, bool accept_loss, struct node_why *why)
@@ -164,7 +178,10 @@ static int salvage(struct mirrored *v, const char *pool_ref, bool accept_loss, s
 		err = mirror_salvage(v->mirror, &pool_id);
 	if (err)
 		return refusal_tell(v, pool_ref, err, why);
-	serve_wait(v);
+	if (!serve_wait(v, rt_now_ns(v->node->options.rt) + SERVE_WAIT_NS)) {
+		v->users++;
+		fiber_spawn(v->node->options.rt, "mirrored.salvaged", serve_wait_main, v);
+	}
 	return 0;
 }
 
