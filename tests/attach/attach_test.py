@@ -8,12 +8,15 @@ a guest: tests/attach/attach_kernel_test.py, which uses what is here.
 """
 import contextlib
 import glob
+import http.server
 import json
 import os
 import shutil
 import signal
+import socketserver
 import subprocess
 import sys
+import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -401,6 +404,31 @@ def a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now():
             host.detach(name)
 
 
+def a_renamed_volume_is_not_detached_by_its_old_name_if_the_daemon_stops_answering_half_way():
+    class OnlyTheName(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            if self.path == "/v1/volumes/disk":
+                body = json.dumps(daemon.api.volume("disk")).encode()
+                self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    with host_and_daemon("disk") as (host, daemon), socketserver.UnixStreamServer(f"{daemon.directory}/mock.sock", OnlyTheName) as mock:
+        host.attach("disk")
+        daemon.api.volume_rename("disk", "old")
+        daemon.api.volume_create("disk", 16 * MIB)
+        threading.Thread(target=mock.serve_forever, daemon=True).start()
+        done = Host(daemon.directory, mock.server_address).detach("disk", "--force")
+        mock.shutdown()
+        expect(not done["device"] and "stays attached" in done["notes"][0], f"the renamed volume was detached: {done}")
+
+
+def a_path_detaches_no_other_device_than_it_leads_to():
+    with host_and_daemon("disk", "other") as (host, _):
+        host.attach("disk", "--as", "data")
+        os.symlink(host.attach("other")["device"], f"{host.links}/disk")  # as the daemon links a namesake's ublk device
+        expect(not host.detach(f"{host.links}/disk")["device"], "the volume that was attached under that name was detached")
+        os.unlink(f"{host.links}/disk")
+
+
 def a_list_goes_by_the_name_that_a_volume_or_snapshot_has_now():
     with host_and_daemon("disk") as (host, daemon):
         def names(*ref):
@@ -540,6 +568,8 @@ TESTS = [
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,
     a_disk_that_is_made_again_is_the_same_volume_though_another_has_its_name,
     a_detach_goes_by_the_name_that_a_volume_or_snapshot_has_now,
+    a_renamed_volume_is_not_detached_by_its_old_name_if_the_daemon_stops_answering_half_way,
+    a_path_detaches_no_other_device_than_it_leads_to,
     a_list_goes_by_the_name_that_a_volume_or_snapshot_has_now,
     a_disk_is_found_though_the_whole_state_directory_is_lost,
     what_has_no_record_and_is_in_use_is_left_and_told,

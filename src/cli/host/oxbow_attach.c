@@ -17,6 +17,7 @@
 #include "host/attach/attach.h"
 #include "host/host_text.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -684,8 +685,14 @@ static bool is_meant(const struct work *w, const struct attach_record *r, const 
 	struct uuid id;
 	if ((uuid_parse(ref, &id) == 0 || nvme_nqn_to_volume(ref, &id) == 0) && uuid_equal(&id, &r->id))
 		return true;
-	if (strncmp(ref, w->links_dir, links_len) == 0 && ref[links_len] == '/')
+	if (strncmp(ref, w->links_dir, links_len) == 0 && ref[links_len] == '/') {
+		/* The daemon may have made this link, for the volume that has the record's name now. */
+		char device[PATH_MAX];
+		const bool leads_elsewhere = realpath(ref, device) && strcmp(device, r->device) != 0;
 		ref += links_len + 1;
+		if (leads_elsewhere)
+			return strcmp(ref, r->link) == 0;
+	}
 	return strcmp(ref, r->link) == 0 || strcmp(ref, r->device) == 0 || was_called(r, ref) ||
 	       (*ref == '/' && strcmp(ref + 1, r->volume) == 0); /* as 0.1.0 listed a replicated volume */
 }
@@ -989,7 +996,7 @@ static bool is_name_overruled(struct work *w, const struct name_search *s, struc
 		return s->name_count > 1 || !uuid_equal(id, &s->by_name);
 	/* A volume that was deleted, or whose pool is closed, has no other name. Only its primary finds a snapshot by its id. */
 	uuid_format(&s->by_name, text);
-	if (s->name_count == 1 && !strchr(s->ref, '@') && !id_ask(w, text, &own))
+	if (s->name_count == 1 && !strchr(s->ref, '@') && !id_ask(w, text, &own) && !w->is_daemon_silent)
 		return false;
 	const bool is_named = attach_load(&w->attach, &s->by_name, &r) == 0 && name_update(w, &r);
 	snprintf(note, sizeof(note),
