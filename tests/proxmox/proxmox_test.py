@@ -274,6 +274,12 @@ def a_disk_moves_to_another_guest_and_old_devices_do_not_confuse_its_names():
         wait_until(lambda: all(len(node.disks()) == 3 for node in (b, c)), "the new names on every node")
         expect(b.get(moved) == b"m", "the moved disk has wrong data")
         expect(c.get(DISK) == b"\0", "the old name leads to the moved disk")
+        volume = next(one["volume"] for one in c.host.listed())
+        c.host.detach(volume)
+        c.daemon.oxbow("volume", "rename", volume, "earlier")
+        c.host.attach("earlier")
+        c.daemon.oxbow("volume", "rename", "earlier", volume)
+        expect(c.get(DISK) == b"\0", "a device that was attached by hand, under an earlier name, is in the way")
 
 
 def a_container_is_formatted_backed_up_from_a_snapshot_and_restarted_on_another_node():

@@ -306,7 +306,8 @@ sub attach {
     return if $device && $device->{link} eq "$LINKS_DIR/$source";
     die "oxbow: $error->{text}\n" if $error && $error->{error} ne 'EXISTS';
     # A device was left here, and its volume was since renamed or deleted on another node. One that is in use is not detached.
-    oxbow(['detach'], [$device ? checked($device->{id}, $UUID, 'UUID') : "$LINKS_DIR/$source"]);
+    # Without a device, either another volume has the link, or this one is attached in another way.
+    oxbow(['detach'], [$_]) for $device ? checked($device->{id}, $UUID, 'UUID') : ("$LINKS_DIR/$source", $source);
     oxbow(\@verb, [$source]);
     return;
 }
