@@ -12,6 +12,7 @@ import os
 import pathlib
 import subprocess
 import sys
+import uuid
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -474,6 +475,16 @@ def the_snapshots_of_an_old_primary_are_listed_by_name():
         expect([s["name"] for s in named["snapshots"]] == ["s2"] and named["left_out"] == [], f"{named}")
 
 
+def an_export_that_moves_to_an_old_primary_leaves_no_snapshot():
+    with mixed((NEW, OLD, NEW)) as c:
+        new, old, _ = c.nodes
+        export = str(uuid.uuid4())
+        new.api.call("POST", "/v1/exports", {"volume": "db", "id": export})
+        c.move(old)
+        old.api.call("DELETE", f"/v1/exports/{export}")
+        wait_until(lambda: not old.oxbow("snapshot", "list", "db")["snapshots"], "deletion of the export's snapshot")
+
+
 def health_covers_the_volumes_of_an_old_node():
     with mixed((OLD, NEW, NEW), options=health_test.PATIENT) as c:
         old, new, other = c.nodes
@@ -594,6 +605,7 @@ TESTS_OF = {
     ],
     "0.2.0": [
         what_needs_every_node_works_beside_0_2_0,
+        an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
         a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder,
         a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded,
     ],

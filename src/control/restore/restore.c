@@ -533,7 +533,7 @@ int restore_new(struct restores *r, const struct restore_request *request,
 }
 
 int restore_job_snapshot(struct restores *r, const struct uuid *job_id, const struct uuid *volume_id,
-			 const char *prefix, struct uuid *id, char name[POOL_NAME_MAX + 1],
+			 const char *prefix, bool as_0_2_0, struct uuid *id, char name[POOL_NAME_MAX + 1],
 			 struct node_why *why)
 {
 	char ref[2 * (UUID_TEXT_LEN + 1)], volume[UUID_TEXT_LEN + 1], text[UUID_TEXT_LEN + 1];
@@ -546,6 +546,8 @@ int restore_job_snapshot(struct restores *r, const struct uuid *job_id, const st
 	int err = node_snapshot_get(r->node, ref, &s, why);
 	if (err ? err != OXE_NOENT : strcmp(s.info.name, name) == 0)
 		return err;
+	if (err && as_0_2_0)
+		return 0;
 	*id = uuid_derive(job_id);
 	snprintf(name, POOL_NAME_MAX + 1, "%s-%.8s", prefix, uuid_format(id, text));
 	return 0;
@@ -559,7 +561,7 @@ static int safety_snapshot_take(struct restores *r, const struct volume_io *io, 
 	struct uuid id;
 	uint64_t pause_ns;
 	bool created;
-	int err = restore_job_snapshot(r, job_id, &io->id, "before-restore", &id, name, why);
+	int err = restore_job_snapshot(r, job_id, &io->id, "before-restore", false, &id, name, why);
 	return err ? err
 		   : node_snapshot_create(r->node, uuid_format(&io->id, text), &id, name, &created, &pause_ns,
 					  &snapshot, why);

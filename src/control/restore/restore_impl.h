@@ -99,9 +99,9 @@ OX_CHECKED int restore_copy(struct job_run *run, struct volume_io *io, const str
 			    bool *is_source_at_fault, struct node_why *why);
 
 /* The id and name of the snapshot that a job takes, or took. They follow from the job's id, so that a repeat takes no second one. The id is
- * not the job's, because a merge is a job with its snapshot's id. */
+ * not the job's, because a merge is a job with its snapshot's id. `as_0_2_0`: a new one gets the id by which that release would find it. */
 OX_CHECKED int restore_job_snapshot(struct restores *r, const struct uuid *job_id,
-				    const struct uuid *volume_id, const char *prefix, struct uuid *id,
-				    char name[POOL_NAME_MAX + 1], struct node_why *why);
+				    const struct uuid *volume_id, const char *prefix, bool as_0_2_0,
+				    struct uuid *id, char name[POOL_NAME_MAX + 1], struct node_why *why);
 
 #endif
