@@ -598,8 +598,10 @@ static void go_down(struct attachment *a)
 	struct rt_blk_info found;
 	int err;
 	/* Without a device, as after a reboot, the recorded number may be another's. */
-	link_change(a, a->device.blk || device_find(a, &found) == 0 ? UBLK_LINK_DEVICE_GONE
-								    : UBLK_LINK_NAME_GONE);
+	const bool is_found = !a->device.blk && device_find(a, &found) == 0;
+	if (is_found) /* a daemon may have died before it recorded a new number */
+		a->info.number = found.spec.number;
+	link_change(a, a->device.blk || is_found ? UBLK_LINK_DEVICE_GONE : UBLK_LINK_NAME_GONE);
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
 		state_say(a, UBLK_LEAVING,
