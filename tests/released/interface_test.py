@@ -178,7 +178,11 @@ def session_facts(root):
             facts.add(f"{step}: status {done.returncode}")
             for stream, text in (("answer", done.stdout), ("stderr", done.stderr)):
                 if text[:1] in ("{", "["):
-                    facts.update(shape(json.JSONDecoder().raw_decode(text)[0], f"{step}: {stream}"))
+                    answer = json.JSONDecoder().raw_decode(text)[0]
+                    # A short flatten may end before its answer is made. The answer to `volume clone` shows the origin's type too.
+                    if words[:2] == ["volume", "flatten"] and not answer["is_clone"] and answer["origin_id"] is None:
+                        answer["origin_id"] = "ended"
+                    facts.update(shape(answer, f"{step}: {stream}"))
     facts.add(f"no daemon: status {run('oxbow', '-s', f'{root}/none.sock', 'volume', 'list').returncode}")
     return facts, metrics, node.api("GET", "/v1/openapi.json")
 
@@ -203,10 +207,6 @@ def is_of_passing_condition(fact, facts):
     return bool(found) and answer.startswith(("copy add ", "copy forget ")) and answer + found not in facts
 
 
-# A short flatten may end before its answer is made, and the origin is then null. The answer to `volume clone` shows the field's type.
-ORIGIN_DURING_FLATTEN = "volume flatten twin --wait: answer.origin_id string"
-
-
 def compare(surface, now):
     broken, count = [], 0
     for part, facts in now.items():
@@ -215,7 +215,7 @@ def compare(surface, now):
         count += len(then)
         broken += [f"gone ({part}): {fact}" for fact in sorted(then - facts)
                    if not fact.endswith("MUST be given") and not (part == "commands" and is_still_understood(fact))
-                   and not is_of_passing_condition(fact, facts) and fact != ORIGIN_DURING_FLATTEN]
+                   and not is_of_passing_condition(fact, facts)]
         for fact in sorted(facts - then):
             if fact.endswith("MUST be given"):
                 method, path, field = fact.split()[:3]
