@@ -71,6 +71,14 @@ def minio_find():
     return prefix + "/bin/minio" if os.path.exists(prefix + "/installed") else None
 
 
+def install():
+    """Returns MinIO's path, or None if the server is radosgw."""
+    minio = None if os.environ.get("OXBOW_S3") == "radosgw" else minio_find()
+    if not minio and subprocess.run([os.path.join(ROOT, "scripts", "deps"), "s3"], check=False).returncode != 0:
+        skip("there is no S3 server: install micromamba or Debian's radosgw, or set OXBOW_MINIO")
+    return minio
+
+
 class S3:
     def __init__(self, folder, tls, region, host):
         self.folder, self.region, self.host, self.port = folder, region, host, free_port(host)
@@ -130,8 +138,6 @@ class S3:
 
     def radosgw_start(self):
         """One monitor, one OSD that keeps its data in memory, and the gateway."""
-        if subprocess.run([os.path.join(ROOT, "scripts", "deps"), "s3"], check=False).returncode != 0:
-            skip("there is no S3 server: install micromamba or Debian's radosgw, or set OXBOW_MINIO")
         folder, conf = self.folder, self.folder + "/ceph.conf"
         frontend = (
             f"ssl_endpoint={self.host}:{self.port} ssl_certificate={folder}/s3.pem" if self.ca_file else f"endpoint={self.host}:{self.port}"
@@ -199,7 +205,7 @@ class S3:
         self.spawn("radosgw", "-c", conf, "-f")
 
     def start(self):
-        minio = None if os.environ.get("OXBOW_S3") == "radosgw" else minio_find()
+        minio = install()
         self.kind = "minio" if minio else "radosgw"
         if minio:
             self.minio_start(minio)

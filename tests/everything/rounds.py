@@ -11,6 +11,7 @@ import time
 
 import guest
 import harness
+from backup import s3_server
 from everything import faults, orders
 from everything.growth import Monitor
 from everything.world import World
@@ -29,6 +30,7 @@ def isolate():
     if os.environ.get(INSIDE):
         return
     guest.needed(TOOLS)
+    s3_server.install()  # inside, there is no network
     os.makedirs("/run/netns", exist_ok=True)
     # The shell reaps the detached etcd members. Shared mounts let an unmount reach every machine's namespace.
     init = 'mount --make-rshared / && mount -t tmpfs netns /run/netns && mount -t tmpfs shm /dev/shm && "$@"; exit $?'
