@@ -149,7 +149,7 @@ static const struct uuid *to_salvage(const struct run *r, const struct mirror_st
 			found = &c->pool_id;
 		else if (is_lost(r, &c->pool_id))
 			in_vain = true;
-		else
+		else if (c->session != MIRROR_STALE) /* it has answered, and is not waited for */
 			return NULL;
 	}
 	return in_vain && (s->waits || (r->damage_count && s->awaited)) ? found : NULL;
