@@ -37,10 +37,11 @@ static struct answer into_ask(struct cli *cli, struct js *body)
 {
 	char id[UUID_TEXT_LEN + 1];
 	const char *into = cli->values[OPT_INTO];
-	struct answer found;
 	struct uuid parsed;
 	cli->reaches_other_nodes = strchr(into, '/') || uuid_parse(into, &parsed) == 0;
-	daemon_resolve(cli, "/v1/volumes/", into, id, &found);
+	/* Not daemon_resolve(), which would put the name in place of an id that an error offers instead of that name. */
+	struct answer found = daemon_get(cli, "/v1/volumes/", into, "");
+	snprintf(id, sizeof(id), "%s", js_path_text(found.body, "id"));
 	const char *kept = js_is_object(js_get(found.body, "restore"))
 				   ? "Its present content is incomplete, and is not kept"
 				   : "Its present content is kept in a snapshot, to which you can revert";

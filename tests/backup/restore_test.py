@@ -774,8 +774,26 @@ def a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that()
             expect_content(node, name, disk.content)
 
 
+def a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed():
+    with site_with_backup(MIB) as (node, first):
+        second = Disk(node, "logs", MIB).fill()
+        node.oxbow("backup", "create", "logs", "one", "--wait")
+        node.oxbow("volume", "rename", "db", "old")
+        node.oxbow("volume", "rename", "logs", "db")
+        into = ("--into", "db", "--yes", "--wait")
+        refused(node, f"{second.id} for the volume that has that name now, or {first.id}", "backup", "restore", "db", *into)
+        said = node.text("backup", "restore", "db@one", *into)
+        expect("db@one is a backup of another volume, which is called" in said, said)
+        expect_content(node, "db", first.content)
+        expect("another volume" not in node.text("backup", "restore", second.id, *into), "its own backup is called another's")
+        expect_content(node, "db", second.content)
+        node.oxbow("backup", "create", "db", "two", "--wait")
+        expect(second.id in refused(node, first.id, "backup", "restore", "db", *into), "the name is offered in place of the id")
+
+
 TESTS = [
     a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that,
+    a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed,
     a_new_cluster_with_only_the_url_and_the_passphrase_lists_and_restores_everything,
     an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_cancel,
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,

@@ -184,6 +184,31 @@ void restored_settings_warn(struct call *c, const struct job *job)
 			    job->subject);
 }
 
+void restored_into_warn(struct call *c, const struct job *job)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct node *n = c->api->node;
+	struct node_why ignored;
+	struct volume_ref into, original;
+	if (volume_resolve(n, uuid_format(&job->volume_id, id), &into, &ignored))
+		return;
+	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), &into.id) : NULL;
+	if (js_true(js_get(job->spec, "was_encrypted")) &&
+	    !volume_key_is_set(f ? &f->key : &into.local.volume.key))
+		result_warn(
+			c,
+			"the original was encrypted, and %s is not. To keep the data encrypted, restore it "
+			"into a new volume",
+			into.name);
+	const char *backup = document_text(job->spec, "backup");
+	const size_t len = strlen(into.name);
+	if (strncmp(backup, into.name, len) == 0 && backup[len] == '@' &&
+	    volume_resolve(n, document_text(job->spec, "source_volume_id"), &original, &ignored) == 0 &&
+	    !uuid_equal(&original.id, &into.id))
+		result_warn(c, "%s is a backup of another volume, which is called %s now", backup,
+			    original.full_name);
+}
+
 /* ---- schedules ---- */
 
 struct coverage {

@@ -9,10 +9,12 @@
 bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint64_t size_bytes,
 			  struct volume_wish *out);
 
-/* Both go by the job's spec and the present state, so that a repeated call does and says the same (V21). They add warnings to c->result. */
+/* These go by the job's spec and the present state, so that a repeated call does and says the same (V21). They add warnings to c->result. */
 
 /* For a call with the placement fields. Does not suspend. */
 void restored_settings_warn(struct call *c, const struct job *job);
+/* For a restore into an existing volume. Does not suspend. */
+void restored_into_warn(struct call *c, const struct job *job);
 /* Puts the job's volume under its original's schedules. Suspends. */
 void restored_schedules_join(struct call *c, const struct job *job);
 

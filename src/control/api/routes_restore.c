@@ -101,6 +101,7 @@ int volume_restore_post(struct call *c)
 	if (err)
 		return err;
 	result_created(c, created, show_durable_job(c->api, &job));
+	restored_into_warn(c, &job);
 	job_clear(&job);
 	return 0;
 }

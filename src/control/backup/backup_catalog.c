@@ -41,12 +41,26 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	const char *at = strrchr(ref, '@') ? strrchr(ref, '@') : ref + strlen(ref);
 	snprintf(volume, sizeof(volume), "%.*s", (int)(at - ref), ref);
 	int err = target_find(t->target, ref, out, said);
-	const struct uuid id = err == OXE_NOENT ? volume_id_here(n, volume) : (struct uuid){0};
-	if (!uuid_is_nil(&id) && strcmp(uuid_format(&id, text), volume) != 0) {
-		snprintf(by_id, sizeof(by_id), "%s%s", text, at);
-		err = target_find(t->target, by_id, out, NULL) == 0 ? 0 : err;
-	}
-	return err;
+	/* The volume with this name may have made its backups under another. VOLUME@NAME means what the list shows as that, if anything. */
+	const struct uuid id =
+		err == OXE_NOENT || (!err && !*at) ? volume_id_here(n, volume) : (struct uuid){0};
+	if (uuid_is_nil(&id) || strcmp(uuid_format(&id, text), volume) == 0 ||
+	    (!err && uuid_equal(&id, &out->volume_id)))
+		return err;
+	struct backup_info own;
+	struct objects_why cause = {""};
+	snprintf(by_id, sizeof(by_id), "%s%s", text, at);
+	const int own_err = target_find(t->target, by_id, &own, &cause);
+	if (own_err)
+		return own_err == OXE_NOENT ? err : objects_fail(said, own_err, "%s", cause.text);
+	if (!err)
+		return objects_fail(said, OXE_INVAL,
+				    "Another volume was backed up under the name %s. Use the id: %s for the "
+				    "volume that has "
+				    "that name now, or %s for the other",
+				    volume, text, uuid_format(&out->volume_id, (char[UUID_TEXT_LEN + 1]){0}));
+	*out = own;
+	return 0;
 }
 
 int catalog_find(struct open_target *t, const char *ref, struct backup_info *out, struct node_why *why)
@@ -160,6 +174,9 @@ static int readers_check(struct backups *b, const struct backup_entry *backup, b
 		    (only_instant && strcmp(kind, "instant-restore") != 0) ||
 		    (has_ended && !job_is_resumable(b->node, d)))
 			continue;
+		struct volume_ref v;
+		if (volume_resolve(b->node, document_text(d->value, "volume"), &v, why) == 0)
+			volume = v.name; /* it may have been renamed */
 		why_set(why, OXE_BUSY,
 			is_standby ? "standby \"%s\" still needs this backup"
 				   : "volume \"%s\" is still being restored from this backup",

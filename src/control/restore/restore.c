@@ -592,6 +592,8 @@ static int into_locked(struct restores *r, const struct restore_request *request
 		return err;
 	struct job job = job_for(request, source, &io);
 	js_set_text(job.spec, "safety_snapshot", *safety ? safety : NULL);
+	if (backup_master_key(&source->info, (char[POOL_NAME_MAX + 1]){0}))
+		js_set_bool(job.spec, "was_encrypted", true);
 	if (!*safety)
 		safety_snapshot_inherit(r, &job);
 	return job_submit(r, &job, out, why);
