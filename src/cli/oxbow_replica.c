@@ -379,6 +379,11 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 			has_one |= is_its;
 			has_other |= !is_its && is_in_sync(js_at(replicas, i));
 		}
+		if (has_one && strcmp(js_path_text(volume, "health"), "unavailable") == 0)
+			show_warning(cli,
+				     "volume %s has a replica there, and is unavailable: see 'oxbow volume "
+				     "why %s'",
+				     js_path_text(volume, "name"), js_path_text(volume, "name"));
 		is_needed |= (has_one && !has_other) ||
 			     strcmp(js_path_text(volume, "mirror.home_id"), js_path_text(node, "id")) == 0;
 	}

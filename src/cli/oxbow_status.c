@@ -248,9 +248,10 @@ static void volumes_problems_print(const struct js *health)
 	}
 	if (count > shown)
 		printf("and %llu more: see 'oxbow volume list'\n", (unsigned long long)(count - shown));
+	const char *first_pool = js_path_text(js_at(problems, 0), "pool");
 	if (shown)
-		printf("  hint: 'oxbow volume why %s' says what happens next and what you can do\n",
-		       js_path_text(js_at(problems, 0), "name"));
+		printf("  hint: 'oxbow volume why %s%s%s' says what happens next and what you can do\n",
+		       first_pool, *first_pool ? "/" : "", js_path_text(js_at(problems, 0), "name"));
 }
 
 static void backup_problems_print(const struct js *health)

@@ -155,6 +155,33 @@ def a_killed_primary_is_seen_at_once_and_the_fail_over_is_announced():
             wait_health(nodes, name, "healthy")
 
 
+def a_volume_without_a_replica_left_is_named_and_the_advice_leads_out():
+    with cluster(options=("--fail-over", "4")) as nodes:
+        left = nodes[2]
+        run(nodes[0], "volume create solo --size 8M")
+        wait_in_inventory(left, "solo")
+        nodes[0].kill()
+        says(left.text("status"), "'oxbow volume why p0/solo' says")
+        nodes[0].start()
+        run(nodes[1], "volume create db --size 8M --pools p0,p1")
+        run(nodes[1], "snapshot create db mon")
+        says(run(left, "volume delete db@mon --yes", 1).stderr, "names a snapshot, not a volume")
+        wait_health(nodes, "db", "healthy")
+        nodes[0].kill()
+        nodes[1].kill()
+        way_out = "gone for good, move the volume to a running node, delete it"
+        wait_until(lambda: not any(n["is_alive"] for n in left.api.call("GET", "/v1/nodes")["nodes"] if n["name"] != left.name),
+                   "the end of their heartbeats", 60)
+        says(expect_everywhere([left], "db", "unavailable"), way_out)
+        says(run(left, "node forget n0 --yes", 1).stderr, "volume db has a replica there, and is unavailable")
+        run(left, "volume move db --to n2")
+        wait_until(lambda: way_out in run(left, "volume why db").stdout, "that advice from the new primary")
+        run(left, "volume delete db --yes")
+        wait_until(lambda: "db" not in listed(left), "the deletion")
+        for name in ("n0", "n1"):
+            run(left, f"node forget {name} --yes")
+
+
 def a_frozen_primary_is_unavailable_and_does_not_hold_up_the_answer():
     with cluster() as nodes:
         run(nodes[0], "volume create db --size 8M --replicas 3")
@@ -385,6 +412,7 @@ TESTS = [
     a_volume_degrades_is_rebuilt_by_the_advised_command_and_heals,
     without_a_spare_pool_the_advice_is_a_lower_replica_count,
     a_killed_primary_is_seen_at_once_and_the_fail_over_is_announced,
+    a_volume_without_a_replica_left_is_named_and_the_advice_leads_out,
     a_frozen_primary_is_unavailable_and_does_not_hold_up_the_answer,
     a_missing_pool_is_named_from_every_node,
     volumes_lost_to_damaged_metadata_are_faulted,

@@ -112,7 +112,7 @@ int volume_placement_check(struct call *c, const struct volume_spec *spec)
 	if (arg_is_set(c, "copies") + arg_is_set(c, "pool") + (arg_number(c, "replicas", 0) > 0) > 1) {
 		c->why = (struct node_why){
 			"a volume takes either one pool, a list of pools, or a replica count",
-			"give only one of \"pool\", \"copies\" and \"replicas\""};
+			"give only one of \"pool\", \"copies\" (--pools) and \"replicas\""};
 		return OXE_INVAL;
 	}
 	/* A volume's first primary is the node that creates it, so the request is passed on. A repeat goes to its present primary instead. */

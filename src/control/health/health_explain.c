@@ -57,22 +57,33 @@ static const struct replica_health_facts *salvageable(const struct volume_health
 			state == REPLICA_IN_SYNC || state == REPLICA_WAITING || state == REPLICA_STALE;
 		if (r->link == LINK_AHEAD)
 			return r;
-		if (is_usable && r->role != ROLE_JOINING &&
-		    (!best || r->role < best->role ||
-		     (r->role == best->role && r->since_ns > best->since_ns)))
+		/* One that was rolled back may still be in the set, beside one that has only lost power. */
+		if (best && r->role == ROLE_IN_SET && best->role == ROLE_IN_SET && is_usable &&
+		    (r->link == LINK_STALE) != (best->link == LINK_STALE))
+			best = r->link == LINK_STALE ? best : r;
+		else if (is_usable && r->role != ROLE_JOINING &&
+			 (!best || r->role < best->role ||
+			  (r->role == best->role && r->since_ns > best->since_ns)))
 			best = r;
 	}
 	return best;
 }
 
-static void advise_return(const struct replica_health_facts *r, struct health_explanation *out)
+static void advise_return(const struct volume_health_facts *f, const struct volume_health *h,
+			  const struct replica_health_facts *r, struct health_explanation *out)
 {
+	const bool has_none_left = f->is_replicated && !h->in_sync && !salvageable(f, h) &&
+				   (h->cause == WHY_REPLICAS_OFFLINE || h->cause == WHY_PRIMARY_UNREACHABLE);
 	if (r->contact != CONTACT_UNREACHABLE && !r->pool_is_open) {
 		PUT(out->advice, "The volume returns when pool %s opens. To see why it does not", r->pool);
 		PUT(out->command, "oxbow pool show %s", r->pool_ref);
 	} else {
 		PUT(out->advice,
-		    "Bring %s back: the volume then returns with all its data. To check the node", r->node);
+		    "Bring %s back: the volume then returns with all its data. %sTo check the node", r->node,
+		    has_none_left ? "If every replica is gone for good, move the volume to a running node, "
+				    "delete it, "
+				    "and restore a backup. "
+				  : "");
 		PUT(out->command, "oxbow node list");
 	}
 }
@@ -83,7 +94,7 @@ static void advise_salvage(const struct volume_health_facts *f, const struct vol
 	const struct replica_health_facts *keep = salvageable(f, h), *offline = first(f, h, REPLICA_OFFLINE);
 	if (!keep) {
 		if (offline)
-			advise_return(offline, out);
+			advise_return(f, h, offline, out);
 		return;
 	}
 	if (h->cause == WHY_DIVERGED)
@@ -169,7 +180,8 @@ static void explain_primary(const struct volume_health_facts *f, const struct vo
 		    f->primary);
 		PUT(out->command, "oxbow volume move %s --to %s", f->ref, older->node);
 	} else {
-		advise_return(&(struct replica_health_facts){.node = f->primary, .contact = f->contact}, out);
+		advise_return(f, h, &(struct replica_health_facts){.node = f->primary, .contact = f->contact},
+			      out);
 	}
 }
 
@@ -402,7 +414,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		break;
 	case WHY_POOL_NOT_OPEN:
 		PUT(out->message, "its pool, %s on %s, is not open", f->replicas[0].pool, f->primary);
-		advise_return(&f->replicas[0], out);
+		advise_return(f, h, &f->replicas[0], out);
 		break;
 	case WHY_CREATING:
 	case WHY_DELETING:

@@ -216,6 +216,21 @@ TEST(old_data_is_unavailable_while_a_replica_may_return_and_faulted_otherwise)
 	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_CONFIRMATION));
 }
 
+TEST(a_salvage_keeps_the_replica_that_lost_power_rather_than_one_that_was_rolled_back)
+{
+	for (unsigned stale = 0; stale < 2; stale++) {
+		struct volume_health_facts f = whole();
+		f.serves = false;
+		f.wait = WAIT_POWER_LOSS;
+		f.replicas[stale].link = LINK_STALE;
+		f.replicas[stale].since_ns = 1;
+		lose(&f, 2, ROLE_IN_SET);
+		CHECK(advises(&f, NEXT_NOTHING,
+			      stale ? "oxbow volume salvage db --pool p0 --accept-loss"
+				    : "oxbow volume salvage db --pool p1 --accept-loss"));
+	}
+}
+
 TEST(after_a_metastore_restore_no_salvage_is_advised_while_the_awaited_replicas_nodes_run)
 {
 	struct volume_health_facts f = whole();

@@ -18,6 +18,10 @@ int volume_resolve(struct node *n, const char *text, struct volume_ref *out, str
 
 	out->ops = &local_volume_ops;
 	err = find_volume(n, text, &out->local, why);
+	if (err == OXE_NOENT && strchr(text, '@') && mirrored_has_snapshot(n, text)) {
+		why_set(why, err, "\"%.160s\" names a snapshot, not a volume", text);
+		why_hint(why, "see 'oxbow snapshot --help'");
+	}
 	if (err)
 		return err;
 	out->id = out->local.volume.id;
