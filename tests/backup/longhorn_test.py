@@ -134,6 +134,19 @@ def damaged_records_are_refused_and_hide_no_other_volume():
         expect(content("good", root) == bytes(2 * MIB), "the other volume is not exported")
 
 
+def a_damaged_volume_keeps_no_other_from_being_restored_into_a_namesake():
+    with site() as node:
+        good, bad = (Volume(node.folder, name, 2 * MIB) for name in ("good", "bad"))
+        for volume in (good, bad):
+            volume.write(0, b"data")
+            volume.backup("b1")
+        os.truncate(bad.cfg_path("b1"), 40)
+        node.oxbow("target", "add", "longhorn", node.folder)
+        node.api.volume_create("good", 2 * MIB)
+        node.oxbow("backup", "restore", "good", "--into", "good", "--yes", "--wait")
+        expect_content(node, "good", good.disk)
+
+
 def backed_volume(root, name, file, base):
     volume = Volume(root, name, 12 * MIB, backing=(name + "-base", file, base))
     volume.write(2 * MIB, bytes(2 * MIB))
@@ -285,6 +298,7 @@ TESTS = (
     each_compression_and_block_size_is_read,
     a_volume_is_found_by_its_claim_and_its_newest_finished_backup_is_taken,
     damaged_records_are_refused_and_hide_no_other_volume,
+    a_damaged_volume_keeps_no_other_from_being_restored_into_a_namesake,
     a_backing_image_lies_under_the_blocks_and_is_never_left_out,
     a_qcow2_backing_image_is_read_as_qemu_wrote_it,
     an_encrypted_volume_is_known_by_its_header,

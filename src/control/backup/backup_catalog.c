@@ -47,17 +47,21 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	if (uuid_is_nil(&id) || strcmp(uuid_format(&id, text), volume) == 0 ||
 	    (!err && uuid_equal(&id, &out->volume_id)))
 		return err;
+	/* For an id without backups, target_find() would read every volume's, and fail if one is damaged. */
+	struct backup_list list;
 	struct backup_info own;
 	struct objects_why cause = {""};
+	int own_err = target_list(t->target, &id, &list, &cause);
 	snprintf(by_id, sizeof(by_id), "%s%s", text, at);
-	const int own_err = target_find(t->target, by_id, &own, &cause);
+	if (!own_err)
+		own_err = list.count ? target_find(t->target, by_id, &own, &cause) : OXE_NOENT;
+	backup_list_free(&list);
 	if (own_err)
-		return own_err == OXE_NOENT ? err : objects_fail(said, own_err, "%s", cause.text);
+		return err || own_err == OXE_NOENT ? err : objects_fail(said, own_err, "%s", cause.text);
 	if (!err)
 		return objects_fail(said, OXE_INVAL,
 				    "Another volume was backed up under the name %s. Use the id: %s for the "
-				    "volume that has "
-				    "that name now, or %s for the other",
+				    "volume that has that name now, or %s for the other",
 				    volume, text, uuid_format(&out->volume_id, (char[UUID_TEXT_LEN + 1]){0}));
 	*out = own;
 	return 0;
