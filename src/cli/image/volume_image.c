@@ -48,7 +48,8 @@ static void undo_run(void)
 		return;
 	client_time_limit_set(undo.cli->client, CLEANUP_LIMIT_MS);
 	client_call(undo.cli->client, "DELETE", undo.target, NULL, CLIENT_ONCE, &a);
-	if (a.status != 204 && a.status != 404)
+	if (a.status != 204 && a.status != 404 &&
+	    a.status != 403) /* who may not undo it could not begin it */
 		show_remark(undo.cli, "%s", undo.otherwise);
 	answer_free(&a);
 }
