@@ -776,14 +776,17 @@ def a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that()
 
 def a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed():
     with site_with_backup(MIB) as (node, first):
+        first.back_up("only")
         second = Disk(node, "logs", MIB).fill()
         node.oxbow("backup", "create", "logs", "one", "--wait")
         node.oxbow("volume", "rename", "db", "old")
         node.oxbow("volume", "rename", "logs", "db")
         into = ("--into", "db", "--yes", "--wait")
         refused(node, f"{second.id} for the volume that has that name now, or {first.id}", "backup", "restore", "db", *into)
-        said = node.text("backup", "restore", "db@one", *into)
-        expect("db@one is a backup of another volume, which is called" in said, said)
+        for verb in (("delete", "db@one", "--yes"), ("restore", "db@one", *into)):
+            refused(node, f"{second.id}@one for the volume that has that name now, or {first.id}@one", "backup", *verb)
+        said = node.text("backup", "restore", "db@only", *into)
+        expect("db@only is a backup of another volume, which is called" in said, said)
         expect_content(node, "db", first.content)
         expect("another volume" not in node.text("backup", "restore", second.id, *into), "its own backup is called another's")
         expect_content(node, "db", second.content)
@@ -791,9 +794,28 @@ def a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed():
         expect(second.id in refused(node, first.id, "backup", "restore", "db", *into), "the name is offered in place of the id")
 
 
+def a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_name():
+    with site_with_backup(MIB) as (node, _):
+        node.oxbow("volume", "rename", "db", "old")
+        node.api.volume_create("db", MIB)
+        for volume, name in (("old", "mon"), ("db", "mon"), ("old", "tue")):
+            node.oxbow("backup", "create", volume, name, "--wait")
+        node.oxbow("backup", "delete", "db@mon", "--yes")
+        refused(node, "no backup named mon", "backup", "delete", "db@mon", "--yes")
+        node.oxbow("backup", "create", "db", "wed", "--wait")
+        node.api.volume_delete("db")
+        refused(node, "no backup named tue", "backup", "delete", "db@tue", "--yes")
+        for name in ("mon", "tue"):
+            node.oxbow("backup", "show", f"old@{name}")
+        node.api.volume_delete("old")
+        node.api.volume_create("old", MIB)
+        node.oxbow("backup", "show", "old@one")  # its last name still finds what it made under the first
+
+
 TESTS = [
     a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that,
     a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed,
+    a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_name,
     a_new_cluster_with_only_the_url_and_the_passphrase_lists_and_restores_everything,
     an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_cancel,
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,

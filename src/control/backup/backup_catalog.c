@@ -41,12 +41,17 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	const char *at = strrchr(ref, '@') ? strrchr(ref, '@') : ref + strlen(ref);
 	snprintf(volume, sizeof(volume), "%.*s", (int)(at - ref), ref);
 	int err = target_find(t->target, ref, out, said);
-	/* The volume with this name may have made its backups under another. VOLUME@NAME means what the list shows as that, if anything. */
-	const struct uuid id =
-		err == OXE_NOENT || (!err && !*at) ? volume_id_here(n, volume) : (struct uuid){0};
+	/* The volume with this name may have made its backups under another, and the one that was found may have given the name up. */
+	const struct uuid id = !err || err == OXE_NOENT ? volume_id_here(n, volume) : (struct uuid){0};
 	if (uuid_is_nil(&id) || strcmp(uuid_format(&id, text), volume) == 0 ||
 	    (!err && uuid_equal(&id, &out->volume_id)))
 		return err;
+	struct backup_info latest;
+	if (!err && *at && !backup_is_of_volume(out, volume) &&
+	    (target_find(t->target, uuid_format(&out->volume_id, by_id), &latest, NULL) != 0 ||
+	     !backup_is_of_volume(&latest, volume)))
+		err = objects_fail(said, OXE_NOENT, "Volume %s has no backup named %s in the target.", volume,
+				   at + 1);
 	/* For an id without backups, target_find() would read every volume's, and fail if one is damaged. */
 	struct backup_list list;
 	struct backup_info own;
@@ -59,10 +64,11 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	if (own_err)
 		return err || own_err == OXE_NOENT ? err : objects_fail(said, own_err, "%s", cause.text);
 	if (!err)
-		return objects_fail(said, OXE_INVAL,
-				    "Another volume was backed up under the name %s. Use the id: %s for the "
-				    "volume that has that name now, or %s for the other",
-				    volume, text, uuid_format(&out->volume_id, (char[UUID_TEXT_LEN + 1]){0}));
+		return objects_fail(
+			said, OXE_INVAL,
+			"Another volume was backed up under the name %s. Use the id: %s%s for the "
+			"volume that has that name now, or %s%s for the other",
+			volume, text, at, uuid_format(&out->volume_id, (char[UUID_TEXT_LEN + 1]){0}), at);
 	*out = own;
 	return 0;
 }
