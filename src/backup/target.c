@@ -148,14 +148,14 @@ static bool backup_fits(const struct backup_info *info, const char *name)
 		    : info->is_complete;
 }
 
-/* Was `b`'s volume last backed up under another name, while another volume in the list has had this one? */
-static bool has_given_name_up(const struct backup_list *list, const struct backup_info *b, const char *volume)
+/* Was `b`'s volume last backed up under this name? An earlier name may be another volume's by now. */
+static bool is_last_name(const struct backup_list *list, const struct backup_info *b, const char *volume)
 {
-	const struct backup_info *last = b, *end = list->backups + list->count;
-	while (last + 1 < end && uuid_equal(&last[1].volume_id, &b->volume_id))
-		last++;
-	return !backup_is_of_volume(last, volume) &&
-	       !uuid_equal(&list->backups[0].volume_id, &end[-1].volume_id);
+	const struct backup_info *last = b;
+	for (const struct backup_info *other = list->backups; other < list->backups + list->count; other++)
+		if (uuid_equal(&other->volume_id, &b->volume_id) && other->sequence > last->sequence)
+			last = other;
+	return backup_is_of_volume(last, volume);
 }
 
 /* `list` is from target_list_named(). */
@@ -173,7 +173,7 @@ static int list_find(const struct backup_list *list, const char *volume, const c
 			bool is_later = is_same_volume && !name;
 			if (!backup_fits(b, name) ||
 			    (is_exact && !is_later && !backup_is_of_volume(b, volume)) ||
-			    (!is_exact && name && has_given_name_up(list, b, volume)))
+			    (!is_exact && name && !is_last_name(list, b, volume)))
 				continue;
 			if (!is_same_volume)
 				text_printf(&choices, "%s%s%s%s", found ? " or " : "",

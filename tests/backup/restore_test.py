@@ -795,21 +795,23 @@ def a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed():
 
 
 def a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_name():
-    with site_with_backup(MIB) as (node, _):
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        node.api.volume_create("db", MIB)
+        node.api.snapshot_create("db", "early")
+        node.oxbow("backup", "create", "db", "one", "--wait")
         node.oxbow("volume", "rename", "db", "old")
         node.api.volume_create("db", MIB)
-        for volume, name in (("old", "mon"), ("db", "mon"), ("old", "tue")):
-            node.oxbow("backup", "create", volume, name, "--wait")
-        node.oxbow("backup", "delete", "db@mon", "--yes")
-        refused(node, "no backup named mon", "backup", "delete", "db@mon", "--yes")
-        node.oxbow("backup", "create", "db", "wed", "--wait")
-        node.api.volume_delete("db")
-        refused(node, "no backup named tue", "backup", "delete", "db@tue", "--yes")
-        for name in ("mon", "tue"):
-            node.oxbow("backup", "show", f"old@{name}")
+        for name, data in (("mon", ("--snapshot", "early")), ("tue", ())):
+            node.oxbow("backup", "create", "old", name, *data, "--wait")
+            node.oxbow("backup", "create", "db", name, "--wait")
+            if name == "tue":
+                node.api.volume_delete("db")
+            node.oxbow("backup", "delete", f"db@{name}", "--yes")
+            refused(node, f"no backup named {name}", "backup", "delete", f"db@{name}", "--yes")
         node.api.volume_delete("old")
-        node.api.volume_create("old", MIB)
-        node.oxbow("backup", "show", "old@one")  # its last name still finds what it made under the first
+        for name in ("one", "mon", "tue"):  # its last name also finds what it made under the first
+            node.oxbow("backup", "show", f"old@{name}")
 
 
 TESTS = [

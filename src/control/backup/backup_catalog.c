@@ -41,17 +41,11 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	const char *at = strrchr(ref, '@') ? strrchr(ref, '@') : ref + strlen(ref);
 	snprintf(volume, sizeof(volume), "%.*s", (int)(at - ref), ref);
 	int err = target_find(t->target, ref, out, said);
-	/* The volume with this name may have made its backups under another, and the one that was found may have given the name up. */
+	/* The volume with this name may have made its backups under another. */
 	const struct uuid id = !err || err == OXE_NOENT ? volume_id_here(n, volume) : (struct uuid){0};
 	if (uuid_is_nil(&id) || strcmp(uuid_format(&id, text), volume) == 0 ||
 	    (!err && uuid_equal(&id, &out->volume_id)))
 		return err;
-	struct backup_info latest;
-	if (!err && *at && !backup_is_of_volume(out, volume) &&
-	    (target_find(t->target, uuid_format(&out->volume_id, by_id), &latest, NULL) != 0 ||
-	     !backup_is_of_volume(&latest, volume)))
-		err = objects_fail(said, OXE_NOENT, "Volume %s has no backup named %s in the target.", volume,
-				   at + 1);
 	/* For an id without backups, target_find() would read every volume's, and fail if one is damaged. */
 	struct backup_list list;
 	struct backup_info own;
@@ -61,8 +55,12 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	if (!own_err)
 		own_err = list.count ? target_find(t->target, by_id, &own, &cause) : OXE_NOENT;
 	backup_list_free(&list);
+	/* Backups that cannot be read do not stand in the way of one that is named in full. */
+	if (own_err == OXE_NOENT || (own_err && err) ||
+	    (*at && (own_err == OXE_CORRUPT || own_err == OXE_VERSION)))
+		return err;
 	if (own_err)
-		return err || own_err == OXE_NOENT ? err : objects_fail(said, own_err, "%s", cause.text);
+		return objects_fail(said, own_err, "%s", cause.text);
 	if (!err)
 		return objects_fail(
 			said, OXE_INVAL,
