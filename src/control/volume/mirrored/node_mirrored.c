@@ -178,6 +178,13 @@ int mirrored_engine_leave(struct mirrored *v, int err)
 int mirrored_serve_wait(struct node *n, const struct uuid *id, struct node_why *why)
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SERVE_WAIT_NS;
+	/* The metastore may have stored the record, and been cut off before its watch brought that here. */
+	if (!facts_volume(&n->meta->facts, id)) {
+		why_set(why, OXE_NOTREADY,
+			"the volume was stored in the metastore, but this node has not read it back");
+		why_hint(why, "see 'oxbow ready' on this node, and 'oxbow volume list' on another");
+		return OXE_NOTREADY;
+	}
 	for (;;) {
 		/* Asked once for each decision: the engine runs on another thread, and pauses for every snapshot and change of replicas. */
 		const bool is_served = serves(n, id);
