@@ -61,7 +61,7 @@ uint64_t node_silence_ns(const struct node *n);
 bool node_is_alive(const struct node *n, const struct uuid *id);
 /* Its name, or what there is instead. */
 const char *node_call(const struct node *n, const struct uuid *id, char out[NODE_NAME_SIZE]);
-/* In place of the one of next->revision. When it returns 0 the table has it. OXE_DIFFERS: it was changed meanwhile. Suspends. */
+/* In place of the one of next->revision. Returns as node_meta_commit does. OXE_DIFFERS: it was changed meanwhile. Suspends. */
 OX_CHECKED int node_volume_record_swap(struct node *n, const struct fact_volume *next, struct node_why *why);
 OX_CHECKED int node_pool_record_swap(struct node *n, const struct fact_pool *next, struct node_why *why);
 
@@ -88,7 +88,7 @@ struct meta_pace *node_meta_pace(const struct node *n);
 int node_meta_away(struct node *n, struct node_why *why);
 /* The store is closed and opened again, wherever it is then. */
 void node_meta_reopen(struct node *n);
-/* meta_commit_settled; when it returns 0 the facts have it. `what` begins the sentence of a failure. */
+/* meta_commit_settled; after 0 the facts have it, unless the node was cut off or is stopping. `what` begins the sentence of a failure. */
 OX_CHECKED int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *what,
 				struct node_why *why);
 /* One key, which was of this revision. Frees the value; NULL deletes. */
