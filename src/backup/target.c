@@ -148,21 +148,11 @@ static bool backup_fits(const struct backup_info *info, const char *name)
 		    : info->is_complete;
 }
 
-/* Was `b`'s volume last backed up under this name? An earlier name may be another volume's by now. */
-static bool is_last_name(const struct backup_list *list, const struct backup_info *b, const char *volume)
-{
-	const struct backup_info *last = b;
-	for (const struct backup_info *other = list->backups; other < list->backups + list->count; other++)
-		if (uuid_equal(&other->volume_id, &b->volume_id) && other->sequence > last->sequence)
-			last = other;
-	return backup_is_of_volume(last, volume);
-}
-
 /* `list` is from target_list_named(). */
 static int list_find(const struct backup_list *list, const char *volume, const char *name,
 		     struct backup_info *out, struct objects_why *why)
 {
-	const struct backup_info *found = NULL;
+	const struct backup_info *found = NULL, *renamed = NULL;
 	struct text choices = {0};
 	bool is_ambiguous = false, has_volume = list->count;
 	/* A backup that was made under this name goes before one that its volume made under another. */
@@ -172,9 +162,13 @@ static int list_find(const struct backup_list *list, const char *volume, const c
 			bool is_same_volume = found && uuid_equal(&found->volume_id, &b->volume_id);
 			bool is_later = is_same_volume && !name;
 			if (!backup_fits(b, name) ||
-			    (is_exact && !is_later && !backup_is_of_volume(b, volume)) ||
-			    (!is_exact && name && !is_last_name(list, b, volume)))
+			    (is_exact && !is_later && !backup_is_of_volume(b, volume)))
 				continue;
+			/* Only suggested: VOLUME@NAME may have been another volume's backup, deleted by the request that this one repeats. */
+			if (!is_exact && name) {
+				renamed = b;
+				continue;
+			}
 			if (!is_same_volume)
 				text_printf(&choices, "%s%s%s%s", found ? " or " : "",
 					    uuid_format(&b->volume_id, id), name ? "@" : "",
@@ -197,6 +191,11 @@ static int list_find(const struct backup_list *list, const char *volume, const c
 				   list->unreadable_why.text);
 	else if (!has_volume)
 		err = objects_fail(why, OXE_NOENT, "The target has no backup of volume %s.", volume);
+	else if (renamed)
+		err = objects_fail(why, OXE_NOENT,
+				   "Volume %s has no backup named %s in the target. There is %s@%s, of a "
+				   "volume that has had both names.",
+				   volume, name, renamed->volume_name, renamed->name);
 	else if (name)
 		err = objects_fail(why, OXE_NOENT, "Volume %s has no backup named %s in the target.", volume,
 				   name);

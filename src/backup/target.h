@@ -84,7 +84,7 @@ void backup_list_free(struct backup_list *list);
 bool backup_is_of_volume(const struct backup_info *info, const char *volume);
 
 /* Finds "VOLUME@NAME", complete or not, or for "VOLUME" the complete backup with the newest data. VOLUME may be any name that the volume has
- * had; before "@NAME", only that backup's or the latest one's. NAME may be a backup's id.
+ * had; before "@NAME", only the one that the backup was made under. NAME may be a backup's id.
  * OXE_NOENT; OXE_INVAL if several volumes fit, and `why` then gives their ids. */
 OX_CHECKED int target_find(struct target *target, const char *reference, struct backup_info *out,
 			   struct objects_why *why);

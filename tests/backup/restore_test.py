@@ -810,14 +810,31 @@ def a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_n
             node.oxbow("backup", "delete", f"db@{name}", "--yes")
             refused(node, f"no backup named {name}", "backup", "delete", f"db@{name}", "--yes")
         node.api.volume_delete("old")
-        for name in ("one", "mon", "tue"):  # its last name also finds what it made under the first
-            node.oxbow("backup", "show", f"old@{name}")
+        refused(node, "There is db@one", "backup", "delete", "old@one", "--yes")  # another volume's old@one may just have been deleted
+        for reference in ("db@one", "old@mon", "old@tue"):
+            node.oxbow("backup", "show", reference)
+
+
+def damage_to_the_backups_of_a_volume_does_not_give_its_name_to_those_of_another():
+    with site_with_backup(MIB) as (node, first):
+        node.oxbow("volume", "rename", "db", "old")
+        second = Disk(node, "db", MIB).fill()
+        for name in ("one", "two", "three", "four", "five"):  # more log records than a reader falls back over
+            second.back_up(name)
+        for entry in pathlib.Path(node.folder).glob(f"**/{second.id}/log/*"):
+            entry.write_bytes(bytes(entry.stat().st_size))
+        refused(node, "damaged", "backup", "show", f"{second.id}@one")
+        for verb in (("delete", "db@one", "--yes"), ("restore", "db@one", "new", "--wait")):
+            refused(node, f"{first.id}@one for the other", "backup", *verb)
+        node.oxbow("backup", "restore", f"{first.id}@one", "new", "--wait")
+        expect_content(node, "new", first.content)
 
 
 TESTS = [
     a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that,
     a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed,
     a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_name,
+    damage_to_the_backups_of_a_volume_does_not_give_its_name_to_those_of_another,
     a_new_cluster_with_only_the_url_and_the_passphrase_lists_and_restores_everything,
     an_unfinished_restore_is_never_served_says_so_and_resumes_after_kill_and_cancel,
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,

@@ -418,14 +418,15 @@ STORY(the_latest_backup_has_the_newest_data_whatever_the_names_and_clocks)
 	named_backup(VOLUME, "app", 1, 200, true);
 	named_backup(VOLUME, "app", 2, 150, false);
 	CHECK(!strcmp(find("db").name, "b1") && !strcmp(find("app").name, "b1"));
-	CHECK(!strcmp(find("app@b0").name, "b0"));
+	struct backup_info found;
+	CHECK_ERR(target_find(target, "app@b0", &found, &why), OXE_NOENT);
+	CHECK(strstr(why.text, "There is db@b0") && !strcmp(find("db@b0").name, "b0"));
 	named_backup(VOLUME, "app", 3, 9000, true);
 	named_backup(VOLUME, "app", 4, 300, true);
 	CHECK(!strcmp(find("app").name, "b4"));
 	named_backup(VOLUME, "app", 5, 400, false);
 	CHECK(!strcmp(find("app").name, "b5"));
 
-	struct backup_info found;
 	named_backup(VOLUME + 1, "db", 5, 500, true);
 	CHECK_ERR(target_find(target, "db", &found, &why), OXE_INVAL);
 	CHECK_EQ(find("db@b5").created_wall_ns, 500);

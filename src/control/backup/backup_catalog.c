@@ -55,11 +55,10 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	if (!own_err)
 		own_err = list.count ? target_find(t->target, by_id, &own, &cause) : OXE_NOENT;
 	backup_list_free(&list);
-	/* Backups that cannot be read do not stand in the way of one that is named in full. */
-	if (own_err == OXE_NOENT || (own_err && err) ||
-	    (*at && (own_err == OXE_CORRUPT || own_err == OXE_VERSION)))
+	if (own_err == OXE_NOENT || (own_err && err))
 		return err;
-	if (own_err)
+	/* Backups that cannot be read may include the one that is meant. */
+	if (own_err && own_err != OXE_CORRUPT && own_err != OXE_VERSION)
 		return objects_fail(said, own_err, "%s", cause.text);
 	if (!err)
 		return objects_fail(
