@@ -248,12 +248,15 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 		v->has_majority_rule && t.is_in_sync && t.in_set - t.staying_in_set > t.in_set / 2;
 	if (is_lost || (lacks_majority && !is_needed && t.away)) {
 		const enum reboot_reason reason = is_lost ? REBOOT_LAST_REPLICA : REBOOT_NO_MAJORITY;
-		if (t.away)
+		if (t.away) {
 			return_advise(note(out, reason, index, "%s (%s is %s)", v->name, t.away->name,
 					   absence(t.away)),
 				      t.away);
-		else
-			note(out, reason, index, "%s", v->name);
+			return;
+		}
+		struct reboot_obstacle *o = note(out, reason, index, "%s", v->name);
+		if (o && v->wanted > minimum)
+			PUT(o->hint, "a replica is missing; see 'oxbow volume why %s'", v->name);
 		return;
 	}
 

@@ -100,6 +100,16 @@ TEST(a_node_is_ready_once_it_is_no_primary_and_its_replica_has_left)
 	CHECK_EQ(check(0), REBOOT_READY);
 }
 
+TEST(a_volume_that_waits_for_a_new_replica_is_not_told_to_ask_for_one)
+{
+	world_start("");
+	struct reboot_volume *v = volume_add("sP");
+	v->min_in_sync = 2;
+	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_LAST_REPLICA, "add a replica"));
+	v->wanted = 3;
+	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_LAST_REPLICA, "oxbow volume why db"));
+}
+
 TEST(a_replica_counts_only_on_a_node_that_stays)
 {
 	world_start("");
