@@ -738,6 +738,16 @@ void host_disk_close(struct rt_disk *disk)
 	free(d);
 }
 
+/* Only what the kernel has cached: a network file system may hang. */
+bool host_disk_is_deleted(struct rt_disk *disk)
+{
+	const struct host_disk *d = disk_of(disk);
+	struct statx stx;
+	return !d->mem && !disk->info.is_block_device &&
+	       statx(d->fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_NLINK, &stx) == 0 &&
+	       stx.stx_mask & STATX_NLINK && stx.stx_nlink == 0;
+}
+
 static void disk_grow_work(void *arg)
 {
 	struct disk_task *t = arg;

@@ -591,6 +591,7 @@ static const struct rt_ops host_ops = {
 	.disk_close = host_disk_close,
 	.disk_leave = host_disk_leave,
 	.disk_grow = host_disk_grow,
+	.disk_is_deleted = host_disk_is_deleted,
 	.disk_expect = host_disk_expect,
 	.scratch_attach = host_scratch_attach,
 	.scratch_remove = host_scratch_remove,

@@ -130,6 +130,11 @@ const struct rt_disk_info *rt_disk_info(const struct rt_disk *disk)
 	return &disk->info;
 }
 
+bool rt_disk_is_deleted(struct rt_disk *disk)
+{
+	return disk->rt->ops->disk_is_deleted && disk->rt->ops->disk_is_deleted(disk);
+}
+
 void rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	if (disk->rt->ops->disk_expect)

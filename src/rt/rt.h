@@ -181,6 +181,8 @@ const struct rt_disk_info *rt_disk_info(const struct rt_disk *disk);
 uint64_t rt_disk_stalled_ns(const struct rt_disk *disk);
 /* Did the last few reads, or writes, or flushes all fail with OXE_IO, the last one only seconds ago? */
 bool rt_disk_is_failing(const struct rt_disk *disk);
+/* Is it a file that no longer has a name, and so ends when it is closed? From any reactor; does not suspend. */
+bool rt_disk_is_deleted(struct rt_disk *disk);
 /* Extend a regular file to size_bytes, or notice that a block device has grown; the new size is in rt_disk_info. Suspends. */
 OX_CHECKED int rt_disk_grow(struct rt_disk *disk, uint64_t size_bytes);
 /* Advice: [offset, offset + len) is about to be written for the first time. A sparse file takes the space in one go, which makes

@@ -70,7 +70,8 @@ struct rt_ops {
 	int (*disk_open)(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,
 			 struct rt_disk **out);
 	void (*disk_close)(struct rt_disk *disk);
-	void (*disk_leave)(struct rt_disk *disk); /* before it moves to another reactor; or NULL */
+	void (*disk_leave)(struct rt_disk *disk);      /* before it moves to another reactor; or NULL */
+	bool (*disk_is_deleted)(struct rt_disk *disk); /* or NULL */
 	int (*disk_grow)(struct rt_disk *disk, uint64_t size_bytes);
 	void (*disk_expect)(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes); /* or NULL */
 	void *(*scratch_attach)(struct rt_disk *disk, size_t *len_bytes);		      /* or NULL */

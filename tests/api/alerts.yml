@@ -205,6 +205,15 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowDiskStalled"}', value: 1}
+  - name: a pool's file was deleted
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_condition{kind="pool",name="fast",reason="PoolFileDeleted"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowPoolFileDeleted"}', value: 1}
   - name: the metastore lacks a pool's replicas
     interval: 1m
     input_series:

@@ -241,6 +241,31 @@ def a_full_btrfs_under_a_pool_stops_no_reads():
     return None
 
 
+def a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss():
+    with harness.scratch_dir() as directory:
+        path = f"{directory}/pool"
+        with harness.running_daemon(directory, "--init-pool", f"{path},{256 * MIB}") as daemon:
+            daemon.api.volume_create("v", 8 * MIB)
+            write(daemon, "v", 1, range(8))
+            daemon.oxbow("status", "--check")
+            os.unlink(path)
+            harness.wait_until(lambda: daemon.oxbow("status", "--check", check=False).returncode, "failing check")
+            said = daemon.text("status")
+            expect("was deleted" in said and "oxbow pool replace default NEW_PATH" in said, said)
+            expect('reason="PoolFileDeleted"' in daemon.text("metrics"), "no metric for the alert")
+            replace = ("pool", "replace", "default", "--size", "256M")
+            said = daemon.oxbow(*replace, path, check=False).stderr
+            expect("choose another path" in said, said)
+            said = daemon.oxbow(*replace, path + "2", check=False).stderr
+            expect("oxbow volume set VOLUME --replicas N" in said, said)
+            daemon.oxbow("volume", "set", "v", "--replicas", "1")
+            daemon.oxbow(*replace, path + "2")
+            daemon.kill()
+            daemon.start()
+            expect(daemon.nbd_client("v").pread(8 * MIB, 0) == b"\1" * 8 * MIB, "the data")
+            daemon.oxbow("status", "--check")
+
+
 TESTS = [
     a_volume_that_fits_when_healthy_fits_when_degraded_and_during_the_resync,
     the_layers_kept_for_one_volume_give_way_to_another,
@@ -252,6 +277,7 @@ TESTS = [
     clones_warn_of_overcommit_and_still_share_their_origin_after_a_drain,
     a_full_file_system_under_a_pool_is_named,
     a_full_btrfs_under_a_pool_stops_no_reads,
+    a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss,
 ]
 
 if __name__ == "__main__":

@@ -100,6 +100,8 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 		return (struct health_summary){HEALTH_DEGRADED, "its disk returns I/O errors"};
 	if (f->lost_volumes)
 		return (struct health_summary){HEALTH_FAULTED, "part of its volume catalog is lost"};
+	if (f->file_is_deleted)
+		return (struct health_summary){HEALTH_DEGRADED, "its file was deleted"};
 	if (f->has_many_errors)
 		return (struct health_summary){HEALTH_DEGRADED, "its disk keeps returning wrong data"};
 	if (f->lost_pages)

@@ -83,7 +83,7 @@ struct pool_health_facts {
 	bool is_open, disk_is_stalled, disk_is_failing;
 	bool has_many_errors;	       /* of checksums */
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
-	bool is_full, file_system_is_full;
+	bool is_full, file_system_is_full, file_is_deleted;
 };
 struct health_summary health_of_pool(const struct pool_health_facts *f);
 

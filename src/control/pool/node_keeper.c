@@ -369,6 +369,16 @@ static enum keeper_event keeper_look(struct node_pool *p)
 	if (pool_is_open(p)) {
 		pool_stats(p->pool, &stats);
 		damage_look(p, &stats);
+		if (!p->has_condition && rt_disk_is_deleted(p->disk)) {
+			char hint[100 + POOL_NAME_MAX];
+			snprintf(hint, sizeof(hint),
+				 "keep oxbowd running, and move the data: oxbow pool replace %s NEW_PATH "
+				 "--size SIZE",
+				 p->name);
+			pool_condition_set(p, POOL_FILE_DELETED,
+					   "its file was deleted, so its data is lost when oxbowd stops",
+					   hint);
+		}
 	}
 	return stats.failed ? KEEPER_FAILED : KEEPER_TICK;
 }

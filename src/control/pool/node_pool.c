@@ -302,7 +302,10 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 static int path_taken(const struct node_pool *p, struct node_why *why)
 {
 	why_set(why, OXE_EXISTS, "%s is already pool \"%s\"", p->path, p->name);
-	why_hint(why, "see 'oxbow pool show %s'", p->name);
+	if (pool_is_open(p) && rt_disk_is_deleted(p->disk))
+		why_hint(why, "that file was deleted, but the pool still uses it: choose another path");
+	else
+		why_hint(why, "see 'oxbow pool show %s'", p->name);
 	return OXE_EXISTS;
 }
 

@@ -21,6 +21,8 @@
 enum node_pool_state { NODE_POOL_RECOVERING, NODE_POOL_OPEN, NODE_POOL_WAITING, NODE_POOL_CLOSING };
 const char *node_pool_state_name(enum node_pool_state state); /* "recovering" ... */
 
+#define POOL_FILE_DELETED "PoolFileDeleted" /* the reason of a condition */
+
 struct node_pool_info {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1], path[NODE_PATH_MAX];

@@ -142,6 +142,14 @@ groups:
           action: "Its local volumes wait; replicated ones continue on their other replicas. Check the disk and the kernel log."
           runbook: "troubleshooting.md#oxbowdiskstalled"
 
+      - alert: OxbowPoolFileDeleted
+        expr: oxbow_condition{kind="pool",reason="PoolFileDeleted"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The file of pool {{ $labels.name }} on {{ $labels.instance }} was deleted"
+          action: "Its data is lost when oxbowd stops. Run 'oxbow pool replace' first."
+          runbook: "troubleshooting.md#oxbowpoolfiledeleted"
+
       - alert: OxbowOrphanedReplicas
         expr: oxbow_condition{kind="pool",reason="CopiesUnknown"} == 1
         labels: {severity: warning}

@@ -302,6 +302,8 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 		.lost_volumes = s->catalog_damaged,
 		.lost_pages = s->metadata_pages_lost > 0,
 		.file_system_is_full = s->disk_is_full,
+		.file_is_deleted =
+			info->has_condition && strcmp(info->condition.reason, POOL_FILE_DELETED) == 0,
 		.is_full = pool_space_is_full(s->total_bytes, s->free_bytes, s->reserve_bytes)};
 	return r;
 }
@@ -323,6 +325,8 @@ struct pool_report pool_report_decode(struct js *pool, const struct uuid *from)
 		.lost_volumes = js_true(js_get(damage, "is_list_damaged")),
 		.lost_pages = document_u64(damage, "metadata_pages_lost") > 0,
 		.file_system_is_full = js_true(js_get(space, "is_file_system_full")),
+		.file_is_deleted =
+			document_is(js_at(js_get(pool, "conditions"), 0), "reason", POOL_FILE_DELETED),
 		.is_full = pool_space_is_full(document_u64(space, "total_bytes"),
 					      document_u64(space, "free_bytes"),
 					      document_u64(space, "reserve_bytes"))};
