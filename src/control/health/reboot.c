@@ -255,7 +255,7 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 			return;
 		}
 		struct reboot_obstacle *o = note(out, reason, index, "%s", v->name);
-		if (o && v->wanted > minimum)
+		if (o && v->wanted > minimum && t.in_sync < v->wanted)
 			PUT(o->hint, "a replica is missing; see 'oxbow volume why %s'", v->name);
 		return;
 	}

@@ -108,6 +108,10 @@ TEST(a_volume_that_waits_for_a_new_replica_is_not_told_to_ask_for_one)
 	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_LAST_REPLICA, "add a replica"));
 	v->wanted = 3;
 	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_LAST_REPLICA, "oxbow volume why db"));
+	v->wanted = 2;
+	v->min_in_sync = 1;
+	v->replicas[1].node = v->primary = 0;
+	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_LAST_REPLICA, "add a replica"));
 }
 
 TEST(a_replica_counts_only_on_a_node_that_stays)
