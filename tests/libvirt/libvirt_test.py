@@ -170,7 +170,7 @@ class Host:
 class Site:
     def __init__(self, stack, release):
         self.stack, self.directory = stack, stack.enter_context(harness.scratch_dir())
-        self.images = run(os.path.join(os.path.dirname(__file__), "build")).strip()
+        self.images = subprocess.check_output([os.path.join(os.path.dirname(__file__), "build")], text=True).strip()
         self.programs = {"tree": os.path.dirname(harness.OXBOW)}
         if release != "tree":
             self.programs[release] = os.environ["OXBOW_0_2_0_BIN"]
