@@ -8,6 +8,7 @@ again, after a start if need be, it does the operation, once. In the end the dat
 """
 import collections
 import contextlib
+import ctypes
 import mmap
 import os
 import signal
@@ -23,6 +24,9 @@ from harness import KIB, MIB, Gone, Refused, expect, new_id  # noqa: E402
 
 STRIDE = int(os.environ.get("OXBOW_STRIDE", 1))
 OLD, NEW = b"o" * 8 * KIB, b"n" * 4 * KIB
+SEQ_CST = 5
+atomic_exchange = ctypes.CFUNCTYPE(ctypes.c_int64, ctypes.POINTER(ctypes.c_int64), ctypes.c_int64, ctypes.c_int)(
+    ("__atomic_exchange_8", ctypes.CDLL("libatomic.so.1")))
 
 
 class Starved(harness.Daemon):
@@ -31,21 +35,34 @@ class Starved(harness.Daemon):
     def __init__(self, directory):
         super().__init__(directory, started_by=["env", f"LD_PRELOAD={harness.BUILD}/tests/libno_memory.so", f"NO_MEMORY={directory}/countdown"])
         with open(f"{directory}/countdown", "w+b") as file:
-            file.truncate(8)
-            self.countdown = memoryview(mmap.mmap(file.fileno(), 8)).cast("q")
+            file.truncate(16)
+            shared = mmap.mmap(file.fileno(), 16)
+        self.countdown, self.failed_thread = ctypes.c_int64.from_buffer(shared), ctypes.c_int64.from_buffer(shared, 8)
         self.nth, self.outcomes = 0, collections.Counter()
 
     def does(self, method, path, body=None):
         self.what = f"{method} {path} with allocation {self.nth} failing"
-        self.countdown[0] = self.nth
+        self.failed_thread.value = 0
+        self.countdown.value = self.nth
         outcome = self.outcome_of(method, "/v1/" + path, body)
-        has_failed, self.countdown[0] = self.countdown[0] <= 0, 0
+        has_failed = atomic_exchange(self.countdown, 0, SEQ_CST) <= 0
         # An earlier one may have failed in the background, for which the metastore is being opened anew.
         expect(has_failed or outcome in ("done", "put off"), f"{self.what}: {outcome}, though it has fewer")
         if has_failed:
+            harness.wait_until(self.failure_is_over, f"reaction to {self.what}", every_s=0.001)
             self.outcomes["stopped" if self.restarts() else outcome] += 1
         if outcome != "done":
             harness.wait_until(lambda: self.takes(method, "/v1/" + path, body), f"second try of {self.what}", every_s=0.02)
+
+    def failure_is_over(self):
+        """Other threads still answer while the one that got no memory is on its way to abort()."""
+        if not self.failed_thread.value:
+            return False
+        try:
+            with open(f"/proc/{self.process.pid}/task/{self.failed_thread.value}/stat", encoding="utf-8") as stat:
+                return stat.read().rpartition(")")[2].split()[0] not in "RD"
+        except (FileNotFoundError, ProcessLookupError):
+            return True
 
     def takes(self, *request):
         """A metastore that has failed is opened anew, and meanwhile the answer is: ask later."""

@@ -2,7 +2,7 @@
  * no_memory.c: preloaded into a daemon, it lets one allocation fail: ours, or that of any library, in any thread.
  *
  * The file that $NO_MEMORY names holds a 64-bit count, which a test may set at any time. Each allocation takes one off, and the one that takes the
- * last gets nothing.
+ * last gets nothing, and stores its thread's id in the next 64 bits.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -24,7 +24,7 @@ __attribute__((constructor)) static void countdown_map(void)
 {
 	const char *path = getenv("NO_MEMORY");
 	int fd = path ? open(path, O_RDWR) : -1;
-	countdown = mmap(NULL, sizeof(*countdown), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	countdown = mmap(NULL, 2 * sizeof(*countdown), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
 	if (countdown == MAP_FAILED)
 		abort();
 	close(fd);
@@ -34,6 +34,7 @@ static bool fails(void)
 {
 	if (!countdown || atomic_fetch_sub(countdown, 1) != 1)
 		return false;
+	countdown[1] = gettid();
 	errno = ENOMEM;
 	return true;
 }
