@@ -14,8 +14,10 @@
 
 static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2];
 static const struct uuid volume_id = {{1, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
-static uint64_t variant; /* of the story that runs */
-static char removed[16]; /* the pools that were marked failed, in order */
+static uint64_t variant;	    /* of the story that runs */
+static char removed[16];	    /* the pools that were marked failed, in order */
+static uint32_t steps_to_admission; /* after the last of them, a loses the metastore */
+static bool admission_was_in_doubt;
 
 static uint64_t now_ns(void)
 {
@@ -34,6 +36,15 @@ static void log_take(void *ctx, const struct log_event *event)
 		if (strcmp(event->fields[i].key, "pool") == 0 && strlen(removed) + 1 < sizeof(removed))
 			removed[strlen(removed)] =
 				facts_pool(node_facts(b->node), event->fields[i].uuid)->name[0];
+	if (strcmp(event->event, "view.admitted") == 0) {
+		log_format_text(event, text, sizeof(text));
+		admission_was_in_doubt |= strstr(text, "error=INDOUBT") != NULL;
+	}
+	const bool is_step = !strcmp(event->event, "copy.filled") || !strcmp(event->event, "view.settled");
+	if (is_step && steps_to_admission && --steps_to_admission == 0) {
+		a->is_cut_from_metastore = true;
+		machine_faults_set(a);
+	}
 	if (!getenv("OXBOW_TELL"))
 		return;
 	log_format_text(event, text, sizeof(text));
@@ -238,6 +249,51 @@ STORY(a_cut_of_the_primary_that_ends_at_any_moment_costs_no_other_replica, 14, 3
 	machine_faults_set(a);
 	fiber_sleep(2 * PROGRESS_NS);
 	CHECK(io.is_done && !strpbrk(removed, "bc"));
+}
+
+static void replica_add_until_its_admission(void)
+{
+	steps_to_admission = 2;
+	admission_was_in_doubt = false;
+	CHECK_EQ(world_call_end(world_call_begin(a, "PUT", "/v1/volumes/v/copies/b", NULL), UINT64_MAX, NULL),
+		 200);
+	AWAIT(PROGRESS_NS, a->is_cut_from_metastore);
+	fiber_sleep(100 * NS_PER_MS);
+}
+
+/* b is lost while it still counts as rebuilding, and is in sync once the metastore answers. */
+STORY(a_cut_of_the_primary_while_it_admits_a_replica_does_not_cost_that_replica, 24, 3)
+{
+	static struct write io;
+	volume_make("a");
+	replica_add_until_its_admission();
+	storage_cut(a);
+	io = (struct write){.len_bytes = BLOCK, .is_done = variant % 2};
+	if (!io.is_done)
+		write_start(&io);
+	fiber_sleep((4 + variant) * NS_PER_S / 2);
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	heal();
+	fiber_sleep(PROGRESS_NS);
+	CHECK(admission_was_in_doubt && io.is_done && !io.err && is_whole());
+	CHECK_STR(removed, "");
+}
+
+STORY(a_replica_that_dies_while_it_is_admitted_leaves_within_the_progress_bound, 6, 3)
+{
+	static struct write io;
+	volume_make("a");
+	replica_add_until_its_admission();
+	machine_power_cut(b, 0);
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	fiber_sleep((2 + 2 * variant) * NS_PER_S);
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	AWAIT(PROGRESS_NS, io.is_done);
+	CHECK(admission_was_in_doubt && !io.err);
+	CHECK_STR(removed, "b");
 }
 
 /* The write has waited for c before the cut, which uses up much of the time for which b is spared. */

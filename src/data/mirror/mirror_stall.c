@@ -390,6 +390,10 @@ void mirror_stall_admitted(struct copy *c)
 	c->stall.admitted_ns = rt_now_ns(c->m->rt);
 	c->stall.trouble = MIRROR_TROUBLE_NONE;
 	c->stall.lost_ns[0] = c->stall.lost_ns[1] = 0;
+	/* Trouble while the admission waited for the metastore may be this node's fault, and only a member can be spared. So it is judged anew. */
+	c->stall.until_ns = c->stall.behind = 0;
+	if (c->session == MIRROR_LOST)
+		mirror_copy_open_again(c);
 }
 
 /* ---- naming ---- */
