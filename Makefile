@@ -43,7 +43,7 @@ test-build:
 test: test-parts    ## run everything that CI runs: under 30 minutes on 2 cores
 	@tests/run
 
-test-all: test-parts ## run `make test` with its extra parts, and with full runs where it takes a sample: under an hour
+test-all: test-parts ## run `make test` with its extra parts, and with full runs where it takes a sample: about an hour
 	@tests/run --all
 
 asan: deps          ## run the unit tests, including the long ones, under gcc's ASan and UBSan (`make test` uses clang's)
