@@ -36,10 +36,9 @@ static void log_take(void *ctx, const struct log_event *event)
 		if (strcmp(event->fields[i].key, "pool") == 0 && strlen(removed) + 1 < sizeof(removed))
 			removed[strlen(removed)] =
 				facts_pool(node_facts(b->node), event->fields[i].uuid)->name[0];
-	if (strcmp(event->event, "view.admitted") == 0) {
-		log_format_text(event, text, sizeof(text));
-		admission_was_in_doubt |= strstr(text, "error=INDOUBT") != NULL;
-	}
+	for (size_t i = 0; strcmp(event->event, "view.admitted") == 0 && i < event->field_count; i++)
+		if (event->fields[i].type == LOG_FIELD_ERR && event->fields[i].err == OXE_INDOUBT)
+			admission_was_in_doubt = true;
 	const bool is_step = !strcmp(event->event, "copy.filled") || !strcmp(event->event, "view.settled");
 	if (is_step && steps_to_admission && --steps_to_admission == 0) {
 		a->is_cut_from_metastore = true;
@@ -278,6 +277,25 @@ STORY(a_cut_of_the_primary_while_it_admits_a_replica_does_not_cost_that_replica,
 	fiber_sleep(PROGRESS_NS);
 	CHECK(admission_was_in_doubt && io.is_done && !io.err && is_whole());
 	CHECK_STR(removed, "");
+}
+
+STORY(a_primary_that_stays_cut_off_after_it_admits_a_replica_hands_over_to_that_replica, 12, 3)
+{
+	static struct write io;
+	volume_make("a");
+	replica_add_until_its_admission();
+	storage_cut(a);
+	io = (struct write){.len_bytes = BLOCK, .is_done = variant % 2};
+	if (!io.is_done)
+		write_start(&io);
+	fiber_sleep((2 + variant) * NS_PER_S);
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	AWAIT(PROGRESS_NS, primary() == b);
+	write_within(PROGRESS_NS, false);
+	heal();
+	CHECK(admission_was_in_doubt && io.is_done);
+	CHECK_STR(removed, "a");
 }
 
 STORY(a_replica_that_dies_while_it_is_admitted_leaves_within_the_progress_bound, 6, 3)
