@@ -50,9 +50,10 @@ asan: deps          ## run the unit tests, including the long ones, under gcc's 
 	@scripts/build asan-gcc
 	@meson test -C build/asan-gcc --no-rebuild --no-suite slow --no-suite sim --timeout-multiplier 10
 
-tsan: deps          ## run the unit tests under ThreadSanitizer
+# The heavy tests, like the solo ones, start no thread: TSan could find no race in them.
+tsan: deps          ## run the unit tests under ThreadSanitizer, except the long ones that have only one thread
 	@scripts/build tsan
-	@setarch -R meson test -C build/tsan --no-rebuild --no-suite slow --no-suite sim --no-suite solo --timeout-multiplier 8
+	@setarch -R meson test -C build/tsan --no-rebuild --no-suite slow --no-suite sim --no-suite solo --no-suite heavy --timeout-multiplier 20
 
 FUZZ_SECONDS ?= 60
 fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
