@@ -112,13 +112,14 @@ kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then
 	@tests/kubernetes/operator_test.py
 	@tests/kubernetes/kubernetes_test.py
 
+# Threads share gcov's counters and lose increments, so a branch can come out negative. gcovr then warns and skips that branch.
 cover:              ## report line and branch coverage of the unit tests, in build/cover/report
 	@scripts/deps build test cover
 	@scripts/build cover
 	@meson test -C build/cover --no-rebuild --timeout-multiplier 10
 	@mkdir -p build/cover/report
 	@gcovr --root . --filter src/ --exclude '.*_test\.c' --html-details build/cover/report/index.html \
-		--print-summary build/cover
+		--gcov-ignore-parse-errors --print-summary build/cover
 
 SOAK_KILLS ?= 1000
 soak: deps          ## kill the daemon SOAK_KILLS (1000) times under verified load, then three daemons with a replicated volume
