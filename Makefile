@@ -65,7 +65,7 @@ bench:              ## benchmark against other systems and update docs/performan
 	@scripts/build release
 	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/performance.md)) $(if $(ONLY),--only $(ONLY))
 
-field: deps         ## test with failing daemons, networks, disks, metastores and allocations, and interrupted attaches: 30 minutes
+field: deps         ## test with failing daemons, networks, disks, metastores and allocations, and interrupted attaches: over an hour
 	@scripts/build release
 	@tests/cluster/etcd_test.py
 	@tests/cluster/field_test.py
