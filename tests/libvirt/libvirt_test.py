@@ -166,6 +166,15 @@ class Host:
         expect(ended.get("exitcode") == 0, f"in guest {name}: {script}: {said}")
         return said
 
+    def in_busy_guest(self, script):
+        """None if the agent is late: libvirt waits only 5 s for it before each command, and a new disk can keep a guest busy longer."""
+        try:
+            return self.in_guest(script)
+        except Broken as why:
+            if "Guest agent not available for now" not in str(why):
+                raise
+            return None
+
 
 class Site:
     def __init__(self, stack, release):
@@ -428,9 +437,9 @@ def a_disk_is_plugged_in_grown_and_discarded_while_the_guest_runs(site):
     here, there = site.web()
     site.oxbow("volume", "create", "extra", "--size", "8M", "--replicas", "3")
     expect("disk vdc" in here.sh("oxbow libvirt attach web extra"), "it is not the third disk")
-    wait_until(lambda: here.in_guest("cat /sys/block/vdc/size; true") == str(8 * MIB // 512), "new disk in the guest")
+    wait_until(lambda: here.in_busy_guest("cat /sys/block/vdc/size; true") == str(8 * MIB // 512), "new disk in the guest")
     here.sh("oxbow volume grow extra --size 64M && virsh blockresize web vdc 64M")
-    wait_until(lambda: here.in_guest("cat /sys/block/vdc/size") == str(64 * MIB // 512), "new size in the guest")
+    wait_until(lambda: here.in_busy_guest("cat /sys/block/vdc/size") == str(64 * MIB // 512), "new size in the guest")
 
     def used_bytes():
         return site.c.daemon.api.volume("extra")["head_bytes"]
@@ -454,7 +463,7 @@ def a_disk_by_ublk_outlasts_a_restart_and_is_released_by_hand(site):
     site.oxbow("volume", "create", "small", "--size", "8M", "--replicas", "3")
     here.sh("oxbow libvirt attach web small vdd --by ublk")
     serial = site.c.daemon.api.volume("small")["id"][:20]
-    device = wait_until(lambda: here.in_guest(f"grep -l {serial} /sys/block/vd*/serial | cut -d/ -f4"), "new disk in the guest")
+    device = wait_until(lambda: here.in_busy_guest(f"grep -l {serial} /sys/block/vd*/serial | cut -d/ -f4"), "new disk in the guest")
     here.machine.restart("/run/out/tree")
     here.in_guest(f"echo written | dd of=/dev/{device} conv=fsync")
     expect(site.content("small").startswith(b"written\n"), "the guest's write is missing")
