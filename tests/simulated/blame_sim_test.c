@@ -261,18 +261,23 @@ static void replica_add_until_its_admission(void)
 }
 
 /* b is lost while it still counts as rebuilding, and is in sync once the metastore answers. */
-STORY(a_cut_of_the_primary_while_it_admits_a_replica_does_not_cost_that_replica, 24, 3)
+static void primary_cut_during_admission(struct write *io, uint64_t metastore_away_ns)
 {
-	static struct write io;
 	volume_make("a");
 	replica_add_until_its_admission();
 	storage_cut(a);
-	io = (struct write){.len_bytes = BLOCK, .is_done = variant % 2};
-	if (!io.is_done)
-		write_start(&io);
-	fiber_sleep((4 + variant) * NS_PER_S / 2);
+	*io = (struct write){.len_bytes = BLOCK, .is_done = variant % 2};
+	if (!io->is_done)
+		write_start(io);
+	fiber_sleep(metastore_away_ns);
 	a->is_cut_from_metastore = false;
 	machine_faults_set(a);
+}
+
+STORY(a_cut_of_the_primary_while_it_admits_a_replica_does_not_cost_that_replica, 24, 3)
+{
+	static struct write io;
+	primary_cut_during_admission(&io, (4 + variant) * NS_PER_S / 2);
 	heal();
 	fiber_sleep(PROGRESS_NS);
 	CHECK(admission_was_in_doubt && io.is_done && !io.err && is_whole());
@@ -282,15 +287,7 @@ STORY(a_cut_of_the_primary_while_it_admits_a_replica_does_not_cost_that_replica,
 STORY(a_primary_that_stays_cut_off_after_it_admits_a_replica_hands_over_to_that_replica, 12, 3)
 {
 	static struct write io;
-	volume_make("a");
-	replica_add_until_its_admission();
-	storage_cut(a);
-	io = (struct write){.len_bytes = BLOCK, .is_done = variant % 2};
-	if (!io.is_done)
-		write_start(&io);
-	fiber_sleep((2 + variant) * NS_PER_S);
-	a->is_cut_from_metastore = false;
-	machine_faults_set(a);
+	primary_cut_during_admission(&io, (2 + variant) * NS_PER_S);
 	AWAIT(PROGRESS_NS, primary() == b);
 	write_within(PROGRESS_NS, false);
 	heal();
