@@ -110,8 +110,9 @@ def an_etcd_that_is_out_of_space_is_named_until_it_has_space():
         clusters.wait_healthy(first)
         wait_until(lambda: etcd.ctl("put", "ballast", stdin="x" * 200000, check=False).returncode, "full etcd")
         expect_named(second, "MetastoreFull", "NOSPACE")
-        refusal = second.cli("volume", "create", "new", "--size", "8M", "--replicas", "2", status=1).stderr
-        expect("NOSPACE" in refusal and "pool grow" not in refusal, refusal)
+        for change in (("create", "new", "--size", "8M", "--replicas", "2"), ("allow", "db", "nqn.2026-01.test:host")):
+            refusal = second.cli("volume", *change, status=1).stderr
+            expect("NOSPACE" in refusal and "pool grow" not in refusal, refusal)
         first.kill()
         wait_until(lambda: "NOSPACE" in second.text("volume", "why", "db", status=None), "the cause in 'why'", 30, 0.2)
 
@@ -160,7 +161,8 @@ def a_disabled_gateway_is_named():
 
 @contextlib.contextmanager
 def gateway(etcd):
-    """Plain HTTP before the etcd. Changes get `server.refusal`, if set, in the form of etcd 3.6. `server.applies` applies them first."""
+    """Plain HTTP before the etcd. Changes get `server.refusal`, if set, in the form of etcd 3.6. `server.applies` applies them first.
+    It never shows an alarm. `server.meanwhile` is called once, before the first read that follows a refusal."""
     tls = ssl.create_default_context(cafile=etcd.pem)
     tls.load_cert_chain(etcd.pem)
 
@@ -171,6 +173,11 @@ def gateway(etcd):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             refusal = server.refusal if b"request_put" in body else None
+            if refusal:
+                server.due, server.meanwhile = server.due or server.meanwhile, None
+            elif self.path.endswith("kv/range") and (due := server.due):
+                server.due = None
+                due()
             with contextlib.suppress(OSError, http.client.HTTPException):
                 if not refusal or server.applies:
                     behind = http.client.HTTPSConnection(etcd.endpoints.removeprefix("https://"), context=tls)
@@ -184,7 +191,7 @@ def gateway(etcd):
                     self.wfile.write(part)
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    server.refusal, server.applies = None, False
+    server.refusal, server.applies, server.meanwhile, server.due = None, False, None, None
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
         yield server
@@ -198,9 +205,11 @@ def a_change_that_etcd_applies_and_then_refuses_for_space_counts_as_done():
             node.pool_make(GIB)
             wait_until(lambda: clusters.pools_known(node) == 1, "the pool's record")
             before = tags(node)
+            server.meanwhile = lambda: node.api.call("GET", "/v1/reboot-check")  # asks etcd, so the alarm is gone before the refusal is worded
             server.refusal = "etcdserver: mvcc: database space exceeded"
             refusal = node.cli("pool", "tag", "p0", "refused", status=1).stderr
-            expect("NOSPACE" in refusal and "may have been" not in refusal and tags(node) == before, refusal)
+            expect("out of space" in refusal and "pool is full" not in refusal and "may have been" not in refusal, refusal)
+            expect(tags(node) == before, "it was applied")
             server.applies = True
             node.cli("pool", "tag", "p0", "applied")
             expect(tags(node) != before, "it was not applied")

@@ -43,6 +43,8 @@ static int list_write(struct access *a, struct node_why *why)
 					      len_bytes)
 			  : ops->note_set(&a->volume, POOL_NOTE_ACCESS, note, len_bytes);
 	explicit_bzero(note, sizeof(note));
+	if (err == OXE_NOSPC && ops->is_cluster_wide)
+		return node_meta_full(a->volume.node, "the access list", why);
 	why_failed(why, err, "cannot change the access list of \"%s\"", a->volume.name);
 	why->is_conflict = err == OXE_DIFFERS;
 	return err;

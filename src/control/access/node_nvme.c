@@ -179,7 +179,10 @@ int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)
 		return err;
 	err = n->access->nvmf ? nvmf_server_reservation_clear(n->access->nvmf, &v.id, &was_there)
 			      : note_take_away(&v);
-	why_failed(why, err, "cannot clear the reservation of \"%s\"", v.name);
+	if (err == OXE_NOSPC && v.ops->is_cluster_wide)
+		node_meta_full(n, "the reservation", why);
+	else
+		why_failed(why, err, "cannot clear the reservation of \"%s\"", v.name);
 	if (err == OXE_CORRUPT)
 		why_hint(why, "the metadata page that stores it is damaged: take a snapshot and clone it");
 	err = v.ops->notes_leave(&v, err);

@@ -233,7 +233,7 @@ static int volume_restore(struct node *n, const struct findings *f, const struct
 	out->is_done = !err;
 	if (err) {
 		snprintf(out->message, sizeof(out->message), "cannot store it in the metastore: %s",
-			 err_text(err));
+			 err == OXE_NOSPC ? "it is out of space" : err_text(err));
 		return err;
 	}
 	LOG_WARN("volume.rebuilt", "rebuilt the volume's metastore records from its replicas",

@@ -86,6 +86,8 @@ bool node_meta_return_wait(struct node *n);
 struct meta_pace *node_meta_pace(const struct node *n);
 /* Says why there is none. OXE_NOTREADY. */
 int node_meta_away(struct node *n, struct node_why *why);
+/* Says that it had no space for `what`, where why_failed() would blame a pool. OXE_NOSPC. */
+int node_meta_full(const struct node *n, const char *what, struct node_why *why);
 /* The store is closed and opened again, wherever it is then. */
 void node_meta_reopen(struct node *n);
 /* meta_commit_settled; after 0 the facts have it, unless the node was cut off or is stopping. `what` begins the sentence of a failure. */

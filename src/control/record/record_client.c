@@ -154,6 +154,17 @@ int node_meta_away(struct node *n, struct node_why *why)
 	return OXE_NOTREADY;
 }
 
+int node_meta_full(const struct node *n, const char *what, struct node_why *why)
+{
+	const struct meta_fault fault = client_fault(n);
+	const bool lasts = meta_fault_is_specific(&fault); /* it may have cleared since the refusal */
+	why_set(why, OXE_NOSPC, "cannot update %s in the metastore: %s", what,
+		lasts ? fault.message : "it was out of space");
+	why_hint(why, "%s",
+		 lasts ? fault.hint : "try again; 'oxbow cluster status' shows whether it still is");
+	return OXE_NOSPC;
+}
+
 int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *what, struct node_why *why)
 {
 	uint64_t revision, deadline_ns = rt_now_exact_ns(n->options.rt) + COMMIT_NS;
@@ -164,6 +175,8 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 	node_meta_leave(n, err);
 	if (err == OXE_FAILED || err == OXE_BUSY)
 		err = OXE_NOTREADY;
+	if (err == OXE_NOSPC)
+		return node_meta_full(n, what, why);
 	struct meta_fault fault = client_fault(n);
 	if (err && err != OXE_DIFFERS && meta_fault_is_specific(&fault)) {
 		why_set(why, err, "cannot update %s in the metastore: %s%s", what, fault.message,

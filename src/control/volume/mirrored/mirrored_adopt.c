@@ -224,6 +224,8 @@ static int notes_take(struct mirrored *v, struct pool *pool, struct node_why *wh
 	for (unsigned kind = 0; !err && kind < KEEPSAKE_NOTE; kind++)
 		err = note_take(v, pool, kind);
 	fmutex_unlock(&v->node->pools->notes_lock);
+	if (err == OXE_NOSPC)
+		return node_meta_full(v->node, "its access list and reservation", why);
 	return why_failed(why, err, "cannot store its access list and reservation in the metastore");
 }
 
