@@ -80,7 +80,9 @@ def everything_at_once(directory, wrapper, disks, target):
             for i in range(DATA_MIB):
                 client.pwrite(random.Random(i).randbytes(MIB), i * MIB)
 
-        patient = harness.Api(node.socket, timeout_s=500)  # a bundle is made at the lowest priority, so it may wait for the end of the load
+        # A bundle is made, and a target's files are written, at the lowest priority, so both may wait for the end of the load.
+        node.cli_timeout_s = 500
+        patient = harness.Api(node.socket, timeout_s=node.cli_timeout_s)
         large = ("--rw=write", "--bs=1M", "--iodepth=16", "--loops=4")
         with bounds_test.bench(node, "--queues", "4", "--depth", "32", "--block", "1M") as nvme:
             jobs, work = threads.submit(backs_up_and_restores, node, target), []
