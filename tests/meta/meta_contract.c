@@ -475,7 +475,7 @@ static void quiet_main(void *arg)
 {
 	struct canceller *c = arg;
 	struct meta_list changes = {0};
-	c->err = meta_watch_next(c->w, in_ns(SOON_NS), &changes);
+	c->err = meta_watch_next(c->w, in_ns(10 * SOON_NS), &changes); /* it waits through many changes */
 	CHECK(c->err || entry_is(&changes.entries[0], "quiet/1", "x"));
 	meta_list_free(&changes);
 	group_done(&c->group);
