@@ -205,7 +205,8 @@ def a_change_that_etcd_applies_and_then_refuses_for_space_counts_as_done():
             node.pool_make(GIB)
             wait_until(lambda: clusters.pools_known(node) == 1, "the pool's record")
             before = tags(node)
-            server.meanwhile = lambda: node.api.call("GET", "/v1/reboot-check")  # asks etcd, so the alarm is gone before the refusal is worded
+            # This route asks etcd, so the alarm is gone before the refusal is worded.
+            server.meanwhile = lambda: node.api.call("GET", "/v1/reboot-check")
             server.refusal = "etcdserver: mvcc: database space exceeded"
             refusal = node.cli("pool", "tag", "p0", "refused", status=1).stderr
             expect("out of space" in refusal and "pool is full" not in refusal and "may have been" not in refusal, refusal)
