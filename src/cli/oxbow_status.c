@@ -3,9 +3,12 @@
 #include "schedules.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
-#define PROBLEMS_MAX 10
-#define NAMES_MAX    5 /* of nodes in one line */
+#define PROBLEMS_MAX   10
+#define NAMES_MAX      5 /* of nodes in one line */
+#define ORPHAN_WAIT_S  2
+#define ORPHAN_POLL_US 250000u
 
 /* The members of -o json. The first ones are all that the screen needs. */
 static const struct {
@@ -370,6 +373,15 @@ static void json_print(const struct answer *ready, const struct answer *all)
 	printf("}\n");
 }
 
+static bool has_orphans(const struct js *health)
+{
+	const struct js *pools = js_get(health, "pools");
+	for (size_t i = 0; i < js_length(pools); i++)
+		if (js_path_is(js_at(pools, i), "conditions.0.reason", "CopiesUnknown"))
+			return true;
+	return false;
+}
+
 int status_run(struct cli *cli)
 {
 	struct answer ready = ready_ask(cli, 0), all[PARTS];
@@ -384,6 +396,15 @@ int status_run(struct cli *cli)
 			client_call(cli->client, "GET", parts[i].target, NULL, CLIENT_RESEND, &all[i]);
 		if (all[i].status != 200 && !(i == HEALTH && all[i].status == 404)) /* 0.1.0 has no health */
 			fail_answer(cli, &all[i]);
+	}
+	/* A node gets a new replica a moment before it hears of the volume, and takes it for an orphan until then. */
+	for (time_t until_s = clock_s() + ORPHAN_WAIT_S;
+	     check && has_orphans(all[HEALTH].body) && clock_s() <= until_s;) {
+		usleep(ORPHAN_POLL_US);
+		answer_free(&all[HEALTH]);
+		client_call(cli->client, "GET", parts[HEALTH].target, NULL, CLIENT_RESEND, &all[HEALTH]);
+		if (all[HEALTH].status != 200)
+			fail_answer(cli, &all[HEALTH]);
 	}
 	bool needs_attention = ready.status != 200 || all[HEALTH].status != 200 ||
 			       js_true(js_get(all[HEALTH].body, "needs_attention")) ||

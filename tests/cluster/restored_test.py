@@ -246,9 +246,24 @@ def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_b
         start_all(machines)
         for machine in machines:
             expect("CopiesUnknown" in machine.wait_logged("pool.condition") and "rebuild-meta" in machine.status(), machine.status())
+        wait_until(lambda: all("health: healthy (needs attention)" in m.status() for m in machines), "a status that asks for attention")
+        primary.cli("status", "--check", status=1)
         rebuild_meta(primary, "db")
         primary.qemu_io("db", "read -P 2 0 1M")
+        wait_until(lambda: primary.cli("status", "--check", status=None).returncode == 0, "a status that passes", every_s=0.1)
         expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
+
+
+def orphaned_replicas_fail_the_check_on_a_node_that_has_none():
+    with site() as s:
+        primary, other = machines = s.cluster(2)
+        s.back_up()
+        start_all(machines)
+        primary.volume_make("db", "p0", 2)
+        s.restore()
+        start_all(machines)
+        wait_until(lambda: "health: healthy (needs attention)" in other.status(), "a status that asks for attention")
+        expect("orphaned replica" in other.text("status", "--check", status=1) and not other.conditions(), other.status())
 
 
 def a_pool_that_moved_since_the_backup_stays_with_its_new_node():
@@ -294,6 +309,7 @@ TESTS = [
     a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id,
     a_volume_that_was_being_created_keeps_what_was_written_since,
     a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back,
+    orphaned_replicas_fail_the_check_on_a_node_that_has_none,
     a_pool_that_moved_since_the_backup_stays_with_its_new_node,
     running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back,
 ]

@@ -134,6 +134,17 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
           </Problem>
         ),
     ),
+    ...health.pools.map(
+      ({ node, name, health: state, conditions: [condition] }) =>
+        state === "healthy" &&
+        condition && (
+          <Problem tone="warn" title={`Pool ${node}/${name} needs attention`} href="#/nodes">
+            <p>
+              {sentence(condition.message)} {sentence(condition.hint)}
+            </p>
+          </Problem>
+        ),
+    ),
     ...groups.map((volumes) => <VolumeProblem volumes={volumes} />),
     unlisted > 0 && (
       <Problem tone="info" title={`${plural(unlisted, "more volume")} with problems`} href="#/volumes?sort=health">

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Schemas } from "../../src/api";
-import { run, until } from "../cluster";
+import { run, until, withCluster } from "../cluster";
 import { type Tests, act, actByCommand, actionsOn, button, fill, go, inspect, openAction, populate, refused, submit } from "../world";
 
 export const tests: Tests = {
@@ -34,6 +34,19 @@ export const tests: Tests = {
 
     writeFileSync(join(world.folder, "master.key"), "no key");
     await go(page, "", "Node node-a cannot load its master keys");
+  },
+
+  async "a healthy pool with orphaned replicas is among the problems"({ nodes: [a, b], visit }) {
+    await withCluster(async ({ nodes: [stranger] }) => {
+      const disk = join(a.folder, "foreign");
+      await stranger.oxbow("pool", "create", disk, "--name", "foreign", "--size", "1G");
+      await until("a volume in that pool", () => stranger.api("POST", "/v1/volumes", { name: "db", size_bytes: 2 ** 20, copies: "foreign" }).catch(() => false));
+      await stranger.kill();
+      await a.oxbow("pool", "import", disk);
+    });
+    const page = await visit(await b.link());
+    await go(page, "", "Pool node-a/foreign needs attention");
+    await page.getByText("1 orphaned replica").first().waitFor();
   },
 
   async "another node's pool is added, grown and tagged"({ nodes: [a, b], visit }) {

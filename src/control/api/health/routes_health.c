@@ -402,8 +402,10 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	struct js *counts = js_object(), *problems = js_array();
 	bool lacks_metastore = node_meta_look(c->api->node, &meta) && !meta.answers;
 	bool has_fault = lacks_metastore || nodes.has_unhealthy;
-	for (size_t i = 0; i < pools.count; i++)
+	for (size_t i = 0; i < pools.count; i++) {
 		has_fault |= pools.of[i].summary.health != HEALTH_HEALTHY;
+		census.needs_attention |= pools.of[i].report.has_condition;
+	}
 	census.needs_attention |= nodes.needs_attention;
 	enum health worst = has_fault ? HEALTH_DEGRADED : HEALTH_HEALTHY;
 	for (int h = HEALTH_COUNT - 1; h >= 0; h--) {
