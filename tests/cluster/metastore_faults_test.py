@@ -136,6 +136,27 @@ def a_full_etcd_and_not_the_dead_replica_is_blamed_for_a_write_that_waits():
         expect("NOSPACE" in why, why)
 
 
+def an_idle_volume_that_cannot_serve_without_the_metastore_is_unavailable():
+    """It keeps the replica of a node that was shut down, and its first request has to remove that."""
+    with etcd_running(1) as etcd, joined(etcd) as (first, second, third):
+        clusters.volume_make(first, "p0,p1")
+        clusters.wait_healthy(first)
+        first.oxbow("node", "cordon", second.name)  # so that it takes over only afterwards, and has never served
+        first.stop()
+        wait_until(lambda: "engine.dormant" in second.log_text(), "a dormant volume")
+
+        def reason_is(reason):
+            return all(node.api.call("GET", "/v1/volumes/db/why")["volume"]["status"]["reason"] == reason for node in (second, third))
+        wait_until(lambda: reason_is("TooFewReplicas"), "a degraded volume", every_s=0.1)
+        etcd.members[0].kill()
+        wait_until(lambda: reason_is("MetastoreUnreachable"), "an unavailable volume", every_s=0.1)
+        why = second.text("volume", "why", "db")
+        expect("db is unavailable" in why and "being served" not in why, why)
+        etcd.start()
+        wait_until(lambda: reason_is("TooFewReplicas"), "a degraded volume again", every_s=0.1)
+        second.qemu_io("db", "write -P 1 0 4k", "read -P 1 0 4k")
+
+
 def authentication_in_etcd_is_named():
     with etcd_running(1) as etcd, joined(etcd, 1) as (node,):
         etcd.ctl("user", "add", "root:secret")
@@ -402,6 +423,7 @@ TESTS = [
     a_restart_of_etcd_is_not_taken_for_a_restore,
     an_etcd_that_is_out_of_space_is_named_until_it_has_space,
     a_full_etcd_and_not_the_dead_replica_is_blamed_for_a_write_that_waits,
+    an_idle_volume_that_cannot_serve_without_the_metastore_is_unavailable,
     authentication_in_etcd_is_named,
     a_disabled_gateway_is_named,
     a_change_that_etcd_applies_and_then_refuses_for_space_counts_as_done,

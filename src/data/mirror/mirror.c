@@ -529,6 +529,14 @@ static bool lacks_members(const struct mirror *m)
 	return answer != members;
 }
 
+static bool removal_needs_store(const struct mirror *m)
+{
+	const uint32_t lost = mirror_copies_in_view(m) & ~mirror_copies_open(m);
+	struct mirror_facts f;
+	mirror_facts_gather(m, &f);
+	return lost && !mirror_plan_may_drop(&f, lost);
+}
+
 void mirror_status(const struct mirror *m, struct mirror_status *out)
 {
 	RT_CLAIM(m->rt);
@@ -561,6 +569,7 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .hold_ns_max = m->hold_ns_max};
 	if (!m->claimed)
 		return;
+	out->needs_store_to_wake = m->is_dormant && removal_needs_store(m);
 	out->lacks_majority = mirror_majority_unheard(m) != 0;
 	out->lacks_minimum = mirror_minimum_is_lacking(m);
 	out->copy_count = m->view.replica_count;

@@ -292,6 +292,7 @@ struct mirror_status {
 	/* Nobody uses it, so it keeps an unreachable replica in the set: it is spared, its node was shut down, or other volumes have their turn. It serves as soon as
 	 * it is asked to. */
 	bool is_dormant;
+	bool needs_store_to_wake; /* it is dormant, and only the store of views can remove that replica */
 	bool has_served;
 	bool lacks_majority; /* it has not heard enough members to know the in-sync set (V22) */
 	bool lacks_minimum;  /* too few members answer for a write (V23) */

@@ -6588,11 +6588,26 @@ MIRROR_TEST(3, an_idle_volume_waits_for_its_turn_to_remove_a_replica_and_a_write
 	other_works(turn);
 	other_works(turn);
 	mirror_status(w->m, &s);
-	CHECK(all_are_members(w) && s.is_dormant && !s.waits);
+	CHECK(all_are_members(w) && s.is_dormant && !s.waits && s.needs_store_to_wake);
 	writes(w, 0, BLOCK, 1);
 	CHECK(one_is_out(w) && turn->is_held);
 	mirror_turn_end(turn);
 	CHECK_EQ(queues[MIRROR_QUEUE_CHANGES].running, 0);
+}
+
+MIRROR_TEST(3, a_dormant_volume_needs_the_metastore_only_without_a_majority)
+{
+	w->skips_grace_if_refused = true; /* and the majority rule */
+	struct turn *turn = other_takes(w, MIRROR_QUEUE_CHANGES);
+	struct mirror_status s;
+	for (unsigned away = 1; away <= 2; away++) {
+		w->places[3 - away].away = true;
+		other_works(turn);
+		other_works(turn);
+		mirror_status(w->m, &s);
+		CHECK(s.is_dormant && s.needs_store_to_wake == (away == 2));
+	}
+	mirror_turn_end(turn);
 }
 
 MIRROR_TEST(3, a_replica_that_returns_before_its_idle_volume_has_a_turn_stays_in_sync)

@@ -168,6 +168,10 @@ static void info_from_engine(struct node *n, const struct mirrored *v, const str
 	if (is_overdue && !s.lacks_minimum)
 		overdue_blame(&s);
 	out->serves = !s.waits && !removal_is_held_up(&s) && !(is_overdue && metastore_is_slow(v, &s));
+	/* No request waits yet, but the first one would. */
+	struct meta_fault fault;
+	if (s.needs_store_to_wake && node_meta_fault(n, &fault))
+		out->serves = false;
 	out->doing = mirror_todo_name(s.doing);
 	out->epoch = s.epoch;
 	out->intent_count = s.intent_count;
