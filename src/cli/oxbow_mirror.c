@@ -48,7 +48,7 @@ int volume_unpin(struct cli *cli)
 	return answer_done(&a);
 }
 
-/* Without --accept-loss the daemon says what would be lost, and that is the answer: an error. */
+/* Without --accept-loss the daemon says what would be lost, as an error. It then succeeds only if there is nothing to do. */
 int volume_salvage(struct cli *cli)
 {
 	char id[UUID_TEXT_LEN + 1];
@@ -64,8 +64,13 @@ int volume_salvage(struct cli *cli)
 			     "writes wait until other replicas are rebuilt. To write now: oxbow volume set "
 			     "%s --min-in-sync 1",
 			     cli->args[0]);
-	show_done(cli, &a, "volume %s: salvaged from the replica in %s; check the data in it", cli->args[0],
-		  cli->values[OPT_POOL]);
+	if (cli->values[OPT_ACCEPT_LOSS])
+		show_done(cli, &a, "volume %s: salvaged from the replica in %s; check the data in it",
+			  cli->args[0], cli->values[OPT_POOL]);
+	else
+		show_done(cli, &a,
+			  "volume %s needs no salvage: the replica in %s is already its only in-sync replica",
+			  cli->args[0], cli->values[OPT_POOL]);
 	return answer_done(&a);
 }
 

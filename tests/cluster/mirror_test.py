@@ -245,6 +245,8 @@ def salvaged_by_name_it_serves_what_that_copy_has_and_who_returns_is_made_equal(
         for _ in range(2):
             done = salvage(daemon, "--pool", "b", "--accept-loss")
             expect(done.returncode == 0, f"salvage: {done}")
+        said = daemon.text("volume", "salvage", "db", "--pool", "b")
+        expect("needs no salvage" in said and "salvaged" not in said, said)
         daemon.qemu_io("db", "read -P 1 0 1M", "write -P 3 16M 1M", "flush")
         pool_returns(daemon, "a")
         wait_whole(daemon)
