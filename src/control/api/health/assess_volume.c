@@ -161,8 +161,7 @@ static void primary_take(struct volume_health_facts *f, const struct volume_repo
 {
 	const struct node_scrub_info *scrub = &volume->scrub;
 	const char *reason = volume->condition.reason;
-	/* While a local volume becomes a replicated one, its pool serves it. */
-	f->serves = volume->serves || volume->is_adopting;
+	f->serves = volume->serves || volume->is_served_by_pool;
 	f->is_creating = volume->is_creating;
 	f->is_deleting = volume->is_deleting;
 	f->is_damaged = volume->is_damaged;

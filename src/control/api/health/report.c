@@ -61,10 +61,11 @@ static enum volume_wait wait_of(const char *waits_for, const char *doing)
 	return strcmp(doing, "wait") == 0 ? WAIT_REPLICAS : WAIT_OTHER;
 }
 
-static void state_set(struct volume_report *r, const char *state)
+static void state_set(struct volume_report *r, const char *state, const char *doing)
 {
 	r->is_creating = strcmp(state, "creating") == 0;
 	r->is_adopting = strcmp(state, "adopting") == 0;
+	r->is_served_by_pool = r->is_adopting && !*doing;
 	r->is_deleting = strcmp(state, "deleting") == 0;
 }
 
@@ -146,7 +147,7 @@ void volume_report_fill(struct api *api, const struct node_volume *v, struct vol
 	}
 	out->node_id = m->home_id;
 	out->serves = m->serves;
-	state_set(out, m->state);
+	state_set(out, m->state, m->doing);
 	out->wait = wait_of(m->waits_for, m->doing);
 	out->epoch = m->epoch;
 	out->scrub = m->scrub;
@@ -186,7 +187,7 @@ void volume_report_decode(struct js *volume, const struct uuid *from, struct vol
 	const struct js *copies = js_get(mirror, "copies"), *in_sync = js_get(mirror, "in_sync");
 	out->node_id = document_uuid(mirror, "home_id");
 	out->serves = js_true(js_get(mirror, "serves"));
-	state_set(out, document_text(mirror, "state"));
+	state_set(out, document_text(mirror, "state"), document_text(mirror, "doing"));
 	out->wait = wait_of(document_text(mirror, "waits_for"), document_text(mirror, "doing"));
 	out->epoch = document_u64(mirror, "epoch");
 	out->scrub = (struct node_scrub_info){.is_running = js_true(js_get(scrub, "is_running")),

@@ -39,6 +39,7 @@ struct volume_report {
 
 	/* A replicated one. */
 	bool serves, is_creating, is_adopting, is_deleting;
+	bool is_served_by_pool; /* it is becoming a replicated volume, and has no engine yet */
 	enum volume_wait wait;
 	uint64_t epoch;
 	struct node_scrub_info scrub;

@@ -465,7 +465,10 @@ static void info_here(struct node *n, const struct mirrored *v, const struct vol
 	out->failures = v->failures;
 	if (v->mirror)
 		info_from_engine(n, v, status, out);
-	if (v->has_condition) {
+	/* Once its engine has the clients, an unfinished conversion must not hide what they wait for. */
+	const bool hides_wait = v->mirror && facts_is_adopting(&n->meta->facts, &v->id) &&
+				(!out->serves || status->engine.lacks_minimum);
+	if (v->has_condition && !hides_wait) {
 		out->has_condition = true;
 		out->condition = v->condition;
 		if (v->has_no_replicas && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
