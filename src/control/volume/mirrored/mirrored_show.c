@@ -466,7 +466,8 @@ static void info_here(struct node *n, const struct mirrored *v, const struct vol
 	if (v->mirror)
 		info_from_engine(n, v, status, out);
 	/* Once its engine has the clients, an unfinished conversion must not hide what they wait for. */
-	const bool hides_wait = v->mirror && facts_is_adopting(&n->meta->facts, &v->id) &&
+	const bool hides_wait = v->mirror && v->has_condition &&
+				strcmp(v->condition.reason, "NotAdopted") == 0 &&
 				(!out->serves || status->engine.lacks_minimum);
 	if (v->has_condition && !hides_wait) {
 		out->has_condition = true;
