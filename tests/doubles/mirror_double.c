@@ -83,6 +83,8 @@ static int way_read(struct replica *r, void *data, uint64_t offset_bytes, uint64
 static int way_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		     unsigned flags)
 {
+	if (mirrored.write_ns[way_of(r)->index])
+		fiber_sleep(mirrored.write_ns[way_of(r)->index]);
 	mirrored.durable += (flags & VOL_FUA) != 0;
 	return CALL(r, write, data, offset_bytes, len_bytes, flags);
 }

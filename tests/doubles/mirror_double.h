@@ -23,6 +23,7 @@ struct mirror_double {
 	struct replica_door *doors[MIRROR_DOUBLE_POOLS];
 	struct uuid pool_ids[MIRROR_DOUBLE_POOLS], volume;
 	bool is_cut[MIRROR_DOUBLE_POOLS], is_far[MIRROR_DOUBLE_POOLS]; /* copies; far: not called local */
+	uint64_t write_ns[MIRROR_DOUBLE_POOLS];			       /* added to each write of a copy */
 	struct view view;
 	uint64_t revision;
 	struct view_store views;

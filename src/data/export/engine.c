@@ -446,19 +446,32 @@ static int write_end(struct engine *e, enum engine_op op, struct engine_call *ca
 	return op_end(e, op, call, len_bytes, err);
 }
 
-/* In one piece, unless a neighbour suffers. */
+#define PIECES_NS NS_PER_S
+/* No more of the wait counts: a piece may have waited for what is no replica's fault, such as the minimum. */
+#define TOLD_MAX_NS (2 * NS_PER_S)
+
+/* In one piece, unless a neighbour suffers. A mirror times each piece by itself, so a replica that delays every one a little would never be found
+ * stalled (Progress). Once they have taken PIECES_NS, the rest therefore goes whole, and the mirror is told of the wait. */
 static int transfer(struct engine *e, enum engine_op op, uint8_t *data, uint64_t offset_bytes,
 		    uint64_t len_bytes, unsigned vol_flags)
 {
-	for (;;) {
+	for (uint64_t took_ns = 0;;) { /* without the time that it yielded */
 		const uint64_t since_ns = rt_now_ns(e->rt);
-		const uint64_t piece_bytes = fairness_enter(e->fairness, offset_bytes, len_bytes);
-		e->stats->yielded_ns += rt_now_ns(e->rt) - since_ns;
+		const uint64_t admitted_bytes = fairness_enter(e->fairness, offset_bytes, len_bytes);
+		const uint64_t admitted_ns = rt_now_ns(e->rt);
+		e->stats->yielded_ns += admitted_ns - since_ns;
+		uint64_t piece_bytes = admitted_bytes;
+		if (unlikely(took_ns >= PIECES_NS) && e->target.mirror) {
+			piece_bytes = len_bytes;
+			mirror_client_waited(e->target.mirror->mirror,
+					     admitted_ns - u64_min(took_ns, TOLD_MAX_NS));
+		}
 		int err = op == ENGINE_READ ? e->ops->read(e, data, offset_bytes, piece_bytes)
 					    : e->ops->write(e, data, offset_bytes, piece_bytes, vol_flags);
-		fairness_leave(e->fairness, piece_bytes);
+		fairness_leave(e->fairness, admitted_bytes);
 		if (likely(err || piece_bytes == len_bytes))
 			return err;
+		took_ns += rt_now_ns(e->rt) - admitted_ns;
 		data += piece_bytes;
 		offset_bytes += piece_bytes;
 		len_bytes -= piece_bytes;

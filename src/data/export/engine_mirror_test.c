@@ -1,6 +1,8 @@
 /* engine_mirror_test.c: an engine over a mirror of copies in pools of one machine, on the simulator's disks. */
 #include "doubles/mirror_double.h"
 
+#include "data/export/engine_internal.h"
+
 #include <stdio.h>
 
 #define SIZE	MIRROR_DOUBLE_BYTES
@@ -651,4 +653,35 @@ WITH_COPIES(a_mirror_whose_copy_does_not_answer_is_not_drained_and_says_so_in_ti
 	mirrored.is_cut[0] = mirrored.is_cut[1] = false;
 	mirror_double_up();
 	mirror_double_whole();
+}
+
+static void written_in_pieces(uint64_t write_ns, uint32_t members_after)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[MiB], seen[MiB];
+	struct engine *e = opened();
+	mirror_double_whole();
+	for (size_t i = 0; i < sizeof(data); i++)
+		data[i] = (uint8_t)(i / 4096);
+	e->fairness->window_bytes = FAIRNESS_PIECE_BYTES; /* as if a neighbour suffered */
+	e->fairness->congested_ns = FOREVER;
+	mirrored.write_ns[2] = write_ns;
+	const uint64_t deadline_ns = from_now(10 * NS_PER_S); /* Progress */
+	CHECK_OK(engine_write(e, data, 0, sizeof(data), 0));
+	CHECK(rt_now_ns(mirrored.rt) < deadline_ns);
+	CHECK_EQ(view_count(&mirrored.view, VIEW_MEMBER), members_after);
+	mirrored.write_ns[2] = 0;
+	CHECK_OK(engine_read(e, seen, 0, sizeof(seen)));
+	CHECK(memcmp(data, seen, sizeof(data)) == 0);
+	engine_close(e);
+	mirror_double_whole();
+}
+
+WITH_COPIES(a_slow_replica_does_not_delay_a_request_by_each_of_its_pieces, 3)
+{
+	written_in_pieces(1500 * NS_PER_MS, 3);
+}
+
+WITH_COPIES(the_wait_for_earlier_pieces_counts_towards_a_stall, 3)
+{
+	written_in_pieces(4 * NS_PER_S, 2);
 }
