@@ -276,7 +276,8 @@ static int forget_idle(struct mirror *m)
 	m->changes_before = m->progress.changes;
 	m->used_before = m->used;
 	memset(&m->used, 0, sizeof(m->used));
-	if (!any)
+	/* V23: nobody has compared a reserved replica with the others, and a later engine may work with it alone and clear its intents too. */
+	if (!any || m->minimum.has_reserved)
 		return 0;
 	regions_for_each (r, &idle)
 		assert(!regions_has(&m->unsettled, r) && !(m->pins && m->pins[r])); /* V6 */

@@ -128,12 +128,19 @@ static int order_forget(struct mirror *m, struct order *o)
 	return mirror_change_end(m, next, "view.copy_forgotten", "replica removed") == 0 ? 0 : ORDER_AGAIN;
 }
 
-/* It needs the store of views, which the engine does without (V22); or a reserved replica could not follow it (V23). */
+static bool changes_content(const struct order *o)
+{
+	return o->kind == ORDER_SNAPSHOT || o->kind == ORDER_GROW || o->kind == ORDER_RENAME ||
+	       o->kind == ORDER_REVERT;
+}
+
+/* It needs the members equal, and a reserved replica may differ (V23); or the store of views, which the engine does without (V22). */
 static bool is_put_off(const struct mirror *m, const struct order *o)
 {
-	if (o->kind == ORDER_REVERT)
-		return m->majority.is_recording || m->minimum.has_reserved;
-	return m->majority.is_recording && (o->kind == ORDER_ADD || o->kind == ORDER_FORGET);
+	if (m->minimum.has_reserved && changes_content(o))
+		return true;
+	return m->majority.is_recording &&
+	       (o->kind == ORDER_REVERT || o->kind == ORDER_ADD || o->kind == ORDER_FORGET);
 }
 
 static int order_run(struct mirror *m, struct order *o)
@@ -203,11 +210,9 @@ static int order_give_once(struct mirror *m, struct order *o)
 		list_del(&o->link);
 		o->result = OXE_FENCED;
 	}
-	bool changes_content = o->kind == ORDER_SNAPSHOT || o->kind == ORDER_GROW ||
-			       o->kind == ORDER_RENAME || o->kind == ORDER_REVERT;
-	if (changes_content && m->minimum.has_reserved && mirror_minimum_wait(m, false))
+	if (changes_content(o) && m->minimum.has_reserved && mirror_minimum_wait(m, false))
 		o->result = mirror_over(m);
-	if (changes_content && !o->result)
+	if (changes_content(o) && !o->result)
 		mirror_progress_mark(m);
 	const int err = mirror_wait_end(&wait, o->result); /* no replica is to blame for what follows */
 	while (err == ORDER_LATER && is_put_off(m, o) && !mirror_over(m))

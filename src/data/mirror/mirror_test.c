@@ -5008,6 +5008,78 @@ MIRROR_TEST(2, writes_that_wait_for_the_minimum_do_not_keep_a_damaged_replica_fr
 	CHECK(all_are_members(w));
 }
 
+static void snapshot_unanswered(void *arg)
+{
+	struct world *w = arg;
+	const struct uuid id = an_id(LAYER);
+	CHECK(mirror_snapshot(w->m, &id, "s", NULL) != 0);
+}
+
+/* To a size with larger regions. */
+static void growth_unanswered(void *arg)
+{
+	struct world *w = arg;
+	CHECK(mirror_grow(w->m, 64 * GiB) != 0);
+}
+
+static bool one_is_reserved(struct world *w)
+{
+	return view_reserved(&w->view) != 0;
+}
+
+/* A write reaches only the first of two in-sync replicas. Then each has an engine to itself, which gets `order` and never ends its rebuild. */
+static void replicas_that_differ_are_reserved_in_turn(struct world *w, void (*order)(void *w))
+{
+	writes(w, 0, BLOCK, 1);
+	goes_away(w, 2);
+	writes(w, BLOCK, BLOCK, 3); /* for the rebuild to read */
+	w->places[1].is_stuck = true;
+	fiber_spawn_big(rt_current(), "write", write_cut_short, w);
+	fiber_sleep(10 * NS_PER_MS);
+	w->places[1].away = true;
+	mirror_close(w->m);
+	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 1));
+
+	w->places[1].is_stuck = w->places[2].away = false;
+	for (uint32_t i = 0; i < 2; i++) {
+		w->places[i].away = false;
+		w->places[i].answer[LAYER_READ] = OXE_BUSY;
+		w->places[!i].away = true;
+		mirror_up(w);
+		mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
+		fiber_sleep(NS_PER_S);
+		waits_for(w, one_is_reserved);
+		if (order)
+			fiber_spawn_big(rt_current(), "order", order, w);
+		fiber_sleep(10 * NS_PER_S); /* ten times as long as a region takes to be idle */
+		CHECK_EQ(view_reserved(&w->view), 1u << !i);
+		mirror_close(w->m);
+		w->places[i].answer[LAYER_READ] = 0;
+	}
+
+	w->places[0].away = false;
+	mirror_up(w);
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, 0, 2) == copy_reads_as(w, 1, 0, 2));
+}
+
+MIRROR_TEST(3, no_intent_is_cleared_while_a_replica_is_reserved)
+{
+	replicas_that_differ_are_reserved_in_turn(w, NULL);
+}
+
+MIRROR_TEST(3, growth_clears_no_intent_while_a_replica_is_reserved)
+{
+	replicas_that_differ_are_reserved_in_turn(w, growth_unanswered);
+}
+
+/* Both would have it, each with other content, and the next engine would take it for whole. */
+MIRROR_TEST(3, no_snapshot_is_taken_while_a_replica_is_reserved)
+{
+	replicas_that_differ_are_reserved_in_turn(w, snapshot_unanswered);
+	CHECK_EQ(strlen(snapshots(w)), 0);
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
