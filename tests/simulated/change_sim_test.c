@@ -335,6 +335,8 @@ static void lost_job_plot(void)
 	CHECK_EQ(call(&w.machines[0], "POST", VOLUME "/revert", REVERT), 202);
 	meta_memory_outage(w.store, NS_PER_S);
 	meta_memory_restore(w.store, revision);
+	AWAIT(shows(VOLUME "/why", "gets its previous content back"));
+	CHECK(!strstr(story.reply, "@SNAPSHOT"));
 	content_check("v", TODAY, false);
 	nothing_is_left_check();
 }

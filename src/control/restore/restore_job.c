@@ -132,7 +132,7 @@ static int copy_end(struct job_run *run, struct volume_io *io, int err, struct n
 		return restore_volume_complete(run, io, result, why);
 	js_free(result);
 	const struct node_why cause = *why; /* its hint comes last, where a long one is cut */
-	if (!job_error_is_temporary(err) && volume_io_can_undo(io))
+	if (!job_error_is_temporary(err) && volume_io_can_undo(&io->marker))
 		why_hint(why, "%s keeps its previous content%s%s%s", io->name, *cause.hint ? "; " : "",
 			 cause.hint, cause.advises_repeat ? " (not with the same --id)" : "");
 	return err;

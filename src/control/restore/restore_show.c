@@ -6,7 +6,7 @@
  *     running     copies
  *     waiting     met an error that may pass, or is a standby's whose source was replaced; "message" says which
  *     following   is a standby's, and has applied the latest backup that it saw
- *     stopped     failed, was cancelled, or is gone. The volume stays closed until a user acts
+ *     stopped     failed, was cancelled, or is gone. The volume stays closed until that is undone (V21), or a user acts
  */
 #include "control/restore/restore_impl.h"
 
@@ -140,6 +140,11 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 			    "follow that one with 'oxbow backup restore %s NAME --standby --target %s', and "
 			    "delete or promote %s",
 			    successor_id, job->target, name);
+	} else if (strcmp(state, "stopped") == 0 && volume_io_can_undo(&marker)) {
+		text_printf(&hint,
+			    "%s gets its previous content back by itself, usually within a minute; then "
+			    "repeat the %s",
+			    name, kind);
 	} else if (strcmp(state, "stopped") == 0) {
 		hint_add(&hint, kind, job, name);
 	} else if (strcmp(state, "waiting") == 0) {

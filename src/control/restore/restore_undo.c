@@ -16,7 +16,7 @@
 static int undo(struct volume_io *io, struct node_why *why)
 {
 	const struct uuid marker_id = io->marker.snapshot_id;
-	assert(volume_io_can_undo(io));
+	assert(volume_io_can_undo(&io->marker));
 	int err = volume_io_mark(io, io->marker.kind, &(struct uuid){0}, why);
 	if (err)
 		return err;
@@ -44,7 +44,7 @@ int restore_finish(void *restores, struct job_run *run, struct node_why *why)
 	if (err)
 		return err == OXE_NOENT ? 0 : err;
 	bool is_ours = uuid_is_nil(&io.marker.source_id) || uuid_equal(&io.marker.source_id, &source_id);
-	return is_ours && volume_io_can_undo(&io) ? undo(&io, why) : 0;
+	return is_ours && volume_io_can_undo(&io.marker) ? undo(&io, why) : 0;
 }
 
 /* ---- markers without a job ---- */
@@ -69,7 +69,7 @@ static void abandoned_undo(struct duty *d, const struct uuid *volume_id)
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
 	if (node_meta_is_usable(r->node) && volume_io_open(r->node, volume_id, &io, &why) == 0 &&
-	    volume_io_can_undo(&io) && !has_job(r, volume_id) && undo(&io, &why))
+	    volume_io_can_undo(&io.marker) && !has_job(r, volume_id) && undo(&io, &why))
 		LOG_WARN("restore.undo_failed", why.message, F_UUID("volume", volume_id));
 	fmutex_unlock(&r->lock);
 }

@@ -56,7 +56,7 @@ int paced_write(const struct volume_io *io, const void *data, uint64_t offset_by
 			end = cluster_end(&c, end);
 		if (is_zero && !overwrites)
 			continue;
-		if (!is_zero && volume_io_can_undo(io) && volume_io_would_crowd(io))
+		if (!is_zero && volume_io_can_undo(&io->marker) && volume_io_would_crowd(io))
 			return OXE_NOSPC;
 		pacer_yield(is_zero ? 0 : end - at);
 		pacer_piece_begin();

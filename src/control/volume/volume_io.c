@@ -205,15 +205,10 @@ int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind, con
 	return mark(io, kind, source_id, true, why);
 }
 
-static bool marker_is_undoable(const struct incomplete *marker)
+bool volume_io_can_undo(const struct incomplete *marker)
 {
 	return (marker->kind == INCOMPLETE_RESTORE || marker->kind == INCOMPLETE_REVERT) &&
 	       memcmp(marker->snapshot_id.b + UNDOABLE_TAG_AT, undoable_tag, sizeof(undoable_tag)) == 0;
-}
-
-bool volume_io_can_undo(const struct volume_io *io)
-{
-	return marker_is_undoable(&io->marker);
 }
 
 struct undoable_search {
@@ -224,7 +219,7 @@ struct undoable_search {
 static void undoable_add(const struct undoable_search *s, const struct uuid *volume_id)
 {
 	struct incomplete marker;
-	if (engines_incomplete_get(s->engines, volume_id, &marker) && marker_is_undoable(&marker))
+	if (engines_incomplete_get(s->engines, volume_id, &marker) && volume_io_can_undo(&marker))
 		id_push(s->found, volume_id);
 }
 

@@ -37,7 +37,7 @@ OX_CHECKED int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, c
 OX_CHECKED int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind,
 				       const struct uuid *source_id, struct node_why *why);
 /* The marker holds the whole content from before the change (V21). Neither suspends. */
-bool volume_io_can_undo(const struct volume_io *io);
+bool volume_io_can_undo(const struct incomplete *marker);
 void volume_io_undoable_list(struct node *n, struct id_list *volume_ids); /* of those served here */
 /* Flushes, then stores in the marker that everything below done_bytes has been written. */
 OX_CHECKED int volume_io_checkpoint(struct volume_io *io, uint64_t done_bytes);
