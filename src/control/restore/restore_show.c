@@ -141,10 +141,8 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 			    "delete or promote %s",
 			    successor_id, job->target, name);
 	} else if (strcmp(state, "stopped") == 0 && volume_io_can_undo(&marker)) {
-		text_printf(&hint,
-			    "%s gets its previous content back by itself, usually within a minute; then "
-			    "repeat the %s",
-			    name, kind);
+		text_printf(&hint, "%s gets its previous content back by itself, usually within a minute",
+			    name);
 	} else if (strcmp(state, "stopped") == 0) {
 		hint_add(&hint, kind, job, name);
 	} else if (strcmp(state, "waiting") == 0) {
