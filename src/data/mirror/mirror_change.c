@@ -469,6 +469,14 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 	assert(members & mirror_copies_open(m) & ~copies); /* V9, V12: a member that answers is left, */
 	assert(!with_all || (with_all & ~copies));	   /* V3: and one with every write, if there is any */
 	const uint32_t needed = mirror_plan_needed(&facts, copies);
+	/* V3, V23: if those with every write were lost next, one that may lack some would count as whole, and as the reserved replica's equal. */
+	const uint32_t lacking = members & mirror_copies_open(m) & ~copies & ~with_all;
+	for (uint32_t i = 0; needed && i < m->view.replica_count; i++)
+		if ((lacking >> i & 1) && !m->copies[i]->failed &&
+		    mirror_copy_fail(
+			    m->copies[i], OXE_DIFFERS,
+			    "the replica's machine was down, and another fell silent before the resync"))
+			return; /* the plan removes it as well */
 	struct view *next = mirror_change_begin(m, !drops);
 	struct uuid seal_id = {0};
 	if (!drops && ends_deferring_rebuild(m, copies))

@@ -523,9 +523,14 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 			      .offset_bytes = offset_bytes,
 			      .len_bytes = len_bytes}};
 		err = change_run(m, &ch);
+		if (likely(!m->minimum.is_unmet))
+			continue;
 		/* V23. With its blocks unlocked, because the rebuild may need a resync of them. */
-		if (unlikely(m->minimum.is_unmet) && mirror_minimum_wait(m, true))
+		const uint64_t salvages = m->salvages;
+		if (mirror_minimum_wait(m, true))
 			return mirror_over(m);
+		if (salvages != m->salvages) /* V1: the replicas that have it are no longer in sync */
+			err = CHANGE_LATER;
 	}
 	return err;
 }

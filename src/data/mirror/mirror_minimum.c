@@ -7,8 +7,9 @@
  *
  *     answers no client, not even a read, which might show a write that the reserved replica lacks
  *     finishes only writes that it had sent already, for which that replica has intents (V6)
- *     clears no intent, takes no snapshot and does not grow, because that replica may differ from the others where any of them has an intent
- *     changes nothing on that replica, and does not raise the floor of the progress marks (V14)
+ *     keeps the intents, takes no snapshot and does not grow, because that replica may differ from the others where any of them has an intent
+ *     changes nothing on that replica, and raises neither the progress marks nor their floor (V14)
+ *     keeps only members that had every write when the reservation began, and were flushed then (V3)
  *
  * The swap that brings the members up to the minimum ends the reservation.
  */

@@ -71,9 +71,11 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	struct mirror *m = c->m;
 	const struct mirror_kept *record = &m->kept[KEEPSAKE_NOTE];
 	uint64_t session = c->session_number, version = record->version, epoch = m->view.epoch;
+	/* V23: a new mark would hide from the next engine that this replica is older than a reserved one. */
+	const uint64_t mark = m->minimum.has_reserved ? m->progress.floor : q->mark;
 	const struct view_progress progress = {
 		.floor = m->progress.floor,
-		.mark = u64_max(q->mark, c->mark),
+		.mark = u64_max(mark, c->mark),
 		.whole_mark = c->lost_cache ? c->whole_mark : u64_max(q->whole_mark, c->whole_mark)};
 	uint8_t bytes[KEEPSAKE_BYTES_MAX];
 	struct view *view = mem_alloc(sizeof(*view));

@@ -5027,6 +5027,13 @@ static bool one_is_reserved(struct world *w)
 	return view_reserved(&w->view) != 0;
 }
 
+static void starts_with_minimum(struct world *w, uint32_t min_in_sync)
+{
+	mirror_up(w);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = min_in_sync});
+	fiber_sleep(NS_PER_S);
+}
+
 /* A write reaches only the first of two in-sync replicas. Then each has an engine to itself, which gets `order` and never ends its rebuild. */
 static void replicas_that_differ_are_reserved_in_turn(struct world *w, void (*order)(void *w))
 {
@@ -5045,9 +5052,7 @@ static void replicas_that_differ_are_reserved_in_turn(struct world *w, void (*or
 		w->places[i].away = false;
 		w->places[i].answer[LAYER_READ] = OXE_BUSY;
 		w->places[!i].away = true;
-		mirror_up(w);
-		mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
-		fiber_sleep(NS_PER_S);
+		starts_with_minimum(w, 2);
 		waits_for(w, one_is_reserved);
 		if (order)
 			fiber_spawn_big(rt_current(), "order", order, w);
@@ -5078,6 +5083,76 @@ MIRROR_TEST(3, no_snapshot_is_taken_while_a_replica_is_reserved)
 {
 	replicas_that_differ_are_reserved_in_turn(w, snapshot_unanswered);
 	CHECK_EQ(strlen(snapshots(w)), 0);
+}
+
+MIRROR_TEST(3, a_replica_that_went_back_gets_no_mark_that_would_hide_it_from_a_reserved_one)
+{
+	static struct image image;
+	goes_away(w, 2);
+	image_take(w, 0, &image);
+	fiber_sleep(10 * NS_PER_S); /* the last intent is cleared */
+	mirror_close(w->m);
+	w->view.progress.floor = 0; /* the view is no witness */
+	image_restore(w, 0, &image);
+
+	w->places[0].away = w->places[2].away = false;
+	w->places[0].answer[LAYER_READ] = OXE_BUSY;
+	w->places[1].away = true;
+	starts_with_minimum(w, 2);
+	waits_for(w, one_is_reserved);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(one_is_reserved(w));
+	mirror_close(w->m);
+
+	w->places[0].answer[LAYER_READ] = 0;
+	w->places[1].away = false;
+	mirror_up(w);
+	is_resynced(w, 0, 2);
+}
+
+/* Any order to add a replica makes the engine reserve a silent one. */
+static void placement_ordered(void *arg)
+{
+	struct world *w = arg;
+	(void)!mirror_copy_add(w->m, &w->places[0].pool_id);
+}
+
+/* Once the first is lost, the third would pass for the best there is, and a later engine would take it and the second for equal. */
+MIRROR_TEST(3, a_replica_that_may_lack_writes_does_not_stay_in_sync_beside_a_reserved_one)
+{
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 3});
+	writes(w, 0, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 2, 0, 1);
+	w->places[2].away = false;
+	w->places[1].away = true;
+	w->places[0].answer[READ] = w->places[0].answer[LAYER_READ] = OXE_BUSY; /* no resync ends */
+	starts_with_minimum(w, 3);
+	fiber_spawn_big(rt_current(), "order", placement_ordered, w);
+	waits_for(w, one_is_reserved);
+	CHECK(w->view.replicas[2].role != VIEW_MEMBER);
+}
+
+MIRROR_TEST(3, a_write_that_waits_for_the_minimum_is_done_again_after_a_salvage)
+{
+	writes(w, 0, BLOCK, 1);
+	goes_away(w, 2);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
+	w->places[0].answer[LAYER_READ] = OXE_BUSY;
+	w->places[1].answer[WRITE] = OXE_CORRUPT;
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(!w->alone && copy_reads_as(w, 0, 0, 2));
+
+	w->places[0].away = w->places[1].away = true;
+	fiber_sleep(10 * NS_PER_S);
+	w->places[2].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(salvage(w, 2));
+	w->places[1].answer[WRITE] = 0;
+	w->places[1].away = false;
+	waits_for(w, one_alone_is_done);
+	CHECK(reads_as(w, 0, BLOCK, 2));
 }
 
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
