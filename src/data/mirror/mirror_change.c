@@ -57,7 +57,6 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 		m->first_open_ns = rt_now_exact_ns(m->rt);
 	if (before != VIEW_ABSENT)
 		return;
-	m->salvages++;
 	m->layers_agreed = false;
 	c->is_adopted = false;
 	mirror_settle_lacking(m, c);
@@ -136,6 +135,7 @@ static void progress_follow(struct mirror *m)
 		p->claim_members = view_members_hash(&m->view);
 	}
 	if (p->salvage_epoch == m->view.epoch) {
+		m->salvages++;
 		p->floor = p->claim_floor = p->salvage_epoch = 0;
 		p->claim_epoch = p->members_epoch = m->view.epoch;
 		p->claim_members = view_members_hash(&m->view);

@@ -234,7 +234,7 @@ struct mirror {
 
 	struct copy *copies[VIEW_REPLICAS_MAX]; /* as in the view */
 
-	uint64_t salvages;	  /* how often a copy that was not in the view became the only one in it */
+	uint64_t salvages;	  /* how often it has gone on from one copy, as that copy was */
 	uint32_t deletions;	  /* of snapshots, under way */
 	uint64_t departures;	  /* how often a replica ceased to be in sync */
 	uint32_t joins_meanwhile; /* that began while another replica was joining, since none was */
@@ -939,6 +939,8 @@ void mirror_rollback_follow_ahead(struct mirror *m, bool all_are_outdated);
 void mirror_rollback_unlisted(struct mirror *m, const struct uuid *pool_id, const struct view *kept);
 /* The id of the layer that is sealed when members leave. It carries the mark at which they do. */
 struct uuid mirror_departure_id(struct mirror *m);
+/* Of the members: each has at least the floor below it, and nobody can know of a floor above it. UINT64_MAX: none is known. */
+uint64_t mirror_lowest_mark(const struct mirror *m);
 /* It is absent, and older than it was when it left: what the view says that it missed is not all. */
 bool mirror_copy_went_back(const struct copy *c);
 

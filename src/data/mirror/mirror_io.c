@@ -523,14 +523,11 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 			      .offset_bytes = offset_bytes,
 			      .len_bytes = len_bytes}};
 		err = change_run(m, &ch);
-		if (likely(!m->minimum.is_unmet))
-			continue;
 		/* V23. With its blocks unlocked, because the rebuild may need a resync of them. */
-		const uint64_t salvages = m->salvages;
-		if (mirror_minimum_wait(m, true))
+		if (unlikely(m->minimum.is_unmet) && mirror_minimum_wait(m, true))
 			return mirror_over(m);
-		if (salvages != m->salvages) /* V1: the replicas that have it are no longer in sync */
-			err = CHANGE_LATER;
+		if (!err && unlikely(ch.q.salvages_seen != m->salvages))
+			err = CHANGE_LATER; /* V1: the salvaged replica may lack it */
 	}
 	return err;
 }

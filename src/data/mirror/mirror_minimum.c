@@ -9,7 +9,7 @@
  *     finishes only writes that it had sent already, for which that replica has intents (V6)
  *     keeps the intents, takes no snapshot and does not grow, because that replica may differ from the others where any of them has an intent
  *     changes nothing on that replica, and raises neither the progress marks nor their floor (V14)
- *     keeps only members that had every write when the reservation began, and were flushed then (V3)
+ *     has flushed the other members, and removed those that may lack writes, unless the last that has them all has failed too (V3)
  *
  * The swap that brings the members up to the minimum ends the reservation.
  */

@@ -28,16 +28,21 @@
 #define ID_VERSION	0x80u
 static const uint8_t id_mark_bytes[8] = {7, 9, 10, 11, 12, 13, 14, 15}; /* the highest first */
 
-/* The lowest mark in the view: every member has at least the floor below it, and nobody can know of a floor above it. */
-struct uuid mirror_departure_id(struct mirror *m)
+uint64_t mirror_lowest_mark(const struct mirror *m)
 {
-	struct uuid id = rt_random_uuid(m->rt);
 	uint64_t mark = UINT64_MAX;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct copy *c = m->copies[i];
 		if (m->view.replicas[i].role == VIEW_MEMBER && c->mark_is_known && c->session != MIRROR_STALE)
 			mark = u64_min(mark, c->mark);
 	}
+	return mark;
+}
+
+struct uuid mirror_departure_id(struct mirror *m)
+{
+	struct uuid id = rt_random_uuid(m->rt);
+	const uint64_t mark = mirror_lowest_mark(m);
 	if (mark == UINT64_MAX)
 		return id;
 	id.b[ID_VERSION_BYTE] = (uint8_t)(ID_VERSION | (id.b[ID_VERSION_BYTE] & 0x0fu));
@@ -400,6 +405,9 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	if (!is_known)
 		mark = c->mark_is_known ? c->mark : m->progress.floor;
 	bool went_back = state->epoch_before < c->opened_epoch || mark < u64_max(m->progress.floor, c->mark);
+	/* V23: marks stand still while a replica is reserved, but whole marks do not. */
+	went_back |= m->minimum.has_reserved && role == VIEW_MEMBER && is_known &&
+		     kept->progress.whole_mark < c->whole_mark;
 	if (role != VIEW_ABSENT && (went_back || (dropped & mirror_copy_bit(c)))) {
 		c->state = *state; /* for a salvage */
 		copy_stale(c, mark);

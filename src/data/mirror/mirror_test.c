@@ -4,6 +4,7 @@
  */
 #include "base/prng.h"
 #include "base/test.h"
+#include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
@@ -5114,7 +5115,53 @@ MIRROR_TEST(3, a_replica_that_went_back_gets_no_mark_that_would_hide_it_from_a_r
 static void placement_ordered(void *arg)
 {
 	struct world *w = arg;
+	fiber_sleep(10 * NS_PER_S); /* until the engine has noticed the silence */
 	(void)!mirror_copy_add(w->m, &w->places[0].pool_id);
+}
+
+/* No mark tells, because none is given meanwhile. */
+MIRROR_TEST(3, a_replica_that_goes_back_while_another_is_reserved_is_found_stale)
+{
+	static struct image image;
+	struct mirror_status status;
+	goes_away(w, 2);
+	image_take(w, 0, &image);
+	fiber_sleep(10 * NS_PER_S);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
+	w->places[1].away = true;
+	fiber_spawn_big(rt_current(), "order", placement_ordered, w);
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_get(w->places[0].pool, mirror_volume_id(w->m), image_kinds[i],
+				       image.notes[i], &image.note_bytes[i]));
+	waits_for(w, one_is_reserved);
+	fiber_sleep(10 * NS_PER_S);
+
+	image_restore(w, 0, &image);
+	replica_tell_lost(w->places[0].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[0].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	mirror_status(w->m, &status);
+	CHECK_EQ(status.copies[0].session, MIRROR_STALE);
+}
+
+/* The reserved one may know of a floor that the engine does not. */
+MIRROR_TEST(3, a_replica_that_is_rebuilt_beside_a_reserved_one_gets_the_mark_of_its_source)
+{
+	marks_begin(w);
+	goes_away(w, 2);
+	is_written(w, 1);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 3});
+	w->m->progress.floor--; /* as if the second round had reached only the second replica */
+	w->places[1].away = true;
+	w->places[0].answer[LAYER_READ] = OXE_BUSY;
+	fiber_spawn_big(rt_current(), "order", placement_ordered, w);
+	waits_for(w, one_is_reserved);
+	w->places[0].answer[LAYER_READ] = 0;
+	w->places[2].away = false;
+	fiber_sleep(30 * NS_PER_S);
+	CHECK(one_is_reserved(w) && w->view.replicas[2].role == VIEW_MEMBER);
+	CHECK_EQ(w->m->copies[2]->mark, w->m->copies[0]->mark);
 }
 
 /* Once the first is lost, the third would pass for the best there is, and a later engine would take it and the second for equal. */
@@ -5153,6 +5200,21 @@ MIRROR_TEST(3, a_write_that_waits_for_the_minimum_is_done_again_after_a_salvage)
 	w->places[1].away = false;
 	waits_for(w, one_alone_is_done);
 	CHECK(reads_as(w, 0, BLOCK, 2));
+}
+
+/* A restore that is under way has to begin again then. */
+MIRROR_TEST(1, the_salvage_of_a_stale_member_changes_the_history)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	image_restore(w, 0, &image);
+	replica_tell_lost(w->places[0].replica);
+	fiber_sleep(NS_PER_MS);
+	w->places[0].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	const uint64_t history = mirror_history(w->m);
+	CHECK_OK(salvage(w, 0));
+	CHECK(reads_as(w, 0, BLOCK, 1) && mirror_history(w->m) != history);
 }
 
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
