@@ -177,8 +177,12 @@ static uint32_t sample(struct copy *c)
 {
 	struct mirror *m = c->m;
 	uint64_t other_ns = fallback_age_ns(c), age_ns = call_age_ns(c), wait_ns = wait_for_ns(c);
+	/* If neither it nor the metastore answers, this node may be cut off, and should reconnect as soon as that ends. */
+	const bool may_be_reachable = !c->stall.trouble && m->asking_since_ns &&
+				      rt_now_ns(m->rt) >= m->asking_since_ns + m->options.grace_ns / 2;
 	/* It is still in the view: the metastore is away, or the fallback has failed as well. It may be needed after all. */
-	if (c->stall.until_ns && (other_ns == UINT64_MAX || rt_now_ns(m->rt) >= c->stall.until_ns)) {
+	if (c->stall.until_ns &&
+	    (other_ns == UINT64_MAX || may_be_reachable || rt_now_ns(m->rt) >= c->stall.until_ns)) {
 		c->stall.until_ns = 0;
 		c->stall.trouble = MIRROR_TROUBLE_NONE;
 		mirror_kick(m);
