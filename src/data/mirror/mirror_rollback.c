@@ -328,7 +328,8 @@ static void floor_learn(struct mirror *m, uint64_t floor)
 }
 
 /* The store forgot just one view, whose engine cannot have served: every member keeps a view before anything is acknowledged under it, and one
- * of its members has been opened and did not. Equal marks are asked for too, in case that member went back with the store. */
+ * of its members has been opened and did not. In case that member went back with the store, the replica must also have no
+ * higher mark than it had. Release 0.1.0 gives none, which proves nothing. */
 static bool was_never_served(const struct copy *c, const struct replica_state *state, struct view *kept)
 {
 	const struct mirror *m = c->m;
@@ -338,7 +339,7 @@ static bool was_never_served(const struct copy *c, const struct replica_state *s
 	    state->epoch_before >= c->opened_epoch)
 		return true;
 	if (kept->epoch != given_epoch(m) + 1 || !departure_mark(mirror_copy_entry(c), &left_at) ||
-	    kept->progress.mark != left_at)
+	    kept->progress.mark > left_at || (!kept->progress.mark && left_at))
 		return false;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct view_replica *e = view_find(kept, &m->view.replicas[i].pool_id);
