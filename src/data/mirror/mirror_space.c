@@ -84,8 +84,8 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 	const struct copy *deferring = mirror_seal_deferred_for(m);
 	if (deferring && !rebuild_holds_layers(deferring))
 		return false;
-	if (!may_stop_rebuilds && view_count(&m->view, VIEW_JOINING))
-		return false; /* no layer is merged during a rebuild */
+	if (!may_stop_rebuilds && (view_count(&m->view, VIEW_JOINING) || m->majority.is_recording))
+		return false; /* no layer is merged during a rebuild, or until the store has the view (V22) */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct view_replica *e = &m->view.replicas[i];
 		if (e->role == VIEW_JOINING)

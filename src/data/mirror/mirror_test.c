@@ -5217,6 +5217,26 @@ MIRROR_TEST(1, the_salvage_of_a_stale_member_changes_the_history)
 	CHECK(reads_as(w, 0, BLOCK, 1) && mirror_history(w->m) != history);
 }
 
+/* The layers that are kept for the dropped replica cannot be merged until the store has the view. */
+MIRROR_TEST(3, a_full_pool_is_waited_for_only_once_while_the_store_of_views_is_away)
+{
+	uint8_t data[BLOCK] = {1};
+	w->skips_grace_if_refused = true; /* and the majority rule */
+	marks_begin(w);
+	fiber_sleep(NS_PER_S);
+	is_written(w, 1);
+	fiber_sleep(60 * NS_PER_S); /* the floor is recorded */
+	w->swaps_are_in_doubt = w->places[2].away = true;
+	is_written(w, 2);
+	CHECK(w->m->majority.is_recording);
+
+	w->places[0].answer[WRITE] = OXE_NOSPC;
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
+	CHECK(rt_now_ns(rt_current()) - began_ns < NS_PER_S);
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
