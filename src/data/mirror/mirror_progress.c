@@ -72,7 +72,11 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	const struct mirror_kept *record = &m->kept[KEEPSAKE_NOTE];
 	uint64_t session = c->session_number, version = record->version, epoch = m->view.epoch;
 	/* V23: a new mark would hide from the next engine that this replica is older than a reserved one. */
-	const uint64_t mark = m->minimum.has_reserved ? u64_min(q->mark, mirror_lowest_mark(m)) : q->mark;
+	uint64_t mark = q->mark;
+	if (m->minimum.has_reserved) {
+		const uint64_t lowest = mirror_lowest_mark(m);
+		mark = u64_min(mark, lowest == UINT64_MAX ? m->progress.floor : lowest);
+	}
 	const struct view_progress progress = {
 		.floor = m->progress.floor,
 		.mark = u64_max(mark, c->mark),
