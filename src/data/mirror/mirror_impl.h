@@ -381,7 +381,8 @@ struct mirror {
 	struct mirror_majority {
 		bool knows_set;			   /* what earlier engines have dropped is recorded */
 		uint32_t dropped, dropped_members; /* by this engine, and not recorded yet */
-		bool is_recording;     /* the store of views may not have m->view, and a fiber sees to that */
+		bool is_recording; /* the store of views may not have m->view, and a fiber sees to that */
+		uint64_t recording_since_ns;
 		bool is_calling;       /* the life fiber is in mirror_majority_call */
 		struct view *recorded; /* its result, for the life fiber; NULL: none yet */
 		uint64_t recorded_revision;

@@ -148,6 +148,7 @@ static void record_begin(struct mirror *m)
 	if (m->majority.is_recording)
 		return;
 	m->majority.is_recording = true;
+	m->majority.recording_since_ns = rt_now_ns(m->rt);
 	m->progress.salvage_epoch = 0; /* none was sent */
 	group_add(&m->fibers, 1);
 	fiber_spawn(m->rt, "mirror-majority", record_fiber, m);

@@ -84,7 +84,9 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 	const struct copy *deferring = mirror_seal_deferred_for(m);
 	if (deferring && !rebuild_holds_layers(deferring))
 		return false;
-	if (!may_stop_rebuilds && (view_count(&m->view, VIEW_JOINING) || m->majority.is_recording))
+	const bool store_is_away = m->majority.is_recording &&
+				   rt_now_ns(m->rt) >= m->majority.recording_since_ns + m->options.grace_ns;
+	if (!may_stop_rebuilds && (view_count(&m->view, VIEW_JOINING) || store_is_away))
 		return false; /* no layer is merged during a rebuild, or until the store has the view (V22) */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct view_replica *e = &m->view.replicas[i];
