@@ -642,8 +642,9 @@ bool mirror_announced_prepare(struct mirror *m, uint32_t leaving);
 /* ---- mirror_rescue.c (V20) ---- */
 
 /* Inside the gate. None of the in-sync replicas `damaged` can read this block of a layer or (NULL) the head. True: another replica had it, and
- * one of them can now. */
-bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes);
+ * one of them can now. `blocks_others`: requests for other blocks wait for the caller, and whoever reads this one will try again. */
+bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
+		   bool blocks_others);
 /* The same for all in-sync replicas, from outside the gate. */
 bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
 /* Before this replica's layers are deleted: verifies the volume and its snapshots, and rescues what is damaged. Outside the gate. False: the

@@ -340,7 +340,7 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 	} while (r.is_done && mirror_is_unreadable(r.err) &&
 		 (sources = mirror_settle_next_sources(m, offset_bytes, tried)));
 	if (r.is_done && mirror_is_unreadable(r.err)) {
-		(void)mirror_rescue(m, tried, NULL, offset_bytes);
+		(void)mirror_rescue(m, tried, NULL, offset_bytes, false);
 		r.could_not = members & ~tried;
 		read_once(m, &r);
 		/* V19: a member that did not answer might have confirmed it. */

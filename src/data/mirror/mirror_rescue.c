@@ -7,6 +7,7 @@
  *     a read, a resync, a rebuild or a scrub is about to give a block up      mirror_rescue
  *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_before_join
  */
+#include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
@@ -68,7 +69,14 @@ static size_t places_list(struct copy *c, const struct uuid *layer_id, struct uu
 	return count;
 }
 
-bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes)
+/* Progress: an offline replica may be slow, nothing removes it for that, and it is asked for one layer after another. */
+static bool is_left_for_later(const struct copy *c)
+{
+	return mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_stall_waited_ns(c->m) >= c->m->stall_ns;
+}
+
+bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
+		   bool blocks_others)
 {
 	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
 	assert(!(damaged & ~mirror_copies_members(m))); /* V20: only their checksums prove anything */
@@ -79,13 +87,17 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 		return decision == DECISION_READABLE;
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	struct uuid *places = mem_alloc(PLACES_MAX * sizeof(*places));
+	/* An unverified block is decided now and for good, so that waits for every replica (V19). */
+	const bool may_hurry = blocks_others && bytes_are_zero(unverified, sizeof(unverified));
 	bool is_rescued = false;
 	for (uint32_t i = 0; !is_rescued && i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
-		if ((damaged >> i & 1) || c->session != MIRROR_OPEN)
+		if ((damaged >> i & 1) || c->session != MIRROR_OPEN || (may_hurry && is_left_for_later(c)))
 			continue;
 		const size_t count = places_list(c, layer_id, places);
-		for (size_t p = 0; !is_rescued && p < count && c->session == MIRROR_OPEN; p++) {
+		for (size_t p = 0; !is_rescued && p < count && c->session == MIRROR_OPEN &&
+				   !(may_hurry && is_left_for_later(c));
+		     p++) {
 			uint64_t session = c->session_number;
 			c->reads++;
 			int err = c->replica->ops->layer_read(c->replica,
@@ -128,7 +140,7 @@ bool mirror_rescue_for_members(struct mirror *m, const struct uuid *layer_id, ui
 		uint32_t damaged =
 			layer_id ? mirror_copies_members(m) : mirror_settle_all_sources(m, offset_bytes);
 		uint64_t sessions = mirror_sessions_sum(m, damaged);
-		bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes);
+		bool is_rescued = mirror_rescue(m, damaged, layer_id, offset_bytes, false);
 		bool all_answered = mirror_sessions_have_lasted(m, damaged, sessions);
 		mirror_gate_leave(m);
 		if (is_rescued || all_answered) /* V12: unreachable is not lost */

@@ -298,7 +298,7 @@ static int blocks_read(struct window *w, uint32_t region)
 		err = read_from_any(w, region, at, len_bytes);
 		if (err == OXE_IO &&
 		    mirror_rescue(w->m, members_that_have(w->m, region) ?: mirror_copies_members(w->m), NULL,
-				  w->offset_bytes + at)) {
+				  w->offset_bytes + at, true)) {
 			w->needs_flush = true; /* V19: the block's new checksum, before it is overwritten */
 			err = read_from_any(w, region, at, len_bytes);
 		}

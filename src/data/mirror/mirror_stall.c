@@ -315,10 +315,7 @@ static void tick(struct rt_timer *timer)
 		/* Nothing waits for the plan here, but a hung call would keep its fiber, and the engine could not close. */
 		bool is_unwanted = mirror_over(m) ||
 				   (mirror_copy_entry(c)->role == VIEW_ABSENT && (c->is_filling || c->reads));
-		/* Progress: a rescue may read many layers of an offline replica in turn, and clients wait for it. Those blocks can be rescued later. */
-		const bool is_overdue = is_unwanted && !mirror_over(m) && c->reads &&
-					mirror_stall_waited_ns(m) >= m->stall_ns + m->options.grace_ns;
-		if (is_unwanted && call_age_ns(c) >= (is_overdue ? m->stall_ns / TICKS : m->stall_ns)) {
+		if (is_unwanted && call_age_ns(c) >= m->stall_ns) {
 			(void)mirror_copy_answered(c, c->session_number, OXE_TIMEOUT);
 			mirror_calls_abort(c->calls);
 		}
