@@ -468,7 +468,8 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 	uint32_t members = mirror_copies_members(m), with_all = mirror_members_with_all(m);
 	assert(members & mirror_copies_open(m) & ~copies); /* V9, V12: a member that answers is left, */
 	assert(!with_all || (with_all & ~copies));	   /* V3: and one with every write, if there is any */
-	const uint32_t needed = mirror_plan_needed(&facts, copies);
+	/* One that misses a revert is not in sync, so it cannot be reserved. */
+	const uint32_t needed = view_is_reverting(&m->view) ? 0 : mirror_plan_needed(&facts, copies);
 	/* V3, V23: if those with every write were lost next, one that may lack some would count as whole, and as the reserved replica's equal. */
 	const uint32_t lacking = members & mirror_copies_open(m) & ~copies & ~with_all;
 	for (uint32_t i = 0; needed && i < m->view.replica_count; i++)

@@ -279,7 +279,7 @@ static bool has_replacement(const struct mirror_facts *f, uint32_t leaving)
 	bool any = f->has_placement_order || (copies_of(f, VIEW_JOINING) & ~leaving);
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		any |= f->copies[i].is_replacement;
-	return any && !view_is_reverting(f->view);
+	return any;
 }
 
 struct mirror_step mirror_plan(const struct mirror_facts *f)

@@ -81,8 +81,9 @@ void quorum_swap_check(struct run *r, struct cluster_volume *v, struct view *nex
 	}
 	if (recorded_count(next) >= u64_min(recorded_count(&v->view), v->options.policy.min_in_sync))
 		return;
-	/* A salvage, or a replica that has failed or lost its data, leaves no choice. */
-	if (!v->has_failed_replica && !r->report->rollbacks && !r->lost_pool_count)
+	/* A salvage, or a replica that has failed, has lost its data or misses a revert, leaves no choice. */
+	if (!v->has_failed_replica && !view_is_reverting(next) && !r->report->rollbacks &&
+	    !r->lost_pool_count)
 		cluster_fail(&r->cluster, "V23: the recorded set shrinks to %u replicas",
 			     recorded_count(next));
 }
