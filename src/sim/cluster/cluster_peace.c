@@ -384,7 +384,7 @@ static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_
 		err = damage_seek(r, e);
 	if (!err && !r->cluster.failed && chance(r, 2)) {
 		v->is_at_rest = false;
-		err = rot_one(r, e, status->copy_count);
+		err = rot_one(r, e);
 	}
 	if (!err && !r->cluster.failed)
 		err = copies_compare(r, v);

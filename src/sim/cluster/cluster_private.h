@@ -518,7 +518,7 @@ void scrub_begin(struct cluster_engine *e, uint64_t bytes_per_s);
 void scrub_end(struct cluster_engine *e);
 /* From a fiber of the engine's process; waits until all is even again. `members` are all the copies there are. OXE_FENCED: another engine
  * began meanwhile; nothing was judged, and what had rotted is as it was. */
-OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e, uint32_t members);
+OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e);
 /* The same, of pages that were damaged before: what nobody had read yet is found, and its copy made anew. */
 OX_CHECKED int damage_seek(struct run *r, struct cluster_engine *e);
 

@@ -170,7 +170,7 @@ static int rot_one_verified(struct run *r, struct cluster_engine *e, struct clus
 }
 
 /* A bit rots in one member. Of three and more that one is repaired; of two nobody knows, and it is healed by hand. */
-int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
+int rot_one(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_node *n = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
 	struct cluster_volume *v = e->volume;
@@ -183,6 +183,8 @@ int rot_one(struct run *r, struct cluster_engine *e, uint32_t members)
 	mirror_scrub_status(e->mirror, &status);
 	uint64_t runs_before = status.runs_done;
 	fiber_sleep(READ_AHEAD_GONE_NS);
+	const uint32_t members =
+		view_count(&v->view, VIEW_MEMBER); /* an order from before the peace may have added one */
 	bool can_rot =
 		members > 1 && view_find(&v->view, &n->pool_id) &&
 		mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
