@@ -191,7 +191,9 @@ static bool snapshot_end(struct mirror *m, struct order *o)
 	uint32_t lacking;
 	if (!snapshot_would_lack(m, o, &lacking))
 		return false;
-	o->has_begun = lacking != mirror_copies_in_view(m);
+	/* V22: removing one more may need the store. If nobody has left with the snapshot, it can be dropped everywhere instead. */
+	const bool begins_anew = lacking && m->majority.is_recording && o->departures == m->departures;
+	o->has_begun = lacking != mirror_copies_in_view(m) && !begins_anew;
 	for (uint32_t i = 0; o->has_begun && i < m->view.replica_count; i++)
 		if (lacking >> i & 1)
 			mirror_copy_fail(m->copies[i], OXE_DIFFERS,
