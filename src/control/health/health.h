@@ -139,6 +139,7 @@ enum volume_wait {
 	WAIT_CLAIM,	       /* the metastore, not yet for long */
 	WAIT_REPLICAS,	       /* it has asked them, and some have not answered */
 	WAIT_PREVIOUS_PRIMARY, /* to hand the volume over, or for its read lease to end */
+	WAIT_OLD_REQUESTS,     /* of its own previous engine, which only a local disk can hold up for long */
 	WAIT_NEW_EPOCH,	       /* it was fenced, and is still the primary */
 };
 

@@ -329,18 +329,24 @@ static void explain_starting(const struct volume_health_facts *f, struct health_
 		[WAIT_NEWS] = "has not heard of that from the metastore yet",
 		[WAIT_CLAIM] = "waits for the metastore",
 		[WAIT_PREVIOUS_PRIMARY] = "waits until the previous primary can no longer serve it",
+		[WAIT_OLD_REQUESTS] = "waits for earlier requests to end",
 		[WAIT_NEW_EPOCH] = "was fenced by a newer epoch than the metastore had given it"};
 	/* A replica that is silent is named before one that failed, which shows as offline anyway. */
-	const struct replica_health_facts *awaited = NULL;
+	const struct replica_health_facts *awaited = NULL, *local = NULL;
 	bool has_asked = f->wait == WAIT_REPLICAS;
 	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
 		has_asked |= r->link != LINK_NOT_REPORTED;
+		local = strcmp(r->node, f->primary) == 0 ? r : local;
 		if (r->role == ROLE_IN_SET &&
 		    (r->link == LINK_NOT_REPORTED || (r->link == LINK_LOST && !awaited)))
 			awaited = r;
 	}
 	if (*f->error)
 		PUT(out->message, "its primary, %s, cannot start it: %.150s", f->primary, f->error);
+	else if (f->wait == WAIT_OLD_REQUESTS && local)
+		PUT(out->message,
+		    "its primary, %s, is starting it, and %s/%s has not finished earlier requests",
+		    f->primary, local->node, local->pool);
 	else if (f->wait < ARRAY_COUNT(steps) && steps[f->wait])
 		PUT(out->message, "its primary, %s, is starting it, and %s", f->primary, steps[f->wait]);
 	else if (has_asked && awaited)

@@ -114,6 +114,7 @@ TEST(a_start_says_what_it_waits_for)
 					    [WAIT_CLAIM] = "waits for the metastore",
 					    [WAIT_REPLICAS] = "n0/p0 has not answered",
 					    [WAIT_PREVIOUS_PRIMARY] = "the previous primary",
+					    [WAIT_OLD_REQUESTS] = "earlier requests",
 					    [WAIT_NEW_EPOCH] = "fenced by a newer epoch"};
 	struct volume_health_facts f = whole();
 	f.serves = false;

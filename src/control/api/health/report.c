@@ -51,6 +51,7 @@ static enum volume_wait wait_of(const char *waits_for, const char *doing)
 					    [WAIT_ADMISSION] = "admission",
 					    [WAIT_CLAIM] = "claim",
 					    [WAIT_PREVIOUS_PRIMARY] = "previous-primary",
+					    [WAIT_OLD_REQUESTS] = "old-requests",
 					    [WAIT_NEW_EPOCH] = "new-epoch"};
 	for (enum volume_wait wait = 0; wait < ARRAY_COUNT(names); wait++)
 		if (names[wait] && strcmp(waits_for, names[wait]) == 0)

@@ -140,6 +140,7 @@ struct mirrored {
 	bool has_no_replicas; /* the last search for its data key found none, and every recorded pool answered */
 	bool was_served;      /* by any engine since the daemon started */
 	bool had_engine;      /* somewhere, before the present one */
+	bool is_stopping;     /* its engine takes no more requests, and those under way have not ended */
 	bool was_fenced;      /* its last engine, and no other has started yet */
 	bool is_poked;
 	bool has_reviewer;	     /* a fiber is about to review the suspects in the keeper's place */

@@ -360,6 +360,7 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 	int err = 0;
 	if (!v->mirror)
 		return 0;
+	v->is_stopping = by_force;
 	if (by_force)
 		mirror_stop(v->mirror);
 	while ((err = engines_remove_mirror(n->options.engines, &v->id)) == OXE_BUSY && by_force) {
@@ -368,6 +369,7 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 			n->options.platform.volume_evict(n->options.platform.ctx, &v->id);
 		fiber_sleep(EVICT_NS);
 	}
+	v->is_stopping = !err;
 	if (err)
 		return err;
 	mirrored_verify_end(v);
@@ -376,6 +378,7 @@ int mirrored_engine_stop(struct mirrored *v, bool by_force)
 	n->mirrors->engine_count--;
 	n->mirrors->engines_on[rt_index(v->rt)]--;
 	mirror_close(m);
+	v->is_stopping = false;
 	LOG_INFO("volume.engine_stopped", "this node stopped serving the volume", F_UUID("volume", &v->id),
 		 F_STR("volume_name", v->name));
 	node_volumes_changed(n);
