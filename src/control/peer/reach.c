@@ -509,6 +509,7 @@ struct reach_self reach_self(const struct node *n)
 				   .verdict_ns = now_of(n) - r->verdict_since_ns,
 				   .is_in_doubt = now_of(n) < r->in_doubt_until_ns ||
 						  (r->probe_count && !reaches_any),
+				   .probe_count = r->probe_count,
 				   .failing_count = failing_count,
 				   .lacks_reports = now_of(n) < r->lacks_reports_until_ns};
 }

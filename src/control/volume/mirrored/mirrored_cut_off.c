@@ -80,10 +80,11 @@ static bool has_block_device(const struct mirrored *v)
 /* The in-sync replicas, by bit, on other nodes. */
 struct remotes {
 	uint32_t all, connected;
-	uint32_t working; /* as far as the records say */
-	uint32_t vouched; /* another node reaches theirs */
-	uint32_t reached; /* or this one does */
-	uint32_t whole;	  /* they are not known to lack writes */
+	uint32_t working;  /* as far as the records say */
+	uint32_t vouched;  /* another node reaches theirs */
+	uint32_t reached;  /* or this one does */
+	uint32_t unjudged; /* no other node has reported on theirs */
+	uint32_t whole;	   /* they are not known to lack writes */
 	uint32_t local_count;
 };
 
@@ -107,8 +108,9 @@ static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
 			continue;
 		reach_ask(n, &pool->node_id);
 		r.working |= 1u << i;
-		r.vouched |= (uint32_t)(reach_best(reach_reports(n), &pool->node_id, &n->id) >= REACH_LATE)
-			     << i;
+		const enum reach_link best = reach_best(reach_reports(n), &pool->node_id, &n->id);
+		r.vouched |= (uint32_t)(best >= REACH_LATE) << i;
+		r.unjudged |= (uint32_t)(best == REACH_UNKNOWN) << i;
 		r.reached |= r.vouched | (uint32_t)(link == REACH_GOOD) << i;
 		r.whole |= (uint32_t)(!c->may_lack && c->session != MIRROR_STALE) << i;
 	}
@@ -166,14 +168,19 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 		bool was_isolated = v->spared.count && v->spared.wait_ns == SPARE_NS;
 		bool is_isolated = self.lacks_reports && self.is_in_doubt && (!r.connected || was_isolated) &&
 				   r.local_count <= (uint32_t)__builtin_popcount(r.all);
+		/* It reaches no referee either, so the fault is probably its own, and a busy referee may need longer than the grace to say so. */
+		const uint32_t pending =
+			self.is_in_doubt && self.probe_count > 1 ? r.unjudged & s->suspects : 0;
 		for (uint32_t i = 0; i < s->copy_count; i++)
-			if ((is_isolated ? r.working : r.vouched) >> i & 1)
+			if ((is_isolated ? r.working : r.vouched | pending) >> i & 1)
 				spared.pool_ids[spared.count++] = s->copies[i].pool_id;
 		if (is_isolated)
 			spared.wait_ns = SPARE_NS;
 		else if (self.is_in_doubt && successor_on_network(v, f, s, &r))
 			spared.wait_ns = (self.verdict == REACH_CUT_OFF ? SPARE_CUT_OFF_NS : SPARE_NS) +
 					 given_fail_over_ns(n);
+		else if (pending)
+			spared.wait_ns = OVERDUE_NS;
 	}
 	if (memcmp(&spared, &v->spared, sizeof(spared)) != 0) {
 		v->spared = spared;
