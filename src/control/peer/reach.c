@@ -499,17 +499,18 @@ struct reach_self reach_self(const struct node *n)
 {
 	const struct node_reach *r = n->reach;
 	const struct probe *p;
-	bool reaches_any = false;
+	bool reaches_any = false, any_has_answered = false;
 	uint32_t failing_count = 0;
 	list_for_each (p, &r->probes, link) {
 		reaches_any |= p->result == REACH_GOOD;
+		any_has_answered |= p->result >= REACH_LATE;
 		failing_count += p->result == REACH_DOWN || p->result == REACH_SILENT;
 	}
 	return (struct reach_self){.verdict = r->verdict,
 				   .verdict_ns = now_of(n) - r->verdict_since_ns,
 				   .is_in_doubt = now_of(n) < r->in_doubt_until_ns ||
 						  (r->probe_count && !reaches_any),
-				   .probe_count = r->probe_count,
+				   .reaches_nobody = r->probe_count > 1 && !any_has_answered,
 				   .failing_count = failing_count,
 				   .lacks_reports = now_of(n) < r->lacks_reports_until_ns};
 }

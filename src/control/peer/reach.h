@@ -41,8 +41,9 @@ bool reach_is_cut_off(const struct node *n, const struct uuid *node_id);
 /* What this node knows of its own network. */
 struct reach_self {
 	enum reach_verdict verdict;
-	uint64_t verdict_ns;		     /* for how long it has been that */
-	uint32_t probe_count, failing_count; /* of its own probes */
+	uint64_t verdict_ns;	/* for how long it has been that */
+	uint32_t failing_count; /* of its own probes */
+	bool reaches_nobody;	/* it probes several nodes, and none has answered, however late */
 	bool is_in_doubt;   /* it is blamed, was so a moment ago, or has asked and has reached nobody yet */
 	bool lacks_reports; /* now or a moment ago, it had no metastore, or its own report was missing there */
 };

@@ -1,6 +1,6 @@
 /*
  * mirror_minimum.c: the minimum of in-sync replicas (V23). No write is acknowledged by fewer, and no silent member leaves the recorded set if fewer
- * would be left. The plan waits for it instead.
+ * would be left, unless it holds up a revert. The plan waits for it instead.
  *
  * But it may never return, and a rebuild needs a view in which everybody answers. So once there is a replica to rebuild, the silent member becomes
  * *reserved*: absent for this engine, and a member for any other (view_reserved_restore). That is true for as long as this engine

@@ -170,7 +170,7 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 				   r.local_count <= (uint32_t)__builtin_popcount(r.all);
 		/* It reaches no referee either, so the fault is probably its own, and a busy referee may need longer than the grace to say so. */
 		const uint32_t pending =
-			self.is_in_doubt && self.probe_count > 1 ? r.unjudged & s->suspects : 0;
+			self.reaches_nobody && !self.lacks_reports ? r.unjudged & s->suspects : 0;
 		for (uint32_t i = 0; i < s->copy_count; i++)
 			if ((is_isolated ? r.working : r.vouched | pending) >> i & 1)
 				spared.pool_ids[spared.count++] = s->copies[i].pool_id;
@@ -222,6 +222,7 @@ void mirrored_blame_review(struct node *n)
 				     self.verdict,
 				     self.is_in_doubt,
 				     self.lacks_reports,
+				     self.reaches_nobody,
 				     must_leave(n, &self),
 				     self.failing_count};
 	const uint64_t hash = hash_bytes(evidence, sizeof(evidence));
