@@ -15,6 +15,7 @@
 #include "data/mirror/mirror_skip.h"
 
 #define STRIDE_BYTES (4 * GiB) /* of a replica's map, asked about in one call */
+#define SLOW_CALL_NS (100 * NS_PER_MS)
 #define PLACES_MAX   (REPLICA_LAYERS_MAX + 3)
 
 enum lost_blocks mirror_lost_blocks(const struct mirror *m)
@@ -72,7 +73,8 @@ static size_t places_list(struct copy *c, const struct uuid *layer_id, struct uu
 /* Progress: an offline replica may be slow, nothing removes it for that, and it is asked for one layer after another. */
 static bool is_left_for_later(const struct copy *c)
 {
-	return mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_stall_waited_ns(c->m) >= c->m->stall_ns;
+	return mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_calls_delay_ns(c->calls) >= SLOW_CALL_NS &&
+	       mirror_stall_waited_ns(c->m) >= c->m->stall_ns;
 }
 
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
@@ -89,15 +91,21 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 	struct uuid *places = mem_alloc(PLACES_MAX * sizeof(*places));
 	/* An unverified block is decided now and for good, so that waits for every replica (V19). */
 	const bool may_hurry = blocks_others && bytes_are_zero(unverified, sizeof(unverified));
-	bool is_rescued = false;
+	bool is_rescued = false, has_hurried = false;
 	for (uint32_t i = 0; !is_rescued && i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
-		if ((damaged >> i & 1) || c->session != MIRROR_OPEN || (may_hurry && is_left_for_later(c)))
+		if ((damaged >> i & 1) || c->session != MIRROR_OPEN)
 			continue;
+		if (may_hurry && is_left_for_later(c)) {
+			has_hurried = true;
+			continue;
+		}
 		const size_t count = places_list(c, layer_id, places);
-		for (size_t p = 0; !is_rescued && p < count && c->session == MIRROR_OPEN &&
-				   !(may_hurry && is_left_for_later(c));
-		     p++) {
+		for (size_t p = 0; !is_rescued && p < count && c->session == MIRROR_OPEN; p++) {
+			if (may_hurry && is_left_for_later(c)) {
+				has_hurried = true;
+				break;
+			}
 			uint64_t session = c->session_number;
 			c->reads++;
 			int err = c->replica->ops->layer_read(c->replica,
@@ -116,8 +124,10 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 	}
 	free(places);
 	free(data);
-	return is_rescued || mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified) ==
-				     DECISION_READABLE;
+	if (is_rescued || has_hurried)
+		return is_rescued;
+	return mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified) ==
+	       DECISION_READABLE;
 }
 
 uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set)

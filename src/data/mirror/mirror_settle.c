@@ -9,7 +9,7 @@
  *
  * A block that nobody can read who surely has what was acknowledged there is lost: an error to whoever reads it, until it is written. It stays as it is
  * where it cannot be read, for that may pass; a copy that may lack something, or that joins, is told that it is lost, rather than believed. But not for
- * one failure, and not before every replica was asked for a block that matches the stored checksum (V20).
+ * one failure, and not before the other replicas were asked for a block that matches the stored checksum (V20, mirror_rescue.c).
  *
  * Everywhere: also where it is right already, and there first. Members may have sealed while they differed. Then their layers differ, and a
  * copy that is filled with one layer from one of them and the next from another must find in some later layer of each what is right.
