@@ -428,6 +428,9 @@ static void self_judge(struct node *n)
 	/* Until the others have probed again, their reports are about the time when this daemon was down. */
 	if (verdict == r->verdict || now_of(n) < r->started_ns + PROBE_NS + TIMEOUT_NS)
 		return;
+	/* A referee that restarts takes its word back, which is no evidence. So the verdict stands while nobody connects, and somebody tries. */
+	if (r->verdict == REACH_CUT_OFF && reach_best(&r->reports, &n->id, &n->id) == REACH_DOWN)
+		return;
 	if (verdict == REACH_CUT_OFF)
 		LOG_WARN("node.cut_off",
 			 "this node is cut off from the storage network; check its link and firewall",
