@@ -103,17 +103,25 @@ static uint64_t block_count(const struct window *w)
 	return u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES);
 }
 
-/* What cannot even be read for comparing differs. */
+/* What cannot even be read for comparing differs. Blocks that no source could read are not asked for: each would cost many round trips. */
 static int differences_look(struct window *w, struct copy *c)
 {
 	uint32_t crcs[WINDOW_BLOCKS];
-	bool unread[WINDOW_BLOCKS];
-	int err = mirror_sums(c, NULL, w->offset_bytes, w->len_bytes, crcs, unread);
-	for (uint64_t b = 0; !err && b < block_count(w); b++) {
-		if (w->unread[b] || (!unread[b] && crcs[b] == block_crc(w, b)))
-			continue;
-		w->differs[b] = true;
-		w->differing |= mirror_copy_bit(c);
+	bool was_read[WINDOW_BLOCKS], unread[WINDOW_BLOCKS];
+	int err = 0;
+	for (uint64_t b = 0; b < block_count(w); b++)
+		was_read[b] = !w->unread[b];
+	for (uint64_t first = 0, run; !err && (run = mirror_run_next(was_read, block_count(w), &first));
+	     first += run) {
+		const uint64_t at = first * REPLICA_CHECKSUM_BYTES;
+		err = mirror_sums(c, NULL, w->offset_bytes + at,
+				  u64_min(run * REPLICA_CHECKSUM_BYTES, w->len_bytes - at), crcs, unread);
+		for (uint64_t i = 0; !err && i < run; i++) {
+			if (!unread[i] && crcs[i] == block_crc(w, first + i))
+				continue;
+			w->differs[first + i] = true;
+			w->differing |= mirror_copy_bit(c);
+		}
 	}
 	return err;
 }
