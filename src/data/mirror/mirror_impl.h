@@ -643,7 +643,8 @@ bool mirror_announced_prepare(struct mirror *m, uint32_t leaving);
 /* ---- mirror_rescue.c (V20) ---- */
 
 /* Inside the gate. None of the in-sync replicas `damaged` can read this block of a layer or (NULL) the head. True: another replica had it, and
- * one of them can now. `blocks_others`: requests for other blocks wait for the caller, and whoever reads this one will try again. */
+ * one of them can now. `blocks_others`: requests for other blocks wait for the caller, and whoever reads this one will try again. Never for a scrub:
+ * a replica may be removed on its word. */
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
 		   bool blocks_others);
 /* The same for all in-sync replicas, from outside the gate. */

@@ -338,7 +338,7 @@ static int window_rescue(struct scrub *s)
 		uint64_t offset_bytes = s->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
 		const uint64_t accepted = s->m->unverified_accepted;
 		if (unreaders(s, b) != s->members ||
-		    !mirror_rescue(s->m, s->members, s->layer ? &s->layer->id : NULL, offset_bytes, true))
+		    !mirror_rescue(s->m, s->members, s->layer ? &s->layer->id : NULL, offset_bytes, false))
 			continue;
 		any = true;
 		if (accepted != s->m->unverified_accepted) /* an interrupted write is no fault of a replica */
