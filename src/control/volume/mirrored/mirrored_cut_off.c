@@ -60,11 +60,13 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 		const bool is_blamed = verdict != REACH_NOT_BLAMED;
 		bool is_new_fault =
 			v->was_served && (kind == DEED_HOME_CUT_OFF || s->copies[i].session != MIRROR_NEVER);
-		/* V22, V23: a node that is cut off cannot serve such a volume alone. So it is not given one, and gives one back without a pause. */
+		/* V22, V23: a node that is cut off cannot serve such a volume alone. So it is not given one, and gives one back without a pause.
+		 * Both verdicts come from the same reports, so two nodes never each send it to the other. */
 		const bool needs_others = s->lacks_majority || s->lacks_minimum;
 		const bool would_be_alone =
 			needs_others && reach_link(reach_reports(n), &node->id, &n->id) == REACH_DOWN;
-		is_new_fault |= needs_others && !is_blamed && reach_self(n).verdict == REACH_CUT_OFF &&
+		is_new_fault |= needs_others && !is_blamed &&
+				reach_verdict(reach_reports(n), &n->id) == REACH_CUT_OFF &&
 				reach_link(reach_reports(n), &n->id, &node->id) == REACH_DOWN;
 		if (!may_return_to(v, f, &node->id, is_new_fault) ||
 		    (verdict == REACH_CUT_OFF && (kind == DEED_HOME_NO_NETWORK || would_be_alone)))
