@@ -75,6 +75,7 @@ struct place {
 	struct replica_regions noted; /* the intents it was told last */
 	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
 	uint64_t sums_ns;	      /* how long it takes to sum a window */
+	uint64_t layers_ns;	      /* and to list its layers */
 	uint64_t heard_ns;	      /* when it answered about others; 0: that is not known */
 };
 
@@ -301,6 +302,8 @@ static int told_revert(struct replica *r, const struct uuid *layer_id, const str
 static int told_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
 		       size_t *filled_count)
 {
+	if (place_of(&r->pool_id)->layers_ns)
+		fiber_sleep(place_of(&r->pool_id)->layers_ns);
 	TOLD(LAYERS, layers(r, layers, max, count, filled_count));
 }
 
@@ -5795,6 +5798,31 @@ MIRROR_TEST(2, a_returning_replica_repairs_the_block_that_only_it_has)
 	second_leaves_and_first_rots(w);
 	comes_back(w, 1);
 	both_have_it(w, 0xa7);
+}
+
+static void writes_last_block(void *arg)
+{
+	struct world *w = arg;
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 2);
+	w->alone++;
+}
+
+/* That replica may be removed once the scrub has ended. */
+MIRROR_TEST(2, a_scrub_takes_a_block_from_a_slow_offline_replica_although_a_request_is_overdue)
+{
+	second_leaves_and_first_rots_unnoticed(w);
+	w->m->copies[1]->join_not_before_ns = ALWAYS_NS;
+	w->places[1].away = false;
+	w->places[1].layers_ns = 500 * NS_PER_MS;
+	w->places[0].is_stuck = true;
+	fiber_spawn_big(rt_current(), "write", writes_last_block, w);
+	fiber_sleep(10 * NS_PER_S);
+	mirror_scrub_start(w->m, 0);
+	fiber_sleep(5 * NS_PER_S);
+	w->places[1].away = true;
+	w->places[0].is_stuck = false;
+	waits_for(w, one_alone_is_done);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
 static void power_goes_after_the_first_rots(struct world *w)
