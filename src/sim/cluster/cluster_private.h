@@ -516,7 +516,7 @@ void even_wait(struct run *r, const struct cluster_volume *v);
 void scrub_begin(struct cluster_engine *e, uint64_t bytes_per_s);
 /* Stops a scrub that is under way, and waits for its end. */
 void scrub_end(struct cluster_engine *e);
-/* From a fiber of the engine's process; waits until all is even again. `members` are all the copies there are. OXE_FENCED: another engine
+/* From a fiber of the engine's process; waits until all is even again. OXE_FENCED: another engine
  * began meanwhile; nothing was judged, and what had rotted is as it was. */
 OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e);
 /* The same, of pages that were damaged before: what nobody had read yet is found, and its copy made anew. */

@@ -183,8 +183,8 @@ int rot_one(struct run *r, struct cluster_engine *e)
 	mirror_scrub_status(e->mirror, &status);
 	uint64_t runs_before = status.runs_done;
 	fiber_sleep(READ_AHEAD_GONE_NS);
-	const uint32_t members =
-		view_count(&v->view, VIEW_MEMBER); /* an order from before the peace may have added one */
+	/* Counted only now, because an order from before the peace may have added one. */
+	const uint32_t members = view_count(&v->view, VIEW_MEMBER);
 	bool can_rot =
 		members > 1 && view_find(&v->view, &n->pool_id) &&
 		mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
