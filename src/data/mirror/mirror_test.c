@@ -4029,16 +4029,21 @@ static void is_written(struct world *w, int value)
 	CHECK_OK(mirror_flush(w->m));
 }
 
-/* Of a volume that reads 1, and then reads 2. */
-static void image_take(struct world *w, uint32_t index, struct image *out)
+static void image_notes_take(struct world *w, uint32_t index, struct image *out)
 {
 	struct uuid id = an_id(VOLUME_ID);
-	marks_begin(w);
-	is_written(w, out->value = 1);
-	fiber_sleep(10 * NS_PER_S); /* an intent would give away where it differs */
 	for (unsigned i = 0; i < 2; i++)
 		CHECK_OK(pool_note_get(w->places[index].pool, &id, image_kinds[i], out->notes[i],
 				       &out->note_bytes[i]));
+}
+
+/* Of a volume that reads 1, and then reads 2. */
+static void image_take(struct world *w, uint32_t index, struct image *out)
+{
+	marks_begin(w);
+	is_written(w, out->value = 1);
+	fiber_sleep(10 * NS_PER_S); /* an intent would give away where it differs */
+	image_notes_take(w, index, out);
 	is_written(w, 2);
 }
 
@@ -5133,9 +5138,7 @@ MIRROR_TEST(3, a_replica_that_goes_back_while_another_is_reserved_is_found_stale
 	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
 	w->places[1].away = true;
 	fiber_spawn_big(rt_current(), "order", placement_ordered, w);
-	for (unsigned i = 0; i < 2; i++)
-		CHECK_OK(pool_note_get(w->places[0].pool, mirror_volume_id(w->m), image_kinds[i],
-				       image.notes[i], &image.note_bytes[i]));
+	image_notes_take(w, 0, &image);
 	waits_for(w, one_is_reserved);
 	fiber_sleep(10 * NS_PER_S);
 
