@@ -8,6 +8,7 @@
 #include "data/export/engine.h"
 
 #include "data/export/engine_internal.h"
+#include "data/mirror/incomplete.h"
 
 #define IN_FLIGHT_MAX                                                                                        \
 	1024 /* calls of one engine; the next waits its turn, and with it whoever reads the client's socket */
@@ -478,6 +479,22 @@ static int transfer(struct engine *e, enum engine_op op, uint8_t *data, uint64_t
 	}
 }
 
+/* V1. A change may reach the replicas in pieces, and a salvage discards those before it. So the whole change is repeated then. */
+static int change_run(struct engine *e, enum engine_op op, const void *data, uint64_t offset_bytes,
+		      uint64_t len_bytes, unsigned vol_flags)
+{
+	for (;;) {
+		const struct mirror *m = e->target.mirror ? e->target.mirror->mirror : NULL;
+		const uint64_t history = m ? mirror_history(m) : 0;
+		const int err = op == ENGINE_WRITE
+					? transfer(e, op, (void *)data, offset_bytes, len_bytes, vol_flags)
+				: op == ENGINE_ZERO ? e->ops->zero(e, offset_bytes, len_bytes, vol_flags)
+						    : e->ops->trim(e, offset_bytes, len_bytes);
+		if (likely(err || !m || mirror_history(m) == history))
+			return err;
+	}
+}
+
 int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct engine_call call;
@@ -511,7 +528,7 @@ int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint
 	op_begin(e, &call, &e->writes, len_bytes, len_bytes);
 	int err = write_begin(e);
 	if (!err)
-		err = transfer(e, ENGINE_WRITE, (void *)data, offset_bytes, len_bytes, vol_flags);
+		err = change_run(e, ENGINE_WRITE, data, offset_bytes, len_bytes, vol_flags);
 	return write_end(e, ENGINE_WRITE, &call, len_bytes, err);
 }
 
@@ -530,7 +547,7 @@ int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, uns
 	op_begin(e, &call, &e->writes, 0, len_bytes);
 	int err = write_begin(e);
 	if (!err)
-		err = e->ops->zero(e, offset_bytes, len_bytes, vol_flags);
+		err = change_run(e, ENGINE_ZERO, NULL, offset_bytes, len_bytes, vol_flags);
 	return write_end(e, ENGINE_ZERO, &call, len_bytes, err);
 }
 
@@ -547,7 +564,7 @@ int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 	op_begin(e, &call, &e->writes, 0, len_bytes);
 	int err = write_begin(e);
 	if (!err)
-		err = e->ops->trim(e, offset_bytes, len_bytes);
+		err = change_run(e, ENGINE_TRIM, NULL, offset_bytes, len_bytes, 0);
 	return write_end(e, ENGINE_TRIM, &call, len_bytes, err);
 }
 

@@ -190,12 +190,12 @@ static int head_write(struct engine *e, const void *data, uint64_t offset_bytes,
 
 static int head_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
-	return mirror_zero(mirror_of(e), offset_bytes, len_bytes, vol_flags);
+	return head_answer(e, mirror_zero(mirror_of(e), offset_bytes, len_bytes, vol_flags));
 }
 
 static int head_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	return mirror_trim(mirror_of(e), offset_bytes, len_bytes);
+	return head_answer(e, mirror_trim(mirror_of(e), offset_bytes, len_bytes));
 }
 
 static int head_flush(struct engine *e)

@@ -2,6 +2,7 @@
 #include "doubles/mirror_double.h"
 
 #include "data/export/engine_internal.h"
+#include "data/mirror/incomplete.h"
 
 #include <stdio.h>
 
@@ -684,4 +685,83 @@ WITH_COPIES(a_slow_replica_does_not_delay_a_request_by_each_of_its_pieces, 3)
 WITH_COPIES(the_wait_for_earlier_pieces_counts_towards_a_stall, 3)
 {
 	written_in_pieces(4 * NS_PER_S, 2);
+}
+
+/* ---- a salvage under a client ---- */
+
+static void second_leaves(struct engine *e)
+{
+	mirrored.is_cut[1] = true;
+	CHECK_OK(engine_zero(e, SIZE - 4096, 4096, 0));
+	CHECK_EQ(view_count(&mirrored.view, VIEW_MEMBER), 1);
+}
+
+/* Between the first and the second write of a request. */
+static void first_is_lost_and_second_salvaged(void *group)
+{
+	mirrored.write_ns[0] = 100 * NS_PER_MS;
+	fiber_sleep(150 * NS_PER_MS);
+	mirrored.is_cut[0] = true;
+	fiber_sleep(10 * NS_PER_S);
+	mirrored.is_cut[1] = false;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(mirror_salvage(mirrored.mirror, &mirrored.pool_ids[1]));
+	group_done(group);
+}
+
+/* A range that begins and ends inside blocks goes in three parts. `value` 0: it is zeroed. */
+static void changed_during_a_salvage(uint64_t offset_bytes, int value, bool has_suffering_neighbour)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[2 * MiB], seen[2 * MiB];
+	struct rt_group salvage;
+	struct engine *e = opened();
+	mirror_double_whole();
+	CHECK_OK(engine_write(e, memset(data, 1, sizeof(data)), offset_bytes, sizeof(data), VOL_FUA));
+	second_leaves(e);
+	if (has_suffering_neighbour) {
+		e->fairness->window_bytes = FAIRNESS_PIECE_BYTES;
+		e->fairness->congested_ns = FOREVER;
+	}
+	group_init(&salvage);
+	group_add(&salvage, 1);
+	fiber_spawn_big(mirrored.rt, "salvage", first_is_lost_and_second_salvaged, &salvage);
+	fiber_sleep(NS_PER_MS);
+
+	const uint64_t history = mirror_history(mirrored.mirror);
+	memset(data, value, sizeof(data));
+	CHECK_OK(value ? engine_write(e, data, offset_bytes, sizeof(data), 0)
+		       : engine_zero(e, offset_bytes, sizeof(data), 0));
+	CHECK(mirror_history(mirrored.mirror) != history);
+	group_wait(&salvage);
+	CHECK_OK(engine_read(e, seen, offset_bytes, sizeof(seen)));
+	CHECK(memcmp(data, seen, sizeof(data)) == 0);
+	engine_close(e);
+}
+
+WITH_COPIES(a_write_in_pieces_that_ends_after_a_salvage_is_whole, 2)
+{
+	changed_during_a_salvage(0, 2, true);
+}
+
+WITH_COPIES(an_unaligned_write_that_ends_after_a_salvage_is_whole, 2)
+{
+	changed_during_a_salvage(512, 2, false);
+}
+
+WITH_COPIES(unaligned_zeroes_that_end_after_a_salvage_are_whole, 2)
+{
+	changed_during_a_salvage(512, 0, false);
+}
+
+/* V16, V17: the restore would write over them. */
+WITH_COPIES(zeroes_are_not_acknowledged_once_a_marker_has_appeared_under_their_client, 1)
+{
+	char name[POOL_NAME_MAX + 1];
+	const struct uuid id = rt_random_uuid(mirrored.rt);
+	struct engine *e = opened();
+	incomplete_encode(&(struct incomplete){.kind = INCOMPLETE_INSTANT, .source_id = id}, name);
+	CHECK_OK(mirror_snapshot(mirrored.mirror, &id, name, NULL));
+	CHECK_ERR(engine_zero(e, 0, 4096, 0), OXE_FENCED);
+	CHECK_ERR(engine_trim(e, 0, 4096), OXE_FENCED);
+	engine_close(e);
 }
