@@ -122,7 +122,7 @@ TEST(a_replica_that_was_left_behind_waits_for_a_majority_or_a_salvage)
 	scenario_play(successor, 2);
 }
 
-/* In variant 1 the disk hangs for longer than the request waits for the volume. */
+/* From variant 1 on, the disk hangs for longer than the request waits for the volume. In variant 2 the daemon restarts meanwhile. */
 static void salvage_after_growth(void)
 {
 	begin("\"replicas\":3");
@@ -135,10 +135,14 @@ static void salvage_after_growth(void)
 	must("POST", VOLUME "/move", "{\"node\":\"c\"}");
 	AWAIT(says(c, WHY, "oxbow volume salvage v --pool c"));
 	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(c->sim_node, WORLD_DISK_PATH));
-	disk->stall_one_in = scenario.variant;
+	disk->stall_one_in = scenario.variant > 0;
 	disk->stall_ns = OUTAGE_NS;
 	must("POST", VOLUME "/salvage", "{\"pool\":\"c\",\"accept_loss\":true}");
 	disk->stall_one_in = 0;
+	if (scenario.variant == 2) {
+		machine_kill(c, 0);
+		machine_start(c);
+	}
 	struct content found;
 	AWAIT(client_run(c, "v", content_read, &found) == 0 && found.block_count == 2 * BLOCKS);
 	EXPECT(content_matches(&found, &content));
@@ -146,7 +150,33 @@ static void salvage_after_growth(void)
 
 TEST(a_salvaged_replica_that_missed_a_growth_is_grown_however_late_it_serves)
 {
-	scenario_play(salvage_after_growth, 2);
+	scenario_play(salvage_after_growth, 3);
+}
+
+/* The restored record has the size from before the revert. In variant 1 only the replicas remember the revert. */
+static void revert_after_growth(void)
+{
+	begin("\"replicas\":3");
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
+	must("PATCH", VOLUME, "{\"size_bytes\":%u}", 2 * BLOCKS * POOL_BLOCK_BYTES);
+	const uint64_t revision = meta_memory_revision(w.store);
+	must("POST", VOLUME "/revert", "{\"snapshot\":\"s\"}");
+	version_write(2);
+	for (uint32_t i = 0; scenario.variant && i < w.machine_count; i++)
+		machine_kill(&w.machines[i], 0);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	for (uint32_t i = 0; scenario.variant && i < w.machine_count; i++)
+		machine_start(&w.machines[i]);
+	fiber_sleep(OUTAGE_NS);
+	struct content found;
+	client_insist("v", content_read, &found);
+	EXPECT(found.block_count == BLOCKS);
+}
+
+TEST(a_volume_that_a_revert_made_smaller_is_not_grown_to_its_recorded_size)
+{
+	scenario_play(revert_after_growth, 2);
 }
 
 static void minority(void)

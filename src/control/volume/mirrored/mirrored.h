@@ -142,6 +142,7 @@ struct mirrored {
 	bool had_engine;      /* somewhere, before the present one */
 	bool is_stopping;     /* its engine takes no more requests, and those under way have not ended */
 	bool was_fenced;      /* its last engine, and no other has started yet */
+	bool has_tried_regrowth; /* with this engine */
 	bool is_poked;
 	bool has_reviewer;	     /* a fiber is about to review the suspects in the keeper's place */
 	bool was_incomplete;	     /* by its engine, at the last step */
@@ -318,6 +319,11 @@ OX_CHECKED int mirrored_size_record(struct mirrored *v, struct node_why *why);
 /* Stores in its record whether it has a marker (V16), unless that says so already. Other nodes show it, and 0.1.0 does not serve it. */
 OX_CHECKED int mirrored_incomplete_record(struct mirrored *v, struct node_why *why);
 bool mirrored_incomplete_is_recorded(const struct mirrored *v, const struct fact_volume *f);
+
+/* ---- node_salvage.c ---------------------------------------------------------------------------------------------------- */
+
+/* Grows the volume to its recorded size once it serves, in a fiber that holds it until then. Does not suspend. */
+void mirrored_regrowth_begin(struct mirrored *v);
 
 /* ---- mirrored_snapshot.c ----------------------------------------------------------------------------------------------- */
 

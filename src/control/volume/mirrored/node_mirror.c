@@ -7,6 +7,7 @@
  *     live, home here                    no engine                   start one, and serve it
  *                                        fenced                      stop it; after a pause start another
  *                                        under another name          rename it
+ *                                        smaller, and never reverted grow it: a salvage was cut short
  *                                        of another size             record that: the copies know, and a growth or revert was cut short
  *                                        without its master key      look for it, or for a node that has it (mirrored_key.c)
  *                                        with other limits           set them
@@ -273,7 +274,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
 	v->had_engine = view && view->epoch > CREATE_EPOCH;
 	v->mirror = m;
-	v->was_fenced = v->was_incomplete = false;
+	v->was_fenced = v->was_incomplete = v->has_tried_regrowth = false;
 	v->spared = (struct mirror_spared){0};
 	v->announced = (struct mirror_announced){0};
 	v->dead = (struct mirror_dead){0};
@@ -504,11 +505,23 @@ static bool has_size(const struct mirrored *v, const struct fact_volume *f)
 	return !s.serves || s.size_bytes == f->size_bytes;
 }
 
-static void step_size(struct mirrored *v)
+/* Only a revert makes a volume smaller on purpose. */
+static bool has_missed_growth(const struct mirrored *v, const struct fact_volume *f)
+{
+	struct uuid head_id;
+	return mirror_size_bytes(v->mirror) < f->size_bytes && mirror_last_revert(v->mirror, &head_id) &&
+	       uuid_is_nil(&head_id);
+}
+
+static void step_size(struct mirrored *v, const struct fact_volume *f)
 {
 	struct node_why why;
-	if (mirrored_size_record(v, &why))
+	if (!v->has_tried_regrowth && has_missed_growth(v, f)) {
+		v->has_tried_regrowth = true;
+		mirrored_regrowth_begin(v);
+	} else if (mirrored_size_record(v, &why)) {
 		retry_later(v);
+	}
 }
 
 static void step_incomplete(struct mirrored *v)
@@ -643,7 +656,7 @@ static bool step(struct mirrored *v)
 		step_rename(v, f);
 	else if (s.serves && s.size_bytes != f->size_bytes &&
 		 v->users == 0) /* else who changed it is about to say so */
-		step_size(v);
+		step_size(v, f);
 	else if (!mirrored_incomplete_is_recorded(v, f))
 		step_incomplete(v);
 	else if (!v->are_notes_kept)

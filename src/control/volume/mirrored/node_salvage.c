@@ -152,16 +152,26 @@ static bool serve_wait(struct mirrored *v, uint64_t deadline_ns)
 		       err ? "cannot grow the salvaged replica, so the volume gets its older size"
 			   : "Grew the salvaged replica to the size of its volume.",
 		       F_UUID("volume", &v->id), F_ERR(err));
+		if (!err) { /* clients may have seen the smaller size */
+			node_volumes_changed(n);
+			node_volume_grown(n, &v->id);
+		}
 		return true;
 	}
 	return false;
 }
 
-/* Goes on waiting after the reply. While it holds the volume, the keeper does not record the replica's smaller size. */
+/* While it holds the volume, the keeper does not record the replica's smaller size. */
 static void serve_wait_main(void *arg)
 {
 	serve_wait(arg, UINT64_MAX);
 	(void)mirrored_engine_leave(arg, 0);
+}
+
+void mirrored_regrowth_begin(struct mirrored *v)
+{
+	v->users++;
+	fiber_spawn(v->node->options.rt, "mirrored.salvaged", serve_wait_main, v);
 }
 
 static int salvage(struct mirrored *v, const char *pool_ref, bool accept_loss, struct node_why *why)
@@ -178,10 +188,8 @@ static int salvage(struct mirrored *v, const char *pool_ref, bool accept_loss, s
 		err = mirror_salvage(v->mirror, &pool_id);
 	if (err)
 		return refusal_tell(v, pool_ref, err, why);
-	if (!serve_wait(v, rt_now_ns(v->node->options.rt) + SERVE_WAIT_NS)) {
-		v->users++;
-		fiber_spawn(v->node->options.rt, "mirrored.salvaged", serve_wait_main, v);
-	}
+	if (!serve_wait(v, rt_now_ns(v->node->options.rt) + SERVE_WAIT_NS))
+		mirrored_regrowth_begin(v);
 	return 0;
 }
 
