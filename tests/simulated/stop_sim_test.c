@@ -1,4 +1,5 @@
 /* stop_sim_test.c: announced stops (V12) on whole nodes. v has its replicas on a, b and c, or on a and b; d only watches. */
+#include "control/meta/meta_form.h"
 #include "doubles/scenario.h"
 
 #include <stdio.h>
@@ -304,4 +305,44 @@ static void cluster_shutdown(void)
 TEST(any_two_of_three_nodes_serve_after_a_shutdown_of_the_whole_cluster)
 {
 	play(cluster_shutdown, 45);
+}
+
+/* ---- an engine that is slow to stop ---- */
+
+static const struct meta_ops *usual_ops;
+static bool view_read_hangs;
+
+static int view_read_hang(struct meta *m, const struct meta_query *query, struct meta_list *out)
+{
+	if (strncmp(query->prefix, "view/", 5) == 0)
+		for (view_read_hangs = true; view_read_hangs;)
+			fiber_sleep(100 * NS_PER_MS);
+	return usual_ops->read(m, query, out);
+}
+
+/* The volume returns to b while b's former engine is still in a call of the metastore. */
+static void return_during_metastore_call(void)
+{
+	static struct meta_ops hanging;
+	volume_make(MiB);
+	usual_ops = b->meta->ops;
+	hanging = *usual_ops;
+	hanging.read = view_read_hang;
+	b->meta->ops = &hanging;
+	must("POST", VOLUME "/move", "{\"node\":\"b\"}");
+	AWAIT(view_read_hangs);
+	must("POST", VOLUME "/move", "{\"node\":\"a\"}");
+	AWAIT(shows(VOLUME, "\"serves\":true"));
+	must("POST", VOLUME "/move", "{\"node\":\"b\"}");
+	AWAIT(call(b, "GET", VOLUME "/why?all=true", "%s", "") == 200 &&
+	      strstr(scenario.reply, "b, is starting it"));
+	EXPECT(strstr(scenario.reply, "waits for the metastore"));
+	b->meta->ops = usual_ops;
+	view_read_hangs = false;
+	AWAIT(call(b, "GET", VOLUME, "%s", "") == 200 && strstr(scenario.reply, "\"serves\":true"));
+}
+
+TEST(no_disk_is_blamed_while_a_stopping_engine_waits_for_the_metastore)
+{
+	scenario_play(return_during_metastore_call, 1);
 }

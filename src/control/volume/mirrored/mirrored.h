@@ -23,6 +23,7 @@
 #define OXBOW_CONTROL_VOLUME_MIRRORED_MIRRORED_H
 
 #include "base/htab.h"
+#include "control/record/views.h"
 #include "control/volume/local/local.h"
 
 extern const struct volume_ops mirrored_volume_ops;
@@ -159,6 +160,8 @@ struct mirrored {
 	bool has_condition;
 	struct node_condition condition;
 	struct engine_notes notes;
+	struct views views;  /* its engine's */
+	uint32_t view_calls; /* under way in the metastore */
 	struct {
 		uint32_t waiting;	       /* for the metastore, now */
 		uint64_t since_ns, refused_ns; /* 0: the last one was not held up */

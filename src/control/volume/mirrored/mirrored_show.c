@@ -308,7 +308,7 @@ static bool members_are_empty(const struct mirror_status *s)
 static const char *start_waits_for(const struct mirrored *v, const struct mirror_status *s)
 {
 	if (v->is_stopping)
-		return "old-requests";
+		return v->view_calls ? "claim" : "old-requests";
 	if (s->was_fenced || v->was_fenced)
 		return "new-epoch";
 	if (!v->mirror)

@@ -83,6 +83,25 @@ static int notes_get(struct engine_notes *notes, const struct uuid *volume_id, e
 	return mirrored_host_note_get(node_of(notes), volume_id, kind, data, len_bytes);
 }
 
+/* ---- the engine's calls of the metastore -------------------------------------------------------------------------------- */
+
+/* Counted here, because an engine that is being closed can no longer be asked what it waits for. */
+static struct meta *view_call_begin(void *keeper)
+{
+	struct mirrored *v = keeper;
+	struct meta *m = node_meta_enter(v->node);
+	v->view_calls += m != NULL;
+	return m;
+}
+
+static void view_call_end(void *keeper, int err)
+{
+	struct mirrored *v = keeper;
+	assert(v->view_calls > 0);
+	v->view_calls--;
+	node_meta_leave(v->node, err);
+}
+
 /* ---- conditions --------------------------------------------------------------------------------------------------------------- */
 
 OX_PRINTF(4, 5)
@@ -244,7 +263,7 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 	struct node *n = v->node;
 	v->rt = engine_reactor_choose(v, f);
 	struct mirror_options options = {.volume_id = v->id,
-					 .views = &n->meta->views.store,
+					 .views = &v->views.store,
 					 .queues = n->mirrors->queues[rt_index(v->rt)],
 					 .windows = &n->mirrors->windows[rt_index(v->rt)],
 					 .origin_layer_id = f->origin_layer_id,
@@ -787,6 +806,7 @@ static void mirrored_begin(struct node *n, const struct fact_volume *f)
 	v->id = f->id;
 	v->notes = (struct engine_notes){.set = notes_set, .get = notes_get};
 	memcpy(v->name, f->name, sizeof(v->name));
+	views_init(&v->views, view_call_begin, view_call_end, v);
 	fmutex_init(&v->lock);
 	waitq_init(&v->changed);
 	list_init(&v->start_link);
