@@ -3,6 +3,7 @@
  * rotations with random faults.
  */
 #include "control/context/node_impl.h"
+#include "control/meta/meta_form.h"
 #include "control/volume/master_keys.h"
 #include "doubles/scenario.h"
 
@@ -339,4 +340,49 @@ static void slow_creation_plot(void)
 TEST(a_rotation_waits_for_a_volume_that_another_node_is_still_creating)
 {
 	scenario_play(slow_creation_plot, 4);
+}
+
+static int watch_lag(struct meta_watch *watch, uint64_t deadline_ns, struct meta_list *out)
+{
+	(void)watch;
+	(void)deadline_ns;
+	(void)out;
+	fiber_sleep(NS_PER_S);
+	return OXE_TIMEOUT;
+}
+
+/* Node a can write to the metastore but hears of no change, so it does not know the volume that b's slow disk keeps under the old key. */
+static void lagging_plot(void)
+{
+	static struct meta_ops lagging;
+	struct machine *b = &w.machines[1];
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(b->sim_node, WORLD_DISK_PATH));
+	story.files[0].newest = 1;
+	machine_kill(a, 0);
+	machine_start(a);
+	fiber_sleep(10 * NS_PER_S);
+	const struct meta_ops *ops = a->meta->ops;
+	lagging = *ops;
+	lagging.watch_next = watch_lag;
+	a->meta->ops = &lagging;
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(call(b, "POST", "/v1/volumes",
+		    "{\"name\":\"late\",\"size_bytes\":16384,\"encrypted\":true}") == 201);
+	key_files_set(1, 0);
+	fiber_sleep(10 * NS_PER_S);
+	disk->stall_one_in = 1;
+	disk->stall_ns = 60 * NS_PER_S;
+	char *reply;
+	EXPECT(world_call_end(world_call_begin(a, "POST", ROTATE, NULL), UINT64_MAX, &reply) == 200);
+	EXPECT(strstr(reply, "\"is_complete\":false"));
+	free(reply);
+	disk->stall_one_in = 0;
+	a->meta->ops = ops;
+	AWAIT(rotation_says("\"is_complete\":true"));
+	story = (struct story){0};
+}
+
+TEST(a_node_whose_records_lag_does_not_call_a_rotation_complete)
+{
+	scenario_play(lagging_plot, 1);
 }

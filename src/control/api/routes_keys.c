@@ -161,7 +161,8 @@ struct cluster_keys {
 	struct key_holder *holders; /* every node, by name */
 	size_t holder_count, count;
 	uint64_t pending_count, pending_target_count;
-	bool has_late_node; /* that would still give a new volume a key that is not its first */
+	bool has_late_node;   /* that would still give a new volume a key that is not its first */
+	bool has_all_records; /* else a key may have users that were not counted */
 	struct key_use keys[KEYS_SHOWN_MAX];
 };
 
@@ -272,7 +273,7 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 	survey_include_all(&all->survey);
 	survey_ask(&all->survey, REPORT_NO_VOLUMES);
 	/* An old key may be destroyed on the strength of the result. What a node did not report as unlisted is in the records by now. */
-	node_facts_catch_up(n);
+	all->has_all_records = node_facts_are_current(n);
 	if (!node_facts(n)) {
 		cluster_keys_free(all);
 		return NULL;
@@ -370,8 +371,8 @@ static struct js *cluster_keys_show(const struct cluster_keys *all)
 	js_set_u64(o, "pending_volume_count", all->pending_count);
 	js_set_text(o, "disagreement", disagreement.len_bytes ? text_get(&disagreement) : NULL);
 	js_set_bool(o, "is_complete",
-		    !all->pending_count && !all->pending_target_count && !all->has_late_node &&
-			    !disagreement.len_bytes);
+		    all->has_all_records && !all->pending_count && !all->pending_target_count &&
+			    !all->has_late_node && !disagreement.len_bytes);
 	js_set(o, "silent_nodes", silent);
 	js_set_text(o, "error", *error ? error : NULL);
 	text_free(&disagreement);

@@ -54,6 +54,8 @@ bool node_records_wait(struct node *n);
 int node_facts_catch_up(struct node *n);
 /* The same. Returns whether the table changed. */
 bool node_facts_have_news(struct node *n);
+/* The same. Returns whether the table is known to have every record that the metastore held at the call. It may still have deleted ones. */
+bool node_facts_are_current(struct node *n);
 bool node_is_stopping(const struct node *n);
 /* How long after the sign of a node has gone its volumes are served by others. */
 uint64_t node_silence_ns(const struct node *n);

@@ -263,7 +263,7 @@ bool node_records_wait(struct node *n)
 	return true;
 }
 
-int node_facts_catch_up(struct node *n)
+static int catch_up(struct node *n, uint64_t *revision)
 {
 	struct meta_list list;
 	struct meta *m = node_meta_is_usable(n) ? node_meta_enter(n) : NULL;
@@ -272,12 +272,48 @@ int node_facts_catch_up(struct node *n)
 	int err = meta_get(m, "format", &list); /* any key: the answer has the store's revision */
 	node_meta_leave(n, err);
 	if (!err) {
-		uint64_t revision = list.revision;
+		*revision = list.revision;
 		meta_list_free(&list);
-		if (revision)
-			node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + CATCH_UP_MAX_NS);
+		if (*revision)
+			node_facts_wait(n, *revision - 1, rt_now_ns(n->options.rt) + CATCH_UP_MAX_NS);
 	}
 	return err;
+}
+
+int node_facts_catch_up(struct node *n)
+{
+	uint64_t revision;
+	return catch_up(n, &revision);
+}
+
+bool node_facts_are_current(struct node *n)
+{
+	char after[META_KEY_MAX_BYTES + 1] = "";
+	uint64_t revision, latest = 0;
+	if (catch_up(n, &revision))
+		return false;
+	if (n->meta->revision >= revision)
+		return true;
+	/* Other users of the same etcd raise its revision too, so only the records tell whether the table is behind. */
+	for (bool more = true; more;) {
+		const struct meta_range range = {
+			.prefix = "", .after = *after ? after : NULL, .revision = revision};
+		struct meta_list page = {0};
+		struct meta *m = node_meta_enter(n);
+		if (!m)
+			return false;
+		int err = meta_range(m, &range, &page);
+		node_meta_leave(n, err);
+		if (err)
+			return false;
+		for (size_t i = 0; i < page.count; i++)
+			latest = u64_max(latest, page.entries[i].mod_revision);
+		if (page.count)
+			snprintf(after, sizeof(after), "%s", page.entries[page.count - 1].key);
+		more = page.more;
+		meta_list_free(&page);
+	}
+	return n->meta->revision >= latest;
 }
 
 bool node_facts_have_news(struct node *n)
