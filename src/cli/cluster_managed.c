@@ -106,17 +106,33 @@ char *invitation_redeem(const char *text)
 	return ticket;
 }
 
-void cluster_settle(struct cli *cli, struct answer *joined)
+static void members_await(struct cli *cli, struct answer *cluster)
 {
-	show_remark(cli, "Joining from %s. Waiting for etcd to settle...",
-		    js_path_text(joined->body, "managed.address"));
-	answer_free(joined);
-	*joined = cluster_await(cli, "managed.is_settled", true, SETTLE_WAIT_S);
-	if (!js_true(js_path(joined->body, "managed.is_settled")))
+	answer_free(cluster);
+	*cluster = cluster_await(cli, "managed.is_settled", true, SETTLE_WAIT_S);
+	if (!js_true(js_path(cluster->body, "managed.is_settled")))
 		show_warning(
 			cli,
 			"etcd is still changing its members. Check that TCP ports 4423 and 4424 are open "
 			"between the nodes, and see 'oxbow events'");
+}
+
+void cluster_settle(struct cli *cli, struct answer *joined)
+{
+	show_remark(cli, "Joining from %s. Waiting for etcd to settle...",
+		    js_path_text(joined->body, "managed.address"));
+	members_await(cli, joined);
+}
+
+void cluster_settle_if_managed(struct cli *cli)
+{
+	struct answer cluster = daemon_get(cli, "/v1/cluster", "", "");
+	const struct js *is_settled = js_path(cluster.body, "managed.is_settled");
+	if (is_settled && !js_true(is_settled)) {
+		show_remark(cli, "Waiting for etcd to settle...");
+		members_await(cli, &cluster);
+	}
+	answer_free(&cluster);
 }
 
 /* ---- init ---- */

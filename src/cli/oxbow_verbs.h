@@ -196,6 +196,7 @@ int cluster_invite(struct cli *cli); /* prints a new join token */
 char *invitation_redeem(const char *text);
 /* Waits until etcd's members are as they should be, and replaces `joined` by the cluster as it is then. */
 void cluster_settle(struct cli *cli, struct answer *joined);
+void cluster_settle_if_managed(struct cli *cli);
 void cluster_tolerance_print(const struct js *cluster);
 int cluster_recover(struct cli *cli);
 int cluster_rotate_secret(struct cli *cli);

@@ -303,6 +303,7 @@ int node_forget(struct cli *cli)
 {
 	lost_node_replicas_remove(cli, cli->args[0]);
 	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/nodes/", cli->args[0], ""), NULL);
+	cluster_settle_if_managed(cli);
 	show_done(cli, &a, "node %s removed", cli->args[0]);
 	return answer_done(&a);
 }

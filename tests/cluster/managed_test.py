@@ -159,6 +159,8 @@ def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
         wait_offline(b, a)
         b.refuses("With --yes", "node", "forget", "a")
         expect("go with node a: cache" in b.cli("node", "forget", "a", "--yes").stderr, "a local volume is dropped in silence")
+        members = b.cluster()["members"]
+        expect(all(m["answers"] for m in members), f"after the command, etcd's members are {members}")
         wait_roles((b, c), 1, 1)
         d.join(c)
         wait_members((b, c, d), voters=(b, c, d))
