@@ -210,19 +210,23 @@ static void pools_problems_print(const struct js *pools, const struct js *nodes)
 	const char *own_id = js_path_text(own_node(nodes), "id");
 	for (size_t i = 0; i < js_length(pools); i++) {
 		const struct js *p = js_at(pools, i);
-		const char *condition = js_path_text(p, "conditions.0.message"),
-			   *hint = js_path_text(p, "conditions.0.hint");
-		const char *message = *condition ? condition : js_path_text(p, "health_message"),
+		const struct js *conditions = js_get(p, "conditions");
+		const char *node = js_path_text(p, "node"), *name = js_path_text(p, "name"),
 			   *state = js_path_text(p, "state");
 		bool is_own = !*own_id || strcmp(js_path_text(p, "node_id"), own_id) == 0;
 		bool is_among_reasons = is_own && strcmp(state, "open") != 0 && *js_path_text(p, "path");
-		if (!*message || strcmp(state, "unknown") == 0 || is_among_reasons)
+		if (strcmp(state, "unknown") == 0 || is_among_reasons)
 			continue;
-		printf("pool %s/%s: %s\n", js_path_text(p, "node"), js_path_text(p, "name"), message);
-		if (*hint && is_own)
-			printf("  hint: %s\n", hint);
-		else if (*hint)
-			printf("  hint: on %s, %s\n", js_path_text(p, "node"), hint);
+		if (!js_length(conditions) && *js_path_text(p, "health_message"))
+			printf("pool %s/%s: %s\n", node, name, js_path_text(p, "health_message"));
+		for (size_t k = 0; k < js_length(conditions); k++) {
+			const char *hint = js_path_text(js_at(conditions, k), "hint");
+			printf("pool %s/%s: %s\n", node, name, js_path_text(js_at(conditions, k), "message"));
+			if (*hint && is_own)
+				printf("  hint: %s\n", hint);
+			else if (*hint)
+				printf("  hint: on %s, %s\n", node, hint);
+		}
 	}
 }
 
@@ -377,7 +381,8 @@ static bool has_orphans(const struct js *health)
 {
 	const struct js *pools = js_get(health, "pools");
 	for (size_t i = 0; i < js_length(pools); i++)
-		if (js_path_is(js_at(pools, i), "conditions.0.reason", "CopiesUnknown"))
+		if (js_path_is(js_at(pools, i), "conditions.0.reason", "CopiesUnknown") ||
+		    js_path_is(js_at(pools, i), "conditions.1.reason", "CopiesUnknown"))
 			return true;
 	return false;
 }

@@ -158,6 +158,20 @@ def a_cloned_pool_replaces_a_lost_original_only_when_a_person_says_so():
         expect(not clone.conditions(), f"{clone.conditions()}")
 
 
+def a_held_pool_whose_file_was_deleted_reports_both():
+    with site() as s:
+        _, original = s.cluster(2, fail_over_s=4)
+        clone = clone_make(s, original, fail_over_s=4)
+        clone.start()
+        wait_cloned_pool(clone)
+        os.unlink(clone.disk)
+        wait_until(lambda: clone.conditions() == {"PoolCloned", "PoolFileDeleted"}, "both conditions")
+        for said in (clone.status(), clone.text("pool", "show", "p1")):
+            expect("its data is lost when" in said and "is a clone of the pool" in said, said)
+        metrics = clone.text("metrics")
+        expect('reason="PoolCloned"' in metrics and 'reason="PoolFileDeleted"' in metrics, "a condition has no metric")
+
+
 def a_clone_waits_for_a_frozen_node():
     with site() as s:
         observer, original = s.cluster(2)
@@ -227,6 +241,7 @@ TESTS = [
     a_machine_of_the_image_does_not_take_the_place_of_one_that_is_down,
     a_clone_of_a_running_node_leaves_it_alone_and_says_what_to_do,
     a_cloned_pool_replaces_a_lost_original_only_when_a_person_says_so,
+    a_held_pool_whose_file_was_deleted_reports_both,
     a_clone_waits_for_a_frozen_node,
     a_node_that_was_taken_for_dead_takes_its_id_back,
     a_node_that_was_replaced_while_it_was_frozen_gives_way,

@@ -316,6 +316,7 @@ static int pool_shut(struct node_pool *p)
 	p->pool = NULL;
 	p->disk = NULL;
 	p->damage_since_wall_ns = 0; /* the next opening finds out anew */
+	p->file_deleted.reason = NULL;
 	p->closing = false;
 	node_volumes_changed(p->node);
 	return 0;
@@ -359,6 +360,20 @@ int pool_retire(struct node_pool *p)
 
 /* ---- the fiber ------------------------------------------------------------------------------------------------------- */
 
+static void file_look(struct node_pool *p)
+{
+	char hint[100 + POOL_NAME_MAX];
+	if (p->file_deleted.reason || !rt_disk_is_deleted(p->disk))
+		return;
+	snprintf(hint, sizeof(hint),
+		 "keep oxbowd running, and move the data: oxbow pool replace %s NEW_PATH --size SIZE",
+		 p->name);
+	condition_fill(p->node, &p->file_deleted, POOL_FILE_DELETED,
+		       "its file was deleted, so its data is lost when oxbowd stops", hint);
+	LOG_WARN("pool.condition", p->file_deleted.message, F_STR("pool_name", p->name),
+		 F_UUID("pool", &p->id), F_STR("reason", POOL_FILE_DELETED), F_STR("hint", hint));
+}
+
 static enum keeper_event keeper_look(struct node_pool *p)
 {
 	struct pool_stats stats = {0};
@@ -369,16 +384,7 @@ static enum keeper_event keeper_look(struct node_pool *p)
 	if (pool_is_open(p)) {
 		pool_stats(p->pool, &stats);
 		damage_look(p, &stats);
-		if (!p->has_condition && rt_disk_is_deleted(p->disk)) {
-			char hint[100 + POOL_NAME_MAX];
-			snprintf(hint, sizeof(hint),
-				 "keep oxbowd running, and move the data: oxbow pool replace %s NEW_PATH "
-				 "--size SIZE",
-				 p->name);
-			pool_condition_set(p, POOL_FILE_DELETED,
-					   "its file was deleted, so its data is lost when oxbowd stops",
-					   hint);
-		}
+		file_look(p);
 	}
 	return stats.failed ? KEEPER_FAILED : KEEPER_TICK;
 }

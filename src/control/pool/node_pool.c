@@ -182,6 +182,7 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 		out->condition = p->condition;
 	if (!out->has_stats)
 		return;
+	out->file_deleted = p->file_deleted;
 	pool_stats(p->pool, &out->stats);
 	pool_checksum_stats(p->pool, &out->checksums);
 	if (!p->has_condition && p->damage_since_wall_ns) {

@@ -30,6 +30,7 @@ struct node_pool_info {
 	bool has_condition,
 		has_stats; /* stats only while open. A condition may stand while it is open: damage (S9) */
 	struct node_condition condition;
+	struct node_condition file_deleted; /* beside any other; reason NULL: it was not */
 	struct pool_stats stats;
 	struct pool_checksum_stats checksums;
 	uint64_t open_ns;  /* how long opening took the last time; 0: never opened */
@@ -137,6 +138,7 @@ struct node_pool {
 
 	bool has_condition; /* why it is not open */
 	struct node_condition condition;
+	struct node_condition file_deleted; /* while it is open; reason NULL: it was not */
 	uint64_t
 		damage_since_wall_ns; /* open, and part of its metadata is lost; 0: as far as is known it is whole */
 };

@@ -294,7 +294,7 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 	struct pool_report r = {.id = info->id,
 				.node_id = *node_id(n),
 				.disk_stalled_ms = s->disk_stalled_ns / NS_PER_MS,
-				.has_condition = info->has_condition};
+				.has_condition = info->has_condition || info->file_deleted.reason};
 	memcpy(r.name, info->name, sizeof(r.name));
 	r.facts = (struct pool_health_facts){
 		.contact = CONTACT_RESPONDS,
@@ -306,8 +306,7 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 		.lost_volumes = s->catalog_damaged,
 		.lost_pages = s->metadata_pages_lost > 0,
 		.file_system_is_full = s->disk_is_full,
-		.file_is_deleted =
-			info->has_condition && strcmp(info->condition.reason, POOL_FILE_DELETED) == 0,
+		.file_is_deleted = info->file_deleted.reason != NULL,
 		.is_full = pool_space_is_full(s->total_bytes, s->free_bytes, s->reserve_bytes)};
 	return r;
 }

@@ -196,6 +196,9 @@ static bool pool_add(void *ctx, const struct node_pool_info *p)
 	metric_add(m, METRIC_POOL_ATTEMPTS, labels, (double)p->attempts);
 	FLAG(m, METRIC_POOL_STATE, {"pool", p->name}, {"state", node_pool_state_name(p->state)});
 	attempts_add(m, "pool", p->name, p->failures);
+	if (p->file_deleted.reason)
+		FLAG(m, METRIC_CONDITION, {"kind", "pool"}, {"name", p->name},
+		     {"reason", p->file_deleted.reason});
 	if (p->has_condition)
 		FLAG(m, METRIC_CONDITION, {"kind", "pool"}, {"name", p->name},
 		     {"reason", p->condition.reason});
