@@ -26,7 +26,8 @@ struct backup_info {
 	uint64_t created_wall_ns; /* when the snapshot was taken */
 
 	/* Set by the format. */
-	bool is_complete; /* false: running or interrupted. It cannot be opened */
+	bool is_complete;    /* false: running or interrupted. It cannot be opened */
+	bool is_log_damaged; /* not stored: this comes from an older record than the volume's newest */
 	uint64_t
 		sequence; /* the order in which a volume's backups began. It depends on no clock in Oxbow's format */
 	uint64_t finished_wall_ns;
@@ -37,6 +38,10 @@ struct backup_info {
 
 	uint64_t rank; /* set by a listing, for backup_age_compare() */
 };
+
+/* For is_log_damaged. Takes the volume's name. */
+#define BACKUP_LOG_DAMAGED_FORMAT                                                                            \
+	"the target's newest record of volume %s is damaged, so its last backup may be lost"
 
 /* In `options`: the backup took its own snapshot, so its data is newer than that of all backups that began before it, whatever the clocks say. */
 #define BACKUP_OPTION_NEW_SNAPSHOT "new_snapshot"

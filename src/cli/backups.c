@@ -166,12 +166,16 @@ int backup_verify_run(struct cli *cli)
 	snprintf(label, sizeof(label), "verification of %s", js_path_text(job.body, "subject"));
 	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
 	const struct js *names = js_path(done.body, "result.damaged");
+	const char *first_damage = js_path_text(done.body, "result.first_damage");
 	unsigned long long count = js_path_u64(done.body, "result.backup_count"),
 			   damaged = js_path_u64(done.body, "result.damaged_count"),
 			   missing = js_path_u64(done.body, "result.missing_count");
 	if (damaged)
 		show_done(cli, &done, "%llu of %llu backups %s damaged:", damaged, count,
 			  damaged == 1 ? "is" : "are");
+	else if (*first_damage && !missing)
+		show_done(cli, &done, "%llu backup%s verified, but another may be lost", count,
+			  count == 1 ? "" : "s");
 	else if (missing)
 		show_done(cli, &done, "%llu backup%s verified, but others are missing", count,
 			  count == 1 ? "" : "s");
@@ -186,6 +190,8 @@ int backup_verify_run(struct cli *cli)
 	if (damaged)
 		show_remark(cli, "If the volume still exists, its next backup sends what the damaged packs "
 				 "held again.");
+	if (!damaged && *first_damage)
+		show_remark(cli, "%s", first_damage);
 	if (missing)
 		show_warning(cli,
 			     "the last backup of %llu volume%s has vanished from the target; 'oxbow status' "

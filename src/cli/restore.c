@@ -2,6 +2,7 @@
 #include "restore.h"
 
 #include "backups.h"
+#include "backup/backup_info.h"
 #include "base/size.h"
 #include "health_output.h"
 
@@ -149,6 +150,8 @@ int backup_restore_run(struct cli *cli)
 	if (js_true(js_path(job.body, "spec.newer_has_vanished")))
 		show_warning(cli, "the last backup has vanished from the target, so %s gets older data",
 			     name);
+	if (js_true(js_path(job.body, "spec.is_log_damaged")))
+		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, cli->args[0]);
 
 	if (cli->values[OPT_STANDBY]) {
 		if (cli->values[OPT_WAIT])

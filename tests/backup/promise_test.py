@@ -183,6 +183,26 @@ def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
             refused(node, "the last backup of volume db has vanished", "status", "--check")
 
 
+def another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged():
+    with site() as source, site() as node:
+        for each in (source, node):
+            each.oxbow("target", "add", "t", source.folder)
+        disk = Disk(source, size_bytes=MIB).fill()
+        disk.back_up("one")
+        disk.scatter(2).back_up("two")
+        source.kill()
+        min(pathlib.Path(source.folder).glob("volumes/*/log/[0-9]*")).write_bytes(b"")
+        warning = "newest record of volume db is damaged"
+        for command in (("restore", "db", "older", "--wait"), ("restore", "db", "--into", "older", "--yes", "--wait"),
+                        ("export", "db", node.folder, "--from", source.folder), ("restore", "db", "spare", "--standby", "--wait")):
+            refused(node, warning, "backup", *command, status=0)
+        wait_until(lambda: warning in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
+        expect("it has backup one" in refused(node, warning, "volume", "promote", "spare", status=0), "the promotion")
+        expect(warning not in node.text("backup", "restore", "db@one", "named", "--wait"), "a named backup is not in doubt")
+        said = refused(node, "its last change is lost", "backup", "verify", "db", status=0)
+        expect("no damage" not in said and "no damage" in node.text("backup", "verify", "db"), said)
+
+
 def a_check_that_fails_fails_the_status_until_one_succeeds():
     def expect_unreadable(cause, *volumes):
         problems = [p["message"] for p in node.api.call("GET", "/v1/health/cluster")["backup_problems"] if p["kind"] == "unreadable"]
@@ -334,6 +354,7 @@ TESTS = (
     damaged_backups_of_a_deleted_volume_are_not_said_to_heal,
     a_target_that_is_rolled_back_fails_the_status_until_the_next_backup,
     a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished,
+    another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged,
     a_check_that_fails_fails_the_status_until_one_succeeds,
     retention_spares_a_snapshot_that_is_being_backed_up,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,

@@ -138,6 +138,8 @@ static int older_load(const struct repo_volume *volume, uint32_t damaged, struct
 		int err = record_load(volume, number, state, &cause);
 		if (!err) {
 			state->unreadable_number = damaged;
+			for (size_t i = 0; i < state->count; i++)
+				state->backups[i].info.is_log_damaged = true;
 			return 0;
 		}
 		if (err != OXE_CORRUPT && err != OXE_NOENT)

@@ -130,6 +130,8 @@ struct image *offline_image_open(const struct cli *cli, struct target *target, c
 		     err == OXE_NOENT || err == OXE_BUSY ? "'oxbow backup list --from URL' shows the backups"
 							 : "",
 		     "%s", why.text);
+	if (image->info.is_log_damaged && !strchr(reference, '@'))
+		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
 	char value[BACKUP_NAME_SIZE];
 	if (backup_option_get(&image->info, "encrypted", value, sizeof(value)))
 		show_remark(cli,

@@ -203,6 +203,8 @@ static struct job job_for(const struct restore_request *request, const struct so
 	js_set_uuid(job.spec, "source_volume_id", &info->volume_id);
 	if (source->newer_has_vanished)
 		js_set_bool(job.spec, "newer_has_vanished", true);
+	else if (info->is_log_damaged && !strchr(request->backup, '@'))
+		js_set_bool(job.spec, "is_log_damaged", true);
 	if (is_standby) {
 		js_set_u64(job.spec, "interval_s", u64_or(request->interval_s, STANDBY_INTERVAL_S));
 	} else {

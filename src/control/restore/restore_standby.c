@@ -309,6 +309,11 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = why_set(why, OXE_NOENT, "the source's last backup has vanished from target %s",
 			      s->target_name);
 	}
+	if (!err && list.count && list.backups[0].is_log_damaged) {
+		s->is_target_at_fault = true;
+		err = why_set(why, OXE_CORRUPT, BACKUP_LOG_DAMAGED_FORMAT,
+			      list.backups[list.count - 1].volume_name);
+	}
 	backup_list_free(&list);
 	backup_target_close(s->target);
 	s->target = NULL;
