@@ -119,6 +119,12 @@ int target_list_named(struct target *target, const char *volume, struct backup_l
 	return list_ranked(target, &(struct target_query){.volume = volume}, out, why);
 }
 
+int target_list_indexed(struct target *target, const char *volume, struct backup_list *out,
+			struct objects_why *why)
+{
+	return list_ranked(target, &(struct target_query){.volume = volume, .trusts_index = true}, out, why);
+}
+
 int target_list_volumes(struct target *target, struct backup_list *out, struct objects_why *why)
 {
 	int err = list_ranked(target, &(struct target_query){.is_summary = true}, out, why);

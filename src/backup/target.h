@@ -76,6 +76,9 @@ OX_CHECKED int target_list(struct target *target, const struct uuid *volume_id, 
  * unless it finds nothing. */
 OX_CHECKED int target_list_named(struct target *target, const char *volume, struct backup_list *out,
 				 struct objects_why *why);
+/* The same, and as cheap if it finds nothing. It may miss a name that only release 0.2.0 has used. */
+OX_CHECKED int target_list_indexed(struct target *target, const char *volume, struct backup_list *out,
+				   struct objects_why *why);
 /* One entry for each volume, by id: the backup that began last, with the stored_bytes of all. */
 OX_CHECKED int target_list_volumes(struct target *target, struct backup_list *out, struct objects_why *why);
 void backup_list_free(struct backup_list *list);
@@ -99,11 +102,12 @@ OX_CHECKED int target_image_find(struct target *target, const char *reference, s
 
 /* ---- for formats ---- */
 
-/* At most one member is set. */
+/* At most one of the first three members is set. */
 struct target_query {
 	const struct uuid *volume_id;
 	const char *volume;
 	bool is_summary;
+	bool trusts_index; /* with `volume` */
 };
 
 struct target_ops {

@@ -607,6 +607,28 @@ def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake(
         expect("it has backup two" in said and "its source was replaced" in said and "renamed" not in said, said)
 
 
+def a_standby_says_that_another_volume_has_the_former_name_of_its_source():
+    with site_with_backup(MIB) as (node, disk):
+        follow = ("backup", "restore", disk.id, "spare", "--standby", "--target", "t")
+        job = node.oxbow(*follow, "--interval", "1", "--wait")["id"]
+        node.oxbow("volume", "rename", "db", "old")
+        disk.name = "old"
+        disk.back_up("two")
+        successor = Disk(node, size_bytes=MIB).fill()
+        successor.back_up("first")
+        disk.back_up("three")
+        wait_until(lambda: restore_of(node, "spare")["standby"]["backup"] == "three", "the renamed source's backup", 60, 0.05)
+        said = refused(node, f"oxbow backup restore {successor.id} NAME --standby", "status", "--check")
+        expect("now named old" in said and " ".join(follow) in said, said)
+
+        node.oxbow("job", "cancel", job)
+        job_end(node, job)
+        disk.back_up("four")
+        node.oxbow(*follow)
+        wait_applied(node, "spare", "four")
+        node.text("status", "--check")
+
+
 def a_standby_notices_that_its_target_has_a_new_passphrase():
     with site() as source, site() as node:
         old, new = file_with(source, "old", "the old one"), file_with(source, "new", "the new one")
@@ -848,6 +870,7 @@ TESTS = [
     without_its_target_a_standby_is_promoted_to_the_last_complete_backup,
     a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not,
     a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake,
+    a_standby_says_that_another_volume_has_the_former_name_of_its_source,
     a_standby_notices_that_its_target_has_a_new_passphrase,
     a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted,
     a_standby_follows_a_longhorn_target,

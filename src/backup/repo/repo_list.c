@@ -164,7 +164,7 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 	if (!err)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	run.reads_others = true; /* release 0.2.0 stores no names */
-	if (!err && query->volume && !out->count)
+	if (!err && query->volume && !query->trusts_index && !out->count)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	free(run.is_other);
 	free(run.ids);

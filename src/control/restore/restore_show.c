@@ -140,6 +140,13 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 			    "follow that one with 'oxbow backup restore %s NAME --standby --target %s', and "
 			    "delete or promote %s",
 			    successor_id, job->target, name);
+		const char *source = document_text(job->checkpoint, "source_name");
+		if (*source && !document_is(job->spec, "backup", source))
+			text_printf(
+				&hint,
+				". Its own source is now named %s. To stay with that, cancel the standby's "
+				"job and run 'oxbow backup restore %s %s --standby --target %s'",
+				source, document_text(job->spec, "source_volume_id"), name, job->target);
 	} else if (strcmp(state, "stopped") == 0 && volume_io_can_undo(&marker)) {
 		text_printf(&hint, "%s gets its previous content back by itself, usually within a minute",
 			    name);

@@ -209,45 +209,63 @@ static const char *known_name(const struct backup_info *b)
 }
 
 /*
- * Notes in `status` the volume that has taken the source's place: one that is backed up under the source's name only since the source's latest
- * backup. One that had the name before is a mere namesake. Those are remembered, because retention deletes the backups that show it.
+ * Notes in `status` the volume that has taken the source's place under `name`: one that is backed up under it only since the source last was.
+ * One that had the name before is a mere namesake. Those go into `namesakes`, because retention deletes the backups that show it.
  */
-static int successor_seek(struct standby *s, const struct backup_list *own, struct js *status,
-			  struct node_why *why)
+static int name_successor_seek(struct standby *s, const struct backup_list *own, const char *name,
+			       struct js *namesakes, struct js *status, struct node_why *why)
 {
-	const struct backup_info *latest = backup_due(own, &(struct standby_snapshot){0}, NULL),
-				 *successor = NULL;
+	const struct backup_info *successor = NULL;
 	struct backup_list all = {0};
 	struct objects_why cause;
-	if (!latest || s->target->target->format != TARGET_OXBOW)
-		return 0;
-	int err = restore_target_failed(
-		s->run, target_list_named(s->target->target, known_name(latest), &all, &cause), &cause, why);
+	uint64_t last_wall_ns = job_of(s->run)->created_wall_ns; /* if no such backup is left */
+	for (const struct backup_info *b = own->backups; b < own->backups + own->count; b++)
+		if (b->is_complete && strcmp(known_name(b), name) == 0)
+			last_wall_ns = b->created_wall_ns;
+	int err = restore_target_failed(s->run, target_list_indexed(s->target->target, name, &all, &cause),
+					&cause, why);
 	s->is_target_at_fault = err != 0;
-	struct js *namesakes = js_object();
 	for (size_t first = 0, end = 0; !err && first < all.count; first = end) {
 		char id[UUID_TEXT_LEN + 1];
 		const struct uuid *volume_id = &all.backups[first].volume_id;
 		const struct backup_info *newest = NULL;
-		bool is_namesake = js_get(js_get(status, "namesakes"), uuid_format(volume_id, id)) != NULL;
+		bool is_namesake = document_is(js_get(status, "namesakes"), uuid_format(volume_id, id), name);
 		for (; end < all.count && uuid_equal(&all.backups[end].volume_id, volume_id); end++) {
 			const struct backup_info *b = &all.backups[end];
-			const bool has_name = strcmp(known_name(b), known_name(latest)) == 0;
-			is_namesake |= has_name && b->created_wall_ns <= latest->created_wall_ns;
+			const bool has_name = strcmp(known_name(b), name) == 0;
+			is_namesake |= has_name && b->created_wall_ns <= last_wall_ns;
 			if (b->is_complete)
 				newest = has_name ? b : NULL;
 		}
 		if (uuid_equal(volume_id, &s->source_id))
 			continue;
 		if (is_namesake && js_length(namesakes) < NAMESAKES_MAX)
-			js_set_bool(namesakes, id, true);
+			js_set_text(namesakes, id, name);
 		if (!is_namesake && newest &&
 		    (!successor || newest->created_wall_ns > successor->created_wall_ns))
 			successor = newest;
 	}
-	js_set(status, "namesakes", namesakes);
-	js_set_uuid(status, "successor_id", successor ? &successor->volume_id : &(struct uuid){0});
+	if (successor)
+		js_set_uuid(status, "successor_id", &successor->volume_id);
 	backup_list_free(&all);
+	return err;
+}
+
+/* Also under the source's first name: a volume that was set aside for a restored one may still be backed up, under its new name. */
+static int successor_seek(struct standby *s, const struct backup_list *own, struct js *status,
+			  struct node_why *why)
+{
+	const struct backup_info *latest = backup_due(own, &(struct standby_snapshot){0}, NULL);
+	char first_name[BACKUP_NAME_SIZE];
+	if (!latest || s->target->target->format != TARGET_OXBOW)
+		return 0;
+	snprintf(first_name, sizeof(first_name), "%s", document_text(job_of(s->run)->spec, "backup"));
+	struct js *namesakes = js_object();
+	js_set_text(status, "successor_id", NULL);
+	int err = name_successor_seek(s, own, known_name(latest), namesakes, status, why);
+	if (!err && *first_name && !*latest->claim && strcmp(first_name, latest->volume_name) != 0)
+		err = name_successor_seek(s, own, first_name, namesakes, status, why);
+	js_set(status, "namesakes", namesakes);
 	return err;
 }
 
