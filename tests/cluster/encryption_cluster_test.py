@@ -317,6 +317,26 @@ def no_node_takes_a_plaintext_restore_for_a_repeat_that_asks_for_encryption():
                 expect("is not encrypted" in str(why), f"{name}: {why}")
 
 
+def backups_are_not_called_lost_while_a_node_has_the_key_to_their_target():
+    with cluster() as (directory, nodes):
+        first = nodes[0]
+        create(first)
+        first.oxbow("target", "add", "t", f"{directory}/t", "--passphrase-file", file_with(first, "t", "horse"))
+        wait_until(lambda: first.oxbow("target", "show", "t")["master_key_id"], "the wrapping of the passphrase")
+        first.oxbow("backup", "create", "db", "one", "--wait")
+        # The leader's own check would clear the failure.
+        leader = wait_until(lambda: next((node for node in nodes for shown in node.oxbow("node", "list")["nodes"]
+                                          if shown["leads"] and shown["name"] == node.name), None), "a leader")
+        keys_set(leader, OTHER)
+        cause = f"target t: node {leader.name} lacks master key {key_id(OLD).hex()}"
+        refused(leader, cause, "backup", "verify", "--quick")
+        said = refused(leader, cause, "status", "--check")
+        expect("cannot be restored" not in said, said)
+        for node in nodes:
+            keys_set(node, OTHER)
+        wait_until(lambda: "db cannot be restored" in first.oxbow("status", check=False).stdout, "the loss of the key", 60, 0.1)
+
+
 def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation():
     with cluster() as (directory, nodes):
         first, _, last = nodes
@@ -419,6 +439,7 @@ TESTS = [
     a_metastore_that_knows_an_earlier_volume_of_that_id_does_not_decide_whether_it_is_encrypted,
     a_replicated_volume_is_backed_up_restored_and_reverted,
     no_node_takes_a_plaintext_restore_for_a_repeat_that_asks_for_encryption,
+    backups_are_not_called_lost_while_a_node_has_the_key_to_their_target,
     a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation,
     *([release_0_1_0_keeps_a_replica_and_never_serves_it] if os.environ.get("OXBOW_OLD_BIN") else []),
     *([release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is_given_its_secrets]

@@ -4,6 +4,8 @@
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
 #include "control/backup/backup_damage.h"
+#include "control/record/key_record.h"
+#include "control/volume/target_secrets.h"
 
 #define LISTED_MAX	 20u
 #define WAITING_GRACE_NS (10 * NS_PER_S) /* from a job's creation */
@@ -65,12 +67,28 @@ static bool waiting_add(void *ctx, const struct job *job)
 	return true;
 }
 
-static void unreadable_add(struct backup_problems *p, const char *volume, const struct backup_last *last)
+/* The check ran on a node without the key to the target's secrets, and a running node has that key. */
+static bool is_one_nodes_fault(const struct node *n, const struct backup_last *last)
+{
+	const struct document *target = document_find(node_facts(n), DOCUMENT_TARGET, last->target);
+	const struct fact_node *f;
+	if (!target || !strstr(last->check_error, " lacks master key "))
+		return false;
+	list_for_each (f, &node_facts(n)->nodes, link)
+		if (node_is_alive(n, &f->id) && fact_node_has_key(f, target_secrets_key_id(target->value)))
+			return true;
+	return false;
+}
+
+static void unreadable_add(struct backup_problems *p, const struct node *n, const char *volume,
+			   const struct backup_last *last)
 {
 	char *prefix = mem_printf("target %s: ", last->target);
 	const size_t skipped = strncmp(last->check_error, prefix, strlen(prefix)) == 0 ? strlen(prefix) : 0;
+	const char *verdict =
+		is_one_nodes_fault(n, last) ? "could not be checked in" : "cannot be restored from";
 	problem_add(p, "unreadable",
-		    mem_printf("volume %s cannot be restored from target %s: %s", volume, last->target,
+		    mem_printf("volume %s %s target %s: %s", volume, verdict, last->target,
 			       last->check_error + skipped),
 		    mem_printf("%s%s'oxbow backup verify --quick --target %s' checks the backups again",
 			       last->check_hint, *last->check_hint ? "; " : "", last->target));
@@ -96,7 +114,7 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	const char *volume = volume_resolve(s->api->node, id, &v, &why) == 0 ? v.name : id;
 	s->has_failed_check |= is_unreadable;
 	if (is_unreadable)
-		unreadable_add(p, volume, last);
+		unreadable_add(p, s->api->node, volume, last);
 	if (last->missing_wall_ns)
 		problem_add(p, "missing",
 			    mem_printf("the last backup of volume %s has vanished from target %s, and this "
