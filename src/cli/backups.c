@@ -93,10 +93,26 @@ static void unfinished_remark(const struct cli *cli, const struct js *job)
 		    message);
 }
 
+/* Whether one name stands for several volumes. `is_by_name`: all these backups were found by one name. */
+static bool has_namesakes(const struct js *backups, bool is_by_name)
+{
+	struct js *ids = js_object();
+	bool is_shared = false;
+	for (size_t i = 0; i < js_length(backups) && !is_shared; i++) {
+		const char *name = is_by_name ? "" : js_path_text(js_at(backups, i), "volume");
+		const char *id = js_path_text(js_at(backups, i), "volume_id");
+		const char *earlier_id = js_text(js_get(ids, name));
+		is_shared = earlier_id && strcmp(earlier_id, id) != 0;
+		js_set_text(ids, name, id);
+	}
+	js_free(ids);
+	return is_shared;
+}
+
 void backups_table(const struct cli *cli, const struct answer *answer)
 {
 	const struct js *backups = js_get(answer->body, "backups");
-	struct column columns[8] = {{"BACKUP", "reference", COLUMN_TEXT}};
+	struct column columns[9] = {{"BACKUP", "reference", COLUMN_TEXT}};
 	size_t count = 1;
 	for (size_t i = 0; i < js_length(backups) && count == 1; i++)
 		if (*js_path_text(js_at(backups, i), "claim"))
@@ -108,6 +124,8 @@ void backups_table(const struct cli *cli, const struct answer *answer)
 	columns[count++] = (struct column){"DATA", "data_bytes", COLUMN_SIZE};
 	columns[count++] = (struct column){"ADDED", "sent_bytes", COLUMN_SIZE};
 	columns[count++] = (struct column){"STATE", "state", COLUMN_TEXT};
+	if (has_namesakes(backups, cli->arg_count > 0))
+		columns[count++] = (struct column){"VOLUME ID", "volume_id", COLUMN_TEXT};
 	show_list(cli, answer, "backups", columns, count);
 }
 

@@ -814,6 +814,10 @@ def a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed():
         expect_content(node, "db", second.content)
         node.oxbow("backup", "create", "db", "two", "--wait")
         expect(second.id in refused(node, first.id, "backup", "restore", "db", *into), "the name is offered in place of the id")
+        for words in (("db",), (), ("db", "--from", node.folder)):
+            ids = {row.split()[0]: row.split()[-1] for row in node.text("backup", "list", *words).splitlines()}
+            expect((ids["db@one"], ids["db@two"]) == (first.id, second.id), f"{ids}")
+        expect("VOLUME ID" not in node.text("backup", "list", second.id), "one volume needs no id")
 
 
 def a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_name():
