@@ -102,7 +102,8 @@ int key_rotate(struct cli *cli)
 			text_printf(&unused, "%s%s", unused.len_bytes ? ", " : "", js_path_text(key, "id"));
 	}
 	if (!js_true(js_get(a.body, "is_complete")))
-		fail(EXIT_FAILED, "keep all keys", "some volumes may not use a current master key yet");
+		fail(EXIT_FAILED, "keep all keys",
+		     "some volumes or targets may not use a current master key yet");
 	if (js_length(js_get(a.body, "silent_nodes")))
 		show_remark(cli,
 			    "The volumes that could be checked use a current key. Keep all keys, and run "

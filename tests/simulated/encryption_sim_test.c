@@ -198,6 +198,29 @@ TEST(a_metastore_that_is_restored_while_both_keys_are_present_does_not_undo_a_ro
 	scenario_play(restore_with_both_keys_plot, 5);
 }
 
+static void target_restore_plot(void)
+{
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/t\",\"credentials\":\"%s\"}",
+	     "AWS_ACCESS_KEY_ID=a\\nAWS_SECRET_ACCESS_KEY=b");
+	AWAIT(shows("/v1/master-keys", "\"targets\":[\"t\"]"));
+	const uint64_t revision = meta_memory_revision(w.store);
+	key_files_set(1, 0);
+	AWAIT(rotation_says("\"is_complete\":true"));
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	fiber_sleep(scenario.variant * 250 * NS_PER_MS);
+	AWAIT(rotation_says("\"is_complete\":true"));
+	key_files_set(1, 1);
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(shows("/v1/master-keys", "\"is_complete\":true"));
+	story = (struct story){0};
+}
+
+TEST(a_rotation_just_after_a_metastore_restore_does_not_overlook_a_target)
+{
+	scenario_play(target_restore_plot, 8);
+}
+
 static void deleted_plot(void)
 {
 	story_begin();

@@ -7,6 +7,8 @@
 #include "control/record/record.h"
 #include "control/volume/target_secrets.h"
 
+#include <stdio.h>
+
 #define VOLUMES_NAMED_MAX 10u
 #define KEYS_SHOWN_MAX	  256u
 #define LOOK_NS		  (250 * NS_PER_MS)
@@ -452,6 +454,46 @@ static struct cluster_keys *cluster_keys_gather_settled(struct api *api)
 	}
 }
 
+static bool target_is_rotated(const struct meta_entry *stored, const struct js *keys)
+{
+	char ignored[100];
+	struct js *record;
+	if (js_parse(stored->value, stored->value_len_bytes, &record, ignored, sizeof(ignored)))
+		return true; /* no key opens it */
+	const uint64_t id = target_secrets_key_id(record);
+	js_free(record);
+	for (size_t i = 0; i < js_length(keys); i++)
+		if (reported_id(js_at(keys, i)) == id)
+			return document_is(js_at(keys, i), "state", "current");
+	return !id;
+}
+
+/* Asks the metastore itself, because a node notices a restore only after a moment, and no replica has a copy of a target's secrets. Suspends. */
+static int stored_targets_check(struct node *n, const struct js *keys, bool *are_rotated,
+				struct node_why *why)
+{
+	char prefix[FACT_KEY_SIZE], after[META_KEY_MAX_BYTES + 1] = "";
+	struct meta_list page;
+	document_key(prefix, DOCUMENT_TARGET, "");
+	*are_rotated = true;
+	for (bool has_more = true; has_more; meta_list_free(&page)) {
+		struct meta *m = node_meta_enter(n);
+		if (!m)
+			return node_meta_away(n, why);
+		int err = meta_range(
+			m, &(struct meta_range){.prefix = prefix, .after = *after ? after : NULL}, &page);
+		node_meta_leave(n, err);
+		if (err)
+			return node_meta_away(n, why);
+		for (size_t i = 0; i < page.count; i++) {
+			*are_rotated &= target_is_rotated(&page.entries[i], keys);
+			snprintf(after, sizeof(after), "%s", page.entries[i].key);
+		}
+		has_more = page.more;
+	}
+	return 0;
+}
+
 int master_keys_rotate_post(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -474,6 +516,12 @@ int master_keys_rotate_post(struct call *c)
 			is_requested = !err;
 			if (!err)
 				continue;
+		}
+		if (!err && js_true(js_get(c->result, "is_complete"))) {
+			bool are_rotated;
+			err = stored_targets_check(n, js_get(c->result, "keys"), &are_rotated, &c->why);
+			js_set_bool(c->result, "is_complete", !err && are_rotated);
+			is_requested = false; /* a restore may have undone the request too */
 		}
 		if (err || js_true(js_get(c->result, "is_complete")) ||
 		    rt_now_ns(node_rt(n)) >= deadline_ns || node_is_stopping(n))
