@@ -83,9 +83,11 @@ int key_rotate(struct cli *cli)
 		     "%s", js_path_text(a.body, "disagreement"));
 	const struct js *keys = js_get(a.body, "keys");
 	struct text unused = {0};
+	bool has_targets = false;
 	for (size_t i = 0; i < js_length(keys); i++) {
 		const struct js *key = js_at(keys, i);
 		uint64_t count = js_path_u64(key, "volume_count");
+		has_targets |= js_length(js_get(key, "targets")) > 0;
 		if (count && strcmp(js_path_text(key, "state"), "current") != 0)
 			fail(EXIT_FAILED,
 			     "keep that key. Give every running node both keys, and bring back the nodes of "
@@ -113,6 +115,9 @@ int key_rotate(struct cli *cli)
 			    unused.len_bytes ? "These keys can be removed: "
 					     : "There is no previous key to remove.",
 			    text_get(&unused));
+	if (has_targets && unused.len_bytes)
+		show_remark(cli, "Keep a copy of each previous key while you have older metastore snapshots: "
+				 "the backup targets in those need it.");
 	text_free(&unused);
 	return answer_done(&a);
 }

@@ -361,7 +361,7 @@ def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_r
         restore = metastore_back_up(directory, nodes)
         for node in nodes:
             keys_set(node, NEW, OLD)
-        first.oxbow("key", "rotate")
+        expect("older metastore snapshots" in first.text("key", "rotate"), "no word of what still needs the old key")
         expect(wrapping_keys() == {key_id(NEW).hex()}, "the rotation was called complete too early")
         for node in nodes:
             keys_set(node, NEW)
