@@ -306,6 +306,21 @@ static uint64_t link_pass_ns(const struct sim_node *node, uint64_t *busy_until_n
 	return *busy_until_ns;
 }
 
+/* Connections take turns on a link. TCP shares it by bytes, so small segments go together in one turn. */
+static void link_take(struct end *e, struct sim_node *from, struct sim_node *to)
+{
+	struct segment *s;
+	size_t turn_bytes = 0;
+	list_for_each (s, &e->sending, link) {
+		s->when_ns = u64_max(s->when_ns, link_pass_ns(from, &from->sends_until_ns, s->len_bytes));
+		s->when_ns = u64_max(s->when_ns, link_pass_ns(to, &to->receives_until_ns, s->len_bytes));
+		s->has_link = true;
+		turn_bytes += s->len_bytes;
+		if (turn_bytes >= SEGMENT_MAX_BYTES || !(from->link_bytes_per_s || to->link_bytes_per_s))
+			return;
+	}
+}
+
 /* The other end has given up unheard, and answers a probe with a reset. */
 static void keep_alive_fail(void *arg)
 {
@@ -324,14 +339,8 @@ static void pump(void *arg)
 	while (!list_empty(&e->sending)) {
 		struct segment *s = list_first(&e->sending, struct segment, link);
 		struct sim_node *from = e->node, *to = peer_of(e)->node;
-		/* One segment of each connection at a time, so that they share a link as in TCP. */
-		if (!s->has_link && from != to && !from->is_spared && !to->is_spared) {
-			s->when_ns =
-				u64_max(s->when_ns, link_pass_ns(from, &from->sends_until_ns, s->len_bytes));
-			s->when_ns =
-				u64_max(s->when_ns, link_pass_ns(to, &to->receives_until_ns, s->len_bytes));
-			s->has_link = true;
-		}
+		if (!s->has_link && from != to && !from->is_spared && !to->is_spared)
+			link_take(e, from, to);
 		if (s->when_ns > sim->now_ns) {
 			pump_arm(e, s->when_ns);
 			break;
