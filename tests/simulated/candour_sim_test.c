@@ -350,6 +350,40 @@ TEST(a_new_primary_says_at_once_what_its_clients_wait_for)
 	scenario_run(fail_over_main);
 }
 
+static void connect_main(void *arg)
+{
+	struct machine *m = arg;
+	struct engine *e;
+	while (engine_open(m->engines, "v", &e) != 0)
+		fiber_sleep(NS_PER_MS);
+	CHECK_ERR(engine_wait(e, rt_now_ns(m->rt) + NS_PER_S), OXE_TIMEOUT);
+	writer.err = OXE_TIMEOUT;
+	engine_close(e);
+}
+
+/* c gets only small messages, so it can be opened and then holds up the start. */
+static void held_up_start_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b,c\"");
+	writer_start(a, 100 * NS_PER_MS);
+	fiber_sleep(NS_PER_S);
+	sim_net_degrade(c->sim_node, 1500, 0);
+	machine_kill(a, 0);
+	machine_start(a);
+	struct world_call *move = world_call_begin(b, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}");
+	fiber_spawn_big(b->rt, "connect", connect_main, b);
+	writer_await_error();
+	CHECK(says(b, WHY, "requests wait for c/c"));
+	(void)world_call_end(move, UINT64_MAX, NULL);
+	w.is_done = true;
+}
+
+TEST(a_new_primary_says_after_a_second_what_keeps_a_client_from_connecting)
+{
+	scenario_run(held_up_start_main);
+}
+
 static void many_calls_main(void *arg)
 {
 	struct uuid id;

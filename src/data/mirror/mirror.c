@@ -567,6 +567,7 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .held_requests = waits ? m->requests : 0,
 				      .holds = m->holds,
 				      .hold_ns_max = m->hold_ns_max};
+	out->connect_wait_ns = m->wanted_since_ns ? rt_now_ns(m->rt) - m->wanted_since_ns : 0;
 	if (!m->claimed)
 		return;
 	out->needs_store_to_wake = m->is_dormant && removal_needs_store(m);

@@ -306,6 +306,7 @@ struct mirror_status {
 		suspects; /* remote in-sync replicas, by bit, that are silent or late and may soon be removed */
 	uint64_t metastore_wait_ns; /* for how long it has tried in vain to read or change the view */
 	uint64_t waited_ns;	    /* by the oldest request, or a client that cannot connect */
+	uint64_t connect_wait_ns;   /* of a client that cannot connect yet, with no allowance for the start */
 	uint64_t epoch, size_bytes;
 	uint64_t progress; /* V14: a replica in the view whose mark is lower has gone back in time */
 	bool is_marked;	   /* no change was made since the last mark */

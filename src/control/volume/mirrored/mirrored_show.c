@@ -116,7 +116,8 @@ static bool client_is_overdue(const struct mirrored *v, const struct mirror_stat
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 	bool is_new = f && v->had_engine && rt_now_ns(n->options.rt) < f->home_ns + NEW_PRIMARY_NS;
 	uint64_t waited_ns = u64_max(s->waited_ns, clients_waited_ns(n, &v->id, s));
-	return waited_ns >= (is_new ? NEW_PRIMARY_WAIT_NS : HEALTH_WAIT_MS * NS_PER_MS);
+	return is_new ? u64_max(waited_ns, s->connect_wait_ns) >= NEW_PRIMARY_WAIT_NS
+		      : waited_ns >= HEALTH_WAIT_MS * NS_PER_MS;
 }
 
 static bool metastore_is_slow(const struct mirrored *v, const struct mirror_status *s)
