@@ -268,6 +268,9 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
         expect(done.returncode == 0 and "from this node's member" in done.stdout, f"{done}")
         expect(c.api.volume("db")["labels"] == {"last": "change"}, "the last change was lost")
         c.cli("cluster", "set", "--default-replicas", "2")
+        for lost in (a, b):  # until its old heartbeat ends, one may be made a learner, which never starts
+            wait_offline(c, lost)
+        wait_until(lambda: c.cluster()["managed"]["is_settled"], "settled etcd, which 'node forget' waits for", every_s=0.2)
         a.boot()
         b.boot()
         wait_members((a, b, c), voters=(a, b, c))

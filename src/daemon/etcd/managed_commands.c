@@ -609,7 +609,7 @@ static void show(struct js *cluster)
 			    etcd_url("https://", roster.sites[i].address, ETCD_CLIENT_PORT, url));
 		js_set_text(member, "role", s->state.members[i].is_learner ? "learner" : "voter");
 		js_push(members, member);
-		is_settled &= s->state.members[i].is_started;
+		is_settled &= s->state.members[i].is_started || !roster.places[i].is_online;
 	}
 	etcd_key_digest(s->ticket.cert, digest);
 	js_set_text(out, "address", s->ticket.address);
