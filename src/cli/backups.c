@@ -209,7 +209,7 @@ int backup_verify_run(struct cli *cli)
 		show_remark(cli, "If the volume still exists, its next backup sends what the damaged packs "
 				 "held again.");
 	if (!damaged && *first_damage)
-		show_remark(cli, "%s", first_damage);
+		show_warning(cli, "%s", first_damage);
 	if (missing)
 		show_warning(cli,
 			     "the last backup of %llu volume%s has vanished from the target; 'oxbow status' "
