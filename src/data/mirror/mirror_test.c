@@ -5243,6 +5243,24 @@ MIRROR_TEST(3, a_full_pool_is_waited_for_only_once_while_the_store_of_views_is_a
 	CHECK(rt_now_ns(rt_current()) - began_ns < NS_PER_S);
 }
 
+/* Removing it would need the store of views, which may be away. */
+MIRROR_TEST(3, a_replica_that_the_majority_needs_stays_although_it_lost_power_during_a_snapshot)
+{
+	w->skips_grace_if_refused = true; /* and the majority rule */
+	marks_begin(w);
+	goes_away(w, 2);
+	is_written(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(w->view.has_majority_rule && !w->m->majority.is_recording);
+	const uint64_t epoch = w->view.epoch;
+	writes(w, 0, BLOCK, 2);
+	w->places[1].answer[SEAL] = OXE_CLOSED;
+	sim_at(w->sim, sim_now_ns(w->sim) + 500 * NS_PER_MS, second_is_back_without_its_last_write, w);
+	snapshot(w, LAYER, "s");
+	CHECK_EQ(w->view.epoch, epoch);
+	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
