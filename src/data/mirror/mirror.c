@@ -91,6 +91,14 @@ static uint64_t silent_since_ns(const struct copy *c)
 	return heard_ns ? u64_max(since_ns, u64_min(*heard_ns, latest_ns)) : since_ns;
 }
 
+/* V19: after a power cut of three or more members, it may take all of them to decide a block. A rebuild begins with a seal, and a member whose
+ * pool is too full for that would leave. */
+static bool resync_needs_every_member(const struct mirror *m)
+{
+	return view_count(&m->view, VIEW_MEMBER) >= 3 && !mirror_members_with_all(m) &&
+	       !regions_empty(&m->unsettled);
+}
+
 static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_copy_facts *f)
 {
 	const struct copy *c = m->copies[index];
@@ -112,7 +120,8 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.is_replacement = is_replacement,
 		.may_join = is_replacement && !is_shut_down && !c->rebuild.holds_space &&
-			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m),
+			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m) &&
+			    !resync_needs_every_member(m),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.is_dead = c->is_dead && c->session == MIRROR_LOST && !mirror_copy_is_spared(c),
 		.is_confirmed_dead = mirror_copy_is_confirmed_dead(c),
