@@ -166,7 +166,9 @@ static void info_from_engine(struct node *n, const struct mirrored *v, const str
 {
 	struct mirror_status s = status->engine;
 	bool is_overdue = client_is_overdue(v, &s);
-	if (is_overdue && !s.lacks_minimum)
+	const bool awaits_lease =
+		!s.serves && s.doing == MIRROR_WAIT && !s.awaited; /* V5: no replica's fault */
+	if (is_overdue && !s.lacks_minimum && !awaits_lease)
 		overdue_blame(&s);
 	out->serves = !s.waits && !removal_is_held_up(&s) && !(is_overdue && metastore_is_slow(v, &s));
 	/* No request waits yet, but the first one would. */
