@@ -176,7 +176,6 @@ struct order {
 	const struct uuid *id, *head_id;
 	const char *name;
 	uint64_t size_bytes, created_wall_ns;
-	uint64_t departures; /* SNAPSHOT: of the mirror, when it was first sent */
 	uint64_t pause_ns;
 	int result;
 	bool is_done;

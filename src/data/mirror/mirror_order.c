@@ -42,7 +42,6 @@ static int order_snapshot(struct mirror *m, struct order *o)
 	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX)
 		return OXE_TOOBIG;
 	m->layers_agreed = m->agreed = false;
-	o->departures = o->has_begun ? o->departures : m->departures;
 	order_ask(m, &q);
 	if (q.refused && q.done)
 		(void)mirror_all_answered(m, &q, q.pending); /* those that refused are put out */

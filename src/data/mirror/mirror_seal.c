@@ -191,12 +191,13 @@ static bool snapshot_end(struct mirror *m, struct order *o)
 	uint32_t lacking;
 	if (!snapshot_would_lack(m, o, &lacking))
 		return false;
-	/* V22: removing them may need the store. If nobody has left with the snapshot, it can be dropped everywhere instead. */
+	/* V22: removing them may need the store. The snapshot is then dropped everywhere instead. A replica that has left with it
+	 * lacks the seal below the new one, so its rebuild replaces it (mirror_fill.c). */
 	struct mirror_facts facts;
 	mirror_facts_gather(m, &facts);
 	const bool may_need_store =
 		facts.is_recording || ((lacking & facts.voters) && !mirror_plan_may_drop(&facts, lacking));
-	const bool begins_anew = lacking && may_need_store && o->departures == m->departures;
+	const bool begins_anew = lacking && may_need_store;
 	o->has_begun = lacking != mirror_copies_in_view(m) && !begins_anew;
 	for (uint32_t i = 0; o->has_begun && i < m->view.replica_count; i++)
 		if (lacking >> i & 1)

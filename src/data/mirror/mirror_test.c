@@ -5261,6 +5261,58 @@ MIRROR_TEST(3, a_replica_that_the_majority_needs_stays_although_it_lost_power_du
 	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
 }
 
+/* The third leaves with the first try, which lacks the later write. */
+MIRROR_TEST(3, a_snapshot_is_taken_again_by_the_majority_although_a_dropped_replica_has_made_it)
+{
+	w->skips_grace_if_refused = true; /* and the majority rule */
+	marks_begin(w);
+	is_written(w, 1);
+	fiber_sleep(60 * NS_PER_S); /* the floor is recorded */
+	writes(w, 0, BLOCK, 2);
+	w->swaps_are_in_doubt = w->places[2].is_unheard = true;
+	w->places[1].answer[SEAL] = OXE_CLOSED;
+	sim_at(w->sim, sim_now_ns(w->sim) + 500 * NS_PER_MS, second_is_back_without_its_last_write, w);
+	fiber_spawn_big(rt_current(), "snapshot", snapshot_alone, w);
+	while (w->places[2].is_unheard)
+		fiber_sleep(NS_PER_US);
+	w->places[2].away = true;
+	writes(w, 0, BLOCK, 3);
+	waits_for(w, one_alone_is_done);
+	CHECK(snapshot_is(w, 0, LAYER, 3) && snapshot_is(w, 2, LAYER, 2));
+
+	w->swaps_are_in_doubt = false;
+	waits_for(w, one_is_out);
+	comes_back(w, 2);
+	for (uint32_t i = 0; i < 3; i++)
+		CHECK(snapshot_is(w, i, LAYER, 3));
+	nothing_differs(w);
+}
+
+/* If it took the old one for the new, it would be admitted with neither, and the next engine would drop the snapshot everywhere. */
+MIRROR_TEST(2, a_snapshot_survives_although_a_rebuilding_replica_has_an_older_one_of_its_id)
+{
+	const struct uuid id = an_id(LAYER);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	writes(w, 0, BLOCK, 2);
+	w->places[0].sums_ns = 10 * NS_PER_S; /* the members are verified before it loses a layer */
+	mirror_close(w->m);
+	view_replica_unknown(&w->view.replicas[1]); /* as after a day away */
+	w->places[1].away = false;
+	mirror_up(w);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+
+	snapshot(w, LAYER, "s");
+	w->places[0].sums_ns = 0;
+	waits_for(w, all_are_members);
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "s");
+	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);

@@ -169,7 +169,8 @@ struct replica_ops {
 
 	/* Seal the head as a layer (S6); from then on the copy's epoch is at least `epoch`. A joining replica seals its new head. 0 if the chain
 	 * has the layer. The caller has no write under way. created_wall_ns: what the layer says of its age, the same in every copy; 0: now. An
-	 * older program takes its own time. A layer that is there after a power cut has all that was written before it. */
+	 * older program takes its own time. A layer that is there after a power cut has all that was written before it.
+	 * OXE_EXISTS: it is joining, and its old chain has a snapshot with that id. */
 	int (*seal)(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
 		    uint64_t created_wall_ns);
 	/* The layer is merged into the one above, in the background. 0 if there is none. OXE_BUSY while it is being read, or if it is the join

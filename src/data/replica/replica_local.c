@@ -147,8 +147,16 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 		c->note.epoch = epoch;
 		err = copy_note_store(c);
 	}
-	if (err || copy_has_layer(c, layer_id, true))
+	if (err)
 		return err;
+	if (copy_has_layer(c, layer_id, true)) {
+		/* V8: one in the old chain is an earlier snapshot with that id. The rebuild deletes it, and the replica would have neither. */
+		struct snapshot_info info;
+		const bool is_earlier = c->fresh && !pool_name_is_system(name) &&
+					layer_get_any(c->pool, layer_id, &info) == 0 &&
+					!uuid_equal(&info.volume_id, &c->fresh_id);
+		return is_earlier ? OXE_EXISTS : 0;
+	}
 	/* Data first. Or a power cut could leave the layer without all of it, and nobody settles what is sealed (V8). */
 	err = vol_flush(copy_top(c));
 	return err ? err : layer_seal(c->pool, copy_top_id(c), layer_id, name, created_wall_ns, NULL);
