@@ -18,6 +18,7 @@ struct comparison {
 	struct filling *f;
 	const struct replica_layer *layer, *below; /* the member's; below NULL: it is the lowest */
 	bool is_known; /* the view says where the copy missed something, and only there; else everywhere */
+	bool may_be_another; /* the copy's was sealed at another time: the id may have been used again */
 	bool differs;
 };
 
@@ -125,12 +126,17 @@ int fill_compare_layers(struct filling *f)
 		if (!e)
 			return FILL_OVER;
 		bool is_known = !uuid_is_nil(&e->seal_id);
+		const struct replica_layer *own =
+			&f->here[mirror_layer_index(f->here, f->here_count, &f->there[i].id)];
 		struct comparison c = {.f = f,
 				       .layer = &f->there[i],
 				       .below = i ? &f->there[i - 1] : NULL,
-				       .is_known = is_known && !was_filled};
+				       .is_known = is_known && !was_filled,
+				       .may_be_another = own->created_wall_ns != f->there[i].created_wall_ns};
 		was_filled |= uuid_equal(&c.layer->id, &e->seal_id);
-		if ((is_known || f->to->is_compared) && !pool_name_is_system(c.layer->name))
+		/* No seal is kept above what an interrupted rebuild has copied, so a new snapshot can take the very place of an older one. */
+		const bool is_same = c.is_known || (is_known && !c.may_be_another);
+		if ((is_same || f->to->is_compared) && !pool_name_is_system(c.layer->name))
 			continue;
 		said = layer_compare(&c);
 		if (said == FILL_OK && c.differs)

@@ -5313,6 +5313,27 @@ MIRROR_TEST(2, a_snapshot_survives_although_a_rebuilding_replica_has_an_older_on
 	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
 }
 
+MIRROR_TEST(2, a_snapshot_from_an_interrupted_rebuild_is_replaced_if_its_id_was_used_again)
+{
+	const struct uuid id = an_id(LAYER);
+	struct snapshot_info info;
+	goes_away(w, 1);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, BLOCK, 2);
+	w->places[1].layers_ns = 100 * NS_PER_MS;
+	w->places[1].away = false;
+	while (layer_get_any(w->places[1].pool, &id, &info) != 0)
+		fiber_sleep(NS_PER_MS);
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	fiber_sleep(5 * NS_PER_S);
+	snapshot(w, LAYER, "s");
+	comes_back(w, 1);
+	CHECK(copy_reads_as(w, 1, 0, 2));
+	CHECK(snapshot_is(w, 1, LAYER, 2));
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
