@@ -737,6 +737,16 @@ static int hole_look(struct filling *f)
 	return FILL_OK;
 }
 
+/* V8: what was sealed since the join began belongs in the copy's new chain. If its old chain has that id, it has missed the seal, and no filling
+ * makes up for that. It would have refused, but it may not have been asked, or run an older release. */
+static int missed_seal_look(struct filling *f, const struct uuid *join_id)
+{
+	for (size_t i = index_there(f, join_id) + 1; i < f->there_count; i++)
+		if (fill_copy_has(f, &f->there[i].id) && !fill_copy_has(f, join_id))
+			return fill_to_said(f, OXE_EXISTS);
+	return FILL_OK;
+}
+
 static bool name_differs(const struct filling *f, size_t here)
 {
 	size_t at = twin_index(f, here);
@@ -780,7 +790,9 @@ static int one_layer(struct filling *f)
 	int said = layers_look(f);
 	if (said != FILL_OK)
 		return said;
-	said = strays_delete(f);
+	said = missed_seal_look(f, &join_id);
+	if (said == FILL_OK)
+		said = strays_delete(f);
 	if (said == FILL_OK)
 		said = hole_look(f);
 	if (said == FILL_OK)

@@ -5334,6 +5334,31 @@ MIRROR_TEST(2, a_snapshot_from_an_interrupted_rebuild_is_replaced_if_its_id_was_
 	CHECK(snapshot_is(w, 1, LAYER, 2));
 }
 
+MIRROR_TEST(2, a_snapshot_made_unheard_survives_although_a_rebuilding_replica_has_an_older_one)
+{
+	const struct uuid id = an_id(LAYER);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	writes(w, 0, BLOCK, 2);
+	w->places[0].sums_ns = 10 * NS_PER_S;
+	mirror_close(w->m);
+	view_replica_unknown(&w->view.replicas[1]);
+	w->places[1].away = false;
+	mirror_up(w);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+
+	w->places[0].is_unheard = true;
+	w->places[0].sums_ns = 0;
+	snapshot(w, LAYER, "s");
+	waits_for(w, all_are_members);
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "s");
+	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
