@@ -138,6 +138,7 @@ int fill_compare_layers(struct filling *f)
 		const bool is_same = c.is_known || (is_known && !c.may_be_another);
 		if ((is_same || f->to->is_compared) && !pool_name_is_system(c.layer->name))
 			continue;
+		c.differs = !pool_name_is_system(own->name) && own->size_bytes != c.layer->size_bytes;
 		said = layer_compare(&c);
 		if (said == FILL_OK && c.differs)
 			return layer_suspect(f, c.layer);

@@ -5359,6 +5359,24 @@ MIRROR_TEST(2, a_snapshot_made_unheard_survives_although_a_rebuilding_replica_ha
 	CHECK(snapshot_is(w, 0, LAYER, 2) && snapshot_is(w, 1, LAYER, 2));
 }
 
+MIRROR_TEST(2, a_returning_replicas_snapshot_of_the_same_id_and_another_size_is_replaced)
+{
+	const struct uuid id = an_id(LAYER);
+	w->absent_max_ns = NS_PER_S;
+	mirror_again(w);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
+	snapshot(w, LAYER, "s");
+	comes_back(w, 1);
+	struct snapshot_info info;
+	CHECK_OK(layer_get_any(w->places[1].pool, &id, &info));
+	CHECK_EQ(info.size_bytes, 2 * VOLUME_BYTES);
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
