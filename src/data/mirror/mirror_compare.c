@@ -74,12 +74,12 @@ static int window_look(void *ctx, struct fill_window *w)
 }
 
 /* No member can say what is right there. A snapshot that a user made was the same everywhere when it was made, so the copy's own is: that may be all
- * that is left of it. Others may have been sealed while copies differed. */
+ * that is left of it. Others may have been sealed while copies differed, and an earlier snapshot with that id has older data. */
 static int block_believe(void *ctx, struct fill_window *w)
 {
 	struct comparison *c = ctx;
 	(void)w;
-	c->differs |= pool_name_is_system(c->layer->name);
+	c->differs |= pool_name_is_system(c->layer->name) || c->may_be_another;
 	return FILL_OK;
 }
 

@@ -31,6 +31,8 @@ static int answer_confirm(struct mirror *m, int err)
 
 static int order_snapshot(struct mirror *m, struct order *o)
 {
+	if (!o->has_begun) /* the time tells it from an earlier try that a replica has left with (mirror_compare.c) */
+		o->created_wall_ns = rt_wall_ns(m->rt);
 	struct request q = {.kind = REQUEST_SEAL,
 			    .layer_id = o->id,
 			    .name = o->name,
@@ -233,8 +235,7 @@ int mirror_order_give(struct mirror *m, struct order *o)
 int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *name, uint64_t *pause_ns)
 {
 	RT_VISIT(m->rt);
-	struct order o = {
-		.kind = ORDER_SNAPSHOT, .id = layer_id, .name = name, .created_wall_ns = rt_wall_ns(m->rt)};
+	struct order o = {.kind = ORDER_SNAPSHOT, .id = layer_id, .name = name};
 	int err = mirror_order_give(m, &o);
 	if (pause_ns)
 		*pause_ns = o.pause_ns;

@@ -5377,6 +5377,24 @@ MIRROR_TEST(2, a_returning_replicas_snapshot_of_the_same_id_and_another_size_is_
 	CHECK_EQ(info.size_bytes, 2 * VOLUME_BYTES);
 }
 
+MIRROR_TEST(2, an_older_snapshot_of_the_same_id_is_not_believed_where_no_member_can_read)
+{
+	const struct uuid id = an_id(LAYER);
+	w->absent_max_ns = NS_PER_S;
+	mirror_again(w);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	fiber_sleep(10 * NS_PER_S);
+	writes(w, 0, BLOCK, 2);
+	snapshot(w, LAYER, "s");
+	w->places[0].bad_end = BLOCK;
+	comes_back(w, 1);
+	uint8_t data[BLOCK];
+	CHECK(mirror_read(w->m, data, 0, BLOCK) != 0 || all_are(data, BLOCK, 2));
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
