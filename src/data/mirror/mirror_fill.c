@@ -694,8 +694,11 @@ static int strays_delete(struct filling *f)
 		return rescue_first(f);
 	for (size_t i = 0; said == FILL_OK && i < f->here_count; i++) {
 		suspect |= uuid_equal(&f->here[i].id, &f->to->suspect_id);
-		if (suspect || twin_index(f, i) == f->there_count)
-			said = fill_to_said(f, stray_delete(to, &f->here[i].id, &busy));
+		if (!suspect && twin_index(f, i) < f->there_count)
+			continue;
+		if (f->renames != f->m->renames)
+			return FILL_AGAIN; /* a new snapshot may have that id by now */
+		said = fill_to_said(f, stray_delete(to, &f->here[i].id, &busy));
 	}
 	if (said == FILL_OK && suspect) {
 		f->to->suspect_id = busy ? f->to->suspect_id : (struct uuid){0};

@@ -113,7 +113,10 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 			return 0;
 		}
 	}
-	return r->ops->layer_delete(r, q->layer_id);
+	const int err = r->ops->layer_delete(r, q->layer_id);
+	c->m->renames +=
+		c->is_filling; /* the id is free, so the rebuild must not delete it by its old list */
+	return err;
 }
 
 /* A copy that is just read from there has to finish first. */

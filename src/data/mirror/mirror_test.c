@@ -76,7 +76,8 @@ struct place {
 	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
 	uint64_t sums_ns;	      /* how long it takes to sum a window */
 	uint64_t layers_ns;	      /* and to list its layers */
-	uint64_t heard_ns;	      /* when it answered about others; 0: that is not known */
+	uint64_t next_delete_ns;
+	uint64_t heard_ns; /* when it answered about others; 0: that is not known */
 };
 
 struct world {
@@ -275,6 +276,11 @@ static int told_seal(struct replica *r, uint64_t epoch, const struct uuid *layer
 
 static int told_layer_delete(struct replica *r, const struct uuid *layer_id)
 {
+	struct place *p = place_of(&r->pool_id);
+	const uint64_t delete_ns = p->next_delete_ns;
+	p->next_delete_ns = 0;
+	if (delete_ns)
+		fiber_sleep(delete_ns);
 	TOLD(DELETE, layer_delete(r, layer_id));
 }
 
@@ -5393,6 +5399,25 @@ MIRROR_TEST(2, an_older_snapshot_of_the_same_id_is_not_believed_where_no_member_
 	comes_back(w, 1);
 	uint8_t data[BLOCK];
 	CHECK(mirror_read(w->m, data, 0, BLOCK) != 0 || all_are(data, BLOCK, 2));
+}
+
+MIRROR_TEST(2, a_rebuild_does_not_delete_a_new_snapshot_for_an_older_one_that_it_had_listed)
+{
+	const struct uuid other_id = an_id(LAYER + 1), id = an_id(LAYER);
+	snapshot(w, LAYER + 1, "other");
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &other_id));
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	w->places[1].next_delete_ns = 500 * NS_PER_MS;
+	w->places[1].away = false;
+	while (w->places[1].next_delete_ns)
+		fiber_sleep(NS_PER_MS);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	snapshot(w, LAYER, "s");
+	waits_for(w, all_are_members);
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "s");
 }
 
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
