@@ -63,6 +63,24 @@ static bool lists_get(struct mirror *m, struct lists *ls)
 	return done;
 }
 
+/* V8: an earlier snapshot in a joining copy's old chain must not count as one that was sealed since the join. Its rebuild may be deleting it. */
+static bool old_chains_check(struct mirror *m, const struct lists *ls)
+{
+	const uint32_t member = (uint32_t)__builtin_ctz(mirror_copies_members(m));
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		for (size_t j = index_after(ls, member, &m->view.replicas[i].join_id);
+		     j > 0 && j < ls->count[member]; j++)
+			if (!m->copies[i]->was_grafted &&
+			    mirror_layer_index(ls->layers[i], ls->first[i], &ls->layers[member][j].id) <
+				    ls->first[i]) {
+				mirror_copy_fail(
+					m->copies[i], OXE_EXISTS,
+					"the replica has an older snapshot with the id of a new one");
+				return false;
+			}
+	return true;
+}
+
 /* One copy has it; has this other one, if it should? */
 static bool should_have(const struct mirror *m, const struct lists *ls, uint32_t owner, size_t layer,
 			uint32_t other)
@@ -191,7 +209,7 @@ static void snapshots_take(struct mirror *m, const struct lists *ls)
 bool mirror_layers_agree(struct mirror *m)
 {
 	struct lists *ls = mem_zalloc(sizeof(*ls));
-	bool done = lists_get(m, ls) && lists_compare(m, ls) && names_even(m, ls);
+	bool done = lists_get(m, ls) && old_chains_check(m, ls) && lists_compare(m, ls) && names_even(m, ls);
 	if (done) {
 		snapshots_take(m, ls);
 		odd_internal_layers_drop(m, ls);
