@@ -293,7 +293,7 @@ struct mirror {
 	size_t snapshot_count, snapshot_room;
 	size_t marker_count; /* of those (incomplete.h) */
 	bool snapshots_are_known;
-	uint64_t renames;	       /* how often names may have changed */
+	uint64_t renames;	       /* how often names may have changed, or an id become free */
 	uint32_t reverts_asked;	       /* calls of mirror_revert that have not returned */
 	struct uuid revert_refused_id; /* the new head of a revert that no copy would make, */
 	int revert_err;		       /* and why */

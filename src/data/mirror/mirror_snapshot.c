@@ -114,8 +114,8 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 		}
 	}
 	const int err = r->ops->layer_delete(r, q->layer_id);
-	c->m->renames +=
-		c->is_filling; /* the id is free, so the rebuild must not delete it by its old list */
+	if (c->is_filling) /* the id is free, so the rebuild must not delete it by its old list */
+		c->m->renames++;
 	return err;
 }
 
