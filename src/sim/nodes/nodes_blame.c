@@ -71,6 +71,10 @@ void blame_removed(const struct machine *primary, const struct log_event *event)
 		return;
 	if (!is_healthy(primary) && may_lack_writes(m, event_field(event, "volume")->uuid))
 		return;
+	/* A restore has erased its address, and the metastore has not worked since. */
+	if (run.was_restored && decided_ns < run.metastore_since_ns &&
+	    !facts_pool(node_facts(primary->node), event_field(event, "pool")->uuid))
+		return;
 	snprintf(run.wrong_blame, sizeof(run.wrong_blame),
 		 "at %.3f s, node %s (fault: %s) removed the healthy replica on node %s (fault: %s) from "
 		 "volume %s",
