@@ -331,6 +331,37 @@ STORY(a_primary_that_is_cut_off_while_a_write_waits_for_a_hung_disk_keeps_its_su
 	CHECK(!strchr(removed, 'b'));
 }
 
+/* Only c works from a. In the later variants nobody reaches b, so no node could do better, and the volume must come to rest. */
+STORY(a_primary_with_a_hung_disk_hands_over_if_only_another_node_reaches_the_minimum, 6, 3)
+{
+	static struct write io;
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(a->sim_node, WORLD_DISK_PATH));
+	volume_make("a,b,c");
+	CHECK_EQ(world_call_end(world_call_begin(a, "PATCH", "/v1/volumes/v/wish", "{\"min_in_sync\":2}"),
+				UINT64_MAX, NULL),
+		 200);
+	fiber_sleep(NS_PER_S);
+	disk->stall_one_in = 1;
+	disk->stall_ns = 2 * SETTLE_NS;
+	link_cut(a, b);
+	if (variant / 3)
+		link_cut(c, b);
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	AWAIT(PROGRESS_NS, primary() == c);
+	if (variant / 3) {
+		static struct write again;
+		again = (struct write){.len_bytes = BLOCK};
+		fiber_sleep(2 * NS_PER_S);
+		write_start(&again);
+		fiber_sleep(SETTLE_NS);
+		CHECK(!again.is_done && primary() == c);
+		sim_net_heal_all(w.sim);
+	}
+	write_within(PROGRESS_NS, false);
+	CHECK_STR(removed, "a");
+}
+
 static const struct uuid remote_id = {{2, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
 
 static void remote_read_main(void *arg)

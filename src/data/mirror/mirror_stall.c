@@ -252,7 +252,7 @@ static bool has_late_pings(const struct copy *c)
 static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candidates)
 {
 	uint32_t working = 0, disconnected = 0, hung = 0;
-	bool has_local = false, pings_are_late = false;
+	bool has_local = false, local_hangs = false, pings_are_late = false;
 	if (m->view.progress.restored_epoch || m->asking_since_ns)
 		return false; /* it needs every member, or the metastore */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -263,6 +263,7 @@ static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candi
 		bool is_connected = c->session == MIRROR_OPEN && trouble != MIRROR_TROUBLE_FLAPPING;
 		bool is_local = c->calls && c->calls->real->is_local;
 		has_local |= is_local && !mirror_copy_may_lack(c); /* else every request needs the network */
+		local_hangs |= is_local && trouble == MIRROR_TROUBLE_HUNG;
 		pings_are_late |= is_connected && has_late_pings(c);
 		if (is_queued(c) ||
 		    (is_connected && trouble != MIRROR_TROUBLE_HUNG && !mirror_copy_may_lack(c)))
@@ -278,6 +279,12 @@ static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candi
 		mirror_majority_unheard(m) ? (view_count(&m->view, VIEW_MEMBER) + 1) / 2 : 1);
 	if (copies_size(working) < needed && copies_size(disconnected) >= needed)
 		working = 0;
+	/* Or they would be together with those that work, whose nodes may reach them. The hung disk keeps the volume from coming back. */
+	if (local_hangs && working && copies_size(working) < needed &&
+	    copies_size(working | disconnected) >= needed) {
+		*candidates = working;
+		return true;
+	}
 	if (has_local) {
 		*candidates = working ? 0 : disconnected;
 		return !working;
