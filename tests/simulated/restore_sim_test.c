@@ -3,9 +3,11 @@
  * all the time, and must never get anything but a whole version. `oxbow-sim --nodes` mixes restores and standbys with random faults.
  */
 #include "control/restore/restore.h"
+#include "data/export/engine_route.h"
 #include "data/mirror/incomplete.h"
 #include "doubles/scenario.h"
 #include "sim/mutant.h"
+#include "sim/sim_wall.h"
 
 #define VERSIONS 3u
 #define JOB	 ID(2)
@@ -299,6 +301,42 @@ static void deleted_backup_plot(void)
 TEST(a_standby_catches_up_although_backups_are_deleted_under_it)
 {
 	scenario_play(deleted_backup_plot, 2);
+}
+
+/* A backup's id is free again once its job is forgotten. */
+static void job_expire(const char *path)
+{
+	const uint64_t wall_ns = rt_wall_ns(w.machines[0].rt) + 8 * 86400 * NS_PER_S;
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, wall_ns);
+	AWAIT(call(&w.machines[2], "GET", path, "%s", "") == 404);
+}
+
+/* The id of the backup that it has goes to the latest one, or to the one before that. */
+static void reused_backup_id_plot(void)
+{
+	story_begin();
+	backup_make(0);
+	must("POST", "/v1/backups/src/restore", "{" NEW ",\"standby\":true,\"interval_s\":3600,%s}",
+	     placement());
+	AWAIT(standby_shows("backup", "b0"));
+	job_expire("/v1/jobs/" ID(3));
+	must("DELETE", "/v1/backups/src@b0", "%s", "");
+	content_write("src", &story.versions[1]);
+	must("POST", "/v1/volumes/src/backups", "{\"name\":\"b0\",\"id\":\"" ID(3) "\"}");
+	job_await_done(ID(3));
+	story.versions[2] = story.versions[1];
+	if (scenario.variant) {
+		content_set(&story.versions[2], 0, 1, 3);
+		backup_make(2);
+	}
+	EXPECT(standby_promote(2 * scenario.variant));
+	EXPECT(export_holds("v", &story.versions[2]));
+}
+
+TEST(a_standby_does_not_take_a_new_backup_for_the_deleted_one_that_had_its_id)
+{
+	scenario_play(reused_backup_id_plot, 2);
 }
 
 /* ---- reverts ---- */

@@ -80,10 +80,21 @@ static void snapshots_delete(const struct standby *s, const struct uuid *except_
 	free(list.ids);
 }
 
+/* The marker's source for a backup. A deleted backup's id can be used again, so the time counts too. Release 0.2.0 uses the id alone. */
+static struct uuid marker_source_of(const struct uuid *backup_id, uint64_t wall_ms)
+{
+	struct uuid id = *backup_id;
+	for (size_t i = 0; i < sizeof(wall_ms); i++)
+		id.b[sizeof(id.b) - 1 - i] ^= (uint8_t)(wall_ms >> (8 * i));
+	return id;
+}
+
 /* Makes the head equal to the last complete backup. */
 static int head_discard(struct standby *s, struct node_why *why)
 {
-	if (uuid_equal(&s->io.marker.source_id, &s->applied.backup_id))
+	const struct uuid applied_id = marker_source_of(&s->applied.backup_id, s->applied.backup_wall_ms);
+	if (uuid_equal(&s->io.marker.source_id, &applied_id) ||
+	    uuid_equal(&s->io.marker.source_id, &s->applied.backup_id))
 		return 0;
 	int err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
 	if (err)
@@ -103,6 +114,12 @@ static const struct backup_info *backup_in(const struct backup_list *list, const
 	return NULL;
 }
 
+static bool is_applied(const struct backup_info *b, const struct standby_snapshot *applied)
+{
+	return b && uuid_equal(&b->id, &applied->backup_id) &&
+	       b->created_wall_ns / NS_PER_MS == applied->backup_wall_ms;
+}
+
 /* The latest complete backup that is older than `before` (NULL: any), if it is newer than the applied one: a deletion never takes the standby back. */
 static const struct backup_info *backup_due(const struct backup_list *list,
 					    const struct standby_snapshot *applied,
@@ -115,8 +132,9 @@ static const struct backup_info *backup_due(const struct backup_list *list,
 			latest = b;
 	if (!latest || uuid_is_nil(&applied->id))
 		return latest;
-	const bool is_newer = have ? backup_age_compare(latest, have) > 0
-				   : latest->created_wall_ns / NS_PER_MS >= applied->backup_wall_ms;
+	const bool is_newer = is_applied(have, applied)
+				      ? backup_age_compare(latest, have) > 0
+				      : latest->created_wall_ns / NS_PER_MS >= applied->backup_wall_ms;
 	return is_newer ? latest : NULL;
 }
 
@@ -165,13 +183,19 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		int base_err = target_image_open(target, &due->volume_id, &s->applied.backup_id, &source.base,
 						 &cause);
 		source.base = base_err ? NULL : source.base;
+		if (source.base && !is_applied(&source.base->info, &s->applied)) {
+			image_close(source.base);
+			source.base = NULL;
+		}
 		s->is_target_at_fault = job_error_is_temporary(base_err);
 		err = restore_target_failed(s->run, s->is_target_at_fault ? base_err : 0, &cause, why);
 	}
-	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due->id))
+	const struct uuid due_id =
+		marker_source_of(&due->id, err ? 0 : source.image->info.created_wall_ns / NS_PER_MS);
+	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due_id))
 		err = head_discard(s, why);
 	if (!err)
-		err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &due->id, why);
+		err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &due_id, why);
 	if (!err)
 		err = restore_copy(s->run, &s->io, &source, &s->is_target_at_fault, why);
 	bool may_be_base = source.base && s->is_target_at_fault && err == OXE_NOENT;
