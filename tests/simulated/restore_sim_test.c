@@ -339,6 +339,29 @@ TEST(a_standby_does_not_take_a_new_backup_for_the_deleted_one_that_had_its_id)
 	scenario_play(reused_backup_id_plot, 2);
 }
 
+/* ---- ids that are used again ---- */
+
+/* The former primary has no replica, and its connections to the other pools stay open. */
+static void reused_volume_id_plot(void)
+{
+	static const char volume[] =
+		"\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":4096,\"copies\":\"b,c\"";
+	story_begin();
+	must("POST", "/v1/volumes", "{%s,\"node\":\"a\"}", volume);
+	content_write("v", &story.versions[0]);
+	fault_inject(scenario.variant ? CUT : PAUSE, w.machines);
+	fiber_sleep(2 * FAIL_OVER_NS);
+	AWAIT(call(&w.machines[1], "DELETE", VOLUME, "%s", "") / 100 == 2);
+	AWAIT(call(&w.machines[1], "POST", "/v1/volumes", "{%s,\"node\":\"b\"}", volume) / 100 == 2);
+	fault_await_end();
+	EXPECT(export_holds("v", &(struct content){0}));
+}
+
+TEST(a_volume_gets_its_replicas_although_the_primary_of_a_deleted_one_with_its_id_is_still_connected)
+{
+	scenario_play(reused_volume_id_plot, 2);
+}
+
 /* ---- reverts ---- */
 
 /* To the older of two snapshots, with writes on top; then forward again, to the latest. */

@@ -123,8 +123,13 @@ static int volumes_delete(struct pool *pool, const struct uuid *volume_id)
 int replica_local_delete(struct replica_door *d, const struct uuid *volume_id)
 {
 	RT_VISIT(pool_reactor(d->pool));
-	const struct copy *c = copy_find(d, volume_id);
-	return c && c->current ? OXE_BUSY : volumes_delete(d->pool, volume_id);
+	struct copy *c = copy_find(d, volume_id);
+	int err = c && c->current ? OXE_BUSY : volumes_delete(d->pool, volume_id);
+	/* A former primary's dead connection may keep this in memory, where its epoch would fence a new volume with the same id. */
+	c = copy_find(d, volume_id);
+	if (!err && c && !c->current && !c->vol)
+		c->note = (struct replica_note){0};
+	return err;
 }
 
 struct local *local_of(struct replica *r)
