@@ -362,6 +362,42 @@ TEST(a_volume_gets_its_replicas_although_the_primary_of_a_deleted_one_with_its_i
 	scenario_play(reused_volume_id_plot, 2);
 }
 
+static void outdated_client_main(void *has_ended)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t block[POOL_BLOCK_BYTES] = {1};
+	struct engine *e;
+	EXPECT(!engine_connect(w.machines[0].engines, &(struct engine_ref){.name = "v"},
+			       &(struct engine_client){0}, &e));
+	EXPECT(!engine_wait(e, rt_now_ns(rt_current()) + NS_PER_S));
+	while (engine_write(e, block, 0, sizeof(block), 0) == 0)
+		fiber_sleep(NS_PER_S / 4);
+	engine_close(e);
+	*(bool *)has_ended = true;
+}
+
+static void outdated_client_plot(void)
+{
+	static const char volume[] =
+		"{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":4096,\"copies\":\"b,c\",\"node\":\"b\"}";
+	bool has_ended = false;
+	must("POST", "/v1/volumes", "%s", volume);
+	fiber_sleep(NS_PER_S);
+	fiber_spawn_big(w.machines[0].rt, "client", outdated_client_main, &has_ended);
+	fiber_sleep(2 * NS_PER_S);
+	sim_node_pause(w.machines[0].sim_node);
+	AWAIT(call(&w.machines[1], "DELETE", VOLUME, "%s", "") / 100 == 2);
+	AWAIT(call(&w.machines[1], "POST", "/v1/volumes", "%s", volume) / 100 == 2);
+	sim_node_resume(w.machines[0].sim_node);
+	fiber_sleep(FAULT_NS);
+	EXPECT(export_holds("v", &(struct content){0}));
+	AWAIT(has_ended);
+}
+
+TEST(a_client_that_missed_the_deletion_of_its_volume_does_not_write_to_the_next_one_with_its_id)
+{
+	scenario_play(outdated_client_plot, 1);
+}
+
 /* ---- reverts ---- */
 
 /* To the older of two snapshots, with writes on top; then forward again, to the latest. */

@@ -189,7 +189,7 @@ struct fact_volume {
 	struct uuid leaving_id;	    /* the home before, until it has let go; nil: there is none */
 	struct uuid pinned_home_id; /* the primary that a person chose; nil: none */
 	uint64_t revision, size_bytes, created_wall_ns;
-	uint64_t replaced_wall_ns; /* when a restore or the like last began to write to it; 0: not known */
+	uint64_t replaced_wall_ns; /* of its creation, or the last restore or the like; 0: not known */
 	uint32_t lba_bytes;
 	uint64_t home_ns;    /* since when that is its home */
 	uint32_t homes_lost; /* in a row, none of them for long */

@@ -102,6 +102,7 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 	if (from)
 		f.wish = from->wish;
 	memcpy(f.name, spec->name, sizeof(f.name));
+	f.replaced_wall_ns = f.created_wall_ns; /* shuts out the clients of a deleted volume with this id */
 	if (f.size_bytes < layer->size_bytes)
 		return why_set(why, OXE_INVAL, "a clone must be at least as large as its snapshot (%s)",
 			       size_format(layer->size_bytes, (char[SIZE_TEXT_MAX]){0}));

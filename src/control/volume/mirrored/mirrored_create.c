@@ -128,6 +128,7 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	struct view *view = mem_zalloc(sizeof(*view));
 	*view = (struct view){.volume_id = spec->id, .epoch = 1};
 	memcpy(f.name, spec->name, sizeof(f.name));
+	f.replaced_wall_ns = f.created_wall_ns; /* shuts out the clients of a deleted volume with this id */
 	int err = pools_resolve(n, pools, view, why);
 	if (wish)
 		f.wish = *wish;
