@@ -398,6 +398,41 @@ TEST(a_client_that_missed_the_deletion_of_its_volume_does_not_write_to_the_next_
 	scenario_play(outdated_client_plot, 1);
 }
 
+static int replaced_snapshot_read(struct engine *e, void *step)
+{
+	struct content found;
+	*(int *)step = 1;
+	AWAIT(*(int *)step == 2);
+	EXPECT(content_read(e, &found) == OXE_NOENT);
+	return 0;
+}
+
+static void snapshot_replace(void *step)
+{
+	AWAIT(*(int *)step == 1);
+	must("DELETE", "/v1/snapshots/v@s", "%s", "");
+	content_write("v", &story.versions[1]);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\",\"id\":\"" ID(5) "\"}");
+	EXPECT(export_holds("v@s", &story.versions[1]));
+	*(int *)step = 2;
+}
+
+static void open_snapshot_plot(void)
+{
+	int step = 0;
+	story_begin();
+	volume_make(POOL_BLOCK_BYTES);
+	content_write("v", &story.versions[0]);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\",\"id\":\"" ID(5) "\"}");
+	fiber_spawn_big(rt_current(), "user", snapshot_replace, &step);
+	client_insist("v@s", replaced_snapshot_read, &step);
+}
+
+TEST(a_client_of_a_deleted_snapshot_does_not_read_the_next_one_with_its_id)
+{
+	scenario_play(open_snapshot_plot, 1);
+}
+
 /* ---- reverts ---- */
 
 /* To the older of two snapshots, with writes on top; then forward again, to the latest. */

@@ -142,6 +142,8 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	e->is_job = is_job;
 	list_init(&e->calls);
 	engine_wait_publish(e);
+	if (other && other->is_deleted) /* this is a later snapshot with its id */
+		other = NULL;
 	if (other) {
 		e->vol = other->vol;
 		e->info = *engine_info(other);

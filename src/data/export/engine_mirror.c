@@ -104,6 +104,15 @@ void engines_evict(const struct engines *set, const struct uuid *volume_id)
 			e->client.lost(e->client.ctx);
 }
 
+void engines_snapshot_forget(struct engines *set, const struct uuid *volume_id, const struct uuid *id)
+{
+	struct engine *e;
+	list_for_each (e, &set->open, link)
+		if (e->target.mirror && engine_target_is_snapshot(&e->target) &&
+		    engine_is_of_volume(e, volume_id) && uuid_equal(&e->target.id, id))
+			e->is_deleted = true;
+}
+
 int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)
 {
 	struct engine_mirror *m = engine_mirror_find(set, volume_id);
@@ -300,7 +309,8 @@ static const struct vol_info *layer_info(struct engine *e)
 
 static int layer_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	return mirror_layer_read(mirror_of(e), &e->target.id, data, offset_bytes, len_bytes);
+	int err = mirror_layer_read(mirror_of(e), &e->target.id, data, offset_bytes, len_bytes);
+	return e->is_deleted ? OXE_NOENT : err;
 }
 
 /* What it holds was durable before it was there. */
@@ -314,8 +324,9 @@ static int layer_extents(struct engine *e, const char *since_snapshot, uint64_t 
 			 uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
 			 size_t *extent_count)
 {
-	return mirror_extents_since(e, &e->target.id, since_snapshot, offset_bytes, len_bytes, extents,
-				    max_extents, extent_count);
+	int err = mirror_extents_since(e, &e->target.id, since_snapshot, offset_bytes, len_bytes, extents,
+				       max_extents, extent_count);
+	return e->is_deleted ? OXE_NOENT : err;
 }
 
 const struct engine_ops engine_layer_ops = {
