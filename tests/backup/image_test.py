@@ -13,6 +13,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -224,6 +225,23 @@ def an_export_is_of_one_moment_and_leaves_nothing_when_it_is_killed():
         expect(sorted(p.name for p in folder.iterdir()) == ["db.raw", "taken"], "files are left")
 
 
+def an_export_fails_if_another_snapshot_takes_the_id_meanwhile():
+    with site() as node:
+        disk, out = Disk(node, size_bytes=64 * MIB).fill(), pathlib.Path(node.directory, "db.raw")
+        create = ("snapshot", "create", "db@s", "--id", harness.new_id())
+        node.oxbow(*create)
+        with stopped_midway(node, lambda: True, "volume", "export", "db@s", str(out)) as process:
+            while int(pathlib.Path(f"/proc/{process.pid}/io").read_text().split()[3]) < MIB:  # bytes written
+                expect(process.poll() is None, "the export has ended")
+                process.send_signal(signal.SIGCONT)
+                time.sleep(0.001)
+                process.send_signal(signal.SIGSTOP)
+            disk.scatter(100)
+            node.oxbow("snapshot", "delete", "db@s", "--yes")
+            node.oxbow(*create)
+            expect("was replaced" in resumed(process, 1) and not out.exists(), "a mixture of two snapshots is left")
+
+
 def both_work_on_any_node_and_follow_the_primary():
     with clusters.cluster() as (directory, nodes):
         raw, out = raw_file(nodes[0], "db.raw", 32 * MIB, (0, 24 * MIB), (31 * MIB, 4 * KIB)), os.path.join(directory, "out.qcow2")
@@ -273,6 +291,7 @@ TESTS = [
     an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon,
     an_import_that_fills_the_pool_says_so_and_leaves_nothing,
     an_export_is_of_one_moment_and_leaves_nothing_when_it_is_killed,
+    an_export_fails_if_another_snapshot_takes_the_id_meanwhile,
 ]
 
 if __name__ == "__main__":

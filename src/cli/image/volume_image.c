@@ -348,6 +348,18 @@ static enum image_format export_format(const struct cli *cli, const char *path)
 	return given ? *given : is_one_of(extension, qcow2) ? IMAGE_QCOW2 : IMAGE_RAW;
 }
 
+/* Nothing holds a user's snapshot between two reads, so it can be deleted and its id used again. */
+static void snapshot_same_check(struct cli *cli, const char *ref, const struct js *first)
+{
+	struct answer now = ask(cli, "GET", mem_printf("/v1/snapshots/%s?all=true", ref), NULL, NULL, 0);
+	if (strcmp(js_path_text(now.body, "created"), js_path_text(first, "created")) != 0) {
+		bar_clear(cli);
+		fail(EXIT_FAILED, "repeat the command", "snapshot %s was replaced during the export",
+		     cli->args[0]);
+	}
+	answer_free(&now);
+}
+
 static void snapshot_runs(struct cli *cli, const char *ref, struct data_runs *out)
 {
 	*out = (struct data_runs){0};
@@ -426,6 +438,8 @@ int volume_export(struct cli *cli)
 			bar_draw(cli, cli->args[0], atomic_load(&heartbeat.done_bytes), data.total_bytes);
 		}
 	}
+	if (snapshot_name)
+		snapshot_same_check(cli, ref, snapshot.body);
 	heartbeat_stop();
 	undo_run();
 	undo_clear();
