@@ -94,11 +94,15 @@ static int usage_check(struct run *r, struct cluster_engine *e, const struct sna
 int catalog_ask(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_volume *v = e->volume;
-	const struct snapshot *a = snapshot_any(r, v), *b = snapshot_any(r, v);
+	struct snapshot *a = snapshot_any(r, v), *b = snapshot_any(r, v);
 	if (!a || !b)
 		return 0;
 	struct place at = shape_place(&v->shape, r->cluster.rng, SHAPE_READ, v->shape.sizes[0]);
+	a->unanswered++;
+	b->unanswered++;
 	int err = a == b ? usage_check(r, e, a) : changes_check(r, e, a < b ? a : b, a < b ? b : a, at);
+	a->unanswered--;
+	b->unanswered--;
 	return err == OXE_NOENT && (a->is_deleted || b->is_deleted) ? 0 : err;
 }
 

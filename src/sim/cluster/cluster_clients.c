@@ -310,6 +310,22 @@ static void client_flush(struct run *r, struct cluster_engine *e)
 	judge(r, e, "a flush", err);
 }
 
+/* A replica that is away may still have the deleted one. The two swap ids, so that checkers find one snapshot for each.
+ * A request that is unanswered could rightly reach either, so it keeps the id from being used. */
+static void snapshot_id_reuse(struct cluster_volume *v, struct snapshot *s)
+{
+	for (uint32_t i = v->snapshot_count; i-- > 0;) {
+		struct snapshot *old = &v->snapshots[i];
+		if (!old->is_gone || old->has_given_id || old->unanswered)
+			continue;
+		const struct uuid id = old->id;
+		old->id = s->id;
+		old->has_given_id = true;
+		s->id = id;
+		return;
+	}
+}
+
 static void client_snapshot(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_volume *v = e->volume;
@@ -319,6 +335,8 @@ static void client_snapshot(struct run *r, struct cluster_engine *e)
 	struct doing d;
 	looking_begin(r, &d, e);
 	prng_fill(r->cluster.rng, &s->id, sizeof(s->id));
+	if (r->reuses_ids && uuid_hash(&s->id) % 4 != 0)
+		snapshot_id_reuse(v, s);
 	snprintf(s->name, sizeof(s->name), "s%u", v->snapshot_count);
 	v->snapshot_under_way = e;
 	uint64_t progress = status_progress(e), begin_ns = rt_now_exact_ns(rt_current()),
@@ -356,7 +374,9 @@ static void client_snapshot_delete(struct run *r, struct cluster_engine *e)
 	struct snapshot *s = &v->snapshots[chance(r, v->snapshot_count)];
 	s->is_deleted = true;
 	uint64_t progress = status_progress(e);
+	s->unanswered++;
 	int err = mirror_layer_delete(e->mirror, &s->id);
+	s->unanswered--;
 	if (!err)
 		status_mark_check(r, e, progress);
 	s->is_gone |= !err && s->image;
@@ -378,8 +398,10 @@ static void client_snapshot_read(struct run *r, struct cluster_engine *e)
 	struct place at = place_choose(r, e, SHAPE_READ);
 	struct payload p = payload_for_read(r, at);
 	const struct asked asked = asked_now(r, e);
+	s->unanswered++;
 	int err = mirror_layer_read(e->mirror, &s->id, p.data, at.first * HISTORY_SECTOR_BYTES,
 				    at.count * HISTORY_SECTOR_BYTES);
+	s->unanswered--;
 	lost_judge(r, e, &asked, at, "a read of a snapshot", err);
 	if (!err && !history_image_check(s->image, at.first, at.count, p.data, why, sizeof(why)))
 		cluster_fail(&r->cluster, "engine %llu on node %u read of snapshot %s what it may not: %s",

@@ -36,6 +36,8 @@ struct snapshot {
 	bool is_deleted;	     /* or being so */
 	bool is_gone;		     /* its deletion was acknowledged */
 	bool is_renamed;	     /* nobody knows what it is called */
+	bool has_given_id;	     /* to a later one; `id` names nothing since */
+	uint32_t unanswered;	     /* reads and deletions of it */
 };
 
 struct cluster_volume {
@@ -205,6 +207,7 @@ struct run {
 	bool moves_copies;  /* replicas are added and removed, whatever they are doing */
 	bool flickers; /* machines are back before they are marked failed; clients hardly flush, and keep to one place */
 	bool orders_often; /* every fourth request is a snapshot, or the like */
+	bool reuses_ids;   /* new snapshots take those of deleted ones */
 	bool ambushes; /* faults are aimed at the middle of calls and requests, and at the moment after an answer */
 	bool loses_machines;  /* for good */
 	bool has_old;	      /* some nodes know no verb of the protocol's last minor version */

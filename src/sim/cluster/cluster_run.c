@@ -140,6 +140,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	list_init(&r->cluster.calls);
 	r->cluster.wire = spec->wire;
 	r->cluster.sim = sim_new(spec->seed);
+	r->reuses_ids = spec->seed % 10 >= 6; /* not drawn, so that it changes no other seed */
 	r->cluster.rng = sim_prng(r->cluster.sim);
 	r->tell = spec->tell;
 	story_begin(r);
