@@ -666,9 +666,11 @@ static int layer_fill(struct filling *f)
 /* ---- the whole ------------------------------------------------------------------------------------------------------------------ */
 
 /* Layers of the copy that no member has any more; a new one may have the name of such a one. */
-static int stray_delete(struct replica *to, const struct uuid *id, bool *busy)
+static int stray_delete(struct copy *c, const struct uuid *id, bool *busy)
 {
-	int err = to->ops->layer_delete(to, id);
+	c->stray_id = *id;
+	int err = c->replica->ops->layer_delete(c->replica, id);
+	c->stray_id = (struct uuid){0};
 	*busy |= err == OXE_BUSY; /* somebody reads it: the next round sees */
 	return err == OXE_BUSY ? 0 : err;
 }
@@ -682,7 +684,6 @@ static int rescue_first(struct filling *f)
 
 static int strays_delete(struct filling *f)
 {
-	struct replica *to = f->to->replica;
 	int said = FILL_OK;
 	bool suspect = false, busy = false;
 	/* Without a seal it may have missed a revert. Then a stray can hold a block of today's volume that its own later layers hide. */
@@ -698,7 +699,7 @@ static int strays_delete(struct filling *f)
 			continue;
 		if (f->renames != f->m->renames)
 			return FILL_AGAIN; /* a new snapshot may have that id by now */
-		said = fill_to_said(f, stray_delete(to, &f->here[i].id, &busy));
+		said = fill_to_said(f, stray_delete(f->to, &f->here[i].id, &busy));
 	}
 	if (said == FILL_OK && suspect) {
 		f->to->suspect_id = busy ? f->to->suspect_id : (struct uuid){0};

@@ -140,6 +140,7 @@ struct copy {
 	} rebuild;
 	/* This snapshot, and what is above it, is not what the others have: it is filled anew from there. Nil: none is known. */
 	struct uuid suspect_id;
+	struct uuid stray_id; /* the layer that its rebuild is deleting; nil: none */
 	/* Of the present scrub: the lowest snapshot that it cannot read, or has wrong (nil: none); and whether it was right wherever members were
 	 * compared. */
 	struct uuid odd_id;

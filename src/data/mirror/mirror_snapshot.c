@@ -116,7 +116,9 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 	const int err = r->ops->layer_delete(r, q->layer_id);
 	if (c->is_filling) /* the id is free, so the rebuild must not delete it by its old list */
 		c->m->renames++;
-	return err;
+	/* Calls take effect in any order, so the rebuild's own deletion could still hit a new snapshot with that id. */
+	const bool is_pending = !uuid_is_nil(&c->stray_id) && uuid_equal(&c->stray_id, q->layer_id);
+	return !err && is_pending ? OXE_BUSY : err;
 }
 
 /* A copy that is just read from there has to finish first. */

@@ -5439,6 +5439,23 @@ MIRROR_TEST(2, an_older_snapshot_that_a_rebuild_is_about_to_delete_does_not_coun
 	CHECK_STR(snapshots(w), "s");
 }
 
+MIRROR_TEST(2, a_rebuilds_late_deletion_of_an_older_snapshot_does_not_hit_the_new_one)
+{
+	const struct uuid id = an_id(LAYER);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	w->places[1].next_delete_ns = 500 * NS_PER_MS;
+	w->places[1].away = false;
+	while (w->places[1].next_delete_ns)
+		fiber_sleep(NS_PER_MS);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	snapshot(w, LAYER, "s");
+	waits_for(w, all_are_members);
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "s");
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
