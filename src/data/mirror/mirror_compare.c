@@ -18,7 +18,6 @@ struct comparison {
 	struct filling *f;
 	const struct replica_layer *layer, *below; /* the member's; below NULL: it is the lowest */
 	bool is_known; /* the view says where the copy missed something, and only there; else everywhere */
-	bool may_be_another; /* the copy's was sealed at another time: the id may have been used again */
 	bool differs;
 };
 
@@ -74,12 +73,12 @@ static int window_look(void *ctx, struct fill_window *w)
 }
 
 /* No member can say what is right there. A snapshot that a user made was the same everywhere when it was made, so the copy's own is: that may be all
- * that is left of it. Others may have been sealed while copies differed, and an earlier snapshot with that id has older data. */
+ * that is left of it. Others may have been sealed while copies differed. */
 static int block_believe(void *ctx, struct fill_window *w)
 {
 	struct comparison *c = ctx;
 	(void)w;
-	c->differs |= pool_name_is_system(c->layer->name) || c->may_be_another;
+	c->differs |= pool_name_is_system(c->layer->name);
 	return FILL_OK;
 }
 
@@ -131,14 +130,17 @@ int fill_compare_layers(struct filling *f)
 		struct comparison c = {.f = f,
 				       .layer = &f->there[i],
 				       .below = i ? &f->there[i - 1] : NULL,
-				       .is_known = is_known && !was_filled,
-				       .may_be_another = own->created_wall_ns != f->there[i].created_wall_ns};
+				       .is_known = is_known && !was_filled};
+		/* A snapshot has one time in all copies, so another time shows that its id was used again. */
+		const bool is_another = !pool_name_is_system(c.layer->name) &&
+					own->created_wall_ns != c.layer->created_wall_ns;
 		was_filled |= uuid_equal(&c.layer->id, &e->seal_id);
 		/* No seal is kept above what an interrupted rebuild has copied, so a new snapshot can take the very place of an older one. */
-		const bool is_same = c.is_known || (is_known && !c.may_be_another);
+		const bool is_same = c.is_known || (is_known && !is_another);
 		if ((is_same || f->to->is_compared) && !pool_name_is_system(c.layer->name))
 			continue;
-		c.differs = !pool_name_is_system(own->name) && own->size_bytes != c.layer->size_bytes;
+		c.differs = is_another ||
+			    (!pool_name_is_system(own->name) && own->size_bytes != c.layer->size_bytes);
 		said = layer_compare(&c);
 		if (said == FILL_OK && c.differs)
 			return layer_suspect(f, c.layer);

@@ -5456,6 +5456,24 @@ MIRROR_TEST(2, a_rebuilds_late_deletion_of_an_older_snapshot_does_not_hit_the_ne
 	CHECK_STR(snapshots(w), "s");
 }
 
+MIRROR_TEST(2, an_older_snapshot_of_the_same_id_is_replaced_although_its_data_is_equal)
+{
+	const struct uuid id = an_id(LAYER);
+	w->absent_max_ns = NS_PER_S;
+	mirror_again(w);
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	fiber_sleep(10 * NS_PER_S);
+	snapshot(w, LAYER, "s");
+	comes_back(w, 1);
+	struct snapshot_info a, b;
+	CHECK_OK(layer_get_any(w->places[0].pool, &id, &a));
+	CHECK_OK(layer_get_any(w->places[1].pool, &id, &b));
+	CHECK_EQ(a.created_wall_ns, b.created_wall_ns);
+}
+
 MIRROR_TEST(2, a_salvage_right_after_a_start_waits_for_the_member_that_is_being_opened)
 {
 	goes_away(w, 1);
