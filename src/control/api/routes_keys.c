@@ -7,8 +7,6 @@
 #include "control/record/record.h"
 #include "control/volume/target_secrets.h"
 
-#include <stdio.h>
-
 #define VOLUMES_NAMED_MAX 10u
 #define KEYS_SHOWN_MAX	  256u
 #define LOOK_NS		  (250 * NS_PER_MS)
@@ -454,44 +452,22 @@ static struct cluster_keys *cluster_keys_gather_settled(struct api *api)
 	}
 }
 
-static bool target_is_rotated(const struct meta_entry *stored, const struct js *keys)
+/* Clears is_complete in a rotation's result, unless this target's secrets are under a current key. */
+static void stored_target_check(void *result, const struct meta_entry *stored)
 {
 	char ignored[100];
 	struct js *record;
 	if (js_parse(stored->value, stored->value_len_bytes, &record, ignored, sizeof(ignored)))
-		return true; /* no key opens it */
+		return; /* no key opens it */
 	const uint64_t id = target_secrets_key_id(record);
 	js_free(record);
+	const struct js *keys = js_get(result, "keys");
+	bool is_rotated = !id;
 	for (size_t i = 0; i < js_length(keys); i++)
-		if (reported_id(js_at(keys, i)) == id)
-			return document_is(js_at(keys, i), "state", "current");
-	return !id;
-}
-
-/* Asks the metastore itself, because a node notices a restore only after a moment, and no replica has a copy of a target's secrets. Suspends. */
-static int stored_targets_check(struct node *n, const struct js *keys, bool *are_rotated,
-				struct node_why *why)
-{
-	char prefix[FACT_KEY_SIZE], after[META_KEY_MAX_BYTES + 1] = "";
-	struct meta_list page;
-	document_key(prefix, DOCUMENT_TARGET, "");
-	*are_rotated = true;
-	for (bool has_more = true; has_more; meta_list_free(&page)) {
-		struct meta *m = node_meta_enter(n);
-		if (!m)
-			return node_meta_away(n, why);
-		int err = meta_range(
-			m, &(struct meta_range){.prefix = prefix, .after = *after ? after : NULL}, &page);
-		node_meta_leave(n, err);
-		if (err)
-			return node_meta_away(n, why);
-		for (size_t i = 0; i < page.count; i++) {
-			*are_rotated &= target_is_rotated(&page.entries[i], keys);
-			snprintf(after, sizeof(after), "%s", page.entries[i].key);
-		}
-		has_more = page.more;
-	}
-	return 0;
+		is_rotated |=
+			reported_id(js_at(keys, i)) == id && document_is(js_at(keys, i), "state", "current");
+	if (!is_rotated)
+		js_set_bool(result, "is_complete", false);
 }
 
 int master_keys_rotate_post(struct call *c)
@@ -518,9 +494,11 @@ int master_keys_rotate_post(struct call *c)
 				continue;
 		}
 		if (!err && js_true(js_get(c->result, "is_complete"))) {
-			bool are_rotated;
-			err = stored_targets_check(n, js_get(c->result, "keys"), &are_rotated, &c->why);
-			js_set_bool(c->result, "is_complete", !err && are_rotated);
+			/* A node notices a restore only after a moment, and no replica has a copy of a target's secrets. */
+			char prefix[FACT_KEY_SIZE];
+			document_key(prefix, DOCUMENT_TARGET, "");
+			if (node_meta_walk(n, prefix, 0, stored_target_check, c->result))
+				err = node_meta_away(n, &c->why);
 			is_requested = false; /* a restore may have undone the request too */
 		}
 		if (err || js_true(js_get(c->result, "is_complete")) ||

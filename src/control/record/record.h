@@ -56,6 +56,9 @@ int node_facts_catch_up(struct node *n);
 bool node_facts_have_news(struct node *n);
 /* The same. Returns whether the table is known to have every record that the metastore held at the call. It may still have deleted ones. */
 bool node_facts_are_current(struct node *n);
+/* Reads the records under a prefix from the metastore itself, at that revision or (0) the latest. Suspends. */
+OX_CHECKED int node_meta_walk(struct node *n, const char *prefix, uint64_t revision,
+			      void (*fn)(void *ctx, const struct meta_entry *entry), void *ctx);
 bool node_is_stopping(const struct node *n);
 /* How long after the sign of a node has gone its volumes are served by others. */
 uint64_t node_silence_ns(const struct node *n);

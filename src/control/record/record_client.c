@@ -286,34 +286,46 @@ int node_facts_catch_up(struct node *n)
 	return catch_up(n, &revision);
 }
 
-bool node_facts_are_current(struct node *n)
+int node_meta_walk(struct node *n, const char *prefix, uint64_t revision,
+		   void (*fn)(void *ctx, const struct meta_entry *entry), void *ctx)
 {
 	char after[META_KEY_MAX_BYTES + 1] = "";
+	for (bool more = true; more;) {
+		const struct meta_range range = {
+			.prefix = prefix, .after = *after ? after : NULL, .revision = revision};
+		struct meta_list page = {0};
+		struct meta *m = node_meta_enter(n);
+		if (!m)
+			return OXE_NOTREADY;
+		int err = meta_range(m, &range, &page);
+		node_meta_leave(n, err);
+		if (err)
+			return err;
+		for (size_t i = 0; i < page.count; i++)
+			fn(ctx, &page.entries[i]);
+		if (page.count)
+			snprintf(after, sizeof(after), "%s", page.entries[page.count - 1].key);
+		more = page.more;
+		meta_list_free(&page);
+	}
+	return 0;
+}
+
+static void revision_note(void *ctx, const struct meta_entry *entry)
+{
+	uint64_t *latest = ctx;
+	*latest = u64_max(*latest, entry->mod_revision);
+}
+
+bool node_facts_are_current(struct node *n)
+{
 	uint64_t revision, latest = 0;
 	if (catch_up(n, &revision))
 		return false;
 	if (n->meta->revision >= revision)
 		return true;
 	/* Other users of the same etcd raise its revision too, so only the records tell whether the table is behind. */
-	for (bool more = true; more;) {
-		const struct meta_range range = {
-			.prefix = "", .after = *after ? after : NULL, .revision = revision};
-		struct meta_list page = {0};
-		struct meta *m = node_meta_enter(n);
-		if (!m)
-			return false;
-		int err = meta_range(m, &range, &page);
-		node_meta_leave(n, err);
-		if (err)
-			return false;
-		for (size_t i = 0; i < page.count; i++)
-			latest = u64_max(latest, page.entries[i].mod_revision);
-		if (page.count)
-			snprintf(after, sizeof(after), "%s", page.entries[page.count - 1].key);
-		more = page.more;
-		meta_list_free(&page);
-	}
-	return n->meta->revision >= latest;
+	return node_meta_walk(n, "", revision, revision_note, &latest) == 0 && n->meta->revision >= latest;
 }
 
 bool node_facts_have_news(struct node *n)
