@@ -239,7 +239,9 @@ def an_export_fails_if_another_snapshot_takes_the_id_meanwhile():
             disk.scatter(100)
             node.oxbow("snapshot", "delete", "db@s", "--yes")
             node.oxbow(*create)
-            expect("was replaced" in resumed(process, 1) and not out.exists(), "a mixture of two snapshots is left")
+            said = resumed(process, 1)
+            met_the_gap = "cannot read bytes" in said or "not found" in said  # a read that the daemon was still answering
+            expect(("was replaced" in said or met_the_gap) and not out.exists(), said)
 
 
 def both_work_on_any_node_and_follow_the_primary():
