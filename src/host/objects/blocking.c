@@ -14,6 +14,8 @@ struct blocking_pool {
 	char *url;
 	unsigned handles, threads, idle_threads, queued;
 	uint64_t finished;
+	/* IDLE_S after a task last needed every thread. They take turns, so a time for each would let a trickle of tasks keep them all. */
+	struct timespec idle_end;
 	struct list queue;
 	pthread_cond_t work;
 };
@@ -108,9 +110,7 @@ static void *thread_main(void *arg)
 	host_thread_demote(); /* it copies, hashes and encrypts whole packs */
 	pthread_mutex_lock(&pools_lock);
 	for (;;) {
-		struct timespec deadline;
-		clock_gettime(CLOCK_MONOTONIC, &deadline);
-		deadline.tv_sec += IDLE_S;
+		const struct timespec deadline = pool->idle_end;
 		while (list_empty(&pool->queue) &&
 		       pthread_cond_clockwait(&pool->work, &pools_lock, CLOCK_MONOTONIC, &deadline) == 0)
 			continue;
@@ -187,6 +187,10 @@ int blocking_run(struct blocking_pool *pool, struct objects *store, struct block
 	list_add_tail(&pool->queue, &task->link);
 	if (++pool->queued > pool->idle_threads && pool->threads < BLOCKING_THREADS_MAX)
 		thread_start(pool);
+	if (pool->queued >= pool->idle_threads) {
+		clock_gettime(CLOCK_MONOTONIC, &pool->idle_end);
+		pool->idle_end.tv_sec += IDLE_S;
+	}
 	pthread_cond_signal(&pool->work);
 	pthread_mutex_unlock(&pools_lock);
 

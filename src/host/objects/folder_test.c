@@ -170,6 +170,52 @@ static void entry_wait(void *arg)
 	sem_wait(&entered);
 }
 
+static size_t threads_count(void)
+{
+	struct stat status;
+	CHECK_EQ(stat("/proc/self/task", &status), 0);
+	return status.st_nlink - 2;
+}
+
+static void burst_writer(void *store)
+{
+	CHECK_OK(objects_put(store, "a", "x", 1, NULL));
+	group_done(&writers);
+}
+
+static void burst_then_trickle(void)
+{
+	enum { BURST = 16 };
+	struct objects *store = store_open("t", true, 0);
+	CHECK_OK(objects_put(store, "a", "x", 1, &why));
+	sem_init(&entered, 0, 0);
+	sem_init(&released, 0, 0);
+	is_hung = true;
+	group_init(&writers);
+	group_add(&writers, BURST);
+	for (unsigned i = 0; i < BURST; i++) {
+		fiber_spawn(rt_current(), "writer", burst_writer, store);
+		rt_offload(entry_wait, NULL);
+	}
+	const size_t peak = threads_count();
+	is_hung = false;
+	for (unsigned i = 0; i < BURST; i++)
+		sem_post(&released);
+	group_wait(&writers);
+	for (unsigned calls = 0; threads_count() > peak - BURST / 2; calls++) {
+		uint64_t size_bytes;
+		CHECK(calls < 600);
+		CHECK_OK(objects_stat(store, "a", &size_bytes, &why));
+		fiber_sleep(50 * NS_PER_MS);
+	}
+	objects_close(store);
+}
+
+TEST(a_trickle_of_calls_does_not_keep_the_threads_of_a_burst)
+{
+	run(burst_then_trickle);
+}
+
 static void hung(void)
 {
 	struct objects *store = store_open("t", true, 0), *impatient = store_open("t", true, 20 * NS_PER_MS),
