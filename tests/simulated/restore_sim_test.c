@@ -341,6 +341,70 @@ TEST(a_standby_does_not_take_a_new_backup_for_the_deleted_one_that_had_its_id)
 
 /* ---- ids that are used again ---- */
 
+/* In the variant, the marker was taken for a third backup. */
+static void resumed_restore_plot(void)
+{
+	static const char restore[] = "/v1/backups/src@b0/restore", slow[] = "\"limit_bytes_per_s\":100000";
+	story_begin();
+	for (uint32_t v = 0; v < VERSIONS; v++) {
+		story.versions[v].block_count = 1000;
+		content_set(&story.versions[v], 0, 1000, v + 1);
+	}
+	backup_make(0);
+	job_expire("/v1/jobs/" ID(3));
+	if (scenario.variant) {
+		backup_make(2);
+		must("POST", "/v1/backups/src@b2/restore", "{\"name\":\"v\",\"job_id\":\"" ID(7) "\",%s,%s}",
+		     slow, placement());
+		must("DELETE", "/v1/jobs/" ID(7), "%s", "");
+		AWAIT(call(w.machines, "POST", "/v1/volumes/v/restore",
+			   "{\"backup\":\"src@b0\",\"job_id\":\"" JOB "\",%s}", slow) /
+			      100 ==
+		      2);
+	} else {
+		must("POST", restore, "{" NEW ",%s,%s}", slow, placement());
+	}
+	fiber_sleep(25 * NS_PER_S);
+	must("DELETE", "/v1/jobs/" JOB, "%s", "");
+	AWAIT(call(w.machines, "DELETE", "/v1/backups/src@b0", "%s", "") / 100 == 2);
+	content_write("src", &story.versions[1]);
+	must("POST", "/v1/volumes/src/backups", "{\"name\":\"b0\",\"id\":\"" ID(3) "\"}");
+	job_await_done(ID(3));
+	if (!scenario.variant) {
+		EXPECT(call(w.machines, "POST", restore, "{\"name\":\"v\",%s}", placement()) == 409);
+		EXPECT(strstr(scenario.reply, "part of another backup"));
+		must("DELETE", "/v1/volumes/v", "%s", "");
+	}
+	must("POST", restore, "{\"name\":\"v\",\"job_id\":\"" ID(6) "\",%s}", placement());
+	job_await_done(ID(6));
+	EXPECT(export_holds("v", &story.versions[1]));
+}
+
+TEST(a_restore_does_not_resume_from_a_new_backup_that_has_the_id_of_its_own)
+{
+	scenario_play(resumed_restore_plot, 2);
+}
+
+static void replaced_volume_plot(void)
+{
+	static const char restore[] = "/v1/backups/src@b0/restore",
+			  volume[] = "\"name\":\"v\",\"id\":\"" ID(1) "\"";
+	story_begin();
+	backup_make(0);
+	must("POST", restore, "{" NEW ",%s}", placement());
+	job_await_done(JOB);
+	EXPECT(call(w.machines, "POST", restore, "{%s,%s}", volume, placement()) == 200);
+	must("DELETE", VOLUME, "%s", "");
+	fiber_sleep(5 * NS_PER_S);
+	volume_make(POOL_BLOCK_BYTES);
+	EXPECT(call(w.machines, "POST", restore, "{%s,%s}", volume, placement()) == 409);
+}
+
+TEST(an_empty_volume_does_not_count_as_restored_because_a_deleted_one_with_its_id_was)
+{
+	scenario_play(replaced_volume_plot, 1);
+}
+
 /* The former primary has no replica, and its connections to the other pools stay open. */
 static void reused_volume_id_plot(void)
 {

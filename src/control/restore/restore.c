@@ -201,6 +201,7 @@ static struct job job_for(const struct restore_request *request, const struct so
 	memcpy(job.target, source->target, sizeof(job.target));
 	js_set_text(job.spec, "backup", backup);
 	js_set_uuid(job.spec, "source_volume_id", &info->volume_id);
+	js_set_u64(job.spec, "volume_created_ms", io->created_wall_ns / NS_PER_MS);
 	if (source->newer_has_vanished)
 		js_set_bool(job.spec, "newer_has_vanished", true);
 	else if (info->is_log_damaged && !strchr(request->backup, '@'))
@@ -209,6 +210,7 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_u64(job.spec, "interval_s", u64_or(request->interval_s, STANDBY_INTERVAL_S));
 	} else {
 		js_set_uuid(job.spec, "backup_id", &info->id);
+		js_set_u64(job.spec, "backup_created_ms", info->created_wall_ns / NS_PER_MS);
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	}
 	if (request->takes_settings) {
@@ -299,7 +301,7 @@ static int empty_volume_open(struct restores *r, const struct restore_volume *vo
 
 /* It gets its name only after its marker and its settings, so no crash leaves an empty volume that looks restored. */
 int restore_volume_create(struct restores *r, const struct restore_volume *volume, enum incomplete_kind kind,
-			  const struct uuid *source_id, struct volume_io *io, struct node_why *why)
+			  const struct backup_info *backup, struct volume_io *io, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct node_why ignored;
@@ -308,7 +310,8 @@ int restore_volume_create(struct restores *r, const struct restore_volume *volum
 		return err;
 	struct node_volume *v = mem_alloc(sizeof(*v));
 	uuid_format(&io->id, id);
-	err = volume_io_mark(io, kind, source_id, why);
+	err = backup ? volume_io_mark_dated(io, kind, &backup->id, backup->created_wall_ns, why)
+		     : volume_io_mark(io, kind, &(struct uuid){0}, why);
 	if (!err && io->size_bytes < volume->spec.size_bytes) { /* a repeated request found a later backup */
 		err = volume_io_grow(io, volume->spec.size_bytes);
 		err = err ? restore_volume_failed(io, err, why) : 0;
@@ -350,7 +353,7 @@ static int volume_create_marked(struct restores *r, const struct restore_request
 		return why_set(why, OXE_INVAL,
 			       "the volume must be at least as large as the backup, which is %s",
 			       size_format(source->info.size_bytes, size));
-	return restore_volume_create(r, &sized, modes[request->mode].marker, &source->info.id, io, why);
+	return restore_volume_create(r, &sized, modes[request->mode].marker, &source->info, io, why);
 }
 
 int restore_earlier_volume_open(struct restores *r, const struct restore_volume *volume, struct volume_io *io,
@@ -402,6 +405,24 @@ static int repeat_encryption_check(struct restores *r, const struct restore_volu
 	return err;
 }
 
+/* Before a new job. What the volume holds may be of a deleted backup with this one's id. In doubt a full restore starts again. */
+static int resume_prepare(struct volume_io *io, const struct backup_info *backup, struct node_why *why)
+{
+	const enum marker_date date = volume_io_date_compare(io, &backup->id, backup->created_wall_ns);
+	if (date == MARKER_DATE_OTHER) {
+		why_set(why, OXE_EXISTS,
+			"volume \"%s\" holds part of another backup, which had the same id as this one",
+			io->name);
+		why_hint(why, "restore under another name, or delete it first: oxbow volume delete %s",
+			 io->name);
+		return OXE_EXISTS;
+	}
+	if (date == MARKER_DATE_SAME || io->marker.kind != INCOMPLETE_RESTORE || !io->marker.done_bytes)
+		return 0;
+	int err = volume_io_checkpoint(io, 0);
+	return err ? restore_volume_failed(io, err, why) : 0;
+}
+
 static int new_locked(struct restores *r, const struct restore_request *request,
 		      const struct restore_volume *volume, const struct source *source, bool *created,
 		      struct job *out, struct node_why *why)
@@ -437,6 +458,8 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 		return OXE_EXISTS;
 	}
 	err = repeat_encryption_check(r, volume, &source->info, &io.id, why);
+	if (!err && request->mode != RESTORE_STANDBY)
+		err = resume_prepare(&io, &source->info, why);
 	if (err)
 		return err;
 	struct job job = job_for(request, source, &io);
@@ -460,13 +483,17 @@ static bool source_is(const struct js *spec, const char *ref)
 struct finished_search {
 	const struct restore_request *request;
 	struct uuid volume_id, job_id;
+	uint64_t volume_created_ms;
 	char target[POOL_NAME_MAX + 1]; /* "": any */
 };
 
 static bool finished_consider(void *ctx, const struct job *job)
 {
 	struct finished_search *s = ctx;
+	const uint64_t created_ms =
+		document_u64(job->spec, "volume_created_ms"); /* none from release 0.2.0 */
 	if (uuid_equal(&job->volume_id, &s->volume_id) && !job->error &&
+	    (!created_ms || created_ms == s->volume_created_ms) &&
 	    strcmp(job->kind, modes[s->request->mode].job) == 0 &&
 	    (!*s->target || strcmp(job->target, s->target) == 0) && source_is(job->spec, s->request->backup))
 		s->job_id = job->id;
@@ -483,6 +510,7 @@ static bool finished_find(struct restores *r, const struct restore_request *requ
 	if (volume_io_open(r->node, &spec->id, &io, &ignored) || volume_io_is_marked(&io) ||
 	    strcmp(io.name, spec->name) != 0)
 		return false;
+	s.volume_created_ms = io.created_wall_ns / NS_PER_MS;
 	if (request->target && *request->target &&
 	    backup_target_resolve(r->backups, request->target, s.target, &ignored))
 		snprintf(s.target, sizeof(s.target), "%s", request->target);
@@ -585,6 +613,8 @@ static int into_locked(struct restores *r, const struct restore_request *request
 			      io.name);
 		why_hint(why, "resume that (see 'oxbow volume why %s'), or delete the volume", io.name);
 	}
+	if (!err)
+		err = resume_prepare(&io, &source->info, why);
 	/* What an unfinished restore left is not worth keeping, and the snapshot from before that is still there. */
 	if (!err && !volume_io_is_marked(&io))
 		err = safety_snapshot_take(r, &io, &request->job_id, safety, why);

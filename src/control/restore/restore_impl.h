@@ -38,9 +38,9 @@ bool restore_job_find(struct restores *r, const struct uuid *volume_id, struct j
 /* With r->lock. The volume that an earlier attempt left under that id or name. OXE_NOENT: there is none. */
 OX_CHECKED int restore_earlier_volume_open(struct restores *r, const struct restore_volume *volume,
 					   struct volume_io *io, struct node_why *why);
-/* With r->lock. A new volume with a marker. */
+/* With r->lock. A new volume with a marker. `backup` may be NULL. */
 OX_CHECKED int restore_volume_create(struct restores *r, const struct restore_volume *volume,
-				     enum incomplete_kind kind, const struct uuid *source_id,
+				     enum incomplete_kind kind, const struct backup_info *backup,
 				     struct volume_io *io, struct node_why *why);
 
 /* ---- restore_instant.c, transfer.c ---- */
@@ -54,6 +54,9 @@ int export_finish(void *restores, struct job_run *run, struct node_why *why);
 int restore_run(void *restores, struct job_run *run, struct node_why *why);
 int revert_run(void *restores, struct job_run *run, struct node_why *why);
 
+/* Opens the job's backup. OXE_NOENT also if another backup has its id by now. */
+OX_CHECKED int restore_image_open(struct job_run *run, struct target *target, struct image **out,
+				  struct objects_why *cause);
 /* A target's error as a job's. */
 int restore_target_failed(struct job_run *run, int err, const struct objects_why *cause,
 			  struct node_why *why);

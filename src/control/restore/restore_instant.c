@@ -138,9 +138,6 @@ static int source_data_find(void *ctx, uint64_t offset_bytes, uint64_t len_bytes
 
 static int source_open(struct instant_job *j, struct node_why *why)
 {
-	const struct js *spec = job_of(j->run)->spec;
-	const struct uuid backup_id = document_uuid(spec, "backup_id"),
-			  volume_id = document_uuid(spec, "source_volume_id");
 	struct objects_why cause = {""};
 	int err = backup_target_open(j->r->backups, job_of(j->run)->target, j->run, &j->target, why);
 	if (err)
@@ -148,7 +145,7 @@ static int source_open(struct instant_job *j, struct node_why *why)
 	struct restore_call call;
 	err = restore_call_begin(&j->reader, OPENING_BYTES, &call);
 	if (!err)
-		err = target_image_open(j->target->target, &volume_id, &backup_id, &j->image, &cause);
+		err = restore_image_open(j->run, j->target->target, &j->image, &cause);
 	if (!err) {
 		restore_reader_used(&j->reader, j->image);
 		/* The target's error may have kept that damage from being recorded, and the fetch is past it. */

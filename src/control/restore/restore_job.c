@@ -8,6 +8,22 @@
 
 /* ---- the target ---- */
 
+int restore_image_open(struct job_run *run, struct target *target, struct image **out,
+		       struct objects_why *cause)
+{
+	const struct js *spec = job_of(run)->spec;
+	const struct uuid backup_id = document_uuid(spec, "backup_id"),
+			  volume_id = document_uuid(spec, "source_volume_id");
+	const uint64_t created_ms = document_u64(spec, "backup_created_ms"); /* none from release 0.2.0 */
+	int err = target_image_open(target, &volume_id, &backup_id, out, cause);
+	if (err || !created_ms || created_ms == (*out)->info.created_wall_ns / NS_PER_MS)
+		return err;
+	image_close(*out);
+	*out = NULL;
+	*cause = (struct objects_why){"the backup was deleted, and another one has its id"};
+	return OXE_NOENT;
+}
+
 int restore_target_failed(struct job_run *run, int err, const struct objects_why *cause, struct node_why *why)
 {
 	int stopped = err ? job_check(run, why) : 0;
@@ -142,8 +158,7 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 {
 	struct restores *r = restores;
 	const struct js *spec = job_of(run)->spec;
-	const struct uuid backup_id = document_uuid(spec, "backup_id"),
-			  volume_id = document_uuid(spec, "source_volume_id");
+	const struct uuid backup_id = document_uuid(spec, "backup_id");
 	struct restore_source source = {.skips_damage = js_true(js_get(spec, "skip_damaged"))};
 	struct backup_target *target = NULL;
 	struct objects_why cause;
@@ -157,8 +172,7 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 	err = backup_target_open(r->backups, job_of(run)->target, run, &target, why);
 	if (!err)
 		err = restore_target_failed(
-			run, target_image_open(target->target, &volume_id, &backup_id, &source.image, &cause),
-			&cause, why);
+			run, restore_image_open(run, target->target, &source.image, &cause), &cause, why);
 	if (!err)
 		err = restore_copy(run, &io, &source, NULL, why);
 	if (source.image)

@@ -37,7 +37,7 @@ int import_begin(struct restores *r, const struct restore_volume *volume, bool *
 	int err = restore_earlier_volume_open(r, volume, &io, why);
 	*created = err == OXE_NOENT;
 	if (*created)
-		err = restore_volume_create(r, volume, INCOMPLETE_IMPORT, &(struct uuid){0}, &io, why);
+		err = restore_volume_create(r, volume, INCOMPLETE_IMPORT, NULL, &io, why);
 	fmutex_unlock(&r->lock);
 	if (err || (io.marker.kind == INCOMPLETE_IMPORT && uuid_equal(&io.id, &volume->spec.id)))
 		return err;

@@ -1,12 +1,18 @@
 /* volume_io.c: see volume_io.h. */
 #include "control/volume/volume_io.h"
 
+#include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "data/export/engine_encryption.h"
 
 /* Ends the id of a marker that holds a whole content. The marker of a new volume does not, nor one that is taken again after a salvage. */
 static const uint8_t undoable_tag[] = {'u', 'n', 'd', 'o'};
 #define UNDOABLE_TAG_AT (sizeof(struct uuid) - sizeof(undoable_tag))
+
+/* Ends the id of a dated marker. It is not in the name, so that release 0.2.0 can go on with the restore. */
+struct date_tag {
+	le32 time, source;
+};
 
 /* The volume for the length of one call: its engine, or its pool and a handle. */
 struct entered {
@@ -80,6 +86,7 @@ int volume_io_open(struct node *n, const struct uuid *volume_id, struct volume_i
 	if (!ref.ops->is_cluster_wide) {
 		out->pool_id = ref.local.p->id;
 		out->history = ref.local.p->opens;
+		out->created_wall_ns = ref.local.volume.created_wall_ns;
 		out->size_bytes = ref.local.volume.size_bytes;
 		out->lba_bytes = ref.local.volume.lba_bytes;
 		(void)engines_incomplete_get(n->options.engines, &out->id, &out->marker);
@@ -89,6 +96,7 @@ int volume_io_open(struct node *n, const struct uuid *volume_id, struct volume_i
 	if (err)
 		return err;
 	out->history = mirror_history(v->mirror);
+	out->created_wall_ns = v->key.created_wall_ns;
 	out->size_bytes = mirror_size_bytes(v->mirror);
 	out->lba_bytes = mirror_lba_bytes(v->mirror);
 	if (engines_incomplete_get(n->options.engines, &out->id, &out->marker))
@@ -176,7 +184,7 @@ static int marker_create(struct volume_io *io, const struct incomplete *next, st
 }
 
 static int mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
-		bool is_undoable, struct node_why *why)
+		const void *tag, size_t tag_bytes, struct node_why *why)
 {
 	struct incomplete next = {
 		.kind = kind, .source_id = *source_id, .snapshot_id = io->marker.snapshot_id};
@@ -187,22 +195,47 @@ static int mark(struct volume_io *io, enum incomplete_kind kind, const struct uu
 		return mirrored_engine_said(why, marker_rename(io, &next), io->name, "rename a snapshot of");
 	int err = uuid_is_nil(&io->pool_id) ? volume_io_versions_check(io->node, why) : 0;
 	next.snapshot_id = rt_random_uuid(io->node->options.rt);
-	if (is_undoable)
-		memcpy(next.snapshot_id.b + UNDOABLE_TAG_AT, undoable_tag, sizeof(undoable_tag));
+	if (tag)
+		memcpy(next.snapshot_id.b + sizeof(struct uuid) - tag_bytes, tag, tag_bytes);
 	return err ? err : marker_create(io, &next, why);
 }
 
 int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
 		   struct node_why *why)
 {
-	return mark(io, kind, source_id, false, why);
+	return mark(io, kind, source_id, NULL, 0, why);
 }
 
 int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
 			    struct node_why *why)
 {
 	assert(kind == INCOMPLETE_RESTORE || kind == INCOMPLETE_REVERT); /* no client writes meanwhile */
-	return mark(io, kind, source_id, true, why);
+	return mark(io, kind, source_id, undoable_tag, sizeof(undoable_tag), why);
+}
+
+/* The top bit keeps it from ending as undoable_tag does. */
+static struct date_tag date_tag_of(const struct uuid *source_id, uint64_t wall_ns)
+{
+	return (struct date_tag){le32_of((uint32_t)hash_u64(wall_ns)),
+				 le32_of((uint32_t)uuid_hash(source_id) | 1u << 31)};
+}
+
+int volume_io_mark_dated(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
+			 uint64_t source_wall_ns, struct node_why *why)
+{
+	const struct date_tag tag = date_tag_of(source_id, source_wall_ns);
+	return mark(io, kind, source_id, &tag, sizeof(tag), why);
+}
+
+enum marker_date volume_io_date_compare(const struct volume_io *io, const struct uuid *source_id,
+					uint64_t source_wall_ns)
+{
+	const struct date_tag wanted = date_tag_of(source_id, source_wall_ns);
+	struct date_tag own;
+	memcpy(&own, io->marker.snapshot_id.b + sizeof(struct uuid) - sizeof(own), sizeof(own));
+	if (le32_get(own.source) != le32_get(wanted.source))
+		return MARKER_DATE_UNKNOWN;
+	return le32_get(own.time) == le32_get(wanted.time) ? MARKER_DATE_SAME : MARKER_DATE_OTHER;
 }
 
 bool volume_io_can_undo(const struct incomplete *marker)

@@ -15,7 +15,7 @@ struct volume_io {
 	struct node *node;
 	struct uuid id, pool_id; /* pool_id nil: it is replicated */
 	char name[POOL_NAME_MAX + 1];
-	uint64_t size_bytes, history;
+	uint64_t size_bytes, history, created_wall_ns;
 	uint32_t lba_bytes;
 	struct incomplete marker; /* snapshot_id nil: it has none */
 };
@@ -36,6 +36,14 @@ OX_CHECKED int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, c
 /* The same for a volume whose content is worth going back to. If this takes the marker, the marker says so in its id. */
 OX_CHECKED int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind,
 				       const struct uuid *source_id, struct node_why *why);
+/* The same for a new volume. If this takes the marker, the marker's id has the source's time, because a deleted source's id can be used again. */
+OX_CHECKED int volume_io_mark_dated(struct volume_io *io, enum incomplete_kind kind,
+				    const struct uuid *source_id, uint64_t source_wall_ns,
+				    struct node_why *why);
+/* Unknown if the marker was taken without a time, or for another source. Does not suspend. */
+enum marker_date { MARKER_DATE_UNKNOWN, MARKER_DATE_SAME, MARKER_DATE_OTHER };
+enum marker_date volume_io_date_compare(const struct volume_io *io, const struct uuid *source_id,
+					uint64_t source_wall_ns);
 /* The marker holds the whole content from before the change (V21). Neither suspends. */
 bool volume_io_can_undo(const struct incomplete *marker);
 void volume_io_undoable_list(struct node *n, struct id_list *volume_ids); /* of those served here */
