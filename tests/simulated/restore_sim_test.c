@@ -372,7 +372,7 @@ static void resumed_restore_plot(void)
 	job_await_done(ID(3));
 	if (!scenario.variant) {
 		EXPECT(call(w.machines, "POST", restore, "{\"name\":\"v\",%s}", placement()) == 409);
-		EXPECT(strstr(scenario.reply, "part of another backup"));
+		EXPECT(strstr(scenario.reply, "from another backup"));
 		must("DELETE", "/v1/volumes/v", "%s", "");
 	}
 	must("POST", restore, "{\"name\":\"v\",\"job_id\":\"" ID(6) "\",%s}", placement());
@@ -398,6 +398,8 @@ static void replaced_volume_plot(void)
 	fiber_sleep(5 * NS_PER_S);
 	volume_make(POOL_BLOCK_BYTES);
 	EXPECT(call(w.machines, "POST", restore, "{%s,%s}", volume, placement()) == 409);
+	machines_for_each (m)
+		AWAIT(call(m, "POST", restore, "{" NEW ",%s}", placement()) == 409);
 }
 
 TEST(an_empty_volume_does_not_count_as_restored_because_a_deleted_one_with_its_id_was)

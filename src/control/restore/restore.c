@@ -80,15 +80,32 @@ static bool active_job_find(struct restores *r, const struct uuid *volume_id, st
 	return false;
 }
 
+/* Another volume has the id of the job's by now. Reverts, and jobs of release 0.2.0, do not say. */
+static bool volume_was_replaced(const struct job *job, uint64_t created_wall_ns)
+{
+	const uint64_t created_ms = document_u64(job->spec, "volume_created_ms");
+	return created_ms && created_ms != created_wall_ns / NS_PER_MS;
+}
+
 /* A request that was answered before gets its job again, even if the volume is complete by now. OXE_NOENT: it is a new one. */
 static int repeat_find(struct restores *r, const struct uuid *job_id, const char *kind, struct job *out,
 		       struct node_why *why)
 {
+	struct node_why ignored;
+	struct volume_io io;
 	*out = (struct job){0};
 	int err = jobs_get(r->jobs, job_id, out, why);
-	if (err || strcmp(out->kind, kind) == 0)
+	if (err)
 		return err;
-	why_set(why, OXE_EXISTS, "this id belongs to a %s job", out->kind);
+	const struct facts *facts = node_facts(r->node);
+	const struct fact_volume *f = facts ? facts_volume(facts, &out->volume_id) : NULL;
+	const bool is_outlived = f ? volume_was_replaced(out, f->created_wall_ns)
+				   : volume_io_open(r->node, &out->volume_id, &io, &ignored) == 0 &&
+						 volume_was_replaced(out, io.created_wall_ns);
+	if (!is_outlived && strcmp(out->kind, kind) == 0)
+		return 0;
+	why_set(why, OXE_EXISTS, "this id belongs to a %s job%s", out->kind,
+		is_outlived ? " of a volume that was deleted" : "");
 	why_hint(why, "use a new id");
 	job_clear(out);
 	return OXE_EXISTS;
@@ -405,19 +422,21 @@ static int repeat_encryption_check(struct restores *r, const struct restore_volu
 	return err;
 }
 
-/* Before a new job. What the volume holds may be of a deleted backup with this one's id. In doubt a full restore starts again. */
+static int date_check(const struct volume_io *io, const struct backup_info *backup, struct node_why *why)
+{
+	if (volume_io_date_compare(io, &backup->id, backup->created_wall_ns) != MARKER_DATE_OTHER)
+		return 0;
+	why_set(why, OXE_EXISTS,
+		"volume \"%s\" was created from another backup, which had the same id as this one", io->name);
+	why_hint(why, "restore under another name, or delete it first: oxbow volume delete %s", io->name);
+	return OXE_EXISTS;
+}
+
+/* Before a new job. A full restore starts again unless the marker proves that its position is of this backup, not of a deleted one with its id. */
 static int resume_prepare(struct volume_io *io, const struct backup_info *backup, struct node_why *why)
 {
-	const enum marker_date date = volume_io_date_compare(io, &backup->id, backup->created_wall_ns);
-	if (date == MARKER_DATE_OTHER) {
-		why_set(why, OXE_EXISTS,
-			"volume \"%s\" holds part of another backup, which had the same id as this one",
-			io->name);
-		why_hint(why, "restore under another name, or delete it first: oxbow volume delete %s",
-			 io->name);
-		return OXE_EXISTS;
-	}
-	if (date == MARKER_DATE_SAME || io->marker.kind != INCOMPLETE_RESTORE || !io->marker.done_bytes)
+	if (io->marker.kind != INCOMPLETE_RESTORE || !io->marker.done_bytes ||
+	    volume_io_date_compare(io, &backup->id, backup->created_wall_ns) == MARKER_DATE_SAME)
 		return 0;
 	int err = volume_io_checkpoint(io, 0);
 	return err ? restore_volume_failed(io, err, why) : 0;
@@ -440,6 +459,9 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 	bool is_ours =
 		volume_io_is_marked(&io) && kind == modes[request->mode].marker &&
 		(request->mode == RESTORE_STANDBY || uuid_equal(&io.marker.source_id, &source->info.id));
+	err = is_ours && kind != INCOMPLETE_STANDBY ? date_check(&io, &source->info, why) : 0;
+	if (err)
+		return err;
 	if (is_ours && active_job_find(r, &io.id, out)) {
 		const struct uuid followed_id = document_uuid(out->spec, "source_volume_id");
 		if (uuid_equal(&followed_id, &source->info.volume_id))
@@ -458,7 +480,7 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 		return OXE_EXISTS;
 	}
 	err = repeat_encryption_check(r, volume, &source->info, &io.id, why);
-	if (!err && request->mode != RESTORE_STANDBY)
+	if (!err)
 		err = resume_prepare(&io, &source->info, why);
 	if (err)
 		return err;
@@ -482,19 +504,16 @@ static bool source_is(const struct js *spec, const char *ref)
 
 struct finished_search {
 	const struct restore_request *request;
-	struct uuid volume_id, job_id;
-	uint64_t volume_created_ms;
+	const struct volume_io *io;
+	struct uuid job_id;
 	char target[POOL_NAME_MAX + 1]; /* "": any */
 };
 
 static bool finished_consider(void *ctx, const struct job *job)
 {
 	struct finished_search *s = ctx;
-	const uint64_t created_ms =
-		document_u64(job->spec, "volume_created_ms"); /* none from release 0.2.0 */
-	if (uuid_equal(&job->volume_id, &s->volume_id) && !job->error &&
-	    (!created_ms || created_ms == s->volume_created_ms) &&
-	    strcmp(job->kind, modes[s->request->mode].job) == 0 &&
+	if (uuid_equal(&job->volume_id, &s->io->id) && !volume_was_replaced(job, s->io->created_wall_ns) &&
+	    !job->error && strcmp(job->kind, modes[s->request->mode].job) == 0 &&
 	    (!*s->target || strcmp(job->target, s->target) == 0) && source_is(job->spec, s->request->backup))
 		s->job_id = job->id;
 	return uuid_is_nil(&s->job_id);
@@ -504,13 +523,12 @@ static bool finished_consider(void *ctx, const struct job *job)
 static bool finished_find(struct restores *r, const struct restore_request *request,
 			  const struct volume_spec *spec, struct job *out)
 {
-	struct finished_search s = {.request = request, .volume_id = spec->id};
 	struct node_why ignored;
 	struct volume_io io;
+	struct finished_search s = {.request = request, .io = &io};
 	if (volume_io_open(r->node, &spec->id, &io, &ignored) || volume_io_is_marked(&io) ||
 	    strcmp(io.name, spec->name) != 0)
 		return false;
-	s.volume_created_ms = io.created_wall_ns / NS_PER_MS;
 	if (request->target && *request->target &&
 	    backup_target_resolve(r->backups, request->target, s.target, &ignored))
 		snprintf(s.target, sizeof(s.target), "%s", request->target);
@@ -613,6 +631,8 @@ static int into_locked(struct restores *r, const struct restore_request *request
 			      io.name);
 		why_hint(why, "resume that (see 'oxbow volume why %s'), or delete the volume", io.name);
 	}
+	if (!err)
+		err = date_check(&io, &source->info, why);
 	if (!err)
 		err = resume_prepare(&io, &source->info, why);
 	/* What an unfinished restore left is not worth keeping, and the snapshot from before that is still there. */

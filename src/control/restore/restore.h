@@ -6,12 +6,12 @@
  * writes only while the marker names its source. So a job that a restored metastore brings back cannot harm a volume that is in use (V16).
  *
  * If the job fails, is cancelled or is lost, a volume that was complete before gets its previous content back (V21). A new volume has none,
- * and stays closed. Any later request takes that over; one for the same source resumes.
+ * and stays closed. A later request for its backup resumes. One for another backup takes it over, unless that has the first one's id.
  *
  *     job kind    spec
- *     restore     {"backup", "backup_id", "source_volume_id", "skip_damaged", "safety_snapshot"}
+ *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot"}
  *     instant-restore   as restore
- *     standby     {"backup", "source_volume_id", "interval_s", "promotion"}
+ *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "promotion"}
  *     revert      {"snapshot", "snapshot_id"}
  *
  * A new volume's job also has the backup's "settings" (its options) and "origin", unless it restores the content only.
