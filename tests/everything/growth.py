@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import subprocess
+import time
 import urllib.parse
 import urllib.request
 
@@ -45,6 +46,7 @@ class Monitor:
     def __init__(self, world):
         self.world, self.folder, self.port = world, pathlib.Path(world.directory, "prometheus"), harness.free_port()
         self.series = collections.defaultdict(list)  # by (kind, whose)
+        self.sampled_s = time.monotonic()
         self.folder.mkdir()
         (self.folder / "token").write_text(world.oxbow("-q", "token", "create", "prometheus", "--role", "read"))
         (self.folder / "ca.pem").write_bytes(pathlib.Path(world.servers[0].data_dir, "etcd/ca.pem").read_bytes())
@@ -91,8 +93,11 @@ class Monitor:
         world.wait(lambda: len(self.by_host("up == 1")) == len(self.hosts()), "scrape of every node")
         world.wait(lambda: not self.alarms(), "end of all alerts")
         started = self.by_host("process_start_time_seconds")
+        round_s, self.sampled_s = time.monotonic() - self.sampled_s, time.monotonic()
         for kind, metric in PROCESS_METRICS.items():
-            found |= {(kind, f"{name} since {started.get(name, 0):.0f}"): value for name, value in self.by_host(metric).items()}
+            # A round ends just after a scheduled backup, while others still hold dozens of descriptors and threads.
+            lowest = self.by_host(f"min_over_time({metric}[{round_s + 1:.0f}s]) or {metric}")
+            found |= {(kind, f"{name} since {started.get(name, 0):.0f}"): value for name, value in lowest.items()}
         status = pathlib.Path(f"/proc/{world.far.process.pid}/statm").read_text()
         found["memory", "far"] = int(status.split()[1]) * os.sysconf("SC_PAGE_SIZE")
         found["descriptors", "far"] = len(os.listdir(f"/proc/{world.far.process.pid}/fd"))
