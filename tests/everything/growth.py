@@ -97,6 +97,7 @@ class Monitor:
         for kind, metric in PROCESS_METRICS.items():
             # A round ends just after a scheduled backup, while others still hold dozens of descriptors and threads.
             lowest = self.by_host(f"min_over_time({metric}[{round_s + 1:.0f}s]) or {metric}")
+            expect(len(lowest) == len(self.hosts()), f"Prometheus has {metric} only of {sorted(lowest)}")
             found |= {(kind, f"{name} since {started.get(name, 0):.0f}"): value for name, value in lowest.items()}
         status = pathlib.Path(f"/proc/{world.far.process.pid}/statm").read_text()
         found["memory", "far"] = int(status.split()[1]) * os.sysconf("SC_PAGE_SIZE")
