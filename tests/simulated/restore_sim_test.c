@@ -3,6 +3,8 @@
  * all the time, and must never get anything but a whole version. `oxbow-sim --nodes` mixes restores and standbys with random faults.
  */
 #include "control/restore/restore.h"
+#include "control/volume/volume_io.h"
+#include "data/export/engine_incomplete.h"
 #include "data/export/engine_route.h"
 #include "data/mirror/incomplete.h"
 #include "doubles/scenario.h"
@@ -341,6 +343,17 @@ TEST(a_standby_does_not_take_a_new_backup_for_the_deleted_one_that_had_its_id)
 
 /* ---- ids that are used again ---- */
 
+static bool first_backup_has_checkpoint(void)
+{
+	struct uuid volume_id, backup_id;
+	struct incomplete marker;
+	EXPECT(uuid_parse(ID(1), &volume_id) == 0 && uuid_parse(ID(3), &backup_id) == 0);
+	machines_for_each (m)
+		if (engines_incomplete_get(m->engines, &volume_id, &marker))
+			return uuid_equal(&marker.source_id, &backup_id) && marker.done_bytes > 0;
+	return false;
+}
+
 /* In the variant, the marker was taken for a third backup. */
 static void resumed_restore_plot(void)
 {
@@ -354,8 +367,9 @@ static void resumed_restore_plot(void)
 	job_expire("/v1/jobs/" ID(3));
 	if (scenario.variant) {
 		backup_make(2);
-		must("POST", "/v1/backups/src@b2/restore", "{\"name\":\"v\",\"job_id\":\"" ID(7) "\",%s,%s}",
-		     slow, placement());
+		must("POST", "/v1/backups/src@b2/restore",
+		     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"job_id\":\"" ID(7) "\",%s,%s}", slow,
+		     placement());
 		must("DELETE", "/v1/jobs/" ID(7), "%s", "");
 		AWAIT(call(w.machines, "POST", "/v1/volumes/v/restore",
 			   "{\"backup\":\"src@b0\",\"job_id\":\"" JOB "\",%s}", slow) /
@@ -364,7 +378,7 @@ static void resumed_restore_plot(void)
 	} else {
 		must("POST", restore, "{" NEW ",%s,%s}", slow, placement());
 	}
-	fiber_sleep(25 * NS_PER_S);
+	AWAIT(first_backup_has_checkpoint());
 	must("DELETE", "/v1/jobs/" JOB, "%s", "");
 	AWAIT(call(w.machines, "DELETE", "/v1/backups/src@b0", "%s", "") / 100 == 2);
 	content_write("src", &story.versions[1]);
@@ -383,6 +397,20 @@ static void resumed_restore_plot(void)
 TEST(a_restore_does_not_resume_from_a_new_backup_that_has_the_id_of_its_own)
 {
 	scenario_play(resumed_restore_plot, 2);
+}
+
+/* The fixture of a dated marker: the two hashes in its id are stored, so their functions must not change. */
+TEST(a_marker_of_release_0_3_0_still_knows_its_backup)
+{
+	const uint64_t created_wall_ns = 1767225611430336878;
+	struct volume_io io = {0};
+	struct uuid backup_id, other_id;
+	CHECK_OK(uuid_parse("fe3fac82-4cc6-48d3-8c8a-973b5d292da1", &io.marker.snapshot_id));
+	CHECK_OK(uuid_parse("03000000-0000-4000-8000-000000000000", &backup_id));
+	CHECK_OK(uuid_parse(ID(4), &other_id));
+	CHECK_EQ(volume_io_date_compare(&io, &backup_id, created_wall_ns), MARKER_DATE_SAME);
+	CHECK_EQ(volume_io_date_compare(&io, &backup_id, created_wall_ns + 1), MARKER_DATE_OTHER);
+	CHECK_EQ(volume_io_date_compare(&io, &other_id, created_wall_ns), MARKER_DATE_UNKNOWN);
 }
 
 static void replaced_volume_plot(void)
