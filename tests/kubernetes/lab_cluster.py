@@ -147,7 +147,7 @@ class Lab:
 
     def pid(self):
         """Of the process that holds the namespaces, or None."""
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, ValueError):  # an interrupted start can leave the file empty
             pid = int(self.path("pid").read_text())
             if self.directory in pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0"):
                 return pid
