@@ -38,6 +38,13 @@ FILES = {
     "etc/apt/apt.conf.d/90yes": 'APT::Get::Assume-Yes "true";\nDPkg::Options {"--force-unsafe-io";};\n',
     "etc/fstab": "/dev/ubda / ext4 defaults 0 0\n",
 }
+# As on an overloaded machine, systemd needs 15 s between its fork and its exec of etcd: it cannot open the unit's input sooner.
+SLOW_ETCD_START = r"""
+mkfifo /run/slow
+mkdir -p /run/systemd/system/oxbow-etcd.service.d
+printf '[Service]\nStandardInput=file:/run/slow\n' >/run/systemd/system/oxbow-etcd.service.d/slow.conf
+(until [ -e /run/systemd/transient/oxbow-etcd.service ]; do sleep 2; done; sleep 15; exec sleep infinity >/run/slow) &
+"""
 
 
 def image_make(directory):
@@ -130,7 +137,9 @@ def follow_page(first, others, token=None):
 
 def through_a_loss(a, b, c, d, directory):
     together((a, b, c), Machine.boot)
+    a.run(SLOW_ETCD_START)
     output = follow_page([a], [b, c])
+    expect(a.run("systemctl show -P StandardInput oxbow-etcd").strip() == "file", "the start of etcd was not delayed")
     expect("https://10.0.0.1:4422/#login=" in output, f"there is no link to the console:\n{output}")
     expect(a.run("findmnt -n -o SOURCE /mnt").startswith("/dev/nvme"), "the volume is not mounted over NVMe/TCP")
     wait_until(lambda: b.voters() == {"node-a", "node-b", "node-c"}, "three voters", 120, 1)

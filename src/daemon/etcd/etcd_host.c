@@ -35,10 +35,11 @@
 #endif
 
 /* The member can write only to its own directory, and has no capability. It stops after oxbowd, which needs it to hand over.
- * Only oxbowd starts it again, because that must not happen without its data. */
+ * Only oxbowd starts it again, because that must not happen without its data.
+ * With Type=exec, systemd-run waits for the sandbox. That can take seconds, in which nothing holds the lock and the member seems to have ended. */
 #define UNIT_PROPERTIES                                                                                      \
 	"--description='etcd of the Oxbow cluster' --property=Before=oxbowd.service "                        \
-	"--property=After=network.target "                                                                   \
+	"--property=After=network.target --property=Type=exec "                                              \
 	"--property=TimeoutStopSec=10 --property=OOMScoreAdjust=-900 --property=UMask=0077 "                 \
 	"--property=CapabilityBoundingSet= --property=NoNewPrivileges=yes --property=PrivateDevices=yes "    \
 	"--property=ProtectSystem=strict --property=ProtectKernelTunables=yes "                              \
