@@ -331,6 +331,24 @@ def a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it():
         call("fsck.ext4", "-f", "-n", again["link"])
 
 
+def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
+    with host_and_daemon("disk") as (host, daemon):
+        done = host.attach("disk")
+        call("mkfs.ext4", "-q", done["link"])
+
+        def loop_column(name):
+            return subprocess.check_output(["losetup", "--noheadings", "--output", name, done["device"]], text=True).strip()
+        with mounted(done["link"], daemon.directory):
+            call("umount", "--force", "--lazy", f"{host.state}/mnt-{host.listed()[0]['id']}")
+            wait_until(lambda: not loop_column("BACK-INO"), "expiry of the file's cached attributes")
+            for verb in ("detach", "attach"):
+                refusal = host.refused(verb, "disk")
+                expect(refusal["error"] == "BUSY", f"{refusal}")
+        host.detach("disk")
+        expect(not loop_column("BACK-FILE").startswith("/nbd"), f"{done['device']} was not released")
+        host.expect_nothing("detached")
+
+
 def a_replicated_volume_goes_by_its_name_alone():
     with host_and_daemon() as (host, daemon):
         daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 64 * MIB, "replicas": 1})
@@ -563,6 +581,7 @@ TESTS = [
     a_link_of_somebody_elses_is_left_alone,
     a_volume_with_blocks_of_4096_is_a_disk_with_such,
     a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it,
+    a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known,
     a_replicated_volume_goes_by_its_name_alone,
     without_a_daemon_it_can_be_detached_and_listed_and_not_attached,
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,

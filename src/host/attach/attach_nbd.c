@@ -156,13 +156,32 @@ static bool loop_find(const struct attach *a, const struct uuid *id, char device
 	return *device;
 }
 
+/* Has its nbdfuse unmounted and exited? Then the file's name has no directory and the label is unreadable, so only a record says whose it is. */
+static bool loop_is_orphan(const struct attach *a, const char *name, char device[ATTACH_NAME_SIZE])
+{
+	char path[ATTACH_PATH_SIZE], file[ATTACH_PATH_SIZE];
+	struct loop_info64 info;
+	path_format(path, "%s/block/%s/loop/backing_file", a->sys, name);
+	if (text_read(path, file, sizeof(file)) != 0 ||
+	    (strcmp(file, "/nbd") != 0 && strcmp(file, "/nbd (deleted)") != 0))
+		return false;
+	snprintf(device, ATTACH_NAME_SIZE, "%s/%.32s", a->dev, name);
+	int fd = open(device, O_RDONLY | O_CLOEXEC);
+	bool is_orphan = fd >= 0 && ioctl(fd, LOOP_GET_STATUS64, &info) != 0 && errno == ENOTCONN;
+	if (fd >= 0)
+		close(fd);
+	if (!is_orphan)
+		device[0] = '\0';
+	return is_orphan;
+}
+
 /* Where it was when last seen, or anywhere: with many disks, looking for each among all takes long. */
 static bool loop_seek(const struct attach *a, const struct attach_record *r, char device[ATTACH_NAME_SIZE])
 {
 	const char *slash = strrchr(r->device, '/');
 	struct uuid id;
 	return (slash && loop_read(a, slash + 1, &id, device) && uuid_equal(&id, &r->id)) ||
-	       loop_find(a, &r->id, device);
+	       loop_find(a, &r->id, device) || (slash && loop_is_orphan(a, slash + 1, device));
 }
 
 static int loop_configure(const struct attach *a, const struct attach_record *r, int control, int file,
@@ -352,7 +371,7 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 static int loop_clear(struct attach *a, const struct attach_record *r, int claim, bool force)
 {
 	char device[ATTACH_NAME_SIZE];
-	bool is_there = loop_find(a, &r->id, device);
+	bool is_there = loop_seek(a, r, device);
 	if (!is_there && claim >= 0)
 		close(claim);
 	if (!is_there)
@@ -362,7 +381,7 @@ static int loop_clear(struct attach *a, const struct attach_record *r, int claim
 	if (fd >= 0)
 		close(fd);
 	struct deadline end = deadline_in(END_TIMEOUT_MS);
-	while (!failed && !force && loop_find(a, &r->id, device)) {
+	while (!failed && !force && loop_seek(a, r, device)) {
 		if (!deadline_wait(&end))
 			failed = EBUSY;
 	}
