@@ -332,15 +332,17 @@ def a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it():
 
 
 def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
-    with host_and_daemon("disk") as (host, daemon):
+    with host_and_daemon("disk", "stale") as (host, daemon):
+        call("losetup", "--detach", host.attach("stale")["device"])  # its record keeps the number that the next device gets
         done = host.attach("disk")
         call("mkfs.ext4", "-q", done["link"])
 
         def loop_column(name):
             return subprocess.check_output(["losetup", "--noheadings", "--output", name, done["device"]], text=True).strip()
         with mounted(done["link"], daemon.directory):
-            call("umount", "--force", "--lazy", f"{host.state}/mnt-{host.listed()[0]['id']}")
+            call("umount", "--force", "--lazy", os.path.dirname(loop_column("BACK-FILE")))
             wait_until(lambda: not loop_column("BACK-INO"), "expiry of the file's cached attributes")
+            host.detach("stale")
             for verb in ("detach", "attach"):
                 refusal = host.refused(verb, "disk")
                 expect(refusal["error"] == "BUSY", f"{refusal}")

@@ -108,19 +108,34 @@ static bool file_read(const struct attach *a, const char *file, struct uuid *id)
 	return is_ours && !uuid_parse(name, id);
 }
 
-/* Is "loop3" ours, and whose? Only one whose file is called as ours is is opened: nobody else's notices. */
-static bool loop_read(const struct attach *a, const char *name, struct uuid *id,
+/* A hash of the label, too large to limit anything. Once nbdfuse has unmounted and exited, the file's name has no directory either, and only this
+ * tells whose the device is. Its number does not: a record can be older than the last boot. */
+static uint64_t size_limit_of(const struct attach *a, const struct uuid *id)
+{
+	char label[LO_NAME_SIZE];
+	label_of(a, id, label);
+	return UINT64_C(1) << 62 | word_of(label) >> 2;
+}
+
+/* Is "loop3" ours, and whose? Only one whose file is called as ours is is opened: nobody else's notices. `sought` may be NULL. */
+static bool loop_read(const struct attach *a, const char *name, const struct uuid *sought, struct uuid *id,
 		      char device[ATTACH_NAME_SIZE])
 {
-	char path[ATTACH_PATH_SIZE], file[ATTACH_PATH_SIZE];
+	char path[ATTACH_PATH_SIZE], file[ATTACH_PATH_SIZE], limit[24];
 	path_format(path, "%s/block/%s/loop/backing_file", a->sys, name);
 	if (text_read(path, file, sizeof(file)) != 0 || !strstr(file, "/nbd"))
 		return false;
 	snprintf(device, ATTACH_NAME_SIZE, "%s/%.32s", a->dev, name);
-	return label_read(a, device, id) || file_read(a, file, id);
+	if (label_read(a, device, id) || file_read(a, file, id))
+		return true;
+	path_format(path, "%s/block/%s/loop/sizelimit", a->sys, name);
+	if (!sought || text_read(path, limit, sizeof(limit)) != 0)
+		return false;
+	*id = *sought;
+	return strtoull(limit, NULL, 10) == size_limit_of(a, sought);
 }
 
-static void loops_walk(const struct attach *a,
+static void loops_walk(const struct attach *a, const struct uuid *sought,
 		       void (*fn)(void *ctx, const struct uuid *id, const char *device), void *ctx)
 {
 	char path[ATTACH_PATH_SIZE], device[ATTACH_NAME_SIZE];
@@ -129,7 +144,7 @@ static void loops_walk(const struct attach *a,
 	path_format(path, "%s/block", a->sys);
 	DIR *dir = opendir(path);
 	while (dir && (e = readdir(dir))) {
-		if (strncmp(e->d_name, "loop", 4) == 0 && loop_read(a, e->d_name, &id, device))
+		if (strncmp(e->d_name, "loop", 4) == 0 && loop_read(a, e->d_name, sought, &id, device))
 			fn(ctx, &id, device);
 	}
 	if (dir)
@@ -152,27 +167,8 @@ static bool loop_find(const struct attach *a, const struct uuid *id, char device
 {
 	struct loop_search s = {id, device};
 	device[0] = '\0';
-	loops_walk(a, loop_compare, &s);
+	loops_walk(a, id, loop_compare, &s);
 	return *device;
-}
-
-/* Has its nbdfuse unmounted and exited? Then the file's name has no directory and the label is unreadable, so only a record says whose it is. */
-static bool loop_is_orphan(const struct attach *a, const char *name, char device[ATTACH_NAME_SIZE])
-{
-	char path[ATTACH_PATH_SIZE], file[ATTACH_PATH_SIZE];
-	struct loop_info64 info;
-	path_format(path, "%s/block/%s/loop/backing_file", a->sys, name);
-	if (text_read(path, file, sizeof(file)) != 0 ||
-	    (strcmp(file, "/nbd") != 0 && strcmp(file, "/nbd (deleted)") != 0))
-		return false;
-	snprintf(device, ATTACH_NAME_SIZE, "%s/%.32s", a->dev, name);
-	int fd = open(device, O_RDONLY | O_CLOEXEC);
-	bool is_orphan = fd >= 0 && ioctl(fd, LOOP_GET_STATUS64, &info) != 0 && errno == ENOTCONN;
-	if (fd >= 0)
-		close(fd);
-	if (!is_orphan)
-		device[0] = '\0';
-	return is_orphan;
 }
 
 /* Where it was when last seen, or anywhere: with many disks, looking for each among all takes long. */
@@ -180,8 +176,8 @@ static bool loop_seek(const struct attach *a, const struct attach_record *r, cha
 {
 	const char *slash = strrchr(r->device, '/');
 	struct uuid id;
-	return (slash && loop_read(a, slash + 1, &id, device) && uuid_equal(&id, &r->id)) ||
-	       loop_find(a, &r->id, device) || (slash && loop_is_orphan(a, slash + 1, device));
+	return (slash && loop_read(a, slash + 1, &r->id, &id, device) && uuid_equal(&id, &r->id)) ||
+	       loop_find(a, &r->id, device);
 }
 
 static int loop_configure(const struct attach *a, const struct attach_record *r, int control, int file,
@@ -194,6 +190,7 @@ static int loop_configure(const struct attach *a, const struct attach_record *r,
 		return errno;
 	label_of(a, &r->id, label);
 	memcpy(config.info.lo_file_name, label, sizeof(label));
+	config.info.lo_sizelimit = size_limit_of(a, &r->id);
 	config.info.lo_flags = r->read_only ? LO_FLAGS_READ_ONLY : 0;
 	if (r->lease)
 		config.info.lo_flags |= LO_FLAGS_DIRECT_IO;
@@ -244,7 +241,7 @@ static void id_pass(void *ctx, const struct uuid *id, const char *device)
 void nbd_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), void *ctx)
 {
 	struct id_call call = {fn, ctx};
-	loops_walk(a, id_pass, &call);
+	loops_walk(a, NULL, id_pass, &call);
 }
 
 bool nbd_is_there(const struct attach *a, const struct uuid *id)
@@ -371,7 +368,7 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 static int loop_clear(struct attach *a, const struct attach_record *r, int claim, bool force)
 {
 	char device[ATTACH_NAME_SIZE];
-	bool is_there = loop_seek(a, r, device);
+	bool is_there = loop_find(a, &r->id, device);
 	if (!is_there && claim >= 0)
 		close(claim);
 	if (!is_there)
@@ -381,7 +378,7 @@ static int loop_clear(struct attach *a, const struct attach_record *r, int claim
 	if (fd >= 0)
 		close(fd);
 	struct deadline end = deadline_in(END_TIMEOUT_MS);
-	while (!failed && !force && loop_seek(a, r, device)) {
+	while (!failed && !force && loop_find(a, &r->id, device)) {
 		if (!deadline_wait(&end))
 			failed = EBUSY;
 	}
