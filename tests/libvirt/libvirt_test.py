@@ -176,10 +176,15 @@ class Host:
             return None
 
 
+def guest_build():
+    """Returns the folder of the guest's disks."""
+    return subprocess.check_output([os.path.join(os.path.dirname(__file__), "build")], text=True).strip()
+
+
 class Site:
     def __init__(self, stack, release):
         self.stack, self.directory = stack, stack.enter_context(harness.scratch_dir())
-        self.images = subprocess.check_output([os.path.join(os.path.dirname(__file__), "build")], text=True).strip()
+        self.images = guest_build()
         self.programs = {"tree": os.path.dirname(harness.OXBOW)}
         if release != "tree":
             self.programs[release] = os.environ["OXBOW_0_2_0_BIN"]
@@ -560,6 +565,7 @@ def network_make():
 def main():
     if sys.argv[1:2] != [IN_NAMESPACE]:
         guest.needed(("libvirtd", "virsh", "qemu-system-x86_64", "syslinux", "etcd", "unshare"))
+        guest_build()  # its first run downloads, and the namespace has no network
         os.execvp("unshare", ["unshare", "--net", sys.executable, os.path.abspath(__file__), IN_NAMESPACE, *sys.argv[1:]])
     names = sys.argv[2:]
     is_upgraded = not names or any(name in TESTS[0].__name__ for name in names)
