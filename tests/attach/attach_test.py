@@ -348,6 +348,13 @@ def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
                 expect(refusal["error"] == "BUSY", f"{refusal}")
         host.detach("disk")
         expect(not loop_column("BACK-FILE").startswith("/nbd"), f"{done['device']} was not released")
+
+        done = host.attach("disk")
+        with open(done["device"], "rb"):
+            host.detach("disk", "--force")
+            wait_until(lambda: not loop_column("BACK-INO"), "expiry of the file's cached attributes")
+            expect(host.attach("disk")["device"] != done["device"], "the device that was given up is used again")
+        host.detach("disk")
         host.expect_nothing("detached")
 
 

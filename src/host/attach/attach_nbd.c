@@ -121,18 +121,21 @@ static uint64_t size_limit_of(const struct attach *a, const struct uuid *id)
 static bool loop_read(const struct attach *a, const char *name, const struct uuid *sought, struct uuid *id,
 		      char device[ATTACH_NAME_SIZE])
 {
-	char path[ATTACH_PATH_SIZE], file[ATTACH_PATH_SIZE], limit[24];
+	char path[ATTACH_PATH_SIZE], file[ATTACH_PATH_SIZE], text[24];
 	path_format(path, "%s/block/%s/loop/backing_file", a->sys, name);
 	if (text_read(path, file, sizeof(file)) != 0 || !strstr(file, "/nbd"))
 		return false;
 	snprintf(device, ATTACH_NAME_SIZE, "%s/%.32s", a->dev, name);
 	if (label_read(a, device, id) || file_read(a, file, id))
 		return true;
-	path_format(path, "%s/block/%s/loop/sizelimit", a->sys, name);
-	if (!sought || text_read(path, limit, sizeof(limit)) != 0)
+	/* A forced detach leaves it to its last user, and it must not stand in the way of the next attach. */
+	path_format(path, "%s/block/%s/loop/autoclear", a->sys, name);
+	if (!sought || text_read(path, text, sizeof(text)) != 0 || *text != '0')
 		return false;
 	*id = *sought;
-	return strtoull(limit, NULL, 10) == size_limit_of(a, sought);
+	path_format(path, "%s/block/%s/loop/sizelimit", a->sys, name);
+	return text_read(path, text, sizeof(text)) == 0 &&
+	       strtoull(text, NULL, 10) == size_limit_of(a, sought);
 }
 
 static void loops_walk(const struct attach *a, const struct uuid *sought,
