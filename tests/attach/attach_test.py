@@ -352,7 +352,6 @@ def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
         done = host.attach("disk")
         with open(done["device"], "rb"):
             host.detach("disk", "--force")
-            wait_until(lambda: not loop_column("BACK-INO"), "expiry of the file's cached attributes")
             expect(host.attach("disk")["device"] != done["device"], "the device that was given up is used again")
         host.detach("disk")
         host.expect_nothing("detached")

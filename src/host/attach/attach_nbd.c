@@ -430,6 +430,11 @@ static int unmake(struct attach *a, const struct attach_record *r, int claim, bo
 		err = unmount(a, mountpoint, force);
 	if (err)
 		return err;
+	/* A device that is left to its last user shows its label while FUSE caches the file's size, and would block the next attach. */
+	char device[ATTACH_NAME_SIZE];
+	struct deadline end = deadline_in(END_TIMEOUT_MS);
+	while (force && loop_find(a, &r->id, device) && deadline_wait(&end))
+		;
 	unlink(log);
 	if (rmdir(mountpoint) != 0 && errno != ENOENT)
 		return attach_why(a, err_from_errno(errno), "", "cannot remove %s: %m", mountpoint);
