@@ -840,6 +840,43 @@ TEST(a_node_that_is_being_drained_takes_over_if_only_its_replica_works)
 	story_run(cut_off_from_draining_story, 1);
 }
 
+static void replacement_cut_at_removal(void *ctx, const struct log_event *event)
+{
+	bool *was_cut = ctx;
+	if (*was_cut || strcmp(event->event, "copy.removing") != 0)
+		return;
+	link_set(a, c, false);
+	*was_cut = true;
+}
+
+static void replacement_fails_story(void)
+{
+	static bool was_cut;
+	was_cut = false;
+	volume_make("a,b");
+	CHECK_EQ(world_call_end(world_call_begin(a, "PATCH", "/v1/volumes/v/wish", "{\"replicas\":2}"),
+				UINT64_MAX, NULL),
+		 200);
+	CHECK_EQ(world_call_end(world_call_begin(a, "PATCH", "/v1/nodes/b", "{\"duty\":\"draining\"}"),
+				UINT64_MAX, NULL),
+		 200);
+	log_sink_set(replacement_cut_at_removal, &was_cut, LOG_LEVEL_INFO);
+	AWAIT(SETTLE_NS, was_cut);
+	AWAIT(SETTLE_NS, !mirrored_find(a->node, &spec.id)->is_on_errand);
+	CHECK_EQ(io_within(PROGRESS_NS, 2), 2);
+	CHECK_EQ(in_sync_on(a), 2);
+	CHECK(has_replica(b));
+
+	link_set(a, c, true);
+	AWAIT(SETTLE_NS, !has_replica(b) && in_sync_on(a) == 2);
+	CHECK_EQ(io_within(PROGRESS_NS, 0), 2);
+}
+
+TEST(a_drained_replica_stays_if_its_replacement_fails_just_before_the_removal)
+{
+	story_run(replacement_fails_story, 3);
+}
+
 /* a has no replica, and gets no large packets. Each replica that it tries to read fails in turn. */
 static void small_packets_story(void)
 {

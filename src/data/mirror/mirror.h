@@ -219,8 +219,9 @@ OX_CHECKED int mirror_extents(struct mirror *m, const struct uuid *layer_id, con
 			      size_t max, size_t *count);
 /* One more copy, made where there is none; it joins when it answers. 0 if it is one already. OXE_NOSPC: VIEW_REPLICAS_MAX. */
 OX_CHECKED int mirror_copy_add(struct mirror *m, const struct uuid *pool_id);
-/* One copy less. OXE_BUSY if it is the last member, or needed for min_in_sync. What it holds stays where it is. 0 if there is none. */
-OX_CHECKED int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id);
+/* One copy less. OXE_BUSY if it is the last member, or needed for min_in_sync or `members_min`. What it holds stays where it is.
+ * 0 if there is none. */
+OX_CHECKED int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id, uint32_t members_min);
 /* Does not suspend. */
 void mirror_policy_set(struct mirror *m, struct mirror_policy policy);
 /* Each joining copy is given at most so many bytes a second (0: no limit), from now on, also where that is under way. Does not suspend. */

@@ -173,7 +173,8 @@ enum order_kind {
 struct order {
 	struct list link;
 	enum order_kind kind;
-	bool has_begun; /* SNAPSHOT: some copies have it, and not all in the view */
+	bool has_begun;	      /* SNAPSHOT: some copies have it, and not all in the view */
+	uint32_t members_min; /* FORGET: how many must stay */
 	const struct uuid *id, *head_id;
 	const char *name;
 	uint64_t size_bytes, created_wall_ns;

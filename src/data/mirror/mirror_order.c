@@ -111,8 +111,8 @@ static int order_forget(struct mirror *m, struct order *o)
 	struct view_replica *e = view_find(&m->view, o->id);
 	if (!e)
 		return 0;
-	if (e->is_reserved || (e->role == VIEW_MEMBER && view_count(&m->view, VIEW_MEMBER) <=
-								 u64_max(m->options.policy.min_in_sync, 1)))
+	const uint64_t needed = u64_max(o->members_min, u64_max(m->options.policy.min_in_sync, 1));
+	if (e->is_reserved || (e->role == VIEW_MEMBER && view_count(&m->view, VIEW_MEMBER) <= needed))
 		return OXE_BUSY;
 	size_t index = (size_t)(e - m->view.replicas);
 	uint32_t left = mirror_copies_members(m) & ~(1u << index);
@@ -256,9 +256,9 @@ int mirror_copy_add(struct mirror *m, const struct uuid *pool_id)
 	return mirror_order_give(m, &o);
 }
 
-int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id)
+int mirror_copy_forget(struct mirror *m, const struct uuid *pool_id, uint32_t members_min)
 {
 	RT_VISIT(m->rt);
-	struct order o = {.kind = ORDER_FORGET, .id = pool_id};
+	struct order o = {.kind = ORDER_FORGET, .id = pool_id, .members_min = members_min};
 	return mirror_order_give(m, &o);
 }

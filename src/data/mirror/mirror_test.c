@@ -2732,7 +2732,7 @@ MIRROR_TEST(1, a_volume_moves_off_a_disk_with_a_bad_sector_and_that_block_alone_
 	writes(w, 5 * BLOCK, BLOCK, 2);
 	disk_is_hurt(w, 0, 0xa7, block_is_lost);
 	(void)added_within_ns(w);
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 	CHECK(reads_as(w, BLOCK, 4 * BLOCK, 1) && reads_as(w, 5 * BLOCK, BLOCK, 2));
 	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 5 * BLOCK, 0xa8));
@@ -3661,7 +3661,7 @@ MIRROR_TEST(1, a_range_that_was_trimmed_during_one_rebuild_is_not_read_for_the_n
 	CHECK_OK(mirror_trim(w->m, 41 * GiB, 256 * MiB));
 	w->places[0].answer[LAYER_READ] = 0;
 	waits_for(w, all_are_members);
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
 	waits_for(w, all_are_members);
 	mirror_status(w->m, &status);
@@ -3833,7 +3833,7 @@ MIRROR_TEST(2, a_member_is_not_given_up_when_the_other_has_just_died_unnoticed)
 {
 	writes(w, 0, BLOCK, 1);
 	w->places[1].away = true;
-	CHECK_ERR(mirror_copy_forget(w->m, &w->places[0].pool_id), OXE_BUSY);
+	CHECK_ERR(mirror_copy_forget(w->m, &w->places[0].pool_id, 0), OXE_BUSY);
 	CHECK(reads_as(w, 0, BLOCK, 1));
 }
 
@@ -3849,7 +3849,7 @@ MIRROR_TEST(2, a_copy_that_is_given_up_just_as_the_engine_ends_is_closed)
 {
 	w->swap_ns = NS_PER_S;
 	fiber_spawn(rt_current(), "stop", stops_soon, w);
-	CHECK_ERR(mirror_copy_forget(w->m, &w->places[1].pool_id), OXE_SHUTDOWN);
+	CHECK_ERR(mirror_copy_forget(w->m, &w->places[1].pool_id, 0), OXE_SHUTDOWN);
 	CHECK_EQ(w->view.replica_count, 1);
 }
 
@@ -3860,7 +3860,7 @@ MIRROR_TEST(2, the_member_that_a_copy_is_filled_from_may_be_given_up_meanwhile)
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
 	fiber_sleep(NS_PER_S);
 	struct place *source = &w->places[w->places[0].calls[LAYER_READ] ? 0 : 1];
-	CHECK_OK(mirror_copy_forget(w->m, &source->pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &source->pool_id, 0));
 	waits_for(w, all_are_members);
 	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 1));
 }
@@ -3938,7 +3938,7 @@ MIRROR_TEST(3, changes_are_cached_only_while_the_local_replica_is_in_sync)
 	waits_for(w, all_are_members);
 	CHECK_EQ(changes_cached(w), 3);
 
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 0));
 	CHECK_EQ(changes_cached(w), 0);
 }
 
@@ -4655,7 +4655,7 @@ MIRROR_TEST(2, a_replica_that_went_back_with_the_view_does_not_leave_a_removed_o
 	waits_for(w, all_are_members);
 	fiber_sleep(10 * NS_PER_S);
 	old = w->view;
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
 	waits_for(w, all_are_members);
 	is_written(w, 3);
@@ -5620,7 +5620,7 @@ MIRROR_TEST(3, internal_layers_are_looked_for_again_when_a_replica_could_not_lis
 	fiber_sleep(NS_PER_S);
 	CHECK_OK(layer_seal(w->places[1].pool, &volume_id, &layer_id, "~left-over", 0, NULL));
 	w->places[1].answer[LAYERS] = OXE_IO;
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[2].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[2].pool_id, 0));
 	fiber_sleep(5 * NS_PER_S);
 	w->places[1].answer[LAYERS] = 0;
 	waits_for(w, none_is_left);
@@ -6418,8 +6418,8 @@ MIRROR_TEST(2, a_rebuild_leaves_an_unverified_block_to_the_resync_that_is_still_
 	mirror_range_unlock(&w->m->ranges, &held);
 	waits_for(w, all_are_members);
 	CHECK(mirror_lost_blocks(w->m) != LOST_BLOCKS_FOUND);
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 0));
 	CHECK_OK(read_err(w, 0));
 }
 
@@ -6568,7 +6568,7 @@ static void third_replaces_the_first(struct world *w)
 {
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
 	waits_for(w, two_are_members);
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
@@ -6623,7 +6623,7 @@ MIRROR_TEST(3, a_resync_passes_on_the_checksum_that_proves_a_lost_block)
 	serves(w);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 	CHECK_OK(mirror_flush(w->m));
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
 	comes_back(w, 1);
 	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
 }
@@ -6696,7 +6696,7 @@ MIRROR_TEST(3, a_rebuild_seals_no_snapshot_that_it_began_before_the_replica_that
 	snapshot(w, LAYER, "one");
 	second_takes_the_first_layer(w);
 	second->holds_extents = true;
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[2].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[2].pool_id, 0));
 	second->answer[LAYERS] = OXE_CLOSED;
 	second->holds_extents = false;
 	waits_for(w, one_is_out);
@@ -6743,7 +6743,7 @@ MIRROR_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_retu
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
 	fiber_sleep(10 * NS_PER_S);
 	CHECK_EQ(mirror_lost_blocks(w->m), LOST_BLOCKS_FOUND);
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
 	fiber_sleep(2 * w->absent_max_ns);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 	comes_back(w, 1);

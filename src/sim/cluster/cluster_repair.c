@@ -130,7 +130,7 @@ static int copies_replace(struct run *r, struct mirror *m, const struct mirror_s
 		if (other)
 			err = mirror_copy_add(m, &fresh);
 		if (!err)
-			err = mirror_copy_forget(m, &lost);
+			err = mirror_copy_forget(m, &lost, 0);
 		break; /* the next one when somebody looks again */
 	}
 	return err;
@@ -191,7 +191,7 @@ static void mover(void *arg)
 	const bool is_needed =
 		was_there && e->volume->view.replica_count <= e->volume->options.policy.min_in_sync;
 	int err = is_needed   ? OXE_BUSY
-		  : was_there ? mirror_copy_forget(e->mirror, &id)
+		  : was_there ? mirror_copy_forget(e->mirror, &id, 0)
 			      : mirror_copy_add(e->mirror, &id);
 	if (!err && is_owner(e) && !the_run->rolls_back &&
 	    was_there == (view_find(&e->volume->view, &id) != NULL))

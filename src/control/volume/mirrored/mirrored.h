@@ -102,6 +102,8 @@ OX_CHECKED int node_volume_is_elsewhere(struct node *n, const struct node_volume
 struct mirrored_errand {
 	bool is_add;
 	bool is_new; /* the volume has no replica there yet */
+	/* For a removal: the engine counts again, because a replica may fail meanwhile. */
+	uint32_t members_min;
 	struct uuid pool_id;
 };
 
@@ -401,9 +403,9 @@ bool mirrored_record_cancel(struct node *n, const struct uuid *id);
 
 /* Of a volume whose engine runs here, and does not end meanwhile. As node_copy_add and node_copy_forget. */
 OX_CHECKED int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct node_why *why);
-/* `out`, unless NULL, gets the volume as it is at the moment of the removal. */
-OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_volume *out,
-				    struct node_why *why);
+/* `members_min`: as for mirror_copy_forget. `out`, unless NULL, gets the volume as it is at the moment of the removal. */
+OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, uint32_t members_min,
+				    struct node_volume *out, struct node_why *why);
 
 /* ---- mirrored_verify.c. For a volume whose engine runs here; none suspends ------------------------------------------- */
 

@@ -99,8 +99,8 @@ static void reap_date(struct mirrored *v, const struct uuid *pool_id)
 		(void)reap_promise(v->node, pool_id, &v->id, s.epoch, &ignored);
 }
 
-int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct node_volume *out,
-			 struct node_why *why)
+int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, uint32_t members_min,
+			 struct node_volume *out, struct node_why *why)
 {
 	struct node *n = v->node;
 	struct node_why ignored;
@@ -111,12 +111,15 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, struct 
 		err = reap_promise(n, pool_id, &v->id, 0, why);
 	}
 	if (!err) {
-		err = v->mirror ? mirror_copy_forget(v->mirror, pool_id) : OXE_SHUTDOWN;
+		err = v->mirror ? mirror_copy_forget(v->mirror, pool_id, members_min) : OXE_SHUTDOWN;
 		err = mirrored_engine_said(why, err, v->name, "remove a replica of");
 	}
 	if (err == OXE_BUSY) {
 		char pool[POOL_REF_SIZE];
-		if (v->policy.min_in_sync > 1)
+		if (members_min > u64_max(v->policy.min_in_sync, 1))
+			why_set(why, err, "%s keeps the replica in %s until %u others are in sync", v->name,
+				facts_pool_ref(&n->meta->facts, pool_id, pool), members_min);
+		else if (v->policy.min_in_sync > 1)
 			why_set(why, err, "%s needs the replica in %s for its minimum of %u in-sync replicas",
 				v->name, facts_pool_ref(&n->meta->facts, pool_id, pool),
 				v->policy.min_in_sync);
@@ -241,7 +244,7 @@ static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, st
 		return OXE_BUSY;
 	}
 	v->is_on_errand = true;
-	int err = mirrored_copy_forget(v, pool_id, NULL, why);
+	int err = mirrored_copy_forget(v, pool_id, 0, NULL, why);
 	r.left = (struct mirror_status){0};
 	if (!err && v->mirror)
 		mirror_status(v->mirror, &r.left);
@@ -318,7 +321,7 @@ static int copy_forget(struct node *n, const char *ref, const char *pool_ref, bo
 	f = facts_volume(&n->meta->facts, &id);
 	if (f->wish.replicas)
 		return copy_verb_leave(n, v, placed_copy_remove(v, &pool_id, why), out, why);
-	return mirrored_engine_leave(v, mirrored_copy_forget(v, &pool_id, out, why));
+	return mirrored_engine_leave(v, mirrored_copy_forget(v, &pool_id, 0, out, why));
 }
 
 int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,

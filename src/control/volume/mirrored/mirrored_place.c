@@ -35,6 +35,11 @@ bool mirrored_lacks_only_minimum(const struct mirror_status *s)
 	return s->lacks_minimum && has_source && !s->lacks_majority && !s->view_was_restored;
 }
 
+static uint32_t members_wanted(const struct fact_volume *f)
+{
+	return (uint32_t)u64_min(f->wish.replicas, f->placed_count);
+}
+
 static bool has_enough(const struct fact_volume *f, const struct mirror_status *s)
 {
 	uint32_t members = 0;
@@ -42,7 +47,7 @@ static bool has_enough(const struct fact_volume *f, const struct mirror_status *
 		const struct mirror_copy_status *c = mirrored_copy_in(s, &f->placed[i]);
 		members += c && c->role == VIEW_MEMBER && c->session == MIRROR_OPEN;
 	}
-	return members >= u64_min(f->wish.replicas, f->placed_count);
+	return members >= members_wanted(f);
 }
 
 /* A restored record may name a pool that is long gone. Without `facts`, every pool counts as open. */
@@ -65,7 +70,8 @@ bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_statu
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
 		bool is_in_the_way = s->copy_count == VIEW_REPLICAS_MAX && c->role == VIEW_ABSENT;
 		if (!fact_is_placed(f, &c->pool_id) && !c->is_needed && (is_in_the_way || has_enough(f, s))) {
-			*out = (struct mirrored_errand){.pool_id = c->pool_id};
+			*out = (struct mirrored_errand){.pool_id = c->pool_id,
+							.members_min = members_wanted(f)};
 			return true;
 		}
 	}
@@ -108,8 +114,9 @@ static void errand_main(void *arg)
 	struct mirrored *v = arg;
 	struct node *n = v->node;
 	struct node_why why;
-	int err = v->errand.is_add ? mirrored_copy_add(v, &v->errand.pool_id, &why)
-				   : mirrored_copy_forget(v, &v->errand.pool_id, NULL, &why);
+	int err = v->errand.is_add
+			  ? mirrored_copy_add(v, &v->errand.pool_id, &why)
+			  : mirrored_copy_forget(v, &v->errand.pool_id, v->errand.members_min, NULL, &why);
 	if (err && err != OXE_SHUTDOWN && err != v->errand_err)
 		LOG_WARN("copy.not_placed", why.message, F_UUID("volume", &v->id),
 			 F_UUID("pool", &v->errand.pool_id));
