@@ -877,6 +877,31 @@ TEST(a_drained_replica_stays_if_its_replacement_fails_just_before_the_removal)
 	story_run(replacement_fails_story, 3);
 }
 
+/* c is slow to delete its removed replica. The primary dies while it adds one there again, after its first write to the metastore, if any. */
+static void interrupted_add_story(void)
+{
+	static struct order add = {.kind = ADD, .pools = "c"};
+	volume_make("a,b,c");
+	c->is_cut_from_metastore = true;
+	machine_faults_set(c);
+	order(REMOVE, "c");
+	CHECK(has_replica(c) && facts_reap(node_facts(b->node), NULL, &spec.id));
+	AWAIT(SETTLE_NS, status_on(a).serves);
+	const uint64_t revision = meta_memory_revision(w.store), deadline_ns = now_ns() + 200 * NS_PER_MS;
+	fiber_spawn_big(a->rt, "add", order_main, &add);
+	while (meta_memory_revision(w.store) == revision && now_ns() < deadline_ns)
+		fiber_sleep(10 * NS_PER_US);
+	machine_kill(a, 0);
+	isolate(c, false);
+	AWAIT(SETTLE_NS, !has_replica(c));
+	CHECK_EQ(io_within(PROGRESS_NS, 0), 1);
+}
+
+TEST(an_interrupted_add_does_not_orphan_the_replica_that_was_removed_from_that_pool)
+{
+	story_run(interrupted_add_story, 3);
+}
+
 /* a has no replica, and gets no large packets. Each replica that it tries to read fails in turn. */
 static void small_packets_story(void)
 {

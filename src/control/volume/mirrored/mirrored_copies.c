@@ -12,6 +12,8 @@
 #include "data/mirror/mirror_lost.h"
 
 #define ERRAND_WAIT_NS (3 * NS_PER_S)
+#define REAP_WAIT_NS   (2 * NS_PER_S) /* less than a request waits for an errand */
+#define REAP_POLL_NS   (10 * NS_PER_MS)
 #define VERIFY_WAIT_NS (20 * NS_PER_S) /* less than clients wait for an answer */
 #define VERIFY_POLL_NS (10 * NS_PER_MS)
 
@@ -21,6 +23,30 @@ static int copy_verb_leave(struct node *n, struct mirrored *v, int err, struct n
 	struct uuid id = v->id;
 	mirrored_engine_leave(v, err);
 	return err ? err : mirrored_get(n, &id, out, why);
+}
+
+/* The engine knows before the table does. */
+static bool is_a_copy(const struct mirrored *v, const struct uuid *pool_id)
+{
+	struct mirror_status s = {0};
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	return mirrored_copy_in(&s, pool_id) != NULL;
+}
+
+/* If an add ends after it has cancelled the order and before the view has the pool, the old replica is left as an orphan. So the pool gets
+ * time to carry out the order, but not much: an orphan costs only space, and the volume may need this replica. */
+static int reap_await(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
+{
+	struct node *n = v->node;
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + REAP_WAIT_NS;
+	for (; v->mirror; fiber_sleep(REAP_POLL_NS)) {
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, pool_id);
+		if (!facts_reap(&n->meta->facts, pool_id, &v->id) || !pool || !pool_is_served(n, pool) ||
+		    is_a_copy(v, pool_id) || rt_now_ns(n->options.rt) >= deadline_ns)
+			return 0;
+	}
+	return mirrored_engine_said(why, OXE_SHUTDOWN, v->name, "add a replica to");
 }
 
 /* What a copy that was forgotten left there must not be removed under the new one. */
@@ -50,7 +76,9 @@ static int reap_cancel(struct node *n, const struct uuid *pool_id, const struct 
 
 int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
 {
-	int err = reap_cancel(v->node, pool_id, &v->id, why);
+	int err = reap_await(v, pool_id, why);
+	if (!err)
+		err = reap_cancel(v->node, pool_id, &v->id, why);
 	if (!err) {
 		err = v->mirror ? mirror_copy_add(v->mirror, pool_id) : OXE_SHUTDOWN;
 		err = mirrored_engine_said(why, err, v->name, "add a replica to");
@@ -77,15 +105,6 @@ static int reap_promise(struct node *n, const struct uuid *pool_id, const struct
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct reap_order order = {.epoch = epoch, .created_wall_ns = f ? f->created_wall_ns : 0};
 	return node_meta_put(n, key, reap_order_encode(&order), r ? r->revision : 0, "a replica", why);
-}
-
-/* The engine knows before the table does. */
-static bool is_a_copy(const struct mirrored *v, const struct uuid *pool_id)
-{
-	struct mirror_status s = {0};
-	if (v->mirror)
-		mirror_status(v->mirror, &s);
-	return mirrored_copy_in(&s, pool_id) != NULL;
 }
 
 /* Gives the order the epoch by which the replica has left (reap_order.h). If that fails, the view's epoch stands in for it. */
