@@ -421,8 +421,8 @@ static void morning_check(enum incident event)
 
 static void years_plot(void)
 {
-	const uint32_t nights =
-		getenv("OXBOW_NIGHTS") ? (uint32_t)strtoul(getenv("OXBOW_NIGHTS"), NULL, 10) : NIGHTS;
+	const char *asked = getenv("OXBOW_NIGHTS");
+	const uint32_t nights = asked ? (uint32_t)strtoul(asked, NULL, 10) : NIGHTS;
 	CHECK(nights > 0 && nights <= NIGHTS_MAX);
 	/* The nodes have read their key files already. */
 	story = (struct story){.name = "v",

@@ -511,6 +511,7 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 				      job->target);
 		if (err)
 			break;
+		assert(own);
 		info->damaged_bytes = own->damaged_bytes;
 		if (!info->damaged_bytes || !uuid_equal(&info->snapshot_id, &wanted.snapshot_id) ||
 		    (js_true(js_get(job->spec, "skip_damaged")) && (!found.damaged_packs || !may_repeat)))

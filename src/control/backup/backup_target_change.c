@@ -188,7 +188,8 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 {
 	struct open_target *t = open_target_new(b, name);
 	const uint64_t began_wall_ns = rt_wall_ns(node_rt(b->node));
-	t->probes_locks = settings->immutable_s && *settings->immutable_s;
+	const uint64_t immutable_s = settings->immutable_s ? *settings->immutable_s : 0;
+	t->probes_locks = immutable_s != 0;
 	int err = settings_apply(record, settings, why);
 	if (!err && t->probes_locks)
 		err = lockers_check(b->node, why);
@@ -210,7 +211,7 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 			js_set_bool(record, "was_initialised", true);
 		if (t->was_initialised && t->probes_locks)
 			js_set_u64(record, "locked_until_wall_ns",
-				   began_wall_ns + repo_lock_full_ns(*settings->immutable_s * NS_PER_S));
+				   began_wall_ns + repo_lock_full_ns(immutable_s * NS_PER_S));
 		if (is_longhorn)
 			js_set_bool(record, "is_read_only", true);
 		else if (js_true(js_get(record, "is_recovery")))

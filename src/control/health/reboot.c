@@ -301,7 +301,7 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 
 void reboot_check(const struct reboot_facts *f, uint32_t node, struct reboot_verdict *out)
 {
-	assert(node < f->node_count && f->member_count <= REBOOT_MEMBERS_MAX);
+	assert(f->nodes && node < f->node_count && f->member_count <= REBOOT_MEMBERS_MAX);
 	memset(out, 0, sizeof(*out));
 	const bool etcd_stops = metastore_check(f, node, out);
 	for (uint32_t i = 0; i < f->volume_count; i++)

@@ -301,6 +301,7 @@ static int accept_check(struct scrubs *ss, const struct volume_ref *ref, struct 
 		return 0;
 	/* Another volume is named first: the user can see this one's replicas. */
 	const struct fact_volume *lagging = NULL;
+	/* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): the entries of a list are not NULL */
 	list_for_each (f, &facts->volumes, link) {
 		const struct fact_volume *theirs = family_of(facts, f), *ours = family_of(facts, own);
 		if ((!lagging || lagging == own) && (!theirs || !ours || theirs == ours) &&

@@ -136,6 +136,7 @@ static void place_judge(struct etcd_place *place, const char *address, const str
 	place->failures = h ? h->failures : 0;
 	if (!status)
 		return;
+	assert(h); /* a member always gets one */
 	place->answers = status->has_leader;
 	place->is_leader = status->is_leader;
 	if (place->answers || !place->is_online)

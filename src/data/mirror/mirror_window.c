@@ -151,6 +151,7 @@ void window_leave(struct window_call *call, bool has_succeeded)
 
 	while (!list_empty(&w->turns) && w->in_flight_bytes < window_limit_bytes(call->user)) {
 		struct window_user *u = list_pop(&w->turns, struct window_user, turn);
+		assert(u && !list_empty(&u->queued));
 		struct window_call *next = list_pop(&u->queued, struct window_call, link);
 		if (!list_empty(&u->queued))
 			list_add_tail(&w->turns, &u->turn);

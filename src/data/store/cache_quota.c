@@ -111,6 +111,7 @@ static struct cache_quota *quota_to_shrink(struct cache_quota *q)
 		return NULL;
 	if (!q->reserve)
 		return q;
+	assert(q->group); /* it comes and goes with the reserve */
 	struct cache_group *groups = q->reserve->groups, *richest = q->group;
 	uint64_t borrowed = 0;
 	for (struct cache_group *g = groups; g < groups + rt_reactor_count(q->group->rt); g++) {

@@ -284,7 +284,7 @@ static void features_draw(uint64_t seed)
 	for (uint32_t i = 0; features[i]; i++) {
 		bool is_drawn = (bits >> i & 1) || (features[i] == &feature_backups && has_restores);
 		has_restores |= is_drawn && features[i] == &feature_restores;
-		run.features |= (uint32_t)is_drawn << i;
+		run.features |= is_drawn ? 1u << i : 0;
 		if (features[i]->reset)
 			features[i]->reset(is_drawn);
 	}

@@ -107,6 +107,7 @@ static void sightings_review(struct log_observer *o)
 	struct sighting *s, *next;
 	for (size_t i = 0; i < state->lease_count; i++)
 		sighting_get(o, state->leases[i].incarnation, state->leases[i].ttl_s);
+	/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): sighting_free() unlinks before it frees */
 	list_for_each_safe (s, next, &o->sightings, link) {
 		if (!*s->object.version && !lease_of(o->client, s->incarnation))
 			sighting_free(s);
@@ -221,6 +222,7 @@ static void observer_poll(struct log_observer *o)
 	o->polls++;
 	o->wants_poll = false;
 	list_for_each (s, &o->sightings, link)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): sighting_free() unlinks before it frees */
 		s->poll = o->polls;
 	int err = log_list(o->client, LOG_LEASE, &listed, &count);
 	o->polled_ns = log_now_ns(o->client);
