@@ -11,7 +11,7 @@
 #include "base/base.h"
 
 #include <errno.h>
-#include <fuse_lowlevel.h>
+#include <fuse3/fuse_lowlevel.h>
 #include <sched.h>
 #include <stdio.h>
 #include <sys/mman.h>
