@@ -125,7 +125,7 @@ def a_forwarded_client_has_snapshots_block_status_growth_and_renames():
         for context in ("base:allocation", CHANGED):
             here, there = (extents_of(n.nbd_client("db", contexts=[context]), context, 8 * MIB) for n in (node, primary))
             expect(here == there and len(here) > 2, f"{context} is {here} when forwarded, and {there} on the primary")
-        listed = subprocess.run(["nbdinfo", "--json", node.uri("db")], capture_output=True, text=True, check=True).stdout
+        listed = subprocess.run(["nbdinfo", "--json", "--no-content", node.uri("db")], capture_output=True, text=True, check=True).stdout
         expect(CHANGED in listed, f"the contexts: {listed}")
         snapshot = node.nbd_client("db@s")
         expect(snapshot.is_read_only() and not lease_test.can_write(snapshot), "a snapshot can be written")
