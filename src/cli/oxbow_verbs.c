@@ -563,7 +563,7 @@ const struct verb verbs[] = {
 	{"job", "watch", "[ID]", "follow one job, or all jobs, until finished", NULL, 0, 0, 0, 1, job_watch},
 	{"job", "cancel", "ID...", "cancel a job, if it can be cancelled", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, job_cancel},
 	{"job", "throttle", "RATE [ID]", "limit background copying to RATE bytes per second (such as 100M, or 'none')",
-	 "Without ID, each node gets this limit. With it, only that backup, verification or restore is limited.", OPTIONS(OPT_ONE_NODE), 0, 1, 2, job_throttle},
+	 "Without ID, the limit applies separately to each rebuild, to each pool, and to each node's other jobs together. With it, only that backup, verification or restore is limited.", OPTIONS(OPT_ONE_NODE), 0, 1, 2, job_throttle},
 
 	{"events", NULL, "", "print recent events of all nodes, oldest first",
 	 "Each node keeps its last 10,000 events. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
