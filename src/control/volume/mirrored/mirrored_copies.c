@@ -76,7 +76,9 @@ static int reap_cancel(struct node *n, const struct uuid *pool_id, const struct 
 
 int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct node_why *why)
 {
-	int err = reap_await(v, pool_id, why);
+	/* An order that has begun cannot be cancelled, and waiting for it would hold up a replica elsewhere. */
+	const struct fact_reap *r = facts_reap(&v->node->meta->facts, pool_id, &v->id);
+	int err = r && !r->begun ? reap_await(v, pool_id, why) : 0;
 	if (!err)
 		err = reap_cancel(v->node, pool_id, &v->id, why);
 	if (!err) {
