@@ -247,6 +247,31 @@ def the_what_if_changes_nothing_and_comes_true():
                 wait_until(lambda: replicas_of("one")[1] in ({"p0"}, {"p1"}), "the only replica's move", 60, every_s=0.1)
 
 
+def the_what_if_counts_no_unfinished_replica_as_redundancy():
+    with clusters.cluster(alive=True) as (_, (first, _, last)):
+        clusters.volume_make(first, "p0,p1")
+        first.oxbow("volume", "set", "db", "--replicas", "2")
+        first.qemu_io("db", f"write -P 1 0 {16 * MIB}")
+        first.oxbow("job", "throttle", "64K")
+        first.oxbow("node", "drain", "n1")
+
+        def predicted(event):
+            return first.oxbow("node", "drain", "n1", "--dry-run")[event]["volumes"][0]
+
+        def wait_role(role):
+            wait_until(lambda: ("p2", role) in ((c["pool"], c["role"]) for c in clusters.mirror_of(first)["copies"]), f"p2 as {role}",
+                       every_s=0.1)
+        wait_role("joining")
+        outcomes = [predicted(event)["outcome"] for event in ("lost", "drained")]
+        expect(outcomes == ["rebuilt", "moved"], f"while it rebuilds: {outcomes}")
+
+        last.kill()
+        wait_role("absent")
+        wait_until(lambda: predicted("lost")["outcome"] == "degraded", "the prediction that nothing replaces the replica", every_s=0.1)
+        drained = predicted("drained")
+        expect(drained["outcome"] == "stays" and "no pool can take" in drained["reason"], f"{drained}")
+
+
 def the_what_if_knows_of_missing_keys_and_unknown_usage():
     with harness.scratch_dir() as keys:
         key = pathlib.Path(keys, "master.key")
@@ -290,6 +315,7 @@ TESTS = [
     a_taken_port_does_not_keep_a_node_from_storing,
     pages_are_searched_and_sorted_over_all_nodes,
     the_what_if_changes_nothing_and_comes_true,
+    the_what_if_counts_no_unfinished_replica_as_redundancy,
     the_what_if_knows_of_missing_keys_and_unknown_usage,
 ]
 

@@ -21,6 +21,9 @@ static bool uses_node(const struct manager_facts *f, const struct uuid *id)
 static void event_apply(struct manager_facts *f, const struct uuid *id, enum what_if_event event)
 {
 	for (struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
+		/* A replica that is offline now is not counted on to return. */
+		if (!c->lives)
+			c->since_ns = f->now_ns - f->replace_ns;
 		if (!uuid_equal(&c->node_id, id))
 			continue;
 		c->may_serve = c->in_maintenance = false;
@@ -136,14 +139,17 @@ static void volume_predict(struct picture *p, const struct fact_volume *record, 
 	bool is_at_rest = plan_follow(p, &v, f, out);
 	out->is_unmeasured = out->pool_count && !is_measured;
 	if (event == WHAT_IF_LOST) {
-		out->outcome = !is_at_rest			  ? OUTCOME_DEGRADED
-			       : loses_replica && out->pool_count ? OUTCOME_REBUILT
-								  : OUTCOME_MOVED;
+		/* A replica that is being rebuilt already needs no new pool, but gives no redundancy yet. */
+		const bool is_degraded = loses_replica && (out->pool_count || out->sources_left < f->wanted);
+		out->outcome = !is_at_rest ? OUTCOME_DEGRADED : is_degraded ? OUTCOME_REBUILT : OUTCOME_MOVED;
 		return;
 	}
 	out->outcome = uses_node(f, id) ? OUTCOME_STAYS : OUTCOME_MOVED;
 	if (out->outcome == OUTCOME_MOVED)
 		*out->reason = '\0';
+	else if (is_at_rest && !uuid_equal(&f->home_id, id))
+		snprintf(out->reason, sizeof(out->reason),
+			 "this replica is needed until the others are in sync");
 	else if (is_at_rest && volume_key_is_set(&v.key) && !is_key_elsewhere(f, id))
 		snprintf(out->reason, sizeof(out->reason), NO_KEY);
 	else if (is_at_rest)
