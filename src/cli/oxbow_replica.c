@@ -269,7 +269,8 @@ int replica_add(struct cli *cli)
 		pool = pool_look_up(cli, volume.body, pool.id); /* the daemon knows it by now */
 		rebuild_wait(cli, &a, &(struct goal){.added_id = pool.id});
 	}
-	if (js_find(replicas_of(volume.body), "pool_id", pool.id))
+	/* If the count rose, that replica was removed after the first request. */
+	if (!*raised && js_find(replicas_of(volume.body), "pool_id", pool.id))
 		show_done(cli, &a, "%s already has a replica in %s.", name, pool.label);
 	else
 		show_done(cli, &a, "%s a replica of %s in %s.%s",

@@ -3,10 +3,14 @@
 
     tests/cluster/replica_test.py [NAME ...]
 """
+import http.server
+import json
 import os
 import re
 import shlex
+import socketserver
 import sys
+import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -226,6 +230,26 @@ def replicas_are_replaced_and_added_on_any_node():
         expect_identical(nodes[0], nodes, volume_id)
 
 
+def an_add_that_a_removal_overtakes_says_that_it_raised_the_count():
+    class RemovesFirst(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = json.dumps(nodes[0].api.call(self.command, self.path)).encode()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+        def do_PUT(self):
+            nodes[0].cli("replica", "replace", "db", "n1/default", "--wait")
+            self.do_GET()
+
+    with cluster() as (directory, nodes), socketserver.UnixStreamServer(f"{directory}/relay.sock", RemovesFirst) as relay:
+        volume_make(nodes, "--pools", "n0/default,n1/default")
+        nodes[0].cli("volume", "set", "db", "--replicas", "2")
+        expect("already has a replica" in nodes[0].text("replica", "add", "db", "n1/default"), "without a removal")
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        said = nodes[0].text("-s", relay.server_address, "replica", "add", "db", "n1/default")
+        relay.shutdown()
+        expect("count is now 3" in said, said)
+
+
 def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
     with cluster() as (_, nodes):
         volume_make(nodes, "--pools", "n0/default,n1/default")
@@ -314,6 +338,7 @@ TESTS = [
     a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints,
     the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,
     replicas_are_replaced_and_added_on_any_node,
+    an_add_that_a_removal_overtakes_says_that_it_raised_the_count,
     the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed,
     progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync,
     the_events_table_leaves_out_connections_and_a_request_says_what_it_was,
