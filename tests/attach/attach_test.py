@@ -7,10 +7,13 @@ Needs root, FUSE, loop devices and strace, which does the killing; without them 
 a guest: tests/attach/attach_kernel_test.py, which uses what is here.
 """
 import contextlib
+import fcntl
 import glob
 import http.server
 import json
 import os
+import pathlib
+import re
 import shutil
 import signal
 import socketserver
@@ -357,6 +360,26 @@ def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
         host.expect_nothing("detached")
 
 
+def an_attach_that_a_detach_overtakes_makes_a_new_device():
+    with host_and_daemon("disk") as (host, _):
+        host.attach("disk")
+        with open(f"{host.state}/lock", "w", encoding="utf-8") as lock:
+            fcntl.lockf(lock, fcntl.LOCK_EX, 0, 1)  # the bytes of all volumes
+            late = subprocess.Popen(host.command("attach", "disk"), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+            waiter = re.compile(rf"-> OFDLCK .*:{os.fstat(lock.fileno()).st_ino} ")
+            wait_until(lambda: waiter.search(pathlib.Path("/proc/locks").read_text(encoding="utf-8")), "the attach's wait for the lock")
+            late.send_signal(signal.SIGSTOP)
+            os.waitid(os.P_PID, late.pid, os.WSTOPPED | os.WNOWAIT)
+        try:
+            host.detach("disk")
+        finally:
+            late.send_signal(signal.SIGCONT)
+        said = late.communicate(timeout=120)[0]
+        expect(late.returncode == 0 and os.path.exists(json.loads(said)["link"]), said)
+        host.detach("disk")
+        host.expect_nothing("detached")
+
+
 def a_replicated_volume_goes_by_its_name_alone():
     with host_and_daemon() as (host, daemon):
         daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 64 * MIB, "replicas": 1})
@@ -590,6 +613,7 @@ TESTS = [
     a_volume_with_blocks_of_4096_is_a_disk_with_such,
     a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it,
     a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known,
+    an_attach_that_a_detach_overtakes_makes_a_new_device,
     a_replicated_volume_goes_by_its_name_alone,
     without_a_daemon_it_can_be_detached_and_listed_and_not_attached,
     what_a_reboot_takes_is_made_again_and_what_has_no_record_is_taken_away,

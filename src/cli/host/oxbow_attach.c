@@ -806,9 +806,12 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 			err = OXE_BUSY;
 		else if (w->cli->values[OPT_BY])
 			err = one_way_make(w, &f, r, owner);
-		else if (has_record && have.phase == ATTACH_MADE)
+		else if (has_record && have.phase == ATTACH_MADE) {
+			/* A detach may take the lock first, and the new device then needs a transport. */
+			r->by = have.by;
+			memcpy(r->at, have.at, sizeof(r->at));
 			err = attach_make(&w->attach, r, owner, true);
-		else
+		} else
 			err = any_way_make(w, &f, r, owner);
 		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
 		if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
