@@ -269,7 +269,7 @@ def the_what_if_counts_no_unfinished_replica_as_redundancy():
         wait_role("absent")
         wait_until(lambda: predicted("lost")["outcome"] == "degraded", "the prediction that nothing replaces the replica", every_s=0.1)
         drained = predicted("drained")
-        expect(drained["outcome"] == "stays" and "no pool can take" in drained["reason"], f"{drained}")
+        expect(drained["outcome"] == "stays" and "an offline one returns" in drained["reason"], f"{drained}")
 
 
 def the_what_if_knows_of_missing_keys_and_unknown_usage():

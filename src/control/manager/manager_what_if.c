@@ -21,8 +21,9 @@ static bool uses_node(const struct manager_facts *f, const struct uuid *id)
 static void event_apply(struct manager_facts *f, const struct uuid *id, enum what_if_event event)
 {
 	for (struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
-		/* A replica that is offline now is not counted on to return. */
-		if (!c->lives)
+		/* A loss is judged as if no offline replica returned. A drain waits for them: the operator would
+		 * otherwise have a node added whenever a peer reboots. */
+		if (!c->lives && event == WHAT_IF_LOST)
 			c->since_ns = f->now_ns - f->replace_ns;
 		if (!uuid_equal(&c->node_id, id))
 			continue;
@@ -149,7 +150,7 @@ static void volume_predict(struct picture *p, const struct fact_volume *record, 
 		*out->reason = '\0';
 	else if (is_at_rest && !uuid_equal(&f->home_id, id))
 		snprintf(out->reason, sizeof(out->reason),
-			 "this replica is needed until the others are in sync");
+			 "this replica is needed until an offline one returns or is replaced");
 	else if (is_at_rest && volume_key_is_set(&v.key) && !is_key_elsewhere(f, id))
 		snprintf(out->reason, sizeof(out->reason), NO_KEY);
 	else if (is_at_rest)
