@@ -81,7 +81,7 @@ uint16_t peer_session_command(struct peer_session *s, const struct nvme_sqe *sqe
 		*result = ask(s, data, data_bytes);
 		return 0;
 	}
-	if (sqe->opcode != PEER_WIRE_ANSWER || at > s->answer.len_bytes)
+	if (sqe->opcode != PEER_WIRE_ANSWER || at % 4 || at > s->answer.len_bytes)
 		return REFUSED(NVME_STATUS_INVALID_FIELD);
 	*answer_bytes = (uint32_t)u64_min(data_bytes, s->answer.len_bytes - at);
 	memcpy(data, text_get(&s->answer) + at, *answer_bytes);
