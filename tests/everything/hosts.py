@@ -31,6 +31,7 @@ GUEST, AGENT_PORT = "10.0.2.15", 7000
 FILE_SYSTEM_BYTES, POOL_BYTES = 1536 * MIB, 512 * MIB
 FS_IOC_SHUTDOWN, WITHOUT_LOG_FLUSH = 0x8004587D, 2
 COMMAND_LIMIT_S = 240
+ETCD_STOP_S = 10  # TimeoutStopSec of its unit, in etcd_host.c
 AS_ITS_OWN_MACHINE = 'mount --bind "$0/boot_id" /proc/sys/kernel/random/boot_id && mount --bind "$0/shm" /dev/shm && exec "$@"'
 
 
@@ -166,7 +167,10 @@ class Server(Host):
     def shut_down(self):
         self.daemon_stop()
         self.signal(signal.SIGTERM, "etcd")
-        wait_until(lambda: not self.pids("etcd"), f"end of etcd on {self.name}", 120, 0.1)
+        # etcd can hang in its shutdown (etcd-io/etcd#11208). systemd then kills it.
+        with contextlib.suppress(harness.Broken):
+            wait_until(lambda: not self.pids("etcd"), f"end of etcd on {self.name}", ETCD_STOP_S, 0.1)
+        wait_until(lambda: not self.signal(signal.SIGKILL, "etcd"), f"end of the killed etcd on {self.name}", 120, 0.1)
         run("sync", "--file-system", self.directory)
         self.power_cut()
 
