@@ -305,6 +305,30 @@ def the_what_if_knows_of_missing_keys_and_unknown_usage():
                        volume["health"] == "unavailable", "a new primary that cannot serve", every_s=0.1)
 
 
+def the_what_if_names_the_backup_of_a_restored_volume_only_while_it_is_usable():
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as node:
+        node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 64 * MIB})
+        node.api.volume_create("db", MIB)
+        node.qemu_io("db", "write 0 64k")
+        node.oxbow("target", "add", "t", f"{directory}/backups")
+        node.oxbow("backup", "create", "db", "monday", "--wait")
+        node.oxbow("backup", "restore", "db@monday", "full", "--wait")
+        node.oxbow("backup", "restore", "db@monday", "instant", "--instant", "--wait")
+
+        def lost():
+            volumes = node.oxbow("node", "drain", node.api.nodes()[0]["id"], "--dry-run")["lost"]["volumes"]
+            return {volume["name"]: volume for volume in volumes}
+        before = wait_until(lambda: len(volumes := lost()) == 3 and volumes, "the volumes in the records")
+        for name in ("full", "instant"):
+            expect(before[name]["reason"].endswith("all that was written since it was restored from db@monday is lost") and
+                   before[name]["last_backup"] == before["db"]["last_backup"], f"{before}")
+
+        node.oxbow("backup", "create", "db", "tuesday", "--wait")
+        node.oxbow("backup", "delete", "db@monday", "--yes")
+        after = lost()["full"]
+        expect(after["reason"].endswith("no usable backup of its own") and not after["last_backup"], f"{after}")
+
+
 TESTS = [
     the_files_need_no_token_and_come_with_a_strict_policy,
     only_requests_of_the_consoles_own_origin_pass,
@@ -317,6 +341,7 @@ TESTS = [
     the_what_if_changes_nothing_and_comes_true,
     the_what_if_counts_no_unfinished_replica_as_redundancy,
     the_what_if_knows_of_missing_keys_and_unknown_usage,
+    the_what_if_names_the_backup_of_a_restored_volume_only_while_it_is_usable,
 ]
 
 if __name__ == "__main__":

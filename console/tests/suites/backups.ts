@@ -86,7 +86,7 @@ export const tests: Tests = {
     await a.shell("oxbow backup delete solo@first --yes");
     await isUnprotected("none");
     assert.equal(await lastSuccess(), 0);
-    assert.match(await losing(), /solo +if the node never returns, all its data is lost/);
+    assert.match(await losing(), /solo +if the node never returns, the volume is lost/);
     await go(page, `nodes?what-if=${node}`, "data lost");
 
     await a.shell("oxbow backup create solo third --wait");

@@ -88,3 +88,21 @@ struct backup_protection backup_protection_of(const struct backups *b, const str
 	}
 	return p;
 }
+
+uint64_t backup_restored_from(struct backups *b, const struct uuid *volume_id, char name[JOB_SUBJECT_SIZE])
+{
+	struct job job;
+	struct backup_last last;
+	if (!jobs_of_volume(backups_jobs(b), volume_id, NULL, &job))
+		return 0;
+	const struct uuid source_id = document_uuid(job.spec, "source_volume_id");
+	const bool is_usable =
+		job.state == JOB_DONE &&
+		(strcmp(job.kind, "restore") == 0 || strcmp(job.kind, "instant-restore") == 0) &&
+		backup_last_get(b->node, &source_id, job.target, &last) &&
+		last.usable_wall_ns / NS_PER_MS == document_u64(job.spec, "backup_created_ms") &&
+		!backup_target_failure(b, job.target);
+	snprintf(name, JOB_SUBJECT_SIZE, "%s", document_text(job.spec, "backup"));
+	job_clear(&job);
+	return is_usable ? last.usable_wall_ns : 0;
+}

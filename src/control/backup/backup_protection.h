@@ -19,5 +19,8 @@ void backup_targets_check(struct backups *b);
 const struct node_why *backup_target_failure(const struct backups *b, const char *name);
 /* Does not suspend. */
 struct backup_protection backup_protection_of(const struct backups *b, const struct uuid *volume_id);
+/* The time of the backup that the volume was restored from, and its VOLUME@NAME. 0 unless the records prove that it is still usable: the
+ * restore is the volume's latest job, and the backup is the newest usable one of its own volume. Does not suspend. */
+uint64_t backup_restored_from(struct backups *b, const struct uuid *volume_id, char name[JOB_SUBJECT_SIZE]);
 
 #endif

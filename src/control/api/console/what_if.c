@@ -14,10 +14,29 @@ static const char *const outcome_names[OUTCOME_COUNT] = {[OUTCOME_UNAVAILABLE] =
 
 struct scenario {
 	const struct node *node;
-	const struct backups *backups;
+	struct backups *backups;
 	uint64_t limit, moved_bytes, unmeasured_count, single_replica_count, counts[OUTCOME_COUNT];
 	struct js *volumes[OUTCOME_COUNT];
 };
+
+static void loss_describe(struct backups *b, const struct uuid *id, struct js *o)
+{
+	char source[JOB_SUBJECT_SIZE];
+	struct text reason = {0};
+	const uint64_t own_ns = backup_protection_of(b, id).wall_ns;
+	const uint64_t source_ns = own_ns ? 0 : backup_restored_from(b, id, source);
+	text_add(&reason, "if the node never returns, ");
+	if (own_ns)
+		text_add(&reason, "all that was written since the last backup is lost");
+	else if (source_ns)
+		text_printf(&reason, "all that was written since it was restored from %s is lost", source);
+	else /* another volume's backup may still have some of its data */
+		text_add(&reason, "the volume is lost: it has no other in-sync replica and no usable backup "
+				  "of its own");
+	js_set_time(o, "last_backup", u64_or(own_ns, source_ns));
+	js_set_text(o, "reason", text_get(&reason));
+	text_free(&reason);
+}
 
 static void scenario_add(struct scenario *s, const struct uuid *id, const char *name,
 			 const struct what_if *result)
@@ -40,14 +59,10 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 	js_set_u64(o, "moved_bytes", result->moved_bytes);
 	js_set_bool(o, "is_unmeasured", result->is_unmeasured);
 	js_set_bool(o, "loses_data", result->loses_data);
-	uint64_t backup_wall_ns = result->loses_data ? backup_protection_of(s->backups, id).wall_ns : 0;
-	js_set_time(o, "last_backup", backup_wall_ns);
-	js_set_text(o, "reason",
-		    !result->loses_data ? result->reason
-		    : backup_wall_ns
-			    ? "if the node never returns, all that was written since the last backup is lost"
-			    : "if the node never returns, all its data is lost: it has no other in-sync "
-			      "replica and no usable backup");
+	js_set_time(o, "last_backup", 0);
+	js_set_text(o, "reason", result->reason);
+	if (result->loses_data)
+		loss_describe(s->backups, id, o);
 	js_push(s->volumes[result->outcome], o);
 }
 
