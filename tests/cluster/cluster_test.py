@@ -242,6 +242,20 @@ def what_a_mirrored_volume_and_its_snapshots_use_is_said_where_a_copy_is_and_els
         expect(seen == [(None, None)], f"a node without a copy says {seen}")
 
 
+def every_node_lists_the_usage_of_a_volume_whose_primary_has_no_replica():
+    with cluster(alive=True) as (_, nodes):
+        volume_make(nodes[0], copies="p1,p2")
+        nodes[0].qemu_io("db", "write 0 3M")
+        for node in nodes:
+            wait_known(node)
+            row = node.cli("volume", "list").stdout.splitlines()[1]
+            expect(" 3 MiB " in row, f"the list has {row}")
+            for volume in (node.oxbow("volume", "show", "db"), node.api.call("GET", "/v1/volumes?limit=1")["volumes"][0]):
+                expect((volume["node"], volume["own_bytes"], volume["head_bytes"]) == ("n0", 3 * MIB, 3 * MIB), f"{volume}")
+        nodes[1].kill()
+        harness.wait_until(lambda: " 3 MiB " in nodes[0].cli("volume", "list").stdout, "the usage of the other replica", every_s=0.1)
+
+
 def a_volume_deleted_leaves_no_copy_on_any_node():
     with cluster() as (_, nodes):
         volume_id = volume_make(nodes[0])
@@ -318,6 +332,7 @@ TESTS = [
     any_node_tells_what_happened_to_a_volume_on_all_of_them,
     snapshots_are_listed_by_the_home_and_elsewhere_not_known_rather_than_none,
     what_a_mirrored_volume_and_its_snapshots_use_is_said_where_a_copy_is_and_else_not_known,
+    every_node_lists_the_usage_of_a_volume_whose_primary_has_no_replica,
     a_volume_deleted_leaves_no_copy_on_any_node,
     nodes_change_to_tls_one_by_one_and_then_nothing_can_be_read_between_them,
 ]

@@ -12,6 +12,7 @@
 /* From the start of a diagnosis. They leave `why` time for the events, within SURVEY_PROMPT_NS. */
 #define VOLUME_REPLY_NS (3000 * NS_PER_MS)
 #define POOLS_REPLY_NS	(3750 * NS_PER_MS)
+#define USAGE_REPLY_NS	NS_PER_S
 
 /* A node that is asked by another asks nobody itself. */
 static struct survey survey_of_all(struct call *c, enum report_detail detail)
@@ -96,6 +97,66 @@ int health_report_get(struct call *c)
 	if (!r.is_full && !r.is_brief)
 		js_set_u64(c->result, "plain_hash", r.plain_hash);
 	return err;
+}
+
+/* ---- usage ---- */
+
+/* The node to ask for the usage that `shown` lacks. NULL: it lacks none, or no in-sync replica is within reach. */
+static const struct uuid *usage_source(const struct survey *s, const struct js *shown)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	const struct uuid id = document_uuid(shown, "id");
+	const struct fact_view *view =
+		facts && js_is_null(js_get(shown, "own_bytes")) ? facts_view(facts, &id) : NULL;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+		if (!pool || view->roles[i] != VIEW_MEMBER || !survey_pool_is_open(s, &pool->id))
+			continue;
+		const enum contact contact = survey_contact(s, &pool->node_id);
+		if (contact == CONTACT_RESPONDS || contact == CONTACT_HEARTBEAT)
+			return &pool->node_id;
+	}
+	return NULL;
+}
+
+static void usage_take(struct js *shown, const struct js *told)
+{
+	for (size_t i = 0; i < js_length(told); i++) {
+		const struct js *v = js_at(told, i);
+		if (!document_is(v, "id", document_text(shown, "id")) || js_is_null(js_get(v, "own_bytes")))
+			continue;
+		js_set_u64(shown, "own_bytes", document_u64(v, "own_bytes"));
+		js_set_u64(shown, "head_bytes", document_u64(v, "head_bytes"));
+	}
+}
+
+void volumes_usage_complete(struct call *c, const struct survey *s, const struct js *volumes)
+{
+	struct rt *rt = node_rt(c->api->node);
+	const uint64_t until_ns = rt_now_ns(rt) + USAGE_REPLY_NS;
+	for (size_t next = 0; next < js_length(volumes) && rt_now_ns(rt) < until_ns;) {
+		struct js *lacking[FIELD_IDS_MAX];
+		size_t count = 0;
+		struct elsewhere *nodes = mem_zalloc(sizeof(*nodes));
+		struct text target = {0};
+		text_printf(&target, "/v1/volumes?limit=%u&ids=", FIELD_IDS_MAX);
+		for (; next < js_length(volumes) && count < FIELD_IDS_MAX; next++) {
+			struct js *shown = js_at(volumes, next);
+			const struct uuid *source = usage_source(s, shown);
+			if (!source)
+				continue;
+			elsewhere_put(nodes, source);
+			text_printf(&target, "%s%s", count ? "," : "", document_text(shown, "id"));
+			lacking[count++] = shown;
+		}
+		nodes->deadline_ns = rt_now_ns(rt) + USAGE_REPLY_NS;
+		elsewhere_get(c, nodes, text_get(&target));
+		for (uint32_t i = 0; i < nodes->count; i++)
+			for (size_t k = 0; k < count; k++)
+				usage_take(lacking[k], js_get(nodes->of[i].answer, "volumes"));
+		text_free(&target);
+		elsewhere_free(nodes);
+	}
 }
 
 /* ---- one volume ---- */
@@ -186,6 +247,12 @@ int volume_show(struct call *c)
 	    node_volume_get(c->api->node, param(c, 0), &v, &c->why) == 0 && v.is_mirrored &&
 	    !v.mirror.is_here)
 		err = node_volume_is_elsewhere(c->api->node, &v, &c->why);
+	if (!err && (all || home)) {
+		struct js *one = js_array();
+		js_push_also(one, c->result);
+		volumes_usage_complete(c, &s, one);
+		js_free(one);
+	}
 	survey_free(&s);
 	return err;
 }
@@ -282,6 +349,8 @@ int volumes_list(struct call *c)
 				       &c->why);
 	if (all)
 		other_volumes_walk(&l.s, other_push, &l);
+	if (!err && l.prefer_primary)
+		volumes_usage_complete(c, &l.s, l.list);
 	result_list(c, "volumes", l.list);
 	if (all)
 		js_set(c->result, "left_out", other_volumes_left_out(&l.s));

@@ -208,6 +208,12 @@ static void page_describe(struct call *c, struct page *page)
 		turn_take(&c->shown, 1);
 	}
 	free(v);
+	struct js *shown = js_array();
+	for (size_t i = 0; i < page->count; i++)
+		if (page->volumes[i])
+			js_push_also(shown, page->volumes[i]);
+	volumes_usage_complete(c, &s, shown);
+	js_free(shown);
 	survey_free(&s);
 }
 
