@@ -60,7 +60,7 @@ _oxbow_options() {
 	"volume move") echo "--help --to" ;;
 	"volume unpin") echo "--help" ;;
 	"volume salvage") echo "--help --pool --accept-loss" ;;
-	"volume scrub") echo "--help --cancel --limit" ;;
+	"volume scrub") echo "--help --cancel --wait --limit" ;;
 	"volume accept-damage") echo "--help --yes" ;;
 	"replica list") echo "--help --pool" ;;
 	"replica add") echo "--help --wait" ;;

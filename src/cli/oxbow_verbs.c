@@ -356,7 +356,8 @@ const struct verb verbs[] = {
 	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS), OPTIONS(OPT_POOL), 1, 1, volume_salvage},
 
 	{"volume", "scrub", "VOLUME...", "verify a volume and its snapshots, and repair damage from other replicas",
-	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub.", OPTIONS(OPT_CANCEL, OPT_RUN_LIMIT), 0, 1, ARGS_EACH, volume_scrub},
+	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub. "
+	 "With --wait, volumes are scrubbed one at a time, and damage that is left is an error.", OPTIONS(OPT_WAIT, OPT_CANCEL, OPT_RUN_LIMIT), 0, 1, ARGS_EACH, volume_scrub},
 	{"volume", "accept-damage", "VOLUME", "make blocks that fail their checksum on every replica readable, as they are",
 	 "Runs a scrub that gives such blocks new checksums, in snapshots too. Their data is wrong, and may be another volume's. This cannot be undone.", OPTIONS(OPT_YES), 0, 1, 1, volume_accept_damage},
 

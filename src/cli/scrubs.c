@@ -5,6 +5,52 @@
 #include "health_output.h"
 
 #include <stdio.h>
+#include <unistd.h>
+
+#define POLL_MS	 200u
+#define STUCK_MS 5000u /* a volume has to be unavailable this long before --wait gives up */
+
+/* `before` is the volume before the scrub began. Only a later result tells a finished scrub from a cancelled one. */
+static int scrub_await(struct cli *cli, const struct js *before)
+{
+	const char *name = cli->args[0];
+	char hint[300];
+	struct answer a;
+	uint64_t done_bytes = 0;
+	snprintf(hint, sizeof(hint), "see 'oxbow volume why %s'", name);
+	for (unsigned stuck_ms = 0;; usleep(POLL_MS * 1000)) {
+		a = daemon_get(cli, "/v1/volumes/", js_path_text(before, "id"), "?home=true");
+		if (!js_true(js_path(a.body, "scrub.is_running")))
+			break;
+		const bool is_stuck = js_path_u64(a.body, "scrub.done_bytes") == done_bytes &&
+				      (js_path_is(a.body, "health", "unavailable") ||
+				       js_path_is(a.body, "health", "faulted"));
+		stuck_ms = is_stuck ? stuck_ms + POLL_MS : 0;
+		if (stuck_ms >= STUCK_MS) {
+			bar_clear(cli);
+			fail(EXIT_FAILED, hint, "the scrub of %s has not finished: the volume is %s", name,
+			     js_path_text(a.body, "health"));
+		}
+		done_bytes = js_path_u64(a.body, "scrub.done_bytes");
+		bar_draw(cli, "scrubbing", done_bytes, js_path_u64(a.body, "scrub.total_bytes"));
+		answer_free(&a);
+	}
+	bar_clear(cli);
+	if (strcmp(js_path_text(a.body, "scrub.last_finished"),
+		   js_path_text(before, "scrub.last_finished")) == 0)
+		fail(EXIT_FAILED, "", "the scrub of %s was stopped before it finished", name);
+	const bool has_damage =
+		js_path_u64(a.body, "scrub.unreadable_bytes") || js_path_u64(a.body, "scrub.differing_bytes");
+	if (!cli->json)
+		volume_add_scrub(a.body);
+	show_done(cli, &a, "volume %s: scrub finished at %s", name, js_path_text(a.body, "scrub_result"));
+	if (!cli->json && !cli->quiet)
+		damage_print(a.body);
+	if (has_damage)
+		show_remark(cli, "hint: %s", hint);
+	answer_free(&a);
+	return has_damage ? EXIT_FAILED : EXIT_DONE;
+}
 
 int volume_scrub(struct cli *cli)
 {
@@ -18,9 +64,15 @@ int volume_scrub(struct cli *cli)
 	}
 	reach_other_nodes(cli);
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
-	answer_free(&found);
 	struct answer a = daemon_ask(cli, is_cancelled ? "DELETE" : "POST",
 				     target_of("/v1/volumes/", id, "/scrub"), body);
+	if (cli->values[OPT_WAIT] && !is_cancelled) {
+		answer_free(&a);
+		const int status = scrub_await(cli, found.body);
+		answer_free(&found);
+		return status;
+	}
+	answer_free(&found);
 	show_done(cli, &a, "volume %s: scrub %s", cli->args[0], is_cancelled ? "stopped" : "started");
 	if (!is_cancelled)
 		show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);

@@ -9,6 +9,7 @@ import lzma
 import os
 import re
 import shutil
+import subprocess
 import sys
 
 import nbd
@@ -268,6 +269,32 @@ def a_scrub_goes_on_after_a_kill_and_stays_cancelled():
         expect(scrub_of(daemon)["last_result"] is None, "a cancelled scrub has a result")
 
 
+def a_scrub_with_wait_ends_with_its_result_and_fails_if_damage_is_left():
+    with local_volume() as (daemon, pool):
+        expect(daemon.oxbow("volume", "scrub", "db", "--wait", "--limit", "1M")["scrub"]["last_result"] == "clean", "it did not wait")
+        flip(pool, 7)
+        said = daemon.cli("volume", "scrub", "db", "--wait", status=1).stdout
+        expect("scrub finished" in said and f"db: 4 KiB at offset {7 * BLOCK}, unreadable" in said, said)
+        daemon.cli("volume", "scrub", "db", status=0)
+
+
+def a_scrub_with_wait_follows_the_primary_and_fails_if_it_is_cancelled():
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(nodes[0])
+        clusters.wait_known(nodes[2])
+        fill(nodes[0])
+        said = nodes[2].cli("volume", "scrub", "db", "--wait").stdout
+        expect(re.fullmatch(r"volume db: scrub finished at .*, no errors\n", said), said)
+        nodes[0].qemu_io("db", "write 0 1M")
+        command = [harness.OXBOW, "-s", nodes[2].socket, "volume", "scrub", "db", "--wait", "--limit", "64K"]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as waiting:
+            harness.wait_until(lambda: scrub_of(nodes[0])["is_running"], "the start of the scrub")
+            nodes[0].oxbow("volume", "scrub", "db", "--cancel")
+            said = waiting.communicate(timeout=60)[1]
+        expect(waiting.returncode == 1 and "stopped before it finished" in said, f"status {waiting.returncode}: {said}")
+
+
 def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared():
     with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
         clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
@@ -344,6 +371,8 @@ TESTS = [
     a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
     a_backup_stores_no_damaged_block,
     a_scrub_goes_on_after_a_kill_and_stays_cancelled,
+    a_scrub_with_wait_ends_with_its_result_and_fails_if_damage_is_left,
+    a_scrub_with_wait_follows_the_primary_and_fails_if_it_is_cancelled,
     a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
     a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back,
     a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted,
