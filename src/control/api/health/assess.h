@@ -85,7 +85,7 @@ OX_CHECKED int other_volume_find(struct call *c, struct survey *s, const char *r
 struct js *show_volume_assessed(const struct call *c, const struct survey *s, const struct node_volume *v,
 				bool prefer_primary, struct volume_verdict *verdict);
 /* Only a node with an in-sync replica knows what a volume uses, and the primary may have none. Asks such nodes for the usage that the shown
- * `volumes` lack, and leaves null what it has not learnt after a second or two. Suspends. */
+ * `volumes` lack, and leaves null what it has not learnt within a second, and within the survey's SURVEY_PROMPT_NS. Suspends. */
 void volumes_usage_complete(struct call *c, const struct survey *s, const struct js *volumes);
 /* The volume in the path with its health, by what all nodes say of it and of their pools within 4 s. With "all" in the query it may
  * be a local volume of another node. `s` has asked nobody yet. Suspends. */

@@ -133,7 +133,7 @@ static void usage_take(struct js *shown, const struct js *told)
 void volumes_usage_complete(struct call *c, const struct survey *s, const struct js *volumes)
 {
 	struct rt *rt = node_rt(c->api->node);
-	const uint64_t until_ns = rt_now_ns(rt) + USAGE_REPLY_NS;
+	const uint64_t until_ns = u64_min(rt_now_ns(rt) + USAGE_REPLY_NS, s->begun_ns + SURVEY_PROMPT_NS);
 	for (size_t next = 0; next < js_length(volumes) && rt_now_ns(rt) < until_ns;) {
 		struct js *lacking[FIELD_IDS_MAX];
 		size_t count = 0;
@@ -149,7 +149,7 @@ void volumes_usage_complete(struct call *c, const struct survey *s, const struct
 			text_printf(&target, "%s%s", count ? "," : "", document_text(shown, "id"));
 			lacking[count++] = shown;
 		}
-		nodes->deadline_ns = rt_now_ns(rt) + USAGE_REPLY_NS;
+		nodes->deadline_ns = until_ns;
 		elsewhere_get(c, nodes, text_get(&target));
 		for (uint32_t i = 0; i < nodes->count; i++)
 			for (size_t k = 0; k < count; k++)
