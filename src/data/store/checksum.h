@@ -60,7 +60,8 @@ OX_CHECKED int checksum_overwrite_prepare(struct pool *pool, struct checksum_wri
 					  uint16_t mask);
 /* `data` has the whole blocks of the mask, which is one run; NULL: it follows checksum_copy_read. Does not suspend. */
 void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uint8_t *data);
-/* A flush is about to follow the writes that have begun: stores their checksums while the data is on its way, to spare it that. Suspends. */
+/* A flush is about to follow the writes that have begun: stores their checksums while the data is on its way, to spare it that. Not if many
+ * share each flush, whose one write then serves them all. Suspends. */
 void checksum_writes_hurry(struct pool *pool);
 /* With the device's result; or to give up before the beginning. Harmless if it is not prepared. Suspends only after a write over data in
  * use: until its page is loaded, and to read what a failed one has left. */

@@ -9,6 +9,7 @@
  */
 #include "base/crc32c.h"
 #include "data/store/checksum_impl.h"
+#include "data/store/flush.h"
 #include "data/store/super_format.h"
 
 #define BATCH_BYTES   (CHECKSUM_BATCH_SECTORS * sizeof(struct checksum_sector_disk))
@@ -200,7 +201,7 @@ static bool batch_write(struct checksums *cs, uint64_t generation, uint32_t end)
 void checksum_writes_hurry(struct pool *pool)
 {
 	struct checksums *cs = pool->checksums;
-	if (cs && !pool->failed)
+	if (cs && !pool->failed && !flush_is_crowded(pool->flush))
 		(void)batch_write(cs, cs->generation, cs->batches[cs->generation % 2].count);
 }
 

@@ -11,6 +11,7 @@
 #define SETTLE_AFTER_NS	  NS_PER_S /* from the first, and from when some were settled last */
 #define UNSETTLED_BUCKETS 4096u
 #define GATHER_MIN_NS	  (500 * NS_PER_US) /* a faster flush is not worth waiting for */
+#define CROWD_ASKERS	  8u /* with fewer, a write of checksums for each costs less than one before the flush */
 
 struct unsettled {
 	struct unsettled *hash_next;
@@ -371,6 +372,11 @@ int flush_settle(struct flush *f, uint64_t seq)
 	int err = settle_locked(f, seq);
 	fmutex_unlock(&f->settle_lock);
 	return err;
+}
+
+bool flush_is_crowded(const struct flush *f)
+{
+	return f->expected_askers >= CROWD_ASKERS;
 }
 
 uint64_t flush_count(const struct flush *f)

@@ -83,6 +83,8 @@ uint16_t unsettled_get(struct flush *f, uint64_t layer, uint32_t index, uint16_t
 bool flush_ahead_enter(struct flush *f, uint64_t layer, uint32_t index);
 void flush_ahead_leave(struct flush *f);
 
+/* Many waited for the last flush, or came during it. Does not suspend. */
+bool flush_is_crowded(const struct flush *f);
 uint64_t flush_count(const struct flush *f); /* of device flushes */
 
 #endif
