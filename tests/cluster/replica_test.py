@@ -142,12 +142,15 @@ def a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare():
 def a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place():
     with cluster() as (directory, nodes):
         volume_id = volume_make(nodes, "--replicas", "3")
+        lost_id = nodes[1].api.volume("db")["mirror"]["home_id"]
         nodes[0].kill()
         wait_until(lambda: nodes[1].api.volume("db")["mirror"]["home"] != "n0" and
                    nodes[1].oxbow("volume", "scrub", "db", "--cancel", check=False).returncode == 0, "a new primary", 60, 0.1)
         wait_offline(nodes[1], "n0/default")
         follow(nodes[1], refusal_of(nodes[1], "node", "forget", "n0"), "replica remove")
         nodes[1].cli("node", "forget", "n0")
+        said = nodes[1].text("volume", "why", "db")
+        expect("the primary, a node since removed from the cluster, was" in said and lost_id not in said, said)
         with harness.running(node_make(directory, 3)) as new:
             new.pool_make(POOL_BYTES)
             wait_in_sync(nodes[1], ["n1/default", "n2/default", "n3/default"])

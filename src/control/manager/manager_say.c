@@ -259,15 +259,22 @@ static const char *deed_pool(const struct node *n, const struct uuid *id, char t
 					     : "a pool that no longer exists";
 }
 
+/* A node's name is deleted with its record. */
+static const char *deed_node(const struct node *n, const struct uuid *id, char text[NODE_NAME_SIZE])
+{
+	return facts_node(node_facts(n), id) ? node_call(n, id, text)
+					     : "a node since removed from the cluster";
+}
+
 static void deed_text(const struct node *n, const struct fact_deed *d, char *text, size_t size_bytes)
 {
 	static_assert(NODE_NAME_SIZE >= POOL_REF_SIZE, "one buffer serves both");
 	char to_text[NODE_NAME_SIZE], from_text[NODE_NAME_SIZE];
 	const struct deed_words *w = &words[d->kind];
 	bool is_home = fact_deed_moves_primary(d->kind);
-	const char *to = is_home ? node_call(n, &d->id, to_text) : deed_pool(n, &d->id, to_text);
+	const char *to = is_home ? deed_node(n, &d->id, to_text) : deed_pool(n, &d->id, to_text);
 	const char *from =
-		is_home ? node_call(n, &d->from_id, from_text) : deed_pool(n, &d->from_id, from_text);
+		is_home ? deed_node(n, &d->from_id, from_text) : deed_pool(n, &d->from_id, from_text);
 	snprintf(text, size_bytes, "%s%s%s%s%s", w->before, to, w->between, w->after ? from : "",
 		 w->after ? w->after : "");
 }
