@@ -253,6 +253,8 @@ def a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss():
             said = daemon.text("status")
             expect("was deleted" in said and "oxbow pool replace default NEW_PATH" in said, said)
             expect('reason="PoolFileDeleted"' in daemon.text("metrics"), "no metric for the alert")
+            said = daemon.text("volume", "why", "v")
+            expect("v is degraded" in said and "--replicas 1" in said and "oxbow pool replace default NEW_PATH" in said, said)
             replace = ("pool", "replace", "default", "--size", "256M")
             said = daemon.oxbow(*replace, path, check=False).stderr
             expect("choose another path" in said, said)
@@ -264,6 +266,37 @@ def a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss():
             daemon.start()
             expect(daemon.nbd_client("v").pread(8 * MIB, 0) == b"\1" * 8 * MIB, "the data")
             daemon.oxbow("status", "--check")
+
+
+def every_node_calls_the_volumes_of_a_deleted_pool_file_degraded_until_the_pool_is_replaced():
+    def expect_everywhere(health, reason):
+        for node in nodes:
+            listed = {v["name"]: v for v in node.oxbow("volume", "list", "--all")["volumes"]}
+            for name in ("db", "solo"):
+                for v in (listed[name], node.oxbow("volume", "why", name)["volume"], node.oxbow("volume", "show", name)):
+                    expect((v["health"], v["status"]["reason"]) == (health, reason), f"{name} on {node.name}: {v['status']}")
+
+    with cluster(256, 256, 256) as nodes:
+        primary, other, hurt = nodes
+        create(primary, "db", 8, replicas=3)
+        hurt.api.volume_create("solo", 8 * MIB)
+        clusters.wait_healthy(primary)
+        write(primary, "db", 1, range(8))
+        write(hurt, "solo", 2, range(8))
+        os.unlink(hurt.pool_path)
+        harness.wait_until(lambda: "was deleted" in hurt.text("pool", "show", hurt.pool), "the pool's condition")
+        expect_everywhere("degraded", "PoolFileDeleted")
+        # This request, which the CSI driver makes, reaches only the primary.
+        harness.wait_until(lambda: all(status_of(n, "db")["reason"] == "PoolFileDeleted" for n in nodes), "the pool's record")
+        said = other.text("volume", "why", "db")
+        expect("n2/p2 was deleted" in said and "on n2: oxbow pool replace p2 NEW_PATH" in said, said)
+
+        primary.oxbow("volume", "move", "db", "--to", other.name)
+        hurt.oxbow("volume", "set", "solo", "--replicas", "1")
+        hurt.oxbow("pool", "replace", hurt.pool, hurt.pool_path + "2", "--size", "256M")
+        harness.wait_until(lambda: all(n.oxbow("status", "--check", check=False).returncode == 0 for n in nodes), "a passing check")
+        expect_everywhere("healthy", "")
+        expect(hurt.nbd_client("solo").pread(8 * MIB, 0) == b"\2" * 8 * MIB, "the data")
 
 
 TESTS = [
@@ -278,6 +311,7 @@ TESTS = [
     a_full_file_system_under_a_pool_is_named,
     a_full_btrfs_under_a_pool_stops_no_reads,
     a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss,
+    every_node_calls_the_volumes_of_a_deleted_pool_file_degraded_until_the_pool_is_replaced,
 ]
 
 if __name__ == "__main__":

@@ -338,6 +338,7 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	memcpy(is->name, p->name, sizeof(is->name));
 	is->is_open = p->door && !p->closing;
 	is->is_stalled = pool_is_stalled(p);
+	is->is_file_deleted = p->file_deleted.reason != NULL;
 	if (!is->is_open)
 		return;
 	pool_stats(p->pool, &stats);
@@ -367,7 +368,7 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	return !was || strcmp(was->name, is->name) != 0 || was->is_open != is->is_open ||
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
-	       was->is_stalled != is->is_stalled ||
+	       was->is_stalled != is->is_stalled || was->is_file_deleted != is->is_file_deleted ||
 	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / free_parts);
 }
 

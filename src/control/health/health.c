@@ -45,6 +45,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_STARTING] = "Starting",
 					    [WHY_REQUESTS_WAIT] = "RequestsWait",
 					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
+					    [WHY_POOL_FILE_DELETED] = "PoolFileDeleted",
 					    [WHY_POOL_FULL] = "PoolFull",
 					    [WHY_KEY_MISSING] = "MasterKeyMissing",
 					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer",
@@ -157,7 +158,7 @@ static enum replica_health health_of_replica(const struct replica_health_facts *
 /* What the replicas amount to. */
 struct tally {
 	uint32_t offline_in_set, damaged_in_set, stale, ahead, needed, full, blocking, awaited, failing,
-		in_maintenance;
+		in_maintenance, file_deleted;
 };
 
 static void decide(struct volume_health *h, enum health health, enum health_cause cause)
@@ -203,6 +204,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		t.ahead += r->link == LINK_AHEAD;
 		t.full += h.states[i] == REPLICA_IN_SYNC && r->pool_is_full;
 		t.failing += h.states[i] == REPLICA_IN_SYNC && r->disk_is_failing;
+		t.file_deleted += h.states[i] == REPLICA_IN_SYNC && r->pool_file_is_deleted;
 		t.needed += r->is_needed;
 		t.in_maintenance += h.states[i] == REPLICA_OFFLINE && r->in_maintenance &&
 				    (r->pool_is_open || r->contact == CONTACT_UNREACHABLE);
@@ -257,6 +259,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_DEGRADED, WHY_KEY_MISSING);
 	else if (h.in_sync < h.wanted || !h.in_sync)
 		decide(&h, h.is_rebuilding ? HEALTH_REBUILDING : HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS);
+	else if (t.file_deleted)
+		decide(&h, HEALTH_DEGRADED, WHY_POOL_FILE_DELETED);
 	else if (t.full)
 		decide(&h, HEALTH_DEGRADED, WHY_POOL_FULL);
 	else if (f->has_unreadable_blocks)
@@ -269,7 +273,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	if (f->keeps_restarting && (h.health < HEALTH_UNKNOWN || h.cause == WHY_STARTING))
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_RESTARTING);
 	h.is_due_to_maintenance = h.health == HEALTH_DEGRADED && h.cause == WHY_TOO_FEW_REPLICAS &&
-				  h.in_sync + t.in_maintenance >= h.wanted && !t.full &&
+				  h.in_sync + t.in_maintenance >= h.wanted && !t.full && !t.file_deleted &&
 				  !f->has_unreadable_blocks && !f->replicas_differ &&
 				  !f->restore.is_stalled && !f->restore.is_stopped;
 	assert(h.health != HEALTH_HEALTHY || (is_known && h.in_sync && h.in_sync >= h.wanted));

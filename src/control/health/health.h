@@ -17,6 +17,7 @@
  *     requests have waited too long, for whatever reason                    unavailable
  *     too few replicas are in sync, and one is being rebuilt                rebuilding
  *     too few are in sync, one's pool is full, or a scrub left damage       degraded
+ *     the file of an in-sync replica's pool was deleted                     degraded
  *     its instant restore is not proceeding                                 degraded
  *     it serves, but its primary no longer has the master key               degraded
  *     otherwise                                                             healthy
@@ -116,7 +117,7 @@ struct replica_health_facts {
 	bool is_about_to_stop;	   /* its node is, so the primary keeps it out of the set if it can */
 	bool is_cut_off;	   /* its node is, from the storage network */
 	bool is_reached_by_others; /* its node is, but not by the primary */
-	bool pool_is_open, pool_is_full, disk_is_failing;
+	bool pool_is_open, pool_is_full, pool_file_is_deleted, disk_is_failing;
 	bool has_trouble;     /* it is slow, hung or flapping, as `error` says */
 	bool blocks_requests; /* and requests have waited too long for it */
 	bool is_needed;	      /* damaged, and kept because the others cannot read everything either */
@@ -215,6 +216,7 @@ enum health_cause {
 	WHY_STARTING,
 	WHY_REQUESTS_WAIT,
 	WHY_TOO_FEW_REPLICAS,
+	WHY_POOL_FILE_DELETED,
 	WHY_POOL_FULL,
 	WHY_KEY_MISSING,
 	WHY_REPLICAS_DIFFER,

@@ -323,6 +323,31 @@ static void explain_trouble(const struct volume_health_facts *f, const struct vo
 	}
 }
 
+/* A restart loses that replica, so this advice replaces any other. */
+static void explain_deleted_file(const struct volume_health_facts *f, const struct volume_health *h,
+				 struct health_explanation *out)
+{
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
+		if (!r->pool_file_is_deleted || h->states[r - f->replicas] != REPLICA_IN_SYNC)
+			continue;
+		const size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used,
+			 "%sthe file of pool %s/%s was deleted, so %s is lost when oxbowd stops on %s",
+			 used ? ", and " : "", r->node, r->pool,
+			 h->in_sync > 1 ? "the replica in it" : "the volume's data", r->node);
+		if (f->wanted)
+			PUT(out->advice, "Keep oxbowd running. To move the data, run on %s", r->node);
+		else /* only a volume with a placement policy leaves a pool by itself */
+			PUT(out->advice,
+			    "Keep oxbowd running. To move the data, run 'oxbow volume set %s --replicas %u' "
+			    "on %s, and then",
+			    f->ref, h->wanted, r->node);
+		PUT(out->command, "oxbow pool replace %s NEW_PATH --size SIZE", r->pool);
+		out->needs_attention = true;
+		return;
+	}
+}
+
 static void explain_starting(const struct volume_health_facts *f, struct health_explanation *out)
 {
 	static const char *const steps[] = {
@@ -500,6 +525,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		explain_minimum(f, h, out);
 		break;
 	case WHY_REPLICA_STALLED:
+	case WHY_POOL_FILE_DELETED:
 		break;
 	case WHY_DISK_FAILING: {
 		const struct replica_health_facts *r = first(f, h, REPLICA_IN_SYNC);
@@ -568,6 +594,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	}
 	if (h->cause == WHY_NONE || h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICA_STALLED)
 		explain_trouble(f, h, out);
+	if (h->cause == WHY_POOL_FILE_DELETED || h->cause == WHY_TOO_FEW_REPLICAS)
+		explain_deleted_file(f, h, out);
 	/* Its replicas are well, so no advice may remove or salvage one. */
 	if (f->is_cut_off && (h->cause == WHY_PRIMARY_UNREACHABLE || h->cause == WHY_TOO_FEW_REPLICAS ||
 			      h->cause == WHY_REPLICA_STALLED || h->cause == WHY_REPLICAS_OFFLINE ||

@@ -279,6 +279,35 @@ TEST(a_local_volume_follows_its_node_and_pool)
 	CHECK_EQ(health_of_volume(&f).in_sync, 0);
 }
 
+TEST(an_in_sync_replica_in_a_deleted_pool_file_degrades_its_volume)
+{
+	const char *const replace = "oxbow pool replace p0 NEW_PATH --size SIZE";
+	struct volume_health_facts f = local();
+	f.replicas[0].pool_file_is_deleted = f.replicas[0].pool_is_full = true;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_POOL_FILE_DELETED) && advises(&f, NEXT_NOTHING, replace));
+	CHECK_STR(explained(&f, NEXT_NOTHING).message,
+		  "the file of pool n0/p0 was deleted, so the volume's data is lost when oxbowd stops on n0");
+	CHECK(strstr(explained(&f, NEXT_NOTHING).advice, "oxbow volume set db --replicas 1"));
+
+	f = whole();
+	f.replicas[0].pool_file_is_deleted = true;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_POOL_FILE_DELETED) && advises(&f, NEXT_NOTHING, replace));
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "the replica in it is lost"));
+	CHECK(!strstr(explained(&f, NEXT_NOTHING).advice, "volume set"));
+
+	lose(&f, 2, ROLE_OUT_OF_SET);
+	f.replicas[2].in_maintenance = true;
+	CHECK(is(&f, HEALTH_DEGRADED, WHY_TOO_FEW_REPLICAS) && advises(&f, NEXT_NOTHING, replace));
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "in sync, and the file of pool n0/p0 was deleted"));
+	CHECK(!health_of_volume(&f).is_due_to_maintenance);
+
+	f = whole();
+	f.wanted = 2;
+	f.replicas[0].pool_file_is_deleted = true;
+	f.replicas[0].role = ROLE_OUT_OF_SET;
+	CHECK(is(&f, HEALTH_HEALTHY, WHY_NONE));
+}
+
 TEST(over_all_inputs_nothing_is_healthy_without_evidence_and_all_else_is_explained)
 {
 	for (unsigned n = 0; n < 4 * 2 * 3 * 7 * 3 * 7; n++) {

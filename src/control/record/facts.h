@@ -11,7 +11,7 @@
  *     leader                 the same                                                      whose manager acts (control/manager)
  *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
  *                             "free_bytes", "has_volumes", "is_damaged", "tags",
- *                             "is_evacuating", "is_full", "is_stalled",
+ *                             "is_evacuating", "is_full", "is_stalled", "is_file_deleted",
  *                             "checksum_errors", "scrub_request_ms"}
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
@@ -113,7 +113,7 @@ struct fact_pool {
 	struct hnode by_id;
 	struct uuid id, node_id;
 	uint64_t revision;
-	bool is_open, is_evacuating, is_full;
+	bool is_open, is_evacuating, is_full, is_file_deleted;
 	bool is_stalled;  /* pool_is_stalled(): it gets no new replicas */
 	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
 	bool has_volumes; /* that are in it alone; true as long as nobody knows */

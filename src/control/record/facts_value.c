@@ -103,6 +103,8 @@ char *fact_pool_value(const struct fact_pool *pool)
 	js_set_bool(o, "is_evacuating", pool->is_evacuating);
 	if (pool->is_stalled)
 		js_set_bool(o, "is_stalled", true);
+	if (pool->is_file_deleted)
+		js_set_bool(o, "is_file_deleted", true);
 	if (pool->checksum_errors)
 		js_set_u64(o, "checksum_errors", pool->checksum_errors);
 	if (pool->scrub_request_ms)
@@ -427,6 +429,7 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	p->is_damaged = js_true(js_get(o, "is_damaged"));
 	p->is_full = js_true(js_get(o, "is_full"));
 	p->is_stalled = js_true(js_get(o, "is_stalled"));
+	p->is_file_deleted = js_true(js_get(o, "is_file_deleted"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
 	js_u64(js_get(o, "checksum_errors"), &p->checksum_errors);
 	js_u64(js_get(o, "scrub_request_ms"), &p->scrub_request_ms);

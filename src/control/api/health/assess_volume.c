@@ -78,6 +78,7 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 					   .contact = node ? survey_contact(s, node) : CONTACT_HEARTBEAT,
 					   .pool_is_open = survey_pool_is_open(s, pool_id),
 					   .disk_is_failing = reported.disk_is_failing,
+					   .pool_file_is_deleted = reported.file_is_deleted,
 					   .pool_is_full = reported.is_full || (pool && pool->is_full)};
 	v->seen_full |= (uint32_t)(reported.is_full && role == ROLE_IN_SET) << i;
 	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;

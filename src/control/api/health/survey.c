@@ -313,11 +313,14 @@ struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uui
 	if (node_pool_stats(n, pool_id, s->begun_ns, &stats)) {
 		return (struct pool_trouble){
 			stats.disk_is_failing,
-			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes)};
+			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes),
+			pool_by_id(n, pool_id)->file_deleted.reason != NULL};
 	}
 	const struct pool_report *report = record ? pool_report(s, record) : NULL;
-	return (struct pool_trouble){report && report->facts.disk_is_failing,
-				     report && report->facts.is_full};
+	/* A question about some volumes goes only to their primaries, so the record stands in for other nodes. */
+	return (struct pool_trouble){report && report->facts.disk_is_failing, report && report->facts.is_full,
+				     report ? report->facts.file_is_deleted
+					    : record && record->is_file_deleted};
 }
 
 const struct volume_report *survey_account(const struct survey *s, const struct uuid *volume_id)

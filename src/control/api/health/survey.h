@@ -54,7 +54,7 @@ uint64_t survey_unreachable_since(const struct survey *s, const struct uuid *id)
 bool survey_pool_is_open(const struct survey *s, const struct uuid *pool_id);
 /* What a pool's own node says of it now, which needs no metastore. */
 struct pool_trouble {
-	bool disk_is_failing, is_full;
+	bool disk_is_failing, is_full, file_is_deleted;
 };
 struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uuid *pool_id);
 bool survey_disk_is_stalled(const struct survey *s, const struct uuid *pool_id);
