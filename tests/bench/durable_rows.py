@@ -29,7 +29,8 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
     return f"""## Durable writes
 
 A write is durable at once if its client asks for that, or runs on a machine without a replica.
-With checksums, each replica then writes the data and its checksum, and waits for a flush that covers both. Without them, it is one write with FUA.
+With checksums, each replica then writes the data and its checksum, and waits for a flush that covers both.
+Without them, it is one write with FUA.
 
 Two clusters of three daemons have pool files on one disk, and one cluster has `--no-checksums`.
 `oxbow-bench` writes to a volume of {VOLUME_BYTES // MIB} MiB and 3 replicas, over NVMe/TCP.
