@@ -35,8 +35,7 @@ static void health_print(const struct js *volume)
 {
 	const char *health = health_of(volume), *name = js_path_text(volume, "name");
 	bool is_served = strcmp(health, "healthy") == 0 ||
-			 js_path_is(volume, "status.reason", "TooFewReplicas") ||
-			 js_path_is(volume, "status.reason", "PoolFileDeleted");
+			 strcmp(js_path_text(volume, "status.reason"), "TooFewReplicas") == 0;
 	struct js *lines = outlook_lines(volume), *restore = restore_lines(volume);
 	is_served &= !restore_refuses_clients(volume);
 	js_push_all(lines, restore);
