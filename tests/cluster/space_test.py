@@ -290,6 +290,10 @@ def every_node_calls_the_volumes_of_a_deleted_pool_file_degraded_until_the_pool_
         harness.wait_until(lambda: all(status_of(n, "db")["reason"] == "PoolFileDeleted" for n in nodes), "the pool's record")
         said = other.text("volume", "why", "db")
         expect("n2/p2 was deleted" in said and "on n2: oxbow pool replace p2 NEW_PATH" in said, said)
+        said = other.cli("node", "maintenance", hurt.name, "--wait", status=1).stderr
+        expect("a stop destroys its data of these volumes" in said and "db" in said and "solo" in said, said)
+        other.cli("node", "uncordon", hurt.name)
+        clusters.wait_healthy(primary)
 
         primary.oxbow("volume", "move", "db", "--to", other.name)
         hurt.oxbow("volume", "set", "solo", "--replicas", "1")
@@ -297,6 +301,9 @@ def every_node_calls_the_volumes_of_a_deleted_pool_file_degraded_until_the_pool_
         harness.wait_until(lambda: all(n.oxbow("status", "--check", check=False).returncode == 0 for n in nodes), "a passing check")
         expect_everywhere("healthy", "")
         expect(hurt.nbd_client("solo").pread(8 * MIB, 0) == b"\2" * 8 * MIB, "the data")
+        listing = ["ls", "-l", f"/proc/{hurt.process.pid}/fd"]
+        harness.wait_until(lambda: f"{hurt.pool_path} (deleted)" not in subprocess.run(listing, capture_output=True, text=True).stdout,
+                           "the release of the deleted file")
 
 
 TESTS = [

@@ -12,6 +12,10 @@ static const struct {
 	enum reboot_state state;
 	const char *lead, *hint;
 } kinds[REBOOT_REASONS] = {
+	[REBOOT_FILE_DELETED] =
+		{"PoolFileDeleted", REBOOT_BLOCKED,
+		 "a pool's file was deleted, so a stop destroys its data of these volumes",
+		 "keep oxbowd running, and move the data first; see 'oxbow status' on that node"},
 	[REBOOT_NO_METASTORE] = {"MetastoreUnusable", REBOOT_BLOCKED, "no other node can take over",
 				 "see 'oxbow cluster status'"},
 	[REBOOT_LAST_REPLICA] = {"LastReplica", REBOOT_BLOCKED,
@@ -188,10 +192,10 @@ static bool metastore_check(const struct reboot_facts *f, uint32_t node, struct 
 
 /* A volume's replicas, as seen from the node that is to go down. */
 struct tally {
-	bool has_replica, is_in_sync, is_in_set, should_leave; /* on that node */
-	uint32_t in_sync, in_set;			       /* anywhere */
-	uint32_t staying, staying_in_set, catching_up;	       /* on the nodes that stay */
-	const struct reboot_node *behind, *away; /* one that catches up; one that does not stay */
+	bool has_replica, is_in_sync, is_in_set, should_leave, is_in_deleted_file; /* on that node */
+	uint32_t in_sync, in_set;						   /* anywhere */
+	uint32_t staying, staying_in_set, catching_up; /* on the nodes that stay */
+	const struct reboot_node *behind, *away;       /* one that catches up; one that does not stay */
 	bool is_rebuilding;
 	bool key_stays;
 	const struct reboot_node *away_with_key;
@@ -217,6 +221,7 @@ static struct tally tally_of(const struct reboot_facts *f, const struct reboot_v
 			t.is_in_sync |= is_in_sync;
 			t.is_in_set |= r->is_in_set;
 			t.should_leave |= r->should_leave;
+			t.is_in_deleted_file |= r->pool_file_is_deleted;
 		} else if (!stays(host)) {
 			t.away = host;
 		} else if (is_in_sync) {
@@ -238,6 +243,11 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 	const struct tally t = tally_of(f, v, node);
 	const uint32_t minimum = (uint32_t)u64_max(v->min_in_sync, 1);
 	const bool is_primary = v->primary == node || v->former_primary == node;
+
+	if (t.is_in_deleted_file && f->nodes[node].is_up) {
+		note(out, REBOOT_FILE_DELETED, index, "%s", v->name);
+		return;
+	}
 
 	/* While too few are in sync, any replica may be the one that the volume waits for. */
 	const bool is_needed = t.has_replica && t.staying < minimum && (t.is_in_sync || t.in_sync < minimum);

@@ -29,7 +29,7 @@ struct reboot_replica {
 	enum replica_health state;
 	bool is_in_set;	   /* the recorded one */
 	bool should_leave; /* planned_stop.h */
-	bool pool_is_open;
+	bool pool_is_open, pool_file_is_deleted;
 	bool lacks_key; /* its node could not decrypt the volume */
 };
 
@@ -79,6 +79,7 @@ const char *reboot_state_name(enum reboot_state state);
 
 /* The worst is first. */
 enum reboot_reason {
+	REBOOT_FILE_DELETED,
 	REBOOT_NO_METASTORE,
 	REBOOT_LAST_REPLICA,
 	REBOOT_NO_MAJORITY,

@@ -72,6 +72,20 @@ TEST(no_node_may_go_while_most_members_of_etcd_do_not_answer)
 	CHECK(check(1) == REBOOT_BLOCKED && says(REBOOT_NO_METASTORE, "unusable"));
 }
 
+TEST(a_node_may_not_stop_while_it_holds_a_replica_in_a_deleted_pool_file)
+{
+	world_start("012");
+	struct reboot_volume *v = volume_add("Pss");
+	v->replicas[1].pool_file_is_deleted = true;
+	CHECK(check(1) == REBOOT_BLOCKED && says(REBOOT_FILE_DELETED, "volumes: db"));
+	CHECK_EQ(check(2), REBOOT_READY);
+	maintain(1);
+	v->replicas[1].state = REPLICA_OFFLINE;
+	CHECK_EQ(check(1), REBOOT_BLOCKED);
+	w.nodes[1].is_up = false; /* the file is gone already */
+	CHECK_EQ(check(1), REBOOT_READY);
+}
+
 TEST(a_master_key_on_a_node_that_is_away_does_not_count)
 {
 	world_start("");

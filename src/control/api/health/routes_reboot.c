@@ -194,6 +194,7 @@ static void volume_collect(void *ctx, const struct volume_report *report)
 			.state = state.health.states[i],
 			.should_leave = record && facts_replica_should_leave(facts, record, pool_id),
 			.pool_is_open = survey_pool_is_open(k->s, pool_id),
+			.pool_file_is_deleted = survey_pool_trouble(k->s, pool_id).file_is_deleted,
 			.lacks_key = record && pool &&
 				     fact_node_lacks_key(facts_node(facts, &pool->node_id), &record->key)};
 		for (uint32_t m = 0; view && m < view->count; m++)
