@@ -35,6 +35,7 @@
 #include <linux/falloc.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
@@ -720,6 +721,39 @@ int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t siz
 	return 0;
 }
 
+static void *close_main(void *fd)
+{
+	close((int)(intptr_t)fd);
+	return NULL;
+}
+
+struct close_note {
+	struct host_msg msg;
+	int fd;
+};
+
+/* Whoever lets go of a deleted file last frees its blocks, which can take seconds. So that is a thread of its own, and it starts only when the
+ * reactor has taken the file out of its ring. */
+static void close_note_arrive(struct host_msg *msg)
+{
+	struct close_note *note = container_of(msg, struct close_note, msg);
+	pthread_t thread;
+	if (rt_current() && pthread_create(&thread, NULL, close_main, (void *)(intptr_t)note->fd) == 0)
+		pthread_detach(thread);
+	else
+		close(note->fd);
+	free(note);
+}
+
+static void deleted_file_close(struct host_disk *d)
+{
+	struct close_note *note = mem_alloc(sizeof(*note));
+	*note = (struct close_note){.msg = {.run = close_note_arrive}, .fd = d->fd};
+	if (d->hold_fd != d->fd)
+		close(d->hold_fd);
+	host_msg_send(host_of(d->disk.rt), &note->msg);
+}
+
 /* The lock is dropped by name: the ring may hold the open file a moment longer than the descriptor. */
 void host_disk_close(struct rt_disk *disk)
 {
@@ -732,7 +766,10 @@ void host_disk_close(struct rt_disk *disk)
 		threads_stop(d);
 		if (!disk->info.is_block_device)
 			flock(d->hold_fd, LOCK_UN);
-		fds_close(d->fd, d->hold_fd);
+		if (host_disk_is_deleted(disk))
+			deleted_file_close(d);
+		else
+			fds_close(d->fd, d->hold_fd);
 	}
 	host_control(disk->rt)->open_objects--;
 	free(d);
