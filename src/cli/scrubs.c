@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define POLL_MS	 200u
-#define STUCK_MS 5000u /* a volume has to be unavailable this long before --wait gives up */
+#define POLL_MS	 500u
+#define STUCK_MS 30000u /* a volume has to be unavailable this long before --wait gives up */
 
 /* `before` is the volume before the scrub began. Only a later result tells a finished scrub from a cancelled one. */
 static int scrub_await(struct cli *cli, const struct js *before)
@@ -19,12 +19,15 @@ static int scrub_await(struct cli *cli, const struct js *before)
 	uint64_t done_bytes = 0;
 	snprintf(hint, sizeof(hint), "see 'oxbow volume why %s'", name);
 	for (unsigned stuck_ms = 0;; usleep(POLL_MS * 1000)) {
-		a = daemon_get(cli, "/v1/volumes/", js_path_text(before, "id"), "?home=true");
+		/* This is answered also while the primary is unreachable, and the scrub goes on after a fail-over. */
+		a = answer_checked(
+			cli, daemon_get_all(cli, target_of("/v1/volumes/", js_path_text(before, "id"), "")));
 		if (!js_true(js_path(a.body, "scrub.is_running")))
 			break;
-		const bool is_stuck = js_path_u64(a.body, "scrub.done_bytes") == done_bytes &&
-				      (js_path_is(a.body, "health", "unavailable") ||
-				       js_path_is(a.body, "health", "faulted"));
+		const bool is_stuck =
+			js_path_u64(a.body, "scrub.done_bytes") == done_bytes &&
+			(js_path_is(a.body, "health", "unavailable") ||
+			 js_path_is(a.body, "health", "unknown") || js_path_is(a.body, "health", "faulted"));
 		stuck_ms = is_stuck ? stuck_ms + POLL_MS : 0;
 		if (stuck_ms >= STUCK_MS) {
 			bar_clear(cli);
@@ -41,6 +44,8 @@ static int scrub_await(struct cli *cli, const struct js *before)
 		fail(EXIT_FAILED, "", "the scrub of %s was stopped before it finished", name);
 	const bool has_damage =
 		js_path_u64(a.body, "scrub.unreadable_bytes") || js_path_u64(a.body, "scrub.differing_bytes");
+	if (has_damage && cli->quiet && !cli->json)
+		fail(EXIT_FAILED, hint, "the scrub of %s has left damage", name);
 	if (!cli->json)
 		volume_add_scrub(a.body);
 	show_done(cli, &a, "volume %s: scrub finished at %s", name, js_path_text(a.body, "scrub_result"));

@@ -275,11 +275,12 @@ def a_scrub_with_wait_ends_with_its_result_and_fails_if_damage_is_left():
         flip(pool, 7)
         said = daemon.cli("volume", "scrub", "db", "--wait", status=1).stdout
         expect("scrub finished" in said and f"db: 4 KiB at offset {7 * BLOCK}, unreadable" in said, said)
+        expect("has left damage" in daemon.cli("volume", "scrub", "db", "--wait", "-q", status=1).stderr, "it failed without a word")
         daemon.cli("volume", "scrub", "db", status=0)
 
 
-def a_scrub_with_wait_follows_the_primary_and_fails_if_it_is_cancelled():
-    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+def a_scrub_with_wait_fails_if_it_is_cancelled_and_outlasts_a_fail_over():
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3, alive=True) as (_, nodes):
         clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
         clusters.wait_healthy(nodes[0])
         clusters.wait_known(nodes[2])
@@ -293,6 +294,13 @@ def a_scrub_with_wait_follows_the_primary_and_fails_if_it_is_cancelled():
             nodes[0].oxbow("volume", "scrub", "db", "--cancel")
             said = waiting.communicate(timeout=60)[1]
         expect(waiting.returncode == 1 and "stopped before it finished" in said, f"status {waiting.returncode}: {said}")
+
+        harness.wait_until(lambda: not nodes[2].api.volume("db")["scrub"]["is_running"], "the record of the cancellation")
+        with subprocess.Popen([*command[:-1], "128K"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as waiting:
+            harness.wait_until(lambda: nodes[2].api.volume("db")["scrub"]["is_running"], "the scrub's record")
+            nodes[0].kill()
+            said = waiting.communicate(timeout=120)[0]
+        expect(waiting.returncode == 0 and "scrub finished" in said, f"status {waiting.returncode}: {said}")
 
 
 def a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared():
@@ -372,7 +380,7 @@ TESTS = [
     a_backup_stores_no_damaged_block,
     a_scrub_goes_on_after_a_kill_and_stays_cancelled,
     a_scrub_with_wait_ends_with_its_result_and_fails_if_damage_is_left,
-    a_scrub_with_wait_follows_the_primary_and_fails_if_it_is_cancelled,
+    a_scrub_with_wait_fails_if_it_is_cancelled_and_outlasts_a_fail_over,
     a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
     a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back,
     a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted,
