@@ -224,6 +224,8 @@ static struct tally tally_of(const struct reboot_facts *f, const struct reboot_v
 			t.is_in_deleted_file |= r->pool_file_is_deleted;
 		} else if (!stays(host)) {
 			t.away = host;
+		} else if (r->pool_file_is_deleted) {
+			continue; /* writes that only it had would be lost when its daemon stops */
 		} else if (is_in_sync) {
 			t.staying++;
 			t.staying_in_set += r->is_in_set;
@@ -244,10 +246,8 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 	const uint32_t minimum = (uint32_t)u64_max(v->min_in_sync, 1);
 	const bool is_primary = v->primary == node || v->former_primary == node;
 
-	if (t.is_in_deleted_file && f->nodes[node].is_up) {
+	if (t.is_in_deleted_file && f->nodes[node].is_up)
 		note(out, REBOOT_FILE_DELETED, index, "%s", v->name);
-		return;
-	}
 
 	/* While too few are in sync, any replica may be the one that the volume waits for. */
 	const bool is_needed = t.has_replica && t.staying < minimum && (t.is_in_sync || t.in_sync < minimum);

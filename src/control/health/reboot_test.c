@@ -84,6 +84,11 @@ TEST(a_node_may_not_stop_while_it_holds_a_replica_in_a_deleted_pool_file)
 	CHECK_EQ(check(1), REBOOT_BLOCKED);
 	w.nodes[1].is_up = false; /* the file is gone already */
 	CHECK_EQ(check(1), REBOOT_READY);
+
+	world_start("012");
+	volume_add("Ps")->replicas[0].pool_file_is_deleted = true;
+	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_PRIMARY, "db"));
+	CHECK(check(1) == REBOOT_BLOCKED && says(REBOOT_LAST_REPLICA, "db"));
 }
 
 TEST(a_master_key_on_a_node_that_is_away_does_not_count)
