@@ -17,17 +17,21 @@ static int scrub_await(struct cli *cli, const struct js *before)
 	char hint[300];
 	struct answer a;
 	uint64_t done_bytes = 0;
+	bool has_finished;
 	snprintf(hint, sizeof(hint), "see 'oxbow volume why %s'", name);
 	for (unsigned stuck_ms = 0;; usleep(POLL_MS * 1000)) {
 		/* This is answered also while the primary is unreachable, and the scrub goes on after a fail-over. */
 		a = answer_checked(
 			cli, daemon_get_all(cli, target_of("/v1/volumes/", js_path_text(before, "id"), "")));
-		if (!js_true(js_path(a.body, "scrub.is_running")))
+		has_finished = strcmp(js_path_text(a.body, "scrub.last_finished"),
+				      js_path_text(before, "scrub.last_finished")) != 0;
+		/* Without the primary there is only the record, which may not have the start yet. */
+		const bool is_away = js_path_is(a.body, "health", "unavailable") ||
+				     js_path_is(a.body, "health", "unknown");
+		if (!js_true(js_path(a.body, "scrub.is_running")) && (has_finished || !is_away))
 			break;
-		const bool is_stuck =
-			js_path_u64(a.body, "scrub.done_bytes") == done_bytes &&
-			(js_path_is(a.body, "health", "unavailable") ||
-			 js_path_is(a.body, "health", "unknown") || js_path_is(a.body, "health", "faulted"));
+		const bool is_stuck = js_path_u64(a.body, "scrub.done_bytes") == done_bytes &&
+				      (is_away || js_path_is(a.body, "health", "faulted"));
 		stuck_ms = is_stuck ? stuck_ms + POLL_MS : 0;
 		if (stuck_ms >= STUCK_MS) {
 			bar_clear(cli);
@@ -39,8 +43,7 @@ static int scrub_await(struct cli *cli, const struct js *before)
 		answer_free(&a);
 	}
 	bar_clear(cli);
-	if (strcmp(js_path_text(a.body, "scrub.last_finished"),
-		   js_path_text(before, "scrub.last_finished")) == 0)
+	if (!has_finished)
 		fail(EXIT_FAILED, "", "the scrub of %s was stopped before it finished", name);
 	const bool has_damage =
 		js_path_u64(a.body, "scrub.unreadable_bytes") || js_path_u64(a.body, "scrub.differing_bytes");
