@@ -110,7 +110,7 @@ def plaintext_and_keys_are_in_no_pool_stream_log_or_bundle():
 
         found = places()
         kept = next(part for part in found["p2"].split(b'{"format":1,"name":"db"')[1:])
-        data_key = data_key_in(kept[:2000], OLD)
+        data_key = data_key_in(kept.partition(b"\0")[0], OLD)  # the record of "busy" may follow in the same journal block
         for place in ("p0", "p1", "p2", "traffic"):
             expect(encrypt(data_key, 7, CONTENT[7 * BLOCK:8 * BLOCK]) in found[place], f"{place} lacks the ciphertext")
         secrets = [b"top-secret", *spellings(OLD), *spellings(data_key[:32]), *spellings(data_key[32:])]
