@@ -1,5 +1,6 @@
 /* candour_sim_test.c: what whole nodes report about one fault at a time (the Candour invariant). Node a serves the volume, and node c is asked. */
 #include "base/test.h"
+#include "control/context/node_impl.h"
 #include "data/export/engine_waits.h"
 #include "data/nvme/host/nvme_host.h"
 #include "data/store/page_format.h"
@@ -431,6 +432,56 @@ static void crash_loop_main(void *arg)
 TEST(a_volume_is_not_healthy_between_the_crashes_of_its_node)
 {
 	scenario_run(crash_loop_main);
+}
+
+static bool b_crashes;
+
+static void crashes_main(void *arg)
+{
+	(void)arg;
+	for (; b_crashes; fiber_sleep(300 * NS_PER_MS)) {
+		machine_kill(b, 0);
+		machine_start(b);
+	}
+}
+
+static int move_to_b(char **reply)
+{
+	return world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}"),
+			      UINT64_MAX, reply);
+}
+
+static void move_into_crash_loop_main(void *arg)
+{
+	char *reply;
+	struct uuid id;
+	(void)arg;
+	CHECK_OK(uuid_parse(VOLUME_ID, &id));
+	volume_create_on_a("\"copies\":\"a,b,c\"");
+	const struct uuid b_id = b->node->id;
+	const struct facts *facts = &a->node->meta->facts;
+	b_crashes = true;
+	fiber_spawn_big(rt_current(), "crashes", crashes_main, NULL);
+	while (!facts_keeps_restarting(facts, &b_id))
+		fiber_sleep(100 * NS_PER_MS);
+	CHECK_EQ(move_to_b(&reply), 409);
+	CHECK(strstr(reply, "the daemon of node b keeps restarting"));
+	free(reply);
+
+	/* Its last start has yet to count as a success, which the move waits for. */
+	b_crashes = false;
+	CHECK(facts_keeps_restarting(facts, &b_id));
+	CHECK_EQ(move_to_b(NULL), 200);
+	says_within(6 * CANDOUR_NS, WHY, "\"health\":\"healthy\"");
+	const struct fact_volume *volume = facts_volume(facts, &id);
+	CHECK(uuid_equal(&volume->home_id, &b_id));
+	CHECK_EQ(volume->homes_lost, 0);
+	w.is_done = true;
+}
+
+TEST(a_move_to_a_node_in_a_crash_loop_waits_for_its_end_or_is_refused)
+{
+	scenario_run(move_into_crash_loop_main);
 }
 
 static void half_dead_main(void *arg)

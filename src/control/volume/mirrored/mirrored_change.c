@@ -11,6 +11,7 @@
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 #include "control/record/planned_stop.h"
+#include "control/record/quorum.h"
 #include "data/export/engine_incomplete.h"
 #include "data/mirror/incomplete.h"
 
@@ -257,17 +258,45 @@ static bool is_restarting(const struct facts *facts, const struct uuid *node_id)
 	return facts_is_about_to_stop(facts, node_id) && facts_node(facts, node_id)->is_restarting;
 }
 
-/* The manager would move it on, after a pause for nothing. A node that has just started has a moment to say so. */
-static int home_check(struct node *n, const struct uuid *id, const char *name, struct node_why *why)
+/* What may be over in a moment: the node has just started, or the majority rule is about to end. */
+static int fitness_check(struct node *n, const struct uuid *volume_id, const struct uuid *id,
+			 const char *name, struct node_why *why)
+{
+	const struct facts *facts = &n->meta->facts;
+	const struct fact_volume *volume = facts_volume(facts, volume_id);
+	if (!node_is_alive(n, id) || is_restarting(facts, id)) {
+		why_set(why, OXE_BUSY, "node %s is offline", name);
+		why_hint(why, "'oxbow node list' shows which nodes are online");
+		return OXE_BUSY;
+	}
+	if (facts_keeps_restarting(facts, id)) {
+		why_set(why, OXE_BUSY, "the daemon of node %s keeps restarting", name);
+		why_hint(why, "to see why, run 'journalctl -u oxbowd' on that node");
+		return OXE_BUSY;
+	}
+	if (volume && quorum_is_refused_by(facts, volume, id)) {
+		why_set(why, OXE_UNSUPPORTED,
+			"node %s runs an older release, which cannot serve volume \"%s\"", name,
+			volume->name);
+		why_hint(why,
+			 "upgrade that node, or run 'oxbow volume set %s --min-in-sync 1 --quorum metastore'",
+			 volume->name);
+		return OXE_UNSUPPORTED;
+	}
+	return 0;
+}
+
+/* Refuses a node from which the manager would move the volume on, after a pause for nothing. */
+static int home_check(struct node *n, const struct uuid *volume_id, const struct uuid *id, const char *name,
+		      struct node_why *why)
 {
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
-	while (!node_is_alive(n, id) || is_restarting(&n->meta->facts, id)) {
-		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns)) {
-			why_set(why, OXE_BUSY, "node %s is offline", name);
-			why_hint(why, "'oxbow node list' shows which nodes are online");
-			return OXE_BUSY;
-		}
-	}
+	while (fitness_check(n, volume_id, id, name, &(struct node_why){0}))
+		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
+			break;
+	int err = fitness_check(n, volume_id, id, name, why);
+	if (err)
+		return err;
 	const struct fact_node *node = facts_node(&n->meta->facts, id);
 	if (!node || (node->duty != DUTY_DRAINING && node->duty != DUTY_MAINTENANCE))
 		return bounds_primary_check(&n->meta->facts, id, why);
@@ -297,7 +326,7 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, bool
 		return OXE_NOKEY;
 	}
 	if (is_another)
-		err = home_check(n, &home, node_ref, why);
+		err = home_check(n, &id, &home, node_ref, why);
 	f = facts_volume(&n->meta->facts, &id); /* the check may have waited */
 	if (!f)
 		return mirrored_missing(n, ref, why);
