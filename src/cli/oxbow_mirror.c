@@ -31,9 +31,18 @@ int volume_move(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "node", cli->values[OPT_TO]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/move"), body);
+	const char *primary = js_path_text(a.body, "mirror.home");
 	new_primary_await(cli, id);
-	show_done(cli, &a, "volume %s: its primary is now %s", cli->args[0],
-		  js_path_text(a.body, "mirror.home"));
+
+	/* A node that had just died has lost the volume again by now. This daemon made the move, so its record is no older. */
+	struct answer now = daemon_get_any(cli, "/v1/volumes/", id, "");
+	if (now.status == 200 &&
+	    strcmp(js_path_text(now.body, "mirror.home_id"), js_path_text(a.body, "mirror.home_id")) != 0)
+		fail(EXIT_FAILED, "'oxbow volume why' says what happened",
+		     "volume %s did not stay on %s: its primary is now %s", cli->args[0], primary,
+		     js_path_text(now.body, "mirror.home"));
+	answer_free(&now);
+	show_done(cli, &a, "volume %s: its primary is now %s", cli->args[0], primary);
 	return answer_done(&a);
 }
 

@@ -253,6 +253,28 @@ def an_add_that_a_removal_overtakes_says_that_it_raised_the_count():
         expect("count is now 3" in said, said)
 
 
+def a_move_that_another_one_overtakes_fails_and_names_the_primary():
+    class MovesOn(http.server.BaseHTTPRequestHandler):
+        def reply(self, answer):
+            body = json.dumps(answer).encode()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+        def do_GET(self):
+            self.reply(nodes[0].api.call("GET", self.path))
+
+        def do_POST(self):
+            answer = nodes[0].api.call("POST", self.path, json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            nodes[0].cli("volume", "move", "db", "--to", "n2")
+            self.reply(answer)
+
+    with cluster() as (directory, nodes), socketserver.UnixStreamServer(f"{directory}/relay.sock", MovesOn) as relay:
+        volume_make(nodes, "--pools", ",".join(ALL))
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        said = refusal_of(nodes[0], "-s", relay.server_address, "volume", "move", "db", "--to", "n1")
+        relay.shutdown()
+        expect("did not stay on n1: its primary is now n2" in said, said)
+
+
 def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
     with cluster() as (_, nodes):
         volume_make(nodes, "--pools", "n0/default,n1/default")
@@ -342,6 +364,7 @@ TESTS = [
     the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,
     replicas_are_replaced_and_added_on_any_node,
     an_add_that_a_removal_overtakes_says_that_it_raised_the_count,
+    a_move_that_another_one_overtakes_fails_and_names_the_primary,
     the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed,
     progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync,
     the_events_table_leaves_out_connections_and_a_request_says_what_it_was,

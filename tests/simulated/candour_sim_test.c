@@ -1,6 +1,7 @@
 /* candour_sim_test.c: what whole nodes report about one fault at a time (the Candour invariant). Node a serves the volume, and node c is asked. */
 #include "base/test.h"
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
 #include "data/export/engine_waits.h"
 #include "data/nvme/host/nvme_host.h"
 #include "data/store/page_format.h"
@@ -445,9 +446,9 @@ static void crashes_main(void *arg)
 	}
 }
 
-static int move_to_b(char **reply)
+static int move_to_b(struct machine *asked, char **reply)
 {
-	return world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}"),
+	return world_call_end(world_call_begin(asked, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}"),
 			      UINT64_MAX, reply);
 }
 
@@ -464,14 +465,14 @@ static void move_into_crash_loop_main(void *arg)
 	fiber_spawn_big(rt_current(), "crashes", crashes_main, NULL);
 	while (!facts_keeps_restarting(facts, &b_id))
 		fiber_sleep(100 * NS_PER_MS);
-	CHECK_EQ(move_to_b(&reply), 409);
+	CHECK_EQ(move_to_b(a, &reply), 409);
 	CHECK(strstr(reply, "the daemon of node b keeps restarting"));
 	free(reply);
 
 	/* Its last start has yet to count as a success, which the move waits for. */
 	b_crashes = false;
 	CHECK(facts_keeps_restarting(facts, &b_id));
-	CHECK_EQ(move_to_b(NULL), 200);
+	CHECK_EQ(move_to_b(a, NULL), 200);
 	says_within(6 * CANDOUR_NS, WHY, "\"health\":\"healthy\"");
 	const struct fact_volume *volume = facts_volume(facts, &id);
 	CHECK(uuid_equal(&volume->home_id, &b_id));
@@ -482,6 +483,54 @@ static void move_into_crash_loop_main(void *arg)
 TEST(a_move_to_a_node_in_a_crash_loop_waits_for_its_end_or_is_refused)
 {
 	scenario_run(move_into_crash_loop_main);
+}
+
+static void rescue_into_crash_loop_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b\"");
+	const struct uuid a_id = a->node->id, b_id = b->node->id;
+	b_crashes = true;
+	fiber_spawn_big(rt_current(), "crashes", crashes_main, NULL);
+	while (!facts_keeps_restarting(&c->node->meta->facts, &b_id))
+		fiber_sleep(100 * NS_PER_MS);
+	machine_kill(a, 0);
+	while (node_is_alive(c->node, &a_id))
+		fiber_sleep(10 * NS_PER_MS);
+	CHECK_EQ(move_to_b(c, NULL), 200);
+	b_crashes = false;
+	machine_start(a);
+	w.is_done = true;
+}
+
+TEST(a_crash_loop_does_not_hold_up_a_move_from_a_primary_that_is_gone)
+{
+	scenario_run(rescue_into_crash_loop_main);
+}
+
+static void move_to_the_dead_main(void *arg)
+{
+	char *reply;
+	(void)arg;
+	volume_create_on_a("\"copies\":\"a,b,c\"");
+	const struct uuid b_id = b->node->id;
+	fiber_sleep(CANDOUR_NS);
+	machine_kill(b, 0);
+	reach_ask(a->node, &b_id);
+	reach_ask(c->node, &b_id);
+	while (!reach_is_dead(a->node, &b_id)) {
+		CHECK(node_is_alive(a->node, &b_id));
+		fiber_sleep(10 * NS_PER_MS);
+	}
+	CHECK_EQ(move_to_b(a, &reply), 409);
+	CHECK(strstr(reply, "node b is offline"));
+	free(reply);
+	w.is_done = true;
+}
+
+TEST(a_move_to_a_dead_daemon_is_refused_before_its_heartbeat_ends)
+{
+	scenario_run(move_to_the_dead_main);
 }
 
 static void half_dead_main(void *arg)

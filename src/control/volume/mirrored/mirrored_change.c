@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/peer/reach.h"
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 #include "control/record/planned_stop.h"
@@ -264,14 +265,15 @@ static int fitness_check(struct node *n, const struct uuid *volume_id, const str
 {
 	const struct facts *facts = &n->meta->facts;
 	const struct fact_volume *volume = facts_volume(facts, volume_id);
-	if (!node_is_alive(n, id) || is_restarting(facts, id)) {
+	if (!node_is_alive(n, id) || reach_is_dead(n, id) || is_restarting(facts, id)) {
 		why_set(why, OXE_BUSY, "node %s is offline", name);
 		why_hint(why, "'oxbow node list' shows which nodes are online");
 		return OXE_BUSY;
 	}
-	if (facts_keeps_restarting(facts, id)) {
+	/* If the primary is gone, such a node may be the only one left. */
+	if (volume && node_is_alive(n, &volume->home_id) && facts_keeps_restarting(facts, id)) {
 		why_set(why, OXE_BUSY, "the daemon of node %s keeps restarting", name);
-		why_hint(why, "to see why, run 'journalctl -u oxbowd' on that node");
+		why_hint(why, "try again when it has run for 10 s; 'journalctl -u oxbowd' there shows why");
 		return OXE_BUSY;
 	}
 	if (volume && quorum_is_refused_by(facts, volume, id)) {
