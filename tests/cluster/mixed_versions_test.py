@@ -577,7 +577,8 @@ def the_release_refuses_volumes_with_a_majority_rule_or_a_minimum():
         wait_until(lambda: clusters.mirror_of(new)["quorum"] == "metastore", "the end of the majority rule", 60)
         wait_healthy(new, name="strict")
         wait_until(lambda: all(clusters.mirror_of(new, name)["home"] != back.name for name in more), "other primaries for all", 60)
-        quorum_test.says(new, 'node n0 runs an older release, which cannot serve volume "strict"', "volume", "move", "strict", "--to", back.name)
+        quorum_test.says(new, 'node n0 runs an older release, which cannot serve volume "strict"',
+                         "volume", "move", "strict", "--to", back.name)
         new.oxbow("volume", "move", "db", "--to", back.name)
         c.served_by(back)
         c.check()
