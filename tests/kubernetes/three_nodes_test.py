@@ -113,7 +113,7 @@ def a_disk_that_holds_something_is_refused_and_a_blank_one_becomes_a_pool(it):
     it.wait(is_reported, "message about the file system on the storage pod", 900, 1)
     expect(it.lab.shell("node-1", f"head -c 8M {SPARE_DISK} | sha256sum") == before, "the disk was written to")
     it.lab.shell("node-1", f"/sbin/blkdiscard --force --zeroout {SPARE_DISK}")
-    it.wait(lambda: [p for p in shown(it, "oxbowpools") if p["path"] == SPARE_DISK and p["health"] == "healthy"], "new pool", 900, 1)
+    it.wait(lambda: any(p.get("path") == SPARE_DISK and p["health"] == "healthy" for p in shown(it, "oxbowpools")), "new pool", 900, 1)
 
 
 def a_wrong_class_parameter_is_an_event_on_the_claim(it):
