@@ -96,9 +96,13 @@ def a_restart_of_etcd_is_not_taken_for_a_restore():
             etcd.start()
             first.cli("pool", "tag", "p0", f"t{turn}")
             wait_until(lambda: tags(second) == tags(first), "the change on the other node")
+
+        def revision_in(node):
+            return int(re.search(r"\noxbow_metastore_revision (\d+)", node.cli("metrics").stdout)[1])
+
+        # A node learns of a revision from its watch, which may still be reconnecting.
+        wait_until(lambda: revision_in(first) == revision_in(second) == revision_of(etcd), "revision on both nodes that equals etcd's")
         expect(all("metastore.restored" not in node.log_text() for node in (first, second)), "a restore was reported")
-        revisions = [re.search(r"\noxbow_metastore_revision (\d+)", node.cli("metrics").stdout)[1] for node in (first, second)]
-        expect(revisions == [str(revision_of(etcd))] * 2, f"nodes count revisions differently from etcd: {revisions}")
 
 
 # ---- refusals -------------------------------------------------------------------------------------------------------
