@@ -112,6 +112,7 @@ class Foreign(NamedTuple):
 
 # A foreign library lives in host/ or in one file. These are the files, and all they may reach beyond what is pure.
 FOREIGN_FILES = {
+    "src/base/block_hash.c": Foreign(r"xxhash\.h", r"XXH\w+", "a hash: bytes in, bytes out"),
     "src/base/crc32c.c": Foreign(r"sys/auxv\.h", r"getauxval", "asks whether an arm64 CPU has CRC instructions; the result is the same without"),
     "src/data/tls/tls.c": Foreign(
         r"openssl/\w+\.h", r"(SSL|TLS|BIO|ERR|EVP|X509|OPENSSL)_\w+", "TLS; its bytes come and go through callbacks, so it touches no socket"),

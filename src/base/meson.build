@@ -1,5 +1,6 @@
 # Every block of every test goes through these loops.
-loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
+loops_lib = static_library('loops', 'block_hash.c', 'crc32c.c', 'prng.c',
+  dependencies: dependency('libxxhash', version: '>= 0.8').partial_dependency(compile_args: true),
   include_directories: inc, c_args: untraced, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
   'address.c', 'base64.c', 'budget.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
