@@ -173,6 +173,12 @@ static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, u
 	return CALL(r, layer_checksums, layer_id, offset_bytes, len_bytes, crcs);
 }
 
+static int way_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			    uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	return CALL(r, layer_hashes, layer_id, seed, offset_bytes, len_bytes, hashes);
+}
+
 static int way_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
 {
 	return CALL(r, join_begin, join_id, size_bytes);
@@ -237,6 +243,7 @@ static const struct replica_ops way_ops = {
 	.layer_read = way_layer_read,
 	.layer_extents = way_layer_extents,
 	.layer_checksums = way_layer_checksums,
+	.layer_hashes = way_layer_hashes,
 	.join_begin = way_join_begin,
 	.fill = way_fill,
 	.fill_grow = way_fill_grow,

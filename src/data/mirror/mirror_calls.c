@@ -37,6 +37,8 @@ enum verb {
 	VERB_LAYER_READ,
 	VERB_LAYER_EXTENTS,
 	VERB_LAYER_CHECKSUMS,
+	VERB_LAYER_HASHES,
+	VERB_RAW_READ,
 	VERB_UNCHANGED_SKIP,
 	VERB_LAYER_USAGE,
 	VERB_JOIN_BEGIN,
@@ -50,7 +52,7 @@ enum verb {
 struct args {
 	enum verb verb;
 	unsigned flags;
-	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns, lease_ns;
+	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns, lease_ns, seed;
 	const struct uuid *id, *other_id;
 	const char *name;
 	const void *in; /* a verb has data in at most one direction */
@@ -143,6 +145,10 @@ static int verb_run(struct replica *r, const struct args *a)
 					  a->data_bytes / sizeof(struct vol_extent), a->count);
 	case VERB_LAYER_CHECKSUMS:
 		return ops->layer_checksums(r, a->id, a->offset_bytes, a->len_bytes, a->out);
+	case VERB_LAYER_HASHES:
+		return replica_layer_hashes(r, a->id, a->seed, a->offset_bytes, a->len_bytes, a->out);
+	case VERB_RAW_READ:
+		return replica_raw_read(r, a->id, a->out, a->offset_bytes);
 	case VERB_UNVERIFIED:
 		return replica_unverified(r, a->id, a->offset_bytes, a->len_bytes, a->out);
 	case VERB_REPLACE:
@@ -547,6 +553,20 @@ static int calls_layer_checksums(struct replica *r, const struct uuid *layer_id,
 		    .data_bytes = u64_div_up(len_bytes, REPLICA_CHECKSUM_BYTES) * sizeof(*crcs));
 }
 
+static int calls_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	return CALL(r, VERB_LAYER_HASHES, .id = layer_id, .seed = seed, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes, .out = hashes,
+		    .data_bytes = len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*hashes));
+}
+
+static int calls_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
+{
+	return CALL(r, VERB_RAW_READ, .id = layer_id, .offset_bytes = offset_bytes, .out = data,
+		    .data_bytes = POOL_BLOCK_BYTES);
+}
+
 static int calls_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			    uint64_t len_bytes, uint32_t *sums)
 {
@@ -670,6 +690,8 @@ static const struct replica_ops calls_ops = {
 	.layer_extents = calls_layer_extents,
 	.unchanged_skip = calls_unchanged_skip,
 	.layer_checksums = calls_layer_checksums,
+	.layer_hashes = calls_layer_hashes,
+	.raw_read = calls_raw_read,
 	.layer_usage = calls_layer_usage,
 	.join_begin = calls_join_begin,
 	.fill = calls_fill,

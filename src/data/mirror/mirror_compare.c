@@ -1,7 +1,7 @@
 /*
  * mirror_compare.c: a joining copy's own layers, compared with a member's of the same ids before anything is built upon them (V8).
  *
- *     what the view says of it          what is compared, by checksum
+ *     what the view says of it          what is compared, by hash
  *     where it was when it left         layers that no user named, in the regions it missed; all of those that it was given since
  *     nothing                           each layer, where it or the member's says something that the one below does not: all there is, once
  *
@@ -21,22 +21,21 @@ struct comparison {
 	bool differs;
 };
 
-/* Checksums of both, where either says something. What the copy cannot read is not the same. */
+/* Hashes of both, where either says something. What the copy cannot read is not the same. */
 static int sums_compare(struct comparison *c, struct fill_window *w)
 {
-	uint32_t theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
+	struct block_hash theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
 	struct filling *f = c->f;
-	struct replica *from = f->from->replica, *to = f->to->replica;
-	int err = from->ops->layer_checksums(from, &c->layer->id, w->offset_bytes, w->len_bytes, theirs),
+	int err = mirror_hashes(f->from, &c->layer->id, w->offset_bytes, w->len_bytes, theirs),
 	    said = fill_read_said(f, c->layer, w->offset_bytes, w->len_bytes, err);
 	if (said != FILL_OK)
 		return said;
-	err = to->ops->layer_checksums(to, &c->layer->id, w->offset_bytes, w->len_bytes, ours);
+	err = mirror_hashes(f->to, &c->layer->id, w->offset_bytes, w->len_bytes, ours);
 	bool unreadable = mirror_is_unreadable(err);
 	said = fill_to_said(f, unreadable ? 0 : err);
 	f->to->compared_bytes += w->len_bytes;
 	for (uint64_t b = 0; said == FILL_OK && b < w->len_bytes / REPLICA_CHECKSUM_BYTES; b++)
-		c->differs |= w->touched[b] && (unreadable || theirs[b] != ours[b]);
+		c->differs |= w->touched[b] && (unreadable || !block_hash_equal(theirs[b], ours[b]));
 	return said;
 }
 

@@ -133,15 +133,15 @@ static int seal_ask(struct filling *f)
 	return FILL_AGAIN;
 }
 
-/* Reads the layer that is next, or with `sums` its checksums. A write to the head must not tear what is read. */
-static int source_read(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+/* Reads the layer that is next, or with `sums` its hashes. A write to the head must not tear what is read. */
+static int source_read(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *sums)
 {
 	struct range range;
 	struct replica *from = f->from->replica;
 	const struct uuid *id = fill_source_id(f, f->next);
 	if (!id)
 		mirror_range_lock(&f->m->ranges, &range, offset_bytes, offset_bytes + len_bytes, false);
-	int err = sums ? from->ops->layer_checksums(from, id, offset_bytes, len_bytes, sums)
+	int err = sums ? mirror_hashes(f->from, id, offset_bytes, len_bytes, sums)
 		       : from->ops->layer_read(from, id, f->data, offset_bytes, len_bytes);
 	if (!id)
 		mirror_range_unlock(&f->m->ranges, &range);
@@ -290,20 +290,19 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	return said == FILL_OK ? undecided_lose(f, &vote) : said;
 }
 
-/* Checksums of both: what the copy has, and has right, is not touched any more. */
+/* Hashes of both: what the copy has, and has right, is not touched any more. */
 static int window_compare(struct filling *f, struct fill_window *w)
 {
-	uint32_t theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
-	struct replica *to = f->to->replica;
+	struct block_hash theirs[WINDOW_BLOCKS], ours[WINDOW_BLOCKS];
 	uint64_t count = u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES);
 	int said = source_read(f, w->offset_bytes, w->len_bytes, theirs);
-	int err = said ? 0 : to->ops->layer_checksums(to, NULL, w->offset_bytes, w->len_bytes, ours);
+	int err = said ? 0 : mirror_hashes(f->to, NULL, w->offset_bytes, w->len_bytes, ours);
 	bool unreadable = mirror_is_unreadable(err); /* then it gets all of it */
 	if (said == FILL_OK)
 		said = fill_to_said(f, unreadable ? 0 : err);
 	f->to->compared_bytes += w->len_bytes;
 	for (uint64_t b = 0; said == FILL_OK && b < count; b++)
-		w->touched[b] &= !w->has[b] || unreadable || theirs[b] != ours[b];
+		w->touched[b] &= !w->has[b] || unreadable || !block_hash_equal(theirs[b], ours[b]);
 	return said;
 }
 

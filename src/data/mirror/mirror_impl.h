@@ -21,7 +21,7 @@
  *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *     mirror_recent.c  what was written since the last progress mark
- *     mirror_lease.c   the read lease
+ *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -510,10 +510,17 @@ static inline bool mirror_is_unreadable(int err)
 bool mirror_may_read_yet(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes,
 			 uint64_t len_bytes, int err);
 
-/* Checksums of the blocks of a layer or (NULL) of the volume as it is. One bad sector says nothing of the blocks beside it: `unread` has those that
- * the copy cannot read. Both have room for WINDOW_BLOCKS. 0, or what else the copy says. */
+/* ---- mirror_hash.c ---- */
+
+/* Of one block, to be compared with the replicas'. Does not suspend. */
+struct block_hash mirror_hash(const struct mirror *m, const void *block);
+/* Of the blocks of at most a window, in a layer or (NULL) the head. 0, or what the replica says. */
+int mirror_hashes(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		  struct block_hash *hashes);
+/* The same, but one bad sector says nothing of the blocks beside it: `unread` has those that the replica cannot read. Both have room for
+ * WINDOW_BLOCKS. */
 int mirror_sums(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
-		uint32_t *crcs, bool *unread);
+		struct block_hash *hashes, bool *unread);
 
 /* Blocks to be written or given up together: how many are set in a row from the next that is, from `*first` on. 0: none is. */
 static inline uint64_t mirror_run_next(const bool *set, uint64_t count, uint64_t *first)

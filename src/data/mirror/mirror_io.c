@@ -104,36 +104,6 @@ bool mirror_may_read_yet(struct copy *c, const struct uuid *layer_id, uint64_t o
 	return err || count == 0 || !(extent.flags & VOL_EXTENT_LOST);
 }
 
-/* Bad blocks are narrowed down in two steps. Asking for each block takes long on a slow link, while clients wait for the resync. Halving would
- * read a bad sector many times, and each can take a disk seconds. */
-#define SUMS_PART_BYTES (8 * (uint64_t)REPLICA_CHECKSUM_BYTES)
-
-int mirror_sums(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
-		uint32_t *crcs, bool *unread)
-{
-	struct replica *r = c->replica;
-	int err = r->ops->layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs);
-	memset(unread, 0, WINDOW_BLOCKS);
-	if (!mirror_is_unreadable(err))
-		return err;
-	bool part_is_bad = true;
-	for (uint64_t at = 0, b = 0; at < len_bytes; at += REPLICA_CHECKSUM_BYTES, b++) {
-		if (at % SUMS_PART_BYTES == 0 && len_bytes > SUMS_PART_BYTES) {
-			err = r->ops->layer_checksums(r, layer_id, offset_bytes + at,
-						      u64_min(SUMS_PART_BYTES, len_bytes - at), &crcs[b]);
-			part_is_bad = mirror_is_unreadable(err);
-		}
-		if (part_is_bad)
-			err = r->ops->layer_checksums(r, layer_id, offset_bytes + at,
-						      u64_min(REPLICA_CHECKSUM_BYTES, len_bytes - at),
-						      &crcs[b]);
-		unread[b] = mirror_is_unreadable(err);
-		if (err && !unread[b])
-			return err;
-	}
-	return 0;
-}
-
 static int read_ask(struct replica *r, struct reading *reading)
 {
 	return r->ops->read(r, reading->data, reading->offset_bytes, reading->len_bytes);

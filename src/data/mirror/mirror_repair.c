@@ -10,7 +10,8 @@ uint32_t ballot_winners(const struct ballot *b)
 	for (uint32_t left = b->readers; left; left &= left - 1) {
 		uint32_t same = 0;
 		for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
-			if ((b->readers >> i & 1) && b->crcs[i] == b->crcs[__builtin_ctz(left)])
+			if ((b->readers >> i & 1) &&
+			    block_hash_equal(b->hashes[i], b->hashes[__builtin_ctz(left)]))
 				same |= 1u << i;
 		if (__builtin_popcount(same) > __builtin_popcount(best))
 			best = same;
@@ -33,7 +34,7 @@ uint32_t mirror_copies_verifying(const struct mirror *m)
 struct voter {
 	struct copy *copy;
 	uint64_t session;
-	uint32_t crcs[WINDOW_BLOCKS];
+	struct block_hash hashes[WINDOW_BLOCKS];
 	bool unread[WINDOW_BLOCKS];
 };
 
@@ -47,20 +48,22 @@ static bool block_decide(struct vote *v, const struct voter *voters, struct ball
 {
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
 		ballot.readers |= (uint32_t)(voters[i].copy && !voters[i].unread[block]) << i;
-		ballot.crcs[i] = voters[i].crcs[block];
+		ballot.hashes[i] = voters[i].hashes[block];
 	}
 	const uint32_t winners = ballot_winners(&ballot);
 	const uint64_t offset_bytes = v->offset_bytes + block * REPLICA_CHECKSUM_BYTES;
 	uint8_t *data = v->data + block * REPLICA_CHECKSUM_BYTES;
 	v->is_undecided[block] = ballot.readers && !winners;
-	if (!winners || crc32c(0, data, REPLICA_CHECKSUM_BYTES) == ballot.crcs[__builtin_ctz(winners)])
+	if (!winners)
 		return true;
 	const struct voter *who = &voters[__builtin_ctz(winners)];
+	if (block_hash_equal(mirror_hash(who->copy->m, data), who->hashes[block]))
+		return true;
 	struct replica *r = who->copy->replica;
 	int err = r->ops->layer_read(r, v->layer_id, data, offset_bytes, REPLICA_CHECKSUM_BYTES);
 	v->has_changed = true;
 	return voter_answered(who, err) && !err &&
-	       crc32c(0, data, REPLICA_CHECKSUM_BYTES) == who->crcs[block];
+	       block_hash_equal(mirror_hash(who->copy->m, data), who->hashes[block]);
 }
 
 bool mirror_vote(struct mirror *m, uint32_t set, struct vote *v)
@@ -80,7 +83,7 @@ bool mirror_vote(struct mirror *m, uint32_t set, struct vote *v)
 	for (struct voter *who = voters; ok && who < voters + VIEW_REPLICAS_MAX; who++) {
 		if (!who->copy)
 			continue;
-		int err = mirror_sums(who->copy, v->layer_id, v->offset_bytes, v->len_bytes, who->crcs,
+		int err = mirror_sums(who->copy, v->layer_id, v->offset_bytes, v->len_bytes, who->hashes,
 				      who->unread);
 		ok = voter_answered(who, err);
 		if (err) /* it has merged the layer away already */

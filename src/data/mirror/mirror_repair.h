@@ -10,7 +10,7 @@
 struct ballot {
 	uint32_t voters, readers; /* that were asked; of these, that can read it */
 	uint32_t verifiers;	  /* whose pools have checksums */
-	uint32_t crcs[VIEW_REPLICAS_MAX];
+	struct block_hash hashes[VIEW_REPLICAS_MAX];
 };
 
 /* The replicas that are right: all readers if they agree, or else more than half of the voters. Replicas without checksums never outvote one

@@ -1,5 +1,5 @@
 /*
- * mirror_scrub.c: members compared in the background by checksum: the volume as it is, and each snapshot.
+ * mirror_scrub.c: members compared in the background by hash: the volume as it is, and each snapshot.
  *
  *     a window of the volume     writes to it wait, all members are asked, writes go on
  *     of a snapshot              all members are asked: it never changes
@@ -20,7 +20,6 @@
  * Layers that no user named are not compared by themselves: members may have sealed them while they differed, where that is settled above
  * (mirror_settle.c). What they hold is seen through the layer above them.
  */
-#include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
@@ -38,7 +37,7 @@ struct scrub {
 		struct rt_group *group;
 		int err;
 		bool answered;
-		uint32_t crcs[WINDOW_BLOCKS];
+		struct block_hash hashes[WINDOW_BLOCKS];
 		bool unread[WINDOW_BLOCKS]; /* it cannot read the block */
 	} sums[VIEW_REPLICAS_MAX];
 	uint32_t members; /* that were asked */
@@ -61,8 +60,8 @@ static void sums_ask(void *arg)
 	struct scrub_sums *a = arg;
 	const struct scrub *s = a->s;
 	uint64_t session = a->copy->session_number;
-	a->err = mirror_sums(a->copy, s->layer ? &s->layer->id : NULL, s->offset_bytes, s->len_bytes, a->crcs,
-			     a->unread);
+	a->err = mirror_sums(a->copy, s->layer ? &s->layer->id : NULL, s->offset_bytes, s->len_bytes,
+			     a->hashes, a->unread);
 	a->answered = mirror_copy_answered(a->copy, session, a->err);
 	group_done(a->group);
 }
@@ -136,7 +135,7 @@ static uint32_t right_ones(const struct scrub *s, uint64_t block)
 			   .readers = s->members & ~unreaders(s, block),
 			   .verifiers = mirror_copies_verifying(s->m)};
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
-		b.crcs[i] = s->sums[i].crcs[block];
+		b.hashes[i] = s->sums[i].hashes[block];
 	return ballot_winners(&b);
 }
 
@@ -279,7 +278,7 @@ static bool block_fetch(struct scrub *s, uint64_t block, uint32_t right)
 		s->layer ? r->ops->layer_read(r, &s->layer->id, s->data, offset_bytes, REPLICA_CHECKSUM_BYTES)
 			 : r->ops->read(r, s->data, offset_bytes, REPLICA_CHECKSUM_BYTES);
 	return mirror_copy_answered(good, session, err) && !err &&
-	       crc32c(0, s->data, REPLICA_CHECKSUM_BYTES) == s->sums[__builtin_ctz(right)].crcs[block];
+	       block_hash_equal(mirror_hash(s->m, s->data), s->sums[__builtin_ctz(right)].hashes[block]);
 }
 
 /* Inside the gate, with the window to ourselves. */

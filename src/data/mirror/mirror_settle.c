@@ -2,8 +2,8 @@
  * mirror_settle.c: members made equal where they may differ (V6): after an engine crashed, after a copy's machine was off, after a write that some
  * copies refused, after a read that one could not answer.
  *
- * Region by region, window by window. A window is read from one member, whole; the others are asked for checksums, and what differs
- * anywhere is written everywhere; a joining copy, which has no checksums worth asking for, gets all of it. If most members agree
+ * Region by region, window by window. A window is read from one member, whole; the others are asked for hashes, and what differs
+ * anywhere is written everywhere; a joining copy, which has no hashes worth asking for, gets all of it. If most members agree
  * against the one that was read, their version is taken. Whoever wants to read or write in
  * such a region waits, and its region comes first.
  *
@@ -15,7 +15,6 @@
  * copy that is filled with one layer from one of them and the next from another must find in some later layer of each what is right.
  */
 #include "base/bytes.h"
-#include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
@@ -92,12 +91,6 @@ static int blocks_write(const struct window *w, struct copy *c, uint64_t first, 
 	return r->ops->write(r, w->data + at, w->offset_bytes + at, len_bytes, 0);
 }
 
-static uint32_t block_crc(const struct window *w, uint64_t block)
-{
-	uint64_t at = block * REPLICA_CHECKSUM_BYTES;
-	return crc32c(0, w->data + at, u64_min(REPLICA_CHECKSUM_BYTES, w->len_bytes - at));
-}
-
 static uint64_t block_count(const struct window *w)
 {
 	return u64_div_up(w->len_bytes, REPLICA_CHECKSUM_BYTES);
@@ -106,7 +99,7 @@ static uint64_t block_count(const struct window *w)
 /* What cannot even be read for comparing differs. Blocks that no source could read are not asked for: each would cost many round trips. */
 static int differences_look(struct window *w, struct copy *c)
 {
-	uint32_t crcs[WINDOW_BLOCKS];
+	struct block_hash hashes[WINDOW_BLOCKS];
 	bool was_read[WINDOW_BLOCKS], unread[WINDOW_BLOCKS];
 	int err = 0;
 	for (uint64_t b = 0; b < block_count(w); b++)
@@ -115,9 +108,11 @@ static int differences_look(struct window *w, struct copy *c)
 	     first += run) {
 		const uint64_t at = first * REPLICA_CHECKSUM_BYTES;
 		err = mirror_sums(c, NULL, w->offset_bytes + at,
-				  u64_min(run * REPLICA_CHECKSUM_BYTES, w->len_bytes - at), crcs, unread);
+				  u64_min(run * REPLICA_CHECKSUM_BYTES, w->len_bytes - at), hashes, unread);
 		for (uint64_t i = 0; !err && i < run; i++) {
-			if (!unread[i] && crcs[i] == block_crc(w, first + i))
+			if (!unread[i] &&
+			    block_hash_equal(hashes[i],
+					     mirror_hash(w->m, w->data + at + i * POOL_BLOCK_BYTES)))
 				continue;
 			w->differs[first + i] = true;
 			w->differing |= mirror_copy_bit(c);

@@ -329,6 +329,16 @@ static int told_layer_checksums(struct replica *r, const struct uuid *layer_id, 
 	TOLD(SUMS, layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs));
 }
 
+static int told_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			     uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	if (is_bad(r, offset_bytes, len_bytes))
+		return OXE_IO;
+	if (place_of(&r->pool_id)->sums_ns)
+		fiber_sleep(place_of(&r->pool_id)->sums_ns);
+	TOLD(SUMS, layer_hashes(r, layer_id, seed, offset_bytes, len_bytes, hashes));
+}
+
 static int told_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			      size_t max, size_t *count)
@@ -403,6 +413,7 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.layers = told_layers;
 	ops.layer_read = told_layer_read;
 	ops.layer_checksums = told_layer_checksums;
+	ops.layer_hashes = told_layer_hashes;
 	ops.layer_extents = told_layer_extents;
 	ops.create = told_create;
 	ops.erase = told_erase;

@@ -49,6 +49,7 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_H
 #define OXBOW_DATA_REPLICA_REPLICA_H
 
+#include "base/block_hash.h"
 #include "base/narrow.h"
 #include "data/store/pool.h"
 
@@ -110,7 +111,8 @@ struct replica_state {
 	struct replica_regions may_lack; /* some of the intents: what was acknowledged there may be gone */
 	/* And its machine was off since the epoch before this one: what that acknowledged in the end may be gone, too. */
 	bool lacks_the_last;
-	bool was_off; /* and has lost no checksum since, so its unverified blocks are from a power cut */
+	bool was_off;	 /* and has lost no checksum since, so its unverified blocks are from a power cut */
+	bool has_doubts; /* a crash may have left unverified blocks in it, and no made_good has followed */
 	bool has_checksums; /* all data in its pool has had a checksum */
 	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
 	bool keepsake_is_known;
@@ -198,6 +200,9 @@ struct replica_ops {
 	/* CRC-32C of every REPLICA_CHECKSUM_BYTES of the range, both multiples of it (the last may be shorter, at the volume's end). */
 	int (*layer_checksums)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			       uint64_t len_bytes, uint32_t *crcs);
+	/* The same with block_hash, which alone tells whether two replicas hold the same. Optional, like repair. */
+	int (*layer_hashes)(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			    uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes);
 
 	/* As vol_repair, of a layer or (NULL) the head. Optional: NULL is OXE_UNSUPPORTED, as from an older program. */
 	int (*repair)(struct replica *r, const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
@@ -206,6 +211,8 @@ struct replica_ops {
 	/* As vol_unverified, which the replica's reads refuse. Optional, like repair. */
 	int (*unverified)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			  uint64_t len_bytes, uint32_t *sums);
+	/* As vol_raw_read. Optional, like repair. */
+	int (*raw_read)(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes);
 
 	/* As vol_replace, vol_stored_checksums and vol_lose_with_checksums; the last takes 4 KiB to 32 MiB, and `is_fill` as lose does. Optional, like
 	 * repair. A replacement changes the block for every layer and clone that shares it, so it is only for verified data (mirror_repair_verified). */
@@ -291,6 +298,19 @@ static inline int replica_repair(struct replica *r, const struct uuid *layer_id,
 				 uint64_t offset_bytes, uint64_t len_bytes)
 {
 	return r->ops->repair ? r->ops->repair(r, layer_id, data, offset_bytes, len_bytes) : OXE_UNSUPPORTED;
+}
+
+static inline int replica_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+				       uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	return r->ops->layer_hashes ? r->ops->layer_hashes(r, layer_id, seed, offset_bytes, len_bytes, hashes)
+				    : OXE_UNSUPPORTED;
+}
+
+static inline int replica_raw_read(struct replica *r, const struct uuid *layer_id, void *data,
+				   uint64_t offset_bytes)
+{
+	return r->ops->raw_read ? r->ops->raw_read(r, layer_id, data, offset_bytes) : OXE_UNSUPPORTED;
 }
 
 static inline int replica_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,

@@ -364,6 +364,14 @@ static int local_unverified(struct replica *r, const struct uuid *layer_id, uint
 	return err ? err : layer_leave(l, vol, vol_unverified(vol, offset_bytes, len_bytes, sums));
 }
 
+static int local_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
+{
+	struct local *l = local_of(r);
+	struct vol *vol;
+	int err = layer_enter(l, layer_id, &vol);
+	return err ? err : layer_leave(l, vol, vol_raw_read(vol, data, offset_bytes));
+}
+
 static int local_replace(struct replica *r, const struct uuid *layer_id, const void *data,
 			 uint64_t offset_bytes, uint64_t len_bytes)
 {
@@ -427,42 +435,49 @@ static int local_layer_usage(struct replica *r, const struct uuid *layer_id, str
 	return call_leave(l, err, false);
 }
 
-static uint32_t crc_of_zeroes(void)
-{
-	static const uint8_t zeroes[REPLICA_CHECKSUM_BYTES];
-	return crc32c(0, zeroes, sizeof(zeroes));
-}
+/* Where the next block's sum goes: to `hashes`, or else to `crcs`. */
+struct sums {
+	uint32_t *crcs;
+	struct block_hash *hashes;
+	uint64_t seed;
+};
 
-/* What is known to read as zeroes is not read. */
-static void sum_zeroes(uint64_t len_bytes, uint32_t *crcs)
+/* For `count` blocks that all hold these bytes. */
+static void sums_add(struct sums *s, const uint8_t *block, uint64_t count)
 {
-	uint32_t crc = crc_of_zeroes();
-	uint64_t count = len_bytes / REPLICA_CHECKSUM_BYTES;
+	const struct block_hash hash =
+		s->hashes ? block_hash(s->seed, block, REPLICA_CHECKSUM_BYTES) : (struct block_hash){0};
+	const uint32_t crc = s->hashes ? 0 : crc32c(0, block, REPLICA_CHECKSUM_BYTES);
 	for (uint64_t i = 0; i < count; i++) {
-		crcs[i] = crc;
+		if (s->hashes)
+			*s->hashes++ = hash;
+		else
+			*s->crcs++ = crc;
 		if (i % SUMS_A_YIELD == SUMS_A_YIELD - 1)
 			fiber_yield();
 	}
 }
 
 static int sum_data(struct vol *vol, uint8_t *buffer, uint64_t offset_bytes, uint64_t len_bytes,
-		    uint32_t *crcs)
+		    struct sums *sums)
 {
 	int err = 0;
 	while (!err && len_bytes > 0) {
 		uint64_t piece = u64_min(len_bytes, PIECE_BYTES);
 		err = vol_read(vol, buffer, offset_bytes, piece);
 		for (uint64_t at = 0; !err && at < piece; at += REPLICA_CHECKSUM_BYTES)
-			*crcs++ = crc32c(0, buffer + at, REPLICA_CHECKSUM_BYTES);
+			sums_add(sums, buffer + at, 1);
 		offset_bytes += piece;
 		len_bytes -= piece;
 	}
 	return err;
 }
 
+/* What is known to read as zeroes is not read. */
 static int sum_some(struct vol *vol, uint8_t *buffer, uint64_t *offset_bytes, uint64_t end_bytes,
-		    uint32_t *crcs)
+		    struct sums *sums)
 {
+	static const uint8_t zeroes[REPLICA_CHECKSUM_BYTES];
 	struct vol_extent extents[EXTENTS];
 	uint64_t first_bytes = *offset_bytes;
 	size_t count;
@@ -470,42 +485,49 @@ static int sum_some(struct vol *vol, uint8_t *buffer, uint64_t *offset_bytes, ui
 	if (err == OXE_IO || err == OXE_CORRUPT) {
 		/* A layer cannot say what it has, but those above it may have all that is asked for: reading tells. */
 		*offset_bytes = end_bytes;
-		return sum_data(vol, buffer, first_bytes, end_bytes - first_bytes, crcs);
+		return sum_data(vol, buffer, first_bytes, end_bytes - first_bytes, sums);
 	}
 	for (size_t i = 0; !err && i < count; i++) {
 		const struct vol_extent *e = &extents[i];
-		uint32_t *to = crcs + (e->offset_bytes - first_bytes) / REPLICA_CHECKSUM_BYTES;
 		if (e->flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO))
-			sum_zeroes(e->len_bytes, to);
+			sums_add(sums, zeroes, e->len_bytes / REPLICA_CHECKSUM_BYTES);
 		else
-			err = sum_data(vol, buffer, e->offset_bytes, e->len_bytes, to);
+			err = sum_data(vol, buffer, e->offset_bytes, e->len_bytes, sums);
 		*offset_bytes = e->offset_bytes + e->len_bytes;
 	}
 	return err;
 }
 
-static int sum_all(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *crcs)
+static int sum_all(struct local *l, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		   struct sums sums)
 {
-	uint8_t *buffer = aligned_alloc(RT_IO_ALIGN, PIECE_BYTES);
-	uint64_t first_bytes = offset_bytes, end_bytes = offset_bytes + len_bytes;
-	int err = buffer ? 0 : OXE_NOMEM;
-	while (!err && offset_bytes < end_bytes)
-		err = sum_some(vol, buffer, &offset_bytes, end_bytes,
-			       crcs + (offset_bytes - first_bytes) / REPLICA_CHECKSUM_BYTES);
-	free(buffer);
-	return err;
-}
-
-static int local_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				 uint64_t len_bytes, uint32_t *crcs)
-{
-	struct local *l = local_of(r);
 	struct vol *vol;
 	static_assert(REPLICA_CHECKSUM_BYTES == POOL_BLOCK_BYTES, "extents begin and end where sums do");
 	if (!u64_is_aligned(offset_bytes | len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;
 	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, sum_all(vol, offset_bytes, len_bytes, crcs));
+	if (err)
+		return err;
+	uint8_t *buffer = aligned_alloc(RT_IO_ALIGN, PIECE_BYTES);
+	const uint64_t end_bytes = offset_bytes + len_bytes;
+	err = !buffer ? OXE_NOMEM : end_bytes < offset_bytes ? OXE_RANGE : 0;
+	while (!err && offset_bytes < end_bytes)
+		err = sum_some(vol, buffer, &offset_bytes, end_bytes, &sums);
+	free(buffer);
+	return layer_leave(l, vol, err);
+}
+
+static int local_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				 uint64_t len_bytes, uint32_t *crcs)
+{
+	return sum_all(local_of(r), layer_id, offset_bytes, len_bytes, (struct sums){.crcs = crcs});
+}
+
+static int local_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	return sum_all(local_of(r), layer_id, offset_bytes, len_bytes,
+		       (struct sums){.hashes = hashes, .seed = seed});
 }
 
 const struct replica_ops replica_local_ops = {
@@ -534,6 +556,8 @@ const struct replica_ops replica_local_ops = {
 	.layer_extents = local_layer_extents,
 	.unchanged_skip = local_unchanged_skip,
 	.layer_checksums = local_layer_checksums,
+	.layer_hashes = local_layer_hashes,
+	.raw_read = local_raw_read,
 	.repair = local_repair,
 	.unverified = local_unverified,
 	.replace = local_replace,

@@ -510,12 +510,12 @@ static int remote_layer_extents(struct replica *r, const struct uuid *layer_id, 
 	return err;
 }
 
-static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t offset_bytes, uint32_t *crcs,
-			  uint64_t count)
+static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t offset_bytes, void *answer,
+			  uint64_t answer_bytes)
 {
 	uint64_t session = m->session;
 	w->value = le64_of(offset_bytes);
-	struct nvme_host_io io = io_of(w, crcs, count * sizeof(*crcs));
+	struct nvme_host_io io = io_of(w, answer, answer_bytes);
 	int err = do_io(m, &io, false);
 	if (!err && io.got_bytes != io.len_bytes)
 		err = said(m, session, OXE_PROTO, false);
@@ -524,27 +524,48 @@ static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t
 	return err;
 }
 
-static int checksums_ask(struct replica *r, uint8_t opcode, const struct uuid *layer_id,
-			 uint64_t offset_bytes, uint64_t len_bytes, uint32_t *crcs)
+/* The answer has `item_bytes` for each block. */
+static int blocks_ask(struct replica *r, struct replica_wire_sqe w, uint64_t offset_bytes, uint64_t len_bytes,
+		      void *answer, size_t item_bytes)
 {
-	struct replica_wire_sqe w = entry_of(opcode, layer_id, 0);
 	int err = 0;
 	if (!u64_is_aligned(offset_bytes | len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;
-	while (!err && len_bytes > 0) {
-		uint64_t n = u64_min(len_bytes, REPLICA_WIRE_CHECKED_MAX);
-		err = checksums_some(remote_of(r), &w, offset_bytes, crcs, n / REPLICA_CHECKSUM_BYTES);
-		crcs += n / REPLICA_CHECKSUM_BYTES;
-		offset_bytes += n;
-		len_bytes -= n;
+	for (uint64_t at = 0; !err && at < len_bytes; at += REPLICA_WIRE_CHECKED_MAX) {
+		uint64_t n = u64_min(len_bytes - at, REPLICA_WIRE_CHECKED_MAX);
+		err = checksums_some(remote_of(r), &w, offset_bytes + at,
+				     (uint8_t *)answer + at / REPLICA_CHECKSUM_BYTES * item_bytes,
+				     n / REPLICA_CHECKSUM_BYTES * item_bytes);
 	}
 	return err;
+}
+
+static int checksums_ask(struct replica *r, uint8_t opcode, const struct uuid *layer_id,
+			 uint64_t offset_bytes, uint64_t len_bytes, uint32_t *crcs)
+{
+	return blocks_ask(r, entry_of(opcode, layer_id, 0), offset_bytes, len_bytes, crcs, sizeof(*crcs));
 }
 
 static int remote_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 				  uint64_t len_bytes, uint32_t *crcs)
 {
 	return checksums_ask(r, REPLICA_WIRE_CHECKSUMS, layer_id, offset_bytes, len_bytes, crcs);
+}
+
+static int remote_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			       uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_HASHES, layer_id, 0);
+	if (remote_of(r)->is_open && remote_of(r)->minor < REPLICA_WIRE_MINOR_HASHES)
+		return OXE_UNSUPPORTED; /* without a round trip for each window */
+	w.seed = le64_of(seed);
+	return blocks_ask(r, w, offset_bytes, len_bytes, hashes, sizeof(*hashes));
+}
+
+static int remote_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
+{
+	return blocks_ask(r, entry_of(REPLICA_WIRE_RAW_READ, layer_id, 0), offset_bytes, POOL_BLOCK_BYTES,
+			  data, POOL_BLOCK_BYTES);
 }
 
 static int remote_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
@@ -792,6 +813,7 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 		.fill_begun = w->flags & REPLICA_WIRE_FILL_BEGUN,
 		.lacks_the_last = w->flags & REPLICA_WIRE_LACKS_THE_LAST,
 		.was_off = w->flags & REPLICA_WIRE_WAS_OFF,
+		.has_doubts = w->flags & REPLICA_WIRE_HAS_DOUBTS,
 		.has_checksums = w->flags & REPLICA_WIRE_HAS_CHECKSUMS,
 		.intents = w->intents,
 		.may_lack = w->may_lack,
@@ -951,6 +973,8 @@ static const struct replica_ops remote_ops = {
 	.layer_read = remote_layer_read,
 	.layer_extents = remote_layer_extents,
 	.layer_checksums = remote_layer_checksums,
+	.layer_hashes = remote_layer_hashes,
+	.raw_read = remote_raw_read,
 	.repair = remote_repair,
 	.unverified = remote_unverified,
 	.replace = remote_replace,

@@ -196,6 +196,7 @@ static void state_put(const struct replica_state *state, struct replica_wire_sta
 				   (state->fill_begun ? REPLICA_WIRE_FILL_BEGUN : 0) |
 				   (state->has_checksums ? REPLICA_WIRE_HAS_CHECKSUMS : 0) |
 				   (state->was_off ? REPLICA_WIRE_WAS_OFF : 0) |
+				   (state->has_doubts ? REPLICA_WIRE_HAS_DOUBTS : 0) |
 				   (state->lacks_the_last ? REPLICA_WIRE_LACKS_THE_LAST : 0)),
 		.epoch_before = le64_of(state->epoch_before),
 		.size_bytes = le64_of(state->size_bytes),
@@ -403,6 +404,24 @@ static int verb_checksums(struct asked *a)
 						count * REPLICA_CHECKSUM_BYTES, a->data);
 }
 
+static int verb_hashes(struct asked *a)
+{
+	struct uuid id;
+	const uint64_t len_bytes = a->data_bytes / sizeof(struct block_hash) * REPLICA_CHECKSUM_BYTES;
+	if (a->data_bytes % sizeof(struct block_hash) || len_bytes > REPLICA_WIRE_CHECKED_MAX)
+		return malformed(a);
+	a->answer_bytes = a->data_bytes;
+	return replica_layer_hashes(a->replica, layer_or_head(a->wire->id, &id), le64_get(a->wire->seed),
+				    value_of(a), len_bytes, a->data);
+}
+
+static int verb_raw_read(struct asked *a)
+{
+	struct uuid id;
+	a->answer_bytes = POOL_BLOCK_BYTES;
+	return replica_raw_read(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a));
+}
+
 static int verb_usage(struct asked *a)
 {
 	struct uuid layer_id = id_of(a->wire->id);
@@ -545,6 +564,8 @@ static const struct verb {
 	[REPLICA_WIRE_REPLACE] = {verb_replace, AT_LEAST, 1},
 	[REPLICA_WIRE_STORED_CHECKSUMS] = {verb_checksums, AT_LEAST, sizeof(uint32_t)},
 	[REPLICA_WIRE_LOSE_WITH_CHECKSUMS] = {verb_lose_with_checksums, AT_LEAST, sizeof(uint32_t)},
+	[REPLICA_WIRE_HASHES] = {verb_hashes, AT_LEAST, sizeof(struct block_hash)},
+	[REPLICA_WIRE_RAW_READ] = {verb_raw_read, EXACTLY, POOL_BLOCK_BYTES},
 };
 
 static uint16_t check(const struct asked *a, const struct verb *v)

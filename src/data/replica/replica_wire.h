@@ -17,10 +17,11 @@
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
 #define REPLICA_WIRE_MAJOR	      1u
-#define REPLICA_WIRE_MINOR	      9u
-#define REPLICA_WIRE_MINOR_UNVERIFIED 7u /* from here on a primary decides about unverified blocks */
-#define REPLICA_WIRE_MINOR_WRAP	      8u /* from here on notes cross wrapped, where there is a secret */
-#define REPLICA_WIRE_MINOR_KEEP_FLAGS 9u /* from here on the kind of a keep may have REPLICA_KEEP_FLAGS */
+#define REPLICA_WIRE_MINOR	      10u
+#define REPLICA_WIRE_MINOR_UNVERIFIED 7u  /* from here on a primary decides about unverified blocks */
+#define REPLICA_WIRE_MINOR_WRAP	      8u  /* from here on notes cross wrapped, where there is a secret */
+#define REPLICA_WIRE_MINOR_KEEP_FLAGS 9u  /* from here on the kind of a keep may have REPLICA_KEEP_FLAGS */
+#define REPLICA_WIRE_MINOR_HASHES     10u /* from here on blocks are compared by block_hash */
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {
@@ -56,13 +57,15 @@ enum replica_wire_opcode {
 	REPLICA_WIRE_UNVERIFIED = 0xb2,
 	REPLICA_WIRE_LOSE_WITH_CHECKSUMS = 0xb5,
 	REPLICA_WIRE_STORED_CHECKSUMS = 0xb6,
+	REPLICA_WIRE_HASHES = 0xba,
+	REPLICA_WIRE_RAW_READ = 0xbe,
 };
 
 /* The result of such a command is for how many nanoseconds background work is asked to rest (rt/pacer.h). */
 static inline bool replica_wire_is_background(uint8_t opcode)
 {
 	return opcode == REPLICA_WIRE_FILL || opcode == REPLICA_WIRE_LAYER_READ ||
-	       opcode == REPLICA_WIRE_CHECKSUMS;
+	       opcode == REPLICA_WIRE_CHECKSUMS || opcode == REPLICA_WIRE_HASHES;
 }
 
 struct replica_wire_version {
@@ -80,6 +83,7 @@ struct replica_wire_sqe {
 		struct replica_wire_version version;
 		le64 len_bytes;
 		le64 created_wall_ns;
+		le64 seed;
 	};
 	struct nvme_sgl sgl;
 	uint8_t id[16]; /* dwords 10-13 */
@@ -115,6 +119,7 @@ enum {
 	REPLICA_WIRE_HAS_CHECKSUMS = 0x10,
 	REPLICA_WIRE_WAS_OFF = 0x20,
 	REPLICA_WIRE_WRAPS = 0x40, /* in this session, notes cross wrapped */
+	REPLICA_WIRE_HAS_DOUBTS = 0x80,
 };
 
 /* In the kind of a keep: the bytes are wrapped, and a struct nvme_wrap follows them at once. */

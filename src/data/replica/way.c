@@ -252,6 +252,18 @@ static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, u
 	return THROUGH(r, layer_checksums, layer_id, offset_bytes, len_bytes, crcs);
 }
 
+static int way_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			    uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	return THROUGH_CALL(r,
+			    replica_layer_hashes(behind_, layer_id, seed, offset_bytes, len_bytes, hashes));
+}
+
+static int way_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
+{
+	return THROUGH_CALL(r, replica_raw_read(behind_, layer_id, data, offset_bytes));
+}
+
 static int way_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			  uint64_t len_bytes, uint32_t *sums)
 {
@@ -522,6 +534,8 @@ static const struct replica_ops way_ops = {
 	.layer_extents = way_layer_extents,
 	.unchanged_skip = way_unchanged_skip,
 	.layer_checksums = way_layer_checksums,
+	.layer_hashes = way_layer_hashes,
+	.raw_read = way_raw_read,
 	.layer_usage = way_layer_usage,
 	.join_begin = way_join_begin,
 	.fill = way_fill,

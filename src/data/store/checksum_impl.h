@@ -160,6 +160,8 @@ bool checksum_is_placeholder(uint32_t found);
 /* Of a block whose data has the checksum `found`. Only RIGHT is certain unless the block is locked. None of these suspends. */
 enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,
 				      uint32_t found);
+/* Could a crash or a failed write explain a mismatch there? */
+bool checksum_block_is_in_doubt(const struct checksum_page *p, uint32_t cluster, unsigned block);
 bool checksum_block_is_marked(const struct checksum_page *p, uint32_t cluster, unsigned block,
 			      enum checksum_mark_kind kind);
 /* False: the page has no space for another mark. */

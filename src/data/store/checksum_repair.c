@@ -24,20 +24,21 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	checksums_compute(data, 1, &offered);
 	if (rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
 		checksums_compute(buffer, 1, &found);
+	const bool is_there = found == offered && memcmp(buffer, data, POOL_BLOCK_BYTES) == 0;
 	const enum block_state state = checksum_block_state(p, cluster, block, found);
 	const bool is_unproven = expected == CHECKSUM_UNKNOWN || state == BLOCK_UNVERIFIED;
 	const bool is_readable = found != CHECKSUM_UNKNOWN && state == BLOCK_RIGHT;
 	const bool is_replaced =
-		is_verified && !is_readable && (is_unproven || !sum_is_known(expected) || offered == found);
+		is_verified && !is_readable && (is_unproven || !sum_is_known(expected) || is_there);
 	/* Before C8, as in what release 0.2.0 left, even a flushed block may be newer than its checksum. */
 	if (is_unproven && p->index >= cs->summed_pages)
 		expected = CHECKSUM_UNKNOWN;
 	int err = 0;
 	/* C10: the caller's replicas may agree on damage that one of them has accepted. */
-	const bool is_vouched_for = !is_shared && ((is_unproven && offered == found) || is_replaced);
-	if (offered != expected && !is_vouched_for && !(is_readable && offered == found)) {
+	const bool is_vouched_for = !is_shared && ((is_unproven && is_there) || is_replaced);
+	if (is_readable ? !is_there : offered != expected && !is_vouched_for) {
 		err = sum_is_known(expected) ? OXE_DIFFERS : OXE_UNSUPPORTED;
-	} else if (found != offered) {
+	} else if (!is_there) {
 		memcpy(buffer, data, POOL_BLOCK_BYTES);
 		err = rt_disk_write(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES, RT_IO_FUA);
 	}
@@ -292,31 +293,63 @@ int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offs
 
 /* ---- finding damage ---- */
 
-static int block_unverified(struct vol *vol, uint64_t offset_bytes, uint8_t *buffer, uint32_t *sum)
+/* Reads only the blocks that would be unverified if they did not match. `sums` is for the first block of the cut. */
+static int cut_unverified(struct vol *vol, const struct cut *c, uint8_t *buffer, uint32_t *sums)
 {
 	struct pool *pool = vol->pool;
-	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
-	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
 	struct resolved r;
-	uint32_t found, ticket = space_read_enter(pool->space);
-	if (resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r) == 0 && r.part_count &&
-	    r.clusters[0] / CHECKSUM_PAGE_CLUSTERS < pool->checksums->page_count) {
+	const uint32_t ticket = space_read_enter(pool->space);
+	if (resolve_scan(pool, vol_top, vol, c->index, c->mask, &r) != 0)
+		r.part_count = 0;
+	for (unsigned part = 0; part < r.part_count; part++) {
+		const uint32_t cluster = r.clusters[part];
+		if (cluster / CHECKSUM_PAGE_CLUSTERS >= pool->checksums->page_count)
+			continue;
 		struct checksum_page *p =
-			checksum_page_get(pool->checksums, r.clusters[0] / CHECKSUM_PAGE_CLUSTERS);
-		checksum_blocks_lock(p, r.clusters[0], c.mask);
-		if (checksum_evidence_read(pool, buffer,
-					   (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES + c.offset_bytes) ==
-		    0) {
+			checksum_page_get(pool->checksums, cluster / CHECKSUM_PAGE_CLUSTERS);
+		checksum_blocks_lock(p, cluster, r.masks[part]);
+		for (unsigned left = r.masks[part]; left; left &= left - 1) {
+			const unsigned block = (unsigned)__builtin_ctz(left);
+			uint32_t found;
+			if (!checksum_block_is_in_doubt(p, cluster, block) ||
+			    checksum_evidence_read(pool, buffer,
+						   (uint64_t)cluster * POOL_CLUSTER_BYTES +
+							   block * POOL_BLOCK_BYTES) != 0)
+				continue;
 			checksums_compute(buffer, 1, &found);
-			*sum = checksum_block_state(p, r.clusters[0], block, found) == BLOCK_UNVERIFIED
-				       ? found
-				       : 0;
+			if (checksum_block_state(p, cluster, block, found) == BLOCK_UNVERIFIED)
+				sums[block - c->offset_bytes / POOL_BLOCK_BYTES] = found;
 		}
-		checksum_blocks_unlock(p, r.clusters[0], c.mask);
+		checksum_blocks_unlock(p, cluster, r.masks[part]);
 		checksum_page_unpin(p);
 	}
 	space_read_leave(pool->space, ticket);
 	return pool->failed ? OXE_FAILED : 0;
+}
+
+int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes)
+{
+	struct pool *pool = vol->pool;
+	int err = vol_check_blocks(vol, offset_bytes, POOL_BLOCK_BYTES, false);
+	if (err)
+		return err;
+	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
+	struct resolved r;
+	uint8_t *buffer = page_image_alloc();
+	group_add(&vol->calls, 1);
+	const uint32_t ticket = space_read_enter(pool->space);
+	err = resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
+	if (!err)
+		err = r.part_count ? checksum_evidence_read(pool, buffer,
+							    (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES +
+								    c.offset_bytes)
+				   : OXE_IO;
+	if (!err)
+		memcpy(data, buffer, POOL_BLOCK_BYTES);
+	space_read_leave(pool->space, ticket);
+	group_done(&vol->calls);
+	free(buffer);
+	return pool->failed ? OXE_FAILED : err;
 }
 
 void vol_refuse_unverified(struct vol *vol, bool refuses)
@@ -332,8 +365,11 @@ int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, u
 	memset(sums, 0, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums));
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);
-	for (uint64_t at = 0; !err && vol->pool->checksums && at < len_bytes; at += POOL_BLOCK_BYTES)
-		err = block_unverified(vol, offset_bytes + at, buffer, sums++);
+	for (uint64_t at = 0; !err && vol->pool->checksums && at < len_bytes;) {
+		const struct cut c = cut_at(offset_bytes + at, len_bytes - at);
+		err = cut_unverified(vol, &c, buffer, &sums[at / POOL_BLOCK_BYTES]);
+		at += c.len_bytes;
+	}
 	group_done(&vol->calls);
 	free(buffer);
 	return err;

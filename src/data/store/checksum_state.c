@@ -105,6 +105,13 @@ void checksum_evidence_keep(struct checksum_page *p, uint32_t cluster, unsigned 
 		e->sums[cluster % CHECKSUM_PAGE_CLUSTERS][block] = sum;
 }
 
+bool checksum_block_is_in_doubt(const struct checksum_page *p, uint32_t cluster, unsigned block)
+{
+	return checksum_page_sum(p, cluster, block) == CHECKSUM_INTERRUPTED ||
+	       regions_have(&p->cs->suspect, region_of_page(p->cs, p->index)) ||
+	       checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED);
+}
+
 enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,
 				      uint32_t found)
 {
@@ -119,8 +126,5 @@ enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cl
 		return BLOCK_RIGHT;
 	if (checksum_is_placeholder(found))
 		return BLOCK_DAMAGED;
-	if (expected == CHECKSUM_INTERRUPTED || regions_have(&cs->suspect, region_of_page(cs, p->index)) ||
-	    checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED))
-		return BLOCK_UNVERIFIED;
-	return BLOCK_DAMAGED;
+	return checksum_block_is_in_doubt(p, cluster, block) ? BLOCK_UNVERIFIED : BLOCK_DAMAGED;
 }

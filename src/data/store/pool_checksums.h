@@ -40,6 +40,8 @@ OX_CHECKED int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, ui
 void vol_refuse_unverified(struct vol *vol, bool refuses);
 /* For each whole block of the range: the checksum of what the disk holds if the block is unverified, else 0. */
 OX_CHECKED int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums);
+/* One block as the disk holds it, whether or not it matches. Never for a client. OXE_IO: the disk returns nothing, or stores no such block. */
+OX_CHECKED int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes);
 
 #define POOL_VERIFY_BLOCKS 64u
 

@@ -35,6 +35,8 @@ enum call_kind {
 	CALL_LAYER_READ,
 	CALL_LAYER_EXTENTS,
 	CALL_LAYER_CHECKSUMS,
+	CALL_LAYER_HASHES,
+	CALL_RAW_READ,
 	CALL_LAYER_USAGE,
 	CALL_JOIN_BEGIN,
 	CALL_FILL,
@@ -55,7 +57,7 @@ struct call {
 	struct list link;
 	struct link_replica *owner;
 	enum call_kind kind;
-	uint64_t epoch, offset_bytes, len_bytes, created_wall_ns, lease_ns;
+	uint64_t epoch, offset_bytes, len_bytes, created_wall_ns, lease_ns, seed;
 	unsigned flags;
 	struct uuid id, other_id;
 	bool has_id, has_other_id, wants_filled;
@@ -117,6 +119,11 @@ static int call_layer(struct replica *r, struct call *c)
 		return replica_repair(r, id, c->data, c->offset_bytes, c->len_bytes);
 	if (c->kind == CALL_UNVERIFIED)
 		return replica_unverified(r, id, c->offset_bytes, c->len_bytes, (uint32_t *)c->data);
+	if (c->kind == CALL_LAYER_HASHES)
+		return replica_layer_hashes(r, id, c->seed, c->offset_bytes, c->len_bytes,
+					    (struct block_hash *)c->data);
+	if (c->kind == CALL_RAW_READ)
+		return replica_raw_read(r, id, c->data, c->offset_bytes);
 	if (c->kind == CALL_REPLACE)
 		return replica_replace(r, id, c->data, c->offset_bytes, c->len_bytes);
 	if (c->kind == CALL_STORED_CHECKSUMS)
@@ -190,6 +197,8 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_LAYER_READ:
 	case CALL_LAYER_EXTENTS:
 	case CALL_LAYER_CHECKSUMS:
+	case CALL_LAYER_HASHES:
+	case CALL_RAW_READ:
 		return call_layer(r, c);
 	case CALL_LAYER_USAGE:
 		return r->ops->layer_usage(r, &c->id, (struct snapshot_usage *)c->data);
@@ -586,18 +595,25 @@ static int link_layer_extents(struct replica *r, const struct uuid *layer_id, co
 	return err;
 }
 
-static int sums_call(struct call *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
-		     uint32_t *crcs)
+/* The answer has `item_bytes` for each block. */
+static int blocks_call(struct call *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		       void *answer, size_t item_bytes)
 {
-	size_t answer_bytes = u64_div_up(len_bytes, REPLICA_CHECKSUM_BYTES) * sizeof(*crcs);
+	size_t answer_bytes = u64_div_up(len_bytes, REPLICA_CHECKSUM_BYTES) * item_bytes;
 	id_put(c, layer_id);
 	range_put(c, offset_bytes, len_bytes, 0);
 	room(c, NULL, answer_bytes);
 	int err = call_do(c);
 	if (!err)
-		memcpy(crcs, c->data, answer_bytes);
+		memcpy(answer, c->data, answer_bytes);
 	call_release(c);
 	return err;
+}
+
+static int sums_call(struct call *c, const struct uuid *layer_id, uint64_t offset_bytes, uint64_t len_bytes,
+		     uint32_t *crcs)
+{
+	return blocks_call(c, layer_id, offset_bytes, len_bytes, crcs, sizeof(*crcs));
 }
 
 static int link_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
@@ -710,6 +726,24 @@ static int link_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_byte
 	return call_finish(c);
 }
 
+static int link_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			     uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	struct call *c = call_new(r, CALL_LAYER_HASHES);
+	c->seed = seed;
+	return blocks_call(c, layer_id, offset_bytes, len_bytes, hashes, sizeof(*hashes));
+}
+
+static int link_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	return blocks_call(call_new(r, CALL_RAW_READ), layer_id, offset_bytes, POOL_BLOCK_BYTES, data,
+			   POOL_BLOCK_BYTES);
+}
+
 static int link_replace(struct replica *r, const struct uuid *layer_id, const void *data,
 			uint64_t offset_bytes, uint64_t len_bytes)
 {
@@ -792,6 +826,8 @@ static const struct replica_ops link_ops = {
 	.layer_read = link_layer_read,
 	.layer_extents = link_layer_extents,
 	.layer_checksums = link_layer_checksums,
+	.layer_hashes = link_layer_hashes,
+	.raw_read = link_raw_read,
 	.layer_usage = link_layer_usage,
 	.join_begin = link_join_begin,
 	.fill = link_fill,
