@@ -142,7 +142,7 @@ static void salvage_facts(const struct mirror *m, struct mirror_facts *f)
 
 bool mirror_is_awaited(const struct mirror *m)
 {
-	return !list_empty(&m->waits) || !list_empty(&m->orders) || m->wanted_since_ns ||
+	return !list_empty(&m->waits) || !list_empty(&m->orders) || m->orders_put_off || m->wanted_since_ns ||
 	       rt_now_ns(m->rt) < m->awake_until_ns;
 }
 

@@ -416,6 +416,13 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 		e->seal_id = *seal_id;
 		e->missed_shift = replica_region_shift(m->size_bytes);
 		e->missed = mirror_regions_at_risk(m);
+		/* V19: a new engine has yet to take over the intents of its predecessor. */
+		for (uint32_t i = 0; i < m->view.replica_count; i++) {
+			const struct copy *other = m->copies[i];
+			if (m->view.replicas[i].role == VIEW_MEMBER && !other->is_adopted &&
+			    replica_region_shift(other->state.size_bytes) == e->missed_shift)
+				regions_or(&e->missed, &other->state.intents);
+		}
 		mirror_departure_note(c, seal_id);
 	} else if (c->was_grafted) {
 		view_replica_unknown(e);

@@ -339,6 +339,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	}
 	look_for_lacks(c);
 	lacks_share(m);
+	mirror_doubts_note(c);
 	LOG_INFO("copy.open", "replica connected", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch),
 		 F_U64("epoch_before", state->epoch_before));

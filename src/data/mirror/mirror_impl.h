@@ -20,6 +20,7 @@
  *     mirror_window.c  bytes in flight to a pool                  mirror_spare.c    replicas that other nodes reach
  *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
+ *     mirror_doubt.c   the search for such blocks                 mirror_stale.c    what proves a stale replica's block
  *     mirror_recent.c  what was written since the last progress mark
  *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
  *
@@ -92,6 +93,10 @@ struct copy {
 	int last_err;
 	bool left_as_announced; /* when it was last taken out of the view */
 	bool left_as_dropped;	/* the same: an earlier primary had removed it by majority (V22) */
+
+	/* V19: the regions that are still to be searched for unverified blocks. Empty unless has_doubts. */
+	bool has_doubts;
+	struct replica_regions doubts;
 
 	/* V14: its progress marks (view.h), as it reported or accepted them last. */
 	bool mark_is_known;
@@ -287,6 +292,7 @@ struct mirror {
 	struct turn turns[MIRROR_QUEUES];
 
 	struct list orders;
+	uint32_t orders_put_off;      /* that wait outside the list */
 	const struct order *at_order; /* which the life is carrying out; NULL: none */
 	struct ranges ranges;
 
@@ -670,6 +676,18 @@ void mirror_rescue_before_join(struct copy *c);
 uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set);
 /* Is each of them still open, in the session that it had when `sum` was taken? Does not suspend. */
 bool mirror_sessions_have_lasted(const struct mirror *m, uint32_t set, uint64_t sum);
+
+/* ---- mirror_doubt.c (V19). Only the search suspends ---- */
+
+/* It has just been opened. */
+void mirror_doubts_note(struct copy *c);
+/* An in-sync replica that is still to be searched, or NULL. */
+struct copy *mirror_copy_in_doubt(const struct mirror *m);
+/* The same, unless its search is better left for later. */
+struct copy *mirror_copy_to_search(const struct mirror *m);
+bool mirror_doubts_hold_flush(const struct mirror *m);
+/* By the resync's fiber, outside the gate. It gives way when a region needs a resync. */
+void mirror_doubts_search(struct copy *c);
 
 /* ---- mirror_rewrite.c ---- */
 

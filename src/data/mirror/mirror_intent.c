@@ -258,6 +258,10 @@ static bool idle_regions(struct mirror *m, struct replica_regions *idle)
 	*idle = m->active;
 	regions_or(idle, &m->forgetting);
 	regions_subtract(idle, &m->unsettled);
+	/* V19: intents are the evidence of a write. */
+	for (uint32_t i = 0; mirror_copy_to_search(m) && i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_MEMBER && m->copies[i]->has_doubts)
+			regions_subtract(idle, &m->copies[i]->doubts);
 	regions_subtract(idle, &m->used);
 	if (!many)
 		regions_subtract(idle, &m->used_before);

@@ -637,7 +637,7 @@ static int flush_inside(struct mirror *m, struct request *q)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (view_role_is_in(m->view.replicas[i].role) && mirror_copy_may_lack(m->copies[i]))
 			return OXE_BUSY;
-	return 0;
+	return mirror_doubts_hold_flush(m) ? OXE_BUSY : 0;
 }
 
 static int flush_outside(struct mirror *m, struct request *q)

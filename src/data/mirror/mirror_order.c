@@ -141,6 +141,8 @@ static bool is_put_off(const struct mirror *m, const struct order *o)
 {
 	if (m->minimum.has_reserved && changes_content(o))
 		return true;
+	if (mirror_copy_in_doubt(m) && changes_content(o) && !o->has_begun)
+		return true; /* V19 */
 	return m->majority.is_recording &&
 	       (o->kind == ORDER_REVERT || o->kind == ORDER_ADD || o->kind == ORDER_FORGET);
 }
@@ -217,8 +219,13 @@ static int order_give_once(struct mirror *m, struct order *o)
 	if (changes_content(o) && !o->result)
 		mirror_progress_mark(m);
 	const int err = mirror_wait_end(&wait, o->result); /* no replica is to blame for what follows */
-	while (err == ORDER_LATER && is_put_off(m, o) && !mirror_over(m))
-		mirror_pause(m, UINT64_MAX);
+	if (err == ORDER_LATER) {
+		m->orders_put_off++;
+		mirror_kick(m);
+		while (is_put_off(m, o) && !mirror_over(m))
+			mirror_pause(m, UINT64_MAX);
+		m->orders_put_off--;
+	}
 	m->requests--;
 	waitq_wake_all(&m->room);
 	return err;

@@ -23,6 +23,52 @@ uint32_t ballot_winners(const struct ballot *b)
 												    : 0;
 }
 
+/* The readers whose block lies above a snapshot that the others' block lies in, with those that hold the same. 0: there are none, or they differ. */
+static uint32_t later_versions_find(struct mirror *m, const struct ballot *b, const struct uuid *layer_id,
+				    uint64_t offset_bytes)
+{
+	uint32_t changed = 0, same = 0;
+	size_t below =
+		layer_id ? mirror_layer_index(m->snapshots, m->snapshot_count, layer_id) : m->snapshot_count;
+	while (!changed && below-- > 0 && below < m->snapshot_count) {
+		const struct uuid since_id = m->snapshots[below].id;
+		for (uint32_t left = b->readers; left; left &= left - 1) {
+			bool is_changed;
+			if (mirror_block_is_changed(m->copies[__builtin_ctz(left)], layer_id, &since_id,
+						    offset_bytes, &is_changed))
+				return 0;
+			changed |= is_changed ? left & -left : 0;
+		}
+	}
+	for (uint32_t i = 0; changed && i < VIEW_REPLICAS_MAX; i++)
+		same |= (uint32_t)block_hash_equal(b->hashes[i], b->hashes[__builtin_ctz(changed)]) << i;
+	return changed & ~same ? 0 : same & b->readers;
+}
+
+uint32_t mirror_ballot_decide(struct mirror *m, const struct ballot *b, const struct uuid *layer_id,
+			      uint64_t offset_bytes)
+{
+	const uint32_t winners = ballot_winners(b);
+	uint32_t crcs[VIEW_REPLICAS_MAX], count = 0;
+	assert(m->inside > 0);
+	if (winners == b->readers)
+		return winners;
+	for (uint32_t left = b->readers; left; left &= left - 1, count++) {
+		struct copy *c = m->copies[__builtin_ctz(left)];
+		const uint64_t session = c->session_number;
+		const int err = c->replica->ops->layer_checksums(c->replica, layer_id, offset_bytes,
+								 POOL_BLOCK_BYTES, &crcs[count]);
+		if (!mirror_copy_answered(c, session, err) || err)
+			return 0;
+		if (crcs[count] != crcs[0])
+			return winners;
+	}
+	/* A replica that missed a revert has later versions too, and they are wrong. */
+	const uint32_t later =
+		uuid_is_nil(&m->view.revert_head_id) ? later_versions_find(m, b, layer_id, offset_bytes) : 0;
+	return !winners || winners == later ? later : 0;
+}
+
 uint32_t mirror_copies_verifying(const struct mirror *m)
 {
 	uint32_t set = 0;

@@ -16,6 +16,10 @@ struct ballot {
 /* The replicas that are right: all readers if they agree, or else more than half of the voters. Replicas without checksums never outvote one
  * that has them. 0: nobody knows. Does not suspend. */
 uint32_t ballot_winners(const struct ballot *b);
+/* The same for a repair. Blocks that differ under one CRC are not damaged: they are versions that a release up to 0.3.0 took for equal, and most
+ * replicas may have the older one. Then only the layers can tell. Inside the gate; suspends. */
+uint32_t mirror_ballot_decide(struct mirror *m, const struct ballot *b, const struct uuid *layer_id,
+			      uint64_t offset_bytes);
 uint32_t mirror_copies_verifying(const struct mirror *m);
 
 struct vote {
@@ -48,15 +52,35 @@ bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *
 int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
 		     bool is_fill);
 
-enum decision {
-	DECISION_OPEN,	   /* other replicas may be asked for the block */
-	DECISION_READABLE, /* it was unverified, and is accepted */
-	DECISION_ERROR,	   /* what they have may be older than an acknowledged write */
+/* A block that none of the in-sync replicas `damaged` can read. The caller gives the first three fields, and stays inside the gate. */
+struct wanted_block {
+	const struct uuid *layer_id; /* NULL: the head */
+	uint64_t offset_bytes;
+	uint32_t damaged;
+	uint32_t unverified; /* of those, where it is unverified */
+	uint32_t written;    /* of those, where a write may have been under way */
+	uint32_t
+		may_be_newer; /* where the disk may hold an acknowledged write that is newer than the stored checksum */
+	uint64_t sessions; /* of `damaged`, in which all this was found */
+	uint32_t found[VIEW_REPLICAS_MAX],
+		stored[VIEW_REPLICAS_MAX]; /* as replica_unverified and replica_stored_checksums say */
+	uint32_t raw_asked, raw_read;
+	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
+	bool may_hurry; /* a slow offline replica may be left for later */
 };
 
-/* Inside the gate. None of the in-sync replicas `voters` can read this block of a layer or (NULL) the head.
- * `is_last`: the other replicas have been asked for it in vain. `sums` receives what replica_unverified says, by replica. */
-enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
-				       uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX]);
+/* The steps of mirror_rescue, in this order. True: one of w->damaged can read the block now. */
+bool mirror_unverified_prove(struct mirror *m, struct wanted_block *w);
+bool mirror_stale_offer(struct copy *c, struct wanted_block *w);
+bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w);
+/* Into w->raw. Each disk is asked once, because a bad sector can take it seconds. */
+void mirror_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set);
+
+/* Has a layer or (NULL) the head changed the block since that layer? True after an error. OXE_CLOSED: the replica does not answer. */
+int mirror_block_is_changed(struct copy *c, const struct uuid *layer_id, const struct uuid *since_id,
+			    uint64_t offset_bytes, bool *is_changed);
+/* Neither suspends. Had it marked the block's region when it was opened? May the block have been written as it left the in-sync set? */
+bool mirror_copy_has_intent(const struct copy *c, uint64_t offset_bytes);
+bool mirror_copy_may_have_missed(const struct copy *c, uint64_t offset_bytes);
 
 #endif

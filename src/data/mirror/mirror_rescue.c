@@ -1,22 +1,17 @@
 /*
  * mirror_rescue.c: blocks that no in-sync replica can read, taken from a replica that is not in sync (V20).
  *
- * Such a replica may hold any version of a block, and each matches its own checksums. The proof is the checksum that the damaged in-sync replica
- * has stored: it is that of the latest write, and `repair` takes no other data. So anything may be offered, from any layer of any replica.
+ * Such a replica may hold any version of a block, and each matches its own checksums. mirror_stale.c says what proves that it has the latest.
  *
  *     a read, a resync, a rebuild or a scrub is about to give a block up      mirror_rescue
  *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_before_join
  */
-#include "base/bytes.h"
-#include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
 #define STRIDE_BYTES (4 * GiB) /* of a replica's map, asked about in one call */
-#define SLOW_CALL_NS (100 * NS_PER_MS)
-#define PLACES_MAX   (REPLICA_LAYERS_MAX + 3)
 
 enum lost_blocks mirror_lost_blocks(const struct mirror *m)
 {
@@ -36,98 +31,29 @@ void mirror_lost_blocks_note(struct mirror *m)
 
 /* ---- one block ---- */
 
-/* A repair would take these bytes as confirming an unverified block. But a stale replica also has the bytes that a lost write leaves. */
-static uint32_t holders_of(const uint32_t unverified[VIEW_REPLICAS_MAX], const uint8_t *data)
-{
-	const uint32_t crc = crc32c(0, data, POOL_BLOCK_BYTES);
-	uint32_t set = 0;
-	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
-		set |= (uint32_t)(unverified[i] && unverified[i] == crc) << i;
-	return set;
-}
-
-/* Where a replica may have a block: the same layer, the head, and the new head of a rebuild. One that is not in sync may have missed a revert or a
- * merge, so its snapshots count too, the latest first. A nil id stands for the head. */
-static size_t places_list(struct copy *c, const struct uuid *layer_id, struct uuid places[PLACES_MAX])
-{
-	size_t count = 0, layer_count = 0;
-	if (layer_id)
-		places[count++] = *layer_id;
-	places[count++] = (struct uuid){{0}};
-	places[count++] = c->m->options.volume_id;
-	if (mirror_copies_members(c->m) & mirror_copy_bit(c))
-		return count;
-	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
-	const uint64_t session = c->session_number;
-	c->reads++;
-	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &layer_count, NULL);
-	c->reads--;
-	if (mirror_copy_answered(c, session, err) && !err)
-		while (layer_count-- > 0)
-			if (!layer_id || !uuid_equal(layer_id, &layers[layer_count].id))
-				places[count++] = layers[layer_count].id;
-	free(layers);
-	return count;
-}
-
-/* Progress: an offline replica may be slow, nothing removes it for that, and it is asked for one layer after another. */
-static bool is_left_for_later(const struct copy *c)
-{
-	return mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_calls_delay_ns(c->calls) >= SLOW_CALL_NS &&
-	       mirror_stall_waited_ns(c->m) >= c->m->stall_ns;
-}
-
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
 		   bool blocks_others)
 {
 	assert(m->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
 	assert(!(damaged & ~mirror_copies_members(m))); /* V20: only their checksums prove anything */
-	uint32_t unverified[VIEW_REPLICAS_MAX];
-	const enum decision decision =
-		mirror_unverified_decide(m, damaged, layer_id, offset_bytes, false, unverified);
-	if (decision != DECISION_OPEN)
-		return decision == DECISION_READABLE;
-	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
-	struct uuid *places = mem_alloc(PLACES_MAX * sizeof(*places));
+	struct wanted_block *w = mem_zalloc(sizeof(*w));
+	w->layer_id = layer_id;
+	w->offset_bytes = offset_bytes;
+	w->damaged = damaged;
+	bool is_rescued = mirror_unverified_prove(m, w);
 	/* An unverified block is decided now and for good, so that waits for every replica (V19). */
-	const bool may_hurry = blocks_others && bytes_are_zero(unverified, sizeof(unverified));
-	bool is_rescued = false, has_hurried = false;
+	w->may_hurry = blocks_others && !w->unverified;
 	for (uint32_t i = 0; !is_rescued && i < m->view.replica_count; i++) {
-		struct copy *c = m->copies[i];
-		if ((damaged >> i & 1) || c->session != MIRROR_OPEN)
-			continue;
-		if (may_hurry && is_left_for_later(c)) {
-			has_hurried = true;
-			continue;
-		}
-		const size_t count = places_list(c, layer_id, places);
-		for (size_t p = 0; !is_rescued && p < count && c->session == MIRROR_OPEN; p++) {
-			if (may_hurry && is_left_for_later(c)) {
-				has_hurried = true;
-				break;
-			}
-			uint64_t session = c->session_number;
-			c->reads++;
-			int err = c->replica->ops->layer_read(c->replica,
-							      uuid_is_nil(&places[p]) ? NULL : &places[p],
-							      data, offset_bytes, POOL_BLOCK_BYTES);
-			c->reads--;
-			is_rescued = mirror_copy_answered(c, session, err) && !err &&
-				     mirror_repair(m, damaged & ~holders_of(unverified, data), layer_id, data,
-						   offset_bytes, POOL_BLOCK_BYTES);
-		}
+		is_rescued = !(damaged >> i & 1) && mirror_stale_offer(m->copies[i], w);
 		if (is_rescued)
 			LOG_INFO("block.rescued",
 				 "repaired a block that no in-sync replica could read, from another replica",
-				 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
-				 F_U64("offset", offset_bytes));
+				 F_UUID("volume", &m->options.volume_id),
+				 F_UUID("pool", &m->copies[i]->pool_id), F_U64("offset", offset_bytes));
 	}
-	free(places);
-	free(data);
-	if (is_rescued || has_hurried)
-		return is_rescued;
-	return mirror_unverified_decide(m, damaged, layer_id, offset_bytes, true, unverified) ==
-	       DECISION_READABLE;
+	is_rescued = is_rescued || mirror_unverified_accept(m, w);
+	free(w);
+	return is_rescued;
 }
 
 uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set)
@@ -174,13 +100,7 @@ int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes
 	mirror_blocks_lock(m, &range, offset_bytes, POOL_BLOCK_BYTES, false);
 	err = mirror_gate_enter(m);
 	if (!err) {
-		uint32_t unverified[VIEW_REPLICAS_MAX];
-		const uint32_t damaged = mirror_settle_sources(m, offset_bytes);
-		const uint64_t sessions = mirror_sessions_sum(m, damaged);
-		if (mirror_unverified_decide(m, damaged, NULL, offset_bytes, false, unverified) !=
-			    DECISION_OPEN ||
-		    !mirror_sessions_have_lasted(m, damaged, sessions) ||
-		    !mirror_repair(m, damaged & ~holders_of(unverified, data), NULL, data, offset_bytes,
+		if (!mirror_repair(m, mirror_settle_sources(m, offset_bytes), NULL, data, offset_bytes,
 				   POOL_BLOCK_BYTES))
 			err = OXE_DIFFERS;
 		mirror_gate_leave(m);

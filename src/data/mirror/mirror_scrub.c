@@ -128,15 +128,22 @@ static uint32_t unreaders(const struct scrub *s, uint64_t block)
 	return set;
 }
 
-/* 0: nobody knows. */
-static uint32_t right_ones(const struct scrub *s, uint64_t block)
+static struct ballot ballot_of(const struct scrub *s, uint64_t block)
 {
 	struct ballot b = {.voters = s->members,
 			   .readers = s->members & ~unreaders(s, block),
 			   .verifiers = mirror_copies_verifying(s->m)};
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
 		b.hashes[i] = s->sums[i].hashes[block];
-	return ballot_winners(&b);
+	return b;
+}
+
+/* 0: nobody knows. Suspends. */
+static uint32_t right_ones(const struct scrub *s, uint64_t block)
+{
+	const struct ballot b = ballot_of(s, block);
+	return mirror_ballot_decide(s->m, &b, s->layer ? &s->layer->id : NULL,
+				    s->offset_bytes + block * REPLICA_CHECKSUM_BYTES);
 }
 
 /* Who differs from those; all members, if nobody knows. */
@@ -154,9 +161,11 @@ static bool is_lost_everywhere(const struct scrub *s, uint64_t block)
 
 static bool window_differs(const struct scrub *s)
 {
-	for (uint64_t b = 0; b < block_count(s); b++)
-		if (odd_ones(s, right_ones(s, b)))
+	for (uint64_t b = 0; b < block_count(s); b++) {
+		const struct ballot ballot = ballot_of(s, b);
+		if (odd_ones(s, ballot_winners(&ballot)))
 			return true;
+	}
 	return false;
 }
 
@@ -312,7 +321,7 @@ static int window_repair(struct scrub *s)
 		if (!odd)
 			continue;
 		bool done = right && block_repair(s, b, right);
-		if (right && !done && member_was_lost(s))
+		if (!done && member_was_lost(s))
 			return AGAIN;
 		not_whole(s->m, done || is_lost_everywhere(s, b) ? 0 : odd);
 		struct mirror_finding f = finding_of(s, b, odd, done);
@@ -425,7 +434,7 @@ static int layer_block(struct scrub *s, uint64_t block)
 		rewritten = mirror_repair_verified(s->m, unreaders(s, block), &s->layer->id, s->data,
 						   s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
 						   REPLICA_CHECKSUM_BYTES);
-	if (right && rewritten != odd && (member_was_lost(s) || mirror_members_may_lack(s->m)))
+	if (rewritten != odd && (member_was_lost(s) || (right && mirror_members_may_lack(s->m))))
 		return AGAIN;
 	for (uint32_t i = 0; right && i < s->m->view.replica_count; i++) {
 		if (!((odd & ~rewritten) >> i & 1))

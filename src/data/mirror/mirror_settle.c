@@ -447,6 +447,7 @@ static int region_settle(struct mirror *m, uint32_t region)
 	struct window w = {.m = m, .data = rt_buf_get(m->buffers, WINDOW_BYTES)};
 	struct skip skip = {.end_bytes = end};
 	uint64_t lacks_seen = m->lacks_seen;
+	const uint16_t sessions_ended = m->sessions_ended;
 	int err = 0;
 	mirror_range_lock(&m->ranges, &range, begin, end, true);
 	for (w.offset_bytes = begin; !err && w.offset_bytes < end; w.offset_bytes += w.len_bytes) {
@@ -467,6 +468,10 @@ static int region_settle(struct mirror *m, uint32_t region)
 	if (!err && m->lacks_seen == lacks_seen) {
 		regions_remove(&m->unsettled, region);
 		m->recent.gaps++;
+		const bool was_read =
+			sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m));
+		for (uint32_t i = 0; was_read && i < m->view.replica_count; i++)
+			regions_remove(&m->copies[i]->doubts, region);
 		if (m->settle_from)
 			m->settle_from[region] = 0;
 	}
@@ -480,9 +485,12 @@ static int region_settle(struct mirror *m, uint32_t region)
 static struct copy *one_to_make_good(const struct mirror *m)
 {
 	uint32_t set = mirror_copies_in_view(m) & mirror_copies_open(m);
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if ((set >> i & 1) && !regions_empty(&m->copies[i]->state.may_lack))
-			return m->copies[i];
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if ((set >> i & 1) &&
+		    (!regions_empty(&c->state.may_lack) || (c->state.has_doubts && !c->has_doubts)))
+			return c;
+	}
 	return NULL;
 }
 
@@ -501,6 +509,7 @@ static bool copy_make_good(struct copy *c)
 	if (!err) {
 		c->state.may_lack = (struct replica_regions){{0}};
 		c->lost_cache = false;
+		c->state.has_doubts = false;
 	}
 	return !err;
 }
@@ -539,16 +548,21 @@ void mirror_settle_fiber(void *arg)
 	uint32_t tries = 0;
 	while (!mirror_over(m)) {
 		uint32_t region = regions_next(&m->unsettled, 0);
-		if (!m->serves || region == REPLICA_REGIONS)
+		const bool makes_good = m->serves && region == REPLICA_REGIONS && one_to_make_good(m);
+		struct copy *doubted = makes_good ? NULL : mirror_copy_to_search(m);
+		const bool needs_turn = m->serves && (region < REPLICA_REGIONS ||
+						      (doubted && doubted->session == MIRROR_OPEN));
+		if (!needs_turn)
 			mirror_turn_end(turn);
-		m->resync_is_queued = m->serves && region < REPLICA_REGIONS && !mirror_turn_take(turn) &&
-				      !mirror_is_awaited(m);
-		if (!m->serves || m->resync_is_queued || (region == REPLICA_REGIONS && !one_to_make_good(m)))
+		m->resync_is_queued = needs_turn && !mirror_turn_take(turn) && !mirror_is_awaited(m);
+		if (makes_good)
+			make_good(m, &tries);
+		else if (!needs_turn || m->resync_is_queued)
 			mirror_pause(m, UINT64_MAX);
 		else if (region < REPLICA_REGIONS)
 			settle_next(m, region);
 		else
-			make_good(m, &tries);
+			mirror_doubts_search(doubted);
 	}
 	mirror_turn_end(turn);
 	group_done(&m->fibers);

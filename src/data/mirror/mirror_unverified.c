@@ -4,97 +4,204 @@
  * One replica alone cannot tell whether a write was interrupted there or its disk is damaged, so it reports an error, and any replica that can
  * read the block settles the matter (V10). This is for a block that none can read. The first row that applies counts:
  *
- *     a write may have been under way, and two replicas hold the same bytes    they were written, since two disks do not fail alike
- *     another in-sync replica has stored the checksum of those bytes           they were written
- *     another replica has what the old checksum describes                      that is the last flushed data (mirror_rescue.c)
- *     a write may have been under way, and one replica is in sync              its bytes are accepted, and that is reported
+ *     a write may have been under way, and two disks' bytes have one CRC       they are not damaged, since two disks do not fail alike
+ *     another in-sync replica has stored the checksum of those bytes           they are not damaged
+ *     the disks' sectors make up a block that is verified or confirmed         that block (torn_block.h)
+ *     another replica provably has the last flushed data                       that data (mirror_stale.c)
+ *     a write explains what the disks hold, and nothing shows damage           it is accepted as on a single disk, and that is reported
  *     otherwise                                                                it is an error
  *
- * mirror_rewrite.c sees to it that a power cut alone ends in the first two rows, unless it tears a block.
+ * Here a CRC only rules damage out. Whether the replicas then hold the same is for the resync to find, by hash.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
+#include "data/mirror/torn_block.h"
 
-/*
- * Has the block not been written since some replica left? The layer that was sealed then shows it. The others flushed then too, so the block's old
- * checksum is that of the latest write (V20). `rules_out_writes`: the answer stands in for the intents that a single in-sync replica does not keep.
- * Then regions that were being written at the departure do not count, and a replica that cannot tell is taken to say yes.
- */
-static bool predates_a_departure(struct mirror *m, struct copy *c, const struct uuid *layer_id,
-				 uint64_t offset_bytes, bool rules_out_writes)
+/* Stands in for the intents that a single in-sync replica does not keep: was the block at rest when some replica left, and ever since? The layer
+ * that was sealed then shows it. A replica that cannot tell is taken to say yes. */
+static bool predates_a_departure(struct copy *c, const struct wanted_block *w)
 {
+	const struct mirror *m = c->m;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		const struct view_replica *e = &m->view.replicas[i];
-		const struct uuid seal_id = e->seal_id;
-		struct vol_extent extent;
-		size_t count = 0;
-		if (uuid_is_nil(&seal_id))
+		const struct uuid seal_id = m->view.replicas[i].seal_id;
+		bool is_changed;
+		if (mirror_copy_may_have_missed(m->copies[i], w->offset_bytes))
 			continue;
-		if (rules_out_writes &&
-		    (e->role == VIEW_MEMBER || offset_bytes >> e->missed_shift >= REPLICA_REGIONS ||
-		     regions_has(&e->missed, (uint32_t)(offset_bytes >> e->missed_shift))))
-			continue;
-		const uint64_t session = c->session_number;
-		int err = c->replica->ops->layer_extents(c->replica, layer_id, &seal_id, offset_bytes,
-							 POOL_BLOCK_BYTES, &extent, 1, &count);
-		if (!mirror_copy_answered(c, session, err))
-			return true; /* the caller sees that the session has ended */
+		const int err =
+			mirror_block_is_changed(c, w->layer_id, &seal_id, w->offset_bytes, &is_changed);
 		/* OXE_NOENT: a snapshot lies below the sealed layer, or that has been merged. */
-		if (err == OXE_NOENT ? layer_id != NULL
-		    : err || !count  ? rules_out_writes
-				     : !(extent.flags & VOL_EXTENT_CHANGED))
+		if (err == OXE_NOENT ? w->layer_id != NULL : err || !is_changed)
 			return true;
 	}
 	return false;
 }
 
-static bool may_have_been_written(struct mirror *m, struct copy *c, const struct uuid *layer_id,
-				  uint64_t offset_bytes)
+static bool has_failed_write(const struct mirror *m, const struct wanted_block *w)
 {
-	const bool has_failed_write =
-		m->settle_from && offset_bytes < m->size_bytes && m->settle_from[region_of(m, offset_bytes)];
-	const bool has_intent =
-		offset_bytes < c->state.size_bytes &&
-		regions_has(&c->state.intents,
-			    (uint32_t)(offset_bytes >> replica_region_shift(c->state.size_bytes)));
-	if (!layer_id && (has_failed_write || has_intent))
+	return !w->layer_id && m->settle_from && w->offset_bytes < m->size_bytes &&
+	       m->settle_from[region_of(m, w->offset_bytes)];
+}
+
+static bool may_have_been_written(struct copy *c, const struct wanted_block *w)
+{
+	const struct mirror *m = c->m;
+	/* An internal layer may have been sealed since the crash. */
+	const bool was_head = !w->layer_id || (c->has_doubts && !mirror_snapshot_find(m, w->layer_id));
+	if (has_failed_write(m, w) || (was_head && mirror_copy_has_intent(c, w->offset_bytes)))
 		return true;
-	return copies_at_most_one(mirror_copies_members(m)) &&
-	       !predates_a_departure(m, c, layer_id, offset_bytes, true);
+	return copies_at_most_one(mirror_copies_members(m)) && !predates_a_departure(c, w);
 }
 
-/* Without a power cut, an acknowledged write may be newer than the old checksum, and must not give way to what that describes. */
-static bool may_be_acknowledged(struct mirror *m, struct copy *c, const struct uuid *layer_id,
-				uint64_t offset_bytes)
+/* If it has not, an acknowledged write may be newer than its checksums. */
+static bool has_lost_power(const struct copy *c)
 {
-	return !c->state.was_off && !c->state.lacks_the_last && !mirror_copy_may_lack(c) &&
-	       !predates_a_departure(m, c, layer_id, offset_bytes, false);
+	return c->state.was_off || c->state.lacks_the_last || mirror_copy_may_lack(c);
 }
 
-/* `witnesses`: the replicas whose bytes or stored checksums agree with it. */
-static enum decision block_accept(struct mirror *m, uint32_t set, uint32_t witnesses,
-				  const struct uuid *layer_id, uint64_t offset_bytes)
+/* Fills in what the in-sync replicas know. False: the block is unverified on none of w->damaged, or one did not answer (V12). */
+static bool evidence_gather(struct mirror *m, struct wanted_block *w)
 {
-	const uint32_t members = mirror_copies_members(m);
-	assert(set && !((set | witnesses) & ~members));
-	assert(!copies_at_most_one(witnesses) ||
-	       witnesses == members); /* V19: one disk is believed only if it is the last */
-	const bool is_accepted = mirror_repair(m, set, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
+	const uint32_t members = mirror_copies_members(m), count = m->view.replica_count;
+	w->unverified = w->written = 0;
+	w->may_be_newer = w->damaged;
+	w->sessions = mirror_sessions_sum(m, w->damaged);
+	if (w->damaged & ~mirror_copies_open(m))
+		return false;
+	/* A replica that may lack writes is no candidate, but it can confirm one. */
+	for (uint32_t i = 0; i < count; i++) {
+		struct copy *c = m->copies[i];
+		const uint64_t session = c->session_number;
+		if (!(members >> i & 1) || c->session != MIRROR_OPEN)
+			continue;
+		int err = replica_unverified(c->replica, w->layer_id, w->offset_bytes, POOL_BLOCK_BYTES,
+					     &w->found[i]);
+		if (!mirror_copy_answered(c, session, err))
+			return false;
+		w->found[i] = err ? 0 : w->found[i];
+		w->unverified |= w->found[i] ? w->damaged & 1u << i : 0;
+	}
+	for (uint32_t i = 0; w->unverified && i < count && !copies_at_most_one(members); i++)
+		if (members >> i & 1 && !mirror_stored_checksums(m, 1u << i, w->layer_id, w->offset_bytes,
+								 POOL_BLOCK_BYTES, &w->stored[i]))
+			return false;
+	uint32_t written = 0, may_be_newer = 0;
+	for (uint32_t i = 0; i < count; i++) {
+		struct copy *c = m->copies[i];
+		if (!(w->unverified >> i & 1) || !may_have_been_written(c, w))
+			continue;
+		written |= 1u << i;
+		may_be_newer |= (uint32_t)!has_lost_power(c) << i;
+	}
+	if (!mirror_sessions_have_lasted(m, w->damaged, w->sessions))
+		return false;
+	w->written = written;
+	w->may_be_newer = may_be_newer;
+	return w->unverified != 0;
+}
+
+void mirror_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set)
+{
+	for (set &= ~w->raw_asked; set; set &= set - 1) {
+		const unsigned i = (unsigned)__builtin_ctz(set);
+		struct copy *c = m->copies[i];
+		const uint64_t session = c->session_number;
+		w->raw_asked |= 1u << i;
+		if (c->session != MIRROR_OPEN)
+			continue;
+		const int err = replica_raw_read(c->replica, w->layer_id, w->raw[i], w->offset_bytes);
+		w->raw_read |= (uint32_t)(mirror_copy_answered(c, session, err) && !err) << i;
+	}
+}
+
+/* The replicas of `set` keep what their disks hold; or with `data`, the first that can takes that. The others are repaired from there. */
+static bool block_accept(struct mirror *m, const struct wanted_block *w, uint32_t set, const uint8_t *data)
+{
+	assert(set && !(set & ~w->unverified));
+	bool is_accepted =
+		!data && mirror_repair(m, set, w->layer_id, NULL, w->offset_bytes, POOL_BLOCK_BYTES);
+	for (; data && set && !is_accepted && mirror_sessions_have_lasted(m, w->damaged, w->sessions);
+	     set &= set - 1) {
+		struct copy *c = m->copies[__builtin_ctz(set)];
+		const uint64_t session = c->session_number;
+		const int err =
+			replica_replace(c->replica, w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES);
+		/* OXE_DIFFERS: it may have become readable, and then the next must not take another version. */
+		if (!mirror_copy_answered(c, session, err) || err == OXE_DIFFERS)
+			break;
+		is_accepted = !err;
+	}
 	m->unverified_accepted += is_accepted;
-	return is_accepted ? DECISION_READABLE : DECISION_OPEN;
+	return is_accepted;
+}
+
+/* Of w->written, those that have changed the block since the latest snapshot. What a snapshot holds was flushed, whatever its region says. */
+static uint32_t heads_find(struct mirror *m, const struct wanted_block *w)
+{
+	uint32_t set = w->layer_id ? 0 : w->written;
+	for (uint32_t left = set; left && m->snapshot_count; left &= left - 1) {
+		const struct uuid since_id = m->snapshots[m->snapshot_count - 1].id;
+		bool is_changed;
+		if (mirror_block_is_changed(m->copies[__builtin_ctz(left)], NULL, &since_id, w->offset_bytes,
+					    &is_changed) == 0 &&
+		    !is_changed)
+			set &= ~(left & -left);
+	}
+	return set;
+}
+
+/* NULL: fewer than two of `set` return their bytes. The caller frees it. */
+static struct torn_block *torn_block_read(struct mirror *m, struct wanted_block *w, uint32_t set)
+{
+	if (!copies_at_most_one(set))
+		mirror_raw_read(m, w, set);
+	set &= w->raw_read;
+	if (copies_at_most_one(set))
+		return NULL;
+	struct torn_block *t = mem_zalloc(sizeof(*t));
+	for (; set; set &= set - 1, t->count++) {
+		memcpy(t->found[t->count], w->raw[__builtin_ctz(set)], POOL_BLOCK_BYTES);
+		t->stored[t->count] = w->stored[__builtin_ctz(set)];
+	}
+	return t;
+}
+
+bool mirror_unverified_prove(struct mirror *m, struct wanted_block *w)
+{
+	assert(m->inside > 0 && !(w->damaged & ~mirror_copies_members(m)));
+	if (!evidence_gather(m, w))
+		return false;
+	/* The bytes first: a stored checksum may be that of the version before. */
+	const uint32_t *const evidence[] = {w->found, w->stored};
+	const uint32_t candidates[] = {w->written, w->unverified};
+	for (size_t e = 0; e < ARRAY_COUNT(evidence); e++) {
+		for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++) {
+			uint32_t same = 0, witnesses = 1u << i;
+			for (uint32_t j = 0; candidates[e] >> i & 1 && j < VIEW_REPLICAS_MAX; j++) {
+				same |= (uint32_t)(w->found[j] == w->found[i]) << j;
+				witnesses |= (uint32_t)(evidence[e][j] == w->found[i]) << j;
+			}
+			if (!copies_at_most_one(witnesses))
+				return block_accept(m, w, same & w->unverified, NULL);
+		}
+	}
+	const uint32_t heads = copies_at_most_one(w->written) ? 0 : heads_find(m, w);
+	struct torn_block *t = torn_block_read(m, w, heads);
+	const bool is_readable = t && torn_block_merge(t) <= TORN_CONFIRMED &&
+				 block_accept(m, w, heads & w->raw_read, t->merged);
+	free(t);
+	return is_readable;
 }
 
 /* A resync may have had the block accepted on some replicas since the caller tried them. */
-static bool one_reads_by_now(struct mirror *m, uint32_t set, const struct uuid *layer_id,
-			     uint64_t offset_bytes)
+static bool one_reads_by_now(struct mirror *m, const struct wanted_block *w)
 {
-	for (; set; set &= set - 1) {
+	for (uint32_t set = w->damaged; set; set &= set - 1) {
 		struct copy *c = m->copies[__builtin_ctz(set)];
 		const uint64_t session = c->session_number;
 		uint32_t crc;
 		if (c->session != MIRROR_OPEN)
 			continue;
-		int err = c->replica->ops->layer_checksums(c->replica, layer_id, offset_bytes,
+		int err = c->replica->ops->layer_checksums(c->replica, w->layer_id, w->offset_bytes,
 							   POOL_BLOCK_BYTES, &crc);
 		if (mirror_copy_answered(c, session, err) && !err)
 			return true;
@@ -102,91 +209,71 @@ static bool one_reads_by_now(struct mirror *m, uint32_t set, const struct uuid *
 	return false;
 }
 
-enum decision mirror_unverified_decide(struct mirror *m, uint32_t voters, const struct uuid *layer_id,
-				       uint64_t offset_bytes, bool is_last, uint32_t sums[VIEW_REPLICAS_MAX])
+/* With several replicas in sync, a marked region is not enough. `heads` may have been written, and `is_unrelated` is their TORN_UNRELATED. */
+static bool write_explains(const struct mirror *m, const struct wanted_block *w, uint32_t heads,
+			   bool is_unrelated)
 {
-	const uint32_t members = mirror_copies_members(m), count = m->view.replica_count;
-	uint32_t stored[VIEW_REPLICAS_MAX] = {0};
-	bool any_is_unverified = false;
-	assert(m->inside > 0 && !(voters & ~members));
-	memset(sums, 0, VIEW_REPLICAS_MAX * sizeof(*sums));
-	if (voters & ~mirror_copies_open(m))
-		return DECISION_OPEN;
-	/* A replica that may lack writes is no candidate, but it can confirm one. */
-	for (uint32_t i = 0; i < count; i++) {
-		struct copy *c = m->copies[i];
-		const uint64_t session = c->session_number;
-		if (!(members >> i & 1) || c->session != MIRROR_OPEN)
-			continue;
-		int err = replica_unverified(c->replica, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sums[i]);
-		if (!mirror_copy_answered(c, session, err))
-			return DECISION_OPEN;
-		sums[i] = err ? 0 : sums[i];
-		any_is_unverified |= sums[i] && voters >> i & 1;
-	}
-	if (!any_is_unverified)
-		return DECISION_OPEN;
-	for (uint32_t i = 0; i < count && !copies_at_most_one(members); i++)
-		if (members >> i & 1 && !mirror_stored_checksums(m, 1u << i, layer_id, offset_bytes,
-								 POOL_BLOCK_BYTES, &stored[i]))
-			return DECISION_OPEN;
+	const uint32_t members = mirror_copies_members(m);
+	if (heads != w->damaged) /* one of them is known to be damaged, and these may be too */
+		return false;
+	/* The others lost power, and it lost its log in a kill. Its disk is then all that knows of an acknowledged write (V11). */
+	if (copies_at_most_one(heads))
+		return (heads & w->may_be_newer) || has_failed_write(m, w) ||
+		       !w->stored[__builtin_ctz(heads)];
+	/* One write reaches all disks, and damage does not. */
+	if (!is_unrelated || heads != members || has_failed_write(m, w))
+		return true;
+	/* A block has no more versions than in-sync replicas (mirror_rewrite.c), so they have sectors in common, unless one has left since. */
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (!uuid_is_nil(&m->view.replicas[i].seal_id) &&
+		    mirror_copy_may_have_missed(m->copies[i], w->offset_bytes))
+			return true;
+	return false;
+}
 
-	uint32_t written = 0; /* voters where the block is unverified, and may have been written */
-	bool is_final = is_last;
-	const uint64_t sessions = mirror_sessions_sum(m, voters);
-	for (uint32_t i = 0; i < count; i++) {
-		if (!sums[i] || !(voters >> i & 1) ||
-		    !may_have_been_written(m, m->copies[i], layer_id, offset_bytes))
-			continue;
-		written |= 1u << i;
-		is_final = is_final || may_be_acknowledged(m, m->copies[i], layer_id, offset_bytes);
+bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w)
+{
+	const bool is_alone = copies_at_most_one(mirror_copies_members(m));
+	assert(m->inside > 0);
+	if (!w->written)
+		return false;
+	const uint32_t set = is_alone ? w->written : heads_find(m, w);
+	struct torn_block *t = torn_block_read(m, w, set);
+	const bool is_unrelated = t && torn_block_merge(t) == TORN_UNRELATED && !(set & ~w->raw_read);
+	bool is_readable = one_reads_by_now(m, w);
+	if (is_readable || !set || !mirror_sessions_have_lasted(m, w->damaged, w->sessions)) {
+		free(t);
+		return is_readable;
 	}
-	if (!mirror_sessions_have_lasted(m, voters, sessions))
-		return DECISION_OPEN; /* V12: no answer is no evidence */
-
-	/* Equal bytes first: a checksum may be that of the version before. */
-	const uint32_t *const evidence[] = {sums, stored};
-	const uint32_t candidates[] = {written, voters};
-	for (size_t e = 0; e < ARRAY_COUNT(evidence); e++) {
-		for (uint32_t i = 0; i < count; i++) {
-			uint32_t same = 0, witnesses = 1u << i;
-			for (uint32_t j = 0; sums[i] && candidates[e] >> i & 1 && j < count; j++) {
-				same |= (uint32_t)(sums[j] == sums[i]) << j;
-				witnesses |= (uint32_t)(evidence[e][j] == sums[i]) << j;
-			}
-			if (!copies_at_most_one(witnesses))
-				return block_accept(m, same & voters, witnesses, layer_id, offset_bytes);
-		}
-	}
-	if (!written || !is_final)
-		return DECISION_OPEN;
-
-	if (!copies_at_most_one(members)) {
-		if (one_reads_by_now(m, voters & ~written, layer_id, offset_bytes))
-			return DECISION_READABLE;
-		if (!mirror_sessions_have_lasted(m, voters, sessions))
-			return DECISION_OPEN;
-		if (m->undecided_end_bytes != offset_bytes + POOL_BLOCK_BYTES)
+	if (is_alone || write_explains(m, w, set, is_unrelated)) {
+		const unsigned first = (unsigned)__builtin_ctz(t ? set & w->raw_read : set);
+		/* First, so that no crash leaves a block accepted and unreported. */
+		LOG_WARN("block.unverified",
+			 "accepted a block that matches its checksum on no replica, because a crash or a "
+			 "failed "
+			 "write may have interrupted it",
+			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &m->copies[first]->pool_id),
+			 F_U64("offset", w->offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES),
+			 F_U64("blocks", 1));
+		const bool is_mixed = t && memcmp(t->merged, w->raw[first], POOL_BLOCK_BYTES) != 0;
+		is_readable = block_accept(m, w, 1u << first, is_mixed ? t->merged : NULL);
+		if (!is_readable)
+			LOG_WARN("block.not_accepted",
+				 "the replica did not accept that block after all: it did not answer, or "
+				 "another "
+				 "volume shares the block",
+				 F_UUID("volume", &m->options.volume_id), F_U64("offset", w->offset_bytes));
+	} else {
+		if (m->undecided_end_bytes != w->offset_bytes + POOL_BLOCK_BYTES)
 			LOG_WARN("block.undecided",
-				 "after a crash, a block matches its checksum on no replica, and no two "
-				 "agree; it returns errors until it is overwritten or the damage is accepted",
-				 F_UUID("volume", &m->options.volume_id), F_U64("offset", offset_bytes));
-		m->undecided_end_bytes = offset_bytes + POOL_BLOCK_BYTES;
+				 "a block matches its checksum on no replica, and an interrupted write does "
+				 "not "
+				 "explain that; it returns errors until it is overwritten or the damage is "
+				 "accepted",
+				 F_UUID("volume", &m->options.volume_id), F_U64("offset", w->offset_bytes));
+		m->undecided_end_bytes = w->offset_bytes + POOL_BLOCK_BYTES;
 		mirror_lost_blocks_note(m);
-		return DECISION_ERROR;
 	}
-	/* First, so that no crash leaves a block accepted and unreported. */
-	LOG_WARN("block.unverified",
-		 "accepted a block that matches its checksum on no replica, because a crash or a failed "
-		 "write may have interrupted it",
-		 F_UUID("volume", &m->options.volume_id),
-		 F_UUID("pool", &m->copies[__builtin_ctz(members)]->pool_id), F_U64("offset", offset_bytes),
-		 F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
-	const enum decision decision = block_accept(m, members, members, layer_id, offset_bytes);
-	if (decision != DECISION_READABLE)
-		LOG_WARN("block.not_accepted",
-			 "the replica did not accept that block after all: it did not answer, or another "
-			 "volume shares the block",
-			 F_UUID("volume", &m->options.volume_id), F_U64("offset", offset_bytes));
-	return decision;
+	free(t);
+	return is_readable;
 }

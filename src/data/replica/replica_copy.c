@@ -6,13 +6,17 @@
 
 #define LEASE_SLOTS 256u
 
+struct volume_ids {
+	struct uuid *ids;
+	size_t count;
+};
+
 struct replica_door {
 	struct pool *pool;
 	struct uuid boot_id;
 	struct htab copies;
-	struct uuid *
-		off_ids; /* volumes whose replicas were found to have lost power; that outlasts their sessions */
-	size_t off_count;
+	/* Volumes whose replicas were found to have lost power, and those made good since a crash. That outlasts their sessions. */
+	struct volume_ids off, made_good;
 	/* V5: leases outlast sessions. Volumes that share a slot only wait longer. */
 	uint64_t leases_end_ns[LEASE_SLOTS];
 };
@@ -22,12 +26,25 @@ static uint64_t *door_leases_end_ns(struct replica_door *d, const struct uuid *v
 	return &d->leases_end_ns[uuid_hash(volume_id) % LEASE_SLOTS];
 }
 
-static bool door_saw_off(const struct replica_door *d, const struct uuid *volume_id)
+static bool ids_have(const struct volume_ids *set, const struct uuid *id)
 {
-	for (size_t i = 0; i < d->off_count; i++)
-		if (uuid_equal(&d->off_ids[i], volume_id))
+	for (size_t i = 0; i < set->count; i++)
+		if (uuid_equal(&set->ids[i], id))
 			return true;
 	return false;
+}
+
+static void ids_add(struct volume_ids *set, const struct uuid *id)
+{
+	if (ids_have(set, id))
+		return;
+	set->ids = mem_realloc(set->ids, (set->count + 1) * sizeof(*id));
+	set->ids[set->count++] = *id;
+}
+
+void copy_doubts_end(struct copy *c)
+{
+	ids_add(&c->door->made_good, &c->volume_id);
 }
 
 struct replica_door *replica_door_new(struct pool *pool, const struct uuid *boot_id)
@@ -52,7 +69,8 @@ void replica_door_free(struct replica_door *d)
 	RT_CLAIM(pool_reactor(d->pool));
 	assert(d->copies.count == 0);
 	htab_free(&d->copies);
-	free(d->off_ids);
+	free(d->off.ids);
+	free(d->made_good.ids);
 	free(d);
 }
 
@@ -415,7 +433,9 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	pool_checksum_stats(c->pool, &sums);
 	out->has_checksums = sums.is_complete;
 	out->was_off =
-		sums.is_after_power_cut || (sums.was_interrupted && door_saw_off(c->door, &c->volume_id));
+		sums.is_after_power_cut || (sums.was_interrupted && ids_have(&c->door->off, &c->volume_id));
+	out->has_doubts = (sums.was_interrupted || sums.unverified_blocks) &&
+			  !ids_have(&c->door->made_good, &c->volume_id);
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */
@@ -487,11 +507,8 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	err = keepsake_tell(c, out);
 	if (err)
 		return err;
-	if (c->was_off && !door_saw_off(c->door, &c->volume_id)) {
-		c->door->off_ids =
-			mem_realloc(c->door->off_ids, (c->door->off_count + 1) * sizeof(struct uuid));
-		c->door->off_ids[c->door->off_count++] = c->volume_id;
-	}
+	if (c->was_off)
+		ids_add(&c->door->off, &c->volume_id);
 	c->off_epoch = c->was_off ? epoch : c->off_epoch;
 	c->was_off = false;
 	l->session = SESSION_OPEN;

@@ -115,6 +115,7 @@ static int local_made_good(struct replica *r)
 	if (err)
 		return err;
 	l->copy->note.may_lack = (struct replica_regions){{0}};
+	copy_doubts_end(l->copy);
 	return call_leave(l, copy_note_store(l->copy), true);
 }
 
