@@ -6,7 +6,7 @@
 %global _lto_cflags %{nil}
 
 Name:           oxbow
-Version:        0.3.0
+Version:        0.4.0~dev
 Release:        1%{?dist}
 Summary:        Replicated block store (daemon)
 License:        Apache-2.0 AND MIT

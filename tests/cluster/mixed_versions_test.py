@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """Daemons of a release and of this build in one cluster, as during a rolling upgrade: each replicates to the other.
 
-    tests/cluster/mixed_versions_test.py [0.1.0|0.2.0] [NAME ...]
+    tests/cluster/mixed_versions_test.py [0.1.0|0.2.0|0.3.0] [NAME ...]
 
 The release (default: 0.1.0) is built from git history into build/released-VERSION. OXBOW_OLD_BIN names a folder that has the programs
-of 0.1.0 already, and OXBOW_0_2_0_BIN one with those of 0.2.0.
+of 0.1.0 already, and OXBOW_0_2_0_BIN and OXBOW_0_3_0_BIN do so for the others.
 """
 import contextlib
 import functools
@@ -32,7 +32,7 @@ from etcd import etcd_running  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
 OLD, NEW = "old", "new"
-FOLDER_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN"}
+FOLDER_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN", "0.3.0": "OXBOW_0_3_0_BIN"}
 RELEASE = next((word for word in sys.argv[1:] if word in FOLDER_VARIABLES), "0.1.0")
 
 
@@ -169,6 +169,14 @@ class LoadedCluster:
     def wait_quorum(self, node, rule):
         wait_until(lambda: all(clusters.mirror_of(node, name)["quorum"] == rule for name in self.VOLUMES), f"the quorum {rule}", 60, 0.1)
 
+    def finish(self):
+        for writer in self.writers:
+            writer.is_wanted = False
+            writer.join()
+            expect(not writer.failure, writer.failure)
+            expect(all(writer.disk.holds(*entry) for entry in enumerate(writer.versions)), "an acknowledged write is missing")
+        clusters.replicas_are_sound_and_equal(self.nodes, *[self.nodes[0].api.volume(name)["id"] for name in self.VOLUMES])
+
 
 def both_ways(test):
     """n0, the first primary, has one version, and n1 and n2 have the other."""
@@ -242,6 +250,18 @@ def the_primary_moves_between_versions(versions):
             c.check()
             wait_healthy(c.primary)
         c.finish()
+
+
+def a_forwarded_client_follows_the_primary_between_versions(versions):
+    with mixed(versions, copies="p0,p1") as c:
+        c.client.daemon = c.nodes[2]
+        clusters.wait_known(c.nodes[2])
+        c.load_start()
+        for node in (c.nodes[1], c.nodes[0]):
+            forward_test.move(node)
+            forward_test.wait_written(node)
+        c.client.load_stop()
+        c.check()
 
 
 def an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused():
@@ -363,12 +383,26 @@ def a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_ag
         wait_until(lambda: first.oxbow("target", "show", "t")["master_key_id"], "wrapped secrets", every_s=0.1)
         first.oxbow("backup", "create", "db", "after", "--wait")
         first.oxbow("backup", "verify", "db")
-        for writer in c.writers:
-            writer.is_wanted = False
-            writer.join()
-            expect(not writer.failure, writer.failure)
-            expect(all(writer.disk.holds(*entry) for entry in enumerate(writer.versions)), "an acknowledged write is missing")
-        clusters.replicas_are_sound_and_equal(c.nodes, *[first.api.volume(name)["id"] for name in c.VOLUMES])
+        c.finish()
+
+
+def a_loaded_cluster_is_upgraded_goes_back_with_all_its_settings_and_is_upgraded_again():
+    with contextlib.ExitStack() as stack:
+        c = LoadedCluster(stack)
+        first, _, last = c.nodes
+        c.wait_quorum(first, "majority")
+        for name in c.VOLUMES:
+            own_oxbow(first, "volume", "set", name, "--min-in-sync", "2")
+        own_oxbow(first, "target", "add", "t", f"{c.directory}/t")
+        own_oxbow(first, "backup", "create", "db", "first", "--wait")
+        for turn, version in enumerate((NEW, OLD, NEW)):
+            for node in c.nodes:
+                c.install(node, version)
+                c.settle()
+                c.wait_quorum(node, "majority")
+            own_oxbow(first, "backup", "create", "db", f"turn{turn}", "--wait")
+            own_oxbow(last, "backup", "verify", "db")
+        c.finish()
 
 
 def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared():
@@ -517,7 +551,7 @@ def a_group_snapshot_refuses_an_old_primary_and_takes_old_replicas():
         expect(len(extents) == 1, f"the extents of an old primary: {extents}")
 
 
-def what_needs_every_node_works_beside_0_2_0():
+def what_needs_every_node_works_beside_the_release():
     with mixed((OLD, NEW, NEW)) as c:
         old, new, _ = c.nodes
         clusters.volume_make(new, name="wal")
@@ -591,10 +625,12 @@ TESTS = [
     *both_ways(the_primary_moves_between_versions),
     *both_ways(the_other_version_takes_over_from_a_dead_primary),
     *both_ways(a_deleted_volume_is_freed_on_every_node),
-    an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,
-    a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits,
     the_snapshots_of_an_old_primary_are_listed_by_name,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
+]
+TESTS_BEFORE_0_3_0 = [
+    an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,
+    a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits,
     a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_again,
     the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,
 ]
@@ -604,12 +640,20 @@ TESTS_OF = {
         health_covers_the_volumes_of_an_old_node,
         a_lease_names_the_nodes_that_cannot_enforce_it,
         old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared,
+        *TESTS_BEFORE_0_3_0,
     ],
     "0.2.0": [
-        what_needs_every_node_works_beside_0_2_0,
+        what_needs_every_node_works_beside_the_release,
         an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
         a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder,
         a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded,
+        *TESTS_BEFORE_0_3_0,
+    ],
+    "0.3.0": [
+        what_needs_every_node_works_beside_the_release,
+        an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
+        *both_ways(a_forwarded_client_follows_the_primary_between_versions),
+        a_loaded_cluster_is_upgraded_goes_back_with_all_its_settings_and_is_upgraded_again,
     ],
 }
 

@@ -99,7 +99,7 @@ static bool is_in_service(const struct node *n, const struct uuid *id)
 	       !node->is_restarting && reach_verdict(reach_reports(n), id) == REACH_NOT_BLAMED;
 }
 
-/* No node is stable while the records are in doubt, or any node runs an older release: that one would drop the history and the pin from a record. */
+/* No node is stable while the records are in doubt, or any node runs 0.2.0 or older: that one would drop the history and the pin from a record. */
 static void nodes_observe(struct primaries *p)
 {
 	struct node *n = p->node;
@@ -110,8 +110,8 @@ static void nodes_observe(struct primaries *p)
 	p->rewinds = n->meta->rewinds;
 	list_for_each (node, &facts->nodes, link) {
 		const struct fact_sign *sign = facts_sign(facts, &node->id);
-		may_move &= node->release >= RELEASE_CURRENT &&
-			    (!sign || !sign->is_there || sign->release >= RELEASE_CURRENT);
+		may_move &= node->release >= RELEASE_0_3 &&
+			    (!sign || !sign->is_there || sign->release >= RELEASE_0_3);
 	}
 	list_for_each_safe (s, next, &p->nodes.all, link)
 		if (!may_move || !is_in_service(n, &s->id) || facts_sign(facts, &s->id)->lease != s->lease)
