@@ -1,5 +1,5 @@
 sim_lib = static_library('sim',
-  'sim_disk.c', 'sim_image.c', 'sim_loop.c', 'sim_medium.c', 'sim_net.c', 'sim_reactors.c', 'sim_trace.c',
+  'sim_disk.c', 'sim_image.c', 'sim_loop.c', 'sim_medium.c', 'sim_net.c', 'sim_own_crc.c', 'sim_reactors.c', 'sim_trace.c',
   include_directories: inc, dependencies: rt_dep, c_args: untraced, override_options: busy)
 sim_dep = declare_dependency(link_with: sim_lib, dependencies: rt_dep, include_directories: inc)
 

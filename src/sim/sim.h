@@ -113,6 +113,7 @@ struct sim_disk_faults {
 	uint32_t latent_one_in; /* a write during which a page somewhere becomes unreadable until rewritten */
 	enum sim_discard discard;
 	uint32_t torn_bytes;  /* at a power cut writes tear at multiples of this: 512, 4096; 0: they do not */
+	bool tears_often;     /* every power cut tears most of the unflushed writes */
 	bool write_through;   /* a disk without a volatile cache: every completed write is durable */
 	uint64_t space_bytes; /* under a pool file: more written pages than this are OXE_NOSPC. 0: no limit */
 };
@@ -140,6 +141,15 @@ struct sim_disk_faults *sim_disk_faults(struct sim_disk *disk);
 void sim_disk_enlarge(struct sim_disk *disk, uint64_t size_bytes);
 /* What rt_disk_probe says about it; static text. NULL: judge by whether both ends are zero. */
 void sim_disk_set_probe(struct sim_disk *disk, const char *what);
+
+/* What processes find of the disk's rt_scratch.h, which is /dev/shm on a real machine. */
+enum sim_scratch {
+	SIM_SCRATCH_KEPT,
+	SIM_SCRATCH_EMPTY,   /* once */
+	SIM_SCRATCH_MISSING, /* until the next call, which may bring back what it held before */
+};
+/* While no process has the disk open. */
+void sim_disk_set_scratch(struct sim_disk *disk, enum sim_scratch state);
 
 struct sim_disk_counts {
 	uint64_t reads, writes, flushes, discards, read_bytes, written_bytes;
@@ -173,10 +183,6 @@ size_t sim_frozen_in_flight(const struct sim_frozen *frozen); /* of these, not d
 /* Where the index-th of them went, for people. */
 void sim_frozen_write(const struct sim_frozen *frozen, size_t index, uint64_t *offset_bytes,
 		      uint64_t *len_bytes);
-
-#define SIM_TORN_PAGES 512u
-/* The numbers of the latest 4 KiB pages in which a power cut or an I/O error left only some sectors of a write. Returns how many. */
-size_t sim_disk_torn_pages(const struct sim_disk *disk, const uint64_t **pages);
 
 enum sim_fate { SIM_LOST, SIM_KEPT, SIM_TORN };
 

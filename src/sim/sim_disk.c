@@ -27,6 +27,7 @@ struct sim_disk {
 	struct sim_disk_faults faults;
 	struct sim_disk_counts counts;
 	struct scratch scratch;
+	bool is_scratch_missing;
 	struct disk_handle *handle; /* NULL: not open */
 	struct list requests;
 	struct list untold; /* done, and their process was paused */
@@ -57,6 +58,7 @@ const struct sim_fault_text sim_fault_texts[] = {
 	{"torn-writes", "at a power cut an unflushed write is there in part, in units of 512 B or 4 KiB"},
 	{"lost-writes", "a power cut takes any subset of the unflushed writes, in any order"},
 	{"killed-writes", "a kill leaves any subset of the 4 KiB pieces of what was in flight"},
+	{"lost-shm", "a process starts with an empty /dev/shm, or without one"},
 	{"io-errors", "a read, write or flush fails; a failed write may be there in part"},
 	{"nth-io-error", "the nth read, write or flush fails, once"},
 	{"bit-rot", "a bit flips somewhere on the medium"},
@@ -154,12 +156,6 @@ void sim_disk_set_probe(struct sim_disk *disk, const char *what)
 void sim_disk_peek(const struct sim_disk *disk, void *data, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	sim_image_read(&disk->medium.current, data, len_bytes, offset_bytes);
-}
-
-size_t sim_disk_torn_pages(const struct sim_disk *disk, const uint64_t **pages)
-{
-	*pages = disk->medium.torn_pages;
-	return u64_min(disk->medium.torn_count, SIM_TORN_PAGES);
 }
 
 bool sim_disk_was_written(const struct sim_disk *disk, uint64_t offset_bytes)
@@ -293,9 +289,19 @@ static struct scratch scratch_copy(const struct scratch *s)
 				s->len_bytes};
 }
 
+void sim_disk_set_scratch(struct sim_disk *disk, enum sim_scratch state)
+{
+	assert(!disk->handle);
+	disk->is_scratch_missing = state == SIM_SCRATCH_MISSING;
+	if (state == SIM_SCRATCH_EMPTY)
+		scratch_free(&disk->scratch);
+}
+
 void *disk_op_scratch_attach(struct rt_disk *base, size_t *len_bytes)
 {
 	struct scratch *s = &disk_of(base)->scratch;
+	if (disk_of(base)->is_scratch_missing)
+		return NULL;
 	if (!s->memory)
 		*s = (struct scratch){mem_zalloc(*len_bytes), *len_bytes};
 	*len_bytes = s->len_bytes;
@@ -350,14 +356,10 @@ static bool request_fails(struct sim_disk *disk, uint64_t *kind_nth, uint32_t on
 }
 
 /* Keep a part of a write that fails. */
-static void write_cripple(struct sim *sim, struct sim_medium *m, struct sim_write *w)
+static void write_cripple(struct sim *sim, struct sim_write *w)
 {
-	for (size_t i = 0; i < w->piece_count; i++) {
-		const uint8_t sectors = w->pieces[i].sectors;
+	for (size_t i = 0; i < w->piece_count; i++)
 		w->pieces[i].sectors &= (uint8_t)(prng_one_in(&sim->rng, 2) ? 0xff : prng_u64(&sim->rng));
-		if (w->pieces[i].sectors && w->pieces[i].sectors != sectors)
-			m->torn_pages[m->torn_count++ % SIM_TORN_PAGES] = w->first_page + i;
-	}
 }
 
 /* Is there room under the file for the pages this write touches first? */
@@ -431,7 +433,7 @@ static void prepare_write(struct sim_disk *disk, struct request *r)
 	else if (sim_chance(sim, f->misdirect_one_in))
 		r->write = write_misdirect(disk, r->write, io);
 	if (r->result == OXE_IO)
-		write_cripple(sim, &disk->medium, r->write);
+		write_cripple(sim, r->write);
 	if (r->result == OXE_NOSPC) {
 		write_unref(r->write);
 		r->write = NULL;
@@ -675,6 +677,7 @@ static void disk_crash(struct sim_disk *disk, bool power_cut)
 	free(disk->handle);
 	disk->handle = NULL;
 	disk->medium.torn_bytes = disk->faults.torn_bytes;
+	disk->medium.tears_often = disk->faults.tears_often;
 	if (power_cut) {
 		medium_power_cut(&disk->medium, NULL, rng);
 		scratch_free(&disk->scratch);

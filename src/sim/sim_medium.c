@@ -284,8 +284,10 @@ struct sim_write *medium_unflushed_at(const struct sim_medium *m, size_t index)
 }
 
 /* Some power cuts lose everything, some nothing, most of them something. */
-static uint8_t fate_draw(uint64_t mood, struct prng *rng)
+static uint8_t fate_draw(const struct sim_medium *m, uint64_t mood, struct prng *rng)
 {
+	if (m->tears_often && !prng_one_in(rng, 3))
+		return SIM_TORN;
 	if (mood < 2)
 		return mood == 0 ? SIM_LOST : SIM_KEPT;
 	return (uint8_t)prng_below(rng, mood == 2 ? 2 : 3);
@@ -300,9 +302,6 @@ static void fate_apply(struct sim_medium *m, const struct sim_write *w, uint8_t 
 		return;
 	}
 	struct sim_write *torn = write_tear(w, m->torn_bytes, rng);
-	for (size_t i = 0; i < w->piece_count; i++)
-		if (torn->pieces[i].sectors && torn->pieces[i].sectors != w->pieces[i].sectors)
-			m->torn_pages[m->torn_count++ % SIM_TORN_PAGES] = w->first_page + i;
 	write_apply(torn, &m->durable);
 	write_unref(torn);
 }
@@ -317,12 +316,12 @@ void medium_power_cut(struct sim_medium *m, const uint8_t *fates, struct prng *r
 		if (w->firm)
 			write_apply(w, &m->durable);
 		else
-			fate_apply(m, w, fates ? fates[soft++] : fate_draw(mood, rng), rng);
+			fate_apply(m, w, fates ? fates[soft++] : fate_draw(m, mood, rng), rng);
 	}
 	bool backwards = flying > 1 && prng_one_in(rng, 2);
 	for (size_t i = 0; i < flying; i++) {
 		size_t at = backwards ? flying - 1 - i : i;
-		fate_apply(m, m->flying.items[at], fates ? fates[soft + at] : fate_draw(mood, rng), rng);
+		fate_apply(m, m->flying.items[at], fates ? fates[soft + at] : fate_draw(m, mood, rng), rng);
 	}
 	list_clear(&m->done);
 	list_clear(&m->flying);

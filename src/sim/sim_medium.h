@@ -47,7 +47,7 @@ struct sim_medium {
 	struct sim_range *unreadable;
 	size_t unreadable_count;
 	uint32_t torn_bytes;
-	uint64_t torn_pages[SIM_TORN_PAGES], torn_count; /* a ring */
+	bool tears_often;
 };
 
 /* A write of `data`; NULL makes one whose pages all are `page` (taken over). Offset and length in whole sectors. */

@@ -39,18 +39,12 @@ struct sector {
 	uint64_t possible, possible_after_power_loss; /* sets of values */
 	uint64_t changed_at;			      /* story.clock */
 	const struct machine *user;		      /* whose client has a request in flight */
-	bool is_unflushed;
 };
-
-/* V19: if a power cut tears a client's write on every replica, the block is an error until a user accepts it. No other block may be. */
-enum tear { TEAR_NONE, TEAR_POSSIBLE, TEAR_REPORTED };
 
 static const struct uuid volume_id = {{1, 7}};
 
 static struct story {
 	struct sector sectors[SECTORS];
-	enum tear tears[SECTORS / BLOCK_SECTORS];
-	bool has_tear_to_accept;
 	uint64_t clock, size_bytes, damaged_bytes, away_until_ns, pace_ns;
 	bool is_replicated, is_over, is_restored, has_no_job;
 	uint32_t clients[MACHINE_COUNT];
@@ -185,27 +179,18 @@ static void job_main(void *arg)
 
 /* ---- clients ---- */
 
-static void tear_note(void *ctx, const struct log_event *event)
+static void event_check(void *ctx, const struct log_event *event)
 {
 	(void)ctx;
 	if (strcmp(event->event, "block.undecided") != 0)
 		return;
 	CHECK_STR(event->fields[1].key, "offset");
-	const uint64_t block = event->fields[1].u64 / POOL_BLOCK_BYTES;
-	if (story.tears[block] == TEAR_NONE)
-		violate("torn", "block %llu is undecided, but no client's write to it met a power cut",
-			(unsigned long long)block);
-	story.tears[block] = TEAR_REPORTED;
-	story.has_tear_to_accept = true;
+	violate("torn", "block %llu is undecided, and no disk is damaged",
+		(unsigned long long)(event->fields[1].u64 / POOL_BLOCK_BYTES));
 }
 
-static bool is_wrong_error(int err, uint32_t first, uint32_t count)
+static bool is_wrong_error(int err)
 {
-	for (uint32_t s = first; err == OXE_IO && s < first + count; s++)
-		if (story.tears[s / BLOCK_SECTORS] == TEAR_REPORTED) {
-			story.has_tear_to_accept = true;
-			return false;
-		}
 	return err && !engine_is_lost(err);
 }
 
@@ -251,10 +236,8 @@ static int flush(struct engine *e)
 	uint64_t began_at = ++story.clock;
 	int err = engine_flush(e);
 	for (struct sector *s = story.sectors; !err && s < story.sectors + SECTORS; s++)
-		if (s->changed_at < began_at) {
+		if (s->changed_at < began_at)
 			s->possible_after_power_loss = s->possible;
-			s->is_unflushed = false;
-		}
 	return err;
 }
 
@@ -278,7 +261,6 @@ static int change(struct engine *e, enum engine_op op, uint8_t *data, uint32_t f
 		s->possible |= (uint64_t)1 << values[i];
 		s->possible_after_power_loss |= s->possible;
 		s->changed_at = UINT64_MAX;
-		s->is_unflushed = true;
 	}
 	int err = op == ENGINE_WRITE  ? engine_write(e, data, offset_bytes, len_bytes, flags)
 		  : op == ENGINE_ZERO ? engine_zero(e, offset_bytes, len_bytes, flags)
@@ -287,7 +269,6 @@ static int change(struct engine *e, enum engine_op op, uint8_t *data, uint32_t f
 		struct sector *s = &story.sectors[first + i];
 		s->possible = (uint64_t)1 << values[i];
 		s->changed_at = ++story.clock;
-		s->is_unflushed = !flags;
 		if (flags)
 			s->possible_after_power_loss = s->possible;
 	}
@@ -358,7 +339,7 @@ static void client_main(void *arg)
 					     data, first, count);
 			for (uint32_t s = first; s < first + count; s++)
 				story.sectors[s].user = NULL;
-			if (is_wrong_error(err, first, count))
+			if (is_wrong_error(err))
 				violate("error", "request %llu at sector %u: %s", (unsigned long long)kind,
 					first, err_name(err));
 			seen.requests++;
@@ -420,9 +401,6 @@ static void machine_fail(struct machine *m, bool loses_power)
 			s->user = NULL;
 		if (loses_power)
 			s->possible |= s->possible_after_power_loss;
-		enum tear *tear = &story.tears[(s - story.sectors) / BLOCK_SECTORS];
-		if (loses_power && s->is_unflushed && *tear == TEAR_NONE)
-			*tear = TEAR_POSSIBLE;
 	}
 }
 
@@ -486,7 +464,7 @@ static void result_check(void *arg)
 					? BLOCK_SECTORS
 					: (uint32_t)u64_min(SECTORS_PER(POOL_CLUSTER_BYTES), SECTORS - s);
 			read_check(e, data, s, count, &err);
-			if (is_wrong_error(err, s, count))
+			if (is_wrong_error(err))
 				violate("error", "the restored volume cannot be read: %s", err_name(err));
 		}
 		story.is_restored = !err;
@@ -508,19 +486,11 @@ static struct incomplete marker_now(void)
 	return marker;
 }
 
-/* Each sector of an accepted block must still be one that the model allows. */
-static void tears_accept(void)
+static void job_check(void)
 {
-	if (story.fetch.is_unreadable &&
-	    is_wrong_error(OXE_IO, SECTORS_PER(story.fetch.stuck_offset_bytes), 1))
+	if (story.fetch.is_unreadable)
 		violate("error", "the job cannot read sector %u",
 			SECTORS_PER(story.fetch.stuck_offset_bytes));
-	if (!story.has_tear_to_accept)
-		return;
-	(void)world_call_end(world_call_begin(primary(), "POST", "/v1/volumes/v/accept-damage", NULL),
-			     sim_now_ns(w.sim) + 5 * NS_PER_S, NULL);
-	fiber_sleep(5 * NS_PER_S);
-	story.has_tear_to_accept = false;
 }
 
 static void director_main(void *arg)
@@ -548,7 +518,7 @@ static void director_main(void *arg)
 	uint64_t deadline_ns = sim_now_ns(w.sim) + 300 * NS_PER_S;
 	for (; marker_now().kind != INCOMPLETE_UNKNOWN && sim_now_ns(w.sim) <= deadline_ns;
 	     fiber_sleep(5 * NS_PER_MS))
-		tears_accept();
+		job_check();
 	story.is_over = true;
 	UNTIL(story.clients[0] + story.clients[1] + story.clients[2] == 0 || sim_now_ns(w.sim) > deadline_ns);
 	if (world_chance(2)) {
@@ -560,7 +530,7 @@ static void director_main(void *arg)
 		}
 	}
 	for (; !story.is_restored && sim_now_ns(w.sim) < deadline_ns; fiber_sleep(100 * NS_PER_MS)) {
-		tears_accept();
+		job_check();
 		rt_call(primary()->rt, result_check, primary());
 	}
 	if (!story.is_restored)
@@ -575,7 +545,7 @@ static void world_run(uint64_t seed, void (*director)(void *arg))
 		story.sectors[s].possible = story.sectors[s].possible_after_power_loss = (uint64_t)1
 											 << backup_value(s);
 	fiber_spawn_big(sim_node_rt(host), "director", director, NULL);
-	log_sink_set(tear_note, NULL, LOG_LEVEL_WARN);
+	log_sink_set(event_check, NULL, LOG_LEVEL_WARN);
 	world_end(host);
 }
 

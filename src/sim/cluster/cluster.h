@@ -62,7 +62,6 @@ struct cluster_node {
 	bool is_up;	      /* the process runs */
 	bool is_dead;	      /* it could not open its pool, and is to be started again */
 	bool has_damaged_pages;
-	bool has_lost_power;
 	bool has_filler; /* a volume that takes the room of its pool */
 	bool is_fresh;	 /* in place of one that was lost: its disk has no pool yet */
 	bool is_old; /* its program knows no verb of the last minor version (docs/internals/protocol.md) */

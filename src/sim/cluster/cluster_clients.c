@@ -52,6 +52,8 @@ static struct engine *doing_begin(struct run *r, struct doing *d, struct cluster
 	bool is_long = at.count * HISTORY_SECTOR_BYTES > SHAPE_SMALL_BYTES;
 	if (r->ambushes && !r->faults_are_over && chance(r, is_long ? 16 : 400) == 0)
 		ambush_set(r, &r->cluster.nodes[chance(r, CLUSTER_NODES)], NS_PER_MS + 2 * r->call_max_ns);
+	if (v->awaits_blackout && chance(r, 16) == 0)
+		blackout_set(r, v);
 	if (r->revokes_hosts && chance(r, is_long ? 4 : 24) == 0)
 		waitq_wake_all(&e->grant_due);
 	return handle;
@@ -124,16 +126,19 @@ static unsigned fua_choose(struct run *r)
 	return chance(r, r->flickers ? 64 : 8) ? 0 : VOL_FUA;
 }
 
-int client_write_at(struct run *r, struct cluster_engine *e, struct place at, bool as_holder)
+static int write_send(struct run *r, struct cluster_engine *e, struct written w, bool as_holder)
 {
+	const struct place at = w.at;
 	struct payload p = payload_new(r, at);
-	uint64_t value = chance(r, 32) ? value_new(r, e->volume) : 0;
 	unsigned flags = fua_choose(r);
 	struct doing d;
 	for (uint64_t i = 0; i < at.count; i++)
-		history_fill(p.data + i * HISTORY_SECTOR_BYTES, value, at.first + i);
+		history_fill(p.data + i * HISTORY_SECTOR_BYTES, i + w.zero_count < at.count ? w.value : 0,
+			     at.first + i);
 	const struct asked asked = asked_now(r, e);
-	struct engine *handle = doing_begin(r, &d, e, at, value, as_holder);
+	struct engine *handle = doing_begin(r, &d, e, at, w.value, as_holder);
+	if (d.write.count)
+		history_write_pad(e->volume->history, &d.write, w.zero_count);
 	int err = engine_write(handle, p.data, at.first * HISTORY_SECTOR_BYTES,
 			       at.count * HISTORY_SECTOR_BYTES, flags);
 	doing_end(r, &d, err, flags);
@@ -142,6 +147,34 @@ int client_write_at(struct run *r, struct cluster_engine *e, struct place at, bo
 		lost_judge(r, e, &asked, at, "a write", err);
 	judge(r, e, "a write", unless_size_differs(e, at, err));
 	return err;
+}
+
+int client_write_at(struct run *r, struct cluster_engine *e, struct place at, bool as_holder)
+{
+	return write_send(r, e, (struct written){at, value_new(r, e->volume, OWN_CRC_NONE)}, as_holder);
+}
+
+static bool is_inside(const struct cluster_volume *v, struct place at)
+{
+	return at.count && (at.first + at.count) * HISTORY_SECTOR_BYTES <= v->size_bytes;
+}
+
+/* New data, zeroes, or what was written there before: the place may still hold that, or have held something else in between. */
+static void client_write(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	struct written *earlier = &v->earlier[chance(r, ARRAY_COUNT(v->earlier))], w = *earlier;
+	if (!is_inside(v, w.at) || chance(r, 8) > 0) {
+		const enum own_crc own_crc = chance(r, 6) ? v->own_crc : OWN_CRC_NONE;
+		w.at = place_choose(r, e, SHAPE_WRITE);
+		w.value = chance(r, 16) ? value_new(r, v, own_crc) : 0;
+		if (own_crc == OWN_CRC_BLOCK)
+			w.at = (struct place){u64_align_down(w.at.first, BLOCK_SECTORS),
+					      u64_align_up(w.at.count, BLOCK_SECTORS)};
+	}
+	if (w.at.count * HISTORY_SECTOR_BYTES <= SHAPE_SMALL_BYTES)
+		*earlier = w;
+	write_send(r, e, w, false);
 }
 
 static void client_zero(struct run *r, struct cluster_engine *e)
@@ -308,6 +341,24 @@ static void client_flush(struct run *r, struct cluster_engine *e)
 	if (err == OXE_IO && r->climate == LOST_SECTORS)
 		cluster_fail(&r->cluster, "a flush failed because a data block is damaged");
 	judge(r, e, "a flush", err);
+}
+
+/* A database's log: a block grows by a sector, which is written alone or with the whole block, and often committed. So flushed sectors share
+ * a block with a write in flight. */
+static void client_append(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	struct written *block = &v->log_block;
+	if (!block->zero_count || !is_inside(v, block->at)) {
+		const uint64_t first = u64_align_down(place_choose(r, e, SHAPE_WRITE).first, BLOCK_SECTORS);
+		*block = (struct written){{first, BLOCK_SECTORS}, value_new(r, v, v->own_crc), BLOCK_SECTORS};
+	}
+	const struct written sector = {{block->at.first + BLOCK_SECTORS - block->zero_count, 1},
+				       block->value};
+	const bool is_alone = v->shape.lba_bytes == HISTORY_SECTOR_BYTES && chance(r, 2);
+	block->zero_count--;
+	if (write_send(r, e, is_alone ? sector : *block, false) == 0 && !r->flickers && chance(r, 3) == 0)
+		client_flush(r, e);
 }
 
 /* A replica that is away may still have the deleted one. The two swap ids, so that checkers find one snapshot for each.
@@ -577,8 +628,11 @@ static void client_act(struct run *r, struct cluster_engine *e)
 	case 21 ... 34:
 		client_read(r, e, place_choose(r, e, SHAPE_READ));
 		break;
+	case 35 ... 39:
+		client_append(r, e);
+		break;
 	default:
-		client_write_at(r, e, place_choose(r, e, SHAPE_WRITE), false);
+		client_write(r, e);
 	}
 }
 

@@ -1,5 +1,5 @@
 /*
- * cluster_decay.c: with --checksums, disks silently return wrong data: bit rot, lost writes and misdirected writes.
+ * cluster_decay.c: in seeds with checksums, disks silently return wrong data: bit rot, lost writes and misdirected writes.
  *
  * Any disk may be hit, and nothing heals it. The clients' checker stays as strict as ever about bytes, and cluster_lost.c says which errors it accepts.
  * The exception is a block that an engine accepts unverified from the only in-sync replica (V19): it gets its right bytes back just before.
@@ -27,6 +27,15 @@ static bool is_protected(const struct checksum_page *p, uint64_t offset_bytes, c
 	return !p->locked[slot] && le32_get(p->image->sums[slot][block % CHECKSUM_BLOCKS]) == sum;
 }
 
+/* Other versions of the block, and other blocks, may then have the same checksum. */
+static bool has_own_crc(const uint8_t *block)
+{
+	bool any = false;
+	for (const uint8_t *sector = block; sector < block + POOL_BLOCK_BYTES; sector += HISTORY_SECTOR_BYTES)
+		any |= history_own_crc(history_value(sector)) != OWN_CRC_NONE;
+	return any;
+}
+
 static void block_hit(struct run *r, struct cluster_node *n, const struct sample *earlier,
 		      const struct sample *other, uint64_t since_ns)
 {
@@ -40,7 +49,7 @@ static void block_hit(struct run *r, struct cluster_node *n, const struct sample
 	const bool is_misdirected = !is_lost_write && chance(r, 2) && other != earlier;
 	d->source_bytes = is_misdirected ? other->offset_bytes : d->offset_bytes;
 	memcpy(d->wrong, is_misdirected ? other->data : earlier->data, sizeof(d->wrong));
-	if (!is_lost_write && !is_misdirected)
+	if ((!is_lost_write && !is_misdirected) || has_own_crc(d->wrong)) /* or no checksum could show it */
 		d->wrong[chance(r, sizeof(d->wrong))] ^= (uint8_t)(1u << chance(r, 8));
 	/* copies_heal() knows a block by its wrong bytes, so no two on a disk may have the same. */
 	for (const struct decayed_block *e = r->decayed; is_misdirected && e < d; e++)

@@ -167,7 +167,7 @@ static void disk_act(struct run *r)
 		LOG_INFO("world.disk_errors", "requests to a disk fail now and then", F_STR("node", n->name));
 		break;
 	case LOST_SECTORS:
-		if (run_has_checksums)
+		if (r->has_checksums)
 			decay_begin(n);
 		else
 			sectors_lose(r, &r->cluster.nodes[0]);
@@ -251,6 +251,29 @@ static void power_cut_around(struct run *r, const struct cluster_volume *v)
 		node_down(r, n, true);
 		n->restart_ns = now_ns(r) + 1 + chance(r, within_ns);
 	}
+}
+
+/* All machines lose power. Or those of the volume's clients keep it, and only their processes are killed: then a write that was acknowledged
+ * must stay, though one disk alone has it, and its checksum may have gone with /dev/shm. */
+static void blackout_strike(void *arg)
+{
+	struct cluster_volume *v = arg;
+	struct run *r = the_run;
+	if (r->is_done || r->faults_are_over || r->rollback.is_under_way)
+		return;
+	const bool spares_clients = r->loses_scratch && (!r->tears || chance(r, 2));
+	const uint64_t off_ns = chance(r, 2) ? NS_PER_S : 8 * NS_PER_S;
+	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++) {
+		const bool is_spared = spares_clients && engine_on(v, n);
+		node_down(r, n, !is_spared);
+		n->restart_ns = now_ns(r) + 1 + chance(r, is_spared ? 300 * NS_PER_MS : off_ns);
+	}
+}
+
+void blackout_set(struct run *r, struct cluster_volume *v)
+{
+	v->awaits_blackout = false;
+	sim_at(r->cluster.sim, now_ns(r) + chance(r, NS_PER_MS + 3 * r->call_max_ns), blackout_strike, v);
 }
 
 static void ambush_strike(void *arg)
@@ -584,7 +607,9 @@ void director(void *arg)
 		origin_delete(&r->cluster.nodes[chance(r, CLUSTER_NODES)]);
 	if (chance(r, r->serves_remotely ? 6 : 40) == 0)
 		power_cut_around(r, v);
-	if (r->flickers && chance(r, 4) > 0)
+	if ((r->tears || r->loses_scratch) && chance(r, 8) == 0)
+		v->awaits_blackout = true;
+	else if (r->flickers && chance(r, 4) > 0)
 		power_flicker(r);
 	else
 		act(r, v);

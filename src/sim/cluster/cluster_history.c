@@ -105,6 +105,12 @@ void history_reader_end(struct history_reader *reader)
 
 /* ---- values ------------------------------------------------------------------------------------------------------------------- */
 
+enum own_crc history_own_crc(uint64_t value)
+{
+	return value % 10 < OWN_CRC_KINDS ? (enum own_crc)(value % 10)
+					  : OWN_CRC_NONE; /* a failure's text shows it */
+}
+
 void history_fill(uint8_t sector[HISTORY_SECTOR_BYTES], uint64_t value, uint64_t number)
 {
 	uint64_t words[HISTORY_SECTOR_BYTES / 8];
@@ -116,6 +122,7 @@ void history_fill(uint8_t sector[HISTORY_SECTOR_BYTES], uint64_t value, uint64_t
 		uint64_t step = hash_u64(value * 131 + number * 7), word = 0;
 		for (size_t i = 3; i < ARRAY_COUNT(words); i++)
 			words[i] = word += step;
+		own_crc_put(words, history_own_crc(value), value, number);
 	}
 	memcpy(sector, words, sizeof(words));
 }
@@ -218,6 +225,17 @@ void history_write_begin(struct history *h, struct history_write *w, uint64_t fi
 		sector_begin(&h->sectors[i]);
 		entry_add(&h->sectors[i], &e);
 		sector_freshen(h, i);
+	}
+}
+
+void history_write_pad(struct history *h, const struct history_write *w, uint64_t count)
+{
+	assert(count <= w->count);
+	const uint64_t end = index_of(h, w->first + w->count);
+	for (uint64_t i = index_of(h, w->first + w->count - count); i < end; i++) {
+		struct entry *e = &h->sectors[i].entries[h->sectors[i].count - 1];
+		assert(e->asked == w->asked);
+		e->value = 0;
 	}
 }
 

@@ -1,7 +1,7 @@
 /*
  * cluster_history.h: what clients were promised, sector by sector, and whether what they read keeps the promise.
  *
- * Each write has a value of its own and two moments: asked, and ended. It may end acknowledged or unknown (its engine died or was fenced).
+ * Each write has a value, which stands for its bytes, and two moments: asked, and ended. It may end acknowledged or unknown (its engine died or was fenced).
  * A read may return a value if its write had been asked before the read ended, and no acknowledged write lies wholly between the two.
  * What a read returned also decides: a write that had ended before the read began, and was not seen, is over for ever. So an unknown
  * outcome stays possible until a read settles it, and then never flips.
@@ -16,6 +16,7 @@
 
 #include "base/base.h"
 #include "base/list.h"
+#include "sim/sim_own_crc.h"
 
 #define HISTORY_SECTOR_BYTES 512u
 
@@ -46,6 +47,8 @@ void history_reader_end(struct history_reader *reader);
 /* value 0: zeroes, which may reach beyond the zones. `machine` is the one that the client runs on. */
 void history_write_begin(struct history *h, struct history_write *w, uint64_t first, uint64_t count,
 			 uint64_t value, uint32_t machine);
+/* The write that has just begun has zeroes in its last `count` sectors. */
+void history_write_pad(struct history *h, const struct history_write *w, uint64_t count);
 void history_write_end(struct history *h, const struct history_write *w, bool acknowledged);
 /* It was acknowledged, and is durable. */
 void history_write_durable(struct history *h, const struct history_write *w);
@@ -66,6 +69,8 @@ bool history_is_data(const uint8_t *sector);
 uint64_t history_number(const uint8_t *sector);
 /* And with which value. */
 uint64_t history_value(const uint8_t *sector);
+/* Which CRC the data of that value carries. */
+enum own_crc history_own_crc(uint64_t value);
 /* The content of a sector that has a value. */
 void history_fill(uint8_t sector[HISTORY_SECTOR_BYTES], uint64_t value, uint64_t number);
 

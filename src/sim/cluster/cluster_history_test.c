@@ -1,4 +1,5 @@
 /* cluster_history_test.c: the checker of clusters sees what it is there to see. */
+#include "base/crc32c.h"
 #include "base/test.h"
 #include "sim/cluster/cluster_history.h"
 
@@ -37,6 +38,45 @@ TEST(what_nobody_wrote_reads_as_zeroes_and_nothing_else)
 	begin();
 	CHECK(reads(history_now(h), 3, 0));
 	CHECK(!reads(history_now(h), 3, 9));
+	end();
+}
+
+/* Of a block whose first three sectors have one value, and the others another. */
+static uint32_t block_crc(uint64_t first_value, uint64_t other_value)
+{
+	uint8_t block[8][HISTORY_SECTOR_BYTES];
+	for (uint64_t i = 0; i < ARRAY_COUNT(block); i++)
+		history_fill(block[i], i < 3 ? first_value : other_value, FAR + i);
+	return crc32c(0, block, sizeof(block));
+}
+
+TEST(all_versions_of_a_block_with_its_own_crc_have_one_crc)
+{
+	CHECK_EQ(history_own_crc(10), OWN_CRC_NONE);
+	CHECK(block_crc(10, 10) != block_crc(20, 20));
+	CHECK_EQ(history_own_crc(11), OWN_CRC_BLOCK);
+	CHECK_EQ(block_crc(11, 11), block_crc(21, 21));
+	CHECK(block_crc(11, 11) != block_crc(11, 21));
+	CHECK_EQ(history_own_crc(12), OWN_CRC_SECTOR);
+	CHECK_EQ(block_crc(12, 12), block_crc(22, 22));
+	CHECK_EQ(block_crc(12, 12), block_crc(12, 22));
+}
+
+TEST(a_torn_rewrite_of_a_log_block_may_lose_only_its_new_sector)
+{
+	struct history_write w;
+	begin();
+	writes(0, 7, true);
+	history_flush_end(h, history_now(h));
+	history_write_begin(h, &w, 0, 8, 7, 0);
+	history_write_pad(h, &w, 6);
+	const uint64_t asked = history_now(h);
+	history_write_end(h, &w, true);
+	history_machine_off(h, 0);
+	history_power_loss(h);
+	CHECK(!reads(asked, 0, 0) && reads(asked, 0, 7));
+	CHECK(reads(asked, 1, 0) && reads(asked, 1, 7));
+	CHECK(reads(asked, 2, 0) && !reads(asked, 2, 7));
 	end();
 }
 

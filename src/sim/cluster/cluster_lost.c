@@ -42,43 +42,12 @@ void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_
 			b->holders = 0;
 }
 
-static bool is_that_block(const struct cluster_volume *v, uint64_t number, const uint8_t *page)
-{
-	bool is_it = false;
-	for (const uint8_t *sector = page; sector < page + POOL_BLOCK_BYTES; sector += HISTORY_SECTOR_BYTES)
-		is_it |= history_is_data(sector) && history_value(sector) % CLUSTER_VOLUMES == v->index &&
-			 history_number(sector) * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES == number;
-	return is_it;
-}
-
 void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_bytes)
 {
 	const uint64_t number = offset_bytes / POOL_BLOCK_BYTES;
-	struct lost_block *b = block_find(v, number);
-	bool is_torn = false;
-	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
-		const struct sim_disk *disk = disk_of_node(&r->cluster.nodes[i]);
-		const uint64_t *pages;
-		uint8_t page[POOL_BLOCK_BYTES];
-		for (size_t count = sim_disk_torn_pages(disk, &pages); !is_torn && count > 0; count--) {
-			sim_disk_peek(disk, page, sizeof(page), pages[count - 1] * sizeof(page));
-			is_torn = is_that_block(v, number, page);
-		}
-	}
-	/* A replica that has kept its power and its disk knows which of its writes ended. */
-	for (uint32_t i = 0; is_torn && r->climate != DISK_ERRORS && !b && i < CLUSTER_NODES; i++)
-		is_torn = !is_member(v, &r->cluster.nodes[i]) || r->cluster.nodes[i].has_lost_power;
-	if (!is_torn && !b) {
-		cluster_fail(&r->cluster,
-			     "V19: the replicas cannot decide block %llu, which is neither torn nor damaged",
+	if (!block_find(v, number))
+		cluster_fail(&r->cluster, "V19: the replicas cannot decide block %llu, which is not damaged",
 			     (unsigned long long)number);
-		return;
-	}
-	if (!is_torn) /* a holder must still supply it */
-		return;
-	r->has_torn_blocks = true;
-	assert(b || v->lost_block_count < ARRAY_COUNT(v->lost_blocks));
-	*(b ? b : &v->lost_blocks[v->lost_block_count++]) = (struct lost_block){.number = number};
 }
 
 void lost_look(struct run *r, struct cluster_volume *v)

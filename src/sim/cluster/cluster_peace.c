@@ -379,7 +379,7 @@ static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_
 	if (!err && !r->cluster.failed)
 		err = rest_check(r, e);
 	/* A replica that is alone refuses a snapshot's unverified block until its engine has read it, so a node scrubs it after a crash. */
-	const bool may_have_unverified = run_has_checksums && status->copy_count == 1;
+	const bool may_have_unverified = r->has_checksums && status->copy_count == 1;
 	if (!err && !r->cluster.failed && (r->damage_count || r->decayed_count || may_have_unverified))
 		err = damage_seek(r, e);
 	if (!err && !r->cluster.failed && chance(r, 2)) {

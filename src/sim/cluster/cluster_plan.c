@@ -18,7 +18,12 @@ static void faults_draw(struct run *r)
 	r->climate = climates[chance(r, ARRAY_COUNT(climates))];
 	if (run_has_checksums && chance(r, 2))
 		r->climate = LOST_SECTORS;
-	bool decays = run_has_checksums && r->climate == LOST_SECTORS;
+	/* Lost sectors are another fault without checksums, which needs its share of the seeds. */
+	r->has_checksums =
+		run_has_checksums || (!narrow_active && chance(r, r->climate == LOST_SECTORS ? 2 : 5) > 0);
+	r->tears = chance(r, 2);
+	r->loses_scratch = r->has_checksums && chance(r, 2);
+	bool decays = r->has_checksums && r->climate == LOST_SECTORS;
 	r->actions_left = 10 + (uint32_t)chance(r, 30);
 	r->pauses = chance(r, 4) == 0;
 	r->clocks_differ = chance(r, r->pauses ? 2 : 6) == 0;
@@ -58,6 +63,7 @@ static void volume_draw(struct run *r, struct cluster_volume *v)
 	bool is_huge = v->size_bytes > 512 * GiB, is_long = v->shape.request_bytes_max > 4 * MiB;
 	v->snapshots_max = is_huge || is_long ? 3 : SNAPSHOTS_MAX;
 	v->scrubs_left = is_huge || is_long ? 1 : 8;
+	v->own_crc = (enum own_crc)chance(r, OWN_CRC_KINDS);
 	v->clients = (const uint32_t[]){1, 2, 3, 3, 3, 4, 6, 16}[chance(r, 8)];
 	if (v->size_bytes > 4 * TiB) {
 		r->call_max_ns = 200 * NS_PER_US;
@@ -100,6 +106,7 @@ static void replicas_place(struct run *r, struct cluster_volume *v)
 	LOG_INFO("world.volume", "a volume is made", F_UUID("volume", &v->id), F_U64("bytes", v->size_bytes),
 		 F_U64("grows_to", shape_size_max(&v->shape)), F_U64("lba_bytes", v->shape.lba_bytes),
 		 F_U64("request_bytes_max", v->shape.request_bytes_max), F_U64("clients", v->clients),
+		 F_U64("own_crc", v->own_crc), F_U64("checksums", r->has_checksums),
 		 F_U64("majority", v->options.policy.has_majority_rule),
 		 F_U64("min_in_sync", v->options.policy.min_in_sync));
 }
@@ -118,8 +125,9 @@ static void nodes_draw(struct run *r)
 		sim_node_set_clock(n->machine, r->clocks_differ ? 900 + (uint32_t)chance(r, 201) : 1000);
 		prng_fill(r->cluster.rng, &n->pool_id, sizeof(n->pool_id));
 		n->is_old = r->has_old && chance(r, 2);
-		struct sim_disk *disk =
-			sim_disk_new(n->machine, "/dev/sda", r->disk_bytes, chance(r, 3) ? 512 : 4096);
+		struct sim_disk *disk = sim_disk_new(n->machine, "/dev/sda", r->disk_bytes,
+						     chance(r, r->tears ? 12 : 2) ? 512 : 4096);
+		sim_disk_faults(disk)->tears_often = r->tears;
 		sim_disk_faults(disk)->at_once_one_in = at_once_one_in;
 		sim_disk_faults(disk)->discard = (enum sim_discard)chance(r, SIM_DISCARD_REFUSED + 1);
 		if (chance(r, 4) == 0)

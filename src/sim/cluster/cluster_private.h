@@ -40,6 +40,12 @@ struct snapshot {
 	uint32_t unanswered;	     /* reads and deletions of it */
 };
 
+/* What a client writes: a value, but zeroes in the last sectors. */
+struct written {
+	struct place at;
+	uint64_t value, zero_count;
+};
+
 struct cluster_volume {
 	uint32_t index;
 	struct uuid id;
@@ -72,6 +78,11 @@ struct cluster_volume {
 	struct place recent[RECENT_MAX];	   /* a ring of the last changes that were asked for */
 	uint64_t recent_count;
 	uint32_t scrubs_left;
+
+	enum own_crc own_crc;	   /* of most of its data */
+	struct written earlier[4]; /* some writes, to be repeated */
+	struct written log_block;  /* as far as it has grown */
+	bool awaits_blackout;	   /* which one of its next writes sets off */
 
 	/* Generations of its lease (cluster_hosts.c): the last that was granted, and the last that has completed a request. */
 	uint32_t generation, admitted;
@@ -201,6 +212,9 @@ struct run {
 
 	/* What kind of run it is (cluster_plan.c). */
 	enum climate climate;
+	bool has_checksums;
+	bool tears; /* all machines lose power under writes, and every power cut tears most of what is unflushed */
+	bool loses_scratch; /* most processes start with an empty /dev/shm, or without one */
 	bool clocks_differ; /* each by up to a tenth */
 	bool pauses;	    /* processes are stopped, and go on */
 	bool hands_over;    /* engines drain, and give their volume away */
@@ -241,7 +255,6 @@ struct run {
 	} decayed[DECAYED_MAX];
 	uint64_t disk_errors_ns; /* when another disk began to fail requests */
 	uint32_t decayed_count;
-	bool has_torn_blocks;		    /* that the replicas could not decide */
 	bool has_rotted;		    /* rot_one has damaged a block that has a checksum */
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
@@ -291,18 +304,22 @@ static inline bool is_owner(const struct cluster_engine *e)
 static inline bool may_fail_reads(const struct run *r)
 {
 	return r->climate == DISK_ERRORS || r->climate == LOST_SECTORS || r->climate == DAMAGED_PAGES ||
-	       r->has_rotted || r->has_torn_blocks;
+	       r->has_rotted;
 }
 
-/* What a write puts into its sectors. No two writes of a run have the same value, and a value says whose volume it is. */
+/* What a write puts into its sectors. A value says whose volume it is. */
 static inline uint64_t value_of_origin(const struct cluster_volume *v)
 {
 	return CLUSTER_VOLUMES + v->index;
 }
 
-static inline uint64_t value_new(struct run *r, const struct cluster_volume *v)
+static inline uint64_t value_new(struct run *r, const struct cluster_volume *v, enum own_crc own_crc)
 {
-	return value_of_origin(v) + ++r->value_count * CLUSTER_VOLUMES;
+	uint64_t value;
+	do
+		value = value_of_origin(v) + ++r->value_count * CLUSTER_VOLUMES;
+	while (history_own_crc(value) != own_crc);
+	return value;
 }
 
 /* Said by an engine that another has replaced, or that is being stopped. */
@@ -453,6 +470,8 @@ void clients_cut_off(struct run *r, struct cluster_node *n);
 
 /* A fault strikes this node, or all, within so long. */
 void ambush_set(struct run *r, struct cluster_node *n, uint64_t within_ns);
+/* A write to a volume that awaits a blackout has begun. */
+void blackout_set(struct run *r, struct cluster_volume *v);
 /* As cluster.call_begins. */
 void ambush_lay(struct cluster_node *n, uint32_t nth);
 /* A volume that takes nearly all the room there is. */
@@ -476,7 +495,7 @@ void judge_peace(void *arg);
 /* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica's
  * copy can be proved right, because there are no checksums. */
 void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns);
-/* An engine has logged block.undecided. Only damage explains that, or a power cut that tore the block. */
+/* An engine has logged block.undecided. Only damage explains that. */
 void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_bytes);
 /* An engine marks the range as lost on this node, whose release cannot keep the checksums. */
 void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,

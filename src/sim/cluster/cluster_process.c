@@ -49,6 +49,18 @@ void version_change(struct cluster_node *n)
 		 F_STR("node", n->name));
 }
 
+static void scratch_draw(struct run *r, struct cluster_node *n)
+{
+	enum sim_scratch state = SIM_SCRATCH_KEPT;
+	if (r->loses_scratch && chance(r, 3) > 0) {
+		state = chance(r, 3) ? SIM_SCRATCH_EMPTY : SIM_SCRATCH_MISSING;
+		LOG_INFO("world.scratch",
+			 state == SIM_SCRATCH_EMPTY ? "/dev/shm is empty" : "/dev/shm is missing",
+			 F_STR("node", n->name));
+	}
+	sim_disk_set_scratch(disk_of_node(n), state);
+}
+
 void process_start(struct cluster_node *n)
 {
 	if (the_run->versions_change && n->incarnation && !the_run->faults_are_over &&
@@ -56,6 +68,7 @@ void process_start(struct cluster_node *n)
 		version_change(n);
 	if (uuid_is_nil(&n->boot_id))
 		prng_fill(n->cluster->rng, &n->boot_id, sizeof(n->boot_id));
+	scratch_draw(the_run, n);
 	struct rt *rt = sim_node_start(n->machine);
 	channel_peers_init(&n->channels);
 	n->incarnation++;
@@ -88,7 +101,6 @@ static void process_gone(struct cluster_node *n, bool power_too)
 	if (power_too) {
 		sim_node_power_cut(n->machine);
 		memset(&n->boot_id, 0, sizeof(n->boot_id));
-		n->has_lost_power = true;
 		r->report->power_cuts++;
 	} else {
 		sim_node_kill(n->machine);

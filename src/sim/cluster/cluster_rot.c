@@ -189,7 +189,7 @@ int rot_one(struct run *r, struct cluster_engine *e)
 		members > 1 && view_find(&v->view, &n->pool_id) &&
 		mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
 		memcmp(sector, &(uint64_t){0}, 8) != 0;
-	if (can_rot && run_has_checksums) {
+	if (can_rot && r->has_checksums) {
 		fenced = rot_one_verified(r, e, n, number, sector) != 0;
 	} else if (can_rot) {
 		sector_flip(disk, sector);

@@ -52,7 +52,7 @@ static void pool_make(void *arg)
 		err = pool_format(disk, &spec, false);
 	if (!err)
 		err = pool_open(disk, NULL, &pool);
-	if (!err && run_has_checksums)
+	if (!err && the_run->has_checksums)
 		err = pool_checksums_enable(pool);
 	volumes_for_each (v, the_run)
 		err = err ? err : replica_make(v, n, pool);
