@@ -324,6 +324,11 @@ static int node_register(struct node *n)
 		n->access->number_opens = 0; /* if it was forgotten, another may have its number */
 	is.duty = was ? was->duty : DUTY_SERVES;
 	is.is_outdated = was && was->is_outdated;
+	is.upgraded_ms = was ? was->upgraded_ms : 0;
+	const struct fact_node *any;
+	list_for_each (any, &n->meta->facts.nodes, link)
+		if (any->release < RELEASE_0_4)
+			is.upgraded_ms = rt_wall_ns(n->options.rt) / NS_PER_MS;
 	is.ask_key = was && !uuid_is_nil(&was->ask_key) ? was->ask_key : rt_random_uuid(n->options.rt);
 	fact_key(key, "node", &n->id);
 	return node_meta_put(n, key, fact_node_value(&is), was ? was->revision : 0, "this node", &why);

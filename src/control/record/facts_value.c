@@ -55,6 +55,8 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_bool(o, "enforces_leases", node->release >= RELEASE_0_2); /* by which 0.2.0 knows its like */
 	if (node->release > RELEASE_0_2)
 		js_set_u64(o, "release", node->release);
+	if (node->upgraded_ms)
+		js_set_u64(o, "upgraded_ms", node->upgraded_ms);
 	js_set_bool(o, "is_restarting", node->is_restarting);
 	if (node->stopping_lease)
 		js_set_u64(o, "stopping_lease", node->stopping_lease);
@@ -365,6 +367,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->is_outdated = js_true(js_get(o, "is_outdated"));
 	n->is_lost = js_true(js_get(o, "is_lost"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
+	(void)!js_u64(js_get(o, "upgraded_ms"), &n->upgraded_ms);
 	(void)!js_u64(js_get(o, "stopping_lease"), &n->stopping_lease);
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");

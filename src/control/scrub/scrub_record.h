@@ -72,7 +72,7 @@ struct js *scrub_ranges_encode(const struct scrub_result *r);
 /* What decides when a volume is scrubbed. */
 struct scrub_subject {
 	uint64_t created_ms;
-	uint64_t request_ms; /* the latest of its pools' requests since then */
+	uint64_t request_ms; /* the latest request since then, of its pools or of an upgrade */
 	bool is_out_of_sync; /* a replica is, so a scrub would not answer the request */
 	uint64_t replicas;   /* as in struct scrub_result */
 };
