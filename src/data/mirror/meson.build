@@ -16,6 +16,7 @@ mirror_mutants_dep = declare_dependency(
   dependencies: rt_dep)
 
 test('mirror_plan', executable('mirror_plan_test', 'mirror_plan_test.c', dependencies: [mirror_dep, test_dep]), suite: 'unit')
+test('torn_block', executable('torn_block_test', 'torn_block_test.c', dependencies: [mirror_dep, test_dep]), suite: 'unit')
 test('view', executable('view_test', 'view_test.c', dependencies: [mirror_dep, test_dep]), suite: 'unit')
 
 if fuzzing

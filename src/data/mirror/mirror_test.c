@@ -9,6 +9,7 @@
 #include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
 #include "sim/sim.h"
+#include "sim/sim_own_crc.h"
 #include "rt/pacer.h"
 
 #include <stdio.h>
@@ -6211,16 +6212,8 @@ static void power_goes_under_overwrites(struct world *w)
 	serves(w);
 	for (uint64_t first = 0; first < SECTORS; first += BLOCK / 512) {
 		int err = mirror_read(w->m, data, first * 512, BLOCK);
-		bool is_flushed = true;
-		for (uint64_t s = first; s < first + BLOCK / 512; s++)
-			is_flushed &= !(o->written[s] >> o->flushed[s] >> 1);
 		o->errors += err != 0;
-		CHECK(!err || o->fault == BLOCKS_ROT || (o->fault == BLOCKS_TEAR && !is_flushed));
-		if (err && o->fault == BLOCKS_TEAR) {
-			mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
-			waits_for(w, scrub_is_over);
-			CHECK_OK(err = mirror_read(w->m, data, first * 512, BLOCK));
-		}
+		CHECK(!err || o->fault == BLOCKS_ROT);
 		for (uint64_t s = first; !err && s < first + BLOCK / 512; s++) {
 			const uint8_t *sector = data + (s - first) * 512;
 			CHECK(all_are(sector, 512, *sector) && *sector >= o->flushed[s] &&
@@ -6245,7 +6238,7 @@ TEST(a_power_cut_of_all_replicas_under_overwrites_leaves_no_block_undecided)
 	power_cut_trials(BLOCKS_STAY_WHOLE, 90);
 }
 
-TEST(a_block_that_a_power_cut_tears_reads_right_at_the_latest_when_the_damage_is_accepted)
+TEST(a_block_that_a_power_cut_tears_keeps_its_flushed_sectors)
 {
 	power_cut_trials(BLOCKS_TEAR, 20);
 }
@@ -6340,10 +6333,9 @@ static void first_loses_its_log_and_second_its_power(struct world *w)
 	w->places[0].stays_up = true;
 	power_goes(w, SIZE_MAX, 0);
 	serves(w);
-	CHECK_ERR(read_err(w, 0), OXE_IO);
-	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
-	waits_for(w, scrub_is_over);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+	CHECK_EQ(w->m->unverified_accepted, 1);
+	both_have_it(w, 0xa7);
 }
 
 MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_the_version_before)
@@ -6586,12 +6578,17 @@ static void third_replaces_the_first(struct world *w)
 MIRROR_TEST(2, a_rebuilt_replica_keeps_the_checksum_that_proves_a_lost_block)
 {
 	struct pool_checksum_stats stats;
-	second_leaves_and_first_rots(w);
+	checksums_enable(w, 0);
+	writes_two_marked(w);
+	fiber_sleep(60 * NS_PER_S); /* its intent is cleared */
+	goes_away(w, 1);
+	disk_rots(w, 0, 0xa7);
 	third_replaces_the_first(w);
 	power_goes(w, SIZE_MAX, SIZE_MAX);
 	serves(w);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 	comes_back(w, 1);
+	scrubs(w);
 	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
 	pool_checksum_stats(w->places[2].pool, &stats);
 	CHECK_EQ(stats.errors, 0);
@@ -6618,7 +6615,7 @@ MIRROR_TEST(2, a_replica_of_an_older_release_gets_the_mark_of_a_lost_block)
 	CHECK(w->places[2].calls[LOSE_WITH_SUMS] > 0);
 }
 
-MIRROR_TEST(3, a_resync_passes_on_the_checksum_that_proves_a_lost_block)
+MIRROR_TEST(3, a_resync_passes_on_the_checksum_of_a_lost_block)
 {
 	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
@@ -6629,13 +6626,18 @@ MIRROR_TEST(3, a_resync_passes_on_the_checksum_that_proves_a_lost_block)
 	mirror_close(w->m);
 	loses_power(w, 2, 0, 0xa6);
 	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 2, 0xa7);
 	w->places[2].away = false;
 	mirror_up(w);
 	serves(w);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 	CHECK_OK(mirror_flush(w->m));
-	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
+	uint32_t sums[2];
+	CHECK(mirror_stored_checksums(w->m, 1, NULL, 0, BLOCK, &sums[0]) &&
+	      mirror_stored_checksums(w->m, 4, NULL, 0, BLOCK, &sums[1]));
+	CHECK(sums[0] && sums[0] == sums[1]);
 	comes_back(w, 1);
+	scrubs(w);
 	CHECK(copy_reads_as(w, 1, 0, 0xa7) && copy_reads_as(w, 2, 0, 0xa7));
 }
 
@@ -7164,4 +7166,206 @@ MIRROR_TEST(3, an_engine_that_is_closed_leaves_the_queue)
 	CHECK(list_empty(&queues[MIRROR_QUEUE_REBUILDS].waiting));
 	mirror_turn_end(turn);
 	waits_for(w, all_are_members);
+}
+
+/* ---- versions of a block that have one CRC ---- */
+
+static const uint8_t *version_of(int value)
+{
+	static uint8_t data[BLOCK];
+	memset(data, 0xb0, BLOCK);
+	data[BLOCK - 100] = (uint8_t)value;
+	own_crc_put(data + BLOCK - 512, OWN_CRC_SECTOR, 0, 0);
+	return data;
+}
+
+static void writes_version(struct world *w, int value)
+{
+	CHECK_OK(mirror_write(w->m, version_of(value), 0, BLOCK, VOL_FUA));
+}
+
+/* Behind the mirror's back, as an older release may have left it. */
+static void copy_gets_version(struct world *w, uint32_t index, int value)
+{
+	struct vol *vol;
+	const struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_write(vol, version_of(value), 0, BLOCK, VOL_FUA));
+	vol_close(vol);
+}
+
+static bool copy_has_version(struct world *w, uint32_t index, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	const struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, 0, BLOCK));
+	vol_close(vol);
+	return memcmp(data, version_of(value), BLOCK) == 0;
+}
+
+/* Replaces so many bytes at the start of that version. */
+static void version_rots(struct world *w, uint32_t index, int value, size_t len_bytes)
+{
+	char path[20];
+	uint8_t found[BLOCK] = {0};
+	uint64_t at = 0;
+	disk_path(index, path);
+	struct sim_disk *disk = sim_disk_find(w->node, path);
+	while (memcmp(found, version_of(value), BLOCK) != 0)
+		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
+	sim_disk_poke(disk, memset(found, 1 + (int)index, len_bytes), BLOCK, at);
+}
+
+static void second_misses_a_version(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	w->places[1].away = true;
+	writes_version(w, 2);
+	waits_for(w, one_is_out);
+}
+
+MIRROR_TEST(2, a_returning_replica_gets_a_version_with_the_same_crc)
+{
+	second_misses_a_version(w);
+	comes_back(w, 1);
+	CHECK(copy_has_version(w, 1, 2));
+}
+
+MIRROR_TEST(2, a_replica_that_knows_no_hashes_gets_a_version_with_the_same_crc)
+{
+	second_misses_a_version(w);
+	w->places[1].answer[SUMS] = OXE_UNSUPPORTED;
+	comes_back(w, 1);
+	CHECK(copy_has_version(w, 1, 2));
+}
+
+MIRROR_TEST(2, a_resync_tells_versions_with_the_same_crc_apart)
+{
+	writes_version(w, 1);
+	copy_gets_version(w, 1, 2);
+	mirror_again(w);
+	waits_for(w, nothing_is_unsettled);
+	CHECK_EQ(copy_has_version(w, 0, 2), copy_has_version(w, 1, 2));
+}
+
+MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_being_written)
+{
+	second_misses_a_version(w);
+	version_rots(w, 0, 2, 1);
+	comes_back(w, 1);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+static void second_leaves_with_a_version(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	fiber_sleep(60 * NS_PER_S);
+	goes_away(w, 1);
+}
+
+MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_written_later)
+{
+	second_leaves_with_a_version(w);
+	writes_version(w, 2);
+	version_rots(w, 0, 2, 1);
+	comes_back(w, 1);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+MIRROR_TEST(2, a_stale_replica_repairs_a_block_that_was_not_written_since_it_left)
+{
+	second_leaves_with_a_version(w);
+	version_rots(w, 0, 1, BLOCK);
+	w->m->copies[1]->join_not_before_ns = ALWAYS_NS;
+	w->places[1].away = false;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(read_err(w, 0));
+	CHECK(copy_has_version(w, 0, 1));
+}
+
+MIRROR_TEST(2, a_replica_that_lost_power_repairs_a_block_from_a_snapshot_that_both_have)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	snapshot(w, LAYER, "one");
+	writes(w, BLOCK, BLOCK, 2);
+	mirror_close(w->m);
+	loses_power(w, 1, BLOCK, 0);
+	version_rots(w, 0, 1, BLOCK);
+	w->places[1].away = false;
+	mirror_up(w);
+	CHECK_OK(read_err(w, 0));
+	CHECK(copy_has_version(w, 0, 1));
+}
+
+MIRROR_TEST(3, two_stale_replicas_do_not_outvote_a_version_with_the_same_crc)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	copy_gets_version(w, 2, 2);
+	scrubs(w);
+	CHECK(scrubbed.left_bytes == BLOCK && copy_has_version(w, 2, 2));
+}
+
+MIRROR_TEST(2, a_scrub_takes_the_version_that_was_written_after_a_snapshot)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	snapshot(w, LAYER, "one");
+	copy_gets_version(w, 1, 2);
+	scrubs(w);
+	CHECK(scrubbed.repaired_bytes == BLOCK && copy_has_version(w, 0, 2));
+}
+
+MIRROR_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	writes(w, BLOCK, BLOCK, 2);
+	version_rots(w, 0, 1, BLOCK);
+	version_rots(w, 1, 1, BLOCK);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+/* ---- a kill that loses the log of checksums ---- */
+
+static void first_is_left_alone_without_its_log(struct world *w)
+{
+	uint8_t data[BLOCK];
+	checksums_enable(w, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK_OK(pool_checksums_settle(w->places[i].pool));
+	memset(data, 0xa7, BLOCK);
+	data[0] ^= 1; /* so the write looks like rot, as one to a file system's bitmap does */
+	CHECK_OK(mirror_write(w->m, data, 0, BLOCK, VOL_FUA));
+	writes(w, 0, BLOCK, 0xa7);
+	w->places[0].stays_up = w->places[1].away = true;
+	power_goes(w, SIZE_MAX, 0);
+}
+
+MIRROR_TEST(2, a_write_that_is_flushed_after_its_checksum_was_lost_survives_a_power_cut_and_a_stale_replica)
+{
+	first_is_left_alone_without_its_log(w);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_EQ(w->m->unverified_accepted, 1);
+	writes(w, BLOCK, BLOCK, 2);
+	w->places[0].stays_up = false;
+	power_goes(w, 0, 0);
+	serves(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, a_clone_reads_a_write_whose_checksum_was_lost_before_its_snapshot)
+{
+	first_is_left_alone_without_its_log(w);
+	snapshot(w, LAYER, "one");
+	CHECK_EQ(w->m->unverified_accepted, 1);
+	becomes_a_clone(w, 1);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
