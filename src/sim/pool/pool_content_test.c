@@ -1,4 +1,5 @@
 /* pool_content_test.c: the rules by which values are allowed, each alone. */
+#include "base/crc32c.h"
 #include "base/test.h"
 #include "sim/pool/pool_content.h"
 #include "sim/pool/pool_value.h"
@@ -37,6 +38,21 @@ TEST(a_value_says_who_it_is)
 	CHECK(!value_is(data, 7, value_tag(3, 17)));
 	value_fill(data, 7, 1, 0);
 	CHECK(value_is(data, 7, 0) && value_tag_of(data) == 0);
+}
+
+TEST(values_that_carry_their_crc_differ_and_have_the_same_crc)
+{
+	uint8_t a[4096], b[4096];
+	for (unsigned by_sector = 0; by_sector < 2; by_sector++) {
+		const uint64_t flag = by_sector ? VALUE_SECTOR_CRC : VALUE_BLOCK_CRC;
+		value_fill(a, 8, 8, value_tag(1, 1) | flag);
+		value_fill(b, 64, 8, value_tag(2, 5) | flag);
+		CHECK_EQ(crc32c(0, a, sizeof(a)), crc32c(0, b, sizeof(b)));
+		CHECK_EQ(crc32c(0, a, 512) == crc32c(0, b, 512), by_sector);
+		CHECK(value_is(a + 3584, 15, value_tag(1, 1) | flag));
+		a[4095] ^= 1;
+		CHECK(!value_is(a + 3584, 15, value_tag(1, 1) | flag));
+	}
 }
 
 TEST(a_write_in_flight_may_be_there_or_not)

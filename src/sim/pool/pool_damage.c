@@ -352,6 +352,11 @@ bool damage_data_silently(struct damage *d, struct sim_disk *disk, struct prng *
 	else if (d->kind == DAMAGE_BIT)
 		image_damage(s, d);
 	/* Else its first write was lost, and left zeroes. */
+	/* No checksum shows another block with the same CRC (docs/integrity.md), so that becomes a lost write. */
+	if (crc32c(0, d->before, PAGE_BYTES) == crc32c(0, d->after, PAGE_BYTES)) {
+		d->kind = DAMAGE_STALE;
+		memset(d->after, 0, PAGE_BYTES);
+	}
 	bool done = s->data_pages_seen > 0 && memcmp(d->before, d->after, PAGE_BYTES) != 0;
 	if (done)
 		sim_disk_poke(disk, d->after, PAGE_BYTES, d->page * PAGE_BYTES);

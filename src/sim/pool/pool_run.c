@@ -531,6 +531,13 @@ static void fates_exact(uint32_t subset, size_t count, uint8_t *fates)
 		fates[i] = subset & (1u << i) ? SIM_KEPT : SIM_LOST;
 }
 
+/* Half of the starts do not find the log of checksums. One that is only missing comes back after the next kill. */
+static void scratch_draw(struct life *l, struct prng *rng)
+{
+	if (run_has_checksums && prng_one_in(rng, 2))
+		sim_disk_set_scratch(l->disk, prng_one_in(rng, 2) ? SIM_SCRATCH_EMPTY : SIM_SCRATCH_MISSING);
+}
+
 static void crash_disk(struct life *l, const struct sim_frozen *frozen, const struct crash *crash)
 {
 	uint8_t fates[UNFLUSHED_MAX];
@@ -587,6 +594,7 @@ static void state_try(struct life *parent, const struct sim_frozen *frozen, cons
 	l.node = sim_node_new(l.sim, "crashed");
 	sim_shuffle(l.sim, prng_one_in(&l.rng, 2));
 	crash_disk(&l, frozen, crash);
+	scratch_draw(&l, &l.rng);
 	l.damaged = l.formatted && run->damages && l.depth == 1 && !prng_one_in(&l.rng, 4);
 	l.super_lost = l.formatted && !l.damaged && prng_one_in(&l.rng, run->super_lost_one_in) &&
 		       newest_super_damage(l.disk);
@@ -773,6 +781,7 @@ static void life_disk(struct life *l, struct sim_frozen *frozen)
 		l->power_cut = true;
 		l->disk = sim_disk_fork_power_cut(l->node, l->run->disk_path, frozen, NULL);
 	}
+	scratch_draw(l, &run->rng);
 	*sim_disk_faults(l->disk) = run->faults;
 	no_errors(l->disk);
 	sim_disk_watch(l->disk, life_watch, l);
@@ -977,6 +986,8 @@ static void run_draw(struct run *run)
 	run->profile.checks = prng_one_in(&rng, 2) && !run->profile.errors_expected && !run->damages;
 	if (run->spec->seed % 3 == 1 && !narrow_active)
 		draw_large(run, &rng);
+	run->profile.tag_flags = ONE_OF(&rng, 0, 0, VALUE_SECTOR_CRC, VALUE_BLOCK_CRC);
+	run->profile.rewrites = run->spec->seed / 2 % 4 == 2;
 	run->expected_points = run->profile.operations * 2 + 20;
 	run->states_aim = u64_max(1, run->spec->states / LIVES);
 }

@@ -1,7 +1,7 @@
 /*
  * pool_value.h: what the simulated clients write: sectors that say who they are.
  *
- * Each 512-byte sector carries a magic, its tag (one for each write, never reused: the volume's serial and a version) and the
+ * Each 512-byte sector carries a magic, its tag (one for each write of new data: the volume's serial and a version) and the
  * sector number it was written to, and the rest follows from these. So a byte that belongs somewhere else, or to another
  * time, or to half a sector, is known for what it is. Tag 0 is all zeroes.
  */
@@ -11,6 +11,10 @@
 #include "base/base.h"
 
 #define VALUE_BYTES 512u
+
+/* Flags of a tag. Each sector, or each 4 KiB block, ends with its own CRC-32C as file system metadata does, so all of them have the same CRC. */
+#define VALUE_SECTOR_CRC (1ull << 63)
+#define VALUE_BLOCK_CRC	 (1ull << 62)
 
 static inline uint64_t value_tag(uint64_t volume_serial, uint64_t version)
 {

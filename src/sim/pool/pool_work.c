@@ -232,6 +232,16 @@ static void data_answered(struct work *w, struct model_volume *v, const char *ca
 		error_is_expected(w, call, err);
 }
 
+/* What was last written to a sector; zeroes if that is lost. */
+static uint64_t latest_tag(const struct content *c, uint64_t sector)
+{
+	const struct alt_set *set = c->sets[sector];
+	const uint64_t tag = tag_read_as(set ? set->alts[set->count - 1].tag : c->tags[sector]);
+	return tag == TAG_LOST ? 0 : tag;
+}
+
+enum write_kind { WRITE_NEW, WRITE_SAME, WRITE_ZEROES, WRITE_LOG, WRITE_KINDS };
+
 static void step_write(struct client *c)
 {
 	struct work *w = c->work;
@@ -240,9 +250,26 @@ static void step_write(struct client *c)
 		return;
 	struct span at = pick_span(w, v, w->profile.write_bytes_max);
 	bool durable = one_in(w, w->profile.durable_one_in);
-	uint64_t tag = value_tag(v->serial, ++w->model->version), submitted = model_tick(w->model);
-	value_fill(c->buf, at.first, at.count, tag);
-	content_write_begin(v->content, at.first, at.count, tag, submitted);
+	const enum write_kind kind =
+		w->profile.rewrites && one_in(w, 2) ? (enum write_kind)below(w, WRITE_KINDS) : WRITE_NEW;
+	/* So many sectors are repeated, then so many are new, and the rest are zeroes. */
+	uint64_t repeated = kind == WRITE_SAME ? at.count : 0, added = kind == WRITE_NEW ? at.count : 0;
+	if (kind == WRITE_LOG) {
+		at = (struct span){0, BLOCK_SECTORS};
+		while (repeated < BLOCK_SECTORS && latest_tag(v->content, repeated))
+			repeated++;
+		repeated %= BLOCK_SECTORS;
+		added = 1;
+	}
+	const uint64_t tag = value_tag(v->serial, ++w->model->version) | w->profile.tag_flags;
+	const uint64_t submitted = model_tick(w->model);
+	for (uint64_t i = 0; i < at.count; i++) {
+		const uint64_t its = i < repeated	    ? latest_tag(v->content, at.first + i)
+				     : i < repeated + added ? tag
+							    : 0;
+		value_fill(c->buf + i * VALUE_BYTES, at.first + i, 1, its);
+		content_write_begin(v->content, at.first + i, 1, its, submitted);
+	}
 	sim_trace(w->sim, durable ? "op.write.fua" : "op.write", v->serial, at.first << 32 | at.count, tag);
 	int err = vol_write(v->handle, c->buf, span_offset(w, at), span_len(w, at), durable ? VOL_FUA : 0);
 	data_answered(w, v, "op.write.end", at, submitted, err, durable);

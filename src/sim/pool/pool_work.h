@@ -27,8 +27,10 @@ struct work_profile {
 	bool checks;		 /* nothing is damaged, and pool_check says so, whatever goes on */
 	bool chains;		 /* snapshots, clones, flattening and merges above all */
 	bool merges;		 /* writes of whole clusters, and snapshots that are deleted at once */
-	uint64_t swarm;		 /* which kinds of steps are left out and which are frequent; 0: as usual */
-	bool errors_expected;	 /* the disk fails requests now and then */
+	bool rewrites; /* also the same bytes again, zeroes as data, and log blocks that grow by a sector */
+	uint64_t tag_flags;   /* VALUE_SECTOR_CRC, VALUE_BLOCK_CRC or 0 */
+	uint64_t swarm;	      /* which kinds of steps are left out and which are frequent; 0: as usual */
+	bool errors_expected; /* the disk fails requests now and then */
 	uint64_t
 		room_bytes; /* the file system under the pool has no more than this, now and then; 0: it has */
 };
