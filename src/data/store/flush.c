@@ -21,7 +21,7 @@ struct unsettled {
 	uint16_t mask;
 	uint64_t seq;	       /* the newest record about it */
 	uint64_t flushes_seen; /* flushes begun when the first of its blocks was complete */
-	struct sector_crcs crcs;
+	struct sector_hashes hashes;
 };
 
 struct flush {
@@ -98,7 +98,7 @@ static void unsettled_remove(struct flush *f, struct unsettled *u)
 }
 
 void unsettled_add(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t seq,
-		   const struct sector_crcs *crcs)
+		   const struct sector_hashes *hashes)
 {
 	struct unsettled *u = unsettled_find(f, layer, index);
 	if (list_empty(&f->unsettled)) {
@@ -126,18 +126,18 @@ void unsettled_add(struct flush *f, uint64_t layer, uint32_t index, uint16_t mas
 	u->seq = u64_max(u->seq, seq);
 	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
 		if (mask >> block & 1)
-			memcpy(u->crcs.of[block], crcs->of[block], sizeof(u->crcs.of[block]));
+			memcpy(u->hashes.of[block], hashes->of[block], sizeof(u->hashes.of[block]));
 	}
 	f->unflushed_blocks += (unsigned)__builtin_popcount(mask);
 	if (f->unflushed_blocks >= FLUSH_BLOCKS)
 		waitq_wake_one(&f->work);
 }
 
-const uint32_t *unsettled_crcs(struct flush *f, uint64_t layer, uint32_t index, unsigned block)
+const uint32_t *unsettled_hashes(struct flush *f, uint64_t layer, uint32_t index, unsigned block)
 {
 	const struct unsettled *u = unsettled_find(f, layer, index);
 	assert(u && (u->mask >> block & 1));
-	return u->crcs.of[block];
+	return u->hashes.of[block];
 }
 
 uint16_t unsettled_get(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t *seq)

@@ -1,15 +1,15 @@
 /*
  * flush.h: device flushes shared by all who wait, and the flush mark (S2, S3).
  *
- * A first touch sends its data and its record (a DEFINE with a CRC) to the device together. Until both are known to be on
+ * A first touch sends its data and its record (a DEFINE with a hash) to the device together. Until both are known to be on
  * stable storage, and a durable mark in the journal says so, the block is *unsettled*: recovery believes the record only if
- * the data matches a CRC. So an unsettled block must not simply be overwritten in place:
+ * the data matches a hash. So an unsettled block must not simply be overwritten in place:
  *
  *     block          an overwrite ...
  *     settled        is one write in place, no metadata
- *     unsettled,     sends a DEFINE_OVER with the new CRC ahead, waits for it, then writes in place ("ahead write"):
- *       no flush       whichever of the two contents a kill leaves, one CRC matches; if a device error left some sectors old
- *       since          and some new, each has a CRC of its own there. A power cut may lose both: nobody was promised either
+ *     unsettled,     sends a DEFINE_OVER with the new hash ahead, waits for it, then writes in place ("ahead write"):
+ *       no flush       whichever of the two contents a kill leaves, one hash matches; if a device error left some sectors old
+ *       since          and some new, each has a hash of its own there. A power cut may lose both: nobody was promised either
  *     unsettled,     settles first: flush, mark, flush. The old content was promised to survive power loss, and an ahead
  *       flushed        write could lose it
  *
@@ -65,16 +65,16 @@ void flush_define_end(struct flush *f, struct define_op *op);
 void flush_moved(struct flush *f, uint64_t seq);
 bool flush_moves_are_durable(const struct flush *f);
 
-/* The CRCs of the sectors of each block of a cluster. */
-struct sector_crcs {
+/* The hashes of the sectors of each block of a cluster. */
+struct sector_hashes {
 	uint32_t of[BLOCKS_PER_CLUSTER][SECTORS_PER_BLOCK];
 };
 
-/* The table of unsettled blocks. `mask` of blocks of cluster `index` in layer `layer`; `crcs` of these, copied. None suspends. */
+/* The table of unsettled blocks. `mask` of blocks of cluster `index` in layer `layer`; `hashes` of these, copied. None suspends. */
 void unsettled_add(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t seq,
-		   const struct sector_crcs *crcs);
-/* The CRCs of an unsettled block, as it lies on the device. */
-const uint32_t *unsettled_crcs(struct flush *f, uint64_t layer, uint32_t index, unsigned block);
+		   const struct sector_hashes *hashes);
+/* The hashes of an unsettled block, as it lies on the device. */
+const uint32_t *unsettled_hashes(struct flush *f, uint64_t layer, uint32_t index, unsigned block);
 /* Which of the blocks are unsettled; *seq receives the record to settle. */
 uint16_t unsettled_get(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t *seq);
 

@@ -66,13 +66,23 @@ struct number_disk {
 	uint32_t low, high;
 };
 
+/*
+ * What a DEFINE or DEFINE_OVER says about its data. A CRC does not prove that the data arrived, because a stale block in a reused cluster can have
+ * the same one. Releases up to 0.3.0 ignore this field and take each hash for one more CRC, so they still find each whole block by its real CRC.
+ */
+enum define_proof {
+	PROOF_CRC,	    /* only CRCs, as those releases write */
+	PROOF_CRC_AND_HASH, /* each block must also match a hash: in a DEFINE_OVER, those of its sectors; for a DEFINE, the next record's */
+	PROOF_HASH, /* a repeated DEFINE that has the hash of each block in place of its CRC (sector_hash.h) */
+};
+
 struct record_define {
 	struct record_head head;
 	struct number_disk layer;
 	uint32_t index;	  /* of the cluster in the volume */
 	uint32_t cluster; /* physical */
 	uint16_t mask;
-	uint16_t pad;
+	uint16_t proof;
 	uint32_t crc[]; /* CRC-32C of each block of the mask, lowest first */
 };
 static_assert(sizeof(struct record_define) == 24, "layout");
@@ -83,9 +93,10 @@ static_assert(sizeof(struct record_define) == 24, "layout");
 
 /* A block that is neither the old data nor the new is both, sector by sector, if each sector is one of the two. */
 struct over_block {
-	uint32_t crc;			      /* of the new block */
-	uint32_t old_crcs[SECTORS_PER_BLOCK]; /* CRC-32C of each sector as it lies there */
-	uint32_t new_crcs[SECTORS_PER_BLOCK];
+	uint32_t crc; /* of the new block */
+	uint32_t old_sums
+		[SECTORS_PER_BLOCK]; /* the hash of each sector as it lies there; with PROOF_CRC, its CRC-32C */
+	uint32_t new_sums[SECTORS_PER_BLOCK];
 };
 
 struct record_define_over {
@@ -94,7 +105,7 @@ struct record_define_over {
 	uint32_t index;
 	uint32_t cluster;
 	uint16_t mask; /* up to OVER_BLOCKS_MAX blocks */
-	uint16_t pad;
+	uint16_t proof;
 	struct over_block blocks[]; /* lowest first */
 };
 static_assert(sizeof(struct record_define_over) == sizeof(struct record_define), "the same up to the CRCs");

@@ -29,7 +29,7 @@ static bool define_is_sane(const void *record)
 {
 	const struct record_define *r = record;
 	size_t each_bytes = r->head.type == RECORD_DEFINE ? sizeof(r->crc[0]) : sizeof(struct over_block);
-	return range_is_sane(r->index, 1) && r->mask &&
+	return range_is_sane(r->index, 1) && r->mask && r->proof <= PROOF_HASH &&
 	       r->head.len_bytes == sizeof(*r) + each_bytes * (unsigned)__builtin_popcount(r->mask);
 }
 

@@ -5,7 +5,7 @@
  *     space, catalog  as of its checkpoint
  *     scan            how far the journal goes, and the newest flush mark in it
  *     replay          every record: prepare and apply, exactly as the live pool did
- *     verify          blocks whose last DEFINE lies past the mark: does the data on disk match a CRC? (S2)
+ *     verify          blocks whose last DEFINE lies past the mark: does the data on disk match the record? (S2)
  *     reject          in memory, blocks that did not match
  *     start           journal, flusher, checkpointer; make the verdict durable; jobs
  *
@@ -21,6 +21,7 @@
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/resolve.h"
+#include "data/store/sector_hash.h"
 #include "data/store/super.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
@@ -32,7 +33,8 @@
 struct candidate {
 	uint8_t block;
 	uint8_t sector; /* WHOLE_BLOCK: of the block */
-	uint32_t crc;
+	uint8_t proof;	/* enum define_proof */
+	uint32_t sum;	/* a hash with PROOF_HASH, else a CRC */
 };
 
 /* A cluster with blocks that recovery does not believe yet. */
@@ -93,10 +95,11 @@ static void tentative_free(struct recovery *r, struct tentative *t)
 	free(t);
 }
 
-static void candidate_add(struct tentative *t, unsigned block, unsigned sector, uint32_t crc)
+static void candidate_add(struct tentative *t, unsigned block, unsigned sector, enum define_proof proof,
+			  uint32_t sum)
 {
 	ARRAY_MAKE_SPACE(t->candidates, t->count, t->capacity);
-	t->candidates[t->count++] = (struct candidate){(uint8_t)block, (uint8_t)sector, crc};
+	t->candidates[t->count++] = (struct candidate){(uint8_t)block, (uint8_t)sector, (uint8_t)proof, sum};
 }
 
 static void candidates_drop(struct tentative *t, uint16_t mask)
@@ -110,12 +113,14 @@ static void candidates_drop(struct tentative *t, uint16_t mask)
 	t->mask &= (uint16_t)~mask;
 }
 
-static void doubt_over(struct tentative *t, unsigned block, const struct over_block *over)
+static void doubt_over(struct tentative *t, unsigned block, enum define_proof proof,
+		       const struct over_block *over)
 {
-	candidate_add(t, block, WHOLE_BLOCK, over->crc);
+	const enum define_proof of_sectors = proof == PROOF_CRC ? PROOF_CRC : PROOF_HASH;
+	candidate_add(t, block, WHOLE_BLOCK, proof, over->crc);
 	for (unsigned i = 0; i < SECTORS_PER_BLOCK; i++) {
-		candidate_add(t, block, i, over->old_crcs[i]);
-		candidate_add(t, block, i, over->new_crcs[i]);
+		candidate_add(t, block, i, of_sectors, over->old_sums[i]);
+		candidate_add(t, block, i, of_sectors, over->new_sums[i]);
 	}
 }
 
@@ -142,9 +147,9 @@ static void doubt_define(struct recovery *r, const struct record_define *d)
 			}
 			t->mask |= bit;
 			if (over)
-				doubt_over(t, block, over);
+				doubt_over(t, block, d->proof, over);
 			else
-				candidate_add(t, block, WHOLE_BLOCK, *crc);
+				candidate_add(t, block, WHOLE_BLOCK, d->proof, *crc);
 		}
 		over = over ? over + 1 : NULL;
 		crc++;
@@ -208,13 +213,12 @@ static int replay(void *ctx, uint64_t seq, const struct record_head *record)
 
 /* ---- verify -------------------------------------------------------------------------------------------------------------------- */
 
-static bool is_candidate(const struct tentative *t, unsigned block, unsigned sector, const uint8_t *data,
-			 size_t len_bytes)
+static bool is_candidate(const struct tentative *t, unsigned block, unsigned sector, enum define_proof proof,
+			 uint32_t sum)
 {
-	uint32_t crc = crc32c(0, data, len_bytes);
 	for (uint32_t i = 0; i < t->count; i++) {
 		const struct candidate *c = &t->candidates[i];
-		if (c->block == block && c->sector == sector && c->crc == crc)
+		if (c->block == block && c->sector == sector && c->proof == proof && c->sum == sum)
 			return true;
 	}
 	return false;
@@ -223,25 +227,33 @@ static bool is_candidate(const struct tentative *t, unsigned block, unsigned sec
 /* Is it one of the contents the records tell of, or after a device error two of them, sector by sector? */
 static bool matches(const struct tentative *t, unsigned block, const uint8_t *data)
 {
-	if (is_candidate(t, block, WHOLE_BLOCK, data, POOL_BLOCK_BYTES))
+	const uint32_t crc = crc32c(0, data, POOL_BLOCK_BYTES);
+	uint32_t hashes[SECTORS_PER_BLOCK], crcs[SECTORS_PER_BLOCK];
+	if (is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC, crc))
 		return true;
+	sector_hashes_compute(data, hashes);
+	if (is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC_AND_HASH, crc) &&
+	    is_candidate(t, block, WHOLE_BLOCK, PROOF_HASH, sector_hashes_join(hashes)))
+		return true;
+	crc32c_each(data, SECTOR_BYTES, SECTORS_PER_BLOCK, crcs);
 	for (unsigned i = 0; i < SECTORS_PER_BLOCK; i++) {
-		if (!is_candidate(t, block, i, data + i * SECTOR_BYTES, SECTOR_BYTES))
+		if (!is_candidate(t, block, i, PROOF_HASH, hashes[i]) &&
+		    !is_candidate(t, block, i, PROOF_CRC, crcs[i]))
 			return false;
 	}
 	return true;
 }
 
-/* After a kill it is known which writes had ended. Their data is damaged, not absent, and must not give way to what was there before. */
-static bool has_arrived(struct pool *pool, const struct tentative *t, unsigned block, uint32_t cluster)
+/* After a kill it is known which writes had ended. Their data is damaged, not absent, and must not give way to what was there before.
+ * But other bytes with the write's CRC are a stale block, and reads would not notice that. */
+static bool has_arrived(struct pool *pool, const struct tentative *t, unsigned block, uint32_t cluster,
+			const uint8_t *data)
 {
-	uint32_t sum = checksum_of_last_write(pool, cluster, block);
-	for (uint32_t i = 0; sum != CHECKSUM_UNKNOWN && i < t->count; i++) {
-		const struct candidate *c = &t->candidates[i];
-		if (c->block == block && c->sector == WHOLE_BLOCK && c->crc == sum)
-			return true;
-	}
-	return false;
+	const uint32_t sum = checksum_of_last_write(pool, cluster, block);
+	if (sum == CHECKSUM_UNKNOWN || sum == crc32c(0, data, POOL_BLOCK_BYTES))
+		return false;
+	return is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC, sum) ||
+	       is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC_AND_HASH, sum);
 }
 
 /* A block that cannot be read is not proven to be absent: it stays, and reading it is an error (V10 in miniature). */
@@ -253,7 +265,7 @@ static int verify_block(struct recovery *r, struct tentative *t, unsigned block,
 	r->pool->recovery_blocks_verified++;
 	if (!err && matches(t, block, buffer))
 		checksum_recovered(r->pool, cluster, block, buffer);
-	else if (!err && !has_arrived(r->pool, t, block, cluster))
+	else if (!err && !has_arrived(r->pool, t, block, cluster, buffer))
 		t->rejected |= (uint16_t)(1u << block);
 	return err == OXE_IO ? 0 : err;
 }

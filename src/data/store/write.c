@@ -21,6 +21,7 @@
 #include "data/store/cluster_op.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
+#include "data/store/sector_hash.h"
 #include "data/store/vol.h"
 
 #define BATCH 16u
@@ -41,11 +42,11 @@ struct piece {
 	struct io_batch batch;
 	uint64_t seq; /* of the last record */
 	bool committed, ahead;
-	/* It keeps the checksums of its source. Recovery sums again what matches a record, so its CRCs are inverted: until the piece is
+	/* It keeps the checksums of its source. Recovery sums again what matches a record, so its CRCs and hashes are inverted: until the piece is
 	 * settled, a crash takes it back. */
 	bool may_be_damaged;
 	struct checksum_write checksum;
-	struct sector_crcs crcs; /* of the blocks in define */
+	struct sector_hashes hashes; /* of the blocks in define */
 };
 
 struct write {
@@ -312,9 +313,9 @@ static void piece_sum(struct piece *p)
 	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
 		if (!(p->define >> block & 1))
 			continue;
-		crc32c_each(block_data(p, block), SECTOR_BYTES, SECTORS_PER_BLOCK, p->crcs.of[block]);
+		sector_hashes_compute(block_data(p, block), p->hashes.of[block]);
 		for (unsigned i = 0; p->may_be_damaged && i < SECTORS_PER_BLOCK; i++)
-			p->crcs.of[block][i] ^= UINT32_MAX;
+			p->hashes.of[block][i] ^= UINT32_MAX;
 	}
 }
 
@@ -328,16 +329,25 @@ static void record_send(struct write *w, struct piece *p, const struct record_he
 		flush_define_begin(w->pool->flush, &p->op, p->seq);
 }
 
+/* The checksum table has mostly computed it already, but stores a CRC of 0 as 1. */
+static uint32_t block_crc(const struct piece *p, unsigned block)
+{
+	if (p->checksum.page && !p->may_be_damaged && p->checksum.sums[block] != 1)
+		return p->checksum.sums[block];
+	return crc32c(0, block_data(p, block), POOL_BLOCK_BYTES) ^ (p->may_be_damaged ? UINT32_MAX : 0);
+}
+
 /* One DEFINE of the blocks in `mask`. */
-static void piece_define(struct write *w, struct piece *p, uint32_t cluster, uint16_t mask)
+static void piece_define(struct write *w, struct piece *p, uint32_t cluster, uint16_t mask,
+			 enum define_proof proof)
 {
 	uint8_t space[sizeof(struct record_define) + 4 * BLOCKS_PER_CLUSTER];
 	struct record_define *r = (void *)space;
 	unsigned count = 0;
 	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
 		if (mask >> block & 1)
-			r->crc[count++] = crc32c(0, block_data(p, block), POOL_BLOCK_BYTES) ^
-					  (p->may_be_damaged ? UINT32_MAX : 0);
+			r->crc[count++] = proof == PROOF_HASH ? sector_hashes_join(p->hashes.of[block])
+							      : block_crc(p, block);
 	}
 	r->head = (struct record_head){.type = RECORD_DEFINE,
 				       .len_bytes = (uint16_t)(sizeof(*r) + count * sizeof(uint32_t))};
@@ -345,7 +355,7 @@ static void piece_define(struct write *w, struct piece *p, uint32_t cluster, uin
 	r->index = p->cut.index;
 	r->cluster = cluster;
 	r->mask = mask;
-	r->pad = 0;
+	r->proof = (uint16_t)proof;
 	record_send(w, p, &r->head);
 }
 
@@ -356,15 +366,17 @@ static uint16_t piece_define_over(struct write *w, struct piece *p, uint32_t clu
 		space[sizeof(struct record_define_over) + OVER_BLOCKS_MAX * sizeof(struct over_block)];
 	struct record_define_over *r = (void *)space;
 	unsigned count = 0;
-	*r = (struct record_define_over){
-		.layer = number_of(w->head->number), .index = p->cut.index, .cluster = cluster};
+	*r = (struct record_define_over){.layer = number_of(w->head->number),
+					 .index = p->cut.index,
+					 .cluster = cluster,
+					 .proof = PROOF_CRC_AND_HASH};
 	for (; mask && count < OVER_BLOCKS_MAX; mask &= (uint16_t)(mask - 1)) {
 		unsigned block = (unsigned)__builtin_ctz(mask);
 		struct over_block *b = &r->blocks[count++];
-		b->crc = crc32c(0, block_data(p, block), POOL_BLOCK_BYTES);
-		memcpy(b->old_crcs, unsettled_crcs(w->pool->flush, w->head->number, p->cut.index, block),
-		       sizeof(b->old_crcs));
-		memcpy(b->new_crcs, p->crcs.of[block], sizeof(b->new_crcs));
+		b->crc = block_crc(p, block);
+		memcpy(b->old_sums, unsettled_hashes(w->pool->flush, w->head->number, p->cut.index, block),
+		       sizeof(b->old_sums));
+		memcpy(b->new_sums, p->hashes.of[block], sizeof(b->new_sums));
 		r->mask |= (uint16_t)(1u << block);
 	}
 	r->head =
@@ -374,8 +386,8 @@ static uint16_t piece_define_over(struct write *w, struct piece *p, uint32_t clu
 	return mask;
 }
 
-/* Records that commit a piece: those of blocks over unsettled data, and one for the others. */
-#define RECORDS_MAX(blocks) (1 + ((blocks) + OVER_BLOCKS_MAX - 1) / OVER_BLOCKS_MAX)
+/* Records that commit a piece: those of blocks over unsettled data, and two for the others, if there is at least one. */
+#define RECORDS_MAX(blocks) (2 + ((blocks) + OVER_BLOCKS_MAX - 2) / OVER_BLOCKS_MAX)
 
 static uint32_t records_max(const struct piece *p)
 {
@@ -433,17 +445,19 @@ static void piece_commit(struct write *w, struct piece *p)
 	p->committed = true;
 	if (p->define)
 		cluster_hold_changed(&p->hold, &p->old);
+	/* Also if the data follows later: after a kill, the log must know of every record's write. */
+	assert(!p->checksum.page || p->checksum.cluster == cluster);
+	checksum_write_begin(w->pool, &p->checksum, p->may_be_damaged ? NULL : p->data);
 	piece_sum(p);
-	if (fresh)
-		piece_define(w, p, cluster, fresh);
+	if (fresh) {
+		piece_define(w, p, cluster, fresh, PROOF_CRC_AND_HASH);
+		piece_define(w, p, cluster, fresh, PROOF_HASH);
+	}
 	while (over)
 		over = piece_define_over(w, p, cluster, over);
 	if (p->cluster && p->cluster != cluster)
 		space_untake(pool->space, p->cluster); /* somebody else's piece of this cluster came first */
 	p->cluster = cluster;
-	/* Also if the data follows later: after a kill, the log must know of every record's write. */
-	assert(!p->checksum.page || p->checksum.cluster == cluster);
-	checksum_write_begin(w->pool, &p->checksum, p->may_be_damaged ? NULL : p->data);
 	if (!p->ahead)
 		piece_send(w, p, cluster);
 }
@@ -504,7 +518,7 @@ static void piece_finish(struct write *w, struct piece *p, int err)
 	if (p->committed && p->define) {
 		if (!err)
 			unsettled_add(pool->flush, w->head->number, p->cut.index, p->define, p->seq,
-				      &p->crcs);
+				      &p->hashes);
 		flush_define_end(pool->flush, &p->op);
 	}
 	if (p->ahead)

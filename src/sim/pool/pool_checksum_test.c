@@ -6,6 +6,7 @@
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
 #include "sim/mutant.h"
+#include "sim/pool/pool_value.h"
 #include "sim/sim.h"
 
 #define DISK	     "/dev/sda"
@@ -603,6 +604,66 @@ TEST(one_read_that_fails_at_a_start_after_a_power_cut_keeps_no_first_write_that_
 		sim_disk_faults(w.disk)->fail_read_nth = 1 + trial % 60;
 		live(no_block_is_unverified, sim_node_kill);
 	}
+}
+
+static uint64_t own_crc_flag;
+
+static void own_crc_write(void *arg)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[POOL_CLUSTER_BYTES];
+	(void)arg;
+	for (uint64_t i = 0;; i++) { /* each cluster twice: DEFINE, then DEFINE_OVER */
+		const uint64_t at = i / 2 * sizeof(data);
+		value_fill(data, at / VALUE_BYTES, sizeof(data) / VALUE_BYTES,
+			   value_tag(1, i) | own_crc_flag);
+		CHECK_OK(vol_write(w.vol, data, at, sizeof(data), 0));
+		w.versions = i + 1;
+	}
+}
+
+static void own_crc_story(void)
+{
+	fiber_spawn_big(rt_current(), "writer", own_crc_write, NULL);
+	while (w.versions < 4)
+		fiber_sleep(NS_PER_US);
+	fiber_sleep(prng_below(sim_prng(w.sim), 100 * NS_PER_US));
+}
+
+static void foreign_sectors_count(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[MiB];
+	CHECK_OK(vol_read(w.vol, data, 0, sizeof(data)));
+	for (uint64_t at = 0; at < sizeof(data); at += VALUE_BYTES)
+		w.errors += value_tag_of(data + at) == (value_tag(2, 1) | own_crc_flag);
+}
+
+static bool stale_block_shows(unsigned mutant, void (*crash)(struct sim_node *node))
+{
+	uint8_t stale[BLOCK];
+	mutant_active = mutant;
+	w.errors = 0;
+	for (uint64_t seed = 1; seed <= 40 && !w.errors; seed++) {
+		world_new(seed);
+		own_crc_flag = seed % 2 ? VALUE_SECTOR_CRC : VALUE_BLOCK_CRC;
+		value_fill(stale, 0, BLOCK / VALUE_BYTES, value_tag(2, 1) | own_crc_flag);
+		live(nothing, sim_node_kill);
+		for (uint64_t at = 0; at < DISK_BYTES / 4; at += BLOCK)
+			if (!sim_disk_was_written(w.disk, at))
+				sim_disk_poke(w.disk, stale, BLOCK, at);
+		sim_disk_faults(w.disk)->torn_bytes = VALUE_BYTES;
+		live(own_crc_story, crash);
+		live(foreign_sectors_count, sim_node_kill);
+	}
+	mutant_active = 0;
+	return w.errors > 0;
+}
+
+TEST(a_stale_block_with_the_same_crc_does_not_pass_for_a_first_write)
+{
+	CHECK(!stale_block_shows(0, sim_node_power_cut));
+	CHECK(!stale_block_shows(0, sim_node_kill));
+	CHECK(stale_block_shows(43, sim_node_power_cut));
+	CHECK(stale_block_shows(44, sim_node_kill));
 }
 
 static void write_and_damage_the_journal(void)
