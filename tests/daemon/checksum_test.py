@@ -197,6 +197,48 @@ def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
         expect(reports == [(str(5 * BLOCK), str(BLOCK))], f"the reports are {reports}")
 
 
+def unverified_writes_survive_a_backup_and_the_conversion_of_a_clone():
+    with local_volume() as (daemon, pool):
+        daemon.oxbow("cluster", "set", "--scrub-every", "never")
+        daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups")
+
+        def leave_unverified():
+            with daemon.connected("db") as handle:
+                handle.pwrite(block(500), 5 * BLOCK)
+                handle.flush()
+                handle.pwrite(block(5), 5 * BLOCK)
+            crash(daemon, pool)
+            daemon.start()
+
+        leave_unverified()
+        daemon.oxbow("backup", "create", "db", "one", "--wait")
+        daemon.oxbow("backup", "restore", "db@one", "restored", "--pool", "p", "--wait")
+        leave_unverified()
+        daemon.api.snapshot_create("db", "old")
+        daemon.oxbow("volume", "clone", "db@old", "clone")
+        daemon.oxbow("volume", "set", "clone", "--replicas", "1")
+        for export in ("db", "db@old", "clone", "restored"):
+            expect(unreadable(daemon, export) == [], f"{export} has lost an acknowledged write")
+
+
+def acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm():
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
+        return "mount namespaces cannot be used"
+    with local_volume() as (daemon, _):
+        for number, options in enumerate(("size=8m", "size=4k", "ro", None)):
+            with daemon.connected("db") as handle:
+                handle.pwrite(block(500), number * BLOCK)
+                handle.flush()
+                handle.pwrite(block(number), number * BLOCK)
+            daemon.kill()
+            mount = f'mount -t tmpfs -o {options} none /dev/shm && exec "$@"'
+            daemon.started_by = ["unshare", "--mount", "sh", "-c", mount, "sh"] if options else []  # at last the first log is back
+            daemon.start()
+            expect(not options or checksums(daemon, "p")["survives_kill"] == (options == "size=8m"), f"{options} is misreported")
+            expect(unreadable(daemon) == [], f"a write is lost with {options}")
+    return None
+
+
 def a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error():
     with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
         daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
@@ -375,6 +417,8 @@ TESTS = [
     a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written,
     pools_can_be_created_without_checksums,
     a_local_volume_reports_what_it_accepts_unverified_without_being_read,
+    unverified_writes_survive_a_backup_and_the_conversion_of_a_clone,
+    acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm,
     a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error,
     a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
     a_backup_stores_no_damaged_block,

@@ -99,6 +99,9 @@ OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t of
 void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data);
 /* The checksum of the last write of this block, if that is known to have reached the disk; else CHECKSUM_UNKNOWN. Suspends. */
 uint32_t checksum_of_last_write(struct pool *pool, uint32_t cluster, unsigned block);
+/* Before recovery first writes. A log that this start did not find may come back, and must not be replayed over what changes from now on.
+ * An error fails the pool. Suspends. */
+void checksums_old_log_retire(struct pool *pool);
 /* At the end of recovery, before any data is written. Suspends. */
 OX_CHECKED int checksums_open(struct pool *pool);
 /* Makes the table reach the end of the pool, if there is a table and space for it. With pool->control. Suspends. */

@@ -6,6 +6,7 @@
  *     checksum_scan.c    comparing data that is on the disk       checksum_table.c   the table's space; opening and closing
  *     checksum_repair.c  finding and repairing damaged blocks    checksum_journal.c what a flush stores
  *     checksum_state.c   whether a block is right, unverified or damaged
+ *     checksum_accept.c  accepting all unverified blocks of a local volume
  */
 #ifndef OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 #define OXBOW_DATA_STORE_CHECKSUM_IMPL_H
@@ -186,6 +187,8 @@ void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 
 /* ---- checksum_repair.c ---- */
 
+/* Is the layer, or one that stands on it, of a replica other than `own`? Does not suspend. */
+bool layer_serves_other_replica(const struct layer *root, const struct volume *own);
 /* C10. Does another volume's replica read the handle's block, which lies in that cluster? True also if the map cannot tell. Suspends. */
 bool checksum_block_is_shared(const struct vol *vol, uint64_t offset_bytes, uint32_t cluster);
 

@@ -79,12 +79,14 @@ void checksum_write_begin(struct pool *pool, struct checksum_write *w, const uin
 }
 
 /* A copied block that does not match is known in its new place, and is not counted again there. */
-static void mark_move(const struct checksum_write *w, unsigned block)
+static void mark_move(struct checksum_write *w, unsigned block)
 {
 	struct checksums *cs = w->page->cs;
 	if (w->unverified >> block & 1) {
 		if (!checksum_block_mark(w->page, w->cluster, block, CHECKSUM_MARK_UNVERIFIED))
 			checksum_page_set(w->page, w->cluster, block, CHECKSUM_INTERRUPTED);
+		/* The log cannot carry the mark, and a replay of the old checksum alone would make it damage. */
+		w->sums[block] = CHECKSUM_INTERRUPTED;
 		checksum_journal_bypass(cs);
 		return;
 	}

@@ -56,8 +56,7 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 
 /* ---- accepting what the disk holds ---- */
 
-/* Is the layer, or one that stands on it, of a replica other than `own`? */
-static bool serves_other_replica(const struct layer *root, const struct volume *own)
+bool layer_serves_other_replica(const struct layer *root, const struct volume *own)
 {
 	for (const struct layer *l = root;;) {
 		if (l->volume && l->volume != own && pool_name_is_system(l->volume->name))
@@ -81,7 +80,8 @@ static struct layer *shared_layer_find(const struct vol *vol)
 	const struct volume *own = top->volume;
 	for (struct layer *l = top; l;
 	     l = l->parent) /* each other layer adds no reader to the one above it */
-		if ((l == top || l->child_count > 1 || l->volume != own) && serves_other_replica(l, own))
+		if ((l == top || l->child_count > 1 || l->volume != own) &&
+		    layer_serves_other_replica(l, own))
 			return l;
 	return NULL;
 }

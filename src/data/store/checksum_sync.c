@@ -97,6 +97,18 @@ static int header_write(struct checksums *cs, uint64_t generation, unsigned flag
 	return err;
 }
 
+void checksums_old_log_retire(struct pool *pool)
+{
+	struct checksums *cs = pool->checksums;
+	if (!cs || !cs->was_interrupted)
+		return;
+	fmutex_lock(&cs->header_lock);
+	int err = header_write(cs, cs->header_generation, RT_IO_FUA);
+	fmutex_unlock(&cs->header_lock);
+	if (err && err != OXE_NOSPC)
+		pool_fail(pool, err, "checksums could not be written");
+}
+
 int checksum_region_dirty(struct checksums *cs, uint32_t region)
 {
 	if (likely(regions_have(&cs->durable, region)))

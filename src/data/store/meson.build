@@ -1,5 +1,5 @@
 store_sources = files(
-  'cache.c', 'cache_quota.c', 'catalog.c', 'check.c', 'checkpoint.c',
+  'cache.c', 'cache_quota.c', 'catalog.c', 'check.c', 'checkpoint.c', 'checksum_accept.c',
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',
   'cluster_op.c', 'discard.c', 'flatten.c', 'flush.c', 'flush_early.c', 'job.c', 'journal.c', 'merge.c', 'metapage.c',

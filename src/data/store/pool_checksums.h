@@ -43,6 +43,11 @@ OX_CHECKED int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t l
 /* One block as the disk holds it, whether or not it matches. Never for a client. OXE_IO: the disk returns nothing, or stores no such block. */
 OX_CHECKED int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes);
 
+/* Before a local volume becomes a replica: durably accepts the unverified blocks of all its layers and of those it stands on, as reads would.
+ * Afterwards C10 would keep its origin and clones from accepting them, and a rebuild would take them for damage. It reads the maps and the
+ * checksums, but only the data that is in doubt. It does nothing for a replica. Damage is no error. */
+OX_CHECKED int volume_unverified_accept(struct pool *pool, const struct uuid *volume_id);
+
 #define POOL_VERIFY_BLOCKS 64u
 
 /* One step of reading a volume or snapshot through. */

@@ -426,6 +426,7 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 	/* Only what both superblocks vouch for is certainly durable: a mark that was read may still be in the device's cache. */
 	flush_start(pool->flush, vouched_seq);
 	checkpoint_start(pool->checkpoint, s->replay_seq);
+	checksums_old_log_retire(pool);
 	err = make_verdict_durable(pool, s, at);
 	if (!err && s->version < SUPER_FORMAT_VERSION)
 		err = upgrade(pool);

@@ -821,6 +821,123 @@ TEST(verified_data_replaces_a_block_only_if_its_checksum_is_unusable)
 	live(block_7_is_verified, sim_node_kill);
 }
 
+/* ---- without the log ---- */
+
+/* Version 3 of every eighth block is acknowledged, and not flushed: in more clusters than a page has marks. */
+#define DOUBT_BLOCKS (MARKED_CLUSTERS * CHECKSUM_BLOCKS)
+
+static void doubts_write(void)
+{
+	for (uint64_t version = 2; version <= 3; version++) {
+		CHECK_OK(vol_flush(w.vol));
+		for (uint64_t block = 0; block < DOUBT_BLOCKS; block += 8)
+			CHECK_OK(block_write(block, version));
+	}
+}
+
+static void doubts_read(const struct uuid *id, bool is_replica)
+{
+	struct vol *vol;
+	CHECK_OK(vol_open(w.pool, id, &vol));
+	vol_refuse_unverified(vol, is_replica);
+	for (uint64_t block = 0; block < DOUBT_BLOCKS; block += 8)
+		w.errors += block_read_from(vol, block, 3) != 0;
+	vol_close(vol);
+}
+
+/* The pages on the disk are then later than the checksum journal, and the log has dropped what they have. */
+static void doubts_write_and_fill_the_log(void)
+{
+	CHECK_OK(block_write(1, 1));
+	doubts_write();
+	for (uint64_t i = 0; i < w.pool->checksums->log_capacity; i++)
+		CHECK_OK(block_write(1, i));
+}
+
+static void live_for_a_moment(void)
+{
+	fiber_sleep(prng_below(sim_prng(w.sim), NS_PER_MS));
+}
+
+static void volume_doubts_read(void)
+{
+	doubts_read(&volume_id, false);
+}
+
+TEST(a_log_that_comes_back_after_a_start_without_it_is_not_believed)
+{
+	for (unsigned is_planted = 0; is_planted < 2; is_planted++) {
+		mutant_active = is_planted ? CHECKSUM_MUTANT_OLD_LOG_RETURNS : 0;
+		w.errors = 0;
+		for (uint64_t seed = 1; seed <= 20 && !w.errors; seed++) {
+			world_new(seed);
+			live(doubts_write_and_fill_the_log, sim_node_kill);
+			sim_disk_set_scratch(w.disk, SIM_SCRATCH_MISSING);
+			live(live_for_a_moment, sim_node_kill);
+			sim_disk_set_scratch(w.disk, SIM_SCRATCH_KEPT);
+			live(volume_doubts_read, sim_node_kill);
+		}
+		CHECK_EQ(w.errors > 0, is_planted);
+	}
+	mutant_active = 0;
+}
+
+static const struct volume_spec doubts_clone = {.id = {{0x0b, 0x10, 3, 0, 0, 0, 0x40, 0, 0x80}}, .name = "c"};
+static enum { BY_FLUSH, BY_MERGE, BY_CLONE, BY_FLATTEN, BY_CONVERSION, BY_BARE_CONVERSION } built_by;
+
+/* Nothing reads the blocks. */
+static void doubts_build_on(void)
+{
+	if (prng_one_in(sim_prng(w.sim), 2))
+		scan_wait();
+	CHECK_OK(vol_flush(w.vol));
+	if (built_by != BY_FLUSH)
+		CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
+	if (built_by == BY_MERGE) {
+		for (uint64_t block = 1; block < DOUBT_BLOCKS;
+		     block += 4) /* so they are the side that is copied */
+			CHECK_OK(block_write(block, 4));
+		CHECK_OK(snapshot_delete(w.pool, &snapshot_id));
+	}
+	if (built_by >= BY_CLONE)
+		CHECK_OK(volume_clone(w.pool, &doubts_clone, &snapshot_id, built_by == BY_FLATTEN));
+	if (built_by == BY_CONVERSION)
+		CHECK_OK(volume_unverified_accept(w.pool, &doubts_clone.id));
+	if (built_by >= BY_CONVERSION)
+		CHECK_OK(volume_rename_any(w.pool, &doubts_clone.id, "~replica"));
+	fiber_sleep(prng_below(sim_prng(w.sim), 30 * NS_PER_MS));
+}
+
+static void all_doubts_read(void)
+{
+	CHECK_OK(pool_jobs_wait(w.pool));
+	if (built_by >= BY_CLONE) {
+		doubts_read(&doubts_clone.id, built_by >= BY_CONVERSION);
+		doubts_read(&snapshot_id, false);
+	}
+	doubts_read(&volume_id, false);
+}
+
+TEST(writes_that_a_kill_left_unverified_stay_readable_whatever_builds_on_them)
+{
+	for (uint64_t seed = 0; seed < 120; seed++) {
+		world_new(seed);
+		built_by = seed % (BY_BARE_CONVERSION + 1);
+		live(doubts_write, sim_node_kill);
+		sim_disk_set_scratch(w.disk, prng_one_in(sim_prng(w.sim), 2) ? SIM_SCRATCH_EMPTY
+									     : SIM_SCRATCH_MISSING);
+		void (*const stories[])(void) = {doubts_build_on, live_for_a_moment, all_doubts_read,
+						 all_doubts_read};
+		for (size_t i = 0; i < ARRAY_COUNT(stories); i++) {
+			live(stories[i],
+			     prng_one_in(sim_prng(w.sim), 2) ? sim_node_kill : sim_node_power_cut);
+			sim_disk_set_scratch(w.disk, (enum sim_scratch)prng_below(sim_prng(w.sim), 3));
+		}
+		CHECK_EQ(w.errors > 0,
+			 built_by == BY_BARE_CONVERSION); /* which shows that the check can fail */
+	}
+}
+
 /* ---- placeholders (C9) ---- */
 
 #define LOST_BLOCKS (20 * CHECKSUM_BLOCKS) /* in more clusters than a page has marks */

@@ -1,0 +1,101 @@
+/* checksum_accept.c: accepts all unverified blocks of a local volume, without reading the rest of it. See pool_checksums.h. */
+#include "data/store/checksum_impl.h"
+#include "data/store/pool_checksums.h"
+#include "data/store/vol.h"
+
+/* The blocks of a cluster for which a mismatch would be unverified (C5). */
+static uint16_t blocks_in_doubt(struct checksums *cs, uint32_t cluster)
+{
+	const uint32_t index = cluster / CHECKSUM_PAGE_CLUSTERS;
+	uint16_t mask = 0;
+	if (index >= cs->page_count)
+		return 0;
+	if (regions_have(&cs->suspect, region_of_page(cs, index)))
+		return UINT16_MAX;
+	struct checksum_page *p = checksum_page_get(cs, index);
+	const bool has_marks = checksum_page_has_marks(p);
+	for (unsigned block = 0; block < CHECKSUM_BLOCKS; block++)
+		if (checksum_page_sum(p, cluster, block) == CHECKSUM_INTERRUPTED ||
+		    (has_marks && checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED)))
+			mask |= block_mask(block, block);
+	checksum_page_unpin(p);
+	return mask;
+}
+
+/* `entries` is a copy of one leaf, whose clusters the caller keeps from being reused. */
+static void leaf_accept(const struct vol *vol, const struct map_entry *entries, uint64_t first_index)
+{
+	struct pool *pool = vol->pool;
+	uint8_t *data = page_image_alloc();
+	for (uint32_t i = 0; i < PAGE_FANOUT; i++)
+		if (entries[i].cluster)
+			checksum_prefetch(pool, (uint64_t)entries[i].cluster * POOL_CLUSTER_BYTES,
+					  POOL_CLUSTER_BYTES);
+	for (uint32_t i = 0; i < PAGE_FANOUT; i++) {
+		const struct map_entry *e = &entries[i];
+		unsigned left =
+			e->cluster ? e->defined & ~e->zero & blocks_in_doubt(pool->checksums, e->cluster) : 0;
+		for (; left; left &= left - 1) {
+			const uint64_t inside_bytes = (uint64_t)__builtin_ctz(left) * POOL_BLOCK_BYTES;
+			const uint64_t place_bytes = (uint64_t)e->cluster * POOL_CLUSTER_BYTES + inside_bytes;
+			const struct checksum_reader reader = {
+				vol, data, (first_index + i) * POOL_CLUSTER_BYTES + inside_bytes};
+			if (checksum_evidence_read(pool, data, place_bytes) == 0)
+				(void)!checksum_verify(pool, place_bytes, data, POOL_BLOCK_BYTES, &reader);
+		}
+	}
+	free(data);
+}
+
+/* The layer may be merged away whenever this suspends. Its walk ends at a page of its map that cannot be read. */
+static void layer_accept(const struct vol *vol, uint64_t number)
+{
+	struct pool *pool = vol->pool;
+	struct map_entry *entries = mem_alloc(PAGE_FANOUT * sizeof(*entries));
+	for (uint64_t leaf_index = 0; !pool->failed; leaf_index++) {
+		struct layer *l = catalog_layer(pool->catalog, number);
+		struct page *leaf;
+		if (!l || layer_serves_other_replica(l, vol->volume) ||
+		    page_next_leaf(&l->map, &leaf_index, &leaf) != 0)
+			break;
+		const uint32_t ticket = space_read_enter(pool->space);
+		memcpy(entries, map_entry_view(leaf, 0), PAGE_FANOUT * sizeof(*entries));
+		page_unpin(leaf);
+		leaf_accept(vol, entries, leaf_index * PAGE_FANOUT);
+		space_read_leave(pool->space, ticket);
+		fiber_yield();
+	}
+	free(entries);
+}
+
+/* The lowest number above `after` of a layer that the volume owns or stands on, or UINT64_MAX. Merges move blocks only to higher numbers. */
+static uint64_t layer_next(struct volume *v, uint64_t after)
+{
+	uint64_t next = UINT64_MAX;
+	struct layer *l;
+	list_for_each (l, &v->layers, in_volume)
+		if (l->number > after)
+			next = u64_min(next, l->number);
+	for (l = v->head; l && l->number > after; l = l->parent)
+		next = u64_min(next, l->number);
+	return next;
+}
+
+int volume_unverified_accept(struct pool *pool, const struct uuid *volume_id)
+{
+	RT_VISIT(pool->rt);
+	const struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
+	struct vol *vol;
+	if (!pool->checksums || (v && pool_name_is_system(v->name)))
+		return 0;
+	int err = vol_open(pool, volume_id, &vol);
+	if (err)
+		return err;
+	assert(vol->volume);
+	for (uint64_t number = layer_next(vol->volume, 0); number != UINT64_MAX;
+	     number = layer_next(vol->volume, number))
+		layer_accept(vol, number);
+	vol_close(vol);
+	/* Also for what earlier reads have accepted. */
+	return pool->checksums->accepted_blocks ? pool_checksums_settle(pool) : 0;
+}
