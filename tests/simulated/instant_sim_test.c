@@ -5,6 +5,7 @@
  * OXBOW_SEED=N runs one seed; OXBOW_SEEDS=N runs more than `make test` does.
  */
 #include "base/bytes.h"
+#include "base/crc32c.h"
 #include "base/log.h"
 #include "base/test.h"
 #include "control/context/node_impl.h"
@@ -714,7 +715,7 @@ static void block_rot(const uint8_t *data)
 
 static enum incomplete_kind aimed_pass;
 
-/* One block has the backup's data, and the next has a client's sector, a tombstone, and in the first pass absent sectors. */
+/* One block has a client's data with the CRC of the backup's, and the next has a client's sector, a tombstone, and in the first pass absent sectors. */
 static void rotted(struct engine *e, uint8_t *data)
 {
 	uint32_t fetched = BLOCK_SECTORS;
@@ -728,15 +729,26 @@ static void rotted(struct engine *e, uint8_t *data)
 	sector_fill(written_data + SECTOR, written + 1, ZEROES);
 	story.sectors[written].possible = 1u << FIRST_WRITTEN;
 	story.sectors[written + 1].possible = 1u << ZEROES;
-	CHECK_OK(instant_stored(e)->write(e, data, (uint64_t)fetched * SECTOR, POOL_BLOCK_BYTES, VOL_FUA));
+	uint8_t *later = data + (size_t)2 * POOL_BLOCK_BYTES;
+	static const uint8_t polynomial[] = {0xf1, 0x76, 0xec, 0x05, 0x01};
+	memcpy(later, data, POOL_BLOCK_BYTES);
+	for (size_t i = 0; i < sizeof(polynomial); i++)
+		later[i] ^= polynomial[i];
+	CHECK_EQ(crc32c(0, later, POOL_BLOCK_BYTES), crc32c(0, data, POOL_BLOCK_BYTES));
+	CHECK_OK(instant_stored(e)->write(e, later, (uint64_t)fetched * SECTOR, POOL_BLOCK_BYTES, VOL_FUA));
 	CHECK_OK(engine_write(e, written_data, (uint64_t)written * SECTOR, (uint64_t)2 * SECTOR, VOL_FUA));
 	story.has_no_job = false;
 	story.pace_ns = NS_PER_S;
 	UNTIL(marker_now().kind == aimed_pass);
-	block_rot(data);
+	block_rot(later);
 	block_rot(written_data);
 
 	UNTIL(story.fetch_err);
+	CHECK_EQ(story.fetch.stuck_offset_bytes, (uint64_t)fetched * SECTOR);
+	CHECK_ERR(engine_read(e, later, (uint64_t)fetched * SECTOR, SECTOR), OXE_IO);
+	CHECK_OK(engine_write(e, data, (uint64_t)fetched * SECTOR, POOL_BLOCK_BYTES, VOL_FUA));
+
+	UNTIL(story.fetch.stuck_offset_bytes > (uint64_t)fetched * SECTOR);
 	CHECK_ERR(story.fetch_err, OXE_CORRUPT);
 	CHECK(story.fetch.is_unreadable);
 	CHECK_EQ(story.fetch.stuck_offset_bytes, (uint64_t)written * SECTOR);
@@ -749,7 +761,7 @@ static void rotted(struct engine *e, uint8_t *data)
 	CHECK(story.is_restored);
 }
 
-TEST(a_block_that_rots_in_the_volume_is_repaired_from_the_backup_unless_a_client_wrote_it_and_then_it_is_waited_for)
+TEST(a_block_that_rots_in_the_volume_is_waited_for_even_if_the_backup_has_a_version_with_the_same_crc)
 {
 	aimed_pass = INCOMPLETE_INSTANT;
 	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
