@@ -94,12 +94,11 @@ int volume_accept_damage(struct cli *cli)
 	reach_other_nodes(cli);
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
-	if (!confirm(cli, "Serve the damaged blocks of %s and its snapshots, although their data is wrong?",
+	if (!confirm(cli, "Serve the damaged blocks of %s and its snapshots as zeroes or wrong data?",
 		     cli->args[0]))
 		return EXIT_FAILED;
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/accept-damage"), NULL);
-	show_done(cli, &a, "volume %s: started a scrub that accepts damaged blocks as they are",
-		  cli->args[0]);
+	show_done(cli, &a, "volume %s: started a scrub that accepts damaged blocks", cli->args[0]);
 	show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);
 	return answer_done(&a);
 }

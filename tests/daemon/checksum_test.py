@@ -115,6 +115,17 @@ def the_stored_checksum_journal_verifies_what_was_flushed():
         expect(checksums(daemon, "p")["accepted_blocks"] == 0, "flushed blocks were unverified")
 
 
+def stored_first_writes_that_no_flush_covers_are_recovered():
+    """In each pool the daemon was killed just after it wrote the volume, the first half of it twice. Release 0.3.0 made the one with CRCs."""
+    for name in ("pool-unsettled-crcs.xz", "pool-unsettled-hashes.xz"):
+        with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+            with lzma.open(os.path.join(os.path.dirname(FIXTURE), name)) as stored, open(f"{directory}/pool", "wb") as pool:
+                pool.write(stored.read())
+            daemon.oxbow("pool", "import", f"{directory}/pool")
+            recovery = daemon.api.call("GET", "/v1/pools/p")["recovery"]
+            expect(recovery["blocks_verified"] == BLOCKS and unreadable(daemon) == [], f"{name}: {recovery}")
+
+
 def replicas_decide(is_late):
     with clusters.cluster(clusters.patient_node, pool_bytes=(16 * MIB,) * 3) as (_, nodes):
         pair = nodes[:2]
@@ -408,11 +419,31 @@ def a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted():
             harness.wait_until(lambda: is_readable(handle, 7), "the accepted block", every_s=0.05)
 
 
+def accepted_damage_shows_no_foreign_bytes_on_any_replica():
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        nodes[0].oxbow("cluster", "set", "--scrub-every", "never")
+        clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(nodes[0])
+        fill(nodes[0])
+        for node in nodes[:2]:
+            with open(node.pool_path, "r+b") as file:
+                os.pwrite(file.fileno(), block(9000), file.read().index(block(7)))
+                os.fsync(file.fileno())
+        nodes[0].oxbow("volume", "accept-damage", "db", "--yes")
+        harness.wait_until(lambda: scrub_of(nodes[0])["last_result"], "the end of the scrub", every_s=0.05)
+        with nodes[0].connected("db") as handle:
+            expect(handle.pread(3 * BLOCK, 6 * BLOCK) == block(6) + bytes(BLOCK) + block(8), "not exactly that block is zeroes")
+        nodes[0].oxbow("volume", "scrub", "db", "--wait")
+        expect(scrub_of(nodes[0])["last_result"] == "clean", "the replicas differ")
+
+
 TESTS = [
+    accepted_damage_shows_no_foreign_bytes_on_any_replica,
     a_bit_that_flips_after_a_kill_is_an_error_for_its_block,
     of_two_replicas_the_wrong_one_is_known_and_repaired,
     the_stored_format_opens_and_its_checksums_count,
     the_stored_checksum_journal_verifies_what_was_flushed,
+    stored_first_writes_that_no_flush_covers_are_recovered,
     after_a_crash_the_replicas_decide_together,
     a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written,
     pools_can_be_created_without_checksums,

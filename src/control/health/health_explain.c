@@ -582,7 +582,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		}
 		PUT(out->advice, "Scrub any origin or clones, then this volume: that may repair some. "
 				 "Overwrite the rest, delete the snapshots that have them and scrub, or "
-				 "restore a backup. To read what the disk still holds");
+				 "restore a backup. To read them as zeroes or wrong data");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);
 		break;
 	case WHY_REPLICAS_DIFFER:

@@ -248,7 +248,7 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 			(unsigned long long)j->fetch.stuck_offset_bytes,
 			(unsigned long long)(j->fetch.stuck_offset_bytes + POOL_BLOCK_BYTES - 1));
 		why_hint(why,
-			 "write, zero or trim those 4096 bytes, or keep what the disk holds: oxbow volume "
+			 "write, zero or trim those 4096 bytes, or accept their loss: oxbow volume "
 			 "accept-damage %s",
 			 volume_name_now(j, &v));
 		if (j->source_failures != source_failures)

@@ -194,8 +194,7 @@ static void run_main(void *arg)
 		begins = run->begins;
 		run->has_ended = true;
 		if (!err && run->result.accepted_bytes)
-			LOG_WARN("scrub.accepted",
-				 "damaged blocks were accepted as they are, and can be read",
+			LOG_WARN("scrub.accepted", "damaged blocks were accepted, and can be read",
 				 F_UUID("volume", &run->volume_id),
 				 F_U64("bytes", run->result.accepted_bytes));
 		/* One that was interrupted keeps its last checkpoint, and is resumed from there. */

@@ -20,6 +20,8 @@
  *       needs no mark. It is always damage, is never accepted, and does not count as an error of this disk.
  *   C10 A block that another volume's replica shares changes only to what its own checksum proves: that volume may have it right elsewhere (V20).
  *       A repair without data copies it to the head instead. In a snapshot, and for a read, it stays an error.
+ *   C11 A lost or misdirected write leaves another volume's bytes, so accepted damage becomes zeroes. A block keeps its bytes only if one flipped
+ *       bit explains its checksum, or if nothing speaks against them: it is unverified, or its checksum is lost.
  *
  * Every call does nothing on a pool without checksums.
  */

@@ -7,6 +7,8 @@
 
 #define SKIP_BYTES GiB /* of the map, looked through in one step */
 
+#define CRC32C_POLYNOMIAL 0x82f63b78u /* reflected */
+
 static bool sum_is_known(uint32_t sum)
 {
 	return sum != CHECKSUM_UNKNOWN && sum != CHECKSUM_INTERRUPTED;
@@ -101,24 +103,67 @@ bool checksum_block_is_shared(const struct vol *vol, uint64_t offset_bytes, uint
 	       (r.part_count && r.clusters[0] == cluster);
 }
 
-static int raw_read(struct pool *pool, uint32_t cluster, unsigned block, uint8_t *buffer)
+/* Does one flipped bit, of a block or of its checksum, explain this difference of two CRCs? For unrelated bytes that is so once in 131,000 times. */
+static bool is_one_flipped_bit(uint32_t difference)
 {
-	int err = rt_disk_read(pool->disk, buffer, POOL_BLOCK_BYTES,
+	uint32_t effect = 1u << 31;
+	for (unsigned bit = 0; bit < 32 + 8 * POOL_BLOCK_BYTES; bit++) {
+		if (effect == difference)
+			return true;
+		effect = effect >> 1 ^ (effect & 1 ? CRC32C_POLYNOMIAL : 0);
+	}
+	return false;
+}
+
+/* C11. Reads a locked block. OXE_DIFFERS: its bytes may be another volume's, so `buffer` has zeroes instead. */
+static int own_bytes_read(const struct checksum_page *p, uint32_t cluster, unsigned block, uint8_t *buffer)
+{
+	uint32_t found;
+	int err = rt_disk_read(p->cs->pool->disk, buffer, POOL_BLOCK_BYTES,
 			       (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES);
-	return !err && memcmp(buffer, checksum_placeholder, POOL_BLOCK_BYTES) == 0 ? OXE_IO /* C9 */ : err;
+	if (err || memcmp(buffer, checksum_placeholder, POOL_BLOCK_BYTES) == 0)
+		return err ? err : OXE_IO; /* C9 */
+	checksums_compute(buffer, 1, &found);
+	const uint32_t expected = checksum_page_sum(p, cluster, block);
+	if (checksum_block_state(p, cluster, block, found) != BLOCK_DAMAGED || expected == CHECKSUM_UNKNOWN ||
+	    is_one_flipped_bit(found ^ expected) || bytes_are_zero(buffer, POOL_BLOCK_BYTES))
+		return 0;
+	memset(buffer, 0, POOL_BLOCK_BYTES);
+	return OXE_DIFFERS;
+}
+
+/* Gives what the block is to read as, and puts that on the disk unless it is shared. The region does not become dirty for this, or a power cut
+ * could leave the foreign bytes unverified. */
+static int block_sanitize(struct pool *pool, uint32_t cluster, unsigned block, bool is_shared,
+			  uint8_t *buffer)
+{
+	struct checksum_page *p = checksum_page_get(pool->checksums, cluster / CHECKSUM_PAGE_CLUSTERS);
+	checksum_blocks_lock(p, cluster, block_mask(block, block));
+	int err = own_bytes_read(p, cluster, block, buffer);
+	if (err == OXE_DIFFERS)
+		err = is_shared ? 0
+				: rt_disk_write(pool->disk, buffer, POOL_BLOCK_BYTES,
+						(uint64_t)cluster * POOL_CLUSTER_BYTES +
+							block * POOL_BLOCK_BYTES,
+						RT_IO_FUA);
+	checksum_blocks_unlock(p, cluster, block_mask(block, block));
+	checksum_page_unpin(p);
+	return err;
 }
 
 /* To the table this is a write of what the disk holds already. */
 static int block_accept(struct pool *pool, uint32_t cluster, unsigned block, uint8_t *buffer)
 {
 	struct checksum_write w = {0};
-	int err = checksum_write_prepare(pool, &w, cluster, block_mask(block, block));
+	int err = block_sanitize(pool, cluster, block, false, buffer);
 	if (!err)
-		err = raw_read(pool, cluster, block, buffer);
+		err = checksum_write_prepare(pool, &w, cluster, block_mask(block, block));
+	if (!err) /* again: a client may have written it, or the disk has lost the zeroes too */
+		err = own_bytes_read(w.page, cluster, block, buffer);
 	if (!err)
 		checksum_write_begin(pool, &w, buffer);
 	checksum_write_end(pool, &w, err);
-	return err;
+	return err == OXE_DIFFERS ? OXE_IO : err;
 }
 
 /* C10. Inside the volume's gate. OXE_EXISTS: the head has the block by now. */
@@ -159,7 +204,7 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 		err = block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified,
 				    checksum_block_is_shared(vol, offset_bytes, r.clusters[0]), buffer);
 	else if (!err && (is_shared = checksum_block_is_shared(vol, offset_bytes, r.clusters[0])))
-		err = may_write ? raw_read(pool, r.clusters[0], block, buffer) : OXE_IO;
+		err = may_write ? block_sanitize(pool, r.clusters[0], block, true, buffer) : OXE_IO;
 	else if (!err)
 		err = block_accept(pool, r.clusters[0], block, buffer);
 	space_read_leave(pool->space, ticket);

@@ -21,7 +21,7 @@ OX_CHECKED int pool_checksums_settle(struct pool *pool);
  * one if it equals `data`. 0: the range now reads as `data`. Otherwise the
  * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
  *
- * With `data` NULL it gives up instead: whatever the disk holds gets a new checksum, and can be read. OXE_IO: the disk returns nothing,
+ * With `data` NULL it gives up instead: the block gets a new checksum, as it lies or as zeroes (C11). OXE_IO: the disk returns nothing,
  * or holds only a placeholder (C9), or another volume's replica shares this block of a snapshot (C10). */
 OX_CHECKED int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
 /* As vol_repair, for `data` that the caller knows to be right. A block that cannot be read takes it also if the stored checksum proves nothing:

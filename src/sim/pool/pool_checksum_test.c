@@ -938,6 +938,72 @@ TEST(writes_that_a_kill_left_unverified_stay_readable_whatever_builds_on_them)
 	}
 }
 
+/* ---- accepted damage (C11) ---- */
+
+static bool damage_is_shared;
+
+/* Block 7 holds foreign bytes, and block 8 some of them. Blocks 9 and 10 have their first and their last bit flipped. */
+static void damage_accept_story(void)
+{
+	static uint8_t foreign[BLOCK];
+	overwrite_and_settle();
+	if (damage_is_shared) {
+		CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
+		CHECK_OK(volume_clone(w.pool, &doubts_clone, &snapshot_id, false));
+		CHECK_OK(volume_rename_any(w.pool, &doubts_clone.id, "~replica"));
+	}
+	block_fill(foreign, 1000, 1);
+	sim_disk_poke(w.disk, foreign, BLOCK, place_of(7, 2));
+	sim_disk_poke(w.disk, foreign, 512, place_of(8, 2) + 1024);
+	sim_disk_flip_bit(w.disk, place_of(10, 2) + BLOCK - 1, 7);
+	sim_disk_flip_bit(w.disk, place_of(9, 2), 0);
+	struct pool_verify step = {.accepts_damage = true};
+	CHECK_OK(pool_verify_step(w.pool, &volume_id, &step));
+	CHECK(step.accepted_bytes == 4 * BLOCK && !step.damaged);
+	CHECK_OK(vol_flush(w.vol));
+}
+
+static void accepted_damage_read(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t found[4 * BLOCK], flipped[2 * BLOCK];
+	vol_refuse_unverified(w.vol, true);
+	CHECK_OK(vol_read(w.vol, found, 7 * BLOCK, sizeof(found)));
+	w.errors = !bytes_are_zero(found, 2 * BLOCK);
+	block_fill(flipped, 9, 2);
+	block_fill(flipped + BLOCK, 10, 2);
+	flipped[0] ^= 1;
+	flipped[2 * BLOCK - 1] ^= 0x80;
+	CHECK(memcmp(found + 2 * BLOCK, flipped, sizeof(flipped)) == 0);
+}
+
+TEST(accepted_damage_reads_as_zeroes_unless_one_flipped_bit_explains_it)
+{
+	for (unsigned i = 0; i < 4; i++) {
+		mutant_active = i / 2 ? CHECKSUM_MUTANT_ACCEPTS_ANY_BYTES : 0;
+		damage_is_shared = i % 2;
+		world_new(1);
+		live(damage_accept_story, sim_node_power_cut);
+		live(accepted_damage_read, sim_node_kill);
+		CHECK_EQ(w.errors, i / 2);
+	}
+	mutant_active = 0;
+}
+
+static void doubts_accept_story(void)
+{
+	CHECK_OK(vol_repair(w.vol, NULL, 0, DOUBT_BLOCKS * BLOCK));
+	doubts_read(&volume_id, true);
+}
+
+TEST(an_unverified_block_is_accepted_as_it_lies)
+{
+	world_new(1);
+	live(doubts_write, sim_node_kill);
+	sim_disk_set_scratch(w.disk, SIM_SCRATCH_EMPTY);
+	live(doubts_accept_story, sim_node_kill);
+	CHECK_EQ(w.errors, 0);
+}
+
 /* ---- placeholders (C9) ---- */
 
 #define LOST_BLOCKS (20 * CHECKSUM_BLOCKS) /* in more clusters than a page has marks */
