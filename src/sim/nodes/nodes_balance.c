@@ -29,7 +29,7 @@ static void order(struct volume *v)
 		LOG_INFO("world.join", "a new node joins");
 		struct machine *m = world_machine_add();
 		fault_links_cut();
-		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = CELL_BYTES;
+		fault_tears_set(m);
 	}
 	if (world_chance(4) == 0) {
 		api(NULL, "PATCH", world_chance(2) ? "{\"rebalance\":false}" : "{\"rebalance\":true}",

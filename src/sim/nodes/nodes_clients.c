@@ -46,18 +46,40 @@ static bool client_connect(struct client *c)
 	return c->path.m != NULL;
 }
 
+/* After a lost connection a client looks first, as recovery does, or the repeated write would hide what a crash has left. If the data is there,
+ * a flush is enough, unless a node forwards it, perhaps to another primary than the read. */
+static int write_try(struct client *c, enum path_op op, uint32_t cell, uint64_t *block, bool is_in_doubt)
+{
+	struct volume *v = c->v;
+	if (is_in_doubt && !damage_explains_error(v, cell, v->head.least[cell], v->head.most[cell], false)) {
+		_Alignas(RT_IO_ALIGN) uint64_t found[CELL_WORDS];
+		int err = path_io(&c->path, PATH_READ, cell, found);
+		if (err)
+			return err;
+		c->waiting_ns = now_ns();
+		head_block_check(found, v, cell, v->head.least[cell]);
+		if (!c->path.stays && memcmp(found, block, CELL_BYTES) == 0)
+			return path_io(&c->path, PATH_FLUSH, 0, NULL);
+	}
+	const uint32_t sector = cell_appended_sector(v, cell);
+	if (sector && v->lba_bytes == SECTOR_BYTES && world_chance(2))
+		return path_sectors_io(&c->path, op, cell, block, sector, 1);
+	return path_io(&c->path, op, cell, block);
+}
+
 /* Until it succeeds, or else returns false for a damaged block. PATH_WRITE is followed by a flush, because machines lose power. */
 static bool request(struct client *c, enum path_op op, uint32_t cell, uint64_t *block)
 {
 	struct volume *v = c->v;
 	const uint32_t least = v->head.least[cell];
-	int err;
+	int err = 0;
 	c->began_ns = c->waiting_ns = now_ns();
 	for (;; fiber_sleep(RETRY_NS)) {
 		if (!c->path.m && !client_connect(c))
 			continue;
 		uint64_t sent_ns = now_ns();
-		err = path_io(&c->path, op, cell, block);
+		err = op == PATH_READ ? path_io(&c->path, op, cell, block)
+				      : write_try(c, op, cell, block, err == OXE_CLOSED);
 		if (!err && op == PATH_WRITE) {
 			c->waiting_ns = now_ns(); /* the flush is a request of its own */
 			err = path_io(&c->path, PATH_FLUSH, 0, NULL);
@@ -97,9 +119,10 @@ static void client_loop(void *arg)
 	struct volume *v = c->v;
 	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
 	while (!run.clients_stop) {
-		uint32_t cell =
-			(uint32_t)(world_chance(CELLS / CLIENTS) * CLIENTS) + (uint32_t)(c - v->clients);
+		uint32_t cell = cell_draw((uint32_t)(c - v->clients));
 		if (now_ns() < v->hurry_until_ns || world_chance(2)) {
+			if (v->head.least[cell] && !v->is_frozen[cell])
+				waitq_wake_all(&v->overwritten);
 			write_begin(v, cell, block);
 			request(c, world_chance(2) ? PATH_WRITE : PATH_WRITE_FUA, cell, block);
 			write_acknowledged(v, cell);
@@ -123,6 +146,7 @@ static void client_loop(void *arg)
 void clients_start(struct volume *v)
 {
 	waitq_init(&v->pausing);
+	waitq_init(&v->overwritten);
 	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
 		*c = (struct client){.v = v, .path.follows = v};
 		group_add(&run.clients, 1);

@@ -3,7 +3,8 @@
  * as the seed has them, and no damage is undone for their sake.
  *
  * An error is right while no replica that was spared can be reached, and once the faults have stopped, only if none was spared. So a good copy that
- * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected (V19).
+ * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected, or
+ * while it was being written (V19).
  */
 #include "data/export/engine_encryption.h"
 #include "sim/nodes/nodes_private.h"
@@ -91,7 +92,9 @@ static void block_hit(struct volume *v, struct volume_cipher *cipher)
 	const struct versions *from =
 		!uuid_is_nil(&v->snapshot_id) && world_chance(2) ? &v->snapshot : &v->head;
 	uint32_t cell = (uint32_t)world_chance(CELLS), left = CELLS;
-	for (; left && (!from->least[cell] || from->least[cell] != from->most[cell]); left--)
+	for (; left && (!from->least[cell] || from->least[cell] != from->most[cell] ||
+			!cell_has_distinct_versions(cell));
+	     left--)
 		cell = (cell + 1) % CELLS;
 	if (!left || damage.count == HITS_MAX || hit_find(v, cell, from->least[cell]))
 		return;
@@ -205,6 +208,11 @@ static void loss_note(const struct log_event *event, uint64_t len_bytes, uint64_
 			h->known_lost_ns = u64_min(u64_or(h->known_lost_ns, UINT64_MAX), now_ns() + delay_ns);
 }
 
+static bool write_was_cut_short(const struct volume *v, uint32_t cell)
+{
+	return v->is_frozen[cell] || v->head.least[cell] < v->head.most[cell];
+}
+
 static void report_note(const struct log_event *event)
 {
 	const uint64_t offset_bytes = event_field(event, "offset")->u64,
@@ -216,10 +224,13 @@ static void report_note(const struct log_event *event)
 		const bool is_own = uuid_equal(event_field(event, "volume")->uuid, &h->v->id);
 		machines_for_each (m)
 			in_sync += is_own && has_replica(h->v, m, true);
-		if (in_sync > 1)
-			nodes_fail("damage: %s has %u in-sync replicas, and accepted a block unverified",
+		const uint32_t cell = (uint32_t)(offset_bytes / CELL_STRIDE);
+		if (in_sync > 1 &&
+		    (offset_bytes % CELL_STRIDE || cell >= CELLS || !write_was_cut_short(h->v, cell)))
+			nodes_fail("damage: %s has %u in-sync replicas, and accepted a block unverified that "
+				   "nobody was writing",
 				   h->v->name, in_sync);
-		for (uint32_t i = 0; is_own && i < h->spared_count; i++)
+		for (uint32_t i = 0; is_own && in_sync <= 1 && i < h->spared_count; i++)
 			had_good_copy |= has_replica(h->v, h->spared[i], false);
 		h->is_reported |= !had_good_copy && h->cell * CELL_STRIDE - offset_bytes < len_bytes;
 	}

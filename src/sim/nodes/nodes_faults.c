@@ -6,6 +6,7 @@
 #define SLOW_REQUEST_NS	      (3 * NS_PER_S)  /* the longest that a slow disk takes */
 #define LOST_CALL_NS	      (10 * NS_PER_S) /* until a lost call or watch of the metastore is repeated */
 #define SLOW_LINK_BYTES_PER_S MiB
+#define BLACKOUT_AIM_NS	      (150 * NS_PER_MS)
 #define FILLER_BYTES	      GiB
 #define CLUSTER_BYTES	      (64 * KiB)
 
@@ -35,6 +36,12 @@ const char *fault_name(enum fault_kind kind)
 static struct sim_disk_faults *disk_of(const struct machine *m)
 {
 	return sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH));
+}
+
+void fault_tears_set(const struct machine *m)
+{
+	disk_of(m)->torn_bytes = SECTOR_BYTES;
+	disk_of(m)->tears_often = w.seed % 5 != 0;
 }
 
 static bool impairs_link_to(const struct fault *f, const struct machine *other)
@@ -251,6 +258,19 @@ static void resume(void *machine)
 		sim_node_resume(m->sim_node);
 }
 
+static void process_restart(struct machine *m)
+{
+	enum sim_scratch state = SIM_SCRATCH_KEPT;
+	if (world_chance(2)) {
+		state = world_chance(3) ? SIM_SCRATCH_EMPTY : SIM_SCRATCH_MISSING;
+		LOG_INFO("world.scratch",
+			 state == SIM_SCRATCH_EMPTY ? "/dev/shm is empty" : "/dev/shm is missing",
+			 F_STR("node", m->name));
+	}
+	sim_disk_set_scratch(sim_disk_find(m->sim_node, WORLD_DISK_PATH), state);
+	machine_start(m);
+}
+
 static void fault_end(struct machine *m)
 {
 	struct fault *f = fault_of(m);
@@ -280,7 +300,7 @@ static void fault_end(struct machine *m)
 	m->is_cut_from_metastore = false;
 	machine_faults_set(m);
 	if (!m->rt)
-		machine_start(m);
+		process_restart(m);
 }
 
 static void crash_loop_step(struct machine *m)
@@ -290,7 +310,7 @@ static void crash_loop_step(struct machine *m)
 	if (m->rt)
 		machine_kill(m, 0);
 	else
-		machine_start(m);
+		process_restart(m);
 }
 
 /* ---- the metastore ---- */
@@ -380,10 +400,29 @@ static void all_machines_stop(enum fault_kind kind)
 		fault_begin(m, kind, m == last ? fault_duration_ns() : world_chance(3 * NS_PER_S));
 }
 
+/* All machines lose power under an overwrite. Or the primary is only killed, and is back first. These clients are remote, so their writes are
+ * durable when done (V11): the disks slow down for a moment, so that the write is in flight on all of them. */
+static void blackout(struct volume *v)
+{
+	clients_hurry(v, 2 * BLACKOUT_AIM_NS);
+	fiber_sleep(BLACKOUT_AIM_NS); /* so that the head has blocks to overwrite */
+	waitq_wait_until(&v->overwritten, now_ns() + BLACKOUT_AIM_NS);
+	const uint64_t usual_ns = disk_of(w.machines)->latency_max_ns;
+	machines_for_each (m)
+		disk_of(m)->latency_max_ns = 100 * NS_PER_MS;
+	fiber_sleep(NS_PER_MS + world_chance(5 * NS_PER_MS));
+	machines_for_each (m)
+		disk_of(m)->latency_max_ns = usual_ns;
+	struct machine *primary = primary_of(v);
+	if (primary && world_chance(3) == 0)
+		fault_begin(primary, FAULT_KILL, 0);
+	all_machines_stop(FAULT_POWER_LOSS);
+}
+
 void fault_inject(void)
 {
 	uint64_t for_ns = fault_duration_ns();
-	switch (world_chance(24)) {
+	switch (world_chance(28)) {
 	case 0 ... 1:
 		metastore_outage("metastore outage", for_ns);
 		break;
@@ -398,6 +437,9 @@ void fault_inject(void)
 		break;
 	case 5:
 		all_machines_stop(world_chance(2) ? FAULT_SHUTDOWN : FAULT_POWER_LOSS);
+		break;
+	case 6 ... 9:
+		blackout(&run.volumes[world_chance(run.volume_count)]);
 		break;
 	default: {
 		/* Half of them hit a primary. */

@@ -122,7 +122,7 @@ static int nbd_open(struct path *p, const char *name)
 	return err;
 }
 
-static int nbd_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block)
+static int nbd_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block, uint32_t len_bytes)
 {
 	bool writes = op == PATH_WRITE || op == PATH_WRITE_FUA;
 	struct nbd_simple_reply_wire reply;
@@ -132,13 +132,13 @@ static int nbd_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *
 							   : op == PATH_READ ? NBD_CMD_READ
 									     : NBD_CMD_FLUSH),
 					   .offset = be64_of(offset_bytes),
-					   .length = be32_of(op == PATH_FLUSH ? 0 : CELL_BYTES)};
-	const struct rt_iovec parts[] = {{&request, sizeof(request)}, {block, CELL_BYTES}};
+					   .length = be32_of(op == PATH_FLUSH ? 0 : len_bytes)};
+	const struct rt_iovec parts[] = {{&request, sizeof(request)}, {block, len_bytes}};
 	if (rt_send(p->nbd, parts, writes ? 2 : 1) != 0 || nbd_receive(p, &reply, sizeof(reply)) != 0)
 		return OXE_CLOSED;
 	switch (be32_get(reply.error)) {
 	case 0:
-		return op == PATH_READ ? nbd_receive(p, block, CELL_BYTES) : 0;
+		return op == PATH_READ ? nbd_receive(p, block, len_bytes) : 0;
 	case NBD_ESHUTDOWN:
 		return OXE_CLOSED;
 	case NBD_ENOSPC:
@@ -175,11 +175,11 @@ static int nvme_open(struct path *p, const struct uuid *id, bool is_snapshot)
 	return err;
 }
 
-static int nvme_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block)
+static int nvme_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block, uint32_t len_bytes)
 {
-	int err = op == PATH_READ    ? nvme_host_read(p->nvme, block, offset_bytes, CELL_BYTES)
+	int err = op == PATH_READ    ? nvme_host_read(p->nvme, block, offset_bytes, len_bytes)
 		  : op == PATH_FLUSH ? nvme_host_flush(p->nvme)
-				     : nvme_host_write(p->nvme, block, offset_bytes, CELL_BYTES,
+				     : nvme_host_write(p->nvme, block, offset_bytes, len_bytes,
 						       op == PATH_WRITE_FUA ? NVME_HOST_FUA : 0);
 	bool is_path_error = err == OXE_INDOUBT || err == OXE_NOTREADY || err == OXE_TIMEOUT;
 	return is_path_error ? OXE_CLOSED : err;
@@ -210,10 +210,20 @@ bool path_open(struct path *p, struct machine *m, const struct uuid *id, const c
 
 int path_io(struct path *p, enum path_op op, uint32_t cell, void *block)
 {
-	uint64_t offset_bytes = op == PATH_FLUSH ? 0 : cell * CELL_STRIDE;
+	return path_sectors_io(p, op, cell, block, 0, CELL_SECTORS);
+}
+
+int path_sectors_io(struct path *p, enum path_op op, uint32_t cell, void *block, uint32_t first,
+		    uint32_t count)
+{
+	assert(count && first + count <= CELL_SECTORS);
+	const uint32_t skipped_bytes = first * SECTOR_BYTES, len_bytes = count * SECTOR_BYTES;
+	const uint64_t offset_bytes = op == PATH_FLUSH ? 0 : cell * CELL_STRIDE + skipped_bytes;
+	void *data = op == PATH_FLUSH ? NULL : (uint8_t *)block + skipped_bytes;
 	run.report->requests++;
 	timer_arm(rt_current(), &p->timer, now_ns() + LOOK_NS);
-	int err = p->nbd ? nbd_io(p, op, offset_bytes, block) : nvme_io(p, op, offset_bytes, block);
+	int err = p->nbd ? nbd_io(p, op, offset_bytes, data, len_bytes)
+			 : nvme_io(p, op, offset_bytes, data, len_bytes);
 	timer_cancel(rt_current(), &p->timer);
 	if (err == OXE_CLOSED && p->stays)
 		disconnection_check(p);

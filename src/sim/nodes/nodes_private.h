@@ -36,6 +36,8 @@
 #define CELL_STRIDE  (32 * KiB)
 #define VOLUME_BYTES (CELLS * CELL_STRIDE)
 #define CELL_WORDS   (CELL_BYTES / sizeof(uint64_t))
+#define SECTOR_BYTES 512u
+#define CELL_SECTORS (CELL_BYTES / SECTOR_BYTES)
 #define CLIENTS	     2u /* of each volume */
 
 enum fault_kind {
@@ -112,6 +114,7 @@ struct period {
 /* A state of a volume: the version of each cell lies between these, and all of them are of one moment of the period. */
 struct versions {
 	uint32_t least[CELLS], most[CELLS];
+	uint64_t found[CELLS]; /* stands for what a read has found there; 0: none has */
 	struct period period;
 };
 
@@ -149,6 +152,7 @@ struct volume {
 	bool had_user_removal; /* the operator has asked for the removal of a replica */
 	bool is_snapshot_busy;
 	bool is_encrypted;
+	uint32_t lba_bytes;
 	struct uuid token;	     /* of the lease that its clients show; nil: none */
 	uint32_t written_generation; /* the latest of a token under which one of them has written */
 	bool awaits_lease;     /* that token may have been revoked, and their host is asking for a new one */
@@ -160,6 +164,7 @@ struct volume {
 	uint32_t last_cell;
 	struct client clients[CLIENTS];
 	struct waitq pausing;
+	struct waitq overwritten; /* woken when a client begins an overwrite */
 	uint64_t hurry_until_ns;
 
 	struct uuid snapshot_id; /* nil: none is sure to exist */
@@ -277,6 +282,9 @@ bool engine_status(const struct machine *m, const struct uuid *volume_id, struct
 
 /* ---- nodes_faults.c ---- */
 
+/* Sets how power cuts tear the writes of a new machine. */
+void fault_tears_set(const struct machine *m);
+/* May suspend, to aim at a write. */
 void fault_inject(void);
 void metastore_outage(const char *what, uint64_t for_ns);
 /* Does nothing if it has a fault already. */
@@ -337,6 +345,9 @@ struct machine *path_target(const struct volume *v);
 bool path_open(struct path *p, struct machine *m, const struct uuid *id, const char *export_name);
 /* One cell. OXE_CLOSED: the outcome is unknown, and the path is closed. */
 int path_io(struct path *p, enum path_op op, uint32_t cell, void *block);
+/* Only these sectors of the cell, and of `block`. */
+int path_sectors_io(struct path *p, enum path_op op, uint32_t cell, void *block, uint32_t first,
+		    uint32_t count);
 void path_close(struct path *p);
 
 /* ---- nodes_clients.c ---- */
@@ -352,6 +363,12 @@ bool snapshot_check(struct volume *v, uint32_t stride);
 
 /* ---- nodes_model.c ---- */
 
+/* Which cell that client of a volume uses next. */
+uint32_t cell_draw(uint32_t client);
+/* Each of its versions has bytes of its own in every sector. */
+bool cell_has_distinct_versions(uint32_t cell);
+/* The sector that the cell's latest version appends to a log block. 0: it changes more. */
+uint32_t cell_appended_sector(const struct volume *v, uint32_t cell);
 void block_fill(uint64_t *block, const struct volume *v, uint32_t cell, uint32_t version);
 /* The version of that cell whose first sector this is. 0: none. */
 uint32_t sector_version(const uint64_t *sector, const struct volume *v, uint32_t cell);

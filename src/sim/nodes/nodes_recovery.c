@@ -3,7 +3,7 @@
  *
  *     every volume gets the replicas that are wanted, only where they are allowed, and status says that all is healthy
  *     every node has the same records
- *     heads and snapshots hold what was written, and the pools pass their check
+ *     heads and snapshots hold what was written, the replicas hold the same bytes, and the pools pass their check
  *     the records have not changed more often than there were reasons, and stop changing: the crash-loop detector
  *     with every volume deleted, nothing is left in a pool or in the metastore
  */
@@ -233,6 +233,48 @@ static const char *data_is_unreadable(void)
 	return NULL;
 }
 
+struct replica_read {
+	const struct volume *v;
+	const struct machine *m;
+	uint8_t (*cells)[CELL_BYTES];
+	int err;
+};
+
+/* In the machine's process, past the primary. Leaves out damaged cells. */
+static void replica_read_main(void *arg)
+{
+	struct replica_read *r = arg;
+	const struct versions *head = &r->v->head;
+	struct vol *vol;
+	r->err =
+		vol_open(list_first(&r->m->node->pools->list, struct node_pool, link)->pool, &r->v->id, &vol);
+	if (r->err)
+		return;
+	for (uint32_t cell = 0; !r->err && cell < CELLS; cell++)
+		if (damage_explains_error(r->v, cell, head->least[cell], head->most[cell], false))
+			memset(r->cells[cell], 0, CELL_BYTES);
+		else
+			r->err = vol_read(vol, r->cells[cell], cell * CELL_STRIDE, CELL_BYTES);
+	vol_close(vol);
+}
+
+static void replicas_compare(const struct volume *v)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t cells[2][CELLS][CELL_BYTES];
+	const struct fact_view view = *facts_view(records(), &v->id);
+	for (uint32_t i = 0; i < view.count; i++) {
+		struct replica_read r = {v, machine_of_pool(&view.pools[i]), cells[i > 0]};
+		rt_call(r.m->rt, replica_read_main, &r);
+		if (r.err)
+			nodes_fail("data: the replica of %s on %s cannot be read in the end: %s", v->name,
+				   r.m->name, err_name(r.err));
+		for (uint32_t cell = 0; i > 0 && cell < CELLS; cell++)
+			if (memcmp(cells[0][cell], cells[1][cell], CELL_BYTES) != 0)
+				nodes_fail("data: the replicas of %s on %s and %s differ in cell %u", v->name,
+					   machine_of_pool(&view.pools[0])->name, r.m->name, cell);
+	}
+}
+
 static void pool_verify(struct machine *m)
 {
 	char target[60];
@@ -296,6 +338,8 @@ void recovery_check(void)
 	changes_check();
 	volumes_for_each (v)
 		decisions_check(v);
+	volumes_for_each (v)
+		replicas_compare(v);
 	machines_for_each (m)
 		pool_verify(m);
 	await(something_is_left);

@@ -196,12 +196,13 @@ static void volume_make(struct volume *v)
 	v->index = (uint32_t)(v - run.volumes);
 	v->id = rt_random_uuid(rt_current());
 	v->size_bytes = VOLUME_BYTES;
+	v->lba_bytes = world_chance(2) ? SECTOR_BYTES : CELL_BYTES;
 	v->wanted = (uint32_t[]){0, 1, 2, 2, 3, 3, 3, 3}[world_chance(8)];
 	snprintf(v->name, sizeof(v->name), "v%u", v->index);
 	snprintf(body, sizeof(body),
 		 "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":%llu,\"block_size_bytes\":%u,\"replicas\":%u,"
 		 "\"encrypted\":%s}",
-		 v->name, uuid_format(&v->id, id), (unsigned long long)v->size_bytes, CELL_BYTES, v->wanted,
+		 v->name, uuid_format(&v->id, id), (unsigned long long)v->size_bytes, v->lba_bytes, v->wanted,
 		 v->is_encrypted ? "true" : "false");
 	struct machine *m = machine_random();
 	v->last_primary = v->birthplace = v->wanted ? NULL : m;
@@ -318,7 +319,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 	sim_net_spare(w.host);
 	sim_net_faults(w.sim)->split_one_in = spec->seed % 8 == 1 ? 4 : 0;
 	machines_for_each (m)
-		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = CELL_BYTES;
+		fault_tears_set(m);
 	fiber_spawn_big(sim_node_rt(w.host), "director", director_main, NULL);
 	if (sim_run(w.sim, &w.is_done, SEED_LIMIT_NS) != SIM_DONE) {
 		snprintf(report->what, sizeof(report->what), "the seed has not ended after an hour");
