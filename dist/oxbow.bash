@@ -59,7 +59,7 @@ _oxbow_options() {
 	"volume why") echo "--help" ;;
 	"volume move") echo "--help --to" ;;
 	"volume unpin") echo "--help" ;;
-	"volume salvage") echo "--help --pool --accept-loss" ;;
+	"volume salvage") echo "--help --pool --accept-loss --force" ;;
 	"volume scrub") echo "--help --cancel --wait --limit" ;;
 	"volume accept-damage") echo "--help --yes" ;;
 	"replica list") echo "--help --pool" ;;

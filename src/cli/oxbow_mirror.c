@@ -67,6 +67,8 @@ int volume_salvage(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "pool", cli->values[OPT_POOL]);
 	js_set_bool(body, "accept_loss", cli->values[OPT_ACCEPT_LOSS]);
+	if (cli->values[OPT_FORCE_SALVAGE]) /* daemons before 0.4.0 refuse the field */
+		js_set_bool(body, "force", true);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/salvage"), body);
 	if (js_path_u64(a.body, "mirror.min_in_sync") > 1)
 		show_warning(cli,
@@ -74,7 +76,9 @@ int volume_salvage(struct cli *cli)
 			     "%s --min-in-sync 1",
 			     cli->args[0]);
 	if (cli->values[OPT_ACCEPT_LOSS])
-		show_done(cli, &a, "volume %s: salvaged from the replica in %s; check the data in it",
+		show_done(cli, &a,
+			  "volume %s: salvaged from the replica in %s; attach it again, and check the data "
+			  "in it",
 			  cli->args[0], cli->values[OPT_POOL]);
 	else
 		show_done(cli, &a,

@@ -241,6 +241,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"take a shared lease: others may write too, but none can take it exclusively"},
 	[OPT_INCOMING] = {"incoming", NULL,
 			  "for a live migration: read now, and take over the lease at the first write"},
+	[OPT_FORCE_SALVAGE] =
+		{"force", NULL,
+		 "salvage although an NVMe host without a lease uses the volume, and may corrupt it"},
 	[OPT_FORCE_LEASE] = {"force", NULL, "take the lease at once, and cut off a holder that is running"},
 	[OPT_HOLDER] = {"node", "NODE", "revoke only this node's lease"},
 	[OPT_WHOLE_CLUSTER] =
@@ -353,7 +356,8 @@ const struct verb verbs[] = {
 	{"volume", "unpin", "VOLUME", "let the primary follow its client again, after 'oxbow volume move'", NULL, 0, 0, 1, 1, volume_unpin},
 
 	{"volume", "salvage", "VOLUME --pool POOL", "recover a replicated volume from one replica when the others are permanently lost",
-	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS), OPTIONS(OPT_POOL), 1, 1, volume_salvage},
+	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced. "
+	 "Leases are revoked, and clients get I/O errors until they attach the volume again.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS, OPT_FORCE_SALVAGE), OPTIONS(OPT_POOL), 1, 1, volume_salvage},
 
 	{"volume", "scrub", "VOLUME...", "verify a volume and its snapshots, and repair damage from other replicas",
 	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub. "

@@ -166,7 +166,7 @@ def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
         wait_until(lambda: not is_in_use(node), "the deletion")
 
 
-def clients_whose_node_was_frozen_during_a_revert_or_a_restore_are_disconnected():
+def clients_whose_node_was_frozen_during_a_revert_or_a_restore_get_errors():
     with volume() as (directory, (primary, _, node)):
         clients = {}
         primary.oxbow("target", "add", "t", f"file://{directory}/target")
@@ -285,7 +285,7 @@ TESTS = [
     a_client_on_each_node_goes_on_through_moves_a_stop_and_a_fail_over,
     a_forwarded_client_has_snapshots_block_status_growth_and_renames,
     a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use,
-    clients_whose_node_was_frozen_during_a_revert_or_a_restore_are_disconnected,
+    clients_whose_node_was_frozen_during_a_revert_or_a_restore_get_errors,
     a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client,
     only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear,
     a_write_that_the_node_repeats_is_not_overtaken_by_its_first_copy,

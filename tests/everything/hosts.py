@@ -201,11 +201,18 @@ class GuestHost(Host):
         with open(f"{self.shared}/guest-attachments.log", "ab") as log:
             subprocess.Popen([f"{self.shared}/oxbow", "-s", self.socket, "attachment", "keep", *self.options], stdout=log, stderr=log)
 
-    def writer_start(self, volume, transport, tag, rest_s):
+    def device_attach(self, volume, transport):
         status, path, errors = self.command(["attach", volume, "--exclusive", "--by", transport, *self.options])
         expect(status == 0, f"attach {volume} by {transport}: {errors}")
-        self.writers[volume] = Writer(Device(path.strip()), tag, rest_s)
+        return Device(path.strip())
+
+    def writer_start(self, volume, transport, tag, rest_s):
+        self.writers[volume] = Writer(self.device_attach(volume, transport), tag, rest_s)
         self.writers[volume].start()
+
+    def writer_renew(self, volume, transport):
+        self.command(["attachment", "reap", *self.options])
+        self.writers[volume].disk_renew = lambda: self.device_attach(volume, transport)
 
     def writer_report(self, volume):
         return self.writers[volume].report()

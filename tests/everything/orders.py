@@ -166,6 +166,19 @@ def is_only_one_offline(volume, server):
     return [replica["node"] for replica in volume["status"]["replicas"] if replica["state"] != "in-sync"] == [server.name]
 
 
+def salvage(world, volume_id, command):
+    """It cuts the volume's writer off, which then attaches it again."""
+    volume = next((volume for volume in world.volumes if volume.id == volume_id), None)
+    if volume:
+        world.excuses.add((volume.name, "*", "EIO"))
+    if world.attempt(command)[0] != 0 or not volume:
+        return
+    if volume.writer:
+        volume.writer.disk_renew = lambda: Nbd(volume.host.uri(volume.id))
+    else:
+        world.guest.writer_renew(volume.name, volume.transport)
+
+
 def replace_a_lost_node(world, _, server):
     """If the other two replicas lost power too, only the lost one could have shown that they lack nothing. Then it takes a salvage."""
     def is_forgotten():
@@ -174,7 +187,7 @@ def replace_a_lost_node(world, _, server):
             for volume in world.get("volume", "list")["volumes"]:
                 advised = volume["status"]["command"].split()[1:]
                 if advised[:2] == ["volume", "salvage"] and is_only_one_offline(volume, server):
-                    world.attempt(advised)
+                    salvage(world, volume["id"], advised)
         return status == 0 or f'node "{server.name}" does not exist' in errors
     world.wait(is_forgotten, f"removal of {server.name}")
     if len(world.servers) < 3:

@@ -117,6 +117,7 @@ class Writer(threading.Thread):
         self.errors, self.unsure_ranges, self.failure, self.longest_s = [], [], "", 0.0
         self.is_wanted = True  # else it ends after its next flush
         self.is_abandoned = self.may_have_lost_cache = False
+        self.disk_renew = None  # after a salvage: called at the next error, for another disk
         self.lock = threading.Lock()
 
     def report(self):
@@ -171,6 +172,9 @@ class Writer(threading.Thread):
                         self.errors.append([request, errno.errorcode.get(why.errno, "none"), str(why)])
                         if request == "flush" and why.errno != errno.ENOTCONN:
                             self.may_have_lost_cache = True
+                if failed and self.disk_renew:
+                    self.disk.close()
+                    self.disk, self.disk_renew = self.disk_renew(), None
                 time.sleep(RETRY_S if failed else self.rest_s)
             self.disk.close()
         except Broken as why:

@@ -22,6 +22,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 from attach import attach_kernel_test as attach_kernel  # noqa: E402
 from cluster import field_kernel_test as field_kernel  # noqa: E402
+from cluster import salvage_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_test import call, mounted  # noqa: E402
@@ -408,6 +409,38 @@ def a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_o
             host.detach(link)
 
 
+def devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it():
+    for options, daemon_is_dead in ((("--by", "ublk"), False), (("--by", "ublk"), True), (("--by", "nvme", "--shared"), False),
+                                    (("--by", "nvme"), False)):
+        with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+            _, older, node = nodes
+            volume_make(nodes[0], "p0,p1", size_bytes=8 * MIB)
+            wait_until(lambda node=node: state_at(node) == "live", "the volume in the eyes of the host's node")
+            host = attach_kernel.GuestHost(directory, node.socket)
+            link = host.attach("db", *options)["link"]
+            device = os.open(link, os.O_WRONLY | os.O_DIRECT)
+            salvage_test.lose_the_newer_replica(nodes, older)
+            write = subprocess.Popen(["dd", "if=/dev/urandom", "bs=4096", "count=1", "status=none"], stdout=device)
+            os.close(device)
+            if daemon_is_dead:
+                node.kill()
+            if options[-1] == "nvme":
+                salvage_test.expect_held_up(older)
+                host.detach(link, "--force")
+            wait_until(lambda older=older: salvage_test.salvage(older, "--accept-loss").returncode == 0, "a salvage", 60, 1)
+            if daemon_is_dead:
+                node.start()
+            if "--shared" in options:
+                wait_until(lambda older=older: "lease on the volume was revoked" in older.log_text(), "refusal of the host", 60, 0.2)
+                host.oxbow("attachment", "reap")  # else the write waits for the path to the dead node
+            expect(write.wait(60) != 0, f"the write succeeded with {options}")
+            salvage_test.expect_old(older)
+            host.detach("db", "--force")
+            link = host.attach("db", *options)["link"]
+            expect(dd("if=/dev/zero", f"of={link}", "oflag=direct").wait(60) == 0, f"a new device fails with {options}")
+            host.detach(link)
+
+
 def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause():
     """The host and its daemon are on node 1, which is never the one that fails."""
     with load_on_a_volume_of_three_nodes(attached, GENTLE) as (nodes, nqn, pulse):
@@ -431,6 +464,7 @@ TESTS = [
     an_attached_snapshot_follows_the_primary_and_keeps_the_access_list,
     ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_their_daemon,
     a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_or_dead,
+    devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it,
     a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause,
     a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system,
     a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping,

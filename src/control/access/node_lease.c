@@ -171,6 +171,25 @@ int lease_held_check(struct node *n, const struct uuid *volume_id, const char *n
 	return 0;
 }
 
+int node_lease_attached_check(struct node *n, const struct uuid *volume_id, const char *name,
+			      struct node_why *why)
+{
+	char holder[HOLDER_NAME_SIZE];
+	if (!lease_is_served_here(n, volume_id))
+		return 0;
+	const struct lease *l = node_lease(n, volume_id);
+	lease_for_each (i, l) {
+		const struct lease_holder *h = lease_host(l, i);
+		if (uuid_is_nil(&h->claim) || lease_is_nodes_own(h))
+			continue;
+		why_set(why, OXE_BUSY, "%s is in use: %s has it attached, and may reconnect", name,
+			holder_name(n, h, holder));
+		why_hint(why, "detach it there, or cut that host off: oxbow lease revoke %s", name);
+		return OXE_BUSY;
+	}
+	return 0;
+}
+
 /* ---- granting ----------------------------------------------------------------------------------------------------------- */
 
 static void changes_log(const struct node *n, const struct uuid *volume_id, const char *name,
@@ -552,6 +571,30 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 	return err;
 }
 
+static int release_store(struct node *n, const struct uuid *volume_id, enum lease_end how,
+			 const struct uuid *id, struct node_why *why)
+{
+	fmutex_lock(&n->access->leases.changing);
+	int err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+		err = release_once(n, volume_id, how, id, why);
+	fmutex_unlock(&n->access->leases.changing);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+int node_lease_revoke_all(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	return release_store(n, volume_id, LEASE_REVOKED, &(struct uuid){0}, why);
+}
+
+bool node_lease_can_fence(struct node *n, const struct uuid *volume_id, const char *hostnqn)
+{
+	struct uuid token;
+	lease_token_split(hostnqn, &token);
+	/* A restored metastore cannot revoke a later token. */
+	return !uuid_is_nil(&token) && lease_token_generation(&token) <= node_lease(n, volume_id)->generation;
+}
+
 int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_end how, const char *ref,
 		       struct node_why *why)
 {
@@ -564,13 +607,9 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 	if (err)
 		return err;
 
-	fmutex_lock(&n->access->leases.changing);
-	err = OXE_DIFFERS;
-	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
-		err = release_once(n, volume_id, how, &id, why);
-	fmutex_unlock(&n->access->leases.changing);
+	err = release_store(n, volume_id, how, &id, why);
 	if (err || how != LEASE_REVOKED)
-		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+		return err;
 
 	/* A primary that is down or cut off is fenced before its successor admits anybody (V3). */
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);

@@ -210,6 +210,16 @@ static uint32_t path_replication_connections(void *ctx)
 	return bounds_replica_connections(&n->meta->facts, &n->id);
 }
 
+static void path_host_waits(void *ctx, const struct uuid *volume_id, const char *hostnqn, const char *peer)
+{
+	struct node *n = ctx;
+	struct mirrored *v = mirrored_find(n, volume_id);
+	if (!v || node_lease_can_fence(n, volume_id, hostnqn))
+		return;
+	v->unleased_host.waited_ns = rt_now_ns(n->options.rt);
+	snprintf(v->unleased_host.peer, sizeof(v->unleased_host.peer), "%s", peer);
+}
+
 struct nvmf_paths node_nvme_paths(struct node *n)
 {
 	return (struct nvmf_paths){.ctx = n,
@@ -219,6 +229,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .volumes_walk = path_volumes_walk,
 				   .addresses_walk = path_addresses_walk,
 				   .replication_connections = path_replication_connections,
+				   .host_waits = path_host_waits,
 				   .note_get = path_note_get};
 }
 

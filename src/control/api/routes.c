@@ -450,7 +450,7 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/volumes/{volume}/scrub", volume_scrub_delete, API_OPERATE, ANY_NODE, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/accept-damage", volume_accept_damage_post, API_ADMIN, ANY_NODE, .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/salvage", volume_salvage_post, API_ADMIN,
-	 .body = {{"pool", FIELD_REF, true}, {"accept_loss", FIELD_BOOL, false}}, .statuses = "200 404 409"},
+	 .body = {{"pool", FIELD_REF, true}, {"accept_loss", FIELD_BOOL, false}, {"force", FIELD_BOOL, false}}, .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/move", volume_move_post, API_OPERATE, .body = {{"node", FIELD_REF, true}, {"pin", FIELD_BOOL, false}},
 	 .statuses = "200 404 409"},
 	{"DELETE", "/v1/volumes/{volume}/pin", volume_pin_delete, API_OPERATE, .statuses = "200 404"},

@@ -4,6 +4,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_restore.h"
+#include "control/api/salvage_hosts.h"
 #include "control/cluster/cluster.h"
 #include "control/record/labels.h"
 #include "control/record/limits.h"
@@ -348,8 +349,11 @@ int volume_pin_delete(struct call *c)
 int volume_salvage_post(struct call *c)
 {
 	struct node_volume v;
-	int err = node_volume_salvage(c->api->node, param(c, 0), arg_text(c, "pool"),
-				      arg_bool(c, "accept_loss"), &v, &c->why);
+	const struct salvage_request request = {.pool_ref = arg_text(c, "pool"),
+						.accept_loss = arg_bool(c, "accept_loss"),
+						.hosts_fence = salvage_hosts_fence,
+						.ctx = c};
+	int err = node_volume_salvage(c->api->node, param(c, 0), &request, &v, &c->why);
 	return volume_result(c, err, &v);
 }
 

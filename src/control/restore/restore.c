@@ -138,6 +138,8 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 		return OXE_BUSY;
 	}
 	int err = attached_check(r->node, &io->id, io->name, why);
+	if (!err)
+		err = node_lease_attached_check(r->node, &io->id, io->name, why);
 	if (!err && uuid_is_nil(&io->pool_id) && !volume_io_is_marked(io))
 		err = volume_io_versions_check(r->node, why);
 	/* Without the metastore the volume would be closed, and get no job. */
@@ -808,6 +810,9 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return 0;
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
+	/* An open volume is refused below, unless the request is a repeat. */
+	if (!err && !engines_is_open(node_engines(r->node), &v.id))
+		err = node_lease_attached_check(r->node, &v.id, v.name, why);
 	if (err)
 		return err;
 	bool needs_more =

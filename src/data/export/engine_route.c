@@ -446,16 +446,15 @@ const struct engine_content *engine_content(const struct engine *e)
 	return &e->content;
 }
 
-/* A primary that has lost sight of this node lets the volume be reverted or restored. The client's caches would not fit it any more. */
-static bool was_replaced(const struct engine_route *r, const struct engine_content *now)
+/* The client's caches do not fit a volume that was salvaged, or reverted or restored while its primary had lost sight of this node. `err` is that
+ * of path_open: there is no grant while a restore is under way. */
+static bool is_outdated(const struct engine_route *r, int err, const struct engine_grant *grant)
 {
-	if (!r->was_served || !engine_content_was_replaced(&r->handle->content, now))
+	const struct engine_content *first = &r->handle->content;
+	if (!r->was_served || !uuid_equal(&r->wanted.id, &r->wanted.volume_id))
 		return false;
-	LOG_WARN("volume.client_outdated",
-		 "disconnecting a client, because its volume was reverted or restored while the primary "
-		 "could not reach it",
-		 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume));
-	return true;
+	return err ? err == OXE_BUSY && r->primary.replaced_ns > first->replaced_ns
+		   : engine_content_was_replaced(first, &grant->content);
 }
 
 static void path_main(void *arg)
@@ -467,10 +466,15 @@ static void path_main(void *arg)
 	bool was_steady = false;
 
 	int err = path_open(p, &grant);
-	if (!err && was_replaced(r, &grant.content))
-		err = OXE_BUSY;
-	if (!err)
+	if (is_outdated(r, err, &grant)) {
+		LOG_WARN("volume.client_outdated",
+			 "a client gets I/O errors from now on, because its volume was salvaged, reverted or "
+			 "restored",
+			 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume));
+		route_revoke(r, ENGINE_OUTDATED);
+	} else if (!err) {
 		path_take_over(p, &grant);
+	}
 	if (r->current == p) {
 		const uint64_t began_ns = rt_now_ns(control);
 		path_watch(p);

@@ -36,7 +36,9 @@ OX_CHECKED int engine_connect(struct engines *set, const struct engine_ref *ref,
 /* Tells the lease policy of a route that uses the node's own lease: ENGINE_USE_BEGINS before its first request, one of the others after its last.
  * Does nothing for other routes. Suspends. */
 void engine_use_note(struct engine *e, enum engine_use use);
-/* The lease's refusal, with which every request fails; 0: there is none. Also of an ordinary handle. */
+/* A route's refusal once its volume was reverted, restored or salvaged under it. Its client is told as of a revocation. */
+#define ENGINE_OUTDATED OXE_DIFFERS
+/* That or the lease's refusal, with which every request fails; 0: there is none. Also of an ordinary handle. */
 int engine_refusal(const struct engine *e);
 /* Why the route has had no primary for a second or more, or has failed to get its first; NULL: nothing is wrong. Valid until the caller suspends. */
 const char *engine_trouble(const struct engine *e);
@@ -140,8 +142,9 @@ struct engine_remote {
 struct engine_primary {
 	struct uuid node_id, this_node_id;
 	char volume[POOL_NAME_MAX + 1], node[2 * (POOL_NAME_MAX + 1)]; /* their names */
-	uint64_t news;	      /* changes with the records of the volume, its lease and that node */
-	uint64_t replaced_ns; /* grows before a restore or the like writes to the volume; 0: not known */
+	uint64_t news; /* changes with the records of the volume, its lease and that node */
+	uint64_t
+		replaced_ns; /* grows before a restore, a salvage or the like changes the volume; 0: not known */
 };
 
 /* What the metastore says of replicated volumes. */

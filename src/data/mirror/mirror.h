@@ -233,6 +233,9 @@ void mirror_fill_limit(struct mirror *m, uint64_t bytes_per_s);
  * no moment's content. OXE_NOENT: it is no copy, or there is nothing in it. Waits until those that are silent have been so for their
  * grace, and while the store of views is away. */
 OX_CHECKED int mirror_salvage(struct mirror *m, const struct uuid *pool_id);
+/* V9: the same, and whatever the result, the engine ends as a fenced one before it serves again. So the requests that wait in it, which were meant
+ * for the lost data, fail without reaching the salvaged replica. */
+OX_CHECKED int mirror_salvage_and_stop(struct mirror *m, const struct uuid *pool_id);
 struct mirror_loss {
 	enum view_role role;   /* a MEMBER lacks at most what was not flushed; others all since they left */
 	uint64_t epoch_before; /* under which it was opened before this engine's */

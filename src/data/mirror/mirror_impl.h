@@ -179,6 +179,7 @@ struct order {
 	struct list link;
 	enum order_kind kind;
 	bool has_begun;	      /* SNAPSHOT: some copies have it, and not all in the view */
+	bool stops_engine;    /* SALVAGE: whatever its result */
 	uint32_t members_min; /* FORGET: how many must stay */
 	const struct uuid *id, *head_id;
 	const char *name;

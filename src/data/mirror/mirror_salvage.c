@@ -37,6 +37,8 @@ static void order_end(struct mirror *m, int result)
 		list_del(&o->link);
 		o->result = result;
 		o->is_done = true;
+		if (o->stops_engine) /* the plan has not opened the gate while the order stood */
+			mirror_fenced(m, NULL);
 		break;
 	}
 	mirror_kick(m);
@@ -163,6 +165,13 @@ int mirror_salvage(struct mirror *m, const struct uuid *pool_id)
 {
 	RT_VISIT(m->rt);
 	struct order o = {.kind = ORDER_SALVAGE, .id = pool_id};
+	return mirror_order_give(m, &o);
+}
+
+int mirror_salvage_and_stop(struct mirror *m, const struct uuid *pool_id)
+{
+	RT_VISIT(m->rt);
+	struct order o = {.kind = ORDER_SALVAGE, .id = pool_id, .stops_engine = true};
 	return mirror_order_give(m, &o);
 }
 

@@ -633,7 +633,8 @@ static unsigned record_reap(struct attach *a, struct attach_record *r, told_fn t
 	}
 	if (*r->lease_token &&
 	    a->leases->is_revoked(a, r)) { /* taking the volume back is a person's decision */
-		told(a, r, "left unchanged",
+		const bool is_disconnected = nvme_revoked_disconnect(a, r);
+		told(a, r, is_disconnected ? "disconnected" : "left unchanged",
 		     attach_why(a, OXE_BUSY, "", "its lease was revoked: detach it, or attach it again"));
 		return 0;
 	}
@@ -679,8 +680,7 @@ static void paths_update_one(struct attach *a, const struct uuid *id)
 		return;
 	bool is_due = attach_load(a, id, &r) == 0 && r.by == ATTACH_BY_NVME && r.phase == ATTACH_MADE &&
 		      look(a, &r, &d) == 0 && strcmp(d.path, r.device) == 0;
-	/* A revoked lease is not asked about: only the primary knows, and it refuses the host on a new path too. */
-	if (is_due && made_keep(a, &r))
+	if (is_due && !nvme_revoked_disconnect(a, &r) && made_keep(a, &r))
 		attach_note(a, "%s", a->why);
 	close(lock);
 }

@@ -102,5 +102,8 @@ struct deadline {
 struct deadline deadline_in(unsigned timeout_ms);
 /* Sleeps a moment between two looks; false when the time is over. */
 bool deadline_wait(const struct deadline *d);
+/* If a path is down and the lease is revoked, removes all paths, so that queued I/O fails: a dead node never tells the host, and the kernel would
+ * wait for it. True if it did. */
+bool nvme_revoked_disconnect(struct attach *a, const struct attach_record *r);
 
 #endif

@@ -438,6 +438,22 @@ static void connections_settle(struct attach *a, const struct attach_record *r,
 	}
 }
 
+bool nvme_revoked_disconnect(struct attach *a, const struct attach_record *r)
+{
+	struct nvme_found f;
+	bool is_any_down = false;
+	if (r->by != ATTACH_BY_NVME || !*r->lease_token)
+		return false;
+	nvme_find(a, &r->id, &f);
+	for (unsigned i = 0; i < f.controller_count; i++)
+		is_any_down |= !f.is_live[i];
+	if (!is_any_down || !a->leases->is_revoked(a, r))
+		return false;
+	for (unsigned i = 0; i < f.controller_count; i++)
+		attribute_write(a, f.controllers[i], "delete_controller", "1");
+	return true;
+}
+
 static int connect_all(struct attach *a, struct attach_record *r)
 {
 	struct nvme_found f;

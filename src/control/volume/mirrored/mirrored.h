@@ -89,9 +89,16 @@ OX_CHECKED int node_volume_move(struct node *n, const char *ref, const char *nod
 /* 0 also if it is not pinned. */
 OX_CHECKED int node_volume_unpin(struct node *n, const char *ref, struct node_volume *out,
 				 struct node_why *why);
+struct salvage_request {
+	const char *pool_ref;
+	bool accept_loss;
+	/* Keeps out the hosts that would reconnect by themselves, or refuses the salvage. Called before anything has changed. Suspends. */
+	int (*hosts_fence)(void *ctx, const struct uuid *volume_id, const char *name);
+	void *ctx;
+};
 /* V9: go on with the copy in that pool alone, whatever other members that never return may have. Without accept_loss nothing is done: OXE_BUSY,
  * and `why` says what would be lost. Refused as mirror_salvage has it. 0: it is salvaged, and serves or is about to. */
-OX_CHECKED int node_volume_salvage(struct node *n, const char *ref, const char *pool_ref, bool accept_loss,
+OX_CHECKED int node_volume_salvage(struct node *n, const char *ref, const struct salvage_request *request,
 				   struct node_volume *out, struct node_why *why);
 /* For what only the home of a mirrored volume knows: OXE_NOTREADY, and `why` says who that is. Does not suspend. */
 OX_CHECKED int node_volume_is_elsewhere(struct node *n, const struct node_volume *v, struct node_why *why);
@@ -145,7 +152,11 @@ struct mirrored {
 	bool had_engine;      /* somewhere, before the present one */
 	bool is_stopping;     /* its engine takes no more requests, and those under way have not ended */
 	bool was_fenced;      /* its last engine, and no other has started yet */
-	bool has_tried_regrowth; /* with this engine */
+	bool has_tried_regrowth;    /* with this engine */
+	struct {		    /* the last NVMe host without a lease that waited here to connect */
+		uint64_t waited_ns; /* 0: none has */
+		char peer[64];
+	} unleased_host;
 	bool is_poked;
 	bool has_reviewer;	     /* a fiber is about to review the suspects in the keeper's place */
 	bool was_incomplete;	     /* by its engine, at the last step */

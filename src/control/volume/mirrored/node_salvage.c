@@ -2,6 +2,12 @@
  * node_salvage.c: a mirrored volume that waits for members which never return goes on with one copy, because a person says so (V9).
  *
  * Said without accepting the loss, nothing is done but telling what it would be: what the engine knows of that copy, and no more.
+ *
+ * Its clients have the lost writes in their caches, so none may go on. They are cut off first, so that a crash in between leaves none:
+ *
+ *     hosts that reconnect by themselves    by the request's `hosts_fence`
+ *     NBD and ublk clients, on any node     by the record's `replaced_wall_ns`, which their routes compare at the next engine
+ *     requests that wait in this engine     it ends with the salvage
  */
 #include "control/volume/mirrored/mirrored.h"
 #include "control/record/pool_ref.h"
@@ -12,6 +18,7 @@
 #include <inttypes.h>
 
 #define SERVE_WAIT_NS (15 * NS_PER_S)
+#define OPEN_WAIT_NS  (5 * NS_PER_S) /* for a replica that has just not been asked yet */
 #define LOOK_NS	      (20 * NS_PER_MS)
 
 /* ---- which engine, which copy ----------------------------------------------------------------------------------------- */
@@ -174,26 +181,68 @@ void mirrored_regrowth_begin(struct mirrored *v)
 	fiber_spawn(v->node->options.rt, "mirrored.salvaged", serve_wait_main, v);
 }
 
-static int salvage(struct mirrored *v, const char *pool_ref, bool accept_loss, struct node_why *why)
+static int loss_look(struct mirrored *v, const struct uuid *pool_id, uint64_t wait_ns,
+		     struct mirror_loss *loss)
 {
+	struct rt *rt = v->node->options.rt;
+	for (const uint64_t until_ns = rt_now_ns(rt) + wait_ns; v->mirror; fiber_sleep(LOOK_NS)) {
+		int err = mirror_salvage_look(v->mirror, pool_id, loss);
+		if (err != OXE_NOTREADY || rt_now_ns(rt) >= until_ns)
+			return err;
+		mirror_wake(v->mirror);
+	}
+	return OXE_SHUTDOWN;
+}
+
+static int edit_replaced(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	(void)why;
+	f->replaced_wall_ns = u64_max(f->replaced_wall_ns + 1, *(const uint64_t *)arg);
+	return 0;
+}
+
+static int routes_outdate(struct mirrored *v, struct node_why *why)
+{
+	struct node *n = v->node;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+	const uint64_t before_ns = f ? f->replaced_wall_ns : 0, wall_ns = rt_wall_ns(n->options.rt);
+	int err = mirrored_record_edit(n, &v->id, edit_replaced, &wall_ns, why);
+	if (err)
+		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+	/* Routes are told what this node has read back. */
+	f = facts_volume(&n->meta->facts, &v->id);
+	return f && f->replaced_wall_ns > before_ns ? 0 : node_meta_away(n, why);
+}
+
+static int salvage(struct mirrored *v, const struct salvage_request *request, struct node_why *why)
+{
+	const char *pool_ref = request->pool_ref;
 	struct uuid pool_id;
 	struct mirror_loss loss;
 	int err = copy_named(v->node, v, pool_ref, &pool_id, why);
 	if (err)
 		return err;
-	err = mirror_salvage_look(v->mirror, &pool_id, &loss);
-	if (!err && !accept_loss && !loss.is_alone)
-		return loss_tell(v, pool_ref, &loss, why);
-	if (!err || (err == OXE_NOTREADY && accept_loss)) /* it may have just not been asked yet */
-		err = mirror_salvage(v->mirror, &pool_id);
+	err = loss_look(v, &pool_id, request->accept_loss ? OPEN_WAIT_NS : 0, &loss);
 	if (err)
 		return refusal_tell(v, pool_ref, err, why);
+	if (!loss.is_alone) {
+		if (!request->accept_loss)
+			return loss_tell(v, pool_ref, &loss, why);
+		err = request->hosts_fence(request->ctx, &v->id, v->name);
+		if (!err)
+			err = routes_outdate(v, why);
+		if (err)
+			return err;
+		err = v->mirror ? mirror_salvage_and_stop(v->mirror, &pool_id) : OXE_SHUTDOWN;
+		if (err)
+			return refusal_tell(v, pool_ref, err, why);
+	}
 	if (!serve_wait(v, rt_now_ns(v->node->options.rt) + SERVE_WAIT_NS))
 		mirrored_regrowth_begin(v);
 	return 0;
 }
 
-int node_volume_salvage(struct node *n, const char *ref, const char *pool_ref, bool accept_loss,
+int node_volume_salvage(struct node *n, const char *ref, const struct salvage_request *request,
 			struct node_volume *out, struct node_why *why)
 {
 	const struct fact_volume *f = mirrored_by_ref(n, ref);
@@ -202,6 +251,6 @@ int node_volume_salvage(struct node *n, const char *ref, const char *pool_ref, b
 		return no_engine(n, ref, why);
 	struct uuid id = v->id;
 	v->users++;
-	int err = mirrored_engine_leave(v, salvage(v, pool_ref, accept_loss, why));
+	int err = mirrored_engine_leave(v, salvage(v, request, why));
 	return err ? err : mirrored_get(n, &id, out, why);
 }

@@ -166,6 +166,10 @@ static bool may_wait(const struct nbd_conn *c)
 
 static void lease_revoked(void *ctx)
 {
+	const struct nbd_conn *c = ctx;
+	/* If it were disconnected, QEMU would come back as a new client, and repeat its writes. */
+	if (c->engine && engine_refusal(c->engine) == ENGINE_OUTDATED)
+		return;
 	nbd_drop(ctx, "write access to the volume was revoked");
 	nbd_conn_break(ctx);
 }

@@ -342,15 +342,26 @@ static uint16_t open_subsystem(struct nvmf_conn *c, const struct nvme_connect_da
 	return 0;
 }
 
+static void host_wait_tell(const struct nvmf_conn *c, const char *subnqn, const char *hostnqn)
+{
+	const struct nvmf_paths *paths = &c->server->paths;
+	struct uuid id;
+	if (paths->host_waits && nvme_nqn_to_volume(subnqn, &id) == 0)
+		paths->host_waits(paths->ctx, &id, hostnqn, rt_conn_peer(c->link.conn));
+}
+
 /* A mirror that no copy has answered yet may serve in a moment: a host's first attempt then succeeds. Else the host is told to try
  * again. */
-static uint16_t wait_until_served(struct nvmf_conn *c, struct engine *e, uint64_t until_ns)
+static uint16_t wait_until_served(struct nvmf_conn *c, const struct nvme_connect_data *data, struct engine *e,
+				  uint64_t until_ns)
 {
 	struct rt *rt = c->server->rt;
 	int err;
-	do
+	do {
 		err = engine_wait(e, u64_min(until_ns, rt_now_ns(rt) + WAIT_STEP_NS));
-	while (err == OXE_TIMEOUT && !c->is_broken && rt_now_ns(rt) < until_ns);
+		if (err)
+			host_wait_tell(c, data->subnqn, data->hostnqn);
+	} while (err == OXE_TIMEOUT && !c->is_broken && rt_now_ns(rt) < until_ns);
 	return err ? NVME_STATUS_CONNECT_BUSY : 0;
 }
 
@@ -410,7 +421,7 @@ uint16_t nvmf_controller_new(struct nvmf_conn *c, const struct nvme_connect *sqe
 	uint16_t status = open_subsystem(c, data, &subject, result);
 	bool is_foreign = nvmf_foreign_knows(c->server, data->subnqn);
 	if (status == 0 && subject.engine)
-		status = wait_until_served(c, subject.engine, until_ns);
+		status = wait_until_served(c, data, subject.engine, until_ns);
 	if (status == 0 && !(is_foreign ? nvmf_foreign_end_older(c, data, until_ns)
 					: wait_for_departures(c, data, until_ns)))
 		status = NVME_STATUS_CONNECT_BUSY;

@@ -32,6 +32,8 @@ struct nvmf_paths {
 	void (*addresses_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *address), void *fn_ctx);
 	/* How many connections this node's replicas need once all are connected. May be NULL. */
 	uint32_t (*replication_connections)(void *ctx);
+	/* This host's Connect waits for an unavailable volume, so it has no controller. Called again while that lasts. May be NULL. */
+	void (*host_waits)(void *ctx, const struct uuid *volume_id, const char *hostnqn, const char *peer);
 	/* As engine_note_get, of a volume that is served elsewhere. */
 	int (*note_get)(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			uint32_t *len_bytes);

@@ -221,13 +221,15 @@ static int engine_wait_until_served(struct attachment *a, struct engine *e)
 
 #define REFUSED_MESSAGE "the volume's lease refuses this device: see 'oxbow lease show'"
 #define OUTDATED_MESSAGE                                                                                     \
-	"the volume was reverted or restored under this device: unmount it, then detach and attach it"
+	"the volume was salvaged, reverted or restored under this device: unmount it, then detach and "      \
+	"attach it"
 
 static void lease_revoked(void *ctx)
 {
 	struct attachment *a = ctx;
-	a->refusal = REFUSED_MESSAGE;
-	state_say(a, a->info.state, REFUSED_MESSAGE);
+	const struct engine *e = a->device.engine;
+	a->refusal = e && engine_refusal(e) == ENGINE_OUTDATED ? OUTDATED_MESSAGE : REFUSED_MESSAGE;
+	state_say(a, a->info.state, a->refusal);
 }
 
 static void engine_lost(void *ctx)
