@@ -107,7 +107,7 @@ refuse_calls = executable('refuse_calls', 'verify/refuse_calls.c', include_direc
 test('host_threads', refuse_calls, args: ['io_uring_setup=EPERM', 'io_setup=EAGAIN', host_test, 'request'], suite: 'unit', timeout: 120)
 
 # What the copies of a mirrored volume hold, side by side.
-executable('copy_print', 'verify/copy_print.c', dependencies: [store_dep, host_dep])
+executable('copy_print', 'verify/copy_print.c', dependencies: [store_dep, host_dep, crypto_dep])
 
 # So that a guest runs on any processor (tests/guest.py). Loaded into a program that knows nothing of sanitizers.
 shared_module('xstate', 'uml/xstate.c', override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lundef=true'])

@@ -3,12 +3,15 @@
  *
  *     copy_print POOL_FILE VOLUME_UUID
  *
- * A line for the head, and one for each layer that a user named, the oldest first: its name, size, and CRC32C. The volume is not there: "absent".
+ * A line for the head, and one for each layer that a user named, the oldest first: its name, size, and SHA-256. The volume is not there: "absent".
+ * The hash covers each MiB that is not all zeroes, and its offset, so that empty space costs little.
  */
-#include "base/crc32c.h"
+#include "base/bytes.h"
 #include "data/store/pool.h"
 #include "host/host.h"
 
+#include <openssl/evp.h>
+#include <openssl/sha.h>
 #include <stdio.h>
 
 #define PIECE_BYTES (1 * MiB)
@@ -20,22 +23,35 @@ static int status = 1;
 static int print_one(struct pool *pool, const struct uuid *id, const char *name)
 {
 	struct vol *vol;
-	uint32_t crc = 0;
+	uint8_t digest[SHA256_DIGEST_LENGTH];
 	uint8_t *data = aligned_alloc(RT_IO_ALIGN, PIECE_BYTES);
 	int err = vol_open(pool, id, &vol);
 	if (err)
 		return err;
+	EVP_MD_CTX *hash = EVP_MD_CTX_new();
+	if (!hash || !EVP_DigestInit(hash, EVP_sha256()))
+		err = OXE_NOMEM;
 	uint64_t size_bytes = vol_info(vol)->size_bytes;
 	for (uint64_t at = 0; !err && at < size_bytes; at += PIECE_BYTES) {
 		uint64_t len_bytes = u64_min(PIECE_BYTES, size_bytes - at);
 		err = vol_read(vol, data, at, len_bytes);
-		crc = crc32c(crc, data, len_bytes);
+		if (err || bytes_are_zero(data, len_bytes))
+			continue;
+		if (!EVP_DigestUpdate(hash, &at, sizeof(at)) || !EVP_DigestUpdate(hash, data, len_bytes))
+			err = OXE_NOMEM;
 	}
+	if (!err && !EVP_DigestFinal(hash, digest, NULL))
+		err = OXE_NOMEM;
+	EVP_MD_CTX_free(hash);
 	vol_close(vol);
 	free(data);
-	if (!err)
-		printf("%s %llu %08x\n", name, (unsigned long long)size_bytes, crc);
-	return err;
+	if (err)
+		return err;
+	printf("%s %llu ", name, (unsigned long long)size_bytes);
+	for (size_t i = 0; i < sizeof(digest); i++)
+		printf("%02x", digest[i]);
+	putchar('\n');
+	return 0;
 }
 
 struct layers {
