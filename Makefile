@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -127,6 +127,11 @@ soak: deps          ## kill the daemon SOAK_KILLS (1000) times under verified lo
 	@scripts/build release
 	@tests/daemon/kill_test.py --kills $(SOAK_KILLS)
 	@OXBOW_KILLS=$(SOAK_KILLS) tests/cluster/field_test.py all_killed
+
+FAULTS ?= 50
+applications: deps  ## run PostgreSQL and SQLite through FAULTS (50) kills, restarts and power cuts; SEED: repeat a run; DAEMON: another oxbowd; needs root
+	@scripts/build release cmd/oxbowd cmd/oxbow tests/copy_print
+	@$(if $(DAEMON),OXBOW_DAEMON=$(abspath $(DAEMON))) tests/applications/run --faults $(FAULTS) $(if $(SEED),--seed $(SEED))
 
 FOR ?= 10m
 stability: deps     ## run a cluster with every feature in use, under two faults at a time, for FOR (10m); SEED: repeat a run; needs root

@@ -67,6 +67,24 @@ def refusal(call, *arguments, **more):
     raise Broken(f"{call.__name__}{arguments} was not refused: {answer}")
 
 
+@contextlib.contextmanager
+def failing(words):
+    try:
+        yield
+    except Broken as why:
+        expect(words in str(why), f"it failed, but not for {words}: {why}")
+        print(f"    caught: {str(why).splitlines()[0][:150]}", flush=True)
+        return
+    raise Broken(f"the check passed in spite of {words}")
+
+
+def run(*command, **options):
+    """It must succeed. Returns its output."""
+    done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    expect(done.returncode == 0, f"{' '.join(command)}: status {done.returncode}: {(done.stdout[-2000:] + done.stderr).strip()}")
+    return done.stdout.strip()
+
+
 def skip(reason):
     """End this part as skipped (tests/run)."""
     print(reason)

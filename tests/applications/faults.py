@@ -1,0 +1,107 @@
+"""The faults under the databases. Each begins while they commit, and ends with all daemons running. It returns what it did."""
+import clusters
+import harness
+from applications import rig
+from harness import wait_until
+from namespaces import SHM_LOSSES
+
+
+def others(nodes, node):
+    return [other for other in nodes if other is not node]
+
+
+def database_draw(rng, client):
+    """Its name. PostgreSQL comes as often as the two SQLite databases together."""
+    return rng.choices(client.databases, weights=(2, 1, 1))[0].name
+
+
+def stall_in_a_commit(rng, victims, client):
+    """Returns the database's name."""
+    name = database_draw(rng, client)
+    for node in victims:
+        node.disk.stall_at(sectors=3, mark=name)
+    wait_until(lambda: any(node.disk.has_stalled() for node in victims), f"write of {name} on a disk", rig.PATIENCE_S)
+    harness.sleep_some(rng, 0, 0.1)
+    return name
+
+
+def come_back(rng, victim, client):
+    """At once, or after it has missed commits."""
+    if victim is not client.node and rng.random() < 0.7:
+        client.wait_commits(5)
+    victim.start()
+
+
+def kill(rng, nodes, client):
+    victim, shm = rng.choice(nodes), rng.choice(("kept", *SHM_LOSSES))
+    victim.kill()
+    victim.boot.shm_set(shm)
+    come_back(rng, victim, client)
+    return f"kill of {victim.name}, /dev/shm {shm}"
+
+
+def kill_all(rng, nodes, client):
+    shm = rng.choice(("kept", *SHM_LOSSES))
+    with client.device.paused_before_flush(database_draw(rng, client)):
+        clusters.kill_all(nodes)
+    for node in nodes:
+        node.boot.shm_set(shm)
+    clusters.start_all(nodes)
+    return f"kill of all, /dev/shm {shm}"
+
+
+def restart(rng, nodes, client):
+    victim = rng.choice(nodes)
+    rig.stop([victim])
+    come_back(rng, victim, client)
+    return f"restart of {victim.name}"
+
+
+def restart_over_a_new_label(rng, nodes, client):
+    """The node misses only a write of the superblock, which on ext4 has the same CRC32C in every version."""
+    victim = rng.choice(others(nodes, client.node))
+    client.databases_stop()
+    client.unmount()
+    rig.stop([victim])
+    client.label_set(f"{rng.getrandbits(32):x}")
+    client.detach()
+    victim.start()
+    return f"restart of {victim.name} while the label changes"
+
+
+def power_cut(rng, nodes, client):
+    """If the databases were on that node, they go on from another before it returns."""
+    victim = rng.choice(nodes)
+    name = stall_in_a_commit(rng, [victim], client)
+    torn = rig.power_cut([victim], rng.getrandbits(32))
+    if victim is client.node:
+        client.crash()
+        client.start_and_check(rng.choice(others(nodes, victim)))
+        client.load_start()
+    come_back(rng, victim, client)
+    return f"power cut of {victim.name} under {name}, torn blocks {torn}"
+
+
+def blackout(rng, nodes, client):
+    name = stall_in_a_commit(rng, nodes, client)
+    torn = rig.power_cut(nodes, rng.getrandbits(32))
+    client.crash()
+    clusters.start_all(nodes)
+    if rng.random() < 0.5:  # else the replicas are compared before recovery overwrites what was torn
+        client.start_and_check(rng.choice(nodes))
+        client.load_start()
+    return f"power cut of all under {name}, torn blocks {torn}"
+
+
+def kill_amid_power_cuts(rng, nodes, client):
+    """The client's machine stays up, so it does not repeat the writes that only its own disk still has."""
+    victims, shm = others(nodes, client.node), rng.choice(SHM_LOSSES)
+    with client.device.paused_before_flush(name := database_draw(rng, client)):
+        client.node.kill()
+    torn = rig.power_cut(victims, rng.getrandbits(32))
+    client.node.boot.shm_set(shm)
+    clusters.start_all(nodes)
+    return f"kill of {client.node.name}, /dev/shm {shm}, and power cut of the others under {name}, torn blocks {torn}"
+
+
+FAULTS = (kill, kill_all, restart, restart_over_a_new_label, power_cut, blackout, blackout, kill_amid_power_cuts)
