@@ -12,23 +12,13 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
+from crc32c import crc32c  # noqa: E402
 from everything import faults, growth, history, rounds  # noqa: E402
-from everything.history import BLOCK_BYTES, BLOCKS  # noqa: E402
+from everything.history import BLOCK_BYTES, BLOCKS, SECTOR_BYTES  # noqa: E402
 from everything.writer import Nbd, Writer  # noqa: E402
-from harness import MIB, Broken, expect  # noqa: E402
+from harness import MIB, expect, failing  # noqa: E402
 
 TAG = 7
-
-
-@contextlib.contextmanager
-def failing(words):
-    try:
-        yield
-    except Broken as why:
-        expect(words in str(why), f"it failed, but not for {words}: {why}")
-        print(f"    caught: {str(why).splitlines()[0][:150]}", flush=True)
-        return
-    raise Broken(f"the check passed in spite of {words}")
 
 
 class Memory:
@@ -86,6 +76,28 @@ def a_writer_excuses_only_unflushed_writes_and_only_after_a_power_cut():
         after_losing(99, may_have_lost_cache=False)
     with failing("wrong data"):
         after_losing(95, may_have_lost_cache=True)
+
+
+def the_history_has_what_real_software_writes():
+    old, new = (history.content(TAG, 1, step) for step in (1, 2))
+    expect(old != new and crc32c(old) == crc32c(new), "no block has the same CRC32C in every version")
+    writer, log_offset = written(history.REPEAT_EVERY - 1), history.LOG_START * BLOCK_BYTES
+    before, after = bytes(writer.disk.image), written(1, writer).disk.image
+    changed = [at for at in range(0, len(after), SECTOR_BYTES) if not before.startswith(after[at : at + SECTOR_BYTES], at)]
+    expect(changed == [log_offset + history.REPEAT_EVERY * SECTOR_BYTES], f"a repeat did not change just a sector of the log: {changed}")
+
+
+def only_a_block_that_was_being_written_may_be_torn_and_only_between_sectors():
+    block = history.extents(TAG, 100)[0].start
+    old, new = (history.content(TAG, block, step) for step in (1, 100))
+    torn = old[:SECTOR_BYTES] + new[SECTOR_BYTES:]
+    history.block_check(TAG, block, torn, 1, [100])
+    for data, sure_step, unsure_steps in ((torn, 100, []), (torn, 2, [100]), (old[:20] + new[20:], 1, [100])):
+        with failing("wrong data"):
+            history.block_check(TAG, block, data, sure_step, unsure_steps)
+    log = history.extents(TAG, 100)[-1].start
+    with failing("wrong data"):
+        history.block_check(TAG, log, bytes(SECTOR_BYTES) + history.content(TAG, log, 100)[SECTOR_BYTES:], 99, [100])
 
 
 def steady_growth_is_told_from_noise_and_from_warming_up():
@@ -146,4 +158,6 @@ if __name__ == "__main__":
         rounds.isolate()
         sys.exit(harness.run_tests([each_planted_fault_fails_a_real_cluster], []))
     sys.exit(harness.run_tests([an_image_must_be_one_state_of_its_volume, a_writer_excuses_only_unflushed_writes_and_only_after_a_power_cut,
+                                the_history_has_what_real_software_writes,
+                                only_a_block_that_was_being_written_may_be_torn_and_only_between_sectors,
                                 steady_growth_is_told_from_noise_and_from_warming_up], sys.argv[1:]))

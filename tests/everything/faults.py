@@ -10,9 +10,10 @@ import zlib
 import harness
 from everything import history
 from everything.history import BLOCK_BYTES
-from everything.hosts import POOL_BYTES, run
+from everything.hosts import POOL_BYTES
 from everything.writer import Nbd
-from harness import MIB, expect
+from harness import MIB, expect, run
+from namespaces import SHM_LOSSES
 
 TABLES = itertools.count()
 ETCD_PACKETS = ["tcp sport { 4423, 4424 }", "tcp dport { 4423, 4424 }"]
@@ -104,11 +105,15 @@ def kill(world, victims):
     host = victims.take(victims.long_lived)
     world.disconnects(host)
     host.daemon_kill()
+    victim = host.name
+    if host is not world.guest:  # which has no pool
+        host.boot.shm_set(victims.rng.choice(("kept", "kept", *SHM_LOSSES)))
+        victim += f" (/dev/shm {host.boot.shm})"
     if victims.rng.random() < 0.4:
         host.daemon_start()
-        yield Fault(f"kill and restart of {host.name}")
+        yield Fault(f"kill and restart of {victim}")
         return
-    yield Fault(f"kill of {host.name}", is_evident=True)
+    yield Fault(f"kill of {victim}", is_evident=True)
     host.daemon_start()
 
 
@@ -135,12 +140,17 @@ def freeze(world, victims):
 
 
 @contextlib.contextmanager
-def power_off(world, servers):
+def power_off(world, rng, servers):
+    mark = rng.choice((history.MAGIC.decode(), ""))  # an encrypted block has none
     for server in servers:
         world.disconnects(server)
+        server.drive.stall_at(sectors=8, mark=mark)
+    harness.sleep_some(rng, 0.2, 0.8)  # the other fault may have stopped all writes, so there is nothing to wait for
+    for server in servers:
         server.halt()
     for server in servers:
-        server.power_cut()
+        torn = server.power_cut(rng.getrandbits(32))
+        world.note(f"{torn} blocks torn on {server.name}")
         world.disconnects(server, loses_power=True)
     yield Fault(f"power cut of {'+'.join(server.name for server in servers) or 'no further machine'}", is_evident=bool(servers))
     for server in servers:
@@ -149,11 +159,11 @@ def power_off(world, servers):
 
 def power_cut(world, victims):
     server = victims.take(victims.guest, victims.long_lived)
-    return power_off(world, [server] if server else [])
+    return power_off(world, victims.rng, [server] if server else [])
 
 
 def blackout(world, victims):
-    return power_off(world, list(iter(lambda: victims.take(victims.guest, victims.long_lived), None)))
+    return power_off(world, victims.rng, list(iter(lambda: victims.take(victims.guest, victims.long_lived), None)))
 
 
 @contextlib.contextmanager

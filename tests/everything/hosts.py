@@ -14,8 +14,6 @@ import socketserver
 import struct
 import subprocess
 import sys
-import tempfile
-import uuid
 import xmlrpc.client
 import xmlrpc.server
 
@@ -25,20 +23,15 @@ import guest  # noqa: E402
 import harness  # noqa: E402
 from everything.writer import Device, Writer  # noqa: E402
 from guest import ip  # noqa: E402
-from harness import MIB, expect, wait_until  # noqa: E402
+from harness import MIB, expect, run, wait_until  # noqa: E402
+from namespaces import Boot  # noqa: E402
+from tearing_disk import FILE_SYSTEM_ID, Disk  # noqa: E402
 
 GUEST, AGENT_PORT = "10.0.2.15", 7000
 FILE_SYSTEM_BYTES, POOL_BYTES = 1536 * MIB, 512 * MIB
 FS_IOC_SHUTDOWN, WITHOUT_LOG_FLUSH = 0x8004587D, 2
 COMMAND_LIMIT_S = 240
 ETCD_STOP_S = 10  # TimeoutStopSec of its unit, in etcd_host.c
-AS_ITS_OWN_MACHINE = 'mount --bind "$0/boot_id" /proc/sys/kernel/random/boot_id && mount --bind "$0/shm" /dev/shm && exec "$@"'
-
-
-def run(*command, **options):
-    done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
-    expect(done.returncode == 0, f"{' '.join(command)}: {done.stderr.strip()}")
-    return done.stdout.strip()
 
 
 class Host(harness.Daemon):
@@ -84,32 +77,35 @@ class Host(harness.Daemon):
 class Server(Host):
     """It has a network, a boot id, a /dev/shm and an ext4 of its own. Its pool is a file there, or a loop device over one.
 
-    A power cut shuts that file system down, so whatever was not synced is lost. That includes the loop device's unflushed writes.
+    A power cut shuts that file system down and tears what its drive has cached. So whatever was not synced is lost, wholly or in part.
     """
 
     numbers = itertools.count(16)
 
     def __init__(self, shared, name, has_block_device):
         super().__init__(shared, f"{shared}/{name}", name, f"10.0.2.{next(self.numbers)}")
-        self.image, self.disk, self.device = f"{shared}/{name}.ext4", f"{self.directory}/disk", None
+        self.drive, self.disk, self.device = Disk(f"{shared}/{name}.ext4", FILE_SYSTEM_BYTES), f"{self.directory}/disk", None
         self.pool_path = f"{shared}/{name}.device" if has_block_device else self.disk
-        self.boot = ""
+        self.boot = None
         ip("netns", "add", name)
         ip("link", "add", f"to-{name}", "master", "bridge0", "type", "veth", "peer", "name", "eth0", "netns", name)
         ip("-n", name, "address", "add", f"{self.address}/24", "dev", "eth0")
         ip("-n", name, "link", "set", "eth0", "up")
         ip("-n", name, "link", "set", "lo", "up")
-        run("mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-E", "lazy_itable_init=0", "-N", "4096", self.image, f"{FILE_SYSTEM_BYTES >> 10}k")
+        run("mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-E", "lazy_itable_init=0", "-N", "4096", "-U", str(FILE_SYSTEM_ID),
+            self.drive.image)
         self.power_on()
 
     def wrapper(self):
-        return ["ip", "netns", "exec", self.name, "sh", "-c", AS_ITS_OWN_MACHINE, self.boot]
+        boot = self.boot  # another thread may cut the power
+        return ["ip", "netns", "exec", self.name, *boot.wrapper()] if boot else ["false"]
 
     def command(self, words, stdin=""):
         return super().command(words, stdin) if self.boot else [3, "", "the machine is off"]
 
     def power_on(self):
-        run("mount", "-o", "loop", self.image, self.directory)
+        self.drive.power_on()
+        run("mount", "-o", "loop", self.drive.path, self.directory)
         if self.pool_path != self.disk:
             if not os.path.exists(self.disk):
                 run("truncate", "--size", str(POOL_BYTES), self.disk)
@@ -118,10 +114,7 @@ class Server(Host):
             self.device = os.open(path, os.O_RDONLY)
             run("losetup", "--detach", path)  # takes effect at the last close, however this process ends
             os.symlink(path, self.pool_path)
-        boot = tempfile.mkdtemp(dir="/dev/shm")
-        os.mkdir(f"{boot}/shm")
-        pathlib.Path(boot, "boot_id").write_text(f"{uuid.uuid4()}\n")
-        self.boot = boot
+        self.boot = Boot()
         ip("link", "set", f"to-{self.name}", "up")
         self.daemon_start()
 
@@ -146,10 +139,12 @@ class Server(Host):
         ip("link", "set", f"to-{self.name}", "down")
         self.signal(signal.SIGSTOP)
 
-    def power_cut(self):
+    def power_cut(self, seed=0):
+        """Returns how many blocks are torn."""
         self.halt()
-        process, self.process, boot, self.boot = self.process, None, self.boot, ""
+        process, self.process, boot, self.boot = self.process, None, self.boot, None
         root = os.open(self.directory, os.O_RDONLY)
+        torn = self.drive.power_cut(seed)
         fcntl.ioctl(root, FS_IOC_SHUTDOWN, struct.pack("I", WITHOUT_LOG_FLUSH))
         os.close(root)
         wait_until(lambda: not self.signal(signal.SIGKILL), f"end of all processes of {self.name}", 60, 0.05)
@@ -162,7 +157,8 @@ class Server(Host):
         wait_until(lambda: subprocess.run(["umount", self.directory], capture_output=True, check=False).returncode == 0,
                    f"release of the file system of {self.name}", 60, 0.1)
         run("ip", "netns", "exec", self.name, "ss", "--kill", "--tcp", "--all")  # the dead machine's sockets would say goodbye
-        shutil.rmtree(boot)
+        shutil.rmtree(boot.folder)
+        return torn
 
     def shut_down(self):
         self.daemon_stop()
@@ -178,7 +174,8 @@ class Server(Host):
         """It is off."""
         ip("link", "del", f"to-{self.name}")
         ip("netns", "del", self.name)
-        os.unlink(self.image)
+        self.drive.remove()
+        os.unlink(self.drive.image)
 
     def nft(self, rules):
         run("ip", "netns", "exec", self.name, "nft", "-f", "-", input=rules)

@@ -5,12 +5,12 @@ import os
 import pathlib
 import random
 import shutil
-import sys
 import threading
 import time
 
 import guest
 import harness
+import namespaces
 from backup import s3_server
 from everything import faults, orders
 from everything.growth import Monitor
@@ -22,20 +22,13 @@ EVIDENT_AFTER_S = 15
 DURATIONS_S = (0.3, 2, 5, 12, 25)
 SCHEDULED_WITHIN_S = 150  # the schedules run every minute
 TOOLS = ("etcd", "etcdctl", "prometheus", "nft", "unshare", "losetup", "mkfs.ext4")
-INSIDE = "OXBOW_STABILITY_INSIDE"
 
 
 def isolate():
-    """Runs this program again in network, mount and PID namespaces of its own, so that nothing outlives it."""
-    if os.environ.get(INSIDE):
-        return
-    guest.needed(TOOLS)
-    s3_server.install()  # inside, there is no network
-    os.makedirs("/run/netns", exist_ok=True)
-    # The shell reaps the detached etcd members. Shared mounts let an unmount reach every machine's namespace.
-    init = 'mount --make-rshared / && mount -t tmpfs netns /run/netns && mount -t tmpfs shm /dev/shm && "$@"; exit $?'
-    os.execvpe("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", init, "init",
-                           sys.executable, *sys.argv], {**os.environ, INSIDE: "1"})
+    if not os.environ.get(namespaces.INSIDE):
+        guest.needed(TOOLS)
+        s3_server.install()  # inside, there is no network
+    namespaces.isolate()
 
 
 def created_s(backup, key="created"):

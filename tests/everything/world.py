@@ -25,7 +25,7 @@ POLL_S = 1
 GONE = "not found(?! in any open pool)|has no snapshot|does not exist"
 # Nothing is cloned or restored from an image in this world.
 FALSE_ALARMS = re.compile(rb" (node\.data_dir_copied|node\.id_renewed|pool\.rolled_back|replica\.stale|replica\.ahead): .*")
-DAMAGE = re.compile(rb" (scrub\.differs|pool\.checksum_error): .*")
+DAMAGE = re.compile(rb" (scrub\.differs|pool\.checksum_error|block\.undecided): .*")
 NBD_REST_S, KERNEL_REST_S = 0.06, 0.2
 
 
@@ -70,7 +70,6 @@ class World:
         for name in ("master.key", "passphrase"):
             pathlib.Path(directory, name).touch(0o600)
             pathlib.Path(directory, name).write_text(os.urandom(32).hex() + "\n")
-        ip("link", "set", "lo", "up")
         ip("link", "add", "bridge0", "address", "02:00:00:00:00:01", "up", "type", "bridge")  # else its address changes with its ports
         ip("address", "add", f"{guest.HOST}/24", "dev", "bridge0")
         self.s3 = stack.enter_context(s3_running(tls=True, place=directory, host=guest.HOST))

@@ -146,8 +146,7 @@ class Writer(threading.Thread):
             for extent in (*extents, range(swept, swept + SWEEP_BLOCKS)):
                 self.read_back(extent)
             request, self.sent = "write", max(self.sent, step)
-            is_zeroes = history.writes_zeroes(step)
-            self.disk.write([(e, None if is_zeroes else b"".join(history.content(self.tag, b, step) for b in e)) for e in extents])
+            self.disk.write(history.writes(self.tag, step))
             for extent in extents:
                 self.steps[extent.start : extent.stop] = [step] * len(extent)
             self.acknowledged = step
