@@ -1,7 +1,6 @@
 /* block_hash.c: see block_hash.h. */
 #include "base/block_hash.h"
 
-#define XXH_INLINE_ALL
 #include <xxhash.h>
 
 static_assert(XXH_VERSION_NUMBER >= 800, "XXH3 gives the same values from version 0.8.0 on");

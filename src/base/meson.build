@@ -1,10 +1,10 @@
 # Every block of every test goes through these loops.
-loops_lib = static_library('loops', 'block_hash.c', 'crc32c.c', 'prng.c',
-  dependencies: dependency('libxxhash', version: '>= 0.8').partial_dependency(compile_args: true),
+loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
   include_directories: inc, c_args: untraced, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
-  'address.c', 'base64.c', 'budget.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
+  'address.c', 'base64.c', 'block_hash.c', 'budget.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
   'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c',
+  dependencies: dependency('libxxhash', version: '>= 0.8'),
   objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)
 
