@@ -150,28 +150,22 @@ def a_salvage_that_is_refused_cuts_nobody_off():
         expect(client.pread(BLOCK, 0) == LOST and lease_test.can_write(client), "the client does not go on")
 
 
-def a_host_that_is_cut_off_holds_up_a_revert_and_a_restore_until_its_lease_is_revoked():
+def a_revert_and_a_restore_revoke_the_lease_of_a_host_that_is_cut_off():
     with lease_test.three_nodes(fail_over_s=2) as (directory, (primary, other, _)):
         primary.oxbow("target", "add", "t", f"file://{directory}/target")
         primary.oxbow("backup", "create", "db", "b", "--wait")
         primary.oxbow("snapshot", "create", "db", "s")
-        primary.api.call("POST", lease_test.LEASE, {"host": "far", "claim": harness.new_id()})
-        commands = (("volume", "revert", "db@s", "--yes"), ("backup", "restore", "db@b", "--into", "db", "--wait", "--yes"))
-
-        def refusal(words):
-            said = other.oxbow(*words, check=False)
-            expect(said.returncode == 1, f"{said}")
-            return said.stderr
-
-        for words in commands:  # a restore has other words until the holder could be displaced
-            wait_until(lambda words=words: "host far has it attached" in refusal(words), "the refusal", every_s=0.2)
-        primary.oxbow("lease", "revoke", "db", "--yes")
-        for words in commands:
-            other.oxbow(*words)
+        for words in (("volume", "revert", "db@s"), ("backup", "restore", "db@b", "--into", "db", "--wait")):
+            grant = primary.api.call("POST", lease_test.LEASE, {"host": "far", "claim": harness.new_id()})
+            expect(other.oxbow("volume", "revert", "db@typo", "--yes", check=False).returncode != 0, "a revert to no snapshot")
+            expect(lease_test.is_admitted(primary, grant), "a mistyped revert revoked the lease")
+            # A restore is refused until the holder could be displaced.
+            wait_until(lambda words=words: other.oxbow(*words, "--yes", check=False).returncode == 0, f"the {words[1]}", every_s=0.2)
+            expect(not lease_test.is_admitted(primary, grant), f"the host is admitted after the {words[1]}")
 
 
 TESTS = [
-    a_host_that_is_cut_off_holds_up_a_revert_and_a_restore_until_its_lease_is_revoked,
+    a_revert_and_a_restore_revoke_the_lease_of_a_host_that_is_cut_off,
     nbd_clients_fail_if_their_writes_wait_on_the_primary,
     nbd_clients_fail_if_their_writes_wait_for_a_primary,
     a_lease_is_revoked_although_its_holder_is_not_connected,

@@ -171,23 +171,15 @@ int lease_held_check(struct node *n, const struct uuid *volume_id, const char *n
 	return 0;
 }
 
-int node_lease_attached_check(struct node *n, const struct uuid *volume_id, const char *name,
-			      struct node_why *why)
+bool node_lease_is_attached(struct node *n, const struct uuid *volume_id)
 {
-	char holder[HOLDER_NAME_SIZE];
 	if (!lease_is_served_here(n, volume_id))
-		return 0;
+		return false;
 	const struct lease *l = node_lease(n, volume_id);
-	lease_for_each (i, l) {
-		const struct lease_holder *h = lease_host(l, i);
-		if (uuid_is_nil(&h->claim) || lease_is_nodes_own(h))
-			continue;
-		why_set(why, OXE_BUSY, "%s is in use: %s has it attached, and may reconnect", name,
-			holder_name(n, h, holder));
-		why_hint(why, "detach it there, or cut that host off: oxbow lease revoke %s", name);
-		return OXE_BUSY;
-	}
-	return 0;
+	lease_for_each (i, l)
+		if (!uuid_is_nil(&lease_host(l, i)->claim) && !lease_is_nodes_own(lease_host(l, i)))
+			return true;
+	return false;
 }
 
 /* ---- granting ----------------------------------------------------------------------------------------------------------- */

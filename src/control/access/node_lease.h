@@ -29,10 +29,9 @@ OX_CHECKED int node_lease_release(struct node *n, const struct uuid *volume_id, 
 				  const char *ref, struct node_why *why);
 /* On the primary of an unavailable volume: revokes every lease, and does not wait for the holders' writes or for the replicas. */
 OX_CHECKED int node_lease_revoke_all(struct node *n, const struct uuid *volume_id, struct node_why *why);
-/* Before a revert or a restore. OXE_BUSY: this node serves the volume, and a host has it attached under a lease, for however long it has been
- * unreachable. A node's own lease does not count, because it outlasts its clients. Does not suspend. */
-OX_CHECKED int node_lease_attached_check(struct node *n, const struct uuid *volume_id, const char *name,
-					 struct node_why *why);
+/* Does this node serve the volume, and has a host attached it under a lease, however long it has been unreachable? A node's own lease does not
+ * count, because it outlasts its clients. Does not suspend. */
+bool node_lease_is_attached(struct node *n, const struct uuid *volume_id);
 /* Would a revocation keep this NVMe host out? Does not suspend. */
 bool node_lease_can_fence(struct node *n, const struct uuid *volume_id, const char *hostnqn);
 

@@ -138,12 +138,18 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 		return OXE_BUSY;
 	}
 	int err = attached_check(r->node, &io->id, io->name, why);
-	if (!err)
-		err = node_lease_attached_check(r->node, &io->id, io->name, why);
 	if (!err && uuid_is_nil(&io->pool_id) && !volume_io_is_marked(io))
 		err = volume_io_versions_check(r->node, why);
 	/* Without the metastore the volume would be closed, and get no job. */
 	return err || node_meta_is_usable(r->node) ? err : node_meta_away(r->node, why);
+}
+
+/* Before the content is replaced. A host that has lost its connection would come back with caches that do not fit. */
+static int absent_hosts_fence(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	if (engines_is_open(node_engines(n), volume_id) || !node_lease_is_attached(n, volume_id))
+		return 0;
+	return node_lease_release(n, volume_id, LEASE_REVOKED, NULL, why);
 }
 
 /* Takes job->spec. */
@@ -637,6 +643,8 @@ static int into_locked(struct restores *r, const struct restore_request *request
 		err = date_check(&io, &source->info, why);
 	if (!err)
 		err = resume_prepare(&io, &source->info, why);
+	if (!err)
+		err = absent_hosts_fence(r->node, &io.id, why);
 	/* What an unfinished restore left is not worth keeping, and the snapshot from before that is still there. */
 	if (!err && !volume_io_is_marked(&io))
 		err = safety_snapshot_take(r, &io, &request->job_id, safety, why);
@@ -802,6 +810,17 @@ static int revert_locked(struct restores *r, const struct uuid *volume_id, const
 	return job_submit(r, &job, out, why);
 }
 
+/* So that a mistyped command costs no host its lease. The revert itself says what is wrong. */
+static bool revert_is_possible(struct node *n, const struct uuid *volume_id, const char *snapshot)
+{
+	struct node_snapshot s;
+	struct volume_io io;
+	struct node_why ignored;
+	if (volume_io_open(n, volume_id, &io, &ignored))
+		return true; /* it may be served by the time of the revert */
+	return snapshot_of_volume(n, &io, snapshot, &s, &ignored) != OXE_NOENT;
+}
+
 int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
 		   const struct uuid *head_id, struct job *out, struct node_why *why)
 {
@@ -810,9 +829,8 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return 0;
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
-	/* An open volume is refused below, unless the request is a repeat. */
-	if (!err && !engines_is_open(node_engines(r->node), &v.id))
-		err = node_lease_attached_check(r->node, &v.id, v.name, why);
+	if (!err && node_lease_is_attached(r->node, &v.id) && revert_is_possible(r->node, &v.id, snapshot))
+		err = absent_hosts_fence(r->node, &v.id, why);
 	if (err)
 		return err;
 	bool needs_more =
