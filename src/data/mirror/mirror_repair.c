@@ -161,6 +161,27 @@ uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_
 	return repaired;
 }
 
+/* A pool would keep the bytes of an unverified block. But the replicas have found that no write explains them, so they may be another volume's. */
+bool mirror_damage_accept(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes)
+{
+	static const uint8_t zeroes[POOL_BLOCK_BYTES];
+	struct replica *r = c->replica;
+	const uint64_t session = c->session_number;
+	uint32_t found = 0;
+	if (c->session != MIRROR_OPEN)
+		return false;
+	int err = replica_unverified(r, layer_id, offset_bytes, POOL_BLOCK_BYTES, &found);
+	if (!mirror_copy_answered(c, session, err))
+		return false;
+	if (err || !found)
+		return mirror_repair(c->m, mirror_copy_bit(c), layer_id, NULL, offset_bytes,
+				     POOL_BLOCK_BYTES) != 0;
+	err = replica_replace(r, layer_id, zeroes, offset_bytes, POOL_BLOCK_BYTES);
+	if (!layer_id && (err == OXE_DIFFERS || err == OXE_UNSUPPORTED)) /* C10: another volume shares it */
+		err = r->ops->zero(r, offset_bytes, POOL_BLOCK_BYTES, VOL_FUA);
+	return mirror_copy_answered(c, session, err) && !err;
+}
+
 bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *layer_id,
 			     uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
 {

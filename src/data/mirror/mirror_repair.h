@@ -36,6 +36,8 @@ bool mirror_vote(struct mirror *m, uint32_t voters, struct vote *v);
  * disks hold. Returns those that can read the range now. Inside the gate. */
 uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
 		       uint64_t offset_bytes, uint64_t len_bytes);
+/* Gives a block up that no replica can read, at a user's word. True: this one can read it now. Inside the gate. */
+bool mirror_damage_accept(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes);
 
 /* As mirror_repair, for data that was read from an in-sync replica; in the head, with the range locked since that read. If the other in-sync
  * replicas have stored the checksums of this data, it also replaces blocks whose own checksums are unusable. */

@@ -6,6 +6,7 @@
  *     a read, a resync, a rebuild or a scrub is about to give a block up      mirror_rescue
  *     a replica is about to lose layers that nobody has compared with         mirror_rescue_all, mirror_rescue_before_join
  */
+#include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
@@ -100,9 +101,18 @@ int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes
 	mirror_blocks_lock(m, &range, offset_bytes, POOL_BLOCK_BYTES, false);
 	err = mirror_gate_enter(m);
 	if (!err) {
-		if (!mirror_repair(m, mirror_settle_sources(m, offset_bytes), NULL, data, offset_bytes,
-				   POOL_BLOCK_BYTES))
+		struct wanted_block *w = mem_zalloc(sizeof(*w));
+		w->offset_bytes = offset_bytes;
+		w->damaged = mirror_settle_sources(m, offset_bytes);
+		const bool is_readable = mirror_unverified_prove(m, w);
+		/* A repair would take equal bytes as confirming an unverified block. But a lost write leaves them too. */
+		uint32_t set = w->damaged & ~w->may_be_newer;
+		const uint32_t crc = crc32c(0, data, POOL_BLOCK_BYTES);
+		for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
+			set &= ~((uint32_t)(w->found[i] == crc) << i);
+		if (is_readable || !mirror_repair(m, set, NULL, data, offset_bytes, POOL_BLOCK_BYTES))
 			err = OXE_DIFFERS;
+		free(w);
 		mirror_gate_leave(m);
 	}
 	mirror_range_unlock(&m->ranges, &range);

@@ -370,8 +370,8 @@ static int window_accept(struct scrub *s)
 	for (uint64_t b = 0; b < block_count(s); b++) {
 		uint64_t offset_bytes = s->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
 		for (uint32_t left = unreaders(s, b) == s->members ? s->members : 0; left; left &= left - 1) {
-			if (!mirror_repair(m, left & -left, s->layer ? &s->layer->id : NULL, NULL,
-					   offset_bytes, REPLICA_CHECKSUM_BYTES))
+			if (!mirror_damage_accept(m->copies[__builtin_ctz(left)],
+						  s->layer ? &s->layer->id : NULL, offset_bytes))
 				continue;
 			m->scrub.status.accepted_bytes += REPLICA_CHECKSUM_BYTES;
 			break;

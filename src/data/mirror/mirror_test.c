@@ -7330,6 +7330,9 @@ MIRROR_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
 	version_rots(w, 1, 1, BLOCK);
 	power_goes(w, SIZE_MAX, SIZE_MAX);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
+	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
+	waits_for(w, scrub_is_over);
+	both_have_it(w, 0); /* the bytes may be another volume's */
 }
 
 /* ---- a kill that loses the log of checksums ---- */

@@ -13,10 +13,8 @@ static uint16_t blocks_in_doubt(struct checksums *cs, uint32_t cluster)
 	if (regions_have(&cs->suspect, region_of_page(cs, index)))
 		return UINT16_MAX;
 	struct checksum_page *p = checksum_page_get(cs, index);
-	const bool has_marks = checksum_page_has_marks(p);
 	for (unsigned block = 0; block < CHECKSUM_BLOCKS; block++)
-		if (checksum_page_sum(p, cluster, block) == CHECKSUM_INTERRUPTED ||
-		    (has_marks && checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED)))
+		if (checksum_block_is_in_doubt(p, cluster, block))
 			mask |= block_mask(block, block);
 	checksum_page_unpin(p);
 	return mask;

@@ -109,7 +109,8 @@ bool checksum_block_is_in_doubt(const struct checksum_page *p, uint32_t cluster,
 {
 	return checksum_page_sum(p, cluster, block) == CHECKSUM_INTERRUPTED ||
 	       regions_have(&p->cs->suspect, region_of_page(p->cs, p->index)) ||
-	       checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED);
+	       (checksum_page_has_marks(p) &&
+		checksum_block_is_marked(p, cluster, block, CHECKSUM_MARK_UNVERIFIED));
 }
 
 enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,
