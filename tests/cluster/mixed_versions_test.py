@@ -27,6 +27,7 @@ from cluster import quorum_test  # noqa: E402
 from cluster import forward_test  # noqa: E402
 from cluster import rolling_machine  # noqa: E402
 from clusters import VOLUME_BYTES, wait_healthy  # noqa: E402
+from crc32c import with_own_crc  # noqa: E402
 from daemon import checksum_test  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
@@ -405,6 +406,40 @@ def a_loaded_cluster_is_upgraded_goes_back_with_all_its_settings_and_is_upgraded
         c.finish()
 
 
+def replicas_that_the_release_left_different_are_found_after_the_upgrade():
+    def write(version, *names):
+        for name in names:
+            with nodes[0].connected(name) as handle:
+                handle.pwrite(with_own_crc(bytes([version]) * 4092), 0)
+                handle.flush()
+
+    def scrub_of(name):
+        return nodes[0].api.call("GET", f"/v1/volumes/{name}")["scrub"]
+
+    def restart(node, version):
+        node.program = program_of(version)
+        node.start()
+        for name in results:
+            wait_healthy(nodes[0], name=name)
+
+    results = {"equal": "clean", "stale": "differs", "layered": "repaired"}
+    with clusters.cluster(program=program_of(OLD)) as (_, nodes):
+        for name in results:
+            nodes[0].oxbow("volume", "create", name, "--size", "1M", "--pools", "p0,p1")
+        write(1, *results)
+        nodes[0].oxbow("snapshot", "create", "layered@before")
+        nodes[1].kill()
+        write(2, "stale", "layered")
+        restart(nodes[1], OLD)
+        for node in nodes:
+            expect(not any(scrub_of(name)["last_result"] for name in results), "a scrub ran before the upgrade had ended")
+            node.kill()  # a stop would move the primaries
+            restart(node, NEW)
+        for name, wanted in results.items():
+            found = wait_until(lambda name=name: scrub_of(name)["last_result"], f"the scrub of {name}")
+            expect(found == wanted, f"the scrub of {name} says {found}")
+
+
 def old_pools_gain_checksums_once_every_node_is_upgraded_and_the_replicas_are_compared():
     def upgrade(node):
         expect(node.stop() == 0, f"{node.name} did not stop cleanly")
@@ -650,6 +685,7 @@ TESTS_OF = {
         *TESTS_BEFORE_0_3_0,
     ],
     "0.3.0": [
+        replicas_that_the_release_left_different_are_found_after_the_upgrade,
         what_needs_every_node_works_beside_the_release,
         an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
         *both_ways(a_forwarded_client_follows_the_primary_between_versions),

@@ -330,6 +330,14 @@ static void tell_checksums(struct replica *r, unsigned layer, uint64_t offset_by
 	struct uuid id = an_id(layer);
 	int err = r->ops->layer_checksums(r, layer ? &id : NULL, offset_bytes, len_bytes, crcs);
 	tell("checksums %u: %s %08x\n", layer, err_name(err), err ? 0 : crc32c(0, crcs, sizeof(crcs)));
+	struct block_hash *hashes = mem_zalloc(ARRAY_COUNT(crcs) * sizeof(*hashes));
+	err = replica_layer_hashes(r, layer ? &id : NULL, UINT64_MAX - 7, offset_bytes, len_bytes, hashes);
+	tell("hashes: %s %08x\n", err_name(err),
+	     err ? 0 : crc32c(0, hashes, ARRAY_COUNT(crcs) * sizeof(*hashes)));
+	free(hashes);
+	uint8_t block[POOL_BLOCK_BYTES];
+	err = replica_raw_read(r, layer ? &id : NULL, block, offset_bytes);
+	tell("raw: %s %08x\n", err_name(err), err ? 0 : crc32c(0, block, sizeof(block)));
 }
 
 static int seal(struct replica *r, uint64_t epoch, unsigned layer, const char *name)
@@ -1340,6 +1348,8 @@ static void malformed_commands(void)
 		{REPLICA_WIRE_LAYER_RENAME, sizeof(struct replica_wire_name)},
 		{REPLICA_WIRE_FILL_SEAL, sizeof(struct replica_wire_name)},
 		{REPLICA_WIRE_CHECKSUMS, 6},
+		{REPLICA_WIRE_HASHES, 20},
+		{REPLICA_WIRE_RAW_READ, 512},
 		{REPLICA_WIRE_KEEP, 4, POOL_NOTE_KINDS},
 		{REPLICA_WIRE_KEEP, 4, (uint64_t)5 << 32},
 		{REPLICA_WIRE_KEEP, 4096, (uint64_t)(POOL_NOTE_BYTES_MAX + 1) << 32},

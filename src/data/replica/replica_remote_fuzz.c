@@ -136,6 +136,8 @@ static void ask_all(struct replica *r)
 	(void)!r->ops->write(r, data, 0, BYTES, 0);
 	(void)!r->ops->ping(r, 0);
 	(void)!r->ops->seal(r, 1, &id, "~x", 0);
+	(void)!replica_layer_hashes(r, &id, 1, 0, 4 * REPLICA_CHECKSUM_BYTES, (struct block_hash *)crcs);
+	(void)!replica_raw_read(r, &id, data, 0);
 	free(crcs);
 	free(data);
 }

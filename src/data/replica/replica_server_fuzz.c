@@ -79,7 +79,7 @@ static uint8_t take_opcode(void)
 	static const uint8_t known[] = {0x00, 0x01, 0x02, 0x08, 0x09, 0x80, 0x81, 0x82, 0x82,
 					0x82, 0x84, 0x85, 0x86, 0x88, 0x89, 0x8a, 0x8c, 0x8d,
 					0x8e, 0x90, 0x91, 0x92, 0x94, 0x95, 0x98, 0x9c, 0xa0,
-					0xa5, 0xac, 0xb0, 0xb1, 0xb2, 0xb5, 0xb6};
+					0xa5, 0xac, 0xb0, 0xb1, 0xb2, 0xb5, 0xb6, 0xba, 0xbe};
 	uint8_t n = (uint8_t)take(&f.in, 1);
 	return n < 250 ? known[n % sizeof(known)] : (uint8_t)take(&f.in, 1);
 }
@@ -96,6 +96,8 @@ static uint32_t take_size(uint8_t opcode, const struct nvme_sqe *sqe)
 		return (uint32_t)u64_min(nvme_rw_blocks(sqe) * REPLICA_WIRE_LBA, DATA_MAX);
 	case NVME_IO_DATASET_MANAGEMENT:
 		return (n % 4u + 1) * (uint32_t)sizeof(struct nvme_dsm_range);
+	case REPLICA_WIRE_RAW_READ:
+		return POOL_BLOCK_BYTES;
 	case REPLICA_WIRE_CREATE:
 		return sizeof(struct replica_wire_spec);
 	case REPLICA_WIRE_OPEN:
