@@ -75,10 +75,13 @@ static void pack_lose_main(void *volume)
 static void job_failure_check(const struct js *job, const struct backup *b, uint64_t asked_ns)
 {
 	const char *error = json_text(job, "error");
-	bool has_cause =
-		run.was_restored || (strcmp(error, "NOSPC") == 0 && pool_was_full_since(asked_ns)) ||
-		(strcmp(error, "IO") == 0 && (disk_has_failed_since(asked_ns) || damage_has_hit(b->v))) ||
-		(strcmp(error, "CORRUPT") == 0 && b->may_be_damaged);
+	struct uuid id = {0};
+	(void)!uuid_parse(json_text(job, "volume_id"), &id);
+	bool has_cause = run.was_restored ||
+			 (strcmp(error, "NOSPC") == 0 && fault_explains_error(&id, OXE_NOSPC, asked_ns)) ||
+			 (strcmp(error, "IO") == 0 &&
+			  (fault_explains_error(&id, OXE_IO, asked_ns) || damage_has_hit(b->v))) ||
+			 (strcmp(error, "CORRUPT") == 0 && b->may_be_damaged);
 	if (!has_cause)
 		nodes_fail("backups: the %s job of %s has failed, which no fault explains: %s: %s",
 			   json_text(job, "kind"), json_text(job, "subject"), error,

@@ -10,11 +10,10 @@
 #define RETRY_NS   (250 * NS_PER_MS)
 #define CONTENT_NS (5 * NS_PER_S)
 
-static void error_check(const struct volume *v, const char *what, uint32_t cell, int err, uint64_t since_ns)
+static void error_check(const struct volume *v, const struct uuid *volume_id, const char *what, uint32_t cell,
+			int err, uint64_t since_ns)
 {
-	bool has_cause = !err || err == OXE_CLOSED || (err == OXE_IO && disk_has_failed_since(since_ns)) ||
-			 (err == OXE_NOSPC && pool_was_full_since(since_ns));
-	if (!has_cause)
+	if (err && err != OXE_CLOSED && !fault_explains_error(volume_id, err, since_ns))
 		nodes_fail("data: a client gets %s for cell %u of the %s of %s, which no fault explains",
 			   err_name(err), cell, what, v->name);
 }
@@ -97,7 +96,7 @@ static bool request(struct client *c, enum path_op op, uint32_t cell, uint64_t *
 			err = OXE_CLOSED;
 		}
 		/* The first flush after a disk has failed reports what its cache lost, however late that is. */
-		error_check(v, "head", cell, err, op == PATH_READ ? sent_ns : c->wrote_ns);
+		error_check(v, &v->id, "head", cell, err, op == PATH_READ ? sent_ns : c->wrote_ns);
 		if (err == OXE_CLOSED) {
 			v->is_frozen[cell] |= op != PATH_READ;
 			continue;
@@ -186,7 +185,7 @@ bool content_check(const struct volume *v, const struct content *c, struct versi
 		else if (err == OXE_IO &&
 			 damage_explains_error(v, cell, expected->least[cell], expected->most[cell], is_own))
 			err = 0;
-		error_check(v, c->what, cell, err, sent_ns);
+		error_check(v, is_own ? &v->id : &c->id, c->what, cell, err, sent_ns);
 	}
 	path_close(&path);
 	return !err;

@@ -62,20 +62,14 @@ bool has_had_fault(const struct machine *m)
 	return f->kind || (f->sound_since_ns && now_ns() < f->sound_since_ns + AFTERMATH_NS);
 }
 
-bool disk_has_failed_since(uint64_t since_ns)
+bool disk_has_failed_since(const struct machine *m, uint64_t since_ns)
 {
-	machines_for_each (m)
-		if (fault_of(m)->disk_failed_ns && fault_of(m)->disk_failed_ns + AFTERMATH_NS >= since_ns)
-			return true;
-	return false;
+	return fault_of(m)->disk_failed_ns && fault_of(m)->disk_failed_ns + AFTERMATH_NS >= since_ns;
 }
 
-bool pool_was_full_since(uint64_t since_ns)
+bool pool_was_full_since(const struct machine *m, uint64_t since_ns)
 {
-	machines_for_each (m)
-		if (fault_of(m)->filled_ns && fault_of(m)->filled_ns + AFTERMATH_NS >= since_ns)
-			return true;
-	return false;
+	return fault_of(m)->filled_ns && fault_of(m)->filled_ns + AFTERMATH_NS >= since_ns;
 }
 
 uint64_t fault_duration_ns(void)

@@ -8,6 +8,7 @@
  *     nodes_path.c       a connection to a volume, by NBD or NVMe/TCP
  *     nodes_clients.c    reads and writes
  *     nodes_model.c      what was written and when: the data checker
+ *     nodes_errors.c     which errors a fault explains
  *     nodes_progress.c   the Progress checker
  *     nodes_candour.c    the Candour checker
  *     nodes_blame.c      the checker of removals, and a busy writer
@@ -66,6 +67,7 @@ enum fault_kind {
 struct fault {
 	enum fault_kind kind;
 	struct machine *other; /* of FAULT_CUT */
+	struct uuid pool_id;   /* as last seen open */
 	uint64_t since_ns, until_ns;
 	uint64_t next_ns;	     /* of FAULT_CRASH_LOOP: the next kill or start */
 	uint64_t sound_since_ns;     /* the last fault's effects had ended */
@@ -100,6 +102,8 @@ struct client {
 	uint64_t began_ns;	/* the request that has not succeeded yet; 0: there is none */
 	uint64_t waiting_ns;	/* since then it has had no answer at all */
 	uint64_t unadmitted_ns; /* when it last waited for a node that had no metastore to admit it */
+	uint64_t counted_ns;	/* the waiting_ns to which the next belongs */
+	uint64_t servable_ns;	/* how much of that wait its volume was servable, on whichever primary */
 	uint64_t failed_ns;	/* its last error; 0: none */
 	uint64_t wrote_ns;	/* when its last successful write began */
 	int err;		/* its last answer */
@@ -194,6 +198,8 @@ struct nodes_state {
 	uint64_t moves_at_will; /* of primaries, to a client or to spread them */
 	uint64_t outage_since_ns, outage_until_ns, flaky_until_ns; /* of the metastore */
 	uint64_t metastore_since_ns; /* it works, and calls that it lost have timed out */
+	struct exposure *exposures;  /* nodes_errors.c */
+	size_t exposure_count;
 	uint64_t backup_revision;
 	uint64_t moment;
 	uint32_t features; /* that the seed has drawn, by bit */
@@ -298,9 +304,9 @@ bool faults_are_over(void);
 const char *fault_name(enum fault_kind kind);
 /* It has one, or had one within AFTERMATH_NS. */
 bool has_had_fault(const struct machine *m);
-/* Has any disk failed, or any pool been full, since then or shortly before? */
-bool disk_has_failed_since(uint64_t since_ns);
-bool pool_was_full_since(uint64_t since_ns);
+/* Has its disk failed, or its pool been full, since then or shortly before? */
+bool disk_has_failed_since(const struct machine *m, uint64_t since_ns);
+bool pool_was_full_since(const struct machine *m, uint64_t since_ns);
 /* Is the network between these two impaired? */
 bool link_is_impaired(const struct machine *a, const struct machine *b);
 
@@ -434,6 +440,10 @@ void witnesses_check(void);
 
 /* ---- the checkers ---- */
 
+/* At every tick, for the next function. */
+void errors_note(void);
+/* May a request to this volume, or a job on it, that began then fail so? */
+bool fault_explains_error(const struct uuid *volume_id, int err, uint64_t since_ns);
 void progress_check(struct volume *v);
 /* Its replicas work. */
 bool machine_is_sound(const struct machine *m);

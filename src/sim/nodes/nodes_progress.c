@@ -3,6 +3,7 @@
  *
  * A volume is *servable* while the metastore works and one in-sync replica does: its machine has no fault, and reaches the primary or the metastore. No
  * request may go unanswered for PROGRESS_NS of that time. If the volume has to fail over, the bound holds for that, and then again for the new primary.
+ * However often the primary changes or restarts, no request waits for more than TOTAL_NS of that time in all.
  * The majority rule and a minimum change how many replicas that takes, and whether it takes the metastore (nodes_quorum.c).
  */
 #include "control/context/node_impl.h"
@@ -10,6 +11,8 @@
 #include "sim/nodes/nodes_private.h"
 
 #include "data/nvme/host/nvme_host.h"
+
+#define TOTAL_NS (2 * PROGRESS_NS)
 
 bool machine_is_sound(const struct machine *m)
 {
@@ -127,6 +130,21 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 	return false;
 }
 
+/* For a tick in which the volume is servable. */
+static void total_check(struct volume *v)
+{
+	for (struct client *c = v->clients; c < v->clients + CLIENTS; c++) {
+		if (!c->began_ns || c->unadmitted_ns == now_ns())
+			continue;
+		c->servable_ns = c->counted_ns == c->waiting_ns ? c->servable_ns + TICK_NS : 0;
+		c->counted_ns = c->waiting_ns;
+		if (c->servable_ns > TOTAL_NS)
+			nodes_fail("Progress: a request to %s has waited for %llu s in all while an in-sync "
+				   "replica works",
+				   v->name, (unsigned long long)(TOTAL_NS / NS_PER_S));
+	}
+}
+
 void progress_check(struct volume *v)
 {
 	uint64_t waiting_ns = UINT64_MAX;
@@ -145,7 +163,10 @@ void progress_check(struct volume *v)
 	v->primary = primary;
 	v->primary_starts = primary ? primary->starts : 0;
 	v->is_failing_over = primary && is_dead(primary);
-	if (!is_same || !is_servable(v, primary)) {
+	const bool can_serve = primary && is_servable(v, primary);
+	if (can_serve)
+		total_check(v);
+	if (!is_same || !can_serve) {
 		v->servable_since_ns = now_ns();
 		return;
 	}

@@ -218,6 +218,7 @@ static void watcher_main(void *arg)
 		faults_tick();
 		witnesses_check();
 		blame_check();
+		errors_note();
 		candour_check_metastore();
 		volumes_for_each (v) {
 			primary_of(v); /* notes it */
@@ -330,6 +331,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
 	world_free();
 	tokens_world_end();
+	free(run.exposures);
 	objects_memory_free(run.objects);
 	volumes_for_each (v)
 		for (uint32_t cell = 0; cell < CELLS; cell++)

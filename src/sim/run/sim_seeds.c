@@ -355,6 +355,18 @@ static void time_check(uint64_t start_s, bool show)
 		progress_print(start_s, false);
 }
 
+/* A seed without a verdict proves nothing, so a change that makes them common must not pass. */
+static void verdicts_check(void)
+{
+	const uint64_t most = 4 + shared->seeds / 40;
+	if (shared->undetectable <= most)
+		return;
+	shared->failures++;
+	fprintf(stderr, "FAILED: %llu of %llu seeds ended without a verdict, and at most %llu may\n",
+		(unsigned long long)shared->undetectable, (unsigned long long)shared->seeds,
+		(unsigned long long)most);
+}
+
 bool seeds_run(bool show)
 {
 	uint64_t start_s = clock_s();
@@ -376,8 +388,10 @@ bool seeds_run(bool show)
 			alive--;
 		}
 	}
-	if (show)
+	if (show) { /* a search for a planted bug must not take this for its find */
+		verdicts_check();
 		progress_print(start_s, true);
+	}
 	return shared->failures == 0;
 }
 
