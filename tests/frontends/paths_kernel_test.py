@@ -420,7 +420,7 @@ def devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it():
             link = host.attach("db", *options)["link"]
             device = os.open(link, os.O_WRONLY | os.O_DIRECT)
             salvage_test.lose_the_newer_replica(nodes, older)
-            write = subprocess.Popen(["dd", "if=/dev/urandom", "bs=4096", "count=1", "status=none"], stdout=device)
+            write = subprocess.Popen(["dd", "if=/dev/urandom", "bs=4096", "count=1", "status=none"], stdout=device, stderr=subprocess.PIPE)
             os.close(device)
             if daemon_is_dead:
                 node.kill()
@@ -433,7 +433,7 @@ def devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it():
             if "--shared" in options:
                 wait_until(lambda older=older: "lease on the volume was revoked" in older.log_text(), "refusal of the host", 60, 0.2)
                 host.oxbow("attachment", "reap")  # else the write waits for the path to the dead node
-            expect(write.wait(60) != 0, f"the write succeeded with {options}")
+            expect(b"Input/output error" in write.communicate(timeout=60)[1], f"the write got no EIO with {options}")
             salvage_test.expect_old(older)
             host.detach("db", "--force")
             link = host.attach("db", *options)["link"]

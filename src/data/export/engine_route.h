@@ -37,7 +37,7 @@ OX_CHECKED int engine_connect(struct engines *set, const struct engine_ref *ref,
  * Does nothing for other routes. Suspends. */
 void engine_use_note(struct engine *e, enum engine_use use);
 /* A route's refusal once its volume was reverted, restored or salvaged under it. Its client is told as of a revocation. */
-#define ENGINE_OUTDATED OXE_DIFFERS
+#define ENGINE_OUTDATED OXE_IO
 /* That or the lease's refusal, with which every request fails; 0: there is none. Also of an ordinary handle. */
 int engine_refusal(const struct engine *e);
 /* Why the route has had no primary for a second or more, or has failed to get its first; NULL: nothing is wrong. Valid until the caller suspends. */

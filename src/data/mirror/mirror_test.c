@@ -4556,6 +4556,13 @@ MIRROR_TEST(2, a_replica_that_went_back_to_before_a_snapshot_does_not_take_it_aw
 	CHECK(strcmp(snapshots(w), "one") == 0);
 }
 
+static void is_salvaged_for_the_next_engine(struct world *w, uint32_t index)
+{
+	CHECK_OK(mirror_salvage_and_stop(w->m, &w->places[index].pool_id));
+	CHECK_ERR(mirror_wait(w->m, 0), OXE_FENCED);
+	mirror_again(w);
+}
+
 MIRROR_TEST(1, the_only_replica_that_went_back_is_told_by_the_view_and_waits_for_a_salvage)
 {
 	static struct image image;
@@ -4571,7 +4578,7 @@ MIRROR_TEST(1, the_only_replica_that_went_back_is_told_by_the_view_and_waits_for
 	CHECK_EQ(status.copies[0].session, MIRROR_STALE);
 	CHECK_OK(mirror_salvage_look(w->m, &w->places[0].pool_id, &loss));
 	CHECK(loss.is_stale && !loss.is_alone);
-	CHECK_OK(mirror_salvage(w->m, &w->places[0].pool_id));
+	is_salvaged_for_the_next_engine(w, 0);
 	CHECK(reads_as(w, 0, BLOCK, 1));
 	mirror_again(w);
 	CHECK(reads_as(w, 0, BLOCK, 1));
@@ -4620,14 +4627,14 @@ static void stale_replica_is_served_and_the_other_returns(struct world *w)
 MIRROR_TEST(2, a_replica_that_returns_with_later_writes_is_not_overwritten_and_can_be_salvaged)
 {
 	stale_replica_is_served_and_the_other_returns(w);
-	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_salvaged_for_the_next_engine(w, 1);
 	is_resynced(w, 0, 2);
 }
 
 MIRROR_TEST(2, a_replica_that_returns_with_later_writes_is_overwritten_when_the_other_is_salvaged)
 {
 	stale_replica_is_served_and_the_other_returns(w);
-	CHECK_OK(mirror_salvage(w->m, &w->places[0].pool_id));
+	is_salvaged_for_the_next_engine(w, 0);
 	is_resynced(w, 1, 3);
 }
 
@@ -4738,7 +4745,7 @@ MIRROR_TEST(2, after_the_view_went_back_a_replica_that_cannot_report_its_own_is_
 	engines_run(w);
 	stays_unavailable(w, &status);
 	CHECK(status.view_was_restored && status.awaited == 2);
-	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_salvaged_for_the_next_engine(w, 1);
 	is_resynced(w, 0, 2);
 }
 
@@ -4766,7 +4773,7 @@ MIRROR_TEST(2, a_view_that_went_back_unnoticed_stops_the_volume_when_the_witness
 	engines_run(w);
 	stays_unavailable(w, &status);
 	CHECK(status.copies[1].is_ahead && copy_reads_as(w, 0, 0, 3) && copy_reads_as(w, 1, 0, 2));
-	CHECK_OK(mirror_salvage(w->m, &w->places[1].pool_id));
+	is_salvaged_for_the_next_engine(w, 1);
 	is_resynced(w, 0, 2);
 }
 
