@@ -141,11 +141,13 @@ def freeze(world, victims):
 
 @contextlib.contextmanager
 def power_off(world, rng, servers):
-    mark = rng.choice((history.MAGIC.decode(), ""))  # an encrypted block has none
+    volume = rng.choice(world.volumes)
+    mark = "" if volume.is_encrypted else history.MAGIC.decode() + chr(volume.tag)  # so that all drives stall in the same write
     for server in servers:
         world.disconnects(server)
         server.drive.stall_at(sectors=8, mark=mark)
-    harness.sleep_some(rng, 0.2, 0.8)  # the other fault may have stopped all writes, so there is nothing to wait for
+    with contextlib.suppress(harness.Broken):  # the other fault may have stopped those writes
+        harness.wait_until(lambda: all(server.drive.has_stalled() for server in servers), "write on every drive", 2, 0.02)
     for server in servers:
         server.halt()
     for server in servers:

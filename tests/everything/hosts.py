@@ -105,7 +105,9 @@ class Server(Host):
 
     def power_on(self):
         self.drive.power_on()
-        run("mount", "-o", "loop", self.drive.path, self.directory)
+        drive = run("losetup", "--find", "--show", "--direct-io=on", self.drive.path)  # which keeps many requests in flight
+        run("mount", "-t", "ext4", drive, self.directory)
+        run("losetup", "--detach", drive)
         if self.pool_path != self.disk:
             if not os.path.exists(self.disk):
                 run("truncate", "--size", str(POOL_BYTES), self.disk)
