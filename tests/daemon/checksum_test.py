@@ -116,7 +116,7 @@ def the_stored_checksum_journal_verifies_what_was_flushed():
 
 
 def stored_first_writes_that_no_flush_covers_are_recovered():
-    """In each pool the daemon was killed just after it wrote the volume, the first half of it twice. Release 0.3.0 made the one with CRCs."""
+    """The daemon was killed just after it wrote the volume, the first half of it twice. Release 0.3.0 made the pool with CRCs."""
     for name in ("pool-unsettled-crcs.xz", "pool-unsettled-hashes.xz"):
         with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
             with lzma.open(os.path.join(os.path.dirname(FIXTURE), name)) as stored, open(f"{directory}/pool", "wb") as pool:
