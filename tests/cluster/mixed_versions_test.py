@@ -428,9 +428,11 @@ def replicas_that_the_release_left_different_are_found_after_the_upgrade():
             nodes[0].oxbow("volume", "create", name, "--size", "1M", "--pools", "p0,p1")
         write(1, *results)
         nodes[0].oxbow("snapshot", "create", "layered@before")
-        nodes[1].kill()
-        write(2, "stale", "layered")
-        restart(nodes[1], OLD)
+        for name in ("stale", "layered"):
+            nodes[1].kill()
+            write(2, name)  # in flight as the replica leaves, so the two versions are compared when it returns
+            restart(nodes[1], OLD)
+        wait_until(lambda: not any(clusters.mirror_of(nodes[0], name)["intents"] for name in results), "clear write intents", 60)
         for node in nodes:
             expect(not any(scrub_of(name)["last_result"] for name in results), "a scrub ran before the upgrade had ended")
             node.kill()  # a stop would move the primaries

@@ -169,7 +169,7 @@ def is_only_one_offline(volume, server):
 def salvage(world, volume_id, command):
     """It cuts the volume's writer off, which then attaches it again."""
     volume = next((volume for volume in world.volumes if volume.id == volume_id), None)
-    if volume:
+    if volume:  # also if it fails, which it can after it has cut the clients off
         world.excuses.add((volume.name, "*", "EIO"))
     if world.attempt(command)[0] != 0 or not volume:
         return

@@ -810,7 +810,7 @@ static int revert_locked(struct restores *r, const struct uuid *volume_id, const
 	return job_submit(r, &job, out, why);
 }
 
-/* So that a mistyped command costs no host its lease. The revert itself says what is wrong. */
+/* False if the snapshot is known not to exist: a mistyped command is to cost no host its lease. */
 static bool revert_is_possible(struct node *n, const struct uuid *volume_id, const char *snapshot)
 {
 	struct node_snapshot s;

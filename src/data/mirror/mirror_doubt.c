@@ -9,10 +9,18 @@
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
+#define STEP_BYTES (4 * MiB) /* about one page of checksums */
+
+static bool is_left_alone(const struct mirror *m)
+{
+	return m->view.replica_count > 1 && copies_at_most_one(mirror_copies_members(m));
+}
+
 void mirror_doubts_note(struct copy *c)
 {
 	const enum view_role role = mirror_copy_entry(c)->role;
-	if (!c->state.has_doubts)
+	/* A restart makes the replica forget its doubts, but not its power cut. An earlier engine may have put the search off. */
+	if (!c->state.has_doubts && !(c->state.was_off && role == VIEW_MEMBER && is_left_alone(c->m)))
 		return;
 	if (role == VIEW_MEMBER && copies_at_most_one(mirror_copies_members(c->m)))
 		memset(&c->doubts, 0xff, sizeof(c->doubts)); /* it keeps no intents */
@@ -27,11 +35,6 @@ struct copy *mirror_copy_in_doubt(const struct mirror *m)
 		if (m->view.replicas[i].role == VIEW_MEMBER && m->copies[i]->has_doubts)
 			return m->copies[i];
 	return NULL;
-}
-
-static bool is_left_alone(const struct mirror *m)
-{
-	return m->view.replica_count > 1 && copies_at_most_one(mirror_copies_members(m));
 }
 
 /* After a power cut a returning replica can tell damage from a write, so the last one in sync accepts nothing before it has to. */
@@ -87,7 +90,7 @@ void mirror_doubts_search(struct copy *c)
 		m->snapshot_count ? m->snapshots[m->snapshot_count - 1].id : (struct uuid){0};
 	struct skip skip = {.end_bytes = m->size_bytes};
 	for (uint64_t at = 0; search_goes_on(c, session);) {
-		uint32_t sums[WINDOW_BLOCKS], region = regions_next(&c->doubts, 0);
+		uint32_t sums[STEP_BYTES / POOL_BLOCK_BYTES], region = regions_next(&c->doubts, 0);
 		for (; region < at >> shift; region = regions_next(&c->doubts, region))
 			regions_remove(&c->doubts, region);
 		at = u64_max(at, (uint64_t)region << shift);
@@ -100,7 +103,7 @@ void mirror_doubts_search(struct copy *c)
 		skip.since_id = uuid_is_nil(&since_id) || skip.lacks_since ? NULL : &since_id;
 		uint64_t len_bytes = mirror_skip(&skip, &(struct skip_side){c, NULL}, 1, at);
 		if (len_bytes == 0 && search_goes_on(c, session)) {
-			len_bytes = u64_min(WINDOW_BYTES, skip.end_bytes - at);
+			len_bytes = u64_min(STEP_BYTES, skip.end_bytes - at);
 			const int err = replica_unverified(c->replica, NULL, at, len_bytes, sums);
 			const bool is_known = mirror_copy_answered(c, session, err) && !err;
 			for (uint64_t b = 0; is_known && b < len_bytes / POOL_BLOCK_BYTES; b++)

@@ -348,7 +348,8 @@ struct mirror {
 	struct mirror_rewrites {
 		struct rewrite_slot *slots;
 		uint32_t capacity, used;
-		uint64_t flushed; /* as cached_writes_flushed, by its own flushes */
+		uint64_t flushed;   /* as cached_writes_flushed, by its own flushes */
+		uint64_t forgotten; /* the same, by one that a replica answered after it had lost power */
 	} rewrites;
 	struct mirror_recent recent;
 	uint64_t written_bytes;	   /* of clients, so far */
@@ -696,6 +697,8 @@ void mirror_doubts_search(struct copy *c);
 OX_CHECKED int mirror_rewrite_prepare(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* Once cached_writes counts the write, and before its blocks are unlocked. Does not suspend. */
 void mirror_rewrite_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* Is this engine sure that no in-sync replica has lost a write of the block, even if it lost power? Does not suspend. */
+bool mirror_block_is_flushed(const struct mirror *m, uint64_t offset_bytes);
 /* Frees what flushes have made obsolete. Does not suspend. */
 void mirror_rewrites_prune(struct mirror *m);
 

@@ -148,6 +148,10 @@ static void read_repair(struct mirror *m, const struct reading *r)
 {
 	if (!r->could_not || r->err || !r->data)
 		return;
+	/* V3: the one that answered may have lost power since the range was locked. The resync repairs it. */
+	if (!r->layer_id && regions_any(&m->unsettled, region_of(m, r->offset_bytes),
+					region_last(m, r->offset_bytes, r->len_bytes)))
+		return;
 	if (u64_is_aligned(r->offset_bytes | r->len_bytes, POOL_BLOCK_BYTES) &&
 	    mirror_repair_verified(m, r->could_not, r->layer_id, r->data, r->offset_bytes, r->len_bytes) ==
 		    r->could_not) {

@@ -141,8 +141,8 @@ static bool is_put_off(const struct mirror *m, const struct order *o)
 {
 	if (m->minimum.has_reserved && changes_content(o))
 		return true;
-	if (mirror_copy_in_doubt(m) && changes_content(o) && !o->has_begun)
-		return true; /* V19 */
+	if (mirror_copy_in_doubt(m) && changes_content(o) && o->kind != ORDER_RENAME && !o->has_begun)
+		return true; /* V19; and a new size would change what the regions of its search are */
 	return m->majority.is_recording &&
 	       (o->kind == ORDER_REVERT || o->kind == ORDER_ADD || o->kind == ORDER_FORGET);
 }

@@ -65,8 +65,8 @@ struct wanted_block {
 		may_be_newer; /* where the disk may hold an acknowledged write that is newer than the stored checksum */
 	uint64_t sessions; /* of `damaged`, in which all this was found */
 	uint32_t found[VIEW_REPLICAS_MAX],
-		stored[VIEW_REPLICAS_MAX]; /* as replica_unverified and replica_stored_checksums say */
-	uint32_t raw_asked, raw_read;
+		stored[VIEW_REPLICAS_MAX];	  /* as replica_unverified and replica_stored_checksums say */
+	uint32_t raw_asked, raw_read, raw_failed; /* a replica of 0.3.0 is asked, and is neither */
 	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
 	bool may_hurry; /* a slow offline replica may be left for later */
 };

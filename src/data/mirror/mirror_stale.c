@@ -5,6 +5,7 @@
  *
  *     the block has not changed since a layer that the replica has right
  *     it has not changed since the replica left, and was not being written then
+ *     the replica only lost power, and this engine has flushed the block's last write
  *     the replica is being rebuilt, and was given the write
  *     the damaged disk holds the same bytes, but for at most 32 consecutive bits. Two blocks with one CRC never differ so little
  */
@@ -82,8 +83,9 @@ static size_t places_list(struct copy *c, uint64_t offset_bytes, struct place *p
 	const bool has_old_head =
 		is_listed && mirror_layer_index(layers, layer_count, &e->seal_id) == layer_count;
 
-	places[count++] =
-		(struct place){.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}}};
+	places[count++] = (struct place){
+		.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}},
+		.is_current = e->role == VIEW_MEMBER && mirror_block_is_flushed(m, offset_bytes)};
 	places[count++] = (struct place){.id = m->options.volume_id, .is_current = takes_writes};
 	while (layer_count-- > 0) {
 		const struct replica_layer *own = &layers[layer_count],

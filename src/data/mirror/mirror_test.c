@@ -7331,6 +7331,8 @@ MIRROR_TEST(2, a_scrub_takes_the_version_that_was_written_after_a_snapshot)
 MIRROR_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
 {
 	checksums_enable(w, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK_OK(pool_checksums_settle(w->places[i].pool));
 	writes_version(w, 1);
 	writes(w, BLOCK, BLOCK, 2);
 	version_rots(w, 0, 1, BLOCK);
@@ -7378,4 +7380,45 @@ MIRROR_TEST(2, a_clone_reads_a_write_whose_checksum_was_lost_before_its_snapshot
 	CHECK_EQ(w->m->unverified_accepted, 1);
 	becomes_a_clone(w, 1);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+MIRROR_TEST(2, a_search_that_was_put_off_still_precedes_a_snapshot_after_a_restart)
+{
+	power_goes_after_the_first_rots(w);
+	fiber_sleep(20 * NS_PER_S);
+	CHECK_EQ(w->m->unverified_accepted, 0);
+	mirror_close(w->m);
+	place_down(w, 0);
+	place_up(w, 0);
+	mirror_up(w);
+	snapshot(w, LAYER, "one");
+	CHECK_EQ(w->m->unverified_accepted, 1);
+}
+
+static int read_after_the_second_lost_power(struct world *w, int unflushed)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, BLOCK, BLOCK, 2);
+	if (unflushed)
+		CHECK_OK(mirror_write(w->m, version_of(unflushed), 0, BLOCK, 0));
+	version_rots(w, 0, unflushed ?: 1, BLOCK);
+	copy_gets_version(w, 1, 1);
+	loses_power(w, 1, BLOCK, 0);
+	w->places[1].away = false;
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_EQ(w->m->departures, 0);
+	return read_err(w, 0);
+}
+
+MIRROR_TEST(2, a_replica_that_lost_power_repairs_a_block_that_its_primary_had_flushed)
+{
+	CHECK_OK(read_after_the_second_lost_power(w, 0));
+	CHECK(copy_has_version(w, 0, 1));
+}
+
+MIRROR_TEST(2, a_replica_that_lost_power_does_not_bring_back_the_version_before_an_unflushed_write)
+{
+	CHECK_ERR(read_after_the_second_lost_power(w, 2), OXE_IO);
 }

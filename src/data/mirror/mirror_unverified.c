@@ -110,6 +110,7 @@ void mirror_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set)
 			continue;
 		const int err = replica_raw_read(c->replica, w->layer_id, w->raw[i], w->offset_bytes);
 		w->raw_read |= (uint32_t)(mirror_copy_answered(c, session, err) && !err) << i;
+		w->raw_failed |= (uint32_t)(err && err != OXE_UNSUPPORTED) << i;
 	}
 }
 
@@ -241,7 +242,8 @@ bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w)
 	struct torn_block *t = torn_block_read(m, w, set);
 	const bool is_unrelated = t && torn_block_merge(t) == TORN_UNRELATED && !(set & ~w->raw_read);
 	bool is_readable = one_reads_by_now(m, w);
-	if (is_readable || !set || !mirror_sessions_have_lasted(m, w->damaged, w->sessions)) {
+	if (is_readable || !set || (!copies_at_most_one(set) && (set & w->raw_failed)) ||
+	    !mirror_sessions_have_lasted(m, w->damaged, w->sessions)) {
 		free(t);
 		return is_readable;
 	}

@@ -6,11 +6,13 @@
  */
 #include "data/mirror/torn_block.h"
 
+#include "base/bytes.h"
 #include "base/crc32c.h"
 
 #define SECTOR_BYTES 512u
 #define SECTORS	     (POOL_BLOCK_BYTES / SECTOR_BYTES)
 #define BLOCK_BITS   (8u * POOL_BLOCK_BYTES)
+#define CHOICES_MAX  6561u /* all that three disks offer */
 
 static bool is_verified(const struct torn_block *t)
 {
@@ -42,9 +44,41 @@ static unsigned sectors_vote(struct torn_block *t)
 	return confirmed;
 }
 
+/* The next disk that holds another version of the sector than all before it; 0: there is none. */
+static uint32_t version_next(const struct torn_block *t, size_t at, uint32_t disk)
+{
+	while (++disk < t->count) {
+		bool is_new = true;
+		for (uint32_t i = 0; i < disk; i++)
+			is_new &= memcmp(t->found[i] + at, t->found[disk] + at, SECTOR_BYTES) != 0;
+		if (is_new)
+			return disk;
+	}
+	return 0;
+}
+
+/* Tries each choice of whole sectors. */
+static bool sectors_choose(struct torn_block *t)
+{
+	uint32_t disks[SECTORS] = {0};
+	memcpy(t->merged, t->found[0], POOL_BLOCK_BYTES);
+	for (size_t tries = 0, sector = 0; sector < SECTORS && tries < CHOICES_MAX; tries++) {
+		if (is_verified(t))
+			return true;
+		for (sector = 0; sector < SECTORS; sector++) {
+			const size_t at = sector * SECTOR_BYTES;
+			disks[sector] = version_next(t, at, disks[sector]);
+			memcpy(t->merged + at, t->found[disks[sector]] + at, SECTOR_BYTES);
+			if (disks[sector])
+				break;
+		}
+	}
+	return false;
+}
+
 /*
- * Tries each mixture of two disks' parts. The parts are the smallest of which at most SECTORS differ, from single bits up to sectors. So a wrong
- * mixture passes once in 2^24 blocks, and harms only if its parts are smaller than sectors.
+ * For damage to the same sector of two disks: tries each mixture of the smallest parts of which at most SECTORS differ, from single bits up. A
+ * wrong one passes once in 2^24 such blocks. Whole sectors go first, because a record with its own CRC would match here in either version.
  */
 static bool mixture_find(struct torn_block *t, const uint8_t *a, const uint8_t *b)
 {
@@ -79,12 +113,15 @@ static bool mixture_find(struct torn_block *t, const uint8_t *a, const uint8_t *
 enum torn_verdict torn_block_merge(struct torn_block *t)
 {
 	assert(t->count >= 2 && t->count <= VIEW_REPLICAS_MAX);
+	if (sectors_choose(t))
+		return TORN_VERIFIED;
 	for (uint32_t i = 0; i < t->count; i++)
 		for (uint32_t j = i + 1; j < t->count; j++)
 			if (mixture_find(t, t->found[i], t->found[j]))
 				return TORN_VERIFIED;
 	const unsigned confirmed = sectors_vote(t);
-	if (is_verified(t))
-		return TORN_VERIFIED;
-	return confirmed == SECTORS ? TORN_CONFIRMED : confirmed ? TORN_DISPUTED : TORN_UNRELATED;
+	if (confirmed == SECTORS)
+		return TORN_CONFIRMED;
+	return confirmed || bytes_are_zero(t->stored, t->count * sizeof(*t->stored)) ? TORN_DISPUTED
+										     : TORN_UNRELATED;
 }

@@ -14,8 +14,8 @@ struct torn_block {
 enum torn_verdict {
 	TORN_VERIFIED,	/* `merged` matches a stored checksum */
 	TORN_CONFIRMED, /* two disks hold each of its sectors */
-	TORN_DISPUTED,	/* two hold some of them. The others are the first disk's */
-	TORN_UNRELATED, /* no two disks have a sector in common. It is the first disk's */
+	TORN_DISPUTED,	/* it has the first disk's sectors where no two agree */
+	TORN_UNRELATED, /* no two agree anywhere, nor do their sectors match the checksum. It is the first disk's */
 };
 
 enum torn_verdict torn_block_merge(struct torn_block *t);

@@ -53,6 +53,36 @@ TEST(two_torn_blocks_are_never_taken_for_damage)
 	}
 }
 
+TEST(a_record_with_its_own_crc_does_not_make_a_sector_that_nobody_wrote)
+{
+	begin(2);
+	memcpy(later, flushed, BLOCK);
+	later[0] ^= 1;
+	later[SECTOR] ^= 1;
+	later[100] ^= 1;
+	uint8_t *const records[] = {flushed + 100, later + 100};
+	for (uint32_t i = 0; i < 2; i++) {
+		const le32 crc = le32_of(crc32c(0, records[i], 1));
+		memcpy(records[i] + 1, &crc, sizeof(crc));
+		t.stored[i] = crc32c(0, flushed, BLOCK);
+	}
+	tear(0, 1);
+	tear(1, 2);
+	CHECK_EQ(torn_block_merge(&t), TORN_VERIFIED);
+	CHECK(is_old_or_new());
+}
+
+TEST(the_flushed_block_is_found_among_three_versions_on_three_disks)
+{
+	begin(3);
+	for (size_t sector = 0; sector < BLOCK / SECTOR; sector++) {
+		memcpy(t.found[sector % 3] + sector * SECTOR, later + sector * SECTOR, SECTOR);
+		memset(t.found[(sector + 1) % 3] + sector * SECTOR, 0, SECTOR);
+	}
+	CHECK_EQ(torn_block_merge(&t), TORN_VERIFIED);
+	CHECK(memcmp(t.merged, flushed, BLOCK) == 0);
+}
+
 TEST(two_disks_outvote_damage_in_a_torn_block_of_the_third)
 {
 	begin(3);
@@ -64,7 +94,7 @@ TEST(two_disks_outvote_damage_in_a_torn_block_of_the_third)
 	CHECK(is_old_or_new());
 }
 
-TEST(damage_in_different_places_is_undone_however_near_they_are)
+TEST(damage_to_different_sectors_or_to_a_few_different_parts_of_one_is_undone)
 {
 	for (size_t len_bytes = 1; len_bytes <= BLOCK / 2; len_bytes *= 2) {
 		begin(2);

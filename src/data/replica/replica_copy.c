@@ -434,8 +434,7 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->has_checksums = sums.is_complete;
 	out->was_off =
 		sums.is_after_power_cut || (sums.was_interrupted && ids_have(&c->door->off, &c->volume_id));
-	out->has_doubts = (sums.was_interrupted || sums.unverified_blocks) &&
-			  !ids_have(&c->door->made_good, &c->volume_id);
+	out->has_doubts = sums.was_interrupted && !ids_have(&c->door->made_good, &c->volume_id);
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */

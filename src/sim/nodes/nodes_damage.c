@@ -210,7 +210,11 @@ static void loss_note(const struct log_event *event, uint64_t len_bytes, uint64_
 
 static bool write_was_cut_short(const struct volume *v, uint32_t cell)
 {
-	return v->is_frozen[cell] || v->head.least[cell] < v->head.most[cell];
+	/* A client may send its latest version again. */
+	for (const struct client *c = v->clients; v->is_frozen[cell] && c < v->clients + CLIENTS; c++)
+		if (c->began_ns)
+			return true;
+	return v->head.least[cell] < v->head.most[cell];
 }
 
 static void report_note(const struct log_event *event)
