@@ -68,7 +68,8 @@ struct wanted_block {
 		stored[VIEW_REPLICAS_MAX];	  /* as replica_unverified and replica_stored_checksums say */
 	uint32_t raw_asked, raw_read, raw_failed; /* a replica of 0.3.0 is asked, and is neither */
 	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
-	bool may_hurry; /* a slow offline replica may be left for later */
+	bool is_last_resort; /* the bytes of a single disk would be accepted otherwise */
+	bool may_hurry;	     /* a slow offline replica may be left for later */
 };
 
 /* The steps of mirror_rescue, in this order. True: one of w->damaged can read the block now. */

@@ -117,7 +117,10 @@ static int copy_call(struct copy *c, struct request *q)
 	case REQUEST_WRITE:
 		if (unlikely(q->mark))
 			return copy_write_marked(c, q);
-		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, q->flags);
+		return r->ops->write(
+			r, q->data, q->offset_bytes, q->len_bytes,
+			q->flags |
+				(copies_at_most_one(mirror_copies_in_view(c->m)) ? REPLICA_WRITE_ALONE : 0));
 	case REQUEST_ZERO:
 		if (q->flags & REQUEST_ZERO_LOSES)
 			return copy_lose(r, q);

@@ -8,6 +8,9 @@
  *     the replica only lost power, and this engine has flushed the block's last write
  *     the replica is being rebuilt, and was given the write
  *     the damaged disk holds the same bytes, but for at most 32 consecutive bits. Two blocks with one CRC never differ so little
+ *
+ * As a last resort, the second and third need not rule out a write that was cached or under way as the replica left or lost power. If a crash
+ * interrupted that write, the version before it is valid. If none did, the bytes that would be accepted instead are damaged for certain.
  */
 #include "base/bytes.h"
 #include "data/mirror/mirror_repair.h"
@@ -60,8 +63,9 @@ struct place {
 };
 
 /* Its head, the new head of a rebuild, and its layers, the latest first: it may have missed a revert or a merge. */
-static size_t places_list(struct copy *c, uint64_t offset_bytes, struct place *places)
+static size_t places_list(struct copy *c, const struct wanted_block *w, struct place *places)
 {
+	const uint64_t offset_bytes = w->offset_bytes;
 	struct mirror *m = c->m;
 	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	size_t count = 0, layer_count = 0;
@@ -76,16 +80,18 @@ static size_t places_list(struct copy *c, uint64_t offset_bytes, struct place *p
 	const struct view_replica *e = mirror_copy_entry(c);
 	const bool takes_writes =
 		view_role_is_in(e->role) && !regions_has(&m->unsettled, region_of(m, offset_bytes));
-	const bool left_with_it =
-		!mirror_copy_may_have_missed(c, offset_bytes) && !mirror_copy_went_back(c) && !c->is_ahead;
+	const bool may_have_missed =
+		w->is_last_resort ? uuid_is_nil(&e->seal_id) : mirror_copy_may_have_missed(c, offset_bytes);
+	const bool left_with_it = !may_have_missed && !mirror_copy_went_back(c) && !c->is_ahead;
 	const bool has_same_layers =
 		left_with_it || (takes_writes && (e->role == VIEW_MEMBER || c->is_compared));
 	const bool has_old_head =
 		is_listed && mirror_layer_index(layers, layer_count, &e->seal_id) == layer_count;
 
-	places[count++] = (struct place){
-		.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}},
-		.is_current = e->role == VIEW_MEMBER && mirror_block_is_flushed(m, offset_bytes)};
+	places[count++] =
+		(struct place){.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}},
+			       .is_current = e->role == VIEW_MEMBER &&
+					     (w->is_last_resort || mirror_block_is_flushed(m, offset_bytes))};
 	places[count++] = (struct place){.id = m->options.volume_id, .is_current = takes_writes};
 	while (layer_count-- > 0) {
 		const struct replica_layer *own = &layers[layer_count],
@@ -157,7 +163,7 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w)
 	mirror_raw_read(m, w, w->damaged & ~w->may_be_newer);
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	struct place *places = mem_alloc((REPLICA_LAYERS_MAX + 2) * sizeof(*places));
-	const size_t count = places_list(c, w->offset_bytes, places);
+	const size_t count = places_list(c, w, places);
 	bool is_rescued = false;
 	for (const struct place *p = places; !is_rescued && p < places + count; p++) {
 		if (c->session != MIRROR_OPEN || c->session_number != session || is_left_for_later(c, w))

@@ -6341,11 +6341,11 @@ static void first_loses_its_log_and_second_its_power(struct world *w)
 	power_goes(w, SIZE_MAX, 0);
 	serves(w);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
-	CHECK_EQ(w->m->unverified_accepted, 1);
+	CHECK_EQ(w->m->unverified_accepted, 0); /* the checksum journal has it */
 	both_have_it(w, 0xa7);
 }
 
-MIRROR_TEST(2, an_acknowledged_write_that_nothing_proves_does_not_give_way_to_the_version_before)
+MIRROR_TEST(2, an_acknowledged_write_whose_log_is_lost_does_not_give_way_to_the_version_before)
 {
 	first_loses_its_log_and_second_its_power(w);
 }
@@ -7355,8 +7355,11 @@ static void first_is_left_alone_without_its_log(struct world *w)
 	memset(data, 0xa7, BLOCK);
 	data[0] ^= 1; /* so the write looks like rot, as one to a file system's bitmap does */
 	CHECK_OK(mirror_write(w->m, data, 0, BLOCK, VOL_FUA));
+	w->places[1].away = true;
+	for (int i = 0; i < 3; i++) /* it leaves, the new head gets the block, and that is settled */
+		CHECK_OK(mirror_write(w->m, data, 0, BLOCK, VOL_FUA));
 	writes(w, 0, BLOCK, 0xa7);
-	w->places[0].stays_up = w->places[1].away = true;
+	w->places[0].stays_up = true;
 	power_goes(w, SIZE_MAX, 0);
 }
 
@@ -7407,6 +7410,8 @@ static int read_after_the_second_lost_power(struct world *w, int unflushed)
 	copy_gets_version(w, 1, 1);
 	loses_power(w, 1, BLOCK, 0);
 	w->places[1].away = false;
+	mirror_copy_open_again(w->m->copies[1]);
+	fiber_sleep(NS_PER_S);
 	CHECK_OK(mirror_flush(w->m));
 	CHECK_EQ(w->m->departures, 0);
 	return read_err(w, 0);
@@ -7421,4 +7426,37 @@ MIRROR_TEST(2, a_replica_that_lost_power_repairs_a_block_that_its_primary_had_fl
 MIRROR_TEST(2, a_replica_that_lost_power_does_not_bring_back_the_version_before_an_unflushed_write)
 {
 	CHECK_ERR(read_after_the_second_lost_power(w, 2), OXE_IO);
+}
+
+MIRROR_TEST(2, a_replica_that_lost_its_log_keeps_a_cached_write_and_does_not_spread_rot_beside_it)
+{
+	checksums_enable(w, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK_OK(pool_checksums_settle(w->places[i].pool));
+	writes_version(w, 1);
+	writes(w, BLOCK, BLOCK, 2);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, BLOCK, BLOCK, 3);
+	version_rots(w, 0, 1, BLOCK);
+	w->places[0].stays_up = true;
+	power_goes(w, SIZE_MAX, 0);
+	CHECK(reads_as(w, BLOCK, BLOCK, 3));
+	CHECK_OK(read_err(w, 0));
+	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
+}
+
+MIRROR_TEST(2, a_stale_replica_repairs_rot_in_a_region_that_was_marked_when_it_left)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	w->places[1].away = true;
+	writes(w, BLOCK, BLOCK, 2);
+	CHECK_EQ(w->m->departures, 1);
+	writes(w, BLOCK, BLOCK, 3);
+	version_rots(w, 0, 1, BLOCK);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	comes_back(w, 1);
+	CHECK_OK(read_err(w, 0));
+	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }

@@ -217,7 +217,7 @@ static bool write_explains(const struct mirror *m, const struct wanted_block *w,
 	const uint32_t members = mirror_copies_members(m);
 	if (heads != w->damaged) /* one of them is known to be damaged, and these may be too */
 		return false;
-	/* The others lost power, and it lost its log in a kill. Its disk is then all that knows of an acknowledged write (V11). */
+	/* The others lost power, and it lost its log in a kill. Its disk may then be all that knows of an acknowledged write (V11). */
 	if (copies_at_most_one(heads))
 		return (heads & w->may_be_newer) || has_failed_write(m, w) ||
 		       !w->stored[__builtin_ctz(heads)];
@@ -228,6 +228,18 @@ static bool write_explains(const struct mirror *m, const struct wanted_block *w,
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (!uuid_is_nil(&m->view.replicas[i].seal_id) &&
 		    mirror_copy_may_have_missed(m->copies[i], w->offset_bytes))
+			return true;
+	return false;
+}
+
+/* Before a single disk is believed: does another replica have a version that matches the stored checksum, and that no flush has outdated? */
+static bool matching_version_take(struct mirror *m, struct wanted_block *w)
+{
+	/* A replica of 0.3.0 acknowledges a write without storing its checksum. It is known by having no raw reads. */
+	mirror_raw_read(m, w, w->damaged);
+	w->is_last_resort = !(w->may_be_newer & ~w->raw_read);
+	for (uint32_t i = 0; w->is_last_resort && i < m->view.replica_count; i++)
+		if (!(w->damaged >> i & 1) && mirror_stale_offer(m->copies[i], w))
 			return true;
 	return false;
 }
@@ -251,14 +263,15 @@ bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w)
 		const unsigned first = (unsigned)__builtin_ctz(t ? set & w->raw_read : set);
 		/* First, so that no crash leaves a block accepted and unreported. */
 		LOG_WARN("block.unverified",
-			 "accepted a block that matches its checksum on no replica, because a crash or a "
-			 "failed "
-			 "write may have interrupted it",
+			 "accepted a block that cannot be verified, because a crash or a failed write may "
+			 "have interrupted it",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &m->copies[first]->pool_id),
 			 F_U64("offset", w->offset_bytes), F_U64("bytes", POOL_BLOCK_BYTES),
 			 F_U64("blocks", 1));
 		const bool is_mixed = t && memcmp(t->merged, w->raw[first], POOL_BLOCK_BYTES) != 0;
-		is_readable = block_accept(m, w, 1u << first, is_mixed ? t->merged : NULL);
+		is_readable = copies_at_most_one(w->damaged) && matching_version_take(m, w);
+		if (!is_readable && mirror_sessions_have_lasted(m, w->damaged, w->sessions))
+			is_readable = block_accept(m, w, 1u << first, is_mixed ? t->merged : NULL);
 		if (!is_readable)
 			LOG_WARN("block.not_accepted",
 				 "the replica did not accept that block after all: it did not answer, or "

@@ -53,6 +53,7 @@
 #include "base/narrow.h"
 #include "data/store/pool.h"
 
+#define REPLICA_WRITE_ALONE	 128u  /* among the flags of a write: no other replica gets it */
 #define REPLICA_LAYERS_MAX	 4096u /* of one chain */
 #define REPLICA_REGIONS		 16384u
 #define REPLICA_REGION_SHIFT_MIN 20u   /* 1 MiB */

@@ -40,6 +40,13 @@ static int joins_whole_blocks(const struct copy *c, uint64_t offset_bytes, uint6
 	return c->fresh && !u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES) ? OXE_ALIGN : 0;
 }
 
+/* If the others lose power, only this one knows of a cached write. Without its checksum, that would look like damage (V19). */
+static unsigned store_flags(unsigned flags)
+{
+	return flags & (VOL_FUA | REPLICA_WRITE_ALONE) ? flags & ~REPLICA_WRITE_ALONE
+						       : flags | VOL_WITH_CHECKSUMS;
+}
+
 static int local_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		       unsigned vol_flags)
 {
@@ -51,7 +58,7 @@ static int local_write(struct replica *r, const void *data, uint64_t offset_byte
 	if (!err && l->copy->fresh && copy_would_crowd(l->copy, l->copy->fresh, offset_bytes, len_bytes))
 		err = OXE_NOSPC;
 	if (!err)
-		err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes, vol_flags);
+		err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes, store_flags(vol_flags));
 	return call_leave(l, err, true);
 }
 
@@ -63,7 +70,7 @@ static int local_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 		return err;
 	err = joins_whole_blocks(l->copy, offset_bytes, len_bytes);
 	if (!err)
-		err = vol_zero(copy_top(l->copy), offset_bytes, len_bytes, vol_flags);
+		err = vol_zero(copy_top(l->copy), offset_bytes, len_bytes, store_flags(vol_flags));
 	return call_leave(l, err, true);
 }
 

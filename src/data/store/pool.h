@@ -331,6 +331,8 @@ struct vol_info {
 enum {
 	VOL_FUA = 1,	 /* durable when it returns */
 	VOL_NO_HOLE = 2, /* vol_zero: allocate the zeroes rather than mark them */
+	/* The checksums of overwritten blocks are sent to the disk too before it returns, so a kill that loses their log leaves no doubt. */
+	VOL_WITH_CHECKSUMS = 64,
 };
 
 /* Open a volume for reading and writing, or a snapshot for reading. Many handles of one volume may be open; they see each

@@ -54,6 +54,7 @@ struct write {
 	struct vol *vol; /* NULL for layer_define: whole blocks, nothing to fill in */
 	struct layer *head;
 	bool precedes_flush;
+	bool stores_checksums;
 	bool only_undefined; /* give up, without harm, on a piece whose blocks the layer defines by now */
 	struct journal_room room;
 	uint32_t count;
@@ -153,7 +154,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 				     place_bytes(clusters[i], &cuts[i]), cuts[i].len_bytes,
 				     by_device ? RT_IO_FUA : 0);
 		}
-		if (!err && precedes_flush && pool->checksums) {
+		if (!err && (precedes_flush || (flags & VOL_WITH_CHECKSUMS)) && pool->checksums) {
 			io_batch_submit(&b);
 			checksum_writes_hurry(pool);
 			err = io_batch_wait(&b);
@@ -167,6 +168,8 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 		inplace_leave(pool->ops, head, cuts[--count].index);
 	if (err == 0 && durable && !by_device)
 		err = flush_promise(pool->flush, flush_next(pool->flush));
+	else if (err == 0 && (flags & VOL_WITH_CHECKSUMS))
+		checksums_store(pool);
 	return err == OXE_NOSPC ? overwrite_refused(pool) : err;
 }
 
@@ -587,6 +590,8 @@ static int write_run(struct write *w)
 	 * which. Settled, nobody compares any more. */
 	if (settle_seq && !w->pool->failed && flush_settle(w->pool->flush, settle_seq))
 		return OXE_FAILED;
+	if (!err && is_overwrite && w->stores_checksums)
+		checksums_store(w->pool);
 	return err == OXE_NOSPC && is_overwrite ? overwrite_refused(w->pool) : err;
 }
 
@@ -600,7 +605,7 @@ static struct write *write_new(struct pool *pool, struct layer *head, uint64_t p
 
 /* Up to BATCH clusters that are not simply in place. Returns the bytes covered in *done_bytes. */
 static int write_batch(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
-		       bool precedes_flush, uint64_t *done_bytes)
+		       unsigned flags, bool precedes_flush, uint64_t *done_bytes)
 {
 	uint64_t first = offset_bytes / POOL_CLUSTER_BYTES;
 	uint64_t end = u64_div_up(offset_bytes + len_bytes, POOL_CLUSTER_BYTES);
@@ -608,6 +613,7 @@ static int write_batch(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 	struct write *w = write_new(vol->pool, vol->volume->head, piece_count);
 	w->vol = vol;
 	w->precedes_flush = precedes_flush;
+	w->stores_checksums = flags & VOL_WITH_CHECKSUMS;
 	*done_bytes = 0;
 	while (w->count < piece_count) {
 		struct piece *p = &w->pieces[w->count++];
@@ -651,7 +657,7 @@ static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 		return err;
 	while (len_bytes > 0) {
 		uint64_t done_bytes;
-		err = write_batch(vol, data, offset_bytes, len_bytes, precedes_flush, &done_bytes);
+		err = write_batch(vol, data, offset_bytes, len_bytes, flags, precedes_flush, &done_bytes);
 		if (err)
 			return err;
 		data += done_bytes;

@@ -171,12 +171,12 @@ static int zero_blocks(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 	return !err && vol->pool->failed ? OXE_FAILED : err;
 }
 
-static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
 {
 	int err = 0;
 	while (!err && len_bytes > 0) {
 		uint64_t step = u64_min(len_bytes, sizeof(zeroes));
-		err = vol_write(vol, zeroes, offset_bytes, step, 0);
+		err = vol_write(vol, zeroes, offset_bytes, step, flags & VOL_WITH_CHECKSUMS);
 		offset_bytes += step;
 		len_bytes -= step;
 	}
@@ -192,16 +192,16 @@ static void inner_blocks(uint64_t offset_bytes, uint64_t len_bytes, uint64_t *st
 		*end = *start;
 }
 
-static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
 {
 	uint64_t start, end, last = offset_bytes + len_bytes;
 	inner_blocks(offset_bytes, len_bytes, &start, &end);
 	uint64_t head_end = u64_min(start, last);
-	int err = write_zeroes(vol, offset_bytes, head_end - offset_bytes);
+	int err = write_zeroes(vol, offset_bytes, head_end - offset_bytes, flags);
 	if (!err && end > start)
 		err = zero_blocks(vol, start, end - start);
 	if (!err && last > u64_max(end, head_end))
-		err = write_zeroes(vol, u64_max(end, head_end), last - u64_max(end, head_end));
+		err = write_zeroes(vol, u64_max(end, head_end), last - u64_max(end, head_end), flags);
 	return err;
 }
 
@@ -213,9 +213,9 @@ int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigne
 		return err;
 	group_add(&vol->calls, 1);
 	if (flags & VOL_NO_HOLE)
-		err = write_zeroes(vol, offset_bytes, len_bytes);
+		err = write_zeroes(vol, offset_bytes, len_bytes, flags);
 	else
-		err = zero_with_edges(vol, offset_bytes, len_bytes);
+		err = zero_with_edges(vol, offset_bytes, len_bytes, flags);
 	if (!err && (flags & VOL_FUA))
 		err = flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
 	group_done(&vol->calls);

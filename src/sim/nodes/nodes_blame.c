@@ -7,7 +7,6 @@
 
 #define BULK_BYTES   (6 * MiB)
 #define BULK_NS	     (16 * NS_PER_S)
-#define NOTICE_NS    (4 * NS_PER_S) /* until a primary misses a machine: the next ping, and its timeout */
 #define BULK_ID_TEXT "04000000-0000-4000-8000-000000000000"
 
 static const struct uuid bulk_id = {{4, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};

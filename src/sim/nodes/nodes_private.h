@@ -26,6 +26,7 @@
 #include "sim/nodes/nodes_run.h"
 #include "sim/nodes/nodes_world.h"
 
+#define NOTICE_NS    (4 * NS_PER_S) /* until a primary misses a machine: the next ping, and its timeout */
 #define PROGRESS_NS  (10 * NS_PER_S)
 #define CANDOUR_NS   (5 * NS_PER_S)
 #define AFTERMATH_NS (12 * NS_PER_S) /* for which a fault that has ended may still have effects */

@@ -44,7 +44,7 @@ static bool may_lack_writes(const struct volume *v, const struct mirror_status *
 		if (!uuid_equal(&c->pool_id, pool_id))
 			continue;
 		/* A primary that has never reached it cannot tell, and nobody has resynced it since. */
-		bool is_unseen = c->session == MIRROR_NEVER && lost_ns > v->served_ns;
+		bool is_unseen = c->session == MIRROR_NEVER && lost_ns && v->served_ns < lost_ns + NOTICE_NS;
 		return (c->may_lack && lost_ns) || is_unseen || (c->is_empty && run.was_restored);
 	}
 	/* No engine has asked it, for example because only an offline replica has the data key. */

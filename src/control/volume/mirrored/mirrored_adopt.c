@@ -181,6 +181,12 @@ static int serve_wait(struct node *n, struct mirror *mirror)
 	return err;
 }
 
+static bool is_a_copy(const struct pool *pool, const struct uuid *id)
+{
+	struct volume_info info;
+	return volume_get_any(pool, id, &info) == 0 && way_name_is_copy(info.name);
+}
+
 static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, struct pool *pool,
 			     struct node_why *why)
 {
@@ -191,7 +197,8 @@ static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, st
 	if (err)
 		return why_failed(why, err, "cannot start replication");
 	err = mirrored_engine_new(v, f, &served);
-	if (!err)
+	/* Once it is a replica the pool serves nobody, and only an engine that is kept can say what it waits for. */
+	if (!err && !is_a_copy(pool, &v->id))
 		err = serve_wait(n, served.mirror);
 	if (!err)
 		err = engines_adopt(n->options.engines, &served, pool, way_copy_name(&v->id, copy_name));
@@ -250,12 +257,6 @@ static int give_up(struct mirrored *v, const struct fact_volume *f, struct node_
 		LOG_WARN("volume.not_adopted", why->message, F_UUID("volume", &v->id),
 			 F_STR("volume_name", f->name));
 	return err;
-}
-
-static bool is_a_copy(const struct pool *pool, const struct uuid *id)
-{
-	struct volume_info info;
-	return volume_get_any(pool, id, &info) == 0 && way_name_is_copy(info.name);
 }
 
 static int go_on(struct mirrored *v, const struct fact_volume *f, struct pool *pool, struct node_why *why)
