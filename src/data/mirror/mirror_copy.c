@@ -314,6 +314,8 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		cache_loss_note(c);
 	mirror_lease_hear(c, state);
 	c->state = *state;
+	if (!regions_empty(&state->may_lack) && !c->left_after_power_cut)
+		c->unreached_seal_id = (struct uuid){{0}};
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
 	c->was_opened = true;

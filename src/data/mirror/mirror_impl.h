@@ -125,6 +125,9 @@ struct copy {
 	bool is_rescued; /* V20: since its role last changed, the members were given what only it can read */
 
 	struct departure departure;
+	/* It left before this engine had reached it, so that layer has no acknowledged write that it lacks (V20). Nil: not so. */
+	struct uuid unreached_seal_id;
+	bool left_after_power_cut; /* of those that stayed, so only flushed writes count */
 
 	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
 	bool must_let_go;			      /* no layers are to be kept for it any more */
