@@ -87,7 +87,7 @@ OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t
 OX_CHECKED int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
 				  struct checksum_write *w);
 
-/* C8, for what has been written by now. The caller flushes next. Suspends. */
+/* C8, for what has been written by now. Only a flush makes it durable. Suspends. */
 void checksums_store(struct pool *pool);
 
 /* In recovery, once the journal is replayed up to this block. Writes nothing to the disk. Suspends. */
