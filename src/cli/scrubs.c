@@ -114,7 +114,7 @@ int pool_clear_errors(struct cli *cli)
 void volume_add_scrub(struct js *volume)
 {
 	static const char *const counts[][2] = {{"repaired_bytes", "repaired"},
-						{"accepted_bytes", "accepted as it is"},
+						{"accepted_bytes", "accepted as zeroes or wrong data"},
 						{"differing_bytes", "differ between replicas"},
 						{"unreadable_bytes", "unreadable"}};
 	const struct js *s = js_get(volume, "scrub");

@@ -433,6 +433,8 @@ def accepted_damage_shows_no_foreign_bytes_on_any_replica():
         harness.wait_until(lambda: scrub_of(nodes[0])["last_result"], "the end of the scrub", every_s=0.05)
         with nodes[0].connected("db") as handle:
             expect(handle.pread(3 * BLOCK, 6 * BLOCK) == block(6) + bytes(BLOCK) + block(8), "not exactly that block is zeroes")
+        scrub = scrub_of(nodes[0])
+        expect((scrub["accepted_bytes"], scrub["repaired_bytes"]) == (BLOCK, 0), f"one block was accepted: {scrub}")
         nodes[0].oxbow("volume", "scrub", "db", "--wait")
         expect(scrub_of(nodes[0])["last_result"] == "clean", "the replicas differ")
 

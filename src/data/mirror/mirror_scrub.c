@@ -40,7 +40,8 @@ struct scrub {
 		struct block_hash hashes[WINDOW_BLOCKS];
 		bool unread[WINDOW_BLOCKS]; /* it cannot read the block */
 	} sums[VIEW_REPLICAS_MAX];
-	uint32_t members; /* that were asked */
+	uint32_t members;	      /* that were asked */
+	bool accepted[WINDOW_BLOCKS]; /* copying such a block to the other members is no repair */
 	uint8_t *data;
 	/* What was found last, as long as it goes on; no pools: nothing. And where the status has it, if there was room. */
 	struct mirror_finding told, *told_slot;
@@ -325,7 +326,8 @@ static int window_repair(struct scrub *s)
 			return AGAIN;
 		not_whole(s->m, done || is_lost_everywhere(s, b) ? 0 : odd);
 		struct mirror_finding f = finding_of(s, b, odd, done);
-		tell(s, &f);
+		if (!done || !s->accepted[b])
+			tell(s, &f);
 	}
 	return DIFFERS;
 }
@@ -374,6 +376,7 @@ static int window_accept(struct scrub *s)
 						  s->layer ? &s->layer->id : NULL, offset_bytes))
 				continue;
 			m->scrub.status.accepted_bytes += REPLICA_CHECKSUM_BYTES;
+			s->accepted[b] = true;
 			break;
 		}
 	}
@@ -445,7 +448,8 @@ static int layer_block(struct scrub *s, uint64_t block)
 	not_whole(s->m, is_lost_everywhere(s, block) ? 0 : odd & ~rewritten);
 	struct mirror_finding f = finding_of(s, block, odd, refilled);
 	f.is_rewritten = rewritten == odd;
-	tell(s, &f);
+	if (!f.is_rewritten || !s->accepted[block])
+		tell(s, &f);
 	return DIFFERS;
 }
 
@@ -470,6 +474,7 @@ static void window_look(struct scrub *s)
 {
 	struct mirror *m = s->m;
 	const struct rate_limit limit = {rt_now_ns(m->rt), s->len_bytes};
+	memset(s->accepted, 0, sizeof(s->accepted));
 	for (uint32_t tries = 0; !mirror_over(m) && m->scrub.wanted; tries++) {
 		pacer_piece_begin();
 		int said = s->layer ? layer_window(s) : head_window(s);
