@@ -72,7 +72,15 @@ struct rest {
 	unsigned hinted;   /* bits of enum obstacle */
 };
 
-enum obstacle { LOCAL_VOLUME, LOST_POOL, MANUAL_REPLICA, LOST_VOLUME, NO_POOL, CORDONED_NODE };
+enum obstacle {
+	LOCAL_VOLUME,
+	LOST_POOL,
+	MANUAL_REPLICA,
+	DIFFERING_REPLICA,
+	LOST_VOLUME,
+	NO_POOL,
+	CORDONED_NODE
+};
 
 /* True if the hint is to name this kind now: it has not yet. */
 static bool hint_begin(struct rest *r, enum obstacle kind)
@@ -138,15 +146,26 @@ static void rest_add_mirrored(struct rest *r, const struct place *place, const s
 			      const struct js *volume)
 {
 	const struct js *mirror = js_get(volume, "mirror"), *copies = js_get(mirror, "copies");
-	bool is_by_hand = !js_path_u64(mirror, "wish.replicas"), has_copy = false;
+	bool is_by_hand = !js_path_u64(mirror, "wish.replicas"), has_copy = false, is_kept = false;
 	for (size_t i = 0; i < js_length(copies); i++) {
 		const struct js *copy = js_at(copies, i);
 		if (!is_there(place, pools, js_path_text(copy, "pool_id")))
 			continue;
 		has_copy = true;
+		const char *name = js_path_text(volume, "name"), *pool = js_path_text(copy, "pool");
+		if (js_path_u64(volume, "scrub.differing_bytes") && js_path_is(copy, "role", "member")) {
+			is_kept = true;
+			stays_add(r, "the replica of", name, "in pool", pool,
+				  "is kept while the volume's replicas differ");
+			if (hint_begin(r, DIFFERING_REPLICA))
+				text_printf(&r->hint,
+					    "remove the wrong replica or rewrite the blocks, then scrub: see "
+					    "'oxbow volume why %s'",
+					    name);
+			continue;
+		}
 		if (!is_by_hand)
 			continue;
-		const char *name = js_path_text(volume, "name"), *pool = js_path_text(copy, "pool");
 		stays_add(r, "the replica of", name, "in pool", pool, "was placed manually");
 		if (strcmp(js_path_text(volume, "health"), "unavailable") == 0)
 			hint_lost_volume(r, name);
@@ -157,7 +176,7 @@ static void rest_add_mirrored(struct rest *r, const struct place *place, const s
 				    "or 'oxbow volume set %s --replicas N'",
 				    name, js_path_text(copy, "node"), pool, name);
 	}
-	if (has_copy ? !is_by_hand : strcmp(js_path_text(mirror, "home_id"), place->id) == 0)
+	if (has_copy ? !is_by_hand && !is_kept : strcmp(js_path_text(mirror, "home_id"), place->id) == 0)
 		moving_add(r, volume);
 }
 

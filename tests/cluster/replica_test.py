@@ -176,6 +176,55 @@ def a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool():
         expect_identical(nodes[0], nodes[:2], volume_id)
 
 
+def differing_volume_make(nodes):
+    """On the first two nodes, of which the second is wrong."""
+    nodes[0].cli("node", "cordon", "n2")
+    volume_make(nodes, "--replicas", "2")
+    wait_until(lambda: mirror(nodes[0])["intents"] == 0, "a clean write-intent bitmap", 60, 0.1)
+    rot_one_block(nodes[1].pool_path, 0xab)
+    nodes[0].cli("node", "uncordon", "n2")
+
+
+def wait_kept(node):
+    return wait_until(lambda: "may be the right one" in (said := node.text("volume", "why", "db")) and said, "a removal that waits", 60, 0.1)
+
+
+def a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one():
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        differing_volume_make(nodes)
+        expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
+        expect("replicas differ" in nodes[0].cli("node", "drain", "n0").stderr, "the drain gave no warning")
+        wait_kept(nodes[2])
+        follow(nodes[2], refusal_of(nodes[2], "node", "drain", "n0", "--wait"), "volume why")
+        wait_in_sync(nodes[2], ALL)
+        nodes[2].cli("replica", "remove", "db", "n1", "--yes")
+        wait_until(lambda: nodes[2].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 0, "a scrub that finds no difference")
+        wait_in_sync(nodes[2], ALL[1:])
+        nodes[2].qemu_io("db", "read -P 0xab 0 2M")
+
+
+def a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten():
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        differing_volume_make(nodes)
+        nodes[0].cli("volume", "set", "db", "--replicas", "1")
+        follow(nodes[0], wait_kept(nodes[0]), "volume scrub")
+        wait_until(lambda: nodes[0].api.volume("db")["scrub"]["last_result"] == "differs", "the end of the scrub")
+        said = wait_kept(nodes[0])
+        nodes[0].qemu_io("db", "write -P 0xcd 0 2M", "flush")
+        follow(nodes[0], said, "volume scrub")
+        wait_in_sync(nodes[0], ALL[:1])
+
+
+def a_replica_that_differs_is_replaced_on_request():
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        differing_volume_make(nodes)
+        expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
+        nodes[0].cli("replica", "replace", "db", "n1")
+        wait_in_sync(nodes[0], [ALL[0], ALL[2]])
+        nodes[0].cli("volume", "scrub", "db", "--wait")
+        nodes[0].qemu_io("db", "read -P 0xab 0 2M")
+
+
 def a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints():
     with cluster() as (_, nodes):
         volume_id = volume_make(nodes, "--replicas", "3")
@@ -360,6 +409,9 @@ TESTS = [
     a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare,
     a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place,
     a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool,
+    a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one,
+    a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten,
+    a_replica_that_differs_is_replaced_on_request,
     a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints,
     the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,
     replicas_are_replaced_and_added_on_any_node,

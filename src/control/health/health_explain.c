@@ -587,9 +587,11 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		break;
 	case WHY_REPLICAS_DIFFER:
 		PUT(out->message,
-		    "the last scrub found blocks that differ, and no majority to repair them from");
-		PUT(out->advice, "To see which blocks and pools");
-		PUT(out->command, "oxbow events --about %s", f->ref);
+		    "the last scrub found blocks that differ between replicas, and could not repair them");
+		PUT(out->advice, "Reads may return either version. Find the wrong replica and remove it with "
+				 "'oxbow replica remove', or rewrite the blocks and delete the snapshots "
+				 "that have them. Then check the volume again");
+		PUT(out->command, "oxbow volume scrub %s", f->ref);
 		break;
 	}
 	if (h->cause == WHY_NONE || h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICA_STALLED)

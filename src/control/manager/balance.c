@@ -1,6 +1,7 @@
 /* balance.c: which replicas may move, and the plan that evens out used space. See balance.h. */
 #include "control/manager/balance.h"
 
+#include "control/record/document.h"
 #include "control/record/node_bounds.h"
 #include "control/record/planned_stop.h"
 
@@ -86,6 +87,7 @@ struct mover *movers_find(const struct picture *p, size_t *count)
 	list_for_each (v, &p->facts->volumes, link) {
 		struct manager_facts f;
 		if (v->state != FACT_LIVE || !v->wish.replicas || !v->used_bytes ||
+		    document_scrub_differs(p->facts, &v->id) ||
 		    bsearch(&v->id, origins, origin_count, sizeof(*origins), id_compare))
 			continue;
 		picture_ask(p, v, &f);

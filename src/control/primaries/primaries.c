@@ -6,6 +6,7 @@
 #include "control/context/node_impl.h"
 #include "control/primaries/primary_plan.h"
 #include "control/peer/reach.h"
+#include "control/record/document.h"
 #include "control/record/group_record.h"
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
@@ -303,6 +304,7 @@ static bool move_find(const struct primaries *p, const struct uuid *volume_id, u
 	struct primary_facts f = {.volume = v,
 				  .now_ns = rt_now_ns(node_rt(n)) + ahead_ns,
 				  .wall_ns = rt_wall_ns(node_rt(n)),
+				  .replicas_differ = document_scrub_differs(facts, volume_id),
 				  .primaries = primaries_of(facts, &n->id)};
 	if (pinned)
 		f.pinned_id = pinned->id;

@@ -94,6 +94,6 @@ bool primary_plan(const struct primary_facts *f, struct fact_deed *out)
 		return false;
 	*out = (struct fact_deed){.wall_ns = f->wall_ns, .id = best->node_id, .from_id = v->home_id};
 	out->kind = is_pinned ? DEED_HOME_PINNED : has_clients ? DEED_HOME_CLIENT : DEED_HOME_SPREAD;
-	return out->kind != DEED_HOME_SPREAD ||
-	       (was_forced(last) && f->are_all_stable && best->primaries + 2 <= f->primaries);
+	return out->kind != DEED_HOME_SPREAD || (was_forced(last) && f->are_all_stable &&
+						 !f->replicas_differ && best->primaries + 2 <= f->primaries);
 }

@@ -42,8 +42,9 @@ struct primary_facts {
 	enum primary_clients clients;
 	struct uuid client_node_id;
 	uint64_t clients_since_ns;
-	bool are_all_stable; /* every replica is in sync, on a stable node */
-	uint32_t primaries;  /* of the present node */
+	bool are_all_stable;  /* every replica is in sync, on a stable node */
+	bool replicas_differ; /* no SPREAD then: another primary may read another version */
+	uint32_t primaries;   /* of the present node */
 	uint32_t candidate_count;
 	struct primary_candidate candidates[VIEW_REPLICAS_MAX];
 };

@@ -90,6 +90,9 @@ TEST(after_a_reboot_an_idle_primary_goes_to_the_node_with_the_fewest_if_that_nar
 	CHECK(stays(&f));
 	pass(&f, PRIMARY_STABLE_NS);
 	CHECK(goes(&f, DEED_HOME_SPREAD, 3));
+	f.replicas_differ = true;
+	CHECK(!primary_plan(&f, &(struct fact_deed){0}));
+	f.replicas_differ = false;
 	f.primaries = 3;
 	CHECK(stays(&f));
 	f.primaries = 4;

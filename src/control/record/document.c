@@ -182,3 +182,12 @@ void documents_free(struct facts *f)
 	free(all);
 	f->documents = NULL;
 }
+
+bool document_scrub_differs(const struct facts *facts, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, volume_id);
+	const struct fact_volume *v = d ? facts_volume(facts, volume_id) : NULL;
+	/* An older record is that of a deleted volume with the same id. */
+	return v && document_u64(d->value, "differing_bytes") &&
+	       document_u64(d->value, "finished_ms") >= v->created_wall_ns / NS_PER_MS;
+}

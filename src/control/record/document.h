@@ -89,4 +89,7 @@ bool document_key_is(const char *key);
 OX_CHECKED int documents_apply(struct facts *f, const struct meta_entry *e);
 void documents_free(struct facts *f);
 
+/* Did the volume's last stored scrub leave blocks that differ between its replicas (scrub/scrub_record.h)? */
+bool document_scrub_differs(const struct facts *facts, const struct uuid *volume_id);
+
 #endif

@@ -154,7 +154,10 @@ enum scrub_reason scrub_due(const struct scrub_settings *s, const struct scrub_s
 	*due_ms = now_ms;
 	if (r->progress.is_running)
 		return SCRUB_INTERRUPTED;
-	if (!is_requested && !(has_damage && v->replicas != r->last.replicas)) {
+	/* A difference would seem to be gone while one side of it is offline. */
+	const bool may_be_healed = has_damage && v->replicas != r->last.replicas &&
+				   (r->last.unreadable_bytes || !v->is_out_of_sync);
+	if (!is_requested && !may_be_healed) {
 		/* Damage goes away when it is overwritten, and only a scrub notices. */
 		uint64_t interval_ms = u64_min(s->interval_s * 1000, has_damage ? DAY_MS : UINT64_MAX);
 		if (last_ms > now_ms + DAY_MS) /* by a clock that was far ahead */

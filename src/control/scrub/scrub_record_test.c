@@ -52,6 +52,8 @@ TEST(damage_is_looked_at_again_after_a_day_or_with_other_replicas)
 	CHECK(on_day(110) == SCRUB_NOT_DUE && on_day(111) == SCRUB_PERIODIC);
 	volume.replicas = 7;
 	CHECK(on_day(110) == SCRUB_REQUESTED);
+	volume.is_out_of_sync = true; /* the replica that differs may be that one */
+	CHECK(on_day(110) == SCRUB_NOT_DUE);
 }
 
 TEST(a_cancelled_scrub_is_left_alone_for_a_day)

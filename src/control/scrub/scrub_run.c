@@ -109,8 +109,12 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		record.last.request_ms = request_ms;
 		record.last.repaired_bytes = run->progress.repaired_bytes;
 	}
-	return document_put(n, DOCUMENT_SCRUB, uuid_format(&run->volume_id, name),
-			    scrub_record_encode(&record), d ? d->revision : 0, &why);
+	const int err = document_put(n, DOCUMENT_SCRUB, uuid_format(&run->volume_id, name),
+				     scrub_record_encode(&record), d ? d->revision : 0, &why);
+	struct mirrored *v = outcome == FINISHED ? mirrored_find(n, &run->volume_id) : NULL;
+	if (v) /* a removal may wait for the result */
+		mirrored_poke(v);
+	return err;
 }
 
 void scrub_run_checkpoint(struct scrub_run *run)

@@ -439,6 +439,13 @@ const struct mirror_copy_status *mirrored_loss_awaits(const struct mirrored *v,
 						      const struct mirror_status *s);
 /* False: no removal waits for that. */
 bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out);
+/* Sets is_needed in `s` for the replicas that stay only because the replicas differ. Returns one of them, or NULL. */
+const struct mirror_copy_status *mirrored_differing_keep(const struct mirrored *v,
+							 const struct fact_volume *f,
+							 struct mirror_status *s);
+/* False: no removal waits for that. */
+bool mirrored_differing_describe(const struct mirrored *v, const struct mirror_status *engine,
+				 struct node_condition *out);
 /* False: no removal waits. */
 bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *out);
 

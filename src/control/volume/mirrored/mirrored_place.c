@@ -140,7 +140,12 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 	    !errand_is_due(v, f))
 		return;
 	const struct facts *facts = &n->meta->facts;
-	const bool is_removal = mirrored_errand_find(f, s, &v->errand) && !v->errand.is_add;
+	struct mirror_status marked = *s;
+	const bool keeps_any = mirrored_differing_keep(v, f, &marked) != NULL;
+	const bool is_removal = mirrored_errand_find(f, &marked, &v->errand) && !v->errand.is_add;
+	/* Or its result would let the replica go as soon as another scrub begins, which clears the findings. */
+	if (keeps_any && !is_removal && !v->verify.is_requested)
+		mirrored_verify_end(v);
 	if (!is_removal && !missing_find(facts, f, s, &v->errand) && !recall_find(facts, f, s, &v->errand))
 		return;
 	/* A user's request is under way, by whose rules an offline replica would need no scrub. */

@@ -497,7 +497,8 @@ static void info_here(struct node *n, const struct mirrored *v, const struct vol
 	} else {
 		degraded_describe(v, out);
 		if (!out->has_condition)
-			out->has_condition = mirrored_verify_describe(v, &out->condition);
+			out->has_condition = mirrored_verify_describe(v, &out->condition) ||
+					     mirrored_differing_describe(v, &status->engine, &out->condition);
 	}
 }
 

@@ -15,6 +15,8 @@
  *
  * While blocks are lost, a replica that is not in sync may have them, and a damaged one has the checksums that prove it. So the manager then removes
  * none until all are in sync. That blocks are lost is stored, in the volume's scrub record.
+ *
+ * While replicas differ, any of them may be the only right one. So an in-sync one then leaves only if a user has named it.
  */
 #include "control/volume/mirrored/mirrored.h"
 
@@ -133,6 +135,73 @@ bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out
 	return true;
 }
 
+/* ---- replicas that differ ---- */
+
+/* They hold several versions, and none is known to be better. One that was rebuilt meanwhile cannot read the blocks. */
+static bool is_tie(const struct mirror_finding *f, uint32_t members)
+{
+	return !f->is_lost && !f->is_repaired && f->pool_count == members;
+}
+
+/* The result of a scrub that verifies replicas is not stored, so the engine is asked too. */
+static bool replicas_differ(const struct mirrored *v, const struct mirror_status *s)
+{
+	struct mirror_scrub_status scrub;
+	uint32_t members = 0;
+	mirror_scrub_status(v->mirror, &scrub);
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		members += s->copies[i].role == VIEW_MEMBER;
+	for (uint32_t i = 0; !scrub.is_running && i < scrub.finding_count; i++)
+		if (is_tie(&scrub.findings[i], members))
+			return true;
+	return document_scrub_differs(&v->node->meta->facts, &v->id);
+}
+
+static bool is_replaced_on_request(const struct fact_volume *f, const struct uuid *pool_id)
+{
+	for (uint32_t i = f->deed_count; i-- > 0 && !uuid_equal(&f->deeds[i].id, pool_id);)
+		if (uuid_equal(&f->deeds[i].from_id, pool_id))
+			return f->deeds[i].kind == DEED_COPY_ASKED;
+	return false;
+}
+
+const struct mirror_copy_status *mirrored_differing_keep(const struct mirrored *v,
+							 const struct fact_volume *f, struct mirror_status *s)
+{
+	const struct mirror_copy_status *kept = NULL;
+	for (struct mirror_copy_status *c = s->copies; f->wish.replicas && c < s->copies + s->copy_count;
+	     c++) {
+		if (c->role == VIEW_MEMBER && !fact_is_placed(f, &c->pool_id) &&
+		    !is_replaced_on_request(f, &c->pool_id) && replicas_differ(v, s)) {
+			c->is_needed = true;
+			kept = c;
+		}
+	}
+	return kept;
+}
+
+bool mirrored_differing_describe(const struct mirrored *v, const struct mirror_status *engine,
+				 struct node_condition *out)
+{
+	char pool[POOL_REF_SIZE];
+	struct mirror_status s = *engine;
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	const struct mirror_copy_status *c = f ? mirrored_differing_keep(v, f, &s) : NULL;
+	if (!c)
+		return false;
+	*out = (struct node_condition){.reason = "ReplicaNeeded"};
+	snprintf(out->message, sizeof(out->message),
+		 "the removal of the replica in %s waits, because the replicas differ and it may be the "
+		 "right one",
+		 facts_pool_ref(&v->node->meta->facts, &c->pool_id, pool));
+	int len = snprintf(
+		out->hint, sizeof(out->hint),
+		"remove the wrong replica or rewrite the blocks, then scrub: oxbow volume scrub %s", v->name);
+	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another volume */
+		out->hint[0] = '\0';
+	return true;
+}
+
 /* ---- verifying ---- */
 
 /* A scrub whose volume is unavailable leaves its turn to another. */
@@ -177,9 +246,7 @@ bool mirrored_scrub_verifies(const struct mirror_scrub_status *scrub, const stru
 		if (f->is_lost || (f->is_repaired && (f->is_rewritten || uuid_is_nil(&f->layer_id))))
 			continue;
 		listed_bytes += f->len_bytes;
-		bool is_tie =
-			!f->is_unreadable && f->pool_count == members; /* no replica is known to be better */
-		for (uint32_t i = 0; !is_tie && i < f->pool_count; i++)
+		for (uint32_t i = 0; !is_tie(f, members) && i < f->pool_count; i++)
 			if (uuid_equal(&f->pool_ids[i], pool_id))
 				return false;
 	}

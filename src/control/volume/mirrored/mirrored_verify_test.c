@@ -38,6 +38,10 @@ TEST(a_block_in_which_no_replica_is_better_holds_nothing_up)
 	struct mirror_scrub_status s = scrub_with(f);
 	CHECK(mirrored_scrub_verifies(&s, &a, 2));
 
+	s = scrub_with(
+		(struct mirror_finding){.is_unreadable = true, .pool_count = 3, .pool_ids = {a, b, {{3}}}});
+	CHECK(mirrored_scrub_verifies(&s, &a, 3)); /* the third was built from two that differ */
+
 	f.is_unreadable = f.is_lost = true;
 	s = scrub_with(f);
 	s.differed_bytes = s.lost_bytes = GiB; /* more than the findings can list */
