@@ -113,14 +113,12 @@ static int copy_write_marked(struct copy *c, const struct request *q)
 static int copy_call(struct copy *c, struct request *q)
 {
 	struct replica *r = c->replica;
+	const unsigned alone = copies_at_most_one(mirror_copies_in_view(c->m)) ? REPLICA_WRITE_ALONE : 0;
 	switch (q->kind) {
 	case REQUEST_WRITE:
 		if (unlikely(q->mark))
 			return copy_write_marked(c, q);
-		return r->ops->write(
-			r, q->data, q->offset_bytes, q->len_bytes,
-			q->flags |
-				(copies_at_most_one(mirror_copies_in_view(c->m)) ? REPLICA_WRITE_ALONE : 0));
+		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, q->flags | alone);
 	case REQUEST_ZERO:
 		if (q->flags & REQUEST_ZERO_LOSES)
 			return copy_lose(r, q);

@@ -130,6 +130,13 @@ static bool differs_by_a_burst(const uint8_t *a, const uint8_t *b)
 	return first < end && end - first <= BURST_BYTES;
 }
 
+/* The damaged replicas on which a small difference is no acknowledged write. One of several stores the checksum of each, if it has raw reads. */
+static uint32_t comparable_set(const struct mirror *m, const struct wanted_block *w)
+{
+	const bool has_checksums = w->written && !copies_at_most_one(mirror_copies_members(m));
+	return has_checksums ? w->damaged : w->damaged & ~w->may_be_newer;
+}
+
 static bool is_proven(struct copy *c, const struct wanted_block *w, const struct place *place,
 		      const uint8_t *data)
 {
@@ -138,7 +145,7 @@ static bool is_proven(struct copy *c, const struct wanted_block *w, const struct
 		c->state.is_joining && bytes_are_zero(data, POOL_BLOCK_BYTES) && !uuid_is_nil(&place->id);
 	for (uint32_t left = w->damaged; left; left &= left - 1) {
 		const unsigned i = (unsigned)__builtin_ctz(left);
-		if ((w->raw_read & ~w->may_be_newer) >> i & 1 && differs_by_a_burst(w->raw[i], data))
+		if ((w->raw_read & comparable_set(c->m, w)) >> i & 1 && differs_by_a_burst(w->raw[i], data))
 			return true;
 		if (!may_be_absent && layers_prove(w, c->m->copies[i], place))
 			return true;
@@ -161,7 +168,7 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w)
 	assert(m->inside > 0 && !(w->damaged & mirror_copy_bit(c)));
 	if (c->session != MIRROR_OPEN || is_left_for_later(c, w))
 		return false;
-	mirror_raw_read(m, w, w->damaged & ~w->may_be_newer);
+	mirror_raw_read(m, w, comparable_set(m, w));
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	struct place *places = mem_alloc((REPLICA_LAYERS_MAX + 2) * sizeof(*places));
 	const size_t count = places_list(c, w, places);
