@@ -927,7 +927,7 @@ static void slow_calls_story(void)
 	fiber_sleep(4 * NS_PER_S);
 	sim_net_degrade(a->sim_node, 0, 0);
 	*sim_disk_faults(disk_of(b)) =
-		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 1250 * NS_PER_MS};
+		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 1500 * NS_PER_MS};
 	uint64_t began_ns = now_ns();
 	(void)io_on(a, 2, began_ns + PROGRESS_NS);
 	CHECK(variant ||

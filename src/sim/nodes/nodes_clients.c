@@ -46,7 +46,7 @@ static bool client_connect(struct client *c)
 }
 
 /* After a lost connection a client looks first, as recovery does, or the repeated write would hide what a crash has left. If the data is there,
- * a flush is enough, unless a node forwards it, perhaps to another primary than the read. */
+ * a flush is enough, unless a node forwards it, perhaps to another primary than the read. But only a write takes an incoming lease. */
 static int write_try(struct client *c, enum path_op op, uint32_t cell, uint64_t *block, bool is_in_doubt)
 {
 	struct volume *v = c->v;
@@ -57,7 +57,8 @@ static int write_try(struct client *c, enum path_op op, uint32_t cell, uint64_t 
 			return err;
 		c->waiting_ns = now_ns();
 		head_block_check(found, v, cell, v->head.least[cell]);
-		if (!c->path.stays && memcmp(found, block, CELL_BYTES) == 0)
+		if (!c->path.stays && v->written_generation >= lease_token_generation(&c->path.token) &&
+		    memcmp(found, block, CELL_BYTES) == 0)
 			return path_io(&c->path, PATH_FLUSH, 0, NULL);
 	}
 	const uint32_t sector = cell_appended_sector(v, cell);
