@@ -186,7 +186,8 @@ def differing_volume_make(nodes):
 
 
 def wait_kept(node):
-    return wait_until(lambda: "may be the right one" in (said := node.text("volume", "why", "db")) and said, "a removal that waits", 60, 0.1)
+    return wait_until(lambda: "may be the right one" in (said := node.text("volume", "why", "db")) and said, "a removal that waits", 60,
+                      0.1)
 
 
 def a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one():
@@ -198,7 +199,8 @@ def a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one():
         follow(nodes[2], refusal_of(nodes[2], "node", "drain", "n0", "--wait"), "volume why")
         wait_in_sync(nodes[2], ALL)
         nodes[2].cli("replica", "remove", "db", "n1", "--yes")
-        wait_until(lambda: nodes[2].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 0, "a scrub that finds no difference")
+        wait_until(lambda: nodes[2].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 0,
+                   "a scrub that finds no difference")
         wait_in_sync(nodes[2], ALL[1:])
         nodes[2].qemu_io("db", "read -P 0xab 0 2M")
 
