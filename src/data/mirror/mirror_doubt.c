@@ -51,18 +51,13 @@ bool mirror_doubts_hold_flush(const struct mirror *m)
 	return c && !c->state.was_off && is_left_alone(m);
 }
 
-static int head_ask(struct replica *r, struct reading *reading)
-{
-	return r->ops->layer_read(r, NULL, reading->data, reading->offset_bytes, reading->len_bytes);
-}
-
 /* As a client's read that the replica has refused: it is repaired from another, or they decide together. */
 static void block_decide(struct copy *c, uint64_t offset_bytes)
 {
 	struct mirror *m = c->m;
 	struct range range;
 	mirror_range_lock(&m->ranges, &range, offset_bytes, offset_bytes + POOL_BLOCK_BYTES, false);
-	struct reading r = {.ask = head_ask,
+	struct reading r = {.ask = mirror_layer_ask,
 			    .data = mem_alloc(POOL_BLOCK_BYTES),
 			    .offset_bytes = offset_bytes,
 			    .len_bytes = POOL_BLOCK_BYTES,

@@ -847,6 +847,8 @@ struct reading {
 OX_CHECKED int mirror_reading_run(struct mirror *m, struct reading *r);
 /* The same of data, which members may have to put together, block by block. */
 OX_CHECKED int mirror_reading_data(struct mirror *m, struct reading *r);
+/* An `ask` that reads the data of a layer or (NULL) the head. */
+int mirror_layer_ask(struct replica *r, struct reading *reading);
 /* Either, of the head: nothing that is not settled, or just being written. */
 OX_CHECKED int mirror_reading_head(struct mirror *m, struct reading *r);
 /* mirror_extents for the mirror's own work, which must not queue behind the clients that wait for it. */

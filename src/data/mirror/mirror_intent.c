@@ -259,7 +259,8 @@ static bool idle_regions(struct mirror *m, struct replica_regions *idle)
 	regions_or(idle, &m->forgetting);
 	regions_subtract(idle, &m->unsettled);
 	/* V19: intents are the evidence of a write. */
-	for (uint32_t i = 0; mirror_copy_to_search(m) && i < m->view.replica_count; i++)
+	const bool is_search_due = mirror_copy_to_search(m) != NULL;
+	for (uint32_t i = 0; is_search_due && i < m->view.replica_count; i++)
 		if (m->view.replicas[i].role == VIEW_MEMBER && m->copies[i]->has_doubts)
 			regions_subtract(idle, &m->copies[i]->doubts);
 	regions_subtract(idle, &m->used);

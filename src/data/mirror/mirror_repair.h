@@ -54,7 +54,7 @@ bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *
 int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
 		     bool is_fill);
 
-/* A block that none of the in-sync replicas `damaged` can read. The caller gives the first three fields, and stays inside the gate. */
+/* A block that none of the in-sync replicas `damaged` can read. The caller gives the first three fields, zeroes the rest, and stays inside the gate. */
 struct wanted_block {
 	const struct uuid *layer_id; /* NULL: the head */
 	uint64_t offset_bytes;

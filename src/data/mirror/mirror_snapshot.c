@@ -151,7 +151,7 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 
 /* ---- reading --------------------------------------------------------------------------------------------------------------- */
 
-static int layer_ask(struct replica *r, struct reading *reading)
+int mirror_layer_ask(struct replica *r, struct reading *reading)
 {
 	return r->ops->layer_read(r, reading->layer_id, reading->data, reading->offset_bytes,
 				  reading->len_bytes);
@@ -161,7 +161,7 @@ int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data,
 		      uint64_t len_bytes)
 {
 	RT_VISIT(m->rt);
-	struct reading r = {.ask = layer_ask,
+	struct reading r = {.ask = mirror_layer_ask,
 			    .layer_id = layer_id,
 			    .data = data,
 			    .offset_bytes = offset_bytes,

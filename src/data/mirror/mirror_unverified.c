@@ -62,7 +62,6 @@ static bool has_lost_power(const struct copy *c)
 static bool evidence_gather(struct mirror *m, struct wanted_block *w)
 {
 	const uint32_t members = mirror_copies_members(m), count = m->view.replica_count;
-	w->unverified = w->written = 0;
 	w->may_be_newer = w->damaged;
 	w->sessions = mirror_sessions_sum(m, w->damaged);
 	if (w->damaged & ~mirror_copies_open(m))
@@ -275,16 +274,14 @@ bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w)
 		if (!is_readable)
 			LOG_WARN("block.not_accepted",
 				 "the replica did not accept that block after all: it did not answer, or "
-				 "another "
-				 "volume shares the block",
+				 "another volume shares the block",
 				 F_UUID("volume", &m->options.volume_id), F_U64("offset", w->offset_bytes));
 	} else {
 		if (m->undecided_end_bytes != w->offset_bytes + POOL_BLOCK_BYTES)
 			LOG_WARN("block.undecided",
 				 "a block matches its checksum on no replica, and an interrupted write does "
-				 "not "
-				 "explain that; it returns errors until it is overwritten or the damage is "
-				 "accepted",
+				 "not explain that; it returns errors until it is overwritten or the damage "
+				 "is accepted",
 				 F_UUID("volume", &m->options.volume_id), F_U64("offset", w->offset_bytes));
 		m->undecided_end_bytes = w->offset_bytes + POOL_BLOCK_BYTES;
 		mirror_lost_blocks_note(m);
