@@ -17,6 +17,7 @@ from typing import NamedTuple
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
+from crc32c import crc32c  # noqa: E402
 from harness import GIB, MIB, Gone, Refused, expect, new_id  # noqa: E402
 
 VOLUME_BYTES = 32 * MIB
@@ -399,15 +400,6 @@ class Page(NamedTuple):
     address: int
     generation: int
     payload: bytes
-
-
-def crc32c(data):
-    crc = 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
-    return crc ^ 0xffffffff
 
 
 def metadata_pages(path, pool_id):
