@@ -10,7 +10,6 @@
 #include <sys/auxv.h>
 #endif
 
-#define POLY	     0x82F63B78u
 #define STREAM_BYTES 1360u /* three streams and a 16-byte tail make a 4 KiB page; a multiple of 8 */
 
 static uint32_t byte_table[256];
@@ -28,7 +27,7 @@ __attribute__((constructor)) static void tables_make(void)
 	for (uint32_t i = 0; i < 256; i++) {
 		uint32_t crc = i;
 		for (int bit = 0; bit < 8; bit++)
-			crc = (crc >> 1) ^ (crc & 1 ? POLY : 0);
+			crc = (crc >> 1) ^ (crc & 1 ? CRC32C_POLYNOMIAL : 0);
 		byte_table[i] = crc;
 	}
 	uint32_t advanced_bit[32]; /* a CRC is linear: 32 single bits give every value */

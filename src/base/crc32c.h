@@ -4,6 +4,8 @@
 
 #include "base/base.h"
 
+#define CRC32C_POLYNOMIAL 0x82f63b78u
+
 /* CRC of `len_bytes` bytes, continuing from `crc` (0 to start). Uses the CPU's instruction where there is one. */
 uint32_t crc32c(uint32_t crc, const void *data, size_t len_bytes);
 /* crcs[i] is that of the i-th piece of `data`: faster than one after the other, because the CPU works at four at once. */

@@ -363,7 +363,7 @@ const struct verb verbs[] = {
 	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub. "
 	 "With --wait, volumes are scrubbed one at a time, and damage that is left is an error.", OPTIONS(OPT_WAIT, OPT_CANCEL, OPT_RUN_LIMIT), 0, 1, ARGS_EACH, volume_scrub},
 	{"volume", "accept-damage", "VOLUME", "make blocks that fail their checksum on every replica readable again",
-	 "Runs a scrub that gives such blocks new checksums, in snapshots too. A block becomes zeroes, because its bytes may be another volume's. It may keep them if only one bit is wrong, or its checksum is lost. This cannot be undone.", OPTIONS(OPT_YES), 0, 1, 1, volume_accept_damage},
+	 "Runs a scrub that gives such blocks new checksums, in snapshots too. If a stale replica had a version with the right checksum, that is restored, although it may be older. Otherwise a block becomes zeroes, because its bytes may be another volume's. It may keep them if only one bit is wrong, or its checksum is lost. This cannot be undone.", OPTIONS(OPT_YES), 0, 1, 1, volume_accept_damage},
 
 	{"replica", "list", "[VOLUME]", "list replicas and their state",
 	 "With -q it prints VOLUME NODE/POOL on each line, which are the arguments of 'oxbow replica remove'.", OPTIONS(OPT_IN_POOL), 0, 0, 1, replica_list},

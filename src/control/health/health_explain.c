@@ -580,9 +580,10 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			PUT(out->command, "oxbow volume scrub %s", f->ref);
 			break;
 		}
-		PUT(out->advice, "Scrub any origin or clones, then this volume: that may repair some. "
-				 "Overwrite the rest, delete the snapshots that have them and scrub, or "
-				 "restore a backup. To read them as zeroes or wrong data");
+		PUT(out->advice,
+		    "Scrub any origin or clones, then this volume: that may repair some. "
+		    "Overwrite the rest, delete the snapshots that have them and scrub, or "
+		    "restore a backup. To take the best copy left, which may be zeroes or wrong data");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);
 		break;
 	case WHY_REPLICAS_DIFFER:

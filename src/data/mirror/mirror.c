@@ -493,6 +493,7 @@ void mirror_close(struct mirror *m)
 	free(m->snapshots);
 	free(m->pins);
 	free(m->rewrites.slots);
+	free(m->candidates.ring);
 	free(m->recent.list.extents);
 	free(m->settle_from);
 	free(m);

@@ -21,6 +21,7 @@
  *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *     mirror_doubt.c   the search for such blocks                 mirror_stale.c    what proves a stale replica's block
+ *     mirror_candidate.c  versions of lost blocks that nothing proves
  *     mirror_recent.c  what was written since the last progress mark
  *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
  *
@@ -335,6 +336,10 @@ struct mirror {
 		bool rules_out_loss; /* this run leaves nothing out, and no loss was found since it began */
 	} scrub;
 	enum lost_blocks lost_blocks;
+	struct {
+		struct candidate *ring; /* mirror_candidate.c */
+		uint64_t noted;
+	} candidates;
 	uint64_t unverified_accepted; /* blocks */
 	uint64_t undecided_end_bytes; /* of the block that was last logged so, which every try meets again */
 	enum mirror_flatten flatten;  /* what a person wants */

@@ -271,6 +271,10 @@ int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes
 	int err = OXE_UNSUPPORTED;
 	if (!bytes_are_zero(sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums)))
 		err = replica_lose_with_checksums(c->replica, sums, offset_bytes, len_bytes, is_fill);
+	/* The volume's id names the new head of a replica that is being rebuilt. */
+	const struct uuid *head_id = !is_fill && c->state.is_joining ? &c->m->options.volume_id : NULL;
+	for (uint64_t at = 0; !err && at < len_bytes; at += POOL_BLOCK_BYTES)
+		err = mirror_candidate_store(c, head_id, offset_bytes + at, sums[at / POOL_BLOCK_BYTES]);
 	/* A mark needs no space, so a full pool costs an in-sync replica only the proof. */
 	return err == OXE_UNSUPPORTED || (err == OXE_NOSPC && !is_fill)
 		       ? c->replica->ops->lose(c->replica, offset_bytes, len_bytes, is_fill)

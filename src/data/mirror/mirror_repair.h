@@ -70,6 +70,10 @@ struct wanted_block {
 	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
 	bool is_last_resort; /* the bytes of a single disk would be accepted otherwise */
 	bool may_hurry;	     /* a slow offline replica may be left for later */
+	/* The first version that was found to match the stored checksum without a proof. */
+	struct copy *candidate_from; /* NULL: none */
+	uint32_t candidate_sum;
+	uint8_t candidate[POOL_BLOCK_BYTES];
 };
 
 /* The steps of mirror_rescue, in this order. True: one of w->damaged can read the block now. */
@@ -78,6 +82,16 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w);
 bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w);
 /* Into w->raw. Each disk is asked once, because a bad sector can take it seconds. */
 void mirror_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set);
+
+/* mirror_candidate.c. Into w->candidate, if it matches: that data; or what a placeholder of the replica carries. */
+void mirror_candidate_offer(struct copy *from, struct wanted_block *w, const uint8_t *data);
+void mirror_candidate_look(struct copy *c, struct wanted_block *w, const struct uuid *layer_id);
+/* The last step of a rescue that has failed. The two below use what it has found. */
+void mirror_candidate_keep(struct mirror *m, struct wanted_block *w);
+/* Puts the block's candidate, if it has one, into the replica's placeholder. 0, or what the replica says. */
+int mirror_candidate_store(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint32_t sum);
+/* At a user's word. True: an in-sync replica can read the block now. Inside the gate. */
+bool mirror_candidate_accept(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
 
 /* Has a layer or (NULL) the head changed the block since that layer? True after an error. OXE_CLOSED: the replica does not answer. */
 int mirror_block_is_changed(struct copy *c, const struct uuid *layer_id, const struct uuid *since_id,

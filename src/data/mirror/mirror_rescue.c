@@ -53,6 +53,8 @@ bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_
 				 F_UUID("pool", &m->copies[i]->pool_id), F_U64("offset", offset_bytes));
 	}
 	is_rescued = is_rescued || mirror_unverified_accept(m, w);
+	if (!is_rescued)
+		mirror_candidate_keep(m, w);
 	free(w);
 	return is_rescued;
 }

@@ -41,6 +41,7 @@ struct scrub {
 		bool unread[WINDOW_BLOCKS]; /* it cannot read the block */
 	} sums[VIEW_REPLICAS_MAX];
 	uint32_t members;	      /* that were asked */
+	uint64_t sessions;	      /* in which */
 	bool accepted[WINDOW_BLOCKS]; /* copying such a block to the other members is no repair */
 	uint8_t *data;
 	/* What was found last, as long as it goes on; no pools: nothing. And where the status has it, if there was room. */
@@ -98,6 +99,7 @@ static int window_ask(struct scrub *s)
 	struct mirror *m = s->m;
 	struct rt_group group;
 	s->members = mirror_copies_members(m);
+	s->sessions = mirror_sessions_sum(m, s->members);
 	not_whole(m, copies_at_most_one(s->members) ? UINT32_MAX : ~s->members); /* nobody looks at those */
 	if (s->members & ~mirror_copies_open(m))
 		return OXE_BUSY;
@@ -371,14 +373,17 @@ static int window_accept(struct scrub *s)
 		return DIFFERS;
 	for (uint64_t b = 0; b < block_count(s); b++) {
 		uint64_t offset_bytes = s->offset_bytes + b * REPLICA_CHECKSUM_BYTES;
-		for (uint32_t left = unreaders(s, b) == s->members ? s->members : 0; left; left &= left - 1) {
-			if (!mirror_damage_accept(m->copies[__builtin_ctz(left)],
-						  s->layer ? &s->layer->id : NULL, offset_bytes))
-				continue;
-			m->scrub.status.accepted_bytes += REPLICA_CHECKSUM_BYTES;
-			s->accepted[b] = true;
-			break;
-		}
+		const struct uuid *layer_id = s->layer ? &s->layer->id : NULL;
+		if (unreaders(s, b) != s->members)
+			continue;
+		bool is_accepted = mirror_candidate_accept(m, layer_id, offset_bytes);
+		if (!is_accepted && !mirror_sessions_have_lasted(m, s->members, s->sessions))
+			return AGAIN; /* the one that did not answer may have a candidate */
+		for (uint32_t left = s->members; !is_accepted && left; left &= left - 1)
+			is_accepted =
+				mirror_damage_accept(m->copies[__builtin_ctz(left)], layer_id, offset_bytes);
+		m->scrub.status.accepted_bytes += is_accepted ? REPLICA_CHECKSUM_BYTES : 0;
+		s->accepted[b] |= is_accepted;
 	}
 	return m->scrub.status.accepted_bytes == before_bytes ? DIFFERS : window_compare(s);
 }

@@ -176,13 +176,20 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w)
 	for (const struct place *p = places; !is_rescued && p < places + count; p++) {
 		if (c->session != MIRROR_OPEN || c->session_number != session || is_left_for_later(c, w))
 			break;
+		const struct uuid *id = uuid_is_nil(&p->id) ? NULL : &p->id;
 		c->reads++;
-		int err = c->replica->ops->layer_read(c->replica, uuid_is_nil(&p->id) ? NULL : &p->id, data,
-						      w->offset_bytes, POOL_BLOCK_BYTES);
+		int err =
+			c->replica->ops->layer_read(c->replica, id, data, w->offset_bytes, POOL_BLOCK_BYTES);
 		c->reads--;
-		is_rescued =
-			mirror_copy_answered(c, session, err) && !err && is_proven(c, w, p, data) &&
-			mirror_repair(m, w->damaged, w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES);
+		if (!mirror_copy_answered(c, session, err))
+			break;
+		if (err == OXE_IO)
+			mirror_candidate_look(c, w, id);
+		else if (!err && is_proven(c, w, p, data))
+			is_rescued = mirror_repair(m, w->damaged, w->layer_id, data, w->offset_bytes,
+						   POOL_BLOCK_BYTES);
+		else if (!err)
+			mirror_candidate_offer(c, w, data);
 	}
 	free(places);
 	free(data);

@@ -7266,6 +7266,74 @@ MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_being
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
+/* It has the latest version, but to the next engine it looks as it does after second_misses_a_version. */
+static void second_leaves_without_a_proof(struct world *w)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	w->places[1].away = true;
+	writes(w, BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	version_rots(w, 0, 1, BLOCK);
+	mirror_again(w);
+}
+
+static void only_a_user_restores_it(struct world *w, uint32_t index)
+{
+	power_goes(w, 0, 0);
+	serves(w);
+	scrubs(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+	mirror_again(w);
+	mirror_scrub_start_with(w->m, &(struct scrub_options){.accepts_damage = true});
+	waits_for(w, scrub_is_over);
+	CHECK(scrubbed.accepted_bytes == BLOCK && scrubbed.left_bytes == 0);
+	CHECK(copy_has_version(w, index, 1));
+}
+
+MIRROR_TEST(2, a_returning_replica_keeps_a_version_that_nothing_proves)
+{
+	second_leaves_without_a_proof(w);
+	comes_back(w, 1);
+	only_a_user_restores_it(w, 0);
+}
+
+MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_a_later_replica)
+{
+	second_leaves_without_a_proof(w);
+	comes_back(w, 1);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 0));
+	mirror_again(w);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, two_are_members);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 0));
+	only_a_user_restores_it(w, 2);
+}
+
+MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_an_earlier_placeholder)
+{
+	second_leaves_without_a_proof(w);
+	third_replaces_the_first(w);
+	comes_back(w, 1);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 0));
+	only_a_user_restores_it(w, 2);
+}
+
+MIRROR_TEST(2, a_replica_that_lost_power_keeps_a_version_that_nothing_proves)
+{
+	checksums_enable(w, 0);
+	writes_version(w, 1);
+	mirror_close(w->m);
+	loses_power(w, 1, BLOCK, 0);
+	version_rots(w, 0, 1, BLOCK);
+	w->places[1].away = false;
+	mirror_up(w);
+	serves(w);
+	waits_for(w, nobody_may_lack);
+	fiber_sleep(60 * NS_PER_S); /* until the damaged block is no longer among the recent writes */
+	only_a_user_restores_it(w, 0);
+}
+
 static void second_leaves_with_a_version(struct world *w)
 {
 	checksums_enable(w, 0);

@@ -11,6 +11,7 @@
 #ifndef OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 #define OXBOW_DATA_STORE_CHECKSUM_IMPL_H
 
+#include "data/store/placeholder.h"
 #include "data/store/cache_quota.h"
 #include "data/store/checksum.h"
 
@@ -153,10 +154,6 @@ static inline uint32_t checksum_page_sum(const struct checksum_page *p, uint32_t
 /* ---- checksum_state.c ---- */
 
 enum block_state { BLOCK_RIGHT, BLOCK_UNVERIFIED, BLOCK_DAMAGED };
-
-/* C9. These bytes are on disks, so they must never change. */
-extern const uint8_t checksum_placeholder[POOL_BLOCK_BYTES];
-bool checksum_is_placeholder(uint32_t found);
 
 /* Of a block whose data has the checksum `found`. Only RIGHT is certain unless the block is locked. None of these suspends. */
 enum block_state checksum_block_state(const struct checksum_page *p, uint32_t cluster, unsigned block,

@@ -1,4 +1,5 @@
 /* checksum_repair.c: finds the damaged blocks of a volume or snapshot, and repairs or accepts them where they lie. See pool_checksums.h. */
+#include "base/crc32c.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
@@ -6,8 +7,6 @@
 #include "data/store/vol.h"
 
 #define SKIP_BYTES GiB /* of the map, looked through in one step */
-
-#define CRC32C_POLYNOMIAL 0x82f63b78u /* reflected */
 
 static bool sum_is_known(uint32_t sum)
 {
@@ -38,13 +37,16 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	int err = 0;
 	/* C10: the caller's replicas may agree on damage that one of them has accepted. */
 	const bool is_vouched_for = !is_shared && ((is_unproven && is_there) || is_replaced);
-	if (is_readable ? !is_there : offered != expected && !is_vouched_for) {
+	/* C9: one placeholder for another, under the same checksum. */
+	const bool stays_lost = !is_readable && found == offered && checksum_is_placeholder(found);
+	if (is_readable ? !is_there : offered != expected && !is_vouched_for && !stays_lost) {
 		err = sum_is_known(expected) ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	} else if (!is_there) {
 		memcpy(buffer, data, POOL_BLOCK_BYTES);
 		err = rt_disk_write(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES, RT_IO_FUA);
 	}
-	if (!err && (found != checksum_page_sum(p, cluster, block) || found != expected || is_replaced)) {
+	if (!err && !stays_lost &&
+	    (found != checksum_page_sum(p, cluster, block) || found != expected || is_replaced)) {
 		checksum_page_set(p, cluster, block, offered);
 		checksum_journal_bypass(cs);
 	}
@@ -121,9 +123,11 @@ static int own_bytes_read(const struct checksum_page *p, uint32_t cluster, unsig
 	uint32_t found;
 	int err = rt_disk_read(p->cs->pool->disk, buffer, POOL_BLOCK_BYTES,
 			       (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES);
-	if (err || memcmp(buffer, checksum_placeholder, POOL_BLOCK_BYTES) == 0)
-		return err ? err : OXE_IO; /* C9 */
+	if (err)
+		return err;
 	checksums_compute(buffer, 1, &found);
+	if (checksum_is_placeholder(found))
+		return OXE_IO; /* C9 */
 	const uint32_t expected = checksum_page_sum(p, cluster, block);
 	if (checksum_block_state(p, cluster, block, found) != BLOCK_DAMAGED || expected == CHECKSUM_UNKNOWN ||
 	    is_one_flipped_bit(found ^ expected) || bytes_are_zero(buffer, POOL_BLOCK_BYTES))

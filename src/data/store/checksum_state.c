@@ -5,15 +5,6 @@
 
 static_assert(CHECKSUM_PAGE_CLUSTERS <= 64, "a mark has six bits for its cluster");
 
-const uint8_t checksum_placeholder[POOL_BLOCK_BYTES] = "Oxbow: no replica could read this block.\n";
-
-bool checksum_is_placeholder(uint32_t found)
-{
-	uint32_t sum;
-	checksums_compute(checksum_placeholder, 1, &sum);
-	return found == sum;
-}
-
 static uint8_t place_of(uint32_t cluster, enum checksum_mark_kind kind)
 {
 	return (uint8_t)(cluster % CHECKSUM_PAGE_CLUSTERS + 64 * kind);

@@ -3,7 +3,7 @@ store_sources = files(
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',
   'cluster_op.c', 'discard.c', 'flatten.c', 'flush.c', 'flush_early.c', 'job.c', 'journal.c', 'merge.c', 'metapage.c',
-  'pool.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'volume.c',
+  'placeholder.c', 'pool.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'volume.c',
   'write.c', 'zero.c')
 store_lib = static_library('store', store_sources,
   dependencies: [base_dep, rt_dep], include_directories: inc, override_options: busy)

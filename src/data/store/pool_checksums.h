@@ -20,6 +20,7 @@ OX_CHECKED int pool_checksums_settle(struct pool *pool);
  * only if it matches the stored checksum, so this never changes what was written. A block that is unverified or has lost its checksum gains
  * one if it equals `data`. 0: the range now reads as `data`. Otherwise the
  * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
+ * A placeholder also takes another placeholder, and stays unreadable.
  *
  * With `data` NULL it gives up instead: the block gets a new checksum, as it lies or as zeroes (C11). OXE_IO: the disk returns nothing,
  * or holds only a placeholder (C9), or another volume's replica shares this block of a snapshot (C10). */

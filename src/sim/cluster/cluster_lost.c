@@ -5,6 +5,8 @@
  * readable, whether that replica is still in sync or not, and in the end every replica must have it. A node stops being a holder when its own copy is
  * damaged, or its replica is removed. A block without holders may be lost for good, in the volume or in a snapshot. So what is judged in the end is
  * read block by block where need be, and an error is believed for such blocks, and for no others.
+ *
+ * A holder's copy must not be served if no record shows that it is the latest. The engine must then report it, and store it for accept-damage.
  */
 #include "sim/cluster/cluster_private.h"
 
@@ -50,6 +52,15 @@ void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_byt
 			     (unsigned long long)number);
 }
 
+void lost_unproven(struct cluster_volume *v, const struct cluster_node *keeper, uint64_t offset_bytes)
+{
+	struct lost_block *b = block_find(v, offset_bytes / POOL_BLOCK_BYTES);
+	if (b && keeper)
+		b->keepers |= 1u << keeper->index;
+	else if (b)
+		b->is_unproven = true;
+}
+
 void lost_look(struct run *r, struct cluster_volume *v)
 {
 	uint32_t replicas = 0;
@@ -62,7 +73,7 @@ void lost_look(struct run *r, struct cluster_volume *v)
 static bool may_be_lost(const struct cluster_volume *v, uint64_t block)
 {
 	const struct lost_block *b = block_find(v, block);
-	return (b && !b->holders) || v->any_may_be_lost;
+	return (b && !(b->holders & ~b->keepers)) || v->any_may_be_lost;
 }
 
 struct asked asked_now(struct run *r, const struct cluster_engine *e)
@@ -96,7 +107,7 @@ void lost_judge(struct run *r, const struct cluster_engine *e, const struct aske
 	uint64_t first = at.first * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES;
 	uint64_t end = u64_div_up((at.first + at.count) * HISTORY_SECTOR_BYTES, POOL_BLOCK_BYTES);
 	for (const struct lost_block *b = v->lost_blocks; b < v->lost_blocks + v->lost_block_count; b++)
-		if (b->number >= first && b->number < end && !(b->holders & reached))
+		if (b->number >= first && b->number < end && (b->is_unproven || !(b->holders & reached)))
 			return;
 	cluster_fail(&r->cluster, "V20: %s at sector %llu got %s, and a replica within reach has every block",
 		     what, (unsigned long long)at.first, err_name(err));

@@ -98,6 +98,8 @@ struct cluster_volume {
 	struct lost_block {
 		uint64_t number;
 		uint32_t holders; /* nodes, by bit, that have every version of it for certain */
+		bool is_unproven; /* an engine has found a version that may be older */
+		uint32_t keepers; /* nodes that have stored it in a placeholder */
 	} lost_blocks[4 * LOST_MAX];
 	uint32_t lost_block_count;
 	uint64_t flushed_ns; /* what any disk held before then is durable on every in-sync replica */
@@ -495,6 +497,8 @@ void judge_peace(void *arg);
 /* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica's
  * copy can be proved right, because there are no checksums. */
 void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns);
+/* An engine has logged block.unproven; or with a node, has stored the candidate there. */
+void lost_unproven(struct cluster_volume *v, const struct cluster_node *keeper, uint64_t offset_bytes);
 /* An engine has logged block.undecided. Only damage explains that. */
 void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_bytes);
 /* An engine marks the range as lost on this node, whose release cannot keep the checksums. */

@@ -10,6 +10,7 @@
  * And it checks a rebuild, layer by layer: it copies no more than clients can have written, keeps to its rate limit, and counts what it sends.
  */
 #include "data/replica/regions.h"
+#include "data/store/placeholder.h"
 #include "sim/cluster/cluster_private.h"
 
 #define WINDOW_BYTES (256 * KiB) /* of a rebuild */
@@ -162,7 +163,10 @@ static int probe_repair(struct replica *r, const struct uuid *layer_id, const vo
 	struct replica_probe *p = probe_of(r);
 	if (!data && view_count(&p->engine->volume->view, VIEW_MEMBER) == 1)
 		decay_accepted(the_run, p->engine, p->node, offset_bytes);
-	return p->real->repair(r, layer_id, data, offset_bytes, len_bytes);
+	const int err = p->real->repair(r, layer_id, data, offset_bytes, len_bytes);
+	if (!err && data && len_bytes == POOL_BLOCK_BYTES && placeholder_has_candidate(data))
+		lost_unproven(p->engine->volume, p->node, offset_bytes);
+	return err;
 }
 
 static int probe_flush(struct replica *r)

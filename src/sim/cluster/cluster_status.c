@@ -142,6 +142,10 @@ void status_event_check(struct run *r, const struct log_event *event)
 			if (uuid_equal(event->fields[0].uuid, &v->id))
 				lost_undecided(r, v, offset->u64);
 	}
+	if (strcmp(event->event, "block.unproven") == 0)
+		volumes_for_each (v, r)
+			if (uuid_equal(event->fields[0].uuid, &v->id))
+				lost_unproven(v, NULL, event->fields[event->field_count - 1].u64);
 	if (strcmp(event->event, "copy.failed") == 0 || strcmp(event->event, "replica.stale") == 0)
 		volumes_for_each (v, r)
 			v->has_failed_replica |= uuid_equal(event->fields[0].uuid, &v->id);

@@ -5,7 +5,10 @@
  * An error is right while no replica that was spared can be reached, and once the faults have stopped, only if none was spared. So a good copy that
  * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected, or
  * while it was being written (V19).
+ *
+ * A good copy must not be served if no record shows that it is the latest. The product must then have reported it, and a replica must keep it for accept-damage.
  */
+#include "data/store/placeholder.h"
 #include "data/export/engine_encryption.h"
 #include "sim/nodes/nodes_private.h"
 
@@ -26,6 +29,8 @@ static struct {
 		uint64_t known_lost_ns; /* from when the product must act on the loss; 0: it has not met it */
 		bool is_reported;	/* as unverified, by a volume that had no good copy */
 		bool follows_read; /* by the volume's latest verification, which therefore cannot find it */
+		bool is_unproven;  /* as the product has reported */
+		uint8_t packed[CELL_BYTES]; /* the placeholder that carries the spared block */
 	} hits[HITS_MAX];
 	uint32_t count;
 } damage;
@@ -58,7 +63,7 @@ static bool has_replica(const struct volume *v, const struct machine *m, bool mu
 }
 
 /* Returns how many pages of the disk hold the block. */
-static uint32_t pages_visit(const struct hit *h, struct volume_cipher *cipher, const struct machine *m,
+static uint32_t pages_visit(struct hit *h, struct volume_cipher *cipher, const struct machine *m,
 			    bool damages)
 {
 	struct sim_disk *disk = sim_disk_find(m->sim_node, WORLD_DISK_PATH);
@@ -73,8 +78,11 @@ static uint32_t pages_visit(const struct hit *h, struct volume_cipher *cipher, c
 		if (sector_version(sector, h->v, h->cell) != h->version)
 			continue;
 		count++;
-		if (!damages)
+		if (!damages) {
+			sim_disk_peek(disk, h->packed, CELL_BYTES, at);
+			placeholder_pack(h->packed);
 			continue;
+		}
 		bool rots = world_chance(4);
 		if (rots)
 			sim_disk_flip_bit(disk, at + world_chance(CELL_BYTES), (unsigned)world_chance(8));
@@ -129,8 +137,28 @@ static void damage_order(struct volume *v)
 	volume_cipher_put(cipher);
 }
 
+static bool is_kept_as_candidate(const struct hit *h)
+{
+	uint8_t page[CELL_BYTES];
+	machines_for_each (m) {
+		struct sim_disk *disk = sim_disk_find(m->sim_node, WORLD_DISK_PATH);
+		if (run.clients_stop && !has_replica(h->v, m, true))
+			continue;
+		for (uint64_t at = 0; at < w.options.disk_bytes; at += CELL_BYTES) {
+			if (!sim_disk_was_written(disk, at))
+				continue;
+			sim_disk_peek(disk, page, sizeof(page), at);
+			if (memcmp(page, h->packed, sizeof(page)) == 0)
+				return true;
+		}
+	}
+	return false;
+}
+
 static bool good_copy_is_reachable(const struct hit *h)
 {
+	if (h->is_unproven && is_kept_as_candidate(h))
+		return false;
 	/* Clients stop once the cluster has settled. Whichever replicas the volume has by then must have got the block. */
 	if (run.clients_stop)
 		return h->spared_count > 0;
@@ -240,6 +268,13 @@ static void report_note(const struct log_event *event)
 	}
 }
 
+static void unproven_note(const struct log_event *event)
+{
+	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
+		h->is_unproven |= uuid_equal(event_field(event, "volume")->uuid, &h->v->id) &&
+				  event_field(event, "offset")->u64 == h->cell * CELL_STRIDE;
+}
+
 static void damage_logged(const struct log_event *event)
 {
 	volumes_for_each (v)
@@ -250,6 +285,8 @@ static void damage_logged(const struct log_event *event)
 		removal_note(event);
 	else if (strcmp(event->event, "block.unverified") == 0)
 		report_note(event);
+	else if (strcmp(event->event, "block.unproven") == 0)
+		unproven_note(event);
 	else if (strcmp(event->event, "block.lost") == 0)
 		loss_note(event, event_field(event, "blocks")->u64 * CELL_BYTES, 0);
 	else if (strcmp(event->event, "scrub.lost") == 0)

@@ -1,0 +1,136 @@
+/*
+ * mirror_candidate.c: keeps a version of a lost block that matches its checksum, but that nothing proves to be the latest (V20).
+ *
+ * It is nearly always right, so a resync or a rebuild must not destroy it. But it may be old, so only a person may have it served. It therefore goes
+ * into the block's placeholder on each replica that has one, and accept-damage takes it from there. The engine's list only carries it from
+ * where it was found to that placeholder.
+ */
+#include "base/crc32c.h"
+#include "base/log.h"
+#include "data/mirror/mirror_repair.h"
+#include "data/store/placeholder.h"
+
+#define CANDIDATES_MAX 256u /* 1 MiB; then the oldest goes */
+
+struct candidate {
+	uint64_t offset_bytes;
+	uint32_t sum;
+	uint8_t data[POOL_BLOCK_BYTES];
+};
+
+/* Valid until the fiber suspends. */
+static const struct candidate *candidate_find(const struct mirror *m, uint64_t offset_bytes, uint32_t sum)
+{
+	for (uint64_t i = 0; i < u64_min(m->candidates.noted, CANDIDATES_MAX); i++)
+		if (m->candidates.ring[i].offset_bytes == offset_bytes && m->candidates.ring[i].sum == sum)
+			return &m->candidates.ring[i];
+	return NULL;
+}
+
+/* 0: the replicas have none, disagree, or do not answer. */
+static uint32_t stored_sum(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes)
+{
+	uint32_t sum = 0;
+	return mirror_stored_checksums(m, set, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sum) ? sum : 0;
+}
+
+void mirror_candidate_offer(struct copy *from, struct wanted_block *w, const uint8_t *data)
+{
+	if (w->candidate_from)
+		return;
+	w->candidate_sum = w->candidate_sum ?: stored_sum(from->m, w->damaged, w->layer_id, w->offset_bytes);
+	if (w->candidate_sum && w->candidate_sum == crc32c(0, data, POOL_BLOCK_BYTES)) {
+		w->candidate_from = from;
+		memcpy(w->candidate, data, POOL_BLOCK_BYTES);
+	}
+}
+
+void mirror_candidate_look(struct copy *c, struct wanted_block *w, const struct uuid *layer_id)
+{
+	const uint64_t session = c->session_number;
+	if (w->candidate_from || c->session != MIRROR_OPEN)
+		return;
+	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
+	uint32_t sum = 0;
+	c->reads++;
+	int err = replica_raw_read(c->replica, layer_id, data, w->offset_bytes);
+	if (!err && placeholder_has_candidate(data))
+		err = replica_stored_checksums(c->replica, layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum);
+	c->reads--;
+	if (mirror_copy_answered(c, session, err) && !err && sum) {
+		placeholder_unpack(data, sum);
+		mirror_candidate_offer(c, w, data);
+	}
+	free(data);
+}
+
+static void candidate_note(struct mirror *m, const struct wanted_block *w)
+{
+	const uint64_t index = m->candidates.noted++;
+	if (index < CANDIDATES_MAX)
+		m->candidates.ring = mem_realloc(m->candidates.ring, (index + 1) * sizeof(struct candidate));
+	struct candidate *kept = &m->candidates.ring[index % CANDIDATES_MAX];
+	kept->offset_bytes = w->offset_bytes;
+	kept->sum = w->candidate_sum;
+	memcpy(kept->data, w->candidate, POOL_BLOCK_BYTES);
+	LOG_WARN("block.unproven",
+		 "a replica has a version of a damaged block that matches its checksum, but may be older; "
+		 "'oxbow volume accept-damage' restores that version",
+		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &w->candidate_from->pool_id),
+		 F_U64("offset", w->offset_bytes));
+}
+
+void mirror_candidate_keep(struct mirror *m, struct wanted_block *w)
+{
+	/* The only replica of a volume needs this just for accept-damage, and a bad sector can take its disk seconds. */
+	if (m->view.replica_count > 1 || m->scrub.status.is_running)
+		mirror_raw_read(m, w, w->damaged);
+	for (uint32_t left = w->raw_read; left; left &= left - 1)
+		if (placeholder_has_candidate(w->raw[__builtin_ctz(left)]))
+			mirror_candidate_look(m->copies[__builtin_ctz(left)], w, w->layer_id);
+	if (!w->candidate_from)
+		return;
+	if (!candidate_find(m, w->offset_bytes, w->candidate_sum))
+		candidate_note(m, w);
+	/* The replica that has it may be removed next. */
+	for (uint32_t left = w->raw_read; left; left &= left - 1) {
+		struct copy *c = m->copies[__builtin_ctz(left)];
+		const uint64_t session = c->session_number;
+		if (c->session == MIRROR_OPEN &&
+		    memcmp(w->raw[__builtin_ctz(left)], checksum_placeholder, POOL_BLOCK_BYTES) == 0)
+			(void)mirror_copy_answered(
+				c, session,
+				mirror_candidate_store(c, w->layer_id, w->offset_bytes, w->candidate_sum));
+	}
+}
+
+/* The caller frees it. NULL: there is none. */
+static uint8_t *candidate_copy(const struct mirror *m, uint64_t offset_bytes, uint32_t sum)
+{
+	const struct candidate *kept = candidate_find(m, offset_bytes, sum);
+	return kept ? memcpy(mem_alloc(POOL_BLOCK_BYTES), kept->data, POOL_BLOCK_BYTES) : NULL;
+}
+
+int mirror_candidate_store(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint32_t sum)
+{
+	uint8_t *data = candidate_copy(c->m, offset_bytes, sum);
+	if (!data)
+		return 0;
+	placeholder_pack(data);
+	const int err = replica_repair(c->replica, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
+	free(data);
+	/* OXE_DIFFERS: it runs 0.3.0, or the block has been written. */
+	return err == OXE_DIFFERS || err == OXE_UNSUPPORTED ? 0 : err;
+}
+
+bool mirror_candidate_accept(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)
+{
+	const uint32_t members = mirror_copies_members(m);
+	if (!m->candidates.noted)
+		return false;
+	uint8_t *data = candidate_copy(m, offset_bytes, stored_sum(m, members, layer_id, offset_bytes));
+	const bool is_taken =
+		data && mirror_repair(m, members, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
+	free(data);
+	return is_taken;
+}
