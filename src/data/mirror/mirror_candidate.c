@@ -34,34 +34,36 @@ static uint32_t stored_sum(struct mirror *m, uint32_t set, const struct uuid *la
 	return mirror_stored_checksums(m, set, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sum) ? sum : 0;
 }
 
+uint32_t mirror_wanted_sum(struct mirror *m, struct wanted_block *w)
+{
+	w->sum = w->sum ?: stored_sum(m, w->damaged, w->layer_id, w->offset_bytes);
+	return w->sum;
+}
+
 void mirror_candidate_offer(struct copy *from, struct wanted_block *w, const uint8_t *data)
 {
-	if (w->candidate_from)
-		return;
-	w->candidate_sum = w->candidate_sum ?: stored_sum(from->m, w->damaged, w->layer_id, w->offset_bytes);
-	if (w->candidate_sum && w->candidate_sum == crc32c(0, data, POOL_BLOCK_BYTES)) {
+	if (!w->candidate_from && mirror_wanted_sum(from->m, w) &&
+	    w->sum == crc32c(0, data, POOL_BLOCK_BYTES)) {
 		w->candidate_from = from;
 		memcpy(w->candidate, data, POOL_BLOCK_BYTES);
 	}
 }
 
-void mirror_candidate_look(struct copy *c, struct wanted_block *w, const struct uuid *layer_id)
+void mirror_candidate_unpack(struct copy *c, struct wanted_block *w, const struct uuid *layer_id,
+			     uint8_t *raw)
 {
 	const uint64_t session = c->session_number;
-	if (w->candidate_from || c->session != MIRROR_OPEN)
-		return;
-	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	uint32_t sum = 0;
+	if (w->candidate_from || c->session != MIRROR_OPEN || !placeholder_has_candidate(raw))
+		return;
 	c->reads++;
-	int err = replica_raw_read(c->replica, layer_id, data, w->offset_bytes);
-	if (!err && placeholder_has_candidate(data))
-		err = replica_stored_checksums(c->replica, layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum);
+	const int err =
+		replica_stored_checksums(c->replica, layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum);
 	c->reads--;
 	if (mirror_copy_answered(c, session, err) && !err && sum) {
-		placeholder_unpack(data, sum);
-		mirror_candidate_offer(c, w, data);
+		placeholder_unpack(raw, sum);
+		mirror_candidate_offer(c, w, raw);
 	}
-	free(data);
 }
 
 static void candidate_note(struct mirror *m, const struct wanted_block *w)
@@ -71,7 +73,7 @@ static void candidate_note(struct mirror *m, const struct wanted_block *w)
 		m->candidates.ring = mem_realloc(m->candidates.ring, (index + 1) * sizeof(struct candidate));
 	struct candidate *kept = &m->candidates.ring[index % CANDIDATES_MAX];
 	kept->offset_bytes = w->offset_bytes;
-	kept->sum = w->candidate_sum;
+	kept->sum = w->sum;
 	memcpy(kept->data, w->candidate, POOL_BLOCK_BYTES);
 	LOG_WARN("block.unproven",
 		 "a replica has a version of a damaged block that matches its checksum, but may be older; "
@@ -86,11 +88,11 @@ void mirror_candidate_keep(struct mirror *m, struct wanted_block *w)
 	if (m->view.replica_count > 1 || m->scrub.status.is_running)
 		mirror_raw_read(m, w, w->damaged);
 	for (uint32_t left = w->raw_read; left; left &= left - 1)
-		if (placeholder_has_candidate(w->raw[__builtin_ctz(left)]))
-			mirror_candidate_look(m->copies[__builtin_ctz(left)], w, w->layer_id);
+		mirror_candidate_unpack(m->copies[__builtin_ctz(left)], w, w->layer_id,
+					w->raw[__builtin_ctz(left)]);
 	if (!w->candidate_from)
 		return;
-	if (!candidate_find(m, w->offset_bytes, w->candidate_sum))
+	if (!candidate_find(m, w->offset_bytes, w->sum))
 		candidate_note(m, w);
 	/* The replica that has it may be removed next. */
 	for (uint32_t left = w->raw_read; left; left &= left - 1) {
@@ -99,8 +101,7 @@ void mirror_candidate_keep(struct mirror *m, struct wanted_block *w)
 		if (c->session == MIRROR_OPEN &&
 		    memcmp(w->raw[__builtin_ctz(left)], checksum_placeholder, POOL_BLOCK_BYTES) == 0)
 			(void)mirror_copy_answered(
-				c, session,
-				mirror_candidate_store(c, w->layer_id, w->offset_bytes, w->candidate_sum));
+				c, session, mirror_candidate_store(c, w->layer_id, w->offset_bytes, w->sum));
 	}
 }
 

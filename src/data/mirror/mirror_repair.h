@@ -68,11 +68,12 @@ struct wanted_block {
 		stored[VIEW_REPLICAS_MAX];	  /* as replica_unverified and replica_stored_checksums say */
 	uint32_t raw_asked, raw_read, raw_failed; /* a replica of 0.3.0 is asked, and is neither */
 	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
-	bool is_last_resort; /* the bytes of a single disk would be accepted otherwise */
-	bool may_hurry;	     /* a slow offline replica may be left for later */
+	bool is_last_resort;	   /* the bytes of a single disk would be accepted otherwise */
+	bool may_hurry;		   /* a slow offline replica may be left for later */
+	bool is_damaged_elsewhere; /* on an in-sync replica that lost power, and no write explains that */
+	uint32_t sum;		   /* see mirror_wanted_sum */
 	/* The first version that was found to match the stored checksum without a proof. */
 	struct copy *candidate_from; /* NULL: none */
-	uint32_t candidate_sum;
 	uint8_t candidate[POOL_BLOCK_BYTES];
 };
 
@@ -83,9 +84,12 @@ bool mirror_unverified_accept(struct mirror *m, struct wanted_block *w);
 /* Into w->raw. Each disk is asked once, because a bad sector can take it seconds. */
 void mirror_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set);
 
-/* mirror_candidate.c. Into w->candidate, if it matches: that data; or what a placeholder of the replica carries. */
+/* mirror_candidate.c. The checksum that w->damaged have stored; 0: none is known. */
+uint32_t mirror_wanted_sum(struct mirror *m, struct wanted_block *w);
+/* Into w->candidate, if it matches: that data; or what the replica's raw bytes carry if they are a placeholder, which changes them. */
 void mirror_candidate_offer(struct copy *from, struct wanted_block *w, const uint8_t *data);
-void mirror_candidate_look(struct copy *c, struct wanted_block *w, const struct uuid *layer_id);
+void mirror_candidate_unpack(struct copy *c, struct wanted_block *w, const struct uuid *layer_id,
+			     uint8_t *raw);
 /* The last step of a rescue that has failed. The two below use what it has found. */
 void mirror_candidate_keep(struct mirror *m, struct wanted_block *w);
 /* Puts the block's candidate, if it has one, into the replica's placeholder. 0, or what the replica says. */

@@ -14,6 +14,8 @@
  */
 #include "base/bytes.h"
 #include "data/mirror/mirror_repair.h"
+#include "data/mirror/torn_block.h"
+#include "data/store/placeholder.h"
 
 #define SLOW_CALL_NS (100 * NS_PER_MS)
 #define BURST_BYTES  4u
@@ -153,6 +155,33 @@ static bool is_proven(struct copy *c, const struct wanted_block *w, const struct
 	return false;
 }
 
+/* The replica cannot read the block either. True: its bytes and those of a damaged disk make up `data`, which matches the stored checksum. */
+static bool parts_combine(struct copy *c, struct wanted_block *w, const struct uuid *layer_id, uint8_t *data)
+{
+	struct mirror *m = c->m;
+	const uint64_t session = c->session_number;
+	c->reads++;
+	const int err = replica_raw_read(c->replica, layer_id, data, w->offset_bytes);
+	c->reads--;
+	if (!mirror_copy_answered(c, session, err) || err)
+		return false;
+	if (placeholder_has_candidate(data)) {
+		mirror_candidate_unpack(c, w, layer_id, data);
+		return false;
+	}
+	if (!w->raw_read || !mirror_wanted_sum(m, w))
+		return false;
+	struct torn_block *t = mem_zalloc(sizeof(*t));
+	t->count = 2;
+	t->stored[0] = w->sum;
+	memcpy(t->found[0], w->raw[__builtin_ctz(w->raw_read)], POOL_BLOCK_BYTES);
+	memcpy(t->found[1], data, POOL_BLOCK_BYTES);
+	const bool matches = torn_block_merge(t) == TORN_VERIFIED;
+	memcpy(data, t->merged, POOL_BLOCK_BYTES);
+	free(t);
+	return matches;
+}
+
 /* Progress: an offline replica may be slow, nothing removes it for that, and it is asked for one layer after another. */
 static bool is_left_for_later(const struct copy *c, const struct wanted_block *w)
 {
@@ -183,12 +212,14 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w)
 		c->reads--;
 		if (!mirror_copy_answered(c, session, err))
 			break;
-		if (err == OXE_IO)
-			mirror_candidate_look(c, w, id);
-		else if (!err && is_proven(c, w, p, data))
+		const uint32_t bit = mirror_copy_bit(c) & mirror_copies_members(m);
+		w->is_damaged_elsewhere |= err == OXE_IO && !id && bit && !w->found[__builtin_ctz(bit)];
+		if (err && !(err == OXE_IO && parts_combine(c, w, id, data)))
+			continue;
+		if (is_proven(c, w, p, data))
 			is_rescued = mirror_repair(m, w->damaged, w->layer_id, data, w->offset_bytes,
 						   POOL_BLOCK_BYTES);
-		else if (!err)
+		else
 			mirror_candidate_offer(c, w, data);
 	}
 	free(places);

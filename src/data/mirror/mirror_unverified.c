@@ -214,7 +214,8 @@ static bool write_explains(const struct mirror *m, const struct wanted_block *w,
 			   bool is_unrelated)
 {
 	const uint32_t members = mirror_copies_members(m);
-	if (heads != w->damaged) /* one of them is known to be damaged, and these may be too */
+	/* One of them is known to be damaged, and these may be too. */
+	if (heads != w->damaged || w->is_damaged_elsewhere)
 		return false;
 	/* The others lost power, and it lost its log in a kill. Its disk may then be all that knows of an acknowledged write (V11). */
 	if (copies_at_most_one(heads))
