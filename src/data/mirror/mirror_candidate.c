@@ -2,15 +2,15 @@
  * mirror_candidate.c: keeps a version of a lost block that matches its checksum, but that nothing proves to be the latest (V20).
  *
  * It is nearly always right, so a resync or a rebuild must not destroy it. But it may be old, so only a person may have it served. It therefore goes
- * into the block's placeholder on each replica that has one, and accept-damage takes it from there. The engine's list only carries it from
- * where it was found to that placeholder.
+ * into a placeholder, from which accept-damage takes it: at once on the damaged replicas, and later on each replica that is told of the loss.
+ * The engine's list only carries it to those.
  */
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/store/placeholder.h"
 
-#define CANDIDATES_MAX 256u /* 1 MiB; then the oldest goes */
+#define CANDIDATES_MAX 1024u /* 4 MiB; then the oldest goes */
 
 struct candidate {
 	uint64_t offset_bytes;
@@ -27,16 +27,11 @@ static const struct candidate *candidate_find(const struct mirror *m, uint64_t o
 	return NULL;
 }
 
-/* 0: the replicas have none, disagree, or do not answer. */
-static uint32_t stored_sum(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes)
-{
-	uint32_t sum = 0;
-	return mirror_stored_checksums(m, set, layer_id, offset_bytes, POOL_BLOCK_BYTES, &sum) ? sum : 0;
-}
-
 uint32_t mirror_wanted_sum(struct mirror *m, struct wanted_block *w)
 {
-	w->sum = w->sum ?: stored_sum(m, w->damaged, w->layer_id, w->offset_bytes);
+	if (!w->sum &&
+	    !mirror_stored_checksums(m, w->damaged, w->layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &w->sum))
+		w->sum = 0;
 	return w->sum;
 }
 
@@ -75,63 +70,72 @@ static void candidate_note(struct mirror *m, const struct wanted_block *w)
 	kept->offset_bytes = w->offset_bytes;
 	kept->sum = w->sum;
 	memcpy(kept->data, w->candidate, POOL_BLOCK_BYTES);
-	LOG_WARN("block.unproven",
-		 "a replica has a version of a damaged block that matches its checksum, but may be older; "
-		 "'oxbow volume accept-damage' restores that version",
-		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &w->candidate_from->pool_id),
-		 F_U64("offset", w->offset_bytes));
+}
+
+static int candidate_send(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes,
+			  const uint8_t *candidate)
+{
+	uint8_t *data = memcpy(mem_alloc(POOL_BLOCK_BYTES), candidate, POOL_BLOCK_BYTES);
+	placeholder_pack(data);
+	const int err = replica_repair(c->replica, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
+	free(data);
+	/* OXE_DIFFERS: its own bytes are worth keeping, or it runs 0.3.0. */
+	return err == OXE_DIFFERS || err == OXE_UNSUPPORTED ? 0 : err;
+}
+
+/* Those of w->damaged whose placeholders carry a candidate. */
+static uint32_t keepers_find(struct mirror *m, struct wanted_block *w)
+{
+	uint32_t set = 0;
+	mirror_raw_read(m, w, w->damaged);
+	for (uint32_t left = w->raw_read; left; left &= left - 1)
+		set |= placeholder_has_candidate(w->raw[__builtin_ctz(left)]) ? left & -left : 0;
+	return set;
 }
 
 void mirror_candidate_keep(struct mirror *m, struct wanted_block *w)
 {
-	/* The only replica of a volume needs this just for accept-damage, and a bad sector can take its disk seconds. */
-	if (m->view.replica_count > 1 || m->scrub.status.is_running)
-		mirror_raw_read(m, w, w->damaged);
-	for (uint32_t left = w->raw_read; left; left &= left - 1)
+	if (m->view.replica_count == 1)
+		return;
+	const uint32_t keepers = keepers_find(m, w);
+	for (uint32_t left = keepers; left; left &= left - 1)
 		mirror_candidate_unpack(m->copies[__builtin_ctz(left)], w, w->layer_id,
 					w->raw[__builtin_ctz(left)]);
 	if (!w->candidate_from)
 		return;
-	if (!candidate_find(m, w->offset_bytes, w->sum))
+	if (!candidate_find(m, w->offset_bytes, w->sum)) {
 		candidate_note(m, w);
-	/* The replica that has it may be removed next. */
-	for (uint32_t left = w->raw_read; left; left &= left - 1) {
+		if (!keepers)
+			LOG_WARN("block.unproven",
+				 "a replica has a version of a damaged block that matches its checksum, but "
+				 "may be older; "
+				 "only 'oxbow volume accept-damage' uses it",
+				 F_UUID("volume", &m->options.volume_id),
+				 F_UUID("pool", &w->candidate_from->pool_id),
+				 F_U64("offset", w->offset_bytes));
+	}
+	for (uint32_t left = w->raw_read & ~keepers; left; left &= left - 1) {
 		struct copy *c = m->copies[__builtin_ctz(left)];
 		const uint64_t session = c->session_number;
-		if (c->session == MIRROR_OPEN &&
-		    memcmp(w->raw[__builtin_ctz(left)], checksum_placeholder, POOL_BLOCK_BYTES) == 0)
+		if (c->session == MIRROR_OPEN)
 			(void)mirror_copy_answered(
-				c, session, mirror_candidate_store(c, w->layer_id, w->offset_bytes, w->sum));
+				c, session, candidate_send(c, w->layer_id, w->offset_bytes, w->candidate));
 	}
-}
-
-/* The caller frees it. NULL: there is none. */
-static uint8_t *candidate_copy(const struct mirror *m, uint64_t offset_bytes, uint32_t sum)
-{
-	const struct candidate *kept = candidate_find(m, offset_bytes, sum);
-	return kept ? memcpy(mem_alloc(POOL_BLOCK_BYTES), kept->data, POOL_BLOCK_BYTES) : NULL;
 }
 
 int mirror_candidate_store(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint32_t sum)
 {
-	uint8_t *data = candidate_copy(c->m, offset_bytes, sum);
-	if (!data)
-		return 0;
-	placeholder_pack(data);
-	const int err = replica_repair(c->replica, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
-	free(data);
-	/* OXE_DIFFERS: it runs 0.3.0, or the block has been written. */
-	return err == OXE_DIFFERS || err == OXE_UNSUPPORTED ? 0 : err;
+	const struct candidate *kept = candidate_find(c->m, offset_bytes, sum);
+	return kept ? candidate_send(c, layer_id, offset_bytes, kept->data) : 0;
 }
 
-bool mirror_candidate_accept(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)
+uint32_t mirror_candidate_keepers(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes)
 {
-	const uint32_t members = mirror_copies_members(m);
-	if (!m->candidates.noted)
-		return false;
-	uint8_t *data = candidate_copy(m, offset_bytes, stored_sum(m, members, layer_id, offset_bytes));
-	const bool is_taken =
-		data && mirror_repair(m, members, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
-	free(data);
-	return is_taken;
+	struct wanted_block *w = mem_zalloc(sizeof(*w));
+	w->layer_id = layer_id;
+	w->offset_bytes = offset_bytes;
+	w->damaged = mirror_copies_members(m);
+	const uint32_t keepers = keepers_find(m, w);
+	free(w);
+	return keepers;
 }

@@ -265,18 +265,29 @@ uint32_t mirror_repair_verified(struct mirror *m, uint32_t set, const struct uui
 	return repaired;
 }
 
-int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
-		     bool is_fill)
+static int blocks_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
+		       bool is_fill)
 {
 	int err = OXE_UNSUPPORTED;
 	if (!bytes_are_zero(sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums)))
 		err = replica_lose_with_checksums(c->replica, sums, offset_bytes, len_bytes, is_fill);
 	/* The volume's id names the new head of a replica that is being rebuilt. */
 	const struct uuid *head_id = !is_fill && c->state.is_joining ? &c->m->options.volume_id : NULL;
-	for (uint64_t at = 0; !err && at < len_bytes; at += POOL_BLOCK_BYTES)
-		err = mirror_candidate_store(c, head_id, offset_bytes + at, sums[at / POOL_BLOCK_BYTES]);
+	if (!err)
+		err = mirror_candidate_store(c, head_id, offset_bytes, sums[0]);
 	/* A mark needs no space, so a full pool costs an in-sync replica only the proof. */
 	return err == OXE_UNSUPPORTED || (err == OXE_NOSPC && !is_fill)
 		       ? c->replica->ops->lose(c->replica, offset_bytes, len_bytes, is_fill)
 		       : err;
+}
+
+int mirror_copy_lose(struct copy *c, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes,
+		     bool is_fill)
+{
+	/* Between its two steps a block's candidate may be only in memory, so no other block waits there. */
+	const uint64_t step_bytes = c->m->candidates.noted ? POOL_BLOCK_BYTES : len_bytes;
+	int err = 0;
+	for (uint64_t at = 0; !err && at < len_bytes; at += step_bytes)
+		err = blocks_lose(c, &sums[at / POOL_BLOCK_BYTES], offset_bytes + at, step_bytes, is_fill);
+	return err;
 }

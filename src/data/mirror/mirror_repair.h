@@ -90,12 +90,12 @@ uint32_t mirror_wanted_sum(struct mirror *m, struct wanted_block *w);
 void mirror_candidate_offer(struct copy *from, struct wanted_block *w, const uint8_t *data);
 void mirror_candidate_unpack(struct copy *c, struct wanted_block *w, const struct uuid *layer_id,
 			     uint8_t *raw);
-/* The last step of a rescue that has failed. The two below use what it has found. */
+/* The last step of a rescue that has failed. */
 void mirror_candidate_keep(struct mirror *m, struct wanted_block *w);
 /* Puts the block's candidate, if it has one, into the replica's placeholder. 0, or what the replica says. */
 int mirror_candidate_store(struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes, uint32_t sum);
-/* At a user's word. True: an in-sync replica can read the block now. Inside the gate. */
-bool mirror_candidate_accept(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
+/* The in-sync replicas on which accept-damage would restore a candidate. Inside the gate. */
+uint32_t mirror_candidate_keepers(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
 
 /* Has a layer or (NULL) the head changed the block since that layer? True after an error. OXE_CLOSED: the replica does not answer. */
 int mirror_block_is_changed(struct copy *c, const struct uuid *layer_id, const struct uuid *since_id,

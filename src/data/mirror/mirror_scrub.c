@@ -376,10 +376,11 @@ static int window_accept(struct scrub *s)
 		const struct uuid *layer_id = s->layer ? &s->layer->id : NULL;
 		if (unreaders(s, b) != s->members)
 			continue;
-		bool is_accepted = mirror_candidate_accept(m, layer_id, offset_bytes);
-		if (!is_accepted && !mirror_sessions_have_lasted(m, s->members, s->sessions))
+		const uint32_t keepers = mirror_candidate_keepers(m, layer_id, offset_bytes);
+		if (!mirror_sessions_have_lasted(m, s->members, s->sessions))
 			return AGAIN; /* the one that did not answer may have a candidate */
-		for (uint32_t left = s->members; !is_accepted && left; left &= left - 1)
+		bool is_accepted = false;
+		for (uint32_t left = keepers ?: s->members; !is_accepted && left; left &= left - 1)
 			is_accepted =
 				mirror_damage_accept(m->copies[__builtin_ctz(left)], layer_id, offset_bytes);
 		m->scrub.status.accepted_bytes += is_accepted ? REPLICA_CHECKSUM_BYTES : 0;

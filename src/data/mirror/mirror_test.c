@@ -7298,6 +7298,14 @@ MIRROR_TEST(2, a_returning_replica_keeps_a_version_that_nothing_proves)
 	only_a_user_restores_it(w, 0);
 }
 
+MIRROR_TEST(2, a_version_that_nothing_proves_outlives_the_replica_that_had_it)
+{
+	second_leaves_without_a_proof(w);
+	comes_back(w, 1);
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 0));
+	only_a_user_restores_it(w, 0);
+}
+
 MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_a_later_replica)
 {
 	second_leaves_without_a_proof(w);

@@ -17,7 +17,7 @@
  *   C7  A damaged page costs only the checksums that are wrong in it. A block without a checksum is an error, unless it never had one.
  *   C8  A flush makes the checksums of what it covers durable, in the checksum journal or in their pages. So flushed data is never unverified.
  *   C9  A block that is damaged in another pool is stored as a *placeholder* (placeholder.h) under that pool's checksum. Its CRC identifies it, so it
- *       needs no mark. It is always damage, is never accepted, and does not count as an error of this disk.
+ *       needs no mark. It is always damage, is never accepted as it lies, and does not count as an error of this disk.
  *   C10 A block that another volume's replica shares changes only to what its own checksum proves: that volume may have it right elsewhere (V20).
  *       A repair without data copies it to the head instead. In a snapshot, and for a read, it stays an error.
  *   C11 A lost or misdirected write leaves another volume's bytes, so accepted damage becomes zeroes. A block keeps its bytes only if one flipped

@@ -13,6 +13,18 @@ static bool sum_is_known(uint32_t sum)
 	return sum != CHECKSUM_UNKNOWN && sum != CHECKSUM_INTERRUPTED;
 }
 
+/* Does one flipped bit, of a block or of its checksum, explain this difference of two CRCs? For unrelated bytes that is so once in 131,000 times. */
+static bool is_one_flipped_bit(uint32_t difference)
+{
+	uint32_t effect = 1u << 31;
+	for (unsigned bit = 0; bit < 32 + 8 * POOL_BLOCK_BYTES; bit++) {
+		if (effect == difference)
+			return true;
+		effect = effect >> 1 ^ (effect & 1 ? CRC32C_POLYNOMIAL : 0);
+	}
+	return false;
+}
+
 /* The checksum changes only once the data is durable, so the region does not become dirty: after a torn repair the block still does not match. */
 static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block, const uint8_t *data,
 			 bool is_verified, bool is_shared, uint8_t *buffer)
@@ -37,8 +49,11 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	int err = 0;
 	/* C10: the caller's replicas may agree on damage that one of them has accepted. */
 	const bool is_vouched_for = !is_shared && ((is_unproven && is_there) || is_replaced);
-	/* C9: one placeholder for another, under the same checksum. */
-	const bool stays_lost = !is_readable && found == offered && checksum_is_placeholder(found);
+	/* C9: a placeholder replaces another, or bytes that accept-damage would not keep. A sector that cannot be read may yet recover. */
+	const bool stays_lost = checksum_is_placeholder(offered) && offered != expected &&
+				sum_is_known(expected) &&
+				(found == offered || (found != CHECKSUM_UNKNOWN && state == BLOCK_DAMAGED &&
+						      !is_shared && !is_one_flipped_bit(found ^ expected)));
 	if (is_readable ? !is_there : offered != expected && !is_vouched_for && !stays_lost) {
 		err = sum_is_known(expected) ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	} else if (!is_there) {
@@ -105,19 +120,7 @@ bool checksum_block_is_shared(const struct vol *vol, uint64_t offset_bytes, uint
 	       (r.part_count && r.clusters[0] == cluster);
 }
 
-/* Does one flipped bit, of a block or of its checksum, explain this difference of two CRCs? For unrelated bytes that is so once in 131,000 times. */
-static bool is_one_flipped_bit(uint32_t difference)
-{
-	uint32_t effect = 1u << 31;
-	for (unsigned bit = 0; bit < 32 + 8 * POOL_BLOCK_BYTES; bit++) {
-		if (effect == difference)
-			return true;
-		effect = effect >> 1 ^ (effect & 1 ? CRC32C_POLYNOMIAL : 0);
-	}
-	return false;
-}
-
-/* C11. Reads a locked block. OXE_DIFFERS: its bytes may be another volume's, so `buffer` has zeroes instead. */
+/* C11. Reads a locked block. OXE_DIFFERS: its bytes may be another volume's, so `buffer` has zeroes instead; or it has the candidate that they carry. */
 static int own_bytes_read(const struct checksum_page *p, uint32_t cluster, unsigned block, uint8_t *buffer)
 {
 	uint32_t found;
@@ -126,9 +129,13 @@ static int own_bytes_read(const struct checksum_page *p, uint32_t cluster, unsig
 	if (err)
 		return err;
 	checksums_compute(buffer, 1, &found);
-	if (checksum_is_placeholder(found))
-		return OXE_IO; /* C9 */
 	const uint32_t expected = checksum_page_sum(p, cluster, block);
+	if (checksum_is_placeholder(found)) { /* C9 */
+		if (!placeholder_has_candidate(buffer) || !sum_is_known(expected))
+			return OXE_IO;
+		placeholder_unpack(buffer, expected);
+		return OXE_DIFFERS;
+	}
 	if (checksum_block_state(p, cluster, block, found) != BLOCK_DAMAGED || expected == CHECKSUM_UNKNOWN ||
 	    is_one_flipped_bit(found ^ expected) || bytes_are_zero(buffer, POOL_BLOCK_BYTES))
 		return 0;

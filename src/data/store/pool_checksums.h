@@ -20,10 +20,10 @@ OX_CHECKED int pool_checksums_settle(struct pool *pool);
  * only if it matches the stored checksum, so this never changes what was written. A block that is unverified or has lost its checksum gains
  * one if it equals `data`. 0: the range now reads as `data`. Otherwise the
  * first error, after all blocks were tried. OXE_DIFFERS: another block belongs there. OXE_UNSUPPORTED: it has no checksum.
- * A placeholder also takes another placeholder, and stays unreadable.
+ * A damaged block may also take a placeholder, and then stays unreadable.
  *
- * With `data` NULL it gives up instead: the block gets a new checksum, as it lies or as zeroes (C11). OXE_IO: the disk returns nothing,
- * or holds only a placeholder (C9), or another volume's replica shares this block of a snapshot (C10). */
+ * With `data` NULL it gives up instead: the block gets a new checksum, as it lies, as its candidate or as zeroes (C11). OXE_IO: the disk returns nothing,
+ * or holds only a plain placeholder (C9), or another volume's replica shares this block of a snapshot (C10). */
 OX_CHECKED int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
 /* As vol_repair, for `data` that the caller knows to be right. A block that cannot be read takes it also if the stored checksum proves nothing:
  * it is lost, the block is unverified, or the disk holds `data` already. Durable when it returns 0. */

@@ -66,14 +66,16 @@ void lost_look(struct run *r, struct cluster_volume *v)
 	uint32_t replicas = 0;
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
 		replicas |= (uint32_t)(view_find(&v->view, &r->cluster.nodes[i].pool_id) != NULL) << i;
-	for (uint32_t i = 0; i < v->lost_block_count; i++)
+	for (uint32_t i = 0; i < v->lost_block_count; i++) {
 		v->lost_blocks[i].holders &= replicas;
+		v->lost_blocks[i].keepers &= replicas;
+	}
 }
 
 static bool may_be_lost(const struct cluster_volume *v, uint64_t block)
 {
 	const struct lost_block *b = block_find(v, block);
-	return (b && !(b->holders & ~b->keepers)) || v->any_may_be_lost;
+	return (b && (!b->holders || b->keepers)) || v->any_may_be_lost;
 }
 
 struct asked asked_now(struct run *r, const struct cluster_engine *e)
