@@ -1,4 +1,5 @@
 /* routes_jobs.c: /v1/jobs. Merges and rebuilds are known only to the node that runs them; routes_durable_jobs.c has the jobs that every node knows. */
+#include "control/health/health.h"
 #include "control/api/route.h"
 
 #include "control/api/routes_backups.h"
@@ -16,7 +17,15 @@ static struct js *own_job_show(const struct api *api, const struct node_job *job
 	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
 	struct js *o = show_job(job, state);
 	js_set_text(o, "node", node_call(api->node, node_id(api->node), node));
-	if (facts && !uuid_is_nil(&job->volume_id)) {
+	if (strcmp(job->kind, "resync") == 0) {
+		const struct resync_health_facts resync = {job->done_bytes, job->total_bytes, job->left_s};
+		js_set_uuid(o, "volume_id", &job->volume_id);
+		if (strcmp(state, "running") == 0) {
+			js_set_u64(o, "seconds_left", job->left_s);
+			js_set_text(o, "message",
+				    health_resync_text(&resync, (char[HEALTH_RESYNC_TEXT_SIZE]){0}));
+		}
+	} else if (facts && !uuid_is_nil(&job->volume_id)) {
 		js_set_uuid(o, "volume_id", &job->volume_id);
 		js_set_text(o, "replica", facts_pool_ref(facts, &job->pool_id, pool));
 	}

@@ -247,6 +247,16 @@ static struct js *show_mirror(struct api *api, const struct uuid *volume_id, con
 		js_push(conditions, show_condition("", &unmet));
 	js_set(o, "conditions", conditions);
 	js_set(o, "paths", show_paths(api->node, volume_id));
+	if (m->power_wait_s)
+		js_set_u64(o, "power_wait_seconds", m->power_wait_s);
+	if (m->resync.total_bytes) {
+		struct js *resync = js_object();
+		js_set_u64(resync, "done_bytes", m->resync.done_bytes);
+		js_set_u64(resync, "total_bytes", m->resync.total_bytes);
+		js_set_u64(resync, "seconds_left", m->resync.left_s);
+		js_set_bool(resync, "holds_requests", m->resync.holds_requests);
+		js_set(o, "resync", resync);
+	}
 	return o;
 }
 

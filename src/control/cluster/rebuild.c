@@ -42,6 +42,7 @@ static void view_begin(struct view *view)
 	view->epoch++;
 	view_dropped_remove(view);
 	view->must_wait = true;
+	view->progress.cache = (struct view_cache){0};
 	view->progress.members_epoch = view->progress.whole_mark =
 		0; /* a keepsake has its replica's marks there */
 }

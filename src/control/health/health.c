@@ -44,6 +44,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_RESTORE_STALLED] = "RestoreStalled",
 					    [WHY_STARTING] = "Starting",
 					    [WHY_REQUESTS_WAIT] = "RequestsWait",
+					    [WHY_RESYNC] = "Resyncing",
 					    [WHY_TOO_FEW_REPLICAS] = "TooFewReplicas",
 					    [WHY_POOL_FILE_DELETED] = "PoolFileDeleted",
 					    [WHY_POOL_FULL] = "PoolFull",
@@ -254,7 +255,10 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	else if (f->wait == WAIT_ADMISSION)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_METASTORE);
 	else if (f->waited_ms >= HEALTH_WAIT_MS)
-		decide(&h, HEALTH_UNAVAILABLE, t.full ? WHY_POOL_FULL : WHY_REQUESTS_WAIT);
+		decide(&h, HEALTH_UNAVAILABLE,
+		       t.full			  ? WHY_POOL_FULL
+		       : f->resync.holds_requests ? WHY_RESYNC
+						  : WHY_REQUESTS_WAIT);
 	else if (f->missing_key)
 		decide(&h, HEALTH_DEGRADED, WHY_KEY_MISSING);
 	else if (h.in_sync < h.wanted || !h.in_sync)
@@ -269,6 +273,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_DEGRADED, WHY_REPLICAS_DIFFER);
 	else if (f->restore.is_stalled || f->restore.is_stopped)
 		decide(&h, HEALTH_DEGRADED, WHY_RESTORE_STALLED);
+	else if (f->resync.total_bytes)
+		decide(&h, HEALTH_REBUILDING, WHY_RESYNC);
 	/* It looks well for a moment after each start, and its clients get nothing done. */
 	if (f->keeps_restarting && (h.health < HEALTH_UNKNOWN || h.cause == WHY_STARTING))
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_RESTARTING);

@@ -20,6 +20,7 @@
  *     the file of an in-sync replica's pool was deleted                     degraded
  *     its instant restore is not proceeding                                 degraded
  *     it serves, but its primary no longer has the master key               degraded
+ *     its replicas are being resynced                                       rebuilding
  *     otherwise                                                             healthy
  *
  * Strings in the facts belong to the caller and are never NULL. Times are wall-clock times; 0 means not known.
@@ -155,6 +156,12 @@ struct restore_health_facts {
 	uint64_t waiting_ms;	     /* of the oldest request that needs the backup */
 };
 
+struct resync_health_facts {
+	uint64_t done_bytes, total_bytes; /* total 0: there is no resync */
+	uint64_t left_s;		  /* 0: not known */
+	bool holds_requests;
+};
+
 struct volume_health_facts {
 	const char *ref; /* for commands */
 	const char *primary;
@@ -171,6 +178,8 @@ struct volume_health_facts {
 	const char *missing_key;    /* the id of the master key that its primary lacks; may be NULL */
 	enum volume_wait wait;
 	struct restore_health_facts restore;
+	struct resync_health_facts resync;
+	uint64_t power_wait_s; /* until WAIT_POWER_LOSS ends by itself; 0: it does not */
 	const char
 		*metastore_fault; /* what the node that was asked knows beyond "unreachable"; may be NULL */
 	uint64_t since_ns;	  /* the primary has been unreachable, or has not served */
@@ -220,7 +229,8 @@ enum health_cause {
 	WHY_POOL_FULL,
 	WHY_KEY_MISSING,
 	WHY_REPLICAS_DIFFER,
-	WHY_BLOCKS_DAMAGED
+	WHY_BLOCKS_DAMAGED,
+	WHY_RESYNC
 };
 const char *health_cause_name(enum health_cause cause); /* CamelCase, for programs */
 
@@ -250,6 +260,9 @@ struct health_explanation {
 /* `next_node`: the new primary of NEXT_FAIL_OVER. */
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
 		    const char *next_node, struct health_explanation *out);
+/* "40% done, about 5 min left" */
+#define HEALTH_RESYNC_TEXT_SIZE 64u
+const char *health_resync_text(const struct resync_health_facts *r, char text[HEALTH_RESYNC_TEXT_SIZE]);
 /* Why a replica is not in sync; "" if it is, or is being rebuilt, and has no trouble. Static, or one of the facts' strings. */
 const char *health_replica_reason(const struct replica_health_facts *r, enum replica_health state);
 

@@ -416,6 +416,20 @@ static void explain_restore(const struct volume_health_facts *f, const struct vo
 	PUT(out->command, "oxbow target check %s", r->target);
 }
 
+const char *health_resync_text(const struct resync_health_facts *r, char text[HEALTH_RESYNC_TEXT_SIZE])
+{
+	const uint64_t unit_s = r->left_s < 120 ? 1 : r->left_s < 7200 ? 60 : 3600;
+	const int used = snprintf(text, HEALTH_RESYNC_TEXT_SIZE, "%u%% done",
+				  health_percent(r->done_bytes, r->total_bytes));
+	if (r->left_s)
+		snprintf(text + used, HEALTH_RESYNC_TEXT_SIZE - (size_t)used, ", about %llu %s left",
+			 (unsigned long long)((r->left_s + unit_s / 2) / unit_s),
+			 unit_s == 1	? "s"
+			 : unit_s == 60 ? "min"
+					: "h");
+	return text;
+}
+
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
 		    const char *next_node, struct health_explanation *out)
 {
@@ -514,7 +528,24 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	case WHY_REPLICAS_OFFLINE:
 		PUT(out->message, h->in_sync ? "it waits for an offline replica that may have later writes"
 					     : "every in-sync replica is offline");
-		advise_salvage(f, h, out);
+		if (!f->power_wait_s) {
+			advise_salvage(f, h, out);
+			break;
+		}
+		PUT(out->message,
+		    "after a power loss it waits for an offline replica, and goes on without it in %llu s",
+		    (unsigned long long)f->power_wait_s);
+		PUT(out->advice, "To see which");
+		PUT(out->command, "oxbow replica list %s", f->ref);
+		break;
+	case WHY_RESYNC:
+		PUT(out->message,
+		    h->health == HEALTH_UNAVAILABLE
+			    ? "requests wait until the replicas have been compared"
+			    : "its replicas are being compared after a crash or a failed write");
+		PUT(out->advice, "Snapshots and rebuilds wait for that. To follow it");
+		PUT(out->command, "oxbow job list");
+		out->needs_attention = h->health == HEALTH_UNAVAILABLE;
 		break;
 	case WHY_NO_MAJORITY:
 		PUT(out->message, "under the majority rule, a new primary must hear from most of the in-sync "
@@ -594,6 +625,11 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 				 "that have them. Then check the volume again");
 		PUT(out->command, "oxbow volume scrub %s", f->ref);
 		break;
+	}
+	if (f->resync.total_bytes && (h->cause == WHY_RESYNC || h->cause == WHY_TOO_FEW_REPLICAS)) {
+		const size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used, "; the resync is %s",
+			 health_resync_text(&f->resync, (char[HEALTH_RESYNC_TEXT_SIZE]){0}));
 	}
 	if (h->cause == WHY_NONE || h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICA_STALLED)
 		explain_trouble(f, h, out);

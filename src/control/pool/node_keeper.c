@@ -219,7 +219,11 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	pool_checksum_stats(pool, &checksums);
 	p->identity.has_failed |= checksums.has_lost_writes;
 	/* V11: a disk that failed may have lost its cache, as if its machine had been off. */
-	p->identity.boot_id = p->identity.has_failed ? rt_random_uuid(n->options.rt) : n->options.boot_id;
+	p->identity.boot_id = n->options.boot_id;
+	if (p->identity.has_failed) {
+		const struct uuid own = rt_random_uuid(n->options.rt);
+		memcpy(p->identity.boot_id.b, own.b, REPLICA_BOOT_OWN_BYTES);
+	}
 	pool_rollback_check(p);
 	pool_door_open(p);
 	node_register_kick(n);

@@ -85,6 +85,26 @@ static bool has_joining(const struct node *n, const struct uuid *volume_id)
 	return false;
 }
 
+static bool is_resync(const struct node_job *job)
+{
+	return strcmp(job->kind, "resync") == 0;
+}
+
+static void resync_of(const struct mirrored *v, struct job_walk *w)
+{
+	const struct mirror_resync_status s = mirror_resync_status(v->mirror);
+	if (!s.total_bytes)
+		return;
+	struct node_job job = {.id = fill_id(&v->id, &(struct uuid){"resync"}),
+			       .kind = "resync",
+			       .done_bytes = s.done_bytes,
+			       .total_bytes = s.total_bytes,
+			       .left_s = s.left_s,
+			       .volume_id = v->id};
+	snprintf(job.subject, sizeof(job.subject), "%s", v->name);
+	w->stopped = !w->fn(w->ctx, &job);
+}
+
 void node_job_walk(struct node *n, bool (*fn)(void *ctx, const struct node_job *j), void *ctx)
 {
 	struct job_walk w = {.fn = fn, .ctx = ctx};
@@ -98,6 +118,8 @@ void node_job_walk(struct node *n, bool (*fn)(void *ctx, const struct node_job *
 	list_for_each (v, &n->mirrors->list, link) {
 		if (!w.stopped && has_joining(n, &v->id))
 			fills_of(n, &v->id, &w);
+		if (!w.stopped && v->mirror)
+			resync_of(v, &w);
 	}
 }
 
@@ -152,6 +174,11 @@ int node_job_cancel(struct node *n, const struct uuid *id, struct node_why *why)
 	int err = node_job_get(n, id, &job, why);
 	if (err)
 		return err;
+	if (is_resync(&job))
+		return why_set(
+			why, OXE_UNSUPPORTED,
+			"a resync cannot be cancelled: the replicas of \"%s\" may differ until it ends",
+			job.subject);
 	if (!uuid_is_nil(&job.volume_id)) {
 		why_set(why, OXE_UNSUPPORTED,
 			"a rebuild cannot be cancelled: \"%s\" needs its replica in pool %s", job.subject,
@@ -188,6 +215,12 @@ static const char *fill_end(const struct node_volume *v, const struct uuid *pool
 	return "cancelled";
 }
 
+/* The next primary goes on with it. */
+static const char *resync_end(const struct node_volume *v)
+{
+	return v->mirror.is_here && v->mirror.serves && !v->mirror.unsettled_count ? "done" : "running";
+}
+
 const char *node_job_end(struct node *n, const struct node_job *job)
 {
 	struct node_volume *v = mem_alloc(sizeof(*v));
@@ -197,7 +230,7 @@ const char *node_job_end(struct node *n, const struct node_job *job)
 	const char *end = is_fill ? "cancelled" : "done";
 	if ((is_fill || job->is_cancellable) &&
 	    node_volume_get(n, uuid_format(is_fill ? &job->volume_id : &job->id, text), v, &gone) == 0)
-		end = is_fill ? fill_end(v, &job->pool_id) : flatten_end(v);
+		end = is_resync(job) ? resync_end(v) : is_fill ? fill_end(v, &job->pool_id) : flatten_end(v);
 	free(v);
 	return end;
 }

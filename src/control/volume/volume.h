@@ -67,12 +67,13 @@ OX_CHECKED int node_snapshot_walk(struct node *n, const char *volume_ref,
 /* Of a pool that is open here (struct pool_job), or a copy that is being filled, wherever it is, by the engine of its volume, which is here. */
 struct node_job {
 	struct uuid id;	  /* the layer's or volume's; of a fill, made of those of volume and pool */
-	const char *kind; /* "merge", "drop", "flatten", "fill" */
+	const char *kind; /* "merge", "drop", "flatten", "fill", "resync" */
 	char subject[2 * POOL_NAME_MAX + 2]; /* volume or layer, for people */
 	uint64_t done_bytes, total_bytes;
 	bool is_cancellable;
 	int blocked_err;       /* as in struct pool_job */
-	struct uuid volume_id; /* of a fill */
+	struct uuid volume_id; /* of a fill or a resync */
+	uint64_t left_s;       /* of a resync; 0: not known */
 	struct uuid pool_id;
 	char pool_name[POOL_NAME_MAX + 1];
 };

@@ -91,12 +91,12 @@ static uint64_t silent_since_ns(const struct copy *c)
 	return heard_ns ? u64_max(since_ns, u64_min(*heard_ns, latest_ns)) : since_ns;
 }
 
-/* V19: after a power cut of three or more members, it may take all of them to decide a block. A rebuild begins with a seal, and a member whose
- * pool is too full for that would leave. */
-static bool resync_needs_every_member(const struct mirror *m)
+/* A rebuilding replica would get all that the resync compares, and need space for it twice. It cannot be in sync before the end anyway.
+ * V19: it may also take all of three members to decide a block. A rebuild begins with a seal, and a member whose pool is too full for that would leave. */
+static bool resync_goes_first(const struct mirror *m)
 {
-	return view_count(&m->view, VIEW_MEMBER) >= 3 && !mirror_members_with_all(m) &&
-	       !regions_empty(&m->unsettled);
+	return !regions_empty(&m->unsettled) &&
+	       (!m->minimum.is_unmet || view_count(&m->view, VIEW_MEMBER) >= 3);
 }
 
 static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_copy_facts *f)
@@ -112,7 +112,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.session = c->session,
 		.silent_since_ns = silent_since_ns(c),
 		.failed = c->failed != 0,
-		.may_lack = mirror_copy_may_lack(c),
+		.may_lack = mirror_copy_is_incomplete(c),
 		.is_empty = mirror_copy_is_empty(c),
 		.is_partial = role == VIEW_JOINING ? c->state.fill_begun && !c->state.is_joining
 						   : c->state.is_joining || c->state.fill_begun,
@@ -120,8 +120,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.is_replacement = is_replacement,
 		.may_join = is_replacement && !is_shut_down && !c->rebuild.holds_space &&
-			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m) &&
-			    !resync_needs_every_member(m),
+			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m) && !resync_goes_first(m),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.is_dead = c->is_dead && c->session == MIRROR_LOST && !mirror_copy_is_spared(c),
 		.is_confirmed_dead = mirror_copy_is_confirmed_dead(c),
@@ -170,6 +169,7 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		copy_facts(m, i, &f->copies[i]);
 	salvage_facts(m, f);
+	f->power_wait_until_ns = mirror_power_wait_until_ns(m);
 	const struct order *o;
 	list_for_each (o, &m->orders, link)
 		f->has_placement_order |= o->kind == ORDER_ADD || o->kind == ORDER_FORGET;
@@ -494,6 +494,7 @@ void mirror_close(struct mirror *m)
 	free(m->pins);
 	free(m->rewrites.slots);
 	free(m->candidates.ring);
+	free(m->owed.extents);
 	free(m->recent.list.extents);
 	free(m->settle_from);
 	free(m);
@@ -511,6 +512,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 		.role = m->view.replicas[index].role,
 		.session = c->session,
 		.may_lack = mirror_copy_may_lack(c),
+		.is_incomplete = mirror_copy_is_incomplete(c),
 		.is_empty = mirror_copy_is_empty(c),
 		.is_ahead = c->is_ahead,
 		.is_reserved = m->view.replicas[index].is_reserved,
@@ -534,7 +536,7 @@ static bool lacks_members(const struct mirror *m)
 {
 	uint32_t members = mirror_copies_members(m), answer = members & mirror_copies_open(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (answer >> i & 1 && !mirror_copy_may_lack(m->copies[i]))
+		if (answer >> i & 1 && !mirror_copy_is_incomplete(m->copies[i]))
 			return false;
 	return answer != members;
 }
@@ -580,6 +582,13 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 	out->connect_wait_ns = m->wanted_since_ns ? rt_now_ns(m->rt) - m->wanted_since_ns : 0;
 	if (!m->claimed)
 		return;
+	out->is_searching = mirror_copy_to_search(m) != NULL;
+	out->resync = mirror_resync_status(m);
+	for (uint32_t set = mirror_copies_members(m) & mirror_copies_open(m); set; set &= set - 1) {
+		const struct copy *c = m->copies[__builtin_ctz(set)];
+		if (mirror_copy_is_incomplete(c) && c->state.exists && !c->owed)
+			out->power_wait_ns = mirror_power_wait_until_ns(m) - rt_now_ns(m->rt);
+	}
 	out->needs_store_to_wake = m->is_dormant && removal_needs_store(m);
 	out->lacks_majority = mirror_majority_unheard(m) != 0;
 	out->lacks_minimum = mirror_minimum_is_lacking(m);

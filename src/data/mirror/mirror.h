@@ -269,6 +269,7 @@ struct mirror_copy_status {
 	enum view_role role;
 	enum mirror_session session;
 	bool may_lack;	     /* its machine was off, and it has not been made good (V3) */
+	bool is_incomplete;  /* and the volume cannot go on with it alone */
 	bool is_reserved;    /* absent, and in the recorded set all the same (V23) */
 	bool was_dropped;    /* in the recorded set, though a majority went on without it (V22) */
 	bool is_empty;	     /* it answers, and its pool does not have the volume */
@@ -289,6 +290,15 @@ struct mirror_copy_status {
 	bool gave_way; /* its OXE_NOSPC is that of the in-sync replicas' pools, for which its rebuild was stopped */
 	bool is_needed; /* damaged, and kept: the members cannot read all there is, and it may have that */
 };
+
+/* All zero while there is no resync, and in its first second. */
+struct mirror_resync_status {
+	uint64_t done_bytes, total_bytes;
+	uint64_t left_s;     /* at its speed so far; 0: not known */
+	bool holds_requests; /* and it is advancing */
+};
+/* Does not suspend, and claims the reactor only during a resync. */
+struct mirror_resync_status mirror_resync_status(const struct mirror *m);
 
 struct mirror_status {
 	bool serves, was_fenced; /* serves: requests are let in */
@@ -317,6 +327,10 @@ struct mirror_status {
 	bool view_was_restored; /* the store of views went back in time, and not every member has been heard since */
 	uint32_t lba_bytes;
 	uint32_t intent_count; /* regions that the copies have noted: after a crash those are compared */
+	struct mirror_resync_status resync;
+	bool is_searching; /* for unverified blocks (V19) */
+	uint64_t
+		power_wait_ns; /* so much longer it waits for machines to start, and then goes on without them; 0: not so */
 	uint32_t unsettled_count, copy_count, held_requests;
 	uint64_t holds, hold_ns_max; /* how often requests were held, and for how long at most */
 	struct mirror_copy_status copies[VIEW_REPLICAS_MAX];

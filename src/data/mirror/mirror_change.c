@@ -424,8 +424,6 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 				regions_or(&e->missed, &other->state.intents);
 		}
 		mirror_departure_note(c, seal_id);
-		c->unreached_seal_id = c->was_opened ? (struct uuid){{0}} : *seal_id;
-		c->left_after_power_cut = !mirror_members_with_all(m);
 	} else if (c->was_grafted) {
 		view_replica_unknown(e);
 	}

@@ -123,7 +123,7 @@ uint32_t mirror_members_with_all(const struct mirror *m)
 {
 	uint32_t set = mirror_copies_members(m) & mirror_copies_open(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (mirror_copy_may_lack(m->copies[i]))
+		if (mirror_copy_is_incomplete(m->copies[i]))
 			set &= ~(1u << i);
 	return set;
 }
@@ -314,8 +314,11 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		cache_loss_note(c);
 	mirror_lease_hear(c, state);
 	c->state = *state;
-	if (!regions_empty(&state->may_lack) && !c->left_after_power_cut)
-		c->unreached_seal_id = (struct uuid){{0}};
+	const bool has_lost_more = !regions_empty(&state->may_lack) && (was_off || !c->lost_cache);
+	if (!c->lost_cache)
+		c->owed = OWED_NOTHING;
+	if ((has_lost_more || !m->has_served) && mirror_copy_entry(c)->role == VIEW_MEMBER)
+		mirror_owed_note(c);
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
 	c->was_opened = true;
@@ -328,6 +331,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		m->answered_since_ns = rt_now_ns(m->rt);
 	c->session = MIRROR_OPEN;
 	c->last_err = 0;
+	mirror_owed_review(m);
 	if (!state->exists) {
 		mirror_copy_fail(c, OXE_NOENT, "the volume is no longer in that pool");
 		/* V9: requests wait until it has left the view, or, if it is the last, until its disk is back. */

@@ -22,6 +22,7 @@
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *     mirror_doubt.c   the search for such blocks                 mirror_stale.c    what proves a stale replica's block
  *     mirror_candidate.c  versions of lost blocks that nothing proves
+ *     mirror_resync.c  the resync in the background               mirror_owed.c     what a replica that lost power is owed
  *     mirror_recent.c  what was written since the last progress mark
  *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
  *
@@ -95,6 +96,11 @@ struct copy {
 	bool left_as_announced; /* when it was last taken out of the view */
 	bool left_as_dropped;	/* the same: an earlier primary had removed it by majority (V22) */
 
+	/* V11. `owed` counts only with lost_cache. */
+	enum { OWED_NOTHING, OWED_EXTENTS /* those of m->owed */, OWED_UNKNOWN } owed;
+	struct view_cache cache;      /* as it has stored it */
+	struct view_cache cache_told; /* the same, or what it has refused while it had stored none */
+
 	/* V19: the regions that are still to be searched for unverified blocks. Empty unless has_doubts. */
 	bool has_doubts;
 	struct replica_regions doubts;
@@ -126,9 +132,6 @@ struct copy {
 	bool is_rescued; /* V20: since its role last changed, the members were given what only it can read */
 
 	struct departure departure;
-	/* It left before this engine had reached it, so that layer has no acknowledged write that it lacks (V20). Nil: not so. */
-	struct uuid unreached_seal_id;
-	bool left_after_power_cut; /* of those that stayed, so only flushed writes count */
 
 	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
 	bool must_let_go;			      /* no layers are to be kept for it any more */
@@ -327,6 +330,16 @@ struct mirror {
 	struct replica_regions unsettled;
 	uint8_t *settle_from;
 	uint32_t settle_first; /* somebody waits for it; REPLICA_REGIONS: nobody */
+	struct {
+		uint32_t region;	   /* that is being compared, */
+		bool is_marked_again;	   /* and whether that has to begin anew */
+		uint32_t waiters;	   /* requests that need more than a window of it */
+		uint64_t advanced_ns;	   /* when it last took a prompt step while something waited for it */
+		_Atomic uint64_t began_ns; /* 0: there is none */
+		uint64_t done_regions, region_done_bytes;
+	} resync;
+	struct view_cache cache; /* what the in-sync replicas are to store; not known: each keeps its own */
+	struct extent_list owed;
 
 	struct {
 		bool wanted;
@@ -356,8 +369,7 @@ struct mirror {
 	struct mirror_rewrites {
 		struct rewrite_slot *slots;
 		uint32_t capacity, used;
-		uint64_t flushed;   /* as cached_writes_flushed, by its own flushes */
-		uint64_t forgotten; /* the same, by one that a replica answered after it had lost power */
+		uint64_t flushed; /* as cached_writes_flushed, by its own flushes */
 	} rewrites;
 	struct mirror_recent recent;
 	uint64_t written_bytes;	   /* of clients, so far */
@@ -608,6 +620,23 @@ struct copy *mirror_copy_to_read(struct mirror *m, uint32_t except);
 struct copy *mirror_copy_to_ask(struct mirror *m, uint32_t except);
 uint32_t mirror_copy_bit(const struct copy *c);
 
+/* ---- mirror_owed.c: nothing suspends ---- */
+
+/* In a hold, once the replicas have been flushed. */
+void mirror_cache_renew(struct mirror *m);
+/* What its next keepsake says, and whether it has had that. */
+struct view_cache mirror_cache_for(const struct copy *c);
+bool mirror_cache_is_told(const struct copy *c);
+/* May a write stay in the caches, for a client on the machine of that in-sync replica? If not, a later one may. */
+bool mirror_cache_allow(struct copy *local);
+/* An in-sync replica is opened for the first time, or after a power loss. And after each open: who is owed nothing after all? */
+void mirror_owed_note(struct copy *c);
+void mirror_owed_review(struct mirror *m);
+bool mirror_copy_is_owed_block(const struct copy *c, uint64_t offset_bytes);
+/* The volume cannot go on with it alone (V3): it may lack a write that matters, or the others are awaited until that time. */
+bool mirror_copy_is_incomplete(const struct copy *c);
+uint64_t mirror_power_wait_until_ns(const struct mirror *m);
+
 /* ---- mirror_stall.c: nothing suspends ---- */
 
 void mirror_stall_init(struct mirror *m);
@@ -705,8 +734,6 @@ void mirror_doubts_search(struct copy *c);
 OX_CHECKED int mirror_rewrite_prepare(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* Once cached_writes counts the write, and before its blocks are unlocked. Does not suspend. */
 void mirror_rewrite_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
-/* Is this engine sure that no in-sync replica has lost a write of the block, even if it lost power? Does not suspend. */
-bool mirror_block_is_flushed(const struct mirror *m, uint64_t offset_bytes);
 /* Frees what flushes have made obsolete. Does not suspend. */
 void mirror_rewrites_prune(struct mirror *m);
 
@@ -917,6 +944,10 @@ uint32_t mirror_settle_all_sources(struct mirror *m, uint64_t offset_bytes);
 uint32_t mirror_settle_next_sources(struct mirror *m, uint64_t offset_bytes, uint32_t tried);
 /* Suspends while any of it is not settled. */
 void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* Makes whole blocks equal on all replicas, durably, unless m->lacks_seen changes meanwhile. The caller has locked them for a change. */
+void mirror_settle_blocks(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes);
+/* A step of the resync that began then has ended. */
+void mirror_resync_stepped(struct mirror *m, uint64_t began_ns);
 
 /* ---- mirror_turn.c. None suspends ---- */
 

@@ -74,19 +74,41 @@ static int range_check(const struct mirror *m, uint64_t offset_bytes, uint64_t l
 	return u64_is_aligned(offset_bytes | len_bytes, m->lba_bytes) ? 0 : OXE_ALIGN;
 }
 
+static bool is_unsettled(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return regions_any(&m->unsettled, region_of(m, offset_bytes),
+			   region_last(m, offset_bytes, len_bytes));
+}
+
+/* Then it does not resync just its own blocks. A region names one source for the writes that have failed in it, so it takes no further ones. */
+static bool awaits_regions(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return len_bytes >> replica_region_shift(m->size_bytes) ||
+	       (m->settle_from && offset_bytes + len_bytes <= m->size_bytes &&
+		(m->settle_from[region_of(m, offset_bytes)] ||
+		 m->settle_from[region_last(m, offset_bytes, len_bytes)]));
+}
+
 void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
 			bool changes)
 {
 	uint64_t first = u64_align_down(offset_bytes, POOL_BLOCK_BYTES);
 	uint64_t last = u64_align_up(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
 	for (;;) {
-		mirror_settle_wait(m, offset_bytes, len_bytes);
+		changes |= is_unsettled(m, offset_bytes, len_bytes);
 		mirror_range_lock(&m->ranges, r, first, last, changes);
-		if (!regions_any(&m->unsettled, region_of(m, offset_bytes),
-				 region_last(m, offset_bytes, len_bytes)) ||
-		    mirror_over(m))
+		if (likely(!is_unsettled(m, offset_bytes, len_bytes)) || mirror_over(m))
 			return;
+		const uint64_t lacks_seen = m->lacks_seen;
+		const bool waits = awaits_regions(m, offset_bytes, len_bytes);
+		if (changes && !waits) {
+			mirror_settle_blocks(m, first, last);
+			if (lacks_seen == m->lacks_seen)
+				return;
+		}
 		mirror_range_unlock(&m->ranges, r);
+		if (waits)
+			mirror_settle_wait(m, offset_bytes, len_bytes);
 	}
 }
 
@@ -149,8 +171,7 @@ static void read_repair(struct mirror *m, const struct reading *r)
 	if (!r->could_not || r->err || !r->data)
 		return;
 	/* V3: the one that answered may have lost power since the range was locked. The resync repairs it. */
-	if (!r->layer_id && regions_any(&m->unsettled, region_of(m, r->offset_bytes),
-					region_last(m, r->offset_bytes, r->len_bytes)))
+	if (!r->layer_id && is_unsettled(m, r->offset_bytes, r->len_bytes))
 		return;
 	if (u64_is_aligned(r->offset_bytes | r->len_bytes, POOL_BLOCK_BYTES) &&
 	    mirror_repair_verified(m, r->could_not, r->layer_id, r->data, r->offset_bytes, r->len_bytes) ==
@@ -253,9 +274,8 @@ int mirror_reading_head(struct mirror *m, struct reading *r)
 		mirror_blocks_lock(m, &range, r->offset_bytes, r->len_bytes, false);
 		assert(range.begin <= r->offset_bytes &&
 		       r->offset_bytes + r->len_bytes <= range.end); /* V7 */
-		assert(mirror_over(m) ||
-		       (!regions_has(&m->unsettled, region_of(m, r->offset_bytes)) &&
-			!regions_has(&m->unsettled, region_last(m, r->offset_bytes, r->len_bytes)))); /* V6 */
+		assert(mirror_over(m) || range.changes ||
+		       !is_unsettled(m, r->offset_bytes, r->len_bytes)); /* V6 */
 		lacks_seen = m->lacks_seen;
 		err = r->data ? mirror_reading_data(m, r) : mirror_reading_run(m, r);
 		mirror_range_unlock(&m->ranges, &range);
@@ -355,13 +375,13 @@ static bool is_whole(const struct mirror *m, const struct request *q)
 
 /* V11: a write may stay in a volatile cache only while an in-sync replica on this machine holds it. Whatever takes that cache then takes the
  * clients that were told of it, too. */
-static bool must_be_durable(const struct mirror *m)
+static bool must_be_durable(struct mirror *m)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		const struct copy *c = m->copies[i];
+		struct copy *c = m->copies[i];
 		if (m->view.replicas[i].role == VIEW_MEMBER && c->session == MIRROR_OPEN &&
 		    c->replica->is_local && !c->failed && !c->lost_cache)
-			return false;
+			return !mirror_cache_allow(c);
 	}
 	return true;
 }
@@ -404,7 +424,7 @@ static int change_inside(struct mirror *m, struct request *q)
 			return err;
 	}
 	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q);
-	if (must_be_durable(m) || q->is_staggered) {
+	if ((q->flags & VOL_FUA) || q->is_staggered || must_be_durable(m)) {
 		if (!(q->flags & VOL_FUA)) { /* those that have done it already have only cached it */
 			q->pending |= q->done;
 			q->done = 0;
@@ -634,12 +654,12 @@ int mirror_trim(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 	return mirror_call_end(m, &wait, err);
 }
 
-/* What a copy may lack was acknowledged: it has it again before this is (S3). */
+/* What a member is owed was acknowledged: it has it again before this is (S3). */
 static int flush_inside(struct mirror *m, struct request *q)
 {
 	(void)q;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (view_role_is_in(m->view.replicas[i].role) && mirror_copy_may_lack(m->copies[i]))
+		if (m->view.replicas[i].role == VIEW_MEMBER && mirror_copy_is_incomplete(m->copies[i]))
 			return OXE_BUSY;
 	return mirror_doubts_hold_flush(m) ? OXE_BUSY : 0;
 }
@@ -647,7 +667,9 @@ static int flush_inside(struct mirror *m, struct request *q)
 static int flush_outside(struct mirror *m, struct request *q)
 {
 	(void)q;
+	m->resync.waiters++;
 	mirror_pause(m, rt_now_ns(m->rt) + m->options.lease_ns / 4);
+	m->resync.waiters--;
 	return 0;
 }
 

@@ -303,7 +303,8 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	uint32_t have_all = members & open & ~copies_that_may_lack(f);
 	uint32_t stale = copies_stale(f) & in_view;
 	if (!have_all && (members & ~open & ~stale))
-		return wait_for(members & ~open & ~stale, UINT64_MAX);
+		return wait_for(members & ~open & ~stale,
+				f->now_ns < f->power_wait_until_ns ? f->power_wait_until_ns : UINT64_MAX);
 	if (members_unheard(f))
 		return wait_for(members_unheard(f), UINT64_MAX);
 	if (!have_all) /* all are here, and nobody has more: each is as good as any */

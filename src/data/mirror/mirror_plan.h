@@ -62,13 +62,13 @@ struct mirror_copy_facts {
 	enum mirror_session session;
 	uint64_t silent_since_ns; /* not open: since when */
 	bool failed;		  /* it answers, and can not be used: it refuses writes, or is empty */
-	bool may_lack; /* what was acknowledged and not flushed: its machine was off, and it has not been made good */
-	bool has_chain;	     /* joining: all layers below its new head are there */
-	bool is_empty;	     /* it is open, and the volume is not there */
-	bool is_partial;     /* its chain was being filled: it is of no moment */
-	bool hides_view;     /* it is open, and does not say which view it keeps */
-	bool is_replacement; /* absent: it is open, and can join once the engine serves */
-	bool may_join;	     /* absent: it is open and nothing speaks against it */
+	bool may_lack;		  /* what was acknowledged and not flushed: see mirror_copy_is_incomplete */
+	bool has_chain;		  /* joining: all layers below its new head are there */
+	bool is_empty;		  /* it is open, and the volume is not there */
+	bool is_partial;	  /* its chain was being filled: it is of no moment */
+	bool hides_view;	  /* it is open, and does not say which view it keeps */
+	bool is_replacement;	  /* absent: it is open, and can join once the engine serves */
+	bool may_join;		  /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
 	bool must_let_go;	/* absent, and the layers kept for it are to be merged */
 	bool is_dead;		/* it was open, and its node refuses connections */
@@ -78,6 +78,7 @@ struct mirror_copy_facts {
 };
 
 struct mirror_facts {
+	uint64_t power_wait_until_ns; /* a copy's may_lack can end then */
 	uint64_t now_ns, grace_ns;
 	struct uuid engine_id;
 	bool was_fenced;    /* a copy, or a swap, showed somebody newer */

@@ -80,6 +80,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	const struct view_progress progress = {
 		.floor = m->progress.floor,
 		.mark = u64_max(mark, c->mark),
+		.cache = mirror_cache_for(c),
 		.whole_mark = c->lost_cache ? c->whole_mark : u64_max(q->whole_mark, c->whole_mark)};
 	uint8_t bytes[KEEPSAKE_BYTES_MAX];
 	struct view *view = mem_alloc(sizeof(*view));
@@ -92,7 +93,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	/* A lease, a key or a dropped replica counts as durable once it is kept. */
 	const bool has_only_floor = q->is_cached && c->kept[KEEPSAKE_NOTE] == version &&
 				    c->kept_epoch == epoch && c->note.stored == dropped &&
-				    c->mark == progress.mark;
+				    c->mark == progress.mark && mirror_cache_is_told(c);
 	const unsigned flags = q->kind != REQUEST_MARK ? REPLICA_KEEP_FLUSH
 			       : has_only_floor	       ? REPLICA_KEEP_CACHED
 						       : 0;
@@ -101,6 +102,8 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 		return err;
 	if (session != c->session_number)
 		return OXE_INDOUBT; /* what the next open said of its marks counts: it is asked again */
+	if (!err || !c->cache.is_known)
+		c->cache_told = progress.cache;
 	if (err && flags == REPLICA_KEEP_FLUSH)
 		return c->replica->ops->flush(c->replica);
 	c->kept[KEEPSAKE_NOTE] = version;
@@ -109,6 +112,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 		c->mark_is_known |= progress.mark >= m->progress.floor;
 		c->mark = progress.mark;
 		c->note.stored = dropped;
+		c->cache = progress.cache;
 		c->whole_mark = progress.whole_mark;
 	}
 	return 0;
@@ -131,10 +135,13 @@ bool mirror_keep_view(struct mirror *m)
 {
 	uint32_t in_view = mirror_copies_in_view(m);
 	bool is_kept = true;
+	if (keeps_keepsakes(m))
+		mirror_cache_renew(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct copy *c = m->copies[i];
 		if (in_view >> i & 1)
-			is_kept &= c->kept[KEEPSAKE_NOTE] && c->kept_epoch == m->view.epoch;
+			is_kept &= c->kept[KEEPSAKE_NOTE] && c->kept_epoch == m->view.epoch &&
+				   (m->has_served || mirror_cache_is_told(c));
 	}
 	if (is_kept || !keeps_keepsakes(m))
 		return true;

@@ -13,7 +13,7 @@
 #define EXTENTS_MIN 16u
 #define EXTENTS_MAX NARROW(65536u, 8u) /* 1 MiB */
 
-static void extent_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes)
+void extent_list_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	if (list->count == list->capacity) {
 		list->capacity = (uint32_t)u64_max(2 * (uint64_t)list->capacity, EXTENTS_MIN);
@@ -31,7 +31,7 @@ void mirror_recent_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_by
 	struct mirror_recent *r = &m->recent;
 	if (r->list.count < EXTENTS_MAX && m->progress.is_marking &&
 	    !copies_at_most_one(mirror_copies_in_view(m)))
-		extent_add(&r->list, offset_bytes, len_bytes);
+		extent_list_add(&r->list, offset_bytes, len_bytes);
 	else
 		r->gaps++;
 }
@@ -85,10 +85,10 @@ void mirror_departure_note(struct copy *c, const struct uuid *seal_id)
 	struct extent_list list = {0};
 	const struct intent_pin *pin;
 	for (uint32_t i = 0; i < r->list.count; i++)
-		extent_add(&list, r->list.extents[i].begin_bytes,
-			   r->list.extents[i].end_bytes - r->list.extents[i].begin_bytes);
+		extent_list_add(&list, r->list.extents[i].begin_bytes,
+				r->list.extents[i].end_bytes - r->list.extents[i].begin_bytes);
 	list_for_each (pin, &m->pinned, link)
-		extent_add(&list, pin->offset_bytes, pin->len_bytes);
+		extent_list_add(&list, pin->offset_bytes, pin->len_bytes);
 	if (list.count > 1)
 		qsort(list.extents, list.count, sizeof(*list.extents), by_begin);
 	uint32_t count = 0;

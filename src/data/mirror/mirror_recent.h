@@ -35,6 +35,8 @@ struct departure {
 	struct extent_list list;
 };
 
+void extent_list_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes);
+
 /* A write, zero or trim has ended, whatever its result. Call it after mirror_progress_changed. */
 void mirror_recent_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* Take the position before a mark is chosen, and pass it on once every replica has stored that mark as its floor. */

@@ -218,7 +218,10 @@ bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *
 
 bool mirror_members_may_lack(const struct mirror *m)
 {
-	return (mirror_copies_members(m) & mirror_copies_open(m)) != mirror_members_with_all(m);
+	for (uint32_t set = mirror_copies_members(m) & mirror_copies_open(m); set; set &= set - 1)
+		if (mirror_copy_may_lack(m->copies[__builtin_ctz(set)]))
+			return true;
+	return false;
 }
 
 /*

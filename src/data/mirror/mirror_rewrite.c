@@ -68,23 +68,6 @@ static void table_rebuild(struct mirror *m, uint64_t more)
 	free(old.slots);
 }
 
-/* A client's flush is answered only while no replica lacks anything. */
-bool mirror_block_is_flushed(const struct mirror *m, uint64_t offset_bytes)
-{
-	const struct mirror_rewrites *t = &m->rewrites;
-	const uint64_t cluster = offset_bytes / POOL_CLUSTER_BYTES;
-	if (!m->flushed_stamp || t->forgotten > m->cached_writes_flushed ||
-	    (mirror_copies_members(m) & ~mirror_copies_verifying(m)))
-		return false;
-	const struct intent_pin *pin;
-	list_for_each (pin, &m->pinned, link)
-		if (pin->offset_bytes < offset_bytes + POOL_BLOCK_BYTES &&
-		    offset_bytes < pin->offset_bytes + pin->len_bytes)
-			return false;
-	const struct rewrite_slot *s = t->used ? slot_find(t, (uint32_t)cluster) : NULL;
-	return !s || !slot_is_live(m, s) || !(s->once & blocks_in(cluster, offset_bytes, POOL_BLOCK_BYTES));
-}
-
 void mirror_rewrites_prune(struct mirror *m)
 {
 	table_rebuild(m, 0);
@@ -112,8 +95,6 @@ int mirror_rewrite_prepare(struct mirror *m, uint64_t offset_bytes, uint64_t len
 	int err = mirror_request_run(m, &q);
 	if (!err && cached_writes > t->flushed) {
 		t->flushed = cached_writes;
-		if (mirror_members_may_lack(m))
-			t->forgotten = cached_writes;
 		mirror_rewrites_prune(m);
 	}
 	return err;

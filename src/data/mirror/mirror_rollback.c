@@ -418,6 +418,7 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 		c->mark_is_known = true;
 		c->mark = mark;
 		c->whole_mark = kept->progress.whole_mark;
+		c->cache = c->cache_told = kept->progress.cache;
 	}
 	return true;
 }

@@ -394,6 +394,9 @@ static int head_look(struct scrub *s, bool repair)
 	struct mirror *m = s->m;
 	struct range range;
 	int said = SAME;
+	while (!regions_empty(&m->unsettled) && !mirror_over(m) &&
+	       m->scrub.wanted) /* a resync reads the same */
+		mirror_pause(m, UINT64_MAX);
 	mirror_blocks_lock(m, &range, s->offset_bytes, s->len_bytes, repair);
 	uint64_t lacks_seen = m->lacks_seen;
 	if (mirror_gate_enter(m) == 0) {

@@ -2,10 +2,9 @@
  * mirror_settle.c: members made equal where they may differ (V6): after an engine crashed, after a copy's machine was off, after a write that some
  * copies refused, after a read that one could not answer.
  *
- * Region by region, window by window. A window is read from one member, whole; the others are asked for hashes, and what differs
+ * Window by window. If the members' hashes differ, it is read from one member, whole; the others are asked for hashes, and what differs
  * anywhere is written everywhere; a joining copy, which has no hashes worth asking for, gets all of it. If most members agree
- * against the one that was read, their version is taken. Whoever wants to read or write in
- * such a region waits, and its region comes first.
+ * against the one that was read, their version is taken. A request in such a region does this for its own blocks, each time. mirror_resync.c does the rest.
  *
  * A block that nobody can read who surely has what was acknowledged there is lost: an error to whoever reads it, until it is written. It stays as it is
  * where it cannot be read, for that may pass; a copy that may lack something, or that joins, is told that it is lost, rather than believed. But not for
@@ -17,7 +16,6 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"
-#include "data/mirror/mirror_skip.h"
 
 /* ---- marks ---------------------------------------------------------------------------------------------------------------- */
 
@@ -29,6 +27,7 @@ static uint8_t source_of(const struct copy *from)
 static void region_mark(struct mirror *m, uint32_t region, const struct copy *from)
 {
 	regions_add(&m->unsettled, region);
+	m->resync.is_marked_again |= region == m->resync.region;
 	if (!m->settle_from && from)
 		m->settle_from = mem_zalloc(REPLICA_REGIONS);
 	if (m->settle_from)
@@ -62,7 +61,9 @@ void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_by
 	uint32_t first = region_of(m, offset_bytes), last = region_last(m, offset_bytes, len_bytes);
 	while (regions_any(&m->unsettled, first, last) && !mirror_over(m)) {
 		m->settle_first = regions_next(&m->unsettled, first);
+		m->resync.waiters++;
 		waitq_wait(&m->changed);
+		m->resync.waiters--;
 	}
 }
 
@@ -76,7 +77,7 @@ struct window {
 	bool differs[WINDOW_BLOCKS];   /* in somebody */
 	uint8_t unread[WINDOW_BLOCKS]; /* how often in a row nobody could read it who has it */
 	uint32_t differing;	       /* who that is */
-	bool needs_flush;	       /* a window of this region differed */
+	bool needs_flush;	       /* a window differed */
 
 	uint32_t lost_sums[WINDOW_BLOCKS]; /* of the unread blocks, as the sources have stored them */
 };
@@ -368,6 +369,48 @@ static bool majority_take(struct window *w, uint32_t region)
 	return members_compare(w);
 }
 
+struct hashing {
+	const struct window *w;
+	struct copy *copy;
+	struct rt_group *group;
+	bool is_done;
+	struct block_hash hashes[WINDOW_BLOCKS];
+};
+
+static void hashing_run(void *arg)
+{
+	struct hashing *h = arg;
+	const uint64_t session = h->copy->session_number;
+	if (h->copy->session == MIRROR_OPEN) {
+		const int err = mirror_hashes(h->copy, NULL, h->w->offset_bytes, h->w->len_bytes, h->hashes);
+		h->is_done = mirror_copy_answered(h->copy, session, err) && !err;
+	}
+	group_done(h->group);
+}
+
+/* Nearly always they are. All are asked at once, so that none looks slow beside an idle one (V12). */
+static bool members_are_equal(const struct window *w)
+{
+	struct mirror *m = w->m;
+	uint32_t set = mirror_copies_members(m);
+	const uint32_t count = copies_size(set);
+	struct hashing *all = mem_alloc(count * sizeof(*all));
+	struct rt_group group;
+	group_init(&group);
+	group_add(&group, count);
+	for (struct hashing *h = all; set; set &= set - 1, h++) {
+		*h = (struct hashing){.w = w, .copy = m->copies[__builtin_ctz(set)], .group = &group};
+		fiber_spawn(m->rt, "mirror-hashes", hashing_run, h);
+	}
+	group_wait(&group);
+	bool are_equal = true;
+	for (const struct hashing *h = all; h < all + count; h++)
+		are_equal &= h->is_done &&
+			     memcmp(h->hashes, all->hashes, block_count(w) * sizeof(h->hashes[0])) == 0;
+	free(all);
+	return are_equal;
+}
+
 /* Inside the gate. False: not all of them answered, or nobody can read it. */
 static bool window_even(struct window *w, uint32_t region)
 {
@@ -377,7 +420,11 @@ static bool window_even(struct window *w, uint32_t region)
 		return false;
 	if (copies_at_most_one(in_view))
 		return true;
-	if (!window_read(w, region))
+	if (!regions_has(&m->unsettled, region) ||
+	    (in_view == mirror_copies_members(m) && bytes_are_zero(w->unread, sizeof(w->unread)) &&
+	     members_are_equal(w)))
+		return true;
+	if ((in_view & ~mirror_copies_open(m)) || !window_read(w, region))
 		return false;
 	if (!bytes_are_zero(w->unread, sizeof(w->unread)) &&
 	    !mirror_stored_checksums(m, mirror_settle_sources(m, w->offset_bytes), NULL, w->offset_bytes,
@@ -390,20 +437,23 @@ static bool window_even(struct window *w, uint32_t region)
 	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);
 }
 
-/* ---- a region ------------------------------------------------------------------------------------------------------------- */
+/* ---- a range -------------------------------------------------------------------------------------------------------------- */
 
 /* One try. Then, if need be, another when something has changed, but not at once: no loop without progress. */
-static int window_settle(struct window *w, uint32_t region)
+static int window_settle(struct window *w)
 {
 	struct mirror *m = w->m;
 	for (uint32_t tries = 0;; tries++) {
 		int err = mirror_gate_enter(m);
 		if (err)
 			return err;
-		bool even = window_even(w, region);
+		const uint64_t began_ns = rt_now_ns(m->rt);
+		/* The resync may have ended, and a revert have made the volume smaller. */
+		bool even = w->offset_bytes + w->len_bytes > m->size_bytes ||
+			    window_even(w, region_of(m, w->offset_bytes));
 		mirror_gate_leave(m);
 		if (even) {
-			mirror_turn_renew(&m->turns[MIRROR_QUEUE_RESYNCS]);
+			mirror_resync_stepped(m, began_ns);
 			return 0;
 		}
 		mirror_turn_end(&m->turns[MIRROR_QUEUE_RESYNCS]); /* it may wait for a replica for ever */
@@ -411,159 +461,48 @@ static int window_settle(struct window *w, uint32_t region)
 	}
 }
 
-/* False: not all of them have taken it. */
-static bool joining_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		struct copy *c = m->copies[i];
-		uint64_t session = c->session_number;
-		if (m->view.replicas[i].role != VIEW_JOINING)
-			continue;
-		if (c->session != MIRROR_OPEN ||
-		    !even_said(c, session, c->replica->ops->zero(c->replica, offset_bytes, len_bytes, 0)))
-			return false;
-	}
-	return true;
-}
+struct settling {
+	struct mirror *m;
+	uint64_t begin_bytes, end_bytes;
+	struct rt_group group;
+};
 
-/* Where no member stores anything they are equal. But a copy that joins has to be told so. */
-static uint64_t windows_skip(struct mirror *m, struct skip *skip, uint64_t offset_bytes)
+static void settling_run(void *arg)
 {
-	if (mirror_gate_enter(m))
-		return 0;
-	uint64_t len_bytes = mirror_skip_members(skip, m, NULL, offset_bytes);
-	if (len_bytes > 0 && !joining_zero(m, offset_bytes, len_bytes))
-		len_bytes = 0;
-	mirror_gate_leave(m);
-	return len_bytes;
-}
-
-static int region_settle(struct mirror *m, uint32_t region)
-{
-	unsigned shift = replica_region_shift(m->size_bytes);
-	uint64_t begin = (uint64_t)region << shift,
-		 end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
-	struct range range;
-	struct window w = {.m = m, .data = rt_buf_get(m->buffers, WINDOW_BYTES)};
-	struct skip skip = {.end_bytes = end};
-	uint64_t lacks_seen = m->lacks_seen;
-	const uint16_t sessions_ended = m->sessions_ended;
+	struct settling *s = arg;
+	struct mirror *m = s->m;
+	const uint64_t begin_bytes = s->begin_bytes, end_bytes = s->end_bytes;
+	const uint64_t buffer_bytes = u64_min(WINDOW_BYTES, end_bytes - begin_bytes);
+	const bool is_long = end_bytes - begin_bytes > WINDOW_BYTES;
+	struct window w = {.m = m, .data = rt_buf_get(m->buffers, buffer_bytes)};
 	int err = 0;
-	mirror_range_lock(&m->ranges, &range, begin, end, true);
-	for (w.offset_bytes = begin; !err && w.offset_bytes < end; w.offset_bytes += w.len_bytes) {
-		w.len_bytes = windows_skip(m, &skip, w.offset_bytes);
-		if (w.len_bytes > 0)
-			continue;
-		w.len_bytes = u64_min(WINDOW_BYTES, end - w.offset_bytes);
+	assert(u64_is_aligned(begin_bytes, POOL_BLOCK_BYTES));
+	m->resync.waiters += is_long;
+	for (w.offset_bytes = begin_bytes; !err && w.offset_bytes < end_bytes;
+	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes =
+			u64_min(WINDOW_BYTES - w.offset_bytes % WINDOW_BYTES, end_bytes - w.offset_bytes);
 		memset(w.unread, 0, sizeof(w.unread));
-		err = window_settle(&w, region);
+		err = window_settle(&w);
 	}
+	m->resync.waiters -= is_long;
+	rt_buf_put(m->buffers, w.data, buffer_bytes);
 	/* V11: what clients read here from now on must not be taken back by a power cut. */
 	if (!err && w.needs_flush) {
 		struct request flush = {.kind = REQUEST_FLUSH};
 		(void)!mirror_request_run(m, &flush); /* a failed flush fails the pool, and is waited for */
-		err = mirror_over(m);
 	}
-	/* Else a copy has lost windows that were equal already: all of it again. */
-	if (!err && m->lacks_seen == lacks_seen) {
-		regions_remove(&m->unsettled, region);
-		m->recent.gaps++;
-		const bool was_read =
-			sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m));
-		for (uint32_t i = 0; was_read && i < m->view.replica_count; i++)
-			regions_remove(&m->copies[i]->doubts, region);
-		if (m->settle_from)
-			m->settle_from[region] = 0;
-	}
-	mirror_range_unlock(&m->ranges, &range);
-	rt_buf_put(m->buffers, w.data, WINDOW_BYTES);
-	return err;
+	group_done(&s->group);
 }
 
-/* ---- in the end ----------------------------------------------------------------------------------------------------------- */
-
-static struct copy *one_to_make_good(const struct mirror *m)
+/* In a fiber of its own, because a client's has little stack left. */
+void mirror_settle_blocks(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes)
 {
-	uint32_t set = mirror_copies_in_view(m) & mirror_copies_open(m);
-	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		struct copy *c = m->copies[i];
-		if ((set >> i & 1) &&
-		    (!regions_empty(&c->state.may_lack) || (c->state.has_doubts && !c->has_doubts)))
-			return c;
-	}
-	return NULL;
-}
-
-/* Inside the gate. It has what any has, and says so from now on, also to the engine that comes after this one. */
-static bool copy_make_good(struct copy *c)
-{
-	assert(regions_empty(&c->m->unsettled)); /* V6 */
-	uint64_t session = c->session_number;
-	int err = c->replica->ops->made_good(c->replica);
-	/* Until now it kept the intents of what it may lack, whatever it was told. A call that fails may have been done, too. */
-	bool has_answered = mirror_copy_answered(c, session, err);
-	mirror_intents_resend(c->m, err && has_answered ? c->m->options.intent_idle_ns : 0);
-	if (!has_answered || session != c->session_number)
-		return false;
-	c->last_err = err ? err : c->last_err;
-	if (!err) {
-		c->state.may_lack = (struct replica_regions){{0}};
-		c->lost_cache = false;
-		c->state.has_doubts = false;
-	}
-	return !err;
-}
-
-/* Everything is settled. */
-static void make_good(struct mirror *m, uint32_t *tries)
-{
-	struct copy *c;
-	bool done = true;
-	if (mirror_gate_enter(m))
+	struct settling s = {m, begin_bytes, u64_min(end_bytes, m->size_bytes)};
+	if (s.begin_bytes >= s.end_bytes)
 		return;
-	while (done && regions_empty(&m->unsettled) && (c = one_to_make_good(m)))
-		done = copy_make_good(c);
-	mirror_gate_leave(m);
-	*tries = done ? 0 : *tries + 1;
-	if (!done)
-		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, *tries));
-	mirror_kick(m);
-}
-
-static void settle_next(struct mirror *m, uint32_t region)
-{
-	if (m->settle_first < REPLICA_REGIONS && regions_has(&m->unsettled, m->settle_first))
-		region = m->settle_first;
-	m->settle_first = REPLICA_REGIONS;
-	if (region_settle(m, region) == 0 && regions_empty(&m->unsettled))
-		LOG_INFO("engine.settled", "resync finished", F_UUID("volume", &m->options.volume_id),
-			 F_U64("epoch", m->view.epoch));
-	mirror_kick(m);
-}
-
-void mirror_settle_fiber(void *arg)
-{
-	struct mirror *m = arg;
-	struct turn *turn = &m->turns[MIRROR_QUEUE_RESYNCS];
-	uint32_t tries = 0;
-	while (!mirror_over(m)) {
-		uint32_t region = regions_next(&m->unsettled, 0);
-		const bool makes_good = m->serves && region == REPLICA_REGIONS && one_to_make_good(m);
-		struct copy *doubted = makes_good ? NULL : mirror_copy_to_search(m);
-		const bool needs_turn = m->serves && (region < REPLICA_REGIONS ||
-						      (doubted && doubted->session == MIRROR_OPEN));
-		if (!needs_turn)
-			mirror_turn_end(turn);
-		m->resync_is_queued = needs_turn && !mirror_turn_take(turn) && !mirror_is_awaited(m);
-		if (makes_good)
-			make_good(m, &tries);
-		else if (!needs_turn || m->resync_is_queued)
-			mirror_pause(m, UINT64_MAX);
-		else if (region < REPLICA_REGIONS)
-			settle_next(m, region);
-		else
-			mirror_doubts_search(doubted);
-	}
-	mirror_turn_end(turn);
-	group_done(&m->fibers);
+	group_init(&s.group);
+	group_add(&s.group, 1);
+	fiber_spawn(m->rt, "mirror-settle", settling_run, &s);
+	group_wait(&s.group);
 }

@@ -4,8 +4,8 @@
  * A repair takes only data that matches the stored checksum. But an older version of a block can have the same checksum, so one of these must hold too:
  *
  *     the block has not changed since a layer that the replica has right
- *     it has not changed since the replica left, and was not being written then, or this engine had yet to write at all
- *     the replica only lost power, and this engine has flushed the block's last write
+ *     it has not changed since the replica left, and was not being written then
+ *     the replica only lost power, and is not owed a write of that block (mirror_owed.c)
  *     the replica is being rebuilt, and was given the write
  *     the damaged disk holds the same bytes, but for at most 32 consecutive bits. Two blocks with one CRC never differ so little
  *
@@ -82,19 +82,18 @@ static size_t places_list(struct copy *c, const struct wanted_block *w, struct p
 	const struct view_replica *e = mirror_copy_entry(c);
 	const bool takes_writes =
 		view_role_is_in(e->role) && !regions_has(&m->unsettled, region_of(m, offset_bytes));
-	const bool may_have_missed = w->is_last_resort || uuid_equal(&c->unreached_seal_id, &e->seal_id)
-					     ? uuid_is_nil(&e->seal_id)
-					     : mirror_copy_may_have_missed(c, offset_bytes);
+	const bool may_have_missed =
+		w->is_last_resort ? uuid_is_nil(&e->seal_id) : mirror_copy_may_have_missed(c, offset_bytes);
 	const bool left_with_it = !may_have_missed && !mirror_copy_went_back(c) && !c->is_ahead;
 	const bool has_same_layers =
 		left_with_it || (takes_writes && (e->role == VIEW_MEMBER || c->is_compared));
 	const bool has_old_head =
 		is_listed && mirror_layer_index(layers, layer_count, &e->seal_id) == layer_count;
 
-	places[count++] =
-		(struct place){.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}},
-			       .is_current = e->role == VIEW_MEMBER &&
-					     (w->is_last_resort || mirror_block_is_flushed(m, offset_bytes))};
+	places[count++] = (struct place){
+		.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}},
+		.is_current = e->role == VIEW_MEMBER &&
+			      (w->is_last_resort || !mirror_copy_is_owed_block(c, offset_bytes))};
 	places[count++] = (struct place){.id = m->options.volume_id, .is_current = takes_writes};
 	while (layer_count-- > 0) {
 		const struct replica_layer *own = &layers[layer_count],

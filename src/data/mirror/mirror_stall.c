@@ -97,11 +97,11 @@ static uint64_t whole_wait_ns(const struct mirror *m)
 	return follows_connect ? u64_max(wait_ns, now_ns - m->connect_began_ns) : wait_ns;
 }
 
-/* How much of the wait may be this replica's doing. While any replica works off a backlog, that is only the age of its own calls. */
+/* How much of the wait may be this replica's doing. While any replica works off a backlog, or a resync advances, that is only the age of its own calls. */
 static uint64_t wait_for_ns(const struct copy *c)
 {
 	const struct mirror *m = c->m;
-	uint64_t excused_ns = 0;
+	uint64_t excused_ns = m->resync.advanced_ns;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (m->copies[i]->calls)
 			excused_ns = u64_max(excused_ns, window_excused_ns(&m->copies[i]->calls->window));
@@ -262,11 +262,12 @@ static bool is_cut_off(const struct mirror *m, uint64_t wait_ns, uint32_t *candi
 		enum mirror_trouble trouble = trouble_of(c);
 		bool is_connected = c->session == MIRROR_OPEN && trouble != MIRROR_TROUBLE_FLAPPING;
 		bool is_local = c->calls && c->calls->real->is_local;
-		has_local |= is_local && !mirror_copy_may_lack(c); /* else every request needs the network */
+		has_local |=
+			is_local && !mirror_copy_is_incomplete(c); /* else every request needs the network */
 		local_hangs |= is_local && trouble == MIRROR_TROUBLE_HUNG;
 		pings_are_late |= is_connected && has_late_pings(c);
 		if (is_queued(c) ||
-		    (is_connected && trouble != MIRROR_TROUBLE_HUNG && !mirror_copy_may_lack(c)))
+		    (is_connected && trouble != MIRROR_TROUBLE_HUNG && !mirror_copy_is_incomplete(c)))
 			working |= 1u << i;
 		else if (!is_local && (trouble == MIRROR_TROUBLE_HUNG || open_waits_for_disk(c)))
 			hung |= 1u << i;

@@ -71,6 +71,7 @@ struct place {
 	const int *read_errors;	      /* of its next reads, up to a 0 */
 	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
 	bool stays_up;		      /* in a power cut only its daemon is killed, and loses its log */
+	bool only_its_disk_fails;     /* in a power cut, so its machine's clients go on */
 	bool is_old;		      /* its node runs release 0.1.0 */
 	uint64_t asked_ns;	      /* when it was asked last whether it is there */
 	struct replica_regions noted; /* the intents it was told last */
@@ -467,6 +468,7 @@ static void place_up(struct world *w, uint32_t index)
 {
 	struct place *p = &w->places[index];
 	struct uuid boot_id = an_id(BOOT + w->power_cuts - p->stays_up);
+	boot_id.b[14] = p->only_its_disk_fails ? 0 : (uint8_t)(w->power_cuts - p->stays_up);
 	struct pool_format_spec spec = {.id = an_id(POOL_ID + index), .name = "p"};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
@@ -4350,6 +4352,7 @@ MIRROR_TEST(2, a_mark_that_reached_only_one_replica_makes_no_other_stale)
 	marks_begin(w);
 	fiber_sleep(NS_PER_S);
 	for (int i = 0; i < 3; i++) {
+		writes(w, 0, BLOCK, 1); /* an engine's first one waits for its mark */
 		w->places[1].answer[KEEP] = OXE_CLOSED;
 		writes(w, 0, BLOCK, 1);
 		fiber_sleep(NS_PER_S);
@@ -6390,12 +6393,14 @@ static void power_goes_and_third_is_filled_before_the_resync(struct world *w, st
 	w->places[0].away = true; /* the one that answers first becomes the source */
 	power_goes(w, SIZE_MAX, SIZE_MAX);
 	mirror_range_lock(&w->m->ranges, held, 0, BLOCK, true);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 3}); /* or the rebuild would wait */
 	while (!(mirror_copies_open(w->m) & 1u << 1))
 		fiber_sleep(NS_PER_MS);
 	w->places[0].away = w->places[2].away = false;
 	serves(w);
 	while (!w->m->copies[2]->has_chain)
 		fiber_sleep(NS_PER_MS);
+	mirror_policy_set(w->m, (struct mirror_policy){0});
 }
 
 MIRROR_TEST(2, a_block_is_not_undecided_while_the_next_source_of_its_resync_can_read_it)
@@ -7477,6 +7482,7 @@ MIRROR_TEST(2, a_search_that_was_put_off_still_precedes_a_snapshot_after_a_resta
 static int read_after_the_second_lost_power(struct world *w, int unflushed)
 {
 	checksums_enable(w, 0);
+	marks_begin(w);
 	writes_version(w, 1);
 	CHECK_OK(mirror_flush(w->m));
 	writes(w, BLOCK, BLOCK, 2);
@@ -7535,4 +7541,144 @@ MIRROR_TEST(2, a_stale_replica_repairs_rot_in_a_region_that_was_marked_when_it_l
 	comes_back(w, 1);
 	CHECK_OK(read_err(w, 0));
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
+}
+
+/* ---- serving during a resync ---- */
+
+#define SLOW_SUMS_NS                                                                                         \
+	(450 * NS_PER_MS) /* a resync of the whole volume then takes longer than a request may wait */
+
+/* With the second place on the engine's machine. The last write is to the last block. */
+static void all_is_written(struct world *w, unsigned vol_flags)
+{
+	static uint8_t data[BLOCK];
+	w->has_keepsakes = all_are_far = true;
+	mirror_again(w);
+	for (uint64_t end = WINDOW_BYTES; end <= VOLUME_BYTES; end += WINDOW_BYTES)
+		CHECK_OK(mirror_write(w->m, memset(data, 7, BLOCK), end - BLOCK, BLOCK, vol_flags));
+	all_are_far = false;
+	w->places[0].sums_ns = w->places[2].sums_ns = SLOW_SUMS_NS;
+}
+
+static bool serves_without(struct world *w, uint32_t index)
+{
+	w->places[index].away = true;
+	power_goes(w, 0, 0);
+	CHECK_ERR(mirror_wait(w->m, rt_now_ns(rt_current()) + 10 * NS_PER_S), OXE_TIMEOUT);
+	return mirror_wait(w->m, rt_now_ns(rt_current()) + (w->copies == 3 ? 20 : 150) * NS_PER_S) == 0;
+}
+
+MIRROR_TEST(3, a_commit_after_a_power_cut_waits_only_for_its_own_block)
+{
+	all_is_written(w, 0);
+	power_goes(w, SIZE_MAX, 0);
+	serves(w);
+	const uint64_t sums = w->places[2].calls[SUMS];
+	writes(w, VOLUME_BYTES - 2 * BLOCK, BLOCK, 8);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK(w->places[2].calls[SUMS] <= sums + 3 && regions_count(&w->m->unsettled) == VOLUME_BYTES / MiB);
+	power_goes(w, 0, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK(copy_reads_as(w, i, VOLUME_BYTES - 2 * BLOCK, 8));
+}
+
+MIRROR_TEST(3, what_is_read_during_a_resync_is_on_every_disk)
+{
+	all_is_written(w, 0);
+	power_goes(w, SIZE_MAX, 0);
+	CHECK(copy_reads_as(w, 0, VOLUME_BYTES - BLOCK, 7) && copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 0));
+	serves(w);
+	const int value = reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 7) ? 7 : 0;
+	CHECK(regions_has(&w->m->unsettled, region_of(w->m, VOLUME_BYTES - BLOCK)));
+	power_goes(w, 0, 0);
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK(copy_reads_as(w, i, VOLUME_BYTES - BLOCK, value));
+}
+
+MIRROR_TEST(3, a_flush_waits_only_for_the_writes_that_a_replica_has_lost)
+{
+	all_is_written(w, 0);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 8);
+	loses_power(w, 2, VOLUME_BYTES - BLOCK, 7);
+	w->places[2].away = false;
+	mirror_copy_open_again(w->m->copies[2]);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 8));
+	CHECK_EQ(regions_count(&w->m->unsettled), VOLUME_BYTES / MiB);
+}
+
+static void flushes_alone(void *arg)
+{
+	CHECK_OK(mirror_flush(((struct world *)arg)->m));
+	the_world->alone++;
+}
+
+MIRROR_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_replica)
+{
+	all_is_written(w, 0);
+	mirror_close(w->m);
+	loses_power(w, 2, VOLUME_BYTES - BLOCK, 0);
+	w->places[2].away = false;
+	mirror_up(w);
+	serves(w);
+	fiber_spawn(rt_current(), "flush", flushes_alone, w);
+	fiber_sleep(8 * SLOW_SUMS_NS + SLOW_SUMS_NS / 2);
+	const struct mirror_resync_status s = mirror_resync_status(w->m);
+	CHECK(s.holds_requests && s.done_bytes == VOLUME_BYTES / 2 && s.total_bytes == VOLUME_BYTES);
+	CHECK_EQ(s.left_s, 4);
+	while (!w->alone)
+		fiber_sleep(NS_PER_MS);
+	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 7));
+	CHECK(w->m->departures == 0 && mirror_resync_status(w->m).total_bytes == 0);
+}
+
+MIRROR_TEST(3, a_snapshot_that_waits_for_a_resync_costs_no_replica)
+{
+	all_is_written(w, 0);
+	mirror_again(w);
+	snapshot(w, LAYER, "one");
+	CHECK_EQ(w->m->departures, 0);
+}
+
+MIRROR_TEST(3, a_replica_that_fails_during_the_resync_after_a_power_cut_stops_no_client)
+{
+	all_is_written(w, 0);
+	power_goes(w, 0, 0);
+	serves(w);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 8);
+	CHECK_OK(mirror_flush(w->m));
+}
+
+MIRROR_TEST(3, two_serve_after_a_power_cut_if_the_clients_machine_has_started_again)
+{
+	all_is_written(w, 0);
+	CHECK(serves_without(w, 2));
+}
+
+MIRROR_TEST(3, two_serve_after_a_power_cut_without_the_primary_if_no_write_was_cached)
+{
+	all_is_written(w, VOL_FUA);
+	CHECK(serves_without(w, 1));
+	CHECK(reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 7));
+}
+
+MIRROR_TEST(2, one_of_two_serves_after_a_power_cut_once_the_other_has_had_time_to_start)
+{
+	all_is_written(w, 0);
+	CHECK(serves_without(w, 0));
+}
+
+MIRROR_TEST(3, two_wait_after_a_power_cut_while_the_client_of_a_cached_write_may_be_running)
+{
+	all_is_written(w, 0);
+	CHECK(!serves_without(w, 1));
+}
+
+MIRROR_TEST(3, a_pool_that_has_failed_does_not_show_that_its_machines_clients_are_gone)
+{
+	all_is_written(w, 0);
+	w->places[1].only_its_disk_fails = true;
+	CHECK(!serves_without(w, 2));
 }

@@ -160,6 +160,11 @@ static void head_put(const struct view *v, struct view_head_disk *head)
 		return;
 	head->flags = le32_of(le32_get(head->flags) | VIEW_FLAG_PROGRESS);
 	memcpy((uint8_t *)head + VIEW_PROGRESS_OFFSET, &progress, sizeof(progress));
+	if (v->seal_count || !v->progress.cache.is_known)
+		return;
+	head->flags = le32_of(le32_get(head->flags) | VIEW_FLAG_CACHE);
+	memcpy(head->seals[0], v->progress.cache.pool_id.b, 16);
+	memcpy(head->seals[1], v->progress.cache.boot_id.b, 16);
 }
 
 /* Returns how many bytes. */
@@ -252,7 +257,12 @@ static int head_take(const struct view_head_disk *head, struct view *v)
 					     .restored_epoch = le64_get(progress.restored_epoch),
 					     .mark = le64_get(progress.mark),
 					     .whole_mark = le64_get(progress.whole_mark)};
-	return 0;
+	if (!(le32_get(head->flags) & VIEW_FLAG_CACHE))
+		return 0;
+	v->progress.cache.is_known = true;
+	memcpy(v->progress.cache.pool_id.b, head->seals[0], 16);
+	memcpy(v->progress.cache.boot_id.b, head->seals[1], 16);
+	return v->seal_count ? OXE_CORRUPT : 0;
 }
 
 static int revert_take(const struct view_head_disk *head, struct reader *in, struct view *v)

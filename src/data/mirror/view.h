@@ -60,6 +60,12 @@ struct view_replica {
 	struct replica_regions missed; /* JOINING, ABSENT, with a seal_id */
 };
 
+/* For whom a replica may hold writes that are not flushed (V11, mirror_owed.c). */
+struct view_cache {
+	bool is_known;		      /* releases up to 0.3.0 do not say */
+	struct uuid pool_id, boot_id; /* the clients on that pool's machine, in that boot; nil: nobody */
+};
+
 /* Progress marks (V14, mirror_progress.c). All zero in a view that release 0.1.0 wrote. */
 struct view_progress {
 	uint64_t floor; /* every member and joining replica has durably held this mark, or a later one */
@@ -72,6 +78,7 @@ struct view_progress {
 		uint64_t mark; /* in a keepsake: the last that this replica was given */
 	};
 	uint64_t whole_mark; /* only in a keepsake: the last mark at which it had every acknowledged write */
+	struct view_cache cache; /* only in a keepsake */
 };
 
 struct view {

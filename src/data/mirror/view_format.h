@@ -10,6 +10,8 @@
  *
  * With VIEW_FLAG_PROGRESS the last two seal slots hold a view_progress_disk. Release 0.1.0 looks neither at that flag nor at unused slots, so it reads
  * such a view, and drops the marks when it writes one. A view that needs those slots for seals is written without marks.
+ *
+ * With VIEW_FLAG_CACHE the view has no seals, and the first two slots hold the pool id and the boot id of a view_cache. Releases up to 0.3.0 drop it likewise.
  */
 #ifndef OXBOW_DATA_ENGINE_VIEW_FORMAT_H
 #define OXBOW_DATA_ENGINE_VIEW_FORMAT_H
@@ -26,7 +28,8 @@ enum {
 	VIEW_FLAG_MUST_WAIT = 1,
 	VIEW_FLAG_REVERT = 2 /* version 2 */,
 	VIEW_FLAG_PROGRESS = 4,
-	VIEW_FLAG_MAJORITY = 8 /* version 3 */
+	VIEW_FLAG_MAJORITY = 8 /* version 3 */,
+	VIEW_FLAG_CACHE = 32
 };
 enum { VIEW_REPLICA_RESERVED = 1, VIEW_REPLICA_DROPPED = 2 };
 

@@ -68,6 +68,16 @@ static inline uint64_t replica_lease_wait_ns(uint64_t lease_ns)
 	return lease_ns + lease_ns / 4;
 }
 
+/* A pool that failed and was reopened has lost its cache, but not its machine's clients. Its boot id changes only in so many first bytes. */
+#define REPLICA_BOOT_OWN_BYTES 8u
+
+static inline bool replica_machine_has_rebooted(const struct uuid *before, const struct uuid *now)
+{
+	return !uuid_is_nil(before) && !uuid_is_nil(now) &&
+	       memcmp(before->b + REPLICA_BOOT_OWN_BYTES, now->b + REPLICA_BOOT_OWN_BYTES,
+		      sizeof(now->b) - REPLICA_BOOT_OWN_BYTES) != 0;
+}
+
 /* The note in which an engine keeps its keepsake. A replica has no limits of its own: they are its volume's. */
 #define REPLICA_KEEPSAKE_NOTE POOL_NOTE_LIMITS
 

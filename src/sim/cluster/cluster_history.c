@@ -31,6 +31,7 @@ struct history {
 	uint32_t zone_count;
 	struct sector *sectors; /* those of all zones, one zone after the other */
 	uint64_t sector_count, now;
+	bool awaits_resync;
 	uint64_t loss;	 /* the moment of the last loss of power */
 	uint32_t *fresh; /* indices of the sectors that are fresh, or were at the last flush */
 	uint32_t fresh_count;
@@ -270,13 +271,19 @@ void history_flush_end(struct history *h, uint64_t asked)
 	for (uint32_t i = 0; i < h->fresh_count; i++) {
 		struct sector *s = &h->sectors[h->fresh[i]];
 		for (uint32_t j = 0; j < s->count; j++)
-			s->entries[j].durable |= s->entries[j].acknowledged && s->entries[j].ended < asked;
+			s->entries[j].durable |= s->entries[j].acknowledged && s->entries[j].ended < asked &&
+						 !(s->entries[j].is_orphan && h->awaits_resync);
 		sector_prune(s, oldest_reader(h));
 		s->is_listed = s->is_fresh;
 		if (s->is_fresh)
 			h->fresh[kept++] = h->fresh[i];
 	}
 	h->fresh_count = kept;
+}
+
+void history_awaits_resync(struct history *h, bool awaits)
+{
+	h->awaits_resync = awaits;
 }
 
 void history_machine_off(struct history *h, uint32_t machine)

@@ -102,6 +102,7 @@ struct cluster_volume {
 		uint32_t keepers; /* nodes that have stored it in a placeholder */
 	} lost_blocks[4 * LOST_MAX];
 	uint32_t lost_block_count;
+	bool one_had_all;    /* of the in-sync replicas, when that was last looked at */
 	uint64_t flushed_ns; /* what any disk held before then is durable on every in-sync replica */
 	bool any_may_be_lost;
 	uint64_t repair_ns, move_ns; /* when somebody looks again */

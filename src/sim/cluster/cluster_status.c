@@ -66,7 +66,7 @@ static const char *waiting_fault(const struct run *r, const struct cluster_engin
 		in_view |= (uint32_t)view_role_is_in(s->copies[i].role) << i;
 		members |= (uint32_t)(s->copies[i].role == VIEW_MEMBER) << i;
 		open |= (uint32_t)(s->copies[i].session == MIRROR_OPEN) << i;
-		may_lack |= (uint32_t)s->copies[i].may_lack << i;
+		may_lack |= (uint32_t)s->copies[i].is_incomplete << i;
 		empty |= (uint32_t)s->copies[i].is_empty << i;
 	}
 	if (s->waits != (!s->serves || ((members & ~open) && !(members & open & ~may_lack))))

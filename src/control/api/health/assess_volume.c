@@ -170,6 +170,9 @@ static void primary_take(struct volume_health_facts *f, const struct volume_repo
 	f->has_unreadable_blocks = f->replicas_differ && scrub->lost_bytes;
 	f->wait = volume->wait;
 	f->waited_ms = volume->waited_ms;
+	f->power_wait_s = volume->power_wait_s;
+	f->resync = (struct resync_health_facts){volume->resync.done_bytes, volume->resync.total_bytes,
+						 volume->resync.left_s, volume->resync.holds_requests};
 	if (strcmp(reason, "CopyNotMade") == 0 || strcmp(reason, "NotServed") == 0)
 		f->error = volume->condition.message;
 	if (!f->serves)

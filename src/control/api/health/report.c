@@ -152,6 +152,8 @@ void volume_report_fill(struct api *api, const struct node_volume *v, struct vol
 	out->wait = wait_of(m->waits_for, m->doing);
 	out->epoch = m->epoch;
 	out->scrub = m->scrub;
+	out->resync = m->resync;
+	out->power_wait_s = m->power_wait_s;
 	if (m->has_condition) {
 		out->condition.reason = m->condition.reason;
 		out->condition.message = m->condition.message;
@@ -195,6 +197,13 @@ void volume_report_decode(struct js *volume, const struct uuid *from, struct vol
 					      .differed_bytes = document_u64(scrub, "differed_bytes"),
 					      .repaired_bytes = document_u64(scrub, "repaired_bytes"),
 					      .lost_bytes = document_u64(scrub, "unreadable_bytes")};
+	const struct js *resync = js_get(mirror, "resync");
+	out->resync =
+		(struct mirror_resync_status){.done_bytes = document_u64(resync, "done_bytes"),
+					      .total_bytes = document_u64(resync, "total_bytes"),
+					      .left_s = document_u64(resync, "seconds_left"),
+					      .holds_requests = js_true(js_get(resync, "holds_requests"))};
+	out->power_wait_s = document_u64(mirror, "power_wait_seconds");
 	out->condition.reason = document_text(condition, "reason");
 	out->condition.message = document_text(condition, "message");
 	out->condition.hint = document_text(condition, "hint");
@@ -225,8 +234,9 @@ bool volume_report_is_plain(const struct volume_report *r)
 		if (c->role != ROLE_IN_SET || !c->is_open || c->has_error || c->has_trouble || c->is_full ||
 		    c->is_stale || c->is_ahead)
 			return false;
-	return !r->is_replicated || (r->serves && !r->is_creating && !r->is_adopting && !r->is_deleting &&
-				     !*r->condition.reason && !r->scrub.differed_bytes);
+	return !r->is_replicated ||
+	       (r->serves && !r->is_creating && !r->is_adopting && !r->is_deleting && !*r->condition.reason &&
+		!r->scrub.differed_bytes && !r->resync.total_bytes);
 }
 
 void volume_report_of_record(const struct fact_volume *record, const struct fact_view *view,

@@ -43,6 +43,8 @@ struct volume_report {
 	enum volume_wait wait;
 	uint64_t epoch;
 	struct node_scrub_info scrub;
+	struct mirror_resync_status resync;
+	uint64_t power_wait_s;
 	struct {
 		const char *reason, *message, *hint;
 		uint64_t since_wall_ns;

@@ -7,6 +7,7 @@
 
 #include "control/pool/pools.h"
 #include "data/mirror/incomplete.h"
+#include "data/mirror/mirror.h"
 
 /* One copy of a mirrored volume. */
 struct node_copy_info {
@@ -47,6 +48,8 @@ struct node_mirror_info {
 	bool has_majority_rule; /* as recorded */
 	struct volume_wish wish;
 	uint64_t epoch;
+	struct mirror_resync_status resync;
+	uint64_t power_wait_s; /* as in struct mirror_status */
 	uint32_t intent_count, unsettled_count, held_requests, copy_count;
 	uint32_t failures; /* of its keeper, in a row */
 	uint64_t holds;	   /* how often requests had to wait because it did not serve */

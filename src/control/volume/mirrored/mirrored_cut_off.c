@@ -120,7 +120,7 @@ static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
 		r.vouched |= (uint32_t)(best >= REACH_LATE) << i;
 		r.unjudged |= (uint32_t)(best == REACH_UNKNOWN) << i;
 		r.reached |= r.vouched | (uint32_t)(link == REACH_GOOD) << i;
-		r.whole |= (uint32_t)(!c->may_lack && c->session != MIRROR_STALE) << i;
+		r.whole |= (uint32_t)(!c->is_incomplete && c->session != MIRROR_STALE) << i;
 	}
 	return r;
 }

@@ -31,7 +31,7 @@ bool mirrored_lacks_only_minimum(const struct mirror_status *s)
 {
 	bool has_source = false;
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
-		has_source |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && !c->may_lack;
+		has_source |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN && !c->is_incomplete;
 	return s->lacks_minimum && has_source && !s->lacks_majority && !s->view_was_restored;
 }
 

@@ -168,7 +168,7 @@ static void info_from_engine(struct node *n, const struct mirrored *v, const str
 	bool is_overdue = client_is_overdue(v, &s);
 	const bool awaits_lease =
 		!s.serves && s.doing == MIRROR_WAIT && !s.awaited; /* V5: no replica's fault */
-	if (is_overdue && !s.lacks_minimum && !awaits_lease)
+	if (is_overdue && !s.lacks_minimum && !awaits_lease && !s.resync.holds_requests)
 		overdue_blame(&s);
 	out->serves = !s.waits && !removal_is_held_up(&s) && !(is_overdue && metastore_is_slow(v, &s));
 	/* No request waits yet, but the first one would. */
@@ -179,6 +179,8 @@ static void info_from_engine(struct node *n, const struct mirrored *v, const str
 	out->epoch = s.epoch;
 	out->intent_count = s.intent_count;
 	out->unsettled_count = s.unsettled_count;
+	out->resync = s.resync;
+	out->power_wait_s = u64_div_up(s.power_wait_ns, NS_PER_S);
 	out->held_requests = s.held_requests;
 	out->holds = s.holds;
 	for (uint32_t i = 0; i < s.copy_count; i++) {
@@ -294,7 +296,7 @@ static bool reachable_members_lost_power(const struct mirror_status *s)
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		bool counts = s->copies[i].role == VIEW_MEMBER && s->copies[i].session == MIRROR_OPEN;
 		reachable += counts;
-		lacking += counts && s->copies[i].may_lack;
+		lacking += counts && s->copies[i].is_incomplete;
 	}
 	return lacking && lacking == reachable;
 }
