@@ -9,6 +9,7 @@
 #include "csi_server/freezer.h"
 #include "csi_server/give_way.h"
 #include "csi_server/shares.h"
+#include "csi_server/upkeep.h"
 #include "operator/operator.h"
 
 #include <getopt.h>
@@ -34,6 +35,7 @@ static void usage(FILE *out)
 		"  --share-listen ADDRESS\n"
 		"                      where other nodes reach ReadWriteMany file systems that this one\n"
 		"                      serves: HOST:PORT, or a port at oxbowd's address [4421]\n"
+		"  --trim-every TIME   how often to trim mounted file systems; off: only on request [24h]\n"
 		"  --keep-attachments  also run 'oxbow attachment keep', as a container's first process\n"
 		"  --give-way          exit while oxbowd is down, so that other sidecars take over, even\n"
 		"                      if a kubelet uses this driver too\n"
@@ -52,6 +54,21 @@ static uint32_t max_volumes_parse(const char *text)
 	if (quantity_parse(text, (struct quantity_form){QUANTITY_COUNT, 0, INT32_MAX, 0}, &q) == 0)
 		return (uint32_t)q.value;
 	fprintf(stderr, "oxbow-csi: --max-volumes: %s\nhint: oxbow-csi --help\n", q.message);
+	exit(2);
+}
+
+static uint64_t trim_interval_parse(const char *text)
+{
+	struct quantity q;
+	if (strcasecmp(text, "off") == 0)
+		return 0;
+	if (quantity_parse(text,
+			   (struct quantity_form){.kind = QUANTITY_DURATION,
+						  .least = NS_PER_S,
+						  .most = NS_PER_S * 86400 * 365},
+			   &q) == 0)
+		return q.value / NS_PER_S;
+	fprintf(stderr, "oxbow-csi: --trim-every: %s\nhint: oxbow-csi --help\n", q.message);
 	exit(2);
 }
 
@@ -74,6 +91,7 @@ static const char *options_parse(int argc, char **argv)
 					      {"max-volumes", required_argument, NULL, 'm'},
 					      {"keep-attachments", no_argument, NULL, 'k'},
 					      {"share-listen", required_argument, NULL, 'l'},
+					      {"trim-every", required_argument, NULL, 'r'},
 					      {"give-way", no_argument, NULL, 'g'},
 					      {"version", no_argument, NULL, 'v'},
 					      {"help", no_argument, NULL, 'h'},
@@ -93,6 +111,8 @@ static const char *options_parse(int argc, char **argv)
 			keeps_attachments = true;
 		else if (option == 'l')
 			share_address_parse(optarg);
+		else if (option == 'r')
+			upkeep_trim_interval_s = trim_interval_parse(optarg);
 		else if (option == 'g')
 			give_way_always();
 		else if (option == 'v' || option == 'h') {

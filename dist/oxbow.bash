@@ -3,7 +3,7 @@
 _oxbow_verbs() {
 	case "$1" in
 	pool) echo "create import export list show grow tag evacuate replace clear-errors check" ;;
-	volume) echo "create list show delete grow limit label rename clone flatten revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
+	volume) echo "create list show delete grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover rebuild-meta" ;;
@@ -46,6 +46,7 @@ _oxbow_options() {
 	"volume rename") echo "--help" ;;
 	"volume clone") echo "--help --size --id --full --wait" ;;
 	"volume flatten") echo "--help --cancel --wait" ;;
+	"volume trim") echo "--help" ;;
 	"volume revert") echo "--help --id --yes" ;;
 	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;

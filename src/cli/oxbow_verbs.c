@@ -319,6 +319,8 @@ const struct verb verbs[] = {
 	{"volume", "clone", "VOLUME@SNAPSHOT NEW", "create a volume from a snapshot, without copying data", NULL,
 	 OPTIONS(OPT_FULL, OPT_SIZE, OPT_ID, OPT_WAIT), 0, 2, 2, volume_clone},
 	{"volume", "flatten", "VOLUME", "make a clone independent of its origin", NULL, OPTIONS(OPT_CANCEL, OPT_WAIT), 0, 1, 1, volume_flatten},
+	{"volume", "trim", "VOLUME", "give the space of deleted files back to the pools",
+	 "The CSI driver trims the file system where it has mounted it, and the command waits for that. Data that a snapshot holds is not freed.", 0, 0, 1, 1, volume_trim},
 	{"volume", "revert", "VOLUME@SNAPSHOT", "revert a volume to a snapshot, discarding later writes",
 	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size.", OPTIONS(OPT_YES, OPT_ID), 0, 1, 1,
 	 volume_revert},

@@ -87,6 +87,7 @@ int volume_limit(struct cli *cli);
 int volume_rename(struct cli *cli);
 int volume_clone(struct cli *cli);
 int volume_flatten(struct cli *cli);
+int volume_trim(struct cli *cli);
 int volume_revert(struct cli *cli);
 int volume_extents(struct cli *cli);
 

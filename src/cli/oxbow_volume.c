@@ -4,6 +4,8 @@
  */
 #include "backups.h"
 
+#include "base/size.h"
+
 #include <stdio.h>
 #include <unistd.h>
 
@@ -287,6 +289,25 @@ int volume_flatten(struct cli *cli)
 					  : "started");
 	if (!cli->values[OPT_CANCEL] && !cli->values[OPT_WAIT])
 		show_remark(cli, "hint: 'oxbow job watch' shows the progress");
+	return answer_done(&a);
+}
+
+int volume_trim(struct cli *cli)
+{
+	char freed[SIZE_TEXT_MAX];
+	reach_other_nodes(cli);
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/trim"), NULL);
+	while (strcmp(js_path_text(a.body, "state"), "running") == 0) {
+		struct answer next =
+			daemon_get(cli, "/v1/volumes/", js_path_text(a.body, "volume_id"), "/trim?wait=5");
+		answer_free(&a);
+		a = next;
+	}
+	if (strcmp(js_path_text(a.body, "state"), "done") != 0)
+		fail(EXIT_FAILED, "'oxbow volume why' shows the volume's state", "cannot trim %s: %s",
+		     cli->args[0], js_path_text(a.body, "message"));
+	show_done(cli, &a, "volume %s trimmed: %s freed in each replica", cli->args[0],
+		  size_format(js_path_u64(a.body, "freed_bytes"), freed));
 	return answer_done(&a);
 }
 

@@ -2,13 +2,17 @@
 #include "csi_server/csi_files.h"
 
 #include "base/text.h"
+#include "csi_server/mount_use.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
 #include <limits.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #define LINKS_MAX 40u /* as the kernel */
@@ -106,4 +110,20 @@ static const char *directory_make(const char *path)
 	return err ? strerror(err) : NULL;
 }
 
-const struct csi_files csi_host_files = {file_read, paths_find, path_resolve, directory_make};
+/* Linux 6.12 lists such a file system as "rw". XFS fails even a stat. ext4 fails calls about extended attributes, and joins a transaction to
+ * remove one, although it does not exist. */
+static bool is_broken(const char *path, bool may_wait)
+{
+	static const char absent[] = "user.oxbow.absent";
+	struct stat status;
+	struct statfs fs;
+	if (stat(path, &status) != 0)
+		return errno == EIO;
+	if (statfs(path, &fs) != 0 || fs.f_type != EXT4_SUPER_MAGIC)
+		return false;
+	return (may_wait ? removexattr(path, absent) : getxattr(path, absent, NULL, 0)) < 0 &&
+	       (errno == EIO || errno == EROFS);
+}
+
+const struct csi_files csi_host_files = {file_read, paths_find,		 path_resolve,	   directory_make,
+					 is_broken, mount_unmount_begin, mount_unmount_end};

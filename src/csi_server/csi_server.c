@@ -13,6 +13,7 @@
 #include "csi_server/freezer.h"
 #include "csi_server/give_way.h"
 #include "csi_server/shares.h"
+#include "csi_server/upkeep.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -114,6 +115,15 @@ static const char *outside_note_set(void *ctx, const char *key, const char *text
 	if (text && ((mkdir(notes_dir, 0700) != 0 && errno != EEXIST) || symlink(text, path) != 0))
 		return strerror(errno);
 	return NULL;
+}
+
+/* Begins the work of a driver that mounts volumes. */
+static void mounts_serve(void)
+{
+	static const struct csi_outside outside = {outside_ask, outside_run, outside_note_get,
+						   outside_note_set, NULL};
+	freezer_serve();
+	upkeep_serve(daemon_socket, &outside);
 }
 
 /* ---- one call a volume ------------------------------------------------------------------------------------------------------------- */
@@ -272,7 +282,7 @@ static void call_serve(struct worker *w, grpc_call *call, const char *path)
 	w->call = call;
 	w->has_sent = false;
 	if (csi_has_prefix(path, "/csi.v1.Node/"))
-		freezer_serve();
+		mounts_serve();
 	give_way_note_call(path, daemon_socket);
 	ProtobufCMessage *in = question_read(w, call, verb);
 	if (is_stream && ++streams > STREAMS_MAX)
@@ -343,7 +353,7 @@ int csi_serve(const char *endpoint, const char *socket_path)
 	snprintf(frozen_dir, sizeof(frozen_dir), "%s.frozen", path_of(endpoint));
 	freezer_start(frozen_dir, daemon_socket, &programs);
 	if (access(notes_dir, F_OK) == 0) /* it has staged volumes before */
-		freezer_serve();
+		mounts_serve();
 	shares_start(
 		notes_dir, daemon_socket,
 		&(struct csi_outside){outside_ask, outside_run, outside_note_get, outside_note_set, NULL});

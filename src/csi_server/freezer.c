@@ -306,6 +306,14 @@ void freezer_serve(void)
 		is_serving = false;
 }
 
+bool freezer_has_frozen(uint64_t device)
+{
+	char path[PATH_MAX + 32];
+	struct stat st;
+	snprintf(path, sizeof(path), "%s/%llu", notes_dir, (unsigned long long)device);
+	return stat(path, &st) == 0 && st.st_size > 0;
+}
+
 void freezer_stop(void)
 {
 	int64_t deadline_ms = csi_now_ms() + STOP_WAIT_MS;

@@ -21,6 +21,8 @@ void freezer_start(const char *notes, const char *socket_path, const struct csi_
 /* Takes the daemon's requests from now on. Only for a driver that mounts volumes: a controller's driver may share the daemon, and sees no mounts.
  * From any thread, any number of times. */
 void freezer_serve(void);
+/* Is the file system with this device number frozen for a snapshot? From any thread. */
+bool freezer_has_frozen(uint64_t device);
 /* Has everything thawed, and waits up to a few seconds for it. Safe in a signal handler. */
 void freezer_stop(void);
 

@@ -262,6 +262,8 @@ static void step(struct csi_call *c, struct keeper *k)
 	k->alone_ms = s->is_connected ? 0 : k->alone_ms ? k->alone_ms : csi_now_ms();
 	is_news ? shares_unlock_changed() : shares_unlock();
 	js_free(old);
+	has_disk_failed |=
+		k->has_volume && csi_settings.files->is_broken(s->request->staging_target_path, false);
 
 	const struct js *own = share_client(s, "this_node_id");
 	const char *server_id = csi_field(view, "server_id");

@@ -29,6 +29,7 @@
 #include "host/host_internal.h"
 
 #include "base/log.h"
+#include "rt/rt_space.h"
 
 #include <fcntl.h>
 #include <libgen.h>
@@ -45,6 +46,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#define ZFS_MAGIC	0x2fc12fc1u
 #define CHUNK_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
 #define CALLERS_MAX	16  /* threads of one disk; where there is no AIO, its queue depth */
 
@@ -668,6 +670,14 @@ static void threads_stop(struct host_disk *d)
 		host_workers_stop(d->submitter);
 }
 
+/* These answer fstatfs() from memory, so a reactor may ask. */
+static bool file_system_is_local(uint32_t type)
+{
+	return type == EXT4_SUPER_MAGIC || type == XFS_SUPER_MAGIC || type == BTRFS_SUPER_MAGIC ||
+	       type == ZFS_MAGIC || type == F2FS_SUPER_MAGIC || type == TMPFS_MAGIC ||
+	       type == OVERLAYFS_SUPER_MAGIC;
+}
+
 static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flags, uint64_t size_bytes)
 {
 	struct disk_task t = {
@@ -691,6 +701,7 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 	d->disk.info = t.info;
 	d->fd = t.fd;
 	d->is_memory_file = d->disk.info.never_waits = t.fs_type == TMPFS_MAGIC;
+	d->is_local_file = file_system_is_local((uint32_t)t.fs_type);
 	d->hold_fd = t.hold_fd;
 	if (!host_of(d->disk.rt)->epoll || threads_start(d, !t.buffered))
 		return 0;
@@ -783,6 +794,21 @@ bool host_disk_is_deleted(struct rt_disk *disk)
 	return !d->mem && !disk->info.is_block_device &&
 	       statx(d->fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_NLINK, &stx) == 0 &&
 	       stx.stx_mask & STATX_NLINK && stx.stx_nlink == 0;
+}
+
+bool host_disk_space(struct rt_disk *disk, struct rt_disk_space *out)
+{
+	const struct host_disk *d = disk_of(disk);
+	struct statfs fs;
+	struct statx stx;
+	/* A tmpfs without a limit has no blocks. Asking for the file's times would make its next write update them. */
+	if (!d->is_local_file || fstatfs(d->fd, &fs) || !fs.f_blocks ||
+	    statx(d->fd, "", AT_EMPTY_PATH, STATX_BLOCKS, &stx))
+		return false;
+	*out = (struct rt_disk_space){.total_bytes = fs.f_blocks * (uint64_t)fs.f_frsize,
+				      .available_bytes = fs.f_bavail * (uint64_t)fs.f_frsize,
+				      .allocated_bytes = stx.stx_blocks * 512};
+	return true;
 }
 
 static void disk_grow_work(void *arg)

@@ -214,7 +214,7 @@ struct host_disk {
 	struct rt_disk disk;
 	int fd, slot; /* slot: index among the ring's registered files, or -1 */
 	int hold_fd;  /* what holds the file for us: a descriptor of its own, or fd (see host_disk.c) */
-	bool read_only, is_memory_file, was_slot_sought;
+	bool read_only, is_memory_file, is_local_file, was_slot_sought;
 	uint32_t in_flight;
 	struct mem_disk *mem;
 	struct host_scratch *scratch; /* or NULL */
@@ -230,6 +230,7 @@ int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t siz
 void host_disk_close(struct rt_disk *disk);
 void host_disk_leave(struct rt_disk *disk);
 bool host_disk_is_deleted(struct rt_disk *disk);
+bool host_disk_space(struct rt_disk *disk, struct rt_disk_space *out);
 int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes);
 void host_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
 void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes);

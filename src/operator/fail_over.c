@@ -119,12 +119,7 @@ static bool volume_fence(struct pass *p, uint32_t volume, uint32_t node)
 static void pod_notice(struct pass *p, const struct js *pod, uint32_t node, enum pod_verdict verdict)
 {
 	const char *node_name = p->facts.nodes[node].name;
-	struct js *about = pass_keep(p, js_object());
-	js_set_text(about, "apiVersion", "v1");
-	js_set_text(about, "kind", "Pod");
-	js_set_text(about, "namespace", kube_metadata(pod, "namespace"));
-	js_set_text(about, "name", kube_metadata(pod, "name"));
-	js_set_text(about, "uid", kube_metadata(pod, "uid"));
+	const struct js *about = pod_reference(p, pod);
 	struct notice notice = {.subject = kube_metadata(pod, "uid"), .about = about, .is_warning = true};
 	if (verdict == POD_MOVES) {
 		notice.reason = "OxbowFailOver";

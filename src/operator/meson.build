@@ -12,6 +12,7 @@ operator_sources = files(
   'operator.c',
   'options.c',
   'plan.c',
+  'restart.c',
   'status.c',
 )
 test('operator_plan', executable('operator_plan_test', 'plan_test.c', 'plan.c', dependencies: [test_dep, health_dep]), suite: 'unit')

@@ -135,6 +135,17 @@ static bool event_post(struct pass *p, const struct notice *n)
 			  event);
 }
 
+const struct js *pod_reference(struct pass *p, const struct js *pod)
+{
+	struct js *about = pass_keep(p, js_object());
+	js_set_text(about, "apiVersion", "v1");
+	js_set_text(about, "kind", "Pod");
+	js_set_text(about, "namespace", kube_metadata(pod, "namespace"));
+	js_set_text(about, "name", kube_metadata(pod, "name"));
+	js_set_text(about, "uid", kube_metadata(pod, "uid"));
+	return about;
+}
+
 void notice_send(struct pass *p, const struct notice *n)
 {
 	struct js *last = js_get(p->op->notices, n->subject);

@@ -33,6 +33,7 @@ static uint32_t pass_run(struct kube_operator *op)
 		forecasts_refresh(&p);
 		nodes_reconcile(&p);
 		pods_fail_over(&p);
+		pods_restart(&p);
 
 		p.publish_until_ns = rt_now_exact_ns(op->rt) + PUBLISH_NS;
 		claims_record(&p);

@@ -212,11 +212,13 @@ struct notice {
 /* Sends an event if the reason or cause has changed, and repeats a warning before Kubernetes expires it. */
 void notice_send(struct pass *p, const struct notice *n);
 const struct js *node_reference(struct pass *p, const char *name);
+const struct js *pod_reference(struct pass *p, const struct js *pod);
 
 /* ---- the steps of a pass, in order ---- */
 
 void nodes_reconcile(struct pass *p);  /* nodes.c */
 void pods_fail_over(struct pass *p);   /* fail_over.c */
+void pods_restart(struct pass *p);     /* restart.c */
 void nodes_remove(struct pass *p);     /* nodes.c */
 void claims_record(struct pass *p);    /* status.c */
 void statuses_publish(struct pass *p); /* status.c */

@@ -2,6 +2,7 @@
 #include "rt/bulk.h"
 #include "rt/rt_internal.h"
 #include "rt/rt_scratch.h"
+#include "rt/rt_space.h"
 
 /* Another reactor of the node may have slept for long. */
 uint64_t rt_now_ns(struct rt *rt)
@@ -135,6 +136,16 @@ bool rt_disk_is_deleted(struct rt_disk *disk)
 	return disk->rt->ops->disk_is_deleted && disk->rt->ops->disk_is_deleted(disk);
 }
 
+bool rt_disk_space(struct rt_disk *disk, struct rt_disk_space *out)
+{
+	return disk->rt->ops->disk_space && disk->rt->ops->disk_space(disk, out);
+}
+
+uint64_t rt_disk_refused_ns(const struct rt_disk *disk)
+{
+	return disk->refused_ns;
+}
+
 void rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	if (disk->rt->ops->disk_expect)
@@ -217,6 +228,8 @@ void rt_io_complete(struct rt_io *io)
 	assert(queue->pending > 0);
 	queue->pending--;
 	queue->since_ns = rt_now_ns(io->disk->rt);
+	if (unlikely(io->result == OXE_NOSPC))
+		io->disk->refused_ns = queue->since_ns;
 	/* One bad sector fails every retry, which says nothing about the rest of the disk. */
 	const bool is_retry = io->op == RT_IO_READ && queue->errors &&
 			      io->offset_bytes < queue->error_to_bytes &&
@@ -264,7 +277,10 @@ bool rt_io_try(struct rt_io *io)
 		return false;
 	io_check(io);
 	rt->tried_switches = rt->switches;
-	return rt->ops->io_try(io);
+	const bool is_done = rt->ops->io_try(io);
+	if (is_done && unlikely(io->result == OXE_NOSPC))
+		io->disk->refused_ns = rt_now_ns(rt);
+	return is_done;
 }
 
 struct io_wait {

@@ -40,6 +40,8 @@ struct rt_transfer {
 #define RT_LARGE_BUFFER_MIN (64 * KiB)
 #define RT_LARGE_BUFFER_MAX (1 * MiB)
 
+struct rt_disk_space;
+
 struct rt_ops {
 	uint64_t (*now_exact_ns)(struct rt *rt);
 	uint64_t (*wall_ns)(struct rt *rt);
@@ -72,6 +74,7 @@ struct rt_ops {
 	void (*disk_close)(struct rt_disk *disk);
 	void (*disk_leave)(struct rt_disk *disk);      /* before it moves to another reactor; or NULL */
 	bool (*disk_is_deleted)(struct rt_disk *disk); /* or NULL */
+	bool (*disk_space)(struct rt_disk *disk, struct rt_disk_space *out); /* or NULL */
 	int (*disk_grow)(struct rt_disk *disk, uint64_t size_bytes);
 	void (*disk_expect)(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes); /* or NULL */
 	void *(*scratch_attach)(struct rt_disk *disk, size_t *len_bytes);		      /* or NULL */
@@ -143,6 +146,7 @@ struct rt {
 struct rt_disk {
 	struct rt *rt;
 	struct rt_disk_info info;
+	uint64_t refused_ns;
 	struct rt_disk_queue {
 		uint32_t pending;
 		uint32_t errors;		   /* in a row */

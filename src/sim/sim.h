@@ -112,9 +112,10 @@ struct sim_disk_faults {
 	uint32_t rot_one_in;	   /* a write during which one bit flips somewhere on the disk */
 	uint32_t latent_one_in; /* a write during which a page somewhere becomes unreadable until rewritten */
 	enum sim_discard discard;
-	uint32_t torn_bytes;  /* at a power cut writes tear at multiples of this: 512, 4096; 0: they do not */
-	bool tears_often;     /* every power cut tears most of the unflushed writes */
-	bool write_through;   /* a disk without a volatile cache: every completed write is durable */
+	uint32_t torn_bytes; /* at a power cut writes tear at multiples of this: 512, 4096; 0: they do not */
+	bool tears_often;    /* every power cut tears most of the unflushed writes */
+	bool write_through;  /* a disk without a volatile cache: every completed write is durable */
+	bool file_system_is_low; /* it says that nothing is available, but still takes writes */
 	uint64_t space_bytes; /* under a pool file: more written pages than this are OXE_NOSPC. 0: no limit */
 };
 

@@ -7,6 +7,7 @@
  */
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "rt/rt_space.h"
 #include "sim/sim_medium.h"
 #include "sim/sim_private.h"
 
@@ -265,6 +266,12 @@ void disk_op_close(struct rt_disk *base)
 	sim_trace(disk->node->sim, "disk.close", disk->node->index, 0, 0);
 	disk->handle = NULL;
 	free(container_of(base, struct disk_handle, base));
+}
+
+bool disk_op_space(struct rt_disk *base, struct rt_disk_space *out)
+{
+	*out = (struct rt_disk_space){.total_bytes = base->info.size_bytes};
+	return disk_of(base)->faults.file_system_is_low;
 }
 
 int disk_op_grow(struct rt_disk *base, uint64_t size_bytes)

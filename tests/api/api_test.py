@@ -836,6 +836,24 @@ def walk_attachments(check):
     check.call("DELETE", "/v1/volumes/a", status=204)
 
 
+def check_mounts(check):
+    """The test is the driver. This node has the lease of volume l."""
+    for method in ("POST", "GET"):
+        check.call(method, "/v1/volumes/nobody/trim", status=404)
+        check.call(method, "/v1/volumes/l/trim", status=409)
+    check.call("GET", "/v1/host/mounts")
+    volume_id = check.call("POST", "/v1/volumes/l/trim")["volume_id"]
+    (mount,) = (m for m in check.call("GET", "/v1/host/mounts")["mounts"] if m["volume_id"] == volume_id)
+    for serial, state in ((mount["trim_serial"] - 1, "running"), (mount["trim_serial"], "failed")):
+        check.call("POST", "/v1/host/trims", {"serial": serial, "failure": "no"}, status=204)
+        expect(check.call("GET", "/v1/volumes/l/trim")["state"] == state, f"the trim is not {state}")
+    check.call("PUT", "/v1/host/mounts/l", {"is_broken": True}, status=400)
+    check.call("PUT", f"/v1/host/mounts/{new_id()}", {"is_broken": True}, status=404)
+    for is_broken in (True, False):
+        check.call("PUT", f"/v1/host/mounts/{volume_id}", {"is_broken": is_broken, "pods": [new_id()]}, status=204)
+        expect(bool(check.call("GET", "/v1/volumes/l")["broken_mount"]) == is_broken, "the report is not shown")
+
+
 def walk_leases(check):
     """The forms of the answers; tests/attach/lease_test.py has what they do."""
     node, claim = check.call("GET", "/v1/nodes")["nodes"][0]["name"], new_id()
@@ -850,6 +868,7 @@ def walk_leases(check):
     check.call("PUT", f"/v1/attachments/l/{node}", {"exclusive": True}, status=409)
     check.call("POST", "/v1/volumes/l/lease/release", {"claim": claim}, status=204)
     check.call("POST", "/v1/volumes/l/lease", {"node": node, "assign": True})
+    check_mounts(check)
     for method, path in (("GET", "nobody/share"), ("PUT", "l/share/nobody"), ("DELETE", f"nobody/share/{node}")):
         check.call(method, f"/v1/volumes/{path}", {} if method == "PUT" else None, status=404)
     check.call("PUT", f"/v1/volumes/l/share/{node}", {"address": "no port"}, status=400)

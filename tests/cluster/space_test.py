@@ -223,6 +223,51 @@ def a_full_file_system_under_a_pool_is_named():
     return None
 
 
+def a_pool_file_offers_what_its_file_system_has_and_leaves_a_margin():
+    if os.geteuid() != 0:
+        return "needs root, to mount a small file system"
+    with harness.scratch_dir() as directory, harness.small_file_system(directory, "160M") as small, \
+            harness.running_daemon(directory, "--init-pool", f"{small}/pool,{4096 * MIB}") as daemon:
+        create(daemon, "v", 256, replicas=1)
+        space = daemon.api.call("GET", "/v1/pools/default")["space"]
+        parts = ("data", "metadata", "journal", "free", "unbacked")
+        expect(sum(space[f"{part}_bytes"] for part in parts) == space["total_bytes"], f"{space}")
+        offered, written = (space["free_bytes"] - space["reserve_bytes"]) // MIB, 160 - refused_writes(daemon, "v", 1, range(160))
+        expect(abs(offered - written) <= 4, f"{offered} MiB were offered, and {written} MiB fitted")
+        left = shutil.disk_usage(small).free / MIB
+        expect(6 <= left <= 9, f"{left} MiB are left of a margin of 8 MiB")
+        write(daemon, "v", 2, range(8))
+    return None
+
+
+def a_volume_goes_on_without_the_replica_on_a_full_file_system_which_gets_no_new_ones():
+    if os.geteuid() != 0:
+        return "needs root, to mount a small file system"
+
+    def node_make(directory, index):
+        node = clusters.quick_node(directory, index)
+        if index == 2:
+            node.pool_path = f"{small}/pool"
+        return node
+
+    with harness.scratch_dir() as other, harness.small_file_system(other, "128M") as small, \
+            clusters.cluster(node_make, (96 * MIB,) * 3, alive=True) as (_, (first, _, full)):
+        for node, name in ((first, "far"), (full, "near")):
+            create(node, name, 16, replicas=3)
+            write(node, name, 1, range(1))
+        harness.fill(small)
+        for node, name in ((first, "far"), (full, "near")):
+            write(node, name, 2, range(16))
+        harness.wait_until(lambda: [r["reason"] for r in status_of(first, "far")["replicas"] if r["state"] != "in-sync"] ==
+                           ["the file system that holds its pool is full"], "the cause")
+        said = first.oxbow("volume", "create", "new", "--size", "4M", "--replicas", "3", check=False).stderr
+        expect("only 2 can be placed" in said, said)
+        os.unlink(f"{small}/ballast")
+        harness.wait_until(lambda: all(status_of(first, name)["in_sync"] == 3 for name in ("far", "near")), "the rebuilds", 30)
+        expect(full.nbd_client("near").pread(16 * MIB, 0) == b"\2" * 16 * MIB, "the data")
+    return None
+
+
 def a_full_btrfs_under_a_pool_stops_no_reads():
     if os.geteuid() != 0 or not shutil.which("mkfs.btrfs"):
         return "needs root and mkfs.btrfs"
@@ -316,6 +361,8 @@ TESTS = [
     what_is_provisioned_is_shown_up_to_the_limit,
     clones_warn_of_overcommit_and_still_share_their_origin_after_a_drain,
     a_full_file_system_under_a_pool_is_named,
+    a_pool_file_offers_what_its_file_system_has_and_leaves_a_margin,
+    a_volume_goes_on_without_the_replica_on_a_full_file_system_which_gets_no_new_ones,
     a_full_btrfs_under_a_pool_stops_no_reads,
     a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss,
     every_node_calls_the_volumes_of_a_deleted_pool_file_degraded_until_the_pool_is_replaced,

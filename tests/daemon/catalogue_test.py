@@ -215,7 +215,7 @@ def issue_7585_deleting_snapshots_leaves_accounting_that_adds_up():
         volume, space = daemon.api.volume("v"), daemon.api.space()
         expect(volume["own_bytes"] == space["data_bytes"],
                f"the only volume owns {volume['own_bytes']} bytes, the pool has {space['data_bytes']} of data")
-        parts = sum(space[key] for key in ("data_bytes", "metadata_bytes", "journal_bytes", "free_bytes"))
+        parts = sum(space[key] for key in ("data_bytes", "metadata_bytes", "journal_bytes", "free_bytes", "unbacked_bytes"))
         expect(parts == space["total_bytes"], f"the parts add up to {parts}, the pool has {space['total_bytes']}")
         daemon.pool_check()
 

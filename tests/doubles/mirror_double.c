@@ -70,6 +70,11 @@ static int way_erase(struct replica *r)
 	return CALL(r, erase);
 }
 
+static int way_space(struct replica *r, enum replica_space *out)
+{
+	return CALL(r, space, out);
+}
+
 static int way_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	return CALL(r, layer_usage, layer_id, out);
@@ -224,6 +229,7 @@ static const struct replica_ops way_ops = {
 	.clone = way_clone,
 	.flatten = way_flatten,
 	.erase = way_erase,
+	.space = way_space,
 	.layer_usage = way_layer_usage,
 	.read = way_read,
 	.write = way_write,

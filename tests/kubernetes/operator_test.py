@@ -406,6 +406,29 @@ def an_nfs_server_holds_a_drain_only_while_another_node_could_take_it_over():
         expect(drain.wait(LIMIT_S) == 0, w.log("drain-n2"))
 
 
+def the_pods_of_a_broken_file_system_are_restarted_once_there_is_space():
+    with world(SERVER, "broken") as w:
+        n0 = w.nodes[0]
+        n0.api.call("POST", "/v1/pools", {"name": "p0small", "path": f"{w.directory}/small", "size_bytes": 64 * MIB})
+        volume_id = w.claim_make("db", "p0small")
+        pod_make(w, "db-0", n0, ["db"])
+        same = [{"name": "db", "persistentVolumeClaim": {"claimName": "db"}}]
+        pod_make(w, "bare", n0, [], is_controlled=False, volumes=same)
+        uids = [pod["metadata"]["uid"] for pod in w.items("/api/v1/namespaces/broken/pods")]
+        pod_make(w, "newer", n0, [], volumes=same)
+        n0.api.call("POST", "/v1/volumes", {"name": "hog", "pool": "p0small", "size_bytes": 64 * MIB})
+        expect(not qemu_io(n0, "hog", "write 0 64M"), "the pool is not full")
+        n0.api.call("PUT", f"/v1/host/mounts/{volume_id}", {"is_broken": True})
+        wait(lambda: not n0.api.volume(volume_id)["broken_mount"]["has_space"], "the record of the full pool")
+        n0.api.call("PUT", f"/v1/host/mounts/{volume_id}", {"is_broken": True, "pods": uids})
+        wait(lambda: all("OxbowFileSystemBroken" in w.events(pod) for pod in ("db-0", "bare")), "an event on each pod")
+        expect(len(pods(w)) == 3 and "OxbowRestart" not in w.events("db-0"), "a pod was restarted into a full pool")
+        n0.api.volume_delete("hog")
+        wait(lambda: "db-0" not in pods(w) and "OxbowRestart" in w.events("db-0"), "the restart")
+        renewals_pass(w, 2)
+        expect(sorted(pods(w)) == ["bare", "newer"], f"{pods(w)}")
+
+
 def wrong_options_are_named():
     for option, words in (("--pod-fail-over=5s", "--pod-fail-over"), ("--remove-nodes-after=soon", "soon"),
                           ("--replace-marker==x", "--replace-marker"), ("--zone-label=a=b", "--zone-label"),
@@ -425,6 +448,7 @@ TESTS = [wrong_options_are_named, kubectl_shows_health_and_events_and_an_idle_op
          karpenter_may_choose_a_node_with_data_and_its_drain_waits_for_a_new_node_to_have_the_replicas,
          eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains,
          zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_without_a_gap,
+         the_pods_of_a_broken_file_system_are_restarted_once_there_is_space,
          an_nfs_server_holds_a_drain_only_while_another_node_could_take_it_over]
 
 if __name__ == "__main__":

@@ -113,6 +113,8 @@ replacement:
 # When the pods of a dead node are started elsewhere, and when a deleted node is removed from Oxbow. Both may be "off".
 podFailOver: 25s
 removeNodesAfter: 5m
+# How often the space of deleted files is given back to the pools. With "off", not even when a pool runs low.
+trimEvery: 24h
 
 console:
   # The web console, on each node's loopback address, for `kubectl port-forward`. 0 turns it off.

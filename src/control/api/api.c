@@ -10,6 +10,7 @@
 #include "control/api/routes_restore.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
+#include "control/api/routes_mounts.h"
 #include "control/api/routes_schedules.h"
 #include "control/cluster/ticket.h"
 #include "control/record/labels.h"
@@ -33,6 +34,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->scrubs = scrubs_new(node);
 	api->schedules = schedules_new(api->backups, api->scrubs);
 	api->freezes = freezes_new(node_rt(node));
+	api->trims = trims_new(node_rt(node));
 	api->events = events;
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
@@ -57,6 +59,7 @@ void api_free(struct api *api)
 	backups_free(api->backups);
 	restores_free(api->restores);
 	freezes_free(api->freezes);
+	trims_free(api->trims);
 	free(api);
 }
 

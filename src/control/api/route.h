@@ -97,6 +97,7 @@ struct api {
 	struct schedules *schedules;
 	struct scrubs *scrubs;
 	struct freezes *freezes;
+	struct trims *trims;
 	struct primaries *primaries; /* NULL: it was not started */
 	struct events *events;
 	struct sso *sso;     /* NULL: it was not started */

@@ -8,6 +8,7 @@
 #include "control/api/routes_balance.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
+#include "control/api/routes_mounts.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_transfer.h"
 #include "control/api/routes_keys.h"
@@ -509,6 +510,14 @@ const struct route api_routes[] = {
 	 .body = {{"clear_volumes", FIELD_BOOL, false}, {"cron", FIELD_TEXT, false}, {"action", FIELD_TEXT, false}, SCHEDULE}, .statuses = "200 404"},
 	{"DELETE", "/v1/schedules/{schedule}", schedule_delete_call, API_OPERATE, .statuses = "204 404"},
 	{"POST",   "/v1/schedules/{schedule}/run", schedule_run_post, API_OPERATE, .statuses = "200 404"},
+
+	{"POST",   "/v1/volumes/{volume}/trim", volume_trim_post, API_OPERATE, ANY_NODE, .statuses = "200 404 409"},
+	{"GET",    "/v1/volumes/{volume}/trim", volume_trim_get, API_READ, .reaches_other_nodes = true, .query = {WAIT, ALL}, .statuses = "200 404 409"},
+	{"GET",    "/v1/host/mounts", host_mounts_get, API_OPERATE, .query = {{"after", FIELD_BYTES, false}, WAIT}, .statuses = "200"},
+	{"PUT",    "/v1/host/mounts/{volume}", host_mount_put, API_ADMIN,
+	 .body = {{"is_broken", FIELD_BOOL, true}, {"pods", FIELD_REFS, false}}, .statuses = "204 404"},
+	{"POST",   "/v1/host/trims", host_trim_post, API_OPERATE, .is_report = true,
+	 .body = {{"serial", FIELD_BYTES, true}, {"freed_bytes", FIELD_BYTES, false}, {"failure", FIELD_TEXT, false}}, .statuses = "204"},
 
 	{"PUT",    "/v1/freezes/{freeze}", freeze_put, API_OPERATE, .body = {{"volumes", FIELD_REFS, true}}, .statuses = "200"},
 	{"DELETE", "/v1/freezes/{freeze}", freeze_delete, API_OPERATE, .is_report = true, .statuses = "204"},

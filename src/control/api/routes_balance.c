@@ -63,8 +63,9 @@ void show_node_space(const struct api *api, const struct uuid *id, struct js *sh
 		struct provisioning p;
 		if (!uuid_equal(&pool->node_id, id) || !manager_provisioning(api->manager, &pool->id, &p))
 			continue;
-		size_bytes += pool->size_bytes;
-		used_bytes += pool->size_bytes - u64_min(pool->free_bytes, pool->size_bytes);
+		size_bytes += fact_pool_capacity_bytes(pool);
+		used_bytes +=
+			pool->size_bytes - u64_min(pool->free_bytes + pool->unbacked_bytes, pool->size_bytes);
 		provisioned_bytes += p.provisioned_bytes;
 	}
 	js_set_u64(shown, "size_bytes", size_bytes);

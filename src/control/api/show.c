@@ -1,5 +1,6 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
 #include "control/api/route.h"
+#include "control/api/routes_mounts.h"
 #include "control/primaries/primaries.h"
 #include "control/api/routes_keys.h"
 #include "control/restore/restore.h"
@@ -32,6 +33,7 @@ static struct js *show_pool_space(const struct pool_stats *s)
 	js_set_u64(o, "journal_bytes", s->journal_bytes);
 	js_set_u64(o, "free_bytes", s->free_bytes);
 	js_set_u64(o, "reserve_bytes", s->reserve_bytes);
+	js_set_u64(o, "unbacked_bytes", s->unbacked_bytes);
 	js_set_bool(o, "is_file_system_full", s->disk_is_full);
 	return o;
 }
@@ -356,6 +358,7 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set(o, "scrub", scrub_show(api->scrubs, v));
 	js_set(o, "limits", limits_show(&v->limits));
 	js_set(o, "lease", show_lease(n, &v->info.id));
+	js_set(o, "broken_mount", show_broken_mount(n, &v->info.id));
 	js_set_text(o, "nqn", nqn);
 	bool is_elsewhere = v->is_mirrored && !v->mirror.is_here;
 	js_set(o, "uris", show_uris(n, export_name, is_elsewhere ? NULL : nqn));

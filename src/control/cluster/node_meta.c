@@ -349,10 +349,12 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	pool_stats(p->pool, &stats);
 	is->size_bytes = stats.total_bytes;
 	is->free_bytes = stats.free_bytes;
+	is->unbacked_bytes = stats.unbacked_bytes;
+	is->is_file_system_full = stats.disk_is_full;
 	is->has_volumes = pool_has_volumes(p);
 	is->is_damaged = stats.catalog_damaged;
-	is->is_full = stats.disk_is_full ||
-		      pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes);
+	is->is_full = stats.disk_is_full || pool_space_is_full(stats.total_bytes - stats.unbacked_bytes,
+							       stats.free_bytes, stats.reserve_bytes);
 }
 
 static bool is_near(uint64_t a, uint64_t b, uint64_t by)
@@ -374,7 +376,8 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
 	       was->is_stalled != is->is_stalled || was->is_file_deleted != is->is_file_deleted ||
-	       !is_near(was->free_bytes, is->free_bytes, is->size_bytes / free_parts);
+	       was->is_file_system_full != is->is_file_system_full ||
+	       !is_near(was->free_bytes, is->free_bytes, fact_pool_capacity_bytes(is) / free_parts);
 }
 
 /* One of ours of which the record says something else, and what it should say. */

@@ -77,6 +77,12 @@ struct csi_files {
 	const char *(*resolve)(const char *path, char **resolved);
 	/* With its parents, unless it exists. */
 	const char *(*directory_make)(const char *path);
+	/* Has the file system that is mounted for writing there stopped after an error? ext4 notices an aborted journal only at the next change.
+	 * `may_wait` finds that too, but waits while the file system is frozen. */
+	bool (*is_broken)(const char *path, bool may_wait);
+	/* Around an unmount: the driver's background work lets go of the mount, within a few seconds, and leaves it alone. */
+	void (*unmount_begin)(const char *path);
+	void (*unmount_end)(const char *path);
 };
 
 /* Set before the first call, and constant from then on. */

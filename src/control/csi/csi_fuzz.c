@@ -104,6 +104,16 @@ static char *paths_find(const char *pattern)
 	return path_resolve(pattern, &text) ? mem_strdup("") : text;
 }
 
+static bool is_broken(const char *path, bool may_wait)
+{
+	return strlen(path) % 4 == may_wait;
+}
+
+static void unmount_note(const char *path)
+{
+	assert(path);
+}
+
 static const char *directory_make(const char *path)
 {
 	return *path && take(&in, 1) != 255 ? NULL : "no space";
@@ -184,7 +194,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 {
 	in = (struct input){data, data + size_bytes};
 	const struct csi_verb *verb = csi_verb_at((size_t)take(&in, 1));
-	static const struct csi_files files = {file_read, paths_find, path_resolve, directory_make};
+	static const struct csi_files files = {file_read, paths_find,	path_resolve, directory_make,
+					       is_broken, unmount_note, unmount_note};
 	csi_settings = (struct csi_settings){.files = &files,
 					     .has_topology = size_bytes % 2,
 					     .max_volumes = size_bytes % 3,

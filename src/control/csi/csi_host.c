@@ -190,6 +190,12 @@ bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount)
 	       (strcmp(mount->device, host->device) == 0 || strcmp(mount->device, host->loop) == 0);
 }
 
+bool csi_mount_is_broken(const struct csi_mount *mount, bool may_wait)
+{
+	return mount && !mount->is_block && !mount->is_read_only &&
+	       (mount->has_read_only_fs || csi_settings.files->is_broken(mount->target, may_wait));
+}
+
 bool csi_mount_is_foreign(struct csi_call *c, const struct csi_host *host, const struct csi_mount *mount)
 {
 	return !csi_mount_is_of(host, mount) &&

@@ -50,6 +50,8 @@ const char *csi_path_resolve(struct csi_call *c, const char *path);
 const struct csi_mount *csi_mount_at(const struct csi_host *host, const char *path);
 /* Is it a mount of this volume? False for NULL. */
 bool csi_mount_is_of(const struct csi_host *host, const struct csi_mount *mount);
+/* Is it a file system that was mounted for writing, and has stopped after an error? False for NULL. See struct csi_files for `may_wait`. */
+bool csi_mount_is_broken(const struct csi_mount *mount, bool may_wait);
 /* Is it one of another volume? */
 bool csi_mount_is_foreign(struct csi_call *c, const struct csi_host *host, const struct csi_mount *mount);
 /* The read-only loop device, made if there is none. A read-only bind mount does not stop writes to a device node. */
@@ -64,6 +66,9 @@ uint64_t csi_device_bytes(struct csi_call *c, const char *device);
 const char *csi_note_get(struct csi_call *c, const char *key);
 /* NULL removes it. */
 void csi_note_set(struct csi_call *c, const char *key, const char *text);
+/* Where the volume's own file system is staged, or NULL. It goes by the notes, and needs only the mounts of `host`. */
+const struct csi_mount *csi_staged_mount(struct csi_call *c, const struct csi_host *host,
+					 const char *volume_id);
 
 /* ---- csi_admit.c ---- */
 

@@ -12,6 +12,7 @@
  *     VOLUME          CAPABILITY PATH-HASH        where and how the volume is staged; counts only while it is attached
  *     VOLUME.luks     open                        it was last staged as a LUKS container
  *     VOLUME.files    shared                      its pods get the folder that it shared as ReadWriteMany
+ *     VOLUME.trim     DUE LAST                    see csi_server/upkeep.h
  *     VOLUME.share    PATH                        see csi_share.h
  *     PATH-HASH       VOLUME CAPABILITY ro|rw     what is published there; counts only while something is mounted there
  *
@@ -97,6 +98,19 @@ static const char *stage_note(struct csi_call *c, const struct csi_host *host)
 static bool note_has_path(struct csi_call *c, const char *note, const char *path)
 {
 	return strstr(note, csi_text(c, " %s", hash_text(c, path))) != NULL;
+}
+
+const struct csi_mount *csi_staged_mount(struct csi_call *c, const struct csi_host *host,
+					 const char *volume_id)
+{
+	const char *note = csi_note_get(c, volume_id), *blank = strchr(note, ' ');
+	if (!blank || !csi_has_prefix(note, "mount"))
+		return NULL;
+	const uint64_t hash = strtoull(blank, NULL, 16);
+	for (size_t i = host->mount_count; i-- > 0;)
+		if (hash_bytes(host->mounts[i].target, strlen(host->mounts[i].target)) == hash)
+			return &host->mounts[i];
+	return NULL;
 }
 
 /* The last two components of a path. */
@@ -274,6 +288,13 @@ static void unpublished_check(struct csi_call *c, const struct csi_host *host, c
 				 m->target);
 }
 
+static void staging_unmount(struct csi_call *c, const char *path, bool is_lazy)
+{
+	csi_settings.files->unmount_begin(path);
+	csi_run(c, CSI_WORDS("umount", path, is_lazy ? "--lazy" : NULL));
+	csi_settings.files->unmount_end(path);
+}
+
 /* Unmounts the staging path and detaches. */
 static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 {
@@ -283,7 +304,7 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 	if (host->is_revoked)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER, "--force"));
 	if (staged && !csi_mount_is_foreign(c, host, staged))
-		csi_run(c, CSI_WORDS("umount", path, host->is_revoked ? "--lazy" : NULL));
+		staging_unmount(c, path, host->is_revoked);
 	if (staged && *host->loop && !c->code)
 		csi_mounts_read(c, host);
 	csi_loop_release(c, host);
@@ -292,6 +313,7 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 		csi_run(c, CSI_WORDS("oxbow", "detach", host->volume_id, "--owner", CSI_OWNER));
 	csi_note_set(c, host->volume_id, NULL);
 	csi_note_set(c, csi_text(c, "%s.files", host->volume_id), NULL);
+	csi_note_set(c, csi_text(c, "%s.trim", host->volume_id), NULL);
 	if (c->code)
 		return;
 
@@ -302,6 +324,28 @@ static void unstage(struct csi_call *c, struct csi_host *host, const char *path)
 	if (strcmp(csi_field(host->attachment, "lease"), "shared") == 0)
 		primary_hand_over(c, host->volume_id);
 	c->code = CSI_OK;
+}
+
+static bool broken_refuse(struct csi_call *c, const struct csi_host *host)
+{
+	return csi_fail(c, CSI_PRECONDITION,
+			"the file system of volume %s has stopped after an I/O error: it is mounted again "
+			"once the pods that use it have ended",
+			host->volume_id);
+}
+
+/* Only a new mount replays the journal, and the kernel makes none while a pod has the old one. */
+static void broken_unmount(struct csi_call *c, struct csi_host *host, const char *path)
+{
+	for (size_t i = 0; i < host->mount_count; i++)
+		if (is_publication(c, host, &host->mounts[i], path))
+			broken_refuse(c, host);
+	if (c->code)
+		return;
+	LOG_WARN("csi.remounting", "mounting a file system again that had stopped after an I/O error",
+		 F_STR("of", host->volume_id));
+	staging_unmount(c, path, false);
+	csi_mounts_read(c, host);
 }
 
 static void stage_undo(struct csi_call *c, const char *volume_id, const char *path)
@@ -347,6 +391,10 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 	}
 	if (*host->mapping && !host->is_attached)
 		return csi_fail(c, CSI_UNAVAILABLE, "the failed device of volume %s is still in use", id);
+	if (csi_mount_is_of(host, mount) && csi_mount_is_broken(mount, is_for_publish)) {
+		broken_unmount(c, host, path);
+		mount = csi_mount_at(host, path);
+	}
 	const char *note = stage_note(c, host);
 	const char *wanted = csi_text(c, "%s %s", capability_text(c, use), hash_text(c, path));
 	enum csi_code conflict = is_for_publish ? CSI_PRECONDITION : CSI_EXISTS;
@@ -397,6 +445,9 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 		csi_file_system_mount_read_only(c, host, how->mount, path);
 	else if (!csi_is_block(how) && !c->code)
 		csi_file_system_mount(c, host, how->mount, path);
+	/* A container that has not ended yet keeps a broken file system alive, and a new mount joins it. */
+	if (!csi_is_block(how) && !c->code && csi_settings.files->is_broken(path, false))
+		broken_refuse(c, host);
 	if (c->code && !is_in_use)
 		stage_undo(c, id, path);
 	return !c->code && !is_in_use;
@@ -681,7 +732,8 @@ static const char *second_line(const char *text)
 
 /* What this host knows comes first: the daemon's view of the volume does not show it. */
 static Csi__VolumeCondition *condition_here(struct csi_call *c, const struct js *volume,
-					    const struct csi_host *host, const struct csi_mount *mount)
+					    const struct csi_host *host, const struct csi_mount *mount,
+					    bool is_broken)
 {
 	Csi__VolumeCondition *condition = csi_volume_condition(c, volume);
 	const char *trouble = NULL;
@@ -691,6 +743,8 @@ static Csi__VolumeCondition *condition_here(struct csi_call *c, const struct js 
 		trouble = "the volume's block device has failed";
 	else if (mount && !mount->is_block && mount->has_read_only_fs && !mount->is_read_only)
 		trouble = "the file system became read-only after an error";
+	else if (is_broken)
+		trouble = "the file system has stopped after an I/O error";
 	if (trouble) {
 		condition->abnormal = true;
 		condition->message = csi_text(c, "%s: restart the pod", trouble);
@@ -707,7 +761,9 @@ CSI_VERB(node_stats)
 	const struct js *volume = volume_at(c, q->volume_id, q->volume_path, &host, &mount);
 	if (!volume)
 		return;
-	r->volume_condition = condition_here(c, volume, &host, mount);
+	const bool is_broken = !host.share && host.is_attached && mount && !mount->is_block &&
+			       csi_settings.files->is_broken(mount->target, false);
+	r->volume_condition = condition_here(c, volume, &host, mount, is_broken);
 	r->usage = csi_memory(c, 2 * sizeof(*r->usage));
 	struct csi_share_state share = {0};
 	if (host.share)
@@ -720,7 +776,7 @@ CSI_VERB(node_stats)
 		usage_add(c, r, share.inodes, CSI__VOLUME_USAGE__UNIT__INODES);
 		return;
 	}
-	if (!host.is_attached ||
+	if (!host.is_attached || is_broken ||
 	    share.trouble) { /* its device may hang, and the kubelet drops an answer without a usage */
 		usage_add(c, r, csi_text(c, "%llu", (unsigned long long)csi_number(volume, "size_bytes")),
 			  CSI__VOLUME_USAGE__UNIT__BYTES);

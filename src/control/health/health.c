@@ -49,6 +49,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_POOL_FILE_DELETED] = "PoolFileDeleted",
 					    [WHY_POOL_FULL] = "PoolFull",
 					    [WHY_KEY_MISSING] = "MasterKeyMissing",
+					    [WHY_FILE_SYSTEM_BROKEN] = "FileSystemBroken",
 					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer",
 					    [WHY_BLOCKS_DAMAGED] = "BlocksDamaged"};
 	return names[cause];
@@ -273,6 +274,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_DEGRADED, WHY_REPLICAS_DIFFER);
 	else if (f->restore.is_stalled || f->restore.is_stopped)
 		decide(&h, HEALTH_DEGRADED, WHY_RESTORE_STALLED);
+	else if (f->broken_mount_node)
+		decide(&h, HEALTH_DEGRADED, WHY_FILE_SYSTEM_BROKEN);
 	else if (f->resync.total_bytes)
 		decide(&h, HEALTH_REBUILDING, WHY_RESYNC);
 	/* It looks well for a moment after each start, and its clients get nothing done. */
@@ -281,7 +284,7 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	h.is_due_to_maintenance = h.health == HEALTH_DEGRADED && h.cause == WHY_TOO_FEW_REPLICAS &&
 				  h.in_sync + t.in_maintenance >= h.wanted && !t.full && !t.file_deleted &&
 				  !f->has_unreadable_blocks && !f->replicas_differ &&
-				  !f->restore.is_stalled && !f->restore.is_stopped;
+				  !f->restore.is_stalled && !f->restore.is_stopped && !f->broken_mount_node;
 	assert(h.health != HEALTH_HEALTHY || (is_known && h.in_sync && h.in_sync >= h.wanted));
 	return h;
 }

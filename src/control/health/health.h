@@ -18,6 +18,7 @@
  *     too few replicas are in sync, and one is being rebuilt                rebuilding
  *     too few are in sync, one's pool is full, or a scrub left damage       degraded
  *     the file of an in-sync replica's pool was deleted                     degraded
+ *     its file system has stopped after an I/O error                        degraded
  *     its instant restore is not proceeding                                 degraded
  *     it serves, but its primary no longer has the master key               degraded
  *     its replicas are being resynced                                       rebuilding
@@ -118,7 +119,7 @@ struct replica_health_facts {
 	bool is_about_to_stop;	   /* its node is, so the primary keeps it out of the set if it can */
 	bool is_cut_off;	   /* its node is, from the storage network */
 	bool is_reached_by_others; /* its node is, but not by the primary */
-	bool pool_is_open, pool_is_full, pool_file_is_deleted, disk_is_failing;
+	bool pool_is_open, pool_is_full, file_system_is_full, pool_file_is_deleted, disk_is_failing;
 	bool has_trouble;     /* it is slow, hung or flapping, as `error` says */
 	bool blocks_requests; /* and requests have waited too long for it */
 	bool is_needed;	      /* damaged, and kept because the others cannot read everything either */
@@ -172,10 +173,11 @@ struct volume_health_facts {
 	bool has_heartbeat;    /* the primary; so although it is unreachable from here, it may be serving */
 	bool is_cut_off;       /* the primary, from the storage network */
 	bool serves, is_damaged, replicas_differ;
-	bool has_unreadable_blocks; /* as a scrub, a read or a rebuild found */
-	bool has_nothing_to_accept; /* no disk holds data for those that the last scrub found */
-	bool is_open;		    /* a local volume, by a client */
-	const char *missing_key;    /* the id of the master key that its primary lacks; may be NULL */
+	bool has_unreadable_blocks;    /* as a scrub, a read or a rebuild found */
+	bool has_nothing_to_accept;    /* no disk holds data for those that the last scrub found */
+	bool is_open;		       /* a local volume, by a client */
+	const char *missing_key;       /* the id of the master key that its primary lacks; may be NULL */
+	const char *broken_mount_node; /* where its file system has stopped after an I/O error; may be NULL */
 	enum volume_wait wait;
 	struct restore_health_facts restore;
 	struct resync_health_facts resync;
@@ -227,6 +229,7 @@ enum health_cause {
 	WHY_TOO_FEW_REPLICAS,
 	WHY_POOL_FILE_DELETED,
 	WHY_POOL_FULL,
+	WHY_FILE_SYSTEM_BROKEN,
 	WHY_KEY_MISSING,
 	WHY_REPLICAS_DIFFER,
 	WHY_BLOCKS_DAMAGED,

@@ -7,6 +7,9 @@
 
 const char *health_replica_reason(const struct replica_health_facts *r, enum replica_health state)
 {
+	if (r->file_system_is_full && !r->has_trouble &&
+	    (r->link == LINK_FAILED || (r->link == LINK_OPEN && state == REPLICA_WAITING)))
+		return "the file system that holds its pool is full";
 	switch (state) {
 	case REPLICA_IN_SYNC:
 	case REPLICA_REBUILDING:
@@ -588,7 +591,15 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	case WHY_POOL_FULL:
 		for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count;
 		     r++)
-			if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
+			if (r->pool_is_full && r->file_system_is_full &&
+			    h->states[r - f->replicas] == REPLICA_IN_SYNC) {
+				PUT(out->message,
+				    "the file system that holds pool %s/%s is full, so %s takes no new data",
+				    r->node, r->pool, h->in_sync > 2 ? "that replica" : "the volume");
+				PUT(out->advice,
+				    "Free space in that file system, or enlarge it. To see the pool's file");
+				PUT(out->command, "oxbow pool show %s", r->pool_ref);
+			} else if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
 				PUT(out->message, "pool %s/%s is full, so writes that need new space fail",
 				    r->node, r->pool);
 				PUT(out->advice, "Delete snapshots or volumes there, or grow the pool or its "
@@ -596,6 +607,11 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 						 "see what is in it");
 				PUT(out->command, "oxbow volume list --pool %s", r->pool_ref);
 			}
+		break;
+	case WHY_FILE_SYSTEM_BROKEN:
+		PUT(out->advice, "It works again once all its pods have restarted. Delete those that the "
+				 "operator leaves. To see what happened");
+		PUT(out->command, "oxbow events --about %s", f->ref);
 		break;
 	case WHY_BLOCKS_DAMAGED:
 		PUT(out->message, "it has damaged blocks, which return I/O errors");
@@ -635,6 +651,13 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		explain_trouble(f, h, out);
 	if (h->cause == WHY_POOL_FILE_DELETED || h->cause == WHY_TOO_FEW_REPLICAS)
 		explain_deleted_file(f, h, out);
+	if (f->broken_mount_node) {
+		const size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used,
+			 "%sits file system on %s has stopped after an I/O error", used ? ", and " : "",
+			 f->broken_mount_node);
+		out->needs_attention = true;
+	}
 	/* Its replicas are well, so no advice may remove or salvage one. */
 	if (f->is_cut_off && (h->cause == WHY_PRIMARY_UNREACHABLE || h->cause == WHY_TOO_FEW_REPLICAS ||
 			      h->cause == WHY_REPLICA_STALLED || h->cause == WHY_REPLICAS_OFFLINE ||

@@ -225,8 +225,9 @@ bool manager_provisioning(const struct manager *m, const struct uuid *pool_id, s
 	out->provisioned_bytes = load ? load->promised_bytes : 0;
 	out->limit_bytes = pool->size_bytes / 100 * m->options.overcommit_percent;
 	/* As placement.c counts. */
-	const uint64_t taken_bytes = u64_max(out->provisioned_bytes,
-					     pool->size_bytes - u64_min(pool->free_bytes, pool->size_bytes));
+	const uint64_t taken_bytes = u64_max(
+		out->provisioned_bytes,
+		pool->size_bytes - u64_min(pool->free_bytes + pool->unbacked_bytes, pool->size_bytes));
 	out->left_bytes = out->limit_bytes - u64_min(out->limit_bytes, taken_bytes);
 	list_for_each (local, &facts->locals, link)
 		if (uuid_equal(&local->pool_id, pool_id) && !facts_volume(facts, &local->volume_id))

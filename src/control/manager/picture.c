@@ -107,7 +107,8 @@ static void pools_make(struct picture *p)
 							     node->duty != DUTY_SERVES,
 						.is_outdated = node && node->is_outdated,
 						.is_limited = !bounds_replicas_left(p->facts, &f->node_id),
-						.size_bytes = f->size_bytes,
+						.unbacked_bytes = f->unbacked_bytes,
+						.size_bytes = fact_pool_capacity_bytes(f),
 						.free_bytes = f->is_full ? 0 : f->free_bytes,
 						.promised_bytes = load ? load->promised_bytes : 0};
 		pool->closure = f->is_damaged			      ? CLOSED_DAMAGED
@@ -283,7 +284,7 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	*c = (struct managed_copy){.pool_id = *pool_id};
 	if (!pool)
 		return c;
-	uint64_t most = pool->size_bytes / 100 * p->options->overcommit_percent;
+	uint64_t most = (pool->size_bytes + pool->unbacked_bytes) / 100 * p->options->overcommit_percent;
 	c->node_id = pool->node_id;
 	c->lives = !pool->is_away && !(node && node->is_dead);
 	c->room_bytes = most - u64_min(most, pool->promised_bytes);

@@ -39,7 +39,7 @@ static bool is_near_a_copy(const struct placement_pool *p, const struct placemen
 /* What is there already counts, too, if more is written than was promised: volumes of one pool are known to nobody else. */
 static uint64_t room_bytes(const struct placement_pool *p, const struct placement_need *need)
 {
-	uint64_t most = p->size_bytes / 100 * need->overcommit_percent;
+	uint64_t most = (p->size_bytes + p->unbacked_bytes) / 100 * need->overcommit_percent;
 	uint64_t taken = u64_max(p->promised_bytes, p->size_bytes - u64_min(p->free_bytes, p->size_bytes));
 	return taken < most && p->free_bytes >= p->size_bytes / PLACEMENT_FULL_PARTS ? most - taken : 0;
 }
@@ -95,6 +95,12 @@ unsigned placement_crowd(const struct placement_pool *p, const struct placement_
 	return zone * 256 + node;
 }
 
+static uint64_t backed_room_bytes(const struct placement_pool *p, const struct placement_need *need)
+{
+	const uint64_t room = room_bytes(p, need);
+	return room - u64_min(room, p->unbacked_bytes / 100 * need->overcommit_percent);
+}
+
 static bool is_better(const struct placement_pool *a, const struct placement_pool *b,
 		      const struct placement_need *need)
 {
@@ -110,6 +116,8 @@ static bool is_better(const struct placement_pool *a, const struct placement_poo
 		return has_origin(a, need);
 	if (shunned_a != shunned_b)
 		return shunned_b;
+	if (backed_room_bytes(a, need) != backed_room_bytes(b, need))
+		return backed_room_bytes(a, need) > backed_room_bytes(b, need);
 	if (room_a != room_b)
 		return room_a > room_b;
 	return memcmp(&a->id, &b->id, sizeof(a->id)) < 0;

@@ -45,6 +45,7 @@ struct placement_pool {
 	bool is_outdated; /* its node will be replaced, so a replica there would have to move again */
 	bool is_limited;  /* its node takes no more replicas of other primaries (node_bounds.h) */
 	enum placement_closure closure; /* if is_closed */
+	uint64_t unbacked_bytes; /* of its file, beyond size_bytes: they may be promised, but hold no data */
 	uint64_t size_bytes, free_bytes,
 		promised_bytes;	 /* promised: the sizes of all volumes with a copy there */
 	uint64_t incoming_bytes; /* the data of the replicas that are being rebuilt there */

@@ -32,6 +32,7 @@
 	X(SHARE, "share/")                                                                                   \
 	X(TOKEN, "token/")                                                                                   \
 	X(SSO, "sso/")                                                                                       \
+	X(BROKEN_MOUNT, "broken-mount/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")
 

@@ -12,6 +12,7 @@
  *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
  *                             "free_bytes", "has_volumes", "is_damaged", "tags",
  *                             "is_evacuating", "is_full", "is_stalled", "is_file_deleted",
+ *                             "unbacked_bytes", "is_file_system_full",
  *                             "checksum_errors", "scrub_request_ms"}
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
@@ -114,16 +115,30 @@ struct fact_pool {
 	struct hnode by_id;
 	struct uuid id, node_id;
 	uint64_t revision;
-	bool is_open, is_evacuating, is_full, is_file_deleted;
+	bool is_open, is_evacuating, is_full, is_file_system_full, is_file_deleted;
 	bool is_stalled;  /* pool_is_stalled(): it gets no new replicas */
 	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
 	bool has_volumes; /* that are in it alone; true as long as nobody knows */
 	uint64_t size_bytes, free_bytes; /* as they were when it mattered last */
+	uint64_t unbacked_bytes;	 /* as in pool_stats */
 	uint64_t checksum_errors;	 /* since a person last cleared them */
 	uint64_t
 		scrub_request_ms; /* when it last asked for a scrub of its volumes (control/scrub); 0: never */
 	char name[POOL_NAME_MAX + 1], tags[TAGS_SIZE];
 };
+
+#define FACT_LOW_PARTS 8 /* a pool is low when less than this part of it is free */
+
+/* What it can hold: a pool file may be larger than its file system allows. */
+static inline uint64_t fact_pool_capacity_bytes(const struct fact_pool *p)
+{
+	return p->size_bytes - p->unbacked_bytes;
+}
+
+static inline bool fact_pool_is_low(const struct fact_pool *p)
+{
+	return p->free_bytes < fact_pool_capacity_bytes(p) / FACT_LOW_PARTS;
+}
 
 #define FACT_FAILING_ERRORS 16u
 

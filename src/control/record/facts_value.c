@@ -103,6 +103,10 @@ char *fact_pool_value(const struct fact_pool *pool)
 	js_set_bool(o, "is_full", pool->is_full);
 	js_set_text(o, "tags", pool->tags);
 	js_set_bool(o, "is_evacuating", pool->is_evacuating);
+	if (pool->unbacked_bytes)
+		js_set_u64(o, "unbacked_bytes", pool->unbacked_bytes);
+	if (pool->is_file_system_full)
+		js_set_bool(o, "is_file_system_full", true);
 	if (pool->is_stalled)
 		js_set_bool(o, "is_stalled", true);
 	if (pool->is_file_deleted)
@@ -431,6 +435,9 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 		!js_get(o, "has_volumes") || js_true(js_get(o, "has_volumes")); /* old ones do not say */
 	p->is_damaged = js_true(js_get(o, "is_damaged"));
 	p->is_full = js_true(js_get(o, "is_full"));
+	p->is_file_system_full = js_true(js_get(o, "is_file_system_full"));
+	if (!js_u64(js_get(o, "unbacked_bytes"), &p->unbacked_bytes) || p->unbacked_bytes >= p->size_bytes)
+		p->unbacked_bytes = 0;
 	p->is_stalled = js_true(js_get(o, "is_stalled"));
 	p->is_file_deleted = js_true(js_get(o, "is_file_deleted"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));

@@ -347,7 +347,8 @@ static bool pool_is_crowded(const struct node *n, const struct uuid *pool_id)
 	if (!p || !pool_is_open(p))
 		return record && record->is_full;
 	pool_stats(p->pool, &stats);
-	return pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes);
+	return pool_space_is_full(stats.total_bytes - stats.unbacked_bytes, stats.free_bytes,
+				  stats.reserve_bytes);
 }
 
 bool volume_io_would_crowd(const struct volume_io *io)

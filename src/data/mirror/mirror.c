@@ -127,7 +127,7 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.is_shut_down = is_shut_down,
 		.is_announced = is_announced && (c->session != MIRROR_OPEN || role == VIEW_ABSENT ||
 						 rt_now_ns(m->rt) >= m->announced.retry_ns),
-		.join_not_before_ns = c->join_not_before_ns};
+		.join_not_before_ns = u64_max(c->join_not_before_ns, mirror_space_join_not_before_ns(c))};
 }
 
 static void salvage_facts(const struct mirror *m, struct mirror_facts *f)

@@ -45,6 +45,7 @@ struct mirror;
 struct mirror_pool_space {
 	uint64_t free_bytes;
 	bool is_low, is_full;
+	bool file_system_is_full; /* that is why it is full */
 };
 
 /* The engines of one reactor take turns at work that thousands of them may have at once. What a client waits for never queues. */

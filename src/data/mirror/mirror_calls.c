@@ -40,6 +40,7 @@ enum verb {
 	VERB_LAYER_HASHES,
 	VERB_RAW_READ,
 	VERB_UNCHANGED_SKIP,
+	VERB_SPACE,
 	VERB_LAYER_USAGE,
 	VERB_JOIN_BEGIN,
 	VERB_FILL,
@@ -159,6 +160,8 @@ static int verb_run(struct replica *r, const struct args *a)
 		return replica_lose_with_checksums(r, a->in, a->offset_bytes, a->len_bytes, a->flags);
 	case VERB_UNCHANGED_SKIP:
 		return replica_unchanged_skip(r, a->id, a->other_id, a->offset_bytes, a->out);
+	case VERB_SPACE:
+		return replica_space(r, a->out);
 	case VERB_LAYER_USAGE:
 		return ops->layer_usage(r, a->id, a->out);
 	case VERB_JOIN_BEGIN:
@@ -604,6 +607,11 @@ static int calls_unchanged_skip(struct replica *r, const struct uuid *layer_id, 
 		    .offset_bytes = offset_bytes, .out = next_bytes, .data_bytes = sizeof(*next_bytes));
 }
 
+static int calls_space(struct replica *r, enum replica_space *out)
+{
+	return CALL(r, VERB_SPACE, .out = out, .data_bytes = sizeof(*out));
+}
+
 static int calls_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	return CALL(r, VERB_LAYER_USAGE, .id = layer_id, .out = out, .data_bytes = sizeof(*out));
@@ -692,6 +700,7 @@ static const struct replica_ops calls_ops = {
 	.layer_checksums = calls_layer_checksums,
 	.layer_hashes = calls_layer_hashes,
 	.raw_read = calls_raw_read,
+	.space = calls_space,
 	.layer_usage = calls_layer_usage,
 	.join_begin = calls_join_begin,
 	.fill = calls_fill,

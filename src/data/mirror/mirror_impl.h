@@ -135,6 +135,7 @@ struct copy {
 
 	uint64_t absent_since_ns, absent_since_bytes; /* of written_bytes */
 	bool must_let_go;			      /* no layers are to be kept for it any more */
+	uint64_t file_system_full_ns;		      /* when it was last marked failed for that; 0: never */
 	uint64_t full_ns;			      /* see mirror_copy_status */
 	struct {
 		bool is_new;	  /* this engine created it, and it has never been in sync */
@@ -755,11 +756,15 @@ bool mirror_seal_may_wait(const struct mirror *m);
 /* With the gate held, before that replica is admitted. False: not now, or not without the seal. */
 bool mirror_seal_forgo(struct mirror *m);
 
-/* ---- mirror_space.c. Only mirror_space_wait and mirror_space_release suspend ---- */
+/* ---- mirror_space.c. Only mirror_space_fail_over, mirror_space_wait and mirror_space_release suspend ---- */
 
 /* Do the in-sync replicas' pools need the space of the layers kept for this one? */
 bool mirror_space_is_short(const struct copy *offline);
 void mirror_space_merge_began(struct mirror *m);
+/* Inside the gate, after in-sync replicas refused a request for space. Marks them failed if the volume is to go on without them. */
+void mirror_space_fail_over(struct mirror *m, struct request *q);
+/* Before this time no rebuild of the replica begins. */
+uint64_t mirror_space_join_not_before_ns(const struct copy *c);
 /* Inside the gate, after the replicas answered. True: the request was refused for space that is on its way back, and is to be repeated. */
 bool mirror_space_may_return(struct mirror *m, struct request *q);
 /* Outside the gate, before it is repeated. */

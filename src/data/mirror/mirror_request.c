@@ -311,6 +311,8 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 		q->err = 0;
 	}
 	blame(m, q);
+	if (unlikely(q->err == OXE_NOSPC))
+		mirror_space_fail_over(m, q);
 	q->lacks_space &= q->pending;
 	if (unlikely(q->refused) && mirror_space_may_return(m, q)) {
 		q->lacks_space |= q->refused;

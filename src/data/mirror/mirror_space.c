@@ -14,6 +14,9 @@
  *
  * A refused write stays in flight meanwhile and is repeated, as it is for a replica that lost its connection. If that does not help, the pool
  * is really full: the client gets OXE_NOSPC, later writes get it at once, and they stop no rebuild, which may be what moves the replica away.
+ *
+ * A full file system under a pool file is different. It is one node's fault, such as a log that grew, and the other pools are not about to fill up
+ * too. So that replica is marked failed, if two others have space, and is not rebuilt until its file system has some again.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
@@ -22,6 +25,7 @@
 #define WAIT_MIN_NS	  NS_PER_S
 #define RETRY_MAX_NS	  (200 * NS_PER_MS)
 #define KNOWN_FULL_NS	  (60 * NS_PER_S) /* after a client's write failed there */
+#define RECORD_LAG_NS	  (5 * NS_PER_S)  /* until a pool's record says that it is full */
 #define MERGE_BYTES_PER_S (256 * MiB)	  /* replicas do not report when a merge ends, so assume a slow one */
 
 static struct mirror_pool_space space_of(const struct copy *c)
@@ -153,6 +157,80 @@ void mirror_space_wait(struct mirror *m, struct request *q)
 {
 	uint64_t pause_ns = rt_backoff_ns(m->rt, RETRY_MAX_NS / 16, RETRY_MAX_NS, q->space_tries++);
 	mirror_rest(m, rt_now_ns(m->rt) + pause_ns);
+}
+
+/* ---- a full file system under a pool ---- */
+
+static bool are_enough(const struct mirror *m, uint32_t staying)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (m->copies[i]->failed)
+			staying &= ~(1u << i);
+	return copies_size(staying & mirror_copies_members(m) & mirror_copies_open(m)) >=
+	       u64_max(2, m->options.policy.min_in_sync);
+}
+
+/* The replica itself is asked, because its record lags, and the metastore may lie on the same full disk. False: its session has ended. */
+static bool space_ask(struct copy *c, enum replica_space *out)
+{
+	const uint64_t session = c->session_number;
+	if (c->session != MIRROR_OPEN)
+		return false;
+	const int err = replica_space(c->replica, out);
+	if (err) /* releases up to 0.3.0 do not say */
+		*out = space_of(c).is_full ? REPLICA_POOL_FULL : REPLICA_HAS_SPACE;
+	return mirror_copy_answered(c, session, err == OXE_UNSUPPORTED ? 0 : err);
+}
+
+/* The request waits until the replica has left the in-sync set, or asks it again. */
+static void refusal_withdraw(struct request *q, uint32_t bit)
+{
+	q->refused &= ~bit;
+	q->refused_by = q->refused & -q->refused;
+	q->pending |= bit;
+	q->lacks_space |= bit;
+	if (!q->refused)
+		q->err = 0;
+}
+
+void mirror_space_fail_over(struct mirror *m, struct request *q)
+{
+	assert(m->inside > 0 && q->err == OXE_NOSPC);
+	uint32_t staying = q->done & mirror_copies_members(m);
+	enum replica_space space;
+	if (!are_enough(m, staying))
+		return;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		if (!(q->refused >> i & 1))
+			continue;
+		if (m->copies[i]->failed || !space_ask(m->copies[i], &space))
+			refusal_withdraw(q, 1u << i);
+		else if (space != REPLICA_FILE_SYSTEM_FULL)
+			return;
+	}
+	for (uint32_t i = 0; q->refused && i < m->view.replica_count; i++)
+		if ((staying >> i & 1) && (!space_ask(m->copies[i], &space) || space != REPLICA_HAS_SPACE))
+			staying &= ~(1u << i);
+	/* Another request may have marked one of those failed meanwhile. */
+	for (uint32_t i = 0; are_enough(m, staying) && i < m->view.replica_count; i++) {
+		struct copy *c = m->copies[i];
+		if ((q->refused >> i & 1) &&
+		    mirror_copy_fail(c, OXE_NOSPC, "the file system that holds the replica's pool is full")) {
+			c->file_system_full_ns = rt_now_ns(m->rt);
+			refusal_withdraw(q, 1u << i);
+		}
+	}
+}
+
+/* A rebuild that fails for space gives up the layers that were kept for the replica, so the next one would compare the whole volume. */
+uint64_t mirror_space_join_not_before_ns(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	if (mirror_copy_entry(c)->role != VIEW_ABSENT || !are_enough(m, mirror_copies_members(m)))
+		return 0;
+	if (space_of(c).file_system_is_full) /* nothing tells the engine when that ends, so it looks */
+		return rt_now_ns(m->rt) + NS_PER_S;
+	return c->file_system_full_ns ? c->file_system_full_ns + RECORD_LAG_NS : 0;
 }
 
 /* ---- rebuilds ---- */

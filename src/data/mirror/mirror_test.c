@@ -53,6 +53,7 @@ struct place {
 	struct replica_door *door;
 	struct uuid pool_id;
 	struct mirror_pool_space space; /* as reported; nothing is, without free bytes */
+	enum replica_space told_space;	/* what it answers instead of REPLICA_HAS_SPACE */
 	bool away;			/* since it was told so, or to answer OXE_CLOSED */
 	bool refuses;			/* and nothing listens on its node */
 	uint64_t bad_end;		/* it cannot read the byte before; 0: it can read all */
@@ -179,6 +180,14 @@ static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	out->lacks_the_last = p->lost_epoch == epoch;
 	out->boot_id.b[15] = (uint8_t)p->losses;
 	return 0;
+}
+
+static int told_space(struct replica *r, enum replica_space *out)
+{
+	const int err = real_ops->space(r, out);
+	if (!err && *out == REPLICA_HAS_SPACE)
+		*out = place_of(&r->pool_id)->told_space;
+	return err;
 }
 
 static int told_made_good(struct replica *r)
@@ -406,6 +415,7 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.keep = told_keep;
 	ops.flush = told_flush;
 	ops.intents_set = told_intents_set;
+	ops.space = told_space;
 	ops.made_good = told_made_good;
 	ops.seal = told_seal;
 	ops.layer_delete = told_layer_delete;
@@ -3173,6 +3183,67 @@ MIRROR_TEST(1, a_rebuild_gives_way_to_overwrites_and_ends_later)
 	waits_for(w, all_are_members);
 	CHECK_EQ(w->places[1].calls[ERASE], 0);
 	CHECK(copy_reads_as(w, 1, 0, 2) && copy_reads_as(w, 1, VOLUME_BYTES - BLOCK, 2));
+}
+
+static void file_system_fills_up(struct world *w, uint32_t index)
+{
+	w->places[index].answer[WRITE] = OXE_NOSPC;
+	w->places[index].told_space = REPLICA_FILE_SYSTEM_FULL;
+}
+
+static void write_is_refused_and_no_replica_leaves(struct world *w)
+{
+	const uint8_t data[BLOCK] = {2};
+	const uint32_t before = view_count(&w->view, VIEW_MEMBER);
+	CHECK_ERR(mirror_write(w->m, data, MiB, BLOCK, 0), OXE_NOSPC);
+	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), before);
+}
+
+MIRROR_TEST(3, a_replica_on_a_full_file_system_leaves_and_is_not_rebuilt_until_there_is_space)
+{
+	for (uint32_t i = 0; i < 3; i++) {
+		struct place *p = &w->places[i];
+		file_system_fills_up(w, i);
+		writes(w, 0, CHUNK, 1 + (int)i);
+		CHECK_EQ(w->view.replicas[i].role, VIEW_ABSENT);
+		const uint64_t attempts = copy_status(w, i).joins_failed;
+		fiber_sleep(2 * NS_PER_S); /* its record lags */
+		p->space = (struct mirror_pool_space){
+			.free_bytes = 1, .is_full = true, .file_system_is_full = true};
+		fiber_sleep(60 * NS_PER_S);
+		CHECK(w->view.replicas[i].role == VIEW_ABSENT && copy_status(w, i).joins_failed == attempts);
+		p->space = (struct mirror_pool_space){0};
+		p->answer[WRITE] = 0;
+		p->told_space = REPLICA_HAS_SPACE;
+		waits_for(w, all_are_members);
+		CHECK(copy_reads_as(w, i, 0, 1 + (int)i));
+	}
+}
+
+MIRROR_TEST(2, a_full_file_system_does_not_leave_a_volume_with_one_replica)
+{
+	file_system_fills_up(w, 1);
+	write_is_refused_and_no_replica_leaves(w);
+}
+
+MIRROR_TEST(3, a_full_file_system_does_not_take_a_volume_below_its_minimum)
+{
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 3});
+	file_system_fills_up(w, 1);
+	write_is_refused_and_no_replica_leaves(w);
+}
+
+MIRROR_TEST(3, a_replica_on_a_full_file_system_stays_if_another_is_about_to_refuse_too)
+{
+	file_system_fills_up(w, 1);
+	w->places[2].told_space = REPLICA_POOL_FULL;
+	write_is_refused_and_no_replica_leaves(w);
+}
+
+MIRROR_TEST(3, a_pool_that_is_itself_full_refuses_the_write_although_two_others_have_space)
+{
+	pool_fills_up(w, 1, 0);
+	write_is_refused_and_no_replica_leaves(w);
 }
 
 MIRROR_TEST(1, writes_that_would_not_fit_anyway_fail_and_stop_no_rebuild)

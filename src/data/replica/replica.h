@@ -133,6 +133,13 @@ struct replica_state {
 	bool is_refused;
 };
 
+/* Can a replica's pool take new data? The numbers cross the wire. */
+enum replica_space {
+	REPLICA_HAS_SPACE,
+	REPLICA_POOL_FULL,
+	REPLICA_FILE_SYSTEM_FULL /* the pool has free space, but the file system under its file has none */
+};
+
 struct replica; /* a copy, and how to reach it */
 
 struct replica_ops {
@@ -234,6 +241,9 @@ struct replica_ops {
 	int (*lose_with_checksums)(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
 				   uint64_t len_bytes, bool is_fill);
 
+	/* Answered from memory. Optional, like repair. */
+	int (*space)(struct replica *r, enum replica_space *out);
+
 	/* What the layer takes in this copy's pool. Takes time in proportion to what is allocated (pool.h). OXE_UNSUPPORTED as above. */
 	int (*layer_usage)(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out);
 
@@ -316,6 +326,11 @@ static inline int replica_layer_hashes(struct replica *r, const struct uuid *lay
 {
 	return r->ops->layer_hashes ? r->ops->layer_hashes(r, layer_id, seed, offset_bytes, len_bytes, hashes)
 				    : OXE_UNSUPPORTED;
+}
+
+static inline int replica_space(struct replica *r, enum replica_space *out)
+{
+	return r->ops->space ? r->ops->space(r, out) : OXE_UNSUPPORTED;
 }
 
 static inline int replica_raw_read(struct replica *r, const struct uuid *layer_id, void *data,

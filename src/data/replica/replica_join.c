@@ -80,8 +80,8 @@ bool copy_would_crowd(const struct copy *c, struct vol *vol, uint64_t offset_byt
 	struct vol_extent extents[2];
 	size_t count = 0;
 	pool_stats(c->pool, &stats);
-	if (stats.volume_count < 2 ||
-	    !pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes))
+	if (stats.volume_count < 2 || !pool_space_is_full(stats.total_bytes - stats.unbacked_bytes,
+							  stats.free_bytes, stats.reserve_bytes))
 		return false;
 	int err = vol_extents(vol, NULL, offset_bytes, len_bytes, extents, ARRAY_COUNT(extents), &count);
 	return !err && (count > 1 || (extents[0].flags & VOL_EXTENT_HOLE));

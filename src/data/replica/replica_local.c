@@ -432,6 +432,21 @@ static int local_unchanged_skip(struct replica *r, const struct uuid *layer_id, 
 	return err ? err : layer_leave(l, vol, vol_unchanged_skip(vol, since_id, next_bytes));
 }
 
+static int local_space(struct replica *r, enum replica_space *out)
+{
+	struct local *l = local_of(r);
+	struct pool_stats s;
+	int err = call_enter(l);
+	if (err)
+		return err;
+	pool_stats(l->copy->pool, &s);
+	*out = pool_space_is_full(s.total_bytes, s.free_bytes + s.unbacked_bytes, s.reserve_bytes)
+		       ? REPLICA_POOL_FULL
+	       : s.disk_is_full ? REPLICA_FILE_SYSTEM_FULL
+				: REPLICA_HAS_SPACE;
+	return call_leave(l, 0, false);
+}
+
 static int local_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	struct local *l = local_of(r);
@@ -571,6 +586,7 @@ const struct replica_ops replica_local_ops = {
 	.replace = local_replace,
 	.stored_checksums = local_stored_checksums,
 	.lose_with_checksums = local_lose_with_checksums,
+	.space = local_space,
 	.layer_usage = local_layer_usage,
 	.join_begin = local_join_begin,
 	.fill = local_fill,

@@ -574,6 +574,17 @@ static int remote_unverified(struct replica *r, const struct uuid *layer_id, uin
 	return checksums_ask(r, REPLICA_WIRE_UNVERIFIED, layer_id, offset_bytes, len_bytes, sums);
 }
 
+static int remote_space(struct replica *r, enum replica_space *out)
+{
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_SPACE, NULL, 0);
+	struct nvme_host_io io = io_of(&w, NULL, 0);
+	int err = do_io(remote_of(r), &io, false);
+	if (!err)
+		*out = io.value <= REPLICA_FILE_SYSTEM_FULL ? (enum replica_space)io.value
+							    : REPLICA_POOL_FULL;
+	return err;
+}
+
 static int remote_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	struct remote *m = remote_of(r);
@@ -980,6 +991,7 @@ static const struct replica_ops remote_ops = {
 	.replace = remote_replace,
 	.stored_checksums = remote_stored_checksums,
 	.lose_with_checksums = remote_lose_with_checksums,
+	.space = remote_space,
 	.layer_usage = remote_layer_usage,
 	.join_begin = remote_join_begin,
 	.fill = remote_fill,

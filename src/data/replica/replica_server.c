@@ -422,6 +422,14 @@ static int verb_raw_read(struct asked *a)
 	return replica_raw_read(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a));
 }
 
+static int verb_space(struct asked *a)
+{
+	enum replica_space space = REPLICA_HAS_SPACE;
+	int err = replica_space(a->replica, &space);
+	a->result = space;
+	return err;
+}
+
 static int verb_usage(struct asked *a)
 {
 	struct uuid layer_id = id_of(a->wire->id);
@@ -551,6 +559,7 @@ static const struct verb {
 	[REPLICA_WIRE_FILL_SEAL] = {verb_fill_seal, EXACTLY, sizeof(struct replica_wire_name)},
 	[REPLICA_WIRE_FILL_GROW] = {verb_fill_grow, ANY, 0},
 	[REPLICA_WIRE_JOIN_END] = {verb_join_end, ANY, 0},
+	[REPLICA_WIRE_SPACE] = {verb_space, ANY, 0},
 	[REPLICA_WIRE_MADE_GOOD] = {verb_made_good, ANY, 0},
 	[REPLICA_WIRE_KEEP] = {verb_keep, ANY, 0},
 	[REPLICA_WIRE_CLONE] = {verb_clone, EXACTLY, sizeof(struct replica_wire_spec)},

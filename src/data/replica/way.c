@@ -294,6 +294,11 @@ static int way_unchanged_skip(struct replica *r, const struct uuid *layer_id, co
 	return THROUGH_CALL(r, replica_unchanged_skip(behind_, layer_id, since_id, offset_bytes, next_bytes));
 }
 
+static int way_space(struct replica *r, enum replica_space *out)
+{
+	return THROUGH_CALL(r, replica_space(behind_, out));
+}
+
 static int way_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	return THROUGH(r, layer_usage, layer_id, out);
@@ -536,6 +541,7 @@ static const struct replica_ops way_ops = {
 	.layer_checksums = way_layer_checksums,
 	.layer_hashes = way_layer_hashes,
 	.raw_read = way_raw_read,
+	.space = way_space,
 	.layer_usage = way_layer_usage,
 	.join_begin = way_join_begin,
 	.fill = way_fill,

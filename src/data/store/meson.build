@@ -1,4 +1,5 @@
 store_sources = files(
+  'backing.c',
   'cache.c', 'cache_quota.c', 'catalog.c', 'check.c', 'checkpoint.c', 'checksum_accept.c',
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',

@@ -1,5 +1,6 @@
 /* pool.c: format, identify, open, close, grow, and what the pool says about itself. See pool.h; the parts are in store.h. */
 #include "base/log.h"
+#include "data/store/backing.h"
 #include "data/store/checksum.h"
 #include "data/store/cluster_op.h"
 #include "data/store/discard.h"
@@ -522,4 +523,10 @@ void pool_stats(const struct pool *pool, struct pool_stats *out)
 		.check_pages_read = pool->check_pages_read,
 		.check_pages_total = pool->check_pages_total,
 	};
+	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, out->reserve_bytes);
+	const uint64_t room_bytes = backing_room_bytes(pool);
+	out->unbacked_bytes = usable_bytes - u64_min(usable_bytes, room_bytes);
+	out->free_bytes -= out->unbacked_bytes;
+	/* Only where the file system cannot be asked does a refusal have to count for a minute. */
+	out->disk_is_full = backing_is_full(pool, out) || (out->disk_is_full && room_bytes == UINT64_MAX);
 }

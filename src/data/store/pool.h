@@ -100,8 +100,10 @@ uint64_t pool_generation(const struct pool *pool);
 struct rt *pool_reactor(const struct pool *pool);
 void pool_set_background_rate(struct pool *pool, uint64_t bytes_per_s);
 
-struct pool_stats { /* bytes unless named otherwise; total = data + metadata + journal + free */
+struct pool_stats { /* bytes unless named otherwise; total = data + metadata + journal + free + unbacked */
 	uint64_t total_bytes, data_bytes, metadata_bytes, journal_bytes, free_bytes, reserve_bytes;
+	uint64_t
+		unbacked_bytes; /* unused, but the file system under the pool's file cannot supply them (backing.h) */
 	uint64_t journal_used_bytes, journal_blocks_written, journal_records_written;
 	uint64_t checkpoints, device_flushes, discarded_bytes, cache_used_bytes, cache_misses;
 	uint64_t readahead_bytes; /* read by clients from what had been read ahead for them */
@@ -113,7 +115,7 @@ struct pool_stats { /* bytes unless named otherwise; total = data + metadata + j
 	bool catalog_damaged, failed;
 	uint64_t disk_stalled_ns; /* see rt_disk_stalled_ns() */
 	bool disk_is_failing;	  /* see rt_disk_is_failing() */
-	bool disk_is_full; /* the file system under the pool's file refused a write within the last minute, and took none since */
+	bool disk_is_full; /* the file system under the pool's file is down to its margin, or refuses writes */
 	uint64_t check_pages_read,
 		check_pages_total; /* how far a pool_check under way is; 0: there is none */
 };

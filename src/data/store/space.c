@@ -10,13 +10,14 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "base/u32map.h"
+#include "data/store/backing.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
 
 #define WINDOW_MAX     64u
-#define AHEAD_CLUSTERS 1024u /* 64 MiB of a sparse pool file are asked for in one go */
+#define AHEAD_CLUSTERS (BACKING_AHEAD_BYTES / POOL_CLUSTER_BYTES)
 #define QUARANTINE_MAX 4096u /* beyond this a flush is asked for in the background */
 
 struct freed {
@@ -636,6 +637,12 @@ int space_window_fill(struct space *s, struct space_window *w)
 			return err;
 		w->want = (uint32_t)u64_min(w->want ? w->want * 2 : 1, WINDOW_MAX);
 		uint32_t want = (uint32_t)u64_min(w->want, u64_div_up(usable(s, s->reserve_clusters), 8));
+		const uint64_t backed = backing_room_bytes(s->pool) / POOL_CLUSTER_BYTES;
+		if (!backed) {
+			s->pool->margin_refused_ns = rt_now_ns(s->pool->rt);
+			return OXE_NOSPC;
+		}
+		want = (uint32_t)u64_min(want, (backed + 7) / 8);
 		err = find_clusters(s, want, &page, &start, &length);
 		if (err)
 			return err;
@@ -643,7 +650,8 @@ int space_window_fill(struct space *s, struct space_window *w)
 			page_unpin(page);
 			continue;
 		}
-		expect_ahead(s, start);
+		if (backed >= 4 * AHEAD_CLUSTERS)
+			expect_ahead(s, start);
 		w->next = (uint32_t)start;
 		w->end = w->next + length;
 		w->bitmap = page; /* keeps the pin */

@@ -52,6 +52,8 @@ struct pool {
 	bool has_lost_writes; /* see pool_checksum_stats */
 	uint64_t
 		disk_full_ns; /* when the file system below last refused a write for lack of space; 0: it has space */
+	uint64_t
+		margin_refused_ns; /* when a write was last refused to leave that file system its margin; 0: never */
 	bool is_cramped; /* there is no space under the pool's file for more metadata (checkpoint.c) */
 	bool recovering; /* nothing has been written yet: pages that cannot be read are given up (metapage.c) */
 	bool replaying; /* recovery folds the journal: what a record is about may be lost (record.c) */

@@ -175,6 +175,10 @@ static void disk_act(struct run *r)
 	case NO_SPACE_BELOW:
 		sim_disk_faults(disk)->space_bytes =
 			sim_disk_faults(disk)->space_bytes ? 0 : (6 + chance(r, 12)) * MiB;
+		/* Half of the time the pool stops at its margin, before its journal can be refused. */
+		sim_disk_faults(disk)->file_system_is_low = sim_disk_faults(disk)->space_bytes / MiB % 2;
+		if (sim_disk_faults(disk)->file_system_is_low)
+			sim_disk_faults(disk)->space_bytes = UINT64_MAX;
 		LOG_INFO("world.space", "what is written below a pool has room for", F_STR("node", n->name),
 			 F_U64("bytes", sim_disk_faults(disk)->space_bytes));
 		break;
@@ -400,6 +404,7 @@ void heal_all(struct run *r)
 		f->stall_one_in = 0;
 		f->read_error_one_in = f->write_error_one_in = f->flush_error_one_in = 0;
 		f->space_bytes = 0;
+		f->file_system_is_low = false;
 		r->cluster.nodes[i].refuses_one_in = 0;
 	}
 }

@@ -38,6 +38,7 @@ enum call_kind {
 	CALL_LAYER_HASHES,
 	CALL_RAW_READ,
 	CALL_LAYER_USAGE,
+	CALL_SPACE,
 	CALL_JOIN_BEGIN,
 	CALL_FILL,
 	CALL_LOSE,
@@ -200,6 +201,8 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_LAYER_HASHES:
 	case CALL_RAW_READ:
 		return call_layer(r, c);
+	case CALL_SPACE:
+		return replica_space(r, (enum replica_space *)c->data);
 	case CALL_LAYER_USAGE:
 		return r->ops->layer_usage(r, &c->id, (struct snapshot_usage *)c->data);
 	case CALL_JOIN_BEGIN:
@@ -689,6 +692,19 @@ static int link_clone(struct replica *r, const struct volume_spec *spec, const s
 	return call_finish(c);
 }
 
+static int link_space(struct replica *r, enum replica_space *out)
+{
+	if (is_old(r))
+		return OXE_UNSUPPORTED;
+	struct call *c = call_new(r, CALL_SPACE);
+	room(c, NULL, sizeof(*out));
+	int err = call_do(c);
+	if (!err)
+		memcpy(out, c->data, sizeof(*out));
+	call_release(c);
+	return err;
+}
+
 static int link_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
 {
 	if (is_old(r))
@@ -828,6 +844,7 @@ static const struct replica_ops link_ops = {
 	.layer_checksums = link_layer_checksums,
 	.layer_hashes = link_layer_hashes,
 	.raw_read = link_raw_read,
+	.space = link_space,
 	.layer_usage = link_layer_usage,
 	.join_begin = link_join_begin,
 	.fill = link_fill,

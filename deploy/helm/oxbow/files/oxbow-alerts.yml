@@ -131,7 +131,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The file system that holds pool {{ $labels.pool }} on {{ $labels.instance }} is full"
-          action: "Writes that need new space fail with ENOSPC, although the pool shows free space. Free space in that file system."
+          action: "Volumes lose their replica there, or get ENOSPC unless two others have space. Free space in that file system."
           runbook: "troubleshooting.md#oxbowpoolfilesystemfull"
 
       - alert: OxbowDiskStalled

@@ -129,7 +129,8 @@ spec:
           {{- include "oxbow.image" . | nindent 10 }}
           command: [oxbow-pod, driver]
           {{- $sharePort := .Values.network.sharePort | default 4421 | int }}
-          args: [--endpoint=unix:///csi/csi.sock, --topology, --keep-attachments{{ if ne $sharePort 4421 }}, --share-listen={{ $sharePort }}{{ end }}]
+          {{- $trim := hasKey .Values "trimEvery" | ternary (include "oxbow.onOff" .Values.trimEvery) "24h" }}
+          args: [--endpoint=unix:///csi/csi.sock, --topology, --keep-attachments{{ if ne $sharePort 4421 }}, --share-listen={{ $sharePort }}{{ end }}{{ if ne $trim "24h" }}, --trim-every={{ $trim }}{{ end }}]
           env:
             {{- include "oxbow.identity" . | nindent 12 }}
             - {name: OXBOW_REQUIRE_NVME, value: {{ quote .Values.preflight.requireNvme }}}

@@ -121,6 +121,7 @@ static bool record_join(void *ctx, const struct node_pool_record *p)
 						       .is_open = survey_pool_is_open(l->s, &p->id),
 						       .has_many_errors = fact_pool_is_failing(fact),
 						       .lost_volumes = p->is_damaged,
+						       .file_system_is_full = fact->is_file_system_full,
 						       .is_full = fact->is_full}};
 		memcpy(report.name, p->name, sizeof(report.name));
 		pool = verdict_add(&l->pools, report);

@@ -6,6 +6,7 @@
 #include "control/peer/reach.h"
 #include "control/record/planned_stop.h"
 #include "control/record/pool_ref.h"
+#include "control/api/routes_mounts.h"
 #include "control/scrub/scrub_record.h"
 #include "control/volume/master_keys.h"
 
@@ -16,6 +17,7 @@
 
 /* The facts, and the strings that they point to. Good until the next suspension. */
 struct subject {
+	char broken_mount_node[NODE_NAME_SIZE];
 	struct uuid id, primary_id, pool_ids[HEALTH_REPLICAS_MAX];
 	uint32_t
 		seen_full; /* a bit for each in-sync replica whose pool its node or the primary finds full now */
@@ -79,6 +81,7 @@ static struct replica_health_facts *replica_add(const struct survey *s, struct s
 					   .pool_is_open = survey_pool_is_open(s, pool_id),
 					   .disk_is_failing = reported.disk_is_failing,
 					   .pool_file_is_deleted = reported.file_is_deleted,
+					   .file_system_is_full = pool && pool->is_file_system_full,
 					   .pool_is_full = reported.is_full || (pool && pool->is_full)};
 	v->seen_full |= (uint32_t)(reported.is_full && role == ROLE_IN_SET) << i;
 	const struct fact_node *record = facts && node ? facts_node(facts, node) : NULL;
@@ -314,6 +317,8 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	v->facts.has_nothing_to_accept =
 		scrub.last.absent_bytes && scrub.last.absent_bytes == scrub.last.unreadable_bytes;
 	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
+	const struct uuid *mounter = broken_mount_node(s->api->node, &v->id);
+	v->facts.broken_mount_node = mounter ? node_call(s->api->node, mounter, v->broken_mount_node) : NULL;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
 	v->facts.is_cut_off = reach_is_cut_off(s->api->node, &v->primary_id);

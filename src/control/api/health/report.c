@@ -306,18 +306,19 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 				.disk_stalled_ms = s->disk_stalled_ns / NS_PER_MS,
 				.has_condition = info->has_condition || info->file_deleted.reason};
 	memcpy(r.name, info->name, sizeof(r.name));
-	r.facts = (struct pool_health_facts){
-		.contact = CONTACT_RESPONDS,
-		.is_open = info->state == NODE_POOL_OPEN,
-		.disk_is_stalled = r.disk_stalled_ms >= HEALTH_DISK_STALL_MS,
-		.disk_is_failing = s->disk_is_failing,
-		.has_many_errors =
-			info->has_stats && pool_uncleared_errors(n, &info->id) >= FACT_FAILING_ERRORS,
-		.lost_volumes = s->catalog_damaged,
-		.lost_pages = s->metadata_pages_lost > 0,
-		.file_system_is_full = s->disk_is_full,
-		.file_is_deleted = info->file_deleted.reason != NULL,
-		.is_full = pool_space_is_full(s->total_bytes, s->free_bytes, s->reserve_bytes)};
+	r.facts = (struct pool_health_facts){.contact = CONTACT_RESPONDS,
+					     .is_open = info->state == NODE_POOL_OPEN,
+					     .disk_is_stalled = r.disk_stalled_ms >= HEALTH_DISK_STALL_MS,
+					     .disk_is_failing = s->disk_is_failing,
+					     .has_many_errors =
+						     info->has_stats && pool_uncleared_errors(n, &info->id) >=
+										FACT_FAILING_ERRORS,
+					     .lost_volumes = s->catalog_damaged,
+					     .lost_pages = s->metadata_pages_lost > 0,
+					     .file_system_is_full = s->disk_is_full,
+					     .file_is_deleted = info->file_deleted.reason != NULL,
+					     .is_full = pool_space_is_full(s->total_bytes - s->unbacked_bytes,
+									   s->free_bytes, s->reserve_bytes)};
 	return r;
 }
 
@@ -341,9 +342,9 @@ struct pool_report pool_report_decode(struct js *pool, const struct uuid *from)
 		.file_system_is_full = js_true(js_get(space, "is_file_system_full")),
 		.file_is_deleted =
 			document_is(js_at(js_get(pool, "conditions"), 0), "reason", POOL_FILE_DELETED),
-		.is_full = pool_space_is_full(document_u64(space, "total_bytes"),
-					      document_u64(space, "free_bytes"),
-					      document_u64(space, "reserve_bytes"))};
+		.is_full = pool_space_is_full(
+			document_u64(space, "total_bytes") - document_u64(space, "unbacked_bytes"),
+			document_u64(space, "free_bytes"), document_u64(space, "reserve_bytes"))};
 	return r;
 }
 

@@ -311,10 +311,10 @@ struct pool_trouble survey_pool_trouble(const struct survey *s, const struct uui
 	const struct fact_pool *record = node_facts(n) ? facts_pool(node_facts(n), pool_id) : NULL;
 	struct pool_stats stats;
 	if (node_pool_stats(n, pool_id, s->begun_ns, &stats)) {
-		return (struct pool_trouble){
-			stats.disk_is_failing,
-			pool_space_is_full(stats.total_bytes, stats.free_bytes, stats.reserve_bytes),
-			pool_by_id(n, pool_id)->file_deleted.reason != NULL};
+		return (struct pool_trouble){stats.disk_is_failing,
+					     pool_space_is_full(stats.total_bytes - stats.unbacked_bytes,
+								stats.free_bytes, stats.reserve_bytes),
+					     pool_by_id(n, pool_id)->file_deleted.reason != NULL};
 	}
 	const struct pool_report *report = record ? pool_report(s, record) : NULL;
 	/* A question about some volumes goes only to their primaries, so the record stands in for other nodes. */

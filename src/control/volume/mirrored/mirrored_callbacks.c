@@ -11,7 +11,6 @@
 
 #include <stdatomic.h>
 
-#define LOW_PARTS   8 /* a pool is low when less than this part of it is free */
 #define CATCH_UP_NS (100 * NS_PER_MS)
 
 /* ---- published ---- */
@@ -44,8 +43,9 @@ void mirrored_pools_publish(struct node *n)
 		out->id = p->id;
 		out->knows_space = p->size_bytes != 0;
 		/* The record may understate the free space, and must not veto a rebuild that would fit. */
-		out->space.free_bytes = p->free_bytes + p->size_bytes / FACT_FREE_PARTS;
-		out->space.is_low = p->free_bytes < p->size_bytes / LOW_PARTS;
+		out->space.free_bytes = p->free_bytes + fact_pool_capacity_bytes(p) / FACT_FREE_PARTS;
+		out->space.is_low = fact_pool_is_low(p);
+		out->space.file_system_is_full = p->is_file_system_full;
 		out->space.is_full = p->is_full;
 		out->recovering = load ? (uint8_t)u64_min(load->recovering, 2) : 0;
 		out->is_shut_down = node && node->is_restarting && !n->options.replaces_soon;

@@ -885,7 +885,7 @@ void mirrored_review(struct node *n)
 		if (!pool_is_open(p))
 			continue;
 		pool_stats(p->pool, &stats);
-		hash = hash_u64(hash) + stats.free_bytes;
+		hash = hash_u64(hash) + stats.free_bytes + stats.unbacked_bytes;
 	}
 	if (hash != n->mirrors->review_hash)
 		keepers_poke(n);
