@@ -128,6 +128,10 @@ static int volume_prepare(struct node *n, struct part_volume *v, struct node_why
 	}
 	if (err != OXE_NOENT)
 		return err;
+	err = mirrored_resync_check(n, &v->volume_id, 1, "take a snapshot of",
+				    why); /* its writes would be held meanwhile */
+	if (err)
+		return err;
 	err = engine_hold_new(node_engines(n), &v->volume_id, rt_now_ns(node_rt(n)) + SERVE_WAIT_NS,
 			      &v->hold);
 	if (!err)

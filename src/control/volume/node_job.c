@@ -215,7 +215,7 @@ static const char *fill_end(const struct node_volume *v, const struct uuid *pool
 	return "cancelled";
 }
 
-/* The next primary goes on with it. */
+/* The next primary has the same job. */
 static const char *resync_end(const struct node_volume *v)
 {
 	return v->mirror.is_here && v->mirror.serves && !v->mirror.unsettled_count ? "done" : "running";

@@ -586,7 +586,9 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 	out->resync = mirror_resync_status(m);
 	for (uint32_t set = mirror_copies_members(m) & mirror_copies_open(m); set; set &= set - 1) {
 		const struct copy *c = m->copies[__builtin_ctz(set)];
-		if (mirror_copy_is_incomplete(c) && c->state.exists && !c->owed)
+		if (mirror_copy_is_incomplete(c) && c->state.exists && !c->owed &&
+		    copies_size(mirror_copies_members(m) & mirror_copies_open(m)) >=
+			    m->options.policy.min_in_sync)
 			out->power_wait_ns = mirror_power_wait_until_ns(m) - rt_now_ns(m->rt);
 	}
 	out->needs_store_to_wake = m->is_dormant && removal_needs_store(m);

@@ -227,6 +227,7 @@ static void look_for_lacks(struct copy *c)
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("epoch", m->view.epoch), F_U64("regions", regions_count(&c->state.may_lack)));
 	m->lacks_seen++;
+	m->resync.began_ns = m->resync.done_regions = 0;
 	mirror_progress_changed(
 		m); /* V11: the others are flushed, and say that they had everything after this one */
 	mirror_settle_lacking(m, c);
@@ -343,7 +344,8 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		if (!m->first_open_ns)
 			m->first_open_ns = rt_now_exact_ns(m->rt); /* not before the open was answered (V5) */
 	}
-	look_for_lacks(c);
+	if (has_lost_more || !m->has_served) /* a mere reconnect does not send the resync back to its start */
+		look_for_lacks(c);
 	lacks_share(m);
 	mirror_doubts_note(c);
 	LOG_INFO("copy.open", "replica connected", F_UUID("volume", &m->options.volume_id),

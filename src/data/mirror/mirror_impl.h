@@ -341,6 +341,7 @@ struct mirror {
 	} resync;
 	struct view_cache cache; /* what the in-sync replicas are to store; not known: each keeps its own */
 	struct extent_list owed;
+	bool awaits_machines; /* not all in-sync replicas have answered since the start, or since one lost power */
 
 	struct {
 		bool wanted;

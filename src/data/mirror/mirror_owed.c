@@ -64,6 +64,7 @@ void mirror_owed_note(struct copy *c)
 {
 	struct mirror *m = c->m;
 	const struct extent_list *recent = &m->recent.list;
+	m->awaits_machines = true;
 	if (m->has_served && m->cached_writes_flushed == m->cached_writes)
 		return;
 	if (!m->has_served || m->recent.gaps || m->owed.count + recent->count > OWED_EXTENTS_MAX)
@@ -78,6 +79,7 @@ void mirror_owed_note(struct copy *c)
 
 void mirror_owed_review(struct mirror *m)
 {
+	m->awaits_machines &= (mirror_copies_members(m) & ~mirror_copies_open(m)) != 0;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		bool has_no_client = uuid_is_nil(&c->cache.pool_id);
@@ -105,10 +107,10 @@ uint64_t mirror_power_wait_until_ns(const struct mirror *m)
 {
 	const uint32_t members = mirror_copies_members(m);
 	const bool has_majority = copies_are_majority(members & mirror_copies_open(m), members);
-	return m->has_served
-		       ? 0
-		       : m->answered_since_ns + (has_majority ? MAJORITY_GRACES : MIRROR_DORMANT_GRACES) *
-							m->options.grace_ns;
+	if (!m->awaits_machines || !(members & ~mirror_copies_open(m)))
+		return 0;
+	return m->answered_since_ns +
+	       (has_majority ? MAJORITY_GRACES : MIRROR_DORMANT_GRACES) * m->options.grace_ns;
 }
 
 bool mirror_copy_is_incomplete(const struct copy *c)

@@ -87,6 +87,7 @@ void mirror_gate_open(struct mirror *m)
 	if (m->hold_since_ns)
 		m->hold_ns_max = u64_max(m->hold_ns_max, rt_now_exact_ns(m->rt) - m->hold_since_ns);
 	m->serves = m->has_served = true;
+	m->awaits_machines &= (mirror_copies_members(m) & ~mirror_copies_open(m)) != 0;
 	waitq_wake_all(&m->gate);
 	mirror_kick(m);
 }

@@ -1,7 +1,7 @@
 /*
  * mirror_resync.c: goes through the regions in which the replicas may differ, in the background (V6). mirror_settle.c makes each window equal.
  *
- * What a flush waits for comes first, then the regions that requests wait for. Only one window is locked at a time.
+ * What a flush waits for comes first, then the regions that requests wait for. Only one window is locked while data is read.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_repair.h"

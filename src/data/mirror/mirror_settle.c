@@ -263,7 +263,8 @@ static struct copy *source_choose(struct mirror *m, uint32_t region, uint32_t ex
 	uint32_t named = m->settle_from ? m->settle_from[region] : 0, all = members_that_have(m, region),
 		 have = all & ~except;
 	uint32_t bit = named ? 1u << (named - 1) : 0;
-	if (bit & have)
+	/* After a power cut of all, one that is owed nothing is as good. */
+	if ((bit & have) || (!all && (bit & mirror_members_with_all(m) & ~except)))
 		return (bit & mirror_copies_open(m)) ? m->copies[named - 1] : NULL;
 	if (have)
 		return mirror_copy_to_read(m, ~have);

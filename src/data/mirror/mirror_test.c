@@ -7704,6 +7704,32 @@ MIRROR_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_repl
 	CHECK(w->m->departures == 0 && mirror_resync_status(w->m).total_bytes == 0);
 }
 
+MIRROR_TEST(3, a_resync_keeps_its_place_when_a_replica_reconnects)
+{
+	all_is_written(w, 0);
+	power_goes(w, 0, 0);
+	serves(w);
+	while (regions_count(&w->m->unsettled) > 1)
+		fiber_sleep(NS_PER_MS);
+	mirror_copy_open_again(w->m->copies[2]);
+	while (w->m->copies[2]->session != MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	CHECK_EQ(regions_count(&w->m->unsettled), 1);
+}
+
+MIRROR_TEST(3, a_running_primary_gives_machines_that_lost_power_together_time_to_start)
+{
+	all_is_written(w, VOL_FUA);
+	for (uint32_t i = 0; i < w->copies; i++)
+		loses_power(w, i, 0, 0);
+	for (uint32_t i = 0; i < w->copies; i++) {
+		fiber_sleep(10 * NS_PER_S);
+		w->places[i].away = false;
+	}
+	writes(w, 0, BLOCK, 8);
+	CHECK_EQ(w->m->departures, 0);
+}
+
 MIRROR_TEST(3, a_snapshot_that_waits_for_a_resync_costs_no_replica)
 {
 	all_is_written(w, 0);

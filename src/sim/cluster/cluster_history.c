@@ -16,7 +16,8 @@ struct entry {
 	bool is_orphan; /* that machine has lost its power since */
 	uint64_t
 		seen_over; /* a read that ended then showed that it is over; a loss of power may show otherwise. 0: none */
-	bool is_past; /* while pruning */
+	uint64_t unread_since; /* the moment of that, until a later read finds it */
+	bool is_past;	       /* while pruning */
 };
 
 struct sector {
@@ -272,7 +273,7 @@ void history_flush_end(struct history *h, uint64_t asked)
 		struct sector *s = &h->sectors[h->fresh[i]];
 		for (uint32_t j = 0; j < s->count; j++)
 			s->entries[j].durable |= s->entries[j].acknowledged && s->entries[j].ended < asked &&
-						 !(s->entries[j].is_orphan && h->awaits_resync);
+						 !(s->entries[j].unread_since && h->awaits_resync);
 		sector_prune(s, oldest_reader(h));
 		s->is_listed = s->is_fresh;
 		if (s->is_fresh)
@@ -288,10 +289,15 @@ void history_awaits_resync(struct history *h, bool awaits)
 
 void history_machine_off(struct history *h, uint32_t machine)
 {
+	const uint64_t now = history_now(h);
 	for (uint32_t i = 0; i < h->fresh_count; i++) {
 		struct sector *s = &h->sectors[h->fresh[i]];
-		for (uint32_t j = 0; j < s->count; j++)
-			s->entries[j].is_orphan |= s->entries[j].machine == machine;
+		for (uint32_t j = 0; j < s->count; j++) {
+			struct entry *e = &s->entries[j];
+			if (e->machine == machine && !e->is_orphan)
+				e->unread_since = now;
+			e->is_orphan |= e->machine == machine;
+		}
 	}
 }
 
@@ -349,6 +355,8 @@ static void sector_seen(struct sector *s, uint64_t asked, uint64_t now, uint64_t
 	for (uint32_t i = 0; i < s->count; i++)
 		if (s->entries[i].value != value && s->entries[i].ended < asked && !s->entries[i].seen_over)
 			s->entries[i].seen_over = now;
+		else if (s->entries[i].value == value && s->entries[i].unread_since < asked)
+			s->entries[i].unread_since = 0;
 }
 
 static void sector_explain(const struct sector *s, uint64_t asked, uint64_t number, const char *found,

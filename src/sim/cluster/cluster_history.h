@@ -56,7 +56,7 @@ void history_write_durable(struct history *h, const struct history_write *w);
 void history_flush_end(struct history *h, uint64_t asked);
 /* The clients on this machine are gone, with all that they knew. */
 void history_machine_off(struct history *h, uint32_t machine);
-/* While an in-sync replica that lost power does, a flush does not cover what those clients had written. */
+/* While an in-sync replica that lost power does, a flush does not cover what those clients had written, unless it was read since. */
 void history_awaits_resync(struct history *h, bool awaits);
 /* No replica is left whose machine stayed on. */
 void history_power_loss(struct history *h);

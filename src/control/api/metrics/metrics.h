@@ -101,7 +101,7 @@
 	X(MIRROR_SERVES, "oxbow_mirror_serves", GAUGE, "1 if the replicated volume is serving I/O, 0 if it is unavailable.") \
 	X(MIRROR_EPOCH, "oxbow_mirror_epoch", GAUGE, "Epoch of the in-sync replica set; it increases when the set or the primary changes.") \
 	X(MIRROR_INTENTS, "oxbow_mirror_intents", GAUGE, "Regions marked in the write-intent bitmap.") \
-	X(MIRROR_UNSETTLED, "oxbow_mirror_unsettled_regions", GAUGE, "Regions that must be resynced before they are read.") \
+	X(MIRROR_UNSETTLED, "oxbow_mirror_unsettled_regions", GAUGE, "Regions that are still to be resynced.") \
 	X(MIRROR_HELD, "oxbow_mirror_held_requests", GAUGE, "Requests waiting because the volume is unavailable.") \
 	X(MIRROR_HOLDS, "oxbow_mirror_holds_total", COUNTER, "Times that I/O was paused.") \
 	X(SCRUB_FINISHED, "oxbow_scrub_finished_timestamp_seconds", GAUGE, "When the last scrub finished.") \

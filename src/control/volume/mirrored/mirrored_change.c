@@ -142,6 +142,19 @@ int mirrored_incomplete_record(struct mirrored *v, struct node_why *why)
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
+int mirrored_resync_check(struct node *n, const struct uuid *id, uint64_t patience_s, const char *verb,
+			  struct node_why *why)
+{
+	const struct mirrored *v = mirrored_find(n, id);
+	const uint64_t left_s = v && v->mirror ? mirror_resync_status(v->mirror).left_s : 0;
+	if (!v || left_s <= patience_s)
+		return 0;
+	why_set(why, OXE_NOTREADY, "cannot %s \"%s\" until its resync ends, in about %llu min", verb, v->name,
+		(unsigned long long)u64_div_up(left_s, 60));
+	why_hint(why, "'oxbow job list' shows its progress");
+	return OXE_NOTREADY;
+}
+
 int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, struct node_why *why)
 {
 	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
@@ -153,6 +166,8 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 	if (err)
 		return err;
 	err = volume_complete_check(n, &v->id, v->name, "grow", why);
+	if (!err)
+		err = mirrored_resync_check(n, id, MIRRORED_RESYNC_PATIENCE_S, "grow", why);
 	if (!err)
 		err = mirrored_engine_said(why, mirror_grow(v->mirror, size_bytes), v->name, "grow");
 	if (!err)

@@ -147,6 +147,9 @@ int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const
 		return err;
 	*created = !layer_find(v, uuid_format(id, text), &layer);
 	err = *created ? volume_complete_check(n, &v->id, v->name, "take a snapshot of", why) : 0;
+	if (!err)
+		err = mirrored_resync_check(n, volume_id, MIRRORED_RESYNC_PATIENCE_S, "take a snapshot of",
+					    why);
 	if (err)
 		return mirrored_engine_leave(v, err);
 	if (*created)
