@@ -5,6 +5,7 @@ sim_dep = declare_dependency(link_with: sim_lib, dependencies: rt_dep, include_d
 
 test('sim', executable('sim_test', 'sim_test.c', dependencies: [sim_dep, test_dep]), suite: 'unit')
 test('pacer', executable('pacer_test', '../rt/pacer_test.c', dependencies: [sim_dep, test_dep]), suite: 'unit')
+test('sim_image', executable('sim_image_test', 'sim_image_test.c', dependencies: [sim_dep, test_dep]), suite: ['unit', 'solo'])
 test('sim_reactors', executable('sim_reactors_test', 'sim_reactors_test.c', dependencies: [sim_dep, test_dep]), suite: ['unit', 'solo'])
 
 # The pool checker: clients, model, crash states. Linked with the store, or with the store that has bugs planted.

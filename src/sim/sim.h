@@ -101,6 +101,7 @@ enum sim_discard {
 struct sim_disk_faults {
 	uint64_t latency_min_ns, latency_max_ns; /* reads and writes, evenly between */
 	uint64_t flush_ns;
+	uint64_t bytes_per_s;  /* for reads and writes together, which queue for it in order; 0: no limit */
 	uint32_t stall_one_in; /* a request that takes stall_ns */
 	uint64_t stall_ns;
 	uint32_t
@@ -167,6 +168,11 @@ void sim_disk_peek(const struct sim_disk *disk, void *data, uint64_t len_bytes, 
 bool sim_disk_was_written(const struct sim_disk *disk, uint64_t offset_bytes); /* that 4 KiB page, ever */
 void sim_disk_poke(struct sim_disk *disk, const void *data, uint64_t len_bytes, uint64_t offset_bytes);
 
+/* Fills 4 KiB from a seed below 2^63. Every disk stores such a page as its seed, in 16 bytes, wherever the code under test puts it. */
+void sim_block_generate(void *block, uint64_t seed);
+/* False: no seed gives these 4 KiB. */
+bool sim_block_seed(const void *block, uint64_t *seed);
+
 /* ---- crash states ------------------------------------------------------------------------------------------------------ */
 
 /* Called on the loop's stack just before a write, flush or discard takes effect, when every fiber has run as far as it can:
@@ -224,6 +230,8 @@ void sim_net_firewall(struct sim_node *node, bool is_closed);
 void sim_net_reject(struct sim_node *node, bool is_closed);
 /* What this node sends passes even to a node that is degraded, and its connections are not throttled. */
 void sim_net_spare(struct sim_node *from);
+/* What all its processes have sent to other machines. */
+uint64_t sim_net_sent_bytes(const struct sim_node *node);
 /* "10.0.0.1" */
 const char *sim_node_address(const struct sim_node *node);
 

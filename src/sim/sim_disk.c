@@ -27,6 +27,7 @@ struct sim_disk {
 	struct sim_medium medium;
 	struct sim_disk_faults faults;
 	struct sim_disk_counts counts;
+	uint64_t busy_until_ns; /* see bytes_per_s */
 	struct scratch scratch;
 	bool is_scratch_missing;
 	struct disk_handle *handle; /* NULL: not open */
@@ -423,6 +424,17 @@ static uint64_t request_delay_ns(struct sim_disk *disk, enum rt_io_op op)
 	return op == RT_IO_FLUSH ? ns + f->flush_ns : ns;
 }
 
+/* Until the disk has moved the bytes of earlier requests, and then those of this one. */
+static uint64_t request_queue_ns(struct sim_disk *disk, const struct rt_io *io)
+{
+	const uint64_t now_ns = disk->node->sim->now_ns, bytes = io->op == RT_IO_DISCARD ? 0 : io->len_bytes;
+	if (!disk->faults.bytes_per_s)
+		return 0;
+	disk->busy_until_ns =
+		u64_max(disk->busy_until_ns, now_ns) + bytes * NS_PER_S / disk->faults.bytes_per_s;
+	return disk->busy_until_ns - now_ns;
+}
+
 /* ---- submission ---------------------------------------------------------------------------------------------------------------- */
 
 static void prepare_write(struct sim_disk *disk, struct request *r)
@@ -528,7 +540,8 @@ void disk_op_submit(struct rt_io *io)
 {
 	struct request *r = request_begin(io);
 	list_add_tail(&r->disk->requests, &r->link);
-	sim_after(r->disk->node->sim, request_delay_ns(r->disk, io->op), request_done, r);
+	sim_after(r->disk->node->sim, request_queue_ns(r->disk, io) + request_delay_ns(r->disk, io->op),
+		  request_done, r);
 }
 
 /* ---- completion ---------------------------------------------------------------------------------------------------------------- */
@@ -540,8 +553,8 @@ static void read_mix_piece(struct sim *sim, const struct sim_write *w, size_t i,
 		uint64_t at = (w->first_page + i) * SIM_PAGE_BYTES + s * SIM_SECTOR_BYTES;
 		bool wanted = at >= io->offset_bytes && at < io->offset_bytes + io->len_bytes;
 		if (wanted && (w->pieces[i].sectors & (1u << s)) && prng_one_in(&sim->rng, 2))
-			memcpy((uint8_t *)io->data + (at - io->offset_bytes),
-			       w->pieces[i].page->data + s * SIM_SECTOR_BYTES, SIM_SECTOR_BYTES);
+			sim_page_read(w->pieces[i].page, (uint8_t *)io->data + (at - io->offset_bytes),
+				      SIM_SECTOR_BYTES, s * SIM_SECTOR_BYTES);
 	}
 }
 

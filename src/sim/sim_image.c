@@ -41,16 +41,68 @@ struct sim_page *sim_page_new(void)
 	return page;
 }
 
+/* A generated block repeats its seed and a hash of that, so each sector differs from those of all other seeds. */
+struct pattern {
+	uint64_t seed, check;
+};
+
+static struct pattern pattern_of(uint64_t seed)
+{
+	return (struct pattern){seed, hash_u64(~seed)};
+}
+
+void sim_block_generate(void *block, uint64_t seed)
+{
+	const struct pattern pattern = pattern_of(seed);
+	assert(seed <= INT64_MAX);
+	for (size_t at = 0; at < SIM_PAGE_BYTES; at += sizeof(pattern))
+		memcpy((uint8_t *)block + at, &pattern, sizeof(pattern));
+}
+
+bool sim_block_seed(const void *block, uint64_t *seed)
+{
+	struct pattern first;
+	memcpy(&first, block, sizeof(first));
+	*seed = first.seed;
+	return first.seed <= INT64_MAX && first.check == pattern_of(first.seed).check &&
+	       memcmp(block, (const uint8_t *)block + sizeof(first), SIM_PAGE_BYTES - sizeof(first)) == 0;
+}
+
+struct sim_page *sim_page_of_seed(uint64_t seed)
+{
+	return (struct sim_page *)(uintptr_t)(seed << 1 | 1);
+}
+
+static bool page_is_seed(const struct sim_page *page)
+{
+	return (uintptr_t)page & 1;
+}
+
+void sim_page_read(const struct sim_page *page, void *data, uint64_t len_bytes, uint64_t offset_bytes)
+{
+	uint8_t block[SIM_PAGE_BYTES];
+	assert(offset_bytes + len_bytes <= SIM_PAGE_BYTES);
+	if (!page_is_seed(page)) {
+		memcpy(data, page->data + offset_bytes, len_bytes);
+	} else if (len_bytes == SIM_PAGE_BYTES) {
+		sim_block_generate(data, (uintptr_t)page >> 1);
+	} else {
+		sim_block_generate(block, (uintptr_t)page >> 1);
+		memcpy(data, block + offset_bytes, len_bytes);
+	}
+}
+
 struct sim_page *sim_page_ref(struct sim_page *page)
 {
-	page->refs++;
+	if (!page_is_seed(page))
+		page->refs++;
 	return page;
 }
 
 void sim_page_unref(struct sim_page *page)
 {
 	union idle_page *idle = (union idle_page *)page;
-	if (!page || --page->refs > 0)
+	if (!page || page_is_seed(page) || --page->refs > 0)
 		return;
 	idle->next = idle_pages;
 	idle_pages = idle;
@@ -76,7 +128,7 @@ static struct image_node *node_copy(const struct image_node *from, int level)
 	node->refs = 1;
 	for (size_t i = 0; i < NODE_WIDTH; i++) {
 		if (level == LEAF && node->page[i])
-			node->page[i]->refs++;
+			sim_page_ref(node->page[i]);
 		else if (level == INNER && node->node[i])
 			node->node[i]->refs++;
 	}
@@ -173,11 +225,11 @@ static struct sim_page **page_slot(struct sim_image *image, uint64_t index)
 static struct sim_page *page_own(struct sim_image *image, uint64_t index)
 {
 	struct sim_page **slot = page_slot(image, index), *old = *slot;
-	if (old && old->refs == 1)
+	if (old && !page_is_seed(old) && old->refs == 1)
 		return old;
 	*slot = sim_page_new();
 	if (old)
-		memcpy((*slot)->data, old->data, SIM_PAGE_BYTES);
+		sim_page_read(old, (*slot)->data, SIM_PAGE_BYTES, 0);
 	else
 		page_fill(image, index, (*slot)->data);
 	image->page_count += old ? 0 : 1;
@@ -205,7 +257,7 @@ void sim_image_read(const struct sim_image *image, void *data, uint64_t len_byte
 		uint64_t step = u64_min(len_bytes, SIM_PAGE_BYTES - at);
 		const struct sim_page *page = page_find(image, index);
 		if (page)
-			memcpy(out, page->data + at, step);
+			sim_page_read(page, out, step, at);
 		else
 			read_unwritten(image, index, out, step, at);
 		out += step;
@@ -218,8 +270,8 @@ static void page_copy_sectors(struct sim_page *to, const struct sim_page *from, 
 {
 	for (unsigned i = 0; i < SIM_PAGE_SECTORS; i++) {
 		if (sectors & (1u << i))
-			memcpy(to->data + i * SIM_SECTOR_BYTES, from->data + i * SIM_SECTOR_BYTES,
-			       SIM_SECTOR_BYTES);
+			sim_page_read(from, to->data + i * SIM_SECTOR_BYTES, SIM_SECTOR_BYTES,
+				      i * SIM_SECTOR_BYTES);
 	}
 }
 

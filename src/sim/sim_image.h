@@ -23,6 +23,9 @@ struct sim_page {
 };
 
 struct sim_page *sim_page_new(void); /* contents undefined, one reference */
+/* What sim_block_generate() makes. It takes no memory: the seed is in the pointer, so only these functions may look at it. */
+struct sim_page *sim_page_of_seed(uint64_t seed);
+void sim_page_read(const struct sim_page *page, void *data, uint64_t len_bytes, uint64_t offset_bytes);
 struct sim_page *sim_page_ref(struct sim_page *page);
 void sim_page_unref(struct sim_page *page);
 

@@ -29,10 +29,13 @@ static struct sim_write *write_alloc(uint64_t offset_bytes, uint64_t len_bytes)
 /* The part of `data` that falls into piece i. */
 static struct sim_page *piece_page(const struct sim_write *w, const uint8_t *data, size_t i)
 {
-	struct sim_page *page = sim_page_new();
 	uint64_t start = (w->first_page + i) * SIM_PAGE_BYTES;
 	uint64_t low = u64_max(w->offset_bytes, start);
 	uint64_t high = u64_min(w->offset_bytes + w->len_bytes, start + SIM_PAGE_BYTES);
+	uint64_t seed;
+	if (high - low == SIM_PAGE_BYTES && sim_block_seed(data + (low - w->offset_bytes), &seed))
+		return sim_page_of_seed(seed);
+	struct sim_page *page = sim_page_new();
 	memcpy(page->data + (low - start), data + (low - w->offset_bytes), high - low);
 	return page;
 }

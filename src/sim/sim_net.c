@@ -138,6 +138,11 @@ void sim_net_spare(struct sim_node *from)
 	from->is_spared = true;
 }
 
+uint64_t sim_net_sent_bytes(const struct sim_node *node)
+{
+	return node->sent_bytes;
+}
+
 static bool is_dropped(const struct sim_node *to, size_t len_bytes)
 {
 	return (to->segment_bytes_max && len_bytes > to->segment_bytes_max) ||
@@ -253,6 +258,8 @@ static void segment_send(struct end *e, enum segment_kind kind, const void *data
 		memcpy(s->data, data, len_bytes);
 	s->when_ns = e->last_when_ns = u64_max(when_ns, e->last_when_ns) + passage_ns;
 	e->outstanding_bytes += len_bytes;
+	if (peer_of(e)->node != e->node)
+		e->node->sent_bytes += len_bytes;
 	list_add_tail(&e->sending, &s->link);
 	pump_arm(e, s->when_ns);
 }
@@ -395,8 +402,13 @@ int net_op_recv(struct rt_conn *c, void *data, size_t len_bytes, size_t *got_byt
 	e->inbox_at += there;
 	*got_bytes = there;
 	peer_of(e)->outstanding_bytes -= there;
-	if (peer_of(e)->open && peer_of(e)->node->runs)
+	if (peer_of(e)->open && peer_of(e)->node->runs) {
+		/* The kernel wakes the sender, which may be on another reactor of this process. */
+		struct rt *rt = rt_current();
+		rt_core_enter(NULL);
 		waitq_wake_all(&peer_of(e)->sender);
+		rt_core_enter(rt);
+	}
 	return 0;
 }
 

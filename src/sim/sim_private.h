@@ -55,6 +55,7 @@ struct sim_node {
 	uint64_t wall_shift_ns;	  /* modulo 2^64 */
 	size_t segment_bytes_max; /* as in sim_net_degrade */
 	uint32_t loss_percent;
+	uint64_t sent_bytes;
 	bool is_spared, is_firewalled, rejects;
 	uint64_t link_bytes_per_s;		    /* as in sim_net_throttle */
 	uint64_t sends_until_ns, receives_until_ns; /* that link is busy */
