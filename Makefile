@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -201,6 +201,10 @@ SIM_FOR ?= 1h
 sim: deps           ## run the simulator on random seeds for SIM_FOR (1h); SIM_MODE=--cluster or --nodes
 	@scripts/build release
 	@build/release/cmd/oxbow-sim $(SIM_MODE) --for $(SIM_FOR)
+
+terabytes: deps     ## simulate failures of a large, full, busy volume, and extrapolate to 2 TiB; TERABYTES: options of tests/terabytes/run
+	@scripts/build release --quiet tests/terabytes_scene cmd/oxbowd
+	@tests/terabytes/run $(TERABYTES)
 
 guest:              ## build the guest kernel for the tests that use kernel clients: ten minutes, once
 	@tests/uml/build

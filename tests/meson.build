@@ -88,6 +88,12 @@ test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', 
 test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c', dependencies: nodes_double_dep),
   suite: 'unit', timeout: 240, env: killed_processes)
 
+# The scene of `make terabytes`. It has a malloc of its own, so no sanitizer can have one.
+if products and get_option('b_sanitize') == 'none'
+  executable('terabytes_scene', 'terabytes/scene.c', 'terabytes/database.c', 'terabytes/meters.c', dependencies: sim_nodes_dep,
+    link_args: ['-Wl,--wrap=sim_page_new', '-Wl,--wrap=disk_op_submit'])
+endif
+
 if fuzzing
   executable('replica_remote_fuzz', '../src/data/replica/replica_remote_fuzz.c',
     dependencies: [nvmf_dep, replica_remote_dep, engine_test_dep], link_args: '-fsanitize=fuzzer')

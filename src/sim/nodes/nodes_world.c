@@ -186,7 +186,7 @@ static void process_main(void *arg)
 
 void machine_start(struct machine *m)
 {
-	sim_node_set_reactors(m->sim_node, 1 + world_chance(WORLD_REACTORS_MAX));
+	sim_node_set_reactors(m->sim_node, w.options.is_plain ? 1 : 1 + world_chance(WORLD_REACTORS_MAX));
 	m->rt = sim_node_start(m->sim_node);
 	m->starts++;
 	m->restart_ns = m->revision_told = 0;
@@ -199,7 +199,9 @@ void machine_start(struct machine *m)
 					     .boot_id = m->boot_id,
 					     .meta_is_shared = true,
 					     .fail_over_ns = w.options.fail_over_ns,
-					     .turns_max = m->starts % 2, /* so that a few volumes queue */
+					     .cache_bytes = w.options.cache_bytes,
+					     /* so that a few volumes queue */
+					     .turns_max = w.options.is_plain ? 0 : m->starts % 2,
 					     .platform = {.ctx = m,
 							  .state_load = state_load,
 							  .state_save = state_save,
