@@ -56,6 +56,14 @@ static void rebalance_add(struct text *t, const struct js *settings)
 	text_printf(t, "automatic rebalancing: %s", js_true(js_get(settings, "rebalance")) ? "on" : "off");
 }
 
+static void background_add(struct text *t, const struct js *settings)
+{
+	if (js_get(settings, "rebuilds_max")) /* an older daemon has neither */
+		text_printf(t, "%sbackground share: %llu%%\nrebuilds at once: %llu", t->len_bytes ? "\n" : "",
+			    (unsigned long long)js_path_u64(settings, "background_share_percent"),
+			    (unsigned long long)js_path_u64(settings, "rebuilds_max"));
+}
+
 int cluster_settings(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/cluster/settings", "", "");
@@ -68,6 +76,7 @@ int cluster_settings(struct cli *cli)
 	checksums_add(&t, a.body);
 	text_add(&t, "\n");
 	rebalance_add(&t, a.body);
+	background_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);
 	return answer_done(&a);
@@ -78,15 +87,26 @@ static bool is_never(const char *text)
 	return strcasecmp(text, "never") == 0 || strcasecmp(text, "off") == 0;
 }
 
+static uint64_t percent_value(const char *text, const char *what)
+{
+	char *number = mem_strdup(text), *sign = strchr(number, '%');
+	if (sign && sign > number && !sign[1])
+		*sign = '\0';
+	const uint64_t percent = number_value(number, what, 100);
+	free(number);
+	return percent;
+}
+
 int cluster_set(struct cli *cli)
 {
 	const char *replicas = cli->values[OPT_DEFAULT_REPLICAS], *every = cli->values[OPT_SCRUB_EVERY],
 		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER],
-		   *rebalance = cli->values[OPT_REBALANCE];
-	if (!replicas && !every && !limit && !after && !rebalance)
+		   *rebalance = cli->values[OPT_REBALANCE], *share = cli->values[OPT_BACKGROUND_SHARE],
+		   *rebuilds = cli->values[OPT_MAX_REBUILDS];
+	if (!replicas && !every && !limit && !after && !rebalance && !share && !rebuilds)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
-		     "give --default-replicas, --scrub-every, --scrub-limit, --add-checksums-after or "
-		     "--rebalance");
+		     "give --default-replicas, --scrub-every, --scrub-limit, --add-checksums-after, "
+		     "--rebalance, --background-share or --max-rebuilds");
 	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
 		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
 	struct js *body = js_object();
@@ -106,6 +126,10 @@ int cluster_set(struct cli *cli)
 	if (after && !is_never(after))
 		js_set_u64(body, "add_checksums_after_s",
 			   duration_value(after, "--add-checksums-after", DURATION_MAX_S, NS_PER_S));
+	if (share)
+		js_set_u64(body, "background_share_percent", percent_value(share, "--background-share"));
+	if (rebuilds)
+		js_set_u64(body, "rebuilds_max", number_value(rebuilds, "--max-rebuilds", UINT32_MAX));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
 	struct text t = {0};
 	if (replicas) {
@@ -124,6 +148,8 @@ int cluster_set(struct cli *cli)
 		text_add(&t, t.len_bytes ? "\n" : "");
 		rebalance_add(&t, a.body);
 	}
+	if (share || rebuilds)
+		background_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);
 	return answer_done(&a);

@@ -261,6 +261,11 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_ADD_CHECKSUMS_AFTER] =
 		{"add-checksums-after", "DURATION",
 		 "when pools of 0.1.0 gain checksums, once every node is upgraded; or never [1d]"},
+	[OPT_BACKGROUND_SHARE] =
+		{"background-share", "PERCENT",
+		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},
+	[OPT_MAX_REBUILDS] = {"max-rebuilds", "N",
+			      "volumes in the cluster that get a new replica at once [8]"},
 	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes"},
 	[OPT_LINKS] = {"links", "DIR", "where device links are created [/dev/oxbow]"},
 };
@@ -410,7 +415,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
-	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE), 0,
+	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points. This command goes on to 2 points, and also works after 'oxbow cluster set --rebalance off'. "

@@ -234,6 +234,7 @@ void fiber_yield(void)
 void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 {
 	*rt = (struct rt){.ops = ops, .control = rt, .reactor_count = 1, .reactors = {rt}};
+	rt->pacer.share_percent = PACER_SHARE_PERCENT;
 	list_init(&rt->run_queue);
 	list_init(&rt->fibers);
 	list_init(&rt->trimmed);

@@ -13,6 +13,8 @@
 #define POLL_NS		      (100 * NS_PER_MS)
 #define HUNG_NS		      (2 * NS_PER_S)
 #define RESUME_STEP_NS	      NS_PER_MS /* after a rest, work resumes one piece at a time */
+#define CROWD		      8u
+#define OUTRANKED_DIVISOR     4u
 #define PIECE_MIN_BYTES	      (4 * KiB) /* a piece that moves no data still takes time */
 
 static struct rt_pacer *pacer_here(void)
@@ -77,26 +79,71 @@ void pacer_rest(uint64_t ns)
 	time_advance(&pacer_here()->clients_until_ns, until_ns + CLIENT_GONE_NS);
 }
 
-void pacer_yield(uint64_t bytes)
+void pacer_share_set(uint32_t percent)
 {
+	assert(percent <= 100);
+	pacer_here()->share_percent = percent;
+}
+
+static bool is_outranked(enum pacer_work work)
+{
+	return rt_now_ns(rt_current()) < pacer_here()->works[work].outranked_until_ns;
+}
+
+/* Until the next cycle; 0 within the work's slice. */
+static uint64_t slice_wait_ns(enum pacer_work work)
+{
+	static const uint8_t divisors[PACER_WORKS] = {
+		[PACER_SCRUB] = 10, [PACER_JOB] = 2,	  [PACER_MERGE] = 1,
+		[PACER_MOVE] = 2,   [PACER_DEGRADED] = 1, [PACER_CRITICAL] = 1};
+	const uint64_t slice_ns = PACER_CYCLE_NS / 100 * pacer_here()->share_percent /
+				  (is_outranked(work) ? OUTRANKED_DIVISOR : divisors[work]);
+	const uint64_t phase_ns = rt_wall_ns(rt_current()) % PACER_CYCLE_NS;
+	return phase_ns < slice_ns ? 0 : PACER_CYCLE_NS - phase_ns;
+}
+
+static uint64_t work_rest_ns(enum pacer_work work, uint64_t now_ns)
+{
+	const struct rt_pacer *p = pacer_here();
+	const uint64_t until_ns = u64_max(p->rest_until_ns, p->works[work].outranked_until_ns);
+	return until_ns <= now_ns ? 0 : u64_min(until_ns - now_ns, slice_wait_ns(work));
+}
+
+/* More pieces at once would only lengthen the queue that clients wait in, and outlast the slice. A few works never wait for this, since the
+ * pieces may be those of less urgent ones. */
+static bool is_crowded(enum pacer_work work, uint64_t now_ns)
+{
+	const struct rt_pacer *p = pacer_here();
+	return now_ns < p->rest_until_ns && p->pieces >= CROWD && p->works[work].waiting >= CROWD;
+}
+
+void pacer_yield(enum pacer_work work, uint64_t bytes)
+{
+	assert(work < PACER_WORKS);
 	struct rt *rt = rt_current();
 	struct rt_pacer *p = pacer_here();
-	if (p->rest_until_ns <= rt_now_ns(rt))
+	struct rt_pacer_work *w = &p->works[work];
+	/* A rebuild that only fails and retries moves no bytes, and holds up no other. */
+	for (enum pacer_work lesser = PACER_MOVE; bytes && lesser < work; lesser++)
+		time_advance(&p->works[lesser].outranked_until_ns, rt_now_ns(rt) + PACER_CYCLE_NS);
+	if (!work_rest_ns(work, rt_now_ns(rt)) && !is_crowded(work, rt_now_ns(rt)))
 		return;
-	const uint64_t share_ns = duration_ns(u64_max(bytes, PIECE_MIN_BYTES), PACER_FLOOR_BYTES_PER_S);
-	time_advance(&p->floor_booked_ns, rt_now_ns(rt));
-	const uint64_t latest_ns = atomic_fetch_add(&p->floor_booked_ns, share_ns);
+	const uint64_t booked_ns = duration_ns(u64_max(bytes, PIECE_MIN_BYTES), PACER_FLOOR_BYTES_PER_S);
+	time_advance(&w->floor_booked_ns, rt_now_ns(rt));
+	const uint64_t latest_ns = atomic_fetch_add(&w->floor_booked_ns, booked_ns);
+	w->waiting++;
 	for (uint64_t now_ns; (now_ns = rt_now_ns(rt)) < latest_ns;) {
-		uint64_t until_ns = p->rest_until_ns;
-		if (until_ns <= now_ns && p->resumed_ns + RESUME_STEP_NS <= now_ns) {
-			p->resumed_ns = now_ns;
-			p->floor_booked_ns -= share_ns;
-			return;
+		uint64_t wait_ns = work_rest_ns(work, now_ns);
+		if (!wait_ns && w->resumed_ns + RESUME_STEP_NS <= now_ns && !is_crowded(work, now_ns)) {
+			w->resumed_ns = now_ns;
+			w->floor_booked_ns -= booked_ns;
+			break;
 		}
-		if (until_ns <= now_ns) /* those far back in the queue look less often */
-			until_ns = p->resumed_ns + RESUME_STEP_NS + (latest_ns - now_ns) / 32;
-		fiber_sleep(u64_min(u64_max(until_ns, now_ns), latest_ns) - now_ns);
+		if (!wait_ns) /* those far back in the queue look less often */
+			wait_ns = RESUME_STEP_NS + (latest_ns - now_ns) / 32;
+		fiber_sleep(u64_min(wait_ns, latest_ns - now_ns));
 	}
+	w->waiting--;
 }
 
 /* A piece that hangs overlaps every request, and would hold all other work at the floor. So it is forgotten. */
@@ -121,14 +168,19 @@ void pacer_piece_end(void)
 		continue;
 }
 
-bool pacer_has_clients(void)
+static bool has_clients(void)
 {
 	return rt_now_ns(rt_current()) < pacer_here()->clients_until_ns;
 }
 
+bool pacer_allows_full_speed(enum pacer_work work)
+{
+	return !has_clients() || (work >= PACER_MOVE && !slice_wait_ns(work));
+}
+
 uint64_t pacer_piece_bytes(uint64_t wanted_bytes)
 {
-	return pacer_has_clients() ? u64_min(wanted_bytes, PACER_PIECE_BYTES) : wanted_bytes;
+	return has_clients() ? u64_min(wanted_bytes, PACER_PIECE_BYTES) : wanted_bytes;
 }
 
 bool rate_limit_wait(const struct rate_limit *last, uint64_t bytes_per_s, struct waitq *changed)

@@ -12,6 +12,7 @@
 #ifndef OXBOW_RT_RT_PLATFORM_H
 #define OXBOW_RT_RT_PLATFORM_H
 
+#include "rt/pacer.h"
 #include "rt/reactors.h"
 
 /* Block devices that we serve; see rt.h. */
@@ -105,8 +106,12 @@ struct rt_ops {
 /* What a node's reactors share for pacer.c and fairness.c. */
 struct rt_pacer {
 	_Atomic uint32_t pieces; /* under way */
-	_Atomic uint64_t busy_since_ns, piece_ended_ns, clients_until_ns, rest_until_ns, resumed_ns,
-		floor_booked_ns;
+	_Atomic uint64_t busy_since_ns, piece_ended_ns, clients_until_ns, rest_until_ns;
+	_Atomic uint32_t share_percent;
+	struct rt_pacer_work {
+		_Atomic uint64_t resumed_ns, floor_booked_ns, outranked_until_ns;
+		_Atomic uint32_t waiting;
+	} works[PACER_WORKS];
 	_Atomic uint64_t congested_until_ns[3]; /* by enum fairness_hops */
 };
 

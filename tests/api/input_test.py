@@ -83,6 +83,25 @@ def sizes_rates_and_durations_are_read_as_they_were_meant():
         expect(re.match(r'oxbow: --size: "10 gigs" .*unknown unit "gigs".*10GiB', err), err)
 
 
+def background_settings_are_checked_and_outlast_a_restart():
+    with with_a_volume() as daemon:
+        expect("share: 50%\nrebuilds at once: 8" in oxbow(daemon, "cluster", "settings")[0], "the defaults")
+        oxbow(daemon, "cluster", "set", "--max-rebuilds", "2")
+        said = oxbow(daemon, "cluster", "set", "--background-share", "30%")
+        expect(said == ("background share: 30%\nrebuilds at once: 2\n", ""), f"{said}")
+        before = daemon.oxbow("cluster", "settings")
+        for text in ("101", "%", "half", "0.5"):
+            oxbow(daemon, "cluster", "set", "--background-share", text, status=2)
+        for field, value in (("rebuilds_max", 0), ("rebuilds_max", 2**32 + 1), ("background_share_percent", 101)):
+            try:
+                daemon.api.call("PATCH", "/v1/cluster/settings", {field: value, "scrub_interval_s": 5})
+                expect(False, f"{field} {value} was accepted")
+            except harness.Refused as refused:
+                expect(f"not {value}" in str(refused), str(refused))
+        daemon.restart()
+        expect(daemon.oxbow("cluster", "settings") == before, "the settings have changed")
+
+
 def events_are_chosen_by_id_age_or_time():
     with with_a_volume() as daemon:
         def since(text):
@@ -373,6 +392,7 @@ def a_refused_connect_is_logged_with_its_field():
 
 TESTS = [
     sizes_rates_and_durations_are_read_as_they_were_meant,
+    background_settings_are_checked_and_outlast_a_restart,
     events_are_chosen_by_id_age_or_time,
     commands_are_understood_in_the_words_of_other_tools,
     several_names_go_in_one_call_and_whatever_deletes_takes_yes,

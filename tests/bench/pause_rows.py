@@ -2,6 +2,7 @@
 import contextlib
 import itertools
 import multiprocessing
+import operator
 import os
 import random
 import shutil
@@ -100,11 +101,18 @@ class Site:
         with self.timed():
             harness.wait_until(lambda: clusters.is_healthy(self.node, "other"), "end of the rebuild", many_rows.LIMIT_S, POLL_S)
 
+    def gentle_rebuild(self) -> None:
+        self.node.oxbow("cluster", "set", "--background-share", "0")
+        self.rebuild()
+        self.node.oxbow("cluster", "set", "--background-share", "50")
+
 
 class Work(NamedTuple):
     title: str
     once: Callable[[Site], None]
-    goal: float | None = None
+    goal: float | None = None  # for the client's p99, at most
+    moves_data: bool = False
+    speed_goal: float | None = None  # at least
 
 
 BUSY = Work("an unrelated busy process", lambda site: site.run(sys.executable, "-c", "import time\nwhile time.process_time() < 1: pass"))
@@ -115,9 +123,10 @@ WORKS = (
     Work("`oxbow volume list`", lambda site: site.oxbow("volume", "list"), 1.5),
     Work("a support bundle", lambda site: site.get("/v1/support"), 1.5),
     BUSY,
-    Work("a backup", Site.backup, 2),
-    Work("a scrub", Site.scrub, 2),
-    Work("a rebuild", Site.rebuild, 2),
+    Work("a backup", Site.backup, 2, moves_data=True),
+    Work("a scrub", Site.scrub, 2, moves_data=True),
+    Work("a rebuild", Site.rebuild, moves_data=True, speed_goal=0.4),
+    Work("a rebuild, with `--background-share 0`", Site.gentle_rebuild, 2, moves_data=True),
 )
 
 
@@ -137,8 +146,21 @@ def beside(site: Site, work: Work, seconds: float) -> dict[str, float]:
             "took": statistics.median(ended - began for began, ended in site.spans)}
 
 
+def alone_s(site: Site, work: Work) -> float:
+    time.sleep(1)  # the pacer's rest outlasts the last client
+    work.once(site)
+    began, ended = site.spans[-1]
+    return ended - began
+
+
+def ratio_cells(ratios: list[float], goal: float | None, misses: Callable[[float, float], bool]) -> list[str]:
+    middle = statistics.median(ratios)
+    mark = "**" if goal and misses(middle, goal) else ""
+    return [f"{mark}{middle:.2f}x{mark} ({min(ratios):.2f}–{max(ratios):.2f})", f"{goal}x" if goal else ""]
+
+
 def text(short: bool, rounds: int, table: Callable[[list[str], list[list[str]]], str]) -> str:
-    count, data_bytes, seconds = (60, 16 * MIB, 1) if short else (1500, 96 * MIB, 3)
+    count, data_bytes, seconds = (60, 16 * MIB, 1) if short else (1500, 256 * MIB, 3)
     runs: dict[Work, list[dict[str, float]]] = {work: [] for work in WORKS}
     pool_bytes = (many_rows.POOL_BYTES,) * clusters.NODES
     with clusters.cluster(many_rows.roomy_node, pool_bytes) as (_, nodes), harness.bench_dir("/dev/shm") as targets:
@@ -153,25 +175,29 @@ def text(short: bool, rounds: int, table: Callable[[list[str], list[list[str]]],
         for number in range(rounds):
             for work in WORKS:
                 runs[work].append(beside(site, work, seconds))
+                if work.moves_data:
+                    runs[work][-1]["alone"] = alone_s(site, work)
             print(f"pauses: round {number + 1} of {rounds}", file=sys.stderr)
 
+    heads = ["beside", "p50, ms", "p99, ms", "longest, ms", "p99 against the busy process", "goal", "the work took, s",
+             "its speed against no client", "goal"]
     rows = []
-    for work in sorted(WORKS, key=lambda work: work.goal is not None):
+    for work in sorted(WORKS, key=lambda work: work.goal is not None or work.moves_data):
         middle = measure.medians(runs[work])
         row = [work.title, *(f"{middle[key]:.2f}" for key in ("p50", "p99", "longest"))]
-        if work.goal:
+        if work.goal or work.moves_data:
             ratios = [run["p99"] / busy["p99"] for run, busy in zip(runs[work], runs[BUSY], strict=True)]
-            mark = "**" if statistics.median(ratios) > work.goal else ""
-            row += [f"{mark}{statistics.median(ratios):.2f}x{mark} ({min(ratios):.2f}–{max(ratios):.2f})",
-                    f"{work.goal}x", f"{middle['took']:.2f}"]
-        rows.append(row if work.goal else [*row, "", "", ""])
+            row += [*ratio_cells(ratios, work.goal, operator.gt), f"{middle['took']:.2f}"]
+        if work.moves_data:
+            row += ratio_cells([run["alone"] / run["took"] for run in runs[work]], work.speed_goal, operator.lt)
+        rows.append(row + [""] * (len(heads) - len(row)))
     return f"""## Latency beside other work
 
 Three daemons hold {count:,} volumes of three replicas, in files.
 A client sends 1,000 requests of 4 KiB a second to one of them over NBD, 70 % of them reads.
 Its node repeats each kind of work without a break for {seconds} s, and only requests that are due during the work count.
-The backup, the scrub and the rebuild are of another volume, with {data_bytes // MIB} MiB.
+The backup, the scrub and the rebuild are of another volume, with {data_bytes // MIB} MiB. Each round also times them without the client.
 Figures are medians of {rounds} interleaved rounds, and a missed goal is bold (`tests/bench/run --only pauses`).
 
-{table(["beside", "p50, ms", "p99, ms", "longest, ms", "p99 against the busy process", "goal", "the work took, s"], rows)}
+{table(heads, rows)}
 """

@@ -73,6 +73,7 @@ void facts_double_volume(const struct facts_double *d, const struct facts_double
 {
 	struct fact_volume record = {.home_id = facts_double_id(v->home),
 				     .size_bytes = v->size_bytes ? v->size_bytes : MiB,
+				     .used_bytes = v->used_bytes,
 				     .lba_bytes = 512,
 				     .state = FACT_LIVE,
 				     .wish = v->wish,

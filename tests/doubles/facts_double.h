@@ -27,6 +27,7 @@ void facts_double_pool_as(const struct facts_double *d, uint32_t number, struct 
 struct facts_double_volume {
 	uint32_t number, home;
 	uint64_t size_bytes; /* 0: 1 MiB */
+	uint64_t used_bytes;
 	struct volume_wish wish;
 	uint32_t placed[VIEW_REPLICAS_MAX], placed_count; /* pools */
 	enum view_role roles[VIEW_REPLICAS_MAX]; /* in its view, with a member at least; 0: it is not in it */

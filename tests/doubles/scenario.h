@@ -49,7 +49,7 @@ enum moments {
 };
 
 extern struct scenario {
-	struct world_options options; /* a test may set machine_count [3] and master_keys_load */
+	struct world_options options; /* a test may set machine_count [3], disk_bytes and master_keys_load */
 	bool is_local;		      /* a test may set it: v is a local volume of node a */
 	uint32_t variant;
 	enum fault fault;

@@ -147,6 +147,63 @@ TEST(the_next_in_the_queue_is_given_its_copy_when_one_has_come_or_has_not_for_to
 	run(turn_main);
 }
 
+static void rebuilds_max_put(unsigned count)
+{
+	char value[64];
+	const int len = snprintf(value, sizeof(value), "{\"format\":1,\"rebuilds_max\":%u}", count);
+	record_put(NULL, "background/cluster", value, (size_t)len);
+	fiber_sleep(SOON_NS);
+}
+
+static void danger_main(void *rt)
+{
+	cluster_begin(rt);
+	rebuilds_max_put(1);
+	for (uint32_t i = 0; i < 4; i++)
+		volume_put(i, 2);
+	fiber_sleep(SOON_NS);
+	volume_put(4, 1);
+	volume_put(6, 1);
+	fiber_sleep(SOON_NS);
+	CHECK(given(4) == 1 && placed(4) == 1 && placed(6) == 1);
+	volume_put(0, 3);
+	fiber_sleep(SOON_NS);
+	CHECK(given(4) == 1 && placed(4) == 2 && placed(6) == 1);
+	volume_put(4, 3);
+	fiber_sleep(SOON_NS);
+	CHECK(given(4) == 1 && placed(6) == 2);
+	rebuilds_max_put(3);
+	CHECK_EQ(given(4), 3);
+	w.is_done = true;
+}
+
+TEST(as_many_volumes_are_rebuilt_as_is_set_and_the_most_endangered_go_first)
+{
+	run(danger_main);
+}
+
+static void one_look_main(void *rt)
+{
+	cluster_begin(rt);
+	rebuilds_max_put(1);
+	facts_double_pool(&records, POOL + 1, NODE + 1, "hdd", false, false);
+	facts_double_pool(&records, POOL + 2, NODE + 2, "hdd", false, false);
+	volume_put(0, 2);
+	volume_put(2, 1);
+	fiber_sleep(SOON_NS);
+	CHECK(placed(0) == 2 && placed(2) == 1);
+	facts_double_pool(&records, POOL + 2, NODE + 2, "ssd", false, false);
+	fiber_sleep(SOON_NS);
+	CHECK(placed(0) == 2 && placed(2) == 2);
+	CHECK_STR(reason(0), "FillQueued");
+	w.is_done = true;
+}
+
+TEST(a_new_pool_goes_to_the_most_endangered_volume_first)
+{
+	run(one_look_main);
+}
+
 static void in_vain_main(void *rt)
 {
 	struct facts_double_volume v = {.number = FIRST_VOLUME,

@@ -1,4 +1,5 @@
 /* runner_sim_test.c: background work on whole simulated nodes: when it is looked for, what it cleans up, and that it gives way to clients. */
+#include "base/hist.h"
 #include "control/context/node_impl.h"
 #include "control/runner/runner.h"
 #include "doubles/scenario.h"
@@ -154,6 +155,12 @@ static void work_time(enum work work, struct machine *with_client, const char *p
 	fiber_sleep(NS_PER_S);
 }
 
+static void disks_limit(uint64_t bytes_per_s)
+{
+	machines_for_each (m)
+		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->bytes_per_s = bytes_per_s;
+}
+
 /* For the rebuild and the scrub, the client is on the replica's node, and the primary's has none. */
 static void client_plot(void)
 {
@@ -170,6 +177,7 @@ static void client_plot(void)
 		      100 ==
 	      2);
 	client_insist("v", fill, &(uint64_t){DATA_BYTES});
+	disks_limit(100 * MiB); /* so that each work outlasts a cycle of the pacer */
 	work_time(BACKUP, a, VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\"}", "/v1/jobs/" ID(2),
 		  "\"state\":\"done\"");
 	work_time(RESTORE, a, "/v1/backups/v@one/restore",
@@ -187,4 +195,117 @@ TEST(each_kind_of_work_gives_way_to_the_client_of_another_volume_and_ends)
 		       (unsigned)(took_ns[0][work] / NS_PER_MS), (unsigned)(took_ns[1][work] / NS_PER_MS));
 		CHECK(took_ns[1][work] > took_ns[0][work] * 5 / 4);
 	}
+}
+
+/* ---- speeds that suffice for 2 TiB, on disks of 500 MiB/s and beside 1,000 writes a second ---- */
+
+#define LARGE_BYTES (128 * MiB)
+#define PAGE_BYTES  (8 * KiB)
+#define SCALE	    (2048 * GiB / LARGE_BYTES)
+#define HOUR_PAGES  (UINT64_C(3600) * 1000 / SCALE)
+
+static bool is_writing;
+static struct hist write_ns;
+
+static int database_run(struct engine *e, void *unused)
+{
+	void *page = memset(mem_alloc_aligned(RT_IO_ALIGN, PAGE_BYTES), 9, PAGE_BYTES);
+	int err = 0;
+	(void)unused;
+	for (is_writing = true; !err && is_writing; fiber_sleep(NS_PER_MS - sim_now_ns(w.sim) % NS_PER_MS)) {
+		const uint64_t begin_ns = sim_now_ns(w.sim);
+		err = engine_write(e, page, world_chance(MiB / PAGE_BYTES) * PAGE_BYTES, PAGE_BYTES, 0);
+		hist_add(&write_ns, sim_now_ns(w.sim) - begin_ns);
+	}
+	free(page);
+	return err;
+}
+
+static void database_main(void *unused)
+{
+	(void)unused;
+	EXPECT(client_run(w.machines, "db", database_run, NULL) == 0);
+}
+
+static int hour_write(struct engine *e, void *unused)
+{
+	void *page = memset(mem_alloc_aligned(RT_IO_ALIGN, PAGE_BYTES), 8, PAGE_BYTES);
+	int err = 0;
+	(void)unused;
+	for (uint64_t i = 0; !err && i < HOUR_PAGES; i++)
+		err = engine_write(e, page, world_chance(LARGE_BYTES / PAGE_BYTES) * PAGE_BYTES, PAGE_BYTES,
+				   0);
+	free(page);
+	return err;
+}
+
+static unsigned write_p99_us(void)
+{
+	return (unsigned)(hist_quantile(&write_ns, 990) / NS_PER_US);
+}
+
+/* How long it would take at 2 TiB until a GET has that text. */
+static uint64_t minutes_until(const char *work, const char *path, const char *text)
+{
+	const uint64_t begin_ns = sim_now_ns(w.sim);
+	write_ns = (struct hist){0};
+	do {
+		EXPECT(sim_now_ns(w.sim) - begin_ns < 20 * NS_PER_S);
+		fiber_sleep(5 * NS_PER_MS);
+	} while (call(w.machines, "GET", path, "%s", "") != 200 || !strstr(scenario.reply, text));
+	const uint64_t ns = sim_now_ns(w.sim) - begin_ns, minutes = ns * SCALE / (60 * NS_PER_S);
+	printf("%s: %u MiB/s, or %u minutes at 2 TiB; p99 %u us\n", work,
+	       (unsigned)(LARGE_BYTES / MiB * NS_PER_S / ns), (unsigned)minutes, write_p99_us());
+	return minutes;
+}
+
+static void speed_plot(void)
+{
+	objects_memory_faults(scenario.store)->latency_max_ns = 0;
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	AWAIT(call(w.machines, "POST", "/v1/volumes",
+		   "{\"name\":\"db\",\"copies\":\"a,b,c\",\"size_bytes\":1048576}") /
+		      100 ==
+	      2);
+	AWAIT(call(w.machines, "POST", "/v1/volumes",
+		   "{\"id\":\"" ID(1) "\",\"name\":\"v\",\"pool\":\"a\",\"size_bytes\":%u}",
+		   (unsigned)LARGE_BYTES) /
+		      100 ==
+	      2);
+	client_insist("v", fill, &(uint64_t){LARGE_BYTES});
+	must("POST", VOLUME "/snapshots", "{\"name\":\"oldest\"}");
+	client_insist("v", hour_write, NULL);
+	disks_limit(500 * MiB);
+	fiber_spawn_big(rt_current(), "database", database_main, NULL);
+	AWAIT(is_writing);
+	write_ns = (struct hist){0};
+	fiber_sleep(NS_PER_S);
+	printf("no background work: p99 %u us\n", write_p99_us());
+
+	must("DELETE", "/v1/snapshots/v@oldest", "%s", "");
+	EXPECT(minutes_until("merge of the oldest snapshot", "/v1/jobs", "\"jobs\":[]") < 60);
+	/* An hour's writes touch a tenth of the clusters, and an incremental backup reads those. */
+	must("POST", VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"full\"}");
+	EXPECT(minutes_until("full backup", "/v1/jobs/" ID(2), "\"state\":\"done\"") / 10 < 60);
+
+	must("PATCH", "/v1/cluster/settings", "{\"background_share_percent\":10}");
+	must("PUT", VOLUME "/copies/b", "%s", "");
+	const uint64_t slow = minutes_until("rebuild with a share of 10", VOLUME, "\"in_sync\":2");
+	must("PATCH", "/v1/cluster/settings", "{\"background_share_percent\":50}");
+	must("PUT", VOLUME "/copies/c", "%s", "");
+	const uint64_t usual = minutes_until("rebuild", VOLUME, "\"in_sync\":3");
+	EXPECT(usual < 240 && slow > 2 * usual);
+	AWAIT(call(w.machines, "DELETE", VOLUME "/copies/a?force=true", "%s", "") / 100 == 2);
+	fiber_sleep(2 * NS_PER_S);
+	must("PUT", VOLUME "/copies/a", "%s", "");
+	EXPECT(minutes_until("rebuild of the primary's own replica", VOLUME, "\"in_sync\":3") < 240);
+	is_writing = false;
+	fiber_sleep(NS_PER_S);
+}
+
+TEST(beside_a_database_a_rebuild_of_2_tib_would_take_under_4_hours_and_hourly_work_keeps_up)
+{
+	scenario.options.disk_bytes = 2 * LARGE_BYTES;
+	scenario_play(speed_plot, 1);
+	scenario.options.disk_bytes = 0;
 }

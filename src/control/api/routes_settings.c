@@ -1,7 +1,8 @@
-/* routes_settings.c: settings that hold for the whole cluster. Those of scrubs have a record of their own. */
+/* routes_settings.c: settings that hold for the whole cluster. Those of scrubs and of background work have records of their own. */
 #include "control/api/route.h"
 #include "control/api/routes_balance.h"
 #include "control/manager/manager_balance.h"
+#include "control/record/background.h"
 #include "control/record/record.h"
 #include "control/scrub/scrub_record.h"
 
@@ -19,6 +20,8 @@ int settings_get(struct call *c)
 	js_set_u64(c->result, "default_replicas", facts->settings.default_replicas);
 	js_set_bool(c->result, "rebalance", !rebalance_settings_load(c->api->node).is_off);
 	js_set_u64(c->result, "node_count", node_count);
+	const struct background_settings background = background_settings_load(facts);
+	background_settings_encode(&background, c->result);
 	return 0;
 }
 
@@ -42,6 +45,35 @@ static int scrub_settings_patch(struct call *c)
 			    scrub_settings_encode(&s), s.revision, &c->why);
 }
 
+static int background_args(struct call *c, struct background_settings *s)
+{
+	const uint64_t percent = arg_number(c, "background_share_percent", s->share_percent);
+	const uint64_t rebuilds = arg_number(c, "rebuilds_max", s->rebuilds_max);
+	if (percent > 100)
+		return why_set(&c->why, OXE_INVAL, "the background share must be 0 to 100 percent, not %llu",
+			       (unsigned long long)percent);
+	if (!rebuilds || rebuilds > BACKGROUND_REBUILDS_MAX)
+		return why_set(&c->why, OXE_INVAL, "the number of rebuilds at once must be 1 to %u, not %llu",
+			       BACKGROUND_REBUILDS_MAX, (unsigned long long)rebuilds);
+	s->share_percent = (uint32_t)percent;
+	s->rebuilds_max = (uint32_t)rebuilds;
+	return 0;
+}
+
+static void older_node_warn(struct call *c)
+{
+	const struct fact_node *node;
+	list_for_each (node, &node_facts(c->api->node)->nodes, link) {
+		if (node->release < RELEASE_0_4) {
+			result_warn(c,
+				    "node %s ignores the background share and the number of rebuilds until "
+				    "it is upgraded",
+				    node->name);
+			return;
+		}
+	}
+}
+
 int settings_patch(struct call *c)
 {
 	const struct facts *facts = node_facts(c->api->node);
@@ -53,7 +85,14 @@ int settings_patch(struct call *c)
 		return why_set(&c->why, OXE_INVAL, "the default replica count must be 0 to %u, not %llu",
 			       VOLUME_REPLICAS_MAX, (unsigned long long)replicas);
 	next.default_replicas = (uint32_t)replicas;
-	int err = scrub_settings_patch(c);
+	struct background_settings background = background_settings_load(facts);
+	const bool sets_background =
+		arg_is_set(c, "background_share_percent") || arg_is_set(c, "rebuilds_max");
+	int err = background_args(c, &background);
+	if (!err)
+		err = scrub_settings_patch(c);
+	if (!err && sets_background)
+		err = background_settings_store(c->api->node, &background, &c->why);
 	if (!err)
 		err = rebalance_setting_patch(c);
 	if (!err && arg_is_set(c, "default_replicas"))
@@ -61,6 +100,8 @@ int settings_patch(struct call *c)
 				    "the cluster settings", &c->why);
 	if (!err)
 		err = settings_get(c);
+	if (!err && sets_background)
+		older_node_warn(c);
 	struct node_why why;
 	if (!err && replicas &&
 	    manager_placement_check(c->api->manager, &(struct volume_wish){.replicas = next.default_replicas},

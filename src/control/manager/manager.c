@@ -2,10 +2,10 @@
 #include "control/manager/manager_impl.h"
 
 #include "base/log.h"
+#include "control/record/background.h"
 
 #define REPLACE_NS     (600 * NS_PER_S)
 #define OVERCOMMIT     200u
-#define FILLS_MAX      8u
 #define START_GRACE_NS (6 * NS_PER_S) /* for nodes that start together with this one */
 #define ORDERS_AT_ONCE 16u
 #define REST_PER_LOOK  9		 /* at most a tenth of the time is spent looking, */
@@ -116,9 +116,12 @@ struct manager *manager_new(const struct manager_options *o)
 		.fail_over_ns = node_silence_ns(o->node),
 		.replace_ns = o->replace_ns ? o->replace_ns : REPLACE_NS,
 		.overcommit_percent = o->overcommit_percent ? o->overcommit_percent : OVERCOMMIT,
-		.fills_max = o->fills_max ? o->fills_max : FILLS_MAX};
+		.fills_max = background_settings_load(NULL).rebuilds_max};
 	list_init(&m->managed);
-	list_init(&m->queue);
+	for (enum danger d = 0; d < DANGERS; d++) {
+		list_init(&m->queues[d]);
+		list_init(&m->candidates[d]);
+	}
 	m->next_ns = UINT64_MAX;
 	group_init(&m->fibers);
 	group_init(&m->main);

@@ -24,7 +24,6 @@ struct manager_options {
 	struct node *node;
 	uint64_t replace_ns;	     /* how long a copy may be away until another one is made [10 min] */
 	uint32_t overcommit_percent; /* of a pool's size that may be promised to volumes [200] */
-	uint32_t fills_max;	     /* volumes of the cluster that are given a copy at the same time [8] */
 };
 
 struct manager *manager_new(const struct manager_options *options);

@@ -15,7 +15,7 @@ enum managed_wait {
 
 /* A volume that is not as it was asked to be, or that is to be looked at again though nothing has changed. */
 struct managed {
-	struct list link; /* manager.managed, or manager.queue */
+	struct list link; /* manager.managed, manager.queues or manager.candidates */
 	struct hnode by_id;
 	struct uuid id;
 	enum managed_wait wait;
@@ -50,8 +50,10 @@ struct manager {
 	struct picture_options options;
 	struct rt_group main, fibers;
 	struct probes probes;
-	struct list managed, queue; /* queue: those that wait for their turn, the first is next */
-	struct htab by_id;	    /* of both */
+	struct list managed, queues[DANGERS]; /* queues: those that wait for their turn, the first is next */
+	struct list candidates[DANGERS];      /* for a new replica; empty between looks */
+	bool gives_turns;		      /* this look has found all candidates */
+	struct htab by_id;		      /* of those lists */
 	struct manager_stats stats;
 	uint64_t seen;	      /* facts.changes, as of the last look */
 	uint64_t dead_hash;   /* reach_dead_hash(), likewise */

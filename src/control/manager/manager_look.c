@@ -9,7 +9,7 @@
  *     a node or a pool came, went or changed                   the volumes that use it, and those that wait for something
  *     a volume's own record or view                            that volume
  *     a pool has more room                                     those that found none
- *     fewer volumes are being given a copy                     the next in the queue
+ *     fewer volumes are being given a copy                     the next in the queues, the most endangered first
  *     time has passed                                          those that were to be looked at by now
  *
  * So it has to be remembered of some volumes why they were left (struct managed). That is no state: whatever it says, the next look at all
@@ -18,8 +18,10 @@
 #include "control/manager/manager_impl.h"
 
 #include "base/log.h"
+#include "control/record/background.h"
 #include "control/record/quorum.h"
 #include "control/record/node_bounds.h"
+#include "rt/pacer.h"
 
 #define RETRY_MIN_NS (100 * NS_PER_MS)
 #define RETRY_MAX_NS (30 * NS_PER_S)
@@ -73,8 +75,9 @@ void managed_free_all(struct manager *m)
 {
 	while (!list_empty(&m->managed))
 		managed_free(m, list_first(&m->managed, struct managed, link));
-	while (!list_empty(&m->queue))
-		managed_free(m, list_first(&m->queue, struct managed, link));
+	for (enum danger d = 0; d < DANGERS; d++)
+		while (!list_empty(&m->queues[d]))
+			managed_free(m, list_first(&m->queues[d], struct managed, link));
 	htab_free(&m->by_id);
 }
 
@@ -165,7 +168,7 @@ static void verdict_keep(struct manager *m, const struct picture *p, const struc
 	v->wait = d->wait;
 	managed_until(m, v, is_plain ? forget_ns : d->until_ns);
 	list_del(&v->link);
-	list_add_tail(d->wait == WAITS_FOR_TURN ? &m->queue : &m->managed, &v->link);
+	list_add_tail(d->wait == WAITS_FOR_TURN ? &m->queues[picture_danger(p, f)] : &m->managed, &v->link);
 }
 
 /* ---- deciding for one ---------------------------------------------------------------------------------------------------------- */
@@ -303,6 +306,12 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 	struct verdict d;
 	picture_ask(p, f, &facts);
 	struct manager_step step = manager_plan(&facts);
+	if (step.todo == MANAGER_ADD && !m->gives_turns) { /* a more endangered volume may yet be found */
+		struct managed *v = managed_get(m, &f->id);
+		list_del(&v->link);
+		list_add_tail(&m->candidates[picture_danger(p, f)], &v->link);
+		return;
+	}
 	d.wait = step.cause == CAUSE_QUEUED ? WAITS_FOR_TURN
 		 : step.wants_room	    ? WAITS_FOR_ROOM
 					    : WAITS_FOR_ITSELF;
@@ -369,8 +378,14 @@ static void see_waiting(struct manager *m, struct picture *p, struct list *from,
 
 static void see_queue(struct manager *m, struct picture *p)
 {
-	while (p->filling < m->options.fills_max && !list_empty(&m->queue))
-		see_again(m, p, list_first(&m->queue, struct managed, link));
+	m->gives_turns = true;
+	for (enum danger d = 0; d < DANGERS; d++) {
+		while (picture_has_turn(p, d) && !list_empty(&m->queues[d]))
+			see_again(m, p, list_first(&m->queues[d], struct managed, link));
+		while (!list_empty(&m->candidates[d]))
+			see_again(m, p, list_first(&m->candidates[d], struct managed, link));
+	}
+	m->gives_turns = false;
 }
 
 static void see(struct manager *m, struct picture *p, bool is_all)
@@ -380,7 +395,8 @@ static void see(struct manager *m, struct picture *p, bool is_all)
 	if (is_all || has_room || p->facts->change_of_all > m->seen || p->now_ns >= m->next_ns) {
 		m->next_ns = UINT64_MAX;
 		see_waiting(m, p, &m->managed, has_room);
-		see_waiting(m, p, &m->queue, has_room);
+		for (enum danger d = 0; d < DANGERS; d++)
+			see_waiting(m, p, &m->queues[d], has_room);
 	}
 	see_queue(m, p);
 }
@@ -406,6 +422,9 @@ uint64_t manager_look(struct manager *m)
 	m->stats.looks++;
 	if (!facts)
 		return rt_now_ns(rt) + AWAY_NS;
+	const struct background_settings background = background_settings_load(facts);
+	m->options.fills_max = background.rebuilds_max;
+	pacer_share_set(background.share_percent);
 	m->options.fail_over_ns = node_silence_ns(m->node) - node_heartbeat_overtime_ns(m->node);
 	/* A node that has not yet followed a move to etcd has no heartbeat there, and lacks the secret with which it is probed. */
 	uint64_t moved_ns = node_meta_moved_ns(m->node);
@@ -416,7 +435,10 @@ uint64_t manager_look(struct manager *m)
 	m->seen = facts->changes;
 	if (leads && m->sees_refusal)
 		manager_relieve(m, &p);
-	uint64_t until_ns = list_empty(&m->queue) ? m->next_ns : u64_min(m->next_ns, p.filling_until_ns);
+	uint64_t until_ns = m->next_ns;
+	for (enum danger d = 0; d < DANGERS; d++)
+		if (!list_empty(&m->queues[d]))
+			until_ns = u64_min(until_ns, p.filling_until_ns);
 	if (!leads && uuid_equal(&facts->leader_id, node_id(m->node))) /* its lease is being renewed */
 		until_ns = u64_min(until_ns, p.now_ns + AWAY_NS);
 	until_ns = u64_min(until_ns, manager_rebalance(m, &p));

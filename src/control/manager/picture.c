@@ -226,22 +226,60 @@ static bool is_being_balanced(const struct picture *p, const struct fact_volume 
 	return false;
 }
 
-/* Nor does one that has no engine to fill it, and no repair waits for rebalancing. */
+enum danger picture_danger(const struct picture *p, const struct fact_volume *v)
+{
+	const struct fact_view *view = facts_view(p->facts, &v->id);
+	uint32_t in_sync = 0;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct placement_pool *pool = pool_find(p, &view->pools[i]);
+		in_sync += view->roles[i] == VIEW_MEMBER && pool && !pool->is_away;
+	}
+	if (in_sync >= u64_or(v->wish.replicas, v->placed_count))
+		return DANGER_NONE;
+	return in_sync <= 1 || in_sync < v->wish.min_in_sync ? DANGER_CRITICAL : DANGER_DEGRADED;
+}
+
+bool picture_has_turn(const struct picture *p, enum danger danger)
+{
+	uint32_t ahead = p->filling;
+	for (enum danger d = danger + 1; d < DANGERS; d++)
+		ahead -= p->filling_long[d];
+	return ahead < p->options->fills_max;
+}
+
+/* The records do not show a rebuild's progress. So it keeps its turn for as long as a slow one would take, and is then taken to be stuck. */
+static uint64_t turn_until_ns(const struct picture *p, const struct fact_volume *v, uint32_t i)
+{
+	const uint64_t slow_bytes_per_s = 32 * MiB, longest_s = 86400;
+	const struct fact_view *view = facts_view(p->facts, &v->id);
+	const uint64_t until_ns = coming_until_ns(p, v, i);
+	uint32_t k;
+	if (!until_ns || !view_has(view, &v->placed[i], &k) || view->roles[k] != VIEW_JOINING)
+		return until_ns;
+	return until_ns + u64_min(v->used_bytes / slow_bytes_per_s, longest_s) * NS_PER_S;
+}
+
+/* A volume without an engine to rebuild it holds no turn, and no repair waits for rebalancing. */
 static void filling_count(struct picture *p)
 {
 	const struct fact_volume *v;
 	p->filling_until_ns = UINT64_MAX;
 	list_for_each (v, &p->facts->arriving, arriving) {
-		uint64_t silent_ns, until_ns = 0;
+		uint64_t silent_ns, until_ns = 0, long_from_ns = 0;
 		bool is_served = v->state == FACT_LIVE && node_lives(p, &v->home_id, &silent_ns);
 		for (uint32_t i = 0; i < v->placed_count && is_served; i++) {
-			until_ns = u64_max(until_ns, coming_until_ns(p, v, i));
+			until_ns = u64_max(until_ns, turn_until_ns(p, v, i));
+			long_from_ns = u64_max(long_from_ns, coming_until_ns(p, v, i));
 			if (awaits_data(p, v, i))
 				picture_incoming(p, &v->placed[i], v->used_bytes);
 		}
 		if (until_ns <= p->now_ns || is_being_balanced(p, v))
 			continue;
 		p->filling++;
+		if (long_from_ns <= p->now_ns)
+			p->filling_long[picture_danger(p, v)]++;
+		else
+			until_ns = long_from_ns;
 		p->filling_until_ns = u64_min(p->filling_until_ns, until_ns);
 	}
 }
@@ -398,7 +436,7 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		.home_must_go = home && (home->duty == DUTY_DRAINING || home->duty == DUTY_MAINTENANCE),
 		.wanted = v->wish.replicas,
 		.locality = v->wish.locality,
-		.may_fill = p->filling < p->options->fills_max};
+		.may_fill = picture_has_turn(p, picture_danger(p, v))};
 	out->home_lives = node_lives(p, &v->home_id, &out->home_silent_ns);
 	if (facts_keeps_restarting(p->facts, &v->home_id))
 		out->home_starts = facts_sign(p->facts, &v->home_id)->starts;

@@ -24,6 +24,9 @@ struct picture_options {
 		fills_max; /* fills: volumes in the cluster that have a copy on its way */
 };
 
+/* Critical: it lacks replicas, and is down to one in sync, or too few to take writes. */
+enum danger { DANGER_CRITICAL, DANGER_DEGRADED, DANGER_NONE, DANGERS };
+
 struct picture {
 	const struct picture_options *options;
 	const struct facts *facts;
@@ -35,7 +38,8 @@ struct picture {
 	struct hnode *pool_links;
 	struct htab pools_by_id, nodes_by_id;
 	uint32_t filling;
-	uint64_t filling_until_ns; /* fewer do then, if nothing happens */
+	uint32_t filling_long[DANGERS]; /* those of them that began more than replace_ns ago */
+	uint64_t filling_until_ns;	/* fewer do then, if nothing happens */
 };
 
 void picture_make(struct picture *p, const struct picture_options *options, const struct facts *facts,
@@ -48,6 +52,10 @@ struct placement_pool *picture_pool(const struct picture *p, const struct uuid *
 bool picture_is_arriving(const struct picture *p, const struct fact_volume *v);
 /* The same, but also if its rebuild is slow, or has failed and is retried. One that has failed for the time of a replacement does not count. */
 bool picture_is_moving(const struct picture *p, const struct fact_volume *v);
+
+enum danger picture_danger(const struct picture *p, const struct fact_volume *v);
+/* May one more such volume get a replica? A rebuild can take hours, so it does not wait for the long ones of less endangered volumes. */
+bool picture_has_turn(const struct picture *p, enum danger danger);
 
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out);
 /* For one copy more than those of `f`, which picture_ask filled. NULL: nowhere, and why. `only_node_id` NULL: on any node; else on

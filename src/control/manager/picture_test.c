@@ -181,3 +181,24 @@ TEST(a_volume_that_is_given_a_copy_keeps_the_next_one_waiting_and_one_that_does_
 	CHECK_EQ(picture.filling, 0);
 	end();
 }
+
+TEST(a_rebuild_of_terabytes_keeps_its_turn_for_hours_but_not_for_ever)
+{
+	const struct facts_double_volume large = {.number = 21,
+						  .home = 1,
+						  .used_bytes = 2048 * GiB,
+						  .wish = {.replicas = 3, .spread = SPREAD_POOL},
+						  .placed = {11, 12, 13},
+						  .placed_count = 3,
+						  .roles = {VIEW_MEMBER, VIEW_MEMBER, VIEW_JOINING}};
+	const struct uuid self = facts_double_id(1);
+	const uint64_t hour_ns = 3600 * NS_PER_S;
+	begin(&large.wish);
+	facts_double_volume(&records, &large);
+	picture_make(&picture, &options, &facts, &self, NOW_NS + 4 * hour_ns);
+	CHECK(!picture_has_turn(&picture, DANGER_DEGRADED) && picture_has_turn(&picture, DANGER_CRITICAL));
+	picture_free(&picture);
+	picture_make(&picture, &options, &facts, &self, NOW_NS + 24 * hour_ns);
+	CHECK(picture_has_turn(&picture, DANGER_DEGRADED));
+	end();
+}

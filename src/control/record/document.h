@@ -29,6 +29,7 @@
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
 	X(ETCD, "etcd/")                                                                                     \
 	X(REBALANCE, "rebalance/")                                                                           \
+	X(BACKGROUND, "background/")                                                                         \
 	X(SHARE, "share/")                                                                                   \
 	X(TOKEN, "token/")                                                                                   \
 	X(SSO, "sso/")                                                                                       \

@@ -1,4 +1,5 @@
 /* facts_fuzz.c: any bytes as the key and value of a record: refused, or a fact whose own value says the same again. */
+#include "control/record/background.h"
 #include "control/record/group_record.h"
 #include "control/record/lease_user.h"
 
@@ -82,6 +83,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			again(key, fact_local_value(list_first(&f.locals, struct fact_local, link)));
 		if (!list_empty(&f.groups))
 			again(key, group_value(list_first(&f.groups, struct fact_group, link)));
+		const struct background_settings background = background_settings_load(&f);
+		assert(background.share_percent <= 100 && background.rebuilds_max > 0);
 		if (f.settings.revision)
 			again(key, fact_settings_value(&f.settings));
 		if (!list_empty(&f.attachments))

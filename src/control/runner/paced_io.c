@@ -13,7 +13,7 @@ int paced_read(const struct volume_io *io, const struct uuid *snapshot_id, void 
 	int err = 0;
 	for (uint64_t done = 0, piece; !err && done < len_bytes; done += piece) {
 		piece = pacer_piece_bytes(len_bytes - done);
-		pacer_yield(piece);
+		pacer_yield(PACER_JOB, piece);
 		pacer_piece_begin();
 		err = volume_io_read(io, snapshot_id, (uint8_t *)data + done, offset_bytes + done, piece);
 		pacer_piece_end();
@@ -58,7 +58,7 @@ int paced_write(const struct volume_io *io, const void *data, uint64_t offset_by
 			continue;
 		if (!is_zero && volume_io_can_undo(&io->marker) && volume_io_would_crowd(io))
 			return OXE_NOSPC;
-		pacer_yield(is_zero ? 0 : end - at);
+		pacer_yield(PACER_JOB, is_zero ? 0 : end - at);
 		pacer_piece_begin();
 		err = is_zero ? volume_io_zero(io, offset_bytes + at, end - at)
 			      : volume_io_write(io, c.data + at, offset_bytes + at, end - at);

@@ -85,7 +85,7 @@ static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer,
 				   step.offset_bytes + (uint64_t)__builtin_ctzll(left) * POOL_BLOCK_BYTES,
 				   POOL_BLOCK_BYTES);
 		fiber_yield();
-		pacer_yield(step.read_bytes);
+		pacer_yield(PACER_SCRUB, step.read_bytes);
 		const struct rate_limit limit = {run->advanced_ns, step.read_bytes};
 		while (goes_on(run) && rate_limit_wait(&limit, run->progress.bytes_per_s, NULL))
 			continue;

@@ -153,7 +153,7 @@ static int range_fetch(struct pass *p, uint8_t *backup, uint8_t *scratch, uint64
 		step = pacer_piece_bytes(u64_min(INSTANT_PIECE_BYTES, len_bytes - done));
 		if (bytes_are_zero(backup + done, step))
 			continue;
-		pacer_yield(step);
+		pacer_yield(PACER_JOB, step);
 		pacer_piece_begin();
 		instant_lock(in, &range, offset_bytes + done, step, true);
 		err = instant_fill(p->e, backup + done, scratch, offset_bytes + done, step, 0);
@@ -297,7 +297,7 @@ static int range_clean(struct engine *e, uint8_t *scratch, uint64_t offset_bytes
 static int window_clean(struct pass *p, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	const struct instant_source *source = p->e->cipher ? p->e->instant->source : NULL;
-	pacer_yield(len_bytes);
+	pacer_yield(PACER_JOB, len_bytes);
 	pacer_piece_begin();
 	int err = range_clean(p->e, scratch, offset_bytes, len_bytes);
 	pacer_piece_end();

@@ -1,7 +1,7 @@
 # A volume on several copies.
 mirror_sources = files(
   'mirror.c', 'mirror_anew.c', 'mirror_announced.c', 'mirror_calls.c', 'mirror_change.c', 'mirror_order.c', 'mirror_seal.c', 'mirror_compare.c', 'mirror_copy.c',
-  'mirror_candidate.c', 'mirror_estimate.c', 'mirror_fill.c', 'mirror_hash.c', 'mirror_owed.c', 'mirror_resync.c',
+  'mirror_candidate.c', 'mirror_estimate.c', 'mirror_fill.c', 'mirror_hash.c', 'mirror_owed.c', 'mirror_read_ahead.c', 'mirror_resync.c',
   'mirror_doubt.c', 'mirror_stale.c', 'torn_block.c', 'mirror_intent.c', 'mirror_janitor.c', 'mirror_io.c', 'mirror_layers.c', 'mirror_lease.c',
   'mirror_majority.c', 'mirror_minimum.c', 'mirror_plan.c', 'mirror_progress.c', 'mirror_repair.c', 'mirror_rescue.c', 'mirror_rewrite.c', 'mirror_rollback.c',
   'mirror_range.c', 'mirror_recent.c', 'mirror_request.c', 'mirror_settle.c', 'mirror_salvage.c', 'mirror_scrub.c', 'mirror_skip.c', 'mirror_snapshot.c',

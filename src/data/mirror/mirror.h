@@ -53,6 +53,9 @@ enum {
 	MIRROR_QUEUE_CHANGES /* of the in-sync set */,
 	MIRROR_QUEUE_REBUILDS,
 	MIRROR_QUEUE_RESYNCS,
+	MIRROR_TURNS, /* that an engine has. Its turn to rebuild may instead be in one of: */
+	MIRROR_QUEUE_MOVES = MIRROR_TURNS,
+	MIRROR_QUEUE_CRITICAL,
 	MIRROR_QUEUES
 };
 struct mirror_queue {
@@ -61,10 +64,11 @@ struct mirror_queue {
 };
 void mirror_queues_init(struct mirror_queue queues[MIRROR_QUEUES], uint32_t max);
 
-/* When the in-sync set may shrink. */
+/* When the in-sync set may shrink, and how large it should be. */
 struct mirror_policy {
 	bool has_majority_rule; /* V22. It holds once the engine has recorded it, and needs keepsakes (mirror_keep) */
 	uint32_t min_in_sync; /* V23; 0 is the same as 1 */
+	uint32_t replicas;    /* with fewer in sync it is degraded; 0: all that it has */
 };
 
 struct mirror_options { /* 0 means the default in brackets */

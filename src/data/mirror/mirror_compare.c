@@ -66,7 +66,8 @@ static int window_look(void *ctx, struct fill_window *w)
 		said = window_compare(c, w);
 		mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
 		pacer_piece_end();
-		pacer_yield(memchr(w->touched, true, WINDOW_BLOCKS) ? w->len_bytes : 0);
+		pacer_yield(mirror_rebuild_work(f->m),
+			    memchr(w->touched, true, WINDOW_BLOCKS) ? w->len_bytes : 0);
 	} while (said == FILL_AGAIN && fill_from_another(f));
 	return said;
 }

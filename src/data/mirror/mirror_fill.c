@@ -211,11 +211,12 @@ static int writes_behind_wait(struct filling *f, uint32_t count)
 	return f->has_failed_write ? FILL_OVER : FILL_OK;
 }
 
-/* Starts to write f->data, and replaces that buffer. Not while clients are active: the write would outlast its piece (pacer.h). */
+/* Starts to write f->data, and replaces that buffer. Only at full speed, because the write outlasts its piece (pacer.h). */
 static bool write_behind_start(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct mirror *m = f->m;
-	uint8_t *next = pacer_has_clients() ? NULL : rt_buf_try(m->buffers, WINDOW_BYTES);
+	uint8_t *next =
+		pacer_allows_full_speed(mirror_rebuild_work(m)) ? rt_buf_try(m->buffers, WINDOW_BYTES) : NULL;
 	if (!next)
 		return false;
 	struct write_behind *w = mem_alloc(sizeof(*w));
@@ -267,7 +268,9 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 			    .data = f->data};
 	int said = FILL_OK;
 	if (!is_hole) {
-		said = source_read(f, w->offset_bytes + at, len_bytes, NULL);
+		said = fill_source_id(f, f->next) && !members_may_differ(f->m)
+			       ? fill_read_sealed(f, w->offset_bytes + at, len_bytes)
+			       : source_read(f, w->offset_bytes + at, len_bytes, NULL);
 		if (said != FILL_OK)
 			return said;
 		if (!fill_source_id(f, f->next) && members_may_differ(f->m))
@@ -474,7 +477,7 @@ static int window_fill(struct filling *f, struct fill_window *w)
 	mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
 	pacer_piece_end();
 	f->m->piece_ns = rt_now_ns(f->m->rt) - limit.begin_ns;
-	pacer_yield(any && w->has_any ? w->len_bytes : w->copied_bytes);
+	pacer_yield(mirror_rebuild_work(f->m), any && w->has_any ? w->len_bytes : w->copied_bytes);
 	limit.bytes = w->copied_bytes;
 	while (fill_goes_on(f) && rate_limit_wait(&limit, f->m->options.fill_bytes_per_s, &f->m->changed))
 		continue;
@@ -638,7 +641,8 @@ static int layer_fill(struct filling *f)
 			w.len_bytes = fill_skip(f, &skip, f->next, NULL, goes_by_regions(f), w.offset_bytes);
 		if (w.len_bytes > 0)
 			continue;
-		w.len_bytes = mirror_piece_bytes(f->m, w.offset_bytes, f->next->size_bytes);
+		w.len_bytes = mirror_piece_bytes(f->m, mirror_rebuild_work(f->m), w.offset_bytes,
+						 f->next->size_bytes);
 		if (goes_by_regions(f))
 			w.len_bytes = mirror_departure_span(f->to, &f->next->id, w.offset_bytes, w.len_bytes);
 		said = window_from_any(f, &w);
@@ -648,6 +652,7 @@ static int layer_fill(struct filling *f)
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
+	fill_read_ahead_end(f);
 	/* What a member that has left had changed was not looked at. Once this is a snapshot, it is believed. */
 	if (said == FILL_OK && may_have_surplus(f) && f->to->compared_departures != f->m->departures)
 		said = FILL_AGAIN;
@@ -853,6 +858,7 @@ static void fill_fiber(void *arg)
 		f->to->fill_left_bytes = 0;
 	from_set(f, NULL);
 	mirror_copy_release(f->to);
+	assert(!f->ahead);
 	rt_buf_put(m->buffers, f->data, WINDOW_BYTES);
 	free(f->there);
 	free(f->here);
@@ -888,7 +894,7 @@ void mirror_fill_start(struct mirror *m)
 		    c->session != MIRROR_OPEN)
 			continue;
 		needs_turn = true;
-		if (!mirror_turn_take(turn))
+		if (!mirror_rebuild_turn_take(m))
 			break;
 		struct filling *f = mem_zalloc(sizeof(*f));
 		*f = (struct filling){.m = m, .to = mirror_copy_hold(c), .to_session = c->session_number};

@@ -27,6 +27,8 @@ struct filling {
 	uint32_t writes_behind; /* to the rebuilding replica, while later windows are read */
 	bool has_failed_write;
 	struct waitq write_done;
+	struct read_ahead *ahead; /* or NULL */
+	uint64_t run_end_bytes;	  /* of the last read, if that was a whole window */
 };
 
 /* A part of a layer, by blocks of REPLICA_CHECKSUM_BYTES. */
@@ -90,5 +92,12 @@ void fill_estimate(struct filling *f);
 /* Are the layers that both have the same? Once for each time it joins, and again when a member has left.
  * FILL_AGAIN, FILL_OVER also when they are not: it has been seen to. */
 int fill_compare_layers(struct filling *f);
+
+/* ---- mirror_read_ahead.c ---- */
+
+/* Reads from f->next, which must be sealed, into f->data. It may leave a read of the next window under way. */
+int fill_read_sealed(struct filling *f, uint64_t offset_bytes, uint64_t len_bytes);
+/* Waits for that read, and drops it. Before f->next changes. */
+void fill_read_ahead_end(struct filling *f);
 
 #endif

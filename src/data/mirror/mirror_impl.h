@@ -298,7 +298,7 @@ struct mirror {
 	bool is_dormant;	 /* see mirror_status */
 	uint64_t awake_until_ns; /* after mirror_wake */
 	bool resync_is_queued;
-	struct turn turns[MIRROR_QUEUES];
+	struct turn turns[MIRROR_TURNS];
 
 	struct list orders;
 	uint32_t orders_put_off;      /* that wait outside the list */
@@ -960,6 +960,10 @@ void mirror_resync_stepped(struct mirror *m, uint64_t began_ns);
 void mirror_turns_init(struct mirror *m);
 /* False: it is queued, and the engine is kicked when its turn has come. */
 bool mirror_turn_take(struct turn *t);
+/* The same for the turn to rebuild, which queues only behind volumes that are equally endangered. */
+bool mirror_rebuild_turn_take(struct mirror *m);
+/* How urgent a rebuild of the volume is now. */
+enum pacer_work mirror_rebuild_work(const struct mirror *m);
 /* The work has made progress. */
 void mirror_turn_renew(struct turn *t);
 /* Passes the turn on, or leaves the queue. Idempotent. */

@@ -154,7 +154,7 @@ static bool window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_
 				(void)mirror_rescue_for_members(m, layer_id, at);
 		}
 	pacer_piece_end();
-	pacer_yield(len_bytes);
+	pacer_yield(mirror_rebuild_work(m), len_bytes);
 	return !layer_id || err != OXE_NOENT;
 }
 

@@ -10,10 +10,15 @@
 #define PROMPT_NS      (500 * NS_PER_MS) /* for a window: the least speed that is back-pressure, and no stall */
 #define SHOWN_AFTER_NS NS_PER_S
 
+static bool is_awaited(const struct mirror *m)
+{
+	return m->resync.waiters || !list_empty(&m->orders);
+}
+
 void mirror_resync_stepped(struct mirror *m, uint64_t began_ns)
 {
 	mirror_turn_renew(&m->turns[MIRROR_QUEUE_RESYNCS]);
-	if ((m->resync.waiters || !list_empty(&m->orders)) && rt_now_ns(m->rt) < began_ns + PROMPT_NS)
+	if (is_awaited(m) && rt_now_ns(m->rt) < began_ns + PROMPT_NS)
 		m->resync.advanced_ns = rt_now_ns(m->rt);
 }
 
@@ -90,8 +95,12 @@ static uint64_t step_take(struct mirror *m, struct skip *skip, uint64_t offset_b
 	const uint64_t end_bytes =
 		u64_min(u64_align_down(offset_bytes, WINDOW_BYTES) + WINDOW_BYTES, skip->end_bytes);
 	mirror_range_lock(&m->ranges, &range, offset_bytes, end_bytes, true);
+	pacer_piece_begin();
 	mirror_settle_blocks(m, offset_bytes, end_bytes);
+	pacer_piece_end();
 	mirror_range_unlock(&m->ranges, &range);
+	if (!is_awaited(m))
+		pacer_yield(u64_max(mirror_rebuild_work(m), PACER_DEGRADED), end_bytes - offset_bytes);
 	return end_bytes - offset_bytes;
 }
 

@@ -494,7 +494,7 @@ static void window_look(struct scrub *s)
 	}
 	m->scrub.status.done_bytes += s->len_bytes;
 	m->piece_ns = rt_now_ns(m->rt) - limit.begin_ns;
-	pacer_yield(s->len_bytes);
+	pacer_yield(PACER_SCRUB, s->len_bytes);
 	while (!mirror_over(m) && m->scrub.wanted &&
 	       rate_limit_wait(&limit, m->scrub.options.bytes_per_s, &m->changed))
 		continue;
@@ -541,7 +541,7 @@ static void layer_scrub(struct scrub *s, uint64_t from_bytes, uint64_t size_byte
 		s->len_bytes = windows_skip(s, &skip);
 		if (s->len_bytes > 0)
 			continue;
-		s->len_bytes = mirror_piece_bytes(m, s->offset_bytes, size_bytes);
+		s->len_bytes = mirror_piece_bytes(m, PACER_SCRUB, s->offset_bytes, size_bytes);
 		window_look(s);
 		/* Which snapshot follows this one is known only when its deletion has ended. */
 		while (s->is_going && s->layer && m->deletions && mirror_snapshot_find(m, &s->layer->id) &&

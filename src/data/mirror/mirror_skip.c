@@ -88,11 +88,13 @@ uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t cou
 	return end_bytes - offset_bytes;
 }
 
-uint64_t mirror_piece_bytes(const struct mirror *m, uint64_t offset_bytes, uint64_t end_bytes)
+uint64_t mirror_piece_bytes(const struct mirror *m, enum pacer_work work, uint64_t offset_bytes,
+			    uint64_t end_bytes)
 {
 	const uint64_t bytes = u64_min(WINDOW_BYTES - offset_bytes % WINDOW_BYTES, end_bytes - offset_bytes);
 	/* On a slow disk or link, small pieces would not reach the pacer's floor. */
-	return m->piece_ns > PACER_PIECE_BYTES * NS_PER_S / PACER_FLOOR_BYTES_PER_S
+	return m->piece_ns > PACER_PIECE_BYTES * NS_PER_S / PACER_FLOOR_BYTES_PER_S ||
+			       pacer_allows_full_speed(work)
 		       ? bytes
 		       : pacer_piece_bytes(bytes);
 }

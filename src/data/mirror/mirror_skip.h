@@ -44,7 +44,8 @@ uint64_t mirror_skip(struct skip *s, const struct skip_side *sides, uint32_t cou
 uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid *layer_id,
 			     uint64_t offset_bytes);
 
-/* The length of the next window. Beside clients it is only a part of one, because a request may have to wait for it. */
-uint64_t mirror_piece_bytes(const struct mirror *m, uint64_t offset_bytes, uint64_t end_bytes);
+/* The length of the next window. Beside clients it may be only a part of one, because a request may have to wait for it. */
+uint64_t mirror_piece_bytes(const struct mirror *m, enum pacer_work work, uint64_t offset_bytes,
+			    uint64_t end_bytes);
 
 #endif

@@ -2578,6 +2578,19 @@ MIRROR_TEST(3, a_copy_that_lost_a_snapshot_while_it_was_away_gets_it_back)
 	CHECK(copy_reads_as(w, 2, 2 * MiB, 3) && copy_reads_as(w, 2, 0, 2));
 }
 
+MIRROR_TEST(2, a_rebuild_that_reads_ahead_puts_each_window_in_its_place_and_wastes_one_for_each_run)
+{
+	static const uint8_t values[] = {1, 2, 3, 4, 0, 5, 0, 6, 7, 0, 0, 8, 9, 10, 11, 12};
+	static_assert(sizeof(values) * WINDOW_BYTES == VOLUME_BYTES, "the last run has nothing after it");
+	for (size_t i = 0; i < sizeof(values); i++)
+		if (values[i])
+			writes(w, i * WINDOW_BYTES, WINDOW_BYTES, values[i]);
+	(void)added_within_ns(w);
+	CHECK_EQ(w->places[0].calls[LAYER_READ] + w->places[1].calls[LAYER_READ], 12 + 2);
+	for (size_t i = 0; i < sizeof(values); i++)
+		CHECK(copy_reads_as(w, 2, i * WINDOW_BYTES, values[i]));
+}
+
 MIRROR_TEST(2, a_copy_that_is_being_filled_keeps_to_the_limit_as_it_is_now)
 {
 	writes(w, 0, VOLUME_BYTES, 1);
@@ -2624,6 +2637,7 @@ static void trial_body(struct world *w)
 {
 	if (trial.has_slow_disks)
 		disks_become_slow(w);
+	pacer_share_set(0); /* so small a volume would fit into one slice */
 	trial.took_ns = added_under_load_ns(w, trial.is_paced);
 }
 
@@ -7234,6 +7248,23 @@ MIRROR_TEST(3, a_replica_joins_in_its_turn_which_a_stuck_volume_cannot_keep)
 MIRROR_TEST(3, a_replica_is_rebuilt_in_its_turn_which_a_stuck_volume_cannot_keep)
 {
 	rejoins_in_its_turn(w, MIRROR_QUEUE_REBUILDS, VIEW_JOINING);
+}
+
+MIRROR_TEST(3, a_queued_volume_that_is_down_to_one_replica_no_longer_waits_for_a_degraded_one)
+{
+	struct turn *turn = other_takes(w, MIRROR_QUEUE_REBUILDS);
+	w->places[2].away = true;
+	writes(w, 0, BLOCK, 7);
+	w->places[2].away = false;
+	other_works(turn);
+	CHECK_EQ(w->view.replicas[2].role, VIEW_JOINING);
+	w->places[1].away = true;
+	writes(w, 0, BLOCK, 8);
+	other_works(turn);
+	CHECK_EQ(w->view.replicas[2].role, VIEW_MEMBER);
+	CHECK(list_empty(&queues[MIRROR_QUEUE_REBUILDS].waiting));
+	CHECK_EQ(queues[MIRROR_QUEUE_CRITICAL].running, 0);
+	mirror_turn_end(turn);
 }
 
 MIRROR_TEST(3, an_engine_that_is_closed_leaves_the_queue)

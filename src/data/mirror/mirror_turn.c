@@ -38,7 +38,7 @@ static void lapse_check(struct rt_timer *timer)
 
 void mirror_turns_init(struct mirror *m)
 {
-	for (unsigned i = 0; i < MIRROR_QUEUES; i++) {
+	for (unsigned i = 0; i < MIRROR_TURNS; i++) {
 		struct turn *t = &m->turns[i];
 		*t = (struct turn){.m = m, .queue = m->options.queues ? &m->options.queues[i] : NULL};
 		list_init(&t->link);
@@ -59,6 +59,32 @@ bool mirror_turn_take(struct turn *t)
 	else
 		list_add_tail(&t->queue->waiting, &t->link);
 	return t->is_held;
+}
+
+enum pacer_work mirror_rebuild_work(const struct mirror *m)
+{
+	const struct mirror_policy *policy = &m->options.policy;
+	const uint32_t in_sync =
+		(uint32_t)__builtin_popcount(mirror_copies_members(m) & mirror_copies_open(m));
+	if (in_sync >= u64_or(policy->replicas, m->view.replica_count))
+		return PACER_MOVE;
+	return in_sync <= 1 || in_sync < policy->min_in_sync ? PACER_CRITICAL : PACER_DEGRADED;
+}
+
+/* A rebuild can hold its turn for hours, so a place at the head of one queue would not do. The pacer slows the less urgent ones. */
+bool mirror_rebuild_turn_take(struct mirror *m)
+{
+	static const uint8_t queue_of[PACER_WORKS] = {[PACER_MOVE] = MIRROR_QUEUE_MOVES,
+						      [PACER_DEGRADED] = MIRROR_QUEUE_REBUILDS,
+						      [PACER_CRITICAL] = MIRROR_QUEUE_CRITICAL};
+	struct turn *t = &m->turns[MIRROR_QUEUE_REBUILDS];
+	if (t->queue && !t->is_held) {
+		struct mirror_queue *queue = &m->options.queues[queue_of[mirror_rebuild_work(m)]];
+		if (queue != t->queue)
+			list_del(&t->link);
+		t->queue = queue;
+	}
+	return mirror_turn_take(t);
 }
 
 void mirror_turn_renew(struct turn *t)

@@ -63,7 +63,7 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 		p); /* also if it is the same: the page on disk may be one that could not be written */
 	checksum_blocks_unlock(p, cluster, UINT16_MAX);
 	pacer_piece_end();
-	pacer_yield(POOL_CLUSTER_BYTES);
+	pacer_yield(PACER_JOB, POOL_CLUSTER_BYTES);
 }
 
 static bool checksums_are_complete(const struct checksums *cs)

@@ -66,7 +66,7 @@ bool jobs_step_begin(struct jobs *j)
 	struct space_numbers space;
 	space_numbers(j->pool->space, &space);
 	if (space.free_clusters > space.reserve_clusters + j->pool->cluster_count / LOW_SPACE_PARTS)
-		pacer_yield(j->step.bytes);
+		pacer_yield(PACER_MERGE, j->step.bytes);
 	while (!j->stopping && !j->pool->failed) {
 		if (j->paused)
 			waitq_wait(&j->work);

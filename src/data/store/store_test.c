@@ -405,10 +405,11 @@ STORE_TEST(a_merge_rests_for_clients_unless_the_pool_is_nearly_full)
 	struct uuid id = make_volume(pool, 2, "v", DISK_BYTES);
 	struct vol *v = open_id(pool, id);
 	struct pool_stats stats;
+	pacer_share_set(0);
 	pacer->rest_until_ns = UINT64_MAX;
 	for (uint8_t is_full = 0; is_full <= 1; is_full++) {
 		const struct uuid s = an_id(10 + is_full);
-		const uint64_t booked_ns = pacer->floor_booked_ns;
+		const uint64_t booked_ns = pacer->works[PACER_MERGE].floor_booked_ns;
 		pool_stats(pool, &stats);
 		for (uint64_t i = 0; i < (is_full ? (stats.free_bytes - stats.reserve_bytes) / MiB - 2 : 1);
 		     i++)
@@ -416,7 +417,7 @@ STORE_TEST(a_merge_rests_for_clients_unless_the_pool_is_nearly_full)
 		CHECK_OK(snapshot_create(pool, &id, &s, "s", NULL));
 		CHECK_OK(snapshot_delete(pool, &s));
 		CHECK_OK(pool_jobs_wait(pool));
-		CHECK_EQ(pacer->floor_booked_ns == booked_ns, is_full);
+		CHECK_EQ(pacer->works[PACER_MERGE].floor_booked_ns == booked_ns, is_full);
 	}
 	pacer->rest_until_ns = 0;
 	vol_close(v);

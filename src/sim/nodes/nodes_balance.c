@@ -31,6 +31,11 @@ static void order(struct volume *v)
 		fault_links_cut();
 		fault_tears_set(m);
 	}
+	if (world_chance(2) == 0)
+		api(NULL, "PATCH",
+		    world_chance(2) ? "{\"background_share_percent\":0,\"rebuilds_max\":1}"
+				    : "{\"background_share_percent\":100,\"rebuilds_max\":2}",
+		    "/v1/cluster/settings");
 	if (world_chance(4) == 0) {
 		api(NULL, "PATCH", world_chance(2) ? "{\"rebalance\":false}" : "{\"rebalance\":true}",
 		    "/v1/cluster/settings");

@@ -44,7 +44,8 @@ struct mirror_policy mirrored_policy(const struct node *n, const struct fact_vol
 	struct node_cluster cluster;
 	const struct fact_view *view = facts_view(&n->meta->facts, &f->id);
 	struct mirror_policy policy = {.has_majority_rule = view && view->has_majority_rule,
-				       .min_in_sync = f->wish.min_in_sync};
+				       .min_in_sync = f->wish.min_in_sync,
+				       .replicas = (uint32_t)u64_or(f->wish.replicas, f->placed_count)};
 	if (node_meta_answers(n)) /* a client that is closed does not say where the metastore runs */
 		policy.has_majority_rule = quorum_wants_majority(
 			&n->meta->facts, node_cluster_look(n, &cluster) ? &cluster : NULL, f);

@@ -489,7 +489,7 @@ static void policy_follow(struct mirrored *v, const struct fact_volume *f)
 {
 	const struct mirror_policy policy = mirrored_policy(v->node, f);
 	if (policy.has_majority_rule == v->policy.has_majority_rule &&
-	    policy.min_in_sync == v->policy.min_in_sync)
+	    policy.min_in_sync == v->policy.min_in_sync && policy.replicas == v->policy.replicas)
 		return;
 	v->policy = policy;
 	mirror_policy_set(v->mirror, policy);
