@@ -25,12 +25,12 @@ static bool is_durable(const struct js *job)
 	return js_get(job, "spec") != NULL;
 }
 
-/* A durable job has a limit of its own, and the others have their node's. */
+/* A durable job or a scrub has a limit of its own, and the others have their node's. */
 static void throttle_set(struct js *job, const struct js *rates)
 {
 	char size[SIZE_TEXT_MAX], text[SIZE_TEXT_MAX + 2];
 	uint64_t bytes_per_s = js_path_u64(job, "limit_bytes_per_s");
-	for (size_t i = 0; !is_durable(job) && i < js_length(rates); i++)
+	for (size_t i = 0; !is_durable(job) && !js_path_is(job, "kind", "scrub") && i < js_length(rates); i++)
 		if (strcmp(js_path_text(js_at(rates, i), "node"), js_path_text(job, "node")) == 0)
 			bytes_per_s = js_path_u64(js_at(rates, i), "bytes_per_s");
 	snprintf(text, sizeof(text), "%s/s", size_format(bytes_per_s, size));
@@ -116,8 +116,9 @@ static int job_watch_all(struct cli *cli)
 		struct answer a = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/jobs")));
 		const struct js *jobs = js_get(a.body, "jobs");
 		size_t i = 0;
-		while (strcmp(js_path_text(js_at(jobs, i), "kind"), "standby") ==
-		       0) /* it never ends by itself */
+		/* A standby never ends by itself, and automatic scrubs may follow each other for days. */
+		while (js_path_is(js_at(jobs, i), "kind", "standby") ||
+		       js_path_is(js_at(jobs, i), "kind", "scrub"))
 			i++;
 		if (js_at(jobs, i)) {
 			follow(cli, js_at(jobs, i));

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #define POLL_MS 200u
+#define AWAY_MS 30000u /* for the restart of the primary, or of a replica whose rebuild is under way */
 #define STUCK_MS                                                                                             \
 	5000u /* a condition has to last this long before --wait gives up: a pool may be about to open */
 #define ATTEMPTS_MAX 3u /* failed attempts to rebuild, after which --wait gives up */
@@ -218,6 +219,22 @@ static const char *rebuild_trouble(const struct js *volume, const struct goal *g
 	return fails ? js_path_text(added, "why") : NULL;
 }
 
+/* The volume as its primary has it. Waits through a restart or a fail-over, as the rebuild does. */
+static struct answer primary_ask(struct cli *cli, const char *id)
+{
+	struct answer a;
+	char *target = target_of("/v1/volumes/", id, "?home=true");
+	for (unsigned away_ms = 0;; away_ms += POLL_MS) {
+		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &a);
+		if (a.status < 500 || away_ms >= AWAY_MS)
+			break;
+		answer_free(&a);
+		usleep(POLL_MS * 1000);
+	}
+	free(target);
+	return answer_checked(cli, a);
+}
+
 /* Replaces *a by the volume as it is once the goal is met. Fails if that needs a person. */
 static void rebuild_wait(struct cli *cli, struct answer *a, const struct goal *goal)
 {
@@ -225,10 +242,10 @@ static void rebuild_wait(struct cli *cli, struct answer *a, const struct goal *g
 	snprintf(id, sizeof(id), "%s", js_path_text(a->body, "id"));
 	snprintf(hint, sizeof(hint), "Oxbow keeps trying; see 'oxbow volume why %s'",
 		 js_path_text(a->body, "name"));
-	for (unsigned stuck_ms = 0; !goal_is_met(a->body, goal);) {
+	for (unsigned stuck_ms = 0, limit_ms = STUCK_MS; !goal_is_met(a->body, goal);) {
 		usleep(POLL_MS * 1000);
 		answer_free(a);
-		*a = daemon_get(cli, "/v1/volumes/", id, "?home=true");
+		*a = primary_ask(cli, id);
 		const struct js *replicas = replicas_of(a->body), *obstacle = obstacle_of(a->body);
 		const char *trouble = rebuild_trouble(a->body, goal);
 		uint64_t done_bytes = 0, total_bytes = 0;
@@ -242,7 +259,8 @@ static void rebuild_wait(struct cli *cli, struct answer *a, const struct goal *g
 		}
 		bar_draw(cli, "rebuilding", done_bytes, total_bytes);
 		stuck_ms = (obstacle || trouble) && !is_rebuilding ? stuck_ms + POLL_MS : 0;
-		if (stuck_ms < STUCK_MS)
+		limit_ms = done_bytes ? AWAY_MS : limit_ms;
+		if (stuck_ms < limit_ms)
 			continue;
 		bar_clear(cli);
 		fail(EXIT_FAILED, obstacle ? js_path_text(obstacle, "hint") : hint,

@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
+#include <time.h>
 #include <unistd.h>
 
 #define CELL_MAX    128
@@ -342,11 +343,14 @@ void bar_clear(const struct cli *cli)
 		dprintf(STDERR_FILENO, "\r\033[K");
 }
 
+#define NODE_AWAY_S 30 /* time for a job's node to restart, or for its volume to fail over */
+
 void job_follow(const struct cli *cli, const char *job_id, const char *label)
 {
 	char *target =
 		target_of("/v1/jobs/", job_id, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
 	char quoted_node[160] = "";
+	time_t seen_s = time(NULL);
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
 		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &answer);
@@ -361,11 +365,15 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		if (answer.status == 200)
 			snprintf(quoted_node, sizeof(quoted_node), "\"%s\"",
 				 js_path_text(answer.body, "node"));
-		if (answer.status == 404 && *quoted_node &&
-		    strstr(js_path_text(answer.body, "hint"), quoted_node))
+		const bool is_away = answer.status == 404 && *quoted_node &&
+				     strstr(js_path_text(answer.body, "hint"), quoted_node);
+		seen_s = is_away ? seen_s : time(NULL);
+		if (is_away && time(NULL) - seen_s >= NODE_AWAY_S)
 			fail(EXIT_FAILED, "see 'oxbow job list'",
 			     "%s may not have ended: its node, %s, is unreachable", label, quoted_node);
-		running = answer.status == 503 || strcmp(js_path_text(answer.body, "state"), "running") == 0;
+		/* Each replica has a merge with this id, so it asks until none is left. */
+		running = answer.status == 503 || is_away || js_path_is(answer.body, "kind", "merge") ||
+			  strcmp(js_path_text(answer.body, "state"), "running") == 0;
 		if (answer.status == 200 && *js_path_text(answer.body, "message") && !was_blocked) {
 			bar_clear(cli);
 			show_remark(cli, "%s of %s: %s", js_path_text(answer.body, "kind"), label,

@@ -144,6 +144,7 @@ int snapshot_delete(struct cli *cli)
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
 	struct answer a;
+	const bool is_replicated = !*js_path_text(found.body, "pool");
 	char *target = snapshot_target(&found, id);
 	/* A request that was sent twice finds the snapshot gone. */
 	if (cli->reaches_other_nodes)
@@ -153,6 +154,7 @@ int snapshot_delete(struct cli *cli)
 	if (a.status != 204 && a.status != 404)
 		fail_answer(cli, &a);
 	free(target);
+	cli->reaches_other_nodes |= is_replicated;
 	if (cli->values[OPT_WAIT])
 		job_follow(cli, id, cli->args[0]);
 	show_done(cli, &a, "snapshot %s deleted", cli->args[0]);

@@ -572,7 +572,7 @@ const struct verb verbs[] = {
 	{"sso", "disable", "", "turn single sign-on off, delete its settings and end its sessions", NULL, OPTIONS(OPT_YES_UNASKED), 0, 0, 0, sso_disable},
 
 	{"job", "list", "", "list the background jobs of all nodes, and their throttles", NULL, OPTIONS(OPT_ENDED_JOBS, OPT_EVERY_NODE), 0, 0, 0, job_list},
-	{"job", "watch", "[ID]", "follow one job, or all jobs, until finished", NULL, 0, 0, 0, 1, job_watch},
+	{"job", "watch", "[ID]", "follow one job, or all but scrubs, until finished", NULL, 0, 0, 0, 1, job_watch},
 	{"job", "cancel", "ID...", "cancel a job, if it can be cancelled", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, job_cancel},
 	{"job", "throttle", "RATE [ID]", "limit background copying to RATE bytes per second (such as 100M, or 'none')",
 	 "Without ID, the limit applies separately to each rebuild, to each pool, and to each node's other jobs together. With it, only that backup, verification or restore is limited.", OPTIONS(OPT_ONE_NODE), 0, 1, 2, job_throttle},

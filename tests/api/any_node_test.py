@@ -250,6 +250,27 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
         expect("node n2 is unreachable" in said, said)
 
 
+def jobs_and_waits_cover_scrubs_and_every_replica_s_merge():
+    with clusters.api_cluster() as (a, b, c):
+        def jobs():
+            return c.oxbow("job", "list", "--all-nodes")["jobs"]
+
+        a.oxbow("volume", "create", "db", "--size", "4M", "--pools", "p0,p1")
+        clusters.wait_healthy(a)
+        a.qemu_io("db", "write -P 1 0 4M")
+        a.oxbow("volume", "scrub", "db", "--limit", "4K")
+        scrub, = jobs()
+        expect((scrub["kind"], scrub["subject"]) == ("scrub", "db"), f"{scrub}")
+        c.oxbow("job", "cancel", scrub["id"])
+        wait_until(lambda: not jobs(), "the end of the scrub", every_s=0.1)
+
+        a.oxbow("snapshot", "create", "db", "s")
+        a.qemu_io("db", "write -P 2 0 32K")
+        b.oxbow("job", "throttle", "16K", "--node", "n1")
+        a.oxbow("snapshot", "delete", "db@s", "--wait")
+        expect(b.api.pools()[0]["layer_count"] == 1 and not jobs(), "--wait has ended before the slowest merge")
+
+
 def jobs_and_throttles_cover_the_cluster():
     with clusters.api_cluster() as (a, b, c):
         clusters.placed_volume_make(a, 1, locality="strict")
@@ -359,6 +380,7 @@ TESTS = [
     tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly,
     admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role,
     jobs_and_throttles_cover_the_cluster,
+    jobs_and_waits_cover_scrubs_and_every_replica_s_merge,
     a_replicas_job_is_named_after_its_volume_only_with_all,
     an_event_cursor_is_valid_on_every_node_and_misses_nothing,
 ]

@@ -1,10 +1,11 @@
-/* routes_jobs.c: /v1/jobs. Merges and rebuilds are known only to the node that runs them; routes_durable_jobs.c has the jobs that every node knows. */
+/* routes_jobs.c: /v1/jobs. Merges, rebuilds and scrubs are known only to the node that runs them; routes_durable_jobs.c has the jobs that every node knows. */
 #include "control/health/health.h"
 #include "control/api/route.h"
 
 #include "control/api/routes_backups.h"
 #include "control/record/document.h"
 #include "control/record/pool_ref.h"
+#include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
@@ -27,7 +28,8 @@ static struct js *own_job_show(const struct api *api, const struct node_job *job
 		}
 	} else if (facts && !uuid_is_nil(&job->volume_id)) {
 		js_set_uuid(o, "volume_id", &job->volume_id);
-		js_set_text(o, "replica", facts_pool_ref(facts, &job->pool_id, pool));
+		if (!uuid_is_nil(&job->pool_id))
+			js_set_text(o, "replica", facts_pool_ref(facts, &job->pool_id, pool));
 	}
 	return o;
 }
@@ -109,10 +111,32 @@ int jobs_list(struct call *c)
 		elsewhere_free(nodes);
 	} else {
 		node_job_walk(c->api->node, push_job, &(struct job_list){c->api, list});
+		scrub_job_walk(c->api->scrubs, push_job, &(struct job_list){c->api, list});
 	}
 	durable_jobs_push(c, NULL, arg_bool(c, "ended"), list);
 	js_set_u64(c->result, "rate_bytes_per_s", node_job_rate(c->api->node));
 	return 0;
+}
+
+static int own_job_get(const struct api *api, const struct uuid *id, struct node_job *out,
+		       struct node_why *why)
+{
+	return scrub_job_get(api->scrubs, id, out) ? 0 : node_job_get(api->node, id, out, why);
+}
+
+static int own_job_cancel(struct call *c, const struct uuid *id)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct node_job job;
+	struct node_volume volume;
+	if (!scrub_job_get(c->api->scrubs, id, &job))
+		return node_job_cancel(c->api->node, id, &c->why);
+	if (!job.is_cancellable)
+		return why_set(
+			&c->why, OXE_UNSUPPORTED,
+			"this scrub cannot be cancelled: the removal of a replica of \"%s\" waits for it",
+			job.subject);
+	return scrub_cancel(c->api->scrubs, uuid_format(&job.volume_id, text), &volume, &c->why);
 }
 
 static int job_id(struct call *c, struct uuid *id)
@@ -160,16 +184,18 @@ int job_show(struct call *c)
 	if (!err && is_durable_job(c, &id))
 		return durable_job_show(c, &id);
 	if (!err)
-		err = node_job_get(n, &id, &job, &c->why);
+		err = own_job_get(c->api, &id, &job, &c->why);
 	if (err)
 		return arg_bool(c, "all") ? job_elsewhere(c, &id, err) : err;
 	bool running = true;
 	while (rt_now_ns(node_rt(n)) < deadline_ns && running) {
 		fiber_sleep(JOB_POLL_NS);
-		running = node_job_get(n, &id, &now, &gone) == 0;
+		running = own_job_get(c->api, &id, &now, &gone) == 0;
 		job = running ? now : job;
 	}
-	const char *state = running ? "running" : node_job_end(n, &job);
+	const char *state = running			     ? "running"
+			    : strcmp(job.kind, "scrub") == 0 ? scrub_job_end(c->api->scrubs, &job)
+							     : node_job_end(n, &job);
 	if (strcmp(state, "done") == 0)
 		job.done_bytes = job.total_bytes;
 	c->result = own_job_show(c->api, &job, state);
@@ -186,9 +212,14 @@ int job_patch(struct call *c)
 	if (err)
 		return err;
 	if (!is_durable_job(c, &id)) {
-		err = node_job_get(c->api->node, &id, &other, &c->why);
+		err = own_job_get(c->api, &id, &other, &c->why);
 		if (err)
 			return job_elsewhere(c, &id, err);
+		if (strcmp(other.kind, "scrub") == 0) {
+			why_set(&c->why, OXE_UNSUPPORTED, "a scrub's limit is set through its volume");
+			why_hint(&c->why, "oxbow volume scrub %s --limit 10M", other.subject);
+			return OXE_UNSUPPORTED;
+		}
 		why_set(&c->why, OXE_UNSUPPORTED, "a %s has no limit of its own", other.kind);
 		why_hint(&c->why, "limit all background copying: oxbow job throttle 10M");
 		return OXE_UNSUPPORTED;
@@ -203,9 +234,8 @@ int job_delete(struct call *c)
 	struct uuid id;
 	int err = job_id(c, &id);
 	if (!err)
-		err = is_durable_job(c, &id)
-			      ? jobs_cancel(backups_jobs(c->api->backups), &id, &c->why)
-			      : job_elsewhere(c, &id, node_job_cancel(c->api->node, &id, &c->why));
+		err = is_durable_job(c, &id) ? jobs_cancel(backups_jobs(c->api->backups), &id, &c->why)
+					     : job_elsewhere(c, &id, own_job_cancel(c, &id));
 	return result_none(c, err);
 }
 

@@ -511,9 +511,13 @@ struct js *show_job(const struct node_job *job, const char *state)
 	if (job->blocked_err && strcmp(state, "running") == 0) {
 		char message[200];
 		snprintf(message, sizeof(message), "blocked: %s",
-			 job->blocked_err == OXE_IO ? "a block cannot be read or written; 'oxbow volume "
-						      "scrub' repairs or lists damaged blocks"
-						    : err_text(job->blocked_err));
+			 job->blocked_err == OXE_BUSY ? "a rebuild still needs the deleted snapshot; it is "
+							"merged when that has ended"
+			 : job->blocked_err == OXE_CLOSED
+				 ? "the replica is offline; the rebuild resumes when it is back"
+			 : job->blocked_err == OXE_IO ? "a block cannot be read or written; 'oxbow volume "
+							"scrub' repairs or lists damaged blocks"
+						      : err_text(job->blocked_err));
 		js_set_text(o, "message", message);
 	}
 	return o;

@@ -562,6 +562,7 @@ static int view_read(const struct meta_entry *e, struct fact_view *out)
 	}
 	for (uint32_t i = 0; !err && i < v->replica_count; i++) {
 		out->pools[i] = v->replicas[i].pool_id;
+		out->has_bookmark[i] = v->replicas[i].bookmark.series != 0;
 		out->roles[i] = v->replicas[i].is_reserved ? VIEW_MEMBER : v->replicas[i].role;
 	}
 	free(v);

@@ -243,6 +243,7 @@ struct fact_view {
 	enum view_role roles[VIEW_REPLICAS_MAX];
 	uint64_t since_ns[VIEW_REPLICAS_MAX];  /* it has this role; if absent, had it not tried to join */
 	uint64_t absent_ns[VIEW_REPLICAS_MAX]; /* of one that joins: for how long it was, before */
+	bool has_bookmark[VIEW_REPLICAS_MAX];  /* its rebuild resumes where it was */
 	bool is_new[VIEW_REPLICAS_MAX];	       /* it was seen to be added, and has not begun to join */
 };
 

@@ -5,6 +5,7 @@
  * restart or a fail-over, and every node can show it. Of the scrubs that start by themselves, each node runs one at a time.
  *
  * A pool asks for a scrub of all its volumes through its own record: when it has found checksum errors, and before it gains checksums.
+ * After a crash it asks only for the volumes that have unverified blocks, through their records.
  *
  * Everything runs on the node's reactor. Its fibers end with node_stop.
  */
@@ -31,6 +32,12 @@ OX_CHECKED int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volu
 			    struct node_why *why);
 /* The "scrub" member of a volume in the API. Does not suspend. */
 struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v);
+
+/* The scrubs of this node's volumes as jobs, also those that wait to be resumed. Neither suspends, nor may fn. */
+void scrub_job_walk(const struct scrubs *ss, bool (*fn)(void *ctx, const struct node_job *j), void *ctx);
+bool scrub_job_get(const struct scrubs *ss, const struct uuid *id, struct node_job *out);
+/* As node_job_end. */
+const char *scrub_job_end(const struct scrubs *ss, const struct node_job *job);
 
 /* Adds to one of this node's pools in the API: its errors and their condition, or why it has no checksums. Does not suspend. */
 void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info, struct js *pool);

@@ -15,8 +15,8 @@ struct scrub_pool {
 	struct list link;
 	struct uuid id;
 	uint64_t opens, errors_recorded; /* of the errors since that opening, how many its record has */
-	bool has_asked_for_unverified;
-	char note[160]; /* why it has no checksums */
+	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
+	char note[160];		 /* why it has no checksums */
 };
 
 struct scrubs {

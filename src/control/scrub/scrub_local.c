@@ -3,6 +3,7 @@
 
 #include "base/array.h"
 #include "base/log.h"
+#include "data/mirror/scrub_order.h"
 #include "rt/pacer.h"
 
 struct layers {
@@ -14,7 +15,8 @@ static bool layer_add(void *ctx, const struct snapshot_info *s)
 {
 	struct layers *l = ctx;
 	ARRAY_MAKE_SPACE(l->all, l->count, l->capacity);
-	l->all[l->count] = (struct replica_layer){.id = s->id, .size_bytes = s->size_bytes};
+	l->all[l->count] = (struct replica_layer){
+		.id = s->id, .size_bytes = s->size_bytes, .created_wall_ns = s->created_wall_ns};
 	memcpy(l->all[l->count++].name, s->name, sizeof(s->name));
 	return true;
 }
@@ -47,21 +49,47 @@ static bool goes_on(const struct scrub_run *run)
 	return !run->is_cancelled && !node_is_stopping(run->ss->node);
 }
 
-/* `layer` has a nil id if it is the head. */
-static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer, const struct uuid *below_id,
-		       uint64_t from_bytes)
+struct local_scrub {
+	struct scrub_run *run;
+	struct scrub_order order;
+	uint64_t damage_end_bytes; /* of the highest damage in a snapshot */
+};
+
+static int layers_update(struct local_scrub *s)
 {
+	struct volume_info info;
+	struct layers l = {0};
+	struct node_pool *p = pool_get(s->run);
+	if (!p)
+		return OXE_NOTREADY;
+	const int err = volume_get(p->pool, &s->run->volume_id, &info);
+	if (!err) {
+		snapshot_walk(p->pool, &s->run->volume_id, layer_add, &l);
+		scrub_order_update(&s->order, l.all, l.count, info.size_bytes);
+	}
+	free(l.all);
+	return pool_leave(p, err);
+}
+
+static int turn_scrub(struct local_scrub *s, const struct scrub_turn *turn)
+{
+	struct scrub_run *run = s->run;
 	struct node *n = run->ss->node;
+	const struct replica_layer *layer = &turn->of->layer;
 	const bool is_head = uuid_is_nil(&layer->id);
-	const uint64_t before_bytes = run->progress.done_bytes;
-	struct pool_verify step = {.offset_bytes = from_bytes, .accepts_damage = run->accepts_damage};
-	for (; step.offset_bytes < layer->size_bytes; step.offset_bytes += step.len_bytes) {
+	for (uint64_t read_bytes = 0;
+	     turn->of->offset_bytes < turn->end_bytes && read_bytes < turn->budget_bytes;) {
+		struct pool_verify step = {.offset_bytes = turn->of->offset_bytes,
+					   .end_bytes = turn->end_bytes,
+					   .accepts_damage = run->accepts_damage};
 		/* Damage shows in every later snapshot that shares the block, and a resumed scrub has to find it again. */
-		step.since_id = run->result.unreadable_bytes ? NULL : below_id;
+		step.since_id =
+			turn->below && step.offset_bytes >= s->damage_end_bytes ? &turn->below->id : NULL;
+		scrub_order_count(&s->order);
 		if (!run->result.unreadable_bytes)
-			run->progress.position = (struct scrub_position){
-				below_id ? *below_id : (struct uuid){{0}}, layer->id, step.offset_bytes};
-		run->progress.done_bytes = before_bytes + step.offset_bytes;
+			run->progress.position_bytes = s->order.position_bytes;
+		run->progress.done_bytes = s->order.done_bytes;
+		run->progress.total_bytes = s->order.total_bytes;
 		scrub_run_checkpoint(run);
 		struct node_pool *p = goes_on(run) ? pool_get(run) : NULL;
 		if (!p)
@@ -76,8 +104,15 @@ static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer,
 				   layer->size_bytes - step.offset_bytes);
 		else if (err && (is_head || err != OXE_NOENT))
 			return err;
-		if (!step.len_bytes)
+		if (!step.len_bytes) {
+			turn->of->offset_bytes = layer->size_bytes;
+			turn->of->is_gone = !is_head;
 			break;
+		}
+		turn->of->offset_bytes += step.len_bytes;
+		read_bytes += step.read_bytes;
+		if (step.damaged && !is_head)
+			s->damage_end_bytes = u64_max(s->damage_end_bytes, turn->of->offset_bytes);
 		run->result.accepted_bytes += step.accepted_bytes;
 		run->result.absent_bytes += step.lost_bytes;
 		for (uint64_t left = step.damaged; left; left &= left - 1)
@@ -89,36 +124,22 @@ static int layer_scrub(struct scrub_run *run, const struct replica_layer *layer,
 		const struct rate_limit limit = {run->advanced_ns, step.read_bytes};
 		while (goes_on(run) && rate_limit_wait(&limit, run->progress.bytes_per_s, NULL))
 			continue;
+		if (is_head) /* a snapshot may have been taken */
+			break;
 	}
-	run->progress.done_bytes = before_bytes + layer->size_bytes;
-	return 0;
+	return is_head ? layers_update(s) : 0;
 }
 
 int scrub_local(struct scrub_run *run)
 {
-	struct volume_info info;
-	struct node_pool *p = pool_get(run);
-	if (!p)
-		return OXE_NOTREADY;
-	int err = volume_get(p->pool, &run->volume_id, &info);
-	if (err)
-		return pool_leave(p, err);
-	struct layers l = {0}; /* the pool's reactor may have added a snapshot since `info` */
-	snapshot_walk(p->pool, &run->volume_id, layer_add, &l);
-	pool_leave(p, 0);
-	ARRAY_MAKE_SPACE(l.all, l.count, l.capacity);
-	l.all[l.count] = (struct replica_layer){.size_bytes = info.size_bytes};
-
-	size_t first;
-	const uint64_t from_bytes = scrub_position_find(&run->progress.position, l.all, l.count, &first);
-	run->progress.done_bytes = run->progress.total_bytes = 0;
-	for (size_t i = 0; i <= l.count; i++) {
-		run->progress.total_bytes += l.all[i].size_bytes;
-		run->progress.done_bytes += i < first ? l.all[i].size_bytes : 0;
-	}
-	for (size_t i = first; !err && i <= l.count; i++)
-		err = layer_scrub(run, &l.all[i], i ? &l.all[i - 1].id : NULL, i == first ? from_bytes : 0);
-	free(l.all);
+	struct local_scrub s = {
+		run, {.position_bytes = u64_align_down(run->progress.position_bytes, POOL_BLOCK_BYTES)}};
+	struct scrub_turn turn;
+	int err = layers_update(&s);
+	while (!err && scrub_order_next(&s.order, &turn))
+		err = turn_scrub(&s, &turn);
+	run->progress.done_bytes = s.order.done_bytes;
+	free(s.order.layers);
 	if (!err && run->result.unreadable_bytes)
 		LOG_WARN("scrub.lost", "some blocks cannot be read; they return errors until rewritten",
 			 F_UUID("volume", &run->volume_id),

@@ -60,13 +60,27 @@ static void errors_record(struct node_pool *p, struct scrub_pool *state, const s
 			 F_U64("errors", next.checksum_errors));
 }
 
-/* A crash has left unverified blocks. A scrub reads them, so they are decided and reported now, and not whenever a client gets to them. */
-static void unverified_request(struct node_pool *p, struct scrub_pool *state, const struct fact_pool *f)
+/* A crash has left unverified blocks in the volume. A scrub reads them, so they are decided and reported now, and not whenever a client gets to them. */
+static int unverified_request(struct node_pool *p, const struct fact_pool *f, const struct uuid *volume_id)
 {
+	char name[UUID_TEXT_LEN + 1];
+	struct node *n = p->node;
 	struct node_why why;
-	struct fact_pool next = *f;
-	next.scrub_request_ms = u64_max(scrub_now_ms(p->node), f->scrub_request_ms + 1);
-	state->has_asked_for_unverified = node_pool_record_swap(p->node, &next, &why) == 0;
+	struct scrub_record record;
+	const struct fact_node *node;
+	list_for_each (node, &node_facts(n)->nodes, link) {
+		if (node->release >= RELEASE_0_4)
+			continue;
+		struct fact_pool next = *f; /* as a primary it would hear only a request for the whole pool */
+		next.scrub_request_ms = u64_max(scrub_now_ms(n), f->scrub_request_ms + 1);
+		return node_pool_record_swap(n, &next, &why);
+	}
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_SCRUB, volume_id);
+	scrub_record_load(n, volume_id, &record);
+	record.asked_ms =
+		u64_max(scrub_now_ms(n), u64_max(record.last.request_ms, record.progress.request_ms) + 1);
+	return document_put(n, DOCUMENT_SCRUB, uuid_format(volume_id, name), scrub_record_encode(&record),
+			    d ? d->revision : 0, &why);
 }
 
 /* ---- adding checksums ---- */
@@ -229,14 +243,16 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 		}
 		if (state->opens != p->opens) {
 			state->errors_recorded = 0;
-			state->has_asked_for_unverified = false;
+			state->unverified_asked = 0;
 		}
 		state->opens = p->opens;
 		pool_checksum_stats(p->pool, &stats);
 		if (stats.errors < state->errors_recorded) /* exported and imported since the last look */
 			state->errors_recorded = 0;
-		if (stats.unverified_blocks && !state->has_asked_for_unverified && settings->interval_s)
-			unverified_request(p, state, f);
+		struct uuid volume_id;
+		if (settings->interval_s &&
+		    pool_unverified_volume(p->pool, state->unverified_asked, &volume_id))
+			state->unverified_asked += unverified_request(p, f, &volume_id) == 0;
 		else if (stats.is_enabled)
 			errors_record(p, state, f, stats.errors, settings);
 		else

@@ -44,9 +44,12 @@ struct scrub_settings scrub_settings_load(const struct node *n)
 void scrub_record_decode(const struct js *value, struct scrub_record *out)
 {
 	const struct js *ranges = js_get(value, "ranges"), *run = js_get(value, "run");
+	/* Releases up to 0.3.0 read one snapshot after the other, so their offset does not hold for all. */
+	const struct uuid done_id = document_uuid(run, "done"), layer_id = document_uuid(run, "layer");
 	*out = (struct scrub_record){
 		.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
 		.cancelled_ms = u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
+		.asked_ms = u64_min(document_u64(value, "asked_ms"), TIME_MAX_MS),
 		.has_lost_blocks = js_true(js_get(value, "has_lost_blocks")),
 		.wants_scrub = js_true(js_get(value, "wants_scrub")),
 		.last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
@@ -57,8 +60,9 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 			 .request_ms = document_u64(value, "request_ms"),
 			 .replicas = document_u64(value, "replicas")},
 		.progress = {.is_running = js_is_object(run),
-			     .position = {document_uuid(run, "done"), document_uuid(run, "layer"),
-					  document_u64(run, "offset_bytes")},
+			     .position_bytes = uuid_is_nil(&done_id) && uuid_is_nil(&layer_id)
+						       ? document_u64(run, "offset_bytes")
+						       : 0,
 			     .bytes_per_s = document_u64(run, "bytes_per_s"),
 			     .done_bytes = document_u64(run, "done_bytes"),
 			     .total_bytes = document_u64(run, "total_bytes"),
@@ -104,6 +108,8 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	js_set(o, "ranges", scrub_ranges_encode(&r->last));
 	if (r->last.absent_bytes)
 		js_set_u64(o, "absent_bytes", r->last.absent_bytes);
+	if (r->asked_ms)
+		js_set_u64(o, "asked_ms", r->asked_ms);
 	if (r->has_lost_blocks)
 		js_set_bool(o, "has_lost_blocks", true);
 	if (r->wants_scrub)
@@ -111,9 +117,7 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	if (!r->progress.is_running)
 		return o;
 	struct js *run = js_object();
-	js_set_uuid(run, "done", &r->progress.position.done_id);
-	js_set_uuid(run, "layer", &r->progress.position.layer_id);
-	js_set_u64(run, "offset_bytes", r->progress.position.offset_bytes);
+	js_set_u64(run, "offset_bytes", r->progress.position_bytes);
 	js_set_u64(run, "bytes_per_s", r->progress.bytes_per_s);
 	js_set_u64(run, "done_bytes", r->progress.done_bytes);
 	js_set_u64(run, "total_bytes", r->progress.total_bytes);

@@ -48,13 +48,15 @@ struct scrub_result {
 
 struct scrub_progress {
 	bool is_running;
-	struct scrub_position position;
+	uint64_t position_bytes; /* as in struct scrub_order */
 	uint64_t bytes_per_s, done_bytes, total_bytes;
 	uint64_t repaired_bytes, request_ms; /* so far, and as in the result */
 };
 
 struct scrub_record {
 	uint64_t finished_ms, cancelled_ms;
+	uint64_t
+		asked_ms; /* when a pool last asked for a scrub of this volume alone; written by that pool's node */
 	bool has_lost_blocks; /* the primary's to set and clear (mirrored_verify.c) */
 	bool wants_scrub; /* to bring `last` up to date: set when that changes, and cleared when a scrub finishes */
 	struct scrub_result last;

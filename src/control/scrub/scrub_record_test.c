@@ -63,24 +63,14 @@ TEST(a_cancelled_scrub_is_left_alone_for_a_day)
 	CHECK(on_day(140) == SCRUB_NOT_DUE && on_day(141) == SCRUB_PERIODIC);
 }
 
-TEST(a_resumed_scrub_skips_nothing_when_snapshots_came_or_went)
+TEST(an_older_release_s_offset_within_one_snapshot_is_no_position)
 {
-	const struct replica_layer snapshots[] = {{.id = {{1}}}, {.id = {{2}}}, {.id = {{3}}}};
-	const struct {
-		uint8_t done, layer;
-		size_t index;
-		uint64_t offset_bytes;
-	} cases[] = {
-		{1, 2, 1, MiB}, {3, 0, 3, MiB}, /* nothing has changed */
-		{2, 0, 2, MiB},			/* the head became snapshot 3 */
-		{1, 9, 1, 0},			/* the one that it was in was merged into 2 */
-		{9, 2, 0, 0},			/* the last one that was done is gone */
-	};
-	for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
-		const struct scrub_position at = {{{cases[i].done}}, {{cases[i].layer}}, MiB};
-		size_t index;
-		CHECK_EQ(scrub_position_find(&at, snapshots, ARRAY_COUNT(snapshots), &index),
-			 cases[i].offset_bytes);
-		CHECK_EQ(index, cases[i].index);
-	}
+	struct js *value = scrub_record_encode(
+		&(struct scrub_record){.progress = {.is_running = true, .position_bytes = MiB}});
+	scrub_record_decode(value, &record);
+	CHECK_EQ(record.progress.position_bytes, MiB);
+	js_set_uuid(js_get(value, "run"), "layer", &(struct uuid){{1}});
+	scrub_record_decode(value, &record);
+	CHECK_EQ(record.progress.position_bytes, 0);
+	js_free(value);
 }

@@ -43,6 +43,9 @@ static struct scrub_subject subject_of(const struct facts *facts, const struct u
 	const uint64_t upgraded_ms = view && view->count > 1 ? upgrade_end_ms(facts) : 0;
 	if (upgraded_ms >= s.created_ms)
 		s.request_ms = upgraded_ms;
+	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, volume_id);
+	if (d)
+		s.request_ms = u64_max(s.request_ms, document_u64(d->value, "asked_ms"));
 	for (uint32_t i = 0; facts && i < (view ? view->count : 1); i++) {
 		const struct fact_pool *pool = facts_pool(facts, view ? &view->pools[i] : pool_id);
 		if (pool && pool->scrub_request_ms >= s.created_ms)
@@ -104,6 +107,7 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		uint64_t request_ms = u64_max(record.last.request_ms, u64_min(run->progress.request_ms,
 									      request_answered_ms(&subject)));
 		record = (struct scrub_record){.finished_ms = scrub_now_ms(n),
+					       .asked_ms = record.asked_ms,
 					       .has_lost_blocks = record.has_lost_blocks,
 					       .last = run->result};
 		record.last.request_ms = request_ms;
@@ -172,7 +176,7 @@ static int engine_watch(struct scrub_run *run)
 		mirror_scrub_status(m, &s);
 		if (s.done_bytes != run->progress.done_bytes)
 			run->advanced_ns = rt_now_ns(node_rt(n));
-		run->progress.position = s.position;
+		run->progress.position_bytes = s.position_bytes;
 		run->progress.done_bytes = s.done_bytes;
 		run->progress.total_bytes = s.todo_bytes;
 		run->progress.repaired_bytes =
@@ -248,7 +252,7 @@ static struct scrub_run *run_begin(struct scrubs *ss, const struct uuid *volume_
 		run->stored_ns = 0;
 		run->advanced_ns = rt_now_ns(node_rt(n));
 		run->progress = (struct scrub_progress){.is_running = true,
-							.position = options->from,
+							.position_bytes = options->from_bytes,
 							.request_ms = request_answered_ms(&subject)};
 		run->result = (struct scrub_result){.replicas = subject.replicas};
 	}
@@ -281,7 +285,7 @@ bool scrub_run_automatic(struct scrubs *ss, const struct uuid *volume_id, uint64
 	scrub_record_load(n, volume_id, &record);
 	const struct scrub_progress *was = &record.progress;
 	const struct scrub_options options = {.bytes_per_s = was->is_running ? was->bytes_per_s : bytes_per_s,
-					      .from = was->position};
+					      .from_bytes = was->position_bytes};
 	struct scrub_run *run =
 		run_begin(ss, volume_id, v ? v->mirror : NULL, v ? NULL : ref.local.p, &options);
 	run->is_automatic = true;
@@ -289,7 +293,7 @@ bool scrub_run_automatic(struct scrubs *ss, const struct uuid *volume_id, uint64
 		run->progress = *was;
 	LOG_INFO("volume.scrub", was->is_running ? "scrub resumed" : "automatic scrub started",
 		 F_UUID("volume", volume_id), F_STR("volume_name", ref.name),
-		 F_U64("bytes_per_s", options.bytes_per_s), F_U64("offset", was->position.offset_bytes));
+		 F_U64("bytes_per_s", options.bytes_per_s), F_U64("offset", was->position_bytes));
 	return true;
 }
 

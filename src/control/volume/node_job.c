@@ -25,6 +25,14 @@ static bool job_walked(void *ctx, const struct pool_job *info)
 			       .blocked_err = info->blocked_err,
 			       .pool_id = w->p->id};
 	memcpy(job.subject, info->subject, sizeof(job.subject));
+	/* A replica is named after its volume's id. Callers know that subject of a flatten, so it stays. */
+	const size_t length = strlen(job.subject);
+	struct uuid id;
+	if (info->kind != POOL_JOB_FLATTEN && pool_name_is_system(job.subject) && length > UUID_TEXT_LEN &&
+	    node_facts(w->p->node) && uuid_parse(job.subject + length - UUID_TEXT_LEN, &id) == 0) {
+		const struct fact_volume *volume = facts_volume(node_facts(w->p->node), &id);
+		snprintf(job.subject, sizeof(job.subject), "%s", volume ? volume->name : "(deleted)");
+	}
 	memcpy(job.pool_name, w->p->name, sizeof(job.pool_name));
 	w->stopped = !w->fn(w->ctx, &job);
 	return !w->stopped;
@@ -59,6 +67,15 @@ static bool is_joining(const struct node_copy_info *c)
 	return strcmp(c->role, view_role_name(VIEW_JOINING)) == 0;
 }
 
+static bool has_bookmark(const struct node *n, const struct uuid *volume_id, const struct uuid *pool_id)
+{
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++)
+		if (uuid_equal(&view->pools[i], pool_id))
+			return view->has_bookmark[i];
+	return false;
+}
+
 static void fills_of(struct node *n, const struct uuid *volume_id, struct job_walk *w)
 {
 	struct node_volume *v = mem_alloc(sizeof(*v));
@@ -66,9 +83,13 @@ static void fills_of(struct node *n, const struct uuid *volume_id, struct job_wa
 	struct node_job job;
 	bool is_here = mirrored_get(n, volume_id, v, &gone) == 0 && v->mirror.is_here;
 	for (uint32_t i = 0; is_here && i < v->mirror.copy_count && !w->stopped; i++) {
-		if (!is_joining(&v->mirror.copies[i]))
+		const struct node_copy_info *c = &v->mirror.copies[i];
+		const bool is_paused = strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0 &&
+				       has_bookmark(n, volume_id, &c->pool_id);
+		if (!is_joining(c) && !is_paused)
 			continue;
-		fill_describe(v, &v->mirror.copies[i], &job);
+		fill_describe(v, c, &job);
+		job.blocked_err = is_paused ? OXE_CLOSED : 0;
 		w->stopped = !w->fn(w->ctx, &job);
 	}
 	free(v);
@@ -79,7 +100,7 @@ static bool has_joining(const struct node *n, const struct uuid *volume_id)
 {
 	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	for (uint32_t i = 0; view && i < view->count; i++) {
-		if (view->roles[i] == VIEW_JOINING)
+		if (view->roles[i] == VIEW_JOINING || view->has_bookmark[i])
 			return true;
 	}
 	return false;

@@ -26,9 +26,11 @@ static void view_make_brief(const struct view *view, struct view *out)
 	view_reserved_restore(out);
 	out->seal_count = 0;
 	memset(out->seals, 0, sizeof(out->seals));
-	for (uint32_t i = 0; i < out->replica_count; i++)
+	for (uint32_t i = 0; i < out->replica_count; i++) {
 		if (out->replicas[i].role != VIEW_MEMBER)
 			view_replica_unknown(&out->replicas[i]);
+		out->replicas[i].bookmark = view->replicas[i].bookmark;
+	}
 }
 
 uint32_t keepsake_encode(const struct view *view, const void *record, size_t record_bytes,
@@ -73,5 +75,12 @@ int keepsake_decode(const uint8_t *bytes, size_t len_bytes, struct keepsake *out
 		return OXE_CORRUPT;
 	out->record_bytes = (uint32_t)record_bytes;
 	memcpy(out->record, bytes + sizeof(head) + view_bytes, record_bytes);
-	return view_decode(bytes + sizeof(head), view_bytes, &out->view);
+	const int err = view_decode(bytes + sizeof(head), view_bytes, &out->view);
+	/* A view that is recovered from a keepsake must not vouch for that keepsake's bookmark. */
+	for (uint32_t i = 0; !err && i < out->view.replica_count; i++) {
+		if (out->view.replicas[i].bookmark.series)
+			out->bookmark = out->view.replicas[i].bookmark;
+		out->view.replicas[i].bookmark = (struct bookmark){0};
+	}
+	return err;
 }

@@ -22,6 +22,8 @@
 
 struct keepsake {
 	struct view view;
+	struct bookmark
+		bookmark; /* the replica's own. It is encoded from the view, where no other may have one */
 	uint32_t record_bytes;
 	uint8_t record[KEEPSAKE_RECORD_MAX + 1]; /* followed by a zero */
 };

@@ -521,8 +521,9 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 		.last_err = c->last_err,
 		.filled_bytes = c->filled_bytes,
 		.compared_bytes = c->compared_bytes,
-		.fill_done_bytes = is_queued ? 0 : c->filled_bytes,
-		.fill_todo_bytes = is_queued ? 0 : c->filled_bytes + c->fill_left_bytes,
+		.fill_done_bytes = is_queued ? 0 : c->fill_resumed_bytes + c->filled_bytes,
+		.fill_todo_bytes =
+			is_queued ? 0 : c->fill_resumed_bytes + c->filled_bytes + c->fill_left_bytes,
 		.joins_failed = c->joins_failed,
 		.full_ns = c->full_ns,
 		.refused_err = c->refused_err,

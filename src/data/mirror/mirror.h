@@ -368,21 +368,10 @@ struct mirror_finding {
 	struct uuid pool_ids[VIEW_REPLICAS_MAX];
 };
 
-/* All before this place is right on every replica. All zero: the beginning. */
-struct scrub_position {
-	struct uuid done_id;  /* the last snapshot that is done; nil: none */
-	struct uuid layer_id; /* the one after it; nil: the volume as it is */
-	uint64_t offset_bytes;
-};
-
-/* Where to go on among these snapshots, the oldest first: returns the offset in snapshots[*index], or with *index == count in the head. */
-uint64_t scrub_position_find(const struct scrub_position *at, const struct replica_layer *snapshots,
-			     size_t count, size_t *index);
-
 struct scrub_options {
 	uint64_t bytes_per_s; /* 0: no limit */
-	struct scrub_position from;
-	bool accepts_damage; /* a block that fails its checksum on every replica is taken as it is */
+	uint64_t from_bytes;  /* the position of the run that this one resumes */
+	bool accepts_damage;  /* a block that fails its checksum on every replica is taken as it is */
 };
 
 /* Of the present run, or the last. */
@@ -397,8 +386,8 @@ struct mirror_scrub_status {
 	uint64_t lost_bytes;	/* of those left: no member can read them */
 	bool may_be_accepted;	/* not all of those are only marked as lost (vol_lose) */
 	uint64_t accepted_bytes; /* see scrub_options */
-	struct scrub_position position;
-	uint32_t finding_count; /* the first ones, and those that are left before others; all are logged */
+	uint64_t position_bytes; /* all before it is right on every replica, in every snapshot */
+	uint32_t finding_count;	 /* the first ones, and those that are left before others; all are logged */
 	struct mirror_finding findings[MIRROR_FINDINGS_MAX];
 };
 

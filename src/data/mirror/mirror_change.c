@@ -64,7 +64,9 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 
 static void role_changed(struct mirror *m, struct copy *c, enum view_role before, enum view_role now)
 {
-	c->is_rescued = false;
+	c->is_rescued = c->rebuild.awaits_resync = false;
+	if (c->bookmark.series != mirror_copy_entry(c)->bookmark.series)
+		c->bookmark = c->bookmark_stored = (struct bookmark){0};
 	m->join_deferred_ns = 0;
 	if (now == VIEW_ABSENT)
 		copy_left(m, c, before);
@@ -342,6 +344,8 @@ struct view *mirror_change_begin(struct mirror *m, bool new_epoch)
 	/* Once claimed, the view changes only after every member was heard (mirror_plan.h), or by a salvage. */
 	if (m->claimed)
 		next->progress = (struct view_progress){.floor = m->progress.floor};
+	if (m->claimed)
+		mirror_bookmarks_record(m, next);
 	m->progress.salvage_epoch = 0;
 	return next;
 }
@@ -406,6 +410,7 @@ static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, c
 		next->must_wait = true;
 	}
 	e->role = VIEW_ABSENT;
+	c->left_join_id = e->join_id;
 	memset(&e->join_id, 0, sizeof(e->join_id));
 	bool is_anew = !uuid_is_nil(&c->suspect_id) || c->failed == OXE_CORRUPT || c->failed == OXE_DIFFERS ||
 		       c->session == MIRROR_STALE || was_dropped;
@@ -536,8 +541,10 @@ void mirror_step_tidy(struct mirror *m)
 /* V8. What it missed, and what it wrote when it was last written to, are where its old head may differ from the seal. */
 static void entry_join(struct view_replica *e, const struct copy *c, const struct uuid *join_id)
 {
+	const struct bookmark bookmark = e->bookmark; /* the replica's own goes back in time with it */
 	if (replica_region_shift(c->state.size_bytes) != e->missed_shift || mirror_copy_went_back(c))
 		view_replica_unknown(e);
+	e->bookmark = bookmark;
 	if (!uuid_is_nil(&e->seal_id))
 		regions_or(&e->missed, &c->state.intents);
 	e->role = VIEW_JOINING;

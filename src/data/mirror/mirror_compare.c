@@ -9,7 +9,7 @@
  * layer with its own version, and nothing above it that says what is right. A layer may have been made again under the same id by an engine that
  * knew nothing of the first try, or by one that went on with what a person had salvaged.
  *
- * The lowest that differs, and what is above it, is filled anew: the suspect of mirror_impl.h.
+ * What its bookmark covers is not compared again. The lowest that differs, and what is above it, is filled anew: the suspect of mirror_impl.h.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_fill.h"
@@ -78,7 +78,7 @@ static int block_believe(void *ctx, struct fill_window *w)
 {
 	struct comparison *c = ctx;
 	(void)w;
-	c->differs |= pool_name_is_system(c->layer->name);
+	c->differs |= layer_may_differ(c->layer);
 	return FILL_OK;
 }
 
@@ -87,15 +87,19 @@ static int layer_compare(struct comparison *c)
 	struct fill_window w;
 	struct skip skip = {c->below ? &c->below->id : NULL, c->layer->size_bytes};
 	int said = FILL_OK;
-	for (w.offset_bytes = 0; said == FILL_OK && !c->differs && w.offset_bytes < c->layer->size_bytes;
+	for (w.offset_bytes = fill_bookmarked_bytes(c->f, c->layer);
+	     said == FILL_OK && !c->differs && w.offset_bytes < c->layer->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
 		w.len_bytes = fill_skip(c->f, &skip, c->layer, &c->layer->id, c->is_known, w.offset_bytes);
 		if (w.len_bytes > 0)
 			continue;
-		w.len_bytes = u64_min(WINDOW_BYTES, c->layer->size_bytes - w.offset_bytes);
+		w.len_bytes = u64_min(WINDOW_BYTES - w.offset_bytes % WINDOW_BYTES,
+				      c->layer->size_bytes - w.offset_bytes);
 		said = window_look(c, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(c->f))
 			said = fill_by_block(c->f, &c->layer->id, &w, window_look, block_believe, c);
+		if (said == FILL_OK && !c->differs && fill_bookmark_is_due(c->f))
+			said = fill_bookmark_advance(c->f, c->layer, w.offset_bytes + w.len_bytes);
 	}
 	return said;
 }
@@ -116,7 +120,7 @@ int fill_compare_layers(struct filling *f)
 	int said = FILL_OK;
 	/* A member that has left may have given it an older version of a lost block, and only that one knew to mark it in a later layer.
 	 * This engine need not have heard of the loss. */
-	const uint64_t departures = f->m->departures;
+	const uint64_t departures = f->departures = f->m->departures;
 	bool was_filled = false; /* the layer lies above the one at which the copy left */
 	if (f->to->is_compared && departures == f->to->compared_departures)
 		return FILL_OK;
@@ -132,15 +136,14 @@ int fill_compare_layers(struct filling *f)
 				       .below = i ? &f->there[i - 1] : NULL,
 				       .is_known = is_known && !was_filled};
 		/* A snapshot has one time in all copies, so another time shows that its id was used again. */
-		const bool is_another = !pool_name_is_system(c.layer->name) &&
-					own->created_wall_ns != c.layer->created_wall_ns;
+		const bool is_another =
+			!layer_may_differ(c.layer) && own->created_wall_ns != c.layer->created_wall_ns;
 		was_filled |= uuid_equal(&c.layer->id, &e->seal_id);
 		/* No seal is kept above what an interrupted rebuild has copied, so a new snapshot can take the very place of an older one. */
 		const bool is_same = c.is_known || (is_known && !is_another);
-		if ((is_same || f->to->is_compared) && !pool_name_is_system(c.layer->name))
+		if ((is_same || f->to->is_compared) && !layer_may_differ(c.layer))
 			continue;
-		c.differs = is_another ||
-			    (!pool_name_is_system(own->name) && own->size_bytes != c.layer->size_bytes);
+		c.differs = is_another || (!layer_may_differ(own) && own->size_bytes != c.layer->size_bytes);
 		said = layer_compare(&c);
 		if (said == FILL_OK && c.differs)
 			return layer_suspect(f, c.layer);

@@ -315,6 +315,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		cache_loss_note(c);
 	mirror_lease_hear(c, state);
 	c->state = *state;
+	mirror_bookmark_load(c);
 	const bool has_lost_more = !regions_empty(&state->may_lack) && (was_off || !c->lost_cache);
 	if (!c->lost_cache)
 		c->owed = OWED_NOTHING;

@@ -11,20 +11,21 @@
 #define STRIDE_BYTES (4 * GiB) /* bounds the metadata that one call reads */
 
 /* Returns false if the source did not answer. Copying will meet the same error, and deal with it. */
-static bool layer_count(struct filling *f, const struct replica_layer *layer,
-			const struct replica_layer *below, uint64_t *bytes)
+static bool layer_count(struct filling *f, const struct replica_layer *layer, uint64_t at, uint64_t end,
+			uint64_t *bytes)
 {
 	struct vol_extent extents[EXTENTS_MAX];
 	struct replica *from = f->from->replica;
-	for (uint64_t at = 0; at < layer->size_bytes;) {
+	const struct replica_layer *below = layer > f->there ? layer - 1 : NULL;
+	while (at < end) {
 		size_t count = 0;
 		fiber_yield(); /* a local replica may answer every call without suspending */
 		if (!fill_goes_on(f) || f->from->session != MIRROR_OPEN ||
 		    f->from->session_number != f->from_session)
 			return false;
 		int err = from->ops->layer_extents(from, fill_source_id(f, layer), below ? &below->id : NULL,
-						   at, u64_min(STRIDE_BYTES, layer->size_bytes - at), extents,
-						   EXTENTS_MAX, &count);
+						   at, u64_min(STRIDE_BYTES, end - at), extents, EXTENTS_MAX,
+						   &count);
 		if (!mirror_copy_answered(f->from, f->from_session, err) || err || count == 0)
 			return false;
 		for (size_t i = 0; i < count; i++)
@@ -35,21 +36,27 @@ static bool layer_count(struct filling *f, const struct replica_layer *layer,
 	return true;
 }
 
-void fill_estimate(struct filling *f)
+void fill_estimate(struct filling *f, uint64_t offset_bytes)
 {
 	const struct view_replica *e = mirror_copy_entry(f->to);
 	if (!f->m->options.estimates_fills || f->is_estimated || !e)
 		return;
 	const struct uuid seal_id = e->seal_id, join_id = e->join_id;
-	const struct replica_layer *below = f->base;
-	uint64_t bytes = 0;
+	/* A replica that is rebuilt from nothing shows what earlier attempts have copied as done. */
+	const bool counts_done = f->to->bookmark.series && uuid_is_nil(&seal_id) && !f->to->filled_bytes;
+	uint64_t bytes = 0, done_bytes = 0;
 	f->is_estimated = true;
-	for (const struct replica_layer *layer = f->next; layer < f->there + f->there_count;
-	     below = layer++) {
-		if (!uuid_equal(&layer->id, &seal_id) && !layer_count(f, layer, below, &bytes))
+	for (const struct replica_layer *layer = f->there; layer < f->there + f->there_count; layer++) {
+		const uint64_t at = layer < f->next ? layer->size_bytes : layer == f->next ? offset_bytes : 0;
+		if (counts_done && !layer_count(f, layer, 0, at, &done_bytes))
+			f->is_estimated = false;
+		if (!uuid_equal(&layer->id, &seal_id) &&
+		    !layer_count(f, layer, at, layer->size_bytes, &bytes))
 			f->is_estimated = false;
 		if (uuid_equal(&layer->id, &join_id))
 			break; /* later layers hold writes that the target received itself */
 	}
 	f->to->fill_left_bytes = bytes;
+	if (counts_done)
+		f->to->fill_resumed_bytes = done_bytes;
 }

@@ -8,7 +8,7 @@
  *
  * Where they may differ: if the copy left the view at that very layer, the regions it missed (intents at its departure, and its own). Else
  * wherever the layer or the copy's old head says something that the layer below does not. Both are derived each time from what the disks say, so
- * that a filling which is interrupted goes on from the layer it had reached, and compares one layer again. That the layer below is the same in both
+ * that a filling which is interrupted can go on from any block, and its bookmark says from which. That the layer below is the same in both
  * is seen first (mirror_compare.c).
  *
  * What is compared: the blocks that the copy's old head says something of. Of others it has nothing of its own, and they are just copied.
@@ -18,7 +18,7 @@
  * What the members are known to differ in is lost without a checksum, unless most of them agree: a guess would give one version a majority.
  *
  * The member it is copied from may change at any time; its layers are the same in each. A layer that is deleted meanwhile is not there any
- * more, and the one above it has what it had.
+ * more, and the one above it has what it had, unless it is held (mirror_hold.c).
  *
  * While the seal of the join layer is deferred (mirror_seal.c), the member's head stands in for that layer.
  */
@@ -356,7 +356,7 @@ int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct re
  * (mirror_settle.c), unless it is zeroes: a pool that has nothing to hide notes none. So what the copy stores in a hole of the member is looked at. */
 static bool may_have_surplus(const struct filling *f)
 {
-	return f->base && pool_name_is_system(f->base->name);
+	return f->base && layer_may_differ(f->base);
 }
 
 /* For the same reason what any member has changed is looked at. A resync marks a lost block only on those that had another version of it, and
@@ -575,6 +575,7 @@ static int hidden_find(struct filling *f, const struct fill_window *w, bool is_h
 		above++;
 	if (above == count && regions_has(&m->unsettled, region_of(m, w->offset_bytes))) {
 		memset(is_hidden, true, WINDOW_BLOCKS);
+		f->to->rebuild.awaits_resync = true;
 		return FILL_OK;
 	}
 	const struct uuid id = above < count ? m->snapshots[above].id : (struct uuid){{0}};
@@ -624,7 +625,7 @@ static int changed_lose(void *ctx, struct fill_window *w)
 	return said;
 }
 
-static int layer_fill(struct filling *f)
+static int layer_fill(struct filling *f, uint64_t offset_bytes)
 {
 	struct replica *to = f->to->replica;
 	struct fill_window w;
@@ -632,7 +633,8 @@ static int layer_fill(struct filling *f)
 			    may_have_surplus(f)};
 	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
 	const bool is_head = !fill_source_id(f, f->next);
-	for (w.offset_bytes = 0; said == FILL_OK && !head_is_past(f) && w.offset_bytes < f->next->size_bytes;
+	for (w.offset_bytes = offset_bytes;
+	     said == FILL_OK && !head_is_past(f) && w.offset_bytes < f->next->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
 		w.len_bytes = goes_by_regions(f) ? mirror_departure_skip(f->to, &f->next->id, w.offset_bytes,
 									 f->next->size_bytes)
@@ -649,6 +651,10 @@ static int layer_fill(struct filling *f)
 		if (said == FILL_AGAIN && fill_nobody_can(f))
 			said = is_head ? seal_ask(f)
 				       : fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
+		if (said == FILL_OK && fill_bookmark_is_due(f))
+			said = writes_behind_wait(f, 0) == FILL_OK
+				       ? fill_bookmark_advance(f, f->next, w.offset_bytes + w.len_bytes)
+				       : FILL_OVER;
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
@@ -693,7 +699,8 @@ static int strays_delete(struct filling *f)
 	/* Without a seal it may have missed a revert. Then a stray can hold a block of today's volume that its own later layers hide. */
 	bool may_lose_blocks = fill_copy_has(f, &f->to->suspect_id);
 	const struct view_replica *e = mirror_copy_entry(f->to);
-	for (size_t i = 0; e && uuid_is_nil(&e->seal_id) && i < f->here_count; i++)
+	for (size_t i = 0; e && uuid_is_nil(&e->seal_id) && !f->to->bookmark.is_rescued && i < f->here_count;
+	     i++)
 		may_lose_blocks |= twin_index(f, i) == f->there_count;
 	if (may_lose_blocks && !f->to->is_rescued)
 		return rescue_first(f);
@@ -827,8 +834,12 @@ static int one_layer(struct filling *f)
 				 "the replica is missing a layer from before it went offline");
 		return FILL_OVER;
 	}
-	fill_estimate(f);
-	return layer_fill(f);
+	uint64_t offset_bytes;
+	said = fill_bookmark_resume(f, &offset_bytes);
+	if (said != FILL_OK)
+		return said;
+	fill_estimate(f, offset_bytes);
+	return layer_fill(f, offset_bytes);
 }
 
 static void fill_fiber(void *arg)
@@ -854,6 +865,7 @@ static void fill_fiber(void *arg)
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
 	assert(f->writes_behind == 0);
 	f->to->is_filling = false;
+	f->to->fill_resumed_bytes = 0;
 	if (f->to->has_chain)
 		f->to->fill_left_bytes = 0;
 	from_set(f, NULL);
@@ -899,6 +911,7 @@ void mirror_fill_start(struct mirror *m)
 		struct filling *f = mem_zalloc(sizeof(*f));
 		*f = (struct filling){.m = m, .to = mirror_copy_hold(c), .to_session = c->session_number};
 		waitq_init(&f->write_done);
+		f->bookmark_ns = rt_now_ns(m->rt);
 		c->is_filling = true;
 		c->filled_bytes = c->compared_bytes = c->fill_left_bytes = 0;
 		group_add(&m->fibers, 1);

@@ -22,6 +22,10 @@ struct filling {
 	uint32_t could_not; /* members, by bit, that cannot read what is being filled (V10) */
 	bool may_read_yet;  /* one of them may do better next time */
 	bool is_estimated;
+	uint64_t departures; /* of the mirror, before the layers were last compared */
+	uint64_t bookmark_ns,
+		bookmark_work_bytes; /* the time and the bytes copied or compared, at the last bookmark */
+	uint64_t bookmark_cost_ns;
 	bool lists_head; /* the last of `there` is the member's head, in place of a join layer whose seal is deferred */
 	uint8_t *data;
 	uint32_t writes_behind; /* to the rebuilding replica, while later windows are read */
@@ -84,8 +88,18 @@ int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const 
 
 /* ---- mirror_estimate.c ---- */
 
-/* Sets the target's fill_left_bytes for the layers from f->next on, unless that is done. */
-void fill_estimate(struct filling *f);
+/* Sets the target's fill_left_bytes for the layers from that offset of f->next on, unless that is done. */
+void fill_estimate(struct filling *f, uint64_t offset_bytes);
+
+/* ---- mirror_bookmark.c. Layers are those of f->there ---- */
+
+/* How much of a layer that the replica has sealed is known to be right. Does not suspend. */
+uint64_t fill_bookmarked_bytes(const struct filling *f, const struct replica_layer *layer);
+bool fill_bookmark_is_due(const struct filling *f);
+/* All before this place has been copied or compared, and no write is under way. */
+int fill_bookmark_advance(struct filling *f, const struct replica_layer *layer, uint64_t offset_bytes);
+/* Before the first write for f->next: where to begin. */
+int fill_bookmark_resume(struct filling *f, uint64_t *offset_bytes);
 
 /* ---- mirror_compare.c ---- */
 

@@ -23,6 +23,7 @@
  *     mirror_doubt.c   the search for such blocks                 mirror_stale.c    what proves a stale replica's block
  *     mirror_candidate.c  versions of lost blocks that nothing proves
  *     mirror_resync.c  the resync in the background               mirror_owed.c     what a replica that lost power is owed
+ *     mirror_bookmark.c  where a rebuild resumes                  mirror_hold.c     deleted snapshots that a rebuild still copies
  *     mirror_recent.c  what was written since the last progress mark
  *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
  *
@@ -37,6 +38,7 @@
 #include "data/mirror/mirror_lost.h"
 #include "data/mirror/mirror_range.h"
 #include "data/mirror/mirror_recent.h"
+#include "data/store/held_layer.h"
 #include "rt/pacer.h"
 
 #define WINDOW_BYTES  (256 * KiB) /* of copying and comparing */
@@ -124,6 +126,9 @@ struct copy {
 	bool is_filling, has_chain, was_grafted;
 	uint32_t joins_failed;
 	uint64_t join_not_before_ns, filled_bytes, compared_bytes, fill_left_bytes;
+	uint64_t fill_resumed_bytes; /* that earlier attempts have copied, while this one runs */
+	struct bookmark bookmark, bookmark_stored; /* the latest, and the one in its keepsake */
+	struct uuid left_join_id; /* the join layer of its last rebuild that this engine saw interrupted */
 	/* What it said when it was put out although it answers, and since when it is like that; 0: it has been a member since. */
 	int refused_err;
 	uint64_t refused_since_wall_ns;
@@ -144,7 +149,8 @@ struct copy {
 		bool holds_space; /* that a rebuild took before it failed for lack of space */
 		bool source_was_full;	/* when the rebuild began, */
 		uint64_t written_bytes; /* and the mirror's count at that time */
-		/* Of a rebuild that puts the seal off (mirror_seal.c). */
+		bool awaits_resync; /* it has left a block to a resync, which writes only to this attempt's new head */
+				    /* Of a rebuild that puts the seal off (mirror_seal.c). */
 		bool defers_seal;
 		bool needs_seal;	 /* it met a block that it cannot simply copy from the head */
 		bool has_sealed_head;	 /* its join layer is made from the members' heads */
@@ -314,6 +320,13 @@ struct mirror {
 	uint32_t reverts_asked;	       /* calls of mirror_revert that have not returned */
 	struct uuid revert_refused_id; /* the new head of a revert that no copy would make, */
 	int revert_err;		       /* and why */
+
+	struct {
+		struct uuid id;	 /* the snapshot that is being made a held layer; nil: none */
+		bool is_refused; /* a replica cannot hold it */
+		bool may_exist;	 /* this engine has made or seen such a layer */
+		uint64_t count;	 /* of attempts */
+	} hold;
 
 	/* Intents: `active` is durable on every copy in the view. */
 	struct replica_regions active, wanted, used, used_before;
@@ -974,6 +987,36 @@ void mirror_turn_end(struct turn *t);
 /* Start filling the joining copies that answer and are not being filled. Does not suspend. */
 void mirror_fill_start(struct mirror *m);
 
+/* ---- mirror_bookmark.c. None suspends ---- */
+
+/* It has just been opened. */
+void mirror_bookmark_load(struct copy *c);
+/* Does the view name the layer of each stored bookmark? */
+bool mirror_bookmarks_are_recorded(const struct mirror *m);
+/* Puts the stored bookmarks into a copy of m->view. */
+void mirror_bookmarks_record(const struct mirror *m, struct view *next);
+
+/* ---- mirror_hold.c ---- */
+
+/* Members may have sealed it while they differed. A snapshot, even a deleted one, is the same on all. */
+static inline bool layer_may_differ(const struct replica_layer *layer)
+{
+	return pool_name_is_system(layer->name) && !layer_name_is_held(layer->name);
+}
+/* A member's chain, from outside the gate; empty if it is not known. The caller frees it. */
+struct replica_layer *mirror_layers_list(struct mirror *m, size_t *count);
+/* Is a bookmark in this layer of a member's chain, or in the next? Does not suspend. */
+bool mirror_layer_is_bookmarked(const struct mirror *m, const struct replica_layer *layers, size_t count,
+				size_t index);
+/* In place of a snapshot's deletion. False: it is to be deleted as usual. */
+bool mirror_snapshot_hold(struct mirror *m, const struct uuid *id);
+/* A replica's own part of that: a REQUEST_LAYER_DELETE with a name. */
+int mirror_copy_layer_hold(struct copy *c, const struct request *q);
+/* By a rebuild, outside the gate: merges held layers if a pool is full. True: the layers may have changed. */
+bool mirror_holds_give_way(struct mirror *m);
+/* In an order, before a new snapshot takes this id. 0, ORDER_AGAIN, or a replica's error. */
+int mirror_hold_release(struct mirror *m, const struct uuid *id);
+
 /* ---- mirror_tell.c ---- */
 
 void mirror_tell_fiber(void *arg);
@@ -1041,11 +1084,13 @@ uint64_t mirror_witnesses_review(struct mirror *m);
 /* ---- mirror_janitor.c ---- */
 
 void mirror_janitor_fiber(void *arg);
+/* Merges an internal layer. False: a copy reads it, or it is needed after all. */
+bool mirror_layer_drop(struct mirror *m, const struct uuid *id);
 /* Does the view name this internal layer? Does not suspend. */
 bool mirror_layer_is_needed(const struct mirror *m, const struct uuid *id);
 static inline bool mirror_holds_layers(const struct view_replica *e)
 {
-	return e->role == VIEW_ABSENT && !uuid_is_nil(&e->seal_id);
+	return e->role == VIEW_ABSENT && (!uuid_is_nil(&e->seal_id) || e->bookmark.series);
 }
 /* Stops keeping layers for these offline replicas. */
 void mirror_step_let_go(struct mirror *m, uint32_t copies);

@@ -6,6 +6,7 @@
  *     an absent copy's seal  until it is back; at the latest until it has been away for absent_max_ns, or absent_max_bytes were written since
  *                            it left, as far as this engine knows, or a pool needs the space (mirror_space.c).
  *                            Then the view lets go of it: should the copy return, it is compared whole
+ *     an interrupted rebuild's join layer, and the two at its bookmark: like an absent copy's seal
  *
  * While somebody joins all of them stay: one may be the last that both have. What is wanted of them besides (who differs where) is in the view,
  * so that merging one too early costs time, and no data.
@@ -24,6 +25,8 @@ bool mirror_layer_is_needed(const struct mirror *m, const struct uuid *id)
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct view_replica *e = &m->view.replicas[i];
 		if (uuid_equal(&e->seal_id, id) || uuid_equal(&e->join_id, id))
+			return true;
+		if (e->bookmark.series && uuid_equal(&m->copies[i]->left_join_id, id))
 			return true;
 	}
 	return false;
@@ -93,11 +96,14 @@ static bool somebody_holds_layers(const struct mirror *m)
 
 static int janitor_inside(struct mirror *m, struct request *q)
 {
+	/* A new snapshot may have taken the id of a held layer since that was listed. */
+	if (m->hold.may_exist &&
+	    (mirror_snapshot_find(m, q->layer_id) || (!q->has_begun && !list_empty(&m->orders))))
+		return OXE_BUSY;
 	return !mirror_view_is_recorded(m) || mirror_layer_is_needed(m, q->layer_id) ? OXE_BUSY : 0;
 }
 
-/* False: a copy reads it, or it is needed after all. */
-static bool layer_drop(struct mirror *m, const struct uuid *id)
+bool mirror_layer_drop(struct mirror *m, const struct uuid *id)
 {
 	struct request q = {.kind = REQUEST_LAYER_DELETE, .layer_id = id, .inside = janitor_inside};
 	int err = mirror_request_run(m, &q);
@@ -128,7 +134,8 @@ static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica
 	if (!mirror_copy_answered(c, session, err) || err)
 		return SIZE_MAX;
 	for (size_t i = 0; i < count; i++)
-		if (pool_name_is_system(layers[i].name) && !mirror_layer_is_needed(m, &layers[i].id))
+		if (pool_name_is_system(layers[i].name) && !mirror_layer_is_needed(m, &layers[i].id) &&
+		    !mirror_layer_is_bookmarked(m, layers, count, i))
 			layers[kept++] = layers[i];
 	return kept;
 }
@@ -146,7 +153,7 @@ static bool clean(struct mirror *m)
 		}
 		done = count != SIZE_MAX;
 		for (size_t i = 0; done && i < count; i++)
-			done = may_clean(m) && layer_drop(m, &layers[i].id);
+			done = may_clean(m) && mirror_layer_drop(m, &layers[i].id);
 	}
 	free(layers);
 	return done;
@@ -157,13 +164,13 @@ void mirror_janitor_fiber(void *arg)
 {
 	struct mirror *m = arg;
 	while (!mirror_over(m)) {
-		uint64_t epoch = m->view.epoch;
+		uint64_t epoch = m->view.epoch, holds = m->hold.count;
 		if (!may_clean(m) || (m->cleaned_epoch == epoch && !somebody_holds_layers(m))) {
 			mirror_pause(m, UINT64_MAX);
 			continue;
 		}
 		limits_check(m);
-		if (m->cleaned_epoch != epoch && clean(m))
+		if (m->cleaned_epoch != epoch && clean(m) && holds == m->hold.count)
 			m->cleaned_epoch = epoch;
 		else if (!mirror_over(m))
 			mirror_pause(m, rt_now_ns(m->rt) + LOOK_AGAIN_NS);

@@ -4,7 +4,7 @@
  * A snapshot was acknowledged when every copy in the view had sealed it, and its deletion when every one had let it go. So a layer that
  * some have and others have not, when an engine starts, is one whose making or deletion nobody was told of: it goes everywhere.
  * A joining copy is asked only for what is above its join layer; the rest is being filled. A name that differs was being changed: nobody was
- * told of either outcome, and the first copy's is taken.
+ * told of either outcome, and the first copy's is taken. But a snapshot that any replica holds as deleted (mirror_hold.c) is deleted.
  */
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
@@ -14,6 +14,7 @@
 struct lists {
 	struct replica_layer *layers[VIEW_REPLICAS_MAX];
 	size_t first[VIEW_REPLICAS_MAX], count[VIEW_REPLICAS_MAX]; /* from the first on they count */
+	bool has_held;
 };
 
 static bool is_named_in(const struct lists *ls, uint32_t index, const struct uuid *id)
@@ -47,6 +48,9 @@ static bool list_get(struct mirror *m, uint32_t index, struct lists *ls)
 		return false;
 	if (err)
 		mirror_copy_fail(c, err, "the replica did not return its list of layers");
+	for (size_t i = 0; !err && i < ls->count[index]; i++)
+		ls->has_held |= layer_name_is_held(ls->layers[index][i].name);
+	m->hold.may_exist |= ls->has_held;
 	if (m->view.replicas[index].role == VIEW_JOINING)
 		ls->first[index] =
 			c->was_grafted ? index_after(ls, index, &m->view.replicas[index].join_id) : filled;
@@ -159,11 +163,16 @@ static void odd_internal_layers_drop(struct mirror *m, const struct lists *ls)
 
 static const struct replica_layer *named_first(const struct lists *ls, const struct uuid *id)
 {
-	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
-		for (size_t j = ls->first[i]; j < ls->count[i]; j++)
-			if (uuid_equal(&ls->layers[i][j].id, id))
-				return &ls->layers[i][j];
-	return NULL;
+	const struct replica_layer *first = NULL;
+	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX && (!first || ls->has_held); i++)
+		for (size_t j = ls->first[i]; j < ls->count[i]; j++) {
+			if (!uuid_equal(&ls->layers[i][j].id, id))
+				continue;
+			if (!first || layer_name_is_held(ls->layers[i][j].name))
+				first = &ls->layers[i][j];
+			break;
+		}
+	return first;
 }
 
 static bool rename_one(struct mirror *m, uint32_t index, const struct replica_layer *wanted)
@@ -201,7 +210,7 @@ static void snapshots_take(struct mirror *m, const struct lists *ls)
 	m->snapshots_are_known = true;
 	for (size_t j = 0; j < ls->count[i]; j++) {
 		const struct replica_layer *l = &ls->layers[i][j];
-		if (!pool_name_is_system(l->name) && is_in_all(m, ls, i, j))
+		if (!pool_name_is_system(named_first(ls, &l->id)->name) && is_in_all(m, ls, i, j))
 			mirror_snapshot_note(m, &l->id, l->name, l->size_bytes, l->created_wall_ns);
 	}
 }

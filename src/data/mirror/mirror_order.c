@@ -43,6 +43,9 @@ static int order_snapshot(struct mirror *m, struct order *o)
 		return answer_confirm(m, 0);
 	if (m->snapshot_count >= MIRROR_SNAPSHOTS_MAX)
 		return OXE_TOOBIG;
+	const int err = o->has_begun ? 0 : mirror_hold_release(m, o->id);
+	if (err)
+		return err;
 	m->layers_agreed = m->agreed = false;
 	order_ask(m, &q);
 	if (q.refused && q.done)

@@ -86,6 +86,9 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	struct view *view = mem_alloc(sizeof(*view));
 	*view = m->view;
 	view->progress = progress;
+	const struct bookmark bookmark = c->bookmark;
+	for (uint32_t i = 0; i < view->replica_count; i++)
+		view->replicas[i].bookmark = m->copies[i] == c ? bookmark : (struct bookmark){0};
 	mirror_majority_note(m, view);
 	const uint32_t dropped = view->dropped;
 	uint32_t len_bytes = keepsake_encode(view, record->bytes, record->len_bytes, bytes);
@@ -93,7 +96,8 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	/* A lease, a key or a dropped replica counts as durable once it is kept. */
 	const bool has_only_floor = q->is_cached && c->kept[KEEPSAKE_NOTE] == version &&
 				    c->kept_epoch == epoch && c->note.stored == dropped &&
-				    c->mark == progress.mark && mirror_cache_is_told(c);
+				    c->mark == progress.mark && mirror_cache_is_told(c) &&
+				    bookmark_equal(&bookmark, &c->bookmark_stored);
 	const unsigned flags = q->kind != REQUEST_MARK ? REPLICA_KEEP_FLUSH
 			       : has_only_floor	       ? REPLICA_KEEP_CACHED
 						       : 0;
@@ -113,6 +117,8 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 		c->mark = progress.mark;
 		c->note.stored = dropped;
 		c->cache = progress.cache;
+		if (bookmark.series == c->bookmark.series)
+			c->bookmark_stored = bookmark;
 		c->whole_mark = progress.whole_mark;
 	}
 	return 0;
@@ -327,6 +333,7 @@ static void floor_swap(struct mirror *m)
 	struct view *next = mem_alloc(sizeof(*next));
 	*next = m->view;
 	next->progress.floor = m->progress.floor;
+	mirror_bookmarks_record(m, next);
 	m->progress.is_swapping = true;
 	int err = m->options.views->swap(m->options.views, next, revision, &new_revision);
 	m->progress.is_swapping = false;
@@ -334,6 +341,9 @@ static void floor_swap(struct mirror *m)
 	if (is_current && !err) {
 		m->revision = new_revision;
 		m->view.progress.floor = next->progress.floor;
+		for (uint32_t i = 0; i < m->view.replica_count; i++)
+			if (m->view.replicas[i].role == VIEW_JOINING)
+				m->view.replicas[i].bookmark = next->replicas[i].bookmark;
 	} else if (is_current && err == OXE_DIFFERS) {
 		m->view_is_known = false;
 	}
@@ -356,7 +366,7 @@ static void recording_fiber(void *arg)
 		changes = p->changes;
 		changed_ns = is_quiet ? changed_ns : now_ns;
 		bool is_due = (is_quiet && has_budget) || now_ns - changed_ns >= RECORD_QUIET_NS ||
-			      now_ns - tried_ns >= RECORD_REFILL_NS;
+			      now_ns - tried_ns >= RECORD_REFILL_NS || !mirror_bookmarks_are_recorded(m);
 		/* V22: a dropped replica is below the floor, and would look rolled back while the store lists it. */
 		if (is_due && mirror_view_is_recorded(m) && !mirror_majority_inherited(m)) {
 			if (has_budget)

@@ -158,8 +158,10 @@ static bool window_rescue(struct mirror *m, const struct uuid *layer_id, uint64_
 	return !layer_id || err != OXE_NOENT;
 }
 
-/* How many bytes from there on the replica's new head stores nothing in. It is smaller than the volume if that has grown since. */
-static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t left_bytes)
+/* How many bytes from there on the replica's new head stores nothing in. It is smaller than the volume if that has grown since.
+ * With 0, *stored_bytes is how many it does store. */
+static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t left_bytes,
+			      uint64_t *stored_bytes)
 {
 	struct vol_extent extent;
 	size_t count = 0;
@@ -174,6 +176,7 @@ static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t le
 		return left_bytes;
 	if (err || count == 0)
 		return u64_min(left_bytes, STRIDE_BYTES);
+	*stored_bytes = extent.len_bytes;
 	return extent.flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO) ? extent.len_bytes : 0;
 }
 
@@ -202,7 +205,8 @@ static int layer_rescue(struct copy *c, const struct replica_layer *layer, const
 			mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
 			continue;
 		}
-		len_bytes = only_new ? new_head_skip(c, at, skip.end_bytes - at) : 0;
+		uint64_t wanted_bytes = skip.end_bytes - at;
+		len_bytes = only_new ? new_head_skip(c, at, skip.end_bytes - at, &wanted_bytes) : 0;
 		if (!only_new && mirror_gate_enter(m) == 0) {
 			skip.since_id = below_id && mirror_snapshot_find(m, below_id) ? below_id : NULL;
 			len_bytes = mirror_skip_members(&skip, m, layer_id, at);
@@ -210,7 +214,7 @@ static int layer_rescue(struct copy *c, const struct replica_layer *layer, const
 		}
 		if (len_bytes > 0)
 			continue;
-		len_bytes = u64_min(WINDOW_BYTES, skip.end_bytes - at);
+		len_bytes = u64_min(WINDOW_BYTES, wanted_bytes);
 		if (!window_rescue(m, layer_id, at, len_bytes))
 			return OXE_NOENT;
 	}
@@ -266,15 +270,21 @@ static bool new_writes_rescue(struct copy *c)
 	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
 	bool goes_on =
 		mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, true) == 0);
+	size_t chain_count = 0;
+	struct replica_layer *chain = goes_on ? mirror_layers_list(m, &chain_count) : NULL;
+	const size_t join = mirror_layer_index(chain, chain_count, &c->state.join_id),
+		     earlier_count = join < chain_count ? join : 0;
 	/* The snapshots since the rebuild began: those that it took part in, and those that it missed when it left. */
 	for (size_t i = m->snapshot_count; goes_on && !err && i-- > 0;) {
 		if (i >= m->snapshot_count)
 			continue;
 		struct replica_layer layer = m->snapshots[i];
-		if (mirror_layer_index(layers, filled_count, &layer.id) < filled_count)
+		if (mirror_layer_index(layers, filled_count, &layer.id) < filled_count ||
+		    mirror_layer_index(chain, earlier_count, &layer.id) < earlier_count)
 			break;
 		goes_on = layer_rescue(c, &layer, NULL, true) != OXE_CLOSED;
 	}
+	free(chain);
 	free(layers);
 	return goes_on;
 }

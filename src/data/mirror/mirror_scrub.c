@@ -21,15 +21,19 @@
  * (mirror_settle.c). What they hold is seen through the layer above them.
  */
 #include "base/log.h"
+#include "data/mirror/mirror_fill.h"
 #include "data/mirror/mirror_repair.h"
-#include "data/mirror/mirror_skip.h"
+#include "data/mirror/scrub_order.h"
 
 struct scrub {
 	struct mirror *m;
 	const struct replica_layer *layer; /* NULL: the volume as it is */
 	const struct replica_layer *below; /* the snapshot that was compared before it; NULL: none */
 	uint64_t offset_bytes, len_bytes;
-	uint64_t seen_bytes; /* where the layer was last known to exist, so all below has been compared */
+	struct scrub_order order;
+	/* Where something is still wrong. Shared blocks are read again there, because they are wrong in each layer that shows them. */
+	struct replica_regions wrong;
+	unsigned region_shift;
 	bool is_going; /* a replica has deleted the layer already, so its windows are no longer compared */
 	struct scrub_sums {
 		struct scrub *s;
@@ -228,6 +232,11 @@ static struct mirror_finding *slot_take(struct mirror_scrub_status *st, const st
 	return NULL;
 }
 
+static uint32_t region_at(const struct scrub *s, uint64_t offset_bytes)
+{
+	return (uint32_t)u64_min(offset_bytes >> s->region_shift, REPLICA_REGIONS - 1);
+}
+
 static void tell(struct scrub *s, const struct mirror_finding *f)
 {
 	struct mirror_scrub_status *st = &s->m->scrub.status;
@@ -249,6 +258,8 @@ static void tell(struct scrub *s, const struct mirror_finding *f)
 		s->refill_bytes += f->len_bytes;
 	else
 		st->repaired_bytes += f->len_bytes;
+	if (!f->is_repaired || (s->layer && !f->is_rewritten))
+		regions_add(&s->wrong, region_at(s, f->offset_bytes));
 	if (goes_on(&s->told, f)) {
 		s->told.len_bytes += f->len_bytes;
 	} else {
@@ -429,6 +440,11 @@ static void suspect(struct scrub *s, uint32_t i, uint64_t block)
 {
 	struct copy *c = s->m->copies[i];
 	bool is_unreader = cannot_read(s, i, block);
+	/* The layers advance together, so a lower one may be found wrong later. */
+	const struct replica_layer *odd = mirror_snapshot_find(s->m, &c->odd_id),
+				   *own = mirror_snapshot_find(s->m, &s->layer->id);
+	if (odd && own && own < odd)
+		c->odd_id = own->id;
 	if (!uuid_is_nil(&c->odd_id) || (is_unreader && s->has_unreader))
 		return;
 	c->odd_id = s->layer->id;
@@ -492,7 +508,7 @@ static void window_look(struct scrub *s)
 			break;
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
-	m->scrub.status.done_bytes += s->len_bytes;
+
 	m->piece_ns = rt_now_ns(m->rt) - limit.begin_ns;
 	pacer_yield(PACER_SCRUB, s->len_bytes);
 	while (!mirror_over(m) && m->scrub.wanted &&
@@ -507,50 +523,98 @@ static bool is_right_so_far(const struct scrub *s)
 	return !s->m->scrub.status.left_bytes && !s->refill_bytes;
 }
 
-/* What it shares with the snapshot below has been compared there. While anything is still wrong, all is looked at: it is wrong in each layer that shows it. */
-static uint64_t windows_skip(struct scrub *s, struct skip *skip)
+/* Inside the gate. Which blocks of the window any member has changed since the snapshot below. One that cannot tell may have changed all. */
+static void changed_find(struct scrub *s, struct fill_window *w)
+{
+	struct mirror *m = s->m;
+	for (uint32_t left = mirror_copies_members(m);
+	     left && memchr(w->touched, false, w->len_bytes / POOL_BLOCK_BYTES); left &= left - 1) {
+		struct copy *c = m->copies[__builtin_ctz(left)];
+		const uint64_t session = c->session_number;
+		const int err = c->session == MIRROR_OPEN
+					? fill_touched_by(c, s->layer ? &s->layer->id : NULL, s->below, w,
+							  w->touched, NULL)
+					: OXE_CLOSED;
+		if (!mirror_copy_answered(c, session, err) || err)
+			memset(w->touched, true, sizeof(w->touched));
+	}
+}
+
+/* Sets the length of the window, and which of its blocks to read. What a layer shares with the snapshot below has been compared there.
+ * False: the turn is over, because the layers have changed. */
+static bool window_choose(struct scrub *s, struct skip *skip, uint64_t end_bytes, struct fill_window *w)
 {
 	struct mirror *m = s->m;
 	if (mirror_gate_enter(m))
-		return 0;
-	bool is_below_right = s->below && is_right_so_far(s) && mirror_snapshot_find(m, &s->below->id);
-	bool is_gone = s->layer ? s->is_going || !mirror_snapshot_find(m, &s->layer->id)
-				: s->offset_bytes >= m->size_bytes;
-	s->seen_bytes = is_gone ? s->seen_bytes : s->offset_bytes;
+		return false;
+	const bool is_there =
+		s->layer ? mirror_snapshot_find(m, &s->layer->id) != NULL : end_bytes <= m->size_bytes;
+	const uint32_t region = region_at(s, w->offset_bytes), wrong = regions_next(&s->wrong, region);
+	const bool is_below_right = s->below && wrong != region && mirror_snapshot_find(m, &s->below->id);
 	skip->since_id = is_below_right ? &s->below->id : NULL;
-	uint64_t len_bytes =
-		is_gone ? skip->end_bytes - s->offset_bytes
-			: mirror_skip_members(skip, m, s->layer ? &s->layer->id : NULL, s->offset_bytes);
+	skip->end_bytes = is_below_right && wrong < REPLICA_REGIONS
+				  ? u64_min(end_bytes, (uint64_t)wrong << s->region_shift)
+				  : end_bytes;
+	if (is_there)
+		w->len_bytes = mirror_skip_members(skip, m, s->layer ? &s->layer->id : NULL, w->offset_bytes);
+	if (is_there && w->len_bytes == 0) {
+		w->len_bytes =
+			u64_min(WINDOW_BYTES - w->offset_bytes % WINDOW_BYTES, end_bytes - w->offset_bytes);
+		if (is_below_right)
+			changed_find(s, w);
+		else
+			memset(w->touched, true, sizeof(w->touched));
+	}
 	mirror_gate_leave(m);
-	m->scrub.status.done_bytes += len_bytes;
-	return len_bytes;
+	return is_there;
 }
 
-static void layer_scrub(struct scrub *s, uint64_t from_bytes, uint64_t size_bytes)
+static bool run_goes_on(const struct scrub *s)
+{
+	return s->m->scrub.wanted && !mirror_over(s->m);
+}
+
+static void progress_tell(struct scrub *s)
+{
+	struct mirror_scrub_status *st = &s->m->scrub.status;
+	scrub_order_count(&s->order);
+	st->done_bytes = s->order.done_bytes;
+	st->todo_bytes = s->order.total_bytes;
+	if (is_right_so_far(s)) /* findings are not stored, so a run that resumes has to meet them again */
+		st->position_bytes = s->order.position_bytes;
+}
+
+static void turn_scrub(struct scrub *s, const struct scrub_turn *turn)
 {
 	struct mirror *m = s->m;
-	struct skip skip = {.end_bytes = size_bytes};
+	struct scrub_layer *of = turn->of;
+	struct skip skip = {0};
+	const uint64_t holds = m->holds;
+	s->layer = uuid_is_nil(&of->layer.id) ? NULL : &of->layer;
+	s->below = turn->below;
 	s->is_going = false;
-	m->scrub.status.done_bytes += u64_min(from_bytes, size_bytes);
-	for (s->offset_bytes = from_bytes; s->offset_bytes < size_bytes && m->scrub.wanted && !mirror_over(m);
-	     s->offset_bytes += s->len_bytes) {
-		if (is_right_so_far(s))
-			m->scrub.status.position = (struct scrub_position){
-				s->below ? s->below->id : (struct uuid){{0}},
-				s->layer ? s->layer->id : (struct uuid){{0}}, s->offset_bytes};
-		s->len_bytes = windows_skip(s, &skip);
-		if (s->len_bytes > 0)
-			continue;
-		s->len_bytes = mirror_piece_bytes(m, PACER_SCRUB, s->offset_bytes, size_bytes);
-		window_look(s);
-		/* Which snapshot follows this one is known only when its deletion has ended. */
-		while (s->is_going && s->layer && m->deletions && mirror_snapshot_find(m, &s->layer->id) &&
-		       m->scrub.wanted && !mirror_over(m))
-			mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
+	for (uint64_t read_bytes = 0;
+	     of->offset_bytes < turn->end_bytes && read_bytes < turn->budget_bytes;) {
+		struct fill_window w = {.offset_bytes = of->offset_bytes};
+		progress_tell(s);
+		if (!window_choose(s, &skip, turn->end_bytes, &w))
+			return;
+		const uint64_t count = u64_min(w.len_bytes / POOL_BLOCK_BYTES, WINDOW_BLOCKS);
+		for (uint64_t b = 0, run; (run = mirror_run_next(w.touched, count, &b));
+		     b += block_count(s)) {
+			s->offset_bytes = w.offset_bytes + b * POOL_BLOCK_BYTES;
+			s->len_bytes = mirror_piece_bytes(m, PACER_SCRUB, s->offset_bytes,
+							  s->offset_bytes + run * POOL_BLOCK_BYTES);
+			window_look(s);
+			read_bytes += s->len_bytes;
+			of->is_gone = s->layer && s->is_going;
+			if (of->is_gone || !run_goes_on(s))
+				return;
+		}
+		of->offset_bytes += w.len_bytes;
+		if (!run_goes_on(s) || holds != m->holds) /* a snapshot may have been taken */
+			return;
 	}
-	told_log(s);
-	/* A deletion that failed half way leaves it listed. Its blocks are then read in the next layer. */
-	s->below = s->is_going && s->layer && mirror_snapshot_find(m, &s->layer->id) ? NULL : s->layer;
 }
 
 static void copies_unmark(struct mirror *m)
@@ -631,57 +695,25 @@ static void refill_count(struct scrub *s, uint64_t run_number)
 		m->scrub.status.repaired_bytes += s->refill_bytes;
 }
 
-uint64_t scrub_position_find(const struct scrub_position *at, const struct replica_layer *snapshots,
-			     size_t count, size_t *index)
-{
-	size_t done = mirror_layer_index(snapshots, count, &at->done_id);
-	*index = done < count ? done + 1 : 0;
-	if (done == count && !uuid_is_nil(&at->done_id))
-		return 0;
-	/* What was the head may have become a snapshot since. A deleted snapshot was merged into a layer that is still to be read. */
-	bool is_same = uuid_is_nil(&at->layer_id) ||
-		       (*index < count && uuid_equal(&snapshots[*index].id, &at->layer_id));
-	return is_same ? u64_align_down(at->offset_bytes, WINDOW_BYTES) : 0;
-}
-
 static void run(struct scrub *s)
 {
 	struct mirror *m = s->m;
-	struct mirror_scrub_status *st = &m->scrub.status;
-	size_t count = m->snapshot_count;
-	struct replica_layer *layers = mem_zalloc((count + 1) * sizeof(*layers));
-	uint64_t size_bytes = m->size_bytes;
+	struct scrub_turn turn;
 	copies_unmark(m);
-	for (size_t i = 0; i < count; i++)
-		layers[i] = m->snapshots[i];
-	st->todo_bytes = size_bytes;
-	for (size_t i = 0; i < count; i++)
-		st->todo_bytes += layers[i].size_bytes;
-	layers[count].size_bytes = size_bytes;
-	size_t first;
-	const uint64_t from_bytes = scrub_position_find(&m->scrub.options.from, layers, count, &first);
-	for (size_t i = 0; i <= count; i++) {
-		s->layer = i < count ? &layers[i] : NULL;
-		layer_scrub(s, i < first ? UINT64_MAX : i == first ? from_bytes : 0, layers[i].size_bytes);
-	}
-	/* A snapshot that was taken meanwhile has what the head had, and neither a write nor a repair of the head reaches that. Later ones add
-	 * only what was written since the start. If it is deleted, the next one has its blocks, and is read from there on. */
-	struct replica_layer taken = {0};
-	s->seen_bytes = 0;
-	while (m->scrub.wanted && !mirror_over(m) && !mirror_snapshot_find(m, &taken.id)) {
-		size_t i = m->snapshot_count;
-		while (i > 0 && mirror_layer_index(layers, count, &m->snapshots[i - 1].id) == count)
-			i--;
-		if (i == m->snapshot_count)
+	s->region_shift = replica_region_shift(m->size_bytes);
+	s->order.position_bytes = u64_align_down(m->scrub.options.from_bytes, WINDOW_BYTES);
+	/* Inside the gate no snapshot is half made. */
+	while (run_goes_on(s) && mirror_gate_enter(m) == 0) {
+		scrub_order_update(&s->order, m->snapshots, m->snapshot_count, m->size_bytes);
+		mirror_gate_leave(m);
+		progress_tell(s);
+		if (!scrub_order_next(&s->order, &turn))
 			break;
-		taken = m->snapshots[i];
-		s->below = count ? &layers[count - 1] : NULL;
-		s->layer = &taken;
-		st->todo_bytes += taken.size_bytes;
-		layer_scrub(s, s->seen_bytes, taken.size_bytes);
+		turn_scrub(s, &turn);
 	}
+	told_log(s);
 	s->below = s->layer = NULL;
-	free(layers);
+	free(s->order.layers);
 	snapshots_repair(s);
 }
 
@@ -729,9 +761,9 @@ void mirror_scrub_start_with(struct mirror *m, const struct scrub_options *optio
 	if (st->is_running || mirror_over(m))
 		return;
 	m->scrub.options = *options;
-	m->scrub.rules_out_loss = uuid_is_nil(&options->from.done_id) && options->from.offset_bytes == 0;
+	m->scrub.rules_out_loss = options->from_bytes == 0;
 	*st = (struct mirror_scrub_status){
-		.is_running = true, .runs_done = st->runs_done, .position = options->from};
+		.is_running = true, .runs_done = st->runs_done, .position_bytes = options->from_bytes};
 	st->run_number = ++m->scrub.runs;
 	group_add(&m->fibers, 1);
 	fiber_spawn(m->rt, "mirror-scrub", scrub_fiber, m);

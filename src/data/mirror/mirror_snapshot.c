@@ -97,13 +97,15 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 {
 	struct replica *r = c->replica;
 	const struct view_replica *e = mirror_copy_entry(c);
-	if (e->role == VIEW_JOINING && uuid_is_nil(&e->seal_id) && !c->rebuild.is_new && !c->is_rescued &&
-	    !c->has_chain) {
+	if (q->name)
+		return mirror_copy_layer_hold(c, q);
+	if (e->role == VIEW_JOINING && uuid_is_nil(&e->seal_id) && !c->bookmark.is_rescued &&
+	    !c->rebuild.is_new && !c->is_rescued && !c->has_chain) {
 		struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 		size_t count = 0, old_count = 0;
 		int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &old_count);
 		const size_t at = err ? old_count : mirror_layer_index(layers, old_count, q->layer_id);
-		const bool is_old_snapshot = at < old_count && !pool_name_is_system(layers[at].name);
+		const bool is_old_snapshot = at < old_count && !layer_may_differ(&layers[at]);
 		free(layers);
 		if (err)
 			return err;
@@ -132,7 +134,7 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 	m->deletions++;
 	for (uint32_t tries = 0;; tries++) {
 		struct request q = {.kind = REQUEST_LAYER_DELETE, .layer_id = layer_id};
-		err = mirror_request_run(m, &q);
+		err = tries == 0 && mirror_snapshot_hold(m, layer_id) ? 0 : mirror_request_run(m, &q);
 		if (!err && q.is_left_to_rebuild) {
 			q = (struct request){.kind = REQUEST_LAYER_DELETE, .layer_id = layer_id};
 			err = mirror_request_run(m, &q);
@@ -277,7 +279,7 @@ int mirror_order_rename(struct mirror *m, struct order *o)
 			    .layer_id = o->id,
 			    .name = o->name,
 			    .pending = mirror_copies_members(m)};
-	if (!l)
+	if (!l || uuid_equal(&m->hold.id, o->id))
 		return OXE_NOENT;
 	if (strcmp(l->name, o->name) != 0 && name_is_taken(m, o->name))
 		return OXE_EXISTS;

@@ -7007,7 +7007,7 @@ MIRROR_TEST(2, a_scrub_repairs_a_snapshot_that_is_taken_while_it_runs)
 	snapshot(w, LAYER, "deleted");
 	snapshot(w, LAYER + 1, "kept");
 	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 2);
-	fiber_sleep(VOLUME_BYTES / MiB * NS_PER_S);
+	fiber_sleep(2 * NS_PER_S);
 	CHECK(!scrub_is_over(w));
 	const struct uuid deleted = an_id(LAYER);
 	CHECK_OK(mirror_layer_delete(w->m, &deleted));
@@ -7146,7 +7146,7 @@ MIRROR_TEST(2, another_engine_resumes_a_scrub_where_it_was)
 	mirror_scrub_start(w->m, MiB);
 	fiber_sleep(3 * NS_PER_S);
 	CHECK(!scrub_is_over(w));
-	const struct scrub_options rest = {.from = scrubbed.position};
+	const struct scrub_options rest = {.from_bytes = scrubbed.position_bytes};
 	mirror_again(w);
 	uint64_t before = w->places[0].calls[SUMS];
 	mirror_scrub_start_with(w->m, &rest);
@@ -7809,4 +7809,120 @@ MIRROR_TEST(3, a_pool_that_has_failed_does_not_show_that_its_machines_clients_ar
 	all_is_written(w, 0);
 	w->places[1].only_its_disk_fails = true;
 	CHECK(!serves_without(w, 2));
+}
+
+/* ---- bookmarks ---- */
+
+/* The last place gets a replica, which is at about 2 MiB on return. */
+static void rebuild_gets_half_way(struct world *w)
+{
+	w->has_keepsakes = true;
+	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+	fiber_sleep(20 * NS_PER_S);
+	mirror_fill_limit(w->m, WINDOW_BYTES);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	fiber_sleep(9 * NS_PER_S);
+	mirror_fill_limit(w->m, 1);
+	CHECK(view_find(&w->view, &w->places[2].pool_id)->bookmark.series != 0);
+}
+
+static void rebuild_ends(struct world *w)
+{
+	mirror_fill_limit(w->m, 0);
+	comes_back(w, 2);
+}
+
+MIRROR_TEST(2, a_bookmark_stops_where_the_members_differ_in_an_internal_layer)
+{
+	const struct uuid volume_id = an_id(VOLUME_ID), layer_id = an_id(LAYER);
+	writes(w, 0, VOLUME_BYTES, 1);
+	fiber_sleep(20 * NS_PER_S);
+	copy_changes(w, 0, MiB / 2, 7);
+	w->places[0].answer[DELETE] = w->places[1].answer[DELETE] = OXE_BUSY;
+	for (uint32_t i = 0; i < 2; i++)
+		CHECK_OK(layer_seal(w->places[i].pool, &volume_id, &layer_id, "~old", 0, NULL));
+	copy_changes(w, 0, MiB / 2, 1); /* as a scrub repairs it */
+	rebuild_gets_half_way(w);
+	CHECK(copy_reads_as(w, 2, MiB / 2, 7));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 1));
+	rebuild_ends(w);
+	CHECK(copy_reads_as(w, 2, MiB / 2, 1));
+}
+
+MIRROR_TEST(2, a_bookmark_that_the_view_has_dropped_does_not_count)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	snapshot(w, LAYER, "s");
+	rebuild_gets_half_way(w);
+	mirror_close(w->m);
+	w->view.replicas[2].bookmark = (struct bookmark){0}; /* as an older release writes it */
+	copy_changes(w, 2, 0, 7);
+	mirror_up(w);
+	rebuild_ends(w);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, 0, 1));
+}
+
+static bool has_layer(struct world *w, uint32_t index, unsigned layer)
+{
+	const struct uuid id = an_id(layer);
+	return layer_get_any(w->places[index].pool, &id, &(struct snapshot_info){0}) == 0;
+}
+
+static void snapshot_is_held(struct world *w)
+{
+	const struct uuid id = an_id(LAYER);
+	writes(w, 0, VOLUME_BYTES, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, BLOCK, 2);
+	rebuild_gets_half_way(w);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+	CHECK(!*snapshots(w) && has_layer(w, 0, LAYER));
+}
+
+MIRROR_TEST(2, the_id_and_name_of_a_held_snapshot_can_be_used_again)
+{
+	snapshot_is_held(w);
+	snapshot(w, LAYER, "s");
+	writes(w, 0, BLOCK, 3);
+	rebuild_ends(w);
+	for (uint32_t i = 0; i < PLACES; i++)
+		CHECK(copy_snapshot_reads_as(w, i, LAYER, 0, 2) && copy_reads_as(w, i, 0, 3));
+}
+
+MIRROR_TEST(2, a_snapshot_that_only_one_replica_holds_as_deleted_is_deleted)
+{
+	const struct uuid id = an_id(LAYER);
+	snapshot_is_held(w);
+	CHECK_OK(layer_rename(w->places[0].pool, &id, "s"));
+	mirror_again(w);
+	CHECK_STR(snapshots(w), "");
+	rebuild_ends(w);
+	fiber_sleep(5 * NS_PER_S);
+	for (uint32_t i = 0; i < PLACES; i++)
+		CHECK(!has_layer(w, i, LAYER) && copy_reads_as(w, i, 0, 2));
+}
+
+MIRROR_TEST(2, a_held_snapshot_is_merged_during_the_rebuild_if_a_pool_is_full)
+{
+	snapshot_is_held(w);
+	w->places[1].space = (struct mirror_pool_space){.free_bytes = 1, .is_full = true};
+	mirror_fill_limit(w->m, WINDOW_BYTES);
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(!has_layer(w, 1, LAYER) && view_count(&w->view, VIEW_JOINING) == 1);
+	rebuild_ends(w);
+	CHECK(copy_reads_as(w, 2, 0, 2));
+}
+
+MIRROR_TEST(2, a_snapshot_is_held_for_an_offline_replica_until_a_pool_needs_the_space)
+{
+	snapshot_is_held(w);
+	goes_away(w, 2);
+	mirror_again(w);
+	fiber_sleep(20 * NS_PER_S);
+	CHECK(has_layer(w, 0, LAYER));
+	w->places[0].space = (struct mirror_pool_space){.free_bytes = 1, .is_full = true};
+	fiber_sleep(5 * NS_PER_S);
+	CHECK(!has_layer(w, 0, LAYER));
+	rebuild_ends(w);
+	CHECK(copy_reads_as(w, 2, 0, 2));
 }

@@ -33,6 +33,13 @@ uint64_t view_members_hash(const struct view *v)
 	return hash;
 }
 
+bool bookmark_equal(const struct bookmark *a, const struct bookmark *b)
+{
+	return a->series == b->series && a->layer_stamp == b->layer_stamp &&
+	       uuid_equal(&a->layer_id, &b->layer_id) && a->offset_bytes == b->offset_bytes &&
+	       a->is_in_head == b->is_in_head && a->is_rescued == b->is_rescued;
+}
+
 void view_replica_unknown(struct view_replica *r)
 {
 	*r = (struct view_replica){.pool_id = r->pool_id, .role = VIEW_ABSENT, .is_reserved = r->is_reserved};
@@ -191,6 +198,27 @@ static void replica_put(const struct view_replica *r, bool is_dropped, struct vi
 	memcpy(out->join_id, r->join_id.b, 16);
 }
 
+static void bookmarks_put(const struct view *v, struct view_head_disk *head)
+{
+	size_t slot = v->seal_count;
+	for (uint32_t i = 0; i < v->replica_count && slot + 2 <= VIEW_PROGRESS_SLOT; i++) {
+		const struct bookmark *b = &v->replicas[i].bookmark;
+		if (!b->series || v->replicas[i].role == VIEW_MEMBER)
+			continue;
+		struct view_bookmark_disk disk = {
+			.series = le32_of(b->series),
+			.layer_stamp = le32_of(b->layer_stamp),
+			.offset = le32_of((uint32_t)(b->offset_bytes / BOOKMARK_UNIT_BYTES)),
+			.replica = (uint8_t)i,
+			.flags = (uint8_t)((b->is_in_head ? VIEW_BOOKMARK_IN_HEAD : 0) |
+					   (b->is_rescued ? VIEW_BOOKMARK_RESCUED : 0))};
+		memcpy(disk.layer_id, b->layer_id.b, 16);
+		memcpy((uint8_t *)head->seals + 16 * slot, &disk, sizeof(disk));
+		head->flags = le32_of(le32_get(head->flags) | VIEW_FLAG_BOOKMARKS);
+		slot += 2;
+	}
+}
+
 size_t view_encode(const struct view *v, uint8_t *bytes)
 {
 	struct view_head_disk head;
@@ -198,6 +226,8 @@ size_t view_encode(const struct view *v, uint8_t *bytes)
 	size_t len_bytes = sizeof(head);
 	assert(view_check(v) == 0);
 	head_put(v, &head);
+	if (!(le32_get(head.flags) & VIEW_FLAG_CACHE))
+		bookmarks_put(v, &head);
 	len_bytes += revert_put(v, bytes + len_bytes);
 	for (uint32_t i = 0; i < v->replica_count; i++) {
 		replica_put(&v->replicas[i], v->dropped >> i & 1, &replica);
@@ -304,6 +334,26 @@ static int replicas_take(struct reader *in, struct view *v)
 	return in->left_bytes == 0 ? 0 : OXE_CORRUPT;
 }
 
+static int bookmarks_take(const struct view_head_disk *head, struct view *v)
+{
+	for (size_t slot = v->seal_count; slot + 2 <= VIEW_PROGRESS_SLOT; slot += 2) {
+		struct view_bookmark_disk disk;
+		memcpy(&disk, (const uint8_t *)head->seals + 16 * slot, sizeof(disk));
+		if (!le32_get(disk.series))
+			continue;
+		if (disk.replica >= v->replica_count || v->replicas[disk.replica].role == VIEW_MEMBER)
+			return OXE_CORRUPT;
+		struct bookmark *b = &v->replicas[disk.replica].bookmark;
+		*b = (struct bookmark){.series = le32_get(disk.series),
+				       .layer_stamp = le32_get(disk.layer_stamp),
+				       .offset_bytes = le32_get(disk.offset) * BOOKMARK_UNIT_BYTES,
+				       .is_in_head = disk.flags & VIEW_BOOKMARK_IN_HEAD,
+				       .is_rescued = disk.flags & VIEW_BOOKMARK_RESCUED};
+		memcpy(b->layer_id.b, disk.layer_id, 16);
+	}
+	return 0;
+}
+
 int view_decode(const uint8_t *bytes, size_t len_bytes, struct view *out)
 {
 	struct view_head_disk head;
@@ -318,5 +368,7 @@ int view_decode(const uint8_t *bytes, size_t len_bytes, struct view *out)
 		err = revert_take(&head, &in, out);
 	if (!err)
 		err = replicas_take(&in, out);
+	if (!err && le32_get(head.flags) & VIEW_FLAG_BOOKMARKS)
+		err = bookmarks_take(&head, out);
 	return err ? err : view_check(out) ? OXE_CORRUPT : 0;
 }

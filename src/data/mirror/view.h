@@ -50,6 +50,20 @@ static_assert(VIEW_SEALS_MAX >= VIEW_REPLICAS_MAX, "see mirror_plan.h");
 enum view_role { VIEW_MEMBER = 1, VIEW_JOINING, VIEW_ABSENT };
 const char *view_role_name(enum view_role role); /* "member", "joining", "absent" */
 
+#define BOOKMARK_UNIT_BYTES (64 * KiB)
+
+/* How far a rebuild has got (mirror_bookmark.c). All zero: there is none. */
+struct bookmark {
+	uint32_t series; /* the epoch of the replica's first one */
+	uint32_t layer_stamp;
+	struct uuid layer_id;
+	uint64_t offset_bytes; /* a multiple of BOOKMARK_UNIT_BYTES */
+	bool is_in_head; /* the replica has not sealed that layer yet, and the offset holds for its old head too */
+	bool is_rescued; /* V20: the replica has no block that the members need */
+};
+
+bool bookmark_equal(const struct bookmark *a, const struct bookmark *b);
+
 struct view_replica {
 	struct uuid pool_id;
 	enum view_role role;
@@ -58,6 +72,7 @@ struct view_replica {
 	struct uuid join_id;	       /* JOINING */
 	uint32_t missed_shift;	       /* a region of `missed` is 1 << missed_shift bytes */
 	struct replica_regions missed; /* JOINING, ABSENT, with a seal_id */
+	struct bookmark bookmark;      /* JOINING, ABSENT */
 };
 
 /* For whom a replica may hold writes that are not flushed (V11, mirror_owed.c). */

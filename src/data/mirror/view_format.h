@@ -11,7 +11,10 @@
  * With VIEW_FLAG_PROGRESS the last two seal slots hold a view_progress_disk. Release 0.1.0 looks neither at that flag nor at unused slots, so it reads
  * such a view, and drops the marks when it writes one. A view that needs those slots for seals is written without marks.
  *
- * With VIEW_FLAG_CACHE the view has no seals, and the first two slots hold the pool id and the boot id of a view_cache. Releases up to 0.3.0 drop it likewise.
+ * With VIEW_FLAG_BOOKMARKS the free slots between the seals and those two hold a view_bookmark_disk in each pair. Releases up to 0.3.0 drop them
+ * in the same way. A bookmark that finds no slots is left out.
+ *
+ * With VIEW_FLAG_CACHE the view has no seals or bookmarks, and the first two slots hold the pool id and the boot id of a view_cache. Releases up to 0.3.0 drop it likewise.
  */
 #ifndef OXBOW_DATA_ENGINE_VIEW_FORMAT_H
 #define OXBOW_DATA_ENGINE_VIEW_FORMAT_H
@@ -29,6 +32,7 @@ enum {
 	VIEW_FLAG_REVERT = 2 /* version 2 */,
 	VIEW_FLAG_PROGRESS = 4,
 	VIEW_FLAG_MAJORITY = 8 /* version 3 */,
+	VIEW_FLAG_BOOKMARKS = 16,
 	VIEW_FLAG_CACHE = 32
 };
 enum { VIEW_REPLICA_RESERVED = 1, VIEW_REPLICA_DROPPED = 2 };
@@ -54,6 +58,20 @@ struct view_progress_disk {
 };
 static_assert(sizeof(struct view_progress_disk) == 16 * (VIEW_SEALS_MAX - VIEW_PROGRESS_SLOT), "layout");
 #define VIEW_PROGRESS_OFFSET (offsetof(struct view_head_disk, seals) + (size_t)16 * VIEW_PROGRESS_SLOT)
+
+enum { VIEW_BOOKMARK_IN_HEAD = 1, VIEW_BOOKMARK_RESCUED = 2 };
+
+struct view_bookmark_disk {
+	uint8_t layer_id[16];
+	le32 series; /* zero: these slots are unused */
+	le32 layer_stamp;
+	le32 offset;	 /* in BOOKMARK_UNIT_BYTES */
+	uint8_t replica; /* its index */
+	uint8_t flags;
+	uint8_t pad[2]; /* zero */
+};
+static_assert(sizeof(struct view_bookmark_disk) == 32, "layout");
+static_assert(VOLUME_SIZE_MAX / BOOKMARK_UNIT_BYTES <= UINT32_MAX, "every offset fits");
 
 struct view_revert_disk {
 	uint8_t layer_id[16]; /* zero: none is under way */

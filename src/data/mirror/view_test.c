@@ -43,6 +43,26 @@ TEST(a_view_comes_back_from_its_bytes_as_it_was)
 	CHECK(memcmp(bytes, bytes + len_bytes, len_bytes) == 0);
 }
 
+TEST(bookmarks_take_no_more_bytes_and_give_way_to_seals)
+{
+	view_make();
+	const size_t len_bytes = view_encode(&view, bytes);
+	view.progress.floor = 5;
+	view.replicas[1].bookmark = (struct bookmark){7, 8, {{9}}, VOLUME_SIZE_MAX, true, false};
+	view.replicas[2].bookmark = (struct bookmark){3, 4, {{5}}, MiB, false, true};
+	for (uint8_t count = 2; count <= VIEW_PROGRESS_SLOT; count++) {
+		view.seals[count - 1] = (struct uuid){{count}};
+		view.seal_count = count;
+		CHECK_EQ(view_encode(&view, bytes), len_bytes);
+		CHECK_OK(view_decode(bytes, len_bytes, &again));
+		CHECK(again.progress.floor == 5 && memcmp(again.seals, view.seals, sizeof(view.seals)) == 0);
+		for (uint32_t i = 1; i <= 2; i++)
+			CHECK(bookmark_equal(&again.replicas[i].bookmark, count + 2 * i <= VIEW_PROGRESS_SLOT
+										  ? &view.replicas[i].bookmark
+										  : &(struct bookmark){0}));
+	}
+}
+
 /* Release 0.1.0 refuses a longer view, or another version. */
 TEST(progress_marks_take_no_more_bytes_and_give_way_to_seals)
 {

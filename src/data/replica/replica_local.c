@@ -4,10 +4,11 @@
  */
 #include "base/crc32c.h"
 #include "data/replica/replica_copy.h"
+#include "data/store/held_layer.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol_changes.h"
 
-#define PIECE_BYTES  (128 * KiB) /* read and summed at a time: some 10 us of the reactor */
+#define PIECE_BYTES  (256 * KiB) /* read and summed at a time: some 20 us of the reactor */
 #define EXTENTS	     16u
 #define SUMS_A_YIELD 65536u
 
@@ -163,7 +164,10 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 		const bool is_earlier = c->fresh && !pool_name_is_system(name) &&
 					layer_get_any(c->pool, layer_id, &info) == 0 &&
 					!uuid_equal(&info.volume_id, &c->fresh_id);
-		return is_earlier ? OXE_EXISTS : 0;
+		/* A primary of an older release does not know that a deleted snapshot may still have the id. */
+		const bool is_held =
+			layer_get_any(c->pool, layer_id, &info) == 0 && layer_name_is_held(info.name);
+		return is_earlier || is_held ? OXE_EXISTS : 0;
 	}
 	/* Data first. Or a power cut could leave the layer without all of it, and nobody settles what is sealed (V8). */
 	err = vol_flush(copy_top(c));
@@ -487,7 +491,7 @@ static int sum_data(struct vol *vol, uint8_t *buffer, uint64_t offset_bytes, uin
 	int err = 0;
 	while (!err && len_bytes > 0) {
 		uint64_t piece = u64_min(len_bytes, PIECE_BYTES);
-		err = vol_read(vol, buffer, offset_bytes, piece);
+		err = vol_read_exactly(vol, buffer, offset_bytes, piece);
 		for (uint64_t at = 0; !err && at < piece; at += REPLICA_CHECKSUM_BYTES)
 			sums_add(sums, buffer + at, 1);
 		offset_bytes += piece;

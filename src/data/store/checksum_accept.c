@@ -1,7 +1,9 @@
-/* checksum_accept.c: accepts all unverified blocks of a local volume, without reading the rest of it. See pool_checksums.h. */
+/* checksum_accept.c: finds the unverified blocks that volumes use, and accepts a local volume's, without reading other data. See pool_checksums.h. */
+#include "base/array.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
+#include "rt/pacer.h"
 
 /* The blocks of a cluster for which a mismatch would be unverified (C5). */
 static uint16_t blocks_in_doubt(struct checksums *cs, uint32_t cluster)
@@ -96,4 +98,82 @@ int volume_unverified_accept(struct pool *pool, const struct uuid *volume_id)
 	vol_close(vol);
 	/* Also for what earlier reads have accepted. */
 	return pool->checksums->accepted_blocks ? pool_checksums_settle(pool) : 0;
+}
+
+/* ---- which volumes have any ---- */
+
+/* The scan cannot tell: it also judges the unused blocks of a cluster, whose old checksums mean nothing. A map that cannot be read may use any. */
+static bool layer_uses_unverified(struct checksums *cs, uint64_t number)
+{
+	struct map_entry *entries = mem_alloc(PAGE_FANOUT * sizeof(*entries));
+	bool uses = false;
+	for (uint64_t leaf_index = 0; !uses && !cs->is_stopping && !cs->pool->failed; leaf_index++) {
+		struct page *leaf;
+		jobs_pause(cs->pool->jobs); /* or the layer could be removed while its page is read */
+		struct layer *l = catalog_layer(cs->pool->catalog, number);
+		const int err = l ? page_next_leaf(&l->map, &leaf_index, &leaf) : OXE_NOENT;
+		jobs_resume(cs->pool->jobs);
+		if (err) {
+			uses = err != OXE_NOENT;
+			break;
+		}
+		memcpy(entries, map_entry_view(leaf, 0), PAGE_FANOUT * sizeof(*entries));
+		page_unpin(leaf);
+		for (const struct map_entry *e = entries; !uses && e < entries + PAGE_FANOUT; e++)
+			uses = e->cluster &&
+			       regions_have(&cs->unowned,
+					    region_of_page(cs, e->cluster / CHECKSUM_PAGE_CLUSTERS)) &&
+			       (e->defined & ~e->zero & blocks_in_doubt(cs, e->cluster));
+		fiber_yield();
+		pacer_yield(PACER_JOB, POOL_BLOCK_BYTES);
+	}
+	free(entries);
+	return uses;
+}
+
+/* Its volume, and the clones that stand on it. */
+static void owners_add(struct checksums *cs, const struct layer *layer)
+{
+	const struct volume *v;
+	list_for_each (v, catalog_volumes(cs->pool->catalog), age) {
+		bool is_owner = layer->volume == v;
+		for (const struct layer *l = v->head; l && !is_owner; l = l->parent)
+			is_owner = l == layer;
+		for (size_t i = 0; is_owner && i < cs->owner_count; i++)
+			is_owner = !uuid_equal(&cs->owners[i], &v->id);
+		if (!is_owner || v->flags & VOLUME_FRESH)
+			continue;
+		ARRAY_MAKE_SPACE(cs->owners, cs->owner_count, cs->owner_capacity);
+		cs->owners[cs->owner_count++] = v->id;
+	}
+}
+
+/* The oldest layers first, because merges move blocks to newer ones. */
+void checksum_owners_find(struct checksums *cs)
+{
+	uint64_t *numbers = NULL;
+	size_t count = 0, capacity = 0;
+	const struct layer *l;
+	list_for_each (l, catalog_layers(cs->pool->catalog), age) {
+		ARRAY_MAKE_SPACE(numbers, count, capacity);
+		numbers[count++] = l->number;
+	}
+	for (size_t i = 0; i < count; i++) {
+		l = layer_uses_unverified(cs, numbers[i]) ? catalog_layer(cs->pool->catalog, numbers[i])
+							  : NULL;
+		if (l)
+			owners_add(cs, l);
+	}
+	free(numbers);
+	cs->unowned = (struct checksum_regions){0};
+}
+
+bool pool_unverified_volume(const struct pool *pool, size_t index, struct uuid *volume_id)
+{
+	RT_CLAIM(pool->rt);
+	const struct checksums *cs = pool->checksums;
+	if (!cs || index >= cs->owner_count)
+		return false;
+	*volume_id = cs->owners[index];
+	return true;
 }

@@ -111,6 +111,10 @@ struct checksums {
 	struct list evidence;
 	uint32_t evidence_count;
 
+	struct checksum_regions unowned; /* have unverified blocks whose volumes are not known yet */
+	struct uuid *owners;		 /* see pool_unverified_volume */
+	size_t owner_count, owner_capacity;
+
 	struct checksum_report report;
 	uint32_t boot; /* as in the header */
 	uint64_t errors, unverified_blocks, accepted_blocks, misses;
@@ -144,6 +148,12 @@ static inline struct checksum_regions regions_union(const struct checksum_region
 static inline uint32_t region_of_page(const struct checksums *cs, uint32_t page_index)
 {
 	return page_index / cs->region_pages % CHECKSUM_REGIONS;
+}
+
+static inline void checksum_unverified_count(const struct checksum_page *p)
+{
+	p->cs->unverified_blocks++;
+	regions_put(&p->cs->unowned, region_of_page(p->cs, p->index), true);
 }
 
 static inline uint32_t checksum_page_sum(const struct checksum_page *p, uint32_t cluster, unsigned block)
@@ -267,6 +277,8 @@ void checksum_sync_poll(struct checksums *cs);
 /* ---- checksum_scan.c ---- */
 
 void checksum_scan_fiber(void *arg);
+/* Empties `unowned`. It reads the maps, and no data. */
+void checksum_owners_find(struct checksums *cs);
 
 /* ---- checksum_table.c ---- */
 

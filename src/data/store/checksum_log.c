@@ -83,7 +83,8 @@ static void entry_decide(const struct checksum_page *p, struct log_entry *e)
 		entry_end(e, old);
 	else
 		entry_end(e, CHECKSUM_INTERRUPTED);
-	p->cs->unverified_blocks += e->sum == CHECKSUM_INTERRUPTED && old != CHECKSUM_UNKNOWN;
+	if (e->sum == CHECKSUM_INTERRUPTED && old != CHECKSUM_UNKNOWN)
+		checksum_unverified_count(p);
 }
 
 /* Pages are asked for well ahead, or a start after random writes would read thousands of them one by one. */

@@ -436,6 +436,18 @@ static bool is_damage(int err)
 	return err == OXE_IO || err == OXE_CORRUPT;
 }
 
+int vol_read_exactly(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	RT_VISIT(vol->pool->rt);
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
+	if (err || len_bytes == 0)
+		return err;
+	group_add(&vol->calls, 1);
+	err = vol_read_stored(vol, data, offset_bytes, len_bytes);
+	group_done(&vol->calls);
+	return err;
+}
+
 static int extent_verify(struct vol *vol, struct pool_verify *v, uint64_t offset_bytes, uint64_t len_bytes,
 			 uint8_t *buffer)
 {
@@ -465,7 +477,8 @@ static int window_verify(struct vol *vol, struct pool_verify *v, uint8_t *buffer
 	struct vol_extent extents[POOL_VERIFY_BLOCKS];
 	size_t count;
 	const struct uuid *since_id = v->since_id;
-	const uint64_t left_bytes = vol->info.size_bytes - v->offset_bytes;
+	const uint64_t left_bytes =
+		u64_min(u64_or(v->end_bytes, UINT64_MAX), vol->info.size_bytes) - v->offset_bytes;
 	uint64_t len_bytes = u64_min(left_bytes, POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
 	int err = vol_extents(vol, since_id, v->offset_bytes, len_bytes, extents, POOL_VERIFY_BLOCKS, &count);
 	if (err == OXE_NOENT) { /* it was deleted, or is on another branch since a revert */

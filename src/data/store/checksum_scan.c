@@ -56,7 +56,8 @@ static void cluster_sum(struct checksum_page *p, uint32_t cluster, bool only_unk
 				if (is_evidence)
 					checksum_evidence_keep(p, cluster, block, was);
 			}
-			cs->unverified_blocks += was != CHECKSUM_UNKNOWN;
+			if (was != CHECKSUM_UNKNOWN)
+				checksum_unverified_count(p);
 		}
 	}
 	checksum_page_dirty(
@@ -120,6 +121,10 @@ void checksum_scan_fiber(void *arg)
 {
 	struct checksums *cs = arg;
 	for (uint32_t region = 0; scan_goes_on(cs);) {
+		if (regions_are_none(&cs->suspect) && !regions_are_none(&cs->unowned)) {
+			checksum_owners_find(cs);
+			continue;
+		}
 		if (checksums_are_complete(cs)) {
 			waitq_wait(&cs->scan_work);
 			continue;

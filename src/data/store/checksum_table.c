@@ -121,6 +121,7 @@ void checksums_close(struct pool *pool)
 	group_wait(&cs->fibers);
 	checksum_report_log(cs);
 	checksum_pages_free(cs);
+	free(cs->owners);
 	checksum_journal_close(cs);
 	checksum_log_close(cs);
 	free(cs);

@@ -19,6 +19,7 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "data/store/flush.h"
+#include "data/store/held_layer.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 
@@ -390,11 +391,14 @@ void pool_job_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct p
 	RT_CLAIM(pool->rt);
 	struct layer *l;
 	struct volume *v;
-	list_for_each (l, catalog_nameless(pool->catalog), nameless) {
-		struct pool_job job = {.id = l->id, .kind = l->child_count ? POOL_JOB_MERGE : POOL_JOB_DROP};
-		if (!may_reap(l) || (l->volume && pool_name_is_system(l->volume->name)))
+	list_for_each (l, catalog_layers(pool->catalog), age) {
+		const bool is_held = l->named && l->child_count == 1 && layer_name_is_held(l->name);
+		if (!is_held && !may_reap(l))
 			continue;
+		struct pool_job job = {.id = l->id, .kind = l->child_count ? POOL_JOB_MERGE : POOL_JOB_DROP};
 		progress_of(pool->jobs, l->number, l->cluster_count, &job);
+		if (is_held)
+			job.blocked_err = OXE_BUSY;
 		copy_text(job.subject, sizeof(job.subject), l->volume ? l->volume->name : "(deleted)");
 		if (!fn(ctx, &job))
 			return;

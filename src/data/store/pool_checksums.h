@@ -41,6 +41,8 @@ OX_CHECKED int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, ui
 void vol_refuse_unverified(struct vol *vol, bool refuses);
 /* For each whole block of the range: the checksum of what the disk holds if the block is unverified, else 0. */
 OX_CHECKED int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums);
+/* As vol_read of whole blocks into an aligned buffer, but always from the disk, and without reading ahead. */
+OX_CHECKED int vol_read_exactly(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_bytes);
 /* One block as the disk holds it, whether or not it matches. Never for a client. OXE_IO: the disk returns nothing, or stores no such block. */
 OX_CHECKED int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes);
 
@@ -49,11 +51,16 @@ OX_CHECKED int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes);
  * checksums, but only the data that is in doubt. It does nothing for a replica. Damage is no error. */
 OX_CHECKED int volume_unverified_accept(struct pool *pool, const struct uuid *volume_id);
 
+/* The volumes and replicas that still used unverified blocks when the scan after a crash ended. The list only grows while the pool is open.
+ * False: it is shorter than that. Does not suspend. */
+bool pool_unverified_volume(const struct pool *pool, size_t index, struct uuid *volume_id);
+
 #define POOL_VERIFY_BLOCKS 64u
 
 /* One step of reading a volume or snapshot through. */
 struct pool_verify {
 	uint64_t offset_bytes;
+	uint64_t end_bytes; /* it goes no further; 0: the end of the volume */
 	const struct uuid
 		*since_id;   /* a snapshot that was found whole: what is shared with it is skipped. Or NULL */
 	bool accepts_damage; /* as vol_repair without data */

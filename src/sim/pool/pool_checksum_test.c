@@ -429,6 +429,36 @@ TEST(unverified_blocks_keep_their_checksums_when_their_page_has_no_free_mark)
 	live(repair_many_clusters, sim_node_kill);
 }
 
+static void overwrite_and_trim_block_7(void)
+{
+	overwrite_some();
+	CHECK_OK(vol_trim(w.vol, 7 * BLOCK, BLOCK));
+	CHECK_OK(vol_flush(w.vol));
+}
+
+static void volume_is_named_if_it_uses_block_7(void)
+{
+	struct uuid id = volume_id;
+	uint32_t sum;
+	scan_wait();
+	while (!regions_are_none(&w.pool->checksums->unowned))
+		fiber_sleep(NS_PER_MS);
+	CHECK(stats().unverified_blocks > 0);
+	CHECK_OK(vol_unverified(w.vol, 7 * BLOCK, BLOCK, &sum));
+	CHECK_EQ(pool_unverified_volume(w.pool, 0, &id), sum != 0);
+	CHECK(uuid_equal(&id, &volume_id) && !pool_unverified_volume(w.pool, 1, &id));
+}
+
+TEST(an_unverified_block_asks_for_a_scrub_only_of_a_volume_that_uses_it)
+{
+	for (int is_used = 0; is_used <= 1; is_used++) {
+		world_new(1);
+		live(is_used ? overwrite_some : overwrite_and_trim_block_7, sim_node_power_cut);
+		block_rot(7, 2);
+		live(volume_is_named_if_it_uses_block_7, sim_node_kill);
+	}
+}
+
 static void accept_story(void)
 {
 	static _Alignas(RT_IO_ALIGN) uint8_t data[40 * BLOCK];

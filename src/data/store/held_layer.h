@@ -1,0 +1,16 @@
+/* held_layer.h: the name of a deleted snapshot whose merge is put off, because a rebuild is copying it (mirror_hold.c). */
+#ifndef OXBOW_DATA_STORE_HELD_LAYER_H
+#define OXBOW_DATA_STORE_HELD_LAYER_H
+
+#include <stdbool.h>
+#include <string.h>
+
+#define HELD_LAYER_PREFIX                                                                                    \
+	"~held-" /* then its id. To releases up to 0.3.0 it is an internal layer like any other */
+
+static inline bool layer_name_is_held(const char *name)
+{
+	return strncmp(name, HELD_LAYER_PREFIX, sizeof(HELD_LAYER_PREFIX) - 1) == 0;
+}
+
+#endif
