@@ -355,7 +355,13 @@ static int local_layer_read(struct replica *r, const struct uuid *layer_id, void
 	struct local *l = local_of(r);
 	struct vol *vol;
 	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, vol_read(vol, data, offset_bytes, len_bytes));
+	if (err)
+		return err;
+	/* A sealed layer is opened for this call alone, so whatever it read ahead would be dropped. */
+	const bool is_exact =
+		layer_id && u64_is_aligned((uintptr_t)data | offset_bytes | len_bytes, POOL_BLOCK_BYTES);
+	return layer_leave(l, vol,
+			   (is_exact ? vol_read_exactly : vol_read)(vol, data, offset_bytes, len_bytes));
 }
 
 static int local_repair(struct replica *r, const struct uuid *layer_id, const void *data,
