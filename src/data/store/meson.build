@@ -1,20 +1,24 @@
+# The mirror uses it too, also in tests that have no store.
+placeholder_dep = declare_dependency(dependencies: base_dep,
+  link_with: static_library('placeholder', 'placeholder.c', dependencies: base_dep, include_directories: inc))
+
 store_sources = files(
   'backing.c',
   'cache.c', 'cache_quota.c', 'catalog.c', 'check.c', 'checkpoint.c', 'checksum_accept.c',
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',
   'cluster_op.c', 'discard.c', 'flatten.c', 'flush.c', 'flush_early.c', 'job.c', 'journal.c', 'merge.c', 'metapage.c',
-  'placeholder.c', 'pool.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'volume.c',
+  'pool.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'volume.c',
   'write.c', 'zero.c')
 store_lib = static_library('store', store_sources,
   dependencies: [base_dep, rt_dep], include_directories: inc, override_options: busy)
-store_dep = declare_dependency(link_with: store_lib, dependencies: [base_dep, rt_dep])
+store_dep = declare_dependency(link_with: store_lib, dependencies: [base_dep, rt_dep, placeholder_dep])
 
 # The store with bugs to plant (oxbow-sim-mutants): never part of a product.
 store_mutants_lib = static_library('store_mutants', plant.process(store_sources),
   c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   dependencies: [base_dep, rt_dep], include_directories: inc)
-store_mutants_dep = declare_dependency(link_with: store_mutants_lib, dependencies: [base_dep, rt_dep])
+store_mutants_dep = declare_dependency(link_with: store_mutants_lib, dependencies: [base_dep, rt_dep, placeholder_dep])
 
 if fuzzing
   executable('store_fuzz', 'store_fuzz.c', dependencies: store_dep, link_args: '-fsanitize=fuzzer')
