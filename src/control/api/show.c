@@ -512,7 +512,7 @@ struct js *show_job(const struct node_job *job, const char *state)
 		char message[200];
 		snprintf(message, sizeof(message), "blocked: %s",
 			 job->blocked_err == OXE_BUSY ? "a rebuild still needs the deleted snapshot; it is "
-							"merged when that has ended"
+							"merged when it has been copied"
 			 : job->blocked_err == OXE_CLOSED
 				 ? "the replica is offline; the rebuild resumes when it is back"
 			 : job->blocked_err == OXE_IO ? "a block cannot be read or written; 'oxbow volume "

@@ -2,7 +2,7 @@
  * mirror_hold.c: a snapshot that is deleted while a rebuild's bookmark rests on it loses only its name.
  *
  * The oldest snapshot holds nearly all the data. Once it is merged, nothing says where the next one differed from it, so the rebuild would compare
- * everything again. Instead it becomes an internal layer, and the janitor merges it when the rebuild has ended. If a crash leaves that name on only
+ * everything again. Instead it becomes an internal layer, which is merged when the rebuild has passed it. If a crash leaves that name on only
  * some replicas, it wins (mirror_layers.c).
  */
 #include "base/log.h"
@@ -110,8 +110,7 @@ bool mirror_snapshot_hold(struct mirror *m, const struct uuid *id)
 		holds = mirror_request_run(m, &q) == 0 && !m->hold.is_refused;
 	}
 	if (holds)
-		LOG_INFO("layer.held",
-			 "a deleted snapshot keeps its space until the rebuild that copies it has ended",
+		LOG_INFO("layer.held", "a deleted snapshot keeps its space until the rebuild has copied it",
 			 F_UUID("volume", &m->options.volume_id), F_UUID("layer", id));
 	m->hold.id = (struct uuid){{0}};
 	m->hold.count++;
@@ -124,11 +123,12 @@ bool mirror_holds_give_way(struct mirror *m)
 {
 	size_t count;
 	bool any = false;
-	if (!m->hold.may_exist || !any_pool_is_full(m))
+	if (!m->hold.may_exist)
 		return false;
 	struct replica_layer *layers = mirror_layers_list(m, &count);
 	for (size_t i = 0; i < count; i++) {
-		if (!layer_name_is_held(layers[i].name))
+		if (!layer_name_is_held(layers[i].name) ||
+		    (mirror_layer_is_bookmarked(m, layers, count, i) && !any_pool_is_full(m)))
 			continue;
 		(void)mirror_layer_drop(m, &layers[i].id);
 		any = true;

@@ -1012,7 +1012,7 @@ bool mirror_layer_is_bookmarked(const struct mirror *m, const struct replica_lay
 bool mirror_snapshot_hold(struct mirror *m, const struct uuid *id);
 /* A replica's own part of that: a REQUEST_LAYER_DELETE with a name. */
 int mirror_copy_layer_hold(struct copy *c, const struct request *q);
-/* By a rebuild, outside the gate: merges held layers if a pool is full. True: the layers may have changed. */
+/* By a rebuild, outside the gate: merges the held layers that it has passed, or all if a pool is full. True: the layers may have changed. */
 bool mirror_holds_give_way(struct mirror *m);
 /* In an order, before a new snapshot takes this id. 0, ORDER_AGAIN, or a replica's error. */
 int mirror_hold_release(struct mirror *m, const struct uuid *id);
