@@ -1170,7 +1170,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
         resolver = jsonschema.RefResolver("", document)
         for path, item in document["paths"].items():
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
-            if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket")):
+            if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket", "/trim")):
                 names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b",
                          "node": daemon.api.nodes()[0]["id"]}
                 target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path)

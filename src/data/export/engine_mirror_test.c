@@ -635,6 +635,8 @@ WITH_COPIES(a_drained_mirror_leaves_its_next_engine_nothing_to_compare, 2)
 		mirror_double_down(NULL);
 		mirror_double_up();
 		CHECK_EQ(unsettled_when_it_serves() > 0, !drains);
+		while (unsettled_when_it_serves() > 0)
+			fiber_sleep(NS_PER_MS);
 	}
 	CHECK_ERR(late_err, OXE_SHUTDOWN);
 	CHECK_OK(mirror_read(mirrored.mirror, seen, 0, sizeof(seen)));

@@ -7738,7 +7738,7 @@ MIRROR_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_repl
 MIRROR_TEST(3, a_resync_keeps_its_place_when_a_replica_reconnects)
 {
 	all_is_written(w, 0);
-	power_goes(w, 0, 0);
+	power_goes(w, SIZE_MAX, 0);
 	serves(w);
 	while (regions_count(&w->m->unsettled) > 1)
 		fiber_sleep(NS_PER_MS);
@@ -7754,7 +7754,7 @@ MIRROR_TEST(3, a_running_primary_gives_machines_that_lost_power_together_time_to
 	for (uint32_t i = 0; i < w->copies; i++)
 		loses_power(w, i, 0, 0);
 	for (uint32_t i = 0; i < w->copies; i++) {
-		fiber_sleep(10 * NS_PER_S);
+		fiber_sleep(6 * NS_PER_S); /* the last comes 12 s after the first, of the 16 s that it has */
 		w->places[i].away = false;
 	}
 	writes(w, 0, BLOCK, 8);

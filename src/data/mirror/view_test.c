@@ -73,7 +73,8 @@ TEST(progress_marks_take_no_more_bytes_and_give_way_to_seals)
 	CHECK_EQ(view_encode(&view, bytes + len_bytes), len_bytes);
 	CHECK(memcmp(bytes + 4, bytes + len_bytes + 4, 8) == 0); /* magic and version */
 	CHECK_OK(view_decode(bytes + len_bytes, len_bytes, &again));
-	CHECK(memcmp(&again.progress, &view.progress, sizeof(view.progress)) == 0);
+	CHECK(memcmp(&again.progress, &view.progress, offsetof(struct view_progress, cache)) == 0);
+	CHECK(!again.progress.cache.is_known);
 
 	for (uint8_t count = 1; count <= VIEW_SEALS_MAX; count++) {
 		view.seals[count - 1] = (struct uuid){{count}};
