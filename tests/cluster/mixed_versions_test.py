@@ -330,8 +330,10 @@ def a_rolling_upgrade_and_its_rollback_keep_the_data():
                 expect(node.stop() == 0, f"{node.name} did not stop cleanly")
                 node.program = program_of(version)
                 node.start()
-                wait_healthy(c.primary)
-                c.client.load_stop(may_be_lost=node is c.primary)
+                was_primary = node is c.primary
+                # From 0.3.0 on, a daemon that stops hands its volumes over.
+                c.served_by(wait_until(lambda: next(filter(clusters.is_healthy, c.nodes), None), "healthy volume", 60))
+                c.client.load_stop(may_be_lost=was_primary)
                 c.check()
                 c.snapshot(f"{node.name}-{version}", node)
         c.finish()
