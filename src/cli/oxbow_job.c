@@ -25,12 +25,14 @@ static bool is_durable(const struct js *job)
 	return js_get(job, "spec") != NULL;
 }
 
-/* A durable job or a scrub has a limit of its own, and the others have their node's. */
+/* A durable job or a scrub has a limit of its own, a resync has none, and the others have their node's. */
 static void throttle_set(struct js *job, const struct js *rates)
 {
 	char size[SIZE_TEXT_MAX], text[SIZE_TEXT_MAX + 2];
 	uint64_t bytes_per_s = js_path_u64(job, "limit_bytes_per_s");
-	for (size_t i = 0; !is_durable(job) && !js_path_is(job, "kind", "scrub") && i < js_length(rates); i++)
+	const bool has_node_limit =
+		!is_durable(job) && !js_path_is(job, "kind", "scrub") && !js_path_is(job, "kind", "resync");
+	for (size_t i = 0; has_node_limit && i < js_length(rates); i++)
 		if (strcmp(js_path_text(js_at(rates, i), "node"), js_path_text(job, "node")) == 0)
 			bytes_per_s = js_path_u64(js_at(rates, i), "bytes_per_s");
 	snprintf(text, sizeof(text), "%s/s", size_format(bytes_per_s, size));

@@ -376,8 +376,7 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 			  strcmp(js_path_text(answer.body, "state"), "running") == 0;
 		if (answer.status == 200 && *js_path_text(answer.body, "message") && !was_blocked) {
 			bar_clear(cli);
-			show_remark(cli, "%s of %s: %s", js_path_text(answer.body, "kind"), label,
-				    js_path_text(answer.body, "message"));
+			show_remark(cli, "%s: %s", label, js_path_text(answer.body, "message"));
 			was_blocked = true;
 		}
 		if (answer.status == 200)

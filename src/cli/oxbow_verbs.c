@@ -265,7 +265,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 		{"background-share", "PERCENT",
 		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},
 	[OPT_MAX_REBUILDS] = {"max-rebuilds", "N",
-			      "volumes in the cluster that get a new replica at once [8]"},
+			      "volumes in the cluster that get a new replica at once, 1 to 256 [8]"},
 	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes"},
 	[OPT_LINKS] = {"links", "DIR", "where device links are created [/dev/oxbow]"},
 };

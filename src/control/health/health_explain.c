@@ -546,7 +546,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		    h->health == HEALTH_UNAVAILABLE
 			    ? "requests wait until the replicas have been compared"
 			    : "its replicas are being compared after a crash or a failed write");
-		PUT(out->advice, "Snapshots and rebuilds wait for that. To follow it");
+		PUT(out->advice, "Snapshots and new rebuilds wait for that. To follow it");
 		PUT(out->command, "oxbow job list");
 		out->needs_attention = h->health == HEALTH_UNAVAILABLE;
 		break;
