@@ -424,6 +424,8 @@ bool is_member(struct cluster_volume *v, const struct cluster_node *n);
 void process_start(struct cluster_node *n);
 /* What starts there next is an upgrade, or the way back from one. */
 void version_change(struct cluster_node *n);
+/* The last in-sync replica whose machine stayed on may have left the set. */
+void history_follow_view(struct run *r, struct cluster_volume *v);
 /* By a kill, or with its machine. Not from one of its fibers. */
 void node_down(struct run *r, struct cluster_node *n, bool power_too);
 /* On a node that runs none; an older one elsewhere may live on without knowing. */

@@ -291,18 +291,25 @@ bool each_was_opened_since(const struct run *r, const struct cluster_volume *v)
 	return all;
 }
 
+void history_follow_view(struct run *r, struct cluster_volume *v)
+{
+	bool any = false;
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
+		any |= v->has_all[i] && is_member(v, &r->cluster.nodes[i]);
+	if (v->one_had_all && !any)
+		history_power_loss(v->history);
+	v->one_had_all = any;
+}
+
 /* Whoever is no member has everything when it becomes one. */
 static void who_has_all(struct run *r, struct cluster_volume *v)
 {
-	bool all = true, any = false;
+	bool all = true;
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		v->has_all[i] |= !is_member(v, &r->cluster.nodes[i]);
 		all &= v->has_all[i];
-		any |= v->has_all[i] && is_member(v, &r->cluster.nodes[i]);
 	}
-	if (v->one_had_all && !any) /* it may have left the set */
-		history_power_loss(v->history);
-	v->one_had_all = any;
+	history_follow_view(r, v);
 	history_awaits_resync(v->history, !all);
 	if (!all && all_is_even(r, v) && each_was_opened_since(r, v))
 		memset(v->has_all, true, sizeof(v->has_all));

@@ -83,6 +83,7 @@ static int swap_now(struct cluster *cl, const struct view *v, uint64_t revision)
 	volume->revision++;
 	volume->swaps++;
 	hosts_follow_view(volume);
+	history_follow_view(the_run, volume);
 	/* What follows a change of the view, the seals above all, takes milliseconds. */
 	if (the_run->ambushes && !the_run->faults_are_over && chance(the_run, 8 + volume->swaps / 2) == 0)
 		ambush_set(the_run, &cl->nodes[chance(the_run, CLUSTER_NODES)],

@@ -128,6 +128,9 @@ static const char *records_differ(void)
 		if (!f || !m->meta || meta_memory_is_outdated(m->meta) ||
 		    node_store_revision(m->node) != meta_memory_revision(w.store))
 			return complaint("node %s does not follow the metastore", m->name);
+		const struct node_pool *own = list_first(&m->node->pools->list, struct node_pool, link);
+		if (!facts_node(f, node_id(m->node)) || !facts_pool(f, &own->id))
+			return complaint("node %s has not registered itself and its pool", m->name);
 		volumes_for_each (v) {
 			const struct fact_view *a = facts_view(f, &v->id), *b = facts_view(latest, &v->id);
 			if (!a != !b || (a && a->epoch != b->epoch))
