@@ -19,7 +19,7 @@ GOALS = (("power-cut", "first_commit_ns", "all nodes lose power: the first commi
          ("lost-disk", "degraded_ns", "a lost disk is rebuilt", 4 * 3600 * S),
          ("scrub", "read_ratio", "a scrub reads, against what is stored", SCRUB_READS_MAX),
          ("primary-killed", "degraded_ns", "the primary is killed and returns: time degraded", 60 * S),
-         ("node-away", "read_ratio", "a node is away for 10 minutes: bytes read, against those it missed", 3))
+         ("node-away", "read_ratio", "a node is offline for 10 minutes: bytes read, against those it missed", 3))
 
 
 def show(field: str, value: float) -> str:
