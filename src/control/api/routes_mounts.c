@@ -188,7 +188,7 @@ static int trim_route(struct call *c, struct uuid *volume_id)
 		return 0;
 	why_set(&c->why, OXE_BUSY, "cannot trim %s: %s", v.info.name,
 		lease ? "no CSI driver runs on the node where it is attached"
-		      : "no CSI driver has it mounted for writing");
+		      : "no node has it mounted for writing through the CSI driver");
 	why_hint(&c->why, "outside Kubernetes, run 'fstrim' where its file system is mounted");
 	return OXE_BUSY;
 }
