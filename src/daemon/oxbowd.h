@@ -65,6 +65,7 @@ struct daemon_options {
 	enum host_backend io_backend;
 	const char *ublk_links; /* directory */
 	bool no_discard, no_checksums;
+	uint32_t pool_format;
 	const char *node_name;	    /* NULL: the host's */
 	const char *cluster_secret; /* of copies behind NVMe; NULL: none */
 	enum cluster_tls cluster_tls;

@@ -716,6 +716,10 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 	}
 	if (optind < argc)
 		mistake("unexpected argument \"%s\"", argv[optind]);
+	const char *format = getenv("OXBOW_POOL_FORMAT");
+	if (format && *format && strcmp(format, "3") != 0 && strcmp(format, "4") != 0)
+		mistake("OXBOW_POOL_FORMAT is \"%s\"; it must be 3 or 4", format);
+	given.pool_format = format && *format ? (uint32_t)(*format - '0') : 0;
 	options_complete(&given);
 	*out = given;
 }

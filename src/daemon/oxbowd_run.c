@@ -209,6 +209,7 @@ static void rooms_make(struct daemon *d)
 				    .cache_bytes = d->options.cache_bytes,
 				    .no_discard = d->options.no_discard,
 				    .no_checksums = d->options.no_checksums,
+				    .pool_format = d->options.pool_format,
 				    .replaces_soon =
 					    d->options.replace_ns && d->options.replace_ns < 120 * NS_PER_S,
 				    .name = d->options.node_name,

@@ -466,7 +466,7 @@ static int disk_take(struct node *n, const struct node_pool_spec *spec, struct r
 static int pool_make(struct node *n, const struct node_pool_spec *spec, struct node_pool_info *out,
 		     struct node_why *why)
 {
-	struct pool_format_spec format = {.id = spec->id};
+	struct pool_format_spec format = {.id = spec->id, .version = n->options.pool_format};
 	struct rt_disk *disk;
 	memcpy(format.name, spec->name, sizeof(format.name));
 	int err = create_check(n, spec, why);

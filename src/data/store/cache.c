@@ -12,6 +12,8 @@
 #include "base/prng.h"
 #include "data/store/cache_quota.h"
 #include "data/store/checksum.h"
+#include "data/store/cow/cow.h"
+#include "data/store/cow/cow_leaf.h"
 #include "data/store/space.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
@@ -75,6 +77,7 @@ void pool_cache_share(struct pool *pool, struct cache_reserve *reserve)
 	RT_CLAIM(pool->rt);
 	cache_quota_join(&pool->cache->quota, pool->rt, reserve);
 	checksums_cache_share(pool, reserve);
+	cow_cache_share(pool, reserve);
 }
 
 struct cache_reserve *cache_reserve_of(const struct cache *c)
@@ -261,6 +264,16 @@ static const char *payload_fault(struct pool *pool, const uint8_t *image, enum p
 		if (fault)
 			return fault;
 	}
+	const uint64_t index = le64_get(((const struct page_header_disk *)image)->index);
+	if (level == 0 && kind == PAGE_BLOCKS)
+		return leaf_fault(payload, index * LEAF_CLUSTERS, pool->first_cluster * COW_BLOCKS,
+				  page_count);
+	for (unsigned i = 0; level == 0 && kind == PAGE_HOLES && i < HOLES_PER_PAGE; i++) {
+		const uint64_t cluster = index * HOLES_PER_PAGE + i;
+		if (((const uint16_t *)payload)[i] &&
+		    (cluster < pool->first_cluster || cluster >= pool->cluster_count))
+			return "a block lies outside the pool";
+	}
 	const struct note_disk *note = payload;
 	if (level == 0 && kind == PAGE_NOTE && le32_get(note->len_bytes) > NOTE_BYTES_MAX)
 		return "a note is too long";
@@ -347,7 +360,7 @@ static int page_load(struct page *p)
 static void map_damage_note(const struct page *p)
 {
 	struct tree *t = p->tree;
-	if (t->kind == PAGE_MAP && p->error == OXE_CORRUPT) {
+	if (t->layer && p->error == OXE_CORRUPT) {
 		t->damaged.exists = t->pool->has_met_damaged_map = true;
 		t->damaged.level = p->level;
 		t->damaged.index = p->index;
@@ -468,7 +481,7 @@ struct page *page_peek(struct tree *t, unsigned level, uint64_t index, bool *abs
 }
 
 /* A page that was created but never written is known only to the table: both must be asked. */
-static bool child_exists(struct page *parent, uint64_t index)
+bool page_has_child(struct page *parent, uint64_t index)
 {
 	return inner_of(parent, index)->page != 0 ||
 	       parent->resident[index % PAGE_FANOUT / 8] >> index % PAGE_FANOUT % 8 & 1;
@@ -489,7 +502,7 @@ static int next_page(struct tree *t, unsigned level, uint64_t *at, struct page *
 		if (err)
 			return err;
 		uint64_t end = (parent_at + 1) * PAGE_FANOUT;
-		while (*at < end && !child_exists(parent, *at))
+		while (*at < end && !page_has_child(parent, *at))
 			++*at;
 		page_unpin(parent);
 		if (*at == end)
@@ -697,6 +710,8 @@ static struct inner_entry entry_for(const struct tree *t, unsigned level, uint64
 	struct inner_entry e = {.page = address, .generation = address ? generation : 0};
 	if (address && t->kind == PAGE_BITMAP && level == 0)
 		e.aux = space_leaf_free(t->pool->space, index);
+	if (address && t->kind == PAGE_HOLES && level == 0)
+		e.aux = holes_leaf_aux(t->pool, index);
 	return e;
 }
 
@@ -810,7 +825,7 @@ static struct frozen *freeze_page(struct page *p, uint32_t generation)
 static void freeze_one(struct cache *c, struct page *p, uint32_t generation, struct frozen **images[],
 		       size_t *count, size_t *capacity)
 {
-	bool may_vanish = p->tree->kind == PAGE_MAP || p->tree->kind == PAGE_NOTE;
+	bool may_vanish = p->tree->kind != PAGE_BITMAP && p->tree->kind != PAGE_CATALOG;
 	bool vanishes = may_vanish && bytes_are_zero(page_view(p), PAGE_PAYLOAD_BYTES);
 	assert(!p->frozen);
 	if (p->address)

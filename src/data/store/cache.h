@@ -10,7 +10,7 @@
  *
  *   - A page keeps its parent resident, so marking a path dirty never needs I/O.
  *   - A dirty page is never evicted and never written in place: cache_freeze gives it a new address (S4). It stays until it lies there.
- *   - An empty MAP or NOTE page is not written at all: freeze drops it from its parent.
+ *   - An empty page, but of the BITMAP or CATALOG, is not written at all: freeze drops it from its parent.
  *
  * Belongs to one pool. Only page_get and page_next suspend.
  */
@@ -41,7 +41,9 @@ struct tree {
 		bool exists;
 		uint8_t level;
 		uint64_t index;
-	} damaged; /* of a map: the last page that could not be believed, until it can */
+	} damaged;	  /* of a map: the last page that could not be believed, until it can */
+	uint64_t version; /* of a BLOCKS tree: counts its changes */
+	uint32_t fetches; /* its pages that tries of format 4 are loading or keeping */
 };
 
 struct frozen;
@@ -113,6 +115,8 @@ OX_CHECKED int page_renew(struct tree *t, uint64_t index, struct page **out);
 OX_CHECKED int page_next_leaf(struct tree *t, uint64_t *index, struct page **out);
 /* The page if it is resident and loaded, without a pin; else NULL. *absent (may be NULL) tells "known not to exist". */
 struct page *page_peek(struct tree *t, unsigned level, uint64_t index, bool *absent);
+/* Has this inner page the child of that index, on disk or in memory? */
+bool page_has_child(struct page *parent, uint64_t index);
 void page_unpin(struct page *p);
 static inline void page_pin(struct page *p)
 {

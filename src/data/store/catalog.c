@@ -210,6 +210,14 @@ void layer_count_clusters(struct layer *l, int64_t more)
 		l->volume->cluster_count += (uint64_t)more;
 }
 
+void layer_count_blocks(struct layer *l, int64_t more)
+{
+	l->block_count += (uint64_t)more;
+	if (l->volume)
+		l->volume->block_count += (uint64_t)more;
+	catalog_layer_touch(l);
+}
+
 struct root catalog_root(const struct catalog *c)
 {
 	return c->tree.root;
@@ -413,6 +421,10 @@ static struct layer *layer_new(struct catalog *c, uint64_t number, uint32_t slot
 	list_init(&l->nameless);
 	tree_init(&l->map, c->pool, PAGE_MAP, number, (struct root){0});
 	l->map.layer = l;
+	l->blocks = mem_alloc(sizeof(*l->blocks));
+	tree_init(l->blocks, c->pool, PAGE_BLOCKS, number, (struct root){0});
+	l->blocks->layer = l;
+	list_init(&l->locks);
 	htab_insert(&c->layers_by_number, &l->number_node, hash_u64(number));
 	return l;
 }
@@ -498,11 +510,13 @@ void catalog_layer_set_volume(struct layer *l, struct volume *v)
 	if (l->volume) {
 		list_del(&l->in_volume);
 		l->volume->cluster_count -= l->cluster_count;
+		l->volume->block_count -= l->block_count;
 	}
 	l->volume = v;
 	if (v) {
 		list_insert_by_number(v, l);
 		v->cluster_count += l->cluster_count;
+		v->block_count += l->block_count;
 	}
 	catalog_layer_touch(l);
 }
@@ -535,6 +549,7 @@ static void layer_forget(struct catalog *c, struct layer *l)
 		htab_remove(&c->layers_by_id, &l->id_node);
 		c->layer_count--;
 	}
+	free(l->blocks);
 	free(l);
 }
 
@@ -545,6 +560,7 @@ void catalog_layer_remove(struct catalog *c, struct layer *l)
 	catalog_layer_set_parent(l, NULL);
 	catalog_layer_set_volume(l, NULL);
 	tree_discard(&l->map);
+	tree_discard(l->blocks);
 	slot_vacate(c, l->slot);
 	layer_forget(c, l);
 }
@@ -624,7 +640,7 @@ struct layer *catalog_layer_refer(struct catalog *c, uint64_t number)
 	if (l || !c->damaged || number == 0)
 		return l;
 	l = layer_new(c, number, SLOT_NONE);
-	l->map.lost = true;
+	l->map.lost = l->blocks->lost = true;
 	list_add_tail(&c->lost_layers, &l->age);
 	return l;
 }
@@ -652,7 +668,7 @@ bool volume_is_whole(const struct volume *v)
 bool volume_has_damaged_map(const struct volume *v)
 {
 	for (const struct layer *l = v->head; l && l->map.pool->has_met_damaged_map; l = l->parent)
-		if (l->map.damaged.exists)
+		if (l->map.damaged.exists || l->blocks->damaged.exists)
 			return true;
 	return false;
 }
@@ -730,6 +746,9 @@ static void layer_encode(const struct layer *l, struct catalog_entry_disk *e)
 	e->link = le64_of(l->parent ? l->parent->number : 0);
 	e->map = root_to_disk(l->map.root);
 	e->cluster_count = le64_of(l->cluster_count);
+	e->blocks = root_to_disk(l->blocks->root);
+	e->blocks_owner = le64_of(l->blocks->owner == l->number ? 0 : l->blocks->owner);
+	e->block_count = le64_of(l->block_count);
 }
 
 void catalog_write_slots(struct catalog *c)
@@ -790,6 +809,9 @@ static bool entry_is_sane(const struct catalog *c, const struct catalog_entry_di
 		return false;
 	if (e->kind == CATALOG_VOLUME)
 		return le32_get(e->lba_bytes) == 512 || le32_get(e->lba_bytes) == 4096;
+	if (c->pool->is_cow && (le32_get(e->blocks.height) > PAGE_LEVELS_MAX ||
+				le64_get(e->blocks.page) >= c->pool->cluster_count * PAGES_PER_CLUSTER))
+		return false;
 	return e->kind == CATALOG_LAYER && le64_get(e->link) < c->next_number &&
 	       (!named || (le64_get(e->volume) && (e->flags & LAYER_SEALED)));
 }
@@ -830,6 +852,11 @@ static int layer_decode(struct catalog *c, const struct loaded *at)
 	l->created_wall_ns = le64_get(e->created_wall_ns);
 	layer_count_clusters(l, (int64_t)le64_get(e->cluster_count));
 	l->map.root = root_from_disk(&e->map);
+	if (c->pool->is_cow) {
+		l->blocks->root = root_from_disk(&e->blocks);
+		l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);
+		layer_count_blocks(l, (int64_t)le64_get(e->block_count));
+	}
 	c->has_younger_parent |= le64_get(e->link) >= l->number;
 	return 0;
 }
@@ -851,7 +878,7 @@ static void layer_lose(struct catalog *c, struct layer *l)
 	list_add_tail(&c->lost_layers, &l->age);
 	c->layer_count--;
 	l->slot = SLOT_NONE;
-	l->map.lost = true;
+	l->map.lost = l->blocks->lost = true;
 }
 
 static int layer_decode_link(struct catalog *c, const struct loaded *at)

@@ -36,6 +36,11 @@ struct layer {
 	bool holds_lost; /* under pages that cannot be believed; the rest was merged into its child (job.c) */
 	struct tree map;
 	struct space_window window;
+	/* Format 4 (cow/cow_impl.h). */
+	struct tree *blocks;
+	uint64_t block_count; /* with data */
+	struct list locks;
+	uint32_t merged_end;
 	struct hnode number_node, id_node, name_node; /* the last if it is named */
 	struct list age, nameless;
 };
@@ -49,9 +54,9 @@ struct volume {
 	uint32_t lba_bytes, flags, open_count;
 	struct volume_key_disk key;
 	bool lost;
-	struct layer *head;	/* NULL if the volume is lost */
-	struct list layers;	/* head and sealed ones that belong to it, by age: they stand on the first */
-	uint64_t cluster_count; /* of these layers */
+	struct layer *head; /* NULL if the volume is lost */
+	struct list layers; /* head and sealed ones that belong to it, by age: they stand on the first */
+	uint64_t cluster_count, block_count; /* of these layers */
 	uint32_t snapshot_count;
 	struct tree notes;
 	uint64_t note_seq; /* the journal block that last changed one */
@@ -63,6 +68,11 @@ struct volume {
 	struct hnode number_node, id_node, name_node;
 	struct list age;
 };
+
+static inline uint64_t layer_bytes(const struct layer *l)
+{
+	return l->cluster_count * POOL_CLUSTER_BYTES + l->block_count * POOL_BLOCK_BYTES;
+}
 
 /* A snapshot, not a system's layer. */
 static inline bool layer_is_snapshot(const struct layer *l)
@@ -141,6 +151,7 @@ void catalog_volume_remove(struct catalog *c, struct volume *v);
 void catalog_layer_set_name(struct catalog *c, struct layer *l, const char *name);
 /* Its map names so many clusters more, or less. */
 void layer_count_clusters(struct layer *l, int64_t more);
+void layer_count_blocks(struct layer *l, int64_t more);
 void catalog_layer_touch(struct layer *l);
 void catalog_volume_touch(struct catalog *c, struct volume *v);
 

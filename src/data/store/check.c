@@ -15,6 +15,7 @@
  */
 #include "base/log.h"
 #include "base/u32map.h"
+#include "data/store/cow/cow.h"
 #include "data/store/metapage.h"
 #include "data/store/vol.h"
 
@@ -30,6 +31,7 @@ struct check {
 	uint8_t *owned;	     /* a bit for each cluster: some map entry names it */
 	struct u32map pages; /* metadata cluster -> mask of pages found in trees */
 	uint64_t owned_count;
+	struct census census;		  /* format 4 */
 	uint64_t unreadable;		  /* pages */
 	uint64_t dropped_clusters;	  /* that layers count, and no page names any more */
 	uint64_t clusters_may, pages_may; /* marked, and may belong to what those named */
@@ -79,8 +81,7 @@ static void page_found(struct check *c, const struct tree *t, uint64_t page)
 	if (mask & bit)
 		problem(c, POOL_PROBLEM_OWNED_TWICE,
 			"metadata page %llu is referenced twice, once by the %s of %llu",
-			(unsigned long long)page, t->kind == PAGE_MAP ? "map" : "tree",
-			(unsigned long long)t->owner);
+			(unsigned long long)page, t->layer ? "map" : "tree", (unsigned long long)t->owner);
 	u32map_put(&c->pages, cluster, mask | bit);
 }
 
@@ -169,12 +170,34 @@ static void check_map(struct check *c, struct layer *l)
 			(unsigned long long)found);
 }
 
+static void check_blocks_leaf(struct check *c, struct tree *t, const struct page *leaf)
+{
+	c->census.named_twice = 0;
+	census_add(&c->census, leaf);
+	if (c->census.named_twice)
+		problem(c, POOL_PROBLEM_OWNED_TWICE, "block %llu is owned twice, once by layer %llu",
+			(unsigned long long)c->census.named_twice, (unsigned long long)t->layer->number);
+}
+
+static void check_blocks(struct check *c, struct layer *l)
+{
+	const uint64_t before = c->census.blocks, unreadable = c->unreadable;
+	walk_tree(c, l->blocks, check_blocks_leaf);
+	const uint64_t found = c->census.blocks - before;
+	const bool awaits_sweep = l->cluster_count && layer_is_unread(l);
+	if (c->unreadable == unreadable && found != l->block_count && !awaits_sweep)
+		problem(c, POOL_PROBLEM_COUNT, "layer %llu records %llu blocks, but its map has %llu",
+			(unsigned long long)l->number, (unsigned long long)l->block_count,
+			(unsigned long long)found);
+}
+
 static void check_layer(struct check *c, struct layer *l)
 {
 	const struct layer *child;
 	uint32_t children = 0;
 	c->out->layers++;
 	check_map(c, l);
+	check_blocks(c, l);
 	if (l->parent && l->parent->map.lost)
 		problem(c, POOL_PROBLEM_CHAIN, "layer %llu is based on layer %llu, which is lost",
 			(unsigned long long)l->number, (unsigned long long)l->parent->number);
@@ -219,6 +242,42 @@ static void check_usage(void *ctx, const struct usage_entry *e)
 	if (!own(c, e->cluster))
 		problem(c, POOL_PROBLEM_OWNED_TWICE, "cluster %u is both data and metadata", e->cluster);
 	u32map_remove(&c->pages, e->cluster);
+}
+
+/* Each block of a cluster with data is named by a map, or is a hole. */
+static void check_holes(struct check *c)
+{
+	uint16_t *masks = mem_zalloc(PAGE_PAYLOAD_BYTES);
+	walk_tree(c, holes_tree(c->pool), NULL);
+	for (uint32_t cluster = 0; cluster < c->pool->cluster_count; cluster++) {
+		const uint64_t leaf = cluster / HOLES_PER_PAGE;
+		if (cluster % HOLES_PER_PAGE == 0) {
+			fiber_yield();
+			if (holes_leaf_read(c->pool, leaf, masks) != 0 && !c->open->options.read_only &&
+			    !c->open->recovering && !is_void(c) && holes_leaf_renew(c->open, leaf) == 0)
+				checkpoint_ask(c->open);
+		}
+		const uint16_t used = c->census.used[cluster], holes = masks[cluster % HOLES_PER_PAGE],
+			       neither = (uint16_t) ~(used | holes);
+		if (neither == UINT16_MAX)
+			continue;
+		c->out->clusters_reachable += used != 0;
+		if (!own(c, cluster))
+			problem(c, POOL_PROBLEM_OWNED_TWICE, "cluster %u is owned twice", cluster);
+		if (used & holes)
+			problem(c, POOL_PROBLEM_UNMARKED,
+				"blocks %04x of cluster %u are in use but marked free", used & holes,
+				cluster);
+		if (neither)
+			garbage_found(c, cluster, neither);
+		if (neither && may_be_marked(c))
+			c->clusters_may++;
+		else if (neither)
+			problem(c, POOL_PROBLEM_LEAKED,
+				"blocks %04x of cluster %u are marked used but unreferenced", neither,
+				cluster);
+	}
+	free(masks);
 }
 
 /* One bitmap leaf against what was found. Absent: all of it should be free. */
@@ -358,6 +417,8 @@ static void check_everything(struct check *c)
 	list_for_each (l, catalog_layers(c->pool->catalog), age)
 		check_layer(c, l);
 	check_volumes(c);
+	if (c->census.used)
+		check_holes(c);
 	walk_tree(c, space_bitmap(c->pool->space), NULL);
 	metapages_walk_table_pages(c->pool->metapages, usage_page_found, c);
 	metapages_walk(c->pool->metapages, check_usage, c);
@@ -393,12 +454,17 @@ static int check_run(struct check *c, struct pool *pool)
 	*c->out = (struct pool_check_result){0};
 	c->pool = pool;
 	c->owned = calloc(1, pool->cluster_count / 8 + 1);
-	if (!c->owned)
+	c->census.used =
+		c->owned && pool->is_cow ? calloc(pool->cluster_count, sizeof(*c->census.used)) : NULL;
+	if (!c->owned || (pool->is_cow && !c->census.used)) {
+		free(c->owned);
 		return OXE_NOMEM;
+	}
 	c->open->check_pages_total = pages_expected(pool);
 	check_everything(c);
 	c->open->check_pages_read = c->open->check_pages_total = 0;
 	free(c->owned);
+	free(c->census.used);
 	u32map_free(&c->pages);
 	return is_void(c) ? OXE_BUSY : 0;
 }
@@ -426,7 +492,7 @@ int garbage_walk(struct pool *pool, garbage_fn *fn, void *ctx)
 static void stray_free(void *ctx, uint32_t cluster, uint16_t pages)
 {
 	const struct check *c = ctx;
-	if (!c->unreadable)
+	if (!c->unreadable && metapages_have_cluster(c->pool->metapages, cluster))
 		metapages_free_some(c->pool->metapages, cluster, pages);
 }
 

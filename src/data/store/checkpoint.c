@@ -15,6 +15,7 @@
  * checkpoint has pages for is refused like in a full pool, and the file system is asked again each second.
  */
 #include "base/log.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/super.h"
@@ -166,6 +167,8 @@ static void freeze(struct pool *pool, struct freeze *f)
 	f->last_seq = journal_cut(pool->journal, &f->super.replay_chain);
 	cache_freeze(pool->cache, PAGE_MAP, low, &f->images, &f->count, &f->capacity);
 	cache_freeze(pool->cache, PAGE_NOTE, low, &f->images, &f->count, &f->capacity);
+	cache_freeze(pool->cache, PAGE_BLOCKS, low, &f->images, &f->count, &f->capacity);
+	cache_freeze(pool->cache, PAGE_HOLES, low, &f->images, &f->count, &f->capacity);
 	catalog_write_slots(pool->catalog);
 	cache_freeze(pool->cache, PAGE_CATALOG, low, &f->images, &f->count, &f->capacity);
 	cache_freeze(pool->cache, PAGE_BITMAP, low, &f->images, &f->count, &f->capacity);
@@ -185,6 +188,8 @@ static void freeze(struct pool *pool, struct freeze *f)
 	f->super.free_clusters = numbers.free_clusters;
 	f->super.bitmap = space_bitmap_root(pool->space);
 	f->super.catalog = catalog_root(pool->catalog);
+	f->super.holes = holes_tree(pool)->root;
+	f->super.version = pool->is_cow ? POOL_FORMAT_COW : SUPER_FORMAT_VERSION;
 	f->super.features = pool->features;
 	f->super.table = pool->table;
 }
@@ -208,7 +213,7 @@ static void release(struct checkpoint *c, const struct freeze *f)
 	struct pool *pool = c->pool;
 	uint64_t previous_replay_seq = c->replay_seq;
 	pool->ident.generation = f->super.generation;
-	pool->ident.format_version = SUPER_FORMAT_VERSION;
+	pool->ident.format_version = f->super.version;
 	c->replay_seq = f->super.replay_seq;
 	c->newest = f->super;
 	metapages_durable(pool->metapages, f->super.generation);

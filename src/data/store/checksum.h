@@ -34,6 +34,13 @@
 struct cache_reserve;
 struct checksum_page;
 
+/* Of `count` consecutive blocks. */
+void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
+/* C11, for the difference of two checksums. */
+bool checksum_is_one_flipped_bit(uint32_t difference);
+/* C10. Is the layer, or one that stands on it, of a replica other than `own`? Does not suspend. */
+bool layer_serves_other_replica(const struct layer *root, const struct volume *own);
+
 /* One write inside one physical cluster: prepare, begin, the device write, end. Zero-fill is one that is not prepared. */
 struct checksum_write {
 	struct checksum_page *page;

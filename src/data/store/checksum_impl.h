@@ -189,13 +189,9 @@ void checksum_evidence_keep(struct checksum_page *p, uint32_t cluster, unsigned 
 
 /* Logs the unverified blocks that were accepted since the last time. Does not suspend. */
 void checksum_report_log(struct checksums *cs);
-/* Of `count` consecutive blocks. */
-void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 
 /* ---- checksum_repair.c ---- */
 
-/* Is the layer, or one that stands on it, of a replica other than `own`? Does not suspend. */
-bool layer_serves_other_replica(const struct layer *root, const struct volume *own);
 /* C10. Does another volume's replica read the handle's block, which lies in that cluster? True also if the map cannot tell. Suspends. */
 bool checksum_block_is_shared(const struct vol *vol, uint64_t offset_bytes, uint32_t cluster);
 

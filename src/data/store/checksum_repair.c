@@ -1,6 +1,7 @@
 /* checksum_repair.c: finds the damaged blocks of a volume or snapshot, and repairs or accepts them where they lie. See pool_checksums.h. */
 #include "base/crc32c.h"
 #include "data/store/checksum_impl.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/pool_checksums.h"
@@ -14,7 +15,7 @@ static bool sum_is_known(uint32_t sum)
 }
 
 /* Does one flipped bit, of a block or of its checksum, explain this difference of two CRCs? For unrelated bytes that is so once in 131,000 times. */
-static bool is_one_flipped_bit(uint32_t difference)
+bool checksum_is_one_flipped_bit(uint32_t difference)
 {
 	uint32_t effect = 1u << 31;
 	for (unsigned bit = 0; bit < 32 + 8 * POOL_BLOCK_BYTES; bit++) {
@@ -50,10 +51,10 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	/* C10: the caller's replicas may agree on damage that one of them has accepted. */
 	const bool is_vouched_for = !is_shared && ((is_unproven && is_there) || is_replaced);
 	/* C9: a placeholder replaces another, or bytes that accept-damage would not keep. A sector that cannot be read may yet recover. */
-	const bool stays_lost = checksum_is_placeholder(offered) && offered != expected &&
-				sum_is_known(expected) &&
-				(found == offered || (found != CHECKSUM_UNKNOWN && state == BLOCK_DAMAGED &&
-						      !is_shared && !is_one_flipped_bit(found ^ expected)));
+	const bool stays_lost =
+		checksum_is_placeholder(offered) && offered != expected && sum_is_known(expected) &&
+		(found == offered || (found != CHECKSUM_UNKNOWN && state == BLOCK_DAMAGED && !is_shared &&
+				      !checksum_is_one_flipped_bit(found ^ expected)));
 	if (is_readable ? !is_there : offered != expected && !is_vouched_for && !stays_lost) {
 		err = sum_is_known(expected) ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	} else if (!is_there) {
@@ -137,7 +138,7 @@ static int own_bytes_read(const struct checksum_page *p, uint32_t cluster, unsig
 		return OXE_DIFFERS;
 	}
 	if (checksum_block_state(p, cluster, block, found) != BLOCK_DAMAGED || expected == CHECKSUM_UNKNOWN ||
-	    is_one_flipped_bit(found ^ expected) || bytes_are_zero(buffer, POOL_BLOCK_BYTES))
+	    checksum_is_one_flipped_bit(found ^ expected) || bytes_are_zero(buffer, POOL_BLOCK_BYTES))
 		return 0;
 	memset(buffer, 0, POOL_BLOCK_BYTES);
 	return OXE_DIFFERS;
@@ -196,6 +197,8 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 			uint8_t *buffer)
 {
 	struct pool *pool = vol->pool;
+	if (pool->is_cow)
+		return cow_block_repair(vol, data, offset_bytes, is_verified);
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
 	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
 	const bool may_write = !data && vol->volume;
@@ -232,7 +235,7 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
-	if (!vol->pool->checksums || vol->pool->options.read_only)
+	if (!(vol->pool->checksums || vol->pool->features & SUPER_VERIFIES) || vol->pool->options.read_only)
 		return OXE_UNSUPPORTED;
 	uint8_t *buffer = io_alloc(POOL_BLOCK_BYTES);
 	if (!buffer)
@@ -243,6 +246,8 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 				       is_verified, buffer);
 		err = err ? err : one;
 	}
+	if (vol->pool->is_cow && flush_settle_changes(vol->pool->flush) != 0)
+		err = OXE_FAILED;
 	if (!err && is_verified) /* the replica that verified the data may be removed next */
 		err = pool_checksums_settle(vol->pool);
 	if (!err && vol->pool->jobs->stuck_err) /* a merge or flatten may have stopped at this block */
@@ -293,7 +298,9 @@ int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_by
 		return err;
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
-		*sums++ = vol->pool->checksums ? block_stored_sum(vol, offset_bytes + at) : 0;
+		*sums++ = vol->pool->features & SUPER_VERIFIES ? cow_stored_sum(vol, offset_bytes + at)
+			  : vol->pool->checksums	       ? block_stored_sum(vol, offset_bytes + at)
+							       : 0;
 	group_done(&vol->calls);
 	return vol->pool->failed ? OXE_FAILED : 0;
 }
@@ -326,6 +333,8 @@ int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offs
 {
 	struct pool *pool = vol->pool;
 	const struct checksums *cs = pool->checksums;
+	if (pool->features & SUPER_VERIFIES)
+		return cow_lose_with_checksums(vol, sums, offset_bytes, len_bytes);
 	if (!cs)
 		return OXE_UNSUPPORTED;
 	/* Flushed first, or a torn placeholder could lie in a block that a power cut makes data again. */
@@ -394,8 +403,10 @@ int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes)
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);
 	const uint32_t ticket = space_read_enter(pool->space);
-	err = resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
-	if (!err)
+	const bool is_cow = pool->is_cow;
+	err = is_cow ? cow_raw_read(vol, buffer, offset_bytes)
+		     : resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
+	if (!err && !is_cow)
 		err = r.part_count ? checksum_evidence_read(pool, buffer,
 							    (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES +
 								    c.offset_bytes)

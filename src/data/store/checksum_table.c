@@ -6,6 +6,7 @@
  */
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/pool_checksums.h"
@@ -204,10 +205,13 @@ int pool_checksums_enable(struct pool *pool)
 	if (pool->options.read_only)
 		return OXE_ROFS;
 	fmutex_lock(&pool->control);
-	bool was_enabled = pool->checksums != NULL;
-	int err = pool->failed ? OXE_FAILED : clusters_missing(pool) ? table_grow(pool) : 0;
+	bool was_enabled = pool->checksums || pool->features & SUPER_VERIFIES;
+	int err = pool->failed		   ? OXE_FAILED
+		  : pool->is_cow	   ? cow_checksums_enable(pool)
+		  : clusters_missing(pool) ? table_grow(pool)
+					   : 0;
 	fmutex_unlock(&pool->control);
-	if (pool->checksums && !was_enabled)
+	if ((pool->checksums || pool->features & SUPER_VERIFIES) && !was_enabled)
 		LOG_INFO("pool.checksums_enabled", "data checksums are enabled",
 			 F_UUID("pool", &pool->ident.id));
 	return err;
@@ -220,6 +224,7 @@ void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *ou
 	const uint64_t page_bytes = (uint64_t)CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES;
 	const uint64_t size_bytes = pool->ident.size_bytes;
 	*out = (struct pool_checksum_stats){0};
+	cow_checksum_stats(pool, out);
 	if (!cs)
 		return;
 	const uint64_t covered_bytes = u64_min(size_bytes, cs->page_count * page_bytes);

@@ -9,6 +9,7 @@
  */
 #include "data/store/checksum.h"
 #include "data/store/cluster_op.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -40,13 +41,14 @@ static uint16_t defined_in(struct pool *pool, struct layer *l, uint32_t index)
 	return defined;
 }
 
-/* The last of a pool's space is for clients. */
-static bool pool_is_full(const struct pool *pool)
+bool pool_is_full(const struct pool *pool)
 {
 	struct space_numbers n;
 	space_numbers(pool->space, &n);
-	return pool_space_is_full(pool->ident.size_bytes, n.free_clusters * POOL_CLUSTER_BYTES,
-				  n.reserve_clusters * POOL_CLUSTER_BYTES);
+	return pool_space_is_full(
+		pool->ident.size_bytes,
+		n.free_clusters * POOL_CLUSTER_BYTES + cow_hole_blocks(pool) * POOL_BLOCK_BYTES,
+		n.reserve_clusters * POOL_CLUSTER_BYTES + cow_reserve_blocks(pool) * POOL_BLOCK_BYTES);
 }
 
 /* One block at a time, as it is. Only this fiber moves or frees what lies in a sealed layer, so `r` stays true. */
@@ -153,7 +155,8 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 	int err = l->parent ? resolve_next(pool, resolve_from, l->parent, NULL, *index, index) : OXE_NOENT;
 	j->done_clusters = *index;
 	if (!err) {
-		err = flatten_cluster(j, l, (*index)++, buffer);
+		err = pool->is_cow ? cow_flatten_step(j, l, index)
+				   : flatten_cluster(j, l, (*index)++, buffer);
 		*has_skipped |= err == OXE_IO;
 		return err == OXE_IO ? 0 : err;
 	}

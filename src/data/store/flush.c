@@ -13,6 +13,17 @@
 #define GATHER_MIN_NS	  (500 * NS_PER_US) /* a faster flush is not worth waiting for */
 #define CROWD_ASKERS	  8u /* with fewer, a write of checksums for each costs less than one before the flush */
 
+/* Format 4. */
+#define FLUSH_WORK     NARROW(40960u, 200u) /* 8,192 overwrites of 4 KiB, or 128 MiB of large ones */
+#define UNSETTLED_WORK (3 * FLUSH_WORK)
+#define MARK_AFTER_NS  (2 * NS_PER_MS)	 /* then a commit's mark stops waiting for a record to ride with */
+#define PROMISE_NS     (150 * NS_PER_MS) /* then it stops waiting for a flush */
+
+/* Records that a client was told are durable, and when they are to be settled. 0: none. */
+struct promise {
+	uint64_t seq, due_ns;
+};
+
 struct unsettled {
 	struct unsettled *hash_next;
 	struct list link; /* by age of the last change */
@@ -45,6 +56,10 @@ struct flush {
 	uint32_t unsettled_blocks;
 	uint32_t unflushed_blocks; /* of them, at least: since the last flush began */
 	uint64_t settle_at_ns;
+	uint64_t work_added, work_flushed, work_settled; /* sums of flush_work_add */
+	uint64_t sample_seq, sample_work;		 /* what one flush covered, until that is settled */
+	struct promise promises[2];			 /* the oldest, and all since */
+	uint64_t mark_at_ns;				 /* 0: none is due */
 	bool asked, stopping, stopped;
 	struct waitq work, ended;
 };
@@ -157,6 +172,10 @@ static void settled_advance(struct flush *f, uint64_t seq)
 		return;
 	f->settled_seq = seq;
 	settle_later(f);
+	while (f->promises[0].seq && f->promises[0].seq <= seq) {
+		f->promises[0] = f->promises[1];
+		f->promises[1].seq = 0;
+	}
 	while (!list_empty(&f->unsettled)) {
 		struct unsettled *u = list_first(&f->unsettled, struct unsettled, link);
 		if (u->seq > f->settled_seq)
@@ -207,7 +226,8 @@ int flush_defines_wait(struct flush *f, uint64_t seq)
 
 int flush_throttle(struct flush *f)
 {
-	while (!f->pool->failed && f->unsettled_blocks >= UNSETTLED_MAX) {
+	while (!f->pool->failed &&
+	       (f->unsettled_blocks >= UNSETTLED_MAX || f->work_added - f->work_settled >= UNSETTLED_WORK)) {
 		flush_ask(f);
 		waitq_wait(&f->done);
 	}
@@ -256,6 +276,7 @@ static void flush_run(struct flush *f)
 	uint64_t number = ++f->begun;
 	const uint32_t askers = f->askers;
 	f->unflushed_blocks = f->askers = 0;
+	f->work_flushed = f->work_added;
 	uint64_t complete = complete_seq(f), written = journal_written_seq(pool->journal);
 	uint64_t mark = journal_written_mark(pool->journal);
 	checksums_store(pool);
@@ -275,7 +296,12 @@ static void flush_run(struct flush *f)
 		journal_set_mark(pool->journal, f->flushed_seq);
 		settled_advance(f, mark);
 		f->durable_seq = u64_max(f->durable_seq, written);
-		space_durable(pool->space, written);
+		space_durable(pool->space, pool->is_cow ? f->settled_seq : written); /* W2 */
+		if (f->settled_seq >= u64_min(f->sample_seq, f->changed_seq)) {
+			f->work_settled = f->settled_seq >= f->changed_seq ? f->work_added : f->sample_work;
+			f->sample_seq = complete;
+			f->sample_work = f->work_flushed;
+		}
 	}
 	waitq_wake_all(&f->done);
 }
@@ -318,15 +344,52 @@ int flush_wait_first(struct flush *f)
 	return flush_wait_for(f, 1);
 }
 
+static bool has_unsettled(const struct flush *f)
+{
+	return f->pool->is_cow ? f->changed_seq > f->settled_seq : !list_empty(&f->unsettled);
+}
+
 void flush_changed(struct flush *f, uint64_t seq)
 {
+	if (f->pool->is_cow && !has_unsettled(f)) {
+		settle_later(f);
+		waitq_wake_one(&f->work);
+	}
 	f->changed_seq = seq;
+}
+
+void flush_work_add(struct flush *f, uint32_t work)
+{
+	f->work_added += work;
+	if (f->work_added - f->work_flushed >= FLUSH_WORK)
+		waitq_wake_one(&f->work);
+}
+
+int flush_settle_changes(struct flush *f)
+{
+	return flush_settle(f, f->changed_seq);
+}
+
+static void promise_add(struct flush *f, uint64_t seq)
+{
+	struct promise *p = &f->promises[f->promises[0].seq != 0];
+	const uint64_t now_ns = rt_now_ns(f->pool->rt);
+	if (seq <= f->settled_seq || seq <= f->promises[0].seq || seq <= p->seq)
+		return;
+	*p = (struct promise){seq, p->seq ? p->due_ns : now_ns + PROMISE_NS};
+	if (!f->mark_at_ns)
+		waitq_wake_one(&f->work);
+	f->mark_at_ns = now_ns + MARK_AFTER_NS;
 }
 
 int flush_promise(struct flush *f, uint64_t wanted)
 {
 	const uint64_t seq = u64_min(f->changed_seq, journal_written_seq(f->pool->journal));
 	int err = flush_wait_for(f, wanted);
+	if (!err && f->pool->is_cow) {
+		promise_add(f, seq);
+		return 0;
+	}
 	return err || !f->pool->checksums ? err : flush_settle(f, seq);
 }
 
@@ -390,16 +453,23 @@ uint64_t flush_count(const struct flush *f)
  * While first touches go on, a flush now and then is all it takes: the journal blocks after it carry its mark, and the next flush
  * makes that durable. What is left when they end is settled when its time has come, by a block and a flush of its own.
  */
-enum due { DUE_NOTHING, DUE_FLUSH, DUE_SETTLE };
+enum due { DUE_NOTHING, DUE_MARK, DUE_FLUSH, DUE_SETTLE };
+
+static uint64_t settle_due_ns(const struct flush *f)
+{
+	return f->promises[0].seq ? u64_min(f->promises[0].due_ns, f->settle_at_ns) : f->settle_at_ns;
+}
 
 static enum due settler_look(const struct flush *f)
 {
 	if (f->asked)
 		return DUE_SETTLE;
-	if (f->unflushed_blocks >= FLUSH_BLOCKS)
+	if (f->unflushed_blocks >= FLUSH_BLOCKS || f->work_added - f->work_flushed >= FLUSH_WORK)
 		return DUE_FLUSH;
-	bool is_time = rt_now_ns(f->pool->rt) >= f->settle_at_ns;
-	return is_time && !list_empty(&f->unsettled) ? DUE_SETTLE : DUE_NOTHING;
+	if (f->mark_at_ns && rt_now_ns(f->pool->rt) >= f->mark_at_ns)
+		return DUE_MARK;
+	bool is_time = rt_now_ns(f->pool->rt) >= settle_due_ns(f);
+	return is_time && has_unsettled(f) ? DUE_SETTLE : DUE_NOTHING;
 }
 
 /* Woken by the first unsettled block, by enough of them, by flush_ask, or when it is time. */
@@ -407,10 +477,10 @@ static enum due settler_wait(struct flush *f)
 {
 	enum due due;
 	while (!f->stopping && !f->pool->failed && (due = settler_look(f)) == DUE_NOTHING) {
-		if (list_empty(&f->unsettled))
+		if (!has_unsettled(f) && !f->mark_at_ns)
 			waitq_wait(&f->work); /* idle is idle */
 		else
-			(void)waitq_wait_until(&f->work, f->settle_at_ns);
+			(void)waitq_wait_until(&f->work, u64_or(f->mark_at_ns, settle_due_ns(f)));
 	}
 	return f->stopping || f->pool->failed ? DUE_NOTHING : due;
 }
@@ -420,12 +490,21 @@ static void settler(void *arg)
 	struct flush *f = arg;
 	enum due due;
 	while ((due = settler_wait(f)) != DUE_NOTHING) {
+		if (due == DUE_MARK) {
+			const uint64_t promised = u64_max(f->promises[0].seq, f->promises[1].seq);
+			uint64_t block;
+			f->mark_at_ns = 0;
+			if (journal_written_mark(f->pool->journal) < u64_min(promised, f->flushed_seq))
+				(void)!journal_force(f->pool->journal,
+						     &block); /* it fails only with the pool */
+			continue;
+		}
 		bool asked = f->asked;
 		f->asked = false;
 		settle_later(f); /* also when there is nothing yet that could be */
 		int err = 0;
-		if (due == DUE_SETTLE && !list_empty(&f->unsettled))
-			err = flush_settle(f, complete_seq(f));
+		if (due == DUE_SETTLE && has_unsettled(f))
+			err = flush_settle(f, f->pool->is_cow ? f->changed_seq : complete_seq(f));
 		if (!err && (asked || due == DUE_FLUSH))
 			err = flush_wait(f);
 		(void)err; /* a failed flush has already failed the pool, which logged it */

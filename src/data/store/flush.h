@@ -36,10 +36,15 @@ OX_CHECKED int flush_wait_first(struct flush *f);
 /* The number of a flush that covers what has completed by now. Does not suspend. */
 uint64_t flush_next(struct flush *f);
 /* Waits for that flush, for whoever tells a client that its data is durable. In a pool with checksums it also settles the records so far. Recovery
- * would else take damage to a first touch, or to the end of the journal, for an interrupted write, and bring older data back (V19). Suspends. */
+ * would else take damage to a first touch, or to the end of the journal, for an interrupted write, and bring older data back (V19).
+ * In format 4 they are settled in the background, within 200 ms. Suspends. */
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
 /* Record `seq` changes what some volume reads, or where its data lies. Does not suspend. */
 void flush_changed(struct flush *f, uint64_t seq);
+/* Format 4: a record has added so much to what recovery would verify, or to the quarantine, counted in blocks. Does not suspend. */
+void flush_work_add(struct flush *f, uint32_t work);
+/* flush_settle, of all such records so far. */
+OX_CHECKED int flush_settle_changes(struct flush *f);
 /* Every record up to `seq` is on stable storage when it returns 0; no flush if one has covered it already. Suspends. */
 OX_CHECKED int flush_records(struct flush *f, uint64_t seq);
 /* Have the background do a flush soon (quarantine is filling up). Does not suspend. */

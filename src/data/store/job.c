@@ -18,6 +18,7 @@
  */
 #include "base/array.h"
 #include "base/log.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/held_layer.h"
 #include "data/store/job.h"
@@ -206,6 +207,12 @@ static int reap_dropped(struct jobs *j, struct layer *l)
 static int reap(struct jobs *j, uint64_t number)
 {
 	struct pool *pool = j->pool;
+	if (pool->is_cow) {
+		struct layer *l = catalog_layer(pool->catalog, number);
+		j->number = number;
+		j->done_clusters = 0;
+		return l && may_reap(l) ? cow_reap(j, l) : 0;
+	}
 	uint32_t index = 0;
 	bool has_skipped = false;
 	int err = name_gone_for_good(pool);
@@ -396,7 +403,7 @@ void pool_job_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct p
 		if (!is_held && !may_reap(l))
 			continue;
 		struct pool_job job = {.id = l->id, .kind = l->child_count ? POOL_JOB_MERGE : POOL_JOB_DROP};
-		progress_of(pool->jobs, l->number, l->cluster_count, &job);
+		progress_of(pool->jobs, l->number, u64_div_up(layer_bytes(l), POOL_CLUSTER_BYTES), &job);
 		if (is_held)
 			job.blocked_err = OXE_BUSY;
 		copy_text(job.subject, sizeof(job.subject), l->volume ? l->volume->name : "(deleted)");

@@ -119,7 +119,14 @@ static int wait_room(struct journal *j, struct journal_room room, uint64_t margi
 
 static uint32_t record_cost(const struct record_head *record)
 {
-	return record->len_bytes <= RECORD_BYTES_USUAL ? 1 : 2 * RECORDS_PER_BLOCK;
+	if (record->len_bytes <= RECORD_BYTES_USUAL)
+		return 1;
+	/* A little more than usual: a block that is closed for it still holds what counts for RECORDS_PER_BLOCK. */
+	return record->type != RECORD_NOTE_SET &&
+			       record->len_bytes <=
+				       JOURNAL_PAYLOAD_BYTES - (RECORDS_PER_BLOCK - 1) * RECORD_BYTES_USUAL
+		       ? 2
+		       : 2 * RECORDS_PER_BLOCK;
 }
 
 struct journal_room journal_room_for(uint32_t records)
@@ -132,9 +139,14 @@ struct journal_room journal_room_of(const struct record_head *record)
 	return (struct journal_room){record_cost(record), 1};
 }
 
+uint32_t journal_room_blocks_max(const struct journal *j)
+{
+	return (uint32_t)(j->block_count * 3 / 8);
+}
+
 int journal_reserve(struct journal *j, struct journal_room room)
 {
-	assert(room.blocks <= JOURNAL_ROOM_BLOCKS_MAX);
+	assert(room.blocks <= journal_room_blocks_max(j));
 	int err = wait_room(j, room, MARGIN_BLOCKS);
 	j->reserved.records += err ? 0 : room.records;
 	j->reserved.blocks += err ? 0 : room.blocks;
@@ -167,6 +179,11 @@ static void close_block(struct journal *j)
 	j->open_used = 0;
 	assert(j->open_seq - j->tail_seq < j->block_count);
 	assert(j->open_seq - j->written_seq < j->mem_blocks);
+}
+
+uint64_t journal_seq_for(const struct journal *j, const struct record_head *record)
+{
+	return j->open_seq + (j->open_used + record->len_bytes > JOURNAL_PAYLOAD_BYTES);
 }
 
 uint64_t journal_append(struct journal *j, const struct record_head *record)

@@ -44,10 +44,14 @@ struct journal_room journal_room_of(const struct record_head *record);
 /* For everything that one request can ask for. Two of them fit the smallest ring, beside what a checkpoint leaves in it. */
 #define JOURNAL_ROOM_BLOCKS_MAX (JOURNAL_BYTES_MIN / JOURNAL_BLOCK_BYTES * 3 / 8)
 
-/* Room for all of it at once (waiting with half of it would be a deadlock), JOURNAL_ROOM_BLOCKS_MAX at most. 0 or OXE_FAILED. An
+/* Room for all of it at once (waiting with half of it would be a deadlock), journal_room_blocks_max at most. 0 or OXE_FAILED. An
  * append uses up its record; the rest, and all blocks, are given back: those of a breath when it is over. */
 OX_CHECKED int journal_reserve(struct journal *j, struct journal_room room);
 void journal_unreserve(struct journal *j, struct journal_room room);
+/* The most blocks that one request may reserve in this ring: JOURNAL_ROOM_BLOCKS_MAX or more. */
+uint32_t journal_room_blocks_max(const struct journal *j);
+/* What journal_append would return now. */
+uint64_t journal_seq_for(const struct journal *j, const struct record_head *record);
 /* Returns the block's seq. */
 uint64_t journal_append(struct journal *j, const struct record_head *record);
 /* 0 or OXE_FAILED. */

@@ -116,7 +116,8 @@ int metapage_read(struct pool *pool, enum page_kind kind, uint64_t page, uint8_t
 	if (is_given_up(pool->looks_at ? pool->looks_at : pool, page))
 		return OXE_CORRUPT;
 	int err = rt_disk_read(pool->disk, image, PAGE_BYTES, page * PAGE_BYTES);
-	if (err != OXE_IO || !(pool->recovering || pool->looks_at || kind == PAGE_BITMAP))
+	if (err != OXE_IO ||
+	    !(pool->recovering || pool->looks_at || kind == PAGE_BITMAP || kind == PAGE_HOLES))
 		return err;
 	err = read_patiently(pool, page, image);
 	if (err != OXE_IO || pool->looks_at || disk_error(pool, image))
@@ -268,6 +269,11 @@ static struct usage_entry *usage_of(struct metapages *m, uint64_t page, uint16_t
 	assert(known);
 	*bit = (uint16_t)(1u << page % PAGES_PER_CLUSTER);
 	return &m->table[index];
+}
+
+bool metapages_have_cluster(const struct metapages *m, uint32_t cluster)
+{
+	return u32map_get(&m->index, cluster, NULL);
 }
 
 bool metapage_is_used(const struct metapages *m, uint64_t page)

@@ -34,6 +34,7 @@ uint64_t metapages_clusters(const struct metapages *m);
 uint64_t metapage_alloc(struct metapages *m);
 void metapage_free(struct metapages *m, uint64_t page);
 void metapages_free_some(struct metapages *m, uint32_t cluster, uint16_t pages); /* a bit a page */
+bool metapages_have_cluster(const struct metapages *m, uint32_t cluster);
 /* Does the newest table know this page as part of a tree? */
 bool metapage_is_used(const struct metapages *m, uint64_t page);
 

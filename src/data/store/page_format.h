@@ -9,6 +9,8 @@
  *     CATALOG   15 volume or layer records                0
  *     NOTE      one note of a volume, by its kind         volume number
  *     USAGE     not a tree: 504 usage entries a page      0
+ *     BLOCKS    format 4: a layer's map (cow_format.h)    the layer that first had it
+ *     HOLES     format 4: free blocks in used clusters    0
  *
  * A page is believed when its CRC holds and its header says it is exactly the page the parent meant: kind, owner, level,
  * index, own address, and the generation its parent remembers. That catches rot, misdirected and lost writes.
@@ -38,7 +40,15 @@
 #define MAP_LEVELS_MAX	     NARROW(4u, PAGE_LEVELS_MAX) /* of the largest volume */
 #define USAGE_PER_PAGE	     NARROW(USAGE_ENTRIES, 16u)
 
-enum page_kind { PAGE_MAP = 1, PAGE_BITMAP = 2, PAGE_CATALOG = 3, PAGE_USAGE = 4, PAGE_NOTE = 5 };
+enum page_kind {
+	PAGE_MAP = 1,
+	PAGE_BITMAP = 2,
+	PAGE_CATALOG = 3,
+	PAGE_USAGE = 4,
+	PAGE_NOTE = 5,
+	PAGE_BLOCKS = 6,
+	PAGE_HOLES = 7
+};
 
 struct page_header_disk {
 	le32 crc; /* CRC-32C of the 4096 bytes with this field zero */
@@ -99,14 +109,21 @@ struct catalog_entry_disk {
 	le32 lba_bytes; /* volume */
 	le64 number;	/* never used twice in a pool */
 	uint8_t id[16];
-	uint8_t name[64];	    /* NUL-padded; a layer's only if LAYER_NAMED */
-	le64 size_bytes;	    /* volume: now; layer: of the volume when sealed */
-	le64 created_wall_ns;	    /* a layer's: when it was sealed */
-	le64 volume;		    /* layer: the volume number it belongs to, 0 if none */
-	le64 link;		    /* volume: head layer number; layer: parent layer number, 0 if none */
-	struct root_disk map;	    /* layer; volume: its notes */
-	le64 cluster_count;	    /* layer: clusters its map names */
-	struct volume_key_disk key; /* volume */
+	uint8_t name[64];     /* NUL-padded; a layer's only if LAYER_NAMED */
+	le64 size_bytes;      /* volume: now; layer: of the volume when sealed */
+	le64 created_wall_ns; /* a layer's: when it was sealed */
+	le64 volume;	      /* layer: the volume number it belongs to, 0 if none */
+	le64 link;	      /* volume: head layer number; layer: parent layer number, 0 if none */
+	struct root_disk map; /* layer; volume: its notes */
+	le64 cluster_count;   /* layer: clusters its map names */
+	union {
+		struct volume_key_disk key; /* volume */
+		struct {		    /* layer, in format 4 */
+			struct root_disk blocks;
+			le64 blocks_owner; /* 0: itself */
+			le64 block_count;
+		};
+	};
 	uint8_t pad1[CATALOG_ENTRY_BYTES - 232];
 };
 static_assert(sizeof(struct catalog_entry_disk) == CATALOG_ENTRY_BYTES, "layout");

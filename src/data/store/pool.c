@@ -3,6 +3,7 @@
 #include "data/store/backing.h"
 #include "data/store/checksum.h"
 #include "data/store/cluster_op.h"
+#include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
@@ -103,6 +104,7 @@ static int write_first_super(struct rt_disk *disk, const struct pool_format_spec
 	struct super s = {
 		.pool_id = spec->id,
 		.generation = 1,
+		.version = spec->version,
 		.created_wall_ns = rt_wall_ns(rt),
 		.cluster_count = clusters,
 		.journal_blocks = journal_bytes / JOURNAL_BLOCK_BYTES,
@@ -165,7 +167,7 @@ int pool_identify(struct rt_disk *disk, struct pool_ident *out)
 
 void pool_size_limits(struct pool *pool)
 {
-	uint64_t maps = pool->cluster_count / PAGE_FANOUT +
+	uint64_t maps = pool->cluster_count / (pool->is_cow ? LEAF_CLUSTERS : PAGE_FANOUT) +
 			64; /* pages that the map of a full pool takes, and a few */
 	pool->dirty_limit =
 		u64_min(maps, u64_min(DIRTY_PAGES_MAX, pool->options.cache_bytes / PAGE_BYTES / 2));
@@ -177,6 +179,7 @@ static void state_new(struct pool *pool)
 	pool->space = space_new(pool);
 	pool->metapages = metapages_new(pool);
 	pool->catalog = catalog_new(pool);
+	pool->cow = cow_new(pool);
 	pool->journal = NULL; /* until its size is known */
 }
 
@@ -185,6 +188,7 @@ static void state_free(struct pool *pool)
 	if (pool->journal)
 		journal_free(pool->journal);
 	catalog_free(pool->catalog);
+	cow_free(pool->cow);
 	cache_free(pool->cache);
 	space_free(pool->space);
 	metapages_free(pool->metapages);
@@ -226,6 +230,7 @@ void pool_state_reset(struct pool *pool)
 static void pool_end(struct pool *pool)
 {
 	jobs_stop(pool->jobs);
+	cow_stop(pool);
 	checksums_close(pool);
 	discard_stop(pool->discard);
 	checkpoint_stop(pool->checkpoint);
@@ -291,6 +296,7 @@ int pool_close(struct pool *pool)
 	pool->closing = true;
 	group_wait(&pool->looks);
 	jobs_stop(pool->jobs);
+	cow_stop(pool);
 	if (!pool->options.read_only && !pool->failed)
 		err = checkpoint_wait(pool);
 	LOG_INFO("pool.closed", "pool closed", F_UUID("pool", &pool->ident.id), F_ERR(err));
@@ -523,10 +529,14 @@ void pool_stats(const struct pool *pool, struct pool_stats *out)
 		.check_pages_read = pool->check_pages_read,
 		.check_pages_total = pool->check_pages_total,
 	};
+	const uint64_t hole_bytes = u64_min(cow_hole_blocks(pool) * POOL_BLOCK_BYTES, out->data_bytes);
+	out->data_bytes -= hole_bytes;
+	out->reserve_bytes += cow_reserve_blocks(pool) * POOL_BLOCK_BYTES;
 	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, out->reserve_bytes);
 	const uint64_t room_bytes = backing_room_bytes(pool);
 	out->unbacked_bytes = usable_bytes - u64_min(usable_bytes, room_bytes);
 	out->free_bytes -= out->unbacked_bytes;
+	out->free_bytes += hole_bytes; /* they have space under them */
 	/* Only where the file system cannot be asked does a refusal have to count for a minute. */
 	out->disk_is_full = backing_is_full(pool, out) || (out->disk_is_full && room_bytes == UINT64_MAX);
 }

@@ -51,10 +51,13 @@ static inline bool pool_name_is_system(const char *name)
 
 /* ---- the pool ------------------------------------------------------------------------------------------------------ */
 
+#define POOL_FORMAT_COW 4u /* never overwrites a live block (cow/cow.h) */
+
 struct pool_format_spec {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1];
 	uint64_t journal_bytes; /* 0: chosen from the disk's size */
+	uint32_t version;	/* POOL_FORMAT_COW; anything else is format 3 */
 };
 
 /* Write an empty pool onto `disk`. Idempotent by id: a disk that already holds the pool `id` is left as it is, 0. Another
@@ -97,6 +100,7 @@ OX_CHECKED int pool_checkpoint(struct pool *pool);
 /* Do not suspend. */
 const struct pool_ident *pool_ident(const struct pool *pool); /* id and name; the rest only under a claim */
 uint64_t pool_generation(const struct pool *pool);
+bool pool_is_cow(const struct pool *pool);
 struct rt *pool_reactor(const struct pool *pool);
 void pool_set_background_rate(struct pool *pool, uint64_t bytes_per_s);
 

@@ -588,9 +588,9 @@ static int apply_layer_remove(struct pool *pool, uint64_t seq, const void *recor
 	struct layer *l = catalog_layer_refer(pool->catalog, number_get(r->number));
 	if (l && l->map.lost)
 		return was_lost(pool);
-	if (l && pool->records_lost && (l->cluster_count || l->child_count > 1))
+	if (l && pool->records_lost && (layer_bytes(l) || l->child_count > 1))
 		return 0; /* what it, or a child of it, has left could not be given back */
-	if (!l || l->named || !l->sealed || l->cluster_count || l->child_count > 1)
+	if (!l || l->named || !l->sealed || layer_bytes(l) || l->child_count > 1)
 		return OXE_CORRUPT;
 	if (l->child_count == 1)
 		catalog_layer_set_parent(list_first(&l->children, struct layer, sibling), l->parent);

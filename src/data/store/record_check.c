@@ -3,6 +3,7 @@
  *
  * For every type there is a row: its least length, how much may follow, and what must hold of its fields.
  */
+#include "data/store/cow/cow.h"
 #include "data/store/store.h"
 
 #define INDEX_END (VOLUME_SIZE_MAX / POOL_CLUSTER_BYTES)
@@ -136,6 +137,8 @@ static const struct shape {
 
 int record_check(const struct record_head *head)
 {
+	if (record_is_cow(head))
+		return cow_record_is_sane(head) ? 0 : OXE_CORRUPT;
 	if (head->type == 0 || head->type >= RECORD_TYPES)
 		return OXE_CORRUPT;
 	const struct shape *s = &shapes[head->type];

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "data/store/checksum.h"
+#include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
@@ -193,8 +194,10 @@ static int replay(void *ctx, uint64_t seq, const struct record_head *record)
 	struct pins pins;
 	int err = record_check(record);
 	if (!err)
-		err = record_prepare(pool, record, &pins);
-	if (!err) {
+		err = record_is_cow(record) ? cow_replay(pool, seq, record)
+					    : record_prepare(pool, record, &pins);
+	pool->recovery_records += !err;
+	if (!err && !record_is_cow(record)) {
 		bool defines = record->type == RECORD_DEFINE || record->type == RECORD_DEFINE_OVER;
 		if (defines && seq > r->mark)
 			doubt_define(r, (const void *)record);
@@ -202,7 +205,6 @@ static int replay(void *ctx, uint64_t seq, const struct record_head *record)
 			doubt_settled_by(r, record);
 		err = record_apply(pool, seq, record);
 		pins_release(&pins);
-		pool->recovery_records++;
 	}
 	if (err)
 		LOG_ERROR("pool.replay_failed", "a journal record contradicts the checkpoint",
@@ -352,6 +354,7 @@ static void adopt(struct pool *pool, const struct super *s)
 	memcpy(pool->ident.name, s->name, sizeof(pool->ident.name));
 	pool->ident.generation = s->generation;
 	pool->ident.format_version = s->version;
+	pool->is_cow = s->version == POOL_FORMAT_COW;
 	pool->created_wall_ns = s->created_wall_ns;
 	pool->cluster_count = s->cluster_count;
 	pool->ident.size_bytes = s->cluster_count * POOL_CLUSTER_BYTES;
@@ -369,6 +372,8 @@ int pool_load(struct pool *pool, const struct super *s)
 	int err = metapages_load(pool->metapages, s->usage_page, s->usage_pages);
 	if (!err)
 		err = space_load(pool->space, s->bitmap);
+	if (!err)
+		err = cow_load(pool, s->holes);
 	return err ? err : catalog_load(pool->catalog, s->catalog, s->next_number);
 }
 
@@ -380,6 +385,8 @@ static int replay_journal(struct recovery *r, const struct super *s, struct jour
 	*at = start;
 	int err = journal_scan(pool, s->journal_blocks, at, UINT64_MAX, NULL, NULL);
 	r->mark = at->settled_seq;
+	if (!err)
+		err = cow_writes_verify(pool, &start, at);
 	pool->replaying = true;
 	if (!err)
 		err = journal_scan(pool, s->journal_blocks, &start, at->last_seq, replay, r);
@@ -419,6 +426,8 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 	if (err || pool->options.read_only)
 		return err;
 	err = space_rebuild_lost(pool->space);
+	if (!err)
+		err = holes_rebuild_lost(pool);
 	pool->recovering = false;
 	if (err)
 		return err;
@@ -435,6 +444,7 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 	if (err)
 		return err;
 	checkpoint_larder_start(pool->checkpoint);
+	cow_start(pool);
 	jobs_start(pool->jobs);
 	discard_start(pool->discard);
 	return 0;
@@ -514,6 +524,7 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 	int err = fold_either(r, newest, older, &at);
 	if (!err) {
 		damage_log(r->pool);
+		cow_replay_end(r->pool);
 		checksums_load(r->pool, at.last_seq);
 		err = verify(r);
 	}

@@ -12,6 +12,7 @@
 #include "base/budget.h"
 #include "base/prng.h"
 #include "data/store/cluster_op.h"
+#include "data/store/cow/cow.h"
 
 #define WAYS	    8u
 #define SETS_FIRST  64u /* 64 KiB */
@@ -310,6 +311,10 @@ static int next_once(struct pool *pool, struct layer *top, const struct layer *s
 int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t index,
 		 uint32_t *found)
 {
+	if (pool->is_cow) {
+		*found = index;
+		return cow_next(pool, top, ctx, stop, found);
+	}
 	int err;
 	do
 		err = next_once(pool, top(ctx), stop, index, found);

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/u32map.h"
 #include "data/store/backing.h"
+#include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
 #include "data/store/metapage.h"
@@ -22,6 +23,8 @@
 
 struct freed {
 	uint32_t cluster;
+	uint16_t mask; /* of blocks, unless it is the cluster that is free */
+	bool has_mask;
 	uint64_t seq;
 };
 
@@ -30,8 +33,8 @@ struct freed_queue { /* a ring-less FIFO: taken from `first`, compacted when emp
 	size_t first, count, capacity;
 };
 
-struct u32list {
-	uint32_t *items;
+struct freed_list {
+	struct freed *items;
 	size_t count, capacity;
 };
 
@@ -49,14 +52,14 @@ struct space {
 	uint64_t held; /* while they are discarded */
 	struct list windows;
 	struct freed_queue quarantine; /* waiting for their record */
-	struct u32list draining[2];    /* waiting for readers, by read generation & 1 */
+	struct freed_list draining[2]; /* waiting for readers, by read generation & 1 */
 	uint32_t readers[2];
 	uint32_t waiting[2]; /* fibers in space_readers_wait, in the same way */
 	uint64_t read_generation;
 	struct waitq drained;
 };
 
-static void u32list_add(struct u32list *l, uint32_t value)
+static void freed_list_add(struct freed_list *l, struct freed value)
 {
 	ARRAY_MAKE_SPACE(l->items, l->count, l->capacity);
 	l->items[l->count++] = value;
@@ -317,7 +320,7 @@ static int owners_collect(struct space *s, uint8_t *bits)
 	for (const struct table_run *r = t->runs; r < t->runs + t->run_count; r++)
 		for (uint32_t cluster = r->first; cluster < r->first + r->count; cluster++)
 			bits_set(bits, s, cluster);
-	return err;
+	return err ? err : cow_owners_collect(s->pool, bits);
 }
 
 static int leaf_rebuild(struct space *s, uint64_t leaf, const uint8_t *bits)
@@ -372,11 +375,13 @@ static void release_drained(struct space *s)
 {
 	unsigned old = (s->read_generation + 1) & 1;
 	while (s->readers[old] == 0) {
-		struct u32list *l = &s->draining[old];
+		struct freed_list *l = &s->draining[old];
 		bool younger_wait = s->draining[old ^ 1].count + s->waiting[old ^ 1] > 0;
 		for (size_t i = 0; i < l->count; i++) {
-			u32map_remove(&s->blocked, l->items[i]);
-			discard_add(s->pool->discard, l->items[i]);
+			if (l->items[i].has_mask)
+				holes_release(s->pool, l->items[i].cluster, l->items[i].mask);
+			else
+				space_cluster_usable(s, l->items[i].cluster);
 		}
 		if (l->count + s->waiting[old] > 0)
 			waitq_wake_all(&s->drained);
@@ -417,16 +422,15 @@ void space_durable(struct space *s, uint64_t seq)
 	struct freed_queue *q = &s->quarantine;
 	bool moved = false;
 	for (; q->count > 0 && q->items[q->first].seq <= seq; q->first++, q->count--, moved = true)
-		u32list_add(&s->draining[s->read_generation & 1], q->items[q->first].cluster);
+		freed_list_add(&s->draining[s->read_generation & 1], q->items[q->first]);
 	if (q->count == 0)
 		q->first = 0;
 	if (moved)
 		release_drained(s);
 }
 
-static void quarantine_add(struct space *s, uint32_t cluster, uint64_t seq)
+static void freed_queue_add(struct freed_queue *q, struct freed freed)
 {
-	struct freed_queue *q = &s->quarantine;
 	if (q->first + q->count == q->capacity) {
 		if (q->count > 0)
 			memmove(q->items, q->items + q->first, q->count * sizeof(*q->items));
@@ -436,7 +440,38 @@ static void quarantine_add(struct space *s, uint32_t cluster, uint64_t seq)
 			q->items = mem_realloc(q->items, q->capacity * sizeof(*q->items));
 		}
 	}
-	q->items[q->first + q->count++] = (struct freed){cluster, seq};
+	q->items[q->first + q->count++] = freed;
+}
+
+void space_quarantine_blocks(struct space *s, uint32_t cluster, uint16_t mask, uint64_t seq)
+{
+	freed_queue_add(&s->quarantine, (struct freed){cluster, mask, true, seq});
+}
+
+void space_quarantine_cancel(struct space *s, uint64_t address)
+{
+	const uint16_t bit = (uint16_t)(1u << address % COW_BLOCKS);
+	for (size_t i = s->quarantine.count; i-- > 0;) {
+		struct freed *freed = &s->quarantine.items[s->quarantine.first + i];
+		if (freed->cluster == address / COW_BLOCKS && (freed->mask & bit)) {
+			freed->mask ^= bit;
+			return;
+		}
+	}
+}
+
+void space_drain(struct space *s)
+{
+	if (s->draining[0].count + s->draining[1].count > 0)
+		space_readers_wait(s);
+	while (s->held > 0)
+		waitq_wait(&s->drained);
+}
+
+static void quarantine_add(struct space *s, uint32_t cluster, uint64_t seq)
+{
+	struct freed_queue *q = &s->quarantine;
+	freed_queue_add(q, (struct freed){.cluster = cluster, .seq = seq});
 	u32map_put(&s->blocked, cluster, 0);
 	discard_expect(s->pool->discard);
 	if (q->count == QUARANTINE_MAX)
@@ -462,6 +497,12 @@ int space_bitmap_pin(struct space *s, uint32_t cluster, struct page **out)
 	if (cluster < s->pool->first_cluster || cluster >= s->pool->cluster_count)
 		return OXE_CORRUPT;
 	return leaf_pin(s, cluster / BITMAP_BITS_PER_PAGE, out);
+}
+
+bool space_bitmap_is_ready(struct space *s, uint32_t cluster)
+{
+	const uint64_t leaf = cluster / BITMAP_BITS_PER_PAGE;
+	return s->lost[leaf] || (s->counted[leaf] && page_peek(&s->bitmap, 0, leaf, NULL));
 }
 
 static int mark(struct space *s, uint32_t cluster, bool used)
@@ -601,6 +642,8 @@ static int make_usable(struct space *s)
 		windows_take_back(s);
 		if (usable(s, s->reserve_clusters) > 0)
 			return 0;
+		if (s->pool->is_cow) /* cow_alloc.c waits for the quarantine itself */
+			return OXE_NOSPC;
 		if (!space_has_quarantine(s) && s->held == 0)
 			return OXE_NOSPC;
 		int err = space_has_quarantine(s) ? flush_wait(s->pool->flush) : 0;

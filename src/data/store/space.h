@@ -61,6 +61,13 @@ void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq);
 /* As space_mark_used, but a cluster that is somebody's already is no error. For recovery beside lost metadata: the owner may
  * be among what was lost. */
 OX_CHECKED int space_claim(struct space *s, uint32_t cluster);
+/* Would space_bitmap_pin have nothing to do but pin? */
+bool space_bitmap_is_ready(struct space *s, uint32_t cluster);
+/* Format 4: blocks wait as a freed cluster does, and then go to holes_release. One that is used again is taken out. Neither suspends. */
+void space_quarantine_blocks(struct space *s, uint32_t cluster, uint16_t mask, uint64_t seq);
+void space_quarantine_cancel(struct space *s, uint64_t address);
+/* Until what waits only for readers or a discard is usable. Suspends. */
+void space_drain(struct space *s);
 /* OXE_NOSPC unless there is room for new metadata (control operations, new map pages). */
 OX_CHECKED int space_admit_metadata(const struct space *s);
 /* Every record up to `seq` is durable: quarantined clusters up to there become usable once their readers are gone. */

@@ -9,7 +9,7 @@
  *     journal.c     the ring                                           check.c     everything reachable against what is marked
  *     flush.c       shared flushes, the flush mark, unsettled blocks
  *     space.c       clusters            metapage.c   metadata pages on disk
- *     checksum.h    data checksums
+ *     checksum.h    data checksums                                     cow/        format 4
  *     cache.c       metadata pages in memory             discard.c   free clusters go back to the device
  *
  * The state of a pool is the fold of its records over its last checkpoint. A live operation does:
@@ -49,6 +49,7 @@ struct pool {
 	uint64_t features;    /* of the next superblock */
 	uint64_t dirty_limit; /* pages that may be dirty before writers wait for a checkpoint */
 	bool failed, closing;
+	bool is_cow;	      /* format 4 */
 	bool has_lost_writes; /* see pool_checksum_stats */
 	uint64_t
 		disk_full_ns; /* when the file system below last refused a write for lack of space; 0: it has space */
@@ -76,6 +77,7 @@ struct pool {
 	struct cluster_ops *ops;
 	struct resolve_cache *resolved;
 	struct readahead *readahead;
+	struct cow *cow;
 	struct table table;	     /* of the next superblock */
 	struct checksums *checksums; /* NULL: data has none, or not yet */
 	struct fmutex control;	     /* one control operation at a time */
@@ -229,7 +231,7 @@ OX_CHECKED int blocks_lose(struct pool *pool, struct layer *layer, uint32_t inde
 			   bool only_undefined);
 
 /* ---- check.c ---- */
-/* A cluster, or some pages of a metadata cluster. Does not suspend. */
+/* A cluster, or some pages of a metadata cluster, or some blocks of another. Does not suspend. */
 typedef void garbage_fn(void *ctx, uint32_t cluster, uint16_t pages);
 /* Everything that a checkpoint made now has marked, and that is reachable from nowhere. OXE_CORRUPT: it may be, for there are problems:
  * nothing is to be done about it. Suspends. */

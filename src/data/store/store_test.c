@@ -754,7 +754,7 @@ STORE_TEST(a_pool_with_one_superblock_of_a_newer_format_is_left_alone)
 	CHECK_OK(pool_close(pool));
 	for (unsigned slot = 0; slot < 2; slot++) {
 		struct rt_disk *disk = disk_again();
-		super_set_version(disk, slot, SUPER_FORMAT_VERSION + 1);
+		super_set_version(disk, slot, POOL_FORMAT_COW + 1);
 		rt_disk_close(disk);
 		CHECK_ERR(pool_open(disk_again(), NULL, &pool), OXE_VERSION);
 		disk = disk_again();

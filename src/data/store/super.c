@@ -10,7 +10,8 @@ void super_encode(const struct super *s, uint8_t *image)
 	struct super_disk *d = (void *)image;
 	memset(image, 0, SUPER_BYTES);
 	memcpy(d->magic, SUPER_MAGIC, sizeof(d->magic));
-	d->version = le32_of(SUPER_FORMAT_VERSION);
+	d->version = le32_of(s->version == POOL_FORMAT_COW ? POOL_FORMAT_COW : SUPER_FORMAT_VERSION);
+	*(struct root_disk *)(image + SUPER_HOLES_OFFSET) = root_to_disk(s->holes);
 	memcpy(d->pool_id, s->pool_id.b, sizeof(d->pool_id));
 	memcpy(d->name, s->name, strlen(s->name));
 	d->generation = le64_of(s->generation);
@@ -50,7 +51,8 @@ static bool is_sane(const struct super *s, uint64_t disk_bytes)
 	       s->journal_blocks <= JOURNAL_BYTES_MAX / JOURNAL_BLOCK_BYTES &&
 	       s->journal_blocks * JOURNAL_BLOCK_BYTES % POOL_CLUSTER_BYTES == 0 &&
 	       JOURNAL_FIRST_CLUSTER + journal_clusters < s->cluster_count && root_is_sane(s, s->bitmap) &&
-	       root_is_sane(s, s->catalog) && pool_name_check(s->name) == 0;
+	       root_is_sane(s, s->catalog) && root_is_sane(s, s->holes) && s->holes.height != 1 &&
+	       pool_name_check(s->name) == 0;
 }
 
 /* False: there are none, or one lies outside the clusters or over another. */
@@ -81,8 +83,10 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 	if (le32_get(d->crc) != crc || d->name[sizeof(d->name) - 1] != 0)
 		return OXE_CORRUPT;
 	uint32_t version = le32_get(d->version);
-	if (version < SUPER_FORMAT_OLDEST || version > SUPER_FORMAT_VERSION ||
-	    (le64_get(d->features) & ~(uint64_t)(SUPER_HAS_LOST | SUPER_HAS_CHECKSUMS | SUPER_HAS_KEYS)))
+	const uint64_t known =
+		SUPER_HAS_LOST | SUPER_HAS_KEYS | (version == POOL_FORMAT_COW ? SUPER_VERIFIES : 0);
+	if (version < SUPER_FORMAT_OLDEST || version > POOL_FORMAT_COW ||
+	    (le64_get(d->features) & ~(known | SUPER_HAS_CHECKSUMS)))
 		return OXE_VERSION;
 	*s = (struct super){
 		.version = version,
@@ -98,9 +102,11 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 		.free_clusters = le64_get(d->free_clusters),
 		.bitmap = root_from_disk(&d->bitmap),
 		.catalog = root_from_disk(&d->catalog),
-		.features = le64_get(d->features) & (SUPER_HAS_LOST | SUPER_HAS_KEYS),
+		.features = le64_get(d->features) & known,
 		.overrules = le64_get(d->flags) & SUPER_OVERRULES,
 	};
+	if (version == POOL_FORMAT_COW)
+		s->holes = root_from_disk((const void *)(image + SUPER_HOLES_OFFSET));
 	memcpy(s->pool_id.b, d->pool_id, sizeof(s->pool_id.b));
 	memcpy(s->name, d->name, sizeof(s->name));
 	bool has_table = le64_get(d->features) & SUPER_HAS_CHECKSUMS;

@@ -24,7 +24,7 @@ struct super {
 	uint64_t replay_seq; /* first journal block to replay */
 	uint32_t replay_chain, usage_pages;
 	uint64_t usage_page, next_number, free_clusters;
-	struct root bitmap, catalog;
+	struct root bitmap, catalog, holes;
 	uint32_t version;
 	uint64_t features; /* without SUPER_HAS_CHECKSUMS, which follows from the table */
 	struct table table;

@@ -68,12 +68,18 @@ struct table_run_disk {
 static_assert(sizeof(struct super_disk) + SUPER_RUNS_MAX * sizeof(struct table_run_disk) <= SUPER_BYTES,
 	      "layout");
 
+/* In format 4, the root of the HOLES tree lies behind those. */
+#define SUPER_HOLES_OFFSET (sizeof(struct super_disk) + SUPER_RUNS_MAX * sizeof(struct table_run_disk))
+static_assert(SUPER_HOLES_OFFSET + sizeof(struct root_disk) <= SUPER_BYTES, "layout");
+
 /* Some layer has, or had, blocks that are lost (page_format.h): a program that does not know of them would read zeroes there. */
 #define SUPER_HAS_LOST 1u
 /* Data has checksums: a program that does not know of them would write without updating them. */
 #define SUPER_HAS_CHECKSUMS 2u
 /* Some volume has, or had, a key: a program that does not know of it would serve ciphertext, and store plaintext. */
 #define SUPER_HAS_KEYS 16u
+/* Format 4 always stores checksums. With this, reads verify them. */
+#define SUPER_VERIFIES 32u
 
 /* Recovery had rejected records when it wrote this: they may still be in the journal after the superblock before, and no flush mark may
  * vouch for them. Until that superblock is overwritten no mark is written. Or clusters went back to data that the superblock

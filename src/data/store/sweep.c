@@ -14,6 +14,7 @@
  */
 #include "base/array.h"
 #include "base/log.h"
+#include "data/store/cow/cow.h"
 #include "data/store/job.h"
 #include "data/store/metapage.h"
 
@@ -34,6 +35,8 @@ static int give_back(struct pool *pool, const struct usage_entry *e)
 {
 	if (!e->used)
 		return metapages_give_back(pool->metapages, e->cluster);
+	if (!metapages_have_cluster(pool->metapages, e->cluster))
+		return cow_garbage_free(pool, e->cluster, e->used);
 	metapages_free_some(pool->metapages, e->cluster, e->used);
 	return 0;
 }
@@ -43,6 +46,9 @@ static int garbage_collect(struct jobs *j)
 	struct garbage g = {0};
 	jobs_step_end(j);
 	int err = garbage_walk(j->pool, garbage_add, &g);
+	if (!err &&
+	    j->pool->is_cow) /* blocks are freed by records, which the older superblock would replay too */
+		err = checkpoint_wait(j->pool);
 	if (!err && !jobs_step_begin(j))
 		err = OXE_SHUTDOWN;
 	for (size_t i = 0; !err && i < g.count; i++)
@@ -70,6 +76,7 @@ int sweep(struct jobs *j, uint64_t number)
 	if (!l)
 		return err;
 	layer_count_clusters(l, -(int64_t)l->cluster_count);
+	layer_count_blocks(l, -(int64_t)l->block_count);
 	catalog_layer_touch(l);
 	return superblocks_write(j);
 }

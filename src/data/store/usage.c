@@ -7,6 +7,8 @@
  * them. The tree stands still for a leaf: jobs are paused and control operations wait. Between leaves they have their turn.
  */
 #include "base/array.h"
+#include "data/store/cow/cow.h"
+#include "data/store/job.h"
 #include "data/store/store.h"
 
 #define LAYERS_A_TURN 32u /* looked at before others run */
@@ -19,8 +21,9 @@ struct masks {
 struct count {
 	struct layer *snapshot;
 	uint64_t leaf;
-	struct masks open;   /* not defined by any layer so far, from the snapshot down */
-	struct masks hidden; /* from every other reader */
+	struct masks open;	    /* not defined by any layer so far, from the snapshot down */
+	struct masks hidden;	    /* from every other reader */
+	struct masks defined, data; /* of one layer */
 	struct snapshot_usage *out;
 	uint32_t looked_at;
 };
@@ -39,13 +42,22 @@ static void others_run(struct count *c)
 		fiber_yield();
 }
 
-/* The layer's leaf, pinned; NULL if it says nothing there. */
-static int leaf_of(struct count *c, struct layer *l, struct page **leaf)
+/* Sets c->defined and c->data. */
+static int masks_get(struct count *c, struct layer *l)
 {
+	struct page *leaf;
 	others_run(c);
-	int err = page_get(&l->map, 0, c->leaf, false, leaf);
-	if (err)
-		*leaf = NULL;
+	if (l->map.pool->is_cow)
+		return cow_layer_masks(l, (uint32_t)c->leaf * PAGE_FANOUT, PAGE_FANOUT, c->defined.of,
+				       c->data.of);
+	int err = page_get(&l->map, 0, c->leaf, false, &leaf);
+	for (unsigned i = 0; i < PAGE_FANOUT; i++) {
+		const struct map_entry e = err ? (struct map_entry){0} : *map_entry_view(leaf, i);
+		c->defined.of[i] = e.defined;
+		c->data.of[i] = e.defined & (uint16_t)~e.zero;
+	}
+	if (!err)
+		page_unpin(leaf);
 	return err == OXE_NOENT ? 0 : err;
 }
 
@@ -57,14 +69,11 @@ static bool is_reader(const struct layer *l)
 /* What the layer does not say itself. */
 static int let_through(struct count *c, struct layer *l, struct masks *m)
 {
-	struct page *leaf;
-	int err = leaf_of(c, l, &leaf);
-	if (err || !leaf)
+	int err = masks_get(c, l);
+	if (err)
 		return err;
-	const struct map_entry *entries = page_view(leaf);
 	for (unsigned i = 0; i < PAGE_FANOUT; i++)
-		m->of[i] &= (uint16_t)~entries[i].defined;
-	page_unpin(leaf);
+		m->of[i] &= (uint16_t)~c->defined.of[i];
 	return 0;
 }
 
@@ -117,19 +126,16 @@ static int hide(struct count *c, struct layer *l, const struct layer *from)
 
 static int count_layer(struct count *c, struct layer *l)
 {
-	struct page *leaf;
-	int err = leaf_of(c, l, &leaf);
-	if (err || !leaf)
+	int err = masks_get(c, l);
+	if (err)
 		return err;
-	const struct map_entry *entries = page_view(leaf);
 	for (unsigned i = 0; i < PAGE_FANOUT; i++) {
-		uint16_t data = entries[i].defined & c->open.of[i] & (uint16_t)~entries[i].zero;
+		uint16_t data = c->data.of[i] & c->open.of[i];
 		c->out->referenced_bytes += (unsigned)__builtin_popcount(data) * POOL_BLOCK_BYTES;
 		c->out->exclusive_bytes +=
 			(unsigned)__builtin_popcount(data & c->hidden.of[i]) * POOL_BLOCK_BYTES;
-		c->open.of[i] &= (uint16_t)~entries[i].defined;
+		c->open.of[i] &= (uint16_t)~c->defined.of[i];
 	}
-	page_unpin(leaf);
 	return 0;
 }
 
@@ -152,15 +158,12 @@ static int leaf_next(struct count *c, uint64_t leaf)
 {
 	c->leaf = UINT64_MAX;
 	for (struct layer *l = c->snapshot; l && c->leaf != leaf; l = l->parent) {
-		uint64_t at = leaf;
-		struct page *page;
-		int err = page_next_leaf(&l->map, &at, &page);
+		uint32_t at = (uint32_t)leaf * PAGE_FANOUT, count;
+		int err = l->map.pool->is_cow ? cow_layer_next(l, &at) : layer_next_run(l, &at, 1, &count);
 		if (err && err != OXE_NOENT)
 			return err;
-		if (!err) {
-			page_unpin(page);
-			c->leaf = u64_min(c->leaf, at);
-		}
+		if (!err)
+			c->leaf = u64_min(c->leaf, at / PAGE_FANOUT);
 		others_run(c);
 	}
 	return c->leaf == UINT64_MAX ? OXE_NOENT : 0;

@@ -4,6 +4,7 @@
  * A read resolves its clusters, gathers what lies side by side on disk into single requests, sends them together and fills
  * the rest with zeroes. A ticket (space_read_enter) keeps what it found from being reused until it has been read (S4).
  */
+#include "data/store/cow/cow.h"
 #include "data/store/vol.h"
 #include "data/store/vol_changes.h"
 
@@ -317,6 +318,8 @@ static int read_small(struct vol *vol, uint8_t *data, const struct cut *c)
 int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct pool *pool = vol->pool;
+	if (pool->is_cow)
+		return cow_read(pool, vol_top, vol, data, offset_bytes, len_bytes);
 	int err = 0;
 	uint32_t ticket = space_read_enter(pool->space);
 	struct cut c = cut_at(offset_bytes, len_bytes);
@@ -343,7 +346,10 @@ static int read_bounced(struct vol *vol, uint8_t *data, uint64_t offset_bytes, u
 	int err = bounce ? 0 : OXE_NOMEM;
 	while (!err && len_bytes > 0) {
 		struct cut c = cut_at(offset_bytes, len_bytes);
-		err = cluster_read(vol->pool, vol_top, vol, c.index, c.mask, bounce);
+		const uint64_t skipped_bytes = offset_bytes % POOL_BLOCK_BYTES;
+		err = vol_read_stored(vol, bounce + c.offset_bytes - skipped_bytes,
+				      offset_bytes - skipped_bytes,
+				      u64_align_up(skipped_bytes + c.len_bytes, POOL_BLOCK_BYTES));
 		if (!err)
 			memcpy(data, bounce + c.offset_bytes, c.len_bytes);
 		data += c.len_bytes;
@@ -363,8 +369,8 @@ int vol_read(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_by
 	uint32_t lba_bytes = rt_disk_info(vol->pool->disk)->lba_bytes;
 	group_add(&vol->calls, 1);
 	vol->reading++;
-	bool is_verifiable =
-		!vol->pool->checksums || u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES);
+	bool is_verifiable = !(vol->pool->checksums || vol->pool->is_cow) ||
+			     u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES);
 	if (is_verifiable && u64_is_aligned((uintptr_t)data | offset_bytes | len_bytes, lba_bytes))
 		err = readahead_read(vol, data, offset_bytes, len_bytes)
 			      ? 0
@@ -503,6 +509,32 @@ static int extents_walk(struct vol *vol, const struct layer *since, uint64_t off
 	return 0;
 }
 
+static int spans_walk(struct vol *vol, const struct layer *since, uint64_t offset_bytes, uint64_t len_bytes,
+		      struct extent_list *list)
+{
+	for (uint64_t end_bytes = offset_bytes + len_bytes, steps = 1; offset_bytes < end_bytes; steps++) {
+		const struct cut c = cut_at(offset_bytes, end_bytes - offset_bytes);
+		struct cow_span s = {.end = c.len_bytes == POOL_CLUSTER_BYTES
+						    ? (uint32_t)(end_bytes / POOL_CLUSTER_BYTES)
+						    : 0};
+		int err = cow_span_get(vol, since, c.index, c.mask, &s);
+		const struct resolved r = {.zero = (uint16_t)~s.data, .lost = s.lost};
+		if (err || !extents_of_cluster(list, &c, offset_bytes, &r, s.changed))
+			return err;
+		offset_bytes += c.len_bytes;
+		struct vol_extent *last = &list->items[list->count - 1];
+		if (last->len_bytes >=
+		    POOL_CLUSTER_BYTES) { /* the cluster is of one kind, and so are those like it */
+			const uint64_t more_bytes = (uint64_t)(s.end - c.index - 1) * POOL_CLUSTER_BYTES;
+			last->len_bytes += more_bytes;
+			offset_bytes += more_bytes;
+		}
+		if (steps % PAGE_FANOUT == 0)
+			fiber_yield();
+	}
+	return 0;
+}
+
 static struct layer *ancestor(struct vol *vol, const struct uuid *id)
 {
 	struct layer *l = vol_top(vol);
@@ -525,7 +557,7 @@ int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 	group_add(&vol->calls, 1);
 	if (base)
 		base->open_count++; /* it must not be merged away under our feet */
-	err = extents_walk(vol, base, offset_bytes, len_bytes, &list);
+	err = (vol->pool->is_cow ? spans_walk : extents_walk)(vol, base, offset_bytes, len_bytes, &list);
 	if (base)
 		base->open_count--;
 	group_done(&vol->calls);

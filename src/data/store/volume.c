@@ -7,6 +7,7 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -644,7 +645,9 @@ static bool sizes_fit(const struct layer *base, const struct volume *fresh)
 static int layer_is_empty(struct layer *l)
 {
 	uint32_t index = 0, count;
-	int err = l->cluster_count ? 0 : layer_next_run(l, &index, 1, &count);
+	int err = layer_bytes(l)	? 0
+		  : l->map.pool->is_cow ? cow_next(l->map.pool, resolve_from, l, l->parent, &index)
+					: layer_next_run(l, &index, 1, &count);
 	return err == OXE_NOENT ? 0 : err ? err : OXE_INVAL;
 }
 
@@ -876,8 +879,9 @@ static void volume_describe(const struct volume *v, struct volume_info *out)
 				    .lba_bytes = v->lba_bytes,
 				    .open_count = v->open_count,
 				    .snapshot_count = v->snapshot_count,
-				    .own_bytes = v->cluster_count * POOL_CLUSTER_BYTES,
-				    .head_bytes = v->head->cluster_count * POOL_CLUSTER_BYTES,
+				    .own_bytes = v->cluster_count * POOL_CLUSTER_BYTES +
+						 v->block_count * POOL_BLOCK_BYTES,
+				    .head_bytes = layer_bytes(v->head),
 				    .is_flattening = v->flags & VOLUME_FLATTEN,
 				    .key = key_from_disk(&v->key)};
 	memcpy(out->name, v->name, sizeof(out->name));
@@ -894,7 +898,7 @@ static void snapshot_describe(const struct layer *l, struct snapshot_info *out)
 				      .volume_id = l->volume->id,
 				      .size_bytes = l->size_bytes,
 				      .created_wall_ns = l->created_wall_ns,
-				      .own_bytes = l->cluster_count * POOL_CLUSTER_BYTES,
+				      .own_bytes = layer_bytes(l),
 				      .child_count = l->child_count,
 				      .open_count = l->open_count};
 	memcpy(out->name, l->name, sizeof(out->name));

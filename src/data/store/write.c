@@ -19,6 +19,7 @@
 #include "base/crc32c.h"
 #include "data/store/checksum.h"
 #include "data/store/cluster_op.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/sector_hash.h"
@@ -650,6 +651,12 @@ int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_
 static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
 		     unsigned flags)
 {
+	if (vol->pool->is_cow) {
+		int err = cow_write(vol, data, offset_bytes, len_bytes);
+		return err || !(flags & VOL_FUA)
+			       ? err
+			       : flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
+	}
 	const bool precedes_flush = flags & VOL_FUA || flush_early_is_expected(vol);
 	int err = try_in_place(vol->pool, vol->volume->head, data, offset_bytes, len_bytes, flags,
 			       precedes_flush);

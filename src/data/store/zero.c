@@ -7,6 +7,7 @@
  * later.
  */
 #include "data/store/cluster_op.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"
@@ -158,8 +159,8 @@ static int zero_blocks(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 {
 	gate_enter(vol->volume);
 	readahead_changing(vol, offset_bytes, len_bytes);
-	int err = 0;
-	while ((!err || err == OXE_NOSPC) && len_bytes > 0) {
+	int err = vol->pool->is_cow ? cow_zero(vol, offset_bytes, len_bytes, false) : 0;
+	while (!vol->pool->is_cow && (!err || err == OXE_NOSPC) && len_bytes > 0) {
 		uint64_t done_bytes;
 		int step_err = zero_step(vol, offset_bytes, len_bytes, &done_bytes);
 		err = step_err ? step_err : err;
@@ -271,7 +272,9 @@ int vol_lose(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 	group_add(&vol->calls, 1);
 	gate_enter(vol->volume);
 	readahead_changing(vol, offset_bytes, len_bytes);
-	while (!err && len_bytes > 0) {
+	if (vol->pool->is_cow)
+		err = cow_zero(vol, offset_bytes, len_bytes, true);
+	while (!vol->pool->is_cow && !err && len_bytes > 0) {
 		struct cut c = cut_at(offset_bytes, len_bytes);
 		err = blocks_lose(vol->pool, vol->volume->head, c.index, c.mask, false);
 		offset_bytes += c.len_bytes;

@@ -27,7 +27,7 @@
 #define VIRTUAL_LIMIT_NS  (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
 
 void (*run_progress)(uint64_t seed, uint64_t state_id);
-bool run_is_quiet, run_has_checksums;
+bool run_is_quiet, run_has_checksums, run_is_cow;
 uint32_t run_event_lines = 80;
 
 struct run {
@@ -975,6 +975,7 @@ static void run_draw(struct run *run)
 		draw_merges(run);
 	prng_fill(&rng, id, sizeof(id));
 	run->format.id = uuid_from_random(id);
+	run->format.version = run_is_cow ? POOL_FORMAT_COW : 0;
 	snprintf(run->format.name, sizeof(run->format.name), "pool-%llu",
 		 (unsigned long long)run->spec->seed);
 	draw_fault(run, &rng);

@@ -35,6 +35,8 @@ extern void (*run_progress)(uint64_t seed, uint64_t state_id);
 extern bool run_is_quiet;
 /* The pool has data checksums, so a false alarm fails the run as any unexplained error does. */
 extern bool run_has_checksums;
+/* The pool has format 4. */
+extern bool run_is_cow;
 /* How many of the last events to print. */
 extern uint32_t run_event_lines;
 /* For a signal handler: where the run was, and its last events to stderr. The process must be about to end. */

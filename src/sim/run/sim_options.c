@@ -35,6 +35,7 @@ static void usage(FILE *out)
 		"  --checksums     give pools data checksums. With --cluster, most seeds have them anyway;\n"
 		"                  with this flag all do, and disks return wrong data in half of them.\n"
 		"                  With --nodes, pools always have them\n"
+		"  --cow           give pools format 4\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
 		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
 		"  --tell          with --cluster or --nodes: print the log\n"
@@ -159,6 +160,7 @@ static const struct option_row {
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
 	{"checksums", .flag = &run_has_checksums},
+	{"cow", .flag = &run_is_cow},
 	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},
 	{"keep-going", .flag = &options.keep_going},

@@ -62,6 +62,8 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		narrow_active ? " --narrow" : "", (unsigned long long)seed);
 	if (run_has_checksums)
 		fprintf(out, " --checksums");
+	if (run_is_cow)
+		fprintf(out, " --cow");
 	if (options.node_count)
 		fprintf(out, " --node-count %u", options.node_count);
 	if (options.volume_count)

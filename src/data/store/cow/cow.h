@@ -1,0 +1,118 @@
+/*
+ * cow.h: pool format 4, as the rest of the store calls it. Data is copied on write, block by block.
+ *
+ *   W1  Data goes only to free blocks. Its record has a hash of each, and past the flush mark recovery leaves out a block that does not match.
+ *   W2  A freed block is used again only when a durable mark covers the record that freed it, and earlier readers have left. So the version
+ *       that recovery falls back on is always there.
+ *   W3  No record depends on what an earlier one wrote, since that may be left out, nor on how entries are divided among leaves.
+ *   W4  Nobody sees a client's change before its data and its record are written. If the data fails, another record takes the change back
+ *       before a mark can cover it.
+ *   W5  The pool keeps a reserve of free blocks with space under them, for writes that free as much as they take.
+ *
+ * Unless it says otherwise a call suspends, and does for such a pool what its namesake does for format 3.
+ */
+#ifndef OXBOW_DATA_STORE_COW_COW_H
+#define OXBOW_DATA_STORE_COW_COW_H
+
+#include "data/store/cow/cow_format.h"
+#include "data/store/resolve.h"
+
+struct cache_reserve;
+struct journal_position;
+struct pool_checksum_stats;
+
+/* ---- the pool. These do nothing in format 3 ---- */
+
+struct cow *cow_new(struct pool *pool);
+void cow_free(struct cow *cow);
+void cow_cache_share(struct pool *pool, struct cache_reserve *reserve);
+OX_CHECKED int cow_load(struct pool *pool, struct root holes);
+/* Once what recovery found is durable. */
+void cow_start(struct pool *pool);
+void cow_stop(struct pool *pool);
+
+/* Free blocks inside used clusters, and how many of the pool's free blocks new data cannot have. Neither suspends. */
+uint64_t cow_hole_blocks(const struct pool *pool);
+uint64_t cow_reserve_blocks(const struct pool *pool);
+OX_CHECKED int cow_checksums_enable(struct pool *pool);
+void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out);
+
+/* ---- for the page cache, checkpoints and the quarantine. None suspends ---- */
+
+struct tree *holes_tree(const struct pool *pool);
+uint32_t holes_leaf_aux(const struct pool *pool, uint64_t leaf);
+void holes_release(struct pool *pool, uint32_t cluster, uint16_t mask);
+
+/* ---- recovery ---- */
+
+static inline bool record_is_cow(const struct record_head *record)
+{
+	return record->type >= RECORD_BLOCKS_SET && record->type < RECORD_COW_END;
+}
+bool cow_record_is_sane(const struct record_head *record);
+/* W1, before the replay of the journal between these two places. */
+OX_CHECKED int cow_writes_verify(struct pool *pool, const struct journal_position *from,
+				 const struct journal_position *to);
+OX_CHECKED int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record);
+/* After the replay that counts: logs what it left out. Does not suspend. */
+void cow_replay_end(struct pool *pool);
+/* Sets the bit of each cluster that has data or holes. OXE_CORRUPT: not all are known. */
+OX_CHECKED int cow_owners_collect(struct pool *pool, uint8_t *bits);
+/* Makes lost HOLES pages anew, if the maps and the bitmap are whole. */
+OX_CHECKED int holes_rebuild_lost(struct pool *pool);
+
+/* ---- checks ---- */
+
+/* Which blocks the maps name. */
+struct census {
+	uint16_t *used; /* by physical cluster */
+	uint64_t blocks;
+	uint64_t named_twice; /* the address of one such block; 0: there is none */
+};
+void census_add(struct census *c, const struct page *leaf); /* Does not suspend. */
+/* The masks of one HOLES leaf. */
+OX_CHECKED int holes_leaf_read(struct pool *pool, uint64_t leaf, uint16_t *masks);
+OX_CHECKED int holes_leaf_renew(struct pool *pool, uint64_t leaf);
+/* Neither superblock may have a map that names them. */
+OX_CHECKED int cow_garbage_free(struct pool *pool, uint32_t cluster, uint16_t mask);
+
+/* ---- data. Writers are inside the volume's gate ---- */
+
+/* Whole blocks, into aligned memory. */
+OX_CHECKED int cow_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data,
+			uint64_t offset_bytes, uint64_t len_bytes);
+OX_CHECKED int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes);
+/* Whole blocks become zeroes, or lost. */
+OX_CHECKED int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost);
+
+/* What a handle reads in a cluster, and in those after it up to `end`. */
+struct cow_span {
+	uint32_t end; /* set it to the most that is of interest */
+	uint16_t data, lost, changed;
+};
+OX_CHECKED int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uint16_t mask,
+			    struct cow_span *span);
+/* Advances *index to the next cluster of which a layer above `stop` defines anything. OXE_NOENT. */
+OX_CHECKED int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
+			uint32_t *index);
+/* Of one layer, which must stay meanwhile: the next cluster with data; the masks of some clusters. */
+OX_CHECKED int cow_layer_next(struct layer *l, uint32_t *index);
+OX_CHECKED int cow_layer_masks(struct layer *l, uint32_t first, uint32_t count, uint16_t *defined,
+			       uint16_t *data);
+
+/* One block. A repair is durable with the next flush. */
+OX_CHECKED int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes,
+				bool is_verified);
+uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes);
+OX_CHECKED int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes);
+OX_CHECKED int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
+				       uint64_t len_bytes);
+
+/* ---- jobs ---- */
+
+/* Merges or drops a nameless layer, and removes it. */
+OX_CHECKED int cow_reap(struct jobs *j, struct layer *l);
+/* Copies into the layer what it reads from below in cluster *index, and advances that. */
+OX_CHECKED int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index);
+
+#endif

@@ -1,0 +1,403 @@
+/*
+ * cow_alloc.c: where data goes.
+ *
+ *     a whole cluster   to an empty cluster, else to a free one, else like a smaller write
+ *     fewer blocks      beside their neighbours in the volume, else one after another into empty clusters, else into any holes
+ *
+ * A fiber *stocks* empty clusters for small writes, until an eighth of the used clusters is holes. In a sparse file it fills them with zeroes,
+ * so holes have space under them (W5), and a commit does not wait for the file system's journal. Clusters that overwrites empty are kept too,
+ * so a file does not grow by them. What is not needed goes back when the pool rests.
+ */
+#include "data/store/cow/cow_impl.h"
+#include "data/store/flush.h"
+
+#define RESERVE_CLUSTERS_MIN 5u /* a write of 256 KiB is refused whole or not at all */
+#define RESERVE_CLUSTERS_MAX 64u
+#define RESERVE_PARTS	     256u
+#define KEPT_CLUSTERS_MAX    4096u /* what fast overwrites have in quarantine */
+#define KEPT_PARTS	     16u
+#define MAP_PARTS	     128u /* of the pool stays free: maps grow as data scatters, and cannot use holes */
+#define HOLE_PARTS	     8u
+#define STOCK_CLUSTERS	     16u /* at a time */
+#define SEARCH_CLUSTERS	     32u /* that are looked at for a hole that takes a write whole */
+#define REST_NS		     (5 * NS_PER_S)
+
+struct allocator {
+	struct pool *pool;
+	struct fmutex lock; /* so that two writes do not wait with half of the reserve each */
+	struct space_window large, small;
+	uint32_t empty_cursor, hole_cursor;
+	uint64_t next_address; /* in the cluster that small writes are filling; its end: there is none */
+	int64_t taken_blocks;
+	uint64_t taken_ns, refused_ns;
+	bool wants_stock, sleeps, is_stopping;
+	struct waitq work, returned;
+	struct rt_group stocker;
+};
+
+struct allocator *allocator_new(struct pool *pool)
+{
+	struct allocator *a = mem_zalloc(sizeof(*a));
+	a->pool = pool;
+	fmutex_init(&a->lock);
+	waitq_init(&a->work);
+	waitq_init(&a->returned);
+	group_init(&a->stocker);
+	return a;
+}
+
+static void windows_release(struct allocator *a)
+{
+	space_window_release(a->pool->space, &a->large);
+	space_window_release(a->pool->space, &a->small);
+}
+
+void allocator_free(struct allocator *a)
+{
+	assert(a->taken_blocks == 0);
+	windows_release(a);
+	free(a);
+}
+
+/* ---- how much there is ---- */
+
+uint32_t alloc_clusters_max(const struct pool *pool)
+{
+	return (uint32_t)u64_min(u64_max(pool->cluster_count / RESERVE_PARTS, RESERVE_CLUSTERS_MIN),
+				 RESERVE_CLUSTERS_MAX);
+}
+
+uint64_t cow_reserve_blocks(const struct pool *pool)
+{
+	return pool->is_cow ? (alloc_clusters_max(pool) + pool->cluster_count / MAP_PARTS) * COW_BLOCKS : 0;
+}
+
+/* Holes beyond the reserve. */
+static int64_t spare_blocks(const struct pool *pool)
+{
+	return holes_counts(pool)->blocks - pool->cow->allocator->taken_blocks -
+	       (int64_t)alloc_clusters_max(pool) * COW_BLOCKS;
+}
+
+/* That data may have. */
+static uint64_t free_clusters(const struct pool *pool)
+{
+	const struct allocator *a = pool->cow->allocator;
+	struct space_numbers n;
+	space_numbers(pool->space, &n);
+	const uint64_t usable =
+		n.usable_clusters + (a->large.end - a->large.next) + (a->small.end - a->small.next);
+	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS);
+}
+
+bool alloc_is_easy(const struct pool *pool)
+{
+	return spare_blocks(pool) >= (int64_t)STOCK_CLUSTERS * COW_BLOCKS &&
+	       space_admit_metadata(pool->space) == 0;
+}
+
+bool alloc_keeps_cluster(const struct pool *pool, unsigned freed_blocks, bool is_overwritten)
+{
+	if (spare_blocks(pool) + freed_blocks < COW_BLOCKS)
+		return true;
+	return is_overwritten &&
+	       (uint64_t)holes_counts(pool)->empty_clusters <
+		       u64_min(pool->cluster_count / KEPT_PARTS, KEPT_CLUSTERS_MAX) &&
+	       free_clusters(pool);
+}
+
+/* ---- from the bitmap, and back ---- */
+
+static int cluster_prepare(struct fetch *f, uint32_t cluster)
+{
+	int err;
+	do
+		err = holes_prepare(f, cluster);
+	while (fetch_again(f, &err));
+	return err;
+}
+
+static int zeroes_write(struct pool *pool, uint32_t first, uint32_t count)
+{
+	const size_t len_bytes = (size_t)count * POOL_CLUSTER_BYTES;
+	uint8_t *zeroes = io_alloc(len_bytes);
+	if (!zeroes)
+		return OXE_NOMEM;
+	memset(zeroes, 0, len_bytes);
+	int err = rt_disk_write(pool->disk, zeroes, len_bytes, (uint64_t)first * POOL_CLUSTER_BYTES, 0);
+	if (!err || err == OXE_NOSPC)
+		pool->disk_full_ns = err ? rt_now_ns(pool->rt) : 0;
+	free(zeroes);
+	return err;
+}
+
+/* Makes a run of free clusters empty ones. Those of the large window get no space under them, so they must be taken at once. */
+static int clusters_add(struct allocator *a, struct space_window *w, uint64_t most, uint32_t *first)
+{
+	struct pool *pool = a->pool;
+	struct fetch f = {.pool = pool};
+	uint32_t count = 1;
+	most = u64_min(most, free_clusters(pool));
+	int err = most ? space_window_fill(pool->space, w) : OXE_NOSPC;
+	if (err)
+		return err;
+	for (*first = space_window_take(w); count < most && w->next < w->end; count++)
+		space_window_take(w);
+	if (w == &a->small && pool_is_thin(pool))
+		err = zeroes_write(pool, *first, count);
+	for (uint32_t cluster = *first; cluster < *first + count; cluster++) {
+		err = err ?: cluster_prepare(&f, cluster);
+		if (err)
+			space_untake(pool->space, cluster);
+		else
+			holes_use(pool, cluster, 0);
+	}
+	fetch_end(&f);
+	return err;
+}
+
+static uint32_t stock_step(const struct pool *pool)
+{
+	return (uint32_t)u64_min(STOCK_CLUSTERS, alloc_clusters_max(pool));
+}
+
+static int stock_add(struct allocator *a)
+{
+	uint32_t first;
+	int err = clusters_add(a, &a->small, a->pool->disk_full_ns ? 1 : stock_step(a->pool), &first);
+	a->refused_ns = err ? rt_now_ns(a->pool->rt) : 0;
+	return err;
+}
+
+static bool stock_is_low(const struct allocator *a)
+{
+	const struct pool *pool = a->pool;
+	const struct hole_counts *holes = holes_counts(pool);
+	struct space_numbers n;
+	if (a->refused_ns && rt_now_ns(pool->rt) - a->refused_ns < NS_PER_S)
+		return false;
+	space_numbers(pool->space, &n);
+	const uint64_t used_clusters =
+		pool->cluster_count - pool->first_cluster - n.free_clusters - n.metadata_clusters;
+	return spare_blocks(pool) < (int64_t)stock_step(pool) * COW_BLOCKS ||
+	       (holes->usable_clusters < stock_step(pool) &&
+		(uint64_t)holes->usable_blocks < used_clusters * COW_BLOCKS / HOLE_PARTS);
+}
+
+static bool stock_is_high(const struct pool *pool)
+{
+	return holes_counts(pool)->usable_clusters > alloc_clusters_max(pool) + 2 * stock_step(pool) ||
+	       (holes_counts(pool)->usable_clusters && spare_blocks(pool) >= COW_BLOCKS &&
+		space_admit_metadata(pool->space) != 0);
+}
+
+static int stock_return(struct allocator *a)
+{
+	struct pool *pool = a->pool;
+	struct fetch f = {.pool = pool};
+	uint32_t cluster = 0;
+	int err = checkpoint_throttle(pool) ?: holes_find(pool, true, &cluster);
+	if (!err)
+		err = cluster_prepare(&f, cluster);
+	if (!err && stock_is_high(pool) && holes_usable(pool, cluster) == UINT16_MAX &&
+	    !holes_cluster_return(pool, cluster))
+		err = OXE_CORRUPT;
+	fetch_end(&f);
+	return err;
+}
+
+static void stocker_main(void *arg)
+{
+	struct allocator *a = arg;
+	struct pool *pool = a->pool;
+	while (!a->is_stopping && !pool->failed) {
+		if (a->wants_stock) {
+			a->wants_stock = stock_is_low(a) && stock_add(a) == 0;
+		} else if (rt_now_ns(pool->rt) < a->taken_ns + REST_NS) {
+			(void)waitq_wait_until(&a->work, a->taken_ns + REST_NS);
+		} else if (stock_is_high(pool) && !pool->is_cramped && stock_return(a) == 0) {
+			fiber_yield();
+		} else if (!a->is_stopping) {
+			a->sleeps = true;
+			waitq_wait(&a->work);
+			a->sleeps = false;
+		}
+	}
+	group_done(&a->stocker);
+}
+
+void cow_start(struct pool *pool)
+{
+	struct allocator *a = pool->cow->allocator;
+	if (!pool->is_cow)
+		return;
+	/* A reserve that no checkpoint has stored is forgotten in a crash. */
+	a->wants_stock = catalog_layer_count(pool->catalog) && spare_blocks(pool) < 0;
+	group_add(&a->stocker, 1);
+	fiber_spawn(pool->rt, "stocker", stocker_main, a);
+}
+
+void cow_stop(struct pool *pool)
+{
+	struct allocator *a = pool->cow->allocator;
+	a->is_stopping = true;
+	waitq_wake_all(&a->work);
+	group_wait(&a->stocker);
+}
+
+/* ---- taking ---- */
+
+/* Gives the blocks that still need a place as many of these holes as they can use. Returns the address after the last. */
+static uint64_t place_in(struct allocator *a, struct placement *p, uint32_t cluster, uint16_t holes)
+{
+	uint16_t taken = 0;
+	uint64_t end = 0;
+	FOR_EACH_BLOCK (hole, holes) {
+		if (p->taken == p->mask)
+			break;
+		const unsigned b = (unsigned)__builtin_ctz(p->mask & ~p->taken);
+		p->entry.address[b] = (uint64_t)cluster * COW_BLOCKS + hole;
+		p->taken |= (uint16_t)(1u << b);
+		taken |= (uint16_t)(1u << hole);
+		end = p->entry.address[b] + 1;
+	}
+	holes_take(a->pool, cluster, taken);
+	a->taken_blocks += mask_count(taken);
+	return end;
+}
+
+static bool place_at_home(struct allocator *a, struct placement *p)
+{
+	const unsigned first = (unsigned)__builtin_ctz(p->mask);
+	const uint32_t cluster = (uint32_t)((p->home + first) / COW_BLOCKS);
+	const uint32_t wanted = (uint32_t)p->mask >> first << (p->home + first) % COW_BLOCKS;
+	if (!p->home || p->taken || (holes_usable(a->pool, cluster) & wanted) != wanted)
+		return false;
+	place_in(a, p, cluster, (uint16_t)wanted);
+	return true;
+}
+
+/* The first `count` holes in a row, or none. */
+static uint16_t run_in(uint16_t holes, unsigned count)
+{
+	unsigned starts = holes;
+	for (unsigned i = 1; i < count; i++)
+		starts &= (unsigned)holes >> i;
+	return (uint16_t)((starts & (0u - starts)) * ((1u << count) - 1));
+}
+
+/* Places at least one block. OXE_NOENT: no hole is usable. */
+static int place_in_holes(struct allocator *a, struct placement *p)
+{
+	struct pool *pool = a->pool;
+	if (place_at_home(a, p))
+		return 0;
+	const uint32_t open = (uint32_t)(a->next_address / COW_BLOCKS), filled = a->next_address % COW_BLOCKS;
+	const uint16_t rest = filled ? (uint16_t)(holes_usable(pool, open) >> filled << filled) : 0;
+	int err = rest ? 0 : holes_find(pool, true, &a->empty_cursor);
+	if (!err)
+		a->next_address =
+			rest ? place_in(a, p, open, rest) : place_in(a, p, a->empty_cursor, UINT16_MAX);
+	if (err != OXE_NOENT)
+		return err;
+
+	err = holes_find(pool, false, &a->hole_cursor);
+	if (err)
+		return err;
+	for (uint32_t cluster = a->hole_cursor; cluster - a->hole_cursor < SEARCH_CLUSTERS; cluster++) {
+		const uint16_t run =
+			run_in(holes_usable(pool, cluster), mask_count(p->mask & (uint16_t)~p->taken));
+		if (run) {
+			place_in(a, p, cluster, run);
+			a->hole_cursor = cluster;
+			return 0;
+		}
+	}
+	place_in(a, p, a->hole_cursor, holes_usable(pool, a->hole_cursor));
+	return 0;
+}
+
+static int place_whole(struct allocator *a, struct placement *p, unsigned flags, bool may_use_holes)
+{
+	struct pool *pool = a->pool;
+	int err = may_use_holes ? holes_find(pool, true, &a->empty_cursor) : OXE_NOENT;
+	uint32_t cluster = a->empty_cursor;
+	if (err == OXE_NOENT && !(flags & ALLOC_BACKED) &&
+	    holes_counts(pool)->blocks >= (int64_t)alloc_clusters_max(pool) * COW_BLOCKS)
+		err = clusters_add(a, &a->large, 1, &cluster);
+	if (!err) /* none is usable under a lost page */
+		place_in(a, p, cluster, holes_usable(pool, cluster));
+	return err == OXE_NOSPC ? OXE_NOENT : err;
+}
+
+/* With the lock. Afterwards every block that was free is usable, but for the caller's own. */
+static int reclaim(struct allocator *a, int64_t own_blocks)
+{
+	while (a->taken_blocks > own_blocks)
+		waitq_wait(&a->returned);
+	windows_release(a);
+	int err = space_has_quarantine(a->pool->space) ? flush_settle_changes(a->pool->flush) : 0;
+	if (!err)
+		space_drain(a->pool->space);
+	return err;
+}
+
+static int place_all(struct allocator *a, struct placement *places, size_t count, unsigned flags)
+{
+	struct pool *pool = a->pool;
+	bool has_reclaimed = false;
+	int64_t own_blocks = 0;
+	for (struct placement *p = places; p < places + count; own_blocks += mask_count(p++->mask)) {
+		while (p->taken != p->mask) {
+			const uint16_t left = p->mask & (uint16_t)~p->taken;
+			const bool may_use_holes =
+				!(flags & ALLOC_GROWS) || spare_blocks(pool) >= mask_count(left);
+			int err = flags & ALLOC_GROWS && space_admit_metadata(pool->space) ? OXE_NOSPC
+											   : OXE_NOENT;
+			if (err == OXE_NOENT && left == UINT16_MAX)
+				err = place_whole(a, p, flags, may_use_holes);
+			if (err == OXE_NOENT && may_use_holes)
+				err = place_in_holes(a, p);
+			if (err == OXE_NOENT)
+				err = stock_add(a);
+			if (err == OXE_NOSPC && !has_reclaimed) {
+				err = reclaim(a, own_blocks + mask_count(p->taken));
+				has_reclaimed = true;
+			}
+			if (err)
+				return err;
+		}
+	}
+	return 0;
+}
+
+int alloc_take(struct pool *pool, struct placement *places, size_t count, unsigned flags)
+{
+	struct allocator *a = pool->cow->allocator;
+	assert(count <= alloc_clusters_max(pool));
+	fmutex_lock(&a->lock);
+	int err = place_all(a, places, count, flags);
+	for (size_t i = 0; i < count; i++) {
+		entry_clear(&places[i].entry);
+		places[i].entry.defined = places[i].mask;
+		if (err)
+			alloc_end(pool, &places[i], 0);
+	}
+	fmutex_unlock(&a->lock);
+	a->taken_ns = rt_now_ns(pool->rt);
+	a->wants_stock |= count == 1 && places->mask != UINT16_MAX && stock_is_low(a);
+	if (a->wants_stock || a->sleeps)
+		waitq_wake_one(&a->work);
+	return err;
+}
+
+void alloc_end(struct pool *pool, struct placement *p, uint16_t used)
+{
+	struct allocator *a = pool->cow->allocator;
+	FOR_EACH_BLOCK (b, p->taken & (uint16_t)~used)
+		holes_release(pool, (uint32_t)(p->entry.address[b] / COW_BLOCKS),
+			      (uint16_t)(1u << p->entry.address[b] % COW_BLOCKS));
+	a->taken_blocks -= mask_count(p->taken);
+	p->taken = 0;
+	waitq_wake_all(&a->returned);
+}

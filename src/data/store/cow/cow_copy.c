@@ -1,0 +1,148 @@
+/*
+ * cow_copy.c: copying blocks to new places, and flattening with that.
+ *
+ * A copy keeps its source's checksum and is not verified, so damage stays damage that can be repaired. The read ticket keeps the source's
+ * address from being used again, so an unchanged address means unchanged data.
+ */
+#include "data/store/checksum.h"
+#include "data/store/cow/cow_impl.h"
+#include "data/store/job.h"
+
+int block_copy_begin(struct block_copy *c, unsigned alloc_flags)
+{
+	struct pool *pool = c->pool;
+	c->place.mask = c->source.mask;
+	c->data = io_alloc(POOL_CLUSTER_BYTES);
+	int err = c->data ? change_begin(pool, 1, &c->room) : OXE_NOMEM;
+	err = err ?: alloc_take(pool, &c->place, 1, alloc_flags | (pool->disk_full_ns ? ALLOC_BACKED : 0));
+	if (err)
+		return err;
+	c->ticket = space_read_enter(pool->space);
+	c->has_ticket = true;
+	err = lookup_run(pool, &c->source);
+	memcpy(c->place.entry.sum, c->source.found.sum, sizeof(c->place.entry.sum));
+	return err;
+}
+
+static int commit_try(struct block_copy *c, struct fetch *f, struct layer *into, uint16_t *mask,
+		      uint64_t *seq)
+{
+	const struct cow_entry *was = &c->source.found;
+	struct lookup now = c->source;
+	struct record_blocks_set r;
+	int err = lookup_try(f, &now);
+	if (err)
+		return err;
+	*mask &= (entry_data(was) & entry_data(&now.found)) | (was->lost & now.found.lost);
+	FOR_EACH_BLOCK (b, *mask & entry_data(was))
+		if (now.found.address[b] != was->address[b])
+			*mask &= (uint16_t) ~(1u << b);
+	if (!*mask)
+		return 0;
+	assert(into || (now.owner && mask_count(now.mask) == 1));
+	record_set_init(&r, now.index, *mask, &c->place.entry,
+			c->data + (size_t)__builtin_ctz(*mask) * POOL_BLOCK_BYTES);
+	r.range.layer = number_of((into ? layer_for_change(into, now.index) : now.owner)->number);
+	r.range.flags |= SET_IS_COPY;
+	return change_try(f, &r.range, true, &c->room, seq);
+}
+
+static void ticket_return(struct block_copy *c)
+{
+	if (c->has_ticket)
+		space_read_leave(c->pool->space, c->ticket);
+	c->has_ticket = false;
+}
+
+int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask)
+{
+	struct pool *pool = c->pool;
+	struct fetch f = {.pool = pool};
+	uint64_t seq = 0;
+	int err = entry_io(pool, RT_IO_WRITE, &c->place.entry, *mask, c->data);
+	if (err == OXE_NOSPC)
+		pool->disk_full_ns = rt_now_ns(pool->rt);
+	if (err)
+		return err;
+	do
+		err = commit_try(c, &f, into, mask, &seq);
+	while (fetch_again(&f, &err));
+	fetch_end(&f);
+	alloc_end(pool, &c->place, err ? 0 : *mask);
+	ticket_return(c);
+	return err ?: journal_wait(pool->journal, seq);
+}
+
+void block_copy_end(struct block_copy *c)
+{
+	alloc_end(c->pool, &c->place, 0);
+	ticket_return(c);
+	change_end(c->pool, &c->room);
+	free(c->data);
+}
+
+/* ---- flattening ---- */
+
+/* Blocks for which the disk returns nothing are added to *unreadable. */
+static int data_copy(struct jobs *j, struct layer *l, const struct lookup *q, uint16_t mask,
+		     uint16_t *unreadable)
+{
+	struct block_copy c = {.pool = j->pool, .source = *q};
+	const struct cow_entry *e = &c.source.found;
+	c.source.mask = mask;
+	int err = pool_is_full(j->pool) ? OXE_NOSPC : block_copy_begin(&c, ALLOC_GROWS);
+	mask &= entry_data(e) & (uint16_t)~c.source.changed;
+	if (!err && entry_io(j->pool, RT_IO_READ, e, mask, c.data) != 0)
+		FOR_EACH_BLOCK (b, mask)
+			if (checksum_evidence_read(j->pool, c.data + (size_t)b * POOL_BLOCK_BYTES,
+						   e->address[b] * POOL_BLOCK_BYTES) != 0)
+				*unreadable |= (uint16_t)(1u << b);
+	mask &= (uint16_t) ~*unreadable;
+	jobs_spend(j, (uint64_t)mask_count(mask) * POOL_BLOCK_BYTES);
+	err = err ?: block_copy_commit(&c, l, &mask);
+	block_copy_end(&c);
+	return err;
+}
+
+static int lost_copy(struct pool *pool, struct layer *l, struct lookup *q)
+{
+	struct fetch f = {.pool = pool};
+	struct journal_room room;
+	uint64_t seq = 0;
+	int err = change_begin(pool, 1, &room);
+	if (err)
+		return err;
+	do {
+		struct record_blocks_set r;
+		err = lookup_try(&f, q);
+		record_set_init(&r, q->index, q->found.lost, &q->found, NULL);
+		r.range.layer = number_of(l->number);
+		if (!err && r.mask)
+			err = change_try(&f, &r.range, space_admit_metadata(pool->space) == 0, &room, &seq);
+	} while (fetch_again(&f, &err));
+	fetch_end(&f);
+	change_end(pool, &room);
+	return err;
+}
+
+int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index)
+{
+	struct lookup q = {.top = resolve_from,
+			   .ctx = l,
+			   .since = l->parent,
+			   .index = (*index)++,
+			   .mask = UINT16_MAX,
+			   .limit = COW_INDEX_END};
+	uint16_t unreadable = 0;
+	for (;;) { /* a repair may move a block while it is copied */
+		int err = lookup_run(j->pool, &q);
+		const uint16_t wanted = entry_data(&q.found) & (uint16_t) ~(q.changed | unreadable);
+		if (!err && !wanted && !(q.found.lost & ~q.changed)) {
+			*index = q.end;
+			return unreadable ? OXE_IO : 0;
+		}
+		err = err ?: wanted ? data_copy(j, l, &q, wanted, &unreadable) : lost_copy(j->pool, l, &q);
+		if (err)
+			return err;
+	}
+}

@@ -1,0 +1,223 @@
+/*
+ * cow_impl.h: what the files of format 4 share.
+ *
+ * Maps and free space are only used by *tries*, which never suspend. A try that lacks a page, or must wait, says so in a `struct fetch` and
+ * returns COW_AGAIN. Its caller runs the fetch, and tries again from the start. So nothing that a try has seen can be out of date.
+ *
+ * Whoever needs several of these takes them in this order: room in the journal, a range lock, free blocks, a read ticket.
+ */
+#ifndef OXBOW_DATA_STORE_COW_COW_IMPL_H
+#define OXBOW_DATA_STORE_COW_COW_IMPL_H
+
+#include "data/store/cow/cow.h"
+#include "data/store/cow/cow_leaf.h"
+#include "data/store/journal.h"
+#include "data/store/vol.h"
+
+#define COW_AGAIN	      1
+#define COW_ERRORS_REMEMBERED 64u
+
+struct cow {
+	struct holes *holes;
+	struct allocator *allocator;
+	struct filters *filters;
+	struct verdicts *verdicts; /* during recovery */
+	struct waitq fetch_ended;
+	uint64_t errors, error_addresses[COW_ERRORS_REMEMBERED], error_logged_ns;
+};
+
+/* ---- cow_fetch.c ---- */
+
+struct fetched {
+	struct tree *tree;
+	uint64_t index;
+	unsigned level;
+	bool creates;
+	struct page *page; /* pinned */
+	int err;
+};
+
+/* It keeps what it has loaded until it ends, so the smallest cache lets a try succeed. Begin with only `pool` set. */
+struct fetch {
+	struct pool *pool;
+	struct fetched wanted;
+	struct waitq *awaited;
+	struct fetched *items;
+	size_t count, capacity;
+};
+
+/* A try. The page is not pinned. */
+OX_CHECKED int fetch_page(struct fetch *f, struct tree *t, unsigned level, uint64_t index, bool creates,
+			  struct page **out);
+/* For a page that is needed whether or not it is resident: COW_AGAIN, or the error that loading it gave. */
+OX_CHECKED int fetch_want(struct fetch *f, struct tree *t, unsigned level, uint64_t index, bool creates);
+/* With the result of a try. True: it has loaded or awaited something, so try again. Suspends. */
+bool fetch_again(struct fetch *f, int *err);
+void fetch_end(struct fetch *f);
+
+/* ---- cow_map.c: tries on one layer ---- */
+
+/* The leaf that has cluster `index`, or NULL. Lowers *end to where another may begin, also if this one is damaged. */
+OX_CHECKED int map_leaf(struct fetch *f, struct tree *t, uint32_t index, uint32_t *end, struct page **leaf);
+/* Lowers *end to the end of the clusters that are like *out. */
+OX_CHECKED int map_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end,
+			struct cow_entry *out);
+/* The leaf for `index`, with room for a change. OXE_NOSPC if that takes a new page and `may_grow` is false. */
+OX_CHECKED int map_leaf_prepare(struct fetch *f, struct layer *l, uint32_t index, bool may_grow,
+				struct page **leaf);
+/* S9: a record could not be applied under this page, so nothing there must be believed again. Suspends. */
+OX_CHECKED int map_page_disown(struct tree *t, unsigned level, uint64_t index);
+
+/* ---- cow_filter.c. None suspends ---- */
+
+struct filters *filters_new(struct pool *pool);
+void filters_free(struct filters *fs);
+/* As map_find for a sealed layer, but *out may be empty if it defines nothing of the mask. That is mostly known without a page. */
+OX_CHECKED int filtered_find(struct fetch *f, struct layer *l, uint32_t index, uint16_t mask, uint32_t *end,
+			     struct cow_entry *out);
+
+/* ---- cow_lookup.c ---- */
+
+/* Blocks of a head that a client is changing. Locks are granted in the order of their requests. */
+struct range_lock {
+	struct list link;
+	uint64_t first, end;
+	bool is_changing; /* W4: the map is ahead of the disk, so readers wait */
+	struct waitq readers, writers;
+};
+void range_lock(struct layer *l, struct range_lock *lock, uint64_t first_block,
+		uint64_t end_block); /* Suspends. */
+void range_unlock(struct range_lock *lock);
+/* A try. Waits for a change of these blocks, and lowers *end to the next cluster with one. */
+OX_CHECKED int range_await(struct fetch *f, struct layer *l, uint32_t index, uint16_t mask, uint32_t *end);
+
+/* The layer that takes a change of this cluster of `l`: its parent, where a merge has moved its entries down. */
+static inline struct layer *layer_for_change(struct layer *l, uint32_t index)
+{
+	return index < l->merged_end ? l->parent : l;
+}
+
+struct lookup {
+	resolve_top_fn *top;
+	void *ctx;
+	const struct layer *since; /* may be NULL */
+	bool stops_at_since;
+	uint32_t index;
+	uint16_t mask;
+	uint32_t limit; /* for `end`; 0: one cluster is of interest */
+
+	struct cow_entry found;
+	uint32_t end;	     /* of the clusters with the same result */
+	uint16_t changed;    /* found above `since` */
+	struct layer *owner; /* the lowest that had something; valid until anything suspends */
+};
+OX_CHECKED int lookup_try(struct fetch *f, struct lookup *q);
+OX_CHECKED int lookup_run(struct pool *pool, struct lookup *q); /* Suspends. */
+
+/* ---- cow_holes.c ---- */
+
+/* A *hole* is a free block in a cluster that the bitmap has as used. An *empty* cluster has only holes. */
+struct hole_counts {
+	int64_t blocks, empty_clusters;
+	int64_t usable_blocks, usable_clusters; /* of those: not in quarantine, and not taken */
+};
+
+struct holes *holes_new(struct pool *pool);
+void holes_free(struct holes *h);
+const struct hole_counts *holes_counts(const struct pool *pool);
+/* *out is NULL if the leaf is lost. Suspends. */
+OX_CHECKED int holes_leaf_pin(struct pool *pool, uint64_t leaf, struct page **out);
+/* A try for the pages of a cluster, which the next four need. None of them suspends. */
+OX_CHECKED int holes_prepare(struct fetch *f, uint32_t cluster);
+/* Also with no block, for a cluster that is free in the bitmap: it is then empty. */
+void holes_use(struct pool *pool, uint32_t cluster, uint16_t mask);
+/* W2. With `keeps_cluster` an empty cluster stays used in the bitmap. */
+void holes_add(struct pool *pool, uint32_t cluster, uint16_t mask, uint64_t seq, bool keeps_cluster);
+/* Frees an empty, usable cluster in the bitmap. False: its page there is lost. */
+bool holes_cluster_return(struct pool *pool, uint32_t cluster);
+/* Usable holes become a writer's, until holes_use or holes_release. */
+void holes_take(struct pool *pool, uint32_t cluster, uint16_t mask);
+/* None if the leaf is not resident. */
+uint16_t holes_usable(struct pool *pool, uint32_t cluster);
+/* Next fit: moves *cluster to one with usable holes, or with nothing else, and leaves its leaf resident. OXE_NOENT. Suspends. */
+OX_CHECKED int holes_find(struct pool *pool, bool wants_empty, uint32_t *cluster);
+
+/* ---- cow_alloc.c ---- */
+
+/* Blocks of one logical cluster that need places. */
+struct placement {
+	uint16_t mask;
+	uint64_t home; /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
+	uint16_t taken;
+	struct cow_entry entry; /* gets the addresses */
+};
+
+enum {
+	ALLOC_GROWS = 1,  /* it frees less than it takes, so the reserve is not for it */
+	ALLOC_BACKED = 2, /* only blocks that are known to have space under them */
+};
+
+struct allocator *allocator_new(struct pool *pool);
+void allocator_free(struct allocator *a);
+/* The most clusters that one call may ask for. */
+uint32_t alloc_clusters_max(const struct pool *pool);
+/* Is there so much space that a write need not know whether it grows? */
+bool alloc_is_easy(const struct pool *pool);
+/* Should a cluster stay in the reserve if so many more free blocks make it empty? */
+bool alloc_keeps_cluster(const struct pool *pool, unsigned freed_blocks, bool is_overwritten);
+/* All or nothing. OXE_NOSPC. Suspends. */
+OX_CHECKED int alloc_take(struct pool *pool, struct placement *places, size_t count, unsigned flags);
+/* A record has used these blocks, and the others go back. Harmless if it has none. */
+void alloc_end(struct pool *pool, struct placement *p, uint16_t used);
+
+/* ---- cow_change.c: the fold ---- */
+
+/* With room for so many records, which are appended one at a time. Suspends. */
+OX_CHECKED int change_begin(struct pool *pool, uint32_t records, struct journal_room *room);
+/* Returns what is left of it. */
+void change_end(struct pool *pool, struct journal_room *room);
+/* For one cluster, and without a layer yet. `data` has the mask's first block, and the others at their distances from it; NULL: no hashes. */
+void record_set_init(struct record_blocks_set *r, uint32_t index, uint16_t mask, const struct cow_entry *e,
+		     const uint8_t *data);
+void record_set_entry(const struct record_blocks_set *r, struct cow_entry *out);
+/* A try that commits a SET or a MOVE for as much of its range as it can, and lowers its end to that. Sets *seq if anything has changed.
+ * With OXE_NOSPC nothing has, and the end is that of what was refused. */
+OX_CHECKED int change_try(struct fetch *f, struct record_range *r, bool may_grow, struct journal_room *room,
+			  uint64_t *seq);
+/* Any other record. Suspends only for pages. */
+OX_CHECKED int change_commit(struct pool *pool, const struct record_head *record, struct journal_room *room);
+/* For recovery: all of a record, but for the blocks `left_out`. Suspends. */
+OX_CHECKED int change_replay(struct pool *pool, const struct record_head *record, uint16_t left_out);
+
+/* ---- cow_replay.c ---- */
+
+void verdicts_free(struct cow *cow);
+
+/* ---- cow_read.c ---- */
+
+/* Adds the requests for blocks of an entry. `data` is as for record_set_init. */
+void entry_io_add(struct pool *pool, struct io_batch *b, enum rt_io_op op, const struct cow_entry *e,
+		  uint16_t mask, const uint8_t *data);
+/* Runs them, and verifies nothing. `cluster_data` has block 0. Suspends. */
+OX_CHECKED int entry_io(struct pool *pool, enum rt_io_op op, const struct cow_entry *e, uint16_t mask,
+			uint8_t *cluster_data);
+
+/* ---- cow_copy.c ---- */
+
+/* Gives blocks new places without a lock: the data is written first, and counts only for blocks that have not changed meanwhile. */
+struct block_copy {
+	struct pool *pool;
+	struct lookup source;
+	struct placement place; /* its entry has the source's checksums, which may be changed */
+	uint8_t *data;		/* a cluster, for the caller to fill */
+	struct journal_room room;
+	uint32_t ticket;
+	bool has_ticket;
+};
+/* Takes places for source.mask, and then looks the source up. Needs block_copy_end also if it fails. Suspends. */
+OX_CHECKED int block_copy_begin(struct block_copy *c, unsigned alloc_flags);
+/* Stores the blocks of *mask in `into`, or if that is NULL in the layer that has them. *mask becomes those that counted. Suspends. */
+OX_CHECKED int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask);
+void block_copy_end(struct block_copy *c);
+
+#endif

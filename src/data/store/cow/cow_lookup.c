@@ -1,0 +1,112 @@
+/* cow_lookup.c: what a chain of layers says about a cluster, and the locks that hide unfinished changes from that (W4). */
+#include "data/store/cow/cow_impl.h"
+
+void range_lock(struct layer *l, struct range_lock *lock, uint64_t first_block, uint64_t end_block)
+{
+	*lock = (struct range_lock){.first = first_block, .end = end_block};
+	waitq_init(&lock->readers);
+	waitq_init(&lock->writers);
+	list_add_tail(&l->locks, &lock->link);
+	for (struct list *at = lock->link.prev; at != &l->locks; at = at->prev) {
+		struct range_lock *earlier = list_entry(at, struct range_lock, link);
+		if (earlier->first < end_block && first_block < earlier->end) {
+			waitq_wait(&earlier->writers);
+			at = &lock->link;
+		}
+	}
+}
+
+/* Readers first, or a block that is written without a break could never be read. */
+void range_unlock(struct range_lock *lock)
+{
+	list_del(&lock->link);
+	waitq_wake_all(&lock->readers);
+	waitq_wake_all(&lock->writers);
+}
+
+int range_await(struct fetch *f, struct layer *l, uint32_t index, uint16_t mask, uint32_t *end)
+{
+	const uint64_t base = (uint64_t)index * COW_BLOCKS;
+	const uint64_t first = base + (unsigned)__builtin_ctz(mask),
+		       last = base + 31 - (unsigned)__builtin_clz(mask);
+	struct range_lock *lock;
+	list_for_each (lock, &l->locks, link) {
+		if (!lock->is_changing || lock->end <= first)
+			continue;
+		if (lock->first <= last) {
+			f->awaited = &lock->readers;
+			return COW_AGAIN;
+		}
+		*end = (uint32_t)u64_min(*end, u64_max(lock->first / COW_BLOCKS, index + 1));
+	}
+	return 0;
+}
+
+int lookup_try(struct fetch *f, struct lookup *q)
+{
+	bool is_above = q->since != NULL;
+	entry_clear(&q->found);
+	q->end = q->limit ?: q->index + 1;
+	q->changed = 0;
+	q->owner = NULL;
+	if (f->pool->failed)
+		return OXE_FAILED;
+	for (struct layer *l = q->top(q->ctx); l && q->found.defined != q->mask; l = l->parent) {
+		const uint16_t open = q->mask & (uint16_t)~q->found.defined;
+		struct cow_entry e;
+		if (l == q->since && q->stops_at_since)
+			break;
+		is_above &= l != q->since;
+		int err = range_await(f, l, q->index, open, &q->end);
+		if (!err)
+			err = l->sealed && l->parent ? filtered_find(f, l, q->index, open, &q->end, &e)
+						     : map_find(f, l, q->index, &q->end, &e);
+		if (err)
+			return err;
+		if (!(e.defined & open))
+			continue;
+		entry_copy(&q->found, &e, open);
+		q->changed |= is_above ? e.defined & open : 0;
+		q->owner = l;
+	}
+	return 0;
+}
+
+int lookup_run(struct pool *pool, struct lookup *q)
+{
+	struct fetch f = {.pool = pool};
+	int err;
+	do
+		err = lookup_try(&f, q);
+	while (fetch_again(&f, &err));
+	fetch_end(&f);
+	return err;
+}
+
+int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uint16_t mask,
+		 struct cow_span *span)
+{
+	struct lookup q = {
+		.top = vol_top, .ctx = vol, .since = since, .index = index, .mask = mask, .limit = span->end};
+	int err = lookup_run(vol->pool, &q);
+	*span = (struct cow_span){
+		.end = q.end, .data = entry_data(&q.found), .lost = q.found.lost, .changed = q.changed};
+	return err;
+}
+
+int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t *index)
+{
+	struct lookup q = {.top = top,
+			   .ctx = ctx,
+			   .since = stop,
+			   .stops_at_since = true,
+			   .mask = UINT16_MAX,
+			   .limit = COW_INDEX_END};
+	for (; *index < COW_INDEX_END; *index = q.end) {
+		q.index = *index;
+		int err = lookup_run(pool, &q);
+		if (err || q.found.defined)
+			return err;
+	}
+	return OXE_NOENT;
+}

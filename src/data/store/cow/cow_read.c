@@ -1,0 +1,115 @@
+/* cow_read.c: reading blocks, and verifying them (S10). Nobody writes a block that is being read, so a mismatch is damage. */
+#include "base/log.h"
+#include "data/store/checksum.h"
+#include "data/store/cow/cow_impl.h"
+#include "data/store/placeholder.h"
+
+#define READ_BLOCKS 256u /* that are looked up and read together */
+
+void entry_io_add(struct pool *pool, struct io_batch *b, enum rt_io_op op, const struct cow_entry *e,
+		  uint16_t mask, const uint8_t *data)
+{
+	FOR_EACH_BLOCK (block, entry_data(e) & mask) {
+		const uint8_t *at = data + (size_t)(block - (unsigned)__builtin_ctz(mask)) * POOL_BLOCK_BYTES;
+		io_batch_add(b, pool->disk, op, (void *)(uintptr_t)at, e->address[block] * POOL_BLOCK_BYTES,
+			     POOL_BLOCK_BYTES, 0);
+	}
+}
+
+int entry_io(struct pool *pool, enum rt_io_op op, const struct cow_entry *e, uint16_t mask,
+	     uint8_t *cluster_data)
+{
+	struct batch_io ios[COW_BLOCKS];
+	struct io_batch b;
+	if (!mask)
+		return 0;
+	io_batch_init(&b, ios, COW_BLOCKS);
+	entry_io_add(pool, &b, op, e, mask, cluster_data + (size_t)__builtin_ctz(mask) * POOL_BLOCK_BYTES);
+	return io_batch_run(&b);
+}
+
+/* A damaged block is read several times before it is repaired, and a bad disk has thousands. */
+static void damage_note(struct pool *pool, uint64_t address)
+{
+	struct cow *cow = pool->cow;
+	for (unsigned i = 0; i < COW_ERRORS_REMEMBERED; i++)
+		if (cow->error_addresses[i] == address)
+			return;
+	cow->error_addresses[cow->errors++ % COW_ERRORS_REMEMBERED] = address;
+	if (cow->errors > 1 && rt_now_ns(pool->rt) - cow->error_logged_ns < NS_PER_S)
+		return;
+	cow->error_logged_ns = rt_now_ns(pool->rt);
+	LOG_ERROR("pool.checksum_error", "the disk returned data that does not match its checksum",
+		  F_UUID("pool", &pool->ident.id), F_STR("path", rt_disk_info(pool->disk)->path),
+		  F_U64("disk_offset", address * POOL_BLOCK_BYTES), F_U64("errors", cow->errors));
+}
+
+/* `data` has the blocks of the lookup. One that does not match is read again, since the fault may have been on the way. */
+static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
+{
+	const unsigned first = (unsigned)__builtin_ctz(q->mask);
+	uint32_t sums[COW_BLOCKS];
+	if (!entry_data(&q->found))
+		return 0;
+	checksums_compute(data, mask_count(q->mask), sums + first);
+	FOR_EACH_BLOCK (b, entry_data(&q->found)) {
+		uint8_t *block = data + (size_t)(b - first) * POOL_BLOCK_BYTES;
+		if (sums[b] == q->found.sum[b] || !q->found.sum[b])
+			continue;
+		if (checksum_is_placeholder(sums[b]))
+			return OXE_IO;
+		int err = rt_disk_read(pool->disk, block, POOL_BLOCK_BYTES,
+				       q->found.address[b] * POOL_BLOCK_BYTES);
+		if (err)
+			return err;
+		checksums_compute(block, 1, &sums[b]);
+		if (sums[b] != q->found.sum[b]) {
+			damage_note(pool, q->found.address[b]);
+			return OXE_IO;
+		}
+	}
+	return 0;
+}
+
+static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data, uint64_t offset_bytes,
+		     uint64_t len_bytes)
+{
+	const size_t blocks = len_bytes / POOL_BLOCK_BYTES;
+	const size_t clusters = u64_div_up(offset_bytes % POOL_CLUSTER_BYTES + len_bytes, POOL_CLUSTER_BYTES);
+	struct lookup *lookups = mem_alloc(clusters * sizeof(*lookups) + blocks * sizeof(struct batch_io));
+	struct io_batch batch;
+	int err = 0;
+	io_batch_init(&batch, (void *)(lookups + clusters), (uint32_t)blocks);
+	const uint32_t ticket = space_read_enter(pool->space);
+	for (size_t i = 0, done = 0; !err && i < clusters; i++) {
+		const struct cut c = cut_at(offset_bytes + done, len_bytes - done);
+		struct lookup *q = &lookups[i];
+		*q = (struct lookup){.top = top, .ctx = ctx, .index = c.index, .mask = c.mask};
+		err = lookup_run(pool, q) ?: q->found.lost ? OXE_IO : 0;
+		FOR_EACH_BLOCK (b, c.mask & (uint16_t)~entry_data(&q->found))
+			memset(data + done + ((size_t)b * POOL_BLOCK_BYTES - c.offset_bytes), 0,
+			       POOL_BLOCK_BYTES);
+		entry_io_add(pool, &batch, RT_IO_READ, &q->found, c.mask, data + done);
+		done += c.len_bytes;
+	}
+	err = err ?: io_batch_run(&batch);
+	for (size_t i = 0; !err && (pool->features & SUPER_VERIFIES) && i < clusters; i++) {
+		err = verify(pool, &lookups[i], data);
+		data += (size_t)mask_count(lookups[i].mask) * POOL_BLOCK_BYTES;
+	}
+	space_read_leave(pool->space, ticket);
+	free(lookups);
+	return err;
+}
+
+int cow_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data, uint64_t offset_bytes,
+	     uint64_t len_bytes)
+{
+	const uint64_t step_bytes = (uint64_t)READ_BLOCKS * POOL_BLOCK_BYTES;
+	int err = 0;
+	assert(u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES));
+	for (uint64_t done = 0; !err && done < len_bytes; done += step_bytes)
+		err = read_some(pool, top, ctx, data + done, offset_bytes + done,
+				u64_min(len_bytes - done, step_bytes));
+	return err;
+}

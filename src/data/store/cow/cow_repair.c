@@ -1,0 +1,145 @@
+/* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of checksum.h. It gets a new place, in the layer that has it. */
+#include "data/store/checksum.h"
+#include "data/store/cow/cow_impl.h"
+#include "data/store/placeholder.h"
+
+static struct lookup block_lookup(struct vol *vol, uint64_t offset_bytes)
+{
+	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
+	return (struct lookup){.top = vol_top, .ctx = vol, .index = c.index, .mask = c.mask};
+}
+
+uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes)
+{
+	static const uint8_t zeroes[POOL_BLOCK_BYTES];
+	struct lookup q = block_lookup(vol, offset_bytes);
+	uint32_t *sum = &q.found.sum[__builtin_ctz(q.mask)];
+	if (lookup_run(vol->pool, &q) != 0 || q.found.lost)
+		return 0;
+	if (!entry_data(&q.found))
+		checksums_compute(zeroes, 1, sum);
+	return *sum;
+}
+
+int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes)
+{
+	struct lookup q = block_lookup(vol, offset_bytes);
+	int err = lookup_run(vol->pool, &q);
+	if (err || !entry_data(&q.found))
+		return err ?: OXE_IO;
+	return checksum_evidence_read(vol->pool, data,
+				      q.found.address[__builtin_ctz(q.mask)] * POOL_BLOCK_BYTES);
+}
+
+/* C10. It may say so of a block that a later layer hides from the other replica. */
+static bool is_shared(struct vol *vol, const struct layer *owner)
+{
+	return owner && layer_serves_other_replica(owner, vol_top(vol)->volume);
+}
+
+/* `block` has what the disk holds, with the checksum `found`, or 0 if it is unreadable. It and *sum become what is to be stored. */
+static int replacement_choose(uint8_t *block, uint32_t found, uint32_t *sum, const uint8_t *data,
+			      bool is_verified, bool is_shared)
+{
+	uint32_t offered;
+	checksums_compute(data, 1, &offered);
+	const bool is_there = found && memcmp(block, data, POOL_BLOCK_BYTES) == 0;
+	/* A placeholder replaces another, or bytes that would not be accepted. A sector that cannot be read may yet recover. */
+	const bool stays_lost =
+		*sum && checksum_is_placeholder(offered) &&
+		(found == offered || (found && !is_shared && !checksum_is_one_flipped_bit(found ^ *sum)));
+	if (!stays_lost && offered != *sum && !(is_verified && !is_shared && (is_there || !*sum)))
+		return *sum ? OXE_DIFFERS : OXE_UNSUPPORTED;
+	if (!stays_lost)
+		*sum = offered;
+	memcpy(block, data, POOL_BLOCK_BYTES);
+	return 0;
+}
+
+/* The same for damage that is accepted. */
+static int remains_choose(uint8_t *block, uint32_t found, uint32_t *sum)
+{
+	if (!found || (checksum_is_placeholder(found) && !placeholder_has_candidate(block)))
+		return OXE_IO;
+	if (checksum_is_placeholder(found))
+		placeholder_unpack(block, *sum);
+	else if (!checksum_is_one_flipped_bit(found ^ *sum))
+		memset(block, 0, POOL_BLOCK_BYTES);
+	checksums_compute(block, 1, sum);
+	return 0;
+}
+
+/* COW_AGAIN: the block has moved or changed meanwhile. */
+static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bool is_verified)
+{
+	const unsigned b = (unsigned)__builtin_ctz(c->source.mask);
+	const bool shared = is_shared(vol, c->source.owner);
+	uint8_t *block = c->data + (size_t)b * POOL_BLOCK_BYTES;
+	uint32_t found = 0, *sum = &c->place.entry.sum[b];
+	uint16_t mask = c->source.mask;
+	if (c->source.found.lost)
+		return OXE_IO;
+	if (!entry_data(&c->source.found))
+		return !data || bytes_are_zero(data, POOL_BLOCK_BYTES) ? 0 : OXE_DIFFERS;
+	if (entry_io(c->pool, RT_IO_READ, &c->source.found, mask, c->data) == 0)
+		checksums_compute(block, 1, &found);
+	if (found && (found == *sum || !*sum))
+		return !data || memcmp(block, data, POOL_BLOCK_BYTES) == 0 ? 0 : OXE_DIFFERS;
+	if (!data && shared && !vol->volume)
+		return OXE_IO;
+
+	int err = data ? replacement_choose(block, found, sum, data, is_verified, shared)
+		       : remains_choose(block, found, sum);
+	err = err ?: block_copy_commit(c, !data && shared ? vol->volume->head : NULL, &mask);
+	for (unsigned i = 0; !err && i < COW_ERRORS_REMEMBERED; i++)
+		if (c->pool->cow->error_addresses[i] == c->source.found.address[b])
+			c->pool->cow->error_addresses[i] =
+				0; /* if that place goes bad again, it is another error */
+	return err ?: mask ? 0 : COW_AGAIN;
+}
+
+int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified)
+{
+	const bool may_write = !data && vol->volume;
+	int err = COW_AGAIN;
+	if (may_write)
+		gate_enter(vol->volume);
+	while (err == COW_AGAIN) {
+		struct block_copy c = {.pool = vol->pool, .source = block_lookup(vol, offset_bytes)};
+		err = lookup_run(vol->pool, &c.source);
+		err = err
+			      ?: block_copy_begin(
+					 &c, may_write && is_shared(vol, c.source.owner) ? ALLOC_GROWS : 0);
+		err = err ?: repair(vol, &c, data, is_verified);
+		block_copy_end(&c);
+	}
+	if (may_write)
+		gate_leave(vol->volume);
+	return err;
+}
+
+int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	int err = vol_lose(vol, offset_bytes, len_bytes);
+	if (err)
+		return err;
+	group_add(&vol->calls, 1);
+	gate_enter(vol->volume);
+	for (uint64_t at = 0; !err && at < len_bytes; at += POOL_BLOCK_BYTES, sums++) {
+		struct block_copy c = {.pool = vol->pool, .source = block_lookup(vol, offset_bytes + at)};
+		const unsigned b = (unsigned)__builtin_ctz(c.source.mask);
+		if (!*sums || checksum_is_placeholder(*sums))
+			continue;
+		err = block_copy_begin(&c, ALLOC_GROWS);
+		uint16_t mask = c.source.found.lost; /* unless it was written meanwhile */
+		if (!err) {
+			memcpy(c.data + (size_t)b * POOL_BLOCK_BYTES, checksum_placeholder, POOL_BLOCK_BYTES);
+			c.place.entry.sum[b] = *sums;
+			err = block_copy_commit(&c, vol->volume->head, &mask);
+		}
+		block_copy_end(&c);
+	}
+	gate_leave(vol->volume);
+	group_done(&vol->calls);
+	return err ?: vol_flush(vol);
+}

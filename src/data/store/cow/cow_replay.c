@@ -1,0 +1,156 @@
+/* cow_replay.c: W1 in recovery. The writes past the flush mark are verified first, so the replay never has to take one back. */
+#include "base/array.h"
+#include "base/block_hash.h"
+#include "base/log.h"
+#include "data/store/checksum.h"
+#include "data/store/cow/cow_impl.h"
+
+#define VERIFY_FIBERS 32u
+#define REPORTS_MAX   32u
+
+struct verdict {
+	struct record_blocks_set *record;
+	uint16_t rejected;
+	struct uuid volume_id; /* for the log; nil: there is nothing to report */
+};
+
+struct verdicts {
+	struct pool *pool;
+	uint64_t mark;
+	struct verdict *items; /* in the order of the journal */
+	size_t count, capacity;
+	size_t verified, replayed;
+	struct rt_group verifiers;
+	int err;
+};
+
+void verdicts_free(struct cow *cow)
+{
+	struct verdicts *v = cow->verdicts;
+	if (!v)
+		return;
+	for (size_t i = 0; i < v->count; i++)
+		free(v->items[i].record);
+	free(v->items);
+	free(v);
+	cow->verdicts = NULL;
+}
+
+static bool needs_proof(const struct verdicts *v, uint64_t seq, const struct record_head *record)
+{
+	return seq > v->mark && record->type == RECORD_BLOCKS_SET && cow_record_is_sane(record) &&
+	       ((const struct record_range *)record)->flags & SET_HAS_HASHES;
+}
+
+static int collect(void *ctx, uint64_t seq, const struct record_head *record)
+{
+	struct verdicts *v = ctx;
+	if (!needs_proof(v, seq, record))
+		return 0;
+	ARRAY_MAKE_SPACE(v->items, v->count, v->capacity);
+	v->items[v->count++] = (struct verdict){
+		.record = memcpy(mem_alloc(sizeof(struct record_blocks_set)), record, record->len_bytes)};
+	return 0;
+}
+
+/* A block that cannot be read is not proven to be absent. It stays, and reading it is an error. */
+static int verify(struct pool *pool, struct verdict *v, uint8_t *buffer)
+{
+	const struct written_block *written = v->record->blocks;
+	struct cow_entry e;
+	record_set_entry(v->record, &e);
+	FOR_EACH_BLOCK (b, entry_data(&e))
+		if (e.address[b] >= rt_disk_info(pool->disk)->size_bytes / POOL_BLOCK_BYTES)
+			return OXE_CORRUPT;
+	const bool has_all = entry_io(pool, RT_IO_READ, &e, entry_data(&e), buffer) == 0;
+	FOR_EACH_BLOCK (b, entry_data(&e)) {
+		uint8_t *data = buffer + (size_t)b * POOL_BLOCK_BYTES;
+		const uint8_t *wanted = written++->hash;
+		int err = has_all ? 0 : checksum_evidence_read(pool, data, e.address[b] * POOL_BLOCK_BYTES);
+		if (err == OXE_IO)
+			continue;
+		if (err)
+			return err;
+		const struct block_hash hash = block_hash(0, data, POOL_BLOCK_BYTES);
+		if (memcmp(&hash, wanted, sizeof(written->hash)) != 0)
+			v->rejected |= (uint16_t)(1u << b);
+	}
+	return 0;
+}
+
+static void verifier_main(void *arg)
+{
+	struct verdicts *v = arg;
+	uint8_t *buffer = io_alloc(POOL_CLUSTER_BYTES);
+	while (!v->err && v->verified < v->count) {
+		int err = buffer ? verify(v->pool, &v->items[v->verified++], buffer) : OXE_NOMEM;
+		v->err = v->err ?: err;
+	}
+	free(buffer);
+	group_done(&v->verifiers);
+}
+
+int cow_writes_verify(struct pool *pool, const struct journal_position *from,
+		      const struct journal_position *to)
+{
+	if (!pool->is_cow)
+		return 0;
+	struct verdicts *v = pool->cow->verdicts = mem_zalloc(sizeof(*v));
+	struct journal_position at = *from;
+	v->pool = pool;
+	v->mark = to->settled_seq;
+	v->err = journal_scan(pool, pool->journal_blocks, &at, to->last_seq, collect, v);
+	group_init(&v->verifiers);
+	for (size_t i = 0; i < u64_min(v->count, VERIFY_FIBERS); i++) {
+		group_add(&v->verifiers, 1);
+		fiber_spawn(pool->rt, "verify", verifier_main, v);
+	}
+	group_wait(&v->verifiers);
+	return v->err;
+}
+
+/* Some blocks of a client's write keep the version before. */
+static void write_rejected(struct pool *pool, struct verdict *v)
+{
+	const struct layer *l = catalog_layer(pool->catalog, number_get(v->record->range.layer));
+	if (l && l->sealed && l->child_count == 1) /* see layer_for_change */
+		l = list_first(&l->children, struct layer, sibling);
+	if (l && l->volume)
+		v->volume_id = l->volume->id;
+}
+
+int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record)
+{
+	struct verdicts *all = pool->cow->verdicts;
+	if (!all)
+		return OXE_CORRUPT;
+	if (!needs_proof(all, seq, record))
+		return change_replay(pool, record, 0);
+	if (all->replayed == all->count)
+		return OXE_CORRUPT;
+	struct verdict *v = &all->items[all->replayed++];
+	if (v->rejected && !(v->record->range.flags & SET_IS_COPY))
+		write_rejected(pool, v);
+	return change_replay(pool, record, v->rejected);
+}
+
+void cow_replay_end(struct pool *pool)
+{
+	const struct verdicts *all = pool->cow->verdicts;
+	for (size_t i = 0, reports = 0; all && i < all->count; i++) {
+		const struct verdict *v = &all->items[i];
+		pool->recovery_blocks_verified += mask_count(v->record->defined);
+		pool->recovery_blocks_rejected += mask_count(v->rejected);
+		/* The earliest are the likeliest to have been flushed. `pool.opened` counts them all. */
+		if (!uuid_is_nil(&v->volume_id) && reports++ < REPORTS_MAX)
+			LOG_WARN("block.reverted",
+				 "a write from just before a crash is not whole on the disk, so its blocks "
+				 "keep the version before",
+				 F_UUID("volume", &v->volume_id), F_UUID("pool", &pool->ident.id),
+				 F_U64("offset", ((uint64_t)v->record->range.index * COW_BLOCKS +
+						  (unsigned)__builtin_ctz(v->rejected)) *
+							 POOL_BLOCK_BYTES),
+				 F_U64("blocks", mask_count(v->rejected)));
+	}
+	verdicts_free(pool->cow);
+}
