@@ -749,6 +749,7 @@ static void layer_encode(const struct layer *l, struct catalog_entry_disk *e)
 	e->blocks = root_to_disk(l->blocks->root);
 	e->blocks_owner = le64_of(l->blocks->owner == l->number ? 0 : l->blocks->owner);
 	e->block_count = le64_of(l->block_count);
+	e->scattered = le64_of(l->scattered);
 }
 
 void catalog_write_slots(struct catalog *c)
@@ -856,6 +857,7 @@ static int layer_decode(struct catalog *c, const struct loaded *at)
 		l->blocks->root = root_from_disk(&e->blocks);
 		l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);
 		layer_count_blocks(l, (int64_t)le64_get(e->block_count));
+		l->scattered = le64_get(e->scattered);
 	}
 	c->has_younger_parent |= le64_get(e->link) >= l->number;
 	return 0;

@@ -41,6 +41,11 @@ struct layer {
 	uint64_t block_count; /* with data */
 	struct list locks;
 	uint32_t merged_end;
+	uint64_t
+		scattered; /* changes that may have scattered a cluster, and that the defragmenter has not dealt with */
+	uint32_t gathered_end; /* how far its walk is; */
+	uint64_t scattered_before,
+		passed_over; /* `scattered` when that began; clusters that had not rested */
 	struct hnode number_node, id_node, name_node; /* the last if it is named */
 	struct list age, nameless;
 };

@@ -189,7 +189,7 @@ static void freeze(struct pool *pool, struct freeze *f)
 	f->super.bitmap = space_bitmap_root(pool->space);
 	f->super.catalog = catalog_root(pool->catalog);
 	f->super.holes = holes_tree(pool)->root;
-	f->super.version = pool->is_cow ? POOL_FORMAT_COW : SUPER_FORMAT_VERSION;
+	f->super.version = pool->stores_cow ? POOL_FORMAT_COW : SUPER_FORMAT_VERSION;
 	f->super.features = pool->features;
 	f->super.table = pool->table;
 }

@@ -1,5 +1,6 @@
 /* checksum_accept.c: finds the unverified blocks that volumes use, and accepts a local volume's, without reading other data. See pool_checksums.h. */
 #include "base/array.h"
+#include "base/text.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
@@ -58,6 +59,10 @@ static void layer_accept(const struct vol *vol, uint64_t number)
 		if (!l || layer_serves_other_replica(l, vol->volume) ||
 		    page_next_leaf(&l->map, &leaf_index, &leaf) != 0)
 			break;
+		if (pool->is_cow) { /* it was converted meanwhile */
+			page_unpin(leaf);
+			break;
+		}
 		const uint32_t ticket = space_read_enter(pool->space);
 		memcpy(entries, map_entry_view(leaf, 0), PAGE_FANOUT * sizeof(*entries));
 		page_unpin(leaf);
@@ -97,13 +102,13 @@ int volume_unverified_accept(struct pool *pool, const struct uuid *volume_id)
 		layer_accept(vol, number);
 	vol_close(vol);
 	/* Also for what earlier reads have accepted. */
-	return pool->checksums->accepted_blocks ? pool_checksums_settle(pool) : 0;
+	return pool->checksums && pool->checksums->accepted_blocks ? pool_checksums_settle(pool) : 0;
 }
 
 /* ---- which volumes have any ---- */
 
 /* The scan cannot tell: it also judges the unused blocks of a cluster, whose old checksums mean nothing. A map that cannot be read may use any. */
-static bool layer_uses_unverified(struct checksums *cs, uint64_t number)
+static bool layer_uses_unverified(struct checksums *cs, uint64_t number, const struct checksum_regions *where)
 {
 	struct map_entry *entries = mem_alloc(PAGE_FANOUT * sizeof(*entries));
 	bool uses = false;
@@ -121,8 +126,7 @@ static bool layer_uses_unverified(struct checksums *cs, uint64_t number)
 		page_unpin(leaf);
 		for (const struct map_entry *e = entries; !uses && e < entries + PAGE_FANOUT; e++)
 			uses = e->cluster &&
-			       regions_have(&cs->unowned,
-					    region_of_page(cs, e->cluster / CHECKSUM_PAGE_CLUSTERS)) &&
+			       regions_have(where, region_of_page(cs, e->cluster / CHECKSUM_PAGE_CLUSTERS)) &&
 			       (e->defined & ~e->zero & blocks_in_doubt(cs, e->cluster));
 		fiber_yield();
 		pacer_yield(PACER_JOB, POOL_BLOCK_BYTES);
@@ -159,13 +163,68 @@ void checksum_owners_find(struct checksums *cs)
 		numbers[count++] = l->number;
 	}
 	for (size_t i = 0; i < count; i++) {
-		l = layer_uses_unverified(cs, numbers[i]) ? catalog_layer(cs->pool->catalog, numbers[i])
-							  : NULL;
+		l = layer_uses_unverified(cs, numbers[i], &cs->unowned)
+			    ? catalog_layer(cs->pool->catalog, numbers[i])
+			    : NULL;
 		if (l)
 			owners_add(cs, l);
 	}
 	free(numbers);
 	cs->unowned = (struct checksum_regions){0};
+}
+
+/* ---- before a conversion ---- */
+
+uint64_t checksum_doubts(const struct pool *pool)
+{
+	return pool->checksums->unverified_blocks + pool->checksums->failed_writes;
+}
+
+/* The table is read in its own order, and maps only if it has any doubt. */
+static struct checksum_regions regions_in_doubt(struct checksums *cs)
+{
+	struct checksum_regions found = {0};
+	for (uint32_t index = 0; index < cs->page_count && !cs->pool->failed; index++) {
+		struct checksum_page *p = checksum_page_get(cs, index);
+		bool has_doubt = checksum_page_has_marks(p);
+		for (unsigned i = 0; i < CHECKSUM_PAGE_CLUSTERS * CHECKSUM_BLOCKS; i++)
+			has_doubt |= checksum_page_sum(p, i / CHECKSUM_BLOCKS, i % CHECKSUM_BLOCKS) ==
+				     CHECKSUM_INTERRUPTED;
+		checksum_page_unpin(p);
+		if (has_doubt)
+			regions_put(&found, region_of_page(cs, index), true);
+		fiber_yield();
+		pacer_yield(PACER_JOB, POOL_BLOCK_BYTES);
+	}
+	return found;
+}
+
+static bool volume_id_add(void *ids, const struct volume_info *v)
+{
+	text_add_bytes(ids, &v->id, sizeof(v->id));
+	return true;
+}
+
+int checksum_doubts_resolve(struct pool *pool)
+{
+	struct checksums *cs = pool->checksums;
+	struct text ids = {0};
+	const struct layer *l;
+	int err = 0;
+	jobs_pause(pool->jobs); /* so that no layer goes, and no block moves */
+	const struct checksum_regions where = regions_in_doubt(cs);
+	const bool has_any = !regions_are_none(&where);
+	if (has_any)
+		volume_walk(pool, volume_id_add, &ids);
+	for (size_t i = 0; i < ids.len_bytes / sizeof(struct uuid); i++)
+		(void)!volume_unverified_accept(pool, (const struct uuid *)ids.data +
+							      i); /* what it leaves is found next */
+	text_free(&ids);
+	list_for_each (l, catalog_layers(pool->catalog), age)
+		if (!err && has_any && !layer_is_unread(l) && layer_uses_unverified(cs, l->number, &where))
+			err = OXE_DIFFERS;
+	jobs_resume(pool->jobs);
+	return err;
 }
 
 bool pool_unverified_volume(const struct pool *pool, size_t index, struct uuid *volume_id)

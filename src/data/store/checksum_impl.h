@@ -74,7 +74,7 @@ struct checksums {
 	struct checksum_regions suspect;
 	struct checksum_regions summed; /* no longer suspect, but their pages are not flushed yet */
 	struct checksum_region regions[CHECKSUM_REGIONS];
-	uint64_t writes;
+	uint64_t writes, failed_writes;
 
 	struct htab pages;
 	struct list idle_pages, dirty_pages; /* the least recently used first */

@@ -155,6 +155,7 @@ void checksum_write_end(struct pool *pool, struct checksum_write *w, int err)
 		checksum_log_end(cs, w);
 		checksum_journal_end(cs, w, err);
 		cs->writes++;
+		cs->failed_writes += err != 0;
 	}
 	region->writers--;
 	region->writes++;

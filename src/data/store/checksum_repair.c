@@ -197,15 +197,13 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 			uint8_t *buffer)
 {
 	struct pool *pool = vol->pool;
-	if (pool->is_cow)
-		return cow_block_repair(vol, data, offset_bytes, is_verified);
+
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
 	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
 	const bool may_write = !data && vol->volume;
 	bool is_shared = false;
 	struct resolved r;
-	if (may_write)
-		gate_enter(vol->volume);
+
 	uint32_t ticket = space_read_enter(pool->space);
 	int err = resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
 	if (!err && r.lost)
@@ -224,8 +222,7 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 	space_read_leave(pool->space, ticket);
 	if (!err && is_shared)
 		err = block_copy_to_head(vol, &c, buffer);
-	if (may_write)
-		gate_leave(vol->volume);
+
 	return err;
 }
 
@@ -242,8 +239,16 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 		return OXE_NOMEM;
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes && !vol->pool->failed; at += POOL_BLOCK_BYTES) {
-		int one = block_repair(vol, data ? (const uint8_t *)data + at : NULL, offset_bytes + at,
-				       is_verified, buffer);
+		const uint8_t *block = data ? (const uint8_t *)data + at : NULL;
+		const bool may_write = !data && vol->volume;
+		if (may_write)
+			gate_enter(vol->volume);
+		cow_switch_wait(vol->pool);
+		int one = vol->pool->is_cow
+				  ? cow_block_repair(vol, block, offset_bytes + at, is_verified)
+				  : block_repair(vol, block, offset_bytes + at, is_verified, buffer);
+		if (may_write)
+			gate_leave(vol->volume);
 		err = err ? err : one;
 	}
 	if (vol->pool->is_cow && flush_settle_changes(vol->pool->flush) != 0)
@@ -298,9 +303,9 @@ int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_by
 		return err;
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
-		*sums++ = vol->pool->features & SUPER_VERIFIES ? cow_stored_sum(vol, offset_bytes + at)
-			  : vol->pool->checksums	       ? block_stored_sum(vol, offset_bytes + at)
-							       : 0;
+		*sums++ = cow_verifies(vol->pool) ? cow_stored_sum(vol, offset_bytes + at)
+			  : vol->pool->checksums  ? block_stored_sum(vol, offset_bytes + at)
+						  : 0;
 	group_done(&vol->calls);
 	return vol->pool->failed ? OXE_FAILED : 0;
 }
@@ -333,7 +338,7 @@ int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offs
 {
 	struct pool *pool = vol->pool;
 	const struct checksums *cs = pool->checksums;
-	if (pool->features & SUPER_VERIFIES)
+	if (cow_verifies(pool))
 		return cow_lose_with_checksums(vol, sums, offset_bytes, len_bytes);
 	if (!cs)
 		return OXE_UNSUPPORTED;
@@ -341,14 +346,15 @@ int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offs
 	int err = vol_lose(vol, offset_bytes, len_bytes);
 	if (!err)
 		err = vol_flush(vol);
-	if (!err && cs->stored_summed_pages < cs->summed_pages)
+	if (!err && !pool->is_cow && cs->stored_summed_pages < cs->summed_pages)
 		err = pool_checksums_settle(pool);
 	if (err)
 		return err;
 	group_add(&vol->calls, 1);
 	/* The head is not sealed meanwhile. Nor does the pool grow beyond its table, where a placeholder would read as data. */
 	fmutex_lock(&pool->control);
-	err = (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
+	err = pool->is_cow ? cow_lose_with_checksums(vol, sums, offset_bytes, len_bytes)
+	      : (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
 		      ? OXE_UNSUPPORTED
 		      : placeholders_define(vol, sums, offset_bytes, len_bytes);
 	fmutex_unlock(&pool->control);
@@ -432,7 +438,7 @@ int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, u
 	memset(sums, 0, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums));
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);
-	for (uint64_t at = 0; !err && vol->pool->checksums && at < len_bytes;) {
+	for (uint64_t at = 0; !err && vol->pool->checksums && !vol->pool->is_cow && at < len_bytes;) {
 		const struct cut c = cut_at(offset_bytes + at, len_bytes - at);
 		err = cut_unverified(vol, &c, buffer, &sums[at / POOL_BLOCK_BYTES]);
 		at += c.len_bytes;

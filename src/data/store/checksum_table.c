@@ -81,7 +81,7 @@ static void checksums_start(struct checksums *cs)
 
 void checksums_load(struct pool *pool, uint64_t journal_seq)
 {
-	if (pool->table.run_count)
+	if (pool->table.run_count && !pool->is_cow)
 		checksums_new(pool, TABLE_FOUND, journal_seq);
 }
 
@@ -134,9 +134,11 @@ int pool_checksums_settle(struct pool *pool)
 	if (pool->failed || !cs || !cs->is_open)
 		return pool->failed ? OXE_FAILED : 0;
 	checksum_report_log(cs);
+	group_add(&cs->fibers, 1); /* a conversion may close the table meanwhile */
 	fmutex_lock(&cs->sync_lock);
 	int err = checksum_sync(cs, 0);
 	fmutex_unlock(&cs->sync_lock);
+	group_done(&cs->fibers);
 	return err;
 }
 
@@ -189,7 +191,7 @@ static int table_grow(struct pool *pool)
 
 int checksums_extend(struct pool *pool)
 {
-	if (!pool->checksums || !clusters_missing(pool))
+	if (!pool->checksums || pool->is_cow || !clusters_missing(pool))
 		return 0;
 	int err = table_grow(pool);
 	if (err)

@@ -67,7 +67,8 @@ bool jobs_step_begin(struct jobs *j)
 	/* In a pool that is nearly full, clients need the space that a merge frees more than they need the disk's time. */
 	struct space_numbers space;
 	space_numbers(j->pool->space, &space);
-	if (space.free_clusters > space.reserve_clusters + j->pool->cluster_count / LOW_SPACE_PARTS)
+	if (space.free_clusters + cow_hole_blocks(j->pool) / COW_BLOCKS >
+	    space.reserve_clusters + j->pool->cluster_count / LOW_SPACE_PARTS)
 		pacer_yield(PACER_MERGE, j->step.bytes);
 	while (!j->stopping && !j->pool->failed) {
 		if (j->paused)
@@ -223,7 +224,8 @@ static int reap(struct jobs *j, uint64_t number)
 		if (!jobs_step_begin(j))
 			return OXE_SHUTDOWN;
 		struct layer *l = catalog_layer(pool->catalog, number);
-		if (!l || !may_reap(l))
+		if (!l || !may_reap(l) ||
+		    pool->is_cow) /* after a conversion, the next pass goes on with it */
 			return 0;
 		j->total_clusters = j->done_clusters + l->cluster_count;
 		err = l->child_count ? merge_step(j, l, &index, &has_skipped) : drop_step(j, l, &index);
@@ -301,6 +303,8 @@ static bool pass(struct jobs *j)
 		progress = job_ended(j, layers.numbers[i], reap(j, layers.numbers[i])) || progress;
 	for (size_t i = 0; i < volumes.count && !j->stopping; i++)
 		progress = job_ended(j, volumes.numbers[i], flatten(j, volumes.numbers[i])) || progress;
+	if (!progress && !j->stopping)
+		job_ended(j, 0, cow_convert(j));
 	free(layers.numbers);
 	free(volumes.numbers);
 	return progress;
@@ -312,7 +316,12 @@ static void wait_for_work(struct jobs *j)
 	j->idle = true;
 	jobs_step_end(j);
 	while (!j->kicked && !j->stopping && !j->pool->failed) {
-		if (!j->may_heal)
+		const uint64_t defrag_ns = cow_defrag_run(j);
+		if (j->kicked || j->stopping || j->pool->failed)
+			break;
+		if (defrag_ns && (!j->may_heal || defrag_ns < retry_ns))
+			(void)waitq_wait_until(&j->work, defrag_ns);
+		else if (!j->may_heal)
 			waitq_wait(&j->work);
 		else if (!waitq_wait_until(&j->work, retry_ns))
 			break;

@@ -45,6 +45,7 @@ struct journal {
 	struct write writes[WRITES_MAX];
 	uint64_t blocks_written, records_written;
 	bool stopping, stopped;
+	bool is_lazy; /* nobody waits for what the open block has */
 	struct waitq room, written, work, ended;
 };
 
@@ -186,19 +187,34 @@ uint64_t journal_seq_for(const struct journal *j, const struct record_head *reco
 	return j->open_seq + (j->open_used + record->len_bytes > JOURNAL_PAYLOAD_BYTES);
 }
 
-uint64_t journal_append(struct journal *j, const struct record_head *record)
+uint64_t journal_append_lazily(struct journal *j, const struct record_head *record)
 {
 	uint32_t cost = record_cost(record);
 	assert(j->reserved.records >= cost && j->reserved.blocks > 0);
 	assert(record->len_bytes <= RECORD_BYTES_MAX && record->len_bytes % 4 == 0);
 	j->reserved.records -= cost;
-	if (j->open_used + record->len_bytes > JOURNAL_PAYLOAD_BYTES)
+	if (j->open_used + record->len_bytes > JOURNAL_PAYLOAD_BYTES) {
 		close_block(j);
+		waitq_wake_one(&j->work);
+	}
+	j->is_lazy |= j->open_used == 0;
 	memcpy(slot(j, j->open_seq) + JOURNAL_HEADER_BYTES + j->open_used, record, record->len_bytes);
 	j->open_used += record->len_bytes;
 	j->records_written++;
-	waitq_wake_one(&j->work);
 	return j->open_seq;
+}
+
+void journal_hurry(struct journal *j)
+{
+	j->is_lazy = false;
+	waitq_wake_one(&j->work);
+}
+
+uint64_t journal_append(struct journal *j, const struct record_head *record)
+{
+	const uint64_t seq = journal_append_lazily(j, record);
+	journal_hurry(j);
+	return seq;
 }
 
 uint64_t journal_cut(struct journal *j, uint32_t *chain)
@@ -229,6 +245,8 @@ void journal_set_mark(struct journal *j, uint64_t settled_seq)
 
 int journal_wait(struct journal *j, uint64_t seq)
 {
+	if (j->is_lazy && seq >= j->open_seq)
+		journal_hurry(j);
 	while (j->written_seq < seq && !j->pool->failed)
 		waitq_wait(&j->written);
 	return j->written_seq >= seq ? 0 : OXE_FAILED;
@@ -310,7 +328,7 @@ static void issue_run(struct journal *j, struct write *w)
 
 static bool writer_has_work(const struct journal *j)
 {
-	return j->open_used > 0 || j->issued_seq + 1 < j->open_seq;
+	return (j->open_used > 0 && (!j->is_lazy || j->stopping)) || j->issued_seq + 1 < j->open_seq;
 }
 
 static bool writer_is_idle(const struct journal *j)

@@ -54,6 +54,9 @@ uint32_t journal_room_blocks_max(const struct journal *j);
 uint64_t journal_seq_for(const struct journal *j, const struct record_head *record);
 /* Returns the block's seq. */
 uint64_t journal_append(struct journal *j, const struct record_head *record);
+/* The same for a record that nobody waits for yet: it goes with the next one, or when its block is full. */
+uint64_t journal_append_lazily(struct journal *j, const struct record_head *record);
+void journal_hurry(struct journal *j); /* or now */
 /* 0 or OXE_FAILED. */
 OX_CHECKED int journal_wait(struct journal *j, uint64_t seq);
 

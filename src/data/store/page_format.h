@@ -121,7 +121,7 @@ struct catalog_entry_disk {
 		struct {		    /* layer, in format 4 */
 			struct root_disk blocks;
 			le64 blocks_owner; /* 0: itself */
-			le64 block_count;
+			le64 block_count, scattered;
 		};
 	};
 	uint8_t pad1[CATALOG_ENTRY_BYTES - 232];

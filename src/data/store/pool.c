@@ -311,6 +311,7 @@ void pool_writers_pause(struct pool *pool)
 	jobs_pause(pool->jobs);
 	list_for_each (v, catalog_volumes(pool->catalog), age)
 		gate_close(v);
+	cow_pause(pool);
 }
 
 void pool_writers_resume(struct pool *pool)
@@ -318,6 +319,7 @@ void pool_writers_resume(struct pool *pool)
 	struct volume *v;
 	list_for_each (v, catalog_volumes(pool->catalog), age)
 		gate_open(v);
+	cow_resume(pool);
 	jobs_resume(pool->jobs);
 }
 

@@ -354,7 +354,7 @@ static void adopt(struct pool *pool, const struct super *s)
 	memcpy(pool->ident.name, s->name, sizeof(pool->ident.name));
 	pool->ident.generation = s->generation;
 	pool->ident.format_version = s->version;
-	pool->is_cow = s->version == POOL_FORMAT_COW;
+	pool->is_cow = pool->stores_cow = s->version == POOL_FORMAT_COW;
 	pool->created_wall_ns = s->created_wall_ns;
 	pool->cluster_count = s->cluster_count;
 	pool->ident.size_bytes = s->cluster_count * POOL_CLUSTER_BYTES;

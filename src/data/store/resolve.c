@@ -311,15 +311,13 @@ static int next_once(struct pool *pool, struct layer *top, const struct layer *s
 int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t index,
 		 uint32_t *found)
 {
-	if (pool->is_cow) {
-		*found = index;
-		return cow_next(pool, top, ctx, stop, found);
-	}
-	int err;
-	do
+	int err = 1;
+	while (err > 0 && !pool->is_cow)
 		err = next_once(pool, top(ctx), stop, index, found);
-	while (err > 0);
-	return err;
+	if (!pool->is_cow)
+		return err;
+	*found = index; /* also if it was converted meanwhile */
+	return cow_next(pool, top, ctx, stop, found);
 }
 
 uint32_t resolve_holes_end(struct pool *pool, struct layer *top, uint32_t index)

@@ -92,6 +92,11 @@ static void size_to_pool(struct space *s)
 		s->free_in_leaf[i] = leaf_span(s, i, &first);
 		s->lost[i] = s->counted[i] = false;
 	}
+	space_reserve_fit(s);
+}
+
+void space_reserve_fit(struct space *s)
+{
 	/* Two thirds of it are taken already where there is a larder (checkpoint.c). */
 	uint64_t parts = pool_is_thin(s->pool) ? 1 : 3;
 	s->reserve_clusters = 2 + parts * (s->pool->dirty_limit + 64) / PAGES_PER_CLUSTER;

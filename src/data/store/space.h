@@ -29,6 +29,7 @@ void space_free(struct space *s);
 OX_CHECKED int space_load(struct space *s, struct root bitmap);
 struct root space_bitmap_root(const struct space *s);
 uint64_t space_bitmap_leaves(uint64_t cluster_count);
+void space_reserve_fit(struct space *s); /* to the pool's dirty_limit */
 
 /* ---- clusters ---- */
 

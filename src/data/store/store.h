@@ -49,8 +49,8 @@ struct pool {
 	uint64_t features;    /* of the next superblock */
 	uint64_t dirty_limit; /* pages that may be dirty before writers wait for a checkpoint */
 	bool failed, closing;
-	bool is_cow;	      /* format 4 */
-	bool has_lost_writes; /* see pool_checksum_stats */
+	bool is_cow, stores_cow; /* it has format 4; its next superblock has */
+	bool has_lost_writes;	 /* see pool_checksum_stats */
 	uint64_t
 		disk_full_ns; /* when the file system below last refused a write for lack of space; 0: it has space */
 	uint64_t

@@ -557,7 +557,12 @@ int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 	group_add(&vol->calls, 1);
 	if (base)
 		base->open_count++; /* it must not be merged away under our feet */
-	err = (vol->pool->is_cow ? spans_walk : extents_walk)(vol, base, offset_bytes, len_bytes, &list);
+	if (!vol->pool->is_cow)
+		err = extents_walk(vol, base, offset_bytes, len_bytes, &list);
+	if (vol->pool->is_cow) { /* also if it was converted meanwhile */
+		list.count = 0;
+		err = spans_walk(vol, base, offset_bytes, len_bytes, &list);
+	}
 	if (base)
 		base->open_count--;
 	group_done(&vol->calls);

@@ -37,6 +37,8 @@ extern bool run_is_quiet;
 extern bool run_has_checksums;
 /* The pool has format 4. */
 extern bool run_is_cow;
+/* It begins in format 3, and is converted at some step. */
+extern bool run_converts;
 /* How many of the last events to print. */
 extern uint32_t run_event_lines;
 /* For a signal handler: where the run was, and its last events to stderr. The process must be about to end. */

@@ -1,8 +1,10 @@
 /* pool_work.c: see pool_work.h. */
 #include "sim/pool/pool_work.h"
 
+#include "data/store/pool_upkeep.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
+#include "sim/pool/pool_run.h"
 #include "sim/pool/pool_value.h"
 
 #include <stdarg.h>
@@ -1104,6 +1106,16 @@ static void step_data(struct client *c)
 	}
 }
 
+/* Neither changes what anything reads, so they run beside all other steps. */
+static void step_upkeep(struct work *w)
+{
+	const bool is_cow = pool_is_cow(w->pool);
+	int err = is_cow ? pool_defragment(w->pool) : pool_convert(w->pool);
+	sim_trace(w->sim, is_cow ? "op.defragment" : "op.convert", 0, (uint64_t)-err, 0);
+	if (err && err != OXE_UNSUPPORTED && err != OXE_BUSY && err != OXE_DIFFERS && err != OXE_NOSPC)
+		error_is_expected(w, is_cow ? "pool_defragment" : "pool_convert", err);
+}
+
 static void client_main(void *arg)
 {
 	struct client *c = arg;
@@ -1112,6 +1124,8 @@ static void client_main(void *arg)
 		w->steps_left--;
 		if (one_in(w, 30))
 			room_change(w);
+		if ((run_converts || pool_is_cow(w->pool)) && one_in(w, 80))
+			step_upkeep(w);
 		bool keeps_writing = w->profile.merges && w->control.holder;
 		if (!pick_volume(w) || (!keeps_writing && one_in(w, w->profile.control_one_in)))
 			step_control(w);

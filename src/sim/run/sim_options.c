@@ -36,6 +36,7 @@ static void usage(FILE *out)
 		"                  with this flag all do, and disks return wrong data in half of them.\n"
 		"                  With --nodes, pools always have them\n"
 		"  --cow           give pools format 4\n"
+		"  --convert       with --checksums: convert the pool from format 3 to 4 while it is used\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
 		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
 		"  --tell          with --cluster or --nodes: print the log\n"
@@ -161,6 +162,7 @@ static const struct option_row {
 	{"twice", .flag = &options.twice},
 	{"checksums", .flag = &run_has_checksums},
 	{"cow", .flag = &run_is_cow},
+	{"convert", .flag = &run_converts},
 	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},
 	{"keep-going", .flag = &options.keep_going},

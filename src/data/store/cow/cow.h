@@ -30,6 +30,16 @@ OX_CHECKED int cow_load(struct pool *pool, struct root holes);
 /* Once what recovery found is durable. */
 void cow_start(struct pool *pool);
 void cow_stop(struct pool *pool);
+/* Holds the changes that pass neither a gate nor the jobs' pause, and waits for those under way. */
+void cow_pause(struct pool *pool);
+void cow_resume(struct pool *pool);
+/* While a conversion switches the format. */
+void cow_switch_wait(struct pool *pool);
+
+static inline bool cow_verifies(const struct pool *pool)
+{
+	return pool->is_cow && (pool->features & SUPER_VERIFIES);
+}
 
 /* Free blocks inside used clusters, and how many of the pool's free blocks new data cannot have. Neither suspends. */
 uint64_t cow_hole_blocks(const struct pool *pool);
@@ -100,7 +110,7 @@ OX_CHECKED int cow_layer_next(struct layer *l, uint32_t *index);
 OX_CHECKED int cow_layer_masks(struct layer *l, uint32_t first, uint32_t count, uint16_t *defined,
 			       uint16_t *data);
 
-/* One block. A repair is durable with the next flush. */
+/* One block. A repair is durable once it is settled. */
 OX_CHECKED int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes,
 				bool is_verified);
 uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes);
@@ -110,6 +120,10 @@ OX_CHECKED int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, ui
 
 /* ---- jobs ---- */
 
+/* Goes on with a conversion, if there is one, until the worker is kicked. */
+OX_CHECKED int cow_convert(struct jobs *j);
+/* The same for defragmenting, if that is due. Returns when it is next; 0: the worker is woken for that. */
+uint64_t cow_defrag_run(struct jobs *j);
 /* Merges or drops a nameless layer, and removes it. */
 OX_CHECKED int cow_reap(struct jobs *j, struct layer *l);
 /* Copies into the layer what it reads from below in cluster *index, and advances that. */

@@ -4,7 +4,8 @@
  *     a whole cluster   to an empty cluster, else to a free one, else like a smaller write
  *     fewer blocks      beside their neighbours in the volume, else one after another into empty clusters, else into any holes
  *
- * A fiber *stocks* empty clusters for small writes, until an eighth of the used clusters is holes. In a sparse file it fills them with zeroes,
+ * A fiber *stocks* empty clusters for small writes, until holes are an eighth of the used clusters, or half of the free space.
+ * In a sparse file it fills them with zeroes,
  * so holes have space under them (W5), and a commit does not wait for the file system's journal. Clusters that overwrites empty are kept too,
  * so a file does not grow by them. What is not needed goes back when the pool rests.
  */
@@ -26,7 +27,7 @@ struct allocator {
 	struct pool *pool;
 	struct fmutex lock; /* so that two writes do not wait with half of the reserve each */
 	struct space_window large, small;
-	uint32_t empty_cursor, hole_cursor;
+	uint32_t empty_cursor, hole_cursor, idle_cursor;
 	uint64_t next_address; /* in the cluster that small writes are filling; its end: there is none */
 	int64_t taken_blocks;
 	uint64_t taken_ns, refused_ns;
@@ -88,6 +89,11 @@ static uint64_t free_clusters(const struct pool *pool)
 	const uint64_t usable =
 		n.usable_clusters + (a->large.end - a->large.next) + (a->small.end - a->small.next);
 	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS);
+}
+
+uint64_t alloc_whole_clusters(const struct pool *pool)
+{
+	return free_clusters(pool) + (uint64_t)holes_counts(pool)->empty_clusters;
 }
 
 bool alloc_is_easy(const struct pool *pool)
@@ -181,7 +187,8 @@ static bool stock_is_low(const struct allocator *a)
 		pool->cluster_count - pool->first_cluster - n.free_clusters - n.metadata_clusters;
 	return spare_blocks(pool) < (int64_t)stock_step(pool) * COW_BLOCKS ||
 	       (holes->usable_clusters < stock_step(pool) &&
-		(uint64_t)holes->usable_blocks < used_clusters * COW_BLOCKS / HOLE_PARTS);
+		(uint64_t)holes->usable_blocks <
+			u64_min(used_clusters / HOLE_PARTS, free_clusters(pool)) * COW_BLOCKS);
 }
 
 static bool stock_is_high(const struct pool *pool)
@@ -211,13 +218,17 @@ static void stocker_main(void *arg)
 	struct allocator *a = arg;
 	struct pool *pool = a->pool;
 	while (!a->is_stopping && !pool->failed) {
-		if (a->wants_stock) {
-			a->wants_stock = stock_is_low(a) && stock_add(a) == 0;
-		} else if (rt_now_ns(pool->rt) < a->taken_ns + REST_NS) {
-			(void)waitq_wait_until(&a->work, a->taken_ns + REST_NS);
-		} else if (stock_is_high(pool) && !pool->is_cramped && stock_return(a) == 0) {
+		const bool rests = rt_now_ns(pool->rt) >= a->taken_ns + REST_NS;
+		ungated_enter(pool);
+		a->wants_stock = a->wants_stock && stock_is_low(a) && stock_add(a) == 0;
+		const bool has_returned =
+			rests && stock_is_high(pool) && !pool->is_cramped && stock_return(a) == 0;
+		ungated_leave(pool);
+		if (a->wants_stock || has_returned || a->is_stopping) {
 			fiber_yield();
-		} else if (!a->is_stopping) {
+		} else if (!rests) {
+			(void)waitq_wait_until(&a->work, a->taken_ns + REST_NS);
+		} else {
 			a->sleeps = true;
 			waitq_wait(&a->work);
 			a->sleeps = false;
@@ -233,6 +244,7 @@ void cow_start(struct pool *pool)
 		return;
 	/* A reserve that no checkpoint has stored is forgotten in a crash. */
 	a->wants_stock = catalog_layer_count(pool->catalog) && spare_blocks(pool) < 0;
+	defrag_expect(pool);
 	group_add(&a->stocker, 1);
 	fiber_spawn(pool->rt, "stocker", stocker_main, a);
 }
@@ -371,18 +383,71 @@ static int place_all(struct allocator *a, struct placement *places, size_t count
 	return 0;
 }
 
+static int place_idly(struct allocator *a, struct placement *p, unsigned flags)
+{
+	struct pool *pool = a->pool;
+	const struct hole_counts *holes = holes_counts(pool);
+	const bool may_use_holes =
+		holes->usable_blocks >= (int64_t)(alloc_clusters_max(pool) + 1) * COW_BLOCKS;
+	if (!p->home && !p->avoided)
+		return place_whole(a, p, flags, may_use_holes) ?: p->taken == p->mask ? 0 : OXE_NOENT;
+	if (!may_use_holes)
+		return OXE_NOENT;
+	if (p->home) {
+		struct fetch f = {.pool = pool};
+		const bool is_placed =
+			cluster_prepare(&f, (uint32_t)((p->home + (unsigned)__builtin_ctz(p->mask)) /
+						       COW_BLOCKS)) == 0 &&
+			place_at_home(a, p);
+		fetch_end(&f);
+		return is_placed ? 0 : OXE_NOSPC;
+	}
+	for (unsigned laps = 0, steps = 1; p->taken != p->mask; steps++) {
+		const uint32_t before = a->idle_cursor;
+		int err = holes_find(pool, false, &a->idle_cursor);
+		laps += a->idle_cursor < before;
+		if (err || laps == 2)
+			return err ?: OXE_NOENT;
+		const uint16_t usable = holes_usable(pool, a->idle_cursor);
+		if (usable == UINT16_MAX || cluster_is_in(p->avoided, a->idle_cursor))
+			a->idle_cursor++;
+		else
+			place_in(a, p, a->idle_cursor, usable);
+		if (steps % HOLES_PER_PAGE == 0)
+			fiber_yield();
+	}
+	return 0;
+}
+
+/* Without the lock. What it has freed itself may be all that there is. */
+static int idle_take(struct allocator *a, struct placement *p, unsigned flags)
+{
+	int err = place_idly(a, p, flags);
+	if (err == OXE_NOENT && !p->home && space_has_quarantine(a->pool->space)) {
+		alloc_end(a->pool, p, 0);
+		err = flush_settle_changes(a->pool->flush);
+		space_drain(a->pool->space);
+		err = err ?: place_idly(a, p, flags);
+	}
+	if (err)
+		alloc_end(a->pool, p, 0);
+	return err == OXE_NOENT ? OXE_NOSPC : err;
+}
+
 int alloc_take(struct pool *pool, struct placement *places, size_t count, unsigned flags)
 {
 	struct allocator *a = pool->cow->allocator;
 	assert(count <= alloc_clusters_max(pool));
-	fmutex_lock(&a->lock);
-	int err = place_all(a, places, count, flags);
 	for (size_t i = 0; i < count; i++) {
 		entry_clear(&places[i].entry);
 		places[i].entry.defined = places[i].mask;
-		if (err)
-			alloc_end(pool, &places[i], 0);
 	}
+	if (flags & ALLOC_IDLE)
+		return idle_take(a, places, flags);
+	fmutex_lock(&a->lock);
+	int err = place_all(a, places, count, flags);
+	for (size_t i = 0; err && i < count; i++)
+		alloc_end(pool, &places[i], 0);
 	fmutex_unlock(&a->lock);
 	a->taken_ns = rt_now_ns(pool->rt);
 	a->wants_stock |= count == 1 && places->mask != UINT16_MAX && stock_is_low(a);

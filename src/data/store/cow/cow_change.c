@@ -21,7 +21,7 @@ struct change {
 	uint64_t seq;
 	uint32_t index; /* all before it is done */
 	uint16_t left_out;
-	bool may_grow, has_changed;
+	bool may_grow, is_copy, has_changed;
 	uint32_t work; /* for flush_work_add */
 };
 
@@ -78,7 +78,7 @@ static bool set_is_sane(const struct record_blocks_set *r)
 	for (unsigned i = 0; i < count; i++)
 		if (address_get(&r->blocks[i].address) / COW_BLOCKS >= UINT32_MAX)
 			return false;
-	return r->mask && !(r->defined & ~r->mask) && !(r->zero & ~r->defined) && !(r->lost & ~r->zero);
+	return !(r->defined & ~r->mask) && !(r->zero & ~r->defined) && !(r->lost & ~r->zero);
 }
 
 bool cow_record_is_sane(const struct record_head *record)
@@ -161,18 +161,24 @@ static int side_find(struct change *c, struct number_disk number, uint32_t *end,
 
 static int side_prepare(struct change *c, struct side *s, bool may_grow)
 {
-	return s->is_lost ? 0 : map_leaf_prepare(c->fetch, s->layer, c->index, may_grow, &s->leaf);
+	struct places old;
+	int err = s->is_lost ? 0 : map_leaf_prepare(c->fetch, s->layer, c->index, may_grow, &s->leaf);
+	return err || !s->old.is_legacy ? err : places_prepare(c, &s->old, UINT16_MAX, &old);
 }
 
 static void side_set(struct change *c, struct side *s, uint32_t end, const struct cow_entry *e, uint16_t mask)
 {
 	if (!s->leaf)
 		return;
+	if (s->old.is_legacy)
+		legacy_remove(s->layer, c->index, end, c->seq);
 	layer_count_blocks(s->layer, (int64_t)mask_count(entry_data(e) & mask) -
 					     mask_count(entry_data(&s->old) & mask));
 	entry_copy(&s->old, e, mask);
 	leaf_set(page_edit(s->leaf), c->index, end, &s->old);
 	s->layer->blocks->version++;
+	s->layer->scattered +=
+		!c->is_copy && entry_data(&s->old) == UINT16_MAX && !entry_is_contiguous(&s->old);
 	c->has_changed = true;
 }
 
@@ -198,7 +204,8 @@ static int set_step(struct change *c, const struct record_blocks_set *r)
 	FOR_EACH_BLOCK (b, entry_data(&e) & entry_data(&s.old))
 		if (e.address[b] == s.old.address[b]) /* it takes back a write that recovery has left out */
 			mask &= (uint16_t) ~(1u << b);
-	if (entry_changes(&s.old, &e, mask)) /* S8: what frees space is not refused */
+	c->is_copy = r->range.flags & SET_IS_COPY;
+	if (s.old.is_legacy || entry_changes(&s.old, &e, mask)) /* S8: what frees space is not refused */
 		err = side_prepare(c, &s, c->may_grow || (entry_data(&s.old) & mask));
 	if (err == OXE_NOSPC && !c->has_changed)
 		c->index = end;
@@ -210,8 +217,8 @@ static int set_step(struct change *c, const struct record_blocks_set *r)
 	for (unsigned i = 0; i < used.count; i++)
 		holes_use(c->fetch->pool, used.clusters[i], used.masks[i]);
 	c->work += used.count * REQUEST_BLOCKS + mask_count(entry_data(&e));
-	places_free(c, &freed, r->range.flags & SET_HAS_HASHES);
 	side_set(c, &s, end, &e, mask);
+	places_free(c, &freed, r->range.flags == SET_HAS_HASHES);
 	c->index = end;
 	return 0;
 }
@@ -267,6 +274,7 @@ static int maps_swap(struct pool *pool, const struct record_maps_swap *r)
 	child->blocks = lower;
 	child->blocks->layer = child;
 	child->merged_end = 0;
+	child->scattered += l->scattered;
 	layer_count_blocks(l, -more);
 	layer_count_blocks(child, more);
 	return 0;
@@ -312,7 +320,7 @@ static void append(const struct change *c, const struct record_head *record, str
 {
 	struct pool *pool = c->fetch->pool;
 	assert(room->blocks > 0);
-	const uint64_t seq = journal_append(pool->journal, record);
+	const uint64_t seq = journal_append_lazily(pool->journal, record);
 	assert(seq == c->seq);
 	journal_unreserve(pool->journal,
 			  (struct journal_room){RECORD_COST - journal_room_of(record).records, 1});
@@ -320,6 +328,8 @@ static void append(const struct change *c, const struct record_head *record, str
 	room->blocks--;
 	flush_changed(pool->flush, seq);
 	flush_work_add(pool->flush, c->work);
+	if (!c->is_copy)
+		defrag_expect(pool);
 	checkpoint_poll(pool);
 }
 
@@ -336,7 +346,7 @@ int change_try(struct fetch *f, struct record_range *r, bool may_grow, struct jo
 	if (c.index == r->index)
 		return err;
 	r->end = c.index;
-	f->wanted.tree = NULL;
+	f->wanted = (struct fetched){0};
 	if (!c.has_changed)
 		return err == OXE_NOSPC ? err : 0;
 	append(&c, &r->head, room);

@@ -1,7 +1,7 @@
 /*
  * cow_copy.c: copying blocks to new places, and flattening with that.
  *
- * A copy keeps its source's checksum and is not verified, so damage stays damage that can be repaired. The read ticket keeps the source's
+ * A copy keeps its source's checksum, so damage stays damage that can be repaired. The read ticket keeps the source's
  * address from being used again, so an unchanged address means unchanged data.
  */
 #include "data/store/checksum.h"
@@ -22,6 +22,18 @@ int block_copy_begin(struct block_copy *c, unsigned alloc_flags)
 	err = lookup_run(pool, &c->source);
 	memcpy(c->place.entry.sum, c->source.found.sum, sizeof(c->place.entry.sum));
 	return err;
+}
+
+uint16_t block_copy_read(struct block_copy *c, uint16_t mask)
+{
+	const struct cow_entry *e = &c->source.found;
+	mask = entry_io(c->pool, RT_IO_READ, e, mask, c->data) == 0 ? mask & entry_data(e) : 0;
+	FOR_EACH_BLOCK (b, mask) {
+		uint32_t sum;
+		checksums_compute(c->data + (size_t)b * POOL_BLOCK_BYTES, 1, &sum);
+		mask ^= (uint16_t)((sum != e->sum[b]) << b);
+	}
+	return mask;
 }
 
 static int commit_try(struct block_copy *c, struct fetch *f, struct layer *into, uint16_t *mask,
@@ -47,13 +59,6 @@ static int commit_try(struct block_copy *c, struct fetch *f, struct layer *into,
 	return change_try(f, &r.range, true, &c->room, seq);
 }
 
-static void ticket_return(struct block_copy *c)
-{
-	if (c->has_ticket)
-		space_read_leave(c->pool->space, c->ticket);
-	c->has_ticket = false;
-}
-
 int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask)
 {
 	struct pool *pool = c->pool;
@@ -69,14 +74,14 @@ int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask)
 	while (fetch_again(&f, &err));
 	fetch_end(&f);
 	alloc_end(pool, &c->place, err ? 0 : *mask);
-	ticket_return(c);
-	return err ?: journal_wait(pool->journal, seq);
+	return err;
 }
 
 void block_copy_end(struct block_copy *c)
 {
 	alloc_end(c->pool, &c->place, 0);
-	ticket_return(c);
+	if (c->has_ticket)
+		space_read_leave(c->pool->space, c->ticket);
 	change_end(c->pool, &c->room);
 	free(c->data);
 }
@@ -92,11 +97,10 @@ static int data_copy(struct jobs *j, struct layer *l, const struct lookup *q, ui
 	c.source.mask = mask;
 	int err = pool_is_full(j->pool) ? OXE_NOSPC : block_copy_begin(&c, ALLOC_GROWS);
 	mask &= entry_data(e) & (uint16_t)~c.source.changed;
-	if (!err && entry_io(j->pool, RT_IO_READ, e, mask, c.data) != 0)
-		FOR_EACH_BLOCK (b, mask)
-			if (checksum_evidence_read(j->pool, c.data + (size_t)b * POOL_BLOCK_BYTES,
-						   e->address[b] * POOL_BLOCK_BYTES) != 0)
-				*unreadable |= (uint16_t)(1u << b);
+	FOR_EACH_BLOCK (b, err ? 0 : mask & (uint16_t)~block_copy_read(&c, mask))
+		if (checksum_evidence_read(j->pool, c.data + (size_t)b * POOL_BLOCK_BYTES,
+					   e->address[b] * POOL_BLOCK_BYTES) != 0)
+			*unreadable |= (uint16_t)(1u << b);
 	mask &= (uint16_t) ~*unreadable;
 	jobs_spend(j, (uint64_t)mask_count(mask) * POOL_BLOCK_BYTES);
 	err = err ?: block_copy_commit(&c, l, &mask);

@@ -46,11 +46,15 @@ bool fetch_again(struct fetch *f, int *err)
 	if (f->awaited) {
 		waitq_wait(f->awaited);
 		f->awaited = NULL;
-	} else if (f->wanted.tree) {
+	} else if (f->wanted.tree || f->wanted.is_sums) {
 		struct fetched item = f->wanted;
-		f->wanted.tree = NULL;
-		item.tree->fetches++;
-		item.err = load(f->pool, &item);
+		f->wanted = (struct fetched){0};
+		if (item.tree) {
+			item.tree->fetches++;
+			item.err = load(f->pool, &item);
+		} else {
+			item.sums = sums_page_load(f->pool, (uint32_t)item.index);
+		}
 		ARRAY_MAKE_SPACE(f->items, f->count, f->capacity);
 		f->items[f->count++] = item;
 	}
@@ -64,7 +68,8 @@ void fetch_end(struct fetch *f)
 	for (size_t i = 0; i < f->count; i++) {
 		if (f->items[i].page)
 			page_unpin(f->items[i].page);
-		if (--f->items[i].tree->fetches == 0)
+		sums_page_release(f->items[i].sums);
+		if (f->items[i].tree && --f->items[i].tree->fetches == 0)
 			waitq_wake_all(&f->pool->cow->fetch_ended);
 	}
 	free(f->items);

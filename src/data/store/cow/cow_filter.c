@@ -142,7 +142,8 @@ int filtered_find(struct fetch *f, struct layer *l, uint32_t index, uint16_t mas
 {
 	struct filters *fs = f->pool->cow->filters;
 	/* Over a long way, the tree skips more at once. */
-	const bool is_worthwhile = l->blocks->root.height && *end - index <= REGION_CLUSTERS;
+	const bool is_worthwhile =
+		l->blocks->root.height && *end - index <= REGION_CLUSTERS && !cow_is_converting(f->pool);
 	struct filter *filter = is_worthwhile ? filter_find(fs, l->blocks, index) : NULL;
 	if (!filter) {
 		int err = map_find(f, l, index, end, out);

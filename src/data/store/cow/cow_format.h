@@ -72,7 +72,7 @@ struct record_range {
 };
 
 struct written_block {
-	uint32_t sum; /* 0: none */
+	uint32_t sum; /* 0: it is lost */
 	struct address_disk address;
 	uint8_t hash[7]; /* the low bytes of the XXH3-128 of what was sent, with seed 0 */
 };
@@ -85,7 +85,7 @@ static_assert(sizeof(struct written_block) == 16, "layout");
 
 struct record_blocks_set {
 	struct record_range range; /* one cluster, if there is data */
-	uint16_t mask;		   /* the blocks that change, in each cluster */
+	uint16_t mask; /* the blocks that change, in each cluster; none, to convert their entries */
 	uint16_t defined, zero, lost;
 	struct written_block blocks[COW_BLOCKS]; /* only as many as have data, lowest first */
 };

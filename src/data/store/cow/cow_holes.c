@@ -456,7 +456,7 @@ int holes_rebuild_lost(struct pool *pool)
 	uint64_t leaf = 0;
 	while (leaf < h->leaf_count && !h->leaves[leaf].is_lost)
 		leaf++;
-	if (leaf == h->leaf_count)
+	if (leaf == h->leaf_count || cow_is_converting(pool)) /* the census knows only the new maps */
 		return 0;
 	int err = census_take(pool, &c);
 	if (!err)

@@ -17,14 +17,40 @@
 #define COW_AGAIN	      1
 #define COW_ERRORS_REMEMBERED 64u
 
+#define COW_SUMS_PAGES 256u
+
+struct defrag {
+	uint64_t due_ns;	  /* 0: nothing has changed since the last pass */
+	uint64_t asked, answered; /* calls of pool_defragment */
+	uint8_t *hot;
+	uint64_t hot_bytes, aged_ns;
+	uint64_t copied_bytes;
+	bool is_running;
+};
+
 struct cow {
 	struct holes *holes;
 	struct allocator *allocator;
 	struct filters *filters;
 	struct verdicts *verdicts; /* during recovery */
-	struct waitq fetch_ended;
+	struct defrag defrag;
+	struct sums_page *sums_pages[COW_SUMS_PAGES];
+	int conversion_err;
+	bool is_deciding, is_switching; /* pool_convert is under way; it has paused the pool */
+	bool is_paused;
+	uint32_t ungated; /* changes under way that cow_pause waits for */
+	struct waitq fetch_ended, pause_changed;
 	uint64_t errors, error_addresses[COW_ERRORS_REMEMBERED], error_logged_ns;
 };
+
+static inline bool cow_is_converting(const struct pool *pool)
+{
+	return pool->is_cow && pool->table.run_count;
+}
+
+/* Around such a change. The first suspends. */
+void ungated_enter(struct pool *pool);
+void ungated_leave(struct pool *pool);
 
 /* ---- cow_fetch.c ---- */
 
@@ -34,12 +60,15 @@ struct fetched {
 	unsigned level;
 	bool creates;
 	struct page *page; /* pinned */
+	bool is_sums;	   /* instead, it is a page of the old checksum table */
+	struct sums_page *sums;
 	int err;
 };
 
 /* It keeps what it has loaded until it ends, so the smallest cache lets a try succeed. Begin with only `pool` set. */
 struct fetch {
 	struct pool *pool;
+	bool skips_sums; /* the caller needs no checksums */
 	struct fetched wanted;
 	struct waitq *awaited;
 	struct fetched *items;
@@ -67,6 +96,23 @@ OX_CHECKED int map_leaf_prepare(struct fetch *f, struct layer *l, uint32_t index
 				struct page **leaf);
 /* S9: a record could not be applied under this page, so nothing there must be believed again. Suspends. */
 OX_CHECKED int map_page_disown(struct tree *t, unsigned level, uint64_t index);
+
+/* ---- cow_legacy.c and cow_convert.c ---- */
+
+/* As map_find, in the old map. */
+OX_CHECKED int legacy_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end,
+			   struct cow_entry *out);
+/* What that has found goes to the new map. Its cluster is prepared for holes. */
+void legacy_remove(struct layer *l, uint32_t index, uint32_t end, uint64_t seq);
+struct sums_page *sums_page_load(struct pool *pool, uint32_t index); /* Suspends. */
+void sums_page_release(struct sums_page *p);
+/* Empties its old map. With `gives_way`, OXE_BUSY if the worker is kicked. Suspends. */
+OX_CHECKED int layer_convert(struct jobs *j, struct layer *l, bool gives_way);
+
+/* ---- cow_defrag.c. Neither suspends ---- */
+
+void defrag_expect(struct pool *pool);
+void defrag_written(struct pool *pool, const struct volume *v, uint32_t index);
 
 /* ---- cow_filter.c. None suspends ---- */
 
@@ -101,7 +147,7 @@ struct lookup {
 	resolve_top_fn *top;
 	void *ctx;
 	const struct layer *since; /* may be NULL */
-	bool stops_at_since;
+	bool stops_at_since, is_of_top_alone, skips_sums;
 	uint32_t index;
 	uint16_t mask;
 	uint32_t limit; /* for `end`; 0: one cluster is of interest */
@@ -144,10 +190,21 @@ OX_CHECKED int holes_find(struct pool *pool, bool wants_empty, uint32_t *cluster
 
 /* ---- cow_alloc.c ---- */
 
+struct cluster_set {
+	uint64_t cluster_count;
+	uint8_t bits[];
+};
+
+static inline bool cluster_is_in(const struct cluster_set *set, uint32_t cluster)
+{
+	return cluster < set->cluster_count && set->bits[cluster / 8] >> cluster % 8 & 1;
+}
+
 /* Blocks of one logical cluster that need places. */
 struct placement {
 	uint16_t mask;
 	uint64_t home; /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
+	const struct cluster_set *avoided;
 	uint16_t taken;
 	struct cow_entry entry; /* gets the addresses */
 };
@@ -155,12 +212,17 @@ struct placement {
 enum {
 	ALLOC_GROWS = 1,  /* it frees less than it takes, so the reserve is not for it */
 	ALLOC_BACKED = 2, /* only blocks that are known to have space under them */
+	/* For the defragmenter, which no write waits for: only the home if there is one, else only holes outside `avoided` if that is set, else only a
+ * whole cluster. */
+	ALLOC_IDLE = 4,
 };
 
 struct allocator *allocator_new(struct pool *pool);
 void allocator_free(struct allocator *a);
 /* The most clusters that one call may ask for. */
 uint32_t alloc_clusters_max(const struct pool *pool);
+/* Empty ones, and free ones that data may have. */
+uint64_t alloc_whole_clusters(const struct pool *pool);
 /* Is there so much space that a write need not know whether it grows? */
 bool alloc_is_easy(const struct pool *pool);
 /* Should a cluster stay in the reserve if so many more free blocks make it empty? */
@@ -216,7 +278,10 @@ struct block_copy {
 };
 /* Takes places for source.mask, and then looks the source up. Needs block_copy_end also if it fails. Suspends. */
 OX_CHECKED int block_copy_begin(struct block_copy *c, unsigned alloc_flags);
-/* Stores the blocks of *mask in `into`, or if that is NULL in the layer that has them. *mask becomes those that counted. Suspends. */
+/* Reads blocks of the source, and returns those that match their checksums. Suspends. */
+uint16_t block_copy_read(struct block_copy *c, uint16_t mask);
+/* Stores the blocks of *mask in `into`, or if that is NULL in the layer that has them. *mask becomes those that counted. It does not wait for the
+ * journal. Suspends. */
 OX_CHECKED int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask);
 void block_copy_end(struct block_copy *c);
 

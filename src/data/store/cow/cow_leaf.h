@@ -7,6 +7,7 @@
 /* What a layer, or a chain, says about one cluster. Each mask is a subset of the one before. */
 struct cow_entry {
 	uint16_t defined, zero, lost;
+	bool is_legacy;		  /* it is in a map of format 3 */
 	uint32_t sum[COW_BLOCKS]; /* only of blocks with data, as is the address */
 	uint64_t address[COW_BLOCKS];
 };
@@ -29,6 +30,7 @@ static inline uint16_t entry_data(const struct cow_entry *e)
 static inline void entry_clear(struct cow_entry *e)
 {
 	e->defined = e->zero = e->lost = 0;
+	e->is_legacy = false;
 }
 
 /* The blocks of the mask become what they are in `from`. */

@@ -51,7 +51,8 @@ int lookup_try(struct fetch *f, struct lookup *q)
 	q->owner = NULL;
 	if (f->pool->failed)
 		return OXE_FAILED;
-	for (struct layer *l = q->top(q->ctx); l && q->found.defined != q->mask; l = l->parent) {
+	for (struct layer *l = q->top(q->ctx); l && q->found.defined != q->mask;
+	     l = q->is_of_top_alone ? NULL : l->parent) {
 		const uint16_t open = q->mask & (uint16_t)~q->found.defined;
 		struct cow_entry e;
 		if (l == q->since && q->stops_at_since)
@@ -74,7 +75,7 @@ int lookup_try(struct fetch *f, struct lookup *q)
 
 int lookup_run(struct pool *pool, struct lookup *q)
 {
-	struct fetch f = {.pool = pool};
+	struct fetch f = {.pool = pool, .skips_sums = q->skips_sums};
 	int err;
 	do
 		err = lookup_try(&f, q);
@@ -86,8 +87,13 @@ int lookup_run(struct pool *pool, struct lookup *q)
 int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uint16_t mask,
 		 struct cow_span *span)
 {
-	struct lookup q = {
-		.top = vol_top, .ctx = vol, .since = since, .index = index, .mask = mask, .limit = span->end};
+	struct lookup q = {.top = vol_top,
+			   .ctx = vol,
+			   .since = since,
+			   .skips_sums = true,
+			   .index = index,
+			   .mask = mask,
+			   .limit = span->end};
 	int err = lookup_run(vol->pool, &q);
 	*span = (struct cow_span){
 		.end = q.end, .data = entry_data(&q.found), .lost = q.found.lost, .changed = q.changed};
@@ -100,6 +106,7 @@ int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct lay
 			   .ctx = ctx,
 			   .since = stop,
 			   .stops_at_since = true,
+			   .skips_sums = true,
 			   .mask = UINT16_MAX,
 			   .limit = COW_INDEX_END};
 	for (; *index < COW_INDEX_END; *index = q.end) {

@@ -51,7 +51,7 @@ int map_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end, st
 	entry_clear(out);
 	if (leaf)
 		*end = (uint32_t)u64_min(*end, leaf_find(page_view(leaf), index, out));
-	return err;
+	return err || out->defined || !cow_is_converting(f->pool) ? err : legacy_find(f, l, index, end, out);
 }
 
 int map_leaf_prepare(struct fetch *f, struct layer *l, uint32_t index, bool may_grow, struct page **leaf)
@@ -104,7 +104,7 @@ int map_page_disown(struct tree *t, unsigned level, uint64_t index)
 
 static int map_read(struct layer *l, uint32_t index, uint32_t *end, struct cow_entry *out)
 {
-	struct fetch f = {.pool = l->map.pool};
+	struct fetch f = {.pool = l->map.pool, .skips_sums = true};
 	int err;
 	do
 		err = map_find(&f, l, index, end, out);

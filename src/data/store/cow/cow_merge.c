@@ -14,11 +14,11 @@
 static int damaged_page_drop(struct jobs *j, struct layer *l, const struct fetch *f)
 {
 	const struct fetched *last = f->count ? &f->items[f->count - 1] : NULL;
-	if (!last || last->tree != l->blocks || last->err != OXE_CORRUPT)
+	if (!last || last->err != OXE_CORRUPT || last->tree->layer != l)
 		return OXE_CORRUPT;
-	int err = page_drop_lost(l->blocks, last->index * tree_leaf_capacity(last->level + 1));
+	int err = page_drop_lost(last->tree, last->index * tree_leaf_capacity(last->level + 1));
 	j->swept_in_vain = false;
-	layer_count_clusters(l, !l->cluster_count);
+	layer_count_clusters(l, !err);
 	catalog_layer_touch(l);
 	return err;
 }
@@ -107,9 +107,9 @@ int cow_reap(struct jobs *j, struct layer *l)
 {
 	struct pool *pool = j->pool;
 	struct layer *child = l->child_count ? list_first(&l->children, struct layer, sibling) : NULL;
+	int err = child ? layer_convert(j, l, false) ?: layer_convert(j, child, false) : 0;
 	const bool is_down = child && child->block_count < l->block_count;
 	const struct layer *source = is_down ? child : l;
-	int err = 0;
 	j->total_clusters = u64_div_up(source->block_count, COW_BLOCKS);
 	for (uint32_t index = 0; !err && index < COW_INDEX_END;) {
 		struct journal_room room = {0};

@@ -54,7 +54,7 @@ static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
 	checksums_compute(data, mask_count(q->mask), sums + first);
 	FOR_EACH_BLOCK (b, entry_data(&q->found)) {
 		uint8_t *block = data + (size_t)(b - first) * POOL_BLOCK_BYTES;
-		if (sums[b] == q->found.sum[b] || !q->found.sum[b])
+		if (sums[b] == q->found.sum[b])
 			continue;
 		if (checksum_is_placeholder(sums[b]))
 			return OXE_IO;

@@ -1,6 +1,7 @@
 /* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of checksum.h. It gets a new place, in the layer that has it. */
 #include "data/store/checksum.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/flush.h"
 #include "data/store/placeholder.h"
 
 static struct lookup block_lookup(struct vol *vol, uint64_t offset_bytes)
@@ -44,11 +45,12 @@ static int replacement_choose(uint8_t *block, uint32_t found, uint32_t *sum, con
 	uint32_t offered;
 	checksums_compute(data, 1, &offered);
 	const bool is_there = found && memcmp(block, data, POOL_BLOCK_BYTES) == 0;
+	const bool is_vouched_for = *sum ? is_verified && is_there : is_verified || is_there;
 	/* A placeholder replaces another, or bytes that would not be accepted. A sector that cannot be read may yet recover. */
 	const bool stays_lost =
 		*sum && checksum_is_placeholder(offered) &&
 		(found == offered || (found && !is_shared && !checksum_is_one_flipped_bit(found ^ *sum)));
-	if (!stays_lost && offered != *sum && !(is_verified && !is_shared && (is_there || !*sum)))
+	if (!stays_lost && offered != *sum && (is_shared || !is_vouched_for))
 		return *sum ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	if (!stays_lost)
 		*sum = offered;
@@ -59,11 +61,11 @@ static int replacement_choose(uint8_t *block, uint32_t found, uint32_t *sum, con
 /* The same for damage that is accepted. */
 static int remains_choose(uint8_t *block, uint32_t found, uint32_t *sum)
 {
-	if (!found || (checksum_is_placeholder(found) && !placeholder_has_candidate(block)))
+	if (!found || (checksum_is_placeholder(found) && (!*sum || !placeholder_has_candidate(block))))
 		return OXE_IO;
 	if (checksum_is_placeholder(found))
 		placeholder_unpack(block, *sum);
-	else if (!checksum_is_one_flipped_bit(found ^ *sum))
+	else if (*sum && !checksum_is_one_flipped_bit(found ^ *sum))
 		memset(block, 0, POOL_BLOCK_BYTES);
 	checksums_compute(block, 1, sum);
 	return 0;
@@ -83,7 +85,7 @@ static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bo
 		return !data || bytes_are_zero(data, POOL_BLOCK_BYTES) ? 0 : OXE_DIFFERS;
 	if (entry_io(c->pool, RT_IO_READ, &c->source.found, mask, c->data) == 0)
 		checksums_compute(block, 1, &found);
-	if (found && (found == *sum || !*sum))
+	if (found && found == *sum)
 		return !data || memcmp(block, data, POOL_BLOCK_BYTES) == 0 ? 0 : OXE_DIFFERS;
 	if (!data && shared && !vol->volume)
 		return OXE_IO;
@@ -102,8 +104,7 @@ int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 {
 	const bool may_write = !data && vol->volume;
 	int err = COW_AGAIN;
-	if (may_write)
-		gate_enter(vol->volume);
+	ungated_enter(vol->pool);
 	while (err == COW_AGAIN) {
 		struct block_copy c = {.pool = vol->pool, .source = block_lookup(vol, offset_bytes)};
 		err = lookup_run(vol->pool, &c.source);
@@ -113,8 +114,7 @@ int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 		err = err ?: repair(vol, &c, data, is_verified);
 		block_copy_end(&c);
 	}
-	if (may_write)
-		gate_leave(vol->volume);
+	ungated_leave(vol->pool);
 	return err;
 }
 
@@ -141,5 +141,5 @@ int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offs
 	}
 	gate_leave(vol->volume);
 	group_done(&vol->calls);
-	return err ?: vol_flush(vol);
+	return err ?: flush_settle_changes(vol->pool->flush);
 }

@@ -78,7 +78,7 @@ static int places_take(struct write *w, bool may_guess)
 		while (!may_guess && fetch_again(&w->fetch, &err));
 		if (err < 0)
 			return err;
-		w->fetch.wanted.tree = NULL;
+		w->fetch.wanted = (struct fetched){0};
 		has_guessed |= err == COW_AGAIN;
 		if (p->mask & ~entry_data(old))
 			w->alloc_flags |= ALLOC_GROWS;
@@ -105,6 +105,7 @@ static int piece_commit(struct write *w, uint32_t i, const uint8_t *data)
 	if (err)
 		return err;
 	alloc_end(w->pool, p, p->mask);
+	defrag_written(w->pool, w->vol->volume, w->index + i);
 	if (w->committed++ == 0) {
 		w->lock.is_changing = true;
 		flush_define_begin(w->pool->flush, &w->op, journal_open_seq(w->pool->journal));
@@ -144,6 +145,7 @@ static int pieces_write(struct write *w)
 	     data += (size_t)mask_count(w->places[i++].mask) * POOL_BLOCK_BYTES)
 		err = piece_commit(w, i, data);
 
+	journal_hurry(pool->journal);
 	const int io_err = io_batch_wait(&w->batch);
 	for (uint32_t i = w->committed; i < w->count; i++)
 		alloc_end(pool, &w->places[i], 0);

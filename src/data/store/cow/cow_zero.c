@@ -19,7 +19,8 @@ static bool is_fresh(const struct zero *z)
 /* Passes over what reads as zeroes, so that trimming the same space again changes nothing. */
 static int zeroes_skip(struct zero *z)
 {
-	struct lookup q = {.top = vol_top, .ctx = z->vol, .mask = z->mask, .limit = z->end};
+	struct lookup q = {
+		.top = vol_top, .ctx = z->vol, .skips_sums = true, .mask = z->mask, .limit = z->end};
 	for (; z->index < z->end && !z->is_lost && !is_fresh(z); z->index = q.end) {
 		q.index = z->index;
 		int err = lookup_run(z->vol->pool, &q);

@@ -1,0 +1,209 @@
+/*
+ * cow_convert.c: converting a pool of format 3, while its volumes serve.
+ *
+ *     decide    no block stays unverified, since format 4 would call it damaged
+ *     switch    with the writers held: settle everything, and write both superblocks as format 4
+ *     rewrite   a job moves the entries that no write has moved (cow_legacy.c)
+ *     finish    when no replay can need the checksum table, its clusters are freed
+ */
+#include "base/log.h"
+#include "data/store/checksum_impl.h"
+#include "data/store/cow/cow_impl.h"
+#include "data/store/flush.h"
+#include "data/store/job.h"
+#include "data/store/metapage.h"
+#include "data/store/pool_checksums.h"
+#include "data/store/pool_upkeep.h"
+
+#define NEEDED_PARTS 48u /* of the pool: the new maps, and the larger reserves for them and for overwrites */
+#define NEEDED_BYTES MiB /* besides */
+#define STEP_RECORDS NARROW(8u, 1u)
+
+static uint64_t needed_bytes(const struct pool *pool)
+{
+	return pool->ident.size_bytes / NEEDED_PARTS + NEEDED_BYTES;
+}
+
+static int obstacle_find(struct pool *pool)
+{
+	struct pool_checksum_stats sums;
+	struct pool_stats s;
+	pool_checksum_stats(pool, &sums);
+	pool_stats(pool, &s);
+	if (pool->failed || pool->closing)
+		return pool->failed ? OXE_FAILED : OXE_SHUTDOWN;
+	if (s.metadata_pages_lost || s.catalog_damaged || s.damaged_volume_count || pool->contradictions)
+		return OXE_CORRUPT;
+	if (!sums.is_enabled || sums.uncovered_bytes)
+		return OXE_UNSUPPORTED;
+	if (sums.unverified_bytes)
+		return OXE_BUSY;
+	return pool->is_cramped || s.free_bytes < s.reserve_bytes + needed_bytes(pool) ? OXE_NOSPC : 0;
+}
+
+static int all_settle(struct pool *pool)
+{
+	return flush_settle_changes(pool->flush) ?: pool_checksums_settle(pool);
+}
+
+/* With the writers held. */
+static int format_switch(struct pool *pool, uint64_t doubts)
+{
+	struct layer *l;
+	/* Repairs pass no gate. */
+	pool->cow->is_switching = true;
+	space_readers_wait(pool->space);
+	int err = all_settle(pool) ?: obstacle_find(pool);
+	if (err || checksum_doubts(pool) != doubts)
+		return err ?: OXE_BUSY;
+
+	/* A start from the first of these replaces the other superblock before it appends anything. */
+	pool->overruling = pool->stores_cow = true;
+	pool->features |= SUPER_VERIFIES;
+	err = checkpoint_wait(pool);
+	pool->overruling = false;
+	err = err ?: checkpoint_wait(pool);
+	if (err)
+		return err;
+	pool->is_cow = true;
+	space_readers_wait(pool->space); /* they go by the old maps alone */
+	list_for_each (l, catalog_layers(pool->catalog), age)
+		space_window_release(pool->space, &l->window);
+	pool_size_limits(pool);
+	space_reserve_fit(pool->space);
+	cow_start(pool);
+	return 0;
+}
+
+int pool_convert(struct pool *pool)
+{
+	RT_VISIT(pool->rt);
+	if (pool->is_cow || pool->options.read_only)
+		return pool->is_cow ? 0 : OXE_ROFS;
+	int err = pool->cow->is_deciding ? OXE_BUSY : obstacle_find(pool);
+	if (err)
+		return err;
+	pool->cow->is_deciding = true;
+	pool->open_handles++;
+	const uint64_t doubts = checksum_doubts(pool);
+	err = checksum_doubts_resolve(pool);
+	err = err ?: all_settle(pool) ?: checkpoint_wait(pool); /* so that little is left for the pause */
+	if (!err) {
+		fmutex_lock(&pool->control);
+		pool_writers_pause(pool);
+		err = format_switch(pool, doubts);
+		pool->cow->is_switching = false;
+		pool_writers_resume(pool);
+		fmutex_unlock(&pool->control);
+	}
+	if (!err) {
+		LOG_INFO("pool.converting",
+			 "the pool has format 4 now; its maps are rewritten in the background",
+			 F_UUID("pool", &pool->ident.id));
+		pool->cow->errors += pool->checksums->errors;
+		checksums_close(pool);
+	}
+	pool->cow->is_deciding = false;
+	pool->open_handles--;
+	jobs_kick(pool->jobs);
+	return err;
+}
+
+void cow_switch_wait(struct pool *pool)
+{
+	while (pool->cow->is_switching)
+		waitq_wait(&pool->cow->pause_changed);
+}
+
+/* ---- the job ---- */
+
+/* A SET of no block changes nothing else. OXE_NOENT: none is left. */
+static int entries_move(struct layer *l, uint32_t *index, struct journal_room *room)
+{
+	struct fetch f = {.pool = l->map.pool};
+	struct record_blocks_set r;
+	uint32_t count;
+	uint64_t seq;
+	int err = layer_next_run(l, index, 1, &count);
+	if (err)
+		return err;
+	record_set_init(&r, *index, 0, &(struct cow_entry){0}, NULL);
+	r.range.layer = number_of(l->number);
+	r.range.end = COW_INDEX_END;
+	r.range.flags = SET_IS_COPY;
+	do
+		err = change_try(&f, &r.range, space_admit_metadata(f.pool->space) == 0, room, &seq);
+	while (fetch_again(&f, &err));
+	fetch_end(&f);
+	*index = r.range.end;
+	return err;
+}
+
+int layer_convert(struct jobs *j, struct layer *l, bool gives_way)
+{
+	uint32_t index = 0, count;
+	int err = layer_next_run(l, &index, 1, &count);
+	while (!err) {
+		struct journal_room room = {0};
+		if (gives_way && j->kicked)
+			return OXE_BUSY;
+		err = jobs_step_begin(j) ? change_begin(j->pool, STEP_RECORDS, &room) : OXE_SHUTDOWN;
+		for (unsigned i = 0; !err && i < STEP_RECORDS; i++)
+			err = entries_move(l, &index, &room);
+		jobs_spend(j, (uint64_t)STEP_RECORDS * PAGE_BYTES);
+		change_end(j->pool, &room);
+	}
+	return err == OXE_NOENT ? 0 : err;
+}
+
+static int table_free(struct jobs *j)
+{
+	struct pool *pool = j->pool;
+	struct table *t = &pool->table;
+	jobs_step_end(j);
+	int err = checkpoint_wait(pool) ?: checkpoint_wait(pool);
+	err = err ?: jobs_step_begin(j) ? 0 : OXE_SHUTDOWN;
+	while (!err && t->run_count) {
+		struct table_run *last = &t->runs[t->run_count - 1];
+		err = metapages_give_back(pool->metapages, last->first + last->count - 1);
+		if (!err && --last->count == 0) /* before any checkpoint can see the one without the other */
+			t->run_count--;
+	}
+	jobs_step_end(j);
+	err = err ?: checkpoint_wait(pool);
+	if (!err)
+		LOG_INFO("pool.converted", "the pool's conversion to format 4 is complete",
+			 F_UUID("pool", &pool->ident.id));
+	return err;
+}
+
+int cow_convert(struct jobs *j)
+{
+	struct pool *pool = j->pool;
+	struct layer *l;
+	int err = catalog_is_damaged(pool->catalog) ? OXE_CORRUPT : 0;
+	if (!cow_is_converting(pool) || pool->cow->is_deciding)
+		return 0;
+	list_for_each (l, catalog_layers(pool->catalog), age) {
+		const int layer_err = layer_convert(j, l, true);
+		if (layer_err == OXE_BUSY || layer_err == OXE_SHUTDOWN)
+			return 0; /* a merge may be waiting; this goes on after it */
+		err = err ?: layer_err;
+	}
+	pool->cow->conversion_err = err ?: table_free(j);
+	return pool->cow->conversion_err;
+}
+
+void pool_upkeep_stats(const struct pool *pool, struct pool_upkeep_stats *out)
+{
+	RT_CLAIM(pool->rt);
+	const struct layer *l;
+	*out = (struct pool_upkeep_stats){.conversion_needs_bytes = pool->is_cow ? 0 : needed_bytes(pool),
+					  .is_converting = cow_is_converting(pool),
+					  .conversion_err = pool->cow->conversion_err,
+					  .is_defragmenting = pool->cow->defrag.is_running,
+					  .defragmented_bytes = pool->cow->defrag.copied_bytes};
+	if (out->is_converting)
+		list_for_each (l, catalog_layers(pool->catalog), age)
+			out->unconverted_bytes += l->cluster_count * POOL_CLUSTER_BYTES;
+}

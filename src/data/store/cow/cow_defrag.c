@@ -1,0 +1,288 @@
+/*
+ * cow_defrag.c: the defragmenter. The pool's worker runs it when it has no job, and it takes no lock that a write needs (cow_copy.c).
+ *
+ *     gather    a cluster of a layer that has rested gets its stray blocks back, if their homes are free; or, if it lies in many pieces, a new place
+ *     compact   if nearly all free space is holes, the emptiest clusters are cleared into the holes of the others
+ *
+ * A layer's map is walked only after a share of its blocks has been written in small pieces, so the cost follows the change.
+ */
+#include "base/prng.h"
+#include "data/store/cow/cow_impl.h"
+#include "data/store/job.h"
+#include "data/store/pool_upkeep.h"
+
+#define REST_NS		(120 * NS_PER_S) /* to twice that */
+#define PIECES_MIN	4u		 /* that are worth copying a whole cluster for */
+#define SCATTERED_PARTS 64u
+#define HOT_CLUSTERS	4u /* share a bit, which says that they were written lately */
+#define HOT_BYTES_MAX	(256 * KiB)
+#define WHOLE_PARTS	8u  /* of the free space should be whole clusters */
+#define STEP_CLUSTERS	64u /* are looked at between two pauses */
+
+/* ---- what has rested ---- */
+
+static uint8_t *hot_byte(const struct defrag *d, const struct volume *v, uint32_t index)
+{
+	return &d->hot[(hash_u64(v->number) + index / HOT_CLUSTERS / 4) % d->hot_bytes];
+}
+
+void defrag_expect(struct pool *pool)
+{
+	struct defrag *d = &pool->cow->defrag;
+	if (d->due_ns)
+		return;
+	d->due_ns = rt_now_ns(pool->rt) + REST_NS;
+	waitq_wake_all(&pool->jobs->work);
+}
+
+/* The low half of a byte is for this period, and the high half for the one before. */
+static void hot_age(struct pool *pool)
+{
+	struct defrag *d = &pool->cow->defrag;
+	const uint64_t periods = (rt_now_ns(pool->rt) - d->aged_ns) / REST_NS;
+	for (size_t i = 0; periods && i < d->hot_bytes; i++)
+		d->hot[i] = periods > 1 ? 0 : (uint8_t)(d->hot[i] << 4);
+	d->aged_ns += periods * REST_NS;
+}
+
+void defrag_written(struct pool *pool, const struct volume *v, uint32_t index)
+{
+	struct defrag *d = &pool->cow->defrag;
+	if (!d->hot) {
+		d->hot_bytes = u64_min(pool->cluster_count, HOT_BYTES_MAX);
+		d->hot = mem_zalloc(d->hot_bytes);
+	}
+	hot_age(pool);
+	*hot_byte(d, v, index) |= (uint8_t)(1u << index / HOT_CLUSTERS % 4);
+}
+
+static bool is_hot(struct pool *pool, const struct layer *l, uint32_t index)
+{
+	const struct defrag *d = &pool->cow->defrag;
+	hot_age(pool);
+	return d->hot && !l->sealed && l->volume &&
+	       (*hot_byte(d, l->volume, index) & 0x11u << index / HOT_CLUSTERS % 4);
+}
+
+/* ---- moving blocks ---- */
+
+struct pass {
+	struct jobs *jobs;
+	struct pool *pool;
+	bool is_forced;
+	struct cluster_set *victims; /* that are being cleared */
+};
+
+/* OXE_NOSPC: there is no such place. A block that does not match its checksum stays for the scrub. */
+static int blocks_move(struct pass *p, const struct lookup *q, uint16_t mask, uint64_t home)
+{
+	struct block_copy c = {.pool = p->pool, .source = *q, .place = {.home = home, .avoided = p->victims}};
+	c.source.mask = mask;
+	int err = block_copy_begin(&c, ALLOC_IDLE);
+	if (!err) {
+		mask = block_copy_read(&c, mask);
+		err = block_copy_commit(&c, q->ctx, &mask);
+	}
+	block_copy_end(&c);
+	const uint64_t bytes = err ? 0 : (uint64_t)mask_count(mask) * POOL_BLOCK_BYTES;
+	p->pool->cow->defrag.copied_bytes += bytes;
+	jobs_spend(p->jobs, bytes);
+	return err;
+}
+
+static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
+{
+	const struct cow_entry *e = &q->found;
+	unsigned pieces = 1;
+	uint16_t strays = UINT16_MAX;
+	uint64_t home = 0;
+	if (entry_data(e) != UINT16_MAX || entry_is_contiguous(e))
+		return 0;
+	if (!p->is_forced && is_hot(p->pool, l, q->index)) {
+		l->passed_over++;
+		return 0;
+	}
+	for (unsigned b = 0; b < COW_BLOCKS; b++) {
+		uint16_t others = 0;
+		pieces += b && e->address[b] != e->address[b - 1] + 1;
+		for (unsigned i = 0; i < COW_BLOCKS; i++)
+			others |= (uint16_t)((e->address[i] - i != e->address[b] - b) << i);
+		if (mask_count(others) < mask_count(strays)) {
+			strays = others;
+			home = e->address[b] - b;
+		}
+	}
+	int err = mask_count(strays) <= COW_BLOCKS / 2 ? blocks_move(p, q, strays, home) : OXE_NOSPC;
+	if (err != OXE_NOSPC)
+		return err;
+	return pieces >= PIECES_MIN ? blocks_move(p, q, UINT16_MAX, 0) : 0;
+}
+
+static int entry_evacuate(struct pass *p, struct layer *l, const struct lookup *q)
+{
+	uint16_t mask = 0;
+	(void)l;
+	FOR_EACH_BLOCK (b, entry_data(&q->found))
+		mask |= (uint16_t)(cluster_is_in(p->victims, (uint32_t)(q->found.address[b] / COW_BLOCKS))
+				   << b);
+	return mask ? blocks_move(p, q, mask, 0) : 0;
+}
+
+/* OXE_BUSY: it is to give way to a job, or the pool is closing. */
+static int step_begin(struct pass *p)
+{
+	jobs_step_end(p->jobs);
+	pacer_yield(PACER_SCRUB, p->jobs->step.bytes + PAGE_BYTES);
+	return !p->jobs->kicked && jobs_step_begin(p->jobs) ? 0 : OXE_BUSY;
+}
+
+/* Only this fiber removes layers. It passes over a damaged part of the map. */
+static int layer_walk(struct pass *p, struct layer *l, uint32_t *index,
+		      int (*visit)(struct pass *p, struct layer *l, const struct lookup *q))
+{
+	struct lookup q = {.top = resolve_from,
+			   .ctx = l,
+			   .is_of_top_alone = true,
+			   .mask = UINT16_MAX,
+			   .limit = COW_INDEX_END};
+	for (unsigned steps = 0; *index < COW_INDEX_END && l->block_count; steps++, *index = q.end) {
+		q.index = *index;
+		int err = steps % STEP_CLUSTERS == 0 || p->jobs->step.bytes >= PACER_PIECE_BYTES
+				  ? step_begin(p)
+				  : 0;
+		err = err ?: lookup_run(p->pool, &q);
+		err = err ?: visit(p, l, &q);
+		if (err && err != OXE_CORRUPT && err != OXE_IO)
+			return err;
+	}
+	return 0;
+}
+
+/* ---- compacting ---- */
+
+static bool compaction_is_due(const struct pool *pool)
+{
+	const struct hole_counts *h = holes_counts(pool);
+	const uint64_t scattered = (uint64_t)(h->blocks - h->empty_clusters * COW_BLOCKS);
+	return scattered > 2 * cow_reserve_blocks(pool) &&
+	       alloc_whole_clusters(pool) * COW_BLOCKS < scattered / WHOLE_PARTS;
+}
+
+/* Counts the clusters by their number of holes; or with p->victims, marks so many of each. */
+static int clusters_visit(struct pass *p, uint64_t cluster_count, uint64_t by_holes[COW_BLOCKS + 1])
+{
+	uint16_t *masks = mem_zalloc(PAGE_PAYLOAD_BYTES);
+	int err = 0;
+	for (uint32_t cluster = 0; !err && cluster < cluster_count; cluster++) {
+		if (cluster % HOLES_PER_PAGE == 0 && (err = step_begin(p)) == 0)
+			(void)!holes_leaf_read(p->pool, cluster / HOLES_PER_PAGE,
+					       masks); /* a damaged one has none */
+		uint64_t *count = &by_holes[mask_count(masks[cluster % HOLES_PER_PAGE])];
+		if (!p->victims) {
+			++*count;
+		} else if (*count) {
+			--*count;
+			p->victims->bits[cluster / 8] |= (uint8_t)(1u << cluster % 8);
+		}
+	}
+	free(masks);
+	return err;
+}
+
+static int compact(struct pass *p)
+{
+	const uint64_t cluster_count = p->pool->cluster_count;
+	uint64_t by_holes[COW_BLOCKS + 1] = {0}, holes = 0;
+	struct layer *l;
+	int err = clusters_visit(p, cluster_count, by_holes);
+	by_holes[0] = by_holes[COW_BLOCKS] = 0;
+	for (unsigned n = 1; n < COW_BLOCKS; n++)
+		holes += n * by_holes[n];
+	/* Each cleared cluster uses up 16 holes: its own, and one for each of its blocks. The last holes would cost the most. */
+	for (uint64_t n = COW_BLOCKS, wanted = holes / COW_BLOCKS * 2 / 3; n > 0; n--) {
+		by_holes[n] = u64_min(by_holes[n], wanted);
+		wanted -= by_holes[n];
+	}
+	p->victims = err ? NULL : calloc(1, sizeof(*p->victims) + cluster_count / 8 + 1);
+	if (!p->victims)
+		return err ?: OXE_NOMEM;
+	p->victims->cluster_count = cluster_count;
+	err = clusters_visit(p, cluster_count, by_holes);
+	list_for_each (l, catalog_layers(p->pool->catalog), age)
+		err = err ?: layer_walk(p, l, &(uint32_t){0}, entry_evacuate);
+	free(p->victims);
+	p->victims = NULL;
+	return err == OXE_NOSPC ? 0 : err;
+}
+
+/* ---- a pass ---- */
+
+static bool gathering_is_due(const struct layer *l)
+{
+	return l->gathered_end || l->scattered > u64_max(l->block_count / SCATTERED_PARTS, COW_BLOCKS);
+}
+
+static int layer_gather(struct pass *p, struct layer *l)
+{
+	if (!l->gathered_end) {
+		l->scattered_before = l->scattered;
+		l->passed_over = 0;
+	}
+	int err = layer_walk(p, l, &l->gathered_end, entry_gather);
+	for (uint32_t before = UINT32_MAX;
+	     err == OXE_NOSPC && l->gathered_end != before && compaction_is_due(p->pool);) {
+		before = l->gathered_end;
+		err = compact(p) ?: layer_walk(p, l, &l->gathered_end, entry_gather);
+	}
+	if (err)
+		return err;
+	l->scattered -=
+		u64_min(l->scattered, l->scattered_before - u64_min(l->scattered_before, l->passed_over));
+	l->gathered_end = 0;
+	catalog_layer_touch(l);
+	if (gathering_is_due(l))
+		defrag_expect(p->pool);
+	return 0;
+}
+
+uint64_t cow_defrag_run(struct jobs *j)
+{
+	struct pool *pool = j->pool;
+	struct defrag *d = &pool->cow->defrag;
+	const uint64_t asked = d->asked;
+	struct pass p = {.jobs = j, .pool = pool, .is_forced = asked > d->answered};
+	struct layer *l;
+	if (!p.is_forced && (!d->due_ns || rt_now_ns(pool->rt) < d->due_ns))
+		return d->due_ns;
+	d->due_ns = 0;
+	d->is_running = true;
+	/* Whoever looks at a damaged pool shall find its data where it was (S9). */
+	int err = cow_is_converting(pool) || pool->contradictions || catalog_is_damaged(pool->catalog)
+			  ? OXE_CORRUPT
+			  : 0;
+	list_for_each (l, catalog_layers(pool->catalog), age)
+		if (!err && (p.is_forced || gathering_is_due(l)))
+			err = layer_gather(&p, l);
+	if (!err && (compaction_is_due(pool) || p.is_forced))
+		err = compact(&p);
+	if (err == OXE_BUSY)
+		d->due_ns = rt_now_ns(pool->rt);
+	else
+		d->answered = asked;
+	d->is_running = false;
+	jobs_step_end(j);
+	return d->asked > d->answered ? rt_now_ns(pool->rt) : d->due_ns;
+}
+
+int pool_defragment(struct pool *pool)
+{
+	RT_VISIT(pool->rt);
+	struct defrag *d = &pool->cow->defrag;
+	if (!pool->is_cow || pool->options.read_only)
+		return pool->is_cow ? OXE_ROFS : 0;
+	const uint64_t asked = ++d->asked;
+	waitq_wake_all(&pool->jobs->work);
+	while (d->answered < asked && !pool->jobs->stopped)
+		waitq_wait(&pool->jobs->changed);
+	return pool->failed ? OXE_FAILED : 0;
+}
