@@ -1,13 +1,10 @@
-/* checksum_repair.c: finds the damaged blocks of a volume or snapshot, and repairs or accepts them where they lie. See pool_checksums.h. */
+/* checksum_repair.c: in format 3, damaged blocks are repaired or accepted where they lie. See pool_checksums.h. */
 #include "base/crc32c.h"
 #include "data/store/checksum_impl.h"
-#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/job.h"
+#include "data/store/inplace.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
-
-#define SKIP_BYTES GiB /* of the map, looked through in one step */
 
 static bool sum_is_known(uint32_t sum)
 {
@@ -193,8 +190,8 @@ static int block_copy_to_head(struct vol *vol, const struct cut *c, const uint8_
 
 /* ---- either ---- */
 
-static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
-			uint8_t *buffer)
+int inplace_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
+			 uint8_t *buffer)
 {
 	struct pool *pool = vol->pool;
 
@@ -226,57 +223,9 @@ static int block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_by
 	return err;
 }
 
-static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-			bool is_verified)
-{
-	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
-	if (err)
-		return err;
-	if (!(vol->pool->checksums || vol->pool->features & SUPER_VERIFIES) || vol->pool->options.read_only)
-		return OXE_UNSUPPORTED;
-	uint8_t *buffer = io_alloc(POOL_BLOCK_BYTES);
-	if (!buffer)
-		return OXE_NOMEM;
-	group_add(&vol->calls, 1);
-	for (uint64_t at = 0; at < len_bytes && !vol->pool->failed; at += POOL_BLOCK_BYTES) {
-		const uint8_t *block = data ? (const uint8_t *)data + at : NULL;
-		const bool may_write = !data && vol->volume;
-		if (may_write)
-			gate_enter(vol->volume);
-		cow_switch_wait(vol->pool);
-		int one = vol->pool->is_cow
-				  ? cow_block_repair(vol, block, offset_bytes + at, is_verified)
-				  : block_repair(vol, block, offset_bytes + at, is_verified, buffer);
-		if (may_write)
-			gate_leave(vol->volume);
-		err = err ? err : one;
-	}
-	if (vol->pool->is_cow && flush_settle_changes(vol->pool->flush) != 0)
-		err = OXE_FAILED;
-	if (!err && is_verified) /* the replica that verified the data may be removed next */
-		err = pool_checksums_settle(vol->pool);
-	if (!err && vol->pool->jobs->stuck_err) /* a merge or flatten may have stopped at this block */
-		jobs_kick(vol->pool->jobs);
-	group_done(&vol->calls);
-	free(buffer);
-	return vol->pool->failed ? OXE_FAILED : err;
-}
-
-int vol_repair(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	RT_VISIT(vol->pool->rt);
-	return range_repair(vol, data, offset_bytes, len_bytes, false);
-}
-
-int vol_replace(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	assert(data);
-	return range_repair(vol, data, offset_bytes, len_bytes, true);
-}
-
 /* ---- passing checksums from one pool to another ---- */
 
-static uint32_t block_stored_sum(struct vol *vol, uint64_t offset_bytes)
+uint32_t inplace_stored_sum(struct vol *vol, uint64_t offset_bytes)
 {
 	static const uint8_t zeroes[POOL_BLOCK_BYTES];
 	struct pool *pool = vol->pool;
@@ -294,20 +243,6 @@ static uint32_t block_stored_sum(struct vol *vol, uint64_t offset_bytes)
 	}
 	space_read_leave(pool->space, ticket);
 	return sum_is_known(sum) ? sum : 0;
-}
-
-int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
-{
-	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
-	if (err)
-		return err;
-	group_add(&vol->calls, 1);
-	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
-		*sums++ = cow_verifies(vol->pool) ? cow_stored_sum(vol, offset_bytes + at)
-			  : vol->pool->checksums  ? block_stored_sum(vol, offset_bytes + at)
-						  : 0;
-	group_done(&vol->calls);
-	return vol->pool->failed ? OXE_FAILED : 0;
 }
 
 /* The blocks are lost, durably. Each is defined as a flatten defines a damaged block, so a crash before it is settled leaves it lost. */
@@ -334,12 +269,11 @@ static int placeholders_define(struct vol *vol, const uint32_t *sums, uint64_t o
 	return err || !last_seq ? err : flush_settle(pool->flush, last_seq);
 }
 
-int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
+int inplace_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
+				uint64_t len_bytes)
 {
 	struct pool *pool = vol->pool;
 	const struct checksums *cs = pool->checksums;
-	if (cow_verifies(pool))
-		return cow_lose_with_checksums(vol, sums, offset_bytes, len_bytes);
 	if (!cs)
 		return OXE_UNSUPPORTED;
 	/* Flushed first, or a torn placeholder could lie in a block that a power cut makes data again. */
@@ -353,8 +287,7 @@ int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offs
 	group_add(&vol->calls, 1);
 	/* The head is not sealed meanwhile. Nor does the pool grow beyond its table, where a placeholder would read as data. */
 	fmutex_lock(&pool->control);
-	err = pool->is_cow ? cow_lose_with_checksums(vol, sums, offset_bytes, len_bytes)
-	      : (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
+	err = pool->is_cow || (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
 		      ? OXE_UNSUPPORTED
 		      : placeholders_define(vol, sums, offset_bytes, len_bytes);
 	fmutex_unlock(&pool->control);
@@ -398,31 +331,15 @@ static int cut_unverified(struct vol *vol, const struct cut *c, uint8_t *buffer,
 	return pool->failed ? OXE_FAILED : 0;
 }
 
-int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes)
+int inplace_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes)
 {
-	struct pool *pool = vol->pool;
-	int err = vol_check_blocks(vol, offset_bytes, POOL_BLOCK_BYTES, false);
-	if (err)
-		return err;
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
 	struct resolved r;
-	uint8_t *buffer = page_image_alloc();
-	group_add(&vol->calls, 1);
-	const uint32_t ticket = space_read_enter(pool->space);
-	const bool is_cow = pool->is_cow;
-	err = is_cow ? cow_raw_read(vol, buffer, offset_bytes)
-		     : resolve_blocks(pool, vol_top, vol, c.index, c.mask, &r);
-	if (!err && !is_cow)
-		err = r.part_count ? checksum_evidence_read(pool, buffer,
-							    (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES +
-								    c.offset_bytes)
-				   : OXE_IO;
-	if (!err)
-		memcpy(data, buffer, POOL_BLOCK_BYTES);
-	space_read_leave(pool->space, ticket);
-	group_done(&vol->calls);
-	free(buffer);
-	return pool->failed ? OXE_FAILED : err;
+	int err = resolve_blocks(vol->pool, vol_top, vol, c.index, c.mask, &r);
+	if (err || !r.part_count)
+		return err ?: OXE_IO;
+	return checksum_evidence_read(vol->pool, data,
+				      (uint64_t)r.clusters[0] * POOL_CLUSTER_BYTES + c.offset_bytes);
 }
 
 void vol_refuse_unverified(struct vol *vol, bool refuses)
@@ -444,103 +361,6 @@ int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, u
 		at += c.len_bytes;
 	}
 	group_done(&vol->calls);
-	free(buffer);
-	return err;
-}
-
-static bool is_damage(int err)
-{
-	return err == OXE_IO || err == OXE_CORRUPT;
-}
-
-int vol_read_exactly(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	RT_VISIT(vol->pool->rt);
-	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
-	if (err || len_bytes == 0)
-		return err;
-	group_add(&vol->calls, 1);
-	err = vol_read_stored(vol, data, offset_bytes, len_bytes);
-	group_done(&vol->calls);
-	return err;
-}
-
-static int extent_verify(struct vol *vol, struct pool_verify *v, uint64_t offset_bytes, uint64_t len_bytes,
-			 uint8_t *buffer)
-{
-	int err = vol_read_stored(vol, buffer, offset_bytes, len_bytes);
-	v->read_bytes += len_bytes;
-	if (!is_damage(err))
-		return err;
-	for (uint64_t at = offset_bytes; at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES) {
-		err = vol_read_stored(vol, buffer, at, POOL_BLOCK_BYTES);
-		if (is_damage(err) && v->accepts_damage && vol_repair(vol, NULL, at, POOL_BLOCK_BYTES) == 0)
-			v->accepted_bytes += POOL_BLOCK_BYTES;
-		else if (is_damage(err))
-			v->damaged |= (uint64_t)1 << (at - v->offset_bytes) / POOL_BLOCK_BYTES;
-		else if (err)
-			return err;
-	}
-	return v->damaged ? pool_disk_check(vol->pool) : 0;
-}
-
-static bool extent_is_read(const struct vol_extent *e, const struct uuid *since_id)
-{
-	return !(e->flags & VOL_EXTENT_HOLE) && (!since_id || e->flags & VOL_EXTENT_CHANGED);
-}
-
-static int window_verify(struct vol *vol, struct pool_verify *v, uint8_t *buffer)
-{
-	struct vol_extent extents[POOL_VERIFY_BLOCKS];
-	size_t count;
-	const struct uuid *since_id = v->since_id;
-	const uint64_t left_bytes =
-		u64_min(u64_or(v->end_bytes, UINT64_MAX), vol->info.size_bytes) - v->offset_bytes;
-	uint64_t len_bytes = u64_min(left_bytes, POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
-	int err = vol_extents(vol, since_id, v->offset_bytes, len_bytes, extents, POOL_VERIFY_BLOCKS, &count);
-	if (err == OXE_NOENT) { /* it was deleted, or is on another branch since a revert */
-		since_id = NULL;
-		err = vol_extents(vol, NULL, v->offset_bytes, len_bytes, extents, POOL_VERIFY_BLOCKS, &count);
-	}
-	v->len_bytes = len_bytes;
-	if (is_damage(err)) /* a layer cannot say what it has, but those above it may have some blocks */
-		return extent_verify(vol, v, v->offset_bytes, len_bytes, buffer);
-	for (size_t i = 0; !err && i < count; i++) {
-		if (!extent_is_read(&extents[i], since_id))
-			continue;
-		err = extent_verify(vol, v, extents[i].offset_bytes, extents[i].len_bytes, buffer);
-		v->lost_bytes += extents[i].flags & VOL_EXTENT_LOST ? extents[i].len_bytes : 0;
-	}
-	if (!err && !v->read_bytes &&
-	    vol_extents(vol, since_id, v->offset_bytes, u64_min(left_bytes, SKIP_BYTES), extents, 1,
-			&count) == 0 &&
-	    !extent_is_read(&extents[0], since_id))
-		v->len_bytes = u64_max(len_bytes, extents[0].len_bytes);
-	return err;
-}
-
-/* A counted handle would make deletions and reverts fail meanwhile. With pool->control they wait for this step instead. */
-int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verify *v)
-{
-	RT_VISIT(pool->rt);
-	uint8_t *buffer = io_alloc(POOL_VERIFY_BLOCKS * POOL_BLOCK_BYTES);
-	if (!buffer)
-		return OXE_NOMEM;
-	v->len_bytes = v->read_bytes = v->accepted_bytes = v->damaged = v->lost_bytes = 0;
-	fmutex_lock(&pool->control);
-	struct vol *counted;
-	int err = vol_open(pool, id, &counted);
-	if (!err) {
-		struct vol vol = {.pool = pool,
-				  .volume = counted->volume,
-				  .layer = counted->layer,
-				  .info = counted->info};
-		vol_close(counted);
-		group_init(&vol.calls);
-		if (v->offset_bytes < vol.info.size_bytes)
-			err = window_verify(&vol, v, buffer);
-	}
-	fmutex_unlock(&pool->control);
 	free(buffer);
 	return err;
 }

@@ -136,8 +136,9 @@ static int flatten_finish(struct pool *pool, uint64_t number, struct layer *l)
 	struct record_layer_one detach = {.head = {.type = RECORD_LAYER_DETACH, .len_bytes = sizeof(detach)},
 					  .number = number_of(l->number)};
 	/* Blocks that an earlier life, or a cancelled try, left unsettled count too. */
-	int err = pool->is_cow ? flush_settle_changes(pool->flush)
-			       : flush_settle(pool->flush, journal_open_seq(pool->journal) - 1);
+	int err = flush_settle(pool->flush, journal_open_seq(pool->journal) - 1);
+	if (!err && pool->is_cow) /* its copies do not wait for the journal */
+		err = flush_settle_changes(pool->flush);
 	if (!err && l->parent)
 		err = record_do(pool, &detach.head, false);
 	return err ? err : flatten_unmark(pool, number);

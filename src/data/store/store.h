@@ -9,7 +9,7 @@
  *     journal.c     the ring                                           check.c     everything reachable against what is marked
  *     flush.c       shared flushes, the flush mark, unsettled blocks
  *     space.c       clusters            metapage.c   metadata pages on disk
- *     checksum.h    data checksums                                     cow/        format 4
+ *     checksum.h    data checksums                                     inplace.h   how format 3 writes; cow/ has format 4
  *     cache.c       metadata pages in memory             discard.c   free clusters go back to the device
  *
  * The state of a pool is the fold of its records over its last checkpoint. A live operation does:

@@ -1,5 +1,5 @@
 /*
- * write.c: writing to a volume's head (S2).
+ * write.c: writing to a volume's head in format 3 (S2).
  *
  * A write is cut into pieces, one a cluster. What a piece needs depends on what the head says of its blocks:
  *
@@ -19,8 +19,8 @@
 #include "base/crc32c.h"
 #include "data/store/checksum.h"
 #include "data/store/cluster_op.h"
-#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
+#include "data/store/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/sector_hash.h"
 #include "data/store/vol.h"
@@ -648,15 +648,10 @@ int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_
 	return err;
 }
 
-static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
-		     unsigned flags)
+int inplace_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
+		  unsigned flags)
 {
-	if (vol->pool->is_cow) {
-		int err = cow_write(vol, data, offset_bytes, len_bytes);
-		return err || !(flags & VOL_FUA)
-			       ? err
-			       : flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
-	}
+
 	const bool precedes_flush = flags & VOL_FUA || flush_early_is_expected(vol);
 	int err = try_in_place(vol->pool, vol->volume->head, data, offset_bytes, len_bytes, flags,
 			       precedes_flush);
@@ -672,21 +667,4 @@ static int write_all(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 		len_bytes -= done_bytes;
 	}
 	return flags & VOL_FUA ? flush_promise(vol->pool->flush, flush_next(vol->pool->flush)) : 0;
-}
-
-int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
-{
-	RT_VISIT(vol->pool->rt);
-	int err = vol_check(vol, offset_bytes, len_bytes, true);
-	if (err || len_bytes == 0)
-		return err;
-	group_add(&vol->calls, 1);
-	gate_enter(vol->volume);
-	readahead_changing(vol, offset_bytes, len_bytes);
-	err = write_all(vol, data, offset_bytes, len_bytes, flags);
-	gate_leave(vol->volume);
-	if (!err && !(flags & VOL_FUA))
-		flush_early_written(vol);
-	group_done(&vol->calls);
-	return err;
 }

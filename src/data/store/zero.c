@@ -1,5 +1,5 @@
 /*
- * zero.c: making ranges read as zeroes, and trim; and marking what nobody can read any more.
+ * zero.c: in format 3, making ranges read as zeroes, and trim; and marking what nobody can read any more.
  *
  * Whole blocks are marked in the head's map, cluster by cluster, up to RUN clusters with one record; what reads as zeroes
  * already is passed over, so a discard of a large empty volume costs nothing; but not in a fresh volume, which will stand on
@@ -7,14 +7,12 @@
  * later.
  */
 #include "data/store/cluster_op.h"
-#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
+#include "data/store/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"
 
 #define RUN 32u
-
-static const _Alignas(RT_IO_ALIGN) uint8_t zeroes[POOL_CLUSTER_BYTES];
 
 struct zero_run {
 	struct pool *pool;
@@ -157,86 +155,16 @@ static int zero_step(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes,
 /* Where there is no room to hide what lies below, it goes on: further on there may be clusters to give back. */
 static int zero_blocks(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	gate_enter(vol->volume);
-	readahead_changing(vol, offset_bytes, len_bytes);
-	int err = vol->pool->is_cow ? cow_zero(vol, offset_bytes, len_bytes, false) : 0;
-	while (!vol->pool->is_cow && (!err || err == OXE_NOSPC) && len_bytes > 0) {
+	int err = 0;
+	while ((!err || err == OXE_NOSPC) && len_bytes > 0) {
 		uint64_t done_bytes;
 		int step_err = zero_step(vol, offset_bytes, len_bytes, &done_bytes);
 		err = step_err ? step_err : err;
 		offset_bytes += done_bytes;
 		len_bytes -= done_bytes;
 	}
-	gate_leave(vol->volume);
 	/* What was passed over may read as zeroes by a record that is on no disk. */
 	return !err && vol->pool->failed ? OXE_FAILED : err;
-}
-
-static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
-{
-	int err = 0;
-	while (!err && len_bytes > 0) {
-		uint64_t step = u64_min(len_bytes, sizeof(zeroes));
-		err = vol_write(vol, zeroes, offset_bytes, step, flags & VOL_WITH_CHECKSUMS);
-		offset_bytes += step;
-		len_bytes -= step;
-	}
-	return err;
-}
-
-/* The whole blocks inside [offset, offset + len); empty if there are none. */
-static void inner_blocks(uint64_t offset_bytes, uint64_t len_bytes, uint64_t *start, uint64_t *end)
-{
-	*start = u64_align_up(offset_bytes, POOL_BLOCK_BYTES);
-	*end = u64_align_down(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
-	if (*end < *start)
-		*end = *start;
-}
-
-static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
-{
-	uint64_t start, end, last = offset_bytes + len_bytes;
-	inner_blocks(offset_bytes, len_bytes, &start, &end);
-	uint64_t head_end = u64_min(start, last);
-	int err = write_zeroes(vol, offset_bytes, head_end - offset_bytes, flags);
-	if (!err && end > start)
-		err = zero_blocks(vol, start, end - start);
-	if (!err && last > u64_max(end, head_end))
-		err = write_zeroes(vol, u64_max(end, head_end), last - u64_max(end, head_end), flags);
-	return err;
-}
-
-int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
-{
-	RT_VISIT(vol->pool->rt);
-	int err = vol_check(vol, offset_bytes, len_bytes, true);
-	if (err || len_bytes == 0)
-		return err;
-	group_add(&vol->calls, 1);
-	if (flags & VOL_NO_HOLE)
-		err = write_zeroes(vol, offset_bytes, len_bytes, flags);
-	else
-		err = zero_with_edges(vol, offset_bytes, len_bytes, flags);
-	if (!err && (flags & VOL_FUA))
-		err = flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
-	group_done(&vol->calls);
-	return err;
-}
-
-int vol_trim(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	RT_VISIT(vol->pool->rt);
-	uint64_t start, end;
-	int err = vol_check(vol, offset_bytes, len_bytes, true);
-	if (err)
-		return err;
-	inner_blocks(offset_bytes, len_bytes, &start, &end);
-	if (start == end)
-		return 0;
-	group_add(&vol->calls, 1);
-	err = zero_blocks(vol, start, end - start);
-	group_done(&vol->calls);
-	return err;
 }
 
 /* ---- lost ------------------------------------------------------------------------------------------------------------------- */
@@ -263,24 +191,16 @@ int blocks_lose(struct pool *pool, struct layer *layer, uint32_t index, uint16_t
 	return err ? err : run_zero(&z);
 }
 
-int vol_lose(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+int inplace_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost)
 {
-	RT_VISIT(vol->pool->rt);
-	int err = vol_check_blocks(vol, offset_bytes, len_bytes, true);
-	if (err)
-		return err;
-	group_add(&vol->calls, 1);
-	gate_enter(vol->volume);
-	readahead_changing(vol, offset_bytes, len_bytes);
-	if (vol->pool->is_cow)
-		err = cow_zero(vol, offset_bytes, len_bytes, true);
-	while (!vol->pool->is_cow && !err && len_bytes > 0) {
+	int err = 0;
+	if (!is_lost)
+		return zero_blocks(vol, offset_bytes, len_bytes);
+	while (!err && len_bytes > 0) {
 		struct cut c = cut_at(offset_bytes, len_bytes);
 		err = blocks_lose(vol->pool, vol->volume->head, c.index, c.mask, false);
 		offset_bytes += c.len_bytes;
 		len_bytes -= c.len_bytes;
 	}
-	gate_leave(vol->volume);
-	group_done(&vol->calls);
 	return err;
 }

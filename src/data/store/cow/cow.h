@@ -91,7 +91,8 @@ OX_CHECKED int cow_garbage_free(struct pool *pool, uint32_t cluster, uint16_t ma
 /* Whole blocks, into aligned memory. */
 OX_CHECKED int cow_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data,
 			uint64_t offset_bytes, uint64_t len_bytes);
-OX_CHECKED int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes);
+OX_CHECKED int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
+			 unsigned flags);
 /* Whole blocks become zeroes, or lost. */
 OX_CHECKED int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost);
 

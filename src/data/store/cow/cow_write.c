@@ -206,7 +206,7 @@ static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 	return err == OXE_NOSPC && is_overwrite ? COW_AGAIN : err;
 }
 
-int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
+int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
 {
 	const struct pool *pool = vol->pool;
 	const uint64_t clusters = u64_min(u64_min(BATCH_CLUSTERS, alloc_clusters_max(pool)),
@@ -223,5 +223,5 @@ int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint6
 		offset_bytes += step_bytes;
 		len_bytes -= step_bytes;
 	}
-	return 0;
+	return flags & VOL_FUA ? flush_promise(pool->flush, flush_next(pool->flush)) : 0;
 }

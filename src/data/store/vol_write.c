@@ -1,0 +1,112 @@
+/* vol_write.c: the calls that change a volume's data. They check, pass its gate, and leave the rest to the pool's format. */
+#include "data/store/cow/cow.h"
+#include "data/store/flush.h"
+#include "data/store/inplace.h"
+#include "data/store/vol.h"
+
+static const _Alignas(RT_IO_ALIGN) uint8_t zeroes[POOL_CLUSTER_BYTES];
+
+int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
+{
+	RT_VISIT(vol->pool->rt);
+	int err = vol_check(vol, offset_bytes, len_bytes, true);
+	if (err || len_bytes == 0)
+		return err;
+	group_add(&vol->calls, 1);
+	gate_enter(vol->volume);
+	readahead_changing(vol, offset_bytes, len_bytes);
+	err = (vol->pool->is_cow ? cow_write : inplace_write)(vol, data, offset_bytes, len_bytes, flags);
+	gate_leave(vol->volume);
+	if (!err && !(flags & VOL_FUA))
+		flush_early_written(vol);
+	group_done(&vol->calls);
+	return err;
+}
+
+static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost)
+{
+	gate_enter(vol->volume);
+	readahead_changing(vol, offset_bytes, len_bytes);
+	int err = (vol->pool->is_cow ? cow_zero : inplace_zero)(vol, offset_bytes, len_bytes, is_lost);
+	gate_leave(vol->volume);
+	return err;
+}
+
+static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
+{
+	int err = 0;
+	while (!err && len_bytes > 0) {
+		uint64_t step = u64_min(len_bytes, sizeof(zeroes));
+		err = vol_write(vol, zeroes, offset_bytes, step, flags & VOL_WITH_CHECKSUMS);
+		offset_bytes += step;
+		len_bytes -= step;
+	}
+	return err;
+}
+
+/* The whole blocks inside [offset, offset + len); empty if there are none. */
+static void inner_blocks(uint64_t offset_bytes, uint64_t len_bytes, uint64_t *start, uint64_t *end)
+{
+	*start = u64_align_up(offset_bytes, POOL_BLOCK_BYTES);
+	*end = u64_align_down(offset_bytes + len_bytes, POOL_BLOCK_BYTES);
+	if (*end < *start)
+		*end = *start;
+}
+
+static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
+{
+	uint64_t start, end, last = offset_bytes + len_bytes;
+	inner_blocks(offset_bytes, len_bytes, &start, &end);
+	uint64_t head_end = u64_min(start, last);
+	int err = write_zeroes(vol, offset_bytes, head_end - offset_bytes, flags);
+	if (!err && end > start)
+		err = blocks_zero(vol, start, end - start, false);
+	if (!err && last > u64_max(end, head_end))
+		err = write_zeroes(vol, u64_max(end, head_end), last - u64_max(end, head_end), flags);
+	return err;
+}
+
+int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
+{
+	RT_VISIT(vol->pool->rt);
+	int err = vol_check(vol, offset_bytes, len_bytes, true);
+	if (err || len_bytes == 0)
+		return err;
+	group_add(&vol->calls, 1);
+	if (flags & VOL_NO_HOLE)
+		err = write_zeroes(vol, offset_bytes, len_bytes, flags);
+	else
+		err = zero_with_edges(vol, offset_bytes, len_bytes, flags);
+	if (!err && (flags & VOL_FUA))
+		err = flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
+	group_done(&vol->calls);
+	return err;
+}
+
+int vol_trim(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	RT_VISIT(vol->pool->rt);
+	uint64_t start, end;
+	int err = vol_check(vol, offset_bytes, len_bytes, true);
+	if (err)
+		return err;
+	inner_blocks(offset_bytes, len_bytes, &start, &end);
+	if (start == end)
+		return 0;
+	group_add(&vol->calls, 1);
+	err = blocks_zero(vol, start, end - start, false);
+	group_done(&vol->calls);
+	return err;
+}
+
+int vol_lose(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	RT_VISIT(vol->pool->rt);
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, true);
+	if (err)
+		return err;
+	group_add(&vol->calls, 1);
+	err = blocks_zero(vol, offset_bytes, len_bytes, true);
+	group_done(&vol->calls);
+	return err;
+}
