@@ -21,6 +21,9 @@ test('pool_content', executable('pool_content_test', 'pool/pool_content_test.c',
 test('pool_discard',
   executable('pool_discard_test', 'pool/pool_discard_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
+test('pool_upkeep',
+  executable('pool_upkeep_test', 'pool/pool_upkeep_test.c', dependencies: [sim_dep, store_dep, test_dep]),
+  suite: 'unit')
 test('pool_meanwhile',
   executable('pool_meanwhile_test', 'pool/pool_meanwhile_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: ['unit', 'solo'])

@@ -177,6 +177,7 @@ static void side_set(struct change *c, struct side *s, uint32_t end, const struc
 	entry_copy(&s->old, e, mask);
 	leaf_set(page_edit(s->leaf), c->index, end, &s->old);
 	s->layer->blocks->version++;
+	resolve_forget(c->fetch->pool, s->layer, c->index);
 	s->layer->scattered +=
 		!c->is_copy && entry_data(&s->old) == UINT16_MAX && !entry_is_contiguous(&s->old);
 	c->has_changed = true;
@@ -277,6 +278,7 @@ static int maps_swap(struct pool *pool, const struct record_maps_swap *r)
 	child->scattered += l->scattered;
 	layer_count_blocks(l, -more);
 	layer_count_blocks(child, more);
+	resolve_forget_all(pool);
 	return 0;
 }
 

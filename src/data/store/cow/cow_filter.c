@@ -162,9 +162,9 @@ int filtered_find(struct fetch *f, struct layer *l, uint32_t index, uint16_t mas
 	}
 	const struct point *p = after ? &filter->points[after - 1] : NULL;
 	filter->is_referenced = true;
-	if (p && (p->offset == offset || p->repeats) && (p->defined & mask))
+	out->defined = p && (p->offset == offset || p->repeats) ? p->defined : 0;
+	if (out->defined & mask)
 		return map_find(f, l, index, end, out);
-	entry_clear(out);
 	*end = (uint32_t)u64_min(*end, after < filter->count ? index - offset + filter->points[after].offset
 							     : filter->end);
 	return 0;

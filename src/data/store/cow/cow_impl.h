@@ -32,7 +32,8 @@ struct cow {
 	struct holes *holes;
 	struct allocator *allocator;
 	struct filters *filters;
-	struct verdicts *verdicts; /* during recovery */
+	struct shortcut *shortcuts; /* NULL until a chain is long */
+	struct verdicts *verdicts;  /* during recovery */
 	struct defrag defrag;
 	struct sums_page *sums_pages[COW_SUMS_PAGES];
 	int conversion_err;
@@ -118,7 +119,7 @@ void defrag_written(struct pool *pool, const struct volume *v, uint32_t index);
 
 struct filters *filters_new(struct pool *pool);
 void filters_free(struct filters *fs);
-/* As map_find for a sealed layer, but *out may be empty if it defines nothing of the mask. That is mostly known without a page. */
+/* As map_find for a sealed layer, but if it defines nothing of the mask, only out->defined is right. That mostly needs no page. */
 OX_CHECKED int filtered_find(struct fetch *f, struct layer *l, uint32_t index, uint16_t mask, uint32_t *end,
 			     struct cow_entry *out);
 

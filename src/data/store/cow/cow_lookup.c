@@ -1,5 +1,17 @@
 /* cow_lookup.c: what a chain of layers says about a cluster, and the locks that hide unfinished changes from that (W4). */
+#include "base/prng.h"
 #include "data/store/cow/cow_impl.h"
+
+#define SHORTCUTS	NARROW(65536u, 64u)
+#define SHORTCUT_LAYERS NARROW(8u, 1u) /* fewer are passed as fast one by one */
+
+/* S7: of one cluster, the sealed layers from `from` down to just above `to` define only the blocks `passed`. */
+struct shortcut {
+	uint64_t from, generation;
+	struct layer *to;
+	uint32_t index;
+	uint16_t passed;
+};
 
 void range_lock(struct layer *l, struct range_lock *lock, uint64_t first_block, uint64_t end_block)
 {
@@ -42,6 +54,40 @@ int range_await(struct fetch *f, struct layer *l, uint32_t index, uint16_t mask,
 	return 0;
 }
 
+static struct shortcut *shortcut_slot(const struct pool *pool, uint64_t from, uint32_t index)
+{
+	return &pool->cow->shortcuts[(hash_u64(from) + index) % SHORTCUTS];
+}
+
+/* Moves *l down to the first layer that defines any of the mask, or to the lowest. */
+static int sealed_skip(struct fetch *f, struct layer **l, uint32_t index, uint16_t mask)
+{
+	struct pool *pool = f->pool;
+	struct shortcut way = {
+		.from = (*l)->number, .generation = resolve_generation(pool), .to = *l, .index = index};
+	const struct shortcut *known = pool->cow->shortcuts ? shortcut_slot(pool, way.from, index) : NULL;
+	unsigned layers = 0;
+	int err = 0;
+	if (known && known->from == way.from && known->index == index &&
+	    known->generation == way.generation && !(known->passed & mask))
+		way = *known;
+	for (; way.to->parent; way.to = way.to->parent, layers++) {
+		struct cow_entry e;
+		uint32_t end = index + 1;
+		err = filtered_find(f, way.to, index, mask, &end, &e);
+		if (err || (e.defined & mask))
+			break;
+		way.passed |= e.defined;
+	}
+	if (layers >= SHORTCUT_LAYERS) {
+		if (!known)
+			pool->cow->shortcuts = mem_zalloc(SHORTCUTS * sizeof(way));
+		*shortcut_slot(pool, way.from, index) = way;
+	}
+	*l = way.to;
+	return err;
+}
+
 int lookup_try(struct fetch *f, struct lookup *q)
 {
 	bool is_above = q->since != NULL;
@@ -58,7 +104,9 @@ int lookup_try(struct fetch *f, struct lookup *q)
 		if (l == q->since && q->stops_at_since)
 			break;
 		is_above &= l != q->since;
-		int err = range_await(f, l, q->index, open, &q->end);
+		const bool may_skip = l->sealed && !is_above && !q->is_of_top_alone && q->end == q->index + 1;
+		int err = may_skip ? sealed_skip(f, &l, q->index, open)
+				   : range_await(f, l, q->index, open, &q->end);
 		if (!err)
 			err = l->sealed && l->parent ? filtered_find(f, l, q->index, open, &q->end, &e)
 						     : map_find(f, l, q->index, &q->end, &e);

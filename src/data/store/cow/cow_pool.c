@@ -18,6 +18,7 @@ void cow_free(struct cow *cow)
 	for (size_t i = 0; i < COW_SUMS_PAGES; i++)
 		sums_page_release(cow->sums_pages[i]);
 	free(cow->defrag.hot);
+	free(cow->shortcuts);
 	verdicts_free(cow);
 	filters_free(cow->filters);
 	allocator_free(cow->allocator);
