@@ -55,7 +55,7 @@ cli_sources = files(
   'oxbow_volume.c',
   'oxbow_volume_show.c',
   'oxbow_wish.c',
-  'pool_replace.c',
+  'pool_convert.c', 'pool_replace.c',
   'remarks.c',
   'restore.c',
   'schedules.c', 'scrubs.c',

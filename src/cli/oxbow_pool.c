@@ -182,6 +182,10 @@ static const struct column pool_details[] = {
 	{"  left to sum", "checksums.unverified_bytes", COLUMN_SIZE},
 	{"  accepted unverified", "checksums.accepted_blocks", COLUMN_COUNT},
 	{"Opened in (us)", "recovery.open_us", COLUMN_COUNT},
+	{"Format", "format.version", COLUMN_COUNT},
+	{"  note", "format.note", COLUMN_TEXT},
+	{"  left to convert", "format.unconverted_bytes", COLUMN_SIZE},
+	{"  defragmented", "format.defragmented_bytes", COLUMN_SIZE},
 };
 
 /* By name, NODE/POOL or id. */

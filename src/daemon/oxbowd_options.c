@@ -78,6 +78,7 @@ static const char help[] =
 	"                          auto: io_uring, or epoll where that is refused; ublk needs io_uring\n"
 	"                          [$OXBOW_IO_BACKEND, else auto]\n"
 	"  --no-checksums          create pools without data checksums\n"
+	"  --convert-pools         as 'oxbow pool convert', once every node is upgraded\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
 	"  --nbd-insecure          allow --nbd on non-loopback addresses without requiring TLS\n"
@@ -412,6 +413,7 @@ static const struct option_row {
 	{"replace-after", .take = replace_after_option},
 	{"zone", .text = &given.zone},
 	{"default-zone", .text = &given.default_zone},
+	{"convert-pools", .flag = &given.converts_pools},
 	{"no-checksums", .flag = &given.no_checksums},
 	{"no-discard", .flag = &given.no_discard},
 	{"nbd", .list = given.nbd, &given.nbd_count},

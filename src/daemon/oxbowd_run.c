@@ -210,6 +210,7 @@ static void rooms_make(struct daemon *d)
 				    .no_discard = d->options.no_discard,
 				    .no_checksums = d->options.no_checksums,
 				    .pool_format = d->options.pool_format,
+				    .converts_pools = d->options.converts_pools,
 				    .replaces_soon =
 					    d->options.replace_ns && d->options.replace_ns < 120 * NS_PER_S,
 				    .name = d->options.node_name,

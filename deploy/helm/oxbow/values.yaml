@@ -151,6 +151,8 @@ admissionPolicy:
 daemon:
   # More options for oxbowd, such as ["--reactors=4"].
   extraArgs: []
+  # Convert all pools to the experimental format 4, once every node is upgraded. This cannot be undone.
+  convertPools: false
 
 # Provisioning, attaching, resizing and snapshots. These pods call the daemon of their node, so they run on Oxbow's nodes.
 controller:

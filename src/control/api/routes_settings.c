@@ -4,6 +4,7 @@
 #include "control/manager/manager_balance.h"
 #include "control/record/background.h"
 #include "control/record/record.h"
+#include "control/scrub/scrub.h"
 #include "control/scrub/scrub_record.h"
 
 int settings_get(struct call *c)
@@ -22,6 +23,7 @@ int settings_get(struct call *c)
 	js_set_u64(c->result, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
 	background_settings_encode(&background, c->result);
+	js_set_u64(c->result, "pool_format", document_pool_format(facts));
 	return 0;
 }
 
@@ -98,6 +100,8 @@ int settings_patch(struct call *c)
 	if (!err && arg_is_set(c, "default_replicas"))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);
+	if (!err && arg_is_set(c, "pool_format")) /* last, since it cannot be undone */
+		err = pool_format_set(c->api->node, arg_number(c, "pool_format", 0), &c->why);
 	if (!err)
 		err = settings_get(c);
 	if (!err && sets_background)

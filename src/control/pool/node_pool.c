@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/document.h"
 #include "control/record/pool_ref.h"
 
 #include <stdio.h>
@@ -466,7 +467,8 @@ static int disk_take(struct node *n, const struct node_pool_spec *spec, struct r
 static int pool_make(struct node *n, const struct node_pool_spec *spec, struct node_pool_info *out,
 		     struct node_why *why)
 {
-	struct pool_format_spec format = {.id = spec->id, .version = n->options.pool_format};
+	struct pool_format_spec format = {
+		.id = spec->id, .version = n->options.pool_format ?: document_pool_format(node_facts(n))};
 	struct rt_disk *disk;
 	memcpy(format.name, spec->name, sizeof(format.name));
 	int err = create_check(n, spec, why);

@@ -191,3 +191,9 @@ bool document_scrub_differs(const struct facts *facts, const struct uuid *volume
 	return v && document_u64(d->value, "differing_bytes") &&
 	       document_u64(d->value, "finished_ms") >= v->created_wall_ns / NS_PER_MS;
 }
+
+uint32_t document_pool_format(const struct facts *facts)
+{
+	const struct document *d = document_find(facts, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME);
+	return d && document_u64(d->value, "version") >= 4 ? 4 : 3;
+}

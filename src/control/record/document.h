@@ -35,7 +35,8 @@
 	X(SSO, "sso/")                                                                                       \
 	X(BROKEN_MOUNT, "broken-mount/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \
-	X(SCRUB_SETTINGS, "scrub-settings/")
+	X(SCRUB_SETTINGS, "scrub-settings/")                                                                 \
+	X(POOL_FORMAT, "pool-format/")
 
 enum document_kind {
 #define DOCUMENT_ENUM(name, prefix) DOCUMENT_##name,
@@ -91,6 +92,9 @@ bool document_key_is(const char *key);
 OX_CHECKED int documents_apply(struct facts *f, const struct meta_entry *e);
 void documents_free(struct facts *f);
 
+#define DOCUMENT_POOL_FORMAT_NAME "cluster"
+/* The format that the cluster's pools are to have (scrub/pool_conversion.c): 3 or 4. */
+uint32_t document_pool_format(const struct facts *facts);
 /* Did the volume's last stored scrub leave blocks that differ between its replicas (scrub/scrub_record.h)? */
 bool document_scrub_differs(const struct facts *facts, const struct uuid *volume_id);
 

@@ -46,4 +46,7 @@ uint64_t pool_uncleared_errors(const struct node *n, const struct uuid *pool_id)
 /* Forgets the checksum errors of a pool on any node, so that it gets replicas again. */
 OX_CHECKED int pool_errors_clear(struct node *n, const char *pool_ref, struct node_why *why);
 
+/* Has all pools of the cluster converted, for good. OXE_INVAL, also while a node runs an older release. */
+OX_CHECKED int pool_format_set(struct node *n, uint64_t version, struct node_why *why);
+
 #endif

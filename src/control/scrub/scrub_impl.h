@@ -17,12 +17,15 @@ struct scrub_pool {
 	uint64_t opens, errors_recorded; /* of the errors since that opening, how many its record has */
 	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
 	char note[160];		 /* why it has no checksums */
+	int conversion_err;
+	uint64_t conversion_due_ns;
 };
 
 struct scrubs {
 	struct node *node;
 	struct list runs, pools;
-	struct duty scrubbing, tending;
+	struct duty scrubbing, tending, converting;
+	struct node_pool *converting_pool; /* inside pool_convert */
 	struct owned_records records;
 	uint64_t started_ns;
 	uint64_t upgraded_since_ns; /* no node has run 0.1.0 since then; 0: one does */
@@ -66,5 +69,13 @@ OX_CHECKED int scrub_local(struct scrub_run *run);
 
 /* Suspends. */
 void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings);
+
+/* NULL until the pool is registered and open. Valid until the caller suspends. */
+struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id);
+
+/* ---- pool_conversion.c ---- */
+
+void pool_conversion_start(struct scrubs *ss);
+void pool_conversion_show(const struct scrubs *ss, const struct uuid *pool_id, struct js *pool);
 
 #endif

@@ -167,7 +167,7 @@ static void checksums_add(struct scrubs *ss, struct node_pool *p, struct scrub_p
 
 /* ---- each pool ---- */
 
-static struct scrub_pool *state_find(const struct scrubs *ss, const struct uuid *pool_id)
+struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id)
 {
 	struct scrub_pool *state;
 	list_for_each (state, &ss->pools, link)
@@ -189,12 +189,13 @@ static void states_prune(struct scrubs *ss)
 
 void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info, struct js *pool)
 {
-	const struct scrub_pool *state = state_find(ss, &info->id);
+	const struct scrub_pool *state = scrub_pool_state(ss, &info->id);
 	const uint64_t errors = pool_uncleared_errors(ss->node, &info->id);
 	const bool is_failing = errors >= FACT_FAILING_ERRORS;
 	struct js *checksums = js_get(pool, "checksums");
 	if (!checksums)
 		return;
+	pool_conversion_show(ss, &info->id, pool);
 	js_set_u64(checksums, "uncleared_errors", errors);
 	js_set_bool(checksums, "is_failing", is_failing);
 	js_set_text(checksums, "note", state && !info->checksums.is_enabled ? state->note : "");
@@ -235,7 +236,7 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 		struct node_why why;
 		if (!f || !p || !uuid_equal(&f->node_id, node_id(n)) || pool_enter(p, &why) != 0)
 			continue;
-		struct scrub_pool *state = state_find(ss, &p->id);
+		struct scrub_pool *state = scrub_pool_state(ss, &p->id);
 		if (!state) {
 			state = mem_zalloc(sizeof(*state));
 			state->id = p->id;

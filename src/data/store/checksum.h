@@ -120,7 +120,7 @@ void checksums_cache_share(struct pool *pool, struct cache_reserve *reserve);
 /* Grows whenever a block may have become unverified. Does not suspend. */
 uint64_t checksum_doubts(const struct pool *pool);
 /* Accepts the unverified blocks of local volumes. OXE_DIFFERS: some are left. Jobs wait meanwhile. Suspends. */
-OX_CHECKED int checksum_doubts_resolve(struct pool *pool);
+OX_CHECKED int checksum_doubts_resolve(struct pool *pool, const bool *is_cancelled);
 /* The pool has failed, and its disk may have lost its cache. Does not suspend. */
 void checksums_fail(struct pool *pool);
 /* No data is read or written any more; flushes still work. Suspends. */

@@ -181,10 +181,10 @@ uint64_t checksum_doubts(const struct pool *pool)
 }
 
 /* The table is read in its own order, and maps only if it has any doubt. */
-static struct checksum_regions regions_in_doubt(struct checksums *cs)
+static struct checksum_regions regions_in_doubt(struct checksums *cs, const bool *is_cancelled)
 {
 	struct checksum_regions found = {0};
-	for (uint32_t index = 0; index < cs->page_count && !cs->pool->failed; index++) {
+	for (uint32_t index = 0; index < cs->page_count && !*is_cancelled && !cs->pool->failed; index++) {
 		struct checksum_page *p = checksum_page_get(cs, index);
 		bool has_doubt = checksum_page_has_marks(p);
 		for (unsigned i = 0; i < CHECKSUM_PAGE_CLUSTERS * CHECKSUM_BLOCKS; i++)
@@ -205,15 +205,15 @@ static bool volume_id_add(void *ids, const struct volume_info *v)
 	return true;
 }
 
-int checksum_doubts_resolve(struct pool *pool)
+int checksum_doubts_resolve(struct pool *pool, const bool *is_cancelled)
 {
 	struct checksums *cs = pool->checksums;
 	struct text ids = {0};
 	const struct layer *l;
 	int err = 0;
 	jobs_pause(pool->jobs); /* so that no layer goes, and no block moves */
-	const struct checksum_regions where = regions_in_doubt(cs);
-	const bool has_any = !regions_are_none(&where);
+	const struct checksum_regions where = regions_in_doubt(cs, is_cancelled);
+	const bool has_any = !*is_cancelled && !regions_are_none(&where);
 	if (has_any)
 		volume_walk(pool, volume_id_add, &ids);
 	for (size_t i = 0; i < ids.len_bytes / sizeof(struct uuid); i++)
@@ -224,7 +224,7 @@ int checksum_doubts_resolve(struct pool *pool)
 		if (!err && has_any && !layer_is_unread(l) && layer_uses_unverified(cs, l->number, &where))
 			err = OXE_DIFFERS;
 	jobs_resume(pool->jobs);
-	return err;
+	return *is_cancelled ? OXE_SHUTDOWN : err;
 }
 
 bool pool_unverified_volume(const struct pool *pool, size_t index, struct uuid *volume_id)

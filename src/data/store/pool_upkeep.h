@@ -17,6 +17,8 @@
  *     OXE_CORRUPT       some of its metadata is damaged
  */
 OX_CHECKED int pool_convert(struct pool *pool);
+/* Makes that return OXE_SHUTDOWN soon, unless it is holding the writers already. Does not suspend. */
+void pool_convert_cancel(struct pool *pool);
 
 /* Has the defragmenter look at everything now, whether or not it has rested, and waits for that. Nothing in format 3. */
 OX_CHECKED int pool_defragment(struct pool *pool);

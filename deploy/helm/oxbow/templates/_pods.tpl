@@ -107,6 +107,9 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 - --master-key-namespace={{ . }}
 {{- end }}
 {{- end }}
+{{- if .Values.daemon.convertPools }}
+- --convert-pools
+{{- end }}
 {{- range .Values.daemon.extraArgs }}
 - {{ quote . }}
 {{- end }}

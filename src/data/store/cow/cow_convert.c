@@ -84,9 +84,10 @@ int pool_convert(struct pool *pool)
 	if (err)
 		return err;
 	pool->cow->is_deciding = true;
+	pool->cow->is_cancelled = false;
 	pool->open_handles++;
 	const uint64_t doubts = checksum_doubts(pool);
-	err = checksum_doubts_resolve(pool);
+	err = checksum_doubts_resolve(pool, &pool->cow->is_cancelled);
 	err = err ?: all_settle(pool) ?: checkpoint_wait(pool); /* so that little is left for the pause */
 	if (!err) {
 		fmutex_lock(&pool->control);
@@ -107,6 +108,12 @@ int pool_convert(struct pool *pool)
 	pool->open_handles--;
 	jobs_kick(pool->jobs);
 	return err;
+}
+
+void pool_convert_cancel(struct pool *pool)
+{
+	RT_CLAIM(pool->rt);
+	pool->cow->is_cancelled = true;
 }
 
 void cow_switch_wait(struct pool *pool)

@@ -38,7 +38,7 @@ struct cow {
 	struct sums_page *sums_pages[COW_SUMS_PAGES];
 	int conversion_err;
 	bool is_deciding, is_switching; /* pool_convert is under way; it has paused the pool */
-	bool is_paused;
+	bool is_cancelled, is_paused;
 	uint32_t ungated; /* changes under way that cow_pause waits for */
 	struct waitq fetch_ended, pause_changed;
 	uint64_t errors, error_addresses[COW_ERRORS_REMEMBERED], error_logged_ns;

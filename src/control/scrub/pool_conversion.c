@@ -1,0 +1,196 @@
+/*
+ * pool_conversion.c: converts this node's pools to format 4, once the cluster has been told to. They need checksums first (scrub_pools.c).
+ *
+ *     pool-format/cluster    {"format", "version", "pool"}
+ *
+ * `pool` has the turn, so that a volume's replicas are not all slowed at once. Safety does not depend on that.
+ */
+#include "control/scrub/scrub_impl.h"
+
+#include "base/log.h"
+#include "base/size.h"
+#include "control/context/node_impl.h"
+#include "data/store/pool_upkeep.h"
+
+#include <stdio.h>
+
+#define POLL_NS		NS_PER_S
+#define RETRY_NS	(15 * NS_PER_S)
+#define COSTLY_RETRY_NS (300 * NS_PER_S) /* the attempt has read all checksums */
+
+static const struct document *record_find(const struct node *n)
+{
+	return document_find(node_facts(n), DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME);
+}
+
+static int record_store(struct node *n, const struct uuid *turn, struct node_why *why)
+{
+	const struct document *d = record_find(n);
+	struct js *value = js_object();
+	js_set_u64(value, "version", POOL_FORMAT_COW);
+	if (turn)
+		js_set_uuid(value, "pool", turn);
+	return document_put(n, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME, value, d ? d->revision : 0,
+			    why);
+}
+
+int pool_format_set(struct node *n, uint64_t version, struct node_why *why)
+{
+	const struct fact_node *node;
+	if (!node_facts(n))
+		return node_meta_away(n, why);
+	if (version == document_pool_format(node_facts(n)))
+		return 0;
+	if (version != POOL_FORMAT_COW)
+		return why_set(why, OXE_INVAL, "pools can only be converted to format 4, not %llu",
+			       (unsigned long long)version);
+	list_for_each (node, &node_facts(n)->nodes, link)
+		if (node->release < RELEASE_0_4)
+			return why_set(why, OXE_INVAL,
+				       "node %s runs a release that cannot open format 4; upgrade it first",
+				       node->name);
+	return record_store(n, NULL, why);
+}
+
+/* The pool with the turn, unless it or its node is gone. */
+static const struct fact_pool *turn_holder(const struct node *n)
+{
+	const struct document *d = record_find(n);
+	const struct uuid id = d ? document_uuid(d->value, "pool") : (struct uuid){{0}};
+	const struct fact_pool *f = d ? facts_pool(node_facts(n), &id) : NULL;
+	const struct fact_sign *sign = f ? facts_sign(node_facts(n), &f->node_id) : NULL;
+	return sign && sign->is_there ? f : NULL;
+}
+
+static void obstacle_describe(int err, const struct pool_upkeep_stats *stats, char *text, size_t size_bytes)
+{
+	char needed[SIZE_TEXT_MAX];
+	if (err == OXE_NOSPC && stats->conversion_needs_bytes)
+		snprintf(text, size_bytes, "its conversion needs %s of free space beyond its reserve",
+			 size_format(stats->conversion_needs_bytes, needed));
+	else
+		snprintf(text, size_bytes, "its conversion waits: %s",
+			 err == OXE_UNSUPPORTED ? "it needs checksums for all its data"
+			 : err == OXE_BUSY	? "its checksums are still being computed"
+			 : err == OXE_DIFFERS	? "a crash has left unverified blocks; run 'oxbow volume "
+						  "scrub' on its volumes"
+			 : err == OXE_CORRUPT	? "its metadata is damaged; see 'oxbow pool check'"
+						: err_text(err));
+}
+
+void pool_conversion_show(const struct scrubs *ss, const struct uuid *pool_id, struct js *pool)
+{
+	struct node_pool *p = pool_by_id(ss->node, pool_id);
+	const struct scrub_pool *state = scrub_pool_state(ss, pool_id);
+	struct pool_upkeep_stats stats;
+	struct node_why why;
+	char note[200] = "";
+	if (!p || pool_enter(p, &why) != 0)
+		return;
+	const bool is_cow = pool_is_cow(p->pool);
+	pool_upkeep_stats(p->pool, &stats);
+	pool_leave(p, 0);
+	const int err = is_cow ? stats.conversion_err : state ? state->conversion_err : 0;
+	if (err)
+		obstacle_describe(err, &stats, note, sizeof(note));
+	else if (stats.is_converting || ss->converting_pool == p)
+		snprintf(note, sizeof(note), "it is being converted");
+	else if (!is_cow && document_pool_format(node_facts(ss->node)) == POOL_FORMAT_COW)
+		snprintf(note, sizeof(note), "it waits for its turn to be converted");
+	struct js *format = js_object();
+	js_set_u64(format, "version", is_cow ? POOL_FORMAT_COW : 3);
+	js_set_text(format, "note", note);
+	js_set_bool(format, "is_converting", stats.is_converting);
+	js_set_u64(format, "unconverted_bytes", stats.unconverted_bytes);
+	js_set_bool(format, "is_defragmenting", stats.is_defragmenting);
+	js_set_u64(format, "defragmented_bytes", stats.defragmented_bytes);
+	js_set(pool, "format", format);
+}
+
+/* Does the pool still need the turn? */
+static bool pool_advance(struct scrubs *ss, struct node_pool *p)
+{
+	struct pool_upkeep_stats stats;
+	struct node_why why;
+	char reason[200];
+	if (!p || pool_enter(p, &why) != 0)
+		return false;
+	ss->converting_pool = p;
+	const int err = pool_convert(p->pool);
+	ss->converting_pool = NULL;
+	pool_upkeep_stats(p->pool, &stats);
+	struct scrub_pool *state = scrub_pool_state(ss, &p->id);
+	if (state && err && err != OXE_SHUTDOWN && err != state->conversion_err) {
+		obstacle_describe(err, &stats, reason, sizeof(reason));
+		LOG_WARN("pool.conversion_waits", "the pool stays in format 3 for now",
+			 F_UUID("pool", &p->id), F_STR("pool_name", p->name), F_STR("reason", reason));
+	}
+	if (state) {
+		state->conversion_err = err;
+		state->conversion_due_ns =
+			rt_now_ns(node_rt(ss->node)) + (err == OXE_DIFFERS ? COSTLY_RETRY_NS : RETRY_NS);
+	}
+	pool_leave(p, pool_has_failed(p->pool) ? OXE_FAILED : 0);
+	return stats.is_converting && !stats.conversion_err;
+}
+
+static bool pool_wants_turn(const struct scrubs *ss, struct node_pool *p)
+{
+	const struct scrub_pool *state = scrub_pool_state(ss, &p->id);
+	struct node_why why;
+	if (!state || rt_now_ns(node_rt(ss->node)) < state->conversion_due_ns || pool_enter(p, &why) != 0)
+		return false;
+	const bool is_old = !pool_is_cow(p->pool);
+	pool_leave(p, 0);
+	return is_old;
+}
+
+static void conversion_work(struct duty *d, const struct uuid *unused)
+{
+	struct node *n = d->node;
+	const struct fact_pool *holder = turn_holder(n);
+	struct node_pool *p;
+	struct node_why why;
+	(void)unused;
+	/* Whatever fails is tried again at the next poll. */
+	if (document_pool_format(node_facts(n)) != POOL_FORMAT_COW) {
+		if (n->options.converts_pools)
+			(void)!pool_format_set(n, POOL_FORMAT_COW, &why);
+	} else if (!holder) {
+		list_for_each (p, &n->pools->list, link) {
+			if (pool_wants_turn(d->ctx, p)) {
+				(void)!record_store(n, &p->id, &why);
+				break;
+			}
+		}
+	} else if (uuid_equal(&holder->node_id, node_id(n)) &&
+		   !pool_advance(d->ctx, pool_by_id(n, &holder->id))) {
+		holder = turn_holder(n);
+		if (holder && uuid_equal(&holder->node_id, node_id(n)))
+			(void)!record_store(n, NULL, &why);
+	}
+}
+
+static void conversion_find(struct duty *d)
+{
+	if (!record_find(d->node) && !d->node->options.converts_pools)
+		return;
+	duty_offer(d, NULL, 0);
+	duty_due_in(d, POLL_NS);
+}
+
+static void conversion_stop(struct duty *d)
+{
+	const struct scrubs *ss = d->ctx;
+	if (ss->converting_pool)
+		pool_convert_cancel(ss->converting_pool->pool);
+}
+
+void pool_conversion_start(struct scrubs *ss)
+{
+	ss->converting = (struct duty){"pool-conversion", ss,
+				       conversion_find,	  conversion_work,
+				       conversion_stop,	  .news = NEWS_OF(DOCUMENT_POOL_FORMAT),
+				       .rest_ns = POLL_NS};
+	duty_start(ss->node, &ss->converting);
+}
