@@ -33,6 +33,10 @@ test('pool_format',
 test('pool_model',
   executable('pool_model_test', 'pool/pool_model_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: 'unit')
+foreach name : ['pool_cow_cost', 'pool_cow_full', 'pool_cow_hurt']
+  test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_dep, store_dep, test_dep]),
+    suite: ['unit', 'solo', 'heavy'], timeout: 120)
+endforeach
 # solo: one thread under a seed, where TSan sees nothing and takes a hundred times as long.
 test('pool_nth',
   executable('pool_nth_test', 'pool/pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],

@@ -154,6 +154,12 @@ int journal_reserve(struct journal *j, struct journal_room room)
 	return err;
 }
 
+bool journal_try_reserve(struct journal *j, struct journal_room room)
+{
+	return ring_has_room(j, room.blocks, MARGIN_BLOCKS) &&
+	       memory_has_room(j, room.records, MARGIN_BLOCKS) && journal_reserve(j, room) == 0;
+}
+
 void journal_unreserve(struct journal *j, struct journal_room room)
 {
 	assert(j->reserved.records >= room.records && j->reserved.blocks >= room.blocks);

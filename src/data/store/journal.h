@@ -47,6 +47,7 @@ struct journal_room journal_room_of(const struct record_head *record);
 /* Room for all of it at once (waiting with half of it would be a deadlock), journal_room_blocks_max at most. 0 or OXE_FAILED. An
  * append uses up its record; the rest, and all blocks, are given back: those of a breath when it is over. */
 OX_CHECKED int journal_reserve(struct journal *j, struct journal_room room);
+bool journal_try_reserve(struct journal *j, struct journal_room room); /* Does not suspend. */
 void journal_unreserve(struct journal *j, struct journal_room room);
 /* The most blocks that one request may reserve in this ring: JOURNAL_ROOM_BLOCKS_MAX or more. */
 uint32_t journal_room_blocks_max(const struct journal *j);

@@ -137,6 +137,23 @@ static int zeroes_write(struct pool *pool, uint32_t first, uint32_t count)
 	return err;
 }
 
+/* W5: a start must know which empty clusters have space under them. The allocator's lock comes after room in the journal, so this cannot wait. */
+static void stock_record(struct pool *pool, uint32_t cluster, bool is_kept)
+{
+	const struct record_cluster_keep r = {
+		{.type = RECORD_CLUSTER_KEEP, .len_bytes = sizeof(r)}, cluster, is_kept};
+	if (!pool_is_thin(pool))
+		return;
+	if (!journal_try_reserve(pool->journal, journal_room_of(&r.head))) {
+		checkpoint_ask(pool);
+		return;
+	}
+	const uint64_t seq = journal_append_lazily(pool->journal, &r.head);
+	journal_unreserve(pool->journal, (struct journal_room){.blocks = 1});
+	if (!is_kept) /* it is flushed while the cluster rests for its discard */
+		flush_changed(pool->flush, seq);
+}
+
 /* Makes a run of free clusters empty ones. Those of the large window get no space under them, so they must be taken at once. */
 static int clusters_add(struct allocator *a, struct space_window *w, uint64_t most, uint32_t *first)
 {
@@ -157,6 +174,8 @@ static int clusters_add(struct allocator *a, struct space_window *w, uint64_t mo
 			space_untake(pool->space, cluster);
 		else
 			holes_use(pool, cluster, 0);
+		if (!err && w == &a->small)
+			stock_record(pool, cluster, true);
 	}
 	fetch_end(&f);
 	return err;
@@ -206,9 +225,11 @@ static int stock_return(struct allocator *a)
 	int err = checkpoint_throttle(pool) ?: holes_find(pool, true, &cluster);
 	if (!err)
 		err = cluster_prepare(&f, cluster);
-	if (!err && stock_is_high(pool) && holes_usable(pool, cluster) == UINT16_MAX &&
-	    !holes_cluster_return(pool, cluster))
-		err = OXE_CORRUPT;
+	if (!err && stock_is_high(pool) && holes_usable(pool, cluster) == UINT16_MAX) {
+		err = holes_cluster_return(pool, cluster) ? 0 : OXE_CORRUPT;
+		if (!err)
+			stock_record(pool, cluster, false);
+	}
 	fetch_end(&f);
 	return err;
 }
@@ -242,7 +263,7 @@ void cow_start(struct pool *pool)
 	struct allocator *a = pool->cow->allocator;
 	if (!pool->is_cow)
 		return;
-	/* A reserve that no checkpoint has stored is forgotten in a crash. */
+	/* On a device, a reserve that no checkpoint has stored is forgotten in a crash. */
 	a->wants_stock = catalog_layer_count(pool->catalog) && spare_blocks(pool) < 0;
 	defrag_expect(pool);
 	group_add(&a->stocker, 1);

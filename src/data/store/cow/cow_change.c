@@ -95,6 +95,8 @@ bool cow_record_is_sane(const struct record_head *record)
 		return record->len_bytes == sizeof(struct record_maps_swap);
 	case RECORD_BLOCKS_FREE:
 		return record->len_bytes == sizeof(*garbage) && garbage->mask;
+	case RECORD_CLUSTER_KEEP:
+		return record->len_bytes == sizeof(struct record_cluster_keep);
 	default:
 		return false;
 	}
@@ -282,6 +284,16 @@ static int maps_swap(struct pool *pool, const struct record_maps_swap *r)
 	return 0;
 }
 
+static int cluster_keep(struct fetch *f, const struct record_cluster_keep *r)
+{
+	int err = holes_prepare(f, r->cluster);
+	if (!err && r->is_kept)
+		holes_use(f->pool, r->cluster, 0);
+	else if (!err && holes_usable(f->pool, r->cluster) == UINT16_MAX)
+		holes_cluster_return(f->pool, r->cluster);
+	return err;
+}
+
 static int step(struct change *c, const struct record_head *record)
 {
 	if (record->type == RECORD_BLOCKS_SET)
@@ -290,6 +302,8 @@ static int step(struct change *c, const struct record_head *record)
 		return move_step(c, (const void *)record);
 	if (record->type == RECORD_MAPS_SWAP)
 		return maps_swap(c->fetch->pool, (const void *)record);
+	if (record->type == RECORD_CLUSTER_KEEP)
+		return cluster_keep(c->fetch, (const void *)record);
 	const struct record_blocks_free *r = (const void *)record;
 	int err = holes_prepare(c->fetch, r->cluster);
 	if (!err)

@@ -61,6 +61,7 @@ enum {
 	RECORD_BLOCKS_MOVE,	/* what a layer defines in a range goes to its parent or child */
 	RECORD_MAPS_SWAP,	/* a layer and its child exchange their trees */
 	RECORD_BLOCKS_FREE,	/* blocks that no map names are free */
+	RECORD_CLUSTER_KEEP,	/* a cluster without data stays used in the bitmap, or no longer */
 	RECORD_COW_END
 };
 
@@ -111,6 +112,12 @@ struct record_blocks_free {
 	struct record_head head;
 	uint32_t cluster; /* physical */
 	uint16_t mask, pad;
+};
+
+struct record_cluster_keep {
+	struct record_head head;
+	uint32_t cluster; /* physical */
+	uint32_t is_kept;
 };
 
 #endif

@@ -4,7 +4,7 @@
  * The HOLES tree is the truth. A free block is *busy* while it is in quarantine (W2), or a writer has taken it. A cluster whose last block is freed
  * may go back to the bitmap at once; nobody gets it from there while a block of it is busy.
  *
- * No record says whether a cluster without data is free in the bitmap or is kept empty. A replay may decide otherwise, and accepts a write to either.
+ * Records do not always say whether a cluster without data is free in the bitmap or is kept empty. A replay may decide otherwise, and accepts a write to either.
  *
  * A lost page costs the free blocks under it, until a start makes it anew (S9).
  */

@@ -1,0 +1,178 @@
+/* pool_cow_cost_test.c: what commits, snapshots, merges, trims and defragmenting cost in pool format 4, counted at the disk. */
+#include "sim/pool/pool_cow_test.h"
+
+static struct sim_disk_counts counts(void)
+{
+	return *sim_disk_counts(w.disk);
+}
+
+/* ---- commits ---- */
+
+static void commit_takes_one_flush(uint64_t block, bool has_fua)
+{
+	fiber_sleep(30 * NS_PER_S);
+	const uint64_t before = counts().flushes;
+	CHECK_OK(blocks_write(block, 1, has_fua ? VOL_FUA : 0));
+	CHECK_OK(has_fua ? 0 : vol_flush(w.vol));
+	CHECK_EQ(counts().flushes - before, 1);
+	fiber_sleep(30 * NS_PER_S);
+	CHECK_EQ(counts().flushes - before, 2); /* the mark's */
+}
+
+static void lone_commits(void)
+{
+	for (unsigned has_fua = 0; has_fua < 2; has_fua++) {
+		commit_takes_one_flush(has_fua * MIB_BLOCKS, has_fua);
+		commit_takes_one_flush(has_fua * MIB_BLOCKS, has_fua);
+		snapshot_take(has_fua);
+		commit_takes_one_flush(has_fua * MIB_BLOCKS, has_fua);
+	}
+}
+
+TEST(a_commit_waits_for_one_flush_in_thin_space_at_a_rested_place_and_after_a_snapshot)
+{
+	tell(lone_commits, DEVICE, 64 * MiB);
+	tell(lone_commits, SPARSE_FILE, 64 * MiB);
+}
+
+static void steady_commits(void)
+{
+	for (uint64_t pause_ms = 0; pause_ms <= 100; pause_ms += 50) {
+		const uint64_t before = counts().flushes - stats().checkpoints;
+		for (unsigned i = 0; i < 200; i++) {
+			CHECK_OK(blocks_write(below(64), 1, VOL_FUA));
+			fiber_sleep(pause_ms * NS_PER_MS);
+		}
+		CHECK(counts().flushes - stats().checkpoints - before <= 201);
+	}
+}
+
+TEST(the_marks_of_commits_that_follow_each_other_take_no_flush)
+{
+	tell(steady_commits, DEVICE, 64 * MiB);
+}
+
+/* ---- snapshots ---- */
+
+#define SNAPSHOTS 24u
+
+static void day_of_snapshots(void)
+{
+	const uint64_t changed = 200; /* blocks, each in a cluster of its own */
+	fill(32 * MIB_BLOCKS, MIB_BLOCKS);
+	checkpoints_write();
+	const uint64_t free_bytes = stats().free_bytes;
+	for (unsigned s = 0; s < SNAPSHOTS; s++) {
+		snapshot_take(s);
+		for (uint64_t i = 0; i < changed; i++)
+			CHECK_OK(blocks_write(i * (w.blocks / changed) + below(COW_BLOCKS), 1, 0));
+	}
+	checkpoints_write();
+	const uint64_t percent = (free_bytes - stats().free_bytes) * 100 / (SNAPSHOTS * changed * BLOCK);
+	printf("   snapshots take %llu %% of what changed\n", (unsigned long long)percent);
+	CHECK(percent >= 100 && percent <= 120);
+	all_is_right();
+}
+
+TEST(snapshots_take_at_most_a_fifth_more_than_what_changed)
+{
+	tell(day_of_snapshots, DEVICE, 128 * MiB);
+}
+
+/* ---- costs at two sizes ---- */
+
+static uint64_t size_blocks, cost_bytes;
+
+/* With the checkpoint that stores it. */
+static void cost_note(struct sim_disk_counts before)
+{
+	CHECK_OK(pool_jobs_wait(w.pool));
+	CHECK_OK(pool_checkpoint(w.pool));
+	cost_bytes = counts().read_bytes + counts().written_bytes - before.read_bytes - before.written_bytes;
+}
+
+static void full_snapshot_and_few_changes(void)
+{
+	fill(size_blocks, MIB_BLOCKS);
+	snapshot_take(0);
+	for (uint64_t i = 0; i < 4; i++)
+		CHECK_OK(blocks_write(i * w.blocks / 4, 1, 0));
+}
+
+/* The larger volume has 40 more leaves. */
+static void costs_the_same_at_two_sizes(void (*story)(void))
+{
+	uint64_t small_bytes = 0;
+	for (size_blocks = 16 * MIB_BLOCKS; size_blocks <= 128 * MIB_BLOCKS; size_blocks *= 8) {
+		world_begin(DEVICE, 256 * MiB);
+		live(full_snapshot_and_few_changes, CLOSE);
+		live(story, CLOSE);
+		world_end();
+		printf("   %llu KiB for %llu MiB\n", (unsigned long long)(cost_bytes / KiB),
+		       (unsigned long long)(size_blocks / MIB_BLOCKS));
+		small_bytes = small_bytes ?: cost_bytes;
+	}
+	CHECK(cost_bytes <= small_bytes + 6 * BLOCK && small_bytes <= 48 * BLOCK);
+}
+
+static void oldest_delete(void)
+{
+	const struct sim_disk_counts before = counts();
+	CHECK_OK(snapshot_delete(w.pool, ID(SNAPSHOT)));
+	cost_note(before);
+	CHECK_EQ(stats().data_bytes, w.blocks * BLOCK);
+	all_is_right();
+}
+
+TEST(deleting_the_oldest_snapshot_costs_what_changed_after_it)
+{
+	costs_the_same_at_two_sizes(oldest_delete);
+}
+
+static void all_trim(void)
+{
+	const struct sim_disk_counts before = counts();
+	blocks_trim(0, w.blocks);
+	CHECK_OK(vol_trim(w.vol, 0, 2 * TiB));
+	cost_note(before);
+	all_is_right();
+}
+
+TEST(a_trim_over_a_snapshot_or_over_nothing_costs_by_extent)
+{
+	costs_the_same_at_two_sizes(all_trim);
+}
+
+/* ---- the defragmenter ---- */
+
+static uint64_t pieces(void)
+{
+	uint64_t count = 0;
+	for (uint64_t block = 0; block < w.blocks; block++)
+		count += block % COW_BLOCKS == 0 || place_of(block) != place_of(block - 1) + BLOCK;
+	return count;
+}
+
+static void age_and_rest(void)
+{
+	fill((stats().free_bytes - stats().reserve_bytes) / BLOCK * 85 / 100, COW_BLOCKS);
+	for (uint64_t i = 0; i < 2 * w.blocks; i++)
+		CHECK_OK(blocks_write(below(w.blocks), 1, 0));
+	CHECK(pieces() > w.blocks * 3 / 4);
+	const uint64_t before_bytes = counts().written_bytes;
+	fiber_sleep(900 * NS_PER_S);
+	const struct sim_disk_counts after = counts();
+	printf("   it wrote %llu %% of the data, and left %llu pieces in %llu clusters\n",
+	       (unsigned long long)((after.written_bytes - before_bytes) * 100 / (w.blocks * BLOCK)),
+	       (unsigned long long)pieces(), (unsigned long long)(w.blocks / COW_BLOCKS));
+	CHECK(after.written_bytes - before_bytes <= 2 * w.blocks * BLOCK);
+	CHECK(pieces() <= w.blocks / COW_BLOCKS * 5 / 4);
+	fiber_sleep(900 * NS_PER_S);
+	CHECK_EQ(counts().writes, after.writes);
+	all_is_right();
+}
+
+TEST(an_aged_pool_is_defragmented_by_writing_at_most_twice_its_data_and_then_rests)
+{
+	tell(age_and_rest, DEVICE, 48 * MiB);
+}

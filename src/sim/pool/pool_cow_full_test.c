@@ -1,0 +1,99 @@
+/* pool_cow_full_test.c: in pool format 4, overwrites go on in a full pool and in a full file system (W5). */
+#include "sim/pool/pool_cow_test.h"
+
+#define CLIENTS 8u
+
+/* Each client has its own part of the volume. */
+static void overwriter_main(void *number)
+{
+	static const uint64_t sizes[] = {1, 1, 1, 2, 5, 16, 40, 100};
+	const uint64_t part = w.blocks / CLIENTS;
+	for (unsigned i = 0; i < 40; i++) {
+		const uint64_t count = u64_min(part, sizes[below(ARRAY_COUNT(sizes))]);
+		CHECK_OK(blocks_write((uintptr_t)number * part + below(part - count + 1), count, 0));
+	}
+	group_done(&w.clients);
+}
+
+/* Beside new data, which takes whatever it is given. */
+static void overwrite(void)
+{
+	static uint64_t next = GiB / BLOCK;
+	for (unsigned i = 0; i < CLIENTS; i++)
+		client_start(overwriter_main, i);
+	for (uint64_t count = 1; w.clients.pending; count = count * 4 % 255) {
+		const int err = blocks_write(next, count, 0);
+		CHECK(!err || err == OXE_NOSPC);
+		next += err ? 0 : 64;
+		fiber_sleep(NS_PER_MS);
+	}
+	CHECK_OK(vol_flush(w.vol));
+	all_is_right();
+}
+
+static void overwrite_in_every_life(void)
+{
+	live(overwrite, KILL);
+	live(overwrite, POWER_CUT);
+	live(overwrite, CLOSE);
+	live(overwrite, CLOSE);
+	world_end();
+}
+
+static void fill_up(void)
+{
+	for (uint64_t step = 64; step; step /= 4)
+		fill(KNOWN_BLOCKS, step);
+}
+
+static void file_system_fill(void)
+{
+	sim_disk_faults(w.disk)->space_bytes = 1;
+	sim_disk_faults(w.disk)->file_system_is_low = true;
+}
+
+TEST(overwrites_go_on_in_a_full_pool_also_after_a_restart)
+{
+	world_begin(DEVICE, 16 * MiB);
+	live(fill_up, KILL);
+	overwrite_in_every_life();
+}
+
+static void write_a_little(void)
+{
+	fill(200, 1);
+}
+
+TEST(the_reserve_outlives_a_kill_after_which_others_fill_the_file_system)
+{
+	world_begin(SPARSE_FILE, 64 * MiB);
+	live(write_a_little, KILL);
+	file_system_fill();
+	overwrite_in_every_life();
+}
+
+static uint64_t hole_blocks;
+
+static void overwrite_and_rest(void)
+{
+	fill(4 * MIB_BLOCKS, MIB_BLOCKS);
+	CHECK_OK(blocks_write(0, w.blocks, 0));
+	const uint64_t kept = cow_hole_blocks(w.pool);
+	fiber_sleep(60 * NS_PER_S);
+	hole_blocks = cow_hole_blocks(w.pool);
+	CHECK(hole_blocks < kept && stats().discarded_bytes);
+}
+
+static void holes_are_no_more(void)
+{
+	CHECK_EQ(cow_hole_blocks(w.pool), hole_blocks);
+	all_is_right();
+}
+
+TEST(what_went_back_to_the_file_system_is_not_in_the_reserve_after_a_crash)
+{
+	world_begin(SPARSE_FILE, 64 * MiB);
+	live(overwrite_and_rest, POWER_CUT);
+	live(holes_are_no_more, CLOSE);
+	world_end();
+}

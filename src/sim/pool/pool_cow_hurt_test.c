@@ -1,0 +1,113 @@
+/* pool_cow_hurt_test.c: what damage costs in pool format 4: to the latest commits (V19), to copies, and during a conversion (S9). */
+#include "base/log.h"
+#include "data/store/checksum_format.h"
+#include "sim/pool/pool_cow_test.h"
+
+static uint64_t victim_bytes; /* on the disk */
+
+static void victim_rot(void)
+{
+	sim_disk_flip_bit(w.disk, victim_bytes + 2000, 3);
+}
+
+/* ---- a commit that rots, and a crash ---- */
+
+static uint64_t age_ns;
+static void (*meanwhile)(void *arg);
+static unsigned reports;
+
+static void report_count(void *ctx, const struct log_event *event)
+{
+	(void)ctx;
+	reports +=
+		strcmp(event->event, "block.reverted") == 0 && event->fields[2].u64 == BLOCK; /* its offset */
+}
+
+static void commit_and_age(void)
+{
+	fill(COW_BLOCKS, COW_BLOCKS);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK_OK(blocks_write(0, 2, VOL_FUA));
+	victim_bytes = place_of(1);
+	if (meanwhile)
+		client_start(meanwhile, 0);
+	fiber_sleep(age_ns);
+}
+
+static void it_is_an_error_or_reported(void)
+{
+	w.versions[1] = 1;
+	CHECK_OK(block_read(0));
+	CHECK_ERR(block_read(1), reports ? 0 : OXE_IO);
+}
+
+static bool reverts(uint64_t age_ms, enum ending ending, void (*client)(void *arg))
+{
+	world_begin(DEVICE, 16 * MiB);
+	age_ns = age_ms * NS_PER_MS;
+	meanwhile = client;
+	live(commit_and_age, ending);
+	victim_rot();
+	reports = 0;
+	log_sink_set(report_count, NULL, LOG_LEVEL_WARN);
+	live(it_is_an_error_or_reported, POWER_CUT);
+	live(it_is_an_error_or_reported, CLOSE);
+	world_end();
+	return reports > 0;
+}
+
+static void cached_writer_main(void *arg)
+{
+	(void)arg;
+	for (uint64_t i = 0; i < 100; i++) {
+		CHECK_OK(blocks_write(COW_BLOCKS + i, 1, 0));
+		fiber_sleep(3 * NS_PER_MS);
+	}
+	group_done(&w.clients);
+}
+
+TEST(a_commit_that_rots_at_once_reads_as_the_version_before_and_is_reported)
+{
+	CHECK(reverts(0, KILL, NULL));
+	CHECK(reverts(100, POWER_CUT, NULL));
+	CHECK(reverts(100, POWER_CUT, cached_writer_main));
+}
+
+TEST(after_200_ms_a_commit_that_rots_is_an_error)
+{
+	CHECK(!reverts(5, KILL, NULL));
+	CHECK(!reverts(200, POWER_CUT, NULL));
+	CHECK(!reverts(200, POWER_CUT, cached_writer_main));
+}
+
+static void overwrite_half_of_a_snapshot(void)
+{
+	fill(12 * MIB_BLOCKS, MIB_BLOCKS);
+	snapshot_take(0);
+	CHECK_OK(blocks_write(0, 1, 0));
+	CHECK_OK(blocks_write(w.blocks / 2, w.blocks / 2, 0));
+	checkpoints_write();
+	victim_bytes = page_peek(w.vol->volume->head->parent->blocks, 0, 0, NULL)->address * BLOCK;
+}
+
+static void merge_up_to_damage(void)
+{
+	CHECK_OK(snapshot_delete(w.pool, ID(SNAPSHOT)));
+	CHECK_ERR(pool_jobs_wait(w.pool), OXE_CORRUPT);
+	CHECK_OK(block_read(0));
+	CHECK_ERR(block_read(1), OXE_CORRUPT);
+	CHECK_OK(blocks_write(2, 1, 0));
+	blocks_trim(2, 1);
+	for (uint64_t block = w.blocks / 3; block < w.blocks + COW_BLOCKS; block++)
+		CHECK_OK(block_read(block));
+}
+
+TEST(a_merge_that_stops_at_a_damaged_page_makes_nothing_worse)
+{
+	world_begin(DEVICE, 32 * MiB);
+	live(overwrite_half_of_a_snapshot, CLOSE);
+	victim_rot();
+	live(merge_up_to_damage, KILL);
+	live(merge_up_to_damage, CLOSE);
+	world_end();
+}
