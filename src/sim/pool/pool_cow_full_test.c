@@ -97,3 +97,60 @@ TEST(what_went_back_to_the_file_system_is_not_in_the_reserve_after_a_crash)
 	live(holes_are_no_more, CLOSE);
 	world_end();
 }
+
+static void holes_are_backed(void)
+{
+	fiber_sleep(2 * NS_PER_S);
+	for (uint32_t cluster = 0; cluster < w.pool->cluster_count; cluster++)
+		FOR_EACH_BLOCK (b, holes_usable(w.pool, cluster))
+			CHECK(sim_disk_was_written(w.disk, ((uint64_t)cluster * COW_BLOCKS + b) * BLOCK));
+}
+
+static void fill_with_large_writes(void)
+{
+	fill(KNOWN_BLOCKS, 80);
+	holes_are_backed();
+	file_system_fill();
+	overwrite();
+}
+
+TEST(a_write_that_a_full_pool_refuses_adds_nothing_without_space_to_the_reserve)
+{
+	tell(fill_with_large_writes, SPARSE_FILE, 16 * MiB);
+}
+
+static void large_overwriter_main(void *number)
+{
+	CHECK_OK(blocks_write((uintptr_t)number * 64, 64, 0));
+	group_done(&w.clients);
+}
+
+static void overwrite_when_it_fills(void)
+{
+	fill(4 * MIB_BLOCKS, MIB_BLOCKS);
+	sim_disk_faults(w.disk)->space_bytes = 1;
+	for (unsigned i = 0; i < 16; i++)
+		client_start(large_overwriter_main, i);
+	group_wait(&w.clients);
+	holes_are_backed();
+	overwrite();
+}
+
+TEST(large_overwrites_go_on_when_others_fill_the_file_system_without_warning)
+{
+	tell(overwrite_when_it_fills, SPARSE_FILE, 64 * MiB);
+}
+
+static void fill_up_and_overwrite(void)
+{
+	fill_up();
+	overwrite();
+}
+
+TEST(overwrites_go_on_in_a_file_system_that_the_pool_has_filled_also_after_a_restart)
+{
+	world_begin(SPARSE_FILE, 64 * MiB);
+	sim_disk_faults(w.disk)->space_bytes = 12 * MiB;
+	live(fill_up_and_overwrite, KILL);
+	overwrite_in_every_life();
+}

@@ -356,8 +356,10 @@ static int place_whole(struct allocator *a, struct placement *p, unsigned flags,
 	int err = may_use_holes ? holes_find(pool, true, &a->empty_cursor) : OXE_NOENT;
 	uint32_t cluster = a->empty_cursor;
 	if (err == OXE_NOENT && !(flags & ALLOC_BACKED) &&
-	    holes_counts(pool)->blocks >= (int64_t)alloc_clusters_max(pool) * COW_BLOCKS)
+	    holes_counts(pool)->blocks >= (int64_t)alloc_clusters_max(pool) * COW_BLOCKS) {
 		err = clusters_add(a, &a->large, 1, &cluster);
+		p->is_unbacked = !err && pool_is_thin(pool) && holes_usable(pool, cluster) == UINT16_MAX;
+	}
 	if (!err) /* none is usable under a lost page */
 		place_in(a, p, cluster, holes_usable(pool, cluster));
 	return err == OXE_NOSPC ? OXE_NOENT : err;
@@ -393,7 +395,9 @@ static int place_all(struct allocator *a, struct placement *places, size_t count
 				err = place_in_holes(a, p);
 			if (err == OXE_NOENT)
 				err = stock_add(a);
-			if (err == OXE_NOSPC && !has_reclaimed) {
+			/* Meanwhile a trim may have replaced usable blocks of the reserve with its own. */
+			if (err == OXE_NOSPC && (!has_reclaimed || (!(flags & ALLOC_GROWS) &&
+								    space_has_quarantine(pool->space)))) {
 				err = reclaim(a, own_blocks + mask_count(p->taken));
 				has_reclaimed = true;
 			}
@@ -483,6 +487,13 @@ void alloc_end(struct pool *pool, struct placement *p, uint16_t used)
 	FOR_EACH_BLOCK (b, p->taken & (uint16_t)~used)
 		holes_release(pool, (uint32_t)(p->entry.address[b] / COW_BLOCKS),
 			      (uint16_t)(1u << p->entry.address[b] % COW_BLOCKS));
+	if (p->is_unbacked && !used) { /* W5 */
+		const uint32_t cluster = (uint32_t)(p->entry.address[0] / COW_BLOCKS);
+		if (holes_prepare(&(struct fetch){.pool = pool}, cluster) == 0 &&
+		    holes_usable(pool, cluster) == UINT16_MAX)
+			holes_cluster_return(pool, cluster);
+	}
+	p->is_unbacked = false;
 	a->taken_blocks -= mask_count(p->taken);
 	p->taken = 0;
 	waitq_wake_all(&a->returned);

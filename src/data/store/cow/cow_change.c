@@ -21,7 +21,7 @@ struct change {
 	uint64_t seq;
 	uint32_t index; /* all before it is done */
 	uint16_t left_out;
-	bool may_grow, is_copy, has_changed;
+	bool may_grow, is_copy, is_unbacked, has_changed;
 	uint32_t work; /* for flush_work_add */
 };
 
@@ -133,7 +133,8 @@ static void places_free(struct change *c, const struct places *p, bool is_overwr
 	struct pool *pool = c->fetch->pool;
 	for (unsigned i = 0; i < p->count; i++)
 		holes_add(pool, p->clusters[i], p->masks[i], c->seq,
-			  alloc_keeps_cluster(pool, mask_count(p->masks[i]), is_overwritten));
+			  !c->is_unbacked &&
+				  alloc_keeps_cluster(pool, mask_count(p->masks[i]), is_overwritten));
 	c->work += p->count;
 }
 
@@ -208,6 +209,7 @@ static int set_step(struct change *c, const struct record_blocks_set *r)
 		if (e.address[b] == s.old.address[b]) /* it takes back a write that recovery has left out */
 			mask &= (uint16_t) ~(1u << b);
 	c->is_copy = r->range.flags & SET_IS_COPY;
+	c->is_unbacked = r->range.flags & SET_IS_UNBACKED;
 	if (s.old.is_legacy || entry_changes(&s.old, &e, mask)) /* S8: what frees space is not refused */
 		err = side_prepare(c, &s, c->may_grow || (entry_data(&s.old) & mask));
 	if (err == OXE_NOSPC && !c->has_changed)

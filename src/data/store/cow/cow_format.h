@@ -81,8 +81,9 @@ static_assert(sizeof(struct written_block) == 16, "layout");
 
 #define SET_HAS_HASHES                                                                                       \
 	1u /* the data may not be durable: past the flush mark, a block counts only if it matches */
-#define SET_IS_COPY 2u /* what the layer reads does not change */
-#define SET_FLAGS   3u
+#define SET_IS_COPY	2u /* what the layer reads does not change */
+#define SET_IS_UNBACKED 4u /* what it frees may have no space under it */
+#define SET_FLAGS	7u
 
 struct record_blocks_set {
 	struct record_range range; /* one cluster, if there is data */

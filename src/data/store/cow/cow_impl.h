@@ -207,6 +207,7 @@ struct placement {
 	uint64_t home; /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
 	const struct cluster_set *avoided;
 	uint16_t taken;
+	bool is_unbacked; /* they are a cluster of a sparse file that has no space until it is written */
 	struct cow_entry entry; /* gets the addresses */
 };
 

@@ -13,6 +13,7 @@
 struct piece {
 	struct layer *layer; /* that its record has changed */
 	struct cow_entry old;
+	bool is_unbacked;
 };
 
 struct write {
@@ -104,7 +105,10 @@ static int piece_commit(struct write *w, uint32_t i, const uint8_t *data)
 	} while (fetch_again(&w->fetch, &err));
 	if (err)
 		return err;
-	alloc_end(w->pool, p, p->mask);
+	w->pieces[i].is_unbacked = p->is_unbacked;
+	/* W5: what it has freed is not to spare while the file system may yet refuse the data. */
+	if (!p->is_unbacked || !entry_data(&w->pieces[i].old))
+		alloc_end(w->pool, p, p->mask);
 	defrag_written(w->pool, w->vol->volume, w->index + i);
 	if (w->committed++ == 0) {
 		w->lock.is_changing = true;
@@ -123,6 +127,7 @@ static int pieces_undo(struct write *w)
 		struct record_blocks_set r;
 		record_set_init(&r, w->index + i, w->places[i].mask, &p->old, NULL);
 		r.range.layer = number_of(p->layer->number);
+		r.range.flags = p->is_unbacked ? SET_IS_UNBACKED : 0;
 		FOR_EACH_BLOCK (b, entry_data(&p->old) & r.mask)
 			space_quarantine_cancel(pool->space, p->old.address[b]);
 		do
@@ -156,13 +161,16 @@ static int pieces_write(struct write *w)
 	const int undo_err = io_err ? pieces_undo(w) : 0;
 	if (undo_err)
 		pool_fail(pool, undo_err, "a journal record could not be cancelled");
+	for (uint32_t i = 0; i < w->committed; i++)
+		alloc_end(pool, &w->places[i], w->places[i].mask);
 	const int journal_err = journal_wait(pool->journal, w->seq);
 	flush_define_end(pool->flush, &w->op);
 	return journal_err ?: err ?: io_err;
 }
 
 /* COW_AGAIN: an overwrite was sent to blocks for which the file system has no space, and nothing has changed. */
-static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
+static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
+		       bool is_retry)
 {
 	struct pool *pool = vol->pool;
 	const uint64_t first = offset_bytes / POOL_BLOCK_BYTES,
@@ -174,7 +182,7 @@ static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 			  .index = (uint32_t)(first / COW_BLOCKS),
 			  .fetch = {.pool = pool}};
 	w.count = (uint32_t)u64_div_up(end, COW_BLOCKS) - w.index;
-	w.alloc_flags = pool->disk_full_ns ? ALLOC_BACKED : 0;
+	w.alloc_flags = is_retry || pool->disk_full_ns ? ALLOC_BACKED : 0;
 	int err = change_begin(pool, 2 * w.count, &w.room); /* and to undo each */
 	if (err)
 		return err;
@@ -214,11 +222,12 @@ int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint6
 	for (unsigned tries = 0; len_bytes > 0;) {
 		const uint64_t step_bytes =
 			u64_min(len_bytes, clusters * POOL_CLUSTER_BYTES - offset_bytes % POOL_CLUSTER_BYTES);
-		int err = batch_write(vol, data, offset_bytes, step_bytes);
+		int err = batch_write(vol, data, offset_bytes, step_bytes, tries > 0);
 		if (err == COW_AGAIN && ++tries < TRIES_MAX)
 			continue;
 		if (err)
 			return err == COW_AGAIN ? OXE_NOSPC : err;
+		tries = 0;
 		data += step_bytes;
 		offset_bytes += step_bytes;
 		len_bytes -= step_bytes;
