@@ -830,7 +830,9 @@ void space_cluster_usable(struct space *s, uint32_t cluster)
 /* What is held will be there when it is needed. */
 int space_admit_metadata(const struct space *s)
 {
-	bool has_room = s->free_bits + s->held > s->blocked.count + s->reserve_clusters / 2;
+	const uint64_t for_overwrites =
+		cow_map_growth_pages(s->pool, s->pool->cluster_count) / PAGES_PER_CLUSTER;
+	bool has_room = s->free_bits + s->held > s->blocked.count + s->reserve_clusters / 2 + for_overwrites;
 	return has_room && checkpoint_is_affordable(s->pool) ? 0 : OXE_NOSPC;
 }
 

@@ -154,3 +154,47 @@ TEST(overwrites_go_on_in_a_file_system_that_the_pool_has_filled_also_after_a_res
 	live(fill_up_and_overwrite, KILL);
 	overwrite_in_every_life();
 }
+
+/* ---- maps grow as data scatters ---- */
+
+#define SCATTERERS 128u
+
+/* In a pool of terabytes, the pages that are set aside for checkpoints are few beside its maps. */
+static void reserves_shrink(void)
+{
+	w.pool->dirty_limit = 16;
+	space_reserve_fit(w.pool->space);
+	checkpoints_write();
+}
+
+static void scatterer_main(void *number)
+{
+	const uint64_t clusters = w.blocks / COW_BLOCKS;
+	for (uint64_t i = (uintptr_t)number; i < clusters; i += SCATTERERS)
+		CHECK_OK(blocks_write(i * 100003 % clusters * COW_BLOCKS + 1, 1, 0));
+	group_done(&w.clients);
+}
+
+static void scatter(void)
+{
+	for (unsigned i = 0; i < SCATTERERS; i++)
+		client_start(scatterer_main, i);
+	group_wait(&w.clients);
+	CHECK_OK(pool_checkpoint(w.pool));
+}
+
+static void scatter_beside_other_metadata(void)
+{
+	int err = 0;
+	reserves_shrink();
+	fill_up();
+	for (uint64_t at = TiB; !err; at += 2 * POOL_CLUSTER_BYTES)
+		err = vol_lose(w.vol, at, BLOCK);
+	CHECK_ERR(err, OXE_NOSPC);
+	scatter();
+}
+
+TEST(other_metadata_leaves_the_maps_of_a_full_pool_space_to_grow)
+{
+	tell(scatter_beside_other_metadata, DEVICE, 640 * MiB);
+}

@@ -44,6 +44,11 @@ static inline bool cow_verifies(const struct pool *pool)
 /* Free blocks inside used clusters, and how many of the pool's free blocks new data cannot have. Neither suspends. */
 uint64_t cow_hole_blocks(const struct pool *pool);
 uint64_t cow_reserve_blocks(const struct pool *pool);
+/* The pages by which maps may grow when overwrites scatter so much data: a leaf of contiguous clusters becomes two. */
+static inline uint64_t cow_map_growth_pages(const struct pool *pool, uint64_t clusters)
+{
+	return pool->is_cow ? clusters / 40 : 0;
+}
 OX_CHECKED int cow_checksums_enable(struct pool *pool);
 void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out);
 
