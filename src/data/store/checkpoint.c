@@ -143,6 +143,12 @@ bool checkpoint_is_affordable(const struct pool *pool)
 	return !pool->is_cramped || has_pages_to_spare(pool);
 }
 
+bool checkpoint_affords(const struct pool *pool, uint64_t more_pages)
+{
+	return !pool->is_cramped ||
+	       metapages_ready(pool->metapages) >= pages_needed(pool) + SPARE_PAGES + more_pages;
+}
+
 static int reserve_pages(struct pool *pool)
 {
 	int err = metapages_trim(pool->metapages);

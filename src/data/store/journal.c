@@ -403,6 +403,11 @@ uint64_t journal_used_blocks(const struct journal *j)
 	return j->open_seq - j->tail_seq;
 }
 
+uint32_t journal_reserved_blocks(const struct journal *j)
+{
+	return j->reserved.blocks;
+}
+
 uint64_t journal_open_seq(const struct journal *j)
 {
 	return j->open_seq;

@@ -75,6 +75,7 @@ void journal_release(struct journal *j, uint64_t tail_seq);
 
 uint64_t journal_written_seq(const struct journal *j);
 uint64_t journal_used_blocks(const struct journal *j);
+uint32_t journal_reserved_blocks(const struct journal *j);
 uint64_t journal_open_seq(const struct journal *j);
 uint64_t journal_blocks_written(const struct journal *j);
 uint64_t journal_records_written(const struct journal *j);

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/u32map.h"
 #include "data/store/space.h"
+#include "data/store/cow/cow.h"
 #include "data/store/store.h"
 
 struct cluster_list {
@@ -227,7 +228,10 @@ static int table_grow(struct metapages *m)
 /* Two checkpoints take what can be dirty, and the table: the second begins before the pages that the first gave up are free. */
 uint64_t metapages_larder(const struct metapages *m)
 {
-	return 2 * (m->pool->dirty_limit + 128 + 2 * (uint64_t)metapages_table_pages(m));
+	struct space_numbers n;
+	space_numbers(m->pool->space, &n);
+	return 2 * (m->pool->dirty_limit + 128 + 2 * (uint64_t)metapages_table_pages(m)) +
+	       cow_map_growth_pages(m->pool, m->pool->cluster_count - n.free_clusters);
 }
 
 int metapages_reserve(struct metapages *m, uint64_t pages)

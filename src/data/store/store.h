@@ -209,6 +209,8 @@ void checkpoint_ask(struct pool *pool);
 void checkpoint_poll(struct pool *pool);
 /* Are there pages for what is dirty, and a little more? Only a cramped pool has to ask. */
 bool checkpoint_is_affordable(const struct pool *pool);
+/* The same with so many more. */
+bool checkpoint_affords(const struct pool *pool, uint64_t more_pages);
 /* Wait while too many pages are dirty, or the larder lags behind them. Suspends. */
 OX_CHECKED int checkpoint_throttle(struct pool *pool);
 OX_CHECKED int checkpoint_wait(struct pool *pool); /* one that starts from now on. Suspends. */

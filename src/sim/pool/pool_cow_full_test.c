@@ -198,3 +198,19 @@ TEST(other_metadata_leaves_the_maps_of_a_full_pool_space_to_grow)
 {
 	tell(scatter_beside_other_metadata, DEVICE, 640 * MiB);
 }
+
+static void scatter_in_a_full_file_system(void)
+{
+	reserves_shrink();
+	fill(768 * MIB_BLOCKS, MIB_BLOCKS);
+	checkpoints_write();
+	fiber_sleep(NS_PER_S);
+	file_system_fill();
+	scatter();
+	blocks_trim(0, w.blocks);
+}
+
+TEST(maps_have_space_to_grow_in_a_full_file_system)
+{
+	tell(scatter_in_a_full_file_system, SPARSE_FILE, GiB);
+}

@@ -12,6 +12,7 @@
 
 #define STEPS_MAX      NARROW(256u, 3u) /* of one record, so that others run */
 #define REQUEST_BLOCKS 3u		/* verifying a write costs as much as so many more blocks */
+#define RECORD_PAGES   2u		/* that one is expected to make dirty */
 #define RECORD_COST    2u		/* in records of the usual size */
 static_assert(sizeof(struct record_blocks_set) <= (size_t)RECORD_COST * RECORD_BYTES_USUAL,
 	      "see journal_room_of");
@@ -315,14 +316,27 @@ static int step(struct change *c, const struct record_head *record)
 
 /* ---- committing ---- */
 
+/* In a full file system, the pages that two checkpoints give up are all that there is, once other changes have had theirs. */
+static int pages_await(struct pool *pool)
+{
+	int err = 0;
+	for (unsigned tries = 0;
+	     !err &&
+	     !checkpoint_affords(pool, (uint64_t)RECORD_PAGES * journal_reserved_blocks(pool->journal));) {
+		const uint64_t records = journal_records_written(pool->journal);
+		const bool is_alone = !journal_reserved_blocks(pool->journal);
+		err = is_alone && tries == 2 ? OXE_NOSPC : checkpoint_wait(pool);
+		tries = is_alone && records == journal_records_written(pool->journal) ? tries + 1 : 0;
+	}
+	return err;
+}
+
 int change_begin(struct pool *pool, uint32_t records, struct journal_room *room)
 {
 	const struct journal_room wanted = {RECORD_COST * records, records};
 	int err = checkpoint_throttle(pool);
-	/* In a full file system, the pages that two checkpoints give up are all that there is. */
-	for (unsigned tries = 0; !err && !checkpoint_is_affordable(pool); tries++)
-		err = tries < 2 ? checkpoint_wait(pool) : OXE_NOSPC;
 	err = err ?: flush_throttle(pool->flush);
+	err = err ?: pages_await(pool);
 	err = err ?: journal_reserve(pool->journal, wanted);
 	*room = err ? (struct journal_room){0} : wanted;
 	return err;
@@ -359,7 +373,8 @@ int change_try(struct fetch *f, struct record_range *r, bool may_grow, struct jo
 			   .index = r->index,
 			   .may_grow = may_grow};
 	int err = f->pool->failed ? OXE_FAILED : 0;
-	for (unsigned steps = 0; !err && c.index < r->end && steps < STEPS_MAX; steps++)
+	for (unsigned steps = 0;
+	     !err && c.index < r->end && steps < (checkpoint_is_affordable(f->pool) ? STEPS_MAX : 1); steps++)
 		err = step(&c, &r->head);
 	if (c.index == r->index)
 		return err;
