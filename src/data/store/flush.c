@@ -504,7 +504,9 @@ static void settler(void *arg)
 		settle_later(f); /* also when there is nothing yet that could be */
 		int err = 0;
 		if (due == DUE_SETTLE && has_unsettled(f))
-			err = flush_settle(f, f->pool->is_cow ? f->changed_seq : complete_seq(f));
+			err = flush_settle(f, f->pool->is_cow
+						      ? u64_or(asked ? 0 : f->promises[0].seq, f->changed_seq)
+						      : complete_seq(f));
 		if (!err && (asked || due == DUE_FLUSH))
 			err = flush_wait(f);
 		(void)err; /* a failed flush has already failed the pool, which logged it */

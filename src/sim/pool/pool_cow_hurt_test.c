@@ -80,6 +80,27 @@ TEST(after_200_ms_a_commit_that_rots_is_an_error)
 	CHECK(!reverts(200, POWER_CUT, cached_writer_main));
 }
 
+static void stall_end(void *arg)
+{
+	(void)arg;
+	sim_disk_faults(w.disk)->stall_one_in = 0;
+}
+
+static void stalled_writer_main(void *arg)
+{
+	fiber_sleep(50 * NS_PER_MS);
+	sim_disk_faults(w.disk)->stall_ns = 10 * NS_PER_S;
+	sim_disk_faults(w.disk)->stall_one_in = 1;
+	fiber_spawn(rt_current(), "stall", stall_end, arg);
+	CHECK_OK(blocks_write(COW_BLOCKS, 1, 0));
+	group_done(&w.clients);
+}
+
+TEST(a_later_write_that_stalls_does_not_hold_up_the_mark_of_a_commit)
+{
+	CHECK(!reverts(200, POWER_CUT, stalled_writer_main));
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);
