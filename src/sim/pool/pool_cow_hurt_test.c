@@ -101,6 +101,30 @@ TEST(a_later_write_that_stalls_does_not_hold_up_the_mark_of_a_commit)
 	CHECK(!reverts(200, POWER_CUT, stalled_writer_main));
 }
 
+/* ---- the defragmenter's copies ---- */
+
+static void defragment(void)
+{
+	fill(COW_BLOCKS, COW_BLOCKS);
+	for (uint64_t block = 0; block < COW_BLOCKS; block += 2)
+		CHECK_OK(blocks_write(block, 1, 0));
+	fiber_sleep(10 * NS_PER_S);
+	const uint64_t before_bytes = place_of(0);
+	CHECK_OK(pool_defragment(w.pool));
+	CHECK_OK(blocks_write(COW_BLOCKS, 1, 0)); /* its record takes the copy's along */
+	victim_bytes = place_of(0);
+	CHECK(victim_bytes != before_bytes);
+}
+
+TEST(a_copy_that_recovery_cannot_read_does_not_replace_its_source)
+{
+	world_begin(DEVICE, 16 * MiB);
+	live(defragment, KILL);
+	sim_disk_make_unreadable(w.disk, victim_bytes, BLOCK);
+	live(all_is_right, CLOSE);
+	world_end();
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);

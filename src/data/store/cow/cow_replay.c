@@ -53,7 +53,7 @@ static int collect(void *ctx, uint64_t seq, const struct record_head *record)
 	return 0;
 }
 
-/* A block that cannot be read is not proven to be absent. It stays, and reading it is an error. */
+/* A block that cannot be read is not proven to be absent. It stays, and reading it is an error; but a copy gives way to its source. */
 static int verify(struct pool *pool, struct verdict *v, uint8_t *buffer)
 {
 	const struct written_block *written = v->record->blocks;
@@ -67,6 +67,8 @@ static int verify(struct pool *pool, struct verdict *v, uint8_t *buffer)
 		uint8_t *data = buffer + (size_t)b * POOL_BLOCK_BYTES;
 		const uint8_t *wanted = written++->hash;
 		int err = has_all ? 0 : checksum_evidence_read(pool, data, e.address[b] * POOL_BLOCK_BYTES);
+		if (err == OXE_IO && v->record->range.flags & SET_IS_COPY)
+			v->rejected |= (uint16_t)(1u << b);
 		if (err == OXE_IO)
 			continue;
 		if (err)
