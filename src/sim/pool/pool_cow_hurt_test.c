@@ -125,6 +125,30 @@ TEST(a_copy_that_recovery_cannot_read_does_not_replace_its_source)
 	world_end();
 }
 
+/* ---- free space ---- */
+
+static void store_holes(void)
+{
+	fill(1, 1);
+	checkpoints_write();
+	victim_bytes = page_peek(holes_tree(w.pool), 0, 0, NULL)->address * BLOCK;
+}
+
+static void writes_go_on(void)
+{
+	CHECK_OK(blocks_write(0, 1, 0));
+	all_is_right();
+}
+
+TEST(a_small_pool_whose_only_leaf_of_holes_has_rotted_can_be_written)
+{
+	world_begin(DEVICE, 16 * MiB);
+	live(store_holes, CLOSE);
+	victim_rot();
+	live(writes_go_on, CLOSE);
+	world_end();
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);

@@ -155,6 +155,19 @@ int holes_leaf_pin(struct pool *pool, uint64_t leaf, struct page **out)
 	return page_disown(&h->tree, leaf);
 }
 
+/* A small pool cannot do without one of them, and only a start makes them anew. */
+static int leaves_try(struct pool *pool)
+{
+	int err = 0;
+	for (uint64_t leaf = 0; !err && leaf < pool_leaves(pool); leaf++) {
+		struct page *p = NULL;
+		err = leaf_state(pool->cow->holes, leaf)->counts.blocks ? holes_leaf_pin(pool, leaf, &p) : 0;
+		if (p)
+			page_unpin(p);
+	}
+	return err;
+}
+
 int cow_load(struct pool *pool, struct root holes)
 {
 	struct holes *h = pool->cow->holes;
@@ -183,7 +196,7 @@ int cow_load(struct pool *pool, struct root holes)
 		if (p)
 			page_unpin(p);
 	}
-	return 0;
+	return pool->recovering && space_bitmap_leaves(pool->cluster_count) == 1 ? leaves_try(pool) : 0;
 }
 
 int holes_leaf_read(struct pool *pool, uint64_t leaf, uint16_t *masks)
