@@ -149,6 +149,59 @@ TEST(a_small_pool_whose_only_leaf_of_holes_has_rotted_can_be_written)
 	world_end();
 }
 
+/* ---- conversions ---- */
+
+static void conversion_begin(void (*story)(void), enum ending ending)
+{
+	world_begin(DEVICE, 16 * MiB);
+	w.format = 3;
+	live(story, ending);
+}
+
+/* The job waits. */
+static void convert(void)
+{
+	fill(MIB_BLOCKS, MIB_BLOCKS);
+	fiber_sleep(30 * NS_PER_S);
+	jobs_pause(w.pool->jobs);
+	CHECK_OK(pool_convert(w.pool));
+	victim_bytes = (uint64_t)w.pool->table.runs[0].first * POOL_CLUSTER_BYTES +
+		       (1 + place_of(0) / POOL_CLUSTER_BYTES / CHECKSUM_PAGE_CLUSTERS) * CHECKSUM_SLOT_BYTES;
+}
+
+static void conversion_ends_well(void)
+{
+	CHECK_OK(pool_jobs_wait(w.pool));
+	CHECK(!cow_is_converting(w.pool));
+	CHECK_OK(blocks_write(1, 1, 0));
+	all_is_right();
+}
+
+static void victim_heal(void *arg)
+{
+	uint8_t data[BLOCK];
+	(void)arg;
+	sim_disk_peek(w.disk, data, BLOCK, victim_bytes);
+	sim_disk_poke(w.disk, data, BLOCK, victim_bytes);
+}
+
+TEST(a_conversion_waits_out_a_read_error_in_the_old_checksum_table)
+{
+	conversion_begin(convert, CLOSE);
+	sim_disk_make_unreadable(w.disk, victim_bytes, BLOCK);
+	sim_at(w.m.sim, sim_now_ns(w.m.sim) + 500 * NS_PER_MS, victim_heal, NULL);
+	live(conversion_ends_well, CLOSE);
+	world_end();
+}
+
+TEST(a_conversion_keeps_the_checksums_of_a_page_whose_number_has_rotted)
+{
+	conversion_begin(convert, CLOSE);
+	sim_disk_flip_bit(w.disk, victim_bytes + offsetof(struct checksum_page_disk, index), 4);
+	live(conversion_ends_well, CLOSE);
+	world_end();
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);

@@ -3,6 +3,7 @@
  *
  * A cluster is in a layer's old map or in its new one, never in both. The first record about it moves it, and makes its unused blocks holes.
  */
+#include "base/crc32c.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/cow/cow_impl.h"
 
@@ -19,19 +20,30 @@ void sums_page_release(struct sums_page *p)
 	free(p);
 }
 
+/* A record would store the loss of its checksums, so a read error that may pass is waited out. */
+static bool sums_read(struct pool *pool, struct checksum_page_disk *d, uint32_t index)
+{
+	uint64_t nonce;
+	const uint64_t offset_bytes = checksum_slot_offset(pool, index + 1, &nonce);
+	for (unsigned tries = 0; checksum_evidence_read(pool, d, offset_bytes) != 0; tries++) {
+		if (tries == READ_TRIES)
+			return false;
+		fiber_sleep(READ_WAIT_NS);
+	}
+	return le64_get(d->nonce) == nonce &&
+	       (le32_get(d->index) == index ||
+		le32_get(d->crc) != crc32c_around(d, sizeof(*d), offsetof(struct checksum_page_disk, crc)));
+}
+
 /* C7: a damaged page is used all the same. One that cannot be read, or belongs elsewhere, has lost its checksums. */
 struct sums_page *sums_page_load(struct pool *pool, uint32_t index)
 {
 	struct sums_page *p = mem_alloc(sizeof(*p)), **slot = &pool->cow->sums_pages[index % COW_SUMS_PAGES];
-	uint64_t nonce = 0;
 	*p = (struct sums_page){.index = index, .references = 1, .image = (void *)page_image_alloc()};
-	const bool is_read =
-		index + 1 < table_clusters(&pool->table) * PAGES_PER_CLUSTER &&
-		checksum_evidence_read(pool, p->image, checksum_slot_offset(pool, index + 1, &nonce)) == 0;
-	if (!is_read || le64_get(p->image->nonce) != nonce || le32_get(p->image->index) != index) {
+	if (index + 1 >= table_clusters(&pool->table) * PAGES_PER_CLUSTER ||
+	    !sums_read(pool, p->image, index)) {
 		memset(p->image, 0, sizeof(*p->image));
 		(void)!pool_disk_check(pool); /* a disk that is away must not cost them all */
-		return p;
 	}
 	sums_page_release(*slot);
 	*slot = p;
