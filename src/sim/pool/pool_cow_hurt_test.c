@@ -202,6 +202,22 @@ TEST(a_conversion_keeps_the_checksums_of_a_page_whose_number_has_rotted)
 	world_end();
 }
 
+static void convert_and_store_holes(void)
+{
+	convert();
+	CHECK_OK(blocks_write(0, 1, 0));
+	checkpoints_write();
+	victim_bytes = holes_tree(w.pool)->root.page * BLOCK;
+}
+
+TEST(a_lost_page_of_holes_is_made_anew_during_a_conversion)
+{
+	conversion_begin(convert_and_store_holes, CLOSE);
+	victim_rot();
+	live(conversion_ends_well, CLOSE);
+	world_end();
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);

@@ -469,9 +469,9 @@ int holes_rebuild_lost(struct pool *pool)
 	uint64_t leaf = 0;
 	while (leaf < h->leaf_count && !h->leaves[leaf].is_lost)
 		leaf++;
-	if (leaf == h->leaf_count || cow_is_converting(pool)) /* the census knows only the new maps */
+	if (leaf == h->leaf_count)
 		return 0;
-	int err = census_take(pool, &c);
+	int err = census_take(pool, &c) ?: legacy_census_add(pool, &c);
 	if (!err)
 		metapages_walk(pool->metapages, census_add_metadata, &c);
 	for (; !err && leaf < h->leaf_count; leaf++)

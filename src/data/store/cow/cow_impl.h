@@ -105,6 +105,8 @@ OX_CHECKED int legacy_find(struct fetch *f, struct layer *l, uint32_t index, uin
 			   struct cow_entry *out);
 /* What that has found goes to the new map. Its cluster is prepared for holes. */
 void legacy_remove(struct layer *l, uint32_t index, uint32_t end, uint64_t seq);
+/* The clusters of old maps and of the table have no holes. Suspends. */
+OX_CHECKED int legacy_census_add(struct pool *pool, struct census *c);
 struct sums_page *sums_page_load(struct pool *pool, uint32_t index); /* Suspends. */
 void sums_page_release(struct sums_page *p);
 /* Empties its old map. With `gives_way`, OXE_BUSY if the worker is kicked. Suspends. */

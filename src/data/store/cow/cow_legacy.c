@@ -105,3 +105,23 @@ void legacy_remove(struct layer *l, uint32_t index, uint32_t end, uint64_t seq)
 	layer_count_blocks(l, mask_count(data));
 	memset(e, 0, (end - index) * sizeof(*e));
 }
+
+int legacy_census_add(struct pool *pool, struct census *c)
+{
+	const struct table *t = &pool->table;
+	struct layer *l;
+	for (const struct table_run *r = t->runs; r < t->runs + t->run_count; r++)
+		memset(c->used + r->first, 0xff, r->count * sizeof(*c->used));
+	list_for_each (l, catalog_layers(pool->catalog), age) {
+		struct page *p;
+		int err;
+		for (uint64_t leaf = 0; (err = page_next_leaf(&l->map, &leaf, &p)) == 0; leaf++) {
+			for (uint32_t i = 0; i < PAGE_FANOUT; i++)
+				c->used[map_entry_view(p, i)->cluster] = UINT16_MAX;
+			page_unpin(p);
+		}
+		if (err != OXE_NOENT)
+			return err;
+	}
+	return 0;
+}
