@@ -218,6 +218,70 @@ TEST(a_lost_page_of_holes_is_made_anew_during_a_conversion)
 	world_end();
 }
 
+/* The other volume frees blocks that its old map named, and the volume takes them. */
+static void convert_and_reuse(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[MiB];
+	struct vol *other;
+	CHECK_OK(volume_create(w.pool, &(struct volume_spec){*ID(OTHER), "o", 6 * MiB}));
+	CHECK_OK(vol_open(w.pool, ID(OTHER), &other));
+	for (uint64_t at = 0; at < 6 * MiB; at += MiB)
+		CHECK_OK(vol_write(other, data, at, MiB, 0));
+	convert();
+	CHECK_OK(vol_write(other, data, 0, BLOCK, 0));
+	checkpoints_write();
+	victim_bytes = other->volume->head->blocks->root.page * BLOCK;
+	CHECK_OK(vol_trim(other, 0, 6 * MiB));
+	vol_close(other);
+	fill(KNOWN_BLOCKS, 64);
+}
+
+static void other_delete(void)
+{
+	CHECK_OK(volume_delete(w.pool, ID(OTHER)));
+	conversion_ends_well();
+}
+
+TEST(an_old_map_that_missed_records_beside_a_lost_new_one_frees_no_block_of_another_volume)
+{
+	conversion_begin(convert_and_reuse, KILL);
+	victim_rot();
+	live(other_delete, CLOSE);
+	world_end();
+}
+
+static void convert_and_merge_zeroes(void)
+{
+	fill(MIB_BLOCKS, MIB_BLOCKS);
+	snapshot_take(0);
+	blocks_trim(0, COW_BLOCKS);
+	CHECK_OK(blocks_write(32 * MIB_BLOCKS, COW_BLOCKS, 0)); /* so the merge goes down */
+	snapshot_take(1);
+	convert();
+	checkpoints_write();
+	victim_bytes = page_peek(&w.vol->volume->head->parent->map, 0, 0, NULL)->address * BLOCK;
+	CHECK_OK(blocks_write(1, 1, 0));
+	CHECK_OK(snapshot_delete(w.pool, ID(SNAPSHOT + 1)));
+	jobs_resume(w.pool->jobs);
+	while (stats().layer_count > 2)
+		fiber_sleep(NS_PER_US);
+	jobs_pause(w.pool->jobs);
+}
+
+static void zeroes_are_lost(void)
+{
+	CHECK(block_read(0) != 0);
+	CHECK_OK(block_read(1));
+}
+
+TEST(a_lost_old_map_of_zeroes_does_not_uncover_the_data_below)
+{
+	conversion_begin(convert_and_merge_zeroes, KILL);
+	victim_rot();
+	live(zeroes_are_lost, CLOSE);
+	world_end();
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);

@@ -144,6 +144,7 @@ struct side {
 	struct layer *layer;
 	struct page *leaf; /* NULL: it is not to change */
 	bool is_lost;
+	bool was_lost; /* in its old map, so the new one has to say so: the old one stays behind in a merge */
 	struct cow_entry old;
 };
 
@@ -156,9 +157,17 @@ static int side_find(struct change *c, struct number_disk number, uint32_t *end,
 		return OXE_CORRUPT;
 	int err = map_find(c->fetch, s->layer, c->index, end, &s->old);
 	s->is_lost = err == OXE_CORRUPT && pool->replaying;
+	s->was_lost = false;
 	if (!s->is_lost)
 		return err;
 	pool->records_lost++;
+	if (cow_is_converting(pool)) {
+		s->was_lost = map_leaf(c->fetch, s->layer->blocks, c->index, end, &(struct page *){0}) == 0;
+		s->is_lost = !s->was_lost;
+		err = legacy_forget(c->fetch, s->layer, c->index, end);
+		if (err && err != OXE_CORRUPT)
+			return err;
+	}
 	s->old.defined = s->old.zero = s->old.lost = UINT16_MAX;
 	return 0;
 }
@@ -211,7 +220,8 @@ static int set_step(struct change *c, const struct record_blocks_set *r)
 			mask &= (uint16_t) ~(1u << b);
 	c->is_copy = r->range.flags & SET_IS_COPY;
 	c->is_unbacked = r->range.flags & SET_IS_UNBACKED;
-	if (s.old.is_legacy || entry_changes(&s.old, &e, mask)) /* S8: what frees space is not refused */
+	/* S8: what frees space is not refused. */
+	if (s.old.is_legacy || s.was_lost || entry_changes(&s.old, &e, mask))
 		err = side_prepare(c, &s, c->may_grow || (entry_data(&s.old) & mask));
 	if (err == OXE_NOSPC && !c->has_changed)
 		c->index = end;

@@ -105,6 +105,8 @@ OX_CHECKED int legacy_find(struct fetch *f, struct layer *l, uint32_t index, uin
 			   struct cow_entry *out);
 /* What that has found goes to the new map. Its cluster is prepared for holes. */
 void legacy_remove(struct layer *l, uint32_t index, uint32_t end, uint64_t seq);
+/* A try, for a replay where the new map is lost. The old entry goes without its blocks, which later records may give to others. */
+OX_CHECKED int legacy_forget(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end);
 /* The clusters of old maps and of the table have no holes. Suspends. */
 OX_CHECKED int legacy_census_add(struct pool *pool, struct census *c);
 struct sums_page *sums_page_load(struct pool *pool, uint32_t index); /* Suspends. */

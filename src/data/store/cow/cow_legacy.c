@@ -106,6 +106,19 @@ void legacy_remove(struct layer *l, uint32_t index, uint32_t end, uint64_t seq)
 	memset(e, 0, (end - index) * sizeof(*e));
 }
 
+int legacy_forget(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end)
+{
+	struct cow_entry old = {0};
+	int err = l->map.lost ? 0 : legacy_find(f, l, index, end, &old);
+	if (err || !old.is_legacy)
+		return err;
+	struct map_entry *entries = page_edit(page_peek(&l->map, 0, index / PAGE_FANOUT, NULL));
+	memset(entries + index % PAGE_FANOUT, 0, (*end - index) * sizeof(*entries));
+	layer_count_clusters(l, -(entry_data(&old) != 0));
+	layer_count_blocks(l, mask_count(entry_data(&old)));
+	return 0;
+}
+
 int legacy_census_add(struct pool *pool, struct census *c)
 {
 	const struct table *t = &pool->table;
