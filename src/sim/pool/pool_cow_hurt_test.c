@@ -282,6 +282,30 @@ TEST(a_lost_old_map_of_zeroes_does_not_uncover_the_data_below)
 	world_end();
 }
 
+/* ---- jobs ---- */
+
+static void flatten_much_that_is_lost(void)
+{
+	struct vol_extent extent;
+	struct vol *clone;
+	size_t count;
+	CHECK_OK(vol_lose(w.vol, 0, GiB));
+	snapshot_take(0);
+	const uint64_t before = stats().journal_records_written;
+	CHECK_OK(volume_clone(w.pool, &(struct volume_spec){*ID(OTHER), "c"}, ID(SNAPSHOT), true));
+	CHECK_OK(pool_jobs_wait(w.pool));
+	CHECK(stats().journal_records_written - before < 10);
+	CHECK_OK(vol_open(w.pool, ID(OTHER), &clone));
+	CHECK_OK(vol_extents(clone, NULL, 0, TiB, &extent, 1, &count));
+	CHECK(extent.flags & VOL_EXTENT_LOST && extent.len_bytes == GiB);
+	vol_close(clone);
+}
+
+TEST(a_flatten_copies_lost_blocks_by_extent)
+{
+	tell(flatten_much_that_is_lost, DEVICE, 16 * MiB);
+}
+
 static void overwrite_half_of_a_snapshot(void)
 {
 	fill(12 * MIB_BLOCKS, MIB_BLOCKS);

@@ -121,6 +121,7 @@ static int lost_copy(struct pool *pool, struct layer *l, struct lookup *q)
 		err = lookup_try(&f, q);
 		record_set_init(&r, q->index, q->found.lost, &q->found, NULL);
 		r.range.layer = number_of(l->number);
+		r.range.end = q->end;
 		if (!err && r.mask)
 			err = change_try(&f, &r.range, space_admit_metadata(pool->space) == 0, &room, &seq);
 	} while (fetch_again(&f, &err));
