@@ -2,7 +2,7 @@
 
 _oxbow_verbs() {
 	case "$1" in
-	pool) echo "create import export list show grow tag evacuate replace clear-errors check" ;;
+	pool) echo "create import export list show grow tag evacuate replace clear-errors convert check" ;;
 	volume) echo "create list show delete grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
@@ -35,6 +35,7 @@ _oxbow_options() {
 	"pool evacuate") echo "--help --cancel --wait" ;;
 	"pool replace") echo "--help --name --size --force" ;;
 	"pool clear-errors") echo "--help" ;;
+	"pool convert") echo "--help --yes" ;;
 	"pool check") echo "--help" ;;
 	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --label --encrypt --master-key" ;;
 	"volume list") echo "--help --pool --all --label" ;;

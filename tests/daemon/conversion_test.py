@@ -54,7 +54,7 @@ def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
                 expect(handle.pread(SIZE, 0) == wanted, f"{export} has changed")
         clusters.wait_healthy(primary)
         clusters.scrub_finds_nothing(primary, "db")
-        nodes[2].oxbow("pool", "create", "new", nodes[2].pool_path + "2", "--size", "32M")
+        nodes[2].oxbow("pool", "create", nodes[2].pool_path + "2", "--name", "new", "--size", "32M")
         expect(format_of(nodes[2], "new")["version"] == 4, "the format of a new pool")
         try:
             nodes[0].api.call("PATCH", "/v1/cluster/settings", {"pool_format": 3})
@@ -67,7 +67,7 @@ def a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other():
     def node_make(directory, index):
         return clusters.Node(directory, index, options=() if index else ("--no-checksums",))
 
-    with clusters.cluster(node_make, (32 * MIB,) * 2, alive=True) as (_, nodes):
+    with clusters.cluster(node_make, (32 * MIB,) * 3, alive=True) as (_, nodes):
         nodes[0].arguments.append("--convert-pools")
         nodes[0].restart()
         harness.wait_until(lambda: "needs checksums" in format_of(nodes[0])["note"] and is_converted(nodes[1]), "the conversion", 120)

@@ -589,3 +589,14 @@ int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offs
 	*offset_bytes = err ? UINT64_MAX : u64_max(*offset_bytes, (uint64_t)next * POOL_CLUSTER_BYTES);
 	return 0;
 }
+
+int vol_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask)
+{
+	struct resolved r = {0};
+	struct cow_span s = {0};
+	int err = vol->pool->is_cow ? 0 : resolve_scan(vol->pool, vol_top, vol, index, UINT16_MAX, &r);
+	if (vol->pool->is_cow) /* also if it was converted meanwhile */
+		err = cow_span_get(vol, NULL, index, UINT16_MAX, &s);
+	*mask = vol->pool->is_cow ? s.defined : (uint16_t)~r.hole;
+	return err;
+}

@@ -8,4 +8,7 @@
  * UINT64_MAX if there is no further change. It reads only the maps of layers newer than `since`. Errors as vol_extents. Suspends. */
 OX_CHECKED int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offset_bytes);
 
+/* The blocks of cluster `index` that some layer of the chain defines, if only as zeroes. Suspends. */
+OX_CHECKED int vol_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask);
+
 #endif

@@ -143,8 +143,11 @@ int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uin
 			   .mask = mask,
 			   .limit = span->end};
 	int err = lookup_run(vol->pool, &q);
-	*span = (struct cow_span){
-		.end = q.end, .data = entry_data(&q.found), .lost = q.found.lost, .changed = q.changed};
+	*span = (struct cow_span){.end = q.end,
+				  .defined = q.found.defined,
+				  .data = entry_data(&q.found),
+				  .lost = q.found.lost,
+				  .changed = q.changed};
 	return err;
 }
 
