@@ -10,7 +10,7 @@
 #define DISK	   "/dev/sda"
 #define DISK_BYTES (64 * MiB)
 #define BLOCK	   ((uint64_t)POOL_BLOCK_BYTES)
-#define BLOCKS	   (54 * MiB / BLOCK) /* 85 % */
+#define BLOCKS	   UINT64_C(13824) /* 54 MiB: 85 % */
 #define CLUSTERS   (BLOCKS / 16)
 #define MINUTE_NS  (60 * NS_PER_S)
 

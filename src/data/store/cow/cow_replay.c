@@ -1,7 +1,10 @@
-/* cow_replay.c: W1 in recovery. The writes past the flush mark are verified first, so the replay never has to take one back. */
+/* cow_replay.c: W1 in recovery. The writes past the flush mark are verified first, so the replay never has to take one back.
+ * The pages that it will need are loaded meanwhile, many at once. */
 #include "base/array.h"
 #include "base/block_hash.h"
 #include "base/log.h"
+#include "base/prng.h"
+#include "base/u32map.h"
 #include "data/store/checksum.h"
 #include "data/store/cow/cow_impl.h"
 
@@ -14,12 +17,20 @@ struct verdict {
 	struct uuid volume_id; /* for the log; nil: there is nothing to report */
 };
 
+struct written_cluster {
+	struct layer *layer;
+	uint32_t index;
+};
+
 struct verdicts {
 	struct pool *pool;
 	uint64_t mark;
 	struct verdict *items; /* in the order of the journal */
 	size_t count, capacity;
 	size_t verified, replayed;
+	struct written_cluster *wanted; /* one for each leaf */
+	size_t wanted_count, wanted_capacity;
+	struct u32map wanted_leaves;
 	struct rt_group verifiers;
 	int err;
 };
@@ -32,6 +43,8 @@ void verdicts_free(struct cow *cow)
 	for (size_t i = 0; i < v->count; i++)
 		free(v->items[i].record);
 	free(v->items);
+	free(v->wanted);
+	u32map_free(&v->wanted_leaves);
 	free(v);
 	cow->verdicts = NULL;
 }
@@ -42,9 +55,38 @@ static bool needs_proof(const struct verdicts *v, uint64_t seq, const struct rec
 	       ((const struct record_range *)record)->flags & SET_HAS_HASHES;
 }
 
+static void prefetch_add(struct verdicts *v, const struct record_range *r)
+{
+	struct layer *l = catalog_layer(v->pool->catalog, number_get(r->layer));
+	const uint32_t key =
+		(uint32_t)(hash_u64(number_get(r->layer) << 32 ^ r->index / LEAF_CLUSTERS) >> 33);
+	if (!l || v->wanted_count == v->pool->dirty_limit || u32map_get(&v->wanted_leaves, key, NULL))
+		return;
+	u32map_put(&v->wanted_leaves, key, 0);
+	ARRAY_MAKE_SPACE(v->wanted, v->wanted_count, v->wanted_capacity);
+	v->wanted[v->wanted_count++] = (struct written_cluster){l, r->index};
+}
+
+/* The replay meets any error again. */
+static void prefetch(struct pool *pool, struct written_cluster c)
+{
+	struct fetch f = {.pool = pool, .skips_sums = true};
+	int err;
+	do {
+		struct cow_entry e;
+		err = map_find(&f, c.layer, c.index, &(uint32_t){c.index + 1}, &e);
+		if (!err && entry_data(&e))
+			err = holes_prepare(
+				&f, (uint32_t)(e.address[__builtin_ctz(entry_data(&e))] / COW_BLOCKS));
+	} while (fetch_again(&f, &err));
+	fetch_end(&f);
+}
+
 static int collect(void *ctx, uint64_t seq, const struct record_head *record)
 {
 	struct verdicts *v = ctx;
+	if (record->type == RECORD_BLOCKS_SET && cow_record_is_sane(record))
+		prefetch_add(v, (const void *)record);
 	if (!needs_proof(v, seq, record))
 		return 0;
 	ARRAY_MAKE_SPACE(v->items, v->count, v->capacity);
@@ -89,6 +131,8 @@ static void verifier_main(void *arg)
 		v->err = v->err ?: err;
 	}
 	free(buffer);
+	while (!v->err && v->wanted_count)
+		prefetch(v->pool, v->wanted[--v->wanted_count]);
 	group_done(&v->verifiers);
 }
 
@@ -103,7 +147,7 @@ int cow_writes_verify(struct pool *pool, const struct journal_position *from,
 	v->mark = to->settled_seq;
 	v->err = journal_scan(pool, pool->journal_blocks, &at, to->last_seq, collect, v);
 	group_init(&v->verifiers);
-	for (size_t i = 0; i < u64_min(v->count, VERIFY_FIBERS); i++) {
+	for (size_t i = 0; i < u64_min(v->count + v->wanted_count, VERIFY_FIBERS); i++) {
 		group_add(&v->verifiers, 1);
 		fiber_spawn(pool->rt, "verify", verifier_main, v);
 	}
