@@ -550,6 +550,7 @@ static void layer_forget(struct catalog *c, struct layer *l)
 		c->layer_count--;
 	}
 	free(l->blocks);
+	free(l->frees);
 	free(l);
 }
 

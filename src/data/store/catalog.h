@@ -48,6 +48,7 @@ struct layer {
 		passed_over; /* `scattered` when that began; clusters that had not rested */
 	struct hnode number_node, id_node, name_node; /* the last if it is named */
 	struct list age, nameless;
+	struct frees_memo *frees; /* frees.c; NULL until somebody asks */
 };
 
 struct volume {

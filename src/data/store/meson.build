@@ -3,7 +3,7 @@ placeholder_dep = declare_dependency(dependencies: base_dep,
   link_with: static_library('placeholder', 'placeholder.c', dependencies: base_dep, include_directories: inc))
 
 store_sources = files(
-  'backing.c',
+  'accounts.c', 'backing.c', 'frees.c', 'layer_masks.c',
   'cache.c', 'cache_quota.c', 'catalog.c', 'check.c', 'checkpoint.c', 'checksum_accept.c',
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',

@@ -7,11 +7,7 @@
  * them. The tree stands still for a leaf: jobs are paused and control operations wait. Between leaves they have their turn.
  */
 #include "base/array.h"
-#include "data/store/cow/cow.h"
-#include "data/store/job.h"
-#include "data/store/store.h"
-
-#define LAYERS_A_TURN 32u /* looked at before others run */
+#include "data/store/layer_masks.h"
 
 /* A mask for each cluster of a leaf. */
 struct masks {
@@ -21,9 +17,9 @@ struct masks {
 struct count {
 	struct layer *snapshot;
 	uint64_t leaf;
-	struct masks open;	    /* not defined by any layer so far, from the snapshot down */
-	struct masks hidden;	    /* from every other reader */
-	struct masks defined, data; /* of one layer */
+	struct masks open;   /* not defined by any layer so far, from the snapshot down */
+	struct masks hidden; /* from every other reader */
+	struct layer_masks layer;
 	struct snapshot_usage *out;
 	uint32_t looked_at;
 };
@@ -42,28 +38,10 @@ static void others_run(struct count *c)
 		fiber_yield();
 }
 
-/* Sets c->defined and c->data. */
 static int masks_get(struct count *c, struct layer *l)
 {
-	struct page *leaf;
 	others_run(c);
-	if (l->map.pool->is_cow)
-		return cow_layer_masks(l, (uint32_t)c->leaf * PAGE_FANOUT, PAGE_FANOUT, c->defined.of,
-				       c->data.of);
-	int err = page_get(&l->map, 0, c->leaf, false, &leaf);
-	for (unsigned i = 0; i < PAGE_FANOUT; i++) {
-		const struct map_entry e = err ? (struct map_entry){0} : *map_entry_view(leaf, i);
-		c->defined.of[i] = e.defined;
-		c->data.of[i] = e.defined & (uint16_t)~e.zero;
-	}
-	if (!err)
-		page_unpin(leaf);
-	return err == OXE_NOENT ? 0 : err;
-}
-
-static bool is_reader(const struct layer *l)
-{
-	return l->named || !l->sealed;
+	return layer_masks_get(l, c->leaf, &c->layer);
 }
 
 /* What the layer does not say itself. */
@@ -73,7 +51,7 @@ static int let_through(struct count *c, struct layer *l, struct masks *m)
 	if (err)
 		return err;
 	for (unsigned i = 0; i < PAGE_FANOUT; i++)
-		m->of[i] &= (uint16_t)~c->defined.of[i];
+		m->of[i] &= (uint16_t)~c->layer.defined[i];
 	return 0;
 }
 
@@ -97,9 +75,9 @@ static int seen_by_branches(struct count *c, struct layer *l, const struct layer
 			struct below *next = &todo[count];
 			*next = (struct below){child, now->wanted};
 			err = let_through(c, child, &next->wanted);
-			for (unsigned i = 0; !err && is_reader(child) && i < PAGE_FANOUT; i++)
+			for (unsigned i = 0; !err && layer_has_reader(child) && i < PAGE_FANOUT; i++)
 				seen->of[i] |= next->wanted.of[i];
-			count += !is_reader(child) && masks_any(&next->wanted);
+			count += !layer_has_reader(child) && masks_any(&next->wanted);
 		}
 		if (err || !count)
 			break;
@@ -115,7 +93,7 @@ static int hide(struct count *c, struct layer *l, const struct layer *from)
 {
 	struct masks seen = {0};
 	int err = 0;
-	if (from && is_reader(l))
+	if (from && layer_has_reader(l))
 		memset(&c->hidden, 0, sizeof(c->hidden));
 	else if (masks_any(&c->hidden))
 		err = seen_by_branches(c, l, from, &c->hidden, &seen);
@@ -130,11 +108,11 @@ static int count_layer(struct count *c, struct layer *l)
 	if (err)
 		return err;
 	for (unsigned i = 0; i < PAGE_FANOUT; i++) {
-		uint16_t data = c->data.of[i] & c->open.of[i];
+		uint16_t data = c->layer.data[i] & c->open.of[i];
 		c->out->referenced_bytes += (unsigned)__builtin_popcount(data) * POOL_BLOCK_BYTES;
 		c->out->exclusive_bytes +=
 			(unsigned)__builtin_popcount(data & c->hidden.of[i]) * POOL_BLOCK_BYTES;
-		c->open.of[i] &= (uint16_t)~c->defined.of[i];
+		c->open.of[i] &= (uint16_t)~c->layer.defined[i];
 	}
 	return 0;
 }
@@ -158,12 +136,12 @@ static int leaf_next(struct count *c, uint64_t leaf)
 {
 	c->leaf = UINT64_MAX;
 	for (struct layer *l = c->snapshot; l && c->leaf != leaf; l = l->parent) {
-		uint32_t at = (uint32_t)leaf * PAGE_FANOUT, count;
-		int err = l->map.pool->is_cow ? cow_layer_next(l, &at) : layer_next_run(l, &at, 1, &count);
+		uint64_t at = leaf;
+		int err = layer_window_next(l, false, &at);
 		if (err && err != OXE_NOENT)
 			return err;
 		if (!err)
-			c->leaf = u64_min(c->leaf, at / PAGE_FANOUT);
+			c->leaf = u64_min(c->leaf, at);
 		others_run(c);
 	}
 	return c->leaf == UINT64_MAX ? OXE_NOENT : 0;
@@ -198,12 +176,9 @@ int snapshot_usage(struct pool *pool, const struct uuid *snapshot_id, struct sna
 	int err = 0;
 	*out = (struct snapshot_usage){0};
 	while (!err && !over) {
-		fmutex_lock(&pool->control);
-		jobs_pause(pool->jobs);
+		layers_hold(pool);
 		err = count_next(pool, snapshot_id, &leaf, &over, out);
-		jobs_resume(pool->jobs);
-		fmutex_unlock(&pool->control);
-		fiber_yield(); /* jobs, and who waits, go on */
+		layers_release(pool);
 	}
 	out->shared_bytes = out->referenced_bytes - out->exclusive_bytes;
 	return err;

@@ -1,0 +1,257 @@
+/* frees_test.c: what the store says about space, against what deleting really frees, in both formats. */
+#include "base/prng.h"
+#include "base/test.h"
+#include "data/store/pool_usage.h"
+#include "host/host.h"
+
+#include <stdio.h>
+
+#define WINDOW_BYTES (252 * 64 * KiB)
+#define VOLUMES	     4u
+#define DAY	     24u
+
+static struct pool *pool;
+static struct prng rng;
+static uint32_t format, serial;
+
+static struct uuid id_new(char name[POOL_NAME_MAX + 1])
+{
+	struct uuid id = {{[6] = 0x40, [8] = 0x80}};
+	snprintf(name, POOL_NAME_MAX + 1, "n%u", ++serial);
+	memcpy(&id, &serial, sizeof(serial));
+	return id;
+}
+
+static void pool_start(bool is_new)
+{
+	struct rt_disk *disk;
+	struct pool_format_spec spec = {.version = format};
+	spec.id = id_new(spec.name);
+	CHECK_OK(rt_disk_open(rt_current(), "mem:1073741824:frees", 0, 0, &disk));
+	if (is_new)
+		CHECK_OK(pool_format(disk, &spec, true));
+	CHECK_OK(pool_open(disk, NULL, &pool));
+}
+
+static void test_main(void *body)
+{
+	pool_start(true);
+	((void (*)(void))body)();
+	CHECK_OK(pool_close(pool));
+	host_rt_stop(rt_current());
+}
+
+#define FORMATS_TEST(name)                                                                                   \
+	static void name##_body(void);                                                                       \
+	TEST(name)                                                                                           \
+	{                                                                                                    \
+		for (format = 3; format <= 4; format++) {                                                    \
+			struct rt *rt = host_rt_new(&(struct host_options){0});                              \
+			fiber_spawn(rt, "test", test_main, (void *)name##_body);                             \
+			host_rt_run(rt);                                                                     \
+			host_rt_free(rt);                                                                    \
+		}                                                                                            \
+	}                                                                                                    \
+	static void name##_body(void)
+
+static struct uuid volume_new(uint64_t size_bytes, const struct uuid *origin)
+{
+	struct volume_spec spec = {.size_bytes = size_bytes};
+	spec.id = id_new(spec.name);
+	CHECK_OK(origin ? volume_clone(pool, &spec, origin, false) : volume_create(pool, &spec));
+	return spec.id;
+}
+
+static struct uuid snapshot_new(const struct uuid *volume)
+{
+	char name[POOL_NAME_MAX + 1];
+	const struct uuid id = id_new(name);
+	CHECK_OK(snapshot_create(pool, volume, &id, name, NULL));
+	return id;
+}
+
+static void change(const struct uuid *volume, uint64_t offset_bytes, uint64_t len_bytes, bool trims)
+{
+	static _Alignas(4096) uint8_t data[128 * KiB];
+	struct vol *vol;
+	memset(data, 1, len_bytes);
+	CHECK_OK(vol_open(pool, volume, &vol));
+	CHECK_OK(trims ? vol_trim(vol, offset_bytes, len_bytes)
+		       : vol_write(vol, data, offset_bytes, len_bytes, 0));
+	vol_close(vol);
+}
+
+static struct pool_stats stats(void)
+{
+	struct pool_stats s;
+	pool_stats(pool, &s);
+	return s;
+}
+
+/* Also checks that all of it is in an account. */
+static uint64_t settled_data_bytes(void)
+{
+	size_t count;
+	uint64_t bytes = 0;
+	CHECK_OK(pool_jobs_wait(pool));
+	struct space_account *all = pool_accounts(pool, &count);
+	for (size_t i = 0; i < count * SPACE_USES; i++)
+		bytes += all[i / SPACE_USES].bytes[i % SPACE_USES];
+	free(all);
+	CHECK_EQ(bytes, stats().data_bytes);
+	return bytes;
+}
+
+static uint64_t range_frees(const struct uuid *ids, size_t count)
+{
+	uint64_t bytes = 0;
+	for (uint64_t offset_bytes = 0; offset_bytes != FREES_END;)
+		CHECK_OK(snapshots_frees_step(pool, ids, count, &offset_bytes, &bytes));
+	return bytes;
+}
+
+static uint64_t one_frees(const struct uuid *id)
+{
+	struct snapshot_frees f = {FREES_UNKNOWN};
+	while (f.state != FREES_EXACT)
+		CHECK_OK(snapshot_frees_step(pool, id, &f));
+	return f.bytes;
+}
+
+FORMATS_TEST(deleting_frees_what_was_counted_among_clones_reverts_and_trims)
+{
+	struct uuid volumes[VOLUMES];
+	char name[POOL_NAME_MAX + 1];
+	unsigned freeing = 0;
+	prng_seed(&rng, 1);
+	for (unsigned i = 0; i < VOLUMES; i++)
+		volumes[i] = volume_new(8 * WINDOW_BYTES, NULL);
+	for (unsigned step = 0; step < 2500; step++) {
+		struct uuid *v = &volumes[prng_below(&rng, VOLUMES)],
+			    *other = &volumes[prng_below(&rng, VOLUMES)];
+		size_t count;
+		struct uuid *ids = volume_snapshot_ids(pool, v, &count);
+		const uint64_t roll = prng_below(&rng, 100), at = prng_below(&rng, count ? count : 1);
+		const uint64_t before_bytes = settled_data_bytes();
+		if (count) /* what was remembered must not outlive a change */
+			CHECK_EQ(one_frees(&ids[at]), range_frees(&ids[at], 1));
+		if (roll < 60) {
+			const uint64_t edge_bytes = (1 + 3 * prng_below(&rng, 3)) * WINDOW_BYTES;
+			const uint64_t offset_bytes = edge_bytes - prng_below(&rng, 32) * 4 * KiB;
+			change(v, offset_bytes, (1 + prng_below(&rng, 24)) * 4 * KiB, roll < 12);
+		} else if (roll < 84 || !count) {
+			snapshot_new(v);
+		} else if (roll < 88) {
+			const struct uuid head = id_new(name);
+			CHECK_OK(volume_revert(pool, v, &ids[at], &head));
+		} else if (roll < 91) {
+			const struct uuid clone = volume_new(0, &ids[at]);
+			CHECK_OK(volume_delete(pool, other));
+			*other = clone;
+		} else if (roll < 92) {
+			CHECK_OK(volume_flatten(pool, v, true));
+		} else {
+			const size_t length = 1 + prng_below(&rng, count - at);
+			const uint64_t bytes = range_frees(&ids[at], length);
+			for (size_t i = 0; i < length; i++)
+				CHECK_OK(snapshot_delete(pool, &ids[at + i]));
+			CHECK_EQ(before_bytes - settled_data_bytes(), bytes);
+			freeing += bytes > 0;
+		}
+		free(ids);
+	}
+	CHECK(freeing > 50);
+}
+
+FORMATS_TEST(a_deletion_that_is_under_way_is_not_counted_again)
+{
+	const struct uuid v = volume_new(GiB, NULL);
+	struct uuid s[2];
+	for (unsigned i = 0; i < 3; i++) {
+		for (uint64_t at = 0; at < 64; at++)
+			change(&v, at * MiB, 64 * KiB, false);
+		if (i < 2)
+			s[i] = snapshot_new(&v);
+	}
+	CHECK_EQ(volume_space(pool, &v).delta_bytes, 8 * MiB);
+	CHECK_OK(snapshot_delete(pool, &s[1]));
+	CHECK(stats().data_bytes > 8 * MiB);
+	CHECK_EQ(one_frees(&s[0]), 4 * MiB);
+}
+
+FORMATS_TEST(a_day_of_snapshots_of_2_tib_is_counted_at_the_cost_of_its_changes)
+{
+	const struct uuid v = volume_new(2 * TiB, NULL);
+	struct uuid s[DAY];
+	for (uint64_t at = 0; at < 2 * TiB; at += GiB)
+		change(&v, at, 4 * KiB, false);
+	for (unsigned i = 0; i < DAY; i++) {
+		s[i] = snapshot_new(&v);
+		change(&v, TiB, 4 * KiB, false);
+	}
+	CHECK_OK(pool_close(pool));
+	pool_start(false);
+	const uint64_t before = stats().cache_misses;
+	for (unsigned i = 0; i < DAY; i++) {
+		struct snapshot_frees f;
+		CHECK_OK(snapshot_frees_step(pool, &s[i], &f));
+		CHECK_EQ(f.state, FREES_EXACT);
+		CHECK_EQ(f.bytes, format == 3 ? 64 * KiB : 4 * KiB);
+	}
+	CHECK(stats().cache_misses - before <= UINT64_C(5) * DAY);
+}
+
+static void scattered_count(uint64_t gap_bytes)
+{
+	const uint64_t places = 2000, bytes = places / 2 * (format == 3 ? 64 * KiB : 4 * KiB);
+	const struct uuid v = volume_new(places * gap_bytes, NULL);
+	struct snapshot_frees f;
+	for (uint64_t i = 0; i < places; i++)
+		change(&v, i * gap_bytes, 4 * KiB, false);
+	const struct uuid s = snapshot_new(&v);
+	for (uint64_t i = places / 2; i < places; i++)
+		change(&v, i * gap_bytes, 4 * KiB, false);
+	for (unsigned i = 0; i < 8; i++)
+		CHECK_OK(snapshot_frees_step(pool, &s, &f));
+	CHECK_EQ(f.state, FREES_ESTIMATED);
+	CHECK(f.bytes > bytes * 9 / 10 && f.bytes < bytes * 11 / 10);
+	for (uint64_t steps = 0; f.state != FREES_EXACT; steps++) {
+		CHECK(steps < places);
+		change(&v, MiB, 4 * KiB, false);
+		CHECK_OK(snapshot_frees_step(pool, &s, &f));
+	}
+	CHECK_EQ(f.bytes, bytes);
+	snapshot_new(&v);
+	CHECK_EQ(one_frees(&s), bytes);
+	change(&v, 0, 4 * KiB, false);
+	CHECK_OK(snapshot_frees_step(pool, &s, &f));
+	CHECK(f.state == FREES_EXACT && f.bytes == bytes);
+}
+
+FORMATS_TEST(scattered_changes_are_estimated_early_and_counted_once_beside_a_writer)
+{
+	scattered_count(WINDOW_BYTES);
+	scattered_count(GiB);
+}
+
+FORMATS_TEST(a_rebuilt_replica_has_its_snapshots_in_the_order_of_its_chain)
+{
+	const struct uuid v = volume_new(GiB, NULL);
+	struct volume_spec fresh = {.size_bytes = GiB};
+	struct volume_info info;
+	struct uuid s[3];
+	char name[POOL_NAME_MAX + 1];
+	size_t count;
+	fresh.id = id_new(fresh.name);
+	fresh.name[0] = '~';
+	CHECK_OK(volume_create_fresh(pool, &fresh));
+	s[2] = id_new(name);
+	CHECK_OK(layer_seal(pool, &fresh.id, &s[2], name, 0, NULL));
+	s[0] = snapshot_new(&v);
+	s[1] = snapshot_new(&v);
+	CHECK_OK(volume_get_any(pool, &fresh.id, &info));
+	CHECK_OK(volume_graft(pool, &v, &fresh.id, &info.head_id));
+	struct uuid *ids = volume_snapshot_ids(pool, &v, &count);
+	CHECK(count == 3 && memcmp(ids, s, sizeof(s)) == 0);
+	free(ids);
+}
