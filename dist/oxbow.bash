@@ -2,12 +2,12 @@
 
 _oxbow_verbs() {
 	case "$1" in
-	pool) echo "create import export list show grow tag evacuate replace clear-errors convert check" ;;
+	pool) echo "create import export list show usage grow tag evacuate replace clear-errors convert check" ;;
 	volume) echo "create list show delete grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover rebuild-meta" ;;
-	snapshot) echo "create list show delete rename usage create-group list-groups delete-group" ;;
+	snapshot) echo "create list show delete rename usage cap create-group list-groups delete-group" ;;
 	target) echo "add list show check update remove" ;;
 	backup) echo "create list show restore verify delete export serve cancel throttle" ;;
 	schedule) echo "create list show update pause resume run delete" ;;
@@ -30,6 +30,7 @@ _oxbow_options() {
 	"pool export") echo "--help --yes" ;;
 	"pool list") echo "--help --all" ;;
 	"pool show") echo "--help --all" ;;
+	"pool usage") echo "--help" ;;
 	"pool grow") echo "--help --size" ;;
 	"pool tag") echo "--help" ;;
 	"pool evacuate") echo "--help --cancel --wait" ;;
@@ -87,11 +88,12 @@ _oxbow_options() {
 	"cluster recover") echo "--help --yes --address" ;;
 	"cluster rebuild-meta") echo "--help --incomplete --yes" ;;
 	"snapshot create") echo "--help --id" ;;
-	"snapshot list") echo "--help --all" ;;
+	"snapshot list") echo "--help --all --wait" ;;
 	"snapshot show") echo "--help" ;;
 	"snapshot delete") echo "--help --yes --wait" ;;
 	"snapshot rename") echo "--help" ;;
 	"snapshot usage") echo "--help" ;;
+	"snapshot cap") echo "--help --none --count --size" ;;
 	"snapshot create-group") echo "--help --id" ;;
 	"snapshot list-groups") echo "--help" ;;
 	"snapshot delete-group") echo "--help --yes" ;;

@@ -46,6 +46,7 @@ cli_sources = files(
   'oxbow_replica.c',
   'oxbow_show.c',
   'oxbow_snapshot.c',
+  'usage.c',
   'oxbow_status.c',
   'oxbow_token.c',
   'sso.c',

@@ -1,5 +1,8 @@
 /* oxbow_snapshot.c: snapshots taken, listed, shown, renamed, deleted, counted. */
 #include "health_output.h"
+#include "usage.h"
+
+#include "base/size.h"
 
 #include <stdio.h>
 
@@ -87,11 +90,10 @@ static void other_nodes_snapshots_add(struct cli *cli, struct answer *a)
 
 int snapshot_list(struct cli *cli)
 {
-	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
-						{"VOLUME", "label", COLUMN_TEXT},
-						{"SIZE", "size_bytes", COLUMN_SIZE},
-						{"USED", "own_bytes", COLUMN_SIZE},
-						{"CREATED", "created", COLUMN_TIME}};
+	static const struct column columns[] = {
+		{"NAME", "name", COLUMN_TEXT},	     {"VOLUME", "label", COLUMN_TEXT},
+		{"SIZE", "size_bytes", COLUMN_SIZE}, {"USED", "own_bytes", COLUMN_SIZE},
+		{"CREATED", "created", COLUMN_TIME}, {"FREES", "frees", COLUMN_TEXT}};
 	reach_other_nodes(cli);
 	cli->reaches_other_nodes |= lists_whole_cluster(cli);
 	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/volumes/", cli->args[0], "/snapshots")
@@ -100,6 +102,9 @@ int snapshot_list(struct cli *cli)
 		other_nodes_snapshots_add(cli, &a);
 	left_out_tell(cli, js_get(a.body, "left_out"));
 	const struct js *snapshots = js_get(a.body, "snapshots");
+	const bool is_counted = cli->quiet || snapshots_frees_add(cli, snapshots);
+	if (cli->json)
+		answer_reprint(&a);
 	for (size_t i = 0; i < js_length(snapshots); i++) {
 		struct js *s = js_at(snapshots, i);
 		const char *pool = js_path_text(s, "pool");
@@ -107,8 +112,16 @@ int snapshot_list(struct cli *cli)
 		text_printf(&label, "%s%s%s", pool, *pool ? "/" : "", js_path_text(s, "volume"));
 		js_set_text(s, "label", text_get(&label));
 		text_free(&label);
+		char frees[SIZE_TEXT_MAX + 1] = "~";
+		uint64_t bytes;
+		if (js_u64(js_get(s, "frees_bytes"), &bytes)) {
+			size_format(bytes, frees + !js_true(js_get(s, "frees_is_exact")));
+			js_set_text(s, "frees", frees);
+		}
 	}
 	show_list(cli, &a, "snapshots", columns, ARRAY_COUNT(columns));
+	if (!is_counted)
+		show_remark(cli, "Some of FREES is estimated (~) or missing. --wait counts all of it.");
 	return answer_done(&a);
 }
 
@@ -178,6 +191,8 @@ int snapshot_rename(struct cli *cli)
 int snapshot_usage(struct cli *cli)
 {
 	reach_other_nodes(cli);
+	if (cli->arg_count > 1)
+		return snapshot_range_usage(cli);
 	static const struct column columns[] = {{"Snapshot", "name", COLUMN_TEXT},
 						{"Volume", "volume", COLUMN_TEXT},
 						{"Referenced", "referenced_bytes", COLUMN_SIZE},

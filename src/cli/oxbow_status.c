@@ -261,18 +261,15 @@ static void volumes_problems_print(const struct js *health)
 		       first_pool, *first_pool ? "/" : "", js_path_text(js_at(problems, 0), "name"));
 }
 
-static void backup_problems_print(const struct js *health)
+static void messages_print(const struct js *problems, uint64_t count, const char *more)
 {
-	const struct js *problems = js_get(health, "backup_problems");
-	uint64_t count = js_path_u64(health, "backup_problem_count"),
-		 shown = u64_min(js_length(problems), PROBLEMS_MAX);
+	const uint64_t shown = u64_min(js_length(problems), PROBLEMS_MAX);
 	for (size_t i = 0; i < shown; i++) {
 		printf("%s\n", terminal_line(js_path_text(js_at(problems, i), "message")));
 		printf("  hint: %s\n", terminal_line(js_path_text(js_at(problems, i), "hint")));
 	}
 	if (count > shown)
-		printf("and %llu more: see 'oxbow volume list', 'oxbow job list' and 'oxbow backup list'\n",
-		       (unsigned long long)(count - shown));
+		printf("and %llu more: see %s\n", (unsigned long long)(count - shown), more);
 }
 
 static size_t attachments_waiting(const struct js *attachments, bool print)
@@ -356,7 +353,10 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	nodes_problems_print(js_get(health, "nodes"), js_true(js_get(health, "has_metastore")));
 	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
 	volumes_problems_print(health);
-	backup_problems_print(health);
+	messages_print(js_get(health, "backup_problems"), js_path_u64(health, "backup_problem_count"),
+		       "'oxbow volume list', 'oxbow job list' and 'oxbow backup list'");
+	messages_print(js_get(health, "at_snapshot_cap"), js_path_u64(health, "at_snapshot_cap_count"),
+		       "the snapshot-cap labels in 'oxbow volume list'");
 	failing_schedules_print(js_get(health, "failing_schedules"));
 	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
 	exposures_print(js_get(health, "nodes"));

@@ -3,6 +3,7 @@
  * of its noun (oxbow_verbs.h).
  */
 #include "oxbow_verbs.h"
+#include "usage.h"
 
 #include "backups.h"
 #include "image/volume_image.h"
@@ -266,6 +267,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},
 	[OPT_MAX_REBUILDS] = {"max-rebuilds", "N",
 			      "volumes in the cluster that get a new replica at once, 1 to 256 [8]"},
+	[OPT_CAP_COUNT] = {"count", "N", "the number of snapshots; 0: no cap"},
+	[OPT_CAP_SIZE] = {"size", "SIZE", "the space of all changes since the oldest snapshot; 0: no cap"},
+	[OPT_WAIT_COUNT] = {"wait", NULL, "count until all figures are exact"},
 	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes"},
 	[OPT_LINKS] = {"links", "DIR", "where device links are created [/dev/oxbow]"},
 };
@@ -291,6 +295,7 @@ const struct verb verbs[] = {
 	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_YES_UNASKED), 0, 1, 1, pool_export},
 	{"pool", "list", "", "list the pools of all nodes and their health", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 0, 0, pool_list},
 	{"pool", "show", "POOL", "show a pool and any problems with it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, pool_show},
+	{"pool", "usage", "POOL", "show what uses a pool's space, largest first", NULL, 0, 0, 1, 1, pool_usage},
 	{"pool", "grow", "POOL", "grow a pool into new space on its disk, or extend its file to --size",
 	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_SIZE), 0, 1, 1, pool_grow},
 	{"pool", "tag", "POOL [TAG]...", "set a pool's tags, which volumes select with --tags; without tags, clear them", NULL, 0, 0, 1, INT_MAX, pool_tag},
@@ -434,12 +439,15 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},
 
 	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
-	{"snapshot", "list", "[VOLUME]", "list the snapshots of all nodes", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 0, 1, snapshot_list},
+	{"snapshot", "list", "[VOLUME]", "list the snapshots of all nodes",
+	 "FREES is what deleting only that snapshot would free on each replica. ~ marks an estimate.", OPTIONS(OPT_WHOLE_CLUSTER, OPT_WAIT_COUNT), 0, 0, 1, snapshot_list},
 	{"snapshot", "show", "VOLUME@SNAPSHOT", "show a snapshot", NULL, 0, 0, 1, 1, snapshot_show},
 	{"snapshot", "delete", "VOLUME@SNAPSHOT...", "delete a snapshot; its layer is merged in the background", NULL,
 	 OPTIONS(OPT_WAIT, OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete},
 	{"snapshot", "rename", "VOLUME@SNAPSHOT NEW", "rename a snapshot", NULL, 0, 0, 2, 2, snapshot_rename},
-	{"snapshot", "usage", "VOLUME@SNAPSHOT", "show a snapshot's exclusive and shared space", NULL, 0, 0, 1, 1, snapshot_usage},
+	{"snapshot", "usage", "VOLUME@SNAPSHOT [LAST]", "show what deleting a snapshot, or all from it to LAST, would free", NULL, 0, 0, 1, 2, snapshot_usage},
+	{"snapshot", "cap", "VOLUME", "set the count or size at which a volume refuses new snapshots",
+	 "A value that you omit is unchanged. Writes, backups and rebuilds go on at the cap.", OPTIONS(OPT_CAP_COUNT, OPT_CAP_SIZE, OPT_NONE), 0, 1, 1, snapshot_cap},
 	{"snapshot", "create-group", "NAME VOLUME...", "take snapshots of several volumes at one instant",
 	 "Each volume gets a snapshot called NAME. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
 	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 2, INT_MAX, snapshot_create_group},

@@ -182,9 +182,11 @@ static const struct column volume_details[] = {
 	{"Used", "own_bytes", COLUMN_SIZE},
 	{"  without snapshots", "head_bytes", COLUMN_SIZE},
 	{"Snapshots", "snapshot_count", COLUMN_COUNT},
+	{"  delta size", "snapshot_delta_bytes", COLUMN_SIZE},
 	{"Clients", "open_count", COLUMN_COUNT},
 	{"Clone", "is_clone", COLUMN_YES},
 	{"Cloned from", "origin_id", COLUMN_TEXT},
+	{"  deleted origins", "deleted_origin_bytes", COLUMN_SIZE},
 	{"Being flattened", "is_flattening", COLUMN_YES},
 	{"Encryption", "encryption.cipher", COLUMN_TEXT},
 	{"  master key", "encryption.master_key_id", COLUMN_TEXT},
@@ -361,6 +363,10 @@ int volume_show(struct cli *cli)
 		/* A rebuild starts a new layer too, so a replicated volume's top layer says nothing about its snapshots. */
 		if (js_is_object(js_get(a.body, "mirror")) || !js_path_u64(a.body, "snapshot_count"))
 			js_set(a.body, "head_bytes", js_null());
+		if (!js_path_u64(a.body, "snapshot_count"))
+			js_set(a.body, "snapshot_delta_bytes", js_null());
+		if (!js_path_u64(a.body, "deleted_origin_bytes"))
+			js_set(a.body, "deleted_origin_bytes", js_null());
 		volume_add_scrub(a.body);
 		volume_add_limits(a.body);
 		cell_set(a.body, "labels_text", labels_add);

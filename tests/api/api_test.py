@@ -571,6 +571,15 @@ def walk_snapshots(check):
     check.call("GET", "/v1/snapshots/v@t", status=404)
     check.call("GET", "/v1/snapshots/v@s/usage")
     check.call("GET", "/v1/snapshots/v@t/usage", status=404)
+    capped = check.call("PATCH", "/v1/volumes/v/snapshot-cap", {"max_count": 1, "max_bytes": MIB})
+    expect(check.call("GET", "/v1/health/cluster")["at_snapshot_cap_count"] == 1, "the cap is not reported")
+    check.call("PATCH", "/v1/volumes/v/snapshot-cap", {"max_count": 0, "max_bytes": 0})
+    check.call("PATCH", "/v1/volumes/w/snapshot-cap", {"max_count": 1}, status=404)
+    check.call("GET", f"/v1/snapshot-space?volumes={capped['id']}")
+    check.call("GET", "/v1/volumes/v/snapshot-space?first=s&last=s")
+    check.call("GET", "/v1/volumes/v/snapshot-space?first=s&last=t", status=404)
+    check.call("GET", f"/v1/pools/{capped['pool']}/usage")
+    check.call("GET", "/v1/pools/none/usage", status=404)
     check.call("GET", "/v1/volumes/v/extents?since=s&limit=1")
     check.call("POST", "/v1/snapshots/v@s/clone", clone, status=201)
     check.call("POST", "/v1/snapshots/v@s/clone", clone)
@@ -1167,13 +1176,15 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
         for name, schema in document["components"]["schemas"].items():
             jsonschema.Draft4Validator.check_schema(schema)
             expect("anyOf" in schema or schema["type"] == "object", f"{name} is no object")
+        queries = {"/v1/snapshot-space": f"?volumes={daemon.api.call('GET', '/v1/volumes/v')['id']}",
+                   "/v1/volumes/{volume}/snapshot-space": "?first=s&last=s"}
         resolver = jsonschema.RefResolver("", document)
         for path, item in document["paths"].items():
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
             if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket", "/trim")):
                 names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b",
                          "node": daemon.api.nodes()[0]["id"]}
-                target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path)
+                target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path) + queries.get(path, "")
                 validator = jsonschema.Draft4Validator(answers["application/json"]["schema"], resolver=resolver)
                 wrong = [f"{'.'.join(map(str, e.path))}: {e.message}" for e in validator.iter_errors(daemon.api.call("GET", target))]
                 expect(not wrong, f"GET {target}: {wrong[:3]}")

@@ -164,6 +164,11 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
         <p>{sentence(problem.hint)}</p>
       </Problem>
     )),
+    ...(health.at_snapshot_cap ?? []).map((volume) => (
+      <Problem tone="warn" title={volume.message} href={`#/volumes/${volume.id}`}>
+        <p>{sentence(volume.hint)}</p>
+      </Problem>
+    )),
     ...(protection?.failing_targets ?? []).map((target) => (
       <Problem tone="bad" title={`Backup target ${target.name} is failing`} href="#/protection">
         <p>

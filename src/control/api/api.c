@@ -15,6 +15,7 @@
 #include "control/cluster/ticket.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
+#include "control/volume/snapshot_cap.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -22,6 +23,16 @@
 #define LONG_OBJECTS (4 * API_TURN_OBJECTS)
 #define CONFLICTS_NS (20 * NS_PER_S) /* for so long a call that meets other changes is made again */
 #define HOPS_MAX     4u		     /* nodes that one call is forwarded to, while its volume keeps moving */
+
+static struct js *other_node_get(void *api, const struct uuid *node_id, const char *target)
+{
+	struct node_why why;
+	struct js *answer;
+	if (elsewhere_send(api, node_id, "GET", target, NULL, NS_PER_S, &answer, &why) == 200)
+		return answer;
+	js_free(answer);
+	return NULL;
+}
 
 struct api *api_new(struct node *node, struct manager *manager, struct events *events)
 {
@@ -35,6 +46,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->schedules = schedules_new(api->backups, api->scrubs);
 	api->freezes = freezes_new(node_rt(node));
 	api->trims = trims_new(node_rt(node));
+	volume_space_transport_set(node, other_node_get, api);
 	api->events = events;
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
@@ -66,16 +78,6 @@ void api_free(struct api *api)
 void api_cleanup_start(struct api *api)
 {
 	groups_start(api->groups);
-}
-
-static struct js *other_node_get(void *api, const struct uuid *node_id, const char *target)
-{
-	struct node_why why;
-	struct js *answer;
-	if (elsewhere_send(api, node_id, "GET", target, NULL, NS_PER_S, &answer, &why) == 200)
-		return answer;
-	js_free(answer);
-	return NULL;
 }
 
 void api_primaries_start(struct api *api)

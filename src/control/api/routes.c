@@ -6,6 +6,7 @@
 #include "control/api/console/routes_console.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_balance.h"
+#include "control/api/routes_caps.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
@@ -15,6 +16,7 @@
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_share.h"
+#include "control/api/routes_usage.h"
 #include "control/api/sso/sso.h"
 #include "control/record/pool_ref.h"
 #include "control/record/record.h"
@@ -206,6 +208,12 @@ static int pool_show(struct call *c)
 	if (!err)
 		c->result = show_pool(c->api, &pool);
 	return err;
+}
+
+static int pool_usage_get(struct call *c)
+{
+	int err = pool_route(c, true);
+	return err ? err : pool_usage_show(c);
 }
 
 static int pool_export_post(struct call *c)
@@ -411,6 +419,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/import", pools_import, API_ADMIN, .creates = true, .body = {{"path", FIELD_PATH, true}, {"node", FIELD_REF, false}},
 	 .statuses = "200 201 403 404 409 507"},
 	{"GET",    "/v1/pools/{pool}", pool_show, API_READ, .query = {ALL}, .statuses = "200 404"},
+	{"GET",    "/v1/pools/{pool}/usage", pool_usage_get, API_READ, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .statuses = "204 404 409 507"},
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
@@ -482,7 +491,12 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/volumes/{volume}/snapshots", volume_snapshots_list, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/snapshots", volume_snapshots_create, API_OPERATE, .creates = true, ANY_NODE, .body = {NAME, ID},
 	 .statuses = "200 201 404 409 507"},
+	{"PATCH",  "/v1/volumes/{volume}/snapshot-cap", snapshot_cap_patch, API_OPERATE, ANY_NODE,
+	 .body = {{"max_count", FIELD_BYTES, false}, {"max_bytes", FIELD_BYTES, false}}, .statuses = "200 404"},
+	{"GET",    "/v1/volumes/{volume}/snapshot-space", snapshot_range_get, API_READ, .reaches_other_nodes = true,
+	 .query = {{"first", FIELD_REF, true}, {"last", FIELD_REF, true}, {"offset_bytes", FIELD_BYTES, false}, ALL}, .statuses = "200 404"},
 
+	{"GET",    "/v1/snapshot-space", snapshot_space_list, API_READ, .query = {{"volumes", FIELD_IDS, true}}, .statuses = "200"},
 	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .lists = LISTS_RECORDS, .query = {{"home", FIELD_BOOL, false}, {"name", FIELD_NAME, false}}, .statuses = "200"},
 	{"GET",    "/v1/snapshots/{snapshot}", snapshot_show, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, ANY_NODE, .body = {NAME}, .statuses = "200 404 409"},

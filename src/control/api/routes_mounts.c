@@ -59,11 +59,11 @@ static bool is_leased_here(const struct node *n, const struct uuid *volume_id)
 }
 
 /* Of the pools of a volume's in-sync replicas, by their records. */
-struct volume_space {
+struct replicas_space {
 	bool is_low, takes_writes;
 };
 
-static struct volume_space volume_space(const struct facts *facts, const struct uuid *volume_id)
+static struct replicas_space replicas_space(const struct facts *facts, const struct uuid *volume_id)
 {
 	const struct fact_view *view = facts_view(facts, volume_id);
 	const struct fact_volume *record = facts_volume(facts, volume_id);
@@ -80,7 +80,7 @@ static struct volume_space volume_space(const struct facts *facts, const struct 
 	}
 	if (!record || with_space < u64_max(2, record->wish.min_in_sync))
 		dispensable = 0;
-	return (struct volume_space){low > 0, with_space + dispensable >= count};
+	return (struct replicas_space){low > 0, with_space + dispensable >= count};
 }
 
 /* ---- broken file systems ---- */
@@ -110,7 +110,7 @@ struct js *show_broken_mount(const struct node *n, const struct uuid *volume_id)
 			js_push_text(pods, js_text(js_at(stored, i)));
 	js_set_text(o, "node", node_call(n, broken_mount_node(n, volume_id), name));
 	js_set(o, "pods", pods);
-	js_set_bool(o, "has_space", volume_space(node_facts(n), volume_id).takes_writes);
+	js_set_bool(o, "has_space", replicas_space(node_facts(n), volume_id).takes_writes);
 	return o;
 }
 
@@ -284,7 +284,7 @@ int host_mounts_get(struct call *c)
 		const struct trim *t = trim_find(ts, &f->volume_id);
 		struct js *o = js_object();
 		js_set_uuid(o, "volume_id", &f->volume_id);
-		js_set_bool(o, "pool_is_low", volume_space(node_facts(n), &f->volume_id).is_low);
+		js_set_bool(o, "pool_is_low", replicas_space(node_facts(n), &f->volume_id).is_low);
 		js_set_u64(o, "trim_serial", t && !t->has_ended ? t->serial : 0);
 		js_set(o, "broken_mount", show_broken_mount(n, &f->volume_id));
 		js_push(list, o);

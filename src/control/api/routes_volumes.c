@@ -4,6 +4,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_restore.h"
+#include "control/api/routes_usage.h"
 #include "control/api/salvage_hosts.h"
 #include "control/cluster/cluster.h"
 #include "control/record/labels.h"
@@ -11,6 +12,7 @@
 #include "control/record/record.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/mirrored/mirrored.h"
+#include "control/volume/snapshot_cap.h"
 #include "control/volume/volume_io.h"
 
 #include <stdio.h>
@@ -398,14 +400,27 @@ int extents_get(struct call *c)
 
 /* ---- snapshots ------------------------------------------------------------------------------------------------------- */
 
+/* The CSI driver needs these for a moment, to format or clone a volume (csi.h). */
+static bool is_exempt_from_cap(const char *name)
+{
+	return strstr(name, "csi-formatting-") == name || strstr(name, "csi-cloning-") == name;
+}
+
 int volume_snapshots_create(struct call *c)
 {
 	struct node_snapshot s;
 	struct uuid id = arg_uuid_or_new(c, "id");
 	uint64_t pause_ns;
 	bool created;
-	int err = node_snapshot_create(c->api->node, param(c, 0), &id, arg_text(c, "name"), &created,
-				       &pause_ns, &s, &c->why);
+	struct snapshot_permit permit = {0};
+	const char *name = arg_text(c, "name");
+	int err = snapshot_name_check(name, &c->why);
+	if (!err && !is_exempt_from_cap(name))
+		err = snapshot_permit_take(c->api->node, param(c, 0), &id, name, &permit, &c->why);
+	if (!err)
+		err = node_snapshot_create(c->api->node, param(c, 0), &id, name, &created, &pause_ns, &s,
+					   &c->why);
+	snapshot_permit_return(c->api->node, &permit);
 	if (err)
 		return err;
 	result_created(c, created, show_snapshot(c->api->node, &s));
@@ -490,6 +505,8 @@ int snapshot_usage_get(struct call *c)
 	struct node_snapshot s;
 	struct snapshot_usage usage;
 	int err = node_snapshot_usage(c->api->node, param(c, 0), &s, &usage, &c->why);
+	if (!err)
+		err = snapshot_frees_count(c, &s.info, &usage.exclusive_bytes);
 	if (err)
 		return err;
 	c->result = js_object();

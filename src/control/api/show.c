@@ -1,5 +1,6 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
 #include "control/api/route.h"
+#include "control/api/routes_caps.h"
 #include "control/api/routes_mounts.h"
 #include "control/primaries/primaries.h"
 #include "control/api/routes_keys.h"
@@ -346,6 +347,9 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set_uuid(o, "head_id", &v->info.head_id);
 	set_known_u64(o, "own_bytes", node_volume_has_usage(v), v->info.own_bytes);
 	set_known_u64(o, "head_bytes", node_volume_has_usage(v), v->info.head_bytes);
+	set_known_u64(o, "snapshot_delta_bytes", node_volume_has_usage(v), v->space.delta_bytes);
+	set_known_u64(o, "deleted_origin_bytes", node_volume_has_usage(v), v->space.deleted_origin_bytes);
+	js_set(o, "snapshot_cap", show_snapshot_cap(n, &v->info.id));
 	set_known_u64(o, "snapshot_count", node_volume_has_snapshot_count(v), v->info.snapshot_count);
 	js_set_u64(o, "open_count", v->info.open_count);
 	js_set_u64(o, "waited_ms", v->waited_ns / NS_PER_MS);

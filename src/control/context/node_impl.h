@@ -24,6 +24,11 @@ struct node {
 	struct node_keys *keys;		 /* volume/master_keys.c */
 	struct node_access *access;	 /* access/access.h */
 	struct node_membership *cluster; /* cluster/cluster.h */
+	struct {
+		struct snapshot_permit *permits;
+		struct js *(*get)(void *ctx, const struct uuid *node_id, const char *target);
+		void *ctx;
+	} caps; /* volume/snapshot_cap.c */
 };
 
 #endif

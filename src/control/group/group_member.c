@@ -7,6 +7,7 @@
  */
 #include "control/group/group_impl.h"
 
+#include "control/volume/snapshot_cap.h"
 #include "data/export/engine_hold.h"
 
 #include <stdio.h>
@@ -31,6 +32,7 @@ struct part {
 		struct part *part;
 		struct uuid volume_id, snapshot_id;
 		struct engine_hold *hold;
+		struct snapshot_permit permit;
 	} volumes[GROUP_MEMBERS_MAX];
 };
 
@@ -56,8 +58,10 @@ static struct part *part_find(const struct groups *gs, const struct uuid *attemp
 
 static void part_free(struct part *p)
 {
-	for (uint32_t i = 0; i < p->count; i++)
+	for (uint32_t i = 0; i < p->count; i++) {
 		engine_hold_free(p->volumes[i].hold);
+		snapshot_permit_return(p->groups->node, &p->volumes[i].permit);
+	}
 	list_del(&p->link);
 	waitq_wake_all(&p->groups->changed);
 	free(p);
@@ -130,6 +134,8 @@ static int volume_prepare(struct node *n, struct part_volume *v, struct node_why
 		return err;
 	err = mirrored_resync_check(n, &v->volume_id, 1, "take a snapshot of",
 				    why); /* its writes would be held meanwhile */
+	if (!err)
+		err = snapshot_permit_take(n, id, &v->snapshot_id, v->part->name, &v->permit, why);
 	if (err)
 		return err;
 	err = engine_hold_new(node_engines(n), &v->volume_id, rt_now_ns(node_rt(n)) + SERVE_WAIT_NS,

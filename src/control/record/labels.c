@@ -2,6 +2,7 @@
 #include "control/record/labels.h"
 
 #include "base/log.h"
+#include "base/quantity.h"
 #include "base/text.h"
 #include "control/record/document.h"
 
@@ -46,6 +47,28 @@ static int label_check(const char *key, const char *value, struct node_why *why)
 	return OXE_INVAL;
 }
 
+static int number_parse(const char *key, const char *value, struct quantity *out)
+{
+	const enum quantity_kind kind = strcmp(key, LABEL_CAP_SIZE) == 0 ? QUANTITY_SIZE : QUANTITY_COUNT;
+	return quantity_parse(value, (struct quantity_form){kind, 0, INT64_MAX}, out);
+}
+
+uint64_t label_number(const struct js *labels, const char *key)
+{
+	struct quantity number;
+	const char *value = js_text(js_get(labels, key));
+	return value && number_parse(key, value, &number) == 0 ? number.value : 0;
+}
+
+static int number_check(const char *key, const char *value, struct node_why *why)
+{
+	struct quantity number;
+	if ((strcmp(key, LABEL_CAP_COUNT) != 0 && strcmp(key, LABEL_CAP_SIZE) != 0) ||
+	    number_parse(key, value, &number) == 0)
+		return 0;
+	return why_set(why, OXE_INVAL, "label %s: %s", key, number.message);
+}
+
 struct check {
 	struct node_why *why;
 	uint32_t count;
@@ -59,6 +82,8 @@ static bool change_check(void *ctx, const char *key, struct js *value)
 		c->err = label_check(key, js_text(value) ? js_text(value) : "", c->why);
 	else
 		c->err = why_set(c->why, OXE_INVAL, "the value of label \"%.140s\" must be a string", key);
+	if (!c->err && js_text(value))
+		c->err = number_check(key, js_text(value), c->why);
 	c->count += !js_is_null(value);
 	return !c->err;
 }
@@ -173,7 +198,8 @@ static bool label_keep(void *ctx, const char *key, struct js *value)
 	struct keeping *k = ctx;
 	struct node_why why;
 	/* A valid label needs no escapes. */
-	if (!js_text(value) || label_check(key, js_text(value), &why) || js_length(k->kept) == LABELS_MAX)
+	if (!js_text(value) || label_check(key, js_text(value), &why) ||
+	    number_check(key, js_text(value), &why) || js_length(k->kept) == LABELS_MAX)
 		return true;
 	const size_t bytes = strlen(key) + strlen(js_text(value)) + strlen("\"\":\"\",");
 	const bool is_schedule = strncmp(key, "schedule/", strlen("schedule/")) == 0;

@@ -19,6 +19,12 @@
 #define LABEL_VALUE_MAX	    63u
 #define LABEL_SELECTOR_SIZE 320
 
+/* A snapshot cap (volume/snapshot_cap.h) is made of labels, so that replicas, backups and StorageClasses carry it. */
+#define LABEL_CAP_COUNT "snapshot-cap/count"
+#define LABEL_CAP_SIZE	"snapshot-cap/size"
+/* The value of one of these. 0: it is missing or invalid. `labels` may be NULL. */
+uint64_t label_number(const struct js *labels, const char *key);
+
 /* An object of strings, valid until the caller suspends; NULL: it has none. Does not suspend. */
 const struct js *labels_of(const struct node *n, const struct uuid *volume_id);
 /* When that label got its present value; 0: the volume lacks it. Does not suspend. */

@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/scrub/scrub.h"
+#include "control/volume/snapshot_cap.h"
 
 #include <stdio.h>
 
@@ -69,8 +70,13 @@ static int snapshot_take(struct attempt *a)
 	struct node_snapshot snapshot;
 	uint64_t pause_ns;
 	bool created;
-	return node_snapshot_create(a->node, a->volume_ref, &id, a->item_name, &created, &pause_ns, &snapshot,
-				    &a->why);
+	struct snapshot_permit permit = {0};
+	int err = snapshot_permit_take(a->node, a->volume_ref, &id, a->item_name, &permit, &a->why);
+	if (!err)
+		err = node_snapshot_create(a->node, a->volume_ref, &id, a->item_name, &created, &pause_ns,
+					   &snapshot, &a->why);
+	snapshot_permit_return(a->node, &permit);
+	return err;
 }
 
 /* Both the id and the name must be the schedule's, so renaming a snapshot keeps it. */

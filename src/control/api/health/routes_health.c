@@ -3,6 +3,7 @@
 #include "control/api/health/backup_problems.h"
 #include "control/api/health/census.h"
 #include "control/api/health/exposure.h"
+#include "control/api/routes_caps.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_balance.h"
@@ -88,6 +89,8 @@ int health_report_get(struct call *c)
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
 		return 0;
+	if (!r.is_full && !arg_is_set(c, "ids"))
+		snapshot_caps_report(c->api->node, NULL, c->result);
 	r.volumes = js_array();
 	js_set(c->result, "volumes", r.volumes);
 	int err =
@@ -125,8 +128,11 @@ static void usage_take(struct js *shown, const struct js *told)
 		const struct js *v = js_at(told, i);
 		if (!document_is(v, "id", document_text(shown, "id")) || js_is_null(js_get(v, "own_bytes")))
 			continue;
-		js_set_u64(shown, "own_bytes", document_u64(v, "own_bytes"));
-		js_set_u64(shown, "head_bytes", document_u64(v, "head_bytes"));
+		static const char *const fields[] = {"own_bytes", "head_bytes", "snapshot_delta_bytes",
+						     "deleted_origin_bytes"};
+		for (size_t k = 0; k < ARRAY_COUNT(fields); k++)
+			if (js_get(v, fields[k]))
+				js_set_u64(shown, fields[k], document_u64(v, fields[k]));
 	}
 }
 
@@ -505,6 +511,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "left_out", other_volumes_left_out(&s));
 	js_set(o, "nodes", nodes.list);
 	js_set(o, "pools", show_pools_assessed(&s, &pools));
+	if (snapshot_caps_report(c->api->node, s.nodes, o))
+		js_set_bool(o, "needs_attention", true);
 	free(pools.of);
 	survey_free(&s);
 	return o;

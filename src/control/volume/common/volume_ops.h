@@ -8,6 +8,7 @@
 #include "control/pool/pools.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror.h"
+#include "data/store/pool_usage.h"
 
 /* One copy of a mirrored volume. */
 struct node_copy_info {
@@ -67,7 +68,8 @@ struct volume_snapshots {
 
 struct node_volume {
 	struct volume_info info;
-	struct uuid pool_id; /* nil for a mirrored one */
+	struct volume_space space; /* known where info.own_bytes is */
+	struct uuid pool_id;	   /* nil for a mirrored one */
 	char pool_name[POOL_NAME_MAX + 1];
 	struct engine_limits limits;
 	struct volume_snapshots snapshots; /* known only to the node that serves it, as is the next */

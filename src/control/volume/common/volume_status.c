@@ -27,6 +27,7 @@ void volume_status_from_pool(struct volume_status *s, const struct pool *pool, b
 	if (is_replica ? volume_get_any(pool, &s->id, &s->stored) : volume_get(pool, &s->id, &s->stored))
 		return;
 	s->pool_id = pool_ident(pool)->id;
+	s->space = volume_space(pool, &s->id);
 	if (!is_replica)
 		snapshot_walk(pool, &s->id, snapshot_add, &s->snapshots);
 }

@@ -17,6 +17,7 @@ struct volume_status {
 	/* The volume, or an in-sync replica of it, in a pool of this node. */
 	struct uuid pool_id; /* nil: there is none */
 	struct volume_info stored;
+	struct volume_space space;
 
 	/* Its engine on this node. */
 	const struct mirror *mirror; /* only to be compared. NULL: there is none */

@@ -223,6 +223,7 @@ void local_describe(const struct node_pool *p, const struct volume_status *statu
 	const struct incomplete *marker = &status->snapshots.marker;
 	out->is_mirrored = false;
 	out->info = status->stored;
+	out->space = status->space;
 	out->info.is_damaged |= status->stored.has_damaged_map;
 	out->snapshots = status->snapshots;
 	out->waited_ns = engines_waited_ns(engines, &status->id);

@@ -512,6 +512,7 @@ static void usage_fill(const struct volume_status *status, struct node_volume *o
 		return;
 	out->info.own_bytes = info.own_bytes;
 	out->info.head_bytes = info.head_bytes;
+	out->space = status->space;
 	uint32_t members = 0;
 	for (uint32_t i = 0; i < out->mirror.copy_count; i++)
 		members += strcmp(out->mirror.copies[i].role, view_role_name(VIEW_MEMBER)) == 0;
