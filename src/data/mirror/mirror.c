@@ -91,7 +91,7 @@ static uint64_t silent_since_ns(const struct copy *c)
 	return heard_ns ? u64_max(since_ns, u64_min(*heard_ns, latest_ns)) : since_ns;
 }
 
-/* A rebuilding replica would get all that the resync compares, and need space for it twice. It cannot be in sync before the end anyway.
+/* A rebuilding replica would slow the resync down, and cannot be in sync before its end anyway.
  * V19: it may also take all of three members to decide a block. A rebuild begins with a seal, and a member whose pool is too full for that would leave. */
 static bool resync_goes_first(const struct mirror *m)
 {

@@ -822,8 +822,8 @@ static int one_layer(struct filling *f)
 	if (none < 0)
 		return FILL_AGAIN;
 	if (none) {
-		if (f->renames != f->m->renames)
-			return FILL_OK; /* the lists may be of before it: once more */
+		if (f->renames != f->m->renames || f->departures != f->m->departures)
+			return FILL_OK; /* the lists, or the comparison, may be of before it: once more */
 		f->to->has_chain = true;
 		return FILL_OVER;
 	}

@@ -3,7 +3,7 @@
  * copies refused, after a read that one could not answer.
  *
  * Window by window. If the members' hashes differ, it is read from one member, whole; the others are asked for hashes, and what differs
- * anywhere is written everywhere; a joining copy, which has no hashes worth asking for, gets all of it. If most members agree
+ * anywhere is written everywhere; a joining copy also gets what it would have wrong after its rebuild. If most members agree
  * against the one that was read, their version is taken. A request in such a region does this for its own blocks, each time. mirror_resync.c does the rest.
  *
  * A block that nobody can read who surely has what was acknowledged there is lost: an error to whoever reads it, until it is written. It stays as it is
@@ -15,6 +15,7 @@
  */
 #include "base/bytes.h"
 #include "base/log.h"
+#include "data/mirror/mirror_fill.h"
 #include "data/mirror/mirror_repair.h"
 
 /* ---- marks ---------------------------------------------------------------------------------------------------------------- */
@@ -78,6 +79,7 @@ struct window {
 	uint8_t unread[WINDOW_BLOCKS]; /* how often in a row nobody could read it who has it */
 	uint32_t differing;	       /* who that is */
 	bool needs_flush;	       /* a window differed */
+	bool is_spared[WINDOW_BLOCKS]; /* the joining copy at hand need not get it */
 
 	uint32_t lost_sums[WINDOW_BLOCKS]; /* of the unread blocks, as the sources have stored them */
 };
@@ -133,11 +135,13 @@ static int blocks_lose(const struct window *w, struct copy *c, uint64_t first, u
 	return mirror_copy_lose(c, &w->lost_sums[first], offset_bytes, count * REPLICA_CHECKSUM_BYTES, false);
 }
 
-enum { ALL_READ, THE_DIFFERENT, THE_LOST };
+enum { THE_UNSPARED, THE_DIFFERENT, THE_LOST };
 
 static bool is_wanted(const struct window *w, uint64_t block, int which)
 {
-	return which == THE_DIFFERENT ? w->differs[block] : (w->unread[block] > 0) == (which == THE_LOST);
+	if (which == THE_UNSPARED)
+		return !w->unread[block] && !w->is_spared[block];
+	return which == THE_DIFFERENT ? w->differs[block] : w->unread[block] > 0;
 }
 
 static int runs_write(const struct window *w, struct copy *c, int which)
@@ -198,13 +202,59 @@ static bool is_as_even_as_it_gets(const struct window *w, uint32_t region, const
 	return false;
 }
 
-/* One that is right already need not have room to say it again. One that joins must have all of it: what it has below is older. */
-static bool copy_even(const struct window *w, uint32_t region, uint32_t index)
+/* Adds to `set` what the head has changed since the join layer. False: the replica does not say. */
+static bool changes_ask(const struct window *w, struct copy *c, const struct uuid *head_id,
+			const struct replica_layer *join, bool *set)
+{
+	const struct fill_window range = {.offset_bytes = w->offset_bytes, .len_bytes = w->len_bytes};
+	const uint64_t session = c->session_number;
+	if (c->session != MIRROR_OPEN)
+		return false;
+	const int err = fill_touched_by(c, head_id, join, &range, set, NULL);
+	return mirror_copy_answered(c, session, err) && !err;
+}
+
+/* V8. A block takes space twice if both the resync and the rebuild bring it. So a joining copy is spared what its new head has right, and what
+ * nobody has changed since the join layer. Hashes alone cannot tell: a block reads as zeroes in that head whether it was trimmed or never written. */
+static void spared_find(struct window *w, struct copy *c)
+{
+	struct mirror *m = w->m;
+	const struct replica_layer join = {.id = mirror_copy_entry(c)->join_id};
+	const struct uuid *new_head_id = &m->options.volume_id;
+	const uint64_t session = c->session_number;
+	bool is_own[WINDOW_BLOCKS] = {false}, is_changed[WINDOW_BLOCKS] = {false}, unread[WINDOW_BLOCKS];
+	struct block_hash hashes[WINDOW_BLOCKS];
+	memset(w->is_spared, false, sizeof(w->is_spared));
+	/* The rebuild has left blocks out, or will not look again at what a former member gave it. */
+	if (c->rebuild.awaits_resync || (c->has_chain && c->compared_departures != m->departures))
+		return;
+	if (!changes_ask(w, c, new_head_id, &join, is_own))
+		return;
+	/* While the seal is deferred, the members have no join layer, and the copy has missed no write (mirror_seal.c). */
+	for (uint32_t set = c->rebuild.defers_seal ? 0 : mirror_copies_members(m); set; set &= set - 1)
+		if (!changes_ask(w, m->copies[__builtin_ctz(set)], NULL, &join, is_changed))
+			return;
+	const int err = mirror_sums(c, new_head_id, w->offset_bytes, w->len_bytes, hashes, unread);
+	if (!mirror_copy_answered(c, session, err) || err)
+		return;
+	for (uint64_t b = 0; b < block_count(w); b++) {
+		if (w->differs[b] || w->unread[b] || unread[b])
+			continue;
+		w->is_spared[b] = is_own[b] ? block_hash_equal(hashes[b],
+							       mirror_hash(m, w->data + b * POOL_BLOCK_BYTES))
+					    : !is_changed[b];
+	}
+}
+
+/* One that is right already need not have room to say it again. */
+static bool copy_even(struct window *w, uint32_t region, uint32_t index)
 {
 	struct copy *c = w->m->copies[index];
 	uint64_t session = c->session_number;
 	bool joins = w->m->view.replicas[index].role == VIEW_JOINING;
-	int err = runs_write(w, c, joins ? ALL_READ : THE_DIFFERENT);
+	if (joins)
+		spared_find(w, c);
+	int err = runs_write(w, c, joins ? THE_UNSPARED : THE_DIFFERENT);
 	if (err == OXE_NOSPC && !joins && !(w->differing >> index & 1))
 		err = 0;
 	if (err == OXE_CORRUPT && !joins && is_as_even_as_it_gets(w, region, c))
@@ -332,7 +382,7 @@ static bool window_read(struct window *w, uint32_t region)
 	return !err && !may_be_read_yet(w);
 }
 
-static bool copies_even(const struct window *w, uint32_t region, uint32_t set)
+static bool copies_even(struct window *w, uint32_t region, uint32_t set)
 {
 	for (uint32_t i = 0; i < w->m->view.replica_count; i++)
 		if ((set >> i & 1) && !copy_even(w, region, i))

@@ -3752,6 +3752,33 @@ MIRROR_TEST(1, a_copy_that_joins_when_the_engine_dies_is_told_of_holes_and_none_
 	CHECK(copy_reads_as(w, 1, FAR_BYTES, 0));
 }
 
+MIRROR_TEST(1, a_resync_gives_a_rebuilding_replica_only_what_it_would_have_wrong)
+{
+	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {3};
+	overwrites_all(w, 1);
+	second_joins(w);
+	writes(w, MiB, MiB, 2);
+	snapshot(w, LAYER, "s");
+	for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
+		writes(w, at, BLOCK, 4);
+	/* Requests that the crash cuts short. */
+	CHECK_OK(real_ops->write(w->places[1].replica, data, BLOCK, BLOCK, 0));
+	CHECK_OK(real_ops->trim(w->places[1].replica, 2 * BLOCK, BLOCK));
+	CHECK_OK(real_ops->trim(w->places[0].replica, 3 * BLOCK, BLOCK));
+	copy_changes(w, 0, 4 * BLOCK, 5);
+	copy_changes(w, 0, 0, 6);
+	const uint64_t before_bytes = data_bytes(w, 1);
+	mirror_again(w);
+	waits_for(w, nobody_may_lack);
+	CHECK_EQ(data_bytes(w, 1), before_bytes);
+	w->places[0].answer[LAYER_READ] = 0;
+	waits_for(w, all_are_members);
+	const int expected[] = {6, 1, 1, 0, 5, 1};
+	for (uint64_t b = 0; b < ARRAY_COUNT(expected); b++)
+		CHECK(copy_reads_as(w, 1, b * BLOCK, expected[b]));
+	CHECK(copy_reads_as(w, 1, MiB, 4) && copy_reads_as(w, 1, MiB + BLOCK, 2));
+}
+
 MIRROR_TEST(1, a_range_that_was_trimmed_during_one_rebuild_is_not_read_for_the_next)
 {
 	struct mirror_status status;

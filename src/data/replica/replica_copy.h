@@ -105,6 +105,9 @@ int local_fill_grow(struct replica *r, uint64_t size_bytes);
 int local_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
 		    uint64_t created_wall_ns);
 int local_join_end(struct replica *r);
+/* The extents of the new head since the join layer, which is not below it yet: whole blocks, at most 1 MiB, and no flag but VOL_EXTENT_CHANGED. */
+int copy_fresh_extents(struct copy *c, uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+		       size_t max_extents, size_t *extent_count);
 void local_close(struct replica *r);
 
 extern const struct replica_ops replica_local_ops;

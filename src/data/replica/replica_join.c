@@ -1,5 +1,6 @@
 /* replica_join.c: the verbs of a copy that joins. See replica.h for what is where, replica_copy.h for how they are fenced. */
 #include "data/replica/replica_copy.h"
+#include "data/store/vol_changes.h"
 
 #include <stdio.h>
 
@@ -50,6 +51,34 @@ int local_join_begin(struct replica *r, const struct uuid *join_id, uint64_t siz
 		copy_release(c);
 	}
 	return control_leave(l, err, true);
+}
+
+int copy_fresh_extents(struct copy *c, uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+		       size_t max_extents, size_t *extent_count)
+{
+	const uint64_t end_bytes = offset_bytes + u64_min(len_bytes, MiB);
+	const uint64_t size_bytes = vol_info(c->fresh)->size_bytes;
+	if (offset_bytes > size_bytes || len_bytes > size_bytes - offset_bytes)
+		return OXE_RANGE;
+	int err = u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES) ? 0 : OXE_ALIGN;
+	size_t count = 0;
+	uint16_t defined = 0;
+	for (uint64_t at = offset_bytes; !err && at < end_bytes; at += POOL_BLOCK_BYTES) {
+		const unsigned block = at % POOL_CLUSTER_BYTES / POOL_BLOCK_BYTES;
+		if (at == offset_bytes || block == 0)
+			err = vol_defined_blocks(c->fresh, (uint32_t)(at / POOL_CLUSTER_BYTES), &defined);
+		if (err)
+			break;
+		const unsigned flags = defined >> block & 1 ? VOL_EXTENT_CHANGED : 0;
+		if (count && extents[count - 1].flags == flags)
+			extents[count - 1].len_bytes += POOL_BLOCK_BYTES;
+		else if (count < max_extents)
+			extents[count++] = (struct vol_extent){at, POOL_BLOCK_BYTES, flags};
+		else
+			break;
+	}
+	*extent_count = count;
+	return err;
 }
 
 /* Before the old head changes for the first time. */

@@ -428,7 +428,11 @@ static int local_layer_extents(struct replica *r, const struct uuid *layer_id, c
 	int err = layer_enter(l, layer_id, &vol);
 	if (err)
 		return err;
-	err = vol_extents(vol, since_id, offset_bytes, len_bytes, extents, max_extents, extent_count);
+	if (vol == l->copy->fresh && since_id && uuid_equal(since_id, &l->copy->note.join_id))
+		err = copy_fresh_extents(l->copy, offset_bytes, len_bytes, extents, max_extents,
+					 extent_count);
+	else
+		err = vol_extents(vol, since_id, offset_bytes, len_bytes, extents, max_extents, extent_count);
 	return layer_leave(l, vol, err);
 }
 
