@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 import clusters
+import figures
 import harness
 import namespaces
 import nbd
@@ -300,8 +301,8 @@ def play(scale: Scale, events: Sequence[str], seed: int) -> Run:
         scene.build(os.path.join(directory, "backups"))
         try:
             for event in dict.fromkeys(events):
-                print(f"real daemons: {event}", file=sys.stderr)
                 reports[event] = scene.measure(event)
+                figures.progress_print("real daemons", Run(scale, reports), event)
                 if not reports[event]["has_ended"]:
                     print(f"real daemons: {event} did not end, so no further event runs, and the data is not verified", file=sys.stderr)
                     return Run(scale, reports)

@@ -1,4 +1,5 @@
 """Turns two runs of the scene into Markdown tables: an extrapolation, a check of slopes, or a comparison with real daemons."""
+import sys
 from collections.abc import Sequence
 
 from scale import FULL_BYTES, GIB, KIB, MIB, PAGE_BYTES, REPLICAS, TIB, Report, Run, scale_of
@@ -62,6 +63,11 @@ def cell(run: Run, event: str, field: str) -> str:
     if field == "memory_bytes" and field not in report:
         return "-"
     return ("" if report["has_ended"] else ">") + ("~" if report.get("is_extrapolated") else "") + show(field, figure(run, event, field))
+
+
+def progress_print(name: str, run: Run, event: str) -> None:
+    cells = ", ".join(f"{column} {cell(run, event, field)}" for column, field in COLUMNS.items())
+    sys.stderr.write(f"{name}, {size_of(run)}, {event}: {cells}, {run.reports[event]['pages']} pages\n")
 
 
 def events_print(runs: dict[str, Run]) -> None:
