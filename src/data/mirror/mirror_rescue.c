@@ -12,7 +12,8 @@
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
-#define STRIDE_BYTES (4 * GiB) /* of a replica's map, asked about in one call */
+#define STRIDE_BYTES	    (4 * GiB)	/* of a replica's map, asked about in one call */
+#define SHARED_STRIDE_BYTES (256 * MiB) /* the same, inside the gate */
 
 enum lost_blocks mirror_lost_blocks(const struct mirror *m)
 {
@@ -180,10 +181,38 @@ static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t le
 	return extent.flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO) ? extent.len_bytes : 0;
 }
 
-/* A snapshot or (NULL) the head: where it differs from the snapshot below, or else only where the replica has new writes. OXE_NOENT: the
- * snapshot was deleted meanwhile. OXE_CLOSED: the replica stopped answering. */
+/* How many bytes from there on every member shares between two snapshots. With 0, *wanted_bytes may shrink to those that one does not. */
+static uint64_t shared_skip(struct mirror *m, const struct replica_layer *layer,
+			    const struct replica_layer *above, uint64_t offset_bytes, uint64_t *wanted_bytes)
+{
+	if (mirror_gate_enter(m) != 0)
+		return 0;
+	const struct replica_layer *found = mirror_snapshot_find(m, &above->id);
+	const bool exists = found && found->created_wall_ns == above->created_wall_ns;
+	uint64_t len_bytes = exists ? u64_min(layer->size_bytes - offset_bytes, SHARED_STRIDE_BYTES) : 0;
+	for (uint32_t set = mirror_copies_members(m); set && len_bytes; set &= set - 1) {
+		struct copy *c = m->copies[__builtin_ctz(set)];
+		const uint64_t session = c->session_number;
+		struct vol_extent extent;
+		size_t count = 0;
+		if (c->session == MIRROR_OPEN) {
+			const int err =
+				c->replica->ops->layer_extents(c->replica, &above->id, &layer->id,
+							       offset_bytes, len_bytes, &extent, 1, &count);
+			count = mirror_copy_answered(c, session, err) && !err ? count : 0;
+		}
+		len_bytes = count && !(extent.flags & VOL_EXTENT_CHANGED) ? extent.len_bytes : 0;
+		if (count && !len_bytes)
+			*wanted_bytes = u64_min(*wanted_bytes, extent.len_bytes);
+	}
+	mirror_gate_leave(m);
+	return len_bytes;
+}
+
+/* A snapshot or (NULL) the head: where it differs from the verified snapshots below and above (each may be NULL), and with `only_new` only where
+ * the replica has new writes. OXE_NOENT: the snapshot was deleted meanwhile. OXE_CLOSED: the replica stopped answering. */
 static int layer_rescue(struct copy *c, const struct replica_layer *layer, const struct uuid *below_id,
-			bool only_new)
+			const struct replica_layer *above, bool only_new)
 {
 	struct mirror *m = c->m;
 	const struct uuid *layer_id = layer ? &layer->id : NULL;
@@ -212,36 +241,54 @@ static int layer_rescue(struct copy *c, const struct replica_layer *layer, const
 			len_bytes = mirror_skip_members(&skip, m, layer_id, at);
 			mirror_gate_leave(m);
 		}
+		if (len_bytes == 0 && above)
+			len_bytes = shared_skip(m, layer, above, at, &wanted_bytes);
 		if (len_bytes > 0)
 			continue;
-		len_bytes = u64_min(WINDOW_BYTES, wanted_bytes);
+		len_bytes = u64_min(WINDOW_BYTES - at % WINDOW_BYTES, wanted_bytes);
 		if (!window_rescue(m, layer_id, at, len_bytes))
 			return OXE_NOENT;
 	}
 }
 
-/* Each layer is verified where it differs from the last snapshot that was verified in full. So the blocks of a snapshot that is deleted meanwhile
- * are met in the layer above. Snapshots that were taken meanwhile follow the head, because they keep what has been overwritten in it. */
+/* For a walk that suspends: retention keeps moving the mirror's own list. The caller frees it. */
+static struct replica_layer *snapshots_copy(const struct mirror *m)
+{
+	struct replica_layer *layers = mem_alloc((m->snapshot_count + 1) * sizeof(*layers));
+	for (size_t i = 0; i < m->snapshot_count; i++)
+		layers[i] = m->snapshots[i];
+	return layers;
+}
+
+/* Each layer is verified where it differs from a snapshot that was verified in full. The newest is first, because retention would delete the
+ * oldest before it is read to its end. Snapshots that were taken meanwhile follow the head, because they keep what has been overwritten in it. */
 bool mirror_rescue_all(struct copy *c)
 {
 	struct mirror *m = c->m;
 	assert(!(mirror_copies_members(m) & mirror_copy_bit(c)));
-	struct replica_layer *layers = NULL;
+	const size_t old_count = m->snapshot_count;
+	struct replica_layer *layers = snapshots_copy(m);
+	const struct replica_layer *above = NULL;
 	struct uuid below_id = {{0}};
-	size_t count = 0, done = 0;
+	size_t count = old_count;
 	int err = 0;
-	for (unsigned pass = 0; err != OXE_CLOSED && pass < 2; pass++) {
-		layers = mem_realloc(layers, (count + m->snapshot_count + 1) * sizeof(*layers));
-		for (size_t i = 0; i < m->snapshot_count; i++)
-			if (mirror_layer_index(layers, done, &m->snapshots[i].id) >= done)
-				layers[count++] = m->snapshots[i];
-		for (; err != OXE_CLOSED && done < count; done++) {
-			err = layer_rescue(c, &layers[done], &below_id, false);
-			if (!err)
-				below_id = layers[done].id;
-		}
-		if (err != OXE_CLOSED && pass == 0)
-			err = layer_rescue(c, NULL, &below_id, false);
+	for (size_t i = old_count; err != OXE_CLOSED && i-- > 0;) {
+		err = layer_rescue(c, &layers[i], NULL, above, false);
+		if (!err && !above)
+			below_id = layers[i].id;
+		if (!err)
+			above = &layers[i];
+	}
+	if (err != OXE_CLOSED)
+		err = layer_rescue(c, NULL, &below_id, NULL, false);
+	layers = mem_realloc(layers, (count + m->snapshot_count + 1) * sizeof(*layers));
+	for (size_t i = 0; i < m->snapshot_count; i++)
+		if (mirror_layer_index(layers, old_count, &m->snapshots[i].id) >= old_count)
+			layers[count++] = m->snapshots[i];
+	for (size_t i = old_count; err != OXE_CLOSED && i < count; i++) {
+		err = layer_rescue(c, &layers[i], &below_id, NULL, false);
+		if (!err)
+			below_id = layers[i].id;
 	}
 	free(layers);
 	return err != OXE_CLOSED;
@@ -268,22 +315,25 @@ static bool new_writes_rescue(struct copy *c)
 	size_t count = 0, filled_count = 0;
 	const uint64_t session = c->session_number;
 	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
-	bool goes_on =
-		mirror_copy_answered(c, session, err) && (err || layer_rescue(c, NULL, NULL, true) == 0);
+	bool goes_on = mirror_copy_answered(c, session, err) &&
+		       (err || layer_rescue(c, NULL, NULL, NULL, true) == 0);
 	size_t chain_count = 0;
 	struct replica_layer *chain = goes_on ? mirror_layers_list(m, &chain_count) : NULL;
 	const size_t join = mirror_layer_index(chain, chain_count, &c->state.join_id),
 		     earlier_count = join < chain_count ? join : 0;
+	struct replica_layer *snapshots = snapshots_copy(m), *above = NULL;
 	/* The snapshots since the rebuild began: those that it took part in, and those that it missed when it left. */
 	for (size_t i = m->snapshot_count; goes_on && !err && i-- > 0;) {
-		if (i >= m->snapshot_count)
-			continue;
-		struct replica_layer layer = m->snapshots[i];
-		if (mirror_layer_index(layers, filled_count, &layer.id) < filled_count ||
-		    mirror_layer_index(chain, earlier_count, &layer.id) < earlier_count)
+		struct replica_layer *layer = &snapshots[i];
+		if (mirror_layer_index(layers, filled_count, &layer->id) < filled_count ||
+		    mirror_layer_index(chain, earlier_count, &layer->id) < earlier_count)
 			break;
-		goes_on = layer_rescue(c, &layer, NULL, true) != OXE_CLOSED;
+		const int result = layer_rescue(c, layer, NULL, above, true);
+		goes_on = result != OXE_CLOSED;
+		if (!result)
+			above = layer;
 	}
+	free(snapshots);
 	free(chain);
 	free(layers);
 	return goes_on;
