@@ -131,6 +131,8 @@ static void interrupt(const char *kind)
 	if (story.taken > story.oldest) {
 		snapshot_take();
 		oldest_delete();
+		if (strcmp(kind, "fill") == 0)
+			EXPECT(shows("/v1/jobs?all=true", "a rebuild still needs the deleted snapshot"));
 	}
 	fault_await_end();
 }
@@ -152,7 +154,6 @@ static void rebuild_plot(void)
 	AWAIT(percent_of("fill") > 0);
 	pages_change();
 	interrupt("fill");
-	EXPECT(!story.taken || shows("/v1/jobs?all=true", "a rebuild still needs the deleted snapshot"));
 	AWAIT(percent_of("fill") < 0);
 	expect_at_most(read_bytes(A) + read_bytes(B) - before_bytes, 130, story.written_bytes);
 	AWAIT(percent_of("merge") < 0);

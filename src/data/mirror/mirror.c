@@ -528,7 +528,7 @@ static void copy_status(const struct mirror *m, uint32_t index, struct mirror_co
 		.full_ns = c->full_ns,
 		.refused_err = c->refused_err,
 		.refused_since_wall_ns = c->refused_since_wall_ns,
-		.gave_way = c->rebuild.gave_way,
+		.gave_way = c->rebuild.gave_way || c->rebuild.rejoins,
 		.is_needed = c->is_needed};
 	mirror_stall_status(c, out);
 }

@@ -9,6 +9,8 @@
  *     3  Before the rebuild writes to what a bookmark covers, a smaller one is stored.
  *     4  It covers only what is right whichever members remain. Snapshots are the same on all. In an internal layer they may differ, but
  *        then some member has overwritten the block. So the bookmark stops at a block that only some have overwritten.
+ *     5  While the rebuild catches up with the next snapshot, what it has copied is a mix of two. The bookmark then has the stamp of that pair,
+ *        and covers nothing once either is gone.
  */
 #include "data/mirror/keepsake.h"
 #include "data/mirror/mirror_fill.h"
@@ -19,6 +21,7 @@
 #define INTERVAL_COSTS	 4u			/* and for so many times as long as the last one took */
 #define CHECK_NS	 (NS_PER_S / 4)		/* the most that one bookmark spends on rule 4 */
 #define STRIDE_MAX_BYTES NARROW(256 * MiB, MiB) /* bounds the metadata that one call reads */
+#define REJOINS_MAX	 32u			/* in one pass over the volume */
 #define EXTENTS_MAX	 128u
 
 /* ---- rules 1 and 2 ---- */
@@ -63,6 +66,11 @@ static uint32_t stamp_of(const struct replica_layer *layer)
 				       : (uint32_t)(layer->created_wall_ns ^ layer->created_wall_ns >> 32);
 }
 
+static uint32_t pair_stamp_of(const struct replica_layer *lower)
+{
+	return stamp_of(lower + 1) ^ (((uint32_t)uuid_hash(&lower->id) ^ stamp_of(lower)) | 1);
+}
+
 /* Its layer among the source's. Without one it covers nothing, which is offset 0 of the lowest. */
 static const struct replica_layer *bookmark_find(const struct filling *f, uint64_t *offset_bytes)
 {
@@ -70,6 +78,8 @@ static const struct replica_layer *bookmark_find(const struct filling *f, uint64
 	const size_t at = mirror_layer_index(f->there, f->there_count, &b->layer_id);
 	const bool is_found = at < f->there_count && stamp_of(&f->there[at]) == b->layer_stamp;
 	*offset_bytes = is_found ? u64_min(b->offset_bytes, f->there[at].size_bytes) : 0;
+	if (at > 0 && at < f->there_count && pair_stamp_of(&f->there[at - 1]) == b->layer_stamp)
+		return &f->there[at - 1];
 	return &f->there[is_found ? at : 0];
 }
 
@@ -231,6 +241,17 @@ int fill_bookmark_advance(struct filling *f, const struct replica_layer *layer, 
 
 /* ---- rule 3 ---- */
 
+static int bookmark_store(struct filling *f)
+{
+	struct copy *c = f->to;
+	mirror_progress_wait(f->m);
+	if (fill_goes_on(f) && !bookmark_equal(&c->bookmark, &c->bookmark_stored)) {
+		c->bookmark = c->bookmark_stored = (struct bookmark){0}; /* its removal ends the series */
+		mirror_copy_fail(c, OXE_NOSPC, "cannot store the rebuild's position");
+	}
+	return fill_goes_on(f) ? FILL_OK : FILL_OVER;
+}
+
 int fill_bookmark_resume(struct filling *f, uint64_t *offset_bytes)
 {
 	struct copy *c = f->to;
@@ -248,10 +269,95 @@ int fill_bookmark_resume(struct filling *f, uint64_t *offset_bytes)
 		bookmark_set(f, at, at_bytes, false);
 	else
 		bookmark_set(f, f->next, *offset_bytes, true);
-	mirror_progress_wait(f->m);
-	if (fill_goes_on(f) && !bookmark_equal(&c->bookmark, &c->bookmark_stored)) {
-		c->bookmark = c->bookmark_stored = (struct bookmark){0}; /* its removal ends the series */
-		mirror_copy_fail(c, OXE_NOSPC, "cannot store the rebuild's position");
+	return bookmark_store(f);
+}
+
+/* ---- rule 5: catching up ---- */
+
+static bool head_is_at(const struct filling *f, const struct replica_layer *layer, uint32_t stamp)
+{
+	const struct bookmark *b = &f->to->bookmark;
+	return b->is_in_head && uuid_equal(&b->layer_id, &layer->id) && b->layer_stamp == stamp;
+}
+
+static bool has_snapshot_above(const struct filling *f)
+{
+	return f->next + 1 < f->there + f->there_count && !layer_may_differ(f->next + 1);
+}
+
+/* Not above a held layer: that would be merged into the replica's old head, and all of it be compared. */
+static bool may_leave_layer(const struct filling *f)
+{
+	return !layer_may_differ(f->next) && !mirror_snapshot_find(f->m, &f->next->id) &&
+	       f->next + 1 < f->there + f->there_count && head_is_at(f, f->next, stamp_of(f->next)) &&
+	       !(f->base && layer_name_is_held(f->base->name)) && !mirror_hold_is_shared(f->to, f->next);
+}
+
+/* Retention has reached the join layer, which from now on keeps all that is overwritten. If that has filled a pool before, the replica joins
+ * again above today's snapshots, and catches up with those. That is more to copy, so it is repeated only while the rebuild gains on the clients. */
+static bool rejoin_is_due(const struct filling *f)
+{
+	const struct mirror *m = f->m;
+	const struct copy *c = f->to;
+	return c->rebuild.lacked_space && m->snapshot_count &&
+	       mirror_layer_index(f->there, f->there_count, &m->snapshots[m->snapshot_count - 1].id) >
+		       (size_t)(f->next - f->there) &&
+	       c->bookmark.offset_bytes > c->rebuild.rejoined_bytes + f->next->size_bytes / REJOINS_MAX;
+}
+
+bool fill_catch_up_is_due(const struct filling *f)
+{
+	return may_leave_layer(f) && (has_snapshot_above(f) || rejoin_is_due(f));
+}
+
+static int rejoin(struct filling *f)
+{
+	struct copy *c = f->to;
+	if (bookmark_store(f) == FILL_OK) {
+		c->rebuild.rejoins = true;
+		c->rebuild.rejoined_bytes = c->bookmark.offset_bytes;
+		mirror_copy_fail(
+			c, OXE_BUSY,
+			"the rebuild pauses to free the space of deleted snapshots, and keeps its place");
 	}
-	return fill_goes_on(f) ? FILL_OK : FILL_OVER;
+	return FILL_OVER;
+}
+
+bool fill_catch_up(struct filling *f, int *said)
+{
+	struct mirror *m = f->m;
+	const struct replica_layer *held = f->next, *above = held + 1;
+	const uint64_t end_bytes = f->to->bookmark.offset_bytes;
+	if (!layer_name_is_held(held->name) || !fill_goes_on(f))
+		return false;
+	const bool is_due = fill_catch_up_is_due(f);
+	if (!has_snapshot_above(f)) {
+		*said = is_due ? rejoin(f) : FILL_OK;
+		return is_due;
+	}
+	if (is_due) {
+		bookmark_set(f, above, end_bytes, true);
+		f->to->bookmark.layer_stamp = pair_stamp_of(held);
+	}
+	if (head_is_at(f, above, pair_stamp_of(held))) {
+		struct request flush = {.kind = REQUEST_FLUSH};
+		*said = bookmark_store(f);
+		if (*said == FILL_OK)
+			*said = fill_changes_copy(f, end_bytes);
+		if (*said == FILL_OK && (mirror_request_run(m, &flush) != 0 || !fill_goes_on(f)))
+			*said = FILL_AGAIN;
+		if (*said != FILL_OK)
+			return true;
+		bookmark_set(f, above, end_bytes, true);
+	}
+	if (!head_is_at(f, above, stamp_of(above)))
+		return false;
+	*said = bookmark_store(f);
+	/* A member that is being read refuses, and the next list of layers may be another's. */
+	for (uint32_t tries = 0; *said == FILL_OK && !mirror_layer_drop(m, &held->id); tries++) {
+		mirror_rest(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
+		if (!fill_goes_on(f) || mirror_snapshot_find(m, &held->id))
+			*said = FILL_AGAIN;
+	}
+	return true;
 }

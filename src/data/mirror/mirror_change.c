@@ -30,10 +30,17 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 			      : c->left_as_dropped	   ? "earlier-primary"
 			      : c->is_dead		   ? "refused"
 							   : "timeout"));
+	if (c->rebuild.rejoins) {
+		c->left_join_id = (struct uuid){0};
+		c->joins_failed = 0;
+		c->failed = c->refused_err = 0;
+		c->refused_since_wall_ns = 0;
+	}
 	if ((role_before == VIEW_JOINING && !c->left_as_announced) || c->failed)
 		mirror_copy_join_later(c, c->failed);
 	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
-	c->ask_now |= c->rebuild.holds_space;
+	c->ask_now |= c->rebuild.holds_space || c->rebuild.rejoins;
+	c->rebuild.lacked_space |= c->rebuild.holds_space;
 	mirror_stall_left(c);
 	c->left_as_announced = c->left_as_dropped = false;
 	c->failed = 0;
@@ -81,6 +88,7 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
 		member_became(m, c, before);
 		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
+		c->rebuild.lacked_space = c->rebuild.rejoins = false;
 		c->full_ns = 0;
 		mirror_stall_admitted(c);
 		mirror_departure_forget(c);

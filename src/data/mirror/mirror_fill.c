@@ -391,7 +391,7 @@ static int window_touched(struct filling *f, struct fill_window *w, bool *any)
 	memset(w->has, 0, sizeof(w->has));
 	int said = fill_from_said(
 		f, fill_touched_by(f->from, fill_source_id(f, f->next), f->base, w, w->touched, w->is_hole));
-	if (said == FILL_OK)
+	if (said == FILL_OK && !f->catches_up)
 		said = fill_to_said(f, fill_touched_by(f->to, NULL, f->base, w, w->has, our_holes));
 	if (said == FILL_OK)
 		said = others_touched(f, w, elsewhere);
@@ -625,6 +625,33 @@ static int changed_lose(void *ctx, struct fill_window *w)
 	return said;
 }
 
+int fill_changes_copy(struct filling *f, uint64_t end_bytes)
+{
+	struct fill_window w;
+	int said = FILL_OK;
+	f->base = f->next++;
+	assert(!layer_may_differ(f->base) && !layer_may_differ(f->next));
+	struct skip skip = {&f->base->id, end_bytes};
+	f->catches_up = true;
+	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < end_bytes;
+	     w.offset_bytes += w.len_bytes) {
+		const struct skip_side sides[] = {{f->from, &f->next->id}, {f->from, &f->base->id}};
+		w.len_bytes =
+			fill_goes_on(f) ? mirror_skip(&skip, sides, ARRAY_COUNT(sides), w.offset_bytes) : 0;
+		if (w.len_bytes > 0)
+			continue;
+		w.len_bytes = mirror_piece_bytes(f->m, mirror_rebuild_work(f->m), w.offset_bytes, end_bytes);
+		said = window_from_any(f, &w);
+		if (said == FILL_AGAIN && fill_nobody_can(f))
+			said = fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
+	}
+	if (writes_behind_wait(f, 0) != FILL_OK)
+		said = FILL_OVER;
+	fill_read_ahead_end(f);
+	f->catches_up = f->is_estimated = false;
+	return said;
+}
+
 static int layer_fill(struct filling *f, uint64_t offset_bytes)
 {
 	struct replica *to = f->to->replica;
@@ -651,10 +678,13 @@ static int layer_fill(struct filling *f, uint64_t offset_bytes)
 		if (said == FILL_AGAIN && fill_nobody_can(f))
 			said = is_head ? seal_ask(f)
 				       : fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
-		if (said == FILL_OK && fill_bookmark_is_due(f))
-			said = writes_behind_wait(f, 0) == FILL_OK
-				       ? fill_bookmark_advance(f, f->next, w.offset_bytes + w.len_bytes)
-				       : FILL_OVER;
+		if (said != FILL_OK || !fill_bookmark_is_due(f))
+			continue;
+		said = writes_behind_wait(f, 0) == FILL_OK
+			       ? fill_bookmark_advance(f, f->next, w.offset_bytes + w.len_bytes)
+			       : FILL_OVER;
+		if (said == FILL_OK && fill_catch_up_is_due(f))
+			said = FILL_AGAIN;
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
@@ -834,6 +864,8 @@ static int one_layer(struct filling *f)
 				 "the replica is missing a layer from before it went offline");
 		return FILL_OVER;
 	}
+	if (fill_catch_up(f, &said))
+		return said;
 	uint64_t offset_bytes;
 	said = fill_bookmark_resume(f, &offset_bytes);
 	if (said != FILL_OK)

@@ -22,6 +22,7 @@ struct filling {
 	uint32_t could_not; /* members, by bit, that cannot read what is being filled (V10) */
 	bool may_read_yet;  /* one of them may do better next time */
 	bool is_estimated;
+	bool catches_up;     /* the copy has `base` in its old head, and not as a layer */
 	uint64_t departures; /* of the mirror, before the layers were last compared */
 	uint64_t bookmark_ns,
 		bookmark_work_bytes; /* the time and the bytes copied or compared, at the last bookmark */
@@ -86,6 +87,9 @@ bool fill_copy_has(const struct filling *f, const struct uuid *id);
  * forgotten first; and upon the layer at which it joins its new head will stand: then it fails, and joins anew. FILL_AGAIN. Does not suspend. */
 int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const char *why);
 
+/* The old head has f->next up to there. Copies what the layer above has changed in that part. */
+int fill_changes_copy(struct filling *f, uint64_t end_bytes);
+
 /* ---- mirror_estimate.c ---- */
 
 /* Sets the target's fill_left_bytes for the layers from that offset of f->next on, unless that is done. */
@@ -100,6 +104,10 @@ bool fill_bookmark_is_due(const struct filling *f);
 int fill_bookmark_advance(struct filling *f, const struct replica_layer *layer, uint64_t offset_bytes);
 /* Before the first write for f->next: where to begin. */
 int fill_bookmark_resume(struct filling *f, uint64_t *offset_bytes);
+/* Is f->next a deleted snapshot that the rebuild can leave for the one above? Does not suspend. */
+bool fill_catch_up_is_due(const struct filling *f);
+/* Does that, or what is left of it after a crash, and has f->next merged. False: there is nothing to do, and it has not suspended. */
+bool fill_catch_up(struct filling *f, int *said);
 
 /* ---- mirror_compare.c ---- */
 

@@ -4,6 +4,9 @@
  * The oldest snapshot holds nearly all the data. Once it is merged, nothing says where the next one differed from it, so the rebuild would compare
  * everything again. Instead it becomes an internal layer, which is merged when the rebuild has passed it. If a crash leaves that name on only
  * some replicas, it wins (mirror_layers.c).
+ *
+ * A layer that is held for long keeps every block that later snapshots overwrite, and would fill the pools on each attempt. So the rebuild
+ * catches up: it brings what it has copied to the state of the next snapshot, and goes on in that one (mirror_bookmark.c).
  */
 #include "base/log.h"
 #include "data/mirror/incomplete.h"
@@ -28,6 +31,27 @@ bool mirror_layer_is_bookmarked(const struct mirror *m, const struct replica_lay
 			if (uuid_equal(&bookmark_of(m, i)->layer_id, &layers[k].id))
 				return true;
 	return false;
+}
+
+/* Once a pool is low, only the rebuild that is furthest keeps its place, so that one of them ends. */
+bool mirror_hold_is_shared(const struct copy *c, const struct replica_layer *layer)
+{
+	const struct mirror *m = c->m;
+	bool is_shared = false, is_behind = false, is_low = false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct bookmark *b = bookmark_of(m, i);
+		const bool is_above = uuid_equal(&b->layer_id, &layer[1].id);
+		struct mirror_pool_space space = {0};
+		if (m->options.pool_space && m->view.replicas[i].role == VIEW_MEMBER)
+			m->options.pool_space(m->options.ctx, &m->view.replicas[i].pool_id, &space);
+		is_low |= space.is_low;
+		if (m->copies[i] == c || !(is_above || uuid_equal(&b->layer_id, &layer->id)))
+			continue;
+		is_shared = true;
+		is_behind |=
+			m->copies[i]->is_filling && (is_above || b->offset_bytes > c->bookmark.offset_bytes);
+	}
+	return is_low ? is_behind : is_shared;
 }
 
 /* Then the space matters more than the rebuild's time. */

@@ -143,12 +143,15 @@ struct copy {
 	uint64_t file_system_full_ns;		      /* when it was last marked failed for that; 0: never */
 	uint64_t full_ns;			      /* see mirror_copy_status */
 	struct {
-		bool is_new;	  /* this engine created it, and it has never been in sync */
-		bool is_empty;	  /* and nothing was copied to it, nor does it share a clone's origin */
-		bool gave_way;	  /* the last rebuild was stopped for the sake of another replica's pool */
-		bool holds_space; /* that a rebuild took before it failed for lack of space */
-		bool source_was_full;	/* when the rebuild began, */
-		uint64_t written_bytes; /* and the mirror's count at that time */
+		bool is_new;	   /* this engine created it, and it has never been in sync */
+		bool is_empty;	   /* and nothing was copied to it, nor does it share a clone's origin */
+		bool gave_way;	   /* the last rebuild was stopped for the sake of another replica's pool */
+		bool holds_space;  /* that a rebuild took before it failed for lack of space */
+		bool lacked_space; /* any attempt since it was last in sync */
+		bool rejoins;	   /* it leaves only to get a newer join layer (mirror_bookmark.c), */
+		uint64_t rejoined_bytes; /* and last did so at this offset */
+		bool source_was_full;	 /* when the rebuild began, */
+		uint64_t written_bytes;	 /* and the mirror's count at that time */
 		bool awaits_resync; /* it has left a block to a resync, which writes only to this attempt's new head */
 				    /* Of a rebuild that puts the seal off (mirror_seal.c). */
 		bool defers_seal;
@@ -1003,6 +1006,8 @@ static inline bool layer_may_differ(const struct replica_layer *layer)
 {
 	return pool_name_is_system(layer->name) && !layer_name_is_held(layer->name);
 }
+/* The bookmark of `c` is in this layer, which has another after it in its list. Must it stay for another replica's rebuild? Does not suspend. */
+bool mirror_hold_is_shared(const struct copy *c, const struct replica_layer *layer);
 /* A member's chain, from outside the gate; empty if it is not known. The caller frees it. */
 struct replica_layer *mirror_layers_list(struct mirror *m, size_t *count);
 /* Is a bookmark in this layer of a member's chain, or in the next? Does not suspend. */

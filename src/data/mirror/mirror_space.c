@@ -45,12 +45,13 @@ static bool has_written_since_absence(const struct copy *c)
 bool mirror_space_is_short(const struct copy *offline)
 {
 	const struct mirror *m = offline->m;
+	const bool is_due_back = offline->rebuild.rejoins && offline->session == MIRROR_OPEN;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		if (m->view.replicas[i].role != VIEW_MEMBER)
 			continue;
 		/* Without writes, the layers cost nothing. But an earlier primary may have written, so a full pool takes no chances. */
 		struct mirror_pool_space space = space_of(m->copies[i]);
-		if (space.is_full || (space.is_low && has_written_since_absence(offline)))
+		if (space.is_full || (space.is_low && has_written_since_absence(offline) && !is_due_back))
 			return true;
 	}
 	return false;
@@ -257,7 +258,8 @@ void mirror_space_rebuild_begin(struct copy *c)
 				 view_count(&m->view, VIEW_JOINING) == 1;
 	c->rebuild.needs_seal = c->rebuild.has_sealed_head = c->rebuild.has_internal_layer = false;
 	c->rebuild.lacks_seen = m->lacks_seen;
-	c->rebuild.gave_way = false;
+	c->rebuild.gave_way = c->rebuild.rejoins = false;
+	c->rebuild.rejoined_bytes = u64_min(c->rebuild.rejoined_bytes, c->bookmark.offset_bytes);
 	c->rebuild.source_was_full = any_source_is_full(c->m);
 	c->rebuild.written_bytes = c->m->written_bytes;
 }

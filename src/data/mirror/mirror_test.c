@@ -7953,3 +7953,126 @@ MIRROR_TEST(2, a_snapshot_is_held_for_an_offline_replica_until_a_pool_needs_the_
 	rebuild_ends(w);
 	CHECK(copy_reads_as(w, 2, 0, 2));
 }
+
+/* The rebuild is half way through the oldest of four snapshots. Each later one changes something before and after that place. */
+static void rebuild_is_in_the_oldest_snapshot(struct world *w)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	snapshot(w, LAYER, "0");
+	CHECK_OK(mirror_trim(w->m, WINDOW_BYTES, 2 * WINDOW_BYTES));
+	for (unsigned i = 1; i < 4; i++) {
+		for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
+			writes(w, at + i * BLOCK, BLOCK, 2);
+		snapshot(w, LAYER + i, (char[]){(char)('0' + i), 0});
+	}
+	rebuild_gets_half_way(w);
+}
+
+static void snapshot_expires(struct world *w, unsigned layer)
+{
+	const struct uuid id = an_id(layer);
+	CHECK_OK(mirror_layer_delete(w->m, &id));
+}
+
+static void rebuild_ends_with_the_last_two_snapshots(struct world *w)
+{
+	rebuild_ends(w);
+	for (unsigned i = 2; i < 4; i++) {
+		CHECK(copy_snapshot_reads_as(w, 2, LAYER + i, WINDOW_BYTES, 0));
+		for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
+			for (unsigned b = 0; b < 4; b++)
+				CHECK(copy_snapshot_reads_as(w, 2, LAYER + i, at + b * BLOCK,
+							     b && b <= i ? 2 : 1));
+	}
+}
+
+MIRROR_TEST(2, expired_snapshots_are_merged_while_the_rebuild_keeps_its_place_in_their_data)
+{
+	rebuild_is_in_the_oldest_snapshot(w);
+	snapshot_expires(w, LAYER);
+	snapshot_expires(w, LAYER + 1);
+	mirror_fill_limit(w->m, WINDOW_BYTES);
+	while (has_layer(w, 0, LAYER) || has_layer(w, 1, LAYER))
+		fiber_sleep(10 * NS_PER_MS);
+	CHECK(copy_status(w, 2).filled_bytes < VOLUME_BYTES);
+	rebuild_ends_with_the_last_two_snapshots(w);
+	CHECK_EQ(copy_status(w, 2).compared_bytes, 0);
+}
+
+MIRROR_TEST(1, a_rebuild_ends_although_it_outlasts_the_snapshots_and_the_pool_cannot_keep_their_data)
+{
+	enum { KEPT = 3, HOURS_MAX = 120, CHUNKS = VOLUME_BYTES / CHUNK, HOUR_CHUNKS = 4 };
+	int values[CHUNKS];
+	w->has_keepsakes = true;
+	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+	CHECK_OK(mirror_grow(w->m, 8 * VOLUME_BYTES));
+	for (uint64_t at = 0; at < 8 * VOLUME_BYTES; at += MiB)
+		writes(w, at, MiB, 1);
+	pool_fills_up(w, 0, 3 * MiB);
+	mirror_fill_limit(w->m, WINDOW_BYTES);
+	w->places[1].sums_ns = NS_PER_S / 4; /* so that comparing is slow too */
+	unsigned hour = 0;
+	for (; hour <= KEPT || !all_are_members(w); hour++) {
+		char name[16];
+		CHECK(hour < HOURS_MAX);
+		for (unsigned i = hour * HOUR_CHUNKS; i < (hour + 1) * HOUR_CHUNKS; i++)
+			writes(w, i % CHUNKS * CHUNK, BLOCK, values[i % CHUNKS] = (int)hour + 2);
+		snprintf(name, sizeof(name), "h%u", hour);
+		snapshot(w, LAYER + hour, name);
+		if (hour >= KEPT)
+			snapshot_expires(w, LAYER + hour - KEPT);
+		if (hour == KEPT)
+			CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+		fiber_sleep(2 * NS_PER_S);
+	}
+	CHECK(hour * HOUR_CHUNKS >= CHUNKS);
+	for (unsigned i = 0; i < CHUNKS; i++)
+		CHECK(copy_reads_as(w, 1, i * CHUNK, values[i]) && copy_reads_as(w, 1, i * CHUNK + BLOCK, 1));
+}
+
+static void catching_up_stops_half_way(struct world *w)
+{
+	rebuild_is_in_the_oldest_snapshot(w);
+	snapshot_expires(w, LAYER);
+	mirror_fill_limit(w->m, CHUNK);
+	while (!copy_reads_as(w, 2, BLOCK, 2))
+		fiber_sleep(NS_PER_MS);
+	mirror_fill_limit(w->m, 1);
+	CHECK(copy_reads_as(w, 2, MiB + BLOCK, 1) && !has_layer(w, 2, LAYER));
+}
+
+MIRROR_TEST(2, a_new_primary_goes_on_catching_up_with_a_snapshot_that_has_expired_too)
+{
+	catching_up_stops_half_way(w);
+	snapshot_expires(w, LAYER + 1);
+	mirror_again(w);
+	rebuild_ends_with_the_last_two_snapshots(w);
+	CHECK(copy_status(w, 2).compared_bytes < MiB);
+}
+
+MIRROR_TEST(2, a_rebuild_that_loses_the_older_snapshot_while_it_catches_up_compares_what_it_has)
+{
+	const struct uuid id = an_id(LAYER);
+	catching_up_stops_half_way(w);
+	CHECK(mirror_layer_drop(w->m, &id));
+	rebuild_ends_with_the_last_two_snapshots(w);
+}
+
+MIRROR_TEST(1, the_new_writes_of_a_stopped_rebuild_are_not_verified_again_for_each_snapshot)
+{
+	enum { SNAPSHOTS = 12 };
+	writes(w, 0, BLOCK, 1);
+	second_joins(w);
+	overwrites_all(w, 2);
+	for (unsigned i = 0; i < SNAPSHOTS; i++) {
+		writes(w, i * CHUNK, BLOCK, 3);
+		snapshot(w, LAYER + i, (char[]){(char)('a' + i), 0});
+	}
+	goes_away(w, 1);
+	w->places[0].calls[SUMS] = 0;
+	w->places[1].away = false;
+	while (!view_count(&w->view, VIEW_JOINING))
+		fiber_sleep(NS_PER_MS);
+	/* The head, the newest snapshot, and one block of each other. */
+	CHECK_EQ(w->places[0].calls[SUMS], 2 * VOLUME_BYTES / WINDOW_BYTES + SNAPSHOTS - 1);
+}

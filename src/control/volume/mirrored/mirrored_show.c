@@ -89,6 +89,9 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 		snprintf(out->why, sizeof(out->why),
 			 "its rebuild was stopped: an in-sync replica's pool is too full for the writes made "
 			 "meanwhile");
+	if (out->last_err == OXE_BUSY && s->gave_way && !*out->why)
+		snprintf(out->why, sizeof(out->why),
+			 "its rebuild pauses to free the space of deleted snapshots");
 	if (out->last_err && !*out->why)
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }
