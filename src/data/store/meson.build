@@ -23,6 +23,9 @@ store_mutants_lib = static_library('store_mutants', plant.process(store_sources)
   dependencies: [base_dep, rt_dep], include_directories: inc)
 store_mutants_dep = declare_dependency(link_with: store_mutants_lib, dependencies: [base_dep, rt_dep, placeholder_dep])
 
+test('cow_leaf', executable('cow_leaf_test', 'cow/cow_leaf_test.c', dependencies: [store_dep, test_dep]), suite: ['unit', 'solo', 'heavy'])
+
 if fuzzing
+  executable('cow_fuzz', 'cow/cow_fuzz.c', dependencies: store_dep, link_args: '-fsanitize=fuzzer')
   executable('store_fuzz', 'store_fuzz.c', dependencies: store_dep, link_args: '-fsanitize=fuzzer')
 endif

@@ -93,6 +93,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 		fuzz_super();
 	else if (data[0] % 3 == 1)
 		fuzz_journal();
+	else if (data[1] >= 0xc0)
+		fuzz_page(data[1] % 2 ? PAGE_HOLES : PAGE_BLOCKS, 0);
 	else
 		fuzz_page(data[1] % 4 == 3 ? PAGE_NOTE : PAGE_MAP + data[1] % 4, data[1] / 4 % 2);
 	return 0;
