@@ -2,6 +2,7 @@
 #include "sim/pool/pool_damage.h"
 
 #include "base/crc32c.h"
+#include "data/store/cow/cow_leaf.h"
 #include "data/store/journal_format.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
@@ -15,6 +16,7 @@
 struct place {
 	enum damage_target target;
 	uint64_t page, owner, index, level;
+	enum page_kind kind;
 };
 
 struct survey {
@@ -54,8 +56,8 @@ static bool page_is_whole(const uint8_t *image)
 	return le32_get(h->crc) == crc32c_around(image, PAGE_BYTES, offsetof(struct page_header_disk, crc));
 }
 
-static void survey_tree(struct survey *s, enum damage_target target, uint64_t owner, uint64_t page,
-			uint64_t level, uint64_t index);
+static void survey_tree(struct survey *s, enum page_kind kind, uint64_t owner, uint64_t page, uint64_t level,
+			uint64_t index);
 
 /* One that was damaged before may be whole, and another. */
 static bool page_is(const uint8_t *image, enum page_kind kind, uint64_t level)
@@ -70,8 +72,11 @@ static void survey_catalog_leaf(struct survey *s, const uint8_t *image)
 	for (uint32_t i = 0; i < CATALOG_PER_PAGE; i++) {
 		const struct catalog_entry_disk *e = &entries[i];
 		if (e->kind == CATALOG_LAYER && le64_get(e->map.page))
-			survey_tree(s, DAMAGE_MAP, le64_get(e->number), le64_get(e->map.page),
+			survey_tree(s, PAGE_MAP, le64_get(e->number), le64_get(e->map.page),
 				    le32_get(e->map.height) - 1, 0);
+		if (e->kind == CATALOG_LAYER)
+			survey_tree(s, PAGE_BLOCKS, le64_get(e->number), le64_get(e->blocks.page),
+				    le32_get(e->blocks.height) - 1, 0);
 	}
 }
 
@@ -87,28 +92,40 @@ static void survey_map_leaf(struct survey *s, const uint8_t *image)
 	}
 }
 
-static enum page_kind kind_of(enum damage_target target)
+static void survey_blocks_leaf(struct survey *s, const uint8_t *image)
 {
-	return target == DAMAGE_MAP ? PAGE_MAP : target == DAMAGE_BITMAP ? PAGE_BITMAP : PAGE_CATALOG;
+	for (struct leaf_cursor c = {0}; leaf_next((const void *)(image + PAGE_HEADER_BYTES), &c);)
+		FOR_EACH_BLOCK (b, entry_data(&c.entry))
+			if (prng_one_in(s->rng, ++s->data_pages_seen))
+				s->data_page = c.entry.address[b];
 }
 
-static void survey_tree(struct survey *s, enum damage_target target, uint64_t owner, uint64_t page,
-			uint64_t level, uint64_t index)
+static enum damage_target target_of(enum page_kind kind)
+{
+	return kind == PAGE_MAP || kind == PAGE_BLOCKS ? DAMAGE_MAP
+	       : kind == PAGE_CATALOG		       ? DAMAGE_CATALOG
+						       : DAMAGE_BITMAP;
+}
+
+static void survey_tree(struct survey *s, enum page_kind kind, uint64_t owner, uint64_t page, uint64_t level,
+			uint64_t index)
 {
 	uint8_t image[PAGE_BYTES];
 	const struct inner_entry *inner = (const void *)(image + PAGE_HEADER_BYTES);
 	if (page == 0 || s->count == PLACES_MAX)
 		return;
 	page_peek_at(s->disk, page, image);
-	if (!page_is(image, kind_of(target), level))
+	if (!page_is(image, kind, level))
 		return;
-	s->places[s->count++] = (struct place){target, page, owner, index, level};
+	s->places[s->count++] = (struct place){target_of(kind), page, owner, index, level, kind};
 	for (uint64_t i = 0; level > 0 && i < PAGE_FANOUT; i++)
-		survey_tree(s, target, owner, inner[i].page, level - 1, index * PAGE_FANOUT + i);
-	if (level == 0 && target == DAMAGE_CATALOG)
+		survey_tree(s, kind, owner, inner[i].page, level - 1, index * PAGE_FANOUT + i);
+	if (level == 0 && kind == PAGE_CATALOG)
 		survey_catalog_leaf(s, image);
-	else if (level == 0 && target == DAMAGE_MAP)
+	else if (level == 0 && kind == PAGE_MAP)
 		survey_map_leaf(s, image);
+	else if (level == 0 && kind == PAGE_BLOCKS)
+		survey_blocks_leaf(s, image);
 }
 
 static void survey_usage(struct survey *s)
@@ -152,10 +169,23 @@ static void survey_disk(struct survey *s)
 	survey_supers(s);
 	if (!s->newest.generation)
 		return;
-	survey_tree(s, DAMAGE_CATALOG, 0, s->newest.catalog.page, s->newest.catalog.height - 1, 0);
-	survey_tree(s, DAMAGE_BITMAP, 0, s->newest.bitmap.page, s->newest.bitmap.height - 1, 0);
+	survey_tree(s, PAGE_CATALOG, 0, s->newest.catalog.page, s->newest.catalog.height - 1, 0);
+	survey_tree(s, PAGE_BITMAP, 0, s->newest.bitmap.page, s->newest.bitmap.height - 1, 0);
+	survey_tree(s, PAGE_HOLES, 0, s->newest.holes.page, s->newest.holes.height - 1, 0);
 	survey_usage(s);
 	survey_journal(s);
+}
+
+static void range_find(const struct survey *s, const struct place *p, struct damage *d)
+{
+	const uint64_t span = tree_leaf_capacity((uint32_t)p->level + 1) *
+			      (p->kind == PAGE_BLOCKS ? LEAF_CLUSTERS : PAGE_FANOUT);
+	d->first = p->index * span;
+	d->end = p->kind == PAGE_BLOCKS ? UINT64_MAX : d->first + span;
+	for (const struct place *next = p; next < s->places + s->count; next++)
+		if (next->kind == PAGE_BLOCKS && next->owner == p->owner && next->level == 0 &&
+		    next->index * LEAF_CLUSTERS >= d->first + span)
+			d->end = u64_min(d->end, next->index * LEAF_CLUSTERS);
 }
 
 static bool pick_place(struct survey *s, enum damage_target target, struct damage *d)
@@ -169,6 +199,7 @@ static bool pick_place(struct survey *s, enum damage_target target, struct damag
 		d->owner = p->owner;
 		d->index = p->index;
 		d->is_read_late = target == DAMAGE_BITMAP && p->level == 0 && s->newest.bitmap.height > 1;
+		range_find(s, p, d);
 		d->level = p->level;
 	}
 	return seen > 0;
@@ -324,6 +355,7 @@ bool damage_do(struct damage *d, struct sim_disk *disk, struct prng *rng, bool a
 	s->disk = disk;
 	s->rng = rng;
 	survey_disk(s);
+	d->is_cow = s->newest.version == POOL_FORMAT_COW;
 	d->has_older = s->older.generation != 0;
 	bool done = damage_draw(s, d);
 	if (done && d->kind == DAMAGE_UNREADABLE)
@@ -344,6 +376,7 @@ bool damage_data_silently(struct damage *d, struct sim_disk *disk, struct prng *
 	*d = (struct damage){.target = DAMAGE_DATA,
 			     .kind = kinds[prng_below(rng, ARRAY_COUNT(kinds))],
 			     .at_rest = true,
+			     .is_cow = s->newest.version == POOL_FORMAT_COW,
 			     .page = s->data_page,
 			     .bad_block = UINT64_MAX};
 	page_peek_at(disk, d->page, d->before);
@@ -402,10 +435,11 @@ static const struct layer *top_of(const struct pool *pool, const struct uuid *id
 }
 
 /* Does a reader of `id` look at the damaged page's layer? */
-static bool stands_on(const struct pool *pool, const struct uuid *id, uint64_t layer)
+static bool stands_on(const struct pool *pool, const struct uuid *id, const struct damage *d)
 {
+	const uint64_t tree = le64_get(((const struct page_header_disk *)d->before)->owner);
 	const struct layer *l = top_of(pool, id);
-	while (l && l->number != layer)
+	while (l && l->number != d->owner && l->blocks->owner != tree)
 		l = l->parent;
 	return l != NULL;
 }
@@ -420,22 +454,24 @@ static bool stands_on_lost(const struct pool *pool, const struct uuid *id)
 
 static bool is_under(const struct damage *d, uint64_t block)
 {
-	uint64_t span = PAGE_FANOUT * PAGES_PER_CLUSTER;
-	for (uint64_t i = 0; i < d->level; i++)
-		span *= PAGE_FANOUT;
-	return block / span == d->index;
+	return block / PAGES_PER_CLUSTER >= d->first && block / PAGES_PER_CLUSTER < d->end;
 }
 
 bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct uuid *id, uint64_t block,
 		       int err)
 {
+	/* The replay of a merge marks as lost what it could not move. */
+	if (d->is_cow && !d->at_rest && err == OXE_IO &&
+	    (d->target == DAMAGE_MAP || d->target == DAMAGE_CATALOG))
+		return d->target == DAMAGE_MAP ? is_under(d, block) : stands_on_lost(pool, id);
 	if (!error_fits(d, err))
 		return false;
 	if (d->target == DAMAGE_MAP)
-		return is_under(d, block) && stands_on(pool, id, d->owner);
+		return is_under(d, block) && stands_on(pool, id, d);
 	if (d->target == DAMAGE_CATALOG)
 		return stands_on_lost(pool, id);
-	if (d->target != DAMAGE_DATA || block % PAGES_PER_CLUSTER != d->page % PAGES_PER_CLUSTER)
+	if (d->target != DAMAGE_DATA ||
+	    (!d->is_cow && block % PAGES_PER_CLUSTER != d->page % PAGES_PER_CLUSTER))
 		return false;
 	d->bad_block = d->bad_block == UINT64_MAX ? block : d->bad_block;
 	return d->bad_block == block;

@@ -15,6 +15,8 @@
  *     data          unreadable; or wrong,    reads of that one block may fail, whoever sees it
  *                   if it has a checksum
  *
+ * In format 4 a leaf of a map reaches up to the next one, a merge hands the loss on to the child, and the pages of holes count as bitmap.
+ *
  * A page that cannot be read is as one that cannot be believed.
  *
  * A pool that did not open is as it was, and healed it has everything. So has one that opened, if no journal record was about what
@@ -59,8 +61,10 @@ struct damage {
 	bool is_read_late;	      /* a leaf of a bitmap that has several: a start does not look at it */
 	uint64_t page;		      /* its number, in 4 KiB */
 	uint64_t owner, index, level; /* of a metadata page */
-	uint64_t bad_block; /* of data: the block of its volume, once a reader has met it; else UINT64_MAX */
-	uint64_t reported;  /* problems with pages that pool_check has found */
+	bool is_cow;
+	uint64_t first, end; /* of a map page: the volume's clusters that hang under it */
+	uint64_t bad_block;  /* of data: the block of its volume, once a reader has met it; else UINT64_MAX */
+	uint64_t reported;   /* problems with pages that pool_check has found */
 	uint8_t before[PAGE_BYTES], after[PAGE_BYTES];
 };
 

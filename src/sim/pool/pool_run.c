@@ -39,6 +39,7 @@ struct run {
 	struct work_profile profile;
 	struct spread spread;
 	const char *disk_path; /* a device, or a file */
+	uint64_t journal_end_bytes;
 	uint64_t disk_bytes, fill_seed, next_state;
 	uint32_t lba_bytes, expected_points, states_aim;
 	struct sim_disk_faults faults;
@@ -215,6 +216,7 @@ static struct pool *life_open(struct life *l)
 	if (!life_says(l, "pool_open", pool_open(disk, &l->run->options, &pool)))
 		return NULL;
 	l->rt_disk = disk;
+	l->run->journal_end_bytes = pool->first_cluster * POOL_CLUSTER_BYTES;
 	return pool;
 }
 
@@ -550,6 +552,15 @@ static void crash_disk(struct life *l, const struct sim_frozen *frozen, const st
 	if (crash->exact) {
 		l->how = "power cut, one subset";
 		fates_exact(crash->subset, count, fates);
+	} else if ((run_is_cow || run_converts) && prng_one_in(&l->rng, 3)) {
+		/* A lost journal block hides all later records, and with them whatever they depend on. */
+		l->how = "power cut, journal kept, some others lost or torn";
+		for (size_t i = 0; i < u64_min(count, UNFLUSHED_MAX); i++) {
+			uint64_t offset_bytes, len_bytes;
+			sim_frozen_write(frozen, i, &offset_bytes, &len_bytes);
+			fates[i] = offset_bytes < l->run->journal_end_bytes ? SIM_KEPT
+									    : (uint8_t)prng_below(&l->rng, 3);
+		}
 	} else {
 		uint32_t pattern = (uint32_t)prng_below(&l->rng, PATTERNS);
 		l->how = pattern_names[pattern];
@@ -648,7 +659,8 @@ static void life_point(struct life *l, struct sim_disk *disk)
 		l->power_cut && l->points < 60; /* what recovery left behind matters most just after it */
 	if (early)
 		draw /= 4;
-	if (run->profile.merges && l->pool) /* most crashes come just after a merge's record */
+	if (run->profile.merges && l->pool &&
+	    !l->pool->is_cow) /* most crashes come just after a merge's record */
 		draw = flush_moves_are_durable(l->pool->flush) ? draw * 4 : draw / 8;
 	if (!exhaustive && draw * 3 >= run->states_aim) /* a burst makes about three, with what is nested */
 		return;
@@ -921,6 +933,8 @@ static void draw_merges(struct run *run)
 	p->flush_one_in = 400;
 	p->durable_one_in = 60;
 	run->faults.flush_ns = run->faults.latency_max_ns;
+	if (run_is_cow) /* a step of such a merge takes no time */
+		run->options.background_bytes_per_s = 16 * MiB;
 }
 
 /* A few runs have their pool in a sparse file on a file system that is full at times. */
@@ -950,6 +964,8 @@ static void draw_fault(struct run *run, struct prng *rng)
 		draw_full(run, rng);
 	else if (kind < (run_has_checksums ? 8 : 5))
 		run->damages = true;
+	else if (run_is_cow && kind >= (run->profile.merges ? 10 : 14))
+		run->profile.errors_expected = run->profile.fails_data = true;
 }
 
 /* A third of the runs have volumes of gigabytes or terabytes, and some of those requests of megabytes. */
@@ -971,7 +987,7 @@ static void run_draw(struct run *run)
 	draw_disk(run, &rng);
 	run->faults.at_once_one_in = sim_at_once_of(run->spec->seed);
 	draw_work(run, &rng);
-	if (run->spec->seed % 10 == 0 && !run->profile.tight)
+	if (run->spec->seed % (run_is_cow ? 5 : 10) == 0 && !run->profile.tight)
 		draw_merges(run);
 	prng_fill(&rng, id, sizeof(id));
 	run->format.id = uuid_from_random(id);

@@ -1,6 +1,7 @@
 /* pool_work.c: see pool_work.h. */
 #include "sim/pool/pool_work.h"
 
+#include "data/store/cow/cow_impl.h"
 #include "data/store/pool_upkeep.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
@@ -198,6 +199,11 @@ static struct span pick_span(struct work *w, const struct model_volume *v, uint6
 /* To be zeroed or trimmed: the gaps of the spread between them go with them, unless zeroes take room. */
 static struct span pick_clear_span(struct work *w, const struct model_volume *v)
 {
+	if (w->profile.merges && run_is_cow && !v->is_fresh) { /* across the place where a merge is */
+		const uint64_t first = pick_any_span(w, v, MiB).first;
+		return (struct span){first, u64_min((1 + below(w, 6)) * CONTENT_CLUSTER_SECTORS,
+						    v->content->sector_count - first)};
+	}
 	return v->is_fresh ? pick_span(w, v, 1 * MiB) : pick_any_span(w, v, 1 * MiB);
 }
 
@@ -242,6 +248,32 @@ static uint64_t latest_tag(const struct content *c, uint64_t sector)
 	return tag == TAG_LOST ? 0 : tag;
 }
 
+static void failure_cancel(void *arg)
+{
+	struct work *w = arg;
+	sim_disk_faults(w->disk)->fail_write_nth = 0;
+	group_done(&w->clients);
+}
+
+/* A write of format 4 sends its data first, unless it has to wait. */
+static void next_data_fail(struct work *w)
+{
+	sim_disk_faults(w->disk)->fail_write_nth = 1;
+	group_add(&w->clients, 1);
+	fiber_spawn(rt_current(), "cancel", failure_cancel, w);
+}
+
+/* W5: once the pool has its reserve for overwrites, nothing takes that away. */
+static void reserve_check(struct work *w)
+{
+	const bool has_reserve =
+		cow_hole_blocks(w->pool) >= (uint64_t)alloc_clusters_max(w->pool) * COW_BLOCKS;
+	if (w->had_reserve && !has_reserve && !w->pool->pages_lost)
+		work_fail(w, "W5: only %llu blocks are left for overwrites",
+			  (unsigned long long)cow_hole_blocks(w->pool));
+	w->had_reserve = has_reserve;
+}
+
 enum write_kind { WRITE_NEW, WRITE_SAME, WRITE_ZEROES, WRITE_LOG, WRITE_KINDS };
 
 static void step_write(struct client *c)
@@ -273,6 +305,8 @@ static void step_write(struct client *c)
 		content_write_begin(v->content, at.first + i, 1, its, submitted);
 	}
 	sim_trace(w->sim, durable ? "op.write.fua" : "op.write", v->serial, at.first << 32 | at.count, tag);
+	if (w->profile.fails_data && one_in(w, 6))
+		next_data_fail(w);
 	int err = vol_write(v->handle, c->buf, span_offset(w, at), span_len(w, at), durable ? VOL_FUA : 0);
 	data_answered(w, v, "op.write.end", at, submitted, err, durable);
 	volume_release(v);
@@ -688,6 +722,8 @@ static void control_snapshot(struct work *w)
 	bool undone;
 	if (!s || !snapshot_take(w, v, s, "s") || !w->profile.merges || work_over(w))
 		return;
+	if (run_is_cow) /* so that the head has entries to move down */
+		fiber_sleep(below(w, 6 * sim_disk_faults(w->disk)->latency_max_ns));
 	snapshot_drop(w, v, s);
 	if (!work_over(w)) /* the next control call would flush */
 		control_answered(w, "op.jobs_wait", pool_jobs_wait(w->pool), true, &undone);
@@ -1122,6 +1158,7 @@ static void client_main(void *arg)
 	struct work *w = c->work;
 	while (w->steps_left > 0 && !work_over(w)) {
 		w->steps_left--;
+		reserve_check(w);
 		if (one_in(w, 30))
 			room_change(w);
 		if ((run_converts || pool_is_cow(w->pool)) && one_in(w, 80))

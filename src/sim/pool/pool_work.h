@@ -28,8 +28,9 @@ struct work_profile {
 	bool chains;		 /* snapshots, clones, flattening and merges above all */
 	bool merges;		 /* writes of whole clusters, and snapshots that are deleted at once */
 	bool rewrites; /* also the same bytes again, zeroes as data, and log blocks that grow by a sector */
-	uint64_t tag_flags;   /* VALUE_SECTOR_CRC, VALUE_BLOCK_CRC or 0 */
-	uint64_t swarm;	      /* which kinds of steps are left out and which are frequent; 0: as usual */
+	uint64_t tag_flags; /* VALUE_SECTOR_CRC, VALUE_BLOCK_CRC or 0 */
+	uint64_t swarm;	    /* which kinds of steps are left out and which are frequent; 0: as usual */
+	bool fails_data; /* the data of many writes fails, which unlike the journal does not stop the pool */
 	bool errors_expected; /* the disk fails requests now and then */
 	uint64_t
 		room_bytes; /* the file system under the pool has no more than this, now and then; 0: it has */
@@ -47,6 +48,7 @@ struct work {
 	uint32_t steps_left;
 	uint64_t
 		reading_since[WORK_CLIENTS + 1]; /* NEVER: not reading; the last: a snapshot is being taken */
+	bool had_reserve;
 	bool pool_failed; /* a device error stopped it, as it may when errors are expected */
 	char why[400];	  /* what went wrong; empty: nothing */
 };

@@ -120,6 +120,8 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	uint64_t start_s = clock_s();
 	mutant_active = m->number;
 	narrow_active = m->narrow;
+	if (mutant_list() == pool_mutants)
+		run_is_cow = m->cow;
 	options.checker = options.nodes ? m->text : NULL;
 	bool caught = hint_holds(m->number);
 	if (!caught && test_notices(m->number))
