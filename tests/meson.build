@@ -1,6 +1,7 @@
 # Tests that need the real platform link it here, above the rooms: src/ rooms below never see host/.
-test('store', executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep]),
-  suite: 'unit', timeout: 300)
+program = executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep])
+test('store', program, suite: 'unit', timeout: 300)
+test('store_4', program, env: format_4, suite: ['unit', 'heavy'], timeout: 300)
 
 # The clients the whole-process tests steer (tests/*/*_test.py). They share nothing with the daemon but base/.
 verify_client = executable('verify_client',

@@ -1,6 +1,7 @@
 # The store on disks with large sectors.
-test('pool_alignment', executable('pool_alignment_test', 'pool_alignment_test.c', dependencies: [sim_dep, store_dep, test_dep]),
-  suite: 'unit')
+program = executable('pool_alignment_test', 'pool_alignment_test.c', dependencies: [sim_dep, store_dep, test_dep])
+test('pool_alignment', program, suite: 'unit')
+test('pool_alignment_4', program, env: format_4, suite: ['unit', 'heavy'], timeout: 300)
 
 # Preloaded into a daemon by tests/platform/sectors_kernel_test.py.
 shared_module('other_statx', 'other_statx.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])

@@ -4,7 +4,7 @@
  */
 #include "base/crc32c.h"
 #include "base/prng.h"
-#include "base/test.h"
+#include "data/store/either_format_test.h"
 #include "data/store/pool.h"
 #include "data/store/super_format.h"
 #include "data/store/vol_changes.h"
@@ -44,7 +44,7 @@ static struct rt_disk *disk_new(uint64_t size_bytes)
 static struct pool *pool_on(struct rt_disk *disk)
 {
 	struct pool *pool;
-	struct pool_format_spec spec = {.id = an_id(1), .name = "p"};
+	struct pool_format_spec spec = {.id = an_id(1), .name = "p", .version = test_pool_format()};
 	CHECK_OK(pool_format(disk, &spec, false));
 	CHECK_OK(pool_open(disk, NULL, &pool));
 	return pool;
@@ -142,9 +142,10 @@ static void run(void (*fn)(void))
 	host_rt_free(rt);
 }
 
-#define STORE_TEST(name)                                                                                     \
+#define STORE_TEST(name) STORE_FORMAT_TEST(test_pool_format(), name)
+#define STORE_FORMAT_TEST(format, name)                                                                      \
 	static void name##_body(void);                                                                       \
-	TEST(name)                                                                                           \
+	FORMAT_TEST(format, name)                                                                            \
 	{                                                                                                    \
 		run(name##_body);                                                                            \
 	}                                                                                                    \
@@ -264,7 +265,7 @@ STORE_TEST(deleting_snapshots_merges_them_and_gives_space_back)
 	check_clean(pool);
 	pool_stats(pool, &after);
 	CHECK(after.data_bytes < before.data_bytes);
-	CHECK_EQ(after.data_bytes, 1 * MiB);
+	CHECK_EQ(after.data_bytes, 1 * MiB - (test_is_cow() ? 5 * 4096 : 0));
 	CHECK_EQ(after.layer_count, 1);
 	vol_close(v);
 	CHECK_OK(pool_close(pool));
@@ -520,7 +521,8 @@ STORE_TEST(formatting_refuses_another_pool_and_repeats_its_own)
 	struct pool *pool = pool_fresh();
 	CHECK_OK(pool_close(pool));
 	struct rt_disk *disk = disk_again();
-	struct pool_format_spec same = {.id = an_id(1), .name = "p"}, other = {.id = an_id(9), .name = "q"};
+	struct pool_format_spec same = {.id = an_id(1), .name = "p", .version = test_pool_format()},
+				other = {.id = an_id(9), .name = "q"};
 	struct pool_ident ident;
 	CHECK_OK(pool_format(disk, &same, false));
 	CHECK_ERR(pool_format(disk, &other, false), OXE_OCCUPIED);
@@ -719,7 +721,7 @@ static uint32_t super_version(struct rt_disk *disk, unsigned slot)
 	return version;
 }
 
-STORE_TEST(a_pool_of_the_first_format_opens_and_both_its_superblocks_are_of_the_newest_then)
+STORE_FORMAT_TEST(3, a_pool_of_the_first_format_opens_and_both_its_superblocks_are_of_the_newest_then)
 {
 	struct pool *pool = pool_fresh();
 	struct uuid id = make_volume(pool, 2, "v", 4 * MiB);
@@ -758,7 +760,7 @@ STORE_TEST(a_pool_with_one_superblock_of_a_newer_format_is_left_alone)
 		rt_disk_close(disk);
 		CHECK_ERR(pool_open(disk_again(), NULL, &pool), OXE_VERSION);
 		disk = disk_again();
-		super_set_version(disk, slot, SUPER_FORMAT_VERSION);
+		super_set_version(disk, slot, test_pool_format());
 		rt_disk_close(disk);
 	}
 	CHECK_OK(pool_open(disk_again(), NULL, &pool));
@@ -826,7 +828,7 @@ static uint64_t super_features(void)
 	return features;
 }
 
-STORE_TEST(a_program_that_knows_of_no_lost_blocks_is_sent_away_before_there_is_one)
+STORE_FORMAT_TEST(3, a_program_that_knows_of_no_lost_blocks_is_sent_away_before_there_is_one)
 {
 	struct pool_stats before, after;
 	struct pool *pool = pool_fresh();

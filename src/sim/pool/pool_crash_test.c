@@ -135,7 +135,7 @@ TEST(a_clone_that_is_flattened_has_everything_whenever_the_power_goes)
 	CHECK_EQ(harm_of_power_cuts(&flattened, 0), 0);
 }
 
-TEST(it_is_seen_when_it_lets_go_of_its_origin_before_the_copies_are_durable)
+FORMAT_TEST(3, it_is_seen_when_it_lets_go_of_its_origin_before_the_copies_are_durable)
 {
 	CHECK(harm_of_power_cuts(&flattened, 13) > 0);
 }
@@ -174,7 +174,7 @@ TEST(a_durable_write_into_a_cluster_that_a_merge_has_just_moved_is_there_wheneve
 	CHECK_EQ(harm_of_power_cuts(&moved, 0), 0);
 }
 
-TEST(it_is_seen_when_it_does_not_wait_for_the_move)
+FORMAT_TEST(3, it_is_seen_when_it_does_not_wait_for_the_move)
 {
 	CHECK(harm_of_power_cuts(&moved, 16) > 0);
 }

@@ -3,8 +3,10 @@
  *
  * As a replica reads it, a block is right or an error (V19), and an error only if it was hit or a crash may have interrupted its write. As a local
  * volume reads it, it is an error only if it was hit, and wrong only if it was also reported as unverified.
+ *
+ * Format 4 interrupts no write. There a write that was hit just before a crash may read as an earlier version, which recovery counts.
  */
-#include "base/test.h"
+#include "data/store/either_format_test.h"
 #include "data/store/checksum.h"
 #include "data/store/pool_checksums.h"
 #include "sim/mutant.h"
@@ -27,7 +29,7 @@ static const struct uuid volume_id = {{0x0b, 0x10, 1, 0, 0, 0, 0x40, 0, 0x80}};
 
 /* Versions count from 1. */
 struct block {
-	uint64_t issued, acked, flushed;
+	uint64_t issued, acked, flushed, checkpointed;
 	uint64_t hit; /* the latest version that a fault has damaged */
 };
 
@@ -90,11 +92,13 @@ static void block_check(struct pool *pool, struct vol *vol, uint64_t block, enum
 	const struct block *b = &w.blocks[block];
 	const uint64_t oldest = crash == POWER_CUT ? b->flushed : b->acked, accepted = accepted_blocks(pool);
 	const bool is_dirty = w.is_controlled || sim_now_ns(w.sim) < w.written_ns + DIRTY_NS;
-	const bool was_interrupted = crash != NO_CRASH && b->issued > oldest;
+	const bool was_interrupted = !test_is_cow() && crash != NO_CRASH && b->issued > oldest;
 	const char *fault = NULL;
 	bool is_right;
 	vol_refuse_unverified(vol, true);
 	int err = block_read(vol, block, oldest, &is_right);
+	if (!err && !is_right && test_is_cow() && b->hit >= oldest && pool->recovery_blocks_rejected)
+		err = block_read(vol, block, b->checkpointed, &is_right);
 	if (is_right || *w.violation)
 		return;
 	if (!err)
@@ -225,6 +229,8 @@ static void flush(bool with_checkpoint)
 		w.blocks[block].flushed = u64_max(w.blocks[block].flushed, acked[block]);
 	if (with_checkpoint)
 		CHECK_OK(pool_checkpoint(w.pool));
+	for (uint64_t block = 0; with_checkpoint && block < BLOCKS; block++)
+		w.blocks[block].checkpointed = u64_max(w.blocks[block].checkpointed, acked[block]);
 }
 
 static void client_main(void *arg)
@@ -257,7 +263,10 @@ static void life_main(void *arg)
 	(void)arg;
 	group_init(&w.clients);
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
-	CHECK_OK(pool_format(disk, &(struct pool_format_spec){.id = {{0x0b, 0x10}}, .name = "p"}, false));
+	CHECK_OK(pool_format(
+		disk,
+		&(struct pool_format_spec){.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_format()},
+		false));
 	CHECK_OK(pool_open(disk, NULL, &w.pool));
 	CHECK_OK(pool_checksums_enable(w.pool));
 	CHECK_OK(volume_create(
@@ -322,7 +331,7 @@ TEST(a_read_gives_the_right_bytes_or_an_error_whatever_decays_and_whenever_it_cr
 	CHECK(seen.errors > 0);
 }
 
-TEST(the_checker_sees_wrong_bytes_and_false_alarms)
+FORMAT_TEST(3, the_checker_sees_wrong_bytes_and_false_alarms)
 {
 	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_READ_UNVERIFIED), "without an error"));
 	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_MERGE_UNVERIFIED), "without an error"));

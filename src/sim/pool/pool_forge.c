@@ -4,7 +4,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/journal_format.h"
-#include "data/store/pool.h"
+#include "data/store/pool_upkeep.h"
 #include "sim/machine.h"
 
 #define DISK	    "/dev/sda"
@@ -29,7 +29,7 @@ struct field {
 struct forge {
 	struct sim_frozen *original;
 	struct field fields[FIELDS_MAX];
-	uint32_t field_count;
+	uint32_t field_count, pool_format;
 	uint64_t replay_seq;
 };
 
@@ -97,7 +97,9 @@ static void fields_find(struct forge *f, const struct sim_disk *disk)
 					    [PAGE_BITMAP] = "a bitmap page",
 					    [PAGE_CATALOG] = "a catalog page",
 					    [PAGE_USAGE] = "a usage page",
-					    [PAGE_NOTE] = "a note"};
+					    [PAGE_NOTE] = "a note",
+					    [PAGE_BLOCKS] = "a map page",
+					    [PAGE_HOLES] = "a page of holes"};
 	union {
 		uint8_t bytes[PAGE_BYTES];
 		uint32_t words[PAGE_BYTES / sizeof(uint32_t)];
@@ -171,7 +173,8 @@ static void blocks_write(struct life *l, const struct uuid *id, uint64_t offset_
 
 static void original_format(struct life *l)
 {
-	struct pool_format_spec spec = {.id = *ID(POOL), .name = "p", .journal_bytes = RING_BYTES};
+	struct pool_format_spec spec = {
+		.id = *ID(POOL), .name = "p", .journal_bytes = RING_BYTES, .version = l->making->pool_format};
 	struct rt_disk *disk;
 	if (!note(l, rt_disk_open(rt_current(), DISK, 0, 0, &disk)))
 		return;
@@ -232,11 +235,12 @@ static void original_main(void *arg)
 	note(l, pool_close(l->pool));
 }
 
-struct forge *forge_new(void)
+struct forge *forge_new(uint32_t pool_format)
 {
 	struct machine m = machine_begin(1);
 	struct life l = {.disk = sim_disk_new(m.node, DISK, DISK_BYTES, 4096),
 			 .making = mem_zalloc(sizeof(*l.making))};
+	l.making->pool_format = pool_format;
 	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
 	machine_run(&m, original_main, &l);
 	machine_end(&m);
@@ -317,6 +321,7 @@ static void change(struct life *l)
 	note(l, snapshot_delete(pool, ID(OLDER)));
 	sim_disk_enlarge(l->disk, DISK_BYTES + MiB);
 	note(l, pool_grow(pool));
+	note(l, pool_defragment(pool));
 }
 
 static void empty(struct life *l)

@@ -20,7 +20,7 @@ struct forge_lie {
 	uint32_t value;
 };
 
-struct forge *forge_new(void);
+struct forge *forge_new(uint32_t pool_format);
 void forge_free(struct forge *f);
 
 uint32_t forge_field_count(const struct forge *f);

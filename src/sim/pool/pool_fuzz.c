@@ -27,11 +27,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 {
-	static struct forge *forge;
+	static struct forge *forges[2];
+	const bool is_cow = size_bytes % sizeof(struct input) % 2;
 	struct forge_lie lies[LIES_MAX];
 	size_t count = u64_min(size_bytes / sizeof(struct input), LIES_MAX);
-	if (!forge)
-		forge = forge_new();
+	if (!forges[is_cow])
+		forges[is_cow] = forge_new(is_cow ? 4 : 3);
+	const struct forge *forge = forges[is_cow];
 	for (size_t i = 0; i < count; i++)
 		lies[i] = lie_of(forge, (const struct input *)data + i);
 	if (count > 0)

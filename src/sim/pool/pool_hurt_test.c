@@ -98,7 +98,7 @@ static void maps_damage(struct sim_disk *disk)
 	unsigned damaged = 0;
 	for (uint64_t at = 0; at < DISK_BYTES; at += PAGE_BYTES) {
 		sim_disk_peek(disk, &h, sizeof(h), at);
-		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) != 0 || h.kind != PAGE_MAP ||
+		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) != 0 || h.kind != test_map_kind() ||
 		    le64_get(h.page) != at / PAGE_BYTES)
 			continue;
 		sim_disk_flip_bit(disk, at + 2000, 3);
@@ -213,7 +213,7 @@ TEST(a_deleted_snapshot_with_a_block_that_cannot_be_read_is_merged_all_the_same)
 	CHECK_OK(merge_beside_a_bad_block(0));
 }
 
-TEST(it_is_seen_when_such_a_block_is_in_the_way_of_a_merge)
+FORMAT_TEST(3, it_is_seen_when_such_a_block_is_in_the_way_of_a_merge)
 {
 	CHECK_ERR(merge_beside_a_bad_block(94), OXE_IO);
 }
@@ -241,7 +241,7 @@ static uint64_t own_clusters(const struct pool *pool, const struct uuid *id)
 {
 	struct volume_info info;
 	CHECK_OK(volume_get(pool, id, &info));
-	return info.own_bytes / POOL_CLUSTER_BYTES;
+	return info.own_bytes / test_unit_bytes();
 }
 
 /* The first block stays an error until it is written. The job then finishes by itself. */
@@ -279,7 +279,7 @@ static void flatten_past_damage_main(void *arg)
 
 TEST(a_merge_and_a_flatten_leave_only_the_damaged_cluster_and_finish_once_it_is_written)
 {
-	for (unsigned i = 0; i < 2; i++) {
+	for (unsigned i = test_is_cow(); i < 2; i++) { /* a merge of format 4 reads no data */
 		struct life l = life_after(clusters_story, 0);
 		block_damage(l.disk, 0, OLD);
 		block_damage(l.disk, 1, NEW);
@@ -392,8 +392,8 @@ static void flatten_too_large_main(void *arg)
 	format();
 	life_open(l);
 	CHECK_OK(volume_create(l->pool, &spec));
-	for (unsigned i = 0; i < DISK_BYTES / POOL_CLUSTER_BYTES / 2; i++)
-		block_write(l->pool, &old_id, i * CLUSTER_BLOCKS, OLD);
+	for (unsigned i = 0; i < DISK_BYTES / POOL_BLOCK_BYTES / 2; i += test_is_cow() ? 1 : CLUSTER_BLOCKS)
+		block_write(l->pool, &old_id, i, OLD);
 	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "s", NULL));
 	CHECK_OK(volume_clone(l->pool, &(struct volume_spec){.id = new_id, .name = "new"}, &layer_id, true));
 	CHECK_ERR(pool_jobs_wait(l->pool), OXE_NOSPC);
@@ -421,7 +421,7 @@ static void grow_look_main(void *arg)
 	CHECK_OK(pool_close(l->pool));
 	for (uint64_t at = 0; at < DISK_BYTES; at += PAGE_BYTES) {
 		sim_disk_peek(l->disk, &h, sizeof(h), at);
-		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) == 0 && h.kind == PAGE_MAP)
+		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) == 0 && h.kind == test_map_kind())
 			sim_disk_make_unreadable(l->disk, at, PAGE_BYTES);
 	}
 	for (unsigned start = 0; start < 2; start++) {
@@ -434,7 +434,7 @@ static void grow_look_main(void *arg)
 	}
 }
 
-TEST(a_volume_whose_map_cannot_be_read_can_be_written_where_it_has_grown)
+FORMAT_TEST(3, a_volume_whose_map_cannot_be_read_can_be_written_where_it_has_grown)
 {
 	struct life l = life_after(clusters_story, 0);
 	machine_run(&l.m, grow_look_main, &l);
@@ -498,12 +498,12 @@ static bool graft_survives(unsigned mutant)
 	return whole;
 }
 
-TEST(a_volume_grafted_after_a_merge_of_what_is_lost_has_all_that_was_merged_and_grafted)
+FORMAT_TEST(3, a_volume_grafted_after_a_merge_of_what_is_lost_has_all_that_was_merged_and_grafted)
 {
 	CHECK(graft_survives(0));
 }
 
-TEST(it_is_seen_when_a_layer_that_could_not_be_removed_is_in_the_way_of_a_graft)
+FORMAT_TEST(3, it_is_seen_when_a_layer_that_could_not_be_removed_is_in_the_way_of_a_graft)
 {
 	CHECK(!graft_survives(79));
 }
@@ -814,7 +814,7 @@ static unsigned wrong_after_return(unsigned kind, unsigned mutant)
 TEST(a_page_that_comes_back_after_records_about_it_were_passed_over_is_not_believed)
 {
 	CHECK_EQ(wrong_after_return(PAGE_CATALOG, 0), 0);
-	CHECK_EQ(wrong_after_return(PAGE_MAP, 0), 0);
+	CHECK_EQ(wrong_after_return(test_map_kind(), 0), 0);
 }
 
 TEST(it_is_seen_when_a_page_that_was_given_up_is_read_again)

@@ -6,7 +6,7 @@
 #ifndef OXBOW_SIM_POOL_STORY_TEST_H
 #define OXBOW_SIM_POOL_STORY_TEST_H
 
-#include "base/test.h"
+#include "data/store/either_format_test.h"
 #include "data/store/page_format.h"
 #include "data/store/pool.h"
 #include "data/store/super_format.h"
@@ -24,7 +24,8 @@ static const struct uuid pool_id = {{0x0b, 0x10, 0, 0, 0, 0, 0x40, 0, 0x80}};
 
 static inline void format(void)
 {
-	struct pool_format_spec spec = {.id = pool_id, .name = "p", .journal_bytes = 4 * MiB};
+	struct pool_format_spec spec = {
+		.id = pool_id, .name = "p", .version = test_pool_format(), .journal_bytes = 4 * MiB};
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &spec, false));
@@ -87,20 +88,27 @@ static inline uint64_t newest_super(const struct sim_disk *disk)
 	return (le64_get(s[1].generation) > le64_get(s[0].generation)) * (uint64_t)SUPER_SLOT_BYTES;
 }
 
-/* The one of its kind there. Both superblocks name the same page. */
-static inline void page_damage(struct sim_disk *disk, enum page_kind kind, uint64_t level, uint64_t index)
+/* The one of its kind there, of that owner unless it is 0. Both superblocks name the same page. */
+static inline void owned_page_damage(struct sim_disk *disk, enum page_kind kind, uint64_t owner,
+				     uint64_t level, uint64_t index)
 {
 	struct page_header_disk h;
 	unsigned damaged = 0;
 	for (uint64_t at = 0; at < DISK_BYTES; at += PAGE_BYTES) {
 		sim_disk_peek(disk, &h, sizeof(h), at);
 		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) != 0 || h.kind != kind ||
-		    h.level != level || le64_get(h.index) != index || le64_get(h.page) != at / PAGE_BYTES)
+		    (owner && le64_get(h.owner) != owner) || h.level != level || le64_get(h.index) != index ||
+		    le64_get(h.page) != at / PAGE_BYTES)
 			continue;
 		sim_disk_flip_bit(disk, at + 2000, 3);
 		damaged++;
 	}
 	CHECK_EQ(damaged, 1);
+}
+
+static inline void page_damage(struct sim_disk *disk, enum page_kind kind, uint64_t level, uint64_t index)
+{
+	owned_page_damage(disk, kind, 0, level, index);
 }
 
 #endif

@@ -23,12 +23,16 @@
 #define ROOM	    4u
 #define LATER_COUNT (BELOW_COUNT + ABOVE_COUNT + ROOM - 2) /* all that there is in the end */
 #define MOMENTS_MAX 400u
+/* Of a cluster. In format 4 so much fills the pool as fast, and layers share clusters. */
+#define WRITTEN_BYTES (test_is_cow() ? POOL_CLUSTER_BYTES - POOL_BLOCK_BYTES : POOL_BLOCK_BYTES)
+#define TAKEN_BYTES   u64_align_up(WRITTEN_BYTES, test_unit_bytes())
 
 static const struct uuid old_id = {{0x0b, 0x10, 1, 0, 0, 0, 0x40, 0, 0x80}};
 static const struct uuid other_id = {{0x0b, 0x10, 2, 0, 0, 0, 0x40, 0, 0x80}};
 static const struct uuid snapshot_id = {{0x0b, 0x10, 4, 0, 0, 0, 0x40, 0, 0x80}};
 
 enum { OLD = 1, NEW, LATER };
+enum { BELOW = 2, ABOVE }; /* the numbers of the layers of `old` */
 
 struct life {
 	struct machine m;
@@ -43,8 +47,14 @@ struct life {
 static void clusters_write(struct life *l, const struct uuid *id, unsigned first, unsigned count,
 			   uint64_t tag)
 {
-	for (unsigned i = 0; i < count; i++)
-		block_write(l->pool, id, (first + i) * CLUSTER_BLOCKS, tag);
+	static _Alignas(POOL_BLOCK_BYTES) uint8_t data[POOL_CLUSTER_BYTES];
+	struct vol *vol;
+	CHECK_OK(vol_open(l->pool, id, &vol));
+	for (uint64_t i = first; i < first + count; i++) {
+		value_fill(data, i * CLUSTER_BLOCKS * BLOCK_SECTORS, BLOCK_SECTORS, tag);
+		CHECK_OK(vol_write(vol, data, i * POOL_CLUSTER_BYTES, WRITTEN_BYTES, VOL_FUA));
+	}
+	vol_close(vol);
 }
 
 static struct pool_stats stats_of(const struct life *l)
@@ -80,18 +90,19 @@ static void story(void *arg)
 	clusters_write(l, &other_id, OTHERS, OTHER_COUNT, OLD);
 	pool_fill(l, FILL);
 	settle(l->pool);
-	l->other_bytes = stats_of(l).data_bytes - (BELOW_COUNT + ABOVE_COUNT) * POOL_CLUSTER_BYTES;
+	l->other_bytes = stats_of(l).data_bytes - (BELOW_COUNT + ABOVE_COUNT) * TAKEN_BYTES;
 	CHECK_OK(pool_close(l->pool));
 }
 
 /* What the story left on the disk, with a damaged page. */
-static struct life life_begin(unsigned damaged_leaf)
+static struct life life_begin(unsigned layer)
 {
 	struct life l;
 	l = (struct life){.m = machine_begin(1)};
 	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
 	machine_run(&l.m, story, &l);
-	page_damage(l.disk, PAGE_MAP, 0, damaged_leaf);
+	owned_page_damage(l.disk, test_map_kind(), layer, 0,
+			  layer == BELOW && !test_is_cow() ? FAR / PAGE_FANOUT : 0);
 	sim_disk_faults(l.disk)->latency_min_ns = 20 * NS_PER_US; /* a checkpoint takes longer than a write */
 	sim_disk_faults(l.disk)->latency_max_ns = 200 * NS_PER_US;
 	return l;
@@ -118,17 +129,17 @@ static void writer(void *arg)
 {
 	struct life *l = arg;
 	uint64_t sector = (OTHERS + OTHER_COUNT + l->writer_count++) * CLUSTER_BLOCKS * BLOCK_SECTORS;
-	uint8_t *data = aligned_alloc(POOL_BLOCK_BYTES, POOL_BLOCK_BYTES);
+	uint8_t *data = aligned_alloc(POOL_BLOCK_BYTES, WRITTEN_BYTES);
 	struct vol *vol;
 	uint64_t end_ns = rt_now_ns(rt_current()) + NS_PER_S;
 	int err;
-	value_fill(data, sector, BLOCK_SECTORS, LATER);
+	value_fill(data, sector, WRITTEN_BYTES / VALUE_BYTES, LATER);
 	CHECK_OK(vol_open(l->pool, &other_id, &vol));
-	while ((err = vol_write(vol, data, sector * VALUE_BYTES, POOL_BLOCK_BYTES, VOL_FUA)) == OXE_NOSPC &&
+	while ((err = vol_write(vol, data, sector * VALUE_BYTES, WRITTEN_BYTES, VOL_FUA)) == OXE_NOSPC &&
 	       rt_now_ns(rt_current()) < end_ns)
 		fiber_sleep(50 * NS_PER_US);
 	CHECK(!err || mutant_active);
-	l->other_bytes += err ? 0 : POOL_CLUSTER_BYTES;
+	l->other_bytes += err ? 0 : TAKEN_BYTES;
 	vol_close(vol);
 	free(data);
 	group_done(&l->writers);
@@ -152,7 +163,7 @@ static void delete_main(void *arg)
 
 TEST(a_deleted_volume_gives_back_also_what_hung_under_a_page_that_is_lost)
 {
-	struct life l = life_begin(0);
+	struct life l = life_begin(ABOVE);
 	machine_run(&l.m, delete_main, &l);
 	life_end(&l);
 }
@@ -171,6 +182,8 @@ static void zeroes_story(void *arg)
 	clusters_write(l, &old_id, FAR, 1, NEW);
 	CHECK_OK(vol_open(l->pool, &old_id, &vol));
 	CHECK_OK(vol_zero(vol, FAR * POOL_CLUSTER_BYTES, POOL_CLUSTER_BYTES, 0));
+	for (uint64_t i = 0; test_is_cow() && i < 300; i++) /* more entries than one leaf takes */
+		CHECK_OK(vol_lose(vol, 2 * i * POOL_CLUSTER_BYTES, POOL_BLOCK_BYTES));
 	vol_close(vol);
 	settle(l->pool);
 	CHECK_OK(pool_close(l->pool));
@@ -193,7 +206,7 @@ TEST(the_pages_under_a_lost_page_are_given_back_though_they_name_no_cluster)
 	l = (struct life){.m = machine_begin(1)};
 	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
 	machine_run(&l.m, zeroes_story, &l);
-	page_damage(l.disk, PAGE_MAP, 1, 0);
+	page_damage(l.disk, test_map_kind(), 1, 0);
 	machine_run(&l.m, zeroes_delete_main, &l);
 	life_end(&l);
 }
@@ -237,14 +250,14 @@ static bool does_harm(const struct sim_frozen *frozen, bool newest_is_lost)
 
 static void restarted_main(void *arg)
 {
-	static _Alignas(POOL_BLOCK_BYTES) uint8_t data[POOL_BLOCK_BYTES];
+	static _Alignas(POOL_BLOCK_BYTES) uint8_t data[POOL_CLUSTER_BYTES];
 	struct life *l = arg;
 	struct vol *vol;
 	int err = 0;
 	CHECK_OK(pool_try_open(&l->pool));
 	CHECK_OK(vol_open(l->pool, &other_id, &vol));
 	for (uint64_t i = 0; !err && i < LATER_COUNT; i++)
-		err = vol_write(vol, data, (2 * OTHERS + i) * POOL_CLUSTER_BYTES, sizeof(data), VOL_FUA);
+		err = vol_write(vol, data, (2 * OTHERS + i) * POOL_CLUSTER_BYTES, WRITTEN_BYTES, VOL_FUA);
 	CHECK(!err || err == OXE_NOSPC);
 	moment_keep(l, l->disk);
 	vol_close(vol);
@@ -266,7 +279,7 @@ static bool does_harm_after_a_restart(const struct sim_frozen *frozen)
 
 TEST(what_was_given_back_is_not_used_after_a_restart_while_the_older_superblock_needs_it)
 {
-	struct life l = life_begin(0);
+	struct life l = life_begin(ABOVE);
 	sim_disk_watch(l.disk, moment_keep, &l);
 	machine_run(&l.m, delete_main, &l);
 	for (unsigned i = 0; i < l.moment_count; i++)
@@ -278,7 +291,7 @@ static unsigned harm_of_kills(unsigned mutant)
 {
 	unsigned harm = 0;
 	mutant_active = mutant;
-	struct life l = life_begin(0);
+	struct life l = life_begin(ABOVE);
 	sim_disk_watch(l.disk, moment_keep, &l);
 	machine_run(&l.m, delete_main, &l);
 	for (unsigned i = 0; i < l.moment_count; i++)
@@ -328,7 +341,7 @@ static void needed_main(void *arg)
 
 TEST(what_somebody_may_need_under_a_page_that_is_lost_stays_and_is_not_tried_again_and_again)
 {
-	struct life l = life_begin(FAR / PAGE_FANOUT);
+	struct life l = life_begin(BELOW);
 	machine_run(&l.m, needed_main, &l);
 	life_end(&l);
 }
