@@ -337,3 +337,52 @@ TEST(a_merge_that_stops_at_a_damaged_page_makes_nothing_worse)
 	live(merge_up_to_damage, CLOSE);
 	world_end();
 }
+
+/* The other volume's head is on the second page of the catalog. It takes its snapshot's map and frees the blocks, and the volume takes those. */
+static void merge_and_reuse(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[MiB];
+	struct inner_entry second;
+	struct vol *other;
+	for (unsigned i = 0; i < CATALOG_PER_PAGE / 2; i++)
+		CHECK_OK(volume_create(
+			w.pool, &(struct volume_spec){*ID(i ? 100 + i : OTHER), {(char)('a' + i)}, 6 * MiB}));
+	CHECK_OK(vol_open(w.pool, ID(OTHER), &other));
+	for (uint64_t at = 0; at < 6 * MiB; at += MiB)
+		CHECK_OK(vol_write(other, data, at, MiB, 0));
+	CHECK_OK(snapshot_create(w.pool, ID(OTHER), ID(SNAPSHOT), "s", NULL));
+	checkpoints_write();
+	sim_disk_peek(w.disk, &second, sizeof(second),
+		      catalog_root(w.pool->catalog).page * BLOCK + PAGE_HEADER_BYTES + sizeof(second));
+	victim_bytes = second.page * BLOCK;
+	CHECK_OK(snapshot_delete(w.pool, ID(SNAPSHOT)));
+	CHECK_OK(pool_jobs_wait(w.pool));
+	CHECK_OK(vol_trim(other, 0, 6 * MiB));
+	vol_close(other);
+	fill(KNOWN_BLOCKS, 64);
+}
+
+static void danger_fail(void *ctx, const struct pool_problem *p)
+{
+	if (p->kind == POOL_PROBLEM_OWNED_TWICE || p->kind == POOL_PROBLEM_UNMARKED)
+		problem_fail(ctx, p);
+}
+
+static void no_block_has_two_owners(void)
+{
+	struct pool_check_result result;
+	CHECK(stats().catalog_damaged);
+	CHECK_OK(pool_check(w.pool, danger_fail, NULL, &result));
+	for (uint64_t block = 0; block < w.blocks; block++)
+		CHECK_OK(block_read(block));
+}
+
+TEST(a_map_that_a_merge_gave_to_a_lost_layer_is_lost_with_it)
+{
+	world_begin(DEVICE, 16 * MiB);
+	live(merge_and_reuse, KILL);
+	victim_rot();
+	live(no_block_has_two_owners, CLOSE);
+	live(no_block_has_two_owners, CLOSE);
+	world_end();
+}

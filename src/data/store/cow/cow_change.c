@@ -281,6 +281,10 @@ static int maps_swap(struct pool *pool, const struct record_maps_swap *r)
 		return OXE_CORRUPT;
 	if (l->map.lost || child->map.lost) {
 		pool->records_lost++;
+		if (!l->map.lost) { /* its map misses the child's records from here on */
+			tree_discard(l->blocks);
+			layer_count_blocks(l, -(int64_t)l->block_count);
+		}
 		return 0;
 	}
 	struct tree *lower = l->blocks;
