@@ -791,7 +791,8 @@ STORE_TEST(what_is_lost_is_an_error_until_it_is_written_and_stays_one_in_snapsho
 	expect(v, 0, 60 * KiB, 1);
 	expect(v, 72 * KiB, 184 * KiB, 1);
 	CHECK_OK(snapshot_create(pool, &id, &s, "s", NULL));
-	CHECK_ERR(vol_write(v, "half a block", 64 * KiB, 512, 0), OXE_IO); /* the other half is not known */
+	CHECK_ERR(vol_write(v, (char[512]){"half a block"}, 64 * KiB, 512, 0),
+		  OXE_IO); /* the other half is not known */
 	write_pattern(v, 60 * KiB, 4096, 2);
 	CHECK_OK(vol_trim(v, 68 * KiB, 4096));
 	vol_close(v);

@@ -457,9 +457,28 @@ static bool is_under(const struct damage *d, uint64_t block)
 	return block / PAGES_PER_CLUSTER >= d->first && block / PAGES_PER_CLUSTER < d->end;
 }
 
+/* The next leaf may have become empty since the survey, and is then gone. */
+static void range_update(struct damage *d, const struct pool *pool, const struct uuid *id)
+{
+	const struct page_header_disk *h = (const void *)d->before;
+	const struct layer *l = top_of(pool, id);
+	uint64_t leaf = d->end / LEAF_CLUSTERS;
+	struct page *p;
+	while (l && l->blocks->owner != le64_get(h->owner))
+		l = l->parent;
+	if (!l || h->kind != PAGE_BLOCKS)
+		return;
+	const int err = page_next_leaf(l->blocks, &leaf, &p);
+	d->end = err == OXE_NOENT ? UINT64_MAX : leaf * LEAF_CLUSTERS;
+	if (!err)
+		page_unpin(p);
+}
+
 bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct uuid *id, uint64_t block,
 		       int err)
 {
+	if (d->target == DAMAGE_MAP && block / PAGES_PER_CLUSTER >= d->end)
+		range_update(d, pool, id);
 	/* The replay of a merge marks as lost what it could not move. */
 	if (d->is_cow && !d->at_rest && err == OXE_IO &&
 	    (d->target == DAMAGE_MAP || d->target == DAMAGE_CATALOG))
