@@ -81,6 +81,7 @@ int legacy_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end,
 		if (err)
 			return err;
 	}
+	assert(p); /* a tree without height has no capacity */
 	const struct map_entry *e = map_entry_view(p, index);
 	uint32_t count = 1;
 	while (!e->cluster && index + count < *end && memcmp(e, e + count, sizeof(*e)) == 0)
