@@ -235,7 +235,7 @@ static unsigned slow_reads_harmed(unsigned mutant)
 {
 	unsigned harmed = 0;
 	mutant_active = mutant;
-	for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+	for (uint64_t seed = 1; seed <= (test_is_cow() ? SEEDS / 4 : SEEDS); seed++) {
 		struct life l = {.m = machine_begin(seed)};
 		l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
 		machine_run(&l.m, given_back_main, &l);

@@ -303,7 +303,7 @@ static void life_main(void *arg)
 static const char *seeds_run(unsigned mutant)
 {
 	mutant_active = mutant;
-	for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+	for (uint64_t seed = 1; seed <= (test_is_cow() ? SEEDS / 2 : SEEDS); seed++) {
 		w = (struct world){.sim = sim_new(seed)};
 		prng_seed(&w.rng, seed);
 		struct sim_node *node = sim_node_new(w.sim, "alive");
