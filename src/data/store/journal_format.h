@@ -51,7 +51,8 @@ enum record_type {
 	RECORD_NOTE_SET,      /* a volume has this note, or none of this kind */
 	RECORD_DEFINE_OVER,   /* as DEFINE, of blocks whose data is about to go over unsettled data */
 	RECORD_GRAFT, /* the chain of a fresh volume goes upon a layer of another, in place of its head */
-	RECORD_TYPES
+	RECORD_TYPES,
+	RECORD_NOTE_PATCH = 48, /* format 4: some bytes of a NOTE leaf change */
 };
 
 /* Every record starts so; len_bytes counts the whole record and is a multiple of 4. */
@@ -219,6 +220,16 @@ struct record_note_set {
 	uint8_t data[];	    /* zeroes up to a multiple of 4 */
 };
 static_assert(sizeof(struct record_note_set) == 16, "layout");
+
+struct record_note_patch {
+	struct record_head head;
+	struct number_disk volume;
+	uint8_t leaf;
+	uint8_t replaces; /* the other bytes become zeroes; without data, the leaf goes */
+	uint16_t offset_bytes;
+	uint8_t data[];
+};
+static_assert(sizeof(struct record_note_patch) == sizeof(struct record_note_set), "layout");
 
 struct record_graft {
 	struct record_head head;

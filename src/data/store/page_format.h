@@ -131,6 +131,7 @@ static_assert(CATALOG_ENTRIES * CATALOG_ENTRY_BYTES <= PAGE_PAYLOAD_BYTES, "layo
 
 #define NOTE_BYTES_MAX 3072u
 #define NOTE_KINDS     4u
+#define NOTE_LEAVES    252u /* in format 4; those after the notes hold a recent list (cow_recent.h) */
 
 /* The leaf of a NOTE tree, whose index is the kind. All zero: there is none. */
 struct note_disk {

@@ -370,7 +370,7 @@ static void layer_orphan(struct pool *pool, struct layer *l)
 static int bring_notes(struct volume *v, struct pins *pins)
 {
 	int err = v ? 0 : OXE_CORRUPT;
-	for (unsigned kind = 0; !err && kind < NOTE_KINDS; kind++) {
+	for (unsigned kind = 0; !err && kind < (v->notes.pool->is_cow ? NOTE_LEAVES : NOTE_KINDS); kind++) {
 		err = page_get(&v->notes, 0, kind, false, &pins->pages[pins->count]);
 		pins->count += !err;
 		if (err == OXE_NOENT || err == OXE_CORRUPT)
@@ -614,24 +614,30 @@ static int apply_layer_detach(struct pool *pool, uint64_t seq, const void *recor
 
 /* ---- notes ---------------------------------------------------------------------------------------------------------------- */
 
-/* The record says all of the note: what cannot be believed of it does not matter, unless it is other notes, too. */
-static int prepare_note_set(struct pool *pool, const void *record, struct pins *pins)
+/* If the record says all of the leaf, what cannot be believed of it does not matter, unless it is other notes, too. */
+static int pin_note(struct pool *pool, struct number_disk volume, unsigned leaf, bool replaces,
+		    struct pins *pins)
 {
-	const struct record_note_set *r = record;
-	struct volume *v = catalog_volume_refer(pool->catalog, number_get(r->volume));
+	struct volume *v = catalog_volume_refer(pool->catalog, number_get(volume));
 	if (!v)
 		return OXE_CORRUPT;
-	int err = tree_raise(&v->notes, r->kind + 1u);
+	int err = tree_raise(&v->notes, leaf + 1u);
 	if (!err)
-		err = page_get(&v->notes, 0, r->kind, true, &pins->pages[0]);
-	if (err == OXE_CORRUPT && !v->lost)
-		err = page_renew(&v->notes, r->kind, &pins->pages[0]);
+		err = page_get(&v->notes, 0, leaf, true, &pins->pages[0]);
+	if (err == OXE_CORRUPT && !v->lost && replaces)
+		err = page_renew(&v->notes, leaf, &pins->pages[0]);
 	if (err == OXE_CORRUPT && pool->replaying) {
 		pool->records_lost++;
-		return v->lost ? 0 : page_disown(&v->notes, r->kind);
+		return v->lost ? 0 : page_disown(&v->notes, leaf);
 	}
 	pins->count += !err;
 	return err;
+}
+
+static int prepare_note_set(struct pool *pool, const void *record, struct pins *pins)
+{
+	const struct record_note_set *r = record;
+	return pin_note(pool, r->volume, r->kind, true, pins);
 }
 
 static int apply_note_set(struct pool *pool, uint64_t seq, const void *record)
@@ -647,6 +653,31 @@ static int apply_note_set(struct pool *pool, uint64_t seq, const void *record)
 	memset(note, 0, sizeof(*note));
 	note->len_bytes = le32_of(r->len_bytes);
 	memcpy(note->data, r->data, r->len_bytes);
+	return 0;
+}
+
+static int prepare_note_patch(struct pool *pool, const void *record, struct pins *pins)
+{
+	const struct record_note_patch *r = record;
+	return pool->is_cow ? pin_note(pool, r->volume, r->leaf, r->replaces, pins) : OXE_CORRUPT;
+}
+
+static int apply_note_patch(struct pool *pool, uint64_t seq, const void *record)
+{
+	const struct record_note_patch *r = record;
+	const size_t len_bytes = r->head.len_bytes - sizeof(*r);
+	struct volume *v = catalog_volume(pool->catalog, number_get(r->volume));
+	v->note_seq = u64_max(v->note_seq, seq);
+	struct page *p = page_peek(&v->notes, 0, r->leaf, NULL);
+	assert(p || pool->replaying);
+	if (!p)
+		return 0; /* lost */
+	struct note_disk *note = page_edit(p);
+	if (r->replaces)
+		memset(note, 0, sizeof(*note));
+	if (len_bytes)
+		note->len_bytes = le32_of(NOTE_BYTES_MAX);
+	memcpy(note->data + r->offset_bytes, r->data, len_bytes);
 	return 0;
 }
 
@@ -686,7 +717,7 @@ static int prepare_nothing(struct pool *pool, const void *record, struct pins *p
 static const struct {
 	int (*prepare)(struct pool *pool, const void *record, struct pins *pins);
 	int (*apply)(struct pool *pool, uint64_t seq, const void *record);
-} types[RECORD_TYPES] = {
+} types[] = {
 	[RECORD_DEFINE] = {prepare_define, apply_define},
 	[RECORD_REJECT] = {prepare_reject, apply_reject},
 	[RECORD_ZERO] = {prepare_zero, apply_zero},
@@ -704,6 +735,7 @@ static const struct {
 	[RECORD_DEFINE_OVER] = {prepare_define, apply_define},
 	[RECORD_NOTE_SET] = {prepare_note_set, apply_note_set},
 	[RECORD_GRAFT] = {prepare_graft, apply_graft},
+	[RECORD_NOTE_PATCH] = {prepare_note_patch, apply_note_patch},
 };
 
 int record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins)
@@ -725,7 +757,7 @@ uint64_t record_commit(struct pool *pool, const struct record_head *record)
 	uint64_t seq = journal_append(pool->journal, record);
 	int err = record_apply(pool, seq, record);
 	assert(!err); /* the operation that made the record checked what it says */
-	if (record->type != RECORD_NOTE_SET)
+	if (record->type != RECORD_NOTE_SET && record->type != RECORD_NOTE_PATCH)
 		flush_changed(pool->flush, seq);
 	checkpoint_poll(pool);
 	return seq;

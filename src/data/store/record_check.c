@@ -101,6 +101,13 @@ static bool note_set_is_sane(const void *record)
 	return r->kind < NOTE_KINDS && r->head.len_bytes == sizeof(*r) + u64_align_up(r->len_bytes, 4);
 }
 
+static bool note_patch_is_sane(const void *record)
+{
+	const struct record_note_patch *r = record;
+	return r->leaf >= NOTE_KINDS && r->leaf < NOTE_LEAVES &&
+	       r->offset_bytes + r->head.len_bytes - sizeof(*r) <= NOTE_BYTES_MAX;
+}
+
 static bool graft_is_sane(const void *record)
 {
 	const struct record_graft *r = record;
@@ -110,7 +117,7 @@ static bool graft_is_sane(const void *record)
 static const struct shape {
 	uint32_t len_bytes, more_bytes;
 	bool (*is_sane)(const void *record); /* NULL: any fields will do */
-} shapes[RECORD_TYPES] = {
+} shapes[] = {
 	[RECORD_DEFINE] = {sizeof(struct record_define),
 			   POOL_CLUSTER_BYTES / POOL_BLOCK_BYTES * sizeof(uint32_t), define_is_sane},
 	[RECORD_DEFINE_OVER] = {sizeof(struct record_define_over),
@@ -133,13 +140,14 @@ static const struct shape {
 	[RECORD_POOL_GROW] = {sizeof(struct record_pool_grow)},
 	[RECORD_NOTE_SET] = {sizeof(struct record_note_set), NOTE_BYTES_MAX, note_set_is_sane},
 	[RECORD_GRAFT] = {sizeof(struct record_graft), 0, graft_is_sane},
+	[RECORD_NOTE_PATCH] = {sizeof(struct record_note_patch), NOTE_BYTES_MAX, note_patch_is_sane},
 };
 
 int record_check(const struct record_head *head)
 {
 	if (record_is_cow(head))
 		return cow_record_is_sane(head) ? 0 : OXE_CORRUPT;
-	if (head->type == 0 || head->type >= RECORD_TYPES)
+	if (head->type >= ARRAY_COUNT(shapes) || !shapes[head->type].len_bytes)
 		return OXE_CORRUPT;
 	const struct shape *s = &shapes[head->type];
 	if (head->len_bytes < s->len_bytes || head->len_bytes > s->len_bytes + s->more_bytes)

@@ -524,7 +524,9 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 	int err = fold_either(r, newest, older, &at);
 	if (!err) {
 		damage_log(r->pool);
-		cow_replay_end(r->pool);
+		err = cow_replay_end(r->pool);
+	}
+	if (!err) {
 		checksums_load(r->pool, at.last_seq);
 		err = verify(r);
 	}

@@ -24,6 +24,7 @@ static struct vol *vol_new(struct pool *pool, struct volume *v, struct layer *l)
 	vol->info.lba_bytes = v ? v->lba_bytes : l->volume->lba_bytes;
 	vol->info.read_only = l || pool->options.read_only;
 	group_init(&vol->calls);
+	fmutex_init(&vol->recent_lock);
 	pool->open_handles++;
 	return vol;
 }

@@ -18,6 +18,7 @@ struct vol {
 	uint32_t stream_clock;
 	uint32_t reading; /* reads of the handle's user under way */
 	struct flush_early early;
+	struct fmutex recent_lock;
 	bool refuses_unverified;
 };
 

@@ -69,8 +69,8 @@ bool cow_record_is_sane(const struct record_head *record);
 OX_CHECKED int cow_writes_verify(struct pool *pool, const struct journal_position *from,
 				 const struct journal_position *to);
 OX_CHECKED int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record);
-/* After the replay that counts: logs what it left out. Does not suspend. */
-void cow_replay_end(struct pool *pool);
+/* After the replay that counts: logs what it left out, and adds that to the recent lists. */
+OX_CHECKED int cow_replay_end(struct pool *pool);
 /* Sets the bit of each cluster that has data or holes. OXE_CORRUPT: not all are known. */
 OX_CHECKED int cow_owners_collect(struct pool *pool, uint8_t *bits);
 /* Makes lost HOLES pages anew, if the maps and the bitmap are whole. */

@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "data/store/checksum.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/cow/cow_recent.h"
 
 #define VERIFY_FIBERS 32u
 #define REPORTS_MAX   32u
@@ -20,6 +21,7 @@ struct verdicts {
 	struct verdict *items; /* in the order of the journal */
 	size_t count, capacity;
 	size_t verified, replayed;
+	struct rejections rejections;
 	struct rt_group verifiers;
 	int err;
 };
@@ -31,6 +33,7 @@ void verdicts_free(struct cow *cow)
 		return;
 	for (size_t i = 0; i < v->count; i++)
 		free(v->items[i].record);
+	rejections_free(&v->rejections);
 	free(v->items);
 	free(v);
 	cow->verdicts = NULL;
@@ -111,14 +114,15 @@ int cow_writes_verify(struct pool *pool, const struct journal_position *from,
 	return v->err;
 }
 
-/* Some blocks of a client's write keep the version before. */
-static void write_rejected(struct pool *pool, struct verdict *v)
+/* The volume whose client made this change. NULL: it is none of a client's. */
+static struct volume *volume_changed(struct pool *pool, const struct record_blocks_set *r)
 {
-	const struct layer *l = catalog_layer(pool->catalog, number_get(v->record->range.layer));
+	if (r->range.head.type != RECORD_BLOCKS_SET || (r->range.flags & SET_IS_COPY))
+		return NULL;
+	const struct layer *l = catalog_layer(pool->catalog, number_get(r->range.layer));
 	if (l && l->sealed && l->child_count == 1) /* see layer_for_change */
 		l = list_first(&l->children, struct layer, sibling);
-	if (l && l->volume)
-		v->volume_id = l->volume->id;
+	return l ? l->volume : NULL;
 }
 
 int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record)
@@ -126,17 +130,22 @@ int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record
 	struct verdicts *all = pool->cow->verdicts;
 	if (!all)
 		return OXE_CORRUPT;
-	if (!needs_proof(all, seq, record))
-		return change_replay(pool, record, 0);
-	if (all->replayed == all->count)
-		return OXE_CORRUPT;
-	struct verdict *v = &all->items[all->replayed++];
-	if (v->rejected && !(v->record->range.flags & SET_IS_COPY))
-		write_rejected(pool, v);
-	return change_replay(pool, record, v->rejected);
+	struct volume *volume = seq > all->mark ? volume_changed(pool, (const void *)record) : NULL;
+	uint16_t rejected = 0;
+	if (needs_proof(all, seq, record)) {
+		if (all->replayed == all->count)
+			return OXE_CORRUPT;
+		struct verdict *v = &all->items[all->replayed++];
+		rejected = v->rejected;
+		if (rejected && volume)
+			v->volume_id = volume->id;
+	}
+	const int err =
+		volume ? rejections_follow(&all->rejections, volume, (const void *)record, rejected) : 0;
+	return err ?: change_replay(pool, record, rejected);
 }
 
-void cow_replay_end(struct pool *pool)
+int cow_replay_end(struct pool *pool)
 {
 	const struct verdicts *all = pool->cow->verdicts;
 	for (size_t i = 0, reports = 0; all && i < all->count; i++) {
@@ -154,5 +163,7 @@ void cow_replay_end(struct pool *pool)
 							 POOL_BLOCK_BYTES),
 				 F_U64("blocks", mask_count(v->rejected)));
 	}
+	const int err = all && !pool->options.read_only ? rejections_list(&all->rejections, pool) : 0;
 	verdicts_free(pool->cow);
+	return err;
 }
