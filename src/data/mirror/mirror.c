@@ -242,7 +242,8 @@ static void serve(struct mirror *m)
 {
 	assert(!m->view.must_wait || rt_now_ns(m->rt) >= mirror_lease_wait_until_ns(m)); /* V5 */
 	m->majority.knows_set = true; /* every member has answered, and none was dropped */
-	if (!m->agreed && !mirror_copies_agree(m))
+	m->agreed &= !m->lists.must_gather;
+	if (!m->agreed && (!mirror_copies_agree(m) || m->lists.must_gather))
 		return;
 	mirror_gate_open(m);
 	mirror_fill_start(m);
@@ -496,6 +497,7 @@ void mirror_close(struct mirror *m)
 	free(m->candidates.ring);
 	free(m->owed.extents);
 	free(m->recent.list.extents);
+	mirror_narrowing_end(m);
 	free(m->settle_from);
 	free(m);
 }
@@ -555,31 +557,31 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 	RT_CLAIM(m->rt);
 	struct replica_regions noted = mirror_regions_at_risk(m);
 	bool waits = !m->is_dormant && (!m->serves || lacks_members(m));
-	*out = (struct mirror_status){.serves = m->serves,
-				      .waits = waits,
-				      .was_fenced = m->was_fenced,
-				      .is_dormant = m->is_dormant,
-				      .has_served = m->has_served,
-				      .swap_in_doubt = m->swap_in_doubt,
-				      .doing = m->doing,
-				      .awaited = m->awaited,
-				      .suspects = m->suspects,
-				      .cut_off_from = m->cut_off_from,
-				      .cut_off_ns = m->cut_off_from ? mirror_stall_waited_ns(m) : 0,
-				      .metastore_wait_ns =
-					      m->asking_since_ns ? rt_now_ns(m->rt) - m->asking_since_ns : 0,
-				      .waited_ns = mirror_stall_waited_ns(m),
-				      .epoch = m->view.epoch,
-				      .progress = m->progress.floor,
-				      .is_marked = m->progress.changes_marked == m->progress.changes,
-				      .view_was_restored = m->view.progress.restored_epoch != 0,
-				      .size_bytes = m->size_bytes,
-				      .lba_bytes = m->lba_bytes,
-				      .intent_count = regions_count(&noted),
-				      .unsettled_count = regions_count(&m->unsettled),
-				      .held_requests = waits ? m->requests : 0,
-				      .holds = m->holds,
-				      .hold_ns_max = m->hold_ns_max};
+	*out = (struct mirror_status){
+		.serves = m->serves,
+		.waits = waits,
+		.was_fenced = m->was_fenced,
+		.is_dormant = m->is_dormant,
+		.has_served = m->has_served,
+		.swap_in_doubt = m->swap_in_doubt,
+		.doing = m->doing,
+		.awaited = m->awaited,
+		.suspects = m->suspects,
+		.cut_off_from = m->cut_off_from,
+		.cut_off_ns = m->cut_off_from ? mirror_stall_waited_ns(m) : 0,
+		.metastore_wait_ns = m->asking_since_ns ? rt_now_ns(m->rt) - m->asking_since_ns : 0,
+		.waited_ns = mirror_stall_waited_ns(m),
+		.epoch = m->view.epoch,
+		.progress = m->progress.floor,
+		.is_marked = m->progress.changes_marked == m->progress.changes,
+		.view_was_restored = m->view.progress.restored_epoch != 0,
+		.size_bytes = m->size_bytes,
+		.lba_bytes = m->lba_bytes,
+		.intent_count = regions_count(&noted) ?: m->lists.is_on && m->lists.is_busy,
+		.unsettled_count = regions_count(&m->unsettled),
+		.held_requests = waits ? m->requests : 0,
+		.holds = m->holds,
+		.hold_ns_max = m->hold_ns_max};
 	out->connect_wait_ns = m->wanted_since_ns ? rt_now_ns(m->rt) - m->wanted_since_ns : 0;
 	if (!m->claimed)
 		return;

@@ -27,6 +27,9 @@ enum verb {
 	VERB_LOSE_WITH_CHECKSUMS,
 	VERB_INTENTS_SET,
 	VERB_MADE_GOOD,
+	VERB_LIST_CUT,
+	VERB_LIST_KEEP,
+	VERB_LIST_READ,
 	VERB_KEEP,
 	VERB_SEAL,
 	VERB_LAYER_DELETE,
@@ -53,7 +56,7 @@ enum verb {
 struct args {
 	enum verb verb;
 	unsigned flags;
-	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns, lease_ns, seed;
+	uint64_t offset_bytes, len_bytes, epoch, created_wall_ns, lease_ns, seed, first;
 	const struct uuid *id, *other_id;
 	const char *name;
 	const void *in; /* a verb has data in at most one direction */
@@ -124,6 +127,12 @@ static int verb_run(struct replica *r, const struct args *a)
 		return ops->intents_set(r, a->in);
 	case VERB_MADE_GOOD:
 		return ops->made_good(r);
+	case VERB_LIST_CUT:
+		return ops->list_cut(r, a->in);
+	case VERB_LIST_KEEP:
+		return ops->list_keep(r, a->id);
+	case VERB_LIST_READ:
+		return ops->list_read(r, a->id, a->first, a->out, a->count);
 	case VERB_KEEP:
 		return ops->keep(r, a->flags, a->in, (uint32_t)a->data_bytes);
 	case VERB_SEAL:
@@ -488,6 +497,24 @@ static int calls_intents_set(struct replica *r, const struct replica_regions *re
 	return CALL(r, VERB_INTENTS_SET, .in = regions, .data_bytes = sizeof(*regions));
 }
 
+static int calls_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	return CALL(r, VERB_LIST_CUT, .in = cut, .data_bytes = sizeof(*cut));
+}
+
+static int calls_list_keep(struct replica *r, const struct uuid *layer_id)
+{
+	return CALL(r, VERB_LIST_KEEP, .id = layer_id);
+}
+
+static int calls_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
+			   struct recent_entry *entries, size_t *count)
+{
+	return CALL(r, VERB_LIST_READ, .id = layer_id, .first = first, .out = entries,
+		    .data_bytes = REPLICA_LIST_PIECE * sizeof(*entries), .item_bytes = sizeof(*entries),
+		    .count = count);
+}
+
 static int calls_made_good(struct replica *r)
 {
 	return CALL(r, VERB_MADE_GOOD);
@@ -687,6 +714,9 @@ static const struct replica_ops calls_ops = {
 	.lose_with_checksums = calls_lose_with_checksums,
 	.intents_set = calls_intents_set,
 	.made_good = calls_made_good,
+	.list_cut = calls_list_cut,
+	.list_keep = calls_list_keep,
+	.list_read = calls_list_read,
 	.keep = calls_keep,
 	.seal = calls_seal,
 	.layer_delete = calls_layer_delete,

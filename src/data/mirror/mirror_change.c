@@ -60,6 +60,7 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 	m->layers_agreed = false;
 	c->is_adopted = false;
 	mirror_settle_lacking(m, c);
+	mirror_lists_hear(c, true);
 }
 
 static void role_changed(struct mirror *m, struct copy *c, enum view_role before, enum view_role now)
@@ -600,6 +601,12 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 	const bool forgoes_seal = mirror_seal_deferred_for(m) == c;
 	if (forgoes_seal && (!mirror_seal_forgo(m) || session != c->session_number))
 		return;
+	/* V6: its list goes with the graft, so no other replica may lose an entry from now on. */
+	if (m->lists.is_on &&
+	    (!mirror_hold_ask(m, &(struct request){.kind = REQUEST_FLUSH}, mirror_copies_in_view(m)) ||
+	     m->lists.must_gather || session != c->session_number))
+		return;
+	m->agreed &= !m->lists.is_on;
 	c->was_grafted = true;
 	int err = c->replica->ops->join_end(c->replica);
 	if (!mirror_copy_answered(c, session, err))

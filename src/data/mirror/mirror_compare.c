@@ -90,11 +90,22 @@ static int layer_compare(struct comparison *c)
 	for (w.offset_bytes = fill_bookmarked_bytes(c->f, c->layer);
 	     said == FILL_OK && !c->differs && w.offset_bytes < c->layer->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
+		const struct copy *to = c->f->to;
+		const struct view_replica *e = mirror_copy_entry(to);
+		const bool is_listed = e && c->is_known && to->departure.is_listed;
+		const struct uuid seal_id = is_listed ? e->seal_id : (struct uuid){0};
+		w.len_bytes =
+			is_listed ? mirror_departure_skip(to, &seal_id, w.offset_bytes, c->layer->size_bytes)
+				  : 0;
+		if (w.len_bytes > 0)
+			continue;
 		w.len_bytes = fill_skip(c->f, &skip, c->layer, &c->layer->id, c->is_known, w.offset_bytes);
 		if (w.len_bytes > 0)
 			continue;
 		w.len_bytes = u64_min(WINDOW_BYTES - w.offset_bytes % WINDOW_BYTES,
 				      c->layer->size_bytes - w.offset_bytes);
+		if (is_listed)
+			w.len_bytes = mirror_departure_span(to, &seal_id, w.offset_bytes, w.len_bytes);
 		said = window_look(c, &w);
 		if (said == FILL_AGAIN && fill_nobody_can(c->f))
 			said = fill_by_block(c->f, &c->layer->id, &w, window_look, block_believe, c);

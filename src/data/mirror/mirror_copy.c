@@ -348,6 +348,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	if (has_lost_more || !m->has_served) /* a mere reconnect does not send the resync back to its start */
 		look_for_lacks(c);
 	lacks_share(m);
+	mirror_lists_hear(c, has_lost_more || !m->has_served);
 	mirror_doubts_note(c);
 	LOG_INFO("copy.open", "replica connected", F_UUID("volume", &m->options.volume_id),
 		 F_UUID("pool", &c->pool_id), F_U64("epoch", m->view.epoch),

@@ -573,7 +573,9 @@ static int hidden_find(struct filling *f, const struct fill_window *w, bool is_h
 	size_t above = 0;
 	while (above < count && f->there + index_there(f, &m->snapshots[above].id) < f->next)
 		above++;
-	if (above == count && regions_has(&m->unsettled, region_of(m, w->offset_bytes))) {
+	const struct recent_extent unsettled =
+		mirror_unsettled_next(m, w->offset_bytes, w->offset_bytes + w->len_bytes);
+	if (above == count && unsettled.end_bytes - unsettled.begin_bytes == w->len_bytes) {
 		memset(is_hidden, true, WINDOW_BLOCKS);
 		f->to->rebuild.awaits_resync = true;
 		return FILL_OK;
@@ -850,6 +852,8 @@ static void fill_fiber(void *arg)
 	f->there = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->there));
 	f->here = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
 	f->data = rt_buf_get(m->buffers, WINDOW_BYTES);
+	if (fill_goes_on(f))
+		mirror_departure_fetch(f->to);
 	while (fill_goes_on(f)) {
 		int said = one_layer(f);
 		if (said == FILL_OVER)

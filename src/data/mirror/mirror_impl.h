@@ -25,6 +25,7 @@
  *     mirror_resync.c  the resync in the background               mirror_owed.c     what a replica that lost power is owed
  *     mirror_bookmark.c  where a rebuild resumes                  mirror_hold.c     deleted snapshots that a rebuild still copies
  *     mirror_recent.c  what was written since the last progress mark
+ *     mirror_lists.c   the replicas' own lists of that            mirror_gather.c   what those lists say
  *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
@@ -35,6 +36,7 @@
 
 #include "data/mirror/mirror.h"
 #include "data/mirror/mirror_calls.h"
+#include "data/mirror/mirror_lists.h"
 #include "data/mirror/mirror_lost.h"
 #include "data/mirror/mirror_range.h"
 #include "data/mirror/mirror_recent.h"
@@ -328,7 +330,7 @@ struct mirror {
 		uint64_t count;	 /* of attempts */
 	} hold;
 
-	/* Intents: `active` is durable on every copy in the view. */
+	/* Intents: `active` is durable on every copy in the view, unless they keep lists. */
 	struct replica_regions active, wanted, used, used_before;
 	struct replica_regions forgetting; /* no longer active, and still noted on the copies */
 	struct replica_regions noting;	   /* some copies may have noted them already, and all are to */
@@ -387,6 +389,7 @@ struct mirror {
 		uint64_t flushed; /* as cached_writes_flushed, by its own flushes */
 	} rewrites;
 	struct mirror_recent recent;
+	struct mirror_lists lists;
 	uint64_t written_bytes;	   /* of clients, so far */
 	uint64_t cleaned_epoch;	   /* in which the janitor last found no layer left to delete */
 	uint64_t merging_until_ns; /* the layers that it deleted may take space until then */
@@ -396,6 +399,7 @@ struct mirror {
 		uint64_t floor;			  /* as in view.h; the view's own may be behind */
 		uint64_t last;			  /* the highest mark that was given out or seen */
 		uint64_t changes, changes_marked; /* counted; and how many of them the last mark follows */
+		uint64_t changes_flushed;	  /* the same, of a mark that every replica has stored */
 		uint64_t next_ns;		  /* no mark before, unless somebody waits for it */
 		uint64_t
 			floor_cached_ns; /* when the floor went to the replicas without a flush; 0: it had one */
@@ -500,6 +504,8 @@ enum request_kind {
 	REQUEST_RENAME,
 	REQUEST_REVERT,
 	REQUEST_MARK, /* writes the keepsake */
+	REQUEST_LIST_CUT,
+	REQUEST_LIST_KEEP,
 };
 
 /* One call that every copy in the view is to carry out. */
@@ -514,6 +520,7 @@ struct request {
 	const struct uuid *layer_id, *head_id;
 	const char *name;
 	uint64_t epoch, created_wall_ns;
+	uint64_t number, numbered_lacks; /* see mirror_lists_number; and lacks_seen at that time */
 	uint64_t mark,
 		whole_mark; /* MARK, or the mark that a write or flush carries; 0: each replica's stays what it is */
 	bool may_carry, has_carried; /* see mirror_progress_carry */
@@ -926,6 +933,7 @@ struct intent_pin {
 	struct list link;
 	uint64_t offset_bytes, len_bytes;
 	uint32_t first, last;
+	bool precedes_cut; /* mirror_lists.c */
 };
 void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offset_bytes, uint64_t len_bytes);
 void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin);

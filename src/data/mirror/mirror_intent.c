@@ -11,12 +11,15 @@
  * Each update of the bitmap costs every replica a flush. When scattered writes keep it busy, it marks the area that they cover, ahead of them
  * (wanted_widen). Marking more is always safe, and costs only a longer resync after a crash.
  *
- * With one copy in the view nothing can differ, and nothing is noted.
+ * With one copy in the view nothing can differ, and nothing is noted. While the replicas keep lists, a write makes its regions active by
+ * itself, and they are sent nothing (mirror_lists.c).
  */
 #include "data/mirror/mirror_impl.h"
 
 bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	if (m->lists.is_on)
+		return true;
 	if (copies_at_most_one(mirror_copies_in_view(m)))
 		return true;
 	for (uint32_t r = region_of(m, offset_bytes); r <= region_last(m, offset_bytes, len_bytes); r++)
@@ -28,7 +31,7 @@ bool mirror_intents_cover(const struct mirror *m, uint64_t offset_bytes, uint64_
 void mirror_intents_assert(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	unsigned shift = replica_region_shift(m->size_bytes);
-	if (copies_at_most_one(mirror_copies_in_view(m)))
+	if (m->lists.is_on || copies_at_most_one(mirror_copies_in_view(m)))
 		return;
 	for (uint64_t r = offset_bytes >> shift; r << shift < offset_bytes + len_bytes; r++)
 		assert(r < REPLICA_REGIONS && m->pins[r] > 0 &&
@@ -57,6 +60,8 @@ void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offse
 void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin)
 {
 	list_del(&pin->link);
+	if (unlikely(pin->precedes_cut)) /* its change is about to be counted */
+		m->lists.cut.changes = m->progress.changes + 1;
 	for (uint32_t r = pin->first; r <= pin->last; r++) {
 		assert(m->pins[r] > 0);
 		m->pins[r]--;
@@ -239,6 +244,8 @@ static int add_wanted(struct mirror *m, struct burst *b)
 	int err = intents_note(m, &set);
 	b->until_ns += BURST_BUSY_ONE_IN * (rt_now_ns(m->rt) - began_ns);
 	if (!err) {
+		if (m->lists.is_on)
+			regions_or(&set, &m->active);
 		m->active = set;
 	} else if (err != OXE_BUSY) { /* they ask again */
 		m->intents_failures++;
@@ -314,7 +321,7 @@ static void drain(struct mirror *m)
 {
 	memset(&m->used, 0, sizeof(m->used));
 	memset(&m->used_before, 0, sizeof(m->used_before));
-	int err = forget_idle(m);
+	int err = forget_idle(m) ?: mirror_lists_drain(m);
 	m->drained = !err;
 	mirror_kick(m);
 	if (err && !mirror_over(m))
@@ -331,7 +338,10 @@ static void wait_for_work(struct mirror *m, uint64_t until_ns)
 	while (!mirror_over(m) && !must_send(m) && !must_drain(m) && rt_now_ns(m->rt) < until_ns) {
 		bool is_clear =
 			regions_empty(&m->active) && regions_empty(&m->forgetting) && !m->intents_resend_ns;
-		mirror_pause(m, is_clear ? UINT64_MAX : until_ns);
+		const uint64_t due_ns = mirror_lists_due_ns(m);
+		if (rt_now_ns(m->rt) >= due_ns)
+			return;
+		mirror_pause(m, u64_min(due_ns, is_clear ? UINT64_MAX : until_ns));
 	}
 }
 
@@ -342,6 +352,7 @@ void mirror_intents_fiber(void *arg)
 	uint64_t next_ns = rt_now_ns(m->rt) + m->options.intent_idle_ns;
 	while (!mirror_over(m)) {
 		wait_for_work(m, next_ns);
+		mirror_lists_step(m);
 		if (must_send(m))
 			(void)add_wanted(m, &burst);
 		if (must_drain(m))

@@ -77,7 +77,9 @@ static int range_check(const struct mirror *m, uint64_t offset_bytes, uint64_t l
 static bool is_unsettled(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	return regions_any(&m->unsettled, region_of(m, offset_bytes),
-			   region_last(m, offset_bytes, len_bytes));
+			   region_last(m, offset_bytes, len_bytes)) &&
+	       mirror_unsettled_next(m, offset_bytes, offset_bytes + len_bytes).begin_bytes <
+		       offset_bytes + len_bytes;
 }
 
 /* Then it does not resync just its own blocks. A region names one source for the writes that have failed in it, so it takes no further ones. */
@@ -322,8 +324,10 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 			    .len_bytes = u64_min(POOL_BLOCK_BYTES, m->size_bytes - offset_bytes)};
 	uint32_t sources = mirror_settle_sources(m, offset_bytes);
 	uint64_t lacks_seen = m->lacks_seen;
-	if (!sources)
+	if (!sources || m->lists.must_gather)
 		return OXE_BUSY;
+	const struct copy *newest = mirror_newest_source(m->copies[__builtin_ctz(sources)], offset_bytes);
+	sources = newest ? mirror_copy_bit(newest) : sources;
 	const uint32_t members = mirror_copies_members(m);
 	const uint64_t sessions = mirror_sessions_sum(m, members);
 	uint32_t tried = 0;
@@ -424,7 +428,8 @@ static int change_inside(struct mirror *m, struct request *q)
 			return err;
 	}
 	q->is_partial = q->kind == REQUEST_WRITE && !is_whole(m, q);
-	if ((q->flags & VOL_FUA) || q->is_staggered || must_be_durable(m)) {
+	const bool is_durable = (q->flags & VOL_FUA) || q->is_staggered || must_be_durable(m);
+	if (mirror_lists_prepare(m, q, !is_durable)) {
 		if (!(q->flags & VOL_FUA)) { /* those that have done it already have only cached it */
 			q->pending |= q->done;
 			q->done = 0;
@@ -479,6 +484,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	ch->q.outside = change_outside;
 	mirror_intents_pin(m, &pin, offset_bytes, len_bytes);
 	mirror_blocks_lock(m, &range, offset_bytes, len_bytes, true);
+	mirror_lists_number(m, &ch->q);
 	const bool overwrites = ch->q.kind == REQUEST_WRITE ||
 				(ch->q.flags & (VOL_NO_HOLE | REQUEST_ZERO_LOSES)) == VOL_NO_HOLE;
 	int err = overwrites ? mirror_rewrite_prepare(m, offset_bytes, len_bytes) : 0;

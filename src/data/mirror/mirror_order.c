@@ -181,6 +181,8 @@ void mirror_step_order(struct mirror *m)
 	mirror_gate_hold(m);
 	if (m->unfinished || list_empty(&m->orders) || list_first(&m->orders, struct order, link) != o)
 		return;
+	if (m->lists.must_gather)
+		return;
 	if (!regions_empty(&m->unsettled))
 		return; /* some refused what was under way: equal again first, or they would seal what differs */
 	assert(m->inside == 0 && !m->serves &&

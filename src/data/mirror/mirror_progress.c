@@ -246,6 +246,7 @@ static void marking_fiber(void *arg)
 		if (p->floor >= first.mark) {
 			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
 			mirror_recent_marked(m, recent, first.mark);
+			p->changes_flushed = changes;
 		}
 		mirror_rewrites_prune(m);
 		p->changes_marked = changes;

@@ -71,6 +71,21 @@ static int by_begin(const void *a, const void *b)
 	return (x->begin_bytes > y->begin_bytes) - (x->begin_bytes < y->begin_bytes);
 }
 
+void extent_list_merge(struct extent_list *list)
+{
+	if (list->count > 1)
+		qsort(list->extents, list->count, sizeof(*list->extents), by_begin);
+	uint32_t count = 0;
+	for (uint32_t i = 0; i < list->count; i++) {
+		struct recent_extent *last = count ? &list->extents[count - 1] : NULL;
+		if (last && list->extents[i].begin_bytes <= last->end_bytes)
+			last->end_bytes = u64_max(last->end_bytes, list->extents[i].end_bytes);
+		else
+			list->extents[count++] = list->extents[i];
+	}
+	list->count = count;
+}
+
 void mirror_departure_note(struct copy *c, const struct uuid *seal_id)
 {
 	const struct mirror *m = c->m;
@@ -89,22 +104,11 @@ void mirror_departure_note(struct copy *c, const struct uuid *seal_id)
 				r->list.extents[i].end_bytes - r->list.extents[i].begin_bytes);
 	list_for_each (pin, &m->pinned, link)
 		extent_list_add(&list, pin->offset_bytes, pin->len_bytes);
-	if (list.count > 1)
-		qsort(list.extents, list.count, sizeof(*list.extents), by_begin);
-	uint32_t count = 0;
-	for (uint32_t i = 0; i < list.count; i++) {
-		struct recent_extent *last = count ? &list.extents[count - 1] : NULL;
-		if (last && list.extents[i].begin_bytes <= last->end_bytes)
-			last->end_bytes = u64_max(last->end_bytes, list.extents[i].end_bytes);
-		else
-			list.extents[count++] = list.extents[i];
-	}
-	list.count = count;
+	extent_list_merge(&list);
 	c->departure = (struct departure){.seal_id = *seal_id, .mark = r->mark, .list = list};
 }
 
-/* The index of the first extent that ends after the offset. */
-static uint32_t extent_find(const struct extent_list *list, uint64_t offset_bytes)
+uint32_t extent_list_find(const struct extent_list *list, uint64_t offset_bytes)
 {
 	uint32_t low = 0, high = list->count;
 	while (low < high) {
@@ -123,7 +127,7 @@ uint64_t mirror_departure_skip(const struct copy *c, const struct uuid *layer_id
 	const struct extent_list *list = &c->departure.list;
 	if (!uuid_equal(&c->departure.seal_id, layer_id))
 		return 0;
-	const uint32_t i = extent_find(list, offset_bytes);
+	const uint32_t i = extent_list_find(list, offset_bytes);
 	const uint64_t next_bytes = i < list->count ? list->extents[i].begin_bytes : end_bytes;
 	return u64_min(u64_max(next_bytes, offset_bytes), end_bytes) - offset_bytes;
 }
@@ -135,7 +139,7 @@ uint64_t mirror_departure_span(const struct copy *c, const struct uuid *layer_id
 	const uint64_t end_bytes = offset_bytes + len_bytes;
 	if (!uuid_equal(&c->departure.seal_id, layer_id))
 		return len_bytes;
-	const uint32_t i = extent_find(list, end_bytes);
+	const uint32_t i = extent_list_find(list, end_bytes);
 	if (i == 0 || (i < list->count && list->extents[i].begin_bytes < end_bytes))
 		return len_bytes;
 	return list->extents[i - 1].end_bytes > offset_bytes ? list->extents[i - 1].end_bytes - offset_bytes

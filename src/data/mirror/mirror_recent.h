@@ -32,10 +32,15 @@ struct recent_position {
 struct departure {
 	struct uuid seal_id; /* nil: that is not known */
 	uint64_t mark;	     /* it holds only for a replica that has stored this floor, or a later one */
+	bool is_listed; /* it is from the replicas' lists, and also holds for the internal layers below */
 	struct extent_list list;
 };
 
 void extent_list_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes);
+/* Makes it sorted and disjoint. */
+void extent_list_merge(struct extent_list *list);
+/* In such a list, the index of the first extent that ends after the offset. */
+uint32_t extent_list_find(const struct extent_list *list, uint64_t offset_bytes);
 
 /* A write, zero or trim has ended, whatever its result. Call it after mirror_progress_changed. */
 void mirror_recent_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);

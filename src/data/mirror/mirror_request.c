@@ -105,7 +105,7 @@ static int copy_write_marked(struct copy *c, const struct request *q)
 {
 	const uint64_t session = c->session_number;
 	int err = c->replica->ops->write(c->replica, q->data, q->offset_bytes, q->len_bytes,
-					 q->flags & ~VOL_FUA);
+					 (q->flags & ~VOL_FUA) | mirror_lists_tag(c->m, q));
 	if (!err && session != c->session_number)
 		return OXE_INDOUBT; /* its machine may have lost power in between */
 	return err ? err : mirror_progress_write(c, q);
@@ -115,21 +115,26 @@ static int copy_call(struct copy *c, struct request *q)
 {
 	struct replica *r = c->replica;
 	const unsigned alone = copies_at_most_one(mirror_copies_in_view(c->m)) ? REPLICA_WRITE_ALONE : 0;
+	const unsigned tag = mirror_lists_tag(c->m, q);
 	switch (q->kind) {
 	case REQUEST_WRITE:
 		if (unlikely(q->mark))
 			return copy_write_marked(c, q);
-		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, q->flags | alone);
+		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, q->flags | alone | tag);
 	case REQUEST_ZERO:
 		if (q->flags & REQUEST_ZERO_LOSES)
 			return copy_lose(r, q);
-		return r->ops->zero(r, q->offset_bytes, q->len_bytes, q->flags);
+		return r->ops->zero(r, q->offset_bytes, q->len_bytes, q->flags | tag);
 	case REQUEST_TRIM:
 		return r->ops->trim(r, q->offset_bytes, q->len_bytes);
 	case REQUEST_FLUSH:
 		return q->mark ? mirror_progress_write(c, q) : r->ops->flush(r);
 	case REQUEST_INTENTS:
-		return r->ops->intents_set(r, q->regions);
+		return c->m->lists.is_on ? 0 : r->ops->intents_set(r, q->regions);
+	case REQUEST_LIST_CUT:
+		return c->state.can_list ? r->ops->list_cut(r, q->data) : OXE_UNSUPPORTED;
+	case REQUEST_LIST_KEEP:
+		return r->ops->list_keep(r, q->layer_id);
 	case REQUEST_LAYER_DELETE:
 		return mirror_copy_layer_delete(c, q);
 	case REQUEST_SEAL:

@@ -113,7 +113,19 @@ static void region_settle(struct mirror *m, uint32_t region)
 	bool is_valid = true;
 	m->resync.region = region;
 	m->resync.is_marked_again = false;
-	for (uint64_t at = begin_bytes; is_valid && at < skip.end_bytes;) {
+	for (uint64_t at = begin_bytes, end_bytes = skip.end_bytes; is_valid && at < end_bytes;) {
+		if (m->lists.is_on) {
+			const struct recent_extent next = mirror_unsettled_next(m, at, end_bytes);
+			at = next.begin_bytes;
+			skip.end_bytes = next.end_bytes;
+			if (at == end_bytes)
+				break;
+			if (next.end_bytes - at <
+			    WINDOW_BYTES) /* looking for holes would cost as much as comparing */
+				skip.next_bytes = next.end_bytes;
+		} else {
+			skip.end_bytes = end_bytes;
+		}
 		m->resync.region_done_bytes = at - begin_bytes;
 		at += step_take(m, &skip, at);
 		/* Else windows that were equal already may differ again. */
@@ -125,6 +137,9 @@ static void region_settle(struct mirror *m, uint32_t region)
 	regions_remove(&m->unsettled, region);
 	m->resync.done_regions++;
 	m->recent.gaps++;
+	mirror_lists_written(m);
+	if (regions_empty(&m->unsettled))
+		mirror_narrowing_end(m);
 	const bool was_read =
 		sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m));
 	for (uint32_t i = 0; was_read && i < m->view.replica_count; i++)

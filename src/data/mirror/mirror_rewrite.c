@@ -105,6 +105,8 @@ void mirror_rewrite_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_b
 	struct mirror_rewrites *t = &m->rewrites;
 	const uint64_t first = offset_bytes / POOL_CLUSTER_BYTES,
 		       count = u64_div_up(offset_bytes + len_bytes, POOL_CLUSTER_BYTES) - first;
+	if (m->lists.is_on) /* no block is ever torn */
+		return;
 	/* A rebuilding replica counts, because it may be in sync before the next flush. */
 	if (copies_at_most_one(mirror_copies_in_view(m) &
 			       (m->options.expects_checksums ? UINT32_MAX : mirror_copies_verifying(m))))

@@ -278,6 +278,7 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 	struct copy *c = s->m->copies[i];
 	uint64_t session = c->session_number;
 	int err = c->replica->ops->write(c->replica, s->data, offset_bytes, len_bytes, VOL_FUA);
+	mirror_lists_written(c->m);
 	mirror_progress_changed(s->m);
 	mirror_recent_note(s->m, offset_bytes, len_bytes);
 	if (mirror_copy_answered(c, session, err) && err)

@@ -122,6 +122,8 @@ static bool seal_one(struct mirror *m, const struct uuid *seal_id)
 	uint32_t joining = joining_upon(m, seal_id);
 	struct request q = {.kind = REQUEST_SEAL, .layer_id = seal_id, .name = name, .epoch = m->view.epoch};
 	mirror_seal_name(seal_id, name);
+	if (!mirror_lists_keep(m, seal_id))
+		return false;
 	bool done =
 		mirror_seal_deferred_for(m) || mirror_hold_ask(m, &q, mirror_copies_in_view(m) & ~joining);
 	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
@@ -149,7 +151,6 @@ static void intents_adopt(struct mirror *m)
 		if (replica_region_shift(c->state.size_bytes) == replica_region_shift(m->size_bytes))
 			regions_or(&m->unsettled, &c->state.intents);
 	}
-	regions_or(&m->active, &m->unsettled);
 }
 
 /* Is it one of the copy's layers? False: it does not say. */
@@ -175,7 +176,8 @@ static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_
 	bool has, answered = true;
 	*set = 0;
 	for (uint32_t i = 0; answered && i < m->view.replica_count; i++) {
-		if (!(in_view >> i & 1) || !mirror_copy_may_lack(m->copies[i]))
+		const bool has_rejections = m->lists.has_rejections && m->copies[i]->state.has_rejections;
+		if (!(in_view >> i & 1) || !(has_rejections || mirror_copy_may_lack(m->copies[i])))
 			continue;
 		answered = copy_has_layer(m->copies[i], o->id, &has);
 		*set |= (uint32_t)!has << i;
@@ -267,11 +269,14 @@ bool mirror_copies_agree(struct mirror *m)
 	for (uint32_t i = 0; sound && i < m->view.replica_count; i++)
 		sound = joining_is_sound(m->copies[i]);
 	intents_adopt(m);
+	sound = sound && mirror_lists_gather(m);
+	if (!m->lists.must_gather)
+		regions_or(&m->active, &m->unsettled);
 	set = mirror_regions_at_risk(m);
 	sound = sound && begun_snapshot_end(m);
 	m->layers_agreed = sound && (m->layers_agreed || mirror_layers_agree(m));
-	m->agreed = m->layers_agreed && sizes_even(m) && mirror_hold_ask(m, &q, mirror_copies_in_view(m)) &&
-		    mirror_keep_view(m);
+	m->agreed = m->layers_agreed && sizes_even(m) && mirror_lists_agree(m) &&
+		    mirror_hold_ask(m, &q, mirror_copies_in_view(m)) && mirror_keep_view(m);
 	if (!m->agreed)
 		mirror_retry_later(m);
 	return m->agreed;

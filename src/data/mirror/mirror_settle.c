@@ -27,6 +27,7 @@ static uint8_t source_of(const struct copy *from)
 static void region_mark(struct mirror *m, uint32_t region, const struct copy *from)
 {
 	regions_add(&m->unsettled, region);
+	mirror_narrowing_exempt(m, region);
 	m->resync.is_marked_again |= region == m->resync.region;
 	if (!m->settle_from && from)
 		m->settle_from = mem_zalloc(REPLICA_REGIONS);
@@ -370,6 +371,35 @@ static bool majority_take(struct window *w, uint32_t region)
 	return members_compare(w);
 }
 
+/* V19: the source's recovery may have rejected a flushed write that another replica has, and so may that of a majority. */
+static bool newest_take(struct window *w, uint32_t region)
+{
+	struct mirror *m = w->m;
+	bool has_changed = false, has_answers = true;
+	uint8_t *block = mem_alloc(POOL_BLOCK_BYTES);
+	for (uint64_t b = 0; has_answers && m->lists.found && b < block_count(w); b++) {
+		const uint64_t at = b * POOL_BLOCK_BYTES;
+		struct copy *c = w->differs[b] ? source_choose(m, region, 0) : NULL;
+		has_answers = c || !w->differs[b] || !m->lists.is_on;
+		c = c ? mirror_newest_source(c, w->offset_bytes + at) : NULL;
+		if (!c || c == w->source)
+			continue;
+		const uint64_t session = c->session_number;
+		const int err = c->session == MIRROR_OPEN
+					? c->replica->ops->read(c->replica, block, w->offset_bytes + at,
+								POOL_BLOCK_BYTES)
+					: OXE_CLOSED;
+		has_answers = mirror_copy_answered(c, session, err);
+		if (!err)
+			memcpy(w->data + at, block, POOL_BLOCK_BYTES);
+		has_changed |= !err;
+	}
+	free(block);
+	if (has_changed)
+		w->source = NULL;
+	return has_answers && (!has_changed || members_compare(w)) && !m->lists.must_gather;
+}
+
 struct hashing {
 	const struct window *w;
 	struct copy *copy;
@@ -433,6 +463,7 @@ static bool window_even(struct window *w, uint32_t region)
 		return false;
 	uint32_t members = mirror_copies_members(m);
 	bool even = members_compare(w) && majority_take(w, region);
+	even = even && newest_take(w, region);
 	w->needs_flush |= w->differing != 0;
 	return even && copies_even(w, region, members & ~w->differing) &&
 	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);

@@ -379,6 +379,7 @@ static void revert_done(struct mirror *m, uint64_t size_bytes)
 	mirror_intents_none(m);
 	mirror_intents_regions_anew(m);
 	memset(&m->unsettled, 0, sizeof(m->unsettled));
+	mirror_narrowing_end(m);
 	free(m->settle_from);
 	m->settle_from = NULL;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)

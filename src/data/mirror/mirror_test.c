@@ -8,6 +8,7 @@
 #include "data/mirror/mirror_repair.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/pool_checksums.h"
+#include "data/store/pool_upkeep.h"
 #include "sim/sim.h"
 #include "sim/sim_own_crc.h"
 #include "rt/pacer.h"
@@ -112,7 +113,8 @@ struct world {
 };
 
 static struct world *the_world;
-static bool all_are_far; /* but the second, of the copies that are made now */
+static unsigned cow_places; /* by bit: their pools get format 4 */
+static bool all_are_far;    /* but the second, of the copies that are made now */
 static const struct replica_ops *real_ops;
 
 static struct uuid an_id(unsigned n)
@@ -479,7 +481,9 @@ static void place_up(struct world *w, uint32_t index)
 	struct place *p = &w->places[index];
 	struct uuid boot_id = an_id(BOOT + w->power_cuts - p->stays_up);
 	boot_id.b[14] = p->only_its_disk_fails ? 0 : (uint8_t)(w->power_cuts - p->stays_up);
-	struct pool_format_spec spec = {.id = an_id(POOL_ID + index), .name = "p"};
+	struct pool_format_spec spec = {.id = an_id(POOL_ID + index),
+					.name = "p",
+					.version = cow_places >> index & 1 ? POOL_FORMAT_COW : 3};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
 	struct rt_disk *disk;
@@ -7925,4 +7929,225 @@ MIRROR_TEST(2, a_snapshot_is_held_for_an_offline_replica_until_a_pool_needs_the_
 	CHECK(!has_layer(w, 0, LAYER));
 	rebuild_ends(w);
 	CHECK(copy_reads_as(w, 2, 0, 2));
+}
+
+/* ---- recent lists ---- */
+
+#define LISTS_TEST(copies, cow, name)                                                                        \
+	static void name##_body(struct world *w);                                                            \
+	TEST(name)                                                                                           \
+	{                                                                                                    \
+		cow_places = cow;                                                                            \
+		world_run(copies, name##_body);                                                              \
+		cow_places = 0;                                                                              \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
+
+static struct sim_disk *present_disk(struct world *w, uint32_t index)
+{
+	char path[20];
+	disk_path(index, path);
+	return sim_disk_find(w->node, path);
+}
+
+static bool lists_rest(struct world *w)
+{
+	return w->m->serves && !(w->m->lists.is_on && w->m->lists.is_busy) && regions_empty(&w->m->active);
+}
+
+static void lists_begin(struct world *w)
+{
+	writes(w, 0, VOLUME_BYTES, 1);
+	waits_for(w, lists_rest);
+}
+
+static bool writes_are_cached(struct world *w)
+{
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 1);
+	return w->m->lists.has_flag;
+}
+
+/* Flips a bit of the block that is full of `value`. */
+static void newest_rots(struct world *w, uint32_t index, int value)
+{
+	uint8_t found[BLOCK] = {0};
+	uint64_t at = 0;
+	while (!all_are(found, BLOCK, value))
+		sim_disk_peek(present_disk(w, index), found, BLOCK, at += BLOCK);
+	sim_disk_flip_bit(present_disk(w, index), at, 0);
+}
+
+static void all_have(struct world *w, uint64_t offset_bytes, int value)
+{
+	serves(w);
+	waits_for(w, nobody_may_lack);
+	CHECK(reads_as(w, offset_bytes, BLOCK, value));
+	for (uint32_t i = 0; i < w->copies; i++)
+		CHECK(copy_reads_as(w, i, offset_bytes, value));
+}
+
+/* A write of the primary's that reaches only this replica. */
+static void one_gets(struct world *w, uint32_t index, uint64_t offset_bytes, int value, uint64_t number)
+{
+	static _Alignas(BLOCK) uint8_t data[BLOCK];
+	memset(data, value, BLOCK);
+	CHECK_OK(real_ops->write(w->places[index].replica, data, offset_bytes, BLOCK,
+				 (unsigned)number << REPLICA_TAG_SHIFT));
+}
+
+static uint64_t flushes_of_commit(struct world *w, uint64_t offset_bytes, int value)
+{
+	static _Alignas(BLOCK) uint8_t data[BLOCK];
+	const uint64_t before = sim_disk_counts(present_disk(w, 0))->flushes;
+	CHECK_OK(mirror_write(w->m, memset(data, value, BLOCK), offset_bytes, BLOCK, VOL_FUA));
+	return sim_disk_counts(present_disk(w, 0))->flushes - before;
+}
+
+LISTS_TEST(3, 7, with_lists_a_commit_takes_one_flush_and_a_rewrite_none)
+{
+	w->expects_checksums = true;
+	mirror_again(w);
+	lists_begin(w);
+	for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
+		CHECK_EQ(flushes_of_commit(w, at, 2), 1);
+	waits_for(w, writes_are_cached);
+	const uint64_t before = sim_disk_counts(present_disk(w, 0))->flushes;
+	for (int i = 0; i < 20; i++)
+		writes(w, 0, BLOCK, i);
+	CHECK_EQ(sim_disk_counts(present_disk(w, 0))->flushes, before);
+	CHECK_EQ(w->places[0].calls[INTENTS], 0);
+}
+
+LISTS_TEST(3, 7, with_lists_a_new_primary_compares_only_what_was_being_written)
+{
+	lists_begin(w);
+	one_gets(w, 2, MiB + BLOCK, 2, ++w->m->lists.number);
+	mirror_again(w);
+	all_have(w, MiB + BLOCK, 2);
+	CHECK(w->places[1].calls[SUMS] <= 4);
+	const uint64_t before = sim_disk_counts(present_disk(w, 1))->read_bytes;
+	mirror_again(w);
+	waits_for(w, lists_rest);
+	CHECK_EQ(sim_disk_counts(present_disk(w, 1))->read_bytes - before, BLOCK);
+}
+
+LISTS_TEST(2, 7, with_lists_a_replica_that_lost_a_write_and_its_entry_is_no_source)
+{
+	lists_begin(w);
+	waits_for(w, writes_are_cached);
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_OK(mirror_trim(w->m, 0, BLOCK)); /* it has no number */
+	w->places[1].stays_up = true;
+	power_goes(w, 0, SIZE_MAX);
+	CHECK(copy_reads_as(w, 0, 0, 1));
+	all_have(w, 0, 0);
+}
+
+LISTS_TEST(3, 7, with_lists_a_commit_that_rots_on_a_majority_at_a_power_cut_survives)
+{
+	lists_begin(w);
+	flushes_of_commit(w, 0, 0xb2);
+	newest_rots(w, 0, 0xb2);
+	newest_rots(w, 1, 0xb2);
+	power_goes(w, 0, 0);
+	CHECK(copy_reads_as(w, 0, 0, 1));
+	power_goes(w, 0, 0); /* before the resync */
+	all_have(w, 0, 0xb2);
+}
+
+/* Damage to the last block of a journal leaves the same traces. */
+LISTS_TEST(2, 7, with_lists_a_write_wins_over_a_replica_that_has_no_trace_of_it)
+{
+	w->has_keepsakes = true;
+	mirror_again(w);
+	one_gets(w, 1, 0, 0xb2, ++w->m->lists.number);
+	power_goes(w, 0, SIZE_MAX);
+	all_have(w, 0, 0xb2);
+}
+
+LISTS_TEST(2, 7, with_lists_the_later_of_two_rejections_wins)
+{
+	lists_begin(w);
+	flushes_of_commit(w, 0, 0xb2);
+	newest_rots(w, 0, 0xb2);
+	one_gets(w, 1, 0, 0xb3, ++w->m->lists.number);
+	newest_rots(w, 1, 0xb3); /* as if it had not arrived */
+	power_goes(w, 0, SIZE_MAX);
+	CHECK(copy_reads_as(w, 0, 0, 1));
+	all_have(w, 0, 0xb2);
+}
+
+LISTS_TEST(2, 7, with_lists_a_rejection_does_not_cost_a_cached_write_that_the_other_has_lost)
+{
+	lists_begin(w);
+	waits_for(w, writes_are_cached);
+	writes(w, 0, BLOCK, 0xb2);
+	one_gets(w, 0, 0, 0xb3, ++w->m->lists.number);
+	newest_rots(w, 0, 0xb3);
+	w->places[0].stays_up = true;
+	power_goes(w, SIZE_MAX, 0);
+	CHECK(copy_reads_as(w, 1, 0, 1));
+	all_have(w, 0, 0xb2);
+}
+
+LISTS_TEST(3, 7, with_lists_a_replica_returns_cheaply_under_another_primary)
+{
+	lists_begin(w);
+	one_gets(w, 2, 0, 2, ++w->m->lists.number);
+	one_gets(w, 0, MiB, 3, ++w->m->lists.number);
+	w->places[2].away = true;
+	mirror_again(w);
+	waits_for(w, lists_rest);
+	mirror_again(w);
+	comes_back(w, 2);
+	CHECK(w->m->copies[2]->compared_bytes <= 3 * BLOCK);
+	all_have(w, 0, 1);
+	all_have(w, MiB, 3);
+}
+
+LISTS_TEST(2, 7, lists_that_overflow_still_name_every_change)
+{
+	struct recent_list list;
+	struct vol *vol;
+	lists_begin(w);
+	one_gets(w, 1, MiB + BLOCK, 2, ++w->m->lists.number);
+	for (uint32_t i = 0; i < RECENT_ENTRIES_MAX; i++)
+		CHECK_OK(real_ops->trim(w->places[1].replica, 0, BLOCK));
+	CHECK_OK(real_ops->flush(w->places[1].replica));
+	power_goes(w, 0, 0);
+	all_have(w, MiB + BLOCK, 1);
+	all_have(w, 0, 1);
+	waits_for(w, lists_rest);
+	CHECK_OK(vol_open(w->places[1].pool, &w->view.volume_id, &vol));
+	CHECK_OK(vol_recent_read(vol, NULL, &list));
+	CHECK_EQ(list.count, 1); /* the floor */
+	free(list.entries);
+	vol_close(vol);
+}
+
+static bool lists_are_on(struct world *w)
+{
+	writes(w, MiB, BLOCK, 5);
+	return w->m->lists.is_on;
+}
+
+LISTS_TEST(2, 1, lists_wait_for_the_conversion_of_the_last_pool)
+{
+	checksums_enable(w, 0);
+	checksums_enable(w, 1);
+	lists_begin(w);
+	w->checks_first_intent = true;
+	flushes_of_commit(w, 0, 0xb1);
+	CHECK_EQ(flushes_of_commit(w, 0, 0xb2), 2);
+	w->checks_first_intent = false;
+	newest_rots(w, 0, 0xb2);
+	power_goes(w, 0, 0);
+	all_have(w, 0, 0xb2);
+	int err = OXE_BUSY;
+	for (int i = 0; err == OXE_BUSY && i < 100; i++, fiber_sleep(NS_PER_S))
+		err = pool_convert(w->places[1].pool);
+	CHECK_OK(err);
+	waits_for(w, lists_are_on);
+	waits_for(w, lists_rest);
+	CHECK_EQ(flushes_of_commit(w, 0, 0xb3), 1);
 }

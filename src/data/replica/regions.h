@@ -15,6 +15,13 @@ static inline void regions_add(struct replica_regions *r, uint32_t region)
 	r->bits[region / 8] |= (uint8_t)(1u << (region % 8));
 }
 
+static inline void regions_add_range(struct replica_regions *r, unsigned shift, uint64_t begin_bytes,
+				     uint64_t end_bytes)
+{
+	for (uint64_t i = begin_bytes >> shift; begin_bytes < end_bytes && i << shift < end_bytes; i++)
+		regions_add(r, (uint32_t)u64_min(i, REPLICA_REGIONS - 1));
+}
+
 static inline void regions_remove(struct replica_regions *r, uint32_t region)
 {
 	r->bits[region / 8] &= (uint8_t) ~(1u << (region % 8));

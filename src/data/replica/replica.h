@@ -32,6 +32,10 @@
  * flushed: that can be where it has an intent, and those regions it calls may_lack from then on, to every engine, until one says that
  * they have been made good. While it may lack something there it keeps the intent.
  *
+ * Lists (V6). In a pool of format 4 a replica can list its changes itself (recent.h), from the first list_cut until the next intents_set. It reports
+ * the list's regions as its intents, so any primary can take over. A change with a tag takes one flush, and if it rots before its flush mark is
+ * durable, the list says so (V19). For any other change, a flush waits for that mark too.
+ *
  * Clones. A copy may begin on a layer of another volume in its pool, and then reads what that holds until it writes itself, as a clone does
  * (pool.h). That is this copy's own affair: what lies below is none of its layers, one may be such and another not, and each may stop being one.
  *
@@ -52,8 +56,12 @@
 #include "base/block_hash.h"
 #include "base/narrow.h"
 #include "data/store/pool.h"
+#include "data/store/recent.h"
 
-#define REPLICA_WRITE_ALONE	 128u  /* among the flags of a write: no other replica gets it */
+#define REPLICA_WRITE_ALONE	 128u /* among the flags of a write: no other replica gets it */
+#define REPLICA_TAG_SHIFT	 8u   /* where the flags of a write or zero have its tag (recent.h) */
+#define REPLICA_TAG_FLAGS	 (RECENT_TAG_MASK << REPLICA_TAG_SHIFT)
+#define REPLICA_LIST_PIECE	 4096u /* entries in one answer */
 #define REPLICA_LAYERS_MAX	 4096u /* of one chain */
 #define REPLICA_REGIONS		 16384u
 #define REPLICA_REGION_SHIFT_MIN 20u   /* 1 MiB */
@@ -98,6 +106,17 @@ static inline unsigned replica_region_shift(uint64_t size_bytes)
 	return shift;
 }
 
+#define REPLICA_CUT_CACHES 1u /* writes may be cached: after a power loss it may lack something anywhere */
+#define REPLICA_CUT_FLUSH  2u /* the call is durable, and a flush of the replica */
+
+/* It crosses the wire as it is. */
+struct replica_cut {
+	le64 floor, number; /* as for vol_recent_cut */
+	le32 flags;
+	uint8_t reserved[12];
+	struct replica_regions regions; /* with which a new list begins, in place of the replica's intents */
+};
+
 /* A sealed layer of a chain. Names of layers that no user named start with '~' (pool.h). */
 struct replica_layer {
 	struct uuid id;
@@ -125,6 +144,8 @@ struct replica_state {
 	bool was_off;	 /* and has lost no checksum since, so its unverified blocks are from a power cut */
 	bool has_doubts; /* a crash may have left unverified blocks in it, and no made_good has followed */
 	bool has_checksums; /* all data in its pool has had a checksum */
+	bool can_list, has_list;
+	bool has_rejections; /* its list has */
 	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
 	bool keepsake_is_known;
 	uint32_t keepsake_bytes;
@@ -181,6 +202,15 @@ struct replica_ops {
 	/* Where it may lack something, as this session's open said, it has been made equal to a copy that does not, or to one that is as good
 	 * as any. What it was given need not be flushed: the intents are still there. Costs and waits like intents_set. */
 	int (*made_good)(struct replica *r);
+
+	/* Only for a replica whose state says can_list. The first makes a list if there is none, or returns OXE_NOSPC. */
+	int (*list_cut)(struct replica *r, const struct replica_cut *cut);
+	/* As vol_recent_keep; the seal makes it durable. It does nothing without a list, or once the layer is sealed. */
+	int (*list_keep)(struct replica *r, const struct uuid *layer_id);
+	/* Up to REPLICA_LIST_PIECE entries from the `first` on: of its list, or of the one kept for a layer. A joining replica has instead the list with
+	 * which it left, until the first fill. OXE_NOENT: there is none. */
+	int (*list_read)(struct replica *r, const struct uuid *layer_id, uint64_t first,
+			 struct recent_entry *entries, size_t *count);
 
 	/* Keep these bytes with the copy, in place of those of the kind before; 0 bytes: none. For who comes when all records of the volume are lost: they
 	 * are found as the notes of the volume in the pool, of any kind but POOL_NOTE_REPLICA. OXE_UNSUPPORTED as above: it keeps nothing.

@@ -109,6 +109,7 @@ static struct copy *copy_get(struct replica_door *d, const struct uuid *volume_i
 	c->volume_id = *volume_id;
 	c->fresh_id = fresh_id_of(volume_id);
 	c->leases_end_ns = *door_leases_end_ns(d, volume_id);
+	c->unnumbered.changes = c->fills.changes = 1; /* those of earlier sessions */
 	fmutex_init(&c->control);
 	group_init(&c->calls);
 	waitq_init(&c->released);
@@ -279,7 +280,9 @@ static int copy_load(struct copy *c)
 	if (!err) {
 		copy_follow_size(c);
 		c->note_wanted += !uuid_equal(&c->note.boot_id, &c->door->boot_id);
-		c->was_off |= replica_note_boot(&c->note, &c->door->boot_id);
+		const bool was_off = replica_note_boot(&c->note, &c->door->boot_id);
+		c->was_off |= was_off;
+		err = was_off ? copy_list_lost_power(c) : 0;
 	}
 	c->fill_begun_durable = c->note.fill_begun;
 	if (err)
@@ -495,7 +498,7 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	out->epoch_before = c->note.epoch;
 	if (only_looks) {
 		state_tell(c, out);
-		return keepsake_tell(c, out);
+		return copy_list_tell(c, out) ?: keepsake_tell(c, out);
 	}
 	err = epoch_raise(c, epoch, engine_id);
 	if (err)
@@ -518,7 +521,11 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	out->lease_wait_ns = c->leases_end_ns > now_ns ? c->leases_end_ns - now_ns : 1;
 	copy_lease_grant(c, REPLICA_LEASE_NS);
 	state_tell(c, out);
-	return 0;
+	err = copy_list_tell(c, out);
+	l->can_list = out->can_list;
+	if (err)
+		sessions_end(c);
+	return err;
 }
 
 int local_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id, struct replica_state *out)

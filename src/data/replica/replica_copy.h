@@ -20,7 +20,13 @@ struct local {
 	struct replica base;
 	struct copy *copy;
 	enum session session;
+	bool can_list;	 /* as its open said */
 	uint64_t serial; /* of the session: another one since a call began, and the call is fenced */
+};
+
+/* Changes that have ended, and how many of them no recovery can reject. */
+struct unsettled_count {
+	uint64_t changes, settled;
 };
 
 struct copy {
@@ -43,6 +49,7 @@ struct copy {
 	uint64_t off_epoch;	/* with which it was opened then; 0: before this process's time */
 	uint64_t leases_end_ns; /* V5: of all that it has granted, with the margin for other clocks */
 	bool fill_begun_durable;
+	struct unsettled_count unnumbered, fills;
 	uint64_t note_wanted, note_written; /* versions of `note` */
 	bool note_busy;
 	struct waitq note_turn;
@@ -106,6 +113,29 @@ int local_fill_seal(struct replica *r, const struct uuid *layer_id, const char *
 		    uint64_t created_wall_ns);
 int local_join_end(struct replica *r);
 void local_close(struct replica *r);
+
+/* ---- replica_list.c. All suspend, but not in a pool of format 3 ---- */
+
+struct copy_change {
+	bool is_numbered, is_durable;
+};
+/* Around each change of the head that takes the writes. */
+OX_CHECKED int copy_change_begin(struct copy *c, struct copy_change *change, uint64_t offset_bytes,
+				 uint64_t len_bytes, unsigned flags);
+OX_CHECKED int copy_change_end(struct copy *c, const struct copy_change *change, int err);
+/* V19: before such changes are called durable. No other replica could prove that it has them. */
+OX_CHECKED int copy_settle(struct copy *c, struct unsettled_count *count);
+/* These two change may_lack in `note`, and do not store it. */
+OX_CHECKED int copy_list_lost_power(struct copy *c);
+void copy_lacks_end(struct copy *c);
+/* Adds to a state that has the note's intents. */
+OX_CHECKED int copy_list_tell(const struct copy *c, struct replica_state *out);
+/* Once intents that cover the list are durable. */
+OX_CHECKED int copy_list_end(struct copy *c);
+int local_list_cut(struct replica *r, const struct replica_cut *cut);
+int local_list_keep(struct replica *r, const struct uuid *layer_id);
+int local_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
+		    struct recent_entry *entries, size_t *count);
 
 extern const struct replica_ops replica_local_ops;
 

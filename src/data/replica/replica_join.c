@@ -27,8 +27,8 @@ static int join_anew(struct copy *c, const struct uuid *join_id, uint64_t size_b
 	int err = volume_delete(c->pool, &c->fresh_id);
 	if (err)
 		return err;
+	copy_lacks_end(c);
 	c->left = c->note.intents;
-	c->note.may_lack = (struct replica_regions){{0}};
 	c->note.join_id = *join_id;
 	c->note.join_ending_id = (struct uuid){0};
 	err = copy_note_store(c);
@@ -97,6 +97,7 @@ int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint6
 		return call_leave(l, OXE_NOSPC, true);
 	err = data ? vol_write(l->copy->vol, data, offset_bytes, len_bytes, 0)
 		   : vol_zero(l->copy->vol, offset_bytes, len_bytes, 0);
+	l->copy->fills.changes++;
 	return call_leave(l, err, true);
 }
 
@@ -121,11 +122,12 @@ static int fill_seal(struct copy *c, const struct uuid *layer_id, const char *na
 	if (!c->fresh)
 		return OXE_INVAL;
 	int err = vol_flush(c->vol);
+	err = err ?: vol_settle(c->vol);
 	if (!err)
 		err = layer_seal(c->pool, &c->volume_id, layer_id, name, created_wall_ns, NULL);
 	if (!err)
 		c->left = (struct replica_regions){{0}};
-	return err;
+	return err ?: vol_recent_end(c->vol, true);
 }
 
 int local_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
@@ -167,6 +169,8 @@ static int join_end(struct copy *c)
 	if (!err)
 		err = uuid_equal(&newest.id, &c->note.join_id) ? volume_get_any(c->pool, &c->fresh_id, &fresh)
 							       : OXE_INVAL;
+	/* The new head's list goes with the graft. The caller has flushed the other replicas, so theirs name all that it does. */
+	err = err ?: vol_settle(c->vol) ?: vol_recent_end(c->vol, true);
 	if (err)
 		return err;
 	c->note.join_ending_id = fresh.head_id;

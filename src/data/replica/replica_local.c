@@ -15,6 +15,8 @@
 static int local_ping(struct replica *r, uint64_t lease_ns)
 {
 	struct local *l = local_of(r);
+	if (l->session == SESSION_OPEN && !l->can_list && pool_is_cow(l->copy->pool))
+		l->session = SESSION_OVER; /* the next open tells the primary of the conversion */
 	int err = call_enter(l);
 	/* A primary takes OXE_NOENT for an answer too. */
 	if (!err || err == OXE_NOENT)
@@ -44,6 +46,7 @@ static int joins_whole_blocks(const struct copy *c, uint64_t offset_bytes, uint6
 /* If the others lose power, only this one knows of a cached write. Without its checksum, that would look like damage (V19). */
 static unsigned store_flags(unsigned flags)
 {
+	flags &= ~REPLICA_TAG_FLAGS;
 	return flags & (VOL_FUA | REPLICA_WRITE_ALONE) ? flags & ~REPLICA_WRITE_ALONE
 						       : flags | VOL_WITH_CHECKSUMS;
 }
@@ -58,8 +61,12 @@ static int local_write(struct replica *r, const void *data, uint64_t offset_byte
 	err = joins_whole_blocks(l->copy, offset_bytes, len_bytes);
 	if (!err && l->copy->fresh && copy_would_crowd(l->copy, l->copy->fresh, offset_bytes, len_bytes))
 		err = OXE_NOSPC;
-	if (!err)
-		err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes, store_flags(vol_flags));
+	struct copy_change change;
+	err = err ?: copy_change_begin(l->copy, &change, offset_bytes, len_bytes, vol_flags);
+	if (err)
+		return call_leave(l, err, true);
+	err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes, store_flags(vol_flags));
+	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
 
@@ -70,8 +77,12 @@ static int local_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 	if (err)
 		return err;
 	err = joins_whole_blocks(l->copy, offset_bytes, len_bytes);
-	if (!err)
-		err = vol_zero(copy_top(l->copy), offset_bytes, len_bytes, store_flags(vol_flags));
+	struct copy_change change;
+	err = err ?: copy_change_begin(l->copy, &change, offset_bytes, len_bytes, vol_flags);
+	if (err)
+		return call_leave(l, err, true);
+	err = vol_zero(copy_top(l->copy), offset_bytes, len_bytes, store_flags(vol_flags));
+	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
 
@@ -81,25 +92,43 @@ static int local_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = vol_trim(copy_top(l->copy), offset_bytes, len_bytes);
+	struct copy_change change; /* it has no data that recovery could reject, so it needs no end */
+	err = copy_change_begin(l->copy, &change, offset_bytes, len_bytes, 0);
+	if (!err)
+		err = vol_trim(copy_top(l->copy), offset_bytes, len_bytes);
 	return call_leave(l, err, true);
 }
 
-static int local_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+/* `sums` may be NULL. */
+static int local_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				     uint64_t len_bytes, bool is_fill)
 {
 	struct local *l = local_of(r);
 	int err = is_fill ? fill_enter(l) : call_enter(l);
 	if (err)
 		return err;
 	struct vol *vol = is_fill ? l->copy->vol : copy_top(l->copy);
-	return call_leave(l, vol_lose(vol, offset_bytes, len_bytes), true);
+	struct copy_change change = {0};
+	err = is_fill ? 0 : copy_change_begin(l->copy, &change, offset_bytes, len_bytes, 0);
+	if (!err)
+		err = sums ? vol_lose_with_checksums(vol, sums, offset_bytes, len_bytes)
+			   : vol_lose(vol, offset_bytes, len_bytes);
+	l->copy->fills.changes += is_fill;
+	return call_leave(l, copy_change_end(l->copy, &change, err), true);
+}
+
+static int local_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+{
+	return local_lose_with_checksums(r, NULL, offset_bytes, len_bytes, is_fill);
 }
 
 static int local_flush(struct replica *r)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
-	return err ? err : call_leave(l, vol_flush(copy_top(l->copy)), true);
+	return err ? err
+		   : call_leave(l, vol_flush(copy_top(l->copy)) ?: copy_settle(l->copy, &l->copy->unnumbered),
+				true);
 }
 
 static int local_intents_set(struct replica *r, const struct replica_regions *regions)
@@ -113,7 +142,7 @@ static int local_intents_set(struct replica *r, const struct replica_regions *re
 	if (c->fresh)
 		regions_or(&c->note.intents, &c->left);
 	regions_or(&c->note.intents, &c->note.may_lack);
-	return call_leave(l, copy_note_store(c), true);
+	return call_leave(l, copy_note_store(c) ?: copy_list_end(c), true);
 }
 
 static int local_made_good(struct replica *r)
@@ -122,7 +151,7 @@ static int local_made_good(struct replica *r)
 	int err = call_enter(l);
 	if (err)
 		return err;
-	l->copy->note.may_lack = (struct replica_regions){{0}};
+	copy_lacks_end(l->copy);
 	copy_doubts_end(l->copy);
 	return call_leave(l, copy_note_store(l->copy), true);
 }
@@ -134,6 +163,9 @@ static int local_keep(struct replica *r, unsigned kind, const void *data, uint32
 	int err = call_enter(l);
 	if (err)
 		return err;
+	err = l->copy->fresh ? copy_settle(l->copy, &l->copy->fills) : 0; /* the note may have a bookmark */
+	if (err)
+		return call_leave(l, err, true);
 	const unsigned note = kind & ~REPLICA_KEEP_FLAGS;
 	if (note >= POOL_NOTE_REPLICA)
 		err = OXE_INVAL;
@@ -143,6 +175,8 @@ static int local_keep(struct replica *r, unsigned kind, const void *data, uint32
 		err = vol_note_set(l->copy->vol, note, data, len_bytes);
 	if (!err && (kind & REPLICA_KEEP_FLUSH))
 		err = vol_flush(copy_top(l->copy));
+	if (!err && !(kind & REPLICA_KEEP_CACHED))
+		err = copy_settle(l->copy, &l->copy->unnumbered);
 	return call_leave(l, err, true);
 }
 
@@ -171,6 +205,7 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 	}
 	/* Data first. Or a power cut could leave the layer without all of it, and nobody settles what is sealed (V8). */
 	err = vol_flush(copy_top(c));
+	err = err ?: vol_settle(c->vol);
 	return err ? err : layer_seal(c->pool, copy_top_id(c), layer_id, name, created_wall_ns, NULL);
 }
 
@@ -199,7 +234,7 @@ static int layer_delete(struct copy *c, const struct uuid *layer_id)
 		return err == OXE_NOENT ? 0 : err;
 	if (c->fresh && uuid_equal(layer_id, &c->note.join_id))
 		return OXE_BUSY; /* the new head will stand on it */
-	return snapshot_delete(c->pool, layer_id);
+	return snapshot_delete(c->pool, layer_id) ?: vol_recent_prune(c->vol);
 }
 
 static int local_layer_delete(struct replica *r, const struct uuid *layer_id)
@@ -408,17 +443,6 @@ static int local_stored_checksums(struct replica *r, const struct uuid *layer_id
 	return err ? err : layer_leave(l, vol, vol_stored_checksums(vol, offset_bytes, len_bytes, sums));
 }
 
-static int local_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				     uint64_t len_bytes, bool is_fill)
-{
-	struct local *l = local_of(r);
-	int err = is_fill ? fill_enter(l) : call_enter(l);
-	if (err)
-		return err;
-	struct vol *vol = is_fill ? l->copy->vol : copy_top(l->copy);
-	return call_leave(l, vol_lose_with_checksums(vol, sums, offset_bytes, len_bytes), true);
-}
-
 static int local_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			       size_t max_extents, size_t *extent_count)
@@ -578,6 +602,9 @@ const struct replica_ops replica_local_ops = {
 	.lose = local_lose,
 	.intents_set = local_intents_set,
 	.made_good = local_made_good,
+	.list_cut = local_list_cut,
+	.list_keep = local_list_keep,
+	.list_read = local_list_read,
 	.keep = local_keep,
 	.seal = local_seal,
 	.layer_delete = local_layer_delete,

@@ -192,7 +192,7 @@ static int do_named(struct remote *m, struct replica_wire_sqe *w, const char *na
 struct ranged {
 	enum nvme_host_op op;
 	struct replica_wire_sqe entry; /* OTHER: but for where */
-	uint32_t flags;
+	uint32_t flags, tag;
 	uint8_t *data; /* NULL: none goes with it */
 	uint64_t offset_bytes, len_bytes;
 	bool changes;
@@ -227,6 +227,7 @@ static void piece_start(struct remote *m, struct pieces *all, struct piece *p, c
 		.op = c->op,
 		.entry = (const struct nvme_sqe *)&p->entry,
 		.flags = c->flags,
+		.tag = c->tag,
 		.data = c->data ? c->data + at_bytes : NULL,
 		.offset_bytes = c->offset_bytes + at_bytes,
 		.len_bytes = len_bytes,
@@ -291,6 +292,7 @@ static int remote_write(struct replica *r, const void *data, uint64_t offset_byt
 {
 	struct ranged c = {.op = NVME_HOST_WRITE,
 			   .flags = vol_flags & VOL_FUA ? NVME_HOST_FUA : 0,
+			   .tag = (vol_flags & REPLICA_TAG_FLAGS) >> REPLICA_TAG_SHIFT,
 			   .data = (uint8_t *)data,
 			   .offset_bytes = offset_bytes,
 			   .len_bytes = len_bytes,
@@ -303,6 +305,7 @@ static int remote_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_by
 	struct ranged c = {.op = NVME_HOST_ZERO,
 			   .flags = (vol_flags & VOL_FUA ? NVME_HOST_FUA : 0) |
 				    (vol_flags & VOL_NO_HOLE ? NVME_HOST_NO_HOLE : 0),
+			   .tag = (vol_flags & REPLICA_TAG_FLAGS) >> REPLICA_TAG_SHIFT,
 			   .offset_bytes = offset_bytes,
 			   .len_bytes = len_bytes,
 			   .changes = true};
@@ -335,6 +338,32 @@ static int remote_intents_set(struct replica *r, const struct replica_regions *r
 	struct remote *m = remote_of(r);
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_INTENTS_SET, NULL, ++m->intents_count);
 	return do_control(m, &w, regions, sizeof(*regions));
+}
+
+static int remote_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_CUT, NULL, 0);
+	return do_control(remote_of(r), &w, cut, sizeof(*cut));
+}
+
+static int remote_list_keep(struct replica *r, const struct uuid *layer_id)
+{
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_KEEP, layer_id, 0);
+	return do_control(remote_of(r), &w, NULL, 0);
+}
+
+static int remote_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
+			    struct recent_entry *entries, size_t *count)
+{
+	struct remote *m = remote_of(r);
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_READ, layer_id, first);
+	struct nvme_host_io io = io_of(&w, entries, REPLICA_LIST_PIECE * sizeof(*entries));
+	const uint64_t session = m->session;
+	int err = do_io(m, &io, false);
+	if (!err && (io.value > REPLICA_LIST_PIECE || io.got_bytes != io.value * sizeof(*entries)))
+		err = said(m, session, OXE_PROTO, false);
+	*count = err ? 0 : io.value;
+	return err;
 }
 
 static int remote_made_good(struct replica *r)
@@ -826,6 +855,9 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 		.was_off = w->flags & REPLICA_WIRE_WAS_OFF,
 		.has_doubts = w->flags & REPLICA_WIRE_HAS_DOUBTS,
 		.has_checksums = w->flags & REPLICA_WIRE_HAS_CHECKSUMS,
+		.can_list = w->list_flags & REPLICA_WIRE_CAN_LIST,
+		.has_list = w->list_flags & REPLICA_WIRE_HAS_LIST,
+		.has_rejections = w->list_flags & REPLICA_WIRE_HAS_REJECTIONS,
 		.intents = w->intents,
 		.may_lack = w->may_lack,
 	};
@@ -974,6 +1006,9 @@ static const struct replica_ops remote_ops = {
 	.lose = remote_lose,
 	.intents_set = remote_intents_set,
 	.made_good = remote_made_good,
+	.list_cut = remote_list_cut,
+	.list_keep = remote_list_keep,
+	.list_read = remote_list_read,
 	.keep = remote_keep,
 	.seal = remote_seal,
 	.layer_delete = remote_layer_delete,

@@ -138,6 +138,11 @@ static void ask_all(struct replica *r)
 	(void)!r->ops->seal(r, 1, &id, "~x", 0);
 	(void)!replica_layer_hashes(r, &id, 1, 0, 4 * REPLICA_CHECKSUM_BYTES, (struct block_hash *)crcs);
 	(void)!replica_raw_read(r, &id, data, 0);
+	struct recent_entry *entries = mem_alloc(REPLICA_LIST_PIECE * sizeof(*entries));
+	size_t listed = 0;
+	(void)!r->ops->list_read(r, &id, 0, entries, &listed);
+	assert(listed <= REPLICA_LIST_PIECE);
+	free(entries);
 	free(crcs);
 	free(data);
 }

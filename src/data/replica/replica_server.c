@@ -93,9 +93,10 @@ static int verb_read(struct asked *a)
 	return a->replica->ops->read(a->replica, a->data, at.offset_bytes, at.len_bytes);
 }
 
-static unsigned fua_of(const struct asked *a)
+static unsigned flags_of(const struct asked *a)
 {
-	return le32_get(a->sqe->cdw12) & NVME_RW_FUA ? VOL_FUA : 0;
+	return (le32_get(a->sqe->cdw12) & NVME_RW_FUA ? VOL_FUA : 0) |
+	       (le32_get(a->sqe->cdw14) & RECENT_TAG_MASK) << REPLICA_TAG_SHIFT;
 }
 
 static int verb_write(struct asked *a)
@@ -105,7 +106,7 @@ static int verb_write(struct asked *a)
 		return malformed(a);
 	if (!range_of(nvme_rw_lba(a->sqe), nvme_rw_blocks(a->sqe), &at))
 		return OXE_RANGE;
-	return a->replica->ops->write(a->replica, a->data, at.offset_bytes, at.len_bytes, fua_of(a));
+	return a->replica->ops->write(a->replica, a->data, at.offset_bytes, at.len_bytes, flags_of(a));
 }
 
 static int verb_zero(struct asked *a)
@@ -114,7 +115,7 @@ static int verb_zero(struct asked *a)
 	unsigned no_hole = le32_get(a->sqe->cdw12) & NVME_RW_DEALLOCATE ? 0 : VOL_NO_HOLE;
 	if (!range_of(nvme_rw_lba(a->sqe), nvme_rw_blocks(a->sqe), &at))
 		return OXE_RANGE;
-	return a->replica->ops->zero(a->replica, at.offset_bytes, at.len_bytes, fua_of(a) | no_hole);
+	return a->replica->ops->zero(a->replica, at.offset_bytes, at.len_bytes, flags_of(a) | no_hole);
 }
 
 static int verb_trim(struct asked *a)
@@ -198,6 +199,9 @@ static void state_put(const struct replica_state *state, struct replica_wire_sta
 				   (state->was_off ? REPLICA_WIRE_WAS_OFF : 0) |
 				   (state->has_doubts ? REPLICA_WIRE_HAS_DOUBTS : 0) |
 				   (state->lacks_the_last ? REPLICA_WIRE_LACKS_THE_LAST : 0)),
+		.list_flags = (uint8_t)((state->can_list ? REPLICA_WIRE_CAN_LIST : 0) |
+					(state->has_list ? REPLICA_WIRE_HAS_LIST : 0) |
+					(state->has_rejections ? REPLICA_WIRE_HAS_REJECTIONS : 0)),
 		.epoch_before = le64_of(state->epoch_before),
 		.size_bytes = le64_of(state->size_bytes),
 		.lba_bytes = le32_of(state->lba_bytes),
@@ -422,6 +426,24 @@ static int verb_raw_read(struct asked *a)
 	return replica_raw_read(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a));
 }
 
+static int verb_list(struct asked *a)
+{
+	const struct replica_ops *ops = a->replica->ops;
+	struct uuid id;
+	const struct uuid *layer_id = layer_or_head(a->wire->id, &id);
+	size_t count = 0;
+	if (!ops->list_cut)
+		return OXE_UNSUPPORTED;
+	if (a->sqe->opcode == REPLICA_WIRE_LIST_CUT)
+		return ops->list_cut(a->replica, a->data);
+	if (a->sqe->opcode == REPLICA_WIRE_LIST_KEEP)
+		return ops->list_keep(a->replica, &id);
+	const int err = ops->list_read(a->replica, layer_id, value_of(a), a->data, &count);
+	a->answer_bytes = (uint32_t)(count * sizeof(struct recent_entry));
+	a->result = count;
+	return err;
+}
+
 static int verb_space(struct asked *a)
 {
 	enum replica_space space = REPLICA_HAS_SPACE;
@@ -575,6 +597,9 @@ static const struct verb {
 	[REPLICA_WIRE_LOSE_WITH_CHECKSUMS] = {verb_lose_with_checksums, AT_LEAST, sizeof(uint32_t)},
 	[REPLICA_WIRE_HASHES] = {verb_hashes, AT_LEAST, sizeof(struct block_hash)},
 	[REPLICA_WIRE_RAW_READ] = {verb_raw_read, EXACTLY, POOL_BLOCK_BYTES},
+	[REPLICA_WIRE_LIST_KEEP] = {verb_list, ANY, 0},
+	[REPLICA_WIRE_LIST_CUT] = {verb_list, EXACTLY, sizeof(struct replica_cut)},
+	[REPLICA_WIRE_LIST_READ] = {verb_list, EXACTLY, REPLICA_LIST_PIECE * sizeof(struct recent_entry)},
 };
 
 static uint16_t check(const struct asked *a, const struct verb *v)

@@ -98,6 +98,8 @@ static uint32_t take_size(uint8_t opcode, const struct nvme_sqe *sqe)
 		return (n % 4u + 1) * (uint32_t)sizeof(struct nvme_dsm_range);
 	case REPLICA_WIRE_RAW_READ:
 		return POOL_BLOCK_BYTES;
+	case REPLICA_WIRE_LIST_CUT:
+		return sizeof(struct replica_cut);
 	case REPLICA_WIRE_CREATE:
 		return sizeof(struct replica_wire_spec);
 	case REPLICA_WIRE_OPEN:

@@ -23,6 +23,17 @@ static bool volume_collect(void *ctx, const struct volume_info *v)
 	return true;
 }
 
+/* Would a power loss count for anything? */
+static bool is_at_rest(struct vol *vol, const struct replica_note *note)
+{
+	struct recent_list list;
+	bool caches = false;
+	const int err = vol_recent_read(vol, NULL, &list) ?: vol_recent_add(vol, 0, 0, 0, &caches);
+	free(list.entries);
+	/* A list always has its floor. */
+	return regions_empty(&note->intents) && (err == OXE_NOENT || (!err && !caches && list.count == 1));
+}
+
 static int note_mark(struct vol *vol, const struct uuid *boot_id)
 {
 	uint8_t data[POOL_NOTE_BYTES_MAX];
@@ -32,9 +43,9 @@ static int note_mark(struct vol *vol, const struct uuid *boot_id)
 	if (!err)
 		err = replica_note_decode(data, len_bytes, &note);
 	/* Under another boot id it has not been opened since a power loss, which must still be noticed. */
-	if (err || regions_empty(&note.intents) || !uuid_equal(&note.boot_id, boot_id))
+	if (err || is_at_rest(vol, &note) || !uuid_equal(&note.boot_id, boot_id))
 		return err;
-	err = vol_flush(vol);
+	err = vol_flush(vol) ?: vol_settle(vol);
 	if (err)
 		return err;
 	note.boot_id = replica_boot_clean;

@@ -60,6 +60,9 @@ enum replica_wire_opcode {
 	REPLICA_WIRE_HASHES = 0xba,
 	REPLICA_WIRE_SPACE = 0xbc,
 	REPLICA_WIRE_RAW_READ = 0xbe,
+	REPLICA_WIRE_LIST_KEEP = 0xc0,
+	REPLICA_WIRE_LIST_CUT = 0xc1,
+	REPLICA_WIRE_LIST_READ = 0xc2,
 };
 
 /* The result of such a command is for how many nanoseconds background work is asked to rest (rt/pacer.h). */
@@ -123,12 +126,14 @@ enum {
 	REPLICA_WIRE_HAS_DOUBTS = 0x80,
 };
 
+enum { REPLICA_WIRE_CAN_LIST = 0x01, REPLICA_WIRE_HAS_LIST = 0x02, REPLICA_WIRE_HAS_REJECTIONS = 0x04 };
+
 /* In the kind of a keep: the bytes are wrapped, and a struct nvme_wrap follows them at once. */
 #define REPLICA_WIRE_KEEP_WRAPPED 0x80000000u
 
 struct replica_wire_state {
 	le16 major, minor; /* what the server speaks */
-	uint8_t flags, reserved_5[3];
+	uint8_t flags, list_flags, reserved_6[2];
 	le64 epoch_before, size_bytes;
 	le32 lba_bytes;
 	le32 lease_wait_us; /* 0 before minor 9 */
@@ -194,6 +199,8 @@ static_assert(sizeof(struct replica_wire_name) == 64 && sizeof(struct replica_wi
 		      sizeof(struct replica_wire_layer) == 96 && sizeof(struct replica_wire_extent) == 24 &&
 		      sizeof(struct replica_regions) == 2048,
 	      "what goes with a verb");
+static_assert(sizeof(struct replica_cut) == 2080 && sizeof(struct recent_entry) == 16,
+	      "they cross as they are");
 static_assert(REPLICA_KEEP_CACHED == 0x100 && REPLICA_KEEP_FLUSH == 0x200, "they cross as they are");
 static_assert(VOL_EXTENT_HOLE == 1 && VOL_EXTENT_ZERO == 2 && VOL_EXTENT_CHANGED == 4,
 	      "they cross as they are");

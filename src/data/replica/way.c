@@ -190,6 +190,22 @@ static int way_intents_set(struct replica *r, const struct replica_regions *regi
 	return THROUGH(r, intents_set, &asked);
 }
 
+static int way_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	return THROUGH(r, list_cut, cut);
+}
+
+static int way_list_keep(struct replica *r, const struct uuid *layer_id)
+{
+	return THROUGH(r, list_keep, layer_id);
+}
+
+static int way_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
+			 struct recent_entry *entries, size_t *count)
+{
+	return THROUGH(r, list_read, layer_id, first, entries, count);
+}
+
 static int way_made_good(struct replica *r)
 {
 	return THROUGH(r, made_good);
@@ -528,6 +544,9 @@ static const struct replica_ops way_ops = {
 	.lose_with_checksums = way_lose_with_checksums,
 	.intents_set = way_intents_set,
 	.made_good = way_made_good,
+	.list_cut = way_list_cut,
+	.list_keep = way_list_keep,
+	.list_read = way_list_read,
 	.keep = way_keep,
 	.seal = way_seal,
 	.layer_delete = way_layer_delete,

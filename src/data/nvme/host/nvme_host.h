@@ -149,6 +149,7 @@ enum {
 struct nvme_host_io {
 	enum nvme_host_op op;
 	uint32_t flags;
+	uint32_t tag;	       /* WRITE, ZERO of a copy: dword 14 */
 	void *data;	       /* READ, WRITE, COMPARE, OTHER: any alignment */
 	uint64_t offset_bytes; /* multiple of the namespace's lba_bytes */
 	uint64_t len_bytes; /* the same, not 0, at most nvme_host_max_bytes(); 0 for FLUSH, any for OTHER */

@@ -334,6 +334,7 @@ static void sqe_range(struct nvme_command *c, struct nvme_sqe *sqe, const struct
 		    (io->flags & NVME_HOST_FUA ? NVME_RW_FUA : 0) |
 			    (io->op == NVME_HOST_ZERO && !(io->flags & NVME_HOST_NO_HOLE) ? NVME_RW_DEALLOCATE
 											  : 0));
+	sqe->cdw14 = le32_of(io->tag);
 	if (io->op == NVME_HOST_ZERO)
 		return;
 	c->way = io->op == NVME_HOST_READ ? NVME_WAY_IN : NVME_WAY_OUT;
