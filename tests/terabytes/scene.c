@@ -378,6 +378,12 @@ static void run(void (*fn)(void *arg), void *arg)
 		errx(1, "the scene hangs");
 }
 
+static uint32_t format_given(uint64_t seed, uint32_t machine)
+{
+	(void)seed, (void)machine;
+	return (uint32_t)scale("format");
+}
+
 int main(int argc, char **argv)
 {
 	scene.scale = argc > 1 ? js_load(argv[1], strlen(argv[1])) : NULL;
@@ -392,6 +398,7 @@ int main(int argc, char **argv)
 					  .disk_bytes = scale("pool_bytes"),
 					  .cache_bytes = scale("cache_bytes"),
 					  .is_plain = true,
+					  .pool_format = format_given,
 					  .objects = objects_memory_factory(scene.target)});
 	if (js_true(js_get(scene.scale, "tells")))
 		log_sink_set(log_print, NULL, LOG_LEVEL_INFO);

@@ -58,6 +58,8 @@ struct cluster_node {
 	const char *name; /* "a" to "d" */
 	struct sim_node *machine;
 	struct uuid pool_id, boot_id;
+	uint32_t pool_format;
+	bool converts;	      /* to format 4, at some time */
 	uint64_t incarnation; /* of the process; 0: none has started */
 	bool is_up;	      /* the process runs */
 	bool is_dead;	      /* it could not open its pool, and is to be started again */
@@ -85,7 +87,7 @@ struct cluster {
 	struct list calls;			/* between nodes */
 	/* Told when a node takes up the nth call of its kind in this cluster, from 0. May be NULL. */
 	void (*call_begins)(struct cluster_node *n, uint32_t nth);
-	uint32_t call_counts[40];      /* by kind */
+	uint32_t call_counts[48];      /* by kind */
 	bool views_cut[CLUSTER_NODES]; /* for this node the store of views is away */
 	bool failed;
 	char what[1000];

@@ -88,7 +88,8 @@ static void decay_main(void *arg)
 		sim_disk_peek(disk, samples[i].later, POOL_BLOCK_BYTES, samples[i].offset_bytes);
 	const uint64_t second_ns = now_ns(r);
 	fiber_sleep(chance(r, NS_PER_S / 2)); /* for a flush */
-	for (uint32_t i = 0; i < count && hits < HITS_MAX && pool && n->pool == pool && pool->checksums;
+	for (uint32_t i = 0; i < count && hits < HITS_MAX && pool && n->pool == pool &&
+			     (pool->checksums || (pool->features & SUPER_VERIFIES));
 	     i++) {
 		uint8_t now[POOL_BLOCK_BYTES];
 		const uint64_t at = samples[i].offset_bytes;
@@ -98,19 +99,23 @@ static void decay_main(void *arg)
 		/* Recovery takes a damaged first write that was never flushed for an interrupted one. */
 		const uint64_t since_ns = has_changed ? second_ns : first_ns;
 		struct cluster_volume *v = &r->volumes[history_value(samples[i].later) % CLUSTER_VOLUMES];
-		if (!(since_ns < v->flushed_ns && is_member(v, n)) && pool_checkpoint(pool) != 0)
+		if ((pool->is_cow || !(since_ns < v->flushed_ns && is_member(v, n))) &&
+		    pool_checkpoint(pool) != 0)
 			break;
-		struct checksum_page *p = checksum_page_get(
-			pool->checksums, (uint32_t)(at / POOL_CLUSTER_BYTES / CHECKSUM_PAGE_CLUSTERS));
+		struct checksum_page *p =
+			pool->is_cow ? NULL
+				     : checksum_page_get(pool->checksums, (uint32_t)(at / POOL_CLUSTER_BYTES /
+										     CHECKSUM_PAGE_CLUSTERS));
 		sim_disk_peek(disk, now, sizeof(now), at);
 		if (!r->faults_are_over && r->decayed_count < DECAYED_MAX && history_is_data(now) &&
-		    memcmp(samples[i].later, now, sizeof(now)) == 0 && is_protected(p, at, now)) {
+		    memcmp(samples[i].later, now, sizeof(now)) == 0 && (!p || is_protected(p, at, now))) {
 			block_hit(r, n, &samples[i], &samples[chance(r, count)], since_ns);
 			r->decayed[r->decayed_count - 1].was_suspect =
-				regions_have(&p->cs->suspect, region_of_page(p->cs, p->index));
+				p && regions_have(&p->cs->suspect, region_of_page(p->cs, p->index));
 			hits++;
 		}
-		checksum_page_unpin(p);
+		if (p)
+			checksum_page_unpin(p);
 	}
 	free(samples);
 }

@@ -53,7 +53,8 @@ int filler_make(struct cluster_node *n, struct pool *pool)
 	pool_stats(pool, &stats);
 	uint64_t left_bytes = (4 + chance(the_run, 16)) * MiB;
 	uint64_t room_bytes =
-		stats.free_bytes - (narrow_active ? stats.reserve_bytes + 2 * MiB : 0); /* for its maps */
+		stats.free_bytes -
+		(narrow_active || pool_is_cow(pool) ? stats.reserve_bytes + 2 * MiB : 0); /* for its maps */
 	for (uint64_t at = 0; !err && at + left_bytes < room_bytes; at += MiB)
 		err = vol_write(vol, data, at, MiB, 0);
 	if (vol)

@@ -50,6 +50,9 @@ enum call_kind {
 	CALL_FILL_GROW,
 	CALL_FILL_SEAL,
 	CALL_JOIN_END,
+	CALL_LIST_CUT,
+	CALL_LIST_KEEP,
+	CALL_LIST_READ,
 	CALL_KINDS
 };
 
@@ -58,7 +61,7 @@ struct call {
 	struct list link;
 	struct link_replica *owner;
 	enum call_kind kind;
-	uint64_t epoch, offset_bytes, len_bytes, created_wall_ns, lease_ns, seed;
+	uint64_t epoch, offset_bytes, len_bytes, created_wall_ns, lease_ns, seed, first;
 	unsigned flags;
 	struct uuid id, other_id;
 	bool has_id, has_other_id, wants_filled;
@@ -201,6 +204,13 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_LAYER_HASHES:
 	case CALL_RAW_READ:
 		return call_layer(r, c);
+	case CALL_LIST_CUT:
+		return r->ops->list_cut(r, (struct replica_cut *)c->data);
+	case CALL_LIST_KEEP:
+		return r->ops->list_keep(r, &c->id);
+	case CALL_LIST_READ:
+		return r->ops->list_read(r, c->has_id ? &c->id : NULL, c->first,
+					 (struct recent_entry *)c->data, &c->count);
 	case CALL_SPACE:
 		return replica_space(r, (enum replica_space *)c->data);
 	case CALL_LAYER_USAGE:
@@ -429,6 +439,7 @@ static int link_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 			out->keepsake_is_known = false;
 			out->keepsake_bytes = 0;
 			out->lease_wait_ns = 0;
+			out->can_list = out->has_list = out->has_rejections = false;
 		}
 		c->owner->there = c->there;
 		c->owner->there_incarnation = c->there_incarnation;
@@ -497,6 +508,34 @@ static int link_intents_set(struct replica *r, const struct replica_regions *reg
 	struct call *c = call_new(r, CALL_INTENTS);
 	room(c, regions, sizeof(*regions));
 	return call_finish(c);
+}
+
+static int link_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	struct call *c = call_new(r, CALL_LIST_CUT);
+	room(c, cut, sizeof(*cut));
+	return call_finish(c);
+}
+
+static int link_list_keep(struct replica *r, const struct uuid *layer_id)
+{
+	struct call *c = call_new(r, CALL_LIST_KEEP);
+	id_put(c, layer_id);
+	return call_finish(c);
+}
+
+static int link_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
+			  struct recent_entry *entries, size_t *count)
+{
+	struct call *c = call_new(r, CALL_LIST_READ);
+	id_put(c, layer_id);
+	c->first = first;
+	room(c, NULL, REPLICA_LIST_PIECE * sizeof(*entries));
+	int err = call_do(c);
+	*count = err ? 0 : c->count;
+	memcpy(entries, c->data, *count * sizeof(*entries));
+	call_release(c);
+	return err;
 }
 
 static int link_made_good(struct replica *r)
@@ -833,6 +872,9 @@ static const struct replica_ops link_ops = {
 	.lose_with_checksums = link_lose_with_checksums,
 	.intents_set = link_intents_set,
 	.made_good = link_made_good,
+	.list_cut = link_list_cut,
+	.list_keep = link_list_keep,
+	.list_read = link_list_read,
 	.seal = link_seal,
 	.layer_delete = link_layer_delete,
 	.layer_rename = link_layer_rename,

@@ -159,6 +159,7 @@ struct replica_probe {
 	uint64_t opened;      /* the moment of the volume's history at which its last open returned */
 	struct replica_regions intents;
 	unsigned shift; /* a region of `intents` is 1 << shift bytes */
+	bool has_list;	/* in place of those */
 	/* Of the layer that is being rebuilt: when that began, the data sent since, and the status then. */
 	uint64_t fill_begin_ns, fill_sent_bytes;
 	struct mirror_copy_status fill_before;

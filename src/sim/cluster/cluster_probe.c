@@ -27,6 +27,7 @@ static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engi
 		p->opened = history_now(v->history);
 		v->open_asked[p->node->index] = u64_max(v->open_asked[p->node->index], asked);
 		p->intents = out->intents;
+		p->has_list = out->has_list;
 		p->shift = replica_region_shift(out->size_bytes);
 	}
 	return err;
@@ -38,11 +39,22 @@ static int probe_intents_set(struct replica *r, const struct replica_regions *re
 	struct replica_regions asked = *regions;
 	unsigned shift = replica_region_shift(mirror_size_bytes(p->engine->mirror));
 	p->engine->replica_changes++;
+	p->has_list = false;
 	int err = p->real->intents_set(r, regions);
 	if (!err) {
 		p->intents = asked;
 		p->shift = shift;
 	}
+	return err;
+}
+
+static int probe_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	struct replica_probe *p = probe_of(r);
+	p->engine->replica_changes++;
+	p->intents = (struct replica_regions){{0}};
+	const int err = p->real->list_cut(r, cut);
+	p->has_list |= !err;
 	return err;
 }
 
@@ -79,7 +91,7 @@ static void change_check(const struct replica *r, uint64_t offset_bytes, uint64_
 			continue;
 		for (uint32_t j = 0; j < CLUSTER_NODES; j++)
 			if (uuid_equal(&s.copies[i].pool_id, &the_run->cluster.nodes[j].pool_id) &&
-			    !intents_cover(e->probes[j], offset_bytes, len_bytes))
+			    !e->probes[j]->has_list && !intents_cover(e->probes[j], offset_bytes, len_bytes))
 				cluster_fail(&the_run->cluster,
 					     "V6: engine %llu changes %llu bytes at %llu, and node %u has no "
 					     "write intent for all of them",
@@ -263,6 +275,7 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 	p->ops = *replica->ops;
 	p->ops.open = probe_open;
 	p->ops.intents_set = probe_intents_set;
+	p->ops.list_cut = probe_list_cut;
 	p->ops.seal = probe_seal;
 	p->ops.write = probe_write;
 	p->ops.zero = probe_zero;

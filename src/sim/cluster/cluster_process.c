@@ -6,6 +6,7 @@
  * process whose pool has failed is killed, and where no engine is left one is started somewhere.
  */
 #include "base/log.h"
+#include "data/store/pool_upkeep.h"
 #include "sim/cluster/cluster_private.h"
 
 #define SHORT_OF_SPACE_BYTES (8 * MiB) /* beyond the reserve: what is freed is not usable at once */
@@ -13,7 +14,7 @@
 
 static int pool_make_fresh(struct cluster_node *n, struct rt_disk *disk)
 {
-	struct pool_format_spec spec = {.id = n->pool_id, .name = "fresh"};
+	struct pool_format_spec spec = {.id = n->pool_id, .name = "fresh", .version = n->pool_format};
 	int err = pool_format(disk, &spec, true);
 	n->is_fresh = err != 0;
 	return err;
@@ -40,6 +41,11 @@ static void process_main(void *arg)
 	n->door = replica_door_new(pool, &n->boot_id);
 	if (n->cluster->wire)
 		n->cluster->wire->serve(n);
+	while (n->converts && !the_run->faults_are_over && !pool_is_cow(pool)) {
+		fiber_sleep(chance(the_run, 20 * NS_PER_S));
+		if (!the_run->faults_are_over)
+			(void)!pool_convert(pool); /* it has many reasons to refuse */
+	}
 }
 
 void version_change(struct cluster_node *n)

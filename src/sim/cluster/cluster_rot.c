@@ -139,6 +139,12 @@ int damage_seek(struct run *r, struct cluster_engine *e)
 	if (was_fenced(e))
 		return OXE_FENCED;
 	even_wait(r, e->volume);
+	/* A recent list has the scrub's repairs too, for a while. */
+	struct mirror_status s;
+	const uint64_t until_ns = now_ns(r) + well_within_ns(r);
+	for (mirror_status(e->mirror, &s); e->volume->is_at_rest && s.intent_count && now_ns(r) < until_ns;
+	     mirror_status(e->mirror, &s))
+		fiber_sleep(100 * NS_PER_MS);
 	return 0;
 }
 

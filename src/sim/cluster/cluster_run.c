@@ -44,7 +44,7 @@ static void pool_make(void *arg)
 {
 	struct cluster_node *n = arg;
 	struct rt_disk *disk;
-	struct pool_format_spec spec = {.id = n->pool_id};
+	struct pool_format_spec spec = {.id = n->pool_id, .version = n->pool_format};
 	struct pool *pool;
 	snprintf(spec.name, sizeof(spec.name), "pool%u", n->index);
 	int err = rt_disk_open(rt_current(), "/dev/sda", 0, 0, &disk);
@@ -91,9 +91,13 @@ static void pools_make(struct run *r)
 	}
 }
 
-static void run_live(struct run *r)
+static void run_live(struct run *r, uint64_t seed)
 {
 	plan_draw(r);
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		r->cluster.nodes[i].pool_format = run_pool_format(seed, i);
+		r->cluster.nodes[i].converts = run_converts_pools(seed);
+	}
 	volumes_for_each (v, r)
 		history_begin(v);
 	heal_all(r);
@@ -144,7 +148,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	r->cluster.rng = sim_prng(r->cluster.sim);
 	r->tell = spec->tell;
 	story_begin(r);
-	run_live(r);
+	run_live(r, spec->seed);
 	volumes_for_each (v, r)
 		report->swaps += v->swaps;
 	report->virtual_ns = now_ns(r);

@@ -4,6 +4,7 @@
 #include "control/context/node_impl.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "sim/nodes/nodes_private.h"
+#include "sim/pool/pool_run.h"
 
 #include <stdarg.h>
 
@@ -261,6 +262,8 @@ static void director_main(void *arg)
 	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
 		/* The budget is the process's, so all nodes run out of memory together. */
 		budget_measured(run.spec->seed % 8 == 5 && steps % 3 ? 2 * BUDGET_UNLIMITED : 0);
+		if (run_converts_pools(run.spec->seed) && world_chance(3) == 0)
+			api(NULL, "PATCH", "{\"pool_format\":4}", "/v1/cluster/settings");
 		if (world_chance(3))
 			feature_order_give();
 		if (world_chance(2)) {
@@ -312,6 +315,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 					  .machine_count = nodes,
 					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes) + BULK_POOL_BYTES,
 					  .replace_ns = REPLACE_NS,
+					  .pool_format = run_pool_format,
 					  .objects = objects_memory_factory(run.objects),
 					  .master_keys_load = key_file_load,
 					  .process_begin = tokens_process_begin});

@@ -31,6 +31,7 @@ struct world_options { /* 0 means the product's default */
 	uint32_t machine_count;
 	uint64_t disk_bytes; /* [96 MiB] */
 	uint64_t fail_over_ns, replace_ns, cache_bytes;
+	uint32_t (*pool_format)(uint64_t seed, uint32_t machine);
 	bool is_plain; /* each process has one data reactor and the usual queues, instead of varied ones */
 	/* With it, nodes also run backup jobs, scrubs and the cleanup of group snapshots, and move primaries at will. */
 	struct objects_factory *objects;

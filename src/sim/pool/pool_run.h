@@ -39,6 +39,12 @@ extern bool run_has_checksums;
 extern bool run_is_cow;
 /* It begins in format 3, and is converted at some step. */
 extern bool run_converts;
+/* Two of three pools in a cluster have format 4. */
+extern bool run_is_mixed;
+/* The format of that machine's pool. Without either option, seeds from 1,000,000 on choose among the three kinds of cluster. */
+uint32_t run_pool_format(uint64_t seed, uint32_t machine);
+/* Are that cluster's pools converted while they serve? */
+bool run_converts_pools(uint64_t seed);
 /* How many of the last events to print. */
 extern uint32_t run_event_lines;
 /* For a signal handler: where the run was, and its last events to stderr. The process must be about to end. */

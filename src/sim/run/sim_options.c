@@ -37,6 +37,7 @@ static void usage(FILE *out)
 		"                  With --nodes, pools always have them\n"
 		"  --cow           give pools format 4\n"
 		"  --convert       with --checksums: convert the pool from format 3 to 4 while it is used\n"
+		"  --mixed         with --cluster or --nodes: give two of three pools format 4\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
 		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
 		"  --tell          with --cluster or --nodes: print the log\n"
@@ -163,6 +164,7 @@ static const struct option_row {
 	{"checksums", .flag = &run_has_checksums},
 	{"cow", .flag = &run_is_cow},
 	{"convert", .flag = &run_converts},
+	{"mixed", .flag = &run_is_mixed},
 	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},
 	{"keep-going", .flag = &options.keep_going},
