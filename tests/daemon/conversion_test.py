@@ -3,6 +3,7 @@
 
     tests/daemon/conversion_test.py [NAME ...]      only the tests whose names contain NAME
 """
+import lzma
 import os
 import random
 import sys
@@ -14,6 +15,9 @@ import harness  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 SIZE = 16 * MIB
+# Its daemon was killed with records in the journal. In the snapshot "s" of the local volume "db", block n is 4,096 times the byte n.
+# Then "db" got the byte 200 in every third block, and blocks 32 to 47 were trimmed. The pool also has a replica with a recent list.
+FIXTURE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fixtures", "pool-format-4.xz")
 
 
 def format_of(node, pool=None):
@@ -74,7 +78,21 @@ def a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other():
         expect(format_of(nodes[0])["version"] == 3, "its format")
 
 
+def a_stored_pool_of_format_4_opens_whole():
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        with lzma.open(FIXTURE) as stored, open(f"{directory}/pool", "wb") as pool:
+            pool.write(stored.read())
+        daemon.oxbow("pool", "import", f"{directory}/pool")
+        found = daemon.api.call("GET", "/v1/pools/p0")
+        expect(found["format"]["version"] == 4 and found["recovery"]["blocks_verified"] > 0, str(found))
+        for export, values in (("db@s", range(64)), ("db", [0 if 32 <= n < 48 else n if n % 3 else 200 for n in range(64)])):
+            with daemon.connected(export) as handle:
+                expect(handle.pread(64 * 4096, 0) == b"".join(bytes([value]) * 4096 for value in values), f"{export} has changed")
+        daemon.oxbow("pool", "check", "p0")
+
+
 TESTS = [
+    a_stored_pool_of_format_4_opens_whole,
     pools_are_converted_under_a_writer_and_new_ones_get_the_format,
     a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other,
 ]

@@ -39,7 +39,7 @@ class Run(NamedTuple):
     has_failed: bool = False
 
 
-def scale_of(size_bytes: int, pages_per_s: int, day_hours: int) -> Scale:
+def scale_of(size_bytes: int, pages_per_s: int, day_hours: int, pool_format: int) -> Scale:
     share = size_bytes / FULL_BYTES
     hour_pages = round(3600 * PAGES_PER_S * share)
 
@@ -49,7 +49,7 @@ def scale_of(size_bytes: int, pages_per_s: int, day_hours: int) -> Scale:
 
     return Scale(size_bytes=size_bytes,
                  stored_bytes=round(with_snapshots(PAGE_BYTES)),
-                 pool_bytes=math.ceil(with_snapshots(CLUSTER_BYTES) / POOL_FULLNESS / MIB) * MIB,
+                 pool_bytes=math.ceil(with_snapshots(CLUSTER_BYTES if pool_format == 3 else PAGE_BYTES) / POOL_FULLNESS / MIB) * MIB,
                  cache_bytes=max(CACHE_BYTES_MIN, round(FULL_CACHE_BYTES * share)),
                  pages_per_s=pages_per_s,
                  hour_pages=hour_pages,
