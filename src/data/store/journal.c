@@ -14,6 +14,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/checksum.h"
+#include "data/store/cow/cow.h"
 #include "data/store/store.h"
 
 #define MEM_BLOCKS_MAX 256u
@@ -299,6 +300,7 @@ static void write_done(struct rt_io *io)
 	} else {
 		advance_written(j);
 		checksums_journal_written(j->pool, j->written_seq);
+		cow_journal_written(j->pool, j->written_seq);
 	}
 	waitq_wake_all(&j->written);
 	waitq_wake_all(&j->room);

@@ -237,6 +237,7 @@ static void pool_end(struct pool *pool)
 	flush_stop(pool->flush);
 	if (pool->journal)
 		journal_stop(pool->journal);
+	cow_journal_end_close(pool);
 	state_free(pool);
 	cluster_ops_free(pool->ops);
 	resolve_cache_free(pool->resolved);

@@ -528,6 +528,7 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 	}
 	if (!err) {
 		checksums_load(r->pool, at.last_seq);
+		cow_journal_end_open(r->pool, at.last_seq);
 		err = verify(r);
 	}
 	if (!err && unreadable)

@@ -711,7 +711,7 @@ static void loss_note(void)
 	w.errors = stats().has_lost_writes;
 }
 
-FORMAT_TEST(3, a_start_after_a_kill_notices_a_damaged_end_of_the_journal)
+TEST(a_start_after_a_kill_notices_a_damaged_end_of_the_journal)
 {
 	for (unsigned is_damaged = 0; is_damaged < 2; is_damaged++) {
 		world_new(1);

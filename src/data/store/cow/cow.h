@@ -71,6 +71,10 @@ OX_CHECKED int cow_writes_verify(struct pool *pool, const struct journal_positio
 OX_CHECKED int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record);
 /* After the replay that counts: logs what it left out, and adds that to the recent lists. */
 OX_CHECKED int cow_replay_end(struct pool *pool);
+/* Sets pool->has_lost_writes if an earlier process of this boot wrote more of the journal, and keeps count for the next. None suspends. */
+void cow_journal_end_open(struct pool *pool, uint64_t seq);
+void cow_journal_written(struct pool *pool, uint64_t seq);
+void cow_journal_end_close(struct pool *pool);
 /* Sets the bit of each cluster that has data or holes. OXE_CORRUPT: not all are known. */
 OX_CHECKED int cow_owners_collect(struct pool *pool, uint8_t *bits);
 /* Makes lost HOLES pages anew, if the maps and the bitmap are whole. */

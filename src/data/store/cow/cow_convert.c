@@ -103,6 +103,7 @@ int pool_convert(struct pool *pool)
 			 F_UUID("pool", &pool->ident.id));
 		pool->cow->errors += pool->checksums->errors;
 		checksums_close(pool);
+		cow_journal_end_open(pool, journal_written_seq(pool->journal));
 	}
 	pool->cow->is_deciding = false;
 	pool->open_handles--;

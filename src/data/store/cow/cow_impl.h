@@ -35,6 +35,7 @@ struct cow {
 	struct shortcut *shortcuts; /* NULL until a chain is long */
 	struct verdicts *verdicts;  /* during recovery */
 	struct defrag defrag;
+	struct journal_end *journal_end; /* in scratch memory; NULL: there is none */
 	struct sums_page *sums_pages[COW_SUMS_PAGES];
 	int conversion_err;
 	bool is_deciding, is_switching; /* pool_convert is under way; it has paused the pool */

@@ -69,6 +69,7 @@ int cow_checksums_enable(struct pool *pool)
 
 void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
 {
+	out->has_lost_writes = pool->has_lost_writes;
 	if (!cow_verifies(pool))
 		return;
 	out->is_enabled = out->survives_kill = out->is_complete = true;
