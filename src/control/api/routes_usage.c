@@ -8,6 +8,7 @@
 #include "base/array.h"
 #include "control/record/document.h"
 #include "control/volume/snapshot_cap.h"
+#include "control/volume/volume_space.h"
 
 #include <stdio.h>
 
@@ -15,18 +16,6 @@
 #define REPLY_NS      (3 * NS_PER_S)  /* of another node, for a list */
 #define PAGE_REPLY_NS (60 * NS_PER_S) /* and for a part of a range */
 #define ENTRY_BYTES   KiB	      /* of memory, for each element of a reply */
-
-/* The open pool of this node that has the volume, or an in-sync replica of it. NULL: there is none. */
-static struct node_pool *pool_here(struct node *n, const struct uuid *volume_id)
-{
-	char id[UUID_TEXT_LEN + 1];
-	struct volume_ref v;
-	struct node_why why;
-	if (volume_resolve(n, uuid_format(volume_id, id), &v, &why) != 0)
-		return NULL;
-	const struct pool *replica = v.ops->is_cluster_wide ? mirrored_member_here(n, volume_id) : NULL;
-	return replica ? pool_by_id(n, &pool_ident(replica)->id) : v.local.p;
-}
 
 static bool other_node_has(const struct node *n, const struct uuid *volume_id, struct uuid *node)
 {
@@ -52,7 +41,7 @@ static bool entry_step(struct node *n, struct entry *e)
 	e->err =
 		p ? pool_enter_to_change(p, &why) : OXE_NOTREADY; /* which does not wait for a stalled disk */
 	if (!e->err)
-		e->err = pool_leave(p, snapshot_frees_step(p->pool, &e->id, &e->frees));
+		e->err = pool_leave(p, node_pool_frees_step(p, &e->id, &e->frees));
 	return true;
 }
 
@@ -62,9 +51,9 @@ static int own_entries_add(struct call *c, struct js *list)
 	struct entry *all = NULL;
 	size_t count = 0, capacity = 0;
 	for (size_t i = 0; i < c->ids.count; i++) {
-		const struct node_pool *p = pool_here(n, &c->ids.ids[i]);
+		const struct node_pool *p = volume_pool_here(n, &c->ids.ids[i]);
 		size_t found = 0;
-		struct uuid *ids = p ? volume_snapshot_ids(p->pool, &c->ids.ids[i], &found) : NULL;
+		struct uuid *ids = p ? node_pool_snapshot_ids(p, &c->ids.ids[i], &found) : NULL;
 		for (size_t k = 0; k < found; k++) {
 			ARRAY_MAKE_SPACE(all, count, capacity);
 			all[count++] = (struct entry){ids[k], c->ids.ids[i], p->id};
@@ -109,7 +98,7 @@ int snapshot_space_list(struct call *c)
 	for (size_t i = 0; i < c->ids.count; i++) {
 		char id[UUID_TEXT_LEN + 1];
 		struct uuid source = *node_id(n);
-		if (!pool_here(n, &c->ids.ids[i]) && !other_node_has(n, &c->ids.ids[i], &source))
+		if (!volume_pool_here(n, &c->ids.ids[i]) && !other_node_has(n, &c->ids.ids[i], &source))
 			continue;
 		elsewhere_put(nodes, &source);
 		char **target = &nodes->of[elsewhere_find(nodes, &source) - nodes->of].target, *was = *target;
@@ -128,14 +117,14 @@ int snapshot_space_list(struct call *c)
 
 /* ---- a range of snapshots ---- */
 
-static int range_end_find(struct call *c, const struct pool *pool, const struct volume_ref *v,
+static int range_end_find(struct call *c, const struct node_pool *pool, const struct volume_ref *v,
 			  const char *field, const struct uuid *ids, size_t count, size_t *at)
 {
 	char name[REF_TEXT_MAX];
 	struct snapshot_info s;
 	snprintf(name, sizeof(name), "%s", arg_text(c, field));
 	snapshot_name_tidy(name);
-	if (snapshot_find(pool, &v->id, name, &s) == 0 || uuid_parse(name, &s.id) == 0)
+	if (node_pool_snapshot_find(pool, &v->id, name, &s) == 0 || uuid_parse(name, &s.id) == 0)
 		for (*at = 0; *at < count; ++*at)
 			if (uuid_equal(&ids[*at], &s.id))
 				return 0;
@@ -144,13 +133,13 @@ static int range_end_find(struct call *c, const struct pool *pool, const struct 
 	return OXE_NOENT;
 }
 
-static int range_count(struct call *c, struct pool *pool, const struct volume_ref *v)
+static int range_count(struct call *c, struct node_pool *pool, const struct volume_ref *v)
 {
 	struct rt *rt = node_rt(c->api->node);
 	const uint64_t until_ns = rt_now_ns(rt) + COUNT_NS;
 	uint64_t offset_bytes = arg_number(c, "offset_bytes", 0), bytes = 0;
 	size_t count, first = 0, last = 0;
-	struct uuid *ids = volume_snapshot_ids(pool, &v->id, &count);
+	struct uuid *ids = node_pool_snapshot_ids(pool, &v->id, &count);
 	int err = range_end_find(c, pool, v, "first", ids, count, &first);
 	if (!err)
 		err = range_end_find(c, pool, v, "last", ids, count, &last);
@@ -161,7 +150,7 @@ static int range_count(struct call *c, struct pool *pool, const struct volume_re
 		why_hint(&c->why, "name the older snapshot first");
 	}
 	while (!err && offset_bytes != FREES_END) {
-		err = snapshots_frees_step(pool, ids + first, last - first + 1, &offset_bytes, &bytes);
+		err = node_pool_range_frees_step(pool, ids + first, last - first + 1, &offset_bytes, &bytes);
 		why_failed(&c->why, err, "cannot count the snapshots of volume \"%s\"", v->name);
 		if (rt_now_ns(rt) >= until_ns)
 			break;
@@ -187,10 +176,10 @@ int snapshot_range_get(struct call *c)
 	int err = volume_resolve(n, param(c, 0), &v, &c->why);
 	if (err)
 		return err;
-	struct node_pool *p = pool_here(n, &v.id);
+	struct node_pool *p = volume_pool_here(n, &v.id);
 	if (p) {
 		err = pool_enter(p, &c->why);
-		return err ? err : pool_leave(p, range_count(c, p->pool, &v));
+		return err ? err : pool_leave(p, range_count(c, p, &v));
 	}
 	if (other_node_has(n, &v.id, &source))
 		return call_forward(c, &source);
@@ -203,7 +192,7 @@ int snapshot_range_get(struct call *c)
 int snapshot_frees_count(struct call *c, const struct snapshot_info *s, uint64_t *bytes)
 {
 	struct node *n = c->api->node;
-	const struct node_pool *p = pool_here(n, &s->volume_id);
+	const struct node_pool *p = volume_pool_here(n, &s->volume_id);
 	struct entry e = {.id = s->id};
 	struct uuid source;
 	if (p) {
@@ -286,8 +275,7 @@ int pool_usage_show(struct call *c)
 		err = pool_enter(p, &c->why);
 	if (!p || err)
 		return err;
-	struct space_account *all = pool_accounts(p->pool, &count);
-	pool_stats(p->pool, &stats);
+	struct space_account *all = node_pool_accounts(p, &count, &stats);
 	(void)pool_leave(p, 0);
 	err = call_memory_take(c, 2 * count * ENTRY_BYTES) ? OXE_NOMEM : 0;
 	qsort(all, count, sizeof(*all), largest_first);

@@ -10,7 +10,7 @@ volume_sources = files(
   'node_snapshot.c',
   'node_volume.c',
   'node_watch.c',
-  'snapshot_cap.c',
+  'snapshot_cap.c', 'volume_space.c',
   'target_secrets.c',
   'volume_io.c',
   'volume_resolve.c',
