@@ -146,7 +146,7 @@ def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
         volume_id = clusters.placed_volume_make(nodes[0], 3)
         rollback_test.write(nodes[0], rollback_test.OLD + 1)
         expect("can be rebooted" in oxbow(nodes[0], "node", "maintenance", "n0", "--wait"), "ready for the reboot")
-        primary = next(node for node in nodes[1:] if clusters.serves(node))
+        primary = clusters.wait_primary(nodes[1:])
         listed = oxbow(primary, "node", "list")
         expect("n0 healthy maintenance" in listed.replace(" - ", " ").replace(" no ", " "), listed)
         why = oxbow(primary, "volume", "why", "db")

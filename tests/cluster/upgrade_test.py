@@ -107,13 +107,13 @@ def a_pool_of_a_newer_format_is_left_alone_with_the_reason_and_others_serve():
             daemon.api.call("POST", "/v1/volumes", {"name": "v-" + name, "size_bytes": MIB, "pool": name})
         daemon.kill()
         harness.wait_until(lambda: daemon_check(paths["newer"]) == 0, "release of the pool by the killed daemon")
-        pool_format_raise(paths["newer"], 1)
+        pool_format_raise(paths["newer"], 2)
         before = content_of(paths["newer"])
         refusal(daemon, "FormatTooNew")
         harness.wait_until(lambda: [v["name"] for v in daemon.api.volumes()] == ["v-known"], "the volumes of the other pool")
         daemon.kill()
         expect(content_of(paths["newer"]) == before, "something was written to a pool whose format is not known")
-        pool_format_raise(paths["newer"], -1)  # back to the program that knows it
+        pool_format_raise(paths["newer"], -2)  # back to the program that knows it
         daemon.start()
         expect({v["name"] for v in daemon.api.volumes()} == {"v-known", "v-newer"}, "both are there again")
 

@@ -51,7 +51,7 @@ class Database:
         while self.client or not self.stopping.is_set():
             try:
                 self.client = self.client or next(node for node in self.nodes if node.process.poll() is None).nbd_client("db")
-                cookies = [self.client.aio_pwrite(nbd.Buffer.from_bytearray(bytearray(self.content(first, count))), first * PAGE_BYTES)
+                cookies = [self.client.aio_pwrite(self.content(first, count), first * PAGE_BYTES)
                            for first in firsts]
                 while self.client.aio_in_flight():
                     self.client.poll(-1)
