@@ -46,10 +46,11 @@ def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
                 at = dice.randrange(0, SIZE, 8192)
                 content[at:at + 8192] = dice.randbytes(8192)
                 handle.pwrite(bytes(content[at:at + 8192]), at)
-                expect(clusters.is_healthy(nodes[0]), "a replica has left")
                 return all(map(is_converted, nodes))
 
             harness.wait_until(write_and_look, "the conversion", 120)
+            clusters.wait_healthy(nodes[0])  # each converted replica reconnects once
+            expect(not nodes[0].logged("copy.out"), "a replica has left the in-sync set")
         clusters.kill_all(nodes)
         clusters.start_all(nodes)
         primary = clusters.wait_primary(nodes)
