@@ -33,7 +33,7 @@ static inline uint64_t test_unit_bytes(void)
 	static void test_name(void);                                                                         \
 	__attribute__((constructor)) static void test_name##_register(void)                                  \
 	{                                                                                                    \
-		static struct test_case test = {.name = #test_name, .fn = test_name};                        \
+		static struct test_case test = {.name = #test_name, .fn = (test_name)};                      \
 		if (test_pool_format() == (format))                                                          \
 			test_register(&test);                                                                \
 	}                                                                                                    \
