@@ -379,7 +379,8 @@ static void promise_add(struct flush *f, uint64_t seq)
 	*p = (struct promise){seq, p->seq ? p->due_ns : now_ns + PROMISE_NS};
 	if (!f->mark_at_ns)
 		waitq_wake_one(&f->work);
-	f->mark_at_ns = now_ns + MARK_AFTER_NS;
+	/* On a slow disk the next commit comes later, and would have to wait for the mark's block. */
+	f->mark_at_ns = now_ns + u64_min(u64_max(MARK_AFTER_NS, 8 * f->took_ns), PROMISE_NS / 3);
 }
 
 int flush_promise(struct flush *f, uint64_t wanted)
