@@ -1,17 +1,14 @@
 /* flush.c: see flush.h for the rules. */
 #include "data/store/flush.h"
 
-#include "base/prng.h"
 #include "data/store/checksum.h"
+#include "data/store/inplace_unsettled.h"
 #include "data/store/journal.h"
 #include "data/store/space.h"
 
-#define FLUSH_BLOCKS	  8192u	   /* first touches: after so many there is a flush, whoever asks for it */
-#define UNSETTLED_MAX	  24576u   /* blocks; then first touches wait: a recovery has to verify them (S5) */
-#define SETTLE_AFTER_NS	  NS_PER_S /* from the first, and from when some were settled last */
-#define UNSETTLED_BUCKETS 4096u
-#define GATHER_MIN_NS	  (500 * NS_PER_US) /* a faster flush is not worth waiting for */
-#define CROWD_ASKERS	  8u /* with fewer, a write of checksums for each costs less than one before the flush */
+#define SETTLE_AFTER_NS NS_PER_S	  /* from the first, and from when some were settled last */
+#define GATHER_MIN_NS	(500 * NS_PER_US) /* a faster flush is not worth waiting for */
+#define CROWD_ASKERS	8u /* with fewer, a write of checksums for each costs less than one before the flush */
 
 /* Format 4. */
 #define FLUSH_WORK     NARROW(40960u, 200u) /* 8,192 overwrites of 4 KiB, or 128 MiB of large ones */
@@ -24,37 +21,20 @@ struct promise {
 	uint64_t seq, due_ns;
 };
 
-struct unsettled {
-	struct unsettled *hash_next;
-	struct list link; /* by age of the last change */
-	uint64_t layer;
-	uint32_t index;
-	uint16_t mask;
-	uint64_t seq;	       /* the newest record about it */
-	uint64_t flushes_seen; /* flushes begun when the first of its blocks was complete */
-	struct sector_hashes hashes;
-};
-
 struct flush {
 	struct pool *pool;
 	uint64_t begun, finished; /* flushes, counted */
-	bool running, closing;	  /* closing: waiting for ahead writes to leave */
-	bool is_gathering;
-	uint32_t ahead;
+	bool running, is_gathering;
 	uint32_t askers,
 		expected_askers; /* of the next flush: so far, and if all come back who were there at the last */
 	uint64_t took_ns;	 /* by a device flush, smoothed */
-	struct waitq done, ahead_left, defined, asked_for;
+	struct waitq done, defined, asked_for;
 
 	struct list defines; /* in flight, by seq */
-	uint64_t flushed_seq, settled_seq, moved_seq, changed_seq;
+	uint64_t flushed_seq, settled_seq, changed_seq;
 	uint64_t durable_seq; /* records, whether or not they have their data */
 	struct fmutex settle_lock;
 
-	struct unsettled *buckets[UNSETTLED_BUCKETS];
-	struct list unsettled;
-	uint32_t unsettled_blocks;
-	uint32_t unflushed_blocks; /* of them, at least: since the last flush began */
 	uint64_t settle_at_ns;
 	uint64_t work_added, work_flushed, work_settled; /* sums of flush_work_add */
 	uint64_t sample_seq, sample_work;		 /* what one flush covered, until that is settled */
@@ -70,10 +50,8 @@ struct flush *flush_new(struct pool *pool)
 	f->pool = pool;
 	f->stopped = true;
 	list_init(&f->defines);
-	list_init(&f->unsettled);
 	fmutex_init(&f->settle_lock);
 	waitq_init(&f->done);
-	waitq_init(&f->ahead_left);
 	waitq_init(&f->defined);
 	waitq_init(&f->asked_for);
 	waitq_init(&f->work);
@@ -81,89 +59,9 @@ struct flush *flush_new(struct pool *pool)
 	return f;
 }
 
-/* ---- the table of unsettled blocks ------------------------------------------------------------------------------------ */
-
 static void settle_later(struct flush *f)
 {
 	f->settle_at_ns = rt_now_ns(f->pool->rt) + SETTLE_AFTER_NS;
-}
-
-static struct unsettled **bucket(struct flush *f, uint64_t layer, uint32_t index)
-{
-	return &f->buckets[hash_u64(layer << 32 ^ index) % UNSETTLED_BUCKETS];
-}
-
-static struct unsettled *unsettled_find(struct flush *f, uint64_t layer, uint32_t index)
-{
-	struct unsettled *u = *bucket(f, layer, index);
-	while (u && !(u->layer == layer && u->index == index))
-		u = u->hash_next;
-	return u;
-}
-
-static void unsettled_remove(struct flush *f, struct unsettled *u)
-{
-	struct unsettled **link = bucket(f, u->layer, u->index);
-	while (*link != u)
-		link = &(*link)->hash_next;
-	*link = u->hash_next;
-	list_del(&u->link);
-	f->unsettled_blocks -= (unsigned)__builtin_popcount(u->mask);
-	free(u);
-}
-
-void unsettled_add(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t seq,
-		   const struct sector_hashes *hashes)
-{
-	struct unsettled *u = unsettled_find(f, layer, index);
-	if (list_empty(&f->unsettled)) {
-		settle_later(f);
-		waitq_wake_one(&f->work);
-	}
-	if (u && u->seq <= f->settled_seq) {
-		unsettled_remove(f, u);
-		u = NULL;
-	}
-	if (!u) {
-		u = mem_zalloc(sizeof(*u));
-		*u = (struct unsettled){.hash_next = *bucket(f, layer, index),
-					.layer = layer,
-					.index = index,
-					.flushes_seen = f->begun};
-		*bucket(f, layer, index) = u;
-		list_init(&u->link);
-	} else {
-		list_del(&u->link);
-	}
-	list_add_tail(&f->unsettled, &u->link);
-	f->unsettled_blocks += (unsigned)__builtin_popcount(mask & (uint16_t)~u->mask);
-	u->mask |= mask;
-	u->seq = u64_max(u->seq, seq);
-	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
-		if (mask >> block & 1)
-			memcpy(u->hashes.of[block], hashes->of[block], sizeof(u->hashes.of[block]));
-	}
-	f->unflushed_blocks += (unsigned)__builtin_popcount(mask);
-	if (f->unflushed_blocks >= FLUSH_BLOCKS)
-		waitq_wake_one(&f->work);
-}
-
-const uint32_t *unsettled_hashes(struct flush *f, uint64_t layer, uint32_t index, unsigned block)
-{
-	const struct unsettled *u = unsettled_find(f, layer, index);
-	assert(u && (u->mask >> block & 1));
-	return u->hashes.of[block];
-}
-
-uint16_t unsettled_get(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t *seq)
-{
-	if (list_empty(&f->unsettled))
-		return 0;
-	struct unsettled *u = unsettled_find(f, layer, index);
-	if (!u || u->seq <= f->settled_seq)
-		return 0;
-	*seq = u->seq;
-	return u->mask & mask;
 }
 
 static void settled_advance(struct flush *f, uint64_t seq)
@@ -176,19 +74,12 @@ static void settled_advance(struct flush *f, uint64_t seq)
 		f->promises[0] = f->promises[1];
 		f->promises[1].seq = 0;
 	}
-	while (!list_empty(&f->unsettled)) {
-		struct unsettled *u = list_first(&f->unsettled, struct unsettled, link);
-		if (u->seq > f->settled_seq)
-			break;
-		unsettled_remove(f, u);
-	}
+	unsettled_forget(f->pool->unsettled, seq);
 }
 
 void flush_free(struct flush *f)
 {
 	assert(f->stopped && list_empty(&f->defines));
-	while (!list_empty(&f->unsettled))
-		unsettled_remove(f, list_first(&f->unsettled, struct unsettled, link));
 	free(f);
 }
 
@@ -227,27 +118,11 @@ int flush_defines_wait(struct flush *f, uint64_t seq)
 int flush_throttle(struct flush *f)
 {
 	while (!f->pool->failed &&
-	       (f->unsettled_blocks >= UNSETTLED_MAX || f->work_added - f->work_settled >= UNSETTLED_WORK)) {
+	       (unsettled_is_full(f->pool->unsettled) || f->work_added - f->work_settled >= UNSETTLED_WORK)) {
 		flush_ask(f);
 		waitq_wait(&f->done);
 	}
 	return f->pool->failed ? OXE_FAILED : 0;
-}
-
-bool flush_ahead_enter(struct flush *f, uint64_t layer, uint32_t index)
-{
-	struct unsettled *u = unsettled_find(f, layer, index);
-	if (f->running || f->closing || !u || u->flushes_seen != f->begun)
-		return false;
-	f->ahead++;
-	return true;
-}
-
-void flush_ahead_leave(struct flush *f)
-{
-	assert(f->ahead > 0);
-	if (--f->ahead == 0)
-		waitq_wake_all(&f->ahead_left);
 }
 
 /* Group commit. Whoever just misses a slow flush waits for two, and on a disk that holds writes back meanwhile, for three. So the flush waits for
@@ -268,14 +143,11 @@ static void flush_run(struct flush *f)
 {
 	struct pool *pool = f->pool;
 	flush_gather(f);
-	f->closing = true;
-	while (f->ahead > 0)
-		waitq_wait(&f->ahead_left);
-	f->closing = false;
 	f->running = true;
+	unsettled_flush_begin(pool->unsettled);
 	uint64_t number = ++f->begun;
 	const uint32_t askers = f->askers;
-	f->unflushed_blocks = f->askers = 0;
+	f->askers = 0;
 	f->work_flushed = f->work_added;
 	uint64_t complete = complete_seq(f), written = journal_written_seq(pool->journal);
 	uint64_t mark = journal_written_mark(pool->journal);
@@ -306,16 +178,6 @@ static void flush_run(struct flush *f)
 	waitq_wake_all(&f->done);
 }
 
-void flush_moved(struct flush *f, uint64_t seq)
-{
-	f->moved_seq = u64_max(f->moved_seq, seq);
-}
-
-bool flush_moves_are_durable(const struct flush *f)
-{
-	return f->moved_seq <= f->durable_seq;
-}
-
 uint64_t flush_next(struct flush *f)
 {
 	f->askers++;
@@ -326,7 +188,7 @@ uint64_t flush_next(struct flush *f)
 static int flush_wait_for(struct flush *f, uint64_t wanted)
 {
 	while (f->finished < wanted && !f->pool->failed) {
-		if (f->running || f->closing || f->is_gathering)
+		if (f->running || f->is_gathering)
 			waitq_wait(&f->done);
 		else
 			flush_run(f);
@@ -346,15 +208,13 @@ int flush_wait_first(struct flush *f)
 
 static bool has_unsettled(const struct flush *f)
 {
-	return f->pool->is_cow ? f->changed_seq > f->settled_seq : !list_empty(&f->unsettled);
+	return f->pool->is_cow ? f->changed_seq > f->settled_seq : !unsettled_is_empty(f->pool->unsettled);
 }
 
 void flush_changed(struct flush *f, uint64_t seq)
 {
-	if (f->pool->is_cow && !has_unsettled(f)) {
-		settle_later(f);
-		waitq_wake_one(&f->work);
-	}
+	if (f->pool->is_cow && !has_unsettled(f))
+		flush_settle_later(f);
 	f->changed_seq = seq;
 }
 
@@ -391,7 +251,7 @@ int flush_promise(struct flush *f, uint64_t wanted)
 		promise_add(f, seq);
 		return 0;
 	}
-	return err || !f->pool->checksums ? err : flush_settle(f, seq);
+	return err ?: unsettled_promise(f->pool, seq);
 }
 
 int flush_records(struct flush *f, uint64_t seq)
@@ -438,6 +298,32 @@ int flush_settle(struct flush *f, uint64_t seq)
 	return err;
 }
 
+uint64_t flush_settled_seq(const struct flush *f)
+{
+	return f->settled_seq;
+}
+
+uint64_t flush_durable_seq(const struct flush *f)
+{
+	return f->durable_seq;
+}
+
+bool flush_is_running(const struct flush *f)
+{
+	return f->running;
+}
+
+void flush_settle_later(struct flush *f)
+{
+	settle_later(f);
+	flush_wake(f);
+}
+
+void flush_wake(struct flush *f)
+{
+	waitq_wake_one(&f->work);
+}
+
 bool flush_is_crowded(const struct flush *f)
 {
 	return f->expected_askers >= CROWD_ASKERS;
@@ -465,7 +351,7 @@ static enum due settler_look(const struct flush *f)
 {
 	if (f->asked)
 		return DUE_SETTLE;
-	if (f->unflushed_blocks >= FLUSH_BLOCKS || f->work_added - f->work_flushed >= FLUSH_WORK)
+	if (unsettled_needs_flush(f->pool->unsettled) || f->work_added - f->work_flushed >= FLUSH_WORK)
 		return DUE_FLUSH;
 	if (f->mark_at_ns && rt_now_ns(f->pool->rt) >= f->mark_at_ns)
 		return DUE_MARK;

@@ -1,20 +1,8 @@
 /*
  * flush.h: device flushes shared by all who wait, and the flush mark (S2, S3).
  *
- * A first touch sends its data and its record (a DEFINE with a hash) to the device together. Until both are known to be on
- * stable storage, and a durable mark in the journal says so, the block is *unsettled*: recovery believes the record only if
- * the data matches a hash. So an unsettled block must not simply be overwritten in place:
- *
- *     block          an overwrite ...
- *     settled        is one write in place, no metadata
- *     unsettled,     sends a DEFINE_OVER with the new hash ahead, waits for it, then writes in place ("ahead write"):
- *       no flush       whichever of the two contents a kill leaves, one hash matches; if a device error left some sectors old
- *       since          and some new, each has a hash of its own there. A power cut may lose both: nobody was promised either
- *     unsettled,     settles first: flush, mark, flush. The old content was promised to survive power loss, and an ahead
- *       flushed        write could lose it
- *
- * An ahead write and a device flush exclude each other (flush_ahead_enter): a flush in the middle of one would promise the
- * old content while the new is half-way.
+ * A record is *settled* once it and its data are on stable storage, and a durable mark in the journal says so. Until then recovery believes it
+ * only if the data matches its hashes.
  */
 #ifndef OXBOW_DATA_STORE_FLUSH_H
 #define OXBOW_DATA_STORE_FLUSH_H
@@ -35,9 +23,8 @@ OX_CHECKED int flush_wait(struct flush *f);
 OX_CHECKED int flush_wait_first(struct flush *f);
 /* The number of a flush that covers what has completed by now. Does not suspend. */
 uint64_t flush_next(struct flush *f);
-/* Waits for that flush, for whoever tells a client that its data is durable. In a pool with checksums it also settles the records so far. Recovery
- * would else take damage to a first touch, or to the end of the journal, for an interrupted write, and bring older data back (V19).
- * In format 4 they are settled in the background, within 200 ms. Suspends. */
+/* Waits for that flush, for whoever tells a client that its data is durable. The records so far are settled in the background, within 200 ms
+ * (V19); in format 3, by unsettled_promise. Suspends. */
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
 /* Record `seq` changes what some volume reads, or where its data lies. Does not suspend. */
 void flush_changed(struct flush *f, uint64_t seq);
@@ -65,28 +52,12 @@ struct define_op {
 void flush_define_begin(struct flush *f, struct define_op *op, uint64_t seq);
 void flush_define_end(struct flush *f, struct define_op *op);
 
-/* Record `seq` says that settled blocks are elsewhere now. Until it is durable, no write in place there is, whatever the
- * device was asked: a power cut would take the blocks back to where they were. Neither suspends. */
-void flush_moved(struct flush *f, uint64_t seq);
-bool flush_moves_are_durable(const struct flush *f);
-
-/* The hashes of the sectors of each block of a cluster. */
-struct sector_hashes {
-	uint32_t of[BLOCKS_PER_CLUSTER][SECTORS_PER_BLOCK];
-};
-
-/* The table of unsettled blocks. `mask` of blocks of cluster `index` in layer `layer`; `hashes` of these, copied. None suspends. */
-void unsettled_add(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t seq,
-		   const struct sector_hashes *hashes);
-/* The hashes of an unsettled block, as it lies on the device. */
-const uint32_t *unsettled_hashes(struct flush *f, uint64_t layer, uint32_t index, unsigned block);
-/* Which of the blocks are unsettled; *seq receives the record to settle. */
-uint16_t unsettled_get(struct flush *f, uint64_t layer, uint32_t index, uint16_t mask, uint64_t *seq);
-
-/* True: the caller may overwrite these unsettled blocks with an ahead write, and must flush_ahead_leave after. False: they
- * were flushed, or a flush is under way: settle instead. Does not suspend. */
-bool flush_ahead_enter(struct flush *f, uint64_t layer, uint32_t index);
-void flush_ahead_leave(struct flush *f);
+/* For inplace_unsettled.c. None suspends. */
+uint64_t flush_settled_seq(const struct flush *f);
+uint64_t flush_durable_seq(const struct flush *f);
+bool flush_is_running(const struct flush *f);
+void flush_settle_later(struct flush *f); /* something is unsettled, and nothing was before */
+void flush_wake(struct flush *f);	  /* a flush may be due */
 
 /* Many waited for the last flush, or came during it. Does not suspend. */
 bool flush_is_crowded(const struct flush *f);

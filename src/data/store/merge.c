@@ -14,6 +14,7 @@
 #include "data/store/checksum.h"
 #include "data/store/cluster_op.h"
 #include "data/store/flush.h"
+#include "data/store/inplace_unsettled.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"
@@ -103,15 +104,15 @@ static int plan_one(struct merge *m, uint32_t index, struct record_merge *r)
 /* A merge moves blocks away from where their unsettled records say they are: settle those first. */
 static int settle_all(struct merge *m)
 {
-	struct flush *f = m->jobs->pool->flush;
+	struct pool *pool = m->jobs->pool;
 	uint64_t seq, latest = 0;
 	for (uint32_t i = 0; i < m->count; i++) {
-		if (unsettled_get(f, m->layer->number, m->index + i, UINT16_MAX, &seq))
+		if (unsettled_get(pool->unsettled, m->layer->number, m->index + i, UINT16_MAX, &seq))
 			latest = u64_max(latest, seq);
-		if (unsettled_get(f, m->child->number, m->index + i, UINT16_MAX, &seq))
+		if (unsettled_get(pool->unsettled, m->child->number, m->index + i, UINT16_MAX, &seq))
 			latest = u64_max(latest, seq);
 	}
-	return latest ? flush_settle(f, latest) : 0;
+	return latest ? flush_settle(pool->flush, latest) : 0;
 }
 
 /* Everything is held. Copies must be durable before a record makes them the only ones. */
@@ -154,7 +155,7 @@ static int merge_commit(struct merge *m, struct journal_room *room)
 		cluster_hold_changed(&m->from[i], map_entry_view(m->leaf, m->index + i));
 		cluster_hold_changed(&m->to[i], map_entry_view(m->child_leaf, m->index + i));
 		seq = record_commit(pool, &m->records[i].head);
-		flush_moved(pool->flush, seq);
+		unsettled_moved(pool->unsettled, seq);
 		room->records--;
 	}
 	pins_release(&pins);

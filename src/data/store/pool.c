@@ -6,6 +6,7 @@
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
+#include "data/store/inplace_unsettled.h"
 #include "data/store/journal.h"
 #include "data/store/readahead.h"
 #include "data/store/resolve.h"
@@ -209,6 +210,7 @@ static struct pool *pool_new(struct rt_disk *disk, const struct pool_options *op
 	pool->discard = discard_new(pool);
 	state_new(pool);
 	pool->flush = flush_new(pool);
+	pool->unsettled = unsettled_new(pool->flush);
 	pool->checkpoint = checkpoint_new(pool);
 	pool->jobs = jobs_new(pool);
 	pool->ops = cluster_ops_new();
@@ -242,6 +244,7 @@ static void pool_end(struct pool *pool)
 	cluster_ops_free(pool->ops);
 	resolve_cache_free(pool->resolved);
 	readahead_free(pool->readahead);
+	unsettled_free(pool->unsettled);
 	flush_free(pool->flush);
 	checkpoint_free(pool->checkpoint);
 	jobs_free(pool->jobs);

@@ -7,7 +7,7 @@
  *     record.c      the fold: what each record makes true              volume.c    create, clone, snapshot, revert, delete ...
  *     catalog.c     volumes and layers in memory and in pages          job.c       background work: merge.c, flatten.c, and drop
  *     journal.c     the ring                                           check.c     everything reachable against what is marked
- *     flush.c       shared flushes, the flush mark, unsettled blocks
+ *     flush.c       shared flushes, the flush mark
  *     space.c       clusters            metapage.c   metadata pages on disk
  *     checksum.h    data checksums                                     inplace.h   how format 3 writes; cow/ has format 4
  *     cache.c       metadata pages in memory             discard.c   free clusters go back to the device
@@ -69,6 +69,7 @@ struct pool {
 	struct metapages *metapages;
 	struct journal *journal;
 	struct flush *flush;
+	struct unsettled_table *unsettled;
 	struct catalog *catalog;
 	struct checkpoint *checkpoint;
 	struct jobs *jobs;

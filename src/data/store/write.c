@@ -5,7 +5,7 @@
  *
  *     IN_PLACE   every block has settled data     one device write, no metadata, no lock
  *     FIRST      no block has unsettled data      data and DEFINE record together; done when both are
- *     AHEAD      a block has unsettled data that  DEFINE first, then the data (flush.h says why)
+ *     AHEAD      a block has unsettled data that  DEFINE first, then the data (inplace_unsettled.h says why)
  *                no flush has covered
  *
  * (unsettled data that a flush has covered is settled first, which makes the piece one of the others). Pieces that are not IN_PLACE go
@@ -21,6 +21,7 @@
 #include "data/store/cluster_op.h"
 #include "data/store/flush.h"
 #include "data/store/inplace.h"
+#include "data/store/inplace_unsettled.h"
 #include "data/store/journal.h"
 #include "data/store/sector_hash.h"
 #include "data/store/vol.h"
@@ -75,7 +76,7 @@ static enum piece_kind classify(struct pool *pool, const struct layer *head, con
 	uint16_t stored = data_blocks(e) & c->mask;
 	/* Of all blocks, not only the stored ones: one that was zeroed since may come back if a power cut takes the ZERO, and then
 	 * its unsettled record must find its data, not ours. */
-	uint16_t unsettled = unsettled_get(pool->flush, head->number, c->index, c->mask, settle_seq);
+	uint16_t unsettled = unsettled_get(pool->unsettled, head->number, c->index, c->mask, settle_seq);
 	if (unsettled)
 		return PIECE_AHEAD;
 	return stored == c->mask ? PIECE_IN_PLACE : PIECE_FIRST;
@@ -141,7 +142,7 @@ static int try_in_place(struct pool *pool, struct layer *head, const uint8_t *da
 	uint32_t clusters[BATCH], count, prepared = 0;
 	/* Checksums become durable only by a flush (C8). */
 	bool durable = flags & VOL_FUA,
-	     by_device = durable && !pool->checksums && flush_moves_are_durable(pool->flush);
+	     by_device = durable && !pool->checksums && unsettled_moves_are_durable(pool->unsettled);
 	int err = 1;
 	io_batch_init(&b, ios, BATCH);
 	if (in_place_enter_all(pool, head, data, offset_bytes, len_bytes, cuts, clusters, &count)) {
@@ -242,7 +243,7 @@ static void doors_leave(struct write *w)
 {
 	for (uint32_t i = 0; i < w->count; i++) {
 		if (w->pieces[i].ahead)
-			flush_ahead_leave(w->pool->flush);
+			unsettled_ahead_leave(w->pool->unsettled);
 		w->pieces[i].ahead = false;
 	}
 }
@@ -257,7 +258,7 @@ static bool doors_enter(struct write *w, uint64_t *settle_seq)
 		if (classify(pool, w->head, &p->cut, map_entry_view(p->leaf, p->cut.index), settle_seq) !=
 		    PIECE_AHEAD)
 			continue;
-		p->ahead = flush_ahead_enter(pool->flush, w->head->number, p->cut.index);
+		p->ahead = unsettled_ahead_enter(pool->unsettled, w->head->number, p->cut.index);
 		if (!p->ahead) {
 			doors_leave(w);
 			return false;
@@ -378,7 +379,8 @@ static uint16_t piece_define_over(struct write *w, struct piece *p, uint32_t clu
 		unsigned block = (unsigned)__builtin_ctz(mask);
 		struct over_block *b = &r->blocks[count++];
 		b->crc = block_crc(p, block);
-		memcpy(b->old_sums, unsettled_hashes(w->pool->flush, w->head->number, p->cut.index, block),
+		memcpy(b->old_sums,
+		       unsettled_hashes(w->pool->unsettled, w->head->number, p->cut.index, block),
 		       sizeof(b->old_sums));
 		memcpy(b->new_sums, p->hashes.of[block], sizeof(b->new_sums));
 		r->mask |= (uint16_t)(1u << block);
@@ -443,7 +445,7 @@ static void piece_commit(struct write *w, struct piece *p)
 	uint32_t cluster = p->old.cluster ? p->old.cluster : p->cluster;
 	uint16_t stored = data_blocks(&p->old) & p->cut.mask;
 	/* What was zeroed since is not gone over: the old data there must not come back. */
-	uint16_t over = unsettled_get(pool->flush, w->head->number, p->cut.index, stored, &seq);
+	uint16_t over = unsettled_get(pool->unsettled, w->head->number, p->cut.index, stored, &seq);
 	uint16_t fresh = p->cut.mask & (uint16_t)~stored;
 	p->define = fresh | over;
 	p->committed = true;
@@ -521,12 +523,12 @@ static void piece_finish(struct write *w, struct piece *p, int err)
 	checksum_write_end(pool, &p->checksum, err); /* if it was never sent */
 	if (p->committed && p->define) {
 		if (!err)
-			unsettled_add(pool->flush, w->head->number, p->cut.index, p->define, p->seq,
+			unsettled_add(pool->unsettled, w->head->number, p->cut.index, p->define, p->seq,
 				      &p->hashes);
 		flush_define_end(pool->flush, &p->op);
 	}
 	if (p->ahead)
-		flush_ahead_leave(pool->flush);
+		unsettled_ahead_leave(pool->unsettled);
 	if (!p->committed && p->cluster)
 		space_untake(pool->space, p->cluster);
 	cluster_release(pool->ops, &p->hold);

@@ -9,6 +9,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/flush.h"
+#include "data/store/inplace_unsettled.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
 #include "sim/pool/pool_value.h"
@@ -661,7 +662,7 @@ static void life_point(struct life *l, struct sim_disk *disk)
 		draw /= 4;
 	if (run->profile.merges && l->pool &&
 	    !l->pool->is_cow) /* most crashes come just after a merge's record */
-		draw = flush_moves_are_durable(l->pool->flush) ? draw * 4 : draw / 8;
+		draw = unsettled_moves_are_durable(l->pool->unsettled) ? draw * 4 : draw / 8;
 	if (!exhaustive && draw * 3 >= run->states_aim) /* a burst makes about three, with what is nested */
 		return;
 	if (!exhaustive && run->next_state >= run->life_first_state + 2 * run->states_aim)

@@ -1,5 +1,5 @@
 /*
- * pool_unsettled_test.c: four stories of a block within the second before it is settled (flush.h), each told with a crash at every
+ * pool_unsettled_test.c: four stories of a block within the second before it is settled (inplace_unsettled.h), each told with a crash at every
  * moment; and once more with the rule left out that prevents a loss, which must be seen.
  *
  * Written, flushed, zeroed beside other data, written again, and a power cut. The flushed data lies where the last write goes. If that write is on the disk and the records of the zero and of the write are
