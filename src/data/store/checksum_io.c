@@ -10,14 +10,6 @@
 
 static_assert(CHECKSUM_BLOCKS * POOL_BLOCK_BYTES == POOL_CLUSTER_BYTES, "a checksum for each block");
 
-void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
-{
-	crc32c_each(data, POOL_BLOCK_BYTES, count, sums);
-	for (unsigned i = 0; i < count; i++)
-		if (sums[i] == CHECKSUM_UNKNOWN)
-			sums[i] = 1;
-}
-
 /* ---- writing ---- */
 
 static int write_prepare(struct pool *pool, struct checksum_write *w, uint32_t cluster, uint16_t mask,
@@ -337,15 +329,6 @@ int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t *data, uin
 }
 
 /* ---- recovery ---- */
-
-int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes)
-{
-	static_assert(CHECKSUM_SLOT_BYTES == POOL_BLOCK_BYTES, "it reads either");
-	int err = OXE_IO;
-	for (unsigned tries = 0; err && tries < READ_TRIES; tries++)
-		err = rt_disk_read(pool->disk, data, POOL_BLOCK_BYTES, offset_bytes);
-	return err;
-}
 
 void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data)
 {

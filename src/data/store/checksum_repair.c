@@ -11,18 +11,6 @@ static bool sum_is_known(uint32_t sum)
 	return sum != CHECKSUM_UNKNOWN && sum != CHECKSUM_INTERRUPTED;
 }
 
-/* Does one flipped bit, of a block or of its checksum, explain this difference of two CRCs? For unrelated bytes that is so once in 131,000 times. */
-bool checksum_is_one_flipped_bit(uint32_t difference)
-{
-	uint32_t effect = 1u << 31;
-	for (unsigned bit = 0; bit < 32 + 8 * POOL_BLOCK_BYTES; bit++) {
-		if (effect == difference)
-			return true;
-		effect = effect >> 1 ^ (effect & 1 ? CRC32C_POLYNOMIAL : 0);
-	}
-	return false;
-}
-
 /* The checksum changes only once the data is durable, so the region does not become dirty: after a torn repair the block still does not match. */
 static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block, const uint8_t *data,
 			 bool is_verified, bool is_shared, uint8_t *buffer)
@@ -72,23 +60,6 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 }
 
 /* ---- accepting what the disk holds ---- */
-
-bool layer_serves_other_replica(const struct layer *root, const struct volume *own)
-{
-	for (const struct layer *l = root;;) {
-		if (l->volume && l->volume != own && pool_name_is_system(l->volume->name))
-			return true;
-		if (l->child_count) {
-			l = list_first(&l->children, struct layer, sibling);
-			continue;
-		}
-		while (l != root && l->sibling.next == &l->parent->children)
-			l = l->parent;
-		if (l == root)
-			return false;
-		l = container_of(l->sibling.next, struct layer, sibling);
-	}
-}
 
 /* The highest layer of the handle's chain that another volume's replica reads too. NULL: there is none. */
 static struct layer *shared_layer_find(const struct vol *vol)

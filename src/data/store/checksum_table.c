@@ -6,8 +6,8 @@
  */
 #include "base/log.h"
 #include "data/store/checksum_impl.h"
-#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
+#include "data/store/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
@@ -201,32 +201,16 @@ int checksums_extend(struct pool *pool)
 	return pool->failed ? OXE_FAILED : 0;
 }
 
-int pool_checksums_enable(struct pool *pool)
+int inplace_checksums_enable(struct pool *pool)
 {
-	RT_VISIT(pool->rt);
-	if (pool->options.read_only)
-		return OXE_ROFS;
-	fmutex_lock(&pool->control);
-	bool was_enabled = pool->checksums || pool->features & SUPER_VERIFIES;
-	int err = pool->failed		   ? OXE_FAILED
-		  : pool->is_cow	   ? cow_checksums_enable(pool)
-		  : clusters_missing(pool) ? table_grow(pool)
-					   : 0;
-	fmutex_unlock(&pool->control);
-	if ((pool->checksums || pool->features & SUPER_VERIFIES) && !was_enabled)
-		LOG_INFO("pool.checksums_enabled", "data checksums are enabled",
-			 F_UUID("pool", &pool->ident.id));
-	return err;
+	return clusters_missing(pool) ? table_grow(pool) : 0;
 }
 
-void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
+void inplace_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
 {
-	RT_CLAIM(pool->rt);
 	const struct checksums *cs = pool->checksums;
 	const uint64_t page_bytes = (uint64_t)CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES;
 	const uint64_t size_bytes = pool->ident.size_bytes;
-	*out = (struct pool_checksum_stats){0};
-	cow_checksum_stats(pool, out);
 	if (!cs)
 		return;
 	const uint64_t covered_bytes = u64_min(size_bytes, cs->page_count * page_bytes);

@@ -7,10 +7,9 @@
  * A damaged block is copied with its checksum, so it stays an error that can be repaired or accepted; marking it lost would prevent both.
  * A block for which the disk returns nothing stays shared, and the rest is copied.
  */
-#include "data/store/checksum.h"
-#include "data/store/cluster_op.h"
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
+#include "data/store/inplace.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"
@@ -23,24 +22,6 @@ static struct layer *lowest_own(const struct volume *v)
 	return l;
 }
 
-/* As readers see it: the map also has the blocks of writes under way, and loses them again if those fail. */
-static uint16_t defined_in(struct pool *pool, struct layer *l, uint32_t index)
-{
-	struct page *leaf;
-	if (page_get(&l->map, 0, index / PAGE_FANOUT, false, &leaf))
-		return 0;
-	uint16_t defined = 0;
-	for (uint16_t left = UINT16_MAX; left;) {
-		uint16_t same = left;
-		const struct map_entry e =
-			cluster_visible(pool->ops, l, index, map_entry_view(leaf, index), &same);
-		defined |= e.defined & same;
-		left &= (uint16_t)~same;
-	}
-	page_unpin(leaf);
-	return defined;
-}
-
 bool pool_is_full(const struct pool *pool)
 {
 	struct space_numbers n;
@@ -49,65 +30,6 @@ bool pool_is_full(const struct pool *pool)
 		pool->ident.size_bytes,
 		n.free_clusters * POOL_CLUSTER_BYTES + cow_hole_blocks(pool) * POOL_BLOCK_BYTES,
 		n.reserve_clusters * POOL_CLUSTER_BYTES + cow_reserve_blocks(pool) * POOL_BLOCK_BYTES);
-}
-
-/* One block at a time, as it is. Only this fiber moves or frees what lies in a sealed layer, so `r` stays true. */
-static int damaged_cluster_copy(struct jobs *j, struct layer *l, uint32_t index, const struct resolved *r,
-				uint16_t wanted, uint8_t *buffer)
-{
-	int first_err = 0;
-	for (unsigned part = 0; part < r->part_count; part++) {
-		for (unsigned left = r->masks[part] & wanted; left; left &= left - 1) {
-			const unsigned block = (unsigned)__builtin_ctz(left);
-			const uint16_t mask = block_mask(block, block);
-			struct checksum_write copy = {0};
-			uint64_t seq;
-			int err = checksum_copy_read(j->pool, r->clusters[part], mask,
-						     buffer + block * POOL_BLOCK_BYTES, &copy);
-			if (!err)
-				err = layer_define(j->pool, l, index, mask, buffer, &copy, &seq);
-			jobs_spend(j, POOL_BLOCK_BYTES);
-			if (!first_err && err != OXE_EXISTS) /* a client wrote to it meanwhile */
-				first_err = err;
-		}
-	}
-	return first_err;
-}
-
-/* Copy the blocks of one cluster that the layer sees only below itself. */
-static int flatten_cluster(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer)
-{
-	struct pool *pool = j->pool;
-	struct resolved r;
-	uint16_t wanted = 0;
-	int err = resolve_blocks(pool, resolve_from, l->parent, index, UINT16_MAX, &r);
-	for (unsigned i = 0; !err && i < r.part_count; i++)
-		wanted |= r.masks[i];
-	wanted &= (uint16_t)~defined_in(pool, l, index); /* damage that was overwritten is no obstacle */
-	if (!err && wanted)
-		err = pool_is_full(pool) ? OXE_NOSPC
-					 : cluster_read(pool, resolve_from, l->parent, index, wanted, buffer);
-	if (err == OXE_IO && wanted) {
-		err = damaged_cluster_copy(j, l, index, &r, wanted, buffer);
-		wanted = 0;
-	}
-	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER;) {
-		uint64_t seq;
-		uint16_t defined = defined_in(pool, l, index);
-		if (!((wanted & ~defined) >> block & 1)) {
-			block++;
-			continue;
-		}
-		unsigned last = block;
-		while (last + 1 < BLOCKS_PER_CLUSTER && (wanted & ~defined) >> (last + 1) & 1)
-			last++;
-		err = layer_define(pool, l, index, block_mask(block, last), buffer, NULL, &seq);
-		jobs_spend(j, (last - block + 1) * POOL_BLOCK_BYTES);
-		if (err != OXE_EXISTS) /* else a client wrote to one of them meanwhile: look again */
-			block = last + 1;
-		err = err == OXE_EXISTS ? 0 : err;
-	}
-	return err || !r.lost ? err : blocks_lose(pool, l, index, r.lost, true);
 }
 
 /* The volume may be renamed, grown, or gone, until the record that says it is not to be flattened any more commits. */
@@ -158,7 +80,7 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 	j->done_clusters = *index;
 	if (!err) {
 		err = pool->is_cow ? cow_flatten_step(j, l, index)
-				   : flatten_cluster(j, l, (*index)++, buffer);
+				   : inplace_flatten_step(j, l, (*index)++, buffer);
 		*has_skipped |= err == OXE_IO;
 		return err == OXE_IO ? 0 : err;
 	}

@@ -27,6 +27,8 @@ bool jobs_step_begin(struct jobs *j);
 void jobs_step_end(struct jobs *j);
 /* A step copied so much: the next one waits for the rate. Does not suspend. */
 void jobs_spend(struct jobs *j, uint64_t bytes);
+/* Is it to be dropped or merged? */
+bool layer_may_be_reaped(const struct layer *l);
 /* The next run of clusters of the layer that have something, at or after *index; OXE_NOENT at the end. Suspends. */
 OX_CHECKED int layer_next_run(struct layer *l, uint32_t *index, uint32_t max, uint32_t *count);
 

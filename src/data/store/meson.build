@@ -8,13 +8,13 @@ store_sources = files(
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',
   'cluster_op.c', 'discard.c', 'flatten.c', 'flush.c', 'flush_early.c', 'job.c', 'journal.c', 'merge.c', 'metapage.c',
-  'pool.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'vol_repair.c', 'vol_write.c', 'volume.c',
+  'pool.c', 'pool_checksums.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'vol_repair.c', 'vol_write.c', 'volume.c',
   'write.c', 'zero.c')
 store_sources += files(
   'cow/cow_alloc.c', 'cow/cow_change.c', 'cow/cow_convert.c', 'cow/cow_copy.c', 'cow/cow_defrag.c', 'cow/cow_fetch.c', 'cow/cow_filter.c', 'cow/cow_holes.c', 'cow/cow_leaf.c',
   'cow/cow_legacy.c', 'cow/cow_lookup.c', 'cow/cow_map.c', 'cow/cow_merge.c', 'cow/cow_pool.c', 'cow/cow_read.c', 'cow/cow_repair.c', 'cow/cow_replay.c', 'cow/cow_write.c', 'cow/cow_zero.c')
 store_sources += files('cow/cow_journal_end.c', 'cow/cow_recent.c', 'cow/cow_rejections.c')
-store_sources += files('inplace_unsettled.c')
+store_sources += files('inplace_flatten.c', 'inplace_read.c', 'inplace_reap.c', 'inplace_record.c', 'inplace_recover.c', 'inplace_unsettled.c')
 store_lib = static_library('store', store_sources,
   dependencies: [base_dep, rt_dep], include_directories: inc, override_options: busy)
 store_dep = declare_dependency(link_with: store_lib, dependencies: [base_dep, rt_dep, placeholder_dep])

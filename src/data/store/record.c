@@ -6,6 +6,7 @@
  */
 #include "base/log.h"
 #include "data/store/flush.h"
+#include "data/store/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/resolve.h"
 #include "data/store/store.h"
@@ -14,259 +15,6 @@ void pins_release(struct pins *pins)
 {
 	while (pins->count > 0)
 		page_unpin(pins->pages[--pins->count]);
-}
-
-static int pin_leaf(struct pool *pool, uint64_t layer_number, uint32_t index, struct pins *pins,
-		    struct page **leaf)
-{
-	struct layer *l = catalog_layer_refer(pool->catalog, layer_number);
-	*leaf = NULL;
-	if (!l)
-		return OXE_CORRUPT;
-	int err = tree_raise(&l->map, index / PAGE_FANOUT + 1);
-	if (!err)
-		err = page_get(&l->map, 0, index / PAGE_FANOUT, true, leaf);
-	if (err == OXE_CORRUPT && pool->replaying) {
-		pool->records_lost++;
-		*leaf = NULL;
-		return l->map.lost ? 0 : page_disown(&l->map, index / PAGE_FANOUT);
-	}
-	if (!err)
-		pins->pages[pins->count++] = *leaf;
-	return err;
-}
-
-static int pin_bitmap(struct pool *pool, uint32_t cluster, struct pins *pins)
-{
-	if (cluster == 0)
-		return 0;
-	int err = space_bitmap_pin(pool->space, cluster, &pins->pages[pins->count]);
-	pins->count += !err && pins->pages[pins->count];
-	return err;
-}
-
-static uint32_t cluster_at(const struct page *leaf, uint32_t index)
-{
-	return leaf ? map_entry_view(leaf, index)->cluster : 0;
-}
-
-/* The entry in a leaf that is resident, for changing. NULL: it is lost. */
-static struct map_entry *entry_edit(struct pool *pool, struct layer *l, uint32_t index)
-{
-	struct page *leaf = page_peek(&l->map, 0, index / PAGE_FANOUT, NULL);
-	assert(leaf || pool->replaying);
-	return leaf ? (struct map_entry *)page_edit(leaf) + index % PAGE_FANOUT : NULL;
-}
-
-/* Beside something lost a cluster may be marked for an owner that has given it up, which nobody could note. */
-static int cluster_own(struct pool *pool, uint32_t cluster)
-{
-	return pool->records_lost ? space_claim(pool->space, cluster) : space_mark_used(pool->space, cluster);
-}
-
-/* ---- blocks --------------------------------------------------------------------------------------------------------------- */
-
-static int prepare_define(struct pool *pool, const void *record, struct pins *pins)
-{
-	const struct record_define *r = record;
-	struct page *leaf;
-	int err = pin_leaf(pool, number_get(r->layer), r->index, pins, &leaf);
-	return err ? err : pin_bitmap(pool, r->cluster, pins);
-}
-
-static int apply_define(struct pool *pool, uint64_t seq, const void *record)
-{
-	(void)seq;
-	const struct record_define *r = record;
-	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	struct map_entry *e = entry_edit(pool, l, r->index);
-	if (!e)
-		return cluster_own(pool, r->cluster);
-	if (e->cluster == 0) {
-		int err = cluster_own(pool, r->cluster);
-		if (err)
-			return err;
-		e->cluster = r->cluster;
-		layer_count_clusters(l, 1);
-		catalog_layer_touch(l);
-	}
-	if (e->cluster != r->cluster)
-		return OXE_CORRUPT;
-	e->defined |= r->mask;
-	e->zero &= (uint16_t)~r->mask;
-	e->lost &= e->zero;
-	resolve_forget(pool, l, r->index);
-	return 0;
-}
-
-/* Give the cluster back if no block of it holds data any more. */
-static void entry_shed(struct pool *pool, struct layer *l, struct map_entry *e, uint64_t seq)
-{
-	if (e->cluster == 0 || (e->defined & (uint16_t)~e->zero))
-		return;
-	uint32_t cluster = e->cluster;
-	e->cluster = 0;
-	layer_count_clusters(l, -1);
-	catalog_layer_touch(l);
-	space_mark_free(pool->space, cluster, seq);
-}
-
-static int prepare_reject(struct pool *pool, const void *record, struct pins *pins)
-{
-	const struct record_reject *r = record;
-	struct page *leaf;
-	int err = pin_leaf(pool, number_get(r->layer), r->index, pins, &leaf);
-	return err ? err : pin_bitmap(pool, cluster_at(leaf, r->index), pins);
-}
-
-static int apply_reject(struct pool *pool, uint64_t seq, const void *record)
-{
-	const struct record_reject *r = record;
-	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	struct map_entry *e = entry_edit(pool, l, r->index);
-	if (!e)
-		return 0;
-	e->defined = (uint16_t)((e->defined & ~r->undefined) | r->zero);
-	e->zero = (uint16_t)((e->zero & ~r->undefined) | r->zero);
-	e->lost = (uint16_t)((e->lost & ~r->undefined) | (r->undefined & r->zero));
-	resolve_forget(pool, l, r->index);
-	entry_shed(pool, l, e, seq);
-	return 0;
-}
-
-static int pin_clusters(struct pool *pool, uint64_t layer, uint32_t index, uint32_t count, struct pins *pins)
-{
-	struct page *leaf;
-	int err = pin_leaf(pool, layer, index, pins, &leaf);
-	for (uint32_t i = 0; !err && i < count; i++)
-		err = pin_bitmap(pool, cluster_at(leaf, index + i), pins);
-	return err;
-}
-
-static int prepare_zero(struct pool *pool, const void *record, struct pins *pins)
-{
-	const struct record_zero *r = record;
-	return pin_clusters(pool, number_get(r->layer), r->index, r->count, pins);
-}
-
-/* S1: above other layers a zero is said out loud, so that it hides them; at the root saying nothing is the same, unless it is to be
- * grafted upon something. What is lost is always said. */
-static void entry_zero(struct map_entry *e, const struct record_zero *r, bool hides)
-{
-	e->defined &= (uint16_t)~r->mask;
-	e->zero &= (uint16_t)~r->mask;
-	e->lost &= (uint16_t)~r->mask;
-	if (!hides && !r->flags)
-		return;
-	e->defined |= r->mask;
-	e->zero |= r->mask;
-	e->lost |= r->flags & ZERO_LOST ? r->mask : 0;
-}
-
-static int apply_zero(struct pool *pool, uint64_t seq, const void *record)
-{
-	const struct record_zero *r = record;
-	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	if (r->flags & ZERO_LOST) /* replayed after the older superblock, which may not say it */
-		pool->features |= SUPER_HAS_LOST;
-	for (uint32_t i = 0; i < r->count; i++) {
-		struct map_entry *e = entry_edit(pool, l, r->index + i);
-		if (!e)
-			return 0;
-		entry_zero(e, r, l->parent);
-		resolve_forget(pool, l, r->index + i);
-		entry_shed(pool, l, e, seq);
-	}
-	return 0;
-}
-
-static int prepare_drop(struct pool *pool, const void *record, struct pins *pins)
-{
-	const struct record_drop *r = record;
-	return pin_clusters(pool, number_get(r->layer), r->index, r->count, pins);
-}
-
-static int apply_drop(struct pool *pool, uint64_t seq, const void *record)
-{
-	const struct record_drop *r = record;
-	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	for (uint32_t i = 0; i < r->count; i++) {
-		struct map_entry *e = entry_edit(pool, l, r->index + i);
-		if (!e)
-			return 0;
-		e->defined = e->zero = e->lost = 0;
-		resolve_forget(pool, l, r->index + i);
-		entry_shed(pool, l, e, seq);
-	}
-	return 0;
-}
-
-static int prepare_merge(struct pool *pool, const void *record, struct pins *pins)
-{
-	const struct record_merge *r = record;
-	struct page *from, *to;
-	int err = pin_leaf(pool, number_get(r->layer), r->index, pins, &from);
-	if (!err)
-		err = pin_leaf(pool, number_get(r->child), r->index, pins, &to);
-	if (!err)
-		err = pin_bitmap(pool, cluster_at(from, r->index), pins);
-	if (!err)
-		err = pin_bitmap(pool, cluster_at(to, r->index), pins);
-	if (!err && r->cluster && !(from && to))
-		err = pin_bitmap(pool, r->cluster, pins);
-	return err;
-}
-
-static struct map_entry merged_entry(const struct record_merge *r)
-{
-	return (struct map_entry){.cluster = r->cluster,
-				  .defined = r->defined | r->zero,
-				  .zero = r->zero,
-				  .lost = r->zero & (uint16_t)~r->defined};
-}
-
-/* One of the two entries is lost. The other becomes what the record says; what the lost one may have owned stays in use. */
-static int merge_half(struct pool *pool, uint64_t seq, const struct record_merge *r, struct layer *own,
-		      struct map_entry *e, bool is_child)
-{
-	uint32_t old = e ? e->cluster : 0;
-	int err = r->cluster ? cluster_own(pool, r->cluster) : 0;
-	if (err || !e)
-		return err;
-	uint32_t now = is_child ? r->cluster : 0;
-	layer_count_clusters(own, (now != 0) - (old != 0));
-	*e = is_child ? merged_entry(r) : (struct map_entry){0};
-	catalog_layer_touch(own);
-	if (old && old != r->cluster)
-		space_mark_free(pool->space, old, seq);
-	return 0;
-}
-
-/* Of the two old clusters the one that is not the new one is given back. */
-static int apply_merge(struct pool *pool, uint64_t seq, const void *record)
-{
-	const struct record_merge *r = record;
-	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	struct layer *child = catalog_layer(pool->catalog, number_get(r->child));
-	struct map_entry *from = entry_edit(pool, l, r->index), *to = entry_edit(pool, child, r->index);
-	if (!from || !to)
-		return to ? merge_half(pool, seq, r, child, to, true)
-			  : merge_half(pool, seq, r, l, from, false);
-	uint32_t old[2] = {from->cluster, to->cluster};
-	if (r->cluster && r->cluster != old[0] && r->cluster != old[1])
-		return OXE_CORRUPT;
-	layer_count_clusters(l, -(old[0] != 0));
-	layer_count_clusters(child, (r->cluster != 0) - (old[1] != 0));
-	*from = (struct map_entry){0};
-	*to = merged_entry(r);
-	for (unsigned i = 0; i < 2; i++) {
-		if (old[i] && old[i] != r->cluster)
-			space_mark_free(pool->space, old[i], seq);
-	}
-	catalog_layer_touch(l);
-	catalog_layer_touch(child);
-	resolve_forget(pool, l, r->index);
-	return 0;
 }
 
 /* ---- volumes and layers --------------------------------------------------------------------------------------------------- */
@@ -718,11 +466,6 @@ static const struct {
 	int (*prepare)(struct pool *pool, const void *record, struct pins *pins);
 	int (*apply)(struct pool *pool, uint64_t seq, const void *record);
 } types[] = {
-	[RECORD_DEFINE] = {prepare_define, apply_define},
-	[RECORD_REJECT] = {prepare_reject, apply_reject},
-	[RECORD_ZERO] = {prepare_zero, apply_zero},
-	[RECORD_MERGE] = {prepare_merge, apply_merge},
-	[RECORD_DROP] = {prepare_drop, apply_drop},
 	[RECORD_VOLUME_CREATE] = {prepare_volume_create, apply_volume_create},
 	[RECORD_VOLUME_SET] = {prepare_nothing, apply_volume_set},
 	[RECORD_VOLUME_DELETE] = {prepare_volume_delete, apply_volume_delete},
@@ -732,7 +475,6 @@ static const struct {
 	[RECORD_LAYER_REMOVE] = {prepare_nothing, apply_layer_remove},
 	[RECORD_LAYER_DETACH] = {prepare_nothing, apply_layer_detach},
 	[RECORD_POOL_GROW] = {prepare_pool_grow, apply_pool_grow},
-	[RECORD_DEFINE_OVER] = {prepare_define, apply_define},
 	[RECORD_NOTE_SET] = {prepare_note_set, apply_note_set},
 	[RECORD_GRAFT] = {prepare_graft, apply_graft},
 	[RECORD_NOTE_PATCH] = {prepare_note_patch, apply_note_patch},
@@ -741,7 +483,8 @@ static const struct {
 int record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins)
 {
 	pins->count = 0;
-	int err = types[record->type].prepare(pool, record, pins);
+	int err = record_is_inplace(record) ? inplace_record_prepare(pool, record, pins)
+					    : types[record->type].prepare(pool, record, pins);
 	if (err)
 		pins_release(pins);
 	return err;
@@ -749,7 +492,8 @@ int record_prepare(struct pool *pool, const struct record_head *record, struct p
 
 int record_apply(struct pool *pool, uint64_t seq, const struct record_head *record)
 {
-	return types[record->type].apply(pool, seq, record);
+	return record_is_inplace(record) ? inplace_record_apply(pool, seq, record)
+					 : types[record->type].apply(pool, seq, record);
 }
 
 uint64_t record_commit(struct pool *pool, const struct record_head *record)

@@ -4,15 +4,8 @@
  * For every type there is a row: its least length, how much may follow, and what must hold of its fields.
  */
 #include "data/store/cow/cow.h"
+#include "data/store/inplace.h"
 #include "data/store/store.h"
-
-#define INDEX_END (VOLUME_SIZE_MAX / POOL_CLUSTER_BYTES)
-
-/* Clusters of a volume, under one leaf. */
-static bool range_is_sane(uint32_t index, uint32_t count)
-{
-	return index < INDEX_END && count > 0 && count <= PAGE_FANOUT - index % PAGE_FANOUT;
-}
 
 static bool size_is_sane(struct number_disk size)
 {
@@ -24,40 +17,6 @@ static bool size_is_sane(struct number_disk size)
 static bool name_is_sane(const uint8_t name[POOL_NAME_MAX + 1])
 {
 	return name[POOL_NAME_MAX] == '\0' && pool_any_name_check((const char *)name) == 0;
-}
-
-static bool define_is_sane(const void *record)
-{
-	const struct record_define *r = record;
-	size_t each_bytes = r->head.type == RECORD_DEFINE ? sizeof(r->crc[0]) : sizeof(struct over_block);
-	return range_is_sane(r->index, 1) && r->mask && r->proof <= PROOF_HASH &&
-	       r->head.len_bytes == sizeof(*r) + each_bytes * (unsigned)__builtin_popcount(r->mask);
-}
-
-static bool reject_is_sane(const void *record)
-{
-	const struct record_reject *r = record;
-	return range_is_sane(r->index, 1);
-}
-
-static bool zero_is_sane(const void *record)
-{
-	const struct record_zero *r = record;
-	return range_is_sane(r->index, r->count) && r->flags <= (ZERO_SAID | ZERO_LOST);
-}
-
-static bool merge_is_sane(const void *record)
-{
-	const struct record_merge *r = record;
-	bool has_data = r->defined & ~r->zero;
-	return range_is_sane(r->index, 1) && number_get(r->layer) != number_get(r->child) &&
-	       has_data == (r->cluster != 0);
-}
-
-static bool drop_is_sane(const void *record)
-{
-	const struct record_drop *r = record;
-	return range_is_sane(r->index, r->count);
 }
 
 static bool key_is_whole(const struct record_head *head, size_t bare_bytes)
@@ -118,14 +77,6 @@ static const struct shape {
 	uint32_t len_bytes, more_bytes;
 	bool (*is_sane)(const void *record); /* NULL: any fields will do */
 } shapes[] = {
-	[RECORD_DEFINE] = {sizeof(struct record_define),
-			   POOL_CLUSTER_BYTES / POOL_BLOCK_BYTES * sizeof(uint32_t), define_is_sane},
-	[RECORD_DEFINE_OVER] = {sizeof(struct record_define_over),
-				OVER_BLOCKS_MAX * sizeof(struct over_block), define_is_sane},
-	[RECORD_REJECT] = {sizeof(struct record_reject), 0, reject_is_sane},
-	[RECORD_ZERO] = {sizeof(struct record_zero), 0, zero_is_sane},
-	[RECORD_MERGE] = {sizeof(struct record_merge), 0, merge_is_sane},
-	[RECORD_DROP] = {sizeof(struct record_drop), 0, drop_is_sane},
 	[RECORD_VOLUME_CREATE] = {sizeof(struct record_volume_create), sizeof(struct volume_key_disk),
 				  volume_create_is_sane},
 	[RECORD_VOLUME_SET] = {sizeof(struct record_volume_set), sizeof(struct volume_key_disk),
@@ -147,6 +98,8 @@ int record_check(const struct record_head *head)
 {
 	if (record_is_cow(head))
 		return cow_record_is_sane(head) ? 0 : OXE_CORRUPT;
+	if (record_is_inplace(head))
+		return inplace_record_is_sane(head) ? 0 : OXE_CORRUPT;
 	if (head->type >= ARRAY_COUNT(shapes) || !shapes[head->type].len_bytes)
 		return OXE_CORRUPT;
 	const struct shape *s = &shapes[head->type];

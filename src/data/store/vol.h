@@ -49,6 +49,24 @@ static inline uint16_t block_mask(unsigned first, unsigned last)
 	return (uint16_t)(((2u << last) - 1) & ~((1u << first) - 1));
 }
 
+/* Bytes [from, to) of the cluster, clipped to one block. */
+static inline bool block_clip(unsigned block, uint32_t from, uint32_t to, uint32_t *start, uint32_t *end)
+{
+	*start = (uint32_t)u64_max(from, block * POOL_BLOCK_BYTES);
+	*end = (uint32_t)u64_min(to, (block + 1) * POOL_BLOCK_BYTES);
+	return *start < *end;
+}
+
+struct extent_list {
+	struct vol_extent *items;
+	size_t count, max;
+};
+
+/* Both are false when the list is full. */
+bool extent_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags);
+bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t offset_bytes,
+			const struct resolved *r, uint16_t changed);
+
 /* Several device requests, waited for together. */
 struct batch_io {
 	struct rt_io io;

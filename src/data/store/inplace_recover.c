@@ -1,0 +1,331 @@
+/* inplace_recover.c: S2 in the recovery of pool format 3. Blocks whose last DEFINE lies past the flush mark are verified after the replay, and
+ * taken back if their data does not match. */
+#include "base/array.h"
+#include "base/crc32c.h"
+#include "base/prng.h"
+#include "data/store/checksum.h"
+#include "data/store/inplace.h"
+#include "data/store/sector_hash.h"
+
+#define VERIFY_FIBERS 32u
+
+#define WHOLE_BLOCK SECTORS_PER_BLOCK
+
+struct candidate {
+	uint8_t block;
+	uint8_t sector; /* WHOLE_BLOCK: of the block */
+	uint8_t proof;	/* enum define_proof */
+	uint32_t sum;	/* a hash with PROOF_HASH, else a CRC */
+};
+
+/* A cluster with blocks that recovery does not believe yet. */
+struct tentative {
+	struct hnode node;
+	struct list link;
+	uint64_t layer;
+	uint32_t index;
+	uint16_t mask; /* blocks in doubt */
+	uint16_t zero; /* of these, zero if they turn out not to be; the others become undefined */
+	uint16_t lost; /* of the zero ones, lost */
+	uint16_t rejected;
+	uint32_t count, capacity;
+	struct candidate *candidates;
+};
+
+struct doubts {
+	struct pool *pool;
+	struct htab table;
+	struct list all;
+	struct list unverified;
+	struct rt_group verifiers;
+	int err;
+};
+
+/* ---- doubt --------------------------------------------------------------------------------------------------------------------- */
+
+static struct tentative *tentative_find(struct doubts *r, uint64_t layer, uint32_t index)
+{
+	uint64_t hash = hash_u64(layer << 32 ^ index);
+	for (struct hnode *n = htab_first(&r->table, hash); n; n = htab_next(n)) {
+		struct tentative *t = container_of(n, struct tentative, node);
+		if (t->layer == layer && t->index == index)
+			return t;
+	}
+	return NULL;
+}
+
+static struct tentative *tentative_get(struct doubts *r, uint64_t layer, uint32_t index)
+{
+	struct tentative *t = tentative_find(r, layer, index);
+	if (t)
+		return t;
+	t = mem_zalloc(sizeof(*t));
+	t->layer = layer;
+	t->index = index;
+	list_add_tail(&r->all, &t->link);
+	htab_insert(&r->table, &t->node, hash_u64(layer << 32 ^ index));
+	return t;
+}
+
+static void tentative_free(struct doubts *r, struct tentative *t)
+{
+	htab_remove(&r->table, &t->node);
+	list_del(&t->link);
+	free(t->candidates);
+	free(t);
+}
+
+static void candidate_add(struct tentative *t, unsigned block, unsigned sector, enum define_proof proof,
+			  uint32_t sum)
+{
+	ARRAY_MAKE_SPACE(t->candidates, t->count, t->capacity);
+	t->candidates[t->count++] = (struct candidate){(uint8_t)block, (uint8_t)sector, (uint8_t)proof, sum};
+}
+
+static void candidates_drop(struct tentative *t, uint16_t mask)
+{
+	uint32_t kept = 0;
+	for (uint32_t i = 0; i < t->count; i++) {
+		if (!(mask >> t->candidates[i].block & 1))
+			t->candidates[kept++] = t->candidates[i];
+	}
+	t->count = kept;
+	t->mask &= (uint16_t)~mask;
+}
+
+static void doubt_over(struct tentative *t, unsigned block, enum define_proof proof,
+		       const struct over_block *over)
+{
+	const enum define_proof of_sectors = proof == PROOF_CRC ? PROOF_CRC : PROOF_HASH;
+	candidate_add(t, block, WHOLE_BLOCK, proof, over->crc);
+	for (unsigned i = 0; i < SECTORS_PER_BLOCK; i++) {
+		candidate_add(t, block, i, of_sectors, over->old_sums[i]);
+		candidate_add(t, block, i, of_sectors, over->new_sums[i]);
+	}
+}
+
+/* Before a DEFINE past the mark is applied. Blocks that hold proven data stay proven: at worst they hold the older content. */
+static void doubt_define(struct doubts *r, const struct record_define *d)
+{
+	const struct over_block *over = d->head.type == RECORD_DEFINE_OVER ? (const void *)d->crc : NULL;
+	struct layer *l = catalog_layer(r->pool->catalog, number_get(d->layer));
+	struct page *leaf = page_peek(&l->map, 0, d->index / PAGE_FANOUT, NULL);
+	if (!leaf)
+		return; /* lost: nobody reads it */
+	const struct map_entry *e = map_entry_view(leaf, d->index);
+	struct tentative *t = tentative_get(r, l->number, d->index);
+	uint16_t proven = e->defined & (uint16_t)~e->zero & (uint16_t)~t->mask;
+	const uint32_t *crc = d->crc;
+	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
+		uint16_t bit = (uint16_t)(1u << block);
+		if (!(d->mask & bit))
+			continue;
+		if (!(proven & bit)) {
+			if (!(t->mask & bit)) {
+				t->zero = (uint16_t)((t->zero & ~bit) | (e->zero & bit));
+				t->lost = (uint16_t)((t->lost & ~bit) | (e->lost & bit));
+			}
+			t->mask |= bit;
+			if (over)
+				doubt_over(t, block, d->proof, over);
+			else
+				candidate_add(t, block, WHOLE_BLOCK, d->proof, *crc);
+		}
+		over = over ? over + 1 : NULL;
+		crc++;
+	}
+}
+
+static void doubt_none(struct doubts *r, uint64_t layer, uint32_t index, uint32_t count, uint16_t mask)
+{
+	for (uint32_t i = 0; r->table.count > 0 && i < count; i++) {
+		struct tentative *t = tentative_find(r, layer, index + i);
+		if (t)
+			candidates_drop(t, mask);
+	}
+}
+
+/* Records after which earlier doubts about the blocks do not matter. */
+static void doubt_settled_by(struct doubts *r, const struct record_head *head)
+{
+	const struct record_reject *reject = (const void *)head;
+	const struct record_zero *zero = (const void *)head;
+	const struct record_drop *drop = (const void *)head;
+	const struct record_merge *merge = (const void *)head;
+	if (head->type == RECORD_REJECT)
+		doubt_none(r, number_get(reject->layer), reject->index, 1, reject->undefined | reject->zero);
+	else if (head->type == RECORD_ZERO)
+		doubt_none(r, number_get(zero->layer), zero->index, zero->count, zero->mask);
+	else if (head->type == RECORD_DROP)
+		doubt_none(r, number_get(drop->layer), drop->index, drop->count, UINT16_MAX);
+	else if (head->type == RECORD_MERGE) {
+		doubt_none(r, number_get(merge->layer), merge->index, 1, UINT16_MAX);
+		doubt_none(r, number_get(merge->child), merge->index, 1, UINT16_MAX);
+	}
+}
+
+void doubts_follow(struct doubts *r, const struct record_head *record, bool is_past_mark)
+{
+	if (is_past_mark && (record->type == RECORD_DEFINE || record->type == RECORD_DEFINE_OVER))
+		doubt_define(r, (const void *)record);
+	else
+		doubt_settled_by(r, record);
+}
+
+/* ---- verify -------------------------------------------------------------------------------------------------------------------- */
+
+static bool is_candidate(const struct tentative *t, unsigned block, unsigned sector, enum define_proof proof,
+			 uint32_t sum)
+{
+	for (uint32_t i = 0; i < t->count; i++) {
+		const struct candidate *c = &t->candidates[i];
+		if (c->block == block && c->sector == sector && c->proof == proof && c->sum == sum)
+			return true;
+	}
+	return false;
+}
+
+/* Is it one of the contents the records tell of, or after a device error two of them, sector by sector? */
+static bool matches(const struct tentative *t, unsigned block, const uint8_t *data)
+{
+	const uint32_t crc = crc32c(0, data, POOL_BLOCK_BYTES);
+	uint32_t hashes[SECTORS_PER_BLOCK], crcs[SECTORS_PER_BLOCK];
+	if (is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC, crc))
+		return true;
+	sector_hashes_compute(data, hashes);
+	if (is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC_AND_HASH, crc) &&
+	    is_candidate(t, block, WHOLE_BLOCK, PROOF_HASH, sector_hashes_join(hashes)))
+		return true;
+	crc32c_each(data, SECTOR_BYTES, SECTORS_PER_BLOCK, crcs);
+	for (unsigned i = 0; i < SECTORS_PER_BLOCK; i++) {
+		if (!is_candidate(t, block, i, PROOF_HASH, hashes[i]) &&
+		    !is_candidate(t, block, i, PROOF_CRC, crcs[i]))
+			return false;
+	}
+	return true;
+}
+
+/* After a kill it is known which writes had ended. Their data is damaged, not absent, and must not give way to what was there before.
+ * But other bytes with the write's CRC are a stale block, and reads would not notice that. */
+static bool has_arrived(struct pool *pool, const struct tentative *t, unsigned block, uint32_t cluster,
+			const uint8_t *data)
+{
+	const uint32_t sum = checksum_of_last_write(pool, cluster, block);
+	if (sum == CHECKSUM_UNKNOWN || sum == crc32c(0, data, POOL_BLOCK_BYTES))
+		return false;
+	return is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC, sum) ||
+	       is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC_AND_HASH, sum);
+}
+
+/* A block that cannot be read is not proven to be absent: it stays, and reading it is an error (V10 in miniature). */
+static int verify_block(struct doubts *r, struct tentative *t, unsigned block, uint32_t cluster,
+			uint8_t *buffer)
+{
+	uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES;
+	int err = checksum_evidence_read(r->pool, buffer, offset_bytes);
+	r->pool->recovery_blocks_verified++;
+	if (!err && matches(t, block, buffer))
+		checksum_recovered(r->pool, cluster, block, buffer);
+	else if (!err && !has_arrived(r->pool, t, block, cluster, buffer))
+		t->rejected |= (uint16_t)(1u << block);
+	return err == OXE_IO ? 0 : err;
+}
+
+static int verify_cluster(struct doubts *r, struct tentative *t, uint8_t *buffer)
+{
+	struct layer *l = catalog_layer(r->pool->catalog, t->layer);
+	struct page *leaf;
+	if (!l || !t->mask)
+		return 0;
+	int err = page_get(&l->map, 0, t->index / PAGE_FANOUT, false, &leaf);
+	if (err)
+		return err;
+	uint32_t cluster = map_entry_view(leaf, t->index)->cluster;
+	page_unpin(leaf);
+	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER; block++) {
+		if (t->mask >> block & 1)
+			err = verify_block(r, t, block, cluster, buffer);
+	}
+	return err;
+}
+
+static void verifier(void *arg)
+{
+	struct doubts *r = arg;
+	uint8_t *buffer = page_image_alloc();
+	struct tentative *t;
+	while (!r->err && (t = list_pop(&r->unverified, struct tentative, link))) {
+		int err = verify_cluster(r, t, buffer);
+		r->err = r->err ? r->err : err;
+		list_add_tail(&r->all, &t->link);
+	}
+	free(buffer);
+	group_done(&r->verifiers);
+}
+
+int doubts_verify(struct doubts *r)
+{
+	list_splice_tail(&r->unverified, &r->all);
+	group_init(&r->verifiers);
+	group_add(&r->verifiers, VERIFY_FIBERS);
+	for (unsigned i = 0; i < VERIFY_FIBERS; i++)
+		fiber_spawn(r->pool->rt, "verify", verifier, r);
+	group_wait(&r->verifiers);
+	list_splice_tail(&r->all, &r->unverified);
+	return r->err;
+}
+
+/* Take back in memory what did not arrive. No record says so: make_verdict_durable does. */
+static int reject(struct doubts *r, const struct tentative *t)
+{
+	struct pool *pool = r->pool;
+	struct record_reject record = {.head = {.type = RECORD_REJECT, .len_bytes = sizeof(record)},
+				       .layer = number_of(t->layer),
+				       .index = t->index,
+				       .undefined = t->rejected & (uint16_t)(~t->zero | t->lost),
+				       .zero = t->rejected & t->zero};
+	struct pins pins;
+	int err = record_prepare(pool, &record.head, &pins);
+	if (err)
+		return err;
+	err = record_apply(pool, 0, &record.head);
+	pins_release(&pins);
+	pool->recovery_blocks_rejected += (unsigned)__builtin_popcount(t->rejected);
+	return err;
+}
+
+int doubts_reject(struct doubts *r)
+{
+	int err = 0;
+	struct tentative *t;
+	list_for_each (t, &r->all, link) {
+		if (!err && t->rejected)
+			err = reject(r, t);
+	}
+	return err;
+}
+
+void doubts_clear(struct doubts *r)
+{
+	struct tentative *t, *tmp;
+	list_for_each_safe (t, tmp, &r->all, link)
+		tentative_free(r, t);
+	list_for_each_safe (t, tmp, &r->unverified, link)
+		tentative_free(r, t);
+}
+
+struct doubts *doubts_new(struct pool *pool)
+{
+	struct doubts *r = mem_zalloc(sizeof(*r));
+	r->pool = pool;
+	list_init(&r->all);
+	list_init(&r->unverified);
+	return r;
+}
+
+void doubts_free(struct doubts *r)
+{
+	doubts_clear(r);
+	htab_free(&r->table);
+	free(r);
+}

@@ -1,0 +1,79 @@
+/* pool_checksums.c: what data checksums have in common in both pool formats. */
+#include "data/store/pool_checksums.h"
+
+#include "base/crc32c.h"
+#include "base/log.h"
+#include "data/store/checksum.h"
+#include "data/store/cow/cow.h"
+#include "data/store/inplace.h"
+
+void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
+{
+	crc32c_each(data, POOL_BLOCK_BYTES, count, sums);
+	for (unsigned i = 0; i < count; i++)
+		if (sums[i] == CHECKSUM_UNKNOWN)
+			sums[i] = 1;
+}
+
+int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes)
+{
+	static_assert(CHECKSUM_SLOT_BYTES == POOL_BLOCK_BYTES, "it reads either");
+	int err = OXE_IO;
+	for (unsigned tries = 0; err && tries < READ_TRIES; tries++)
+		err = rt_disk_read(pool->disk, data, POOL_BLOCK_BYTES, offset_bytes);
+	return err;
+}
+
+/* Does one flipped bit, of a block or of its checksum, explain this difference of two CRCs? For unrelated bytes that is so once in 131,000 times. */
+bool checksum_is_one_flipped_bit(uint32_t difference)
+{
+	uint32_t effect = 1u << 31;
+	for (unsigned bit = 0; bit < 32 + 8 * POOL_BLOCK_BYTES; bit++) {
+		if (effect == difference)
+			return true;
+		effect = effect >> 1 ^ (effect & 1 ? CRC32C_POLYNOMIAL : 0);
+	}
+	return false;
+}
+
+bool layer_serves_other_replica(const struct layer *root, const struct volume *own)
+{
+	for (const struct layer *l = root;;) {
+		if (l->volume && l->volume != own && pool_name_is_system(l->volume->name))
+			return true;
+		if (l->child_count) {
+			l = list_first(&l->children, struct layer, sibling);
+			continue;
+		}
+		while (l != root && l->sibling.next == &l->parent->children)
+			l = l->parent;
+		if (l == root)
+			return false;
+		l = container_of(l->sibling.next, struct layer, sibling);
+	}
+}
+
+int pool_checksums_enable(struct pool *pool)
+{
+	RT_VISIT(pool->rt);
+	if (pool->options.read_only)
+		return OXE_ROFS;
+	fmutex_lock(&pool->control);
+	bool was_enabled = pool->checksums || pool->features & SUPER_VERIFIES;
+	int err = pool->failed	 ? OXE_FAILED
+		  : pool->is_cow ? cow_checksums_enable(pool)
+				 : inplace_checksums_enable(pool);
+	fmutex_unlock(&pool->control);
+	if ((pool->checksums || pool->features & SUPER_VERIFIES) && !was_enabled)
+		LOG_INFO("pool.checksums_enabled", "data checksums are enabled",
+			 F_UUID("pool", &pool->ident.id));
+	return err;
+}
+
+void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
+{
+	RT_CLAIM(pool->rt);
+	*out = (struct pool_checksum_stats){0};
+	cow_checksum_stats(pool, out);
+	inplace_checksum_stats(pool, out);
+}
