@@ -341,9 +341,17 @@ static struct inner_entry *inner_of(struct page *parent, uint64_t child_index)
 	return &entries[child_index % PAGE_FANOUT];
 }
 
+/* What the page above, or else the root, remembers of a page. */
+static struct inner_entry entry_above(const struct tree *t, struct page *parent, uint64_t index)
+{
+	return parent ? *inner_of(parent, index)
+		      : (struct inner_entry){t->root.page, t->root.generation, t->root.aux};
+}
+
 static int page_load(struct page *p)
 {
 	struct pool *pool = p->tree->pool;
+	const uint32_t aux = entry_above(p->tree, p->parent, p->index).aux;
 	if (!metapage_is_used(pool->metapages, p->address)) {
 		LOG_ERROR("pool.page_corrupt", "a metadata page is at an address that is marked free",
 			  F_UUID("pool", &pool->ident.id), F_U64("page", p->address),
@@ -354,6 +362,12 @@ static int page_load(struct page *p)
 	if (!err)
 		err = page_believe(pool, p->data, p->tree->kind, p->tree->owner, p->level, p->index,
 				   p->address, p->generation);
+	if (!err && p->tree->kind == PAGE_BLOCKS && map_page_end(p) != aux) {
+		LOG_ERROR("pool.page_corrupt", "a map page does not end where the page above it says",
+			  F_UUID("pool", &pool->ident.id), F_U64("page", p->address),
+			  F_U64("owner", p->tree->owner), F_U64("index", p->index));
+		return OXE_CORRUPT;
+	}
 	return err;
 }
 
@@ -599,20 +613,20 @@ static void lost_entry_set(struct tree *t, const struct lost_page *lost, struct 
 	}
 	t->root.page = e.page;
 	t->root.generation = e.generation;
+	t->root.aux = e.aux;
 	owner_touch(t);
-}
-
-static uint64_t lost_address(const struct tree *t, const struct lost_page *lost)
-{
-	return lost->above ? inner_of(lost->above, lost->at)->page : t->root.page;
 }
 
 int page_disown(struct tree *t, uint64_t index)
 {
 	struct lost_page lost;
 	int err = lost_find(t, index, &lost);
-	if (!err)
-		lost_entry_set(t, &lost, (struct inner_entry){.page = lost_address(t, &lost)});
+	if (!err) {
+		const struct inner_entry e = entry_above(t, lost.above, lost.at);
+		lost_entry_set(
+			t, &lost,
+			(struct inner_entry){.page = e.page, .aux = t->kind == PAGE_BLOCKS ? e.aux : 0});
+	}
 	return err == OXE_NOENT ? 0 : err;
 }
 
@@ -628,7 +642,7 @@ int page_drop_lost(struct tree *t, uint64_t index)
 	struct lost_page lost;
 	int err = lost_find(t, index, &lost);
 	if (!err) {
-		place_give_back(t, lost_address(t, &lost));
+		place_give_back(t, entry_above(t, lost.above, lost.at).page);
 		lost_entry_set(t, &lost, (struct inner_entry){0});
 	}
 	return err == OXE_NOENT ? 0 : err;
@@ -705,9 +719,9 @@ static uint32_t tree_height_for(uint64_t leaf_count)
 
 /* What the page above remembers of one. All zero if it is nowhere, so that a parent left with nothing vanishes, too. */
 static struct inner_entry entry_for(const struct tree *t, unsigned level, uint64_t index, uint64_t address,
-				    uint32_t generation)
+				    uint32_t generation, uint32_t map_end)
 {
-	struct inner_entry e = {.page = address, .generation = address ? generation : 0};
+	struct inner_entry e = {.page = address, .generation = address ? generation : 0, .aux = map_end};
 	if (address && t->kind == PAGE_BITMAP && level == 0)
 		e.aux = space_leaf_free(t->pool->space, index);
 	if (address && t->kind == PAGE_HOLES && level == 0)
@@ -736,7 +750,7 @@ static int raise_once(struct tree *t)
 	t->root = (struct root){.height = old.height + 1};
 	top = page_new(t->pool->cache, t, old.height, 0, NULL);
 	memset(top->data, 0, PAGE_BYTES);
-	*inner_of(top, 0) = entry_for(t, old.height - 1, 0, old.page, old.generation);
+	*inner_of(top, 0) = entry_for(t, old.height - 1, 0, old.page, old.generation, old.aux);
 	if (old_top) {
 		old_top->parent = top;
 		resident_put(old_top, true);
@@ -784,12 +798,15 @@ void tree_discard(struct tree *t)
 
 static void point_parent(struct page *p, uint32_t generation)
 {
+	const uint32_t map_end = p->tree->kind == PAGE_BLOCKS ? map_page_end(p) : 0;
 	if (!p->parent) {
+		p->tree->root.aux = map_end;
 		p->tree->root.page = p->address;
 		p->tree->root.generation = generation;
 		return;
 	}
-	*inner_of(p->parent, p->index) = entry_for(p->tree, p->level, p->index, p->address, generation);
+	*inner_of(p->parent, p->index) =
+		entry_for(p->tree, p->level, p->index, p->address, generation, map_end);
 }
 
 static void clean(struct cache *c, struct page *p)

@@ -26,6 +26,7 @@ struct cache;
 struct root {
 	uint64_t page;
 	uint32_t generation, height;
+	uint32_t aux; /* as in an inner entry; only that of a BLOCKS tree is stored */
 };
 
 struct tree {

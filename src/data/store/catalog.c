@@ -748,6 +748,7 @@ static void layer_encode(const struct layer *l, struct catalog_entry_disk *e)
 	e->map = root_to_disk(l->map.root);
 	e->cluster_count = le64_of(l->cluster_count);
 	e->blocks = root_to_disk(l->blocks->root);
+	e->blocks_end = le32_of(l->blocks->root.aux);
 	e->blocks_owner = le64_of(l->blocks->owner == l->number ? 0 : l->blocks->owner);
 	e->block_count = le64_of(l->block_count);
 	e->scattered = le64_of(l->scattered);
@@ -856,6 +857,7 @@ static int layer_decode(struct catalog *c, const struct loaded *at)
 	l->map.root = root_from_disk(&e->map);
 	if (c->pool->is_cow) {
 		l->blocks->root = root_from_disk(&e->blocks);
+		l->blocks->root.aux = le32_get(e->blocks_end);
 		l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);
 		layer_count_blocks(l, (int64_t)le64_get(e->block_count));
 		l->scattered = le64_get(e->scattered);

@@ -63,7 +63,7 @@ struct page_header_disk {
 };
 static_assert(sizeof(struct page_header_disk) == PAGE_HEADER_BYTES, "layout");
 
-/* Level 1 and up. `aux` of a BITMAP entry: free clusters below it. */
+/* Level 1 and up. `aux` of a BITMAP entry: free clusters below it. cow_format.h has that of BLOCKS and HOLES. */
 struct inner_entry {
 	uint64_t page; /* 0: nothing below */
 	uint32_t generation;
@@ -122,6 +122,7 @@ struct catalog_entry_disk {
 			struct root_disk blocks;
 			le64 blocks_owner; /* 0: itself */
 			le64 block_count, scattered;
+			le32 blocks_end; /* the `aux` of that root */
 		};
 	};
 	uint8_t pad1[CATALOG_ENTRY_BYTES - 232];

@@ -149,6 +149,101 @@ TEST(a_small_pool_whose_only_leaf_of_holes_has_rotted_can_be_written)
 	world_end();
 }
 
+/* ---- the reach of a damaged map page ---- */
+
+#define LEAF_BLOCKS  ((uint64_t)LEAF_CLUSTERS * COW_BLOCKS)
+#define INNER_BLOCKS (PAGE_FANOUT * LEAF_BLOCKS)
+
+static uint64_t reach; /* the first block after it */
+
+static void store_leaves(void)
+{
+	struct tree *map = w.vol->volume->head->blocks;
+	fill(8 * MIB_BLOCKS, MIB_BLOCKS);
+	checkpoints_write();
+	victim_bytes = page_peek(map, 0, 0, NULL)->address * BLOCK;
+	for (reach = LEAF_BLOCKS; !page_peek(map, 0, reach / LEAF_BLOCKS, NULL);)
+		reach += LEAF_BLOCKS;
+}
+
+static void reach_is_the_same(void)
+{
+	CHECK_ERR(block_read(reach - 1), OXE_CORRUPT);
+	for (uint64_t block = reach; block <= w.blocks; block++)
+		CHECK_OK(block_read(block));
+}
+
+static void empty_the_later_leaves(void)
+{
+	blocks_trim(reach, w.blocks);
+	reach_is_the_same();
+}
+
+static void write_behind_the_damage(void)
+{
+	reach_is_the_same();
+	CHECK_OK(blocks_write(w.blocks, 1, VOL_FUA));
+	CHECK_OK(blocks_write(reach, 1, VOL_FUA));
+}
+
+TEST(a_damaged_leaf_reaches_no_further_when_the_next_ones_are_gone)
+{
+	world_begin(DEVICE, 32 * MiB);
+	live(store_leaves, CLOSE);
+	victim_rot();
+	live(empty_the_later_leaves, CLOSE);
+	live(write_behind_the_damage, POWER_CUT);
+	live(reach_is_the_same, CLOSE);
+	victim_rot(); /* the bit is right again, and the leaf has missed no record */
+	live(all_is_right, CLOSE);
+	world_end();
+}
+
+static void trim_across_the_leaf(void)
+{
+	store_leaves();
+	blocks_trim(reach, w.blocks);
+	checkpoints_write();
+	CHECK_OK(blocks_write(reach, 2 * (uint64_t)COW_BLOCKS, 0));
+	blocks_trim(0, reach + COW_BLOCKS);
+}
+
+TEST(a_record_that_begins_in_a_damaged_leaf_is_replayed_behind_it)
+{
+	world_begin(DEVICE, 32 * MiB);
+	live(trim_across_the_leaf, KILL);
+	victim_rot();
+	live(reach_is_the_same, CLOSE);
+	live(reach_is_the_same, CLOSE);
+	world_end();
+}
+
+static void store_two_inner_pages(void)
+{
+	fill(1, 1);
+	CHECK_OK(blocks_write(INNER_BLOCKS + LEAF_BLOCKS / 3, 4 * MIB_BLOCKS, 0));
+	checkpoints_write();
+	victim_bytes = page_peek(w.vol->volume->head->blocks, 1, 1, NULL)->address * BLOCK;
+}
+
+static void write_around_the_second(void)
+{
+	fill(4 * MIB_BLOCKS, 64);
+	CHECK_ERR(block_read(INNER_BLOCKS), OXE_CORRUPT);
+	CHECK_OK(block_read(2 * INNER_BLOCKS));
+	CHECK_OK(blocks_write(2 * INNER_BLOCKS, 1, 0));
+}
+
+TEST(a_damaged_inner_page_stops_no_write_before_or_after_its_range)
+{
+	world_begin(DEVICE, 32 * MiB);
+	live(store_two_inner_pages, CLOSE);
+	victim_rot();
+	live(write_around_the_second, KILL);
+	live(write_around_the_second, CLOSE);
+	world_end();
+}
+
 /* ---- conversions ---- */
 
 static void conversion_begin(void (*story)(void), enum ending ending)
@@ -316,10 +411,11 @@ static void overwrite_half_of_a_snapshot(void)
 	victim_bytes = page_peek(w.vol->volume->head->parent->blocks, 0, 0, NULL)->address * BLOCK;
 }
 
-static void merge_up_to_damage(void)
+static void merge_past_damage(void)
 {
 	CHECK_OK(snapshot_delete(w.pool, ID(SNAPSHOT)));
 	CHECK_ERR(pool_jobs_wait(w.pool), OXE_CORRUPT);
+	CHECK(w.vol->volume->head->parent->block_count <= 2 * LEAF_BLOCKS);
 	CHECK_OK(block_read(0));
 	CHECK_ERR(block_read(1), OXE_CORRUPT);
 	CHECK_OK(blocks_write(2, 1, 0));
@@ -328,13 +424,38 @@ static void merge_up_to_damage(void)
 		CHECK_OK(block_read(block));
 }
 
-TEST(a_merge_that_stops_at_a_damaged_page_makes_nothing_worse)
+TEST(a_merge_leaves_only_the_damaged_leaf_and_the_volume_can_be_written_there)
 {
 	world_begin(DEVICE, 32 * MiB);
 	live(overwrite_half_of_a_snapshot, CLOSE);
 	victim_rot();
-	live(merge_up_to_damage, KILL);
-	live(merge_up_to_damage, CLOSE);
+	live(merge_past_damage, KILL);
+	live(merge_past_damage, CLOSE);
+	world_end();
+}
+
+static void store_a_small_head(void)
+{
+	store_leaves();
+	snapshot_take(0);
+	CHECK_OK(blocks_write(w.blocks - 1, 1, 0));
+}
+
+static void merge_and_overwrite(void)
+{
+	CHECK_OK(snapshot_delete(w.pool, ID(SNAPSHOT)));
+	CHECK_ERR(pool_jobs_wait(w.pool), OXE_CORRUPT);
+	CHECK_OK(blocks_write(0, reach, 0));
+	for (uint64_t block = 0; block < w.blocks; block++)
+		CHECK_OK(block_read(block));
+}
+
+TEST(a_merge_does_not_make_a_damaged_leaf_that_it_has_met_the_heads)
+{
+	world_begin(DEVICE, 32 * MiB);
+	live(store_a_small_head, CLOSE);
+	victim_rot();
+	live(merge_and_overwrite, CLOSE);
 	world_end();
 }
 

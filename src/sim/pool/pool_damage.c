@@ -176,16 +176,28 @@ static void survey_disk(struct survey *s)
 	survey_journal(s);
 }
 
+/* By the leaves themselves, not by what the pages above say. In clusters, rounded up to where a leaf can begin. */
+static uint64_t entries_end(const struct survey *s, uint64_t page, uint64_t level)
+{
+	uint8_t image[PAGE_BYTES];
+	const struct inner_entry *inner = (const void *)(image + PAGE_HEADER_BYTES);
+	uint64_t end = 0;
+	page_peek_at(s->disk, page, image);
+	if (!page_is(image, PAGE_BLOCKS, level))
+		return 0;
+	for (uint64_t i = 0; level > 0 && i < PAGE_FANOUT; i++)
+		end = inner[i].page ? u64_max(end, entries_end(s, inner[i].page, level - 1)) : end;
+	for (struct leaf_cursor c = {0}; level == 0 && leaf_next((const void *)inner, &c);)
+		end = u64_div_up(c.end, LEAF_CLUSTERS) * LEAF_CLUSTERS;
+	return end;
+}
+
 static void range_find(const struct survey *s, const struct place *p, struct damage *d)
 {
 	const uint64_t span = tree_leaf_capacity((uint32_t)p->level + 1) *
 			      (p->kind == PAGE_BLOCKS ? LEAF_CLUSTERS : PAGE_FANOUT);
 	d->first = p->index * span;
-	d->end = p->kind == PAGE_BLOCKS ? UINT64_MAX : d->first + span;
-	for (const struct place *next = p; next < s->places + s->count; next++)
-		if (next->kind == PAGE_BLOCKS && next->owner == p->owner && next->level == 0 &&
-		    next->index * LEAF_CLUSTERS >= d->first + span)
-			d->end = u64_min(d->end, next->index * LEAF_CLUSTERS);
+	d->end = u64_max(d->first + span, p->kind == PAGE_BLOCKS ? entries_end(s, p->page, p->level) : 0);
 }
 
 static bool pick_place(struct survey *s, enum damage_target target, struct damage *d)
@@ -457,28 +469,9 @@ static bool is_under(const struct damage *d, uint64_t block)
 	return block / PAGES_PER_CLUSTER >= d->first && block / PAGES_PER_CLUSTER < d->end;
 }
 
-/* The next leaf may have become empty since the survey, and is then gone. */
-static void range_update(struct damage *d, const struct pool *pool, const struct uuid *id)
-{
-	const struct page_header_disk *h = (const void *)d->before;
-	const struct layer *l = top_of(pool, id);
-	uint64_t leaf = d->end / LEAF_CLUSTERS;
-	struct page *p;
-	while (l && l->blocks->owner != le64_get(h->owner))
-		l = l->parent;
-	if (!l || h->kind != PAGE_BLOCKS)
-		return;
-	const int err = page_next_leaf(l->blocks, &leaf, &p);
-	d->end = err == OXE_NOENT ? UINT64_MAX : leaf * LEAF_CLUSTERS;
-	if (!err)
-		page_unpin(p);
-}
-
 bool damage_excuses_io(struct damage *d, const struct pool *pool, const struct uuid *id, uint64_t block,
 		       int err)
 {
-	if (d->target == DAMAGE_MAP && block / PAGES_PER_CLUSTER >= d->end)
-		range_update(d, pool, id);
 	/* The replay of a merge marks as lost what it could not move. */
 	if (d->is_cow && !d->at_rest && err == OXE_IO &&
 	    (d->target == DAMAGE_MAP || d->target == DAMAGE_CATALOG))

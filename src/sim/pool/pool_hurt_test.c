@@ -24,6 +24,7 @@
  * A page with a note of a volume is damaged: the note can be set, and is what it was set to after whatever follows. If the volume is
  * deleted instead, its place is free again.
  */
+#include "data/store/cow/cow_format.h"
 #include "data/store/pool_checksums.h"
 #include "sim/machine.h"
 #include "sim/pool/pool_mutants.h"
@@ -434,7 +435,7 @@ static void grow_look_main(void *arg)
 	}
 }
 
-FORMAT_TEST(3, a_volume_whose_map_cannot_be_read_can_be_written_where_it_has_grown)
+TEST(a_volume_whose_map_cannot_be_read_can_be_written_where_it_has_grown)
 {
 	struct life l = life_after(clusters_story, 0);
 	machine_run(&l.m, grow_look_main, &l);
@@ -447,7 +448,7 @@ static const struct uuid base_id = {{0x0b, 0x10, 5, 0, 0, 0, 0x40, 0, 0x80}};
 
 static void fresh_make(struct pool *pool)
 {
-	struct volume_spec spec = {.id = new_id, .size_bytes = MiB, .name = "~new"};
+	struct volume_spec spec = {.id = new_id, .size_bytes = 4 * MiB, .name = "~new"};
 	CHECK_OK(volume_create_fresh(pool, &spec));
 }
 
@@ -462,6 +463,8 @@ static void grafted_story(void *arg)
 	block_write(l->pool, &new_id, 0, OLD);
 	CHECK_OK(layer_seal(l->pool, &new_id, &layer_id, "~layer", 0, NULL));
 	settle(l->pool);
+	if (test_is_cow()) /* else the head would take over the layer's map, and the page would be its own */
+		block_write(l->pool, &new_id, 1, OLD);
 	CHECK_OK(snapshot_delete(l->pool, &layer_id));
 	CHECK_OK(pool_jobs_wait(l->pool));
 	block_write(l->pool, &new_id, 1, NEW);
@@ -470,6 +473,7 @@ static void grafted_story(void *arg)
 	CHECK_OK(volume_graft(l->pool, &old_id, &new_id, &fresh.head_id));
 }
 
+/* The records of a merge in format 4 name a range, not its entries. So the range of the leaf is lost, until it is written. */
 static void grafted_look_main(void *arg)
 {
 	struct life *l = arg;
@@ -477,10 +481,15 @@ static void grafted_look_main(void *arg)
 	l->err = pool_try_open(&l->pool);
 	l->whole = false;
 	if (!l->err) {
-		l->whole = block_is(l->pool, &old_id, 0, OLD) == IS_RIGHT &&
+		l->whole = block_is(l->pool, &old_id, 0, OLD) == (test_is_cow() ? IS_LOST : IS_RIGHT) &&
 			   block_is(l->pool, &old_id, 1, NEW) == IS_RIGHT &&
-			   block_is(l->pool, &old_id, CLUSTER_BLOCKS, 0) == IS_RIGHT &&
+			   block_is(l->pool, &old_id, (test_is_cow() ? LEAF_CLUSTERS : 1) * CLUSTER_BLOCKS,
+				    0) == IS_RIGHT &&
 			   volume_get_any(l->pool, &new_id, &info) == OXE_NOENT;
+		if (l->whole) {
+			block_write(l->pool, &old_id, 2, NEW);
+			CHECK_EQ(block_is(l->pool, &old_id, 2, NEW), IS_RIGHT);
+		}
 		CHECK_OK(pool_close(l->pool));
 	}
 }
@@ -498,12 +507,12 @@ static bool graft_survives(unsigned mutant)
 	return whole;
 }
 
-FORMAT_TEST(3, a_volume_grafted_after_a_merge_of_what_is_lost_has_all_that_was_merged_and_grafted)
+TEST(a_volume_grafted_after_a_merge_of_what_is_lost_has_all_that_was_merged_and_grafted)
 {
 	CHECK(graft_survives(0));
 }
 
-FORMAT_TEST(3, it_is_seen_when_a_layer_that_could_not_be_removed_is_in_the_way_of_a_graft)
+TEST(it_is_seen_when_a_layer_that_could_not_be_removed_is_in_the_way_of_a_graft)
 {
 	CHECK(!graft_survives(79));
 }

@@ -54,6 +54,8 @@ void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out
 
 /* ---- for the page cache, checkpoints and the quarantine. None suspends ---- */
 
+/* Of a BLOCKS page: see cow_format.h. */
+uint32_t map_page_end(const struct page *p);
 struct tree *holes_tree(const struct pool *pool);
 uint32_t holes_leaf_aux(const struct pool *pool, uint64_t leaf);
 void holes_release(struct pool *pool, uint32_t cluster, uint16_t mask);

@@ -162,7 +162,8 @@ static int side_find(struct change *c, struct number_disk number, uint32_t *end,
 		return err;
 	pool->records_lost++;
 	if (cow_is_converting(pool)) {
-		s->was_lost = map_leaf(c->fetch, s->layer->blocks, c->index, end, &(struct page *){0}) == 0;
+		s->was_lost =
+			map_leaf(c->fetch, s->layer->blocks, c->index, end, &(struct map_place){0}) == 0;
 		s->is_lost = !s->was_lost;
 		err = legacy_forget(c->fetch, s->layer, c->index, end);
 		if (err && err != OXE_CORRUPT)

@@ -34,7 +34,7 @@ static int load(struct pool *pool, struct fetched *item)
 	int err = item->creates ? tree_raise(t, (item->index + 1) * tree_leaf_capacity(item->level + 1)) : 0;
 	if (!err)
 		err = page_get(t, item->level, item->index, item->creates, &item->page);
-	if (err == OXE_CORRUPT && pool->replaying)
+	if (err == OXE_CORRUPT && pool->replaying && !item->is_optional)
 		return map_page_disown(t, item->level, item->index) ?: err;
 	return err == OXE_NOENT ? 0 : err; /* it was empty, and is gone */
 }

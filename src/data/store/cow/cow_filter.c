@@ -106,16 +106,16 @@ static struct filter *filter_find(struct filters *fs, const struct tree *t, uint
 	return NULL;
 }
 
-/* Of a resident leaf, or of the clusters before the first one. */
+/* Of a resident leaf, or of a gap between leaves. */
 static void filter_add(struct filters *fs, struct fetch *f, struct tree *t, uint32_t index)
 {
 	const uint32_t base = index - index % REGION_CLUSTERS;
 	uint32_t end = base + REGION_CLUSTERS, count = 0;
-	struct page *leaf;
-	int err = map_leaf(f, t, index, &end, &leaf);
+	struct map_place at;
+	int err = map_leaf(f, t, index, &end, &at);
 	assert(!err);
 	struct filter *filter = mem_alloc(filter_bytes(POINTS_MAX));
-	for (struct leaf_cursor c = {0}; leaf && leaf_next(page_view(leaf), &c) && c.index < end;) {
+	for (struct leaf_cursor c = {0}; at.leaf && leaf_next(page_view(at.leaf), &c) && c.index < end;) {
 		const uint32_t from = (uint32_t)u64_max(c.index, base), to = (uint32_t)u64_min(c.end, end);
 		if (from < to)
 			filter->points[count++] =
@@ -126,7 +126,7 @@ static void filter_add(struct filters *fs, struct fetch *f, struct tree *t, uint
 	filter = mem_realloc(filter, filter_bytes(count));
 	filter->tree = t->owner;
 	filter->version = t->version;
-	filter->first = (uint32_t)u64_max(base, leaf ? leaf->index * LEAF_CLUSTERS : 0);
+	filter->first = (uint32_t)u64_max(base, at.first * LEAF_CLUSTERS);
 	filter->end = end;
 	filter->count = count;
 	filter->is_referenced = false;

@@ -45,7 +45,8 @@ struct leaf_entry_disk {
 };
 static_assert(sizeof(struct leaf_entry_disk) == 11, "layout");
 
-/* Leaf n has the entries from cluster n * LEAF_CLUSTERS up to the next leaf that exists, in order. */
+/* Leaf n has the entries from cluster n * LEAF_CLUSTERS up to the next leaf that exists, in order.
+ * `aux` above any BLOCKS page is its *end*: the first leaf number after all entries under it. */
 struct leaf_disk {
 	le16 used_bytes;
 	uint8_t entries[PAGE_PAYLOAD_BYTES - sizeof(le16)]; /* zeroes after used_bytes */

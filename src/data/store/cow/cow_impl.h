@@ -61,6 +61,7 @@ struct fetched {
 	uint64_t index;
 	unsigned level;
 	bool creates;
+	bool is_optional;  /* the change can do without it, so it misses no record */
 	struct page *page; /* pinned */
 	bool is_sums;	   /* instead, it is a page of the old checksum table */
 	struct sums_page *sums;
@@ -88,8 +89,13 @@ void fetch_end(struct fetch *f);
 
 /* ---- cow_map.c: tries on one layer ---- */
 
-/* The leaf that has cluster `index`, or NULL. Lowers *end to where another may begin, also if this one is damaged. */
-OX_CHECKED int map_leaf(struct fetch *f, struct tree *t, uint32_t index, uint32_t *end, struct page **leaf);
+struct map_place {
+	struct page *leaf; /* NULL: the map has nothing there */
+	uint64_t first;	   /* the leaf's number, or that at which the gap begins */
+};
+/* Where cluster `index` is. Lowers *end to where another leaf may begin; if this one is damaged, to the end of the damage at most. */
+OX_CHECKED int map_leaf(struct fetch *f, struct tree *t, uint32_t index, uint32_t *end,
+			struct map_place *out);
 /* Lowers *end to the end of the clusters that are like *out. */
 OX_CHECKED int map_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end,
 			struct cow_entry *out);

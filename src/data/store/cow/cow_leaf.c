@@ -137,6 +137,14 @@ uint32_t leaf_find(const struct leaf_disk *leaf, uint32_t index, struct cow_entr
 	return (uint32_t)stored_end(d);
 }
 
+uint32_t leaf_end(const struct leaf_disk *leaf)
+{
+	const struct leaf_entry_disk *last = NULL;
+	for (size_t at = 0; at < le16_get(leaf->used_bytes); at += last->len_bytes)
+		last = stored_at(leaf, at);
+	return last ? (uint32_t)u64_div_up(stored_end(last), LEAF_CLUSTERS) : 0;
+}
+
 bool leaf_next(const struct leaf_disk *leaf, struct leaf_cursor *c)
 {
 	if (c->offset_bytes >= le16_get(leaf->used_bytes))

@@ -45,6 +45,9 @@ const char *leaf_fault(const struct leaf_disk *leaf, uint64_t first_index, uint6
 /* Returns the end of the clusters from `index` on that are like *out, as far as this leaf knows. */
 uint32_t leaf_find(const struct leaf_disk *leaf, uint32_t index, struct cow_entry *out);
 
+/* The first leaf number after all its entries. */
+uint32_t leaf_end(const struct leaf_disk *leaf);
+
 /* Zero-fill is the place before the first entry. */
 struct leaf_cursor {
 	size_t offset_bytes;

@@ -4,6 +4,8 @@
  * If that is the child's, they move *down* into the layer, which nobody else reads, and the two exchange their trees at the end. Where that is
  * done, the child's writes go to the layer too (`merged_end`), so a busy head cannot keep the merge from ending. Every state on the way reads
  * the same, so a merge may start again in either direction.
+ *
+ * S9: beside a damaged page the entries move up, so that the child can still be written there. The layer stays, with what could not move.
  */
 #include "data/store/cow/cow_impl.h"
 #include "data/store/job.h"
@@ -43,7 +45,21 @@ static int drop_some(struct jobs *j, struct layer *l, uint32_t *index, struct jo
 	return err;
 }
 
-static int move_some(struct layer *l, struct layer *child, bool is_down, uint32_t *index,
+/* After a try has failed at *index: goes on behind the damaged page of either map. */
+static int damage_skip(struct fetch *f, struct layer *l, struct layer *child, uint32_t *index)
+{
+	struct tree *const maps[] = {l->blocks, child->blocks};
+	for (size_t i = 0; i < ARRAY_COUNT(maps); i++) {
+		uint32_t end = COW_INDEX_END;
+		if (map_leaf(f, maps[i], *index, &end, &(struct map_place){0}) == OXE_CORRUPT) {
+			*index = end;
+			return 0;
+		}
+	}
+	return OXE_CORRUPT;
+}
+
+static int move_some(struct layer *l, struct layer *child, bool is_down, uint32_t *index, bool *has_skipped,
 		     struct journal_room *room)
 {
 	struct fetch f = {.pool = l->map.pool};
@@ -65,6 +81,10 @@ static int move_some(struct layer *l, struct layer *child, bool is_down, uint32_
 	} while (fetch_again(&f, &err));
 	if (!err)
 		*index = r.range.end;
+	if (err == OXE_CORRUPT && !is_down) {
+		*has_skipped = true;
+		err = damage_skip(&f, l, child, index);
+	}
 	child->merged_end = is_down ? *index : 0;
 	range_unlock(&lock);
 	fetch_end(&f);
@@ -103,19 +123,19 @@ static int layer_remove(struct pool *pool, const struct layer *l)
 	}
 }
 
-int cow_reap(struct jobs *j, struct layer *l)
+/* One pass over a map, which moves its entries, or drops them if there is no child. */
+static int map_empty(struct jobs *j, struct layer *l, struct layer *child, bool is_down)
 {
 	struct pool *pool = j->pool;
-	struct layer *child = l->child_count ? list_first(&l->children, struct layer, sibling) : NULL;
-	int err = child ? layer_convert(j, l, false) ?: layer_convert(j, child, false) : 0;
-	const bool is_down = child && child->block_count < l->block_count;
+	bool has_skipped = false;
+	int err = 0;
 	const struct layer *source = is_down ? child : l;
 	j->total_clusters = u64_div_up(source->block_count, COW_BLOCKS);
 	for (uint32_t index = 0; !err && index < COW_INDEX_END;) {
 		struct journal_room room = {0};
 		err = jobs_step_begin(j) ? change_begin(pool, STEP_RECORDS, &room) : OXE_SHUTDOWN;
 		for (unsigned i = 0; !err && i < NARROW(STEP_RECORDS, 1) && index < COW_INDEX_END; i++) {
-			err = child ? move_some(l, child, is_down, &index, &room)
+			err = child ? move_some(l, child, is_down, &index, &has_skipped, &room)
 				    : drop_some(j, l, &index, &room);
 			jobs_spend(j, child ? PAGE_BYTES : 0);
 			if (cache_dirty_count(pool->cache) >= cache_dirty_max(pool->cache))
@@ -129,6 +149,31 @@ int cow_reap(struct jobs *j, struct layer *l)
 		err = maps_swap(pool, l, child);
 	if (child)
 		child->merged_end = 0;
+	l->holds_lost = !err && has_skipped;
+	return l->holds_lost ? OXE_CORRUPT : err;
+}
+
+static int merge(struct jobs *j, struct layer *l, struct layer *child)
+{
+	int err = layer_convert(j, l, false) ?: layer_convert(j, child, false);
+	if (err)
+		return err;
+	if (child->block_count < l->block_count && !l->blocks->damaged.exists) {
+		/* After a restart, damage that an earlier merge has left is the first thing in the map. */
+		err = cow_next(j->pool, resolve_from, l, l->parent, &(uint32_t){0});
+		if (!err || err == OXE_NOENT)
+			err = map_empty(j, l, child, true);
+		if (err != OXE_CORRUPT)
+			return err;
+	}
+	return map_empty(j, l, child, false);
+}
+
+int cow_reap(struct jobs *j, struct layer *l)
+{
+	struct pool *pool = j->pool;
+	struct layer *child = l->child_count ? list_first(&l->children, struct layer, sibling) : NULL;
+	int err = child ? merge(j, l, child) : map_empty(j, l, NULL, false);
 	if (!err && layer_bytes(l))
 		err = child ? OXE_CORRUPT : sweep(j, l->number) ?: jobs_step_begin(j) ? 0 : OXE_SHUTDOWN;
 	return err ?: layer_remove(pool, l);
