@@ -840,6 +840,31 @@ int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes)
 
 /* ---- space ahead ------------------------------------------------------------------------------------------------------- */
 
+struct allocation {
+	int fd, error;
+	off_t offset_bytes, len_bytes;
+};
+
+static void allocate_work(void *arg)
+{
+	struct allocation *a = arg;
+	do
+		a->error = fallocate(a->fd, FALLOC_FL_KEEP_SIZE, a->offset_bytes, a->len_bytes) ? errno : 0;
+	while (a->error == EINTR);
+}
+
+int host_disk_allocate(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
+{
+	const struct host_disk *d = disk_of(disk);
+	struct allocation a = {
+		.fd = d->fd, .offset_bytes = (off_t)offset_bytes, .len_bytes = (off_t)len_bytes};
+	if (!d->mem && !disk->info.is_block_device)
+		host_offload(disk->rt, allocate_work, &a);
+	if (!a.error || a.error == EOPNOTSUPP)
+		return 0;
+	return a.error == ENOSPC || a.error == EDQUOT ? OXE_NOSPC : OXE_IO;
+}
+
 /* Nobody waits for it, so it has a descriptor of its own: the disk may be closed meanwhile. */
 struct expectation {
 	struct host_job job; /* first: its worker frees it */

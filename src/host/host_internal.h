@@ -231,6 +231,7 @@ void host_disk_close(struct rt_disk *disk);
 void host_disk_leave(struct rt_disk *disk);
 bool host_disk_is_deleted(struct rt_disk *disk);
 bool host_disk_space(struct rt_disk *disk, struct rt_disk_space *out);
+int host_disk_allocate(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
 int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes);
 void host_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
 void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes);

@@ -591,6 +591,7 @@ static const struct rt_ops host_ops = {
 	.disk_close = host_disk_close,
 	.disk_leave = host_disk_leave,
 	.disk_space = host_disk_space,
+	.disk_allocate = host_disk_allocate,
 	.disk_grow = host_disk_grow,
 	.disk_is_deleted = host_disk_is_deleted,
 	.disk_expect = host_disk_expect,

@@ -146,6 +146,11 @@ uint64_t rt_disk_refused_ns(const struct rt_disk *disk)
 	return disk->refused_ns;
 }
 
+int rt_disk_allocate(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
+{
+	return disk->rt->ops->disk_allocate(disk, len_bytes, offset_bytes);
+}
+
 void rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	if (disk->rt->ops->disk_expect)

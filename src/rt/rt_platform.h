@@ -76,6 +76,7 @@ struct rt_ops {
 	void (*disk_leave)(struct rt_disk *disk);      /* before it moves to another reactor; or NULL */
 	bool (*disk_is_deleted)(struct rt_disk *disk); /* or NULL */
 	bool (*disk_space)(struct rt_disk *disk, struct rt_disk_space *out); /* or NULL */
+	int (*disk_allocate)(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
 	int (*disk_grow)(struct rt_disk *disk, uint64_t size_bytes);
 	void (*disk_expect)(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes); /* or NULL */
 	void *(*scratch_attach)(struct rt_disk *disk, size_t *len_bytes);		      /* or NULL */

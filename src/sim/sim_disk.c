@@ -269,6 +269,23 @@ void disk_op_close(struct rt_disk *base)
 	free(container_of(base, struct disk_handle, base));
 }
 
+int disk_op_allocate(struct rt_disk *base, uint64_t len_bytes, uint64_t offset_bytes)
+{
+	struct sim_disk *disk = disk_of(base);
+	uint8_t page[SIM_PAGE_BYTES];
+	fiber_sleep(NS_PER_MS);
+	for (uint64_t at = offset_bytes; at < offset_bytes + len_bytes; at += sizeof(page)) {
+		if (sim_disk_was_written(disk, at))
+			continue;
+		if (disk->faults.space_bytes &&
+		    (disk->medium.current.page_count + 1) * sizeof(page) > disk->faults.space_bytes)
+			return OXE_NOSPC;
+		sim_disk_peek(disk, page, sizeof(page), at);
+		sim_disk_poke(disk, page, sizeof(page), at);
+	}
+	return 0;
+}
+
 bool disk_op_space(struct rt_disk *base, struct rt_disk_space *out)
 {
 	*out = (struct rt_disk_space){.total_bytes = base->info.size_bytes};

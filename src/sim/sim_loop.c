@@ -142,6 +142,7 @@ static const struct rt_ops sim_ops = {
 	.disk_open = disk_op_open,
 	.disk_close = disk_op_close,
 	.disk_space = disk_op_space,
+	.disk_allocate = disk_op_allocate,
 	.disk_grow = disk_op_grow,
 	.scratch_attach = disk_op_scratch_attach,
 	.scratch_remove = disk_op_scratch_remove,

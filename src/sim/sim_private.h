@@ -91,6 +91,7 @@ int disk_op_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_
 void disk_op_close(struct rt_disk *base);
 void *disk_op_scratch_attach(struct rt_disk *base, size_t *len_bytes);
 void disk_op_scratch_remove(struct rt_disk *base);
+int disk_op_allocate(struct rt_disk *base, uint64_t len_bytes, uint64_t offset_bytes);
 bool disk_op_space(struct rt_disk *base, struct rt_disk_space *out);
 int disk_op_grow(struct rt_disk *base, uint64_t size_bytes);
 int disk_op_probe(struct rt *rt, const char *path, char *what, size_t what_size_bytes);

@@ -532,8 +532,10 @@ static int mark(struct space *s, uint32_t cluster, bool used)
 int space_mark_used(struct space *s, uint32_t cluster)
 {
 	int err = mark(s, cluster, true);
-	if (!err)
+	if (!err) {
 		u32map_remove(&s->blocked, cluster); /* it left its window */
+		cow_cluster_marked(s->pool, cluster);
+	}
 	return err;
 }
 

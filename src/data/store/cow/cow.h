@@ -33,6 +33,8 @@ void cow_stop(struct pool *pool);
 /* Holds the changes that pass neither a gate nor the jobs' pause, and waits for those under way. */
 void cow_pause(struct pool *pool);
 void cow_resume(struct pool *pool);
+/* A cluster has been marked in the bitmap, perhaps just before a conversion. Does not suspend. */
+void cow_cluster_marked(struct pool *pool, uint32_t cluster);
 /* While a conversion switches the format. */
 void cow_switch_wait(struct pool *pool);
 

@@ -2,11 +2,14 @@
  * cow_convert.c: converting a pool of format 3, while its volumes serve.
  *
  *     decide    no block stays unverified, since format 4 would call it damaged
+ *     allocate  in a file, all used clusters get space, since their unused blocks become holes (W5)
  *     switch    with the writers held: settle everything, and write both superblocks as format 4
  *     rewrite   a job moves the entries that no write has moved (cow_legacy.c)
  *     finish    when no replay can need the checksum table, its clusters are freed
  */
+#include "base/array.h"
 #include "base/log.h"
+#include "data/store/backing.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
@@ -14,6 +17,7 @@
 #include "data/store/metapage.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
+#include "rt/rt_space.h"
 
 #define NEEDED_PARTS 48u /* of the pool: the new maps, and the larger reserves for them and for overwrites */
 #define NEEDED_BYTES MiB /* besides */
@@ -21,7 +25,17 @@
 
 static uint64_t needed_bytes(const struct pool *pool)
 {
-	return pool->ident.size_bytes / NEEDED_PARTS + NEEDED_BYTES;
+	const uint64_t bytes = pool->ident.size_bytes / NEEDED_PARTS + NEEDED_BYTES;
+	struct rt_disk_space below;
+	struct space_numbers n;
+	if (!rt_disk_space(pool->disk, &below))
+		return bytes;
+	/* What used clusters lack comes from the file system, so it counts only if that is short. */
+	space_numbers(pool->space, &n);
+	const uint64_t used_bytes = (pool->cluster_count - n.free_clusters) * POOL_CLUSTER_BYTES;
+	const uint64_t all_bytes = bytes + used_bytes - u64_min(used_bytes, below.allocated_bytes);
+	return backing_room_bytes(pool) < all_bytes + n.reserve_clusters * POOL_CLUSTER_BYTES ? all_bytes
+											      : bytes;
 }
 
 static int obstacle_find(struct pool *pool)
@@ -41,6 +55,73 @@ static int obstacle_find(struct pool *pool)
 	return pool->is_cramped || s.free_bytes < s.reserve_bytes + needed_bytes(pool) ? OXE_NOSPC : 0;
 }
 
+/* ---- space under the future holes ---- */
+
+/* Those that writers have taken since the walk of the bitmap began. */
+struct late_clusters {
+	uint32_t *items;
+	size_t count, capacity, done;
+};
+
+void cow_cluster_marked(struct pool *pool, uint32_t cluster)
+{
+	struct late_clusters *late = pool->cow->late;
+	if (!late)
+		return;
+	ARRAY_MAKE_SPACE(late->items, late->count, late->capacity);
+	late->items[late->count++] = cluster;
+}
+
+static int run_allocate(struct pool *pool, uint64_t first, uint64_t end)
+{
+	if (pool->cow->is_cancelled)
+		return OXE_SHUTDOWN;
+	return first < end ? rt_disk_allocate(pool->disk, (end - first) * POOL_CLUSTER_BYTES,
+					      first * POOL_CLUSTER_BYTES)
+			   : 0;
+}
+
+static int late_allocate(struct pool *pool)
+{
+	struct late_clusters *late = pool->cow->late;
+	int err = 0;
+	for (const size_t count = late ? late->count : 0; !err && late && late->done < count;) {
+		const uint32_t first = late->items[late->done];
+		uint32_t end = first;
+		for (; late->done < count && late->items[late->done] == end; late->done++)
+			end++;
+		err = run_allocate(pool, first, end);
+	}
+	return err;
+}
+
+static int used_allocate(struct pool *pool)
+{
+	for (uint64_t at = pool->first_cluster; at < pool->cluster_count;) {
+		struct page *bitmap;
+		int err = space_bitmap_pin(pool->space, (uint32_t)at, &bitmap);
+		if (err || !bitmap)
+			return err ?: OXE_CORRUPT;
+		const uint64_t end =
+			u64_min(pool->cluster_count, at - at % BITMAP_BITS_PER_PAGE + BITMAP_BITS_PER_PAGE);
+		while (at < end && !space_is_owned(bitmap, at))
+			at++;
+		const uint64_t first = at;
+		/* The file system holds writes back during a call. */
+		while (at < u64_min(end, first + BACKING_AHEAD_BYTES / POOL_CLUSTER_BYTES) &&
+		       space_is_owned(bitmap, at))
+			at++;
+		page_unpin(bitmap);
+		err = run_allocate(pool, first, at);
+		if (err)
+			return err;
+		fiber_yield();
+	}
+	return late_allocate(pool);
+}
+
+/* ---- the switch ---- */
+
 static int all_settle(struct pool *pool)
 {
 	return flush_settle_changes(pool->flush) ?: pool_checksums_settle(pool);
@@ -53,7 +134,7 @@ static int format_switch(struct pool *pool, uint64_t doubts)
 	/* Repairs pass no gate. */
 	pool->cow->is_switching = true;
 	space_readers_wait(pool->space);
-	int err = all_settle(pool) ?: obstacle_find(pool);
+	int err = late_allocate(pool) ?: all_settle(pool) ?: obstacle_find(pool);
 	if (err || checksum_doubts(pool) != doubts)
 		return err ?: OXE_BUSY;
 
@@ -88,6 +169,11 @@ int pool_convert(struct pool *pool)
 	pool->open_handles++;
 	const uint64_t doubts = checksum_doubts(pool);
 	err = checksum_doubts_resolve(pool, &pool->cow->is_cancelled);
+	struct late_clusters late = {0};
+	if (!err && pool_is_thin(pool)) {
+		pool->cow->late = &late;
+		err = used_allocate(pool);
+	}
 	err = err ?: all_settle(pool) ?: checkpoint_wait(pool); /* so that little is left for the pause */
 	if (!err) {
 		fmutex_lock(&pool->control);
@@ -97,6 +183,8 @@ int pool_convert(struct pool *pool)
 		pool_writers_resume(pool);
 		fmutex_unlock(&pool->control);
 	}
+	pool->cow->late = NULL;
+	free(late.items);
 	if (!err) {
 		LOG_INFO("pool.converting",
 			 "the pool has format 4 now; its maps are rewritten in the background",

@@ -37,6 +37,7 @@ struct cow {
 	struct defrag defrag;
 	struct journal_end *journal_end; /* in scratch memory; NULL: there is none */
 	struct sums_page *sums_pages[COW_SUMS_PAGES];
+	struct late_clusters *late; /* while a conversion gives used clusters space */
 	int conversion_err;
 	bool is_deciding, is_switching; /* pool_convert is under way; it has paused the pool */
 	bool is_cancelled, is_paused;
