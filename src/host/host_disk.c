@@ -773,6 +773,7 @@ void host_disk_close(struct rt_disk *disk)
 	if (d->mem) {
 		mem_disk_close(d);
 	} else {
+		host_scratch_detach(d);
 		host_disk_leave(disk);
 		threads_stop(d);
 		if (!disk->info.is_block_device)

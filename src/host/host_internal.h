@@ -235,6 +235,7 @@ int host_disk_allocate(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset
 int host_disk_grow(struct rt_disk *disk, uint64_t size_bytes);
 void host_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
 void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes);
+void host_scratch_detach(struct host_disk *d);
 void host_scratch_remove(struct rt_disk *disk);
 int host_disk_probe(struct rt *rt, const char *path, char *what, size_t what_size_bytes);
 void host_io_submit(struct rt_io *io);

@@ -104,6 +104,13 @@ void host_scratch_remove(struct rt_disk *disk)
 {
 	struct host_disk *d = container_of(disk, struct host_disk, disk);
 	unlink(d->scratch->path);
+	host_scratch_detach(d);
+}
+
+void host_scratch_detach(struct host_disk *d)
+{
+	if (!d->scratch)
+		return;
 	munmap(d->scratch->memory, d->scratch->len_bytes);
 	close(d->scratch->fd);
 	free(d->scratch);

@@ -11,7 +11,7 @@
 
 /* What the last holder left, with its size in *len_bytes, or else *len_bytes of zeroes. NULL: there is no such memory here. */
 void *rt_scratch_attach(struct rt_disk *disk, size_t *len_bytes);
-/* Frees it for good. Before the disk is closed. */
+/* Frees it for good. Closing the disk instead leaves it to the next holder. */
 void rt_scratch_remove(struct rt_disk *disk);
 
 #endif

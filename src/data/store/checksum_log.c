@@ -179,10 +179,12 @@ void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_s
 
 void checksum_log_close(struct checksums *cs)
 {
-	if (cs->log_is_scratch)
-		rt_scratch_remove(cs->pool->disk);
-	else
+	/* After a start that failed, no replica has heard of the loss. */
+	const bool keeps = cs->pool->failed && cs->pool->has_lost_writes;
+	if (!cs->log_is_scratch)
 		free(cs->log);
+	else if (!keeps)
+		rt_scratch_remove(cs->pool->disk);
 }
 
 void checksum_log_void(struct checksums *cs)

@@ -722,6 +722,29 @@ TEST(a_start_after_a_kill_notices_a_damaged_end_of_the_journal)
 	}
 }
 
+static void failing_start_main(void *arg)
+{
+	struct rt_disk *disk;
+	(void)arg;
+	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
+	sim_disk_faults(w.disk)->flush_error_one_in = 1;
+	CHECK(pool_open(disk, NULL, &w.pool) != 0);
+	sim_disk_faults(w.disk)->flush_error_one_in = 0;
+	w.is_done = true;
+}
+
+TEST(a_start_that_fails_does_not_forget_a_damaged_end_of_the_journal)
+{
+	world_new(1);
+	live(write_and_damage_the_journal, sim_node_kill);
+	w.is_done = false;
+	fiber_spawn_big(sim_node_start(w.node), "life", failing_start_main, NULL);
+	CHECK_EQ(sim_run(w.sim, &w.is_done, sim_now_ns(w.sim) + LIMIT_NS), SIM_DONE);
+	sim_node_kill(w.node);
+	live(loss_note, sim_node_kill);
+	CHECK(w.errors);
+}
+
 static void summed_story(void)
 {
 	for (uint64_t block = 0; block < 40; block++)

@@ -191,7 +191,8 @@ int pool_convert(struct pool *pool)
 			 F_UUID("pool", &pool->ident.id));
 		pool->cow->errors += pool->checksums->errors;
 		checksums_close(pool);
-		cow_journal_end_open(pool, journal_written_seq(pool->journal));
+		if (!pool->failed) /* else the log of checksums may still be attached */
+			cow_journal_end_open(pool, journal_written_seq(pool->journal));
 	}
 	pool->cow->is_deciding = false;
 	pool->open_handles--;

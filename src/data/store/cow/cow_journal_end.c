@@ -44,7 +44,8 @@ void cow_journal_written(struct pool *pool, uint64_t seq)
 
 void cow_journal_end_close(struct pool *pool)
 {
-	if (pool->cow->journal_end)
+	/* After a start that failed, no replica has heard of the loss. */
+	if (pool->cow->journal_end && !(pool->failed && pool->has_lost_writes))
 		rt_scratch_remove(pool->disk);
 	pool->cow->journal_end = NULL;
 }
