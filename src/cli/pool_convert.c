@@ -3,7 +3,8 @@
 
 int pools_convert(struct cli *cli)
 {
-	if (!confirm(cli, "Convert every pool of the cluster to the experimental format 4, for good?"))
+	if (!confirm(cli,
+		     "Convert every pool of the cluster to format 4, which 0.3.0 and older cannot open?"))
 		return EXIT_FAILED;
 	struct js *body = js_object();
 	js_set_u64(body, "pool_format", 4);

@@ -66,6 +66,8 @@ struct daemon_options {
 	const char *ublk_links; /* directory */
 	bool no_discard, no_checksums, converts_pools;
 	uint32_t pool_format;
+	const char *kept_pools[OPTION_LIST_MAX];
+	size_t kept_pool_count;
 	const char *node_name;	    /* NULL: the host's */
 	const char *cluster_secret; /* of copies behind NVMe; NULL: none */
 	enum cluster_tls cluster_tls;

@@ -1,10 +1,12 @@
 #!/usr/bin/python3
-"""Real daemons convert their pools to format 4.
+"""Which format real daemons give their pools, and how they convert them to format 4.
 
     tests/daemon/conversion_test.py [NAME ...]      only the tests whose names contain NAME
 """
+import json
 import lzma
 import os
+import pathlib
 import random
 import sys
 
@@ -12,6 +14,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
+from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 SIZE = 16 * MIB
@@ -29,9 +32,71 @@ def is_converted(node):
     return found["version"] == 4 and not found["is_converting"]
 
 
+def upgraded(node):
+    """Gives it the pool list of an older release."""
+    pathlib.Path(node.data_dir, "pools.json").write_text(json.dumps({"format": 1, "pools": []}), encoding="ascii")
+    return node
+
+
+def new_pool_format(node, name):
+    return node.oxbow("pool", "create", f"{node.directory}/{name}", "--name", name, "--size", "16M")["format"]["version"]
+
+
+def suggests_converting(node):
+    return "oxbow pool convert" in node.text("status", "--check")
+
+
+def a_fresh_daemon_makes_format_4_and_converts_nothing_unasked():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, "--init-pool", f"{directory}/first,16M", "--no-checksums",
+                                                                    "--keep-format-3", "hdd*", "--keep-format-3", "bulk") as daemon:
+        first = daemon.api.pools()[0]
+        expect(first["format"]["version"] == 4 and not first["checksums"]["is_enabled"], str(first))
+        daemon.api.volume_create("db", 4 * MIB)
+        daemon.qemu_io("db", "write -P 1 0 4M", "write -P 2 0 4M", "write -P 3 4k 4k", "read -P 2 1M 3M")
+        daemon.restart()
+        expect([new_pool_format(daemon, name) for name in ("hdd1", "bulk", "bulky")] == [3, 3, 4], "the formats")
+        expect(not suggests_converting(daemon), "status suggests converting pools that are kept")
+        daemon.started_by = ("env", "OXBOW_POOL_FORMAT=3")
+        daemon.restart()
+        expect(new_pool_format(daemon, "old") == 3 and suggests_converting(daemon), "OXBOW_POOL_FORMAT=3")
+        expect(not format_of(daemon, "old")["note"], "it is to be converted")
+        daemon.oxbow("pool", "convert", "--yes")
+        harness.wait_until(lambda: format_of(daemon, "old")["version"] == 4, "the conversion of a pool without checksums", 120, 0.1)
+        expect(format_of(daemon, "hdd1")["version"] == format_of(daemon, "bulk")["version"] == 3, "a kept pool was converted")
+
+
+def a_fresh_node_follows_an_upgraded_cluster():
+    with harness.scratch_dir() as directory, etcd_running(1) as etcd, \
+            harness.running(upgraded(clusters.lone_node(directory, 0))) as old, harness.running(clusters.lone_node(directory, 1)) as fresh:
+        expect((new_pool_format(old, "a"), new_pool_format(fresh, "b")) == (3, 4), "the formats of lone daemons")
+        said = fresh.text("cluster", "join", stdin=clusters.cluster_init(old, etcd))
+        expect("pool b has format 4, but this cluster is not converted" in said, said)
+        expect(new_pool_format(fresh, "c") == 3, "the format after the join")
+
+
+def a_first_pool_waits_for_the_metastore_that_knows_its_format():
+    for version in (3, 4):
+        with harness.scratch_dir() as directory:
+            os.mkdir(f"{directory}/away")
+            first = clusters.Node(directory, 0, metastore=f"sqlite:{directory}/away/db")
+            with harness.running(upgraded(first) if version == 3 else first):
+                expect(new_pool_format(first, "a") == version, "the first node's format")
+            late = clusters.Node(directory, 1, options=("--pool", f"p1={directory}/p1,16M"), metastore=f"sqlite:{directory}/here/db")
+            late.process = late.spawn()
+            try:
+                late.wait_logged("metastore.away")
+                said = late.text("pool", "create", f"{directory}/blind", "--name", "blind", "--size", "16M")
+                expect("has format 3, because the metastore" in said and format_of(late, "blind")["version"] == 3, said)
+                os.rename(f"{directory}/away", f"{directory}/here")
+                late.wait_ready()
+                expect(format_of(late)["version"] == version, f"not format {version}")
+            finally:
+                late.kill()
+
+
 def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
     dice = random.Random(1)
-    with clusters.cluster(pool_bytes=(128 * MIB,) * 3, alive=True) as (_, nodes):
+    with clusters.cluster(lambda *place: upgraded(clusters.Node(*place)), (128 * MIB,) * 3, alive=True) as (_, nodes):
         clusters.volume_make(nodes[0], size_bytes=SIZE)
         clusters.wait_healthy(nodes[0])
         before = dice.randbytes(SIZE)
@@ -40,7 +105,9 @@ def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
             handle.pwrite(before, 0)
             nodes[0].oxbow("snapshot", "create", "db", "s")
             expect([format_of(node)["version"] for node in nodes] == [3, 3, 3], "the formats at first")
+            expect("oxbow pool convert" in nodes[1].text("status"), "status does not suggest it")
             nodes[1].oxbow("pool", "convert", "--yes")
+            expect("oxbow pool convert" not in nodes[1].text("status"), "status still suggests it")
 
             def write_and_look():
                 at = dice.randrange(0, SIZE, 8192)
@@ -70,12 +137,14 @@ def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
 
 def a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other():
     def node_make(directory, index):
-        return clusters.Node(directory, index, options=() if index else ("--no-checksums",))
+        return upgraded(clusters.Node(directory, index))
 
     with clusters.cluster(node_make, (32 * MIB,) * 3, alive=True) as (_, nodes):
+        nodes[0].api.volume_create("ballast", 32 * MIB)
+        nodes[0].qemu_io("ballast", *(f"write -P 1 {at * 256}k 256k" for at in range(128)), check=False)
         nodes[0].arguments.append("--convert-pools")
         nodes[0].restart()
-        harness.wait_until(lambda: "needs checksums" in format_of(nodes[0])["note"] and is_converted(nodes[1]), "the conversion", 120)
+        harness.wait_until(lambda: "of free space" in format_of(nodes[0])["note"] and is_converted(nodes[1]), "the conversion", 120)
         expect(format_of(nodes[0])["version"] == 3, "its format")
 
 
@@ -93,6 +162,9 @@ def a_stored_pool_of_format_4_opens_whole():
 
 
 TESTS = [
+    a_fresh_daemon_makes_format_4_and_converts_nothing_unasked,
+    a_fresh_node_follows_an_upgraded_cluster,
+    a_first_pool_waits_for_the_metastore_that_knows_its_format,
     a_stored_pool_of_format_4_opens_whole,
     pools_are_converted_under_a_writer_and_new_ones_get_the_format,
     a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other,

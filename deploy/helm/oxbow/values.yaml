@@ -151,8 +151,10 @@ admissionPolicy:
 daemon:
   # More options for oxbowd, such as ["--reactors=4"].
   extraArgs: []
-  # Convert all pools to the experimental format 4, once every node is upgraded. This cannot be undone.
+  # Convert all pools to format 4, once every node is upgraded. This cannot be undone.
   convertPools: false
+  # Pools on hard disks, which get and keep format 3, such as ["bulk", "hdd*"] (docs/pool-format.md).
+  keepFormat3: []
 
 # Provisioning, attaching, resizing and snapshots. These pods call the daemon of their node, so they run on Oxbow's nodes.
 controller:

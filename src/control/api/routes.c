@@ -184,6 +184,11 @@ static int pools_create(struct call *c)
 		err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
 	if (!err)
 		result_created(c, created, show_pool(c->api, &pool));
+	if (!err && created && pool_format_is_unknown(c->api->node, spec.name))
+		result_warn(c,
+			    "pool %s has format 3, because the metastore could not be asked; see 'oxbow pool "
+			    "convert --help'",
+			    spec.name);
 	return err;
 }
 

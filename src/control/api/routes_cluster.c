@@ -87,7 +87,15 @@ int cluster_put(struct call *c)
 	}
 	int err = node_cluster_enter(c->api->node, c->ticket, arg_bool(c, "create"), NULL,
 				     arg_text_or_null(c, "address"), &c->why);
-	return err ? err : cluster_get(c);
+	err = err ? err : cluster_get(c);
+	const char *pool = err ? NULL : pool_ahead_of_cluster(c->api->node);
+	if (pool)
+		result_warn(
+			c,
+			"pool %s has format 4, but this cluster is not converted. To keep the way back to an "
+			"older release, evacuate and export this node's pools, and create them again",
+			pool);
+	return err;
 }
 
 int cluster_post(struct call *c)

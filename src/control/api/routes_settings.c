@@ -23,7 +23,7 @@ int settings_get(struct call *c)
 	js_set_u64(c->result, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
 	background_settings_encode(&background, c->result);
-	js_set_u64(c->result, "pool_format", document_pool_format(facts));
+	js_set_u64(c->result, "pool_format", cluster_pool_format(c->api->node));
 	return 0;
 }
 

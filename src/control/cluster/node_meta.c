@@ -15,6 +15,7 @@
 #include "control/context/node_impl.h"
 #include "control/meta/meta_guard.h"
 #include "control/meta/meta_pace.h"
+#include "control/record/document.h"
 #include "control/volume/master_keys.h"
 
 #include <stdio.h>
@@ -411,6 +412,18 @@ static int pool_register(struct node *n, struct fact_pool *is)
 	return node_pool_record_swap(n, is, &why);
 }
 
+/* For the nodes that come later (pool/format_choice.c). */
+static int pool_format_register(struct node *n)
+{
+	struct node_why why;
+	if (document_count(&n->meta->facts, DOCUMENT_POOL_FORMAT) || cluster_pool_format(n) != 3)
+		return 0;
+	struct js *value = js_object();
+	js_set_u64(value, "version", 3);
+	const int err = document_put(n, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME, value, 0, &why);
+	return err == OXE_DIFFERS ? 0 : err;
+}
+
 static int register_all(struct node *n)
 {
 	struct fact_pool is;
@@ -418,7 +431,7 @@ static int register_all(struct node *n)
 		return OXE_NOTREADY;
 	pools_review(n);
 	mirrored_review(n);
-	int err = identity_register(n);
+	int err = pool_format_register(n) ?: identity_register(n);
 	if (!err)
 		err = node_register(n);
 	if (!err && identity_is_held(n))

@@ -1,5 +1,6 @@
 pools_deps = [record_dep, replica_remote_dep]
 pools_sources = files(
+  'format_choice.c',
   'keeper.c',
   'node_identity_pools.c',
   'node_keeper.c',

@@ -4,7 +4,6 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
-#include "control/record/document.h"
 #include "control/record/pool_ref.h"
 
 #include <stdio.h>
@@ -467,8 +466,7 @@ static int disk_take(struct node *n, const struct node_pool_spec *spec, struct r
 static int pool_make(struct node *n, const struct node_pool_spec *spec, struct node_pool_info *out,
 		     struct node_why *why)
 {
-	struct pool_format_spec format = {
-		.id = spec->id, .version = n->options.pool_format ?: document_pool_format(node_facts(n))};
+	struct pool_format_spec format = {.id = spec->id, .version = pool_format_choose(n, spec->name)};
 	struct rt_disk *disk;
 	memcpy(format.name, spec->name, sizeof(format.name));
 	int err = create_check(n, spec, why);
@@ -520,6 +518,8 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 	struct node_pool_spec with_id = *spec;
 	if (uuid_is_nil(&spec->id))
 		with_id.id = rt_random_uuid(n->options.rt);
+	if (pool_format_is_unknown(n, spec->name))
+		node_records_wait(n);
 	fmutex_lock(&n->pools->membership);
 	struct node_pool *known = pool_by_id(n, &with_id.id);
 	*created = !known;
@@ -664,6 +664,9 @@ int node_pool_ensure(struct node *n, const char *path, uint64_t size_bytes, cons
 	int err = node_pool_import(n, path, &created, &info, why);
 	if (err != OXE_NOENT && err != OXE_NOTPOOL)
 		return err;
+	/* Such a node is not ready without its metastore anyway. */
+	while (n->options.meta_is_shared && pool_format_is_unknown(n, name) && !node_is_stopping(n))
+		waitq_wait(&n->meta->facts_changed);
 	snprintf(spec.path, sizeof(spec.path), "%s", path);
 	snprintf(spec.name, sizeof(spec.name), "%s", name);
 	return node_pool_create(n, &spec, &created, &info, why);

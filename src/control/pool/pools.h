@@ -46,6 +46,16 @@ struct node_pool_spec {
 	char force[NODE_PATH_MAX]; /* the path again: overwrite what is there. Else "" */
 };
 
+/* The format of new pools, unless this daemon's options say otherwise (format_choice.c). None of these five suspends. */
+uint32_t cluster_pool_format(const struct node *n);
+bool pool_keeps_format_3(const struct node *n, const char *name);
+/* Only the metastore could tell, and it has not been read. A pool that is made now gets format 3. */
+bool pool_format_is_unknown(const struct node *n, const char *name);
+/* For a pool that is made now. The caller then saves the pool list. */
+uint32_t pool_format_choose(struct node *n, const char *name);
+/* The name of a pool here that has format 4, though the cluster keeps format 3. NULL: there is none. */
+const char *pool_ahead_of_cluster(const struct node *n);
+
 /* A new pool on a disk or file. What holds anything is refused (OXE_OCCUPIED) unless forced by name. */
 OX_CHECKED int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *created,
 				struct node_pool_info *out, struct node_why *why);
@@ -169,6 +179,7 @@ struct node_pools {
 	uint64_t background_bytes_per_s;
 	uint64_t registrations;	  /* daemon starts that have registered in a shared metastore */
 	uint64_t list_generation; /* saves of the file */
+	bool is_upgraded;	  /* a release before 0.4.0 has run here, or in the cluster of its pools */
 	struct uuid former_id;	  /* the node id that this machine was cloned with; nil: none */
 
 	uint64_t loaded_list_generation;

@@ -3,6 +3,7 @@
  *
  *     pool-format/cluster    {"format", "version", "pool"}
  *
+ * Version 3 says that an older release has run here (pool/format_choice.c), and 4 is the order to convert. A new cluster has no record.
  * `pool` has the turn, so that a volume's replicas are not all slowed at once. Safety does not depend on that.
  */
 #include "control/scrub/scrub_impl.h"
@@ -15,7 +16,7 @@
 #include <stdio.h>
 
 #define POLL_NS		NS_PER_S
-#define RETRY_NS	(15 * NS_PER_S)
+#define RETRY_NS	(15 * NS_PER_S)	 /* doubling, since each attempt writes to the metastore */
 #define COSTLY_RETRY_NS (300 * NS_PER_S) /* the attempt has read all checksums */
 
 static const struct document *record_find(const struct node *n)
@@ -34,32 +35,75 @@ static int record_store(struct node *n, const struct uuid *turn, struct node_why
 			    why);
 }
 
-int pool_format_set(struct node *n, uint64_t version, struct node_why *why)
+static bool is_ordered(const struct node *n)
+{
+	return document_pool_format(node_facts(n)) == POOL_FORMAT_COW;
+}
+
+static const struct fact_node *old_node_find(const struct node *n)
 {
 	const struct fact_node *node;
+	list_for_each (node, &node_facts(n)->nodes, link)
+		if (node->release < RELEASE_0_4)
+			return node;
+	return NULL;
+}
+
+int pool_format_set(struct node *n, uint64_t version, struct node_why *why)
+{
 	if (!node_facts(n))
 		return node_meta_away(n, why);
-	if (version == document_pool_format(node_facts(n)))
+	if (version == POOL_FORMAT_COW ? is_ordered(n) : version == cluster_pool_format(n))
 		return 0;
 	if (version != POOL_FORMAT_COW)
 		return why_set(why, OXE_INVAL, "pools can only be converted to format 4, not %llu",
 			       (unsigned long long)version);
-	list_for_each (node, &node_facts(n)->nodes, link)
-		if (node->release < RELEASE_0_4)
-			return why_set(why, OXE_INVAL,
-				       "node %s runs a release that cannot open format 4; upgrade it first",
-				       node->name);
-	return record_store(n, NULL, why);
+	const struct fact_node *old = old_node_find(n);
+	if (old)
+		return why_set(why, OXE_INVAL,
+			       "node %s runs a release that cannot open format 4; upgrade it first",
+			       old->name);
+	int err = record_store(n, NULL, why);
+	/* Another node has given the order too, or has stored version 3, which happens once. */
+	if (err == OXE_DIFFERS && node_facts_catch_up(n) == 0 && !old_node_find(n))
+		err = is_ordered(n) ? 0 : record_store(n, NULL, why);
+	return err;
 }
 
-/* The pool with the turn, unless it or its node is gone. */
+bool pool_conversion_is_suggested(const struct node *n, const struct js *pools)
+{
+	if (!node_facts(n) || is_ordered(n) || old_node_find(n))
+		return false;
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *format = js_get(js_at(pools, i), "format");
+		if (document_u64(format, "version") == 3 && !js_true(js_get(format, "is_kept")))
+			return true;
+	}
+	return cluster_pool_format(n) == 3;
+}
+
+bool pool_is_to_convert(const struct node_pool *p)
+{
+	return is_ordered(p->node) && !pool_is_cow(p->pool) && !pool_keeps_format_3(p->node, p->name);
+}
+
+/* The pool with the turn, unless it cannot use the turn or give it back. */
 static const struct fact_pool *turn_holder(const struct node *n)
 {
 	const struct document *d = record_find(n);
 	const struct uuid id = d ? document_uuid(d->value, "pool") : (struct uuid){{0}};
 	const struct fact_pool *f = d ? facts_pool(node_facts(n), &id) : NULL;
-	const struct fact_sign *sign = f ? facts_sign(node_facts(n), &f->node_id) : NULL;
-	return sign && sign->is_there ? f : NULL;
+	const struct fact_node *node = f ? facts_node(node_facts(n), &f->node_id) : NULL;
+	return node && node->release >= RELEASE_0_4 && node_is_alive(n, &node->id) && !f->is_stalled ? f
+												     : NULL;
+}
+
+/* What a look shows, so that the pool need not take the turn to find out. */
+static int checksums_obstacle(const struct node_pool *p)
+{
+	struct pool_checksum_stats sums;
+	pool_checksum_stats(p->pool, &sums);
+	return !sums.is_enabled ? OXE_UNSUPPORTED : sums.unverified_bytes ? OXE_BUSY : 0;
 }
 
 static void obstacle_describe(int err, const struct pool_upkeep_stats *stats, char *text, size_t size_bytes)
@@ -70,7 +114,7 @@ static void obstacle_describe(int err, const struct pool_upkeep_stats *stats, ch
 			 size_format(stats->conversion_needs_bytes, needed));
 	else
 		snprintf(text, size_bytes, "its conversion waits: %s",
-			 err == OXE_UNSUPPORTED ? "it needs checksums for all its data"
+			 err == OXE_UNSUPPORTED ? "it gets checksums first"
 			 : err == OXE_BUSY	? "its checksums are still being computed"
 			 : err == OXE_DIFFERS	? "a crash has left unverified blocks; run 'oxbow volume "
 						  "scrub' on its volumes"
@@ -89,17 +133,22 @@ void pool_conversion_show(const struct scrubs *ss, const struct uuid *pool_id, s
 		return;
 	const bool is_cow = pool_is_cow(p->pool);
 	pool_upkeep_stats(p->pool, &stats);
+	const bool is_kept = !is_cow && pool_keeps_format_3(ss->node, p->name);
+	const bool waits = pool_is_to_convert(p) && ss->converting_pool != p;
+	const int err = !waits ? stats.conversion_err : checksums_obstacle(p) ?: state ? state->conversion_err : 0;
 	pool_leave(p, 0);
-	const int err = is_cow ? stats.conversion_err : state ? state->conversion_err : 0;
 	if (err)
 		obstacle_describe(err, &stats, note, sizeof(note));
 	else if (stats.is_converting || ss->converting_pool == p)
 		snprintf(note, sizeof(note), "it is being converted");
-	else if (!is_cow && document_pool_format(node_facts(ss->node)) == POOL_FORMAT_COW)
+	else if (is_kept)
+		snprintf(note, sizeof(note), "its daemon runs with --keep-format-3");
+	else if (waits)
 		snprintf(note, sizeof(note), "it waits for its turn to be converted");
 	struct js *format = js_object();
 	js_set_u64(format, "version", is_cow ? POOL_FORMAT_COW : 3);
 	js_set_text(format, "note", note);
+	js_set_bool(format, "is_kept", is_kept);
 	js_set_bool(format, "is_converting", stats.is_converting);
 	js_set_u64(format, "unconverted_bytes", stats.unconverted_bytes);
 	js_set_bool(format, "is_defragmenting", stats.is_defragmenting);
@@ -114,9 +163,14 @@ static bool pool_advance(struct scrubs *ss, struct node_pool *p)
 	struct node_why why;
 	char reason[200];
 	if (!p || pool_enter(p, &why) != 0)
-		return false;
+		return p && !p->has_condition; /* after a restart it goes on as soon as it is recovered */
 	ss->converting_pool = p;
-	const int err = pool_convert(p->pool);
+	int err = 0;
+	/* The checksums do not cover a pool that was full when it grew. */
+	if (pool_is_to_convert(p) && !checksums_obstacle(p))
+		err = pool_checksums_enable(p->pool)
+			      ?: node_is_stopping(ss->node) ? OXE_SHUTDOWN
+							    : pool_convert(p->pool);
 	ss->converting_pool = NULL;
 	pool_upkeep_stats(p->pool, &stats);
 	struct scrub_pool *state = scrub_pool_state(ss, &p->id);
@@ -127,8 +181,11 @@ static bool pool_advance(struct scrubs *ss, struct node_pool *p)
 	}
 	if (state) {
 		state->conversion_err = err;
-		state->conversion_due_ns =
-			rt_now_ns(node_rt(ss->node)) + (err == OXE_DIFFERS ? COSTLY_RETRY_NS : RETRY_NS);
+		state->conversion_pause_ns =
+			err == OXE_DIFFERS
+				? COSTLY_RETRY_NS
+				: u64_min(COSTLY_RETRY_NS, u64_max(RETRY_NS, 2 * state->conversion_pause_ns));
+		state->conversion_due_ns = rt_now_ns(node_rt(ss->node)) + state->conversion_pause_ns;
 	}
 	pool_leave(p, pool_has_failed(p->pool) ? OXE_FAILED : 0);
 	return stats.is_converting && !stats.conversion_err;
@@ -137,12 +194,11 @@ static bool pool_advance(struct scrubs *ss, struct node_pool *p)
 static bool pool_wants_turn(const struct scrubs *ss, struct node_pool *p)
 {
 	const struct scrub_pool *state = scrub_pool_state(ss, &p->id);
-	struct node_why why;
-	if (!state || rt_now_ns(node_rt(ss->node)) < state->conversion_due_ns || pool_enter(p, &why) != 0)
+	const struct fact_pool *f = facts_pool(node_facts(ss->node), &p->id);
+	if (!state || !f || f->is_stalled || !uuid_equal(&f->node_id, node_id(ss->node)) || !pool_is_open(p))
 		return false;
-	const bool is_old = !pool_is_cow(p->pool);
-	pool_leave(p, 0);
-	return is_old;
+	return rt_now_ns(node_rt(ss->node)) >= state->conversion_due_ns && pool_is_to_convert(p) &&
+	       !checksums_obstacle(p);
 }
 
 static void conversion_work(struct duty *d, const struct uuid *unused)
@@ -153,7 +209,7 @@ static void conversion_work(struct duty *d, const struct uuid *unused)
 	struct node_why why;
 	(void)unused;
 	/* Whatever fails is tried again at the next poll. */
-	if (document_pool_format(node_facts(n)) != POOL_FORMAT_COW) {
+	if (!is_ordered(n)) {
 		if (n->options.converts_pools)
 			(void)!pool_format_set(n, POOL_FORMAT_COW, &why);
 	} else if (!holder) {
@@ -173,7 +229,7 @@ static void conversion_work(struct duty *d, const struct uuid *unused)
 
 static void conversion_find(struct duty *d)
 {
-	if (!record_find(d->node) && !d->node->options.converts_pools)
+	if (!is_ordered(d->node) && !d->node->options.converts_pools)
 		return;
 	duty_offer(d, NULL, 0);
 	duty_due_in(d, POLL_NS);

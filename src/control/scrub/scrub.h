@@ -48,5 +48,7 @@ OX_CHECKED int pool_errors_clear(struct node *n, const char *pool_ref, struct no
 
 /* Has all pools of the cluster converted, for good. OXE_INVAL, also while a node runs an older release. */
 OX_CHECKED int pool_format_set(struct node *n, uint64_t version, struct node_why *why);
+/* Would that succeed, and change anything? `pools`: those of the cluster, as the API shows them. Does not suspend. */
+bool pool_conversion_is_suggested(const struct node *n, const struct js *pools);
 
 #endif

@@ -18,7 +18,7 @@ struct scrub_pool {
 	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
 	char note[160];		 /* why it has no checksums */
 	int conversion_err;
-	uint64_t conversion_due_ns;
+	uint64_t conversion_due_ns, conversion_pause_ns;
 };
 
 struct scrubs {
@@ -76,6 +76,7 @@ struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *
 /* ---- pool_conversion.c ---- */
 
 void pool_conversion_start(struct scrubs *ss);
+bool pool_is_to_convert(const struct node_pool *p); /* it is open */
 void pool_conversion_show(const struct scrubs *ss, const struct uuid *pool_id, struct js *pool);
 
 #endif

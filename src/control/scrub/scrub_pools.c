@@ -98,12 +98,12 @@ static const struct fact_node *old_node_find(const struct node *n)
 
 /* False, and the pool's note says why. */
 static bool adding_is_allowed(const struct scrubs *ss, struct scrub_pool *state,
-			      const struct scrub_settings *settings)
+			      const struct scrub_settings *settings, bool is_to_convert)
 {
 	const struct fact_node *old = old_node_find(ss->node);
-	if (ss->node->options.no_checksums)
+	if (ss->node->options.no_checksums && !is_to_convert)
 		NOTE(state, "its daemon runs with --no-checksums");
-	else if (!settings->adds_checksums)
+	else if (!settings->adds_checksums && !is_to_convert)
 		NOTE(state, "adding them is turned off for the cluster");
 	else if (old)
 		NOTE(state, "node %.100s still runs Oxbow 0.1.0", old->name);
@@ -146,9 +146,10 @@ static void checksums_add(struct scrubs *ss, struct node_pool *p, struct scrub_p
 	struct fact_pool next = *f;
 	const uint64_t now_ns = rt_now_ns(node_rt(n));
 	const uint64_t allowed_ns = ss->upgraded_since_ns + settings->add_after_s * NS_PER_S;
-	if (!adding_is_allowed(ss, state, settings)) {
+	const bool is_to_convert = pool_is_to_convert(p); /* which needs them, and ends the way back anyway */
+	if (!adding_is_allowed(ss, state, settings, is_to_convert)) {
 		next.scrub_request_ms = 0; /* by the time that it is allowed again, the comparison is old */
-	} else if (!f->scrub_request_ms && now_ns < allowed_ns) {
+	} else if (!f->scrub_request_ms && now_ns < allowed_ns && !is_to_convert) {
 		NOTE(state, "they will be added in %llu min, and then 0.1.0 cannot open the pool",
 		     (unsigned long long)u64_div_up(allowed_ns - now_ns, 60 * NS_PER_S));
 	} else if (!f->scrub_request_ms) {

@@ -110,6 +110,9 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 {{- if .Values.daemon.convertPools }}
 - --convert-pools
 {{- end }}
+{{- range .Values.daemon.keepFormat3 }}
+- {{ printf "--keep-format-3=%s" . | quote }}
+{{- end }}
 {{- range .Values.daemon.extraArgs }}
 - {{ quote . }}
 {{- end }}

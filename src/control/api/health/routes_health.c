@@ -8,6 +8,7 @@
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_balance.h"
 #include "control/record/labels.h"
+#include "control/scrub/scrub.h"
 
 #define PROBLEMS_MAX 20 /* volumes of each health in GET /v1/health/cluster */
 /* From the start of a diagnosis. They leave `why` time for the events, within SURVEY_PROMPT_NS. */
@@ -511,6 +512,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "left_out", other_volumes_left_out(&s));
 	js_set(o, "nodes", nodes.list);
 	js_set(o, "pools", show_pools_assessed(&s, &pools));
+	js_set_bool(o, "can_convert_pools",
+		    !lacks_metastore && pool_conversion_is_suggested(c->api->node, js_get(o, "pools")));
 	if (snapshot_caps_report(c->api->node, s.nodes, o))
 		js_set_bool(o, "needs_attention", true);
 	free(pools.of);

@@ -1,0 +1,58 @@
+/*
+ * format_choice.c: which format a new pool gets.
+ *
+ * Older releases cannot open format 4. So where one has run, pools get format 3 until a user gives up the way back (scrub/pool_conversion.c).
+ * Both the metastore and pools.json remember that one has run, because a cluster can lose either: its records, or by and by all its nodes.
+ */
+#include "control/pool/pools.h"
+
+#include "control/context/node_impl.h"
+#include "control/record/document.h"
+
+uint32_t cluster_pool_format(const struct node *n)
+{
+	const struct facts *facts = node_facts(n);
+	const struct fact_node *node;
+	if (document_find(facts, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME))
+		return document_pool_format(facts);
+	/* In doubt, the one that can still become the other. */
+	if (n->pools->is_upgraded || (!facts && n->options.platform.meta_open))
+		return 3;
+	if (facts)
+		list_for_each (node, &facts->nodes, link)
+			if (node->release < RELEASE_0_4 || node->upgraded_ms)
+				return 3;
+	return POOL_FORMAT_COW;
+}
+
+bool pool_keeps_format_3(const struct node *n, const char *name)
+{
+	for (size_t i = 0; i < n->options.kept_pool_count; i++) {
+		const char *kept = n->options.kept_pools[i];
+		const size_t stem = strcspn(kept, "*");
+		if (strncmp(name, kept, stem) == 0 && (kept[stem] || !name[stem]))
+			return true;
+	}
+	return false;
+}
+
+bool pool_format_is_unknown(const struct node *n, const char *name)
+{
+	return n->options.platform.meta_open && !node_facts(n) && !n->pools->is_upgraded &&
+	       !n->options.pool_format && !pool_keeps_format_3(n, name);
+}
+
+uint32_t pool_format_choose(struct node *n, const char *name)
+{
+	n->pools->is_upgraded |= node_facts(n) && cluster_pool_format(n) == 3;
+	return pool_keeps_format_3(n, name) ? 3 : n->options.pool_format ?: cluster_pool_format(n);
+}
+
+const char *pool_ahead_of_cluster(const struct node *n)
+{
+	const struct node_pool *p;
+	list_for_each (p, &n->pools->list, link)
+		if (pool_is_open(p) && pool_is_cow(p->pool) && cluster_pool_format(n) == 3)
+			return p->name;
+	return NULL;
+}
