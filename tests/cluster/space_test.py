@@ -233,7 +233,7 @@ def a_pool_file_offers_what_its_file_system_has_and_leaves_a_margin():
         parts = ("data", "metadata", "journal", "free", "unbacked")
         expect(sum(space[f"{part}_bytes"] for part in parts) == space["total_bytes"], f"{space}")
         offered, written = (space["free_bytes"] - space["reserve_bytes"]) // MIB, 160 - refused_writes(daemon, "v", 1, range(160))
-        expect(abs(offered - written) <= 4, f"{offered} MiB were offered, and {written} MiB fitted")
+        expect(abs(offered - written) <= 2, f"{offered} MiB were offered, and {written} MiB fitted")
         left = shutil.disk_usage(small).free / MIB
         expect(6 <= left <= 9, f"{left} MiB are left of a margin of 8 MiB")
         write(daemon, "v", 2, range(8))

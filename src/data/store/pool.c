@@ -538,7 +538,8 @@ void pool_stats(const struct pool *pool, struct pool_stats *out)
 	const uint64_t hole_bytes = u64_min(cow_hole_blocks(pool) * POOL_BLOCK_BYTES, out->data_bytes);
 	out->data_bytes -= hole_bytes;
 	out->reserve_bytes += cow_reserve_blocks(pool) * POOL_BLOCK_BYTES;
-	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, out->reserve_bytes);
+	const uint64_t kept_bytes = out->reserve_bytes - cow_backed_reserve_blocks(pool) * POOL_BLOCK_BYTES;
+	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, kept_bytes);
 	const uint64_t room_bytes = backing_room_bytes(pool);
 	out->unbacked_bytes = usable_bytes - u64_min(usable_bytes, room_bytes);
 	out->free_bytes -= out->unbacked_bytes;

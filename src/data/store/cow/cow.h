@@ -46,6 +46,7 @@ static inline bool cow_verifies(const struct pool *pool)
 /* Free blocks inside used clusters, and how many of the pool's free blocks new data cannot have. Neither suspends. */
 uint64_t cow_hole_blocks(const struct pool *pool);
 uint64_t cow_reserve_blocks(const struct pool *pool);
+uint64_t cow_backed_reserve_blocks(const struct pool *pool); /* the part of it that is holes (W5) */
 /* The pages by which maps may grow when overwrites scatter so much data: a leaf of contiguous clusters becomes two. */
 static inline uint64_t cow_map_growth_pages(const struct pool *pool, uint64_t clusters)
 {

@@ -9,6 +9,7 @@
  * so holes have space under them (W5), and a commit does not wait for the file system's journal. Clusters that overwrites empty are kept too,
  * so a file does not grow by them. What is not needed goes back when the pool rests.
  */
+#include "data/store/backing.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 
@@ -71,6 +72,11 @@ uint32_t alloc_clusters_max(const struct pool *pool)
 uint64_t cow_reserve_blocks(const struct pool *pool)
 {
 	return pool->is_cow ? (alloc_clusters_max(pool) + pool->cluster_count / MAP_PARTS) * COW_BLOCKS : 0;
+}
+
+uint64_t cow_backed_reserve_blocks(const struct pool *pool)
+{
+	return pool->is_cow ? (uint64_t)alloc_clusters_max(pool) * COW_BLOCKS : 0;
 }
 
 /* Holes beyond the reserve. */
@@ -189,6 +195,9 @@ static uint32_t stock_step(const struct pool *pool)
 static int stock_add(struct allocator *a)
 {
 	uint32_t first;
+	/* The window may be from long before the file system came down to its margin. */
+	if (spare_blocks(a->pool) >= 0 && !backing_room_bytes(a->pool))
+		space_window_release(a->pool->space, &a->small);
 	int err = clusters_add(a, &a->small, a->pool->disk_full_ns ? 1 : stock_step(a->pool), &first);
 	a->refused_ns = err ? rt_now_ns(a->pool->rt) : 0;
 	return err;
