@@ -177,6 +177,7 @@ def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
         expect([node.accepts(token) for token in (old, own) for node in (a, b)] == [False, False, True, True], "afterwards")
 
 
+@harness.pool_format(3)
 def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
     if not RELEASED:
         return "needs OXBOW_0_2_0_BIN, which 'make compat' sets"

@@ -189,6 +189,7 @@ def without_a_secret_another_machine_is_at_most_an_operator():
         expect("node n1 did not confirm" in str(near.oxbow("token", "revoke", "ci")), "tokens were pushed in clear")
 
 
+@harness.pool_format(3)
 def with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade():
     if not OLD_BIN:
         return "no $OXBOW_0_2_0_BIN"

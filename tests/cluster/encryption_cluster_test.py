@@ -378,6 +378,7 @@ def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_r
         refused(first, "still used by backup target early", "key", "rotate", "--timeout", "1")
 
 
+@harness.pool_format(3)
 def release_0_1_0_keeps_a_replica_and_never_serves_it():
     with cluster(options=("--no-checksums",)) as (directory, nodes):  # or 0.1.0 would not open the pool at all
         first, second, old = nodes

@@ -28,7 +28,7 @@ from cluster import forward_test  # noqa: E402
 from cluster import rolling_machine  # noqa: E402
 from clusters import VOLUME_BYTES, wait_healthy  # noqa: E402
 from crc32c import with_own_crc  # noqa: E402
-from daemon import checksum_test  # noqa: E402
+from daemon import checksum_test, conversion_test  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 
@@ -540,6 +540,23 @@ def a_hand_over_needs_every_node_and_an_old_primary_admits_only_the_holder():
         expect(is_admitted(back, incoming) and not is_admitted(back, held), "an old primary undid the hand-over")
 
 
+def pools_keep_format_3_beside_the_release_and_until_they_are_converted():
+    with mixed((OLD, NEW, NEW)) as c:
+        old, new, _ = c.nodes
+        c.write()
+        expect(conversion_test.format_of(new)["version"] == 3, "a fresh node made format 4 beside the release")
+        expect("pool convert" not in new.text("status"), "status suggests converting too early")
+        new.refuses("upgrade it first", "pool", "convert", "--yes")
+        old.program = program_of(NEW)
+        old.restart()
+        wait_until(lambda: "pool convert" in new.text("status"), "the suggestion", every_s=0.1)
+        expect(conversion_test.new_pool_format(new, "second") == 3, "format 4 before the order")
+        new.oxbow("pool", "convert", "--yes")
+        wait_until(lambda: all(map(conversion_test.is_converted, c.nodes)), "the conversion", 120, 0.1)
+        c.served_by(clusters.wait_primary(c.nodes))
+        c.finish()
+
+
 def the_snapshots_of_an_old_primary_are_listed_by_name():
     with mixed((OLD, NEW, NEW)) as c:
         for name in ("s1", "s2"):
@@ -666,6 +683,11 @@ TESTS = [
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     the_snapshots_of_an_old_primary_are_listed_by_name,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
+    pools_keep_format_3_beside_the_release_and_until_they_are_converted,
+    # As when a node of the release joins a new cluster.
+    *(harness.in_format(4, variant) for test in (a_killed_replica_is_resynced, kills_of_the_primary_and_of_all_nodes_lose_nothing,
+                                                 a_new_replica_is_rebuilt_with_its_snapshots_under_load,
+                                                 the_other_version_takes_over_from_a_dead_primary) for variant in both_ways(test)),
 ]
 TESTS_BEFORE_0_3_0 = [
     an_old_primary_makes_a_forwarded_client_wait_and_a_new_one_is_refused,

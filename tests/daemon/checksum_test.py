@@ -33,7 +33,7 @@ def block(number):
 
 
 def fill(daemon):
-    """The last writes are in place, so the journal has no checksum of them."""
+    """In format 3 the last writes are in place, so the journal has no checksum of them."""
     with daemon.connected("db") as handle:
         for first in (1000, 0):
             handle.pwrite(b"".join(block(first + i) for i in range(BLOCKS)), 0)
@@ -41,8 +41,13 @@ def fill(daemon):
 
 
 def flip(path, number, at=1600):
+    """Wherever the pool has that block: format 4 leaves earlier writes of it in free space."""
     with open(path, "r+b") as file:
-        os.pwrite(file.fileno(), b"B", file.read().index(block(number)) + at)
+        image, wanted = file.read(), block(number)
+        places = [place for place in range(0, len(image), BLOCK) if image.startswith(wanted, place)]
+        expect(places, f"{path} lacks block {number}")
+        for place in places:
+            os.pwrite(file.fileno(), b"B", place + at)
         os.fsync(file.fileno())
 
 
@@ -75,6 +80,8 @@ def a_bit_that_flips_after_a_kill_is_an_error_for_its_block():
             return "/dev/shm cannot be used"
         daemon.api.volume_create("db", MIB)
         fill(daemon)
+        if daemon.api.pools()[0]["format"]["version"] == 4:
+            daemon.qemu_io("db", "write 512k 4k")  # its record carries the mark of the flush before
         daemon.kill()
         flip(f"{directory}/pool", 7)
         daemon.start()
@@ -197,6 +204,7 @@ def local_volume(size_bytes=MIB):
         yield daemon, f"{directory}/pool"
 
 
+@harness.pool_format(3)
 def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
     with local_volume() as (daemon, pool):
         with daemon.connected("db") as handle:
@@ -208,6 +216,7 @@ def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
         expect(reports == [(str(5 * BLOCK), str(BLOCK))], f"the reports are {reports}")
 
 
+@harness.pool_format(3)
 def unverified_writes_survive_a_backup_and_the_conversion_of_a_clone():
     with local_volume() as (daemon, pool):
         daemon.oxbow("cluster", "set", "--scrub-every", "never")
@@ -245,9 +254,29 @@ def acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm():
             mount = f'mount -t tmpfs -o {options} none /dev/shm && exec "$@"'
             daemon.started_by = ["unshare", "--mount", "sh", "-c", mount, "sh"] if options else []  # at last the first log is back
             daemon.start()
-            expect(not options or checksums(daemon, "p")["survives_kill"] == (options == "size=8m"), f"{options} is misreported")
+            survives = options == "size=8m" or daemon.api.pools()[0]["format"]["version"] == 4
+            expect(not options or checksums(daemon, "p")["survives_kill"] == survives, f"{options} is misreported")
             expect(unreadable(daemon) == [], f"a write is lost with {options}")
     return None
+
+
+def a_write_that_a_crash_tore_reads_as_the_version_before_and_is_reported():
+    with local_volume() as (daemon, pool):
+        def tear():
+            with daemon.connected("db") as handle:
+                handle.pwrite(block(5), 5 * BLOCK)
+                handle.flush()
+            handle = daemon.nbd_client("db")
+            handle.pwrite(block(500), 5 * BLOCK)
+            crash(daemon, pool)
+            flip(pool, 500)
+            daemon.start()
+            is_reverted = bool(daemon.logged("block.reverted"))  # unless the pool had flushed by itself, which makes it damage
+            expect(unreadable(daemon) == ([] if is_reverted else [5]), "the block is neither the old one nor an error")
+            return is_reverted
+
+        harness.wait_until(tear, "crash before a flush", 120)
+        expect(re.findall(r"block.reverted: .* offset=(\d+) blocks=(\d+)", daemon.log_text()) == [(str(5 * BLOCK), "1")], "the report")
 
 
 def a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error():
@@ -461,6 +490,14 @@ TESTS = [
     a_failing_pool_is_scrubbed_and_gets_no_replicas_until_its_errors_are_cleared,
     a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back,
     a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted,
+    a_write_that_a_crash_tore_reads_as_the_version_before_and_is_reported,
+    *(harness.in_format(3, test) for test in (
+        a_bit_that_flips_after_a_kill_is_an_error_for_its_block,
+        after_a_crash_the_replicas_decide_together,
+        a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written,
+        acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm,
+        a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error,
+        accepted_damage_shows_no_foreign_bytes_on_any_replica)),
 ]
 
 if __name__ == "__main__":

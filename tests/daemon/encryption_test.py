@@ -155,6 +155,7 @@ def the_stored_fixture_opens():
             node.pool_check()
 
 
+@harness.pool_format(3)
 def release_0_1_0_leaves_a_pool_with_an_encrypted_volume_alone():
     with harness.scratch_dir() as directory:
         node = KeyedDaemon(directory, "--master-key-file", f"{directory}/master.key", "--no-checksums")  # which lock it out too

@@ -275,6 +275,7 @@ def a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat(
         expect((after["home"], after["epoch"]) == (before["home"], before["epoch"]), f"{before} became {after}")
 
 
+@harness.pool_format(3)
 def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
     if not os.environ.get("OXBOW_0_2_0_BIN"):
         return "OXBOW_0_2_0_BIN is not set (make compat)"

@@ -520,6 +520,8 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 		with_id.id = rt_random_uuid(n->options.rt);
 	if (pool_format_is_unknown(n, spec->name))
 		node_records_wait(n);
+	else if (node_facts(n) && !n->options.pool_format && node_meta_answers(n))
+		node_facts_catch_up(n); /* a node may just have joined, or given the order to convert */
 	fmutex_lock(&n->pools->membership);
 	struct node_pool *known = pool_by_id(n, &with_id.id);
 	*created = !known;
