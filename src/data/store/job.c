@@ -213,6 +213,9 @@ static void worker(void *arg)
 			;
 		if (!j->stuck_err)
 			j->logged_err = 0;
+		if (!j->pool->options
+			     .background_bytes_per_s) /* or a limit that is set later would charge it to the next job */
+			j->step.bytes = 0;
 		wait_for_work(j);
 	}
 	j->stopped = true;
