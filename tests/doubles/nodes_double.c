@@ -10,12 +10,15 @@ static struct {
 	void (*join)(void *machine);
 } faults;
 
+bool world_has_format_3;
+
 struct sim_node *world_begin(uint64_t seed, uint32_t machines)
 {
 	memset(&faults, 0, sizeof(faults));
 	world_new(&(struct world_options){.seed = seed,
 					  .machine_count = machines,
 					  .disk_bytes = DISK_BYTES,
+					  .pool_format = world_has_format_3 ? world_format_3 : NULL,
 					  .fail_over_ns = FAIL_OVER_NS,
 					  .replace_ns = REPLACE_NS});
 	return w.host;

@@ -181,6 +181,7 @@ static void seed_play(void (*plot)(void), uint64_t seed, bool is_sweep)
 		&(struct world_options){.seed = seed,
 					.machine_count = (uint32_t)u64_or(scenario.options.machine_count, 3),
 					.disk_bytes = scenario.options.disk_bytes,
+					.pool_format = scenario.options.pool_format,
 					.fail_over_ns = FAIL_OVER_NS,
 					.objects = objects_memory_factory(scenario.store),
 					.master_keys_load = scenario.options.master_keys_load});

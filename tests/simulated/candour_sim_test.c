@@ -62,7 +62,7 @@ static void volume_create_on_a(const char *placement)
 /* ---- a client on the primary ---- */
 
 static struct {
-	bool stops;
+	bool fills, stops;
 	int err; /* that ended it */
 	uint64_t pause_ns;
 } writer;
@@ -72,11 +72,11 @@ static void writer_main(void *arg)
 {
 	struct machine *m = arg;
 	struct engine *e;
-	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES] = {1};
+	static _Alignas(RT_IO_ALIGN) uint8_t data[CLUSTER_BYTES] = {1};
 	CHECK_OK(engine_open(m->engines, "v", &e));
 	CHECK_OK(engine_admit(e, &(struct engine_client){.is_near = true}));
 	for (uint64_t at = 0; !writer.stops && !writer.err; at += CLUSTER_BYTES) {
-		writer.err = engine_write(e, block, at, sizeof(block), VOL_FUA);
+		writer.err = engine_write(e, data, at, writer.fills ? sizeof(data) : BLOCK_BYTES, VOL_FUA);
 		fiber_sleep(writer.pause_ns);
 	}
 	engine_close(e);
@@ -560,6 +560,7 @@ static void full_pool_main(void *arg)
 	(void)arg;
 	volume_create_on_a("\"pool\":\"a\"");
 	writer_start(a, 0);
+	writer.fills = true;
 	writer_await_error();
 	CHECK_EQ(writer.err, OXE_NOSPC);
 	CHECK(says(c, SHOW, "pool a/a is full"));
@@ -580,6 +581,7 @@ static void full_pool_in_outage_main(void *arg)
 	machine_kill(b, 0);
 	machine_start(b); /* without the records, it answers no question about its pool */
 	writer_start(a, 0);
+	writer.fills = true;
 	writer_await_error();
 	CHECK_EQ(writer.err, OXE_NOSPC);
 	CHECK(says(c, WHY, "pool b/b is full"));
@@ -715,11 +717,11 @@ TEST(no_salvage_is_advised_while_an_unreachable_primary_has_a_heartbeat)
 static void overwriter_main(void *arg)
 {
 	struct engine *e;
-	_Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES] = {1};
+	static _Alignas(RT_IO_ALIGN) uint8_t data[CLUSTER_BYTES] = {1};
 	(void)arg;
 	CHECK_OK(engine_open(a->engines, "v", &e));
 	for (uint64_t at = 0;; at += CLUSTER_BYTES, fiber_sleep(10 * NS_PER_MS))
-		CHECK_OK(engine_write(e, block, at % (18 * MiB), sizeof(block), 0));
+		CHECK_OK(engine_write(e, data, at % (18 * MiB), sizeof(data), 0));
 }
 
 static void rebuild_gives_way_main(void *arg)
@@ -825,7 +827,7 @@ static void map_pages_flip(struct machine *m)
 	struct page_header_disk header;
 	for (uint64_t at = PAGE_BYTES; at < w.options.disk_bytes; at += PAGE_BYTES) {
 		sim_disk_peek(disk, &header, sizeof(header), at);
-		if (header.kind == PAGE_MAP && le64_get(header.page) == at / PAGE_BYTES)
+		if (header.kind == PAGE_BLOCKS && le64_get(header.page) == at / PAGE_BYTES)
 			sim_disk_flip_bit(disk, at + PAGE_HEADER_BYTES, 0);
 	}
 }

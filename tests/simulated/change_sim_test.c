@@ -99,8 +99,7 @@ static void errand_main(void *arg)
 	uint64_t *block = mem_alloc_aligned(RT_IO_ALIGN, POOL_BLOCK_BYTES), wanted[WORDS];
 	e->err = engine_wait(engine, rt_now_ns(e->m->rt) + NS_PER_S);
 	e->size_bytes = engine_info(engine)->size_bytes;
-	/* One block of each cluster takes as much space as all of them. */
-	for (uint64_t i = DAMAGED % 16; !e->err && i < e->size_bytes / POOL_BLOCK_BYTES; i += 16) {
+	for (uint64_t i = 0; !e->err && i < e->size_bytes / POOL_BLOCK_BYTES; i++) {
 		block_fill(wanted, e->version, i);
 		memcpy(block, wanted, POOL_BLOCK_BYTES);
 		e->err = e->writes ? engine_write(engine, block, i * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES, 0)

@@ -876,7 +876,9 @@ TEST(a_power_cut_that_tears_the_writes_of_either_pass_costs_no_flushed_data)
 		story = (struct story){
 			.size_bytes = VOLUME_BYTES, .is_replicated = true, .damaged_bytes = UINT64_MAX};
 		aimed_pass = seed % 2 ? INCOMPLETE_INSTANT_CLEANUP : INCOMPLETE_INSTANT;
+		world_has_format_3 = true; /* which rewrites blocks in place */
 		world_run(seed, torn_main);
+		world_has_format_3 = false;
 		CHECK_STR(story.detail, "");
 	}
 }

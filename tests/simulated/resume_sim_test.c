@@ -226,7 +226,9 @@ static void merge_plot(void)
 /* Without the power cut, after which the checksum scan reads what the merge has just written. */
 TEST(a_merge_keeps_its_place)
 {
+	scenario.options.pool_format = world_format_3; /* whose merges copy data */
 	scenario_play(merge_plot, OTHER_NODE_REBOOTS);
+	scenario.options.pool_format = NULL;
 }
 
 static void power_cut_plot(void)
@@ -251,6 +253,8 @@ static void power_cut_plot(void)
 TEST(a_power_cut_scrubs_only_the_volume_with_an_unverified_block)
 {
 	scenario.is_local = true;
+	scenario.options.pool_format = world_format_3;
 	scenario_play(power_cut_plot, 1);
+	scenario.options.pool_format = NULL;
 	scenario.is_local = false;
 }

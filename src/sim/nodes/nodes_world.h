@@ -40,6 +40,14 @@ struct world_options { /* 0 means the product's default */
 	void (*process_begin)(struct machine *m); /* in each new process, once its node has started */
 };
 
+/* For pool_format. */
+static inline uint32_t world_format_3(uint64_t seed, uint32_t machine)
+{
+	(void)seed;
+	(void)machine;
+	return 3;
+}
+
 struct machine {
 	char name[12]; /* "a" to "z", then "n26" and so on; also its pool's */
 	char address[64];
