@@ -307,7 +307,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE), 0, 2, 2, pool_replace},
 	{"pool", "clear-errors", "POOL", "forget a pool's checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
 	{"pool", "convert", "", "convert all pools of the cluster to format 4, for good",
-	 "Volumes stay in use. Pools without checksums get them first. 0.3.0 and older cannot open format 4. To leave out hard disks, see --keep-format-3 in oxbowd(8).",
+	 "Volumes stay in use. Pools without checksums get them first. 0.3.0 and older cannot open format 4. oxbowd(8) says how to keep hard disks in format 3.",
 	 OPTIONS(OPT_YES), 0, 0, 0, pools_convert},
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
