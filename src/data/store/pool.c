@@ -540,7 +540,13 @@ void pool_stats(const struct pool *pool, struct pool_stats *out)
 	out->reserve_bytes += cow_reserve_blocks(pool) * POOL_BLOCK_BYTES;
 	const uint64_t kept_bytes = out->reserve_bytes - cow_backed_reserve_blocks(pool) * POOL_BLOCK_BYTES;
 	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, kept_bytes);
-	const uint64_t room_bytes = backing_room_bytes(pool);
+	uint64_t room_bytes = backing_room_bytes(pool);
+	if (pool->is_cow &&
+	    room_bytes != UINT64_MAX) { /* its larder is large, and is filled in the background */
+		const uint64_t pages = metapages_larder(pool->metapages);
+		room_bytes -= u64_min(room_bytes, (pages - u64_min(pages, metapages_ready(pool->metapages))) *
+							  PAGE_BYTES);
+	}
 	out->unbacked_bytes = usable_bytes - u64_min(usable_bytes, room_bytes);
 	out->free_bytes -= out->unbacked_bytes;
 	out->free_bytes += hole_bytes; /* they have space under them */
