@@ -30,6 +30,12 @@ def trail(node, *words):
     return [(" ".join(e["who"].replace(",", "").split()[:2]), e["what"]) for e in node.oxbow("audit", *words)["entries"]]
 
 
+def kill_when_written(node):
+    """A reply waits only a moment for its entry to be written, but a query waits for all before it."""
+    trail(node, "--last", "1")
+    node.kill()
+
+
 def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_of_nodes():
     with clusters.api_cluster() as (a, b, c):
         alice, bob = a.token("alice"), a.token("bob", "read")
@@ -53,7 +59,7 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
         expect(a.ask("DELETE", f"/v1/volumes/{volume_id}", bob)[0] == 403, "a reader deletes")
         for _ in range(2):
             expect(a.ask("DELETE", f"/v1/volumes/{volume_id}", alice, headers={"Idempotency-Key": "k"})[0] == 204, "the deletion")
-        a.kill()
+        kill_when_written(a)
         a.start()
         c.start()
 
@@ -99,7 +105,7 @@ def the_trail_is_bounded_and_only_changes_push_out_changes():
         reader, path = node.token("reader", "read"), pathlib.Path(node.data_dir, "audit.db")
 
         def stopped(*statement):
-            node.kill()
+            kill_when_written(node)
             with contextlib.closing(sqlite3.connect(path)) as db, db:
                 rows = db.execute(*statement).fetchall()
             node.start()

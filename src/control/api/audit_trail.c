@@ -13,9 +13,11 @@
 
 #include <stdio.h>
 
-#define QUEUE_MAX	  10000u
-#define QUEUE_OTHERS_MAX  2000u		   /* from then on, only changes are taken */
-#define WRITE_WAIT_NS	  (50 * NS_PER_MS) /* for which a slow disk delays a reply */
+#define QUEUE_MAX	 10000u
+#define QUEUE_OTHERS_MAX 2000u		  /* from then on, only changes are taken */
+#define WRITE_WAIT_NS	 (50 * NS_PER_MS) /* for which a slow disk delays a reply */
+#define FIND_WAIT_NS                                                                                         \
+	(2 * NS_PER_S) /* and a query, which should find every call that was answered before it */
 #define RETRY_NS	  (5 * NS_PER_S)
 #define START_LOOK_NS	  (20 * NS_PER_MS)
 #define COPIES		  2u
@@ -67,6 +69,14 @@ enum audit_kind audit_entry_check(const struct js *entry)
 
 /* ---- writing ---- */
 
+static void queue_wait(struct api *api, uint64_t limit_ns)
+{
+	struct audit *a = api->audit;
+	const uint64_t number = a->queued, deadline_ns = rt_now_ns(node_rt(api->node)) + limit_ns;
+	while (a->written < number && !a->is_failing && waitq_wait_until(&a->has_written, deadline_ns))
+		continue;
+}
+
 void audit_record(struct api *api, struct js *entry)
 {
 	struct audit *a = api->audit;
@@ -81,10 +91,9 @@ void audit_record(struct api *api, struct js *entry)
 	js_set_time(entry, "time", rt_wall_ns(rt));
 	js_set_text(entry, "node", node_call(api->node, node_id(api->node), name));
 	js_push(a->queue, entry);
-	const uint64_t number = ++a->queued, deadline_ns = rt_now_ns(rt) + WRITE_WAIT_NS;
+	a->queued++;
 	waitq_wake_all(&a->has_queued);
-	while (a->written < number && !a->is_failing && waitq_wait_until(&a->has_written, deadline_ns))
-		continue;
+	queue_wait(api, WRITE_WAIT_NS);
 }
 
 static int batch_write(struct api *api, struct js *batch)
@@ -328,6 +337,8 @@ static int own_find(struct call *c, const char *name)
 	bool is_cut = false;
 	if (limit > SMALL_ENTRIES && call_memory_take(c, limit * SHOWN_ENTRY_BYTES))
 		return OXE_NOMEM;
+	if (c->api->audit)
+		queue_wait(c->api, FIND_WAIT_NS);
 	struct js *ids = js_array(), *entries = js_array(), *found_ids = js_array();
 	char text[UUID_TEXT_LEN + 1];
 	for (size_t i = 0; i < c->ids.count; i++)
