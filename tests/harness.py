@@ -103,14 +103,14 @@ def free_port(host="127.0.0.1"):
 
 
 def wait_until(condition, what, limit_s=30.0, every_s=0.005):
-    """Returns the first true value of condition()."""
-    deadline = time.monotonic() + limit_s
+    """Returns the first true value of condition(). A long wait asks less often, to leave the processors to what it waits for."""
+    began = time.monotonic()
     while True:
         if value := condition():
             return value
-        if time.monotonic() > deadline:
+        if (waited_s := time.monotonic() - began) > limit_s:
             raise Broken(f"no {what} within {limit_s:g} s")
-        time.sleep(every_s)
+        time.sleep(max(every_s, min(waited_s / 20, 10 * every_s, 0.05)))
 
 
 def sleep_some(rng, least_s, most_s):
