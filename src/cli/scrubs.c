@@ -80,8 +80,12 @@ int volume_scrub(struct cli *cli)
 		answer_free(&found);
 		return status;
 	}
+	const struct js *was_running = js_path(found.body, "scrub.is_running"); /* 0.1.0 does not say */
+	const char *said = !is_cancelled			  ? "scrub started"
+			   : was_running && !js_true(was_running) ? "no scrub is running"
+								  : "scrub stopped";
 	answer_free(&found);
-	show_done(cli, &a, "volume %s: scrub %s", cli->args[0], is_cancelled ? "stopped" : "started");
+	show_done(cli, &a, "volume %s: %s", cli->args[0], said);
 	if (!is_cancelled)
 		show_remark(cli, "hint: 'oxbow volume show %s' shows the progress", cli->args[0]);
 	return answer_done(&a);
