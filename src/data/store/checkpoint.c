@@ -353,9 +353,11 @@ void checkpoint_poll(struct pool *pool)
 {
 	struct checkpoint *c = pool->checkpoint;
 	uint64_t since = journal_open_seq(pool->journal) - c->replay_seq;
+	/* In format 4 every write dirties pages, and the longer they wait, the more writes share one. */
+	const uint64_t dirty_eighths = pool->is_cow ? 7 : 4;
 	if (!c->asked && c->started == c->finished &&
 	    (since > pool->journal_blocks / 4 ||
-	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) / 2))
+	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * dirty_eighths / 8))
 		checkpoint_ask(pool);
 }
 

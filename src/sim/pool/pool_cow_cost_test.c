@@ -52,6 +52,22 @@ TEST(the_marks_of_commits_that_follow_each_other_take_no_flush)
 	tell(steady_commits, DEVICE, 64 * MiB);
 }
 
+static void scattered_commits(void)
+{
+	const uint64_t commits = 3000;
+	fill(128 * MIB_BLOCKS, MIB_BLOCKS);
+	checkpoints_write();
+	const uint64_t before = holes_counts(w.pool)->blocks;
+	for (unsigned i = 0; i < commits; i++)
+		CHECK_OK(blocks_write(below(w.blocks), 1, VOL_FUA));
+	CHECK(holes_counts(w.pool)->blocks - before < commits / 4);
+}
+
+TEST(small_overwrites_in_a_file_reuse_holes_instead_of_writing_zeroes_for_new_ones)
+{
+	tell(scattered_commits, SPARSE_FILE, 512 * MiB);
+}
+
 /* ---- snapshots ---- */
 
 #define SNAPSHOTS 24u

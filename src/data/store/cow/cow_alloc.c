@@ -5,8 +5,8 @@
  *     fewer blocks      beside their neighbours in the volume, else one after another into empty clusters, else into any holes
  *
  * A fiber *stocks* empty clusters for small writes, until holes are an eighth of the used clusters, or half of the free space.
- * In a sparse file it fills them with zeroes,
- * so holes have space under them (W5), and a commit does not wait for the file system's journal. Clusters that overwrites empty are kept too,
+ * In a sparse file it fills them with zeroes, so holes have space under them (W5), and a commit does not wait for the file system's journal.
+ * That delays other writes, so overwrites that fit into the holes whole get only a small stock there. Clusters that overwrites empty are kept,
  * so a file does not grow by them. What is not needed goes back when the pool rests.
  */
 #include "data/store/backing.h"
@@ -32,7 +32,7 @@ struct allocator {
 	uint64_t next_address; /* in the cluster that small writes are filling; its end: there is none */
 	int64_t taken_blocks;
 	uint64_t taken_ns, refused_ns;
-	bool wants_stock, sleeps, is_stopping;
+	bool wants_stock, wants_large_stock, sleeps, is_stopping;
 	struct waitq work, returned;
 	struct rt_group stocker;
 };
@@ -213,10 +213,11 @@ static bool stock_is_low(const struct allocator *a)
 	space_numbers(pool->space, &n);
 	const uint64_t used_clusters =
 		pool->cluster_count - pool->first_cluster - n.free_clusters - n.metadata_clusters;
+	const uint64_t wanted_clusters =
+		u64_min(used_clusters / HOLE_PARTS, a->wants_large_stock ? UINT64_MAX : 2 * STOCK_CLUSTERS);
 	return spare_blocks(pool) < (int64_t)stock_step(pool) * COW_BLOCKS ||
 	       (holes->usable_clusters < stock_step(pool) &&
-		(uint64_t)holes->usable_blocks <
-			u64_min(used_clusters / HOLE_PARTS, free_clusters(pool)) * COW_BLOCKS);
+		(uint64_t)holes->usable_blocks < u64_min(wanted_clusters, free_clusters(pool)) * COW_BLOCKS);
 }
 
 static bool stock_is_high(const struct pool *pool)
@@ -251,6 +252,7 @@ static void stocker_main(void *arg)
 		const bool rests = rt_now_ns(pool->rt) >= a->taken_ns + REST_NS;
 		ungated_enter(pool);
 		a->wants_stock = a->wants_stock && stock_is_low(a) && stock_add(a) == 0;
+		a->wants_large_stock &= a->wants_stock;
 		const bool has_returned =
 			rests && stock_is_high(pool) && !pool->is_cramped && stock_return(a) == 0;
 		ungated_leave(pool);
@@ -484,7 +486,12 @@ int alloc_take(struct pool *pool, struct placement *places, size_t count, unsign
 		alloc_end(pool, &places[i], 0);
 	fmutex_unlock(&a->lock);
 	a->taken_ns = rt_now_ns(pool->rt);
-	a->wants_stock |= count == 1 && places->mask != UINT16_MAX && stock_is_low(a);
+	if (count == 1 && places->mask != UINT16_MAX) {
+		a->wants_large_stock |= !pool_is_thin(pool) ||
+					(flags & (ALLOC_GROWS | ALLOC_GUESSED)) == ALLOC_GROWS ||
+					!entry_is_contiguous(&places->entry);
+		a->wants_stock |= stock_is_low(a);
+	}
 	if (a->wants_stock || a->sleeps)
 		waitq_wake_one(&a->work);
 	return err;

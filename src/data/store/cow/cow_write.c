@@ -87,7 +87,8 @@ static int places_take(struct write *w, bool may_guess)
 			if (!p->home || 1u << b < p->mask)
 				p->home = old->address[b] - b;
 	}
-	int err = alloc_take(w->pool, w->places, w->count, w->alloc_flags);
+	int err =
+		alloc_take(w->pool, w->places, w->count, w->alloc_flags | (has_guessed ? ALLOC_GUESSED : 0));
 	return err == OXE_NOSPC && has_guessed ? COW_AGAIN : err;
 }
 
