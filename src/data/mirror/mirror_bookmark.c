@@ -128,8 +128,9 @@ static bool is_overwritten(const struct vol_extent *e)
 }
 
 /* How far from `at` all members are known to have overwritten the same blocks of the layer. It stays outside the gate, because maps may have
- * to be read. So it gives up after any hold, in which members or snapshots may change. */
-static uint64_t agreed_end(struct filling *f, const struct replica_layer *layer, uint64_t at, uint64_t end)
+ * to be read. So it gives up after any hold, in which members or snapshots may change. Without `minds_holes` it is cheaper, and may stop early. */
+static uint64_t agreed_end(struct filling *f, const struct replica_layer *layer, uint64_t at, uint64_t end,
+			   bool minds_holes)
 {
 	struct mirror *m = f->m;
 	struct vol_extent first[EXTENTS_MAX], other[EXTENTS_MAX], *extents = first;
@@ -153,7 +154,8 @@ static uint64_t agreed_end(struct filling *f, const struct replica_layer *layer,
 		if (c->session != MIRROR_OPEN)
 			return at;
 		mirror_copy_hold(c);
-		const int err = c->replica->ops->layer_extents(
+		const struct replica_ops *ops = c->replica->ops;
+		const int err = (minds_holes || !c->state.can_list ? ops->layer_extents : ops->layer_changes)(
 			c->replica, uuid_is_nil(&reader_id) ? NULL : &reader_id, &layer->id, at, end - at,
 			extents, EXTENTS_MAX, &count);
 		const bool has_answered = mirror_copy_answered(c, session, err);
@@ -180,7 +182,9 @@ static uint64_t layer_check(struct filling *f, const struct replica_layer *layer
 {
 	struct mirror *m = f->m;
 	while (at < end && fill_goes_on(f) && rt_now_ns(m->rt) < deadline_ns) {
-		const uint64_t next = agreed_end(f, layer, at, end);
+		uint64_t next = m->lists.is_on ? agreed_end(f, layer, at, end, false) : at;
+		if (next == at)
+			next = agreed_end(f, layer, at, end, true);
 		if (next == at)
 			break;
 		at = next;

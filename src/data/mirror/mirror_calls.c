@@ -39,6 +39,7 @@ enum verb {
 	VERB_LAYERS,
 	VERB_LAYER_READ,
 	VERB_LAYER_EXTENTS,
+	VERB_LAYER_CHANGES,
 	VERB_LAYER_CHECKSUMS,
 	VERB_LAYER_HASHES,
 	VERB_RAW_READ,
@@ -152,6 +153,9 @@ static int verb_run(struct replica *r, const struct args *a)
 		return ops->layer_read(r, a->id, a->out, a->offset_bytes, a->len_bytes);
 	case VERB_LAYER_EXTENTS:
 		return ops->layer_extents(r, a->id, a->other_id, a->offset_bytes, a->len_bytes, a->out,
+					  a->data_bytes / sizeof(struct vol_extent), a->count);
+	case VERB_LAYER_CHANGES:
+		return ops->layer_changes(r, a->id, a->other_id, a->offset_bytes, a->len_bytes, a->out,
 					  a->data_bytes / sizeof(struct vol_extent), a->count);
 	case VERB_LAYER_CHECKSUMS:
 		return ops->layer_checksums(r, a->id, a->offset_bytes, a->len_bytes, a->out);
@@ -575,6 +579,15 @@ static int calls_layer_extents(struct replica *r, const struct uuid *layer_id, c
 		    .item_bytes = sizeof(*extents), .count = extent_count);
 }
 
+static int calls_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			       size_t max_extents, size_t *extent_count)
+{
+	return CALL(r, VERB_LAYER_CHANGES, .id = layer_id, .other_id = since_id, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes, .out = extents, .data_bytes = max_extents * sizeof(*extents),
+		    .item_bytes = sizeof(*extents), .count = extent_count);
+}
+
 static int calls_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 				 uint64_t len_bytes, uint32_t *crcs)
 {
@@ -726,6 +739,7 @@ static const struct replica_ops calls_ops = {
 	.layers = calls_layers,
 	.layer_read = calls_layer_read,
 	.layer_extents = calls_layer_extents,
+	.layer_changes = calls_layer_changes,
 	.unchanged_skip = calls_unchanged_skip,
 	.layer_checksums = calls_layer_checksums,
 	.layer_hashes = calls_layer_hashes,

@@ -15,7 +15,6 @@ static bool layer_count(struct filling *f, const struct replica_layer *layer, ui
 			uint64_t *bytes)
 {
 	struct vol_extent extents[EXTENTS_MAX];
-	struct replica *from = f->from->replica;
 	const struct replica_layer *below = layer > f->there ? layer - 1 : NULL;
 	while (at < end) {
 		size_t count = 0;
@@ -23,9 +22,8 @@ static bool layer_count(struct filling *f, const struct replica_layer *layer, ui
 		if (!fill_goes_on(f) || f->from->session != MIRROR_OPEN ||
 		    f->from->session_number != f->from_session)
 			return false;
-		int err = from->ops->layer_extents(from, fill_source_id(f, layer), below ? &below->id : NULL,
-						   at, u64_min(STRIDE_BYTES, end - at), extents, EXTENTS_MAX,
-						   &count);
+		int err = fill_changes_ask(f->from, fill_source_id(f, layer), below, at,
+					   u64_min(STRIDE_BYTES, end - at), extents, EXTENTS_MAX, &count);
 		if (!mirror_copy_answered(f->from, f->from_session, err) || err || count == 0)
 			return false;
 		for (size_t i = 0; i < count; i++)

@@ -48,6 +48,7 @@ static void from_set(struct filling *f, struct copy *c)
 {
 	struct copy *before = f->from;
 	assert(!c || (c->session == MIRROR_OPEN && mirror_copy_entry(c)->role == VIEW_MEMBER)); /* V8 */
+	f->has_switched |= !c || (before && (c != before || c->session_number != f->from_session));
 	f->from = c ? mirror_copy_hold(c) : NULL;
 	f->from_session = c ? c->session_number : 0;
 	if (before)
@@ -275,6 +276,7 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 			return said;
 		if (!fill_source_id(f, f->next) && members_may_differ(f->m))
 			return seal_ask(f);
+		f->has_switched |= members_may_differ(f->m);
 		if (members_may_differ(f->m) && !mirror_vote(f->m, mirror_copies_members(f->m), &vote))
 			return FILL_AGAIN;
 		f->to->filled_bytes += len_bytes;
@@ -352,6 +354,16 @@ int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct re
 	return 0;
 }
 
+int fill_changes_ask(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
+		     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+		     size_t max_extents, size_t *extent_count)
+{
+	const struct replica_ops *ops = c->replica->ops;
+	return (base && c->state.can_list ? ops->layer_changes : ops->layer_extents)(
+		c->replica, layer_id, base ? &base->id : NULL, offset_bytes, len_bytes, extents, max_extents,
+		extent_count);
+}
+
 /* Members may have sealed the layer below while they differed, and the copy have another's. What is right there is in a later layer of each
  * (mirror_settle.c), unless it is zeroes: a pool that has nothing to hide notes none. So what the copy stores in a hole of the member is looked at. */
 static bool may_have_surplus(const struct filling *f)
@@ -427,6 +439,11 @@ uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer
 	uint64_t next_bytes = by_regions ? missed_next(mirror_copy_entry(f->to), offset_bytes) : offset_bytes;
 	if (next_bytes > offset_bytes)
 		return u64_min(next_bytes, s->end_bytes) - offset_bytes;
+	/* Looking for holes would cost more than comparing a short extent. */
+	if (by_regions && f->to->departure.is_listed &&
+	    mirror_departure_span(f->to, &mirror_copy_entry(f->to)->seal_id, offset_bytes, WINDOW_BYTES) <
+		    WINDOW_BYTES)
+		return 0;
 	for (uint32_t i = 0; s->minds_surplus && s->since_id && i < m->view.replica_count;
 	     i++) /* see others_touched */
 		if (m->copies[i] != f->from && m->view.replicas[i].role == VIEW_MEMBER)
@@ -453,18 +470,35 @@ static int window_missed(struct fill_window *w, const struct view_replica *e, bo
 	return FILL_OK;
 }
 
+bool fill_piece_begin(struct filling *f, struct rate_limit *limit)
+{
+	if (fill_goes_on(f))
+		mirror_space_rebuild_check(f->to);
+	if (!fill_goes_on(f))
+		return false;
+	f->to->rebuild.is_empty = false;
+	*limit = (struct rate_limit){.begin_ns = rt_now_ns(f->m->rt)};
+	pacer_piece_begin();
+	return true;
+}
+
+void fill_piece_end(struct filling *f, const struct rate_limit *limit, uint64_t paced_bytes)
+{
+	mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
+	pacer_piece_end();
+	pacer_yield(mirror_rebuild_work(f->m), paced_bytes);
+	while (fill_goes_on(f) && rate_limit_wait(limit, f->m->options.fill_bytes_per_s, &f->m->changed))
+		continue;
+}
+
 /* Nothing that is looked at costs nothing: only what is compared or copied is work. */
 static int window_fill(struct filling *f, struct fill_window *w)
 {
 	struct view_replica *e = mirror_copy_entry(f->to);
 	bool any = false;
-	if (fill_goes_on(f))
-		mirror_space_rebuild_check(f->to);
-	if (!fill_goes_on(f))
+	struct rate_limit limit;
+	if (!fill_piece_begin(f, &limit))
 		return FILL_OVER;
-	f->to->rebuild.is_empty = false;
-	struct rate_limit limit = {.begin_ns = rt_now_ns(f->m->rt)};
-	pacer_piece_begin();
 	w->copied_bytes = w->estimated_bytes = 0;
 	memset(w->is_hole, 0, sizeof(w->is_hole));
 	int said = goes_by_regions(f) ? window_missed(w, e, &any) : window_touched(f, w, &any);
@@ -474,13 +508,9 @@ static int window_fill(struct filling *f, struct fill_window *w)
 		said = FILL_OVER;
 	if (said == FILL_OK)
 		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
-	mirror_turn_renew(&f->m->turns[MIRROR_QUEUE_REBUILDS]);
-	pacer_piece_end();
 	f->m->piece_ns = rt_now_ns(f->m->rt) - limit.begin_ns;
-	pacer_yield(mirror_rebuild_work(f->m), any && w->has_any ? w->len_bytes : w->copied_bytes);
 	limit.bytes = w->copied_bytes;
-	while (fill_goes_on(f) && rate_limit_wait(&limit, f->m->options.fill_bytes_per_s, &f->m->changed))
-		continue;
+	fill_piece_end(f, &limit, any && w->has_any ? w->len_bytes : w->copied_bytes);
 	return said;
 }
 
@@ -627,6 +657,21 @@ static int changed_lose(void *ctx, struct fill_window *w)
 	return said;
 }
 
+/* Returns how many bytes need no windows. Only the maps of all layers show a surplus, but there is none above a layer that is known to equal the
+ * source's. `skip` reads those maps too, so it is kept to what is left to the windows. */
+static uint64_t scattered_try(struct filling *f, struct scatter *s, struct skip *skip, uint64_t offset_bytes)
+{
+	skip->end_bytes = s->end_bytes;
+	if (!f->base || !skip->since_id || !fill_source_id(f, f->next) || goes_by_regions(f) ||
+	    !f->from->state.can_list || !f->to->state.can_list || members_may_differ(f->m) ||
+	    (may_have_surplus(f) && (f->has_switched || !uuid_equal(&f->twin_id, &f->base->id))))
+		return 0;
+	const uint64_t len_bytes = fill_scattered(f, s, offset_bytes);
+	if (s->windows_end_bytes > offset_bytes)
+		skip->end_bytes = s->windows_end_bytes;
+	return len_bytes;
+}
+
 int fill_changes_copy(struct filling *f, uint64_t end_bytes)
 {
 	struct fill_window w;
@@ -634,12 +679,14 @@ int fill_changes_copy(struct filling *f, uint64_t end_bytes)
 	f->base = f->next++;
 	assert(!layer_may_differ(f->base) && !layer_may_differ(f->next));
 	struct skip skip = {&f->base->id, end_bytes};
+	struct scatter scatter = {end_bytes};
 	f->catches_up = true;
 	for (w.offset_bytes = 0; said == FILL_OK && w.offset_bytes < end_bytes;
 	     w.offset_bytes += w.len_bytes) {
 		const struct skip_side sides[] = {{f->from, &f->next->id}, {f->from, &f->base->id}};
-		w.len_bytes =
-			fill_goes_on(f) ? mirror_skip(&skip, sides, ARRAY_COUNT(sides), w.offset_bytes) : 0;
+		w.len_bytes = scattered_try(f, &scatter, &skip, w.offset_bytes);
+		if (w.len_bytes == 0 && fill_goes_on(f))
+			w.len_bytes = mirror_skip(&skip, sides, ARRAY_COUNT(sides), w.offset_bytes);
 		if (w.len_bytes > 0)
 			continue;
 		w.len_bytes = mirror_piece_bytes(f->m, mirror_rebuild_work(f->m), w.offset_bytes, end_bytes);
@@ -654,17 +701,34 @@ int fill_changes_copy(struct filling *f, uint64_t end_bytes)
 	return said;
 }
 
+static int window_passed(struct filling *f, const struct fill_window *w)
+{
+	if (!fill_bookmark_is_due(f))
+		return FILL_OK;
+	const int said = writes_behind_wait(f, 0) == FILL_OK
+				 ? fill_bookmark_advance(f, f->next, w->offset_bytes + w->len_bytes)
+				 : FILL_OVER;
+	return said == FILL_OK && fill_catch_up_is_due(f) ? FILL_AGAIN : said;
+}
+
 static int layer_fill(struct filling *f, uint64_t offset_bytes)
 {
 	struct replica *to = f->to->replica;
 	struct fill_window w;
 	struct skip skip = {f->base && !goes_by_regions(f) ? &f->base->id : NULL, f->next->size_bytes,
 			    may_have_surplus(f)};
+	struct scatter scatter = {f->next->size_bytes};
+	const bool makes_twin = offset_bytes == 0 && (f->has_all_lists || !goes_by_regions(f));
 	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
 	const bool is_head = !fill_source_id(f, f->next);
 	for (w.offset_bytes = offset_bytes;
 	     said == FILL_OK && !head_is_past(f) && w.offset_bytes < f->next->size_bytes;
 	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes = scattered_try(f, &scatter, &skip, w.offset_bytes);
+		if (w.len_bytes > 0) {
+			said = window_passed(f, &w);
+			continue;
+		}
 		w.len_bytes = goes_by_regions(f) ? mirror_departure_skip(f->to, &f->next->id, w.offset_bytes,
 									 f->next->size_bytes)
 						 : 0;
@@ -680,13 +744,8 @@ static int layer_fill(struct filling *f, uint64_t offset_bytes)
 		if (said == FILL_AGAIN && fill_nobody_can(f))
 			said = is_head ? seal_ask(f)
 				       : fill_by_block(f, &f->next->id, &w, window_from_any, changed_lose, f);
-		if (said != FILL_OK || !fill_bookmark_is_due(f))
-			continue;
-		said = writes_behind_wait(f, 0) == FILL_OK
-			       ? fill_bookmark_advance(f, f->next, w.offset_bytes + w.len_bytes)
-			       : FILL_OVER;
-		if (said == FILL_OK && fill_catch_up_is_due(f))
-			said = FILL_AGAIN;
+		if (said == FILL_OK)
+			said = window_passed(f, &w);
 	}
 	if (writes_behind_wait(f, 0) != FILL_OK)
 		said = FILL_OVER;
@@ -701,6 +760,7 @@ static int layer_fill(struct filling *f, uint64_t offset_bytes)
 		return FILL_OVER;
 	if (said != FILL_OK)
 		return said;
+	f->twin_id = makes_twin && !is_head ? f->next->id : (struct uuid){0};
 	f->to->rebuild.has_sealed_head |= is_head;
 	return fill_to_said(f, to->ops->fill_seal(to, &f->next->id, f->next->name, f->next->created_wall_ns));
 }
@@ -885,7 +945,7 @@ static void fill_fiber(void *arg)
 	f->here = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*f->here));
 	f->data = rt_buf_get(m->buffers, WINDOW_BYTES);
 	if (fill_goes_on(f))
-		mirror_departure_fetch(f->to);
+		f->has_all_lists = mirror_departure_fetch(f->to);
 	while (fill_goes_on(f)) {
 		int said = one_layer(f);
 		if (said == FILL_OVER)

@@ -22,6 +22,9 @@ struct filling {
 	uint32_t could_not; /* members, by bit, that cannot read what is being filled (V10) */
 	bool may_read_yet;  /* one of them may do better next time */
 	bool is_estimated;
+	bool has_all_lists;  /* see mirror_departure_fetch */
+	bool has_switched;   /* to another member, another session of it, or a vote */
+	struct uuid twin_id; /* the last layer, if this filling has made all of it equal to that of `from` */
 	bool catches_up;     /* the copy has `base` in its old head, and not as a layer */
 	uint64_t departures; /* of the mirror, before the layers were last compared */
 	uint64_t bookmark_ns,
@@ -75,6 +78,13 @@ int fill_by_block(struct filling *f, const struct uuid *layer_id, const struct f
  * And to `holes` (may be NULL) those where it stores nothing, in any layer. */
 int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
 		    const struct fill_window *w, bool *set, bool *holes);
+/* Extents for extent_is_touched, by the cheapest call that the replica has. Only the flags of touched ones count. */
+int fill_changes_ask(struct copy *c, const struct uuid *layer_id, const struct replica_layer *base,
+		     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+		     size_t max_extents, size_t *extent_count);
+/* Around a piece of copying; set limit->bytes in between. False: the filling is over, and no piece has begun. */
+bool fill_piece_begin(struct filling *f, struct rate_limit *limit);
+void fill_piece_end(struct filling *f, const struct rate_limit *limit, uint64_t paced_bytes);
 /* How many bytes from there on need no look: neither `layer` of the member has touched them, nor `own_id` of the copy (NULL: its old head); or,
  * `by_regions`, the view says that the copy has missed nothing there. */
 uint64_t fill_skip(struct filling *f, struct skip *s, const struct replica_layer *layer,
@@ -114,6 +124,18 @@ bool fill_catch_up(struct filling *f, int *said);
 /* Are the layers that both have the same? Once for each time it joins, and again when a member has left.
  * FILL_AGAIN, FILL_OVER also when they are not: it has been seen to. */
 int fill_compare_layers(struct filling *f);
+
+/* ---- mirror_scatter.c ---- */
+
+/* One walk through f->next. The first is given, and the rest begins as zero. */
+struct scatter {
+	uint64_t end_bytes;
+	uint64_t windows_end_bytes;
+	size_t extents; /* that the last batch got through */
+};
+
+/* Returns how many bytes from there on it has dealt with. 0: go by windows, up to s->windows_end_bytes. */
+uint64_t fill_scattered(struct filling *f, struct scatter *s, uint64_t offset_bytes);
 
 /* ---- mirror_read_ahead.c ---- */
 

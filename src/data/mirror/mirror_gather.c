@@ -204,7 +204,7 @@ bool mirror_lists_keep(struct mirror *m, const struct uuid *seal_id)
 
 /* Its own list and that of one member tell where it differs from that member's layer. Where the members' layers differ, their resync has written
  * to a later one of each. */
-void mirror_departure_fetch(struct copy *c)
+bool mirror_departure_fetch(struct copy *c)
 {
 	struct mirror *m = c->m;
 	const uint64_t epoch = m->view.epoch, departures = m->departures, session = c->session_number;
@@ -213,23 +213,26 @@ void mirror_departure_fetch(struct copy *c)
 	struct recent_list list = {0};
 	if (uuid_is_nil(&d.seal_id) || !c->state.can_list ||
 	    (c->departure.is_listed && uuid_equal(&c->departure.seal_id, &d.seal_id)))
-		return;
-	bool has_one = false,
+		return false;
+	bool has_one = false, has_all = true,
 	     is_known = regions_empty(&m->unsettled) && list_fetch(c, &d.seal_id, &list, &d.list) == 0;
 	for (uint32_t i = 0; is_known && i < m->view.replica_count; i++) {
 		if (m->view.replicas[i].role != VIEW_MEMBER)
 			continue;
 		struct copy *member = mirror_copy_hold(m->copies[i]);
-		has_one |= list_fetch(member, &d.seal_id, &list, &d.list) == 0;
+		const bool has_list = list_fetch(member, &d.seal_id, &list, &d.list) == 0;
+		has_one |= has_list;
+		has_all &= has_list;
 		mirror_copy_release(member);
 	}
 	free(list.entries);
 	if (!has_one || epoch != m->view.epoch || departures != m->departures ||
 	    session != c->session_number) {
 		free(d.list.extents);
-		return;
+		return false;
 	}
 	extent_list_merge(&d.list);
 	mirror_departure_forget(c);
 	c->departure = d;
+	return has_all;
 }

@@ -53,8 +53,8 @@ bool mirror_lists_agree(struct mirror *m);
 bool mirror_lists_gather(struct mirror *m);
 /* In a hold, before that layer is sealed. False: the same. */
 bool mirror_lists_keep(struct mirror *m, const struct uuid *seal_id);
-/* By a rebuild, before it changes the replica's old head. */
-void mirror_departure_fetch(struct copy *c);
+/* By a rebuild, before it changes the replica's old head. True: it has just read the lists of that replica and of all members. */
+bool mirror_departure_fetch(struct copy *c);
 
 /* The resync has ended. */
 void mirror_narrowing_end(struct mirror *m);

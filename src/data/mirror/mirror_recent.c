@@ -10,8 +10,9 @@
 
 #include "data/mirror/mirror_impl.h"
 
-#define EXTENTS_MIN 16u
-#define EXTENTS_MAX NARROW(65536u, 8u) /* 1 MiB */
+#define GAP_BYTES_MAX (16 * KiB) /* between two extents that are compared in one call */
+#define EXTENTS_MIN   16u
+#define EXTENTS_MAX   NARROW(65536u, 8u) /* 1 MiB */
 
 void extent_list_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes)
 {
@@ -139,6 +140,10 @@ uint64_t mirror_departure_span(const struct copy *c, const struct uuid *layer_id
 	const uint64_t end_bytes = offset_bytes + len_bytes;
 	if (!uuid_equal(&c->departure.seal_id, layer_id))
 		return len_bytes;
+	for (uint32_t k = extent_list_find(list, offset_bytes);
+	     c->departure.is_listed && k + 1 < list->count && list->extents[k].end_bytes < end_bytes; k++)
+		if (list->extents[k + 1].begin_bytes - list->extents[k].end_bytes > GAP_BYTES_MAX)
+			return list->extents[k].end_bytes - offset_bytes;
 	const uint32_t i = extent_list_find(list, end_bytes);
 	if (i == 0 || (i < list->count && list->extents[i].begin_bytes < end_bytes))
 		return len_bytes;

@@ -37,6 +37,7 @@ enum verb {
 	LAYER_READ,
 	SUMS,
 	EXTENTS,
+	CHANGES,
 	FILL,
 	ERASE,
 	KEEP,
@@ -361,6 +362,14 @@ static int told_layer_extents(struct replica *r, const struct uuid *layer_id, co
 	TOLD(EXTENTS, layer_extents(r, layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
 }
 
+static int told_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max_extents, size_t *extent_count)
+{
+	TOLD(CHANGES, layer_changes(r, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
+				    extent_count));
+}
+
 static int told_create(struct replica *r, const struct volume_spec *spec)
 {
 	TOLD(CREATE, create(r, spec));
@@ -429,6 +438,7 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.layer_checksums = told_layer_checksums;
 	ops.layer_hashes = told_layer_hashes;
 	ops.layer_extents = told_layer_extents;
+	ops.layer_changes = told_layer_changes;
 	ops.create = told_create;
 	ops.erase = told_erase;
 	ops.fill = told_fill;
@@ -8253,6 +8263,50 @@ LISTS_TEST(3, 7, with_lists_a_replica_returns_cheaply_under_another_primary)
 	CHECK(w->m->copies[2]->compared_bytes <= 3 * BLOCK);
 	all_have(w, 0, 1);
 	all_have(w, MiB, 3);
+}
+
+static void misses_scattered_writes(struct world *w)
+{
+	lists_begin(w);
+	w->places[2].away = true;
+	w->estimates_fills = true;
+	mirror_again(w);
+	for (uint64_t at = 0; at < 2 * MiB; at += 8 * BLOCK)
+		writes(w, at, BLOCK, 2);
+	waits_for(w, lists_rest);
+}
+
+static void gets_scattered_writes(struct world *w)
+{
+	comes_back(w, 2);
+	for (uint64_t at = 0; at < 2 * MiB; at += 8 * BLOCK)
+		all_have(w, at, 2);
+}
+
+LISTS_TEST(3, 7, with_lists_a_return_walks_no_map_of_the_older_layers)
+{
+	misses_scattered_writes(w);
+	for (uint32_t i = 0; i < 3; i++)
+		w->places[i].calls[EXTENTS] = 0;
+	gets_scattered_writes(w);
+	CHECK_EQ(w->m->copies[2]->filled_bytes, 2 * MiB / 8);
+	for (uint32_t i = 0; i < 3; i++)
+		CHECK_EQ(w->places[i].calls[EXTENTS], 0);
+}
+
+LISTS_TEST(3, 7, with_lists_scattered_changes_that_the_source_cannot_read_come_from_another)
+{
+	misses_scattered_writes(w);
+	w->places[0].answer[LAYER_READ] = OXE_IO;
+	gets_scattered_writes(w);
+	CHECK(w->places[0].calls[CHANGES] > 0 && w->places[1].calls[LAYER_READ] > 0);
+}
+
+LISTS_TEST(3, 7, with_lists_changes_that_cannot_be_listed_are_copied_by_windows)
+{
+	misses_scattered_writes(w);
+	w->places[0].answer[CHANGES] = OXE_IO;
+	gets_scattered_writes(w);
 }
 
 LISTS_TEST(2, 7, lists_that_overflow_still_name_every_change)

@@ -242,6 +242,10 @@ struct replica_ops {
 	int (*layer_extents)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			     size_t max_extents, size_t *extent_count);
+	/* As vol_changes. Only for a replica whose state has can_list. */
+	int (*layer_changes)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			     size_t max_extents, size_t *extent_count);
 	/* As vol_unchanged_skip, from offset_bytes to *next_bytes. Optional: NULL skips nothing. */
 	int (*unchanged_skip)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 			      uint64_t offset_bytes, uint64_t *next_bytes);

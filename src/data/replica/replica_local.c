@@ -460,6 +460,19 @@ static int local_layer_extents(struct replica *r, const struct uuid *layer_id, c
 	return layer_leave(l, vol, err);
 }
 
+static int local_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			       size_t max_extents, size_t *extent_count)
+{
+	struct local *l = local_of(r);
+	struct vol *vol;
+	int err = layer_enter(l, layer_id, &vol);
+	if (err)
+		return err;
+	err = vol_changes(vol, since_id, offset_bytes, len_bytes, extents, max_extents, extent_count);
+	return layer_leave(l, vol, err);
+}
+
 static int local_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
 				uint64_t offset_bytes, uint64_t *next_bytes)
 {
@@ -618,6 +631,7 @@ const struct replica_ops replica_local_ops = {
 	.layers = local_layers,
 	.layer_read = local_layer_read,
 	.layer_extents = local_layer_extents,
+	.layer_changes = local_layer_changes,
 	.unchanged_skip = local_unchanged_skip,
 	.layer_checksums = local_layer_checksums,
 	.layer_hashes = local_layer_hashes,

@@ -512,11 +512,11 @@ static int extents_some(struct remote *m, struct replica_wire_sqe *w, uint64_t o
 	return said(m, session, extents_take(extents, *count, offset_bytes, offset_bytes + len_bytes), false);
 }
 
-static int remote_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-				uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-				size_t max_extents, size_t *extent_count)
+static int extents_ask(struct replica *r, uint8_t opcode, const struct uuid *layer_id,
+		       const struct uuid *since_id, uint64_t offset_bytes, uint64_t len_bytes,
+		       struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_EXTENTS, layer_id, 0);
+	struct replica_wire_sqe w = entry_of(opcode, layer_id, 0);
 	uint64_t end_bytes;
 	size_t count = 0;
 	int err = 0;
@@ -537,6 +537,22 @@ static int remote_layer_extents(struct replica *r, const struct uuid *layer_id, 
 		offset_bytes = extents[*extent_count - 1].offset_bytes + extents[*extent_count - 1].len_bytes;
 	}
 	return err;
+}
+
+static int remote_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+				uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+				size_t max_extents, size_t *extent_count)
+{
+	return extents_ask(r, REPLICA_WIRE_EXTENTS, layer_id, since_id, offset_bytes, len_bytes, extents,
+			   max_extents, extent_count);
+}
+
+static int remote_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+				uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+				size_t max_extents, size_t *extent_count)
+{
+	return extents_ask(r, REPLICA_WIRE_CHANGES, layer_id, since_id, offset_bytes, len_bytes, extents,
+			   max_extents, extent_count);
 }
 
 static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t offset_bytes, void *answer,
@@ -1018,6 +1034,7 @@ static const struct replica_ops remote_ops = {
 	.layers = remote_layers,
 	.layer_read = remote_layer_read,
 	.layer_extents = remote_layer_extents,
+	.layer_changes = remote_layer_changes,
 	.layer_checksums = remote_layer_checksums,
 	.layer_hashes = remote_layer_hashes,
 	.raw_read = remote_raw_read,

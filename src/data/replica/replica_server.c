@@ -380,7 +380,8 @@ static int verb_extents(struct asked *a)
 	uint64_t sectors = (value_of(a) >> REPLICA_WIRE_SECTOR_BITS) + 1;
 	if (max == 0)
 		return malformed(a);
-	int err = a->replica->ops->layer_extents(
+	const struct replica_ops *ops = a->replica->ops;
+	int err = (a->wire->opcode == REPLICA_WIRE_CHANGES ? ops->layer_changes : ops->layer_extents)(
 		a->replica, layer_or_head(a->wire->id, &id), layer_or_head(a->wire->other_id, &since_id),
 		first * REPLICA_WIRE_LBA, sectors * REPLICA_WIRE_LBA, a->data, max, &count);
 	if (err)
@@ -573,6 +574,7 @@ static const struct verb {
 	[REPLICA_WIRE_LAYER_READ] = {verb_layer_read, AT_LEAST, 1},
 	[REPLICA_WIRE_GROW] = {verb_grow, ANY, 0},
 	[REPLICA_WIRE_LAYER_RENAME] = {verb_layer_rename, EXACTLY, sizeof(struct replica_wire_name)},
+	[REPLICA_WIRE_CHANGES] = {verb_extents, AT_LEAST, sizeof(struct replica_wire_extent)},
 	[REPLICA_WIRE_EXTENTS] = {verb_extents, AT_LEAST, sizeof(struct replica_wire_extent)},
 	[REPLICA_WIRE_JOIN_BEGIN] = {verb_join_begin, ANY, 0},
 	[REPLICA_WIRE_FILL] = {verb_fill, AT_LEAST, 1},

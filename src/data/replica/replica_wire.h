@@ -63,6 +63,7 @@ enum replica_wire_opcode {
 	REPLICA_WIRE_LIST_KEEP = 0xc0,
 	REPLICA_WIRE_LIST_CUT = 0xc1,
 	REPLICA_WIRE_LIST_READ = 0xc2,
+	REPLICA_WIRE_CHANGES = 0xc6,
 };
 
 /* The result of such a command is for how many nanoseconds background work is asked to rest (rt/pacer.h). */

@@ -262,6 +262,14 @@ static int way_layer_extents(struct replica *r, const struct uuid *layer_id, con
 		       extent_count);
 }
 
+static int way_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			     size_t max_extents, size_t *extent_count)
+{
+	return THROUGH(r, layer_changes, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
+		       extent_count);
+}
+
 static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			       uint64_t len_bytes, uint32_t *crcs)
 {
@@ -556,6 +564,7 @@ static const struct replica_ops way_ops = {
 	.layers = way_layers,
 	.layer_read = way_layer_read,
 	.layer_extents = way_layer_extents,
+	.layer_changes = way_layer_changes,
 	.unchanged_skip = way_unchanged_skip,
 	.layer_checksums = way_layer_checksums,
 	.layer_hashes = way_layer_hashes,

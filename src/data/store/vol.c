@@ -303,8 +303,11 @@ static int spans_walk(struct vol *vol, const struct layer *since, uint64_t offse
 		struct cow_span s = {.end = c.len_bytes == POOL_CLUSTER_BYTES
 						    ? (uint32_t)(end_bytes / POOL_CLUSTER_BYTES)
 						    : 0};
+		s.stops_at_since = list->is_of_changes;
 		int err = cow_span_get(vol, since, c.index, c.mask, &s);
-		const struct resolved r = {.zero = (uint16_t)~s.data, .lost = s.lost};
+		const struct resolved r = {.zero = (uint16_t)~s.data &
+						   (list->is_of_changes ? s.changed : UINT16_MAX),
+					   .lost = s.lost};
 		if (err || !extents_of_cluster(list, &c, offset_bytes, &r, s.changed))
 			return err;
 		offset_bytes += c.len_bytes;
@@ -329,11 +332,10 @@ static struct layer *ancestor(struct vol *vol, const struct uuid *id)
 	return l;
 }
 
-int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
-		struct vol_extent *extents, size_t max_extents, size_t *extent_count)
+static int extents_list(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
+			struct extent_list list, size_t *extent_count)
 {
 	RT_VISIT(vol->pool->rt);
-	struct extent_list list = {.items = extents, .max = max_extents};
 	int err = vol_check(vol, offset_bytes, len_bytes, false);
 	struct layer *base = since ? ancestor(vol, since) : NULL;
 	if (!err && since && !base)
@@ -354,6 +356,21 @@ int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 	group_done(&vol->calls);
 	*extent_count = list.count;
 	return err;
+}
+
+int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
+		struct vol_extent *extents, size_t max_extents, size_t *extent_count)
+{
+	const struct extent_list list = {.items = extents, .max = max_extents};
+	return extents_list(vol, since, offset_bytes, len_bytes, list, extent_count);
+}
+
+int vol_changes(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
+		struct vol_extent *extents, size_t max_extents, size_t *extent_count)
+{
+	const struct extent_list list = {
+		.items = extents, .max = max_extents, .is_of_changes = since != NULL};
+	return extents_list(vol, since, offset_bytes, len_bytes, list, extent_count);
 }
 
 int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offset_bytes)

@@ -60,6 +60,7 @@ static inline bool block_clip(unsigned block, uint32_t from, uint32_t to, uint32
 struct extent_list {
 	struct vol_extent *items;
 	size_t count, max;
+	bool is_of_changes; /* see vol_changes */
 };
 
 /* Both are false when the list is full. */

@@ -34,6 +34,7 @@ enum call_kind {
 	CALL_LAYERS,
 	CALL_LAYER_READ,
 	CALL_LAYER_EXTENTS,
+	CALL_LAYER_CHANGES,
 	CALL_LAYER_CHECKSUMS,
 	CALL_LAYER_HASHES,
 	CALL_RAW_READ,
@@ -132,6 +133,9 @@ static int call_layer(struct replica *r, struct call *c)
 		return replica_replace(r, id, c->data, c->offset_bytes, c->len_bytes);
 	if (c->kind == CALL_STORED_CHECKSUMS)
 		return replica_stored_checksums(r, id, c->offset_bytes, c->len_bytes, (uint32_t *)c->data);
+	if (c->kind == CALL_LAYER_CHANGES)
+		return r->ops->layer_changes(r, id, since, c->offset_bytes, c->len_bytes,
+					     (struct vol_extent *)c->data, c->max, &c->count);
 	if (c->kind == CALL_LAYER_EXTENTS)
 		return r->ops->layer_extents(r, id, since, c->offset_bytes, c->len_bytes,
 					     (struct vol_extent *)c->data, c->max, &c->count);
@@ -200,6 +204,7 @@ static int call_run(struct replica *r, struct call *c)
 	case CALL_STORED_CHECKSUMS:
 	case CALL_LAYER_READ:
 	case CALL_LAYER_EXTENTS:
+	case CALL_LAYER_CHANGES:
 	case CALL_LAYER_CHECKSUMS:
 	case CALL_LAYER_HASHES:
 	case CALL_RAW_READ:
@@ -616,11 +621,11 @@ static int link_layer_read(struct replica *r, const struct uuid *layer_id, void 
 	return err;
 }
 
-static int link_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			      size_t max_extents, size_t *extent_count)
+static int extents_ask(struct replica *r, enum call_kind kind, const struct uuid *layer_id,
+		       const struct uuid *since_id, uint64_t offset_bytes, uint64_t len_bytes,
+		       struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
-	struct call *c = call_new(r, CALL_LAYER_EXTENTS);
+	struct call *c = call_new(r, kind);
 	id_put(c, layer_id);
 	c->has_other_id = since_id != NULL;
 	if (since_id)
@@ -635,6 +640,22 @@ static int link_layer_extents(struct replica *r, const struct uuid *layer_id, co
 	}
 	call_release(c);
 	return err;
+}
+
+static int link_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max_extents, size_t *extent_count)
+{
+	return extents_ask(r, CALL_LAYER_EXTENTS, layer_id, since_id, offset_bytes, len_bytes, extents,
+			   max_extents, extent_count);
+}
+
+static int link_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max_extents, size_t *extent_count)
+{
+	return extents_ask(r, CALL_LAYER_CHANGES, layer_id, since_id, offset_bytes, len_bytes, extents,
+			   max_extents, extent_count);
 }
 
 /* The answer has `item_bytes` for each block. */
@@ -883,6 +904,7 @@ static const struct replica_ops link_ops = {
 	.layers = link_layers,
 	.layer_read = link_layer_read,
 	.layer_extents = link_layer_extents,
+	.layer_changes = link_layer_changes,
 	.layer_checksums = link_layer_checksums,
 	.layer_hashes = link_layer_hashes,
 	.raw_read = link_raw_read,

@@ -112,7 +112,8 @@ OX_CHECKED int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_byt
 
 /* What a handle reads in a cluster, and in those after it up to `end`. */
 struct cow_span {
-	uint32_t end; /* set it to the most that is of interest */
+	uint32_t end;	     /* set it to the most that is of interest */
+	bool stops_at_since; /* set it to leave out that layer, and those below */
 	uint16_t defined, data, lost, changed;
 };
 OX_CHECKED int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uint16_t mask,

@@ -138,6 +138,7 @@ int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uin
 	struct lookup q = {.top = vol_top,
 			   .ctx = vol,
 			   .since = since,
+			   .stops_at_since = span->stops_at_since,
 			   .skips_sums = true,
 			   .index = index,
 			   .mask = mask,
