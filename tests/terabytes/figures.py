@@ -10,9 +10,14 @@ COLUMNS = {"took": "took_ns", "longest wait": "wait_ns", "degraded": "degraded_n
 S = 10**9
 NOISE_NS = S // 4  # the phases of the product's timers move a time by this much
 MERGE_FIBER = "jobs"
+START_FIBERS = ("keeper", "verify")
+START_READ_BYTES_MAX = (3 * 64 + 32) * MIB  # three passes over the journal, and the pages that may be dirty
 SPARE_LAYERS = 7  # the head, two of backups, those of a rebuild, and one that is being merged
 SCRUB_READS_MAX = 1.2
 FIRST_COMMIT_PASSES_MAX = 0.25
+RETURN_READS_MAX = 0.03  # in format 4, like the next two
+REBUILD_READS_MAX = 1.1
+REBUILD_PASSES_MAX = 2.6  # 4 hours at 2 TiB
 LINEAR_MAX = 3  # a quadratic count would give 10
 DAEMONS_FACTOR_MAX = 1.5
 
@@ -45,16 +50,24 @@ def events_of(*runs: Run) -> list[str]:
     return [event for event in EVENTS if all(event in run.reports for run in runs)]
 
 
+def missed_bytes(run: Run) -> int:
+    return int(run.reports.get("node-away", {}).get("missed_bytes", run.scale.away_pages * PAGE_BYTES))
+
+
 def figure(run: Run, event: str, field: str) -> float:
     report = run.reports[event]
     if field in report:
         return float(report[field])
     if field == "own_read_bytes":  # merges and backups go on, whatever the event
         return float(report["read_bytes"] - report["fibers"]["read"].get(MERGE_FIBER, 0) - report["backed_up_bytes"])
+    if field == "recovery_read_bytes":  # what a start replays depends on the time since the last checkpoint
+        return figure(run, event, "own_read_bytes") - float(sum(report["fibers"]["read"].get(name, 0) for name in START_FIBERS))
+    if field == "recovery_ns":  # the rest is spent on timers: for a fail-over, and between attempts to connect
+        return float(report["degraded_ns"] - report["offline_ns"])
     if field == "first_commit_ns":  # none came
         return float(report["took_ns"])
     assert field == "read_ratio"
-    needed_bytes = REPLICAS * run.scale.stored_bytes if event == "scrub" else report.get("missed_bytes", run.scale.away_pages * PAGE_BYTES)
+    needed_bytes = REPLICAS * run.scale.stored_bytes if event == "scrub" else missed_bytes(run)
     return figure(run, event, "own_read_bytes") / needed_bytes
 
 
@@ -101,15 +114,22 @@ def extrapolate(small: Run, large: Run, event: str) -> Report:
     steps = (FULL_BYTES - large.scale.size_bytes) / (large.scale.size_bytes - small.scale.size_bytes)
     full: Report = {"is_extrapolated": True, "has_ended": large.reports[event]["has_ended"]}
     for field in {*COLUMNS.values(), "own_read_bytes", "first_commit_ns"} - {"memory_bytes"}:
-        growth = figure(large, event, field) - figure(small, event, field)
+        growing = "recovery_ns" if event in ("primary-killed", "lost-disk") and field in ("took_ns", "degraded_ns") else field
+        growth = figure(large, event, growing) - figure(small, event, growing)
         full[field] = figure(large, event, field) + (growth * steps if growth > (NOISE_NS if field.endswith("_ns") else 0) else 0)
+    full["wait_ns"] = min(full["wait_ns"], full["took_ns"])
+    if event == "scrub":  # the small run's short hours make it read blocks again, which would bend the line to less than is stored
+        full["own_read_bytes"] = max(full["own_read_bytes"], figure(large, event, "own_read_bytes") * FULL_BYTES / large.scale.size_bytes)
+    if event == "node-away":  # constant costs are as large as what is missed here, so a line would follow their noise
+        full["own_read_bytes"] = (figure(large, event, "recovery_read_bytes") * FULL_BYTES / large.scale.size_bytes
+                                  * large.scale.away_pages * PAGE_BYTES / missed_bytes(large) + START_READ_BYTES_MAX)
     return full
 
 
 def extrapolation_print(small: Run, large: Run) -> None:
     """If the smaller run of an event did not end, there is no line to draw."""
     events = events_of(small, large)
-    full = Run(scale_of(FULL_BYTES, large.scale.pages_per_s, large.scale.day_hours),
+    full = Run(scale_of(FULL_BYTES, large.scale.pages_per_s, large.scale.day_hours, large.scale.format),
                {event: extrapolate(small, large, event) for event in events if small.reports[event]["has_ended"]})
     runs = {size_of(small): small, size_of(large): large, "2 TiB, extrapolated": full}
     events_print(runs)
@@ -142,6 +162,12 @@ def slopes_print(small: Run, large: Run) -> bool:
             checks.append(("power-cut: passes over the data that the first commit waits for", passes, FIRST_COMMIT_PASSES_MAX))
         if event == "scrub":
             checks.append(("scrub: reads of each stored byte", growth(event, "own_read_bytes") / REPLICAS, SCRUB_READS_MAX))
+        if large.scale.format == 4 and event in ("node-away", "power-cut", "primary-killed", "lost-disk"):
+            checks.append((f"{event}: reads of each stored byte", growth(event, "recovery_read_bytes"),
+                           REBUILD_READS_MAX if event == "lost-disk" else RETURN_READS_MAX))
+        if large.scale.format == 4 and event == "lost-disk":
+            passes = growth(event, "recovery_ns") / S * large.scale.disk_bytes_per_s
+            checks.append(("lost-disk: passes over the data that the rebuild lasts", passes, REBUILD_PASSES_MAX))
         for name in ("read", "written", "sent"):
             # Below half of the volume, a count depends more on timing than on the size.
             shares = [max(figure(run, event, COLUMNS[name]) / run.scale.size_bytes, 0.5) for run in (small, large)]

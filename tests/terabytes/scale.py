@@ -22,6 +22,7 @@ Report = dict[str, Any]  # of one event; report_print() in scene.c has the field
 class Scale(NamedTuple):
     size_bytes: int
     stored_bytes: int  # the blocks of one replica, with its snapshots
+    format: int  # of the pools
     pool_bytes: int
     cache_bytes: int
     pages_per_s: int
@@ -49,6 +50,7 @@ def scale_of(size_bytes: int, pages_per_s: int, day_hours: int, pool_format: int
 
     return Scale(size_bytes=size_bytes,
                  stored_bytes=round(with_snapshots(PAGE_BYTES)),
+                 format=pool_format,
                  pool_bytes=math.ceil(with_snapshots(CLUSTER_BYTES if pool_format == 3 else PAGE_BYTES) / POOL_FULLNESS / MIB) * MIB,
                  cache_bytes=max(CACHE_BYTES_MIN, round(FULL_CACHE_BYTES * share)),
                  pages_per_s=pages_per_s,

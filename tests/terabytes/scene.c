@@ -44,7 +44,7 @@ struct counts {
 static struct {
 	struct js *report;
 	struct counts before;
-	uint64_t deadline_ns, degraded_ns, space_bytes, memory_bytes, layers, backed_up_bytes;
+	uint64_t deadline_ns, degraded_ns, offline_ns, space_bytes, memory_bytes, layers, backed_up_bytes;
 } event;
 
 static uint64_t scale(const char *field)
@@ -81,6 +81,17 @@ static bool has_in_sync(uint32_t count)
 	for (uint32_t i = 0; i < s.copy_count; i++)
 		count -= s.copies[i].role == VIEW_MEMBER && s.copies[i].session == MIRROR_OPEN;
 	return count == 0 && s.unsettled_count == 0;
+}
+
+static bool is_recovering(void)
+{
+	struct mirror_status s;
+	if (!primary_find(&s))
+		return false;
+	for (uint32_t i = 0; i < s.copy_count; i++)
+		if (s.copies[i].role == VIEW_JOINING)
+			return true;
+	return s.unsettled_count > 0;
 }
 
 static struct counts counts_now(void)
@@ -123,6 +134,7 @@ static void report_print(bool has_ended)
 	js_set_u64(event.report, "took_ns", now.ns - event.before.ns);
 	js_set_u64(event.report, "wait_ns", database_longest_wait_ns());
 	js_set_u64(event.report, "degraded_ns", event.degraded_ns);
+	js_set_u64(event.report, "offline_ns", event.offline_ns);
 	js_set_u64(event.report, "pages", now.pages - event.before.pages);
 	js_set_u64(event.report, "refusals", database.refusals);
 	js_set_u64(event.report, "read_bytes", now.read_bytes - event.before.read_bytes);
@@ -144,7 +156,10 @@ static void sampler_main(void *arg)
 	(void)arg;
 	for (; now_ns() < event.deadline_ns; fiber_sleep(SAMPLE_NS)) {
 		peaks_note();
-		event.degraded_ns += has_in_sync(REPLICAS) ? 0 : SAMPLE_NS;
+		if (has_in_sync(REPLICAS))
+			continue;
+		event.degraded_ns += SAMPLE_NS;
+		event.offline_ns += is_recovering() ? 0 : SAMPLE_NS;
 	}
 	report_print(false);
 	exit(0);
@@ -308,9 +323,11 @@ static void node_away(void)
 {
 	machine_kill(&w.machines[2], 0);
 	pages_await(database.pages + scale("away_pages"));
-	js_set_u64(event.report, "missed_bytes", (database.pages - event.before.pages) * DATABASE_PAGE_BYTES);
 	in_sync_await(REPLICAS - 1);
 	machine_start(&w.machines[2]);
+	while (!is_recovering() && !has_in_sync(REPLICAS)) /* it misses writes until its rebuild begins */
+		fiber_sleep(SAMPLE_NS);
+	js_set_u64(event.report, "missed_bytes", (database.pages - event.before.pages) * DATABASE_PAGE_BYTES);
 }
 
 static const struct plot {
