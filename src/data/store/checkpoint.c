@@ -22,8 +22,9 @@
 #include "data/store/metapage.h"
 #include "data/store/store.h"
 
-#define WRITE_PAGES 16u /* images side by side in one write: a cluster */
-#define WRITES_MAX  8u	/* of those at once */
+#define WRITE_PAGES 16u		    /* images side by side in one write: a cluster */
+#define WRITES_MAX  8u		    /* of those at once */
+#define SPREAD_NS   (2 * NS_PER_MS) /* between two, while there is time */
 #define CRAMPED_NS  NS_PER_S
 #define SPARE_PAGES 64u /* for what is under way */
 
@@ -33,6 +34,7 @@ struct checkpoint {
 	uint64_t replay_seq;	    /* of the newest durable superblock */
 	struct super newest;	    /* that one, if it is of this life of the pool */
 	bool asked, stopping, stopped;
+	bool is_spread; /* it is only due, and nobody has asked for it */
 	bool keeps_larder;
 	bool larder_is_due; /* it is being filled, or will be: whether there is space for it is not known yet */
 	struct waitq work, done;
@@ -61,6 +63,7 @@ struct image_write {
 	struct frozen **images;
 	size_t count, next;
 	uint64_t generation;
+	uint64_t open_seq, next_ns; /* the journal at the freeze; when the next write is due at the latest */
 	int err;
 	struct rt_group writers;
 };
@@ -98,12 +101,28 @@ static int write_singly(struct image_write *w, size_t first, size_t count)
 	return err;
 }
 
+/* A burst of writes delays every commit that meets it. So they are spread, to end when the pool is half way to the next checkpoint. */
+static bool has_time(const struct image_write *w)
+{
+	const struct pool *pool = w->pool;
+	return pool->checkpoint->is_spread && waitq_empty(&pool->checkpoint->done) &&
+	       2 * cache_dirty_count(pool->cache) * w->count < w->next * cache_dirty_max(pool->cache) &&
+	       8 * (journal_open_seq(pool->journal) - w->open_seq) * w->count <
+		       w->next * pool->journal_blocks;
+}
+
 /* One of several fibers that take runs until none is left. */
 static void write_images(void *arg)
 {
 	struct image_write *w = arg;
 	uint8_t *buffer = io_alloc(WRITE_PAGES * PAGE_BYTES);
 	while (!w->err && w->next < w->count) {
+		const uint64_t now_ns = rt_now_ns(w->pool->rt);
+		if (now_ns < w->next_ns && has_time(w)) {
+			fiber_sleep(w->next_ns - now_ns);
+			continue;
+		}
+		w->next_ns = now_ns + SPREAD_NS;
 		size_t first = w->next, count = run_length(w, first);
 		w->next += count;
 		int err = buffer ? write_run(w, first, count, buffer) : write_singly(w, first, count);
@@ -115,7 +134,11 @@ static void write_images(void *arg)
 
 static int images_write(struct pool *pool, struct frozen **images, size_t count, uint64_t generation)
 {
-	struct image_write w = {.pool = pool, .images = images, .count = count, .generation = generation};
+	struct image_write w = {.pool = pool,
+				.images = images,
+				.count = count,
+				.generation = generation,
+				.open_seq = journal_open_seq(pool->journal)};
 	group_init(&w.writers);
 	group_add(&w.writers, WRITES_MAX);
 	for (unsigned i = 0; i < WRITES_MAX; i++)
@@ -305,6 +328,7 @@ static void checkpointer(void *arg)
 		c->asked = false;
 		c->started++;
 		int err = checkpoint_run(c);
+		c->is_spread = false;
 		if (err)
 			pool_fail(c->pool, err, "a checkpoint could not be written");
 		else
@@ -345,6 +369,7 @@ void checkpoint_fail(struct checkpoint *c)
 void checkpoint_ask(struct pool *pool)
 {
 	pool->checkpoint->asked = true;
+	pool->checkpoint->is_spread = false;
 	waitq_wake_one(&pool->checkpoint->work);
 }
 
@@ -357,8 +382,10 @@ void checkpoint_poll(struct pool *pool)
 	const uint64_t dirty_eighths = pool->is_cow ? 7 : 4;
 	if (!c->asked && c->started == c->finished &&
 	    (since > pool->journal_blocks / 4 ||
-	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * dirty_eighths / 8))
+	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * dirty_eighths / 8)) {
 		checkpoint_ask(pool);
+		c->is_spread = pool->is_cow;
+	}
 }
 
 /* Data that overtook the larder could take the file system's last space, and leave none for the pages that describe it. */
