@@ -674,12 +674,15 @@ bool volume_has_damaged_map(const struct volume *v)
 	return false;
 }
 
-/* From any layer of its own down: where one chain was grafted upon another the oldest need not be the lowest. */
+/* From any layer of its own down: where one chain was grafted upon another the oldest need not be the lowest.
+ * But not from a nameless one, which a replay beside damage may have left behind (apply_layer_remove). */
 const struct layer *volume_origin(const struct volume *v)
 {
 	const struct layer *l = v->head;
 	if (!catalog_is_damaged(l->map.pool->catalog))
-		l = list_first(&v->layers, struct layer, in_volume);
+		list_for_each (l, &v->layers, in_volume)
+			if (l->named || l == v->head)
+				break;
 	while (l && l->volume == v)
 		l = l->parent;
 	return l;

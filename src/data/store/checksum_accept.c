@@ -48,29 +48,23 @@ static void leaf_accept(const struct vol *vol, const struct map_entry *entries, 
 	free(data);
 }
 
-/* The layer may be merged away whenever this suspends. Its walk ends at a page of its map that cannot be read. */
-static void layer_accept(const struct vol *vol, uint64_t number)
+/* The layer's next leaf. False: there is none, its page cannot be read, or the layer was merged away or converted meanwhile. */
+static bool layer_accept_step(const struct vol *vol, uint64_t number, uint64_t *leaf_index)
 {
 	struct pool *pool = vol->pool;
+	struct layer *l = catalog_layer(pool->catalog, number);
+	struct page *leaf;
+	if (!l || pool->is_cow || layer_serves_other_replica(l, vol->volume) ||
+	    page_next_leaf(&l->map, leaf_index, &leaf) != 0)
+		return false;
 	struct map_entry *entries = mem_alloc(PAGE_FANOUT * sizeof(*entries));
-	for (uint64_t leaf_index = 0; !pool->failed; leaf_index++) {
-		struct layer *l = catalog_layer(pool->catalog, number);
-		struct page *leaf;
-		if (!l || layer_serves_other_replica(l, vol->volume) ||
-		    page_next_leaf(&l->map, &leaf_index, &leaf) != 0)
-			break;
-		if (pool->is_cow) { /* it was converted meanwhile */
-			page_unpin(leaf);
-			break;
-		}
-		const uint32_t ticket = space_read_enter(pool->space);
-		memcpy(entries, map_entry_view(leaf, 0), PAGE_FANOUT * sizeof(*entries));
-		page_unpin(leaf);
-		leaf_accept(vol, entries, leaf_index * PAGE_FANOUT);
-		space_read_leave(pool->space, ticket);
-		fiber_yield();
-	}
+	const uint32_t ticket = space_read_enter(pool->space);
+	memcpy(entries, map_entry_view(leaf, 0), PAGE_FANOUT * sizeof(*entries));
+	page_unpin(leaf);
+	leaf_accept(vol, entries, (*leaf_index)++ * PAGE_FANOUT);
+	space_read_leave(pool->space, ticket);
 	free(entries);
+	return true;
 }
 
 /* The lowest number above `after` of a layer that the volume owns or stands on, or UINT64_MAX. Merges move blocks only to higher numbers. */
@@ -93,14 +87,22 @@ int volume_unverified_accept(struct pool *pool, const struct uuid *volume_id)
 	struct vol *vol;
 	if (!pool->checksums || (v && pool_name_is_system(v->name)))
 		return 0;
-	int err = vol_open(pool, volume_id, &vol);
-	if (err)
-		return err;
-	assert(vol->volume);
-	for (uint64_t number = layer_next(vol->volume, 0); number != UINT64_MAX;
-	     number = layer_next(vol->volume, number))
-		layer_accept(vol, number);
-	vol_close(vol);
+	/* It is open only under the lock, so that a revert or a deletion waits for one leaf and is not refused. */
+	for (uint64_t number = 0, leaf_index = 0; number != UINT64_MAX; fiber_yield()) {
+		fmutex_lock(&pool->control);
+		const int err = vol_open(pool, volume_id, &vol);
+		if (!err) {
+			assert(vol->volume);
+			if (!number || pool->failed || !layer_accept_step(vol, number, &leaf_index)) {
+				number = layer_next(vol->volume, number);
+				leaf_index = 0;
+			}
+			vol_close(vol);
+		}
+		fmutex_unlock(&pool->control);
+		if (err)
+			return err;
+	}
 	/* Also for what earlier reads have accepted. */
 	return pool->checksums && pool->checksums->accepted_blocks ? pool_checksums_settle(pool) : 0;
 }
