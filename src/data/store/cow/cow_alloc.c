@@ -20,8 +20,9 @@
 #define KEPT_PARTS	     16u
 #define MAP_PARTS	     128u /* of the pool stays free: maps grow as data scatters, and cannot use holes */
 #define HOLE_PARTS	     8u
-#define STOCK_CLUSTERS	     16u /* at a time */
-#define SEARCH_CLUSTERS	     32u /* that are looked at for a hole that takes a write whole */
+#define STOCK_CLUSTERS	     16u  /* at a time */
+#define SEARCH_CLUSTERS	     32u  /* that are looked at for a hole that takes a write whole */
+#define RECYCLE_CLUSTERS_MIN 256u /* that are worth the flushes */
 #define REST_NS		     (5 * NS_PER_S)
 
 struct allocator {
@@ -31,6 +32,7 @@ struct allocator {
 	uint32_t empty_cursor, hole_cursor, idle_cursor;
 	uint64_t next_address; /* in the cluster that small writes are filling; its end: there is none */
 	int64_t taken_blocks;
+	uint64_t replaced_clusters; /* by large overwrites, since they last asked for a flush */
 	uint64_t taken_ns, refused_ns;
 	bool wants_stock, wants_large_stock, sleeps, is_stopping;
 	struct waitq work, returned;
@@ -491,6 +493,16 @@ int alloc_take(struct pool *pool, struct placement *places, size_t count, unsign
 					(flags & (ALLOC_GROWS | ALLOC_GUESSED)) == ALLOC_GROWS ||
 					!entry_is_contiguous(&places->entry);
 		a->wants_stock |= stock_is_low(a);
+	} else if (!(flags & ALLOC_GROWS)) {
+		/* What they have freed should be usable before whole clusters run out, and they must go into holes. */
+		for (size_t i = 0; i < count; i++)
+			a->replaced_clusters += places[i].mask == UINT16_MAX;
+		if (a->replaced_clusters >
+		    u64_max(RECYCLE_CLUSTERS_MIN,
+			    free_clusters(pool) + (uint64_t)holes_counts(pool)->usable_clusters)) {
+			a->replaced_clusters = 0;
+			flush_ask(pool->flush);
+		}
 	}
 	if (a->wants_stock || a->sleeps)
 		waitq_wake_one(&a->work);
