@@ -239,8 +239,10 @@ static void promise_add(struct flush *f, uint64_t seq)
 	*p = (struct promise){seq, p->seq ? p->due_ns : now_ns + PROMISE_NS};
 	if (!f->mark_at_ns)
 		waitq_wake_one(&f->work);
-	/* On a slow disk the next commit comes later, and would have to wait for the mark's block. */
-	f->mark_at_ns = now_ns + u64_min(u64_max(MARK_AFTER_NS, 8 * f->took_ns), PROMISE_NS / 3);
+	/* On a slow disk the next commit comes later, and would have to wait for the mark's block. While commits follow each other,
+ * a near deadline only makes the kernel set a hardware timer at each of the reactor's waits. */
+	const uint64_t least_ns = f->mark_at_ns ? 10 * MARK_AFTER_NS : MARK_AFTER_NS;
+	f->mark_at_ns = now_ns + u64_min(u64_max(least_ns, 8 * f->took_ns), PROMISE_NS / 3);
 }
 
 int flush_promise(struct flush *f, uint64_t wanted)
