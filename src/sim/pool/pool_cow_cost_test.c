@@ -68,6 +68,22 @@ TEST(small_overwrites_in_a_file_reuse_holes_instead_of_writing_zeroes_for_new_on
 	tell(scattered_commits, SPARSE_FILE, 512 * MiB);
 }
 
+static void commits_beside_checkpoints(void)
+{
+	fill(128 * MIB_BLOCKS, MIB_BLOCKS);
+	checkpoints_write();
+	for (const uint64_t end = stats().checkpoints + 3; stats().checkpoints < end;) {
+		const uint64_t before = counts().written_bytes;
+		CHECK_OK(blocks_write(below(w.blocks), 1, VOL_FUA));
+		CHECK(counts().written_bytes - before <= 2 * POOL_CLUSTER_BYTES);
+	}
+}
+
+TEST(no_commit_meets_more_than_a_small_part_of_a_checkpoint)
+{
+	tell(commits_beside_checkpoints, DEVICE, 512 * MiB);
+}
+
 /* ---- snapshots ---- */
 
 #define SNAPSHOTS 24u
