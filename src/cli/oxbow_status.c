@@ -272,6 +272,23 @@ static void messages_print(const struct js *problems, uint64_t count, const char
 		printf("and %llu more: see %s\n", (unsigned long long)(count - shown), more);
 }
 
+static void conversions_print(const struct js *pools)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *pool = js_at(pools, i);
+		const char *note = js_path_text(pool, "format.note");
+		if (!*note || js_true(js_get(js_get(pool, "format"), "is_kept")) || ++count > PROBLEMS_MAX)
+			continue;
+		char *line = mem_printf("pool %s/%s: %s", js_path_text(pool, "node"),
+					js_path_text(pool, "name"), note);
+		printf("%s\n", terminal_line(line));
+		free(line);
+	}
+	if (count > PROBLEMS_MAX)
+		printf("and %zu more to convert: see 'oxbow pool show POOL'\n", count - PROBLEMS_MAX);
+}
+
 static size_t attachments_waiting(const struct js *attachments, bool print)
 {
 	size_t waiting = 0;
@@ -360,6 +377,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	failing_schedules_print(js_get(health, "failing_schedules"));
 	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
 	exposures_print(js_get(health, "nodes"));
+	conversions_print(js_get(health, "pools"));
 	if (js_true(js_get(health, "can_convert_pools")))
 		printf("pools can be converted to format 4, which has atomic writes and smaller snapshots\n"
 		       "  hint: run 'oxbow pool convert' once you will not go back to 0.3.0 or older\n");

@@ -60,9 +60,12 @@ def a_fresh_daemon_makes_format_4_and_converts_nothing_unasked():
         daemon.restart()
         expect(new_pool_format(daemon, "old") == 3 and suggests_converting(daemon), "OXBOW_POOL_FORMAT=3")
         expect(not format_of(daemon, "old")["note"], "it is to be converted")
-        daemon.oxbow("pool", "convert", "--yes")
+        expect("are being converted" in daemon.text("pool", "convert", "--yes"), "one is left")
         harness.wait_until(lambda: format_of(daemon, "old")["version"] == 4, "the conversion of a pool without checksums", 120, 0.1)
         expect(format_of(daemon, "hdd1")["version"] == format_of(daemon, "bulk")["version"] == 3, "a kept pool was converted")
+        harness.wait_until(lambda: not format_of(daemon, "old")["note"], "the end of the conversion", 120, 0.1)
+        expect("no pool is left to convert" in daemon.text("pool", "convert", "--yes"), "none is left")
+        expect("keep-format-3" not in daemon.text("status", "--check"), "status lists kept pools as waiting")
 
 
 def a_fresh_node_follows_an_upgraded_cluster():
@@ -146,6 +149,8 @@ def a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other():
         nodes[0].restart()
         harness.wait_until(lambda: "of free space" in format_of(nodes[0])["note"] and is_converted(nodes[1]), "the conversion", 120)
         expect(format_of(nodes[0])["version"] == 3, "its format")
+        expect(format_of(nodes[0])["unconverted_bytes"] > 16 * MIB, "nothing is left to convert")
+        expect("its conversion needs" in nodes[1].text("status"), "status does not say that it waits")
 
 
 def a_stored_pool_of_format_4_opens_whole():

@@ -106,10 +106,20 @@ static int checksums_obstacle(const struct node_pool *p)
 	return !sums.is_enabled ? OXE_UNSUPPORTED : sums.unverified_bytes ? OXE_BUSY : 0;
 }
 
-static void obstacle_describe(int err, const struct pool_upkeep_stats *stats, char *text, size_t size_bytes)
+static void obstacle_describe(const struct node_pool *p, int err, const struct pool_upkeep_stats *stats,
+			      char *text, size_t size_bytes)
 {
 	char needed[SIZE_TEXT_MAX];
-	if (err == OXE_NOSPC && stats->conversion_needs_bytes)
+	struct pool_stats s;
+	pool_stats(p->pool, &s);
+	const bool file_system_limits =
+		s.disk_is_full ||
+		(s.unbacked_bytes &&
+		 s.free_bytes + s.unbacked_bytes >= s.reserve_bytes + stats->conversion_needs_bytes);
+	if (err == OXE_NOSPC && file_system_limits)
+		snprintf(text, size_bytes,
+			 "its conversion needs more free space in the file system that holds its file");
+	else if (err == OXE_NOSPC && stats->conversion_needs_bytes)
 		snprintf(text, size_bytes, "its conversion needs %s of free space beyond its reserve",
 			 size_format(stats->conversion_needs_bytes, needed));
 	else
@@ -136,15 +146,17 @@ void pool_conversion_show(const struct scrubs *ss, const struct uuid *pool_id, s
 	const bool is_kept = !is_cow && pool_keeps_format_3(ss->node, p->name);
 	const bool waits = pool_is_to_convert(p) && ss->converting_pool != p;
 	const int err = !waits ? stats.conversion_err : checksums_obstacle(p) ?: state ? state->conversion_err : 0;
-	pool_leave(p, 0);
+	if (pool_is_to_convert(p))
+		stats.unconverted_bytes = document_u64(js_get(pool, "space"), "data_bytes");
 	if (err)
-		obstacle_describe(err, &stats, note, sizeof(note));
+		obstacle_describe(p, err, &stats, note, sizeof(note));
 	else if (stats.is_converting || ss->converting_pool == p)
 		snprintf(note, sizeof(note), "it is being converted");
 	else if (is_kept)
 		snprintf(note, sizeof(note), "its daemon runs with --keep-format-3");
 	else if (waits)
 		snprintf(note, sizeof(note), "it waits for its turn to be converted");
+	pool_leave(p, 0);
 	struct js *format = js_object();
 	js_set_u64(format, "version", is_cow ? POOL_FORMAT_COW : 3);
 	js_set_text(format, "note", note);
@@ -175,7 +187,7 @@ static bool pool_advance(struct scrubs *ss, struct node_pool *p)
 	pool_upkeep_stats(p->pool, &stats);
 	struct scrub_pool *state = scrub_pool_state(ss, &p->id);
 	if (state && err && err != OXE_SHUTDOWN && err != state->conversion_err) {
-		obstacle_describe(err, &stats, reason, sizeof(reason));
+		obstacle_describe(p, err, &stats, reason, sizeof(reason));
 		LOG_WARN("pool.conversion_waits", "the pool stays in format 3 for now",
 			 F_UUID("pool", &p->id), F_STR("pool_name", p->name), F_STR("reason", reason));
 	}
