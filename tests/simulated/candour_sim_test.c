@@ -736,6 +736,8 @@ static void rebuild_gives_way_main(void *arg)
 	fiber_sleep(8 * NS_PER_S);
 	machine_start(b);
 	says_within(4 * CANDOUR_NS, WHY, "its rebuild was stopped: an in-sync replica's pool is too full");
+	says_within(CANDOUR_NS, WHY, "keeps what it has copied, and goes on by itself");
+	CHECK(!says(c, WHY, "\"state\":\"failed\""));
 	w.is_done = true;
 }
 

@@ -168,6 +168,51 @@ TEST(a_rebuild_keeps_its_place)
 	scenario_play(rebuild_plot, 2 * INTERRUPTIONS);
 }
 
+static int ballast_write(struct engine *e, void *unused)
+{
+	int err = 0;
+	(void)unused;
+	for (uint64_t at = 0; !err && at < DISK_BYTES - DATA_BYTES - 16 * MiB; at += MiB)
+		err = engine_write(e, buffer, at, MiB, 0);
+	return err;
+}
+
+/* Retention goes on in pools that have no space for all that is overwritten during the rebuild. */
+static void paused_rebuild_plot(void)
+{
+	uint32_t pauses = 0;
+	uint64_t done_bytes = 0;
+	volume_age("\"copies\":\"a,b\"", 2, 50);
+	must("POST", "/v1/volumes", "{\"name\":\"ballast\",\"size_bytes\":%llu,\"copies\":\"a\"}",
+	     (unsigned long long)DISK_BYTES);
+	client_insist("ballast", ballast_write, NULL);
+	throttle(MiB / 4);
+	must("PUT", VOLUME "/copies/c", "%s", "");
+	for (uint32_t second = 0; percent_of("fill") >= 0; second++) {
+		const struct js *jobs = js_get(scenario.json, "jobs");
+		for (size_t i = 0; i < js_length(jobs); i++) {
+			const struct js *job = js_at(jobs, i);
+			if (!document_is(job, "kind", "fill"))
+				continue;
+			EXPECT(!strstr(document_text(job, "message"), "offline"));
+			EXPECT(document_u64(job, "done_bytes") >= done_bytes);
+			done_bytes = document_u64(job, "done_bytes");
+			pauses += strstr(document_text(job, "message"), "goes on by itself") != NULL;
+		}
+		if (second % 3 == 0 && second < 140) {
+			pages_change();
+			snapshot_take();
+			oldest_delete();
+		}
+	}
+	EXPECT(pauses > 0 && done_bytes >= DATA_BYTES);
+}
+
+TEST(a_rebuild_that_pauses_for_space_says_so_and_keeps_its_progress)
+{
+	scenario_play(paused_rebuild_plot, 1);
+}
+
 static void scrub_plot(void)
 {
 	const struct machine *m = scenario.is_local ? A : B;

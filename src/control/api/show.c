@@ -514,9 +514,15 @@ struct js *show_job(const struct node_job *job, const char *state)
 	js_set_bool(o, "is_cancellable", job->is_cancellable);
 	if (job->blocked_err && strcmp(state, "running") == 0) {
 		char message[200];
+		const bool is_fill = strcmp(job->kind, "fill") == 0;
 		snprintf(message, sizeof(message), "blocked: %s",
-			 job->blocked_err == OXE_BUSY ? "a rebuild still needs the deleted snapshot; it is "
-							"merged when it has been copied"
+			 is_fill && job->blocked_err == OXE_NOSPC
+				 ? "the rebuild pauses to free space, keeps what it has copied, and goes on "
+				   "by itself; see 'oxbow volume why'"
+			 : is_fill && job->blocked_err == OXE_NOTREADY
+				 ? "the rebuild waits for its next try; see 'oxbow volume why'"
+			 : job->blocked_err == OXE_BUSY ? "a rebuild still needs the deleted snapshot; it is "
+							  "merged when it has been copied"
 			 : job->blocked_err == OXE_CLOSED
 				 ? "the replica is offline; the rebuild resumes when it is back"
 			 : job->blocked_err == OXE_IO ? "a block cannot be read or written; 'oxbow volume "

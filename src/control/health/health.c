@@ -142,6 +142,7 @@ static enum replica_health health_of_replica(const struct replica_health_facts *
 	case LINK_DAMAGED:
 		return REPLICA_FAILED;
 	case LINK_AHEAD:
+	case LINK_PAUSED:
 		return REPLICA_WAITING;
 	case LINK_NOT_REPORTED:
 		if (r->contact == CONTACT_UNKNOWN)

@@ -97,6 +97,15 @@ struct health_summary health_of_pool(const struct pool_health_facts *f);
 
 enum replica_set_role { ROLE_IN_SET, ROLE_JOINING, ROLE_OUT_OF_SET };
 
+/* Why a rebuild has paused for space. Other nodes know a pause by these words in the primary's report, so they must stay. */
+#define HEALTH_REBUILD_STOPPED                                                                               \
+	"its rebuild was stopped: an in-sync replica's pool is too full for the writes made meanwhile"
+#define HEALTH_REBUILD_PAUSES "its rebuild pauses to free the space of deleted snapshots"
+static inline bool health_is_rebuild_pause(const char *why)
+{
+	return strcmp(why, HEALTH_REBUILD_STOPPED) == 0 || strcmp(why, HEALTH_REBUILD_PAUSES) == 0;
+}
+
 /* What the primary says about a replica. */
 enum replica_link {
 	LINK_NOT_REPORTED,
@@ -104,6 +113,7 @@ enum replica_link {
 	LINK_LOST,
 	LINK_STALE,   /* it went back in time */
 	LINK_AHEAD,   /* it has writes that the in-sync set lacks */
+	LINK_PAUSED,  /* its rebuild waits for space in the in-sync replicas' pools */
 	LINK_FAILED,  /* it responds with errors */
 	LINK_DAMAGED, /* its metadata is damaged */
 };

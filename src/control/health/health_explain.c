@@ -15,6 +15,8 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 	case REPLICA_REBUILDING:
 		return r->has_trouble ? r->error : "";
 	case REPLICA_WAITING:
+		if (r->link == LINK_PAUSED)
+			return r->error;
 		return r->link == LINK_AHEAD ? "has writes that the other replicas lack" : "out of date";
 	case REPLICA_STALE:
 		return "rolled back: restored from an older image?";
@@ -198,6 +200,24 @@ static void explain_count(const struct volume_health *h, struct health_explanati
 		    h->in_sync == 1 ? "is" : "are");
 }
 
+/* False: no rebuild has paused. */
+static bool advise_pause(const struct volume_health_facts *f, struct health_explanation *out)
+{
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
+		if (r->link != LINK_PAUSED)
+			continue;
+		PUT(out->advice,
+		    "The rebuild of %s/%s keeps what it has copied, and goes on by itself. It ends sooner "
+		    "with more space in the in-sync replicas' pools, or fewer writes. If it is throttled",
+		    r->node, r->pool);
+		PUT(out->command, "oxbow job throttle none");
+		out->needs_attention |=
+			strcmp(r->error, HEALTH_REBUILD_STOPPED) == 0; /* that can recur without end */
+		return true;
+	}
+	return false;
+}
+
 static void explain_too_few(const struct volume_health_facts *f, const struct volume_health *h,
 			    enum health_next next, struct health_explanation *out)
 {
@@ -226,6 +246,8 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 		out->needs_attention = true;
 		break;
 	}
+	if (advise_pause(f, out))
+		return;
 	if (next == NEXT_NO_POOL && bad && bad->contact != CONTACT_UNREACHABLE && !bad->pool_is_open) {
 		PUT(out->advice, "Reconnect the disk of %s/%s. To replace it with a new disk, run on %s",
 		    bad->node, bad->pool, bad->node);

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/health/health.h"
 #include "control/record/pool_ref.h"
 
 #include <stdio.h>
@@ -76,6 +77,14 @@ static bool has_bookmark(const struct node *n, const struct uuid *volume_id, con
 	return false;
 }
 
+/* For a replica that is out of the set. show_job has the words. */
+static int fill_obstacle(const struct node_copy_info *c)
+{
+	if (strcmp(c->session, "open") != 0)
+		return OXE_CLOSED;
+	return health_is_rebuild_pause(c->why) ? OXE_NOSPC : OXE_NOTREADY;
+}
+
 static void fills_of(struct node *n, const struct uuid *volume_id, struct job_walk *w)
 {
 	struct node_volume *v = mem_alloc(sizeof(*v));
@@ -84,12 +93,13 @@ static void fills_of(struct node *n, const struct uuid *volume_id, struct job_wa
 	bool is_here = mirrored_get(n, volume_id, v, &gone) == 0 && v->mirror.is_here;
 	for (uint32_t i = 0; is_here && i < v->mirror.copy_count && !w->stopped; i++) {
 		const struct node_copy_info *c = &v->mirror.copies[i];
-		const bool is_paused = strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0 &&
-				       has_bookmark(n, volume_id, &c->pool_id);
+		const bool is_paused =
+			strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0 &&
+			(has_bookmark(n, volume_id, &c->pool_id) || health_is_rebuild_pause(c->why));
 		if (!is_joining(c) && !is_paused)
 			continue;
 		fill_describe(v, c, &job);
-		job.blocked_err = is_paused ? OXE_CLOSED : 0;
+		job.blocked_err = is_paused ? fill_obstacle(c) : 0;
 		w->stopped = !w->fn(w->ctx, &job);
 	}
 	free(v);
@@ -101,6 +111,10 @@ static bool has_joining(const struct node *n, const struct uuid *volume_id)
 	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		if (view->roles[i] == VIEW_JOINING || view->has_bookmark[i])
+			return true;
+		const struct fact_pool *pool =
+			view->roles[i] == VIEW_ABSENT ? facts_pool(&n->meta->facts, &view->pools[i]) : NULL;
+		if (pool && pool_is_served(n, pool)) /* a pause for space can drop the bookmark */
 			return true;
 	}
 	return false;

@@ -507,8 +507,9 @@ void mirror_close(struct mirror *m)
 static void copy_status(const struct mirror *m, uint32_t index, struct mirror_copy_status *out)
 {
 	const struct copy *c = m->copies[index];
-	/* Its counters are then still those of the rebuild before. */
-	bool is_queued = m->view.replicas[index].role == VIEW_JOINING && !c->is_filling && !c->has_chain;
+	/* Its counters are then still those of the rebuild before, unless this one has paused for space. */
+	bool is_queued = m->view.replicas[index].role == VIEW_JOINING && !c->is_filling && !c->has_chain &&
+			 !c->rebuild.lacked_space;
 	*out = (struct mirror_copy_status){
 		.pool_id = c->pool_id,
 		.role = m->view.replicas[index].role,

@@ -56,5 +56,14 @@ void fill_estimate(struct filling *f, uint64_t offset_bytes)
 	}
 	f->to->fill_left_bytes = bytes;
 	if (counts_done)
-		f->to->fill_resumed_bytes = done_bytes;
+		f->to->fill_resumed_bytes = u64_max(f->to->fill_resumed_bytes, done_bytes);
+}
+
+void fill_counters_begin(struct copy *c)
+{
+	if (c->rebuild.lacked_space && !c->rebuild.is_empty)
+		c->fill_resumed_bytes += c->filled_bytes;
+	else
+		c->fill_resumed_bytes = c->fill_left_bytes = 0;
+	c->filled_bytes = c->compared_bytes = 0;
 }

@@ -676,6 +676,8 @@ int fill_changes_copy(struct filling *f, uint64_t end_bytes)
 {
 	struct fill_window w;
 	int said = FILL_OK;
+	if (!f->to->filled_bytes) /* an attempt can begin here */
+		fill_estimate(f, end_bytes);
 	f->base = f->next++;
 	assert(!layer_may_differ(f->base) && !layer_may_differ(f->next));
 	struct skip skip = {&f->base->id, end_bytes};
@@ -961,9 +963,8 @@ static void fill_fiber(void *arg)
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
 	assert(f->writes_behind == 0);
 	f->to->is_filling = false;
-	f->to->fill_resumed_bytes = 0;
 	if (f->to->has_chain)
-		f->to->fill_left_bytes = 0;
+		f->to->fill_resumed_bytes = f->to->fill_left_bytes = 0;
 	from_set(f, NULL);
 	mirror_copy_release(f->to);
 	assert(!f->ahead);
@@ -1009,7 +1010,7 @@ void mirror_fill_start(struct mirror *m)
 		waitq_init(&f->write_done);
 		f->bookmark_ns = rt_now_ns(m->rt);
 		c->is_filling = true;
-		c->filled_bytes = c->compared_bytes = c->fill_left_bytes = 0;
+		fill_counters_begin(c);
 		group_add(&m->fibers, 1);
 		fiber_spawn(m->rt, "mirror-fill", fill_fiber, f);
 	}

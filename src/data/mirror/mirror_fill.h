@@ -104,6 +104,8 @@ int fill_changes_copy(struct filling *f, uint64_t end_bytes);
 
 /* Sets the target's fill_left_bytes for the layers from that offset of f->next on, unless that is done. */
 void fill_estimate(struct filling *f, uint64_t offset_bytes);
+/* Sets the counters for a new attempt. After a pause for space, the progress goes on from where it was. */
+void fill_counters_begin(struct copy *c);
 
 /* ---- mirror_bookmark.c. Layers are those of f->there ---- */
 

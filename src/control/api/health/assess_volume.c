@@ -107,6 +107,8 @@ static enum replica_link link_of(const struct replica_report *copy, bool is_last
 		return copy->is_lost || *copy->why ? LINK_LOST : LINK_NOT_REPORTED;
 	if (copy->is_corrupt && (is_out || is_last_in_set))
 		return LINK_DAMAGED;
+	if (is_out && health_is_rebuild_pause(copy->why))
+		return LINK_PAUSED;
 	return is_out && copy->has_error ? LINK_FAILED : LINK_OPEN;
 }
 
@@ -357,7 +359,11 @@ static struct forecast forecast_of(const struct survey *s, const struct subject 
 	for (uint32_t i = 0; i < v->facts.replica_count; i++)
 		if (h->states[i] == REPLICA_OFFLINE || h->states[i] == REPLICA_FAILED)
 			faults.pools[faults.pool_count++] = v->pool_ids[i];
-	return manager_forecast(s->api->manager, &v->id, &faults);
+	const struct forecast forecast = manager_forecast(s->api->manager, &v->id, &faults);
+	for (uint32_t i = 0; forecast.next == NEXT_NO_POOL && i < v->facts.replica_count; i++)
+		if (v->facts.replicas[i].link == LINK_PAUSED) /* it needs no other pool */
+			return (struct forecast){.next = NEXT_NOTHING};
+	return forecast;
 }
 
 static struct js *show_next(const struct survey *s, const struct subject *v, const struct forecast *f,

@@ -86,12 +86,9 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 			 : s->was_dropped	 ? "a majority of the replicas went on without it"
 						 : "it was rolled back (restored from an older image?)");
 	if (out->last_err == OXE_NOSPC && s->gave_way && !*out->why)
-		snprintf(out->why, sizeof(out->why),
-			 "its rebuild was stopped: an in-sync replica's pool is too full for the writes made "
-			 "meanwhile");
+		snprintf(out->why, sizeof(out->why), HEALTH_REBUILD_STOPPED);
 	if (out->last_err == OXE_BUSY && s->gave_way && !*out->why)
-		snprintf(out->why, sizeof(out->why),
-			 "its rebuild pauses to free the space of deleted snapshots");
+		snprintf(out->why, sizeof(out->why), HEALTH_REBUILD_PAUSES);
 	if (out->last_err && !*out->why)
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }
@@ -443,6 +440,7 @@ static void degraded_describe(const struct mirrored *v, struct node_mirror_info 
 	const char *next = !refused		? "the replica is resynced when it returns"
 			   : refused->is_needed ? "the replica is damaged, and is kept because the others "
 						  "cannot read everything either"
+			   : health_is_rebuild_pause(refused->why) ? "the rebuild goes on by itself"
 			   : refused->last_err == OXE_CORRUPT ? "the replica is damaged and will be rebuilt"
 							      : "the replica is retried at growing intervals";
 	snprintf(out->condition.hint, sizeof(out->condition.hint),
