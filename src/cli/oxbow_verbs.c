@@ -442,7 +442,7 @@ const struct verb verbs[] = {
 
 	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
 	{"snapshot", "list", "[VOLUME]", "list the snapshots of all nodes",
-	 "FREES is what deleting only that snapshot would free on each replica. ~ marks an estimate.", OPTIONS(OPT_WHOLE_CLUSTER, OPT_WAIT_COUNT), 0, 0, 1, snapshot_list},
+	 "FREES is what deleting only that snapshot would free on one replica. ~ marks an estimate.", OPTIONS(OPT_WHOLE_CLUSTER, OPT_WAIT_COUNT), 0, 0, 1, snapshot_list},
 	{"snapshot", "show", "VOLUME@SNAPSHOT", "show a snapshot", NULL, 0, 0, 1, 1, snapshot_show},
 	{"snapshot", "delete", "VOLUME@SNAPSHOT...", "delete a snapshot; its layer is merged in the background", NULL,
 	 OPTIONS(OPT_WAIT, OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete},
