@@ -204,7 +204,7 @@ int node_job_get(struct node *n, const struct uuid *id, struct node_job *out, st
 
 int node_job_cancel(struct node *n, const struct uuid *id, struct node_why *why)
 {
-	struct node_job job;
+	struct node_job job = {.kind = ""};
 	char text[UUID_TEXT_LEN + 1];
 	int err = node_job_get(n, id, &job, why);
 	if (err)
