@@ -500,3 +500,28 @@ STORY(a_busy_writer_is_slowed_down_to_the_speed_of_a_link, 3, 3)
 		AWAIT(PROGRESS_NS, ios[i].is_done && !ios[i].err);
 	CHECK_STR(removed, variant == 2 ? "c" : "");
 }
+
+static void conversions_start(struct machine *m)
+{
+	api_scrubs_start(m->api);
+}
+
+/* The conversion ends the session. The link is too slow to release that one's buffers in time, which ends the next session too. */
+STORY(a_conversion_behind_a_saturated_link_removes_no_replica, 3, 3, .pool_format = world_format_3,
+      .process_begin = conversions_start)
+{
+	static struct write ios[16];
+	volume_make("a,b");
+	sim_net_throttle((variant ? a : b)->sim_node, MiB);
+	for (uint64_t i = 0; i < ARRAY_COUNT(ios); i++) {
+		ios[i] = (struct write){.offset_bytes = i * MiB, .len_bytes = MiB};
+		write_start(&ios[i]);
+	}
+	CHECK_EQ(world_call_end(world_call_begin(c, "PATCH", "/v1/cluster/settings", "{\"pool_format\":4}"),
+				UINT64_MAX, NULL),
+		 200);
+	for (uint64_t i = 0; i < ARRAY_COUNT(ios); i++)
+		AWAIT(SETTLE_NS, ios[i].is_done && !ios[i].err);
+	CHECK(says(b, "/v1/pools/b", "\"version\":4"));
+	CHECK_STR(removed, "");
+}

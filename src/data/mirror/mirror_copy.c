@@ -77,6 +77,7 @@ static void copy_lost(struct copy *c, int err)
 	c->session = MIRROR_LOST;
 	c->silent_since_ns = rt_now_ns(m->rt);
 	m->sessions_ended++;
+	c->stall.lost_ns[2] = c->stall.lost_ns[1];
 	c->stall.lost_ns[1] = c->stall.lost_ns[0];
 	c->stall.lost_ns[0] = c->silent_since_ns;
 	c->last_err = err;

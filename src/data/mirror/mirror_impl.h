@@ -59,7 +59,7 @@ struct copy_stall {
 	uint64_t
 		until_ns; /* not 0: it is stalled, and is not opened before it has left the view, or before this time */
 	enum mirror_trouble trouble; /* why it stalled or left */
-	uint64_t lost_ns[2];	     /* when its last two sessions ended, the latest first */
+	uint64_t lost_ns[3];	     /* when its last three sessions ended, the latest first */
 	uint32_t stalls,
 		departures; /* how often it left the view, with trouble and without, since it was last in sync for long */
 	uint64_t admitted_ns;

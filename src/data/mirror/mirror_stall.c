@@ -97,6 +97,14 @@ static uint64_t whole_wait_ns(const struct mirror *m)
 	return follows_connect ? u64_max(wait_ns, now_ns - m->connect_began_ns) : wait_ns;
 }
 
+/* Two losses in quick succession count as one. On a saturated link, the connections are closed to release the buffers of a session that has
+ * ended (channel_client.c), and that ends the next session too. */
+static bool keeps_reconnecting(const struct copy *c, uint64_t since_ns)
+{
+	const uint64_t *lost_ns = c->stall.lost_ns;
+	return lost_ns[lost_ns[0] - lost_ns[1] < c->m->options.grace_ns ? 2 : 1] > since_ns;
+}
+
 /* How much of the wait may be this replica's doing. While any replica works off a backlog, or a resync advances, that is only the age of its own calls. */
 static uint64_t wait_for_ns(const struct copy *c)
 {
@@ -107,7 +115,7 @@ static uint64_t wait_for_ns(const struct copy *c)
 			excused_ns = u64_max(excused_ns, window_excused_ns(&m->copies[i]->calls->window));
 	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = whole_wait_ns(m);
 	/* One that keeps reconnecting may get the same requests again and again. */
-	if (c->stall.lost_ns[1] > now_ns - wait_ns)
+	if (keeps_reconnecting(c, now_ns - wait_ns))
 		excused_ns = u64_min(excused_ns, c->stall.lost_ns[1]);
 	return u64_min(wait_ns, u64_max(now_ns - excused_ns, call_age_ns(c)));
 }
@@ -401,7 +409,7 @@ void mirror_stall_admitted(struct copy *c)
 {
 	c->stall.admitted_ns = rt_now_ns(c->m->rt);
 	c->stall.trouble = MIRROR_TROUBLE_NONE;
-	c->stall.lost_ns[0] = c->stall.lost_ns[1] = 0;
+	memset(c->stall.lost_ns, 0, sizeof(c->stall.lost_ns));
 	/* Trouble while the admission waited for the metastore may be this node's fault, and only a member can be spared. So it is judged anew. */
 	c->stall.until_ns = c->stall.behind = 0;
 	if (c->session == MIRROR_LOST)
