@@ -8309,6 +8309,24 @@ LISTS_TEST(3, 7, with_lists_changes_that_cannot_be_listed_are_copied_by_windows)
 	gets_scattered_writes(w);
 }
 
+LISTS_TEST(3, 7, with_lists_a_rebuild_from_two_sources_keeps_nothing_that_only_one_ever_had)
+{
+	writes(w, 0, BLOCK, 1);
+	one_gets(w, 0, 0, 2, ++w->m->lists.number);
+	one_gets(w, 1, 0, 2, w->m->lists.number);
+	one_gets(w, 1, BLOCK, 3, ++w->m->lists.number);
+	w->places[2].away = true;
+	writes(w, MiB, BLOCK, 1); /* they seal while they differ */
+	waits_for(w, one_is_out);
+	CHECK_OK(mirror_zero(w->m, BLOCK, BLOCK, 0)); /* which the first need not record */
+	snapshot(w, LAYER, "s");
+	waits_for(w, lists_rest);
+	w->places[0].answer[SUMS] = OXE_IO; /* so the first layer comes from the second */
+	comes_back(w, 2);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER, BLOCK, 0));
+	all_have(w, BLOCK, 0);
+}
+
 LISTS_TEST(2, 7, lists_that_overflow_still_name_every_change)
 {
 	struct recent_list list;
