@@ -99,7 +99,7 @@ static struct counts counts_now(void)
 	struct counts c = {.ns = now_ns(), .pages = database.pages};
 	machines_for_each (m) {
 		const struct sim_disk_counts *disk =
-			sim_disk_counts(sim_disk_find(m->sim_node, WORLD_DISK_PATH));
+			sim_disk_counts(sim_disk_find(m->sim_node, w.options.pool_path));
 		c.read_bytes += disk->read_bytes;
 		c.written_bytes += disk->written_bytes;
 		c.sent_bytes += sim_net_sent_bytes(m->sim_node);
@@ -414,6 +414,8 @@ int main(int argc, char **argv)
 					  .machine_count = REPLICAS + 1,
 					  .disk_bytes = scale("pool_bytes"),
 					  .cache_bytes = scale("cache_bytes"),
+					  .pool_path =
+						  js_true(js_get(scene.scale, "has_files")) ? "/pool" : NULL,
 					  .is_plain = true,
 					  .pool_format = format_given,
 					  .objects = objects_memory_factory(scene.target)});
@@ -421,7 +423,7 @@ int main(int argc, char **argv)
 		log_sink_set(log_print, NULL, LOG_LEVEL_INFO);
 	sim_net_faults(w.sim)->split_one_in = 0;
 	machines_for_each (m)
-		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->bytes_per_s =
+		sim_disk_faults(sim_disk_find(m->sim_node, w.options.pool_path))->bytes_per_s =
 			scale("disk_bytes_per_s");
 	run(build_main, NULL);
 

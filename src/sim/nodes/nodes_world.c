@@ -173,7 +173,7 @@ static void process_main(void *arg)
 	manager_start(m->manager);
 	if (w.options.process_begin)
 		w.options.process_begin(m);
-	while (node_pool_ensure(m->node, WORLD_DISK_PATH, 0, m->name, &why) != 0)
+	while (node_pool_ensure(m->node, w.options.pool_path, 0, m->name, &why) != 0)
 		fiber_sleep(NS_PER_S);
 	if (w.options.objects) {
 		api_cleanup_start(m->api);
@@ -379,7 +379,8 @@ static void machine_add(struct machine *m, uint32_t i)
 	m->sim_node = sim_node_new(w.sim, m->name);
 	m->boot_id = (struct uuid){{2, (uint8_t)(i + 1), 0, 0, 0, 0, 0x40, 0, 0x80}};
 	snprintf(m->address, sizeof(m->address), "tcp:%s:4420", sim_node_address(m->sim_node));
-	sim_disk_new(m->sim_node, WORLD_DISK_PATH, w.options.disk_bytes ? w.options.disk_bytes : 96 * MiB,
+	w.options.pool_path = w.options.pool_path ?: WORLD_DISK_PATH;
+	sim_disk_new(m->sim_node, w.options.pool_path, w.options.disk_bytes ? w.options.disk_bytes : 96 * MiB,
 		     4096);
 	machine_start(m);
 }

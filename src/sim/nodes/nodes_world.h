@@ -30,6 +30,8 @@ struct world_options { /* 0 means the product's default */
 	uint64_t seed;
 	uint32_t machine_count;
 	uint64_t disk_bytes; /* [96 MiB] */
+	const char
+		*pool_path; /* [WORLD_DISK_PATH, which the faults need]; outside /dev it is a sparse file */
 	uint64_t fail_over_ns, replace_ns, cache_bytes;
 	uint32_t (*pool_format)(uint64_t seed, uint32_t machine);
 	bool is_plain; /* each process has one data reactor and the usual queues, instead of varied ones */
