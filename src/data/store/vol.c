@@ -335,7 +335,6 @@ static struct layer *ancestor(struct vol *vol, const struct uuid *id)
 static int extents_list(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
 			struct extent_list list, size_t *extent_count)
 {
-	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, offset_bytes, len_bytes, false);
 	struct layer *base = since ? ancestor(vol, since) : NULL;
 	if (!err && since && !base)
@@ -361,6 +360,7 @@ static int extents_list(struct vol *vol, const struct uuid *since, uint64_t offs
 int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
 		struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
+	RT_VISIT(vol->pool->rt);
 	const struct extent_list list = {.items = extents, .max = max_extents};
 	return extents_list(vol, since, offset_bytes, len_bytes, list, extent_count);
 }
@@ -368,6 +368,7 @@ int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 int vol_changes(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
 		struct vol_extent *extents, size_t max_extents, size_t *extent_count)
 {
+	RT_VISIT(vol->pool->rt);
 	const struct extent_list list = {
 		.items = extents, .max = max_extents, .is_of_changes = since != NULL};
 	return extents_list(vol, since, offset_bytes, len_bytes, list, extent_count);
