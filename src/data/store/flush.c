@@ -23,6 +23,7 @@ struct promise {
 
 struct flush {
 	struct pool *pool;
+	uint64_t damaged_seq;	  /* changed_seq when a read last met a damaged block */
 	uint64_t begun, finished; /* flushes, counted */
 	bool running, is_gathering;
 	uint32_t askers,
@@ -245,13 +246,18 @@ static void promise_add(struct flush *f, uint64_t seq)
 	f->mark_at_ns = now_ns + u64_min(u64_max(least_ns, 8 * f->took_ns), PROMISE_NS / 3);
 }
 
+void flush_damage_found(struct flush *f)
+{
+	f->damaged_seq = f->changed_seq;
+}
+
 int flush_promise(struct flush *f, uint64_t wanted)
 {
 	const uint64_t seq = u64_min(f->changed_seq, journal_written_seq(f->pool->journal));
 	int err = flush_wait_for(f, wanted);
 	if (!err && f->pool->is_cow) {
 		promise_add(f, seq);
-		return 0;
+		return flush_settle(f, u64_min(seq, f->damaged_seq));
 	}
 	return err ?: unsettled_promise(f->pool, seq);
 }

@@ -26,6 +26,8 @@ uint64_t flush_next(struct flush *f);
 /* Waits for that flush, for whoever tells a client that its data is durable. The records so far are settled in the background, within 200 ms
  * (V19); in format 3, by unsettled_promise. Suspends. */
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
+/* Recovery would take a damaged block past the mark for an interrupted write. So the next promise waits for its mark. Does not suspend. */
+void flush_damage_found(struct flush *f);
 /* Record `seq` changes what some volume reads, or where its data lies. Does not suspend. */
 void flush_changed(struct flush *f, uint64_t seq);
 /* Format 4: a record has added so much to what recovery would verify, or to the quarantine, counted in blocks. Does not suspend. */

@@ -1,6 +1,7 @@
 /* pool_checksum_test.c: what data checksums find (S10), when they find it, and that they never raise a false alarm. */
 #include "data/store/either_format_test.h"
 #include "data/store/checksum_impl.h"
+#include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"
@@ -317,6 +318,8 @@ static void overwrite_and_rest(void)
 static void overwrite_and_settle(void)
 {
 	overwrite_some();
+	if (w.pool->is_cow) /* V19: rot before the flush mark passes for an interrupted write */
+		CHECK_OK(flush_settle_changes(w.pool->flush));
 	CHECK_OK(pool_checksums_settle(w.pool));
 }
 

@@ -2,6 +2,7 @@
 #include "base/log.h"
 #include "data/store/checksum.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/flush.h"
 #include "data/store/placeholder.h"
 
 #define READ_BLOCKS 256u /* that are looked up and read together */
@@ -65,6 +66,7 @@ static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
 		checksums_compute(block, 1, &sums[b]);
 		if (sums[b] != q->found.sum[b]) {
 			damage_note(pool, q->found.address[b]);
+			flush_damage_found(pool->flush);
 			return OXE_IO;
 		}
 	}
