@@ -6,6 +6,7 @@
  * process whose pool has failed is killed, and where no engine is left one is started somewhere.
  */
 #include "base/log.h"
+#include "data/replica/way.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/cluster/cluster_private.h"
 
@@ -18,6 +19,19 @@ static int pool_make_fresh(struct cluster_node *n, struct rt_disk *disk)
 	int err = pool_format(disk, &spec, true);
 	n->is_fresh = err != 0;
 	return err;
+}
+
+/* A daemon's ways name replicas so, and a conversion tells them from local volumes by that. */
+static int replicas_name(struct pool *pool)
+{
+	char name[POOL_NAME_MAX + 1];
+	for (uint32_t i = 0; i < the_run->volume_count; i++) {
+		const struct uuid *id = &the_run->volumes[i].id;
+		const int err = volume_rename_any(pool, id, way_copy_name(id, name));
+		if (err && err != OXE_NOENT)
+			return err;
+	}
+	return 0;
 }
 
 static void process_main(void *arg)
@@ -43,7 +57,7 @@ static void process_main(void *arg)
 		n->cluster->wire->serve(n);
 	while (n->converts && !the_run->faults_are_over && !pool_is_cow(pool)) {
 		fiber_sleep(chance(the_run, 20 * NS_PER_S));
-		if (!the_run->faults_are_over)
+		if (!the_run->faults_are_over && replicas_name(pool) == 0)
 			(void)!pool_convert(pool); /* it has many reasons to refuse */
 	}
 }
