@@ -131,10 +131,14 @@ def new_id(rng=random):
 
 def fill(directory):
     """Its file system, with a file called ballast."""
-    space = os.statvfs(directory)
     with open(f"{directory}/ballast", "wb") as ballast:
-        if space.f_bavail:
-            os.posix_fallocate(ballast.fileno(), 0, space.f_bavail * space.f_frsize)
+        while (space := os.statvfs(directory)).f_bavail:
+            try:
+                os.posix_fallocate(ballast.fileno(), os.fstat(ballast.fileno()).st_size, space.f_bavail * space.f_frsize)
+                return
+            except OSError:  # a daemon may have taken some of that space meanwhile
+                if os.statvfs(directory).f_bavail == space.f_bavail:
+                    raise
 
 
 @contextlib.contextmanager
