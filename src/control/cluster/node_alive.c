@@ -13,6 +13,7 @@
  */
 #include "control/cluster/cluster.h"
 
+#include "base/liveness.h"
 #include "control/context/node_impl.h"
 #include "control/meta/meta_pace.h"
 #include "control/peer/peer.h"
@@ -26,9 +27,6 @@
 #define PACED_KEEP_NS  (2250 * NS_PER_MS) /* between renewals, at least, */
 #define PACED_TTL_S    3		  /* of a lease that lasts so long */
 #define PACED_LAPSE_NS (2500 * NS_PER_MS)
-#define SERVED_NS      NS_PER_S	       /* a start has succeeded once all volumes have served for so long, */
-#define STEADY_NS      (10 * NS_PER_S) /* or the daemon has run for so long */
-#define LOOP_NS	       (4 * NS_PER_S)  /* quick restarts that are over sooner are no crash loop */
 
 bool node_has_lease(const struct node *n)
 {
@@ -85,9 +83,9 @@ static void starts_count(struct node *n, const struct fact_sign *sign)
 		uint64_t wall_ns = rt_wall_ns(n->options.rt);
 		c->starts = 1 + (sign && sign->is_there ? sign->starts : 0);
 		c->first_wall_ns = c->starts > 1 ? u64_min(sign->first_wall_ns, wall_ns) : wall_ns;
-		if (wall_ns - c->first_wall_ns < LOOP_NS)
+		if (wall_ns - c->first_wall_ns < NODE_LOOP_NS)
 			c->starts = (uint32_t)u64_min(c->starts, FACT_RESTARTING_STARTS - 1);
-		c->steady_ns = now_ns + STEADY_NS;
+		c->steady_ns = now_ns + NODE_STEADY_NS;
 	}
 	if (now_ns >= c->steady_ns) {
 		c->starts = 0;
@@ -97,7 +95,7 @@ static void starts_count(struct node *n, const struct fact_sign *sign)
 	list_for_each (v, &n->mirrors->list, link)
 		if (!v->was_served)
 			return;
-	c->steady_ns = u64_min(c->steady_ns, now_ns + SERVED_NS);
+	c->steady_ns = u64_min(c->steady_ns, now_ns + NODE_SERVED_NS);
 }
 
 /* Two leaders for a moment are harmless, so a dead one's lease is not waited for. */

@@ -1,9 +1,8 @@
 /* node_context.c: the part of a node that no folder owns, and what it asks of the daemon. See context.h. */
 #include "control/context/context.h"
 
+#include "base/liveness.h"
 #include "control/context/node_impl.h"
-
-#define FAIL_OVER_NS (20 * NS_PER_S)
 
 struct node *node_context_new(const struct node_options *options)
 {
@@ -11,7 +10,7 @@ struct node *node_context_new(const struct node_options *options)
 	n->options = *options;
 	n->fails_over_early = !n->options.fail_over_ns;
 	if (n->fails_over_early)
-		n->options.fail_over_ns = FAIL_OVER_NS;
+		n->options.fail_over_ns = NODE_FAIL_OVER_NS;
 	group_init(&n->keepers);
 	list_init(&n->duties);
 	n->signals = mem_zalloc(sizeof(*n->signals));

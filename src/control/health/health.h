@@ -29,7 +29,7 @@
 #ifndef OXBOW_CONTROL_HEALTH_HEALTH_H
 #define OXBOW_CONTROL_HEALTH_HEALTH_H
 
-#include "base/base.h"
+#include "base/liveness.h"
 
 /* From best to worst. UNKNOWN is not a state of the object: it says that the node that was asked cannot find out. */
 enum health {
@@ -79,7 +79,7 @@ struct health_summary health_of_node(const struct node_health_facts *f);
 
 /* ---- pools ---- */
 
-#define HEALTH_DISK_STALL_MS 8000u /* without a completion; just inside the time limit for a request */
+#define HEALTH_DISK_STALL_MS (OUTAGE_NS / NS_PER_MS) /* without a completion */
 
 struct pool_health_facts {
 	enum contact contact; /* with its node */

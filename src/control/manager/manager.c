@@ -1,12 +1,12 @@
 /* manager.c: the fiber that looks when something changed (manager_look.c), and changes the records that the plan says. See manager.h. */
 #include "control/manager/manager_impl.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "control/record/background.h"
 
 #define REPLACE_NS     (600 * NS_PER_S)
 #define OVERCOMMIT     200u
-#define START_GRACE_NS (6 * NS_PER_S) /* for nodes that start together with this one */
 #define ORDERS_AT_ONCE 16u
 #define REST_PER_LOOK  9		 /* at most a tenth of the time is spent looking, */
 #define URGENT_REST_NS (200 * NS_PER_MS) /* unless a longer rest would delay a fail-over */
@@ -137,7 +137,7 @@ struct manager *manager_new(const struct manager_options *o)
 
 void manager_start(struct manager *m)
 {
-	m->options.probes_count_from_ns = rt_now_ns(node_rt(m->node)) + START_GRACE_NS;
+	m->options.probes_count_from_ns = rt_now_ns(node_rt(m->node)) + NODE_START_NS;
 	group_add(&m->main, 1);
 	fiber_spawn(node_rt(m->node), "manager", manager_main, m);
 	if (m->options.probes)

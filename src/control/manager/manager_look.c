@@ -17,6 +17,7 @@
  */
 #include "control/manager/manager_impl.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "control/record/background.h"
 #include "control/record/quorum.h"
@@ -28,8 +29,7 @@
 #define ORIGIN_NS    (500 * NS_PER_MS) /* between looks at a clone that waits for its origin */
 #define INCOMING_NS  (5 * NS_PER_S)    /* and at a volume that may fit once other rebuilds have ended */
 #define AWAY_NS	     NS_PER_S	       /* while the record is not known, or it is not certain who leads */
-#define STAND_IN_NS  (3 * NS_PER_S)    /* after a heartbeat's end, the leader has had time for its probe, */
-#define OVERDUE_NS   (500 * NS_PER_MS) /* and after the time for a fail-over, to record it */
+#define OVERDUE_NS   (500 * NS_PER_MS) /* that the leader has to record a fail-over */
 
 /* What a look says of one volume. */
 struct verdict {
@@ -223,7 +223,7 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 		return;
 	if (step.cause == CAUSE_HOME_SILENT) {
 		uint64_t at_ns =
-			u64_max(facts->home_silent_ns + STAND_IN_NS, step.fail_over_at_ns + OVERDUE_NS);
+			u64_max(facts->home_silent_ns + NODE_STAND_IN_NS, step.fail_over_at_ns + OVERDUE_NS);
 		if (p->now_ns < at_ns) {
 			out->until_ns = at_ns;
 			return;

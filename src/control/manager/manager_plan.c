@@ -1,10 +1,11 @@
 /* manager_plan.c: see manager_plan.h. */
 #include "control/manager/manager_plan.h"
 
+#include "base/liveness.h"
+
 #define NONE		  UINT32_MAX
 #define HOMES_LOST_MAX	  6u /* that make the wait longer */
 #define PROMPT_FAIL_OVERS 3u /* in a row, before an unanswered probe is no longer enough */
-#define BACK_OFF_NS	  (3 * NS_PER_S)
 #define PROBE_POLL_NS	  (200 * NS_PER_MS)
 
 static struct manager_step step(enum manager_todo todo, enum manager_cause cause, uint32_t copy)
@@ -102,7 +103,7 @@ static struct manager_step step_silent(const struct manager_facts *f)
 	if (f->home_probe == PROBE_UNANSWERED || f->home_probe == PROBE_REFUSED) {
 		uint64_t early_ns = u64_max(f->home_silent_ns, f->probes_count_from_ns);
 		if (f->home_probe == PROBE_UNANSWERED && f->homes_lost >= PROMPT_FAIL_OVERS)
-			early_ns += BACK_OFF_NS;
+			early_ns += NODE_BACK_OFF_NS;
 		until_ns = u64_min(until_ns, early_ns);
 	}
 	if (f->now_ns >= until_ns) {

@@ -1,6 +1,7 @@
 /* manager_probe.c: see manager_probe.h. */
 #include "control/manager/manager_probe.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "control/cluster/cluster.h"
 #include "control/peer/peer.h"
@@ -53,13 +54,13 @@ static void probe_main(void *arg)
 	struct rt *rt = node_rt(p->node);
 	while (is_wanted(probe)) {
 		uint64_t began_ns = rt_now_exact_ns(rt);
-		int err = node_probe(p->node, &probe->node_id, PROBE_TIMEOUT_NS);
+		int err = node_probe(p->node, &probe->node_id, NODE_PROBE_NS);
 		uint64_t took_ns = rt_now_exact_ns(rt) - began_ns;
 		enum probe_result result = PROBE_ANSWERED;
-		if (err == OXE_CLOSED && took_ns < PROBE_TIMEOUT_NS)
+		if (err == OXE_CLOSED && took_ns < NODE_PROBE_NS)
 			result = PROBE_REFUSED;
 		else if (err) /* a timeout proves nothing if this node was the one that stood still */
-			result = took_ns > PROBE_TIMEOUT_NS + INTERVAL_NS ? PROBE_PENDING : PROBE_UNANSWERED;
+			result = took_ns > NODE_PROBE_NS + INTERVAL_NS ? PROBE_PENDING : PROBE_UNANSWERED;
 		if (node_is_alive(p->node, &probe->node_id) && !node_has_lease(p->node))
 			result = PROBE_PENDING; /* this node may be the one that is cut off */
 		probe->result = result;
@@ -138,7 +139,7 @@ enum probe_result probes_result(struct probes *p, const struct uuid *node_id, bo
 		return PROBE_PENDING;
 	if (!probe)
 		probe = probe_new(p, node_id);
-	probe->wanted_until_ns = rt_now_ns(node_rt(p->node)) + 2 * PROBE_TIMEOUT_NS;
+	probe->wanted_until_ns = rt_now_ns(node_rt(p->node)) + 2 * NODE_PROBE_NS;
 	result_log(probe);
 	return probe->result;
 }

@@ -14,8 +14,6 @@
 #include "control/manager/manager_plan.h"
 #include "rt/rt.h"
 
-#define PROBE_TIMEOUT_NS (2 * NS_PER_S)
-
 struct node;
 
 struct probes {

@@ -1,13 +1,13 @@
 /* picture.c: see picture.h. */
 #include "control/manager/picture.h"
 
+#include "base/liveness.h"
 #include "control/record/key_record.h"
 #include "control/record/planned_stop.h"
 #include "control/record/quorum.h"
 
 #include "control/record/node_bounds.h"
 
-#define CUT_OFF_NS   (15 * NS_PER_S) /* in which a new primary marks an unusable replica failed */
 #define STEADY_TIMES 60u /* the time for which a home may be silent: then what was before does not count */
 
 struct picture_node {
@@ -448,7 +448,7 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->crash_loops += v->deeds[i].kind == DEED_HOME_RESTARTING;
 	if (v->deed_count && v->deeds[v->deed_count - 1].kind == DEED_HOME_CUT_OFF) {
 		out->cut_off_id = v->deeds[v->deed_count - 1].from_id;
-		out->cut_off_until_ns = v->home_ns + CUT_OFF_NS;
+		out->cut_off_until_ns = v->home_ns + PRIMARY_SHUNNED_NS;
 	}
 	copies_ask(p, v, out);
 	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);

@@ -1,23 +1,16 @@
 /* reach.c: see reach.h. */
 #include "control/peer/reach.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "control/peer/peer.h"
 #include "control/record/document.h"
 
-#define REFEREES     4u
-#define FEW_REPORTS  8u
-#define REPORT_NS    (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
-#define PATROL_NS    (2 * NS_PER_S)
-#define PROBE_NS     NS_PER_S		/* between two probes of a node */
-#define TIMEOUT_NS   (1200 * NS_PER_MS) /* a lost SYN is sent again after 1 s */
-#define RESENT_NS    (200 * NS_PER_MS)	/* and other packets after this */
-#define RECONNECT_NS (5 * NS_PER_S)	/* within which engines notice that a network works again */
-#define HURRY_NS     (100 * NS_PER_MS)	/* between two probes of a node that may have died */
-#define DENIAL_NS    (800 * NS_PER_MS)	/* that a daemon has to deny its death, or to start again */
-#define START_NS     (6 * NS_PER_S)	/* in which other nodes may be starting together with this one */
+#define REFEREES    4u
+#define FEW_REPORTS 8u
+#define REPORT_NS   (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
 
 /* A node that is being probed, by a fiber of its own. */
 struct probe {
@@ -106,16 +99,17 @@ static enum reach_link link_try(struct node *n, const struct fact_node *f, bool 
 	char address[FACT_TEXT_MAX];
 	memcpy(address, f->addresses[0], sizeof(address));
 	uint64_t began_ns = rt_now_exact_ns(rt);
-	const int err = rt_connect(rt, address, began_ns + TIMEOUT_NS, &conn);
+	const int err = rt_connect(rt, address, began_ns + REACH_TIMEOUT_NS, &conn);
 	*is_refused = err == OXE_CLOSED;
 	if (err) {
-		bool has_stood_still = rt_now_exact_ns(rt) > began_ns + TIMEOUT_NS + TIMEOUT_NS / 2;
+		bool has_stood_still =
+			rt_now_exact_ns(rt) > began_ns + REACH_TIMEOUT_NS + REACH_TIMEOUT_NS / 2;
 		return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
 	}
 	rt_conn_close(conn);
-	if (with_handshake && node_probe(n, &id, TIMEOUT_NS) != 0)
+	if (with_handshake && node_probe(n, &id, REACH_TIMEOUT_NS) != 0)
 		return REACH_SILENT;
-	return rt_now_exact_ns(rt) - began_ns >= RESENT_NS ? REACH_LATE : REACH_GOOD;
+	return rt_now_exact_ns(rt) - began_ns >= TCP_RESEND_NS ? REACH_LATE : REACH_GOOD;
 }
 
 /* The heartbeat's lease, of a node that can be found dead; else 0. */
@@ -129,7 +123,7 @@ static uint64_t mortal_lease(const struct node *n, const struct uuid *id)
 static void refusal_note(struct probe *p, uint64_t lease)
 {
 	struct node *n = p->node;
-	if (!p->lost_ns && now_of(n) < n->reach->started_ns + START_NS)
+	if (!p->lost_ns && now_of(n) < n->reach->started_ns + NODE_START_NS)
 		lease = 0;
 	if (lease != p->refused_lease) {
 		p->refused_lease = lease;
@@ -137,7 +131,7 @@ static void refusal_note(struct probe *p, uint64_t lease)
 		p->is_dead = false;
 		news_tell(n);
 	}
-	if (p->is_dead || !p->told_ns || now_of(n) < p->told_ns + DENIAL_NS)
+	if (p->is_dead || !p->told_ns || now_of(n) < p->told_ns + REACH_DENIAL_NS)
 		return;
 	p->is_dead = true;
 	news_tell(n);
@@ -149,10 +143,11 @@ static uint64_t probe_next_ns(const struct probe *p, uint64_t last_ns)
 	if (p->lost_ns > last_ns)
 		return 0;
 	if (p->told_ns && !p->is_dead)
-		return u64_min(last_ns + HURRY_NS, p->told_ns + DENIAL_NS);
-	const bool may_be_dying = p->lost_ns && last_ns < p->lost_ns + PROBE_NS && p->result <= REACH_SILENT;
+		return u64_min(last_ns + REACH_HURRY_NS, p->told_ns + REACH_DENIAL_NS);
+	const bool may_be_dying =
+		p->lost_ns && last_ns < p->lost_ns + REACH_PROBE_NS && p->result <= REACH_SILENT;
 	const bool is_untold = p->refused_lease && !p->told_ns && node_meta_answers(p->node);
-	return last_ns + (may_be_dying || is_untold ? HURRY_NS : PROBE_NS);
+	return last_ns + (may_be_dying || is_untold ? REACH_HURRY_NS : REACH_PROBE_NS);
 }
 
 static void probe_main(void *arg)
@@ -169,10 +164,10 @@ static void probe_main(void *arg)
 		enum reach_link result = link_try(n, f, true, &is_refused);
 		refusal_note(p, is_refused ? lease : 0);
 		if (result == REACH_DOWN || result == REACH_SILENT)
-			p->asked_until_ns = now_of(n) + RECONNECT_NS;
+			p->asked_until_ns = now_of(n) + REACH_RECONNECT_NS;
 		/* Some handshakes get through a lossy network unharmed. */
 		if (result == REACH_LATE)
-			late_until_ns = now_of(n) + 2 * PROBE_NS;
+			late_until_ns = now_of(n) + 2 * REACH_PROBE_NS;
 		else if (result == REACH_GOOD && now_of(n) < late_until_ns)
 			result = REACH_LATE;
 		if (result != p->result)
@@ -207,7 +202,7 @@ static struct probe *probe_want(struct node *n, const struct uuid *id)
 		r->probe_count++;
 		spawn(n, "reach.probe", probe_main, p);
 	}
-	p->wanted_until_ns = now_of(n) + 2 * PROBE_NS;
+	p->wanted_until_ns = now_of(n) + 2 * REACH_PROBE_NS;
 	return p;
 }
 
@@ -218,7 +213,7 @@ void reach_ask(struct node *n, const struct uuid *node_id)
 		return;
 	if (now_of(n) >= p->asked_until_ns)
 		news_tell(n);
-	p->asked_until_ns = now_of(n) + RECONNECT_NS;
+	p->asked_until_ns = now_of(n) + REACH_RECONNECT_NS;
 }
 
 struct loss {
@@ -258,7 +253,7 @@ void reach_primary_lost(void *node, const struct uuid *volume_id)
 static void patrol_main(void *arg)
 {
 	struct node *n = arg;
-	for (rest(n, PATROL_NS); !node_is_stopping(n); rest(n, PATROL_NS)) {
+	for (rest(n, REACH_PATROL_NS); !node_is_stopping(n); rest(n, REACH_PATROL_NS)) {
 		const struct fact_node *next =
 			reporter_after(n, &n->id) ?: reporter_after(n, &(struct uuid){0});
 		const struct fact_load *load = next ? facts_load(&n->meta->facts, &next->id) : NULL;
@@ -416,17 +411,17 @@ static void self_judge(struct node *n)
 	struct node_reach *r = n->reach;
 	enum reach_verdict verdict = reach_verdict(&r->reports, &n->id);
 	if (verdict || r->verdict)
-		r->in_doubt_until_ns = now_of(n) + RECONNECT_NS;
+		r->in_doubt_until_ns = now_of(n) + REACH_RECONNECT_NS;
 	/* Until its own report has come back, nobody has heard its questions, although the metastore may answer. */
 	if (!r->probe_count || document_find_id(node_facts(n), DOCUMENT_REACH, &n->id))
 		r->unheard_ns = 0;
 	else if (!r->unheard_ns)
 		r->unheard_ns = now_of(n);
 	if (node_facts(n) &&
-	    (!node_meta_answers(n) || (r->unheard_ns && now_of(n) > r->unheard_ns + PROBE_NS)))
-		r->lacks_reports_until_ns = now_of(n) + RECONNECT_NS;
+	    (!node_meta_answers(n) || (r->unheard_ns && now_of(n) > r->unheard_ns + REACH_PROBE_NS)))
+		r->lacks_reports_until_ns = now_of(n) + REACH_RECONNECT_NS;
 	/* Until the others have probed again, their reports are about the time when this daemon was down. */
-	if (verdict == r->verdict || now_of(n) < r->started_ns + PROBE_NS + TIMEOUT_NS)
+	if (verdict == r->verdict || now_of(n) < r->started_ns + REACH_PROBE_NS + REACH_TIMEOUT_NS)
 		return;
 	/* A referee that restarts takes its word back, which is no evidence. So the verdict stands while nobody connects, and somebody tries. */
 	if (r->verdict == REACH_CUT_OFF && reach_best(&r->reports, &n->id, &n->id) == REACH_DOWN)
@@ -456,7 +451,7 @@ static void reach_main(void *arg)
 			spawn(n, "reach.store", store_main, n);
 		}
 		r->review(n);
-		const uint64_t until_ns = now_of(n) + (is_active ? PROBE_NS / 2 : PATROL_NS);
+		const uint64_t until_ns = now_of(n) + (is_active ? REACH_PROBE_NS / 2 : REACH_PATROL_NS);
 		while (!node_is_stopping(n) && !r->has_news &&
 		       changes == document_changes(node_facts(n), DOCUMENT_REACH) &&
 		       waitq_wait_until(&n->meta->facts_changed, until_ns))

@@ -6,9 +6,6 @@
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
 
-#define GRACE_NS	 (2 * NS_PER_S)
-#define PING_TIMEOUT_NS	 (3 * NS_PER_S)
-#define LATE_GRACES	 10
 #define RETRY_NS	 (50 * NS_PER_MS)
 #define RETRIES_MOST	 20  /* times the first pause */
 #define REFUSALS_MOST	 900 /* 3 minutes */
@@ -75,22 +72,6 @@ uint64_t mirror_join_backoff_ns(struct mirror *m, uint32_t tries, bool refused)
 
 /* ---- the facts ------------------------------------------------------------------------------------------------------------- */
 
-/* Silence counts from when another copy answers: those that were all away come back one after the other.
- *
- * One that is being opened, and whose node answers about others, is late and not silent: when all nodes start at once, thousands are opened. But
- * not for ever, for it may be this one that never answers. */
-static uint64_t silent_since_ns(const struct copy *c)
-{
-	if (mirror_copy_is_spared(c))
-		return rt_now_ns(c->m->rt);
-	if (c->stall.until_ns)
-		return 0; /* it has had its grace */
-	const uint64_t *heard_ns = c->is_awaited && c->calls ? c->calls->real->peer_heard_ns : NULL;
-	uint64_t since_ns = u64_max(c->silent_since_ns, c->m->answered_since_ns);
-	uint64_t latest_ns = since_ns + LATE_GRACES * c->m->options.grace_ns;
-	return heard_ns ? u64_max(since_ns, u64_min(*heard_ns, latest_ns)) : since_ns;
-}
-
 /* A rebuilding replica would slow the resync down, and cannot be in sync before its end anyway.
  * V19: it may also take all of three members to decide a block. A rebuild begins with a seal, and a member whose pool is too full for that would leave. */
 static bool resync_goes_first(const struct mirror *m)
@@ -105,12 +86,9 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 	enum view_role role = m->view.replicas[index].role;
 	const bool is_replacement = role == VIEW_ABSENT && c->session == MIRROR_OPEN && c->state.exists &&
 				    !c->is_damaged && !c->is_ahead && !m->view.replicas[index].is_reserved;
-	const bool is_announced = mirror_copy_is_announced(c);
-	const bool is_shut_down = (c->session != MIRROR_OPEN || is_announced) && m->options.is_shut_down &&
-				  m->options.is_shut_down(m->options.ctx, &c->pool_id);
 	*f = (struct mirror_copy_facts){
 		.session = c->session,
-		.silent_since_ns = silent_since_ns(c),
+		.verdict = mirror_copy_verdict(c),
 		.failed = c->failed != 0,
 		.may_lack = mirror_copy_is_incomplete(c),
 		.is_empty = mirror_copy_is_empty(c),
@@ -119,14 +97,9 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.has_chain = c->has_chain && regions_empty(&m->unsettled) && !mirror_copy_may_lack(c),
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.is_replacement = is_replacement,
-		.may_join = is_replacement && !is_shut_down && !c->rebuild.holds_space &&
+		.may_join = is_replacement && !mirror_copy_is_shut_down(c) && !c->rebuild.holds_space &&
 			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m) && !resync_goes_first(m),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
-		.is_dead = c->is_dead && c->session == MIRROR_LOST && !mirror_copy_is_spared(c),
-		.is_confirmed_dead = mirror_copy_is_confirmed_dead(c),
-		.is_shut_down = is_shut_down,
-		.is_announced = is_announced && (c->session != MIRROR_OPEN || role == VIEW_ABSENT ||
-						 rt_now_ns(m->rt) >= m->announced.retry_ns),
 		.join_not_before_ns = u64_max(c->join_not_before_ns, mirror_space_join_not_before_ns(c))};
 }
 
@@ -145,25 +118,30 @@ bool mirror_is_awaited(const struct mirror *m)
 	       rt_now_ns(m->rt) < m->awake_until_ns;
 }
 
+bool mirror_is_idle(const struct mirror *m)
+{
+	return !mirror_is_awaited(m) && regions_empty(&m->unsettled) && !m->scrub.wanted;
+}
+
 void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 {
-	*f = (struct mirror_facts){
-		.now_ns = rt_now_ns(m->rt),
-		.grace_ns = m->options.grace_ns,
-		.engine_id = m->options.engine_id,
-		.was_fenced = m->was_fenced,
-		.view_is_known = m->view_is_known && !m->majority.recorded,
-		.min_in_sync = m->options.policy.min_in_sync,
-		.view = &m->view,
-		.seals_done = m->seals_done && (!mirror_seal_deferred_for(m) || mirror_seal_may_wait(m)),
-		.defers_seal = mirror_seal_may_wait(m),
-		.serves = m->serves,
-		.wait_until_ns = mirror_lease_wait_until_ns(m),
-		.has_unfinished = m->unfinished > 0,
-		.is_idle = !mirror_is_awaited(m) && regions_empty(&m->unsettled) && !m->scrub.wanted,
-		.has_client = !list_empty(&m->waits),
-		.was_used = m->announced.was_used,
-		.has_order = !list_empty(&m->orders) && regions_empty(&m->unsettled)};
+	*f = (struct mirror_facts){.now_ns = rt_now_ns(m->rt),
+				   .look_ns = m->times.grace_ns,
+				   .engine_id = m->options.engine_id,
+				   .was_fenced = m->was_fenced,
+				   .view_is_known = m->view_is_known && !m->majority.recorded,
+				   .min_in_sync = m->options.policy.min_in_sync,
+				   .view = &m->view,
+				   .seals_done = m->seals_done &&
+						 (!mirror_seal_deferred_for(m) || mirror_seal_may_wait(m)),
+				   .defers_seal = mirror_seal_may_wait(m),
+				   .serves = m->serves,
+				   .wait_until_ns = mirror_lease_wait_until_ns(m),
+				   .has_unfinished = m->unfinished > 0,
+				   .is_idle = mirror_is_idle(m),
+				   .has_client = !list_empty(&m->waits),
+				   .was_used = m->announced.was_used,
+				   .has_order = !list_empty(&m->orders) && regions_empty(&m->unsettled)};
 	if (!m->claimed)
 		return;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
@@ -173,22 +151,33 @@ void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f)
 	const struct order *o;
 	list_for_each (o, &m->orders, link)
 		f->has_placement_order |= o->kind == ORDER_ADD || o->kind == ORDER_FORGET;
-	mirror_majority_facts(m, f);
+	f->is_recording = m->majority.is_recording;
+	f->unheard = mirror_majority_unheard(m);
+	f->dropped = mirror_majority_inherited(m);
+	f->voters = mirror_majority_voters(m);
 	f->has_new_policy = m->view.has_majority_rule != m->options.policy.has_majority_rule ||
 			    (m->minimum.has_reserved && view_count(&m->view, VIEW_MEMBER) >= f->min_in_sync);
 }
 
 /* ---- the life -------------------------------------------------------------------------------------------------------------- */
 
-static void doing_note(struct mirror *m, const struct mirror_step *step)
+static void step_note(struct mirror *m, const struct mirror_step *step)
 {
-	if (m->doing == step->todo && m->awaited == step->awaited)
+	const struct mirror_step before = m->step;
+	m->step = *step;
+	if (before.todo != step->todo || before.wait != step->wait || before.awaited != step->awaited)
+		LOG_DEBUG("engine.step", mirror_todo_name(step->todo),
+			  F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
+			  F_U64("copies", step->copies), F_U64("awaited", step->awaited),
+			  F_STR("cause", mirror_wait_name(step->wait)));
+	if (before.is_dormant == step->is_dormant)
 		return;
-	m->doing = step->todo;
-	m->awaited = step->awaited;
-	LOG_DEBUG("engine.step", mirror_todo_name(step->todo), F_UUID("volume", &m->options.volume_id),
-		  F_U64("epoch", m->view.epoch), F_U64("copies", step->copies),
-		  F_U64("awaited", step->awaited));
+	if (step->is_dormant && step->wait != MIRROR_AWAITS_TURN)
+		LOG_INFO("engine.dormant",
+			 "the volume is idle, so a replica that was shut down, or that other nodes reach, "
+			 "stays in sync",
+			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch));
+	mirror_status_changed(m);
 }
 
 /* Makes a step that no client waits for into a wait, until the engine has its turn. The turn lasts until the plan has nothing more to do. */
@@ -201,27 +190,16 @@ static void step_queue(struct mirror *m, const struct mirror_facts *f, struct mi
 			is_idle_removal = false; /* it will not come back by itself, and may hold space */
 	uint64_t deferred_until_ns = step->todo == MIRROR_JOIN ? mirror_stall_defer_join(m) : 0;
 	if (deferred_until_ns)
-		*step = (struct mirror_step){.todo = MIRROR_WAIT, .until_ns = deferred_until_ns};
+		*step = (struct mirror_step){
+			.todo = MIRROR_WAIT, .wait = MIRROR_AWAITS_TURN, .until_ns = deferred_until_ns};
 	if (step->todo == MIRROR_WAIT)
 		mirror_turn_end(turn);
 	else if ((is_idle_removal || step->todo == MIRROR_JOIN) && !mirror_turn_take(turn))
 		*step = (struct mirror_step){.todo = MIRROR_WAIT,
+					     .wait = MIRROR_AWAITS_TURN,
 					     .awaited = is_idle_removal ? step->copies : 0,
 					     .until_ns = UINT64_MAX,
 					     .is_dormant = is_idle_removal};
-}
-
-static void dormancy_note(struct mirror *m, bool is_dormant)
-{
-	if (m->is_dormant == is_dormant)
-		return;
-	m->is_dormant = is_dormant;
-	if (is_dormant && !list_linked(&m->turns[MIRROR_QUEUE_CHANGES].link))
-		LOG_INFO("engine.dormant",
-			 "the volume is idle, so a replica that was shut down, or that other nodes reach, "
-			 "stays in sync",
-			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch));
-	mirror_status_changed(m);
 }
 
 static void others_tell(struct mirror *m, const struct mirror_facts *f)
@@ -310,21 +288,18 @@ static void life_fiber(void *arg)
 	while (!m->closing) {
 		struct mirror_facts facts;
 		if (m->wanted_since_ns && can_be_asked(m))
-			mirror_stall_connected(m);
+			mirror_wait_connected(m);
 		uint64_t review_ns = mirror_witnesses_review(m);
 		review_ns = u64_min(review_ns, mirror_minimum_review(m));
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
 		m->has_new_stall = false;
-		step.is_dormant |= mirror_spares_while_idle(m, step.awaited);
 		step_queue(m, &facts, &step);
 		if (m->announced.retry_ns > facts.now_ns)
 			review_ns = u64_min(review_ns, m->announced.retry_ns);
 		step.until_ns = u64_min(step.until_ns, review_ns);
-		m->announced.awaits_request = step.ends_on_request || step.is_dormant;
-		doing_note(m, &step);
-		dormancy_note(m, step.is_dormant);
+		step_note(m, &step);
 		if (step.todo == MIRROR_STOP)
 			break;
 		step_take(m, &step);
@@ -343,8 +318,6 @@ static int options_fill(struct rt *rt, const struct mirror_options *from, struct
 		return OXE_INVAL;
 	if (uuid_is_nil(&o->engine_id))
 		o->engine_id = rt_random_uuid(rt);
-	o->grace_ns = o->grace_ns ? o->grace_ns : GRACE_NS;
-	o->ping_timeout_ns = u64_max(o->ping_timeout_ns, PING_TIMEOUT_NS);
 	o->lease_ns = u64_min(u64_or(o->lease_ns, UINT64_MAX), REPLICA_LEASE_NS);
 	o->retry_ns = o->retry_ns ? o->retry_ns : RETRY_NS;
 	o->intent_idle_ns = o->intent_idle_ns ? o->intent_idle_ns : INTENT_IDLE_NS;
@@ -371,6 +344,7 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 		return err;
 	}
 	m->rt = rt;
+	m->times = replica_times_of(options->grace_ns, options->ping_timeout_ns, m->options.lease_ns);
 	m->settle_first = REPLICA_REGIONS;
 	m->flatten = m->options.flatten ? MIRROR_FLATTEN_START : MIRROR_FLATTEN_NOT_ASKED;
 	m->buffers = rt_bufpool_new(rt, BUFFERS_BYTES);
@@ -399,8 +373,7 @@ int mirror_wait(struct mirror *m, uint64_t deadline_ns)
 	RT_CLAIM(m->rt);
 	/* Progress: a host holds its requests back while it connects, so this counts as one. */
 	if (!m->wanted_since_ns && !can_be_asked(m) && !mirror_over(m) && deadline_ns > rt_now_ns(m->rt)) {
-		m->wanted_since_ns = rt_now_ns(m->rt);
-		mirror_stall_watch(m);
+		mirror_wait_to_connect(m);
 		mirror_wake(m);
 	}
 	while (!can_be_asked(m) && !mirror_over(m))
@@ -412,8 +385,8 @@ int mirror_wait(struct mirror *m, uint64_t deadline_ns)
 void mirror_wake(struct mirror *m)
 {
 	RT_CLAIM(m->rt);
-	m->awake_until_ns = rt_now_ns(m->rt) + m->options.grace_ns;
-	if (m->is_dormant || m->resync_is_queued)
+	m->awake_until_ns = rt_now_ns(m->rt) + m->times.grace_ns;
+	if (m->step.is_dormant || m->resync_is_queued)
 		mirror_kick(m);
 }
 
@@ -557,21 +530,22 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 {
 	RT_CLAIM(m->rt);
 	struct replica_regions noted = mirror_regions_at_risk(m);
-	bool waits = !m->is_dormant && (!m->serves || lacks_members(m));
+	bool waits = !m->step.is_dormant && (!m->serves || lacks_members(m));
 	*out = (struct mirror_status){
 		.serves = m->serves,
 		.waits = waits,
 		.was_fenced = m->was_fenced,
-		.is_dormant = m->is_dormant,
+		.is_dormant = m->step.is_dormant,
 		.has_served = m->has_served,
 		.swap_in_doubt = m->swap_in_doubt,
-		.doing = m->doing,
-		.awaited = m->awaited,
+		.doing = m->step.todo,
+		.wait = m->step.wait,
+		.awaited = m->step.awaited,
 		.suspects = m->suspects,
 		.cut_off_from = m->cut_off_from,
-		.cut_off_ns = m->cut_off_from ? mirror_stall_waited_ns(m) : 0,
+		.cut_off_ns = m->cut_off_from ? mirror_waited_ns(m) : 0,
 		.metastore_wait_ns = m->asking_since_ns ? rt_now_ns(m->rt) - m->asking_since_ns : 0,
-		.waited_ns = mirror_stall_waited_ns(m),
+		.waited_ns = mirror_waited_ns(m),
 		.epoch = m->view.epoch,
 		.progress = m->progress.floor,
 		.is_marked = m->progress.changes_marked == m->progress.changes,
@@ -595,7 +569,7 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 			    m->options.policy.min_in_sync)
 			out->power_wait_ns = mirror_power_wait_until_ns(m) - rt_now_ns(m->rt);
 	}
-	out->needs_store_to_wake = m->is_dormant && removal_needs_store(m);
+	out->needs_store_to_wake = m->step.is_dormant && removal_needs_store(m);
 	out->lacks_majority = mirror_majority_unheard(m) != 0;
 	out->lacks_minimum = mirror_minimum_is_lacking(m);
 	out->copy_count = m->view.replica_count;

@@ -133,29 +133,15 @@ OX_CHECKED int mirror_new(struct rt *rt, const struct mirror_options *options, s
 OX_CHECKED int mirror_wait(struct mirror *m, uint64_t deadline_ns);
 /* Somebody waits for it to serve without calling mirror_wait: a dormant engine goes on. Does not suspend. */
 void mirror_wake(struct mirror *m);
-/* In-sync replicas whose silence may be this node's fault. They stay in the set while the volume is idle or being handed over,
- * and until a request has waited for wait_ns. */
-struct mirror_spared {
-	uint64_t wait_ns;
+/* What the cluster says of the replicas' nodes (mirror_verdict.h). Those of which it says nothing are left out. */
+struct mirror_testimony {
+	uint64_t spare_wait_ns; /* for which a request waits for a replica that is vouched for */
 	size_t count;
 	struct uuid pool_ids[VIEW_REPLICAS_MAX];
+	struct node_testimony of[VIEW_REPLICAS_MAX];
 };
-/* In place of those of the last call. Does not suspend. */
-void mirror_spare(struct mirror *m, const struct mirror_spared *spared);
-/* Replicas whose nodes are about to stop. They leave the set at once if the volume can do without them, and do not join meanwhile. */
-struct mirror_announced {
-	size_t count;
-	struct uuid pool_ids[VIEW_REPLICAS_MAX];
-};
-/* In place of those of the last call. Does not suspend. */
-void mirror_announce(struct mirror *m, const struct mirror_announced *announced);
-/* Replicas whose daemons the cluster has found dead. They get no grace while they refuse connections and a client waits. */
-struct mirror_dead {
-	size_t count;
-	struct uuid pool_ids[VIEW_REPLICAS_MAX];
-};
-/* In place of those of the last call. Does not suspend. */
-void mirror_confirm_dead(struct mirror *m, const struct mirror_dead *dead);
+/* In place of the last. Does not suspend. */
+void mirror_testify(struct mirror *m, const struct mirror_testimony *testimony);
 /* A request that is about to arrive has waited elsewhere since then. That counts towards its 10 s (Progress). Does not suspend. */
 void mirror_client_waited(struct mirror *m, uint64_t since_ns);
 /* For an engine that another is to follow: requests that still come wait, those inside end, and then no region has an intent any more, so
@@ -255,14 +241,6 @@ OX_CHECKED int mirror_salvage_look(const struct mirror *m, const struct uuid *po
 
 /* ---- for people, and for the manager. None suspends ------------------------------------------------------------------- */
 
-enum mirror_trouble {
-	MIRROR_TROUBLE_NONE,
-	MIRROR_TROUBLE_SLOW,
-	MIRROR_TROUBLE_HUNG,	 /* it is connected, and completes nothing */
-	MIRROR_TROUBLE_FLAPPING, /* it connects, and is lost again */
-};
-const char *mirror_trouble_name(enum mirror_trouble trouble); /* "", "slow", "hung", "flapping" */
-
 struct mirror_copy_status {
 	/* Out of the view: why it was marked failed, and how long its next try is put off. In the view: it has kept a request waiting for
 	 * blocked_ns, beyond that limit; or else it is slow, and took that long for a write or flush that another replica did in fastest_ns. */
@@ -317,7 +295,8 @@ struct mirror_status {
 	bool lacks_minimum;  /* too few members answer for a write (V23) */
 	bool swap_in_doubt;  /* of a change that it cannot go on without */
 	enum mirror_todo doing;
-	uint32_t awaited; /* copies it waits for, by bit */
+	enum mirror_wait wait; /* why, if that is MIRROR_WAIT */
+	uint32_t awaited;      /* copies it waits for, by bit */
 	/* A request has waited for cut_off_ns, and no in-sync replica works from here. These remote ones, by bit, may work on their own nodes. */
 	uint32_t cut_off_from;
 	uint64_t cut_off_ns;

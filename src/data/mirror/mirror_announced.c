@@ -9,26 +9,12 @@
 #define DRAIN_NS (500 * NS_PER_MS)
 #define POLL_NS	 (5 * NS_PER_MS)
 
-void mirror_announce(struct mirror *m, const struct mirror_announced *announced)
+void mirror_announced_changed(struct mirror *m, uint32_t before)
 {
-	RT_CLAIM(m->rt);
-	assert(announced->count <= VIEW_REPLICAS_MAX);
-	for (uint32_t i = 0; m->claimed && i < m->view.replica_count; i++) /* its node may be back */
-		m->copies[i]->open_now |=
-			m->copies[i]->session == MIRROR_LOST && mirror_copy_is_announced(m->copies[i]);
-	m->announced.replicas = *announced;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) /* its node may be back */
+		m->copies[i]->open_now |= m->copies[i]->session == MIRROR_LOST && (before >> i & 1);
 	m->announced.was_used = false;
 	m->announced.retry_ns = 0;
-	mirror_kick(m);
-}
-
-bool mirror_copy_is_announced(const struct copy *c)
-{
-	const struct mirror_announced *announced = &c->m->announced.replicas;
-	for (size_t i = 0; i < announced->count; i++)
-		if (uuid_equal(&announced->pool_ids[i], &c->pool_id))
-			return true;
-	return false;
 }
 
 void mirror_announced_use(struct mirror *m)
@@ -80,7 +66,7 @@ bool mirror_announced_prepare(struct mirror *m, uint32_t leaving)
 	}
 	mirror_facts_gather(m, &facts);
 	if (!facts.dropped && !mirror_plan_may_drop(&facts, leaving) && !mirror_store_confirms(m)) {
-		m->announced.retry_ns = rt_now_ns(m->rt) + m->options.grace_ns;
+		m->announced.retry_ns = rt_now_ns(m->rt) + m->times.grace_ns;
 		return false;
 	}
 	intents_clear(m);

@@ -19,30 +19,25 @@ void mirror_retry_later(struct mirror *m)
 /* A copy is out of the view. A joining one that goes has failed to join, and waits longer each time (no loop without progress). */
 static void copy_left(struct mirror *m, struct copy *c, enum view_role role_before)
 {
-	LOG_AT(c->left_as_announced ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "copy.out",
-	       c->left_as_announced ? "replica taken offline for a planned stop of its node"
-				    : "replica marked failed",
+	const bool is_planned = c->removal == REMOVAL_PLANNED;
+	LOG_AT(is_planned ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "copy.out",
+	       is_planned ? "replica taken offline for a planned stop of its node" : "replica marked failed",
 	       F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 	       F_U64("epoch", m->view.epoch), F_ERR(c->last_err), F_STR("role", view_role_name(role_before)),
-	       F_STR("cause", c->left_as_announced	   ? "planned"
-			      : c->failed		   ? "error"
-			      : c->session == MIRROR_STALE ? "stale"
-			      : c->left_as_dropped	   ? "earlier-primary"
-			      : c->is_dead		   ? "refused"
-							   : "timeout"));
+	       F_STR("cause", mirror_removal_name(c->removal)));
 	if (c->rebuild.rejoins) {
 		c->left_join_id = (struct uuid){0};
 		c->joins_failed = 0;
 		c->failed = c->refused_err = 0;
 		c->refused_since_wall_ns = 0;
 	}
-	if ((role_before == VIEW_JOINING && !c->left_as_announced) || c->failed)
+	if ((role_before == VIEW_JOINING && !is_planned) || c->failed)
 		mirror_copy_join_later(c, c->failed);
 	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
 	c->ask_now |= c->rebuild.holds_space || c->rebuild.rejoins;
 	c->rebuild.lacked_space |= c->rebuild.holds_space;
 	mirror_stall_left(c);
-	c->left_as_announced = c->left_as_dropped = false;
+	c->removal = REMOVAL_SALVAGE;
 	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
 	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
@@ -91,6 +86,7 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
 		c->rebuild.lacked_space = c->rebuild.rejoins = false;
 		c->full_ns = 0;
+		memset(c->lost_ns, 0, sizeof(c->lost_ns));
 		mirror_stall_admitted(c);
 		mirror_departure_forget(c);
 		c->joins_failed = 0;
@@ -324,7 +320,7 @@ void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch)
 {
 	RT_CLAIM(m->rt);
 	/* An engine usually hears of a later view from its replicas. They may all be unreachable, or no part of that view. */
-	const bool is_overtaken = epoch > m->view.epoch && m->doing == MIRROR_WAIT && !m->serves;
+	const bool is_overtaken = epoch > m->view.epoch && m->step.todo == MIRROR_WAIT && !m->serves;
 	if (!m->claimed || (epoch >= m->view.epoch && !is_overtaken))
 		return;
 	m->view_is_known = false;
@@ -399,21 +395,18 @@ static struct uuid seal_add(struct view *next, struct uuid id)
 
 /* It is as the seal says, but for what was being written. Of one that was joining nothing new is known: its old chain is as before,
  * unless the new head may have been put upon it. */
-static void entry_put_out(struct mirror *m, struct view *next, uint32_t index, const struct uuid *seal_id)
+static void entry_put_out(struct mirror *m, const struct mirror_facts *facts, struct view *next,
+			  uint32_t index, const struct uuid *seal_id)
 {
 	struct view_replica *e = &next->replicas[index];
 	struct copy *c = m->copies[index];
 	bool was_member = e->role == VIEW_MEMBER;
 	assert(view_role_is_in(e->role));
 	const bool was_dropped = mirror_majority_inherited(m) >> index & 1;
-	c->left_as_dropped = was_dropped;
-	c->left_as_announced = mirror_copy_is_announced(c) && !c->failed && c->session != MIRROR_STALE;
-	assert(c->failed || c->session == MIRROR_STALE || was_dropped || c->left_as_announced ||
-	       (c->session != MIRROR_OPEN &&
-		(c->stall.until_ns || (c->is_dead && c->session == MIRROR_LOST) ||
-		 mirror_copy_is_confirmed_dead(c) ||
-		 rt_now_ns(m->rt) - c->silent_since_ns >=
-			 m->options.grace_ns / (m->view.has_majority_rule ? 2 : 1)))); /* V12 */
+	const struct replica_verdict *verdict = &facts->copies[index].verdict;
+	c->removal = mirror_plan_removal(facts, index);
+	assert(c->failed || c->session == MIRROR_STALE || was_dropped || verdict->is_planned ||
+	       verdict->kind == VERDICT_DEAD || facts->now_ns >= verdict->until_ns); /* V12 */
 	if (was_member && !c->was_opened) {
 		mirror_lease_unfenced(c);
 		next->must_wait = true;
@@ -507,7 +500,7 @@ void mirror_step_put_out(struct mirror *m, uint32_t copies)
 		seal_id = seal_add(next, mirror_departure_id(m));
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		if (copies >> i & 1)
-			entry_put_out(m, next, i, &seal_id);
+			entry_put_out(m, &facts, next, i, &seal_id);
 		next->replicas[i].is_reserved |= needed >> i & 1;
 	}
 	if (drops)

@@ -29,8 +29,6 @@ struct view_replica *mirror_copy_entry(const struct copy *c)
 #define IDLE_LEASES 4
 #define IDLE_MAX    8  /* times as long, if others are heard there meanwhile, or if it is here */
 #define IDLE_SHARE  16 /* copies behind one peer, for each such time over which their turns are spread */
-#define NO_NS	    NS_PER_S
-#define RESENT_NS   (200 * NS_PER_MS) /* TCP sends a lost packet again no sooner */
 
 /* The lease is for who reads, and that a copy is silent matters to who writes. While nobody does either, and no copy is being filled, it is only
  * asked now and then whether it is still there: thousands of volumes may lie like that. Of those with a copy behind one peer it is enough that
@@ -77,9 +75,9 @@ static void copy_lost(struct copy *c, int err)
 	c->session = MIRROR_LOST;
 	c->silent_since_ns = rt_now_ns(m->rt);
 	m->sessions_ended++;
-	c->stall.lost_ns[2] = c->stall.lost_ns[1];
-	c->stall.lost_ns[1] = c->stall.lost_ns[0];
-	c->stall.lost_ns[0] = c->silent_since_ns;
+	c->lost_ns[2] = c->lost_ns[1];
+	c->lost_ns[1] = c->lost_ns[0];
+	c->lost_ns[0] = c->silent_since_ns;
 	c->last_err = err;
 	if (!m->closing && !mirror_copy_is_announced(c)) /* else it is no surprise */
 		LOG_WARN("copy.lost", "replica unreachable", F_UUID("volume", &m->options.volume_id),
@@ -301,7 +299,7 @@ static bool is_first_to_return(const struct copy *c)
 {
 	const struct mirror *m = c->m;
 	const uint32_t open = mirror_copies_members(m) & mirror_copies_open(m);
-	bool is_late = !c->replica->is_local && rt_now_ns(m->rt) >= c->silent_since_ns + m->options.grace_ns;
+	bool is_late = !c->replica->is_local && rt_now_ns(m->rt) >= c->silent_since_ns + m->times.grace_ns;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if ((open >> i & 1) && !(is_late && m->copies[i]->replica->is_local))
 			return false;
@@ -389,7 +387,7 @@ static int copy_reach(struct copy *c)
 /* Who says no says it at once; what took longer may have been on its way. */
 static void copy_refused(struct copy *c, uint64_t asked_ns)
 {
-	c->is_awaited = rt_now_ns(c->m->rt) - asked_ns >= NO_NS;
+	c->is_awaited = rt_now_ns(c->m->rt) - asked_ns >= REPLICA_REFUSAL_NS;
 	if (!c->is_awaited && !c->is_forgotten && view_role_is_in(mirror_copy_entry(c)->role))
 		mirror_kick(c->m);
 }
@@ -456,8 +454,8 @@ static void copy_ask(struct copy *c)
 	int err = c->replica->ops->ping(c->replica, lease_ns);
 	if (!mirror_copy_answered(c, session, err))
 		return;
-	if (rt_now_ns(c->m->rt) - asked_ns >= RESENT_NS)
-		c->stall.late_ping_ns = rt_now_ns(c->m->rt);
+	if (rt_now_ns(c->m->rt) - asked_ns >= TCP_RESEND_NS)
+		c->late_ping_ns = rt_now_ns(c->m->rt);
 	c->ask_now |= mirror_lease_wanted_ns(c) > lease_ns && mirror_is_used(c->m);
 	bool was_late = rt_now_ns(c->m->rt) >= c->lease_until_ns;
 	c->heard_ns = asked_ns;
@@ -555,7 +553,7 @@ static struct copy *take_known(struct copy **old, const struct uuid *pool_id)
 static void copy_forget(struct copy *c)
 {
 	mirror_copy_hold(c)->is_forgotten = true;
-	if (c->calls && mirror_calls_age_ns(c->calls) >= c->m->stall_ns)
+	if (c->calls && mirror_calls_age_ns(c->calls) >= c->m->times.stall_ns)
 		mirror_calls_abort(c->calls); /* it is not sampled any more */
 	mirror_copy_release(c);
 }

@@ -17,7 +17,8 @@
  *     mirror_calls.c   calls in flight, and their abort           mirror_stall.c    replicas that hold requests up
  *     mirror_repair.c  majorities, and repair in place            mirror_turn.c     queues that the engines share
  *     mirror_majority.c going on without the store of views       mirror_minimum.c  the minimum of in-sync replicas
- *     mirror_window.c  bytes in flight to a pool                  mirror_spare.c    replicas that other nodes reach
+ *     mirror_window.c  bytes in flight to a pool                  mirror_waits.c    how long clients have waited
+ *     mirror_verdict.c the judge of a replica (pure)              mirror_evidence.c what it is told
  *     mirror_rescue.c  blocks from replicas that are not in sync  mirror_announced.c replicas whose nodes are about to stop
  *     mirror_unverified.c  blocks that match no checksum after a crash
  *     mirror_doubt.c   the search for such blocks                 mirror_stale.c    what proves a stale replica's block
@@ -59,11 +60,9 @@ struct copy_stall {
 	uint64_t
 		until_ns; /* not 0: it is stalled, and is not opened before it has left the view, or before this time */
 	enum mirror_trouble trouble; /* why it stalled or left */
-	uint64_t lost_ns[3];	     /* when its last three sessions ended, the latest first */
 	uint32_t stalls,
 		departures; /* how often it left the view, with trouble and without, since it was last in sync for long */
 	uint64_t admitted_ns;
-	uint64_t late_ping_ns; /* when a ping last came back as late as after a lost packet; 0: never */
 	bool is_slow;
 	uint32_t slow_votes;
 	uint64_t slow_at_ns, took_ns, fastest_ns; /* of its last slow request */
@@ -83,6 +82,8 @@ struct copy {
 	struct copy_stall stall;
 	enum mirror_session session;
 	uint64_t session_number, silent_since_ns;
+	uint64_t lost_ns[3];	 /* when its last three sessions ended, the latest first */
+	uint64_t late_ping_ns;	 /* when a ping last came back as late as after a lost packet; 0: never */
 	uint64_t heard_ns;	 /* when the last question that it answered was asked (V5) */
 	uint64_t lease_until_ns; /* of the leases that it has granted (V5) */
 	bool ask_now;		 /* its way says that it may be lost */
@@ -97,8 +98,7 @@ struct copy {
 	bool is_adopted; /* its intents of before are among the unsettled ones */
 	int failed;	 /* it answers this, and cannot be used */
 	int last_err;
-	bool left_as_announced; /* when it was last taken out of the view */
-	bool left_as_dropped;	/* the same: an earlier primary had removed it by majority (V22) */
+	enum mirror_removal removal; /* why it is leaving the view, if it is */
 
 	/* V11. `owed` counts only with lost_cache. */
 	enum { OWED_NOTHING, OWED_EXTENTS /* those of m->owed */, OWED_UNKNOWN } owed;
@@ -228,6 +228,7 @@ struct turn {
 struct mirror {
 	struct rt *rt;
 	struct mirror_options options;
+	struct replica_times times;
 	struct mirror_told told;
 	uint16_t sessions_ended;
 	struct rt_group fibers;
@@ -254,8 +255,7 @@ struct mirror {
 		bool is_unknown;
 	} earlier_leases;
 	uint64_t answered_since_ns; /* when a member was opened while no other was */
-	enum mirror_todo doing;
-	uint32_t awaited;
+	struct mirror_step step;    /* the present one */
 	uint64_t size_bytes;
 	uint32_t lba_bytes;
 
@@ -282,8 +282,8 @@ struct mirror {
 	struct list waits; /* struct client_wait, the oldest first */
 	uint64_t
 		wanted_since_ns; /* a client has been trying to connect, and the volume has not served since; 0: none */
-	uint64_t connect_began_ns, connect_ended_ns; /* the last such wait */
-	uint64_t stall_ns;			     /* how long one may wait for a replica that is behind */
+	uint64_t connect_began_ns, connect_ended_ns;		   /* the last such wait */
+	uint64_t record_awaited_since_ns, record_awaited_until_ns; /* by a caller of mirror_record_hurry */
 	struct rt_timer stall_timer;
 	struct rt_timer stop_timer; /* from mirror_stop on */
 	bool is_sampling;	    /* it is armed */
@@ -296,17 +296,13 @@ struct mirror {
 
 	uint64_t piece_ns; /* how long the last window of a rebuild or a scrub took */
 
-	struct mirror_spared spared;
-	struct mirror_dead dead;
+	struct mirror_testimony testimony;
 	uint32_t suspects, were_spared; /* by bit, at the last sample */
 	struct {
-		struct mirror_announced replicas;
-		bool was_used;	     /* by a client, since then */
-		bool awaits_request; /* the next one lets a replica go */
-		uint64_t retry_ns;   /* until then those that answer stay: the store of views did not */
+		bool was_used;	   /* by a client, since a replica was last announced */
+		uint64_t retry_ns; /* until then those that answer stay: the store of views did not */
 	} announced;
 
-	bool is_dormant;	 /* see mirror_status */
 	uint64_t awake_until_ns; /* after mirror_wake */
 	bool resync_is_queued;
 	struct turn turns[MIRROR_TURNS];
@@ -419,9 +415,7 @@ struct mirror {
 		} carried;
 		bool is_in_round; /* a request carries a mark, or the marking fiber is at one; never both */
 		bool is_awaited, is_marking, is_recording;
-		uint64_t record_awaited_since_ns,
-			record_awaited_until_ns; /* by a caller of mirror_record_hurry */
-		bool is_swapping;		 /* the floor is on its way to the store of views */
+		bool is_swapping; /* the floor is on its way to the store of views */
 	} progress;
 	struct {
 		uint64_t search_ns;   /* of the next search for replicas that the view does not name */
@@ -480,6 +474,8 @@ uint64_t mirror_backoff_ns(struct mirror *m, uint32_t tries);
 uint64_t mirror_join_backoff_ns(struct mirror *m, uint32_t tries, bool refused);
 /* Does a client or an operator wait for it? */
 bool mirror_is_awaited(const struct mirror *m);
+/* Nor does a resync or a scrub need its replicas. */
+bool mirror_is_idle(const struct mirror *m);
 void mirror_facts_gather(const struct mirror *m, struct mirror_facts *f);
 
 /* ---- the gate, mirror_request.c ---- */
@@ -667,18 +663,6 @@ uint64_t mirror_power_wait_until_ns(const struct mirror *m);
 void mirror_stall_init(struct mirror *m);
 /* Something is in flight: replicas are sampled until nothing is. */
 void mirror_stall_watch(struct mirror *m);
-/* How long a client may have waited by now, including a wait to connect that has just ended. Time behind a backlog does not count. */
-uint64_t mirror_stall_waited_ns(const struct mirror *m);
-/* Ends the wait of the clients that could not connect. */
-void mirror_stall_connected(struct mirror *m);
-/* While this is repeated, it counts as a request that waits: the first write of an incoming host waits so for its lease (V13). */
-void mirror_stall_record_awaited(struct mirror *m);
-void mirror_wait_begin(struct mirror *m, struct client_wait *w);
-static inline int mirror_wait_end(struct client_wait *w, int err)
-{
-	list_del(&w->link);
-	return err;
-}
 /* A replica is ready to join. Returns 0 if it may, or else when to ask again. */
 uint64_t mirror_stall_defer_join(struct mirror *m);
 /* It has left the view; it has become a member. */
@@ -689,13 +673,32 @@ void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns)
 /* Adds to a status that has its role. */
 void mirror_stall_status(const struct copy *c, struct mirror_copy_status *out);
 
-/* ---- mirror_spare.c: nothing suspends ---- */
+/* ---- mirror_waits.c: nothing suspends ---- */
 
-bool mirror_copy_is_spared(const struct copy *c);
-bool mirror_copy_is_confirmed_dead(const struct copy *c);
-/* The plan waits for these replicas, and the volume could serve without them. */
-bool mirror_spares_while_idle(const struct mirror *m, uint32_t awaited);
-void mirror_suspects_sample(struct mirror *m);
+/* How long a client may have waited by now, including a wait to connect that has just ended. Time behind a backlog does not count. */
+uint64_t mirror_waited_ns(const struct mirror *m);
+/* The part of that which may be this replica's doing. */
+uint64_t mirror_copy_waited_ns(const struct copy *c);
+/* Begin and end the wait of the clients that cannot connect. */
+void mirror_wait_to_connect(struct mirror *m);
+void mirror_wait_connected(struct mirror *m);
+/* While this is repeated, it counts as a request that waits: the first write of an incoming host waits so for its lease (V13). */
+void mirror_wait_for_record(struct mirror *m);
+void mirror_wait_begin(struct mirror *m, struct client_wait *w);
+static inline int mirror_wait_end(struct client_wait *w, int err)
+{
+	list_del(&w->link);
+	return err;
+}
+
+/* ---- mirror_evidence.c: nothing suspends ---- */
+
+struct replica_verdict mirror_copy_verdict(const struct copy *c);
+/* As in struct replica_evidence. */
+uint64_t mirror_copy_call_age_ns(const struct copy *c);
+uint64_t mirror_copy_fallback_age_ns(const struct copy *c);
+bool mirror_copy_is_announced(const struct copy *c);
+bool mirror_copy_is_shut_down(const struct copy *c);
 
 /* ---- mirror_lease.c: V5. None suspends ---- */
 
@@ -712,8 +715,9 @@ uint64_t mirror_lease_wait_until_ns(const struct mirror *m);
 
 /* ---- mirror_announced.c ---- */
 
-bool mirror_copy_is_announced(const struct copy *c);
-/* A client's request has arrived while announced.awaits_request. Does not suspend. */
+/* Other replicas than these, by bit, are announced now. Does not suspend. */
+void mirror_announced_changed(struct mirror *m, uint32_t before);
+/* A client's request has arrived while the step ends_on_request or is_dormant. Does not suspend. */
 void mirror_announced_use(struct mirror *m);
 /* Before the gate is held for these replicas' removal. False: they all work, and clients are not to wait for a store of views that is away. */
 bool mirror_announced_prepare(struct mirror *m, uint32_t leaving);
@@ -836,7 +840,7 @@ void mirror_majority_hear(struct copy *c, const struct view *kept);
 /* As in mirror_facts. */
 uint32_t mirror_majority_unheard(const struct mirror *m);
 uint32_t mirror_majority_inherited(const struct mirror *m);
-void mirror_majority_facts(const struct mirror *m, struct mirror_facts *f);
+uint32_t mirror_majority_voters(const struct mirror *m);
 /* Turns a copy of m->view into what replicas keep. */
 void mirror_majority_note(const struct mirror *m, struct view *view);
 /* Inside a hold: goes on with `next`, in which these replicas are absent, and frees it. */

@@ -44,7 +44,7 @@ int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 		return mirror_wait_end(wait, mirror_over(m));
 	if (!mirror_is_used(m))
 		mirror_kick(m); /* the copies are asked seldom */
-	if (unlikely(m->announced.awaits_request))
+	if (unlikely(m->step.ends_on_request || m->step.is_dormant))
 		mirror_announced_use(m);
 	m->requests++;
 	m->called_ns = rt_now_ns(m->rt);

@@ -17,7 +17,7 @@
 uint64_t mirror_lease_wanted_ns(const struct copy *c)
 {
 	const struct mirror *m = c->m;
-	const bool is_slow = c->stall.late_ping_ns && rt_now_ns(m->rt) < c->stall.late_ping_ns + SLOW_NS;
+	const bool is_slow = c->late_ping_ns && rt_now_ns(m->rt) < c->late_ping_ns + SLOW_NS;
 	if (is_slow || copies_size(mirror_copies_members(m) & mirror_copies_open(m)) < SHORT_MEMBERS)
 		return m->options.lease_ns;
 	return m->options.lease_ns / 5 * 3; /* outlasts one ping that is 0.7 s late */

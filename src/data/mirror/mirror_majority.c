@@ -75,27 +75,12 @@ void mirror_majority_hear(struct copy *c, const struct view *kept)
 	}
 }
 
-void mirror_majority_facts(const struct mirror *m, struct mirror_facts *f)
+uint32_t mirror_majority_voters(const struct mirror *m)
 {
-	f->is_recording = m->majority.is_recording;
-	f->unheard = mirror_majority_unheard(m);
-	f->dropped = mirror_majority_inherited(m);
 	if (!m->view.has_majority_rule || !m->has_served || m->minimum.has_reserved ||
 	    view_is_reverting(&m->view) || m->view.progress.restored_epoch)
-		return;
-	f->voters = mirror_copies_members(m) | m->majority.dropped_members;
-
-	/* The grace is for a daemon that restarts, which closes its connections. A replica that has let a request wait until its session timed out has
-	 * had most of that time already. */
-	const uint32_t lost = mirror_copies_in_view(m) & ~mirror_copies_open(m);
-	if (list_empty(&m->waits) || !mirror_plan_may_drop(f, lost))
-		return;
-	const uint64_t since_ns = list_first(&m->waits, struct client_wait, link)->since_ns;
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if ((lost >> i & 1) &&
-		    m->copies[i]->silent_since_ns > since_ns + m->options.ping_timeout_ns / 2)
-			f->copies[i].silent_since_ns -=
-				u64_min(f->copies[i].silent_since_ns, f->grace_ns / 2);
+		return 0;
+	return mirror_copies_members(m) | m->majority.dropped_members;
 }
 
 /* ---- recording in the background ---- */
@@ -163,7 +148,7 @@ void mirror_majority_ask(struct mirror *m)
 		return;
 	}
 	if (!j->recorded) {
-		mirror_pause(m, rt_now_ns(m->rt) + m->options.grace_ns / 4);
+		mirror_pause(m, rt_now_ns(m->rt) + m->times.grace_ns / 4);
 		return;
 	}
 	const bool is_current = j->recorded_dropped == j->dropped;
@@ -284,7 +269,7 @@ int mirror_majority_call(struct mirror *m, bool is_swap, struct view *view, uint
 	fiber_spawn(m->rt, "mirror-store", call_fiber, call);
 
 	/* The patience grows, so that a store that is only slow gets its changes made in the end. */
-	const uint64_t patience_ns = m->options.grace_ns / 2, began_ns = rt_now_ns(m->rt);
+	const uint64_t patience_ns = m->times.metastore_ns, began_ns = rt_now_ns(m->rt);
 	const uint64_t until_ns = began_ns + (patience_ns << u64_min(j->timeouts, PATIENCE_DOUBLINGS));
 	while (!call->is_done && (rt_now_ns(m->rt) < until_ns || !mirror_is_awaited(m)))
 		mirror_pause(m, rt_now_ns(m->rt) + patience_ns / 4);

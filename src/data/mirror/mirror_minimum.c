@@ -16,8 +16,6 @@
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
 
-#define RETURN_GRACES 5u /* for which a rebuild goes on although a reserved replica is back */
-
 void mirror_minimum_follow(struct mirror *m)
 {
 	const bool was_unmet = m->minimum.is_unmet;
@@ -54,7 +52,7 @@ bool mirror_minimum_is_lacking(const struct mirror *m)
 		const struct copy *c = m->copies[i];
 		answering += m->view.replicas[i].role == VIEW_MEMBER &&
 			     (c->session == MIRROR_OPEN ||
-			      rt_now_ns(m->rt) < c->silent_since_ns + m->options.grace_ns);
+			      rt_now_ns(m->rt) < c->silent_since_ns + m->times.grace_ns);
 	}
 	return m->minimum.is_unmet ||
 	       (m->options.policy.min_in_sync > 1 && answering < m->options.policy.min_in_sync);
@@ -95,11 +93,11 @@ uint64_t mirror_minimum_review(struct mirror *m)
 			   (rebuilds ? is_well : c->session == MIRROR_OPEN || c->last_err == OXE_NOENT);
 	}
 	m->minimum.returned_ns = is_back ? u64_or(m->minimum.returned_ns, now_ns) : 0;
-	if (is_back && now_ns >= m->minimum.returned_ns + RETURN_GRACES * m->options.grace_ns) {
+	if (is_back && now_ns >= m->minimum.returned_ns + m->times.reserved_ns) {
 		LOG_WARN("engine.restarting",
 			 "restarting the volume, to use an in-sync replica that has returned",
 			 F_UUID("volume", &m->options.volume_id));
 		mirror_fenced(m, NULL);
 	}
-	return m->minimum.has_reserved ? now_ns + m->options.grace_ns : UINT64_MAX;
+	return m->minimum.has_reserved ? now_ns + m->times.grace_ns : UINT64_MAX;
 }

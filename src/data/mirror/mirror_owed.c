@@ -10,7 +10,6 @@
 #include "data/mirror/mirror_impl.h"
 
 #define OWED_EXTENTS_MAX NARROW(65536u, 8u)
-#define MAJORITY_GRACES	 8u
 
 static bool cache_equal(const struct view_cache *a, const struct view_cache *b)
 {
@@ -109,8 +108,7 @@ uint64_t mirror_power_wait_until_ns(const struct mirror *m)
 	const bool has_majority = copies_are_majority(members & mirror_copies_open(m), members);
 	if (!m->awaits_machines || !(members & ~mirror_copies_open(m)))
 		return 0;
-	return m->answered_since_ns +
-	       (has_majority ? MAJORITY_GRACES : MIRROR_DORMANT_GRACES) * m->options.grace_ns;
+	return m->answered_since_ns + (has_majority ? m->times.majority_ns : m->times.dormant_ns);
 }
 
 bool mirror_copy_is_incomplete(const struct copy *c)

@@ -9,6 +9,36 @@ const char *mirror_todo_name(enum mirror_todo todo)
 	return todo < MIRROR_TODOS ? names[todo] : "unknown";
 }
 
+const char *mirror_wait_name(enum mirror_wait wait)
+{
+	static const char *const names[MIRROR_WAITS] = {[MIRROR_RESTS] = "",
+							[MIRROR_AWAITS_ANY_MEMBER] = "any-replica",
+							[MIRROR_AWAITS_DATA] = "replica-data",
+							[MIRROR_AWAITS_MAJORITY] = "majority",
+							[MIRROR_AWAITS_LATER_WRITES] = "later-writes",
+							[MIRROR_AWAITS_CONFIRMATION] = "confirmation",
+							[MIRROR_AWAITS_MINIMUM] = "min-in-sync",
+							[MIRROR_AWAITS_GRACE] = "grace",
+							[MIRROR_AWAITS_SHUT_DOWN] = "shut-down",
+							[MIRROR_AWAITS_LEASE] = "previous-primary",
+							[MIRROR_AWAITS_RECORDING] = "recording",
+							[MIRROR_AWAITS_REQUESTS] = "requests",
+							[MIRROR_AWAITS_TURN] = "turn"};
+	return names[wait];
+}
+
+const char *mirror_removal_name(enum mirror_removal removal)
+{
+	static const char *const names[] = {[REMOVAL_SALVAGE] = "salvage",
+					    [REMOVAL_PLANNED] = "planned",
+					    [REMOVAL_ERROR] = "error",
+					    [REMOVAL_STALE] = "stale",
+					    [REMOVAL_EARLIER_PRIMARY] = "earlier-primary",
+					    [REMOVAL_REFUSED] = "refused",
+					    [REMOVAL_TIMEOUT] = "timeout"};
+	return names[removal];
+}
+
 /* ---- sets of copies, as bits ------------------------------------------------------------------------------------------- */
 
 /* The bound is said twice so that a compiler sees it, too. */
@@ -54,12 +84,11 @@ static uint32_t members_unheard(const struct mirror_facts *f)
 	return set & copies_of(f, VIEW_MEMBER);
 }
 
-/* Removing one that was never opened would mean waiting out the read lease (V5), which takes longer than its grace. */
 static uint32_t copies_announced(const struct mirror_facts *f)
 {
 	uint32_t set = 0;
 	for (uint32_t i = 0; i < copies_count(f); i++)
-		set |= (uint32_t)(f->copies[i].is_announced && f->copies[i].session != MIRROR_NEVER) << i;
+		set |= (uint32_t)(f->copies[i].verdict.kind == VERDICT_STOPPING) << i;
 	return set;
 }
 
@@ -67,12 +96,9 @@ static uint32_t copies_announced(const struct mirror_facts *f)
 static uint32_t copies_silent(const struct mirror_facts *f)
 {
 	uint32_t set = 0;
-	for (uint32_t i = 0; i < copies_count(f); i++) {
-		const struct mirror_copy_facts *c = &f->copies[i];
-		bool silent = c->session != MIRROR_OPEN && f->now_ns >= c->silent_since_ns + f->grace_ns;
-		set |= (uint32_t)silent << i;
-	}
-	return set | (copies_announced(f) & ~plan_open(f));
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		set |= (uint32_t)(f->now_ns >= f->copies[i].verdict.until_ns) << i;
+	return set & ~plan_open(f);
 }
 
 static uint32_t copies_failed(const struct mirror_facts *f)
@@ -115,8 +141,9 @@ static uint32_t copies_dead(const struct mirror_facts *f)
 	const bool write_waits = f->has_client && f->has_unfinished, start_waits = !f->serves && !f->is_idle;
 	uint32_t set = 0, confirmed = 0;
 	for (uint32_t i = 0; i < copies_count(f); i++) {
-		set |= (uint32_t)(f->copies[i].is_dead && write_waits) << i;
-		confirmed |= (uint32_t)(f->copies[i].is_confirmed_dead && (write_waits || start_waits)) << i;
+		const struct replica_verdict *v = &f->copies[i].verdict;
+		set |= (uint32_t)(v->kind == VERDICT_DEAD && write_waits) << i;
+		confirmed |= (uint32_t)(v->is_confirmed && (write_waits || start_waits)) << i;
 	}
 	return confirmed | (set && enough_stay(f, false) && mirror_plan_may_drop(f, set) ? set : 0);
 }
@@ -126,7 +153,7 @@ static uint64_t grace_ends_ns(const struct mirror_facts *f, uint32_t silent)
 	uint64_t until_ns = UINT64_MAX;
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		if (silent >> i & 1)
-			until_ns = u64_min(until_ns, f->copies[i].silent_since_ns + f->grace_ns);
+			until_ns = u64_min(until_ns, f->copies[i].verdict.until_ns);
 	return until_ns;
 }
 
@@ -142,9 +169,10 @@ static struct mirror_step step_of(enum mirror_todo todo, uint32_t copies)
 	return (struct mirror_step){.todo = todo, .copies = copies, .until_ns = UINT64_MAX};
 }
 
-static struct mirror_step wait_for(uint32_t awaited, uint64_t until_ns)
+static struct mirror_step wait_for(enum mirror_wait wait, uint32_t awaited, uint64_t until_ns)
 {
-	return (struct mirror_step){.todo = MIRROR_WAIT, .awaited = awaited, .until_ns = until_ns};
+	return (struct mirror_step){
+		.todo = MIRROR_WAIT, .wait = wait, .awaited = awaited, .until_ns = until_ns};
 }
 
 static bool must_wait_still(const struct mirror_facts *f)
@@ -163,7 +191,7 @@ static struct mirror_step plan_join(const struct mirror_facts *f, uint32_t absen
 			return step_of(MIRROR_JOIN, 1u << i);
 		until_ns = u64_min(until_ns, c->join_not_before_ns);
 	}
-	return wait_for(0, until_ns);
+	return wait_for(until_ns == UINT64_MAX ? MIRROR_RESTS : MIRROR_AWAITS_TURN, 0, until_ns);
 }
 
 /* Everybody in the view answers. */
@@ -175,12 +203,12 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 	if (!f->seals_done)
 		return step_of(MIRROR_SEAL, 0);
 	if (must_wait_still(f))
-		return wait_for(0, f->wait_until_ns);
+		return wait_for(MIRROR_AWAITS_LEASE, 0, f->wait_until_ns);
 	if (!f->serves)
 		return step_of(MIRROR_SERVE, 0);
 	if (f->is_recording)
 		return f->has_order && !f->has_unfinished ? step_of(MIRROR_ORDER, 0)
-							  : wait_for(0, UINT64_MAX);
+							  : wait_for(MIRROR_AWAITS_RECORDING, 0, UINT64_MAX);
 	if (f->view->seal_count > f->defers_seal || f->view->must_wait || f->view->progress.restored_epoch ||
 	    f->has_new_policy)
 		return step_of(MIRROR_TIDY, 0);
@@ -189,7 +217,7 @@ static struct mirror_step plan_whole(const struct mirror_facts *f)
 	if (let_go)
 		return step_of(MIRROR_TIDY, let_go);
 	if (f->has_unfinished)
-		return wait_for(0, UINT64_MAX);
+		return wait_for(MIRROR_AWAITS_REQUESTS, 0, UINT64_MAX);
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		ready |= (uint32_t)(f->view->replicas[i].role == VIEW_JOINING && f->copies[i].has_chain) << i;
 	if (ready)
@@ -234,7 +262,7 @@ static struct mirror_step plan_salvage(const struct mirror_facts *f)
 {
 	uint32_t away = (copies_of(f, VIEW_MEMBER) | f->salvage) & ~plan_open(f) & ~copies_silent(f);
 	if (away && f->salvage && !is_whole_without(f))
-		return wait_for(away, grace_ends_ns(f, away));
+		return wait_for(MIRROR_AWAITS_GRACE, away, grace_ends_ns(f, away));
 	return f->is_recording && !is_whole_without(f) ? step_of(MIRROR_ASK, 0)
 						       : step_of(MIRROR_SALVAGE, f->salvage);
 }
@@ -249,11 +277,10 @@ static uint64_t dormant_until_ns(const struct mirror_facts *f, uint32_t silent)
 	uint64_t until_ns = UINT64_MAX;
 	for (uint32_t i = 0; i < copies_count(f); i++) {
 		const struct mirror_copy_facts *c = &f->copies[i];
-		if (c->may_join || ((silent >> i & 1) && !c->is_shut_down))
+		if (c->may_join || ((silent >> i & 1) && !c->verdict.dormant_until_ns))
 			return 0;
 		if (silent >> i & 1)
-			until_ns =
-				u64_min(until_ns, c->silent_since_ns + MIRROR_DORMANT_GRACES * f->grace_ns);
+			until_ns = u64_min(until_ns, c->verdict.dormant_until_ns);
 	}
 	return f->now_ns < until_ns ? until_ns : 0;
 }
@@ -282,7 +309,7 @@ static bool has_replacement(const struct mirror_facts *f, uint32_t leaving)
 	return any;
 }
 
-struct mirror_step mirror_plan(const struct mirror_facts *f)
+static struct mirror_step plan_step(const struct mirror_facts *f)
 {
 	if (f->was_fenced)
 		return step_of(MIRROR_STOP, 0);
@@ -296,17 +323,24 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	uint32_t members = copies_of(f, VIEW_MEMBER), in_view = members | copies_of(f, VIEW_JOINING);
 	uint32_t open = plan_open(f), silent = (copies_silent(f) | copies_dead(f)) & in_view,
 		 failed = copies_failed(f) & in_view;
-	if (!(members & open) || !(members & ~copies_empty(f))) /* V9 */
-		return wait_for(members, UINT64_MAX);
-	if (f->unheard)
-		return wait_for(f->unheard, UINT64_MAX);
 	uint32_t have_all = members & open & ~copies_that_may_lack(f);
 	uint32_t stale = copies_stale(f) & in_view;
+	/* After a restore, no replica helps until all have answered. */
+	const bool is_unconfirmed = members_unheard(f) != 0;
+	if (!(members & ~copies_empty(f))) /* V9 */
+		return wait_for(MIRROR_AWAITS_DATA, members, UINT64_MAX);
+	if (!(members & open))
+		return wait_for(is_unconfirmed ? MIRROR_AWAITS_CONFIRMATION : MIRROR_AWAITS_ANY_MEMBER,
+				members, UINT64_MAX);
+	if (f->unheard)
+		return wait_for(is_unconfirmed ? MIRROR_AWAITS_CONFIRMATION : MIRROR_AWAITS_MAJORITY,
+				f->unheard, UINT64_MAX);
 	if (!have_all && (members & ~open & ~stale))
-		return wait_for(members & ~open & ~stale,
+		return wait_for(is_unconfirmed ? MIRROR_AWAITS_CONFIRMATION : MIRROR_AWAITS_LATER_WRITES,
+				members & ~open & ~stale,
 				f->now_ns < f->power_wait_until_ns ? f->power_wait_until_ns : UINT64_MAX);
-	if (members_unheard(f))
-		return wait_for(members_unheard(f), UINT64_MAX);
+	if (is_unconfirmed)
+		return wait_for(MIRROR_AWAITS_CONFIRMATION, members_unheard(f), UINT64_MAX);
 	if (!have_all) /* all are here, and nobody has more: each is as good as any */
 		have_all = members & open;
 	/* V12: a member goes only while another is left that has everything. One that has failed is better than none. */
@@ -317,8 +351,9 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 				    : 0;
 	if (until_ns) /* nothing tells the engine that a node has started again, so it looks */
 		return (struct mirror_step){.todo = MIRROR_WAIT,
+					    .wait = MIRROR_AWAITS_SHUT_DOWN,
 					    .awaited = silent,
-					    .until_ns = u64_min(until_ns, f->now_ns + f->grace_ns),
+					    .until_ns = u64_min(until_ns, f->now_ns + f->look_ns),
 					    .is_dormant = true};
 	uint32_t leaving = silent | failed | stale;
 	if (!has_replacement(f, leaving))
@@ -330,8 +365,39 @@ struct mirror_step mirror_plan(const struct mirror_facts *f)
 	if (leaving)
 		return step_of(MIRROR_PUT_OUT, leaving);
 	if (in_view & ~open)
-		return wait_for(in_view & ~open, grace_ends_ns(f, in_view & ~open & ~silent));
+		return wait_for(silent ? MIRROR_AWAITS_MINIMUM : MIRROR_AWAITS_GRACE, in_view & ~open,
+				grace_ends_ns(f, in_view & ~open & ~silent));
 	struct mirror_step step = plan_whole(f);
 	step.ends_on_request = (copies_dispensable(f, true) & in_view) && !f->was_used;
 	return step;
+}
+
+struct mirror_step mirror_plan(const struct mirror_facts *f)
+{
+	struct mirror_step step = plan_step(f);
+	assert(step.todo == MIRROR_WAIT || step.wait == MIRROR_RESTS);
+	assert(!step.awaited || step.wait != MIRROR_RESTS);
+	/* It waits only for replicas that are spared, and would serve without them if it were asked. */
+	const uint32_t members = copies_of(f, VIEW_MEMBER), open = plan_open(f);
+	bool are_spared = step.awaited != 0;
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		are_spared &= !(step.awaited >> i & 1) || f->copies[i].verdict.is_spared;
+	step.is_dormant |= are_spared && f->is_idle && !(open & ~members) &&
+			   (members & open & ~copies_that_may_lack(f)) && !f->view->progress.restored_epoch &&
+			   !f->unheard;
+	return step;
+}
+
+enum mirror_removal mirror_plan_removal(const struct mirror_facts *f, uint32_t index)
+{
+	const struct mirror_copy_facts *c = &f->copies[index];
+	if (c->failed)
+		return REMOVAL_ERROR;
+	if (c->session == MIRROR_STALE)
+		return REMOVAL_STALE;
+	if (c->verdict.is_planned)
+		return REMOVAL_PLANNED;
+	if (f->dropped >> index & 1)
+		return REMOVAL_EARLIER_PRIMARY;
+	return c->verdict.is_refused ? REMOVAL_REFUSED : REMOVAL_TIMEOUT;
 }

@@ -17,10 +17,9 @@
  *     and no other replica can be rebuilt                                   -> WAIT       V23
  *     nobody uses the volume, the silent members' nodes were shut down,
  *     and at most half of the replicas would be left in sync                -> WAIT       dormant: the whole cluster may be shutting down
- *     a copy in the view has failed, is stale, or is silent for grace_ns
- *     (no grace if its node announced that it would stop; nor if it is
- *     dead, holds a client up, and a majority can drop it or its
- *     death is confirmed),
+ *     a copy in the view has failed, is stale, or its verdict's time is
+ *     over (sooner if it is dead, holds a client up, and a majority can
+ *     drop it or its death is confirmed),
  *     and a member is left without it that has everything                   -> PUT_OUT    V2: before anything it missed is acknowledged
  *     a replica's node is about to stop, and enough others stay in sync,
  *     or it is one of two and the volume is in use                          -> PUT_OUT    V12; it does not join while that holds
@@ -46,40 +45,28 @@
 #ifndef OXBOW_DATA_ENGINE_MIRROR_PLAN_H
 #define OXBOW_DATA_ENGINE_MIRROR_PLAN_H
 
-#include "data/mirror/view.h"
-
-#define MIRROR_DORMANT_GRACES 60u /* the longest that an engine stays dormant: 2 minutes */
-
-enum mirror_session {
-	MIRROR_NEVER, /* not opened yet by this engine */
-	MIRROR_OPEN,
-	MIRROR_LOST,  /* it was open */
-	MIRROR_STALE, /* in the view, and it answered with an older state than it is known to have had (V14) */
-};
+#include "data/mirror/mirror_verdict.h"
 
 /* A copy, in the order of the view. */
 struct mirror_copy_facts {
 	enum mirror_session session;
-	uint64_t silent_since_ns; /* not open: since when */
-	bool failed;		  /* it answers, and can not be used: it refuses writes, or is empty */
-	bool may_lack;		  /* what was acknowledged and not flushed: see mirror_copy_is_incomplete */
-	bool has_chain;		  /* joining: all layers below its new head are there */
-	bool is_empty;		  /* it is open, and the volume is not there */
-	bool is_partial;	  /* its chain was being filled: it is of no moment */
-	bool hides_view;	  /* it is open, and does not say which view it keeps */
-	bool is_replacement;	  /* absent: it is open, and can join once the engine serves */
-	bool may_join;		  /* absent: it is open and nothing speaks against it */
+	struct replica_verdict verdict;
+	bool failed;	     /* it answers, and can not be used: it refuses writes, or is empty */
+	bool may_lack;	     /* what was acknowledged and not flushed: see mirror_copy_is_incomplete */
+	bool has_chain;	     /* joining: all layers below its new head are there */
+	bool is_empty;	     /* it is open, and the volume is not there */
+	bool is_partial;     /* its chain was being filled: it is of no moment */
+	bool hides_view;     /* it is open, and does not say which view it keeps */
+	bool is_replacement; /* absent: it is open, and can join once the engine serves */
+	bool may_join;	     /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
-	bool must_let_go;	/* absent, and the layers kept for it are to be merged */
-	bool is_dead;		/* it was open, and its node refuses connections */
-	bool is_confirmed_dead; /* its node refuses connections, and has not denied that in the metastore */
-	bool is_shut_down;	/* its node stopped on request */
-	bool is_announced;	/* its node is about to, or has just done so */
+	bool must_let_go; /* absent, and the layers kept for it are to be merged */
 };
 
 struct mirror_facts {
 	uint64_t power_wait_until_ns; /* a copy's may_lack can end then */
-	uint64_t now_ns, grace_ns;
+	uint64_t now_ns;
+	uint64_t look_ns; /* between two looks of a dormant engine */
 	struct uuid engine_id;
 	bool was_fenced;    /* a copy, or a swap, showed somebody newer */
 	bool view_is_known; /* false also while the outcome of a swap is not known */
@@ -124,16 +111,50 @@ enum mirror_todo {
 };
 const char *mirror_todo_name(enum mirror_todo todo); /* "stop" ... */
 
+/* Why the plan waits. Health shows it as it is. */
+enum mirror_wait {
+	MIRROR_RESTS,		    /* there is nothing to do, or the step is no wait */
+	MIRROR_AWAITS_ANY_MEMBER,   /* V9 */
+	MIRROR_AWAITS_DATA,	    /* every member answers, and its pool lacks the volume */
+	MIRROR_AWAITS_MAJORITY,	    /* V22 */
+	MIRROR_AWAITS_LATER_WRITES, /* V3: a member that may not have lost power */
+	MIRROR_AWAITS_CONFIRMATION, /* V14: of the view, by every member */
+	MIRROR_AWAITS_MINIMUM,	    /* V23: a silent member that it needs */
+	MIRROR_AWAITS_GRACE,	    /* of a silent replica */
+	MIRROR_AWAITS_SHUT_DOWN,    /* replicas whose nodes were */
+	MIRROR_AWAITS_LEASE,	    /* V5: of an older engine */
+	MIRROR_AWAITS_RECORDING,    /* V22: of the view */
+	MIRROR_AWAITS_REQUESTS,	    /* that some replicas have and others may not */
+	MIRROR_AWAITS_TURN,	    /* of a replica to join, or of the engine to change the view */
+	MIRROR_WAITS
+};
+const char *mirror_wait_name(enum mirror_wait wait);
+
+/* Why a replica leaves the view. */
+enum mirror_removal {
+	REMOVAL_SALVAGE, /* the only one that the plan does not decide */
+	REMOVAL_PLANNED,
+	REMOVAL_ERROR,
+	REMOVAL_STALE,
+	REMOVAL_EARLIER_PRIMARY, /* had dropped it by majority (V22) */
+	REMOVAL_REFUSED,
+	REMOVAL_TIMEOUT
+};
+const char *mirror_removal_name(enum mirror_removal removal);
+
 struct mirror_step {
 	enum mirror_todo todo;
-	uint32_t copies;      /* PUT_OUT: bit i for copy i. SALVAGE, ADMIT, JOIN: one of them */
-	uint32_t awaited;     /* WAIT: copies that keep it from going on */
-	uint64_t until_ns;    /* WAIT: ask again then at the latest; UINT64_MAX: when something happens */
-	bool is_dormant;      /* WAIT: only for as long as the volume is idle */
-	bool ends_on_request; /* WAIT: a client's request would let an announced replica go */
+	uint32_t copies;       /* PUT_OUT: bit i for copy i. SALVAGE, ADMIT, JOIN: one of them */
+	enum mirror_wait wait; /* WAIT: why */
+	uint32_t awaited;      /* WAIT: copies that keep it from going on */
+	uint64_t until_ns;     /* WAIT: ask again then at the latest; UINT64_MAX: when something happens */
+	bool is_dormant;       /* WAIT: only for as long as the volume is idle */
+	bool ends_on_request;  /* WAIT: a client's request would let an announced replica go */
 };
 
 struct mirror_step mirror_plan(const struct mirror_facts *f);
+/* Of a replica that the plan puts out. */
+enum mirror_removal mirror_plan_removal(const struct mirror_facts *f, uint32_t index);
 
 static inline uint32_t copies_size(uint32_t set)
 {

@@ -7,13 +7,25 @@
 
 static struct view view;
 static struct mirror_facts facts;
+static struct replica_evidence evidence[3];
+
+static struct mirror_step planned(void)
+{
+	const struct replica_times times = replica_times_of(GRACE_NS, 0, REPLICA_LEASE_NS);
+	for (uint32_t i = 0; i < 3; i++) {
+		evidence[i].role = view.replicas[i].role;
+		evidence[i].session = facts.copies[i].session;
+		facts.copies[i].verdict = replica_verdict(&evidence[i], &times, facts.now_ns);
+	}
+	return mirror_plan(&facts);
+}
 
 /* Three members that answer, of a view that is ours, settled and served. */
 static void all_is_well(void)
 {
 	view = (struct view){.volume_id = {{1}}, .engine_id = {{2}}, .epoch = 7, .replica_count = 3};
 	facts = (struct mirror_facts){.now_ns = NOW_NS,
-				      .grace_ns = GRACE_NS,
+				      .look_ns = GRACE_NS,
 				      .engine_id = {{2}},
 				      .view_is_known = true,
 				      .view = &view,
@@ -23,6 +35,7 @@ static void all_is_well(void)
 		view.replicas[i] =
 			(struct view_replica){.pool_id = {{(uint8_t)(10 + i)}}, .role = VIEW_MEMBER};
 		facts.copies[i].session = MIRROR_OPEN;
+		evidence[i] = (struct replica_evidence){.is_remote = true, .fallback_age_ns = UINT64_MAX};
 	}
 }
 
@@ -41,12 +54,12 @@ static void copy_joins(uint32_t i)
 static void copy_silent(uint32_t i, uint64_t since_ns)
 {
 	facts.copies[i].session = MIRROR_LOST;
-	facts.copies[i].silent_since_ns = since_ns;
+	evidence[i].silent_since_ns = since_ns;
 }
 
 static void wants(enum mirror_todo todo, uint32_t copies)
 {
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_STR(mirror_todo_name(step.todo), mirror_todo_name(todo));
 	CHECK_EQ(step.copies, copies);
 }
@@ -54,7 +67,7 @@ static void wants(enum mirror_todo todo, uint32_t copies)
 TEST(when_all_is_well_there_is_nothing_to_do)
 {
 	all_is_well();
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK_EQ(step.awaited, 0);
 	CHECK(step.until_ns == UINT64_MAX);
@@ -88,7 +101,7 @@ TEST(when_no_member_answers_the_volume_waits_for_all_of_them_however_long)
 	all_is_well();
 	for (uint32_t i = 0; i < 3; i++)
 		copy_silent(i, 0);
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK_EQ(step.awaited, 7);
 	CHECK(step.until_ns == UINT64_MAX);
@@ -98,7 +111,7 @@ TEST(a_silent_member_is_waited_for_until_its_grace_ends)
 {
 	all_is_well();
 	copy_silent(1, NOW_NS - GRACE_NS + 1);
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK_EQ(step.awaited, 2);
 	CHECK(step.until_ns == NOW_NS + 1);
@@ -109,7 +122,7 @@ TEST(a_silent_member_is_waited_for_until_its_grace_ends)
 TEST(a_replica_whose_node_is_about_to_stop_leaves_at_once_and_does_not_join)
 {
 	all_is_well();
-	facts.copies[1].is_announced = true;
+	evidence[1].testimony.is_stopping = true;
 	wants(MIRROR_PUT_OUT, 2);
 	copy_silent(1, NOW_NS);
 	wants(MIRROR_PUT_OUT, 2);
@@ -117,8 +130,7 @@ TEST(a_replica_whose_node_is_about_to_stop_leaves_at_once_and_does_not_join)
 	wants(MIRROR_WAIT, 0);
 
 	view.replicas[1].role = VIEW_ABSENT;
-	facts.copies[1] =
-		(struct mirror_copy_facts){.session = MIRROR_OPEN, .may_join = true, .is_announced = true};
+	facts.copies[1] = (struct mirror_copy_facts){.session = MIRROR_OPEN, .may_join = true};
 	wants(MIRROR_WAIT, 0);
 	copy_is_absent(2);
 	wants(MIRROR_JOIN, 2);
@@ -127,13 +139,14 @@ TEST(a_replica_whose_node_is_about_to_stop_leaves_at_once_and_does_not_join)
 TEST(such_a_replica_stays_while_a_majority_or_the_minimum_needs_it)
 {
 	all_is_well();
-	facts.was_used = facts.copies[1].is_announced = true;
+	facts.was_used = evidence[1].testimony.is_stopping = true;
 	facts.min_in_sync = 3;
 	wants(MIRROR_WAIT, 0);
 	facts.min_in_sync = 0;
 	facts.copies[2].may_lack = true;
 	wants(MIRROR_WAIT, 0);
 	facts.copies[2] = facts.copies[1];
+	evidence[2] = evidence[1];
 	wants(MIRROR_WAIT, 0);
 }
 
@@ -141,9 +154,9 @@ TEST(one_of_two_replicas_leaves_only_once_the_volume_is_used)
 {
 	all_is_well();
 	view.replica_count = 2;
-	facts.copies[1].is_announced = true;
+	evidence[1].testimony.is_stopping = true;
 	wants(MIRROR_WAIT, 0);
-	CHECK(mirror_plan(&facts).ends_on_request);
+	CHECK(planned().ends_on_request);
 	facts.was_used = true;
 	wants(MIRROR_PUT_OUT, 2);
 }
@@ -154,15 +167,15 @@ static void second_node_is_shut_down(void)
 	all_is_well();
 	copy_is_absent(0);
 	copy_silent(1, NOW_NS - GRACE_NS);
-	facts.copies[1].is_shut_down = facts.is_idle = true;
+	evidence[1].is_shut_down = facts.is_idle = true;
 }
 
 TEST(an_idle_volume_keeps_a_majority_in_sync_while_nodes_are_shut_down)
 {
 	second_node_is_shut_down();
 	wants(MIRROR_WAIT, 0);
-	CHECK(mirror_plan(&facts).is_dormant);
-	facts.now_ns += (MIRROR_DORMANT_GRACES - 1) * GRACE_NS;
+	CHECK(planned().is_dormant);
+	facts.now_ns += 59 * GRACE_NS;
 	wants(MIRROR_PUT_OUT, 2);
 }
 
@@ -173,7 +186,7 @@ TEST(a_shut_down_replica_is_removed_if_that_is_needed_or_leaves_a_majority)
 	wants(MIRROR_PUT_OUT, 2);
 
 	second_node_is_shut_down();
-	facts.copies[1].is_shut_down = false;
+	evidence[1].is_shut_down = false;
 	wants(MIRROR_PUT_OUT, 2);
 
 	second_node_is_shut_down();
@@ -219,7 +232,7 @@ TEST(members_that_may_lack_something_wait_for_one_that_does_not_answer_however_l
 	all_is_well();
 	facts.copies[0].may_lack = facts.copies[2].may_lack = true;
 	copy_silent(1, 0);
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK_EQ(step.awaited, 2);
 	CHECK(step.until_ns == UINT64_MAX);
@@ -278,7 +291,7 @@ TEST(an_absent_copy_that_does_not_answer_keeps_nobody_waiting)
 {
 	all_is_well();
 	copy_is_absent(0);
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK_EQ(step.awaited, 0);
 }
@@ -335,7 +348,7 @@ TEST(an_older_engine_s_lease_is_waited_out_before_the_first_request)
 	view.must_wait = true;
 	facts.serves = false;
 	facts.wait_until_ns = NOW_NS + 5;
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK(step.until_ns == NOW_NS + 5);
 	facts.now_ns += 5;
@@ -366,7 +379,7 @@ TEST(an_absent_copy_that_answers_joins_when_its_turn_has_come)
 	copy_is_absent(0);
 	facts.copies[0] = (struct mirror_copy_facts){
 		.session = MIRROR_OPEN, .may_join = true, .join_not_before_ns = NOW_NS + 9};
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK(step.until_ns == NOW_NS + 9);
 	facts.now_ns += 9;
@@ -444,7 +457,7 @@ TEST(salvage_waits_for_a_member_that_has_just_fallen_silent_until_its_grace_ends
 	facts.copies[0].may_lack = facts.copies[2].may_lack = true;
 	copy_silent(1, NOW_NS - GRACE_NS + 1);
 	salvage_ordered(0);
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	CHECK_EQ(step.todo, MIRROR_WAIT);
 	CHECK_EQ(step.awaited, 2);
 	CHECK(step.until_ns == NOW_NS + 1);
@@ -485,7 +498,7 @@ static void combination(uint32_t number)
 		facts.copies[i].may_lack = number / 12 % 2;
 		facts.copies[i].has_chain = facts.copies[i].may_join = true;
 	}
-	struct mirror_step step = mirror_plan(&facts);
+	struct mirror_step step = planned();
 	for (uint32_t i = 0; i < 3; i++) {
 		bool open = facts.copies[i].session == MIRROR_OPEN, chosen = step.copies >> i & 1,
 		     is_member = view.replicas[i].role == VIEW_MEMBER;
@@ -504,4 +517,52 @@ TEST(a_member_that_answers_is_left_in_every_case_and_one_that_has_everything_if_
 {
 	for (uint32_t number = 0; number < 24 * 24 * 24; number++)
 		combination(number);
+}
+
+static void waits_for(enum mirror_wait wait)
+{
+	CHECK_STR(mirror_wait_name(planned().wait), mirror_wait_name(wait));
+}
+
+TEST(each_wait_carries_its_cause)
+{
+	all_is_well();
+	waits_for(MIRROR_RESTS);
+	facts.has_unfinished = true;
+	waits_for(MIRROR_AWAITS_REQUESTS);
+	facts.is_recording = true;
+	waits_for(MIRROR_AWAITS_RECORDING);
+	view.must_wait = true;
+	facts.wait_until_ns = NOW_NS + 1;
+	waits_for(MIRROR_AWAITS_LEASE);
+	copy_silent(0, NOW_NS);
+	waits_for(MIRROR_AWAITS_GRACE);
+	copy_silent(0, 0);
+	facts.min_in_sync = 3;
+	waits_for(MIRROR_AWAITS_MINIMUM);
+	facts.copies[1].may_lack = facts.copies[2].may_lack = true;
+	waits_for(MIRROR_AWAITS_LATER_WRITES);
+	facts.unheard = 1;
+	waits_for(MIRROR_AWAITS_MAJORITY);
+	copy_silent(1, 0);
+	copy_silent(2, 0);
+	waits_for(MIRROR_AWAITS_ANY_MEMBER);
+	view.progress.restored_epoch = 1;
+	waits_for(MIRROR_AWAITS_CONFIRMATION);
+	for (uint32_t i = 0; i < 3; i++)
+		facts.copies[i] = (struct mirror_copy_facts){.session = MIRROR_OPEN, .is_empty = true};
+	waits_for(MIRROR_AWAITS_DATA);
+	second_node_is_shut_down();
+	waits_for(MIRROR_AWAITS_SHUT_DOWN);
+}
+
+TEST(an_idle_volume_is_dormant_while_it_spares_a_replica)
+{
+	all_is_well();
+	copy_silent(1, 0);
+	evidence[1].testimony.is_vouched_for = evidence[1].is_idle = facts.is_idle = true;
+	CHECK(planned().is_dormant);
+	evidence[1].is_idle = facts.is_idle = false;
+	wants(MIRROR_PUT_OUT, 2);
+	CHECK_EQ(mirror_plan_removal(&facts, 1), REMOVAL_TIMEOUT);
 }

@@ -318,7 +318,7 @@ bool mirror_record_hurry(struct mirror *m)
 	if (is_kept)
 		return true;
 	m->progress.is_awaited = m->progress.is_marking;
-	mirror_stall_record_awaited(m);
+	mirror_wait_for_record(m);
 	mirror_wake(m);
 	mirror_kick(m);
 	return false;

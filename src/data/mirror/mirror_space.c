@@ -90,7 +90,7 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 	if (deferring && !rebuild_holds_layers(deferring))
 		return false;
 	const bool store_is_away = m->majority.is_recording &&
-				   rt_now_ns(m->rt) >= m->majority.recording_since_ns + m->options.grace_ns;
+				   rt_now_ns(m->rt) >= m->majority.recording_since_ns + m->times.grace_ns;
 	if (!may_stop_rebuilds && (view_count(&m->view, VIEW_JOINING) || store_is_away))
 		return false; /* no layer is merged during a rebuild, or until the store has the view (V22) */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
@@ -134,8 +134,7 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	}
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
 	if (!q->space_until_ns && expects_space && (gives_back || !was_full))
-		q->space_until_ns =
-			now_ns + WAIT_NS - u64_min(mirror_stall_waited_ns(m), WAIT_NS - WAIT_MIN_NS);
+		q->space_until_ns = now_ns + WAIT_NS - u64_min(mirror_waited_ns(m), WAIT_NS - WAIT_MIN_NS);
 	if (now_ns < q->space_until_ns)
 		return true;
 

@@ -186,7 +186,7 @@ static bool is_left_for_later(const struct copy *c, const struct wanted_block *w
 {
 	return w->may_hurry && mirror_copy_entry(c)->role == VIEW_ABSENT &&
 	       mirror_calls_delay_ns(c->calls) >= SLOW_CALL_NS &&
-	       mirror_stall_waited_ns(c->m) >= c->m->stall_ns;
+	       mirror_waited_ns(c->m) >= c->m->times.stall_ns;
 }
 
 bool mirror_stale_offer(struct copy *c, struct wanted_block *w)

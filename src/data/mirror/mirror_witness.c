@@ -147,7 +147,7 @@ uint64_t mirror_witnesses_review(struct mirror *m)
 /* No other engine can have taken over and served in less time. A replica that hangs under a client's request is removed within it. */
 static bool is_recent(const struct mirror *m, uint64_t at_ns)
 {
-	return rt_now_ns(m->rt) <= at_ns + m->stall_ns + m->options.grace_ns / 2;
+	return rt_now_ns(m->rt) <= at_ns + m->times.take_over_ns;
 }
 
 /* A fail-over and a restore that this misses must both come after it. */

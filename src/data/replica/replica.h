@@ -53,6 +53,7 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_H
 #define OXBOW_DATA_REPLICA_REPLICA_H
 
+#include "base/liveness.h"
 #include "base/block_hash.h"
 #include "base/narrow.h"
 #include "data/store/pool.h"
@@ -66,9 +67,6 @@
 #define REPLICA_REGIONS		 16384u
 #define REPLICA_REGION_SHIFT_MIN 20u   /* 1 MiB */
 #define REPLICA_CHECKSUM_BYTES	 4096u /* what one checksum is of */
-
-/* V5: the longest read lease. An open grants it, and so does every ping of releases up to 0.2.0. */
-#define REPLICA_LEASE_NS (2000 * UINT64_C(1000000))
 
 /* How long the fastest clock has to say so that on the slowest a lease is over. Each may run a tenth off: 1.1 / 0.9 is less than five quarters. */
 static inline uint64_t replica_lease_wait_ns(uint64_t lease_ns)

@@ -1083,7 +1083,7 @@ struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_op
 	m->options = *options;
 	m->options.queues = (uint32_t)u64_or(options->queues, 1);
 	m->options.connect_timeout_ns = u64_or(options->connect_timeout_ns, 3 * NS_PER_S);
-	m->options.ping_timeout_ns = u64_or(options->ping_timeout_ns, 3 * NS_PER_S);
+	m->options.ping_timeout_ns = u64_or(options->ping_timeout_ns, REPLICA_TIMEOUT_NS);
 	m->options.command_timeout_ns = u64_or(options->command_timeout_ns, 30 * NS_PER_S);
 	m->options.control_timeout_ns = u64_or(options->control_timeout_ns, 60 * NS_PER_S);
 	m->options.address = m->options.secret = NULL; /* the texts are the caller's */

@@ -219,11 +219,14 @@ static void engine_main(void *arg)
 	int err = mirror_new(rt_current(), &options, &e->mirror);
 	if (err)
 		cluster_fail(e->node->cluster, "mirror_new: %s", err_name(err));
-	struct mirror_dead dead = {0};
-	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
-		if (now_ns(the_run) < the_run->cluster.nodes[i].rejects_until_ns)
-			dead.pool_ids[dead.count++] = the_run->cluster.nodes[i].pool_id;
-	mirror_confirm_dead(e->mirror, &dead);
+	struct mirror_testimony dead = {0};
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		if (now_ns(the_run) >= the_run->cluster.nodes[i].rejects_until_ns)
+			continue;
+		dead.pool_ids[dead.count] = the_run->cluster.nodes[i].pool_id;
+		dead.of[dead.count++].is_dead = true;
+	}
+	mirror_testify(e->mirror, &dead);
 	mirror_keep(e->mirror, KEEPSAKE_NOTE, KEPT_RECORD, sizeof(KEPT_RECORD) - 1);
 	hosts_serve(the_run, e);
 	if (!the_run->faults_are_over) /* else an inspector may be at it */

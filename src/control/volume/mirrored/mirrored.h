@@ -188,9 +188,7 @@ struct mirrored {
 	struct engine_limits limits; /* that its engine has */
 	struct mirrored_key key;
 	struct mirrored_verify verify;
-	struct mirror_spared spared;	   /* as its engine was last told */
-	struct mirror_announced announced; /* likewise */
-	struct mirror_dead dead;	   /* likewise */
+	struct mirror_testimony testimony; /* as its engine was last told */
 	struct list suspecting;		   /* on node_mirrors.suspecting */
 	struct mirrored_errand errand;
 	bool is_on_errand;
@@ -488,7 +486,7 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 /* Pokes the keeper. If that is busy, the suspects are reviewed without it: it may wait for the metastore for longer than their grace lasts.
  * Does not suspend. */
 void mirrored_suspects_poke(struct mirrored *v);
-/* Asks other nodes about the engine's suspects, and tells it which to spare. Does not suspend. */
+/* Asks other nodes about the engine's suspects, and tells it what the cluster says of its replicas. Does not suspend. */
 void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
 /* For reach_start: wakes the keepers that news of the network concerns. */
 void mirrored_blame_review(struct node *n);

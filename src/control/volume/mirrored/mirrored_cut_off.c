@@ -1,8 +1,8 @@
 /*
  * mirrored_cut_off.c: a primary that is itself at fault hands the volume to a node with an in-sync replica, and does not remove that replica.
  *
- *     the reports (peer/reach.h) have called this node cut off for CUT_OFF_NS       hand over
- *     they blame it in any way, and a request has waited for OVERDUE_NS            hand over
+ *     the reports (peer/reach.h) have called this node cut off for PRIMARY_CUT_OFF_NS       hand over
+ *     they blame it in any way, and a request has waited for PRIMARY_OVERDUE_NS            hand over
  *     a request is overdue, and no in-sync replica works from here (Progress)      hand over
  *     another node reaches a replica that is silent or late here                   spare it while the volume is idle, or a hand-over may follow
  *
@@ -11,6 +11,7 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
@@ -18,15 +19,9 @@
 #include "control/record/document.h"
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
+#include "control/record/planned_stop.h"
 
-#define RETURN_NS  (8 * NS_PER_S)
-#define CUT_OFF_NS (3 * NS_PER_S) /* longer than a report can be out of date */
-#define OVERDUE_NS (4500 * NS_PER_MS)
-#define SPARE_NS   (7 * NS_PER_S) /* leaves time for a removal within the Progress bound */
-#define REVIEW_NS  (3 * NS_PER_S)
-
-/* A request may have waited 5 s for a hung replica before the cut. That one is removed first, once the calls to the others have timed out. */
-#define SPARE_CUT_OFF_NS (9 * NS_PER_S)
+#define REVIEW_NS (3 * NS_PER_S)
 
 static bool may_return_to(const struct mirrored *v, const struct fact_volume *f, const struct uuid *node_id,
 			  bool is_new_fault)
@@ -38,7 +33,7 @@ static bool may_return_to(const struct mirrored *v, const struct fact_volume *f,
 	     in_a_row++)
 		gave_up |= f->deeds[i].kind == DEED_HOME_CUT_OFF && uuid_equal(&f->deeds[i].from_id, node_id);
 	return is_new_fault || !gave_up ||
-	       rt_now_ns(v->node->options.rt) >= f->home_ns + (RETURN_NS << (in_a_row - 1));
+	       rt_now_ns(v->node->options.rt) >= f->home_ns + (PRIMARY_RETURN_NS << (in_a_row - 1));
 }
 
 static const struct fact_node *successor_find(const struct mirrored *v, const struct fact_volume *f,
@@ -143,56 +138,59 @@ static uint64_t given_fail_over_ns(const struct node *n)
 static bool must_leave(const struct node *n, const struct reach_self *self)
 {
 	return self->verdict == REACH_CUT_OFF &&
-	       self->verdict_ns >= u64_or(given_fail_over_ns(n), CUT_OFF_NS);
-}
-
-static void deaths_follow(struct mirrored *v, const struct mirror_status *s)
-{
-	struct mirror_dead dead = {0};
-	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
-		const struct fact_pool *pool =
-			c->session == MIRROR_OPEN ? NULL : facts_pool(&v->node->meta->facts, &c->pool_id);
-		if (pool && reach_is_dead(v->node, &pool->node_id))
-			dead.pool_ids[dead.count++] = pool->id;
-	}
-	if (memcmp(&dead, &v->dead, sizeof(dead)) != 0) {
-		v->dead = dead;
-		mirror_confirm_dead(v->mirror, &dead);
-	}
+	       self->verdict_ns >= u64_or(given_fail_over_ns(n), PRIMARY_CUT_OFF_NS);
 }
 
 void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
 	const struct reach_self self = reach_self(n);
-	struct mirror_spared spared = {0};
-	deaths_follow(v, s);
+	const struct facts *facts = &n->meta->facts;
+	struct mirror_testimony testimony = {0};
+	uint32_t vouched = 0;
 	list_del(&v->suspecting);
 	if (s->suspects) {
 		list_add_tail(&n->mirrors->suspecting, &v->suspecting);
 		const struct remotes r = remotes_ask(n, s);
 		/* A removal that is sent now may arrive when the network is back. Nothing is lost by waiting, since no majority is left here either. */
 		/* When the network returns, the first replica to connect must not make a majority against the next. */
-		bool was_isolated = v->spared.count && v->spared.wait_ns == SPARE_NS;
+		bool was_isolated = v->testimony.spare_wait_ns == PRIMARY_SPARE_NS;
 		bool is_isolated = self.lacks_reports && self.is_in_doubt && (!r.connected || was_isolated) &&
 				   r.local_count <= (uint32_t)__builtin_popcount(r.all);
 		/* It reaches no referee either, so the fault is probably its own, and a busy referee may need longer than the grace to say so. */
 		const uint32_t pending =
 			self.reaches_nobody && !self.lacks_reports ? r.unjudged & s->suspects : 0;
-		for (uint32_t i = 0; i < s->copy_count; i++)
-			if ((is_isolated ? r.working : r.vouched | pending) >> i & 1)
-				spared.pool_ids[spared.count++] = s->copies[i].pool_id;
+		vouched = is_isolated ? r.working : r.vouched | pending;
 		if (is_isolated)
-			spared.wait_ns = SPARE_NS;
+			testimony.spare_wait_ns = PRIMARY_SPARE_NS;
 		else if (self.is_in_doubt && successor_on_network(v, f, s, &r))
-			spared.wait_ns = (self.verdict == REACH_CUT_OFF ? SPARE_CUT_OFF_NS : SPARE_NS) +
-					 given_fail_over_ns(n);
+			testimony.spare_wait_ns =
+				(self.verdict == REACH_CUT_OFF ? PRIMARY_ISOLATED_NS : PRIMARY_SPARE_NS) +
+				given_fail_over_ns(n);
 		else if (pending)
-			spared.wait_ns = OVERDUE_NS;
+			testimony.spare_wait_ns = PRIMARY_OVERDUE_NS;
 	}
-	if (memcmp(&spared, &v->spared, sizeof(spared)) != 0) {
-		v->spared = spared;
-		mirror_spare(v->mirror, &spared);
+	if (!vouched)
+		testimony.spare_wait_ns = 0;
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &s->copies[i].pool_id);
+		if (!pool)
+			continue;
+		/* A primary that is about to stop itself leaves the set to its successor. If it has none, the whole cluster may be shutting down. */
+		const struct node_testimony said = {
+			.is_vouched_for = vouched >> i & 1,
+			.is_stopping = facts_is_about_to_stop(facts, &pool->node_id) &&
+				       !facts_is_about_to_stop(facts, &n->id),
+			.is_dead = s->copies[i].session != MIRROR_OPEN && reach_is_dead(n, &pool->node_id)};
+		if (said.is_vouched_for || said.is_stopping || said.is_dead) {
+			testimony.pool_ids[testimony.count] = pool->id;
+			testimony.of[testimony.count++] = said;
+		}
+	}
+	static_assert(sizeof(testimony) == 16 + VIEW_REPLICAS_MAX * 19, "no padding");
+	if (memcmp(&testimony, &v->testimony, sizeof(testimony)) != 0) {
+		v->testimony = testimony;
+		mirror_testify(v->mirror, &testimony);
 	}
 }
 
@@ -252,8 +250,8 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 	const struct reach_self self = reach_self(n);
 	const struct fact_node *successor = NULL;
 	enum fact_deed_kind kind = DEED_HOME_NO_NETWORK;
-	if (must_leave(n, &self) ||
-	    (self.verdict && s->suspects && s->waited_ns >= u64_or(given_fail_over_ns(n), OVERDUE_NS))) {
+	if (must_leave(n, &self) || (self.verdict && s->suspects &&
+				     s->waited_ns >= u64_or(given_fail_over_ns(n), PRIMARY_OVERDUE_NS))) {
 		/* A successor may need a majority of the set, so a replica that has really failed is removed first. */
 		const struct remotes r = remotes_ask(n, s);
 		successor = successor_on_network(v, f, s, &r);

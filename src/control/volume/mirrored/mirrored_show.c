@@ -4,6 +4,7 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "base/liveness.h"
 #include "control/context/node_impl.h"
 #include "control/health/health.h"
 #include "control/js.h"
@@ -95,9 +96,7 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 
 #define METASTORE_SLOW_NS    (2 * NS_PER_S)
 #define METASTORE_SUSPECT_NS (250 * NS_PER_MS) /* once a client is overdue */
-#define NEW_PRIMARY_NS	     (10 * NS_PER_S)
 #define NEW_PRIMARY_WAIT_NS  NS_PER_S
-#define CALL_SLOW_NS	     (20 * NS_PER_MS)
 
 /* Without back-pressure from a saturated replica, which is no outage. */
 static uint64_t clients_waited_ns(const struct node *n, const struct uuid *id, const struct mirror_status *s)
@@ -114,7 +113,7 @@ static bool client_is_overdue(const struct mirrored *v, const struct mirror_stat
 {
 	const struct node *n = v->node;
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
-	bool is_new = f && v->had_engine && rt_now_ns(n->options.rt) < f->home_ns + NEW_PRIMARY_NS;
+	bool is_new = f && v->had_engine && rt_now_ns(n->options.rt) < f->home_ns + PROGRESS_NS;
 	uint64_t waited_ns = u64_max(s->waited_ns, clients_waited_ns(n, &v->id, s));
 	return is_new ? u64_max(waited_ns, s->connect_wait_ns) >= NEW_PRIMARY_WAIT_NS
 		      : waited_ns >= HEALTH_WAIT_MS * NS_PER_MS;
@@ -133,7 +132,7 @@ static bool metastore_is_slow(const struct mirrored *v, const struct mirror_stat
 static void overdue_blame(struct mirror_status *s)
 {
 	struct mirror_copy_status *worst = NULL;
-	uint64_t worst_ns = CALL_SLOW_NS;
+	uint64_t worst_ns = REPLICA_BEHIND_NS;
 	for (struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
 		if (c->blocked_ns)
 			return;

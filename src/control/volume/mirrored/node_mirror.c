@@ -294,9 +294,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->had_engine = view && view->epoch > CREATE_EPOCH;
 	v->mirror = m;
 	v->was_fenced = v->was_incomplete = v->has_tried_regrowth = false;
-	v->spared = (struct mirror_spared){0};
-	v->announced = (struct mirror_announced){0};
-	v->dead = (struct mirror_dead){0};
+	v->testimony = (struct mirror_testimony){0};
 	n->mirrors->engine_count++;
 	n->mirrors->engines_on[rt_index(v->rt)]++;
 	v->hand_over_until_ns = 0;
@@ -495,22 +493,6 @@ static void policy_follow(struct mirrored *v, const struct fact_volume *f)
 	mirror_policy_set(v->mirror, policy);
 }
 
-/* A primary that is about to stop itself leaves the set to its successor. If it has none, the whole cluster may be shutting down. */
-static void announcements_follow(struct mirrored *v, const struct mirror_status *s)
-{
-	const struct facts *facts = &v->node->meta->facts;
-	struct mirror_announced announced = {0};
-	for (uint32_t i = 0; i < s->copy_count && !facts_is_about_to_stop(facts, &v->node->id); i++) {
-		const struct fact_pool *pool = facts_pool(facts, &s->copies[i].pool_id);
-		if (pool && facts_is_about_to_stop(facts, &pool->node_id))
-			announced.pool_ids[announced.count++] = pool->id;
-	}
-	if (memcmp(&announced, &v->announced, sizeof(announced)) == 0)
-		return;
-	v->announced = announced;
-	mirror_announce(v->mirror, &announced);
-}
-
 static bool has_limits(const struct mirrored *v, const struct fact_volume *f)
 {
 	static_assert(sizeof(v->limits) == 7 * sizeof(uint64_t), "nothing between its members");
@@ -643,7 +625,6 @@ static bool step(struct mirrored *v)
 	if (v->mirror && f->state != FACT_ADOPTING) {
 		serving_note(v, &s);
 		policy_follow(v, f);
-		announcements_follow(v, &s);
 		mirrored_suspects_review(v, f, &s);
 		mirrored_verify_review(v, f, &s);
 		mirrored_record_keep(v, f);
