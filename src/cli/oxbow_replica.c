@@ -348,6 +348,48 @@ int replica_remove(struct cli *cli)
 	return answer_done(&a);
 }
 
+/* A lost replica stays in sync for as long as the volume's minimum needs it, so it can be removed only once the manager has replaced it.
+ * False: the manager has removed it too. */
+static bool replacement_wait(struct cli *cli, const struct js *listed, const struct pool_choice *pool)
+{
+	const uint64_t minimum = js_path_u64(listed, "mirror.wish.min_in_sync");
+	const char *name = js_path_text(listed, "name");
+	char hint[2 * LABEL_SIZE];
+	snprintf(hint, sizeof(hint),
+		 "give it another replica, or run 'oxbow volume set %s --min-in-sync 1'. Then repeat this "
+		 "command",
+		 name);
+	for (unsigned waited_ms = 0, stuck_ms = 0; minimum > 1; waited_ms += POLL_MS) {
+		struct answer a = daemon_get(cli, "/v1/volumes/", js_path_text(listed, "id"), "");
+		const struct js *replicas = replicas_of(a.body),
+				*lost = js_find(replicas, "pool_id", pool->id);
+		uint64_t others = 0;
+		for (size_t i = 0; i < js_length(replicas); i++)
+			others += js_at(replicas, i) != lost && is_in_sync(js_at(replicas, i));
+		const bool is_listed = lost != NULL, is_needed = lost && is_in_sync(lost) && others < minimum;
+		const struct js *conditions = js_path(a.body, "mirror.conditions");
+		const struct js *obstacle =
+			js_find(conditions, "reason", "NoPool") ?: js_find(conditions, "reason", "NoSource");
+		stuck_ms = obstacle ? stuck_ms + POLL_MS : 0;
+		if (is_needed && (!replica_count(a.body) || stuck_ms >= STUCK_MS))
+			fail(EXIT_FAILED, hint,
+			     "%s needs its replica in %s for its minimum of %llu in sync, and %s", name,
+			     pool->label, (unsigned long long)minimum,
+			     obstacle ? js_path_text(obstacle, "message")
+				      : "its replicas are placed manually");
+		answer_free(&a);
+		if (!is_needed)
+			return is_listed;
+		if (!waited_ms)
+			show_remark(
+				cli,
+				"Waiting until %s has replaced its replica in %s, which its minimum needs.",
+				name, pool->label);
+		usleep(POLL_MS * 1000);
+	}
+	return true;
+}
+
 void lost_node_replicas_remove(struct cli *cli, const char *ref)
 {
 	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
@@ -412,12 +454,23 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 	text_free(&locals);
 	if (count && !is_needed && !cli->values[OPT_YES])
 		show_remark(cli, "With --yes, the replicas on this node are removed first (%zu).", count);
+	if (count && !is_needed && cli->values[OPT_YES]) {
+		/* From now on the manager rebuilds its replicas elsewhere. A daemon of 0.2.0 refuses this, and has no minimum to wait for. */
+		struct js *body = js_object();
+		char *target = target_of("/v1/nodes/", js_path_text(node, "id"), "");
+		struct answer a;
+		js_set_bool(body, "is_lost", true);
+		client_call(cli->client, "PATCH", target, body, CLIENT_RESEND, &a);
+		answer_free(&a);
+		js_free(body);
+		free(target);
+	}
 	for (size_t v = 0; cli->values[OPT_YES] && !is_needed && v < js_length(volumes); v++) {
 		const struct js *volume = js_at(volumes, v);
 		const struct pool_list replicas = {replicas_of(volume), "pool", "pool_id", NULL};
 		for (size_t i = 0; i < js_length(replicas.entries); i++) {
 			const struct pool_choice pool = choice_of(&replicas, js_at(replicas.entries, i));
-			if (!js_find(its_pools, "pool_id", pool.id))
+			if (!js_find(its_pools, "pool_id", pool.id) || !replacement_wait(cli, volume, &pool))
 				continue;
 			struct answer a = removal_ask(cli, volume, &pool);
 			show_remark(cli, "Removed the replica of %s in %s.", js_path_text(volume, "name"),

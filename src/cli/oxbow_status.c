@@ -134,13 +134,23 @@ static bool is_any_online_named(const struct js *nodes, const char *name)
 	return false;
 }
 
-static void nodes_problems_print(const struct js *nodes, bool has_metastore)
+/* Is that cause printed once, with its volumes under it? */
+static bool is_shared(const struct js *cause)
+{
+	return js_path_u64(cause, "volume_count") > 1;
+}
+
+static void nodes_problems_print(const struct js *nodes, const struct js *causes, bool has_metastore)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
 		const struct js *n = js_at(nodes, i);
 		struct text since = {0};
 		clock_add(&since, js_get(n, "unreachable_since"));
-		if (since.len_bytes)
+		char *cause_id = mem_printf("NodeUnreachable/%s/", js_path_text(n, "name"));
+		const bool is_shown_later =
+			!js_true(js_get(n, "is_alive")) && is_shared(js_find(causes, "id", cause_id));
+		free(cause_id);
+		if (since.len_bytes && !is_shown_later)
 			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
 			       text_get(&since));
 		if (has_metastore && !js_true(js_get(n, "is_alive")) &&
@@ -230,33 +240,84 @@ static void pools_problems_print(const struct js *pools, const struct js *nodes)
 	}
 }
 
+static void volume_problem_print(const struct js *v, const char *indent)
+{
+	const struct js *replicas = js_path(v, "status.replicas");
+	const char *pool = js_path_text(v, "pool"), *note = js_path_text(v, "status.note");
+	struct text line = {0};
+	cause_add(&line, v);
+	for (size_t k = 0; !*pool && k < js_length(replicas); k++) {
+		const struct js *r = js_at(replicas, k);
+		if (strcmp(js_path_text(r, "state"), "in-sync") == 0)
+			continue;
+		text_printf(&line, "; %s/%s ", js_path_text(r, "node"), js_path_text(r, "pool"));
+		replica_state_add(&line, r);
+	}
+	if (js_true(js_path(v, "status.writes_to_one_replica")))
+		text_add(&line, "; writes are stored on one replica only");
+	printf("%svolume %s%s%s is %s: %s%s%s\n", indent, pool, *pool ? "/" : "", js_path_text(v, "name"),
+	       health_of(v), text_get(&line), *note ? "; " : "", note);
+	text_free(&line);
+}
+
+/* A few volumes get a line each, and many only their names. */
+static void shared_cause_print(const struct js *health, const struct js *cause)
+{
+	static const char *const worst_first[] = {"faulted", "unavailable", "unknown", "degraded",
+						  "rebuilding"};
+	const struct js *problems = js_get(health, "problems"), *volumes = js_get(cause, "volumes");
+	const uint64_t count = js_path_u64(cause, "volume_count");
+	struct text since = {0};
+	uint64_t described = 0;
+	if (strcmp(js_path_text(cause, "reason"), "NodeUnreachable") == 0)
+		clock_add(&since,
+			  js_get(js_find(js_get(health, "nodes"), "name", js_path_text(cause, "node")),
+				 "unreachable_since"));
+	printf("%s%s%s, which affects %llu volumes:\n", js_path_text(cause, "message"),
+	       since.len_bytes ? " since " : "", text_get(&since), (unsigned long long)count);
+	text_free(&since);
+	for (size_t i = 0; i < js_length(problems); i++)
+		described += js_equal(js_get(js_at(problems, i), "cause"), js_get(cause, "id"));
+	const bool are_few = count <= 3 && described == count;
+	for (size_t i = 0; are_few && i < js_length(problems); i++)
+		if (js_equal(js_get(js_at(problems, i), "cause"), js_get(cause, "id")))
+			volume_problem_print(js_at(problems, i), "  ");
+	for (size_t h = 0; !are_few && h < ARRAY_COUNT(worst_first); h++) {
+		const uint64_t total = js_path_u64(js_get(cause, "volume_counts"), worst_first[h]);
+		uint64_t named = 0;
+		if (!total)
+			continue;
+		printf("  %s: ", worst_first[h]);
+		for (size_t i = 0; i < js_length(volumes) && named < PROBLEMS_MAX; i++)
+			if (strcmp(health_of(js_at(volumes, i)), worst_first[h]) == 0)
+				printf("%s%s", named++ ? ", " : "", js_path_text(js_at(volumes, i), "name"));
+		if (total > named)
+			printf(" and %llu more", (unsigned long long)(total - named));
+		printf("\n");
+	}
+	printf("  hint: %s: %s\n", js_path_text(cause, "advice"), js_path_text(cause, "command"));
+}
+
 static void volumes_problems_print(const struct js *health)
 {
-	const struct js *problems = js_get(health, "problems");
-	uint64_t count = js_path_u64(health, "problem_count"),
-		 shown = u64_min(js_length(problems), PROBLEMS_MAX);
-	for (size_t i = 0; i < shown; i++) {
-		const struct js *v = js_at(problems, i), *replicas = js_path(v, "status.replicas");
-		const char *pool = js_path_text(v, "pool"), *note = js_path_text(v, "status.note");
-		struct text line = {0};
-		cause_add(&line, v);
-		for (size_t k = 0; !*pool && k < js_length(replicas); k++) {
-			const struct js *r = js_at(replicas, k);
-			if (strcmp(js_path_text(r, "state"), "in-sync") == 0)
-				continue;
-			text_printf(&line, "; %s/%s ", js_path_text(r, "node"), js_path_text(r, "pool"));
-			replica_state_add(&line, r);
-		}
-		if (js_true(js_path(v, "status.writes_to_one_replica")))
-			text_add(&line, "; writes are stored on one replica only");
-		printf("volume %s%s%s is %s: %s%s%s\n", pool, *pool ? "/" : "", js_path_text(v, "name"),
-		       health_of(v), text_get(&line), *note ? "; " : "", note);
-		text_free(&line);
+	const struct js *problems = js_get(health, "problems"), *causes = js_get(health, "causes");
+	uint64_t left = js_path_u64(health, "problem_count"), shown = 0;
+	for (size_t i = 0; i < js_length(causes); i++) {
+		if (!is_shared(js_at(causes, i)))
+			continue;
+		shared_cause_print(health, js_at(causes, i));
+		left -= u64_min(left, js_path_u64(js_at(causes, i), "volume_count"));
 	}
-	if (count > shown)
-		printf("and %llu more: see 'oxbow volume list'\n", (unsigned long long)(count - shown));
+	for (size_t i = 0; i < js_length(problems) && shown < PROBLEMS_MAX; i++) {
+		if (is_shared(js_find(causes, "id", js_path_text(js_at(problems, i), "cause"))))
+			continue;
+		volume_problem_print(js_at(problems, i), "");
+		shown++;
+	}
+	if (left > shown)
+		printf("and %llu more: see 'oxbow volume list'\n", (unsigned long long)(left - shown));
 	const char *first_pool = js_path_text(js_at(problems, 0), "pool");
-	if (shown)
+	if (js_length(problems))
 		printf("  hint: 'oxbow volume why %s%s%s' says what happens next and what you can do\n",
 		       first_pool, *first_pool ? "/" : "", js_path_text(js_at(problems, 0), "name"));
 }
@@ -367,7 +428,8 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	nodes_scheduling_set(js_get(health, "nodes"));
 	if (js_true(js_get(health, "has_metastore")))
 		members_problems_print(js_get(health, "metastore_members"));
-	nodes_problems_print(js_get(health, "nodes"), js_true(js_get(health, "has_metastore")));
+	nodes_problems_print(js_get(health, "nodes"), js_get(health, "causes"),
+			     js_true(js_get(health, "has_metastore")));
 	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
 	volumes_problems_print(health);
 	messages_print(js_get(health, "backup_problems"), js_path_u64(health, "backup_problem_count"),

@@ -11,14 +11,15 @@
 #define REQUEST_BYTES 4096u
 #define HEADER	      "{\"header\":{\"member_id\":\"1\",\"revision\":\"5\"},\"leader\":\"1\",\"succeeded\":true}"
 
-enum manner { ANSWERS, BREAKS, IS_SILENT, REFUSES, REFUSES_CHANGES };
+enum manner { ANSWERS, BREAKS, IS_SILENT, REFUSES, REFUSES_CHANGES, HOLDS_CHANGES };
 
 struct member {
 	struct rt_listener *listener;
 	char endpoint[64];
 	enum manner manner;  /* with the keys; its own state it always tells */
 	const char *refusal; /* "error" of REFUSES */
-	unsigned changes;    /* that it took */
+	unsigned renewals;
+	unsigned changes; /* that it took */
 	struct rt_group serving;
 };
 
@@ -64,6 +65,9 @@ static bool request_answer(struct member *member, struct rt_conn *conn, const ch
 	enum manner manner = is_status && member->manner != IS_SILENT ? ANSWERS : member->manner;
 	if (manner == REFUSES_CHANGES)
 		manner = strstr(request, "/kv/txn") ? REFUSES : ANSWERS;
+	if (manner == HOLDS_CHANGES)
+		manner = strstr(request, "/kv/txn") ? IS_SILENT : ANSWERS;
+	member->renewals += strstr(request, "/lease/keepalive") != NULL;
 	member->changes += strstr(request, "/kv/txn") != NULL;
 	snprintf(refusal, sizeof(refusal), "{\"error\":\"%s\"}", member->refusal ? member->refusal : "");
 	if (manner == ANSWERS)
@@ -228,6 +232,43 @@ static void silent_member(void)
 void etcd_run_silent_member(void)
 {
 	run_on_host(silent_member);
+}
+
+struct crowd {
+	struct meta *m;
+	struct rt_group callers;
+};
+
+static void crowd_main(void *arg)
+{
+	struct crowd *c = arg;
+	CHECK(put(c->m) != 0);
+	group_done(&c->callers);
+}
+
+static void crowded(void)
+{
+	struct world *w = world_new(1);
+	struct crowd c = {.m = w->m};
+	uint64_t until_ns;
+	w->members[0].manner = HOLDS_CHANGES;
+	group_init(&c.callers);
+	group_add(&c.callers, 100);
+	for (unsigned i = 0; i < 100; i++)
+		fiber_spawn(rt_current(), "caller", crowd_main, &c);
+	while (!w->members[0].changes)
+		fiber_sleep(NS_PER_MS);
+	(void)!meta_lease_keep(w->m, 7, &until_ns);
+	CHECK_EQ(w->members[0].renewals, 1);
+	group_wait(&c.callers);
+	CHECK(w->members[0].changes <=
+	      2 * 16); /* a call has the time for one that goes unanswered before it */
+	world_free(w);
+}
+
+void etcd_run_crowded(void)
+{
+	run_on_host(crowded);
 }
 
 static void nobody(void)

@@ -12,6 +12,7 @@ void etcd_run_broken_read(void);
 /* A member takes requests and says nothing: reads come from another, a change is in doubt, and either ends within 5 s. */
 void etcd_run_silent_member(void);
 /* Where nobody listens nothing was done, and that is said at once. */
+void etcd_run_crowded(void);
 void etcd_run_nobody(void);
 /* What etcd says it did not do is no doubt; what it says it does not know is one. */
 void etcd_run_refusals(void);

@@ -79,16 +79,47 @@ function VolumeProblem({ volumes }: { volumes: [Troubled, ...Troubled[]] }) {
   );
 }
 
+/** One fault of a node, a pool or the metastore, with the volumes that it affects. */
+function SharedProblem({ cause }: { cause: Schemas["SharedCause"] }) {
+  const { message, advice, command, volume_count, volume_counts, volumes } = cause;
+  const states = (["faulted", "unavailable", "unknown", "degraded", "rebuilding"] as const).filter((state) => volume_counts[state]);
+  return (
+    <Problem tone={HEALTH_TONES[states[0] ?? "degraded"]} title={`${sentence(message).slice(0, -1)}, which affects ${plural(volume_count, "volume")}`} href="#/nodes">
+      {states.map((state) => {
+        const named = volumes.filter((volume) => volume.health === state).toSorted(byName);
+        const more = (volume_counts[state] ?? 0) - named.length;
+        return (
+          <p>
+            {sentence(state).slice(0, -1)}:{" "}
+            {named.map((volume, i) => (
+              <>
+                {i > 0 && ", "}
+                <a href={`#/volumes/${volume.id}`}>{volume.name}</a>
+              </>
+            ))}
+            {more > 0 && ` and ${more.toLocaleString("en")} more`}
+          </p>
+        );
+      })}
+      <p>{advice}:</p>
+      <Command text={command} />
+    </Problem>
+  );
+}
+
 /** Causes come before their effects: the metastore, nodes and pools, and then volumes. */
 function problemsOf(health: ClusterHealth, protection?: Protection): ComponentChildren[] {
   const unprotected = protection?.unprotected ?? 0;
   const names = protection?.volumes.filter(isUnprotected).slice(0, unprotected).map(({ name }) => name) ?? [];
   const which = names.length ? `: ${names.join(", ")}${unprotected > names.length ? ` and ${(unprotected - names.length).toLocaleString("en")} more` : ""}` : "";
   const unreachable = new Set(health.nodes.filter((node) => node.health === "unavailable").map((node) => node.id));
-  const groups = alike(health.problems).slice(0, VOLUMES_SHOWN);
-  const unlisted = health.problem_count - groups.flat().length;
+  const shared = (health.causes ?? []).filter((cause) => cause.volume_count > 1);
+  const isShared = (node?: string, pool = "") => shared.some((cause) => cause.node === node && cause.pool === pool && cause.reason !== "MasterKeyMissing");
+  const groups = alike(health.problems.filter((volume) => !shared.some((cause) => cause.id === volume.cause))).slice(0, VOLUMES_SHOWN);
+  const unlisted = health.problem_count - groups.flat().length - shared.reduce((sum, cause) => sum + cause.volume_count, 0);
   return [
-    !health.has_metastore && (
+    ...shared.map((cause) => <SharedProblem cause={cause} />),
+    !health.has_metastore && !isShared("") && (
       <Problem tone="bad" title="The metastore is unreachable">
         <p>Volumes keep serving, but nothing can fail over or be changed. To see which member is down:</p>
         <Command text={oxbow("cluster", "status")} />
@@ -96,7 +127,8 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
     ),
     ...health.nodes.map(
       (node) =>
-        (node.health !== "healthy" || !!node.delays?.length) && (
+        (node.health !== "healthy" || !!node.delays?.length) &&
+        !(node.health === "unavailable" && isShared(node.name)) && (
           <Problem tone={node.health === "healthy" ? "warn" : HEALTH_TONES[node.health ?? "unknown"]} title={`Node ${node.name} is ${node.health === "healthy" ? "at a limit" : node.health}`} href="#/nodes">
             <p>
               {sentence(node.health_message || node.delays?.map((delay) => delay.limit).join(", ") || "")}
@@ -126,6 +158,7 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
     ...health.pools.map(
       (pool) =>
         pool.health !== "healthy" &&
+        !isShared(pool.node, pool.name) &&
         !unreachable.has(pool.node_id ?? "") && (
           <Problem tone={HEALTH_TONES[pool.health ?? "unknown"]} title={`Pool ${pool.node}/${pool.name} is ${pool.health}`} href="#/nodes">
             <p>
@@ -197,6 +230,7 @@ export function Overview({ place }: { place: Place }) {
   const usable = health.pools.filter((pool) => pool.space && pool.health !== "unavailable" && pool.health !== "faulted");
   const space = usable.map(spaceOf).reduce((a, b) => ({ total: a.total + b.total, used: a.used + b.used, free: a.free + b.free }), { total: 0, used: 0, free: 0 });
   const down = health.nodes.filter((node) => node.health === "unavailable").length;
+  const unknown = health.nodes.filter((node) => node.health === "unknown").length;
   const inMaintenance = health.nodes.filter((node) => node.duty === "maintenance").length;
   return (
     <>
@@ -232,8 +266,9 @@ export function Overview({ place }: { place: Place }) {
             {health.nodes.length}
           </a>
           <div class="badges">
-            <Badge tone="good">{health.nodes.length - down} reachable</Badge>
+            <Badge tone="good">{health.nodes.length - down - unknown} reachable</Badge>
             {down > 0 && <Badge tone="bad">{down} unreachable</Badge>}
+            {unknown > 0 && <Badge tone="unknown">{unknown} unknown</Badge>}
             {inMaintenance > 0 && <Badge tone="info">{inMaintenance} in maintenance</Badge>}
           </div>
         </Card>

@@ -188,6 +188,7 @@ static struct js *show_copy(const struct node_copy_info *c)
 	js_set_bool(o, "is_stale", c->is_stale);
 	js_set_bool(o, "is_ahead", c->is_ahead);
 	js_set_bool(o, "is_needed", c->is_needed);
+	js_set_text(o, "rebuild_pause", rebuild_pause_name(c->pause));
 	return o;
 }
 
@@ -231,7 +232,7 @@ static struct js *show_mirror(struct api *api, const struct uuid *volume_id, con
 	js_set_text(o, "state", m->state);
 	js_set_bool(o, "serves", m->serves);
 	js_set_text(o, "doing", m->doing);
-	js_set_text(o, "waits_for", m->waits_for);
+	js_set_text(o, "waits_for", volume_wait_name(m->wait));
 	js_set(o, "wish", show_wish(&m->wish));
 	js_set_u64(o, "min_in_sync", u64_max(m->wish.min_in_sync, 1));
 	js_set_text(o, "quorum", wish_quorum_name(m->has_majority_rule ? QUORUM_MAJORITY : QUORUM_METASTORE));

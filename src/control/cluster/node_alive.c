@@ -6,8 +6,8 @@
  * act on it. So a store that was away, after which every lease begins anew, makes no node look dead; and when nothing happens the store
  * hears of leases alone.
  *
- * Kubernetes' API server is shared with others, and may be slow (meta/meta_pace.h). There a lease is renewed just before it is overdue, by a fiber that
- * waits for nothing else. A node that is late is probed, and keeps its heartbeat for half of the fail-over time if it answers.
+ * The lease is renewed by a fiber that waits for nothing else. Kubernetes' API server is shared with others, and may be slow (meta/meta_pace.h).
+ * There that happens just before it is overdue. A node that is late is probed, and keeps its heartbeat for half of the fail-over time if it answers.
  *
  * A daemon that restarts faster than its lease ends never looks dead. So its heartbeat counts such starts, until it has served for a while.
  */
@@ -194,7 +194,7 @@ static enum meta_holder holder_ask(void *ctx, uint64_t lease, uint64_t timeout_n
 		if (!f || !f->address_count || node_lacks_address(n, f))
 			return META_HOLDER_UNKNOWN;
 		uint64_t began_ns = rt_now_exact_ns(n->options.rt);
-		int err = node_probe(n, &id, timeout_ns);
+		int err = node_probe(n, &id, timeout_ns, false);
 		bool has_stood_still =
 			rt_now_exact_ns(n->options.rt) - began_ns > timeout_ns + timeout_ns / 2;
 		return !err || has_stood_still ? META_HOLDER_RUNS : META_HOLDER_SILENT;
@@ -234,9 +234,9 @@ static void renewer_main(void *arg)
 			pace->ctx = n;
 			pace->patience_ns = is_mixed ? 0 : n->options.fail_over_ns / 2;
 		}
-		uint64_t due_ns =
-			began_ns +
-			(err || is_mixed || ttl_s < PACED_TTL_S ? keep_ns : u64_max(keep_ns, PACED_KEEP_NS));
+		uint64_t due_ns = began_ns + (err || !pace || is_mixed || ttl_s < PACED_TTL_S
+						      ? keep_ns
+						      : u64_max(keep_ns, PACED_KEEP_NS));
 		bool has_ended = had_sign && !has_sign(n);
 		had_sign = has_sign(n);
 		if (!has_ended && rt_now_ns(n->options.rt) < due_ns) {
@@ -247,6 +247,8 @@ static void renewer_main(void *arg)
 		began_ns = rt_now_ns(n->options.rt);
 		err = lease_renew(n, &lapse);
 		timer_cancel(n->options.rt, &lapse.timer);
+		if (!err && !has_sign(n)) /* the new lease has no heartbeat yet */
+			waitq_wake_all(&n->meta->facts_changed);
 	}
 	group_done(&n->keepers);
 }
@@ -262,17 +264,14 @@ static void alive_step(struct node *n, bool *has_renewer)
 		return;
 	}
 	int err = lease_renew(n, &lapse);
-	if (!err && node_meta_pace(n)) {
+	timer_cancel(n->options.rt, &lapse.timer);
+	if (!err) {
 		*has_renewer = true;
 		group_add(&n->keepers, 1);
 		fiber_spawn(n->options.rt, "alive.renewer", renewer_main, n);
-		timer_cancel(n->options.rt, &lapse.timer);
-	} else if (!err) {
-		timer_arm(n->options.rt, &lapse.timer, n->cluster->lease_until_ns);
 	}
 	if (!err && identity_is_held(n))
 		(void)!signs_put(n);
-	timer_cancel(n->options.rt, &lapse.timer);
 }
 
 /* Is there something to be put on record? */

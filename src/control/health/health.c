@@ -55,6 +55,29 @@ const char *health_cause_name(enum health_cause cause)
 	return names[cause];
 }
 
+const char *volume_wait_name(enum volume_wait wait)
+{
+	static const char *const names[VOLUME_WAITS] = {[WAIT_POWER_LOSS] = "later-writes",
+							[WAIT_MAJORITY] = "majority",
+							[WAIT_MINIMUM] = "min-in-sync",
+							[WAIT_METASTORE] = "metastore",
+							[WAIT_REPLICA_DATA] = "replica-data",
+							[WAIT_CONFIRMATION] = "confirmation",
+							[WAIT_ADMISSION] = "admission",
+							[WAIT_CLAIM] = "claim",
+							[WAIT_PREVIOUS_PRIMARY] = "previous-primary",
+							[WAIT_OLD_REQUESTS] = "old-requests",
+							[WAIT_NEW_EPOCH] = "new-epoch"};
+	return names[wait] ?: "";
+}
+
+const char *rebuild_pause_name(enum rebuild_pause pause)
+{
+	static const char *const names[] = {
+		[PAUSE_NONE] = "", [PAUSE_POOL_FULL] = "pool-full", [PAUSE_SNAPSHOTS] = "snapshots"};
+	return names[pause];
+}
+
 enum contact health_contact(const struct contact_facts *f)
 {
 	if (f->responded)
@@ -69,8 +92,12 @@ enum contact health_contact(const struct contact_facts *f)
 struct health_summary health_of_node(const struct node_health_facts *f)
 {
 	if (f->is_cut_off)
-		return (struct health_summary){HEALTH_UNAVAILABLE,
-					       "it runs, but is cut off from the storage network"};
+		return (struct health_summary){
+			HEALTH_UNAVAILABLE,
+			f->drops_large_frames
+				? "it runs, but is cut off from the storage network: its link drops large "
+				  "frames, so check the MTU of its interface and switch port"
+				: "it runs, but is cut off from the storage network"};
 	if (f->contact == CONTACT_UNREACHABLE)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "it is unreachable"};
 	if (f->contact == CONTACT_UNKNOWN)

@@ -73,6 +73,7 @@ struct node_health_facts {
 	bool has_unhealthy_pool;
 	bool refuses_connections; /* it has reached a limit on them */
 	bool is_cut_off;	  /* from the storage network, as several nodes report */
+	bool drops_large_frames;  /* that is why */
 	bool lacks_address;	  /* it is registered under 0.0.0.0 or [::] */
 };
 struct health_summary health_of_node(const struct node_health_facts *f);
@@ -97,14 +98,9 @@ struct health_summary health_of_pool(const struct pool_health_facts *f);
 
 enum replica_set_role { ROLE_IN_SET, ROLE_JOINING, ROLE_OUT_OF_SET };
 
-/* Why a rebuild has paused for space. Other nodes know a pause by these words in the primary's report, so they must stay. */
-#define HEALTH_REBUILD_STOPPED                                                                               \
-	"its rebuild was stopped: an in-sync replica's pool is too full for the writes made meanwhile"
-#define HEALTH_REBUILD_PAUSES "its rebuild pauses to free the space of deleted snapshots"
-static inline bool health_is_rebuild_pause(const char *why)
-{
-	return strcmp(why, HEALTH_REBUILD_STOPPED) == 0 || strcmp(why, HEALTH_REBUILD_PAUSES) == 0;
-}
+/* Why a rebuild has paused. */
+enum rebuild_pause { PAUSE_NONE, PAUSE_POOL_FULL, PAUSE_SNAPSHOTS, REBUILD_PAUSES };
+const char *rebuild_pause_name(enum rebuild_pause pause); /* "", "pool-full", "snapshots" */
 
 /* What the primary says about a replica. */
 enum replica_link {
@@ -124,6 +120,7 @@ struct replica_health_facts {
 	const char *error;    /* the primary's last one */
 	enum replica_set_role role;
 	enum replica_link link;
+	enum rebuild_pause pause; /* of LINK_PAUSED */
 	enum contact contact;
 	bool in_maintenance;	   /* its node is */
 	bool is_about_to_stop;	   /* its node is, so the primary keeps it out of the set if it can */
@@ -136,7 +133,7 @@ struct replica_health_facts {
 	uint64_t since_ns, done_bytes, total_bytes;
 };
 
-/* Why a primary that responds does not serve. */
+/* Why a primary that responds does not serve. It is decided there, and no other node works it out again. */
 enum volume_wait {
 	WAIT_OTHER,
 	WAIT_CHANGE, /* a pause for a snapshot or a change of the replica set, which does not count as an outage */
@@ -154,7 +151,11 @@ enum volume_wait {
 	WAIT_PREVIOUS_PRIMARY, /* to hand the volume over, or for its read lease to end */
 	WAIT_OLD_REQUESTS,     /* of its own previous engine, which only a local disk can hold up for long */
 	WAIT_NEW_EPOCH,	       /* it was fenced, and is still the primary */
+	VOLUME_WAITS
 };
+
+/* For the API's "waits_for"; "" for those that its "doing" tells. */
+const char *volume_wait_name(enum volume_wait wait);
 
 #define HEALTH_TARGET_WAIT_MS                                                                                \
 	3000u /* of a request for the backup; a healthy target answers well within that */
@@ -187,6 +188,7 @@ struct volume_health_facts {
 	bool has_nothing_to_accept;    /* no disk holds data for those that the last scrub found */
 	bool is_open;		       /* a local volume, by a client */
 	const char *missing_key;       /* the id of the master key that its primary lacks; may be NULL */
+	const char *stranded_host;     /* the address of one that has no path to the primary; may be NULL */
 	const char *broken_mount_node; /* where its file system has stopped after an I/O error; may be NULL */
 	enum volume_wait wait;
 	struct restore_health_facts restore;
@@ -273,6 +275,31 @@ struct health_explanation {
 /* `next_node`: the new primary of NEXT_FAIL_OVER. */
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,
 		    const char *next_node, struct health_explanation *out);
+/* A fault that many volumes can have in common. */
+enum shared_fault {
+	SHARED_NONE,
+	SHARED_METASTORE,
+	SHARED_NODE_UNREACHABLE,
+	SHARED_NODE_CUT_OFF,
+	SHARED_NODE_RESTARTING,
+	SHARED_NODE_IN_MAINTENANCE,
+	SHARED_NODE_LACKS_KEY,
+	SHARED_POOL_NOT_OPEN,
+	SHARED_POOL_FULL,
+	SHARED_POOL_FAILING,
+	SHARED_POOL_STALLED,
+};
+const char *shared_fault_name(enum shared_fault fault); /* CamelCase, for programs */
+
+struct shared_cause {
+	enum shared_fault fault;
+	char node[128], pool[128]; /* "": it concerns none */
+};
+/* The one that is behind a volume's health (health_shared.c). */
+struct shared_cause health_shared_cause(const struct volume_health_facts *f, const struct volume_health *h);
+/* Its message is a whole sentence, and its command helps all those volumes. */
+void health_shared_explain(const struct shared_cause *cause, struct health_explanation *out);
+
 /* "40% done, about 5 min left" */
 #define HEALTH_RESYNC_TEXT_SIZE 64u
 const char *health_resync_text(const struct resync_health_facts *r, char text[HEALTH_RESYNC_TEXT_SIZE]);

@@ -211,8 +211,7 @@ static bool advise_pause(const struct volume_health_facts *f, struct health_expl
 		    "with more space in the in-sync replicas' pools, or fewer writes. If it is throttled",
 		    r->node, r->pool);
 		PUT(out->command, "oxbow job throttle none");
-		out->needs_attention |=
-			strcmp(r->error, HEALTH_REBUILD_STOPPED) == 0; /* that can recur without end */
+		out->needs_attention |= r->pause == PAUSE_POOL_FULL; /* that can recur without end */
 		return true;
 	}
 	return false;
@@ -680,6 +679,16 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			 f->broken_mount_node);
 		out->needs_attention = true;
 	}
+	if (f->stranded_host && h->health < HEALTH_UNKNOWN) {
+		const size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used,
+			 "%shost %.63s has no path to its primary, %s, so that host's requests wait",
+			 used ? ", but " : "", f->stranded_host, f->primary);
+		PUT(out->advice, "Check that the host can reach %s. To add the path, run on the host",
+		    f->primary);
+		PUT(out->command, "oxbow attachment reap");
+		out->needs_attention = true;
+	}
 	/* Its replicas are well, so no advice may remove or salvage one. */
 	if (f->is_cut_off && (h->cause == WHY_PRIMARY_UNREACHABLE || h->cause == WHY_TOO_FEW_REPLICAS ||
 			      h->cause == WHY_REPLICA_STALLED || h->cause == WHY_REPLICAS_OFFLINE ||
@@ -687,7 +696,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		size_t used = strlen(out->message);
 		snprintf(out->message + used, sizeof(out->message) - used,
 			 "; %s runs, but is cut off from the storage network", f->primary);
-		PUT(out->advice, "Check the link and the firewall of %s. To see its address", f->primary);
+		PUT(out->advice, "Check the link, the firewall and the MTU of %s. To see its address",
+		    f->primary);
 		PUT(out->command, "oxbow node list");
 		out->needs_attention = true;
 	}

@@ -126,12 +126,9 @@ struct manager *manager_new(const struct manager_options *o)
 	group_init(&m->fibers);
 	group_init(&m->main);
 	probes_init(&m->probes, m->node, &m->main);
-	m->options.starts_max = FACT_RESTARTING_STARTS;
+	m->options.starts_max = node_starts_max(m->node);
 	if (node_fails_over_early(m->node))
 		m->options.probes = &m->probes;
-	else /* a daemon is restarted at most about twice a second */
-		m->options.starts_max +=
-			2 * ((uint32_t)(m->options.fail_over_ns / NS_PER_S) + node_heartbeat_ttl_s(m->node));
 	return m;
 }
 

@@ -88,10 +88,10 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 	struct manager_facts now;
 	struct node_why why;
 	manager_facts_now(h->manager, f, &now);
-	now.home_must_go = true;
-	/* After a mere restart, this node could not forward its own clients to an older release. */
+	now.home_must_go = now.home_may_stay = true;
+	/* The records of the hosts' paths lag, and this node can ask. */
 	for (struct managed_copy *c = now.copies; c < now.copies + now.copy_count; c++)
-		c->may_serve = c->may_serve && !c->is_old;
+		c->obstacles &= ~UNFIT_NO_PATH;
 
 	/* An NVMe/TCP host without a path to the successor would lose its disk. Here it only waits for the restart. */
 	bool lacks_path = false, is_silent = false;
@@ -102,7 +102,7 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 		if (!answer || !node_nvme_hosts_are_among(n, volume_id, js_get(answer, "associations"))) {
 			is_silent |= !answer;
 			lacks_path |= answer != NULL;
-			successor->may_serve = false;
+			successor->obstacles |= UNFIT_NO_PATH;
 			continue;
 		}
 		if (facts_is_about_to_stop(node_facts(n), &successor->node_id))

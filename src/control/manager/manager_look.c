@@ -21,7 +21,6 @@
 #include "base/log.h"
 #include "control/record/background.h"
 #include "control/record/quorum.h"
-#include "control/record/node_bounds.h"
 #include "rt/pacer.h"
 
 #define RETRY_MIN_NS (100 * NS_PER_MS)
@@ -228,10 +227,15 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 			out->until_ns = at_ns;
 			return;
 		}
+		/* A fitter node stands in first. */
+		if (own->obstacles > facts->copies[step.copy].obstacles && p->now_ns < at_ns + OVERDUE_NS) {
+			out->until_ns = at_ns + OVERDUE_NS;
+			return;
+		}
 		step.copy = (uint32_t)(own - facts->copies);
 	}
 	/* Nodes may differ on which of them is best, so each that is fit tries, and one wins the swap. */
-	if (!has_leader && own->may_serve && !own->lacks_key)
+	if (!has_leader && !primary_refusals(MOVE_PLANNED, own->obstacles))
 		step.copy = (uint32_t)(own - facts->copies);
 	if (own == &facts->copies[step.copy])
 		decide_home(m, p, f, facts, &step);
@@ -318,8 +322,7 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 	d.until_ns = step.until_ns;
 	/* Nothing tells when a node that is at its limit, or cut off, could take the primary again. */
 	for (uint32_t i = 0; facts.home_must_go && i < facts.copy_count; i++) {
-		if (!bounds_volumes_left(p->facts, &facts.copies[i].node_id) ||
-		    reach_verdict(m->options.reach, &facts.copies[i].node_id))
+		if (facts.copies[i].obstacles & (UNFIT_AT_LIMIT | UNFIT_IMPAIRED | UNFIT_CUT_OFF))
 			d.until_ns = u64_min(d.until_ns, p->now_ns + INCOMING_NS);
 	}
 	m->stats.volumes++;

@@ -27,13 +27,13 @@ static bool is_home(const struct manager_facts *f, const struct managed_copy *c)
 static bool is_awaited_for_a_time(const struct managed_copy *c)
 {
 	return (c->role == COPY_ABSENT || c->role == COPY_NOT_YET || c->is_kept_offline) &&
-	       !c->in_maintenance;
+	       (!c->in_maintenance || c->is_lost);
 }
 
 /* It was waited for long enough. */
 static bool is_given_up(const struct manager_facts *f, const struct managed_copy *c)
 {
-	return is_awaited_for_a_time(c) && f->now_ns - c->since_ns >= f->replace_ns;
+	return is_awaited_for_a_time(c) && (c->is_lost || f->now_ns - c->since_ns >= f->replace_ns);
 }
 
 bool manager_copy_stays(const struct manager_facts *f, const struct managed_copy *c)
@@ -45,14 +45,8 @@ bool manager_copy_stays(const struct manager_facts *f, const struct managed_copy
 
 static bool is_better_home(const struct managed_copy *a, const struct managed_copy *b)
 {
-	if (a->lacks_key != b->lacks_key)
-		return b->lacks_key;
-	if (a->may_serve != b->may_serve)
-		return a->may_serve;
-	if (a->keeps_restarting != b->keeps_restarting)
-		return b->keeps_restarting;
-	if (a->is_old != b->is_old)
-		return b->is_old;
+	if (a->obstacles != b->obstacles)
+		return a->obstacles < b->obstacles;
 	if (a->must_go != b->must_go)
 		return b->must_go;
 	if (a->homes != b->homes)
@@ -60,14 +54,14 @@ static bool is_better_home(const struct managed_copy *a, const struct managed_co
 	return memcmp(&a->node_id, &b->node_id, sizeof(a->node_id)) < 0;
 }
 
-/* The copy on the node that is the best home but the present one. `at_will`: only one that takes homes. */
-static uint32_t home_find(const struct manager_facts *f, bool at_will)
+/* The copy on the node that is the best home but the present one. */
+static uint32_t home_find(const struct manager_facts *f, enum primary_move move)
 {
 	uint32_t best = NONE;
 	for (uint32_t i = 0; i < f->copy_count; i++) {
 		const struct managed_copy *c = &f->copies[i];
 		if (c->role != COPY_MEMBER || !c->lives || is_home(f, c) ||
-		    (at_will && (!c->may_serve || c->lacks_key)))
+		    primary_refusals(move, c->obstacles))
 			continue;
 		if (best == NONE || is_better_home(c, &f->copies[best]))
 			best = i;
@@ -90,13 +84,12 @@ static uint32_t crash_loop_successor(const struct manager_facts *f)
 	uint32_t doublings = f->crash_loops >= PROMPT_FAIL_OVERS ? f->crash_loops - PROMPT_FAIL_OVERS + 1 : 0;
 	if (!f->home_starts || f->home_starts >> doublings < f->starts_max)
 		return NONE;
-	uint32_t copy = home_find(f, false);
-	return copy == NONE || f->copies[copy].keeps_restarting || f->copies[copy].lacks_key ? NONE : copy;
+	return home_find(f, MOVE_ESCAPE);
 }
 
 static struct manager_step step_silent(const struct manager_facts *f)
 {
-	uint32_t copy = home_find(f, false);
+	uint32_t copy = home_find(f, MOVE_FAIL_OVER);
 	uint64_t until_ns = f->home_silent_ns + (f->fail_over_ns << u64_min(f->homes_lost, HOMES_LOST_MAX));
 	if (copy == NONE)
 		return wait(CAUSE_HOME_ALONE, 0, UINT64_MAX);
@@ -270,13 +263,14 @@ struct manager_step manager_plan(const struct manager_facts *f)
 		return step(MANAGER_REST, CAUSE_NONE, NONE);
 	if (!f->home_lives)
 		return step_silent(f);
-	uint32_t copy = f->home_is_dead && f->homes_lost < PROMPT_FAIL_OVERS ? home_find(f, false) : NONE;
-	if (copy != NONE && !f->copies[copy].keeps_restarting && !f->copies[copy].lacks_key)
+	uint32_t copy =
+		f->home_is_dead && f->homes_lost < PROMPT_FAIL_OVERS ? home_find(f, MOVE_ESCAPE) : NONE;
+	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_DEAD, copy);
 	copy = crash_loop_successor(f);
 	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_RESTARTING, copy);
-	copy = f->home_must_go ? home_find(f, true) : NONE;
+	copy = f->home_must_go ? home_find(f, f->home_may_stay ? MOVE_OPTIONAL : MOVE_PLANNED) : NONE;
 	if (copy != NONE && f->now_ns < f->cut_off_until_ns &&
 	    uuid_equal(&f->copies[copy].node_id, &f->cut_off_id))
 		return wait(CAUSE_NONE, copy, f->cut_off_until_ns);

@@ -28,7 +28,7 @@
  * so each further primary gets twice as many starts.
  *
  * A copy will stay unless its pool is evacuated or damaged, its node drained, it lacks a tag, it is too near one that stays, or it has been
- * absent for replace_ns. Until then an absent one is waited for, which costs least; on a node in maintenance, without a limit.
+ * absent for replace_ns or its node was declared lost. Until then an absent one is waited for, which costs least; on a node in maintenance, without a limit.
  * The one that is given up is never needed: as many as wanted are
  * members without it, or it is long gone and the view is full. When filling is all that is left to be done, and enough is being filled in the cluster, it waits: QUEUED;
  * and when no member is there to fill it from: NO_SOURCE.
@@ -36,7 +36,7 @@
 #ifndef OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
 #define OXBOW_CONTROL_MANAGER_MANAGER_PLAN_H
 
-#include "control/record/facts.h"
+#include "control/peer/primary_fitness.h"
 
 #define MANAGER_COPIES_MAX (2 * VIEW_REPLICAS_MAX)
 
@@ -49,17 +49,15 @@ struct managed_copy {
 	bool is_kept_offline; /* a member on a dead node, which a minimum of in-sync replicas keeps in the set */
 	uint64_t since_ns;    /* as in struct fact_view */
 	bool is_placed;
-	bool lives;	       /* its pool is open on a node that lives */
-	bool must_go;	       /* from where it is */
-	bool shares_domain;    /* with another placed replica, whether or not either will stay */
-	bool may_serve;	       /* its node takes homes */
-	bool lacks_key;	       /* its node could not decrypt the volume */
-	bool is_old;	       /* its node takes no forwarded clients */
-	bool in_maintenance;   /* its node is */
-	bool keeps_restarting; /* its node does */
-	uint32_t zone_mates;   /* other replicas that stay in its zone */
-	uint32_t homes;	       /* that its node has */
-	uint64_t room_bytes;   /* where it is */
+	bool lives;	     /* its pool is open on a node that lives */
+	bool must_go;	     /* from where it is */
+	bool shares_domain;  /* with another placed replica, whether or not either will stay */
+	uint32_t obstacles;  /* of its node, to being the primary (primary_fitness.h) */
+	bool is_lost;	     /* its node is offline, and was declared so */
+	bool in_maintenance; /* its node is */
+	uint32_t zone_mates; /* other replicas that stay in its zone */
+	uint32_t homes;	     /* that its node has */
+	uint64_t room_bytes; /* where it is */
 };
 
 /* Of a node without a heartbeat (manager_probe.h). */
@@ -70,7 +68,8 @@ struct manager_facts {
 	enum fact_state state;
 	struct uuid home_id;
 	bool home_lives, home_must_go;
-	bool home_is_dead; /* although its heartbeat lasts */
+	bool home_may_stay; /* although it must go: its daemon only restarts */
+	bool home_is_dead;  /* although its heartbeat lasts */
 	/* The former primary, if it could use no replica and handed over; and until when a drain does not send the volume back there. */
 	struct uuid cut_off_id;
 	uint64_t cut_off_until_ns;

@@ -31,7 +31,6 @@ static struct manager_facts healthy(void)
 						    .role = COPY_MEMBER,
 						    .is_placed = true,
 						    .lives = true,
-						    .may_serve = true,
 						    .room_bytes = GiB};
 	return f;
 }
@@ -46,7 +45,6 @@ static struct managed_copy *copy_add(struct manager_facts *f, enum managed_role 
 				   .since_ns = NOW_NS,
 				   .is_placed = true,
 				   .lives = true,
-				   .may_serve = true,
 				   .room_bytes = GiB};
 	return c;
 }
@@ -55,7 +53,8 @@ TEST(a_replica_on_a_node_in_maintenance_is_awaited_without_a_limit)
 {
 	struct manager_facts f = healthy();
 	f.copies[2].role = COPY_ABSENT;
-	f.copies[2].lives = f.copies[2].may_serve = false;
+	f.copies[2].lives = false;
+	f.copies[2].obstacles = UNFIT_OFFLINE;
 	f.copies[2].since_ns = NOW_NS - REPLACE_NS;
 	CHECK(manager_plan(&f).todo == MANAGER_ADD);
 	f.copies[2].in_maintenance = true;
@@ -69,7 +68,8 @@ static void home_dies(struct manager_facts *f, uint64_t ago_ns)
 {
 	f->home_lives = false;
 	f->home_silent_ns = NOW_NS - ago_ns;
-	f->copies[0].lives = f->copies[0].may_serve = false;
+	f->copies[0].lives = false;
+	f->copies[0].obstacles = UNFIT_OFFLINE;
 }
 
 static void check_step(const struct manager_facts *f, enum manager_todo todo, enum manager_cause cause)
@@ -125,7 +125,7 @@ TEST(a_silent_home_is_waited_for_and_then_the_node_with_the_fewest_homes_has_the
 	f.copies[1].homes = 5;
 	check_step(&f, MANAGER_HOME, CAUSE_HOME_SILENT);
 	CHECK_EQ(manager_plan(&f).copy, 2);
-	f.copies[2].may_serve = false; /* cordoned: only if there is no other */
+	f.copies[2].obstacles = UNFIT_CORDONED; /* cordoned: only if there is no other */
 	CHECK_EQ(manager_plan(&f).copy, 1);
 	f.homes_lost = 2;
 	check_step(&f, MANAGER_WAIT, CAUSE_HOME_SILENT);
@@ -143,11 +143,43 @@ TEST(a_primary_in_a_crash_loop_is_replaced_and_later_each_time_if_the_loop_follo
 		check_step(&f, MANAGER_HOME, CAUSE_HOME_RESTARTING);
 	check_step(&f, MANAGER_REST, CAUSE_NONE);
 	f.home_starts = 6;
-	f.copies[1].keeps_restarting = true;
+	f.copies[1].obstacles = UNFIT_RESTARTS;
 	check_step(&f, MANAGER_HOME, CAUSE_HOME_RESTARTING);
 	CHECK_EQ(manager_plan(&f).copy, 2);
-	f.copies[2].keeps_restarting = true;
+	f.copies[2].obstacles = UNFIT_RESTARTS;
 	check_step(&f, MANAGER_REST, CAUSE_NONE);
+}
+
+TEST(a_fail_over_prefers_a_node_that_the_hosts_reach_to_a_less_busy_one)
+{
+	struct manager_facts f = healthy();
+	home_dies(&f, FAIL_NS);
+	f.copies[1].obstacles = UNFIT_NO_PATH;
+	f.copies[2].homes = 100;
+	CHECK_EQ(manager_plan(&f).copy, 2);
+	f.copies[2].obstacles = UNFIT_CUT_OFF;
+	CHECK_EQ(manager_plan(&f).copy, 1);
+}
+
+TEST(a_host_without_a_path_holds_up_no_drain_but_keeps_the_primary_over_a_restart)
+{
+	struct manager_facts f = healthy();
+	f.home_must_go = true;
+	f.copies[1].obstacles = f.copies[2].obstacles = UNFIT_NO_PATH;
+	check_step(&f, MANAGER_HOME, CAUSE_HOME_DRAINED);
+	f.home_may_stay = true;
+	check_step(&f, MANAGER_REST, CAUSE_NONE);
+}
+
+TEST(a_replica_on_a_node_that_was_declared_lost_is_replaced_at_once)
+{
+	struct manager_facts f = healthy();
+	f.copies[2].lives = false;
+	f.copies[2].is_kept_offline = true;
+	f.copies[2].since_ns = NOW_NS;
+	CHECK(manager_plan(&f).todo == MANAGER_REST);
+	f.copies[2].is_lost = f.copies[2].in_maintenance = true;
+	check_step(&f, MANAGER_ADD, CAUSE_MOVED);
 }
 
 TEST(a_home_is_never_moved_to_where_no_member_is)
@@ -163,7 +195,7 @@ TEST(a_drained_node_gives_up_its_homes_first_and_its_copies_then)
 {
 	struct manager_facts f = healthy();
 	f.home_must_go = f.copies[0].must_go = true;
-	f.copies[0].may_serve = false;
+	f.copies[0].obstacles = UNFIT_LEAVING;
 	check_step(&f, MANAGER_HOME, CAUSE_HOME_DRAINED);
 	f.home_id = id_of(2);
 	f.home_must_go = false;
@@ -183,7 +215,7 @@ TEST(the_only_copy_is_moved_before_the_home_is)
 	struct manager_facts f = healthy();
 	f.wanted = f.copy_count = 1;
 	f.home_must_go = f.copies[0].must_go = true;
-	f.copies[0].may_serve = false;
+	f.copies[0].obstacles = UNFIT_LEAVING;
 	check_step(&f, MANAGER_ADD, CAUSE_MOVED);
 	copy_add(&f, COPY_MEMBER);
 	check_step(&f, MANAGER_HOME, CAUSE_HOME_DRAINED);
@@ -297,7 +329,7 @@ static struct manager_facts any_facts(struct prng *rng)
 						    .is_placed = f.wanted && prng_below(rng, 4) > 0,
 						    .lives = prng_below(rng, 4) > 0,
 						    .must_go = prng_below(rng, 4) == 0,
-						    .may_serve = prng_below(rng, 2) > 0};
+						    .obstacles = prng_below(rng, 2) > 0 ? 0 : UNFIT_CORDONED};
 	return f;
 }
 

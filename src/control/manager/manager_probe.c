@@ -54,7 +54,7 @@ static void probe_main(void *arg)
 	struct rt *rt = node_rt(p->node);
 	while (is_wanted(probe)) {
 		uint64_t began_ns = rt_now_exact_ns(rt);
-		int err = node_probe(p->node, &probe->node_id, NODE_PROBE_NS);
+		int err = node_probe(p->node, &probe->node_id, NODE_PROBE_NS, false);
 		uint64_t took_ns = rt_now_exact_ns(rt) - began_ns;
 		enum probe_result result = PROBE_ANSWERED;
 		if (err == OXE_CLOSED && took_ns < NODE_PROBE_NS)

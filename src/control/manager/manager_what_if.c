@@ -27,7 +27,8 @@ static void event_apply(struct manager_facts *f, const struct uuid *id, enum wha
 			c->since_ns = f->now_ns - f->replace_ns;
 		if (!uuid_equal(&c->node_id, id))
 			continue;
-		c->may_serve = c->in_maintenance = false;
+		c->obstacles |= UNFIT_LEAVING;
+		c->in_maintenance = false;
 		c->must_go = true;
 		if (event == WHAT_IF_LOST)
 			c->role = COPY_ABSENT;
@@ -72,14 +73,13 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 			}
 			picture_promise(p, &pool->id, v->size_bytes);
 			picture_incoming(p, &pool->id, v->used_bytes);
-			f->copies[f->copy_count++] = (struct managed_copy){.pool_id = pool->id,
-									   .node_id = pool->node_id,
-									   .role = COPY_MEMBER,
-									   .is_placed = true,
-									   .lives = true,
-									   .may_serve = true};
-			f->copies[f->copy_count - 1].lacks_key =
-				fact_node_lacks_key(facts_node(p->facts, &pool->node_id), &v->key);
+			f->copies[f->copy_count++] = (struct managed_copy){
+				.pool_id = pool->id,
+				.node_id = pool->node_id,
+				.role = COPY_MEMBER,
+				.is_placed = true,
+				.lives = true,
+				.obstacles = picture_obstacles(p, v, &pool->node_id) & UNFIT_NO_KEY};
 			out->pools[out->pool_count++] = pool->id;
 			out->moved_bytes += v->used_bytes;
 		} else if (step.cause == CAUSE_BY_HAND) {
@@ -100,7 +100,8 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 static bool is_key_elsewhere(const struct manager_facts *f, const struct uuid *id)
 {
 	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++)
-		if (c->role == COPY_MEMBER && c->lives && !c->lacks_key && !uuid_equal(&c->node_id, id))
+		if (c->role == COPY_MEMBER && c->lives && !(c->obstacles & UNFIT_NO_KEY) &&
+		    !uuid_equal(&c->node_id, id))
 			return true;
 	return false;
 }

@@ -2,8 +2,6 @@
 #include "control/manager/picture.h"
 
 #include "base/liveness.h"
-#include "control/record/key_record.h"
-#include "control/record/planned_stop.h"
 #include "control/record/quorum.h"
 
 #include "control/record/node_bounds.h"
@@ -14,9 +12,9 @@ struct picture_node {
 	struct hnode by_id;
 	struct uuid id;
 	const char *zone;
-	bool lives, is_dead, is_about_to_stop, is_outdated;
+	bool lives, is_dead, is_lost, is_outdated;
 	enum node_duty duty;
-	uint32_t homes, homes_max; /* homes_max 0: no bound */
+	uint32_t homes;
 };
 
 static struct placement_pool *pool_find(const struct picture *p, const struct uuid *id)
@@ -72,10 +70,9 @@ static void nodes_make(struct picture *p)
 					   .lives = node_lives(p, &f->id, &since_ns),
 					   .is_dead = p->options->node &&
 						      reach_is_dead(p->options->node, &f->id),
-					   .is_about_to_stop = facts_is_about_to_stop(p->facts, &f->id),
+					   .is_lost = f->is_lost,
 					   .is_outdated = f->is_outdated,
-					   .duty = f->duty,
-					   .homes_max = f->volumes_max};
+					   .duty = f->duty};
 		const struct fact_load *load = facts_load(p->facts, &n->id);
 		n->homes = load ? load->homes : 0;
 		htab_insert(&p->nodes_by_id, &n->by_id, uuid_hash(&n->id));
@@ -313,13 +310,25 @@ static enum managed_role role_of(enum view_role role)
 	return role == VIEW_MEMBER ? COPY_MEMBER : role == VIEW_JOINING ? COPY_JOINING : COPY_ABSENT;
 }
 
-static struct managed_copy *copy_add(const struct picture *p, struct manager_facts *out,
-				     const struct uuid *pool_id)
+uint32_t picture_obstacles(const struct picture *p, const struct fact_volume *v, const struct uuid *node_id)
+{
+	const struct picture_node *node = node_find(p, node_id);
+	const struct fitness_evidence evidence = {.facts = p->facts,
+						  .reach = p->options->reach,
+						  .self_id = p->self_id,
+						  .starts_max = p->options->starts_max,
+						  .is_dead = node && node->is_dead,
+						  .primaries = node ? node->homes : 0};
+	return primary_obstacles(&evidence, v, node_id);
+}
+
+static struct managed_copy *copy_add(const struct picture *p, const struct fact_volume *v,
+				     struct manager_facts *out, const struct uuid *pool_id)
 {
 	const struct placement_pool *pool = pool_find(p, pool_id);
 	const struct picture_node *node = pool ? node_find(p, &pool->node_id) : NULL;
 	struct managed_copy *c = &out->copies[out->copy_count++];
-	*c = (struct managed_copy){.pool_id = *pool_id};
+	*c = (struct managed_copy){.pool_id = *pool_id, .obstacles = UNFIT_OFFLINE};
 	if (!pool)
 		return c;
 	uint64_t most = (pool->size_bytes + pool->unbacked_bytes) / 100 * p->options->overcommit_percent;
@@ -328,11 +337,8 @@ static struct managed_copy *copy_add(const struct picture *p, struct manager_fac
 	c->room_bytes = most - u64_min(most, pool->promised_bytes);
 	const struct fact_pool *f = facts_pool(p->facts, pool_id);
 	c->must_go = is_to_be_emptied(f) || (node && node->duty == DUTY_DRAINING);
-	c->keeps_restarting = facts_keeps_restarting(p->facts, &c->node_id);
-	c->may_serve = node && node->lives && !c->keeps_restarting && node->duty == DUTY_SERVES &&
-		       !node->is_about_to_stop && (!node->homes_max || node->homes < node->homes_max);
-	if (p->options->reach && reach_verdict(p->options->reach, &c->node_id))
-		c->may_serve = false;
+	c->obstacles = picture_obstacles(p, v, &c->node_id);
+	c->is_lost = node && node->is_lost && !node->lives;
 	c->in_maintenance = node && node->duty == DUTY_MAINTENANCE;
 	c->homes = node ? node->homes : 0;
 	return c;
@@ -393,7 +399,7 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 	const struct fact_view *view = facts_view(p->facts, &v->id);
 	uint32_t k;
 	for (uint32_t i = 0; i < v->placed_count; i++) {
-		struct managed_copy *c = copy_add(p, out, &v->placed[i]);
+		struct managed_copy *c = copy_add(p, v, out, &v->placed[i]);
 		bool is_in = view_has(view, &v->placed[i], &k);
 		c->is_placed = true;
 		c->role = is_in ? role_of(view->roles[k]) : COPY_NOT_YET;
@@ -417,7 +423,7 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		if (fact_is_placed(v, &view->pools[i]))
 			continue;
-		struct managed_copy *c = copy_add(p, out, &view->pools[i]);
+		struct managed_copy *c = copy_add(p, v, out, &view->pools[i]);
 		c->role = role_of(view->roles[i]);
 		c->since_ns = view->since_ns[i];
 	}
@@ -452,15 +458,6 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 	}
 	copies_ask(p, v, out);
 	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
-	for (struct managed_copy *c = out->copies; c < out->copies + out->copy_count; c++) {
-		const struct fact_node *host = facts_node(p->facts, &c->node_id);
-		const struct fact_sign *sign = facts_sign(p->facts, &c->node_id);
-		c->may_serve &= !quorum_is_refused_by(p->facts, v, &c->node_id);
-		c->lacks_key = fact_node_lacks_key(host, &v->key);
-		/* Just after a downgrade, only the heartbeat shows it. */
-		c->is_old = !host || host->release < RELEASE_0_3 ||
-			    (sign && sign->is_there && sign->release < RELEASE_0_3);
-	}
 	if (!out->home_lives && p->options->probes)
 		out->home_probe = probes_result(p->options->probes, &v->home_id,
 						manager_member_on(out, &p->self_id) != NULL);

@@ -57,6 +57,8 @@ enum danger picture_danger(const struct picture *p, const struct fact_volume *v)
 /* May one more such volume get a replica? A rebuild can take hours, so it does not wait for the long ones of less endangered volumes. */
 bool picture_has_turn(const struct picture *p, enum danger danger);
 
+/* primary_obstacles, with the primaries that this look has placed already. */
+uint32_t picture_obstacles(const struct picture *p, const struct fact_volume *v, const struct uuid *node_id);
 void picture_ask(const struct picture *p, const struct fact_volume *v, struct manager_facts *out);
 /* For one copy more than those of `f`, which picture_ask filled. NULL: nowhere, and why. `only_node_id` NULL: on any node; else on
  * the home, whose copy those that are too near make way for. */

@@ -117,7 +117,7 @@ static void is_left(bool is_evacuating, bool is_damaged)
 	facts_double_pool(&records, 11, 1, "", is_evacuating, is_damaged);
 	facts_double_node(&records, 2, DUTY_CORDONED);
 	look(&f);
-	CHECK(f.copies[0].must_go && f.copies[0].may_serve);
+	CHECK(f.copies[0].must_go && !primary_refusals(MOVE_PLANNED, f.copies[0].obstacles));
 	CHECK(place(&f) && uuid_equal(place(&f), &beside));
 	end();
 }
@@ -139,7 +139,8 @@ TEST(a_node_that_is_drained_has_to_lose_its_home_and_its_copies)
 	facts_double_node(&records, 1, DUTY_DRAINING);
 	look(&f);
 	CHECK(f.home_lives && f.home_must_go);
-	CHECK(f.copies[0].must_go && f.copies[1].must_go && !f.copies[0].may_serve);
+	CHECK(f.copies[0].must_go && f.copies[1].must_go &&
+	      primary_refusals(MOVE_PLANNED, f.copies[0].obstacles));
 	end();
 }
 

@@ -4,6 +4,7 @@ peer_sources = files(
   'peer_answer.c',
   'peer_ask.c',
   'peer_service.c',
+  'primary_fitness.c',
   'reach.c',
   'reach_report.c',
 )

@@ -133,7 +133,7 @@ int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const 
 	return err ? OXE_NOTREADY : 0;
 }
 
-int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns)
+int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns, bool large_frames)
 {
 	char address[FACT_TEXT_MAX];
 	const struct fact_node *f = facts_node(&n->meta->facts, node_id);
@@ -145,5 +145,5 @@ int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns)
 					     .secret = node_cluster_secret(n),
 					     .tls = node_cluster_tls(n),
 					     .connect_ns = timeout_ns};
-	return peer_probe(n->options.rt, &options);
+	return peer_probe(n->options.rt, &options, large_frames);
 }

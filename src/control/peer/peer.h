@@ -24,6 +24,8 @@ enum {
 	PEER_WIRE_ASK = 0xc1,
 	/* Number: where in the answer to begin. Data: from there on. */
 	PEER_WIRE_ANSWER = 0xc2,
+	/* Data: padding. Every release refuses it, but only once it has arrived. */
+	PEER_WIRE_PADDING = 0xc5,
 };
 
 struct peer_options {
@@ -40,8 +42,9 @@ struct peer_options {
 OX_CHECKED int peer_ask(struct rt *rt, const struct peer_options *options, const char *question,
 			size_t len_bytes, struct text *answer, uint32_t *status, char why[static 160]);
 
-/* 0: the node completed a handshake within connect_ns. OXE_CLOSED: it refused the connection. */
-OX_CHECKED int peer_probe(struct rt *rt, const struct peer_options *options);
+/* 0: the node completed a handshake within connect_ns. OXE_CLOSED: it refused the connection.
+ * With `large_frames`, OXE_TOOBIG: it did, but more than a jumbo frame of data did not arrive within that time again. */
+OX_CHECKED int peer_probe(struct rt *rt, const struct peer_options *options, bool large_frames);
 
 struct nvme_sqe;
 struct peer_session;
@@ -80,7 +83,7 @@ OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, bool is_prim
 			uint64_t connect_ns, uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer,
 			uint32_t *status, struct node_why *why);
 /* peer_probe() for a node of the cluster. Without a usable address nothing is known against it: 0. Suspends. */
-OX_CHECKED int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns);
+OX_CHECKED int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns, bool large_frames);
 /* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */
 const char *node_question(const struct node *n, const char *text, size_t len_bytes);
 

@@ -11,6 +11,7 @@
 
 #define CONNECT_NS	 (3 * NS_PER_S)
 #define ANSWER_MAX_BYTES (64 * MiB)
+#define PADDING_BYTES	 (16 * KiB)
 #define PIECE_BYTES	 (256 * KiB)
 
 static int command_run(struct nvme_host *h, uint8_t opcode, uint64_t value, void *data, size_t len_bytes,
@@ -72,17 +73,6 @@ static int host_new(struct rt *rt, const struct peer_options *o, uint64_t connec
 	return nvme_host_new(rt, &options, out);
 }
 
-int peer_probe(struct rt *rt, const struct peer_options *o)
-{
-	struct nvme_host *h;
-	int err = host_new(rt, o, o->connect_ns, &h);
-	if (err)
-		return err;
-	err = nvme_host_wait(h, rt_now_exact_ns(rt) + o->connect_ns);
-	nvme_host_close(h);
-	return err;
-}
-
 struct deadline {
 	struct rt_timer timer;
 	struct nvme_host *host;
@@ -91,6 +81,29 @@ struct deadline {
 static void deadline_passed(struct rt_timer *timer)
 {
 	nvme_host_drop(container_of(timer, struct deadline, timer)->host, "it has not answered in time");
+}
+
+int peer_probe(struct rt *rt, const struct peer_options *o, bool large_frames)
+{
+	struct nvme_host *h;
+	int err = host_new(rt, o, o->connect_ns, &h);
+	if (err)
+		return err;
+	err = nvme_host_wait(h, rt_now_exact_ns(rt) + o->connect_ns);
+	if (!err && large_frames) {
+		struct nvme_host_io io;
+		struct deadline deadline = {.host = h};
+		void *padding = mem_zalloc(PADDING_BYTES);
+		const uint64_t deadline_ns = rt_now_exact_ns(rt) + o->connect_ns;
+		timer_init(&deadline.timer, deadline_passed);
+		timer_arm(rt, &deadline.timer, deadline_ns);
+		(void)!command_run(h, PEER_WIRE_PADDING, 0, padding, PADDING_BYTES, 0, &io);
+		timer_cancel(rt, &deadline.timer);
+		free(padding);
+		err = rt_now_exact_ns(rt) >= deadline_ns ? OXE_TOOBIG : 0;
+	}
+	nvme_host_close(h);
+	return err;
 }
 
 int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, size_t len_bytes,

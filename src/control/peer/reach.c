@@ -8,9 +8,10 @@
 #include "control/peer/peer.h"
 #include "control/record/document.h"
 
-#define REFEREES    4u
-#define FEW_REPORTS 8u
-#define REPORT_NS   (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
+#define REFEREES     4u
+#define FULL_PATROLS 3u /* each so many patrols send large frames */
+#define FEW_REPORTS  8u
+#define REPORT_NS    (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
 
 /* A node that is being probed, by a fiber of its own. */
 struct probe {
@@ -22,7 +23,7 @@ struct probe {
 	uint64_t lost_ns;	/* when a connection from it last ended; 0: none has */
 	uint64_t refused_lease; /* as in struct reach_entry */
 	uint64_t told_ns;	/* when the metastore showed that in this node's report; 0: it has not yet */
-	bool is_dead;
+	bool is_dead, drops_large_frames;
 };
 
 struct node_reach {
@@ -89,9 +90,12 @@ static const struct fact_node *reporter_after(const struct node *n, const struct
 
 /* ---- probes ---- */
 
+enum depth { TRY_CONNECTION, TRY_HANDSHAKE, TRY_LARGE_FRAMES };
+enum fault { FAULT_OTHER, FAULT_REFUSED, FAULT_LARGE_FRAMES };
+
 /* The kernel accepts a connection however busy the daemon is, so only a fault of the network, or a dead daemon, gives REACH_DOWN. */
-static enum reach_link link_try(struct node *n, const struct fact_node *f, bool with_handshake,
-				bool *is_refused)
+static enum reach_link link_try(struct node *n, const struct fact_node *f, enum depth depth,
+				enum fault *fault)
 {
 	struct rt *rt = n->options.rt;
 	struct rt_conn *conn;
@@ -100,14 +104,25 @@ static enum reach_link link_try(struct node *n, const struct fact_node *f, bool 
 	memcpy(address, f->addresses[0], sizeof(address));
 	uint64_t began_ns = rt_now_exact_ns(rt);
 	const int err = rt_connect(rt, address, began_ns + REACH_TIMEOUT_NS, &conn);
-	*is_refused = err == OXE_CLOSED;
+	*fault = err == OXE_CLOSED ? FAULT_REFUSED : FAULT_OTHER;
 	if (err) {
 		bool has_stood_still =
 			rt_now_exact_ns(rt) > began_ns + REACH_TIMEOUT_NS + REACH_TIMEOUT_NS / 2;
 		return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
 	}
 	rt_conn_close(conn);
-	if (with_handshake && node_probe(n, &id, REACH_TIMEOUT_NS) != 0)
+	int probe_err = depth ? node_probe(n, &id, REACH_TIMEOUT_NS, depth == TRY_LARGE_FRAMES) : 0;
+	/* A busy daemon or a lossy link can lose the data too, but not twice just after a prompt handshake. */
+	for (unsigned losses = 1; probe_err == OXE_TOOBIG; losses++) {
+		if (rt_now_exact_ns(rt) - began_ns >= losses * (REACH_TIMEOUT_NS + TCP_RESEND_NS))
+			return REACH_LATE;
+		if (losses == 2) {
+			*fault = FAULT_LARGE_FRAMES;
+			return REACH_DOWN;
+		}
+		probe_err = node_probe(n, &id, REACH_TIMEOUT_NS, true);
+	}
+	if (probe_err)
 		return REACH_SILENT;
 	return rt_now_exact_ns(rt) - began_ns >= TCP_RESEND_NS ? REACH_LATE : REACH_GOOD;
 }
@@ -160,9 +175,10 @@ static void probe_main(void *arg)
 		if (!can_be_probed(n, f))
 			break;
 		const uint64_t lease = mortal_lease(n, &p->id);
-		bool is_refused;
-		enum reach_link result = link_try(n, f, true, &is_refused);
-		refusal_note(p, is_refused ? lease : 0);
+		enum fault fault;
+		enum reach_link result = link_try(n, f, TRY_LARGE_FRAMES, &fault);
+		refusal_note(p, fault == FAULT_REFUSED ? lease : 0);
+		p->drops_large_frames = fault == FAULT_LARGE_FRAMES;
 		if (result == REACH_DOWN || result == REACH_SILENT)
 			p->asked_until_ns = now_of(n) + REACH_RECONNECT_NS;
 		/* Some handshakes get through a lossy network unharmed. */
@@ -227,9 +243,9 @@ static void loss_main(void *arg)
 	const struct loss loss = *(struct loss *)arg;
 	struct node *n = loss.node;
 	const struct fact_node *f = facts_node(&n->meta->facts, &loss.id);
-	bool is_refused;
+	enum fault fault;
 	free(arg);
-	const bool fails = can_be_probed(n, f) && link_try(n, f, true, &is_refused) <= REACH_SILENT;
+	const bool fails = can_be_probed(n, f) && link_try(n, f, TRY_HANDSHAKE, &fault) <= REACH_SILENT;
 	struct probe *p = fails ? probe_want(n, &loss.id) : NULL;
 	if (p) {
 		p->lost_ns = now_of(n);
@@ -253,15 +269,17 @@ void reach_primary_lost(void *node, const struct uuid *volume_id)
 static void patrol_main(void *arg)
 {
 	struct node *n = arg;
+	unsigned count = 0;
 	for (rest(n, REACH_PATROL_NS); !node_is_stopping(n); rest(n, REACH_PATROL_NS)) {
 		const struct fact_node *next =
 			reporter_after(n, &n->id) ?: reporter_after(n, &(struct uuid){0});
 		const struct fact_load *load = next ? facts_load(&n->meta->facts, &next->id) : NULL;
-		if (!load || !load->homes || uuid_equal(&next->id, &n->id))
+		const bool is_full = ++count % FULL_PATROLS == 0;
+		if (!next || uuid_equal(&next->id, &n->id) || (!is_full && !(load && load->homes)))
 			continue;
 		const struct uuid id = next->id;
-		bool is_refused;
-		if (link_try(n, next, false, &is_refused) == REACH_DOWN)
+		enum fault fault;
+		if (link_try(n, next, is_full ? TRY_LARGE_FRAMES : TRY_CONNECTION, &fault) == REACH_DOWN)
 			reach_ask(n, &id);
 	}
 	group_done(&n->keepers);
@@ -279,6 +297,7 @@ static void own_report(const struct node *n, struct reach_report *out)
 								  .link = p->result,
 								  .is_asked = now_of(n) < p->asked_until_ns,
 								  .is_dead = p->is_dead,
+								  .drops_large_frames = p->drops_large_frames,
 								  .refused_lease = p->refused_lease};
 }
 
@@ -428,7 +447,7 @@ static void self_judge(struct node *n)
 		return;
 	if (verdict == REACH_CUT_OFF)
 		LOG_WARN("node.cut_off",
-			 "this node is cut off from the storage network; check its link and firewall",
+			 "this node is cut off from the storage network; check its link, firewall and MTU",
 			 F_UUID("node", &n->id), F_STR("node_name", n->name));
 	r->verdict = verdict;
 	r->verdict_since_ns = now_of(n);

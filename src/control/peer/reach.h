@@ -5,7 +5,8 @@
  * report too. The node that asks also probes the referees, to learn whether it reaches anybody. Reports go through the metastore, because the storage
  * network is what is in doubt. A healthy cluster has none.
  *
- * Nobody may need to connect to a primary, so each node also tries the port of the next node by id every 2 s.
+ * Nobody may need to connect to a primary, so each node also tries the port of the next node by id every 2 s. Every third time it
+ * sends large frames, as all other probes do: a link that drops those passes heartbeats and no data, and counts as down.
  *
  * A port that refuses connections means a dead daemon, or a firewall. The report says so, and a daemon that reads this of itself *denies* its death in
  * its own. If the port still refuses 0.8 s later, and there is no denial, the daemon counts as *dead*. That is no proof, and only ends waits that

@@ -25,6 +25,8 @@ struct js *reach_report_encode(const struct reach_report *report)
 			js_set_u64(node, "refused_lease", e->refused_lease);
 		if (e->is_dead)
 			js_set_bool(node, "is_dead", true);
+		if (e->drops_large_frames)
+			js_set_bool(node, "drops_large_frames", true);
 		js_push(nodes, node);
 	}
 	if (report->denies_death)
@@ -44,6 +46,7 @@ void reach_report_decode(const struct js *value, const struct uuid *author_id, s
 		struct reach_entry e = {.id = document_uuid(node, "id"),
 					.is_asked = js_true(js_get(node, "is_asked")),
 					.is_dead = js_true(js_get(node, "is_dead")),
+					.drops_large_frames = js_true(js_get(node, "drops_large_frames")),
 					.refused_lease = document_u64(node, "refused_lease")};
 		for (enum reach_link link = 0; link < REACH_LINKS; link++)
 			if (document_is(node, "link", link_names[link]))
@@ -51,6 +54,16 @@ void reach_report_decode(const struct js *value, const struct uuid *author_id, s
 		if (!uuid_is_nil(&e.id) && !uuid_equal(&e.id, author_id) && !reach_entry_find(out, &e.id))
 			out->entries[out->count++] = e;
 	}
+}
+
+bool reach_drops_large_frames(const struct reach_reports *all, const struct uuid *id)
+{
+	for (const struct reach_report *r = all->of; r < all->of + all->count; r++)
+		for (const struct reach_entry *e = r->entries; e < r->entries + r->count; e++)
+			if (e->drops_large_frames &&
+			    (uuid_equal(&e->id, id) || uuid_equal(&r->author_id, id)))
+				return true;
+	return false;
 }
 
 enum reach_link reach_link(const struct reach_reports *all, const struct uuid *from_id,

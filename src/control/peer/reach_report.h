@@ -1,7 +1,7 @@
 /*
  * reach_report.h: what nodes report about reaching each other on the storage network, and who is cut off by that evidence. Pure.
  *
- *     reach/NODE    {"format": 1, "denies_death", "nodes": [{"id", "link", "is_asked", "refused_lease", "is_dead"}, ...]}
+ *     reach/NODE    {"format": 1, "denies_death", "nodes": [{"id", "link", "is_asked", "refused_lease", "is_dead", "drops_large_frames"}, ...]}
  *
  * It is stored under that node's heartbeat lease.
  */
@@ -17,7 +17,7 @@ struct js;
 /* The result of a probe, from the worst to the best. */
 enum reach_link {
 	REACH_UNKNOWN,
-	REACH_DOWN,   /* no TCP connection */
+	REACH_DOWN,   /* no TCP connection, or none that carries data */
 	REACH_SILENT, /* a connection, but no handshake */
 	REACH_LATE,   /* a handshake as slow as with lost packets */
 	REACH_GOOD,
@@ -29,6 +29,7 @@ struct reach_entry {
 	enum reach_link link;
 	bool is_asked; /* the author wants other nodes to try it too */
 	bool is_dead;  /* it has refused connections for so long that it could have denied its death */
+	bool drops_large_frames; /* that is why it is down */
 	uint64_t
 		refused_lease; /* of the heartbeat that it had when it began to refuse them; 0: it does not */
 };
@@ -54,6 +55,9 @@ void reach_report_decode(const struct js *value, const struct uuid *author_id, s
 const struct reach_entry *reach_entry_find(const struct reach_report *report, const struct uuid *id);
 /* Is the daemon that holds this heartbeat lease dead? A report says so, no node can connect to it, and it does not deny it. */
 bool reach_reports_dead(const struct reach_reports *all, const struct uuid *id, uint64_t lease);
+
+/* Does any link from or to that node? */
+bool reach_drops_large_frames(const struct reach_reports *all, const struct uuid *id);
 
 enum reach_link reach_link(const struct reach_reports *all, const struct uuid *from_id,
 			   const struct uuid *to_id);

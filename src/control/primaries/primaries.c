@@ -1,20 +1,18 @@
 /* primaries.c: see primaries.h. */
 #include "control/primaries/primaries.h"
 
-#include "base/lease_token.h"
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/peer/primary_fitness.h"
+#include "control/primaries/path_keeper.h"
 #include "control/primaries/primary_plan.h"
-#include "control/peer/reach.h"
 #include "control/record/document.h"
 #include "control/record/group_record.h"
-#include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 #include "control/runner/job.h"
 #include "control/runner/runner.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "data/export/engine_route.h"
-#include "data/frontend/where.h"
 
 #include <stdio.h>
 
@@ -92,12 +90,11 @@ static void sightings_clear(struct sightings *set)
 
 /* ---- nodes ---- */
 
-static bool is_in_service(const struct node *n, const struct uuid *id)
+static bool is_in_service(struct node *n, const struct uuid *id)
 {
-	const struct fact_node *node = facts_node(node_facts(n), id);
 	const struct fact_sign *sign = facts_sign(node_facts(n), id);
-	return node && sign && sign->is_there && !sign->starts && node->duty == DUTY_SERVES &&
-	       !node->is_restarting && reach_verdict(reach_reports(n), id) == REACH_NOT_BLAMED;
+	/* A node at its limit can still give primaries away. */
+	return sign && sign->is_there && !sign->starts && !(node_obstacles(n, NULL, id) & ~UNFIT_AT_LIMIT);
 }
 
 /* No node is stable while the records are in doubt, or any node runs 0.2.0 or older: that one would drop the history and the pin from a record. */
@@ -159,33 +156,6 @@ static void writer_locate(void *ctx, const struct uuid *volume_id, const struct 
 		client_locate(p, volume_id, &client->node_id);
 	else if (s)
 		s->count.has_near_client = true;
-}
-
-/* By its lease, or else by its address if exactly one node has that. Nil: not known. */
-static struct uuid nvme_host_node(const struct facts *facts, const struct nvmf_association *a)
-{
-	struct uuid token, found = {0};
-	const struct fact_node *node;
-	const struct fact_lease *lease = facts_lease(facts, &a->volume_id);
-	const struct where peer = where_of(a->peer);
-	if (where_is_loopback(&peer))
-		return found;
-	lease_token_split(a->hostnqn, &token);
-	const struct lease_holder *holder =
-		lease ? lease_host(&lease->lease, lease_index_of(&lease->lease, &token)) : NULL;
-	if (holder && !uuid_is_nil(&holder->node_id))
-		return holder->node_id;
-	list_for_each (node, &facts->nodes, link) {
-		for (uint32_t i = 0; i < node->address_count; i++) {
-			const struct where own = where_of(node->addresses[i]);
-			if (!where_is_same_host(&own, &peer))
-				continue;
-			if (!uuid_is_nil(&found) && !uuid_equal(&found, &node->id))
-				return (struct uuid){0};
-			found = node->id;
-		}
-	}
-	return found;
 }
 
 static bool nvme_locate(void *ctx, const struct nvmf_association *a)
@@ -281,7 +251,7 @@ static bool replicas_ask(const struct primaries *p, const struct fact_volume *v,
 		const struct uuid *id = &pool->node_id;
 		if (!uuid_equal(id, &v->home_id) && !pool->is_evacuating && !pool->is_damaged &&
 		    !pool->is_stalled && !fact_pool_is_failing(pool) &&
-		    !fact_node_lacks_key(facts_node(facts, id), &v->key) && bounds_volumes_left(facts, id) &&
+		    !primary_refusals(MOVE_OPTIONAL, node_obstacles(p->node, v, id)) &&
 		    bounds_replicas_left(facts, id) >= view->count)
 			out->candidates[out->candidate_count++] =
 				(struct primary_candidate){*id, primaries_of(facts, id)};
@@ -367,8 +337,8 @@ static bool fetch_find(const struct primaries *p, const struct uuid *volume_id, 
 	const struct fact_volume *v = facts_volume(facts, volume_id);
 	const struct fact_node *primary = v ? facts_node(facts, &v->home_id) : NULL;
 	if (!primary || primary->release >= RELEASE_0_3 || v->state != FACT_LIVE ||
-	    uuid_equal(&primary->id, &n->id) || !is_in_service(n, &n->id) ||
-	    fact_node_lacks_key(facts_node(facts, &n->id), &v->key) || !bounds_volumes_left(facts, &n->id))
+	    uuid_equal(&primary->id, &n->id) || !is_in_service(p->node, &n->id) ||
+	    primary_refusals(MOVE_PLANNED, node_obstacles(p->node, v, &n->id)))
 		return false;
 	*out = (struct fact_deed){.wall_ns = rt_wall_ns(node_rt(n)),
 				  .kind = DEED_HOME_CLIENT,
@@ -473,6 +443,8 @@ struct primaries *primaries_start(const struct primaries_options *options)
 				.news = NEWS_RECORDS | NEWS_PLACEMENT | NEWS_CLIENTS,
 				.rest_ns = LOOK_NS / 2};
 	duty_start(p->node, &p->duty);
+	if (p->node->options.meta_is_shared)
+		path_keeper_start(p->node);
 	return p;
 }
 

@@ -80,6 +80,14 @@ bool document_is(const struct js *value, const char *field, const char *text)
 	return strcmp(document_text(value, field), text) == 0;
 }
 
+struct js *document_element(const struct js *list, const char *field, const char *text)
+{
+	for (size_t i = 0; js_is_array(list) && i < js_length(list); i++)
+		if (document_is(js_at(list, i), field, text))
+			return js_at(list, i);
+	return NULL;
+}
+
 uint64_t document_u64(const struct js *value, const char *field)
 {
 	uint64_t number;

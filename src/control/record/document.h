@@ -25,6 +25,7 @@
 	X(SCHEDULE, "schedule/")                                                                             \
 	X(SCHEDULE_RUN, "schedule-run/")                                                                     \
 	X(REACH, "reach/")                                                                                   \
+	X(HOST_PATHS, "path/")                                                                               \
 	X(LABELS, "labels/")                                                                                 \
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
 	X(ETCD, "etcd/")                                                                                     \
@@ -76,6 +77,8 @@ const char *document_text(const struct js *value, const char *field);
 bool document_is(const struct js *value, const char *field, const char *text);
 uint64_t document_u64(const struct js *value, const char *field);
 struct uuid document_uuid(const struct js *value, const char *field);
+/* The first element of a list whose field has this text. NULL: there is none. */
+struct js *document_element(const struct js *list, const char *field, const char *text);
 
 /* ---- writing ---- */
 

@@ -6,6 +6,7 @@ record_sources = files(
   'facts_key.c',
   'facts_value.c',
   'group_record.c',
+  'host_paths.c',
   'key_record.c',
   'labels.c',
   'lease.c',

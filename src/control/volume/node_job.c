@@ -82,7 +82,7 @@ static int fill_obstacle(const struct node_copy_info *c)
 {
 	if (strcmp(c->session, "open") != 0)
 		return OXE_CLOSED;
-	return health_is_rebuild_pause(c->why) ? OXE_NOSPC : OXE_NOTREADY;
+	return c->pause ? OXE_NOSPC : OXE_NOTREADY;
 }
 
 static void fills_of(struct node *n, const struct uuid *volume_id, struct job_walk *w)
@@ -93,9 +93,8 @@ static void fills_of(struct node *n, const struct uuid *volume_id, struct job_wa
 	bool is_here = mirrored_get(n, volume_id, v, &gone) == 0 && v->mirror.is_here;
 	for (uint32_t i = 0; is_here && i < v->mirror.copy_count && !w->stopped; i++) {
 		const struct node_copy_info *c = &v->mirror.copies[i];
-		const bool is_paused =
-			strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0 &&
-			(has_bookmark(n, volume_id, &c->pool_id) || health_is_rebuild_pause(c->why));
+		const bool is_paused = strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0 &&
+				       (has_bookmark(n, volume_id, &c->pool_id) || c->pause);
 		if (!is_joining(c) && !is_paused)
 			continue;
 		fill_describe(v, c, &job);

@@ -160,6 +160,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	    bounds_connections_exceeded(node_facts(n), &node->id))
 		limit = "connections";
 	f.is_cut_off = reach_is_cut_off(n, &node->id);
+	f.drops_large_frames = reach_drops_large_frames(reach_reports(n), &node->id);
 	f.refuses_connections = *limit;
 	const struct health_summary summary = health_of_node(&f);
 	struct node_delay own[NODE_DELAYS_MAX];

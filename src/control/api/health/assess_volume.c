@@ -4,6 +4,7 @@
 #include "control/api/health/standby_health.h"
 #include "control/manager/manager_forecast.h"
 #include "control/peer/reach.h"
+#include "control/record/host_paths.h"
 #include "control/record/planned_stop.h"
 #include "control/record/pool_ref.h"
 #include "control/api/routes_mounts.h"
@@ -107,7 +108,7 @@ static enum replica_link link_of(const struct replica_report *copy, bool is_last
 		return copy->is_lost || *copy->why ? LINK_LOST : LINK_NOT_REPORTED;
 	if (copy->is_corrupt && (is_out || is_last_in_set))
 		return LINK_DAMAGED;
-	if (is_out && health_is_rebuild_pause(copy->why))
+	if (is_out && copy->pause)
 		return LINK_PAUSED;
 	return is_out && copy->has_error ? LINK_FAILED : LINK_OPEN;
 }
@@ -122,6 +123,7 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		struct replica_health_facts *r = replica_add(s, v, &copy->pool_id, copy->role);
 		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
 		r->error = copy->why;
+		r->pause = copy->pause;
 		/* Before it has a majority, a primary has only opened its replicas, so one with an error is empty. */
 		const bool is_empty = v->facts.wait == WAIT_MAJORITY && copy->is_open && copy->has_error;
 		if ((v->facts.wait == WAIT_REPLICA_DATA || is_empty) && r->role == ROLE_IN_SET) {
@@ -321,6 +323,9 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	v->facts.replicas_differ |= scrub.last.differing_bytes != 0;
 	const struct uuid *mounter = broken_mount_node(s->api->node, &v->id);
 	v->facts.broken_mount_node = mounter ? node_call(s->api->node, mounter, v->broken_mount_node) : NULL;
+	const struct fact_volume *record = facts ? facts_volume(facts, &v->id) : NULL;
+	if (record && *host_stranded(facts, record))
+		v->facts.stranded_host = host_stranded(facts, record);
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
 	v->facts.is_cut_off = reach_is_cut_off(s->api->node, &v->primary_id);
@@ -507,6 +512,7 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 	}
 	struct volume_verdict verdict = {.health = h.health,
 					 .needs_attention = e.needs_attention,
+					 .shared = health_shared_cause(&v->facts, &h),
 					 .is_from_peer = volume->shown != NULL,
 					 .is_verifying = unmet.reason &&
 							 strcmp(unmet.reason, "VerifyingReplicas") == 0};

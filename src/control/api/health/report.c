@@ -38,28 +38,24 @@ static enum replica_set_role role_named(const char *name)
 					      : ROLE_OUT_OF_SET;
 }
 
-static enum volume_wait wait_of(const char *waits_for, const char *doing)
+/* The API names the causes that are no replica's and no pause; the others follow from what the engine does. */
+static enum volume_wait wait_decode(const char *waits_for, const char *doing)
 {
-	static const char *const changes[] = {"put out", "revert", "seal",  "serve",
-					      "tidy",	 "admit",  "order", "join"};
-	static const char *const names[] = {[WAIT_POWER_LOSS] = "later-writes",
-					    [WAIT_MAJORITY] = "majority",
-					    [WAIT_MINIMUM] = "min-in-sync",
-					    [WAIT_METASTORE] = "metastore",
-					    [WAIT_REPLICA_DATA] = "replica-data",
-					    [WAIT_CONFIRMATION] = "confirmation",
-					    [WAIT_ADMISSION] = "admission",
-					    [WAIT_CLAIM] = "claim",
-					    [WAIT_PREVIOUS_PRIMARY] = "previous-primary",
-					    [WAIT_OLD_REQUESTS] = "old-requests",
-					    [WAIT_NEW_EPOCH] = "new-epoch"};
-	for (enum volume_wait wait = 0; wait < ARRAY_COUNT(names); wait++)
-		if (names[wait] && strcmp(waits_for, names[wait]) == 0)
+	for (enum volume_wait wait = 0; *waits_for && wait < VOLUME_WAITS; wait++)
+		if (strcmp(waits_for, volume_wait_name(wait)) == 0)
 			return wait;
-	for (size_t i = 0; i < ARRAY_COUNT(changes); i++)
-		if (strcmp(doing, changes[i]) == 0)
-			return WAIT_CHANGE;
-	return strcmp(doing, "wait") == 0 ? WAIT_REPLICAS : WAIT_OTHER;
+	for (enum mirror_todo todo = 0; todo < MIRROR_TODOS; todo++)
+		if (strcmp(doing, mirror_todo_name(todo)) == 0)
+			return volume_wait_of_step(todo);
+	return WAIT_OTHER;
+}
+
+static enum rebuild_pause pause_decode(const char *name)
+{
+	for (enum rebuild_pause pause = 0; pause < REBUILD_PAUSES; pause++)
+		if (strcmp(name, rebuild_pause_name(pause)) == 0)
+			return pause;
+	return PAUSE_NONE;
 }
 
 static void state_set(struct volume_report *r, const char *state, const char *doing)
@@ -84,6 +80,7 @@ static struct replica_report replica_of(const struct node_copy_info *c)
 				       .blocks_requests = c->blocks_requests,
 				       .is_full = c->is_full,
 				       .is_needed = c->is_needed,
+				       .pause = c->pause,
 				       .why = c->why,
 				       .done_bytes = c->fill_done_bytes,
 				       .total_bytes = c->fill_todo_bytes,
@@ -104,6 +101,7 @@ static struct replica_report replica_decode(const struct js *copy)
 				       .blocks_requests = js_true(js_get(copy, "blocks_requests")),
 				       .is_full = js_true(js_get(copy, "is_full")),
 				       .is_needed = js_true(js_get(copy, "is_needed")),
+				       .pause = pause_decode(document_text(copy, "rebuild_pause")),
 				       .why = document_text(copy, "why"),
 				       .done_bytes = document_u64(copy, "fill_done_bytes"),
 				       .total_bytes = document_u64(copy, "fill_total_bytes"),
@@ -149,7 +147,7 @@ void volume_report_fill(struct api *api, const struct node_volume *v, struct vol
 	out->node_id = m->home_id;
 	out->serves = m->serves;
 	state_set(out, m->state, m->doing);
-	out->wait = wait_of(m->waits_for, m->doing);
+	out->wait = m->wait;
 	out->epoch = m->epoch;
 	out->scrub = m->scrub;
 	out->resync = m->resync;
@@ -191,7 +189,7 @@ void volume_report_decode(struct js *volume, const struct uuid *from, struct vol
 	out->node_id = document_uuid(mirror, "home_id");
 	out->serves = js_true(js_get(mirror, "serves"));
 	state_set(out, document_text(mirror, "state"), document_text(mirror, "doing"));
-	out->wait = wait_of(document_text(mirror, "waits_for"), document_text(mirror, "doing"));
+	out->wait = wait_decode(document_text(mirror, "waits_for"), document_text(mirror, "doing"));
 	out->epoch = document_u64(mirror, "epoch");
 	out->scrub = (struct node_scrub_info){.is_running = js_true(js_get(scrub, "is_running")),
 					      .differed_bytes = document_u64(scrub, "differed_bytes"),

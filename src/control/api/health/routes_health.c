@@ -10,7 +10,10 @@
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 
+#include <stdio.h>
+
 #define PROBLEMS_MAX 20 /* volumes of each health in GET /v1/health/cluster */
+#define CAUSES_MAX   32
 /* From the start of a diagnosis. They leave `why` time for the events, within SURVEY_PROMPT_NS. */
 #define VOLUME_REPLY_NS (3000 * NS_PER_MS)
 #define POOLS_REPLY_NS	(3750 * NS_PER_MS)
@@ -436,11 +439,50 @@ int nodes_list(struct call *c)
 struct census {
 	const struct survey *s;
 	uint64_t counts[HEALTH_COUNT], problem_count;
-	struct js *problems[HEALTH_COUNT];
+	struct js *problems[HEALTH_COUNT], *causes;
 	struct backup_problems backups;
 	struct census_cache *entries_to; /* or NULL */
 	bool needs_attention;
 };
+
+/* Counts the volume under the fault that it has in common with others. Returns that one's id; NULL: it has none, or there are too many. */
+static const char *cause_add(struct js *causes, const struct volume_report *volume,
+			     const struct volume_verdict *verdict)
+{
+	const struct shared_cause *shared = &verdict->shared;
+	const char *health = health_name(verdict->health);
+	char id[sizeof(*shared) + 32];
+	snprintf(id, sizeof(id), "%s/%s/%s", shared_fault_name(shared->fault), shared->node, shared->pool);
+	struct js *cause = document_element(causes, "id", id);
+	if (!shared->fault || (!cause && js_length(causes) == CAUSES_MAX))
+		return NULL;
+	if (!cause) {
+		struct health_explanation e;
+		health_shared_explain(shared, &e);
+		cause = js_object();
+		js_set_text(cause, "id", id);
+		js_set_text(cause, "reason", shared_fault_name(shared->fault));
+		js_set_text(cause, "node", shared->node);
+		js_set_text(cause, "pool", shared->pool);
+		js_set_text(cause, "message", e.message);
+		js_set_text(cause, "advice", e.advice);
+		js_set_text(cause, "command", e.command);
+		js_set(cause, "volume_counts", js_object());
+		js_set(cause, "volumes", js_array());
+		js_push(causes, cause);
+	}
+	struct js *counts = js_get(cause, "volume_counts");
+	js_set_u64(cause, "volume_count", document_u64(cause, "volume_count") + 1);
+	js_set_u64(counts, health, document_u64(counts, health) + 1);
+	if (document_u64(counts, health) <= PROBLEMS_MAX) {
+		struct js *entry = js_object();
+		js_set_uuid(entry, "id", &volume->id);
+		js_set_text(entry, "name", volume->name);
+		js_set_text(entry, "health", health);
+		js_push(js_get(cause, "volumes"), entry);
+	}
+	return document_text(cause, "id");
+}
 
 static void census_add(void *ctx, const struct volume_report *volume)
 {
@@ -454,12 +496,15 @@ static void census_add(void *ctx, const struct volume_report *volume)
 	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
 	census->problem_count++;
+	const char *cause_id = cause_add(census->causes, volume, &verdict);
 	if (js_length(census->problems[verdict.health]) == PROBLEMS_MAX)
 		return;
 	struct js *problem = js_object();
 	js_set_text(problem, "pool", volume->pool);
 	js_set_uuid(problem, "id", &volume->id);
 	js_set_text(problem, "name", volume->name);
+	if (cause_id)
+		js_set_text(problem, "cause", cause_id);
 	volume_assess(census->s, volume, problem);
 	js_push(census->problems[verdict.health], problem);
 }
@@ -468,7 +513,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 {
 	struct node_meta_info meta;
 	struct survey s = survey_of_all(c, REPORT_BRIEF);
-	struct census census = {.s = &s, .entries_to = entries_to, .backups.list = js_array()};
+	struct census census = {
+		.s = &s, .entries_to = entries_to, .backups.list = js_array(), .causes = js_array()};
 	for (int h = 0; h < HEALTH_COUNT; h++)
 		census.problems[h] = js_array();
 	all_volumes_walk(&s, census_add, &census);
@@ -505,6 +551,7 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "volume_counts", counts);
 	js_set_u64(o, "problem_count", census.problem_count);
 	js_set(o, "problems", problems);
+	js_set(o, "causes", census.causes);
 	js_set(o, "failing_schedules", schedules);
 	js_set_u64(o, "backup_problem_count", census.backups.count);
 	js_set(o, "backup_problems", census.backups.list);

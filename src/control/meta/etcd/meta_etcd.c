@@ -20,11 +20,13 @@
 
 #include <stdio.h>
 
-#define CALL_NS		 (4500 * NS_PER_MS) /* all of a call, so that it ends within META_CALL_LIMIT_NS */
-#define CHANGE_NS	 (2500 * NS_PER_MS) /* for an answer to a change; an election takes a second or two */
-#define READ_MIN_NS	 NS_PER_S
-#define LOOK_LIMIT_NS	 (2 * NS_PER_S)
-#define PAUSE_NS	 (100 * NS_PER_MS)
+#define CALL_NS	      (4500 * NS_PER_MS) /* all of a call, so that it ends within META_CALL_LIMIT_NS */
+#define CHANGE_NS     (2500 * NS_PER_MS) /* for an answer to a change; an election takes a second or two */
+#define READ_MIN_NS   NS_PER_S
+#define LOOK_LIMIT_NS (2 * NS_PER_S)
+#define PAUSE_NS      (100 * NS_PER_MS)
+#define CALLS_MAX                                                                                            \
+	16 /* at once. Each has a connection, and hundreds of handshakes would starve the heartbeat's */
 #define PAGE_FIRST	 32 /* entries, however large; gateways pass on 4 MiB at once */
 #define PAGE_SMALL_BYTES (64 * KiB)
 #define WATCH_FULL_BYTES (4 * MiB)
@@ -49,6 +51,8 @@ struct client {
 	uint64_t member_lists;	    /* how often they were replaced, which voids every index */
 	enum meta_fault_kind alarm; /* that etcd has raised */
 	bool is_denied;
+	unsigned calls;
+	struct waitq turns;
 	struct list watches;
 	struct rt_group lookers;
 	struct waitq leave;
@@ -113,6 +117,7 @@ struct request {
 	const char *path;
 	char *body; /* freed by ask() */
 	bool is_change;
+	bool is_urgent; /* it waits for no turn */
 	/* On the client's thread, of an answer that is no refusal. */
 	int (*read)(struct request *r, const char *text, size_t len_bytes);
 	const char *space;
@@ -202,6 +207,14 @@ static int ask(struct client *c, struct request *r)
 	uint64_t end_ns = now_ns(c) + CALL_NS, at_ns = now_ns(c);
 	unsigned tried = 0;
 	int err = OXE_NOTREADY;
+	while (!r->is_urgent && c->calls >= CALLS_MAX && at_ns < end_ns) {
+		waitq_wait_until(&c->turns, end_ns);
+		at_ns = now_ns(c);
+	}
+	c->calls += !r->is_urgent;
+	/* A call that has little time left would make a sound member look silent. */
+	if (end_ns - u64_min(at_ns, end_ns) < READ_MIN_NS)
+		end_ns = at_ns;
 	while (err == OXE_NOTREADY && at_ns + NS_PER_MS < end_ns) {
 		int index = member_pick(c, tried);
 		if (index < 0 && !*r->words) /* nobody is there */
@@ -217,6 +230,10 @@ static int ask(struct client *c, struct request *r)
 				c->at = (unsigned)index;
 		}
 		at_ns = now_ns(c);
+	}
+	if (!r->is_urgent) {
+		c->calls--;
+		waitq_wake_one(&c->turns);
 	}
 	free(r->body);
 	return err;
@@ -356,7 +373,7 @@ static int lease_read(struct request *r, const char *text, size_t len_bytes)
 static int lease_ask(struct client *c, const char *path, uint64_t lease, uint32_t ttl_s, bool is_change,
 		     uint32_t *answer_s)
 {
-	struct request r = {.path = path, .is_change = is_change, .read = lease_read};
+	struct request r = {.path = path, .is_change = is_change, .is_urgent = true, .read = lease_read};
 	r.body = etcd_lease_text(lease, ttl_s);
 	int err = ask(c, &r);
 	*answer_s = r.ttl_s;
@@ -911,6 +928,7 @@ int meta_etcd_open(struct rt *rt, const struct meta_etcd_options *options, struc
 	c->http = etcd_http_new(&options->tls);
 	list_init(&c->watches);
 	waitq_init(&c->leave);
+	waitq_init(&c->turns);
 	group_init(&c->lookers);
 	group_add(&c->lookers, 1);
 	fiber_spawn(rt, "metastore.look", look_main, c);

@@ -19,6 +19,11 @@ TEST(a_silent_member_holds_nobody_up_for_long)
 	etcd_run_silent_member();
 }
 
+TEST(a_crowd_of_calls_takes_turns_and_a_renewal_passes_them)
+{
+	etcd_run_crowded();
+}
+
 TEST(where_nobody_listens_nothing_was_done)
 {
 	etcd_run_nobody();

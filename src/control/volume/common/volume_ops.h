@@ -5,6 +5,7 @@
 #ifndef OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
 #define OXBOW_CONTROL_VOLUME_COMMON_VOLUME_OPS_H
 
+#include "control/health/health.h"
 #include "control/pool/pools.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror.h"
@@ -25,6 +26,7 @@ struct node_copy_info {
 	/* It answers, and cannot be used: last_err says why; 0: it is not so. is_needed as in struct mirror_copy_status. */
 	uint64_t refused_since_wall_ns;
 	bool is_needed;
+	enum rebuild_pause pause;
 	const char *trouble;	 /* "slow", "hung", "flapping" or ""; `why` then has it in words. Static */
 	bool blocks_requests;	 /* and a request has waited too long for it */
 	bool is_full;		 /* it has just refused a client's write for lack of space */
@@ -43,8 +45,7 @@ struct node_mirror_info {
 	char home_name[NODE_NAME_SIZE];
 	const char *state,
 		*doing; /* "creating", "live" ...; what its engine does next, "" elsewhere. Static */
-	const char *
-		waits_for; /* "metastore", "confirmation" of a restored view, "later-writes" after a power loss, or "". Static */
+	enum volume_wait wait;
 	bool is_here, serves, knows_snapshots, knows_usage;
 	bool has_majority_rule; /* as recorded */
 	struct volume_wish wish;

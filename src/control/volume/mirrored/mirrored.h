@@ -57,6 +57,8 @@ OX_CHECKED int node_wish_check(const struct volume_wish *wish, struct node_why *
 /* Can a volume with this many replicas change from the minimum and quorum of `was` to those of `wish`? */
 OX_CHECKED int node_quorum_check(const struct node *n, const struct volume_wish *was,
 				 const struct volume_wish *wish, uint32_t replicas, struct node_why *why);
+/* What an engine that takes this step waits for, unless more is known. */
+enum volume_wait volume_wait_of_step(enum mirror_todo todo);
 /* It could go on with a lower minimum of in-sync replicas, or rebuild another. */
 bool mirrored_lacks_only_minimum(const struct mirror_status *s);
 /* What its engine is to be told now. Does not suspend. */

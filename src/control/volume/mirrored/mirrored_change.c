@@ -5,14 +5,12 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
-#include "control/peer/reach.h"
-#include "control/record/key_record.h"
+#include "control/peer/primary_fitness.h"
 #include "control/record/node_bounds.h"
-#include "control/record/planned_stop.h"
-#include "control/record/quorum.h"
 #include "data/export/engine_incomplete.h"
 #include "data/mirror/incomplete.h"
 
@@ -268,58 +266,53 @@ static int edit_home(struct fact_volume *f, const void *arg, struct node_why *wh
 	return 0;
 }
 
-/* Its heartbeat outlives its daemon by some seconds. */
-static bool is_restarting(const struct facts *facts, const struct uuid *node_id)
-{
-	return facts_is_about_to_stop(facts, node_id) && facts_node(facts, node_id)->is_restarting;
-}
-
-/* What may be over in a moment: the node has just started, or the majority rule is about to end. */
-static int fitness_check(struct node *n, const struct uuid *volume_id, const struct uuid *id,
-			 const char *name, struct node_why *why)
-{
-	const struct facts *facts = &n->meta->facts;
-	const struct fact_volume *volume = facts_volume(facts, volume_id);
-	if (!node_is_alive(n, id) || reach_is_dead(n, id) || is_restarting(facts, id)) {
-		why_set(why, OXE_BUSY, "node %s is offline", name);
-		why_hint(why, "'oxbow node list' shows which nodes are online");
-		return OXE_BUSY;
-	}
-	/* If the primary is gone, such a node may be the only one left. */
-	if (volume && node_is_alive(n, &volume->home_id) && facts_keeps_restarting(facts, id)) {
-		why_set(why, OXE_BUSY, "the daemon of node %s keeps restarting", name);
-		why_hint(why, "try again when it has run for 10 s; 'journalctl -u oxbowd' there shows why");
-		return OXE_BUSY;
-	}
-	if (volume && quorum_is_refused_by(facts, volume, id)) {
-		why_set(why, OXE_UNSUPPORTED,
-			"node %s runs an older release, which cannot serve volume \"%s\"", name,
-			volume->name);
-		why_hint(why,
-			 "upgrade that node, or run 'oxbow volume set %s --min-in-sync 1 --quorum metastore'",
-			 volume->name);
-		return OXE_UNSUPPORTED;
-	}
-	return 0;
-}
-
-/* Refuses a node from which the manager would move the volume on, after a pause for nothing. */
+/* Refuses a node from which the volume would move on, after a pause for nothing. Suspends while that may be over in a moment. */
 static int home_check(struct node *n, const struct uuid *volume_id, const struct uuid *id, const char *name,
 		      struct node_why *why)
 {
-	uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
-	while (fitness_check(n, volume_id, id, name, &(struct node_why){0}))
-		if (!waitq_wait_until(&n->meta->facts_changed, deadline_ns))
+	const uint32_t lasting = UNFIT_NO_KEY | UNFIT_LEAVING | UNFIT_AT_LIMIT;
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
+	const struct fact_volume *f;
+	uint32_t refusals = 0;
+	while ((f = facts_volume(&n->meta->facts, volume_id))) {
+		const bool is_rescue = node_obstacles(n, f, &f->home_id) & (UNFIT_OFFLINE | UNFIT_CUT_OFF);
+		refusals = primary_refusals(is_rescue ? MOVE_RESCUE : MOVE_ASKED, node_obstacles(n, f, id));
+		if (!(refusals & ~lasting) || rt_now_ns(n->options.rt) >= deadline_ns)
 			break;
-	int err = fitness_check(n, volume_id, id, name, why);
-	if (err)
-		return err;
-	const struct fact_node *node = facts_node(&n->meta->facts, id);
-	if (!node || (node->duty != DUTY_DRAINING && node->duty != DUTY_MAINTENANCE))
+		waitq_wait_until(&n->meta->facts_changed, rt_now_ns(n->options.rt) + REACH_HURRY_NS);
+	}
+	if (!f || !refusals)
+		return 0;
+	if (refusals & UNFIT_NO_KEY) {
+		why_set(why, OXE_NOKEY, "node %s lacks the master key of volume \"%s\"", name, f->name);
+		why_hint(why, "'oxbow key list' shows which nodes have it");
+		return OXE_NOKEY;
+	}
+	if (refusals & (UNFIT_OFFLINE | UNFIT_DEAD | UNFIT_STOPPING)) {
+		why_set(why, OXE_BUSY, "node %s is offline", name);
+		why_hint(why, "'oxbow node list' shows which nodes are online");
+	} else if (refusals & UNFIT_CRASH_LOOP) {
+		why_set(why, OXE_BUSY, "the daemon of node %s keeps restarting", name);
+		why_hint(why, "try again when it has run for %u s; 'journalctl -u oxbowd' there shows why",
+			 (unsigned)(NODE_STEADY_NS / NS_PER_S));
+	} else if (refusals & UNFIT_REFUSES) {
+		why_set(why, OXE_UNSUPPORTED,
+			"node %s runs an older release, which cannot serve volume \"%s\"", name, f->name);
+		why_hint(why,
+			 "upgrade that node, or run 'oxbow volume set %s --min-in-sync 1 --quorum metastore'",
+			 f->name);
+		return OXE_UNSUPPORTED;
+	} else if (refusals & UNFIT_CUT_OFF) {
+		why_set(why, OXE_BUSY, "node %s is cut off from the storage network", name);
+		why_hint(why, "check its link, firewall and MTU; 'oxbow node list' shows its address");
+	} else if (refusals & UNFIT_LEAVING) {
+		why_set(why, OXE_BUSY, "node %s is %s", name,
+			facts_node(&n->meta->facts, id)->duty == DUTY_DRAINING ? "being drained"
+									       : "in maintenance");
+		why_hint(why, "choose another node, or run 'oxbow node uncordon %s'", name);
+	} else {
 		return bounds_primary_check(&n->meta->facts, id, why);
-	why_set(why, OXE_BUSY, "node %s is %s", name,
-		node->duty == DUTY_DRAINING ? "being drained" : "in maintenance");
-	why_hint(why, "choose another node, or run 'oxbow node uncordon %s'", name);
+	}
 	return OXE_BUSY;
 }
 
@@ -337,11 +330,6 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, bool
 				       .id = home,
 				       .from_id = f->home_id};
 	bool is_another = !err && !uuid_equal(&home, &f->home_id);
-	if (is_another && fact_node_lacks_key(facts_node(&n->meta->facts, &home), &f->key)) {
-		why_set(why, OXE_NOKEY, "node %s lacks the master key of volume \"%s\"", node_ref, f->name);
-		why_hint(why, "'oxbow key list' shows which nodes have it");
-		return OXE_NOKEY;
-	}
 	if (is_another)
 		err = home_check(n, &id, &home, node_ref, why);
 	f = facts_volume(&n->meta->facts, &id); /* the check may have waited */

@@ -15,10 +15,9 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/peer/primary_fitness.h"
 #include "control/peer/reach.h"
 #include "control/record/document.h"
-#include "control/record/key_record.h"
-#include "control/record/node_bounds.h"
 #include "control/record/planned_stop.h"
 
 #define REVIEW_NS (3 * NS_PER_S)
@@ -40,19 +39,19 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 					      const struct mirror_status *s, uint32_t candidates,
 					      enum fact_deed_kind kind)
 {
-	const struct node *n = v->node;
+	struct node *n = v->node;
 	const struct facts *facts = &n->meta->facts;
-	const struct fact_node *last_resort = NULL;
+	const struct fact_node *best = NULL;
+	uint32_t best_obstacles = UINT32_MAX;
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		const struct fact_pool *pool = pool_of_another(n, facts, &s->copies[i].pool_id);
 		if (!(candidates >> i & 1) || !pool || !pool_is_served(n, pool))
 			continue;
 		const struct fact_node *node = facts_node(facts, &pool->node_id);
-		if (!node || fact_node_lacks_key(node, &f->key) || facts_keeps_restarting(facts, &node->id) ||
-		    !bounds_volumes_left(facts, &node->id))
+		const uint32_t obstacles = node_obstacles(n, f, &pool->node_id);
+		if (!node || primary_refusals(MOVE_HAND_OVER, obstacles))
 			continue;
-		const enum reach_verdict verdict = reach_verdict(reach_reports(n), &node->id);
-		const bool is_blamed = verdict != REACH_NOT_BLAMED;
+		const bool is_blamed = obstacles & (UNFIT_IMPAIRED | UNFIT_CUT_OFF);
 		bool is_new_fault =
 			v->was_served && (kind == DEED_HOME_CUT_OFF || s->copies[i].session != MIRROR_NEVER);
 		/* V22, V23: a node that is cut off cannot serve such a volume alone. So it is not given one, and gives one back without a pause.
@@ -64,15 +63,14 @@ static const struct fact_node *successor_find(const struct mirrored *v, const st
 				reach_verdict(reach_reports(n), &n->id) == REACH_CUT_OFF &&
 				reach_link(reach_reports(n), &n->id, &node->id) == REACH_DOWN;
 		if (!may_return_to(v, f, &node->id, is_new_fault) ||
-		    (verdict == REACH_CUT_OFF && (kind == DEED_HOME_NO_NETWORK || would_be_alone)))
+		    ((obstacles & UNFIT_CUT_OFF) && (kind == DEED_HOME_NO_NETWORK || would_be_alone)))
 			continue;
-		bool would_be_moved_back = (node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE) &&
-					   mirrored_member_here(n, &v->id);
-		if (!would_be_moved_back && !is_blamed)
-			return node;
-		last_resort = node;
+		if (obstacles < best_obstacles) {
+			best = node;
+			best_obstacles = obstacles;
+		}
 	}
-	return last_resort;
+	return best;
 }
 
 static bool has_block_device(const struct mirrored *v)

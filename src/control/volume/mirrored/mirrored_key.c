@@ -16,9 +16,9 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/peer/primary_fitness.h"
 #include "control/record/document.h"
 #include "control/record/key_record.h"
-#include "control/record/node_bounds.h"
 #include "data/export/engine_encryption.h"
 
 static int kept_key_decode(const struct keepsake *kept, struct mirrored_key *out)
@@ -79,22 +79,22 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 	return is_found;
 }
 
-/* One with an in-sync replica is best, and then one that is not cordoned. NULL: there is none. */
-static const struct fact_node *key_holder_find(const struct node *n, const struct fact_volume *f)
+/* One with an in-sync replica is best, and then the fittest. NULL: there is none. */
+static const struct fact_node *key_holder_find(struct node *n, const struct fact_volume *f)
 {
 	const struct facts *facts = &n->meta->facts;
 	const struct fact_view *view = facts_view(facts, &f->id);
 	const struct fact_node *node, *best = NULL;
-	unsigned best_rank = 0;
+	uint64_t best_rank = 0;
 	list_for_each (node, &facts->nodes, link) {
-		if (uuid_equal(&node->id, &n->id) || fact_node_lacks_key(node, &f->key) ||
-		    !node_is_alive(n, &node->id) || !bounds_volumes_left(facts, &node->id))
+		const uint32_t obstacles = node_obstacles(n, f, &node->id);
+		if (uuid_equal(&node->id, &n->id) || primary_refusals(MOVE_FOR_KEY, obstacles))
 			continue;
-		unsigned rank = 1 + (node->duty == DUTY_SERVES);
+		uint64_t rank = UINT32_MAX - obstacles;
 		for (uint32_t i = 0; view && i < view->count; i++) {
 			const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
 			if (view->roles[i] == VIEW_MEMBER && pool && uuid_equal(&pool->node_id, &node->id))
-				rank |= 4;
+				rank |= UINT64_C(1) << 32;
 		}
 		if (rank > best_rank) {
 			best = node;

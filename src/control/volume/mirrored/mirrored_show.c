@@ -86,10 +86,14 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 			 s->role == VIEW_JOINING ? "its rebuild starts again"
 			 : s->was_dropped	 ? "a majority of the replicas went on without it"
 						 : "it was rolled back (restored from an older image?)");
-	if (out->last_err == OXE_NOSPC && s->gave_way && !*out->why)
-		snprintf(out->why, sizeof(out->why), HEALTH_REBUILD_STOPPED);
-	if (out->last_err == OXE_BUSY && s->gave_way && !*out->why)
-		snprintf(out->why, sizeof(out->why), HEALTH_REBUILD_PAUSES);
+	if (s->gave_way && !*out->why && (out->last_err == OXE_NOSPC || out->last_err == OXE_BUSY)) {
+		out->pause = out->last_err == OXE_NOSPC ? PAUSE_POOL_FULL : PAUSE_SNAPSHOTS;
+		snprintf(out->why, sizeof(out->why),
+			 out->pause == PAUSE_POOL_FULL
+				 ? "its rebuild was stopped: an in-sync replica's pool is too full for the "
+				   "writes made meanwhile"
+				 : "its rebuild pauses to free the space of deleted snapshots");
+	}
 	if (out->last_err && !*out->why)
 		snprintf(out->why, sizeof(out->why), "%s", err_text(out->last_err));
 }
@@ -160,14 +164,21 @@ static bool removal_is_held_up(const struct mirror_status *s)
 	return false;
 }
 
+enum volume_wait volume_wait_of_step(enum mirror_todo todo)
+{
+	if (todo == MIRROR_WAIT)
+		return WAIT_REPLICAS;
+	return todo == MIRROR_STOP || todo == MIRROR_ASK || todo == MIRROR_CLAIM || todo == MIRROR_SALVAGE
+		       ? WAIT_OTHER
+		       : WAIT_CHANGE;
+}
+
 static void info_from_engine(struct node *n, const struct mirrored *v, const struct volume_status *status,
 			     struct node_mirror_info *out)
 {
 	struct mirror_status s = status->engine;
 	bool is_overdue = client_is_overdue(v, &s);
-	const bool awaits_lease =
-		!s.serves && s.doing == MIRROR_WAIT && !s.awaited; /* V5: no replica's fault */
-	if (is_overdue && !s.lacks_minimum && !awaits_lease && !s.resync.holds_requests)
+	if (is_overdue && !s.lacks_minimum && s.wait != MIRROR_AWAITS_LEASE && !s.resync.holds_requests)
 		overdue_blame(&s);
 	out->serves = !s.waits && !removal_is_held_up(&s) && !(is_overdue && metastore_is_slow(v, &s));
 	/* No request waits yet, but the first one would. */
@@ -175,6 +186,7 @@ static void info_from_engine(struct node *n, const struct mirrored *v, const str
 	if (s.needs_store_to_wake && node_meta_fault(n, &fault))
 		out->serves = false;
 	out->doing = mirror_todo_name(s.doing);
+	out->wait = volume_wait_of_step(s.doing);
 	out->epoch = s.epoch;
 	out->intent_count = s.intent_count;
 	out->unsettled_count = s.unsettled_count;
@@ -274,8 +286,8 @@ static bool rollback_describe(const struct mirrored *v, const struct mirror_stat
 			 "bring back a replica that is up to date, or salvage the older data as 'oxbow "
 			 "volume why %s' shows",
 			 v->name);
-	} else if (s->view_was_restored && s->doing == MIRROR_WAIT && s->awaited) {
-		out->waits_for = "confirmation";
+	} else if (s->wait == MIRROR_AWAITS_CONFIRMATION) {
+		out->wait = WAIT_CONFIRMATION;
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: the metastore was rolled back, so every in-sync replica has to "
 			 "confirm the replica set. It waits for %s",
@@ -289,49 +301,28 @@ static bool rollback_describe(const struct mirrored *v, const struct mirror_stat
 	return true;
 }
 
-static bool reachable_members_lost_power(const struct mirror_status *s)
-{
-	uint32_t reachable = 0, lacking = 0;
-	for (uint32_t i = 0; i < s->copy_count; i++) {
-		bool counts = s->copies[i].role == VIEW_MEMBER && s->copies[i].session == MIRROR_OPEN;
-		reachable += counts;
-		lacking += counts && s->copies[i].is_incomplete;
-	}
-	return lacking && lacking == reachable;
-}
-
-static bool members_are_empty(const struct mirror_status *s)
-{
-	for (uint32_t i = 0; i < s->copy_count; i++)
-		if (s->copies[i].role == VIEW_MEMBER && !s->copies[i].is_empty)
-			return false;
-	return s->copy_count > 0;
-}
-
-/* What a start waits for, other than replicas. */
-static const char *start_waits_for(const struct mirrored *v, const struct mirror_status *s)
+/* What a start waits for, other than replicas. WAIT_OTHER: nothing. */
+static enum volume_wait start_waits_for(const struct mirrored *v, const struct mirror_status *s)
 {
 	if (v->is_stopping)
-		return v->view_calls ? "claim" : "old-requests";
+		return v->view_calls ? WAIT_CLAIM : WAIT_OLD_REQUESTS;
 	if (s->was_fenced || v->was_fenced)
-		return "new-epoch";
+		return WAIT_NEW_EPOCH;
 	if (!v->mirror)
-		return v->hand_over_until_ns > rt_now_ns(v->node->options.rt) ? "previous-primary" : "";
+		return v->hand_over_until_ns > rt_now_ns(v->node->options.rt) ? WAIT_PREVIOUS_PRIMARY
+									      : WAIT_OTHER;
 	if (s->doing == MIRROR_ASK || s->doing == MIRROR_CLAIM)
-		return "claim";
-	return s->doing == MIRROR_WAIT && !s->awaited ? "previous-primary" : ""; /* V5 */
+		return WAIT_CLAIM;
+	return s->wait == MIRROR_AWAITS_LEASE ? WAIT_PREVIOUS_PRIMARY : WAIT_OTHER;
 }
 
-/* V22. Only once every member has been tried, and one has answered: every start lacks a majority for a moment. */
+/* V22. Only once every member has been tried: every start lacks a majority for a moment. */
 static bool majority_is_missing(const struct mirror_status *s)
 {
-	bool any_answers = false;
-	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
 		if (c->role == VIEW_MEMBER && c->session == MIRROR_NEVER && !c->last_err)
 			return false;
-		any_answers |= c->role == VIEW_MEMBER && c->session == MIRROR_OPEN;
-	}
-	return s->lacks_majority && any_answers;
+	return s->wait == MIRROR_AWAITS_MAJORITY;
 }
 
 /* V23. Not while it also lacks what it would need without a minimum: lowering that would not help. */
@@ -343,7 +334,7 @@ static bool minimum_describe(const struct mirrored *v, const struct mirror_statu
 	out->serves = false;
 	if (!node_meta_is_usable(v->node) || metastore_is_slow(v, s))
 		return false;
-	out->waits_for = "min-in-sync";
+	out->wait = WAIT_MINIMUM;
 	out->has_condition = true;
 	out->condition =
 		(struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
@@ -364,32 +355,33 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, con
 	struct meta_fault fault;
 	/* The heartbeat may get through while the engine's own calls are lost. */
 	if (node_meta_fault(n, &fault) || metastore_is_slow(v, s)) {
-		out->waits_for = "metastore";
+		out->wait = WAIT_METASTORE;
 		snprintf(c->message, sizeof(c->message), "is unavailable: it needs the metastore: %.200s",
 			 meta_fault_is_specific(&fault) ? fault.message
 			 : *n->meta->why		? n->meta->why
 							: "unreachable");
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the metastore back, and the volume resumes; see 'oxbow cluster status'");
-	} else if (*start_waits_for(v, s) && !s->serves) {
-		out->waits_for = start_waits_for(v, s);
+	} else if (start_waits_for(v, s) && !s->serves) {
+		out->wait = start_waits_for(v, s);
 		snprintf(c->message, sizeof(c->message), "is starting (%s)", out->doing);
-	} else if (members_are_empty(s)) {
-		out->waits_for = "replica-data";
+	} else if (s->wait == MIRROR_AWAITS_DATA) {
+		out->wait = WAIT_REPLICA_DATA;
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: its in-sync replicas are no longer in their pools");
 		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
 	} else if (rollback_describe(v, s, out)) {
 		return;
 	} else if (majority_is_missing(s)) {
-		out->waits_for = "majority";
+		out->wait = WAIT_MAJORITY;
 		const bool any_missing = missing_copies(out, false, names, sizeof(names)) > 0;
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: it waits for a majority of its replicas%s%s",
 			 any_missing ? ": " : "", any_missing ? names : "");
 		snprintf(c->hint, sizeof(c->hint), "see 'oxbow volume why %s'", v->name);
 	} else if (missing_copies(out, false, names, sizeof(names))) {
-		out->waits_for = reachable_members_lost_power(s) ? "later-writes" : "";
+		if (s->wait == MIRROR_AWAITS_LATER_WRITES)
+			out->wait = WAIT_POWER_LOSS;
 		snprintf(c->message, sizeof(c->message), "is unavailable: it waits for %s", names);
 		snprintf(c->hint, sizeof(c->hint),
 			 "bring the pool or its node back, and the volume resumes with all its data. If it "
@@ -439,7 +431,7 @@ static void degraded_describe(const struct mirrored *v, struct node_mirror_info 
 	const char *next = !refused		? "the replica is resynced when it returns"
 			   : refused->is_needed ? "the replica is damaged, and is kept because the others "
 						  "cannot read everything either"
-			   : health_is_rebuild_pause(refused->why) ? "the rebuild goes on by itself"
+			   : refused->pause	? "the rebuild goes on by itself"
 			   : refused->last_err == OXE_CORRUPT ? "the replica is damaged and will be rebuilt"
 							      : "the replica is retried at growing intervals";
 	snprintf(out->condition.hint, sizeof(out->condition.hint),
@@ -480,14 +472,14 @@ static void info_here(struct node *n, const struct mirrored *v, const struct vol
 		out->has_condition = true;
 		out->condition = v->condition;
 		if (v->has_no_replicas && strcmp(v->condition.reason, "MasterKeyMissing") == 0)
-			out->waits_for = "replica-data"; /* the key would not help */
+			out->wait = WAIT_REPLICA_DATA; /* the key would not help */
 	} else if (minimum_describe(v, &status->engine, out) ||
 		   ((out->serves || node_meta_is_usable(n)) && stalled_describe(v, out))) {
 		return;
 	} else if (!v->mirror || !out->serves) {
 		waiting_describe(n, v, &status->engine, out);
 	} else if (mirrored_hosts_wait(v)) {
-		out->waits_for = "admission";
+		out->wait = WAIT_ADMISSION;
 		out->has_condition = true;
 		out->condition = (struct node_condition){
 			.reason = "HostsRefused",
@@ -540,7 +532,7 @@ static void describe(struct node *n, const struct fact_volume *f, const struct v
 	i->has_majority_rule = view && view->has_majority_rule;
 	node_call(n, &f->home_id, i->home_name);
 	i->state = fact_state_name(f->state);
-	i->doing = i->waits_for = "";
+	i->doing = "";
 	i->is_here = uuid_equal(&f->home_id, &n->id);
 	if (i->is_here && v)
 		info_here(n, v, status, i);
