@@ -206,7 +206,7 @@ That holds the checksums of {covered / GIB:.1f} GiB, and also limits the map cac
   They are also stored when 6,600 blocks have been written since the last time and a flush comes.
   So by default, random writes over more than 32 GiB pay for that even if all are cached.
 - **Memory:** cached checksums take {cached_bytes / stored_bytes * 1024:.2f} GiB for each TiB of data in use,
-  up to [the cache's limit](architecture.md#memory). With the allocator's overhead and the log,
+  up to [the cache's limit](runtime.md#memory). With the allocator's overhead and the log,
   the daemon was larger by {resident_bytes / MIB:.0f} MiB, which is {resident_bytes / stored_bytes * 1024:.1f} GiB for each TiB.
 - **Start after `kill -9`** following random writes to the sparse volume:
   {starts[0]:.2f} s, against {starts[1]:.2f} s (the slowest of {KILLS}). The goal is 1 s.
