@@ -8,10 +8,10 @@
 
 #include "base/base.h"
 
-#define PROGRESS_NS   (10 * NS_PER_S)	/* within which a request ends while a replica works */
-#define OUTAGE_NS     (8 * NS_PER_S)	/* a client that has waited so long makes its volume unavailable */
-#define TCP_RESEND_NS (200 * NS_PER_MS) /* TCP sends a lost packet again no sooner, */
-#define SYN_RESEND_NS NS_PER_S		/* and a lost SYN after this */
+#define PROGRESS_NS    (10 * NS_PER_S)	 /* within which a request ends while a replica works */
+#define UNAVAILABLE_NS (8 * NS_PER_S)	 /* a client that has waited so long makes its volume unavailable */
+#define TCP_RESEND_NS  (200 * NS_PER_MS) /* TCP sends a lost packet again no sooner, */
+#define SYN_RESEND_NS  NS_PER_S		 /* and a lost SYN after this */
 
 /* ---- a replica, as its primary judges it ---- */
 
@@ -117,7 +117,7 @@ static inline struct replica_times replica_times_of(uint64_t grace_ns, uint64_t 
 #define NODE_SERVED_NS	 NS_PER_S	 /* a start has succeeded once all volumes have served for so long, */
 #define NODE_STEADY_NS	 (10 * NS_PER_S) /* or the daemon has run for so long */
 
-static_assert(OUTAGE_NS < PROGRESS_NS, "health names a wait before the bound is broken");
+static_assert(UNAVAILABLE_NS < PROGRESS_NS, "health names a wait before the bound is broken");
 static_assert(VOLUME_START_NS + DEFAULT_STALL_NS + REPLICA_LEASE_NS / 4 * 5 < PROGRESS_NS,
 	      "a new primary can wait for a replica, and then for its predecessor's lease");
 static_assert(REPLICA_LEASE_NS < REPLICA_TIMEOUT_NS, "a primary stops reading before it gives a replica up");

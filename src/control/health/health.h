@@ -80,7 +80,7 @@ struct health_summary health_of_node(const struct node_health_facts *f);
 
 /* ---- pools ---- */
 
-#define HEALTH_DISK_STALL_MS (OUTAGE_NS / NS_PER_MS) /* without a completion */
+#define HEALTH_DISK_STALL_MS (UNAVAILABLE_NS / NS_PER_MS) /* without a completion */
 
 struct pool_health_facts {
 	enum contact contact; /* with its node */

@@ -48,14 +48,11 @@ void mirror_fenced(struct mirror *m, const char *by)
 	if (m->was_fenced)
 		return;
 	m->was_fenced = true;
-	m->serves = false;
 	if (by)
 		LOG_WARN("engine.fenced", "another primary has taken over the volume",
 			 F_UUID("volume", &m->options.volume_id), F_U64("epoch", m->view.epoch),
 			 F_STR("seen_at", by));
-	waitq_wake_all(&m->gate);
-	waitq_wake_all(&m->intents_changed);
-	waitq_wake_all(&m->room);
+	mirror_gate_end(m);
 	mirror_kick(m);
 }
 
@@ -220,7 +217,8 @@ static void serve(struct mirror *m)
 {
 	assert(!m->view.must_wait || rt_now_ns(m->rt) >= mirror_lease_wait_until_ns(m)); /* V5 */
 	m->majority.knows_set = true; /* every member has answered, and none was dropped */
-	m->agreed &= !m->lists.must_gather;
+	if (m->lists.must_gather)
+		mirror_agreement_end(m);
 	if (!m->agreed && (!mirror_copies_agree(m) || m->lists.must_gather))
 		return;
 	mirror_gate_open(m);
@@ -267,7 +265,7 @@ static void step_take(struct mirror *m, const struct mirror_step *step)
 		mirror_step_join(m, step->copies);
 		break;
 	case MIRROR_WAIT:
-		m->asking_since_ns = 0;
+		mirror_store_answered(m);
 		mirror_fill_start(m);
 		mirror_pause(m, step->until_ns);
 		break;
@@ -435,10 +433,7 @@ void mirror_stop(struct mirror *m)
 		timer_arm(m->rt, &m->stop_timer, rt_now_ns(m->rt) + STOP_WAIT_NS);
 	}
 	m->closing = true;
-	m->serves = false;
-	waitq_wake_all(&m->gate);
-	waitq_wake_all(&m->intents_changed);
-	waitq_wake_all(&m->room);
+	mirror_gate_end(m);
 	orders_end(m);
 	mirror_kick(m);
 }

@@ -63,8 +63,7 @@ int mirror_copy_erase(struct copy *c)
 {
 	assert(mirror_copy_entry(c)->role == VIEW_ABSENT && mirror_members_with_all(c->m)); /* V9, V10 */
 	uint64_t session = c->session_number;
-	c->session = MIRROR_LOST;
-	c->silent_since_ns = rt_now_ns(c->m->rt);
+	mirror_copy_session_end(c, MIRROR_LOST);
 	mirror_kick(c->m);
 	int err = c->replica->ops->erase(c->replica);
 	if (mirror_copy_answered(c, session, err) && !err)

@@ -12,7 +12,8 @@
 void mirror_announced_changed(struct mirror *m, uint32_t before)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++) /* its node may be back */
-		m->copies[i]->open_now |= m->copies[i]->session == MIRROR_LOST && (before >> i & 1);
+		if (m->copies[i]->session == MIRROR_LOST && (before >> i & 1))
+			mirror_copy_open_soon(m->copies[i]);
 	m->announced.was_used = false;
 	m->announced.retry_ns = 0;
 }

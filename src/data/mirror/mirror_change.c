@@ -25,24 +25,13 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 	       F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 	       F_U64("epoch", m->view.epoch), F_ERR(c->last_err), F_STR("role", view_role_name(role_before)),
 	       F_STR("cause", mirror_removal_name(c->removal)));
-	if (c->rebuild.rejoins) {
+	if (c->rebuild.rejoins)
 		c->left_join_id = (struct uuid){0};
-		c->joins_failed = 0;
-		c->failed = c->refused_err = 0;
-		c->refused_since_wall_ns = 0;
-	}
-	if ((role_before == VIEW_JOINING && !is_planned) || c->failed)
-		mirror_copy_join_later(c, c->failed);
-	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC;
-	c->ask_now |= c->rebuild.holds_space || c->rebuild.rejoins;
+	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC && !c->rebuild.rejoins;
 	c->rebuild.lacked_space |= c->rebuild.holds_space;
-	mirror_stall_left(c);
+	mirror_copy_left(c, role_before == VIEW_JOINING && !is_planned);
 	c->removal = REMOVAL_SALVAGE;
-	c->failed = 0;
 	c->has_chain = c->was_grafted = false;
-	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
-	if (c->session == MIRROR_STALE || mirror_copy_is_empty(c))
-		mirror_copy_open_again(c);
 	mirror_absence_begin(c);
 }
 
@@ -51,15 +40,14 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 {
 	unsigned shift = replica_region_shift(m->size_bytes);
 	if (before == VIEW_ABSENT || !m->size_bytes) /* one that joined was given the volume's */
-		m->size_bytes = u64_max(m->size_bytes, c->state.size_bytes);
+		mirror_size_set(m, u64_max(m->size_bytes, c->state.size_bytes));
 	if (shift != replica_region_shift(m->size_bytes))
 		mirror_intents_regions_anew(m);
 	m->lba_bytes = c->state.lba_bytes;
-	if (!m->first_open_ns)
-		m->first_open_ns = rt_now_exact_ns(m->rt);
+	mirror_lease_member_opened(m);
 	if (before != VIEW_ABSENT)
 		return;
-	m->layers_agreed = false;
+	mirror_layers_agreement_set(m, false);
 	c->is_adopted = false;
 	mirror_settle_lacking(m, c);
 	mirror_lists_hear(c, true);
@@ -75,8 +63,7 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		copy_left(m, c, before);
 	if (now == VIEW_JOINING) {
 		c->has_chain = c->was_grafted = c->state.is_joining = c->is_compared = false;
-		c->state.may_lack = (struct replica_regions){{0}}; /* of what it had */
-		c->lost_cache = false;
+		mirror_copy_lacks_nothing(c); /* of what it had */
 		c->is_adopted = true;
 		mirror_space_rebuild_begin(c);
 	}
@@ -86,13 +73,10 @@ static void role_changed(struct mirror *m, struct copy *c, enum view_role before
 		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
 		c->rebuild.lacked_space = c->rebuild.rejoins = false;
 		c->full_ns = 0;
-		memset(c->lost_ns, 0, sizeof(c->lost_ns));
+		mirror_copy_admitted(c);
 		mirror_stall_admitted(c);
 		mirror_departure_forget(c);
-		c->joins_failed = 0;
-		c->refused_err = 0;
-		c->refused_since_wall_ns = 0;
-		c->is_damaged = c->is_needed = false;
+		c->is_needed = false;
 		c->suspect_id = (struct uuid){0};
 	}
 }
@@ -118,7 +102,7 @@ static void last_one_forgiven(struct mirror *m)
 	uint32_t members = mirror_copies_members(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (members == 1u << i)
-			m->copies[i]->failed = 0;
+			mirror_copy_forgive(m->copies[i]);
 }
 
 /* What was done for the seals of the view before counts for this one if it names the same. */
@@ -162,7 +146,8 @@ static void progress_follow(struct mirror *m)
 static void view_follow(struct mirror *m, struct view *before)
 {
 	m->seals_done = seals_are_done(m, before);
-	m->agreed &= m->view.epoch == before->epoch;
+	if (m->view.epoch != before->epoch)
+		mirror_agreement_end(m);
 	mirror_copies_follow_view(m);
 	progress_follow(m);
 	if (m->claimed)
@@ -171,7 +156,7 @@ static void view_follow(struct mirror *m, struct view *before)
 	mirror_minimum_follow(m);
 	m->claimed = true;
 	m->retries = 0;
-	m->asking_since_ns = 0;
+	mirror_store_answered(m);
 	last_one_forgiven(m);
 }
 
@@ -268,7 +253,7 @@ static int view_swap(struct mirror *m, const struct view *next)
 {
 	uint64_t revision = 0;
 	change_assert(m, next);
-	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
+	mirror_store_asked(m);
 	if (mirror_majority_applies(m)) {
 		/* A swap that would have to be waited for is sent only to a store that has just answered. */
 		m->swap_view = *next;
@@ -329,7 +314,7 @@ void mirror_stored_epoch_seen(struct mirror *m, uint64_t epoch)
 
 void mirror_step_ask(struct mirror *m)
 {
-	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
+	mirror_store_asked(m);
 	if (m->majority.is_recording || (mirror_majority_applies(m) && !m->swap_in_doubt)) {
 		mirror_majority_ask(m);
 		return;
@@ -607,7 +592,8 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 	    (!mirror_hold_ask(m, &(struct request){.kind = REQUEST_FLUSH}, mirror_copies_in_view(m)) ||
 	     m->lists.must_gather || session != c->session_number))
 		return;
-	m->agreed &= !m->lists.is_on;
+	if (m->lists.is_on)
+		mirror_agreement_end(m);
 	c->was_grafted = true;
 	int err = c->replica->ops->join_end(c->replica);
 	if (!mirror_copy_answered(c, session, err))

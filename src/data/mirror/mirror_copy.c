@@ -67,13 +67,21 @@ bool mirror_is_used(const struct mirror *m)
 
 /* ---- what it says -------------------------------------------------------------------------------------------------------- */
 
+void mirror_copy_session_end(struct copy *c, enum mirror_session session)
+{
+	assert(session == MIRROR_LOST || session == MIRROR_STALE);
+	c->session = session;
+	c->silent_since_ns = rt_now_ns(c->m->rt);
+	if (session == MIRROR_STALE)
+		c->was_opened = false; /* V5: the original of a clone has not been fenced */
+}
+
 static void copy_lost(struct copy *c, int err)
 {
 	struct mirror *m = c->m;
 	if (c->session != MIRROR_OPEN)
 		return;
-	c->session = MIRROR_LOST;
-	c->silent_since_ns = rt_now_ns(m->rt);
+	mirror_copy_session_end(c, MIRROR_LOST);
 	m->sessions_ended++;
 	c->lost_ns[2] = c->lost_ns[1];
 	c->lost_ns[1] = c->lost_ns[0];
@@ -87,8 +95,12 @@ static void copy_lost(struct copy *c, int err)
 
 void mirror_copy_open_again(struct copy *c)
 {
-	c->session = MIRROR_LOST;
-	c->silent_since_ns = rt_now_ns(c->m->rt);
+	mirror_copy_session_end(c, MIRROR_LOST);
+	mirror_copy_open_soon(c);
+}
+
+void mirror_copy_open_soon(struct copy *c)
+{
 	c->open_now = true;
 	mirror_kick(c->m);
 }
@@ -153,6 +165,16 @@ bool mirror_copy_fail(struct copy *c, int err, const char *why)
 	return true;
 }
 
+void mirror_copy_error_note(struct copy *c, int err)
+{
+	c->last_err = err ? err : c->last_err;
+}
+
+void mirror_copy_forgive(struct copy *c)
+{
+	c->failed = 0;
+}
+
 void mirror_copy_join_later(struct copy *c, int err)
 {
 	struct mirror *m = c->m;
@@ -163,6 +185,44 @@ void mirror_copy_join_later(struct copy *c, int err)
 	c->refused_err = err;
 	c->refused_since_wall_ns = c->refused_since_wall_ns ? c->refused_since_wall_ns : rt_wall_ns(m->rt);
 	c->is_damaged |= err == OXE_CORRUPT;
+}
+
+static void refusals_forget(struct copy *c)
+{
+	c->joins_failed = 0;
+	c->refused_err = 0;
+	c->refused_since_wall_ns = 0;
+}
+
+void mirror_copy_left(struct copy *c, bool has_failed_to_join)
+{
+	if (c->rebuild.rejoins) {
+		refusals_forget(c);
+		c->failed = 0;
+	}
+	if (has_failed_to_join || c->failed)
+		mirror_copy_join_later(c, c->failed);
+	c->ask_now |= c->rebuild.holds_space || c->rebuild.rejoins;
+	const uint64_t pause_ns = mirror_stall_left(c);
+	if (pause_ns)
+		c->join_not_before_ns = u64_max(c->join_not_before_ns, rt_now_ns(c->m->rt) + pause_ns);
+	c->failed = 0;
+	/* A replica that is gone from its pool is created by an open, and only once it is out of the set. */
+	if (c->session == MIRROR_STALE || mirror_copy_is_empty(c))
+		mirror_copy_open_again(c);
+}
+
+void mirror_copy_admitted(struct copy *c)
+{
+	memset(c->lost_ns, 0, sizeof(c->lost_ns));
+	refusals_forget(c);
+	c->is_damaged = false;
+}
+
+void mirror_copy_lacks_nothing(struct copy *c)
+{
+	c->state.may_lack = (struct replica_regions){{0}};
+	c->lost_cache = false;
 }
 
 /* ---- opening ------------------------------------------------------------------------------------------------------------ */
@@ -285,8 +345,8 @@ static void size_follow(struct mirror *m, uint64_t size_bytes)
 	if (size_bytes <= m->size_bytes)
 		return;
 	bool regions_differ = replica_region_shift(size_bytes) != replica_region_shift(m->size_bytes);
-	m->size_bytes = size_bytes;
-	m->agreed = false;
+	mirror_size_set(m, size_bytes);
+	mirror_agreement_end(m);
 	if (!is_first && regions_differ)
 		mirror_intents_regions_anew(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
@@ -341,8 +401,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	} else if (mirror_copy_entry(c)->role == VIEW_MEMBER) {
 		size_follow(m, state->size_bytes);
 		m->lba_bytes = state->lba_bytes;
-		if (!m->first_open_ns)
-			m->first_open_ns = rt_now_exact_ns(m->rt); /* not before the open was answered (V5) */
+		mirror_lease_member_opened(m);
 	}
 	if (has_lost_more || !m->has_served) /* a mere reconnect does not send the resync back to its start */
 		look_for_lacks(c);
@@ -413,7 +472,7 @@ static void copy_open(struct copy *c)
 		c->opened_epoch = epoch;
 		copy_opened(c, state);
 	}
-	c->last_err = err ? err : c->last_err;
+	mirror_copy_error_note(c, err);
 	c->is_dead = err && state->is_refused && c->session != MIRROR_STALE &&
 		     c->m->options.skips_grace_if_refused;
 	if (err)

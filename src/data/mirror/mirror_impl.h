@@ -488,6 +488,8 @@ void mirror_gate_hold(struct mirror *m);
 /* The same, without waiting for those inside. Does not suspend. */
 void mirror_gate_close(struct mirror *m);
 void mirror_gate_open(struct mirror *m);
+/* For good, once the mirror is over: whoever waits finds that out. Does not suspend. */
+void mirror_gate_end(struct mirror *m);
 
 /* ---- requests, mirror_request.c ---- */
 
@@ -610,6 +612,17 @@ void mirror_copies_follow_view(struct mirror *m);
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err);
 /* It was stale, and is to be judged anew at once. Does not suspend. */
 void mirror_copy_open_again(struct copy *c);
+/* None of these suspends. It is not used until it has been opened again; that is tried without the usual pause. */
+void mirror_copy_session_end(struct copy *c, enum mirror_session session);
+void mirror_copy_open_soon(struct copy *c);
+/* For the status: what it has said of itself, unless that is 0. */
+void mirror_copy_error_note(struct copy *c, int err);
+/* It has failed, and is needed all the same. */
+void mirror_copy_forgive(struct copy *c);
+/* It has left the view; it has become a member; whatever a power loss took from it no longer matters. */
+void mirror_copy_left(struct copy *c, bool has_failed_to_join);
+void mirror_copy_admitted(struct copy *c);
+void mirror_copy_lacks_nothing(struct copy *c);
 /* No other member that answers has everything (V3). */
 bool mirror_copy_is_the_last(const struct copy *c);
 /* It cannot be used. False: it has to be, for it is the last. Does not suspend. */
@@ -665,8 +678,8 @@ void mirror_stall_init(struct mirror *m);
 void mirror_stall_watch(struct mirror *m);
 /* A replica is ready to join. Returns 0 if it may, or else when to ask again. */
 uint64_t mirror_stall_defer_join(struct mirror *m);
-/* It has left the view; it has become a member. */
-void mirror_stall_left(struct copy *c);
+/* It has left the view, and may not join again for the time returned; it has become a member. */
+uint64_t mirror_stall_left(struct copy *c);
 void mirror_stall_admitted(struct copy *c);
 /* It took so long for a request that another replica did in fastest_ns. */
 void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns);
@@ -684,6 +697,9 @@ void mirror_wait_to_connect(struct mirror *m);
 void mirror_wait_connected(struct mirror *m);
 /* While this is repeated, it counts as a request that waits: the first write of an incoming host waits so for its lease (V13). */
 void mirror_wait_for_record(struct mirror *m);
+/* Begin, or go on with, and end the wait for the store of views. */
+void mirror_store_asked(struct mirror *m);
+void mirror_store_answered(struct mirror *m);
 void mirror_wait_begin(struct mirror *m, struct client_wait *w);
 static inline int mirror_wait_end(struct client_wait *w, int err)
 {
@@ -710,6 +726,10 @@ uint64_t mirror_lease_wanted_ns(const struct copy *c);
 void mirror_lease_hear(const struct copy *c, const struct replica_state *state);
 /* This member is about to be removed without having been opened. */
 void mirror_lease_unfenced(const struct copy *c);
+/* The wait begins when the first member is opened, or begins again; and it is the longest if an unknown replica may have granted a lease. */
+void mirror_lease_member_opened(struct mirror *m);
+void mirror_lease_wait_anew(struct mirror *m);
+void mirror_lease_doubt(struct mirror *m);
 /* When the wait that the view asks for is over. */
 uint64_t mirror_lease_wait_until_ns(const struct mirror *m);
 
@@ -832,6 +852,11 @@ void mirror_seal_name(const struct uuid *id, char name[POOL_NAME_MAX + 1]);
 int mirror_order_give(struct mirror *m, struct order *o);
 /* Before the first request, and after each change: size and intents. False: not yet. */
 bool mirror_copies_agree(struct mirror *m);
+/* That has to be done again before the next request; it includes their layers unless those are known to be equal. Neither suspends. */
+void mirror_agreement_end(struct mirror *m);
+void mirror_layers_agreement_set(struct mirror *m, bool are_equal);
+/* The size that they are to agree on. The caller sees to the regions, whose size follows from it. */
+void mirror_size_set(struct mirror *m, uint64_t size_bytes);
 
 /* ---- mirror_majority.c (V22) ---- */
 

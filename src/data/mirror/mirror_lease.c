@@ -71,6 +71,23 @@ void mirror_lease_unfenced(const struct copy *c)
 	*id = c->pool_id;
 }
 
+void mirror_lease_doubt(struct mirror *m)
+{
+	m->earlier_leases.is_unknown = true;
+}
+
+/* Not before the open was answered. */
+void mirror_lease_wait_anew(struct mirror *m)
+{
+	m->first_open_ns = rt_now_exact_ns(m->rt);
+}
+
+void mirror_lease_member_opened(struct mirror *m)
+{
+	if (!m->first_open_ns)
+		mirror_lease_wait_anew(m);
+}
+
 uint64_t mirror_lease_wait_until_ns(const struct mirror *m)
 {
 	const uint64_t longest_ns = m->first_open_ns + replica_lease_wait_ns(m->options.lease_ns);

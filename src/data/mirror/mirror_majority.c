@@ -56,7 +56,7 @@ void mirror_majority_hear(struct copy *c, const struct view *kept)
 	if (m->majority.knows_set || mirror_copy_entry(c)->role != VIEW_MEMBER)
 		return;
 	if (mirror_majority_unheard(m)) /* V5: until now an earlier engine could renew its lease */
-		m->first_open_ns = rt_now_exact_ns(m->rt);
+		mirror_lease_wait_anew(m);
 	if (!kept) { /* it may be the only one to know of a rebuilding replica's drop */
 		if (m->view.has_majority_rule && !c->note.is_read)
 			c->note.dropped = mirror_copies_in_view(m) & ~mirror_copies_members(m);
@@ -184,7 +184,7 @@ void mirror_majority_drop(struct mirror *m, struct view *next, uint32_t leaving)
 		m->copies[i]->note.stored = 0;
 	record_begin(m);
 	mirror_view_install(m, next, m->revision);
-	m->agreed = false;
+	mirror_agreement_end(m);
 	assert(!m->seals_done); /* so mirror_majority_store comes before the gate opens */
 	LOG_INFO("view.removed", "removing failed or unreachable replicas from the in-sync set, by majority",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("engine", &m->options.engine_id),
@@ -213,7 +213,7 @@ bool mirror_majority_store(struct mirror *m)
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		if (m->view.replicas[i].role == VIEW_MEMBER &&
 		    m->copies[i]->note.stored != m->majority.dropped) {
-			m->asking_since_ns = u64_or(m->asking_since_ns, rt_now_ns(m->rt));
+			mirror_store_asked(m);
 			return false;
 		}
 	}

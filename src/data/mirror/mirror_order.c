@@ -46,12 +46,13 @@ static int order_snapshot(struct mirror *m, struct order *o)
 	const int err = o->has_begun ? 0 : mirror_hold_release(m, o->id);
 	if (err)
 		return err;
-	m->layers_agreed = m->agreed = false;
+	mirror_layers_agreement_set(m, false);
+	mirror_agreement_end(m);
 	order_ask(m, &q);
 	if (q.refused && q.done)
 		(void)mirror_all_answered(m, &q, q.pending); /* those that refused are put out */
 	o->has_begun |= q.done != 0;
-	m->layers_agreed = !q.pending && !q.refused;
+	mirror_layers_agreement_set(m, !q.pending && !q.refused);
 	if (m->layers_agreed)
 		mirror_snapshot_note(m, o->id, o->name, m->size_bytes, o->created_wall_ns);
 	return q.refused && !q.done ? q.err : m->layers_agreed ? 0 : ORDER_AGAIN;
@@ -66,7 +67,7 @@ static int intents_clear(struct mirror *m)
 		return ORDER_AGAIN;
 	if (!mirror_hold_ask(m, &clear, mirror_copies_in_view(m))) {
 		/* V6: some have cleared theirs, and need them back before the next write. */
-		m->agreed = false;
+		mirror_agreement_end(m);
 		return ORDER_AGAIN;
 	}
 	mirror_intents_none(m);
@@ -90,8 +91,9 @@ static int order_grow(struct mirror *m, struct order *o)
 		return q.refused ? q.err : ORDER_AGAIN;
 	(void)mirror_all_answered(m, &q, mirror_copies_in_view(m));
 	bool is_even = !q.pending && !q.refused;
-	m->agreed &= is_even;
-	m->size_bytes = o->size_bytes;
+	if (!is_even)
+		mirror_agreement_end(m);
+	mirror_size_set(m, o->size_bytes);
 	if (grown)
 		mirror_intents_regions_anew(m);
 	return is_even ? 0 : ORDER_AGAIN;

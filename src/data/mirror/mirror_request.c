@@ -78,6 +78,15 @@ void mirror_gate_hold(struct mirror *m)
 		waitq_wait(&m->left);
 }
 
+void mirror_gate_end(struct mirror *m)
+{
+	assert(mirror_over(m));
+	m->serves = false;
+	waitq_wake_all(&m->gate);
+	waitq_wake_all(&m->intents_changed);
+	waitq_wake_all(&m->room);
+}
+
 void mirror_gate_open(struct mirror *m)
 {
 	if (m->serves)

@@ -193,10 +193,9 @@ static bool copy_make_good(struct copy *c)
 	mirror_intents_resend(c->m, err && has_answered ? c->m->options.intent_idle_ns : 0);
 	if (!has_answered || session != c->session_number)
 		return false;
-	c->last_err = err ? err : c->last_err;
+	mirror_copy_error_note(c, err);
 	if (!err) {
-		c->state.may_lack = (struct replica_regions){{0}};
-		c->lost_cache = false;
+		mirror_copy_lacks_nothing(c);
 		c->state.has_doubts = false;
 	}
 	return !err;

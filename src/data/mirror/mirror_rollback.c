@@ -151,7 +151,7 @@ static void store_repair(struct mirror *m, const struct uuid *pool_id, const str
 		next->engine_id = (struct uuid){0};
 		next->epoch = u64_max(u64_max(stored_epoch, kept->epoch), replica_epoch);
 		next->must_wait = true; /* V5: an engine of the forgotten epochs may still read */
-		m->earlier_leases.is_unknown = true;
+		mirror_lease_doubt(m);
 		next->progress = (struct view_progress){.floor = next->progress.floor,
 							.restored_epoch = u64_max(restored_epoch, 1),
 							.members_epoch = members_epoch};
@@ -290,11 +290,9 @@ static void copy_stale(struct copy *c, uint64_t mark)
 			 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 			 F_U64("epoch", m->view.epoch), F_U64("mark", mark),
 			 F_U64("expected_mark", u64_max(m->progress.floor, c->mark)));
-	c->session = MIRROR_STALE;
+	mirror_copy_session_end(c, MIRROR_STALE);
 	c->stale_mark = mark;
-	c->silent_since_ns = rt_now_ns(m->rt);
-	c->was_opened = false; /* V5: the original of a clone has not been fenced */
-	m->earlier_leases.is_unknown = true;
+	mirror_lease_doubt(m);
 	mirror_kick(m);
 }
 
@@ -319,8 +317,8 @@ static void floor_learn(struct mirror *m, uint64_t floor)
 		}
 	}
 	if (any && !m->has_served && !m->requests) {
-		m->size_bytes = size_bytes;
-		m->first_open_ns = rt_now_exact_ns(m->rt);
+		mirror_size_set(m, size_bytes);
+		mirror_lease_wait_anew(m);
 		for (uint32_t i = 0; i < m->view.replica_count; i++) /* in regions of that size */
 			if (view_role_is_in(m->view.replicas[i].role))
 				mirror_settle_lacking(m, m->copies[i]);

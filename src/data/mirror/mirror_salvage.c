@@ -97,7 +97,7 @@ static void entry_leave(struct mirror *m, struct view *next, uint32_t index)
 {
 	struct view_replica *e = &next->replicas[index];
 	next->must_wait |= e->role == VIEW_MEMBER && !m->copies[index]->was_opened;
-	m->earlier_leases.is_unknown = true;
+	mirror_lease_doubt(m);
 	e->is_reserved = false;
 	view_replica_unknown(e);
 }

@@ -282,7 +282,7 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 	mirror_progress_changed(s->m);
 	mirror_recent_note(s->m, offset_bytes, len_bytes);
 	if (mirror_copy_answered(c, session, err) && err)
-		c->last_err = err;
+		mirror_copy_error_note(c, err);
 	if (err == OXE_CORRUPT) /* it is no bad sector, which writing makes good */
 		(void)mirror_copy_fail(c, err, "cannot rewrite the replica's unreadable blocks");
 	/* A write over a shared block needs space, and a repair in place does not. */

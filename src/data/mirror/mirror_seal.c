@@ -260,6 +260,21 @@ static bool joining_is_sound(struct copy *c)
 	return c->was_grafted;
 }
 
+void mirror_agreement_end(struct mirror *m)
+{
+	m->agreed = false;
+}
+
+void mirror_layers_agreement_set(struct mirror *m, bool are_equal)
+{
+	m->layers_agreed = are_equal;
+}
+
+void mirror_size_set(struct mirror *m, uint64_t size_bytes)
+{
+	m->size_bytes = size_bytes;
+}
+
 bool mirror_copies_agree(struct mirror *m)
 {
 	struct replica_regions set;

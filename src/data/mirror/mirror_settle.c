@@ -336,7 +336,7 @@ static int read_from_any(struct window *w, uint32_t region, uint64_t at, uint64_
 			return 0;
 		if (!mirror_copy_answered(c, session, err))
 			return OXE_NOTREADY;
-		c->last_err = err;
+		mirror_copy_error_note(c, err);
 		if (mirror_may_read_yet(c, NULL, w->offset_bytes + at, len_bytes, err))
 			could_not = OXE_IO;
 		except |= mirror_copy_bit(c);

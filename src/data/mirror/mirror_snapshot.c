@@ -375,7 +375,7 @@ static void revert_give_up(struct mirror *m, int err)
 static void revert_done(struct mirror *m, uint64_t size_bytes)
 {
 	uint32_t in_view = mirror_copies_in_view(m);
-	m->size_bytes = size_bytes;
+	mirror_size_set(m, size_bytes);
 	mirror_intents_none(m);
 	mirror_intents_regions_anew(m);
 	memset(&m->unsettled, 0, sizeof(m->unsettled));
@@ -384,7 +384,8 @@ static void revert_done(struct mirror *m, uint64_t size_bytes)
 	m->settle_from = NULL;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		m->copies[i]->is_adopted |= in_view >> i & 1;
-	m->layers_agreed = m->agreed = false;
+	mirror_layers_agreement_set(m, false);
+	mirror_agreement_end(m);
 	struct view *next = mirror_change_begin(m, true);
 	next->revert_layer_id = (struct uuid){0};
 	(void)mirror_change_end(m, next, "view.reverted",

@@ -193,7 +193,7 @@ void mirror_stall_watch(struct mirror *m)
 
 /* ---- backing off ---- */
 
-void mirror_stall_left(struct copy *c)
+uint64_t mirror_stall_left(struct copy *c)
 {
 	struct mirror *m = c->m;
 	struct copy_stall *s = &c->stall;
@@ -213,11 +213,10 @@ void mirror_stall_left(struct copy *c)
 					 s->departures - FREE_FLAPS - 1);
 		s->trouble = MIRROR_TROUBLE_FLAPPING;
 	}
-	if (pause_ns)
-		c->join_not_before_ns = u64_max(c->join_not_before_ns, now_ns + pause_ns);
 	s->until_ns = 0;
 	s->slow_votes = 0;
 	s->is_slow = false;
+	return pause_ns;
 }
 
 /* A request that has waited long has no time left for another replica that stalls. But where all requests are slow, a rebuild must still begin. */

@@ -1,10 +1,10 @@
 /* mirror_stall_test.c: replicas on simulated disks that hang or are slow. Times are the simulator's. */
+#include "base/liveness.h"
 #include "doubles/mirror_double.h"
 
 #include <stdio.h>
 
-#define BLOCK	    (4 * KiB)
-#define PROGRESS_NS (10 * NS_PER_S)
+#define BLOCK (4 * KiB)
 
 static struct sim_disk_faults *disk(unsigned index)
 {

@@ -102,3 +102,13 @@ void mirror_wait_to_connect(struct mirror *m)
 	m->wanted_since_ns = rt_now_ns(m->rt);
 	mirror_stall_watch(m);
 }
+
+void mirror_store_asked(struct mirror *m)
+{
+	m->asking_since_ns = u64_or(m->asking_since_ns, rt_now_ns(m->rt));
+}
+
+void mirror_store_answered(struct mirror *m)
+{
+	m->asking_since_ns = 0;
+}

@@ -155,12 +155,12 @@ bool mirror_store_confirms(struct mirror *m)
 {
 	uint64_t revision;
 	struct view *stored = mem_alloc(sizeof(*stored));
-	m->asking_since_ns = m->asking_since_ns ? m->asking_since_ns : rt_now_ns(m->rt);
+	mirror_store_asked(m);
 	int err = mirror_majority_applies(m) && !m->swap_in_doubt
 			  ? mirror_majority_call(m, false, stored, &revision)
 			  : m->options.views->get(m->options.views, &m->options.volume_id, stored, &revision);
 	if (!err && !m->swap_in_doubt)
-		m->asking_since_ns = 0;
+		mirror_store_answered(m);
 	if (!err && stored->epoch >= m->view.epoch && !uuid_equal(&stored->engine_id, &m->options.engine_id))
 		mirror_fenced(m, "the metastore");
 	free(stored);

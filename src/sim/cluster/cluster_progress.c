@@ -6,9 +6,9 @@
  * The majority rule and a minimum change how many replicas that takes, and whether it takes the store (cluster_quorum.c).
  * And whatever the faults, none may wait that long while the engine's status names no cause.
  */
+#include "base/liveness.h"
 #include "sim/cluster/cluster_private.h"
 
-#define PROGRESS_NS	   (10 * NS_PER_S)
 #define SLOW_REQUEST_NS	   (3 * NS_PER_S) /* the longest that a slow disk takes */
 #define REJOIN_AT_LEAST_NS (8 * NS_PER_S) /* after a second stall, by the fastest clock */
 #define SLOW_CALL_NS	   (20 * NS_PER_MS)

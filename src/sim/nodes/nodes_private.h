@@ -20,6 +20,7 @@
 #ifndef OXBOW_SIM_NODES_PRIVATE_H
 #define OXBOW_SIM_NODES_PRIVATE_H
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "control/js.h"
 #include "data/mirror/mirror.h"
@@ -27,7 +28,6 @@
 #include "sim/nodes/nodes_world.h"
 
 #define NOTICE_NS    (4 * NS_PER_S) /* until a primary misses a machine: the next ping, and its timeout */
-#define PROGRESS_NS  (10 * NS_PER_S)
 #define CANDOUR_NS   (5 * NS_PER_S)
 #define AFTERMATH_NS (12 * NS_PER_S) /* for which a fault that has ended may still have effects */
 #define TICK_NS	     (250 * NS_PER_MS)
