@@ -352,7 +352,7 @@ int replica_remove(struct cli *cli)
  * False: the manager has removed it too. */
 static bool replacement_wait(struct cli *cli, const struct js *listed, const struct pool_choice *pool)
 {
-	const uint64_t minimum = js_path_u64(listed, "mirror.wish.min_in_sync");
+	const uint64_t minimum = js_path_u64(listed, "mirror.min_in_sync");
 	const char *name = js_path_text(listed, "name");
 	char hint[2 * LABEL_SIZE];
 	snprintf(hint, sizeof(hint),

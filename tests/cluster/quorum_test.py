@@ -87,5 +87,21 @@ def writes_wait_for_the_minimum_and_say_so():
             says(primary, r"^volume db is degraded: .*writes are stored on one replica only", "status")
 
 
+def a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum():
+    with clusters.cluster(alive=True) as (_, (primary, lost, _spare)):
+        for name in ("db", "logs"):
+            primary.oxbow("volume", "create", name, "--size", "8M", "--pools", "p0,p1")
+            primary.oxbow("volume", "set", name, "--replicas", "2", "--min-in-sync", "2")
+        with Pulse(primary, "db") as pulse:
+            writes_go_on(pulse)
+            lost.kill()
+            says(primary, r"^node n1 is .*, which affects 2 volumes:$", "status")
+            says(primary, r"^n1 +offline", "node", "list")
+            primary.oxbow("node", "forget", "n1", "--yes")
+            writes_go_on(pulse)
+            says(primary, r"n2/p2 +in-sync", "replica", "list", "db")
+
+
 if __name__ == "__main__":
-    sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so], sys.argv[1:]))
+    sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so,
+                        a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum], sys.argv[1:]))

@@ -1,16 +1,20 @@
 /* blame_sim_test.c: whole nodes at their default settings, with faults of the storage network alone (V12). OXBOW_TELL=1 prints their logs. */
 #include "base/log.h"
+#include "base/liveness.h"
 #include "base/test.h"
+#include "control/peer/reach.h"
 #include "control/record/document.h"
+#include "control/record/host_paths.h"
 #include "control/volume/mirrored/mirrored.h"
+#include "data/frontend/nvmf/nvmf.h"
+#include "data/nvme/host/nvme_host.h"
 #include "doubles/nodes_double.h"
 
 #include <stdio.h>
 
-#define BLOCK	    4096u
-#define POLL_NS	    (10 * NS_PER_MS)
-#define PROGRESS_NS (10 * NS_PER_S)
-#define SETTLE_NS   (40 * NS_PER_S)
+#define BLOCK	  4096u
+#define POLL_NS	  (10 * NS_PER_MS)
+#define SETTLE_NS (40 * NS_PER_S)
 
 static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2];
 static const struct uuid volume_id = {{1, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
@@ -434,6 +438,77 @@ STORY(a_volume_that_is_moved_to_a_node_that_is_cut_off_leaves_it_again, 3, 4)
 	AWAIT(PROGRESS_NS, primary() != d);
 	write_within(PROGRESS_NS, false);
 	CHECK_STR(removed, "");
+}
+
+STORY(a_move_to_a_node_that_is_known_to_be_cut_off_is_refused, 1, 4)
+{
+	volume_make("a,b,c,d");
+	storage_cut(&w.machines[3]);
+	AWAIT(PROGRESS_NS, reach_is_cut_off(a->node, node_id(w.machines[3].node)));
+	char *reply;
+	CHECK_EQ(world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"d\"}"),
+				UINT64_MAX, &reply),
+		 409);
+	CHECK(strstr(reply, "node d is cut off from the storage network") && primary() == a);
+	free(reply);
+}
+
+/* No request shows the fault. */
+STORY(an_idle_primary_whose_link_drops_large_frames_is_named_and_replaced, 4, 3)
+{
+	volume_make("a,b,c");
+	sim_net_degrade(a->sim_node, 1500, 0);
+	AWAIT(2 * PROGRESS_NS, primary() != a);
+	CHECK(says(b, "/v1/health/cluster", "its link drops large frames"));
+	write_within(PROGRESS_NS, false);
+	sim_net_degrade(a->sim_node, 0, 0);
+	heal();
+	CHECK(!strpbrk(removed, "bc"));
+}
+
+/* ---- hosts outside the cluster ---- */
+
+static struct nvme_host *path_open(const struct machine *m)
+{
+	char nqn[NVMF_NQN_SIZE];
+	struct nvme_host *host;
+	nvmf_volume_nqn(&volume_id, nqn);
+	const struct nvme_host_options options = {
+		.address = m->address, .subsystem_nqn = nqn, .host_id = {{7}}};
+	CHECK_OK(nvme_host_new(rt_current(), &options, &host));
+	CHECK_OK(nvme_host_wait(host, now_ns() + PROGRESS_NS));
+	return host;
+}
+
+STORY(a_fail_over_prefers_the_node_that_a_host_has_a_path_to, 2, 3)
+{
+	struct machine *known = variant ? b : c;
+	volume_make("a,b,c");
+	struct nvme_host *paths[] = {path_open(a), path_open(known)};
+	AWAIT(PROGRESS_NS, document_count(node_facts(b->node), DOCUMENT_HOST_PATHS) == 2);
+	machine_power_cut(a, 0);
+	AWAIT(2 * PROGRESS_NS, primary() != a);
+	CHECK(primary() == known);
+	for (size_t i = 0; i < ARRAY_COUNT(paths); i++)
+		nvme_host_close(paths[i]);
+}
+
+static bool has_stranded_host(void)
+{
+	const struct facts *facts = node_facts(b->node);
+	return *host_stranded(facts, facts_volume(facts, &volume_id));
+}
+
+STORY(a_host_without_a_path_to_the_primary_is_named_until_it_has_one, 1, 3)
+{
+	volume_make("a,b,c");
+	struct nvme_host *other = path_open(b);
+	AWAIT(2 * PROGRESS_NS, has_stranded_host());
+	CHECK(says(b, "/v1/volumes/v/why", "has no path to its primary, a,"));
+	struct nvme_host *direct = path_open(a);
+	AWAIT(PROGRESS_NS, !has_stranded_host());
+	nvme_host_close(other);
+	nvme_host_close(direct);
 }
 
 /* ---- it is not ---- */

@@ -3,6 +3,7 @@
  * restore of the metastore (V14). OXBOW_TELL=1 prints their logs.
  */
 #include "base/log.h"
+#include "base/liveness.h"
 #include "base/test.h"
 #include "control/context/node_impl.h"
 #include "control/peer/reach.h"
@@ -13,11 +14,10 @@
 
 #include <stdio.h>
 
-#define BLOCK	    4096u
-#define POLL_NS	    (10 * NS_PER_MS)
-#define PROGRESS_NS (10 * NS_PER_S)
-#define SETTLE_NS   (60 * NS_PER_S)
-#define NO_ANSWER   (-1)
+#define BLOCK	  4096u
+#define POLL_NS	  (10 * NS_PER_MS)
+#define SETTLE_NS (60 * NS_PER_S)
+#define NO_ANSWER (-1)
 
 static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2];
 static const struct volume_spec spec = {

@@ -37,7 +37,8 @@ static void order_log(const struct order *o)
 {
 	bool is_home = o->todo == MANAGER_HOME;
 	LOG_INFO(is_home ? "volume.home_changed" : "volume.placed",
-		 o->is_for_dead ? "failover: the primary's daemon is not running, so another node took over"
+		 o->is_for_dead ? "failover: the primary's daemon is not running or not answering, so "
+				  "another node took over"
 				: said[o->deed.kind],
 		 F_UUID("volume", &o->next.id), F_STR("volume_name", o->next.name),
 		 F_UUID(is_home ? "node" : "pool", &o->deed.id), F_UUID("from", &o->deed.from_id),

@@ -43,7 +43,7 @@ OX_CHECKED int peer_ask(struct rt *rt, const struct peer_options *options, const
 			size_t len_bytes, struct text *answer, uint32_t *status, char why[static 160]);
 
 /* 0: the node completed a handshake within connect_ns. OXE_CLOSED: it refused the connection.
- * With `large_frames`, OXE_TOOBIG: it did, but more than a jumbo frame of data did not arrive within that time again. */
+ * With `large_frames`, it is also sent more than a jumbo frame. OXE_TOOBIG: it answered small messages, and a large one did not arrive in that time. */
 OX_CHECKED int peer_probe(struct rt *rt, const struct peer_options *options, bool large_frames);
 
 struct nvme_sqe;

@@ -2,6 +2,7 @@
  * peer_ask.c: who asks (peer.h). An association is made for the question and ends with it: people ask, and programs for them, not the data path. Its host
  * identifier is its own, or a second question would end the first.
  */
+#include "base/liveness.h"
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/host/nvme_host.h"
 #include "control/peer/peer.h"
@@ -89,7 +90,14 @@ int peer_probe(struct rt *rt, const struct peer_options *o, bool large_frames)
 	int err = host_new(rt, o, o->connect_ns, &h);
 	if (err)
 		return err;
-	err = nvme_host_wait(h, rt_now_exact_ns(rt) + o->connect_ns);
+	struct nvme_host_status status;
+	const uint64_t began_ns = rt_now_exact_ns(rt);
+	err = nvme_host_wait(h, began_ns + o->connect_ns);
+	nvme_host_status(h, &status);
+	/* The handshake itself fetches 4 KiB from the other node. */
+	if (err && large_frames && status.page_asked_ns && status.page_asked_ns < began_ns + TCP_RESEND_NS &&
+	    rt_now_exact_ns(rt) + TCP_RESEND_NS >= began_ns + o->connect_ns)
+		err = OXE_TOOBIG;
 	if (!err && large_frames) {
 		struct nvme_host_io io;
 		struct deadline deadline = {.host = h};

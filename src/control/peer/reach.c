@@ -112,7 +112,7 @@ static enum reach_link link_try(struct node *n, const struct fact_node *f, enum 
 	}
 	rt_conn_close(conn);
 	int probe_err = depth ? node_probe(n, &id, REACH_TIMEOUT_NS, depth == TRY_LARGE_FRAMES) : 0;
-	/* A busy daemon or a lossy link can lose the data too, but not twice just after a prompt handshake. */
+	/* A busy daemon or a lossy link can lose the data too, but not twice just after prompt small messages. */
 	for (unsigned losses = 1; probe_err == OXE_TOOBIG; losses++) {
 		if (rt_now_exact_ns(rt) - began_ns >= losses * (REACH_TIMEOUT_NS + TCP_RESEND_NS))
 			return REACH_LATE;
@@ -177,7 +177,8 @@ static void probe_main(void *arg)
 		const uint64_t lease = mortal_lease(n, &p->id);
 		enum fault fault;
 		enum reach_link result = link_try(n, f, TRY_LARGE_FRAMES, &fault);
-		refusal_note(p, fault == FAULT_REFUSED ? lease : 0);
+		/* A node that gets no large frames may keep its heartbeat and learn nothing from the metastore. So it too must deny its death. */
+		refusal_note(p, fault == FAULT_REFUSED || fault == FAULT_LARGE_FRAMES ? lease : 0);
 		p->drops_large_frames = fault == FAULT_LARGE_FRAMES;
 		if (result == REACH_DOWN || result == REACH_SILENT)
 			p->asked_until_ns = now_of(n) + REACH_RECONNECT_NS;
@@ -508,8 +509,9 @@ uint64_t reach_dead_hash(struct node *n)
 
 bool reach_is_cut_off(const struct node *n, const struct uuid *node_id)
 {
-	return document_find_id(node_facts(n), DOCUMENT_REACH, node_id) &&
-	       reach_verdict(&n->reach->reports, node_id) == REACH_CUT_OFF;
+	const bool runs = document_find_id(node_facts(n), DOCUMENT_REACH, node_id) ||
+			  reach_drops_large_frames(&n->reach->reports, node_id);
+	return runs && reach_verdict(&n->reach->reports, node_id) == REACH_CUT_OFF;
 }
 
 struct reach_self reach_self(const struct node *n)

@@ -180,6 +180,7 @@ static int look_at_controller(struct nvme_host *h, void *page)
 	const struct nvme_id_ctrl *id = page;
 	struct nvme_host_limits *l = &h->limits;
 	struct nvme_call call;
+	h->status.page_asked_ns = rt_now_exact_ns(h->rt);
 	if (identify(h, NVME_CNS_CONTROLLER, 0, page, &call))
 		return refused(h, &call, "Identify Controller");
 	uint64_t capsule_bytes = (uint64_t)le32_get(id->ioccsz) * NVME_CAPSULE_UNIT;

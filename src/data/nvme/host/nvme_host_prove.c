@@ -36,6 +36,7 @@ static int send_message(struct nvme_queue *q, const uint8_t *message, size_t len
 static int receive_message(struct nvme_queue *q, uint8_t message[NVME_AUTH_BYTES_MAX])
 {
 	memset(message, 0, NVME_AUTH_BYTES_MAX);
+	q->host->status.page_asked_ns = rt_now_exact_ns(q->host->rt);
 	return message_call(q, NVME_WAY_IN, message, NVME_AUTH_BYTES_MAX);
 }
 
