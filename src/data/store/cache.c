@@ -348,6 +348,14 @@ static struct inner_entry entry_above(const struct tree *t, struct page *parent,
 		      : (struct inner_entry){t->root.page, t->root.generation, t->root.aux};
 }
 
+/* Free space can be found again, and a recent list can stand for the whole volume. */
+static bool is_expendable(const struct page *p)
+{
+	const enum page_kind kind = p->tree->kind;
+	return kind == PAGE_BITMAP || kind == PAGE_HOLES ||
+	       (kind == PAGE_NOTE && p->level == 0 && p->index >= NOTE_KINDS);
+}
+
 static int page_load(struct page *p)
 {
 	struct pool *pool = p->tree->pool;
@@ -358,7 +366,7 @@ static int page_load(struct page *p)
 			  F_U64("owner", p->tree->owner), F_U64("index", p->index));
 		return OXE_CORRUPT;
 	}
-	int err = metapage_read(pool, p->tree->kind, p->address, p->data);
+	int err = metapage_read(pool, is_expendable(p), p->address, p->data);
 	if (!err)
 		err = page_believe(pool, p->data, p->tree->kind, p->tree->owner, p->level, p->index,
 				   p->address, p->generation);

@@ -112,13 +112,12 @@ static int disk_error(struct pool *pool, uint8_t *image)
 	return rt_disk_read(pool->disk, image, SUPER_BYTES, pool->ident.generation % 2 * SUPER_SLOT_BYTES);
 }
 
-int metapage_read(struct pool *pool, enum page_kind kind, uint64_t page, uint8_t *image)
+int metapage_read(struct pool *pool, bool is_expendable, uint64_t page, uint8_t *image)
 {
 	if (is_given_up(pool->looks_at ? pool->looks_at : pool, page))
 		return OXE_CORRUPT;
 	int err = rt_disk_read(pool->disk, image, PAGE_BYTES, page * PAGE_BYTES);
-	if (err != OXE_IO ||
-	    !(pool->recovering || pool->looks_at || kind == PAGE_BITMAP || kind == PAGE_HOLES))
+	if (err != OXE_IO || !(pool->recovering || pool->looks_at || is_expendable))
 		return err;
 	err = read_patiently(pool, page, image);
 	if (err != OXE_IO || pool->looks_at || disk_error(pool, image))
@@ -175,7 +174,7 @@ static int usage_page_load(struct metapages *m, uint32_t index, uint64_t *page, 
 	struct pool *pool = m->pool;
 	if (*page == 0 || *page >= pool->cluster_count * PAGES_PER_CLUSTER)
 		return OXE_CORRUPT;
-	int err = metapage_read(pool, PAGE_USAGE, *page, image);
+	int err = metapage_read(pool, false, *page, image);
 	if (!err)
 		err = page_believe(pool, image, PAGE_USAGE, 0, 0, index, *page,
 				   (uint32_t)pool->ident.generation);

@@ -1,6 +1,7 @@
 /* pool_cow_hurt_test.c: what damage costs in pool format 4: to the latest commits (V19), to copies, and during a conversion (S9). */
 #include "base/log.h"
 #include "data/store/checksum_format.h"
+#include "data/store/cow/cow_recent.h"
 #include "sim/pool/pool_cow_test.h"
 
 static uint64_t victim_bytes; /* on the disk */
@@ -147,6 +148,50 @@ TEST(a_small_pool_whose_only_leaf_of_holes_has_rotted_can_be_written)
 	victim_rot();
 	live(writes_go_on, CLOSE);
 	world_end();
+}
+
+/* ---- recent lists ---- */
+
+static uint64_t list_leaf;
+
+static void store_list(void)
+{
+	CHECK_OK(vol_recent_begin(w.vol, NULL, 0, RECENT_SHIFT_MIN));
+	CHECK_OK(vol_recent_add(w.vol, 0, BLOCK, 0, &(bool){false}));
+	CHECK_OK(vol_recent_keep(w.vol, ID(SNAPSHOT)));
+	snapshot_take(0);
+	checkpoints_write();
+	victim_bytes = page_peek(&w.vol->volume->notes, 0, list_leaf, NULL)->address * BLOCK;
+}
+
+static void list_goes_on(void)
+{
+	struct recent_list list;
+	uint64_t listed_bytes = 0;
+	CHECK_OK(vol_recent_read(w.vol, NULL, &list));
+	for (size_t i = 0; i < list.count; i++)
+		listed_bytes += recent_len_bytes(&list.entries[i]);
+	free(list.entries);
+	CHECK_EQ(listed_bytes, list_leaf == RECENT_KEPT_LEAF ? BLOCK : vol_info(w.vol)->size_bytes);
+	CHECK_OK(vol_recent_add(w.vol, BLOCK, BLOCK, 0, &(bool){false}));
+	CHECK_OK(vol_recent_prune(w.vol));
+	all_is_right();
+}
+
+TEST(a_page_of_a_recent_list_that_has_rotted_or_cannot_be_read_costs_only_a_longer_resync)
+{
+	static const uint64_t leaves[] = {RECENT_HEADER_LEAF, RECENT_RING_LEAF, RECENT_KEPT_LEAF};
+	for (size_t i = 0; i < 2 * ARRAY_COUNT(leaves); i++) {
+		list_leaf = leaves[i % ARRAY_COUNT(leaves)];
+		world_begin(DEVICE, 16 * MiB);
+		live(store_list, CLOSE);
+		if (i < ARRAY_COUNT(leaves))
+			victim_rot();
+		else
+			sim_disk_make_unreadable(w.disk, victim_bytes, BLOCK);
+		live(list_goes_on, CLOSE);
+		world_end();
+	}
 }
 
 /* ---- the reach of a damaged map page ---- */
