@@ -5,7 +5,7 @@
 #include "data/store/pool.h"
 
 /*
- * For good: no release up to 0.3.0 can open the pool afterwards. It reads all checksums, and then holds writers for two checkpoints. From its
+ * For good: no release up to 0.3.0 can open the pool afterwards. It reads all maps and checksums, and then holds writers for two checkpoints. From its
  * return on the pool has format 4, and its maps are rewritten in the background, also after a restart. No data moves. 0 if it has that format.
  *
  * After an error or a crash the pool has one format or the other, whole.

@@ -317,6 +317,37 @@ static void conversion_ends_well(void)
 	all_is_right();
 }
 
+static void store_old_map(void)
+{
+	fill(MIB_BLOCKS, MIB_BLOCKS);
+	snapshot_take(0);
+	fiber_sleep(30 * NS_PER_S);
+	checkpoints_write();
+	victim_bytes = w.vol->volume->head->parent->map.root.page * BLOCK;
+}
+
+static void conversion_waits_for_the_deletion(void)
+{
+	fiber_sleep(30 * NS_PER_S);
+	CHECK_ERR(pool_convert(w.pool), OXE_CORRUPT);
+	CHECK(!pool_is_cow(w.pool));
+	vol_close(w.vol);
+	CHECK_OK(volume_delete(w.pool, ID(VOLUME)));
+	CHECK_OK(volume_create(w.pool, &(struct volume_spec){*ID(OTHER), "o", MiB}));
+	CHECK_OK(vol_open(w.pool, ID(OTHER), &w.vol));
+	w.blocks = 0;
+	CHECK_OK(pool_convert(w.pool));
+	conversion_ends_well();
+}
+
+TEST(a_pool_with_a_damaged_map_that_no_read_has_met_is_not_converted)
+{
+	conversion_begin(store_old_map, CLOSE);
+	victim_rot();
+	live(conversion_waits_for_the_deletion, CLOSE);
+	world_end();
+}
+
 static void victim_heal(void *arg)
 {
 	uint8_t data[BLOCK];

@@ -1,7 +1,7 @@
 /*
  * cow_convert.c: converting a pool of format 3, while its volumes serve.
  *
- *     decide    no block stays unverified, since format 4 would call it damaged
+ *     decide    all maps are whole, and no block stays unverified, since format 4 would call it damaged
  *     allocate  in a file, all used clusters get space, since their unused blocks become holes (W5)
  *     switch    with the writers held: settle everything, and write both superblocks as format 4
  *     rewrite   a job moves the entries that no write has moved (cow_legacy.c)
@@ -53,6 +53,28 @@ static int obstacle_find(struct pool *pool)
 	if (sums.unverified_bytes)
 		return OXE_BUSY;
 	return pool->is_cramped || s.free_bytes < s.reserve_bytes + needed_bytes(pool) ? OXE_NOSPC : 0;
+}
+
+/* The job could never finish a damaged map, no merge could pass its layer, and there is no way back. */
+static int maps_verify(struct pool *pool)
+{
+	struct layer *l;
+	uint64_t leaves = 0;
+	int err = 0;
+	jobs_pause(pool->jobs); /* so that no layer goes */
+	list_for_each (l, catalog_layers(pool->catalog), age) {
+		for (uint64_t leaf = 0; !err && !layer_is_unread(l); leaf++) {
+			struct page *p;
+			err = pool->cow->is_cancelled ? OXE_SHUTDOWN : page_next_leaf(&l->map, &leaf, &p);
+			if (!err)
+				page_unpin(p);
+			if (++leaves % PAGE_ENTRIES == 0)
+				fiber_yield();
+		}
+		err = err == OXE_NOENT ? 0 : err;
+	}
+	jobs_resume(pool->jobs);
+	return err;
 }
 
 /* ---- space under the future holes ---- */
@@ -168,7 +190,7 @@ int pool_convert(struct pool *pool)
 	pool->cow->is_cancelled = false;
 	pool->open_handles++;
 	const uint64_t doubts = checksum_doubts(pool);
-	err = checksum_doubts_resolve(pool, &pool->cow->is_cancelled);
+	err = maps_verify(pool) ?: checksum_doubts_resolve(pool, &pool->cow->is_cancelled);
 	struct late_clusters late = {0};
 	if (!err && pool_is_thin(pool)) {
 		pool->cow->late = &late;
