@@ -8,6 +8,7 @@
 struct narrowing {
 	struct replica_regions narrowed; /* in these only the extents are unsettled */
 	struct replica_regions exempt;
+	bool has_damage;
 	struct extent_list extents;
 	struct recent_list lists[VIEW_REPLICAS_MAX]; /* no replica is added or removed during a resync */
 };
@@ -63,6 +64,11 @@ void mirror_narrowing_exempt(struct mirror *m, uint32_t region)
 	regions_add(&narrowing_get(m)->exempt, region);
 }
 
+void mirror_narrowing_damage_note(struct mirror *m)
+{
+	narrowing_get(m)->has_damage = true;
+}
+
 bool mirror_lists_gather(struct mirror *m)
 {
 	struct mirror_lists *l = &m->lists;
@@ -90,6 +96,7 @@ bool mirror_lists_gather(struct mirror *m)
 	/* The list of a replica that has left meanwhile still counts: a rebuild may have copied its version. */
 	const struct narrowing *old = narrowing_get(m);
 	n->exempt = old->exempt;
+	n->has_damage = old->has_damage;
 	for (uint32_t i = 0; i < old->extents.count; i++)
 		extent_list_add(&n->extents, old->extents.extents[i].begin_bytes,
 				old->extents.extents[i].end_bytes - old->extents.extents[i].begin_bytes);
@@ -191,6 +198,8 @@ bool mirror_lists_keep(struct mirror *m, const struct uuid *seal_id)
 {
 	struct request q = {.kind = REQUEST_LIST_KEEP, .layer_id = seal_id};
 	bool is_departure = false;
+	if (m->lists.found && m->lists.found->has_damage)
+		return true; /* without kept lists, its return compares the regions that the view names */
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		is_departure |= uuid_equal(&m->view.replicas[i].seal_id, seal_id);
 		q.pending |=

@@ -183,8 +183,10 @@ static void read_repair(struct mirror *m, const struct reading *r)
 			 F_U64("bytes", r->len_bytes));
 		return;
 	}
-	if (r->ask == read_ask && mirror_copy_to_read(m, r->could_not))
+	if (r->ask == read_ask && mirror_copy_to_read(m, r->could_not)) {
 		mirror_settle_mark(m, r->offset_bytes, r->len_bytes, NULL);
+		mirror_narrowing_damage_note(m);
+	}
 }
 
 int mirror_reading_run(struct mirror *m, struct reading *r)

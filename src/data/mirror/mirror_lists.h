@@ -60,6 +60,8 @@ bool mirror_departure_fetch(struct copy *c);
 void mirror_narrowing_end(struct mirror *m);
 /* The replicas may differ anywhere in this region, whatever their lists say. */
 void mirror_narrowing_exempt(struct mirror *m, uint32_t region);
+/* The resync is also to repair a block that a replica could not read, which no list names. */
+void mirror_narrowing_damage_note(struct mirror *m);
 /* The first part of the range that waits for the resync. It is empty, and lies at the range's end, if there is none. */
 struct recent_extent mirror_unsettled_next(const struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes);
 /* V19: whose version of a block counts, where the other rules choose `source`. NULL: the lists do not tell the members apart. */

@@ -8265,6 +8265,11 @@ LISTS_TEST(3, 7, with_lists_a_replica_returns_cheaply_under_another_primary)
 	all_have(w, MiB, 3);
 }
 
+LISTS_TEST(2, 7, with_lists_what_a_replica_could_not_read_when_it_left_is_written_to_it_when_it_returns)
+{
+	what_a_copy_could_not_read_when_it_left_is_written_to_it_when_it_returns_body(w);
+}
+
 static void misses_scattered_writes(struct world *w)
 {
 	lists_begin(w);
