@@ -108,10 +108,15 @@ void flush_define_end(struct flush *f, struct define_op *op)
 	waitq_wake_all(&f->defined);
 }
 
+static bool awaits_data(const struct flush *f, uint64_t seq)
+{
+	return !f->pool->failed && !list_empty(&f->defines) &&
+	       list_first(&f->defines, struct define_op, link)->seq <= seq;
+}
+
 int flush_defines_wait(struct flush *f, uint64_t seq)
 {
-	while (!f->pool->failed && !list_empty(&f->defines) &&
-	       list_first(&f->defines, struct define_op, link)->seq <= seq)
+	while (awaits_data(f, seq))
 		waitq_wait(&f->defined);
 	return f->pool->failed ? OXE_FAILED : 0;
 }
@@ -255,11 +260,14 @@ int flush_promise(struct flush *f, uint64_t wanted)
 {
 	const uint64_t seq = u64_min(f->changed_seq, journal_written_seq(f->pool->journal));
 	int err = flush_wait_for(f, wanted);
-	if (!err && f->pool->is_cow) {
-		promise_add(f, seq);
-		return flush_settle(f, u64_min(seq, f->damaged_seq));
-	}
-	return err ?: unsettled_promise(f->pool, seq);
+	if (err || !f->pool->is_cow)
+		return err ?: unsettled_promise(f->pool, seq);
+	/* V19: the mark passes no unfinished write, of any volume. */
+	err = flush_defines_wait(f, seq);
+	if (err)
+		return err;
+	promise_add(f, seq);
+	return flush_settle(f, u64_min(seq, f->damaged_seq));
 }
 
 int flush_records(struct flush *f, uint64_t seq)
@@ -300,8 +308,12 @@ int flush_settle(struct flush *f, uint64_t seq)
 {
 	if (f->settled_seq >= seq)
 		return 0;
+	/* Under the lock, a write that stalls would hold up earlier promises. None joins a block that is written. */
+	int err = f->pool->is_cow ? journal_wait(f->pool->journal, seq) ?: flush_defines_wait(f, seq) : 0;
+	if (err)
+		return err;
 	fmutex_lock(&f->settle_lock);
-	int err = settle_locked(f, seq);
+	err = settle_locked(f, seq);
 	fmutex_unlock(&f->settle_lock);
 	return err;
 }
@@ -380,6 +392,21 @@ static enum due settler_wait(struct flush *f)
 	return f->stopping || f->pool->failed ? DUE_NOTHING : due;
 }
 
+/* Format 4. Promises that fall due are kept meanwhile, since the disk may hold back a later write. */
+static int settle_punctually(struct flush *f, uint64_t seq)
+{
+	int err = journal_wait(f->pool->journal, seq);
+	while (!err && awaits_data(f, seq)) {
+		const uint64_t now_ns = rt_now_ns(f->pool->rt);
+		const struct promise p = f->promises[0];
+		if (p.seq && now_ns >= p.due_ns)
+			err = flush_settle(f, p.seq);
+		else
+			(void)waitq_wait_until(&f->defined, p.seq ? p.due_ns : now_ns + PROMISE_NS);
+	}
+	return err ?: flush_settle(f, seq);
+}
+
 static void settler(void *arg)
 {
 	struct flush *f = arg;
@@ -399,9 +426,9 @@ static void settler(void *arg)
 		settle_later(f); /* also when there is nothing yet that could be */
 		int err = 0;
 		if (due == DUE_SETTLE && has_unsettled(f))
-			err = flush_settle(f, f->pool->is_cow
-						      ? u64_or(asked ? 0 : f->promises[0].seq, f->changed_seq)
-						      : complete_seq(f));
+			err = f->pool->is_cow ? settle_punctually(f, u64_or(asked ? 0 : f->promises[0].seq,
+									    f->changed_seq))
+					      : flush_settle(f, complete_seq(f));
 		if (!err && (asked || due == DUE_FLUSH))
 			err = flush_wait(f);
 		(void)err; /* a failed flush has already failed the pool, which logged it */

@@ -23,8 +23,8 @@ OX_CHECKED int flush_wait(struct flush *f);
 OX_CHECKED int flush_wait_first(struct flush *f);
 /* The number of a flush that covers what has completed by now. Does not suspend. */
 uint64_t flush_next(struct flush *f);
-/* Waits for that flush, for whoever tells a client that its data is durable. The records so far are settled in the background, within 200 ms
- * (V19); in format 3, by unsettled_promise. Suspends. */
+/* Waits for that flush, for whoever tells a client that its data is durable. Format 4 also waits for the data of the records so far, and
+ * settles them in the background, within 200 ms (V19). Format 3 has unsettled_promise. Suspends. */
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
 /* Recovery would take a damaged block past the mark for an interrupted write. So the next promise waits for its mark. Does not suspend. */
 void flush_damage_found(struct flush *f);

@@ -2,6 +2,7 @@
 #include "base/log.h"
 #include "data/store/checksum_format.h"
 #include "data/store/cow/cow_recent.h"
+#include "data/store/flush.h"
 #include "sim/pool/pool_cow_test.h"
 
 static uint64_t victim_bytes; /* on the disk */
@@ -14,7 +15,7 @@ static void victim_rot(void)
 /* ---- a commit that rots, and a crash ---- */
 
 static uint64_t age_ns;
-static void (*meanwhile)(void *arg);
+static void (*earlier)(void *arg), (*meanwhile)(void *arg);
 static unsigned reports;
 
 static void report_count(void *ctx, const struct log_event *event)
@@ -28,6 +29,10 @@ static void commit_and_age(void)
 {
 	fill(COW_BLOCKS, COW_BLOCKS);
 	fiber_sleep(10 * NS_PER_S);
+	if (earlier) {
+		client_start(earlier, 0);
+		fiber_sleep(100 * NS_PER_MS);
+	}
 	CHECK_OK(blocks_write(0, 2, VOL_FUA));
 	victim_bytes = place_of(1);
 	if (meanwhile)
@@ -97,9 +102,34 @@ static void stalled_writer_main(void *arg)
 	group_done(&w.clients);
 }
 
+static void settler_asker_main(void *arg)
+{
+	client_start(stalled_writer_main, (uintptr_t)arg);
+	fiber_sleep(60 * NS_PER_MS);
+	flush_ask(w.pool->flush);
+	group_done(&w.clients);
+}
+
+static void settling_client_main(void *arg)
+{
+	client_start(stalled_writer_main, (uintptr_t)arg);
+	fiber_sleep(60 * NS_PER_MS);
+	CHECK_OK(flush_settle_changes(w.pool->flush));
+	group_done(&w.clients);
+}
+
 TEST(a_later_write_that_stalls_does_not_hold_up_the_mark_of_a_commit)
 {
 	CHECK(!reverts(200, POWER_CUT, stalled_writer_main));
+	CHECK(!reverts(200, POWER_CUT, settler_asker_main));
+	CHECK(!reverts(200, POWER_CUT, settling_client_main));
+}
+
+TEST(an_earlier_write_that_stalls_does_not_hold_up_the_mark_of_an_acknowledged_commit)
+{
+	earlier = stalled_writer_main;
+	CHECK(!reverts(200, POWER_CUT, NULL));
+	earlier = NULL;
 }
 
 /* ---- the defragmenter's copies ---- */
