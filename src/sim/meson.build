@@ -94,10 +94,9 @@ test('mirror_window',
   executable('mirror_window_test', '../data/mirror/mirror_window_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
 # A volume on several copies, each of which does as a test says.
-test('mirror',
-  executable('mirror_test', '../data/mirror/mirror_test.c',
-    dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
-  suite: 'unit', timeout: 120)
+program = executable('mirror_test', '../data/mirror/mirror_test.c', dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
+test('mirror', program, suite: 'unit', timeout: 120)
+test('mirror_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
 # Two tests with bugs to plant, which they must notice (oxbow-sim-mutants --by).
 executable('mirror_mutants_test', '../data/mirror/mirror_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default:
   false,

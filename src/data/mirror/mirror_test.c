@@ -1,12 +1,14 @@
 /*
  * mirror_test.c: a mirror over three copies in pools of one simulated machine, each of which can be away, refuse, or be unable to read, when a
  * test says so. Whole clusters under a seed are in src/sim/cluster/cluster_run.c; here each story is told once, by name.
+ * The program runs once for each pool format (either_format_test.h).
  */
 #include "base/prng.h"
 #include "base/test.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/store/checksum_impl.h"
+#include "data/store/either_format_test.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/sim.h"
@@ -28,6 +30,7 @@ enum verb {
 	WRITE,
 	FLUSH,
 	INTENTS,
+	LIST_CUT,
 	SEAL,
 	DELETE,
 	GROW,
@@ -274,6 +277,11 @@ static int told_intents_set(struct replica *r, const struct replica_regions *reg
 	TOLD(INTENTS, intents_set(r, regions));
 }
 
+static int told_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	TOLD(LIST_CUT, list_cut(r, cut));
+}
+
 static int told_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
 		     uint64_t created_wall_ns)
 {
@@ -426,6 +434,7 @@ static struct replica *copy_find(void *ctx, const struct uuid *pool_id, const st
 	ops.keep = told_keep;
 	ops.flush = told_flush;
 	ops.intents_set = told_intents_set;
+	ops.list_cut = told_list_cut;
 	ops.space = told_space;
 	ops.made_good = told_made_good;
 	ops.seal = told_seal;
@@ -493,7 +502,8 @@ static void place_up(struct world *w, uint32_t index)
 	boot_id.b[14] = p->only_its_disk_fails ? 0 : (uint8_t)(w->power_cuts - p->stays_up);
 	struct pool_format_spec spec = {.id = an_id(POOL_ID + index),
 					.name = "p",
-					.version = cow_places >> index & 1 ? POOL_FORMAT_COW : 3};
+					.version = cow_places >> index & 1 ? POOL_FORMAT_COW
+									   : test_pool_format()};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
 	struct rt_disk *disk;
@@ -639,6 +649,15 @@ static void world_run(uint32_t copies, void (*body)(struct world *w))
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 
+/* Of write intents, writes in place, or unverified blocks. */
+#define FORMAT_3_TEST(copies, name)                                                                          \
+	static void name##_body(struct world *w);                                                            \
+	FORMAT_TEST(3, name)                                                                                 \
+	{                                                                                                    \
+		world_run(copies, name##_body);                                                              \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
+
 /* ---- small words ------------------------------------------------------------------------------------------------------------ */
 
 static void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value)
@@ -710,6 +729,16 @@ static void copy_changes(struct world *w, uint32_t index, uint64_t offset_bytes,
 	vol_close(vol);
 }
 
+/* As a write of the mirror's that only this replica got, or lost: its recent list names the block, if it keeps one. */
+static void copy_diverges(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	struct vol *vol;
+	CHECK_OK(vol_open(w->places[index].pool, &w->view.volume_id, &vol));
+	CHECK_ERR(vol_recent_add(vol, offset_bytes, BLOCK, 0, &(bool){false}), test_is_cow() ? 0 : OXE_NOENT);
+	vol_close(vol);
+	copy_changes(w, index, offset_bytes, value);
+}
+
 static bool list_add(void *ctx, const struct replica_layer *layer)
 {
 	char *text = ctx;
@@ -732,6 +761,31 @@ static void waits_for(struct world *w, bool (*is_so)(struct world *w))
 	while (!is_so(w) && rt_now_ns(rt_current()) < until_ns)
 		fiber_sleep(10 * NS_PER_MS);
 	CHECK(is_so(w));
+}
+
+static bool writes_are_cached(struct world *w)
+{
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 1);
+	return w->m->lists.has_flag;
+}
+
+/* With recent lists, the first changes after a rest are written through. */
+static void caching_begins(struct world *w)
+{
+	if (test_is_cow())
+		waits_for(w, writes_are_cached);
+}
+
+static bool lists_are_empty(struct world *w)
+{
+	return !w->m->lists.has_grown && !w->m->lists.cut.number;
+}
+
+/* Until then they name the latest writes, although a mark has followed those. */
+static void lists_are_trimmed(struct world *w)
+{
+	if (test_is_cow())
+		waits_for(w, lists_are_empty);
 }
 
 static bool all_are_members(struct world *w)
@@ -1011,7 +1065,7 @@ MIRROR_TEST(2, what_was_written_through_is_there_after_power_was_lost_everywhere
 }
 
 /* A disk may keep a younger write and lose an older one. */
-MIRROR_TEST(2, what_was_written_is_flushed_before_a_copy_forgets_that_it_may_lack_it)
+FORMAT_3_TEST(2, what_was_written_is_flushed_before_a_copy_forgets_that_it_may_lack_it)
 {
 	char path[20];
 	writes(w, 0, BLOCK, 1);
@@ -1292,7 +1346,7 @@ MIRROR_TEST(3, a_replica_that_goes_and_comes_while_the_metastore_is_asked_is_ann
 /* ---- intents ------------------------------------------------------------------------------------------------------------------- */
 
 /* Else the next engine would not know that it may differ there. */
-MIRROR_TEST(3, an_intent_that_a_lost_copy_has_not_noted_is_still_noted_in_the_others_when_it_is_put_out)
+FORMAT_3_TEST(3, an_intent_that_a_lost_copy_has_not_noted_is_still_noted_in_the_others_when_it_is_put_out)
 {
 	uint64_t offset_bytes = VOLUME_BYTES / 2;
 	uint32_t region = (uint32_t)(offset_bytes >> replica_region_shift(VOLUME_BYTES));
@@ -1749,7 +1803,7 @@ MIRROR_TEST(3, a_snapshot_that_a_lost_copy_has_not_made_is_made_there_before_any
 	fiber_sleep(100 * NS_PER_MS);
 	w->places[2].away =
 		true; /* for good: it is put out, and the view changed before the snapshot is gone on with */
-	fiber_sleep(NS_PER_S);
+	fiber_sleep(500 * NS_PER_MS);
 	w->places[1].answer[SEAL] = 0;
 	w->places[1].away = false;
 	waits_for(w, both_alone_are_done);
@@ -3588,7 +3642,7 @@ MIRROR_TEST(3, a_member_on_this_node_is_read_before_all_others)
 }
 
 /* Regions noted once: an overwrite of what was written lately is one call and one device write a copy, as if nothing were noted. */
-MIRROR_TEST(2, an_overwrite_of_what_is_warm_costs_each_copy_one_device_write_and_nothing_else)
+FORMAT_3_TEST(2, an_overwrite_of_what_is_warm_costs_each_copy_one_device_write_and_nothing_else)
 {
 	char path[20];
 	uint64_t writes_before[2], calls_before[2][VERBS], count = 200;
@@ -3779,12 +3833,13 @@ MIRROR_TEST(1, a_resync_gives_a_rebuilding_replica_only_what_it_would_have_wrong
 	CHECK_OK(real_ops->write(w->places[1].replica, data, BLOCK, BLOCK, 0));
 	CHECK_OK(real_ops->trim(w->places[1].replica, 2 * BLOCK, BLOCK));
 	CHECK_OK(real_ops->trim(w->places[0].replica, 3 * BLOCK, BLOCK));
-	copy_changes(w, 0, 4 * BLOCK, 5);
-	copy_changes(w, 0, 0, 6);
+	copy_diverges(w, 0, 4 * BLOCK, 5);
+	copy_diverges(w, 0, 0, 6);
 	const uint64_t before_bytes = data_bytes(w, 1);
 	mirror_again(w);
 	waits_for(w, nobody_may_lack);
-	CHECK_EQ(data_bytes(w, 1), before_bytes);
+	/* Blocks 2 to 4 are new, in a cluster that it has. */
+	CHECK_EQ(data_bytes(w, 1), before_bytes + (test_is_cow() ? 3 * BLOCK : 0));
 	w->places[0].answer[LAYER_READ] = 0;
 	waits_for(w, all_are_members);
 	const int expected[] = {6, 1, 1, 0, 5, 1};
@@ -4063,6 +4118,7 @@ MIRROR_TEST(3, changes_are_cached_only_while_the_local_replica_is_in_sync)
 {
 	w->places[2].losses = 1; /* another machine than the first */
 	second_is_local(w);
+	caching_begins(w);
 	CHECK_EQ(changes_cached(w), 3);
 
 	goes_away(w, 1);
@@ -4076,6 +4132,7 @@ MIRROR_TEST(3, changes_are_cached_only_while_the_local_replica_is_in_sync)
 
 	w->places[0].answer[SUMS] = w->places[2].answer[SUMS] = 0;
 	waits_for(w, all_are_members);
+	caching_begins(w);
 	CHECK_EQ(changes_cached(w), 3);
 
 	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 0));
@@ -4146,6 +4203,7 @@ MIRROR_TEST(2, a_region_that_differed_is_flushed_before_it_is_read)
 /* Its disk failed and came back, say: the machine, and the client on it, stayed up. */
 MIRROR_TEST(1, a_flush_fails_once_when_the_only_cache_that_held_a_write_was_lost)
 {
+	caching_begins(w);
 	writes(w, 0, BLOCK, 2);
 	loses_power(w, 0, 0, 1);
 	fiber_sleep(NS_PER_S);
@@ -4277,6 +4335,7 @@ MIRROR_TEST(2, a_cached_write_is_followed_by_a_mark_and_waits_for_none)
 {
 	struct mirror_status before, after;
 	marks_begin(w);
+	caching_begins(w);
 	is_written(w, 1);
 	mirror_status(w->m, &before);
 	uint64_t keeps = w->places[0].calls[KEEP];
@@ -4313,6 +4372,7 @@ MIRROR_TEST(3, an_occasional_commit_has_its_mark_before_its_reply_and_costs_one_
 	struct mirror_status before, after;
 	checksums_enable(w, 0);
 	marks_begin(w);
+	w->m->options.intent_idle_ns = 5 * NS_PER_S; /* as in the daemon */
 	commits(w, 1, true);
 	for (int is_one_request = 0; is_one_request < 2; is_one_request++) {
 		fiber_sleep(1200 * NS_PER_MS);
@@ -4324,7 +4384,9 @@ MIRROR_TEST(3, an_occasional_commit_has_its_mark_before_its_reply_and_costs_one_
 			CHECK(after.is_marked && after.progress > before.progress);
 			fiber_sleep(1200 * NS_PER_MS);
 		}
-		CHECK(device_flushes(w, 2) - flushes >= 50 && device_flushes(w, 2) - flushes <= 55);
+		const uint64_t each = 1 + test_is_cow(); /* the flush mark's, in the background */
+		CHECK(device_flushes(w, 2) - flushes >= 50 * each &&
+		      device_flushes(w, 2) - flushes <= 55 * each);
 	}
 }
 
@@ -4358,7 +4420,7 @@ MIRROR_TEST(2, the_floor_of_the_last_commit_is_flushed_if_the_metastore_does_not
 	const uint64_t flushes = device_flushes(w, 1);
 	fiber_sleep(3 * NS_PER_S);
 	CHECK(w->view.progress.floor < w->m->progress.floor);
-	CHECK_EQ(device_flushes(w, 1), flushes + 1);
+	CHECK_EQ(device_flushes(w, 1), flushes + 1 + test_is_cow()); /* and the flush mark's */
 	w->swaps_are_in_doubt = false;
 }
 
@@ -4429,7 +4491,7 @@ MIRROR_TEST(3, clients_share_a_slow_flush_and_a_lone_one_waits_for_nobody)
 	CHECK(100 * commits_of(w, 1) >= 98 * alone);
 }
 
-MIRROR_TEST(2, a_stream_has_its_intents_marked_ahead_and_scattered_writes_have_not)
+FORMAT_3_TEST(2, a_stream_has_its_intents_marked_ahead_and_scattered_writes_have_not)
 {
 	CHECK_OK(mirror_grow(w->m, 1024 * MiB));
 	fiber_sleep(10 * NS_PER_S);
@@ -4479,6 +4541,7 @@ MIRROR_TEST(2, a_mark_that_reached_only_one_replica_makes_no_other_stale)
 	fiber_sleep(NS_PER_S);
 	for (int i = 0; i < 3; i++) {
 		writes(w, 0, BLOCK, 1); /* an engine's first one waits for its mark */
+		caching_begins(w);
 		w->places[1].answer[KEEP] = OXE_CLOSED;
 		writes(w, 0, BLOCK, 1);
 		fiber_sleep(NS_PER_S);
@@ -4530,6 +4593,7 @@ static void all_is_written_and_marked(struct world *w)
 MIRROR_TEST(3, a_replica_that_dies_under_load_is_compared_only_where_writes_followed_the_last_mark)
 {
 	all_is_written_and_marked(w);
+	lists_are_trimmed(w);
 	writes(w, MiB + 3 * BLOCK, BLOCK, 2);
 	writes(w, MiB + 5 * BLOCK + 512, 512, 3);
 	w->places[2].away = true;
@@ -4556,7 +4620,7 @@ MIRROR_TEST(3, a_replica_that_returns_without_the_last_floor_is_compared_whereve
 	k->view.progress.floor--;
 	note_bytes = keepsake_encode(&k->view, "record", 6, note);
 	CHECK_OK(pool_note_set(w->places[2].pool, &id, KEEPSAKE_NOTE, note, note_bytes));
-	copy_changes(w, 2, 2 * MiB, 0);
+	copy_diverges(w, 2, 2 * MiB, 0);
 	writes(w, 0, BLOCK, 2);
 	comes_back(w, 2);
 	CHECK(copy_reads_as(w, 2, 2 * MiB, 1) && copy_reads_as(w, 2, 0, 2));
@@ -4598,6 +4662,7 @@ MIRROR_TEST(3, a_write_does_not_wait_for_a_replica_whose_node_refuses_connection
 MIRROR_TEST(3, a_flush_after_durable_writes_flushes_no_replica)
 {
 	static const _Alignas(BLOCK) uint8_t block[BLOCK] = {1};
+	caching_begins(w);
 	CHECK_OK(mirror_flush(w->m)); /* for an earlier engine's writes */
 	CHECK_EQ(w->places[1].calls[FLUSH], 1);
 	CHECK_OK(mirror_write(w->m, block, 0, BLOCK, VOL_FUA));
@@ -4939,6 +5004,8 @@ MIRROR_TEST(2, a_view_that_went_back_by_one_epoch_is_told_by_the_keepsakes_alone
 MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
 {
 	store_goes_back(w);
+	if (test_is_cow()) /* its floor is recorded by now, and only the next swap tells */
+		is_written(w, 2);
 	fiber_sleep(5 * NS_PER_S);
 	CHECK(one_is_out(w));
 	w->places[0].away = false;
@@ -5422,6 +5489,7 @@ MIRROR_TEST(3, a_snapshot_is_taken_again_by_the_majority_although_a_dropped_repl
 	marks_begin(w);
 	is_written(w, 1);
 	fiber_sleep(60 * NS_PER_S); /* the floor is recorded */
+	caching_begins(w);
 	writes(w, 0, BLOCK, 2);
 	w->swaps_are_in_doubt = w->places[2].is_unheard = true;
 	w->places[1].answer[SEAL] = OXE_CLOSED;
@@ -5685,7 +5753,7 @@ MIRROR_TEST(3, a_replica_that_stalls_during_a_step_is_removed_without_a_pause)
 	waits_for(w, all_are_members);
 }
 
-MIRROR_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that_one)
+FORMAT_3_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that_one)
 {
 	uint64_t calls = w->places[0].calls[INTENTS];
 	w->places[1].answer[INTENTS] = OXE_CLOSED;
@@ -5697,7 +5765,7 @@ MIRROR_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that
 	CHECK(regions_has(&w->places[1].noted, 0));
 }
 
-MIRROR_TEST(2, a_write_whose_intent_no_replica_has_room_for_gets_that_error)
+FORMAT_3_TEST(2, a_write_whose_intent_no_replica_has_room_for_gets_that_error)
 {
 	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
 	w->places[0].answer[INTENTS] = w->places[1].answer[INTENTS] = OXE_NOSPC;
@@ -5733,7 +5801,7 @@ MIRROR_TEST(2, a_revert_that_a_power_cut_interrupted_leaves_no_write_intent)
 	waits_for(w, no_intent_is_stored);
 }
 
-MIRROR_TEST(2, a_write_intent_that_one_replica_refused_is_cleared_on_the_other)
+FORMAT_3_TEST(2, a_write_intent_that_one_replica_refused_is_cleared_on_the_other)
 {
 	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
 	w->places[1].answer[INTENTS] = OXE_NOSPC;
@@ -5814,7 +5882,7 @@ MIRROR_TEST(2, each_region_beyond_4_gib_that_a_replica_missed_is_copied_when_it_
 	w->places[1].away = true;
 	fiber_spawn(rt_current(), "write", write_at_5_gib, w);
 	writes(w, 6 * GiB, BLOCK, 2);
-	copy_changes(w, 1, 6 * GiB + BLOCK, 9); /* a write that only it got */
+	copy_diverges(w, 1, 6 * GiB + BLOCK, 9); /* a write that only it got */
 	comes_back(w, 1);
 	CHECK(copy_reads_as(w, 1, 5 * GiB, 2) && copy_reads_as(w, 1, 6 * GiB, 2));
 	CHECK(copy_reads_as(w, 1, 6 * GiB + BLOCK, 0));
@@ -5838,7 +5906,7 @@ MIRROR_TEST(3, neighbouring_blocks_beyond_4_gib_that_differ_are_one_finding)
 	CHECK(scrubbed.finding_count == 1 && scrubbed.findings[0].len_bytes == 2 * BLOCK);
 }
 
-MIRROR_TEST(2, a_growth_that_makes_regions_larger_leaves_no_write_intent_of_the_old_size)
+FORMAT_3_TEST(2, a_growth_that_makes_regions_larger_leaves_no_write_intent_of_the_old_size)
 {
 	struct mirror_status status;
 	writes(w, 3 * MiB, BLOCK, 1);
@@ -5854,7 +5922,7 @@ static void grow_far_and_count(void *arg)
 	w->alone++;
 }
 
-MIRROR_TEST(2, write_intents_that_an_interrupted_growth_cleared_are_back_before_the_next_write)
+FORMAT_3_TEST(2, write_intents_that_an_interrupted_growth_cleared_are_back_before_the_next_write)
 {
 	writes(w, 0, BLOCK, 1);
 	w->checks_first_intent = true;
@@ -5970,7 +6038,7 @@ static void each_has_an_unverified_block_in_a_snapshot(struct world *w)
 	rots_and_loses_its_checksum(w, 1, 0xa8, CHECKSUM_INTERRUPTED);
 }
 
-MIRROR_TEST(2, two_replicas_with_different_unverified_blocks_in_a_snapshot_repair_each_other)
+FORMAT_3_TEST(2, two_replicas_with_different_unverified_blocks_in_a_snapshot_repair_each_other)
 {
 	each_has_an_unverified_block_in_a_snapshot(w);
 	power_goes(w, SIZE_MAX, SIZE_MAX);
@@ -5985,7 +6053,7 @@ MIRROR_TEST(2, two_replicas_with_different_unverified_blocks_in_a_snapshot_repai
 	      copy_snapshot_reads_as(w, 1, LAYER, 5 * BLOCK, 0xa8));
 }
 
-MIRROR_TEST(2, an_older_release_neither_verifies_nor_takes_a_replacement)
+FORMAT_3_TEST(2, an_older_release_neither_verifies_nor_takes_a_replacement)
 {
 	each_has_an_unverified_block_in_a_snapshot(w);
 	w->places[1].answer[STORED_SUMS] = w->places[1].answer[REPLACE] = OXE_UNSUPPORTED;
@@ -5994,7 +6062,7 @@ MIRROR_TEST(2, an_older_release_neither_verifies_nor_takes_a_replacement)
 	CHECK_EQ(w->places[0].calls[REPLACE], 0);
 }
 
-MIRROR_TEST(2, a_read_of_a_clone_replaces_a_shared_block_that_has_lost_its_checksum)
+FORMAT_3_TEST(2, a_read_of_a_clone_replaces_a_shared_block_that_has_lost_its_checksum)
 {
 	checksums_enable(w, 0);
 	snapshot_of_two_marked(w);
@@ -6006,7 +6074,7 @@ MIRROR_TEST(2, a_read_of_a_clone_replaces_a_shared_block_that_has_lost_its_check
 }
 
 /* The first replica has lost a write, so its head still shows the snapshot's block. */
-MIRROR_TEST(2, a_newer_write_does_not_replace_the_snapshot_block_of_a_replica_that_lost_it)
+FORMAT_3_TEST(2, a_newer_write_does_not_replace_the_snapshot_block_of_a_replica_that_lost_it)
 {
 	uint8_t data[BLOCK];
 	struct range range;
@@ -6385,7 +6453,7 @@ TEST(damage_on_all_replicas_does_not_pass_for_writes_that_a_power_cut_interrupte
 	CHECK(overwrites.errors > 0);
 }
 
-MIRROR_TEST(2, a_stale_replica_does_not_confirm_what_a_lost_write_has_left)
+FORMAT_3_TEST(2, a_stale_replica_does_not_confirm_what_a_lost_write_has_left)
 {
 	uint8_t old[BLOCK];
 	uint64_t at = 0;
@@ -6426,7 +6494,7 @@ static void stores_zeroes(struct world *w)
 	CHECK_OK(mirror_zero(w->m, 0, BLOCK, VOL_NO_HOLE));
 }
 
-MIRROR_TEST(2, stored_zeroes_count_as_an_overwrite_also_in_pools_that_have_just_gained_checksums)
+FORMAT_3_TEST(2, stored_zeroes_count_as_an_overwrite_also_in_pools_that_have_just_gained_checksums)
 {
 	w->expects_checksums = true;
 	mirror_again(w);
@@ -6454,7 +6522,7 @@ MIRROR_TEST(2, equal_damage_on_two_disks_is_no_write_where_none_was_under_way)
 	CHECK_OK(vol_open(w->places[0].pool, &id, &vol));
 	CHECK_OK(vol_unverified(vol, 0, BLOCK, &sum));
 	vol_close(vol);
-	CHECK(sum != 0);
+	CHECK_EQ(sum != 0, !test_is_cow());
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
@@ -6488,8 +6556,8 @@ MIRROR_TEST(2, an_earlier_power_cut_does_not_let_an_acknowledged_write_give_way_
 	first_loses_its_log_and_second_its_power(w);
 }
 
-MIRROR_TEST(2,
-	    rot_that_a_power_cut_left_unverified_is_repaired_after_a_restart_from_a_replica_that_lost_power)
+FORMAT_3_TEST(2,
+	      rot_that_a_power_cut_left_unverified_is_repaired_after_a_restart_from_a_replica_that_lost_power)
 {
 	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa7);
@@ -6529,7 +6597,7 @@ static void power_goes_and_third_is_filled_before_the_resync(struct world *w, st
 	mirror_policy_set(w->m, (struct mirror_policy){0});
 }
 
-MIRROR_TEST(2, a_block_is_not_undecided_while_the_next_source_of_its_resync_can_read_it)
+FORMAT_3_TEST(2, a_block_is_not_undecided_while_the_next_source_of_its_resync_can_read_it)
 {
 	struct range held;
 	checksums_enable(w, 0);
@@ -6595,7 +6663,7 @@ MIRROR_TEST(1, a_read_that_fails_in_a_new_session_has_its_block_decided_again)
 	CHECK_EQ(*w->places[0].read_errors, 0);
 }
 
-MIRROR_TEST(2, a_replica_that_goes_away_while_its_block_is_decided_is_asked_again)
+FORMAT_3_TEST(2, a_replica_that_goes_away_while_its_block_is_decided_is_asked_again)
 {
 	checksums_enable(w, 0);
 	goes_away(w, 1);
@@ -6622,6 +6690,7 @@ MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
 	for (uint8_t found[BLOCK] = {0}; !all_are(found, BLOCK, 0xa7);)
 		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
 	writes(w, 0, BLOCK, 0);
+	at += test_is_cow() ? BLOCK : 0; /* the next free block */
 	w->places[1].away = true;
 	writes(w, 9 * BLOCK, BLOCK, 2);
 	waits_for(w, one_is_out);
@@ -6658,7 +6727,7 @@ MIRROR_TEST(2, a_block_that_was_lost_in_a_rebuild_is_back_when_a_replica_returns
 	CHECK(copy_reads_as(w, 2, 0, 0xa7));
 }
 
-MIRROR_TEST(2, a_returning_replica_does_not_replace_a_block_that_has_lost_its_checksum)
+FORMAT_3_TEST(2, a_returning_replica_does_not_replace_a_block_that_has_lost_its_checksum)
 {
 	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
@@ -6917,7 +6986,7 @@ MIRROR_TEST(2, a_returning_replica_keeps_a_block_of_a_shared_snapshot_that_canno
 
 static void second_answers_and_cannot_join(struct world *w)
 {
-	w->places[1].answer[INTENTS] = OXE_NOSPC;
+	w->places[1].answer[INTENTS] = w->places[1].answer[LIST_CUT] = OXE_NOSPC;
 	w->places[1].away = false;
 	fiber_sleep(20 * NS_PER_S);
 	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 1);
@@ -7591,7 +7660,7 @@ MIRROR_TEST(2, a_write_that_is_flushed_after_its_checksum_was_lost_survives_a_po
 {
 	first_is_left_alone_without_its_log(w);
 	CHECK_OK(mirror_flush(w->m));
-	CHECK_EQ(w->m->unverified_accepted, 1);
+	CHECK_EQ(w->m->unverified_accepted, !test_is_cow());
 	writes(w, BLOCK, BLOCK, 2);
 	w->places[0].stays_up = false;
 	power_goes(w, 0, 0);
@@ -7604,12 +7673,12 @@ MIRROR_TEST(2, a_clone_reads_a_write_whose_checksum_was_lost_before_its_snapshot
 {
 	first_is_left_alone_without_its_log(w);
 	snapshot(w, LAYER, "one");
-	CHECK_EQ(w->m->unverified_accepted, 1);
+	CHECK_EQ(w->m->unverified_accepted, !test_is_cow());
 	becomes_a_clone(w, 1);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
-MIRROR_TEST(2, a_search_that_was_put_off_still_precedes_a_snapshot_after_a_restart)
+FORMAT_3_TEST(2, a_search_that_was_put_off_still_precedes_a_snapshot_after_a_restart)
 {
 	power_goes_after_the_first_rots(w);
 	fiber_sleep(20 * NS_PER_S);
@@ -7626,6 +7695,7 @@ static int read_after_the_second_lost_power(struct world *w, int unflushed)
 {
 	checksums_enable(w, 0);
 	marks_begin(w);
+	caching_begins(w);
 	writes_version(w, 1);
 	CHECK_OK(mirror_flush(w->m));
 	writes(w, BLOCK, BLOCK, 2);
@@ -7674,6 +7744,7 @@ MIRROR_TEST(2, a_stale_replica_repairs_rot_in_a_region_that_was_marked_when_it_l
 {
 	checksums_enable(w, 0);
 	writes_version(w, 1);
+	lists_are_trimmed(w);
 	w->places[1].away = true;
 	writes(w, BLOCK, BLOCK, 2);
 	CHECK_EQ(w->m->departures, 1);
@@ -7757,7 +7828,7 @@ static void flushes_alone(void *arg)
 	the_world->alone++;
 }
 
-MIRROR_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_replica)
+FORMAT_3_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_replica)
 {
 	all_is_written(w, 0);
 	mirror_close(w->m);
@@ -8093,9 +8164,10 @@ MIRROR_TEST(1, the_new_writes_of_a_stopped_rebuild_are_not_verified_again_for_ea
 
 /* ---- recent lists ---- */
 
+/* It chooses the formats of its pools, so one run is enough. */
 #define LISTS_TEST(copies, cow, name)                                                                        \
 	static void name##_body(struct world *w);                                                            \
-	TEST(name)                                                                                           \
+	FORMAT_TEST(3, name)                                                                                 \
 	{                                                                                                    \
 		cow_places = cow;                                                                            \
 		world_run(copies, name##_body);                                                              \
@@ -8119,12 +8191,6 @@ static void lists_begin(struct world *w)
 {
 	writes(w, 0, VOLUME_BYTES, 1);
 	waits_for(w, lists_rest);
-}
-
-static bool writes_are_cached(struct world *w)
-{
-	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 1);
-	return w->m->lists.has_flag;
 }
 
 /* Flips a bit of the block that is full of `value`. */
