@@ -1,6 +1,8 @@
 /* pool_cow_hurt_test.c: what damage costs in pool format 4: to the latest commits (V19), to copies, and during a conversion (S9). */
 #include "base/log.h"
 #include "data/store/checksum_format.h"
+#include "data/store/cow/cow_recent.h"
+#include "data/store/flush.h"
 #include "sim/pool/pool_cow_test.h"
 
 static uint64_t victim_bytes; /* on the disk */
@@ -13,7 +15,7 @@ static void victim_rot(void)
 /* ---- a commit that rots, and a crash ---- */
 
 static uint64_t age_ns;
-static void (*meanwhile)(void *arg);
+static void (*earlier)(void *arg), (*meanwhile)(void *arg);
 static unsigned reports;
 
 static void report_count(void *ctx, const struct log_event *event)
@@ -27,6 +29,10 @@ static void commit_and_age(void)
 {
 	fill(COW_BLOCKS, COW_BLOCKS);
 	fiber_sleep(10 * NS_PER_S);
+	if (earlier) {
+		client_start(earlier, 0);
+		fiber_sleep(100 * NS_PER_MS);
+	}
 	CHECK_OK(blocks_write(0, 2, VOL_FUA));
 	victim_bytes = place_of(1);
 	if (meanwhile)
@@ -96,9 +102,34 @@ static void stalled_writer_main(void *arg)
 	group_done(&w.clients);
 }
 
+static void settler_asker_main(void *arg)
+{
+	client_start(stalled_writer_main, (uintptr_t)arg);
+	fiber_sleep(60 * NS_PER_MS);
+	flush_ask(w.pool->flush);
+	group_done(&w.clients);
+}
+
+static void settling_client_main(void *arg)
+{
+	client_start(stalled_writer_main, (uintptr_t)arg);
+	fiber_sleep(60 * NS_PER_MS);
+	CHECK_OK(flush_settle_changes(w.pool->flush));
+	group_done(&w.clients);
+}
+
 TEST(a_later_write_that_stalls_does_not_hold_up_the_mark_of_a_commit)
 {
 	CHECK(!reverts(200, POWER_CUT, stalled_writer_main));
+	CHECK(!reverts(200, POWER_CUT, settler_asker_main));
+	CHECK(!reverts(200, POWER_CUT, settling_client_main));
+}
+
+TEST(an_earlier_write_that_stalls_does_not_hold_up_the_mark_of_an_acknowledged_commit)
+{
+	earlier = stalled_writer_main;
+	CHECK(!reverts(200, POWER_CUT, NULL));
+	earlier = NULL;
 }
 
 /* ---- the defragmenter's copies ---- */
@@ -147,6 +178,50 @@ TEST(a_small_pool_whose_only_leaf_of_holes_has_rotted_can_be_written)
 	victim_rot();
 	live(writes_go_on, CLOSE);
 	world_end();
+}
+
+/* ---- recent lists ---- */
+
+static uint64_t list_leaf;
+
+static void store_list(void)
+{
+	CHECK_OK(vol_recent_begin(w.vol, NULL, 0, RECENT_SHIFT_MIN));
+	CHECK_OK(vol_recent_add(w.vol, 0, BLOCK, 0, &(bool){false}));
+	CHECK_OK(vol_recent_keep(w.vol, ID(SNAPSHOT)));
+	snapshot_take(0);
+	checkpoints_write();
+	victim_bytes = page_peek(&w.vol->volume->notes, 0, list_leaf, NULL)->address * BLOCK;
+}
+
+static void list_goes_on(void)
+{
+	struct recent_list list;
+	uint64_t listed_bytes = 0;
+	CHECK_OK(vol_recent_read(w.vol, NULL, &list));
+	for (size_t i = 0; i < list.count; i++)
+		listed_bytes += recent_len_bytes(&list.entries[i]);
+	free(list.entries);
+	CHECK_EQ(listed_bytes, list_leaf == RECENT_KEPT_LEAF ? BLOCK : vol_info(w.vol)->size_bytes);
+	CHECK_OK(vol_recent_add(w.vol, BLOCK, BLOCK, 0, &(bool){false}));
+	CHECK_OK(vol_recent_prune(w.vol));
+	all_is_right();
+}
+
+TEST(a_page_of_a_recent_list_that_has_rotted_or_cannot_be_read_costs_only_a_longer_resync)
+{
+	static const uint64_t leaves[] = {RECENT_HEADER_LEAF, RECENT_RING_LEAF, RECENT_KEPT_LEAF};
+	for (size_t i = 0; i < 2 * ARRAY_COUNT(leaves); i++) {
+		list_leaf = leaves[i % ARRAY_COUNT(leaves)];
+		world_begin(DEVICE, 16 * MiB);
+		live(store_list, CLOSE);
+		if (i < ARRAY_COUNT(leaves))
+			victim_rot();
+		else
+			sim_disk_make_unreadable(w.disk, victim_bytes, BLOCK);
+		live(list_goes_on, CLOSE);
+		world_end();
+	}
 }
 
 /* ---- the reach of a damaged map page ---- */
@@ -270,6 +345,37 @@ static void conversion_ends_well(void)
 	CHECK(!cow_is_converting(w.pool));
 	CHECK_OK(blocks_write(1, 1, 0));
 	all_is_right();
+}
+
+static void store_old_map(void)
+{
+	fill(MIB_BLOCKS, MIB_BLOCKS);
+	snapshot_take(0);
+	fiber_sleep(30 * NS_PER_S);
+	checkpoints_write();
+	victim_bytes = w.vol->volume->head->parent->map.root.page * BLOCK;
+}
+
+static void conversion_waits_for_the_deletion(void)
+{
+	fiber_sleep(30 * NS_PER_S);
+	CHECK_ERR(pool_convert(w.pool), OXE_CORRUPT);
+	CHECK(!pool_is_cow(w.pool));
+	vol_close(w.vol);
+	CHECK_OK(volume_delete(w.pool, ID(VOLUME)));
+	CHECK_OK(volume_create(w.pool, &(struct volume_spec){*ID(OTHER), "o", MiB}));
+	CHECK_OK(vol_open(w.pool, ID(OTHER), &w.vol));
+	w.blocks = 0;
+	CHECK_OK(pool_convert(w.pool));
+	conversion_ends_well();
+}
+
+TEST(a_pool_with_a_damaged_map_that_no_read_has_met_is_not_converted)
+{
+	conversion_begin(store_old_map, CLOSE);
+	victim_rot();
+	live(conversion_waits_for_the_deletion, CLOSE);
+	world_end();
 }
 
 static void victim_heal(void *arg)
