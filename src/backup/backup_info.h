@@ -2,7 +2,7 @@
 #ifndef OXBOW_BACKUP_BACKUP_INFO_H
 #define OXBOW_BACKUP_BACKUP_INFO_H
 
-#include "base/uuid.h"
+#include "base/incarnation.h"
 
 #define BACKUP_NAME_SIZE    128 /* with the NUL, as are the others */
 #define BACKUP_CLAIM_SIZE   320

@@ -34,7 +34,8 @@ static int root_refresh(struct repo_image *im, const struct entry *used_root, bo
 	const struct backup_record *backup = err ? NULL : state_find(&state, &im->image.info.id);
 	if (err)
 		objects_fail(why, err, "%s", cause.text);
-	else if (!backup || backup->info.sequence != im->image.info.sequence)
+	else if (!backup || backup->info.sequence != im->image.info.sequence ||
+		 !incarnation_equal(INCARNATION_OF(&backup->info), INCARNATION_OF(&im->image.info)))
 		err = objects_fail(why, OXE_NOENT, "Backup %s@%s was deleted while it was being read.",
 				   im->image.info.volume_name, im->image.info.name);
 	else if (backup->info.is_complete)

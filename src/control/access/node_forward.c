@@ -67,7 +67,10 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 	static_assert(sizeof(out->node) == NODE_NAME_SIZE, "a node's name");
 	node_call(n, &f->home_id, out->node);
 
+	/* A restored metastore may have the record of an earlier volume with this id, until the primary corrects it. */
 	const struct mirrored *here = mirrored_find(n, volume_id);
+	out->incarnation =
+		here && here->mirror ? incarnation_of(f->id, here->key.created_wall_ns) : INCARNATION_OF(f);
 	const char *cause;
 	int err = OXE_NOTREADY;
 	if (uuid_equal(&f->home_id, &n->id)) {

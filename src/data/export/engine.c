@@ -133,6 +133,20 @@ static uint32_t open_count_add(struct engine *e, int change)
 	return e->stats->open_count += (uint32_t)change;
 }
 
+/* Also of a pool's, because its volume may become a replicated one under the handle. */
+static struct incarnation snapshot_incarnation(const struct engine_target *target)
+{
+	struct replica_layer layer;
+	struct snapshot_info info;
+	if (!engine_target_is_snapshot(target))
+		return (struct incarnation){0};
+	if (target->mirror && engine_mirror_snapshot(target->mirror, NULL, &target->id, &layer) == 0)
+		return INCARNATION_OF(&layer);
+	if (target->pool && snapshot_get(target->pool, &target->id, &info) == 0)
+		return INCARNATION_OF(&info);
+	return incarnation_of(target->id, 0);
+}
+
 static int open_new(struct engines *set, const struct engine_target *target, bool is_job, struct engine **out)
 {
 	struct engine *e = mem_zalloc(sizeof(*e)), *other = find_open(set, target);
@@ -142,7 +156,8 @@ static int open_new(struct engines *set, const struct engine_target *target, boo
 	e->is_job = is_job;
 	list_init(&e->calls);
 	engine_wait_publish(e);
-	if (other && other->is_deleted) /* this is a later snapshot with its id */
+	e->snapshot = snapshot_incarnation(target);
+	if (other && target->mirror && !incarnation_equal(other->snapshot, e->snapshot))
 		other = NULL;
 	if (other) {
 		e->vol = other->vol;

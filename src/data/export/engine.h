@@ -66,8 +66,6 @@ OX_CHECKED int engines_rename_mirror(struct engines *set, const struct uuid *vol
 OX_CHECKED int engines_remove_mirror(struct engines *set, const struct uuid *volume_id);
 /* Calls `lost` of each client of the volume and its snapshots. Does not suspend. */
 void engines_evict(const struct engines *set, const struct uuid *volume_id);
-/* A replicated volume has no snapshot with this id. Handles of a deleted one go on failing when the id is used again. Does not suspend. */
-void engines_snapshot_forget(struct engines *set, const struct uuid *volume_id, const struct uuid *id);
 
 /* ---- limits -------------------------------------------------------------------------------------------------------------- */
 

@@ -150,7 +150,7 @@ struct engine {
 	struct engine_instant *instant; /* shared; NULL unless the volume was being fetched from a backup */
 	bool is_job;			/* engine_instant_open */
 	_Atomic bool is_abandoned;
-	_Atomic bool is_deleted;	       /* engines_snapshot_forget */
+	struct incarnation snapshot;	       /* that it reads; nil for a volume */
 	struct list calls;		       /* the oldest first */
 	uint64_t slow_since_ns, slow_until_ns; /* the last run of slow calls; 0: there was none */
 	_Atomic uint64_t waiting_since_ns;     /* what follows from those; UINT64_MAX: no call is in flight */

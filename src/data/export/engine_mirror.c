@@ -104,15 +104,6 @@ void engines_evict(const struct engines *set, const struct uuid *volume_id)
 			e->client.lost(e->client.ctx);
 }
 
-void engines_snapshot_forget(struct engines *set, const struct uuid *volume_id, const struct uuid *id)
-{
-	struct engine *e;
-	list_for_each (e, &set->open, link)
-		if (e->target.mirror && engine_target_is_snapshot(&e->target) &&
-		    engine_is_of_volume(e, volume_id) && uuid_equal(&e->target.id, id))
-			e->is_deleted = true;
-}
-
 int engines_remove_mirror(struct engines *set, const struct uuid *volume_id)
 {
 	struct engine_mirror *m = engine_mirror_find(set, volume_id);
@@ -307,10 +298,15 @@ static const struct vol_info *layer_info(struct engine *e)
 	return &e->info;
 }
 
+/* The mirror finds a snapshot by its id, which another may have by now. */
+static int layer_answer(const struct engine *e, int err)
+{
+	return err || mirror_has_snapshot(mirror_of(e), e->snapshot) ? err : OXE_NOENT;
+}
+
 static int layer_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	int err = mirror_layer_read(mirror_of(e), &e->target.id, data, offset_bytes, len_bytes);
-	return e->is_deleted ? OXE_NOENT : err;
+	return layer_answer(e, mirror_layer_read(mirror_of(e), &e->target.id, data, offset_bytes, len_bytes));
 }
 
 /* What it holds was durable before it was there. */
@@ -326,7 +322,7 @@ static int layer_extents(struct engine *e, const char *since_snapshot, uint64_t 
 {
 	int err = mirror_extents_since(e, &e->target.id, since_snapshot, offset_bytes, len_bytes, extents,
 				       max_extents, extent_count);
-	return e->is_deleted ? OXE_NOENT : err;
+	return layer_answer(e, err);
 }
 
 const struct engine_ops engine_layer_ops = {

@@ -438,7 +438,8 @@ static bool is_final(int err)
 
 bool engine_content_was_replaced(const struct engine_content *first, const struct engine_content *now)
 {
-	return !uuid_equal(&now->revert_id, &first->revert_id) || now->replaced_ns > first->replaced_ns;
+	return incarnation_stamps_differ(first->stamp, now->stamp) ||
+	       !uuid_equal(&now->revert_id, &first->revert_id) || now->replaced_ns > first->replaced_ns;
 }
 
 const struct engine_content *engine_content(const struct engine *e)
@@ -446,14 +447,15 @@ const struct engine_content *engine_content(const struct engine *e)
 	return &e->content;
 }
 
-/* The client's caches do not fit a volume that was salvaged, or reverted or restored while its primary had lost sight of this node. `err` is that
- * of path_open: there is no grant while a restore is under way. */
+/* The client's caches do not fit a volume that was salvaged, or reverted or restored while its primary had lost sight of this node, nor a later
+ * volume or snapshot with the same id. `err` is that of path_open: there is no grant while a restore is under way. */
 static bool is_outdated(const struct engine_route *r, int err, const struct engine_grant *grant)
 {
 	const struct engine_content *first = &r->handle->content;
-	if (!r->was_served || !uuid_equal(&r->wanted.id, &r->wanted.volume_id))
+	const bool is_volume = uuid_equal(&r->wanted.id, &r->wanted.volume_id);
+	if (!r->was_served)
 		return false;
-	return err ? err == OXE_BUSY && r->primary.replaced_ns > first->replaced_ns
+	return err ? is_volume && err == OXE_BUSY && r->primary.replaced_ns > first->replaced_ns
 		   : engine_content_was_replaced(first, &grant->content);
 }
 
@@ -468,8 +470,8 @@ static void path_main(void *arg)
 	int err = path_open(p, &grant);
 	if (is_outdated(r, err, &grant)) {
 		LOG_WARN("volume.client_outdated",
-			 "a client gets I/O errors from now on, because its volume was salvaged, reverted or "
-			 "restored",
+			 "a client gets I/O errors from now on, because its volume was salvaged, reverted, "
+			 "restored or replaced",
 			 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume));
 		route_revoke(r, ENGINE_OUTDATED);
 	} else if (!err) {

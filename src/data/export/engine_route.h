@@ -11,6 +11,7 @@
 #ifndef OXBOW_DATA_EXPORT_ENGINE_ROUTE_H
 #define OXBOW_DATA_EXPORT_ENGINE_ROUTE_H
 
+#include "base/incarnation.h"
 #include "data/export/engine.h"
 
 #define ENGINE_WHY_SIZE 200
@@ -82,10 +83,11 @@ struct engine_wanted {
 	struct uuid generation;
 };
 
-/* Tells whether a replicated volume's content was replaced between two handles. */
+/* Tells whether the content of a replicated volume or its snapshot was replaced between two handles. */
 struct engine_content {
 	struct uuid revert_id; /* mirror_last_revert */
 	uint64_t replaced_ns;  /* as in struct engine_primary */
+	uint32_t stamp;	       /* incarnation_stamp of the volume or snapshot; 0 from releases up to 0.3.0 */
 };
 
 bool engine_content_was_replaced(const struct engine_content *first, const struct engine_content *now);
@@ -142,6 +144,7 @@ struct engine_remote {
 struct engine_primary {
 	struct uuid node_id, this_node_id;
 	char volume[POOL_NAME_MAX + 1], node[2 * (POOL_NAME_MAX + 1)]; /* their names */
+	struct incarnation incarnation;				       /* of the volume */
 	uint64_t news; /* changes with the records of the volume, its lease and that node */
 	uint64_t
 		replaced_ns; /* grows before a restore, a salvage or the like changes the volume; 0: not known */

@@ -80,9 +80,11 @@ static int content_note(struct engine *e, const struct uuid *volume_id)
 	const struct engine_mirror *m = engine_mirror_find(e->set, volume_id);
 	struct engine_primary primary = {0};
 	char why[ENGINE_WHY_SIZE];
+	e->content.stamp = incarnation_stamp(e->snapshot);
 	if (!m || !router->locate || !uuid_equal(&e->target.id, volume_id))
 		return 0;
 	(void)router->locate(router->ctx, volume_id, &primary, why);
+	e->content.stamp = incarnation_stamp(primary.incarnation);
 	e->content.replaced_ns = primary.replaced_ns;
 	return mirror_last_revert(m->mirror, &e->content.revert_id) ? 0 : OXE_NOTREADY;
 }

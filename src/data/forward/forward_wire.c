@@ -114,6 +114,7 @@ void forward_status_encode(const struct engine_grant *grant, struct forward_stat
 					    .refusal = le32_of(forward_error_encode(grant->refusal)),
 					    .is_snapshot = grant->info.read_only,
 					    .is_read_only = grant->is_read_only,
+					    .stamp = le32_of(grant->content.stamp),
 					    .replaced_ns = le64_of(grant->content.replaced_ns)};
 	memcpy(out->revert_id, grant->content.revert_id.b, sizeof(out->revert_id));
 	memcpy(out->id, grant->info.id.b, sizeof(out->id));
@@ -131,6 +132,7 @@ int forward_status_decode(const struct forward_status_wire *w, size_t len_bytes,
 				     .refusal = forward_error_decode(le32_get(w->refusal))};
 	memcpy(out->info.id.b, w->id, sizeof(w->id));
 	memcpy(out->content.revert_id.b, w->revert_id, sizeof(w->revert_id));
+	out->content.stamp = le32_get(w->stamp);
 	out->content.replaced_ns = le64_get(w->replaced_ns);
 	const struct vol_info *info = &out->info;
 	if ((info->lba_bytes != 512 && info->lba_bytes != 4096) || info->size_bytes > VOLUME_SIZE_MAX ||

@@ -50,7 +50,8 @@ struct forward_status_wire {
 	le64 size_bytes;
 	le32 lba_bytes, refusal;
 	char snapshot[POOL_NAME_MAX + 1];
-	uint8_t is_snapshot, is_read_only, reserved[6];
+	uint8_t is_snapshot, is_read_only, reserved[2];
+	le32 stamp;
 	le64 replaced_ns;
 	uint8_t revert_id[16];
 };

@@ -32,6 +32,7 @@
 #ifndef OXBOW_DATA_ENGINE_MIRROR_H
 #define OXBOW_DATA_ENGINE_MIRROR_H
 
+#include "base/incarnation.h"
 #include "data/mirror/keepsake.h"
 #include "data/mirror/mirror_plan.h"
 #include "data/mirror/view.h"
@@ -198,6 +199,8 @@ bool mirror_last_revert(const struct mirror *m, struct uuid *head_id);
  * `fn` neither, and returns false to stop. Not those of the volume that this one was cloned from. */
 void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const struct replica_layer *layer),
 			  void *ctx);
+/* Is this one among them, and not only another with its id? Does not suspend. */
+bool mirror_has_snapshot(const struct mirror *m, struct incarnation snapshot);
 /* Copies have said which there are; from then on that is known, also while it does not serve. Does not suspend. */
 bool mirror_snapshots_are_known(const struct mirror *m);
 /* Only once they are known. Pings the connected in-sync replicas, and waits for them until the deadline.

@@ -59,11 +59,10 @@ void mirror_bookmarks_record(const struct mirror *m, struct view *next)
 			next->replicas[i].bookmark = m->copies[i]->bookmark_stored;
 }
 
-/* A snapshot's id can be used again, and its time tells. An internal layer has another time on each replica. */
+/* An internal layer has another time on each replica. */
 static uint32_t stamp_of(const struct replica_layer *layer)
 {
-	return layer_may_differ(layer) ? 0
-				       : (uint32_t)(layer->created_wall_ns ^ layer->created_wall_ns >> 32);
+	return layer_may_differ(layer) ? 0 : incarnation_stamp(INCARNATION_OF(layer));
 }
 
 static uint32_t pair_stamp_of(const struct replica_layer *lower)

@@ -146,9 +146,8 @@ int fill_compare_layers(struct filling *f)
 				       .layer = &f->there[i],
 				       .below = i ? &f->there[i - 1] : NULL,
 				       .is_known = is_known && !was_filled};
-		/* A snapshot has one time in all copies, so another time shows that its id was used again. */
-		const bool is_another =
-			!layer_may_differ(c.layer) && own->created_wall_ns != c.layer->created_wall_ns;
+		const bool is_another = !layer_may_differ(c.layer) &&
+					!incarnation_equal(INCARNATION_OF(own), INCARNATION_OF(c.layer));
 		was_filled |= uuid_equal(&c.layer->id, &e->seal_id);
 		/* No seal is kept above what an interrupted rebuild has copied, so a new snapshot can take the very place of an older one. */
 		const bool is_same = c.is_known || (is_known && !is_another);

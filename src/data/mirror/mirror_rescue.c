@@ -187,8 +187,7 @@ static uint64_t shared_skip(struct mirror *m, const struct replica_layer *layer,
 {
 	if (mirror_gate_enter(m) != 0)
 		return 0;
-	const struct replica_layer *found = mirror_snapshot_find(m, &above->id);
-	const bool exists = found && found->created_wall_ns == above->created_wall_ns;
+	const bool exists = mirror_has_snapshot(m, INCARNATION_OF(above));
 	uint64_t len_bytes = exists ? u64_min(layer->size_bytes - offset_bytes, SHARED_STRIDE_BYTES) : 0;
 	for (uint32_t set = mirror_copies_members(m); set && len_bytes; set &= set - 1) {
 		struct copy *c = m->copies[__builtin_ctz(set)];

@@ -74,6 +74,13 @@ bool mirror_snapshots_are_known(const struct mirror *m)
 	return m->snapshots_are_known;
 }
 
+bool mirror_has_snapshot(const struct mirror *m, struct incarnation snapshot)
+{
+	RT_CLAIM(m->rt);
+	const struct replica_layer *found = mirror_snapshot_find(m, &snapshot.id);
+	return found && incarnation_equal(INCARNATION_OF(found), snapshot);
+}
+
 void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const struct replica_layer *layer),
 			  void *ctx)
 {

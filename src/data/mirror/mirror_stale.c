@@ -98,8 +98,7 @@ static size_t places_list(struct copy *c, const struct wanted_block *w, struct p
 	while (layer_count-- > 0) {
 		const struct replica_layer *own = &layers[layer_count],
 					   *theirs = mirror_snapshot_find(m, &own->id);
-		/* A snapshot's id can be used again, and its time tells. */
-		const bool is_twin = theirs ? theirs->created_wall_ns == own->created_wall_ns
+		const bool is_twin = theirs ? incarnation_equal(INCARNATION_OF(theirs), INCARNATION_OF(own))
 					    : has_same_layers && pool_name_is_system(own->name);
 		places[count++] =
 			(struct place){.id = own->id, .twin_id = is_twin ? own->id : (struct uuid){{0}}};

@@ -1,6 +1,8 @@
 /* scrub_order.c: see scrub_order.h. */
 #include "data/mirror/scrub_order.h"
 
+#include "base/incarnation.h"
+
 #define TURN_BYTES NARROW(4 * MiB, 256 * KiB)
 #define TURN_BYTES_PER_LAYER                                                                                 \
 	NARROW(512 * KiB, 0) /* after a turn, every layer above has to be asked for its changes */
@@ -13,8 +15,8 @@ void scrub_order_update(struct scrub_order *o, const struct replica_layer *snaps
 		const struct replica_layer layer =
 			i < count ? snapshots[i] : (struct replica_layer){.size_bytes = size_bytes};
 		size_t k = next;
-		while (k < o->count && (!uuid_equal(&o->layers[k].layer.id, &layer.id) ||
-					o->layers[k].layer.created_wall_ns != layer.created_wall_ns))
+		while (k < o->count &&
+		       !incarnation_equal(INCARNATION_OF(&o->layers[k].layer), INCARNATION_OF(&layer)))
 			k++;
 		/* Before the position, a new snapshot holds what was read in the head, or has been written since. */
 		layers[i] =

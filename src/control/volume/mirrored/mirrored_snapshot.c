@@ -152,8 +152,6 @@ int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const
 					    why);
 	if (err)
 		return mirrored_engine_leave(v, err);
-	if (*created)
-		engines_snapshot_forget(n->options.engines, &v->id, id);
 	err = mirror_snapshot(v->mirror, id, name, pause_ns);
 	err = mirrored_engine_said(why, err, v->name, "take a snapshot of");
 	if (err == OXE_TOOBIG) {
