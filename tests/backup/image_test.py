@@ -193,6 +193,16 @@ def an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon():
         expect_same(raw, node.uri("big"))
 
 
+def an_import_that_is_repeated_with_a_changed_image_keeps_nothing_of_the_first():
+    with site() as node:
+        first, second = raw_file(node, "first.raw", 64 * MIB, (0, 64 * MIB)), raw_file(node, "second.raw", 64 * MIB, (63 * MIB, MIB))
+        words = ("db", "--id", harness.new_id())
+        with stopped_midway(node, lambda: any(v["own_bytes"] for v in node.api.volumes()), "volume", "import", first, *words):
+            pass
+        node.oxbow("volume", "import", second, *words)
+        expect_same(second, node.uri("db"))
+
+
 def an_import_that_fills_the_pool_says_so_and_leaves_nothing():
     with site(pool_bytes=32 * MIB) as node:
         refused(node, "the pool is full", "volume", "import", raw_file(node, "big.raw", 32 * MIB, (0, 32 * MIB)))
@@ -291,6 +301,7 @@ TESTS = [
     both_work_from_elsewhere_with_a_token_that_may_operate,
     both_work_on_any_node_and_follow_the_primary,
     an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon,
+    an_import_that_is_repeated_with_a_changed_image_keeps_nothing_of_the_first,
     an_import_that_fills_the_pool_says_so_and_leaves_nothing,
     an_export_is_of_one_moment_and_leaves_nothing_when_it_is_killed,
     an_export_fails_if_another_snapshot_takes_the_id_meanwhile,

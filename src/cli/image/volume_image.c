@@ -222,8 +222,16 @@ int volume_import(struct cli *cli)
 	}
 	image_file_runs(&file, &data);
 
-	a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), request);
+	a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), js_copy(request));
 	snprintf(id, sizeof(id), "%s", js_path_text(a.body, "id"));
+	/* Holes are not sent, so what an earlier command has left would show in those of a changed image. */
+	if (a.status == 200 && cli->values[OPT_ID]) {
+		answer_free(&a);
+		a = daemon_ask(cli, "DELETE", target_of("/v1/imports/", id, ""), NULL);
+		answer_free(&a);
+		a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), js_copy(request));
+	}
+	js_free(request);
 	answer_free(&a);
 	snprintf(otherwise, sizeof(otherwise),
 		 "Volume %.63s is incomplete and is not served. To delete it: oxbow volume delete %.63s",
