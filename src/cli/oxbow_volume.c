@@ -86,7 +86,7 @@ int volume_create(struct cli *cli)
 	cli->reaches_other_nodes = true; /* only to warn of a name that they use */
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/volumes"), body);
 	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
-	volume_done(cli, &a, "created");
+	volume_done(cli, &a, js_get(a.body, "differences") ? "already exists" : "created");
 	const struct js *copies = js_path(a.body, "mirror.copies");
 	size_t placed = 0;
 	for (size_t i = 0; i < js_length(copies); i++)

@@ -408,9 +408,10 @@ TEST(a_marker_of_release_0_3_0_still_knows_its_backup)
 	CHECK_OK(uuid_parse("fe3fac82-4cc6-48d3-8c8a-973b5d292da1", &io.marker.snapshot_id));
 	CHECK_OK(uuid_parse("03000000-0000-4000-8000-000000000000", &backup_id));
 	CHECK_OK(uuid_parse(ID(4), &other_id));
-	CHECK_EQ(volume_io_date_compare(&io, &backup_id, created_wall_ns), MARKER_DATE_SAME);
-	CHECK_EQ(volume_io_date_compare(&io, &backup_id, created_wall_ns + 1), MARKER_DATE_OTHER);
-	CHECK_EQ(volume_io_date_compare(&io, &other_id, created_wall_ns), MARKER_DATE_UNKNOWN);
+	CHECK_EQ(volume_io_date_compare(&io, incarnation_of(backup_id, created_wall_ns)), MARKER_DATE_SAME);
+	CHECK_EQ(volume_io_date_compare(&io, incarnation_of(backup_id, created_wall_ns + 1)),
+		 MARKER_DATE_OTHER);
+	CHECK_EQ(volume_io_date_compare(&io, incarnation_of(other_id, created_wall_ns)), MARKER_DATE_UNKNOWN);
 }
 
 static void replaced_volume_plot(void)
@@ -479,6 +480,8 @@ static void outdated_client_plot(void)
 	fiber_spawn_big(w.machines[0].rt, "client", outdated_client_main, &has_ended);
 	fiber_sleep(2 * NS_PER_S);
 	sim_node_pause(w.machines[0].sim_node);
+	if (scenario.variant) /* the new volume seems older than the deleted one */
+		sim_node_set_wall(w.machines[1].sim_node, rt_wall_ns(w.machines[1].rt) - 3600 * NS_PER_S);
 	AWAIT(call(&w.machines[1], "DELETE", VOLUME, "%s", "") / 100 == 2);
 	AWAIT(call(&w.machines[1], "POST", "/v1/volumes", "%s", volume) / 100 == 2);
 	sim_node_resume(w.machines[0].sim_node);
@@ -489,7 +492,7 @@ static void outdated_client_plot(void)
 
 TEST(a_client_that_missed_the_deletion_of_its_volume_does_not_write_to_the_next_one_with_its_id)
 {
-	scenario_play(outdated_client_plot, 1);
+	scenario_play(outdated_client_plot, 2);
 }
 
 static int replaced_snapshot_read(struct engine *e, void *step)
@@ -525,6 +528,398 @@ static void open_snapshot_plot(void)
 TEST(a_client_of_a_deleted_snapshot_does_not_read_the_next_one_with_its_id)
 {
 	scenario_play(open_snapshot_plot, 1);
+}
+
+static void snapshot_client_main(void *step)
+{
+	struct content found;
+	struct engine *e;
+	EXPECT(!engine_connect(w.machines[0].engines, &(struct engine_ref){.name = "v@s"},
+			       &(struct engine_client){0}, &e));
+	EXPECT(!engine_wait(e, rt_now_ns(rt_current()) + 5 * NS_PER_S));
+	*(int *)step = 1;
+	AWAIT(*(int *)step == 2);
+	const int err = content_read(e, &found);
+	EXPECT(scenario.variant ? !err && content_matches(&found, &story.versions[0])
+				: err == ENGINE_OUTDATED);
+	engine_close(e);
+	*(int *)step = 3;
+}
+
+/* In the variant the snapshot stays, and so does its client. */
+static void moved_snapshot_plot(void)
+{
+	static const char snapshot[] = "{\"name\":\"s\",\"id\":\"" ID(5) "\"}";
+	int step = 0;
+	story_begin();
+	volume_make(POOL_BLOCK_BYTES);
+	content_write("v", &story.versions[0]);
+	must("POST", VOLUME "/snapshots", "%s", snapshot);
+	fiber_spawn_big(w.machines[0].rt, "client", snapshot_client_main, &step);
+	AWAIT(step == 1);
+	content_write("v", &story.versions[1]);
+	if (!scenario.variant) {
+		must("DELETE", "/v1/snapshots/v@s", "%s", "");
+		must("POST", VOLUME "/snapshots", "%s", snapshot);
+	}
+	must("POST", VOLUME "/move", "{\"node\":\"b\"}");
+	step = 2;
+	AWAIT(step == 3);
+}
+
+TEST(a_client_of_a_deleted_snapshot_does_not_follow_a_move_to_the_next_one_with_its_id)
+{
+	scenario_play(moved_snapshot_plot, 2);
+}
+
+/* ---- repeated requests ---- */
+
+/* Every node gives that status, once it has caught up. */
+static void all_answer(int status, const char *path, const char *body)
+{
+	machines_for_each (m) {
+		int found;
+		AWAIT((found = call(m, "POST", path, "%s", body)) < 500);
+		EXPECT(found == status);
+	}
+}
+
+static void repeated_backup_plot(void)
+{
+	static const char backups[] = "/v1/volumes/src/backups",
+			  request[] = "{\"name\":\"b0\",\"id\":\"" ID(3) "\"}";
+	story_begin();
+	backup_make(0);
+	all_answer(200, backups, request);
+	if (scenario.variant == 0) {
+		must("DELETE", "/v1/backups/src@b0", "%s", "");
+		all_answer(409, backups, request);
+		job_expire("/v1/jobs/" ID(3));
+		EXPECT(must("POST", backups, "%s", request) == 201);
+		job_await_done(ID(3));
+		const struct document *last =
+			document_next(node_facts(w.machines[2].node), DOCUMENT_LAST_BACKUP, NULL);
+		EXPECT(document_u64(last->value, "good_count") == 2);
+	} else if (scenario.variant == 1) {
+		must("POST", "/v1/volumes/src/snapshots", "{\"name\":\"s\"}");
+		all_answer(409, backups, "{\"name\":\"b0\",\"snapshot\":\"s\",\"id\":\"" ID(3) "\"}");
+		job_expire("/v1/jobs/" ID(3));
+		all_answer(409, backups, "{\"name\":\"other\",\"id\":\"" ID(3) "\"}");
+	} else {
+		must("DELETE", "/v1/volumes/src", "%s", "");
+		must("POST", "/v1/volumes", "{\"name\":\"src\",\"size_bytes\":4096,\"copies\":\"c\"}");
+		all_answer(409, backups, request);
+	}
+}
+
+TEST(a_repeated_backup_succeeds_only_while_the_target_has_what_it_asks_for)
+{
+	scenario_play(repeated_backup_plot, 3);
+}
+
+static void repeated_restore_plot(void)
+{
+	static const char restore[] = "/v1/backups/src@b0/restore", request[] = "{" NEW ",\"replicas\":2}";
+	story_begin();
+	backup_make(0);
+	job_expire("/v1/jobs/" ID(3));
+	must("POST", restore, "%s", request);
+	job_await_done(JOB);
+	all_answer(200, restore, request);
+	if (scenario.variant == 0) {
+		backup_make(1);
+		all_answer(409, "/v1/backups/src@b1/restore", request);
+		all_answer(409, restore, "{\"name\":\"w\",\"job_id\":\"" JOB "\"}");
+		all_answer(409, restore, "{" NEW ",\"replicas\":3}");
+		all_answer(409, "/v1/volumes/src/restore", "{\"backup\":\"src@b0\",\"job_id\":\"" JOB "\"}");
+	} else if (scenario.variant == 1) {
+		must("DELETE", VOLUME, "%s", "");
+		all_answer(409, restore, request);
+	} else {
+		must("DELETE", "/v1/backups/src@b0", "%s", "");
+		all_answer(200, restore, request);
+		must("POST", "/v1/volumes/src/backups", "{\"name\":\"b0\",\"id\":\"" ID(3) "\"}");
+		job_await_done(ID(3));
+		all_answer(409, restore, request);
+	}
+}
+
+TEST(a_repeated_restore_succeeds_only_while_its_volume_has_the_backup_that_it_names)
+{
+	scenario_play(repeated_restore_plot, 3);
+}
+
+static void volume_replace(void)
+{
+	must("DELETE", VOLUME, "%s", "");
+	machines_for_each (m)
+		AWAIT(list_empty(&node_facts(m->node)->reaps));
+	volume_make(POOL_BLOCK_BYTES);
+}
+
+static void repeated_promotion_plot(void)
+{
+	story_begin();
+	backup_make(0);
+	must("POST", "/v1/backups/src/restore", "{" NEW ",\"standby\":true,%s}", placement());
+	AWAIT(standby_shows("backup", "b0"));
+	EXPECT(standby_promote(0));
+	volume_replace();
+	all_answer(400, VOLUME "/promote", "");
+}
+
+TEST(a_volume_does_not_count_as_promoted_because_a_deleted_one_with_its_id_was)
+{
+	scenario_play(repeated_promotion_plot, 1);
+}
+
+static void repeated_creation_plot(void)
+{
+#define CREATION "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":4096,"
+	must("POST", "/v1/volumes", CREATION "\"replicas\":1}");
+	all_answer(200, "/v1/volumes", CREATION "\"replicas\":1}");
+	EXPECT(!strstr(scenario.reply, "differences"));
+	all_answer(409, "/v1/volumes", CREATION "\"replicas\":3}");
+	all_answer(409, "/v1/volumes", CREATION "\"replicas\":1,\"tags\":\"ssd\"}");
+	must("PATCH", VOLUME "/wish", "{\"replicas\":2}");
+	all_answer(200, "/v1/volumes", CREATION "\"replicas\":1}");
+	EXPECT(strstr(scenario.reply, "\"differences\":\"replicas is 2, not 1\""));
+}
+
+TEST(a_repeated_creation_with_other_settings_is_refused_and_the_original_one_is_told_of_changes)
+{
+	scenario_play(repeated_creation_plot, 1);
+}
+
+static void repeated_clone_plot(void)
+{
+	static const char snapshot[] = "{\"name\":\"s\",\"id\":\"" ID(5) "\"}",
+			  clone[] = "{\"name\":\"clone\",\"id\":\"" ID(6) "\"}";
+	volume_make(POOL_BLOCK_BYTES);
+	must("POST", VOLUME "/snapshots", "%s", snapshot);
+	must("POST", "/v1/snapshots/v@s/clone", "%s", clone);
+	all_answer(200, "/v1/snapshots/v@s/clone", clone);
+	must("DELETE", "/v1/snapshots/v@s", "%s", "");
+	must("POST", VOLUME "/snapshots", "%s", snapshot);
+	all_answer(409, "/v1/snapshots/v@s/clone", clone);
+	EXPECT(call(w.machines, "POST", "/v1/volumes",
+		    "{\"name\":\"clone\",\"id\":\"" ID(6) "\",\"size_bytes\":4096,%s}", placement()) == 409);
+}
+
+TEST(a_clone_of_a_deleted_snapshot_passes_neither_for_one_of_the_next_with_its_id_nor_for_an_empty_volume)
+{
+	scenario_play(repeated_clone_plot, 1);
+	scenario.is_local = true;
+	scenario_play(repeated_clone_plot, 1);
+	scenario.is_local = false;
+}
+
+static void repeated_group_plot(void)
+{
+	static const char group[] = "{\"name\":\"g\",\"volumes\":[\"v\"],\"id\":\"" ID(5) "\"}";
+	volume_make(POOL_BLOCK_BYTES);
+	must("POST", "/v1/snapshot-groups", "%s", group);
+	all_answer(200, "/v1/snapshot-groups", group);
+	volume_replace();
+	all_answer(409, "/v1/snapshot-groups", group);
+}
+
+TEST(a_group_snapshot_of_a_deleted_volume_does_not_pass_for_one_of_the_next_with_its_id)
+{
+	scenario_play(repeated_group_plot, 1);
+}
+
+static void repeated_settings_plot(void)
+{
+#define TARGET	 "{\"name\":\"t\",\"id\":\"" ID(5) "\",\"url\":\"s3://bucket/"
+#define SCHEDULE "{\"name\":\"n\",\"id\":\"" ID(6) "\",\"action\":\"snapshot\",\"volumes\":[\"v\"],\"cron\":"
+#define IMPORT	 "{\"name\":\"i\",\"id\":\"" ID(7) "\",\"size_bytes\":"
+	static const struct {
+		const char *path, *first, *other;
+	} requests[] = {{"/v1/targets", TARGET "sim\"}", TARGET "other\"}"},
+			{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", SCHEDULE "\"0 4 * * *\"}"},
+			{"/v1/imports", IMPORT "4096,\"replicas\":1}", IMPORT "8192,\"replicas\":1}"}};
+	volume_make(POOL_BLOCK_BYTES);
+	must("POST", requests[scenario.variant].path, "%s", requests[scenario.variant].first);
+	all_answer(200, requests[scenario.variant].path, requests[scenario.variant].first);
+	all_answer(409, requests[scenario.variant].path, requests[scenario.variant].other);
+}
+
+TEST(the_id_of_a_target_a_schedule_or_an_import_does_not_make_another_request_a_repeat)
+{
+	scenario_play(repeated_settings_plot, 3);
+}
+
+/* ---- sources that are replaced under a job ---- */
+
+static struct js *job_record_get(const char *id)
+{
+	return js_copy(document_find(node_facts(w.machines[2].node), DOCUMENT_JOB, id)->value);
+}
+
+struct record_put {
+	const char *id;
+	struct js *record;
+};
+
+static void record_put_main(void *arg)
+{
+	struct record_put *put = arg;
+	struct node *n = w.machines[2].node;
+	struct node_why why;
+	EXPECT(document_put(n, DOCUMENT_JOB, put->id, put->record,
+			    document_find(node_facts(n), DOCUMENT_JOB, put->id)->revision, &why) == 0);
+	put->record = NULL;
+}
+
+/* Takes `record`. */
+static void job_record_put(const char *id, struct js *record)
+{
+	struct record_put put = {id, record};
+	fiber_spawn_big(w.machines[2].rt, "put", record_put_main, &put);
+	AWAIT(!put.record);
+}
+
+/* Both versions are dense, and differ everywhere. */
+static void dense_backup_make(void)
+{
+	story_begin();
+	for (uint32_t v = 0; v < 2; v++)
+		content_set(&story.versions[v], 0, 1000, v + 1);
+	must("PUT", "/v1/jobs/rate", "{\"bytes_per_s\":0}");
+	backup_make(0);
+	job_expire("/v1/jobs/" ID(3));
+}
+
+/* Node a is down meanwhile. Another cluster deletes the backup, so this one cannot refuse that. */
+static void backup_replace(bool is_job_of_0_2_0)
+{
+	machine_kill(w.machines, 0);
+	scenario.is_local = false; /* so that requests go to the other nodes */
+	fiber_sleep(FAULT_NS);
+	if (is_job_of_0_2_0) {
+		struct js *record = job_record_get(JOB);
+		js_set(js_get(record, "spec"), "backup_created_ms", js_null());
+		js_set(js_get(record, "spec"), "volume_created_ms", js_null());
+		job_record_put(JOB, record);
+	}
+	world_other_start();
+	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	EXPECT(call(&w.other, "DELETE", "/v1/backups/src@b0", "%s", "") == 204);
+	content_write("src", &story.versions[1]);
+	must("POST", "/v1/volumes/src/backups", "{\"name\":\"b0\",\"id\":\"" ID(3) "\"}");
+	job_await_done(ID(3));
+	scenario.is_local = true;
+	machine_start(w.machines);
+}
+
+/* A marker without a time, as release 0.2.0 takes it. */
+static void undated_mark_main(void *kind)
+{
+	struct uuid volume_id, backup_id;
+	struct node_why why;
+	struct volume_io io;
+	EXPECT(uuid_parse(ID(1), &volume_id) == 0 && uuid_parse(ID(3), &backup_id) == 0);
+	EXPECT(volume_io_open(w.machines[0].node, &volume_id, &io, &why) == 0);
+	EXPECT(volume_io_mark(&io, *(enum incomplete_kind *)kind, &backup_id, &why) == 0);
+	*(enum incomplete_kind *)kind = INCOMPLETE_UNKNOWN;
+}
+
+static void undated_volume_make(enum incomplete_kind kind)
+{
+	volume_make(1000 * POOL_BLOCK_BYTES);
+	fiber_spawn_big(w.machines[0].rt, "mark", undated_mark_main, &kind);
+	AWAIT(kind == INCOMPLETE_UNKNOWN);
+}
+
+/* In the variant the source's clock hides that the backup is a later one. */
+static void replaced_backup_plot(void)
+{
+	dense_backup_make();
+	undated_volume_make(INCOMPLETE_RESTORE);
+	must("POST", "/v1/backups/src@b0/restore", "{" NEW ",\"limit_bytes_per_s\":200000,%s}", placement());
+	AWAIT(first_backup_has_checkpoint());
+	if (scenario.variant)
+		sim_node_set_wall(w.machines[2].sim_node, rt_wall_ns(w.machines[2].rt) - 3600 * NS_PER_S);
+	backup_replace(true);
+	AWAIT(shows("/v1/jobs/" JOB, "\"ended\":\""));
+	EXPECT(strcmp(replied("state"), scenario.variant ? "done" : "failed") == 0);
+	EXPECT(!scenario.variant || export_holds("v", &story.versions[1]));
+}
+
+TEST(a_restore_that_release_0_2_0_began_does_not_mix_two_backups_with_one_id)
+{
+	scenario.is_local = true;
+	scenario_play(replaced_backup_plot, 2);
+	scenario.is_local = false;
+}
+
+static int last_block_read(struct engine *e, void *err)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t block[POOL_BLOCK_BYTES];
+	*(int *)err = engine_read(e, block, 999 * POOL_BLOCK_BYTES, sizeof(block));
+	return 0;
+}
+
+/* In variant 1, release 0.2.0 began it. In variant 2, it is cancelled before the rest is declared lost. */
+static void replaced_instant_plot(void)
+{
+	static const char restore[] = "/v1/backups/src@b0/restore";
+	char job[UUID_TEXT_LEN + 1];
+	int err;
+	dense_backup_make();
+	if (scenario.variant == 1)
+		undated_volume_make(INCOMPLETE_INSTANT);
+	must("POST", restore, "{" NEW ",\"instant\":true,\"limit_bytes_per_s\":200000,%s}", placement());
+	AWAIT(first_backup_has_checkpoint());
+	backup_replace(scenario.variant == 1);
+	AWAIT(shows("/v1/jobs/" JOB, "--instant --skip-damaged"));
+	if (scenario.variant == 2) {
+		must("DELETE", "/v1/jobs/" JOB, "%s", "");
+		AWAIT(shows("/v1/jobs/" JOB, "cancelled"));
+	}
+	EXPECT(call(w.machines, "POST", restore, "{\"name\":\"v\",\"instant\":true}") == 409);
+	EXPECT(call(w.machines, "POST", restore, "{\"name\":\"v\",\"instant\":true,\"skip_damaged\":true}") /
+		       100 ==
+	       2);
+	snprintf(job, sizeof(job), "%s", replied("id"));
+	job_await_done(job);
+	EXPECT(document_u64(js_get(scenario.json, "result"), "damaged_bytes") > 0);
+	client_insist("v", last_block_read, &err);
+	EXPECT(err == OXE_IO);
+}
+
+TEST(an_instant_restore_whose_backup_was_replaced_ends_once_the_rest_is_declared_lost)
+{
+	scenario.is_local = true;
+	scenario_play(replaced_instant_plot, 3);
+	scenario.is_local = false;
+}
+
+/* The job's record comes back as a restored metastore brings it. */
+static void revived_backup_plot(void)
+{
+	static const char snapshot[] = "{\"name\":\"s\",\"id\":\"" ID(5) "\"}";
+	dense_backup_make();
+	content_write("src", &story.versions[1]);
+	must("POST", "/v1/volumes/src/snapshots", "%s", snapshot);
+	must("POST", "/v1/volumes/src/backups",
+	     "{\"name\":\"b\",\"snapshot\":\"s\",\"id\":\"" JOB "\",\"limit_bytes_per_s\":100000}");
+	struct js *record = job_record_get(JOB);
+	EXPECT(js_get(record, "checkpoint"));
+	must("DELETE", "/v1/jobs/" JOB, "%s", "");
+	AWAIT(shows("/v1/jobs/" JOB, "\"ended\":\""));
+	must("DELETE", "/v1/snapshots/src@s", "%s", "");
+	content_write("src", &story.versions[0]);
+	must("POST", "/v1/volumes/src/snapshots", "%s", snapshot);
+	job_record_put(JOB, record);
+	AWAIT(shows("/v1/jobs/" JOB, "\"ended\":\"") && strcmp(replied("state"), "cancelled") != 0);
+	EXPECT(strstr(replied("message"), "its snapshot was deleted"));
+}
+
+TEST(a_backup_does_not_go_on_from_a_new_snapshot_that_has_the_id_of_its_own)
+{
+	scenario_play(revived_backup_plot, 1);
 }
 
 /* ---- reverts ---- */

@@ -2,6 +2,7 @@
 #include "control/api/routes_restore.h"
 
 #include "base/size.h"
+#include "control/api/repeated_creation.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
 
@@ -50,6 +51,7 @@ int backup_restore_post(struct call *c)
 	struct restore_request request = request_of(c, param(c, 0));
 	const struct restore_volume volume = restore_volume_of(c);
 	bool is_standby = arg_bool(c, "standby"), created = false;
+	struct differences differences;
 	struct job job;
 	request.mode = is_standby ? RESTORE_STANDBY : arg_bool(c, "instant") ? RESTORE_INSTANT : RESTORE_FULL;
 	request.interval_s = arg_number(c, "interval_s", 0);
@@ -74,10 +76,13 @@ int backup_restore_post(struct call *c)
 	if (!err && facts && !document_find_id(facts, DOCUMENT_JOB, &request.job_id))
 		err = volume_repeat_route(c, &volume.spec);
 	if (!err)
+		err = repeated_creation_check(c, &volume.spec, false, &differences);
+	if (!err)
 		err = restore_new(c->api->restores, &request, &volume, &created, &job, &c->why);
 	if (err)
 		return err;
 	result_created(c, created, show_durable_job(c->api, &job));
+	repeated_creation_warn(c, &differences);
 	restored_settings_warn(c, &job);
 	if (!is_standby)
 		restored_schedules_join(c, &job);

@@ -6,6 +6,7 @@
 #include "control/api/routes_transfer.h"
 
 #include "base/base64.h"
+#include "control/api/repeated_creation.h"
 #include "control/api/routes_restore.h"
 #include "control/peer/peer.h"
 #include "control/restore/transfer.h"
@@ -133,16 +134,21 @@ static int pass_on(struct call *c, struct uuid node_id, const char *target, char
 int imports_create(struct call *c)
 {
 	struct restore_volume volume = restore_volume_of(c);
+	struct differences differences;
 	bool created = false;
 	volume.spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	int err = volume_placement_check(c, &volume.spec);
 	if (!err)
+		err = repeated_creation_check(c, &volume.spec, false, &differences);
+	if (!err)
 		err = import_begin(c->api->restores, &volume, &created, &c->why);
 	if (!err)
 		err = volume_answer(c, &volume.spec.id, created);
-	if (!err)
-		namesakes_warn(c, false);
-	return err;
+	if (err)
+		return err;
+	repeated_creation_warn(c, &differences);
+	namesakes_warn(c, false);
+	return 0;
 }
 
 int import_data_put(struct call *c)

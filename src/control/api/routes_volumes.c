@@ -1,4 +1,5 @@
 /* routes_volumes.c: volumes and snapshots one by one, made, changed and deleted; and of mirrored volumes their copies and homes. */
+#include "control/api/repeated_creation.h"
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_groups.h"
@@ -178,6 +179,7 @@ int volume_repeat_route(struct call *c, const struct volume_spec *spec)
 int volumes_create(struct call *c)
 {
 	struct volume_spec spec = volume_spec_of(c);
+	struct differences differences;
 	struct engine_limits limits;
 	struct node_volume v;
 	char id[UUID_TEXT_LEN + 1];
@@ -188,6 +190,8 @@ int volumes_create(struct call *c)
 	int err = volume_placement_check(c, &spec);
 	if (!err)
 		err = volume_repeat_route(c, &spec);
+	if (!err)
+		err = repeated_creation_check(c, &spec, true, &differences);
 	if (!err)
 		err = volume_create_somewhere(c, &spec, "", NULL, &created, &v);
 	/* A repeat does not know whether the pools were empty, so it takes the caller's word that nothing was stored. */
@@ -200,6 +204,7 @@ int volumes_create(struct call *c)
 	if (err)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));
+	repeated_creation_warn(c, &differences);
 	namesakes_warn(c, arg_bool(c, "all"));
 	encryption_warn(c, &v);
 	move_obstacle_warn(c, &v);
@@ -223,6 +228,11 @@ int snapshot_clone(struct call *c)
 		inventory_await(c->api->node, &v.pool_id, &spec.id);
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, false);
+	if (!created && arg_bool(c, "full_copy") && v.info.is_clone && !v.info.is_flattening)
+		result_warn(
+			c,
+			"%s exists already, and is not a full copy. To make it one: oxbow volume flatten %s",
+			v.info.name, v.info.name);
 	char warning[400];
 	if (manager_overcommit_warning(c->api->manager, &v.info.id, warning, sizeof(warning)))
 		result_warn(c, "%s", warning);

@@ -120,9 +120,11 @@ struct backup_request {
 OX_CHECKED int backup_create(struct backups *b, const struct backup_request *request, bool *created,
 			     struct node_why *why);
 
-/* OXE_EXISTS if the target says promptly that another backup has the request's name; otherwise the job finds out. */
+/* OXE_EXISTS if the target says promptly that another backup has the request's name or id; otherwise the job finds out. */
 OX_CHECKED int backup_name_check(struct backups *b, const struct backup_request *request,
 				 struct node_why *why);
+/* True if the target says promptly that `ref` names another backup than this one by now. */
+bool backup_was_replaced(struct backups *b, const char *target, const char *ref, struct incarnation backup);
 /* OXE_BUSY while an unfinished backup reads this volume, or (unless it is NULL) this snapshot of it. Does not suspend. */
 OX_CHECKED int backup_source_check(struct backups *b, const struct uuid *volume_id,
 				   const struct uuid *snapshot_id, struct node_why *why);

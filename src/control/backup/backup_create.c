@@ -90,7 +90,7 @@ static int request_resolve(struct node *n, const struct backup_request *request,
 }
 
 static int snapshot_find_named(struct node *n, const struct uuid *volume_id, const char *name,
-			       struct uuid *out, struct node_why *why)
+			       struct incarnation *out, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1], ref[NODE_NAME_SIZE + POOL_NAME_MAX + 2];
 	struct node_snapshot s;
@@ -98,8 +98,8 @@ static int snapshot_find_named(struct node *n, const struct uuid *volume_id, con
 	int err = volume_resolve(n, uuid_format(volume_id, id), &v, why);
 	if (err)
 		return err;
-	if (uuid_parse(name, out) == 0)
-		snapshot_ref_of(n, volume_id, out, ref);
+	if (uuid_parse(name, &out->id) == 0)
+		snapshot_ref_of(n, volume_id, &out->id, ref);
 	else
 		snprintf(ref, sizeof(ref), "%s@%.64s", v.full_name,
 			 strchr(name, '@') ? strchr(name, '@') + 1 : name);
@@ -108,7 +108,7 @@ static int snapshot_find_named(struct node *n, const struct uuid *volume_id, con
 		err = why_set(why, OXE_INVAL, "snapshot %s is of volume \"%s\", not of \"%s\"", s.info.name,
 			      s.volume_name, v.name);
 	if (!err)
-		*out = s.info.id;
+		*out = INCARNATION_OF(&s.info);
 	return err;
 }
 
@@ -123,14 +123,64 @@ static void snapshot_wait(struct node *n, const struct uuid *id)
 		node_facts_wait(n, node_facts_revision(n), node_meta_deadline_ns(n, deadline_ns));
 }
 
+/* The times of these two are known once the job has its snapshot. */
+static struct incarnation job_snapshot(const struct job *job)
+{
+	return incarnation_of(document_uuid(job->spec, "snapshot"),
+			      document_u64(job->checkpoint, "created_wall_ns"));
+}
+
+static struct incarnation job_backup(const struct job *job)
+{
+	return incarnation_of(job->id, document_u64(job->checkpoint, "created_wall_ns"));
+}
+
+static const struct backup_info *listed_backup(const struct backup_list *list, const struct uuid *id)
+{
+	for (size_t i = 0; i < list->count; i++)
+		if (uuid_equal(&list->backups[i].id, id))
+			return &list->backups[i];
+	return NULL;
+}
+
+/* V21: a repeat gets the earlier job, whose record outlasts its backup. */
+static int repeat_check(struct backups *b, const struct backup_request *request, struct node_why *why)
+{
+	char volume[UUID_TEXT_LEN + 1];
+	struct backup_list list = {0};
+	struct incarnation snapshot;
+	struct node_why ignored;
+	struct job job;
+	int err = jobs_get(b->jobs, &request->id, &job, why);
+	if (!err && request->snapshot &&
+	    snapshot_find_named(b->node, &job.volume_id, request->snapshot, &snapshot, &ignored) == 0 &&
+	    incarnation_differs(snapshot, job_snapshot(&job)))
+		err = why_set(why, OXE_EXISTS, "this id belongs to backup %s, which is of another snapshot",
+			      job.subject);
+	if (!err && job.state == JOB_DONE) {
+		err = backup_list_infos(b, job.target, uuid_format(&job.volume_id, volume), &list, why);
+		const struct backup_info *info = listed_backup(&list, &job.id);
+		if (!err && (!info || !info->is_complete ||
+			     incarnation_differs(INCARNATION_OF(info), job_backup(&job))))
+			err = why_set(why, OXE_EXISTS,
+				      "this id belongs to backup %s, which was deleted from target %s",
+				      job.subject, job.target);
+	}
+	if (err == OXE_EXISTS)
+		why_hint(why, "use a new id");
+	backup_list_free(&list);
+	job_clear(&job);
+	return err;
+}
+
 int backup_create(struct backups *b, const struct backup_request *request, bool *created,
 		  struct node_why *why)
 {
 	struct node *n = b->node;
 	struct job job = {
 		.id = request->id, .kind = "backup", .limit_bytes_per_s = request->limit_bytes_per_s};
-	struct uuid snapshot_id = rt_random_uuid(node_rt(n));
-	snapshot_id.b[ID_VERSION_BYTE] = (uint8_t)(ID_VERSION | (snapshot_id.b[ID_VERSION_BYTE] & 0x0fu));
+	struct incarnation snapshot = {.id = rt_random_uuid(node_rt(n))};
+	snapshot.id.b[ID_VERSION_BYTE] = (uint8_t)(ID_VERSION | (snapshot.id.b[ID_VERSION_BYTE] & 0x0fu));
 	*created = false;
 	node_facts_catch_up(n);
 	int err = volume_name_check(request->name, why);
@@ -147,14 +197,14 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		err = encryption_check(n, &job, why);
 	bool is_repeated = document_find_id(node_facts(n), DOCUMENT_JOB, &job.id) != NULL;
 	if (!err && request->snapshot && !is_repeated)
-		err = snapshot_find_named(n, &job.volume_id, request->snapshot, &snapshot_id, why);
+		err = snapshot_find_named(n, &job.volume_id, request->snapshot, &snapshot, why);
 	if (err)
 		return err;
 
 	job.spec = js_object();
 	js_set_text(job.spec, "name", request->name);
 	js_set_text(job.spec, "origin", request->origin);
-	js_set_uuid(job.spec, "snapshot", &snapshot_id);
+	js_set_uuid(job.spec, "snapshot", &snapshot.id);
 	js_set_bool(job.spec, "takes_snapshot", !request->snapshot);
 	js_set_bool(job.spec, "keeps_snapshot", !request->drops_snapshot);
 	js_set_bool(job.spec, "skip_damaged", request->skips_damage);
@@ -167,6 +217,8 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		jobs_walk(b->jobs, rival_count, &rivals);
 	err = rivals.err ? rivals.err : jobs_submit(b->jobs, &job, created, why);
 	job_clear(&job);
+	if (!err && !*created)
+		err = repeat_check(b, request, why);
 	if (!err)
 		snapshot_wait(n, &request->id);
 	return err;
@@ -177,6 +229,19 @@ static int name_taken(const char *subject, const char *target, struct node_why *
 	why_set(why, OXE_EXISTS, "backup %s already exists in target %s", subject, target);
 	why_hint(why, "choose another name, or delete it with 'oxbow backup delete %.130s'", subject);
 	return OXE_EXISTS;
+}
+
+static int id_taken(const struct backup_info *info, const char *target, struct node_why *why)
+{
+	why_set(why, OXE_EXISTS, "this id belongs to backup %s@%s in target %s", info->volume_name,
+		info->name, target);
+	why_hint(why, "use a new id");
+	return OXE_EXISTS;
+}
+
+static bool origin_is_schedule(const char *origin)
+{
+	return origin && strncmp(origin, BACKUP_ORIGIN_SCHEDULE, strlen(BACKUP_ORIGIN_SCHEDULE)) == 0;
 }
 
 int backup_name_check(struct backups *b, const struct backup_request *request, struct node_why *why)
@@ -193,13 +258,29 @@ int backup_name_check(struct backups *b, const struct backup_request *request, s
 	size_t count = target_list(t->public.target, &job.volume_id, &list, NULL) == 0 ? list.count : 0;
 	for (size_t i = 0; i < count; i++) {
 		const struct backup_info *info = &list.backups[i];
-		if (info->is_complete && strcmp(info->name, request->name) == 0 &&
-		    !uuid_equal(&info->id, &request->id))
+		const bool has_name = strcmp(info->name, request->name) == 0;
+		const bool has_id = uuid_equal(&info->id, &request->id);
+		if (info->is_complete && has_name && !has_id)
 			err = name_taken(job.subject, t->public.name, why);
+		/* A copy of this cluster has a schedule's ids too, which the job explains. */
+		if (info->is_complete && has_id && !has_name && !origin_is_schedule(request->origin))
+			err = id_taken(info, t->public.name, why);
 	}
 	backup_list_free(&list);
 	target_leave(t);
 	return err;
+}
+
+bool backup_was_replaced(struct backups *b, const char *target, const char *ref, struct incarnation backup)
+{
+	struct backup_info info;
+	struct node_why ignored;
+	struct open_target *t;
+	if (target_visit(b, target, NAME_PATIENCE_NS, &t, &ignored) != 0)
+		return false;
+	const bool is_found = catalog_find(t, ref, &info, &ignored) == 0;
+	target_leave(t);
+	return is_found && incarnation_differs(INCARNATION_OF(&info), backup);
 }
 
 struct reader_search {
@@ -240,13 +321,11 @@ int backup_source_check(struct backups *b, const struct uuid *volume_id, const s
 struct uuid snapshot_content_id(const struct node_snapshot *s, const char *target)
 {
 	char own_name[POOL_NAME_MAX + 1];
-	struct uuid id = s->info.id;
+	const struct uuid id = s->info.id;
 	own_snapshot_name(target, &id, own_name);
 	const bool is_bare =
 		strcmp(own_name, s->info.name) == 0 && (id.b[ID_VERSION_BYTE] & 0xf0u) != ID_VERSION;
-	for (size_t i = 0; !is_bare && i < sizeof(uint64_t); i++)
-		id.b[sizeof(id.b) - 1 - i] ^= (uint8_t)(s->info.created_wall_ns >> (8 * i));
-	return id;
+	return is_bare ? id : incarnation_fold(INCARNATION_OF(&s->info));
 }
 
 struct content_search {
@@ -278,8 +357,7 @@ int backup_is_own(struct backups *b, const struct uuid *volume_id, const struct 
 
 static bool is_scheduled(const struct job *job)
 {
-	return strncmp(document_text(job->spec, "origin"), BACKUP_ORIGIN_SCHEDULE,
-		       strlen(BACKUP_ORIGIN_SCHEDULE)) == 0;
+	return origin_is_schedule(document_text(job->spec, "origin"));
 }
 
 static int twin_refuse(const struct job *job, struct node_why *why)
@@ -392,26 +470,47 @@ static void progress_copy(struct repo_control *control)
 	job_progress(control->ctx, control->progress.done_bytes, control->progress.total_bytes);
 }
 
+/* The target keeps the complete backup that has the job's id. Is that what the job was to make, or did make before its record expired? */
+static bool is_wanted(struct node *n, const struct backup_info *found, const struct backup_info *wanted)
+{
+	/* A target knows volumes by their ids alone, so only its age shows that a backup is of a deleted one. */
+	const bool is_of_volume =
+		uuid_equal(&found->snapshot_id, &wanted->snapshot_id) ||
+		found->created_wall_ns >= job_volume_find(n, &found->volume_id).created_wall_ns;
+	return is_of_volume && strcmp(found->name, wanted->name) == 0;
+}
+
 static int snapshot_send(struct open_target *t, struct job_run *run, struct backup_info *info,
 			 struct node_why *why)
 {
 	const struct job *job = job_of(run);
+	const struct backup_info wanted = *info;
+	struct node *n = t->backups->node;
 	struct backup_source source;
 	struct objects_why said = {""};
-	int err;
+	char ref[SNAPSHOT_REF_SIZE];
+	/* A job keeps its snapshot from being deleted, but a restored metastore may have brought the job back since. */
+	const struct incarnation snapshot = job_snapshot(job);
+	struct node_snapshot now;
+	job_volume_enter(run);
+	int err = node_snapshot_get(n, snapshot_ref_of(n, &job->volume_id, &snapshot.id, ref), &now, why);
+	const int stopped = job_volume_leave(run, why);
+	if (stopped || (err && err != OXE_NOENT))
+		return stopped ? stopped : err;
+	const bool was_replaced = !err && incarnation_differs(INCARNATION_OF(&now.info), snapshot);
 	t->control.on_progress = progress_copy;
 	t->control.ctx = run;
 	for (bool uses_base = true;; uses_base = false) {
 		struct uuid base_content_id = {0};
-		source = (struct backup_source){.node = t->backups->node,
+		source = (struct backup_source){.node = n,
 						.run = run,
 						.volume_id = job->volume_id,
-						.snapshot_id = document_uuid(job->spec, "snapshot"),
+						.snapshot_id = snapshot.id,
+						.was_replaced = was_replaced,
 						.skips_damage = js_true(js_get(job->spec, "skip_damaged"))};
 		if (uses_base && (err = base_choose(&source, job->target, &base_content_id, why)) != 0)
 			return err;
 		const struct repo_source reader = source_for_repo(&source, &base_content_id);
-		const struct backup_info wanted = *info;
 		err = repo_backup(t->public.target, &wanted, &reader, &t->control, info, &said);
 		if (!err || !source.has_lost_base)
 			break;
@@ -429,6 +528,8 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 		return is_scheduled(job) ? twin_refuse(job, why) : name_taken(job->subject, job->target, why);
 	if (err)
 		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
+	if (!is_scheduled(job) && !is_wanted(n, info, &wanted))
+		return id_taken(info, job->target, why);
 
 	/* A user's id names one request. A schedule's follows from the time, so a copy of this cluster has it too. */
 	bool is_own = true;
@@ -464,14 +565,6 @@ static int findings_report(struct backups *b, const struct job *job, const struc
 	js_set_u64(result, "usable_wall_ns", usable_ns);
 	js_set_u64(result, "checked_wall_ns", rt_wall_ns(node_rt(b->node)));
 	return err;
-}
-
-static const struct backup_info *listed_backup(const struct backup_list *list, const struct uuid *id)
-{
-	for (size_t i = 0; i < list->count; i++)
-		if (uuid_equal(&list->backups[i].id, id))
-			return &list->backups[i];
-	return NULL;
 }
 
 /* The first check keeps the backup from building on what is gone. The second shows that nothing has gone meanwhile. */
@@ -574,6 +667,9 @@ int backup_job_finish(void *backups, struct job_run *run, struct node_why *why)
 	if (job->error ? job->checkpoint != NULL : d && js_true(js_get(d->value, "has_leftovers")))
 		err = collect_request(b, job->target, &job->volume_id, volume_name,
 				      job->error ? &job->id : NULL, why);
+	/* The record and the snapshots are another volume's then. */
+	if (job_volume_was_replaced(b->node, job_volume(job)))
+		return err;
 	if (!job_error_is_temporary(err))
 		err = last_record(b, job, why);
 	if (job_error_is_temporary(err))

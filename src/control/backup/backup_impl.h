@@ -101,6 +101,7 @@ struct backup_source {
 	int err;				     /* of the first call that failed, */
 	struct node_why why;			     /* which the repository cannot explain */
 	bool has_lost_base, skips_damage;
+	bool was_replaced; /* another snapshot has that id by now */
 };
 
 #define SNAPSHOT_REF_SIZE (2 * UUID_TEXT_LEN + 2)

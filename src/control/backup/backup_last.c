@@ -205,12 +205,22 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 {
 	struct node *n = b->node;
 	const struct document *d = last_document(n, &job->volume_id, job->target);
-	const struct uuid counted = document_uuid(d ? d->value : NULL, job->error ? "failed_job" : "backup");
-	if (uuid_equal(&counted, &job->id))
+	/* A failure is known by its job, and a success by its backup, which a later job with that id may have found again. */
+	const char *id_key = job->error ? "failed_job" : "backup",
+		   *time_key = job->error ? "failed_job_created_ms" : "backup_created_ms";
+	const struct incarnation outcome =
+		job->error ? INCARNATION_OF(job)
+			   : incarnation_of(job->id, document_u64(job->checkpoint, "created_wall_ns"));
+	if (d && !incarnation_differs(
+			 incarnation_of_ms(document_uuid(d->value, id_key), document_u64(d->value, time_key)),
+			 outcome))
 		return 0;
 
 	struct js *record = d ? js_copy(d->value) : js_object();
 	js_set_uuid(record, "volume", &job->volume_id);
+	js_set_u64(record, "volume_created_ms", incarnation_ms(job_volume(job)));
+	if (job->error != OXE_CANCELLED)
+		js_set_u64(record, time_key, incarnation_ms(outcome));
 	js_set_text(record, "target", job->target);
 	js_set_uuid(record, "node", node_id(n));
 	js_set_bool(record, "has_leftovers", job->error != 0);
@@ -461,10 +471,11 @@ bool backup_newer_has_vanished(struct backup_target *target, const struct uuid *
 /* It is for the volume's node to remove, which has the snapshot. */
 static uint64_t last_expiry(struct node *n, const struct document *d)
 {
-	const struct job as_job = {.volume_id = document_uuid(d->value, "volume"),
-				   .node_id = document_uuid(d->value, "node")};
+	const struct incarnation volume = incarnation_of_ms(document_uuid(d->value, "volume"),
+							    document_u64(d->value, "volume_created_ms"));
+	const struct uuid last_node_id = document_uuid(d->value, "node");
 	bool is_volume_gone;
-	const struct uuid place = job_place(n, &as_job, &is_volume_gone);
+	const struct uuid place = job_place_of(n, volume, &last_node_id, &is_volume_gone);
 	const bool is_stale = is_volume_gone || !document_find(node_facts(n), DOCUMENT_TARGET,
 							       document_text(d->value, "target"));
 	return is_stale && uuid_equal(&place, node_id(n)) ? 0 : OWNED_KEEP;

@@ -89,6 +89,8 @@ static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, u
 			  struct image_range *ranges, size_t max, size_t *count)
 {
 	struct backup_source *s = ctx;
+	if (s->was_replaced)
+		return source_failed(s, OXE_NOENT, &(struct node_why){0});
 	char ref[SNAPSHOT_REF_SIZE], base[UUID_TEXT_LEN + 1] = "";
 	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
 	struct node_why why = {0};
@@ -154,7 +156,7 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 {
 	struct backup_source *s = ctx;
 	struct node_why why = {0};
-	int err = 0;
+	int err = s->was_replaced ? OXE_NOENT : 0;
 	for (uint64_t done = 0; !err && done < len_bytes; done += READ_PIECE_BYTES) {
 		uint64_t piece = u64_min(len_bytes - done, READ_PIECE_BYTES);
 		err = job_pace(s->run, piece, &why);

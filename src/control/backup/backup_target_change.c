@@ -237,13 +237,21 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	return err;
 }
 
-static int name_taken(const struct document *d, const struct uuid *id, struct node_why *why)
+/* 0 for a repeat of the request that added it. */
+static int name_taken(const struct document *d, const struct uuid *id, const struct target_settings *settings,
+		      struct node_why *why)
 {
 	const struct uuid stored_id = document_uuid(d->value, "id");
-	if (uuid_equal(&stored_id, id))
+	const bool lacks_encryption =
+		settings->passphrase && *settings->passphrase && !js_true(js_get(d->value, "is_encrypted"));
+	struct objects_why ignored;
+	struct objects_url url;
+	if (uuid_equal(&stored_id, id) && !lacks_encryption && settings->url &&
+	    objects_url_parse(settings->url, &url, &ignored) == 0 &&
+	    document_is(d->value, "url", url.canonical))
 		return 0;
-	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s", d->name,
-		document_text(d->value, "url"));
+	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s%s", d->name,
+		document_text(d->value, "url"), lacks_encryption ? ", and is not encrypted" : "");
 	why_hint(why, "change it with 'oxbow target update %s'", d->name);
 	return OXE_EXISTS;
 }
@@ -257,7 +265,7 @@ int backup_target_register(struct backups *b, const struct uuid *id, const char 
 	if (!node_meta_is_usable(n))
 		return node_meta_away(n, why);
 	if (target_document(b, name))
-		return name_taken(target_document(b, name), id, why);
+		return name_taken(target_document(b, name), id, settings, why);
 	if (document_count(node_facts(n), DOCUMENT_TARGET) >= BACKUP_TARGETS_MAX)
 		return why_set(why, OXE_NOSPC, "the cluster has %u backup targets, which is the limit",
 			       BACKUP_TARGETS_MAX);
@@ -266,7 +274,7 @@ int backup_target_register(struct backups *b, const struct uuid *id, const char 
 	js_set_u64(record, "created_wall_ns", rt_wall_ns(node_rt(n)));
 	int err = record_store(b, name, record, 0, settings, why);
 	if (err == OXE_DIFFERS && target_document(b, name))
-		return name_taken(target_document(b, name), id, why);
+		return name_taken(target_document(b, name), id, settings, why);
 	*created = !err;
 	if (!err)
 		LOG_INFO("target.added", "backup target added", F_STR("target", name));

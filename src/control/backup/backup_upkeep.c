@@ -130,6 +130,7 @@ int backup_verify(struct backups *b, const struct uuid *id, const char *target, 
 	js_set_text(job.spec, "volume",
 		    uuid_is_nil(&info.id) ? ref : uuid_format(&info.volume_id, volume_id));
 	js_set_uuid(job.spec, "backup", &info.id);
+	js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(&info)));
 	js_set_bool(job.spec, "is_quick", is_quick);
 	err = jobs_submit(b->jobs, &job, created, why);
 	job_clear(&job);

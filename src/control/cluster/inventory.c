@@ -45,7 +45,8 @@ static bool volume_compare(void *ctx, const struct volume_info *v)
 	const struct fact_local *was = facts_local(b->facts, &b->pool->id, &v->id);
 	b->found += was != NULL;
 	if (was && was->size_bytes == v->size_bytes && strcmp(was->name, v->name) == 0 &&
-	    was->master_key_id == v->key.master_id)
+	    was->master_key_id == v->key.master_id &&
+	    incarnation_equal(incarnation_of(was->volume_id, was->created_wall_ns), INCARNATION_OF(v)))
 		return true;
 	struct fact_local is = {.volume_id = v->id,
 				.pool_id = b->pool->id,
@@ -141,15 +142,26 @@ int inventory_publish(struct node *n)
 	return err;
 }
 
+/* The entry of a deleted volume with that id does not count. */
+static bool is_listed(const struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	struct volume_info info;
+	const struct fact_local *entry = facts_local(&n->meta->facts, pool_id, volume_id);
+	const struct node_pool *p = entry ? pool_by_id(n, pool_id) : NULL;
+	if (!p || !pool_is_open(p) || volume_get(p->pool, volume_id, &info) != 0)
+		return entry != NULL;
+	return incarnation_equal(incarnation_of(*volume_id, entry->created_wall_ns), INCARNATION_OF(&info));
+}
+
 void inventory_await(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + AWAIT_NS;
-	if (!n->options.meta_is_shared || facts_local(&n->meta->facts, pool_id, volume_id))
+	if (!n->options.meta_is_shared || is_listed(n, pool_id, volume_id))
 		return;
 	n->cluster->is_inventory_awaited = true;
 	node_register_kick(n);
-	while (!facts_local(&n->meta->facts, pool_id, volume_id) && node_meta_is_usable(n) &&
-	       identity_is_held(n) && rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns))
+	while (!is_listed(n, pool_id, volume_id) && node_meta_is_usable(n) && identity_is_held(n) &&
+	       rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns))
 		waitq_wait_until(&n->meta->facts_changed, node_meta_deadline_ns(n, deadline_ns));
 }
 

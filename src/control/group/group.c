@@ -135,7 +135,8 @@ static bool is_same_request(const struct fact_group *a, const struct fact_group 
 	for (uint32_t i = 0; i < a->count; i++)
 		for (uint32_t k = 0; k < b->count; k++)
 			shared += uuid_equal(&a->members[i].volume_id, &b->members[k].volume_id);
-	return uuid_equal(&a->id, &b->id) && shared == a->count && shared == b->count;
+	return uuid_equal(&a->id, &b->id) && shared == a->count && shared == b->count &&
+	       !incarnation_stamps_differ(a->volumes_stamp, b->volumes_stamp);
 }
 
 /* Waits for, or cleans up, earlier attempts under this name. 0: `out` is a ready group. OXE_NOENT: the name is free. */

@@ -10,7 +10,7 @@
 #define OXBOW_CONTROL_GROUP_GROUP_IMPL_H
 
 #include "control/group/group.h"
-#include "control/runner/runner.h"
+#include "control/runner/owned.h"
 
 struct groups {
 	struct node *node;

@@ -152,6 +152,7 @@ int group_members_resolve(struct node *n, const struct group_spec *spec, struct 
 		for (uint32_t i = 0; i < g->count; i++)
 			if (uuid_equal(&g->members[i].volume_id, &member->volume_id))
 				return why_set(why, OXE_INVAL, "volume \"%.140s\" is listed twice", ref);
+		g->volumes_stamp += incarnation_stamp(job_volume_find(n, &member->volume_id));
 	}
 	return 0;
 }

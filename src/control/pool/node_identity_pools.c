@@ -31,6 +31,7 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
 	lasting.used_bytes = lasting.replaced_wall_ns = 0;
+	lasting.first_placement = lasting.origin_stamp = 0; /* only repeated requests need these */
 	lasting.has_local_client = false;
 	lasting.full_pool_id = (struct uuid){0};
 	const bool has_cluster =

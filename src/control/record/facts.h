@@ -18,8 +18,9 @@
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
- *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns";
- *                             of clones "origin", "origin_snapshot", "is_flat";
+ *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
+ *                             "first_placement";
+ *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of encrypted ones "encryption" (key_record.h)}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
@@ -214,6 +215,8 @@ struct fact_volume {
 	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
 	char claim[CLAIM_SIZE];		    /* its PersistentVolumeClaim, as NAMESPACE/NAME; "": none */
 	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
+	uint32_t origin_stamp;			       /* incarnation_stamp of that snapshot */
+	uint32_t first_placement;		       /* wish_digest when it was created; 0: not known */
 	bool is_flat;				       /* it is to need nothing of its origin */
 	bool is_incomplete;			       /* a restore has not filled it yet */
 	uint64_t

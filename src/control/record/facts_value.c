@@ -1,6 +1,7 @@
 /* facts_value.c: records of the metastore, to and from JSON. See facts.h. */
 #include "control/record/facts_value.h"
 
+#include "control/record/document.h"
 #include "control/record/key_record.h"
 #include "control/record/limits.h"
 
@@ -209,6 +210,10 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_uuid(o, "full_pool", &v->full_pool_id);
 	if (v->replaced_wall_ns)
 		js_set_u64(o, "replaced_wall_ns", v->replaced_wall_ns);
+	if (v->first_placement)
+		js_set_u64(o, "first_placement", v->first_placement);
+	if (v->origin_stamp)
+		js_set_u64(o, "origin_stamp", v->origin_stamp);
 	if (v->has_local_client)
 		js_set_bool(o, "has_local_client", true);
 	if (*v->first_pool)
@@ -575,6 +580,8 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	(void)!js_u64(js_get(o, "used_bytes"), &v->used_bytes);
 	v->used_bytes = u64_min(v->used_bytes, 1024 * VOLUME_SIZE_MAX); /* sums of these must not overflow */
 	(void)!js_u64(js_get(o, "replaced_wall_ns"), &v->replaced_wall_ns);
+	v->first_placement = (uint32_t)document_u64(o, "first_placement");
+	v->origin_stamp = (uint32_t)document_u64(o, "origin_stamp");
 	v->has_local_client = js_true(js_get(o, "has_local_client"));
 	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
 	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))

@@ -15,6 +15,7 @@
 
 #include "base/base.h"
 #include "base/err.h"
+#include "base/uuid.h"
 
 enum wish_spread { SPREAD_NODE, SPREAD_ZONE, SPREAD_POOL };
 enum wish_locality { LOCALITY_NONE, LOCALITY_BEST_EFFORT, LOCALITY_STRICT };
@@ -47,5 +48,8 @@ struct volume_wish {
 	uint32_t min_in_sync;
 	enum wish_quorum quorum;
 };
+
+/* Of a policy and, if replicas are placed by hand, their pools in any order. It is stored, so every release must compute the same. Never 0. */
+uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count);
 
 #endif

@@ -80,44 +80,13 @@ static bool active_job_find(struct restores *r, const struct uuid *volume_id, st
 	return false;
 }
 
-/* Another volume has the id of the job's by now. Reverts, and jobs of release 0.2.0, do not say. */
-static bool volume_was_replaced(const struct job *job, uint64_t created_wall_ns)
-{
-	const uint64_t created_ms = document_u64(job->spec, "volume_created_ms");
-	return created_ms && created_ms != created_wall_ns / NS_PER_MS;
-}
-
-/* A request that was answered before gets its job again, even if the volume is complete by now. OXE_NOENT: it is a new one. */
-static int repeat_find(struct restores *r, const struct uuid *job_id, const char *kind, struct job *out,
-		       struct node_why *why)
-{
-	struct node_why ignored;
-	struct volume_io io;
-	*out = (struct job){0};
-	int err = jobs_get(r->jobs, job_id, out, why);
-	if (err)
-		return err;
-	const struct facts *facts = node_facts(r->node);
-	const struct fact_volume *f = facts ? facts_volume(facts, &out->volume_id) : NULL;
-	const bool is_outlived = f ? volume_was_replaced(out, f->created_wall_ns)
-				   : volume_io_open(r->node, &out->volume_id, &io, &ignored) == 0 &&
-						 volume_was_replaced(out, io.created_wall_ns);
-	if (!is_outlived && strcmp(out->kind, kind) == 0)
-		return 0;
-	why_set(why, OXE_EXISTS, "this id belongs to a %s job%s", out->kind,
-		is_outlived ? " of a volume that was deleted" : "");
-	why_hint(why, "use a new id");
-	job_clear(out);
-	return OXE_EXISTS;
-}
-
 /* Takes r->lock. The first attempt at a request may still have been under way, or have gone to another node, so this looks for it again. */
-static int request_lock(struct restores *r, const struct uuid *job_id, const char *kind, struct job *out,
+static int request_lock(struct restores *r, const struct restore_wanted *wanted, struct job *out,
 			struct node_why *why)
 {
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
-	return repeat_find(r, job_id, kind, out, why);
+	return restore_repeat_find(r, wanted, out, why);
 }
 
 /* With r->lock. The volume must be free of hosts, and of another job. */
@@ -226,7 +195,7 @@ static struct job job_for(const struct restore_request *request, const struct so
 	memcpy(job.target, source->target, sizeof(job.target));
 	js_set_text(job.spec, "backup", backup);
 	js_set_uuid(job.spec, "source_volume_id", &info->volume_id);
-	js_set_u64(job.spec, "volume_created_ms", io->created_wall_ns / NS_PER_MS);
+	js_set_text(job.spec, "requested_backup", request->backup);
 	if (source->newer_has_vanished)
 		js_set_bool(job.spec, "newer_has_vanished", true);
 	else if (info->is_log_damaged && !strchr(request->backup, '@'))
@@ -235,7 +204,7 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_u64(job.spec, "interval_s", u64_or(request->interval_s, STANDBY_INTERVAL_S));
 	} else {
 		js_set_uuid(job.spec, "backup_id", &info->id);
-		js_set_u64(job.spec, "backup_created_ms", info->created_wall_ns / NS_PER_MS);
+		js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(info)));
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	}
 	if (request->takes_settings) {
@@ -335,7 +304,7 @@ int restore_volume_create(struct restores *r, const struct restore_volume *volum
 		return err;
 	struct node_volume *v = mem_alloc(sizeof(*v));
 	uuid_format(&io->id, id);
-	err = backup ? volume_io_mark_dated(io, kind, &backup->id, backup->created_wall_ns, why)
+	err = backup ? volume_io_mark_dated(io, kind, INCARNATION_OF(backup), why)
 		     : volume_io_mark(io, kind, &(struct uuid){0}, why);
 	if (!err && io->size_bytes < volume->spec.size_bytes) { /* a repeated request found a later backup */
 		err = volume_io_grow(io, volume->spec.size_bytes);
@@ -432,7 +401,7 @@ static int repeat_encryption_check(struct restores *r, const struct restore_volu
 
 static int date_check(const struct volume_io *io, const struct backup_info *backup, struct node_why *why)
 {
-	if (volume_io_date_compare(io, &backup->id, backup->created_wall_ns) != MARKER_DATE_OTHER)
+	if (!restore_backup_is_another(io, backup))
 		return 0;
 	why_set(why, OXE_EXISTS,
 		"volume \"%s\" was created from another backup, which had the same id as this one", io->name);
@@ -444,7 +413,7 @@ static int date_check(const struct volume_io *io, const struct backup_info *back
 static int resume_prepare(struct volume_io *io, const struct backup_info *backup, struct node_why *why)
 {
 	if (io->marker.kind != INCOMPLETE_RESTORE || !io->marker.done_bytes ||
-	    volume_io_date_compare(io, &backup->id, backup->created_wall_ns) == MARKER_DATE_SAME)
+	    volume_io_date_compare(io, INCARNATION_OF(backup)) == MARKER_DATE_SAME)
 		return 0;
 	int err = volume_io_checkpoint(io, 0);
 	return err ? restore_volume_failed(io, err, why) : 0;
@@ -498,75 +467,71 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 	return job_submit(r, &job, out, why);
 }
 
-/* Whether `ref`, as a user gives it, names the job's source. The target is not asked, because the backup may be gone. */
-static bool source_is(const struct js *spec, const char *ref)
-{
-	const char *backup = document_text(spec, "backup"), *backup_id = document_text(spec, "backup_id");
-	const char *volume_id = document_text(spec, "source_volume_id");
-	const char *at = strchr(ref, '@'), *own_at = strchr(backup, '@');
-	const size_t len = strcspn(ref, "@");
-	bool is_volume = (len == strcspn(backup, "@") && strncmp(ref, backup, len) == 0) ||
-			 (len == strlen(volume_id) && strncmp(ref, volume_id, len) == 0);
-	return is_volume && (!at || !own_at || strcmp(at, own_at) == 0 || strcmp(at + 1, backup_id) == 0);
-}
-
-struct finished_search {
-	const struct restore_request *request;
-	const struct volume_io *io;
-	struct uuid job_id;
-	char target[POOL_NAME_MAX + 1]; /* "": any */
-};
-
-static bool finished_consider(void *ctx, const struct job *job)
-{
-	struct finished_search *s = ctx;
-	if (uuid_equal(&job->volume_id, &s->io->id) && !volume_was_replaced(job, s->io->created_wall_ns) &&
-	    !job->error && strcmp(job->kind, modes[s->request->mode].job) == 0 &&
-	    (!*s->target || strcmp(job->target, s->target) == 0) && source_is(job->spec, s->request->backup))
-		s->job_id = job->id;
-	return uuid_is_nil(&s->job_id);
-}
-
-/* V21: a repeat may share only the volume's id with the first request. If that volume is complete, gives the job that filled it. */
-static bool finished_find(struct restores *r, const struct restore_request *request,
-			  const struct volume_spec *spec, struct job *out)
+/* The backup of an instant restore is gone, so only its job says what the request names. `refusal` stands if there is no such job. */
+static int lost_backup_give_up(struct restores *r, const struct restore_wanted *wanted, int refusal,
+			       bool *created, struct job *out, struct node_why *why)
 {
 	struct node_why ignored;
+	struct volume_ref v;
 	struct volume_io io;
-	struct finished_search s = {.request = request, .io = &io};
-	if (volume_io_open(r->node, &spec->id, &io, &ignored) || volume_io_is_marked(&io) ||
-	    strcmp(io.name, spec->name) != 0)
-		return false;
-	if (request->target && *request->target &&
-	    backup_target_resolve(r->backups, request->target, s.target, &ignored))
-		snprintf(s.target, sizeof(s.target), "%s", request->target);
-	if (node_facts(r->node))
-		jobs_walk(r->jobs, finished_consider, &s);
-	return !uuid_is_nil(&s.job_id) && jobs_get(r->jobs, &s.job_id, out, &ignored) == 0;
+	if (volume_resolve(r->node, wanted->new_name, &v, &ignored) || !restore_job_find(r, &v.id, out))
+		return refusal;
+	if (strcmp(out->kind, wanted->kind) != 0 || out->state == JOB_DONE ||
+	    !restore_source_is(r, out, wanted)) {
+		job_clear(out);
+		return refusal;
+	}
+	if (!job_has_ended(out))
+		return absent_give_up(r, out, why);
+
+	struct job job = {.id = *wanted->job_id, .volume_id = v.id, .spec = js_copy(out->spec)};
+	memcpy(job.kind, out->kind, sizeof(job.kind));
+	memcpy(job.target, out->target, sizeof(job.target));
+	snprintf(job.subject, sizeof(job.subject), "%s", v.name);
+	js_set_bool(job.spec, "skip_damaged", true);
+	job_clear(out);
+	int err = volume_io_open(r->node, &v.id, &io, why);
+	*created = !err && incomplete_is_instant(io.marker.kind);
+	if (*created)
+		return job_submit(r, &job, out, why);
+	js_free(job.spec);
+	return err ? err : refusal;
 }
 
 static int new_or_repeat(struct restores *r, const struct restore_request *request,
 			 const struct restore_volume *volume, bool *created, struct job *out,
 			 struct node_why *why)
 {
+	const struct restore_wanted wanted = {.job_id = &request->job_id,
+					      .kind = modes[request->mode].job,
+					      .new_name = volume->spec.name,
+					      .target = request->target,
+					      .backup = request->backup};
+	const bool may_give_up = request->mode == RESTORE_INSTANT && request->skips_damage;
 	struct source source;
 	*created = false;
-	int err = repeat_find(r, &request->job_id, modes[request->mode].job, out, why);
+	int err = restore_repeat_find(r, &wanted, out, why);
 	if (err != OXE_NOENT)
 		return err;
-	if (finished_find(r, request, &volume->spec, out))
+	if (restore_finished_find(r, &wanted, &volume->spec.id, out))
 		return 0;
 	if (incomplete_name_is(volume->spec.name))
 		return why_set(why, OXE_INVAL, "names that start with \"%s\" are reserved",
 			       INCOMPLETE_PREFIX);
-	err = source_find(r, request, &source, why);
-	if (err)
-		return err;
-	err = request_lock(r, &request->job_id, modes[request->mode].job, out, why);
+	const int source_err = source_find(r, request, &source, why);
+	if (source_err && !(source_err == OXE_NOENT && may_give_up))
+		return source_err;
+	const struct node_why source_why = *why;
+	err = request_lock(r, &wanted, out, why);
 	if (err == OXE_NOENT) {
-		err = new_locked(r, request, volume, &source, created, out, why);
-		if (err == OXE_EXISTS && !*created && finished_find(r, request, &volume->spec, out))
+		*why = source_why;
+		err = source_err ? source_err : new_locked(r, request, volume, &source, created, out, why);
+		if (err == OXE_EXISTS && !*created &&
+		    restore_finished_find(r, &wanted, &volume->spec.id, out))
 			err = 0; /* it has finished meanwhile */
+		else if (may_give_up && !*created && (source_err || err == OXE_EXISTS) &&
+			 strchr(request->backup, '@'))
+			err = lost_backup_give_up(r, &wanted, err, created, out, why);
 	}
 	fmutex_unlock(&r->lock);
 	return err;
@@ -583,6 +548,8 @@ int restore_new(struct restores *r, const struct restore_request *request,
 	if (request->mode != RESTORE_INSTANT || !request->skips_damage)
 		snprintf(backup.options, sizeof(backup.options), "%s", document_text(out->spec, "settings"));
 	err = repeat_encryption_check(r, volume, &backup, &out->volume_id, why);
+	if (!err)
+		err = restore_repeat_source_check(r, out, request->backup, why);
 	if (err)
 		job_clear(out);
 	return err;
@@ -665,12 +632,19 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 		 int (*may_grow)(void *ctx, uint64_t size_bytes, struct node_why *why), void *ctx,
 		 bool *created, struct job *out, struct node_why *why)
 {
+	const struct restore_wanted wanted = {.job_id = &request->job_id,
+					      .kind = "restore",
+					      .volume_ref = volume_ref,
+					      .target = request->target,
+					      .backup = request->backup};
 	struct source source;
 	struct volume_ref v;
 	struct volume_io io;
 	assert(request->mode == RESTORE_FULL);
 	*created = false;
-	int err = repeat_find(r, &request->job_id, "restore", out, why);
+	int err = restore_repeat_find(r, &wanted, out, why);
+	if (!err && (err = restore_repeat_source_check(r, out, request->backup, why)) != 0)
+		job_clear(out);
 	if (err != OXE_NOENT)
 		return err;
 	err = volume_resolve(r->node, volume_ref, &v, why);
@@ -688,7 +662,7 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 		err = may_grow(ctx, source.info.size_bytes, why);
 	if (err)
 		return err;
-	err = request_lock(r, &request->job_id, "restore", out, why);
+	err = request_lock(r, &wanted, out, why);
 	*created = err == OXE_NOENT;
 	if (*created)
 		err = into_locked(r, request, &io.id, &source, out, why);
@@ -807,6 +781,7 @@ static int revert_locked(struct restores *r, const struct uuid *volume_id, const
 	snprintf(job.subject, sizeof(job.subject), "%s@%s", io.name, s.info.name);
 	js_set_text(job.spec, "snapshot", s.info.name);
 	js_set_uuid(job.spec, "snapshot_id", &s.info.id);
+	js_set_u64(job.spec, "snapshot_created_ms", incarnation_ms(INCARNATION_OF(&s.info)));
 	return job_submit(r, &job, out, why);
 }
 
@@ -824,9 +799,12 @@ static bool revert_is_possible(struct node *n, const struct uuid *volume_id, con
 int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
 		   const struct uuid *head_id, struct job *out, struct node_why *why)
 {
+	const struct restore_wanted wanted = {
+		.job_id = head_id, .kind = "revert", .volume_ref = volume_ref, .snapshot = snapshot};
+	const struct document *earlier = document_find_id(node_facts(r->node), DOCUMENT_JOB, head_id);
 	struct volume_ref v;
-	if (repeat_find(r, head_id, "revert", out, why) == 0)
-		return 0;
+	if (earlier && document_is(earlier->value, "kind", wanted.kind))
+		return restore_repeat_find(r, &wanted, out, why);
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (!err && node_lease_is_attached(r->node, &v.id) && revert_is_possible(r->node, &v.id, snapshot))
@@ -845,7 +823,7 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 	if (engines_is_open(node_engines(r->node), &v.id) &&
 	    !engines_incomplete_get(node_engines(r->node), &v.id, &marker))
 		return err;
-	err = request_lock(r, head_id, "revert", out, why);
+	err = request_lock(r, &wanted, out, why);
 	if (err == OXE_NOENT)
 		err = revert_locked(r, &v.id, snapshot, head_id, out, why);
 	fmutex_unlock(&r->lock);

@@ -2,6 +2,7 @@
  * restore_impl.h: what the files of this folder share.
  *
  *     restore.c           the requests
+ *     restore_repeat.c    tells a repeated request from another with its id
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
@@ -43,6 +44,28 @@ OX_CHECKED int restore_volume_create(struct restores *r, const struct restore_vo
 				     enum incomplete_kind kind, const struct backup_info *backup,
 				     struct volume_io *io, struct node_why *why);
 
+/* ---- restore_repeat.c ---- */
+
+/* What a request says. The members after `kind` may be NULL. */
+struct restore_wanted {
+	const struct uuid *job_id;
+	const char *kind;
+	const char *new_name, *volume_ref; /* of a new volume, or an existing one */
+	const char *target, *backup, *snapshot;
+};
+
+/* The job of an earlier request with that id, even if its volume is complete by now. OXE_NOENT: the request is a new one. OXE_EXISTS. */
+OX_CHECKED int restore_repeat_find(struct restores *r, const struct restore_wanted *wanted, struct job *out,
+				   struct node_why *why);
+/* V21: a repeat may share only the volume's id with the first request. If that volume is complete, gives the job that filled it. */
+bool restore_finished_find(struct restores *r, const struct restore_wanted *wanted,
+			   const struct uuid *volume_id, struct job *out);
+/* Whether the request names the job's target and backup. The target is not asked, because the backup may be gone. */
+bool restore_source_is(struct restores *r, const struct job *job, const struct restore_wanted *wanted);
+/* OXE_EXISTS if the job is done, and `backup` names another backup by now. Not with r->lock, because it asks the target. */
+OX_CHECKED int restore_repeat_source_check(struct restores *r, const struct job *job, const char *backup,
+					   struct node_why *why);
+
 /* ---- restore_instant.c, transfer.c ---- */
 
 int restore_instant_run(void *restores, struct job_run *run, struct node_why *why);
@@ -54,9 +77,15 @@ int export_finish(void *restores, struct job_run *run, struct node_why *why);
 int restore_run(void *restores, struct job_run *run, struct node_why *why);
 int revert_run(void *restores, struct job_run *run, struct node_why *why);
 
+/* Its time is not known in a job of release 0.2.0, until restore_backup_pin has stored it. */
+struct incarnation restore_job_backup(const struct job *job);
+OX_CHECKED int restore_backup_pin(struct restores *r, struct job_run *run, const struct backup_info *backup,
+				  struct node_why *why);
+/* This backup has the id that the marker names, and is not the one of which the volume has a part. Does not suspend. */
+bool restore_backup_is_another(const struct volume_io *io, const struct backup_info *backup);
 /* Opens the job's backup. OXE_NOENT also if another backup has its id by now. */
-OX_CHECKED int restore_image_open(struct job_run *run, struct target *target, struct image **out,
-				  struct objects_why *cause);
+OX_CHECKED int restore_image_open(struct job_run *run, const struct volume_io *io, struct target *target,
+				  struct image **out, struct objects_why *cause);
 /* A target's error as a job's. */
 int restore_target_failed(struct job_run *run, int err, const struct objects_why *cause,
 			  struct node_why *why);
@@ -80,8 +109,7 @@ int restore_finish(void *restores, struct job_run *run, struct node_why *why);
 /* A standby keeps the last backup that it applied completely as a snapshot, whose name says which backup that is. */
 struct standby_snapshot {
 	struct uuid id; /* nil: there is none yet */
-	struct uuid backup_id;
-	uint64_t backup_wall_ms;
+	struct incarnation backup;
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);

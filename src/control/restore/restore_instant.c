@@ -4,6 +4,7 @@
  *
  * Clients depend on it, so it does not fail: whatever goes wrong, it says what it waits for and tries again soon.
  * Data that fails its hash is lost. Data that is absent may be on its way, so that is lost only once a user has set the spec's skip_damaged.
+ * The same holds for a whole backup that was deleted.
  */
 #include "control/restore/restore_impl.h"
 
@@ -32,6 +33,7 @@ struct instant_job {
 	uint64_t source_failures;
 	struct image_range damage_seen; /* by the image that was open before */
 	uint64_t checked_bytes;		/* of the backup's damage, so that retries do not check it again */
+	bool is_backup_gone; /* at the last opening. Once it is declared lost, it is a source without an image */
 	bool has_logged_damage, is_over;
 	struct waitq ended;
 	struct rt_group watcher;
@@ -89,6 +91,8 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 	struct instant_job *j = ctx;
 	struct objects_why cause = {""};
 	struct image_range damaged = {0};
+	if (!j->image)
+		return OXE_CORRUPT;
 	uint64_t bytes = inside_bytes(j, offset_bytes, len_bytes);
 	memset((uint8_t *)data + bytes, 0, len_bytes - bytes);
 	if (!bytes)
@@ -123,6 +127,11 @@ static int source_data_find(void *ctx, uint64_t offset_bytes, uint64_t len_bytes
 	struct image_range run = {0};
 	size_t count = 0;
 	int err = 0;
+	if (!j->image) { /* nothing says any more where its holes were */
+		*run_offset_bytes = u64_align_down(offset_bytes, POOL_BLOCK_BYTES);
+		*run_bytes = u64_align_up(offset_bytes + len_bytes, POOL_BLOCK_BYTES) - *run_offset_bytes;
+		return 0;
+	}
 	/* In growing spans, because a run's end is found by reading its index, and it may be terabytes away. */
 	uint64_t end_bytes = offset_bytes + inside_bytes(j, offset_bytes, len_bytes);
 	for (uint64_t at = offset_bytes, span = WINDOW_MAX_BYTES; !err && !count && at < end_bytes;
@@ -139,13 +148,15 @@ static int source_data_find(void *ctx, uint64_t offset_bytes, uint64_t len_bytes
 static int source_open(struct instant_job *j, struct node_why *why)
 {
 	struct objects_why cause = {""};
+	j->is_backup_gone = false;
 	int err = backup_target_open(j->r->backups, job_of(j->run)->target, j->run, &j->target, why);
 	if (err)
 		return err;
 	struct restore_call call;
 	err = restore_call_begin(&j->reader, OPENING_BYTES, &call);
 	if (!err)
-		err = restore_image_open(j->run, j->target->target, &j->image, &cause);
+		err = restore_image_open(j->run, &j->io, j->target->target, &j->image, &cause);
+	j->is_backup_gone = err == OXE_NOENT;
 	if (!err) {
 		restore_reader_used(&j->reader, j->image);
 		/* The target's error may have kept that damage from being recorded, and the fetch is past it. */
@@ -153,6 +164,14 @@ static int source_open(struct instant_job *j, struct node_why *why)
 		j->checked_bytes = 0;
 	}
 	restore_call_end(&call);
+	if (j->is_backup_gone) {
+		(void)source_absent(j, &cause);
+		*why = j->absent_why;
+		return err;
+	}
+	/* Clients wait, and the clocks still tell without it, so a failure does not count. */
+	if (!err && !restore_job_backup(job_of(j->run)).created_wall_ns && node_meta_is_usable(j->r->node))
+		(void)!restore_backup_pin(j->r, j->run, &j->image->info, why);
 	return restore_target_failed(j->run, err, &cause, why);
 }
 
@@ -218,11 +237,13 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 	/* The second pass can end without the backup, but may repair a block from it. */
 	if (!j->image && (engine_instant_needs_source(j->engine) || j->fetch.is_unreadable)) {
 		err = source_open(j, why);
+		const bool is_lost =
+			j->is_backup_gone && js_true(js_get(job_of(j->run)->spec, "skip_damaged"));
 		if (err)
 			source_close(j);
-		else
+		if (!err || is_lost)
 			engine_instant_source_set(j->engine, source);
-		if (err && engine_instant_needs_source(j->engine))
+		else if (engine_instant_needs_source(j->engine))
 			return err == OXE_CORRUPT ? OXE_IO : err;
 	}
 	err = job_turn(j->run, why);

@@ -5,19 +5,52 @@
 
 #define DAMAGED_SHOWN_MAX 100u
 #define CANCEL_WAIT_NS	  (5 * NS_PER_S)
+#define CLOCKS_DIFFER_NS  (2 * NS_PER_S) /* of two clusters */
 
 /* ---- the target ---- */
 
-int restore_image_open(struct job_run *run, struct target *target, struct image **out,
-		       struct objects_why *cause)
+struct incarnation restore_job_backup(const struct job *job)
 {
-	const struct js *spec = job_of(run)->spec;
-	const struct uuid backup_id = document_uuid(spec, "backup_id"),
-			  volume_id = document_uuid(spec, "source_volume_id");
-	const uint64_t created_ms = document_u64(spec, "backup_created_ms"); /* none from release 0.2.0 */
-	int err = target_image_open(target, &volume_id, &backup_id, out, cause);
-	if (err || !created_ms || created_ms == (*out)->info.created_wall_ns / NS_PER_MS)
+	return incarnation_of_ms(document_uuid(job->spec, "backup_id"),
+				 document_u64(job->spec, "backup_created_ms"));
+}
+
+int restore_backup_pin(struct restores *r, struct job_run *run, const struct backup_info *backup,
+		       struct node_why *why)
+{
+	return jobs_spec_set(r->jobs, &job_of(run)->id, "backup_created_ms",
+			     js_number(incarnation_ms(INCARNATION_OF(backup))), why);
+}
+
+/* Where release 0.2.0 has stored only an id, the clocks are all the evidence that there is: only a complete backup can be restored. */
+static bool was_finished_after(const struct backup_info *backup, uint64_t wall_ns)
+{
+	return backup->finished_wall_ns > wall_ns + CLOCKS_DIFFER_NS;
+}
+
+bool restore_backup_is_another(const struct volume_io *io, const struct backup_info *backup)
+{
+	const enum marker_date date = volume_io_date_compare(io, INCARNATION_OF(backup));
+	/* An instant restore creates its volume, and cannot start again. */
+	if (date == MARKER_DATE_UNKNOWN && incomplete_is_instant(io->marker.kind))
+		return was_finished_after(backup, io->created_wall_ns);
+	return date == MARKER_DATE_OTHER;
+}
+
+int restore_image_open(struct job_run *run, const struct volume_io *io, struct target *target,
+		       struct image **out, struct objects_why *cause)
+{
+	const struct job *job = job_of(run);
+	const struct incarnation backup = restore_job_backup(job);
+	const struct uuid volume_id = document_uuid(job->spec, "source_volume_id");
+	int err = target_image_open(target, &volume_id, &backup.id, out, cause);
+	if (err)
 		return err;
+	const struct backup_info *found = &(*out)->info;
+	if (backup.created_wall_ns ? incarnation_equal(backup, INCARNATION_OF(found))
+				   : !restore_backup_is_another(io, found) &&
+					     !was_finished_after(found, job->created_wall_ns))
+		return 0;
 	image_close(*out);
 	*out = NULL;
 	*cause = (struct objects_why){"the backup was deleted, and another one has its id"};
@@ -154,25 +187,37 @@ static int copy_end(struct job_run *run, struct volume_io *io, int err, struct n
 	return err;
 }
 
+/* For a job of release 0.2.0, whose position may be of a deleted backup with the same id. Starting again fetches only what differs. */
+static int undated_restart(struct restores *r, struct job_run *run, struct volume_io *io,
+			   const struct backup_info *backup, struct node_why *why)
+{
+	const bool is_proven = volume_io_date_compare(io, INCARNATION_OF(backup)) == MARKER_DATE_SAME;
+	const int err = io->marker.done_bytes && !is_proven ? volume_io_checkpoint(io, 0) : 0;
+	return err ? restore_volume_failed(io, err, why) : restore_backup_pin(r, run, backup, why);
+}
+
 int restore_run(void *restores, struct job_run *run, struct node_why *why)
 {
 	struct restores *r = restores;
 	const struct js *spec = job_of(run)->spec;
-	const struct uuid backup_id = document_uuid(spec, "backup_id");
+	const struct incarnation backup = restore_job_backup(job_of(run));
 	struct restore_source source = {.skips_damage = js_true(js_get(spec, "skip_damaged"))};
 	struct backup_target *target = NULL;
 	struct objects_why cause;
 	struct volume_io io;
 	int err = job_turn(run, why);
 	if (!err)
-		err = restore_volume_open(r, run, INCOMPLETE_RESTORE, &backup_id, &io, why);
+		err = restore_volume_open(r, run, INCOMPLETE_RESTORE, &backup.id, &io, why);
 	if (err || !volume_io_is_marked(&io))
 		return err;
 
 	err = backup_target_open(r->backups, job_of(run)->target, run, &target, why);
 	if (!err)
 		err = restore_target_failed(
-			run, restore_image_open(run, target->target, &source.image, &cause), &cause, why);
+			run, restore_image_open(run, &io, target->target, &source.image, &cause), &cause,
+			why);
+	if (!err && !backup.created_wall_ns)
+		err = undated_restart(r, run, &io, &source.image->info, why);
 	if (!err)
 		err = restore_copy(run, &io, &source, NULL, why);
 	if (source.image)

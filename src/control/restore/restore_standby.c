@@ -2,7 +2,8 @@
  * restore_standby.c: a standby volume follows the backups of another, until it is promoted.
  *
  * It keeps its marker all the while. Each backup is written into the head, and then kept as a snapshot that replaces the previous one. So
- * the latest snapshot is always a whole backup, and the marker's source says what the head holds:
+ * the latest snapshot is always a whole backup, and the marker's source says what the head holds. It is the backup's
+ * incarnation_fold, or its plain id, which is all that release 0.2.0 stores:
  *
  *     the snapshot's backup   nothing more
  *     another backup          part of that one
@@ -44,8 +45,8 @@ static bool snapshot_note(void *ctx, const struct node_snapshot *s)
 	    strlen(text) <= UUID_TEXT_LEN)
 		return true;
 	snprintf(id, sizeof(id), "%.36s", text);
-	next.backup_wall_ms = strtoull(text + UUID_TEXT_LEN + 1, NULL, 16);
-	if (uuid_parse(id, &next.backup_id) == 0)
+	next.backup = incarnation_of_ms((struct uuid){0}, strtoull(text + UUID_TEXT_LEN + 1, NULL, 16));
+	if (uuid_parse(id, &next.backup.id) == 0)
 		*found = next;
 	return true;
 }
@@ -80,28 +81,19 @@ static void snapshots_delete(const struct standby *s, const struct uuid *except_
 	free(list.ids);
 }
 
-/* The marker's source for a backup. A deleted backup's id can be used again, so the time counts too. Release 0.2.0 uses the id alone. */
-static struct uuid marker_source_of(const struct uuid *backup_id, uint64_t wall_ms)
-{
-	struct uuid id = *backup_id;
-	for (size_t i = 0; i < sizeof(wall_ms); i++)
-		id.b[sizeof(id.b) - 1 - i] ^= (uint8_t)(wall_ms >> (8 * i));
-	return id;
-}
-
 /* Makes the head equal to the last complete backup. */
 static int head_discard(struct standby *s, struct node_why *why)
 {
-	const struct uuid applied_id = marker_source_of(&s->applied.backup_id, s->applied.backup_wall_ms);
+	const struct uuid applied_id = incarnation_fold(s->applied.backup);
 	if (uuid_equal(&s->io.marker.source_id, &applied_id) ||
-	    uuid_equal(&s->io.marker.source_id, &s->applied.backup_id))
+	    uuid_equal(&s->io.marker.source_id, &s->applied.backup.id))
 		return 0;
 	int err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
 	if (err)
 		return err;
 	err = volume_io_revert(&s->io, &s->applied.id);
 	return err ? restore_volume_failed(&s->io, err, why)
-		   : volume_io_mark(&s->io, INCOMPLETE_STANDBY, &s->applied.backup_id, why);
+		   : volume_io_mark(&s->io, INCOMPLETE_STANDBY, &s->applied.backup.id, why);
 }
 
 /* ---- following ---- */
@@ -116,8 +108,7 @@ static const struct backup_info *backup_in(const struct backup_list *list, const
 
 static bool is_applied(const struct backup_info *b, const struct standby_snapshot *applied)
 {
-	return b && uuid_equal(&b->id, &applied->backup_id) &&
-	       b->created_wall_ns / NS_PER_MS == applied->backup_wall_ms;
+	return b && incarnation_equal(INCARNATION_OF(b), applied->backup);
 }
 
 /* The latest complete backup that is older than `before` (NULL: any), if it is newer than the applied one: a deletion never takes the standby back. */
@@ -125,7 +116,7 @@ static const struct backup_info *backup_due(const struct backup_list *list,
 					    const struct standby_snapshot *applied,
 					    const struct backup_info *before)
 {
-	const struct backup_info *latest = NULL, *have = backup_in(list, &applied->backup_id);
+	const struct backup_info *latest = NULL, *have = backup_in(list, &applied->backup.id);
 	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
 		if (b->is_complete && (!before || backup_age_compare(b, before) < 0) &&
 		    (!latest || backup_age_compare(b, latest) > 0))
@@ -134,7 +125,7 @@ static const struct backup_info *backup_due(const struct backup_list *list,
 		return latest;
 	const bool is_newer = is_applied(have, applied)
 				      ? backup_age_compare(latest, have) > 0
-				      : latest->created_wall_ns / NS_PER_MS >= applied->backup_wall_ms;
+				      : latest->created_wall_ns >= applied->backup.created_wall_ns;
 	return is_newer ? latest : NULL;
 }
 
@@ -148,15 +139,15 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	uint64_t since_wall_ns;
 	struct js *status = js_object();
 	bool has_applied = !uuid_is_nil(&s->applied.id);
-	js_set_uuid(status, "backup_id", &s->applied.backup_id);
+	js_set_uuid(status, "backup_id", &s->applied.backup.id);
 	js_set_text(status, "backup",
 		    applied ? applied->name
-		    : has_applied && uuid_equal(&before_id, &s->applied.backup_id)
+		    : has_applied && uuid_equal(&before_id, &s->applied.backup.id)
 			    ? js_text(js_get(before, "backup"))
 			    : NULL);
 	js_set_text(status, "source_name",
 		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
-	js_set_time(status, "backup_created", s->applied.backup_wall_ms * NS_PER_MS);
+	js_set_time(status, "backup_created", s->applied.backup.created_wall_ns);
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
 	if (js_get(before, "namesakes"))
@@ -176,11 +167,14 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	struct objects_why cause;
 	char name[POOL_NAME_MAX + 1], id[UUID_TEXT_LEN + 1];
 	bool has_applied = !uuid_is_nil(&s->applied.id);
+	const struct incarnation backup = incarnation_of_ms(due->id, incarnation_ms(INCARNATION_OF(due)));
 	int err = target_image_open(target, &due->volume_id, &due->id, &source.image, &cause);
+	if (!err && !incarnation_equal(INCARNATION_OF(&source.image->info), backup))
+		err = objects_fail(&cause, OXE_NOTREADY, "backup %s was replaced just now", due->name);
 	s->is_target_at_fault = err != 0;
 	err = restore_target_failed(s->run, err, &cause, why);
 	if (!err && has_applied) {
-		int base_err = target_image_open(target, &due->volume_id, &s->applied.backup_id, &source.base,
+		int base_err = target_image_open(target, &due->volume_id, &s->applied.backup.id, &source.base,
 						 &cause);
 		source.base = base_err ? NULL : source.base;
 		if (source.base && !is_applied(&source.base->info, &s->applied)) {
@@ -190,8 +184,7 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		s->is_target_at_fault = job_error_is_temporary(base_err);
 		err = restore_target_failed(s->run, s->is_target_at_fault ? base_err : 0, &cause, why);
 	}
-	const struct uuid due_id =
-		marker_source_of(&due->id, err ? 0 : source.image->info.created_wall_ns / NS_PER_MS);
+	const struct uuid due_id = incarnation_fold(backup);
 	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due_id))
 		err = head_discard(s, why);
 	if (!err)
@@ -211,7 +204,7 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		return err;
 
 	snprintf(name, sizeof(name), SNAPSHOT_PREFIX "%s.%llx", uuid_format(&due->id, id),
-		 (unsigned long long)(due->created_wall_ns / NS_PER_MS));
+		 (unsigned long long)incarnation_ms(backup));
 	err = volume_io_snapshot(&s->io, name);
 	if (err)
 		return restore_volume_failed(&s->io, err, why);
@@ -316,7 +309,7 @@ static int catch_up(struct standby *s, struct node_why *why)
 	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;
 	     due = backup_due(&list, &s->applied, due)) {
 		s->is_target_at_fault = false;
-		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup_id), due), why);
+		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup.id), due), why);
 		if (!err)
 			err = job_turn(s->run, why);
 		if (!err) {
@@ -332,7 +325,7 @@ static int catch_up(struct standby *s, struct node_why *why)
 	}
 	if (!err) {
 		snapshots_delete(s, &s->applied.id);
-		struct js *status = status_of(s, backup_in(&list, &s->applied.backup_id), NULL);
+		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
 		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || is_to_be_promoted(s))
 			err = successor_seek(s, &list, status, why);
 		if (err)
@@ -345,7 +338,7 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = latest_err;
 		*why = latest_why;
 	}
-	const uint64_t applied_ns = (s->applied.backup_wall_ms + 1) * NS_PER_MS - 1; /* at the latest */
+	const uint64_t applied_ns = s->applied.backup.created_wall_ns + NS_PER_MS - 1; /* at the latest */
 	if (!err && is_to_be_promoted(s) && backup_newer_has_vanished(s->target, &s->source_id, applied_ns)) {
 		s->is_target_at_fault = true;
 		err = why_set(why, OXE_NOENT, "the source's last backup has vanished from target %s",
@@ -390,7 +383,7 @@ static void source_seek(struct standby *s)
 		struct backup_target *t = NULL;
 		snprintf(name, sizeof(name), "%s", next);
 		if (backup_target_open(b, name, NULL, &t, &ignored) == 0 &&
-		    target_has_backup(t->target, &s->applied.backup_id, &s->source_id))
+		    target_has_backup(t->target, &s->applied.backup.id, &s->source_id))
 			memcpy(s->target_name, name, sizeof(name));
 		backup_target_close(t);
 	}
@@ -420,9 +413,9 @@ static int promote(struct standby *s, struct node_why *why)
 		return err;
 
 	struct js *result = status_of(s, NULL, NULL);
-	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS;
-	js_set_u64(result, "lag_s",
-		   (u64_max(now_ms, s->applied.backup_wall_ms) - s->applied.backup_wall_ms) / 1000);
+	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS,
+		       applied_ms = incarnation_ms(s->applied.backup);
+	js_set_u64(result, "lag_s", (u64_max(now_ms, applied_ms) - applied_ms) / 1000);
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
 	const char *first_name = document_text(job_of(s->run)->spec, "backup"),
 		   *name = document_text(result, "source_name");
@@ -436,7 +429,7 @@ static int promote(struct standby *s, struct node_why *why)
 		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",
 		       is_current ? "standby promoted" : "standby promoted without a final catch-up",
 		       F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name),
-		       F_UUID("backup", &s->applied.backup_id));
+		       F_UUID("backup", &s->applied.backup.id));
 	return err;
 }
 

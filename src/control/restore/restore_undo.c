@@ -38,7 +38,7 @@ int restore_finish(void *restores, struct job_run *run, struct node_why *why)
 	const struct uuid source_id =
 		document_uuid(job->spec, strcmp(job->kind, "revert") == 0 ? "snapshot_id" : "backup_id");
 	struct volume_io io;
-	if (!job->error)
+	if (!job->error || job_volume_was_replaced(r->node, job_volume(job)))
 		return 0;
 	int err = volume_io_open(r->node, &job->volume_id, &io, why);
 	if (err)

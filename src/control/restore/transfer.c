@@ -39,7 +39,8 @@ int import_begin(struct restores *r, const struct restore_volume *volume, bool *
 	if (*created)
 		err = restore_volume_create(r, volume, INCOMPLETE_IMPORT, NULL, &io, why);
 	fmutex_unlock(&r->lock);
-	if (err || (io.marker.kind == INCOMPLETE_IMPORT && uuid_equal(&io.id, &volume->spec.id)))
+	if (err || (io.marker.kind == INCOMPLETE_IMPORT && uuid_equal(&io.id, &volume->spec.id) &&
+		    io.size_bytes == volume->spec.size_bytes && io.lba_bytes == volume->spec.lba_bytes))
 		return err;
 	why_set(why, OXE_EXISTS, "a volume named \"%s\" already exists%s", io.name,
 		io.marker.kind == INCOMPLETE_IMPORT ? ", and its import has not finished" : "");

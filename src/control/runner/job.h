@@ -56,6 +56,11 @@ struct job {
 };
 void job_clear(struct job *job);
 
+/* Its volume, and not a later one with that id. The time is "volume_created_ms" in the spec, because older releases keep only that whole.
+ * Jobs of 0.2.0 have none, and of 0.3.0 only restores. */
+struct incarnation job_volume(const struct job *job);
+struct incarnation job_document_volume(const struct document *job);
+
 static inline bool job_has_ended(const struct job *job)
 {
 	return job->state >= JOB_DONE;
@@ -73,6 +78,8 @@ struct job_kind {
 	/* Optional. Cleans up after any outcome (job_of(run)->error), also if `run` was never called or the volume is gone. It is repeated
 	 * after a temporary error or a crash. */
 	int (*finish)(void *ctx, struct job_run *run, struct node_why *why);
+	const char *const *
+		request_keys; /* optional: the members of the spec that a repeat must have too; ends with NULL */
 	bool is_routine; /* such jobs have turns of their own, so that a restore never waits behind backups */
 };
 /* OXE_NOTREADY, TIMEOUT, CLOSED, INDOUBT, FENCED, SHUTDOWN and FAILED. */
@@ -88,8 +95,8 @@ void job_service_free(struct jobs *js); /* nothing may be under way */
 
 /* ---- for whoever wants work done, on any node ---- */
 
-/* Stores the first part of `job`, which stays the caller's. With the id of an existing job of the same kind and subject, nothing changes and
- * *created is false; of another, OXE_EXISTS. OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
+/* Stores the first part of `job`, which stays the caller's. With the id of an existing job of the same kind, subject, volume, target and
+ * request_keys, nothing changes and *created is false; of another, OXE_EXISTS. OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
 OX_CHECKED int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why);
 /* Progress is current on the node that runs the job, and a few seconds old elsewhere. OXE_NOENT, OXE_NOTREADY. Does not suspend. */
 OX_CHECKED int jobs_get(struct jobs *js, const struct uuid *id, struct job *out, struct node_why *why);
@@ -111,6 +118,9 @@ bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *k
 bool job_is_resumable(struct node *n, const struct document *job);
 /* The node that is to run the job; nil: none can now. Does not suspend. */
 struct uuid job_place(struct node *n, const struct job *job, bool *is_volume_gone);
+/* The same for other work on a volume, which that node did last. */
+struct uuid job_place_of(struct node *n, struct incarnation volume, const struct uuid *last_node_id,
+			 bool *is_volume_gone);
 /* OXE_UNSUPPORTED if that node runs 0.1.0. Does not suspend. */
 OX_CHECKED int job_node_check(struct node *n, const struct job *job, const struct uuid *place,
 			      struct node_why *why);

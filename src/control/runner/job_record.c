@@ -36,6 +36,17 @@ void job_clear(struct job *job)
 	*job = (struct job){0};
 }
 
+struct incarnation job_volume(const struct job *job)
+{
+	return incarnation_of_ms(job->volume_id, document_u64(job->spec, "volume_created_ms"));
+}
+
+struct incarnation job_document_volume(const struct document *job)
+{
+	return incarnation_of_ms(document_uuid(job->value, "volume"),
+				 document_u64(js_get(job->value, "spec"), "volume_created_ms"));
+}
+
 const struct job_kind *jobs_kind_find(const struct jobs *js, const char *name)
 {
 	for (size_t i = 0; i < js->kind_count; i++)
@@ -232,7 +243,8 @@ bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *k
 	document_for_each(d, node_facts(js->node), DOCUMENT_JOB)
 	{
 		if (strcmp(document_text(d->value, "volume"), volume) != 0 ||
-		    (kind && strcmp(document_text(d->value, "kind"), kind) != 0))
+		    (kind && strcmp(document_text(d->value, "kind"), kind) != 0) ||
+		    job_volume_was_replaced(js->node, job_document_volume(d)))
 			continue;
 		uint64_t created_ns = document_u64(d->value, "created_wall_ns");
 		if (job_document_state(d) < JOB_DONE) {
@@ -252,10 +264,9 @@ bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *k
 bool job_is_resumable(struct node *n, const struct document *job)
 {
 	const struct js *spec = js_get(job->value, "spec");
-	const struct uuid volume_id = document_uuid(job->value, "volume");
 	/* A restore with a safety snapshot is undone instead. */
 	if (job_document_state(job) <= JOB_DONE || !js_get(spec, "source_volume_id") ||
-	    *document_text(spec, "safety_snapshot") || !job_volume_exists(n, &volume_id))
+	    *document_text(spec, "safety_snapshot") || job_volume_is_gone(n, job_document_volume(job)))
 		return false;
 	document_for_each(d, node_facts(n), DOCUMENT_JOB)
 	{
@@ -279,14 +290,27 @@ static int metastore_behind(struct node_why *why)
 	return OXE_NOTREADY;
 }
 
-static int repeat_check(const struct job *job, const struct document *d, struct node_why *why)
+static int repeat_check(const struct jobs *js, const struct job *job, const struct document *d,
+			struct node_why *why)
 {
 	const char *kind = document_text(d->value, "kind"), *subject = document_text(d->value, "subject");
-	if (strcmp(kind, job->kind) == 0 && strcmp(subject, job->subject) == 0 &&
-	    strcmp(document_text(d->value, "target"), job->target) == 0)
+	const struct job_kind *known = jobs_kind_find(js, job->kind);
+	const char *difference = NULL;
+	for (const char *const *key = known ? known->request_keys : NULL; key && *key; key++) {
+		/* An older release may have stored none. */
+		const struct js *stored = js_get(js_get(d->value, "spec"), *key);
+		if (stored && !js_equal(stored, js_get(job->spec, *key)))
+			difference = ", with other arguments";
+	}
+	if (incarnation_differs(job_document_volume(d), job_volume(job)))
+		difference = ", of another volume with that name";
+	if (strcmp(kind, job->kind) != 0 || strcmp(subject, job->subject) != 0 ||
+	    !document_is(d->value, "target", job->target))
+		difference = "";
+	if (!difference)
 		return 0;
-	why_set(why, OXE_EXISTS, "id %s already belongs to another job: %.30s %.140s", d->name, kind,
-		subject);
+	why_set(why, OXE_EXISTS, "id %s already belongs to another job: %.30s %.140s%s", d->name, kind,
+		subject, difference);
 	why_hint(why, "use a new id");
 	return OXE_EXISTS;
 }
@@ -304,17 +328,14 @@ static int room_check(struct node *n, struct node_why *why)
 	return OXE_NOSPC;
 }
 
-int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why)
+static int first_store(struct jobs *js, const struct job *job, bool *created, struct node_why *why)
 {
 	struct node *n = js->node;
 	char name[UUID_TEXT_LEN + 1], key[FACT_KEY_SIZE];
 	bool is_volume_gone;
-	*created = false;
-	if (!node_facts(n))
-		return node_meta_away(n, why);
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_JOB, &job->id);
 	if (d)
-		return repeat_check(job, d, why);
+		return repeat_check(js, job, d, why);
 
 	struct job first = {.id = job->id,
 			    .volume_id = job->volume_id,
@@ -339,7 +360,7 @@ int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct no
 	if (err == OXE_DIFFERS)
 		node_facts_catch_up(n);
 	if (err == OXE_DIFFERS && (d = document_find_id(node_facts(n), DOCUMENT_JOB, &job->id)))
-		return repeat_check(job, d, why);
+		return repeat_check(js, job, d, why);
 	if (err == OXE_DIFFERS)
 		return metastore_behind(why);
 	if (!err && !document_find_id(node_facts(n), DOCUMENT_JOB, &job->id)) {
@@ -350,6 +371,21 @@ int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct no
 	}
 	*created = !err;
 	jobs_reconsider(js, &job->id);
+	return err;
+}
+
+int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why)
+{
+	*created = false;
+	if (!node_facts(js->node))
+		return node_meta_away(js->node, why);
+	struct job dated = *job;
+	const struct incarnation volume = job_volume_find(js->node, &job->volume_id);
+	dated.spec = job->spec ? js_copy(job->spec) : js_object();
+	if (volume.created_wall_ns)
+		js_set_u64(dated.spec, "volume_created_ms", incarnation_ms(volume));
+	const int err = first_store(js, &dated, created, why);
+	js_free(dated.spec);
 	return err;
 }
 

@@ -51,12 +51,14 @@ struct job_run *jobs_run_find(const struct jobs *js, const struct uuid *id)
 
 /* ---- where a job belongs ---- */
 
-static struct uuid place_of(struct node *n, const struct uuid *volume_id, const struct uuid *last_node_id,
-			    bool *is_volume_gone)
+struct uuid job_place_of(struct node *n, struct incarnation volume, const struct uuid *last_node_id,
+			 bool *is_volume_gone)
 {
+	const struct uuid *volume_id = &volume.id;
 	const struct facts *facts = node_facts(n);
 	const struct fact_volume *replicated = facts_volume(facts, volume_id);
-	*is_volume_gone = replicated && replicated->state == FACT_DELETING;
+	*is_volume_gone = replicated && (replicated->state == FACT_DELETING ||
+					 incarnation_differs(INCARNATION_OF(replicated), volume));
 	if (replicated)
 		return replicated->home_id;
 
@@ -67,12 +69,17 @@ static struct uuid place_of(struct node *n, const struct uuid *volume_id, const 
 		const struct fact_pool *pool;
 		bool ran_here = uuid_equal(last_node_id, node_id(n));
 		int err = volume_resolve(n, uuid_format(volume_id, text), &v, &why);
+		if (!err && incarnation_differs(INCARNATION_OF(&v.local.volume), volume))
+			err = OXE_NOENT;
 		if (!err || (ran_here && err != OXE_NOENT)) /* its pool may not be open yet */
 			return *node_id(n);
-		list_for_each (pool, &facts->pools, link)
-			if (facts_local(facts, &pool->id, volume_id) && facts_node(facts, &pool->node_id) &&
-			    !uuid_equal(&pool->node_id, node_id(n)))
+		list_for_each (pool, &facts->pools, link) {
+			const struct fact_local *local = facts_local(facts, &pool->id, volume_id);
+			if (local &&
+			    !incarnation_differs(incarnation_of(volume.id, local->created_wall_ns), volume) &&
+			    facts_node(facts, &pool->node_id) && !uuid_equal(&pool->node_id, node_id(n)))
 				return pool->node_id;
+		}
 		/* Only the node that had a local volume can tell that it is gone. */
 		*is_volume_gone = ran_here || !facts_node(facts, last_node_id);
 		if (!*is_volume_gone)
@@ -83,7 +90,7 @@ static struct uuid place_of(struct node *n, const struct uuid *volume_id, const 
 
 struct uuid job_place(struct node *n, const struct job *job, bool *is_volume_gone)
 {
-	return place_of(n, &job->volume_id, &job->node_id, is_volume_gone);
+	return job_place_of(n, job_volume(job), &job->node_id, is_volume_gone);
 }
 
 /* ---- what a kind calls ---- */
@@ -466,9 +473,8 @@ static void document_consider(struct jobs *js, const struct document *d)
 	if (job_document_state(d) >= JOB_DONE || uuid_parse(d->name, &id) != 0 || jobs_run_find(js, &id) ||
 	    !jobs_kind_find(js, document_text(d->value, "kind")))
 		return;
-	const struct uuid volume_id = document_uuid(d->value, "volume"),
-			  last = document_uuid(d->value, "node");
-	const struct uuid place = place_of(js->node, &volume_id, &last, &is_volume_gone);
+	const struct uuid last = document_uuid(d->value, "node");
+	const struct uuid place = job_place_of(js->node, job_document_volume(d), &last, &is_volume_gone);
 	if (uuid_equal(&place, node_id(js->node)))
 		run_start(js, d);
 }
@@ -487,9 +493,9 @@ void jobs_reconsider(struct jobs *js, const struct uuid *id)
 
 static bool is_kept_failure(struct node *n, const struct document *d)
 {
-	const struct uuid volume_id = document_uuid(d->value, "volume");
 	return job_document_state(d) > JOB_DONE &&
-	       js_true(js_get(js_get(d->value, "spec"), "keeps_failure")) && job_volume_exists(n, &volume_id);
+	       js_true(js_get(js_get(d->value, "spec"), "keeps_failure")) &&
+	       !job_volume_is_gone(n, job_document_volume(d));
 }
 
 /* The ended job whose record is to go now, or NULL. */

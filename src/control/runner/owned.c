@@ -3,22 +3,43 @@
 
 #define REST_NS (60 * NS_PER_S)
 
-bool job_volume_exists(struct node *n, const struct uuid *volume_id)
+struct incarnation job_volume_find(struct node *n, const struct uuid *volume_id)
 {
 	char text[UUID_TEXT_LEN + 1];
 	const struct fact_pool *pool;
 	struct volume_ref v;
 	struct node_why why;
+	if (!node_facts(n) || uuid_is_nil(volume_id))
+		return (struct incarnation){0};
 	const struct fact_volume *f = facts_volume(node_facts(n), volume_id);
 	if (f)
-		return f->state != FACT_DELETING;
+		return f->state != FACT_DELETING ? INCARNATION_OF(f) : (struct incarnation){0};
 	if (volume_resolve(n, uuid_format(volume_id, text), &v, &why) == 0)
-		return true;
-	list_for_each (pool, &node_facts(n)->pools, link)
-		if (facts_local(node_facts(n), &pool->id, volume_id) &&
-		    !(uuid_equal(&pool->node_id, node_id(n)) && pool->is_open))
-			return true;
-	return false;
+		return INCARNATION_OF(&v.local.volume);
+	list_for_each (pool, &node_facts(n)->pools, link) {
+		const struct fact_local *local = facts_local(node_facts(n), &pool->id, volume_id);
+		if (local && !(uuid_equal(&pool->node_id, node_id(n)) && pool->is_open))
+			return incarnation_of(*volume_id, local->created_wall_ns);
+	}
+	return (struct incarnation){0};
+}
+
+bool job_volume_exists(struct node *n, const struct uuid *volume_id)
+{
+	const struct incarnation found = job_volume_find(n, volume_id);
+	return !uuid_is_nil(&found.id);
+}
+
+bool job_volume_is_gone(struct node *n, struct incarnation volume)
+{
+	const struct incarnation found = job_volume_find(n, &volume.id);
+	return uuid_is_nil(&found.id) || incarnation_differs(found, volume);
+}
+
+bool job_volume_was_replaced(struct node *n, struct incarnation volume)
+{
+	const struct incarnation found = job_volume_find(n, &volume.id);
+	return !uuid_is_nil(&found.id) && incarnation_differs(found, volume);
 }
 
 static void expired_find(struct duty *duty)

@@ -2,6 +2,7 @@
 #ifndef OXBOW_CONTROL_RUNNER_OWNED_H
 #define OXBOW_CONTROL_RUNNER_OWNED_H
 
+#include "base/incarnation.h"
 #include "control/runner/runner.h"
 
 #define OWNED_KEEP UINT64_MAX
@@ -18,7 +19,12 @@ struct owned_records {
 /* `news`: what else can make a record expire. */
 void owned_records_start(struct node *n, struct owned_records *o, uint32_t news);
 
-/* Is it on any node's list? */
+/* The volume that has this id now, on any node's list. Its id is nil if there is none. */
+struct incarnation job_volume_find(struct node *n, const struct uuid *volume_id);
 bool job_volume_exists(struct node *n, const struct uuid *volume_id);
+/* It was deleted, whether or not another has its id by now. */
+bool job_volume_is_gone(struct node *n, struct incarnation volume);
+/* Another has its id by now. */
+bool job_volume_was_replaced(struct node *n, struct incarnation volume);
 
 #endif

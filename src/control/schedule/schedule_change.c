@@ -314,6 +314,13 @@ static bool is_same_record(const struct schedule *a, const struct schedule *b)
 	return is_same;
 }
 
+static int name_taken(const struct schedule *s, const char *detail, struct node_why *why)
+{
+	why_set(why, OXE_EXISTS, "schedule \"%s\" already exists%s", s->name, detail);
+	why_hint(why, "change it with 'oxbow schedule update %s'", s->name);
+	return OXE_EXISTS;
+}
+
 /* `was` is the present record, or zeroed but for what identifies a new schedule. */
 static int change_store(struct schedules *ss, const struct schedule *was, enum schedule_mode mode,
 			const struct schedule_spec *spec, struct schedule *s, struct node_why *why)
@@ -347,10 +354,16 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		why_hint(why, "use a target that was added with --passphrase-file");
 		return OXE_INVAL;
 	}
+	const bool is_repeat = was->revision && mode == SCHEDULE_CREATE;
+	if (is_repeat &&
+	    strcmp(s->zone.name, was->zone.name) == 0) /* this node may know other rules of that zone */
+		s->zone = was->zone;
 	s->since_s =
 		has_same_times(s, was) && s->is_paused == was->is_paused ? was->since_s : schedule_now_s(n);
 	if (was->revision && is_same_record(s, was))
 		return 0;
+	if (is_repeat)
+		return name_taken(was, ", with other settings", why);
 	err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), was->revision, why);
 	if (!err)
 		LOG_INFO(was->revision ? "schedule.changed" : "schedule.created",
@@ -391,13 +404,8 @@ int schedule_put(struct schedules *ss, const char *name, const struct uuid *id, 
 			*was = (struct schedule){.id = *id, .created_s = schedule_now_s(ss->node)};
 			snprintf(was->name, sizeof(was->name), "%s", name);
 			err = admission_check(ss->node, name, id, why);
-		} else if (!err && mode == SCHEDULE_CREATE) {
-			*out = *was;
-			err = uuid_equal(&was->id, id)
-				      ? 0
-				      : why_set(why, OXE_EXISTS, "schedule \"%s\" already exists", was->name);
-			why_hint(why, "change it with 'oxbow schedule update %s'", was->name);
-			break;
+		} else if (!err && mode == SCHEDULE_CREATE && !uuid_equal(&was->id, id)) {
+			err = name_taken(was, "", why);
 		}
 		if (!err)
 			err = change_store(ss, was, mode, spec, out, why);

@@ -214,23 +214,23 @@ int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind, con
 }
 
 /* The top bit keeps it from ending as undoable_tag does. */
-static struct date_tag date_tag_of(const struct uuid *source_id, uint64_t wall_ns)
+static struct date_tag date_tag_of(struct incarnation source)
 {
-	return (struct date_tag){le32_of((uint32_t)hash_u64(wall_ns)),
-				 le32_of((uint32_t)uuid_hash(source_id) | 1u << 31)};
+	assert(!source.is_in_ms);
+	return (struct date_tag){le32_of((uint32_t)hash_u64(source.created_wall_ns)),
+				 le32_of((uint32_t)uuid_hash(&source.id) | 1u << 31)};
 }
 
-int volume_io_mark_dated(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
-			 uint64_t source_wall_ns, struct node_why *why)
+int volume_io_mark_dated(struct volume_io *io, enum incomplete_kind kind, struct incarnation source,
+			 struct node_why *why)
 {
-	const struct date_tag tag = date_tag_of(source_id, source_wall_ns);
-	return mark(io, kind, source_id, &tag, sizeof(tag), why);
+	const struct date_tag tag = date_tag_of(source);
+	return mark(io, kind, &source.id, &tag, sizeof(tag), why);
 }
 
-enum marker_date volume_io_date_compare(const struct volume_io *io, const struct uuid *source_id,
-					uint64_t source_wall_ns)
+enum marker_date volume_io_date_compare(const struct volume_io *io, struct incarnation source)
 {
-	const struct date_tag wanted = date_tag_of(source_id, source_wall_ns);
+	const struct date_tag wanted = date_tag_of(source);
 	struct date_tag own;
 	memcpy(&own, io->marker.snapshot_id.b + sizeof(struct uuid) - sizeof(own), sizeof(own));
 	if (le32_get(own.source) != le32_get(wanted.source))

@@ -36,14 +36,12 @@ OX_CHECKED int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, c
 /* The same for a volume whose content is worth going back to. If this takes the marker, the marker says so in its id. */
 OX_CHECKED int volume_io_mark_undoable(struct volume_io *io, enum incomplete_kind kind,
 				       const struct uuid *source_id, struct node_why *why);
-/* The same for a new volume. If this takes the marker, the marker's id has the source's time, because a deleted source's id can be used again. */
+/* The same for a new volume. If this takes the marker, the marker's id has a hash of the source's incarnation. */
 OX_CHECKED int volume_io_mark_dated(struct volume_io *io, enum incomplete_kind kind,
-				    const struct uuid *source_id, uint64_t source_wall_ns,
-				    struct node_why *why);
+				    struct incarnation source, struct node_why *why);
 /* Unknown if the marker was taken without a time, or for another source. Does not suspend. */
 enum marker_date { MARKER_DATE_UNKNOWN, MARKER_DATE_SAME, MARKER_DATE_OTHER };
-enum marker_date volume_io_date_compare(const struct volume_io *io, const struct uuid *source_id,
-					uint64_t source_wall_ns);
+enum marker_date volume_io_date_compare(const struct volume_io *io, struct incarnation source);
 /* The marker holds the whole content from before the change (V21). Neither suspends. */
 bool volume_io_can_undo(const struct incomplete *marker);
 void volume_io_undoable_list(struct node *n, struct id_list *volume_ids); /* of those served here */

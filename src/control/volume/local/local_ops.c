@@ -262,6 +262,15 @@ static int local_clone(const struct volume_ref *v, const struct volume_spec *spe
 	if (err)
 		return err;
 	*created = volume_get(f->p->pool, &spec->id, &before) != 0;
+	/* A clone that has been flattened has no origin any more, but cannot be older than it. */
+	if (!*created && (before.is_clone ? !uuid_equal(&before.origin_id, &f->snapshot.id)
+					  : before.created_wall_ns < f->snapshot.created_wall_ns)) {
+		why_set(why, OXE_EXISTS,
+			"this id belongs to volume \"%s\", which is not a clone of this snapshot",
+			before.name);
+		why_hint(why, "use a new id");
+		return pool_leave(f->p, OXE_EXISTS);
+	}
 	err = volume_clone(f->p->pool, spec, &f->snapshot.id, full_copy);
 	if (!err && *created)
 		LOG_INFO("volume.cloned", "volume cloned from a snapshot", F_UUID("volume", &spec->id),

@@ -97,6 +97,7 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 				.created_wall_ns = rt_wall_ns(n->options.rt),
 				.origin_volume_id = origin->id,
 				.origin_layer_id = layer->id,
+				.origin_stamp = incarnation_stamp(INCARNATION_OF(layer)),
 				.is_flat = full_copy};
 	const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
 	if (from)
@@ -122,10 +123,14 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 static int same_check(const struct fact_volume *f, const struct replica_layer *layer,
 		      const struct volume_spec *spec, struct node_why *why)
 {
-	if (strcmp(f->name, spec->name) == 0 && uuid_equal(&f->origin_layer_id, &layer->id) &&
+	const bool has_origin =
+		uuid_equal(&f->origin_layer_id, &layer->id) &&
+		!incarnation_stamps_differ(f->origin_stamp, incarnation_stamp(INCARNATION_OF(layer)));
+	if (strcmp(f->name, spec->name) == 0 && has_origin &&
 	    (!spec->size_bytes || f->size_bytes == spec->size_bytes) && f->state != FACT_DELETING)
 		return 0;
-	why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", f->name);
+	why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"%s", f->name,
+		has_origin ? "" : ", which is not a clone of this snapshot");
 	why_hint(why, "use a new id");
 	return OXE_EXISTS;
 }

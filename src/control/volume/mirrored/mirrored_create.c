@@ -132,8 +132,10 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	int err = pools_resolve(n, pools, view, why);
 	if (wish)
 		f.wish = *wish;
-	for (uint32_t i = 0; !err && f.wish.replicas && i < view->replica_count; i++)
-		f.placed[f.placed_count++] = view->replicas[i].pool_id;
+	for (uint32_t i = 0; i < view->replica_count; i++)
+		f.placed[i] = view->replicas[i].pool_id;
+	f.placed_count = f.wish.replicas ? view->replica_count : 0;
+	f.first_placement = wish_digest(&f.wish, f.placed, view->replica_count);
 	if (!err)
 		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
 					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);
