@@ -1,0 +1,236 @@
+/*
+ * nodes_ids.c: a script that runs again and again with the same names and ids (V21). Each round deletes what the last one made, creates a
+ * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it. The last clone and the
+ * last jobs are sometimes left, and a request may be refused because of them. The seed fails if
+ *
+ *     something that is reported as made holds the data of another round
+ *     a backup is reported as done, and cannot be found
+ */
+#include "control/record/document.h"
+#include "sim/nodes/nodes_private.h"
+
+#include <stdarg.h>
+
+#define SETS_MAX 4u
+#define TRIES	 3u
+#define IO_NS	 (5 * NS_PER_S)
+
+enum object { VOLUME, SNAPSHOT, CLONE, GROUP, BACKUP, RESTORED, RESTORE_JOB, OBJECTS };
+
+static struct {
+	/* A request without a clear answer may still arrive, and would rightly act on a later round's objects. So that round takes a new set. */
+	char sets[SETS_MAX][OBJECTS][UUID_TEXT_LEN + 1];
+	uint32_t set_count;
+	uint64_t round;
+	bool is_busy, is_unsure;
+} ids;
+
+static void ids_reset(bool is_drawn)
+{
+	(void)is_drawn;
+	ids.set_count = 0;
+	ids.round = 0;
+	ids.is_busy = false;
+	ids.is_unsure = true;
+}
+
+/* Repeats the request while its outcome is not known. `reply` is as for api(). */
+OX_PRINTF(4, 5)
+static int ask(struct js **reply, const char *method, const char *body, const char *format, ...)
+{
+	char target[200];
+	va_list args;
+	va_start(args, format);
+	vsnprintf(target, sizeof(target), format, args);
+	va_end(args);
+	for (uint32_t tries = 1;; tries++) {
+		const int status = api(reply, method, body, "%s", target);
+		const bool is_clear = status && status < 500;
+		ids.is_unsure |= !is_clear && strcmp(method, "GET") != 0;
+		if (is_clear || tries == TRIES)
+			return status;
+		if (reply)
+			js_free(*reply);
+		fiber_sleep(NS_PER_S);
+	}
+}
+
+static struct uuid id_of(const char *text)
+{
+	struct uuid id;
+	if (uuid_parse(text, &id) != 0)
+		nodes_fail("ids: \"%s\" is not an id", text);
+	return id;
+}
+
+/* The first cell of a volume, or with an export name, of its snapshot. */
+static bool cell_io(enum path_op op, const char *volume, const char *id, const char *export_name,
+		    uint64_t *block)
+{
+	const struct uuid volume_id = id_of(volume), own_id = id_of(id);
+	struct path path = {.deadline_ns = now_ns() + IO_NS};
+	const bool is_done = path_open(&path, machine_serving(&volume_id), &own_id, export_name) &&
+			     path_io(&path, op, 0, block) == 0;
+	path_close(&path);
+	return is_done;
+}
+
+/* A restored metastore brings deleted objects back. */
+static void round_check(const char *what, const char *volume, const char *id, const char *export_name)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
+	if (!cell_io(PATH_READ, volume, id, export_name, block) || run.was_restored)
+		return;
+	if (block[0] != ids.round)
+		nodes_fail("ids: the %s that round %llu has made holds the data of round %llu", what,
+			   (unsigned long long)ids.round, (unsigned long long)block[0]);
+	LOG_INFO("world.round_checked", what, F_U64("round", ids.round));
+}
+
+static bool job_is_done(const char *id)
+{
+	struct js *job;
+	ask(&job, "GET", NULL, "/v1/jobs/%s?wait=20", id);
+	const bool is_done = strcmp(json_text(job, "state"), "done") == 0;
+	ids.is_unsure |= !is_done;
+	js_free(job);
+	return is_done;
+}
+
+/* As the leader does a day after its end. */
+static void job_forget(const char *id)
+{
+	char key[FACT_KEY_SIZE];
+	uint64_t revision;
+	const struct document *d = document_find(records(), DOCUMENT_JOB, id);
+	if (!d || !document_u64(d->value, "ended_wall_ns"))
+		return;
+	document_key(key, DOCUMENT_JOB, id);
+	struct meta_list found = {0};
+	struct meta *meta = meta_memory_client(w.store, rt_current());
+	ids.is_unsure |=
+		meta_get(meta, key, &found) != 0 ||
+		(found.count && meta_delete(meta, key, found.entries[0].mod_revision, &revision) != 0);
+	meta_list_free(&found);
+	meta_close(meta);
+}
+
+static bool is_gone(int status)
+{
+	return status == 204 || status == 404;
+}
+
+static bool set_delete(uint32_t set, bool keeps_clone)
+{
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	ask(NULL, "DELETE", NULL, "/v1/jobs/%s", id[BACKUP]); /* while it runs, its volume stays */
+	/* Each is tried: a group waits for a volume that a restored metastore has brought back without replicas. */
+	bool are_gone = is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[RESTORED]));
+	are_gone &= is_gone(ask(NULL, "DELETE", NULL, "/v1/snapshot-groups/%s", id[GROUP]));
+	are_gone &= keeps_clone || is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[CLONE]));
+	are_gone &= is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[VOLUME]));
+	return are_gone;
+}
+
+static void backup_and_restore(uint32_t set)
+{
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	char body[240];
+	if (!document_find(records(), DOCUMENT_TARGET, "t"))
+		return;
+	if (ids.round > 1 && !is_gone(ask(NULL, "DELETE", NULL, "/v1/backups/%s@%s", id[VOLUME], id[BACKUP])))
+		return;
+	if (world_chance(4))
+		job_forget(id[BACKUP]);
+	if (world_chance(4))
+		job_forget(id[RESTORE_JOB]);
+	snprintf(body, sizeof(body), "{\"name\":\"b\",\"id\":\"%s\"}", id[BACKUP]);
+	if (ask(NULL, "POST", body, "/v1/volumes/%s/backups", id[VOLUME]) / 100 != 2 ||
+	    !job_is_done(id[BACKUP]))
+		return;
+	const bool is_instant = world_chance(2);
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"id%u-restored\",\"id\":\"%s\",\"job_id\":\"%s\",\"replicas\":2,\"instant\":%s}",
+		 set, id[RESTORED], id[RESTORE_JOB], is_instant ? "true" : "false");
+	const int status = ask(NULL, "POST", body, "/v1/backups/%s@b/restore", id[VOLUME]);
+	if (status == 404 && !ids.is_unsure && !run.was_restored)
+		nodes_fail("ids: the backup of round %llu is done, and cannot be found",
+			   (unsigned long long)ids.round);
+	if (status / 100 == 2 && job_is_done(id[RESTORE_JOB]))
+		round_check("restore", id[RESTORED], id[RESTORED], NULL);
+}
+
+static void set_make(uint32_t set)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS] = {++ids.round};
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	char body[240], name[24];
+	struct js *group;
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"id%u\",\"id\":\"%s\",\"size_bytes\":1048576,\"replicas\":%u}", set, id[VOLUME],
+		 1 + (unsigned)world_chance(3));
+	if (ask(NULL, "POST", body, "/v1/volumes") / 100 != 2)
+		return;
+	if (!cell_io(PATH_WRITE_FUA, id[VOLUME], id[VOLUME], NULL, block)) {
+		ids.is_unsure = true;
+		return;
+	}
+	snprintf(body, sizeof(body), "{\"name\":\"s\",\"id\":\"%s\"}", id[SNAPSHOT]);
+	snprintf(name, sizeof(name), "id%u@s", set);
+	if (ask(NULL, "POST", body, "/v1/volumes/%s/snapshots", id[VOLUME]) / 100 == 2) {
+		round_check("snapshot", id[VOLUME], id[SNAPSHOT], name);
+		snprintf(body, sizeof(body), "{\"name\":\"id%u-clone\",\"id\":\"%s\"}", set, id[CLONE]);
+		if (ask(NULL, "POST", body, "/v1/snapshots/%s/clone", name) / 100 == 2)
+			round_check("clone", id[CLONE], id[CLONE], NULL);
+	}
+	snprintf(body, sizeof(body), "{\"name\":\"id%u\",\"id\":\"%s\",\"volumes\":[\"%s\"]}", set, id[GROUP],
+		 id[VOLUME]);
+	snprintf(name, sizeof(name), "id%u@id%u", set, set);
+	if (ask(&group, "POST", body, "/v1/snapshot-groups") / 100 == 2)
+		round_check("group snapshot", id[VOLUME],
+			    json_text(js_at(js_get(group, "snapshots"), 0), "id"), name);
+	js_free(group);
+	backup_and_restore(set);
+}
+
+static void round_play(void)
+{
+	if (ids.is_busy)
+		return;
+	ids.is_busy = true;
+	if (!ids.set_count || set_delete(ids.set_count - 1, world_chance(3) == 0)) {
+		if (ids.is_unsure && ids.set_count < SETS_MAX) {
+			for (enum object o = 0; o < OBJECTS; o++) {
+				const struct uuid id = rt_random_uuid(rt_current());
+				uuid_format(&id, ids.sets[ids.set_count][o]);
+			}
+			ids.set_count++;
+			ids.is_unsure = false;
+		}
+		fiber_sleep(world_chance(4 * NS_PER_S)); /* an id is refused until its replicas are removed */
+		if (!ids.is_unsure)
+			set_make(ids.set_count - 1);
+	}
+	ids.is_busy = false;
+}
+
+static void ids_order(struct volume *v)
+{
+	(void)v;
+	round_play();
+}
+
+static const char *ids_finish(void)
+{
+	for (uint32_t set = 0; set < ids.set_count; set++)
+		if (!set_delete(set, false))
+			return complaint("the volumes of id%u cannot be deleted", set);
+	return NULL;
+}
+
+const struct feature feature_ids = {.name = "ids that are used again",
+				    .reset = ids_reset,
+				    .begin = round_play,
+				    .order = ids_order,
+				    .last_order = round_play,
+				    .finish = ids_finish};
