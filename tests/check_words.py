@@ -7,6 +7,8 @@
 It reads the C string literals that contain a space, the files in dist/ and deploy/, the Debian package descriptions, the
 descriptions in docs/openapi.json and the help lines of the Makefile. Identifiers, comments and single words such
 as JSON field names keep the old terms, because programs depend on them.
+
+It also fails if code searches a message for words. Errors have reasons for that, and src/base/wording.c has the exceptions.
 """
 import json
 import re
@@ -57,6 +59,26 @@ C_TOKEN = re.compile(r"/\*.*?\*/|//[^\n]*|'(?:\\.|[^'\\\n])*'"
                      rf"|(?P<text>{LITERAL}(?:[\s\\]*{LITERAL})*)", re.S)
 
 
+# A search in something that is named like a message, for a literal; in the console also by a regular expression.
+PROSE = r"\b(?:\w*_)?(?:message|hint|why|words|error|detail|advice)\b"
+WORD_SEARCH = re.compile(rf"\b(?:strstr|strcasestr|strncmp|strncasecmp|text_has_prefix\w*)\((?:[^;,()]|\([^;()]*\))*?"
+                         rf'(?:{PROSE}[\w.>-]*|\([^;()]*{PROSE}"\)),\s*"'
+                         rf"|{PROSE}\??\.(?:includes|startsWith|endsWith|match|search|indexOf)\(|/\w*\.test\([\w.?]*{PROSE}\)")
+MAY_SEARCH_WORDS = {
+    "src/base/wording.c",
+    "src/control/api/health/assess_volume.c",  # splits a hint into advice and command, only to show them apart
+}
+
+
+def word_searches(root: Path) -> Iterator[str]:
+    for path in sorted(path for pattern in ("src/**/*.[ch]", "cmd/*.c", "console/src/**/*.ts*") for path in root.glob(pattern)):
+        name, source = str(path.relative_to(root)), path.read_text(encoding="utf-8")
+        if name not in MAY_SEARCH_WORDS and not NOT_FOR_USERS.search(name):
+            for found in WORD_SEARCH.finditer(source):
+                line = source.count("\n", 0, found.start()) + 1
+                yield f"{name}:{line}: this depends on the words of a message: compare a reason (src/base/wording.h)"
+
+
 def c_texts(source: str) -> Iterator[tuple[int, str]]:
     """Adjacent literals are joined, because clang-format breaks a sentence anywhere."""
     for token in C_TOKEN.finditer(source):
@@ -78,7 +100,7 @@ def texts_of(name: str, source: str) -> Iterator[tuple[int, str]]:
 
 def check(root: Path) -> list[str]:
     globs = ("src/**/*.[ch]", "cmd/*.c", "dist/*", "deploy/**/*", "debian/control", "docs/openapi.json", "Makefile")
-    complaints = []
+    complaints = list(word_searches(root))
     for path in sorted(path for pattern in globs for path in root.glob(pattern)):
         name = str(path.relative_to(root))
         if NOT_FOR_USERS.search(name) or not path.is_file():
@@ -121,6 +143,17 @@ def self_test() -> list[str]:
                 failures.append(f'"{text}" in {name} was not reported')
         for name, source in not_read:
             failures += [f"wrongly reported: {c}" for c in complaints_about(name, source)]
+    for name, source, is_search in (
+        ("src/a.c", 'if (strstr(why->message, "is full"))', True),
+        ("src/a.c", 'strstr(js_path_text(a.body, "hint"),\n"erase")', True),
+        ("src/a.c", '!strstr(last->check_error, " lacks ")', True),
+        ("console/src/a.ts", 'if (!hint.includes("--force"))', True),
+        ("console/src/a.tsx", "/full/.test(error.message)", True),
+        ("src/a.c", 'strstr(route->path, "/{job}") && why_set(why, "no")', False),
+        ("src/a.c", 'strcmp(js_path_text(a.body, "reason"), "PoolNotFound")', False),
+    ):
+        if bool(complaints_about(name, source)) != is_search:
+            failures.append(f"{'not' if is_search else 'wrongly'} reported: {source}")
     plain = 'get("mirrored"); puts("copy the volume; a replica is offline; --copies is an alias");'
     return failures + [f"wrongly reported: {c}" for c in complaints_about("src/a.c", plain)]
 

@@ -3,7 +3,7 @@ loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
   include_directories: inc, c_args: untraced, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
   'address.c', 'base64.c', 'block_hash.c', 'budget.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
-  'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c',
+  'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c', 'wording.c',
   dependencies: dependency('libxxhash', version: '>= 0.8'),
   objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)
@@ -21,6 +21,7 @@ test('redact', executable('redact_test', 'redact_test.c', dependencies: test_dep
 test('secret_text', executable('secret_text_test', 'secret_text_test.c', dependencies: test_dep), suite: 'unit')
 test('size', executable('size_test', 'size_test.c', dependencies: test_dep), suite: 'unit')
 test('text', executable('text_test', 'text_test.c', dependencies: test_dep), suite: 'unit')
+test('wording', executable('wording_test', 'wording_test.c', dependencies: test_dep), suite: 'unit')
 
 if fuzzing
   foreach name : ['address_fuzz', 'quantity_fuzz', 'redact_fuzz', 'secret_text_fuzz']

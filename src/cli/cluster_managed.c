@@ -87,7 +87,7 @@ char *invitation_redeem(const char *text)
 	struct client *issuer = client_new_pinned(invitation.url, invitation.key, invitation.token);
 	client_time_limit_set(issuer, 30 * 1000L);
 	client_call(issuer, "GET", "/v1/cluster/ticket", NULL, CLIENT_RESEND, &a);
-	if (!a.status && strstr(a.why, "pinned"))
+	if (a.is_unverified)
 		fail(EXIT_FAILED, hint, "%s has another key than the node that issued the join token",
 		     invitation.url);
 	if (!a.status)

@@ -147,7 +147,8 @@ static bool field_adds_nothing(const struct event_line *line, const char *key, c
 {
 	static const char *const internal[] = {"engine",     "epoch", "epoch_before", "joining", "members",
 					       "request_id", NULL};
-	static const char *const in_the_message[] = {"who", "method", "what", "volume", "volume_name", NULL};
+	static const char *const in_the_message[] = {"who",	    "method", "what", "volume",
+						     "volume_name", "via",    NULL};
 	static const char *const audited[] = {"api.change", "api.read", NULL};
 	const char *event = js_path_text(line->event, "event");
 	return is_one_of(key, internal) || !*text || repeats_a_name(line, key, text) ||

@@ -304,6 +304,8 @@ const struct js *own_node(const struct js *nodes);
 bool confirm(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
 /* Follow a job until it has ended, with a bar on a terminal. */
 void job_follow(const struct cli *cli, const char *job_id, const char *label);
+/* Was a job not found while this node could not be asked? NULL: any node. */
+bool job_node_is_left_out(const struct answer *answer, const char *node);
 /* Is there a terminal for the bar, and nobody who wants quiet? Otherwise the two below do nothing. */
 bool shows_progress(const struct cli *cli);
 void bar_draw(const struct cli *cli, const char *label, uint64_t done, uint64_t total);

@@ -28,9 +28,7 @@ void daemon_call_all(struct cli *cli, const char *method, const char *target, co
 	text_printf(&all, "%s%call=true", target, strchr(target, '?') ? '&' : '?');
 	client_call(cli->client, method, text_get(&all), body, CLIENT_RESEND, out);
 	text_free(&all);
-	const char *message = js_path_text(out->body, "message");
-	if (out->status == 400 &&
-	    (strstr(message, "query has no \"all\"") || strstr(message, "unknown field \"all\""))) {
+	if (answer_reason_is(out, "UnknownField")) { /* if it is another than "all", it is refused again */
 		answer_free(out);
 		client_call(cli->client, method, target, body, CLIENT_RESEND, out);
 	}

@@ -92,7 +92,7 @@ static size_t events_page(struct follower *f)
 	char *target = events_target(f, "/v1/events");
 	client_call(f->cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
 	free(target);
-	if (a.status == 400 && f->is_cluster && strstr(js_path_text(a.body, "message"), "\"all\"")) {
+	if (f->is_cluster && answer_reason_is(&a, "UnknownField")) {
 		f->is_cluster = false; /* the daemon is older */
 		answer_free(&a);
 		return 1;

@@ -90,11 +90,10 @@ static void node_job_follow(struct cli *cli, const struct js *job, const char *l
 {
 	job_follow(cli, js_path_text(job, "id"), label);
 	struct answer a = job_find(cli, js_path_text(job, "id"));
-	char *node = mem_printf("\"%s\"", js_path_text(job, "node"));
-	if (a.status == 404 && strstr(js_path_text(a.body, "hint"), node))
+	const char *node = js_path_text(job, "node");
+	if (job_node_is_left_out(&a, node))
 		fail(EXIT_FAILED, "see 'oxbow job list'",
-		     "%s may not have ended: its node, %s, is unreachable", label, node);
-	free(node);
+		     "%s may not have ended: its node, \"%s\", is unreachable", label, node);
 	answer_free(&a);
 }
 
@@ -149,7 +148,7 @@ int job_watch(struct cli *cli)
 		node_job_follow(cli, a.body, cli->args[0]);
 	else if (a.status != 404) /* a merge that has ended is no longer known */
 		fail_answer(cli, &a);
-	else if (strstr(js_path_text(a.body, "hint"), "unreachable"))
+	else if (job_node_is_left_out(&a, NULL))
 		fail(EXIT_FAILED, js_path_text(a.body, "hint"), "cannot tell whether job %s has ended",
 		     cli->args[0]);
 	return answer_done(&a);

@@ -2,6 +2,7 @@
 #include "oxbow_verbs.h"
 
 #include "base/size.h"
+#include "base/wording.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -40,7 +41,7 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 	if (access(socket, F_OK) == 0 && access(socket, W_OK) != 0)
 		fail(EXIT_UNREACHED, "run it as root, or as a user with write access to the socket",
 		     "no permission to reach oxbowd at %s", socket);
-	if (strstr(answer->why, "SSL peer certificate"))
+	if (answer->is_unverified)
 		fail(EXIT_UNREACHED,
 		     "give its CA with --ca-file, and use a name or address that its certificate has. 'oxbow "
 		     "cluster rotate-secret' replaces a cluster's ca.pem",
@@ -53,7 +54,7 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 const char *answer_hint(const struct answer *answer)
 {
 	/* This program sends no field that a daemon of its own release would refuse. */
-	if (answer->status == 400 && strstr(js_path_text(answer->body, "message"), "has an unknown field"))
+	if (answer_reason_is(answer, "UnknownField"))
 		return "the daemon is too old for this: compare the two in 'oxbow version', and upgrade its "
 		       "node";
 	return js_path_text(answer->body, "hint");
@@ -345,11 +346,24 @@ void bar_clear(const struct cli *cli)
 
 #define NODE_AWAY_S 30 /* time for a job's node to restart, or for its volume to fail over */
 
+bool job_node_is_left_out(const struct answer *answer, const char *node)
+{
+	const struct js *names = js_get(answer->body, "left_out");
+	if (answer->status != 404)
+		return false;
+	if (!names)
+		return older_hint_leaves_out(js_path_text(answer->body, "hint"), node);
+	for (size_t i = 0; i < js_length(names); i++)
+		if (!node || (js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), node) == 0))
+			return true;
+	return false;
+}
+
 void job_follow(const struct cli *cli, const char *job_id, const char *label)
 {
 	char *target =
 		target_of("/v1/jobs/", job_id, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
-	char quoted_node[160] = "";
+	char node[160] = "";
 	time_t seen_s = time(NULL);
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
@@ -363,14 +377,12 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		if (answer.status != 200 && answer.status != 404 && answer.status != 503)
 			fail_answer(cli, &answer);
 		if (answer.status == 200)
-			snprintf(quoted_node, sizeof(quoted_node), "\"%s\"",
-				 js_path_text(answer.body, "node"));
-		const bool is_away = answer.status == 404 && *quoted_node &&
-				     strstr(js_path_text(answer.body, "hint"), quoted_node);
+			snprintf(node, sizeof(node), "%s", js_path_text(answer.body, "node"));
+		const bool is_away = *node && job_node_is_left_out(&answer, node);
 		seen_s = is_away ? seen_s : time(NULL);
 		if (is_away && time(NULL) - seen_s >= NODE_AWAY_S)
 			fail(EXIT_FAILED, "see 'oxbow job list'",
-			     "%s may not have ended: its node, %s, is unreachable", label, quoted_node);
+			     "%s may not have ended: its node, \"%s\", is unreachable", label, node);
 		/* Each replica has a merge with this id, so it asks until none is left. */
 		running = answer.status == 503 || is_away || js_path_is(answer.body, "kind", "merge") ||
 			  strcmp(js_path_text(answer.body, "state"), "running") == 0;

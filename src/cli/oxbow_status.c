@@ -61,8 +61,7 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 		       js_path_text(stats->body, "process.io_backend_reason"));
 	const struct js *fault = js_get(stats->body, "metastore_fault");
 	/* For an etcd that is away, 'oxbow cluster status' says more than the fault does. */
-	if (js_is_object(fault) &&
-	    !text_has_prefix_any_case(js_path_text(fault, "message"), "the metastore is unreachable"))
+	if (js_is_object(fault) && !js_path_is(fault, "reason", "MetastoreAway"))
 		printf("the metastore is unusable, so no fail-over, rebuild or other change can start: %s\n  "
 		       "hint: %s\n",
 		       js_path_text(fault, "message"), js_path_text(fault, "hint"));

@@ -74,12 +74,10 @@ static struct answer pool_post(struct cli *cli, struct js *body)
 	js_free(body);
 	if (a.status >= 200 && a.status <= 299)
 		return a;
-	const char *hint = js_path_text(a.body, "hint");
-	if (strstr(hint, "oxbow pool create"))
-		js_set_text(a.body, "hint",
-			    strstr(hint, "to erase it")
-				    ? "to erase it, repeat the command with --force"
-				    : "to create a pool file, repeat the command with --size");
+	if (answer_reason_is(&a, "DiskOccupied"))
+		js_set_text(a.body, "hint", "to erase it, repeat the command with --force");
+	else if (answer_reason_is(&a, "PoolFileNeedsSize"))
+		js_set_text(a.body, "hint", "to create a pool file, repeat the command with --size");
 	fail_answer(cli, &a);
 }
 
@@ -131,7 +129,7 @@ int pool_replace(struct cli *cli)
 
 	struct answer fresh;
 	const struct js *at_path = pool_with(&own_pools, "path", path);
-	const bool is_gone = old.status == 404 && strstr(js_path_text(old.body, "message"), "not found");
+	const bool is_gone = answer_reason_is(&old, "PoolNotFound");
 	if (is_gone && strcmp(js_path_text(at_path, "state"), "open") == 0) {
 		if (!is_successor_name(cli, js_path_text(at_path, "name")))
 			fail(EXIT_FAILED, "see 'oxbow pool list'",

@@ -2,6 +2,7 @@
 #include "oxbow_client.h"
 
 #include "base/address.h"
+#include "base/wording.h"
 
 #include <curl/curl.h>
 #include <stdio.h>
@@ -85,6 +86,25 @@ void answer_free(struct answer *answer)
 	text_free(&answer->raw);
 	js_free(answer->body);
 	*answer = (struct answer){0};
+}
+
+const char *answer_reason(const struct answer *answer)
+{
+	const struct js *error = answer->status >= 400 ? answer->body : NULL;
+	const char *reason = js_text(js_get(error, "reason")), *message = js_text(js_get(error, "message")),
+		   *hint = js_text(js_get(error, "hint"));
+	return reason_of(reason ? reason : "", message ? message : "", hint ? hint : "");
+}
+
+bool answer_reason_is(const struct answer *answer, const char *reason)
+{
+	return strcmp(answer_reason(answer), reason) == 0;
+}
+
+static void failure_note(struct answer *out, CURLcode code)
+{
+	snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
+	out->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_PINNEDPUBKEYNOTMATCH;
 }
 
 void client_on_wait(struct client *c, void (*fn)(void *ctx), void *ctx)
@@ -224,7 +244,7 @@ static void call_with_retries(struct client *c, const char *method, const char *
 	}
 	curl_slist_free_all(headers);
 	if (code != CURLE_OK)
-		snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
+		failure_note(out, code);
 }
 
 void client_time_limit_set(struct client *c, long limit_ms)
@@ -262,7 +282,7 @@ void client_call_bytes(struct client *c, const char *method, const char *target,
 	curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &status);
 	out->status = code == CURLE_OK ? (int)status : 0;
 	if (code != CURLE_OK)
-		snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
+		failure_note(out, code);
 	if (out->status >= 300)
 		out->body = js_load(text_get(&out->raw), out->raw.len_bytes);
 	curl_slist_free_all(headers);
@@ -323,7 +343,7 @@ void client_lines(struct client *c, const char *target, uint64_t last_event_id,
 	CURLcode code = curl_easy_perform(c->curl);
 	curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &status);
 	out->status = (int)status;
-	snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
+	failure_note(out, code);
 	if (out->raw.len_bytes)
 		out->body = js_load(out->raw.data, out->raw.len_bytes);
 	curl_slist_free_all(headers);

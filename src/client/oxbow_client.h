@@ -24,6 +24,7 @@ struct answer {
 	struct text raw; /* the body as it came */
 	struct js *body; /* NULL if there is none, or it is not JSON */
 	char why[256];
+	bool is_unverified; /* it was not reached because of its certificate, or has another key than the pinned one */
 };
 
 /* What a daemon elsewhere has to be shown, and is believed by. */
@@ -61,6 +62,9 @@ void client_call_bytes(struct client *client, const char *method, const char *ta
 void client_lines(struct client *client, const char *target, uint64_t last_event_id,
 		  bool (*fn)(void *ctx, const char *line), void *ctx, struct answer *out);
 void answer_free(struct answer *answer);
+/* Of an error, also from an older daemon (base/wording.h). "": it has none. */
+const char *answer_reason(const struct answer *answer);
+bool answer_reason_is(const struct answer *answer, const char *reason);
 /* Appends `text` percent-encoded, so that it may be one part of a path or a query's value. */
 void target_add(struct text *target, const char *text);
 /* Monotonic. */

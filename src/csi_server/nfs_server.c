@@ -11,6 +11,7 @@
 #include "csi_server/share.h"
 
 #include "base/log.h"
+#include "base/wording.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -200,15 +201,10 @@ struct server_log {
 /* Each start complains of the services that the server is kept from, and of the connection that finds it listening. */
 static void *log_main(void *server_log)
 {
-	static const char *const noise[] = {":LOG :NULL :", ":DBUS :", "Cannot register NFS V4",
-					    "gssd_refresh_krb5", "svc_rqst_hook_events"};
 	struct server_log *log = server_log;
 	for (char line[1024]; fgets(line, sizeof(line), log->lines);) {
-		bool is_noise = false;
-		for (size_t i = 0; i < ARRAY_COUNT(noise); i++)
-			is_noise |= strstr(line, noise[i]) != NULL;
 		line[strcspn(line, "\n")] = '\0';
-		if (!is_noise)
+		if (!foreign_message_is(SAYS_NFS_SERVER_NOISE, line))
 			LOG_WARN("csi.nfs_server", line, F_STR("of", log->volume_id));
 	}
 	(void)fclose(log->lines);

@@ -148,9 +148,9 @@ export function salvageVolume(volume: Volume, cluster: Cluster): Action {
         await salvage(v.pool, false);
         return `${volume.name} needs no salvage: ${poolName(cluster, v.pool)} is its only in-sync replica.`;
       } catch (thrown) {
-        const { message, hint, status } = asApiError(thrown);
+        const { message, hint, status, reason } = asApiError(thrown);
         const named = message.replaceAll(v.pool, poolName(cluster, v.pool));
-        if (!hint.includes("--accept-loss")) throw new ApiError(named, hint, status);
+        if (reason !== "SalvageLosesWrites") throw new ApiError(named, hint, status);
         return confirm(v.pool, sentence(named.replace(/ Nothing was done\.?$/, "")));
       }
     },

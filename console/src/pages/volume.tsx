@@ -32,7 +32,7 @@ function History({ id }: { id: string }) {
           ...decisions.map(({ time, text }) => ({ time, text, where: "manager", level: "info" })),
           ...(events as LoggedEvent[])
             // A request that was passed on is logged by both nodes.
-            .filter((event) => !isInternal(event) && !(event.event === "api.change" && event.message.endsWith(", via another node")))
+            .filter((event) => !isInternal(event) && !(event.event === "api.change" && event.via === "node"))
             .map((event) => ({ time: event.time ?? "", text: named(`${event.message}${typeof event.pool === "string" ? ` (${event.pool})` : ""}`), where: String(event.on_node), level: event.level })),
         ].sort((a, b) => b.time.localeCompare(a.time));
         if (!entries.length) return <Empty icon="events" title="Nothing has happened lately" />;

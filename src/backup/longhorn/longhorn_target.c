@@ -340,11 +340,13 @@ int longhorn_open(struct objects *store, const struct target_options *options, s
 	if (!is_longhorn)
 		return objects_fail(why, OXE_NOENT, "%s holds no backups of Oxbow or Longhorn.",
 				    objects_url(store));
-	if (options->passphrase && options->passphrase[0])
-		return objects_fail(why, OXE_PERM,
-				    "%s is a Longhorn target, which has no passphrase. An encrypted volume "
-				    "is restored as it is, and opened with cryptsetup.",
-				    objects_url(store));
+	if (options->passphrase && options->passphrase[0]) {
+		objects_fail(why, OXE_PERM,
+			     "%s is a Longhorn target, which has no passphrase. An encrypted volume "
+			     "is restored as it is, and opened with cryptsetup.",
+			     objects_url(store));
+		return objects_blame_passphrase(why, false, OXE_PERM);
+	}
 
 	struct longhorn_target *t = mem_alloc(sizeof(*t));
 	*t = (struct longhorn_target){

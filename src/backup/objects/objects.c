@@ -20,6 +20,7 @@ int objects_fail(struct objects_why *why, int err, const char *format, ...)
 	vsnprintf(text, sizeof(text), format, arguments);
 	va_end(arguments);
 	text_escape(why->text, sizeof(why->text), text, "");
+	why->passphrase = PASSPHRASE_NO_CAUSE;
 	return err;
 }
 

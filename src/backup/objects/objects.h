@@ -32,10 +32,20 @@ struct objects;
 
 struct objects_why {
 	char text[OBJECTS_WHY_SIZE];
+	/* Set after objects_fail(), which clears it. A misfit: it is missing, not wanted, or cannot be tried now. */
+	enum { PASSPHRASE_NO_CAUSE, PASSPHRASE_MISFIT, PASSPHRASE_WRONG } passphrase;
 };
 
 /* Sets the sentence, unless `why` is NULL, and returns `err`. An argument may be why->text itself. */
 int objects_fail(struct objects_why *why, int err, const char *format, ...) OX_PRINTF(3, 4);
+
+/* Marks the failure that `why` has just been given, and returns `err`. */
+static inline int objects_blame_passphrase(struct objects_why *why, bool is_wrong, int err)
+{
+	if (why)
+		why->passphrase = is_wrong ? PASSPHRASE_WRONG : PASSPHRASE_MISFIT;
+	return err;
+}
 
 /* ---- where a target is ---- */
 

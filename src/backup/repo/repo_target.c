@@ -76,11 +76,13 @@ static int key_derive(void (*fn)(void *arg), struct config_work *work, struct ob
 	if (fits)
 		rt_offload(fn, work);
 	budget_return(BUDGET_JOBS, is_taken ? bytes : 0);
-	if (!fits)
-		return objects_fail(why, OXE_NOTREADY,
-				    "The target's passphrase needs %u MiB, and the daemon is near its memory "
-				    "limit of %u MiB.",
-				    (unsigned)(bytes / MiB), (unsigned)(budget_limit_bytes() / MiB));
+	if (!fits) {
+		objects_fail(why, OXE_NOTREADY,
+			     "The target's passphrase needs %u MiB, and the daemon is near its memory "
+			     "limit of %u MiB.",
+			     (unsigned)(bytes / MiB), (unsigned)(budget_limit_bytes() / MiB));
+		return objects_blame_passphrase(why, false, OXE_NOTREADY);
+	}
 	return 0;
 }
 
@@ -306,15 +308,18 @@ static int config_open(struct objects *store, const struct target_options *optio
 	if (err)
 		return err;
 	bool is_encrypted = work->config.key.scrypt_n, has_passphrase = *work->passphrase;
-	if (is_encrypted && !has_passphrase)
-		return objects_fail(why, OXE_PERM,
-				    "%s is encrypted. Give its passphrase with --passphrase-file.",
-				    objects_url(store));
-	if (!is_encrypted && has_passphrase)
-		return objects_fail(why, OXE_PERM,
-				    "%s is not encrypted, and cannot become so. Leave out --passphrase-file, "
-				    "or use a new location.",
-				    objects_url(store));
+	if (is_encrypted && !has_passphrase) {
+		objects_fail(why, OXE_PERM, "%s is encrypted. Give its passphrase with --passphrase-file.",
+			     objects_url(store));
+		return objects_blame_passphrase(why, false, OXE_PERM);
+	}
+	if (!is_encrypted && has_passphrase) {
+		objects_fail(why, OXE_PERM,
+			     "%s is not encrypted, and cannot become so. Leave out --passphrase-file, "
+			     "or use a new location.",
+			     objects_url(store));
+		return objects_blame_passphrase(why, false, OXE_PERM);
+	}
 	if (key_cache_get(options->key_cache, &work->config, work->passphrase, &work->keys))
 		return 0;
 	err = key_derive(config_unlock, work, why);
@@ -322,8 +327,10 @@ static int config_open(struct objects *store, const struct target_options *optio
 		return err;
 	if (!work->err)
 		key_cache_put(options->key_cache, &work->config, work->passphrase, &work->keys);
-	if (work->err && is_encrypted)
-		return objects_fail(why, OXE_PERM, "The passphrase for %s is wrong.", objects_url(store));
+	if (work->err && is_encrypted) {
+		objects_fail(why, OXE_PERM, "The passphrase for %s is wrong.", objects_url(store));
+		return objects_blame_passphrase(why, true, OXE_PERM);
+	}
 	return work->err ? config_damaged(store, why) : 0;
 }
 

@@ -147,6 +147,7 @@ int attach_answer_failed(struct attach *a, const struct answer *answer)
 	snprintf(a->why, sizeof(a->why), "%s%s", answer->status ? "" : "cannot reach oxbowd: ",
 		 answer->status ? js_path_text(answer->body, "message") : answer->why);
 	snprintf(a->hint, sizeof(a->hint), "%s", answer_hint(answer));
+	snprintf(a->reason, sizeof(a->reason), "%s", answer_reason(answer));
 	return err;
 }
 
@@ -360,6 +361,8 @@ static _Noreturn void fail_attach(const struct work *w, int err)
 		js_set_text(o, "message", w->attach.why);
 		if (*w->attach.hint)
 			js_set_text(o, "hint", w->attach.hint);
+		if (*w->attach.reason)
+			js_set_text(o, "reason", w->attach.reason);
 		char *text = js_print(o, false);
 		fprintf(stderr, "%s\n", text);
 		free(text);

@@ -126,6 +126,7 @@ int attach_unleased_check(struct attach *a, const struct attach_record *r)
 			 *node ? node : js_path_text(answer.body, "holders.0.host"));
 		snprintf(a->hint, sizeof(a->hint),
 			 "detach it there; if that host is gone, attach with --exclusive");
+		snprintf(a->reason, sizeof(a->reason), "LeaseHeld");
 	}
 	answer_free(&answer);
 	return is_held ? OXE_BUSY : 0;

@@ -180,7 +180,7 @@ static int ensure(struct attach *a, const struct attach_record *r, bool lacks_pa
 	err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
 	if (answer.status / 100 == 4)
 		unlink(e.path);
-	const bool is_full = strstr(js_path_text(answer.body, "message"), "is full") != NULL;
+	const bool is_full = answer_reason_is(&answer, "AccessListFull");
 	answer_free(&answer);
 	if (!err)
 		return admitted_note(a, &e);

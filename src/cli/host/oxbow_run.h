@@ -21,6 +21,7 @@ struct run_result {
 	bool is_done;		      /* it ended with status 0 */
 	struct js *body;	      /* what it said, with -o json; NULL: nothing */
 	char message[320], hint[320]; /* why it failed, in its words */
+	char reason[48];	      /* and for programs; "": none */
 };
 
 /* On the clock that began_ns is on. */

@@ -122,10 +122,10 @@ void guest_disk_attach(struct cli *cli, const struct guest *guest, const struct 
 
 	done = verb_run(cli, (const char *[]){"attach", id, lease, "--as", link, "--owner", owner,
 					      "--until-reboot", by ? "--by" : NULL, by, NULL});
-	if (!done.is_done && strstr(done.hint, "detach it there"))
+	if (strcmp(done.reason, "LeaseHeld") == 0)
 		snprintf(done.hint, sizeof(done.hint),
 			 "if a guest uses it there, shut that down or migrate it");
-	if (!done.is_done && strstr(done.message, "is a local volume"))
+	if (strcmp(done.reason, "LocalVolumeElsewhere") == 0)
 		snprintf(done.hint, sizeof(done.hint),
 			 "only a guest with replicated volumes can run on another node");
 	if (!done.is_done)

@@ -6,6 +6,8 @@
  */
 #include "libvirt.h"
 
+#include "base/wording.h"
+
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -48,7 +50,7 @@ static _Noreturn void freezer_main(const struct guest *guest, int socket)
 		recv(socket, &byte, 1, 0);
 
 	/* A freeze that failed may have frozen something. But if the agent refused it outright, a frozen guest is somebody else's to thaw. */
-	bool must_thaw = !strstr(frozen.error, "has been disabled");
+	bool must_thaw = !foreign_message_is(SAYS_AGENT_COMMAND_DISABLED, frozen.error);
 	for (int tries = 0; must_thaw && tries < THAW_TRIES; tries++) {
 		thawed = agent_ask(guest, "domfsthaw");
 		must_thaw = !thawed.is_done;

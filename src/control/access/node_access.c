@@ -147,6 +147,7 @@ static int allow(struct node *n, const char *ref, const struct nvmf_access_host 
 	if (err) {
 		why_set(why, err, "the access list of \"%s\" is full (%u hosts)", a->volume.name,
 			a->list.count);
+		why->reason = "AccessListFull";
 		why_hint(why,
 			 "remove a host with 'oxbow volume disallow %.128s HOSTNQN'; the limit is 32 hosts, "
 			 "or fewer with long NQNs",

@@ -147,6 +147,8 @@ static int held_by(const struct node *n, const struct uuid *volume_id, const cha
 		: lease_is_exclusive(c->lease) ? "held exclusively by"
 					       : "held shared by",
 		holder_name(n, h, holder), state);
+	if (!lease_is_nodes_own(h) && (c->holders >> index & 1u || left_ns == UINT64_MAX))
+		why->reason = "LeaseHeld";
 	if (lease_is_nodes_own(h) && (c->holders >> index & 1u || left_ns == UINT64_MAX))
 		why_hint(why,
 			 "stop its virtual machine and run 'oxbow lease release %s' there, or cut that host "

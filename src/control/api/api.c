@@ -175,11 +175,13 @@ void api_reply_free(struct api_reply *reply)
 	*reply = (struct api_reply){0};
 }
 
-static void reply_why(struct api_reply *reply, int err, const struct node_why *why)
+static void reply_why(struct api_reply *reply, int err, const struct call *c)
 {
-	struct js *value = error_show(err, why->message, why->hint);
-	if (why->reason)
-		js_set_text(value, "reason", why->reason);
+	struct js *value = error_show(err, c->why.message, c->why.hint);
+	if (c->why.reason)
+		js_set_text(value, "reason", c->why.reason);
+	if (c->left_out)
+		js_set(value, "left_out", js_copy(c->left_out));
 	reply_js(reply, status_of(err), value);
 }
 
@@ -367,6 +369,7 @@ static const struct field *field_find(const struct field *fields, const char *na
 static int unknown_field(struct call *c, const struct field *fields, const char *place, const char *name)
 {
 	refuse(c, "%s has an unknown field \"%.60s\"", place, name);
+	c->why.reason = "UnknownField";
 	size_t used = (size_t)snprintf(c->why.hint, sizeof(c->why.hint), "%s",
 				       fields[0].name ? "fields:" : "no fields are accepted there");
 	for (size_t i = 0; fields[i].name && used < sizeof(c->why.hint); i++)
@@ -587,7 +590,9 @@ static void reply_no_route(struct api_reply *reply, const char *method, const ch
 	char message[160];
 	snprintf(message, sizeof(message), "no such route: %.10s %.100s", method, target);
 	if (!methods) {
-		api_reply_error(reply, 404, OXE_NOENT, message, "GET /v1/openapi.json lists every path");
+		struct js *value = error_show(OXE_NOENT, message, "GET /v1/openapi.json lists every path");
+		js_set_text(value, "reason", "NoSuchRoute");
+		reply_js(reply, 404, value);
 		return;
 	}
 	api_reply_error(reply, 405, OXE_UNSUPPORTED, message,
@@ -632,6 +637,8 @@ static void call_reset(struct call *c)
 	c->result = NULL;
 	c->status = 200;
 	c->why = (struct node_why){0};
+	js_free(c->left_out);
+	c->left_out = NULL;
 }
 
 /* A call that lost a compare-and-swap is made again from the start. So it reads the records anew, and checks again whatever its caller made it
@@ -725,7 +732,7 @@ static void call_answer(struct call *c, struct api_reply *reply)
 		c->is_recorded = false;
 	}
 	if (err)
-		reply_why(reply, err, &c->why);
+		reply_why(reply, err, c);
 	else
 		reply_result(reply, c);
 }
@@ -754,7 +761,7 @@ static void call_permitted(struct call *c, struct api_reply *reply)
 	bool is_change = strcmp(c->route->method, "GET") != 0;
 	if (api_permit(c->api, c->route, c->request, &c->why) != 0) {
 		api_audit_forbidden(c);
-		reply_why(reply, OXE_PERM, &c->why);
+		reply_why(reply, OXE_PERM, c);
 		return;
 	}
 	if (is_change && c->request->request_id && !c->route->is_public)
@@ -795,6 +802,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 		text_free(&c->text);
 	call_memory_return(c);
 	ticket_text_free(c->ticket);
+	js_free(c->left_out);
 	js_free(c->refs);
 	js_free(c->labels);
 	js_free(c->object);

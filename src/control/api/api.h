@@ -80,7 +80,16 @@ struct api_caller {
 	uint64_t token_id; /* tells that token from a later one of its name (tokens.h); 0: it showed none */
 	char user[API_USER_SIZE]; /* as single sign-on names the caller; else "" */
 	uint64_t expires_wall_ns; /* of the provider's token that it showed; 0: it showed none */
+	uint32_t
+		origin_at; /* where `name` goes on from who it is to its address or process; 0: it does not */
+	bool is_local;	   /* on this node's unix socket */
 };
+
+/* The length of its name without the address or process, which change from call to call. */
+static inline size_t api_caller_who_bytes(const struct api_caller *caller)
+{
+	return caller->origin_at ? caller->origin_at : strlen(caller->name);
+}
 
 struct api_request {
 	const struct api_caller *caller; /* NULL: nobody */

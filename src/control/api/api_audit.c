@@ -396,15 +396,18 @@ void api_audit(struct call *c, int status)
 	text_printf(&message, "%s ", c->route->method);
 	names_for_ids(c, what, &message);
 	text_printf(&message, " by %s%s", who_asks(c), status >= 400 ? " failed" : "");
-	const struct log_field fields[] = {F_STR("who", who_asks(c)),
-					   F_STR("method", c->route->method),
-					   F_STR("what", what),
-					   F_U64("status", (uint64_t)status),
-					   F_STR("request_id", request_id(c)),
-					   F_UUID("volume", &c->volume_id),
-					   F_STR("volume_name", c->volume_name)};
+	struct log_field fields[8] = {F_STR("who", who_asks(c)),
+				      F_STR("method", c->route->method),
+				      F_STR("what", what),
+				      F_U64("status", (uint64_t)status),
+				      F_STR("request_id", request_id(c)),
+				      F_UUID("volume", &c->volume_id),
+				      F_STR("volume_name", c->volume_name)};
+	size_t count = uuid_is_nil(&c->volume_id) ? 5 : 7;
+	if (c->request->is_passed_on)
+		fields[count++] = F_STR("via", "node");
 	log_emit(LOG_LEVEL_INFO, strcmp(c->route->method, "GET") == 0 ? "api.read" : "api.change",
-		 text_get(&message), fields, ARRAY_COUNT(fields) - (uuid_is_nil(&c->volume_id) ? 2 : 0));
+		 text_get(&message), fields, count);
 	text_free(&message);
 	if (!c->is_recorded)
 		entry_record(c, who_asks(c), c->request->caller->role, status);
@@ -418,8 +421,9 @@ void api_audit_announce(struct call *c)
 
 void api_audit_login(struct call *c, const struct api_caller *user)
 {
-	const char *from = strstr(who_asks(c), " from ");
-	char *who = mem_printf("%s%s", user->name, from ? from : "");
+	const struct api_caller *caller = c->request->caller;
+	const char *from = caller && !caller->is_local ? caller->name + api_caller_who_bytes(caller) : "";
+	char *who = mem_printf("%s%s", user->name, from);
 	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", who),
 		 F_STR("role", api_role_name(user->role)));
 	entry_record(c, who, user->role, c->status);
@@ -431,8 +435,8 @@ static bool is_told(const struct call *c)
 {
 	const uint64_t each_ns = NS_PER_S, saved_ns = 20 * each_ns;
 	const uint64_t now_ns = rt_now_ns(node_rt(c->api->node));
-	const char *who = who_asks(c), *from = strstr(who, " from "); /* a caller may have many addresses */
-	const uint64_t hash = hash_bytes(who, from ? (size_t)(from - who) : strlen(who));
+	const struct api_caller *caller = c->request->caller; /* it may have many addresses */
+	const uint64_t hash = hash_bytes(who_asks(c), caller ? api_caller_who_bytes(caller) : 0);
 	struct logged_read *all = c->api->refusals, *r = all;
 	for (struct logged_read *other = all; other < all + LOGGED_READS_MAX && r->hash != hash; other++)
 		if (other->hash == hash || other->until_ns < r->until_ns)

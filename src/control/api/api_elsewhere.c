@@ -11,6 +11,7 @@
 #include "control/api/route.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
+#include "base/wording.h"
 
 #include <stdio.h>
 
@@ -39,7 +40,7 @@ static char *question_of(const struct node *n, const struct api_request *request
 	js_set_text(q, "target", request->target);
 	js_set_text(q, "body", text);
 	/* A user of the unix socket is only known together with its machine. */
-	char *caller = strstr(request->caller->name, ", process ") && !request->is_passed_on
+	char *caller = request->caller->is_local && !request->is_passed_on
 			       ? mem_printf("%s on %s", request->caller->name,
 					    node_call(n, node_id(n), (char[NODE_NAME_SIZE]){0}))
 			       : mem_strdup(request->caller->name);
@@ -113,6 +114,24 @@ static void query_all_remove(char *target)
 		*all = '\0';
 }
 
+/* Gives an older node's error its reason, so that no client needs the words. Returns whether the route is unknown there. */
+static bool reason_add(struct api_reply *reply)
+{
+	struct js *error =
+		reply->status >= 400 && reply->body ? js_load(reply->body, reply->body_len_bytes) : NULL;
+	const char *given = document_text(error, "reason");
+	const char *reason = reason_of(given, document_text(error, "message"), document_text(error, "hint"));
+	const bool is_unknown = strcmp(reason, "NoSuchRoute") == 0;
+	if (*reason && !*given) {
+		js_set_text(error, "reason", reason);
+		free(reply->body);
+		reply->body = js_print(error, false);
+		reply->body_len_bytes = strlen(reply->body);
+	}
+	js_free(error);
+	return is_unknown;
+}
+
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
@@ -148,7 +167,7 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, NULL,
 		      &c->why);
 	free(target);
-	if (!err && reply->status == 404 && reply->body && strstr(reply->body, "lists every path")) {
+	if (!err && reason_add(reply)) {
 		snprintf(message, sizeof(message),
 			 "node %s has the volume, but runs %s, which cannot do this", node,
 			 release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");

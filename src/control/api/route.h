@@ -139,6 +139,7 @@ struct call {
 	struct api_stream *stream; /* beside text: what follows it */
 	unsigned shown;		   /* objects of a long list so far */
 	struct node_why why;
+	struct js *left_out;   /* with an error: the names of nodes that could not be asked; NULL: none */
 	bool is_for_a_node;    /* call_forward: it is forwarded, but not to a volume's primary */
 	struct uuid volume_id; /* that the call is about, as it was before the call; nil: none is known */
 	char volume_name[POOL_NAME_MAX + 1];

@@ -1,6 +1,8 @@
 /* routes_groups.c: /v1/snapshot-groups (control/group), and the orders that a coordinator sends to other nodes through their API. */
 #include "control/api/routes_groups.h"
 
+#include "base/wording.h"
+#include "control/record/document.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -156,7 +158,9 @@ int group_order_send(void *api, const struct uuid *node_id, const struct group_o
 		return OXE_NOTREADY;
 	const char *message = js_text(js_get(answer, "message")), *hint = js_text(js_get(answer, "hint"));
 	int err = status == 204 ? 0 : error_named(js_text(js_get(answer, "error")));
-	if (status == 404 && message && strstr(message, "/v1/snapshot-group-orders")) {
+	const char *reason =
+		reason_of(document_text(answer, "reason"), message ? message : "", hint ? hint : "");
+	if (strcmp(reason, "NoSuchRoute") == 0) {
 		err = why_set(why, OXE_UNSUPPORTED,
 			      "node %s runs a version of Oxbow that cannot take part in a group snapshot",
 			      node_call(((struct api *)api)->node, node_id, node));

@@ -157,15 +157,22 @@ static int job_elsewhere(struct call *c, const struct uuid *id, int err)
 	struct elsewhere *nodes = nodes_to_ask(c);
 	snprintf(target, sizeof(target), "/v1/jobs/%s", uuid_format(id, text));
 	elsewhere_fetch(c->api, c->request->caller, nodes, target, 0);
-	struct text unreachable = {0};
+	struct js *left_out = js_array();
 	for (uint32_t i = 0; i < nodes->count && err == OXE_NOENT; i++) {
 		if (nodes->of[i].answer)
 			err = call_forward(c, &nodes->of[i].id);
 		else if (nodes->of[i].status != 404) /* it may be starting */
-			text_printf(&unreachable, " \"%s\"", node_call(c->api->node, &nodes->of[i].id, name));
+			js_push_text(left_out, node_call(c->api->node, &nodes->of[i].id, name));
 	}
-	if (err == OXE_NOENT && unreachable.data)
+	struct text unreachable = {0};
+	for (size_t i = 0; i < js_length(left_out); i++)
+		text_printf(&unreachable, " \"%s\"", js_text(js_at(left_out, i)));
+	if (err == OXE_NOENT && unreachable.data) {
 		why_hint(&c->why, "it may be a job of an unreachable node:%s", unreachable.data);
+		js_free(c->left_out);
+		c->left_out = js_copy(left_out);
+	}
+	js_free(left_out);
 	text_free(&unreachable);
 	elsewhere_free(nodes);
 	return err;

@@ -55,6 +55,7 @@ struct open_target {
 	struct repo_lock lock;
 	struct uuid record_id;
 	bool is_visit, probes_locks;
+	bool is_trial;	      /* its settings are not stored yet, so 'oxbow target check' would test others */
 	bool was_initialised; /* opening it made the repository */
 };
 

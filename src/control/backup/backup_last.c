@@ -2,6 +2,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
+#include "base/wording.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -125,6 +126,8 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 	const struct js *failure = out->usable_wall_ns ? js_get(o, "check_failure") : NULL;
 	snprintf(out->check_error, sizeof(out->check_error), "%s", document_text(failure, "message"));
 	snprintf(out->check_hint, sizeof(out->check_hint), "%s", document_text(failure, "hint"));
+	const char *reason = reason_of(document_text(failure, "reason"), out->check_error, out->check_hint);
+	out->check_lacked_key = strcmp(reason, "TargetKeyMissing") == 0;
 	if (out->usable_wall_ns && !*out->check_error && last_suspect(d).len_bytes)
 		snprintf(out->check_error, sizeof(out->check_error),
 			 "a restore has met damage that no check has read yet");
@@ -345,6 +348,8 @@ static int check_failure_store(struct node *n, const struct uuid *volume_id, con
 	struct js *record = js_copy(d->value), *failure = js_object();
 	js_set_text(failure, "message", cause->message);
 	js_set_text(failure, "hint", cause->hint);
+	if (cause->reason)
+		js_set_text(failure, "reason", cause->reason);
 	js_set_u64(failure, "wall_ns", now_ns);
 	js_set(record, "check_failure", failure);
 	return last_put(n, volume_id, target, record, d->revision, &why);

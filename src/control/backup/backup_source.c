@@ -167,8 +167,10 @@ static int source_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t le
 	const bool is_damage = err == OXE_IO || err == OXE_CORRUPT;
 	if (is_damage && s->skips_damage)
 		return OXE_CORRUPT;
-	if (is_damage)
+	if (is_damage) {
 		why_hint(&why, "to save the rest, repeat the command with --skip-damaged");
+		why.reason = "VolumeUnreadable";
+	}
 	return source_failed(s, err, &why);
 }
 

@@ -128,7 +128,8 @@ int target_failed(const struct open_target *t, int err, const struct objects_why
 		return 0;
 	why_set(why, err, "target %s: %.400s", t->public.name, *said->text ? said->text : err_text(err));
 	why->hint[0] = '\0';
-	if (err == OXE_PERM || err == OXE_NOTREADY || err == OXE_IO)
+	why->reason = said->passphrase == PASSPHRASE_WRONG ? "PassphraseWrong" : NULL;
+	if (!t->is_trial && (err == OXE_PERM || err == OXE_NOTREADY || err == OXE_IO))
 		why_hint(why, "'oxbow target check %s' tests it from every node", t->public.name);
 	else if (err == OXE_NOSPC)
 		why_hint(why, "free space there, or delete backups with 'oxbow backup delete'");
@@ -222,6 +223,8 @@ static int absent_explain(const struct open_target *t, const char *url, int err,
 	if (d && document_u64(d->value, "immutable_s") && document_is(d->value, "url", url))
 		why_hint(why,
 			 "to restore from its locked versions, add it under another name with --recover");
+	else if (t->is_trial)
+		why->hint[0] = '\0';
 	else
 		why_hint(why, "'oxbow target check %s' tests it from every node", t->public.name);
 	return OXE_NOTREADY;
@@ -361,7 +364,7 @@ int target_record_open(struct open_target *t, struct js *record, uint64_t patien
 		err = absent_explain(t, url, err, why);
 	else
 		target_failed(t, err, &said, why);
-	if (err && !strstr(why->message, "passphrase") && !strstr(why->message, "encrypted"))
+	if (err && said.passphrase == PASSPHRASE_NO_CAUSE)
 		sandbox_hint(url, why);
 	return err;
 }
@@ -396,7 +399,7 @@ static int named_open(struct backups *b, const char *ref, struct job_run *run, u
 		*out = t;
 	if (err != OXE_PERM)
 		return err;
-	if (strstr(why->message, "passphrase for"))
+	if (why->reason && strcmp(why->reason, "PassphraseWrong") == 0)
 		why_hint(why,
 			 "if another cluster has changed it: oxbow target update %s --passphrase-file FILE",
 			 name);

@@ -190,6 +190,7 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	const uint64_t began_wall_ns = rt_wall_ns(node_rt(b->node));
 	const uint64_t immutable_s = settings->immutable_s ? *settings->immutable_s : 0;
 	t->probes_locks = immutable_s != 0;
+	t->is_trial = true;
 	int err = settings_apply(record, settings, why);
 	if (!err && t->probes_locks)
 		err = lockers_check(b->node, why);
@@ -199,8 +200,7 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 		err = owner_note(b, record, why);
 	if (!err)
 		err = target_record_open(t, record, 0, why);
-	if (err && strstr(why->hint, "target check")) /* it tests only what is stored */
-		why->hint[0] = '\0';
+	t->is_trial = false;
 	if (!err) {
 		const struct target *opened = t->public.target;
 		bool is_longhorn = opened->format == TARGET_LONGHORN;

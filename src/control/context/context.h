@@ -30,7 +30,8 @@ struct node_why {
 	struct uuid elsewhere_id; /* the node that can do it, if it is another; else nil */
 	bool is_conflict; /* a record was changed between reading and writing it, so the call can be made again */
 	bool advises_repeat; /* the hint tells the user to repeat the command */
-	const char *reason;  /* of the node_condition that is the cause; else NULL */
+	const char
+		*reason; /* static, CamelCase: what programs decide by, often a node_condition's; or NULL */
 };
 
 struct node_process {

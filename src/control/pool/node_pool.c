@@ -102,6 +102,7 @@ struct node_pool *pool_by_ref(const struct node *n, const char *ref, int *err, s
 		why_hint(why, "%s", unlisted.hint);
 	} else if (!p) {
 		*err = why_set(why, OXE_NOENT, "pool \"%.80s\" not found", ref);
+		why->reason = "PoolNotFound";
 		why_hint(why, "see 'oxbow pool list', or add a pool with 'oxbow pool import PATH'");
 	}
 	return *err ? NULL : p;
@@ -346,6 +347,7 @@ static int file_make(struct node *n, const struct node_pool_spec *spec, struct r
 		why_hint(why, in_dev ? "'lsblk' lists the disks of this host"
 				     : "to create a pool file, give its size: oxbow pool create PATH --name "
 				       "NAME --size 10G");
+		why->reason = in_dev ? NULL : "PoolFileNeedsSize";
 		return OXE_NOENT;
 	}
 	int err = rt_disk_open(n->options.rt, spec->path, RT_DISK_CREATE, spec->size_bytes, disk);
@@ -356,6 +358,7 @@ static int occupied(const struct node_pool_spec *spec, struct node_why *why, con
 {
 	why_set(why, OXE_OCCUPIED, "%s contains %s", spec->path, what);
 	why_hint(why, "to erase it: oxbow pool create %.120s --name %s --force", spec->path, spec->name);
+	why->reason = "DiskOccupied";
 	return OXE_OCCUPIED;
 }
 
@@ -426,6 +429,7 @@ static int disk_vet(const struct node *n, const struct node_pool_spec *spec, str
 	snprintf(what, sizeof(what), "the Oxbow pool \"%s\" (%s)", ident.name, uuid_format(&ident.id, id));
 	occupied(spec, why, what);
 	why_hint(why, "to use it: oxbow pool import %.150s", spec->path);
+	why->reason = "DiskHasPool";
 	return OXE_OCCUPIED;
 }
 

@@ -1,6 +1,8 @@
 /* job_record.c: a job's record, and what users do with it on any node. See job.h. */
 #include "control/runner/job_impl.h"
 
+#include "base/wording.h"
+
 #include <stdio.h>
 
 #define EDIT_TRIES 8u
@@ -70,6 +72,8 @@ struct js *job_encode(const struct job *job)
 	if (*job->why.message) {
 		js_set_text(o, "message", job->why.message);
 		js_set_text(o, "hint", job->why.hint);
+		if (job->why.reason)
+			js_set_text(o, "reason", job->why.reason);
 	}
 	return o;
 }
@@ -120,6 +124,7 @@ bool job_decode(const struct document *d, struct job *out)
 	snprintf(out->target, sizeof(out->target), "%s", document_text(o, "target"));
 	snprintf(out->why.message, sizeof(out->why.message), "%s", document_text(o, "message"));
 	snprintf(out->why.hint, sizeof(out->why.hint), "%s", document_text(o, "hint"));
+	out->why.reason = reason_of_stored(document_text(o, "reason"), out->why.message, out->why.hint);
 	return true;
 }
 

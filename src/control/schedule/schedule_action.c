@@ -182,7 +182,8 @@ static int backup_make(struct attempt *a)
 			a->is_final = job.state == JOB_CANCELLED;
 			if (a->is_final)
 				why_set(&a->why, err, "the backup was cancelled");
-			else if (!request.skips_damage && strstr(job.why.hint, "--skip-damaged"))
+			else if (!request.skips_damage && job.why.reason &&
+				 strcmp(job.why.reason, "VolumeUnreadable") == 0)
 				why_set(&a->why, err,
 					"%.200s; the automatic retry saves the rest, as --skip-damaged does",
 					job.why.message);

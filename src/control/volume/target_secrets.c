@@ -87,6 +87,7 @@ int target_secrets_unwrap(const struct node *n, const char *name, struct js *rec
 		why_set(why, OXE_NOKEY,
 			"target %s: node %.60s lacks master key %s, which wraps the target's secrets", name,
 			node_call(n, node_id(n), node), master_key_id_format(key_id, id));
+	why->reason = master ? NULL : "TargetKeyMissing";
 	why_hint(why, "%sgive them again with 'oxbow target update %s%s'",
 		 master ? "" : "add that key to the node, or ", name, text_get(&options));
 	text_free(&options);

@@ -75,9 +75,10 @@ enum etcd_presence etcd_admin_presence(struct etcd_http *http, const char *addre
 	etcd_http_call(http, &call);
 	free(call.server_certificate);
 	free(url);
-	/* In libcurl's words. A member that refuses this node's certificate may only mind its address. */
-	const bool is_unverified = call.is_tls_failure && strstr(call.words, "SSL certificate problem");
-	return call.outcome == ETCD_ANSWERED ? ETCD_RUNNING : is_unverified ? ETCD_OTHER_CA : ETCD_ABSENT;
+	/* A member that refuses this node's certificate may only mind its address. */
+	return call.outcome == ETCD_ANSWERED ? ETCD_RUNNING
+	       : call.is_unverified	     ? ETCD_OTHER_CA
+					     : ETCD_ABSENT;
 }
 
 static int member_read(const struct js *value, const struct etcd_state *known, struct etcd_member *out)

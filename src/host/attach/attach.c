@@ -378,14 +378,11 @@ static int take_down(struct attach *a, struct attach_record *r, bool force)
 /* Nobody was told of it: so it goes, and the first reason stays the reason. */
 static void undo(struct attach *a, struct attach_record *r)
 {
-	char why[sizeof(a->why)], hint[sizeof(a->hint)];
-	memcpy(why, a->why, sizeof(why));
-	memcpy(hint, a->hint, sizeof(hint));
+	const struct attach failed = *a;
 	if (take_down(a, r, false))
 		attach_note(a, "cannot undo the partial attachment (%s): retry with 'oxbow attachment reap'",
 			    a->why);
-	memcpy(a->why, why, sizeof(why));
-	memcpy(a->hint, hint, sizeof(hint));
+	*a = failed;
 }
 
 /* From here on the name of the link is this volume's. */

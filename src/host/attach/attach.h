@@ -98,6 +98,7 @@ struct attach {
 	/* A sentence that a person should read though nothing failed. Whoever needs more has this struct in one of its own. */
 	void (*note)(struct attach *a, const char *text);
 	char why[600], hint[600];
+	char reason[48]; /* of the daemon's refusal, for programs; "": none */
 };
 
 /* OXE_UNSUPPORTED: this kernel has no NVMe/TCP host; a->why says what is missing. May load the module. */

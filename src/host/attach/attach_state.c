@@ -26,6 +26,7 @@ int attach_why(struct attach *a, int err, const char *hint, const char *format, 
 	vsnprintf(a->why, sizeof(a->why), format, args);
 	va_end(args);
 	snprintf(a->hint, sizeof(a->hint), "%s", hint);
+	a->reason[0] = '\0';
 	return err;
 }
 

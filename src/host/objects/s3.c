@@ -2,6 +2,7 @@
 #include "host/objects/s3.h"
 
 #include "base/redact.h"
+#include "base/wording.h"
 
 #include <curl/curl.h>
 #include <inttypes.h>
@@ -179,7 +180,7 @@ static int transport_failure(struct call *c, struct s3_transfer *t)
 					    : "this machine has no CA certificates: "
 					      "install ca-certificates, or give --endpoint-ca");
 	case CURLE_SSL_CONNECT_ERROR:
-		if (strstr(detail, "wrong version number"))
+		if (foreign_message_is(SAYS_NOT_TLS, detail))
 			return objects_fail(cause, OXE_INVAL,
 					    "%s does not speak TLS: should the endpoint begin with http://?",
 					    c->host);

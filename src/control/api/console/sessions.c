@@ -78,12 +78,7 @@ static void maker_name(const struct call *c, char out[API_USER_SIZE])
 		memcpy(out, *caller->user ? caller->user : shown->user, API_USER_SIZE);
 		return;
 	}
-	const char *end = strstr(caller->name, ", uid ");
-	if (!end)
-		end = strstr(caller->name, " from ");
-	char *maker =
-		mem_printf(MAKER_PREFIX "%.*s",
-			   (int)(end ? (size_t)(end - caller->name) : strlen(caller->name)), caller->name);
+	char *maker = mem_printf(MAKER_PREFIX "%.*s", (int)api_caller_who_bytes(caller), caller->name);
 	text_utf8(out, API_USER_SIZE, maker);
 	free(maker);
 }

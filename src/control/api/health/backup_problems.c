@@ -72,7 +72,7 @@ static bool is_one_nodes_fault(const struct node *n, const struct backup_last *l
 {
 	const struct document *target = document_find(node_facts(n), DOCUMENT_TARGET, last->target);
 	const struct fact_node *f;
-	if (!target || !strstr(last->check_error, " lacks master key "))
+	if (!target || !last->check_lacked_key)
 		return false;
 	list_for_each (f, &node_facts(n)->nodes, link)
 		if (node_is_alive(n, &f->id) && fact_node_has_key(f, target_secrets_key_id(target->value)))

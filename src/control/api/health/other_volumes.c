@@ -351,6 +351,7 @@ void other_volume_hint(struct call *c)
 		} else {
 			why_set(&c->why, OXE_NOENT, "%s is a local volume of node %.100s, not of this node",
 				volume->name, node);
+			c->why.reason = "LocalVolumeElsewhere";
 			if (is_unqualified)
 				why_hint(&c->why, "run this command there, or call it %s%.64s", reaching,
 					 snapshot);

@@ -311,7 +311,9 @@ static const char *header(const struct http_request *r, const char *name)
 static void caller_local(struct http_request *r)
 {
 	r->caller.role = API_ADMIN;
-	http_unix_peer_text(connection_of(r->connection)->fd, r->caller.name, sizeof(r->caller.name));
+	r->caller.is_local = true;
+	r->caller.origin_at =
+		http_unix_peer_text(connection_of(r->connection)->fd, r->caller.name, sizeof(r->caller.name));
 }
 
 /* A certificate, unless there is a token. */
@@ -351,6 +353,7 @@ static enum guard_answer caller_remote(struct http_request *r)
 	enum guard_answer answer = caller_prove(r, r->peer);
 	http_peer_text(address, peer, sizeof(peer));
 	size_t used = strlen(r->caller.name);
+	r->caller.origin_at = (uint32_t)used;
 	pthread_mutex_lock(&r->server->lock);
 	connection_of(r->connection)->is_trusted |= answer == GUARD_PASSES && !r->is_public;
 	pthread_mutex_unlock(&r->server->lock);

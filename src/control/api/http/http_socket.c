@@ -184,7 +184,7 @@ static void user_name(uid_t uid, char out[static USER_NAME_SIZE])
 		fclose(file);
 }
 
-void http_unix_peer_text(int fd, char *out, size_t size_bytes)
+uint32_t http_unix_peer_text(int fd, char *out, size_t size_bytes)
 {
 	struct ucred peer = {.uid = (uid_t)-1};
 	socklen_t len_bytes = sizeof(peer);
@@ -199,6 +199,8 @@ void http_unix_peer_text(int fd, char *out, size_t size_bytes)
 		fclose(file);
 	if (login_uid != peer.uid && login_uid != (uid_t)-1)
 		user_name(login_uid, login);
-	snprintf(out, size_bytes, "user %s%s%s%s, uid %u, process %d", user, *login ? " (" : "", login,
-		 *login ? ")" : "", peer.uid, (int)peer.pid);
+	snprintf(out, size_bytes, "user %s%s%s%s", user, *login ? " (" : "", login, *login ? ")" : "");
+	const size_t used = strlen(out);
+	snprintf(out + used, size_bytes - used, ", uid %u, process %d", peer.uid, (int)peer.pid);
+	return (uint32_t)used;
 }

@@ -28,7 +28,8 @@ struct sockaddr;
 /* Who is on the other side of a connection: a number that stands for the address (guard.h), and its text. */
 uint64_t http_peer_number(const struct sockaddr *address);
 void http_peer_text(const struct sockaddr *address, char *text, size_t size_bytes);
-/* Who is at the other end of a unix socket: "user root (alice), uid 0, process 4711", with the user who logged in if that is another. */
-void http_unix_peer_text(int fd, char *out, size_t size_bytes);
+/* Who is at the other end of a unix socket: "user root (alice), uid 0, process 4711", with the user who logged in if that is another.
+ * Returns the length of the part before the uid. */
+uint32_t http_unix_peer_text(int fd, char *out, size_t size_bytes);
 
 #endif

@@ -4,6 +4,7 @@
 #include "base/base64.h"
 #include "base/crc32c.h"
 #include "base/text.h"
+#include "base/wording.h"
 #include "control/js.h"
 #include "control/meta/meta_form.h"
 
@@ -325,9 +326,10 @@ int etcd_status_read(const char *text, size_t len_bytes, bool *is_leader, enum m
 	*alarm = META_FAULT_NONE;
 	for (size_t i = 0; i < js_length(errors); i++) {
 		const char *error = js_text(js_at(errors, i));
-		if (error && strstr(error, "CORRUPT"))
+		if (error && foreign_message_is(SAYS_ETCD_ALARM_CORRUPT, error))
 			*alarm = META_FAULT_CORRUPT;
-		else if (error && strstr(error, "NOSPACE") && *alarm == META_FAULT_NONE)
+		else if (error && foreign_message_is(SAYS_ETCD_ALARM_NO_SPACE, error) &&
+			 *alarm == META_FAULT_NONE)
 			*alarm = META_FAULT_QUOTA;
 	}
 	*is_leader = self && leader && strcmp(self, leader) == 0;
@@ -338,26 +340,20 @@ int etcd_status_read(const char *text, size_t len_bytes, bool *is_leader, enum m
 
 /* What etcd says before it does anything, or instead; but for OXE_NOSPC, see etcd_commit(). Whatever else it says leaves open what became of the request. */
 static const struct refusal {
-	const char *words; /* anywhere in the message */
+	enum foreign_message meaning;
 	int err;
 	enum meta_fault_kind fault;
 } refusals[] = {
-	{"required revision has been compacted", OXE_COMPACTED},
-	{"required revision is a future revision", OXE_RANGE},
-	{"requested lease not found", OXE_NOENT},
-	{"lease already exists", OXE_EXISTS},
-	{"database space exceeded", OXE_NOSPC, META_FAULT_QUOTA},
-	{"corrupt cluster", OXE_INDOUBT, META_FAULT_CORRUPT},
-	{"request is too large", OXE_TOOBIG},
-	{"too many operations in txn request", OXE_TOOBIG},
-	{"received message larger than max", OXE_TOOBIG},
-	{"too many requests", OXE_NOTREADY},
-	{"etcdserver: no leader", OXE_NOTREADY},
-	{"not supported for learner", OXE_NOTREADY},
-	{"permission denied", OXE_PERM, META_FAULT_DENIED},
-	{"user name is empty", OXE_PERM, META_FAULT_DENIED},
-	{"invalid auth token", OXE_PERM, META_FAULT_DENIED},
-	{"CommonName of client sending a request against gateway", OXE_PERM, META_FAULT_DENIED},
+	{SAYS_ETCD_COMPACTED, OXE_COMPACTED},
+	{SAYS_ETCD_FUTURE_REVISION, OXE_RANGE},
+	{SAYS_ETCD_NO_LEASE, OXE_NOENT},
+	{SAYS_ETCD_LEASE_EXISTS, OXE_EXISTS},
+	{SAYS_ETCD_QUOTA, OXE_NOSPC, META_FAULT_QUOTA},
+	{SAYS_ETCD_CORRUPT, OXE_INDOUBT, META_FAULT_CORRUPT},
+	{SAYS_ETCD_TOO_LARGE, OXE_TOOBIG},
+	{SAYS_ETCD_NOT_READY, OXE_NOTREADY},
+	{SAYS_ETCD_DENIED, OXE_PERM, META_FAULT_DENIED},
+	{SAYS_ETCD_COMMON_NAME, OXE_PERM, META_FAULT_DENIED},
 };
 
 /* Up to 3.5 the message is "error", and from 3.6 on only "message". In a stream, "error" is an object that has it. The HTTP server in front of the
@@ -372,7 +368,7 @@ int etcd_refusal_read(long status, const char *text, size_t len_bytes, char word
 		js_text(error) ? js_text(error) : js_text(js_get(error ? error : answer, "message"));
 	snprintf(plain, sizeof(plain), "%.*s", (int)u64_min(len_bytes, sizeof(plain)), text);
 	plain[strcspn(plain, "\r\n")] = '\0';
-	if (!message && status == 400 && strstr(plain, "CommonName"))
+	if (!message && status == 400 && foreign_message_is(SAYS_ETCD_COMMON_NAME, plain))
 		message = plain;
 
 	int err = OXE_INDOUBT;
@@ -387,7 +383,7 @@ int etcd_refusal_read(long status, const char *text, size_t len_bytes, char word
 		err = OXE_NOTREADY;
 	}
 	for (size_t i = 0; message && i < ARRAY_COUNT(refusals); i++) {
-		if (strstr(message, refusals[i].words)) {
+		if (foreign_message_is(refusals[i].meaning, message)) {
 			err = refusals[i].err;
 			*fault = refusals[i].fault;
 		}

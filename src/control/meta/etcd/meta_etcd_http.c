@@ -10,6 +10,7 @@
  */
 #include "control/meta/etcd/meta_etcd_http.h"
 
+#include "base/wording.h"
 #include "control/meta/etcd/meta_etcd_resolver.h"
 #include "control/meta/meta_form.h"
 
@@ -206,7 +207,7 @@ static void call_begin(struct etcd_http *http, struct etcd_call *call)
 static bool is_tls_failure(CURLcode code, const char *error)
 {
 	return code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CERTPROBLEM ||
-	       code == CURLE_SSL_CACERT_BADFILE || (code && strstr(error, " alert "));
+	       code == CURLE_SSL_CACERT_BADFILE || (code && foreign_message_is(SAYS_TLS_ALERT, error));
 }
 
 static char *server_certificate(CURL *easy)
@@ -241,6 +242,7 @@ static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode co
 	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
 	call->server_certificate = call->line ? NULL : server_certificate(call->easy);
 	call->is_tls_failure = is_tls_failure(code, call->error);
+	call->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION;
 	call->is_local = code == CURLE_OK && server_is_local(call->easy);
 	call->is_too_large = code == CURLE_WRITE_ERROR; /* answer_comes() refuses nothing else */
 	text_utf8(call->words, sizeof(call->words),

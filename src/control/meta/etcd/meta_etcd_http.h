@@ -56,6 +56,7 @@ struct etcd_call {
 	char words[ETCD_HTTP_WORDS_SIZE]; /* why it was not answered */
 	char *server_certificate; /* PEM, to be free()d, if the call is no stream and made a new TLS connection; else NULL */
 	bool is_tls_failure;	/* a certificate, ours or the server's, is the reason */
+	bool is_unverified;	/* and it is the server's */
 	bool is_too_large;	/* the answer was given up for its size */
 	bool is_local;		/* the server that answered is on this machine */
 	uint32_t retry_after_s; /* the answer's Retry-After; 0: none */

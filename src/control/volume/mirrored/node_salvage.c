@@ -125,6 +125,7 @@ static int loss_tell(const struct mirrored *v, const char *pool_ref, const struc
 		 "wait for the other replicas if they can return. If they are powered off for good: oxbow "
 		 "volume salvage %s --pool %.64s --accept-loss",
 		 v->name, pool_ref);
+	why->reason = "SalvageLosesWrites";
 	return OXE_BUSY;
 }
 

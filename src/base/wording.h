@@ -1,0 +1,40 @@
+/*
+ * wording.h: the only place where a decision depends on the words of a message. tests/check_words.py keeps it so.
+ *
+ * An error's reason is a CamelCase name that programs compare (node_why.reason). Releases up to 0.3.0 sent and stored most errors without one,
+ * and some other programs give nothing but text. Pure functions; what they return is static, unless it is the argument.
+ */
+#ifndef OXBOW_BASE_WORDING_H
+#define OXBOW_BASE_WORDING_H
+
+#include "base/base.h"
+
+/* The reason of one of Oxbow's errors: `given` unless that is empty, else what its words meant in an older release. "": it has none. */
+const char *reason_of(const char *given, const char *message, const char *hint);
+/* The same for an error that was read from a record, and outlives it. NULL: it has none that a decision depends on. */
+const char *reason_of_stored(const char *given, const char *message, const char *hint);
+/* Does an older release's hint for a job that it has not found name this node as unreachable? NULL: any node. */
+bool older_hint_leaves_out(const char *hint, const char *node);
+
+enum foreign_message {
+	SAYS_ETCD_COMPACTED,
+	SAYS_ETCD_FUTURE_REVISION,
+	SAYS_ETCD_NO_LEASE,
+	SAYS_ETCD_LEASE_EXISTS,
+	SAYS_ETCD_QUOTA,
+	SAYS_ETCD_CORRUPT,
+	SAYS_ETCD_TOO_LARGE,
+	SAYS_ETCD_NOT_READY,
+	SAYS_ETCD_DENIED,
+	SAYS_ETCD_COMMON_NAME, /* its gateway takes no client certificate that has one */
+	SAYS_ETCD_ALARM_CORRUPT,
+	SAYS_ETCD_ALARM_NO_SPACE,
+	SAYS_TLS_ALERT,
+	SAYS_NOT_TLS,
+	SAYS_AGENT_COMMAND_DISABLED, /* QEMU's guest agent */
+	SAYS_NFS_SERVER_NOISE,
+};
+/* Does another program's or a library's text say that? */
+bool foreign_message_is(enum foreign_message meaning, const char *text);
+
+#endif
