@@ -39,7 +39,7 @@ install_man('../dist/oxbow.1', '../dist/oxbow-bench.1', '../dist/oxbow-csi.1', '
 install_data('../dist/oxbow.bash', rename: 'oxbow',
   install_dir: get_option('datadir') / 'bash-completion' / 'completions')
 foreach unit : ['oxbowd.service', 'oxbow-attach.service', 'oxbow-attachments.service', 'oxbow-csi.service',
-  'oxbow-metrics.socket', 'oxbow-metrics@.service']
+  'oxbow-paths.service', 'oxbow-metrics.socket', 'oxbow-metrics@.service']
   configure_file(input: '../dist' / unit, output: unit,
     configuration: {'bindir': get_option('prefix') / get_option('bindir')},
     install: true, install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system')

@@ -92,8 +92,8 @@ if [ "$1" = 0 ]; then
 fi || :
 
 %post client
-[ "$1" != 1 ] || systemctl -q enable oxbow-attach.service || :
-[ ! -d /run/systemd/system ] || { systemctl daemon-reload; systemctl try-restart oxbow-attachments.service; } || :
+[ "$1" != 1 ] || { systemctl -q enable oxbow-attach.service oxbow-paths.service; [ ! -d /run/systemd/system ] || systemctl start oxbow-paths.service; } || :
+[ ! -d /run/systemd/system ] || { systemctl daemon-reload; systemctl try-restart oxbow-attachments.service oxbow-paths.service; } || :
 
 %preun client
 if [ "$1" = 0 ]; then
@@ -101,8 +101,8 @@ if [ "$1" = 0 ]; then
 		echo "oxbow-client: WARNING: these volumes stay attached: $attached. They no longer follow changes of the cluster," \
 			"and do not return after a reboot. To detach them, install oxbow-client again and run 'oxbow detach'." >&2
 	fi
-	systemctl -q disable oxbow-attach.service oxbow-attachments.service
-	systemctl stop oxbow-attachments.service
+	systemctl -q disable oxbow-attach.service oxbow-attachments.service oxbow-paths.service
+	systemctl stop oxbow-attachments.service oxbow-paths.service
 fi || :
 
 %post csi
@@ -135,6 +135,7 @@ fi || :
 %config(noreplace) %{_sysconfdir}/libvirt/hooks/qemu.d/oxbow
 %{unitdir}/oxbow-attach.service
 %{unitdir}/oxbow-attachments.service
+%{unitdir}/oxbow-paths.service
 %{_prefix}/lib/udev/rules.d/60-oxbow.rules
 %{_datadir}/bash-completion/completions/oxbow
 %{_mandir}/man1/oxbow.1*

@@ -349,6 +349,7 @@ int detach_on(struct cli *cli);
 int attachment_list_all(struct cli *cli);
 int attachment_keep(struct cli *cli);
 void attachment_follow_begin(struct cli *cli); /* attach_follow_begin(), for attachment_keep() */
+bool attachment_is_followed(struct cli *cli);
 
 /* ---- oxbow_generate.c ------------------------------------------------------------------------------------------------- */
 

@@ -211,7 +211,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PATHS_ONLY] = {"paths-only", NULL, "only update the NVMe paths of attached volumes"},
 	[OPT_UNTIL_REBOOT] = {"until-reboot", NULL, "do not reattach after a reboot"},
 	[OPT_AT] = {"at", "HOST:PORT,...",
-		    "NVMe/TCP addresses to connect to; for a replicated volume, one per node"},
+		    "the NVMe/TCP address of a node, or of several; the other nodes are found through it"},
 	[OPT_HOST_NQN] = {"host-nqn", "NQN",
 			  "the name to connect under [/etc/nvme/hostnqn]; needs --exclusive or --shared"},
 	[OPT_HOST_SECRET_FILE] = {"secret-file", "FILE",
@@ -524,7 +524,7 @@ const struct verb verbs[] = {
 
 	{"attach", NULL, "VOLUME", "attach a volume as a block device on this host and print its path",
 	 "Run it as root on the host that needs the device. VOLUME@SNAPSHOT also works. Repeating it gives the same device, which stays\n"
-"until 'oxbow detach'. With --at, the volume can be on another host; name it by its UUID.",
+"until 'oxbow detach'. With --at, this host needs no daemon.",
 	 OPTIONS(OPT_EXCLUSIVE, OPT_SHARED, OPT_INCOMING, OPT_FORCE_LEASE, OPT_BY, OPT_AS, OPT_OWNER, OPT_UNTIL_REBOOT, OPT_AT, OPT_HOST_NQN, OPT_HOST_SECRET_FILE, OPT_VOLUME_SECRET_FILE, OPT_HOST_TLS_KEY_FILE, OPT_STATE_DIR, OPT_LINKS, OPT_ON),
 	 0, 1, 1, attach_run},
 	{"detach", NULL, "VOLUME...", "detach a block device, by volume, link, device or UUID",
@@ -533,7 +533,8 @@ const struct verb verbs[] = {
 	{"attachment", "list", "[VOLUME]", "list the volumes attached to this host, or one of them", NULL, OPTIONS(OPT_STATE_DIR, OPT_LINKS, OPT_ALL_NODES, OPT_OLD_NAMES), 0, 0, 1,
 	 attachment_list},
 	{"attachment", "keep", "", "keep the volumes requested for this host attached (oxbow attach VOLUME --on NODE)",
-	 "Run as root by oxbow-attachments.service. It changes nothing while the daemon is unreachable.", OPTIONS(OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,
+	 "Run as root by oxbow-attachments.service. It changes nothing while the daemon is unreachable.\n"
+	 "With --paths-only it needs no daemon, and attaches nothing. That is run by oxbow-paths.service.", OPTIONS(OPT_PATHS_ONLY, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,
 	 attachment_keep},
 	{"attachment", "reap", "", "reattach volumes after a reboot and clean up interrupted attachments",
 	 "Also disconnects devices that have no owner and are not in use. Run at boot by oxbow-attach.service.", OPTIONS(OPT_PATHS_ONLY, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,

@@ -165,7 +165,7 @@ def check_data(machine, verifier):
 
 
 def check_units(machine, wanted, when):
-    for unit in ("oxbow-metrics.socket", "oxbow-attachments.service"):
+    for unit in ("oxbow-metrics.socket", "oxbow-attachments.service", "oxbow-paths.service"):
         expect((machine.ask(f"systemctl is-active {unit}") == "active") == wanted, f"{when}: {machine.ask(f'systemctl status {unit}')}")
 
 

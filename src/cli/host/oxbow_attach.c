@@ -3,7 +3,7 @@
  * told. How it is done, and done again after a kill, is src/host/attach.
  *
  * The daemon is asked what a volume is and where it is served, and for a device by ublk. It is not needed to list, to take away
- * what is not by ublk, or to connect to a volume that another node serves (--at).
+ * what is not by ublk, or to connect to a volume that another node serves (--at): the nodes then tell its id and its paths.
  */
 #include "oxbow_attach_lease.h"
 #include "oxbow_attach_listing.h"
@@ -237,6 +237,32 @@ static void nvme_address(const char *begin, char at[ATTACH_ADDRESS_SIZE])
 		snprintf(at, ATTACH_ADDRESS_SIZE, "%.*s", len, begin);
 }
 
+static bool daemon_is_far(const struct work *w)
+{
+	return strstr(client_socket(w->cli->client), "://") != NULL;
+}
+
+/* A daemon names itself by loopback. If that is another machine, the other nodes tell its address; if there are none, it is the API's. */
+static void far_loopback_replace(const struct work *w, char list[ATTACH_PATHS_SIZE])
+{
+	char all[ATTACH_PATHS_SIZE], at[ADDRESS_TEXT_SIZE];
+	struct net_address api, own;
+	if (!daemon_is_far(w) ||
+	    address_read(client_socket(w->cli->client), (struct address_form){"http https", 443}, &api) !=
+		    0 ||
+	    address_host_is_loopback(api.host, strlen(api.host)))
+		return;
+	memcpy(all, list, sizeof(all));
+	list[0] = '\0';
+	for (char *rest = all, *one; (one = strsep(&rest, " "));)
+		if (*one && !address_text_is_loopback(one))
+			attach_path_add(list, one);
+	if (!*list && *all && address_read(all, (struct address_form){"nvme", 4420}, &own) == 0) {
+		api.port = own.port;
+		attach_path_add(list, address_format(&api, "", at));
+	}
+}
+
 /* Where nodes answer for a mirrored volume. */
 static void paths_add(const struct js *volume, char list[ATTACH_PATHS_SIZE])
 {
@@ -267,7 +293,7 @@ static bool host_paths_get(struct attach *a, const struct uuid *volume_id, struc
 {
 	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
 	struct answer answer;
-	bool is_followed = attach_is_followed(a);
+	bool is_followed = attach_is_followed(a) && !daemon_is_far(work_of(a));
 	ask(work_of(a), "GET", "/v1/host/paths?volume=", uuid_format(volume_id, id), "", NULL, &answer);
 	const struct js *paths = js_get(answer.body, "paths");
 	for (size_t i = 0; i < js_length(paths); i++) {
@@ -282,7 +308,7 @@ static bool host_paths_get(struct attach *a, const struct uuid *volume_id, struc
 	return *out->now;
 }
 
-/* What the daemon knows now of an attached volume. Whoever says --at has chosen. */
+/* What the daemon knows now of an attached volume. With --at, the nodes there are asked instead. */
 static bool on_paths(struct attach *a, const struct attach_record *r, struct attach_paths *out)
 {
 	const struct work *w = work_of(a);
@@ -290,14 +316,18 @@ static bool on_paths(struct attach *a, const struct attach_record *r, struct att
 	struct answer answer;
 	if (w->cli->values[OPT_AT])
 		return false;
-	if (host_paths_get(a, &r->id, out))
-		return true;
-	out->spare[0] = '\0';
-	ask(w, "GET", "/v1/volumes/", uuid_format(&r->id, id), "", NULL, &answer);
-	paths_add(answer.body, out->now);
-	answer_free(&answer);
-	if (*out->now)
-		nodes_add(w, out->known);
+	bool is_known = host_paths_get(a, &r->id, out);
+	if (!is_known) {
+		out->spare[0] = '\0';
+		ask(w, "GET", "/v1/volumes/", uuid_format(&r->id, id), "", NULL, &answer);
+		is_known = answer.status == 200;
+		paths_add(answer.body, out->now);
+		answer_free(&answer);
+		if (*out->now)
+			nodes_add(w, out->known);
+	}
+	out->is_complete = is_known && !daemon_is_far(w);
+	far_loopback_replace(w, out->now);
 	return *out->now;
 }
 
@@ -602,6 +632,8 @@ static int way_prepare(struct attach *a, const struct found *f, enum attach_by b
 	else if (!nvme_where(f, r->at))
 		return why_not(a, "start it with --nvme tcp:127.0.0.1:4420",
 			       "the daemon does not serve NVMe/TCP");
+	if (!given)
+		far_loopback_replace(work_of(a), r->at);
 	if (is_snapshot(f)) /* by the home alone, which is first */
 		r->at[strcspn(r->at, ",")] = '\0';
 	return attach_nvme_probe(a);
@@ -723,27 +755,40 @@ static unsigned records_find(struct work *w, const char *ref, struct attach_reco
 
 /* ---- attach ---------------------------------------------------------------------------------------------------------- */
 
-/* A volume of another node, known by its uuid or the name of its subsystem. */
-static bool is_foreign(const struct cli *cli, struct attach_record *r)
+/* With --at and a uuid, or the name of a subsystem, no daemon is asked. */
+static bool is_foreign(const struct cli *cli, struct uuid *id)
 {
-	const char *ref = cli->args[0], *as = cli->values[OPT_AS], *by = cli->values[OPT_BY];
-	memset(r, 0, sizeof(*r));
-	if (!cli->values[OPT_AT] || (uuid_parse(ref, &r->id) != 0 && nvme_nqn_to_volume(ref, &r->id) != 0))
-		return false;
-	if (by && strcmp(by, "nvme") != 0)
-		fail(EXIT_USAGE, "", "--at applies only to NVMe/TCP, not to --by %s", by);
-	r->by = ATTACH_BY_NVME;
-	r->lease = lease_of(cli);
-	uuid_format(&r->id, r->volume);
-	snprintf(r->link, sizeof(r->link), "%s", as ? as : r->volume);
-	given_where(cli->values[OPT_AT], r->at);
-	return true;
+	return cli->values[OPT_AT] &&
+	       (uuid_parse(cli->args[0], id) == 0 || nvme_nqn_to_volume(cli->args[0], id) == 0);
 }
 
-static int foreign_make(struct work *w, struct attach_record *r, const char *owner)
+/* A volume of the nodes that --at names. `id` NULL: they are asked for it. */
+static int foreign_make(struct work *w, const struct uuid *id, struct attach_record *r, const char *owner)
 {
+	const char *ref = w->cli->args[0], *as = w->cli->values[OPT_AS], *by = w->cli->values[OPT_BY];
+	if (strcmp(by, "nvme") != 0)
+		fail(EXIT_USAGE, "", "--at applies only to NVMe/TCP, not to --by %s", by);
+	memset(r, 0, sizeof(*r));
+	r->by = ATTACH_BY_NVME;
+	r->lease = lease_of(w->cli);
+	snprintf(r->volume, sizeof(r->volume), "%s", ref);
+	if (id) {
+		r->id = *id;
+		uuid_format(id, r->volume);
+	}
+	snprintf(r->link, sizeof(r->link), "%s", as ? as : r->volume);
+	given_where(w->cli->values[OPT_AT], r->at);
 	int err = attach_nvme_probe(&w->attach);
 	secret_paths_set(w, r);
+	if (!err && !id) {
+		struct attach_record have;
+		err = attach_name_resolve(&w->attach, r);
+		/* As without --at, a repeated command does not need the node that it names. */
+		if (err && err != OXE_NOENT && err != OXE_INVAL && records_find(w, ref, &have) == 1) {
+			r->id = have.id;
+			err = 0;
+		}
+	}
 	return err ? err : attach_make(&w->attach, r, owner, false);
 }
 
@@ -821,6 +866,9 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 			missing_key_explain(w, r, &f);
 		else if (is_refused && !*r->tls_key_file)
 			tls_explain(w, r);
+	} else if (w->cli->values[OPT_AT] && (!f.volume.status || f.volume.status == 404) &&
+		   attach_link_is_sane(w->cli->args[0]) && !strchr(w->cli->args[0], '@')) {
+		err = foreign_make(w, NULL, r, owner);
 	} else {
 		err = known_make(w, &f, owner, r);
 	}
@@ -871,7 +919,9 @@ int attach_run(struct cli *cli)
 	w.attach.is_incoming = cli->values[OPT_INCOMING] != NULL;
 	w.attach.is_forced = cli->values[OPT_FORCE_LEASE] != NULL;
 	w.attach.until_reboot = cli->values[OPT_UNTIL_REBOOT] != NULL;
-	int err = is_foreign(cli, &r) ? foreign_make(&w, &r, owner) : volume_make(&w, &r, owner);
+	w.attach.has_given_paths = cli->values[OPT_AT] != NULL;
+	struct uuid id;
+	int err = is_foreign(cli, &id) ? foreign_make(&w, &id, &r, owner) : volume_make(&w, &r, owner);
 	if (err)
 		fail_attach(&w, err);
 	audit_tell(&w, &r, owner, "/attached");
@@ -1136,6 +1186,15 @@ void attachment_follow_begin(struct cli *cli)
 	if (attach_follow_begin(&w.attach))
 		fprintf(stderr, "volumes will be connected to every node: %s\n", w.attach.why);
 	work_end(&w, EXIT_DONE);
+}
+
+bool attachment_is_followed(struct cli *cli)
+{
+	struct work w;
+	work_begin(&w, cli);
+	const bool is_followed = attach_is_followed(&w.attach);
+	work_end(&w, EXIT_DONE);
+	return is_followed;
 }
 
 int attachment_reap(struct cli *cli)

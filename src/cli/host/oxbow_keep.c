@@ -11,6 +11,8 @@
  *
  * One that fails is tried again after 1, 2, 4 ... 60 s, and holds up no other. While the daemon is away, or does not know what is wanted, nothing is
  * changed. Killed at any moment, the records say how far it was, and the next one goes on.
+ *
+ * With --paths-only it attaches and detaches nothing, and only keeps NVMe paths current. That needs no daemon on this host.
  */
 #include "host/attach/attach.h"
 #include "oxbow_run.h"
@@ -20,6 +22,7 @@
 #include "base/list.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #define RUNS_MAX     32u	     /* at once */
 #define LOOK_NS	     (10 * NS_PER_S) /* a disk may go without anybody's word; */
@@ -29,6 +32,7 @@
 #define PATHS_LOOK_S 1u
 #define PATHS_NS     (30 * NS_PER_S) /* paths are updated at least this often: one may have failed to connect */
 #define WORKING_MS   1000
+#define FOLLOW_S     5u /* between the rounds of --paths-only */
 
 /* What this host has on record of one. */
 struct have {
@@ -431,9 +435,34 @@ static void keep_round(struct keep *k)
 		k->paths_version = 0; /* a new daemon counts anew */
 }
 
+static _Noreturn void paths_keep(struct keep *k)
+{
+	struct run_result r;
+	for (bool was_away = false;; sleep(FOLLOW_S)) {
+		const uint64_t version = paths_version_ask(k);
+		/* A daemon that only restarts is no reason to connect to every node. A full keeper follows by itself while there is one. */
+		const bool is_due =
+			!version ? was_away
+				 : !attachment_is_followed(k->cli) &&
+					   (version != k->paths_version || run_clock_ns() >= k->paths_ns);
+		was_away = !version;
+		if (!is_due || !command_start(k, &k->reap, "attachment", "reap", false, "--paths-only"))
+			continue;
+		k->paths_version = version;
+		k->paths_ns = run_clock_ns() + PATHS_NS;
+		while (!run_end(&k->reap, &r))
+			run_wait(WORKING_MS);
+		if (!r.is_done)
+			fprintf(stderr, "cannot update the paths: %s\n", r.message);
+		run_result_free(&r);
+	}
+}
+
 int attachment_keep(struct cli *cli)
 {
 	struct keep k = {.cli = cli};
+	if (cli->values[OPT_PATHS_ONLY])
+		paths_keep(&k);
 	list_init(&k.disks);
 	attachment_follow_begin(cli);
 	for (;;)

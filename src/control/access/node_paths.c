@@ -198,6 +198,14 @@ static void path_addresses_walk(void *ctx, void (*fn)(void *fn_ctx, const char *
 	}
 }
 
+static void path_nodes_walk(void *ctx, nvmf_node_fn fn, void *fn_ctx)
+{
+	const struct node *n = ctx;
+	const struct fact_node *f;
+	list_for_each (f, &n->meta->facts.nodes, link)
+		fn(fn_ctx, &f->id, address_of(n, f), node_is_alive(n, &f->id), uuid_equal(&f->id, &n->id));
+}
+
 static int path_note_get(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			 uint32_t *len_bytes)
 {
@@ -228,6 +236,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .find_snapshot = path_find_snapshot,
 				   .volumes_walk = path_volumes_walk,
 				   .addresses_walk = path_addresses_walk,
+				   .nodes_walk = path_nodes_walk,
 				   .replication_connections = path_replication_connections,
 				   .host_waits = path_host_waits,
 				   .note_get = path_note_get};

@@ -448,8 +448,14 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 			return attach_why(a, OXE_BUSY, "shut the guest down first, or attach a snapshot",
 					  "%s is a disk of guest %s, which runs on this host", have->volume,
 					  have->owners[i] + guest_len);
+	char given[sizeof(r->at)], at[ATTACH_NAME_SIZE];
 	memcpy(boot_id, r->boot_id, sizeof(boot_id));
+	memcpy(given, r->at, sizeof(given));
 	*r = *have;
+	/* Every node that the host knows may have been replaced while it was not following. */
+	for (const char *list = given;
+	     a->has_given_paths && r->by == ATTACH_BY_NVME && paths_next(&list, at);)
+		attach_path_add(r->at, at);
 	if (*have->boot_id) /* else somebody wants it to stay */
 		memcpy(r->boot_id, boot_id, sizeof(boot_id));
 	if (!way_of(a, r))

@@ -71,6 +71,7 @@ struct attach_paths {
 	char known[ATTACH_PATHS_SIZE]; /* those that are not there, and may come back */
 	char spare
 		[ATTACH_PATHS_SIZE]; /* nodes that cannot serve the volume now: their connections are ended */
+	bool is_complete; /* a daemon on this host knows the volume, so the nodes need not be asked */
 };
 
 /* Once; what has no room is left out. */
@@ -86,12 +87,13 @@ struct attach {
 	const char *host_nqn; /* attach_make: of a new attachment; NULL: the host's own */
 	/* attach_make: how an exclusive lease is asked for. The record does not keep that, so nobody is displaced when a device is made again. */
 	bool is_incoming, is_forced;
-	bool is_by_user;		      /* set by attach_make, unless it is the keeper that attaches */
-	const char *sys, *dev, *etc;	      /* "/sys", "/dev", "/etc", but for tests */
+	bool has_given_paths;	     /* attach_make: r->at is the user's, and is added to what is on record */
+	bool is_by_user;	     /* set by attach_make, unless it is the keeper that attaches */
+	const char *sys, *dev, *etc; /* "/sys", "/dev", "/etc", but for tests */
 	const struct attach_way *ublk;	      /* NULL: cannot be done here */
 	const struct attach_leases *leases;   /* needed for records that have a lease */
 	const struct attach_listing *listing; /* NULL: lists are left alone */
-	/* False: nobody can say more than the record does. NULL: the same. */
+	/* False: no daemon can say more than the record does. NULL: the same. */
 	bool (*paths)(struct attach *a, const struct attach_record *r, struct attach_paths *out);
 	/* Sets r->at to the URI that leads to r->id now. An NBD export goes by its name, which may have passed to another volume. NULL: it stays. */
 	void (*nbd_locate)(struct attach *a, struct attach_record *r);
@@ -108,6 +110,9 @@ void attach_allow_hint(struct attach *a, const struct attach_record *r, const ch
 		       const char *after);
 /* OXE_UNSUPPORTED: no FUSE, loop devices or nbdfuse. */
 OX_CHECKED int attach_nbd_probe(struct attach *a);
+
+/* Asks the nodes in r->at which volume is called r->volume, and fills r->id. OXE_NOENT: none that this host may use. */
+OX_CHECKED int attach_name_resolve(struct attach *a, struct attach_record *r);
 
 /* `r` says id, by, volume, link, at and so on; it becomes what is on record, which counts where there is one already. Again, it is
  * the same device. OXE_EXISTS: it is attached by another way (`any_way` false) or the link leads elsewhere. */

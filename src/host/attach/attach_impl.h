@@ -46,11 +46,12 @@ void nbd_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), vo
 /* OXE_UNSUPPORTED: a new attachment has several paths, and this kernel would use only one. */
 OX_CHECKED int nvme_multipath_check(struct attach *a, const struct attach_record *r);
 
-#define NVME_PATHS_MAX 256
+#define NVME_PATHS_MAX	     256
+#define NVME_CONTROLLER_SIZE 16
 struct nvme_found {
 	unsigned controller_count;
-	char controllers[NVME_PATHS_MAX][16];		  /* "nvme0" */
-	char addresses[NVME_PATHS_MAX][ATTACH_NAME_SIZE]; /* "HOST:PORT" */
+	char controllers[NVME_PATHS_MAX][NVME_CONTROLLER_SIZE]; /* "nvme0" */
+	char addresses[NVME_PATHS_MAX][ATTACH_NAME_SIZE];	/* "HOST:PORT" */
 	bool is_live[NVME_PATHS_MAX];
 	char block[32]; /* "nvme0n1", empty: none yet */
 };
@@ -77,6 +78,10 @@ OX_CHECKED int nvme_address_split(const char *at, char host[ATTACH_NAME_SIZE], c
 OX_CHECKED int nvme_host_resolve(struct attach *a, char host[ATTACH_NAME_SIZE]);
 OX_CHECKED int nvme_connect(struct attach *a, const struct attach_record *r, const char *host,
 			    const char *port);
+/* A controller of the discovery service at HOST:PORT. If it is not disconnected, it goes once the node ends the idle connection. */
+OX_CHECKED int nvme_discovery_connect(struct attach *a, const struct attach_record *r, const char *at,
+				      char controller[NVME_CONTROLLER_SIZE]);
+void nvme_disconnect(const struct attach *a, const char *controller);
 
 /* ---- attach_paths.c: several ways to one volume -------------------------------------------------------------------------- */
 
@@ -85,10 +90,16 @@ bool paths_next(const char **list, char out[ATTACH_NAME_SIZE]);
 bool paths_has(const char *list, const char *at);
 /* What sysfs says of a controller, as it stands in such a list; "": it says nothing. */
 void path_of_kernel(const char *text, char out[ATTACH_NAME_SIZE]);
+/* Connects to one address, unless `f` has it. */
+OX_CHECKED int path_ensure(struct attach *a, const struct attach_record *r, const struct nvme_found *f,
+			   const char *at);
 /* Connect what r->at lists, and `f` has not. 0 if there is any connection then. */
 OX_CHECKED int paths_connect(struct attach *a, const struct attach_record *r, const struct nvme_found *f);
 /* Ask where the volume is answered for now: r->at becomes that. out->now "": it is not known. */
 void paths_refresh(struct attach *a, struct attach_record *r, struct attach_paths *out);
+/* attach_directory.c: asks a connected node which nodes there are, connects to those that are missing, and updates r->at. Once all are
+ * connected, `paths` becomes those, so that the others are left over. What fails is noted. */
+void paths_follow_nodes(struct attach *a, struct attach_record *r, struct attach_paths *paths);
 /* A connection to a node that is none any more. */
 bool path_is_left_over(const struct attach_paths *paths, const char *at, bool is_live);
 /* Is this controller's node unable to serve the volume, while another path works? */

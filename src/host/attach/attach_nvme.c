@@ -345,33 +345,61 @@ static int refused(struct attach *a, const struct attach_record *r, const char *
 }
 
 /* The same, through TLS. */
-static int tls_add(struct attach *a, const struct attach_record *r, struct text *out)
+static int tls_add(struct attach *a, const struct attach_record *r, const char *nqn, struct text *out)
 {
-	char nqn[NVME_NQN_FIELD];
 	long serial;
-	nqn_of(r, nqn);
 	int err = nvme_tls_key_give(a, r, nqn, &serial);
 	if (!err)
 		text_printf(out, ",tls,tls_key=%ld", serial);
 	return err;
 }
 
-/* 0, or an errno. */
-static int text_tell(struct attach *a, const struct text *text)
+/* 0, or an errno. `controller` gets the name of the new one, unless it is NULL. */
+static int text_tell(struct attach *a, const struct text *text, char controller[NVME_CONTROLLER_SIZE])
 {
-	char path[ATTACH_PATH_SIZE];
+	static const char instance[] = "instance=";
+	char path[ATTACH_PATH_SIZE], said[64] = "";
 	path_format(path, "%s/nvme-fabrics", a->dev);
 	int fd = open(path, O_RDWR | O_CLOEXEC);
 	ssize_t n = fd < 0 ? -1 : write(fd, text->data, text->len_bytes);
+	if (n >= 0 && controller)
+		n = read(fd, said, sizeof(said) - 1);
 	int failed = n < 0 ? errno : 0;
 	if (fd >= 0)
 		close(fd);
-	return failed == EALREADY ? 0 : failed;
+	if (!controller)
+		return failed == EALREADY ? 0 : failed;
+	if (!failed && strncmp(said, instance, strlen(instance)) != 0)
+		return EPROTO;
+	snprintf(controller, NVME_CONTROLLER_SIZE, "nvme%u",
+		 (unsigned)strtoul(said + strlen(instance), NULL, 10));
+	return failed;
+}
+
+int nvme_discovery_connect(struct attach *a, const struct attach_record *r, const char *at,
+			   char controller[NVME_CONTROLLER_SIZE])
+{
+	char host[ATTACH_NAME_SIZE], port[8];
+	struct text text = {0};
+	if (nvme_address_split(at, host, port))
+		return attach_why(a, OXE_INVAL, "use HOST:PORT or [HOST]:PORT",
+				  "\"%s\" is not a valid address", at);
+	int failed, err = nvme_host_resolve(a, host);
+	text_printf(&text,
+		    "transport=tcp,traddr=%s,trsvcid=%s,nqn=" NVME_NQN_DISCOVERY
+		    ",hostnqn=%s,hostid=%s,ctrl_loss_tmo=0",
+		    host, port, r->host_nqn, r->host_id);
+	if (!err && *r->tls_key_file)
+		err = tls_add(a, r, NVME_NQN_DISCOVERY, &text);
+	if (!err && (failed = text_tell(a, &text, controller)))
+		err = refused(a, r, host, port, failed);
+	text_free(&text);
+	return err;
 }
 
 int nvme_connect(struct attach *a, const struct attach_record *r, const char *host, const char *port)
 {
-	char secret[SECRET_SIZE], controller_secret[SECRET_SIZE] = "";
+	char secret[SECRET_SIZE], controller_secret[SECRET_SIZE] = "", nqn[NVME_NQN_FIELD];
 	struct text text = {0};
 	int failed, err = secret_read(a, r->secret_file, secret);
 	if (!err)
@@ -379,9 +407,10 @@ int nvme_connect(struct attach *a, const struct attach_record *r, const char *ho
 	if (!err && nvme_connect_text(r, host, port, secret, controller_secret, &text))
 		err = attach_why(a, OXE_INVAL, "",
 				 "the address, host NQN or secret contains a comma or space");
+	nqn_of(r, nqn);
 	if (!err && *r->tls_key_file)
-		err = tls_add(a, r, &text);
-	if (!err && (failed = text_tell(a, &text)))
+		err = tls_add(a, r, nqn, &text);
+	if (!err && (failed = text_tell(a, &text, NULL)))
 		err = refused(a, r, host, port, failed);
 	explicit_bzero(secret, sizeof(secret));
 	explicit_bzero(controller_secret, sizeof(controller_secret));
@@ -421,6 +450,11 @@ static void attribute_write(const struct attach *a, const char *controller, cons
 	close(fd);
 }
 
+void nvme_disconnect(const struct attach *a, const char *controller)
+{
+	attribute_write(a, controller, "delete_controller", "1");
+}
+
 /* One that was made by hand may be given up some time; one to a node that is none any more is. */
 static void connections_settle(struct attach *a, const struct attach_record *r,
 			       const struct attach_paths *paths)
@@ -429,7 +463,7 @@ static void connections_settle(struct attach *a, const struct attach_record *r,
 	nvme_find(a, &r->id, &f);
 	for (unsigned i = 0; i < f.controller_count; i++) {
 		if (path_is_left_over(paths, f.addresses[i], f.is_live[i]) || path_is_spare(paths, &f, i)) {
-			attribute_write(a, f.controllers[i], "delete_controller", "1");
+			nvme_disconnect(a, f.controllers[i]);
 			continue;
 		}
 		attribute_write(a, f.controllers[i], "ctrl_loss_tmo", "-1");
@@ -450,8 +484,18 @@ bool nvme_revoked_disconnect(struct attach *a, const struct attach_record *r)
 	if (!is_any_down || !a->leases->is_revoked(a, r))
 		return false;
 	for (unsigned i = 0; i < f.controller_count; i++)
-		attribute_write(a, f.controllers[i], "delete_controller", "1");
+		nvme_disconnect(a, f.controllers[i]);
 	return true;
+}
+
+static bool multipath_is_off(const struct attach *a)
+{
+	char path[ATTACH_PATH_SIZE];
+	path_format(path, "%s/module/nvme_core/parameters", a->sys);
+	bool has_parameters = access(path, F_OK) == 0;
+	path_format(path, "%s/module/nvme_core/parameters/multipath", a->sys);
+	/* A kernel that was built without multipath lacks this one parameter. */
+	return attribute_is(path, "N") || (has_parameters && access(path, F_OK) != 0);
 }
 
 static int connect_all(struct attach *a, struct attach_record *r)
@@ -462,6 +506,8 @@ static int connect_all(struct attach *a, struct attach_record *r)
 	nvme_find(a, &r->id, &f);
 	/* Made by hand, at an address that nobody else knows of: that is the way that was chosen. */
 	int err = *paths.now || !f.controller_count ? paths_connect(a, r, &f) : 0;
+	if (!err && !paths.is_complete && !r->read_only && !multipath_is_off(a))
+		paths_follow_nodes(a, r, &paths);
 	if (!err)
 		connections_settle(a, r, &paths);
 	return err;
@@ -476,13 +522,7 @@ static void adopt(struct attach *a, struct attach_record *r)
 int nvme_multipath_check(struct attach *a, const struct attach_record *r)
 {
 	static const char problem[] = "native NVMe multipath is off, so I/O would hang after a fail-over";
-	char path[ATTACH_PATH_SIZE];
-	path_format(path, "%s/module/nvme_core/parameters", a->sys);
-	bool has_parameters = access(path, F_OK) == 0;
-	path_format(path, "%s/module/nvme_core/parameters/multipath", a->sys);
-	/* A kernel that was built without multipath lacks this one parameter. */
-	bool is_off = attribute_is(path, "N") || (has_parameters && access(path, F_OK) != 0);
-	if (!is_off || !strchr(r->at, ' '))
+	if (!multipath_is_off(a) || !strchr(r->at, ' '))
 		return 0;
 	if (r->phase == ATTACH_MADE) { /* a device that the host had before is better than none */
 		attach_note(a, "%s: %s; boot with nvme_core.multipath=Y", r->volume, problem);
@@ -520,7 +560,7 @@ static int unmake(struct attach *a, const struct attach_record *r, int claim, bo
 	do {
 		nvme_find(a, &r->id, &f);
 		for (unsigned i = 0; i < f.controller_count; i++)
-			attribute_write(a, f.controllers[i], "delete_controller", "1");
+			nvme_disconnect(a, f.controllers[i]);
 		if (claim >= 0) /* the disk stays as long as it is open */
 			close(claim);
 		claim = -1;

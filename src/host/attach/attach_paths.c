@@ -80,8 +80,7 @@ static bool is_connected(const struct nvme_found *f, const char *host, const cha
 	return false;
 }
 
-static int path_ensure(struct attach *a, const struct attach_record *r, const struct nvme_found *f,
-		       const char *at)
+int path_ensure(struct attach *a, const struct attach_record *r, const struct nvme_found *f, const char *at)
 {
 	char host[ATTACH_NAME_SIZE], port[8];
 	if (nvme_address_split(at, host, port))

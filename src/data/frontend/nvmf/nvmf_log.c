@@ -6,6 +6,7 @@
 
 #include "base/array.h"
 #include "base/prng.h"
+#include "data/nvme/nvme_directory.h"
 
 #include <stdio.h>
 
@@ -18,6 +19,7 @@ struct nvmf_page {
 	uint64_t offset_bytes, len_bytes; /* and which part of it that is */
 	uint64_t at_bytes;		  /* written so far, kept or not */
 	bool groups_only;		  /* of the ANA log: without the namespaces in them */
+	uint16_t key;			  /* the Log Specific Identifier */
 };
 
 static bool is_kept(const struct nvmf_page *p, uint64_t len_bytes)
@@ -407,6 +409,82 @@ static void put_discovery(struct nvmf_controller *ctrl, struct nvmf_page *out)
 	discovery_add_all(&d);
 }
 
+/* ---- names and nodes (nvme_directory.h) ---- */
+
+struct names {
+	struct nvmf_server *server;
+	uint16_t key;
+	struct nvme_directory_entry *entries;
+	size_t count, capacity;
+};
+
+static void name_add(struct names *n, const struct uuid *id, const char *name)
+{
+	if (nvme_directory_key(name) != n->key)
+		return;
+	ARRAY_MAKE_SPACE(n->entries, n->count, n->capacity);
+	struct nvme_directory_entry *w = &n->entries[n->count++];
+	*w = (struct nvme_directory_entry){.id = *id};
+	snprintf(w->text, sizeof(w->text), "%.135s", name);
+}
+
+static bool local_name_add(void *ctx, const struct engine_export *e)
+{
+	struct names *n = ctx;
+	struct nvmf_path_volume known;
+	if (!e->is_snapshot && !nvmf_path_find(n->server, &e->id, &known))
+		name_add(n, &e->id, e->name);
+	return true;
+}
+
+static void shared_name_add(void *ctx, const struct uuid *volume_id)
+{
+	struct names *n = ctx;
+	struct nvmf_path_volume known;
+	if (nvmf_path_find(n->server, volume_id, &known))
+		name_add(n, volume_id, known.name);
+}
+
+/* Suspends. */
+static void put_names(struct nvmf_controller *ctrl, struct nvmf_page *out)
+{
+	const struct nvmf_paths *paths = &ctrl->server->paths;
+	struct names n = {.server = ctrl->server, .key = out->key};
+	bool by_tls;
+	engines_walk(ctrl->server->engines, local_name_add, &n);
+	if (paths->find)
+		paths->volumes_walk(paths->ctx, shared_name_add, &n);
+	for (size_t i = 0; i < n.count; i++)
+		if (nvmf_gate_shows(ctrl, &n.entries[i].id, &by_tls))
+			nvmf_page_add(out, &n.entries[i], sizeof(n.entries[i]));
+	free(n.entries);
+}
+
+static void node_add(void *ctx, const struct uuid *id, const char *address, bool is_alive, bool is_this)
+{
+	const struct discovery *d = ctx;
+	struct nvme_directory_entry w = {
+		.id = *id, .flags = (is_alive ? NVME_NODE_IS_ALIVE : 0) | (is_this ? NVME_NODE_IS_THIS : 0)};
+	struct where at;
+	if (is_this)
+		address = d->reached;
+	if (address && address_for(d, address, &at))
+		snprintf(w.text, sizeof(w.text), at.is_v6 ? "[%.*s]:%s" : "%.*s:%s", (int)at.host_bytes,
+			 at.host, at.port);
+	nvmf_page_add(d->out, &w, sizeof(w));
+}
+
+static void put_nodes(struct nvmf_controller *ctrl, struct nvmf_page *out)
+{
+	static_assert(NVMF_NODES_MAX < NVME_DIRECTORY_ENTRIES, "they fit, with the entry that ends them");
+	const struct nvmf_paths *paths = &ctrl->server->paths;
+	struct discovery d = {.reached = rt_conn_local(ctrl->queues[NVME_ADMIN_QUEUE]->link.conn),
+			      .out = out};
+	struct nvmf_path_volume known;
+	if (paths->nodes_walk && nvmf_path_find(ctrl->server, &ctrl->subsystem->id, &known))
+		paths->nodes_walk(paths->ctx, node_add, &d);
+}
+
 /* ---- which ----------------------------------------------------------------------------------------------------------------------------- */
 
 struct log_rule {
@@ -420,6 +498,7 @@ static const struct log_rule rules[] = {
 	{NVME_LOG_FIRMWARE, false, put_firmware},  {NVME_LOG_CHANGED_NAMESPACES, false, put_changed},
 	{NVME_LOG_EFFECTS, false, put_effects},	   {NVME_LOG_ANA, false, put_ana},
 	{NVME_LOG_DISCOVERY, true, put_discovery}, {NVME_LOG_RESERVATION, false, nvmf_fence_put_log},
+	{NVME_LOG_NAMES, true, put_names},	   {NVME_LOG_NODES, false, put_nodes},
 };
 
 static const struct log_rule *rule_of(const struct nvmf_controller *ctrl, uint8_t id)
@@ -454,7 +533,8 @@ uint16_t nvmf_log_run(struct nvmf_request *r)
 				 .offset_bytes =
 					 (uint64_t)le32_get(r->sqe.cdw13) << 32 | le32_get(r->sqe.cdw12),
 				 .len_bytes = r->command.data_bytes,
-				 .groups_only = le32_get(r->sqe.cdw10) & NVME_LOG_ANA_GROUPS};
+				 .groups_only = le32_get(r->sqe.cdw10) & NVME_LOG_ANA_GROUPS,
+				 .key = (uint16_t)(le32_get(r->sqe.cdw11) >> 16)};
 	uint64_t end;
 	if (!rule)
 		return NVME_NO_RETRY(NVME_STATUS_INVALID_LOG_PAGE);

@@ -19,6 +19,9 @@ struct nvmf_path_volume {
 	bool is_home; /* an engine of it runs here, or will in a moment */
 };
 
+typedef void (*nvmf_node_fn)(void *ctx, const struct uuid *id, const char *address, bool is_alive,
+			     bool is_this);
+
 struct nvmf_paths {
 	void *ctx;
 	/* This node's, which no other has: a volume's controllers have ids that tell where they are. 0: it is not known yet, and the host that wants this volume is refused. */
@@ -30,6 +33,8 @@ struct nvmf_paths {
 	void (*volumes_walk)(void *ctx, void (*fn)(void *fn_ctx, const struct uuid *volume_id), void *fn_ctx);
 	/* Where other nodes that are alive serve NVMe: tcp:HOST:PORT. */
 	void (*addresses_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *address), void *fn_ctx);
+	/* Every node of the cluster, this one too. `address` is NULL if none could be told to a host. May be NULL. */
+	void (*nodes_walk)(void *ctx, nvmf_node_fn fn, void *fn_ctx);
 	/* How many connections this node's replicas need once all are connected. May be NULL. */
 	uint32_t (*replication_connections)(void *ctx);
 	/* This host's Connect waits for an unavailable volume, so it has no controller. Called again while that lasts. May be NULL. */

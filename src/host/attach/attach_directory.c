@@ -1,0 +1,217 @@
+/*
+ * attach_directory.c: what a host without a daemon learns from the nodes themselves (data/nvme/nvme_directory.h): which volume has a name, and
+ * which nodes there are. It asks through the kernel's controllers, so it needs no credentials but those of the volume.
+ */
+#include "host/attach/attach_impl.h"
+
+#include "data/nvme/nvme_directory.h"
+#include "data/nvme/nvme_format.h"
+
+#include <arpa/inet.h>
+#include <fcntl.h>
+#include <linux/nvme_ioctl.h>
+#include <netdb.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#define REACH_TIMEOUT_MS 2000
+
+struct page {
+	struct nvme_directory_entry entries[NVME_DIRECTORY_ENTRIES];
+	unsigned count;
+};
+
+/* OXE_UNSUPPORTED: the node does not have this page. */
+static int page_read(const struct attach *a, const char *controller, uint8_t id, uint16_t key,
+		     struct page *out)
+{
+	char path[ATTACH_PATH_SIZE];
+	struct nvme_admin_cmd command = {.opcode = NVME_ADMIN_GET_LOG_PAGE,
+					 .addr = (uintptr_t)out->entries,
+					 .data_len = sizeof(out->entries),
+					 .cdw10 = (uint32_t)(sizeof(out->entries) / 4 - 1) << 16 | id,
+					 .cdw11 = (uint32_t)key << 16};
+	memset(out, 0, sizeof(*out));
+	path_format(path, "%s/%s", a->dev, controller);
+	const int fd = open(path, O_RDWR | O_CLOEXEC);
+	const int status = fd < 0 ? -1 : ioctl(fd, NVME_IOCTL_ADMIN_CMD, &command);
+	const int err = status < 0 ? err_from_errno(errno) : 0;
+	if (fd >= 0)
+		close(fd);
+	if (status > 0)
+		return status == NVME_NO_RETRY(NVME_STATUS_INVALID_LOG_PAGE) ? OXE_UNSUPPORTED : OXE_CLOSED;
+	return err ? err : nvme_directory_check(out->entries, &out->count);
+}
+
+/* ---- a volume by its name ---- */
+
+static int name_ask(struct attach *a, struct attach_record *r, const char *at)
+{
+	char controller[NVME_CONTROLLER_SIZE];
+	struct page names;
+	int err = nvme_discovery_connect(a, r, at, controller);
+	if (err)
+		return err;
+	err = page_read(a, controller, NVME_LOG_NAMES, nvme_directory_key(r->volume), &names);
+	nvme_disconnect(a, controller);
+	if (err == OXE_UNSUPPORTED)
+		return attach_why(a, err, "give the volume's UUID, or upgrade that node",
+				  "the node at %s runs a release before 0.4.0, which cannot look up %s", at,
+				  r->volume);
+	if (err)
+		return attach_why(a, err, "see 'dmesg' for the kernel's message",
+				  "cannot look up %s at %s: %s", r->volume, at, err_text(err));
+
+	unsigned matches = 0;
+	for (unsigned i = 0; i < names.count; i++) {
+		if (strcmp(names.entries[i].text, r->volume) == 0) {
+			r->id = names.entries[i].id;
+			matches++;
+		}
+	}
+	if (matches > 1)
+		return attach_why(a, OXE_INVAL, "give its UUID; see 'oxbow volume list' on that node",
+				  "%u volumes at %s are named %s", matches, at, r->volume);
+	if (matches)
+		return 0;
+	attach_why(a, OXE_NOENT, "", "the node at %s has no volume %s, or does not allow this host to use it",
+		   at, r->volume);
+	attach_allow_hint(a, r, "on a node, see 'oxbow volume list', and run", "'");
+	return OXE_NOENT;
+}
+
+int attach_name_resolve(struct attach *a, struct attach_record *r)
+{
+	char at[ATTACH_NAME_SIZE];
+	int lock, err = state_lock(a, NULL, &lock);
+	if (err)
+		return err;
+	err = nvme_identity(a, r);
+	close(lock);
+	/* The kernel ties each host id to one NQN. */
+	if (!err && a->host_nqn)
+		err = attach_uuid_new(a, r->host_id);
+	if (err)
+		return err;
+	err = attach_why(a, OXE_INVAL, "use --at HOST:PORT", "--at has no address");
+	for (const char *list = r->at; err && paths_next(&list, at);)
+		err = name_ask(a, r, at);
+	return err;
+}
+
+/* ---- following the nodes ---- */
+
+/* The kernel tries a silent address for minutes, and connects nothing else on this host meanwhile. */
+static bool is_reachable(const char *host, const char *port)
+{
+	struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST}, *found;
+	if (getaddrinfo(host, port, &hints, &found))
+		return false;
+	struct pollfd p = {socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), POLLOUT};
+	const bool is = p.fd >= 0 &&
+			(connect(p.fd, found->ai_addr, found->ai_addrlen) == 0 || errno == EINPROGRESS) &&
+			poll(&p, 1, REACH_TIMEOUT_MS) == 1 && p.revents == POLLOUT;
+	if (p.fd >= 0)
+		close(p.fd);
+	freeaddrinfo(found);
+	return is;
+}
+
+/* The index of the controller at this address, which is in numbers as the kernel shows it; f->controller_count: none. */
+static unsigned controller_at(const struct nvme_found *f, const char *at)
+{
+	unsigned i = 0;
+	while (i < f->controller_count && strcmp(f->addresses[i], at) != 0)
+		i++;
+	return i;
+}
+
+static void path_try(struct attach *a, struct attach_record *r, const struct nvme_found *f, const char *at)
+{
+	char host[ATTACH_NAME_SIZE], port[8];
+	if (controller_at(f, at) < f->controller_count || nvme_address_split(at, host, port))
+		return;
+	int err = nvme_host_resolve(a, host);
+	if (!err && !is_reachable(host, port))
+		err = attach_why(a, OXE_CLOSED, "", "this host cannot reach the node at %s", at);
+	if (!err)
+		err = path_ensure(a, r, f, at);
+	if (err)
+		attach_note(a, "%s; I/O on %s would wait if that node became its primary", a->why, r->volume);
+	else
+		attach_path_add(r->at, at);
+}
+
+/* Marks the node of each live controller. False: that of one is unknown, so another path might lead to the same node. */
+static bool nodes_match(const struct attach *a, const struct nvme_found *f, const struct page *nodes,
+			bool has_path[NVME_DIRECTORY_ENTRIES])
+{
+	for (unsigned i = 0; i < f->controller_count; i++) {
+		if (!f->is_live[i])
+			continue;
+		unsigned n = 0;
+		while (n < nodes->count && strcmp(nodes->entries[n].text, f->addresses[i]) != 0)
+			n++;
+		if (n < nodes->count) {
+			has_path[n] = true;
+			continue;
+		}
+		/* It was reached on another network, or through a tunnel. */
+		struct page own;
+		if (page_read(a, f->controllers[i], NVME_LOG_NODES, 0, &own))
+			return false;
+		for (unsigned k = 0; k < own.count; k++)
+			for (n = 0; own.entries[k].flags & NVME_NODE_IS_THIS && n < nodes->count; n++)
+				has_path[n] |= uuid_equal(&own.entries[k].id, &nodes->entries[n].id);
+	}
+	return true;
+}
+
+static bool is_host_name(const char *at)
+{
+	char host[ATTACH_NAME_SIZE], port[8];
+	return nvme_address_split(at, host, port) == 0 && !strchr(host, ':') &&
+	       inet_pton(AF_INET, host, &(struct in_addr){0}) != 1;
+}
+
+void paths_follow_nodes(struct attach *a, struct attach_record *r, struct attach_paths *paths)
+{
+	char at[ATTACH_NAME_SIZE], recorded[ATTACH_PATHS_SIZE];
+	bool has_path[NVME_DIRECTORY_ENTRIES] = {false}, is_any_live = false, has_all = true;
+	struct nvme_found f;
+	struct page nodes = {0};
+	nvme_find(a, &r->id, &f);
+	memcpy(recorded, r->at, sizeof(recorded));
+	for (unsigned i = 0; i < f.controller_count && !nodes.count; i++) {
+		is_any_live |= f.is_live[i];
+		if (f.is_live[i])
+			(void)!page_read(a, f.controllers[i], NVME_LOG_NODES, 0,
+					 &nodes); /* the next may answer */
+	}
+	for (const char *list = recorded; !is_any_live && paths_next(&list, at);)
+		path_try(a, r, &f, at);
+	if (!nodes.count || !nodes_match(a, &f, &nodes, has_path))
+		return;
+
+	for (unsigned n = 0; n < nodes.count; n++) {
+		const struct nvme_directory_entry *node = &nodes.entries[n];
+		has_all &= has_path[n];
+		if (!has_path[n] && node->flags & NVME_NODE_IS_ALIVE && *node->text)
+			path_try(a, r, &f, node->text);
+	}
+	/* Until every node has a live path, a dead one may be the only way to a node that returns. */
+	if (!has_all)
+		return;
+	paths->now[0] = paths->known[0] = '\0';
+	for (unsigned i = 0; i < f.controller_count; i++)
+		if (f.is_live[i])
+			attach_path_add(paths->now, f.addresses[i]);
+	r->at[0] = '\0';
+	for (const char *list = recorded; paths_next(&list, at);)
+		if (paths_has(paths->now, at) || is_host_name(at)) /* a name may lead to a later node */
+			attach_path_add(r->at, at);
+	for (const char *list = paths->now; paths_next(&list, at);)
+		attach_path_add(r->at, at);
+}
