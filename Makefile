@@ -155,7 +155,8 @@ compat: deps        ## test replication between this tree and each release, buil
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/encryption_cluster_test.py release_0_1_0
 	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/encryption_cluster_test.py release_0_2_0
 	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/closed_test.py with_0_2_0
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/api/any_node_test.py downgrade
+	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} OXBOW_0_3_0_BIN=$${OXBOW_0_3_0_BIN:-$$(tests/released/build 0.3.0)} \
+		tests/api/any_node_test.py downgrade refuses_a_token
 	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
 	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/kubernetes/metastore_test.py nodes_of_0_2_0
 

@@ -9,6 +9,15 @@ int token_create(struct cli *cli)
 {
 	struct js *body = js_object();
 	js_set_text(body, "role", cli->values[OPT_ROLE]);
+	if (cli->values[OPT_VOLUMES]) {
+		struct js *volumes = js_array();
+		char *list = mem_strdup(cli->values[OPT_VOLUMES]), *rest;
+		for (char *ref = strtok_r(list, ", \t\r\n", &rest); ref;
+		     ref = strtok_r(NULL, ", \t\r\n", &rest))
+			js_push_text(volumes, ref);
+		free(list);
+		js_set(body, "volumes", volumes);
+	}
 	const char *expires = cli->values[OPT_EXPIRES];
 	if (expires && strcmp(expires, "never") != 0) {
 		struct quantity_form form = {QUANTITY_DURATION, 0, 36500 * DAY_NS, DAY_NS};
@@ -28,11 +37,10 @@ int token_create(struct cli *cli)
 
 int token_list(struct cli *cli)
 {
-	static const struct column columns[] = {{"NAME", "name", COLUMN_TEXT},
-						{"ROLE", "role", COLUMN_TEXT},
-						{"CREATED", "created", COLUMN_TIME},
-						{"EXPIRES", "expires", COLUMN_TIME},
-						{"USER", "user", COLUMN_TEXT}};
+	static const struct column columns[] = {
+		{"NAME", "name", COLUMN_TEXT},	     {"ROLE", "role", COLUMN_TEXT},
+		{"CREATED", "created", COLUMN_TIME}, {"EXPIRES", "expires", COLUMN_TIME},
+		{"USER", "user", COLUMN_TEXT},	     {"VOLUMES", "volumes", COLUMN_LIST}};
 	struct answer a = daemon_get(cli, "/v1/tokens", "", "");
 	show_list(cli, &a, "tokens", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);

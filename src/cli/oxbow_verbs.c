@@ -155,7 +155,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_WRITE_BANDWIDTH] = {"write-bandwidth", "SIZE", "maximum bytes written per second"},
 	[OPT_BURST] = {"burst", "SECONDS", "how much unused allowance can accumulate for a burst [1]"},
 	[OPT_ROLE] = {"role", "ROLE",
-		      "read; operate (also change volumes, snapshots and jobs); or admin (everything)"},
+		      "read; operate (also change volumes, snapshots and jobs); admin (everything); or, for "
+		      "a token, attach (only the volumes of --volume)"},
 	[OPT_DRY_RUN] = {"dry-run", NULL, "change nothing; show what would happen"},
 	[OPT_EXPIRES] = {"expires", "DAYS",
 			 "the token's lifetime, like 90 or 12h; by default a day for a join token, and else "
@@ -571,7 +572,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_ROTATE_WAIT), 0, 0, 0, key_rotate},
 
 	{"token", "create", "NAME --role ROLE", "create a token for remote API access (oxbowd --api)",
-	 "The token is valid on every node, and is printed only once. Repeating the command creates a new token and invalidates the old one.", OPTIONS(OPT_ROLE, OPT_EXPIRES), OPTIONS(OPT_ROLE), 1, 1,
+	 "The token is valid on every node, and is printed only once. Repeating the command creates a new token and invalidates the old one.", OPTIONS(OPT_ROLE, OPT_VOLUMES, OPT_EXPIRES), OPTIONS(OPT_ROLE), 1, 1,
 	 token_create},
 	{"token", "list", "", "list tokens, without their secrets", NULL, 0, 0, 0, 0, token_list},
 	{"token", "revoke", "NAME...", "revoke a token on every node, with its sessions and event streams", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, token_revoke},

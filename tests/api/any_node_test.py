@@ -8,6 +8,7 @@ import concurrent.futures
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 
@@ -373,7 +374,89 @@ def a_new_name_is_known_at_once_on_the_socket_of_every_node():
             expect((b, c)[number % 2].api.volume(f"v{number}")["id"] == volume_id, "another volume")
 
 
+def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
+    with clusters.api_cluster() as (a, b, c):
+        own, other = (a.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, "replicas": 2})["id"] for name in ("own", "other"))
+        for name in ("own", "other"):
+            clusters.wait_healthy(clusters.wait_primary((a, b, c), name), name=name)
+        snapshot, others_snapshot = (a.api.snapshot_create(name, "s")["id"] for name in ("own", "other"))
+        for wrong in ({"role": "attach"}, {"role": "operate", "volumes": ["own"]}, {"role": "attach", "volumes": ["own"] * 33}):
+            expect(c.ask("PUT", "/v1/tokens/web", a.token("root"), wrong)[0] == 400, f"{wrong} was taken")
+        expect("not found" in c.text("token", "create", "web", "--role", "attach", "--volume", "none", status=1), "no such volume")
+        token = c.oxbow("token", "create", "web", "--role", "attach", "--volume", "own")["token"]
+        expect(own in b.text("token", "list"), "the list lacks its volumes")
+
+        claim = {"claim": harness.new_id()}
+        for node in (a, b, c):
+            for status, method, target, body in (
+                (200, "GET", "/v1/volumes/own", None), (200, "GET", "/v1/snapshots/own@s", None), (200, "GET", f"/v1/host/paths?volume={own}", None),
+                (200, "POST", f"/v1/volumes/{own}/lease", claim), (204, "POST", f"/v1/volumes/{own}/lease/release", claim),
+                (403, "POST", "/v1/volumes/own/lease", claim), (403, "POST", f"/v1/volumes/{own}/lease", {**claim, "node": "n0"}),
+                (403, "POST", f"/v1/volumes/{own}/lease/release", {"node": "n0"}), (403, "GET", f"/v1/host/paths?volume={other}", None),
+                (403, "GET", "/v1/volumes/none", None), (403, "GET", f"/v1/snapshots/{others_snapshot}", None),
+            ):
+                expect(node.ask(method, target, token, body)[0] == status, f"{node.name}: {method} {target} {body} is not {status}")
+        expect(clusters.wait_primary((a, b, c), "own").ask("GET", f"/v1/snapshots/{snapshot}", token)[0] == 200, "its snapshot by id")
+
+        def let_in(volume):
+            """Every route is tried, with a body that none takes."""
+            return {f"{r['method']} {r['path']}" for r in routes
+                    if b.ask(r["method"], re.sub(r"{\w+}", volume, r["path"]), token, None if r["method"] == "GET" else {"none": 1})[0] != 403}
+        routes = json.loads(subprocess.run([harness.OXBOWD, "--routes"], capture_output=True, check=True).stdout)
+        routes = [route for route in routes if route["role"] != "nobody"]
+        expect(let_in(other) == {"GET /v1/host/paths"}, f"for another volume: {let_in(other)}")
+        changes = {route.rpartition("}")[2] for route in let_in(own) if not route.startswith("GET")}
+        expect(changes == {"/lease", "/lease/release", "/attached", "/detached"} and len(let_in(own)) == 9, f"{let_in(own)}")
+
+        a.api.volume_rename("own", "renamed")
+        a.api.volume_rename("other", "own")
+        b.restart()
+        wait_until(lambda: b.ask("GET", "/v1/volumes/renamed", token)[0] == 200, "the token after a restart")
+        expect(b.ask("GET", "/v1/volumes/own", token)[0] == 403, "it has followed the name")
+        a.oxbow("token", "revoke", "web")
+        expect([node.ask("GET", "/v1/volumes/renamed", token)[0] for node in (a, b, c)] == [401] * 3, "after its revocation")
+
+
+def an_older_node_refuses_a_token_for_attaching_and_keeps_the_others():
+    releases = [folder for folder in (RELEASED, os.environ.get("OXBOW_0_3_0_BIN")) if folder]
+    if not releases:
+        return "needs OXBOW_0_2_0_BIN or OXBOW_0_3_0_BIN, which 'make compat' sets"
+    for folder in releases:
+        with clusters.api_cluster() as (a, b, _):
+            volume = clusters.placed_volume_make(b, 1, locality="strict")
+            plain, before = a.token("plain"), a.oxbow("token", "create", "before", "--role", "attach", "--volume", "db")["token"]
+            b.stop()
+            b.program = f"{folder}/oxbowd"
+            b.start()
+            made = wait_until(lambda a=a: (t := a.oxbow("token", "create", "after", "--role", "attach", "--volume", "db")).get("warnings") and t, "the warning")
+            expect("n1" in made["warnings"][0] and b.accepts(plain), f"{made['warnings']}")
+            expect([b.ask("GET", "/v1/volumes/db", token)[0] for token in (before, made["token"])] == [401, 401], "on the older node")
+            clusters.wait_primary((b,))
+            expect(a.ask("POST", f"/v1/volumes/{volume}/lease", before, {"claim": harness.new_id()})[0] == 200, "with an older primary")
+    return None
+
+
+def errors_that_programs_decide_by_have_a_reason():
+    with clusters.api_cluster() as (a, b, c):
+        token, occupied = a.token("root"), pathlib.Path(a.directory, "occupied")
+        occupied.write_bytes(b"LUKS\xba\xbe\0\1".ljust(64 * MIB, b"\0"))
+        b.api.volume_create("solo", MIB)
+        for reason, method, target, body in (
+            ("NoSuchRoute", "GET", "/v1/none", None), ("UnknownField", "GET", "/v1/nodes?none=1", None), ("PoolNotFound", "GET", "/v1/pools/none", None),
+            ("PoolFileNeedsSize", "POST", "/v1/pools", {"name": "x", "path": f"{a.directory}/new"}),
+            ("DiskOccupied", "POST", "/v1/pools", {"name": "x", "path": str(occupied)}), ("LocalVolumeElsewhere", "GET", "/v1/volumes/solo", None),
+        ):
+            error = a.ask(method, target, token, body)[1]
+            expect(error.get("reason") == reason, f"{method} {target}: {error}")
+        c.kill()
+        error = a.ask("GET", f"/v1/jobs/{harness.new_id()}?all=true", token)[1]
+        expect(error.get("left_out") == ["n2"], f"{error}")
+
+
 TESTS = [
+    a_token_for_attaching_reaches_only_its_volumes_on_every_node,
+    an_older_node_refuses_a_token_for_attaching_and_keeps_the_others,
+    errors_that_programs_decide_by_have_a_reason,
     a_new_name_is_known_at_once_on_the_socket_of_every_node,
     tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all,
     tokens_follow_a_join_an_outage_a_restore_and_a_leave,

@@ -702,6 +702,11 @@ static int call_run(struct call *c)
 	return err;
 }
 
+static bool has_attach_role(const struct call *c)
+{
+	return c->request->caller && c->request->caller->role == API_ATTACH && !c->route->is_public;
+}
+
 /* A node that refuses a forwarded call may have lost the volume a moment ago. Its reply brings this node up to date, so the call is tried here
  * again, and follows the volume. The refusal stands if it comes from the node that is still responsible. */
 static void call_answer(struct call *c, struct api_reply *reply)
@@ -710,6 +715,8 @@ static void call_answer(struct call *c, struct api_reply *reply)
 	int err = query_decode(c, mark ? mark + 1 : "");
 	if (!err && !c->route->takes_bytes)
 		err = body_decode(c, c->request->body, c->request->body_len_bytes);
+	if (!err && has_attach_role(c))
+		err = attach_role_permit_fields(c);
 	if (!err) {
 		api_audit_begin(c);
 		err = call_run(c);
@@ -759,7 +766,7 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 static void call_permitted(struct call *c, struct api_reply *reply)
 {
 	bool is_change = strcmp(c->route->method, "GET") != 0;
-	if (api_permit(c->api, c->route, c->request, &c->why) != 0) {
+	if (has_attach_role(c) ? attach_role_permit(c) : api_permit(c->api, c->route, c->request, &c->why)) {
 		api_audit_forbidden(c);
 		reply_why(reply, OXE_PERM, c);
 		return;

@@ -66,9 +66,10 @@ int api_tokens_open(struct api *api, const struct api_token_store *store);
 /* After that: from now on the tokens are those of the cluster. Does not suspend. */
 void api_tokens_share_start(struct api *api);
 
-enum api_role { API_NOBODY, API_READ, API_OPERATE, API_ADMIN }; /* each may do what those before it may */
-const char *api_role_name(enum api_role role);			/* "read" ... */
-OX_CHECKED int api_role_parse(const char *name, enum api_role *out);
+/* From API_READ on, each may do what those before it may. Only a token that lists volumes has API_ATTACH (api_attach_role.c). */
+enum api_role { API_NOBODY, API_ATTACH, API_READ, API_OPERATE, API_ADMIN };
+const char *api_role_name(enum api_role role);			     /* "read" ... */
+OX_CHECKED int api_role_parse(const char *name, enum api_role *out); /* from "read" on */
 
 #define API_USER_SIZE 80 /* with the NUL */
 

@@ -17,7 +17,7 @@
 
 #define READ_LOG_NS (60 * NS_PER_S)
 
-static const char *const role_names[] = {"nobody", "read", "operate", "admin"};
+static const char *const role_names[] = {"nobody", "attach", "read", "operate", "admin"};
 
 const char *api_role_name(enum api_role role)
 {
@@ -337,7 +337,7 @@ static struct js *volumes_of(struct call *c, bool has_succeeded)
 static void entry_record(struct call *c, const char *who, enum api_role role, int status)
 {
 	char what[800];
-	const bool is_login = role < API_OPERATE || strstr(c->route->path, "/session");
+	const bool is_login = role == API_NOBODY || role == API_READ || strstr(c->route->path, "/session");
 	const enum audit_kind kind = status >= 400	      ? AUDIT_FAILED
 				     : c->route->returns_data ? AUDIT_READ
 				     : is_login		      ? AUDIT_LOGIN

@@ -46,7 +46,9 @@ static char *question_of(const struct node *n, const struct api_request *request
 			       : mem_strdup(request->caller->name);
 	js_set_text(q, "caller", caller);
 	free(caller);
-	js_set_text(q, "role", api_role_name(request->caller->role));
+	/* This node has checked the token's volumes (api_attach_role.c). */
+	const enum api_role role = request->caller->role;
+	js_set_text(q, "role", api_role_name(role == API_ATTACH ? API_OPERATE : role));
 	if (request->request_id)
 		js_set_text(q, "request_id", request->request_id);
 	if (request->first_digest) {

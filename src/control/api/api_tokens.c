@@ -39,6 +39,8 @@ static struct js *show_token(const struct token *t)
 	js_set_time(o, "created", t->created_wall_ns);
 	js_set_time(o, "expires", t->expires_wall_ns);
 	js_set_text(o, "user", *t->user ? t->user : NULL);
+	if (t->volume_count)
+		js_set(o, "volumes", token_volumes_encode(t));
 	return o;
 }
 
@@ -83,15 +85,20 @@ static int token_from(struct call *c, struct token *out)
 	if (!node_name_is_valid(param(c, 0)))
 		return cannot(c, OXE_INVAL, "invalid token name",
 			      "use 1 to 63 characters from [A-Za-z0-9._-], not starting with . or -");
-	if (api_role_parse(arg_text(c, "role"), &out->role) != 0)
-		return cannot(c, OXE_INVAL, "\"role\" must be read, operate or admin", "");
+	if (token_role_parse(arg_text(c, "role"), &out->role) != 0)
+		return cannot(c, OXE_INVAL, "\"role\" must be read, operate or admin, or attach", "");
+	if ((out->role == API_ATTACH) != arg_is_set(c, "volumes"))
+		return cannot(c, OXE_INVAL, "the role attach needs volumes, and no other role takes them",
+			      "use 'oxbow token create NAME --role attach --volume VOLUME'");
+	if (js_length(c->refs) > TOKEN_VOLUMES_MAX)
+		return why_set(&c->why, OXE_INVAL, "a token can have at most %u volumes", TOKEN_VOLUMES_MAX);
 	if (expires_s > 100 * UINT64_C(366) * 86400)
 		return cannot(c, OXE_INVAL, "\"expires_s\" exceeds 100 years",
 			      "omit it for a token that never expires");
 	snprintf(out->name, sizeof(out->name), "%s", param(c, 0));
 	out->created_wall_ns = now_ns;
 	out->expires_wall_ns = expires_s ? now_ns + expires_s * NS_PER_S : 0;
-	return 0;
+	return out->role == API_ATTACH ? attach_role_volumes_take(c, out) : 0;
 }
 
 int token_add(struct call *c, struct tokens *next, struct token *token)
@@ -146,6 +153,20 @@ static bool is_of_other_node(const struct node *n, const struct token *token)
 	       (!node_facts(n) || facts_node(node_facts(n), &token->node_id));
 }
 
+static void older_nodes_warn(struct call *c)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_node *f;
+	if (!facts)
+		return;
+	list_for_each (f, &facts->nodes, link)
+		if (f->release < RELEASE_0_4)
+			result_warn(c,
+				    "node %s runs a release before 0.4.0: it refuses this token, and cannot "
+				    "list or revoke it",
+				    f->name);
+}
+
 /* Again on this node, it is another secret, and the one before is good for nothing: whoever lost the answer asks once more. */
 int token_put(struct call *c)
 {
@@ -176,6 +197,8 @@ int token_put(struct call *c)
 			    "tokens named %s that were created on other nodes stay valid; "
 			    "'oxbow token revoke %s' ends them all, and this one too",
 			    token.name, token.name);
+	if (!err && token.role == API_ATTACH)
+		older_nodes_warn(c);
 	return err;
 }
 

@@ -286,6 +286,12 @@ OX_CHECKED int tokens_change_spread(struct call *c, struct tokens *next, int err
 /* Revokes the link in the metastore, which only one caller can. OXE_DIFFERS: another has. Other errors: the metastore cannot decide. */
 OX_CHECKED int login_link_claim(struct api *api, struct token link);
 
+/* api_attach_role.c: in place of api_permit; and once the call's fields are decoded. Both suspend. */
+OX_CHECKED int attach_role_permit(struct call *c);
+OX_CHECKED int attach_role_permit_fields(struct call *c);
+/* Gives a new token the volumes of c->refs. Suspends. */
+OX_CHECKED int attach_role_volumes_take(struct call *c, struct token *token);
+
 /* api_audit.c: may the caller do this? If not `why` says so. */
 OX_CHECKED int api_permit(const struct api *api, const struct route *route, const struct api_request *request,
 			  struct node_why *why);

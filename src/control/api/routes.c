@@ -609,7 +609,7 @@ const struct route api_routes[] = {
 
 	{"GET",    "/v1/tokens", tokens_list, API_ADMIN, .lists = LISTS_RECORDS, .statuses = "200"},
 	{"PUT",    "/v1/tokens/{token}", token_put, API_ADMIN,
-	 .body = {{"role", FIELD_REF, true}, {"expires_s", FIELD_BYTES, false}}, .statuses = "200 201 409 507"},
+	 .body = {{"role", FIELD_REF, true}, {"expires_s", FIELD_BYTES, false}, {"volumes", FIELD_REFS, false}}, .statuses = "200 201 404 409 507"},
 	{"DELETE", "/v1/tokens/{token}", token_delete, API_ADMIN, .query = {ALL}, .statuses = "200 204 404 507"},
 	{"POST",   "/v1/token-changes", token_changes_post, API_ADMIN, .is_report = true, .body = {{"changes", FIELD_OBJECT, true}}, .statuses = "200 403"},
 	{"POST",   "/v1/login-links", login_links_create, API_ADMIN, .body = {{"role", FIELD_REF, false}}, .statuses = "201"},

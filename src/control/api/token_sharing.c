@@ -18,6 +18,7 @@
 #define BATCH_TOKENS 32u
 #define BATCH_TRIES  4u
 #define PUSH_TOKENS  400u /* they fit into a question */
+#define PUSH_VOLUMES 4u	  /* take less of it than a token */
 #define PUSH_NS	     (2 * NS_PER_S)
 #define LOOK_NS	     (5 * NS_PER_S)
 /* A node whose clock is ahead deletes a record early. The others do not write it back for its last minutes. */
@@ -321,8 +322,8 @@ int tokens_change_begin(struct call *c, struct tokens *next)
 	return 0;
 }
 
-/* Have all other nodes taken it? Takes `list`. */
-static bool others_tell(struct api *api, struct js *list, struct js *missed)
+/* Have all other nodes taken it? Takes `list`, which has all changes if `have_all`. */
+static bool others_tell(struct api *api, struct js *list, bool have_all, struct js *missed)
 {
 	static const struct api_caller caller = {API_ADMIN, "oxbowd"};
 	const struct facts *facts = node_facts(api->node);
@@ -336,7 +337,6 @@ static bool others_tell(struct api *api, struct js *list, struct js *missed)
 		if (f->release >= RELEASE_0_3 && !uuid_equal(&f->id, node_id(api->node)))
 			elsewhere_put(others, &f->id);
 	struct js *changes = js_object(), *body = js_object();
-	bool have_all = js_length(list) < PUSH_TOKENS;
 	js_set(changes, "tokens", list);
 	js_set(body, "changes", changes);
 	elsewhere_change(others, "POST", body);
@@ -374,11 +374,16 @@ int tokens_change_spread(struct call *c, struct tokens *next, int err, bool *is_
 		return err;
 
 	struct js *news = js_array();
-	for (size_t i = 0; i < api->tokens.count && js_length(news) < PUSH_TOKENS; i++)
-		if (!api->tokens.list[i].is_shared)
-			js_push(news, token_encode(&api->tokens.list[i]));
+	size_t pushed = 0;
+	for (size_t i = 0; i < api->tokens.count && pushed < PUSH_TOKENS; i++) {
+		const struct token *token = &api->tokens.list[i];
+		if (token->is_shared)
+			continue;
+		js_push(news, token_encode(token));
+		pushed += 1 + token->volume_count / PUSH_VOLUMES;
+	}
 	const bool is_stored = metastore_is_current(api->node) && records_write(api, &why) == 0;
-	*is_everywhere = others_tell(api, news, missed) || is_stored;
+	*is_everywhere = others_tell(api, news, pushed < PUSH_TOKENS, missed) || is_stored;
 	return 0;
 }
 

@@ -186,6 +186,23 @@ void tokens_tidy(struct tokens *t, uint64_t wall_ns, uint64_t now_ns)
 
 /* ---- as text --------------------------------------------------------------------------------------------------------- */
 
+int token_role_parse(const char *name, enum api_role *out)
+{
+	if (strcmp(name, api_role_name(API_ATTACH)) != 0)
+		return api_role_parse(name, out);
+	*out = API_ATTACH;
+	return 0;
+}
+
+struct js *token_volumes_encode(const struct token *token)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct js *list = js_array();
+	for (uint32_t i = 0; i < token->volume_count; i++)
+		js_push_text(list, uuid_format(&token->volume_ids[i], id));
+	return list;
+}
+
 struct js *token_encode(const struct token *token)
 {
 	struct js *o = js_object();
@@ -209,6 +226,8 @@ struct js *token_encode(const struct token *token)
 		js_set_bool(o, "is_shared", true);
 	if (token->is_from_before_join)
 		js_set_bool(o, "is_from_before_join", true);
+	if (token->volume_count)
+		js_set(o, "volumes", token_volumes_encode(token));
 	return o;
 }
 
@@ -216,12 +235,21 @@ int token_decode(const struct js *o, struct token *out)
 {
 	const char *name = document_text(o, "name");
 	memset(out, 0, sizeof(*out)); /* tables are compared as bytes */
-	if (!node_name_is_valid(name) || api_role_parse(document_text(o, "role"), &out->role) != 0 ||
+	if (!node_name_is_valid(name) || token_role_parse(document_text(o, "role"), &out->role) != 0 ||
 	    !js_u64(js_get(o, "created_wall_ns"), &out->created_wall_ns) ||
 	    !js_u64(js_get(o, "expires_wall_ns"), &out->expires_wall_ns) ||
 	    (js_get(o, "parent") && !js_u64(js_get(o, "parent"), &out->parent_id)) ||
 	    !hex_parse(document_text(o, "digest"), out->digest, DIGEST_BYTES))
 		return OXE_CORRUPT;
+	const struct js *volumes = js_get(o, "volumes");
+	if (js_length(volumes) > TOKEN_VOLUMES_MAX || (js_length(volumes) > 0) != (out->role == API_ATTACH))
+		return OXE_CORRUPT;
+	for (; out->volume_count < js_length(volumes); out->volume_count++) {
+		const char *text = js_text(js_at(volumes, out->volume_count));
+		struct uuid *id = &out->volume_ids[out->volume_count];
+		if (!text || uuid_parse(text, id) != 0 || uuid_is_nil(id))
+			return OXE_CORRUPT;
+	}
 	snprintf(out->name, sizeof(out->name), "%s", name);
 	text_utf8(out->user, sizeof(out->user), document_text(o, "user"));
 	out->node_id = document_uuid(o, "node");
@@ -234,10 +262,12 @@ int token_decode(const struct js *o, struct token *out)
 
 char *tokens_print(const struct tokens *t, const struct uuid *node_id)
 {
-	struct js *root = js_object(), *list = js_array(), *own = js_array(), *others = js_array();
+	struct js *root = js_object(), *list = js_array(), *own = js_array(), *others = js_array(),
+		  *limited = js_array();
 	for (size_t i = 0; i < t->count; i++) {
 		const struct token *token = &t->list[i];
-		js_push(token->is_link || token->is_revoked    ? others
+		js_push(token->role == API_ATTACH	       ? limited
+			: token->is_link || token->is_revoked  ? others
 			: uuid_equal(&token->node_id, node_id) ? own
 							       : list,
 			token_encode(token));
@@ -249,6 +279,7 @@ char *tokens_print(const struct tokens *t, const struct uuid *node_id)
 	js_set_bool(root, "is_of_older_release", t->is_of_older_release);
 	js_set(root, "tokens", list);
 	js_set(root, "others", others);
+	js_set(root, "limited", limited);
 	char *text = js_print(root, true);
 	js_free(root);
 	return text;
@@ -275,6 +306,8 @@ static int tokens_read(const struct js *root, struct tokens *out)
 	int err = format == TOKENS_FORMAT ? list_read(list, out) : OXE_VERSION;
 	if (!err)
 		err = list_read(others, out);
+	if (!err)
+		err = list_read(js_get(root, "limited"), out);
 	out->cluster_id = document_uuid(root, "cluster");
 	out->is_of_older_release = !others || js_true(js_get(root, "is_of_older_release"));
 	for (size_t i = 0; !others && i < out->count; i++)

@@ -2,10 +2,11 @@
  * tokens.h: a table of API tokens, console sessions and login links, each known by the digest of its text.
  *
  *     text       NAME.SECRET, the secret being 32 random bytes in hex. It is told once, when it is made, and kept nowhere
- *     kept as    {"format": 1, "cluster", "tokens": [TOKEN], "others": [TOKEN]}. Releases before 0.3.0 read only "tokens", so login links
- *                and revoked tokens are in "others"
+ *     kept as    {"format": 1, "cluster", "tokens": [TOKEN], "others": [TOKEN], "limited": [TOKEN]}. Releases before 0.3.0 read only "tokens",
+ *                so login links and revoked tokens are in "others". Tokens with the role "attach" are in "limited": releases before 0.4.0
+ *                skip a record with that role, but would refuse a file whose other lists have one
  *     TOKEN      {"name", "role", "digest", "created_wall_ns", "expires_wall_ns", "parent", "node", "user", "is_link", "is_revoked", "is_shared",
- *                "is_from_before_join"}
+ *                "is_from_before_join", "volumes"}
  *
  * A token changes only once, from valid to revoked, and stays in the table until after it has expired. So tables can be merged in any order, and
  * an old one never brings a revoked token back. Several tokens may have one name.
@@ -26,6 +27,7 @@
 #define TOKENS_EXPIRED_KEPT_NS (65 * 60 * NS_PER_S)
 #define TOKENS_CROWDED	       4000u	  /* in a table of more, it is removed at once */
 #define SESSION_PREFIX	       "console-" /* of a session's name */
+#define TOKEN_VOLUMES_MAX      32u
 #define TOKEN_SECRET_BYTES     32
 #define TOKEN_TEXT_SIZE	       (POOL_NAME_MAX + 1 + 2 * TOKEN_SECRET_BYTES + 1) /* with the NUL */
 
@@ -42,6 +44,8 @@ struct token {
 	bool is_shared;		  /* the metastore has had it in this state */
 	bool is_from_before_join; /* this node had it before it joined a cluster, and keeps it when it leaves */
 	uint64_t remove_ns;	  /* monotonic, and not stored; 0: it was not seen expired */
+	uint32_t volume_count;	  /* not 0 exactly if its role is API_ATTACH */
+	struct uuid volume_ids[TOKEN_VOLUMES_MAX];
 };
 
 struct tokens {
@@ -54,6 +58,9 @@ struct tokens {
 void tokens_free(struct tokens *t);
 void tokens_copy(const struct tokens *from, struct tokens *to); /* `to` is empty */
 
+/* As api_role_parse, and "attach". */
+OX_CHECKED int token_role_parse(const char *name, enum api_role *out);
+struct js *token_volumes_encode(const struct token *token); /* an array of UUIDs */
 struct js *token_encode(const struct token *token);
 OX_CHECKED int token_decode(const struct js *value, struct token *out); /* OXE_CORRUPT */
 /* Text of a file, to be free()d. An older release keeps the last token of each name, so those of `node_id` come last. */
