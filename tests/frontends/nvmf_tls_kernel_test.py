@@ -197,6 +197,9 @@ def attach(key):
     call("dd", "if=/dev/urandom", "of=/tmp/links/disk", "bs=64k", "count=16", "oflag=direct")
     wait_until(lambda: ways_live() == 2, "both ways again")
     call(harness.OXBOW, "detach", "disk", *places)
+    call(*command[:2], "disk", *command[3:])  # by its name, which is looked up through TLS too
+    expect(ways_live() == 2, "both are connected by name")
+    call(harness.OXBOW, "detach", "disk", *places)
 
 
 TESTS = [

@@ -17,6 +17,8 @@
 #include <unistd.h>
 
 #define REACH_TIMEOUT_MS 2000
+#define ANSWERS_MAX                                                                                          \
+	5u /* several nodes are asked, because one that is cut off from the metastore has an old list */
 
 struct page {
 	struct nvme_directory_entry entries[NVME_DIRECTORY_ENTRIES];
@@ -176,33 +178,47 @@ static bool is_host_name(const char *at)
 	       inet_pton(AF_INET, host, &(struct in_addr){0}) != 1;
 }
 
+/* Connects to the running nodes of one node's list, but for those in `tried`. Returns whether each of its nodes had a live path. */
+static bool nodes_connect(struct attach *a, struct attach_record *r, const struct nvme_found *f,
+			  const struct page *nodes, char tried[ATTACH_PATHS_SIZE])
+{
+	bool has_path[NVME_DIRECTORY_ENTRIES] = {false}, has_all = true;
+	if (!nodes_match(a, f, nodes, has_path))
+		return false;
+	for (unsigned n = 0; n < nodes->count; n++) {
+		const struct nvme_directory_entry *node = &nodes->entries[n];
+		has_all &= has_path[n];
+		if (has_path[n] || !(node->flags & NVME_NODE_IS_ALIVE) || !*node->text ||
+		    paths_has(tried, node->text))
+			continue;
+		attach_path_add(tried, node->text);
+		path_try(a, r, f, node->text);
+	}
+	return has_all;
+}
+
 void paths_follow_nodes(struct attach *a, struct attach_record *r, struct attach_paths *paths)
 {
-	char at[ATTACH_NAME_SIZE], recorded[ATTACH_PATHS_SIZE];
-	bool has_path[NVME_DIRECTORY_ENTRIES] = {false}, is_any_live = false, has_all = true;
+	char at[ATTACH_NAME_SIZE], recorded[ATTACH_PATHS_SIZE], tried[ATTACH_PATHS_SIZE] = "";
+	bool is_any_live = false, has_all = true;
+	unsigned answers = 0;
 	struct nvme_found f;
-	struct page nodes = {0};
+	struct page nodes;
 	nvme_find(a, &r->id, &f);
 	memcpy(recorded, r->at, sizeof(recorded));
-	for (unsigned i = 0; i < f.controller_count && !nodes.count; i++) {
+	for (unsigned i = 0; i < f.controller_count && answers < ANSWERS_MAX; i++) {
 		is_any_live |= f.is_live[i];
-		if (f.is_live[i])
-			(void)!page_read(a, f.controllers[i], NVME_LOG_NODES, 0,
-					 &nodes); /* the next may answer */
+		if (!f.is_live[i] || page_read(a, f.controllers[i], NVME_LOG_NODES, 0, &nodes) ||
+		    !nodes.count)
+			continue;
+		answers++;
+		has_all &= nodes_connect(a, r, &f, &nodes, tried);
 	}
 	for (const char *list = recorded; !is_any_live && paths_next(&list, at);)
 		path_try(a, r, &f, at);
-	if (!nodes.count || !nodes_match(a, &f, &nodes, has_path))
-		return;
 
-	for (unsigned n = 0; n < nodes.count; n++) {
-		const struct nvme_directory_entry *node = &nodes.entries[n];
-		has_all &= has_path[n];
-		if (!has_path[n] && node->flags & NVME_NODE_IS_ALIVE && *node->text)
-			path_try(a, r, &f, node->text);
-	}
 	/* Until every node has a live path, a dead one may be the only way to a node that returns. */
-	if (!has_all)
+	if (!answers || !has_all)
 		return;
 	paths->now[0] = paths->known[0] = '\0';
 	for (unsigned i = 0; i < f.controller_count; i++)

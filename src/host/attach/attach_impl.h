@@ -97,7 +97,7 @@ OX_CHECKED int path_ensure(struct attach *a, const struct attach_record *r, cons
 OX_CHECKED int paths_connect(struct attach *a, const struct attach_record *r, const struct nvme_found *f);
 /* Ask where the volume is answered for now: r->at becomes that. out->now "": it is not known. */
 void paths_refresh(struct attach *a, struct attach_record *r, struct attach_paths *out);
-/* attach_directory.c: asks a connected node which nodes there are, connects to those that are missing, and updates r->at. Once all are
+/* attach_directory.c: asks connected nodes which nodes there are, connects to those that are missing, and updates r->at. Once all are
  * connected, `paths` becomes those, so that the others are left over. What fails is noted. */
 void paths_follow_nodes(struct attach *a, struct attach_record *r, struct attach_paths *paths);
 /* A connection to a node that is none any more. */

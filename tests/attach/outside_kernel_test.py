@@ -1,0 +1,128 @@
+#!/usr/bin/python3
+"""`oxbow attach` on a host that is no node, under the NVMe/TCP driver of a real Linux 6.12; the daemons run in the guest.
+
+    tests/attach/outside_kernel_test.py [NAME ...]      only the tests whose names contain NAME
+
+Needs root and the guest kernel (tests/guest.py); without them it is skipped.
+"""
+import os
+import pathlib
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import guest  # noqa: E402
+import harness  # noqa: E402
+from attach.attach_kernel_test import ADDRESS, GuestHost, connections, host_and_daemon, nvme  # noqa: E402
+from attach.lease_kernel_test import Device  # noqa: E402
+from attach.listing_kernel_test import LISTED, command_in  # noqa: E402
+from cluster.field_kernel_test import SIZES  # noqa: E402
+from clusters import cluster, volume_make, wait_known  # noqa: E402
+from frontends.paths_kernel_test import paths, wait_paths  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+NO_DAEMON = "/tmp/no-daemon"
+OWN_ADDRESS = "10.0.2.15"  # the guest's
+
+
+def a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node():
+    with cluster(pool_bytes=SIZES) as (directory, (first, second, old)):
+        volume_make(first, size_bytes=8 * MIB)
+        wait_known(old)
+        host, nqn = GuestHost(directory, NO_DAEMON), first.api.volume("db")["nqn"]
+        device = Device(host.attach("db", "--at", old.address)["device"])
+        wait_paths(nqn, first)
+        expect(len(connections()) == 3, f"the discovery controller is left: {connections()}")
+
+        old.kill()
+        wait_until(lambda: paths(nqn).get("127.0.0.4", ("",))[0] != "live", "loss of the path")
+        host.oxbow("attachment", "reap")
+        expect(len(connections()) == 3, "the path to a node that may return was removed")
+        host.attach("db", "--at", old.address)  # again, although that node is down
+
+        keeper = subprocess.Popen(host.command("attachment", "keep", "--paths-only"))
+        try:
+            with harness.running(clusters.Node(directory, 3)) as new:
+                new.pool_make(SIZES[0])
+                wait_until(lambda: len(connections()) == 4, "path to the new node", 60)
+                wait_until(lambda: not any(n["is_alive"] for n in first.api.nodes() if n["name"] == old.name), "end of the heartbeat", 60)
+                first.oxbow("replica", "replace", "db", old.pool, new.pool, "--wait")
+                wait_until(lambda: first.cli("node", "forget", old.name, "--yes", status=None).returncode == 0, "removal of the node", 60, every_s=1)
+                first.oxbow("volume", "move", "db", "--to", new.name)
+                wait_paths(nqn, new)
+                wait_until(lambda: len(connections()) == 3, "removal of the path", 60)
+                expect(device.write(b"a"), "no write on the new primary")
+                device.close()
+                keeper.kill()
+                keeper.wait()
+
+                nvme("disconnect-all")  # a reboot
+                second.kill()
+                host.oxbow("attachment", "reap")
+                wait_paths(nqn, new, 2)
+                host.detach("db")
+        finally:
+            keeper.kill()
+        host.expect_nothing("detached")
+
+
+def a_node_that_is_reached_at_another_address_gets_no_second_path():
+    with cluster(pool_bytes=SIZES) as (directory, nodes):
+        volume_make(nodes[0], size_bytes=8 * MIB)
+        wait_known(nodes[1])
+        host, tunnel = GuestHost(directory, NO_DAEMON), clusters.Relay(nodes[1].address)
+        host.attach("db", "--at", tunnel.address)
+        host.oxbow("attachment", "reap")
+        expect(len(connections()) == 3, f"{connections()}")
+        host.detach("db")
+
+
+def a_name_is_told_only_to_a_host_that_may_use_the_volume():
+    with host_and_daemon("db", "other", options=LISTED) as (host, daemon):
+        host.socket = NO_DAEMON
+        error = host.refused("attach", "db", "--at", ADDRESS)
+        expect(error["error"] == "NOENT" and not connections(), f"{error}")
+        expect(host.refused("attach", "db", "--at", "127.0.0.1:4499")["error"] == "CLOSED", "where nobody listens")
+        secret = daemon.oxbow(*command_in({"hint": error["hint"].partition("and run")[2]}), "--generate-secret")["secret"]
+        pathlib.Path("/tmp/secret").write_text(secret + "\n", encoding="ascii")
+        done = host.attach("db", "--at", f"127.0.0.1:4499,{ADDRESS}", "--secret-file", "/tmp/secret")
+        expect(done["id"] == daemon.api.volume("db")["id"] and done["link"] == f"{host.links}/db", f"{done}")
+        expect(host.refused("attach", "other", "--at", ADDRESS)["error"] == "NOENT", "another volume")
+        host.detach("db")
+
+
+def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=node",
+                    "-addext", f"subjectAltName=IP:{OWN_ADDRESS}", "-keyout", "/tmp/key", "-out", "/tmp/cert"], capture_output=True, check=True)
+    options = ("--nvme=tcp:0.0.0.0:4420", "--nvme-insecure", "--api", f"tcp:{OWN_ADDRESS}:7443", "--api-cert", "/tmp/cert", "--api-key", "/tmp/key")
+    with host_and_daemon("db", "other", options=options) as (host, daemon):
+        pathlib.Path("/tmp/token").touch(0o600)
+        pathlib.Path("/tmp/token").write_text(daemon.oxbow("token", "create", "web", "--role", "attach", "--volume", "db")["token"], encoding="ascii")
+        os.environ.update(OXBOW_TOKEN_FILE="/tmp/token", OXBOW_CA_FILE="/tmp/cert")
+        host.socket = f"https://{OWN_ADDRESS}:7443"
+        host.attach("db", "--exclusive")
+        host.oxbow("attachment", "reap")
+        expect(list(paths(daemon.api.volume("db")["nqn"])) == [OWN_ADDRESS], "it is not connected at the node's address")
+        expect(daemon.oxbow("lease", "show", "db")["mode"] == "exclusive", "no lease")
+        expect(host.refused("attach", "other")["error"] == "PERM", "another volume")
+        host.detach("db")
+        expect(daemon.oxbow("lease", "show", "db")["mode"] == "none", "the lease stays")
+        expect("/detached" in daemon.oxbow("audit", "--about", "db")["entries"][-1]["what"], "the audit trail lacks the detach")
+
+
+TESTS = [
+    a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node,
+    a_node_that_is_reached_at_another_address_gets_no_second_path,
+    a_name_is_told_only_to_a_host_that_may_use_the_volume,
+    a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine,
+]
+
+
+def in_guest(name, *_):
+    next(test for test in TESTS if test.__name__ == name)()
+
+
+if __name__ == "__main__":
+    guest.main(guest.booted(__file__, TESTS, "oxoutside", 300, "OXBOW_SCRATCH=/tmp"), ("nvme", "openssl"), in_guest)
