@@ -1,10 +1,9 @@
 /* wording.c: see wording.h. */
 #include "base/wording.h"
 
-#include <fnmatch.h>
 #include <stdio.h>
 
-/* As releases up to 0.3.0 worded them, so a row never changes with today's message. The patterns are the shell's. */
+/* As releases up to 0.3.0 worded them, so a row never changes with today's message. A * stands for any text. */
 static const struct {
 	const char *reason, *message, *hint;
 } older[] = {
@@ -22,10 +21,30 @@ static const struct {
 	{"VolumeUnreadable", "*", "to save the rest, repeat the command with --skip-damaged"},
 };
 
+static bool matches(const char *pattern, const char *text)
+{
+	const char *after_star = NULL, *retry = NULL;
+	while (*text) {
+		if (*pattern == '*') {
+			after_star = ++pattern;
+			retry = text;
+		} else if (*pattern == *text) {
+			pattern++;
+			text++;
+		} else if (after_star) {
+			pattern = after_star;
+			text = ++retry;
+		} else {
+			return false;
+		}
+	}
+	return !pattern[strspn(pattern, "*")];
+}
+
 const char *reason_of(const char *given, const char *message, const char *hint)
 {
 	for (size_t i = 0; !*given && i < ARRAY_COUNT(older); i++)
-		if (fnmatch(older[i].message, message, 0) == 0 && fnmatch(older[i].hint, hint, 0) == 0)
+		if (matches(older[i].message, message) && matches(older[i].hint, hint))
 			return older[i].reason;
 	return given;
 }
