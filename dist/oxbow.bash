@@ -128,7 +128,7 @@ _oxbow_options() {
 	"attach") echo "--help --by --as --owner --until-reboot --at --host-nqn --secret-file --controller-secret-file --tls-key-file --state-dir --links --on --exclusive --shared --incoming --force" ;;
 	"detach") echo "--help --yes --force --owner --state-dir --links --on" ;;
 	"attachment list") echo "--help --old-names --state-dir --links --all" ;;
-	"attachment keep") echo "--help --state-dir --links" ;;
+	"attachment keep") echo "--help --paths-only --state-dir --links" ;;
 	"attachment reap") echo "--help --paths-only --state-dir --links" ;;
 	"attachment link") echo "--help --state-dir" ;;
 	"lease show") echo "--help" ;;
@@ -141,7 +141,7 @@ _oxbow_options() {
 	"libvirt hook") echo "--help --by --state-dir --links" ;;
 	"key list") echo "--help" ;;
 	"key rotate") echo "--help --timeout" ;;
-	"token create") echo "--help --role --expires" ;;
+	"token create") echo "--help --role --expires --volume" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help --yes" ;;
 	"sso set") echo "--help --issuer --client-id --client-secret-file --issuer-ca --groups-claim --audience" ;;

@@ -49,7 +49,8 @@ def a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node():
                 wait_until(lambda: len(connections()) == 4, "path to the new node", 60)
                 wait_until(lambda: not any(n["is_alive"] for n in first.api.nodes() if n["name"] == old.name), "end of the heartbeat", 60)
                 first.oxbow("replica", "replace", "db", old.pool, new.pool, "--wait")
-                wait_until(lambda: first.cli("node", "forget", old.name, "--yes", status=None).returncode == 0, "removal of the node", 60, every_s=1)
+                wait_until(lambda: first.cli("node", "forget", old.name, "--yes", status=None).returncode == 0,
+                           "removal of the node", 60, every_s=1)
                 first.oxbow("volume", "move", "db", "--to", new.name)
                 wait_paths(nqn, new)
                 wait_until(lambda: len(connections()) == 3, "removal of the path", 60)
@@ -95,11 +96,14 @@ def a_name_is_told_only_to_a_host_that_may_use_the_volume():
 
 def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=node",
-                    "-addext", f"subjectAltName=IP:{OWN_ADDRESS}", "-keyout", "/tmp/key", "-out", "/tmp/cert"], capture_output=True, check=True)
-    options = ("--nvme=tcp:0.0.0.0:4420", "--nvme-insecure", "--api", f"tcp:{OWN_ADDRESS}:7443", "--api-cert", "/tmp/cert", "--api-key", "/tmp/key")
+                    "-addext", f"subjectAltName=IP:{OWN_ADDRESS}", "-keyout", "/tmp/key", "-out", "/tmp/cert"],
+                   capture_output=True, check=True)
+    options = ("--nvme=tcp:0.0.0.0:4420", "--nvme-insecure",
+               "--api", f"tcp:{OWN_ADDRESS}:7443", "--api-cert", "/tmp/cert", "--api-key", "/tmp/key")
     with host_and_daemon("db", "other", options=options) as (host, daemon):
         pathlib.Path("/tmp/token").touch(0o600)
-        pathlib.Path("/tmp/token").write_text(daemon.oxbow("token", "create", "web", "--role", "attach", "--volume", "db")["token"], encoding="ascii")
+        token = daemon.oxbow("token", "create", "web", "--role", "attach", "--volume", "db")["token"]
+        pathlib.Path("/tmp/token").write_text(token, encoding="ascii")
         os.environ.update(OXBOW_TOKEN_FILE="/tmp/token", OXBOW_CA_FILE="/tmp/cert")
         host.socket = f"https://{OWN_ADDRESS}:7443"
         host.attach("db", "--exclusive")
@@ -107,6 +111,9 @@ def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
         expect(list(paths(daemon.api.volume("db")["nqn"])) == [OWN_ADDRESS], "it is not connected at the node's address")
         expect(daemon.oxbow("lease", "show", "db")["mode"] == "exclusive", "no lease")
         expect(host.refused("attach", "other")["error"] == "PERM", "another volume")
+        daemon.api.snapshot_create("db", "s")
+        host.attach("db@s")
+        host.detach("db@s")
         host.detach("db")
         expect(daemon.oxbow("lease", "show", "db")["mode"] == "none", "the lease stays")
         expect("/detached" in daemon.oxbow("audit", "--about", "db")["entries"][-1]["what"], "the audit trail lacks the detach")

@@ -242,22 +242,28 @@ static bool daemon_is_far(const struct work *w)
 	return strstr(client_socket(w->cli->client), "://") != NULL;
 }
 
-/* A daemon names itself by loopback. If that is another machine, the other nodes tell its address; if there are none, it is the API's. */
-static void far_loopback_replace(const struct work *w, char list[ATTACH_PATHS_SIZE])
+/*
+ * A daemon names itself by loopback, which is of no use on another machine. The API's host is the best guess, but may be a load balancer. So it
+ * is taken only where no other node can tell the address: if there is none, or for a snapshot.
+ */
+static void far_loopback_replace(const struct work *w, bool is_snapshot, char list[ATTACH_PATHS_SIZE])
 {
+	const struct address_form url = {"http https", 443}, nvme = {"nvme", 4420};
 	char all[ATTACH_PATHS_SIZE], at[ADDRESS_TEXT_SIZE];
 	struct net_address api, own;
-	if (!daemon_is_far(w) ||
-	    address_read(client_socket(w->cli->client), (struct address_form){"http https", 443}, &api) !=
-		    0 ||
+	bool has_own = false;
+	if (!daemon_is_far(w) || address_read(client_socket(w->cli->client), url, &api) != 0 ||
 	    address_host_is_loopback(api.host, strlen(api.host)))
 		return;
 	memcpy(all, list, sizeof(all));
 	list[0] = '\0';
-	for (char *rest = all, *one; (one = strsep(&rest, " "));)
-		if (*one && !address_text_is_loopback(one))
+	for (char *rest = all, *one; (one = strsep(&rest, " ")) && *one;) {
+		if (address_text_is_loopback(one))
+			has_own = address_read(one, nvme, &own) == 0;
+		else
 			attach_path_add(list, one);
-	if (!*list && *all && address_read(all, (struct address_form){"nvme", 4420}, &own) == 0) {
+	}
+	if (has_own && (!*list || is_snapshot)) {
 		api.port = own.port;
 		attach_path_add(list, address_format(&api, "", at));
 	}
@@ -327,7 +333,7 @@ static bool on_paths(struct attach *a, const struct attach_record *r, struct att
 			nodes_add(w, out->known);
 	}
 	out->is_complete = is_known && !daemon_is_far(w);
-	far_loopback_replace(w, out->now);
+	far_loopback_replace(w, r->read_only, out->now);
 	return *out->now;
 }
 
@@ -633,7 +639,7 @@ static int way_prepare(struct attach *a, const struct found *f, enum attach_by b
 		return why_not(a, "start it with --nvme tcp:127.0.0.1:4420",
 			       "the daemon does not serve NVMe/TCP");
 	if (!given)
-		far_loopback_replace(work_of(a), r->at);
+		far_loopback_replace(work_of(a), is_snapshot(f), r->at);
 	if (is_snapshot(f)) /* by the home alone, which is first */
 		r->at[strcspn(r->at, ",")] = '\0';
 	return attach_nvme_probe(a);
