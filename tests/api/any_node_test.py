@@ -376,7 +376,7 @@ def a_new_name_is_known_at_once_on_the_socket_of_every_node():
 
 def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
     with clusters.api_cluster() as (a, b, c):
-        own, other = (a.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, "replicas": 2})["id"] for name in ("own", "other"))
+        own, other = (clusters.placed_volume_make(a, 2, name, size_bytes=MIB) for name in ("own", "other"))
         for name in ("own", "other"):
             clusters.wait_healthy(clusters.wait_primary((a, b, c), name), name=name)
         snapshot, others_snapshot = (a.api.snapshot_create(name, "s")["id"] for name in ("own", "other"))
@@ -389,7 +389,9 @@ def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
         claim = {"claim": harness.new_id()}
         for node in (a, b, c):
             for status, method, target, body in (
-                (200, "GET", "/v1/volumes/own", None), (200, "GET", "/v1/snapshots/own@s", None), (200, "GET", f"/v1/host/paths?volume={own}", None),
+                (200, "GET", "/v1/volumes/own", None), (200, "GET", "/v1/snapshots/own@s", None),
+                (200, "GET", f"/v1/host/paths?volume={own}", None), (404, "GET", f"/v1/snapshots/own@{others_snapshot}", None),
+                (403, "GET", "/v1/volumes/own@s%2Fother", None),
                 (200, "POST", f"/v1/volumes/{own}/lease", claim), (204, "POST", f"/v1/volumes/{own}/lease/release", claim),
                 (403, "POST", "/v1/volumes/own/lease", claim), (403, "POST", f"/v1/volumes/{own}/lease", {**claim, "node": "n0"}),
                 (403, "POST", f"/v1/volumes/{own}/lease/release", {"node": "n0"}), (403, "GET", f"/v1/host/paths?volume={other}", None),
@@ -400,10 +402,10 @@ def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
 
         def let_in(volume):
             """Every route is tried, with a body that none takes."""
-            return {f"{r['method']} {r['path']}" for r in routes
-                    if b.ask(r["method"], re.sub(r"{\w+}", volume, r["path"]), token, None if r["method"] == "GET" else {"none": 1})[0] != 403}
+            return {f"{method} {path}" for method, path in routes
+                    if b.ask(method, re.sub(r"{\w+}", volume, path), token, None if method == "GET" else {"none": 1})[0] != 403}
         routes = json.loads(subprocess.run([harness.OXBOWD, "--routes"], capture_output=True, check=True).stdout)
-        routes = [route for route in routes if route["role"] != "nobody"]
+        routes = [(route["method"], route["path"]) for route in routes if route["role"] != "nobody"]
         expect(let_in(other) == {"GET /v1/host/paths"}, f"for another volume: {let_in(other)}")
         changes = {route.rpartition("}")[2] for route in let_in(own) if not route.startswith("GET")}
         expect(changes == {"/lease", "/lease/release", "/attached", "/detached"} and len(let_in(own)) == 9, f"{let_in(own)}")
@@ -428,7 +430,8 @@ def an_older_node_refuses_a_token_for_attaching_and_keeps_the_others():
             b.stop()
             b.program = f"{folder}/oxbowd"
             b.start()
-            made = wait_until(lambda a=a: (t := a.oxbow("token", "create", "after", "--role", "attach", "--volume", "db")).get("warnings") and t, "the warning")
+            words = ("token", "create", "after", "--role", "attach", "--volume", "db")
+            made = wait_until(lambda a=a, words=words: (t := a.oxbow(*words)).get("warnings") and t, "the warning", every_s=0.1)
             expect("n1" in made["warnings"][0] and b.accepts(plain), f"{made['warnings']}")
             expect([b.ask("GET", "/v1/volumes/db", token)[0] for token in (before, made["token"])] == [401, 401], "on the older node")
             clusters.wait_primary((b,))
@@ -442,12 +445,17 @@ def errors_that_programs_decide_by_have_a_reason():
         occupied.write_bytes(b"LUKS\xba\xbe\0\1".ljust(64 * MIB, b"\0"))
         b.api.volume_create("solo", MIB)
         for reason, method, target, body in (
-            ("NoSuchRoute", "GET", "/v1/none", None), ("UnknownField", "GET", "/v1/nodes?none=1", None), ("PoolNotFound", "GET", "/v1/pools/none", None),
+            ("NoSuchRoute", "GET", "/v1/none", None), ("UnknownField", "GET", "/v1/nodes?none=1", None),
+            ("PoolNotFound", "GET", "/v1/pools/none", None), ("LocalVolumeElsewhere", "GET", "/v1/volumes/solo", None),
             ("PoolFileNeedsSize", "POST", "/v1/pools", {"name": "x", "path": f"{a.directory}/new"}),
-            ("DiskOccupied", "POST", "/v1/pools", {"name": "x", "path": str(occupied)}), ("LocalVolumeElsewhere", "GET", "/v1/volumes/solo", None),
+            ("DiskOccupied", "POST", "/v1/pools", {"name": "x", "path": str(occupied)}),
         ):
             error = a.ask(method, target, token, body)[1]
             expect(error.get("reason") == reason, f"{method} {target}: {error}")
+        target = {"url": f"file://{a.directory}/target"}
+        expect(a.ask("POST", "/v1/targets", token, {**target, "name": "one", "passphrase": "horse"})[0] == 201, "no target")
+        error = a.ask("POST", "/v1/targets", token, {**target, "name": "two", "passphrase": "zebra", "is_read_only": True})[1]
+        expect(error.get("reason") == "PassphraseWrong" and not error["hint"], f"{error}")
         c.kill()
         error = a.ask("GET", f"/v1/jobs/{harness.new_id()}?all=true", token)[1]
         expect(error.get("left_out") == ["n2"], f"{error}")

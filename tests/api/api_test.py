@@ -301,6 +301,7 @@ def walk_volumes(check):
     expect(check.call("GET", "/v1/openapi.json") == openapi(), "what is served is not docs/openapi.json")
     check.call("PUT", "/v1/tokens/t", {"role": "read"}, status=201)
     check.call("PUT", "/v1/tokens/t", {"role": "admin", "expires_s": 60})
+    check.call("PUT", "/v1/tokens/t", {"role": "attach", "volumes": ["none"]}, status=404)
     check.call("GET", "/v1/tokens")
     check.call("DELETE", "/v1/tokens/t", status=204)
     check.call("DELETE", "/v1/tokens/t", status=404)

@@ -31,6 +31,8 @@ static struct uuid volume_of(struct node *n, const char *ref)
 	struct node_why unknown;
 	struct node_snapshot snapshot;
 	struct uuid id = {0};
+	if (strchr(ref + strcspn(ref, "@"), '/')) /* a route would take what follows it for the volume */
+		return id;
 	snprintf(volume_ref, sizeof(volume_ref), "%.*s", (int)strcspn(ref, "@"), ref);
 	struct node_volume *volume = mem_alloc(sizeof(*volume));
 	if (node_volume_get(n, volume_ref, volume, &unknown) == 0)
