@@ -66,9 +66,10 @@ int api_tokens_open(struct api *api, const struct api_token_store *store);
 /* After that: from now on the tokens are those of the cluster. Does not suspend. */
 void api_tokens_share_start(struct api *api);
 
-enum api_role { API_NOBODY, API_READ, API_OPERATE, API_ADMIN }; /* each may do what those before it may */
-const char *api_role_name(enum api_role role);			/* "read" ... */
-OX_CHECKED int api_role_parse(const char *name, enum api_role *out);
+/* From API_READ on, each may do what those before it may. Only a token that lists volumes has API_ATTACH (api_attach_role.c). */
+enum api_role { API_NOBODY, API_ATTACH, API_READ, API_OPERATE, API_ADMIN };
+const char *api_role_name(enum api_role role);			     /* "read" ... */
+OX_CHECKED int api_role_parse(const char *name, enum api_role *out); /* from "read" on */
 
 #define API_USER_SIZE 80 /* with the NUL */
 
@@ -80,7 +81,16 @@ struct api_caller {
 	uint64_t token_id; /* tells that token from a later one of its name (tokens.h); 0: it showed none */
 	char user[API_USER_SIZE]; /* as single sign-on names the caller; else "" */
 	uint64_t expires_wall_ns; /* of the provider's token that it showed; 0: it showed none */
+	uint32_t
+		origin_at; /* where `name` goes on from who it is to its address or process; 0: it does not */
+	bool is_local;	   /* on this node's unix socket */
 };
+
+/* The length of its name without the address or process, which change from call to call. */
+static inline size_t api_caller_who_bytes(const struct api_caller *caller)
+{
+	return caller->origin_at ? caller->origin_at : strlen(caller->name);
+}
 
 struct api_request {
 	const struct api_caller *caller; /* NULL: nobody */
