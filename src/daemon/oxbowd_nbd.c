@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "daemon/oxbowd_limits.h"
 #include "data/frontend/nbd/nbd_tls.h"
+#include "host/host_peer.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -81,7 +82,8 @@ static struct nbd_server *server_make(const struct daemon_options *o, struct nod
 	struct nbd_options options = {.tls = o->tls,
 				      .buffer_budget_bytes = limits->buffer_bytes,
 				      .connections_max = limits->nbd_connections,
-				      .all_requests_max = limits->requests};
+				      .all_requests_max = limits->requests,
+				      .is_local_client = host_process_is_nbd_client};
 	struct nbd_server *made;
 	int err = nbd_server_new(engines, &options, &made);
 	if (!err)

@@ -6,6 +6,7 @@
 #include "base/address.h"
 #include "daemon/etcd/etcd_state.h"
 #include "daemon/oxbowd_limits.h"
+#include "host/host_peer.h"
 #include "host/host_text.h"
 
 #include <stdio.h>
@@ -107,6 +108,7 @@ static void server_make(void)
 		.requests_max = limits->requests,
 		.foreign = &foreign,
 		.paths = &paths,
+		.is_local_host = host_kernel_is_connecting,
 		.boot_id =
 			host_boot_id(), /* what is not to persist through power loss lasts as long as this; if it is nil, it lasts */
 		.authenticated_only = o->nvme_authenticated,

@@ -8,7 +8,10 @@ the power. Needs root.
 """
 import contextlib
 import os
+import subprocess
 import sys
+
+import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -19,6 +22,14 @@ from clusters import cluster, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 WRITES = 200
+# The end of a tunnel: it passes one connection on to a unix socket.
+PROXY = """
+import select, socket, sys
+ends = [socket.socket(fileno=0), socket.socket(socket.AF_UNIX)]
+ends[1].connect(sys.argv[1])
+while data := (ready := select.select(ends, [], [])[0][0]).recv(65536):
+    ends[ready is ends[0]].sendall(data)
+"""
 FLUSHES_COLUMN = 15  # of /sys/block/DEVICE/stat
 
 
@@ -76,8 +87,24 @@ def a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node():
                    f"with {primary.name} as the primary, {WRITES} writes cost {flushes} flushes")
 
 
+def a_client_behind_a_proxy_on_the_primary_has_no_cache_and_fio_has():
+    with volume("p0,p1,p2") as nodes:
+        client = nbd.NBD()
+        client.set_export_name("db")
+        client.connect_command([sys.executable, "-c", PROXY, nodes[0].nbd])
+        flushes = flushes_during_writes(client, nodes[1])
+        client.shutdown()
+        expect(flushes >= WRITES, f"through a proxy, {WRITES} writes cost {flushes} flushes")
+        before = device_flushes(nodes[1])
+        subprocess.run(["fio", "--name=local", "--ioengine=nbd", f"--uri=nbd+unix:///db?socket={nodes[0].nbd}", "--rw=write", "--bs=4k",
+                        f"--size={WRITES * 4096}"], check=True, capture_output=True)
+        flushes = device_flushes(nodes[1]) - before
+        expect(flushes < WRITES, f"{WRITES} writes of fio cost {flushes} flushes")
+
+
 TESTS = [a_primary_without_a_replica_writes_through, a_connected_client_loses_the_cache_with_the_local_replica,
-         a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node]
+         a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node,
+         a_client_behind_a_proxy_on_the_primary_has_no_cache_and_fio_has]
 
 if __name__ == "__main__":
     if os.geteuid() != 0:

@@ -8,8 +8,15 @@ static struct {
 	void (*body)(void);
 } asked;
 
+static bool is_local_host(const char *hostnqn)
+{
+	(void)hostnqn;
+	return !target.is_proxied;
+}
+
 void target_start(void)
 {
+	target.options.is_local_host = is_local_host;
 	target.server = nvmf_server_new(frame.engines, &target.options);
 	CHECK_OK(nvmf_server_listen(target.server, ADDRESS, NULL));
 }
@@ -18,6 +25,7 @@ static void body_fiber(void *arg)
 {
 	(void)arg;
 	target.options = asked.options;
+	target.is_proxied = false;
 	nvmf_volume_nqn(&frame.volume, target.nqn);
 	target_start();
 	asked.body();

@@ -18,6 +18,7 @@
 
 struct target {
 	struct nvmf_server *server; /* NULL: a test closed it */
+	bool is_proxied;	    /* hosts that connect from now on are not known to be local */
 	struct nvmf_options options;
 	char nqn[NVMF_NQN_SIZE]; /* of the volume */
 };

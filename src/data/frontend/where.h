@@ -1,5 +1,5 @@
 /*
- * where.h: addresses as text, taken apart and compared; and whether a client is on this node. Pure.
+ * where.h: addresses as text, taken apart and compared; and whether a connection comes from this machine. Pure.
  */
 #ifndef OXBOW_DATA_FRONTEND_WHERE_H
 #define OXBOW_DATA_FRONTEND_WHERE_H
@@ -17,7 +17,7 @@ bool where_is_loopback(const struct where *w);
 bool where_is_wildcard(const struct where *w); /* every address of the machine */
 bool where_is_same_host(const struct where *a, const struct where *b);
 
-/* Does the peer come from an address of ours (rt_conn_local, rt_conn_peer)? What takes this node's memory away takes it, too (V11). */
+/* Does the peer come from an address of ours (rt_conn_local, rt_conn_peer)? It may be a proxy for a client elsewhere. */
 bool where_is_near(const char *local, const char *peer);
 
 #endif

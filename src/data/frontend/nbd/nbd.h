@@ -58,6 +58,8 @@ struct nbd_options { /* 0 means the default in brackets */
 	uint32_t requests_max;	       /* [256] of a connection */
 	uint32_t all_requests_max; /* [16384] shared like the buffers; each connection can always have one */
 	uint32_t options_max;	   /* [256] */
+	/* [none is] Is this process on a unix socket known to be the client itself, and no proxy? Only then are its writes cached (V11). */
+	bool (*is_local_client)(uint32_t pid);
 };
 
 /* `options` may be NULL. OXE_INVAL if a certificate, key or CA cannot be used (logged which, and why). */

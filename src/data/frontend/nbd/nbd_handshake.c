@@ -247,6 +247,8 @@ static uint16_t transmission_flags(const struct nbd_conn *c, const struct engine
 /* The export is agreed upon: contexts chosen for another one are void. */
 static enum next begin(struct nbd_conn *c, struct engine *e)
 {
+	const struct nbd_options *o = &c->server->options;
+	c->is_local = c->is_unix && o->is_local_client && o->is_local_client(peer_pid(c));
 	nbd_conn_attach(c, e);
 	if (strcmp(c->contexts_of, engine_name(e)) != 0)
 		c->context_count = 0;

@@ -99,7 +99,8 @@ static void conn_run(void *arg)
 	if (nbd_handshake(c) == 0) {
 		listener_guest_leave(&c->guest);
 		LOG_INFO("nbd.attached", "client connected", F_STR("peer", rt_conn_peer(c->link.conn)),
-			 F_STR("export", engine_name(c->engine)), F_U64("tls", c->link.tls != NULL));
+			 F_STR("export", engine_name(c->engine)), F_U64("tls", c->link.tls != NULL),
+			 F_U64("local", c->is_local));
 		engine_use_note(c->engine, ENGINE_USE_BEGINS);
 		c->shard = &server->shards[rt_index(engine_reactor(c->engine))];
 		link_move(&c->link, c->shard->rt);
@@ -177,6 +178,7 @@ static struct nbd_options with_defaults(const struct nbd_options *given)
 		.requests_max = (uint32_t)u64_or(o->requests_max, 256),
 		.all_requests_max = (uint32_t)u64_or(o->all_requests_max, 16384),
 		.options_max = (uint32_t)u64_or(o->options_max, 256),
+		.is_local_client = o->is_local_client,
 	};
 }
 

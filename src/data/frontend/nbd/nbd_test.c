@@ -22,9 +22,19 @@ static struct {
 	void (*body)(void);
 } t;
 
+static bool is_proxied;
+
+static bool is_local_client(uint32_t pid)
+{
+	(void)pid;
+	return !is_proxied;
+}
+
 static void body_fiber(void *arg)
 {
 	(void)arg;
+	is_proxied = false;
+	t.options.is_local_client = is_local_client;
 	CHECK_OK(nbd_server_new(frame.engines, &t.options, &t.server));
 	CHECK_OK(nbd_server_listen(t.server, ADDRESS, NULL));
 	t.body();
@@ -790,12 +800,14 @@ WITH_SERVER(zeroes_are_fast_or_said_not_to_be)
 	client_disconnect(&c);
 }
 
-WITH_SERVER(what_is_answered_to_a_client_elsewhere_is_durable_and_one_here_asks_for_it)
+WITH_SERVER(what_is_answered_is_durable_unless_the_client_is_known_to_be_here)
 {
-	static const char *const addresses[] = {"tcp:127.0.0.1:10809", "tcp:10.0.0.7:10809", ADDRESS};
+	static const char *const addresses[] = {"tcp:127.0.0.1:10809", "tcp:10.0.0.7:10809", ADDRESS,
+						ADDRESS};
 	uint8_t block[4096] = {0};
 	for (size_t i = 0; i < ARRAY_COUNT(addresses); i++) {
-		bool far = i == 1;
+		bool far = i < 3;
+		is_proxied = i == 2;
 		if (i < 2)
 			CHECK_OK(nbd_server_listen(t.server, addresses[i], NULL));
 		struct client c = client_begin(addresses[i], "disk", FORM_STRUCTURED);

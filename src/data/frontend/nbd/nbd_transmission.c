@@ -137,7 +137,7 @@ static void answer_read(struct nbd_request *r)
  * for one on another node all that is answered is durable, whether it asks for that or not. */
 static unsigned fua_of(const struct nbd_request *r)
 {
-	return r->command.flags & NBD_CMD_FLAG_FUA || !r->conn->is_near ? VOL_FUA : 0;
+	return r->command.flags & NBD_CMD_FLAG_FUA || !r->conn->is_local ? VOL_FUA : 0;
 }
 
 static void answer_write(struct nbd_request *r)

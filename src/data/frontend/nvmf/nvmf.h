@@ -92,6 +92,8 @@ struct nvmf_options {			 /* 0 means the default in brackets */
 	enum nvmf_tls_mode tls;		    /* [off] but for what is foreign */
 	const struct nvmf_foreign *foreign; /* [none] copied */
 	const struct nvmf_paths *paths;	    /* [none] copied */
+	/* [none is] Is the host that connects under this name known to be this machine? Only then has it a write cache (V11). */
+	bool (*is_local_host)(const char *hostnqn);
 };
 
 /* `options` may be NULL. */

@@ -17,7 +17,7 @@ static uint32_t queues_answer(const struct nvmf_controller *ctrl)
 
 static bool has_write_cache(const struct nvmf_controller *ctrl)
 {
-	return nvmf_is_volume(ctrl) && ctrl->is_near && !nvmf_info(ctrl)->read_only;
+	return nvmf_is_volume(ctrl) && ctrl->is_local && !nvmf_info(ctrl)->read_only;
 }
 
 /* Where there is one it cannot be turned off, only flushed. */

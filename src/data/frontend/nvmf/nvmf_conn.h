@@ -160,7 +160,8 @@ struct nvmf_controller {
 	bool is_tls;	     /* its connections came through TLS, by the host's key */
 	bool is_on_loopback; /* they came to a listener that is bound to a loopback address */
 	bool must_prove;     /* itself, on every queue: the list has a secret for it */
-	bool is_near;	  /* the host is this node: what takes our memory away takes the host, too (V11), */
+	bool is_near;	     /* the connection comes from this machine, perhaps from a proxy */
+	bool is_local; /* so does the host, by evidence: what takes our memory away takes the host, too (V11), */
 	bool has_paths;	  /* but it may have other ways to the volume, and not know of a write cache */
 	bool was_flushed; /* it knows of one */
 	uint64_t ana_changes, ana_seen; /* of its state as a way; the host has read the log as of then, */

@@ -274,8 +274,11 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	list_add_tail(&server->controllers, &ctrl->link_in_server);
 	htab_insert(&server->controllers_by_name, &ctrl->by_name, name_hash(ctrl->subnqn));
 	server->stats.controllers++;
-	if (subject->engine || subject->is_away)
+	if (subject->engine || subject->is_away) {
+		const struct nvmf_options *o = &server->options;
+		ctrl->is_local = ctrl->is_near && o->is_local_host && o->is_local_host(ctrl->hostnqn);
 		subsystem_join(ctrl, subject);
+	}
 	return ctrl;
 }
 

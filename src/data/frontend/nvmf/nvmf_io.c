@@ -78,7 +78,7 @@ static struct engine *engine_of(const struct nvmf_request *r)
  * So there is none for it until it flushes. */
 static bool counts_on_cache(const struct nvmf_controller *ctrl)
 {
-	return ctrl->is_near && (!ctrl->has_paths || ctrl->was_flushed);
+	return ctrl->is_local && (!ctrl->has_paths || ctrl->was_flushed);
 }
 
 static unsigned fua_of(const struct nvmf_request *r)

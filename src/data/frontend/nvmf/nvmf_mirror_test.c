@@ -19,9 +19,16 @@ static void cut(bool is_cut)
 		mirrored.is_cut[i] = is_cut;
 }
 
+static bool is_local_host(const char *hostnqn)
+{
+	(void)hostnqn;
+	return true;
+}
+
 static void serve(void)
 {
-	server = nvmf_server_new(mirrored.engines, &(struct nvmf_options){.boot_id = {.b = {1}}});
+	server = nvmf_server_new(mirrored.engines, &(struct nvmf_options){.boot_id = {.b = {1}},
+									  .is_local_host = is_local_host});
 	CHECK_OK(nvmf_server_listen(server, ADDRESS, NULL));
 	nvmf_volume_nqn(&mirrored.volume, nqn);
 }

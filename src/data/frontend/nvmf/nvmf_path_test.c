@@ -66,6 +66,12 @@ static int note_get(void *ctx, const struct uuid *volume_id, enum pool_note_kind
 static struct nvmf_server *server;
 static char nqn[NVMF_NQN_SIZE];
 
+static bool is_local_host(const char *hostnqn)
+{
+	(void)hostnqn;
+	return true;
+}
+
 static void serve(void)
 {
 	static const struct nvmf_paths paths = {.number = number,
@@ -77,8 +83,9 @@ static void serve(void)
 	record.number = 7;
 	record.others = 2;
 	record.size_bytes = MIRROR_DOUBLE_BYTES;
-	server = nvmf_server_new(mirrored.engines,
-				 &(struct nvmf_options){.boot_id = {.b = {1}}, .paths = &paths});
+	server = nvmf_server_new(mirrored.engines, &(struct nvmf_options){.boot_id = {.b = {1}},
+									  .paths = &paths,
+									  .is_local_host = is_local_host});
 	CHECK_OK(nvmf_server_listen(server, ADDRESS, NULL));
 	nvmf_volume_nqn(&mirrored.volume, nqn);
 }

@@ -197,6 +197,7 @@ static struct nvmf_options with_defaults(const struct nvmf_options *given)
 		.listed_only = o->listed_only,
 		.tls = o->tls,
 		.boot_id = o->boot_id,
+		.is_local_host = o->is_local_host,
 		.referral_count = o->referral_count,
 	};
 	assert(o->referral_count <= NVMF_REFERRALS_MAX);

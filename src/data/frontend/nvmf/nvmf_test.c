@@ -450,15 +450,17 @@ TEST(a_host_is_near_when_it_comes_from_an_address_of_ours)
 	CHECK(!where_is_near("", ""));
 }
 
-WITH_TARGET(a_host_elsewhere_has_no_write_cache_and_what_it_is_answered_is_durable)
+WITH_TARGET(a_host_elsewhere_or_behind_a_proxy_has_no_write_cache_and_what_it_is_answered_is_durable)
 {
-	static const char *const addresses[] = {ADDRESS, "tcp:10.0.0.7:4420"};
+	static const char *const addresses[] = {ADDRESS, "tcp:10.0.0.7:4420", ADDRESS};
 	uint8_t data[4096] = {0};
 	struct nvme_dsm_range range = {.blocks = le32_of(8)};
 	CHECK_OK(nvmf_server_listen(target.server, addresses[1], NULL));
-	for (uint64_t far = 0; far < 2; far++) {
-		struct host admin = host_begin(addresses[far], target.nqn, 0),
-			    io = host_queue(addresses[far], &admin, target.nqn, 1, 0);
+	for (size_t i = 0; i < ARRAY_COUNT(addresses); i++) {
+		const uint64_t far = i > 0;
+		target.is_proxied = i == 2;
+		struct host admin = host_begin(addresses[i], target.nqn, 0),
+			    io = host_queue(addresses[i], &admin, target.nqn, 1, 0);
 		struct nvme_sqe trim = {.opcode = NVME_IO_DATASET_MANAGEMENT,
 					.nsid = le32_of(1),
 					.cdw11 = le32_of(NVME_DSM_CDW11_DEALLOCATE)};
