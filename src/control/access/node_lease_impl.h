@@ -23,6 +23,11 @@ OX_CHECKED int lease_hand_over_try(struct node *n, const struct uuid *volume_id,
 /* After that, records it, so that a later primary need not make the holder wait. A failure costs only that wait. Suspends. */
 void lease_hand_over_end(struct node *n, const struct uuid *volume_id, const struct uuid *token);
 
+/* ---- node_nvme.c ---- */
+
+/* As in struct engine_lease_policy, whose ctx is the node. */
+int reservation_fence_get(void *node, struct engine *e, enum engine_fence *out);
+
 /* ---- node_lease_users.c ---- */
 
 /* As in struct engine_lease_policy, whose ctx is the node. */

@@ -459,7 +459,8 @@ void leases_start(struct node *n)
 						   .is_incoming = policy_is_incoming,
 						   .hand_over = policy_hand_over,
 						   .node_token = lease_user_token,
-						   .node_token_use = lease_user_note};
+						   .node_token_use = lease_user_note,
+						   .fence_get = reservation_fence_get};
 	int err = table_load(n);
 	if (err)
 		LOG_ERROR("lease.unreadable",

@@ -4,6 +4,7 @@
 #include "control/access/access.h"
 
 #include "base/log.h"
+#include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
 #include "control/record/document.h"
 #include "data/nvme/nvme_nqn.h"
@@ -124,6 +125,43 @@ static int reservation_noted(const struct volume_ref *v, struct nvmf_reservation
 	return err == OXE_NOENT ? 0 : err;
 }
 
+int reservation_fence_get(void *node, struct engine *e, enum engine_fence *out)
+{
+	struct node *n = node;
+	const struct facts *facts = &n->meta->facts;
+	const struct uuid *id = engine_volume_id(e);
+	*out = ENGINE_FENCE_NONE;
+	if (n->access->nvmf && nvmf_server_fence_get(n->access->nvmf, id, out))
+		return 0;
+	/* So that only the clients of a volume with a reservation need the metastore to connect. */
+	const bool is_replicated = facts_volume(facts, id) && !facts_is_adopting(facts, id);
+	if (is_replicated && !facts_has_reservation(facts, id))
+		return 0;
+
+	const struct uuid boot_id = is_replicated ? (struct uuid){0} : n->options.boot_id;
+	struct nvmf_reservation *r = mem_zalloc(sizeof(*r));
+	uint8_t *note = mem_alloc(POOL_NOTE_BYTES_MAX);
+	uint32_t len_bytes;
+	int err = engine_note_get(e, POOL_NOTE_RESERVATION, note, &len_bytes);
+	if (!err)
+		err = nvmf_reservation_note_decode(note, len_bytes, &boot_id, r);
+	if (!err)
+		*out = nvmf_fence_of_others(r);
+	free(note);
+	free(r);
+	if (!err || err == OXE_NOENT)
+		return 0;
+	if (err != OXE_CORRUPT && err != OXE_VERSION)
+		return is_replicated ? OXE_NOTREADY : err;
+	/* It may fence this client. Reading stays possible, so that the data can be rescued. */
+	*out = ENGINE_FENCE_WRITES;
+	LOG_ERROR("volume.reservation_unreadable",
+		  "cannot read the volume's reservation: NBD and ublk clients cannot write to it; see 'oxbow "
+		  "volume unreserve'",
+		  F_UUID("volume", id), F_STR("volume_name", engine_name(e)), F_ERR(err));
+	return 0;
+}
+
 static int notes_enter(struct node *n, const char *ref, struct volume_ref *v, struct node_why *why)
 {
 	int err = volume_resolve(n, ref, v, why);
@@ -164,10 +202,12 @@ int node_volume_reservation(struct node *n, const char *ref, struct node_reserva
 static int note_take_away(const struct volume_ref *v)
 {
 	int err = v->ops->note_set(v, POOL_NOTE_RESERVATION, NULL, 0);
-	if (!err)
-		LOG_WARN("volume.reservation_cleared", "the volume's reservation was cleared on request",
-			 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
-	return err;
+	if (err)
+		return err;
+	engines_fence_set(v->node->options.engines, &v->id, ENGINE_FENCE_NONE);
+	LOG_WARN("volume.reservation_cleared", "the volume's reservation was cleared on request",
+		 F_UUID("volume", &v->id), F_STR("volume_name", v->name));
+	return 0;
 }
 
 int node_volume_unreserve(struct node *n, const char *ref, struct node_why *why)

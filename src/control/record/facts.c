@@ -30,13 +30,27 @@ IS_FACT(fact_reap, volume_id);
 IS_FACT(fact_group, attempt);
 IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
 
-enum fact_kind { NODE, SIGN, POOL, VOLUME, VIEW, LOAD, ATTACHMENT, LEASE, LOCAL, REAP, GROUP, FACT_KINDS };
+enum fact_kind {
+	NODE,
+	SIGN,
+	POOL,
+	VOLUME,
+	VIEW,
+	LOAD,
+	ATTACHMENT,
+	LEASE,
+	LOCAL,
+	REAP,
+	GROUP,
+	RESERVATION,
+	FACT_KINDS
+};
 
 static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
 	struct list *const lists[FACT_KINDS] = {&f->nodes,  &f->signs, &f->pools,	&f->volumes,
 						&f->views,  &f->loads, &f->attachments, &f->leases,
-						&f->locals, &f->reaps, &f->groups};
+						&f->locals, &f->reaps, &f->groups,	&f->reservations};
 	return lists[kind];
 }
 
@@ -138,6 +152,11 @@ const struct fact_load *facts_load(const struct facts *f, const struct uuid *id)
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id)
 {
 	return fact_find(f, LEASE, volume_id);
+}
+
+bool facts_has_reservation(const struct facts *f, const struct uuid *volume_id)
+{
+	return fact_find(f, RESERVATION, volume_id) != NULL;
 }
 
 const struct fact_local *facts_local(const struct facts *f, const struct uuid *pool_id,
@@ -787,6 +806,23 @@ static int group_apply(struct facts *f, const struct meta_entry *e, const char *
 	return err;
 }
 
+static void note_apply(struct facts *f, const struct meta_entry *e)
+{
+	char key[FACT_KEY_SIZE];
+	struct uuid id;
+	if (fact_scope(e->key, &id) != FACT_OF_VOLUME)
+		return;
+	fact_note_key(key, &id, POOL_NOTE_RESERVATION);
+	if (strcmp(key, e->key) != 0)
+		return;
+	free(fact_take(f, fact_find(f, RESERVATION, &id)));
+	if (e->deleted)
+		return;
+	struct fact *is = mem_zalloc(sizeof(*is));
+	is->id = id;
+	fact_insert(f, RESERVATION, is);
+}
+
 /* The revision is kept even if the value is not understood, so that it can be replaced. */
 static int settings_apply(struct facts *f, const struct meta_entry *e, const struct js *o)
 {
@@ -868,6 +904,8 @@ int facts_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns)
 	const char *group = fact_key_after(e->key, GROUP_KEY_PREFIX);
 	if (group)
 		return group_apply(f, e, group);
+	if (fact_key_after(e->key, "note/"))
+		note_apply(f, e);
 	if (document_key_is(e->key))
 		return documents_apply(f, e);
 	if (!is_record(e->key))

@@ -323,6 +323,7 @@ struct facts {
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
 	struct list groups;	     /* group_record.h */
+	struct list reservations;    /* only which volumes have that note */
 	struct documents *documents; /* document.h; NULL until there is one */
 	struct htab by_id;
 	struct htab volumes_by_name;
@@ -359,6 +360,8 @@ const struct fact_load *facts_load(const struct facts *f, const struct uuid *poo
 const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *pool_id,
 				   const struct uuid *volume_id);
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id);
+/* Is an NVMe reservation or registration stored for the replicated volume? */
+bool facts_has_reservation(const struct facts *f, const struct uuid *volume_id);
 const struct fact_local *facts_local(const struct facts *f, const struct uuid *pool_id,
 				     const struct uuid *volume_id);
 /* node_id NULL: to be attached anywhere. */

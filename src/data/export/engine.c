@@ -437,14 +437,15 @@ static int write_begin(struct engine *e)
 	assert(err ||
 	       (e->gate == ENGINE_GATE_OPEN && e->is_writer && !engine_target_is_snapshot(&e->target)));
 	e->writes_in_flight++;
-	return err;
+	return !err && unlikely(e->fence != ENGINE_FENCE_NONE) ? OXE_PERM : err;
 }
 
 static int write_end(struct engine *e, enum engine_op op, struct engine_call *call, uint64_t len_bytes,
 		     int err)
 {
 	assert(e->writes_in_flight > 0);
-	if (--e->writes_in_flight == 0 && unlikely(e->gate == ENGINE_GATE_REFUSED))
+	if (--e->writes_in_flight == 0 &&
+	    unlikely(e->gate == ENGINE_GATE_REFUSED || e->fence != ENGINE_FENCE_NONE))
 		engine_gate_drained(e);
 	return op_end(e, op, call, len_bytes, err);
 }
@@ -508,6 +509,8 @@ int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t le
 									.len_bytes = len_bytes});
 	op_begin(e, &call, &e->reads, len_bytes, len_bytes);
 	int err = gate_pass(e, false);
+	if (!err && unlikely(e->fence == ENGINE_FENCE_ALL))
+		err = OXE_PERM;
 	if (!err)
 		err = transfer(e, ENGINE_READ, data, offset_bytes, len_bytes, 0);
 	return op_end(e, ENGINE_READ, &call, len_bytes, err);

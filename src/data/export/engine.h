@@ -94,7 +94,10 @@ enum engine_use {
 	ENGINE_USE_ENDS,   /* the client has closed it */
 };
 
-/* A token (base/lease_token.h) is nil for a client that has no lease. */
+/* What an NVMe reservation refuses, with OXE_PERM, to clients of routes (NBD and ublk), which cannot register. */
+enum engine_fence { ENGINE_FENCE_NONE, ENGINE_FENCE_WRITES, ENGINE_FENCE_ALL };
+
+/* A client that has no lease has a nil token or an unleased one (base/lease_token.h). */
 struct engine_lease_policy {
 	void *ctx;
 	/* 0: it may write. OXE_BUSY: another host holds the volume. OXE_REVOKED: the token was revoked. OXE_NOTREADY: not known yet. */
@@ -111,6 +114,8 @@ struct engine_lease_policy {
 	int (*node_token)(void *ctx, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
 	void (*node_token_use)(void *ctx, const struct uuid *volume_id, uint32_t pid,
 			       const struct uuid *token, enum engine_use use);
+	/* Optional. The fence of the volume's stored reservation. OXE_NOTREADY. Suspends. */
+	int (*fence_get)(void *ctx, struct engine *e, enum engine_fence *out);
 };
 /* NULL: every client may write. */
 void engines_lease_policy_set(struct engines *set, const struct engine_lease_policy *policy);
@@ -122,6 +127,8 @@ void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, co
 void engines_lease_changed(struct engines *set, const struct uuid *volume_id);
 /* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. Suspends. */
 OX_CHECKED int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns);
+/* After a reservation was stored. Returns once no write that it refuses is in flight. Suspends. */
+void engines_fence_set(struct engines *set, const struct uuid *volume_id, enum engine_fence fence);
 /* The token of each handle that may write to the volume. */
 void engines_writers_walk(const struct engines *set, const struct uuid *volume_id,
 			  void (*fn)(void *ctx, const struct uuid *token), void *ctx);

@@ -145,6 +145,9 @@ struct engine {
 	uint32_t writes_in_flight;
 	int refusal;	/* of ENGINE_GATE_REFUSED */
 	bool is_writer; /* admitted, and not revoked */
+	bool is_routed; /* engine_open_wanted has opened it, so `fence` is kept current */
+	enum engine_fence fence;
+	uint32_t fence_changes;
 	struct engine_client client;
 	struct engine_content content;	/* of a route, or of engine_open_wanted */
 	struct engine_instant *instant; /* shared; NULL unless the volume was being fetched from a backup */
@@ -202,7 +205,9 @@ OX_CHECKED int engine_cipher_get(struct engines *set, const struct engine_target
 
 /* For a request that finds the gate not open: 0 once it may go on, the refusal, or an error of engine_is_lost. Suspends. */
 OX_CHECKED int engine_gate_wait(struct engine *e, bool is_write);
-/* A refused handle's last write has ended. Suspends. */
+/* Subjects a new handle to the volume's reservation. OXE_NOTREADY. Suspends. */
+OX_CHECKED int engine_fence_join(struct engine *e);
+/* The last write of a refused or fenced handle has ended. Suspends. */
 void engine_gate_drained(struct engine *e);
 void engine_gate_close(struct engine *e);
 

@@ -9,6 +9,8 @@
  *
  * INCOMING lets reads and flushes pass. A write there asks for the hand-over, and waits.
  * Nothing suspends between passing the gate and counting a write as in flight, so a drain misses none.
+ *
+ * Behind the gate, the handle of a route has a fence, which follows the volume's NVMe reservation. Unlike a refusal, it can be lifted.
  */
 #include "data/export/engine_internal.h"
 
@@ -151,6 +153,48 @@ int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint6
 		if (!waitq_wait_until(&set->drained, deadline_ns))
 			return OXE_TIMEOUT;
 	return 0;
+}
+
+static bool has_fenced_writes(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link) {
+		if (e->fence == ENGINE_FENCE_NONE || !uuid_equal(&e->target.id, volume_id))
+			continue;
+		RT_CLAIM(e->rt);
+		if (e->writes_in_flight)
+			return true;
+	}
+	return false;
+}
+
+void engines_fence_set(struct engines *set, const struct uuid *volume_id, enum engine_fence fence)
+{
+	struct engine *e;
+	list_for_each (e, &set->open, link) {
+		if (!e->is_routed || !uuid_equal(&e->target.id, volume_id))
+			continue;
+		RT_CLAIM(e->rt);
+		e->fence = fence;
+		e->fence_changes++;
+	}
+	while (has_fenced_writes(set, volume_id))
+		waitq_wait(&set->drained);
+}
+
+int engine_fence_join(struct engine *e)
+{
+	const struct engine_lease_policy *policy = &e->set->lease;
+	enum engine_fence fence = ENGINE_FENCE_NONE;
+	assert(!e->is_routed);
+	e->is_routed = true;
+	if (!policy->fence_get || engine_target_is_snapshot(&e->target))
+		return 0;
+	const int err = policy->fence_get(policy->ctx, e, &fence);
+	RT_CLAIM(e->rt);
+	if (!e->fence_changes) /* else what was read may be older */
+		e->fence = fence;
+	return err;
 }
 
 /* Returns 0 once the gate has left INCOMING, for better or worse. */

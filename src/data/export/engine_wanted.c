@@ -104,6 +104,8 @@ int engine_open_wanted(struct engines *set, const struct engine_wanted *wanted, 
 	err = engine_is_of_volume(e, &wanted->volume_id) ? engine_wait(e, deadline_ns) : OXE_NOENT;
 	if (!err)
 		err = content_note(e, &wanted->volume_id);
+	if (!err)
+		err = engine_fence_join(e);
 	if (!err && !wanted->client.is_read_only)
 		engines_lease_refresh(set, &wanted->volume_id, &wanted->client.token);
 	if (!err && engine_admit(e, &wanted->client) == OXE_NOTREADY)

@@ -173,6 +173,10 @@ void nvmf_server_walk(const struct nvmf_server *server,
  * OXE_CORRUPT, OXE_VERSION: the note cannot be believed, and keeps every host out. Suspends. */
 OX_CHECKED int nvmf_server_reservation(struct nvmf_server *server, const struct uuid *volume_id,
 				       struct nvmf_reservation *out);
+/* What a reservation means for clients that are no NVMe hosts. */
+enum engine_fence nvmf_fence_of_others(const struct nvmf_reservation *r);
+/* That of the volume's, if a connected host has made the target read it; else false. Does not suspend. */
+bool nvmf_server_fence_get(struct nvmf_server *server, const struct uuid *volume_id, enum engine_fence *out);
 /* An operator's word: take every registration and the reservation away, and a note that cannot be believed with them. Hosts that
  * were registered are told that they were preempted. Durable when it returns 0. *was_there: false if there was nothing to take.
  * OXE_NOENT: no such volume. OXE_CORRUPT: not even the page it is on can be believed. Suspends. */

@@ -9,6 +9,8 @@
  * So when a preempt is answered, no write of a preempted host is under way, and none will be: what fencing relies on. Nothing that
  * is inside waits for a host, so the wait ends. It is the same for every change, and for preempting with abort: what is at the disk
  * already cannot be called back.
+ *
+ * NBD and ublk clients count as hosts that are not registered. Their handles enforce that (engines_fence_set).
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
@@ -58,6 +60,23 @@ static bool has_refused_inside(const struct nvmf_fence *f)
 		if (!is_admitted(r))
 			return true;
 	return false;
+}
+
+enum engine_fence nvmf_fence_of_others(const struct nvmf_reservation *r)
+{
+	static const uint8_t nobody[NVMF_HOSTID_BYTES];
+	return !nvmf_reservation_admits(r, nobody, NVME_IO_READ)    ? ENGINE_FENCE_ALL
+	       : !nvmf_reservation_admits(r, nobody, NVME_IO_WRITE) ? ENGINE_FENCE_WRITES
+								    : ENGINE_FENCE_NONE;
+}
+
+bool nvmf_server_fence_get(struct nvmf_server *server, const struct uuid *volume_id, enum engine_fence *out)
+{
+	const struct nvmf_subsystem *s = nvmf_subsystem_find(server, volume_id);
+	if (!s || !s->fence.is_read)
+		return false;
+	*out = nvmf_fence_of_others(&s->fence.reservation);
+	return true;
 }
 
 /* ---- the note --------------------------------------------------------------------------------------------------------------- */
@@ -171,10 +190,15 @@ static int apply(struct nvmf_controller *ctrl, const struct nvmf_reservation_cha
 	int err = note_write(ctrl, &ch->next);
 	if (err)
 		return err;
+	{
+		RT_CLAIM(ctrl->rt);
+		memcpy(&f->reservation, &ch->next, sizeof(f->reservation));
+		log_change(ctrl, &f->reservation);
+		tell_hosts(ctrl->subsystem, ch);
+	}
+	engines_fence_set(ctrl->server->engines, &ctrl->subsystem->volume_id,
+			  nvmf_fence_of_others(&ch->next));
 	RT_CLAIM(ctrl->rt);
-	memcpy(&f->reservation, &ch->next, sizeof(f->reservation));
-	log_change(ctrl, &f->reservation);
-	tell_hosts(ctrl->subsystem, ch);
 	while (has_refused_inside(f))
 		waitq_wait(&f->left);
 	return 0;
@@ -262,6 +286,8 @@ int nvmf_server_reservation_clear(struct nvmf_server *server, const struct uuid 
 	fmutex_lock(&s->fence.turn);
 	read_to_clear(s, engine);
 	err = clear(s, engine, was_there);
+	if (!err)
+		engines_fence_set(server->engines, volume_id, ENGINE_FENCE_NONE);
 	nvmf_fence_forget(s);
 	fmutex_unlock(&s->fence.turn);
 	nvmf_subsystem_put(s);
