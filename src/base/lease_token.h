@@ -4,6 +4,10 @@
  * A token is a UUID: the generation of the grant, a flag for the mode, and random bits. A host appends it to a name
  * that its protocol carries anyway, the NVMe host NQN or the NBD export name. The kernel repeats that name on every
  * reconnect, so a token stays with the block device that was made under it. It is an identity, not a secret.
+ *
+ * A device without a lease can have an *unleased* token, which names the lease's generation when the device was made. It grants nothing, and
+ * is revoked by any later exclusive lease: the device's caches are outdated then. It has the highest generation, so releases up to 0.3.0 admit it
+ * while nobody holds a lease.
  */
 #ifndef OXBOW_BASE_LEASE_TOKEN_H
 #define OXBOW_BASE_LEASE_TOKEN_H
@@ -34,6 +38,36 @@ static inline uint32_t lease_token_generation(const struct uuid *token)
 static inline bool lease_token_is_shared(const struct uuid *token)
 {
 	return token->b[4] & 1u;
+}
+
+static inline struct uuid lease_token_make_unleased(uint32_t since_generation)
+{
+	struct uuid token = lease_token_make(UINT32_MAX, false, (struct uuid){0});
+	for (unsigned i = 0; i < 4; i++)
+		token.b[12 + i] = (uint8_t)(since_generation >> (24 - 8 * i));
+	return token;
+}
+
+static inline uint32_t lease_token_unleased_since(const struct uuid *token)
+{
+	uint32_t generation = 0;
+	for (unsigned i = 12; i < 16; i++)
+		generation = generation << 8 | token->b[i];
+	return generation;
+}
+
+static inline bool lease_token_is_unleased(const struct uuid *token)
+{
+	const struct uuid unleased = lease_token_make_unleased(lease_token_unleased_since(token));
+	return uuid_equal(token, &unleased);
+}
+
+/* Linux wants another host identifier for each host NQN, but reservations know a host by its own. So the host applies its unleased token to the
+ * identifier, and the target applies it again, which undoes that. */
+static inline void lease_token_mask_host_id(const struct uuid *token, uint8_t host_id[16])
+{
+	for (unsigned i = 0; lease_token_is_unleased(token) && i < 16; i++)
+		host_id[i] ^= token->b[i];
 }
 
 /* Returns the length of `name` without its suffix. The token is nil if it has none. */

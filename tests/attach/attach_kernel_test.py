@@ -167,10 +167,10 @@ def a_detach_killed_at_any_step_is_finished_or_undone():
 def it_is_connected_as_the_host_that_this_is():
     with host_and_daemon("disk") as (host, daemon):
         host.attach("disk")
-        controller = controller_of(nqn_of(daemon, "disk"))
-        for name, path in (("hostnqn", "/etc/nvme/hostnqn"), ("hostid", "/etc/nvme/hostid")):
-            known = path if os.path.exists(path) else f"{host.state}/{name}"
-            expect(attribute(controller, name) == read(known), f"{name} is {attribute(controller, name)}")
+        (seen,) = daemon.api.call("GET", "/v1/nvme")["associations"]
+        for name, field in (("hostnqn", "host"), ("hostid", "host_id")):
+            known = f"/etc/nvme/{name}" if os.path.exists(f"/etc/nvme/{name}") else f"{host.state}/{name}"
+            expect(seen[field] == read(known), f"{name} is {seen[field]}")
 
 
 def where_nobody_listens_it_fails_and_leaves_nothing():

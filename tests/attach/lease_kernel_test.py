@@ -70,6 +70,28 @@ def a_revoked_ublk_device_fails_for_good_and_the_host_can_attach_anew():
         revoked_and_attached_anew(host, daemon, "ublk")
 
 
+def a_device_without_a_lease_never_writes_again_once_another_host_has_had_one():
+    with host_and_daemon("db") as (host, daemon):
+        for way in ("nvme", "ublk"):
+            path = host.attach("db", "--by", way)["device"]
+            old = Device(path)
+            daemon.restart()
+            expect(old.write(b"a"), f"{way}: it cannot write after a restart")
+            with open(f"/sys/block/{os.path.basename(path)}/queue/write_cache", encoding="ascii") as cache:
+                expect(cache.read() == "write back\n", f"{way}: this machine's kernel does not count as local")
+            claim = {"claim": new_id()}
+            daemon.api.call("POST", LEASE, {**claim, "force": True})
+            daemon.api.call("POST", LEASE + "/release", claim)
+            daemon.restart()
+            expect(not old.write(b"x"), f"{way}: it has written after another host's lease")
+            old.close()
+            host.detach("db")
+            new = Device(host.attach("db", "--by", way)["device"])
+            expect(new.first_byte() == b"a" and new.write(b"b"), f"{way}: a refused write came back, or the new device cannot write")
+            new.close()
+            host.detach("db")
+
+
 def a_held_volume_refuses_devices_that_are_made_by_hand():
     with host_and_daemon("db") as (_, daemon):
         daemon.api.call("POST", LEASE, {"claim": new_id()})
@@ -143,6 +165,7 @@ def an_incoming_ublk_device_takes_the_lease_at_its_first_write():
 TESTS = [
     a_revoked_nvme_device_fails_for_good_and_the_host_can_attach_anew,
     a_revoked_ublk_device_fails_for_good_and_the_host_can_attach_anew,
+    a_device_without_a_lease_never_writes_again_once_another_host_has_had_one,
     a_held_volume_refuses_devices_that_are_made_by_hand,
     a_holder_authenticates_under_its_own_name_beside_other_volumes,
     the_holder_follows_the_primary_and_loses_every_path_when_it_is_revoked,

@@ -7,7 +7,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define LOOK_TIMEOUT_MS 3000
+#define LOOK_TIMEOUT_MS	 3000
+#define TOKEN_TIMEOUT_MS 15000 /* the daemon asks the metastore first */
 
 /* Takes the body, which may be NULL. */
 static void volume_call(struct attach *a, const struct attach_record *r, const char *method, const char *rest,
@@ -91,28 +92,43 @@ static int release(struct attach *a, const struct attach_record *r)
 }
 
 /* Listing attachments must work while the daemon is frozen, so it is waited for briefly, and only once. */
-static bool is_revoked(struct attach *a, const struct attach_record *r)
+static bool is_revoked(struct attach *a, const struct attach_record *r, const struct uuid *token)
 {
 	static bool is_unreachable;
 	struct answer answer;
-	struct uuid token;
-	if (is_unreachable || uuid_parse(r->lease_token, &token))
+	if (is_unreachable)
 		return false;
 	client_time_limit_set(attach_client(a), LOOK_TIMEOUT_MS);
 	volume_call(a, r, "GET", "", NULL, &answer);
 	client_time_limit_set(attach_client(a), 0);
 	is_unreachable = answer.status == 0;
 	const struct js *holders = js_path(answer.body, "lease.holders");
-	bool is_gone = lease_token_generation(&token) <= js_path_u64(answer.body, "lease.generation");
+	bool is_gone = lease_token_generation(token) <= js_path_u64(answer.body, "lease.generation");
 	for (size_t i = 0; i < js_length(holders); i++)
 		is_gone &= strcmp(js_path_text(js_at(holders, i), "token"), r->lease_token) != 0;
 	is_gone &= strcmp(js_path_text(answer.body, "lease.incoming.token"), r->lease_token) != 0;
+	if (lease_token_is_unleased(token))
+		is_gone = lease_token_unleased_since(token) <
+			  js_path_u64(answer.body, "lease.exclusive_generation");
 	answer_free(&answer);
 	return is_gone;
 }
 
+static struct uuid unleased_token(struct attach *a, const struct attach_record *r)
+{
+	struct answer answer;
+	struct uuid token;
+	client_time_limit_set(attach_client(a), TOKEN_TIMEOUT_MS);
+	volume_call(a, r, "GET", "/lease", NULL, &answer);
+	client_time_limit_set(attach_client(a), 0);
+	if (uuid_parse(js_path_text(answer.body, "unleased_token"), &token))
+		token = (struct uuid){0};
+	answer_free(&answer);
+	return token;
+}
+
 const struct attach_leases attach_leases_by_api = {
-	.acquire = acquire, .release = release, .is_revoked = is_revoked};
+	.acquire = acquire, .release = release, .is_revoked = is_revoked, .unleased_token = unleased_token};
 
 int attach_unleased_check(struct attach *a, const struct attach_record *r)
 {

@@ -376,6 +376,11 @@ static int policy_check(void *ctx, const struct uuid *volume_id, const struct uu
 	return lease_check(node_lease(ctx, volume_id), token);
 }
 
+static struct uuid policy_unleased_token(void *ctx, const struct uuid *volume_id)
+{
+	return lease_token_make_unleased(node_lease(ctx, volume_id)->generation);
+}
+
 static void policy_refresh(void *ctx, const struct uuid *volume_id)
 {
 	struct node_why why;
@@ -460,6 +465,7 @@ void leases_start(struct node *n)
 						   .hand_over = policy_hand_over,
 						   .node_token = lease_user_token,
 						   .node_token_use = lease_user_note,
+						   .unleased_token = policy_unleased_token,
 						   .fence_get = reservation_fence_get};
 	int err = table_load(n);
 	if (err)

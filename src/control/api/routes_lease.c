@@ -42,6 +42,7 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	js_set(o, "cut_off", may_run ? show_holder(n, &l->cut_off) : js_null());
 	js_set(o, "shared_with", show_share_names(n, volume_id));
 	js_set(o, "warnings", warnings);
+	js_set_u64(o, "exclusive_generation", l->exclusive_generation);
 	return o;
 }
 
@@ -63,6 +64,15 @@ int volume_lease_get(struct call *c)
 		return err;
 	(void)!node_lease_refresh(c->api->node, &id, &why); /* without a metastore, what is known is shown */
 	c->result = show_lease(c->api->node, &id);
+	/* An NVMe host shows its token to every node, and older ones would take it for a lease. */
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_node *node;
+	struct uuid token = lease_token_make_unleased(node_lease(c->api->node, &id)->generation);
+	if (facts && facts_volume(facts, &id))
+		list_for_each (node, &facts->nodes, link)
+			if (node->release < RELEASE_0_4)
+				token = (struct uuid){0};
+	js_set_uuid(c->result, "unleased_token", &token);
 	return 0;
 }
 

@@ -49,7 +49,10 @@ const struct lease_holder *lease_holder_of(const struct lease *l, const struct u
 
 int lease_check(const struct lease *l, const struct uuid *token)
 {
-	if (uuid_is_nil(token))
+	const bool is_unleased = lease_token_is_unleased(token);
+	if (is_unleased && lease_token_unleased_since(token) < l->exclusive_generation)
+		return OXE_REVOKED;
+	if (is_unleased || uuid_is_nil(token))
 		return lease_is_exclusive(l) ? OXE_BUSY : 0;
 	if (lease_index_of(l, token) <= LEASE_INCOMING)
 		return 0;
@@ -156,7 +159,7 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 			return 0;
 		}
 		if (lease_token_generation(&granted.token) <= l->generation ||
-		    (request->is_incoming && is_shared(&granted)))
+		    lease_token_is_unleased(&granted.token) || (request->is_incoming && is_shared(&granted)))
 			return OXE_REVOKED;
 		if (!request->is_incoming)
 			stale = UINT32_MAX; /* a later grant than the record knows had displaced those in its way */
@@ -175,6 +178,9 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 
 	struct lease next = {.serial = l->serial + 1,
 			     .generation = lease_token_generation(&granted.token),
+			     .exclusive_generation = is_shared(&granted)
+							     ? l->exclusive_generation
+							     : lease_token_generation(&granted.token),
 			     .cut_off = l->cut_off};
 	/* If the holder is gone and the incoming host is not, the guest may be running there, without having written yet. */
 	const bool is_holder_gone = stale & 1u;
@@ -289,6 +295,8 @@ bool lease_merge(struct lease *l, const struct lease *other)
 	const struct lease *later = is_later ? other : l, *earlier = is_later ? l : other;
 	struct lease next = {.serial = u64_max(l->serial, other->serial),
 			     .generation = later->generation,
+			     .exclusive_generation =
+				     (uint32_t)u64_max(l->exclusive_generation, other->exclusive_generation),
 			     .cut_off = later->cut_off};
 	for (uint32_t i = 0; i < later->count; i++)
 		if (lease_check(earlier, &later->holders[i].token) != OXE_REVOKED)
@@ -337,6 +345,8 @@ static void encode(const struct lease *l, bool is_brief, struct js *object)
 		js_push(holders, host_encode(&l->holders[i], is_brief));
 	js_set_u64(object, "serial", l->serial);
 	js_set_u64(object, "generation", l->generation);
+	if (l->exclusive_generation)
+		js_set_u64(object, "exclusive", l->exclusive_generation);
 	js_set(object, "holders", holders);
 	if (lease_host(l, LEASE_INCOMING))
 		js_set(object, "incoming", host_encode(&l->incoming, is_brief));
@@ -379,13 +389,17 @@ static bool host_decode(const struct js *o, struct lease_holder *h)
 int lease_decode(const struct js *object, struct lease *out)
 {
 	const struct js *holders = js_get(object, "holders");
-	uint64_t generation;
+	uint64_t generation, exclusive = 0;
 	*out = (struct lease){0};
 	if (!js_u64(js_get(object, "serial"), &out->serial) ||
 	    !js_u64(js_get(object, "generation"), &generation) || generation > UINT32_MAX ||
 	    !js_is_array(holders) || js_length(holders) > LEASE_HOLDERS_MAX)
 		return OXE_CORRUPT;
+	if (js_get(object, "exclusive") &&
+	    (!js_u64(js_get(object, "exclusive"), &exclusive) || exclusive > generation))
+		return OXE_CORRUPT;
 	out->generation = (uint32_t)generation;
+	out->exclusive_generation = (uint32_t)exclusive;
 	for (; out->count < js_length(holders); out->count++)
 		if (!host_decode(js_at(holders, out->count), &out->holders[out->count]))
 			return OXE_CORRUPT;

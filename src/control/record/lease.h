@@ -43,6 +43,8 @@ struct lease_holder {
 struct lease {
 	uint64_t serial;     /* counts changes, so that a record that went back in time is recognised */
 	uint32_t generation; /* of the latest grant */
+	uint32_t
+		exclusive_generation; /* of the latest grant that began an exclusive lease; releases up to 0.3.0 drop it */
 	uint32_t count;
 	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
 	struct lease_holder incoming;			/* its token is nil if there is none */

@@ -384,3 +384,26 @@ TEST(no_sequence_of_requests_admits_a_revoked_token_again)
 		}
 	}
 }
+
+TEST(an_unleased_token_is_revoked_by_a_later_exclusive_lease_alone)
+{
+	struct lease l = {0}, stored, older;
+	const struct uuid claim = id_of(1), before = lease_token_make_unleased(l.generation);
+	int err;
+	ask(&l, (struct lease_request){.is_shared = true}, 1, 1, NONE_STALE, &err);
+	CHECK_OK(lease_check(&l, &before));
+	older = l;
+	take(&l, 1, 1, ALL_STALE);
+	const struct uuid after = lease_token_make_unleased(l.generation);
+	CHECK_ERR(lease_check(&l, &after), OXE_BUSY);
+	lease_release(&l, LEASE_DETACHED, &claim, nil);
+	ask(&l, (struct lease_request){.is_shared = true}, 1, 1, NONE_STALE, &err);
+	struct js *o = js_object();
+	lease_encode_brief(&l, o);
+	CHECK_OK(lease_decode(o, &stored));
+	js_free(o);
+	lease_merge(&older, &stored);
+	CHECK_ERR(lease_check(&older, &before), OXE_REVOKED);
+	CHECK_OK(lease_check(&older, &after));
+	CHECK_ERR(refusal(&l, (struct lease_request){.holder.token = after}, 2, 2), OXE_REVOKED);
+}

@@ -114,6 +114,8 @@ struct engine_lease_policy {
 	int (*node_token)(void *ctx, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
 	void (*node_token_use)(void *ctx, const struct uuid *volume_id, uint32_t pid,
 			       const struct uuid *token, enum engine_use use);
+	/* Optional. For a client without a lease that is admitted now. */
+	struct uuid (*unleased_token)(void *ctx, const struct uuid *volume_id);
 	/* Optional. The fence of the volume's stored reservation. OXE_NOTREADY. Suspends. */
 	int (*fence_get)(void *ctx, struct engine *e, enum engine_fence *out);
 };

@@ -14,6 +14,8 @@
  */
 #include "data/export/engine_internal.h"
 
+#include "base/lease_token.h"
+
 #define HAND_OVER_LOOK_NS                                                                                    \
 	(100 * NS_PER_MS) /* how late a waiting write notices that its handle is of no use */
 
@@ -190,8 +192,16 @@ int engine_fence_join(struct engine *e)
 	e->is_routed = true;
 	if (!policy->fence_get || engine_target_is_snapshot(&e->target))
 		return 0;
+	struct engine_call call = {.begin_ns = rt_now_ns(e->set->rt)};
+	{
+		RT_CLAIM(e->rt); /* health counts this wait like that of a request */
+		list_add_tail(&e->calls, &call.link);
+		engine_wait_publish(e);
+	}
 	const int err = policy->fence_get(policy->ctx, e, &fence);
 	RT_CLAIM(e->rt);
+	list_del(&call.link);
+	engine_wait_publish(e);
 	if (!e->fence_changes) /* else what was read may be older */
 		e->fence = fence;
 	return err;
@@ -253,7 +263,8 @@ void engine_gate_close(struct engine *e)
 {
 	const struct engine_lease_policy *policy = &e->set->lease;
 	assert(e->writes_in_flight == 0); /* V13: a drain would miss them */
-	if (e->is_writer && !uuid_is_nil(&e->client.token) && policy->disconnected)
+	if (e->is_writer && !uuid_is_nil(&e->client.token) && !lease_token_is_unleased(&e->client.token) &&
+	    policy->disconnected)
 		policy->disconnected(policy->ctx, &e->target.volume_id);
 	e->is_writer = false;
 }

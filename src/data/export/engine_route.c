@@ -214,6 +214,8 @@ static void grant_take(struct engine_route *r, const struct path *p, const struc
 		RT_CLAIM(e->rt);
 		has_changed |= grant->info.size_bytes != e->info.size_bytes;
 		e->info = grant->info;
+		if (uuid_is_nil(&r->wanted.client.token))
+			r->wanted.client.token = grant->unleased_token;
 		if (!r->was_served) {
 			/* The client keeps what it was told first: it neither loses nor gains the right to write unnoticed. */
 			r->wanted.id = e->target.id = grant->info.id;
@@ -444,6 +446,11 @@ bool engine_content_was_replaced(const struct engine_content *first, const struc
 const struct engine_content *engine_content(const struct engine *e)
 {
 	return &e->content;
+}
+
+const struct uuid *engine_token(const struct engine *e)
+{
+	return &e->route->wanted.client.token;
 }
 
 /* The client's caches do not fit a volume that was salvaged, or reverted or restored while its primary had lost sight of this node. `err` is that

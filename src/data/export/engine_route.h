@@ -92,12 +92,16 @@ bool engine_content_was_replaced(const struct engine_content *first, const struc
 /* As it was when the handle from engine_connect was first served. */
 const struct engine_content *engine_content(const struct engine *e);
 
+/* Under which the handle from engine_connect is admitted: the client's own, or the unleased one that its first primary gave it. May be nil. */
+const struct uuid *engine_token(const struct engine *e);
+
 /* What the primary says of the handle. */
 struct engine_grant {
 	struct vol_info info;
 	struct engine_content content;
 	char snapshot[POOL_NAME_MAX + 1];
-	bool is_read_only; /* also because another host has the lease */
+	struct uuid unleased_token; /* for a client without a lease to show from now on; nil: none */
+	bool is_read_only;	    /* also because another host has the lease */
 	int refusal;
 };
 

@@ -1,6 +1,8 @@
 /* engine_wanted.c: the primary's end of a route, whichever node the client is on. See engine_route.h. */
 #include "data/export/engine_internal.h"
 
+#include "base/lease_token.h"
+
 #include <stdio.h>
 
 /* ---- reactors ---- */
@@ -108,7 +110,10 @@ int engine_open_wanted(struct engines *set, const struct engine_wanted *wanted, 
 		err = engine_fence_join(e);
 	if (!err && !wanted->client.is_read_only)
 		engines_lease_refresh(set, &wanted->volume_id, &wanted->client.token);
-	if (!err && engine_admit(e, &wanted->client) == OXE_NOTREADY)
+	struct engine_client client = wanted->client;
+	if (uuid_is_nil(&client.token) && !client.is_read_only && set->lease.unleased_token)
+		client.token = set->lease.unleased_token(set->lease.ctx, &wanted->volume_id);
+	if (!err && engine_admit(e, &client) == OXE_NOTREADY)
 		err = OXE_NOTREADY;
 	if (err)
 		engine_close(e);
@@ -126,6 +131,8 @@ void engine_grant_get(const struct engine *e, struct engine_grant *out)
 				     .content = e->content,
 				     .is_read_only = e->read_only,
 				     .refusal = e->refusal};
+	if (lease_token_is_unleased(&e->client.token))
+		out->unleased_token = e->client.token;
 	snprintf(out->snapshot, sizeof(out->snapshot), "%s", at ? at + 1 : "");
 }
 

@@ -1,6 +1,8 @@
 /* forward_wire.c: see forward_wire.h. */
 #include "data/forward/forward_wire.h"
 
+#include "base/lease_token.h"
+
 #include <stdio.h>
 
 #define EXTENT_FLAGS (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO | VOL_EXTENT_CHANGED | VOL_EXTENT_LOST)
@@ -76,15 +78,30 @@ static bool is_name(const char name[POOL_NAME_MAX + 1])
 	return name[POOL_NAME_MAX] == '\0' && pool_name_check(name) == 0;
 }
 
+static struct forward_unleased_wire unleased_encode(const struct uuid *token)
+{
+	if (!lease_token_is_unleased(token))
+		return (struct forward_unleased_wire){0};
+	return (struct forward_unleased_wire){.is_set = true,
+					      .since_generation = le32_of(lease_token_unleased_since(token))};
+}
+
+static struct uuid unleased_decode(const struct forward_unleased_wire *w)
+{
+	return w->is_set ? lease_token_make_unleased(le32_get(w->since_generation)) : (struct uuid){0};
+}
+
 void forward_open_encode(const struct engine_wanted *wanted, const struct uuid *key,
 			 struct forward_open_wire *out)
 {
 	*out = (struct forward_open_wire){.accepts_read_only = wanted->client.accepts_read_only,
-					  .is_read_only = wanted->client.is_read_only};
+					  .is_read_only = wanted->client.is_read_only,
+					  .unleased = unleased_encode(&wanted->client.token)};
 	memcpy(out->key, key->b, sizeof(out->key));
 	memcpy(out->node_id, wanted->client.node_id.b, sizeof(out->node_id));
 	memcpy(out->generation, wanted->generation.b, sizeof(out->generation));
-	memcpy(out->token, wanted->client.token.b, sizeof(out->token));
+	if (!out->unleased.is_set)
+		memcpy(out->token, wanted->client.token.b, sizeof(out->token));
 	memcpy(out->id, wanted->id.b, sizeof(out->id));
 	if (uuid_is_nil(&wanted->id))
 		snprintf(out->snapshot, sizeof(out->snapshot), "%s", wanted->snapshot);
@@ -98,6 +115,8 @@ int forward_open_decode(const struct forward_open_wire *w, struct engine_wanted 
 	memcpy(out->client.node_id.b, w->node_id, sizeof(w->node_id));
 	memcpy(out->generation.b, w->generation, sizeof(w->generation));
 	memcpy(out->client.token.b, w->token, sizeof(w->token));
+	if (uuid_is_nil(&out->client.token))
+		out->client.token = unleased_decode(&w->unleased);
 	memcpy(out->id.b, w->id, sizeof(w->id));
 	if (!uuid_is_nil(&out->id))
 		return 0;
@@ -114,6 +133,7 @@ void forward_status_encode(const struct engine_grant *grant, struct forward_stat
 					    .refusal = le32_of(forward_error_encode(grant->refusal)),
 					    .is_snapshot = grant->info.read_only,
 					    .is_read_only = grant->is_read_only,
+					    .unleased = unleased_encode(&grant->unleased_token),
 					    .replaced_ns = le64_of(grant->content.replaced_ns)};
 	memcpy(out->revert_id, grant->content.revert_id.b, sizeof(out->revert_id));
 	memcpy(out->id, grant->info.id.b, sizeof(out->id));
@@ -127,6 +147,7 @@ int forward_status_decode(const struct forward_status_wire *w, size_t len_bytes,
 	*out = (struct engine_grant){.info = {.size_bytes = le64_get(w->size_bytes),
 					      .lba_bytes = le32_get(w->lba_bytes),
 					      .read_only = w->is_snapshot},
+				     .unleased_token = unleased_decode(&w->unleased),
 				     .is_read_only = w->is_read_only || w->is_snapshot,
 				     .refusal = forward_error_decode(le32_get(w->refusal))};
 	memcpy(out->info.id.b, w->id, sizeof(w->id));

@@ -33,10 +33,18 @@ struct forward_command {
 	struct uuid since_id; /* of FORWARD_EXTENTS; nil: none */
 };
 
+/* An unleased token, in bytes that 0.3.0 ignores: as a token, it would make that release refuse the client beside a shared lease. */
+struct forward_unleased_wire {
+	uint8_t is_set, reserved;
+	le32 since_generation;
+};
+
 struct forward_open_wire {
 	uint8_t key[16], node_id[16], generation[16], token[16], id[16];
 	char snapshot[POOL_NAME_MAX + 1];
-	uint8_t accepts_read_only, is_read_only, reserved[14];
+	uint8_t accepts_read_only, is_read_only;
+	struct forward_unleased_wire unleased;
+	uint8_t reserved[8];
 };
 
 /* Where there is a cluster secret. */
@@ -50,7 +58,8 @@ struct forward_status_wire {
 	le64 size_bytes;
 	le32 lba_bytes, refusal;
 	char snapshot[POOL_NAME_MAX + 1];
-	uint8_t is_snapshot, is_read_only, reserved[6];
+	uint8_t is_snapshot, is_read_only;
+	struct forward_unleased_wire unleased;
 	le64 replaced_ns;
 	uint8_t revert_id[16];
 };

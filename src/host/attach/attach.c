@@ -1,5 +1,7 @@
 /* attach.c: what is done in which order, so that a kill between any two steps leaves something that the next one understands. */
 #include "host/attach/attach_impl.h"
+
+#include "base/lease_token.h"
 #include "host/host_links.h"
 
 #include <dirent.h>
@@ -27,6 +29,18 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 	*out = (struct attach_device){0};
 	return way ? way->look(a, r, out)
 		   : attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through ublk", r->volume);
+}
+
+bool attach_is_revoked(struct attach *a, const struct attach_record *r)
+{
+	struct uuid token;
+	struct nvme_found f;
+	if (uuid_parse(r->lease_token, &token) == 0)
+		return a->leases->is_revoked(a, r, &token);
+	if (r->by != ATTACH_BY_NVME || !a->leases)
+		return false;
+	nvme_find(a, &r->id, &f);
+	return lease_token_is_unleased(&f.token) && a->leases->is_revoked(a, r, &f.token);
 }
 
 /* ---- links ----------------------------------------------------------------------------------------------------------- */
@@ -631,11 +645,12 @@ static unsigned record_reap(struct attach *a, struct attach_record *r, told_fn t
 			told(a, r, what, err);
 		return is_failure(err);
 	}
-	if (*r->lease_token &&
-	    a->leases->is_revoked(a, r)) { /* taking the volume back is a person's decision */
+	if (attach_is_revoked(a, r)) { /* taking the volume back is a person's decision */
 		const bool is_disconnected = nvme_revoked_disconnect(a, r);
 		told(a, r, is_disconnected ? "disconnected" : "left unchanged",
-		     attach_why(a, OXE_BUSY, "", "its lease was revoked: detach it, or attach it again"));
+		     attach_why(a, OXE_BUSY, "", "%s: detach it, or attach it again",
+				r->lease ? "its lease was revoked"
+					 : "another host has had an exclusive lease"));
 		return 0;
 	}
 	int seen = look(a, r, &d);
@@ -713,7 +728,7 @@ const char *attach_state(struct attach *a, const struct attach_record *r)
 	struct attach_device d;
 	if (r->phase != ATTACH_MADE)
 		return r->phase == ATTACH_INTENDED ? "half made" : "leaving";
-	if (*r->lease_token && a->leases->is_revoked(a, r))
+	if (attach_is_revoked(a, r))
 		return "revoked";
 	return way_of(a, r) && look(a, r, &d) == 0 ? "attached" : "gone";
 }

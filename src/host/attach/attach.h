@@ -53,7 +53,9 @@ struct attach_leases {
 	int (*acquire)(struct attach *a, struct attach_record *r, bool *is_in_doubt);
 	int (*release)(struct attach *a, const struct attach_record *r);
 	/* False also if nobody can tell. */
-	bool (*is_revoked)(struct attach *a, const struct attach_record *r);
+	bool (*is_revoked)(struct attach *a, const struct attach_record *r, const struct uuid *token);
+	/* For a new device without a lease (base/lease_token.h). Nil if no daemon gives one. */
+	struct uuid (*unleased_token)(struct attach *a, const struct attach_record *r);
 };
 
 /* The daemon's side of a volume's list of allowed hosts, for attachments by NVMe. */

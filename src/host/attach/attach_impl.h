@@ -52,8 +52,11 @@ struct nvme_found {
 	char controllers[NVME_PATHS_MAX][16];		  /* "nvme0" */
 	char addresses[NVME_PATHS_MAX][ATTACH_NAME_SIZE]; /* "HOST:PORT" */
 	bool is_live[NVME_PATHS_MAX];
-	char block[32]; /* "nvme0n1", empty: none yet */
+	struct uuid token; /* in their host NQN; nil: none */
+	char block[32];	   /* "nvme0n1", empty: none yet */
 };
+/* Was the token of the attachment, or that of its device, revoked? False also if nobody can tell. */
+bool attach_is_revoked(struct attach *a, const struct attach_record *r);
 /* The kernel's connections to a volume. */
 void nvme_find(const struct attach *a, const struct uuid *id, struct nvme_found *out);
 /* Each volume that the kernel is connected to. */
@@ -62,7 +65,7 @@ void nvme_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), v
 OX_CHECKED int nvme_identity(struct attach *a, struct attach_record *r);
 /* The names under which the attachment connects. Linux lets a host NQN have only one host id, so with a lease both change. OXE_TOOBIG. */
 OX_CHECKED int nvme_host_names(const struct attach_record *r, char nqn[ATTACH_HOST_NQN_SIZE],
-			       const char **id);
+			       char id[UUID_TEXT_LEN + 1]);
 OX_CHECKED int attach_uuid_new(struct attach *a, char text[UUID_TEXT_LEN + 1]);
 /* What the kernel is told to connect; OXE_INVAL: a value would say more than it should. Secrets "": none. */
 OX_CHECKED int nvme_connect_text(const struct attach_record *r, const char *host, const char *port,

@@ -79,7 +79,7 @@ static bool subsystem_is(const char *path, const struct uuid *wanted)
 static void controller_look(const struct attach *a, const char *name, const struct uuid *id,
 			    struct nvme_found *out)
 {
-	char path[ATTACH_PATH_SIZE], address[ATTACH_NAME_SIZE], state[32];
+	char path[ATTACH_PATH_SIZE], address[ATTACH_NAME_SIZE], host_nqn[NVME_NQN_FIELD], state[32];
 	path_format(path, "%s/class/nvme/%s/subsysnqn", a->sys, name);
 	if (!subsystem_is(path, id) || out->controller_count == NVME_PATHS_MAX ||
 	    strlen(name) >= sizeof(out->controllers[0]))
@@ -93,6 +93,9 @@ static void controller_look(const struct attach *a, const char *name, const stru
 	path_format(path, "%s/class/nvme/%s/address", a->sys, name);
 	if (text_read(path, address, sizeof(address)) == 0)
 		path_of_kernel(address, out->addresses[i]);
+	path_format(path, "%s/class/nvme/%s/hostnqn", a->sys, name);
+	if (text_read(path, host_nqn, sizeof(host_nqn)) == 0)
+		lease_token_split(host_nqn, &out->token);
 }
 
 /* The disk itself, not one path to it: that one is hidden, and named nvme0c0n1. */
@@ -221,12 +224,19 @@ int nvme_identity(struct attach *a, struct attach_record *r)
 	return err;
 }
 
-int nvme_host_names(const struct attach_record *r, char nqn[ATTACH_HOST_NQN_SIZE], const char **id)
+int nvme_host_names(const struct attach_record *r, char nqn[ATTACH_HOST_NQN_SIZE], char id[UUID_TEXT_LEN + 1])
 {
-	bool has_token = *r->lease_token;
-	*id = has_token ? r->lease_token : r->host_id;
-	int len = snprintf(nqn, ATTACH_HOST_NQN_SIZE, "%s%s%s", r->host_nqn, has_token ? LEASE_SUFFIX : "",
-			   r->lease_token);
+	char token[UUID_TEXT_LEN + 1];
+	struct uuid host_id;
+	memcpy(token, r->lease_token, sizeof(token));
+	memcpy(id, *token ? token : r->host_id, sizeof(token));
+	if (!*token && !uuid_is_nil(&r->unleased_token) && uuid_parse(id, &host_id) == 0) {
+		lease_token_mask_host_id(&r->unleased_token, host_id.b);
+		uuid_format(&host_id, id);
+		uuid_format(&r->unleased_token, token);
+	}
+	int len =
+		snprintf(nqn, ATTACH_HOST_NQN_SIZE, "%s%s%s", r->host_nqn, *token ? LEASE_SUFFIX : "", token);
 	return len < ATTACH_HOST_NQN_SIZE ? 0 : OXE_TOOBIG;
 }
 
@@ -282,8 +292,8 @@ int nvme_connect_text(const struct attach_record *r, const char *host, const cha
 		      const char *controller_secret, struct text *out)
 {
 	char nqn[NVME_NQN_FIELD], host_nqn[ATTACH_HOST_NQN_SIZE];
-	const char *host_id;
-	if (nvme_host_names(r, host_nqn, &host_id) || !is_plain(host) || !is_plain(port) ||
+	char host_id[UUID_TEXT_LEN + 1];
+	if (nvme_host_names(r, host_nqn, host_id) || !is_plain(host) || !is_plain(port) ||
 	    !is_plain(r->host_nqn) || !is_plain(secret) || !is_plain(controller_secret))
 		return OXE_INVAL;
 	nqn_of(r, nqn);
@@ -442,12 +452,12 @@ bool nvme_revoked_disconnect(struct attach *a, const struct attach_record *r)
 {
 	struct nvme_found f;
 	bool is_any_down = false;
-	if (r->by != ATTACH_BY_NVME || !*r->lease_token)
+	if (r->by != ATTACH_BY_NVME)
 		return false;
 	nvme_find(a, &r->id, &f);
 	for (unsigned i = 0; i < f.controller_count; i++)
 		is_any_down |= !f.is_live[i];
-	if (!is_any_down || !a->leases->is_revoked(a, r))
+	if (!is_any_down || !attach_is_revoked(a, r))
 		return false;
 	for (unsigned i = 0; i < f.controller_count; i++)
 		attribute_write(a, f.controllers[i], "delete_controller", "1");
@@ -460,6 +470,11 @@ static int connect_all(struct attach *a, struct attach_record *r)
 	struct attach_paths paths;
 	paths_refresh(a, r, &paths);
 	nvme_find(a, &r->id, &f);
+	/* V13: all paths of a device have one token. */
+	r->unleased_token = lease_token_is_unleased(&f.token) ? f.token : (struct uuid){0};
+	if (!f.controller_count && !r->lease && !r->read_only && a->leases &&
+	    strlen(r->host_nqn) + LEASE_SUFFIX_LEN <= NVME_NQN_MAX)
+		r->unleased_token = a->leases->unleased_token(a, r);
 	/* Made by hand, at an address that nobody else knows of: that is the way that was chosen. */
 	int err = *paths.now || !f.controller_count ? paths_connect(a, r, &f) : 0;
 	if (!err)

@@ -56,6 +56,8 @@ struct attach_record {
 	/* Chosen and saved before the lease is asked for, so that it can be released whatever came of that. Empty: nothing was asked. */
 	char lease_claim[UUID_TEXT_LEN + 1];
 	char lease_token[UUID_TEXT_LEN + 1]; /* empty: none was granted yet */
+	/* nvme, without a lease; nil: none. It is not stored: it belongs to the device, whose controllers have it in their host NQN. */
+	struct uuid unleased_token;
 	char secret_file[ATTACH_ADDRESS_SIZE], controller_secret_file[ATTACH_ADDRESS_SIZE],
 		tls_key_file[ATTACH_ADDRESS_SIZE];
 	char owners[ATTACH_OWNERS_MAX][ATTACH_OWNER_SIZE];

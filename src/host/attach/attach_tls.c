@@ -67,8 +67,8 @@ int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const cha
 	if (err)
 		return err;
 	char host_nqn[ATTACH_HOST_NQN_SIZE];
-	const char *host_id;
-	err = nvme_host_names(r, host_nqn, &host_id);
+	char host_id[UUID_TEXT_LEN + 1];
+	err = nvme_host_names(r, host_nqn, host_id);
 	if (!err)
 		err = nvme_psk_make(&key, 1, host_nqn, nqn, &psk);
 	*serial = err ? 0 : key_put(keyring, &psk);

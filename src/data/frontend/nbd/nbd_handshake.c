@@ -194,9 +194,10 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		name_len = before_node;
 		client.uses_node_lease = true;
 		client.pid = peer_pid(c);
-		/* If it were disconnected, QEMU would hold its guest's requests and reconnect. They are to fail. */
-		client.revoked = NULL;
 	}
+	/* If it were disconnected, QEMU would hold its guest's requests, and come back as a new client. They are to fail. */
+	if (uuid_is_nil(&client.token))
+		client.revoked = NULL;
 	snprintf(name, sizeof(name), "%.*s", name_len, name_and_token);
 	*c->refusal = '\0';
 	if (client.uses_node_lease && !c->is_unix) {

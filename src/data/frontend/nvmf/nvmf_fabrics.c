@@ -4,6 +4,7 @@
 #include "data/frontend/nvmf/nvmf_conn.h"
 
 #include "base/crc32c.h"
+#include "base/lease_token.h"
 #include "base/log.h"
 
 #include <stdio.h>
@@ -105,6 +106,9 @@ static uint16_t connect_queue(struct nvmf_request *r)
 		r->result = NVME_CONNECT_IN_DATA(hostnqn);
 		return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 	}
+	struct uuid token;
+	lease_token_split(data.hostnqn, &token);
+	lease_token_mask_host_id(&token, data.hostid);
 	if (!nvmf_connection_fits(r->conn, &data, le16_get(sqe->qid)))
 		return NVME_STATUS_CONNECT_BUSY;
 	return le16_get(sqe->qid) == NVME_ADMIN_QUEUE ? nvmf_controller_new(r->conn, sqe, &data, &r->result)

@@ -9,8 +9,12 @@
 #include "base/lease_token.h"
 #include "base/log.h"
 
-static const char *reason_of(int err)
+static const char *reason_of(const struct nvmf_controller *ctrl, int err)
 {
+	struct uuid token;
+	lease_token_split(ctrl->hostnqn, &token);
+	if (err == OXE_REVOKED && lease_token_is_unleased(&token))
+		return "another host has held the volume exclusively since this device was attached";
 	if (err == OXE_BUSY)
 		return "another host holds the volume exclusively";
 	if (err == OXE_REVOKED)
@@ -46,7 +50,7 @@ uint16_t nvmf_lease_check(struct nvmf_controller *ctrl, const char *peer)
 	ctrl->server->stats.hosts_refused++;
 	LOG_WARN("nvmf.refused", "connection to the volume refused", F_STR("peer", peer),
 		 F_STR("host", ctrl->hostnqn), F_STR("volume", nvmf_name(ctrl)),
-		 F_STR("because", reason_of(err)));
+		 F_STR("because", reason_of(ctrl, err)));
 	return err == OXE_NOTREADY ? NVME_STATUS_CONNECT_BUSY : NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 }
 
@@ -56,5 +60,5 @@ void nvmf_lease_review(struct nvmf_controller *ctrl)
 		return;
 	int err = admit(ctrl);
 	if (err)
-		nvmf_controller_end(ctrl, reason_of(err));
+		nvmf_controller_end(ctrl, reason_of(ctrl, err));
 }

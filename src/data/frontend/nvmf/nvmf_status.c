@@ -3,6 +3,8 @@
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
+#include "base/lease_token.h"
+
 #include <stdio.h>
 
 static bool has_listener(const struct nvmf_server *server, bool on_loopback)
@@ -107,6 +109,10 @@ static void describe(const struct nvmf_controller *ctrl, const struct nvmf_conn 
 		.data_digest = admin->terms.data_digest,
 	};
 	memcpy(out->hostnqn, ctrl->hostnqn, sizeof(out->hostnqn));
+	struct uuid token;
+	const size_t name_bytes = lease_token_split(ctrl->hostnqn, &token);
+	if (lease_token_is_unleased(&token)) /* it would be taken for a lease */
+		out->hostnqn[name_bytes] = '\0';
 	memcpy(out->subnqn, ctrl->subnqn, sizeof(out->subnqn));
 	memcpy(out->host_id.b, ctrl->hostid, sizeof(out->host_id.b));
 	snprintf(out->peer, sizeof(out->peer), "%s", rt_conn_peer(admin->link.conn));

@@ -46,7 +46,8 @@ static void fuzz_record(const char *text)
 		int err = ublk_record_next(&at, &again);
 		assert(err == 0 && *at == '\0');
 		assert(uuid_equal(&line.id, &again.id) && line.number == again.number &&
-		       line.leaving == again.leaving && strcmp(line.name, again.name) == 0);
+		       line.leaving == again.leaving && strcmp(line.name, again.name) == 0 &&
+		       uuid_equal(&line.unleased_token, &again.unleased_token));
 		assert(line.has_content == again.has_content &&
 		       (!line.has_content || !engine_content_was_replaced(&line.content, &again.content)));
 		text_free(&written);

@@ -31,10 +31,14 @@ void ublk_record_add(struct text *out, const struct ublk_line *line)
 	text_add(out, " ");
 	if (!uuid_is_nil(&line->volume_id) && strchr(line->name, '@') && !strchr(line->name, '/'))
 		text_printf(out, "%s/", uuid_format(&line->volume_id, id));
-	if (line->has_content && *line->name && !strchr(line->name, '@'))
+	const bool has_content = line->has_content && *line->name && !strchr(line->name, '@');
+	if (has_content)
 		text_printf(out, "%s_%llu/", uuid_format(&line->content.revert_id, id),
 			    (unsigned long long)line->content.replaced_ns);
-	text_printf(out, "%s\n", *line->name ? line->name : "-");
+	text_add(out, *line->name ? line->name : "-");
+	if (has_content && !uuid_is_nil(&line->unleased_token))
+		text_printf(out, "//%u", lease_token_unleased_since(&line->unleased_token));
+	text_add(out, "\n");
 }
 
 /* ---- reading --------------------------------------------------------------------------------------------------------- */
@@ -100,6 +104,12 @@ static void content_parse(struct ublk_line *line)
 	line->content.replaced_ns = strtoull(digits, NULL, 10);
 	line->has_content = true;
 	memmove(line->name, end + 1, strlen(end + 1) + 1);
+	char *suffix = strstr(line->name, "//");
+	uint32_t generation;
+	if (!suffix || suffix[2] < '0' || strlen(suffix + 2) > 10 || !number_parse(suffix + 2, &generation))
+		return;
+	line->unleased_token = lease_token_make_unleased(generation);
+	*suffix = '\0';
 }
 
 static bool want_parse(char *text, struct ublk_line *out)

@@ -10,7 +10,7 @@
  * lease token if the device was made under one, and the name
  * when it was last seen (for people; '-': none). A replicated volume's snapshot has its volume's id in place of a pool's
  * name, which is how its primary is found, and which older releases can read. A volume's name follows REVERTID_REPLACEDNS/, the content
- * that the device's users know.
+ * that the device's users know. If the device has an unleased token, //GENERATION follows that name.
  */
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
 #define OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
@@ -26,6 +26,7 @@ struct ublk_line {
 	bool leaving;
 	bool has_content; /* not stored for a snapshot */
 	struct engine_content content;
+	struct uuid unleased_token; /* stored only with the content; nil: none */
 	char name[ENGINE_EXPORT_NAME_MAX + 1];
 };
 

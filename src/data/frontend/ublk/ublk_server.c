@@ -51,6 +51,7 @@ struct attachment {
 	const char *refusal; /* why every request fails; NULL: they do not */
 	bool has_content;
 	struct engine_content content;		   /* what the caches above the device belong to */
+	struct uuid unleased_token;		   /* and since when, if it has no lease */
 	bool leaving, is_trial, ended, is_unsaved; /* is_unsaved: the record has another name or content */
 	bool has_engine_news;
 	/* The name by which it was attached again, until that is linked. */
@@ -120,6 +121,7 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 	a->leaving = line->leaving;
 	a->has_content = line->has_content;
 	a->content = line->content;
+	a->unleased_token = line->unleased_token;
 	a->said = "";
 	waitq_init(&a->changed);
 	ublk_device_init(&a->device, &a->changed);
@@ -146,7 +148,8 @@ static int record_save(struct ublk_server *s)
 					 .number = a->info.number,
 					 .leaving = a->leaving,
 					 .has_content = a->has_content,
-					 .content = a->content};
+					 .content = a->content,
+					 .unleased_token = a->unleased_token};
 		memcpy(line.name, a->info.name, sizeof(line.name));
 		ublk_record_add(&text, &line);
 	}
@@ -257,7 +260,8 @@ static int engine_get(struct attachment *a)
 {
 	const struct engine_ref ref = {
 		.id = a->info.id, .volume_id = a->info.volume_id, .name = a->info.name};
-	const struct engine_client client = {.token = a->info.token,
+	const struct engine_client client = {.token = uuid_is_nil(&a->info.token) ? a->unleased_token
+										  : a->info.token,
 					     .is_read_only = a->refusal != NULL,
 					     .revoked = lease_revoked,
 					     .lost = engine_lost,
@@ -289,6 +293,10 @@ static int engine_get(struct attachment *a)
 	if (!a->has_content) {
 		a->content = *engine_content(e);
 		a->has_content = a->is_unsaved = true;
+	}
+	if (uuid_is_nil(&a->info.token) && !uuid_equal(&a->unleased_token, engine_token(e))) {
+		a->unleased_token = *engine_token(e);
+		a->is_unsaved = true;
 	}
 	a->info.volume_id = *engine_volume_id(e);
 	ublk_device_engine_set(&a->device, e);
@@ -434,8 +442,10 @@ static int come_up(struct attachment *a)
 	struct rt_blk_info found;
 	const int find_err = device_find(a, &found);
 	const bool recovered = !find_err && found.state != RT_BLK_MADE;
-	if (find_err == OXE_NOENT || (!find_err && !recovered)) /* as after a reboot: nothing is cached */
+	if (find_err == OXE_NOENT || (!find_err && !recovered)) { /* as after a reboot: nothing is cached */
 		a->has_content = false;
+		a->unleased_token = (struct uuid){0};
+	}
 	int err = engine_get(a);
 	if (err)
 		return err;

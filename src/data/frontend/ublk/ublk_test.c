@@ -6,6 +6,7 @@
 #include "data/frontend/ublk/ublk.h"
 #include "doubles/ublk_blk_double.h"
 #include "data/frontend/ublk/ublk_device.h"
+#include "base/lease_token.h"
 #include "data/frontend/ublk/ublk_record.h"
 
 #include <stdio.h>
@@ -807,13 +808,15 @@ TEST(a_record_keeps_the_content_and_a_name_with_two_dots)
 	struct ublk_line out, a = {.id = {.b = {1}},
 				   .name = "tank/a..b",
 				   .has_content = true,
-				   .content = {{.b = {9}}, UINT64_MAX}};
+				   .content = {{.b = {9}}, UINT64_MAX},
+				   .unleased_token = lease_token_make_unleased(70000)};
 	ublk_record_add(&text, &a);
 	const char *at = text_get(&text);
 	CHECK_OK(ublk_record_next(&at, &out));
 	CHECK_STR(out.name, a.name);
 	CHECK(out.has_content && uuid_equal(&out.content.revert_id, &a.content.revert_id) &&
 	      out.content.replaced_ns == UINT64_MAX);
+	CHECK(uuid_equal(&out.unleased_token, &a.unleased_token));
 	text_free(&text);
 }
 
