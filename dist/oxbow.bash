@@ -14,7 +14,7 @@ _oxbow_verbs() {
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link" ;;
-	lease) echo "show take release revoke" ;;
+	lease) echo "show take release revoke forget" ;;
 	libvirt) echo "disk attach snapshot hook" ;;
 	key) echo "list rotate" ;;
 	token) echo "create list revoke" ;;
@@ -135,6 +135,7 @@ _oxbow_options() {
 	"lease take") echo "--help --incoming --force" ;;
 	"lease release") echo "--help" ;;
 	"lease revoke") echo "--help --yes --node" ;;
+	"lease forget") echo "--help --yes" ;;
 	"libvirt disk") echo "--help --links" ;;
 	"libvirt attach") echo "--help --by --state-dir --links" ;;
 	"libvirt snapshot") echo "--help --links" ;;

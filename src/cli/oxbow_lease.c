@@ -13,6 +13,13 @@ static void host_line_add(struct js *lines, const struct js *h, const char *mode
 	free(line);
 }
 
+/* NULL after the last. A daemon of 0.3.0 names only one. */
+static const struct js *cut_off_host(const struct js *lease, size_t index)
+{
+	const struct js *h = index ? js_at(js_get(lease, "cut_off_hosts"), index) : js_get(lease, "cut_off");
+	return js_is_object(h) ? h : NULL;
+}
+
 struct js *lease_lines(const struct js *lease)
 {
 	const struct js *holders = js_get(lease, "holders"), *warnings = js_get(lease, "warnings");
@@ -25,8 +32,8 @@ struct js *lease_lines(const struct js *lease)
 	}
 	if (js_is_object(js_get(lease, "incoming")))
 		host_line_add(lines, js_get(lease, "incoming"), "incoming", "passes at its first write to");
-	if (js_is_object(js_get(lease, "cut_off")))
-		host_line_add(lines, js_get(lease, "cut_off"), "cut off", "but not yet detached from");
+	for (size_t i = 0; cut_off_host(lease, i); i++)
+		host_line_add(lines, cut_off_host(lease, i), "cut off", "but not yet detached from");
 	const struct js *clients = js_get(lease, "shared_with");
 	for (size_t i = 0; js_length(holders) && i < js_length(clients); i++)
 		text_printf(&line, "%s%s", i ? ", " : "shared over NFS with ", js_text(js_at(clients, i)));
@@ -50,10 +57,11 @@ int lease_show(struct cli *cli)
 {
 	reach_other_nodes(cli);
 	struct answer a = daemon_get(cli, "/v1/volumes/", cli->args[0], "/lease");
-	if (js_length(js_get(a.body, "holders")) && !cli->json && !cli->quiet)
-		lease_print(a.body, "");
-	else
+	const bool is_text = !cli->json && !cli->quiet;
+	if (!is_text || !js_length(js_get(a.body, "holders")))
 		show_done(cli, &a, "No host holds a lease on %s.", cli->args[0]);
+	if (is_text)
+		lease_print(a.body, "");
 	return answer_done(&a);
 }
 
@@ -121,5 +129,30 @@ int lease_revoke(struct cli *cli)
 		show_done(cli, &a, "Node %s holds no lease on %s now.", node, volume);
 	else
 		show_done(cli, &a, "No host holds a lease on %s now.", volume);
+	return answer_done(&a);
+}
+
+int lease_forget(struct cli *cli)
+{
+	reach_other_nodes(cli);
+	const char *volume = cli->args[0];
+	struct answer before = daemon_get(cli, "/v1/volumes/", volume, "/lease");
+	for (size_t i = 0; cut_off_host(before.body, i); i++) {
+		const struct js *h = cut_off_host(before.body, i);
+		const char *node = js_path_text(h, "node");
+		if (!confirm(cli,
+			     "Has the guest that used %s on %s stopped for good? If it migrates, it will "
+			     "corrupt the volume.",
+			     volume, *node ? node : js_path_text(h, "host")))
+			return EXIT_FAILED;
+		struct js *body = js_object();
+		js_set_text(body, "claim", js_path_text(h, "claim"));
+		struct answer released =
+			daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/lease/release"), body);
+		answer_free(&released);
+	}
+	answer_free(&before);
+	struct answer a = daemon_get(cli, "/v1/volumes/", volume, "/lease");
+	show_done(cli, &a, "No host is listed as cut off from %s now.", volume);
 	return answer_done(&a);
 }

@@ -551,6 +551,9 @@ const struct verb verbs[] = {
 	{"lease", "revoke", "VOLUME", "revoke a volume's lease, even from connected hosts",
 	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach --exclusive' displaces it.",
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},
+	{"lease", "forget", "VOLUME", "declare that no guest runs on the hosts that were cut off from a volume",
+	 "Live migrations are refused while 'oxbow lease show' lists a host as cut off. Use this when that host is switched off, and so cannot detach the volume.",
+	 OPTIONS(OPT_YES), 0, 1, 1, lease_forget},
 
 	{"libvirt", "disk", "VOLUME [TARGET]", "print the XML that makes a volume a disk of a libvirt guest",
 	 "TARGET is the disk's name in the guest's XML: vda (the default), vdb ... for virtio, or sda ... for SCSI. The XML is the same on every node, and after a rename.",

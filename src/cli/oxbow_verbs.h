@@ -218,6 +218,7 @@ int lease_show(struct cli *cli);
 int lease_take(struct cli *cli);
 int lease_give_up(struct cli *cli);
 int lease_revoke(struct cli *cli);
+int lease_forget(struct cli *cli);
 
 /* ---- libvirt/ ----------------------------------------------------------------------------------------------------- */
 

@@ -197,6 +197,25 @@ def a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody()
         expect(can_write(guest(nodes[2])), "the new guest cannot write")
 
 
+def no_migration_begins_while_a_guest_that_was_cut_off_may_run():
+    with three_nodes(3) as (_, nodes):
+        take(nodes[1])
+        nodes[1].kill()  # its guest runs on
+        take(nodes[2], "--force")
+        for _ in ("revocation", "retry"):
+            nodes[2].oxbow("lease", "revoke", "db", "--node", "n2", "--yes")
+        wait_until(lambda: any(n["name"] == "n1" and not n["is_alive"] for n in nodes[0].api.call("GET", "/v1/nodes")["nodes"]),
+                   "end of its heartbeat")
+        expect("node n2 was cut off" in take_refusal(nodes[0], "--incoming"), "a revoked guest migrated")
+        nodes[2].oxbow("lease", "release", "db")
+        take(nodes[2])
+        expect("node n1 was cut off" in take_refusal(nodes[0], "--incoming"), "a guest migrated from a node whose daemon is down")
+        nodes[0].oxbow("lease", "forget", "db", "--yes")
+        take(nodes[0], "--incoming")
+        expect(can_write(guest(nodes[0])), "the real guest cannot migrate")
+        expect("cut off, but not yet detached from node n2" in nodes[0].cli("lease", "show", "db").stdout, "its source is not listed")
+
+
 def a_device_is_handed_over_and_taken_by_force():
     with host_and_daemon("db") as (host, daemon), contextlib.ExitStack() as stack:
         other = Host(os.path.join(daemon.directory, "other"), daemon.socket)
@@ -240,6 +259,7 @@ TESTS = [
     a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration,
     the_first_write_waits_for_the_metastore_while_the_holder_goes_on,
     a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody,
+    no_migration_begins_while_a_guest_that_was_cut_off_may_run,
     a_device_is_handed_over_and_taken_by_force,
     requests_that_make_no_sense_are_refused,
 ]

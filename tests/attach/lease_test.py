@@ -10,6 +10,7 @@ import contextlib
 import os
 import signal
 import sqlite3
+import struct
 import sys
 import time
 
@@ -20,11 +21,14 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
 from clusters import cluster, copies_found, metastore_lose, volume_make, wait_healthy, wait_known  # noqa: E402
+from frontends import nvme_wire  # noqa: E402
 from harness import Refused, expect, new_id, wait_until  # noqa: E402
 from attach.keep_test import Keeper  # noqa: E402
 
 FAIL_OVER_S = 6
 LEASE = "/v1/volumes/db/lease"
+REGISTER, ACQUIRE, RELEASE = 0x0D, 0x11, 0x15  # NVMe's reservation commands,
+WRITE_EXCLUSIVE, EXCLUSIVE_ACCESS = 1, 2  # and two of their types
 
 
 @contextlib.contextmanager
@@ -175,6 +179,69 @@ def clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted():
             expect("token" in acquire(nodes[0]), "it cannot be held")
 
 
+def a_client_without_a_lease_never_writes_again_once_another_host_has_had_one():
+    with three_nodes(60) as (_, nodes):
+        near, forwarded = connect(nodes[0]), connect(nodes[1])
+        release(nodes[0], acquire(nodes[0], shared=True))
+        move(nodes, nodes[2])
+        expect(can_write(near) and can_write(forwarded), "a shared lease or a move has ended a client")
+        nodes[1].freeze()  # so that it misses the whole lease
+        try:
+            wait_until(lambda: nodes[2].api.volume("db")["open_count"] == 1, "end of its connection")
+            release(nodes[0], acquire(nodes[0], force=True))
+        finally:
+            nodes[1].thaw()
+        expect(not can_write(forwarded), "a client that had missed the lease wrote again")
+        expect(not can_write(near) and not near.aio_is_dead() and not near.aio_is_closed(), "QEMU would connect again, as a new client")
+        expect(can_write(connect(nodes[1])), "a new client cannot write")
+
+
+@contextlib.contextmanager
+def nvme_host(address, nqn):
+    """Yields a function that sends a reservation command with the host's key."""
+    host, port = address.rsplit(":", 1)
+    with nvme_wire.Queue((host, int(port)), 60) as admin, nvme_wire.Queue((host, int(port)), 60) as queue:
+        controller = admin.connect(nqn).result & 0xFFFF
+        admin.enable()
+        queue.connect(nqn, 1, controller)
+
+        def send(opcode, kind=0):
+            keys = struct.pack("<QQ", 0, 1) if opcode == REGISTER else struct.pack("<Q" if opcode == RELEASE else "<Q8x", 1)
+            expect(queue.command(opcode, 1, (kind << 8,), keys).status == 0, f"reservation command {opcode:#x} failed")
+        yield send
+
+
+def can_read(client):
+    try:
+        return bool(client.pread(4096, 0))
+    except nbd.Error:
+        return False
+
+
+def an_nvme_reservation_fences_nbd_clients_on_every_node():
+    with three_nodes(60) as (_, nodes):
+        nodes[0].api.volume_create("local", harness.MIB)
+        for name, others in (("db", nodes[:2]), ("local", nodes[:1])):
+            clients = [node.nbd_client(name) for node in others]
+            with nvme_host(nodes[0].address, nodes[0].api.volume(name)["nqn"]) as send:
+                send(REGISTER)
+                expect(all(map(can_write, clients)), "a registration alone has fenced a client")
+                send(ACQUIRE, EXCLUSIVE_ACCESS)
+                expect(not any(can_write(c) or can_read(c) for c in clients), f"{name} was used in spite of exclusive access")
+                send(RELEASE, EXCLUSIVE_ACCESS)
+                expect(all(map(can_write, clients)), "the fence has outlasted the reservation")
+                send(ACQUIRE, WRITE_EXCLUSIVE)
+            if name == "db":
+                move(nodes, nodes[2])
+            else:
+                nodes[0].restart()
+                clients = []
+            clients.append(nodes[0].nbd_client(name))
+            expect(all(can_read(c) and not can_write(c) for c in clients), f"the stored reservation of {name} does not fence writes alone")
+            nodes[0].oxbow("volume", "unreserve", name, "--yes")
+            expect(all(map(can_write, clients)), "the fence has outlasted 'volume unreserve'")
+
+
 def database_copy(source, target):
     with contextlib.closing(sqlite3.connect(source)) as one, contextlib.closing(sqlite3.connect(target)) as other:
         one.backup(other)
@@ -283,6 +350,7 @@ def a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device():
         host.oxbow("attachment", "reap")
         expect(daemon.api.call("GET", LEASE)["mode"] == "none", "the volume was taken back without anybody asking")
         expect(device_writes(host.attach("db", "--exclusive")["device"]), "it cannot attach anew")
+        expect(not daemon.api.call("GET", LEASE)["cut_off"], "its old device is gone, and would still keep a migration from beginning")
         daemon.process.send_signal(signal.SIGSTOP)
         expect(host.listed()[0]["state"] == "attached", "a frozen daemon keeps attachments from being listed")
         daemon.kill()
@@ -331,6 +399,8 @@ TESTS = [
     a_node_that_stops_on_request_gets_a_longer_grace,
     revoking_ends_the_connection_before_it_returns_on_any_node,
     clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted,
+    a_client_without_a_lease_never_writes_again_once_another_host_has_had_one,
+    an_nvme_reservation_fences_nbd_clients_on_every_node,
     a_restored_metastore_does_not_readmit_a_revoked_host,
     a_rebuilt_metastore_gets_the_lease_from_the_replicas,
     a_local_volume_is_protected_while_the_metastore_cannot_be_opened,

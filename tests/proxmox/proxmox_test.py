@@ -77,9 +77,9 @@ class Pve:
     def __getattr__(self, function):
         return lambda *arguments, **more: self.call(function, *arguments, **more)
 
-    def refuses(self, text, function, *arguments):
+    def refuses(self, text, function, *arguments, env=None):
         try:
-            self.call(function, *arguments)
+            self.call(function, *arguments, env=env)
         except Died as died:
             expect(text in str(died), f"{function}{arguments} does not say '{text}': {died}")
             return
@@ -403,6 +403,15 @@ def ha_fences_the_node_that_it_gave_up_on_although_that_still_writes():
         expect(a.get(DISK) == b"c", "the guest cannot return to its first node")
 
 
+def after_ha_the_real_guest_can_migrate_and_the_outdated_one_cannot():
+    with proxmox() as (a, b, c), running_guest(a):
+        b.guest(100, f"scsi0: {DISK}")
+        with b.opened(DISK):
+            c.refuses("may have an outdated copy", "activate_volumes", [DISK], env={"PVE_MIGRATED_FROM": a.name})
+            with c.opened(DISK, migrated_from=b.name) as arrived:
+                expect(arrived.write(b"a"), "the guest cannot migrate while its first node is cut off")
+
+
 def ha_restarts_a_guest_on_the_target_of_a_migration_whose_source_died():
     with proxmox() as (a, b, _), running_guest(a) as old:
         b.activate(DISK, migrated_from=a.name)
@@ -506,6 +515,7 @@ TESTS = [
     a_guest_that_has_not_written_since_its_migration_is_migrated_again,
     a_failed_migration_leaves_the_disk_with_the_source,
     ha_fences_the_node_that_it_gave_up_on_although_that_still_writes,
+    after_ha_the_real_guest_can_migrate_and_the_outdated_one_cannot,
     ha_restarts_a_guest_on_the_target_of_a_migration_whose_source_died,
     ha_restarts_a_guest_whose_node_died_with_the_primary_and_disks_can_still_be_made,
     nothing_on_another_node_cuts_a_running_guest_off,

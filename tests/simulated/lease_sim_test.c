@@ -6,6 +6,8 @@
  */
 #include "doubles/scenario.h"
 
+#include "data/export/engine_route.h"
+
 #define WORDS (POOL_BLOCK_BYTES / sizeof(uint64_t))
 
 static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2];
@@ -267,6 +269,70 @@ static void hung_disk_plot(void)
 TEST(a_hand_over_waits_no_longer_for_a_hung_disk_than_any_write)
 {
 	scenario_play(hung_disk_plot, 3);
+}
+
+/* The first holder's guest runs on, whatever has become of its daemon. */
+static void outdated_guest_plot(void)
+{
+	static const enum fault faults[] = {KILL, PAUSE, CUT};
+	struct uuid token;
+	story = (struct story){0};
+	volume_make(MiB);
+	AWAIT(lease_ask_with(a, b, ",\"until_reboot\":true", &story.first) / 100 == 2);
+	fault_inject(faults[scenario.variant], b);
+	AWAIT(lease_ask(a, c, &story.successor) / 100 == 2);
+	EXPECT(lease_ask_with(a, a, ",\"incoming\":true", &token) == 409);
+	fault_await_end();
+	EXPECT(lease_ask_with(a, a, ",\"incoming\":true", &token) / 100 != 2);
+	fault_inject(POWER_CUT, b);
+	fault_await_end();
+	incoming_grant(a, &token);
+}
+
+TEST(no_migration_begins_until_a_host_that_was_cut_off_has_rebooted)
+{
+	scenario_play(outdated_guest_plot, 3);
+}
+
+/* ---- a device without a lease ---- */
+
+static void unleased_device_main(void *machine)
+{
+	const struct machine *m = machine;
+	_Alignas(RT_IO_ALIGN) uint64_t block[WORDS] = {0};
+	struct engine *e;
+	EXPECT(engine_connect(m->engines, &(struct engine_ref){.name = "v"}, &(struct engine_client){0},
+			      &e) == 0);
+	EXPECT(engine_wait(e, UINT64_MAX) == 0);
+	for (int err = 0; !err; fiber_sleep(50 * NS_PER_MS)) {
+		const bool was_succeeded = story.is_succeeded;
+		err = engine_write(e, block, 0, sizeof(block), VOL_FUA);
+		EXPECT(err || !was_succeeded);
+		story.writes += !err;
+	}
+	engine_close(e);
+	story.refusals++;
+}
+
+/* Its node sees nothing of the lease, which comes and goes while that is away. */
+static void unleased_plot(void)
+{
+	story = (struct story){0};
+	volume_make(MiB);
+	fiber_spawn_big(b->rt, "device", unleased_device_main, b);
+	AWAIT(story.writes);
+	fault_inject(scenario.variant ? PAUSE : CUT, b);
+	AWAIT(lease_ask(a, c, &story.successor) / 100 == 2);
+	story.is_succeeded = true;
+	EXPECT(call(a, "POST", VOLUME "/lease/release",
+		    "{\"claim\":\"0c000000-0000-4000-8000-000000000000\"}") == 204);
+	fault_await_end();
+	AWAIT(story.refusals);
+}
+
+TEST(a_device_without_a_lease_never_writes_after_a_lease_that_it_has_missed)
+{
+	scenario_play(unleased_plot, 2);
 }
 
 /* ---- a restored metastore ---- */

@@ -112,8 +112,9 @@ void guest_disk_attach(struct cli *cli, const struct guest *guest, const struct 
 		const char *node = js_path_text(shown.body, "cut_off.node");
 		if (*node)
 			fail(EXIT_FAILED,
-			     "run 'virsh destroy' for it there; if it is gone already, 'oxbow attachment "
-			     "reap'",
+			     "run 'virsh destroy' for it there, or 'oxbow attachment reap' if it is gone "
+			     "already; if that node is switched off, run 'oxbow lease forget' for the disk's "
+			     "volume",
 			     "guest %s cannot migrate while node %s may have an outdated copy of it, which "
 			     "has lost disk %s",
 			     guest->name, node, disk->target);

@@ -8,6 +8,8 @@
  *     or by a token that is later than the lease, as after a restore of the metastore.
  *   - The requester's token is admitted by the lease that results, and an exclusive holder keeps out hosts without a token.
  *   - After a revocation, no holder that it named is left.
+ *
+ * No migration begins while a guest may run on a host that was cut off, because a target cannot tell where its guest comes from.
  */
 #include "control/access/access.h"
 
@@ -328,6 +330,45 @@ static int node_releases_check(const struct node *n, const struct uuid *volume_i
 	return 0;
 }
 
+bool node_lease_guest_may_run(const struct node *n, const struct lease_holder *h)
+{
+	const struct fact_node *node = facts_node(&n->meta->facts, &h->node_id);
+	if (!node)
+		return uuid_is_nil(&h->node_id);
+	return !node->is_lost && (uuid_is_nil(&h->boot_id) || uuid_is_nil(&node->boot_id) ||
+				  uuid_equal(&h->boot_id, &node->boot_id));
+}
+
+/* For a change from `was` to `next`. Hosts that are known to be gone make way for those that it cuts off. */
+static void cut_off_update(const struct node *n, struct lease *next, const struct lease *was)
+{
+	for (uint32_t i = 0; i < was->cut_off.count; i++)
+		if (!node_lease_guest_may_run(n, &was->cut_off.hosts[i]))
+			(void)lease_cut_off_forget(next, was->cut_off.hosts[i].claim);
+	lease_cut_off_note(next, was);
+}
+
+static int migration_check(const struct node *n, const char *name, const struct lease *l,
+			   const struct lease_holder *target, struct node_why *why)
+{
+	char host[HOLDER_NAME_SIZE];
+	for (uint32_t i = 0; i < l->cut_off.count; i++) {
+		const struct lease_holder *h = &l->cut_off.hosts[i];
+		if (uuid_equal(&h->claim, &target->claim) || !node_lease_guest_may_run(n, h))
+			continue;
+		why_set(why, OXE_BUSY,
+			"%s cannot be handed over: %s was cut off from it, and may have an outdated copy of "
+			"its guest",
+			name, holder_name(n, h, host));
+		why_hint(why,
+			 "stop that copy and detach the volume there; if that machine is switched off, run "
+			 "'oxbow lease forget %s'",
+			 name);
+		return OXE_BUSY;
+	}
+	return 0;
+}
+
 static bool keeps_connected_holders(const struct lease *next, const struct connections *c,
 				    const struct lease_holder *asks)
 {
@@ -400,8 +441,11 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 		err = node_releases_check(n, volume_id, why);
 	else if (next.generation != was.generation && lease_is_exclusive(&next) && !request->is_forced)
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
+	if (!err && next.generation != was.generation && request->is_incoming)
+		err = migration_check(n, name, &was, &request->holder, why);
 	if (index != LEASE_INCOMING) /* an incoming host that is replaced never had the guest */
-		lease_cut_off_note(&next, &was);
+		cut_off_update(n, &next, &was);
+	(void)lease_cut_off_forget(&next, own->claim); /* a node that takes its own lease again */
 	if (!err && next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (err)
@@ -491,6 +535,7 @@ static int hand_over_once(struct node *n, const struct uuid *volume_id, const st
 		return 0;
 	struct lease next = was;
 	lease_hand_over(&next);
+	cut_off_update(n, &next, &was); /* a source that takes the migration for failed resumes its guest */
 	err = lease_store(n, volume_id, &next, why);
 	if (!err)
 		hand_over_log(n, volume_id, name, &was, &next, "the incoming host began to write");
@@ -549,7 +594,7 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 		assert(how != LEASE_REVOKED ||
 		       (!uuid_is_nil(id) && !uuid_equal(&lease_host(&next, i)->node_id, id)));
 	if (how == LEASE_REVOKED)
-		lease_cut_off_note(&next, &was);
+		cut_off_update(n, &next, &was);
 	if (next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (!err && how == LEASE_REVOKED)

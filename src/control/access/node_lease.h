@@ -17,6 +17,9 @@ OX_CHECKED int node_lease_refresh(struct node *n, const struct uuid *volume_id, 
 /* False if every node that could serve the volume enforces leases; else a sentence that names those that do not. Does not suspend. */
 bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes);
 
+/* May the guest of a host that was cut off still run? Only a reboot, or the end of its node, shows that it does not. Does not suspend. */
+bool node_lease_guest_may_run(const struct node *n, const struct lease_holder *h);
+
 /* `node_ref` (NULL: none) fills the request's node, and `until_reboot` its boot. Errors of lease_acquire; OXE_BUSY also if a client without
  * a lease has the volume open. OXE_NOTREADY, with why->elsewhere_id if another node serves the volume. OXE_UNSUPPORTED: a node runs a release
  * that knows no incoming or forced leases. */

@@ -35,11 +35,17 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	js_set_u64(o, "generation", l->generation);
 	js_set(o, "holders", holders);
 	js_set(o, "incoming", lease_host(l, LEASE_INCOMING) ? show_holder(n, &l->incoming) : js_null());
-	/* A node that is down could only be waited for, and its next boot ends its guests. */
-	const struct fact_node *node = node_facts(n) ? facts_node(node_facts(n), &l->cut_off.node_id) : NULL;
-	const bool may_run =
-		node && uuid_equal(&node->boot_id, &l->cut_off.boot_id) && node_is_alive(n, &node->id);
-	js_set(o, "cut_off", may_run ? show_holder(n, &l->cut_off) : js_null());
+	struct js *cut_off = js_array();
+	js_set(o, "cut_off", js_null());
+	for (uint32_t i = 0; i < l->cut_off.count; i++) {
+		const struct lease_holder *h = &l->cut_off.hosts[i];
+		if (!node_lease_guest_may_run(n, h))
+			continue;
+		if (!js_length(cut_off))
+			js_set(o, "cut_off", show_holder(n, h));
+		js_push(cut_off, show_holder(n, h));
+	}
+	js_set(o, "cut_off_hosts", cut_off);
 	js_set(o, "shared_with", show_share_names(n, volume_id));
 	js_set(o, "warnings", warnings);
 	js_set_u64(o, "exclusive_generation", l->exclusive_generation);

@@ -221,23 +221,38 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 	return 0;
 }
 
+bool lease_cut_off_forget(struct lease *l, struct uuid claim)
+{
+	const struct lease_cut_off was = l->cut_off;
+	l->cut_off = (struct lease_cut_off){0};
+	for (uint32_t i = 0; i < was.count; i++)
+		if (!uuid_equal(&was.hosts[i].claim, &claim))
+			l->cut_off.hosts[l->cut_off.count++] = was.hosts[i];
+	return l->cut_off.count < was.count;
+}
+
 void lease_cut_off_note(struct lease *l, const struct lease *was)
 {
-	/* The holder comes last, because a guest is likelier to run there. Guests do not outlive a reboot, so their leases name a boot. */
+	struct lease_cut_off *cut_off = &l->cut_off;
+	/* The holder comes last, because a guest is likelier to run there. Kubernetes, which assigns leases, moves no guest by a hand-over. */
 	const struct lease_holder *hosts[] = {&was->incoming, &was->holders[0]};
-	for (size_t i = 0; lease_is_exclusive(was) && i < ARRAY_COUNT(hosts); i++)
-		if (!uuid_is_nil(&hosts[i]->boot_id) && lease_index_of(l, &hosts[i]->token) > LEASE_INCOMING)
-			l->cut_off = *hosts[i];
+	for (size_t i = 0; lease_is_exclusive(was) && i < ARRAY_COUNT(hosts); i++) {
+		const struct lease_holder *h = hosts[i];
+		if (uuid_is_nil(&h->claim) || h->is_assigned ||
+		    lease_index_of(l, &h->token) <= LEASE_INCOMING)
+			continue;
+		(void)lease_cut_off_forget(l, h->claim);
+		memmove(cut_off->hosts + 1, cut_off->hosts, sizeof(cut_off->hosts) - sizeof(*h));
+		cut_off->hosts[0] = *h;
+		cut_off->count += cut_off->count < LEASE_CUT_OFF_MAX;
+	}
 }
 
 void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, struct uuid random)
 {
 	uint32_t kept = 0;
 	assert(how == LEASE_REVOKED || !uuid_is_nil(id));
-	bool is_changed = !uuid_is_nil(id) && ((how == LEASE_DETACHED && uuid_equal(&l->cut_off.claim, id)) ||
-					       (how == LEASE_REVOKED && uuid_equal(&l->cut_off.node_id, id)));
-	if (is_changed)
-		l->cut_off = (struct lease_holder){0};
+	bool is_changed = how == LEASE_DETACHED && lease_cut_off_forget(l, *id);
 	for (uint32_t i = 0; i < l->count; i++) {
 		struct lease_holder h = l->holders[i];
 		bool is_meant =
@@ -350,8 +365,13 @@ static void encode(const struct lease *l, bool is_brief, struct js *object)
 	js_set(object, "holders", holders);
 	if (lease_host(l, LEASE_INCOMING))
 		js_set(object, "incoming", host_encode(&l->incoming, is_brief));
-	if (!is_brief && !uuid_is_nil(&l->cut_off.token))
-		js_set(object, "cut_off", host_encode(&l->cut_off, false));
+	if (is_brief || !l->cut_off.count)
+		return;
+	js_set(object, "cut_off", host_encode(&l->cut_off.hosts[0], false)); /* all that 0.3.0 knows */
+	struct js *earlier = js_array();
+	for (uint32_t i = 1; i < l->cut_off.count; i++)
+		js_push(earlier, host_encode(&l->cut_off.hosts[i], false));
+	js_set(object, "cut_off_earlier", earlier);
 }
 
 void lease_encode(const struct lease *l, struct js *object)
@@ -406,8 +426,12 @@ int lease_decode(const struct js *object, struct lease *out)
 	const struct js *incoming = js_get(object, "incoming");
 	if (!js_is_null(incoming) && !host_decode(incoming, &out->incoming))
 		return OXE_CORRUPT;
-	const struct js *cut_off = js_get(object, "cut_off");
-	if (!js_is_null(cut_off) && !host_decode(cut_off, &out->cut_off))
+	const struct js *latest = js_get(object, "cut_off"), *earlier = js_get(object, "cut_off_earlier");
+	if (js_length(earlier) >= LEASE_CUT_OFF_MAX)
 		return OXE_CORRUPT;
+	out->cut_off.count = js_is_null(latest) ? 0 : 1 + (uint32_t)js_length(earlier);
+	for (uint32_t i = 0; i < out->cut_off.count; i++)
+		if (!host_decode(i ? js_at(earlier, i - 1) : latest, &out->cut_off.hosts[i]))
+			return OXE_CORRUPT;
 	return is_consistent(out) ? 0 : OXE_CORRUPT;
 }

@@ -24,6 +24,7 @@
 
 #define LEASE_HOLDERS_MAX 8u
 #define LEASE_INCOMING	  LEASE_HOLDERS_MAX /* the index of the incoming host, also in sets of bits */
+#define LEASE_CUT_OFF_MAX 4u
 #define LEASE_HOST_SIZE	  72u
 
 struct lease_holder {
@@ -39,6 +40,13 @@ struct lease_holder {
 	char host[LEASE_HOST_SIZE]; /* for people */
 };
 
+/* The hosts that lost an exclusive lease without releasing it and have not detached, the latest first. This admits nobody: a guest with outdated
+ * memory may still run on them, and must not get the volume back by migrating. */
+struct lease_cut_off {
+	uint32_t count;
+	struct lease_holder hosts[LEASE_CUT_OFF_MAX];
+};
+
 /* All zero: never held. */
 struct lease {
 	uint64_t serial;     /* counts changes, so that a record that went back in time is recognised */
@@ -48,9 +56,7 @@ struct lease {
 	uint32_t count;
 	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
 	struct lease_holder incoming;			/* its token is nil if there is none */
-	/* The last host that lost an exclusive lease against its will, until it detaches. It admits nobody: it warns that a guest with outdated
-	 * memory may still run there. Its token is nil if there is none. */
-	struct lease_holder cut_off;
+	struct lease_cut_off cut_off;
 };
 
 struct lease_request {
@@ -91,6 +97,8 @@ void lease_hand_over(struct lease *l);
 
 /* After a change that may have displaced or revoked hosts of `was`. Leaves the serial alone. */
 void lease_cut_off_note(struct lease *l, const struct lease *was);
+/* False: no host with this claim is cut off. Leaves the serial alone. */
+bool lease_cut_off_forget(struct lease *l, struct uuid claim);
 
 enum lease_end {
 	LEASE_DETACHED,	  /* the host with this claim has removed its device */

@@ -322,6 +322,9 @@ static int lease_ensure(struct attach *a, struct attach_record *r)
 	if (err != OXE_REVOKED)
 		return a->is_incoming || a->is_forced ? err : 0;
 	err = *r->lease_token ? old_device_remove(a, r) : 0;
+	/* Or this host would stay listed as cut off. On a clone of the holder's machine, the claim is still the holder's. */
+	if (!err && *r->lease_token && attach_is_revoked(a, r))
+		err = a->leases->release(a, r);
 	if (err)
 		return err;
 	bool was_asked = *r->lease_claim && !*r->lease_token;

@@ -22,15 +22,21 @@ static void leases_reset(bool is_drawn)
 	memset(&leases, 0, sizeof(leases));
 }
 
-/* It names the holder's node, so that a request that is delayed cannot revoke a later grant. */
-static void holder_revoke(const struct volume *v)
+/* First come the hosts that were cut off, which keep a migration from beginning. A revocation names the holder's node, so that a request that is delayed cannot revoke a later grant. */
+static void obstacle_remove(const struct volume *v)
 {
-	char rest[60];
+	char rest[60], release[80];
 	struct js *lease;
 	api_for(v, &lease, "GET", NULL, "/lease");
 	const char *node = json_text(js_at(js_get(lease, "holders"), 0), "node_id");
+	const struct js *cut_off = js_get(lease, "cut_off_hosts");
 	snprintf(rest, sizeof(rest), "/lease?node=%s", node);
-	if (*node)
+	for (size_t i = 0; i < js_length(cut_off); i++) {
+		snprintf(release, sizeof(release), "{\"claim\":\"%s\"}",
+			 json_text(js_at(cut_off, i), "claim"));
+		api_for(v, NULL, "POST", release, "/lease/release");
+	}
+	if (*node && !js_length(cut_off))
 		api_for(v, NULL, "DELETE", NULL, rest);
 	js_free(lease);
 }
@@ -51,7 +57,7 @@ static void token_get(struct volume *v, bool is_incoming)
 		is_granted = uuid_parse(json_text(reply, "token"), &token) == 0;
 		js_free(reply);
 		if (status == 409)
-			holder_revoke(v);
+			obstacle_remove(v);
 		if (!is_granted)
 			fiber_sleep(world_chance(status == 409 ? NS_PER_S : 4 * NS_PER_S));
 	}

@@ -299,6 +299,16 @@ sub finish_hand_over {
     return;
 }
 
+# Oxbow refuses a migration while any host is cut off, because the guest might come from there. Here its source is known.
+sub forget_cut_off {
+    my ($volume, $source_node) = @_;
+    my $lease = oxbow([qw(lease show)], [$volume]);
+    return if !$lease->{cut_off_hosts} || !$lease->{cut_off};
+    return if ($lease->{holders}[0]{host} // '') !~ /\A\Q$source_node\E(?:\.|\z)/;
+    oxbow([qw(lease forget --yes)], [$volume]);
+    return;
+}
+
 sub attach {
     my ($source, @lease) = @_;
     my @verb = ('attach', "--as=$source", '--until-reboot', @lease);
@@ -335,6 +345,7 @@ sub activate_volume {
         attach($source);
     } elsif ($ENV{PVE_MIGRATED_FROM}) {    # qemu-server sets it in the process that starts a live migration's target
         finish_hand_over($storeid, $scfg, $volname, $ENV{PVE_MIGRATED_FROM});
+        forget_cut_off($source, $ENV{PVE_MIGRATED_FROM});
         attach($source, '--incoming');
     } else {
         attach($source, '--exclusive', must_fence($storeid, $scfg, $volname) ? '--force' : ());
