@@ -157,8 +157,10 @@ static void nodes_problems_print(const struct js *nodes, const struct js *causes
 			printf("two nodes are named %s, and one of them is offline\n"
 			       "  hint: if the other one replaces it, run 'oxbow node forget %s --yes'\n",
 			       js_path_text(n, "name"), js_path_text(n, "id"));
-		if (since.len_bytes && has_metastore && js_true(js_get(n, "is_alive")) &&
-		    !*js_path_text(n, "limit_reached"))
+		if (since.len_bytes && js_true(js_get(n, "is_cut_off")))
+			printf("  %s\n", js_path_text(n, "health_message"));
+		else if (since.len_bytes && has_metastore && js_true(js_get(n, "is_alive")) &&
+			 !*js_path_text(n, "limit_reached"))
 			printf("  hint: its heartbeat has not ended. If this lasts, it is running: check "
 			       "that %s leads to it from here (--nvme, --advertise), and firewalls and the "
 			       "MTU\n",

@@ -9,8 +9,12 @@
  *
  * INCOMING lets reads and flushes pass. A write there asks for the hand-over, and waits.
  * Nothing suspends between passing the gate and counting a write as in flight, so a drain misses none.
+ *
+ * Behind the gate, the handle of a route has a fence, which follows the volume's NVMe reservation. Unlike a refusal, it can be lifted.
  */
 #include "data/export/engine_internal.h"
+
+#include "base/lease_token.h"
 
 #define HAND_OVER_LOOK_NS                                                                                    \
 	(100 * NS_PER_MS) /* how late a waiting write notices that its handle is of no use */
@@ -153,6 +157,56 @@ int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint6
 	return 0;
 }
 
+static bool has_fenced_writes(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	list_for_each (e, &set->open, link) {
+		if (e->fence == ENGINE_FENCE_NONE || !uuid_equal(&e->target.id, volume_id))
+			continue;
+		RT_CLAIM(e->rt);
+		if (e->writes_in_flight)
+			return true;
+	}
+	return false;
+}
+
+void engines_fence_set(struct engines *set, const struct uuid *volume_id, enum engine_fence fence)
+{
+	struct engine *e;
+	list_for_each (e, &set->open, link) {
+		if (!e->is_routed || !uuid_equal(&e->target.id, volume_id))
+			continue;
+		RT_CLAIM(e->rt);
+		e->fence = fence;
+		e->fence_changes++;
+	}
+	while (has_fenced_writes(set, volume_id))
+		waitq_wait(&set->drained);
+}
+
+int engine_fence_join(struct engine *e)
+{
+	const struct engine_lease_policy *policy = &e->set->lease;
+	enum engine_fence fence = ENGINE_FENCE_NONE;
+	assert(!e->is_routed);
+	e->is_routed = true;
+	if (!policy->fence_get || engine_target_is_snapshot(&e->target))
+		return 0;
+	struct engine_call call = {.begin_ns = rt_now_ns(e->set->rt)};
+	{
+		RT_CLAIM(e->rt); /* health counts this wait like that of a request */
+		list_add_tail(&e->calls, &call.link);
+		engine_wait_publish(e);
+	}
+	const int err = policy->fence_get(policy->ctx, e, &fence);
+	RT_CLAIM(e->rt);
+	list_del(&call.link);
+	engine_wait_publish(e);
+	if (!e->fence_changes) /* else what was read may be older */
+		e->fence = fence;
+	return err;
+}
+
 /* Returns 0 once the gate has left INCOMING, for better or worse. */
 static int hand_over_wait(struct engine *e)
 {
@@ -209,7 +263,8 @@ void engine_gate_close(struct engine *e)
 {
 	const struct engine_lease_policy *policy = &e->set->lease;
 	assert(e->writes_in_flight == 0); /* V13: a drain would miss them */
-	if (e->is_writer && !uuid_is_nil(&e->client.token) && policy->disconnected)
+	if (e->is_writer && !uuid_is_nil(&e->client.token) && !lease_token_is_unleased(&e->client.token) &&
+	    policy->disconnected)
 		policy->disconnected(policy->ctx, &e->target.volume_id);
 	e->is_writer = false;
 }

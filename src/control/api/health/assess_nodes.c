@@ -169,6 +169,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 		struct js *delays = node->is_this ? api_delays(s->api, NULL) : js_array();
 		js_push_all(delays, report.delays);
 		js_set_text(shown, "limit_reached", limit);
+		js_set_bool(shown, "is_cut_off", f.is_cut_off);
 		js_set(shown, "delays", delays);
 		js_set(shown, "exposures", exposures_of(s, &node->id));
 		js_set_text(shown, "master_key_error", report.master_key_error);

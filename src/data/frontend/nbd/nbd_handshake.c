@@ -194,9 +194,10 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		name_len = before_node;
 		client.uses_node_lease = true;
 		client.pid = peer_pid(c);
-		/* If it were disconnected, QEMU would hold its guest's requests and reconnect. They are to fail. */
-		client.revoked = NULL;
 	}
+	/* If it were disconnected, QEMU would hold its guest's requests, and come back as a new client. They are to fail. */
+	if (uuid_is_nil(&client.token))
+		client.revoked = NULL;
 	snprintf(name, sizeof(name), "%.*s", name_len, name_and_token);
 	*c->refusal = '\0';
 	if (client.uses_node_lease && !c->is_unix) {
@@ -247,6 +248,8 @@ static uint16_t transmission_flags(const struct nbd_conn *c, const struct engine
 /* The export is agreed upon: contexts chosen for another one are void. */
 static enum next begin(struct nbd_conn *c, struct engine *e)
 {
+	const struct nbd_options *o = &c->server->options;
+	c->is_local = c->is_unix && o->is_local_client && o->is_local_client(peer_pid(c));
 	nbd_conn_attach(c, e);
 	if (strcmp(c->contexts_of, engine_name(e)) != 0)
 		c->context_count = 0;
