@@ -145,6 +145,14 @@ int lease_forget(struct cli *cli)
 			     "corrupt the volume.",
 			     volume, *node ? node : js_path_text(h, "host")))
 			return EXIT_FAILED;
+		/* A node that has taken its lease again during the question holds it under the same claim. */
+		struct answer now = daemon_get(cli, "/v1/volumes/", volume, "/lease");
+		bool is_listed = false;
+		for (size_t k = 0; cut_off_host(now.body, k); k++)
+			is_listed |= js_path_is(cut_off_host(now.body, k), "claim", js_path_text(h, "claim"));
+		answer_free(&now);
+		if (!is_listed)
+			continue;
 		struct js *body = js_object();
 		js_set_text(body, "claim", js_path_text(h, "claim"));
 		struct answer released =

@@ -445,7 +445,8 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
 	if (!err && next.generation != was.generation && request->is_incoming)
 		err = migration_check(n, name, &was, &request->holder, why);
-	if (index != LEASE_INCOMING) /* an incoming host that is replaced never had the guest */
+	/* An incoming host that is replaced never had the guest, but a holder that makes way for one had. */
+	if (index != LEASE_INCOMING || (was.count && !lease_holder_of(&next, &was.holders[0].token)))
 		cut_off_update(n, &next, &was);
 	(void)lease_cut_off_forget(&next, own->claim); /* a node that takes its own lease again */
 	if (!err && next.serial != was.serial)
