@@ -369,7 +369,7 @@ static bool replacement_wait(struct cli *cli, const struct js *listed, const str
 		const bool is_listed = lost != NULL, is_needed = lost && is_in_sync(lost) && others < minimum;
 		const struct js *conditions = js_path(a.body, "mirror.conditions");
 		const struct js *obstacle =
-			js_find(conditions, "reason", "NoPool") ?: js_find(conditions, "reason", "NoSource");
+			js_find(conditions, "reason", "NoPool") ?: js_find(conditions, "reason", "NoSource") ?: js_find(conditions, "reason", "HomeLost");
 		stuck_ms = obstacle ? stuck_ms + POLL_MS : 0;
 		if (is_needed && (!replica_count(a.body) || stuck_ms >= STUCK_MS))
 			fail(EXIT_FAILED, hint,

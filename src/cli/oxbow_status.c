@@ -60,10 +60,13 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 		printf("I/O back end: %s (%s)\n", js_path_text(stats->body, "process.io_backend"),
 		       js_path_text(stats->body, "process.io_backend_reason"));
 	const struct js *fault = js_get(stats->body, "metastore_fault");
-	/* For an etcd that is away, 'oxbow cluster status' says more than the fault does. */
 	if (js_is_object(fault) && !js_path_is(fault, "reason", "MetastoreAway"))
 		printf("the metastore is unusable, so no fail-over, rebuild or other change can start: %s\n  "
 		       "hint: %s\n",
+		       js_path_text(fault, "message"), js_path_text(fault, "hint"));
+	else if (js_is_object(fault))
+		printf("the metastore is unreachable: no failover, rebuild or other change can start\n"
+		       "  cause: %s\n  hint: %s\n",
 		       js_path_text(fault, "message"), js_path_text(fault, "hint"));
 	else if (js_true(js_get(stats->body, "metastore_is_away")))
 		printf("the metastore is unreachable: no failover, rebuild or other change can start\n"

@@ -790,7 +790,8 @@ static int foreign_make(struct work *w, const struct uuid *id, struct attach_rec
 		struct attach_record have;
 		err = attach_name_resolve(&w->attach, r);
 		/* As without --at, a repeated command does not need the node that it names. */
-		if (err && err != OXE_NOENT && err != OXE_INVAL && records_find(w, ref, &have) == 1) {
+		if (err && err != OXE_NOENT && err != OXE_INVAL && err != OXE_UNSUPPORTED &&
+		    records_find(w, ref, &have) == 1 && strcmp(have.link, r->link) == 0) {
 			r->id = have.id;
 			err = 0;
 		}

@@ -229,6 +229,14 @@ int volume_import(struct cli *cli)
 		answer_free(&a);
 		a = daemon_ask(cli, "DELETE", target_of("/v1/imports/", id, ""), NULL);
 		answer_free(&a);
+		/* The id is taken until the replicas have been removed. */
+		for (unsigned tries = 0; tries < 300; tries++, usleep(100 * 1000)) {
+			client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &a);
+			const bool is_taken = a.status == 409;
+			answer_free(&a);
+			if (!is_taken)
+				break;
+		}
 		a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), js_copy(request));
 	}
 	js_free(request);
