@@ -166,7 +166,6 @@ TEST(a_stale_replica_is_marked_failed_at_once_and_never_waited_for)
 {
 	struct view view = {.volume_id = {{1}}, .engine_id = {{2}}, .epoch = 7, .replica_count = 2};
 	struct mirror_facts facts = {.now_ns = 100 * NS_PER_S,
-				     .grace_ns = 2 * NS_PER_S,
 				     .engine_id = {{2}},
 				     .view_is_known = true,
 				     .view = &view,
@@ -176,7 +175,14 @@ TEST(a_stale_replica_is_marked_failed_at_once_and_never_waited_for)
 			(struct view_replica){.pool_id = {{(uint8_t)(10 + i)}}, .role = VIEW_MEMBER};
 	facts.copies[0].session = MIRROR_OPEN;
 	facts.copies[1].session = MIRROR_STALE;
-	facts.copies[1].silent_since_ns = facts.now_ns;
+	const struct replica_times times = replica_times_of(0, 0, REPLICA_LEASE_NS);
+	for (unsigned i = 0; i < 2; i++) {
+		const struct replica_evidence evidence = {.role = VIEW_MEMBER,
+							  .session = facts.copies[i].session,
+							  .silent_since_ns = i ? facts.now_ns : 0,
+							  .fallback_age_ns = UINT64_MAX};
+		facts.copies[i].verdict = replica_verdict(&evidence, &times, facts.now_ns);
+	}
 	for (unsigned lost_power = 0; lost_power < 2; lost_power++) {
 		facts.copies[0].may_lack = lost_power;
 		struct mirror_step step = mirror_plan(&facts);

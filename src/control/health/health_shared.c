@@ -35,7 +35,7 @@ struct shared_cause health_shared_cause(const struct volume_health_facts *f, con
 				   h->cause == WHY_NO_MAJORITY || h->cause == WHY_BELOW_MINIMUM ||
 				   h->cause == WHY_POOL_NOT_OPEN;
 	if (h->cause == WHY_METASTORE)
-		return cause_of(SHARED_METASTORE, "", "");
+		return cause_of(f->metastore_fault ? SHARED_NONE : SHARED_METASTORE, "", "");
 	if (h->cause == WHY_PRIMARY_RESTARTING)
 		return cause_of(SHARED_NODE_RESTARTING, f->primary, "");
 	if (h->cause == WHY_KEY_MISSING)
@@ -78,8 +78,8 @@ void health_shared_explain(const struct shared_cause *cause, struct health_expla
 	case SHARED_NONE:
 		break;
 	case SHARED_METASTORE:
-		PUT(out->message, "the metastore is unreachable");
-		PUT(out->advice, "Bring it back. To see which member is down");
+		PUT(out->message, "the metastore is unreachable from the volumes' primaries");
+		PUT(out->advice, "Check it, and their network to it. To see its members");
 		PUT(out->command, "oxbow cluster status");
 		break;
 	case SHARED_NODE_UNREACHABLE:

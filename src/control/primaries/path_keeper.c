@@ -118,6 +118,8 @@ static void stranded_find(struct path_keeper *k)
 			continue;
 		const struct js *own =
 			js_get(js_get(k->wanted, host_paths_name(&k->node->id, &volume_id, name)), "hosts");
+		if (js_length(own) == HOSTS_MAX) /* it may have more than it lists */
+			continue;
 		for (size_t i = 0; i < js_length(hosts) && !js_get(suspects, name); i++) {
 			if (document_element(own, "id", document_text(js_at(hosts, i), "id")))
 				continue;

@@ -7329,7 +7329,7 @@ MIRROR_TEST(3, a_replica_that_returns_before_its_idle_volume_has_a_turn_stays_in
 	w->places[2].away = true;
 	other_works(turn);
 	other_works(turn);
-	CHECK(w->m->is_dormant);
+	CHECK(w->m->step.is_dormant);
 	w->places[2].away = false;
 	other_works(turn);
 	CHECK(list_empty(&queues[MIRROR_QUEUE_CHANGES].waiting));

@@ -208,7 +208,7 @@ struct nvme_host_status {
 	enum nvme_host_state state;
 	uint64_t since_ns; /* when the state was entered */
 	uint64_t
-		page_asked_ns; /* when the handshake last asked for 4 KiB; its other messages are small. 0: never */
+		page_asked_ns; /* since when the handshake has awaited 4 KiB, its only large message; 0: it does not */
 	uint32_t failed_tries; /* to connect, since it was last live */
 	int last_error;	       /* why it was last lost or could not be made; 0: never */
 	char why[160];	       /* the same as a sentence */

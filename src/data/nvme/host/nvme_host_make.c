@@ -183,6 +183,7 @@ static int look_at_controller(struct nvme_host *h, void *page)
 	h->status.page_asked_ns = rt_now_exact_ns(h->rt);
 	if (identify(h, NVME_CNS_CONTROLLER, 0, page, &call))
 		return refused(h, &call, "Identify Controller");
+	h->status.page_asked_ns = 0;
 	uint64_t capsule_bytes = (uint64_t)le32_get(id->ioccsz) * NVME_CAPSULE_UNIT;
 	l->capsule_bytes = capsule_bytes > sizeof(struct nvme_sqe) && le16_get(id->icdoff) == 0 &&
 					   !h->options.no_in_capsule

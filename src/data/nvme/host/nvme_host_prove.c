@@ -37,7 +37,10 @@ static int receive_message(struct nvme_queue *q, uint8_t message[NVME_AUTH_BYTES
 {
 	memset(message, 0, NVME_AUTH_BYTES_MAX);
 	q->host->status.page_asked_ns = rt_now_exact_ns(q->host->rt);
-	return message_call(q, NVME_WAY_IN, message, NVME_AUTH_BYTES_MAX);
+	const int err = message_call(q, NVME_WAY_IN, message, NVME_AUTH_BYTES_MAX);
+	if (!err)
+		q->host->status.page_asked_ns = 0;
+	return err;
 }
 
 struct work {
