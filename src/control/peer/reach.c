@@ -111,16 +111,11 @@ static enum reach_link link_try(struct node *n, const struct fact_node *f, enum 
 		return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
 	}
 	rt_conn_close(conn);
-	int probe_err = depth ? node_probe(n, &id, REACH_TIMEOUT_NS, depth == TRY_LARGE_FRAMES) : 0;
-	/* A busy daemon or a lossy link can lose the data too, but not twice just after prompt small messages. */
-	for (unsigned losses = 1; probe_err == OXE_TOOBIG; losses++) {
-		if (rt_now_exact_ns(rt) - began_ns >= losses * (REACH_TIMEOUT_NS + TCP_RESEND_NS))
-			return REACH_LATE;
-		if (losses == 2) {
-			*fault = FAULT_LARGE_FRAMES;
-			return REACH_DOWN;
-		}
-		probe_err = node_probe(n, &id, REACH_TIMEOUT_NS, true);
+	const int probe_err = depth ? node_probe(n, &id, REACH_TIMEOUT_NS, depth == TRY_LARGE_FRAMES) : 0;
+	if (probe_err == OXE_TOOBIG) {
+		if (rt_now_exact_ns(rt) - began_ns >= REACH_TIMEOUT_NS + TCP_RESEND_NS)
+			return REACH_LATE; /* the small messages were slow too */
+		*fault = FAULT_LARGE_FRAMES;
 	}
 	if (probe_err)
 		return REACH_SILENT;
@@ -170,6 +165,7 @@ static void probe_main(void *arg)
 	struct probe *p = arg;
 	struct node *n = p->node;
 	uint64_t late_until_ns = 0;
+	unsigned large_losses = 0; /* in a row */
 	while (!node_is_stopping(n) && now_of(n) < u64_max(p->wanted_until_ns, p->asked_until_ns)) {
 		const struct fact_node *f = facts_node(&n->meta->facts, &p->id);
 		if (!can_be_probed(n, f))
@@ -177,9 +173,13 @@ static void probe_main(void *arg)
 		const uint64_t lease = mortal_lease(n, &p->id);
 		enum fault fault;
 		enum reach_link result = link_try(n, f, TRY_LARGE_FRAMES, &fault);
-		/* A node that gets no large frames may keep its heartbeat and learn nothing from the metastore. So it too must deny its death. */
-		refusal_note(p, fault == FAULT_REFUSED || fault == FAULT_LARGE_FRAMES ? lease : 0);
-		p->drops_large_frames = fault == FAULT_LARGE_FRAMES;
+		/* A busy daemon or a lossy link can lose a large message too, but not twice just after prompt small ones. */
+		large_losses = fault == FAULT_LARGE_FRAMES ? large_losses + 1 : 0;
+		p->drops_large_frames = large_losses > 1;
+		if (p->drops_large_frames)
+			result = REACH_DOWN;
+		/* Such a node may keep its heartbeat and learn nothing from the metastore. So it too must deny its death. */
+		refusal_note(p, fault == FAULT_REFUSED || p->drops_large_frames ? lease : 0);
 		if (result == REACH_DOWN || result == REACH_SILENT)
 			p->asked_until_ns = now_of(n) + REACH_RECONNECT_NS;
 		/* Some handshakes get through a lossy network unharmed. */
@@ -191,7 +191,7 @@ static void probe_main(void *arg)
 			news_tell(n);
 		p->result = result;
 		const uint64_t last_ns = now_of(n);
-		while (!node_is_stopping(n) && now_of(n) < probe_next_ns(p, last_ns))
+		while (large_losses != 1 && !node_is_stopping(n) && now_of(n) < probe_next_ns(p, last_ns))
 			waitq_wait_until(&n->meta->facts_changed, probe_next_ns(p, last_ns));
 	}
 	list_del(&p->link);
@@ -280,7 +280,8 @@ static void patrol_main(void *arg)
 			continue;
 		const struct uuid id = next->id;
 		enum fault fault;
-		if (link_try(n, next, is_full ? TRY_LARGE_FRAMES : TRY_CONNECTION, &fault) == REACH_DOWN)
+		if (link_try(n, next, is_full ? TRY_LARGE_FRAMES : TRY_CONNECTION, &fault) == REACH_DOWN ||
+		    fault == FAULT_LARGE_FRAMES)
 			reach_ask(n, &id);
 	}
 	group_done(&n->keepers);
