@@ -51,6 +51,7 @@ CROSSINGS = {
     ("data/frontend", "pool_name_check"): "only looks at text; seen through engine.h",
     ("control/api", "pool_name_check"): "the same, through node.h",
     ("control/api", "engine_op_name"): "a name for a number",
+    ("control/api", "mirror_todo_name"): "the same",
     ("control/api", "engines_stats_walk"): "reads counters, of the engines that node.h hands out",
 }
 

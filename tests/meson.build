@@ -87,7 +87,7 @@ test('balance_sim', executable('balance_sim_test', 'simulated/balance_sim_test.c
 test('quorum_sim', executable('quorum_sim_test', 'simulated/quorum_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('stop_sim', executable('stop_sim_test', 'simulated/stop_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('primaries_sim', executable('primaries_sim_test', 'simulated/primaries_sim_test.c', 'doubles/nvmf_host_double.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
-test('blame_sim', executable('blame_sim_test', 'simulated/blame_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('blame_sim', executable('blame_sim_test', 'simulated/blame_sim_test.c', 'doubles/nvmf_host_double.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)
 test('manager_sim', executable('manager_sim_test', 'simulated/manager_sim_test.c', dependencies: nodes_double_dep),
   suite: 'unit', timeout: 240, env: killed_processes)

@@ -96,7 +96,7 @@ def a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum():
             writes_go_on(pulse)
             lost.kill()
             says(primary, r"^node n1 is .*, which affects 2 volumes:$", "status")
-            says(primary, r"^n1 +offline", "node", "list")
+            wait_until(lambda: not clusters.all_are_alive([primary]), "the end of n1's heartbeat", 60)
             primary.oxbow("node", "forget", "n1", "--yes")
             writes_go_on(pulse)
             says(primary, r"n2/p2 +in-sync", "replica", "list", "db")

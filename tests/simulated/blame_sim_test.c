@@ -7,8 +7,8 @@
 #include "control/record/host_paths.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "data/frontend/nvmf/nvmf.h"
-#include "data/nvme/host/nvme_host.h"
 #include "doubles/nodes_double.h"
+#include "doubles/nvmf_host_double.h"
 
 #include <stdio.h>
 
@@ -468,29 +468,44 @@ STORY(an_idle_primary_whose_link_drops_large_frames_is_named_and_replaced, 4, 3)
 
 /* ---- hosts outside the cluster ---- */
 
-static struct nvme_host *path_open(const struct machine *m)
+static void primaries_start_on(struct machine *m)
 {
-	char nqn[NVMF_NQN_SIZE];
-	struct nvme_host *host;
-	nvmf_volume_nqn(&volume_id, nqn);
-	const struct nvme_host_options options = {
-		.address = m->address, .subsystem_nqn = nqn, .host_id = {{7}}};
-	CHECK_OK(nvme_host_new(rt_current(), &options, &host));
-	CHECK_OK(nvme_host_wait(host, now_ns() + PROGRESS_NS));
-	return host;
+	api_primaries_start(m->api);
 }
 
-STORY(a_fail_over_prefers_the_node_that_a_host_has_a_path_to, 2, 3)
+struct path {
+	struct host admin, io;
+};
+
+/* Only a host that has read the ANA log gets an I/O queue on a node that is not the primary. */
+static struct path path_open(const struct machine *m)
+{
+	char nqn[NVMF_NQN_SIZE];
+	uint8_t log[64];
+	nvmf_volume_nqn(&volume_id, nqn);
+	struct path p = {.admin = host_begin(m->address, nqn, 0)};
+	CHECK_EQ(host_log(&p.admin, NVME_LOG_ANA, log, sizeof(log), 0), 0);
+	p.io = host_queue(m->address, &p.admin, nqn, 1, 0);
+	return p;
+}
+
+static void path_close(struct path *p)
+{
+	host_close(&p->io);
+	host_close(&p->admin);
+}
+
+STORY(a_fail_over_prefers_the_node_that_a_host_has_a_path_to, 2, 3, .process_begin = primaries_start_on)
 {
 	struct machine *known = variant ? b : c;
 	volume_make("a,b,c");
-	struct nvme_host *paths[] = {path_open(a), path_open(known)};
+	struct path paths[] = {path_open(a), path_open(known)};
 	AWAIT(PROGRESS_NS, document_count(node_facts(b->node), DOCUMENT_HOST_PATHS) == 2);
 	machine_power_cut(a, 0);
 	AWAIT(2 * PROGRESS_NS, primary() != a);
 	CHECK(primary() == known);
 	for (size_t i = 0; i < ARRAY_COUNT(paths); i++)
-		nvme_host_close(paths[i]);
+		path_close(&paths[i]);
 }
 
 static bool has_stranded_host(void)
@@ -499,16 +514,17 @@ static bool has_stranded_host(void)
 	return *host_stranded(facts, facts_volume(facts, &volume_id));
 }
 
-STORY(a_host_without_a_path_to_the_primary_is_named_until_it_has_one, 1, 3)
+STORY(a_host_without_a_path_to_the_primary_is_named_until_it_has_one, 1, 3,
+      .process_begin = primaries_start_on)
 {
 	volume_make("a,b,c");
-	struct nvme_host *other = path_open(b);
+	struct path other = path_open(b);
 	AWAIT(2 * PROGRESS_NS, has_stranded_host());
 	CHECK(says(b, "/v1/volumes/v/why", "has no path to its primary, a,"));
-	struct nvme_host *direct = path_open(a);
+	struct path direct = path_open(a);
 	AWAIT(PROGRESS_NS, !has_stranded_host());
-	nvme_host_close(other);
-	nvme_host_close(direct);
+	path_close(&other);
+	path_close(&direct);
 }
 
 /* ---- it is not ---- */

@@ -141,6 +141,7 @@ struct changes {
 	const struct facts *facts;
 	uint64_t lease;
 	size_t count;
+	struct meta_compare compares[META_TXN_MAX_COUNT];
 	struct meta_write writes[META_TXN_MAX_COUNT];
 	char keys[META_TXN_MAX_COUNT][FACT_KEY_SIZE], *values[META_TXN_MAX_COUNT];
 };
@@ -156,6 +157,8 @@ static bool change_add(void *ctx, const char *name, struct js *record)
 		return true;
 	char *value = c->values[c->count] = record ? document_encode(js_copy(record)) : NULL;
 	document_key(c->keys[c->count], DOCUMENT_HOST_PATHS, name);
+	c->compares[c->count] = (struct meta_compare){.key = c->keys[c->count],
+						      .mod_revision = stored ? stored->revision : 0};
 	c->writes[c->count] = (struct meta_write){.key = c->keys[c->count],
 						  .value = value,
 						  .value_len_bytes = value ? strlen(value) : 0,
@@ -182,7 +185,8 @@ static bool records_store(struct path_keeper *k, uint64_t lease)
 	}
 	js_walk(k->wanted, change_add, c);
 	const size_t count = c->count;
-	const struct meta_txn txn = {.writes = c->writes, .write_count = count};
+	const struct meta_txn txn = {
+		.compares = c->compares, .compare_count = count, .writes = c->writes, .write_count = count};
 	if (count) /* the next look finds what has failed */
 		(void)!node_meta_commit(n, &txn, "the hosts' paths", &why);
 	for (size_t i = 0; i < count; i++)
