@@ -244,7 +244,7 @@ static void pools_problems_print(const struct js *pools, const struct js *nodes)
 	}
 }
 
-static void volume_problem_print(const struct js *v, const char *indent)
+static void volume_problem_print(const struct js *v)
 {
 	const struct js *replicas = js_path(v, "status.replicas");
 	const char *pool = js_path_text(v, "pool"), *note = js_path_text(v, "status.note");
@@ -259,7 +259,7 @@ static void volume_problem_print(const struct js *v, const char *indent)
 	}
 	if (js_true(js_path(v, "status.writes_to_one_replica")))
 		text_add(&line, "; writes are stored on one replica only");
-	printf("%svolume %s%s%s is %s: %s%s%s\n", indent, pool, *pool ? "/" : "", js_path_text(v, "name"),
+	printf("volume %s%s%s is %s: %s%s%s\n", pool, *pool ? "/" : "", js_path_text(v, "name"),
 	       health_of(v), text_get(&line), *note ? "; " : "", note);
 	text_free(&line);
 }
@@ -282,10 +282,10 @@ static void shared_cause_print(const struct js *health, const struct js *cause)
 	text_free(&since);
 	for (size_t i = 0; i < js_length(problems); i++)
 		described += js_equal(js_get(js_at(problems, i), "cause"), js_get(cause, "id"));
-	const bool are_few = count <= 3 && described == count;
+	const bool are_few = count <= PROBLEMS_MAX && described == count;
 	for (size_t i = 0; are_few && i < js_length(problems); i++)
 		if (js_equal(js_get(js_at(problems, i), "cause"), js_get(cause, "id")))
-			volume_problem_print(js_at(problems, i), "  ");
+			volume_problem_print(js_at(problems, i));
 	for (size_t h = 0; !are_few && h < ARRAY_COUNT(worst_first); h++) {
 		const uint64_t total = js_path_u64(js_get(cause, "volume_counts"), worst_first[h]);
 		uint64_t named = 0;
@@ -315,7 +315,7 @@ static void volumes_problems_print(const struct js *health)
 	for (size_t i = 0; i < js_length(problems) && shown < PROBLEMS_MAX; i++) {
 		if (is_shared(js_find(causes, "id", js_path_text(js_at(problems, i), "cause"))))
 			continue;
-		volume_problem_print(js_at(problems, i), "");
+		volume_problem_print(js_at(problems, i));
 		shown++;
 	}
 	if (left > shown)
