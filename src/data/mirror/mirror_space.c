@@ -108,6 +108,20 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 	return any;
 }
 
+/* A client that was connecting, or had queued its request, until a replica was given up just now has waited for that too. */
+static uint64_t client_waited_ns(const struct mirror *m)
+{
+	const uint64_t now_ns = rt_now_ns(m->rt);
+	uint64_t waited_ns = mirror_waited_ns(m);
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		if (m->view.replicas[i].role == VIEW_ABSENT && c->lost_ns[0] &&
+		    now_ns - c->absent_since_ns < RETRY_MAX_NS)
+			waited_ns = u64_max(waited_ns, m->times.stall_ns);
+	}
+	return waited_ns;
+}
+
 bool mirror_space_may_return(struct mirror *m, struct request *q)
 {
 	const struct mirror_options *o = &m->options;
@@ -134,7 +148,7 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	}
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
 	if (!q->space_until_ns && expects_space && (gives_back || !was_full))
-		q->space_until_ns = now_ns + WAIT_NS - u64_min(mirror_waited_ns(m), WAIT_NS - WAIT_MIN_NS);
+		q->space_until_ns = now_ns + WAIT_NS - u64_min(client_waited_ns(m), WAIT_NS - WAIT_MIN_NS);
 	if (now_ns < q->space_until_ns)
 		return true;
 
