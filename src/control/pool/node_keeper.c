@@ -244,6 +244,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 	struct rt *rt = p->node->options.rt;
 	struct pool_options options = {.cache_bytes = p->node->options.cache_bytes,
 				       .no_discard = p->node->options.no_discard,
+				       .background_bytes_per_s = p->node->pools->background_bytes_per_s,
 				       .boot_id = p->node->options.boot_id};
 	struct rt_disk *disk;
 	struct pool *pool;
