@@ -18,7 +18,10 @@ char *split_at(const char *ref, char **snapshot)
 static void name_change_tell(const struct cli *cli, const char *given, const struct answer *a)
 {
 	const char *stored = js_path_text(a->body, "name");
-	if (strcmp(given, stored) != 0)
+	if (strcmp(given, stored) != 0 && !strpbrk(given, ":+"))
+		show_warning(cli, "this id belongs to snapshot %s, so no snapshot %s was created", stored,
+			     given);
+	else if (strcmp(given, stored) != 0)
 		show_warning(cli,
 			     "names cannot contain ':' or '+', so %s is stored as %s; commands accept both",
 			     given, stored);

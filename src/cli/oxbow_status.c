@@ -259,8 +259,8 @@ static void volume_problem_print(const struct js *v)
 	}
 	if (js_true(js_path(v, "status.writes_to_one_replica")))
 		text_add(&line, "; writes are stored on one replica only");
-	printf("volume %s%s%s is %s: %s%s%s\n", pool, *pool ? "/" : "", js_path_text(v, "name"),
-	       health_of(v), text_get(&line), *note ? "; " : "", note);
+	printf("volume %s%s%s is %s: %s%s%s\n", pool, *pool ? "/" : "", js_path_text(v, "name"), health_of(v),
+	       text_get(&line), *note ? "; " : "", note);
 	text_free(&line);
 }
 

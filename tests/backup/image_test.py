@@ -271,6 +271,13 @@ def both_work_on_any_node_and_follow_the_primary():
         solo_id = harness.new_id()
         for node in (nodes[1], *nodes):
             expect(node.oxbow("volume", "import", small, "--id", solo_id)["pool"] == "p1", "a repeat made another volume")
+        both = ("volume", "import", small, "both", "--id", harness.new_id())
+        for node in nodes[:2]:
+            node.oxbow(*both, "--replicas", "2")
+        for words, refusal in (((*both, "--replicas", "3"), "replicas is 2, not 3"), ((*both, "--replicas", "2", "--encrypt"), "is not encrypted"),
+                               (("volume", "import", small, "--id", solo_id, "--replicas", "2"), "is not replicated")):
+            text = nodes[1].text(*words, status=1)
+            expect(refusal in text, f"{words}: {text}")
         nodes[1].api.snapshot_create("solo", "s")
         for reference in ("p1/solo", "solo@s"):
             nodes[2].oxbow("volume", "export", reference, out, "--force")

@@ -194,12 +194,36 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 static bool import_is_done(struct cli *cli, const struct js *request, struct answer *volume)
 {
 	*volume = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
-	if (volume->status == 200 && !js_is_object(js_get(volume->body, "restore")) &&
-	    strcmp(js_path_text(volume->body, "name"), js_path_text(request, "name")) == 0 &&
-	    js_path_u64(volume->body, "size_bytes") == js_path_u64(request, "size_bytes"))
-		return true;
-	answer_free(volume);
-	return false;
+	const struct js *has = volume->body;
+	const char *name = js_path_text(has, "name");
+	if (volume->status != 200 || js_is_object(js_get(has, "restore")) ||
+	    strcmp(name, js_path_text(request, "name")) != 0 ||
+	    js_path_u64(has, "size_bytes") != js_path_u64(request, "size_bytes")) {
+		answer_free(volume);
+		return false;
+	}
+	const bool is_replicated = js_is_object(js_get(has, "mirror"));
+	const struct js *encrypted = js_get(request, "encrypted"),
+			*block_size = js_get(request, "block_size_bytes");
+	const char *difference = NULL;
+	if (encrypted && js_true(encrypted) != js_true(js_get(has, "encrypted")))
+		difference = js_true(encrypted) ? "is not encrypted" : "is encrypted";
+	else if (block_size && !js_equal(block_size, js_get(has, "block_size_bytes")))
+		difference = "has another block size";
+	else if (!is_replicated && (js_get(request, "replicas") || js_get(request, "copies")))
+		difference = "is not replicated";
+	if (difference)
+		fail(EXIT_FAILED, "use another name and id", "volume %s already exists with this id, and %s",
+		     name, difference);
+	if (is_replicated) {
+		/* The daemon refuses this call in any case. Only it knows whether the placement was changed since. */
+		struct answer refusal;
+		client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &refusal);
+		if (js_path_is(refusal.body, "reason", "OtherSettings"))
+			fail_answer(cli, &refusal);
+		answer_free(&refusal);
+	}
+	return true;
 }
 
 int volume_import(struct cli *cli)

@@ -83,6 +83,7 @@ int repeated_creation_check(struct call *c, const struct volume_spec *spec, bool
 	if (f && f->state == FACT_DELETING)
 		return 0;
 	const bool was_cloned = f && !uuid_is_nil(&f->origin_layer_id);
+	const bool is_unfinished = f && f->state == FACT_CREATING;
 	struct node_volume *v = mem_alloc(sizeof(*v));
 	int err = 0;
 	if (node_volume_get(n, uuid_format(&spec->id, id), v, &ignored) == 0) {
@@ -96,6 +97,9 @@ int repeated_creation_check(struct call *c, const struct volume_spec *spec, bool
 	/* Restores and imports compare names themselves, because their volumes have a reserved one at first. */
 	const bool is_another = *out->volume && is_empty &&
 				(was_cloned || v->info.is_clone || strcmp(out->volume, spec->name) != 0);
+	/* The CSI driver repeats an unfinished creation with its own settings, to finish or cancel it, and then compares them itself. */
+	if (is_empty && is_unfinished && arg_bool(c, "cancel_if_stuck"))
+		is_unchanged = false;
 	text_free(&found);
 	free(v);
 	if (err || !(is_another || (*out->text && is_unchanged)))
@@ -110,6 +114,7 @@ int repeated_creation_check(struct call *c, const struct volume_spec *spec, bool
 			out->text);
 		why_hint(&c->why, "change it with 'oxbow volume set %s', or use another name and id",
 			 out->volume);
+		c->why.reason = "OtherSettings";
 	}
 	return OXE_EXISTS;
 }
