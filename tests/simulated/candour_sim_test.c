@@ -370,7 +370,7 @@ static void held_up_start_main(void *arg)
 	volume_create_on_a("\"copies\":\"a,b,c\"");
 	writer_start(a, 100 * NS_PER_MS);
 	fiber_sleep(NS_PER_S);
-	sim_net_degrade(c->sim_node, 1500, 0);
+	sim_net_degrade(c->sim_node, 1200, 0); /* NVMe's Connect fits, and the volume's record does not */
 	machine_kill(a, 0);
 	machine_start(a);
 	struct world_call *move = world_call_begin(b, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}");

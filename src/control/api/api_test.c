@@ -638,7 +638,12 @@ static void every_route_with_every_role(struct world *w)
 		target_of(r->path, target);
 		for (enum api_role role = API_NOBODY; role < r->role; role++) {
 			w->caller.role = role;
-			expect_refused(r->method, target, NULL, 403, "PERM", api_role_name(r->role));
+			if (role == API_ATTACH && strcmp(r->path, "/v1/host/paths") == 0)
+				CHECK(status_of(r->method, target, NULL) != 403); /* it names no volume */
+			else
+				expect_refused(r->method, target, NULL, 403, "PERM",
+					       role == API_ATTACH ? "may only attach"
+								  : api_role_name(r->role));
 		}
 		w->caller.role = r->role;
 		if (!strstr(r->path, "/stream"))

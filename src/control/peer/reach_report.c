@@ -58,11 +58,13 @@ void reach_report_decode(const struct js *value, const struct uuid *author_id, s
 
 bool reach_drops_large_frames(const struct reach_reports *all, const struct uuid *id)
 {
-	for (const struct reach_report *r = all->of; r < all->of + all->count; r++)
+	for (size_t i = 0; i < all->count; i++) {
+		const struct reach_report *r = &all->of[i];
 		for (const struct reach_entry *e = r->entries; e < r->entries + r->count; e++)
 			if (e->drops_large_frames &&
 			    (uuid_equal(&e->id, id) || uuid_equal(&r->author_id, id)))
 				return true;
+	}
 	return false;
 }
 
