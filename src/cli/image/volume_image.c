@@ -206,22 +206,28 @@ static bool import_is_done(struct cli *cli, const struct js *request, struct ans
 	const struct js *encrypted = js_get(request, "encrypted"),
 			*block_size = js_get(request, "block_size_bytes");
 	const char *difference = NULL;
-	if (encrypted && js_true(encrypted) != js_true(js_get(has, "encrypted")))
-		difference = js_true(encrypted) ? "is not encrypted" : "is encrypted";
+	const bool encrypts = js_true(encrypted) || js_get(request, "master_key");
+	if ((encrypted || encrypts) && encrypts != js_true(js_get(has, "encrypted")))
+		difference = encrypts ? "is not encrypted" : "is encrypted";
 	else if (block_size && !js_equal(block_size, js_get(has, "block_size_bytes")))
 		difference = "has another block size";
-	else if (!is_replicated && (js_get(request, "replicas") || js_get(request, "copies")))
+	else if (!is_replicated && (js_path_u64(request, "replicas") || js_get(request, "copies")))
 		difference = "is not replicated";
 	if (difference)
 		fail(EXIT_FAILED, "use another name and id", "volume %s already exists with this id, and %s",
 		     name, difference);
 	if (is_replicated) {
-		/* The daemon refuses this call in any case. Only it knows whether the placement was changed since. */
+		/* The daemon refuses this call unless the volume has just been deleted. Only it knows whether the placement was changed since. */
 		struct answer refusal;
 		client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &refusal);
 		if (js_path_is(refusal.body, "reason", "OtherSettings"))
 			fail_answer(cli, &refusal);
+		const bool has_begun = refusal.status == 200 || refusal.status == 201;
 		answer_free(&refusal);
+		if (has_begun) {
+			answer_free(volume);
+			return false;
+		}
 	}
 	return true;
 }

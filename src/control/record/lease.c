@@ -434,7 +434,7 @@ int lease_decode(const struct js *object, struct lease *out)
 		if (!host_decode(i ? js_at(earlier, i - 1) : latest, &out->cut_off.hosts[i]))
 			return OXE_CORRUPT;
 	/* 0.3.0 keeps listing a node that has taken its lease again. */
-	for (uint32_t i = 0; i < out->count; i++)
-		(void)lease_cut_off_forget(out, out->holders[i].claim);
+	lease_for_each (i, out)
+		(void)lease_cut_off_forget(out, lease_host(out, i)->claim);
 	return is_consistent(out) ? 0 : OXE_CORRUPT;
 }
