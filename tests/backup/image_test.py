@@ -274,7 +274,8 @@ def both_work_on_any_node_and_follow_the_primary():
         both = ("volume", "import", small, "both", "--id", harness.new_id())
         for node in nodes[:2]:
             node.oxbow(*both, "--replicas", "2")
-        for words, refusal in (((*both, "--replicas", "3"), "replicas is 2, not 3"), ((*both, "--replicas", "2", "--encrypt"), "is not encrypted"),
+        for words, refusal in (((*both, "--replicas", "3"), "replicas is 2, not 3"),
+                               ((*both, "--replicas", "2", "--encrypt"), "is not encrypted"),
                                (("volume", "import", small, "--id", solo_id, "--replicas", "2"), "is not replicated")):
             text = nodes[1].text(*words, status=1)
             expect(refusal in text, f"{words}: {text}")
