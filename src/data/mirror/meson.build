@@ -6,7 +6,8 @@ mirror_sources = files(
   'mirror_majority.c', 'mirror_minimum.c', 'mirror_plan.c', 'mirror_progress.c', 'mirror_repair.c', 'mirror_rescue.c', 'mirror_rewrite.c', 'mirror_rollback.c',
   'mirror_range.c', 'mirror_recent.c', 'mirror_request.c', 'mirror_settle.c', 'mirror_salvage.c', 'mirror_scrub.c', 'mirror_skip.c', 'mirror_snapshot.c',
   'mirror_space.c', 'mirror_evidence.c', 'mirror_verdict.c', 'mirror_waits.c', 'mirror_stall.c', 'mirror_tell.c', 'mirror_turn.c', 'mirror_unverified.c', 'mirror_window.c', 'mirror_witness.c',
-  'mirror_bookmark.c', 'mirror_gather.c', 'mirror_hold.c', 'mirror_lists.c', 'mirror_scatter.c', 'scrub_order.c', 'incomplete.c', 'keepsake.c', 'view.c')
+  'mirror_bookmark.c', 'mirror_gather.c', 'mirror_hold.c', 'mirror_lists.c', 'mirror_scatter.c', 'mirror_drain.c', 'mirror_join.c', 'mirror_unsettled.c',
+  'scrub_order.c', 'incomplete.c', 'keepsake.c', 'view.c')
 mirror_lib = static_library('mirror', mirror_sources, include_directories: inc, dependencies: rt_dep, override_options: busy)
 mirror_dep = declare_dependency(link_with: mirror_lib, dependencies: [rt_dep, placeholder_dep])
 # With bugs to plant (oxbow-sim-mutants): never part of a product.

@@ -216,7 +216,7 @@ static void others_tell(struct mirror *m, const struct mirror_facts *f)
 static void serve(struct mirror *m)
 {
 	assert(!m->view.must_wait || rt_now_ns(m->rt) >= mirror_lease_wait_until_ns(m)); /* V5 */
-	m->majority.knows_set = true; /* every member has answered, and none was dropped */
+	mirror_majority_set_is_known(m); /* every member has answered, and none was dropped */
 	if (m->lists.must_gather)
 		mirror_agreement_end(m);
 	if (!m->agreed && (!mirror_copies_agree(m) || m->lists.must_gather))
@@ -292,7 +292,7 @@ static void life_fiber(void *arg)
 		mirror_facts_gather(m, &facts);
 		others_tell(m, &facts);
 		struct mirror_step step = mirror_plan(&facts);
-		m->has_new_stall = false;
+		mirror_stall_planned(m);
 		step_queue(m, &facts, &step);
 		if (m->announced.retry_ns > facts.now_ns)
 			review_ns = u64_min(review_ns, m->announced.retry_ns);
@@ -343,8 +343,6 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 	}
 	m->rt = rt;
 	m->times = replica_times_of(options->grace_ns, options->ping_timeout_ns, m->options.lease_ns);
-	m->settle_first = REPLICA_REGIONS;
-	m->flatten = m->options.flatten ? MIRROR_FLATTEN_START : MIRROR_FLATTEN_NOT_ASKED;
 	m->buffers = rt_bufpool_new(rt, BUFFERS_BYTES);
 	group_init(&m->fibers);
 	waitq_init(&m->changed);
@@ -357,6 +355,8 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 	mirror_ranges_init(&m->ranges);
 	mirror_stall_init(m);
 	mirror_turns_init(m);
+	if (m->options.flatten)
+		mirror_flatten(m, true);
 	spawn(m, "mirror-life", life_fiber);
 	spawn(m, "mirror-intents", mirror_intents_fiber);
 	spawn(m, "mirror-settle", mirror_settle_fiber);
@@ -395,21 +395,6 @@ static void orders_end(struct mirror *m)
 		o->result = mirror_over(m);
 		o->is_done = true;
 	}
-}
-
-int mirror_drain(struct mirror *m, uint64_t deadline_ns)
-{
-	RT_VISIT(m->rt);
-	m->drained &= m->draining; /* not by a drain that is over */
-	m->draining = m->is_handing_over = true;
-	while (!mirror_over(m) && m->requests > 0)
-		if (!waitq_wait_until(&m->room, deadline_ns))
-			return OXE_TIMEOUT;
-	mirror_kick(m); /* the intents fiber forgets them */
-	while (!mirror_over(m) && !m->drained)
-		if (!waitq_wait_until(&m->changed, deadline_ns))
-			return OXE_TIMEOUT;
-	return mirror_over(m);
 }
 
 #define STOP_WAIT_NS (500 * NS_PER_MS)

@@ -67,7 +67,7 @@ int mirror_copy_erase(struct copy *c)
 	mirror_kick(c->m);
 	int err = c->replica->ops->erase(c->replica);
 	if (mirror_copy_answered(c, session, err) && !err)
-		c->suspect_id = (struct uuid){0};
+		mirror_copy_suspect(c, NULL);
 	return err;
 }
 
@@ -89,4 +89,9 @@ void mirror_make_anew(struct copy *c)
 		 : err	      ? "a replica is damaged and could not be deleted from its pool"
 			      : "deleted a damaged replica from its pool; it will be rebuilt",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id), F_ERR(err));
+}
+
+void mirror_anew_admitted(struct copy *c)
+{
+	c->is_needed = false;
 }

@@ -39,6 +39,22 @@ void mirror_bookmark_load(struct copy *c)
 	free(k);
 }
 
+void mirror_bookmark_stored(struct copy *c, const struct bookmark *bookmark)
+{
+	if (bookmark->series == c->bookmark.series)
+		c->bookmark_stored = *bookmark;
+}
+
+void mirror_bookmark_role_changed(struct copy *c, enum view_role now)
+{
+	if (c->bookmark.series != mirror_copy_entry(c)->bookmark.series)
+		c->bookmark = c->bookmark_stored = (struct bookmark){0};
+	if (now != VIEW_ABSENT)
+		c->rebuild.rejoins = false;
+	if (now == VIEW_JOINING)
+		c->rebuild.rejoined_bytes = u64_min(c->rebuild.rejoined_bytes, c->bookmark.offset_bytes);
+}
+
 bool mirror_bookmarks_are_recorded(const struct mirror *m)
 {
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {

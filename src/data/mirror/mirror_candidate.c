@@ -51,10 +51,10 @@ void mirror_candidate_unpack(struct copy *c, struct wanted_block *w, const struc
 	uint32_t sum = 0;
 	if (w->candidate_from || c->session != MIRROR_OPEN || !placeholder_has_candidate(raw))
 		return;
-	c->reads++;
+	mirror_copy_read_begin(c);
 	const int err =
 		replica_stored_checksums(c->replica, layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum);
-	c->reads--;
+	mirror_copy_read_end(c);
 	if (mirror_copy_answered(c, session, err) && !err && sum) {
 		placeholder_unpack(raw, sum);
 		mirror_candidate_offer(c, w, raw);

@@ -27,11 +27,8 @@ static void copy_left(struct mirror *m, struct copy *c, enum view_role role_befo
 	       F_STR("cause", mirror_removal_name(c->removal)));
 	if (c->rebuild.rejoins)
 		c->left_join_id = (struct uuid){0};
-	c->rebuild.holds_space = role_before == VIEW_JOINING && c->failed == OXE_NOSPC && !c->rebuild.rejoins;
-	c->rebuild.lacked_space |= c->rebuild.holds_space;
 	mirror_copy_left(c, role_before == VIEW_JOINING && !is_planned);
 	c->removal = REMOVAL_SALVAGE;
-	c->has_chain = c->was_grafted = false;
 	mirror_absence_begin(c);
 }
 
@@ -43,41 +40,36 @@ static void member_became(struct mirror *m, struct copy *c, enum view_role befor
 		mirror_size_set(m, u64_max(m->size_bytes, c->state.size_bytes));
 	if (shift != replica_region_shift(m->size_bytes))
 		mirror_intents_regions_anew(m);
-	m->lba_bytes = c->state.lba_bytes;
 	mirror_lease_member_opened(m);
 	if (before != VIEW_ABSENT)
 		return;
 	mirror_layers_agreement_set(m, false);
-	c->is_adopted = false;
 	mirror_settle_lacking(m, c);
 	mirror_lists_hear(c, true);
 }
 
 static void role_changed(struct mirror *m, struct copy *c, enum view_role before, enum view_role now)
 {
-	c->is_rescued = c->rebuild.awaits_resync = false;
-	if (c->bookmark.series != mirror_copy_entry(c)->bookmark.series)
-		c->bookmark = c->bookmark_stored = (struct bookmark){0};
-	m->join_deferred_ns = 0;
+	mirror_rescued_set(c, false);
+	mirror_bookmark_role_changed(c, now);
+	mirror_fill_role_changed(c, now);
+	mirror_join_role_changed(c, now);
+	mirror_space_role_changed(c, before, now);
+	mirror_stall_role_changed(m);
+	mirror_unsettled_role_changed(c, before, now);
 	if (now == VIEW_ABSENT)
 		copy_left(m, c, before);
 	if (now == VIEW_JOINING) {
-		c->has_chain = c->was_grafted = c->state.is_joining = c->is_compared = false;
+		mirror_copy_join_set(c, false, NULL);
 		mirror_copy_lacks_nothing(c); /* of what it had */
-		c->is_adopted = true;
-		mirror_space_rebuild_begin(c);
 	}
 	if (now == VIEW_MEMBER) {
-		c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
 		member_became(m, c, before);
-		c->rebuild.is_new = c->rebuild.is_empty = c->rebuild.holds_space = false;
-		c->rebuild.lacked_space = c->rebuild.rejoins = false;
-		c->full_ns = 0;
+		mirror_anew_admitted(c);
 		mirror_copy_admitted(c);
 		mirror_stall_admitted(c);
+		mirror_tell_admitted(c);
 		mirror_departure_forget(c);
-		c->is_needed = false;
-		c->suspect_id = (struct uuid){0};
 	}
 }
 
@@ -105,54 +97,23 @@ static void last_one_forgiven(struct mirror *m)
 			mirror_copy_forgive(m->copies[i]);
 }
 
-/* What was done for the seals of the view before counts for this one if it names the same. */
-static bool seals_are_done(const struct mirror *m, const struct view *before)
-{
-	const struct view *now = &m->view;
-	bool same = now->seal_count == before->seal_count &&
-		    memcmp(now->seals, before->seals, sizeof(now->seals)) == 0;
-	return now->seal_count == 0 || (m->seals_done && same);
-}
-
-/* V14. A salvage accepts its replica as it is: what is known of later states counts no more. */
-static void progress_follow(struct mirror *m)
-{
-	struct mirror_progress *p = &m->progress;
-	if (!m->claimed) {
-		p->claim_epoch = m->view.epoch;
-		p->claim_floor = m->view.progress.floor;
-		/* A view with many seals is stored without it. */
-		p->members_epoch = u64_or(m->view.progress.members_epoch, m->view.epoch - 1);
-		p->claim_members = view_members_hash(&m->view);
-	}
-	if (p->salvage_epoch == m->view.epoch) {
-		m->salvages++;
-		p->floor = p->claim_floor = p->salvage_epoch = 0;
-		p->claim_epoch = p->members_epoch = m->view.epoch;
-		p->claim_members = view_members_hash(&m->view);
-		for (uint32_t i = 0; i < m->view.replica_count; i++) {
-			struct copy *c = m->copies[i];
-			c->is_ahead = false;
-			if (c->session == MIRROR_STALE) {
-				mirror_copy_open_again(c);
-				c->mark = c->opened_epoch = 0;
-			}
-		}
-	}
-	p->floor = u64_max(p->floor, m->view.progress.floor);
-}
-
 /* It is, or has just become, ours. */
 static void view_follow(struct mirror *m, struct view *before)
 {
-	m->seals_done = seals_are_done(m, before);
+	mirror_seals_follow_view(m, before);
 	if (m->view.epoch != before->epoch)
 		mirror_agreement_end(m);
 	mirror_copies_follow_view(m);
-	progress_follow(m);
+	const bool is_salvage = m->salvage_epoch == m->view.epoch;
+	if (is_salvage) {
+		m->salvages++;
+		m->salvage_epoch = 0;
+	}
+	mirror_progress_follow_view(m, is_salvage);
 	if (m->claimed)
 		roles_compare(m, before);
-	m->majority.knows_set |= m->claimed && m->view.epoch != before->epoch;
+	if (m->claimed && m->view.epoch != before->epoch)
+		mirror_majority_set_is_known(m);
 	mirror_minimum_follow(m);
 	m->claimed = true;
 	m->retries = 0;
@@ -211,7 +172,7 @@ static void change_assert(struct mirror *m, const struct view *next)
 	assert(view_check(next) == 0);
 	assert(uuid_equal(&next->engine_id, &m->options.engine_id));				  /* V3 */
 	assert(next->epoch == m->view.epoch + 1 || (next->epoch == m->view.epoch && m->claimed)); /* V3 */
-	bool is_salvage = m->progress.salvage_epoch == next->epoch;
+	bool is_salvage = m->salvage_epoch == next->epoch;
 	bool is_same = next->replica_count == m->view.replica_count;
 	for (uint32_t i = 0; i < next->replica_count; i++) {
 		const struct view_replica *now = &next->replicas[i],
@@ -257,14 +218,14 @@ static int view_swap(struct mirror *m, const struct view *next)
 	if (mirror_majority_applies(m)) {
 		/* A swap that would have to be waited for is sent only to a store that has just answered. */
 		m->swap_view = *next;
-		const bool is_swap = is_optional(&m->view, &m->swap_view) && !m->progress.salvage_epoch;
+		const bool is_swap = is_optional(&m->view, &m->swap_view) && !m->salvage_epoch;
 		int err = mirror_majority_call(m, is_swap, &m->swap_view, &revision);
 		if (!err && is_swap)
 			mirror_view_install(m, next, revision);
 		if (err || is_swap)
 			return err;
 	}
-	while (m->progress.is_swapping)
+	while (m->is_swapping_floor)
 		mirror_pause(m, UINT64_MAX); /* it would make this swap fail */
 	m->swap_view = *next;
 	m->swap_revision = m->revision;
@@ -324,6 +285,42 @@ void mirror_step_ask(struct mirror *m)
 		mirror_retry_later(m);
 }
 
+/* This swap changes nothing that anybody waits for, so it is made beside the life fiber, and an unknown outcome holds nobody up. Should it be
+ * done later, the life's next swap finds another revision, reads the view, and tries again. */
+void mirror_floor_swap(struct mirror *m)
+{
+	uint64_t revision = m->revision, new_revision = 0;
+	struct view *next = mem_alloc(sizeof(*next));
+	*next = m->view;
+	next->progress.floor = m->progress.floor;
+	mirror_bookmarks_record(m, next);
+	m->is_swapping_floor = true;
+	int err = m->options.views->swap(m->options.views, next, revision, &new_revision);
+	m->is_swapping_floor = false;
+	bool is_current = m->view_is_known && m->revision == revision;
+	if (is_current && !err) {
+		m->revision = new_revision;
+		m->view.progress.floor = next->progress.floor;
+		for (uint32_t i = 0; i < m->view.replica_count; i++)
+			if (m->view.replicas[i].role == VIEW_JOINING)
+				m->view.replicas[i].bookmark = next->replicas[i].bookmark;
+	} else if (is_current && err == OXE_DIFFERS) {
+		m->view_is_known = false;
+	}
+	mirror_kick(m);
+	free(next);
+}
+
+void mirror_swap_put_off(struct mirror *m)
+{
+	m->salvage_epoch = 0;
+}
+
+void mirror_view_insist(struct mirror *m)
+{
+	m->view_is_known = true;
+}
+
 /* ---- changes ------------------------------------------------------------------------------------------------------------------ */
 
 struct view *mirror_change_begin(struct mirror *m, bool new_epoch)
@@ -336,7 +333,14 @@ struct view *mirror_change_begin(struct mirror *m, bool new_epoch)
 		next->progress = (struct view_progress){.floor = m->progress.floor};
 	if (m->claimed)
 		mirror_bookmarks_record(m, next);
-	m->progress.salvage_epoch = 0;
+	m->salvage_epoch = 0;
+	return next;
+}
+
+struct view *mirror_change_begin_salvage(struct mirror *m)
+{
+	struct view *next = mirror_change_begin(m, true);
+	m->salvage_epoch = next->epoch;
 	return next;
 }
 
@@ -594,15 +598,8 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 		return;
 	if (m->lists.is_on)
 		mirror_agreement_end(m);
-	c->was_grafted = true;
-	int err = c->replica->ops->join_end(c->replica);
-	if (!mirror_copy_answered(c, session, err))
+	if (!mirror_join_end(c))
 		return;
-	if (err) {
-		mirror_copy_fail(c, err, "cannot link the replica's new writes to its rebuilt layers");
-		return;
-	}
-	c->state.is_joining = false;
 	/* No member has this layer, and the next rebuild would have to compare the whole volume. After an error the janitor merges it. */
 	if (forgoes_seal &&
 	    !mirror_copy_answered(c, session, c->replica->ops->layer_delete(c->replica, &m->view.seals[0])))

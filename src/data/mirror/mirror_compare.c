@@ -33,7 +33,7 @@ static int sums_compare(struct comparison *c, struct fill_window *w)
 	err = mirror_hashes(f->to, &c->layer->id, w->offset_bytes, w->len_bytes, ours);
 	bool unreadable = mirror_is_unreadable(err);
 	said = fill_to_said(f, unreadable ? 0 : err);
-	f->to->compared_bytes += w->len_bytes;
+	fill_count_compared(f->to, w->len_bytes);
 	for (uint64_t b = 0; said == FILL_OK && b < w->len_bytes / REPLICA_CHECKSUM_BYTES; b++)
 		c->differs |= w->touched[b] && (unreadable || !block_hash_equal(theirs[b], ours[b]));
 	return said;
@@ -161,4 +161,9 @@ int fill_compare_layers(struct filling *f)
 	f->to->is_compared = said == FILL_OK;
 	f->to->compared_departures = departures;
 	return said;
+}
+
+void fill_comparison_forget(struct copy *c)
+{
+	c->is_compared = false;
 }

@@ -216,13 +216,42 @@ void mirror_copy_admitted(struct copy *c)
 {
 	memset(c->lost_ns, 0, sizeof(c->lost_ns));
 	refusals_forget(c);
-	c->is_damaged = false;
+	c->is_damaged = c->rebuild.is_new = c->rebuild.is_empty = false;
+	mirror_copy_suspect(c, NULL);
+	c->m->lba_bytes = c->state.lba_bytes;
 }
 
 void mirror_copy_lacks_nothing(struct copy *c)
 {
 	c->state.may_lack = (struct replica_regions){{0}};
 	c->lost_cache = false;
+}
+
+void mirror_copy_join_set(struct copy *c, bool is_joining, const struct uuid *join_id)
+{
+	c->state.is_joining = is_joining;
+	if (join_id)
+		c->state.join_id = *join_id;
+}
+
+void mirror_copy_doubts_set(struct copy *c, bool has_doubts)
+{
+	c->state.has_doubts = has_doubts;
+}
+
+void mirror_copy_state_keep(struct copy *c, const struct replica_state *state)
+{
+	c->state = *state;
+}
+
+void mirror_copy_suspect(struct copy *c, const struct uuid *layer_id)
+{
+	c->suspect_id = layer_id ? *layer_id : (struct uuid){0};
+}
+
+void mirror_copy_fill_began(struct copy *c)
+{
+	c->rebuild.is_empty = false;
 }
 
 /* ---- opening ------------------------------------------------------------------------------------------------------------ */
@@ -285,8 +314,8 @@ static void look_for_lacks(struct copy *c)
 	LOG_WARN("copy.may_lack", "a replica's machine was restarted; unflushed writes may be missing there",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("pool", &c->pool_id),
 		 F_U64("epoch", m->view.epoch), F_U64("regions", regions_count(&c->state.may_lack)));
-	m->lacks_seen++;
-	m->resync.began_ns = m->resync.done_regions = 0;
+	mirror_comparisons_void(m);
+	mirror_resync_restart(m);
 	mirror_progress_changed(
 		m); /* V11: the others are flushed, and say that they had everything after this one */
 	mirror_settle_lacking(m, c);
@@ -376,16 +405,14 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	c->state = *state;
 	mirror_bookmark_load(c);
 	const bool has_lost_more = !regions_empty(&state->may_lack) && (was_off || !c->lost_cache);
-	if (!c->lost_cache)
-		c->owed = OWED_NOTHING;
+	mirror_owed_opened(c);
 	if ((has_lost_more || !m->has_served) && mirror_copy_entry(c)->role == VIEW_MEMBER)
 		mirror_owed_note(c);
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
 	c->was_opened = true;
 	c->lost_cache = mirror_copy_may_lack(c);
-	c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
-	memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
+	mirror_tell_opened(c);
 	if (m->has_served && view_role_is_in(mirror_copy_entry(c)->role))
 		mirror_progress_changed(m);
 	if (mirror_copy_entry(c)->role == VIEW_MEMBER && is_first_to_return(c))
@@ -466,10 +493,9 @@ static void copy_open(struct copy *c)
 		mirror_fenced(c->m, "a replica");
 		mirror_rollback_fenced(c);
 	}
-	if (!err && !c->is_forgotten && mirror_rollback_check(c, state)) {
+	if (!err && !c->is_forgotten && mirror_rollback_check(c, state, epoch)) {
 		c->heard_ns = asked_ns;
 		c->lease_until_ns = c->heard_ns + c->m->options.lease_ns;
-		c->opened_epoch = epoch;
 		copy_opened(c, state);
 	}
 	mirror_copy_error_note(c, err);
@@ -567,6 +593,12 @@ static void copy_fiber(void *arg)
 	group_done(&m->fibers);
 }
 
+struct copy *mirror_copy_hold(struct copy *c)
+{
+	c->users++;
+	return c;
+}
+
 void mirror_copy_release(struct copy *c)
 {
 	assert(c->users > 0);
@@ -586,7 +618,8 @@ static struct copy *copy_new(struct mirror *m, const struct uuid *pool_id)
 	struct copy *c = mem_zalloc(sizeof(*c));
 	c->m = m;
 	c->pool_id = *pool_id;
-	c->silent_since_ns = c->asked_as_witness_ns = rt_now_ns(m->rt);
+	c->silent_since_ns = rt_now_ns(m->rt);
+	mirror_witness_heard(c, c->silent_since_ns);
 	mirror_absence_begin(c);
 	mirror_copy_hold(c);
 	group_add(&m->fibers, 1);

@@ -26,7 +26,8 @@ void mirror_doubts_note(struct copy *c)
 		memset(&c->doubts, 0xff, sizeof(c->doubts)); /* it keeps no intents */
 	else if (view_role_is_in(role)) /* the rebuild of any other rewrites what it cannot read */
 		regions_or(&c->doubts, &c->state.intents);
-	c->has_doubts = c->state.has_doubts = !regions_empty(&c->doubts);
+	c->has_doubts = !regions_empty(&c->doubts);
+	mirror_copy_doubts_set(c, c->has_doubts);
 }
 
 struct copy *mirror_copy_in_doubt(const struct mirror *m)
@@ -74,6 +75,12 @@ static bool search_goes_on(const struct copy *c, uint64_t session)
 	const struct mirror *m = c->m;
 	return !mirror_over(m) && mirror_copy_to_search(m) == c && c->session == MIRROR_OPEN &&
 	       c->session_number == session && regions_empty(&m->unsettled);
+}
+
+void mirror_doubts_region_read(struct mirror *m, uint32_t region)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		regions_remove(&m->copies[i]->doubts, region);
 }
 
 void mirror_doubts_search(struct copy *c)

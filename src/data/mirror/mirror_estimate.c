@@ -67,3 +67,24 @@ void fill_counters_begin(struct copy *c)
 		c->fill_resumed_bytes = c->fill_left_bytes = 0;
 	c->filled_bytes = c->compared_bytes = 0;
 }
+
+void fill_count_copied(struct copy *c, uint64_t bytes)
+{
+	c->filled_bytes += bytes;
+}
+
+void fill_count_compared(struct copy *c, uint64_t bytes)
+{
+	c->compared_bytes += bytes;
+}
+
+void fill_estimate_reduce(struct copy *c, uint64_t bytes)
+{
+	c->fill_left_bytes -= u64_min(c->fill_left_bytes, bytes);
+}
+
+void fill_counters_end(struct copy *c)
+{
+	if (c->has_chain)
+		c->fill_resumed_bytes = c->fill_left_bytes = 0;
+}

@@ -68,8 +68,8 @@ static int from_said(struct filling *f, int err)
 {
 	if (f->from->session_number != f->from_session)
 		return FILL_AGAIN; /* V14: it was opened again meanwhile, and may have gone back in time */
-	if (mirror_copy_answered(f->from, f->from_session, err) && err)
-		f->from->last_err = err;
+	if (mirror_copy_answered(f->from, f->from_session, err))
+		mirror_copy_error_note(f->from, err);
 	if (mirror_is_unreadable(err))
 		f->could_not |= mirror_copy_bit(f->from);
 	return err ? FILL_AGAIN : FILL_OK;
@@ -279,12 +279,12 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 		f->has_switched |= members_may_differ(f->m);
 		if (members_may_differ(f->m) && !mirror_vote(f->m, mirror_copies_members(f->m), &vote))
 			return FILL_AGAIN;
-		f->to->filled_bytes += len_bytes;
+		fill_count_copied(f->to, len_bytes);
 		w->copied_bytes += len_bytes;
 		/* In the same step, or the reported total would be too large until the window ends. */
 		uint64_t counted_bytes = u64_min(len_bytes, w->estimated_bytes);
 		w->estimated_bytes -= counted_bytes;
-		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, counted_bytes);
+		fill_estimate_reduce(f->to, counted_bytes);
 	}
 	bool zero = is_hole || bytes_are_zero(f->data, len_bytes);
 	uint64_t offset_bytes = w->offset_bytes + at;
@@ -305,7 +305,7 @@ static int window_compare(struct filling *f, struct fill_window *w)
 	bool unreadable = mirror_is_unreadable(err); /* then it gets all of it */
 	if (said == FILL_OK)
 		said = fill_to_said(f, unreadable ? 0 : err);
-	f->to->compared_bytes += w->len_bytes;
+	fill_count_compared(f->to, w->len_bytes);
 	for (uint64_t b = 0; said == FILL_OK && b < count; b++)
 		w->touched[b] &= !w->has[b] || unreadable || !block_hash_equal(theirs[b], ours[b]);
 	return said;
@@ -476,7 +476,7 @@ bool fill_piece_begin(struct filling *f, struct rate_limit *limit)
 		mirror_space_rebuild_check(f->to);
 	if (!fill_goes_on(f))
 		return false;
-	f->to->rebuild.is_empty = false;
+	mirror_copy_fill_began(f->to);
 	*limit = (struct rate_limit){.begin_ns = rt_now_ns(f->m->rt)};
 	pacer_piece_begin();
 	return true;
@@ -507,8 +507,8 @@ static int window_fill(struct filling *f, struct fill_window *w)
 	if (said != FILL_OK && writes_behind_wait(f, 0) != FILL_OK) /* a retry compares what they wrote */
 		said = FILL_OVER;
 	if (said == FILL_OK)
-		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, w->estimated_bytes);
-	f->m->piece_ns = rt_now_ns(f->m->rt) - limit.begin_ns;
+		fill_estimate_reduce(f->to, w->estimated_bytes);
+	mirror_skip_piece_timed(f->m, limit.begin_ns);
 	limit.bytes = w->copied_bytes;
 	fill_piece_end(f, &limit, any && w->has_any ? w->len_bytes : w->copied_bytes);
 	return said;
@@ -782,7 +782,7 @@ static int stray_delete(struct copy *c, const struct uuid *id, bool *busy)
 /* V20. Going back to a lower layer writes older data over what the replica has, before the members are asked for the newer. */
 static int rescue_first(struct filling *f)
 {
-	f->to->is_rescued = fill_goes_on(f) && mirror_rescue_all(f->to) && fill_goes_on(f);
+	mirror_rescued_set(f->to, fill_goes_on(f) && mirror_rescue_all(f->to) && fill_goes_on(f));
 	return FILL_AGAIN; /* the lists of layers are old by now */
 }
 
@@ -807,7 +807,8 @@ static int strays_delete(struct filling *f)
 		said = fill_to_said(f, stray_delete(f->to, &f->here[i].id, &busy));
 	}
 	if (said == FILL_OK && suspect) {
-		f->to->suspect_id = busy ? f->to->suspect_id : (struct uuid){0};
+		if (!busy)
+			mirror_copy_suspect(f->to, NULL);
 		said = FILL_AGAIN; /* it has fewer layers now */
 	}
 	return said;
@@ -821,7 +822,7 @@ bool fill_copy_has(const struct filling *f, const struct uuid *id)
 int fill_suspect(struct filling *f, const struct uuid *layer_id, int err, const char *why)
 {
 	const struct view_replica *e = mirror_copy_entry(f->to);
-	f->to->suspect_id = *layer_id;
+	mirror_copy_suspect(f->to, layer_id);
 	if (e && (!uuid_is_nil(&e->seal_id) || fill_copy_has(f, &e->join_id)))
 		mirror_copy_fail(f->to, err, why);
 	return FILL_AGAIN;
@@ -918,7 +919,7 @@ static int one_layer(struct filling *f)
 	if (none) {
 		if (f->renames != f->m->renames || f->departures != f->m->departures)
 			return FILL_OK; /* the lists, or the comparison, may be of before it: once more */
-		f->to->has_chain = true;
+		mirror_join_chain_copied(f->to);
 		return FILL_OVER;
 	}
 	if (regions_mislead(f)) {
@@ -963,8 +964,7 @@ static void fill_fiber(void *arg)
 		 F_U64("copied_bytes", f->to->filled_bytes), F_U64("compared_bytes", f->to->compared_bytes));
 	assert(f->writes_behind == 0);
 	f->to->is_filling = false;
-	if (f->to->has_chain)
-		f->to->fill_resumed_bytes = f->to->fill_left_bytes = 0;
+	fill_counters_end(f->to);
 	from_set(f, NULL);
 	mirror_copy_release(f->to);
 	assert(!f->ahead);
@@ -989,6 +989,15 @@ void mirror_fill_limit(struct mirror *m, uint64_t bytes_per_s)
 	RT_CLAIM(m->rt);
 	m->options.fill_bytes_per_s = bytes_per_s;
 	mirror_kick(m);
+}
+
+void mirror_fill_role_changed(struct copy *c, enum view_role now)
+{
+	c->rebuild.awaits_resync = false;
+	if (now == VIEW_JOINING) {
+		c->rebuild.needs_seal = c->rebuild.has_sealed_head = c->rebuild.has_internal_layer = false;
+		fill_comparison_forget(c);
+	}
 }
 
 void mirror_fill_start(struct mirror *m)

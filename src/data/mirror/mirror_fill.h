@@ -106,6 +106,11 @@ int fill_changes_copy(struct filling *f, uint64_t end_bytes);
 void fill_estimate(struct filling *f, uint64_t offset_bytes);
 /* Sets the counters for a new attempt. After a pause for space, the progress goes on from where it was. */
 void fill_counters_begin(struct copy *c);
+void fill_count_copied(struct copy *c, uint64_t bytes);
+void fill_count_compared(struct copy *c, uint64_t bytes);
+/* So much of the estimate has been dealt with, by copying or not. */
+void fill_estimate_reduce(struct copy *c, uint64_t bytes);
+void fill_counters_end(struct copy *c);
 
 /* ---- mirror_bookmark.c. Layers are those of f->there ---- */
 
@@ -126,6 +131,7 @@ bool fill_catch_up(struct filling *f, int *said);
 /* Are the layers that both have the same? Once for each time it joins, and again when a member has left.
  * FILL_AGAIN, FILL_OVER also when they are not: it has been seen to. */
 int fill_compare_layers(struct filling *f);
+void fill_comparison_forget(struct copy *c);
 
 /* ---- mirror_scatter.c ---- */
 

@@ -90,7 +90,7 @@ bool mirror_lists_gather(struct mirror *m)
 				!mirror_copy_fail(m->copies[i], err,
 						  "the replica did not return its list of recent writes");
 		for (size_t k = 0; k < n->lists[i].count; k++)
-			l->number = u64_max(l->number, le64_get(n->lists[i].entries[k].rank) / 2);
+			mirror_lists_number_seen(m, le64_get(n->lists[i].entries[k].rank) / 2);
 	}
 
 	/* The list of a replica that has left meanwhile still counts: a rebuild may have copied its version. */
@@ -112,12 +112,8 @@ bool mirror_lists_gather(struct mirror *m)
 				  u64_min(n->extents.extents[i].end_bytes, m->size_bytes));
 	if (!has_all)
 		regions_or(&n->exempt, &m->unsettled);
-	regions_for_each (region, &m->unsettled)
-		if (!regions_has(&n->exempt, region))
-			regions_remove(&m->unsettled, region);
-	regions_or(&m->unsettled, &n->narrowed);
-	m->lacks_seen++; /* what was found equal may not be */
-	l->must_gather = false;
+	mirror_unsettled_narrow(m, &n->exempt, &n->narrowed);
+	mirror_lists_gathered(m);
 	if (regions_empty(&m->unsettled))
 		mirror_narrowing_end(m);
 	return true;
@@ -241,7 +237,6 @@ bool mirror_departure_fetch(struct copy *c)
 		return false;
 	}
 	extent_list_merge(&d.list);
-	mirror_departure_forget(c);
-	c->departure = d;
+	mirror_departure_set(c, d);
 	return has_all;
 }

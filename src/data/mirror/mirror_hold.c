@@ -101,10 +101,15 @@ int mirror_copy_layer_hold(struct copy *c, const struct request *q)
 	int err = replica_layer_hashes(c->replica, q->layer_id, 0, 0, POOL_BLOCK_BYTES, &hash);
 	if (!err || mirror_is_unreadable(err))
 		err = c->replica->ops->layer_rename(c->replica, q->layer_id, q->name);
-	c->m->renames++;
+	mirror_names_changed(c->m);
 	c->m->hold.is_refused |=
 		err == OXE_UNSUPPORTED || (err == OXE_NOENT && mirror_copy_entry(c)->role == VIEW_MEMBER);
 	return err == OXE_NOENT || err == OXE_UNSUPPORTED ? 0 : err;
+}
+
+void mirror_hold_seen(struct mirror *m)
+{
+	m->hold.may_exist = true;
 }
 
 bool mirror_snapshot_hold(struct mirror *m, const struct uuid *id)
@@ -138,7 +143,7 @@ bool mirror_snapshot_hold(struct mirror *m, const struct uuid *id)
 			 F_UUID("volume", &m->options.volume_id), F_UUID("layer", id));
 	m->hold.id = (struct uuid){{0}};
 	m->hold.count++;
-	m->cleaned_epoch = 0; /* the rebuild may have ended meanwhile */
+	mirror_janitor_look_again(m); /* the rebuild may have ended meanwhile */
 	mirror_kick(m);
 	return holds;
 }

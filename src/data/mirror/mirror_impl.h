@@ -28,6 +28,10 @@
  *     mirror_recent.c  what was written since the last progress mark
  *     mirror_lists.c   the replicas' own lists of that            mirror_gather.c   what those lists say
  *     mirror_lease.c   the read lease                             mirror_hash.c     hashes by which replicas are compared
+ *     mirror_join.c    the stages of a rebuilding replica         mirror_drain.c    requests ended and intents cleared
+ *     mirror_unsettled.c  the regions in which replicas may differ
+ *
+ * Each field of `struct mirror` and `struct copy` is written by one of these files, which tests/check_writers.py checks.
  *
  * The gate. Whatever touches copies on behalf of somebody passes it, and is inside for as long as calls of copies are under way, never while
  * it waits for a copy to come back. Closing it and waiting for those inside makes all copies stand still: that is a hold.
@@ -244,6 +248,8 @@ struct mirror {
 	struct view swap_view; /* whose outcome is not known, */
 	bool swap_in_doubt;
 	uint64_t swap_revision; /* in place of this one */
+	uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
+	bool is_swapping_floor; /* beside the life fiber */
 	uint32_t retries;	/* in a row */
 	bool seals_done;
 	bool layers_agreed; /* all copies in the view have the same layers, as far as nobody is at it */
@@ -344,8 +350,9 @@ struct mirror {
 	/* Regions in which members may differ, and the copy they are made equal to: index + 1, or 0 for any. NULL: any. */
 	struct replica_regions unsettled;
 	uint8_t *settle_from;
-	uint32_t settle_first; /* somebody waits for it; REPLICA_REGIONS: nobody */
 	struct {
+		uint32_t first;		   /* the region that is taken next, */
+		bool first_is_awaited;	   /* if somebody waits for one */
 		uint32_t region;	   /* that is being compared, */
 		bool is_marked_again;	   /* and whether that has to begin anew */
 		uint32_t waiters;	   /* requests that need more than a window of it */
@@ -407,7 +414,6 @@ struct mirror {
 		uint64_t claim_epoch;  /* this engine's first */
 		uint64_t claim_floor;  /* which the store of views had then */
 		uint64_t members_epoch, claim_members; /* likewise; the second is a view_members_hash */
-		uint64_t salvage_epoch; /* of the swap that is under way, if that is a salvage */
 		struct {
 			uint64_t mark; /* whose first round a client's request has carried; 0: none */
 			uint64_t changes,
@@ -415,7 +421,6 @@ struct mirror {
 		} carried;
 		bool is_in_round; /* a request carries a mark, or the marking fiber is at one; never both */
 		bool is_awaited, is_marking, is_recording;
-		bool is_swapping; /* the floor is on its way to the store of views */
 	} progress;
 	struct {
 		uint64_t search_ns;   /* of the next search for replicas that the view does not name */
@@ -623,6 +628,15 @@ void mirror_copy_forgive(struct copy *c);
 void mirror_copy_left(struct copy *c, bool has_failed_to_join);
 void mirror_copy_admitted(struct copy *c);
 void mirror_copy_lacks_nothing(struct copy *c);
+/* c->state follows what the replica was told since it was opened. Without `join_id`, that stays. */
+void mirror_copy_join_set(struct copy *c, bool is_joining, const struct uuid *join_id);
+void mirror_copy_doubts_set(struct copy *c, bool has_doubts);
+/* Of a stale replica, for a salvage. */
+void mirror_copy_state_keep(struct copy *c, const struct replica_state *state);
+/* Sets suspect_id, or (NULL) clears it. */
+void mirror_copy_suspect(struct copy *c, const struct uuid *layer_id);
+/* It is no longer empty. */
+void mirror_copy_fill_began(struct copy *c);
 /* No other member that answers has everything (V3). */
 bool mirror_copy_is_the_last(const struct copy *c);
 /* It cannot be used. False: it has to be, for it is the last. Does not suspend. */
@@ -636,10 +650,15 @@ bool mirror_copy_may_lack(const struct copy *c);
 void mirror_copy_release(struct copy *c);
 /* By clients, now or a moment ago: then the lease is kept up, and a copy that falls silent is noticed soon. */
 bool mirror_is_used(const struct mirror *m);
-static inline struct copy *mirror_copy_hold(struct copy *c)
+struct copy *mirror_copy_hold(struct copy *c);
+/* Around a read that a client waits for. */
+static inline void mirror_copy_read_begin(struct copy *c)
 {
-	c->users++;
-	return c;
+	c->reads++;
+}
+static inline void mirror_copy_read_end(struct copy *c)
+{
+	c->reads--;
 }
 /* It answers, and its pool does not have the volume. */
 static inline bool mirror_copy_is_empty(const struct copy *c)
@@ -666,6 +685,12 @@ bool mirror_cache_allow(struct copy *local);
 /* An in-sync replica is opened for the first time, or after a power loss. And after each open: who is owed nothing after all? */
 void mirror_owed_note(struct copy *c);
 void mirror_owed_review(struct mirror *m);
+/* Any replica is being opened, and lost_cache is still that of its last session. */
+void mirror_owed_opened(struct copy *c);
+/* The resync has made the extents of m->owed equal. */
+void mirror_owed_paid(struct mirror *m, bool is_durable);
+/* Ends the wait for the machines if all have answered. */
+void mirror_power_wait_review(struct mirror *m);
 bool mirror_copy_is_owed_block(const struct copy *c, uint64_t offset_bytes);
 /* The volume cannot go on with it alone (V3): it may lack a write that matters, or the others are awaited until that time. */
 bool mirror_copy_is_incomplete(const struct copy *c);
@@ -676,6 +701,8 @@ uint64_t mirror_power_wait_until_ns(const struct mirror *m);
 void mirror_stall_init(struct mirror *m);
 /* Something is in flight: replicas are sampled until nothing is. */
 void mirror_stall_watch(struct mirror *m);
+/* The next step was chosen in the knowledge of every stall so far. */
+void mirror_stall_planned(struct mirror *m);
 /* A replica is ready to join. Returns 0 if it may, or else when to ask again. */
 uint64_t mirror_stall_defer_join(struct mirror *m);
 /* It has left the view, and may not join again for the time returned; it has become a member. */
@@ -742,6 +769,13 @@ void mirror_announced_use(struct mirror *m);
 /* Before the gate is held for these replicas' removal. False: they all work, and clients are not to wait for a store of views that is away. */
 bool mirror_announced_prepare(struct mirror *m, uint32_t leaving);
 
+/* ---- mirror_drain.c ---- */
+
+/* Before a planned removal. It gives up after a moment, and closes the gate. */
+void mirror_drain_briefly(struct mirror *m);
+/* The intents fiber has tried. Does not suspend. */
+void mirror_drain_intents_cleared(struct mirror *m, bool are_cleared);
+
 /* ---- mirror_rescue.c (V20) ---- */
 
 /* Inside the gate. None of the in-sync replicas `damaged` can read this block of a layer or (NULL) the head. True: another replica had it, and
@@ -759,6 +793,8 @@ OX_CHECKED bool mirror_rescue_all(struct copy *c);
 bool mirror_rescue_is_due(const struct copy *c);
 /* As mirror_rescue_all, but in the first case for those writes alone. By the replica's own fiber. */
 void mirror_rescue_before_join(struct copy *c);
+/* Does not suspend. */
+void mirror_rescued_set(struct copy *c, bool is_rescued);
 
 /* Grows whenever one of these replicas is opened again. Does not suspend. */
 uint64_t mirror_sessions_sum(const struct mirror *m, uint32_t set);
@@ -769,6 +805,8 @@ bool mirror_sessions_have_lasted(const struct mirror *m, uint32_t set, uint64_t 
 
 /* It has just been opened. */
 void mirror_doubts_note(struct copy *c);
+/* The resync has read this region on every replica. */
+void mirror_doubts_region_read(struct mirror *m, uint32_t region);
 /* An in-sync replica that is still to be searched, or NULL. */
 struct copy *mirror_copy_in_doubt(const struct mirror *m);
 /* The same, unless its search is better left for later. */
@@ -797,6 +835,8 @@ int mirror_copy_erase(struct copy *c);
 
 /* ---- mirror_seal.c: the deferred seal. Only mirror_seal_forgo suspends ---- */
 
+/* Decides whether this rebuild defers its seal. */
+void mirror_seal_rebuild_begin(struct copy *c, bool space_is_tight);
 /* The rebuilding replica whose join layer the members have not sealed. NULL: there is none. */
 struct copy *mirror_seal_deferred_for(const struct mirror *m);
 /* Is there one, and may it stay so? */
@@ -817,7 +857,6 @@ uint64_t mirror_space_join_not_before_ns(const struct copy *c);
 bool mirror_space_may_return(struct mirror *m, struct request *q);
 /* Outside the gate, before it is repeated. */
 void mirror_space_wait(struct mirror *m, struct request *q);
-void mirror_space_rebuild_begin(struct copy *c);
 /* Before each piece of a rebuild. Fails the replica if it will not fit, or if the rebuild has filled a source's pool. */
 void mirror_space_rebuild_check(struct copy *c);
 /* Frees what a failed rebuild took. By the replica's own fiber; the replica does not rejoin meanwhile. */
@@ -830,6 +869,7 @@ void mirror_step_ask(struct mirror *m);
 void mirror_step_claim(struct mirror *m);
 void mirror_step_put_out(struct mirror *m, uint32_t copies);
 void mirror_step_seal(struct mirror *m);
+void mirror_seals_follow_view(struct mirror *m, const struct view *before);
 void mirror_step_revert(struct mirror *m);
 void mirror_step_tidy(struct mirror *m);
 bool mirror_has_layers_to_join(const struct mirror *m);
@@ -838,10 +878,16 @@ void mirror_step_admit(struct mirror *m, uint32_t copies);
 void mirror_step_order(struct mirror *m);
 /* A copy of the view to edit; end swaps and frees it. */
 struct view *mirror_change_begin(struct mirror *m, bool new_epoch);
+struct view *mirror_change_begin_salvage(struct mirror *m);
 int mirror_change_end(struct mirror *m, struct view *next, const char *event, const char *what);
 void mirror_retry_later(struct mirror *m);
 /* What the store of views has now, for certain. */
 void mirror_view_install(struct mirror *m, const struct view *v, uint64_t revision);
+/* Records the floor and the bookmarks, from any fiber. */
+void mirror_floor_swap(struct mirror *m);
+/* V22. Neither suspends. The change that was begun is not sent; and m->view counts although the store of views has another. */
+void mirror_swap_put_off(struct mirror *m);
+void mirror_view_insist(struct mirror *m);
 /* Inside a hold: all of `set` did it. Those that refused have failed. */
 bool mirror_all_answered(struct mirror *m, const struct request *q, uint32_t set);
 /* Asks them, and says the same. */
@@ -850,6 +896,9 @@ bool mirror_hold_ask(struct mirror *m, struct request *q, uint32_t set);
 void mirror_seal_name(const struct uuid *id, char name[POOL_NAME_MAX + 1]);
 /* Until the life has done it, or is over. */
 int mirror_order_give(struct mirror *m, struct order *o);
+/* In between, its caller does not return, whatever becomes of the mirror. Neither suspends. */
+void mirror_order_pin(struct mirror *m, const struct order *o);
+void mirror_order_unpin(struct mirror *m);
 /* Before the first request, and after each change: size and intents. False: not yet. */
 bool mirror_copies_agree(struct mirror *m);
 /* That has to be done again before the next request; it includes their layers unless those are known to be equal. Neither suspends. */
@@ -858,10 +907,25 @@ void mirror_layers_agreement_set(struct mirror *m, bool are_equal);
 /* The size that they are to agree on. The caller sees to the regions, whose size follows from it. */
 void mirror_size_set(struct mirror *m, uint64_t size_bytes);
 
+/* ---- a replica's role has changed: each part follows with its own fields. None suspends ---- */
+
+void mirror_bookmark_role_changed(struct copy *c, enum view_role now);
+void mirror_fill_role_changed(struct copy *c, enum view_role now);
+void mirror_join_role_changed(struct copy *c, enum view_role now);
+void mirror_space_role_changed(struct copy *c, enum view_role before, enum view_role now);
+void mirror_stall_role_changed(struct mirror *m);
+void mirror_unsettled_role_changed(struct copy *c, enum view_role before, enum view_role now);
+void mirror_anew_admitted(struct copy *c);
+void mirror_tell_admitted(struct copy *c);
+
 /* ---- mirror_majority.c (V22) ---- */
 
 /* These do not suspend. A replica has answered an open; `kept` is NULL if it cannot say which view it keeps. */
 void mirror_majority_hear(struct copy *c, const struct view *kept);
+/* Its keepsake now names these replicas as dropped. */
+void mirror_majority_stored(struct copy *c, uint32_t dropped);
+/* Whom earlier engines have dropped is recorded. */
+void mirror_majority_set_is_known(struct mirror *m);
 /* As in mirror_facts. */
 uint32_t mirror_majority_unheard(const struct mirror *m);
 uint32_t mirror_majority_inherited(const struct mirror *m);
@@ -913,6 +977,9 @@ int mirror_order_revert(struct mirror *m, struct order *o);
 void mirror_snapshot_note(struct mirror *m, const struct uuid *id, const char *name, uint64_t size_bytes,
 			  uint64_t created_wall_ns);
 struct replica_layer *mirror_snapshot_find(const struct mirror *m, const struct uuid *id);
+/* Neither suspends. The list is about to be made anew; a layer may have another name, or an id may be free. */
+void mirror_snapshots_forget(struct mirror *m);
+void mirror_names_changed(struct mirror *m);
 /* A copy's own part of REQUEST_REVERT. */
 int mirror_copy_revert(struct replica *r, struct request *q);
 /* A replica's own part of REQUEST_LAYER_DELETE. */
@@ -948,6 +1015,11 @@ OX_CHECKED int mirror_extents_now(struct mirror *m, const struct uuid *layer_id,
 /* Of a request of a client: room is waited for, and given back. */
 OX_CHECKED int mirror_call_begin(struct mirror *m, struct client_wait *wait);
 int mirror_call_end(struct mirror *m, struct client_wait *wait, int err);
+/* The same for an order, which waits for no room. Neither suspends. */
+void mirror_requests_enter(struct mirror *m);
+void mirror_requests_leave(struct mirror *m);
+/* Every replica was flushed after m->cached_writes had that value. Does not suspend. */
+void mirror_cached_writes_flushed(struct mirror *m, uint64_t cached_writes);
 /* The blocks touched, nobody else in them that changes something (or at all, with `changes`), and all of it settled: until `lacks_seen` changes. */
 void mirror_blocks_lock(struct mirror *m, struct range *r, uint64_t offset_bytes, uint64_t len_bytes,
 			bool changes);
@@ -971,6 +1043,9 @@ void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offse
 void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin);
 /* Inside a hold: none is active any more. */
 void mirror_intents_none(struct mirror *m);
+/* Neither suspends. The regions are active: of a change that the replicas' lists will have; and, inside a hold, all unsettled ones. */
+void mirror_intents_listed(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+void mirror_intents_take_unsettled(struct mirror *m);
 /* A replica may store intents that are not active. Sends the bitmap again after `delay_ns`, unless clearing an active region will. Does not suspend. */
 void mirror_intents_resend(struct mirror *m, uint64_t delay_ns);
 /* Inside a hold, with none active: the volume's size says of another size what a region is. */
@@ -988,25 +1063,47 @@ static inline uint32_t region_last(const struct mirror *m, uint64_t offset_bytes
 /* All regions in which a copy may differ from the others, now. */
 struct replica_regions mirror_regions_at_risk(const struct mirror *m);
 
+/* ---- mirror_unsettled.c. Only mirror_settle_wait suspends ---- */
+
+/* Members may differ there: make them equal to `from` (NULL: to any). */
+void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, const struct copy *from);
+/* The same for the region that is being compared. True: it is marked so already. */
+bool mirror_unsettled_prefer(struct mirror *m, uint32_t region, const struct copy *from);
+/* It may lack something: wherever that is, it is made equal to one that does not, if there is any. */
+void mirror_settle_lacking(struct mirror *m, const struct copy *c);
+/* Of the engine before: where its writes may have reached some and not others (V6). */
+void mirror_unsettled_adopt(struct mirror *m);
+/* What was found equal so far may not be. */
+void mirror_comparisons_void(struct mirror *m);
+/* Of the present regions only those in `exempt` stay, and `narrowed` are added. */
+void mirror_unsettled_narrow(struct mirror *m, const struct replica_regions *exempt,
+			     const struct replica_regions *narrowed);
+/* The region to compare next. There must be one. It is removed if it was not marked again meanwhile. */
+uint32_t mirror_unsettled_take(struct mirror *m);
+void mirror_unsettled_remove(struct mirror *m, uint32_t region);
+/* After a revert, when all heads are empty. */
+void mirror_unsettled_clear(struct mirror *m);
+/* Around a request's wait for more than a window of the resync. */
+void mirror_resync_await_begin(struct mirror *m);
+void mirror_resync_await_end(struct mirror *m);
+/* Suspends while any of it is not settled. */
+void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+
 /* ---- mirror_settle.c ---- */
 
 void mirror_settle_fiber(void *arg);
-/* Members may differ there: make them equal to `from` (NULL: to any). Does not suspend. */
-void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, const struct copy *from);
-/* It may lack something: wherever that is, it is made equal to one that does not, if there is any. Does not suspend. */
-void mirror_settle_lacking(struct mirror *m, const struct copy *c);
 /* The members, as bits, that have what was acknowledged there, or as much as any. 0: the one that has does not answer. Does not suspend. */
 uint32_t mirror_settle_sources(struct mirror *m, uint64_t offset_bytes);
 /* Every member that the resync asks before it gives a block up. Does not suspend. */
 uint32_t mirror_settle_all_sources(struct mirror *m, uint64_t offset_bytes);
 /* Whom the resync asks for a block that the members `tried` cannot read. 0: nobody, or that one does not answer. Does not suspend. */
 uint32_t mirror_settle_next_sources(struct mirror *m, uint64_t offset_bytes, uint32_t tried);
-/* Suspends while any of it is not settled. */
-void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* Makes whole blocks equal on all replicas, durably, unless m->lacks_seen changes meanwhile. The caller has locked them for a change. */
 void mirror_settle_blocks(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes);
 /* A step of the resync that began then has ended. */
 void mirror_resync_stepped(struct mirror *m, uint64_t began_ns);
+/* Its progress counts from nothing again. */
+void mirror_resync_restart(struct mirror *m);
 
 /* ---- mirror_turn.c. None suspends ---- */
 
@@ -1022,6 +1119,19 @@ void mirror_turn_renew(struct turn *t);
 /* Passes the turn on, or leaves the queue. Idempotent. */
 void mirror_turn_end(struct turn *t);
 
+/* ---- mirror_join.c. False: the replica has failed, or has not answered ---- */
+
+bool mirror_join_begin(struct copy *c, const struct uuid *join_id);
+/* Does not suspend. */
+void mirror_join_chain_copied(struct copy *c);
+/* Puts its join layer upon its chain. */
+bool mirror_join_end(struct copy *c);
+/* The same for a salvage, which cannot know if the chain is whole. OXE_BUSY: it is not. */
+int mirror_join_end_if_whole(struct copy *c);
+/* In a hold, for any replica. */
+bool mirror_join_is_sound(struct copy *c);
+bool mirror_copy_has_layer(struct copy *c, const struct uuid *id, bool *has);
+
 /* ---- mirror_fill.c ---- */
 
 /* Start filling the joining copies that answer and are not being filled. Does not suspend. */
@@ -1031,6 +1141,8 @@ void mirror_fill_start(struct mirror *m);
 
 /* It has just been opened. */
 void mirror_bookmark_load(struct copy *c);
+/* Its keepsake has that one now. */
+void mirror_bookmark_stored(struct copy *c, const struct bookmark *bookmark);
 /* Does the view name the layer of each stored bookmark? */
 bool mirror_bookmarks_are_recorded(const struct mirror *m);
 /* Puts the stored bookmarks into a copy of m->view. */
@@ -1052,6 +1164,8 @@ bool mirror_layer_is_bookmarked(const struct mirror *m, const struct replica_lay
 				size_t index);
 /* In place of a snapshot's deletion. False: it is to be deleted as usual. */
 bool mirror_snapshot_hold(struct mirror *m, const struct uuid *id);
+/* A replica has a held layer. Does not suspend. */
+void mirror_hold_seen(struct mirror *m);
 /* A replica's own part of that: a REQUEST_LAYER_DELETE with a name. */
 int mirror_copy_layer_hold(struct copy *c, const struct request *q);
 /* By a rebuild, outside the gate: merges the held layers that it has passed, or all if a pool is full. True: the layers may have changed. */
@@ -1062,9 +1176,19 @@ int mirror_hold_release(struct mirror *m, const struct uuid *id);
 /* ---- mirror_tell.c ---- */
 
 void mirror_tell_fiber(void *arg);
+/* Neither suspends. It has to be told everything again; it has taken that version of the record with a mark. */
+void mirror_tell_opened(struct copy *c);
+void mirror_tell_keepsake_written(struct copy *c, uint64_t version);
 
 /* ---- mirror_progress.c ---- */
 
+/* What is learnt from the view, and from a replica's keepsake. None suspends. */
+void mirror_progress_follow_view(struct mirror *m, bool is_salvage);
+void mirror_progress_mark_seen(struct mirror *m, uint64_t mark);
+void mirror_progress_floor_seen(struct mirror *m, uint64_t floor);
+void mirror_progress_hear(struct copy *c, uint64_t mark, const struct view_progress *kept);
+/* If a mark is due, it does not wait for its interval. Does not suspend. */
+void mirror_progress_hurry(struct mirror *m);
 /* The content of the replicas, or of their keepsakes, has changed: a mark follows soon. Does not suspend. */
 void mirror_progress_changed(struct mirror *m);
 /* Waits until a mark follows every change so far. Outside the gate. */
@@ -1095,8 +1219,10 @@ static inline uint64_t mirror_epoch_mark(uint64_t epoch)
 
 /* ---- mirror_rollback.c ---- */
 
-/* It has just answered an open. False: it is not to be used, for it is stale, or this engine is over. Suspends only in the second case. */
-bool mirror_rollback_check(struct copy *c, const struct replica_state *state);
+/* It has just answered an open under that epoch. False: it is not to be used, for it is stale, or this engine is over. Suspends only in the second case. */
+bool mirror_rollback_check(struct copy *c, const struct replica_state *state, uint64_t epoch);
+/* After a salvage it is judged anew. Does not suspend. */
+void mirror_rollback_salvaged(struct copy *c);
 /* It refused the open with OXE_FENCED, and this engine is over. If the store of views knows of no newer one, the store is brought up to date. */
 void mirror_rollback_fenced(struct copy *c);
 /* A member has reported its state outside a session. If it knows of a later engine, this one is over. */
@@ -1114,8 +1240,10 @@ uint64_t mirror_lowest_mark(const struct mirror *m);
 /* It is absent, and older than it was when it left: what the view says that it missed is not all. */
 bool mirror_copy_went_back(const struct copy *c);
 
-/* ---- mirror_witness.c: by the life fiber ---- */
+/* ---- mirror_witness.c: by the life fiber, but for the first ---- */
 
+/* At that time it knew of no later engine (V14). Does not suspend. */
+void mirror_witness_heard(struct copy *c, uint64_t asked_ns);
 /* Does the store of views answer, and name no later engine? */
 bool mirror_store_confirms(struct mirror *m);
 /* Just before a swap in which these replicas, by bit, leave the view. False: it must not be made now. */
@@ -1138,5 +1266,9 @@ static inline bool mirror_holds_layers(const struct view_replica *e)
 void mirror_step_let_go(struct mirror *m, uint32_t copies);
 /* It is absent from now on, as far as this engine knows. */
 void mirror_absence_begin(struct copy *c);
+/* Asks for mirror_step_let_go. */
+void mirror_layers_give_up(struct copy *c);
+/* A layer may have become unneeded without a change of the view. */
+void mirror_janitor_look_again(struct mirror *m);
 
 #endif

@@ -60,8 +60,8 @@ void mirror_intents_pin(struct mirror *m, struct intent_pin *pin, uint64_t offse
 void mirror_intents_unpin(struct mirror *m, struct intent_pin *pin)
 {
 	list_del(&pin->link);
-	if (unlikely(pin->precedes_cut)) /* its change is about to be counted */
-		m->lists.cut.changes = m->progress.changes + 1;
+	if (unlikely(pin->precedes_cut))
+		mirror_lists_cut_delay(m);
 	for (uint32_t r = pin->first; r <= pin->last; r++) {
 		assert(m->pins[r] > 0);
 		m->pins[r]--;
@@ -73,6 +73,17 @@ void mirror_intents_none(struct mirror *m)
 {
 	memset(&m->active, 0, sizeof(m->active));
 	memset(&m->forgetting, 0, sizeof(m->forgetting));
+}
+
+void mirror_intents_listed(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	regions_add_range(&m->active, replica_region_shift(m->size_bytes), offset_bytes,
+			  offset_bytes + len_bytes);
+}
+
+void mirror_intents_take_unsettled(struct mirror *m)
+{
+	regions_or(&m->active, &m->unsettled);
 }
 
 void mirror_intents_resend(struct mirror *m, uint64_t delay_ns)
@@ -322,8 +333,7 @@ static void drain(struct mirror *m)
 	memset(&m->used, 0, sizeof(m->used));
 	memset(&m->used_before, 0, sizeof(m->used_before));
 	int err = forget_idle(m) ?: mirror_lists_drain(m);
-	m->drained = !err;
-	mirror_kick(m);
+	mirror_drain_intents_cleared(m, !err);
 	if (err && !mirror_over(m))
 		mirror_pause(m, rt_now_ns(m->rt) + m->options.retry_ns);
 }

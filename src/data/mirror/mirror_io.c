@@ -35,6 +35,17 @@ static void wait_for_room(struct mirror *m)
 		waitq_wake_all(&m->room);
 }
 
+void mirror_requests_enter(struct mirror *m)
+{
+	m->requests++;
+}
+
+void mirror_requests_leave(struct mirror *m)
+{
+	m->requests--;
+	waitq_wake_all(&m->room);
+}
+
 int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 {
 	mirror_wait_begin(m, wait);
@@ -46,7 +57,7 @@ int mirror_call_begin(struct mirror *m, struct client_wait *wait)
 		mirror_kick(m); /* the copies are asked seldom */
 	if (unlikely(m->step.ends_on_request || m->step.is_dormant))
 		mirror_announced_use(m);
-	m->requests++;
+	mirror_requests_enter(m);
 	m->called_ns = rt_now_ns(m->rt);
 	/* How large it is, a copy has to say first. */
 	while (m->size_bytes == 0 && !mirror_over(m))
@@ -59,8 +70,7 @@ int mirror_call_end(struct mirror *m, struct client_wait *wait, int err)
 	assert(m->requests > 0);
 	if (unlikely(m->minimum.has_reserved) && mirror_minimum_wait(m, false))
 		err = mirror_over(m);
-	m->requests--;
-	waitq_wake_all(&m->room);
+	mirror_requests_leave(m);
 	return mirror_wait_end(wait, m->was_fenced ? OXE_FENCED : err);
 }
 
@@ -152,9 +162,9 @@ static void read_once(struct mirror *m, struct reading *r)
 	while (!m->was_fenced && mirror_lease_lasts(m) && (c = mirror_copy_to_ask(m, r->could_not))) {
 		uint64_t session = c->session_number;
 		source_assert(m, c);
-		c->reads++;
+		mirror_copy_read_begin(c);
 		int err = r->ask(c->replica, r);
-		c->reads--;
+		mirror_copy_read_end(c);
 		if (!mirror_copy_answered(c, session, err))
 			continue;
 		/* What was read before the lease ended was the newest then. */
@@ -675,9 +685,9 @@ static int flush_inside(struct mirror *m, struct request *q)
 static int flush_outside(struct mirror *m, struct request *q)
 {
 	(void)q;
-	m->resync.waiters++;
+	mirror_resync_await_begin(m);
 	mirror_pause(m, rt_now_ns(m->rt) + m->options.lease_ns / 4);
-	m->resync.waiters--;
+	mirror_resync_await_end(m);
 	return 0;
 }
 
@@ -691,6 +701,11 @@ bool mirror_owes_flush_error(const struct mirror *m)
 {
 	RT_CLAIM(m->rt);
 	return m->cache_losses_told < m->cache_losses;
+}
+
+void mirror_cached_writes_flushed(struct mirror *m, uint64_t cached_writes)
+{
+	m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
 }
 
 int mirror_flush(struct mirror *m)
@@ -718,7 +733,7 @@ int mirror_flush(struct mirror *m)
 		err = OXE_IO; /* V11 */
 	}
 	if (!err) {
-		m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+		mirror_cached_writes_flushed(m, cached_writes);
 		mirror_progress_promise(m, &q);
 	}
 	return mirror_call_end(m, &wait, err);

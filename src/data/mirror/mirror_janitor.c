@@ -47,6 +47,16 @@ void mirror_absence_begin(struct copy *c)
 	c->must_let_go = false;
 }
 
+void mirror_layers_give_up(struct copy *c)
+{
+	c->must_let_go = true;
+}
+
+void mirror_janitor_look_again(struct mirror *m)
+{
+	m->cleaned_epoch = 0;
+}
+
 static bool is_over_the_limit(const struct mirror *m, const struct copy *c)
 {
 	uint64_t max_bytes = m->options.absent_max_bytes ? m->options.absent_max_bytes : m->size_bytes;

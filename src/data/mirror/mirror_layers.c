@@ -50,7 +50,8 @@ static bool list_get(struct mirror *m, uint32_t index, struct lists *ls)
 		mirror_copy_fail(c, err, "the replica did not return its list of layers");
 	for (size_t i = 0; !err && i < ls->count[index]; i++)
 		ls->has_held |= layer_name_is_held(ls->layers[index][i].name);
-	m->hold.may_exist |= ls->has_held;
+	if (ls->has_held)
+		mirror_hold_seen(m);
 	if (m->view.replicas[index].role == VIEW_JOINING)
 		ls->first[index] =
 			c->was_grafted ? index_after(ls, index, &m->view.replicas[index].join_id) : filled;
@@ -181,7 +182,7 @@ static bool rename_one(struct mirror *m, uint32_t index, const struct replica_la
 			    .layer_id = &wanted->id,
 			    .name = wanted->name,
 			    .pending = 1u << index};
-	m->renames++;
+	mirror_names_changed(m);
 	LOG_INFO("layer.renamed", "completed a snapshot rename that had reached only some replicas",
 		 F_UUID("volume", &m->options.volume_id), F_UUID("layer", &wanted->id),
 		 F_STR("name", wanted->name), F_U64("epoch", m->view.epoch));
@@ -206,7 +207,7 @@ static bool names_even(struct mirror *m, const struct lists *ls)
 static void snapshots_take(struct mirror *m, const struct lists *ls)
 {
 	uint32_t i = (uint32_t)__builtin_ctz(mirror_copies_members(m));
-	m->snapshot_count = m->marker_count = 0;
+	mirror_snapshots_forget(m);
 	m->snapshots_are_known = true;
 	for (size_t j = 0; j < ls->count[i]; j++) {
 		const struct replica_layer *l = &ls->layers[i][j];

@@ -60,9 +60,24 @@ void mirror_lists_hear(struct copy *c, bool is_news)
 	if ((s->has_list && has_entries && (is_news || s->has_rejections)) ||
 	    (m->has_served && (l->is_on ? !s->has_list : all_can_list(m)))) {
 		l->must_gather = true;
-		m->lacks_seen++;
+		mirror_comparisons_void(m);
 		mirror_gate_close(m);
 	}
+}
+
+void mirror_lists_gathered(struct mirror *m)
+{
+	m->lists.must_gather = false;
+}
+
+void mirror_lists_number_seen(struct mirror *m, uint64_t number)
+{
+	m->lists.number = u64_max(m->lists.number, number);
+}
+
+void mirror_lists_cut_delay(struct mirror *m)
+{
+	m->lists.cut.changes = m->progress.changes + 1; /* the change is about to be counted */
 }
 
 /* ---- changes ---- */
@@ -75,7 +90,7 @@ void mirror_lists_number(struct mirror *m, struct request *q)
 	q->number = number_next(l);
 	q->numbered_lacks = m->lacks_seen;
 	if (l->cut.number && l->number - l->cut.number == HURRY_CHANGES && m->progress.is_marking) {
-		m->progress.is_awaited = true;
+		mirror_progress_hurry(m);
 		mirror_kick(m);
 	}
 }
@@ -93,8 +108,7 @@ bool mirror_lists_prepare(struct mirror *m, struct request *q, bool may_be_cache
 	if (!l->is_on)
 		return !may_be_cached;
 	growth_note(m);
-	regions_add_range(&m->active, replica_region_shift(m->size_bytes), q->offset_bytes,
-			  q->offset_bytes + q->len_bytes);
+	mirror_intents_listed(m, q->offset_bytes, q->len_bytes);
 	/* A number says that the replica has all earlier writes of the blocks, which may no longer be so. Without one, each settles the write. */
 	if (unlikely(q->number && !mirror_lists_tag(m, q))) {
 		q->number = 0;

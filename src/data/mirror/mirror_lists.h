@@ -31,6 +31,11 @@ struct mirror_lists {
 
 /* It has just been opened, or salvaged. */
 void mirror_lists_hear(struct copy *c, bool is_news);
+/* The lists have been read, and one of them had this number. */
+void mirror_lists_gathered(struct mirror *m);
+void mirror_lists_number_seen(struct mirror *m, uint64_t number);
+/* A change that began before the cut has ended. */
+void mirror_lists_cut_delay(struct mirror *m);
 /* For a client's change whose blocks are locked and equal on all replicas. */
 void mirror_lists_number(struct mirror *m, struct request *q);
 /* Inside the gate, each time before the replicas are asked for that change. True: it must be written through. */

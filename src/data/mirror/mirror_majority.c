@@ -75,6 +75,16 @@ void mirror_majority_hear(struct copy *c, const struct view *kept)
 	}
 }
 
+void mirror_majority_stored(struct copy *c, uint32_t dropped)
+{
+	c->note.stored = dropped;
+}
+
+void mirror_majority_set_is_known(struct mirror *m)
+{
+	m->majority.knows_set = true;
+}
+
 uint32_t mirror_majority_voters(const struct mirror *m)
 {
 	if (!m->view.has_majority_rule || !m->has_served || m->minimum.has_reserved ||
@@ -134,7 +144,7 @@ static void record_begin(struct mirror *m)
 		return;
 	m->majority.is_recording = true;
 	m->majority.recording_since_ns = rt_now_ns(m->rt);
-	m->progress.salvage_epoch = 0; /* none was sent */
+	mirror_swap_put_off(m);
 	group_add(&m->fibers, 1);
 	fiber_spawn(m->rt, "mirror-majority", record_fiber, m);
 }
@@ -143,7 +153,7 @@ void mirror_majority_ask(struct mirror *m)
 {
 	struct mirror_majority *j = &m->majority;
 	if (!m->view_is_known) { /* the store has something else, and the fiber finds out what */
-		m->view_is_known = true;
+		mirror_view_insist(m);
 		record_begin(m);
 		return;
 	}
@@ -236,7 +246,7 @@ static void call_fiber(void *arg)
 	struct store_call *call = arg;
 	struct mirror *m = call->m;
 	struct view_store *store = m->options.views;
-	while (m->progress.is_swapping && !call->is_given_up)
+	while (m->is_swapping_floor && !call->is_given_up)
 		mirror_pause(m, UINT64_MAX); /* it would make a swap fail */
 	if (!call->is_given_up)
 		call->err = call->is_swap

@@ -175,6 +175,17 @@ static int order_run(struct mirror *m, struct order *o)
 	return OXE_INVAL;
 }
 
+void mirror_order_pin(struct mirror *m, const struct order *o)
+{
+	m->at_order = o;
+}
+
+void mirror_order_unpin(struct mirror *m)
+{
+	m->at_order = NULL;
+	mirror_kick(m);
+}
+
 /* One at a time. */
 void mirror_step_order(struct mirror *m)
 {
@@ -189,12 +200,11 @@ void mirror_step_order(struct mirror *m)
 		return; /* some refused what was under way: equal again first, or they would seal what differs */
 	assert(m->inside == 0 && !m->serves &&
 	       m->unfinished == 0); /* V1: every replica has the same writes */
-	m->at_order = o;
+	mirror_order_pin(m, o);
 	int err = order_run(m, o);
 	if (err && err != ORDER_AGAIN)
 		err = answer_confirm(m, err);
-	m->at_order = NULL;
-	mirror_kick(m);
+	mirror_order_unpin(m);
 	if (list_empty(&m->orders) || list_first(&m->orders, struct order, link) != o)
 		return; /* mirror_stop ended it */
 	o->pause_ns += rt_now_exact_ns(m->rt) - begin_ns;
@@ -212,7 +222,7 @@ static int order_give_once(struct mirror *m, struct order *o)
 		return mirror_over(m);
 	struct client_wait wait;
 	mirror_wait_begin(m, &wait);
-	m->requests++;
+	mirror_requests_enter(m);
 	list_add_tail(&m->orders, &o->link);
 	mirror_kick(m);
 	while ((!o->is_done && !m->was_fenced) || m->at_order == o) /* it lies on our caller's stack */
@@ -233,8 +243,7 @@ static int order_give_once(struct mirror *m, struct order *o)
 			mirror_pause(m, UINT64_MAX);
 		m->orders_put_off--;
 	}
-	m->requests--;
-	waitq_wake_all(&m->room);
+	mirror_requests_leave(m);
 	return err;
 }
 

@@ -76,9 +76,30 @@ void mirror_owed_note(struct copy *c)
 				recent->extents[i].end_bytes - recent->extents[i].begin_bytes);
 }
 
-void mirror_owed_review(struct mirror *m)
+void mirror_owed_opened(struct copy *c)
+{
+	if (!c->lost_cache)
+		c->owed = OWED_NOTHING;
+}
+
+void mirror_owed_paid(struct mirror *m, bool is_durable)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (m->copies[i]->owed == OWED_EXTENTS)
+			m->copies[i]->owed = is_durable ? OWED_NOTHING : OWED_UNKNOWN;
+	free(m->owed.extents);
+	m->owed = (struct extent_list){0};
+	mirror_kick(m);
+}
+
+void mirror_power_wait_review(struct mirror *m)
 {
 	m->awaits_machines &= (mirror_copies_members(m) & ~mirror_copies_open(m)) != 0;
+}
+
+void mirror_owed_review(struct mirror *m)
+{
+	mirror_power_wait_review(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		bool has_no_client = uuid_is_nil(&c->cache.pool_id);

@@ -56,6 +56,53 @@ static bool keeps_keepsakes(const struct mirror *m)
 	return m->kept[KEEPSAKE_NOTE].version != 0;
 }
 
+/* ---- what is learnt ---- */
+
+/* A salvage accepts its replica as it is: what is known of later states counts no more. */
+void mirror_progress_follow_view(struct mirror *m, bool is_salvage)
+{
+	struct mirror_progress *p = &m->progress;
+	if (!m->claimed) {
+		p->claim_epoch = m->view.epoch;
+		p->claim_floor = m->view.progress.floor;
+		/* A view with many seals is stored without it. */
+		p->members_epoch = u64_or(m->view.progress.members_epoch, m->view.epoch - 1);
+		p->claim_members = view_members_hash(&m->view);
+	}
+	if (is_salvage) {
+		p->floor = p->claim_floor = 0;
+		p->claim_epoch = p->members_epoch = m->view.epoch;
+		p->claim_members = view_members_hash(&m->view);
+		for (uint32_t i = 0; i < m->view.replica_count; i++) {
+			struct copy *c = m->copies[i];
+			if (c->session == MIRROR_STALE)
+				c->mark = 0;
+			mirror_rollback_salvaged(c);
+		}
+	}
+	p->floor = u64_max(p->floor, m->view.progress.floor);
+}
+
+void mirror_progress_mark_seen(struct mirror *m, uint64_t mark)
+{
+	m->progress.last = u64_max(m->progress.last, mark);
+}
+
+void mirror_progress_floor_seen(struct mirror *m, uint64_t floor)
+{
+	assert(floor > m->progress.floor);
+	m->progress.floor = floor;
+	mirror_progress_record(m);
+}
+
+void mirror_progress_hear(struct copy *c, uint64_t mark, const struct view_progress *kept)
+{
+	c->mark_is_known = true;
+	c->mark = mark;
+	c->whole_mark = kept->whole_mark;
+	c->cache = c->cache_told = kept->cache;
+}
+
 /* ---- one round ------------------------------------------------------------------------------------------------------------- */
 
 static uint64_t mark_next(struct mirror *m)
@@ -110,15 +157,14 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 		c->cache_told = progress.cache;
 	if (err && flags == REPLICA_KEEP_FLUSH)
 		return c->replica->ops->flush(c->replica);
-	c->kept[KEEPSAKE_NOTE] = version;
+	mirror_tell_keepsake_written(c, version);
 	c->kept_epoch = epoch;
 	if (!err) {
 		c->mark_is_known |= progress.mark >= m->progress.floor;
 		c->mark = progress.mark;
-		c->note.stored = dropped;
+		mirror_majority_stored(c, dropped);
 		c->cache = progress.cache;
-		if (bookmark.series == c->bookmark.series)
-			c->bookmark_stored = bookmark;
+		mirror_bookmark_stored(c, &bookmark);
 		c->whole_mark = progress.whole_mark;
 	}
 	return 0;
@@ -244,7 +290,7 @@ static void marking_fiber(void *arg)
 			continue;
 		p->floor_cached_ns = was_carried ? rt_now_ns(m->rt) : 0;
 		if (p->floor >= first.mark) {
-			m->cached_writes_flushed = u64_max(m->cached_writes_flushed, cached_writes);
+			mirror_cached_writes_flushed(m, cached_writes);
 			mirror_recent_marked(m, recent, first.mark);
 			p->changes_flushed = changes;
 		}
@@ -276,6 +322,11 @@ void mirror_progress_written(struct mirror *m)
 		p->next_ns =
 			u64_max(p->next_ns, rt_now_ns(m->rt) + m->options.mark_interval_ns / CARRY_WAIT_PART);
 	mirror_progress_changed(m);
+}
+
+void mirror_progress_hurry(struct mirror *m)
+{
+	m->progress.is_awaited = m->progress.is_marking;
 }
 
 void mirror_progress_wait(struct mirror *m)
@@ -317,7 +368,7 @@ bool mirror_record_hurry(struct mirror *m)
 			  m->copies[i]->kept[KEEPSAKE_NOTE] == m->kept[KEEPSAKE_NOTE].version;
 	if (is_kept)
 		return true;
-	m->progress.is_awaited = m->progress.is_marking;
+	mirror_progress_hurry(m);
 	mirror_wait_for_record(m);
 	mirror_wake(m);
 	mirror_kick(m);
@@ -325,32 +376,6 @@ bool mirror_record_hurry(struct mirror *m)
 }
 
 /* ---- the floor in the view --------------------------------------------------------------------------------------------------- */
-
-/* This swap changes nothing that anybody waits for, so it is made beside the life fiber, and an unknown outcome holds nobody up. Should it be
- * done later, the life's next swap finds another revision, reads the view, and tries again. */
-static void floor_swap(struct mirror *m)
-{
-	uint64_t revision = m->revision, new_revision = 0;
-	struct view *next = mem_alloc(sizeof(*next));
-	*next = m->view;
-	next->progress.floor = m->progress.floor;
-	mirror_bookmarks_record(m, next);
-	m->progress.is_swapping = true;
-	int err = m->options.views->swap(m->options.views, next, revision, &new_revision);
-	m->progress.is_swapping = false;
-	bool is_current = m->view_is_known && m->revision == revision;
-	if (is_current && !err) {
-		m->revision = new_revision;
-		m->view.progress.floor = next->progress.floor;
-		for (uint32_t i = 0; i < m->view.replica_count; i++)
-			if (m->view.replicas[i].role == VIEW_JOINING)
-				m->view.replicas[i].bookmark = next->replicas[i].bookmark;
-	} else if (is_current && err == OXE_DIFFERS) {
-		m->view_is_known = false;
-	}
-	mirror_kick(m);
-	free(next);
-}
 
 /* At once if the volume is quiet, within the budget; else when it has been quiet for RECORD_QUIET_NS; and once a refill if it never is. An engine that
  * is being drained leaves it to the next one, whose claim it would delay. */
@@ -373,7 +398,7 @@ static void recording_fiber(void *arg)
 			if (has_budget)
 				budget_spend(&p->record_budget_ns, RECORD_REFILL_NS, now_ns);
 			tried_ns = changed_ns = now_ns;
-			floor_swap(m);
+			mirror_floor_swap(m);
 		}
 		if (p->floor_cached_ns && m->view.progress.floor < p->floor &&
 		    now_ns >= p->floor_cached_ns + FLOOR_FLUSH_INTERVALS * m->options.mark_interval_ns) {

@@ -37,6 +37,11 @@ void mirror_recent_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_by
 		r->gaps++;
 }
 
+void mirror_recent_gap(struct mirror *m)
+{
+	m->recent.gaps++;
+}
+
 struct recent_position mirror_recent_position(const struct mirror *m)
 {
 	return (struct recent_position){m->recent.list.count, m->recent.gaps};
@@ -64,6 +69,12 @@ void mirror_departure_forget(struct copy *c)
 {
 	free(c->departure.list.extents);
 	c->departure = (struct departure){0};
+}
+
+void mirror_departure_set(struct copy *c, struct departure departure)
+{
+	mirror_departure_forget(c);
+	c->departure = departure;
 }
 
 static int by_begin(const void *a, const void *b)

@@ -44,6 +44,8 @@ uint32_t extent_list_find(const struct extent_list *list, uint64_t offset_bytes)
 
 /* A write, zero or trim has ended, whatever its result. Call it after mirror_progress_changed. */
 void mirror_recent_note(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+/* The heads have changed in a way that the list does not have. */
+void mirror_recent_gap(struct mirror *m);
 /* Take the position before a mark is chosen, and pass it on once every replica has stored that mark as its floor. */
 struct recent_position mirror_recent_position(const struct mirror *m);
 void mirror_recent_marked(struct mirror *m, struct recent_position before, uint64_t mark);
@@ -51,6 +53,8 @@ void mirror_recent_marked(struct mirror *m, struct recent_position before, uint6
 /* An in-sync replica is about to leave. The gate is held. */
 void mirror_departure_note(struct copy *c, const struct uuid *seal_id);
 void mirror_departure_forget(struct copy *c);
+/* Takes over its list. */
+void mirror_departure_set(struct copy *c, struct departure departure);
 /* While that layer is copied to the replica: how many bytes from the offset on are known to be equal; and how much of a piece has to be compared,
  * from its start. */
 uint64_t mirror_departure_skip(const struct copy *c, const struct uuid *layer_id, uint64_t offset_bytes,

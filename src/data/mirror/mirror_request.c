@@ -96,7 +96,7 @@ void mirror_gate_open(struct mirror *m)
 	if (m->hold_since_ns)
 		m->hold_ns_max = u64_max(m->hold_ns_max, rt_now_exact_ns(m->rt) - m->hold_since_ns);
 	m->serves = m->has_served = true;
-	m->awaits_machines &= (mirror_copies_members(m) & ~mirror_copies_open(m)) != 0;
+	mirror_power_wait_review(m);
 	waitq_wake_all(&m->gate);
 	mirror_kick(m);
 }
@@ -187,8 +187,8 @@ static void part_run(void *arg)
 	struct part *p = arg;
 	uint64_t session = p->copy->session_number, asked_ns = rt_now_ns(p->copy->m->rt);
 	int err = copy_call(p->copy, p->q);
-	if (!err && p->q->kind == REQUEST_FLUSH) /* it knew of no later engine then (V14) */
-		p->copy->asked_as_witness_ns = u64_max(p->copy->asked_as_witness_ns, asked_ns);
+	if (!err && p->q->kind == REQUEST_FLUSH)
+		mirror_witness_heard(p->copy, asked_ns);
 	if (mirror_copy_answered(p->copy, session, err))
 		answer_note(p->q, p->copy, err);
 	p->done_ns = err ? 0 : rt_now_ns(p->copy->m->rt);

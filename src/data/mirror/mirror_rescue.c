@@ -15,22 +15,6 @@
 #define STRIDE_BYTES	    (4 * GiB)	/* of a replica's map, asked about in one call */
 #define SHARED_STRIDE_BYTES (256 * MiB) /* the same, inside the gate */
 
-enum lost_blocks mirror_lost_blocks(const struct mirror *m)
-{
-	RT_CLAIM(m->rt);
-	return m->lost_blocks;
-}
-
-void mirror_lost_blocks_note(struct mirror *m)
-{
-	RT_CLAIM(m->rt);
-	const bool is_news = m->lost_blocks != LOST_BLOCKS_FOUND;
-	m->lost_blocks = LOST_BLOCKS_FOUND;
-	m->scrub.rules_out_loss = false;
-	if (is_news)
-		mirror_status_changed(m);
-}
-
 /* ---- one block ---- */
 
 bool mirror_rescue(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
@@ -336,6 +320,11 @@ static bool new_writes_rescue(struct copy *c)
 	free(chain);
 	free(layers);
 	return goes_on;
+}
+
+void mirror_rescued_set(struct copy *c, bool is_rescued)
+{
+	c->is_rescued = is_rescued;
 }
 
 void mirror_rescue_before_join(struct copy *c)

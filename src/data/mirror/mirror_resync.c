@@ -15,6 +15,11 @@ static bool is_awaited(const struct mirror *m)
 	return m->resync.waiters || !list_empty(&m->orders);
 }
 
+void mirror_resync_restart(struct mirror *m)
+{
+	m->resync.began_ns = m->resync.done_regions = 0;
+}
+
 void mirror_resync_stepped(struct mirror *m, uint64_t began_ns)
 {
 	mirror_turn_renew(&m->turns[MIRROR_QUEUE_RESYNCS]);
@@ -111,8 +116,6 @@ static void region_settle(struct mirror *m, uint32_t region)
 	const uint16_t sessions_ended = m->sessions_ended;
 	struct skip skip = {.end_bytes = u64_min(begin_bytes + ((uint64_t)1 << shift), m->size_bytes)};
 	bool is_valid = true;
-	m->resync.region = region;
-	m->resync.is_marked_again = false;
 	for (uint64_t at = begin_bytes, end_bytes = skip.end_bytes; is_valid && at < end_bytes;) {
 		if (m->lists.is_on) {
 			const struct recent_extent next = mirror_unsettled_next(m, at, end_bytes);
@@ -134,18 +137,14 @@ static void region_settle(struct mirror *m, uint32_t region)
 	m->resync.region_done_bytes = 0;
 	if (!is_valid)
 		return;
-	regions_remove(&m->unsettled, region);
+	mirror_unsettled_remove(m, region);
 	m->resync.done_regions++;
-	m->recent.gaps++;
+	mirror_recent_gap(m);
 	mirror_lists_written(m);
 	if (regions_empty(&m->unsettled))
 		mirror_narrowing_end(m);
-	const bool was_read =
-		sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m));
-	for (uint32_t i = 0; was_read && i < m->view.replica_count; i++)
-		regions_remove(&m->copies[i]->doubts, region);
-	if (m->settle_from)
-		m->settle_from[region] = 0;
+	if (sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m)))
+		mirror_doubts_region_read(m, region);
 }
 
 static void owed_settle(struct mirror *m)
@@ -158,14 +157,8 @@ static void owed_settle(struct mirror *m)
 	}
 	struct request flush = {.kind = REQUEST_FLUSH};
 	const int err = mirror_request_run(m, &flush);
-	if (m->lacks_seen != lacks_seen)
-		return;
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (m->copies[i]->owed == OWED_EXTENTS)
-			m->copies[i]->owed = err ? OWED_UNKNOWN : OWED_NOTHING;
-	free(m->owed.extents);
-	m->owed = (struct extent_list){0};
-	mirror_kick(m);
+	if (m->lacks_seen == lacks_seen)
+		mirror_owed_paid(m, !err);
 }
 
 /* ---- in the end ----------------------------------------------------------------------------------------------------------- */
@@ -196,7 +189,7 @@ static bool copy_make_good(struct copy *c)
 	mirror_copy_error_note(c, err);
 	if (!err) {
 		mirror_copy_lacks_nothing(c);
-		c->state.has_doubts = false;
+		mirror_copy_doubts_set(c, false);
 	}
 	return !err;
 }
@@ -217,12 +210,9 @@ static void make_good(struct mirror *m, uint32_t *tries)
 	mirror_kick(m);
 }
 
-static void settle_next(struct mirror *m, uint32_t region)
+static void settle_next(struct mirror *m)
 {
-	if (m->settle_first < REPLICA_REGIONS && regions_has(&m->unsettled, m->settle_first))
-		region = m->settle_first;
-	m->settle_first = REPLICA_REGIONS;
-	region_settle(m, region);
+	region_settle(m, mirror_unsettled_take(m));
 	if (regions_empty(&m->unsettled))
 		LOG_INFO("engine.settled", "resync finished", F_UUID("volume", &m->options.volume_id),
 			 F_U64("epoch", m->view.epoch));
@@ -244,7 +234,7 @@ void mirror_settle_fiber(void *arg)
 			mirror_turn_end(turn);
 		m->resync_is_queued = needs_turn && !mirror_turn_take(turn) && !mirror_is_awaited(m);
 		if (region == REPLICA_REGIONS)
-			m->resync.began_ns = m->resync.done_regions = 0;
+			mirror_resync_restart(m);
 		else if (m->serves && !m->resync.began_ns)
 			m->resync.began_ns = rt_now_ns(m->rt);
 		if (m->serves && m->owed.count)
@@ -254,7 +244,7 @@ void mirror_settle_fiber(void *arg)
 		else if (!needs_turn || m->resync_is_queued)
 			mirror_pause(m, UINT64_MAX);
 		else if (region < REPLICA_REGIONS)
-			settle_next(m, region);
+			settle_next(m);
 		else
 			mirror_doubts_search(doubted);
 	}

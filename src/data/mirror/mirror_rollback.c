@@ -303,8 +303,7 @@ static void floor_learn(struct mirror *m, uint64_t floor)
 	bool any = false;
 	if (floor <= m->progress.floor)
 		return;
-	m->progress.floor = floor;
-	mirror_progress_record(m);
+	mirror_progress_floor_seen(m, floor);
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (m->view.replicas[i].role == VIEW_ABSENT || c->session != MIRROR_OPEN || !c->state.exists)
@@ -376,7 +375,7 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 		mirror_fenced(m, "a replica's progress mark");
 		return false;
 	}
-	m->progress.last = u64_max(m->progress.last, u64_max(mark, kept->progress.whole_mark));
+	mirror_progress_mark_seen(m, u64_max(mark, kept->progress.whole_mark));
 
 	mirror_majority_hear(c, is_known ? kept : NULL);
 	const uint32_t dropped = mirror_majority_inherited(m);
@@ -408,23 +407,30 @@ static bool copy_judge(struct copy *c, const struct replica_state *state, struct
 	went_back |= m->minimum.has_reserved && role == VIEW_MEMBER && is_known &&
 		     kept->progress.whole_mark < c->whole_mark;
 	if (role != VIEW_ABSENT && (went_back || (dropped & mirror_copy_bit(c)))) {
-		c->state = *state; /* for a salvage */
+		mirror_copy_state_keep(c, state);
 		copy_stale(c, mark);
 		return false;
 	}
-	if (is_known) {
-		c->mark_is_known = true;
-		c->mark = mark;
-		c->whole_mark = kept->progress.whole_mark;
-		c->cache = c->cache_told = kept->progress.cache;
-	}
+	if (is_known)
+		mirror_progress_hear(c, mark, &kept->progress);
 	return true;
 }
 
-bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
+void mirror_rollback_salvaged(struct copy *c)
 {
-	if (!state->exists)
-		return true; /* it has failed, or is about to be made */
+	c->is_ahead = false;
+	if (c->session == MIRROR_STALE) {
+		c->opened_epoch = 0;
+		mirror_copy_open_again(c);
+	}
+}
+
+bool mirror_rollback_check(struct copy *c, const struct replica_state *state, uint64_t epoch)
+{
+	if (!state->exists) { /* it has failed, or is about to be made */
+		c->opened_epoch = epoch;
+		return true;
+	}
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	bool is_known = kept_view(c->m, state, k);
 	const struct mirror_options *o = &c->m->options;
@@ -439,5 +445,7 @@ bool mirror_rollback_check(struct copy *c, const struct replica_state *state)
 		mirror_stop(c->m);
 	bool is_usable = !is_refused && !c->is_forgotten && copy_judge(c, state, &k->view, is_known);
 	free(k);
+	if (is_usable)
+		c->opened_epoch = epoch;
 	return is_usable;
 }

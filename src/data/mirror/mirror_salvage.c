@@ -62,22 +62,6 @@ static bool says_nothing(struct copy *c)
 	       (extents[0].flags & VOL_EXTENT_HOLE);
 }
 
-/* Its new head goes upon its chain, if that is whole. OXE_BUSY: it is not. */
-static int join_finish(struct copy *c)
-{
-	uint64_t session = c->session_number;
-	bool was_grafted = c->was_grafted;
-	if (!c->state.is_joining)
-		return 0;
-	c->was_grafted = true;
-	int err = c->replica->ops->join_end(c->replica);
-	if (!mirror_copy_answered(c, session, err))
-		return OXE_NOTREADY;
-	c->state.is_joining = err != 0;
-	c->was_grafted = was_grafted || !err;
-	return err == OXE_INVAL ? OXE_BUSY : err;
-}
-
 static int copy_prepare(struct mirror *m, struct copy *c)
 {
 	enum view_role role = mirror_copy_entry(c)->role;
@@ -87,7 +71,7 @@ static int copy_prepare(struct mirror *m, struct copy *c)
 	if (!err && role == VIEW_ABSENT && says_nothing(c))
 		err = OXE_NOENT;
 	if (!err && role == VIEW_JOINING)
-		err = join_finish(c);
+		err = mirror_join_end_if_whole(c);
 	return !err && c->session != MIRROR_OPEN && c->session != MIRROR_STALE ? OXE_NOTREADY : err;
 }
 
@@ -117,8 +101,7 @@ static int view_salvage(struct mirror *m, uint32_t index)
 {
 	struct copy *c = m->copies[index];
 	enum view_role role = m->view.replicas[index].role;
-	struct view *next = mirror_change_begin(m, true);
-	m->progress.salvage_epoch = next->epoch;
+	struct view *next = mirror_change_begin_salvage(m);
 	next->progress.floor = 0;
 	next->seal_count = 0;
 	memset(next->seals, 0, sizeof(next->seals));

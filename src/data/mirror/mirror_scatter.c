@@ -183,8 +183,9 @@ uint64_t fill_scattered(struct filling *f, struct scatter *s, uint64_t offset_by
 	if (b->has_failed)
 		batch_stop(b, offset_bytes, b->end_bytes);
 	else
-		f->to->fill_left_bytes -= u64_min(f->to->fill_left_bytes, b->copied_bytes);
-	f->to->filled_bytes += limit.bytes = b->copied_bytes;
+		fill_estimate_reduce(f->to, b->copied_bytes);
+	limit.bytes = b->copied_bytes;
+	fill_count_copied(f->to, b->copied_bytes);
 	s->windows_end_bytes = u64_min(u64_align_up(b->windows_end_bytes, WINDOW_BYTES), s->end_bytes);
 	const uint64_t len_bytes = b->end_bytes - offset_bytes;
 	assert(len_bytes > 0 || s->windows_end_bytes > offset_bytes);

@@ -510,7 +510,7 @@ static void window_look(struct scrub *s)
 		mirror_pause(m, rt_now_ns(m->rt) + mirror_backoff_ns(m, tries));
 	}
 
-	m->piece_ns = rt_now_ns(m->rt) - limit.begin_ns;
+	mirror_skip_piece_timed(m, limit.begin_ns);
 	pacer_yield(PACER_SCRUB, s->len_bytes);
 	while (!mirror_over(m) && m->scrub.wanted &&
 	       rate_limit_wait(&limit, m->scrub.options.bytes_per_s, &m->changed))
@@ -641,10 +641,10 @@ static bool copy_refill(struct mirror *m, uint32_t i)
 	struct copy *c = m->copies[i];
 	if (!view_role_is_in(m->view.replicas[i].role))
 		return false;
-	c->suspect_id = c->odd_id;
+	mirror_copy_suspect(c, &c->odd_id);
 	if (mirror_copy_fail(c, OXE_DIFFERS, "a snapshot differs from the other in-sync replicas"))
 		return true;
-	c->suspect_id = (struct uuid){0};
+	mirror_copy_suspect(c, NULL);
 	return false;
 }
 
@@ -782,4 +782,20 @@ void mirror_scrub_status(const struct mirror *m, struct mirror_scrub_status *out
 {
 	RT_CLAIM(m->rt);
 	*out = m->scrub.status;
+}
+
+enum lost_blocks mirror_lost_blocks(const struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	return m->lost_blocks;
+}
+
+void mirror_lost_blocks_note(struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	const bool is_news = m->lost_blocks != LOST_BLOCKS_FOUND;
+	m->lost_blocks = LOST_BLOCKS_FOUND;
+	m->scrub.rules_out_loss = false;
+	if (is_news)
+		mirror_status_changed(m);
 }

@@ -54,21 +54,12 @@ bool mirror_hold_ask(struct mirror *m, struct request *q, uint32_t set)
 	return mirror_all_answered(m, q, set);
 }
 
-/* Its new head may be on its chain already: then the join was ended, and the view does not know yet. */
-static bool join_began(struct copy *c, const struct uuid *join_id)
+void mirror_seal_rebuild_begin(struct copy *c, bool space_is_tight)
 {
-	uint64_t session = c->session_number;
-	struct replica_state *s = &c->state;
-	if (s->is_joining && uuid_equal(&s->join_id, join_id))
-		return true;
-	int err = c->replica->ops->join_begin(c->replica, join_id, c->m->size_bytes);
-	if (!mirror_copy_answered(c, session, err))
-		return false;
-	if (err)
-		mirror_copy_fail(c, err, "the replica could not start a new layer");
-	s->is_joining = !err;
-	s->join_id = *join_id;
-	return !err;
+	/* A replica for which layers were kept is rebuilt from those, so the members have sealed already. */
+	c->rebuild.defers_seal = space_is_tight && uuid_is_nil(&mirror_copy_entry(c)->seal_id) &&
+				 view_count(&c->m->view, VIEW_JOINING) == 1;
+	c->rebuild.lacks_seen = c->m->lacks_seen;
 }
 
 struct copy *mirror_seal_deferred_for(const struct mirror *m)
@@ -128,7 +119,7 @@ static bool seal_one(struct mirror *m, const struct uuid *seal_id)
 		mirror_seal_deferred_for(m) || mirror_hold_ask(m, &q, mirror_copies_in_view(m) & ~joining);
 	for (uint32_t i = 0; done && i < m->view.replica_count; i++)
 		if (joining >> i & 1)
-			done = join_began(m->copies[i], seal_id);
+			done = mirror_join_begin(m->copies[i], seal_id);
 	return done;
 }
 
@@ -137,35 +128,6 @@ static bool sizes_even(struct mirror *m)
 {
 	struct request q = {.kind = REQUEST_GROW, .len_bytes = m->size_bytes};
 	return mirror_hold_ask(m, &q, mirror_copies_in_view(m));
-}
-
-/* Of the engine before: where its writes may have reached some and not others (V6). */
-static void intents_adopt(struct mirror *m)
-{
-	uint32_t in_view = mirror_copies_in_view(m);
-	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		struct copy *c = m->copies[i];
-		if (!(in_view >> i & 1) || c->is_adopted)
-			continue;
-		c->is_adopted = true;
-		if (replica_region_shift(c->state.size_bytes) == replica_region_shift(m->size_bytes))
-			regions_or(&m->unsettled, &c->state.intents);
-	}
-}
-
-/* Is it one of the copy's layers? False: it does not say. */
-static bool copy_has_layer(struct copy *c, const struct uuid *id, bool *has)
-{
-	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
-	uint64_t session = c->session_number;
-	size_t count = 0;
-	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
-	bool answered = mirror_copy_answered(c, session, err);
-	*has = answered && !err && mirror_layer_index(layers, count, id) < count;
-	if (answered && err)
-		mirror_copy_fail(c, err, "the replica did not return its list of layers");
-	free(layers);
-	return answered && !err;
 }
 
 /* Copies whose machines were off after the snapshot was begun, and that have not made it: what they would seal may lack something. */
@@ -179,7 +141,7 @@ static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_
 		const bool has_rejections = m->lists.has_rejections && m->copies[i]->state.has_rejections;
 		if (!(in_view >> i & 1) || !(has_rejections || mirror_copy_may_lack(m->copies[i])))
 			continue;
-		answered = copy_has_layer(m->copies[i], o->id, &has);
+		answered = mirror_copy_has_layer(m->copies[i], o->id, &has);
 		*set |= (uint32_t)!has << i;
 	}
 	return answered && lacks_seen == m->lacks_seen;
@@ -222,11 +184,19 @@ static bool begun_snapshot_end(struct mirror *m)
 	struct order *o = list_empty(&m->orders) ? NULL : list_first(&m->orders, struct order, link);
 	if (!o || !o->has_begun)
 		return true;
-	m->at_order = o; /* its caller does not return meanwhile, whatever becomes of the mirror */
+	mirror_order_pin(m, o);
 	bool done = snapshot_end(m, o);
-	m->at_order = NULL;
-	mirror_kick(m);
+	mirror_order_unpin(m);
 	return done;
+}
+
+/* What was done for the seals of the view before counts for this one if it names the same. */
+void mirror_seals_follow_view(struct mirror *m, const struct view *before)
+{
+	const struct view *now = &m->view;
+	const bool same = now->seal_count == before->seal_count &&
+			  memcmp(now->seals, before->seals, sizeof(now->seals)) == 0;
+	m->seals_done = now->seal_count == 0 || (m->seals_done && same);
 }
 
 void mirror_step_seal(struct mirror *m)
@@ -242,22 +212,6 @@ void mirror_step_seal(struct mirror *m)
 		return;
 	}
 	m->seals_done = true;
-}
-
-/* A joining copy without a new head has it on its chain already, unless its pool is not the one it was. */
-static bool joining_is_sound(struct copy *c)
-{
-	struct view_replica *e = mirror_copy_entry(c);
-	bool has;
-	if (e->role != VIEW_JOINING || (c->state.is_joining && uuid_equal(&c->state.join_id, &e->join_id)))
-		return true;
-	if (!copy_has_layer(c, &e->join_id, &has))
-		return false;
-	c->was_grafted |= has;
-	c->has_chain |= c->was_grafted;
-	if (!c->was_grafted)
-		mirror_copy_fail(c, OXE_NOENT, "the layer that held the replica's new writes is missing");
-	return c->was_grafted;
 }
 
 void mirror_agreement_end(struct mirror *m)
@@ -282,11 +236,11 @@ bool mirror_copies_agree(struct mirror *m)
 	bool sound = true;
 	mirror_gate_hold(m);
 	for (uint32_t i = 0; sound && i < m->view.replica_count; i++)
-		sound = joining_is_sound(m->copies[i]);
-	intents_adopt(m);
+		sound = mirror_join_is_sound(m->copies[i]);
+	mirror_unsettled_adopt(m);
 	sound = sound && mirror_lists_gather(m);
 	if (!m->lists.must_gather)
-		regions_or(&m->active, &m->unsettled);
+		mirror_intents_take_unsettled(m);
 	set = mirror_regions_at_risk(m);
 	sound = sound && begun_snapshot_end(m);
 	m->layers_agreed = sound && (m->layers_agreed || mirror_layers_agree(m));

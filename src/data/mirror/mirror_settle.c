@@ -18,57 +18,6 @@
 #include "data/mirror/mirror_fill.h"
 #include "data/mirror/mirror_repair.h"
 
-/* ---- marks ---------------------------------------------------------------------------------------------------------------- */
-
-static uint8_t source_of(const struct copy *from)
-{
-	return from ? (uint8_t)(__builtin_ctz(mirror_copy_bit(from)) + 1) : 0;
-}
-
-static void region_mark(struct mirror *m, uint32_t region, const struct copy *from)
-{
-	regions_add(&m->unsettled, region);
-	mirror_narrowing_exempt(m, region);
-	m->resync.is_marked_again |= region == m->resync.region;
-	if (!m->settle_from && from)
-		m->settle_from = mem_zalloc(REPLICA_REGIONS);
-	if (m->settle_from)
-		m->settle_from[region] = source_of(from);
-}
-
-void mirror_settle_mark(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, const struct copy *from)
-{
-	uint32_t last = region_last(m, offset_bytes, len_bytes);
-	for (uint32_t r = region_of(m, offset_bytes); r <= last; r++)
-		region_mark(m, r, from);
-	mirror_kick(m);
-}
-
-/* The replica counts in regions of its own size. Until a member has said the volume's, nothing can be marked: see size_follow. */
-void mirror_settle_lacking(struct mirror *m, const struct copy *c)
-{
-	unsigned shift = replica_region_shift(c->state.size_bytes);
-	regions_for_each (theirs, &c->state.may_lack) {
-		uint64_t begin = (uint64_t)theirs << shift;
-		uint64_t end = u64_min(begin + ((uint64_t)1 << shift), m->size_bytes);
-		for (uint32_t r = region_of(m, begin); begin < end && r <= region_of(m, end - 1); r++)
-			regions_add(&m->unsettled, r);
-	}
-	mirror_kick(m);
-}
-
-/* The settling fiber looks by itself for as long as there is anything unsettled: waking it from here would wake everybody else who waits. */
-void mirror_settle_wait(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	uint32_t first = region_of(m, offset_bytes), last = region_last(m, offset_bytes, len_bytes);
-	while (regions_any(&m->unsettled, first, last) && !mirror_over(m)) {
-		m->settle_first = regions_next(&m->unsettled, first);
-		m->resync.waiters++;
-		waitq_wait(&m->changed);
-		m->resync.waiters--;
-	}
-}
-
 /* ---- a window ------------------------------------------------------------------------------------------------------------- */
 
 struct window {
@@ -197,10 +146,7 @@ static bool is_as_even_as_it_gets(const struct window *w, uint32_t region, const
 	struct mirror *m = w->m;
 	if (!mirror_copy_is_the_last(c))
 		return false;
-	if (m->settle_from && m->settle_from[region] == source_of(c))
-		return true;
-	region_mark(m, region, c);
-	return false;
+	return mirror_unsettled_prefer(m, region, c);
 }
 
 /* Adds to `set` what the head has changed since the join layer. False: the replica does not say. */
@@ -559,7 +505,8 @@ static void settling_run(void *arg)
 	struct window w = {.m = m, .data = rt_buf_get(m->buffers, buffer_bytes)};
 	int err = 0;
 	assert(u64_is_aligned(begin_bytes, POOL_BLOCK_BYTES));
-	m->resync.waiters += is_long;
+	if (is_long)
+		mirror_resync_await_begin(m);
 	for (w.offset_bytes = begin_bytes; !err && w.offset_bytes < end_bytes;
 	     w.offset_bytes += w.len_bytes) {
 		w.len_bytes =
@@ -567,7 +514,8 @@ static void settling_run(void *arg)
 		memset(w.unread, 0, sizeof(w.unread));
 		err = window_settle(&w);
 	}
-	m->resync.waiters -= is_long;
+	if (is_long)
+		mirror_resync_await_end(m);
 	rt_buf_put(m->buffers, w.data, buffer_bytes);
 	/* V11: what clients read here from now on must not be taken back by a power cut. */
 	if (!err && w.needs_flush) {

@@ -111,3 +111,8 @@ uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid
 			sides[count++] = (struct skip_side){m->copies[i], layer_id};
 	return mirror_skip(s, sides, count, offset_bytes);
 }
+
+void mirror_skip_piece_timed(struct mirror *m, uint64_t began_ns)
+{
+	m->piece_ns = rt_now_ns(m->rt) - began_ns;
+}

@@ -48,4 +48,7 @@ uint64_t mirror_skip_members(struct skip *s, struct mirror *m, const struct uuid
 uint64_t mirror_piece_bytes(const struct mirror *m, enum pacer_work work, uint64_t offset_bytes,
 			    uint64_t end_bytes);
 
+/* A window of a rebuild or a scrub that began then has ended. Does not suspend. */
+void mirror_skip_piece_timed(struct mirror *m, uint64_t began_ns);
+
 #endif

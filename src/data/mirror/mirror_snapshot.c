@@ -56,6 +56,16 @@ static void mirror_snapshot_forget(struct mirror *m, const struct uuid *id)
 	m->snapshot_count--;
 }
 
+void mirror_snapshots_forget(struct mirror *m)
+{
+	m->snapshot_count = m->marker_count = 0;
+}
+
+void mirror_names_changed(struct mirror *m)
+{
+	m->renames++;
+}
+
 bool mirror_is_incomplete(const struct mirror *m)
 {
 	RT_CLAIM(m->rt);
@@ -381,16 +391,10 @@ static void revert_give_up(struct mirror *m, int err)
 /* All heads are the snapshot: nothing differs, and what was noted of the head before is of no use. */
 static void revert_done(struct mirror *m, uint64_t size_bytes)
 {
-	uint32_t in_view = mirror_copies_in_view(m);
 	mirror_size_set(m, size_bytes);
 	mirror_intents_none(m);
 	mirror_intents_regions_anew(m);
-	memset(&m->unsettled, 0, sizeof(m->unsettled));
-	mirror_narrowing_end(m);
-	free(m->settle_from);
-	m->settle_from = NULL;
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		m->copies[i]->is_adopted |= in_view >> i & 1;
+	mirror_unsettled_clear(m);
 	mirror_layers_agreement_set(m, false);
 	mirror_agreement_end(m);
 	struct view *next = mirror_change_begin(m, true);

@@ -98,7 +98,7 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 		if (e->role == VIEW_JOINING)
 			rebuild_stop(m->copies[i]);
 		else if (mirror_holds_layers(e))
-			m->copies[i]->must_let_go = true;
+			mirror_layers_give_up(m->copies[i]);
 		else
 			continue;
 		any = true;
@@ -257,7 +257,7 @@ static bool any_source_is_full(const struct mirror *m)
 	return false;
 }
 
-void mirror_space_rebuild_begin(struct copy *c)
+static void rebuild_begin(struct copy *c)
 {
 	const struct mirror *m = c->m;
 	bool is_tight = c->rebuild.gave_way;
@@ -266,15 +266,24 @@ void mirror_space_rebuild_begin(struct copy *c)
 		is_tight |= m->view.replicas[i].role == VIEW_MEMBER &&
 			    (space.is_low || space.is_full || is_known_full(m->copies[i]));
 	}
-	/* A replica for which layers were kept is rebuilt from those, so the members have sealed already. */
-	c->rebuild.defers_seal = is_tight && uuid_is_nil(&mirror_copy_entry(c)->seal_id) &&
-				 view_count(&m->view, VIEW_JOINING) == 1;
-	c->rebuild.needs_seal = c->rebuild.has_sealed_head = c->rebuild.has_internal_layer = false;
-	c->rebuild.lacks_seen = m->lacks_seen;
-	c->rebuild.gave_way = c->rebuild.rejoins = false;
-	c->rebuild.rejoined_bytes = u64_min(c->rebuild.rejoined_bytes, c->bookmark.offset_bytes);
+	mirror_seal_rebuild_begin(c, is_tight);
+	c->rebuild.gave_way = false;
 	c->rebuild.source_was_full = any_source_is_full(c->m);
 	c->rebuild.written_bytes = c->m->written_bytes;
+}
+
+void mirror_space_role_changed(struct copy *c, enum view_role before, enum view_role now)
+{
+	if (now == VIEW_JOINING) {
+		rebuild_begin(c);
+	} else if (now == VIEW_ABSENT) {
+		c->rebuild.holds_space =
+			before == VIEW_JOINING && c->failed == OXE_NOSPC && !c->rebuild.rejoins;
+		c->rebuild.lacked_space |= c->rebuild.holds_space;
+	} else {
+		c->rebuild.holds_space = c->rebuild.lacked_space = false;
+		c->full_ns = 0;
+	}
 }
 
 void mirror_space_rebuild_check(struct copy *c)
@@ -313,11 +322,12 @@ void mirror_space_release(struct copy *c)
 		struct uuid join_id = rt_random_uuid(m->rt);
 		int err = c->replica->ops->join_begin(c->replica, &join_id, m->size_bytes);
 		if (mirror_copy_answered(c, session, err))
-			c->state.join_id = join_id;
+			mirror_copy_join_set(c, c->state.is_joining, &join_id);
 	}
 	/* The next attempt then copies no block twice. */
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		m->copies[i]->must_let_go |= mirror_holds_layers(&m->view.replicas[i]);
+		if (mirror_holds_layers(&m->view.replicas[i]))
+			mirror_layers_give_up(m->copies[i]);
 	c->rebuild.holds_space = false;
 	mirror_kick(m);
 }

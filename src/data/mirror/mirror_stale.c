@@ -72,9 +72,9 @@ static size_t places_list(struct copy *c, const struct wanted_block *w, struct p
 	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	size_t count = 0, layer_count = 0;
 	const uint64_t session = c->session_number;
-	c->reads++;
+	mirror_copy_read_begin(c);
 	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &layer_count, NULL);
-	c->reads--;
+	mirror_copy_read_end(c);
 	const bool is_listed = mirror_copy_answered(c, session, err) && !err;
 	layer_count = is_listed ? layer_count : 0;
 
@@ -158,9 +158,9 @@ static bool parts_combine(struct copy *c, struct wanted_block *w, const struct u
 {
 	struct mirror *m = c->m;
 	const uint64_t session = c->session_number;
-	c->reads++;
+	mirror_copy_read_begin(c);
 	const int err = replica_raw_read(c->replica, layer_id, data, w->offset_bytes);
-	c->reads--;
+	mirror_copy_read_end(c);
 	if (!mirror_copy_answered(c, session, err) || err)
 		return false;
 	if (placeholder_has_candidate(data)) {
@@ -204,10 +204,10 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w)
 		if (c->session != MIRROR_OPEN || c->session_number != session || is_left_for_later(c, w))
 			break;
 		const struct uuid *id = uuid_is_nil(&p->id) ? NULL : &p->id;
-		c->reads++;
+		mirror_copy_read_begin(c);
 		int err =
 			c->replica->ops->layer_read(c->replica, id, data, w->offset_bytes, POOL_BLOCK_BYTES);
-		c->reads--;
+		mirror_copy_read_end(c);
 		if (!mirror_copy_answered(c, session, err))
 			break;
 		const uint32_t bit = mirror_copy_bit(c) & mirror_copies_members(m);

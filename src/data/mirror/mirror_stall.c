@@ -239,6 +239,16 @@ void mirror_stall_admitted(struct copy *c)
 		mirror_copy_open_again(c);
 }
 
+void mirror_stall_role_changed(struct mirror *m)
+{
+	m->join_deferred_ns = 0;
+}
+
+void mirror_stall_planned(struct mirror *m)
+{
+	m->has_new_stall = false;
+}
+
 /* ---- naming ---- */
 
 void mirror_stall_compare(struct copy *c, uint64_t took_ns, uint64_t fastest_ns)

@@ -134,6 +134,22 @@ static bool copy_tell(struct copy *c)
 	return done;
 }
 
+void mirror_tell_opened(struct copy *c)
+{
+	c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
+	memset(c->kept, 0, sizeof(c->kept)); /* it may be another program, or made anew */
+}
+
+void mirror_tell_admitted(struct copy *c)
+{
+	c->flatten_told = MIRROR_FLATTEN_NOT_ASKED;
+}
+
+void mirror_tell_keepsake_written(struct copy *c, uint64_t version)
+{
+	c->kept[KEEPSAKE_NOTE] = version;
+}
+
 void mirror_tell_fiber(void *arg)
 {
 	struct mirror *m = arg;

@@ -210,3 +210,8 @@ bool mirror_witnesses_allow(struct mirror *m, uint32_t leaving)
 		asked[i]->asked_as_witness_ns = asked_ns;
 	return is_allowed && !mirror_over(m);
 }
+
+void mirror_witness_heard(struct copy *c, uint64_t asked_ns)
+{
+	c->asked_as_witness_ns = u64_max(c->asked_as_witness_ns, asked_ns);
+}
