@@ -71,8 +71,8 @@ static bool clone_exists(struct node *n, const char *snapshot_ref, const struct 
 	    (spec->size_bytes && spec->size_bytes != out->info.size_bytes))
 		return false;
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
-	if (!f) /* a pool forgets the origin once the snapshot is deleted */
-		return true;
+	if (!f) /* a pool forgets the origin once the snapshot is deleted, but an empty volume must not pass */
+		return out->info.is_clone || out->info.own_bytes;
 	snprintf(origin_ref, sizeof(origin_ref), "%.*s", (int)strcspn(snapshot_ref, "@"), snapshot_ref);
 	return f->state == FACT_LIVE && !uuid_is_nil(&f->origin_volume_id) &&
 	       (volume_resolve(n, origin_ref, &origin, &why) || uuid_equal(&origin.id, &f->origin_volume_id));

@@ -101,6 +101,24 @@ static int local_flatten(const struct volume_ref *v, bool start, struct node_vol
 	return volume_reread(f->p, err, &f->volume.id, out, why);
 }
 
+static bool layer_note(void *id, const struct layer_info *layer)
+{
+	*(struct uuid *)id = layer->id;
+	return true;
+}
+
+/* A head keeps the id that a revert gave it until the next snapshot, so it still stands on the snapshot of that revert. */
+static int revert_repeat_check(const struct found *f, const struct uuid *snapshot_id, struct node_why *why)
+{
+	struct uuid below_id = {0};
+	const int err = volume_chain(f->p->pool, &f->volume.id, layer_note, &below_id);
+	if (err || uuid_equal(&below_id, snapshot_id))
+		return why_failed(why, err, "cannot revert \"%s\"", f->volume.name);
+	why_set(why, OXE_EXISTS, "this id belongs to a revert of \"%s\" to another snapshot", f->volume.name);
+	why_hint(why, "use a new id");
+	return OXE_EXISTS;
+}
+
 static int local_revert(const struct volume_ref *v, const char *snapshot, const struct uuid *head_id,
 			struct node_volume *out, struct node_why *why)
 {
@@ -109,6 +127,8 @@ static int local_revert(const struct volume_ref *v, const char *snapshot, const 
 	int err = find_snapshot_of(v->node, f, snapshot, &snapshot_id, why);
 	if (err == OXE_NOENT && uuid_equal(&f->volume.head_id, head_id))
 		return local_get(v, out, why); /* a repeat, after the snapshot was deleted */
+	if (!err && uuid_equal(&f->volume.head_id, head_id))
+		err = revert_repeat_check(f, &snapshot_id, why);
 	if (!err)
 		err = volume_complete_check(v->node, &v->id, v->name, "revert", why);
 	if (!err)
@@ -249,6 +269,17 @@ static int local_snapshot_usage(const struct volume_ref *v, struct node_snapshot
 	return snapshot_reread(f->p, err, &f->snapshot.id, out, why);
 }
 
+/* A pool forgets the origin of a flattened clone. Still, it is not older than the snapshot, nor empty unless that is. Suspends. */
+static bool may_be_clone_of(const struct found *f, const struct volume_info *volume)
+{
+	struct snapshot_usage usage;
+	if (volume->is_clone)
+		return uuid_equal(&volume->origin_id, &f->snapshot.id);
+	return volume->created_wall_ns >= f->snapshot.created_wall_ns &&
+	       (volume->own_bytes ||
+		(snapshot_usage(f->p->pool, &f->snapshot.id, &usage) == 0 && !usage.referenced_bytes));
+}
+
 static int local_clone(const struct volume_ref *v, const struct volume_spec *spec, bool full_copy,
 		       bool *created, struct node_volume *out, struct node_why *why)
 {
@@ -262,9 +293,7 @@ static int local_clone(const struct volume_ref *v, const struct volume_spec *spe
 	if (err)
 		return err;
 	*created = volume_get(f->p->pool, &spec->id, &before) != 0;
-	/* A clone that has been flattened has no origin any more, but cannot be older than it. */
-	if (!*created && (before.is_clone ? !uuid_equal(&before.origin_id, &f->snapshot.id)
-					  : before.created_wall_ns < f->snapshot.created_wall_ns)) {
+	if (!*created && !may_be_clone_of(f, &before)) {
 		why_set(why, OXE_EXISTS,
 			"this id belongs to volume \"%s\", which is not a clone of this snapshot",
 			before.name);

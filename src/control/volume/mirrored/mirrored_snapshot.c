@@ -4,7 +4,9 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "base/bytes.h"
 #include "base/log.h"
+#include "base/prng.h"
 #include "control/context/node_impl.h"
 
 #include <stdio.h>
@@ -286,6 +288,47 @@ int mirrored_snapshot_walk(struct node *n, const struct uuid *volume_id,
 	return is_known ? 0 : mirrored_engine_leave(v, 0);
 }
 
+/*
+ * The in-sync set remembers only the head's id of the last revert. So that id is the request's, XORed with a digest of the snapshot and with a
+ * check of that digest. A repeat recognises it even if the snapshot is gone. This is stored: every release must compute the same.
+ */
+static struct uuid revert_head_id(struct uuid request_id, uint64_t digest)
+{
+	const le64 mask[2] = {le64_of(digest), le64_of(hash_u64(digest))};
+	for (size_t i = 0; i < sizeof(request_id.b); i++)
+		request_id.b[i] ^= mask[i / sizeof(le64)].b[i % sizeof(le64)];
+	return request_id;
+}
+
+static uint64_t snapshot_digest(const struct replica_layer *layer)
+{
+	const struct uuid folded = incarnation_fold(INCARNATION_OF(layer));
+	return uuid_hash(&folded);
+}
+
+/* Whether the last revert had this id. *digest is then that of its snapshot, or 0 if it has stored the plain id. */
+static bool revert_is_repeated(const struct mirrored *v, const struct uuid *request_id, uint64_t *digest)
+{
+	struct uuid last_id;
+	le64 first_half;
+	(void)mirror_last_revert(v->mirror, &last_id);
+	for (size_t i = 0; i < sizeof(le64); i++)
+		first_half.b[i] = last_id.b[i] ^ request_id->b[i];
+	*digest = le64_get(first_half);
+	const struct uuid expected_id = revert_head_id(*request_id, *digest);
+	return uuid_equal(&expected_id, &last_id);
+}
+
+/* As a later primary, such a node would recognise only the plain id, and revert again. */
+static bool has_node_before_0_4(const struct node *n)
+{
+	const struct fact_node *f;
+	list_for_each (f, &n->meta->facts.nodes, link)
+		if (f->release < RELEASE_0_4 && !uuid_equal(&f->id, &n->id))
+			return true;
+	return false;
+}
+
 int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *snapshot,
 		    const struct uuid *head_id, struct node_why *why)
 {
@@ -294,22 +337,33 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 	int err = mirrored_engine_enter(n, volume_id, &v, why);
 	if (err)
 		return err;
+	uint64_t digest;
+	const bool is_repeat = revert_is_repeated(v, head_id, &digest);
 	if (!own_layer_find(v, snapshot, &layer)) {
-		if (mirror_was_reverted(v->mirror, head_id)) /* a repeat, after the snapshot was deleted */
+		if (is_repeat) /* a repeat, after the snapshot was deleted */
 			return mirrored_engine_leave(v, 0);
 		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
 		why_hint(why, "see 'oxbow snapshot list %s'", v->name);
 		return mirrored_engine_leave(v, OXE_NOENT);
 	}
+	if (is_repeat && digest && digest != snapshot_digest(&layer)) {
+		why_set(why, OXE_EXISTS, "this id belongs to a revert of \"%s\" to another snapshot",
+			v->name);
+		why_hint(why, "use a new id");
+		return mirrored_engine_leave(v, OXE_EXISTS);
+	}
 	err = volume_complete_check(n, &v->id, v->name, "revert", why);
 	if (err)
 		return mirrored_engine_leave(v, err);
-	if (engines_is_open(n->options.engines, &v->id) && !mirror_was_reverted(v->mirror, head_id)) {
+	if (engines_is_open(n->options.engines, &v->id) && !is_repeat) {
 		why_set(why, OXE_BUSY, "cannot revert volume \"%s\" while it is in use", v->name);
 		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", v->name);
 		return mirrored_engine_leave(v, OXE_BUSY);
 	}
-	err = mirror_revert(v->mirror, &layer.id, head_id, NULL);
+	if (!is_repeat)
+		digest = has_node_before_0_4(n) || uuid_is_nil(head_id) ? 0 : snapshot_digest(&layer);
+	const struct uuid stored_id = revert_head_id(*head_id, digest);
+	err = mirror_revert(v->mirror, &layer.id, &stored_id, NULL);
 	if (err == OXE_BUSY) /* control/restore reverts to an older one by copying */
 		return mirrored_engine_leave(v,
 					     why_set(why, err, "\"%s\" is not the latest snapshot of \"%s\"",
