@@ -190,46 +190,41 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 	return body;
 }
 
-/* An earlier command with this --id has finished the import. *volume is its volume then. */
-static bool import_is_done(struct cli *cli, const struct js *request, struct answer *volume)
+/* A daemon before 0.4.0 refuses the repeat of a finished import, for its name. *volume is then replaced by that volume. */
+static bool old_daemon_has_imported(struct cli *cli, const struct js *request, struct answer *volume)
 {
-	*volume = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
-	const struct js *has = volume->body;
-	const char *name = js_path_text(has, "name");
-	if (volume->status != 200 || js_is_object(js_get(has, "restore")) ||
-	    strcmp(name, js_path_text(request, "name")) != 0 ||
-	    js_path_u64(has, "size_bytes") != js_path_u64(request, "size_bytes")) {
-		answer_free(volume);
+	if (volume->status != 409 || js_path_is(volume->body, "reason", "OtherSettings"))
 		return false;
+	struct answer has = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
+	const bool is_done = has.status == 200 && !js_is_object(js_get(has.body, "restore")) &&
+			     js_path_is(has.body, "name", js_path_text(request, "name")) &&
+			     js_path_u64(has.body, "size_bytes") == js_path_u64(request, "size_bytes");
+	answer_free(is_done ? volume : &has);
+	if (is_done)
+		*volume = has;
+	return is_done;
+}
+
+/* Holes are not sent, so what an earlier command has left would show in those of a changed image. */
+static struct answer import_restart(struct cli *cli, const struct js *request)
+{
+	struct answer a;
+	struct js *restart = js_copy(request);
+	js_set_bool(restart, "restart", true);
+	client_call(cli->client, "POST", "/v1/imports", restart, CLIENT_RESEND, &a);
+	js_free(restart);
+	if (a.status != 400)
+		return a;
+
+	/* A daemon before 0.4.0 can only delete it, and the id is taken until the replicas have been removed. */
+	answer_free(&a);
+	a = daemon_ask(cli, "DELETE", target_of("/v1/imports/", js_path_text(request, "id"), ""), NULL);
+	for (unsigned tries = 0;; tries++, usleep(100 * 1000)) {
+		answer_free(&a);
+		client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &a);
+		if (a.status != 409 || tries == 300)
+			return a;
 	}
-	const bool is_replicated = js_is_object(js_get(has, "mirror"));
-	const struct js *encrypted = js_get(request, "encrypted"),
-			*block_size = js_get(request, "block_size_bytes");
-	const char *difference = NULL;
-	const bool encrypts = js_true(encrypted) || js_get(request, "master_key");
-	if ((encrypted || encrypts) && encrypts != js_true(js_get(has, "encrypted")))
-		difference = encrypts ? "is not encrypted" : "is encrypted";
-	else if (block_size && !js_equal(block_size, js_get(has, "block_size_bytes")))
-		difference = "has another block size";
-	else if (!is_replicated && (js_path_u64(request, "replicas") || js_get(request, "copies")))
-		difference = "is not replicated";
-	if (difference)
-		fail(EXIT_FAILED, "use another name and id", "volume %s already exists with this id, and %s",
-		     name, difference);
-	if (is_replicated) {
-		/* The daemon refuses this call unless the volume has just been deleted. Only it knows whether the placement was changed since. */
-		struct answer refusal;
-		client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &refusal);
-		if (js_path_is(refusal.body, "reason", "OtherSettings"))
-			fail_answer(cli, &refusal);
-		const bool has_begun = refusal.status == 200 || refusal.status == 201;
-		answer_free(&refusal);
-		if (has_begun) {
-			answer_free(volume);
-			return false;
-		}
-	}
-	return true;
 }
 
 int volume_import(struct cli *cli)
@@ -244,31 +239,24 @@ int volume_import(struct cli *cli)
 	const char *name = cli->arg_count < 2 ? derived : cli->args[1];
 	struct js *request = import_request(cli, name, &file);
 	struct answer a;
-	if (cli->values[OPT_ID] && import_is_done(cli, request, &a)) {
+	image_file_runs(&file, &data);
+	client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &a);
+	if (a.status == 200 && cli->values[OPT_ID] && !js_true(js_get(a.body, "is_imported"))) {
+		answer_free(&a);
+		a = import_restart(cli, request);
+	}
+	if (js_true(js_get(a.body, "is_imported")) || old_daemon_has_imported(cli, request, &a)) {
 		js_free(request);
+		free(data.runs);
 		image_file_close(&file);
+		show_warnings_of(cli, a.body);
 		show_done(cli, &a, "volume %s already exists with this id; nothing was copied", name);
 		return answer_done(&a);
 	}
-	image_file_runs(&file, &data);
-
-	a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), js_copy(request));
+	if (a.status != 200 && a.status != 201)
+		fail_answer(cli, &a);
+	show_warnings_of(cli, a.body);
 	snprintf(id, sizeof(id), "%s", js_path_text(a.body, "id"));
-	/* Holes are not sent, so what an earlier command has left would show in those of a changed image. */
-	if (a.status == 200 && cli->values[OPT_ID]) {
-		answer_free(&a);
-		a = daemon_ask(cli, "DELETE", target_of("/v1/imports/", id, ""), NULL);
-		answer_free(&a);
-		/* The id is taken until the replicas have been removed. */
-		for (unsigned tries = 0; tries < 300; tries++, usleep(100 * 1000)) {
-			client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &a);
-			const bool is_taken = a.status == 409;
-			answer_free(&a);
-			if (!is_taken)
-				break;
-		}
-		a = daemon_ask(cli, "POST", mem_strdup("/v1/imports"), js_copy(request));
-	}
 	js_free(request);
 	answer_free(&a);
 	snprintf(otherwise, sizeof(otherwise),

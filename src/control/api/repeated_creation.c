@@ -2,8 +2,34 @@
 #include "control/api/repeated_creation.h"
 
 #include "control/volume/master_keys.h"
+#include "data/mirror/incomplete.h"
 
 #include <stdio.h>
+
+int local_repeat_route(struct call *c, const struct volume_spec *spec)
+{
+	struct node *n = c->api->node;
+	const struct facts *facts = node_facts(n);
+	const struct fact_pool *pool;
+	char text[NODE_NAME_SIZE];
+	struct volume_ref own;
+	struct node_why why;
+	if (!facts || volume_resolve(n, uuid_format(&spec->id, text), &own, &why) == 0)
+		return 0;
+	list_for_each (pool, &facts->pools, link) {
+		const struct fact_local *local = facts_local(facts, &pool->id, &spec->id);
+		if (!local || uuid_equal(&pool->node_id, node_id(n)))
+			continue;
+		/* A restored volume has a reserved name at first, and the inventory may still show that. */
+		if (strcmp(local->name, spec->name) != 0 && !incomplete_name_is(local->name))
+			continue;
+		why_set(&c->why, OXE_NOTREADY, "volume \"%s\" was created with this id on node %s",
+			spec->name, node_call(n, &pool->node_id, text));
+		c->why.elsewhere_id = pool->node_id;
+		return OXE_NOTREADY;
+	}
+	return 0;
+}
 
 static void text_compare(const struct call *c, const char *field, const char *has, const char *asked,
 			 struct text *out)
@@ -57,6 +83,10 @@ static int placement_compare(struct call *c, const struct node_volume *v, struct
 	const int err = wish_take(c, &asked);
 	if (err)
 		return err;
+	if (!v->is_mirrored && (asked.replicas || arg_is_set(c, "copies"))) {
+		text_add(out, "it is not replicated");
+		return 0;
+	}
 	number_compare(c, "replicas", has.replicas, asked.replicas, out);
 	number_compare(c, "min_in_sync", u64_max(has.min_in_sync, 1), asked.min_in_sync, out);
 	text_compare(c, "quorum", wish_quorum_name(has.quorum), wish_quorum_name(asked.quorum), out);
@@ -68,6 +98,25 @@ static int placement_compare(struct call *c, const struct node_volume *v, struct
 	if (*refs && !pools_are(n, refs, pools, pool_count))
 		text_printf(out, "%sits pools are not %.100s", out->len_bytes ? "; " : "", refs);
 	return 0;
+}
+
+/* No command changes these, so a request that differs in them is never the original. A restore takes from its backup what it does not say. */
+static int format_check(struct call *c, const struct volume_spec *spec, const struct volume_info *has)
+{
+	const bool is_encrypted = volume_key_is_set(&has->key), is_restore = !spec->lba_bytes;
+	const bool encrypts = arg_bool(c, "encrypted") || arg_is_set(c, "master_key");
+	if (encrypts != is_encrypted && (encrypts || arg_is_set(c, "encrypted") || !is_restore))
+		why_set(&c->why, OXE_EXISTS, "volume \"%s\" already exists with this id, and is %sencrypted",
+			has->name, is_encrypted ? "" : "not ");
+	else if (!is_restore && spec->lba_bytes != has->lba_bytes)
+		why_set(&c->why, OXE_EXISTS,
+			"volume \"%s\" already exists with this id, and its block size is %u, not %u",
+			has->name, has->lba_bytes, spec->lba_bytes);
+	else
+		return 0;
+	why_hint(&c->why, "use another name and id, or delete it: oxbow volume delete %s", has->name);
+	c->why.reason = "OtherSettings";
+	return OXE_EXISTS;
 }
 
 int repeated_creation_check(struct call *c, const struct volume_spec *spec, bool is_empty,
@@ -100,6 +149,8 @@ int repeated_creation_check(struct call *c, const struct volume_spec *spec, bool
 	/* The CSI driver repeats an unfinished creation with its own settings, to finish or cancel it, and then compares them itself. */
 	if (is_empty && is_unfinished && arg_bool(c, "cancel_if_stuck"))
 		is_unchanged = false;
+	if (!err && *out->volume && !is_another)
+		err = format_check(c, spec, &v->info);
 	text_free(&found);
 	free(v);
 	if (err || !(is_another || (*out->text && is_unchanged)))

@@ -9,12 +9,15 @@
 
 #include "control/api/route.h"
 
+/* Passes a repeat on to the node that has the local volume with this id, instead of making a second one. OXE_NOTREADY. */
+OX_CHECKED int local_repeat_route(struct call *c, const struct volume_spec *spec);
+
 struct differences {
 	char volume[POOL_NAME_MAX + 1];
 	char text[300]; /* "replicas is 1, not 3"; "": there are none */
 };
 
-/* Before anything is changed. Only the fields that the call gives count. `is_empty`: it asks for an empty volume, which a clone is not.
+/* Before anything is changed. Of the placement, only the fields that the call gives count. `is_empty`: it asks for an empty volume, which a clone is not.
  * OXE_EXISTS. */
 OX_CHECKED int repeated_creation_check(struct call *c, const struct volume_spec *spec, bool is_empty,
 				       struct differences *out);

@@ -665,7 +665,8 @@ const struct route api_routes[] = {
 
 	{"POST",   "/v1/imports", imports_create, API_OPERATE, .creates = true,
 	 .body = {NAME, ID, {"size_bytes", FIELD_BYTES, true}, {"block_size_bytes", FIELD_BLOCK_SIZE, false}, {"pool", FIELD_REF, false},
-		  {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, ENCRYPTION_FIELDS},
+		  {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false}, {"node", FIELD_REF, false}, ENCRYPTION_FIELDS,
+		  {"restart", FIELD_BOOL, false}},
 	 .statuses = "200 201 404 409 507"},
 	{"PUT",    "/v1/imports/{import}/data", import_data_put, API_OPERATE, .query = {{"offset_bytes", FIELD_BYTES, true}}, .takes_bytes = true,
 	 .is_report = true, .statuses = "204 404 409 507"},

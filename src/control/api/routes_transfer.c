@@ -8,6 +8,7 @@
 #include "base/base64.h"
 #include "control/api/repeated_creation.h"
 #include "control/api/routes_restore.h"
+#include "control/cluster/cluster.h"
 #include "control/peer/peer.h"
 #include "control/restore/transfer.h"
 #include "rt/bulk.h"
@@ -135,17 +136,22 @@ int imports_create(struct call *c)
 {
 	struct restore_volume volume = restore_volume_of(c);
 	struct differences differences;
-	bool created = false;
+	enum import_state state;
 	volume.spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
+	if (arg_is_set(c, "id"))
+		inventory_refresh(c->api->node);
 	int err = volume_placement_check(c, &volume.spec);
+	if (!err)
+		err = local_repeat_route(c, &volume.spec);
 	if (!err)
 		err = repeated_creation_check(c, &volume.spec, false, &differences);
 	if (!err)
-		err = import_begin(c->api->restores, &volume, &created, &c->why);
+		err = import_begin(c->api->restores, &volume, arg_bool(c, "restart"), &state, &c->why);
 	if (!err)
-		err = volume_answer(c, &volume.spec.id, created);
+		err = volume_answer(c, &volume.spec.id, state == IMPORT_CREATED);
 	if (err)
 		return err;
+	js_set_bool(c->result, "is_imported", state == IMPORT_FINISHED);
 	repeated_creation_warn(c, &differences);
 	namesakes_warn(c, false);
 	return 0;

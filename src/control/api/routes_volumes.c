@@ -106,6 +106,8 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 	else
 		err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
 	master_keys_creation_end(&creation);
+	if (!err && *created) /* a volume with this id may have been deleted while the metastore was down */
+		labels_forget(c->api->node, &spec->id);
 	if (!err && !v->is_mirrored)
 		inventory_await(c->api->node, &v->pool_id, &spec->id);
 	return err;
@@ -140,33 +142,7 @@ static void move_obstacle_warn(struct call *c, const struct node_volume *v)
 		result_warn(c, "volume %s: %s", v->info.name, obstacle);
 }
 
-/* V21: passes a repeat on to the node that has the local volume with this id, instead of making a second one. OXE_NOTREADY. */
-static int local_repeat_route(struct call *c, const struct volume_spec *spec)
-{
-	struct node *n = c->api->node;
-	const struct facts *facts = node_facts(n);
-	const struct fact_pool *pool;
-	char text[NODE_NAME_SIZE];
-	struct volume_ref own;
-	struct node_why why;
-	if (!facts || volume_resolve(n, uuid_format(&spec->id, text), &own, &why) == 0)
-		return 0;
-	list_for_each (pool, &facts->pools, link) {
-		const struct fact_local *local = facts_local(facts, &pool->id, &spec->id);
-		if (!local || uuid_equal(&pool->node_id, node_id(n)))
-			continue;
-		/* A restored volume has a reserved name at first, and the inventory may still show that. */
-		if (strcmp(local->name, spec->name) != 0 && !incomplete_name_is(local->name))
-			continue;
-		why_set(&c->why, OXE_NOTREADY, "volume \"%s\" was created with this id on node %s",
-			spec->name, node_call(n, &pool->node_id, text));
-		c->why.elsewhere_id = pool->node_id;
-		return OXE_NOTREADY;
-	}
-	return 0;
-}
-
-/* The same for any new volume. This node may lack what the first attempt needed, such as the pool or the master key. */
+/* As local_repeat_route, for any new volume. This node may lack what the first attempt needed, such as the pool or the master key. */
 int volume_repeat_route(struct call *c, const struct volume_spec *spec)
 {
 	struct node *n = c->api->node;
@@ -224,6 +200,8 @@ int snapshot_clone(struct call *c)
 					&v, &c->why);
 	if (err)
 		return err;
+	if (created)
+		labels_forget(c->api->node, &spec.id);
 	if (!v.is_mirrored)
 		inventory_await(c->api->node, &v.pool_id, &spec.id);
 	result_created(c, created, show_volume(c->api, &v));
@@ -431,6 +409,11 @@ int volume_snapshots_create(struct call *c)
 		err = node_snapshot_create(c->api->node, param(c, 0), &id, name, &created, &pause_ns, &s,
 					   &c->why);
 	snapshot_permit_return(c->api->node, &permit);
+	if (!err && !created && strcmp(s.info.name, name) != 0) {
+		err = why_set(&c->why, OXE_EXISTS, "this id belongs to snapshot \"%s@%s\"", s.volume_name,
+			      s.info.name);
+		why_hint(&c->why, "use a new id");
+	}
 	if (err)
 		return err;
 	result_created(c, created, show_snapshot(c->api->node, &s));

@@ -244,14 +244,24 @@ static int name_taken(const struct document *d, const struct uuid *id, const str
 	const struct uuid stored_id = document_uuid(d->value, "id");
 	const bool lacks_encryption =
 		settings->passphrase && *settings->passphrase && !js_true(js_get(d->value, "is_encrypted"));
+	const char *difference =
+		lacks_encryption ? ", and is not encrypted"
+		: settings->immutable_s && *settings->immutable_s != document_u64(d->value, "immutable_s")
+			? ", and another period of immutability"
+		: settings->endpoint && strcmp(settings->endpoint, document_text(d->value, "endpoint")) != 0
+			? ", and another endpoint"
+		: settings->is_read_only && *settings->is_read_only &&
+				!js_true(js_get(d->value, "is_read_only"))
+			? ", and is not read-only"
+			: "";
 	struct objects_why ignored;
 	struct objects_url url;
-	if (uuid_equal(&stored_id, id) && !lacks_encryption && settings->url &&
+	if (uuid_equal(&stored_id, id) && !*difference && settings->url &&
 	    objects_url_parse(settings->url, &url, &ignored) == 0 &&
 	    document_is(d->value, "url", url.canonical))
 		return 0;
 	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s%s", d->name,
-		document_text(d->value, "url"), lacks_encryption ? ", and is not encrypted" : "");
+		document_text(d->value, "url"), difference);
 	why_hint(why, "change it with 'oxbow target update %s'", d->name);
 	return OXE_EXISTS;
 }

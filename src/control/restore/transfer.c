@@ -27,7 +27,16 @@ static int range_check(uint64_t offset_bytes, uint64_t len_bytes, uint64_t size_
 
 /* ---- import ---- */
 
-int import_begin(struct restores *r, const struct restore_volume *volume, bool *created, struct node_why *why)
+static int import_failed(const struct volume_io *io, int err, struct node_why *why)
+{
+	err = err ? restore_volume_failed(io, err, why) : 0;
+	if (err == OXE_NOSPC)
+		why_hint(why, "free some space or grow the pool; see 'oxbow pool list'");
+	return err;
+}
+
+int import_begin(struct restores *r, const struct restore_volume *volume, bool restarts,
+		 enum import_state *state, struct node_why *why)
 {
 	struct volume_io io;
 	if (incomplete_name_is(volume->spec.name))
@@ -35,12 +44,20 @@ int import_begin(struct restores *r, const struct restore_volume *volume, bool *
 			       INCOMPLETE_PREFIX);
 	fmutex_lock(&r->lock);
 	int err = restore_earlier_volume_open(r, volume, &io, why);
-	*created = err == OXE_NOENT;
-	if (*created)
+	*state = err == OXE_NOENT		     ? IMPORT_CREATED
+		 : !err && !volume_io_is_marked(&io) ? IMPORT_FINISHED
+						     : IMPORT_UNFINISHED;
+	if (*state == IMPORT_CREATED)
 		err = restore_volume_create(r, volume, INCOMPLETE_IMPORT, NULL, &io, why);
+	const bool is_ours = !err && (*state == IMPORT_FINISHED || io.marker.kind == INCOMPLETE_IMPORT) &&
+			     uuid_equal(&io.id, &volume->spec.id) &&
+			     io.size_bytes == volume->spec.size_bytes &&
+			     io.lba_bytes == volume->spec.lba_bytes;
+	if (is_ours && restarts &&
+	    *state == IMPORT_UNFINISHED) /* the marker is a snapshot of the empty volume */
+		err = import_failed(&io, volume_io_revert(&io, &io.marker.snapshot_id), why);
 	fmutex_unlock(&r->lock);
-	if (err || (io.marker.kind == INCOMPLETE_IMPORT && uuid_equal(&io.id, &volume->spec.id) &&
-		    io.size_bytes == volume->spec.size_bytes && io.lba_bytes == volume->spec.lba_bytes))
+	if (err || is_ours)
 		return err;
 	why_set(why, OXE_EXISTS, "a volume named \"%s\" already exists%s", io.name,
 		io.marker.kind == INCOMPLETE_IMPORT ? ", and its import has not finished" : "");
@@ -55,14 +72,6 @@ static int import_open(struct restores *r, const struct uuid *volume_id, struct 
 	if (err || io->marker.kind == INCOMPLETE_IMPORT)
 		return err;
 	return why_set(why, OXE_BUSY, "volume \"%s\" is not being imported", io->name);
-}
-
-static int import_failed(const struct volume_io *io, int err, struct node_why *why)
-{
-	err = err ? restore_volume_failed(io, err, why) : 0;
-	if (err == OXE_NOSPC)
-		why_hint(why, "free some space or grow the pool; see 'oxbow pool list'");
-	return err;
 }
 
 int import_write(struct restores *r, const struct uuid *volume_id, const void *data, uint64_t offset_bytes,

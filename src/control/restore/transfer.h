@@ -15,9 +15,11 @@
 #define TRANSFER_PIECE_MAX_BYTES MiB
 #define EXPORT_IDLE_S		 15u /* without a report, after which an export is given up */
 
-/* Repeating it with the same id is harmless until the commit. OXE_EXISTS. */
-OX_CHECKED int import_begin(struct restores *r, const struct restore_volume *volume, bool *created,
-			    struct node_why *why);
+enum import_state { IMPORT_CREATED, IMPORT_UNFINISHED, IMPORT_FINISHED };
+
+/* A repeat with the same id changes nothing, except that with `restarts` it empties the volume of an unfinished import. OXE_EXISTS. */
+OX_CHECKED int import_begin(struct restores *r, const struct restore_volume *volume, bool restarts,
+			    enum import_state *state, struct node_why *why);
 /* Whole 4 KiB blocks; zeroes take no space. OXE_BUSY: the volume is not being imported. */
 OX_CHECKED int import_write(struct restores *r, const struct uuid *volume_id, const void *data,
 			    uint64_t offset_bytes, uint64_t len_bytes, struct node_why *why);
