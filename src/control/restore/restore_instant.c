@@ -252,6 +252,7 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 	uint64_t source_failures = j->source_failures;
 	window_choose(j);
 	j->absent.len_bytes = 0;
+	j->fetch.loses_partial_blocks = js_true(js_get(job_of(j->run)->spec, "skip_damaged"));
 	err = engine_instant_fetch(j->engine, &j->fetch);
 	if (j->image && !j->image->damage_seen.may_return &&
 	    j->image->damage_seen.len_bytes > j->checked_bytes) {
@@ -275,13 +276,16 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 		if (j->source_failures != source_failures)
 			source_close(j);
 	} else if (err == OXE_CORRUPT) {
+		struct volume_ref v;
 		why_set(why, err,
-			"the backup is damaged in bytes %llu to %llu, and a client has written only some of "
-			"them, so they can be "
-			"neither restored nor marked as lost",
+			"the backup is damaged in bytes %llu to %llu, and the volume has only some of them",
 			(unsigned long long)j->fetch.stuck_offset_bytes,
 			(unsigned long long)(j->fetch.stuck_offset_bytes + POOL_BLOCK_BYTES - 1));
-		why_hint(why, "write, zero or trim those 4096 bytes, and the restore ends");
+		why_hint(why,
+			 "write, zero or trim those 4096 bytes, or declare all such blocks lost: oxbow "
+			 "backup restore %s %s --instant --skip-damaged --target %s",
+			 document_text(job_of(j->run)->spec, "backup"), volume_name_now(j, &v),
+			 job_of(j->run)->target);
 	} else if (err == OXE_BUSY) {
 		*why = j->absent_why;
 	} else if (err && j->source_failures != source_failures) {

@@ -57,6 +57,7 @@ struct instant_fetch {
 	uint64_t
 		window_bytes; /* [8 MiB] of one read of the backup; a power of two from 64 KiB up. `pace` may change it */
 	uint64_t checkpoint_ns; /* [3 s] */
+	bool loses_partial_blocks; /* a block of which only some sectors are known is lost whole, instead of stopping the fetch */
 	/* Set with OXE_CORRUPT and OXE_BUSY. */
 	uint64_t stuck_offset_bytes;
 	bool is_unreadable;

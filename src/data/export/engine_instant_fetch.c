@@ -16,7 +16,7 @@
 struct pass {
 	struct engine *e;
 	struct instant_fetch *fetch;
-	bool is_first;
+	bool is_first, loses_partial_blocks;
 	uint64_t window_bytes;
 	uint64_t next_bytes;   /* everything below has been taken */
 	struct fmutex taking;  /* finding the next window suspends */
@@ -82,7 +82,7 @@ static bool block_recover(struct pass *p, const uint8_t *backup, uint8_t *scratc
 
 /* ---- the first pass ---- */
 
-/* Loses the blocks of a damaged cluster that no client has written. */
+/* Loses the blocks of a damaged cluster that no client has written. A sector of zeroes counts as absent, even if it was once fetched. */
 static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct engine *e = p->e;
@@ -91,7 +91,11 @@ static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 	bool lost_any = false;
 	int err = 0;
 	instant_lock(e->instant, &range, offset_bytes, len_bytes, true);
-	for (uint64_t at = offset_bytes; !err && at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES) {
+	/* A client's read has stored all of it before the backup lost it. */
+	const uint64_t cluster = offset_bytes / POOL_CLUSTER_BYTES;
+	const bool is_filled = e->instant->filled[cluster % INSTANT_FILLED_SLOTS] == cluster + 1;
+	for (uint64_t at = offset_bytes; !is_filled && !err && at < offset_bytes + len_bytes;
+	     at += POOL_BLOCK_BYTES) {
 		struct vol_extent extent;
 		size_t count;
 		err = stored->extents(e, NULL, at, POOL_BLOCK_BYTES, &extent, 1, &count);
@@ -106,8 +110,10 @@ static int cluster_lose(struct pass *p, uint8_t *scratch, uint64_t offset_bytes,
 		for (uint32_t i = 0; !err && i < POOL_BLOCK_BYTES; i += INSTANT_SECTOR_BYTES)
 			if (bytes_are_zero(scratch + i, INSTANT_SECTOR_BYTES))
 				absent_bytes += INSTANT_SECTOR_BYTES;
-		lost_any |= absent_bytes == POOL_BLOCK_BYTES;
-		if (absent_bytes == POOL_BLOCK_BYTES)
+		const bool is_lost =
+			absent_bytes == POOL_BLOCK_BYTES || (absent_bytes && p->loses_partial_blocks);
+		lost_any |= is_lost;
+		if (is_lost)
 			err = e->target.mirror ? mirror_lose(e->target.mirror->mirror, at, POOL_BLOCK_BYTES)
 					       : vol_lose(e->vol, at, POOL_BLOCK_BYTES);
 		else if (absent_bytes)
@@ -415,6 +421,7 @@ static int pass_run(struct engine *e, struct instant_fetch *fetch, bool is_first
 	struct pass p = {.e = e,
 			 .fetch = fetch,
 			 .is_first = is_first,
+			 .loses_partial_blocks = ON_CONTROL(fetch->loses_partial_blocks),
 			 .next_bytes = is_first ? in->fetched_bytes : in->cleaned_bytes,
 			 .stuck_bytes = in->size_bytes,
 			 .away_bytes = in->size_bytes,
