@@ -1,6 +1,7 @@
 /* reap_order.c: see reap_order.h. */
 #include "control/pool/reap_order.h"
 
+#include "base/incarnation.h"
 #include "control/record/facts_value.h"
 
 char *reap_order_encode(const struct reap_order *order)
@@ -33,11 +34,13 @@ int reap_order_decode(const void *value, size_t len_bytes, struct reap_order *ou
 
 bool reap_order_is_outdated(const struct reap_order *order, uint64_t view_epoch, const struct keepsake *kept)
 {
-	uint64_t created_wall_ns = 0;
+	uint64_t created_wall_ns;
 	struct js *record = js_load((const char *)kept->record, kept->record_bytes);
-	bool has_time = js_u64(js_get(record, "created_wall_ns"), &created_wall_ns);
+	if (!js_u64(js_get(record, "created_wall_ns"), &created_wall_ns))
+		created_wall_ns = 0;
 	js_free(record);
-	if (has_time && order->created_wall_ns && created_wall_ns != order->created_wall_ns)
+	if (incarnation_differs(incarnation_of(kept->view.volume_id, created_wall_ns),
+				incarnation_of(kept->view.volume_id, order->created_wall_ns)))
 		return true;
 
 	/* The order's own epoch comes first: a restored view goes on counting, and in time passes the replica's. */

@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "control/record/facts_value.h"
+#include "control/record/volume_document.h"
 
 #include <stdio.h>
 
@@ -195,9 +196,7 @@ bool document_scrub_differs(const struct facts *facts, const struct uuid *volume
 {
 	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, volume_id);
 	const struct fact_volume *v = d ? facts_volume(facts, volume_id) : NULL;
-	/* An older record is that of a deleted volume with the same id. */
-	return v && document_u64(d->value, "differing_bytes") &&
-	       document_u64(d->value, "finished_ms") >= v->created_wall_ns / NS_PER_MS;
+	return v && document_u64(volume_document_value(d, INCARNATION_OF(v)), "differing_bytes");
 }
 
 uint32_t document_pool_format(const struct facts *facts)

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/size.h"
+#include "control/record/volume_document.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/snapshot_cap.h"
 
@@ -34,6 +35,11 @@ struct attempt {
 	struct backup_entry *backups; /* all of the volume's */
 };
 
+static struct incarnation volume_of(const struct scheduled_volume *v)
+{
+	return incarnation_of_ms(v->id, (uint64_t)v->created_ms);
+}
+
 /* False once the run is another node's, or nobody's. Its result is then not stored here. */
 static bool is_ours(struct attempt *a)
 {
@@ -44,7 +50,8 @@ static bool is_ours(struct attempt *a)
 						   schedule_run_name(&a->s->id, &a->volume.id, name));
 	struct scheduled_volume now;
 	return !node_is_stopping(a->node) && schedule && run && run->revision == a->run.revision &&
-	       scheduled_volume_here(a->node, &a->volume.id, &now);
+	       scheduled_volume_here(a->node, &a->volume.id, &now) &&
+	       incarnation_equal(volume_of(&now), volume_of(&a->volume));
 }
 
 static int run_store(struct attempt *a)
@@ -52,7 +59,8 @@ static int run_store(struct attempt *a)
 	char name[SCHEDULE_RUN_NAME_SIZE];
 	struct node_why why;
 	return document_put(a->node, DOCUMENT_SCHEDULE_RUN, schedule_run_name(&a->s->id, &a->volume.id, name),
-			    schedule_run_encode(&a->run), a->run.revision, &why);
+			    volume_document_stamp(schedule_run_encode(&a->run), volume_of(&a->volume)),
+			    a->run.revision, &why);
 }
 
 static void item_add(struct attempt *a, const struct uuid *id, int64_t slot_s, bool is_damaged)

@@ -1,6 +1,8 @@
 /* schedule_volumes.c: which volumes a schedule covers, and how it is doing on each. Any node can tell, from its table of facts. */
 #include "control/schedule/schedule_impl.h"
 
+#include "control/record/volume_document.h"
+#include "control/runner/owned.h"
 #include "data/export/engine_incomplete.h"
 
 #include <stdio.h>
@@ -116,7 +118,7 @@ int64_t schedule_selected_ms(const struct node *n, const struct schedule *s, con
 		       : (int64_t)u64_min(u64_max(since_ms, (uint64_t)v->created_ms), TIME_MAX_S * MS_PER_S);
 }
 
-void schedule_run_load(const struct node *n, const struct uuid *schedule_id, const struct uuid *volume_id,
+void schedule_run_load(struct node *n, const struct uuid *schedule_id, const struct uuid *volume_id,
 		       struct schedule_run *out)
 {
 	char name[SCHEDULE_RUN_NAME_SIZE];
@@ -124,7 +126,8 @@ void schedule_run_load(const struct node *n, const struct uuid *schedule_id, con
 						 schedule_run_name(schedule_id, volume_id, name));
 	*out = (struct schedule_run){0};
 	if (d)
-		schedule_run_decode(d->value, d->revision, out);
+		schedule_run_decode(volume_document_value(d, job_volume_find(n, volume_id)), d->revision,
+				    out);
 }
 
 uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one)

@@ -63,7 +63,6 @@ static void errors_record(struct node_pool *p, struct scrub_pool *state, const s
 /* A crash has left unverified blocks in the volume. A scrub reads them, so they are decided and reported now, and not whenever a client gets to them. */
 static int unverified_request(struct node_pool *p, const struct fact_pool *f, const struct uuid *volume_id)
 {
-	char name[UUID_TEXT_LEN + 1];
 	struct node *n = p->node;
 	struct node_why why;
 	struct scrub_record record;
@@ -75,12 +74,10 @@ static int unverified_request(struct node_pool *p, const struct fact_pool *f, co
 		next.scrub_request_ms = u64_max(scrub_now_ms(n), f->scrub_request_ms + 1);
 		return node_pool_record_swap(n, &next, &why);
 	}
-	const struct document *d = document_find_id(node_facts(n), DOCUMENT_SCRUB, volume_id);
 	scrub_record_load(n, volume_id, &record);
 	record.asked_ms =
 		u64_max(scrub_now_ms(n), u64_max(record.last.request_ms, record.progress.request_ms) + 1);
-	return document_put(n, DOCUMENT_SCRUB, uuid_format(volume_id, name), scrub_record_encode(&record),
-			    d ? d->revision : 0, &why);
+	return scrub_record_store(n, volume_id, &record, &why);
 }
 
 /* ---- adding checksums ---- */

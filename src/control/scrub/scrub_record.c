@@ -1,6 +1,9 @@
 /* scrub_record.c: see scrub_record.h. */
 #include "control/scrub/scrub_record.h"
 
+#include "control/record/volume_document.h"
+#include "control/runner/owned.h"
+
 #include <stdio.h>
 
 #define DAY_MS	    (SCRUB_DAY_S * 1000)
@@ -127,13 +130,20 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	return o;
 }
 
-void scrub_record_load(const struct node *n, const struct uuid *volume_id, struct scrub_record *out)
+void scrub_record_load(struct node *n, const struct uuid *volume_id, struct scrub_record *out)
 {
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_SCRUB, volume_id);
-	const struct fact_volume *v = d ? facts_volume(node_facts(n), volume_id) : NULL;
-	scrub_record_decode(d ? d->value : NULL, out);
-	if (v && out->finished_ms && out->finished_ms < v->created_wall_ns / NS_PER_MS)
-		*out = (struct scrub_record){0}; /* of a deleted volume that had the same id */
+	scrub_record_decode(d ? volume_document_value(d, job_volume_find(n, volume_id)) : NULL, out);
+}
+
+int scrub_record_store(struct node *n, const struct uuid *volume_id, const struct scrub_record *r,
+		       struct node_why *why)
+{
+	char name[UUID_TEXT_LEN + 1];
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_SCRUB, volume_id);
+	return document_put(n, DOCUMENT_SCRUB, uuid_format(volume_id, name),
+			    volume_document_stamp(scrub_record_encode(r), job_volume_find(n, volume_id)),
+			    d ? d->revision : 0, why);
 }
 
 const char *scrub_result_name(const struct scrub_record *r)

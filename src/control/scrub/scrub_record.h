@@ -4,7 +4,7 @@
  *     scrub/VOLUME              the result of its last scrub, and how far the present one has got. Written by the node that serves the volume
  *     scrub-settings/cluster    set by people
  *
- * Nothing here suspends.
+ * Only scrub_record_store suspends.
  */
 #ifndef OXBOW_CONTROL_SCRUB_SCRUB_RECORD_H
 #define OXBOW_CONTROL_SCRUB_SCRUB_RECORD_H
@@ -66,7 +66,11 @@ struct scrub_record {
 /* Whatever is missing or malformed reads as zero, so a bad record costs one more scrub. */
 void scrub_record_decode(const struct js *value, struct scrub_record *out);
 struct js *scrub_record_encode(const struct scrub_record *r);
-void scrub_record_load(const struct node *n, const struct uuid *volume_id, struct scrub_record *out);
+/* The record of a deleted volume with this id reads as none. */
+void scrub_record_load(struct node *n, const struct uuid *volume_id, struct scrub_record *out);
+/* Replaces what scrub_record_load has just read. Suspends; errors are those of document_put. */
+OX_CHECKED int scrub_record_store(struct node *n, const struct uuid *volume_id, const struct scrub_record *r,
+				  struct node_why *why);
 /* "clean", "repaired", "differs" or "damaged"; NULL: it was never scrubbed. */
 const char *scrub_result_name(const struct scrub_record *r);
 struct js *scrub_ranges_encode(const struct scrub_result *r);

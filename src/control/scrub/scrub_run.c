@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/volume_document.h"
 #include "data/mirror/incomplete.h"
 
 #include <stdio.h>
@@ -44,8 +45,8 @@ static struct scrub_subject subject_of(const struct facts *facts, const struct u
 	if (upgraded_ms >= s.created_ms)
 		s.request_ms = upgraded_ms;
 	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, volume_id);
-	if (d)
-		s.request_ms = u64_max(s.request_ms, document_u64(d->value, "asked_ms"));
+	const struct js *record = volume_document_value(d, incarnation_of(*volume_id, created_wall_ns));
+	s.request_ms = u64_max(s.request_ms, document_u64(record, "asked_ms"));
 	for (uint32_t i = 0; facts && i < (view ? view->count : 1); i++) {
 		const struct fact_pool *pool = facts_pool(facts, view ? &view->pools[i] : pool_id);
 		if (pool && pool->scrub_request_ms >= s.created_ms)
@@ -87,7 +88,6 @@ enum outcome { GOES_ON, FINISHED, CANCELLED };
 /* OXE_NOENT: the record is not this node's to write. */
 static int run_store(struct scrub_run *run, enum outcome outcome)
 {
-	char name[UUID_TEXT_LEN + 1];
 	struct node *n = run->ss->node;
 	struct scrub_subject subject;
 	struct scrub_record record;
@@ -97,7 +97,6 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		return OXE_NOENT;
 	if (!node_meta_is_usable(n))
 		return OXE_NOTREADY;
-	const struct document *d = document_find_id(node_facts(n), DOCUMENT_SCRUB, &run->volume_id);
 	scrub_record_load(n, &run->volume_id, &record);
 	record.progress = run->progress;
 	record.progress.is_running = outcome == GOES_ON;
@@ -113,8 +112,7 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		record.last.request_ms = request_ms;
 		record.last.repaired_bytes = run->progress.repaired_bytes;
 	}
-	const int err = document_put(n, DOCUMENT_SCRUB, uuid_format(&run->volume_id, name),
-				     scrub_record_encode(&record), d ? d->revision : 0, &why);
+	const int err = scrub_record_store(n, &run->volume_id, &record, &why);
 	struct mirrored *v = outcome == FINISHED ? mirrored_find(n, &run->volume_id) : NULL;
 	if (v) /* a removal may wait for the result */
 		mirrored_poke(v);
@@ -390,7 +388,7 @@ int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volume *out, st
 
 struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v)
 {
-	const struct node *n = ss->node;
+	struct node *n = ss->node;
 	const struct scrub_run *run = scrub_run_find(ss, &v->info.id);
 	const struct scrub_settings settings = scrub_settings_load(n);
 	const struct scrub_subject subject =

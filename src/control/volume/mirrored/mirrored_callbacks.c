@@ -64,8 +64,7 @@ void mirrored_pools_publish(struct node *n)
 
 void mirrored_publish(struct mirrored *v)
 {
-	const struct document *scrub = document_find_id(&v->node->meta->facts, DOCUMENT_SCRUB, &v->id);
-	v->is_known_to_differ = scrub && document_u64(scrub->value, "differing_bytes");
+	v->is_known_to_differ = document_scrub_differs(&v->node->meta->facts, &v->id);
 	v->is_recovering = fact_view_is_recovering(facts_view(&v->node->meta->facts, &v->id));
 }
 
@@ -167,7 +166,7 @@ static bool is_own_keepsake(void *keeper, const struct keepsake *kept)
 	struct js *record = js_load((const char *)kept->record, kept->record_bytes);
 	bool has_time = js_u64(js_get(record, "created_wall_ns"), &created_wall_ns);
 	js_free(record);
-	return f && has_time && created_wall_ns == f->created_wall_ns;
+	return f && has_time && incarnation_equal(incarnation_of(f->id, created_wall_ns), INCARNATION_OF(f));
 }
 
 static bool accepts_keepsake(void *keeper, const struct keepsake *kept)

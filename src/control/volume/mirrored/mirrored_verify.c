@@ -24,6 +24,7 @@
 #include "control/context/node_impl.h"
 #include "control/record/document.h"
 #include "control/record/pool_ref.h"
+#include "control/record/volume_document.h"
 #include "data/mirror/mirror_lost.h"
 
 #include <stdio.h>
@@ -73,8 +74,11 @@ bool mirrored_loss_record(struct mirrored *v)
 	char name[UUID_TEXT_LEN + 1];
 	struct node_why why;
 	const struct document *d = document_find_id(&v->node->meta->facts, DOCUMENT_SCRUB, &v->id);
-	const bool is_stored = d && js_true(js_get(d->value, "has_lost_blocks"));
-	if (is_stored || (d && document_u64(d->value, "unreadable_bytes"))) {
+	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
+	const struct incarnation volume = incarnation_of(v->id, f ? f->created_wall_ns : 0);
+	const struct js *record = volume_document_value(d, volume);
+	const bool is_stored = js_true(js_get(record, "has_lost_blocks"));
+	if (is_stored || document_u64(record, "unreadable_bytes")) {
 		RT_CLAIM(v->rt); /* a scrub may end in between */
 		if (mirror_lost_blocks(v->mirror) == LOST_BLOCKS_UNKNOWN)
 			mirror_lost_blocks_note(v->mirror);
@@ -86,9 +90,9 @@ bool mirrored_loss_record(struct mirrored *v)
 	struct mirror_scrub_status scrub;
 	mirror_scrub_status(v->mirror, &scrub);
 	const bool wants_scrub =
-		is_stored ? document_u64(d->value, "unreadable_bytes") != 0 /* that result is out of date */
+		is_stored ? document_u64(record, "unreadable_bytes") != 0 /* that result is out of date */
 			  : !scrub.is_running && !scrub.lost_bytes;
-	struct js *value = d ? js_copy(d->value) : js_object();
+	struct js *value = volume_document_stamp(record ? js_copy(record) : js_object(), volume);
 	js_set_bool(value, "has_lost_blocks", !is_stored);
 	js_set_bool(value, "wants_scrub", wants_scrub);
 	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
