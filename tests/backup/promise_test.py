@@ -194,7 +194,8 @@ def another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged():
         min(pathlib.Path(source.folder).glob("volumes/*/log/[0-9]*")).write_bytes(b"")
         warning = "newest record of volume db is damaged"
         for command in (("restore", "db", "older", "--wait"), ("restore", "db", "--into", "older", "--yes", "--wait"),
-                        ("export", "db", node.folder, "--from", source.folder), ("restore", "db", "spare", "--standby", "--wait")):
+                        ("export", "db", node.folder, "--from", source.folder), ("restore", "db", "spare", "--standby", "--wait"),
+                        ("list", "db"), ("list", "--from", source.folder)):
             refused(node, warning, "backup", *command, status=0)
         wait_until(lambda: warning in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
         expect("it has backup one" in refused(node, warning, "volume", "promote", "spare", status=0), "the promotion")

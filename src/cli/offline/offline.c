@@ -187,8 +187,13 @@ static int list(struct cli *cli, struct target *target)
 		   : target_list(target, NULL, &found, &why))
 		fail(EXIT_FAILED, "", "%s", why.text);
 	struct js *body = js_object(), *backups = js_array();
-	for (size_t i = 0; i < found.count; i++)
-		js_push(backups, offline_backup_describe(target, &found.backups[i]));
+	for (size_t i = 0; i < found.count; i++) {
+		const struct backup_info *b = &found.backups[i];
+		js_push(backups, offline_backup_describe(target, b));
+		if (b->is_log_damaged &&
+		    (i + 1 == found.count || !uuid_equal(&b[1].volume_id, &b->volume_id)))
+			show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, b->volume_name);
+	}
 	js_set(body, "backups", backups);
 	js_set_bool(body, "is_partial", found.unreadable_count > 0);
 	if (found.unreadable_count > 0)

@@ -72,19 +72,28 @@ int volume_backups_create(struct call *c)
 	return err ? err : result_durable_job(c, &request.id, created);
 }
 
-/* Appends one target's backups, and what could not be read. */
-static int target_backups_push(struct call *c, const char *target, struct js *backups, struct js *warnings)
+/* Appends one target's backups, and what could not be read. Sets *is_partial if that is a whole volume. */
+static int target_backups_push(struct call *c, const char *target, struct js *backups, struct js *warnings,
+			       bool *is_partial)
 {
 	struct backup_list list;
 	char text[OBJECTS_WHY_SIZE + 200];
 	int err = backup_list_infos(c->api->backups, target, arg_text(c, "volume"), &list, &c->why);
 	for (size_t i = 0; !err && i < list.count; i++) {
-		js_push(backups, show_backup(target, &list.backups[i]));
+		const struct backup_info *b = &list.backups[i];
+		js_push(backups, show_backup(target, b));
+		if (b->is_log_damaged &&
+		    (i + 1 == list.count || !uuid_equal(&b[1].volume_id, &b->volume_id))) {
+			snprintf(text, sizeof(text), "target %s: " BACKUP_LOG_DAMAGED_FORMAT, target,
+				 b->volume_name);
+			js_push_text(warnings, text);
+		}
 		turn_take(&c->shown, 1);
 	}
 	if (!err && list.unreadable_count) {
 		snprintf(text, sizeof(text), "target %s: the records of %zu volumes cannot be read: %s",
 			 target, list.unreadable_count, list.unreadable_why.text);
+		*is_partial = true;
 		js_push_text(warnings, text);
 	}
 	backup_list_free(&list);
@@ -121,16 +130,19 @@ int backups_list(struct call *c)
 	if (err)
 		return err;
 	struct js *backups = js_array(), *warnings = js_array();
+	bool is_partial = false;
 	if (*only)
-		err = target_backups_push(c, only, backups, warnings);
+		err = target_backups_push(c, only, backups, warnings, &is_partial);
 	for (const char *next; !*only && (next = backup_target_next(b, name)) != NULL;) {
 		snprintf(name, sizeof(name), "%s", next);
-		if (target_backups_push(c, name, backups, warnings) != 0)
+		if (target_backups_push(c, name, backups, warnings, &is_partial) != 0) {
 			js_push_text(warnings, c->why.message);
+			is_partial = true;
+		}
 	}
 	result_list(c, "backups", backups);
 	js_set(c->result, "jobs", unfinished_jobs(c, only));
-	js_set_bool(c->result, "is_partial", js_length(warnings) != 0);
+	js_set_bool(c->result, "is_partial", is_partial);
 	js_set(c->result, "warnings", warnings);
 	return err;
 }

@@ -28,6 +28,21 @@ static const char *state_of(const struct job *job, bool is_standby)
 	return job->state == JOB_QUEUED ? "queued" : "running";
 }
 
+/* The source's schedule is not known here, and may leave out a long weekend. NULL, or a text to be free()d. */
+static char *source_silence(const struct job *job, uint64_t now_wall_ns)
+{
+	const uint64_t day_s = 86400, gap_s = document_u64(job->checkpoint, "schedule_gap_s");
+	uint64_t created_wall_ns;
+	if (!gap_s || !js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns))
+		return NULL;
+	const uint64_t age_s = (u64_max(now_wall_ns, created_wall_ns) - created_wall_ns) / NS_PER_S;
+	return age_s > 4 * day_s && age_s / 3 > gap_s
+		       ? mem_printf(
+				 "its source's scheduled backups have stopped: the last one is %llu days old",
+				 (unsigned long long)(age_s / day_s))
+		       : NULL;
+}
+
 /* A standby may take one interval to apply a backup, and may miss one look at its target. NULL, or a text to be free()d. */
 static char *standby_behind(const struct job *job, uint64_t now_wall_ns)
 {
@@ -38,7 +53,7 @@ static char *standby_behind(const struct job *job, uint64_t now_wall_ns)
 		since_wall_ns = job->created_wall_ns;
 	const unsigned long long passed_s = (u64_max(now_wall_ns, since_wall_ns) - since_wall_ns) / NS_PER_S;
 	if (uuid_is_nil(&job->id) || passed_s <= (applying ? interval_s : 2 * interval_s + CHECK_GRACE_S))
-		return NULL;
+		return source_silence(job, now_wall_ns);
 	return applying
 		       ? mem_printf("after %llu s it has not finished applying backup %s", passed_s, applying)
 		       : mem_printf("it has not checked its target for %llu s", passed_s);

@@ -129,6 +129,20 @@ static const struct backup_info *backup_due(const struct backup_list *list,
 	return is_newer ? latest : NULL;
 }
 
+/* The longest time between two of the scheduled backups in the list; 0 if it has fewer. */
+static uint64_t schedule_gap_s(const struct backup_list *list)
+{
+	uint64_t gap_ns = 0, last_ns = 0;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
+		if (!b->is_complete || !*b->schedule || b->created_wall_ns <= last_ns)
+			continue;
+		if (last_ns)
+			gap_ns = u64_max(gap_ns, b->created_wall_ns - last_ns);
+		last_ns = b->created_wall_ns;
+	}
+	return u64_div_up(gap_ns, NS_PER_S);
+}
+
 /* What users are shown. `due`: a backup that is about to be applied, or NULL. */
 static struct js *status_of(const struct standby *s, const struct backup_info *applied,
 			    const struct backup_info *due)
@@ -326,6 +340,7 @@ static int catch_up(struct standby *s, struct node_why *why)
 	if (!err) {
 		snapshots_delete(s, &s->applied.id);
 		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
+		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));
 		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || is_to_be_promoted(s))
 			err = successor_seek(s, &list, status, why);
 		if (err)

@@ -12,6 +12,8 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -140,9 +142,51 @@ static int parents_walk(int at_fd, char *path, bool should_make)
 	return os_errno;
 }
 
+/* The deepest mount point in a table such as /etc/fstab that `path` is in; "" if there is none. False: the table cannot be read. */
+static bool mount_point_find(const char *table, const char *path, char out[OBJECTS_URL_MAX])
+{
+	char line[PATH_MAX];
+	struct mntent entry;
+	FILE *file = setmntent(table, "re");
+	*out = '\0';
+	if (!file)
+		return false;
+	while (getmntent_r(file, &entry, line, sizeof(line))) {
+		size_t len = strlen(entry.mnt_dir);
+		while (len && entry.mnt_dir[len - 1] == '/')
+			len--;
+		if (len > strlen(out) && strncmp(path, entry.mnt_dir, len) == 0 &&
+		    (!path[len] || path[len] == '/'))
+			snprintf(out, OBJECTS_URL_MAX, "%.*s", (int)len, path);
+	}
+	endmntent(file);
+	return true;
+}
+
+/* A new target is empty anyway, so only /etc/fstab tells that it would lie under an unmounted mount point. */
+static int fstab_check(struct folder_task *t)
+{
+	char wanted[OBJECTS_URL_MAX], mounted[OBJECTS_URL_MAX];
+	if (!mount_point_find("/etc/fstab", t->root, wanted) || !*wanted)
+		return 0;
+	char *real = realpath(wanted, NULL);
+	const bool is_unmounted =
+		real && mount_point_find("/proc/self/mounts", real, mounted) && strcmp(mounted, real) != 0;
+	free(real);
+	return is_unmounted
+		       ? objects_fail(
+				 &t->request.cause, OXE_INVAL,
+				 "%s is in /etc/fstab, but is not mounted on this machine. Mount it first",
+				 wanted)
+		       : 0;
+}
+
 static int root_open(struct folder_task *t)
 {
 	bool is_write = t->request.op == OBJECTS_PUT || t->request.op == OBJECTS_CREATE;
+	const int err = t->is_new && is_write ? fstab_check(t) : 0;
+	if (err)
+		return err;
 	t->root_fd = open(t->root, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	if (t->root_fd < 0 && errno == ENOENT && t->is_new) {
 		if (!is_write)

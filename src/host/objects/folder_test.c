@@ -20,6 +20,8 @@ static atomic_uint file_syncs, folder_syncs;
 static sem_t entered, released;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+FILE *__real_setmntent(const char *table, const char *mode);
+FILE *__wrap_setmntent(const char *table, const char *mode);
 int __real_fsync(int fd);
 int __wrap_fsync(int fd);
 int __real_linkat(int from_fd, const char *from, int to_fd, const char *to, int flags);
@@ -43,6 +45,14 @@ int __wrap_linkat(int from_fd, const char *from, int to_fd, const char *to, int 
 	if (repeats_links)
 		__real_linkat(from_fd, from, to_fd, to, flags);
 	return __real_linkat(from_fd, from, to_fd, to, flags);
+}
+
+/* The tables are the files fstab and mounts in the test's folder. */
+FILE *__wrap_setmntent(const char *table, const char *mode)
+{
+	char path[256];
+	snprintf(path, sizeof(path), "%s%s", root, strrchr(table, '/'));
+	return __real_setmntent(path, mode);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
@@ -106,6 +116,34 @@ static void unmounted(void)
 TEST(an_empty_mount_point_is_not_an_empty_target)
 {
 	run(unmounted);
+}
+
+static void table_write(const char *table, const char *mount_point)
+{
+	FILE *file = fopen(path_of(table), "we");
+	CHECK(file);
+	fprintf(file, "/dev/a / ext4 rw 0 0\nserver:/b %s nfs rw 0 0\n", path_of(mount_point));
+	fclose(file);
+}
+
+static void new_and_unmounted(void)
+{
+	CHECK_EQ(mkdir(path_of("mnt"), 0700), 0);
+	table_write("fstab", "mnt/");
+	table_write("mounts", "other");
+	struct objects *store = store_open("mnt/t", true, 0), *beside = store_open("mnt2", true, 0);
+	CHECK_ERR(objects_put(store, "repo.json", "x", 1, &why), OXE_INVAL);
+	CHECK(strstr(why.text, "not mounted") && access(path_of("mnt/t"), F_OK) != 0);
+	CHECK_OK(objects_put(beside, "repo.json", "x", 1, &why));
+	table_write("mounts", "mnt");
+	CHECK_OK(objects_put(store, "repo.json", "x", 1, &why));
+	objects_close(store);
+	objects_close(beside);
+}
+
+TEST(no_target_is_made_under_a_mount_point_that_is_not_mounted)
+{
+	run(new_and_unmounted);
 }
 
 static void durable(void)

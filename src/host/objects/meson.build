@@ -8,7 +8,7 @@ host_objects_dep = declare_dependency(link_with: host_objects_lib, dependencies:
 test('objects_contract', executable('objects_contract_test', 'objects_contract_test.c',
   dependencies: [host_objects_dep, host_dep, test_dep]), suite: 'unit', timeout: 120)
 test('folder', executable('folder_test', 'folder_test.c', dependencies: [host_objects_dep, host_dep, test_dep],
-  link_args: ['-Wl,--wrap=fsync', '-Wl,--wrap=linkat']), suite: 'unit', timeout: 120)
+  link_args: ['-Wl,--wrap=fsync', '-Wl,--wrap=linkat', '-Wl,--wrap=setmntent']), suite: 'unit', timeout: 120)
 test('s3', executable('s3_test', 's3_test.c', dependencies: [host_objects_dep, host_dep, test_dep]), suite: 'unit')
 executable('objects_client', '../../../tests/backup/objects_client.c', dependencies: [host_objects_dep, host_dep], build_by_default: products)
 if fuzzing
