@@ -92,6 +92,25 @@ static void bare_attachments_warn(struct cli *cli, const char *id)
 	answer_free(&a);
 }
 
+/* The command replaces all of a host's secrets, so one that is left out goes. NULL, or what the host has and `request` lacks. */
+static const char *secret_left_out(struct cli *cli, const char *id, const struct js *request)
+{
+	static const char *const kinds[][3] = {
+		{"has_secret", "secret", "secret"},
+		{"has_tls_key", "tls_key", "TLS key"},
+		{"has_controller_secret", "controller_secret", "controller secret"}};
+	const char *left_out = NULL;
+	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", id, "/hosts"));
+	const struct js *hosts = js_get(a.body, "hosts");
+	for (size_t i = 0; i < js_length(hosts); i++)
+		for (size_t k = 0; !left_out && k < ARRAY_COUNT(kinds); k++)
+			if (js_path_is(js_at(hosts, i), "nqn", cli->args[1]) &&
+			    js_true(js_get(js_at(hosts, i), kinds[k][0])) && !js_get(request, kinds[k][1]))
+				left_out = kinds[k][2];
+	answer_free(&a);
+	return left_out;
+}
+
 int volume_allow(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -112,7 +131,13 @@ int volume_allow(struct cli *cli)
 		js_set_text(body, "tls_key", tls_key);
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
+	const char *removed = secret_left_out(cli, id, body);
 	struct answer a = daemon_ask(cli, "PUT", host_target(cli, id, ""), body);
+	if (removed)
+		show_warning(cli,
+			     "%s no longer has a %s; to keep it, repeat the command with all of the host's "
+			     "secrets",
+			     cli->args[1], removed);
 	if (secret || tls_key)
 		bare_attachments_warn(cli, id);
 	show_allowed(cli, &a, &made);

@@ -58,7 +58,8 @@ def hosts_are_allowed_and_disallowed(daemon, directory):
     expect("nqn.x:c, with TLS, with a secret\n" in shown and both[-1] not in shown, shown)
     with open(file, "w", encoding="utf-8") as out:
         out.write(both[-1] + "\n")
-    daemon.cli("volume", "allow", "data", "nqn.x:c", "--tls-key-file", file)
+    said = daemon.cli("volume", "allow", "data", "nqn.x:c", "--tls-key-file", file).stderr
+    expect("no longer has a secret" in said, said)
     daemon.cli("volume", "allow", "data", "nqn.x:c", "--secret-file", file, status=1)
     daemon.cli("volume", "allow", "data", "nqn.x:d", "--secret-file", directory + "/none", status=2)
     daemon.cli("volume", "allow", "data", "nqn.x:d", "--secret-file", file, "--generate-secret", status=2)
