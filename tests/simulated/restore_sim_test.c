@@ -3,6 +3,7 @@
  * all the time, and must never get anything but a whole version. `oxbow-sim --nodes` mixes restores and standbys with random faults.
  */
 #include "control/restore/restore.h"
+#include "control/runner/paced_io.h"
 #include "control/volume/volume_io.h"
 #include "data/export/engine_incomplete.h"
 #include "data/export/engine_route.h"
@@ -673,6 +674,28 @@ TEST(a_volume_does_not_count_as_promoted_because_a_deleted_one_with_its_id_was)
 	scenario_play(repeated_promotion_plot, 1);
 }
 
+static void silent_source_plot(void)
+{
+	story_begin();
+	backup_make(0);
+	for (unsigned i = 5; i < 7; i++) {
+		char id[UUID_TEXT_LEN + 1];
+		must("POST", "/v1/volumes/src/backups", "{\"name\":\"n%u\",\"origin\":\"nightly\"}", i);
+		snprintf(id, sizeof(id), "%s", replied("id"));
+		job_await_done(id);
+	}
+	must("POST", "/v1/backups/src/restore", "{" NEW ",\"standby\":true,%s}", placement());
+	AWAIT(standby_shows("backup", "n6") && shows(VOLUME, "\"behind\":null"));
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + 5 * 86400ull * NS_PER_S);
+	AWAIT(shows(VOLUME, "scheduled backups have stopped: the last one is 5 days old"));
+}
+
+TEST(a_standby_is_behind_once_the_scheduled_backups_of_its_source_have_stopped)
+{
+	scenario_play(silent_source_plot, 1);
+}
+
 static void repeated_creation_plot(void)
 {
 #define CREATION "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":4096,"
@@ -714,6 +737,146 @@ TEST(a_clone_of_a_deleted_snapshot_passes_neither_for_one_of_the_next_with_its_i
 	scenario.is_local = false;
 }
 
+static void empty_clone_plot(void)
+{
+	static const char clone[] = "{\"name\":\"clone\",\"id\":\"" ID(6) "\"}",
+			  full[] = "{\"name\":\"full\",\"id\":\"" ID(7) "\",\"full_copy\":true}";
+	story_begin();
+	volume_make(POOL_BLOCK_BYTES);
+	content_write("v", &story.versions[0]);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
+	must("POST", "/v1/volumes", "{\"name\":\"clone\",\"id\":\"" ID(6) "\",\"size_bytes\":%llu,%s}",
+	     (unsigned long long)story.versions[0].block_count * POOL_BLOCK_BYTES, placement());
+	EXPECT(call(w.machines, "POST", "/v1/snapshots/v@s/clone", "%s", clone) == 409);
+	EXPECT(call(w.machines, "POST", "/v1/snapshots/v@none/clone", "%s", clone) == 404);
+	must("POST", "/v1/snapshots/v@s/clone", "%s", full);
+	AWAIT(shows("/v1/volumes/full", "\"is_clone\":false"));
+	EXPECT(call(w.machines, "POST", "/v1/snapshots/v@s/clone", "%s", full) == 200);
+	must("DELETE", "/v1/snapshots/v@s", "%s", "");
+	EXPECT(call(w.machines, "POST", "/v1/snapshots/v@s/clone", "%s", full) == 200);
+}
+
+TEST(an_empty_volume_does_not_pass_for_a_flattened_clone)
+{
+	scenario.is_local = true;
+	scenario_play(empty_clone_plot, 1);
+	scenario.is_local = false;
+}
+
+static void repeated_revert_plot(void)
+{
+#define REVERT_TO(name) "{\"snapshot\":\"" name "\",\"head_id\":\"" ID(6) "\"}"
+	scenario.is_local = scenario.variant;
+	story_begin();
+	volume_make(POOL_BLOCK_BYTES);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"old\",\"id\":\"" ID(5) "\"}");
+	EXPECT(call(w.machines, "POST", VOLUME "/snapshots", "{\"name\":\"x\",\"id\":\"" ID(5) "\"}") == 409);
+	EXPECT(must("POST", VOLUME "/snapshots", "{\"name\":\"old\",\"id\":\"" ID(5) "\"}") == 200);
+	content_write("v", &story.versions[0]);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
+	must("POST", VOLUME "/revert", REVERT_TO("s"));
+	content_write("v", &story.versions[1]);
+	if (!scenario.is_local) {
+		must("POST", VOLUME "/snapshots", "{\"name\":\"later\"}");
+		must("POST", VOLUME "/move", "{\"node\":\"b\"}");
+		all_answer(409, VOLUME "/revert", REVERT_TO("later"));
+	}
+	int status;
+	AWAIT((status = call(w.machines, "POST", VOLUME "/revert", REVERT_TO("old"))) < 500);
+	EXPECT(status == 409 && strstr(scenario.reply, "to another snapshot"));
+	must("POST", VOLUME "/revert", REVERT_TO("s"));
+	EXPECT(export_holds("v", &story.versions[1]));
+	scenario.is_local = false;
+}
+
+TEST(the_id_of_a_revert_or_a_snapshot_does_not_make_another_request_a_repeat)
+{
+	scenario_play(repeated_revert_plot, 2);
+}
+
+/* A scenario's requests are too short to carry a block. */
+static void import_write_main(void *is_done)
+{
+	static _Alignas(RT_IO_ALIGN) const uint8_t block[POOL_BLOCK_BYTES] = {1};
+	struct node_why why;
+	struct volume_io io;
+	struct uuid id;
+	EXPECT(uuid_parse(ID(1), &id) == 0 && volume_io_open(w.machines[0].node, &id, &io, &why) == 0);
+	EXPECT(paced_write(&io, block, 0, sizeof(block), true) == 0 && volume_io_flush(&io) == 0);
+	*(bool *)is_done = true;
+}
+
+static void repeated_import_plot(void)
+{
+#define IMPORTED "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":4096,"
+	char request[200];
+	bool is_written = false;
+	const struct content zeroes = {.block_count = 1};
+	scenario.is_local = scenario.variant;
+	must("POST", "/v1/imports", IMPORTED "%s}", placement());
+	fiber_spawn_big(w.machines[0].rt, "write", import_write_main, &is_written);
+	AWAIT(is_written);
+	machine_kill(&w.machines[2], 0);
+	EXPECT(must("POST", "/v1/imports", IMPORTED "%s,\"restart\":true}", placement()) == 200);
+	EXPECT(strstr(scenario.reply, "\"is_imported\":false"));
+	must("POST", "/v1/imports/" ID(1) "/commit", "%s", "");
+	machine_start(&w.machines[2]);
+	EXPECT(export_holds("v", &zeroes));
+
+	snprintf(request, sizeof(request), IMPORTED "%s,\"restart\":true}", placement());
+	all_answer(200, "/v1/imports", request);
+	EXPECT(strstr(scenario.reply, "\"is_imported\":true"));
+	all_answer(409, "/v1/imports", IMPORTED "\"pool\":\"b\"}");
+	EXPECT(strstr(scenario.reply, "its pools are not b"));
+	all_answer(409, "/v1/imports", IMPORTED "\"block_size_bytes\":4096}");
+	EXPECT(strstr(scenario.reply, "its block size is 512, not 4096"));
+	all_answer(409, "/v1/volumes", IMPORTED "\"encrypted\":true}");
+	EXPECT(strstr(scenario.reply, "is not encrypted"));
+	scenario.is_local = false;
+}
+
+TEST(a_repeated_import_starts_again_without_a_replica_and_is_compared_once_it_has_finished)
+{
+	scenario_play(repeated_import_plot, 2);
+}
+
+static void schedules_join(void *machine)
+{
+	api_schedules_start(((struct machine *)machine)->api, NULL);
+}
+
+/* The deletion cannot reach the metastore, and the next volume is there before its records expire. */
+static void leftover_records_plot(void)
+{
+	volume_make(POOL_BLOCK_BYTES);
+	must("PATCH", VOLUME "/labels", "{\"labels\":{\"tier\":\"gold\"}}");
+	must("POST", VOLUME "/scrub", "%s", "{}");
+	AWAIT(shows(VOLUME, "\"clean\""));
+	fiber_spawn_big(w.machines[0].rt, "join", schedules_join, w.machines);
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"action\":\"snapshot\",\"cron\":\"0 2 1 6 *\",\"all_volumes\":true}");
+	must("POST", "/v1/schedules/s/run", "%s", "");
+	AWAIT(shows("/v1/schedules/s", "\"last_made\":\"s-"));
+	fault_inject(NO_METASTORE, w.machines);
+	AWAIT(!node_meta_is_usable(w.machines->node));
+	must("DELETE", VOLUME, "%s", "");
+	fault_await_end();
+	AWAIT(node_meta_is_usable(w.machines->node));
+	volume_make(POOL_BLOCK_BYTES);
+	EXPECT(document_count(node_facts(w.machines->node), DOCUMENT_SCRUB) == 1);
+	EXPECT(document_count(node_facts(w.machines->node), DOCUMENT_SCHEDULE_RUN) == 1);
+	EXPECT(shows("/v1/schedules/s", ID(1)) && !strstr(scenario.reply, "\"last_made\":\"s-"));
+	EXPECT(shows(VOLUME, "labels") && !strstr(scenario.reply, "gold") &&
+	       !strstr(scenario.reply, "\"clean\""));
+}
+
+TEST(a_volume_does_not_get_the_labels_the_scrub_or_the_scheduled_runs_of_a_deleted_one_with_its_id)
+{
+	scenario.is_local = true;
+	scenario_play(leftover_records_plot, 1);
+	scenario.is_local = false;
+}
+
 static void repeated_group_plot(void)
 {
 	static const char group[] = "{\"name\":\"g\",\"volumes\":[\"v\"],\"id\":\"" ID(5) "\"}";
@@ -737,6 +900,7 @@ static void repeated_settings_plot(void)
 	static const struct {
 		const char *path, *first, *other;
 	} requests[] = {{"/v1/targets", TARGET "sim\"}", TARGET "other\"}"},
+			{"/v1/targets", TARGET "sim\"}", TARGET "sim\",\"is_read_only\":true}"},
 			{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", SCHEDULE "\"0 4 * * *\"}"},
 			{"/v1/imports", IMPORT "4096,\"replicas\":1}", IMPORT "8192,\"replicas\":1}"}};
 	volume_make(POOL_BLOCK_BYTES);
@@ -747,7 +911,7 @@ static void repeated_settings_plot(void)
 
 TEST(the_id_of_a_target_a_schedule_or_an_import_does_not_make_another_request_a_repeat)
 {
-	scenario_play(repeated_settings_plot, 3);
+	scenario_play(repeated_settings_plot, 4);
 }
 
 /* ---- sources that are replaced under a job ---- */
@@ -861,6 +1025,13 @@ static int last_block_read(struct engine *e, void *err)
 	return 0;
 }
 
+static int sector_write(struct engine *e, void *unused)
+{
+	static _Alignas(RT_IO_ALIGN) const uint8_t sector[512] = {1};
+	(void)unused;
+	return engine_write(e, sector, 999 * POOL_BLOCK_BYTES, sizeof(sector), 0);
+}
+
 /* In variant 1, release 0.2.0 began it. In variant 2, it is cancelled before the rest is declared lost. */
 static void replaced_instant_plot(void)
 {
@@ -874,6 +1045,7 @@ static void replaced_instant_plot(void)
 	AWAIT(first_backup_has_checkpoint());
 	backup_replace(scenario.variant == 1);
 	AWAIT(shows("/v1/jobs/" JOB, "--instant --skip-damaged"));
+	client_insist("v", sector_write, NULL); /* the rest of its block is nowhere */
 	if (scenario.variant == 2) {
 		must("DELETE", "/v1/jobs/" JOB, "%s", "");
 		AWAIT(shows("/v1/jobs/" JOB, "cancelled"));
