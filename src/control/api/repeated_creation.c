@@ -2,7 +2,7 @@
 #include "control/api/repeated_creation.h"
 
 #include "control/volume/master_keys.h"
-#include "data/mirror/incomplete.h"
+#include "control/volume/volume_io.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /*
  * nodes_ids.c: a script that runs again and again with the same names and ids (V21). Each round deletes what the last one made, creates a
- * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it. The last clone and the
- * last jobs are sometimes left, and a request may be refused because of them. The seed fails if
+ * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it, and reverts it. The last
+ * clone and the last jobs are sometimes left, and a request may be refused because of them. The seed fails if
  *
  *     something that is reported as made holds the data of another round
  *     a backup is reported as done, and cannot be found
@@ -15,7 +15,7 @@
 #define TRIES	 3u
 #define IO_NS	 (5 * NS_PER_S)
 
-enum object { VOLUME, SNAPSHOT, CLONE, GROUP, BACKUP, RESTORED, RESTORE_JOB, OBJECTS };
+enum object { VOLUME, SNAPSHOT, CLONE, GROUP, BACKUP, RESTORED, RESTORE_JOB, LATEST, REVERT, OBJECTS };
 
 static struct {
 	/* A request without a clear answer may still arrive, and would rightly act on a later round's objects. So that round takes a new set. */
@@ -160,6 +160,30 @@ static void backup_and_restore(uint32_t set)
 		round_check("restore", id[RESTORED], id[RESTORED], NULL);
 }
 
+/* Both snapshots hold the round's number. The second revert has the id of the first, and must not succeed without being done. */
+static void revert_twice(uint32_t set)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t junk[CELL_WORDS] = {UINT32_MAX};
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	char body[240];
+	snprintf(body, sizeof(body), "{\"name\":\"latest\",\"id\":\"%s\"}", id[LATEST]);
+	if (ids.is_unsure || ask(NULL, "POST", body, "/v1/volumes/%s/snapshots", id[VOLUME]) / 100 != 2)
+		return;
+	for (unsigned i = 0; i < 2 && !ids.is_unsure; i++) {
+		if (!cell_io(PATH_WRITE_FUA, id[VOLUME], id[VOLUME], NULL, junk)) {
+			ids.is_unsure = true;
+			return;
+		}
+		snprintf(body, sizeof(body), "{\"snapshot\":\"%s\",\"head_id\":\"%s\"}", i ? "s" : "latest",
+			 id[REVERT]);
+		const int status = ask(NULL, "POST", body, "/v1/volumes/%s/revert", id[VOLUME]);
+		ids.is_unsure |= status == 202; /* it is being copied */
+		if (status != 200)
+			return;
+		round_check("revert", id[VOLUME], id[VOLUME], NULL);
+	}
+}
+
 static void set_make(uint32_t set)
 {
 	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS] = {++ids.round};
@@ -191,6 +215,7 @@ static void set_make(uint32_t set)
 			    json_text(js_at(js_get(group, "snapshots"), 0), "id"), name);
 	js_free(group);
 	backup_and_restore(set);
+	revert_twice(set);
 }
 
 static void round_play(void)
