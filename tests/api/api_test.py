@@ -655,7 +655,7 @@ def walk_transfers(check):
     check.call("GET", f"/v1/snapshots/{marker}/data?offset_bytes=0&length_bytes=4096", status=409)
     check.call("POST", "/v1/exports", export, status=409)
     check.call("POST", f"{path}/commit")
-    expect(check.call("POST", "/v1/imports", new)["is_imported"], "a finished import takes data again")
+    expect(check.call("POST", "/v1/imports", new, status=409)["reason"] == "AlreadyImported", "a finished import is not named")
     check.call("POST", "/v1/imports", {**new, "id": new_id()}, status=409)
     for target, status in ((path, 409), (f"/v1/imports/{unknown}", 404)):
         check.call("PUT", f"{target}/data?offset_bytes=0", block, status=status)

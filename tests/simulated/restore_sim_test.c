@@ -818,14 +818,13 @@ static void repeated_import_plot(void)
 	AWAIT(is_written);
 	machine_kill(&w.machines[2], 0);
 	EXPECT(must("POST", "/v1/imports", IMPORTED "%s,\"restart\":true}", placement()) == 200);
-	EXPECT(strstr(scenario.reply, "\"is_imported\":false"));
 	must("POST", "/v1/imports/" ID(1) "/commit", "%s", "");
 	machine_start(&w.machines[2]);
 	EXPECT(export_holds("v", &zeroes));
 
 	snprintf(request, sizeof(request), IMPORTED "%s,\"restart\":true}", placement());
-	all_answer(200, "/v1/imports", request);
-	EXPECT(strstr(scenario.reply, "\"is_imported\":true"));
+	all_answer(409, "/v1/imports", request);
+	EXPECT(strstr(scenario.reply, "AlreadyImported"));
 	all_answer(409, "/v1/imports", IMPORTED "\"pool\":\"b\"}");
 	EXPECT(strstr(scenario.reply, "its pools are not b"));
 	all_answer(409, "/v1/imports", IMPORTED "\"block_size_bytes\":4096}");

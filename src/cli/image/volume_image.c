@@ -190,8 +190,8 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 	return body;
 }
 
-/* A daemon before 0.4.0 refuses the repeat of a finished import, for its name. *volume is then replaced by that volume. */
-static bool old_daemon_has_imported(struct cli *cli, const struct js *request, struct answer *volume)
+/* The repeat of a finished import is refused, by a daemon before 0.4.0 without a reason. *volume is then replaced by that volume. */
+static bool import_is_done(struct cli *cli, const struct js *request, struct answer *volume)
 {
 	if (volume->status != 409 || js_path_is(volume->body, "reason", "OtherSettings"))
 		return false;
@@ -241,11 +241,11 @@ int volume_import(struct cli *cli)
 	struct answer a;
 	image_file_runs(&file, &data);
 	client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &a);
-	if (a.status == 200 && cli->values[OPT_ID] && !js_true(js_get(a.body, "is_imported"))) {
+	if (a.status == 200 && cli->values[OPT_ID]) {
 		answer_free(&a);
 		a = import_restart(cli, request);
 	}
-	if (js_true(js_get(a.body, "is_imported")) || old_daemon_has_imported(cli, request, &a)) {
+	if (cli->values[OPT_ID] && import_is_done(cli, request, &a)) {
 		js_free(request);
 		free(data.runs);
 		image_file_close(&file);

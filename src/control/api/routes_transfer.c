@@ -147,11 +147,16 @@ int imports_create(struct call *c)
 		err = repeated_creation_check(c, &volume.spec, false, &differences);
 	if (!err)
 		err = import_begin(c->api->restores, &volume, arg_bool(c, "restart"), &state, &c->why);
+	if (!err && state == IMPORT_FINISHED) {
+		err = why_set(&c->why, OXE_EXISTS,
+			      "a volume named \"%s\" already exists with this id and these settings",
+			      volume.spec.name);
+		c->why.reason = "AlreadyImported";
+	}
 	if (!err)
 		err = volume_answer(c, &volume.spec.id, state == IMPORT_CREATED);
 	if (err)
 		return err;
-	js_set_bool(c->result, "is_imported", state == IMPORT_FINISHED);
 	repeated_creation_warn(c, &differences);
 	namesakes_warn(c, false);
 	return 0;

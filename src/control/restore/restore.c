@@ -372,12 +372,15 @@ int restore_earlier_volume_open(struct restores *r, const struct restore_volume 
 	return !err && volume_io_is_marked(io) ? encryption_check(r, volume, &v.id, why) : err;
 }
 
-/* Tells a running instant restore that what the target lacks is lost. */
+/* Tells a running instant restore that what the target lacks is lost. Only such a repeat may cost sectors that a client has written. */
 static int absent_give_up(struct restores *r, struct job *job, struct node_why *why)
 {
-	js_set_bool(job->spec, "skip_damaged", true);
-	int err = jobs_spec_set(r->jobs, &job->id, "skip_damaged", js_copy(js_get(job->spec, "skip_damaged")),
-				why);
+	static const char *const keys[] = {"skip_damaged", "loses_partial_blocks"};
+	int err = 0;
+	for (size_t i = 0; !err && i < ARRAY_COUNT(keys); i++) {
+		js_set_bool(job->spec, keys[i], true);
+		err = jobs_spec_set(r->jobs, &job->id, keys[i], js_copy(js_get(job->spec, keys[i])), why);
+	}
 	if (err && err != OXE_BUSY)
 		job_clear(job);
 	return err == OXE_BUSY ? 0 : err; /* it has ended meanwhile */
@@ -489,6 +492,7 @@ static int lost_backup_give_up(struct restores *r, const struct restore_wanted *
 	memcpy(job.target, out->target, sizeof(job.target));
 	snprintf(job.subject, sizeof(job.subject), "%s", v.name);
 	js_set_bool(job.spec, "skip_damaged", true);
+	js_set_bool(job.spec, "loses_partial_blocks", true);
 	job_clear(out);
 	int err = volume_io_open(r->node, &v.id, &io, why);
 	*created = !err && incomplete_is_instant(io.marker.kind);

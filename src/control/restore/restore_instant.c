@@ -252,7 +252,7 @@ static int fetch_try(struct instant_job *j, const struct instant_source *source,
 	uint64_t source_failures = j->source_failures;
 	window_choose(j);
 	j->absent.len_bytes = 0;
-	j->fetch.loses_partial_blocks = js_true(js_get(job_of(j->run)->spec, "skip_damaged"));
+	j->fetch.loses_partial_blocks = js_true(js_get(job_of(j->run)->spec, "loses_partial_blocks"));
 	err = engine_instant_fetch(j->engine, &j->fetch);
 	if (j->image && !j->image->damage_seen.may_return &&
 	    j->image->damage_seen.len_bytes > j->checked_bytes) {
