@@ -1,7 +1,7 @@
 /*
  * nodes_ids.c: a script that runs again and again with the same names and ids (V21). Each round deletes what the last one made, creates a
- * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it, and reverts it. The last
- * clone and the last jobs are sometimes left, and a request may be refused because of them. The seed fails if
+ * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it, and reverts it. It also
+ * makes an import and a schedule. The last clone and the last jobs are sometimes left, and a request may be refused because of them. The seed fails if
  *
  *     something that is reported as made holds the data of another round
  *     a backup is reported as done, and cannot be found
@@ -15,7 +15,20 @@
 #define TRIES	 3u
 #define IO_NS	 (5 * NS_PER_S)
 
-enum object { VOLUME, SNAPSHOT, CLONE, GROUP, BACKUP, RESTORED, RESTORE_JOB, LATEST, REVERT, OBJECTS };
+enum object {
+	VOLUME,
+	SNAPSHOT,
+	CLONE,
+	GROUP,
+	BACKUP,
+	RESTORED,
+	RESTORE_JOB,
+	LATEST,
+	REVERT,
+	IMPORT,
+	SCHEDULE,
+	OBJECTS
+};
 
 static struct {
 	/* A request without a clear answer may still arrive, and would rightly act on a later round's objects. So that round takes a new set. */
@@ -127,6 +140,8 @@ static bool set_delete(uint32_t set, bool keeps_clone)
 	/* Each is tried: a group waits for a volume that a restored metastore has brought back without replicas. */
 	bool are_gone = is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[RESTORED]));
 	are_gone &= is_gone(ask(NULL, "DELETE", NULL, "/v1/snapshot-groups/%s", id[GROUP]));
+	are_gone &= is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[IMPORT]));
+	are_gone &= is_gone(ask(NULL, "DELETE", NULL, "/v1/schedules/id%u", set));
 	are_gone &= keeps_clone || is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[CLONE]));
 	are_gone &= is_gone(ask(NULL, "DELETE", NULL, "/v1/volumes/%s", id[VOLUME]));
 	return are_gone;
@@ -184,6 +199,46 @@ static void revert_twice(uint32_t set)
 	}
 }
 
+/* Nothing is sent, so it must be empty. Then it gets what the next round's import must not show. */
+static void import_make(uint32_t set)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS];
+	const char *id = ids.sets[set][IMPORT];
+	char body[240];
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"id%u-import\",\"id\":\"%s\",\"size_bytes\":1048576,\"replicas\":2}", set, id);
+	if (ask(NULL, "POST", body, "/v1/imports") / 100 != 2 ||
+	    ask(NULL, "POST", NULL, "/v1/imports/%s/commit", id) != 200 ||
+	    !cell_io(PATH_READ, id, id, NULL, block))
+		return;
+	if (block[0] && !run.was_restored)
+		nodes_fail("ids: the empty import of round %llu holds the data of round %llu",
+			   (unsigned long long)ids.round, (unsigned long long)block[0]);
+	LOG_INFO("world.round_checked", "import", F_U64("round", ids.round));
+	block[0] = ids.round;
+	ids.is_unsure |= !cell_io(PATH_WRITE_FUA, id, id, NULL, block);
+}
+
+/* It keeps as many snapshots as the round's number, and is not due while a seed runs. */
+static void schedule_make(uint32_t set)
+{
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	char body[240];
+	struct js *schedule;
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"id%u\",\"id\":\"%s\",\"cron\":\"7 7 29 2 "
+		 "*\",\"action\":\"snapshot\",\"volumes\":[\"%s\"],\"keep_last\":%llu}",
+		 set, id[SCHEDULE], id[VOLUME], (unsigned long long)ids.round);
+	if (ask(&schedule, "POST", body, "/v1/schedules") / 100 == 2) {
+		const uint64_t round = document_u64(schedule, "keep_last");
+		if (round != ids.round)
+			nodes_fail("ids: the schedule that round %llu has made is that of round %llu",
+				   (unsigned long long)ids.round, (unsigned long long)round);
+		LOG_INFO("world.round_checked", "schedule", F_U64("round", ids.round));
+	}
+	js_free(schedule);
+}
+
 static void set_make(uint32_t set)
 {
 	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS] = {++ids.round};
@@ -216,6 +271,8 @@ static void set_make(uint32_t set)
 	js_free(group);
 	backup_and_restore(set);
 	revert_twice(set);
+	import_make(set);
+	schedule_make(set);
 }
 
 static void round_play(void)
