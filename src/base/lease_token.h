@@ -12,6 +12,7 @@
 #ifndef OXBOW_BASE_LEASE_TOKEN_H
 #define OXBOW_BASE_LEASE_TOKEN_H
 
+#include "base/bytes.h"
 #include "base/uuid.h"
 
 #define LEASE_SUFFIX	 ":lease:"
@@ -19,20 +20,30 @@
 /* Ends an NBD export name that is the same on every node. The node then supplies the token of its own lease. */
 #define LEASE_SUFFIX_NODE LEASE_SUFFIX "node"
 
+enum lease_token_field { LEASE_TOKEN_GENERATION = 0, LEASE_TOKEN_SINCE = 12 }; /* offsets in bytes */
+
+static inline void lease_token_put(struct uuid *token, enum lease_token_field field, uint32_t value)
+{
+	memcpy(token->b + field, be32_of(value).b, sizeof(be32));
+}
+
+static inline uint32_t lease_token_get(const struct uuid *token, enum lease_token_field field)
+{
+	be32 value;
+	memcpy(value.b, token->b + field, sizeof(value));
+	return be32_get(value);
+}
+
 static inline struct uuid lease_token_make(uint32_t generation, bool is_shared, struct uuid random)
 {
-	for (unsigned i = 0; i < 4; i++)
-		random.b[i] = (uint8_t)(generation >> (24 - 8 * i));
+	lease_token_put(&random, LEASE_TOKEN_GENERATION, generation);
 	random.b[4] = (uint8_t)((random.b[4] & 0xfeu) | is_shared);
 	return random;
 }
 
 static inline uint32_t lease_token_generation(const struct uuid *token)
 {
-	uint32_t generation = 0;
-	for (unsigned i = 0; i < 4; i++)
-		generation = generation << 8 | token->b[i];
-	return generation;
+	return lease_token_get(token, LEASE_TOKEN_GENERATION);
 }
 
 static inline bool lease_token_is_shared(const struct uuid *token)
@@ -43,17 +54,13 @@ static inline bool lease_token_is_shared(const struct uuid *token)
 static inline struct uuid lease_token_make_unleased(uint32_t since_generation)
 {
 	struct uuid token = lease_token_make(UINT32_MAX, false, (struct uuid){0});
-	for (unsigned i = 0; i < 4; i++)
-		token.b[12 + i] = (uint8_t)(since_generation >> (24 - 8 * i));
+	lease_token_put(&token, LEASE_TOKEN_SINCE, since_generation);
 	return token;
 }
 
 static inline uint32_t lease_token_unleased_since(const struct uuid *token)
 {
-	uint32_t generation = 0;
-	for (unsigned i = 12; i < 16; i++)
-		generation = generation << 8 | token->b[i];
-	return generation;
+	return lease_token_get(token, LEASE_TOKEN_SINCE);
 }
 
 static inline bool lease_token_is_unleased(const struct uuid *token)
