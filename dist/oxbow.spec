@@ -95,6 +95,10 @@ fi || :
 [ "$1" != 1 ] || { systemctl -q enable oxbow-attach.service oxbow-paths.service; [ ! -d /run/systemd/system ] || systemctl start oxbow-paths.service; } || :
 [ ! -d /run/systemd/system ] || { systemctl daemon-reload; systemctl try-restart oxbow-attachments.service oxbow-paths.service; } || :
 
+# Earlier releases lack this service, so nobody has chosen to disable it. $1 is 0 in a downgrade.
+%triggerun client -- %{name}-client < 0.4.0~
+[ "$1" = 0 ] || { systemctl -q enable oxbow-paths.service; [ ! -d /run/systemd/system ] || systemctl start oxbow-paths.service; } || :
+
 %preun client
 if [ "$1" = 0 ]; then
 	if attached=$(ls -m /dev/oxbow 2>/dev/null) && [ -n "$attached" ]; then
