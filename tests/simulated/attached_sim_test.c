@@ -114,7 +114,8 @@ static void who_stays_away(void *arg)
 	begin();
 	killed_and_back();
 	CHECK_ERR(deletion(OF_A_POOL), OXE_BUSY);
-	fiber_sleep((61 - SERVED_S) * NS_PER_S);
+	killed_and_back();
+	fiber_sleep(5 * NS_PER_S); /* a kill loses the last second of the count */
 	CHECK_OK(deletion(OF_A_POOL));
 	CHECK_STR(daemon_node->attached, "");
 	killed_and_back();
@@ -147,7 +148,7 @@ TEST(after_a_kill_a_volume_is_not_deleted_until_the_client_it_had_is_back_and_go
 	run(who_comes_back);
 }
 
-TEST(a_client_that_does_not_come_back_keeps_its_volume_for_a_minute_after_the_last_kill)
+TEST(a_client_that_does_not_come_back_keeps_its_volume_until_daemons_have_run_for_a_minute)
 {
 	run(who_stays_away);
 }

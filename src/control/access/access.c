@@ -14,7 +14,7 @@ void access_init(struct node *n)
 
 void access_free(struct node *n)
 {
-	free(n->access->attached.before.ids);
+	free(n->access->attached.awaited);
 	attachments_free(n);
 	leases_free(n);
 	forward_free(n);

@@ -141,9 +141,9 @@ const char *node_ublk_state_name(const struct ublk_info *a);
 
 /* node_attached.c */
 struct node_attached {
-	struct id_list before; /* volumes that had clients when the daemon was killed, not opened since */
-	uint64_t until_ns;     /* they are kept for those clients until then */
-	uint64_t changes;      /* how often anything was opened or closed */
+	struct awaited *awaited; /* volumes that had clients when a daemon ended, not opened since */
+	size_t awaited_count;
+	uint64_t changes; /* how often anything was opened or closed */
 	struct waitq changed;
 };
 

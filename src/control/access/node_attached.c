@@ -1,7 +1,8 @@
 /*
  * node_attached.c: which volumes clients have, remembered over a restart, a kill as well as an upgrade. Until a client is back nobody has its volume open, and whoever deletes it just then takes
  * the disk from under a mounted file system. So the volumes that are open are kept in a file beside the list of pools, a uuid a line. After a start these
- * are not deleted until somebody has opened them again, or for a while.
+ * are not deleted until somebody has opened them again, another node has become their primary, or daemons have run for GRACE_NS. A line "left SECONDS"
+ * after a uuid says how much of that remains, so that restarts do not renew it.
  *
  * The file is written by a fiber of its own when the set has changed, at most every REST_NS: opening waits for nothing, and a client that came in the last
  * moment before the kill may be missing. What is not understood in it is passed over, and costs no more than this protection.
@@ -14,23 +15,40 @@
 
 #define GRACE_NS     (60 * NS_PER_S)
 #define REST_NS	     (50 * NS_PER_MS)
-#define ATTACHED_MAX 16384u /* those beyond it are not remembered */
+#define LOOK_NS	     NS_PER_S /* while a client is awaited */
+#define ATTACHED_MAX 16384u   /* those beyond it are not remembered */
+#define LEFT	     "left "
 
-static size_t before_find(const struct node_attached *a, const struct uuid *id)
+struct awaited {
+	struct uuid id;
+	uint64_t until_ns;
+};
+
+static struct awaited *awaited_find(const struct node_attached *a, const struct uuid *id)
 {
-	size_t i = 0;
-	while (i < a->before.count && !uuid_equal(&a->before.ids[i], id))
-		i++;
-	return i;
+	for (size_t i = 0; i < a->awaited_count; i++)
+		if (uuid_equal(&a->awaited[i].id, id))
+			return &a->awaited[i];
+	return NULL;
+}
+
+/* 0: its client will not come back here. */
+static unsigned seconds_left(const struct node *n, const struct awaited *v)
+{
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+	const uint64_t now_ns = rt_now_ns(n->options.rt);
+	if (now_ns >= v->until_ns || (f && !uuid_equal(&f->home_id, &n->id)))
+		return 0;
+	return (unsigned)u64_div_up(v->until_ns - now_ns, NS_PER_S);
 }
 
 /* Who comes back has it open, and that is protection enough. */
 static void volume_heard(void *ctx, const struct uuid *volume_id)
 {
 	struct node_attached *a = &((struct node *)ctx)->access->attached;
-	size_t i = before_find(a, volume_id);
-	if (i < a->before.count)
-		a->before.ids[i] = a->before.ids[--a->before.count];
+	struct awaited *v = awaited_find(a, volume_id);
+	if (v)
+		*v = a->awaited[--a->awaited_count];
 	a->changes++;
 	waitq_wake_all(&a->changed);
 }
@@ -47,14 +65,12 @@ static void open_push(void *ctx, const struct uuid *volume_id)
 	id_push(ctx, volume_id);
 }
 
-/* In order, and each once: the same set is the same text. To be free()d. */
+/* The open ones in order, and each once: the same set is the same text. To be free()d. */
 static char *attached_text(const struct node *n)
 {
 	struct id_list all = {0};
 	struct text text = {0};
 	char line[UUID_TEXT_LEN + 1];
-	for (size_t i = 0; i < n->access->attached.before.count; i++)
-		id_push(&all, &n->access->attached.before.ids[i]);
 	engines_open_walk(n->options.engines, open_push, &all);
 	if (all.count)
 		qsort(all.ids, all.count, sizeof(*all.ids), id_order);
@@ -64,6 +80,10 @@ static char *attached_text(const struct node *n)
 		text_printf(&text, "%s\n", uuid_format(&all.ids[i], line));
 		lines++;
 	}
+	for (size_t i = 0; i < n->access->attached.awaited_count; i++) {
+		const struct awaited *v = &n->access->attached.awaited[i];
+		text_printf(&text, "%s\n" LEFT "%u\n", uuid_format(&v->id, line), seconds_left(n, v));
+	}
 	char *out = mem_strdup(text_get(&text));
 	text_free(&text);
 	free(all.ids);
@@ -72,13 +92,22 @@ static char *attached_text(const struct node *n)
 
 static void attached_load(struct node *n)
 {
+	struct node_attached *a = &n->access->attached;
+	const uint64_t now_ns = rt_now_ns(n->options.rt);
 	char *text = NULL, *rest = NULL;
 	struct uuid id;
 	if (n->options.platform.attached_load(n->options.platform.ctx, &text) != 0)
 		return;
-	for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
+	a->awaited = mem_alloc((strlen(text) / UUID_TEXT_LEN + 1) * sizeof(*a->awaited));
+	for (char *line = strtok_r(text, "\n", &rest); line && a->awaited_count < ATTACHED_MAX;
+	     line = strtok_r(NULL, "\n", &rest)) {
 		if (uuid_parse(line, &id) == 0)
-			id_push(&n->access->attached.before, &id);
+			a->awaited[a->awaited_count++] = (struct awaited){id, now_ns + GRACE_NS};
+		else if (a->awaited_count && strncmp(line, LEFT, strlen(LEFT)) == 0)
+			a->awaited[a->awaited_count - 1].until_ns =
+				now_ns +
+				u64_min(strtoul(line + strlen(LEFT), NULL, 10), GRACE_NS / NS_PER_S) *
+					NS_PER_S;
 	}
 	free(text);
 }
@@ -103,13 +132,13 @@ static char *attached_save(struct node *n, char *saved)
 
 /* ---- the fiber ------------------------------------------------------------------------------------------------------------- */
 
-/* Until something was opened or closed since, or the time of those who have not come back is over. */
-static void change_wait(struct node_attached *a, uint64_t seen)
+/* Until something was opened or closed since, or it is time to look at those who have not come back. */
+static void change_wait(struct node_attached *a, uint64_t seen, uint64_t look_ns)
 {
 	while (a->changes == seen) {
-		if (!a->before.count)
+		if (!a->awaited_count)
 			waitq_wait(&a->changed);
-		else if (!waitq_wait_until(&a->changed, a->until_ns))
+		else if (!waitq_wait_until(&a->changed, look_ns))
 			return;
 	}
 }
@@ -121,11 +150,12 @@ static void attached_main(void *arg)
 	char *saved = attached_text(n);
 	while (!n->meta->leaving) {
 		uint64_t seen = a->changes;
-		if (rt_now_ns(n->options.rt) >= a->until_ns)
-			a->before.count = 0;
+		for (size_t i = a->awaited_count; i-- > 0;)
+			if (!seconds_left(n, &a->awaited[i]))
+				a->awaited[i] = a->awaited[--a->awaited_count];
 		saved = attached_save(n, saved);
 		fiber_sleep(REST_NS); /* a thousand who connect at once are few looks, and few writes */
-		change_wait(a, seen);
+		change_wait(a, seen, rt_now_ns(n->options.rt) + LOOK_NS);
 	}
 	free(saved);
 	group_done(&n->keepers);
@@ -136,7 +166,6 @@ void node_attached_start(struct node *n)
 	if (!n->options.platform.attached_load)
 		return;
 	attached_load(n);
-	n->access->attached.until_ns = rt_now_ns(n->options.rt) + GRACE_NS;
 	engines_watch(n->options.engines, volume_heard, n);
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "attached", attached_main, n);
@@ -151,16 +180,15 @@ void node_attached_stop(struct node *n)
 
 int attached_check(struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
 {
-	const struct node_attached *a = &n->access->attached;
-	uint64_t now_ns = rt_now_ns(n->options.rt);
 	int err = attachment_wanted_check(n, volume_id, name, why);
 	if (!err)
 		err = lease_held_check(n, volume_id, name, why);
 	if (err)
 		return err;
-	if (now_ns >= a->until_ns || before_find(a, volume_id) == a->before.count)
+	const struct awaited *v = awaited_find(&n->access->attached, volume_id);
+	const unsigned left_s = v ? seconds_left(n, v) : 0;
+	if (!left_s)
 		return 0;
-	unsigned left_s = (unsigned)((a->until_ns - now_ns) / NS_PER_S + 1);
 	why_set(why, OXE_BUSY,
 		"volume \"%s\" was in use when the daemon stopped, and its client may reconnect", name);
 	why_hint(why, "let the client reconnect and then disconnect it; if it is gone, try again in %u s",
