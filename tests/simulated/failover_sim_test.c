@@ -580,6 +580,31 @@ TEST(a_primary_that_restarts_faster_than_its_heartbeat_expires_loses_its_volumes
 	story_run(crash_loop_story, 3);
 }
 
+static void early_move_story(void)
+{
+	char *reply;
+	volume_make("a,b");
+	for (unsigned i = 0; i < 2; i++) {
+		machine_kill(b, 0);
+		machine_start(b);
+		fiber_sleep(300 * NS_PER_MS);
+	}
+	struct world_call *move = world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}");
+	for (unsigned i = 0; variant && i < 20; i++) {
+		fiber_sleep(300 * NS_PER_MS);
+		machine_kill(b, 0);
+		machine_start(b);
+	}
+	CHECK_EQ(world_call_end(move, UINT64_MAX, &reply), variant ? 409 : 200);
+	CHECK(!variant || (strstr(reply, "keeps restarting") && record_on(c)->deed_count == 0));
+	free(reply);
+}
+
+TEST(a_move_to_a_node_that_has_restarted_twice_waits_to_see_whether_that_is_a_crash_loop)
+{
+	story_run(early_move_story, 2);
+}
+
 static void restarts_story(void)
 {
 	volume_make("a,b");
@@ -747,6 +772,32 @@ static void rejecting_story(void)
 TEST(a_primary_behind_a_firewall_that_rejects_is_not_taken_for_dead)
 {
 	story_run(rejecting_story, 2);
+}
+
+static bool denial_is_known(void)
+{
+	const struct reach_reports *all = reach_reports(b->node);
+	for (size_t i = 0; i < all->count; i++)
+		if (all->of[i].denies_death)
+			return true;
+	return false;
+}
+
+static void deaf_story(void)
+{
+	volume_make("a,b,c");
+	fiber_sleep(PROGRESS_NS);
+	sim_net_reject(a->sim_node, true);
+	AWAIT(SETTLE_NS, denial_is_known());
+	meta_memory_faults(a->meta)->is_deaf = true;
+	AWAIT(SETTLE_NS, reach_is_dead(b->node, node_id(a->node)));
+	AWAIT(PROGRESS_NS, primary_known_to(c) != a);
+	CHECK(node_is_alive(b->node, node_id(a->node)));
+}
+
+TEST(the_denial_of_a_primary_that_hears_nothing_more_from_the_metastore_lapses)
+{
+	story_run(deaf_story, 3);
 }
 
 /* a runs, but cannot deny its death. Then it hears nothing more from the other replicas, and reads from its own until its lease ends. */

@@ -100,6 +100,10 @@ static void manager_main(void *arg)
 			rest_ns = u64_min(rest_ns, URGENT_REST_NS);
 		if (rest_ns > NS_PER_MS)
 			fiber_sleep(rest_ns);
+		const struct reach_reports *reports = reach_reports(m->node);
+		for (size_t i = 0; i < reports->count; i++)
+			if (reports->of[i].denies_death) /* no record changes when that lapses */
+				until_ns = u64_min(until_ns, rt_now_ns(rt) + REACH_PROBE_NS);
 		node_facts_wait(m->node, revision, u64_min(until_ns, m->next_ns));
 	}
 	group_done(&m->main);

@@ -461,8 +461,11 @@ static int memory_watch_next(struct meta_watch *base, uint64_t deadline_ns, stru
 	while (!w->cancelled && !err && !out->count) {
 		if (!w->pending)
 			watch_ask(w);
-		if (watch_wait(w, deadline_ns) && !w->cancelled)
+		const bool is_answered = watch_wait(w, deadline_ns) && !w->cancelled;
+		if (is_answered && !meta_memory_faults(base->meta)->is_deaf)
 			err = watch_take(w, out);
+		else if (is_answered && rt_now_exact_ns(base->meta->rt) < deadline_ns)
+			fiber_sleep(10 * NS_PER_MS);
 		else if (rt_now_exact_ns(base->meta->rt) >= deadline_ns)
 			err = OXE_TIMEOUT;
 	}

@@ -33,6 +33,7 @@ void meta_memory_drop(struct meta *m);
 /* "One in n" is a chance for each request; 0 is never. Change them at any time. */
 struct meta_memory_faults {
 	bool cut;			     /* nothing passes between this client and the store */
+	bool is_deaf;			     /* its watches bring nothing, and do not end */
 	uint64_t delay_min_ns, delay_max_ns; /* each way, evenly between */
 	uint64_t limit_ns;		     /* a call without an answer ends after this; 0: 5 s */
 	uint32_t refused_one_in;	     /* OXE_NOTREADY: surely not done */

@@ -12,6 +12,13 @@
 #define FULL_PATROLS 3u /* each so many patrols send large frames */
 #define FEW_REPORTS  8u
 #define REPORT_NS    (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
+/* A denial is repeated at each patrol. That takes a swap on the record as its author last saw it, so one that hears nothing more cannot. */
+#define DENIAL_LASTS_NS (4 * REACH_PATROL_NS)
+
+/* Of the record that a report was decoded from. */
+struct source {
+	uint64_t revision, seen_ns;
+};
 
 /* A node that is being probed, by a fiber of its own. */
 struct probe {
@@ -36,7 +43,7 @@ struct node_reach {
 	uint64_t read_changes; /* of the reports in the records, when they were last decoded */
 	uint64_t stored_ns;
 	struct reach_reports reports;
-	uint64_t *revisions; /* of the record that each report was decoded from */
+	struct source *sources; /* one for each report */
 	enum reach_verdict verdict;
 	uint64_t unheard_ns; /* since when it has had a report that the records lack; 0: it has none */
 	uint64_t started_ns, verdict_since_ns, in_doubt_until_ns, lacks_reports_until_ns;
@@ -293,6 +300,8 @@ static void own_report(const struct node *n, struct reach_report *out)
 {
 	const struct probe *p;
 	*out = (struct reach_report){.author_id = n->id, .denies_death = n->reach->denies_death};
+	if (out->denies_death)
+		out->denial_round = 1 + now_of(n) / REACH_PATROL_NS;
 	assert(n->reach->probe_count <= REACH_ENTRIES_MAX);
 	list_for_each (p, &n->reach->probes, link)
 		out->entries[out->count++] = (struct reach_entry){.id = p->id,
@@ -372,9 +381,9 @@ static void reports_read(struct node *n)
 	struct reach_reports *all = &n->reach->reports;
 	const struct facts *facts = node_meta_is_usable(n) ? node_facts(n) : NULL;
 	const struct reach_reports old = *all;
-	uint64_t *old_revisions = n->reach->revisions;
+	struct source *old_sources = n->reach->sources;
 	const size_t capacity = 1 + document_count(facts, DOCUMENT_REACH);
-	uint64_t *revisions = n->reach->revisions = mem_zalloc(capacity * sizeof(*revisions));
+	struct source *sources = n->reach->sources = mem_zalloc(capacity * sizeof(*sources));
 	all->of = mem_alloc(capacity * sizeof(*all->of));
 	all->count = 1;
 	n->reach->read_changes = document_changes(node_facts(n), DOCUMENT_REACH);
@@ -387,16 +396,23 @@ static void reports_read(struct node *n)
 			continue;
 		size_t i = 1;
 		while (i < old.count &&
-		       (old_revisions[i] != d->revision || !uuid_equal(&old.of[i].author_id, &id)))
+		       (old_sources[i].revision != d->revision || !uuid_equal(&old.of[i].author_id, &id)))
 			i++;
+		struct reach_report *report = &all->of[all->count];
+		struct source *source = &sources[all->count++];
+		*source = i < old.count ? old_sources[i] : (struct source){d->revision, now_of(n)};
 		if (i < old.count)
-			all->of[all->count] = old.of[i];
+			*report = old.of[i];
 		else
-			reach_report_decode(d->value, &id, &all->of[all->count]);
-		revisions[all->count++] = d->revision;
+			reach_report_decode(d->value, &id, report);
+		if (report->denies_death && report->denial_round &&
+		    now_of(n) > source->seen_ns + DENIAL_LASTS_NS) {
+			report->denies_death = false;
+			news_tell(n);
+		}
 	}
 	free(old.of);
-	free(old_revisions);
+	free(old_sources);
 }
 
 /* A node that asks, or is asked about, probes the referees. A referee probes whoever is asked about; and the other referees, so that the former has something to compare with. */
@@ -554,6 +570,6 @@ void reach_free(struct node *n)
 {
 	assert(list_empty(&n->reach->probes));
 	free(n->reach->reports.of);
-	free(n->reach->revisions);
+	free(n->reach->sources);
 	free(n->reach);
 }

@@ -11,7 +11,7 @@
  * A port that refuses connections means a dead daemon, or a firewall. The report says so, and a daemon that reads this of itself *denies* its death in
  * its own. If the port still refuses 0.8 s later, and there is no denial, the daemon counts as *dead*. That is no proof, and only ends waits that
  * safety does not need. A daemon that systemd restarts is back sooner. A node whose link drops large frames must deny its death likewise: the metastore
- * may take its heartbeat and tell it nothing, and then it cannot hand its volumes over.
+ * may take its heartbeat and tell it nothing, and then it cannot hand its volumes over. For the same reason, a denial lapses unless it is repeated.
  *
  * All of it runs on the control reactor, and no function suspends.
  */

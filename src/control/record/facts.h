@@ -19,7 +19,7 @@
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
  *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
- *                             "first_placement";
+ *                             "first_placement", "size_revert";
  *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of encrypted ones "encryption" (key_record.h)}
@@ -206,7 +206,8 @@ struct fact_volume {
 	struct uuid leaving_id;	    /* the home before, until it has let go; nil: there is none */
 	struct uuid pinned_home_id; /* the primary that a person chose; nil: none */
 	uint64_t revision, size_bytes, created_wall_ns;
-	uint64_t replaced_wall_ns; /* of its creation, or the last restore or the like; 0: not known */
+	struct uuid size_revert_id; /* mirror_last_revert when the size was stored; nil: none, or not known */
+	uint64_t replaced_wall_ns;  /* of its creation, or the last restore or the like; 0: not known */
 	uint32_t lba_bytes;
 	uint64_t home_ns;    /* since when that is its home */
 	uint32_t homes_lost; /* in a row, none of them for long */

@@ -208,6 +208,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_u64(o, "used_bytes", v->used_bytes);
 	if (!uuid_is_nil(&v->full_pool_id))
 		js_set_uuid(o, "full_pool", &v->full_pool_id);
+	if (!uuid_is_nil(&v->size_revert_id))
+		js_set_uuid(o, "size_revert", &v->size_revert_id);
 	if (v->replaced_wall_ns)
 		js_set_u64(o, "replaced_wall_ns", v->replaced_wall_ns);
 	if (v->first_placement)
@@ -583,6 +585,7 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	v->first_placement = (uint32_t)document_u64(o, "first_placement");
 	v->origin_stamp = (uint32_t)document_u64(o, "origin_stamp");
 	v->has_local_client = js_true(js_get(o, "has_local_client"));
+	(void)!uuid_member(o, "size_revert", &v->size_revert_id);
 	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
 	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))
 		v->claim[0] = '\0'; /* only another name, and no reason to stop serving the volume */

@@ -97,8 +97,12 @@ static int edit_size(struct fact_volume *f, const void *arg, struct node_why *wh
 {
 	const struct mirrored *v = arg;
 	(void)why;
-	if (v->mirror && mirror_size_bytes(v->mirror) && uuid_equal(&f->home_id, &v->node->id))
-		f->size_bytes = mirror_size_bytes(v->mirror);
+	if (!v->mirror || !mirror_size_bytes(v->mirror) || !uuid_equal(&f->home_id, &v->node->id))
+		return 0;
+	struct uuid head_id;
+	f->size_bytes = mirror_size_bytes(v->mirror);
+	if (mirror_last_revert(v->mirror, &head_id))
+		f->size_revert_id = head_id;
 	return 0;
 }
 
@@ -271,13 +275,18 @@ static int home_check(struct node *n, const struct uuid *volume_id, const struct
 		      struct node_why *why)
 {
 	const uint32_t lasting = UNFIT_NO_KEY | UNFIT_LEAVING | UNFIT_AT_LIMIT;
-	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + SIGN_WAIT_NS;
+	const uint64_t began_ns = rt_now_ns(n->options.rt);
 	const struct fact_volume *f;
 	uint32_t refusals = 0;
 	while ((f = facts_volume(&n->meta->facts, volume_id))) {
 		const bool is_rescue = node_obstacles(n, f, &f->home_id) & (UNFIT_OFFLINE | UNFIT_CUT_OFF);
 		refusals = primary_refusals(is_rescue ? MOVE_RESCUE : MOVE_ASKED, node_obstacles(n, f, id));
-		if (!(refusals & ~lasting) || rt_now_ns(n->options.rt) >= deadline_ns)
+		/* A daemon that has started again before it served is about to prove steady, or to be in a crash loop. */
+		const struct fact_sign *sign = facts_sign(&n->meta->facts, id);
+		const bool may_loop = !is_rescue && !refusals && sign && sign->is_there && sign->starts > 1;
+		refusals |= may_loop ? UNFIT_CRASH_LOOP : 0;
+		const uint64_t wait_ns = SIGN_WAIT_NS + (may_loop ? NODE_STEADY_NS : 0);
+		if (!(refusals & ~lasting) || rt_now_ns(n->options.rt) >= began_ns + wait_ns)
 			break;
 		waitq_wait_until(&n->meta->facts_changed, rt_now_ns(n->options.rt) + REACH_HURRY_NS);
 	}
