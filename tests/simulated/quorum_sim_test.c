@@ -122,10 +122,15 @@ TEST(a_replica_that_was_left_behind_waits_for_a_majority_or_a_salvage)
 	scenario_play(successor, 2);
 }
 
-/* From variant 1 on, the disk hangs for longer than the request waits for the volume. In variant 2 the daemon restarts meanwhile. */
+/* From variant 1 on, the disk hangs for longer than the request waits for the volume. From variant 2 on, the daemon restarts
+ * meanwhile. In variant 3 the volume was once reverted. */
 static void salvage_after_growth(void)
 {
 	begin("\"replicas\":3");
+	if (scenario.variant == 3) {
+		must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
+		must("POST", VOLUME "/revert", "{\"snapshot\":\"s\"}");
+	}
 	machine_kill(c, 0);
 	must("PATCH", VOLUME, "{\"size_bytes\":%u}", 2 * BLOCKS * POOL_BLOCK_BYTES);
 	machine_kill(a, 0);
@@ -139,7 +144,7 @@ static void salvage_after_growth(void)
 	disk->stall_ns = OUTAGE_NS;
 	must("POST", VOLUME "/salvage", "{\"pool\":\"c\",\"accept_loss\":true}");
 	disk->stall_one_in = 0;
-	if (scenario.variant == 2) {
+	if (scenario.variant >= 2) {
 		machine_kill(c, 0);
 		machine_start(c);
 	}
@@ -150,7 +155,7 @@ static void salvage_after_growth(void)
 
 TEST(a_salvaged_replica_that_missed_a_growth_is_grown_however_late_it_serves)
 {
-	scenario_play(salvage_after_growth, 3);
+	scenario_play(salvage_after_growth, 4);
 }
 
 /* The restored record has the size from before the revert. In variant 1 only the replicas remember the revert. */

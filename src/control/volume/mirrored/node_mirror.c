@@ -506,12 +506,12 @@ static bool has_size(const struct mirrored *v, const struct fact_volume *f)
 	return !s.serves || s.size_bytes == f->size_bytes;
 }
 
-/* Only a revert makes a volume smaller on purpose. */
+/* Only a revert makes a volume smaller on purpose, and none has since the size was recorded. */
 static bool has_missed_growth(const struct mirrored *v, const struct fact_volume *f)
 {
 	struct uuid head_id;
 	return mirror_size_bytes(v->mirror) < f->size_bytes && mirror_last_revert(v->mirror, &head_id) &&
-	       uuid_is_nil(&head_id);
+	       (uuid_is_nil(&head_id) || uuid_equal(&head_id, &f->size_revert_id));
 }
 
 static void step_size(struct mirrored *v, const struct fact_volume *f)
