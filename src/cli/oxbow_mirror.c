@@ -37,10 +37,17 @@ int volume_move(struct cli *cli)
 	/* A node that had just died has lost the volume again by now. This daemon made the move, so its record is no older. */
 	struct answer now = daemon_get_any(cli, "/v1/volumes/", id, "");
 	if (now.status == 200 &&
-	    strcmp(js_path_text(now.body, "mirror.home_id"), js_path_text(a.body, "mirror.home_id")) != 0)
+	    strcmp(js_path_text(now.body, "mirror.home_id"), js_path_text(a.body, "mirror.home_id")) != 0) {
+		/* Else the move that is reported as failed would take place later. */
+		if (js_path_is(now.body, "mirror.pinned_to", primary)) {
+			struct answer unpinned =
+				daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, "/pin"), NULL);
+			answer_free(&unpinned);
+		}
 		fail(EXIT_FAILED, "'oxbow volume why' says what happened",
 		     "volume %s did not stay on %s: its primary is now %s", cli->args[0], primary,
 		     js_path_text(now.body, "mirror.home"));
+	}
 	answer_free(&now);
 	show_done(cli, &a, "volume %s: its primary is now %s", cli->args[0], primary);
 	return answer_done(&a);

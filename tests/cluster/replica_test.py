@@ -315,15 +315,25 @@ def a_move_that_another_one_overtakes_fails_and_names_the_primary():
 
         def do_POST(self):
             answer = nodes[0].api.call("POST", self.path, json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            nodes[0].cli("volume", "move", "db", "--to", "n2")
+            nodes[0].cli(*meanwhile)
+            wait_until(lambda: nodes[0].api.volume("db")["mirror"]["home"] != "n1", "another primary")
             self.reply(answer)
+
+        def do_DELETE(self):
+            self.reply(nodes[0].api.call("DELETE", self.path))
 
     with cluster() as (directory, nodes), socketserver.UnixStreamServer(f"{directory}/relay.sock", MovesOn) as relay:
         volume_make(nodes, "--pools", ",".join(ALL))
         threading.Thread(target=relay.serve_forever, daemon=True).start()
-        said = refusal_of(nodes[0], "-s", relay.server_address, "volume", "move", "db", "--to", "n1")
-        relay.shutdown()
+        move = ("-s", relay.server_address, "volume", "move", "db", "--to", "n1")
+        meanwhile = ("volume", "move", "db", "--to", "n2")
+        said = refusal_of(nodes[0], *move)
         expect("did not stay on n1: its primary is now n2" in said, said)
+        expect(nodes[0].api.volume("db")["mirror"]["pinned_to"] == "n2", "the later move has lost its pin")
+        meanwhile = ("node", "drain", "n1")
+        said = refusal_of(nodes[0], *move)
+        relay.shutdown()
+        expect("did not stay on n1" in said and not nodes[0].api.volume("db")["mirror"]["pinned_to"], f"the pin stays: {said}")
 
 
 def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
