@@ -478,15 +478,26 @@ struct path {
 };
 
 /* Only a host that has read the ANA log gets an I/O queue on a node that is not the primary. */
-static struct path path_open(const struct machine *m)
+static struct path path_open_as(const struct machine *m, unsigned number)
 {
+	static char names[HOST_PATHS_HOSTS_MAX + 1][64];
 	char nqn[NVMF_NQN_SIZE];
 	uint8_t log[64];
 	nvmf_volume_nqn(&volume_id, nqn);
-	struct path p = {.admin = host_begin(m->address, nqn, 0)};
+	struct path p = {.admin = host_open(m->address, 0, 0)};
+	snprintf(names[number], sizeof(names[number]), "nqn.2026-11.dev.oxbow:host:%u", number);
+	p.admin.hostnqn = names[number];
+	p.admin.hostid = (uint8_t)(1 + number);
+	CHECK_EQ(host_connect(&p.admin, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, nqn, 32), 0);
+	CHECK_EQ(host_property_set(&p.admin, NVME_PROPERTY_CC, NVME_CC_EN | NVME_CC_ENTRY_SIZES), 0);
 	CHECK_EQ(host_log(&p.admin, NVME_LOG_ANA, log, sizeof(log), 0), 0);
 	p.io = host_queue(m->address, &p.admin, nqn, 1, 0);
 	return p;
+}
+
+static struct path path_open(const struct machine *m)
+{
+	return path_open_as(m, 0);
 }
 
 static void path_close(struct path *p)
@@ -525,6 +536,59 @@ STORY(a_host_without_a_path_to_the_primary_is_named_until_it_has_one, 1, 3,
 	AWAIT(PROGRESS_NS, !has_stranded_host());
 	path_close(&other);
 	path_close(&direct);
+}
+
+STORY(a_host_whose_only_path_led_to_a_dead_node_is_named_until_it_has_another, 1, 3,
+      .process_begin = primaries_start_on)
+{
+	volume_make("a,b,c");
+	struct path dead = path_open(a);
+	AWAIT(PROGRESS_NS, document_count(node_facts(b->node), DOCUMENT_HOST_PATHS));
+	fiber_sleep(2 * REACH_PATROL_NS); /* for the other nodes to look */
+	machine_power_cut(a, 0);
+	AWAIT(3 * PROGRESS_NS, has_stranded_host());
+	CHECK(says(b, "/v1/volumes/v/why", "has no path to its primary"));
+	struct path direct = path_open(primary());
+	AWAIT(PROGRESS_NS, !has_stranded_host());
+	path_close(&direct);
+	fiber_sleep(2 * PROGRESS_NS);
+	CHECK(!has_stranded_host());
+	path_close(&dead);
+}
+
+STORY(maintenance_waits_for_a_host_to_get_a_path_and_says_so, 1, 3, .process_begin = primaries_start_on)
+{
+	volume_make("a,b,c");
+	struct path first = path_open(a);
+	AWAIT(PROGRESS_NS, document_count(node_facts(b->node), DOCUMENT_HOST_PATHS));
+	CHECK_EQ(world_call_end(world_call_begin(b, "PATCH", "/v1/nodes/a", "{\"duty\":\"maintenance\"}"),
+				UINT64_MAX, NULL),
+		 200);
+	fiber_sleep(SETTLE_NS);
+	CHECK(primary() == a && says(b, "/v1/volumes/v/why", "host has no path to"));
+	struct path second = path_open(c);
+	AWAIT(2 * PROGRESS_NS, primary() == c);
+	path_close(&first);
+	path_close(&second);
+}
+
+/* Its record lists other hosts than the primary's does. */
+STORY(a_node_with_more_hosts_than_it_lists_lacks_no_path, 1, 3, .process_begin = primaries_start_on)
+{
+	static struct path paths[2][HOST_PATHS_HOSTS_MAX + 1];
+	volume_make("a,b,c");
+	for (unsigned i = 0; i <= HOST_PATHS_HOSTS_MAX; i++) {
+		paths[0][i] = path_open_as(a, i);
+		paths[1][i] = path_open_as(b, HOST_PATHS_HOSTS_MAX - i);
+	}
+	fiber_sleep(PROGRESS_NS);
+	const struct facts *facts = node_facts(b->node);
+	CHECK(!host_path_is_missing(facts, facts_volume(facts, &volume_id), node_id(b->node)));
+	CHECK(host_path_is_missing(facts, facts_volume(facts, &volume_id), node_id(c->node)));
+	for (unsigned i = 0; i <= HOST_PATHS_HOSTS_MAX; i++) {
+		path_close(&paths[0][i]);
+		path_close(&paths[1][i]);
+	}
 }
 
 /* ---- it is not ---- */

@@ -320,9 +320,10 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 		 : step.wants_room	    ? WAITS_FOR_ROOM
 					    : WAITS_FOR_ITSELF;
 	d.until_ns = step.until_ns;
-	/* Nothing tells when a node that is at its limit, or cut off, could take the primary again. */
+	/* Nothing tells when a node that is at its limit, cut off, or without a host's path, could take the primary again. */
 	for (uint32_t i = 0; facts.home_must_go && i < facts.copy_count; i++) {
-		if (facts.copies[i].obstacles & (UNFIT_AT_LIMIT | UNFIT_IMPAIRED | UNFIT_CUT_OFF))
+		if (facts.copies[i].obstacles &
+		    (UNFIT_AT_LIMIT | UNFIT_IMPAIRED | UNFIT_CUT_OFF | UNFIT_NO_PATH))
 			d.until_ns = u64_min(d.until_ns, p->now_ns + INCOMING_NS);
 	}
 	m->stats.volumes++;

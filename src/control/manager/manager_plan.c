@@ -271,6 +271,15 @@ struct manager_step manager_plan(const struct manager_facts *f)
 	if (copy != NONE)
 		return step(MANAGER_HOME, CAUSE_HOME_RESTARTING, copy);
 	copy = f->home_must_go ? home_find(f, f->home_may_stay ? MOVE_OPTIONAL : MOVE_PLANNED) : NONE;
+	/* A drain is to stop no host's I/O. Replicas move meanwhile, perhaps to a node that the host reaches. */
+	if (copy != NONE && f->home_has_hosts && f->copies[copy].obstacles & UNFIT_NO_PATH) {
+		struct manager_step next = f->wanted ? step_copies(f) : step(MANAGER_REST, CAUSE_NONE, NONE);
+		if (next.todo == MANAGER_REST) {
+			next.cause = CAUSE_HOST_LACKS_PATH;
+			next.copy = copy;
+		}
+		return next;
+	}
 	if (copy != NONE && f->now_ns < f->cut_off_until_ns &&
 	    uuid_equal(&f->copies[copy].node_id, &f->cut_off_id))
 		return wait(CAUSE_NONE, copy, f->cut_off_until_ns);

@@ -68,8 +68,9 @@ struct manager_facts {
 	enum fact_state state;
 	struct uuid home_id;
 	bool home_lives, home_must_go;
-	bool home_may_stay; /* although it must go: its daemon only restarts */
-	bool home_is_dead;  /* although its heartbeat lasts */
+	bool home_may_stay;  /* although it must go: its daemon only restarts */
+	bool home_has_hosts; /* outside the cluster, and each of them has a path to it */
+	bool home_is_dead;   /* although its heartbeat lasts */
 	/* The former primary, if it could use no replica and handed over; and until when a drain does not send the volume back there. */
 	struct uuid cut_off_id;
 	uint64_t cut_off_until_ns;
@@ -98,6 +99,7 @@ enum manager_cause {
 	CAUSE_HOME_DEAD,
 	CAUSE_HOME_RESTARTING,
 	CAUSE_HOME_DRAINED,
+	CAUSE_HOST_LACKS_PATH,
 	CAUSE_BY_HAND,
 	CAUSE_FILLING,
 	CAUSE_QUEUED,

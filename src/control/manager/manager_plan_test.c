@@ -161,12 +161,14 @@ TEST(a_fail_over_prefers_a_node_that_the_hosts_reach_to_a_less_busy_one)
 	CHECK_EQ(manager_plan(&f).copy, 1);
 }
 
-TEST(a_host_without_a_path_holds_up_no_drain_but_keeps_the_primary_over_a_restart)
+TEST(a_host_without_a_path_holds_up_a_drain_only_if_it_reaches_the_primary)
 {
 	struct manager_facts f = healthy();
 	f.home_must_go = true;
 	f.copies[1].obstacles = f.copies[2].obstacles = UNFIT_NO_PATH;
 	check_step(&f, MANAGER_HOME, CAUSE_HOME_DRAINED);
+	f.home_has_hosts = true;
+	check_step(&f, MANAGER_REST, CAUSE_HOST_LACKS_PATH);
 	f.home_may_stay = true;
 	check_step(&f, MANAGER_REST, CAUSE_NONE);
 }

@@ -80,6 +80,15 @@ bool manager_say(const struct node *n, const struct picture *p, const struct fac
 	case CAUSE_HOME_ALONE:
 	case CAUSE_HOME_SILENT:
 		return say_home(n, p, v, f, step, out);
+	case CAUSE_HOST_LACKS_PATH:
+		node_call(n, &f->copies[step->copy].node_id, home);
+		snprintf(
+			hint, sizeof(hint),
+			"run 'oxbow attachment reap' on that host, or let its I/O wait: oxbow volume move %s "
+			"--to %s",
+			v->name, home);
+		return say(out, "HostWithoutPath", hint,
+			   "its primary has to move, but an NVMe/TCP host has no path to %s", home);
 	case CAUSE_BY_HAND:
 		facts_pool_ref(p->facts, &f->copies[step->copy].pool_id, pool);
 		snprintf(hint, sizeof(hint),

@@ -82,6 +82,10 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 				.obstacles = picture_obstacles(p, v, &pool->node_id) & UNFIT_NO_KEY};
 			out->pools[out->pool_count++] = pool->id;
 			out->moved_bytes += v->used_bytes;
+		} else if (step.cause == CAUSE_HOST_LACKS_PATH) {
+			snprintf(out->reason, sizeof(out->reason),
+				 "an NVMe/TCP host has no path to another node with an in-sync replica");
+			return false;
 		} else if (step.cause == CAUSE_BY_HAND) {
 			snprintf(out->reason, sizeof(out->reason), "its replicas are placed manually");
 			return false;

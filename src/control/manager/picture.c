@@ -2,6 +2,7 @@
 #include "control/manager/picture.h"
 
 #include "base/liveness.h"
+#include "control/record/host_paths.h"
 #include "control/record/quorum.h"
 
 #include "control/record/node_bounds.h"
@@ -458,6 +459,9 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 	}
 	copies_ask(p, v, out);
 	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
+	out->home_has_hosts = document_count(p->facts, DOCUMENT_HOST_PATHS) &&
+			      js_length(host_paths_to(p->facts, &v->home_id, &v->id)) &&
+			      !host_path_is_missing(p->facts, v, &v->home_id);
 	if (!out->home_lives && p->options->probes)
 		out->home_probe = probes_result(p->options->probes, &v->home_id,
 						manager_member_on(out, &p->self_id) != NULL);

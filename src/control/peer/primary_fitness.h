@@ -35,8 +35,8 @@ enum primary_move {
 	MOVE_FOR_KEY,	/* from a primary that lacks the master key */
 	MOVE_ASKED,	/* by a person, */
 	MOVE_RESCUE,	/* who may have no better choice if the primary is offline or cut off */
-	MOVE_PLANNED,	/* for a drain or maintenance, which must end even if a host lacks a path */
-	MOVE_OPTIONAL,	/* the volume can as well stay: for a client, for balance, or over a restart */
+	MOVE_PLANNED, /* for a drain or maintenance, which waits for a host's path only if the primary has it */
+	MOVE_OPTIONAL, /* the volume can as well stay: for a client, for balance, or over a restart */
 };
 
 struct fitness_evidence {

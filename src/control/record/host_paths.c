@@ -28,6 +28,12 @@ static const struct js *paths_of(const struct facts *facts, const struct uuid *n
 	return d ? d->value : NULL;
 }
 
+const struct js *host_paths_to(const struct facts *facts, const struct uuid *node_id,
+			       const struct uuid *volume_id)
+{
+	return js_get(paths_of(facts, node_id, volume_id), "hosts");
+}
+
 bool host_path_is_missing(const struct facts *facts, const struct fact_volume *volume,
 			  const struct uuid *node_id)
 {
@@ -35,11 +41,14 @@ bool host_path_is_missing(const struct facts *facts, const struct fact_volume *v
 		return false;
 	const struct fact_node *node = facts_node(facts, node_id);
 	const struct fact_view *view = facts_view(facts, &volume->id);
-	const struct js *own = js_get(paths_of(facts, node_id, &volume->id), "hosts");
+	const struct js *own = host_paths_to(facts, node_id, &volume->id);
+	if (own ? js_length(own) >= HOST_PATHS_HOSTS_MAX
+		: paths_of(facts, node_id, &(struct uuid){0}) != NULL)
+		return false;
 	for (uint32_t i = 0; node && node->release >= RELEASE_0_4 && view && i <= view->count; i++) {
 		const struct fact_pool *pool = i < view->count ? facts_pool(facts, &view->pools[i]) : NULL;
-		const struct js *hosts = js_get(
-			paths_of(facts, pool ? &pool->node_id : &volume->home_id, &volume->id), "hosts");
+		const struct js *hosts =
+			host_paths_to(facts, pool ? &pool->node_id : &volume->home_id, &volume->id);
 		for (size_t k = 0; js_is_array(hosts) && k < js_length(hosts); k++)
 			if (!document_element(own, "id", document_text(js_at(hosts, k), "id")))
 				return true;
