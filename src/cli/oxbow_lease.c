@@ -145,16 +145,17 @@ int lease_forget(struct cli *cli)
 			     "corrupt the volume.",
 			     volume, *node ? node : js_path_text(h, "host")))
 			return EXIT_FAILED;
-		/* A node that has taken its lease again during the question holds it under the same claim. */
+		/* A node that has taken its lease again during the question holds it under the same claim. A daemon of 0.3.0 can only release. */
 		struct answer now = daemon_get(cli, "/v1/volumes/", volume, "/lease");
-		bool is_listed = false;
-		for (size_t k = 0; cut_off_host(now.body, k); k++)
-			is_listed |= js_path_is(cut_off_host(now.body, k), "claim", js_path_text(h, "claim"));
+		const bool can_forget = js_get(now.body, "cut_off_hosts") != NULL;
+		const bool is_listed = js_path_is(now.body, "cut_off.claim", js_path_text(h, "claim"));
 		answer_free(&now);
-		if (!is_listed)
+		if (!can_forget && !is_listed)
 			continue;
 		struct js *body = js_object();
 		js_set_text(body, "claim", js_path_text(h, "claim"));
+		if (can_forget)
+			js_set_bool(body, "only_cut_off", true);
 		struct answer released =
 			daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/lease/release"), body);
 		answer_free(&released);

@@ -294,6 +294,60 @@ TEST(no_migration_begins_until_a_host_that_was_cut_off_has_rebooted)
 	scenario_play(outdated_guest_plot, 3);
 }
 
+static void forgetting_plot(void)
+{
+	struct uuid token;
+	volume_make(MiB);
+	AWAIT(lease_ask(a, b, &token) / 100 == 2);
+	must("POST", VOLUME "/lease/release",
+	     "{\"claim\":\"0b000000-0000-4000-8000-000000000000\",\"only_cut_off\":true}");
+	EXPECT(lease_ask(a, c, &token) == 409);
+}
+
+TEST(forgetting_a_host_that_has_a_lease_again_leaves_it_that_lease)
+{
+	scenario_play(forgetting_plot, 1);
+}
+
+static void unserved_revert_plot(void)
+{
+	struct uuid token;
+	volume_make(MiB);
+	AWAIT(lease_ask(a, a, &token) / 100 == 2);
+	machines_for_each (m)
+		machine_kill(m, 0);
+	machine_start(a);
+	AWAIT(call(a, "GET", VOLUME, "%s", "") == 200);
+	EXPECT(call(a, "POST", VOLUME "/revert", "{\"snapshot\":\"typo\"}") == 503);
+	EXPECT(call(a, "GET", VOLUME "/lease", "%s", "") == 200 && strcmp(replied("mode"), "exclusive") == 0);
+}
+
+TEST(a_mistyped_revert_of_an_unavailable_volume_revokes_no_lease)
+{
+	scenario_play(unserved_revert_plot, 1);
+}
+
+static void former_primary_plot(void)
+{
+	story_begin(a);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"older\"}");
+	must("POST", VOLUME "/snapshots", "{\"name\":\"later\"}");
+	AWAIT(a->attached && *a->attached);
+	fault_inject(KILL, a);
+	fault_await_end();
+	must("DELETE", VOLUME "/lease", "%s", "");
+	const uint64_t back_ns = sim_now_ns(w.sim);
+	AWAIT(!*a->attached);
+	must("POST", VOLUME "/move", "{\"node\":\"a\"}");
+	must("POST", VOLUME "/revert", "{\"snapshot\":\"older\"}");
+	EXPECT(sim_now_ns(w.sim) < back_ns + 30 * NS_PER_S);
+}
+
+TEST(a_former_primary_awaits_no_client_of_a_volume_that_has_failed_over)
+{
+	scenario_play(former_primary_plot, 1);
+}
+
 /* ---- a device without a lease ---- */
 
 static void unleased_device_main(void *machine)

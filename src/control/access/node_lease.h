@@ -26,7 +26,7 @@ bool node_lease_guest_may_run(const struct node *n, const struct lease_holder *h
 OX_CHECKED int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref,
 				  bool until_reboot, const struct lease_request *request,
 				  struct lease_holder *out, struct node_why *why);
-/* `ref` is a claim for LEASE_DETACHED, else a node (NULL: all). LEASE_REVOKED also waits until the holder's writes have drained; if
+/* `ref` is a claim for LEASE_DETACHED and LEASE_FORGOTTEN, else a node (NULL: all). LEASE_REVOKED also waits until the holder's writes have drained; if
  * another live node serves the volume, it returns OXE_NOTREADY with why->elsewhere_id, to be repeated there. */
 OX_CHECKED int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_end how,
 				  const char *ref, struct node_why *why);

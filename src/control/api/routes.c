@@ -484,7 +484,7 @@ const struct route api_routes[] = {
 		  {"read_only", FIELD_BOOL, false}, {"incoming", FIELD_BOOL, false}, {"force", FIELD_BOOL, false}},
 	 .statuses = "200 404 409"},
 	{"POST",   "/v1/volumes/{volume}/lease/release", volume_lease_release_post, API_OPERATE,
-	 .body = {{"claim", FIELD_UUID, false}, {"node", FIELD_REF, false}}, .statuses = "204 404"},
+	 .body = {{"claim", FIELD_UUID, false}, {"node", FIELD_REF, false}, {"only_cut_off", FIELD_BOOL, false}}, .statuses = "204 404"},
 	{"DELETE", "/v1/volumes/{volume}/lease", volume_lease_delete, API_OPERATE,
 	 .reaches_other_nodes = true, .query = {{"node", FIELD_REF, false}, {"keep_share", FIELD_BOOL, false}, ALL}, .statuses = "204 404"},
 	{"GET",    "/v1/volumes/{volume}/share", volume_share_get, API_ADMIN, .statuses = "200 404"},

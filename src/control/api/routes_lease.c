@@ -132,9 +132,12 @@ int volume_lease_release_post(struct call *c)
 	char claim[UUID_TEXT_LEN + 1];
 	if (arg_is_set(c, "claim") == arg_is_set(c, "node"))
 		return why_set(&c->why, OXE_INVAL, "exactly one of \"claim\" and \"node\" is required");
+	if (arg_is_set(c, "node") && arg_bool(c, "only_cut_off"))
+		return why_set(&c->why, OXE_INVAL, "\"only_cut_off\" requires \"claim\"");
 	if (arg_is_set(c, "node"))
 		return release(c, LEASE_UNRESERVED, arg_text(c, "node"));
-	return release(c, LEASE_DETACHED, uuid_format(&arg(c, "claim")->uuid, claim));
+	return release(c, arg_bool(c, "only_cut_off") ? LEASE_FORGOTTEN : LEASE_DETACHED,
+		       uuid_format(&arg(c, "claim")->uuid, claim));
 }
 
 /* A node that mounts the volume over NFS can write to it too. It is cut off first, or it would take the lease that becomes free. */

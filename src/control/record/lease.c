@@ -244,7 +244,16 @@ void lease_cut_off_note(struct lease *l, const struct lease *was)
 		(void)lease_cut_off_forget(l, h->claim);
 		memmove(cut_off->hosts + 1, cut_off->hosts, sizeof(cut_off->hosts) - sizeof(*h));
 		cut_off->hosts[0] = *h;
-		cut_off->count += cut_off->count < LEASE_CUT_OFF_MAX;
+		if (cut_off->count < LEASE_CUT_OFF_MAX) {
+			cut_off->count++;
+			continue;
+		}
+		/* No host has this claim, and no node vouches for it, so only a person can say that they have all stopped. */
+		struct lease_holder *last = &cut_off->hosts[LEASE_CUT_OFF_MAX - 1];
+		*last = (struct lease_holder){.token = last->token,
+					      .claim = last->token,
+					      .since_wall_ns = last->since_wall_ns,
+					      .host = "(several earlier ones)"};
 	}
 }
 
@@ -252,6 +261,10 @@ void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, s
 {
 	uint32_t kept = 0;
 	assert(how == LEASE_REVOKED || !uuid_is_nil(id));
+	if (how == LEASE_FORGOTTEN) {
+		l->serial += lease_cut_off_forget(l, *id);
+		return;
+	}
 	bool is_changed = how == LEASE_DETACHED && lease_cut_off_forget(l, *id);
 	for (uint32_t i = 0; i < l->count; i++) {
 		struct lease_holder h = l->holders[i];

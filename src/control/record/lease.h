@@ -41,7 +41,7 @@ struct lease_holder {
 };
 
 /* The hosts that lost an exclusive lease without releasing it and have not detached, the latest first. This admits nobody: a guest with outdated
- * memory may still run on them, and must not get the volume back by migrating. */
+ * memory may still run on them, and must not get the volume back by migrating. If there are too many, the last stands for all earlier ones. */
 struct lease_cut_off {
 	uint32_t count;
 	struct lease_holder hosts[LEASE_CUT_OFF_MAX];
@@ -102,6 +102,7 @@ bool lease_cut_off_forget(struct lease *l, struct uuid claim);
 
 enum lease_end {
 	LEASE_DETACHED,	  /* the host with this claim has removed its device */
+	LEASE_FORGOTTEN,  /* it is no longer cut off; a lease that it holds stays */
 	LEASE_UNRESERVED, /* this node will not use its reservation */
 	LEASE_UNASSIGNED, /* this node keeps the lease only while it is attached */
 	LEASE_REVOKED,	  /* this node (nil: everybody) loses it now */

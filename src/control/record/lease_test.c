@@ -407,3 +407,22 @@ TEST(an_unleased_token_is_revoked_by_a_later_exclusive_lease_alone)
 	CHECK_OK(lease_check(&older, &after));
 	CHECK_ERR(refusal(&l, (struct lease_request){.holder.token = after}, 2, 2), OXE_REVOKED);
 }
+
+TEST(hosts_that_no_longer_fit_the_list_stay_cut_off_until_a_person_forgets_them)
+{
+	struct lease l = {0};
+	const unsigned count = LEASE_CUT_OFF_MAX + 3;
+	for (unsigned host = 1; host <= count; host++) {
+		const struct lease was = l;
+		(void)take(&l, host, 100 + host, ALL_STALE);
+		lease_cut_off_note(&l, &was);
+	}
+	for (unsigned host = 2; host < count; host++) {
+		const struct uuid claim = id_of(100 + host);
+		lease_release(&l, LEASE_DETACHED, &claim, nil);
+	}
+	const struct lease_holder earlier = l.cut_off.hosts[0];
+	CHECK(l.cut_off.count == 1 && uuid_is_nil(&earlier.node_id));
+	lease_release(&l, LEASE_FORGOTTEN, &earlier.claim, nil);
+	CHECK(l.cut_off.count == 0 && l.count == 1);
+}

@@ -785,15 +785,18 @@ static int revert_locked(struct restores *r, const struct uuid *volume_id, const
 	return job_submit(r, &job, out, why);
 }
 
-/* False if the snapshot is known not to exist: a mistyped command is to cost no host its lease. */
-static bool revert_is_possible(struct node *n, const struct uuid *volume_id, const char *snapshot)
+/* A mistyped command is to cost no host its lease, so the snapshot must be known to exist. */
+static int revert_hosts_fence(struct node *n, const struct uuid *volume_id, const char *snapshot,
+			      struct node_why *why)
 {
 	struct node_snapshot s;
 	struct volume_io io;
-	struct node_why ignored;
-	if (volume_io_open(n, volume_id, &io, &ignored))
-		return true; /* it may be served by the time of the revert */
-	return snapshot_of_volume(n, &io, snapshot, &s, &ignored) != OXE_NOENT;
+	int err = volume_io_open(n, volume_id, &io, why);
+	if (!err)
+		err = snapshot_of_volume(n, &io, snapshot, &s, why);
+	if (err == OXE_NOENT) /* the revert says so, unless it is a repeat */
+		return 0;
+	return err ? err : absent_hosts_fence(n, volume_id, why);
 }
 
 int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
@@ -807,8 +810,8 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return restore_repeat_find(r, &wanted, out, why);
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
-	if (!err && node_lease_is_attached(r->node, &v.id) && revert_is_possible(r->node, &v.id, snapshot))
-		err = absent_hosts_fence(r->node, &v.id, why);
+	if (!err && node_lease_is_attached(r->node, &v.id))
+		err = revert_hosts_fence(r->node, &v.id, snapshot, why);
 	if (err)
 		return err;
 	bool needs_more =
