@@ -11,6 +11,7 @@ import os
 import signal
 import sqlite3
 import struct
+import subprocess
 import sys
 import time
 
@@ -194,6 +195,24 @@ def a_client_without_a_lease_never_writes_again_once_another_host_has_had_one():
         expect(not can_write(forwarded), "a client that had missed the lease wrote again")
         expect(not can_write(near) and not near.aio_is_dead() and not near.aio_is_closed(), "QEMU would connect again, as a new client")
         expect(can_write(connect(nodes[1])), "a new client cannot write")
+
+
+def nor_does_a_process_that_reconnects_after_a_restart_of_its_daemon():
+    with three_nodes(60) as (_, nodes):
+        for end in (nodes[1].kill, nodes[1].stop):
+            client = connect(nodes[1])
+            expect(can_write(client), "a restart alone has ended a process's right to write")
+            end()
+            nodes[1].start()
+        client = connect(nodes[1])
+        expect(can_write(client), "a restart alone has ended a process's right to write")
+        nodes[1].stop()
+        release(nodes[0], acquire_soon(nodes[0]))
+        nodes[1].start()
+        wait_known(nodes[1])
+        expect(not is_admitted(nodes[1]), "a process that had missed the lease wrote again")
+        other = subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 4k", f"nbd+unix:///db?socket={nodes[1].nbd}"], capture_output=True)
+        expect(other.returncode == 0, f"another process cannot write: {other}")
 
 
 @contextlib.contextmanager
@@ -400,6 +419,7 @@ TESTS = [
     revoking_ends_the_connection_before_it_returns_on_any_node,
     clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted,
     a_client_without_a_lease_never_writes_again_once_another_host_has_had_one,
+    nor_does_a_process_that_reconnects_after_a_restart_of_its_daemon,
     an_nvme_reservation_fences_nbd_clients_on_every_node,
     a_restored_metastore_does_not_readmit_a_revoked_host,
     a_rebuilt_metastore_gets_the_lease_from_the_replicas,

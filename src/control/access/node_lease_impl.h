@@ -32,6 +32,7 @@ int reservation_fence_get(void *node, struct engine *e, enum engine_fence *out);
 
 /* As in struct engine_lease_policy, whose ctx is the node. */
 int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
+struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid);
 void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, const struct uuid *token,
 		     enum engine_use use);
 /* For the data directory's copy. OXE_CORRUPT. */

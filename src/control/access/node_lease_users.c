@@ -6,6 +6,9 @@
  *
  *   - from before its first request, also across restarts of the daemon, through the copy in the data directory;
  *   - until it has closed its connections itself, as when a disk is unplugged, or has ended.
+ *
+ * A process without a lease likewise keeps its unleased token, but only for connections that the end of a daemon has broken: while this one runs,
+ * it stays connected, and gets errors.
  */
 #include "control/access/access.h"
 
@@ -18,6 +21,7 @@ struct user {
 	struct list link;
 	struct lease_user stored;
 	uint32_t connections;
+	bool is_earlier; /* than this daemon */
 };
 
 static uint64_t process_started(const struct node *n, uint32_t pid)
@@ -30,7 +34,7 @@ static uint64_t process_started(const struct node *n, uint32_t pid)
 static void user_add(struct node *n, const struct lease_user *stored, uint32_t connections)
 {
 	struct user *u = mem_alloc(sizeof(*u));
-	*u = (struct user){.stored = *stored, .connections = connections};
+	*u = (struct user){.stored = *stored, .connections = connections, .is_earlier = !connections};
 	list_add_tail(&n->access->leases.users, &u->link);
 }
 
@@ -51,11 +55,16 @@ static bool user_review(const struct node *n, struct user *u)
 	return is_there;
 }
 
-static struct user *user_find(const struct node *n, const struct uuid *volume_id, uint32_t pid)
+/* A process has one token of the node's lease, and may have several unleased ones. `token` NULL: the former. */
+static struct user *user_find(const struct node *n, const struct uuid *volume_id, uint32_t pid,
+			      const struct uuid *token)
 {
+	const bool is_unleased = token && lease_token_is_unleased(token);
 	struct user *u;
 	list_for_each (u, &n->access->leases.users, link)
-		if (u->stored.pid == pid && uuid_equal(&u->stored.volume_id, volume_id))
+		if (u->stored.pid == pid && uuid_equal(&u->stored.volume_id, volume_id) &&
+		    (is_unleased ? uuid_equal(&u->stored.token, token)
+				 : !lease_token_is_unleased(&u->stored.token)))
 			return u;
 	return NULL;
 }
@@ -76,7 +85,7 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 	struct node *n = node;
 	struct node_why why;
 	fmutex_lock(&n->access->leases.users_lock);
-	struct user *u = user_find(n, volume_id, pid);
+	struct user *u = user_find(n, volume_id, pid, NULL);
 	*token = u && user_review(n, u) ? u->stored.token : (struct uuid){0};
 	fmutex_unlock(&n->access->leases.users_lock);
 	if (!uuid_is_nil(token))
@@ -88,6 +97,22 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 	return uuid_is_nil(token) ? err : 0;
 }
 
+/* Of several, the first is the oldest, which is the safe side. */
+struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid)
+{
+	struct node *n = node;
+	struct uuid token = {0};
+	struct user *u, *next;
+	fmutex_lock(&n->access->leases.users_lock);
+	list_for_each_safe (u, next, &n->access->leases.users, link)
+		if (uuid_is_nil(&token) && u->is_earlier && u->stored.pid == pid &&
+		    uuid_equal(&u->stored.volume_id, volume_id) &&
+		    lease_token_is_unleased(&u->stored.token) && user_review(n, u))
+			token = u->stored.token;
+	fmutex_unlock(&n->access->leases.users_lock);
+	return token;
+}
+
 void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, const struct uuid *token,
 		     enum engine_use use)
 {
@@ -96,10 +121,12 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, con
 	if (!pid)
 		return;
 	fmutex_lock(&n->access->leases.users_lock);
-	struct user *u = user_find(n, volume_id, pid);
+	struct user *u = user_find(n, volume_id, pid, token);
 	if (use != ENGINE_USE_BEGINS) {
 		assert(u && u->connections > 0);
-		if (--u->connections == 0 && use == ENGINE_USE_ENDS) {
+		const bool is_over =
+			use == ENGINE_USE_ENDS || (lease_token_is_unleased(token) && !node_is_stopping(n));
+		if (--u->connections == 0 && is_over) {
 			user_drop(u);
 			lease_table_save(n);
 		}

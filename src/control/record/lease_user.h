@@ -1,4 +1,4 @@
-/* lease_user.h: a process that uses a node's own lease, as the node's data directory stores it (node_lease_users.c). Pure functions. */
+/* lease_user.h: a process that uses a node's own lease, or none, as the node's data directory stores it (node_lease_users.c). Pure functions. */
 #ifndef OXBOW_CONTROL_RECORD_LEASE_USER_H
 #define OXBOW_CONTROL_RECORD_LEASE_USER_H
 

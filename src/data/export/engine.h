@@ -108,8 +108,10 @@ struct engine_lease_policy {
 	bool (*is_incoming)(void *ctx, const struct uuid *volume_id, const struct uuid *token);
 	/* Such a write waits. Repeated for as long as it does; engines_lease_changed tells of the result. */
 	void (*hand_over)(void *ctx, const struct uuid *volume_id, const struct uuid *token);
-	/* Optional, both or neither. The token for a process that asks for this node's own lease; nil: the node has none. OXE_NOTREADY. Both suspend. */
+	/* Optional, all or none. The token for a process that asks for this node's own lease; nil: the node has none. OXE_NOTREADY. All suspend. */
 	int (*node_token)(void *ctx, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
+	/* The unleased token that a process had when an earlier daemon ended; nil: none. */
+	struct uuid (*earlier_token)(void *ctx, const struct uuid *volume_id, uint32_t pid);
 	void (*node_token_use)(void *ctx, const struct uuid *volume_id, uint32_t pid,
 			       const struct uuid *token, enum engine_use use);
 	/* Optional. For a client without a lease that is admitted now. */
@@ -139,9 +141,9 @@ struct engine_client {
 	bool is_near;		/* it runs on this machine */
 	bool accepts_read_only; /* instead of OXE_BUSY */
 	bool is_read_only;	/* it will not write, so the lease does not concern it */
-	/* For engine_connect, instead of a token: it is this process (0: not known), and uses the node's own lease. Without one it is read-only. */
-	bool uses_node_lease;
-	uint32_t pid;
+	/* For engine_connect, instead of a token. */
+	bool uses_node_lease; /* without one it is read-only */
+	uint32_t pid;	      /* it keeps its token through a restart of the daemon; 0: not known */
 	/* All optional. None may suspend or close the handle. */
 	void (*revoked)(void *ctx);
 	void (*lost)(void *ctx);    /* the handle is of no more use (engine_is_lost), and is to be closed */

@@ -49,6 +49,7 @@ struct engine_route {
 	struct uuid id;
 	struct engine_pin pin;
 	struct engine_wanted wanted;
+	struct uuid noted_token;       /* as told to the lease policy; nil: none was */
 	struct engine_primary primary; /* as last located */
 	struct path *newest;	       /* to that primary; NULL: none */
 	struct rt_group paths;
@@ -646,6 +647,9 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 		if (err)
 			return err;
 		wanted.client.is_read_only |= uuid_is_nil(&wanted.client.token);
+	} else if (client->pid && set->lease.earlier_token && uuid_equal(&wanted.id, &wanted.volume_id)) {
+		wanted.client.token =
+			set->lease.earlier_token(set->lease.ctx, &wanted.volume_id, client->pid);
 	}
 
 	struct engine_route *r = mem_zalloc(sizeof(*r));
@@ -671,10 +675,13 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 void engine_use_note(struct engine *e, enum engine_use use)
 {
 	const struct engine_lease_policy *policy = &e->set->lease;
-	const struct engine_wanted *wanted = &e->route->wanted;
-	if (wanted->client.uses_node_lease && !uuid_is_nil(&wanted->client.token) && policy->node_token_use)
-		policy->node_token_use(policy->ctx, &wanted->volume_id, wanted->client.pid,
-				       &wanted->client.token, use);
+	struct engine_route *r = e->route;
+	if (use == ENGINE_USE_BEGINS && r->wanted.client.pid &&
+	    uuid_equal(&r->wanted.id, &r->wanted.volume_id))
+		r->noted_token = r->wanted.client.token;
+	if (!uuid_is_nil(&r->noted_token) && policy->node_token_use)
+		policy->node_token_use(policy->ctx, &r->wanted.volume_id, r->wanted.client.pid,
+				       &r->noted_token, use);
 }
 
 int engine_route_wait(struct engine *e, uint64_t deadline_ns)

@@ -34,7 +34,7 @@ struct engine_ref {
  */
 OX_CHECKED int engine_connect(struct engines *set, const struct engine_ref *ref,
 			      const struct engine_client *client, struct engine **out);
-/* Tells the lease policy of a route that uses the node's own lease: ENGINE_USE_BEGINS before its first request, one of the others after its last.
+/* Tells the lease policy of a process that brought no token of its own: ENGINE_USE_BEGINS before its first request, one of the others after its last.
  * Does nothing for other routes. Suspends. */
 void engine_use_note(struct engine *e, enum engine_use use);
 /* A route's refusal once its volume was reverted, restored or salvaged under it. Its client is told as of a revocation. */

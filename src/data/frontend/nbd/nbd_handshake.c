@@ -193,8 +193,9 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 	if (before_node > 0 && strcmp(name_and_token + before_node, LEASE_SUFFIX_NODE) == 0) {
 		name_len = before_node;
 		client.uses_node_lease = true;
-		client.pid = peer_pid(c);
 	}
+	if (uuid_is_nil(&client.token) && c->is_unix)
+		client.pid = peer_pid(c);
 	/* If it were disconnected, QEMU would hold its guest's requests, and come back as a new client. They are to fail. */
 	if (uuid_is_nil(&client.token))
 		client.revoked = NULL;
@@ -222,6 +223,10 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 	if (err == OXE_REVOKED && client.uses_node_lease)
 		snprintf(c->refusal, sizeof(c->refusal),
 			 "this process has used a lease on the volume that has ended; restart it");
+	else if (err == OXE_REVOKED && client.pid)
+		snprintf(c->refusal, sizeof(c->refusal),
+			 "a host has held the volume exclusively since this process first connected; restart "
+			 "it");
 	else if (err && err != OXE_NOENT && engine_trouble(*out))
 		snprintf(c->refusal, sizeof(c->refusal), "this node cannot serve the volume: %s",
 			 engine_trouble(*out));
