@@ -789,9 +789,10 @@ static int foreign_make(struct work *w, const struct uuid *id, struct attach_rec
 	if (!err && !id) {
 		struct attach_record have;
 		err = attach_name_resolve(&w->attach, r);
-		/* As without --at, a repeated command does not need the node that it names. */
+		/* As without --at, a repeated command does not need the node that it names. But another node may be of another cluster. */
 		if (err && err != OXE_NOENT && err != OXE_INVAL && err != OXE_UNSUPPORTED &&
-		    records_find(w, ref, &have) == 1 && strcmp(have.link, r->link) == 0) {
+		    records_find(w, ref, &have) == 1 && strcmp(have.link, r->link) == 0 &&
+		    attach_paths_overlap(have.at, r->at)) {
 			r->id = have.id;
 			err = 0;
 		}

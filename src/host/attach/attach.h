@@ -78,6 +78,7 @@ struct attach_paths {
 
 /* Once; what has no room is left out. */
 void attach_path_add(char list[ATTACH_PATHS_SIZE], const char *at);
+bool attach_paths_overlap(const char *list, const char *other);
 
 #define ATTACH_GUEST_OWNER  "libvirt:" /* and the guest's UUID. The host itself may not share such a device */
 #define ATTACH_KEEPER_OWNER "cluster"  /* of what the keeper attaches for 'oxbow attach --on' */

@@ -46,6 +46,16 @@ bool paths_has(const char *list, const char *at)
 	return false;
 }
 
+bool attach_paths_overlap(const char *list, const char *other)
+{
+	char one[ATTACH_NAME_SIZE];
+	while (paths_next(&list, one)) {
+		if (paths_has(other, one))
+			return true;
+	}
+	return false;
+}
+
 static void address_format(const char *host, size_t host_bytes, const char *port, size_t port_bytes,
 			   char *out, size_t out_bytes)
 {

@@ -447,3 +447,10 @@ TEST(a_device_that_never_answers_holds_nobody_up)
 	CHECK_ERR(hold_open(path, O_RDONLY, false, 50, &fd), OXE_TIMEOUT);
 	world_end();
 }
+
+TEST(lists_of_paths_overlap_only_in_a_whole_address)
+{
+	CHECK(attach_paths_overlap("10.0.0.1:4420 10.0.0.2:4420", "10.0.0.3:4420 10.0.0.2:4420"));
+	CHECK(!attach_paths_overlap("10.0.0.1:4420 10.0.0.2:4420", "110.0.0.1:4420"));
+	CHECK(!attach_paths_overlap("", "10.0.0.1:4420"));
+}
