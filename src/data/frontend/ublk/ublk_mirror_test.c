@@ -160,6 +160,23 @@ WITH_COPIES(a_device_goes_on_with_the_next_engine_after_one_that_was_stopped_whi
 	serve_end();
 }
 
+WITH_COPIES(a_reservation_fences_a_device_until_it_is_released, 2)
+{
+	uint8_t page[PAGE_BYTES] = {0};
+	serve();
+	CHECK_OK(attach());
+	engines_fence_set(mirrored.engines, &mirrored.volume, ENGINE_FENCE_WRITES);
+	CHECK(blk_double_io(t.number, RT_BLK_WRITE, 0, 0, sizeof(page), memset(page, 1, sizeof(page))) != 0);
+	CHECK_OK(blk_double_io(t.number, RT_BLK_READ, 0, 0, sizeof(page), page));
+	CHECK_EQ(page[0], 0);
+	engines_fence_set(mirrored.engines, &mirrored.volume, ENGINE_FENCE_ALL);
+	CHECK(blk_double_io(t.number, RT_BLK_READ, 0, 0, sizeof(page), page) != 0);
+	engines_fence_set(mirrored.engines, &mirrored.volume, ENGINE_FENCE_NONE);
+	CHECK_OK(blk_double_io(t.number, RT_BLK_WRITE, 0, 0, sizeof(page), page));
+	CHECK_OK(ublk_server_detach(t.server, &mirrored.volume, false));
+	serve_end();
+}
+
 #define READERS 100u
 
 static uint8_t large[RT_BLK_IO_BYTES];
