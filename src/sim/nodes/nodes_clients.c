@@ -113,6 +113,14 @@ static bool request(struct client *c, enum path_op op, uint32_t cell, uint64_t *
 	return !err;
 }
 
+static bool primary_has_to_move(const struct volume *v)
+{
+	const struct facts *f = records();
+	const struct fact_volume *record = f ? facts_volume(f, &v->id) : NULL;
+	const struct fact_node *primary = record ? facts_node(f, &record->home_id) : NULL;
+	return primary && (primary->duty == DUTY_DRAINING || primary->duty == DUTY_MAINTENANCE);
+}
+
 static void client_loop(void *arg)
 {
 	struct client *c = arg;
@@ -134,6 +142,9 @@ static void client_loop(void *arg)
 				head_block_check(block, v, cell, least);
 		}
 		if (v->awaits_lease) /* no lease is granted while a host without one is connected */
+			path_close(&c->path);
+		if (c->path.nvme &&
+		    primary_has_to_move(v)) /* a drain waits while this is the host's only path */
 			path_close(&c->path);
 		uint64_t pause_ns =
 			now_ns() < v->hurry_until_ns || world_chance(3) == 0 ? 20 * NS_PER_MS : 6 * NS_PER_S;
