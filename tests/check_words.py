@@ -64,10 +64,7 @@ PROSE = r"\b(?:\w*_)?(?:message|hint|why|words|error|detail|advice)\b"
 WORD_SEARCH = re.compile(rf"\b(?:strstr|strcasestr|strncmp|strncasecmp|text_has_prefix\w*)\((?:[^;,()]|\([^;()]*\))*?"
                          rf'(?:{PROSE}[\w.>-]*|\([^;()]*{PROSE}"\)),\s*"'
                          rf"|{PROSE}\??\.(?:includes|startsWith|endsWith|match|search|indexOf)\(|/\w*\.test\([\w.?]*{PROSE}\)")
-MAY_SEARCH_WORDS = {
-    "src/base/wording.c",
-    "src/control/api/health/assess_volume.c",  # splits a hint into advice and command, only to show them apart
-}
+MAY_SEARCH_WORDS = {"src/base/wording.c"}
 
 
 def word_searches(root: Path) -> Iterator[str]:

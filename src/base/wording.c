@@ -11,6 +11,7 @@ static const struct {
 	{"DiskOccupied", "*", "to erase it: oxbow pool create *"},
 	{"LeaseHeld", "*", "detach it there*"},
 	{"LocalVolumeElsewhere", "* is a local volume of node *", "*"},
+	{"NoPool", "no pool can take a new replica: *", "*"},
 	{"NoSuchRoute", "*", "* lists every path"},
 	{"PoolFileNeedsSize", "*", "to create a pool file, *"},
 	{"PoolNotFound", "pool \"*\" not found", "*"},
@@ -56,6 +57,22 @@ const char *reason_of_stored(const char *given, const char *message, const char 
 		if (strcmp(reason, older[i].reason) == 0)
 			return older[i].reason;
 	return NULL;
+}
+
+size_t hint_command_at(const char *given, const char *hint)
+{
+	const size_t separator = strlen(": "), length = strlen(hint);
+	if (*given)
+		return strlen(given) + separator <= length ? length - strlen(given) : 0;
+	const char *found = strstr(hint, ": oxbow ");
+	return found ? (size_t)(found - hint) + separator : 0;
+}
+
+const char *stored_error_without_target(const char *message, const char *target)
+{
+	char opening[128];
+	snprintf(opening, sizeof(opening), "target %s: ", target);
+	return strncmp(message, opening, strlen(opening)) == 0 ? message + strlen(opening) : message;
 }
 
 bool older_hint_leaves_out(const char *hint, const char *node)

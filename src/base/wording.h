@@ -13,6 +13,10 @@
 const char *reason_of(const char *given, const char *message, const char *hint);
 /* The same for an error that was read from a record, and outlives it. NULL: it has none that a decision depends on. */
 const char *reason_of_stored(const char *given, const char *message, const char *hint);
+/* Where the command begins in a condition's hint, "ADVICE: COMMAND". Older releases have not `given` it apart. 0: there is none. */
+size_t hint_command_at(const char *given, const char *hint);
+/* A backup target's error as any release has stored it, for a sentence that names the target already. */
+const char *stored_error_without_target(const char *message, const char *target);
 /* Does an older release's hint for a job that it has not found name this node as unreachable? NULL: any node. */
 bool older_hint_leaves_out(const char *hint, const char *node);
 

@@ -11,6 +11,7 @@ TEST(an_older_releases_error_has_the_reason_that_its_words_meant)
 		 "to erase it: oxbow pool create /dev/sdb --name a --force"},
 		{"LeaseHeld", "db is in use", "detach it there, or cut that host off: oxbow lease revoke db"},
 		{"LocalVolumeElsewhere", "db is a local volume of node b, not of this node", ""},
+		{"NoPool", "no pool can take a new replica: there is no pool", ""},
 		{"NoSuchRoute", "no such route: GET /v1/x", "GET /v1/openapi.json lists every path"},
 		{"PoolFileNeedsSize", "/p does not exist",
 		 "to create a pool file, give its size: oxbow pool create"},
@@ -27,6 +28,16 @@ TEST(an_older_releases_error_has_the_reason_that_its_words_meant)
 	};
 	for (size_t i = 0; i < ARRAY_COUNT(errors); i++)
 		CHECK_STR(reason_of("", errors[i][1], errors[i][2]), errors[i][0]);
+}
+
+TEST(a_hints_command_is_the_one_that_is_given_and_is_searched_for_only_without_one)
+{
+	const char *hint = "not: oxbow this. Run: journalctl";
+	CHECK_STR(hint + hint_command_at("journalctl", hint), "journalctl");
+	CHECK_EQ(hint_command_at("", "scrub: oxbow volume scrub db"), strlen("scrub: "));
+	CHECK_EQ(hint_command_at("", "see 'oxbow status'"), 0);
+	CHECK_EQ(hint_command_at("longer than the hint", "a: b"), 0);
+	CHECK_EQ(hint_command_at("all", "all"), 0);
 }
 
 TEST(a_reason_that_is_given_counts_whatever_the_words)

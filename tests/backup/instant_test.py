@@ -283,7 +283,7 @@ def absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost(
             job = instant(node, backup, name, "--target", target)
             hint = job_when(node, job, lambda j: words in (j["message"] or ""), "a wait for the absent data")["hint"]
             expect(f"oxbow backup restore {backup} {name} --instant --skip-damaged --target {target}" in hint, hint)
-            refused(node, "its instant restore from backup target", "status", "--check")
+            refused(node, "its instant restore is waiting: ", "status", "--check")
             return job
 
         for name, backup, target, path, kept_bytes, words, content in (

@@ -21,6 +21,8 @@ struct js *show_condition(const char *pool_name, const struct node_condition *c)
 	js_set_text(o, "reason", c->reason);
 	js_set_text(o, "message", c->message);
 	js_set_text(o, "hint", c->hint);
+	if (c->command_at)
+		js_set_text(o, "command", c->hint + c->command_at);
 	js_set_time(o, "since", c->since_wall_ns);
 	return o;
 }

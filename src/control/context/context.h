@@ -140,7 +140,11 @@ struct node_condition {
 	const char *reason; /* static, CamelCase: what programs match */
 	char message[480], hint[240];
 	uint64_t since_wall_ns;
+	size_t command_at; /* of a hint that condition_advise() has made, where its command begins; else 0 */
 };
+/* Sets the hint to "ADVICE: COMMAND". It is empty if that does not fit: a command that is cut off could name another object. */
+void condition_advise(struct node_condition *c, const char *advice, const char *command_format, ...)
+	OX_PRINTF(3, 4);
 
 /* ---- node_context.c ------------------------------------------------------------------------------------ */
 

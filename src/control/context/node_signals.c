@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "control/context/node_impl.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 
 void node_ready_check(struct node *n)
@@ -28,8 +29,22 @@ void condition_fill(struct node *n, struct node_condition *c, const char *reason
 	c->reason = reason;
 	text_utf8(c->message, sizeof(c->message), message);
 	text_utf8(c->hint, sizeof(c->hint), hint);
+	c->command_at = 0;
 	if (is_new)
 		c->since_wall_ns = rt_wall_ns(n->options.rt);
+}
+
+void condition_advise(struct node_condition *c, const char *advice, const char *command_format, ...)
+{
+	va_list args;
+	const size_t at = (size_t)snprintf(c->hint, sizeof(c->hint), "%s: ", advice);
+	assert(at < sizeof(c->hint));
+	va_start(args, command_format);
+	const size_t length = (size_t)vsnprintf(c->hint + at, sizeof(c->hint) - at, command_format, args);
+	va_end(args);
+	c->command_at = at + length < sizeof(c->hint) ? at : 0;
+	if (!c->command_at)
+		c->hint[0] = '\0';
 }
 
 void node_hold(struct node *n, const char *name, const char *reason, const char *message, const char *hint)

@@ -405,19 +405,6 @@ static void explain_starting(const struct volume_health_facts *f, struct health_
 		PUT(out->message, "its primary, %s, is starting it", f->primary);
 }
 
-/* A job's reason without its opening, if that only names the target. */
-static const char *target_reason(const struct restore_health_facts *r)
-{
-	static const char *const openings[][2] = {{"target ", ": "}, {"cannot read from target \"", "\": "}};
-	for (size_t i = 0; i < ARRAY_COUNT(openings); i++) {
-		char opening[128];
-		PUT(opening, "%s%.63s%s", openings[i][0], r->target, openings[i][1]);
-		if (strncmp(r->message, opening, strlen(opening)) == 0)
-			return r->message + strlen(opening);
-	}
-	return r->message;
-}
-
 static void explain_restore(const struct volume_health_facts *f, const struct volume_health *h,
 			    struct health_explanation *out)
 {
@@ -429,13 +416,13 @@ static void explain_restore(const struct volume_health_facts *f, const struct vo
 		PUT(out->command, "oxbow volume show %s", f->ref);
 		return;
 	}
-	if (h->cause == WHY_TARGET_WAIT)
-		PUT(out->message, "requests have waited %llu s for backup target %.63s%s%.190s",
-		    (unsigned long long)(r->waiting_ms / 1000), r->target, *r->message ? ": " : "",
-		    target_reason(r));
+	const unsigned long long waited_s = r->waiting_ms / 1000;
+	if (h->cause != WHY_TARGET_WAIT)
+		PUT(out->message, "its instant restore is waiting: %.280s", r->message);
+	else if (*r->message) /* it names the target, if that is at fault */
+		PUT(out->message, "requests have waited %llu s for its backup: %.250s", waited_s, r->message);
 	else
-		PUT(out->message, "its instant restore from backup target %.63s is waiting: %.200s",
-		    r->target, target_reason(r));
+		PUT(out->message, "requests have waited %llu s for backup target %.63s", waited_s, r->target);
 	PUT(out->advice, "Oxbow keeps retrying. To test the target");
 	PUT(out->command, "oxbow target check %s", r->target);
 }

@@ -57,17 +57,43 @@ static bool say_home(const struct node *n, const struct picture *p, const struct
 			   home);
 	}
 	node_call(n, &f->copies[step->copy].node_id, next);
-	snprintf(hint, sizeof(hint), "to fail over now: oxbow volume move %s --to %s", v->name, next);
 	if (f->home_probe == PROBE_PENDING)
-		return say(out, "HomeSilent", hint,
-			   "its primary, %s, misses its heartbeats; another node takes over if it is "
-			   "unreachable",
-			   home);
-	return say(out, "HomeSilent", hint, "its primary, %s, %s; another node takes over in %llu s%s", home,
-		   f->home_probe == PROBE_ANSWERED ? "is reachable but misses its heartbeats"
-						   : "is unreachable",
-		   (unsigned long long)((step->fail_over_at_ns - f->now_ns) / NS_PER_S + 1),
-		   f->homes_lost ? " (later than usual, because the volume failed over recently)" : "");
+		say(out, "HomeSilent", "",
+		    "its primary, %s, misses its heartbeats; another node takes over if it is "
+		    "unreachable",
+		    home);
+	else
+		say(out, "HomeSilent", "", "its primary, %s, %s; another node takes over in %llu s%s", home,
+		    f->home_probe == PROBE_ANSWERED ? "is reachable but misses its heartbeats"
+						    : "is unreachable",
+		    (unsigned long long)((step->fail_over_at_ns - f->now_ns) / NS_PER_S + 1),
+		    f->homes_lost ? " (later than usual, because the volume failed over recently)" : "");
+	condition_advise(out, "to fail over now", "oxbow volume move %s --to %s", v->name, next);
+	return true;
+}
+
+/* An in-sync replica is to leave, and the plan counts on an offline one to take its place. False: that is not so. */
+static bool say_awaited(const struct picture *p, const struct fact_volume *v, const struct manager_facts *f,
+			struct node_condition *out)
+{
+	char from[POOL_REF_SIZE], to[POOL_REF_SIZE];
+	const struct managed_copy *leaving = NULL, *awaited = NULL;
+	for (const struct managed_copy *c = f->copies; c < f->copies + f->copy_count; c++) {
+		if (c->role == COPY_MEMBER && c->lives && !manager_copy_stays(f, c))
+			leaving = c;
+		if (c->role != COPY_MEMBER && !c->lives && manager_copy_stays(f, c))
+			awaited = c;
+	}
+	if (f->state != FACT_LIVE || !f->wanted || !leaving || !awaited)
+		return false;
+	say(out, "ReplicaAwaited", "",
+	    "its replica in %s cannot leave while the one in %s is offline. That one is %s",
+	    facts_pool_ref(p->facts, &leaving->pool_id, from),
+	    facts_pool_ref(p->facts, &awaited->pool_id, to),
+	    awaited->in_maintenance ? "not replaced while its node is in maintenance"
+				    : "replaced when --replace-after ends");
+	condition_advise(out, "bring it back. To replace it now", "oxbow replica remove %s %s", v->name, to);
+	return true;
 }
 
 bool manager_say(const struct node *n, const struct picture *p, const struct fact_volume *v,
@@ -106,13 +132,14 @@ bool manager_say(const struct node *n, const struct picture *p, const struct fac
 			 v->name);
 		return say(out, "NoSource", hint, "it cannot be rebuilt: all in-sync replicas are offline");
 	case CAUSE_NOT_LOCAL:
-		snprintf(hint, sizeof(hint),
-			 "add a pool on that node, or relax the policy: oxbow volume set %s --locality "
-			 "best-effort",
-			 v->name);
-		return say(out, "NotLocal", hint,
-			   "its policy requires a replica on its primary, %s, which has no eligible pool",
-			   node_call(n, &v->home_id, home));
+		say(out, "NotLocal", "",
+		    "its policy requires a replica on its primary, %s, which has no eligible pool",
+		    node_call(n, &v->home_id, home));
+		condition_advise(out, "add a pool on that node, or relax the policy",
+				 "oxbow volume set %s --locality best-effort", v->name);
+		return true;
+	case CAUSE_NONE:
+		return step->todo == MANAGER_REST && say_awaited(p, v, f, out);
 	default:
 		return false;
 	}
@@ -174,7 +201,7 @@ void placement_tally_text(const struct placement_tally *t, const struct volume_w
 static bool say_cannot_leave(const struct node *n, const struct manager_facts *f, const char *why,
 			     struct node_condition *out)
 {
-	char name[NODE_NAME_SIZE], hint[NODE_NAME_SIZE + 100];
+	char name[NODE_NAME_SIZE];
 	const struct facts *facts = node_facts(n);
 	for (const struct managed_copy *c = f->copies; facts && c < f->copies + f->copy_count; c++) {
 		const struct fact_node *node = facts_node(facts, &c->node_id);
@@ -183,21 +210,20 @@ static bool say_cannot_leave(const struct node *n, const struct manager_facts *f
 		    pool->is_damaged)
 			continue;
 		if (node->duty == DUTY_DRAINING) {
-			snprintf(hint, sizeof(hint),
-				 "add a node to finish the drain. To cancel it: oxbow node uncordon %s",
-				 node_call(n, &c->node_id, name));
-			return say(out, "NoPool", hint,
-				   "no pool is eligible for its replica on %s, which is being drained: %s",
-				   name, why);
+			say(out, "NoPool", "",
+			    "no pool is eligible for its replica on %s, which is being drained: %s",
+			    node_call(n, &c->node_id, name), why);
+			condition_advise(out, "add a node to finish the drain. To cancel it",
+					 "oxbow node uncordon %s", name);
+			return true;
 		}
 		if (pool->is_evacuating) {
-			snprintf(hint, sizeof(hint),
-				 "add a pool to finish the evacuation. To cancel it: oxbow pool evacuate %s "
-				 "--cancel",
-				 facts_pool_ref(facts, &c->pool_id, name));
-			return say(out, "NoPool", hint,
-				   "no pool is eligible for its replica in %s, which is being evacuated: %s",
-				   name, why);
+			say(out, "NoPool", "",
+			    "no pool is eligible for its replica in %s, which is being evacuated: %s",
+			    facts_pool_ref(facts, &c->pool_id, name), why);
+			condition_advise(out, "add a pool to finish the evacuation. To cancel it",
+					 "oxbow pool evacuate %s --cancel", name);
+			return true;
 		}
 	}
 	return false;
@@ -213,17 +239,14 @@ void manager_say_nowhere(const struct node *n, const struct fact_volume *v, cons
 	placement_tally_text(tally, &v->wish, why, sizeof(why));
 	if (say_cannot_leave(n, f, why, out))
 		return;
-	if (staying && staying < v->wish.replicas)
-		snprintf(hint, sizeof(hint),
-			 "add a node or a pool, or accept fewer replicas: oxbow volume set %s --replicas %u",
-			 v->name, staying);
-	else
-		snprintf(
-			hint, sizeof(hint),
-			"add a pool that meets the placement policy; 'oxbow volume show %s' shows the policy",
-			v->name);
+	snprintf(hint, sizeof(hint),
+		 "add a pool that meets the placement policy; 'oxbow volume show %s' shows the policy",
+		 v->name);
 	say(out, "NoPool", hint, "no pool is eligible for replica %u of %u: %s",
 	    (uint32_t)u64_min(staying + 1, v->wish.replicas), v->wish.replicas, why);
+	if (staying && staying < v->wish.replicas)
+		condition_advise(out, "add a node or a pool, or accept fewer replicas",
+				 "oxbow volume set %s --replicas %u", v->name, staying);
 }
 
 /* ---- what was done --------------------------------------------------------------------------------------------------------------- */

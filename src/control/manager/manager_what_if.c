@@ -69,6 +69,7 @@ static bool plan_follow(struct picture *p, struct fact_volume *v, struct manager
 				placement_tally_text(&tally, &v->wish, why, sizeof(why));
 				snprintf(out->reason, sizeof(out->reason),
 					 "no pool can take a new replica: %s", why);
+				out->lacks_pool = true;
 				return false;
 			}
 			picture_promise(p, &pool->id, v->size_bytes);

@@ -31,6 +31,7 @@ struct what_if {
 	bool is_unmeasured; /* it is copied, but its usage is not recorded: only a primary with a replica does that */
 	bool loses_data;  /* lost: no other node, reachable or not, has an in-sync replica */
 	char reason[400]; /* of the first three outcomes */
+	bool lacks_pool;  /* that is the reason */
 };
 
 /* Calls `fn` for each volume that has its primary or a replica on the node. The facts must be known. Does not suspend, nor may fn. */

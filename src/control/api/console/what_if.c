@@ -61,6 +61,8 @@ static void scenario_add(struct scenario *s, const struct uuid *id, const char *
 	js_set_bool(o, "loses_data", result->loses_data);
 	js_set_time(o, "last_backup", 0);
 	js_set_text(o, "reason", result->reason);
+	if (result->lacks_pool)
+		js_set_text(o, "cause", "NoPool");
 	if (result->loses_data)
 		loss_describe(s->backups, id, o);
 	js_push(s->volumes[result->outcome], o);

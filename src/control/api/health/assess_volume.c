@@ -429,6 +429,7 @@ static const char *placement_note(const struct survey *s, const struct subject *
 		*needs_attention |= is_needed;
 		snprintf(c->message, sizeof(c->message), "%s", told->condition.message);
 		snprintf(c->hint, sizeof(c->hint), "%s", told->condition.hint);
+		c->command_at = told->condition.command_at < sizeof(c->hint) ? told->condition.command_at : 0;
 		return c->message;
 	}
 	if (manager_condition(s->api->manager, &v->id, c) && strncmp(c->reason, "Home", 4) != 0) {
@@ -460,14 +461,19 @@ static const char *placement_note(const struct survey *s, const struct subject *
 	return "";
 }
 
-/* A volume whose replicas are all in sync has no advice of its own, but the manager may: "ADVICE: oxbow ...", or a plain sentence. */
-static void advice_from_hint(const char *hint, struct health_explanation *e)
+static void advice_set(struct health_explanation *e, const char *advice, const char *command)
 {
-	const char *command = strstr(hint, ": oxbow ");
-	snprintf(e->advice, sizeof(e->advice), "%.*s",
-		 (int)(command ? (size_t)(command - hint) : strlen(hint)), hint);
-	snprintf(e->command, sizeof(e->command), "%s", command ? command + strlen(": ") : "");
+	snprintf(e->advice, sizeof(e->advice), "%s", advice);
+	snprintf(e->command, sizeof(e->command), "%s", command);
 	e->advice[0] = (char)toupper((unsigned char)e->advice[0]);
+}
+
+/* A volume whose replicas are all in sync has no advice of its own, but its condition may. */
+static void advice_from_condition(const struct node_condition *c, struct health_explanation *e)
+{
+	advice_set(e, c->hint, c->command_at ? c->hint + c->command_at : "");
+	if (c->command_at)
+		e->advice[c->command_at - strlen(": ")] = '\0';
 }
 
 struct volume_verdict volume_assess(const struct survey *s, const struct volume_report *volume,
@@ -495,20 +501,18 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 	health_explain(&v->facts, &h, forecast.next, target, &e);
 	struct standby_health standby;
 	if (h.cause == WHY_BLOCKS_DAMAGED && h.in_sync >= h.wanted && standby_health_get(s, volume, &standby))
-		advice_from_hint("a standby cannot be overwritten. Make another, and then delete this one: "
-				 "oxbow backup restore SOURCE NAME --standby --wait",
-				 &e);
+		advice_set(&e, "a standby cannot be overwritten. Make another, and then delete this one",
+			   "oxbow backup restore SOURCE NAME --standby --wait");
 
 	const char *note = placement_note(s, v, volume, forecast.next, &unmet, &e.needs_attention);
 	if (note == unmet.message && h.health == HEALTH_HEALTHY)
-		advice_from_hint(unmet.hint, &e);
+		advice_from_condition(&unmet, &e);
 	char obstacle[MOVE_OBSTACLE_SIZE];
 	if (master_keys_move_obstacle(s->api->node, &v->id, obstacle)) {
 		e.needs_attention = true;
 		if (h.health == HEALTH_HEALTHY && !*e.advice)
-			advice_from_hint("give that key to the other nodes. To see which keys each node has: "
-					 "oxbow key list",
-					 &e);
+			advice_set(&e, "give that key to the other nodes. To see which keys each node has",
+				   "oxbow key list");
 	}
 	struct volume_verdict verdict = {.health = h.health,
 					 .needs_attention = e.needs_attention,

@@ -1,6 +1,7 @@
 /* backup_problems.c: see backup_problems.h. */
 #include "control/api/health/backup_problems.h"
 
+#include "base/wording.h"
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
 #include "control/backup/backup_damage.h"
@@ -83,16 +84,13 @@ static bool is_one_nodes_fault(const struct node *n, const struct backup_last *l
 static void unreadable_add(struct backup_problems *p, const struct node *n, const char *volume,
 			   const struct backup_last *last)
 {
-	char *prefix = mem_printf("target %s: ", last->target);
-	const size_t skipped = strncmp(last->check_error, prefix, strlen(prefix)) == 0 ? strlen(prefix) : 0;
 	const char *verdict =
 		is_one_nodes_fault(n, last) ? "could not be checked in" : "cannot be restored from";
 	problem_add(p, "unreadable",
 		    mem_printf("volume %s %s target %s: %s", volume, verdict, last->target,
-			       last->check_error + skipped),
+			       stored_error_without_target(last->check_error, last->target)),
 		    mem_printf("%s%s'oxbow backup verify --quick --target %s' checks the backups again",
 			       last->check_hint, *last->check_hint ? "; " : "", last->target));
-	free(prefix);
 }
 
 static bool last_add(void *ctx, const struct backup_last *last)

@@ -3,6 +3,7 @@
 
 #include "base/crc32c.h"
 #include "base/prng.h"
+#include "base/wording.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
@@ -156,6 +157,7 @@ void volume_report_fill(struct api *api, const struct node_volume *v, struct vol
 		out->condition.reason = m->condition.reason;
 		out->condition.message = m->condition.message;
 		out->condition.hint = m->condition.hint;
+		out->condition.command_at = m->condition.command_at;
 		out->condition.since_wall_ns = m->condition.since_wall_ns;
 	}
 	for (uint32_t i = 0; i < m->copy_count; i++)
@@ -205,6 +207,7 @@ void volume_report_decode(struct js *volume, const struct uuid *from, struct vol
 	out->condition.reason = document_text(condition, "reason");
 	out->condition.message = document_text(condition, "message");
 	out->condition.hint = document_text(condition, "hint");
+	out->condition.command_at = hint_command_at(document_text(condition, "command"), out->condition.hint);
 	out->condition.since_wall_ns = member_time(condition, "since");
 	for (size_t i = 0; i < js_length(copies) && out->replica_count < HEALTH_REPLICAS_MAX; i++)
 		out->replicas[out->replica_count++] = replica_decode(js_at(copies, i));

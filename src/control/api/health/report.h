@@ -49,6 +49,7 @@ struct volume_report {
 	struct {
 		const char *reason, *message, *hint;
 		uint64_t since_wall_ns;
+		size_t command_at; /* as in struct node_condition */
 	} condition;
 	uint32_t replica_count;
 	struct replica_report replicas[HEALTH_REPLICAS_MAX];

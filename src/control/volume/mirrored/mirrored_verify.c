@@ -130,12 +130,8 @@ bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out
 		 "no replica is removed until the one in %s is back in sync, because it may have blocks "
 		 "that the others cannot read",
 		 pool);
-	int len = snprintf(out->hint, sizeof(out->hint),
-			   "bring it back, or overwrite those blocks and scrub. To lose them: oxbow replica "
-			   "remove %s %s --force",
-			   v->name, pool);
-	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another pool */
-		out->hint[0] = '\0';
+	condition_advise(out, "bring it back, or overwrite those blocks and scrub. To lose them",
+			 "oxbow replica remove %s %s --force", v->name, pool);
 	return true;
 }
 
@@ -198,11 +194,8 @@ bool mirrored_differing_describe(const struct mirrored *v, const struct mirror_s
 		 "the removal of the replica in %s waits, because the replicas differ and it may be the "
 		 "right one",
 		 facts_pool_ref(&v->node->meta->facts, &c->pool_id, pool));
-	int len = snprintf(
-		out->hint, sizeof(out->hint),
-		"remove the wrong replica or rewrite the blocks, then scrub: oxbow volume scrub %s", v->name);
-	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another volume */
-		out->hint[0] = '\0';
+	condition_advise(out, "remove the wrong replica or rewrite the blocks, then scrub",
+			 "oxbow volume scrub %s", v->name);
 	return true;
 }
 
@@ -445,12 +438,10 @@ bool mirrored_verify_describe(const struct mirrored *v, struct node_condition *o
 			 "the replica in %s stays until a scrub has verified the others (%llu%% done)", pool,
 			 (unsigned long long)(scrub.done_bytes /
 					      u64_div_up(u64_or(scrub.todo_bytes, 1), 100)));
-	int len = snprintf(out->hint, sizeof(out->hint), "%s: oxbow replica remove %s %s --force",
-			   y->state == VERIFY_SCRUBBED
-				   ? "check the other pools, or add a replica. To lose those blocks"
-				   : "to remove it now, and risk its blocks",
-			   v->name, pool);
-	if ((size_t)len >= sizeof(out->hint)) /* a command that is cut off could name another pool */
-		out->hint[0] = '\0';
+	condition_advise(out,
+			 y->state == VERIFY_SCRUBBED
+				 ? "check the other pools, or add a replica. To lose those blocks"
+				 : "to remove it now, and risk its blocks",
+			 "oxbow replica remove %s %s --force", v->name, pool);
 	return true;
 }
