@@ -14,7 +14,9 @@ static struct balance_obstacle volume_obstacle(const struct picture *p, const st
 	for (uint32_t i = 0; view && v->state == FACT_LIVE && i < view->count; i++) {
 		if (view->roles[i] == VIEW_JOINING)
 			return (struct balance_obstacle){OBSTACLE_REBUILD, v->id};
-		if (view->roles[i] == VIEW_MEMBER && v->wish.replicas && !fact_is_placed(v, &view->pools[i]))
+		/* While the replicas differ, the removal waits for a person. */
+		if (view->roles[i] == VIEW_MEMBER && v->wish.replicas &&
+		    !fact_is_placed(v, &view->pools[i]) && !document_scrub_differs(p->facts, &v->id))
 			found.kind = OBSTACLE_REMOVAL;
 	}
 	if (picture_is_arriving(p, v))

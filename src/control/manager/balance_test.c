@@ -289,6 +289,18 @@ TEST(rebalancing_waits_for_nodes_and_repairs)
 	CHECK_EQ(obstacle(), OBSTACLE_NODE_STOPS);
 }
 
+TEST(rebalancing_waits_for_a_removal_unless_that_is_held_because_the_replicas_differ)
+{
+	one_to_move();
+	fact_unplace(&w.volumes[0], &w.pools[1].id);
+	look();
+	CHECK_EQ(balance_obstacle(&picture).kind, OBSTACLE_REMOVAL);
+	put("scrub", &w.volumes[0].id,
+	    mem_strdup("{\"format\":1,\"finished_ms\":1,\"differing_bytes\":4096}"));
+	CHECK_EQ(balance_obstacle(&picture).kind, OBSTACLE_NONE);
+	end();
+}
+
 /* The records once the manager has ordered the move, and the rebuild has begun. */
 static void move_begin(uint32_t volume, uint32_t from, uint32_t to, enum fact_deed_kind kind)
 {
