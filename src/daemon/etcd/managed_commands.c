@@ -272,8 +272,15 @@ static int leave_check(struct node_why *why)
 {
 	char words[NODE_WORDS_SIZE];
 	bool is_last;
-	if (!node_meta_is_usable(managed.node) || can_spare_member(&is_last, words))
+	if (!node_meta_is_usable(managed.node))
 		return 0;
+	/* The last node ends the cluster, so it must not overlook one that has just joined. */
+	const bool is_current = node_facts_are_current(managed.node);
+	if (can_spare_member(&is_last, words) && (is_current || !is_last))
+		return 0;
+	if (is_last)
+		snprintf(words, sizeof(words),
+			 "this node is behind the metastore, and cannot tell whether it is the last one");
 	why_set(why, OXE_BUSY, "cannot leave the cluster: %s", words);
 	why_hint(why, "see 'oxbow cluster status'");
 	return OXE_BUSY;
