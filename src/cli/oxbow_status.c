@@ -25,13 +25,19 @@ static void summary_print(const struct js *health, bool needs_attention)
 {
 	static const char *const names[] = {"healthy", "rebuilding",  "degraded",
 					    "unknown", "unavailable", "faulted"};
+	const uint64_t incomplete = js_path_u64(health, "healthy_import_count");
 	struct text counts = {0};
 	for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
 		uint64_t count = js_path_u64(js_get(health, "volume_counts"), names[i]);
+		if (strcmp(names[i], "healthy") == 0)
+			count -= u64_min(count, incomplete);
 		if (count)
 			text_printf(&counts, "%s%llu %s", counts.len_bytes ? ", " : "",
 				    (unsigned long long)count, names[i]);
 	}
+	if (incomplete)
+		text_printf(&counts, "%s%llu incomplete", counts.len_bytes ? ", " : "",
+			    (unsigned long long)incomplete);
 	printf("health: %s%s\n", health_of(health), needs_attention ? " (needs attention)" : "");
 	/* A node that started without the metastore knows no replicated volume. */
 	const char *none =
@@ -438,6 +444,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	volumes_problems_print(health);
 	messages_print(js_get(health, "backup_problems"), js_path_u64(health, "backup_problem_count"),
 		       "'oxbow volume list', 'oxbow job list' and 'oxbow backup list'");
+	messages_print(js_get(health, "imports"), js_path_u64(health, "import_count"), "'oxbow volume list'");
 	messages_print(js_get(health, "at_snapshot_cap"), js_path_u64(health, "at_snapshot_cap_count"),
 		       "the snapshot-cap labels in 'oxbow volume list'");
 	failing_schedules_print(js_get(health, "failing_schedules"));

@@ -185,6 +185,8 @@ def an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon():
             pass
         expect_closed(node, "big")
         expect("incomplete" in node.text("volume", "list"), "it is listed as if it were complete")
+        said = node.text("status", "--check")
+        expect("volumes: 1 incomplete\n" in said and "volume big is incomplete" in said, said)
         refused(node, "its import has not finished", "volume", "import", raw)
         node.api.volume_delete("big")
         with stopped_midway(node, has_begun, "volume", "import", raw) as process:

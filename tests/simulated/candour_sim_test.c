@@ -426,6 +426,7 @@ static void crash_loop_main(void *arg)
 		fiber_sleep(300 * NS_PER_MS);
 	}
 	CHECK(says(c, WHY, "the daemon of its node, a, keeps restarting"));
+	CHECK(says(c, "/v1/health/cluster", "its daemon keeps restarting"));
 	says_within(CANDOUR_NS, WHY, "\"health\":\"healthy\"");
 	w.is_done = true;
 }

@@ -102,6 +102,8 @@ struct health_summary health_of_node(const struct node_health_facts *f)
 		return (struct health_summary){HEALTH_UNAVAILABLE, "it is unreachable"};
 	if (f->contact == CONTACT_UNKNOWN)
 		return (struct health_summary){HEALTH_UNKNOWN, "neither it nor the metastore can be reached"};
+	if (f->keeps_restarting)
+		return (struct health_summary){HEALTH_DEGRADED, "its daemon keeps restarting"};
 	if (f->lacks_address)
 		return (struct health_summary){HEALTH_DEGRADED, "other nodes cannot reach its address"};
 	if (f->lacks_metastore)

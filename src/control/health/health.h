@@ -74,6 +74,7 @@ struct node_health_facts {
 	bool refuses_connections; /* it has reached a limit on them */
 	bool is_cut_off;	  /* from the storage network, as several nodes report */
 	bool drops_large_frames;  /* that is why */
+	bool keeps_restarting;	  /* its daemon */
 	bool lacks_address;	  /* it is registered under 0.0.0.0 or [::] */
 };
 struct health_summary health_of_node(const struct node_health_facts *f);

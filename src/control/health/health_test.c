@@ -359,6 +359,8 @@ TEST(a_pool_is_no_healthier_than_the_contact_with_its_node)
 	CHECK_EQ(health_of_pool(&p).health, HEALTH_UNKNOWN);
 	CHECK_EQ(health_of_node(&(struct node_health_facts){.contact = CONTACT_UNKNOWN}).health,
 		 HEALTH_UNKNOWN);
+	CHECK_EQ(health_of_node(&(struct node_health_facts){.keeps_restarting = true}).health,
+		 HEALTH_DEGRADED);
 	CHECK_EQ(health_of_node(&(struct node_health_facts){.has_unhealthy_pool = true}).health,
 		 HEALTH_DEGRADED);
 }

@@ -162,6 +162,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	f.is_cut_off = reach_is_cut_off(n, &node->id);
 	f.drops_large_frames = reach_drops_large_frames(reach_reports(n), &node->id);
 	f.refuses_connections = *limit;
+	f.keeps_restarting = node_facts(n) && facts_keeps_restarting(node_facts(n), &node->id);
 	const struct health_summary summary = health_of_node(&f);
 	struct node_delay own[NODE_DELAYS_MAX];
 	const size_t delay_count = node->is_this ? node_delays(n, NULL, own) : js_length(report.delays);

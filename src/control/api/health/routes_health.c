@@ -441,6 +441,8 @@ struct census {
 	uint64_t counts[HEALTH_COUNT], problem_count;
 	struct js *problems[HEALTH_COUNT], *causes;
 	struct backup_problems backups;
+	struct js *imports;
+	uint64_t import_count, healthy_import_count;
 	struct census_cache *entries_to; /* or NULL */
 	bool needs_attention;
 };
@@ -484,6 +486,24 @@ static const char *cause_add(struct js *causes, const struct volume_report *volu
 	return document_text(cause, "id");
 }
 
+/* Only its client knows whether an import goes on, so it is named without needing attention. */
+static void import_add(struct census *census, const struct volume_report *volume, enum health health)
+{
+	const struct restore_status *restore = volume_as_served(census->s, volume)->restore;
+	if (!restore || strcmp(restore->kind, "import") != 0)
+		return;
+	census->healthy_import_count += health == HEALTH_HEALTHY;
+	if (census->import_count++ >= PROBLEMS_MAX)
+		return;
+	struct js *o = js_object();
+	char *message = mem_printf("volume %s is incomplete and refuses clients: its import has not finished",
+				   volume->name);
+	js_set_text(o, "message", message);
+	js_set_text(o, "hint", restore->hint);
+	js_push(census->imports, o);
+	free(message);
+}
+
 static void census_add(void *ctx, const struct volume_report *volume)
 {
 	struct census *census = ctx;
@@ -492,6 +512,7 @@ static void census_add(void *ctx, const struct volume_report *volume)
 	if (census->entries_to)
 		census_entry_add(census->entries_to, &volume->id, verdict.health);
 	backup_problems_add_volume(&census->backups, census->s, volume);
+	import_add(census, volume, verdict.health);
 	census->needs_attention |= verdict.needs_attention;
 	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
@@ -513,8 +534,11 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 {
 	struct node_meta_info meta;
 	struct survey s = survey_of_all(c, REPORT_BRIEF);
-	struct census census = {
-		.s = &s, .entries_to = entries_to, .backups.list = js_array(), .causes = js_array()};
+	struct census census = {.s = &s,
+				.entries_to = entries_to,
+				.backups.list = js_array(),
+				.imports = js_array(),
+				.causes = js_array()};
 	for (int h = 0; h < HEALTH_COUNT; h++)
 		census.problems[h] = js_array();
 	all_volumes_walk(&s, census_add, &census);
@@ -555,6 +579,9 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "failing_schedules", schedules);
 	js_set_u64(o, "backup_problem_count", census.backups.count);
 	js_set(o, "backup_problems", census.backups.list);
+	js_set_u64(o, "import_count", census.import_count);
+	js_set_u64(o, "healthy_import_count", census.healthy_import_count);
+	js_set(o, "imports", census.imports);
 	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
 	js_set(o, "left_out", other_volumes_left_out(&s));
 	js_set(o, "nodes", nodes.list);
