@@ -60,6 +60,25 @@ void left_out_remark(const struct cli *cli, const struct js *body)
 			    js_text(js_at(pools, i)));
 }
 
+const struct js *obstacle_of(const struct js *volume, unsigned what)
+{
+	static const struct {
+		const char *reason;
+		enum held_up holds;
+	} obstacles[] = {{"NoPool", HOLDS_REBUILD},
+			 {"NoSource", HOLDS_REBUILD},
+			 {"HomeLost", HOLDS_REBUILD},
+			 {"ReplicaNeeded", HOLDS_REMOVAL},
+			 {"VolumeWaits", HOLDS_REQUESTS}};
+	const struct js *conditions = js_path(volume, "mirror.conditions");
+	for (size_t i = 0; i < js_length(conditions); i++)
+		for (size_t k = 0; k < ARRAY_COUNT(obstacles); k++)
+			if (obstacles[k].holds & what &&
+			    js_path_is(js_at(conditions, i), "reason", obstacles[k].reason))
+				return js_at(conditions, i);
+	return NULL;
+}
+
 /* ---- text ---- */
 
 void clock_add(struct text *out, const struct js *time_value)

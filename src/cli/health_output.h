@@ -15,6 +15,11 @@ void list_sort(struct js *body, const char *key, const char *first, const char *
 /* A remark for each pool in the answer's "left_out". */
 void left_out_remark(const struct cli *cli, const struct js *body);
 
+/* What a volume's condition holds up until a person acts. */
+enum held_up { HOLDS_REBUILD = 1, HOLDS_REMOVAL = 2, HOLDS_REQUESTS = 4 };
+/* The volume's first condition that holds up one of `what`; NULL: there is none. Only its primary knows those of the last two. */
+const struct js *obstacle_of(const struct js *volume, unsigned what);
+
 /* "21:18:06", with the date unless it is within 12 hours, and with "UTC" where local time differs. */
 void clock_add(struct text *out, const struct js *time);
 /* "unknown" if the daemon is too old to say. */

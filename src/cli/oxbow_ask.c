@@ -81,13 +81,53 @@ static void message_use_typed_name(struct answer *answer)
 	text_free(&t);
 }
 
+#define WAIT_LOOK_S 3
+
+/* A change to a volume waits as its writes do. Meanwhile a second client asks why. */
+struct change_watch {
+	struct cli *cli;
+	char *target; /* of the volume; NULL: there is nothing more to say */
+	time_t look_s;
+};
+
+static void change_waits(void *ctx)
+{
+	struct change_watch *w = ctx;
+	struct answer a;
+	if (!w->target || clock_s() < w->look_s)
+		return;
+	struct client *client = client_new(client_socket(w->cli->client));
+	client_time_limit_set(client, WAIT_LOOK_S * 1000L);
+	client_call(client, "GET", w->target, NULL, CLIENT_ONCE, &a);
+	w->look_s = clock_s() + WAIT_LOOK_S;
+	if (js_path_is(a.body, "health", "unavailable") && !js_path_is(a.body, "status.reason", "Deleting")) {
+		const char *name = js_path_text(a.body, "name");
+		show_remark(w->cli, "Waiting, because %s is unavailable: %s. See 'oxbow volume why %s'.",
+			    name, js_path_text(a.body, "status.message"), name);
+		free(w->target);
+		w->target = NULL;
+	}
+	answer_free(&a);
+	client_free(client);
+}
+
 struct answer daemon_ask(struct cli *cli, const char *method, char *target, struct js *body)
 {
+	static const char volumes[] = "/v1/volumes/";
 	struct answer answer;
+	struct change_watch watch = {.cli = cli, .look_s = clock_s() + WAIT_LOOK_S};
+	if (strcmp(method, "GET") != 0 && strncmp(target, volumes, strlen(volumes)) == 0 && !cli->json &&
+	    !cli->quiet) {
+		const size_t length = strlen(volumes) + strcspn(target + strlen(volumes), "/?");
+		watch.target = mem_printf("%.*s?all=true", (int)length, target);
+		client_on_wait(cli->client, change_waits, &watch);
+	}
 	if (cli->reaches_other_nodes && names_a_volume(target))
 		daemon_call_all(cli, method, target, body, &answer);
 	else
 		client_call(cli->client, method, target, body, CLIENT_RESEND, &answer);
+	client_on_wait(cli->client, NULL, NULL);
+	free(watch.target);
 	if (answer.status < 200 || answer.status > 299) {
 		message_use_typed_name(&answer);
 		fail_answer(cli, &answer);

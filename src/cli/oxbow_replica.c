@@ -171,21 +171,6 @@ static bool is_in_sync(const struct js *replica)
 	return strcmp(js_path_text(replica, "role"), "member") == 0;
 }
 
-/* A condition that does not go away by itself; NULL if there is none. */
-static const struct js *obstacle_of(const struct js *volume)
-{
-	static const char *const reasons[] = {"NoPool", "NoSource", "ReplicaNeeded", "HomeLost",
-					      "VolumeWaits"};
-	const struct js *conditions = js_path(volume, "mirror.conditions");
-	for (size_t i = 0; i < js_length(conditions); i++) {
-		for (size_t k = 0; k < ARRAY_COUNT(reasons); k++) {
-			if (strcmp(js_path_text(js_at(conditions, i), "reason"), reasons[k]) == 0)
-				return js_at(conditions, i);
-		}
-	}
-	return NULL;
-}
-
 /* What --wait waits for. */
 struct goal {
 	const char *added_id;	/* this pool has an in-sync replica; NULL: the replica count is met */
@@ -246,7 +231,9 @@ static void rebuild_wait(struct cli *cli, struct answer *a, const struct goal *g
 		usleep(POLL_MS * 1000);
 		answer_free(a);
 		*a = primary_ask(cli, id);
-		const struct js *replicas = replicas_of(a->body), *obstacle = obstacle_of(a->body);
+		const struct js *replicas = replicas_of(a->body);
+		const struct js *obstacle =
+			obstacle_of(a->body, HOLDS_REBUILD | HOLDS_REMOVAL | HOLDS_REQUESTS);
 		const char *trouble = rebuild_trouble(a->body, goal);
 		uint64_t done_bytes = 0, total_bytes = 0;
 		bool is_rebuilding = false;
@@ -367,9 +354,7 @@ static bool replacement_wait(struct cli *cli, const struct js *listed, const str
 		for (size_t i = 0; i < js_length(replicas); i++)
 			others += js_at(replicas, i) != lost && is_in_sync(js_at(replicas, i));
 		const bool is_listed = lost != NULL, is_needed = lost && is_in_sync(lost) && others < minimum;
-		const struct js *conditions = js_path(a.body, "mirror.conditions");
-		const struct js *obstacle =
-			js_find(conditions, "reason", "NoPool") ?: js_find(conditions, "reason", "NoSource") ?: js_find(conditions, "reason", "HomeLost");
+		const struct js *obstacle = obstacle_of(a.body, HOLDS_REBUILD);
 		stuck_ms = obstacle ? stuck_ms + POLL_MS : 0;
 		if (is_needed && (!replica_count(a.body) || stuck_ms >= STUCK_MS))
 			fail(EXIT_FAILED, hint,
@@ -383,11 +368,23 @@ static bool replacement_wait(struct cli *cli, const struct js *listed, const str
 		if (!waited_ms)
 			show_remark(
 				cli,
-				"Waiting until %s has replaced its replica in %s, which its minimum needs.",
+				"Waiting until %s has replaced its replica in %s, which its minimum needs. "
+				"While a node runs 0.3.0, that may begin only when --replace-after ends.",
 				name, pool->label);
 		usleep(POLL_MS * 1000);
 	}
 	return true;
+}
+
+/* Takes `body`. */
+static void node_patch_try(struct cli *cli, const struct js *node, struct js *body)
+{
+	char *target = target_of("/v1/nodes/", js_path_text(node, "id"), "");
+	struct answer a;
+	client_call(cli->client, "PATCH", target, body, CLIENT_RESEND, &a);
+	answer_free(&a);
+	js_free(body);
+	free(target);
 }
 
 void lost_node_replicas_remove(struct cli *cli, const char *ref)
@@ -457,13 +454,14 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 	if (count && !is_needed && cli->values[OPT_YES]) {
 		/* From now on the manager rebuilds its replicas elsewhere. A daemon of 0.2.0 refuses this, and has no minimum to wait for. */
 		struct js *body = js_object();
-		char *target = target_of("/v1/nodes/", js_path_text(node, "id"), "");
-		struct answer a;
 		js_set_bool(body, "is_lost", true);
-		client_call(cli->client, "PATCH", target, body, CLIENT_RESEND, &a);
-		answer_free(&a);
-		js_free(body);
-		free(target);
+		node_patch_try(cli, node, body);
+		/* A leader that runs 0.3.0 ignores that, and never replaces the replicas of a node in maintenance. */
+		if (js_path_is(node, "duty", "maintenance")) {
+			body = js_object();
+			js_set_text(body, "duty", "cordoned");
+			node_patch_try(cli, node, body);
+		}
 	}
 	for (size_t v = 0; cli->values[OPT_YES] && !is_needed && v < js_length(volumes); v++) {
 		const struct js *volume = js_at(volumes, v);

@@ -154,6 +154,22 @@ static char *snapshot_target(struct answer *found, const char *id)
 	return target_of("/v1/snapshots/", is_local ? id : ref, "");
 }
 
+/* An offline replica lists no job. */
+static void offline_merges_warn(struct cli *cli, const char *volume_id)
+{
+	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", volume_id, ""));
+	const struct js *replicas = js_path(a.body, "status.replicas");
+	for (size_t i = 0; i < js_length(replicas); i++) {
+		const struct js *r = js_at(replicas, i);
+		if (js_path_is(r, "state", "offline") || js_path_is(r, "state", "unknown"))
+			show_warning(cli,
+				     "the replica in %s/%s is offline, and may keep the snapshot's space "
+				     "until it is back",
+				     js_path_text(r, "node"), js_path_text(r, "pool"));
+	}
+	answer_free(&a);
+}
+
 int snapshot_delete(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -162,6 +178,8 @@ int snapshot_delete(struct cli *cli)
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
 	struct answer a;
 	const bool is_replicated = !*js_path_text(found.body, "pool");
+	char volume_id[UUID_TEXT_LEN + 1];
+	snprintf(volume_id, sizeof(volume_id), "%s", js_path_text(found.body, "volume_id"));
 	char *target = snapshot_target(&found, id);
 	/* A request that was sent twice finds the snapshot gone. */
 	if (cli->reaches_other_nodes)
@@ -174,6 +192,8 @@ int snapshot_delete(struct cli *cli)
 	cli->reaches_other_nodes |= is_replicated;
 	if (cli->values[OPT_WAIT])
 		job_follow(cli, id, cli->args[0]);
+	if (cli->values[OPT_WAIT] && is_replicated)
+		offline_merges_warn(cli, volume_id);
 	show_done(cli, &a, "snapshot %s deleted", cli->args[0]);
 	return answer_done(&a);
 }

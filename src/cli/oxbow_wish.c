@@ -1,6 +1,7 @@
 /*
  * oxbow_wish.c: what is wanted of a volume's copies, of nodes and of pools, said once.
  */
+#include "health_output.h"
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
@@ -69,6 +70,7 @@ struct rest {
 	struct text why;   /* and the reasons */
 	struct text stays; /* "volume web is in pool fast alone; ..." */
 	struct text hint;  /* what helps, once for each kind of obstacle */
+	struct js *waits;  /* sentences about those that wait for an offline replica */
 	unsigned hinted;   /* bits of enum obstacle */
 };
 
@@ -77,6 +79,7 @@ enum obstacle {
 	LOST_POOL,
 	MANUAL_REPLICA,
 	DIFFERING_REPLICA,
+	NEEDED_REPLICA,
 	LOST_VOLUME,
 	NO_POOL,
 	CORDONED_NODE
@@ -115,35 +118,48 @@ static void stays_add(struct rest *r, const char *what, const char *name, const 
 		    why);
 }
 
-static bool needs_a_person(const char *reason)
+/* Has it a replica too many, and no rebuild? Then its primary may be holding the removal up. */
+static bool awaits_removal(const struct js *volume)
 {
-	return strcmp(reason, "NoPool") == 0 || strcmp(reason, "NoSource") == 0 ||
-	       strcmp(reason, "HomeLost") == 0;
+	const struct js *copies = js_path(volume, "mirror.copies");
+	return js_length(copies) > js_path_u64(volume, "mirror.wish.replicas") &&
+	       !js_find(copies, "role", "joining");
 }
 
-static void moving_add(struct rest *r, const struct js *volume)
+static void moving_add(struct cli *cli, struct rest *r, const struct js *volume)
 {
-	const struct js *conditions = js_path(volume, "mirror.conditions");
-	bool is_stuck = false;
-	for (size_t i = 0; i < js_length(conditions); i++) {
-		const struct js *c = js_at(conditions, i);
-		if (is_stuck || !needs_a_person(js_path_text(c, "reason")))
-			continue;
-		is_stuck = true;
-		if (strcmp(js_path_text(c, "reason"), "NoPool") != 0)
-			hint_lost_volume(r, js_path_text(volume, "name"));
-		else if (hint_begin(r, NO_POOL))
+	const char *name = js_path_text(volume, "name");
+	const struct js *obstacle = obstacle_of(volume, HOLDS_REBUILD);
+	const struct js *awaited = js_find(js_path(volume, "mirror.conditions"), "reason", "ReplicaAwaited");
+	struct answer primary = {0};
+	if (obstacle && !js_path_is(obstacle, "reason", "NoPool")) {
+		hint_lost_volume(r, name);
+	} else if (obstacle) {
+		if (hint_begin(r, NO_POOL))
 			text_add(&r->hint, "replicas with no eligible pool will move once you add one");
-		text_printf(&r->why, "%svolume %s: %s", r->why.len_bytes ? "; " : "",
-			    js_path_text(volume, "name"), js_path_text(c, "message"));
+	} else if (awaits_removal(volume)) {
+		primary = daemon_get_any(cli, "/v1/volumes/", js_path_text(volume, "id"), "?home=true");
+		obstacle = obstacle_of(primary.body, HOLDS_REMOVAL);
+		if (obstacle && hint_begin(r, NEEDED_REPLICA))
+			text_add(&r->hint, js_path_text(obstacle, "hint"));
+	}
+	if (obstacle)
+		text_printf(&r->why, "%svolume %s: %s", r->why.len_bytes ? "; " : "", name,
+			    js_path_text(obstacle, "message"));
+	if (awaited) {
+		char *line = mem_printf("Waiting for volume %s: %s.\nhint: %s", name,
+					js_path_text(awaited, "message"), js_path_text(awaited, "hint"));
+		js_push_text(r->waits, line);
+		free(line);
 	}
 	r->moving++;
-	r->stuck += is_stuck;
+	r->stuck += obstacle != NULL;
+	answer_free(&primary);
 }
 
 /* Copies that a person placed stay, and so may the home that has one; else both go by themselves. */
-static void rest_add_mirrored(struct rest *r, const struct place *place, const struct js *pools,
-			      const struct js *volume)
+static void rest_add_mirrored(struct cli *cli, struct rest *r, const struct place *place,
+			      const struct js *pools, const struct js *volume)
 {
 	const struct js *mirror = js_get(volume, "mirror"), *copies = js_get(mirror, "copies");
 	bool is_by_hand = !js_path_u64(mirror, "wish.replicas"), has_copy = false, is_kept = false;
@@ -177,7 +193,7 @@ static void rest_add_mirrored(struct rest *r, const struct place *place, const s
 				    name, js_path_text(copy, "node"), pool, name);
 	}
 	if (has_copy ? !is_by_hand && !is_kept : strcmp(js_path_text(mirror, "home_id"), place->id) == 0)
-		moving_add(r, volume);
+		moving_add(cli, r, volume);
 }
 
 /* Returns how many there are of one pool. */
@@ -219,7 +235,7 @@ static void rest_add_pool(struct rest *r, const struct js *volumes, const struct
 
 static struct rest rest_look(struct cli *cli, const struct place *place)
 {
-	struct rest r = {0};
+	struct rest r = {.waits = js_array()};
 	struct answer p = daemon_get(cli, "/v1/pool-records", "", ""),
 		      v = daemon_get(cli, "/v1/volumes", "", "");
 	const struct js *pools = js_get(p.body, "pools"), *volumes = js_get(v.body, "volumes");
@@ -232,7 +248,7 @@ static struct rest rest_look(struct cli *cli, const struct place *place)
 			rest_add_pool(&r, volumes, js_at(pools, i));
 	}
 	for (size_t i = 0; i < js_length(volumes); i++)
-		rest_add_mirrored(&r, place, pools, js_at(volumes, i));
+		rest_add_mirrored(cli, &r, place, pools, js_at(volumes, i));
 	answer_free(&p);
 	answer_free(&v);
 	return r;
@@ -243,6 +259,7 @@ static void rest_free(struct rest *r)
 	text_free(&r->stays);
 	text_free(&r->why);
 	text_free(&r->hint);
+	js_free(r->waits);
 }
 
 static void hint_uncordon(struct cli *cli, struct rest *r)
@@ -264,13 +281,21 @@ static void hint_uncordon(struct cli *cli, struct rest *r)
 static struct rest rest_wait(struct cli *cli, const struct place *place)
 {
 	struct rest r = rest_look(cli, place);
+	struct js *said = js_object();
 	for (unsigned pause_ms = 100, stuck_ms = 0; r.moving && stuck_ms < STUCK_MS;) {
+		for (size_t i = 0; i < js_length(r.waits); i++) {
+			const char *line = js_text(js_at(r.waits, i));
+			if (!js_get(said, line))
+				show_remark(cli, "%s", line);
+			js_set_bool(said, line, true);
+		}
 		rest_free(&r);
 		usleep(pause_ms * 1000);
 		r = rest_look(cli, place);
 		stuck_ms = r.stuck == r.moving ? stuck_ms + pause_ms : 0;
 		pause_ms += pause_ms < 2000 ? pause_ms : 0;
 	}
+	js_free(said);
 	if (r.moving)
 		text_printf(&r.stays, "%s%s", r.stays.len_bytes ? "; " : "", text_get(&r.why));
 	return r;

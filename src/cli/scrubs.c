@@ -7,8 +7,30 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define POLL_MS	 500u
-#define STUCK_MS 30000u /* a volume has to be unavailable this long before --wait gives up */
+#define POLL_MS	      500u
+#define REBUILD_POLLS 6u     /* between looks for a rebuild that holds the scrub up */
+#define STUCK_MS      30000u /* a volume has to be unavailable this long before --wait gives up */
+
+/* Rebuilds go before scrubs on their node. Returns whether it has said so. */
+static bool rebuild_remark(struct cli *cli, const struct js *volume)
+{
+	struct answer a = daemon_get_all(cli, mem_strdup("/v1/jobs"));
+	const struct js *jobs = js_get(a.body, "jobs");
+	bool is_said = false;
+	for (size_t i = 0; i < js_length(jobs) && !is_said; i++) {
+		const struct js *job = js_at(jobs, i);
+		is_said = js_path_is(job, "kind", "fill") && !*js_path_text(job, "message") &&
+			  js_path_is(job, "node", js_path_text(volume, "node"));
+		if (is_said) {
+			bar_clear(cli);
+			show_remark(cli,
+				    "The scrub is slower until the rebuild of %s ends; see 'oxbow job list'.",
+				    js_path_text(job, "subject"));
+		}
+	}
+	answer_free(&a);
+	return is_said;
+}
 
 /* `before` is the volume before the scrub began. Only a later result tells a finished scrub from a cancelled one. */
 static int scrub_await(struct cli *cli, const struct js *before)
@@ -17,9 +39,9 @@ static int scrub_await(struct cli *cli, const struct js *before)
 	char hint[300];
 	struct answer a;
 	uint64_t done_bytes = 0;
-	bool has_finished;
+	bool has_finished, has_named_rebuild = false;
 	snprintf(hint, sizeof(hint), "see 'oxbow volume why %s'", name);
-	for (unsigned stuck_ms = 0;; usleep(POLL_MS * 1000)) {
+	for (unsigned stuck_ms = 0, polls = 0;; usleep(POLL_MS * 1000)) {
 		/* This is answered also while the primary is unreachable, and the scrub goes on after a fail-over. */
 		a = answer_checked(
 			cli, daemon_get_all(cli, target_of("/v1/volumes/", js_path_text(before, "id"), "")));
@@ -38,6 +60,8 @@ static int scrub_await(struct cli *cli, const struct js *before)
 			fail(EXIT_FAILED, hint, "the scrub of %s has not finished: the volume is %s", name,
 			     js_path_text(a.body, "health"));
 		}
+		if (!has_named_rebuild && !is_away && ++polls % REBUILD_POLLS == 0)
+			has_named_rebuild = rebuild_remark(cli, a.body);
 		done_bytes = js_path_u64(a.body, "scrub.done_bytes");
 		bar_draw(cli, "scrubbing", done_bytes, js_path_u64(a.body, "scrub.total_bytes"));
 		answer_free(&a);
@@ -97,6 +121,11 @@ int volume_accept_damage(struct cli *cli)
 	struct answer found;
 	reach_other_nodes(cli);
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
+	if (js_path_u64(found.body, "scrub.differing_bytes"))
+		show_warning(cli,
+			     "the replicas of %s differ, and this command does not choose between them; see "
+			     "'oxbow volume why %s'",
+			     cli->args[0], cli->args[0]);
 	answer_free(&found);
 	if (!confirm(cli, "Serve the damaged blocks of %s and its snapshots as zeroes or wrong data?",
 		     cli->args[0]))
@@ -122,6 +151,7 @@ void volume_add_scrub(struct js *volume)
 						{"differing_bytes", "differ between replicas"},
 						{"unreadable_bytes", "unreadable"}};
 	const struct js *s = js_get(volume, "scrub");
+	const bool is_partial = js_true(js_get(s, "is_partial"));
 	char sizes[2][SIZE_TEXT_MAX];
 	struct text progress = {0}, result = {0};
 	if (js_true(js_get(s, "is_running")))
@@ -131,7 +161,7 @@ void volume_add_scrub(struct js *volume)
 	if (*js_path_text(s, "last_result")) {
 		clock_add(&result, js_get(s, "last_finished"));
 		if (strcmp(js_path_text(s, "last_result"), "clean") == 0)
-			text_add(&result, ", no errors");
+			text_add(&result, is_partial ? ", no errors in the in-sync replicas" : ", no errors");
 	} else if (s) {
 		text_add(&result, "never");
 	}
@@ -139,6 +169,8 @@ void volume_add_scrub(struct js *volume)
 		if (js_path_u64(s, counts[i][0]))
 			text_printf(&result, ", %s %s", size_format(js_path_u64(s, counts[i][0]), sizes[0]),
 				    counts[i][1]);
+	if (is_partial)
+		text_add(&result, "; a replica that was out of sync was not checked");
 	js_set_text(volume, "scrub_progress", text_get(&progress));
 	js_set_text(volume, "scrub_result", text_get(&result));
 	text_free(&progress);

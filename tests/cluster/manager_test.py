@@ -5,6 +5,7 @@
 """
 import subprocess
 import os
+import select
 import sys
 import time
 import uuid
@@ -260,6 +261,11 @@ def a_pool_whose_list_of_volumes_is_damaged_takes_no_copies_and_those_in_it_go_e
         expect(other.pool not in members_of(nodes[0], "more"), "a new copy in a pool that can make none")
         other.kill()
         expect(pools_with_equal_replicas([nodes[0], spare], volume_id) == sorted(["p0", spare.pool]), "copies are elsewhere than they should be")
+
+
+def first_remark(process):
+    """The first line on the standard error of a command that is still waiting."""
+    return process.stderr.readline() if select.select([process.stderr], [], [], 60)[0] else ""
 
 
 def refusal_of(node, *command):

@@ -5,15 +5,17 @@
 """
 import os
 import re
+import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 from api import api_test  # noqa: E402
+from cluster.manager_test import first_remark  # noqa: E402
 from clusters import Pulse, joined  # noqa: E402
 from etcd import etcd_running  # noqa: E402
-from harness import expect, run_tests, wait_until  # noqa: E402
+from harness import OXBOW, expect, run_tests, wait_until  # noqa: E402
 
 
 def says(node, pattern, *words):
@@ -82,7 +84,13 @@ def writes_wait_for_the_minimum_and_say_so():
                    "no warning about the minimum")
             copies = api_test.Checker(primary.api).call("GET", "/v1/volumes/db")["mirror"]["copies"]
             expect(sum(copy["role"] == "member" for copy in copies) == 2, f"the set has shrunk: {copies}")
+            changes = [subprocess.Popen([OXBOW, "-s", primary.socket, *words], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+                       for words in (("snapshot", "create", "db", "s"), ("volume", "grow", "db", "--size", "16M"))]
+            said = [first_remark(change) for change in changes]
             primary.oxbow("volume", "set", "db", "--min-in-sync", "1")
+            for change in changes:
+                change.communicate(timeout=60)
+            expect(all("Waiting, because db is unavailable: writes wait until 3" in line for line in said), f"{said}")
             writes_go_on(pulse)
             says(primary, r"^volume db is degraded: .*writes are stored on one replica only", "status")
 
@@ -102,6 +110,20 @@ def a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum():
             says(primary, r"n2/p2 +in-sync", "replica", "list", "db")
 
 
+def forgetting_a_node_ends_its_maintenance():
+    """A leader that runs 0.3.0 would never replace its replicas otherwise."""
+    with clusters.cluster(alive=True) as (_, (primary, _, lost)):
+        primary.oxbow("volume", "create", "db", "--size", "8M", "--pools", "p0,p2")
+        primary.oxbow("volume", "set", "db", "--min-in-sync", "2")
+        primary.api.call("PATCH", "/v1/nodes/n2", {"duty": "maintenance"})
+        lost.kill()
+        wait_until(lambda: not clusters.all_are_alive([primary]), "the end of n2's heartbeat", 60)
+        expect("placed manually" in primary.text("node", "forget", "n2", "--yes", status=1), "the needed replica was removed")
+        duties = {node["name"]: node["duty"] for node in primary.api.call("GET", "/v1/nodes")["nodes"]}
+        expect(duties["n2"] == "cordoned", f"{duties}")
+
+
 if __name__ == "__main__":
     sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so,
-                        a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum], sys.argv[1:]))
+                        a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum,
+                        forgetting_a_node_ends_its_maintenance], sys.argv[1:]))

@@ -9,6 +9,7 @@ import os
 import re
 import shlex
 import socketserver
+import subprocess
 import sys
 import threading
 
@@ -16,7 +17,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
-from cluster.manager_test import list_of_volumes_rots, refusal_of  # noqa: E402
+from cluster.manager_test import first_remark, list_of_volumes_rots, refusal_of  # noqa: E402
 from clusters import rot_one_block, run_copy_print  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
@@ -196,6 +197,7 @@ def a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one():
         expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
         expect("replicas differ" in nodes[0].cli("node", "drain", "n0").stderr, "the drain gave no warning")
         wait_kept(nodes[2])
+        expect("does not choose between them" in nodes[0].text("volume", "accept-damage", "db", status=None), "no warning")
         follow(nodes[2], refusal_of(nodes[2], "node", "drain", "n0", "--wait"), "volume why")
         wait_in_sync(nodes[2], ALL)
         nodes[2].cli("replica", "remove", "db", "n1", "--yes")
@@ -215,6 +217,74 @@ def a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritte
         nodes[0].qemu_io("db", "write -P 0xcd 0 2M", "flush")
         follow(nodes[0], said, "volume scrub")
         wait_in_sync(nodes[0], ALL[:1])
+
+
+def a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held():
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        differing_volume_make(nodes)
+        nodes[0].cli("volume", "set", "db", "--replicas", "1")
+        wait_kept(nodes[0])
+        expect(nodes[0].api.volume("db")["scrub"]["last_result"] is None, "the difference is stored")
+        held, = (c for c in mirror(nodes[0])["conditions"] if c["reason"] == "ReplicaNeeded")
+        expect(held["command"] == "oxbow volume scrub db", f"{held}")
+        said = refusal_of(nodes[2], "node", "drain", "n1", "--wait")
+        expect("may be the right one" in said and held["command"] in said, said)
+
+
+def a_drain_names_the_offline_replica_that_it_waits_for():
+    with cluster() as (_, nodes):
+        nodes[0].cli("node", "cordon", "n2")
+        volume_make(nodes, "--replicas", "2")
+        nodes[0].cli("node", "uncordon", "n2")
+        nodes[0].cli("job", "throttle", "1")
+        with subprocess.Popen([harness.OXBOW, "-s", nodes[0].socket, "node", "drain", "n1", "--wait"], stdout=subprocess.DEVNULL,
+                              stderr=subprocess.PIPE, text=True) as drain:
+            try:
+                wait_until(nodes[0].api.jobs, "the rebuild", every_s=0.05)
+                nodes[2].kill()
+                hint_of(nodes[0], "ReplicaAwaited")
+                words = "its replica in n1/default cannot leave while the one in n2/default is offline"
+                expect(words in first_remark(drain) and words in nodes[0].text("status"), "the wait is not explained")
+                status = nodes[0].oxbow("volume", "why", "db")["volume"]["status"]
+                expect((status["advice"], status["command"]) == ("Bring it back. To replace it now", "oxbow replica remove db n2/default"),
+                       f"{status}")
+                nodes[2].start()
+                nodes[0].cli("job", "throttle", "none")
+                expect(drain.wait(60) == 0, "the drain failed")
+            finally:
+                drain.kill()
+
+
+def waits_say_what_they_have_left_out_and_what_holds_them_up():
+    with cluster() as (_, nodes):
+        volume_make(nodes, "--replicas", "1")
+        for count in (2, 3):
+            nodes[0].cli("volume", "set", "db", "--replicas", str(count))
+            expect(nodes[2].api.call("GET", "/v1/jobs?due=true")["rebuild_due"] or list(roles(nodes[0]).values()) == ["member"] * count,
+                   "no rebuild is due")
+            nodes[2].cli("job", "watch")
+            expect(list(roles(nodes[0]).values()) == ["member"] * count, "'job watch' has ended before the rebuild")
+        nodes[0].cli("volume", "set", "db", "--replicas", "4")
+        nodes[2].cli("job", "watch")  # no pool can take that one
+        nodes[0].cli("volume", "set", "db", "--replicas", "3")
+        expect("no scrub is running" in nodes[0].text("volume", "scrub", "db", "--cancel"), "a scrub was said to be stopped")
+        expect(nodes[0].text("volume", "scrub", "db", "--wait").endswith(", no errors\n"), "the scrub was partial")
+        nodes[0].cli("snapshot", "create", "db", "old")
+        nodes[2].kill()
+        wait_offline(nodes[0], "n2/default")
+        expect("out of sync was not checked" in nodes[1].text("volume", "scrub", "db", "--wait"), "the offline replica is not named")
+        expect("n2/default is offline" in nodes[1].text("snapshot", "delete", "db@old", "--wait", "--yes"), "its merge is not named")
+
+        nodes[0].cli("job", "throttle", "1")
+        nodes[0].cli("volume", "create", "logs", "--size", "8M", "--replicas", "1")
+        nodes[0].qemu_io("logs", "write 0 2M", "flush")
+        nodes[0].cli("volume", "set", "logs", "--replicas", "2")
+        with subprocess.Popen([harness.OXBOW, "-s", nodes[1].socket, "volume", "scrub", "db", "--wait", "--limit", "4K"],
+                              stderr=subprocess.PIPE, text=True) as scrub:
+            try:
+                expect("slower until the rebuild of logs ends" in first_remark(scrub), "the rebuild is not named")
+            finally:
+                scrub.kill()
 
 
 def a_replica_that_differs_is_replaced_on_request():
@@ -423,6 +493,9 @@ TESTS = [
     a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool,
     a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one,
     a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten,
+    a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held,
+    a_drain_names_the_offline_replica_that_it_waits_for,
+    waits_say_what_they_have_left_out_and_what_holds_them_up,
     a_replica_that_differs_is_replaced_on_request,
     a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints,
     the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,

@@ -21,7 +21,9 @@ export function LastScrub({ volume: { scrub } }: { volume: Volume }) {
   if (scrub.is_running) return <Badge tone="busy">running {scrub.total_bytes > 0 && `${Math.floor((100 * scrub.done_bytes) / scrub.total_bytes)}%`}</Badge>;
   return (
     <>
-      <Time at={scrub.last_finished} /> {scrub.last_result === "repaired" && <Badge tone="info">repaired {size(scrub.repaired_bytes)}</Badge>}
+      <Time at={scrub.last_finished} /> {scrub.last_result === "repaired" && scrub.repaired_bytes > 0 && <Badge tone="info">repaired {size(scrub.repaired_bytes)}</Badge>}
+      {scrub.accepted_bytes > 0 && <Badge tone="bad">accepted {size(scrub.accepted_bytes)} as zeroes or wrong data</Badge>}
+      {scrub.is_partial && <Badge tone="info">a replica was not checked</Badge>}
       {scrub.last_result === "differs" && <Badge tone="bad">replicas differ</Badge>}
       {scrub.last_result === "damaged" && <Badge tone="bad">damaged</Badge>}
     </>

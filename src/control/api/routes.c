@@ -679,7 +679,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/snapshots/{snapshot}/data", snapshot_data_get, API_OPERATE, .returns_data = true,
 	 .query = {{"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}, {"node", FIELD_REF, false}}, .statuses = "200 404 409"},
 
-	{"GET",    "/v1/jobs", jobs_list, API_READ, .lists = LISTS_RECORDS, .query = {{"ended", FIELD_BOOL, false}, ALL}, .statuses = "200"},
+	{"GET",    "/v1/jobs", jobs_list, API_READ, .lists = LISTS_RECORDS, .query = {{"ended", FIELD_BOOL, false}, {"due", FIELD_BOOL, false}, ALL}, .statuses = "200"},
 	{"PUT",    "/v1/jobs/rate", jobs_rate_put, API_OPERATE, .query = {ALL}, .body = {{"bytes_per_s", FIELD_BYTES, true}, {"node", FIELD_REF, false}},
 	 .statuses = "200 507"},
 	{"GET",    "/v1/jobs/{job}", job_show, API_READ, .query = {WAIT, ALL}, .statuses = "200 404"},

@@ -3,6 +3,7 @@
 #include "control/api/route.h"
 
 #include "control/api/routes_backups.h"
+#include "control/manager/manager_forecast.h"
 #include "control/record/document.h"
 #include "control/record/pool_ref.h"
 #include "control/scrub/scrub.h"
@@ -115,6 +116,11 @@ int jobs_list(struct call *c)
 	}
 	durable_jobs_push(c, NULL, arg_bool(c, "ended"), list);
 	js_set_u64(c->result, "rate_bytes_per_s", node_job_rate(c->api->node));
+	if (arg_bool(c, "due")) {
+		node_facts_catch_up(c->api->node); /* the change may have been made through another node */
+		const struct fact_volume *due = manager_rebuild_due(c->api->manager);
+		js_set_text(c->result, "rebuild_due", due ? due->name : NULL);
+	}
 	return 0;
 }
 

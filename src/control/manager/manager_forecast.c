@@ -80,3 +80,30 @@ struct forecast manager_forecast(const struct manager *m, const struct uuid *vol
 	picture_free(&p);
 	return out;
 }
+
+static bool is_rebuild_due(const struct picture *p, const struct fact_volume *v)
+{
+	struct manager_facts f;
+	picture_ask(p, v, &f);
+	const struct manager_step step = manager_plan(&f);
+	if (step.todo == MANAGER_ADD)
+		return v->placed_count < VIEW_REPLICAS_MAX &&
+		       picture_place(p, v, &f, step.cause == CAUSE_LOCAL ? &v->home_id : NULL, NULL);
+	/* The last two take a moment, and the plan may add a replica next. */
+	return step.cause == CAUSE_FILLING || step.cause == CAUSE_QUEUED || step.cause == CAUSE_SURPLUS ||
+	       step.cause == CAUSE_HOME_DRAINED;
+}
+
+const struct fact_volume *manager_rebuild_due(const struct manager *m)
+{
+	struct picture p;
+	const struct fact_volume *v, *due = NULL;
+	if (!node_facts(m->node) || !node_meta_is_usable(m->node))
+		return NULL;
+	manager_picture_make(m, &p);
+	list_for_each (v, &p.facts->volumes, link)
+		if (!due && v->wish.replicas && is_rebuild_due(&p, v))
+			due = v;
+	picture_free(&p);
+	return due;
+}

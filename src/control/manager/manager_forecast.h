@@ -27,4 +27,8 @@ struct forecast {
 struct forecast manager_forecast(const struct manager *m, const struct uuid *volume_id,
 				 const struct forecast_faults *faults);
 
+/* A volume whose rebuild is under way, or begins without a person's help and without waiting for an offline replica. NULL: there is none.
+ * Does not suspend. */
+const struct fact_volume *manager_rebuild_due(const struct manager *m);
+
 #endif

@@ -61,7 +61,8 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 			 .absent_bytes = document_u64(value, "absent_bytes"),
 			 .differing_bytes = document_u64(value, "differing_bytes"),
 			 .request_ms = document_u64(value, "request_ms"),
-			 .replicas = document_u64(value, "replicas")},
+			 .replicas = document_u64(value, "replicas"),
+			 .is_partial = js_true(js_get(value, "is_partial"))},
 		.progress = {.is_running = js_is_object(run),
 			     .position_bytes = uuid_is_nil(&done_id) && uuid_is_nil(&layer_id)
 						       ? document_u64(run, "offset_bytes")
@@ -111,6 +112,8 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	js_set(o, "ranges", scrub_ranges_encode(&r->last));
 	if (r->last.absent_bytes)
 		js_set_u64(o, "absent_bytes", r->last.absent_bytes);
+	if (r->last.is_partial)
+		js_set_bool(o, "is_partial", true);
 	if (r->asked_ms)
 		js_set_u64(o, "asked_ms", r->asked_ms);
 	if (r->has_lost_blocks)

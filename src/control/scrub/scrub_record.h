@@ -42,6 +42,7 @@ struct scrub_result {
 		absent_bytes; /* of the unreadable ones, at least so many are only marked as lost, and cannot be accepted */
 	uint64_t request_ms; /* the latest request of a pool that it answers (struct fact_pool) */
 	uint64_t replicas;   /* a hash of the pools that it compared */
+	bool is_partial;     /* a replica was out of sync, and so was not read */
 	uint32_t range_count;
 	struct scrub_range ranges[MIRROR_FINDINGS_MAX]; /* the first that are unreadable or differ */
 };

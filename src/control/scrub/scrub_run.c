@@ -162,6 +162,16 @@ static void result_take(struct scrub_result *r, const struct mirror *m, const st
 	}
 }
 
+static bool lacks_a_replica(const struct mirror *m)
+{
+	struct mirror_status s;
+	mirror_status(m, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++)
+		if (s.copies[i].role != VIEW_MEMBER)
+			return true;
+	return false;
+}
+
 static int engine_watch(struct scrub_run *run)
 {
 	struct node *n = run->ss->node;
@@ -179,6 +189,8 @@ static int engine_watch(struct scrub_run *run)
 		run->progress.total_bytes = s.todo_bytes;
 		run->progress.repaired_bytes =
 			(begins == run->begins ? repaired_before_bytes : 0) + s.differed_bytes - s.left_bytes;
+		/* A replica that the scrub itself has taken out, to be rebuilt, has been read. */
+		run->result.is_partial |= !s.differed_bytes && lacks_a_replica(m);
 		if (!s.is_running) {
 			result_take(&run->result, m, &s);
 			return s.runs_done > run->runs_before ? 0 : OXE_CANCELLED;
@@ -409,6 +421,7 @@ struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v)
 	js_set_u64(o, "accepted_bytes", r.last.accepted_bytes);
 	js_set_u64(o, "unreadable_bytes", r.last.unreadable_bytes);
 	js_set_u64(o, "differing_bytes", r.last.differing_bytes);
+	js_set_bool(o, "is_partial", r.last.is_partial);
 	js_set(o, "damaged_ranges", scrub_ranges_encode(&r.last));
 	js_set_time(o, "next_due", r.progress.is_running ? 0 : due_ms * NS_PER_MS);
 	return o;
