@@ -70,7 +70,7 @@ struct rest {
 	struct text why;   /* and the reasons */
 	struct text stays; /* "volume web is in pool fast alone; ..." */
 	struct text hint;  /* what helps, once for each kind of obstacle */
-	struct js *waits;  /* sentences about those that wait for an offline replica */
+	struct js *waits;  /* sentences about those that wait for an offline replica, or a host's path */
 	unsigned hinted;   /* bits of enum obstacle */
 };
 
@@ -130,7 +130,9 @@ static void moving_add(struct cli *cli, struct rest *r, const struct js *volume)
 {
 	const char *name = js_path_text(volume, "name");
 	const struct js *obstacle = obstacle_of(volume, HOLDS_REBUILD);
-	const struct js *awaited = js_find(js_path(volume, "mirror.conditions"), "reason", "ReplicaAwaited");
+	const struct js *conditions = js_path(volume, "mirror.conditions");
+	const struct js *awaited = js_find(conditions, "reason", "ReplicaAwaited")
+					   ?: js_find(conditions, "reason", "HostWithoutPath");
 	struct answer primary = {0};
 	if (obstacle && !js_path_is(obstacle, "reason", "NoPool")) {
 		hint_lost_volume(r, name);

@@ -108,13 +108,11 @@ bool manager_say(const struct node *n, const struct picture *p, const struct fac
 		return say_home(n, p, v, f, step, out);
 	case CAUSE_HOST_LACKS_PATH:
 		node_call(n, &f->copies[step->copy].node_id, home);
-		snprintf(
-			hint, sizeof(hint),
-			"run 'oxbow attachment reap' on that host, or let its I/O wait: oxbow volume move %s "
-			"--to %s",
-			v->name, home);
-		return say(out, "HostWithoutPath", hint,
-			   "its primary has to move, but an NVMe/TCP host has no path to %s", home);
+		say(out, "HostWithoutPath", "",
+		    "its primary has to move, but an NVMe/TCP host has no path to %s", home);
+		condition_advise(out, "run 'oxbow attachment reap' on that host, or let its I/O wait",
+				 "oxbow volume move %s --to %s", v->name, home);
+		return true;
 	case CAUSE_BY_HAND:
 		facts_pool_ref(p->facts, &f->copies[step->copy].pool_id, pool);
 		snprintf(hint, sizeof(hint),
