@@ -269,11 +269,6 @@ def waits_say_what_they_have_left_out_and_what_holds_them_up():
         nodes[0].cli("volume", "set", "db", "--replicas", "3")
         expect("no scrub is running" in nodes[0].text("volume", "scrub", "db", "--cancel"), "a scrub was said to be stopped")
         expect(nodes[0].text("volume", "scrub", "db", "--wait").endswith(", no errors\n"), "the scrub was partial")
-        nodes[0].cli("snapshot", "create", "db", "old")
-        nodes[2].kill()
-        wait_offline(nodes[0], "n2/default")
-        expect("out of sync was not checked" in nodes[1].text("volume", "scrub", "db", "--wait"), "the offline replica is not named")
-        expect("n2/default is offline" in nodes[1].text("snapshot", "delete", "db@old", "--wait", "--yes"), "its merge is not named")
 
         nodes[0].cli("job", "throttle", "1")
         nodes[0].cli("volume", "create", "logs", "--size", "8M", "--replicas", "1")
@@ -285,6 +280,14 @@ def waits_say_what_they_have_left_out_and_what_holds_them_up():
                 expect("slower until the rebuild of logs ends" in first_remark(scrub), "the rebuild is not named")
             finally:
                 scrub.kill()
+        nodes[0].cli("job", "throttle", "none")
+        nodes[0].cli("volume", "scrub", "db", "--wait")  # without the limit
+
+        nodes[0].cli("snapshot", "create", "db", "old")
+        nodes[2].kill()
+        wait_offline(nodes[0], "n2/default")
+        expect("out of sync was not checked" in nodes[1].text("volume", "scrub", "db", "--wait"), "the offline replica is not named")
+        expect("n2/default is offline" in nodes[1].text("snapshot", "delete", "db@old", "--wait", "--yes"), "its merge is not named")
 
 
 def a_replica_that_differs_is_replaced_on_request():
