@@ -85,6 +85,12 @@ static bool is_rebuild_due(const struct picture *p, const struct fact_volume *v)
 {
 	struct manager_facts f;
 	picture_ask(p, v, &f);
+	/* A new replica is out of the set until its primary has opened it, as is one that has returned. */
+	for (const struct managed_copy *c = f.copies;
+	     f.state == FACT_LIVE && f.home_lives && c < f.copies + f.copy_count; c++)
+		if (c->role == COPY_ABSENT && c->lives && !c->in_maintenance && (c->is_placed || !f.wanted) &&
+		    f.now_ns - c->since_ns < f.replace_ns)
+			return true;
 	const struct manager_step step = manager_plan(&f);
 	if (step.todo == MANAGER_ADD)
 		return v->placed_count < VIEW_REPLICAS_MAX &&
@@ -102,7 +108,7 @@ const struct fact_volume *manager_rebuild_due(const struct manager *m)
 		return NULL;
 	manager_picture_make(m, &p);
 	list_for_each (v, &p.facts->volumes, link)
-		if (!due && v->wish.replicas && is_rebuild_due(&p, v))
+		if (!due && is_rebuild_due(&p, v))
 			due = v;
 	picture_free(&p);
 	return due;
