@@ -28,4 +28,4 @@ export function spaceOf(pool: Pool): { total: number; used: number; free: number
 }
 
 /** Empty after a login link, which names nobody. */
-export const callerOf = ({ user, caller, is_session }: Schemas["Session"]) => user || (is_session ? "" : caller.replace(/ from \S+$/, ""));
+export const callerOf = ({ user, caller, who, is_session }: Schemas["Session"]) => user || (is_session ? "" : (who ?? caller));

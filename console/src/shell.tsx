@@ -106,7 +106,7 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
             <button class="plain" aria-label="Switch between light and dark" onClick={toggleTheme}>
               <Icon name="theme" />
             </button>
-            {!session.caller.startsWith("certificate") && <button onClick={onLogout}>Log out</button>}
+            {session.has_token !== false && <button onClick={onLogout}>Log out</button>}
           </div>
         </header>
         <main ref={main} tabIndex={-1} class={error ? "stale" : undefined}>

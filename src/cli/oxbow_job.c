@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { DUE_POLL_US = 200 * 1000, DUE_QUIET_POLLS = 10 };
+enum { DUE_POLL_US = 200 * 1000, DUE_QUIET_POLLS = 10, DUE_POLLS_MAX = 300 };
 
 static const struct column job_columns[] = {{"ID", "id", COLUMN_TEXT},
 					    {"KIND", "kind", COLUMN_TEXT},
@@ -113,22 +113,31 @@ static void follow(struct cli *cli, const struct js *job)
 		printf("%s: done\n", label);
 }
 
-/* A rebuild is a job only once its primary has begun it. An older daemon refuses the question. Says so once if the wait lasts. */
-static bool is_rebuild_due(struct cli *cli, unsigned polls)
+/* A rebuild is a job only once its primary has begun it. An older daemon refuses the question. `polls` counts them for each volume, since
+ * one whose rebuild keeps failing is due again and again. */
+static bool is_rebuild_due(struct cli *cli, struct js *polls)
 {
 	struct answer a = daemon_get_any(cli, "/v1/jobs?due=true", "", "");
 	const char *volume = js_text(js_get(a.body, "rebuild_due"));
 	const bool is_due = volume != NULL;
-	if (is_due && polls == DUE_QUIET_POLLS)
-		show_remark(cli, "Waiting for a rebuild of %s to begin; see 'oxbow volume why %s'.", volume,
-			    volume);
+	if (is_due) {
+		uint64_t count = 0;
+		(void)!js_u64(js_get(polls, volume), &count);
+		js_set_u64(polls, volume, ++count);
+		if (count == DUE_QUIET_POLLS)
+			show_remark(cli, "Waiting for a rebuild of %s to begin; see 'oxbow volume why %s'.",
+				    volume, volume);
+		if (count == DUE_POLLS_MAX)
+			fail(EXIT_FAILED, mem_printf("see 'oxbow volume why %s'", volume),
+			     "the rebuild of %s does not begin, or keeps failing", volume);
+	}
 	answer_free(&a);
 	return is_due;
 }
 
 static int job_watch_all(struct cli *cli)
 {
-	for (unsigned polls = 0;;) {
+	for (struct js *polls = js_object();;) {
 		struct answer a = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/jobs")));
 		const struct js *jobs = js_get(a.body, "jobs");
 		size_t i = 0;
@@ -139,7 +148,6 @@ static int job_watch_all(struct cli *cli)
 		if (js_at(jobs, i)) {
 			follow(cli, js_at(jobs, i));
 			answer_free(&a);
-			polls = 0;
 			continue;
 		}
 		if (js_length(js_get(a.body, "left_out")))
@@ -148,8 +156,10 @@ static int job_watch_all(struct cli *cli)
 			     terminal_line(js_text(js_at(js_get(a.body, "left_out"), 0))));
 		if (js_true(js_get(a.body, "lacks_records")))
 			fail_lacking_records();
-		if (!is_rebuild_due(cli, polls++))
+		if (!is_rebuild_due(cli, polls)) {
+			js_free(polls);
 			return answer_done(&a);
+		}
 		answer_free(&a);
 		usleep(DUE_POLL_US);
 	}

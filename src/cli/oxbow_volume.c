@@ -3,6 +3,7 @@
  * background work that it began is done.
  */
 #include "backups.h"
+#include "health_output.h"
 
 #include "base/size.h"
 
@@ -143,7 +144,7 @@ static bool layers_have(const struct layers *l, const char *id)
 /* Follow one of the layers that has a job; false if none has one. One layer's end may make the next one's job. */
 static bool layer_follow(struct cli *cli, const struct layers *l)
 {
-	struct answer a = daemon_get(cli, "/v1/jobs", "", "");
+	struct answer a = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/jobs")));
 	const struct js *jobs = js_get(a.body, "jobs");
 	bool found = false;
 	for (size_t i = 0; i < js_length(jobs) && !found; i++) {

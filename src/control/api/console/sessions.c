@@ -196,6 +196,10 @@ int session_get(struct call *c)
 	c->result = js_object();
 	js_set_text(c->result, "role", api_role_name(caller->role));
 	js_set_text(c->result, "caller", caller->name);
+	char *who = mem_printf("%.*s", (int)api_caller_who_bytes(caller), caller->name);
+	js_set_text(c->result, "who", who);
+	free(who);
+	js_set_bool(c->result, "has_token", *caller->token || caller->expires_wall_ns);
 	js_set_text(c->result, "user", *caller->user ? caller->user : NULL);
 	js_set_bool(c->result, "is_session", is_session_name(caller->token));
 	js_set_text(c->result, "node", node_call(c->api->node, node_id(c->api->node), node));
