@@ -39,7 +39,7 @@
  *   which reactor     a client (struct meta) belongs to the reactor it was made on, and so do its watches. Any number of
  *                     fibers may call at the same time
  *   what is durable   what was answered with 0, over kill -9 and power loss. The memory form loses all with its process
- *   how long          with etcd every call but meta_watch_next ends within 5 s. A disk, or a slow API server (meta_pace.h), is waited for
+ *   how long          with etcd every call but meta_watch_next ends within 5 s in which this process runs. A disk, or a slow API server (meta_pace.h), is waited for
  *   errors            OXE_INVAL (a key or a request that this page does not allow), OXE_TOOBIG (over a bound below),
  *                     OXE_NOTREADY, OXE_INDOUBT (only of calls that change something), OXE_FAILED (the store has stopped
  *                     because its disk failed it), OXE_NOSPC, and what each call names

@@ -23,6 +23,7 @@
 #define CALL_NS	      (4500 * NS_PER_MS) /* all of a call, so that it ends within META_CALL_LIMIT_NS */
 #define CHANGE_NS     (2500 * NS_PER_MS) /* for an answer to a change; an election takes a second or two */
 #define READ_MIN_NS   NS_PER_S
+#define ASK_MIN_NS    (250 * NS_PER_MS) /* less would make a sound member look silent */
 #define LOOK_LIMIT_NS (2 * NS_PER_S)
 #define PAUSE_NS      (100 * NS_PER_MS)
 #define CALLS_MAX                                                                                            \
@@ -44,6 +45,7 @@ struct member {
 struct client {
 	struct meta meta;
 	struct etcd_http *http;
+	struct etcd_http *lease_http; /* a renewal finds its connection free, and its thread idle */
 	char *space;
 	uint64_t keep_revisions;
 	struct member members[META_ETCD_MEMBERS_MAX];
@@ -118,6 +120,7 @@ struct request {
 	char *body; /* freed by ask() */
 	bool is_change;
 	bool is_urgent; /* it waits for no turn */
+	bool is_of_lease;
 	/* On the client's thread, of an answer that is no refusal. */
 	int (*read)(struct request *r, const char *text, size_t len_bytes);
 	const char *space;
@@ -161,7 +164,7 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 	snprintf(url, sizeof(url), "%s/v3/%s", c->members[index].endpoint, r->path);
 	r->fault = META_FAULT_NONE;
 	const uint64_t member_lists = c->member_lists;
-	etcd_http_call(c->http, &call);
+	etcd_http_call(r->is_of_lease ? c->lease_http : c->http, &call);
 	int err = request_meaning(r, call.outcome);
 	if (member_lists != c->member_lists) {
 		free(call.server_certificate);
@@ -215,7 +218,7 @@ static int ask(struct client *c, struct request *r)
 	/* A call that has little time left would make a sound member look silent. */
 	if (end_ns - u64_min(at_ns, end_ns) < READ_MIN_NS)
 		end_ns = at_ns;
-	while (err == OXE_NOTREADY && at_ns + NS_PER_MS < end_ns) {
+	while (err == OXE_NOTREADY && at_ns + ASK_MIN_NS < end_ns) {
 		int index = member_pick(c, tried);
 		if (index < 0 && !*r->words) /* nobody is there */
 			break;
@@ -350,6 +353,9 @@ static int etcd_commit(struct meta *m, const struct meta_txn *txn, uint64_t *rev
 	if (err)
 		return err;
 	struct request r = {.path = "kv/txn", .is_change = txn->write_count > 0, .read = txn_read};
+	/* A node whose lease has ended looks dead until it has stored its keys again. Few fibers write such keys. */
+	for (size_t i = 0; i < txn->write_count; i++)
+		r.is_urgent |= txn->writes[i].lease != 0;
 	r.body = etcd_txn_text(c->space, txn);
 	err = ask(c, &r);
 	if (err == OXE_NOSPC && txn_precheck(c, txn) != 0)
@@ -373,7 +379,11 @@ static int lease_read(struct request *r, const char *text, size_t len_bytes)
 static int lease_ask(struct client *c, const char *path, uint64_t lease, uint32_t ttl_s, bool is_change,
 		     uint32_t *answer_s)
 {
-	struct request r = {.path = path, .is_change = is_change, .is_urgent = true, .read = lease_read};
+	struct request r = {.path = path,
+			    .is_change = is_change,
+			    .is_urgent = true,
+			    .is_of_lease = true,
+			    .read = lease_read};
 	r.body = etcd_lease_text(lease, ttl_s);
 	int err = ask(c, &r);
 	*answer_s = r.ttl_s;
@@ -447,7 +457,7 @@ struct watch {
 	/* The stream: */
 	struct etcd_call call;
 	unsigned member;
-	bool is_running, is_heard, is_ending;
+	bool is_running, is_ending;
 };
 
 static struct watch *watch_of(struct meta_watch *w)
@@ -499,7 +509,6 @@ static void parcel_open(void *arg)
 {
 	struct parcel *p = arg;
 	struct watch *w = p->w;
-	w->is_heard = true;
 	if (!w->is_ending && !p->err)
 		changes_take(w, &p->news.changes, p->news.is_part);
 	if (p->news.is_compacted)
@@ -529,6 +538,10 @@ static void stream_over(void *ctx)
 		free(last->key);
 		free(last->value);
 	}
+	if (w->call.is_timed_out && !w->is_ending) {
+		w->is_ending = true;
+		member_away(w->c, w->member, "a watch timed out");
+	}
 	w->is_running = false;
 	waitq_wake_all(&w->changed);
 }
@@ -553,10 +566,14 @@ static void stream_start(struct watch *w)
 	w->body = etcd_watch_text(c->space, w->prefix, u64_max(w->next_revision - 1, 1));
 	w->member = c->at;
 	w->url = mem_printf("%s/v3/watch", c->members[w->member].endpoint);
-	w->call = (struct etcd_call){
-		.url = w->url, .body = w->body, .line = line_read, .over = stream_over, .ctx = w};
+	w->call = (struct etcd_call){.url = w->url,
+				     .body = w->body,
+				     .first_line_ms = LOOK_LIMIT_NS / NS_PER_MS,
+				     .line = line_read,
+				     .over = stream_over,
+				     .ctx = w};
 	w->is_running = true;
-	w->is_heard = w->is_ending = false;
+	w->is_ending = false;
 	etcd_http_start(c->http, &w->call);
 }
 
@@ -631,13 +648,8 @@ static int watch_connect(struct watch *w)
 static void watch_step(struct watch *w, uint64_t deadline_ns)
 {
 	struct client *c = w->c;
-	uint64_t limit_ns = now_ns(c) + LOOK_LIMIT_NS;
-	if (w->is_running && (w->is_heard || w->is_ending)) {
+	if (w->is_running) {
 		waitq_wait_until(&w->changed, deadline_ns);
-	} else if (w->is_running) {
-		if (!waitq_wait_until(&w->changed, u64_min(deadline_ns, limit_ns)) && now_ns(c) >= limit_ns &&
-		    !w->is_ending)
-			member_away(c, w->member, "a watch timed out");
 	} else {
 		int err = watch_connect(w);
 		if (err == OXE_NOTREADY)
@@ -822,6 +834,7 @@ static void etcd_close(struct meta *m)
 	waitq_wake_all(&c->leave);
 	group_wait(&c->lookers);
 	etcd_http_free(c->http);
+	etcd_http_free(c->lease_http);
 	for (unsigned i = 0; i < c->member_count; i++) {
 		free(c->members[i].endpoint);
 		free(c->members[i].certificate);
@@ -926,6 +939,7 @@ int meta_etcd_open(struct rt *rt, const struct meta_etcd_options *options, struc
 	c->space = mem_strdup(options->space ? options->space : META_ETCD_SPACE);
 	c->keep_revisions = options->keep_revisions ? options->keep_revisions : META_KEEP_REVISIONS;
 	c->http = etcd_http_new(&options->tls);
+	c->lease_http = etcd_http_new(&options->tls);
 	list_init(&c->watches);
 	waitq_init(&c->leave);
 	waitq_init(&c->turns);

@@ -24,6 +24,31 @@ TEST(a_crowd_of_calls_takes_turns_and_a_renewal_passes_them)
 	etcd_run_crowded();
 }
 
+TEST(a_key_under_a_lease_passes_a_crowd_of_calls)
+{
+	etcd_run_leased_key();
+}
+
+TEST(renewals_have_a_connection_that_no_other_call_takes)
+{
+	etcd_run_renewal_connection();
+}
+
+TEST(a_second_burst_of_calls_makes_no_new_connections)
+{
+	etcd_run_bursts();
+}
+
+TEST(time_in_which_the_client_stood_still_is_not_held_against_a_member)
+{
+	etcd_run_stall();
+}
+
+TEST(a_member_that_never_answers_a_watch_is_unreachable)
+{
+	etcd_run_silent_watch();
+}
+
 TEST(where_nobody_listens_nothing_was_done)
 {
 	etcd_run_nobody();

@@ -7,6 +7,9 @@
  * libcurl sends a request again by itself when a connection that it kept breaks before the first byte of the answer. The server may have
  * carried it out all the same. So each beginning is counted, right before a request goes out, and a second one is refused unless asking
  * twice is harmless.
+ *
+ * libcurl's time limits run while this process does not, and it applies them before it reads an answer that has come. It then closes the
+ * connection, and the next handshake takes more of the CPU that was lacking. So the thread keeps the limits itself, on a clock that skips stalls.
  */
 #include "control/meta/etcd/meta_etcd_http.h"
 
@@ -28,7 +31,11 @@
 #define CONNECTION_LIFE_S 300L /* so that replaced certificates, on either side, come into use */
 #define CONNECTION_IDLE_S 50L  /* a change that meets a connection which the server has closed is in doubt */
 #define IDLE_WAIT_MS	  60000
-#define ANSWER_MAX_BYTES  (8 * MiB)
+#define TICK_MS		  25 /* between two turns of the thread while a limit runs; twice that is a stall */
+#define STALLS_MAX_MS	  10000L /* by which stalls can prolong a call */
+#define CONNECTIONS_KEPT                                                                                     \
+	32L /* libcurl's own bound shrinks with the calls under way, so each burst would connect anew */
+#define ANSWER_MAX_BYTES (8 * MiB)
 
 struct etcd_http {
 	CURLM *multi;
@@ -37,6 +44,7 @@ struct etcd_http {
 	struct list calls; /* given, and not yet seen by the thread; under the lock */
 	atomic_bool is_leaving;
 	struct list running, resolving; /* the thread's */
+	uint64_t clock_ms, turned_ms;	/* the thread's clock, and the system's when that was last advanced */
 	struct tls_part {
 		CURLoption as_file, as_text;
 		char *file, *text;
@@ -88,6 +96,7 @@ static size_t answer_comes(char *bytes, size_t size, size_t count, void *ctx)
 	struct etcd_call *call = ctx;
 	if (call->answer.len_bytes + size * count > ANSWER_MAX_BYTES)
 		return 0;
+	call->is_heard = true;
 	text_add_bytes(&call->answer, bytes, size * count);
 	if (call->line)
 		lines_take(call);
@@ -106,6 +115,11 @@ static void tls_set(const struct etcd_http *http, CURL *easy)
 		else if (part->file)
 			curl_easy_setopt(easy, part->as_file, part->file);
 	}
+}
+
+static long connect_limit_ms(const struct etcd_call *call)
+{
+	return call->handshake_ms ? (long)call->handshake_ms : CONNECT_LIMIT_MS;
 }
 
 static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
@@ -135,9 +149,9 @@ static CURL *easy_new(const struct etcd_http *http, struct etcd_call *call)
 	curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
 	curl_easy_setopt(easy, CURLOPT_NOPROXY, "*");
 	curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
-	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS,
-			 call->handshake_ms ? (long)call->handshake_ms : CONNECT_LIMIT_MS);
-	curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)call->limit_ms);
+	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, connect_limit_ms(call) + STALLS_MAX_MS);
+	curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS,
+			 call->limit_ms ? (long)call->limit_ms + STALLS_MAX_MS : 0L);
 	curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE,
 			 1L); /* a stream may be silent for days, and a firewall forget it */
 	curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, call->handshake_ms ? 1L : 10L);
@@ -178,7 +192,7 @@ static void call_begin(struct etcd_http *http, struct etcd_call *call)
 			!curl_url_get(url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT);
 	enum etcd_lookup lookup = is_valid ? etcd_resolve(host, found) : ETCD_LOOKUP_NUMERIC;
 	if (!call->resolve_until_ms)
-		call->resolve_until_ms = now_ms() + RESOLVE_LIMIT_MS;
+		call->resolve_until_ms = http->clock_ms + RESOLVE_LIMIT_MS;
 	if (lookup == ETCD_LOOKUP_FOUND) {
 		char *entry = mem_printf("%s:%s:%s", host, port, found);
 		call->addresses = curl_slist_append(NULL, entry);
@@ -188,7 +202,7 @@ static void call_begin(struct etcd_http *http, struct etcd_call *call)
 	curl_free(port);
 	curl_url_cleanup(url);
 
-	if (lookup == ETCD_LOOKUP_PENDING && now_ms() < call->resolve_until_ms) {
+	if (lookup == ETCD_LOOKUP_PENDING && http->clock_ms < call->resolve_until_ms) {
 		list_add_tail(&http->resolving, &call->link);
 	} else if (lookup == ETCD_LOOKUP_PENDING || lookup == ETCD_LOOKUP_FAILED) {
 		call->outcome = ETCD_UNSENT;
@@ -196,6 +210,7 @@ static void call_begin(struct etcd_http *http, struct etcd_call *call)
 			 lookup == ETCD_LOOKUP_FAILED ? found : "the name server does not respond");
 		rt_post(call->rt, call_over, call);
 	} else {
+		call->began_ms = http->clock_ms;
 		call->easy = easy_new(http, call);
 		list_add_tail(&http->running, &call->link);
 		if (curl_multi_add_handle(http->multi, call->easy))
@@ -242,6 +257,7 @@ static void call_end(struct etcd_http *http, struct etcd_call *call, CURLcode co
 	call->outcome = code == CURLE_OK ? ETCD_ANSWERED : call->begun ? ETCD_LOST : ETCD_UNSENT;
 	call->server_certificate = call->line ? NULL : server_certificate(call->easy);
 	call->is_tls_failure = is_tls_failure(code, call->error);
+	call->is_timed_out = code == CURLE_OPERATION_TIMEDOUT;
 	call->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION;
 	call->is_local = code == CURLE_OK && server_is_local(call->easy);
 	call->is_too_large = code == CURLE_WRITE_ERROR; /* answer_comes() refuses nothing else */
@@ -298,17 +314,50 @@ static void ended_take(struct etcd_http *http)
 	}
 }
 
+static void clock_advance(struct etcd_http *http)
+{
+	const uint64_t passed_ms = now_ms() - http->turned_ms;
+	http->turned_ms += passed_ms;
+	http->clock_ms += passed_ms > 2 * TICK_MS ? TICK_MS : passed_ms;
+}
+
+/* The shortest that still applies. UINT64_MAX: none. */
+static uint64_t limit_ms_of(const struct etcd_call *call)
+{
+	uint64_t limit_ms = u64_or(call->limit_ms, UINT64_MAX);
+	if (!call->begun)
+		limit_ms = u64_min(limit_ms, (uint64_t)connect_limit_ms(call));
+	if (!call->is_heard && call->first_line_ms)
+		limit_ms = u64_min(limit_ms, call->first_line_ms);
+	return limit_ms;
+}
+
+/* Returns how long the thread may wait. */
+static int overdue_end(struct etcd_http *http)
+{
+	struct etcd_call *call, *next;
+	int wait_ms = IDLE_WAIT_MS;
+	list_for_each_safe (call, next, &http->running, link) {
+		const uint64_t limit_ms = limit_ms_of(call);
+		if (http->clock_ms - call->began_ms >= limit_ms)
+			call_end(http, call, CURLE_OPERATION_TIMEDOUT);
+		else if (limit_ms != UINT64_MAX)
+			wait_ms = TICK_MS;
+	}
+	return list_empty(&http->resolving) ? wait_ms : RESOLVE_WAIT_MS;
+}
+
 static void *http_main(void *arg)
 {
 	struct etcd_http *http = arg;
 	int running;
 	while (!atomic_load(&http->is_leaving)) {
+		clock_advance(http);
 		calls_take(http);
 		stopped_end(http);
 		curl_multi_perform(http->multi, &running);
 		ended_take(http);
-		curl_multi_poll(http->multi, NULL, 0,
-				list_empty(&http->resolving) ? IDLE_WAIT_MS : RESOLVE_WAIT_MS, NULL);
+		curl_multi_poll(http->multi, NULL, 0, overdue_end(http), NULL);
 	}
 	return NULL;
 }
@@ -321,7 +370,7 @@ static void call_give(struct etcd_http *http, struct etcd_call *call)
 	call->begun = 0;
 	call->addresses = call->server_certificate = NULL;
 	call->resolve_until_ms = call->retry_after_s = 0;
-	call->is_tls_failure = false;
+	call->is_tls_failure = call->is_timed_out = call->is_heard = false;
 	call->answer = (struct text){0};
 	atomic_init(&call->is_stopped, false);
 	pthread_mutex_lock(&http->lock);
@@ -369,6 +418,7 @@ struct etcd_http *etcd_http_new(const struct etcd_tls *tls)
 	struct etcd_http *http = mem_zalloc(sizeof(*http));
 	if (curl_global_init(CURL_GLOBAL_DEFAULT) || !(http->multi = curl_multi_init()))
 		mem_exhausted("an etcd client");
+	curl_multi_setopt(http->multi, CURLMOPT_MAXCONNECTS, CONNECTIONS_KEPT);
 	http->tls[0] = (struct tls_part){CURLOPT_CAINFO, CURLOPT_CAINFO_BLOB, copy_of(tls->ca_file),
 					 copy_of(tls->ca)};
 	http->tls[1] = (struct tls_part){CURLOPT_SSLCERT, CURLOPT_SSLCERT_BLOB, copy_of(tls->cert_file),

@@ -8,6 +8,8 @@
  * What matters to whoever changes something by a request is which of three endings it had. A request is never sent twice unless it
  * may be: after the first byte of it went out, a connection that breaks is ETCD_LOST.
  *
+ * Time limits are the server's. While this process is stopped or starved they hardly run, so a call may last up to 10 s longer.
+ *
  *   who owns memory   the call is the caller's, and what it points to; both stay until it is over. Texts given to `read` and `line` go when
  *                     they return
  *   which reactor     any; a call is answered on the one it was made on. `read` and `line` run on the thread, and touch nothing that a
@@ -44,7 +46,8 @@ struct etcd_call {
 	uint32_t limit_ms;    /* of all of it; 0, for a stream: of connecting alone */
 	/* Not 0: the server may take so long for the TLS handshake, instead of 1 s. TCP itself then finds a dead machine within 5 s. */
 	uint32_t handshake_ms;
-	bool may_be_resent; /* asking twice is as good as once */
+	uint32_t first_line_ms; /* of a stream, until it has brought anything; 0: no limit */
+	bool may_be_resent;	/* asking twice is as good as once */
 	void (*read)(void *ctx, long status, const char *text, size_t len_bytes);
 	void (*line)(void *ctx, const char *text,
 		     size_t len_bytes); /* of a stream: each line as it comes, in place of `read` */
@@ -58,6 +61,7 @@ struct etcd_call {
 	bool is_tls_failure;	/* a certificate, ours or the server's, is the reason */
 	bool is_unverified;	/* and it is the server's */
 	bool is_too_large;	/* the answer was given up for its size */
+	bool is_timed_out;	/* one of the limits has passed */
 	bool is_local;		/* the server that answered is on this machine */
 	uint32_t retry_after_s; /* the answer's Retry-After; 0: none */
 
@@ -67,7 +71,8 @@ struct etcd_call {
 	struct fiber *fiber;
 	void *easy, *addresses, *header_list;
 	char *error;
-	uint64_t resolve_until_ms;
+	uint64_t resolve_until_ms, began_ms; /* on the thread's clock */
+	bool is_heard;
 	struct text answer;
 	unsigned begun;
 	atomic_bool is_stopped;
