@@ -447,25 +447,79 @@ def init_finds_the_only_address_and_asks_among_several():
         expect("Which address" in done.stderr and b.cluster()["managed"]["address"] == "10.2.0.1", done.stderr)
 
 
+@contextlib.contextmanager
+def stored_ticket(node):
+    """To be edited while the daemon is down. Its CA is in ca.pem in the node's folder."""
+    with contextlib.closing(sqlite3.connect(f"{node.data_dir}/metastore.db")) as file, file:
+        seq, revision, value = file.execute("SELECT seq, revision, value FROM version WHERE key = 'moved' ORDER BY seq DESC").fetchone()
+        text = re.search(rb"oxbow-cluster-1:[A-Za-z0-9+/=]+", value)[0].decode()
+        ticket = unwrap(text)
+        ca = json.loads(ticket["state"])["ca"]
+        pathlib.Path(node.directory, "ca.pem").write_text(ca["certificate"] + ca["key"])
+        yield ticket
+        value = value.replace(text.encode(), wrap("oxbow-cluster-1:", ticket).encode())
+        crc = crc32c(struct.pack("<QQ", revision, 0) + b"moved\0" + value)
+        file.execute("UPDATE version SET value = ?, crc = ? WHERE seq = ?", (value, crc, seq))
+
+
+def date_the_ca(node, days):
+    """Leaves the node as 0.3.0 would have: its CA ends in so many days, and its member of etcd runs with that."""
+    node.kill()
+    with stored_ticket(node) as ticket:
+        state = json.loads(ticket["state"])
+        ticket["ca"] = state["ca"]["certificate"] = run("openssl", "x509", "-in", "ca.pem", "-key", "ca.pem", "-days", str(days),
+                                                        cwd=node.directory).stdout
+        expect("BEGIN CERTIFICATE" in ticket["ca"], "openssl made no certificate")
+        ticket["state"] = json.dumps(state)
+    pid = node.etcd_pid()
+    command = pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1]
+    os.kill(pid, signal.SIGKILL)
+    for name in ("ca.pem", "member-ca.pem"):
+        (node.etcd_dir / name).write_text(ticket["ca"])
+    run("sh", "-c", "exec 9<pid; flock 9; setsid sh -c 'echo $$ >pid; exec \"$@\"' sh \"$@\" </dev/null >>log 2>&1 &", "sh", *command,
+        cwd=node.etcd_dir)
+    wait_until(lambda: node.etcd_pid() not in (None, pid) and "BEGIN CERTIFICATE" in
+               run("openssl", "s_client", "-connect", f"{node.address}:4423", input="").stdout, "etcd with the dated CA", every_s=0.1)
+
+
+def certificates_and_snapshots_do_not_depend_on_the_clock():
+    with nodes(()) as (a,):
+        form(a)
+        volume_make(a, [a])
+        for wall_s in (1, 2 ** 32):
+            checked = run("openssl", "verify", "-attime", str(wall_s), "-CAfile", "ca.pem", "node.pem", cwd=a.etcd_dir)
+            expect(checked.returncode == 0, checked.stdout + checked.stderr)
+
+        def serves():
+            return run("qemu-io", "-f", "raw", "-c", "write 0 4k", a.uri("db").replace("'", "%27").replace(" ", "%20")).returncode == 0
+        date_the_ca(a, 30)
+        pid = a.etcd_pid()
+        a.start()
+        wait_until(serves, "the volume under a CA with dates", every_s=0.2)
+        expect(a.etcd_pid() == pid, "a working member was restarted")
+
+        snapshots = a.etcd_dir / "snapshots"
+        generation = wait_until(lambda: list(snapshots.glob("*.db")), "a snapshot", 30, 0.2)[0].name.split("-")[0]
+        date_the_ca(a, -1)
+        for second in range(6):
+            ahead = snapshots / f"{generation}-21000101T00000{second}Z.db"
+            ahead.touch()
+            os.utime(ahead, (2 ** 32, 2 ** 32))
+        a.start()
+        wait_until(serves, "the volume under a CA that has ended", 60, 0.2)
+        wait_until((snapshots / f"{generation}-21000101T000006Z.db").exists, "a snapshot after those from the future", 90, 0.2)
+
+
 def certificates_are_renewed_and_the_database_is_defragmented():
     with nodes((), ()) as (a, b):
         form(a)
         token, pid = a.token(), a.etcd_pid()
         a.kill()
-        with contextlib.closing(sqlite3.connect(f"{a.data_dir}/metastore.db")) as file, file:
-            seq, revision, value = file.execute("SELECT seq, revision, value FROM version WHERE key = 'moved' ORDER BY seq DESC").fetchone()
-            text = re.search(rb"oxbow-cluster-1:[A-Za-z0-9+/=]+", value)[0].decode()
-            ticket = unwrap(text)
-            scratch = pathlib.Path(a.directory)
-            ca = json.loads(ticket["state"])["ca"]
-            (scratch / "ca.pem").write_text(ca["certificate"] + ca["key"])
-            (scratch / "key.pem").write_text(ticket["key"])
+        with stored_ticket(a) as ticket:
+            pathlib.Path(a.directory, "key.pem").write_text(ticket["key"])
             ticket["cert"] = run("openssl", "req", "-x509", "-key", "key.pem", "-CA", "ca.pem", "-days", "2", "-subj", "/CN=old", "-addext",
-                                 f"subjectAltName=IP:{a.address}", "-addext", "basicConstraints=CA:FALSE", cwd=scratch).stdout
+                                 f"subjectAltName=IP:{a.address}", "-addext", "basicConstraints=CA:FALSE", cwd=a.directory).stdout
             expect("BEGIN CERTIFICATE" in ticket["cert"], "openssl made no certificate")
-            value = value.replace(text.encode(), wrap("oxbow-cluster-1:", ticket).encode())
-            crc = crc32c(struct.pack("<QQ", revision, 0) + b"moved\0" + value)
-            file.execute("UPDATE version SET value = ?, crc = ? WHERE seq = ?", (value, crc, seq))
         (a.etcd_dir / "node.pem").write_text(ticket["cert"] + ticket["key"])
 
         def serves_for_months(port):
@@ -545,6 +599,7 @@ TESTS = (
     nodes_get_new_addresses_as_the_manual_says,
     a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written,
     certificates_are_renewed_and_the_database_is_defragmented,
+    certificates_and_snapshots_do_not_depend_on_the_clock,
     a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_relax_that,
 )
 

@@ -352,9 +352,17 @@ int etcd_host_erase(char *words)
 int etcd_host_snapshot_save(const char *address, uint64_t generation, char *words)
 {
 	char url[ETCD_URL_SIZE], when[24];
-	struct tm utc;
-	const time_t now = time(NULL);
-	strftime(when, sizeof(when), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+	static const char form[] = "%Y%m%dT%H%M%SZ";
+	struct etcd_host_files files;
+	struct tm utc = {0};
+	time_t now = time(NULL);
+	/* The names give the order, so they keep rising if the clock has gone back. */
+	etcd_host_look(NULL, &files);
+	const char *latest = strchr(files.snapshot, '-');
+	if (latest && files.snapshot_generation == generation && strptime(latest + 1, form, &utc) &&
+	    timegm(&utc) >= now)
+		now = timegm(&utc) + 1;
+	strftime(when, sizeof(when), form, gmtime_r(&now, &utc));
 	return run(words,
 		   "mkdir -p snapshots; rm -f snapshots/*.part; " CLEAN
 		   "etcdctl --endpoints='%s' --cacert=ca.pem --cert=node.pem --key=node.pem "

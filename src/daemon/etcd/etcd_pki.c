@@ -6,12 +6,15 @@
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/rand.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { DAY_S = 86400, NODE_DAYS = 365, CA_DAYS = 20 * 365 };
+/* 1970 and 2200: machines without a clock battery start at the first, and later times overflow a count of nanoseconds. */
+#define VALID_FROM  "19700101000000Z"
+#define VALID_UNTIL "22000101000000Z"
 
 static X509 *certificate_read(const char *pem)
 {
@@ -44,26 +47,29 @@ static char *pem_of(const X509 *certificate, const EVP_PKEY *key)
 	return text;
 }
 
-static bool lasts(const X509 *certificate, time_t days)
+static bool is_timeless(const X509 *certificate)
 {
-	time_t then = time(NULL) + days * DAY_S;
-	return X509_cmp_current_time(X509_get0_notBefore(certificate)) < 0 &&
-	       X509_cmp_time(X509_get0_notAfter(certificate), &then) > 0;
+	struct tm from, until;
+	return ASN1_TIME_to_tm(X509_get0_notBefore(certificate), &from) && from.tm_year + 1900 == 1970 &&
+	       ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until) && until.tm_year + 1900 == 2200;
+}
+
+static bool validity_set(X509 *certificate)
+{
+	return ASN1_TIME_set_string_X509(X509_getm_notBefore(certificate), VALID_FROM) &&
+	       ASN1_TIME_set_string_X509(X509_getm_notAfter(certificate), VALID_UNTIL);
 }
 
 /* Without an issuer it signs itself. `extensions` are names and values in turn, ending with NULL. Returns the PEM text; NULL: OpenSSL failed. */
-static char *certificate_make(EVP_PKEY *key, const char *name, int days, const char *const *extensions,
-			      X509 *issuer, EVP_PKEY *issuer_key)
+static char *certificate_make(EVP_PKEY *key, const char *name, const char *const *extensions, X509 *issuer,
+			      EVP_PKEY *issuer_key)
 {
 	X509V3_CTX context;
 	X509 *c = X509_new();
 	BIGNUM *serial = BN_new();
-	/* It is valid from yesterday, for nodes whose clocks are behind. */
 	bool ok = c && serial && BN_rand(serial, 127, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
 		  BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(c)) &&
-		  X509_set_version(c, X509_VERSION_3) && X509_set_pubkey(c, key) &&
-		  X509_time_adj_ex(X509_getm_notBefore(c), -1, 0, NULL) &&
-		  X509_time_adj_ex(X509_getm_notAfter(c), days, 0, NULL) &&
+		  X509_set_version(c, X509_VERSION_3) && X509_set_pubkey(c, key) && validity_set(c) &&
 		  X509_NAME_add_entry_by_txt(X509_get_subject_name(c), "CN", MBSTRING_ASC,
 					     (const unsigned char *)name, -1, -1, 0) &&
 		  X509_set_issuer_name(c, X509_get_subject_name(issuer ? issuer : c));
@@ -89,10 +95,13 @@ int etcd_ca_make(struct etcd_ca *out)
 						 "hash",
 						 NULL};
 	char name[40];
+	unsigned number;
+	if (RAND_bytes((unsigned char *)&number, sizeof(number)) != 1)
+		return OXE_FAILED;
 	/* Two CAs are trusted during a rotation, and TLS libraries look them up by name. */
-	snprintf(name, sizeof(name), "Oxbow cluster CA %08x", (unsigned)arc4random());
+	snprintf(name, sizeof(name), "Oxbow cluster CA %08x", number);
 	EVP_PKEY *key = EVP_EC_gen("P-256");
-	char *certificate = key ? certificate_make(key, name, CA_DAYS, extensions, NULL, NULL) : NULL;
+	char *certificate = key ? certificate_make(key, name, extensions, NULL, NULL) : NULL;
 	char *key_text = certificate ? pem_of(NULL, key) : NULL;
 	if (key_text) {
 		assert(strlen(certificate) < sizeof(out->certificate) && strlen(key_text) < sizeof(out->key));
@@ -107,14 +116,30 @@ int etcd_ca_make(struct etcd_ca *out)
 	return err;
 }
 
-bool etcd_ca_is_old(const struct etcd_ca *ca)
+char *etcd_ca_trusted(const struct etcd_ca *ca, const char *trusted_before)
 {
-	X509 *certificate = certificate_read(ca->certificate);
-	time_t then = time(NULL) + (time_t)365 * DAY_S;
-	const bool is_old = certificate && X509_cmp_time(X509_get0_notAfter(certificate), &then) < 0;
-	X509_free(certificate);
+	X509 *own = certificate_read(ca->certificate), *known;
+	if (!own || is_timeless(own)) {
+		X509_free(own);
+		ERR_clear_error();
+		return mem_strdup(ca->certificate);
+	}
+	char *text = NULL;
+	/* No two signatures are alike, and another text would restart etcd. */
+	BIO *in = BIO_new_mem_buf(trusted_before ? trusted_before : "", -1);
+	while (!text && in && (known = PEM_read_bio_X509(in, NULL, NULL, NULL))) {
+		if (is_timeless(known) && EVP_PKEY_eq(X509_get0_pubkey(known), X509_get0_pubkey(own)) == 1)
+			text = pem_of(known, NULL);
+		X509_free(known);
+	}
+	EVP_PKEY *key = text ? NULL : key_read(ca->key);
+	if (key && validity_set(own) && X509_sign(own, key, EVP_sha256()))
+		text = pem_of(own, NULL);
+	EVP_PKEY_free(key);
+	BIO_free(in);
+	X509_free(own);
 	ERR_clear_error();
-	return is_old;
+	return text ? text : mem_strdup(ca->certificate);
 }
 
 /* People reach the API by the host's name, too. */
@@ -134,7 +159,7 @@ int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char 
 	X509 *issuer = certificate_read(ca->certificate), *old = certificate_read(*certificate);
 	const bool is_ours = issuer && old && X509_verify(old, X509_get0_pubkey(issuer)) == 1 &&
 			     X509_check_ip_asc(old, address, 0) == 1;
-	if (!is_ours || !lasts(old, NODE_DAYS / 3)) {
+	if (!is_ours || !is_timeless(old)) {
 		names_format(address, names, sizeof(names));
 		const char *const extensions[] = {"basicConstraints",
 						  "critical,CA:FALSE",
@@ -149,9 +174,9 @@ int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char 
 						  NULL};
 		EVP_PKEY *issuer_key = key_read(ca->key), *own = is_ours ? key_read(*key) : NULL;
 		own = own ? own : EVP_EC_gen("P-256");
-		char *made = issuer && issuer_key && own ? certificate_make(own, address, NODE_DAYS,
-									    extensions, issuer, issuer_key)
-							 : NULL;
+		char *made = issuer && issuer_key && own
+				     ? certificate_make(own, address, extensions, issuer, issuer_key)
+				     : NULL;
 		char *key_text = made ? pem_of(NULL, own) : NULL;
 		if (key_text) {
 			ticket_text_free(*certificate);

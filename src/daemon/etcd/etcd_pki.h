@@ -1,4 +1,9 @@
-/* etcd_pki.h: the cluster's CA, and the one certificate that a node shows to etcd, as a member of etcd, and to clients of the API. Needs a big stack. */
+/*
+ * etcd_pki.h: the cluster's CA, and the one certificate that a node shows to etcd, as a member of etcd, and to clients of the API. Needs a big stack.
+ *
+ * Nothing here reads the clock, and the certificates are valid at any time that a clock may show. An expiry would protect nothing: every node
+ * has the CA's key, so only a new CA locks one out.
+ */
 #ifndef OXBOW_DAEMON_ETCD_PKI_H
 #define OXBOW_DAEMON_ETCD_PKI_H
 
@@ -7,10 +12,11 @@
 #define ETCD_KEY_DIGEST_SIZE 45
 
 OX_CHECKED int etcd_ca_make(struct etcd_ca *out);
-/* Does it end within a year? */
-bool etcd_ca_is_old(const struct etcd_ca *ca);
+/* The PEM text by which to trust that CA, to be free()d. Release 0.3.0 gave a CA dates from its clock, so such a certificate is signed again
+ * without them, unless `trusted_before` has that already. That may be NULL. */
+char *etcd_ca_trusted(const struct etcd_ca *ca, const char *trusted_before);
 
-/* Leaves the PEM texts as they are while the certificate comes from `ca`, names `address`, and has a third of its life left. Otherwise replaces
+/* Leaves the PEM texts as they are while the certificate comes from `ca`, names `address`, and is valid at any time. Otherwise replaces
  * them; they may be NULL, and are for ticket_text_free. A renewal keeps the key, which join tokens name. */
 OX_CHECKED int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char **certificate,
 				       char **key);

@@ -10,7 +10,6 @@
 
 #define TICK_MIN_NS	  (50 * NS_PER_MS)
 #define TICK_NS		  (3 * NS_PER_S)
-#define RENEW_LOOK_NS	  (600 * NS_PER_S)
 #define PROBE_NS	  (3 * NS_PER_S)
 #define START_NS	  (2 * NS_PER_S) /* doubles with each start */
 #define START_MAX_NS	  (30 * NS_PER_S)
@@ -63,7 +62,11 @@ int managed_ticket_fill(struct ticket *ticket, const struct etcd_state *state)
 	part_replace(&ticket->endpoints, endpoints.data);
 	part_replace(&ticket->state, js_print(value, false));
 	part_replace(&ticket->secret, mem_strdup(state->secret));
-	part_replace(&ticket->ca, mem_printf("%s%s", state->ca.certificate, state->next_ca.certificate));
+	char *ca = etcd_ca_trusted(&state->ca, ticket->ca),
+	     *next_ca = etcd_ca_trusted(&state->next_ca, ticket->ca);
+	part_replace(&ticket->ca, mem_printf("%s%s", ca, next_ca));
+	free(ca);
+	free(next_ca);
 	js_free(value);
 	return etcd_certificate_ensure(state->rotation == ROTATION_USE_NEXT ? &state->next_ca : &state->ca,
 				       ticket->address, &ticket->cert, &ticket->key);
@@ -304,7 +307,13 @@ static bool member_tend(const struct standing *s)
 		managed.starts = 0;
 	if (files.is_running && etcd_host_file_is("member-ca.pem", s->ticket.ca))
 		return true;
-	if (files.is_running ? !may_restart(s, own) : now_ns() < managed.start_ns)
+	/* A member that trusts the same CAs with their dates is left alone while the clock lies between those. Otherwise it cannot wait for its turn. */
+	char *dated = mem_printf("%s%s", s->state.ca.certificate, s->state.next_ca.certificate);
+	const bool has_dated = files.is_running && etcd_host_file_is("member-ca.pem", dated);
+	free(dated);
+	if (has_dated && etcd_admin_status(managed.http, own->address).answers)
+		return true;
+	if (files.is_running ? !has_dated && !may_restart(s, own) : now_ns() < managed.start_ns)
 		return !files.is_running;
 	if (!files.has_data && own->is_started) {
 		trouble("etcd.data_lost", "this node's etcd member cannot start", "its data is gone",
@@ -332,7 +341,7 @@ static bool member_tend(const struct standing *s)
 /* Returns whether to look again soon. */
 static bool tick(struct standing *s)
 {
-	static uint64_t renew_ns;
+	static bool is_ticket_current; /* an earlier release may have left other certificates */
 	char words[NODE_WORDS_SIZE];
 	struct etcd_host_files files;
 	/* Before the node's records have arrived, only a founder has anything to do. */
@@ -341,7 +350,7 @@ static bool tick(struct standing *s)
 	int err = managed_credentials_use(&s->ticket);
 	etcd_host_look(NULL, &files);
 	const bool may_start = standing_member(s) && !files.is_running && now_ns() >= managed.start_ns;
-	if (s->is_joined && (record_follow(s, may_start) || now_ns() >= renew_ns)) {
+	if (s->is_joined && (record_follow(s, may_start) || !is_ticket_current)) {
 		const int store_err = managed_ticket_store(s, words);
 		if (store_err && store_err != OXE_DIFFERS)
 			trouble("cluster.ticket_unsaved",
@@ -350,7 +359,7 @@ static bool tick(struct standing *s)
 				"check the free space in the data directory");
 		if (store_err)
 			return false;
-		renew_ns = now_ns() + RENEW_LOOK_NS;
+		is_ticket_current = true;
 		err = managed_credentials_use(&s->ticket);
 	}
 	if (err) {
@@ -409,6 +418,7 @@ static void snapshots_main(void *arg)
 		const uint64_t wall_ns = rt_wall_ns(node_rt(n));
 		if (!is_installed || !managed.now.is_joined || !managed_record_revision(state) ||
 		    (files.snapshot_generation == state->generation &&
+		     wall_ns + SNAPSHOT_NS > files.snapshot_wall_ns &&
 		     wall_ns < files.snapshot_wall_ns + SNAPSHOT_NS))
 			continue;
 		/* This node's own member if it votes, and another after each failure. */

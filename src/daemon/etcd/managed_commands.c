@@ -139,6 +139,12 @@ static int found(struct standing *s, const char *name, const char *given_address
 	return err ? OXE_FAILED : 0;
 }
 
+static bool trusts(const struct etcd_state *state, const struct etcd_ca *ca)
+{
+	return strcmp(state->ca.certificate, ca->certificate) == 0 ||
+	       strcmp(state->next_ca.certificate, ca->certificate) == 0;
+}
+
 /* Makes the cluster's ticket `given`, which it takes, this node's own. */
 static int adopt(struct standing *s, struct ticket *given, const char *given_address, struct node_why *why)
 {
@@ -154,9 +160,8 @@ static int adopt(struct standing *s, struct ticket *given, const char *given_add
 		return refuse(why, OXE_EXISTS, "this node is in another cluster",
 			      "run 'oxbow cluster leave' first");
 	/* Nodes follow a later recovery by themselves, but only if they can reach its etcd. */
-	if (is_back && s->state.generation > state.generation &&
-	    !strstr(s->ticket.ca, state.ca.certificate) &&
-	    !(given->ca && strstr(given->ca, s->state.ca.certificate)))
+	if (is_back && s->state.generation > state.generation && !trusts(&s->state, &state.ca) &&
+	    !trusts(&state, &s->state.ca))
 		return refuse(
 			why, OXE_EXISTS,
 			"this node recovered etcd apart from that cluster, and the two no longer share a CA",

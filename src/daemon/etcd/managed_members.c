@@ -266,7 +266,7 @@ static bool rotation_advance(struct etcd_state *state)
 {
 	switch (state->rotation) {
 	case ROTATION_NONE:
-		return etcd_ca_is_old(&state->ca) && managed_rotation_begin(state) == 0;
+		return false;
 	case ROTATION_TRUST_NEXT:
 		state->rotation = ROTATION_USE_NEXT;
 		break;
