@@ -8,6 +8,7 @@
  */
 #include "base/bytes.h"
 #include "data/replica/regions.h"
+#include "data/store/held_layer.h"
 #include "sim/cluster/cluster_private.h"
 
 /* What is read to be compared, by one inspector at a time. Fresh memory for each was a quarter of all page faults. */
@@ -224,6 +225,9 @@ static void names_check(struct run *r, struct cluster_volume *v, const struct re
 		struct snapshot *s = &v->snapshots[i];
 		for (size_t j = 0; j < count; j++) {
 			if (!uuid_equal(&s->id, &layers[j].id) || strcmp(s->name, layers[j].name) == 0)
+				continue;
+			/* The janitor merges it some time after the last rebuild. */
+			if (s->is_deleted && layer_name_is_held(layers[j].name))
 				continue;
 			if (!s->is_renamed)
 				cluster_fail(&r->cluster, "snapshot %s is called %s in a member", s->name,
