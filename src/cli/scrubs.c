@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define POLL_MS	      500u
-#define REBUILD_POLLS 6u     /* between looks for a rebuild that holds the scrub up */
-#define STUCK_MS      30000u /* a volume has to be unavailable this long before --wait gives up */
+#define POLL_MS	     500u
+#define REMARK_POLLS 6u	    /* before it says what holds the scrub up */
+#define STUCK_MS     30000u /* a volume has to be unavailable this long before --wait gives up */
 
 /* Rebuilds go before scrubs on their node. Returns whether it has said so. */
 static bool rebuild_remark(struct cli *cli, const struct js *volume)
@@ -55,12 +55,17 @@ static int scrub_await(struct cli *cli, const struct js *before)
 		const bool is_stuck = js_path_u64(a.body, "scrub.done_bytes") == done_bytes &&
 				      (is_away || js_path_is(a.body, "health", "faulted"));
 		stuck_ms = is_stuck ? stuck_ms + POLL_MS : 0;
+		if (stuck_ms == REMARK_POLLS * POLL_MS) {
+			bar_clear(cli);
+			show_remark(cli, "Waiting, because %s is %s: %s.", name,
+				    js_path_text(a.body, "health"), js_path_text(a.body, "status.message"));
+		}
 		if (stuck_ms >= STUCK_MS) {
 			bar_clear(cli);
 			fail(EXIT_FAILED, hint, "the scrub of %s has not finished: the volume is %s", name,
 			     js_path_text(a.body, "health"));
 		}
-		if (!has_named_rebuild && !is_away && ++polls % REBUILD_POLLS == 0)
+		if (!has_named_rebuild && !is_away && ++polls % REMARK_POLLS == 0)
 			has_named_rebuild = rebuild_remark(cli, a.body);
 		done_bytes = js_path_u64(a.body, "scrub.done_bytes");
 		bar_draw(cli, "scrubbing", done_bytes, js_path_u64(a.body, "scrub.total_bytes"));

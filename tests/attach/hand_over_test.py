@@ -216,6 +216,17 @@ def no_migration_begins_while_a_guest_that_was_cut_off_may_run():
         expect("cut off, but not yet detached from node n2" in nodes[0].cli("lease", "show", "db").stdout, "its source is not listed")
 
 
+def no_migration_arrives_beside_the_process_that_was_cut_off():
+    with three_nodes(3) as (_, nodes):
+        take(nodes[2])
+        with contextlib.closing(Qemu(nodes[2], 60)) as outdated:
+            take(nodes[1], "--force")
+            wait_until(lambda: "cut off" in nodes[2].cli("lease", "show", "db").stdout, "the cut-off host in its own records")
+            expect(f"process {outdated.process.pid} " in take_refusal(nodes[2], "--incoming"), "a guest arrived beside its old copy")
+            expect("node n2 was cut off" in take_refusal(nodes[0], "--incoming"), "the refusal ended the guard")
+        wait_until(lambda: not take_refusal(nodes[2], "--incoming"), "a migration once that process has ended")
+
+
 def a_device_is_handed_over_and_taken_by_force():
     with host_and_daemon("db") as (host, daemon), contextlib.ExitStack() as stack:
         other = Host(os.path.join(daemon.directory, "other"), daemon.socket)
@@ -260,6 +271,7 @@ TESTS = [
     the_first_write_waits_for_the_metastore_while_the_holder_goes_on,
     a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody,
     no_migration_begins_while_a_guest_that_was_cut_off_may_run,
+    no_migration_arrives_beside_the_process_that_was_cut_off,
     a_device_is_handed_over_and_taken_by_force,
     requests_that_make_no_sense_are_refused,
 ]

@@ -95,6 +95,21 @@ def writes_wait_for_the_minimum_and_say_so():
             says(primary, r"^volume db is degraded: .*writes are stored on one replica only", "status")
 
 
+def an_idle_volume_below_its_minimum_grants_no_lease_and_a_scrub_says_why_it_waits():
+    with clusters.cluster() as (_, (primary, _, lost)):
+        for name in ("db", "logs"):
+            primary.oxbow("volume", "create", name, "--size", "8M", "--replicas", "3", "--min-in-sync", "3")
+        lost.kill()
+        scrub = subprocess.Popen([OXBOW, "-s", primary.socket, "volume", "scrub", "logs", "--wait"], stderr=subprocess.PIPE, text=True)
+        expect("unavailable" in primary.text("lease", "take", "db", status=1), "the refusal has another cause")
+        lease = primary.api.call("GET", "/v1/volumes/db/lease")
+        expect(not lease["holders"], f"the refused node holds the lease: {lease}")
+        said = first_remark(scrub)
+        scrub.kill()
+        scrub.communicate()
+        expect("Waiting, because logs is unavailable" in said, said)
+
+
 def a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum():
     with clusters.cluster(alive=True) as (_, (primary, lost, _spare)):
         for name in ("db", "logs"):
@@ -125,5 +140,6 @@ def forgetting_a_node_ends_its_maintenance():
 
 if __name__ == "__main__":
     sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so,
+                        an_idle_volume_below_its_minimum_grants_no_lease_and_a_scrub_says_why_it_waits,
                         a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum,
                         forgetting_a_node_ends_its_maintenance], sys.argv[1:]))

@@ -491,6 +491,36 @@ static int holder_resolve(const struct node *n, const char *ref, const struct le
 	return online == 1 ? 0 : err;
 }
 
+static int release_store(struct node *n, const struct uuid *volume_id, enum lease_end how,
+			 const struct uuid *id, struct node_why *why);
+
+static bool holds_claim(const struct lease *l, const struct uuid *claim)
+{
+	lease_for_each (i, l)
+		if (uuid_equal(&lease_host(l, i)->claim, claim))
+			return true;
+	return false;
+}
+
+/* Taking its own lease again ends a node's time as a cut-off host. So the process that lost the lease must have ended before a guest arrives. */
+static int former_user_check(struct node *n, const struct uuid *volume_id,
+			     const struct lease_request *request, struct node_why *why)
+{
+	struct lease forgotten = *node_lease(n, volume_id);
+	if (!request->is_incoming || !uuid_equal(&request->holder.claim, &n->id) ||
+	    !lease_cut_off_forget(&forgotten, n->id))
+		return 0;
+	const uint32_t pid = lease_user_running(n, volume_id);
+	if (!pid)
+		return 0;
+	why_set(why, OXE_BUSY,
+		"process %u on this node has lost the volume's lease, and may be an outdated copy of its "
+		"guest",
+		pid);
+	why_hint(why, "stop that process first");
+	return OXE_BUSY;
+}
+
 int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref, bool until_reboot,
 		       const struct lease_request *request, struct lease_holder *out, struct node_why *why)
 {
@@ -499,6 +529,8 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
 	if (!err && node_ref)
 		err = holder_resolve(n, node_ref, NULL, &filled.holder.node_id, why);
+	if (!err)
+		err = former_user_check(n, volume_id, request, why);
 	if (err)
 		return err;
 	const struct fact_node *node = facts_node(&n->meta->facts, &filled.holder.node_id);
@@ -513,12 +545,18 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	if (err)
 		return err;
 	fmutex_lock(&n->access->leases.changing);
+	const struct uuid *claim = &request->holder.claim;
+	const bool is_new = !uuid_is_nil(claim) && !holds_claim(node_lease(n, volume_id), claim);
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 		err = acquire_once(n, volume_id, &filled, out, why);
 	fmutex_unlock(&n->access->leases.changing);
-	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id)))
+	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id))) {
 		err = mirrored_lease_wait(n, volume_id, why);
+		/* An idle volume may only now have found out that it is unavailable. The refused host must not keep others out. */
+		if (err && is_new && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
+			(void)release_store(n, volume_id, LEASE_DETACHED, claim, &(struct node_why){0});
+	}
 	if (!err && is_grant && node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;

@@ -32,6 +32,8 @@ int reservation_fence_get(void *node, struct engine *e, enum engine_fence *out);
 
 /* As in struct engine_lease_policy, whose ctx is the node. */
 int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
+/* A process that still uses the volume with a lease of this node, be that revoked; 0: there is none. Suspends. */
+uint32_t lease_user_running(struct node *n, const struct uuid *volume_id);
 struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid);
 void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, const struct uuid *token,
 		     enum engine_use use);

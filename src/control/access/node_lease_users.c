@@ -97,6 +97,19 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 	return uuid_is_nil(token) ? err : 0;
 }
 
+uint32_t lease_user_running(struct node *n, const struct uuid *volume_id)
+{
+	uint32_t pid = 0;
+	struct user *u, *next;
+	fmutex_lock(&n->access->leases.users_lock);
+	list_for_each_safe (u, next, &n->access->leases.users, link)
+		if (!pid && uuid_equal(&u->stored.volume_id, volume_id) &&
+		    !lease_token_is_unleased(&u->stored.token) && user_review(n, u))
+			pid = u->stored.pid;
+	fmutex_unlock(&n->access->leases.users_lock);
+	return pid;
+}
+
 /* Of several, the first is the oldest, which is the safe side. */
 struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid)
 {
