@@ -16,12 +16,12 @@ import clusters  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_kernel_test import ADDRESS, GuestHost, connections, host_and_daemon, nvme  # noqa: E402
-from attach.lease_kernel_test import Device  # noqa: E402
+from attach.lease_kernel_test import LEASE, Device  # noqa: E402
 from attach.listing_kernel_test import LISTED, command_in  # noqa: E402
 from cluster.field_kernel_test import SIZES  # noqa: E402
 from clusters import cluster, volume_make, wait_known  # noqa: E402
 from frontends.paths_kernel_test import paths, wait_paths  # noqa: E402
-from harness import MIB, expect, wait_until  # noqa: E402
+from harness import MIB, expect, new_id, wait_until  # noqa: E402
 
 NO_DAEMON = "/tmp/no-daemon"
 OWN_ADDRESS = "10.0.2.15"  # the guest's
@@ -94,6 +94,38 @@ def a_name_is_told_only_to_a_host_that_may_use_the_volume():
         host.detach("db")
 
 
+def outdated_and_attached_anew(host, daemon, volume, at, reconnect):
+    """`reconnect` breaks the host's connections. The second round starts from a later generation."""
+    for ref in ("db", volume["id"]):
+        done = host.attach(ref, "--at", at)
+        expect(not any("lease" in note for note in done["notes"]), f"{done}")
+        old = Device(done["device"])
+        expect(old.first_byte() != b"x", f"{ref}: a refused write came back")
+        reconnect()
+        expect(old.write(b"a"), f"{ref}: it cannot write after a reconnect")
+        claim = {"claim": new_id()}
+        daemon.api.call("POST", LEASE, {**claim, "force": True})
+        daemon.api.call("POST", LEASE + "/release", claim)
+        reconnect()
+        expect(not old.write(b"x"), f"{ref}: it has written after another host's lease")
+        old.close()
+        host.detach(ref)
+
+
+def a_device_never_writes_again_once_another_host_has_had_a_lease():
+    with host_and_daemon("db") as (host, daemon):
+        host.socket = NO_DAEMON
+        outdated_and_attached_anew(host, daemon, daemon.api.volume("db"), f"127.0.0.1:4499,{ADDRESS}", daemon.restart)
+
+
+def every_path_of_a_device_ends_with_another_hosts_lease():
+    with cluster(pool_bytes=SIZES) as (directory, nodes):
+        volume_make(nodes[0], size_bytes=8 * MIB)
+        wait_known(nodes[1])
+        host, volume = GuestHost(directory, NO_DAEMON), nodes[0].api.volume("db")
+        outdated_and_attached_anew(host, nodes[0], volume, nodes[1].address, lambda: None)
+
+
 def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=node",
                     "-addext", f"subjectAltName=IP:{OWN_ADDRESS}", "-keyout", "/tmp/key", "-out", "/tmp/cert"],
@@ -123,6 +155,8 @@ TESTS = [
     a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node,
     a_node_that_is_reached_at_another_address_gets_no_second_path,
     a_name_is_told_only_to_a_host_that_may_use_the_volume,
+    a_device_never_writes_again_once_another_host_has_had_a_lease,
+    every_path_of_a_device_ends_with_another_hosts_lease,
     a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine,
 ]
 

@@ -14,6 +14,8 @@
 const struct lease *node_lease(struct node *n, const struct uuid *volume_id);
 /* Waits until that is what the metastore has now. OXE_NOTREADY. */
 OX_CHECKED int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node_why *why);
+/* For a host's new device without a lease. Nil if the volume has a node that would not understand it. Does not suspend. */
+struct uuid node_lease_unleased_token(struct node *n, const struct uuid *volume_id);
 /* False if every node that could serve the volume enforces leases; else a sentence that names those that do not. Does not suspend. */
 bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes);
 

@@ -183,6 +183,18 @@ int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node
 	return n->meta->revision >= revision ? 0 : node_meta_away(n, why);
 }
 
+struct uuid node_lease_unleased_token(struct node *n, const struct uuid *volume_id)
+{
+	/* An NVMe host shows its token to every node, and older ones would take it for a lease. */
+	const struct facts *facts = node_facts(n);
+	const struct fact_node *node;
+	if (facts && facts_volume(facts, volume_id))
+		list_for_each (node, &facts->nodes, link)
+			if (node->release < RELEASE_0_4)
+				return (struct uuid){0};
+	return lease_token_make_unleased(node_lease(n, volume_id)->generation);
+}
+
 static bool lease_follows(const struct lease *next, const struct lease *known)
 {
 	bool is_written_back = next->serial == known->serial;

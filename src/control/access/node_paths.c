@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "base/prng.h"
+#include "control/access/node_lease.h"
 #include "control/context/node_impl.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_route.h"
@@ -228,6 +229,13 @@ static void path_host_waits(void *ctx, const struct uuid *volume_id, const char 
 	snprintf(v->unleased_host.peer, sizeof(v->unleased_host.peer), "%s", peer);
 }
 
+static struct uuid path_unleased_token(void *ctx, const struct uuid *volume_id)
+{
+	struct node_why why;
+	(void)!node_lease_refresh(ctx, volume_id, &why); /* an outdated token can only be refused */
+	return node_lease_unleased_token(ctx, volume_id);
+}
+
 struct nvmf_paths node_nvme_paths(struct node *n)
 {
 	return (struct nvmf_paths){.ctx = n,
@@ -239,6 +247,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .nodes_walk = path_nodes_walk,
 				   .replication_connections = path_replication_connections,
 				   .host_waits = path_host_waits,
+				   .unleased_token = path_unleased_token,
 				   .note_get = path_note_get};
 }
 

@@ -70,14 +70,7 @@ int volume_lease_get(struct call *c)
 		return err;
 	(void)!node_lease_refresh(c->api->node, &id, &why); /* without a metastore, what is known is shown */
 	c->result = show_lease(c->api->node, &id);
-	/* An NVMe host shows its token to every node, and older ones would take it for a lease. */
-	const struct facts *facts = node_facts(c->api->node);
-	const struct fact_node *node;
-	struct uuid token = lease_token_make_unleased(node_lease(c->api->node, &id)->generation);
-	if (facts && facts_volume(facts, &id))
-		list_for_each (node, &facts->nodes, link)
-			if (node->release < RELEASE_0_4)
-				token = (struct uuid){0};
+	const struct uuid token = node_lease_unleased_token(c->api->node, &id);
 	js_set_uuid(c->result, "unleased_token", &token);
 	return 0;
 }

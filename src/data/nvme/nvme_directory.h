@@ -1,8 +1,8 @@
 /*
  * nvme_directory.h: two vendor-specific log pages, by which a host that has no access to the API finds a volume and its nodes.
  *
- *     NVME_LOG_NAMES   of a discovery controller: the volumes that the host may use, and whose name has the key in the command's
- *                      Log Specific Identifier. The key spares the target reading every volume's access list
+ *     NVME_LOG_NAMES   of a discovery controller: the volumes that the host may use, and whose name or UUID text has the key in the
+ *                      command's Log Specific Identifier. The key spares the target reading every volume's access list and lease
  *     NVME_LOG_NODES   of a volume's controller: every node of the cluster, if the volume is replicated; else none
  *
  * A page is a run of entries that ends with one whose id is nil. Releases before 0.4.0 answer Invalid Log Page. Pure functions.
@@ -10,6 +10,7 @@
 #ifndef OXBOW_DATA_NVME_NVME_DIRECTORY_H
 #define OXBOW_DATA_NVME_NVME_DIRECTORY_H
 
+#include "base/bytes.h"
 #include "base/uuid.h"
 
 #define NVME_LOG_NODES 0xc0u
@@ -19,12 +20,14 @@
 
 enum {
 	NVME_NODE_IS_ALIVE = 1,
-	NVME_NODE_IS_THIS = 2, /* it is the one that answers */
+	NVME_NODE_IS_THIS = 2,		      /* it is the one that answers */
+	NVME_VOLUME_TAKES_UNLEASED_TOKEN = 4, /* all its nodes know such tokens (base/lease_token.h) */
 };
 
 struct nvme_directory_entry {
 	struct uuid id; /* of the volume or node */
-	uint8_t flags, reserved[7];
+	uint8_t flags, reserved[3];
+	le32 lease_generation; /* with NVME_VOLUME_TAKES_UNLEASED_TOKEN */
 	char text
 		[136]; /* NUL-padded: the volume's name; the node's HOST:PORT, or "" if this host could not use it */
 };

@@ -1,9 +1,10 @@
 /*
- * attach_directory.c: what a host without a daemon learns from the nodes themselves (data/nvme/nvme_directory.h): which volume has a name, and
- * which nodes there are. It asks through the kernel's controllers, so it needs no credentials but those of the volume.
+ * attach_directory.c: what a host without a daemon learns from the nodes themselves (data/nvme/nvme_directory.h): which volume has a name, its
+ * lease's generation, and which nodes there are. It asks through the kernel's controllers, so it needs no credentials but those of the volume.
  */
 #include "host/attach/attach_impl.h"
 
+#include "base/lease_token.h"
 #include "data/nvme/nvme_directory.h"
 #include "data/nvme/nvme_format.h"
 
@@ -45,6 +46,22 @@ static int page_read(const struct attach *a, const char *controller, uint8_t id,
 	if (status > 0)
 		return status == NVME_NO_RETRY(NVME_STATUS_INVALID_LOG_PAGE) ? OXE_UNSUPPORTED : OXE_CLOSED;
 	return err ? err : nvme_directory_check(out->entries, &out->count);
+}
+
+/* The kernel tries a silent address for minutes, and connects nothing else on this host meanwhile. */
+static bool is_reachable(const char *host, const char *port)
+{
+	struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST}, *found;
+	if (getaddrinfo(host, port, &hints, &found))
+		return false;
+	struct pollfd p = {socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), POLLOUT};
+	const bool is = p.fd >= 0 &&
+			(connect(p.fd, found->ai_addr, found->ai_addrlen) == 0 || errno == EINPROGRESS) &&
+			poll(&p, 1, REACH_TIMEOUT_MS) == 1 && p.revents == POLLOUT;
+	if (p.fd >= 0)
+		close(p.fd);
+	freeaddrinfo(found);
+	return is;
 }
 
 /* ---- a volume by its name ---- */
@@ -103,23 +120,40 @@ int attach_name_resolve(struct attach *a, struct attach_record *r)
 	return err;
 }
 
-/* ---- following the nodes ---- */
+/* ---- the token of a device without a lease ---- */
 
-/* The kernel tries a silent address for minutes, and connects nothing else on this host meanwhile. */
-static bool is_reachable(const char *host, const char *port)
+/* False: this node cannot tell, and another may. */
+static bool token_ask(struct attach *a, struct attach_record *r, const char *at)
 {
-	struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST}, *found;
-	if (getaddrinfo(host, port, &hints, &found))
+	char host[ATTACH_NAME_SIZE], port[8], controller[NVME_CONTROLLER_SIZE], id[UUID_TEXT_LEN + 1];
+	struct page volumes;
+	if (nvme_address_split(at, host, port) || nvme_host_resolve(a, host) || !is_reachable(host, port) ||
+	    nvme_discovery_connect(a, r, at, controller))
 		return false;
-	struct pollfd p = {socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), POLLOUT};
-	const bool is = p.fd >= 0 &&
-			(connect(p.fd, found->ai_addr, found->ai_addrlen) == 0 || errno == EINPROGRESS) &&
-			poll(&p, 1, REACH_TIMEOUT_MS) == 1 && p.revents == POLLOUT;
-	if (p.fd >= 0)
-		close(p.fd);
-	freeaddrinfo(found);
-	return is;
+	const int err = page_read(a, controller, NVME_LOG_NAMES, nvme_directory_key(uuid_format(&r->id, id)),
+				  &volumes);
+	nvme_disconnect(a, controller);
+	for (unsigned i = 0; !err && i < volumes.count; i++) {
+		const struct nvme_directory_entry *v = &volumes.entries[i];
+		if (!uuid_equal(&v->id, &r->id))
+			continue;
+		if (v->flags & NVME_VOLUME_TAKES_UNLEASED_TOKEN)
+			r->unleased_token = lease_token_make_unleased(le32_get(v->lease_generation));
+		return true;
+	}
+	return err == OXE_UNSUPPORTED; /* an older node, which would take the token for a lease */
 }
+
+bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r)
+{
+	char at[ATTACH_NAME_SIZE];
+	for (const char *list = r->at; paths_next(&list, at);)
+		if (token_ask(a, r, at))
+			return true;
+	return false;
+}
+
+/* ---- following the nodes ---- */
 
 /* The index of the controller at this address, which is in numbers as the kernel shows it; f->controller_count: none. */
 static unsigned controller_at(const struct nvme_found *f, const char *at)

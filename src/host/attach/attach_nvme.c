@@ -516,11 +516,19 @@ static int connect_all(struct attach *a, struct attach_record *r)
 	nvme_find(a, &r->id, &f);
 	/* V13: all paths of a device have one token. */
 	r->unleased_token = lease_token_is_unleased(&f.token) ? f.token : (struct uuid){0};
+	bool is_token_unknown = false;
 	if (!f.controller_count && !r->lease && !r->read_only && a->leases &&
-	    strlen(r->host_nqn) + LEASE_SUFFIX_LEN <= NVME_NQN_MAX)
+	    strlen(r->host_nqn) + LEASE_SUFFIX_LEN <= NVME_NQN_MAX) {
 		r->unleased_token = a->leases->unleased_token(a, r);
+		is_token_unknown = uuid_is_nil(&r->unleased_token) && !nvme_unleased_token_ask(a, r);
+	}
 	/* Made by hand, at an address that nobody else knows of: that is the way that was chosen. */
 	int err = *paths.now || !f.controller_count ? paths_connect(a, r, &f) : 0;
+	if (!err && is_token_unknown)
+		attach_note(a,
+			    "%s: no node answered for its lease, so this device could write again after "
+			    "another host's exclusive lease; detach it and attach it again",
+			    r->volume);
 	if (!err && !paths.is_complete && !r->read_only && !multipath_is_off(a))
 		paths_follow_nodes(a, r, &paths);
 	if (!err)

@@ -5,6 +5,7 @@
 #include "data/frontend/nvmf/nvmf_conn.h"
 
 #include "base/array.h"
+#include "base/lease_token.h"
 #include "base/prng.h"
 #include "data/nvme/nvme_directory.h"
 
@@ -420,7 +421,8 @@ struct names {
 
 static void name_add(struct names *n, const struct uuid *id, const char *name)
 {
-	if (nvme_directory_key(name) != n->key)
+	char id_text[UUID_TEXT_LEN + 1];
+	if (nvme_directory_key(name) != n->key && nvme_directory_key(uuid_format(id, id_text)) != n->key)
 		return;
 	ARRAY_MAKE_SPACE(n->entries, n->count, n->capacity);
 	struct nvme_directory_entry *w = &n->entries[n->count++];
@@ -454,9 +456,18 @@ static void put_names(struct nvmf_controller *ctrl, struct nvmf_page *out)
 	engines_walk(ctrl->server->engines, local_name_add, &n);
 	if (paths->find)
 		paths->volumes_walk(paths->ctx, shared_name_add, &n);
-	for (size_t i = 0; i < n.count; i++)
-		if (nvmf_gate_shows(ctrl, &n.entries[i].id, &by_tls))
-			nvmf_page_add(out, &n.entries[i], sizeof(n.entries[i]));
+	for (size_t i = 0; i < n.count; i++) {
+		struct nvme_directory_entry *w = &n.entries[i];
+		if (!nvmf_gate_shows(ctrl, &w->id, &by_tls))
+			continue;
+		const struct uuid token =
+			paths->unleased_token ? paths->unleased_token(paths->ctx, &w->id) : (struct uuid){0};
+		if (lease_token_is_unleased(&token)) {
+			w->flags = NVME_VOLUME_TAKES_UNLEASED_TOKEN;
+			w->lease_generation = le32_of(lease_token_unleased_since(&token));
+		}
+		nvmf_page_add(out, w, sizeof(*w));
+	}
 	free(n.entries);
 }
 

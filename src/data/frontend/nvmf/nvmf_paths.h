@@ -3,7 +3,7 @@
  * such a volume, its home; the others say the same of it, and that the way to its data leads over another one (nvmf_path.c).
  *
  *   who owns memory   what is filled is the caller's; texts that are passed are good for the call
- *   which reactor     the target's; only note_get suspends
+ *   which reactor     the target's; only unleased_token and note_get suspend
  */
 #ifndef OXBOW_DATA_FRONTEND_NVMF_NVMF_PATHS_H
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_PATHS_H
@@ -39,6 +39,8 @@ struct nvmf_paths {
 	uint32_t (*replication_connections)(void *ctx);
 	/* This host's Connect waits for an unavailable volume, so it has no controller. Called again while that lasts. May be NULL. */
 	void (*host_waits)(void *ctx, const struct uuid *volume_id, const char *hostnqn, const char *peer);
+	/* For a new device of any volume, without a lease (base/lease_token.h). Nil: it must do without. May be NULL. */
+	struct uuid (*unleased_token)(void *ctx, const struct uuid *volume_id);
 	/* As engine_note_get, of a volume that is served elsewhere. */
 	int (*note_get)(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			uint32_t *len_bytes);
