@@ -27,6 +27,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from cluster.rolling_machine import BLOCKS, VOLUME_BYTES, Qemu, Writer  # noqa: E402
 from daemon.catalogue_test import crc32c  # noqa: E402
+from frontends import nvme_wire  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 SUBNETS = itertools.count(1)
@@ -542,6 +543,24 @@ def certificates_are_renewed_and_the_database_is_defragmented():
         wait_until(lambda: a.etcdctl("put", "ballast", "x") and status()["dbSize"] < 4 * MIB, "a small database", 60, 0.5)
 
 
+def a_host_without_a_path_to_the_primary_is_named():
+    """Such a node learns only after its start that it is in a cluster."""
+    with nodes((), ()) as (a, b):
+        form(a, b)
+        volume_make(a, [a, b])
+        a.oxbow("volume", "move", "db", "--to", a.name)
+        a.oxbow("volume", "allow", "db", HOST_NQN)
+        run("ip", "address", "add", "10.9.9.9/32", "dev", "lo")
+        nqn = a.api.volume("db")["nqn"]
+        wait_until(lambda: "has_secret" in str(b.api.call("GET", "/v1/volumes/db/hosts")), "the access list on the other node")
+        with nvme_wire.Queue((b.address, 4420), source="10.9.9.9") as admin, nvme_wire.Queue((b.address, 4420), source="10.9.9.9") as queue:
+            controller = admin.connect(nqn, hostnqn=HOST_NQN).result & 0xFFFF
+            admin.enable()
+            admin.command(0x02, 0, (0x0C | 63 << 16,), read=256)  # a host that reads the ANA log may connect to any node
+            queue.connect(nqn, 1, controller, hostnqn=HOST_NQN)
+            wait_until(lambda: "host 10.9.9.9 has no path to its primary" in a.cli("volume", "why", "db").stdout, "its name", 60, 0.5)
+
+
 def is_written_in_clear(node):
     """Does a block that is written to db through `node` pass the network as it is?"""
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)) as tap:
@@ -600,6 +619,7 @@ TESTS = (
     a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written,
     certificates_are_renewed_and_the_database_is_defragmented,
     certificates_and_snapshots_do_not_depend_on_the_clock,
+    a_host_without_a_path_to_the_primary_is_named,
     a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_relax_that,
 )
 

@@ -76,8 +76,8 @@ def entry(opcode, cid, nsid=0, length=0, in_capsule=False, cdw=(), metadata=b"\0
 
 
 class Queue:
-    def __init__(self, where, timeout_s=10.0, greet=True):
-        self.socket = socket.create_connection(where, timeout_s)
+    def __init__(self, where, timeout_s=10.0, greet=True, source=None):
+        self.socket = socket.create_connection(where, timeout_s, source and (source, 0))
         self.next_cid, self.received = 1, b""
         if greet:
             self.socket.sendall(icreq())

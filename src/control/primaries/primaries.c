@@ -443,8 +443,7 @@ struct primaries *primaries_start(const struct primaries_options *options)
 				.news = NEWS_RECORDS | NEWS_PLACEMENT | NEWS_CLIENTS,
 				.rest_ns = LOOK_NS / 2};
 	duty_start(p->node, &p->duty);
-	if (p->node->options.meta_is_shared)
-		path_keeper_start(p->node);
+	path_keeper_start(p->node); /* also if the node joins a cluster only later */
 	return p;
 }
 
