@@ -69,6 +69,24 @@ def a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node():
         host.expect_nothing("detached")
 
 
+def a_snapshot_follows_its_replicas_to_another_node():
+    with cluster(pool_bytes=SIZES) as (directory, (first, second, new)):
+        first.oxbow("volume", "create", "db", "--size", "8M", "--pools", f"{first.pool},{second.pool}")
+        snapshot = first.api.snapshot_create("db", "s")
+        host = GuestHost(directory, first.socket)
+        device = host.attach("db@s", "--by", "nvme")["device"]
+        host.socket = NO_DAEMON
+        expect(len(connections()) == 2, f"it is not connected to just the nodes with replicas: {connections()}")
+        first.oxbow("replica", "replace", "db", second.pool, new.pool, "--wait")
+        host.oxbow("attachment", "reap")
+        first.oxbow("volume", "move", "db", "--to", new.name)
+        wait_until(lambda: host.oxbow("attachment", "reap") and len(connections()) == 2, "removal of the former path", 60, 0.5)
+        wait_paths(snapshot["nqn"], new, 2)
+        first.kill()
+        subprocess.run(["dd", f"if={device}", "iflag=direct", "bs=4k", "count=1"], capture_output=True, check=True, timeout=60)
+        host.detach("db@s")
+
+
 def a_node_that_is_reached_at_another_address_gets_no_second_path():
     with cluster(pool_bytes=SIZES) as (directory, nodes):
         volume_make(nodes[0], size_bytes=8 * MIB)
@@ -153,6 +171,7 @@ def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
 
 TESTS = [
     a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node,
+    a_snapshot_follows_its_replicas_to_another_node,
     a_node_that_is_reached_at_another_address_gets_no_second_path,
     a_name_is_told_only_to_a_host_that_may_use_the_volume,
     a_device_never_writes_again_once_another_host_has_had_a_lease,

@@ -199,12 +199,26 @@ static void path_addresses_walk(void *ctx, void (*fn)(void *fn_ctx, const char *
 	}
 }
 
-static void path_nodes_walk(void *ctx, nvmf_node_fn fn, void *fn_ctx)
+static bool has_snapshots(const struct facts *facts, const struct uuid *node_id, const struct uuid *volume_id)
+{
+	const struct fact_volume *volume = facts_volume(facts, volume_id);
+	const struct fact_view *view = facts_view(facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+		if (view->roles[i] == VIEW_MEMBER && pool && uuid_equal(&pool->node_id, node_id))
+			return true;
+	}
+	return volume && uuid_equal(&volume->home_id, node_id);
+}
+
+static void path_nodes_walk(void *ctx, const struct uuid *snapshots_of, nvmf_node_fn fn, void *fn_ctx)
 {
 	const struct node *n = ctx;
 	const struct fact_node *f;
 	list_for_each (f, &n->meta->facts.nodes, link)
-		fn(fn_ctx, &f->id, address_of(n, f), node_is_alive(n, &f->id), uuid_equal(&f->id, &n->id));
+		if (!snapshots_of || has_snapshots(&n->meta->facts, &f->id, snapshots_of))
+			fn(fn_ctx, &f->id, address_of(n, f), node_is_alive(n, &f->id),
+			   uuid_equal(&f->id, &n->id));
 }
 
 static int path_note_get(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,

@@ -3,7 +3,8 @@
  *
  *     NVME_LOG_NAMES   of a discovery controller: the volumes that the host may use, and whose name or UUID text has the key in the
  *                      command's Log Specific Identifier. The key spares the target reading every volume's access list and lease
- *     NVME_LOG_NODES   of a volume's controller: every node of the cluster, if the volume is replicated; else none
+ *     NVME_LOG_NODES   of a volume's controller: every node of the cluster, if the volume is replicated; else none. Of a snapshot's:
+ *                      those that have it
  *
  * A page is a run of entries that ends with one whose id is nil. Releases before 0.4.0 answer Invalid Log Page. Pure functions.
  */

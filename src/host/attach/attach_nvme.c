@@ -529,7 +529,7 @@ static int connect_all(struct attach *a, struct attach_record *r)
 			    "%s: no node answered for its lease, so this device could write again after "
 			    "another host's exclusive lease; detach it and attach it again",
 			    r->volume);
-	if (!err && !paths.is_complete && !r->read_only && !multipath_is_off(a))
+	if (!err && !paths.is_complete && !multipath_is_off(a))
 		paths_follow_nodes(a, r, &paths);
 	if (!err)
 		connections_settle(a, r, &paths);

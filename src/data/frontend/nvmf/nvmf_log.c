@@ -492,8 +492,10 @@ static void put_nodes(struct nvmf_controller *ctrl, struct nvmf_page *out)
 	struct discovery d = {.reached = rt_conn_local(ctrl->queues[NVME_ADMIN_QUEUE]->link.conn),
 			      .out = out};
 	struct nvmf_path_volume known;
-	if (paths->nodes_walk && nvmf_path_find(ctrl->server, &ctrl->subsystem->id, &known))
-		paths->nodes_walk(paths->ctx, node_add, &d);
+	const struct uuid *volume_id = &ctrl->subsystem->volume_id;
+	if (paths->nodes_walk && nvmf_path_find(ctrl->server, volume_id, &known))
+		paths->nodes_walk(paths->ctx, uuid_equal(volume_id, &ctrl->subsystem->id) ? NULL : volume_id,
+				  node_add, &d);
 }
 
 /* ---- which ----------------------------------------------------------------------------------------------------------------------------- */

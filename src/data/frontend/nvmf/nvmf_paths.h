@@ -34,7 +34,8 @@ struct nvmf_paths {
 	/* Where other nodes that are alive serve NVMe: tcp:HOST:PORT. */
 	void (*addresses_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *address), void *fn_ctx);
 	/* Every node of the cluster, this one too. `address` is NULL if none could be told to a host. May be NULL. */
-	void (*nodes_walk)(void *ctx, nvmf_node_fn fn, void *fn_ctx);
+	/* With `snapshots_of`, only those that have the snapshots of that volume. */
+	void (*nodes_walk)(void *ctx, const struct uuid *snapshots_of, nvmf_node_fn fn, void *fn_ctx);
 	/* How many connections this node's replicas need once all are connected. May be NULL. */
 	uint32_t (*replication_connections)(void *ctx);
 	/* This host's Connect waits for an unavailable volume, so it has no controller. Called again while that lasts. May be NULL. */
