@@ -215,6 +215,36 @@ def nor_does_a_process_that_reconnects_after_a_restart_of_its_daemon():
         expect(other.returncode == 0, f"another process cannot write: {other}")
 
 
+def a_process_that_reconnects_does_not_get_the_volume_that_has_taken_its_name_or_id():
+    with three_nodes(60) as (_, nodes):
+        old_id = nodes[0].api.volume("db")["id"]
+        clients = [connect(nodes[1])]
+        expect(can_write(clients[0]), "it cannot write")
+        nodes[0].oxbow("volume", "create", "other", "--size", "8M", "--replicas", "3")
+        nodes[1].kill()
+        nodes[0].oxbow("volume", "rename", "db", "old")
+        nodes[0].oxbow("volume", "rename", "other", "db")
+        nodes[1].start()
+        wait_known(nodes[1])
+        expect(not is_admitted(nodes[1]), "it goes on in another volume")
+        other = subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 4k", f"nbd+unix:///db?socket={nodes[1].nbd}"], capture_output=True)
+        expect(other.returncode == 0, f"another process cannot write: {other}")
+
+        nodes[0].oxbow("volume", "create", "again", "--size", "8M", "--id", (new := new_id()), "--pools", "p0")
+        wait_known(nodes[1], "again")
+        clients += [nodes[1].nbd_client(old_id), nodes[1].nbd_client(new)]
+        expect(all(map(can_write, clients[1:])), "it cannot use volumes by their ids")
+        nodes[1].kill()
+        wait_until(lambda: not nodes[0].oxbow("volume", "delete", "again", "--yes", check=False).returncode, "the deletion", 60, 0.2)
+        wait_until(lambda: not nodes[0].oxbow("volume", "create", "again", "--size", "8M", "--id", new, "--pools", "p0",
+                                              check=False).returncode, "a volume with the same id", 60, 0.2)
+        nodes[1].start()
+        wait_known(nodes[1])
+        expect(can_write(nodes[1].nbd_client(old_id)), "it cannot go on in its own volume")
+        with contextlib.suppress(nbd.Error):
+            expect(not nodes[1].nbd_client(new), "it goes on in a later volume with the same id")
+
+
 @contextlib.contextmanager
 def nvme_host(address, nqn):
     """Yields a function that sends a reservation command with the host's key."""
@@ -420,6 +450,7 @@ TESTS = [
     clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted,
     a_client_without_a_lease_never_writes_again_once_another_host_has_had_one,
     nor_does_a_process_that_reconnects_after_a_restart_of_its_daemon,
+    a_process_that_reconnects_does_not_get_the_volume_that_has_taken_its_name_or_id,
     an_nvme_reservation_fences_nbd_clients_on_every_node,
     a_restored_metastore_does_not_readmit_a_revoked_host,
     a_rebuilt_metastore_gets_the_lease_from_the_replicas,

@@ -35,8 +35,9 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 /* A process that still uses the volume with a lease of this node, be that revoked; 0: there is none. Suspends. */
 uint32_t lease_user_running(struct node *n, const struct uuid *volume_id);
 struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid);
-void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, const struct uuid *token,
-		     enum engine_use use);
+bool lease_user_has_lost_name(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash);
+void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash,
+		     const struct uuid *token, enum engine_use use);
 /* For the data directory's copy. OXE_CORRUPT. */
 struct js *lease_users_encode(const struct node *n);
 OX_CHECKED int lease_users_decode(struct node *n, const struct js *list);

@@ -477,6 +477,7 @@ void leases_start(struct node *n)
 						   .hand_over = policy_hand_over,
 						   .node_token = lease_user_token,
 						   .earlier_token = lease_user_earlier_token,
+						   .has_lost_name = lease_user_has_lost_name,
 						   .node_token_use = lease_user_note,
 						   .unleased_token = policy_unleased_token,
 						   .fence_get = reservation_fence_get};

@@ -9,19 +9,27 @@
  *
  * A process without a lease likewise keeps its unleased token, but only for connections that the end of a daemon has broken: while this one runs,
  * it stays connected, and gets errors.
+ *
+ * Nor does a process that reconnects get another volume, which has taken the name or the id of its own meanwhile.
  */
 #include "control/access/access.h"
 
+#include "base/incarnation.h"
+#include "base/log.h"
 #include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
 #include "control/record/lease_user.h"
 
 /* The list changes only under `users_lock`, or before the node starts. */
+/* QEMU tries again at least every 16 s, for ever. A process that has been silent for longer means the volume that has the name now. */
+#define RETRY_NS (20 * NS_PER_S)
+
 struct user {
 	struct list link;
 	struct lease_user stored;
 	uint32_t connections;
-	bool is_earlier; /* than this daemon */
+	bool is_earlier;   /* than this daemon */
+	uint64_t tried_ns; /* when such a one last asked for its export, or else when it was loaded */
 };
 
 static uint64_t process_started(const struct node *n, uint32_t pid)
@@ -34,7 +42,10 @@ static uint64_t process_started(const struct node *n, uint32_t pid)
 static void user_add(struct node *n, const struct lease_user *stored, uint32_t connections)
 {
 	struct user *u = mem_alloc(sizeof(*u));
-	*u = (struct user){.stored = *stored, .connections = connections, .is_earlier = !connections};
+	*u = (struct user){.stored = *stored,
+			   .connections = connections,
+			   .is_earlier = !connections,
+			   .tried_ns = rt_now_ns(n->options.rt)};
 	list_add_tail(&n->access->leases.users, &u->link);
 }
 
@@ -126,8 +137,44 @@ struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, u
 	return token;
 }
 
-void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, const struct uuid *token,
-		     enum engine_use use)
+static uint32_t volume_stamp(struct node *n, const struct uuid *id)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct volume_ref v;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
+	if (f)
+		return incarnation_stamp(INCARNATION_OF(f));
+	const bool is_here = volume_resolve(n, uuid_format(id, text), &v, &(struct node_why){0}) == 0;
+	return is_here ? incarnation_stamp(INCARNATION_OF(&v.local.volume)) : 0;
+}
+
+bool lease_user_has_lost_name(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash)
+{
+	struct node *n = node;
+	struct user *u, *next;
+	bool has_lost = false;
+	fmutex_lock(&n->access->leases.users_lock);
+	list_for_each_safe (u, next, &n->access->leases.users, link) {
+		const uint64_t now_ns = rt_now_ns(n->options.rt);
+		if (!u->is_earlier || u->connections || u->stored.pid != pid ||
+		    u->stored.name_hash != name_hash || !name_hash || now_ns > u->tried_ns + RETRY_NS ||
+		    !user_review(n, u))
+			continue;
+		u->tried_ns = now_ns;
+		has_lost |= !uuid_equal(&u->stored.volume_id, volume_id) ||
+			    incarnation_stamps_differ(u->stored.volume_stamp, volume_stamp(n, volume_id));
+	}
+	fmutex_unlock(&n->access->leases.users_lock);
+	if (has_lost)
+		LOG_WARN(
+			"nbd.export_replaced",
+			"a process reconnects to an export name that now means another volume; it is refused",
+			F_UUID("volume", volume_id), F_U64("pid", pid));
+	return has_lost;
+}
+
+void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash,
+		     const struct uuid *token, enum engine_use use)
 {
 	struct node *n = node;
 	struct user *other, *next;
@@ -150,6 +197,8 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, con
 			(void)user_review(n, other);
 		const struct lease_user stored = {.volume_id = *volume_id,
 						  .token = *token,
+						  .name_hash = name_hash,
+						  .volume_stamp = volume_stamp(n, volume_id),
 						  .boot_id = n->options.boot_id,
 						  .pid = pid,
 						  .started = process_started(n, pid)};

@@ -8,6 +8,8 @@ struct js *lease_user_encode(const struct lease_user *u)
 	struct js *o = js_object();
 	js_set_uuid(o, "volume", &u->volume_id);
 	js_set_uuid(o, "token", &u->token);
+	js_set_u64(o, "name_hash", u->name_hash);
+	js_set_u64(o, "volume_stamp", u->volume_stamp);
 	js_set_uuid(o, "boot", &u->boot_id);
 	js_set_u64(o, "pid", u->pid);
 	js_set_u64(o, "started", u->started);
@@ -19,6 +21,8 @@ int lease_user_decode(const struct js *object, struct lease_user *out)
 	const uint64_t pid = document_u64(object, "pid");
 	*out = (struct lease_user){.volume_id = document_uuid(object, "volume"),
 				   .token = document_uuid(object, "token"),
+				   .name_hash = (uint32_t)document_u64(object, "name_hash"),
+				   .volume_stamp = (uint32_t)document_u64(object, "volume_stamp"),
 				   .boot_id = document_uuid(object, "boot"),
 				   .pid = (uint32_t)pid,
 				   .started = document_u64(object, "started")};

@@ -6,6 +6,8 @@
 
 struct lease_user {
 	struct uuid volume_id, token;
+	/* Of the export name that it asked for, and the incarnation_stamp of the volume that it got. 0: not known. */
+	uint32_t name_hash, volume_stamp;
 	/* These three tell it from every other process. */
 	struct uuid boot_id;
 	uint32_t pid;

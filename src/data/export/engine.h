@@ -112,7 +112,9 @@ struct engine_lease_policy {
 	int (*node_token)(void *ctx, const struct uuid *volume_id, uint32_t pid, struct uuid *token);
 	/* The unleased token that a process had when an earlier daemon ended; nil: none. */
 	struct uuid (*earlier_token)(void *ctx, const struct uuid *volume_id, uint32_t pid);
-	void (*node_token_use)(void *ctx, const struct uuid *volume_id, uint32_t pid,
+	/* Is the process reconnecting after a restart, to an export name that meant another volume then? */
+	bool (*has_lost_name)(void *ctx, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash);
+	void (*node_token_use)(void *ctx, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash,
 			       const struct uuid *token, enum engine_use use);
 	/* Optional. For a client without a lease that is admitted now. */
 	struct uuid (*unleased_token)(void *ctx, const struct uuid *volume_id);

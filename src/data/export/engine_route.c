@@ -19,6 +19,7 @@
 #include "data/export/engine_internal.h"
 
 #include "base/log.h"
+#include "base/prng.h"
 #include "data/mirror/mirror_lost.h"
 #include "base/bytes.h"
 
@@ -49,6 +50,7 @@ struct engine_route {
 	struct uuid id;
 	struct engine_pin pin;
 	struct engine_wanted wanted;
+	uint32_t name_hash;	       /* of the export name that the client gave */
 	struct uuid noted_token;       /* as told to the lease policy; nil: none was */
 	struct engine_primary primary; /* as last located */
 	struct path *newest;	       /* to that primary; NULL: none */
@@ -639,6 +641,10 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 	int err = wanted_find(set, ref, &wanted);
 	if (err)
 		return err;
+	const uint32_t name_hash = ref->name ? (uint32_t)hash_bytes(ref->name, strlen(ref->name)) : 0;
+	if (client->pid && set->lease.has_lost_name &&
+	    set->lease.has_lost_name(set->lease.ctx, &wanted.volume_id, client->pid, name_hash))
+		return OXE_NOENT;
 	wanted.client.changed = NULL;
 	if (client->uses_node_lease) {
 		if (set->lease.node_token && uuid_equal(&wanted.id, &wanted.volume_id))
@@ -658,6 +664,7 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 	r->handle = e;
 	r->id = set->router.locate ? rt_random_uuid(set->rt) : (struct uuid){0};
 	r->wanted = wanted;
+	r->name_hash = name_hash;
 	group_init(&r->paths);
 	waitq_init(&r->has_moved);
 	timer_init(&r->timer, pause_has_lasted);
@@ -680,7 +687,7 @@ void engine_use_note(struct engine *e, enum engine_use use)
 	    uuid_equal(&r->wanted.id, &r->wanted.volume_id))
 		r->noted_token = r->wanted.client.token;
 	if (!uuid_is_nil(&r->noted_token) && policy->node_token_use)
-		policy->node_token_use(policy->ctx, &r->wanted.volume_id, r->wanted.client.pid,
+		policy->node_token_use(policy->ctx, &r->wanted.volume_id, r->wanted.client.pid, r->name_hash,
 				       &r->noted_token, use);
 }
 
