@@ -173,11 +173,12 @@ void progress_check(struct volume *v)
 	if (now_ns() <= u64_max(waiting_ns, v->servable_since_ns) + PROGRESS_NS)
 		return;
 	struct mirror_status s;
+	const bool has_engine = engine_status(primary, &v->id, &s);
 	if (v->is_failing_over)
 		nodes_fail("Progress: %s has not failed over from node %s (%s) after 10 s", v->name,
 			   primary->name, fault_name(fault_of(primary)->kind));
 	nodes_fail("Progress: a request to %s on node %s has waited for 10 s while an in-sync replica works "
-		   "(next step: %s)",
-		   v->name, primary->name,
-		   engine_status(primary, &v->id, &s) ? mirror_todo_name(s.doing) : "no engine");
+		   "(next step: %s %s)",
+		   v->name, primary->name, has_engine ? mirror_todo_name(s.doing) : "no engine",
+		   has_engine ? mirror_wait_name(s.wait) : "");
 }

@@ -106,14 +106,23 @@ static void decisions_check(const struct volume *v)
 	}
 }
 
-/* A few last records may follow, such as a pool's free space. */
+/* A few last records may follow: a pool's free space, each volume's floor, and a periodic check of the backups with the end of its job. */
 static void quiet_check(void)
 {
-	for (uint32_t tries = 0; tries < 4; tries++) {
+	for (uint32_t tries = 0; tries < 6; tries++) {
 		uint64_t revision = meta_memory_revision(w.store);
 		fiber_sleep(QUIET_NS);
 		if (meta_memory_revision(w.store) == revision)
 			return;
+		struct meta_list all;
+		struct meta *meta = meta_memory_client(w.store, rt_current());
+		if (meta_range(meta, &(struct meta_range){.prefix = ""}, &all) == 0) {
+			for (size_t i = 0; i < all.count; i++)
+				if (all.entries[i].mod_revision > revision)
+					LOG_INFO("world.record_changed", all.entries[i].key);
+			meta_list_free(&all);
+		}
+		meta_close(meta);
 	}
 	nodes_fail("crash loop: the records keep changing while nothing is asked");
 }
