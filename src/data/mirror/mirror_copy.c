@@ -339,6 +339,7 @@ static void lacks_share(struct mirror *m)
 				continue;
 			struct replica_regions doubtful = other->state.may_lack;
 			regions_subtract(&doubtful, &c->state.intents);
+			c->only_shares_doubt |= !mirror_copy_may_lack(c);
 			regions_or(&c->state.may_lack, &doubtful);
 			c->lost_cache = mirror_copy_may_lack(c);
 		}
@@ -411,6 +412,7 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 	if (was_off)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
 	c->was_opened = true;
+	c->only_shares_doubt = false;
 	c->lost_cache = mirror_copy_may_lack(c);
 	mirror_tell_opened(c);
 	if (m->has_served && view_role_is_in(mirror_copy_entry(c)->role))

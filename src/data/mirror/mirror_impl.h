@@ -99,6 +99,7 @@ struct copy {
 	uint64_t lost_nth; /* its machine was off: 0 before this engine's time, else in this order */
 	bool was_opened;
 	bool lost_cache; /* mirror_copy_may_lack(), kept for the write path */
+	bool only_shares_doubt; /* it may lack something only because it is a mark behind one that lost power (V14) */
 	bool is_adopted; /* its intents of before are among the unsettled ones */
 	int failed;	 /* it answers this, and cannot be used */
 	int last_err;

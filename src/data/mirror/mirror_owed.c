@@ -134,6 +134,7 @@ uint64_t mirror_power_wait_until_ns(const struct mirror *m)
 
 bool mirror_copy_is_incomplete(const struct copy *c)
 {
-	return mirror_copy_may_lack(c) &&
-	       (!c->state.exists || c->owed || rt_now_ns(c->m->rt) < mirror_power_wait_until_ns(c->m));
+	const bool awaits_others =
+		!c->only_shares_doubt && rt_now_ns(c->m->rt) < mirror_power_wait_until_ns(c->m);
+	return mirror_copy_may_lack(c) && (!c->state.exists || c->owed || awaits_others);
 }
