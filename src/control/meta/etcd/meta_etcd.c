@@ -13,6 +13,7 @@
  */
 #include "control/meta/etcd/meta_etcd.h"
 
+#include "base/base64.h"
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "control/meta/etcd/meta_etcd_codec.h"
@@ -121,6 +122,8 @@ struct request {
 	bool is_change;
 	bool is_urgent; /* it waits for no turn */
 	bool is_of_lease;
+	bool proves_nothing; /* a member that can store nothing answers it too */
+	const char *silence; /* what it means if no answer comes in time; NULL: nothing more than that */
 	/* On the client's thread, of an answer that is no refusal. */
 	int (*read)(struct request *r, const char *text, size_t len_bytes);
 	const char *space;
@@ -171,10 +174,10 @@ static int member_ask(struct client *c, struct request *r, unsigned index, uint6
 		return err;
 	}
 	if (call.outcome != ETCD_ANSWERED)
-		member_away(c, index, call.words);
+		member_away(c, index, r->silence && call.is_timed_out ? r->silence : call.words);
 	else if (err == OXE_NOTREADY || err == OXE_INDOUBT)
 		member_away(c, index, r->words);
-	else
+	else if (!r->proves_nothing)
 		member_here(c, index);
 
 	if (call.outcome == ETCD_ANSWERED)
@@ -743,28 +746,38 @@ static int status_read(struct request *r, const char *text, size_t len_bytes)
 	return err;
 }
 
-/* Heartbeats need no login, so without a read an idle client would not notice that authentication was switched on or off. */
-static void access_look(struct client *c)
+char *meta_etcd_probe_text(const char *space)
 {
-	struct meta_list list = {0};
-	struct request r = {.path = "kv/range", .read = list_read, .space = c->space, .list = &list};
-	r.body = etcd_range_text(c->space, &(struct meta_query){.prefix = "format", .is_exact = true}, NULL,
-				 0, 1);
-	(void)member_ask(c, &r, c->at, LOOK_LIMIT_NS);
-	meta_list_free(&list);
-	free(r.body);
+	char *key = mem_printf("%sprobe", space), *text = mem_alloc(BASE64_TEXT_SIZE(strlen(key)));
+	char *body = mem_printf("{\"key\":\"%s\"}", base64_encode(key, strlen(key), text));
+	free(text);
+	free(key);
+	return body;
 }
 
-static void member_look(struct client *c, unsigned index)
+/* A member whose disk hangs still tells its status. From its first write on it serves no read, and `commits` brings that write about.
+ * Heartbeats need no login, so the read is also how an idle client notices that authentication was switched on or off. */
+static void member_look(struct client *c, unsigned index, bool commits)
 {
 	char body[] = "{}";
-	struct request r = {.path = "maintenance/status", .body = body, .read = status_read};
+	struct request r = {
+		.path = "maintenance/status", .body = body, .read = status_read, .proves_nothing = true};
 	const uint64_t member_lists = c->member_lists;
 	int err = member_ask(c, &r, index, LOOK_LIMIT_NS);
-	if (member_lists == c->member_lists)
-		c->members[index].is_leader = !err && r.is_leader;
 	if (!err)
 		c->alarm = r.fault;
+	if (member_lists != c->member_lists)
+		return;
+	c->members[index].is_leader = !err && r.is_leader;
+	if (err == OXE_NOTREADY || c->is_leaving)
+		return;
+	struct request work = {
+		.path = commits ? "kv/deleterange" : "kv/range",
+		.body = meta_etcd_probe_text(c->space),
+		.read = done_read,
+		.silence = "it responds, but cannot commit: its disk may hang, or it has lost its leader"};
+	(void)member_ask(c, &work, index, LOOK_LIMIT_NS);
+	free(work.body);
 }
 
 void meta_etcd_members_confirm(struct meta *m)
@@ -773,7 +786,7 @@ void meta_etcd_members_confirm(struct meta *m)
 	group_add(&c->lookers, 1);
 	for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++)
 		if (!c->members[i].is_away)
-			member_look(c, i);
+			member_look(c, i, true);
 	group_done(&c->lookers);
 }
 
@@ -783,9 +796,7 @@ static void look_main(void *arg)
 	struct client *c = arg;
 	while (!c->is_leaving) {
 		for (unsigned i = 0; i < c->member_count && !c->is_leaving; i++)
-			member_look(c, i);
-		if (!c->is_leaving && !c->members[c->at].is_away)
-			access_look(c);
+			member_look(c, i, false);
 		if (!c->is_leaving)
 			waitq_wait_until(&c->leave, now_ns(c) + META_ETCD_LOOK_NS);
 	}

@@ -49,7 +49,9 @@ struct meta_etcd_member {
 };
 /* Returns how many. The texts are good until the next suspension. */
 size_t meta_etcd_members(const struct meta *m, struct meta_etcd_member out[META_ETCD_MEMBERS_MAX]);
-/* Asks those again that answered last time. Suspends, for 2 s for each that has just fallen silent. */
+/* Has those that answered last time commit something. Suspends, for 2 s for each that has just fallen silent. */
 void meta_etcd_members_confirm(struct meta *m);
+/* A request for a key that never exists, to be free()d. Deleting it goes through etcd's log, and changes no revision. */
+char *meta_etcd_probe_text(const char *space);
 
 #endif
