@@ -148,6 +148,17 @@ static bool is_shared(const struct js *cause)
 	return js_path_u64(cause, "volume_count") > 1;
 }
 
+static void unreachable_explain(const struct js *n, bool has_metastore)
+{
+	if (js_true(js_get(n, "is_cut_off")))
+		printf("  %s\n", js_path_text(n, "health_message"));
+	else if (has_metastore && js_true(js_get(n, "is_alive")) && !*js_path_text(n, "limit_reached"))
+		printf("  hint: its heartbeat has not ended. If this lasts, it is running: check "
+		       "that %s leads to it from here (--nvme, --advertise), and firewalls and the "
+		       "MTU\n",
+		       js_path_text(n, "address"));
+}
+
 static void nodes_problems_print(const struct js *nodes, const struct js *causes, bool has_metastore)
 {
 	for (size_t i = 0; i < js_length(nodes); i++) {
@@ -155,8 +166,7 @@ static void nodes_problems_print(const struct js *nodes, const struct js *causes
 		struct text since = {0};
 		clock_add(&since, js_get(n, "unreachable_since"));
 		char *cause_id = mem_printf("NodeUnreachable/%s/", js_path_text(n, "name"));
-		const bool is_shown_later =
-			!js_true(js_get(n, "is_alive")) && is_shared(js_find(causes, "id", cause_id));
+		const bool is_shown_later = is_shared(js_find(causes, "id", cause_id));
 		free(cause_id);
 		if (since.len_bytes && !is_shown_later)
 			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
@@ -166,14 +176,8 @@ static void nodes_problems_print(const struct js *nodes, const struct js *causes
 			printf("two nodes are named %s, and one of them is offline\n"
 			       "  hint: if the other one replaces it, run 'oxbow node forget %s --yes'\n",
 			       js_path_text(n, "name"), js_path_text(n, "id"));
-		if (since.len_bytes && js_true(js_get(n, "is_cut_off")))
-			printf("  %s\n", js_path_text(n, "health_message"));
-		else if (since.len_bytes && has_metastore && js_true(js_get(n, "is_alive")) &&
-			 !*js_path_text(n, "limit_reached"))
-			printf("  hint: its heartbeat has not ended. If this lasts, it is running: check "
-			       "that %s leads to it from here (--nvme, --advertise), and firewalls and the "
-			       "MTU\n",
-			       js_path_text(n, "address"));
+		if (since.len_bytes && !is_shown_later)
+			unreachable_explain(n, has_metastore);
 		if (*js_path_text(n, "limit_reached"))
 			printf("node %s refuses new connections: it has reached its limit on %s\n"
 			       "  hint: raise LimitNOFILE or the memory of its oxbowd, or add nodes\n",
@@ -279,10 +283,11 @@ static void shared_cause_print(const struct js *health, const struct js *cause)
 	const uint64_t count = js_path_u64(cause, "volume_count");
 	struct text since = {0};
 	uint64_t described = 0;
-	if (strcmp(js_path_text(cause, "reason"), "NodeUnreachable") == 0)
-		clock_add(&since,
-			  js_get(js_find(js_get(health, "nodes"), "name", js_path_text(cause, "node")),
-				 "unreachable_since"));
+	const struct js *node =
+		js_path_is(cause, "reason", "NodeUnreachable")
+			? js_find(js_get(health, "nodes"), "name", js_path_text(cause, "node"))
+			: NULL;
+	clock_add(&since, js_get(node, "unreachable_since"));
 	printf("%s%s%s, which affects %llu volumes:\n", js_path_text(cause, "message"),
 	       since.len_bytes ? " since " : "", text_get(&since), (unsigned long long)count);
 	text_free(&since);
@@ -305,6 +310,8 @@ static void shared_cause_print(const struct js *health, const struct js *cause)
 			printf(" and %llu more", (unsigned long long)(total - named));
 		printf("\n");
 	}
+	if (js_text(js_get(node, "unreachable_since")))
+		unreachable_explain(node, js_true(js_get(health, "has_metastore")));
 	printf("  hint: %s: %s\n", js_path_text(cause, "advice"), js_path_text(cause, "command"));
 }
 

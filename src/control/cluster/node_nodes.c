@@ -28,7 +28,7 @@ static void node_describe(const struct node *n, const struct fact_node *f, struc
 	out->zone_is_fixed = zone_is_fixed(f);
 	out->is_outdated = f->is_outdated;
 	out->duty = node_duty_name(f->duty);
-	out->leads = uuid_equal(&n->meta->facts.leader_id, &f->id);
+	out->leads = node_meta_is_usable(n) && uuid_equal(&n->meta->facts.leader_id, &f->id);
 	out->is_alive = node_is_alive(n, &f->id);
 	out->is_lost = f->is_lost && !out->is_alive;
 	list_for_each (p, &n->meta->facts.pools, link)

@@ -143,6 +143,17 @@ struct pool_verdicts pools_assess(const struct survey *s, bool all)
 	return l.pools;
 }
 
+/* The metastore is not given up for some seconds after that. */
+static bool etcd_lacks_majority(const struct node *n)
+{
+	struct node_cluster cluster = {0};
+	size_t answering = 0;
+	node_cluster_look(n, &cluster);
+	for (size_t i = 0; i < cluster.member_count; i++)
+		answering += cluster.members[i].answers;
+	return cluster.member_count && 2 * answering <= cluster.member_count;
+}
+
 struct node_verdict node_assess(const struct survey *s, const struct pool_verdicts *pools,
 				const struct node_info *node, struct js *shown)
 {
@@ -169,6 +180,8 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	if (shown) {
 		struct js *delays = node->is_this ? api_delays(s->api, NULL) : js_array();
 		js_push_all(delays, report.delays);
+		if (node->leads && f.contact == CONTACT_UNREACHABLE && etcd_lacks_majority(n))
+			js_set_bool(shown, "leads", false);
 		js_set_text(shown, "limit_reached", limit);
 		js_set_bool(shown, "is_cut_off", f.is_cut_off);
 		js_set(shown, "delays", delays);
