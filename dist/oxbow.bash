@@ -6,7 +6,7 @@ _oxbow_verbs() {
 	volume) echo "create list show delete grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
-	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover rebuild-meta" ;;
+	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover readdress rebuild-meta" ;;
 	snapshot) echo "create list show delete rename usage cap create-group list-groups delete-group" ;;
 	target) echo "add list show check update remove" ;;
 	backup) echo "create list show restore verify delete export serve cancel throttle" ;;
@@ -86,6 +86,7 @@ _oxbow_options() {
 	"cluster ticket") echo "--help --expires" ;;
 	"cluster rotate-secret") echo "--help" ;;
 	"cluster recover") echo "--help --yes --address" ;;
+	"cluster readdress") echo "--help --address" ;;
 	"cluster rebuild-meta") echo "--help --incomplete --yes" ;;
 	"snapshot create") echo "--help --id" ;;
 	"snapshot list") echo "--help --all --wait" ;;

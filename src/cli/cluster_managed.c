@@ -204,10 +204,28 @@ int cluster_recover(struct cli *cli)
 		show_done(cli, &a, "etcd runs again, from this node's member.");
 	show_remark(cli, "%s Check 'oxbow status', and remove lost nodes with 'oxbow node forget NODE'.",
 		    js_true(js_get(a.body, "is_readdressed"))
-			    ? "The other nodes do not know the new address: restart oxbowd here, and run "
-			      "'oxbow cluster join' on each of them "
+			    ? "Nodes that are offline do not know the new address: run 'oxbow cluster join' "
+			      "on each of them, "
 			      "with a token from 'oxbow cluster join-token'."
 			    : "The other nodes follow by themselves.");
+	return answer_done(&a);
+}
+
+int cluster_readdress(struct cli *cli)
+{
+	struct js *body = js_object(), *addresses = js_array();
+	for (size_t i = 0; i < (size_t)cli->arg_count; i++)
+		js_push_text(addresses, cli->args[i]);
+	js_set(body, "addresses", addresses);
+	js_set_text(body, "address", cli->values[OPT_ADDRESS]);
+	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/cluster/readdress"), body);
+	const char *address = js_path_text(a.body, "address"), *awaited = js_path_text(a.body, "waits_for");
+	if (*awaited)
+		show_done(cli, &a,
+			  "This node is now at %s. etcd waits until you have run this command on: %s",
+			  address, awaited);
+	else
+		show_done(cli, &a, "This node is now at %s, and reaches etcd.", address);
 	return answer_done(&a);
 }
 

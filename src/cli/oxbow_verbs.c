@@ -436,7 +436,10 @@ const struct verb verbs[] = {
 	 "For a cluster whose etcd Oxbow manages. Every node must be online. Volumes stay in use.", 0, 0, 0, 0, cluster_rotate_secret},
 	{"cluster", "recover", "", "bring etcd back after it has lost its majority",
 	 "For a cluster whose etcd Oxbow manages. This node becomes the only voter, from its own member's data or its latest snapshot. Other nodes follow by themselves. "
-	 "Refused while etcd has a majority, or another node that answers has later records.", OPTIONS(OPT_YES, OPT_ADDRESS), 0, 0, 0, cluster_recover},
+	 "Refused while etcd has a majority, or a reachable node has later records or cannot tell.", OPTIONS(OPT_YES, OPT_ADDRESS), 0, 0, 0, cluster_recover},
+	{"cluster", "readdress", "IP...", "tell this node the new addresses of all nodes",
+	 "For a cluster whose etcd Oxbow manages. Run it with the same list on every node whose address has changed, in any order. "
+	 "If etcd has stopped, the last command starts it from the latest records.", OPTIONS(OPT_ADDRESS), 0, 1, INT_MAX, cluster_readdress},
 	{"cluster", "rebuild-meta", "", "rebuild a lost metastore from the replicas",
 	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing replicas return, or until 'oxbow volume salvage'.",
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},

@@ -200,6 +200,7 @@ void cluster_settle(struct cli *cli, struct answer *joined);
 void cluster_settle_if_managed(struct cli *cli);
 void cluster_tolerance_print(const struct js *cluster);
 int cluster_recover(struct cli *cli);
+int cluster_readdress(struct cli *cli);
 int cluster_rotate_secret(struct cli *cli);
 
 /* ---- oxbow_nvme.c ------------------------------------------------------------------------------------------------- */

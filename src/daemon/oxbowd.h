@@ -159,6 +159,8 @@ struct address {
 	const char *text; /* as it was asked for */
 	char hold[32];
 	bool is_optional; /* only the first attempt holds back readiness */
+	enum { ADDRESS_TRYING, ADDRESS_BOUND, ADDRESS_DROPPED } state;
+	struct address *earlier; /* that a node of a managed cluster had before */
 };
 
 /* The index is that among its kind. Does not suspend. */
@@ -166,6 +168,8 @@ void address_init(struct address *a, const struct address_kind *kind, struct nod
 		  size_t index);
 /* Suspends until it stands, however long that takes, and tells the node. */
 void address_bring_up(struct address *a, bool tls);
+/* The node moves to `text`: ends the attempts at `latest` and the addresses before it. Returns whether one of them stands there already. */
+bool address_supersede(struct address *latest, const char *text);
 
 /* In a fiber: from now on the API's calls are recorded in the data directory. */
 void audit_start(const struct daemon_options *options, struct api *api);
@@ -179,6 +183,8 @@ void api_start(const struct daemon_options *options, struct node *node, struct a
 /* For a managed cluster: the API on this IP address too, with the node's certificate; and that certificate anew. These two suspend. */
 void api_cluster_listen(const char *address);
 void api_cluster_reload(void);
+/* The tokens by which the cluster's nodes call each other; "": none. Does not suspend. */
+void api_cluster_admit(const char *token, const char *next_token);
 bool api_cluster_is_listening(void);
 
 /* In a fiber: starts to serve the addresses, and holds back readiness until each stands. */

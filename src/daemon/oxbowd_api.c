@@ -113,6 +113,7 @@ static int tls_reload(void)
 static struct {
 	struct node *node;
 	char address[ETCD_ADDRESS_SIZE];
+	struct address *latest;
 	bool has_service, is_listening;
 } cluster;
 
@@ -154,12 +155,16 @@ void api_cluster_listen(const char *address)
 		return;
 	snprintf(cluster.address, sizeof(cluster.address), "%s", address);
 	cluster.has_service = true;
-	cluster.is_listening = false;
+	cluster.is_listening =
+		address_supersede(cluster.latest, etcd_url("tcp:", address, CLUSTER_API_PORT, text));
+	if (cluster.is_listening)
+		return;
 	cluster_kind = kind;
 	cluster_kind.listen = cluster_listen;
 	struct address *a = mem_alloc(sizeof(*a)); /* listeners are never closed */
-	address_init(a, &cluster_kind, cluster.node,
-		     mem_strdup(etcd_url("tcp:", address, CLUSTER_API_PORT, text)), OPTION_LIST_MAX);
+	address_init(a, &cluster_kind, cluster.node, mem_strdup(text), OPTION_LIST_MAX);
+	a->earlier = cluster.latest;
+	cluster.latest = a;
 	a->is_optional = true;
 	fiber_spawn(node_rt(cluster.node), "api-listener", listener_main, a);
 }
@@ -168,6 +173,11 @@ void api_cluster_reload(void)
 {
 	if (cluster.has_service)
 		cluster_tls_load();
+}
+
+void api_cluster_admit(const char *token, const char *next_token)
+{
+	http_server_nodes_admit(server, token, next_token);
 }
 
 bool api_cluster_is_listening(void)

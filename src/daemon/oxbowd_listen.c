@@ -60,8 +60,23 @@ void address_bring_up(struct address *a, bool tls)
 		complained = wait_ns > NS_PER_S;
 		fiber_sleep(wait_ns);
 		wait_ns = u64_min(wait_ns * 2, RETRY_MAX_NS);
+		if (a->state == ADDRESS_DROPPED) {
+			node_release(a->node, a->hold);
+			return;
+		}
 	}
+	a->state = ADDRESS_BOUND;
 	if (a->kind->protocol != NODE_API)
 		node_address_add(a->node, bound, a->kind->protocol, tls);
 	node_release(a->node, a->hold);
+}
+
+bool address_supersede(struct address *latest, const char *text)
+{
+	bool stands = false;
+	for (struct address *a = latest; a; a = a->earlier) {
+		stands |= a->state == ADDRESS_BOUND && strcmp(a->text, text) == 0;
+		a->state = a->state == ADDRESS_TRYING ? ADDRESS_DROPPED : a->state;
+	}
+	return stands;
 }

@@ -124,13 +124,14 @@ static void server_make(void)
 	node_nvme_set(node, server);
 }
 
-static void listener_start(const char *text)
+static struct address *listener_start(const char *text)
 {
 	struct address *a = mem_alloc(sizeof(*a));
 	if (!server)
 		server_make();
 	address_init(a, &kind, host.node, text, host.listener_count++);
 	fiber_spawn(node_rt(host.node), "nvmf-listener", listener_main, a);
+	return a;
 }
 
 void nvmf_start(const struct daemon_options *o, struct node *node, struct engines *engines, struct api *api)
@@ -148,6 +149,7 @@ void nvmf_start(const struct daemon_options *o, struct node *node, struct engine
 void nvmf_cluster_listen(const char *address)
 {
 	static char known[ETCD_ADDRESS_SIZE];
+	static struct address *latest;
 	const struct daemon_options *o = host.options;
 	char text[ETCD_URL_SIZE], ip[ETCD_ADDRESS_SIZE];
 	unsigned port = 0;
@@ -170,9 +172,11 @@ void nvmf_cluster_listen(const char *address)
 	const char *own = mem_strdup(etcd_url("tcp:", address, port ? port : CLUSTER_NVME_PORT, text));
 	if (!o->advertise)
 		node_address_advertise(host.node, own);
-	if (port)
+	if (port || address_supersede(latest, own))
 		return;
-	listener_start(own);
+	struct address *a = listener_start(own);
+	a->earlier = latest;
+	latest = a;
 	nvmf_server_listed_beyond_loopback(server, !o->nvme_insecure);
 }
 

@@ -367,6 +367,8 @@ def walk_mirrored(check, daemon, directory):
     check.call("DELETE", "/v1/cluster", status=404)
     check.call("PUT", "/v1/cluster", {"ticket": "none"}, status=400)
     check.call("POST", "/v1/cluster/recover", status=409)
+    check.call("POST", "/v1/cluster/readdress", {"addresses": ["127.0.0.1"]}, status=409)
+    check.call("POST", "/v1/cluster/survey", {"address": "127.0.0.1"}, status=409)
     check.call("POST", "/v1/cluster/rotate-secret", status=409)
     pinned = check.call("POST", "/v1/volumes/mirrored/move", {"node": node["name"]})["mirror"]["pinned_to"]
     expect(pinned == node["name"], f"a move has pinned the primary to {pinned!r}")
@@ -1090,6 +1092,7 @@ NEVER_HERE = {
         ("delete", "/v1/cluster", "204"), ("delete", "/v1/cluster", "409"))},
     **{key: "starts an etcd, as tests/cluster/managed_test.py does" for key in (
         ("post", "/v1/cluster", "200"), ("post", "/v1/cluster", "409"), ("post", "/v1/cluster/recover", "200"),
+        ("post", "/v1/cluster/readdress", "200"), ("post", "/v1/cluster/survey", "200"),
         ("post", "/v1/cluster/recover", "404"), ("post", "/v1/cluster/rotate-secret", "204"))},
 }
 NEEDS_NO_UBLK = {("post", "/v1/ublk", "409")}

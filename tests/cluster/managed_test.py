@@ -125,6 +125,15 @@ def wait_offline(node, lost):
                f"end of the heartbeat of {lost.name}", every_s=0.1)
 
 
+def recover(node, *options, status=0):
+    """Once every node has noticed that the majority is gone."""
+    words = ("cluster", "recover", "--yes", *options)
+    done = wait_until(lambda: "still has a leader" not in (r := node.cli(*words, status=None)).stderr and r,
+                      "a leader that steps down", every_s=0.5)
+    expect(done.returncode == status, f"{done}")
+    return done
+
+
 def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
     with nodes((), (), (), ()) as (a, b, c, d):
         printed = a.cli("cluster", "init", "--address", a.address).stdout
@@ -264,9 +273,8 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
         wait_until(lambda: "reaches no majority" in c.cli("cluster", "status", status=None).stdout, "the outage in the status", every_s=0.5)
         c.refuses("metastore", "node", "forget", "b", "--yes")
         c.refuses("--yes", "cluster", "recover")
-        done = wait_until(lambda: "still has a leader" not in (r := c.cli("cluster", "recover", "--yes", status=None)).stderr and r,
-                          "a leader that steps down", every_s=0.5)
-        expect(done.returncode == 0 and "from this node's member" in done.stdout, f"{done}")
+        done = recover(c)
+        expect("from this node's member" in done.stdout, f"{done}")
         expect(c.api.volume("db")["labels"] == {"last": "change"}, "the last change was lost")
         c.cli("cluster", "set", "--default-replicas", "2")
         for lost in (a, b):  # until its old heartbeat ends, one may be made a learner, which never starts
@@ -293,7 +301,7 @@ def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
         a.power_off()
         b.power_off()
         wait_until(lambda: not any(m["is_leader"] for m in c.cluster()["members"]), "the loss of the leader", every_s=0.2)
-        d.refuses("member on c has later records", "cluster", "recover", "--yes")
+        expect("member on c has later records" in recover(d, status=1).stderr, "d does not name c")
         c.power_off()
         c.boot()
         wait_until(lambda: c.is_listening(4424), "etcd on c", every_s=0.1)
@@ -310,7 +318,7 @@ def recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others():
         expect(c.oxbow("cluster", "settings")["default_replicas"] == 2, "the records are not those of the snapshot")
 
 
-def nodes_get_new_addresses_as_the_manual_says():
+def join_and_recover_take_a_new_address_without_a_restart():
     def readdress(node):
         node.kill()
         if pid := node.etcd_pid():  # in order, or its database may be behind the learner's
@@ -329,15 +337,10 @@ def nodes_get_new_addresses_as_the_manual_says():
             pass
         readdress(b)
         b.join(a)
-        b.kill()
-        b.start()
         wait_members((a, b), voters=(a,), learners=(b,))
         readdress(a)
-        done = a.cli("cluster", "recover", "--yes", "--address", a.address, status=None)
-        expect(done.returncode == 0 and "oxbow cluster join" in done.stderr, f"no word about the other nodes: {done}")
-        a.kill()
-        a.start()
-        b.join(a)
+        done = recover(a, "--address", a.address)
+        expect("oxbow cluster join" in done.stderr, f"no word about the other nodes: {done}")
         wait_members((a, b), voters=(a,), learners=(b,))
         with writing(b, "db", versions):
             wait_until(lambda: a.cli("status", "--check", status=None).returncode == 0, "a healthy cluster", 90, 0.5)
@@ -615,7 +618,7 @@ TESTS = (
     a_node_that_was_off_while_etcd_moved_finds_it,
     one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_return,
     recovery_takes_the_latest_records_and_a_snapshot_when_there_are_no_others,
-    nodes_get_new_addresses_as_the_manual_says,
+    join_and_recover_take_a_new_address_without_a_restart,
     a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written,
     certificates_are_renewed_and_the_database_is_defragmented,
     certificates_and_snapshots_do_not_depend_on_the_clock,

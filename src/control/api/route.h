@@ -429,6 +429,8 @@ int cluster_get(struct call *c);
 int cluster_put(struct call *c);
 int cluster_post(struct call *c);
 int cluster_recover_post(struct call *c);
+int cluster_readdress_post(struct call *c);
+int cluster_survey_post(struct call *c);
 int cluster_rotate_post(struct call *c);
 int cluster_delete(struct call *c);
 int cluster_ticket_get(struct call *c);

@@ -118,6 +118,22 @@ int cluster_recover_post(struct call *c)
 		       : no_managed_etcd(c);
 }
 
+int cluster_readdress_post(struct call *c)
+{
+	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
+	c->result = js_object();
+	return managed ? managed->readdress(c->refs, arg_text_or_null(c, "address"), c->result, &c->why)
+		       : no_managed_etcd(c);
+}
+
+int cluster_survey_post(struct call *c)
+{
+	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
+	const struct node_survey question = {arg_text(c, "address"), arg_text(c, "ports"), c->refs};
+	c->result = js_object();
+	return managed ? managed->survey_answer(&question, c->result, &c->why) : no_managed_etcd(c);
+}
+
 int cluster_rotate_post(struct call *c)
 {
 	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);

@@ -16,6 +16,14 @@
 
 struct js;
 
+/* What a node asks another that it knows only by its address. */
+struct node_survey {
+	const char *address; /* of the node that asks */
+	const char *ports;   /* to try there, with commas between them */
+	const struct js *
+		peers; /* the addresses of all nodes, if it wants to know how late this node's records are; else NULL */
+};
+
 /* What the daemon does for an etcd that it manages. All suspend, and need a big stack. An `address` may be NULL, and is then found. */
 struct node_managed_etcd {
 	/* The ticket that this node is to use, for ticket_text_free: the cluster's `ticket` with a certificate for this node, or unchanged if its etcd
@@ -25,6 +33,12 @@ struct node_managed_etcd {
 	/* Makes this node the only voter, from the latest records that it has, and says in `result` where those came from. OXE_BUSY: etcd has a
 	 * majority, or another node has later records. */
 	int (*recover)(const char *address, struct js *result, struct node_why *why);
+	/* Takes this node's new address from the array of all nodes'. If etcd has lost its majority, and all of them have done so, recovers it. */
+	int (*readdress)(const struct js *addresses, const char *address, struct js *result,
+			 struct node_why *why);
+	int (*survey_answer)(const struct node_survey *question, struct js *result, struct node_why *why);
+	/* Are there two voters, so that etcd stops with either? Does not suspend. */
+	bool (*lacks_voter)(void);
 	/* Begins to replace the CA and the cluster secret, unless that is under way. */
 	int (*rotate)(struct node_why *why);
 	/* OXE_BUSY: etcd cannot do without this node at present. */

@@ -7,7 +7,8 @@
 
 #include <stdio.h>
 
-#define READ_MS 2000
+#define READ_MS		2000
+#define KEEP_UP_LOOK_NS (100 * NS_PER_MS)
 
 struct reply {
 	long status;
@@ -61,10 +62,52 @@ struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address
 					   .has_leader = leader != 0,
 					   .is_leader = leader && leader == etcd_number(header, "member_id"),
 					   .revision = etcd_number(header, "revision"),
+					   .committed = etcd_number(answer, "raftIndex"),
+					   .applied = etcd_number(answer, "raftAppliedIndex"),
 					   .size_bytes = etcd_number(answer, "dbSize"),
 					   .used_bytes = etcd_number(answer, "dbSizeInUse")};
 	js_free(answer);
 	return status;
+}
+
+bool etcd_admin_commits(struct etcd_http *http, const char *address)
+{
+	char words[ETCD_HTTP_WORDS_SIZE];
+	struct js *answer = etcd_admin_call(http, address, "kv/deleterange",
+					    meta_etcd_probe_text(META_ETCD_SPACE), READ_MS, words);
+	const bool commits = answer != NULL;
+	js_free(answer);
+	return commits;
+}
+
+bool etcd_admin_keeps_up(struct etcd_http *http, const char *address, struct etcd_status status,
+			 uint64_t index)
+{
+	const uint64_t end_ns = rt_now_ns(rt_current()) + READ_MS * NS_PER_MS;
+	while (status.has_leader && status.applied < index && rt_now_ns(rt_current()) < end_ns) {
+		fiber_sleep(KEEP_UP_LOOK_NS);
+		status = etcd_admin_status(http, address);
+	}
+	return status.has_leader && status.applied >= index;
+}
+
+unsigned etcd_admin_version(struct etcd_http *http, const char *address)
+{
+	char origin[ETCD_URL_SIZE];
+	struct reply reply = {0};
+	char *url = mem_printf("%s/version", etcd_url("https://", address, ETCD_CLIENT_PORT, origin));
+	struct etcd_call call = {.url = url,
+				 .method = "GET",
+				 .limit_ms = READ_MS,
+				 .may_be_resent = true,
+				 .read = reply_read,
+				 .ctx = &reply};
+	etcd_http_call(http, &call);
+	const unsigned version = etcd_version_parse(js_text(js_get(reply.value, "etcdcluster")));
+	js_free(reply.value);
+	free(call.server_certificate);
+	free(url);
+	return version >= ETCD_VERSION_MIN ? version : 0; /* a new cluster says 3.0 at first */
 }
 
 enum etcd_presence etcd_admin_presence(struct etcd_http *http, const char *address)

@@ -10,9 +10,17 @@
 struct etcd_status {
 	bool answers, has_leader, is_leader;
 	uint64_t revision, size_bytes, used_bytes;
+	uint64_t committed, applied; /* indexes in etcd's log */
 };
 
 struct etcd_status etcd_admin_status(struct etcd_http *http, const char *address);
+/* A member whose disk hangs answers, and names its leader. These two tell it from one that works: can that voter commit a change that changes
+ * nothing, and does that member, whose status was just read, soon apply the log up to that index? */
+bool etcd_admin_commits(struct etcd_http *http, const char *address);
+bool etcd_admin_keeps_up(struct etcd_http *http, const char *address, struct etcd_status status,
+			 uint64_t index);
+/* Of the cluster; 0 if it is not known. */
+unsigned etcd_admin_version(struct etcd_http *http, const char *address);
 /* Does it answer on the port for its peers? It does that even before it serves clients. */
 enum etcd_presence { ETCD_ABSENT, ETCD_RUNNING, ETCD_OTHER_CA };
 enum etcd_presence etcd_admin_presence(struct etcd_http *http, const char *address);

@@ -23,6 +23,7 @@
 #define STOP_LOOK_NS   (20 * NS_PER_MS)
 #define SNAPSHOTS_KEPT 6
 #define LOG_MAX_BYTES  (8 * MiB)
+#define ETCD_3_6       306
 
 /* etcd and etcdctl refuse a flag that is also in the environment. */
 #define CLEAN "env -i PATH=\"$PATH\" "
@@ -106,30 +107,54 @@ OX_PRINTF(2, 3) static int run(char *words, const char *format, ...)
 	return *command.cause ? OXE_FAILED : 0;
 }
 
-static bool is_in_path(const char *program)
+static bool is_in_path(const char *program, struct stat *st)
 {
 	bool is_there = false;
 	const char *folders = getenv("PATH");
 	for (const char *at = folders ? folders : "/usr/bin"; *at && !is_there;) {
 		const size_t len = strcspn(at, ":");
 		char *path = mem_printf("%.*s/%s", (int)len, at, program);
-		is_there = access(path, X_OK) == 0;
+		is_there = access(path, X_OK) == 0 && stat(path, st) == 0;
 		free(path);
 		at += len + (at[len] == ':');
 	}
 	return is_there;
 }
 
-static void installed_work(void *arg)
+struct programs_work {
+	struct etcd_programs programs;
+	struct stat etcd; /* the file whose version that is */
+};
+
+static void programs_work(void *arg)
 {
-	*(bool *)arg = is_in_path("etcd") && is_in_path("etcdctl");
+	struct programs_work *w = arg;
+	struct etcd_programs *p = &w->programs;
+	struct stat etcd = {0}, other;
+	char output[1024];
+	p->is_installed = is_in_path("etcd", &etcd) && is_in_path("etcdctl", &other);
+	if (!p->is_installed || etcd.st_ino != w->etcd.st_ino || etcd.st_ctime != w->etcd.st_ctime)
+		p->version = 0;
+	w->etcd = etcd;
+	if (p->is_installed && !p->version) {
+		struct host_command command = {.text = CLEAN ARCHITECTURE "etcd --version",
+					       .limit_ms = COMMAND_MS,
+					       .output = output,
+					       .size_bytes = sizeof(output) - 1};
+		host_command_run(&command);
+		output[command.len_bytes] = '\0';
+		p->version = etcd_version_parse(output + strcspn(output, "0123456789"));
+	}
+	p->can_restore = p->is_installed && (p->version < ETCD_3_6 || is_in_path("etcdutl", &other));
 }
 
-bool etcd_host_is_installed(void)
+struct etcd_programs etcd_host_programs(void)
 {
-	bool is_installed;
-	rt_offload(installed_work, &is_installed);
-	return is_installed;
+	static struct programs_work last;
+	struct programs_work w = last;
+	rt_offload(programs_work, &w);
+	last = w;
+	return w.programs;
 }
 
 /* ---- files ---- */
@@ -181,6 +206,11 @@ char *etcd_host_data_name(const struct etcd_state *state, const struct etcd_memb
 	snprintf(out, ETCD_PATH_SIZE, "data-%llu-%llu", (unsigned long long)state->generation,
 		 (unsigned long long)member->since);
 	return out;
+}
+
+bool etcd_host_data_is_of(const char *data_name, const struct etcd_state *state)
+{
+	return *data_name && strtoull(data_name + strlen("data-"), NULL, 10) == state->generation;
 }
 
 /* Only such names go into commands. */
@@ -277,9 +307,10 @@ int etcd_host_start(const struct etcd_state *state, const struct etcd_member *me
 		"--logger=zap --log-level=warn --client-cert-auth --trusted-ca-file=member-ca.pem "
 		"--cert-file=node.pem --key-file=node.pem --peer-client-cert-auth "
 		"--peer-trusted-ca-file=member-ca.pem --peer-cert-file=node.pem --peer-key-file=node.pem "
-		"--experimental-peer-skip-client-san-verification",
+		"--%speer-skip-client-san-verification",
 		identity, is_new ? "new" : "existing", etcd_host_data_name(state, member, data), client,
-		client, etcd_url("https://", member->address, ETCD_PEER_PORT, peer));
+		client, etcd_url("https://", member->address, ETCD_PEER_PORT, peer),
+		etcd_host_programs().version < ETCD_3_6 ? "experimental-" : "");
 	int err = etcd_host_stop(words);
 	if (!err)
 		err = run(words, "cp ca.pem member-ca.pem; : >pid");
@@ -382,6 +413,15 @@ uint64_t etcd_host_revision(const char *path)
 	const bool is_read = js_u64(js_get(status, "revision"), &revision);
 	js_free(status);
 	return is_read ? revision : 0;
+}
+
+int etcd_host_revision_of_copy(const char *path, uint64_t *revision, char *words)
+{
+	char ignored[NODE_WORDS_SIZE];
+	const int err = run(words, "[ ! -e %s ] || cp %s copy.db", path, path);
+	*revision = err ? 0 : etcd_host_revision("copy.db");
+	(void)run(ignored, "rm -f copy.db");
+	return err;
 }
 
 int etcd_host_restore(const char *path, bool is_snapshot, const struct etcd_state *state, char *words)

@@ -24,14 +24,22 @@
 void etcd_host_init(const char *data_dir);
 char *etcd_host_path(const char *name); /* to be free()d */
 
-/* The addresses that other machines could reach, as an array; IPv6 only if there is no IPv4. These three do not suspend. */
+/* The lasting addresses that other machines could reach, as an array; IPv6 only if there is no IPv4. These five do not suspend. */
 struct js *etcd_host_addresses(void);
 bool etcd_host_has_address(const char *address);
-/* The address that connections to `peer` come from. */
+/* Is it an IPv6 address here that is temporary, deprecated or still tentative? */
+bool etcd_host_address_is_passing(const char *address);
+/* The lasting address that connections to `peer` come from. */
 bool etcd_host_address_toward(const char *peer, char out[ETCD_ADDRESS_SIZE]);
+/* The lasting addresses of the family of `former`, as an array. With `peers`, only those that share a subnet with one of that list. */
+struct js *etcd_host_addresses_like(const char *former, const char *peers);
 
-/* Are both etcd and etcdctl in PATH? */
-bool etcd_host_is_installed(void);
+struct etcd_programs {
+	bool is_installed; /* both etcd and etcdctl are in PATH */
+	bool can_restore;  /* from 3.6, that takes etcdutl */
+	unsigned version;  /* 0: it is not installed, or does not say */
+};
+struct etcd_programs etcd_host_programs(void);
 /* Leaves the file alone if it has that text. */
 OX_CHECKED int etcd_host_file_put(const char *name, const char *text, bool *has_changed);
 bool etcd_host_file_is(const char *name, const char *text);
@@ -39,6 +47,8 @@ bool etcd_host_file_is(const char *name, const char *text);
 /* Does not suspend. Returns `out`. */
 char *etcd_host_data_name(const struct etcd_state *state, const struct etcd_member *member,
 			  char out[ETCD_PATH_SIZE]);
+/* Is that the name of a member's data in the generation of `state`? Does not suspend. */
+bool etcd_host_data_is_of(const char *data_name, const struct etcd_state *state);
 
 struct etcd_host_files {
 	bool is_running;
@@ -64,8 +74,10 @@ OX_CHECKED int etcd_host_erase(char *words);
 
 /* From the member at `address`. Deletes the oldest. */
 OX_CHECKED int etcd_host_snapshot_save(const char *address, uint64_t generation, char *words);
-/* Of a snapshot, or of the database of a stopped member. 0: it cannot be read. */
+/* Of a snapshot, or of a database that no member has open. 0: it cannot be read. */
 uint64_t etcd_host_revision(const char *path);
+/* The same from a copy, because a running member locks its database. One caller at a time. */
+OX_CHECKED int etcd_host_revision_of_copy(const char *path, uint64_t *revision, char *words);
 /* Makes the data of the one member of `state` from such a file. */
 OX_CHECKED int etcd_host_restore(const char *path, bool is_snapshot, const struct etcd_state *state,
 				 char *words);

@@ -209,3 +209,13 @@ void etcd_key_digest(const char *certificate, char out[ETCD_KEY_DIGEST_SIZE])
 	X509_free(c);
 	ERR_clear_error();
 }
+
+void etcd_ca_token(const struct etcd_ca *ca, char out[ETCD_KEY_DIGEST_SIZE])
+{
+	uint8_t digest[SHA256_DIGEST_LENGTH];
+	char *text = mem_printf("Oxbow node token\n%s", ca->key);
+	out[0] = '\0';
+	if (*ca->key && SHA256((const uint8_t *)text, strlen(text), digest))
+		base64_encode(digest, sizeof(digest), out);
+	ticket_text_free(text);
+}

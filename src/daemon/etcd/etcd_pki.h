@@ -22,5 +22,7 @@ OX_CHECKED int etcd_certificate_ensure(const struct etcd_ca *ca, const char *add
 				       char **key);
 /* The SHA-256 of the certificate's public key in base64, as curl pins it. "" if it cannot be read. */
 void etcd_key_digest(const char *certificate, char out[ETCD_KEY_DIGEST_SIZE]);
+/* What a node shows to another's API to prove that it has the CA's key. "" if there is no such CA. Needs no big stack. */
+void etcd_ca_token(const struct etcd_ca *ca, char out[ETCD_KEY_DIGEST_SIZE]);
 
 #endif

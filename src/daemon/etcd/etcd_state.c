@@ -53,6 +53,7 @@ int etcd_state_decode(const struct js *value, struct etcd_state *out)
 	*out = (struct etcd_state){.generation = etcd_number(value, "generation"),
 				   .serial = etcd_number(value, "serial"),
 				   .etcd_id = etcd_number(value, "etcd_id"),
+				   .etcd_version = (unsigned)etcd_number(value, "etcd_version"),
 				   .rotation_steps = etcd_number(value, "rotation_steps"),
 				   .rotation = (enum etcd_rotation)rotation,
 				   .member_count = js_length(members)};
@@ -89,6 +90,7 @@ struct js *etcd_state_encode(const struct etcd_state *state)
 	number_set(value, "generation", state->generation);
 	number_set(value, "serial", state->serial);
 	number_set(value, "etcd_id", state->etcd_id);
+	number_set(value, "etcd_version", state->etcd_version);
 	number_set(value, "rotation_steps", state->rotation_steps);
 	number_set(value, "rotation", state->rotation);
 	js_set(value, "ca", ca_encode(&state->ca));
@@ -118,4 +120,26 @@ const struct etcd_member *etcd_state_member(const struct etcd_state *state, cons
 		if (strcmp(state->members[i].address, address) == 0)
 			return &state->members[i];
 	return NULL;
+}
+
+size_t etcd_state_voters(const struct etcd_state *state)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < state->member_count; i++)
+		count += !state->members[i].is_learner;
+	return count;
+}
+
+unsigned etcd_version_parse(const char *text)
+{
+	char *end;
+	const unsigned long major = strtoul(text ? text : "", &end, 10);
+	const unsigned long minor = *end == '.' ? strtoul(end + 1, NULL, 10) : 100;
+	return major && major < 100 && minor < 100 ? (unsigned)(100 * major + minor) : 0;
+}
+
+bool etcd_version_fits(unsigned version, unsigned cluster)
+{
+	return !version ||
+	       (cluster ? version == cluster || version == cluster + 1 : version >= ETCD_VERSION_MIN);
 }

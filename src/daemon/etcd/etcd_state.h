@@ -37,9 +37,10 @@ enum etcd_rotation {
 };
 
 struct etcd_state {
-	uint64_t generation; /* grows with each recovery. A later generation wins, whatever the serials */
-	uint64_t serial;     /* grows with each change */
-	uint64_t etcd_id;    /* of this generation's etcd cluster; 0: not read yet */
+	uint64_t generation;   /* grows with each recovery. A later generation wins, whatever the serials */
+	uint64_t serial;       /* grows with each change */
+	uint64_t etcd_id;      /* of this generation's etcd cluster; 0: not read yet */
+	unsigned etcd_version; /* of that cluster, which is its oldest member's; 0: not read yet */
 	uint64_t rotation_steps;
 	enum etcd_rotation rotation;
 	struct etcd_ca ca, next_ca;
@@ -54,6 +55,16 @@ struct js *etcd_state_encode(const struct etcd_state *state);
 bool etcd_state_is_newer(const struct etcd_state *a, const struct etcd_state *b);
 /* NULL: there is none at that address. */
 const struct etcd_member *etcd_state_member(const struct etcd_state *state, const char *address);
+
+size_t etcd_state_voters(const struct etcd_state *state);
+
+/* Versions are kept without their patch level: 305 is 3.5. */
+#define ETCD_VERSION_MIN	    304
+#define ETCD_VERSION_PARTS(version) (version) / 100, (version) % 100
+/* From a text that begins like "3.5.16"; 0 if it does not, or is NULL. */
+unsigned etcd_version_parse(const char *text);
+/* Can that version be a member of that cluster? etcd runs beside the version before its own, and no other. 0: it is not known. */
+bool etcd_version_fits(unsigned version, unsigned cluster);
 
 /* Writes the usual form of an IP address. False: `text` is none, or is a wildcard. */
 bool etcd_address_parse(const char *text, char out[ETCD_ADDRESS_SIZE]);

@@ -20,6 +20,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		js_free(once);
 		js_free(twice);
 	}
+	assert(etcd_version_parse(js_text(value)) < 100 * 100);
 	js_free(value);
 	return 0;
 }

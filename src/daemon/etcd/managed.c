@@ -16,7 +16,6 @@
 #define SNAPSHOT_NS	  (3600 * NS_PER_S)
 #define SNAPSHOT_LOOK_NS  (5 * NS_PER_S)
 #define SNAPSHOT_RETRY_NS (60 * NS_PER_S)
-#define PEERS_MAX_BYTES	  4096
 
 struct managed managed;
 
@@ -219,8 +218,10 @@ static bool record_follow(struct standing *s, bool is_member_stopped)
 	/* Voters that return after a recovery must hear of it before they form their old majority again. And a node that seems offline may have
 	 * recovered the cluster without us. */
 	if (is_member_stopped || now_ns() >= probed_ns + PROBE_NS) {
-		has_changed |= managed_newer_find(s, is_member_stopped || !is_usable ? s->ticket.peers
-										     : text_get(&offline));
+		char *all = mem_printf("%s,%s", s->ticket.peers, is_usable ? "" : managed.told);
+		has_changed |=
+			managed_newer_find(s, is_member_stopped || !is_usable ? all : text_get(&offline));
+		free(all);
 		probed_ns = now_ns();
 	}
 	text_free(&offline);
@@ -231,7 +232,7 @@ static void node_record_put(const struct standing *s, bool has_rotated)
 {
 	char name[UUID_TEXT_LEN + 1];
 	struct node_why why;
-	const bool has_etcd = etcd_host_is_installed();
+	const struct etcd_programs programs = etcd_host_programs();
 	const struct facts *facts = node_facts(managed.node);
 	if (!managed_record_revision(&s->state) || !facts_node(facts, node_id(managed.node)))
 		return;
@@ -240,12 +241,14 @@ static void node_record_put(const struct standing *s, bool has_rotated)
 			       : d	   ? document_u64(d->value, "rotation_steps")
 					   : 0;
 	if (d && strcmp(document_text(d->value, "address"), s->ticket.address) == 0 &&
-	    js_true(js_get(d->value, "has_etcd")) == has_etcd &&
+	    js_true(js_get(d->value, "has_etcd")) == programs.is_installed &&
+	    document_u64(d->value, "etcd_version") == programs.version &&
 	    document_u64(d->value, "rotation_steps") == steps)
 		return;
 	struct js *value = js_object();
 	js_set_text(value, "address", s->ticket.address);
-	js_set_bool(value, "has_etcd", has_etcd);
+	js_set_bool(value, "has_etcd", programs.is_installed);
+	js_set_u64(value, "etcd_version", programs.version);
 	js_set_u64(value, "rotation_steps", steps);
 	uuid_format(node_id(managed.node), name);
 	(void)!document_put(managed.node, DOCUMENT_ETCD, name, value, d ? d->revision : 0, &why);
@@ -265,7 +268,7 @@ static bool may_restart(const struct standing *s, const struct etcd_member *own)
 		if (m < own && site->has_node && !site->has_rotated)
 			may = false;
 		else if (m != own && !m->is_learner)
-			may = etcd_admin_status(managed.http, m->address).has_leader;
+			may = etcd_admin_commits(managed.http, m->address);
 	}
 	roster_free(&roster);
 	return may;
@@ -290,8 +293,13 @@ static bool member_tend(const struct standing *s)
 	const struct etcd_member *own = standing_member(s);
 	etcd_host_look(own ? etcd_host_data_name(&s->state, own, name) : NULL, &files);
 	if (*files.other_data || (!own && files.is_running)) {
+		/* After a change of addresses, that may be the latest copy of the records until etcd works again. */
+		const bool is_kept = etcd_host_data_is_of(files.other_data, &s->state) &&
+				     !managed_record_revision(&s->state);
+		if (is_kept && !files.is_running)
+			return false;
 		int err = etcd_host_stop(words);
-		if (!err && *files.other_data)
+		if (!err && *files.other_data && !is_kept)
 			err = etcd_host_data_retire(files.other_data, words);
 		if (err)
 			trouble("etcd.stop_failed", "cannot remove this node's former etcd member", words,
@@ -369,13 +377,8 @@ static bool tick(struct standing *s)
 	}
 	if (s->is_joined)
 		api_cluster_listen(s->ticket.address);
-	/* A clone of a node has the ticket of the original. */
-	if (!etcd_host_has_address(s->ticket.address)) {
-		trouble("cluster.address_lost", "this machine lacks the address that it has in the cluster",
-			s->ticket.address,
-			"restore the address, or repeat 'oxbow cluster join' with --address");
+	if (!managed_address_tend(s))
 		return false;
-	}
 	const bool has_rotated = member_tend(s);
 	node_record_put(s, has_rotated);
 	const bool is_busy = s->is_joined && node_leads(managed.node) && managed_members_review(s);
@@ -413,7 +416,7 @@ static void snapshots_main(void *arg)
 		fiber_sleep(wait_ns);
 		wait_ns = SNAPSHOT_LOOK_NS;
 		etcd_host_look(NULL, &files);
-		const bool is_installed = etcd_host_is_installed();
+		const bool is_installed = etcd_host_programs().is_installed;
 		const struct etcd_state *state = &managed.now.state;
 		const uint64_t wall_ns = rt_wall_ns(node_rt(n));
 		if (!is_installed || !managed.now.is_joined || !managed_record_revision(state) ||
@@ -448,6 +451,7 @@ static void settings_apply(void)
 	node_cluster_tls_set(managed.node, tls != CLUSTER_TLS_OFF);
 	if (!is_started)
 		return;
+	managed_nodes_admit();
 	if (s->is_joined)
 		nvmf_cluster_listen(s->ticket.address);
 	nvmf_cluster_tls_require(tls == CLUSTER_TLS_REQUIRED);
@@ -483,6 +487,7 @@ void managed_init(const struct daemon_options *options, struct node *node)
 	managed.options = options;
 	managed.node = node;
 	fmutex_init(&managed.turn);
+	fmutex_init(&managed.copying);
 	etcd_host_init(options->data_dir);
 }
 

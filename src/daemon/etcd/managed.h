@@ -3,9 +3,13 @@
  *
  *     managed.c           each node: follows the record (etcd_state.h), renews its certificate, runs its member, takes snapshots
  *     managed_members.c   the node whose manager acts: changes the members by etcd_plan.h, leads a rotation, defragments
- *     managed_commands.c  what users ask for: init, join, leave, recover, a new secret, and how it all stands
+ *     managed_commands.c  what users ask for: init, join, leave, and a new secret
+ *     managed_address.c   which address a node takes, and how it takes another
+ *     managed_recover.c   a new generation of etcd, from the latest records
+ *     managed_survey.c    what daemons ask each other when there may be no metastore
+ *     managed_show.c      how it all stands
  *
- * Beside the record, each node writes "etcd/NODE-ID": its address, whether etcd is installed, and the steps of rotations that it has carried out.
+ * Beside the record, each node writes "etcd/NODE-ID": its address, whether etcd is installed and its version, and the steps of rotations that it has carried out.
  * Everything runs on the control reactor.
  */
 #ifndef OXBOW_DAEMON_ETCD_MANAGED_H

@@ -1,7 +1,6 @@
-/* managed_commands.c: what users ask of a managed cluster; see managed.h, and struct node_managed_etcd for the contract. */
+/* managed_commands.c: making a managed cluster, joining and leaving it, and a new secret; see managed.h, and struct node_managed_etcd for the contract. */
 #include "daemon/etcd/managed_impl.h"
 
-#include "base/address.h"
 #include "base/log.h"
 #include "control/record/document.h"
 #include "daemon/etcd/etcd_pki.h"
@@ -11,27 +10,6 @@
 
 #define FOUND_NS (30 * NS_PER_S)
 #define OPEN_NS	 (10 * NS_PER_S) /* for the metastore of a daemon that has just started */
-#define WAIT_NS	 (60 * NS_PER_S)
-#define LOOK_NS	 (100 * NS_PER_MS)
-
-#define EMPTY_REVISION 1 /* of an etcd that nothing was written to */
-
-#define INSTALL_HINT "install it: apt install etcd-server etcd-client"
-#define REJOIN_HINT                                                                                          \
-	"run 'oxbow cluster join' here, with a token from 'oxbow cluster join-token' on another node"
-
-static int refuse(struct node_why *why, int err, const char *message, const char *hint)
-{
-	why_set(why, err, "%s", message);
-	why_hint(why, "%s", hint);
-	return err;
-}
-
-static int not_managed(struct node_why *why)
-{
-	return refuse(why, OXE_UNSUPPORTED, "this node is not in a cluster whose etcd Oxbow manages",
-		      "see 'oxbow cluster status'");
-}
 
 /* From the clock, so that of two recoveries that did not know of each other, the later one wins. */
 static uint64_t generation_after(uint64_t generation)
@@ -39,8 +17,9 @@ static uint64_t generation_after(uint64_t generation)
 	return u64_max(generation + 1, rt_wall_ns(node_rt(managed.node)) / NS_PER_S);
 }
 
-static void sole_member_set(struct etcd_state *state, const char *address)
+void managed_sole_member_set(struct etcd_state *state, const char *address)
 {
+	state->etcd_version = etcd_host_programs().version;
 	state->generation = generation_after(state->generation);
 	state->serial++;
 	state->etcd_id = 0;
@@ -51,56 +30,31 @@ static void sole_member_set(struct etcd_state *state, const char *address)
 
 /* ---- init and join ---- */
 
-/* `peer` is a member of the cluster that is joined; NULL: none. */
-static int address_choose(const char *given, const char *peer, char out[ETCD_ADDRESS_SIZE],
-			  struct node_why *why)
+static int version_refuse(unsigned own, unsigned cluster, struct node_why *why)
 {
-	const struct daemon_options *o = managed.options;
-	struct net_address a;
-	if (given) {
-		char trimmed[NODE_NAME_SIZE];
-		text_value_trim(trimmed, sizeof(trimmed), given);
-		trimmed[strcspn(trimmed, "/]")] = '\0'; /* as 'ip address' prints it, or a URL holds it */
-		if (!etcd_address_parse(trimmed + (*trimmed == '['), out))
-			why_set(why, OXE_INVAL,
-				"\"%.60s\" is not an IP address that other nodes can connect to", given);
-		else if (!etcd_host_has_address(out))
-			why_set(why, OXE_INVAL, "this machine does not have the address %s", out);
-		else
-			return 0;
-		why_hint(why, "give one that 'ip address' lists, without a port");
-		return OXE_INVAL;
+	if (cluster) {
+		why_set(why, OXE_UNSUPPORTED,
+			"this node has etcd %u.%u, which cannot join the cluster's etcd %u.%u",
+			ETCD_VERSION_PARTS(own), ETCD_VERSION_PARTS(cluster));
+		why_hint(why,
+			 "install etcd %u.%u here. Or remove etcd from this node, which then never votes",
+			 ETCD_VERSION_PARTS(cluster));
+	} else {
+		why_set(why, OXE_UNSUPPORTED, "this node has etcd %u.%u, and Oxbow needs %u.%u or later",
+			ETCD_VERSION_PARTS(own), ETCD_VERSION_PARTS(ETCD_VERSION_MIN));
 	}
-	for (size_t i = 0; i < o->nvme_count; i++)
-		if (address_read(o->nvme[i], (struct address_form){.is_listener = true}, &a) == 0 &&
-		    !address_is_loopback(&a) && etcd_address_parse(a.host, out))
-			return 0;
-	if (peer && etcd_host_address_toward(peer, out))
-		return 0;
-
-	struct js *all = etcd_host_addresses();
-	struct text list = {0};
-	for (size_t i = 0; i < js_length(all); i++)
-		text_printf(&list, "%s%s", i ? ", " : "", js_text(js_at(all, i)));
-	const int err = js_length(all) == 1 && etcd_address_parse(text_get(&list), out) ? 0 : OXE_INVAL;
-	if (err) {
-		why_set(why, err, "this machine has %s%.300s",
-			js_length(all) ? "several addresses: " : "no network address", text_get(&list));
-		why_hint(why, "add --address IP, with the address that the other nodes will connect to");
-		why->reason = js_length(all) ? "SeveralAddresses" : NULL;
-	}
-	text_free(&list);
-	js_free(all);
-	return err;
+	return OXE_UNSUPPORTED;
 }
 
 static int found(struct standing *s, const char *name, const char *given_address, struct node_why *why)
 {
 	char address[ETCD_ADDRESS_SIZE], words[NODE_WORDS_SIZE] = "OpenSSL cannot make a certificate";
-	if (!etcd_host_is_installed())
-		return refuse(why, OXE_UNSUPPORTED, "etcd or etcdctl is not installed on this node",
-			      INSTALL_HINT);
-	int err = address_choose(given_address, NULL, address, why);
+	const struct etcd_programs programs = etcd_host_programs();
+	if (!programs.is_installed)
+		return not_installed(why);
+	if (!etcd_version_fits(programs.version, 0))
+		return version_refuse(programs.version, 0, why);
+	int err = managed_address_choose(given_address, NULL, address, why);
 	if (err)
 		return err;
 	s->ticket = (struct ticket){.id = rt_random_uuid(node_rt(managed.node)),
@@ -108,7 +62,7 @@ static int found(struct standing *s, const char *name, const char *given_address
 				    .address = mem_strdup(address),
 				    .peers = mem_strdup(address)};
 	s->state = (struct etcd_state){0};
-	sole_member_set(&s->state, address);
+	managed_sole_member_set(&s->state, address);
 	managed_secret_make(&s->state);
 	err = etcd_ca_make(&s->state.ca);
 	if (!err)
@@ -169,17 +123,18 @@ static int adopt(struct standing *s, struct ticket *given, const char *given_add
 			"run 'oxbow pool import' for each pool");
 	if (is_back && etcd_state_is_newer(&s->state, &state))
 		state = s->state;
+	const unsigned version = etcd_host_programs().version;
+	if (!is_back && !etcd_version_fits(version, state.etcd_version))
+		return version_refuse(version, state.etcd_version, why);
 	const bool has_old = is_back && etcd_host_has_address(s->ticket.address);
-	err = address_choose(!given_address && has_old ? s->ticket.address : given_address,
-			     state.members[0].address, address, why);
+	err = managed_address_choose(!given_address && has_old ? s->ticket.address : given_address,
+				     state.members[0].address, address, why);
+	if (!err)
+		err = managed_address_leave_check(s, address, why);
+	if (!err && (!is_back || strcmp(address, s->ticket.address) != 0))
+		err = managed_reach_check(given, &state, address, why);
 	if (err)
 		return err;
-	if (has_old && standing_member(s) && strcmp(address, s->ticket.address) != 0) {
-		why_set(why, OXE_BUSY, "this node runs a member of etcd at %s", s->ticket.address);
-		why_hint(why,
-			 "take that address off the machine first, or leave the cluster and join it again");
-		return OXE_BUSY;
-	}
 	if (!is_back && etcd_host_set_aside(words) != 0)
 		return refuse(why, OXE_FAILED, words, etcd_host_log_hint());
 	/* It keeps its key, which the join tokens that it has issued name. */
@@ -325,148 +280,6 @@ void managed_leave(void)
 	fmutex_unlock(&managed.turn);
 }
 
-/* ---- recover ---- */
-
-/* The other members that still run. */
-struct survivors {
-	const struct etcd_member *latest; /* of those that answer */
-	uint64_t revision;
-	const struct etcd_member *mute; /* etcd answers no client after a start until it has had a majority */
-};
-
-/* OXE_BUSY: etcd works, or could. */
-static int survivors_find(const struct standing *s, struct survivors *out, struct node_why *why)
-{
-	size_t voters = 0, running = 0;
-	bool has_leader = false;
-	*out = (struct survivors){0};
-	for (const struct etcd_member *m = s->state.members; m < s->state.members + s->state.member_count;
-	     m++) {
-		const struct etcd_status status = etcd_admin_status(managed.http, m->address);
-		const enum etcd_presence presence =
-			status.answers ? ETCD_RUNNING : etcd_admin_presence(managed.http, m->address);
-		const bool runs = presence == ETCD_RUNNING;
-		if (presence == ETCD_OTHER_CA && m != standing_member(s)) {
-			why_set(why, OXE_BUSY,
-				"etcd runs at %s and does not share this node's CA, so the cluster may have "
-				"gone on without this node",
-				m->address);
-			why_hint(why, REJOIN_HINT ". If that machine is in another cluster now, switch it "
-						  "off during the recovery");
-			return OXE_BUSY;
-		}
-		voters += !m->is_learner;
-		running += !m->is_learner && runs;
-		has_leader |= status.is_leader;
-		if (m == standing_member(s))
-			continue;
-		if (runs && !status.answers && !m->is_learner)
-			out->mute = m;
-		if (status.revision > out->revision) {
-			out->latest = m;
-			out->revision = status.revision;
-		}
-	}
-	/* Waiting here would release two recoveries at the same moment. */
-	if (has_leader && 2 * running <= voters)
-		return refuse(why, OXE_BUSY,
-			      "etcd still has a leader, although this node reaches no majority",
-			      "a leader without a majority steps down within seconds: try again. If it "
-			      "stays, open TCP ports 4423 and 4424 between the nodes");
-	if (2 * running > voters)
-		return refuse(
-			why, OXE_BUSY, "etcd has a majority, so there is nothing to recover",
-			has_leader
-				? "remove a lost node with 'oxbow node forget NODE'"
-				: "if it elects no leader, open TCP ports 4423 and 4424 between the nodes");
-	return 0;
-}
-
-static int recover_in_turn(struct standing *s, const char *given_address, struct js *result,
-			   struct node_why *why)
-{
-	char address[ETCD_ADDRESS_SIZE], name[ETCD_PATH_SIZE], path[2 * ETCD_PATH_SIZE],
-		words[NODE_WORDS_SIZE];
-	struct survivors others;
-	struct etcd_host_files files;
-	if (!s->is_joined)
-		return not_managed(why);
-	if (!etcd_host_is_installed())
-		return refuse(why, OXE_UNSUPPORTED, "etcd or etcdctl is not installed on this node",
-			      INSTALL_HINT);
-	int err = address_choose(given_address ? given_address : s->ticket.address, NULL, address, why);
-	if (err)
-		return err;
-	err = managed_credentials_use(&s->ticket);
-	if (err)
-		return why_file_failed(why, err, "cannot write the certificates for etcd");
-	managed_newer_find(s, s->ticket.peers); /* another node may have been faster */
-	err = survivors_find(s, &others, why);
-	if (err)
-		return err;
-	if (etcd_host_stop(words) != 0)
-		return refuse(why, OXE_FAILED, words, etcd_host_log_hint());
-
-	/* A learner that never caught up has a database too, so the revisions decide. Those of an earlier generation do not compare. */
-	const struct etcd_member *own = standing_member(s);
-	etcd_host_look(own ? etcd_host_data_name(&s->state, own, name) : NULL, &files);
-	snprintf(path, sizeof(path), "%s/member/snap/db", own ? name : "");
-	const uint64_t own_revision = files.has_data ? etcd_host_revision(path) : 0;
-	uint64_t snapshot_revision = *files.snapshot ? etcd_host_revision(files.snapshot) : 0;
-	if (files.snapshot_generation != s->state.generation)
-		snapshot_revision = u64_min(snapshot_revision, EMPTY_REVISION + 1);
-	const bool uses_snapshot = snapshot_revision > own_revision;
-	const uint64_t revision = u64_max(snapshot_revision, own_revision);
-	const struct etcd_member *best = others.revision > u64_max(revision, EMPTY_REVISION) ? others.latest
-					 : uses_snapshot || !own_revision		     ? others.mute
-											     : NULL;
-	if (best) {
-		struct roster roster;
-		roster_take(&s->state, &roster);
-		why_set(why, OXE_BUSY, "the etcd member on %s has later records than this node",
-			roster.sites[best - s->state.members].name);
-		why_hint(why, "run 'oxbow cluster recover' there");
-		roster_free(&roster);
-		return OXE_BUSY;
-	}
-	if (revision <= EMPTY_REVISION)
-		return refuse(
-			why, OXE_NOENT,
-			"this node has neither a copy of etcd's database nor a snapshot that can be read",
-			"run 'oxbow cluster recover' on another node");
-
-	js_set_bool(result, "is_readdressed", strcmp(address, s->ticket.address) != 0);
-	sole_member_set(&s->state, address);
-	err = etcd_host_restore(uses_snapshot ? files.snapshot : path, uses_snapshot, &s->state, words);
-	ticket_text_free(s->ticket.address);
-	s->ticket.address = mem_strdup(address);
-	if (!err)
-		err = managed_ticket_store(s, words);
-	if (err)
-		return why_set(why, OXE_FAILED, "cannot recover etcd: %s", *words ? words : err_text(err));
-	js_set_text(result, "source", uses_snapshot ? "snapshot" : "member");
-	js_set_time(result, "snapshot_time", uses_snapshot ? files.snapshot_wall_ns : 0);
-	return 0;
-}
-
-static int recover(const char *address, struct js *result, struct node_why *why)
-{
-	fmutex_lock(&managed.turn);
-	struct standing *s = standing_copy();
-	int err = recover_in_turn(s, address, result, why);
-	standing_free(s);
-	managed.start_ns = 0;
-	fmutex_unlock(&managed.turn);
-	for (const uint64_t end_ns = now_ns() + WAIT_NS;
-	     !err && !managed_record_revision(&managed.now.state);) {
-		if (now_ns() > end_ns)
-			err = refuse(why, OXE_FAILED, "etcd was restored, but is unreachable",
-				     etcd_host_log_hint());
-		fiber_sleep(LOOK_NS);
-	}
-	return err;
-}
-
 /* ---- a new secret ---- */
 
 static int rotate(struct node_why *why)
@@ -508,146 +321,11 @@ static int rotate(struct node_why *why)
 	return err;
 }
 
-/* ---- how it stands ---- */
-
-/* Replaces what etcd would survive by what has happened to it, if anything. */
-static void outage_describe(const struct roster *roster, const struct js *cluster, struct js *out)
-{
-	char url[ETCD_URL_SIZE];
-	struct text silent = {0};
-	size_t voters = 0, answering = 0;
-	const struct js *members = js_get(cluster, "members");
-	const char *fault = document_text(js_get(cluster, "fault"), "reason");
-	for (size_t i = 0; i < roster->count; i++) {
-		if (roster->places[i].role != ETCD_VOTER)
-			continue;
-		bool answers = !*fault; /* if the client does not list it */
-		etcd_url("https://", roster->sites[i].address, ETCD_CLIENT_PORT, url);
-		for (size_t k = 0; k < js_length(members); k++)
-			if (strcmp(document_text(js_at(members, k), "endpoint"), url) == 0)
-				answers = js_true(js_get(js_at(members, k), "answers"));
-		voters++;
-		answering += answers;
-		if (!answers)
-			text_printf(&silent, "%s%s", silent.len_bytes ? ", " : "", roster->sites[i].name);
-	}
-	char *message = NULL;
-	const char *hint = "start that node, or remove it with 'oxbow node forget NODE'";
-	if (strcmp(fault, "MetastoreTlsFailed") == 0) {
-		message = mem_strdup("This node and etcd do not share a CA. The cluster may have replaced "
-				     "its secret without it.");
-		hint = REJOIN_HINT;
-	} else if (*fault && 2 * answering <= voters) {
-		message =
-			mem_strdup("This node reaches no majority of etcd's voters, so nothing fails over.");
-		hint = "start them. If most are lost for good, run 'oxbow cluster recover'";
-	} else if (voters >= 3 && silent.len_bytes) {
-		message = mem_printf("etcd has %zu voters, and is going on without %s. It may not survive "
-				     "the loss of another.",
-				     voters, text_get(&silent));
-	}
-	if (message) {
-		js_set_text(out, "message", message);
-		js_set_text(out, "hint", hint);
-	}
-	free(message);
-	text_free(&silent);
-}
-
-static void tolerance_describe(const struct roster *roster, struct js *out)
-{
-	struct text voters = {0}, lacking = {0};
-	size_t count = 0;
-	for (size_t i = 0; i < roster->count; i++) {
-		if (roster->places[i].role == ETCD_VOTER)
-			text_printf(&voters, "%s%s", count++ ? " or " : "", roster->sites[i].name);
-		if (roster->sites[i].has_node && !roster->places[i].can_run)
-			text_printf(&lacking, "%s%s", lacking.len_bytes ? ", " : "", roster->sites[i].name);
-	}
-	char *message =
-		count >= 3 ? mem_printf("etcd has %zu voters, and goes on without any one of them.", count)
-		: roster->node_count < 2 ? mem_strdup("This cluster has one node. From the third on, it "
-						      "survives the loss of any one.")
-					 : mem_printf("This cluster does not survive the loss of %s, because "
-						      "etcd stops with it. Nothing "
-						      "fails over, and volumes with a replica there may "
-						      "pause, until it returns or you "
-						      "run 'oxbow cluster recover' on another node.",
-						      text_get(&voters));
-	char *hint = count >= 3 || roster->node_count < 2 ? mem_strdup("")
-		     : roster->node_count == 2		  ? mem_strdup("join a third node")
-		     : lacking.len_bytes ? mem_printf("on %s, run: apt install etcd-server etcd-client",
-						      text_get(&lacking))
-		     : roster->offline.len_bytes
-			     ? mem_printf("start %s, or join another node", text_get(&roster->offline) + 2)
-			     : mem_printf("Oxbow is adding voters. If that lasts, open TCP ports %d and %d "
-					  "between the "
-					  "nodes, and see 'oxbow events'",
-					  ETCD_CLIENT_PORT, ETCD_PEER_PORT);
-	js_set_u64(out, "voter_count", count);
-	js_set_u64(out, "node_count", roster->node_count);
-	js_set_text(out, "message", message);
-	js_set_text(out, "hint", hint);
-	free(message);
-	free(hint);
-	text_free(&voters);
-	text_free(&lacking);
-}
-
-static void show(struct js *cluster)
-{
-	char digest[ETCD_KEY_DIGEST_SIZE], url[ETCD_URL_SIZE];
-	struct etcd_host_files files = {0};
-	struct roster roster;
-	if (managed.now.is_joined)
-		etcd_host_look(NULL, &files);
-	const struct standing *s = &managed.now;
-	if (!s->is_joined) {
-		js_set(cluster, "addresses", etcd_host_addresses());
-		return;
-	}
-	struct js *out = js_object(), *members = js_array();
-	char *ca_file = etcd_host_path("ca.pem");
-	roster_take(&s->state, &roster);
-	const struct document *own =
-		document_find_id(node_facts(managed.node), DOCUMENT_ETCD, node_id(managed.node));
-	bool is_settled = managed_record_revision(&s->state) &&
-			  etcd_plan(roster.places, roster.count).action == ETCD_KEEP && own &&
-			  strcmp(document_text(own->value, "address"), s->ticket.address) == 0;
-	for (size_t i = 0; i < s->state.member_count; i++) {
-		struct js *member = js_object();
-		js_set_text(member, "node", roster.sites[i].name);
-		js_set_text(member, "endpoint",
-			    etcd_url("https://", roster.sites[i].address, ETCD_CLIENT_PORT, url));
-		js_set_text(member, "role", s->state.members[i].is_learner ? "learner" : "voter");
-		js_push(members, member);
-		is_settled &= s->state.members[i].is_started || !roster.places[i].is_online;
-	}
-	etcd_key_digest(s->ticket.cert, digest);
-	js_set_text(out, "address", s->ticket.address);
-	js_set_text(out, "api_url",
-		    api_cluster_is_listening()
-			    ? etcd_url("https://", s->ticket.address, CLUSTER_API_PORT, url)
-			    : NULL);
-	js_set_text(out, "api_key_sha256", digest);
-	js_set_text(out, "ca_file", ca_file);
-	js_set(out, "members", members);
-	js_set_bool(out, "is_settled", is_settled);
-	js_set_bool(out, "is_rotating",
-		    s->state.rotation != ROTATION_NONE ||
-			    (s->state.rotation_steps && roster.unrotated.len_bytes));
-	js_set_text(out, "rotation_waits_for",
-		    roster.unrotated.len_bytes ? text_get(&roster.unrotated) + 2 : "");
-	js_set_time(out, "snapshot_time", files.snapshot_wall_ns);
-	tolerance_describe(&roster, out);
-	outage_describe(&roster, cluster, out);
-	js_set(cluster, "managed", out);
-	roster_free(&roster);
-	free(ca_file);
-}
-
 const struct node_managed_etcd managed_etcd = {.ticket_prepare = ticket_prepare,
-					       .recover = recover,
+					       .recover = managed_recover,
+					       .readdress = managed_readdress,
+					       .survey_answer = managed_survey_answer,
+					       .lacks_voter = managed_lacks_voter,
 					       .rotate = rotate,
 					       .leave_check = leave_check,
-					       .show = show};
+					       .show = managed_show};

@@ -16,6 +16,7 @@
 #define BROKEN_NS	    (30 * NS_PER_S) /* doubles with each failure at that address */
 #define OVERDUE_NS	    (600 * NS_PER_S)
 #define REFUSED_NS	    (30 * NS_PER_S) /* etcd refuses changes for 5 s after each one */
+#define COMMIT_NS	    (30 * NS_PER_S) /* an idle etcd writes nothing, so a disk that hangs would not show */
 #define CHANGE_MS	    5000
 #define DEFRAGMENT_MS	    60000
 #define DEFRAGMENT_BYTES    (16 * MiB) /* unused, at least */
@@ -75,7 +76,12 @@ void roster_take(const struct etcd_state *state, struct roster *out)
 		snprintf(site->zone, sizeof(site->zone), "%s", node->zone);
 		site->has_node = true;
 		site->has_rotated = has_rotated;
-		place->can_run = js_true(js_get(d->value, "has_etcd"));
+		/* A member that has run may go on under its old program while a newer one is installed. */
+		const unsigned version = (unsigned)document_u64(d->value, "etcd_version");
+		const bool fits = (i < state->member_count && state->members[i].is_started) ||
+				  etcd_version_fits(version, state->etcd_version);
+		site->unfit_version = fits ? 0 : version;
+		place->can_run = fits && js_true(js_get(d->value, "has_etcd"));
 		place->is_online = place->answers = is_online;
 		place->is_overdue =
 			!is_online && node->duty != DUTY_MAINTENANCE && now_ns() > silent_ns + overdue_ns;
@@ -197,6 +203,7 @@ static void step_take(const struct etcd_state *state, const struct roster *roste
 		return;
 	const char *cause = step.action != ETCD_REMOVE ? ""
 			    : !site->has_node	       ? "its node left the cluster, or was forgotten"
+			    : site->unfit_version      ? "its node's version of etcd cannot join the cluster"
 			    : !place->can_run	       ? "etcd is not installed on its node"
 			    : place->is_broken	       ? "it does not work, although its node is online"
 			    : place->is_overdue	       ? "its node has been offline for too long"
@@ -288,6 +295,7 @@ static bool rotation_advance(struct etcd_state *state)
 
 bool managed_members_review(const struct standing *s)
 {
+	static uint64_t committed_ns;
 	struct etcd_status statuses[ETCD_MEMBERS_MAX];
 	struct etcd_state next = s->state;
 	struct roster roster;
@@ -300,6 +308,19 @@ bool managed_members_review(const struct standing *s)
 	if (leader == SIZE_MAX ||
 	    etcd_admin_members(managed.http, s->state.members[leader].address, &next) != 0)
 		return true;
+	const char *leader_address = s->state.members[leader].address;
+	uint64_t index = statuses[leader].committed;
+	if (now_ns() > committed_ns + COMMIT_NS) {
+		if (!etcd_admin_commits(managed.http, leader_address))
+			return true;
+		committed_ns = now_ns();
+		index++;
+	}
+	for (size_t i = 0; i < s->state.member_count; i++)
+		statuses[i].has_leader =
+			etcd_admin_keeps_up(managed.http, s->state.members[i].address, statuses[i], index);
+	const unsigned version = etcd_admin_version(managed.http, leader_address);
+	next.etcd_version = version ? version : next.etcd_version;
 	node_facts_catch_up(managed.node);
 	const uint64_t revision = managed_record_revision(&s->state);
 	if (!revision || !node_leads(managed.node))
@@ -324,7 +345,9 @@ bool managed_members_review(const struct standing *s)
 		if (managed_record_put(&next, revision, &why) == 0 && next.rotation == ROTATION_NONE)
 			LOG_INFO("cluster.secret_replaced", "the cluster has a new secret and a new CA");
 	} else if (step.action != ETCD_KEEP) {
-		step_take(&s->state, &roster, step, leader);
+		/* etcd would promote a learner that has most of the log, even if it can store no more. */
+		if (step.action != ETCD_PROMOTE || roster.places[step.place].answers)
+			step_take(&s->state, &roster, step, leader);
 	} else {
 		is_busy = stale_node_record_delete();
 		defragment(&s->state, statuses);

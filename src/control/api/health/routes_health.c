@@ -567,6 +567,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	struct js *members = show_metastore_members(c->api->node);
 	for (size_t i = 0; i < js_length(members); i++)
 		census.needs_attention |= !js_true(js_get(js_at(members, i), "answers"));
+	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
+	census.needs_attention |= managed && managed->lacks_voter();
 	struct js *o = js_object();
 	js_set_text(o, "health", health_name(worst));
 	js_set_bool(o, "needs_attention", has_fault || census.needs_attention);

@@ -147,6 +147,10 @@ static void members_collect(struct collection *k)
 	     m++)
 		if (m->node != REBOOT_NONE)
 			k->nodes[m->node].has_unknown_members = false;
+	/* Removing a voter that does not work has not made it safer to reboot another. */
+	if (cluster.member_count == 2 && node_managed_etcd(n) && node_managed_etcd(n)->lacks_voter())
+		k->facts.members[k->facts.member_count++] =
+			(struct reboot_member){"the third voter", REBOOT_NONE, false};
 	js_free(own);
 }
 

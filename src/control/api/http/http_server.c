@@ -68,6 +68,7 @@ struct http_server {
 	_Atomic uint64_t body_bytes; /* that requests hold */
 	pthread_mutex_t lock;	     /* for what follows */
 	struct guard guard;
+	char node_tokens[2][64]; /* as whole headers; "": none */
 	struct list connections;
 };
 
@@ -317,6 +318,31 @@ static void caller_local(struct http_request *r)
 }
 
 /* A certificate, unless there is a token. */
+void http_server_nodes_admit(struct http_server *s, const char *token, const char *next_token)
+{
+	pthread_mutex_lock(&s->lock);
+	snprintf(s->node_tokens[0], sizeof(s->node_tokens[0]), "%s%s", *token ? "Bearer " : "", token);
+	snprintf(s->node_tokens[1], sizeof(s->node_tokens[1]), "%s%s", *next_token ? "Bearer " : "",
+		 next_token);
+	pthread_mutex_unlock(&s->lock);
+}
+
+static void node_recognise(struct http_server *s, const char *authorization, struct api_caller *caller)
+{
+	const size_t len = strlen(authorization);
+	pthread_mutex_lock(&s->lock);
+	for (size_t i = 0; len && i < ARRAY_COUNT(s->node_tokens); i++) {
+		if (len != strlen(s->node_tokens[i]))
+			continue;
+		volatile unsigned differences = 0; /* so that the time does not tell how much was right */
+		for (size_t k = 0; k < len; k++)
+			differences |= (unsigned)(authorization[k] ^ s->node_tokens[i][k]);
+		if (!differences)
+			*caller = (struct api_caller){.role = API_ADMIN, .name = "a node of the cluster"};
+	}
+	pthread_mutex_unlock(&s->lock);
+}
+
 static enum guard_answer caller_prove(struct http_request *r, uint64_t peer)
 {
 	struct http_server *s = r->server;
@@ -334,6 +360,8 @@ static enum guard_answer caller_prove(struct http_request *r, uint64_t peer)
 	}
 	if (!authorization && r->daemon->is_tls && session)
 		http_tls_caller(session->tls_session, &r->caller);
+	if (authorization && r->daemon == &s->remote[HTTP_CLUSTER])
+		node_recognise(s, authorization, &r->caller);
 	if (r->caller.role)
 		return GUARD_PASSES;
 	pthread_mutex_lock(&s->lock);

@@ -40,6 +40,8 @@ OX_CHECKED int http_server_remote(struct http_server *s, enum http_service servi
 /* New connections use what the files hold now; after an error nothing has changed. Blocks for a moment: for a worker thread. */
 OX_CHECKED int http_server_tls_reload(struct http_server *s, enum http_service service,
 				      const struct http_tls_files *tls, const char **file);
+/* On HTTP_CLUSTER, these two tokens are those of the cluster's nodes, and have the role admin. "": none. */
+void http_server_nodes_admit(struct http_server *s, const char *token, const char *next_token);
 /* "HOST:PORT", also one more. *bound is where, as "tcp:...", and stays. Blocks for a moment: for a worker thread. */
 OX_CHECKED int http_server_listen(struct http_server *s, enum http_service service, const char *address,
 				  const char **bound);
