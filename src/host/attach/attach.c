@@ -344,8 +344,11 @@ static int lease_ensure(struct attach *a, struct attach_record *r)
 static int bring_up(struct attach *a, struct attach_record *r)
 {
 	int err = r->lease ? lease_ensure(a, r) : 0;
-	if (!err)
+	if (!err) {
+		guest_mark_before(a, r);
 		err = device_ensure(a, r);
+		guest_mark_after(a, r, !err);
+	}
 	if (!err)
 		err = link_make(a, r);
 	if (err)
@@ -374,6 +377,8 @@ static int take_down(struct attach *a, struct attach_record *r, bool force)
 	}
 	link_remove(a, r);
 	err = way_of(a, r)->unmake(a, r, claim, force);
+	if (!err)
+		guest_marks_remove(a, r);
 	if (!err && *r->lease_claim && (err = a->leases->release(a, r)) != 0) {
 		char because[sizeof(a->why)];
 		memcpy(because, a->why, sizeof(because));
@@ -631,6 +636,7 @@ static int made_keep(struct attach *a, struct attach_record *r)
 	memcpy(at, r->at, sizeof(at));
 	if (way_of(a, r)->adopt)
 		way_of(a, r)->adopt(a, r);
+	guest_mark_after(a, r, true); /* an older release may have attached it */
 	int err = link_make(a, r);
 	return err || strcmp(at, r->at) == 0 ? err : state_save(a, r);
 }

@@ -34,6 +34,13 @@ OX_CHECKED int hold_open(const char *path, int flags, bool reads, unsigned timeo
 /* Open it so that nobody can mount it any more. OXE_BUSY: somebody has it open; a->why says who. OXE_TIMEOUT. */
 OX_CHECKED int hold_claim(struct attach *a, const char *device, int *claim);
 
+/* ---- attach_guest.c: which devices the host's udev and LVM must leave alone ------------------------------------------- */
+
+/* Before a device may be made, and afterwards. What fails is noted. */
+void guest_mark_before(struct attach *a, const struct attach_record *r);
+void guest_mark_after(struct attach *a, const struct attach_record *r, bool has_device);
+void guest_marks_remove(const struct attach *a, const struct attach_record *r);
+
 /* ---- the ways -------------------------------------------------------------------------------------------------------- */
 
 extern const struct attach_way attach_way_nvme, attach_way_nbd;
