@@ -193,6 +193,24 @@ def a_web_identity_and_a_container_endpoint_give_keys_that_are_kept_and_renewed(
     return None
 
 
+def the_targets_proxy_carries_the_request_to_sts_unless_it_cannot():
+    if plain.kind != "minio":
+        return "this radosgw has no STS"
+    url, token = plain.bucket(), pathlib.Path(plain.folder, "token")
+    token.write_text("hunter2\n")
+    keys = "".join(f"<{name}>{value}</{name}>" for name, value in keys_lasting(3600).items())
+    for name in ("Credentials", "AssumeRoleWithWebIdentityResult", "AssumeRoleWithWebIdentityResponse"):
+        keys = f"<{name}>{keys}</{name}>"
+    with issuer_running() as issuer, FaultyProxy(plain) as proxy:
+        env = {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": "arn:aws:iam::1:role/r", "AWS_ENDPOINT_URL_STS": issuer.url}
+        issuer.replies = [keys_lasting(3600)]
+        for fault, direct_count in (((200, keys.encode()), 0), (s3_server.CUT_REQUEST, 1)):
+            proxy.fault = lambda method, _path, fault=fault: fault if method == "POST" else None
+            works(url, plain.endpoint, credentials="", env=env, proxy=proxy.endpoint)
+            expect(len(issuer.asked) == direct_count, f"STS was asked directly {len(issuer.asked)} times")
+    return None
+
+
 def a_credential_process_runs_only_from_the_clients_own_configuration():
     url, folder = plain.bucket(), pathlib.Path(plain.folder)
     (folder / "the keys").write_text(json.dumps({"Version": 1, "AccessKeyId": ACCESS_KEY, "SecretAccessKey": SECRET_KEY}))
@@ -319,6 +337,7 @@ TESTS = (
     credentials_come_from_the_usual_variables,
     a_session_token_works,
     a_web_identity_and_a_container_endpoint_give_keys_that_are_kept_and_renewed,
+    the_targets_proxy_carries_the_request_to_sts_unless_it_cannot,
     a_credential_process_runs_only_from_the_clients_own_configuration,
     each_refusal_names_its_cause,
     passing_faults_are_retried,

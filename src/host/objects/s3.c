@@ -386,8 +386,9 @@ static int attempt(struct call *c)
 	struct s3 *s3 = c->s3;
 	struct s3_transfer *t = s3_transfer_new(s3->settings);
 	struct s3_source *source = t->settings->source;
-	int err =
-		source ? s3_source_keys(source, s3->pool, &s3->store, &t->temporary, &c->request->cause) : 0;
+	int err = source ? s3_source_keys(source, s3->pool, &s3->store, &t->settings->given, &t->temporary,
+					  &c->request->cause)
+			 : 0;
 	c->request->have_keys_expired = err == OXE_PERM; /* a job waits for its source to recover */
 	if (err) {
 		s3_transfer_free(t);

@@ -63,7 +63,8 @@ OX_CHECKED int s3_source_find(const char *credentials_file, const char *config_f
 			      const char *chosen_profile, struct s3_source **out, struct objects_why *why);
 /* A copy of the current keys. Suspends if they are due for renewal. OXE_PERM: the source refuses; OXE_NOTREADY; OXE_CANCELLED. */
 OX_CHECKED int s3_source_keys(struct s3_source *source, struct blocking_pool *pool, struct objects *store,
-			      struct objects_credentials *out, struct objects_why *why);
+			      const struct objects_credentials *target, struct objects_credentials *out,
+			      struct objects_why *why);
 /* The server no longer takes these keys, which the source gave. */
 void s3_source_expire(struct s3_source *source, const char *access_key);
 
@@ -162,6 +163,7 @@ const struct objects_credentials *s3_transfer_keys(const struct s3_transfer *tra
 struct s3_fetch {
 	const char *url;
 	const char *form, *authorization; /* either may be NULL. With a form it is a POST */
+	const char *proxy, *no_proxy;	  /* NULL: as the process's variables say */
 	bool is_direct;			  /* no proxy */
 
 	/* Results. */

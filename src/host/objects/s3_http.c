@@ -267,6 +267,16 @@ static struct curl_slist *headers_make(struct s3_transfer *t, const char *method
 	return list;
 }
 
+static void proxy_set(CURL *easy, bool is_tls, const char *proxy, const char *no_proxy)
+{
+	/* libcurl reads the other proxy variables itself, but this one only in lower case. */
+	const char *plain_proxy = is_tls || getenv("http_proxy") ? NULL : getenv("HTTP_PROXY");
+	if (proxy || plain_proxy)
+		curl_easy_setopt(easy, CURLOPT_PROXY, proxy ? proxy : plain_proxy);
+	if (proxy)
+		curl_easy_setopt(easy, CURLOPT_NOPROXY, no_proxy ? no_proxy : "");
+}
+
 static void options_set(struct s3_transfer *t, CURL *easy)
 {
 	const struct objects_credentials *given = &t->settings->given;
@@ -303,12 +313,7 @@ static void options_set(struct s3_transfer *t, CURL *easy)
 		curl_easy_setopt(easy, CURLOPT_CAINFO, NULL);
 		curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
 	}
-	/* libcurl reads the other proxy variables itself, but this one only in lower case. */
-	const char *plain_proxy = t->settings->is_tls || getenv("http_proxy") ? NULL : getenv("HTTP_PROXY");
-	if (given->proxy || plain_proxy)
-		curl_easy_setopt(easy, CURLOPT_PROXY, given->proxy ? given->proxy : plain_proxy);
-	if (given->proxy)
-		curl_easy_setopt(easy, CURLOPT_NOPROXY, given->no_proxy ? given->no_proxy : "");
+	proxy_set(easy, t->settings->is_tls, given->proxy, given->no_proxy);
 }
 
 static CURLcode exchange(struct s3_transfer *t)
@@ -450,6 +455,8 @@ static CURLcode fetch_perform(struct s3_fetch *f)
 		curl_easy_setopt(easy, CURLOPT_POSTFIELDS, f->form);
 	if (f->is_direct)
 		curl_easy_setopt(easy, CURLOPT_PROXY, "");
+	else
+		proxy_set(easy, text_has_prefix_any_case(f->url, "https:"), f->proxy, f->no_proxy);
 	if (ca_file && *ca_file)
 		curl_easy_setopt(easy, CURLOPT_CAINFO, ca_file);
 	CURLcode code = curl_easy_perform(easy);

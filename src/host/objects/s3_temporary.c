@@ -2,7 +2,7 @@
  * s3_temporary.c: keys that expire, from the sources that AWS's SDKs know: a credential_process, a web identity token, a container's endpoint.
  *
  * A source runs commands, and reads and sends tokens. So it comes only from this process's variables and the files that they name, never from
- * a target's settings, which can at most choose among the profiles in those files.
+ * a target's settings, which can at most choose among the profiles in those files, and name a proxy for STS.
  */
 #include "host/objects/s3.h"
 
@@ -217,6 +217,13 @@ int s3_source_find(const char *credentials_file, const char *config_file, const 
 
 /* ---- fetching, on a thread ---- */
 
+struct renewal {
+	struct blocking_task task;
+	struct s3_source *source;
+	uint64_t fetches;	/* when it was asked for. A later fetch serves it too */
+	char *proxy, *no_proxy; /* of the target that asks; NULL: none */
+};
+
 static int process_fetch(const struct s3_source *s, struct s3_temporary *out, struct objects_why *why)
 {
 	struct host_command command = {s->place, COMMAND_MS, mem_alloc(S3_FETCH_MAX_BYTES),
@@ -253,6 +260,11 @@ static int fetch_run(struct s3_fetch *f, const char *server, struct objects_why 
 {
 	struct s3_error error;
 	s3_http_fetch(f);
+	if (f->proxy && f->failure) { /* it may lead only to the bucket */
+		secret_text_free(f->reply.data);
+		*f = (struct s3_fetch){.url = f->url, .form = f->form};
+		s3_http_fetch(f);
+	}
 	if (f->failure)
 		return objects_fail(why, OXE_NOTREADY, "cannot get credentials from %s: %s", server,
 				    f->failure);
@@ -278,8 +290,9 @@ static char *sts_url(void)
 }
 
 /* AssumeRoleWithWebIdentity, which is not signed. */
-static int web_identity_fetch(const struct s3_source *s, struct s3_temporary *out, struct objects_why *why)
+static int web_identity_fetch(const struct renewal *r, struct s3_temporary *out, struct objects_why *why)
 {
+	const struct s3_source *s = r->source;
 	char *token;
 	int err = token_read(s->place, &token, why);
 	if (err)
@@ -292,7 +305,7 @@ static int web_identity_fetch(const struct s3_source *s, struct s3_temporary *ou
 	text_add(&form, "&WebIdentityToken=");
 	s3_encode(&form, token, false);
 	char *url = sts_url();
-	struct s3_fetch f = {.url = url, .form = form.data};
+	struct s3_fetch f = {.url = url, .form = form.data, .proxy = r->proxy, .no_proxy = r->no_proxy};
 	err = fetch_run(&f, "STS", why);
 	if (!err && !s3_temporary_xml_parse(text_get(&f.reply), f.reply.len_bytes, out))
 		err = objects_fail(why, OXE_PERM,
@@ -324,12 +337,6 @@ static int container_fetch(const struct s3_source *s, struct s3_temporary *out, 
 	return err;
 }
 
-struct renewal {
-	struct blocking_task task;
-	struct s3_source *source;
-	uint64_t fetches; /* when it was asked for. A later fetch serves it too */
-};
-
 static void renewal_run(struct blocking_task *task)
 {
 	const struct renewal *r = container_of(task, struct renewal, task);
@@ -339,7 +346,7 @@ static void renewal_run(struct blocking_task *task)
 	pthread_mutex_lock(&s->fetching);
 	if (s->fetches == r->fetches) { /* it changes only under both locks */
 		int err = s->kind == SOURCE_PROCESS	   ? process_fetch(s, &fresh, &why)
-			  : s->kind == SOURCE_WEB_IDENTITY ? web_identity_fetch(s, &fresh, &why)
+			  : s->kind == SOURCE_WEB_IDENTITY ? web_identity_fetch(r, &fresh, &why)
 							   : container_fetch(s, &fresh, &why);
 		const int64_t now_s = time(NULL), half_life_s = (fresh.expires_s - now_s) / 2;
 		pthread_mutex_lock(&sources_lock);
@@ -359,18 +366,26 @@ static void renewal_run(struct blocking_task *task)
 
 static void renewal_discard(struct blocking_task *task)
 {
-	free(container_of(task, struct renewal, task));
+	struct renewal *r = container_of(task, struct renewal, task);
+	secret_text_free(r->proxy);
+	free(r->no_proxy);
+	free(r);
 }
 
 /* ---- for requests ---- */
 
 int s3_source_keys(struct s3_source *s, struct blocking_pool *pool, struct objects *store,
-		   struct objects_credentials *out, struct objects_why *why)
+		   const struct objects_credentials *target, struct objects_credentials *out,
+		   struct objects_why *why)
 {
 	pthread_mutex_lock(&sources_lock);
 	if (time(NULL) >= s->renew_s || time(NULL) >= s->keys.expires_s) {
 		struct renewal *r = mem_alloc(sizeof(*r));
-		*r = (struct renewal){{.run = renewal_run, .discard = renewal_discard}, s, s->fetches};
+		*r = (struct renewal){{.run = renewal_run, .discard = renewal_discard},
+				      s,
+				      s->fetches,
+				      s3_trimmed(target->proxy),
+				      s3_trimmed(target->no_proxy)};
 		pthread_mutex_unlock(&sources_lock);
 		int err = blocking_run(pool, store, &r->task, FETCH_WAIT_NS);
 		if (err)
@@ -378,7 +393,7 @@ int s3_source_keys(struct s3_source *s, struct blocking_pool *pool, struct objec
 				       ? err
 				       : objects_fail(why, OXE_NOTREADY,
 						      "the source of the credentials does not respond");
-		free(r);
+		renewal_discard(&r->task);
 		pthread_mutex_lock(&sources_lock);
 	}
 	/* A source that fails does no harm until the keys that it gave have expired. */
