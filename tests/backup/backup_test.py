@@ -305,6 +305,17 @@ def a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated(
             refused(node, "wrong", "backup", "list", "--from", url, *s3().flags, "--passphrase-file", former)
 
 
+def a_bucket_that_keeps_deleted_objects_is_named():
+    plain, versioned = s3().bucket(), s3().bucket()
+    enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    s3().request("PUT", "/" + versioned.split("/")[2], [("versioning", "")], enabled)
+    with site() as node:
+        for name, url in (("plain", plain), ("versioned", versioned)):
+            for words in (("add", name, url, *s3().flags), ("update", name, "--timeout", "90")):
+                said = node.text("target", *words)
+                expect(("lifecycle rule" in said) == (url == versioned), f"{words}: {said}")
+
+
 def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_until_it_takes_over():
     url = s3().bucket()
     with site() as first, site() as second, s3_server.FaultyProxy(s3()) as proxy:
@@ -550,6 +561,7 @@ TESTS = (
     a_folder_that_one_node_does_not_share_is_named,
     a_folder_that_systemd_hides_is_explained,
     only_an_administrator_changes_targets,
+    a_bucket_that_keeps_deleted_objects_is_named,
 )
 LONG_TESTS = (
     a_private_ca_reaches_every_node,

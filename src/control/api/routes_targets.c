@@ -123,6 +123,10 @@ static int target_result(struct call *c, const char *name, bool created, const s
 		js_push_text(warnings, text);
 		free(text);
 	}
+	if (d && checks && js_true(js_get(d->value, "keeps_deleted")) &&
+	    !document_u64(d->value, "immutable_s"))
+		js_push_text(warnings, "the bucket keeps old versions, so deleted backups free no space "
+				       "unless a lifecycle rule deletes noncurrent versions");
 	if (d && target_secret_is_set(d->value, "new_passphrase"))
 		js_push_text(warnings, "a change of the passphrase is unfinished: keep both, and repeat "
 				       "'oxbow target update --new-passphrase-file'");

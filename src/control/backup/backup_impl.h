@@ -85,6 +85,8 @@ void target_passphrase_advance(struct js *record); /* its "new_passphrase" becom
 OX_CHECKED int target_record_open(struct open_target *t, struct js *record, uint64_t patience_ns,
 				  struct node_why *why);
 OX_CHECKED int target_write_probe(struct open_target *t, struct node_why *why);
+/* After that: has the bucket kept the deleted probe as an old version? False also if it does not say. */
+bool target_keeps_deleted(struct open_target *t);
 
 /* ---- backup_lock.c ---- */
 

@@ -1,6 +1,7 @@
 /* backup_target.c: the records of backup targets, and opening a target with what its record holds. See backup.h. */
 #include "control/backup/backup_impl.h"
 
+#include "backup/objects/objects_versions.h"
 #include "backup/repo/repo_immutable.h"
 #include "base/log.h"
 #include "base/master_key_id.h"
@@ -486,11 +487,24 @@ int target_visit_to_check(struct backups *b, const char *ref, struct open_target
 
 /* ---- testing ---- */
 
+#define PROBE_KEY "probe-%s" /* and the node's id */
+
+bool target_keeps_deleted(struct open_target *t)
+{
+	char key[64], node[UUID_TEXT_LEN + 1], *version = NULL;
+	snprintf(key, sizeof(key), PROBE_KEY, uuid_format(node_id(t->backups->node), node));
+	uint64_t size_bytes;
+	const bool is_kept = objects_version_find(t->store, key, 0, &version, NULL) == 0 &&
+			     objects_stat(t->store, key, &size_bytes, NULL) == OXE_NOENT;
+	free(version);
+	return is_kept;
+}
+
 int target_write_probe(struct open_target *t, struct node_why *why)
 {
 	char key[64], node[UUID_TEXT_LEN + 1];
 	struct objects_why said = {""};
-	snprintf(key, sizeof(key), "probe-%s", uuid_format(node_id(t->backups->node), node));
+	snprintf(key, sizeof(key), PROBE_KEY, uuid_format(node_id(t->backups->node), node));
 	int err = target_failed(t, repo_owner_check(t->public.target, &said), &said, why);
 	if (!err)
 		err = target_failed(t, objects_put(t->store, key, node, UUID_TEXT_LEN, &said), &said, why);

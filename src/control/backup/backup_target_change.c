@@ -220,6 +220,9 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 			err = ownership_settle(t, record, settings, why);
 		if (!err && !js_true(js_get(record, "is_read_only")))
 			err = target_write_probe(t, why);
+		if (!err)
+			js_set_bool(record, "keeps_deleted",
+				    !js_true(js_get(record, "is_read_only")) && target_keeps_deleted(t));
 	}
 	if (!err && settings->new_passphrase)
 		err = passphrase_change_begin(name, record, settings->new_passphrase, why);
