@@ -13,7 +13,7 @@ _oxbow_verbs() {
 	schedule) echo "create list show update pause resume run delete" ;;
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
-	attachment) echo "list keep reap link" ;;
+	attachment) echo "list keep reap link shutdown" ;;
 	lease) echo "show take release revoke forget" ;;
 	libvirt) echo "disk attach snapshot hook" ;;
 	key) echo "list rotate" ;;
@@ -131,6 +131,7 @@ _oxbow_options() {
 	"attachment keep") echo "--help --paths-only --state-dir --links" ;;
 	"attachment reap") echo "--help --paths-only --state-dir --links" ;;
 	"attachment link") echo "--help --state-dir" ;;
+	"attachment shutdown") echo "--help --wait --state-dir --links" ;;
 	"lease show") echo "--help" ;;
 	"lease take") echo "--help --incoming --force" ;;
 	"lease release") echo "--help" ;;
@@ -139,13 +140,13 @@ _oxbow_options() {
 	"libvirt disk") echo "--help --links" ;;
 	"libvirt attach") echo "--help --by --state-dir --links" ;;
 	"libvirt snapshot") echo "--help --links" ;;
-	"libvirt hook") echo "--help --by --state-dir --links" ;;
+	"libvirt hook") echo "--help --by --wait --state-dir --links" ;;
 	"key list") echo "--help" ;;
 	"key rotate") echo "--help --timeout" ;;
 	"token create") echo "--help --role --expires --volume" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help --yes" ;;
-	"sso set") echo "--help --issuer --client-id --client-secret-file --issuer-ca --groups-claim --audience" ;;
+	"sso set") echo "--help --issuer --client-id --client-secret-file --issuer-ca --groups-claim --scopes --audience" ;;
 	"sso show") echo "--help" ;;
 	"sso disable") echo "--help --yes" ;;
 	"job list") echo "--help --all --all-nodes" ;;

@@ -89,6 +89,8 @@ enum verb_option {
 	OPT_GENERATE_TLS_KEY,
 	OPT_BY,
 	OPT_GUEST_BY,
+	OPT_GUEST_WAIT_S,
+	OPT_HANG_S,
 	OPT_AS,
 	OPT_OWNER,
 	OPT_UNTIL_REBOOT,
@@ -210,6 +212,7 @@ enum verb_option {
 	OPT_CLIENT_SECRET_FILE,
 	OPT_ISSUER_CA,
 	OPT_GROUPS_CLAIM,
+	OPT_SCOPES,
 	OPT_AUDIENCE,
 	OPT_AUDIT_ABOUT,
 	OPT_AUDIT_WHO,
@@ -344,6 +347,7 @@ int detach_run(struct cli *cli);
 int attachment_list(struct cli *cli);
 int attachment_reap(struct cli *cli);
 int attachment_link(struct cli *cli);
+int attachment_shutdown(struct cli *cli);
 int attach_on(struct cli *cli);
 int detach_on(struct cli *cli);
 int attachment_list_all(struct cli *cli);

@@ -48,6 +48,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 				    "that client's secret, if it has one ('-': standard input)"},
 	[OPT_ISSUER_CA] = {"issuer-ca", "FILE", "trust this CA (PEM) for the provider [the system's CAs]"},
 	[OPT_GROUPS_CLAIM] = {"groups-claim", "NAME", "the claim that lists a user's groups [groups]"},
+	[OPT_SCOPES] = {"scopes", "LIST",
+			"the scopes that a login asks for, beside openid [those of profile,email,groups that "
+			"the provider lists]"},
 	[OPT_AUDIENCE] = {"audience", "NAME",
 			  "also accept bearer tokens for this audience, beside the client id"},
 	[OPT_AUDIT_ABOUT] = {"about", "VOLUME", "only volumes that have or had this name or UUID"},
@@ -201,6 +204,10 @@ const struct option_text option_texts[OPT_COUNT] = {
 		 "require the host to use TLS with this key, NVMeTLSkey-1:...: ('-': standard input)"},
 	[OPT_GENERATE_TLS_KEY] = {"generate-tls-key", NULL, "generate a TLS key and print it once"},
 	[OPT_BY] = {"by", "TRANSPORT", "nvme, ublk or nbd; by default the first of these that is available"},
+	[OPT_GUEST_WAIT_S] =
+		{"wait", "SECONDS",
+		 "wait this long for unavailable disks [60, or until 10 minutes after the boot]"},
+	[OPT_HANG_S] = {"wait", "SECONDS", "how long a device may take to respond [45]"},
 	[OPT_GUEST_BY] = {"by", "TRANSPORT",
 			  "nvme or ublk, by default the first that is available; or nbd, which fails when "
 			  "the daemon restarts"},
@@ -542,6 +549,9 @@ const struct verb verbs[] = {
 	 attachment_reap},
 	{"attachment", "link", "UUID [PARTITION]", "print an attached volume's or partition's link name, for udev", NULL, OPTIONS(OPT_STATE_DIR), 0, 1, 2,
 	 attachment_link},
+	{"attachment", "shutdown", "", "disconnect the devices that do not respond, so that this host can shut down",
+	 "Their unwritten data is lost. It watches each device until it gets SIGTERM. Run during a shutdown by oxbow-shutdown.service.",
+	 OPTIONS(OPT_HANG_S, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0, attachment_shutdown},
 
 	{"lease", "show", "VOLUME", "show which hosts hold a volume's lease", NULL, 0, 0, 1, 1, lease_show},
 	{"lease", "take", "VOLUME", "give this node a volume's lease, for a virtual machine",
@@ -566,7 +576,7 @@ const struct verb verbs[] = {
 	 "Run it on the guest's host. The guest is thawed even if the command fails or is killed. Without an agent, the snapshot is as after a power loss.",
 	 OPTIONS(OPT_LINKS), 0, 2, 2, libvirt_snapshot},
 	{"libvirt", "hook", "OPERATION", "attach or detach the volumes of the guest on standard input, for libvirt's hook",
-	 "Run by /etc/libvirt/hooks/qemu.d/oxbow. The operations are migrate, prepare and release; others do nothing.", OPTIONS(OPT_GUEST_BY, OPT_STATE_DIR, OPT_LINKS), 0, 1, 1,
+	 "Run by /etc/libvirt/hooks/qemu.d/oxbow. The operations are migrate, prepare and release; others do nothing.", OPTIONS(OPT_GUEST_BY, OPT_GUEST_WAIT_S, OPT_STATE_DIR, OPT_LINKS), 0, 1, 1,
 	 libvirt_hook},
 
 	{"key", "list", "", "list the master keys, the volumes under them, and the nodes that have them", NULL, 0, 0, 0, 0, key_list},
@@ -583,7 +593,7 @@ const struct verb verbs[] = {
 	{"sso", "set", "[GROUP=ROLE]...", "set up or change single sign-on with an OpenID Connect provider",
 	 "ROLE is read, operate, admin or none. Settings and groups that you omit are unchanged, and '' clears an optional setting. "
 	 "Lowering a role, or changing the issuer, the client or the claim, ends all sessions of single sign-on.",
-	 OPTIONS(OPT_ISSUER, OPT_CLIENT_ID, OPT_CLIENT_SECRET_FILE, OPT_ISSUER_CA, OPT_GROUPS_CLAIM, OPT_AUDIENCE), 0, 0, INT_MAX, sso_set},
+	 OPTIONS(OPT_ISSUER, OPT_CLIENT_ID, OPT_CLIENT_SECRET_FILE, OPT_ISSUER_CA, OPT_GROUPS_CLAIM, OPT_SCOPES, OPT_AUDIENCE), 0, 0, INT_MAX, sso_set},
 	{"sso", "show", "", "show the settings of single sign-on, without the secret", NULL, 0, 0, 0, 0, sso_show},
 	{"sso", "disable", "", "turn single sign-on off, delete its settings and end its sessions", NULL, OPTIONS(OPT_YES_UNASKED), 0, 0, 0, sso_disable},
 

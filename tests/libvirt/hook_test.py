@@ -82,7 +82,7 @@ def other_guests_are_left_alone_without_a_daemon_or_the_command():
             expect(hook(host, operation, xml) == xml, f"{operation} has changed the XML")
         expect(not os.listdir(directory), f"it has made {os.listdir(directory)}")
         ours = domain(f"<disk><source dev='{host.links}/libvirt-{harness.new_id()}'/><target dev='vda'/></disk>")
-        hook(host, "prepare", ours, "disk vda of guest web & $(co): ")
+        hook(host, "prepare", ours, "disk vda of guest web & $(co): ", by=("--wait", "1"))
         hook(host, "prepare", ours[:-1], "cannot read the guest's XML")
 
         script = pathlib.Path(harness.ROOT, "dist/libvirt-hook").read_text().replace("@bindir@", directory)
@@ -176,6 +176,26 @@ def a_volume_under_an_overlay_of_libvirts_own_is_attached():
     return None
 
 
+def a_guest_that_starts_before_its_daemon_waits_for_its_disk():
+    if reason := why_not():
+        return reason
+    with host_and_daemon("db") as (host, daemon):
+        xml = domain(disk(host, daemon, "db"))
+        daemon.kill()
+        command = host.command("libvirt", "hook", "prepare", "--by", "nbd")
+        command = [word for word in command if word not in ("-o", "json", "--json")]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as prepare:
+            prepare.stdin.write(xml)
+            prepare.stdin.close()
+            said = prepare.stderr.readline()
+            daemon.start()
+            expect("waits for up to" in said and prepare.wait() == 0 and host.listed(), f"it said: {said}")
+        hook(host, "release", xml)
+        deleted = domain(f"<disk><source dev='{host.links}/libvirt-{harness.new_id()}'/><target dev='vda'/></disk>")
+        hook(host, "prepare", deleted, "disk vda", by=("--wait", "3600"))
+    return None
+
+
 def a_release_outlasts_a_restart_of_the_daemon():
     if reason := why_not():
         return reason
@@ -239,5 +259,6 @@ if __name__ == "__main__":
     TESTS = [a_disk_names_its_volume_by_id_and_bad_input_is_refused, other_guests_are_left_alone_without_a_daemon_or_the_command,
              a_volume_has_one_guest_unless_it_is_shareable, only_the_start_that_follows_a_migration_gets_an_incoming_lease,
              a_guest_that_has_lost_its_disk_does_not_get_it_back_by_migrating, a_volume_under_an_overlay_of_libvirts_own_is_attached,
+             a_guest_that_starts_before_its_daemon_waits_for_its_disk,
              a_release_outlasts_a_restart_of_the_daemon, a_guest_is_thawed_however_its_snapshot_ends]
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

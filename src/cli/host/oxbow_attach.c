@@ -18,13 +18,16 @@
 #include "host/host_text.h"
 
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #define DEFAULT_STATE_DIR "/var/lib/oxbow/attach"
 #define DEFAULT_LINKS_DIR "/dev/oxbow"
 #define DEFAULT_OWNER	  "admin"
 #define UBLK_CONTROL	  "/dev/ublk-control"
+#define HANG_WAIT_S	  45 /* longer than a fail-over, and shorter than systemd waits for an unmount */
 #define AUDIT_TIMEOUT_MS  1000
 #define NAME_TIMEOUT_MS	  5000
 #define REASONS_SIZE	  2400
@@ -1203,6 +1206,53 @@ bool attachment_is_followed(struct cli *cli)
 	const bool is_followed = attach_is_followed(&w.attach);
 	work_end(&w, EXIT_DONE);
 	return is_followed;
+}
+
+/* systemd's last step is to end all processes. It would wait for minutes for one that is in a read, so each device is looked at once more. */
+static volatile sig_atomic_t is_shutdown_ending;
+
+static void on_shutdown_end(int signal_number)
+{
+	(void)signal_number;
+	is_shutdown_ending = 1;
+}
+
+/* Each device gets a process, so that their waits do not add up. */
+static void shutdown_watch(void *ctx, const struct attach_record *r, int err)
+{
+	struct work *w = ctx;
+	const char *wait = w->cli->values[OPT_HANG_S];
+	const unsigned wait_s = wait ? (unsigned)duration_value(wait, "--wait", 3600, NS_PER_S) : HANG_WAIT_S;
+	if (!wait_s)
+		fail(EXIT_USAGE, "", "--wait must be at least 1 s");
+	const pid_t child = err ? 1 : fork();
+	if (child < 0)
+		show_remark(w->cli, "oxbow: cannot watch %s: %s", r->volume, strerror(errno));
+	if (child)
+		return;
+	sigaction(SIGTERM, &(struct sigaction){.sa_handler = on_shutdown_end}, NULL);
+	signal(SIGHUP, SIG_IGN);
+	/* The record is not read again, because its file system may be unmounted first. */
+	for (bool is_last = false; !is_last;) {
+		is_last = is_shutdown_ending;
+		if (attach_hang_end(&w->attach, r, is_last ? 1000 : wait_s * 1000))
+			break;
+		if (!is_shutdown_ending)
+			sleep(1);
+	}
+	_exit(EXIT_DONE);
+}
+
+int attachment_shutdown(struct cli *cli)
+{
+	struct work w;
+	work_begin(&w, cli);
+	int err = attach_walk(&w.attach, shutdown_watch, &w);
+	if (err)
+		fail_attach(&w, err);
+	while (wait(NULL) > 0)
+		;
+	return work_end(&w, EXIT_DONE);
 }
 
 int attachment_reap(struct cli *cli)

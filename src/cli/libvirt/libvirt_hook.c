@@ -22,12 +22,18 @@
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/sysinfo.h>
 #include <unistd.h>
 
 #define MARK_DIR   "/run/oxbow-libvirt"
 #define STORED_DIR "/etc/libvirt/qemu"
 
-enum { OWNER_SIZE = sizeof(ATTACH_GUEST_OWNER) + UUID_TEXT_LEN, DETACH_PATIENCE_S = 20 };
+enum {
+	OWNER_SIZE = sizeof(ATTACH_GUEST_OWNER) + UUID_TEXT_LEN,
+	DETACH_PATIENCE_S = 20,
+	START_PATIENCE_S = 60,
+	BOOT_PATIENCE_S = 600
+};
 
 static const char *owner_of(const struct guest *guest, char owner[OWNER_SIZE])
 {
@@ -195,6 +201,55 @@ static bool guest_release(struct cli *cli, const struct guest *guest, time_t pat
 	return false;
 }
 
+/* ---- waiting for the cluster ------------------------------------------------------------------------------------------- */
+
+/* True, with the reason, if the disk cannot be attached now, but may be later. Any other trouble is left to the attach. */
+static bool disk_is_awaited(const struct cli *cli, const struct guest_disk *disk, struct text *why)
+{
+	struct answer stats = daemon_get_any(cli, "/v1/stats", "", ""), volume = {0};
+	if (!stats.status) {
+		text_printf(why, "cannot reach oxbowd: %s", stats.why);
+	} else if (js_true(js_get(stats.body, "metastore_is_away"))) {
+		text_add(why, "the metastore is unreachable");
+	} else {
+		volume = daemon_get_any(cli, "/v1/volumes/", disk->volume_id, "");
+		if (!volume.status || volume.status == 503)
+			text_add(why, volume.status ? js_path_text(volume.body, "message") : volume.why);
+		else if (strcmp(js_path_text(volume.body, "health"), "unavailable") == 0)
+			text_printf(why, "%s is unavailable: %s", js_path_text(volume.body, "name"),
+				    js_path_text(volume.body, "status.message"));
+	}
+	answer_free(&stats);
+	answer_free(&volume);
+	return why->len_bytes > 0;
+}
+
+/* libvirt starts a guest only once at boot, and after a power cut the other nodes may take minutes longer. */
+static void disks_await(const struct cli *cli, const struct guest *guest)
+{
+	const char *given = cli->values[OPT_GUEST_WAIT_S];
+	struct sysinfo machine;
+	time_t wait_s = given ? (time_t)duration_value(given, "--wait", 86400, NS_PER_S) : START_PATIENCE_S;
+	if (!given && sysinfo(&machine) == 0 && BOOT_PATIENCE_S - machine.uptime > wait_s)
+		wait_s = BOOT_PATIENCE_S - machine.uptime;
+	if (!given && geteuid() != 0) /* a user's own libvirt cannot attach at any time */
+		return;
+	const time_t deadline_s = clock_s() + wait_s;
+	bool has_told = false;
+	for (const struct guest_disk *disk = guest->disks; disk < guest->disks + guest->disk_count; disk++) {
+		struct text why = {0};
+		/* After the deadline the attach is tried all the same, and says what is wrong. */
+		while (*disk->volume_id && clock_s() < deadline_s && disk_is_awaited(cli, disk, &why)) {
+			if (!has_told)
+				show_remark(cli, "oxbow: guest %s waits for up to %lld s for disk %s: %s",
+					    guest->name, (long long)wait_s, disk->target, why.data);
+			has_told = true;
+			text_free(&why);
+			sleep(1);
+		}
+	}
+}
+
 /* ---- telling a migration from a start ---------------------------------------------------------------------------------- */
 
 static void mark_path(const struct cli *cli, const struct guest *guest, char path[PATH_MAX])
@@ -255,6 +310,8 @@ int libvirt_hook(struct cli *cli)
 		migration_begin(cli, guest, &xml);
 	} else if (has_volumes && strcmp(operation, "prepare") == 0) {
 		bool is_incoming = migration_consume(cli, guest);
+		if (!is_incoming)
+			disks_await(cli, guest);
 		/* What a failed release has left may have another kind of lease. */
 		is_done = guest_release(cli, guest, 0);
 		for (unsigned i = 0; is_done && i < guest->disk_count; i++) {

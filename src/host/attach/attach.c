@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #define ANSWER_TIMEOUT_MS 15000
+#define LAST_LOOK_MS	  2000
 #define UDEV_TIMEOUT_MS	  10000
 
 typedef void (*told_fn)(struct attach *a, const struct attach_record *r, const char *what, int err);
@@ -731,6 +732,29 @@ int attach_reap(struct attach *a, told_fn told)
 		left += reap_one(a, &ids.list[i], told);
 	free(ids.list);
 	return err ? err : (int)left;
+}
+
+/* ---- shutting down --------------------------------------------------------------------------------------------------- */
+
+bool attach_hang_end(struct attach *a, const struct attach_record *r, unsigned timeout_ms)
+{
+	struct attach_device d;
+	int fd = -1, err = look(a, r, &d);
+	if (!err)
+		err = hold_open(d.probe, O_RDONLY | O_DIRECT, true, timeout_ms, &fd);
+	if (err == OXE_TIMEOUT && *d.path) /* a signal ends the wait too */
+		err = hold_open(d.probe, O_RDONLY | O_DIRECT, true, LAST_LOOK_MS, &fd);
+	if (fd >= 0)
+		close(fd);
+	if (err != OXE_TIMEOUT || !*d.path)
+		return false;
+	/* Without the volume's lock, whose holder may be waiting for this device. */
+	attach_note(a, "%s does not respond, so %s is disconnected; any unwritten data is lost", r->volume,
+		    d.path);
+	if (way_of(a, r)->unmake(a, r, -1, true) == 0)
+		return true;
+	attach_note(a, "%s", a->why);
+	return false;
 }
 
 /* ---- telling --------------------------------------------------------------------------------------------------------- */

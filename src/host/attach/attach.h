@@ -129,6 +129,9 @@ OX_CHECKED int attach_remove(struct attach *a, const struct uuid *id, const char
  * OXE_BUSY: left, as it is in use. Returns how many failed, or an OXE_ code if nothing could be looked at. */
 OX_CHECKED int attach_reap(struct attach *a, void (*told)(struct attach *a, const struct attach_record *r,
 							  const char *what, int err));
+/* For a shutdown: if a read takes this long, removes the device by force, so that all I/O that waits for it fails. The record and the lease stay
+ * for the next boot. True: it was removed. */
+bool attach_hang_end(struct attach *a, const struct attach_record *r, unsigned timeout_ms);
 /* Only brings the paths of attachments by NVMe up to date. 0, or an OXE_ code if nothing could be looked at. */
 OX_CHECKED int attach_paths_update(struct attach *a);
 /* Declares, until this process ends, that it runs attach_paths_update() whenever paths change. Only then is it safe to connect to no more nodes
