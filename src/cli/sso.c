@@ -17,7 +17,8 @@ static int settings_print(const struct cli *cli, struct answer *a)
 						{"Client secret stored", "has_client_secret", COLUMN_YES},
 						{"Own CA", "has_ca", COLUMN_YES},
 						{"Further audience", "audience", COLUMN_TEXT},
-						{"Groups claim", "groups_claim", COLUMN_TEXT}};
+						{"Groups claim", "groups_claim", COLUMN_TEXT},
+						{"Scopes", "scopes", COLUMN_TEXT}};
 	if (!js_true(js_get(a->body, "is_enabled"))) {
 		show_done(cli, a, "single sign-on is off");
 		return answer_done(a);
@@ -58,11 +59,9 @@ int sso_set(struct cli *cli)
 		const char *field;
 		enum verb_option option;
 		bool is_file;
-	} settings[] = {{"issuer", OPT_ISSUER, false},
-			{"client_id", OPT_CLIENT_ID, false},
-			{"audience", OPT_AUDIENCE, false},
-			{"groups_claim", OPT_GROUPS_CLAIM, false},
-			{"client_secret", OPT_CLIENT_SECRET_FILE, true},
+	} settings[] = {{"issuer", OPT_ISSUER, false},	   {"client_id", OPT_CLIENT_ID, false},
+			{"audience", OPT_AUDIENCE, false}, {"groups_claim", OPT_GROUPS_CLAIM, false},
+			{"scopes", OPT_SCOPES, false},	   {"client_secret", OPT_CLIENT_SECRET_FILE, true},
 			{"ca", OPT_ISSUER_CA, true}};
 	struct js *body = js_object();
 	for (size_t i = 0; i < ARRAY_COUNT(settings); i++) {

@@ -14,15 +14,18 @@ import ssl
 import subprocess
 import sys
 import time
+import types
 import urllib.error
 import urllib.parse
 import urllib.request
+from unittest import mock
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import etcd  # noqa: E402
 import harness  # noqa: E402
+from backup.s3_server import FaultyProxy  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 FOLDER = os.path.join(harness.ROOT, "tests", "oidc")
@@ -210,6 +213,57 @@ def only_valid_tokens_of_the_provider_pass():
         expect(node.ask("POST", "/v1/sso/login", body={"redirect_uri": "x" * 20000})[0] == 413, "a large body from a stranger")
 
 
+def a_refusal_says_what_the_provider_sent_and_an_unverified_address_admits_nobody():
+    with one_node() as (provider, node):
+        address = "boss@example.org"
+        for claim, claims, status, said in (
+            ("groups", {"groups": ["/storage-admins"]}, 403, 'sent ["/storage-admins"]'),
+            ("groups", {"groups": ["\u00e9" * 30] * 200}, 403, "..."),
+            ("groups", {"groups": None, "_claim_names": {"groups": "src1"}}, 403, "too many groups"),
+            ("groups", {"email": address, "email_verified": False}, 200, "admin"),
+            ("email", {"email": address, "email_verified": True}, 200, "admin"),
+            ("email", {"email": address, "email_verified": "true"}, 200, "admin"),
+            ("email", {"email": address, "xms_edov": True}, 200, "admin"),
+            ("email", {"email": address, "email_verified": False}, 403, "not verified"),
+            ("email", {"email": address, "email_verified": "false"}, 403, "not verified"),
+            ("email", {"email": address}, 403, "not verified"),
+            ("upn", {"upn": address, "email": address, "email_verified": False}, 403, "not verified"),
+        ):
+            node.oxbow("sso", "set", "--groups-claim", claim, f"{address}=admin")
+            found = verdict(node, provider.jwt(**claims))
+            expect(found[0] == status and said in found[1], f"{claims}: {found}")
+        node.oxbow("sso", "set", "--groups-claim", "email")
+        statuses = [node.ask("POST", "/v1/sso/session", body=provider.log_in(node, user))[0] for user in ("alice", "mallory")]
+        expect(statuses == [201, 403], f"logins with a verified and an unverified address: {statuses}")
+
+
+def scopes_can_be_chosen_and_a_discovery_url_finds_an_issuer_with_a_slash():
+    with one_node() as (provider, node):
+        for scopes, asked in (("openid, profile x&y", "openid profile x&y"), ("openid", "openid"), ("", "openid profile email groups")):
+            expect(node.oxbow("sso", "set", "--scopes", scopes)["scopes"] == (scopes or None), "the setting")
+            url = node.ask("POST", "/v1/sso/login", body={"redirect_uri": CONSOLE})[1]["url"]
+            expect(dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(url).query))["scope"] == asked, url)
+        node.oxbow("sso", "disable")
+        provider.control("slash")
+        pasted = {"issuer": provider.issuer + "/.well-known/openid-configuration", "client_id": "oxbow"}
+        for body in ({**pasted, "client_secret": SECRET}, pasted):
+            shown = node.api.call("PATCH", "/v1/sso", body)
+            expect(shown["issuer"] == provider.issuer + "/" and shown["has_client_secret"], f"{shown}")
+
+
+def the_provider_is_reached_through_the_daemons_proxy():
+    with harness.scratch_dir() as directory, provider_running(etcd.certificate(directory, "provider")) as provider:
+        place = urllib.parse.urlsplit(provider.issuer)
+        with (
+            FaultyProxy(types.SimpleNamespace(port=place.port, credentials_file=None)) as proxy,
+            mock.patch.dict(os.environ, HTTPS_PROXY=proxy.endpoint, https_proxy="", NO_PROXY="", no_proxy=""),
+            harness.running(clusters.lone_node(directory, 0)) as node,
+        ):
+            ca = f"{directory}/provider.crt"
+            node.oxbow("sso", "set", "--issuer", provider.issuer, "--client-id", "oxbow", "--issuer-ca", ca, *ROLES)
+            expect(node.accepts(provider.jwt()) and set(proxy.requests) == {("CONNECT", place.netloc)}, f"{proxy.requests}")
+
+
 def keys_are_rotated_and_a_provider_that_is_down_holds_nobody_up():
     with one_node() as (provider, node):
         token, first = node.token("t"), provider.jwt()
@@ -265,6 +319,9 @@ TESTS = [
     strangers_are_counted_and_a_login_needs_the_metastore,
     a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_name,
     only_valid_tokens_of_the_provider_pass,
+    a_refusal_says_what_the_provider_sent_and_an_unverified_address_admits_nobody,
+    scopes_can_be_chosen_and_a_discovery_url_finds_an_issuer_with_a_slash,
+    the_provider_is_reached_through_the_daemons_proxy,
     keys_are_rotated_and_a_provider_that_is_down_holds_nobody_up,
 ]
 

@@ -8,6 +8,7 @@
 //   POST /test/rotate?alg=ES256&keep=1    sign with a new key; without `keep`, the old ones are withdrawn
 //   POST /test/sign                       {"header", "claims"} as a JWT. With "alg": "HS256", the secret is the public key
 //   POST /test/hang?on=1                  answer nothing but these routes
+//   POST /test/slash                      from now on, its issuer ends in a slash
 //   POST /test/count                      how often the keys were fetched
 import crypto from "node:crypto";
 import fs from "node:fs";
@@ -29,23 +30,24 @@ console.info = console.warn = () => {};
 let keys = [];
 let provider;
 let hangs = false;
+let slash = "";
 let keyFetches = 0;
 
 function rotate(alg, keep) {
   const pair = alg === "ES256" ? crypto.generateKeyPairSync("ec", { namedCurve: "P-256" }) : crypto.generateKeyPairSync("rsa", { modulusLength: 2048 });
   keys = [{ ...pair, alg, kid: crypto.randomUUID() }, ...(keep ? keys : [])];
   const client = { redirect_uris: redirects, id_token_signed_response_alg: alg };
-  provider = new Provider(issuer, {
+  provider = new Provider(issuer + slash, {
     clients: [
       { ...client, client_id: "oxbow", client_secret: SECRET },
       { ...client, client_id: "oxbow-public", token_endpoint_auth_method: "none" },
     ],
     jwks: { keys: keys.map((key) => ({ ...key.privateKey.export({ format: "jwk" }), kid: key.kid, alg: key.alg, use: "sig" })) },
     cookies: { keys: ["for tests"] },
-    claims: { openid: ["sub"], profile: ["preferred_username"], groups: ["groups"] },
+    claims: { openid: ["sub"], profile: ["preferred_username"], email: ["email", "email_verified"], groups: ["groups"] },
     pkce: { required: () => true },
     features: { devInteractions: { enabled: false } },
-    findAccount: (_, id) => ({ accountId: id, claims: () => ({ sub: id, preferred_username: id.replace("id-", ""), groups: GROUPS[id.replace("id-", "")] }) }),
+    findAccount: (_, id) => ({ accountId: id, claims: () => ({ sub: id, email: "boss@example.org", email_verified: id === "id-alice", preferred_username: id.replace("id-", ""), groups: GROUPS[id.replace("id-", "")] }) }),
   });
 }
 
@@ -75,7 +77,8 @@ async function interact(request, response) {
 server.on("request", async (request, response) => {
   const { pathname, searchParams } = new URL(request.url, issuer);
   if (pathname === "/test/sign") return response.end(sign(JSON.parse(await text(request))));
-  if (pathname === "/test/rotate") rotate(searchParams.get("alg") ?? "RS256", searchParams.has("keep"));
+  if (pathname === "/test/slash") slash = "/";
+  if (pathname === "/test/rotate" || pathname === "/test/slash") rotate(searchParams.get("alg") ?? "RS256", searchParams.has("keep"));
   if (pathname === "/test/hang") hangs = searchParams.has("on");
   if (pathname.startsWith("/test/")) return response.end(String(keyFetches));
   if (hangs) return undefined;

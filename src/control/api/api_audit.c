@@ -258,7 +258,7 @@ static bool role_describe(void *call, const char *group, struct js *role)
 static void fields_describe(struct call *c, const struct field *fields, const struct field_value *values)
 {
 	static const char harmless[] = " name path node pool to copies role duty zone tags snapshot backup "
-				       "target host issuer client_id audience groups_claim by owner ";
+				       "target host issuer client_id audience groups_claim scopes by owner ";
 	for (const struct field *f = fields; f->name; f++) {
 		const struct field_value *value = &values[f - fields];
 		const size_t length = strlen(f->name);

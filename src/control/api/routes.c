@@ -620,7 +620,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/sso", sso_get, API_ADMIN, .statuses = "200"},
 	{"PATCH",  "/v1/sso", sso_patch, API_ADMIN,
 	 .body = {{"issuer", FIELD_REF, false}, {"client_id", FIELD_REF, false}, {"client_secret", FIELD_LONG_TEXT, false}, {"ca", FIELD_LONG_TEXT, false},
-		  {"audience", FIELD_TEXT, false}, {"groups_claim", FIELD_TEXT, false}, {"roles", FIELD_OBJECT, false}}, .statuses = "200"},
+		  {"audience", FIELD_TEXT, false}, {"groups_claim", FIELD_TEXT, false}, {"scopes", FIELD_TEXT, false}, {"roles", FIELD_OBJECT, false}}, .statuses = "200"},
 	{"DELETE", "/v1/sso", sso_delete, API_ADMIN, .statuses = "204"},
 #define PUBLIC API_NOBODY, .is_public = true, .is_report = true
 	{"GET",    "/v1/sso/login", sso_login_get, PUBLIC, .statuses = "200"},

@@ -131,6 +131,17 @@ const struct js *jwt_claim(const struct js *claims, const char *name)
 	return js_get(claims, name);
 }
 
+bool jwt_is_unverified_email(const struct js *claims, const char *name)
+{
+	/* Cognito sends a text, and Entra ID has a claim of its own. */
+	const struct js *said =
+		js_get(claims, js_get(claims, "email_verified") ? "email_verified" : "xms_edov");
+	const struct js *value = jwt_claim(claims, name);
+	if (!value || js_true(said) || jwt_list_has(said, "true"))
+		return false;
+	return strcmp(name, "email") == 0 || (said && js_equal(value, js_get(claims, "email")));
+}
+
 enum api_role jwt_role(const struct js *groups, const struct js *roles)
 {
 	enum api_role highest = API_NOBODY, role;

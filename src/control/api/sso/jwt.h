@@ -31,6 +31,8 @@ const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *ru
 
 /* By its name, or else by a path with dots, like "realm_access.roles". NULL: there is none. */
 const struct js *jwt_claim(const struct js *claims, const char *name);
+/* Is that claim an e-mail address for which the provider does not vouch? With many providers, a user can enter anybody's. */
+bool jwt_is_unverified_email(const struct js *claims, const char *name);
 /* The highest role that `roles` gives to one of `groups`, which is a list or one name. */
 enum api_role jwt_role(const struct js *groups, const struct js *roles);
 /* The first of preferred_username, a verified email, and sub. */

@@ -47,7 +47,13 @@ static void login_begin(struct call *c, const struct js *settings, const struct 
 	char *challenge = digest_of("", verifier.data), *state = digest_of("state ", verifier.data),
 	     *nonce = digest_of("nonce ", verifier.data);
 	text_printf(&url, "%s%cresponse_type=code&scope=openid", endpoint, strchr(endpoint, '?') ? '&' : '?');
-	for (size_t i = 0; i < ARRAY_COUNT(scopes);
+	char *chosen = mem_strdup(document_text(settings, "scopes"));
+	const bool has_chosen = *chosen;
+	for (char *rest = chosen, *scope; (scope = strsep(&rest, ", "));)
+		if (*scope && strcmp(scope, "openid") != 0)
+			query_add(&url, "%20", scope);
+	free(chosen);
+	for (size_t i = 0; !has_chosen && i < ARRAY_COUNT(scopes);
 	     i++) /* some providers refuse a scope that they do not know */
 		if (supported ? jwt_list_has(supported, scopes[i]) : strcmp(scopes[i], "groups") != 0)
 			text_printf(&url, "%%20%s", scopes[i]);
@@ -132,8 +138,9 @@ static int user_info_add(struct call *c, const struct js *settings, const struct
 {
 	const char *url = document_text(configuration, "userinfo_endpoint");
 	struct js *info;
-	if (jwt_claim(claims, document_text(settings, "groups_claim")) || !*url || !*access_token ||
-	    !text_is_printable(access_token))
+	const char *claim = document_text(settings, "groups_claim");
+	if ((jwt_claim(claims, claim) && !jwt_is_unverified_email(claims, claim)) || !*url ||
+	    !*access_token || !text_is_printable(access_token))
 		return 0;
 	char *authorization = mem_printf("Bearer %s", access_token);
 	int err =
@@ -143,6 +150,13 @@ static int user_info_add(struct call *c, const struct js *settings, const struct
 	if (!err && !js_equal(js_get(info, "sub"), js_get(claims, "sub")))
 		err = why_set(&c->why, OXE_PERM,
 			      "the identity provider's UserInfo is about another user than its ID token");
+	/* One source's verification says nothing about the other's address. */
+	const bool is_other_address = !err && !js_equal(js_get(info, "email"), js_get(claims, "email"));
+	if (is_other_address && js_get(claims, "email") && !js_get(claims, "email_verified") &&
+	    js_get(info, "email_verified"))
+		js_set_bool(claims, "email_verified", false);
+	else if (is_other_address && !js_get(claims, "email") && js_get(claims, "email_verified"))
+		js_set_bool(claims, "email_verified", js_true(js_get(info, "email_verified")));
 	if (!err)
 		js_walk(info, claim_add, claims);
 	js_free(info);

@@ -261,15 +261,35 @@ int sso_caller(const struct js *settings, const struct js *claims, struct api_ca
 	if (user_is_maker(out->user)) /* or its sessions would outlast the loss of its role */
 		*strchr(out->user, ' ') = '_';
 	snprintf(out->name, sizeof(out->name), "user %s", out->user);
-	out->role = jwt_role(groups, js_get(settings, "roles"));
+	const bool is_unverified = jwt_is_unverified_email(claims, claim);
+	out->role = is_unverified ? API_NOBODY : jwt_role(groups, js_get(settings, "roles"));
 	if (out->role)
 		return 0;
-	if (groups)
-		why_set(why, OXE_PERM, "%s is in no group that has a role", out->name);
-	else
+	if (is_unverified) {
+		why_set(why, OXE_PERM,
+			"%s has no role: the identity provider has not verified the e-mail address",
+			out->name);
+		why_hint(why, "verify it there; the provider must send email_verified (Entra ID: xms_edov)");
+	} else if (groups) {
+		char *sent = js_print(groups, false), shown[200];
+		text_utf8(shown, sizeof(shown), sent);
+		why_set(why, OXE_PERM, "%s is in no group that has a role; the identity provider sent %s%s",
+			out->name, shown, strlen(sent) > strlen(shown) ? "..." : "");
+		why_hint(why, "an administrator can give a group a role, by exactly the name that was sent: "
+			      "oxbow sso set GROUP=read");
+		free(sent);
+	} else if (js_get(js_get(claims, "_claim_names"), claim) || js_get(claims, "hasgroups")) {
+		why_set(why, OXE_PERM,
+			"%s has no role: the user is in too many groups, so the identity provider sent none",
+			out->name);
+		why_hint(why, "have it send only the groups that are assigned to the application, or use "
+			      "application roles: oxbow sso set --groups-claim roles");
+	} else {
 		why_set(why, OXE_PERM, "%s has no role: the identity provider sent no claim \"%.100s\"",
 			out->name, claim);
-	why_hint(why, "an administrator can give a group a role: oxbow sso set GROUP=read");
+		why_hint(why, "an administrator can have the provider send it, or change --groups-claim or "
+			      "--scopes of 'oxbow sso set'");
+	}
 	return OXE_PERM;
 }
 

@@ -9,7 +9,7 @@
 
 static void settings_show(struct call *c, const struct js *settings)
 {
-	static const char *const texts[] = {"issuer", "client_id", "audience", "groups_claim"};
+	static const char *const texts[] = {"issuer", "client_id", "audience", "groups_claim", "scopes"};
 	struct js *roles = js_get(settings, "roles");
 	c->result = js_object();
 	js_set_bool(c->result, "is_enabled", settings != NULL);
@@ -92,20 +92,25 @@ static bool differ(const struct js *a, const struct js *b, const char *key)
 	return strcmp(document_text(a, key), document_text(b, key)) != 0;
 }
 
+#define DISCOVERY_PATH "/.well-known/openid-configuration"
+
 /* Fills `next` from the old settings, which may be NULL, and the request. */
 static int settings_change(struct call *c, const struct js *old, struct js *next, bool *ends_sessions)
 {
-	static const char *const texts[] = {"issuer", "client_id", "client_secret",
-					    "ca",     "audience",  "groups_claim"};
+	static const char *const texts[] = {"issuer",	"client_id",	"client_secret", "ca",
+					    "audience", "groups_claim", "scopes"};
 	struct js *body = c->tidy_body ? js_load(c->tidy_body, strlen(c->tidy_body)) : NULL;
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
 		js_set_text(next, texts[i], document_text(js_get(body, texts[i]) ? body : old, texts[i]));
 	js_free(body);
 	char *issuer_given =
 		mem_strdup(document_text(next, "issuer")); /* providers show it with this suffix */
-	char *suffix = strstr(issuer_given, "/.well-known/openid-configuration");
-	if (suffix)
-		*suffix = '\0';
+	char *suffix = strstr(issuer_given, DISCOVERY_PATH);
+	if (suffix) {
+		suffix[1] = '\0';
+		if (!document_is(old, "issuer", issuer_given))
+			suffix[0] = '\0';
+	}
 	js_set_text(next, "issuer", issuer_given);
 	free(issuer_given);
 	if (!*document_text(next, "groups_claim"))
@@ -161,6 +166,23 @@ static int settings_store(struct call *c, struct js *next, uint64_t revision, bo
 	return !err && ends_sessions ? sessions_end(c) : err;
 }
 
+/* The URL of a provider's configuration does not tell whether its issuer ends in a slash. */
+static int issuer_confirm(struct call *c, struct js *next, struct js **configuration, struct js **keys)
+{
+	struct node_why ignored;
+	if (provider_discover(c->api, next, configuration, keys, &c->why) == 0)
+		return 0;
+	if (!arg_is_set(c, "issuer") || !strstr(arg_text(c, "issuer"), DISCOVERY_PATH))
+		return OXE_INVAL;
+	char *issuer = mem_printf("%s/", document_text(next, "issuer"));
+	js_set_text(next, "issuer", issuer);
+	free(issuer);
+	if (provider_discover(c->api, next, configuration, keys, &ignored) != 0)
+		return OXE_INVAL;
+	c->why = (struct node_why){0};
+	return 0;
+}
+
 int sso_patch(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -173,9 +195,8 @@ int sso_patch(struct call *c)
 	struct js *next = js_object(), *configuration = NULL, *keys = NULL;
 	bool ends_sessions;
 	int err = settings_change(c, old, next, &ends_sessions);
-	if (!err && (differ(old, next, "issuer") || differ(old, next, "ca")) &&
-	    provider_discover(c->api, next, &configuration, &keys, &c->why) != 0)
-		err = OXE_INVAL;
+	if (!err && (differ(old, next, "issuer") || differ(old, next, "ca")))
+		err = issuer_confirm(c, next, &configuration, &keys);
 	if (!err)
 		err = settings_store(c, js_copy(next), revision, ends_sessions);
 	if (!err) {

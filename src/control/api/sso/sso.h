@@ -1,7 +1,7 @@
 /*
  * sso.h: single sign-on with an OpenID Connect provider.
  *
- *     sso/cluster    {"issuer", "client_id", "client_secret", "ca", "audience", "groups_claim", "roles": {GROUP: ROLE}}
+ *     sso/cluster    {"issuer", "client_id", "client_secret", "ca", "audience", "groups_claim", "scopes", "roles": {GROUP: ROLE}}
  *
  * Each node fetches the provider's configuration and keys by itself. A login leaves no state on any node until it has succeeded.
  *
