@@ -9,7 +9,7 @@
 #define MAGIC_BYTES	8
 #define STATE_BYTES_MAX (16 * MiB)
 
-static const uint8_t pack_magic[MAGIC_BYTES] = "OXBPACK1", record_magic[MAGIC_BYTES] = "OXBOWLOG";
+static const char pack_magic[] = "OXBPACK1", record_magic[] = "OXBOWLOG";
 
 /* ---- fields ---- */
 
@@ -236,7 +236,7 @@ bool pack_rows_decode(const void *data, size_t len_bytes, const struct pack_id *
 void pack_trailer_encode(uint32_t table_bytes, uint8_t out[PACK_TRAILER_BYTES])
 {
 	memcpy(out, le32_of(table_bytes).b, 4);
-	memcpy(out + 4, &pack_magic, sizeof(pack_magic));
+	memcpy(out + 4, pack_magic, MAGIC_BYTES);
 }
 
 bool pack_trailer_decode(const uint8_t data[PACK_TRAILER_BYTES], uint64_t pack_bytes, uint32_t *table_bytes)

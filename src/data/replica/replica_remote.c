@@ -634,7 +634,7 @@ static int remote_layer_usage(struct replica *r, const struct uuid *layer_id, st
 {
 	struct remote *m = remote_of(r);
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_USAGE, layer_id, 0);
-	struct replica_wire_usage usage;
+	struct replica_wire_usage usage = {0};
 	uint64_t session = m->session;
 	struct nvme_host_io io = io_of(&w, &usage, sizeof(usage));
 	io.timeout_ns = m->options.control_timeout_ns;
