@@ -39,7 +39,7 @@ install_man('../dist/oxbow.1', '../dist/oxbow-bench.1', '../dist/oxbow-csi.1', '
 install_data('../dist/oxbow.bash', rename: 'oxbow',
   install_dir: get_option('datadir') / 'bash-completion' / 'completions')
 foreach unit : ['oxbowd.service', 'oxbow-attach.service', 'oxbow-attachments.service', 'oxbow-csi.service',
-  'oxbow-paths.service', 'oxbow-metrics.socket', 'oxbow-metrics@.service']
+  'oxbow-paths.service', 'oxbow-shutdown.service', 'oxbow-metrics.socket', 'oxbow-metrics@.service']
   configure_file(input: '../dist' / unit, output: unit,
     configuration: {'bindir': get_option('prefix') / get_option('bindir')},
     install: true, install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system')
@@ -52,3 +52,5 @@ install_data(meson.current_build_dir() / 'libvirt-hook', rename: 'oxbow', instal
 configure_file(input: '../dist/60-oxbow.rules', output: '60-oxbow.rules',
   configuration: {'bindir': get_option('prefix') / get_option('bindir')},
   install: true, install_dir: get_option('prefix') / 'lib' / 'udev' / 'rules.d')
+install_data('../dist/55-oxbow-guests.rules', '../dist/61-oxbow-lvm.rules', install_dir: get_option('prefix') / 'lib' / 'udev' / 'rules.d')
+install_data('../dist/oxbow-host-filters', install_mode: 'rwxr-xr-x', install_dir: get_option('prefix') / 'libexec' / 'oxbow')

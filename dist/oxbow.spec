@@ -92,6 +92,8 @@ if [ "$1" = 0 ]; then
 fi || :
 
 %post client
+systemctl -q enable oxbow-shutdown.service || :
+%{_prefix}/libexec/oxbow/oxbow-host-filters add || :
 [ "$1" != 1 ] || { systemctl -q enable oxbow-attach.service oxbow-paths.service; [ ! -d /run/systemd/system ] || systemctl start oxbow-paths.service; } || :
 [ ! -d /run/systemd/system ] || { systemctl daemon-reload; systemctl try-restart oxbow-attachments.service oxbow-paths.service; } || :
 
@@ -105,7 +107,8 @@ if [ "$1" = 0 ]; then
 		echo "oxbow-client: WARNING: these volumes stay attached: $attached. They no longer follow changes of the cluster," \
 			"and do not return after a reboot. To detach them, install oxbow-client again and run 'oxbow detach'." >&2
 	fi
-	systemctl -q disable oxbow-attach.service oxbow-attachments.service oxbow-paths.service
+	%{_prefix}/libexec/oxbow/oxbow-host-filters remove
+	systemctl -q disable oxbow-attach.service oxbow-attachments.service oxbow-paths.service oxbow-shutdown.service
 	systemctl stop oxbow-attachments.service oxbow-paths.service
 fi || :
 
@@ -140,7 +143,9 @@ fi || :
 %{unitdir}/oxbow-attach.service
 %{unitdir}/oxbow-attachments.service
 %{unitdir}/oxbow-paths.service
-%{_prefix}/lib/udev/rules.d/60-oxbow.rules
+%{unitdir}/oxbow-shutdown.service
+%{_prefix}/lib/udev/rules.d/*-oxbow*.rules
+%{_prefix}/libexec/oxbow
 %{_datadir}/bash-completion/completions/oxbow
 %{_mandir}/man1/oxbow.1*
 

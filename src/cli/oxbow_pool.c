@@ -3,8 +3,11 @@
  */
 #include "health_output.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 /* Returns the path, to be free()d. */
 static char *body_set_place(const struct cli *cli, struct js *body)
@@ -54,6 +57,17 @@ static void body_set_new_name(struct cli *cli, struct js *body)
 	answer_free(&pools[1]);
 }
 
+/* udev looks at a disk again when a writer closes it, and the daemon never does. Until then the disk counts as blank. */
+static void udev_tell(const struct cli *cli, const char *path)
+{
+	struct stat st;
+	const bool is_here = !cli->values[OPT_POOL_NODE] && !strstr(client_socket(cli->client), "://");
+	int fd = is_here && stat(path, &st) == 0 && S_ISBLK(st.st_mode) ? open(path, O_WRONLY | O_CLOEXEC)
+									: -1;
+	if (fd >= 0)
+		close(fd);
+}
+
 int pool_create(struct cli *cli)
 {
 	struct js *body = js_object();
@@ -67,6 +81,7 @@ int pool_create(struct cli *cli)
 	if (cli->values[OPT_FORCE])
 		js_set_text(body, "force", path);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/pools"), body);
+	udev_tell(cli, path);
 	show_done(cli, &a, "pool %s created on %s: %s", js_path_text(a.body, "name"), path,
 		  answer_size(&a, "space.total_bytes"));
 	free(path);

@@ -15,6 +15,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import guest  # noqa: E402
+import harness  # noqa: E402
 from attach.attach_kernel_test import UDEVD  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from proxmox import proxmox_test  # noqa: E402
@@ -33,16 +34,19 @@ def udev_tells_lvm_to_leave_a_guests_disk_alone():
     if not UDEVD:
         return print("SKIP udev is not installed (OXBOW_UDEVD)")
     os.makedirs("/run/udev/rules.d")
-    shutil.copy(f"{proxmox_test.PLUGIN_DIR}/61-oxbow-proxmox.rules", "/run/udev/rules.d")
+    shutil.copy(f"{harness.ROOT}/dist/55-oxbow-guests.rules", "/run/udev/rules.d")
     with subprocess.Popen([UDEVD]) as udev:
         try:
             wait_until(lambda: os.path.exists("/run/udev/control"), "udev's socket")
             with proxmox() as (a, _, _):
+                os.symlink(f"{a.host.links}-guests", "/dev/oxbow-guests")
                 number = os.stat(a.activate(a.allocate())).st_rdev
                 noted = pathlib.Path(f"/run/udev/data/b{os.major(number)}:{os.minor(number)}")
-                wait_until(lambda: noted.exists() and "DM_UDEV_DISABLE_OTHER_RULES_FLAG=1" in noted.read_text(), "the flag on the device")
+                flag = "UDEV_DISABLE_PERSISTENT_STORAGE_RULES_FLAG=1"
+                wait_until(lambda: noted.exists() and flag in noted.read_text(), "the flag on the device")
         finally:
             udev.terminate()
+            pathlib.Path("/dev/oxbow-guests").unlink(missing_ok=True)
             shutil.rmtree("/run/udev", ignore_errors=True)
     return None
 
