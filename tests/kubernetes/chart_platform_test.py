@@ -187,6 +187,13 @@ print(socket.gethostbyname("s3.example.test"))
 """
 
 
+def the_daemon_takes_a_proxy_and_the_hosts_rules_can_be_left_out():
+    variables = ("--set=daemon.extraEnv[0].name=HTTPS_PROXY", "--set=daemon.extraEnv[0].value=http://proxy.example.com:3128")
+    pod = pods_of(rendered(*variables, "--set=hostRules=false"))["node"]
+    expect({"name": "HTTPS_PROXY", "value": "http://proxy.example.com:3128"} in pod["containers"][0]["env"], "the proxy")
+    expect(not {"etc", "udev-rules"} & {volume["name"] for volume in pod["volumes"]}, f"{pod['volumes']}")
+
+
 def the_daemon_resolves_services_and_the_hosts_names_even_while_the_clusters_dns_is_silent():
     if os.geteuid():
         return "it needs root"
@@ -475,6 +482,7 @@ TESTS = (
     with_a_certificate_the_console_is_served_behind_a_service,
     the_beta_attributes_class_gets_sidecars_that_know_it,
     every_pod_has_a_network_policy_and_on_openshift_a_constraint_that_admits_it,
+    the_daemon_takes_a_proxy_and_the_hosts_rules_can_be_left_out,
     the_daemon_resolves_services_and_the_hosts_names_even_while_the_clusters_dns_is_silent,
     the_metrics_pod_is_nobody_and_reaches_only_metrics_which_need_the_token,
     the_controller_can_do_its_work_and_cannot_reach_secrets_or_other_pods,

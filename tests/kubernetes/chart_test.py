@@ -181,6 +181,8 @@ def values_reach_the_containers_as_people_write_them():
             "/var/mnt/oxbow",
             "/var/mnt/oxbow/metrics-socket",
             "/etc/resolv.conf",
+            "/etc",
+            "/run/udev/rules.d",
             "/dev",
             "/mnt/bulk",
             "/var/lib/k0s/kubelet",

@@ -101,6 +101,17 @@ class Container(harness.Daemon):
             return int(lock.read() or 0)
 
 
+def the_driver_gives_its_host_the_udev_rule_and_the_filters():
+    files = {"usr/share/oxbow/55-oxbow-guests.rules": "rules", "run/host/udev-rules/other": "", "run/host/etc/lvm/lvm.conf": ""}
+    with harness.scratch_dir() as directory:
+        variables = environment(directory, files)
+        os.symlink(f"{harness.ROOT}/dist/oxbow-host-filters", f"{directory}/bin/oxbow-host-filters")
+        os.symlink("/bin/true", f"{directory}/bin/oxbow-csi")
+        subprocess.run([POD, "driver"], env=variables, check=True)
+        for path in ("udev-rules/55-oxbow-guests.rules", "etc/lvm/lvmlocal.conf", "etc/multipath/conf.d/oxbow.conf"):
+            expect(os.path.exists(f"{directory}/kernel/run/host/{path}"), f"the host has no {path}")
+
+
 def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
     multipath = "sys/module/nvme_core/parameters/multipath"
     daemon = ["daemon", "--version"]
@@ -398,6 +409,7 @@ TESTS = (
     wrong_pools_and_keys_are_refused_with_their_cause,
     the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_never_does,
     metrics_are_served_on_the_pods_address,
+    the_driver_gives_its_host_the_udev_rule_and_the_filters,
 )
 
 if __name__ == "__main__":

@@ -27,6 +27,8 @@ dataDir: /var/lib/oxbow
 kubeletDir: /var/lib/kubelet
 # For loading nvme-tcp. "" if the hosts have no such folder.
 modulesDir: /lib/modules
+# Keeps the hosts' udev, LVM and multipathd away from claims, by a rule in /run/udev and two filters in /etc (docs/kubernetes-platform.md).
+hostRules: true
 
 # The nodes that run Oxbow. Pods can use volumes only on these.
 nodeSelector: {}
@@ -151,6 +153,9 @@ admissionPolicy:
 daemon:
   # More options for oxbowd, such as ["--reactors=4"].
   extraArgs: []
+  # More variables for oxbowd, as in a pod. A proxy for S3, STS and single sign-on:
+  #   [{name: HTTPS_PROXY, value: "http://proxy.example.com:3128"}, {name: NO_PROXY, value: .svc}]
+  extraEnv: []
   # Convert all pools to format 4, once every node is upgraded. This cannot be undone.
   convertPools: false
   # Pools on hard disks, which get and keep format 3, such as ["bulk", "hdd*"] (docs/pool-format.md).

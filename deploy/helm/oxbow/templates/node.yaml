@@ -1,5 +1,6 @@
 {{- $kubelet := clean .Values.kubeletDir }}
 {{- $consoleSecret := and .Values.console.port (dig "console" "tlsSecret" "" .Values.AsMap) }}
+{{- $hostRules := dig "hostRules" true .Values.AsMap }}
 {{- $folders := list }}
 {{- $targets := list }}
 {{- $targetUrls := list }}
@@ -87,6 +88,9 @@ spec:
             - {name: OXBOW_FOLDERS, value: {{ prepend $folders "/var/lib/oxbow" | join " " | quote }}}
             - {name: OXBOW_MOUNTED_TARGETS, value: {{ $targetUrls | uniq | sortAlpha | join " " | quote }}}
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
+            {{- range dig "daemon" "extraEnv" list .Values.AsMap }}
+            - {{ toJson . }}
+            {{- end }}
           ports: [{name: nvme, containerPort: {{ .Values.network.port }}}]
           # Not a readiness probe: a rolling update replaces all pods that are not ready at once, so a fault that every node sees,
           # such as a slow API server, must not make them so. A rebuild takes as long as it takes, and a restart would not help it.
@@ -149,6 +153,10 @@ spec:
             - {name: dev, mountPath: /dev}
             - {name: socket, mountPath: /csi}
             - {name: kubelet, mountPath: {{ quote $kubelet }}, mountPropagation: Bidirectional}
+            {{- if $hostRules }}
+            - {name: udev-rules, mountPath: /run/host/udev-rules}
+            - {name: etc, mountPath: /run/host/etc}
+            {{- end }}
             {{- if .Values.modulesDir }}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
             {{- end }}
@@ -181,6 +189,10 @@ spec:
         - {name: socket, hostPath: {path: {{ printf "%s/plugins/csi.oxbow.storage" $kubelet | quote }}, type: DirectoryOrCreate}}
         {{- if $clusterDns }}
         - {name: resolver, hostPath: {path: /etc/resolv.conf, type: FileOrCreate}}
+        {{- end }}
+        {{- if $hostRules }}
+        - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
+        - {name: etc, hostPath: {path: /etc, type: Directory}}
         {{- end }}
         {{- with .Values.modulesDir }}
         - {name: modules, hostPath: {path: {{ quote . }}}}
