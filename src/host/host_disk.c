@@ -538,6 +538,8 @@ static int fd_hold(struct disk_task *t)
  * Memory is never aligned to less than a sector, even where the kernel would allow it: dm-crypt needs that, and Linux before
  * 6.0 needs it everywhere. statx() reports the alignment since Linux 6.1, and not on every file system. Without it a block
  * device still has its sector size; a file may be on any device, and gets the largest alignment that a pool supports.
+ *
+ * ZFS names its record size, which is only the fastest alignment. It takes any whole pages, and without O_DIRECT anything.
  */
 static int fd_measure(struct disk_task *t)
 {
@@ -551,7 +553,12 @@ static int fd_measure(struct disk_task *t)
 		return err_from_errno(errno);
 
 	uint64_t align_bytes = (uint64_t)sector_bytes;
-	if (stx.stx_mask & STATX_DIOALIGN)
+	if (t->fs_type == ZFS_MAGIC) {
+		align_bytes = RT_IO_ALIGN;
+		t->buffered |= sysconf(_SC_PAGESIZE) > RT_IO_ALIGN;
+		if (t->buffered && fcntl(t->fd, F_SETFL, fcntl(t->fd, F_GETFL) & ~O_DIRECT))
+			return err_from_errno(errno);
+	} else if (stx.stx_mask & STATX_DIOALIGN)
 		align_bytes = u64_max(align_bytes, u64_max(stx.stx_dio_offset_align, stx.stx_dio_mem_align));
 	else if (!t->info.is_block_device && !t->buffered && t->fs_type != TMPFS_MAGIC)
 		align_bytes = RT_IO_ALIGN;
