@@ -23,7 +23,7 @@ BuildRequires:  nodejs >= 18 /usr/bin/npm
 Requires:       oxbow-client = %{version}-%{release}
 Requires(pre):  /usr/sbin/groupadd
 Recommends:     ca-certificates tzdata
-Suggests:       etcd
+Suggests:       etcd smartmontools
 
 %description
 Oxbow stores volumes in pools on disks or files, optionally replicated across

@@ -80,14 +80,16 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	reasons_print(js_get(ready->body, "reasons"));
 }
 
-/* What the daemon found out about its own data directory since it started. Times of one format compare as text. */
+/* What the daemon found out about its own data directory since it started. An older one gives only that time, which compares as text. */
 static void notices_print(struct cli *cli, const struct answer *stats)
 {
 	struct answer answer = daemon_get(cli, "/v1/events?about=status-notice", "", "");
 	const struct js *events = js_get(answer.body, "events");
 	for (size_t i = 0; i < js_length(events); i++) {
 		const struct js *e = js_at(events, i);
-		if (strcmp(js_path_text(e, "time"), js_path_text(stats->body, "started")) < 0)
+		if (js_get(stats->body, "first_event_id")
+			    ? js_path_u64(e, "id") < js_path_u64(stats->body, "first_event_id")
+			    : strcmp(js_path_text(e, "time"), js_path_text(stats->body, "started")) < 0)
 			continue;
 		printf("%s\n", js_path_text(e, "message"));
 		if (*js_path_text(e, "hint"))
@@ -183,6 +185,11 @@ static void nodes_problems_print(const struct js *nodes, const struct js *causes
 			printf("node %s is %s: %s\n", js_path_text(n, "name"), health_of(n),
 			       js_path_text(n, "health_message"));
 		delays_print(js_get(n, "delays"));
+		for (size_t k = 0; k < js_length(js_get(n, "warnings")); k++) {
+			const struct js *warning = js_at(js_get(n, "warnings"), k);
+			printf("node %s: %s\n  hint: %s\n", js_path_text(n, "name"),
+			       js_path_text(warning, "message"), js_path_text(warning, "hint"));
+		}
 		if (*js_path_text(n, "master_key_error"))
 			printf("node %s: %s\n"
 			       "  hint: repair that now; the keys that oxbowd read before last only until it "

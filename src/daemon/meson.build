@@ -14,6 +14,8 @@ daemon_sources = files(
   'oxbowd_cgroup.c', 'oxbowd_check.c',
   'oxbowd_cluster.c',
   'oxbowd_copies.c',
+  'oxbowd_disk_watch.c',
+  'oxbowd_disks.c',
   'oxbowd_events.c',
   'oxbowd_files.c',
   'oxbowd_keys.c',
@@ -29,9 +31,12 @@ daemon_sources = files(
   'oxbowd_sso.c',
   'oxbowd_ublk.c',
   'oxbowd_zones.c',
+  'smart_report.c',
 )
 
 test('etcd_plan', executable('etcd_plan_test', 'etcd/etcd_plan_test.c', 'etcd/etcd_plan.c', dependencies: test_dep), suite: 'unit')
+test('smart_report', executable('smart_report_test', 'smart_report_test.c', 'smart_report.c', dependencies: [test_dep, js_dep]), suite: 'unit')
 if fuzzing
+  executable('smart_report_fuzz', 'smart_report_fuzz.c', 'smart_report.c', dependencies: js_dep, link_args: '-fsanitize=fuzzer')
   executable('etcd_state_fuzz', 'etcd/etcd_state_fuzz.c', 'etcd/etcd_state.c', dependencies: js_dep, link_args: '-fsanitize=fuzzer')
 endif

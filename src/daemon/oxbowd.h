@@ -8,6 +8,8 @@
  *     oxbowd_log.c      events as lines on stderr and into the ring
  *     oxbowd_events.c   events that outlive the process
  *     oxbowd_files.c    the data directory: lock, list of pools, the look around; what /proc says about us
+ *     oxbowd_disks.c    what sysfs and udev say about block devices (oxbowd_disks.h)
+ *     oxbowd_disk_watch.c  free space of the system disk; what smartctl says of the pools' disks (smart_report.h)
  *     oxbowd_listen.c   what the addresses that are served have in common: patience
  *     oxbowd_api.c      the API over TCP, and who may come in there
  *     oxbowd_audit.c    the audit trail's file

@@ -5,6 +5,7 @@
 #include "oxbowd.h"
 
 #include "base/log.h"
+#include "daemon/oxbowd_disks.h"
 #include "host/host_text.h"
 
 #include <dirent.h>
@@ -241,7 +242,8 @@ static bool is_same_disk(const struct stat *a, const struct stat *b)
 static void scan_add(struct scan_work *w, const char *path)
 {
 	struct stat st;
-	if (stat(path, &st) != 0 || !may_hold_pool(&st))
+	if (stat(path, &st) != 0 || !may_hold_pool(&st) ||
+	    (S_ISBLK(st.st_mode) && device_is_volume(st.st_rdev)))
 		return;
 	for (size_t i = 0; i < w->count; i++) {
 		if (is_same_disk(&st, &w->stats[i]))
@@ -395,6 +397,9 @@ struct node_platform files_platform(const struct daemon_options *o)
 				      .leases_save = leases_save,
 				      .process_started = process_started,
 				      .paths_scan = paths_scan,
+				      .disk_look = disk_look,
+				      .disks_like = disks_like,
+				      .system_disk = system_disk_get,
 				      .data_dir_lock = *lock_name ? lock_name : NULL,
 				      .data_dir_was_copied = was_copied,
 				      .neighbours_scan = neighbours_scan,

@@ -8,6 +8,7 @@
 #include "daemon/oxbowd.h"
 
 #include "base/log.h"
+#include "daemon/oxbowd_disks.h"
 #include "control/api/http/http_server.h"
 #include "daemon/etcd/managed.h"
 #include "daemon/oxbowd_limits.h"
@@ -132,6 +133,7 @@ static void start_main(void *arg)
 	if (d->options.kube.server)
 		node_recovery_start(d->node);
 	pools_start(d->rt);
+	disk_watch_start(d->node, d->options.data_dir);
 	api_cleanup_start(d->api);
 	api_releases_start(d->api);
 	api_history_start(d->api);

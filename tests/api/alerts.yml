@@ -565,6 +565,36 @@ tests:
         eval_time: 29m
         exp_samples:
           - {labels: '{alertname="OxbowMasterKeyMissing"}', value: 1}
+  - name: a pool's disk is worn
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_condition{kind="pool",name="ssd",reason="DiskWorn",instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowDiskUnhealthy"}', value: 1}
+  - name: one of two system disks is nearly full
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_system_disk_nearly_full{instance="a"}', values: '1x30'}
+      - {series: 'oxbow_system_disk_nearly_full{instance="b"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowSystemDiskNearlyFull"}', value: 1}
+  - name: two nodes see that a third one's clock is behind
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_node_clock_skew_seconds{node="c",instance="a"}', values: '-90+0x30'}
+      - {series: 'oxbow_node_clock_skew_seconds{node="c",instance="b"}', values: '-90+0x30'}
+      - {series: 'oxbow_node_clock_skew_seconds{node="b",instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="OxbowClockSkew"}', value: 1}
   - name: one of two nodes cannot read its master keys
     interval: 1m
     input_series:

@@ -110,7 +110,7 @@ struct world *world_new_with(const char *state)
 	struct node_options options = {
 		.rt = w->rt,
 		.engines = w->engines,
-		.platform = {w, state_load, state_save, paths_scan, process_stats, NULL}};
+		.platform = {w, state_load, state_save, paths_scan, .process_stats = process_stats}};
 	w->node = node_new(&options);
 	w->manager = manager_new(&(struct manager_options){.node = w->node});
 	w->api = api_new(w->node, w->manager, w->events);

@@ -145,6 +145,15 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
           </Problem>
         ),
     ),
+    ...health.nodes.flatMap((node) =>
+      (node.warnings ?? []).map((warning) => (
+        <Problem tone="warn" title={`Node ${node.name} needs attention`}>
+          <p>
+            {sentence(warning.message)} {sentence(warning.hint)}
+          </p>
+        </Problem>
+      )),
+    ),
     ...(health.metastore_members ?? []).map(
       (member) =>
         health.has_metastore &&

@@ -314,6 +314,8 @@ static void asking_main(void *arg)
 	else
 		err = ask(a->api, &a->node->id, false, &request, &patience, &a->reply,
 			  &a->node->lacks_records, &why);
+	a->node->asked_ns = asked_ns;
+	a->node->replied_ns = rt_now_exact_ns(node_rt(n));
 	a->node->status = err ? 0 : a->reply.status;
 	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
 	outcome_note(a->api, a->node, asked_ns);

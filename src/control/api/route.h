@@ -226,6 +226,7 @@ struct elsewhere {
 		int status;	     /* of its last reply; 0: there was none */
 		bool is_unreachable; /* it was asked, and did not reply */
 		bool lacks_records;  /* it replied that it has not read the metastore since it started */
+		uint64_t asked_ns, replied_ns; /* monotonic: its last reply was made between these */
 	} of[ELSEWHERE_MAX];
 	uint32_t count;
 	const char *method; /* NULL: GET */

@@ -105,6 +105,8 @@ static int stats_get(struct call *c)
 	c->result = js_object();
 	js_set_time(c->result, "started", c->api->started_wall_ns);
 	js_set_u64(c->result, "uptime_ms", up_ns / NS_PER_MS);
+	js_set_u64(c->result, "first_event_id",
+		   events_last_id(c->api->events) + 1 - events_count(c->api->events));
 	struct node_meta_info meta;
 	js_set_bool(c->result, "metastore_is_away", node_meta_look(c->api->node, &meta) && !meta.answers);
 	js_set(c->result, "metastore_fault", show_metastore_fault(c->api->node));

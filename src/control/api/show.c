@@ -93,6 +93,8 @@ struct js *show_pool_bare(const struct node_pool_info *pool)
 		js_push(conditions, show_condition("", &pool->file_deleted));
 	if (pool->has_condition)
 		js_push(conditions, show_condition("", &pool->condition));
+	if (pool->disk_warning.reason)
+		js_push(conditions, show_condition("", &pool->disk_warning));
 	js_set(o, "conditions", conditions);
 	js_set_u64(o, "opens", pool->opens);
 	js_set_u64(o, "attempts", pool->attempts);

@@ -345,6 +345,10 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	is->is_open = p->door && !p->closing;
 	is->is_stalled = pool_is_stalled(p);
 	is->is_file_deleted = p->file_deleted.reason != NULL;
+	if (*p->disk_health.device)
+		is->disk_errors = p->disk_health.errors;
+	is->disk_errors_cleared =
+		u64_min(is->disk_errors_cleared, is->disk_errors); /* a disk can heal a sector */
 	if (!is->is_open)
 		return;
 	pool_stats(p->pool, &stats);
@@ -377,7 +381,7 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
 	       was->is_stalled != is->is_stalled || was->is_file_deleted != is->is_file_deleted ||
-	       was->is_file_system_full != is->is_file_system_full ||
+	       was->is_file_system_full != is->is_file_system_full || was->disk_errors != is->disk_errors ||
 	       !is_near(was->free_bytes, is->free_bytes, fact_pool_capacity_bytes(is) / free_parts);
 }
 

@@ -49,6 +49,20 @@ struct node_certificate {
 	bool reload_failed; /* its files have changed and cannot be used, so the old one is still in use */
 };
 
+/* What the host knows of a path without opening it. */
+struct node_disk {
+	bool exists;		  /* as a block device */
+	bool has_kernel_name;	  /* as /dev/sdb, which may be another disk after the next boot */
+	bool is_volume;		  /* an attached volume, or built on one: reading it may hang */
+	char link[NODE_PATH_MAX]; /* a name that follows the disk; "": it has none */
+};
+
+/* The file system of the data directory. */
+struct node_system_disk {
+	uint64_t total_bytes, free_bytes;   /* total 0: not known */
+	uint64_t total_inodes, free_inodes; /* total 0: it has no limit */
+};
+
 /* What the node needs of the host beside rt: a place for its list, and a look around. Supplied by cmd/, or by a test. All
  * may suspend. */
 struct node_platform {
@@ -59,6 +73,12 @@ struct node_platform {
 	int (*state_save)(void *ctx, const char *text);
 	/* Paths that may hold pools, beside the known ones, to be free()d each and as a whole. */
 	size_t (*paths_scan)(void *ctx, char ***paths);
+	/* NULL: disks keep their names. */
+	void (*disk_look)(const char *path, struct node_disk *out);
+	/* As paths_scan: the disks that may have had this kernel name before. None is a volume. */
+	size_t (*disks_like)(const char *path, char ***paths);
+	/* As it was a moment ago. Does not suspend. NULL: it is not known. */
+	struct node_system_disk (*system_disk)(void);
 	void (*process_stats)(void *ctx, struct node_process *out);
 	/* Make clients that hold this pool's volumes go away, so that a failed pool can be closed; NULL: nobody can. */
 	void (*pool_evict)(void *ctx, const char *pool_name);
@@ -155,6 +175,9 @@ struct rt *node_rt(const struct node *n);
 const struct uuid *node_id(const struct node *n);
 size_t node_certificates(const struct node *n, struct node_certificate out[NODE_CERTIFICATES_MAX]);
 void node_process_stats(struct node *n, struct node_process *out);
+struct node_system_disk node_system_disk(const struct node *n);
+/* How far that time is from now. It stands for an age, because a time in the future came from a wrong clock, and must not be waited for. */
+uint64_t node_wall_distance_ns(const struct node *n, uint64_t wall_ns);
 
 /* What is found in a walk, to be looked at after it. The ids are the caller's to free. */
 struct id_list {

@@ -90,3 +90,15 @@ size_t node_certificates(const struct node *n, struct node_certificate out[NODE_
 {
 	return n->options.platform.certificates ? n->options.platform.certificates(out) : 0;
 }
+
+struct node_system_disk node_system_disk(const struct node *n)
+{
+	return n->options.platform.system_disk ? n->options.platform.system_disk()
+					       : (struct node_system_disk){0};
+}
+
+uint64_t node_wall_distance_ns(const struct node *n, uint64_t wall_ns)
+{
+	const uint64_t now_ns = rt_wall_ns(n->options.rt);
+	return u64_max(now_ns, wall_ns) - u64_min(now_ns, wall_ns);
+}

@@ -3,6 +3,9 @@
  *
  * The hint's path is tried first and alone: a start costs one open. Only if it is not there, or holds another pool, are the
  * other places tried, one search at a time, since a search holds each disk it looks at.
+ *
+ * A kernel name, as /dev/sdb, says nothing of which disk has it now. So the disk's link is remembered, and comes before that name.
+ * Under any other kernel name the pool is taken only if it is as new as it was last seen, and never from an attached volume.
  */
 #include "control/pool/pools.h"
 
@@ -24,6 +27,14 @@ static int disk_identify(struct rt_disk *disk, struct pool_ident *ident)
 	if (err)
 		rt_disk_close(disk);
 	return err;
+}
+
+struct node_disk pool_disk_look(const struct node *n, const char *path)
+{
+	struct node_disk disk = {0};
+	if (n->options.platform.disk_look)
+		n->options.platform.disk_look(path, &disk);
+	return disk;
 }
 
 /* The pool of ours that is open from this path, if any. */
@@ -82,22 +93,83 @@ static void absent_explain(const struct node_pool *p, int err, const struct pool
 		why_hint(why, "find the process that is using it: fuser -v %s", p->path);
 }
 
+static void list_save(struct node_pool *p)
+{
+	struct node_why why;
+	if (node_state_save(p->node, &why) != 0)
+		LOG_WARN("node.save_failed", why.message, F_UUID("pool", &p->id));
+}
+
+static void pool_move(struct node_pool *p, const char *path)
+{
+	LOG_INFO("pool.moved", "found the pool at a new path", F_UUID("pool", &p->id),
+		 F_STR("old_path", p->path), F_STR("path", path));
+	pool_path_set(p, path);
+	list_save(p);
+}
+
+/* The disk that the pool was last opened on, if that has another kernel name now. OXE_NOENT: the link leads to no such pool. */
+static int disk_by_link(struct node_pool *p, struct rt_disk **disk, struct node_why *why)
+{
+	struct pool_ident ident;
+	char link[NODE_PATH_MAX];
+	memcpy(link, p->identity.link, sizeof(link));
+	if (pool_disk_look(p->node, link).is_volume)
+		return OXE_NOENT;
+	int err = rt_disk_open(p->node->options.rt, link, 0, 0, disk);
+	if (!err)
+		err = disk_identify(*disk, &ident);
+	if (err)
+		return err == OXE_NOENT || err == OXE_NOTPOOL ? OXE_NOENT
+							      : why_failed(why, err, "cannot open %s", link);
+	if (!uuid_equal(&ident.id, &p->id)) {
+		rt_disk_close(*disk);
+		return OXE_NOENT;
+	}
+	pool_move(p, link);
+	return 0;
+}
+
 /* The hint alone. OXE_NOENT, OXE_NOTPOOL or OXE_BUSY: look elsewhere. */
 static int disk_by_hint(struct node_pool *p, struct rt_disk **disk, struct node_why *why)
 {
 	struct pool_ident ident;
+	const struct node_disk named = pool_disk_look(p->node, p->path);
+	const bool is_certain = !named.has_kernel_name || p->identity.is_named ||
+				(*named.link && strcmp(named.link, p->identity.link) == 0);
+	int err = !is_certain && *p->identity.link ? disk_by_link(p, disk, why) : OXE_NOENT;
+	if (err != OXE_NOENT)
+		return err;
+	if (!is_certain && named.is_volume) {
+		absent_explain(p, OXE_NOTPOOL, NULL, why);
+		snprintf(why->message, sizeof(why->message), "%s is now an attached volume", p->path);
+		return OXE_NOTPOOL;
+	}
 	const struct node_pool *other = open_from(p->node, p->path);
 	if (other) {
 		absent_explain(p, OXE_NOTPOOL, pool_ident(other->pool), why);
 		return OXE_NOTPOOL;
 	}
-	int err = rt_disk_open(p->node->options.rt, p->path, 0, 0, disk);
+	err = rt_disk_open(p->node->options.rt, p->path, 0, 0, disk);
 	if (!err)
 		err = disk_identify(*disk, &ident);
-	if (!err && uuid_equal(&ident.id, &p->id))
+	const bool matches = !err && uuid_equal(&ident.id, &p->id);
+	if (matches && (is_certain || ident.generation >= p->identity.generation)) {
+		if (*named.link && strcmp(named.link, p->identity.link) != 0) {
+			memcpy(p->identity.link, named.link, sizeof(named.link));
+			list_save(p);
+		}
 		return 0;
+	}
 	if (!err)
 		rt_disk_close(*disk);
+	if (matches) {
+		why_set(why, OXE_NOTPOOL, "%s holds an older clone of the pool", p->path);
+		why_hint(why,
+			 "reconnect the pool's own disk. To use the clone instead: oxbow pool import %.100s",
+			 p->path);
+		return OXE_NOTPOOL;
+	}
 	absent_explain(p, err ? err : OXE_NOTPOOL, err ? NULL : &ident, why);
 	return err ? err : OXE_NOTPOOL;
 }
@@ -115,12 +187,20 @@ static void search_at(struct search *s, const char *path)
 	struct rt_disk *disk;
 	if (*s->second_path || strlen(path) >= NODE_PATH_MAX || strcmp(path, s->p->path) == 0)
 		return;
-	if (rt_disk_open(s->p->node->options.rt, path, 0, 0, &disk) != 0 || disk_identify(disk, &ident) != 0)
+	struct rt *rt = s->p->node->options.rt;
+	const struct node_disk found = pool_disk_look(s->p->node, path);
+	char what[128];
+	/* Opening a disk claims it, and could make somebody's mount fail. A probe only reads. */
+	if (found.is_volume || (found.has_kernel_name && (rt_disk_probe(rt, path, what, sizeof(what)) != 0 ||
+							  strcmp(what, "Oxbow pool") != 0)))
 		return;
-	bool matches = uuid_equal(&ident.id, &s->p->id);
+	if (rt_disk_open(rt, path, 0, 0, &disk) != 0 || disk_identify(disk, &ident) != 0)
+		return;
+	bool matches = uuid_equal(&ident.id, &s->p->id) &&
+		       (!found.has_kernel_name || ident.generation >= s->p->identity.generation);
 	if (matches && !s->disk) {
 		s->disk = disk;
-		snprintf(s->path, sizeof(s->path), "%s", path);
+		snprintf(s->path, sizeof(s->path), "%s", *found.link ? found.link : path);
 		return;
 	}
 	if (matches)
@@ -163,6 +243,17 @@ static void search_everywhere(struct search *s)
 	struct node *n = s->p->node;
 	fmutex_lock(&n->pools->search);
 	size_t count = candidates(n, &paths);
+	/* If its link is gone, so is its disk, and any other with the pool on it is a clone. */
+	const char *link = s->p->identity.link;
+	if (n->options.platform.disks_like && (!*link || pool_disk_look(n, link).exists)) {
+		char **like = NULL;
+		const size_t like_count = n->options.platform.disks_like(s->p->path, &like);
+		for (size_t i = 0; i < like_count; i++) {
+			list_add_path(&paths, &count, like[i]);
+			free(like[i]);
+		}
+		free(like);
+	}
 	for (size_t i = 0; i < count; i++) {
 		if (!open_from(n, paths[i]))
 			search_at(s, paths[i]);
@@ -187,13 +278,8 @@ static int disk_elsewhere(struct node_pool *p, int hint_err, struct rt_disk **di
 			"neither is opened; disconnect the duplicate, or choose one: oxbow pool import PATH");
 		return OXE_EXISTS;
 	}
-	LOG_INFO("pool.moved", "found the pool at a new path", F_UUID("pool", &p->id),
-		 F_STR("old_path", p->path), F_STR("path", s.path));
-	pool_path_set(p, s.path);
+	pool_move(p, s.path);
 	*disk = s.disk;
-	struct node_why save_why;
-	if (node_state_save(p->node, &save_why) != 0)
-		LOG_WARN("node.save_failed", save_why.message, F_UUID("pool", &p->id));
 	return 0;
 }
 

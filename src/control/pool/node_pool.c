@@ -184,6 +184,7 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 	if (!out->has_stats)
 		return;
 	out->file_deleted = p->file_deleted;
+	disk_condition(p, &out->disk_warning);
 	pool_stats(p->pool, &out->stats);
 	pool_checksum_stats(p->pool, &out->checksums);
 	if (!p->has_condition && p->damage_since_wall_ns) {
@@ -267,6 +268,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 				       .no_discard = n->options.no_discard,
 				       .boot_id = n->options.boot_id};
 	struct pool *pool;
+	const struct node_disk named = pool_disk_look(n, path);
 	uint64_t start_ns = rt_now_exact_ns(n->options.rt);
 	rt_disk_move(disk, pool_reactor_choose(n));
 	int err = pool_open(disk, &options, &pool);
@@ -283,6 +285,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 	p->rt = pool_reactor(pool);
 	p->keeper.state = KEEPER_OPENING;
 	p->identity.generation = pool_generation(pool);
+	memcpy(p->identity.link, named.link, sizeof(named.link));
 	list_add_tail(&n->pools->list, &p->link);
 	err = node_state_save(n, why);
 	if (err) {
@@ -560,6 +563,7 @@ static int pool_retry_at(struct node_pool *p, const char *path, struct node_pool
 {
 	pool_path_set(p, path);
 	p->identity.is_duplicate = false;
+	p->identity.is_named = !p->pool;
 	int err = node_state_save(p->node, why);
 	if (err)
 		return err;
@@ -570,6 +574,7 @@ static int pool_retry_at(struct node_pool *p, const char *path, struct node_pool
 	waitq_wake_all(&p->changed);
 	while (!p->pool && p->attempts == attempts)
 		waitq_wait(&p->changed);
+	p->identity.is_named = false;
 	pool_info(p, out);
 	if (p->pool)
 		return 0;
@@ -665,8 +670,13 @@ int node_pool_ensure(struct node *n, const char *path, uint64_t size_bytes, cons
 	struct node_pool_spec spec = {.size_bytes = size_bytes};
 	struct node_pool_info info;
 	bool created;
+	unsigned count;
 	if (pool_by_path(n, path))
 		return 0;
+	/* The pool has moved away, and this may be another disk's name now. */
+	for (size_t i = 0; i < n->pools->place_count; i++)
+		if (strcmp(n->pools->places[i], path) == 0 && pool_by_name(n, name, &count))
+			return 0;
 	int err = node_pool_import(n, path, &created, &info, why);
 	if (err != OXE_NOENT && err != OXE_NOTPOOL)
 		return err;

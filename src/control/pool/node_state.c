@@ -2,7 +2,7 @@
  * node_state.c: the list of known pools as text, in and out.
  *
  *     {"format": 1, "node_id": "...", "former_node_id": null, "registrations": 7, "generation": 12, "background_bytes_per_s": 0,
- *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb"}], "places": ["/dev/sdc"], "is_fresh": true}
+ *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb", "link": "/dev/disk/by-id/..."}], "places": ["/dev/sdc"], "is_fresh": true}
  *
  * It holds hints only; losing it loses no data ('oxbow pool import' brings each pool back). All the same a list that cannot
  * be read is never written over: a person looks at it first.
@@ -37,6 +37,7 @@ void pool_path_set(struct node_pool *p, const char *path)
 		return;
 	place_remember(p->node, p->path);
 	snprintf(p->path, sizeof(p->path), "%s", path);
+	p->identity.link[0] = '\0';
 }
 
 static void places_load(struct node *n, const struct js *places)
@@ -60,6 +61,7 @@ static int pool_entry_load(struct node *n, const struct js *entry)
 	struct node_pool *p = node_pool_new(n, &id, name, path);
 	p->identity.is_duplicate = js_true(js_get(entry, "is_duplicate"));
 	js_u64(js_get(entry, "checkpoint"), &p->identity.generation);
+	snprintf(p->identity.link, sizeof(p->identity.link), "%s", js_text(js_get(entry, "link")) ?: "");
 	list_add_tail(&n->pools->list, &p->link);
 	return 0;
 }
@@ -132,6 +134,8 @@ static struct js *pool_entry(const struct node_pool *p)
 	js_set_text(entry, "name", p->name);
 	js_set_text(entry, "path", p->path);
 	js_set_u64(entry, "checkpoint", p->identity.generation);
+	if (*p->identity.link)
+		js_set_text(entry, "link", p->identity.link);
 	if (p->identity.is_duplicate)
 		js_set_bool(entry, "is_duplicate", true);
 	return entry;

@@ -160,3 +160,47 @@ void damage_look(struct node_pool *p, const struct pool_stats *stats)
 	LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
 		 F_STR("reason", c.reason), F_STR("hint", c.hint));
 }
+
+void node_pool_disk_health_set(struct node *n, const struct uuid *pool_id, const struct disk_health *health)
+{
+	struct node_pool *p = pool_by_id(n, pool_id);
+	struct node_condition c = {0};
+	if (!p ||
+	    (p->disk_health.is_failing == health->is_failing && p->disk_health.errors == health->errors &&
+	     p->disk_health.wear_percent == health->wear_percent))
+		return;
+	p->disk_health = *health;
+	p->disk_health_wall_ns = rt_wall_ns(n->options.rt);
+	node_register_kick(n);
+	disk_condition(p, &c);
+	if (c.reason)
+		LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
+			 F_STR("reason", c.reason), F_STR("hint", c.hint));
+}
+
+void disk_condition(const struct node_pool *p, struct node_condition *out)
+{
+	const struct disk_health *h = &p->disk_health;
+	const struct fact_pool *record = node_facts(p->node) ? facts_pool(node_facts(p->node), &p->id) : NULL;
+	if (h->is_failing) {
+		out->reason = "DiskPredictsFailure";
+		snprintf(out->message, sizeof(out->message), "its disk, %s, reports that it is failing",
+			 h->device);
+		condition_advise(out, "replace the disk now", "oxbow pool replace %s NEW_DISK", p->name);
+	} else if (h->wear_percent >= DISK_WORN_PERCENT) {
+		out->reason = "DiskWorn";
+		snprintf(out->message, sizeof(out->message),
+			 "its disk, %s, has used %llu%% of its rated endurance", h->device,
+			 (unsigned long long)h->wear_percent);
+		condition_advise(out, "replace the disk soon", "oxbow pool replace %s NEW_DISK", p->name);
+	} else if (h->errors > (record ? record->disk_errors_cleared : 0)) {
+		out->reason = "DiskReportsErrors";
+		snprintf(out->message, sizeof(out->message), "its disk, %s, reports %llu media error%s",
+			 h->device, (unsigned long long)h->errors, h->errors == 1 ? "" : "s");
+		condition_advise(out, "replace the disk if the number grows. To be warned only then",
+				 "oxbow pool clear-errors %s", p->name);
+	} else {
+		return;
+	}
+	out->since_wall_ns = p->disk_health_wall_ns;
+}

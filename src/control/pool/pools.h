@@ -23,6 +23,15 @@ const char *node_pool_state_name(enum node_pool_state state); /* "recovering" ..
 
 #define POOL_FILE_DELETED "PoolFileDeleted" /* the reason of a condition */
 
+/* What a pool's disk says of itself. Zeroed memory: nothing is wrong, or nothing is known. */
+struct disk_health {
+	char device[48];
+	bool is_failing;
+	uint64_t wear_percent; /* of its rated endurance */
+	uint64_t errors;       /* in all its life */
+};
+#define DISK_WORN_PERCENT 90u
+
 struct node_pool_info {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1], path[NODE_PATH_MAX];
@@ -31,6 +40,7 @@ struct node_pool_info {
 		has_stats; /* stats only while open. A condition may stand while it is open: damage (S9) */
 	struct node_condition condition;
 	struct node_condition file_deleted; /* beside any other; reason NULL: it was not */
+	struct node_condition disk_warning; /* beside any other; reason NULL: there is none */
 	struct pool_stats stats;
 	struct pool_checksum_stats checksums;
 	uint64_t open_ns;  /* how long opening took the last time; 0: never opened */
@@ -80,6 +90,8 @@ OX_CHECKED int node_pool_get(const struct node *n, const char *ref, struct node_
 /* One copy, made since `after_ns`, serves all the volumes of a list. */
 bool node_pool_stats(const struct node *n, const struct uuid *pool_id, uint64_t after_ns,
 		     struct pool_stats *out);
+/* Harmless if the pool is gone. Does not suspend. */
+void node_pool_disk_health_set(struct node *n, const struct uuid *pool_id, const struct disk_health *health);
 /* When memory is tight: has the pools' caches give some back. Does not suspend. */
 void node_caches_shrink(struct node *n);
 void node_pool_walk(const struct node *n, bool (*fn)(void *ctx, const struct node_pool_info *p), void *ctx);
@@ -106,11 +118,14 @@ enum pool_hold {
 };
 
 struct pool_identity {
-	enum pool_hold hold;	    /* in force: the pool has no door */
-	bool is_duplicate;	    /* known to be a copy. In pools.json, until a person imports the pool */
-	bool is_checked;	    /* `is_ahead` is up to date */
-	bool is_ahead;		    /* of the metastore: POOL_HOLD_OLD_METASTORE */
-	bool has_failed;	    /* since the daemon started */
+	enum pool_hold hold; /* in force: the pool has no door */
+	bool is_duplicate;   /* known to be a copy. In pools.json, until a person imports the pool */
+	bool is_checked;     /* `is_ahead` is up to date */
+	bool is_ahead;	     /* of the metastore: POOL_HOLD_OLD_METASTORE */
+	bool has_failed;     /* since the daemon started */
+	bool is_named;	     /* a person has just said where it is */
+	char link
+		[NODE_PATH_MAX]; /* that followed its disk when it was last opened by a kernel name. In pools.json */
 	struct uuid boot_id;	    /* that its door was opened with */
 	uint64_t generation;	    /* of its superblock, at least. In pools.json */
 	uint64_t generation_due_ns; /* when a later one may be saved */
@@ -149,6 +164,8 @@ struct node_pool {
 	bool has_condition; /* why it is not open */
 	struct node_condition condition;
 	struct node_condition file_deleted; /* while it is open; reason NULL: it was not */
+	struct disk_health disk_health;
+	uint64_t disk_health_wall_ns; /* when it last changed */
 	uint64_t
 		damage_since_wall_ns; /* open, and part of its metadata is lost; 0: as far as is known it is whole */
 };
@@ -201,6 +218,8 @@ void pool_condition_clear(struct node_pool *p);
 /* Look whether metadata of the open pool is lost (S9), and remember since when. It serves all the same. */
 void damage_look(struct node_pool *p, const struct pool_stats *stats);
 void damage_condition(const struct node_pool *p, const struct pool_stats *stats, struct node_condition *out);
+/* Leaves `out` alone if the disk has reported nothing that needs attention. */
+void disk_condition(const struct node_pool *p, struct node_condition *out);
 /* Every known pool has had its first attempt at opening. */
 bool pools_are_tried(const struct node *n);
 /* Of an open pool: some that are in it alone, or may be in the part of its list that is lost. */
@@ -240,6 +259,8 @@ bool pool_is_remembered(const struct node_pool *p);
 /* ---- node_keeper.c --------------------------------------------------------------------------------------------------- */
 
 void keeper_start(struct node_pool *p);
+/* Suspends. */
+struct node_disk pool_disk_look(const struct node *n, const char *path);
 /* Publishes an open pool: engines, background rate, state. */
 void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, uint64_t open_ns);
 /* Ends the keeper and closes the pool. OXE_BUSY, and nothing happened, if clients hold it. */

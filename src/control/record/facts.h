@@ -120,9 +120,10 @@ struct fact_pool {
 	bool is_stalled;  /* pool_is_stalled(): it gets no new replicas */
 	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
 	bool has_volumes; /* that are in it alone; true as long as nobody knows */
-	uint64_t size_bytes, free_bytes; /* as they were when it mattered last */
-	uint64_t unbacked_bytes;	 /* as in pool_stats */
-	uint64_t checksum_errors;	 /* since a person last cleared them */
+	uint64_t size_bytes, free_bytes;	   /* as they were when it mattered last */
+	uint64_t unbacked_bytes;		   /* as in pool_stats */
+	uint64_t checksum_errors;		   /* since a person last cleared them */
+	uint64_t disk_errors, disk_errors_cleared; /* that its disk counts: now, and at that time */
 	uint64_t
 		scrub_request_ms; /* when it last asked for a scrub of its volumes (control/scrub); 0: never */
 	char name[POOL_NAME_MAX + 1], tags[TAGS_SIZE];

@@ -114,6 +114,10 @@ char *fact_pool_value(const struct fact_pool *pool)
 		js_set_bool(o, "is_file_deleted", true);
 	if (pool->checksum_errors)
 		js_set_u64(o, "checksum_errors", pool->checksum_errors);
+	if (pool->disk_errors)
+		js_set_u64(o, "disk_errors", pool->disk_errors);
+	if (pool->disk_errors_cleared)
+		js_set_u64(o, "disk_errors_cleared", pool->disk_errors_cleared);
 	if (pool->scrub_request_ms)
 		js_set_u64(o, "scrub_request_ms", pool->scrub_request_ms);
 	return record_end(o);
@@ -449,6 +453,8 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	p->is_file_deleted = js_true(js_get(o, "is_file_deleted"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
 	js_u64(js_get(o, "checksum_errors"), &p->checksum_errors);
+	js_u64(js_get(o, "disk_errors"), &p->disk_errors);
+	js_u64(js_get(o, "disk_errors_cleared"), &p->disk_errors_cleared);
 	js_u64(js_get(o, "scrub_request_ms"), &p->scrub_request_ms);
 	return 0;
 }

@@ -16,6 +16,7 @@ struct scrub_pool {
 	struct uuid id;
 	uint64_t opens, errors_recorded; /* of the errors since that opening, how many its record has */
 	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
+	uint64_t requested_ns;	 /* when its errors last asked for a scrub; 0: not since the daemon started */
 	char note[160];		 /* why it has no checksums */
 	int conversion_err;
 	uint64_t conversion_due_ns, conversion_pause_ns;

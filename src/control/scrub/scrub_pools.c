@@ -31,6 +31,7 @@ int pool_errors_clear(struct node *n, const char *pool_ref, struct node_why *why
 		return why_set(why, OXE_NOTREADY, "the pool is not registered in the metastore yet");
 	struct fact_pool next = *f;
 	next.checksum_errors = 0;
+	next.disk_errors_cleared = next.disk_errors;
 	err = node_pool_record_swap(n, &next, why);
 	if (!err)
 		LOG_INFO("pool.errors_cleared", "the pool's checksum errors were cleared",
@@ -38,21 +39,52 @@ int pool_errors_clear(struct node *n, const char *pool_ref, struct node_why *why
 	return err;
 }
 
+/* A volume hears a request that is later than its creation, and than the last one that it answered. Other clocks have dated those. */
+static uint64_t request_time_ms(struct node *n, const struct fact_pool *f)
+{
+	const struct facts *facts = node_facts(n);
+	const struct fact_volume *volume;
+	struct scrub_subject here;
+	struct node_why why;
+	struct uuid *ids = NULL;
+	size_t count = 0;
+	uint64_t ms = u64_max(scrub_now_ms(n), f->scrub_request_ms + 1);
+	list_for_each (volume, &facts->volumes, link)
+		ms = u64_max(ms, volume->created_wall_ns / NS_PER_MS);
+	(void)!node_volume_ids(n, "", &ids, &count, &why);
+	for (size_t i = 0; i < count; i++)
+		if (scrub_subject_here(n, &ids[i], &here))
+			ms = u64_max(ms, here.created_ms);
+	free(ids);
+	document_for_each(d, facts, DOCUMENT_SCRUB)
+	{
+		ms = u64_max(ms, document_u64(d->value, "request_ms") + 1);
+		ms = u64_max(ms, document_u64(js_get(d->value, "run"), "request_ms") + 1);
+	}
+	return ms;
+}
+
 static void errors_record(struct node_pool *p, struct scrub_pool *state, const struct fact_pool *f,
 			  uint64_t errors, const struct scrub_settings *settings)
 {
 	struct node_why why;
 	struct fact_pool next = *f;
-	const uint64_t now_ms = scrub_now_ms(p->node);
+	const uint64_t now_ms = scrub_now_ms(p->node), now_ns = rt_now_ns(node_rt(p->node));
+	const bool has_paused = now_ms >= f->scrub_request_ms
+					? now_ms - f->scrub_request_ms >= REQUEST_PAUSE_MS
+					: !state->requested_ns || now_ns - state->requested_ns >=
+									  REQUEST_PAUSE_MS * NS_PER_MS;
+	const bool asks = settings->interval_s && (!f->checksum_errors || has_paused);
 	const bool was_failing = fact_pool_is_failing(f);
 	if (errors == state->errors_recorded)
 		return;
 	next.checksum_errors += errors - state->errors_recorded;
-	if (settings->interval_s && (!f->checksum_errors || now_ms >= f->scrub_request_ms + REQUEST_PAUSE_MS))
-		next.scrub_request_ms = u64_max(now_ms, f->scrub_request_ms + 1);
+	if (asks)
+		next.scrub_request_ms = request_time_ms(p->node, f);
 	if (node_pool_record_swap(p->node, &next, &why) != 0)
 		return;
 	state->errors_recorded = errors;
+	state->requested_ns = asks ? now_ns : state->requested_ns;
 	if (!was_failing && fact_pool_is_failing(&next))
 		LOG_WARN("pool.failing",
 			 "the pool's disk keeps returning wrong data, so it gets no new replicas",
@@ -71,7 +103,7 @@ static int unverified_request(struct node_pool *p, const struct fact_pool *f, co
 		if (node->release >= RELEASE_0_4)
 			continue;
 		struct fact_pool next = *f; /* as a primary it would hear only a request for the whole pool */
-		next.scrub_request_ms = u64_max(scrub_now_ms(n), f->scrub_request_ms + 1);
+		next.scrub_request_ms = request_time_ms(n, f);
 		return node_pool_record_swap(n, &next, &why);
 	}
 	scrub_record_load(n, volume_id, &record);
@@ -150,7 +182,7 @@ static void checksums_add(struct scrubs *ss, struct node_pool *p, struct scrub_p
 		NOTE(state, "they will be added in %llu min, and then 0.1.0 cannot open the pool",
 		     (unsigned long long)u64_div_up(allowed_ns - now_ns, 60 * NS_PER_S));
 	} else if (!f->scrub_request_ms) {
-		next.scrub_request_ms = scrub_now_ms(n);
+		next.scrub_request_ms = request_time_ms(n, f);
 	} else if (replicas_are_compared(p, state, f->scrub_request_ms)) {
 		int err = pool_checksums_enable(p->pool);
 		if (err == OXE_NOSPC)

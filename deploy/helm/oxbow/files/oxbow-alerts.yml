@@ -142,6 +142,32 @@ groups:
           action: "Its local volumes wait; replicated ones continue on their other replicas. Check the disk and the kernel log."
           runbook: "troubleshooting.md#oxbowdiskstalled"
 
+      - alert: OxbowDiskUnhealthy
+        expr: oxbow_condition{kind="pool",reason=~"DiskPredictsFailure|DiskWorn|DiskReportsErrors"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of pool {{ $labels.name }} on {{ $labels.instance }} reports wear or errors: {{ $labels.reason }}"
+          action: "'oxbow status' names the disk. Move its data with 'oxbow pool replace' before it fails."
+          runbook: "troubleshooting.md#oxbowdiskunhealthy"
+
+      - alert: OxbowSystemDiskNearlyFull
+        expr: oxbow_system_disk_nearly_full == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The file system of the data directory on {{ $labels.instance }} is nearly full"
+          action: "Delete files there, or enlarge it. A metastore on that node stops when it is full."
+          runbook: "troubleshooting.md#oxbowsystemdisknearlyfull"
+
+      - alert: OxbowClockSkew
+        expr: max by (node) (abs(oxbow_node_clock_skew_seconds)) > 5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of node {{ $labels.node }} differs from the other nodes' by {{ $value | humanizeDuration }}"
+          action: "Check each node's time with 'timedatectl', and turn on NTP."
+          runbook: "troubleshooting.md#oxbowclockskew"
+
       - alert: OxbowPoolFileDeleted
         expr: oxbow_condition{kind="pool",reason="PoolFileDeleted"} == 1
         labels: {severity: critical}

@@ -1,6 +1,7 @@
 /* assess_nodes.c: the health of pools and nodes. See assess.h. */
 #include "control/api/health/assess.h"
 #include "control/api/health/exposure.h"
+#include "control/api/health/machine.h"
 #include "control/api/routes_balance.h"
 
 #include "control/volume/master_keys.h"
@@ -166,7 +167,10 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	const struct health_summary summary = health_of_node(&f);
 	struct node_delay own[NODE_DELAYS_MAX];
 	const size_t delay_count = node->is_this ? node_delays(n, NULL, own) : js_length(report.delays);
+	struct js *warnings = machine_warnings(s, &node->id);
+	const bool has_warnings = js_length(warnings) > 0;
 	if (shown) {
+		js_set_also(shown, "warnings", warnings);
 		struct js *delays = node->is_this ? api_delays(s->api, NULL) : js_array();
 		js_push_all(delays, report.delays);
 		js_set_text(shown, "limit_reached", limit);
@@ -178,5 +182,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 		js_set_time(shown, "unreachable_since",
 			    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &node->id) : 0);
 	}
-	return (struct node_verdict){summary.health, delay_count > 0 || *report.master_key_error};
+	js_free(warnings);
+	return (struct node_verdict){summary.health,
+				     delay_count > 0 || *report.master_key_error || has_warnings};
 }

@@ -3,6 +3,7 @@
 #include "control/api/health/backup_problems.h"
 #include "control/api/health/census.h"
 #include "control/api/health/exposure.h"
+#include "control/api/health/machine.h"
 #include "control/api/routes_caps.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
@@ -90,6 +91,7 @@ int health_report_get(struct call *c)
 	js_set(c->result, "metastore_members", show_metastore_members(c->api->node));
 	js_set(c->result, "exposures", exposures_own(c->api));
 	js_set(c->result, "master_keys", master_keys_report(c->api->node));
+	machine_report(c->api->node, c->result);
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
 		return 0;

@@ -25,6 +25,10 @@
 	X(EVENTS_LOST, "oxbow_events_lost_total", COUNTER, "Events that stream clients missed because they read too slowly.") \
 	X(NODE_UP, "oxbow_node_up", GAUGE, "1 if the node is sending heartbeats, as seen by this node.") \
 	X(NODE_HEALTH, "oxbow_node_health", GAUGE, "Always 1; the label is the node's health: healthy, degraded, unavailable or unknown. Every node exports all nodes.") \
+	X(NODE_CLOCK_SKEW, "oxbow_node_clock_skew_seconds", GAUGE, "By how much the node's clock is at least ahead of most nodes' clocks; negative if it is behind. Every node exports all nodes that respond.") \
+	X(SYSTEM_DISK_SIZE, "oxbow_system_disk_size_bytes", GAUGE, "Size of the file system that holds the data directory.") \
+	X(SYSTEM_DISK_FREE, "oxbow_system_disk_free_bytes", GAUGE, "Free space in that file system.") \
+	X(SYSTEM_DISK_LOW, "oxbow_system_disk_nearly_full", GAUGE, "1 if that file system is running out of space or inodes.") \
 	X(NODE_POOLS, "oxbow_node_pools", GAUGE, "Pools registered to the node.") \
 	X(NODE_VOLUMES, "oxbow_node_volumes", GAUGE, "Replicated volumes whose primary is the node.") \
 	X(NODE_DUTY, "oxbow_node_duty", GAUGE, "Always 1; the label is the node's scheduling state: serves, cordoned, draining or maintenance.") \

@@ -107,7 +107,7 @@ static void resources_add(const struct api *api, struct metrics *m)
 	count = node_delays(api->node, NULL, delays);
 	for (const struct node_delay *d = delays; d < delays + count; d++)
 		metric_add(m, METRIC_RESOURCE_DELAY, LABELS(m, {"resource", d->limit}),
-			   (double)(rt_wall_ns(node_rt(api->node)) - d->since_wall_ns) / NS_PER_S);
+			   (double)node_wall_distance_ns(api->node, d->since_wall_ns) / NS_PER_S);
 }
 
 static void reactors_add(struct node *n, struct metrics *m)
@@ -202,6 +202,9 @@ static bool pool_add(void *ctx, const struct node_pool_info *p)
 	if (p->has_condition)
 		FLAG(m, METRIC_CONDITION, {"kind", "pool"}, {"name", p->name},
 		     {"reason", p->condition.reason});
+	if (p->disk_warning.reason)
+		FLAG(m, METRIC_CONDITION, {"kind", "pool"}, {"name", p->name},
+		     {"reason", p->disk_warning.reason});
 	if (p->has_stats) {
 		pool_stats_add(m, labels, &p->stats);
 		metric_add(m, METRIC_POOL_CHECKSUMS, labels, p->checksums.is_enabled);

@@ -1,5 +1,6 @@
 /* metrics_health.c: the health of every volume, pool and node of the cluster. Each node exports all of them, so a dead node's are not missing. */
 #include "control/api/health/assess.h"
+#include "control/api/health/machine.h"
 #include "control/api/health/standby_health.h"
 #include "control/api/metrics/metrics.h"
 #include "control/volume/master_keys.h"
@@ -42,6 +43,10 @@ static bool node_add(void *ctx, const struct node_info *info)
 	enum health health = node_assess(c->s, c->pools, info, NULL).health;
 	metric_add(c->m, METRIC_NODE_HEALTH,
 		   LABELS(c->m, {"node", info->name}, {"health", health_name(health)}), 1);
+	int64_t skew_ms;
+	if (machine_clock_skew(c->s, &info->id, &skew_ms))
+		metric_add(c->m, METRIC_NODE_CLOCK_SKEW, LABELS(c->m, {"node", info->name}),
+			   (double)skew_ms / 1000);
 	return true;
 }
 
@@ -65,6 +70,12 @@ void metrics_collect_health(struct api *api, struct metrics *m)
 	node_walk(api->node, node_add, &c);
 	all_volumes_walk(&s, volume_add, &c);
 	metric_add(m, METRIC_MASTER_KEY_LOAD_FAILED, NO_LABELS, *master_keys_error(api->node) != '\0');
+	const struct node_system_disk disk = node_system_disk(api->node);
+	if (disk.total_bytes) {
+		metric_add(m, METRIC_SYSTEM_DISK_SIZE, NO_LABELS, (double)disk.total_bytes);
+		metric_add(m, METRIC_SYSTEM_DISK_FREE, NO_LABELS, (double)disk.free_bytes);
+		metric_add(m, METRIC_SYSTEM_DISK_LOW, NO_LABELS, system_disk_lacks(&disk) != NULL);
+	}
 	metric_add(m, METRIC_VOLUMES_REPORTED, NO_LABELS, (double)api->volumes_reported);
 	free(pools.of);
 	survey_free(&s);
