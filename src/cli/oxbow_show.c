@@ -364,7 +364,7 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 	char *target =
 		target_of("/v1/jobs/", job_id, cli->reaches_other_nodes ? "?wait=1&all=true" : "?wait=1");
 	char node[160] = "";
-	time_t seen_s = time(NULL);
+	time_t seen_s = clock_s();
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
 		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &answer);
@@ -379,8 +379,8 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		if (answer.status == 200)
 			snprintf(node, sizeof(node), "%s", js_path_text(answer.body, "node"));
 		const bool is_away = *node && job_node_is_left_out(&answer, node);
-		seen_s = is_away ? seen_s : time(NULL);
-		if (is_away && time(NULL) - seen_s >= NODE_AWAY_S)
+		seen_s = is_away ? seen_s : clock_s();
+		if (is_away && clock_s() - seen_s >= NODE_AWAY_S)
 			fail(EXIT_FAILED, "see 'oxbow job list'",
 			     "%s may not have ended: its node, \"%s\", is unreachable", label, node);
 		/* Each replica has a merge with this id, so it asks until none is left. */

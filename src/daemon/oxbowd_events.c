@@ -24,6 +24,7 @@
 #define FILE_BYTES_MAX (2 * MiB)
 #define EVENTS_A_WRITE 256u
 #define EVENTS_A_TURN  256u
+#define TAIL_BYTES     16384
 #define CRC_DIGITS     8
 #define TRY_AGAIN_NS   (10 * NS_PER_S)
 
@@ -176,6 +177,29 @@ static char *text_read(const char *path)
 	return text;
 }
 
+/* Of the last whole line; 0: there is none. */
+static uint64_t last_id_read(const char *path)
+{
+	char tail[TAIL_BYTES + 1];
+	struct stat st;
+	struct history h = {0};
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return 0;
+	const ssize_t len_bytes =
+		fstat(fd, &st)
+			? 0
+			: pread(fd, tail, TAIL_BYTES, st.st_size > TAIL_BYTES ? st.st_size - TAIL_BYTES : 0);
+	close(fd);
+	for (ssize_t i = 0; i < len_bytes; i++)
+		tail[i] = tail[i] ?: '\n';
+	tail[len_bytes > 0 ? len_bytes : 0] = '\0';
+	text_parse(&h, tail);
+	const uint64_t id = h.count ? h.events[h.count - 1].id : 0;
+	free(h.events);
+	return id;
+}
+
 static void history_read(void *arg)
 {
 	struct history *h = arg;
@@ -210,8 +234,9 @@ static void events_main(void *arg)
 void events_start(const struct daemon_options *options, struct rt *rt, struct events *ring)
 {
 	file.ring = ring;
-	file.written_id = events_last_id(ring);
 	file.path = mem_printf("%s/events", options->data_dir);
 	file.older_path = mem_printf("%s.1", file.path);
+	events_follow(ring, last_id_read(file.path) ?: last_id_read(file.older_path));
+	file.written_id = events_last_id(ring);
 	fiber_spawn(rt, "events", events_main, NULL);
 }

@@ -103,6 +103,69 @@ TEST(the_failure_of_a_backup_that_kubernetes_asked_for_is_remembered_while_its_v
 	scenario_play(failure_plot, 1);
 }
 
+/* ---- wrong clocks ---- */
+
+static void clocks_shift(const struct machine *only, int64_t minutes)
+{
+	machines_for_each (m)
+		if (!only || m == only)
+			sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + (uint64_t)minutes * 60 * NS_PER_S);
+}
+
+static size_t snapshot_count(void)
+{
+	must("GET", VOLUME "/snapshots", "%s", "");
+	return js_length(js_get(scenario.json, "snapshots"));
+}
+
+static void set_back_plot(void)
+{
+	const uint64_t hour_ns = 3600 * NS_PER_S;
+	volume_make(MiB);
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "join", schedules_join, m);
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"action\":\"snapshot\",\"cron\":\"0 * * * *\",\"all_volumes\":true}");
+	for (size_t count = 1; count <= 12; count++) {
+		if (count == 7 || count == 10) {
+			clocks_shift(NULL, count == 7 ? -5 * 60 : -3 * 60);
+			fiber_sleep(10 * NS_PER_S);
+		}
+		clocks_shift(NULL,
+			     (int64_t)((hour_ns - rt_wall_ns(w.machines->rt) % hour_ns) / (60 * NS_PER_S)));
+		fiber_sleep(70 * NS_PER_S);
+		EXPECT(snapshot_count() == count);
+	}
+}
+
+TEST(a_schedule_goes_on_while_a_clock_that_was_set_back_by_hours_passes_its_times_again)
+{
+	world_limit_ns = 3600 * NS_PER_S;
+	scenario_play(set_back_plot, 1);
+}
+
+static void skewed_job_plot(void)
+{
+	volume_make(MiB);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	machines_for_each (m)
+		clocks_shift(m, (m - w.machines) * 7 * 24 * 60);
+	machines_for_each (m)
+		if (!node_leads(m->node))
+			AWAIT(call(w.machines, "POST", VOLUME "/move", "{\"node\":\"%s\"}", m->name) / 100 ==
+			      2);
+	must("POST", VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\"}");
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 200 &&
+	       strstr(scenario.reply, "\"state\":\"done\""));
+}
+
+TEST(a_leader_whose_clock_is_days_off_leaves_time_to_see_how_a_job_ended)
+{
+	world_limit_ns = 3600 * NS_PER_S;
+	scenario_play(skewed_job_plot, 1);
+}
+
 /* ---- beside the client of another volume ---- */
 
 enum work { BACKUP, RESTORE, REBUILD, SCRUB, WORKS };

@@ -140,6 +140,23 @@ TEST(a_token_outlasts_a_clock_that_is_briefly_ahead_and_is_removed_long_after_it
 	tokens_free(&t);
 }
 
+TEST(a_token_outlasts_a_clock_that_is_far_ahead_for_days_and_one_that_such_a_clock_made_is_refused)
+{
+	const uint64_t day_ns = 86400 * NS_PER_S;
+	struct tokens t = {0};
+	struct token token = {.name = "ci", .created_wall_ns = 10 * day_ns, .expires_wall_ns = 100 * day_ns};
+	CHECK_OK(tokens_put(&t, &token));
+	tokens_tidy(&t, 9000 * day_ns, 0);
+	tokens_tidy(&t, 9003 * day_ns, 3 * day_ns);
+	CHECK(tokens_by_id(&t, token_id(&token), 13 * day_ns));
+	tokens_tidy(&t, 9090 * day_ns, 90 * day_ns);
+	CHECK_EQ(t.count, 0);
+	CHECK(!token_is_valid(&token, 9 * day_ns) && token_is_valid(&token, 10 * day_ns - 60 * NS_PER_S));
+	token.expires_wall_ns = 0;
+	CHECK(token_is_valid(&token, 1));
+	tokens_free(&t);
+}
+
 TEST(tokens_come_back_from_their_file_and_what_is_none_is_refused)
 {
 	struct tokens t = {0}, found;

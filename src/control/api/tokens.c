@@ -7,6 +7,9 @@
 
 #define TOKENS_FORMAT 1
 #define ID_BYTES      7 /* so that JSON holds an id as an integer */
+#define SKEW_MAX_NS   (3600 * NS_PER_S)
+#define NOTICED_NS                                                                                           \
+	(60 * NS_PER_S) /* after its expiry, tokens_tidy has seen a token, unless the clock jumped */
 
 void tokens_free(struct tokens *t)
 {
@@ -75,9 +78,11 @@ static bool is_expired(const struct token *token, uint64_t wall_ns)
 	return token->expires_wall_ns && wall_ns >= token->expires_wall_ns;
 }
 
+/* A token that a clock far ahead has dated would outlive its term by as much. */
 bool token_is_valid(const struct token *token, uint64_t wall_ns)
 {
-	return !token->is_revoked && !is_expired(token, wall_ns);
+	const bool is_premature = token->expires_wall_ns && token->created_wall_ns > wall_ns + SKEW_MAX_NS;
+	return !token->is_revoked && !is_expired(token, wall_ns) && !is_premature;
 }
 
 const struct token *tokens_by_id(const struct tokens *t, uint64_t id, uint64_t wall_ns)
@@ -145,6 +150,14 @@ static bool matters_less(const struct token *a, const struct token *b)
 	return a_ns != b_ns ? a_ns < b_ns : a->created_wall_ns < b->created_wall_ns;
 }
 
+/* If the clock has jumped over its expiry, and may be corrected, only its whole term proves that the token has expired. */
+static uint64_t expired_kept_ns(const struct token *token, uint64_t wall_ns)
+{
+	const uint64_t term_ns =
+		token->expires_wall_ns - u64_min(token->expires_wall_ns, token->created_wall_ns);
+	return u64_max(TOKENS_EXPIRED_KEPT_NS, wall_ns - token->expires_wall_ns > NOTICED_NS ? term_ns : 0);
+}
+
 void tokens_tidy(struct tokens *t, uint64_t wall_ns, uint64_t now_ns)
 {
 	for (bool has_changed = true; has_changed;) { /* once for each generation */
@@ -166,7 +179,7 @@ void tokens_tidy(struct tokens *t, uint64_t wall_ns, uint64_t now_ns)
 		if (!is_expired(token, wall_ns))
 			token->remove_ns = 0;
 		else if (!token->remove_ns)
-			token->remove_ns = now_ns + TOKENS_EXPIRED_KEPT_NS;
+			token->remove_ns = now_ns + expired_kept_ns(token, wall_ns);
 		if (token->remove_ns && (now_ns >= token->remove_ns || t->count > TOKENS_CROWDED))
 			continue;
 		revoked += t->list[i].is_revoked && t->list[i].is_shared;

@@ -80,18 +80,11 @@ bool backup_damage_check(struct backup_target *target, const struct image *image
 	return true;
 }
 
-/* A clock may have been wrong either way. */
-static uint64_t distance_ns(const struct node *n, uint64_t wall_ns)
-{
-	uint64_t now_ns = rt_wall_ns(node_rt(n));
-	return u64_max(now_ns, wall_ns) - u64_min(now_ns, wall_ns);
-}
-
 /* Release 0.2.0 made no checks, so after an upgrade the first one is given time. */
 bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last)
 {
 	return last->usable_wall_ns &&
-	       distance_ns(b->node, u64_or(last->checked_wall_ns, b->started_wall_ns)) >
+	       node_wall_distance_ns(b->node, u64_or(last->checked_wall_ns, b->started_wall_ns)) >
 		       BACKUP_CHECK_OVERDUE_NS;
 }
 
@@ -100,7 +93,9 @@ static uint64_t check_due_ns(const struct node *n, const struct document *last, 
 	const uint64_t checked_ns = document_u64(last->value, "checked_wall_ns");
 	if (!document_u64(last->value, "good_count"))
 		return UINT64_MAX;
-	return last_check_has_failed(last) || distance_ns(n, checked_ns) > age_ns ? 0 : checked_ns + age_ns;
+	return last_check_has_failed(last) || node_wall_distance_ns(n, checked_ns) > age_ns
+		       ? 0
+		       : checked_ns + age_ns;
 }
 
 /* The volumes with backups in that target whose last check is older, or has failed. To be free()d. */
@@ -221,9 +216,9 @@ static void checks_request(struct duty *duty, const struct uuid *unused)
 						 d->revision < target_revision;
 			if (document_is(d->value, "kind", job.kind) &&
 			    document_is(d->value, "target", job.target))
-				is_due &= ended_ns &&
-					  ((is_urgent && may_succeed) ||
-					   distance_ns(n, ended_ns) > (renews ? RENEW_RETRY_NS : RETRY_NS));
+				is_due &= ended_ns && ((is_urgent && may_succeed) ||
+						       node_wall_distance_ns(n, ended_ns) >
+							       (renews ? RENEW_RETRY_NS : RETRY_NS));
 		}
 		if (!is_due)
 			continue;

@@ -236,7 +236,9 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 	}
 	if (job->error && job->error != OXE_CANCELLED) {
 		js_set_uuid(record, "failed_job", &job->id);
-		js_set_u64(record, "failed_wall_ns", rt_wall_ns(node_rt(n)));
+		/* These two times say which came last, so they keep that order whatever the clocks do. */
+		js_set_u64(record, "failed_wall_ns",
+			   u64_max(rt_wall_ns(node_rt(n)), document_u64(record, "good_wall_ns") + 1));
 		js_set_text(record, "error", job->why.message);
 		count_add(record, "failed_count", 1);
 	} else if (!job->error) {
@@ -260,6 +262,8 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 		if (js_true(js_get(job->spec, "takes_snapshot")) ||
 		    taken_ns > document_u64(record, "good_wall_ns"))
 			js_set_u64(record, "good_wall_ns", taken_ns);
+		if (document_u64(record, "failed_wall_ns") > rt_wall_ns(node_rt(n)))
+			js_set_u64(record, "failed_wall_ns", taken_ns);
 		static const char *const copied[] = {"sequence", "checked_wall_ns", "inventory",
 						     "foreign_backup"};
 		for (size_t i = 0; i < ARRAY_COUNT(copied); i++)

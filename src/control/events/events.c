@@ -33,6 +33,13 @@ struct events *events_new(struct rt *rt, uint32_t capacity)
 	return ring;
 }
 
+void events_follow(struct events *ring, uint64_t stored_id)
+{
+	assert(!events_count(ring));
+	if (ring->first_id <= stored_id) /* clients may have seen events that were never saved */
+		ring->first_id = stored_id + 1 + ring->capacity;
+}
+
 void events_free(struct events *ring)
 {
 	for (uint32_t i = 0; i < ring->capacity; i++)

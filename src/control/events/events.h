@@ -2,7 +2,7 @@
  * events.h: the last structured events (base/log.h), kept in memory for GET /v1/events.
  *
  * The ring is fed from the log's sink. At its bound the oldest event goes. An event's id only grows, also across restarts of
- * the daemon as long as the wall clock does: ids start at the microsecond the process started. So `after=ID` means the same
+ * the daemon: ids start at the microsecond the process started, or above the stored ones if the clock was set back. So `after=ID` means the same
  * before and after a restart. What an earlier process knew is put before all that (src/daemon/oxbowd_events.c).
  *
  *   which reactor     the one given; everything here is called on it
@@ -25,6 +25,8 @@ struct event {
 
 struct events *events_new(struct rt *rt, uint32_t capacity);
 void events_free(struct events *ring);
+/* Before the first event: `stored_id` is the last of an earlier process that was saved. */
+void events_follow(struct events *ring, uint64_t stored_id);
 /* Does not suspend. */
 void events_add(struct events *ring, uint64_t wall_ns, const struct log_event *event);
 /* The same for an event of another thread, which was made into text there (event_format) and posted. */

@@ -56,7 +56,7 @@ bool primary_may_be_fetched(const struct fact_volume *v, const struct uuid *node
 	if (uuid_equal(&v->pinned_home_id, &v->home_id))
 		return false;
 	return !last || !uuid_equal(&last->from_id, node_id) || strikes_of(last->kind) <= 1 ||
-	       wall_ns >= last->wall_ns + primary_cool_down_ns(v);
+	       u64_max(wall_ns, last->wall_ns) - u64_min(wall_ns, last->wall_ns) >= primary_cool_down_ns(v);
 }
 
 static bool was_forced(const struct fact_deed *move)

@@ -194,4 +194,6 @@ TEST(a_node_fetches_the_primary_unless_it_is_pinned_or_has_just_left_for_a_fault
 	CHECK(primary_may_be_fetched(&volume, &third, f.wall_ns));
 	CHECK(!primary_may_be_fetched(&volume, &first, f.wall_ns + MINUTE_NS));
 	CHECK(primary_may_be_fetched(&volume, &first, f.wall_ns + 8 * MINUTE_NS));
+	CHECK(primary_may_be_fetched(&volume, &first,
+				     f.wall_ns - 60 * MINUTE_NS)); /* the clock was set back */
 }

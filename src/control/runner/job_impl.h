@@ -19,6 +19,8 @@ struct jobs {
 	size_t kind_count;
 	bool is_started;
 	struct duty watching, pruning;
+	/* Records up to aged_revision have been known here for ENDED_GRACE_NS. Those up to noted_revision have been since noted_ns. */
+	uint64_t aged_revision, noted_revision, noted_ns;
 	struct list runs; /* oldest job first */
 	struct htab runs_by_id;
 

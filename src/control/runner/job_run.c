@@ -502,11 +502,13 @@ static bool is_kept_failure(struct node *n, const struct document *d)
 static const struct document *prunable(struct duty *duty)
 {
 	struct node *n = duty->node;
+	struct jobs *js = duty->ctx;
 	const struct document *oldest = NULL;
-	uint64_t oldest_ns = UINT64_MAX, now_ns = rt_wall_ns(node_rt(n));
+	uint64_t oldest_ns = UINT64_MAX, latest_revision = 0;
 	size_t ended = 0, kept = 0;
 	document_for_each(d, node_leads(n) ? node_facts(n) : NULL, DOCUMENT_JOB)
 	{
+		latest_revision = u64_max(latest_revision, d->revision);
 		if (is_kept_failure(n, d) && ++kept <= JOBS_ACTIVE_MAX)
 			continue;
 		uint64_t ended_ns = document_u64(d->value, "ended_wall_ns");
@@ -516,11 +518,20 @@ static const struct document *prunable(struct duty *duty)
 			oldest_ns = ended_ns;
 		}
 	}
-	const uint64_t age_ns = now_ns > oldest_ns ? now_ns - oldest_ns : oldest_ns - now_ns;
+	const uint64_t now_ns = rt_now_ns(node_rt(n)), age_ns = node_wall_distance_ns(n, oldest_ns);
+	if (now_ns >= js->noted_ns + ENDED_GRACE_NS) {
+		js->aged_revision = js->noted_revision;
+		js->noted_revision = latest_revision;
+		js->noted_ns = now_ns;
+	}
 	const uint64_t keep_ns = ended > JOBS_ENDED_MAX ? ENDED_GRACE_NS : ENDED_KEEP_NS;
 	if (oldest && age_ns < keep_ns)
 		duty_due_at(duty, oldest_ns + keep_ns);
-	return age_ns < keep_ns ? NULL : oldest;
+	else if (oldest && oldest->revision > js->aged_revision) /* its time may be another clock's */
+		duty_due_in(duty, js->noted_ns + ENDED_GRACE_NS - now_ns);
+	else
+		return oldest;
+	return NULL;
 }
 
 static void prune_find(struct duty *duty)

@@ -42,6 +42,11 @@ bool job_volume_was_replaced(struct node *n, struct incarnation volume)
 	return !uuid_is_nil(&found.id) && incarnation_differs(found, volume);
 }
 
+uint64_t owned_expiry(const struct node *n, uint64_t dated_wall_ns, uint64_t keep_ns)
+{
+	return node_wall_distance_ns(n, dated_wall_ns) > keep_ns ? 0 : dated_wall_ns + keep_ns;
+}
+
 static void expired_find(struct duty *duty)
 {
 	const struct owned_records *o = duty->ctx;

@@ -26,5 +26,7 @@ bool job_volume_exists(struct node *n, const struct uuid *volume_id);
 bool job_volume_is_gone(struct node *n, struct incarnation volume);
 /* Another has its id by now. */
 bool job_volume_was_replaced(struct node *n, struct incarnation volume);
+/* For an `expiry`. A record that is dated far ahead is as good as old. */
+uint64_t owned_expiry(const struct node *n, uint64_t dated_wall_ns, uint64_t keep_ns);
 
 #endif

@@ -204,7 +204,7 @@ static int backup_make(struct attempt *a)
 				a->item_name,
 				size_format(document_u64(job.checkpoint, "damaged_bytes"), size));
 		} else if (!err && !has_ended && (job.state == JOB_WAITING || !job.checkpoint)) {
-			a->is_left = rt_wall_ns(node_rt(a->node)) >= job.created_wall_ns + STUCK_NS &&
+			a->is_left = node_wall_distance_ns(a->node, job.created_wall_ns) >= STUCK_NS &&
 				     duty_has_offers(a->duty);
 		}
 		job_clear(&job);
@@ -321,9 +321,9 @@ static void result_store(struct attempt *a, int err)
 }
 
 /* False: nothing is due, or the claim was lost. */
-static bool run_claim(struct attempt *a, const struct uuid *volume_id)
+static bool run_claim(struct attempt *a, const struct uuid *volume_id, int64_t reached_s)
 {
-	struct schedule_clock clock = {0};
+	struct schedule_clock clock = {.reached_s = reached_s};
 	if (!scheduled_volume_here(a->node, volume_id, &a->volume))
 		return false;
 	int64_t selected_ms = schedule_selected_ms(a->node, a->s, &a->volume);
@@ -341,12 +341,12 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id)
 }
 
 void schedule_volume_run(struct schedules *ss, const struct duty *duty, const struct schedule *s,
-			 const struct uuid *volume_id)
+			 const struct uuid *volume_id, int64_t reached_s)
 {
 	static int (*const actions[SCHEDULE_ACTIONS])(struct attempt *) = {snapshot_take, backup_make,
 									   scrub_run};
 	struct attempt a = {.ss = ss, .duty = duty, .node = ss->node, .s = s};
-	if (!run_claim(&a, volume_id) || !is_ours(&a))
+	if (!run_claim(&a, volume_id, reached_s) || !is_ours(&a))
 		return;
 	uuid_format(volume_id, a.volume_ref);
 	schedule_item_name(s, a.run.slot_s, a.item_name);

@@ -24,6 +24,6 @@ bool scheduled_volume_here(struct node *n, const struct uuid *id, struct schedul
 /* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends.
  * A backup that is stuck is left to its job, and stays due, as soon as other volumes wait in `duty`. */
 void schedule_volume_run(struct schedules *ss, const struct duty *duty, const struct schedule *s,
-			 const struct uuid *volume_id);
+			 const struct uuid *volume_id, int64_t reached_s);
 
 #endif

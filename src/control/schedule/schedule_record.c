@@ -143,6 +143,8 @@ struct js *schedule_run_encode(const struct schedule_run *run)
 	js_set_bool(o, "is_failing", run->is_failing);
 	js_set_u64(o, "failures", run->failure_count);
 	js_set_text(o, "message", run->message);
+	if (run->laps)
+		js_set_u64(o, "laps", run->laps);
 	for (uint32_t i = 0; i < run->span_count; i++) {
 		struct js *span = js_object();
 		time_set(span, "first", run->spans[i].first_s);
@@ -166,6 +168,7 @@ void schedule_run_decode(const struct js *value, uint64_t revision, struct sched
 				     .errors_in_a_row = (uint32_t)document_u64(value, "errors_in_a_row"),
 				     .is_failing = js_true(js_get(value, "is_failing")),
 				     .failure_count = document_u64(value, "failures"),
+				     .laps = (uint32_t)document_u64(value, "laps"),
 				     .span_count = (uint32_t)u64_min(js_length(spans), SCHEDULE_SPANS_MAX)};
 	for (enum run_state state = 0; state < RUN_STATES; state++)
 		if (document_is(value, "state", state_names[state]))
@@ -196,6 +199,16 @@ static bool was_begun(const struct schedule_run *run, int64_t slot_s)
 	return false;
 }
 
+/* A clock that is set back passes slots that were begun. For an hour the schedule waits, and beyond that it runs them again: a clock that
+ * was a month ahead would otherwise stop it for a month. */
+static bool comes_again(const struct schedule_clock *clock, const struct schedule_run *run)
+{
+	const bool is_last_run =
+		run->slot_s >= clock->latest_s && run->slot_s < clock->latest_s + S_PER_MINUTE;
+	return clock->reached_s == clock->latest_s && !is_last_run &&
+	       (run->ended_s < clock->latest_s || run->ended_s > clock->now_s + SCHEDULE_SKEW_S);
+}
+
 bool schedule_request_is_open(const struct schedule *s, int64_t selected_ms, const struct schedule_run *run)
 {
 	return s->request_s != run->request_s && s->request_ms >= selected_ms;
@@ -214,7 +227,8 @@ enum run_due schedule_run_due(const struct schedule *s, const struct schedule_cl
 		return DUE_REQUEST;
 	if (s->is_paused)
 		return DUE_NOTHING;
-	if (has_started && clock->latest_s > 0 && !was_begun(run, clock->latest_s))
+	if (has_started && clock->latest_s > 0 &&
+	    (!was_begun(run, clock->latest_s) || comes_again(clock, run)))
 		return DUE_SLOT;
 	bool has_waited = clock->now_s >= run->retry_s || clock->now_s < run->ended_s;
 	return run->state == RUN_RETRYING && has_waited ? DUE_RETRY : DUE_NOTHING;
@@ -260,7 +274,11 @@ void schedule_run_begin(const struct schedule *s, const struct schedule_clock *c
 	run->attempt = due == DUE_RETRY ? run->attempt + 1 : 0;
 	if (due == DUE_REQUEST)
 		run->slot_s = run->request_s = s->request_s;
-	if (due == DUE_SLOT) {
+	if (due == DUE_SLOT && was_begun(run, clock->latest_s)) {
+		/* What the earlier run made may still exist, so this one needs another name and id. */
+		run->laps += run->slot_s > clock->latest_s;
+		run->slot_s = clock->latest_s + 1 + run->laps % (S_PER_MINUTE - 1);
+	} else if (due == DUE_SLOT) {
 		run->slot_s = clock->latest_s;
 		span_add(s, run, run->slot_s);
 	}

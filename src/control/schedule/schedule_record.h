@@ -81,6 +81,7 @@ struct schedule_run {
 	 * The slots that were begun, as sorted spans of consecutive ones. The latest slot alone would not do: one run under a clock that is
 	 * a year ahead would then stop the schedule for a year.
 	 */
+	uint32_t laps; /* how often a clock that was set back has begun to pass them again */
 	uint32_t span_count;
 	struct run_span {
 		int64_t first_s, last_s;
@@ -99,6 +100,7 @@ void schedule_run_decode(const struct js *value, uint64_t revision, struct sched
 struct schedule_clock {
 	int64_t now_s;
 	int64_t latest_s, next_s; /* the schedule's slots around it */
+	int64_t reached_s; /* the caller's: a slot that it saw the clock run up to, rather than jump to; or 0 */
 };
 /* Zeroed memory is a valid start; so it must be again when the schedule has changed. Returns whether latest_s has changed. */
 bool schedule_clock_set(struct schedule_clock *clock, const struct schedule *s, int64_t now_s);

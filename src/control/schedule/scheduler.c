@@ -10,7 +10,8 @@ struct active_schedule {
 	struct list link;
 	struct duty duty;
 	struct schedule schedule;
-	bool is_deleted; /* it is freed when its workers have ended */
+	int64_t awaited_s, reached_s; /* the next slot, and the last one that was awaited and came */
+	bool is_deleted;	      /* it is freed when its workers have ended */
 };
 
 struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs)
@@ -49,7 +50,7 @@ static void volume_run(struct duty *d, const struct uuid *volume_id)
 	struct schedule *s = mem_alloc(sizeof(*s));
 	*s = container_of(d, struct active_schedule, duty)->schedule;
 	ss->stats.workers_peak = (uint32_t)u64_max(ss->stats.workers_peak, ++ss->stats.workers);
-	schedule_volume_run(ss, d, s, volume_id);
+	schedule_volume_run(ss, d, s, volume_id, container_of(d, struct active_schedule, duty)->reached_s);
 	ss->stats.workers--;
 	free(s);
 }
@@ -63,7 +64,7 @@ static uint64_t wall_ns_of(int64_t s)
 static void runs_find(struct duty *d)
 {
 	struct schedules *ss = d->ctx;
-	const struct active_schedule *a = container_of(d, struct active_schedule, duty);
+	struct active_schedule *a = container_of(d, struct active_schedule, duty);
 	const struct schedule *s = &a->schedule;
 	struct schedule_clock clock = {0};
 	struct schedule_run run;
@@ -71,6 +72,12 @@ static void runs_find(struct duty *d)
 	if (a->is_deleted)
 		return;
 	schedule_clock_set(&clock, s, schedule_now_s(d->node));
+	if (clock.latest_s == a->awaited_s && clock.now_s < clock.latest_s + S_PER_MINUTE)
+		a->reached_s = clock.latest_s;
+	else if (clock.latest_s != a->reached_s)
+		a->reached_s = 0;
+	a->awaited_s = clock.next_s;
+	clock.reached_s = a->reached_s;
 	if (clock.next_s > clock.now_s && !s->is_paused)
 		duty_due_at(d, wall_ns_of(clock.next_s));
 	struct scheduled_volume *volumes = scheduled_volumes(d->node, true, &count);
@@ -149,8 +156,9 @@ static uint64_t run_record_expiry(struct node *n, const struct document *run)
 		if (strncmp(document_text(d->value, "id"), run->name, UUID_TEXT_LEN) == 0)
 			return job_volume_exists(n, &volume_id)
 				       ? OWNED_KEEP
-				       : wall_ns_of(
-						 (int64_t)(document_u64(run->value, "slot") + ORPHAN_AGE_S));
+				       : owned_expiry(n,
+						      wall_ns_of((int64_t)document_u64(run->value, "slot")),
+						      ORPHAN_AGE_S * NS_PER_S);
 	}
 	return 0;
 }

@@ -108,7 +108,7 @@ static uint64_t record_expiry(struct node *n, const struct document *d)
 	struct uuid id;
 	if (!node_leads(n) || uuid_parse(d->name, &id) != 0 || job_volume_exists(n, &id))
 		return OWNED_KEEP;
-	return (document_u64(d->value, "finished_ms") + ORPHAN_AGE_MS) * NS_PER_MS;
+	return owned_expiry(n, document_u64(d->value, "finished_ms") * NS_PER_MS, ORPHAN_AGE_MS * NS_PER_MS);
 }
 
 void scrubs_start(struct scrubs *ss)

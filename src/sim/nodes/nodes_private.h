@@ -238,9 +238,9 @@ struct feature {
 	complaint_fn *verify;
 };
 extern const struct feature *const features[]; /* ends with NULL */
-extern const struct feature feature_backups, feature_balance, feature_bulk, feature_damage, feature_groups,
-	feature_ids, feature_keys, feature_leases, feature_primaries, feature_quorum, feature_restores,
-	feature_tokens;
+extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
+	feature_groups, feature_ids, feature_keys, feature_leases, feature_primaries, feature_quorum,
+	feature_restores, feature_tokens;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */

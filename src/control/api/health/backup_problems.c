@@ -52,7 +52,7 @@ static void damage_add(void *ctx, const struct backup_damage *d)
 
 struct job_search {
 	struct backup_problems *problems;
-	uint64_t now_wall_ns;
+	const struct node *node;
 };
 
 static bool waiting_add(void *ctx, const struct job *job)
@@ -60,7 +60,7 @@ static bool waiting_add(void *ctx, const struct job *job)
 	const struct job_search *s = ctx;
 	char id[UUID_TEXT_LEN + 1];
 	if (job->state == JOB_WAITING && strcmp(job->kind, "backup") == 0 &&
-	    s->now_wall_ns >= job->created_wall_ns + WAITING_GRACE_NS)
+	    node_wall_distance_ns(s->node, job->created_wall_ns) >= WAITING_GRACE_NS)
 		problem_add(s->problems, "waiting",
 			    mem_printf("backup %s is waiting: %s", job->subject, job->why.message),
 			    mem_printf("%s%sit retries until 'oxbow job cancel %s'", job->why.hint,
@@ -155,8 +155,7 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 	backup_last_walk(api->node, last_add, &search);
 	if (search.has_failed_check)
 		p->checked_wall_ns = 0;
-	jobs_walk(backups_jobs(api->backups), waiting_add,
-		  &(struct job_search){p, rt_wall_ns(node_rt(api->node))});
+	jobs_walk(backups_jobs(api->backups), waiting_add, &(struct job_search){p, api->node});
 }
 
 void backup_problems_add_volume(struct backup_problems *p, const struct survey *s,
