@@ -211,10 +211,11 @@ guest:              ## build the guest kernel for the tests that use kernel clie
 	@tests/uml/build
 
 KILLS ?= 50
-kill50: deps        ## kill the daemon KILLS (50) times under a mounted file system, with 1 replica and with 3
+BY ?= nvme
+kill50: deps        ## kill the daemon KILLS (50) times under a mounted file system, with 1 replica and with 3; BY=knbd for that transport
 	@scripts/build release
 	@tests/guest.py || tests/uml/build
-	@tests/kill50 --kills $(KILLS)
+	@tests/kill50 --kills $(KILLS) --by $(BY)
 
 lint: deps          ## check formatting, includes, symbols and doc links, and run clang-tidy, ruff, mypy, shellcheck and perlcritic
 	@OXBOW_LINT_NODES=225000 tests/run format 'lint*' includes 'symbols*' docs

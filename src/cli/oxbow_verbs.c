@@ -200,10 +200,13 @@ const struct option_text option_texts[OPT_COUNT] = {
 		{"tls-key-file", "FILE",
 		 "require the host to use TLS with this key, NVMeTLSkey-1:...: ('-': standard input)"},
 	[OPT_GENERATE_TLS_KEY] = {"generate-tls-key", NULL, "generate a TLS key and print it once"},
-	[OPT_BY] = {"by", "TRANSPORT", "nvme, ublk or nbd; by default the first of these that is available"},
-	[OPT_GUEST_BY] = {"by", "TRANSPORT",
-			  "nvme or ublk, by default the first that is available; or nbd, which fails when "
-			  "the daemon restarts"},
+	[OPT_BY] = {"by", "TRANSPORT",
+		    "nvme, ublk, knbd or nbd, or several with commas; by default the first of these that is "
+		    "available"},
+	[OPT_GUEST_BY] =
+		{"by", "TRANSPORT",
+		 "nvme, ublk or knbd, by default the first that is available; or nbd, which fails when "
+		 "the daemon restarts"},
 	[OPT_AS] = {"as", "NAME",
 		    "the link's name in /dev/oxbow; by default VOLUME, or POOL/VOLUME if that is taken"},
 	[OPT_OWNER] = {"owner", "NAME",
@@ -519,9 +522,9 @@ const struct verb verbs[] = {
 	{"ublk", "attach", "VOLUME", "attach a volume or VOLUME@SNAPSHOT as a ublk device on the daemon's host",
 	 "The device persists across daemon crashes, restarts and reboots until it is detached. I/O pauses while the daemon is down.",
 	 0, 0, 1, 1, ublk_attach},
-	{"ublk", "detach", "VOLUME", "remove a ublk device, by volume or /dev/ublkbN", NULL,
+	{"ublk", "detach", "VOLUME", "remove a ublk or knbd device, by volume or path", NULL,
 	 OPTIONS(OPT_TAKE_AWAY), 0, 1, 1, ublk_detach},
-	{"ublk", "list", "", "list ublk devices", NULL, 0, 0, 0, 0, ublk_list},
+	{"ublk", "list", "", "list ublk and knbd devices", NULL, 0, 0, 0, 0, ublk_list},
 
 	{"attach", NULL, "VOLUME", "attach a volume as a block device on this host and print its path",
 	 "Run it as root on the host that needs the device. VOLUME@SNAPSHOT also works. Repeating it gives the same device, which stays\n"

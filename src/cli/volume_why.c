@@ -56,7 +56,8 @@ static void devices_print(const struct js *devices)
 {
 	for (size_t i = 0; i < js_length(devices); i++) {
 		const struct js *d = js_at(devices, i);
-		printf("The ublk device %s on %s waits: %s.\n", js_path_text(d, "device"),
+		printf("The %s device %s on %s waits: %s.\n",
+		       strstr(js_path_text(d, "device"), "nbd") ? "NBD" : "ublk", js_path_text(d, "device"),
 		       js_path_text(d, "node"), js_path_text(d, "message"));
 	}
 }

@@ -76,10 +76,11 @@ static int links_remove(const char *root, const char *dir, const char *ours, con
 static void link_work(void *arg)
 {
 	struct link_work *w = arg;
-	char path[PATH_MAX], target[PATH_MAX], ours[32], attached[32];
+	char path[PATH_MAX], target[PATH_MAX], ours[RT_BLK_PATH_SIZE], attached[32];
 	snprintf(path, sizeof(path), "%s/%s", w->dir, w->name);
-	snprintf(ours, sizeof(ours), UBLK_TARGET_OF_DAEMON "%u", w->number);
-	snprintf(attached, sizeof(attached), UBLK_TARGET_OF_ATTACH "%u", w->number);
+	rt_blk_path(w->number, ours);
+	snprintf(attached, sizeof(attached), LINK_TARGET_OF_ATTACH "%s",
+		 ours + strlen(LINK_TARGET_OF_DAEMON));
 	if (w->change == UBLK_LINK_DEVICE_GONE) {
 		w->err = links_remove(w->dir, w->dir, ours, attached);
 		return;
@@ -87,7 +88,7 @@ static void link_work(void *arg)
 	ssize_t n = readlink(path, target, sizeof(target) - 1);
 	target[n > 0 ? n : 0] = '\0';
 	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
-	const bool is_of_daemon = strncmp(target, UBLK_TARGET_OF_DAEMON, strlen(UBLK_TARGET_OF_DAEMON)) == 0;
+	const bool is_of_daemon = host_link_is_of_daemon(target);
 	const bool is_wanted = w->change == UBLK_LINK_MAKE;
 	if (is_wanted && (is_ours || is_attached))
 		return;
@@ -126,8 +127,9 @@ static bool first_waiting(void *ctx, const struct ublk_info *a)
 static void hold(const struct ublk_info *a)
 {
 	char message[480], id[UUID_TEXT_LEN + 1];
-	snprintf(message, sizeof(message), "the ublk device of %s is not ready yet%s%s",
-		 *a->name ? a->name : uuid_format(&a->id, id), *a->message ? ": " : "", a->message);
+	snprintf(message, sizeof(message), "the %s device of %s is not ready yet%s%s",
+		 a->is_nbd ? "NBD" : "ublk", *a->name ? a->name : uuid_format(&a->id, id),
+		 *a->message ? ": " : "", a->message);
 	char hint[128];
 	snprintf(hint, sizeof(hint),
 		 "Oxbow retries automatically; to remove the device, run 'oxbow ublk detach %s'",

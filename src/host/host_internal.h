@@ -76,7 +76,8 @@ struct host {
 	uint32_t connections_max;
 	_Atomic uint64_t connections_refused, refusing_until_ns, full_quiet_until_ns;
 	uint32_t connections_at_trim;
-	struct host_ublk *ublk; /* the way to the ublk driver; NULL until asked for */
+	struct host_ublk *ublk;		       /* the way to the ublk driver; NULL until asked for */
+	struct fmutex nbd_calling, nbd_making; /* host_nbd_control.c */
 
 	struct bet spin[3];	    /* [1]: while the disk is at work; [2]: while it flushes */
 	uint32_t flushes_in_flight; /* and writes that are to be durable */
@@ -261,6 +262,8 @@ int host_accept(struct rt_listener *l, struct rt_conn **out);
 void host_listener_close(struct rt_listener *l);
 void host_listeners_free(struct host *h);
 int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struct rt_conn **out);
+/* Takes a connected socket over. */
+struct rt_conn *host_conn_adopt(struct rt *rt, int fd);
 int host_recv(struct rt_conn *c, void *data, size_t len_bytes, size_t *got_bytes);
 int host_send(struct rt_conn *c, const struct rt_iovec *parts, size_t part_count);
 bool host_conn_is_behind(const struct rt_conn *c);
@@ -269,9 +272,10 @@ void host_conn_close(struct rt_conn *c);
 const char *host_conn_peer(const struct rt_conn *c);
 const char *host_conn_local(const struct rt_conn *c);
 
-/* ---- host_ublk.c, host_ublk_control.c ---- */
+/* ---- host_ublk.c, host_ublk_control.c, host_nbd.c ---- */
 
-extern const struct rt_blk_ops host_blk_ops;
+extern const struct rt_blk_ops host_blk_ops, host_nbd_ops;
+int host_blk_held(struct rt *rt, uint32_t number);
 void host_ublk_free(struct host *h);
 
 #endif

@@ -6,9 +6,16 @@
 
 #include "base/base.h"
 
-/* Neither reads the other's records, so each spells a ublk device in its own way. The device's number follows. */
-#define UBLK_TARGET_OF_DAEMON "/dev/ublkb"
-#define UBLK_TARGET_OF_ATTACH "/dev/./ublkb"
+/* Neither reads the other's records, so each spells a device of the daemon in its own way. The device's name follows. */
+#define LINK_TARGET_OF_DAEMON "/dev/"
+#define LINK_TARGET_OF_ATTACH "/dev/./"
+
+/* Is it a ublk or NBD device, as the daemon spells it? */
+static inline bool host_link_is_of_daemon(const char *target)
+{
+	return strncmp(target, "/dev/ublkb", strlen("/dev/ublkb")) == 0 ||
+	       strncmp(target, "/dev/nbd", strlen("/dev/nbd")) == 0;
+}
 
 /* Makes the link's folders too, readable by all. On failure, errno is that of symlink(). */
 OX_CHECKED int host_link_make(const char *target, const char *path);

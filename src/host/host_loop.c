@@ -613,6 +613,7 @@ static const struct rt_ops host_ops = {
 	.conn_peer = host_conn_peer,
 	.conn_local = host_conn_local,
 	.blk = &host_blk_ops,
+	.nbd = &host_nbd_ops,
 };
 
 static struct rt *reactor_new(const struct host_options *options, bool uses_epoll,
@@ -641,6 +642,8 @@ static struct rt *reactor_new(const struct host_options *options, bool uses_epol
 	list_init(&h->done_ios);
 	list_init(&h->aio_batches);
 	list_init(&h->listeners);
+	fmutex_init(&h->nbd_calling);
+	fmutex_init(&h->nbd_making);
 	return &h->rt;
 }
 

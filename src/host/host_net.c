@@ -349,6 +349,11 @@ static int connect_wait(struct host *h, int fd, struct host_addr *addr, uint64_t
 	return limit.expired ? OXE_TIMEOUT : net_error(-res);
 }
 
+struct rt_conn *host_conn_adopt(struct rt *rt, int fd)
+{
+	return conn_new(rt, fd);
+}
+
 int host_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struct rt_conn **out)
 {
 	struct host_addr addr;

@@ -622,10 +622,11 @@ static size_t held_glob(const char *pattern, struct held_work *add_to)
 /* How many there are in sysfs of `name`, under the device and its partitions. */
 static size_t held_entries(const struct held_work *w, const char *name, struct held_work *add_to)
 {
-	char pattern[96];
-	snprintf(pattern, sizeof(pattern), "/sys/block/ublkb%u/%s", w->number, name);
+	char pattern[96], path[RT_BLK_PATH_SIZE];
+	const char *disk = rt_blk_name(w->number, path);
+	snprintf(pattern, sizeof(pattern), "/sys/block/%s/%s", disk, name);
 	size_t count = held_glob(pattern, add_to);
-	snprintf(pattern, sizeof(pattern), "/sys/block/ublkb%u/ublkb%up*/%s", w->number, w->number, name);
+	snprintf(pattern, sizeof(pattern), "/sys/block/%s/%sp*/%s", disk, disk, name);
 	return count + held_glob(pattern, add_to);
 }
 
@@ -645,8 +646,8 @@ static bool is_mount_of(const struct held_work *w, const char *line)
 /* The device or a partition of it, by path, as swaps and file systems on several devices are listed. */
 static bool is_path_in(const struct held_work *w, const char *line)
 {
-	char path[32];
-	int len = snprintf(path, sizeof(path), "/dev/ublkb%u", w->number);
+	char path[RT_BLK_PATH_SIZE];
+	const size_t len = strlen(rt_blk_path(w->number, path));
 	const char *at = strstr(line, path);
 	return at && (at[len] < '0' || at[len] > '9');
 }
@@ -676,7 +677,7 @@ static void held_work(void *arg)
 	w->err = held ? OXE_BUSY : 0;
 }
 
-static int blk_held(struct rt *rt, uint32_t number)
+int host_blk_held(struct rt *rt, uint32_t number)
 {
 	struct held_work w = {.number = number};
 	host_offload(rt, held_work, &w);
@@ -694,7 +695,7 @@ const struct rt_blk_ops host_blk_ops = {
 	.payload_get = blk_payload_get,
 	.payload_put = blk_payload_put,
 	.done = blk_done,
-	.held = blk_held,
+	.held = host_blk_held,
 	.stop = blk_stop,
 	.close = blk_close,
 	.remove = blk_remove,

@@ -4,7 +4,7 @@ host_text_dep = declare_dependency(link_with: host_text_lib, include_directories
 
 host_lib = static_library('host',
   'host_addr.c', 'host_aio.c', 'host_backend.c', 'host_buffers.c', 'host_disk.c', 'host_epoll.c',
-  'host_loop.c', 'host_mem.c', 'host_net.c', 'host_pages.c', 'host_peer.c', 'host_probe.c', 'host_reactors.c', 'host_scratch.c',
+  'host_loop.c', 'host_mem.c', 'host_nbd.c', 'host_nbd_control.c', 'host_net.c', 'host_pages.c', 'host_peer.c', 'host_probe.c', 'host_reactors.c', 'host_scratch.c',
   'host_stacks.c', 'host_survivor.c', 'host_ublk.c', 'host_ublk_control.c', 'host_worker.c',
   include_directories: inc,
   dependencies: [rt_dep, dependency('liburing'), dependency('blkid'), dependency('threads')])

@@ -4,6 +4,8 @@
 #include "rt/rt_scratch.h"
 #include "rt/rt_space.h"
 
+#include <stdio.h>
+
 /* Another reactor of the node may have slept for long. */
 uint64_t rt_now_ns(struct rt *rt)
 {
@@ -415,6 +417,44 @@ const char *rt_conn_local(const struct rt_conn *c)
 
 /* ---- block devices that we serve ---------------------------------------------------------------------------------- */
 
+static const struct rt_blk_ops *driver_of(const struct rt *rt, uint32_t number)
+{
+	return rt_blk_is_nbd(number) ? rt->ops->nbd : rt->ops->blk;
+}
+
+const char *rt_blk_path(uint32_t number, char path[RT_BLK_PATH_SIZE])
+{
+	if (rt_blk_is_nbd(number))
+		snprintf(path, RT_BLK_PATH_SIZE, "/dev/nbd%u", number - RT_NBD_FIRST);
+	else
+		snprintf(path, RT_BLK_PATH_SIZE, "/dev/ublkb%u", number);
+	return path;
+}
+
+const char *rt_blk_name(uint32_t number, char path[RT_BLK_PATH_SIZE])
+{
+	return rt_blk_path(number, path) + strlen("/dev/");
+}
+
+int rt_nbd_probe(struct rt *rt)
+{
+	bool can_grow;
+	return rt->ops->nbd ? rt->ops->nbd->probe(rt, &can_grow) : OXE_UNSUPPORTED;
+}
+
+int rt_nbd_list(struct rt *rt, struct rt_blk_info **infos, size_t *count)
+{
+	*infos = NULL;
+	*count = 0;
+	return rt->ops->nbd ? rt->ops->nbd->list(rt, infos, count) : OXE_UNSUPPORTED;
+}
+
+int rt_nbd_make(struct rt *rt, const struct rt_blk_spec *spec, const struct uuid *id, struct rt_blk **out)
+{
+	assert(rt_blk_is_nbd(spec->number));
+	return rt->ops->nbd ? rt->ops->nbd->make_for(rt, spec, id, out) : OXE_UNSUPPORTED;
+}
+
 int rt_blk_probe(struct rt *rt, bool *can_grow)
 {
 	return rt->ops->blk ? rt->ops->blk->probe(rt, can_grow) : OXE_UNSUPPORTED;
@@ -434,22 +474,25 @@ int rt_blk_make(struct rt *rt, const struct rt_blk_spec *spec, struct rt_blk **o
 
 int rt_blk_recover(struct rt *rt, uint32_t number, uint64_t deadline_ns, struct rt_blk **out)
 {
-	return rt->ops->blk ? rt->ops->blk->recover(rt, number, deadline_ns, out) : OXE_UNSUPPORTED;
+	const struct rt_blk_ops *driver = driver_of(rt, number);
+	return driver ? driver->recover(rt, number, deadline_ns, out) : OXE_UNSUPPORTED;
 }
 
 int rt_blk_held(struct rt *rt, uint32_t number)
 {
-	return rt->ops->blk ? rt->ops->blk->held(rt, number) : OXE_UNSUPPORTED;
+	const struct rt_blk_ops *driver = driver_of(rt, number);
+	return driver ? driver->held(rt, number) : OXE_UNSUPPORTED;
 }
 
 int rt_blk_remove(struct rt *rt, uint32_t number)
 {
-	return rt->ops->blk ? rt->ops->blk->remove(rt, number) : OXE_UNSUPPORTED;
+	const struct rt_blk_ops *driver = driver_of(rt, number);
+	return driver ? driver->remove(rt, number) : OXE_UNSUPPORTED;
 }
 
 int rt_blk_start(struct rt_blk *blk)
 {
-	return blk->rt->ops->blk->start(blk);
+	return driver_of(blk->rt, blk->spec.number)->start(blk);
 }
 
 const struct rt_blk_spec *rt_blk_spec(const struct rt_blk *blk)
@@ -459,35 +502,35 @@ const struct rt_blk_spec *rt_blk_spec(const struct rt_blk *blk)
 
 int rt_blk_grow(struct rt_blk *blk, uint64_t size_bytes)
 {
-	return blk->rt->ops->blk->grow(blk, size_bytes);
+	return driver_of(blk->rt, blk->spec.number)->grow(blk, size_bytes);
 }
 
 int rt_blk_next(struct rt_blk *blk, struct rt_blk_request *out)
 {
-	return blk->rt->ops->blk->next(blk, out);
+	return driver_of(blk->rt, blk->spec.number)->next(blk, out);
 }
 
 int rt_blk_payload_get(struct rt_blk *blk, const struct rt_blk_request *r, void *data)
 {
-	return blk->rt->ops->blk->payload_get(blk, r, data);
+	return driver_of(blk->rt, blk->spec.number)->payload_get(blk, r, data);
 }
 
 int rt_blk_payload_put(struct rt_blk *blk, const struct rt_blk_request *r, const void *data)
 {
-	return blk->rt->ops->blk->payload_put(blk, r, data);
+	return driver_of(blk->rt, blk->spec.number)->payload_put(blk, r, data);
 }
 
 void rt_blk_done(struct rt_blk *blk, const struct rt_blk_request *r, int err)
 {
-	blk->rt->ops->blk->done(blk, r, err);
+	driver_of(blk->rt, blk->spec.number)->done(blk, r, err);
 }
 
 int rt_blk_stop(struct rt_blk *blk)
 {
-	return blk->rt->ops->blk->stop(blk);
+	return driver_of(blk->rt, blk->spec.number)->stop(blk);
 }
 
 void rt_blk_close(struct rt_blk *blk)
 {
-	blk->rt->ops->blk->close(blk);
+	driver_of(blk->rt, blk->spec.number)->close(blk);
 }

@@ -12,6 +12,7 @@
 #ifndef OXBOW_RT_RT_PLATFORM_H
 #define OXBOW_RT_RT_PLATFORM_H
 
+#include "rt/blk_nbd.h"
 #include "rt/pacer.h"
 #include "rt/reactors.h"
 
@@ -20,6 +21,9 @@ struct rt_blk_ops {
 	int (*probe)(struct rt *rt, bool *can_grow);
 	int (*list)(struct rt *rt, struct rt_blk_info **infos, size_t *count);
 	int (*make)(struct rt *rt, const struct rt_blk_spec *spec, struct rt_blk **out);
+	/* The NBD driver's, in place of make. */
+	int (*make_for)(struct rt *rt, const struct rt_blk_spec *spec, const struct uuid *id,
+			struct rt_blk **out);
 	int (*recover)(struct rt *rt, uint32_t number, uint64_t deadline_ns, struct rt_blk **out);
 	int (*start)(struct rt_blk *blk);
 	int (*grow)(struct rt_blk *blk, uint64_t size_bytes);
@@ -98,7 +102,7 @@ struct rt_ops {
 	const char *(*conn_peer)(const struct rt_conn *c);
 	const char *(*conn_local)(const struct rt_conn *c);
 
-	const struct rt_blk_ops *blk; /* or NULL: not here */
+	const struct rt_blk_ops *blk, *nbd; /* or NULL: not here */
 };
 
 #define RT_STACK_BYTES	   (64 * 1024)

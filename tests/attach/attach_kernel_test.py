@@ -420,7 +420,7 @@ def on_epoll_ublk_is_passed_over_and_a_device_of_before_waits_for_io_uring():
 
         def is_passed_over():
             done = host.attach("disk")
-            expect(done["by"] == "nbd" and reason in done["notes"][0], f"{done}")
+            expect(done["by"] == "knbd" and reason in done["notes"][0], f"{done}")
             host.detach("disk")
 
         is_passed_over()

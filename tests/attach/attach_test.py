@@ -638,8 +638,8 @@ TESTS = [
 def why_not():
     if os.geteuid() != 0:
         return "mounting needs root"
-    if os.path.exists("/dev/nvme-fabrics") or os.path.exists("/dev/ublk-control"):
-        return "this kernel has NVMe/TCP or ublk: nothing to fall back from (tests/attach/attach_kernel_test.py has those)"
+    if os.path.exists("/dev/nvme-fabrics") or os.path.exists("/dev/ublk-control") or os.path.exists("/sys/module/nbd"):
+        return "this kernel has NVMe/TCP, ublk or NBD: nothing to fall back from (tests/attach/attach_kernel_test.py has those)"
     for device, what in (("/dev/fuse", "FUSE"), ("/dev/loop-control", "loop devices")):
         if not os.path.exists(device):
             return f"no {what} in this kernel ({device})"

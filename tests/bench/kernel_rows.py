@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Volumes as block devices of a real Linux, in a guest (tests/guest.py): by ublk, NVMe over TCP and nbdfuse, and a loop device beside them.
+"""Volumes as block devices of a real Linux, in a guest (tests/guest.py): by ublk, NVMe over TCP, knbd and nbdfuse, and a loop device beside them.
 
 One file that runs twice, as the tests do that need a guest: outside it boots one and makes the table, inside it measures.
 """
@@ -21,7 +21,7 @@ from attach.attach_kernel_test import VOLUME_BYTES  # noqa: E402
 ROWS = (("4 KiB random read, depth 1", "randread", "4k", 1), ("4 KiB random read, depth 32", "randread", "4k", 32),
         ("4 KiB random write, depth 1", "randwrite", "4k", 1), ("4 KiB random write, depth 32", "randwrite", "4k", 32),
         ("128 KiB sequential read, depth 8", "read", "128k", 8), ("128 KiB sequential write, depth 8", "write", "128k", 8))
-WAYS = {"ublk": "ublk", "nvme": "NVMe over TCP", "nbd": "nbdfuse and a loop device"}
+WAYS = {"ublk": "ublk", "nvme": "NVMe over TCP", "knbd": "the kernel's NBD driver", "nbd": "nbdfuse and a loop device"}
 LOOP = "a loop device over a file"
 LIMIT_S = 600
 

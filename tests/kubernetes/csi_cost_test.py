@@ -33,7 +33,7 @@ def programs_watch(it):
     folder.rename(real)
     folder.mkdir()
     script = (real / "oxbow").read_text("utf-8")  # this machine may have no NVMe/TCP
-    (real / "oxbow").write_text(script.replace('"$@"', '$(echo "$@" | sed "s/--by nvme/--by nbd/")'), "utf-8")
+    (real / "oxbow").write_text(script.replace('"$@"', '$(echo "$@" | sed "s/--by nvme,knbd,ublk/--by nbd/")'), "utf-8")
     stand_in = pathlib.Path(it.directory, "stand-in")
     stand_in.write_text(f'#!/bin/sh\necho "${{0##*/}}" >>{log}\nPATH={real}:{os.environ["PATH"]}\nexec "${{0##*/}}" "$@"\n', "utf-8")
     stand_in.chmod(0o755)

@@ -116,7 +116,13 @@ def the_preflight_names_what_a_node_lacks_and_how_to_get_it():
         "apt install linux-modules-extra-6.8.0-41-generic",
     )
     expect_refusal(finished(driver, {multipath: "N"}), "multipath is off on node node-a", "nvme_core.multipath=Y")
-    expect_refusal(finished(driver, {multipath: None}), "CONFIG_NVME_MULTIPATH")
+    expect_refusal(finished(driver, {multipath: None}), "CONFIG_NVME_MULTIPATH", "module nbd")
+    done = finished(driver, {multipath: None, "sys/module/nvme_core/parameters/iopolicy": "numa"})
+    expect(done.returncode == 0 and not done.stderr, f"multipath that is always on was not recognised: {done}")
+    nbd = {"sys/module/nbd/refcnt": "0"}
+    for lack in ({multipath: None}, {multipath: "N"}, {"dev/nvme-fabrics": None}):
+        expect_refusal(finished(driver, {**lack, **nbd}), "node-a attaches volumes through the kernel's NBD driver", status=0)
+    expect_refusal(finished(driver, {multipath: None, "proc/sys/kernel/osrelease": "5.10.0", **nbd}), "Linux 5.14")
     done = finished(driver, {"dev/nvme-fabrics": None}, OXBOW_REQUIRE_NVME="false")
     expect_refusal(done, "WARNING: Node node-a lacks the kernel module nvme-tcp", "I/O errors", status=0)
     done = finished(driver)

@@ -25,7 +25,7 @@ pools:
 dataDir: /var/lib/oxbow
 # k0s: /var/lib/k0s/kubelet. MicroK8s: /var/snap/microk8s/common/var/lib/kubelet.
 kubeletDir: /var/lib/kubelet
-# For loading nvme-tcp. "" if the hosts have no such folder.
+# For loading nvme-tcp or nbd. "" if the hosts have no such folder.
 modulesDir: /lib/modules
 
 # The nodes that run Oxbow. Pods can use volumes only on these.
@@ -53,7 +53,7 @@ network:
   clusterDns: true
 
 preflight:
-  # false lets a node without NVMe/TCP or multipath become ready, to store replicas. Keep pods that use volumes off it.
+  # false lets a node with neither NVMe/TCP multipath nor the NBD driver become ready, to store replicas. Keep pods that use volumes off it.
   requireNvme: true
 
 storageClass:

@@ -2,8 +2,8 @@
  * oxbow_attach.c: volumes as block devices of the host this command runs on: which volume is meant, by which way, and what a person is
  * told. How it is done, and done again after a kill, is src/host/attach.
  *
- * The daemon is asked what a volume is and where it is served, and for a device by ublk. It is not needed to list, to take away
- * what is not by ublk, or to connect to a volume that another node serves (--at): the nodes then tell its id and its paths.
+ * The daemon is asked what a volume is and where it is served, and for a device by ublk or knbd. It is not needed to list, to take away
+ * other devices, or to connect to a volume that another node serves (--at): the nodes then tell its id and its paths.
  */
 #include "oxbow_attach_lease.h"
 #include "oxbow_attach_listing.h"
@@ -151,7 +151,14 @@ int attach_answer_failed(struct attach *a, const struct answer *answer)
 	return err;
 }
 
-/* ---- by ublk: the daemon's own ---------------------------------------------------------------------------------------- */
+static int why_not(struct attach *a, const char *hint, const char *why)
+{
+	snprintf(a->why, sizeof(a->why), "%s", why);
+	snprintf(a->hint, sizeof(a->hint), "%s", hint);
+	return OXE_UNSUPPORTED;
+}
+
+/* ---- by ublk and knbd: the daemon's own ------------------------------------------------------------------------------- */
 
 static bool is_gone(const char *state)
 {
@@ -167,7 +174,14 @@ static int ublk_look(struct attach *a, const struct attach_record *r, struct att
 	int err = answer.status == 200	 ? 0
 		  : answer.status == 404 ? OXE_NOENT
 					 : attach_answer_failed(a, &answer);
+	/* The device outlives a restart of the daemon, and the CSI driver must not take it for gone meanwhile. */
+	if (err == OXE_CLOSED && r->by == ATTACH_BY_KNBD && attach_knbd_is_of(a, r->device, &r->id)) {
+		device = r->device;
+		err = 0;
+	}
 	if (!err && (!*device || is_gone(js_path_text(answer.body, "state")) || access(device, F_OK) != 0))
+		err = OXE_NOENT;
+	if (!err && js_true(js_get(answer.body, "is_nbd")) && !attach_knbd_is_of(a, device, &r->id))
 		err = OXE_NOENT;
 	if (!err) {
 		snprintf(out->path, sizeof(out->path), "%s", device);
@@ -193,7 +207,12 @@ static int ublk_make(struct attach *a, struct attach_record *r)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct answer answer;
+	const bool is_nbd = r->by == ATTACH_BY_KNBD;
+	if (is_nbd && attach_knbd_probe(a) != 0)
+		return OXE_UNSUPPORTED;
 	struct js *body = js_object();
+	if (is_nbd)
+		js_set_bool(body, "is_nbd", true);
 	uuid_format(&r->id, id);
 	js_set_text(body, "volume", is_named_snapshot(work_of(a), r, id) ? r->volume : id);
 	if (*r->lease_token)
@@ -201,6 +220,15 @@ static int ublk_make(struct attach *a, struct attach_record *r)
 	client_call(work_of(a)->cli->client, "POST", "/v1/ublk", body, CLIENT_RESEND, &answer);
 	js_free(body);
 	int err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
+	/* A daemon before 0.4.0 does not know the field. */
+	if (is_nbd && err && strcmp(a->reason, "UnknownField") == 0) {
+		snprintf(a->hint, sizeof(a->hint), "knbd needs oxbowd 0.4.0 or later");
+		err = OXE_UNSUPPORTED;
+	}
+	/* After a reboot, the daemon may have been waiting for the module that was just loaded. */
+	if (!err && is_nbd && (err = attach_device_wait(a, r)) == OXE_NOENT)
+		snprintf(a->why, sizeof(a->why), "the device of %s did not appear: %s", r->volume,
+			 js_path_text(answer.body, "message"));
 	answer_free(&answer);
 	return err;
 }
@@ -581,13 +609,6 @@ static bool nbd_where(const struct found *f, char at[ATTACH_ADDRESS_SIZE])
 	return false;
 }
 
-static int why_not(struct attach *a, const char *hint, const char *why)
-{
-	snprintf(a->why, sizeof(a->why), "%s", why);
-	snprintf(a->hint, sizeof(a->hint), "%s", hint);
-	return OXE_UNSUPPORTED;
-}
-
 static void nbd_locate(struct attach *a, struct attach_record *r)
 {
 	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
@@ -618,12 +639,25 @@ static void given_where(const char *given, char at[ATTACH_PATHS_SIZE])
 	text_free(&list);
 }
 
+static bool daemon_is_on_another_host(const struct work *w)
+{
+	struct net_address api;
+	return daemon_is_far(w) &&
+	       address_read(client_socket(w->cli->client), (struct address_form){"http https", 443}, &api) ==
+		       0 &&
+	       !address_host_is_loopback(api.host, strlen(api.host));
+}
+
 /* Can it be done this way? Fills r->by and r->at. */
 static int way_prepare(struct attach *a, const struct found *f, enum attach_by by, struct attach_record *r)
 {
 	const char *given = work_of(a)->cli->values[OPT_AT];
 	r->by = by;
 	r->at[0] = '\0';
+	if (attach_is_by_daemon(by) && daemon_is_on_another_host(work_of(a)))
+		return why_not(a, "", "it needs the daemon of this host, through its socket or loopback");
+	if (by == ATTACH_BY_KNBD)
+		return attach_knbd_probe(a);
 	if (by == ATTACH_BY_UBLK)
 		return access(UBLK_CONTROL, F_OK) == 0
 			       ? 0
@@ -670,16 +704,48 @@ static void secret_paths_set(const struct work *w, struct attach_record *r)
 /* Whether it can make devices only the daemon knows, and says when it is asked for one. */
 static bool ublk_is_unable(enum attach_by by, int err)
 {
-	return by == ATTACH_BY_UBLK && (err == OXE_UNSUPPORTED || err == OXE_PERM);
+	return attach_is_by_daemon(by) && (err == OXE_UNSUPPORTED || err == OXE_PERM);
+}
+
+/* The transports of --by, or else all, in the order in which they are tried. Returns how many. */
+static size_t ways_order(const struct cli *cli, enum attach_by order[ATTACH_BY_COUNT])
+{
+	char *names = mem_strdup(cli->values[OPT_BY] ? cli->values[OPT_BY] : "nvme,ublk,knbd,nbd");
+	size_t count = 0;
+	for (char *rest = names, *name; (name = strsep(&rest, ","));) {
+		if (count == ATTACH_BY_COUNT || attach_by_parse(name, &order[count++]))
+			fail(EXIT_USAGE, "", "--by must be nvme, ublk, knbd or nbd, not \"%s\"",
+			     cli->values[OPT_BY]);
+	}
+	free(names);
+	return count;
+}
+
+/* Without multipath, NVMe cannot follow a primary, but the daemon's own devices can. So those go first. True: there are some. */
+static bool nvme_demote(struct attach *a, const struct found *f, enum attach_by *order, size_t count)
+{
+	if (order[0] != ATTACH_BY_NVME || !attach_is_by_daemon(order[1]) ||
+	    !js_is_object(js_get(f->volume.body, "mirror")) || attach_nvme_probe(a) != 0 ||
+	    !attach_multipath_is_off(a))
+		return false;
+	for (size_t i = 1; i < count && attach_is_by_daemon(order[i]); i++) {
+		order[i - 1] = order[i];
+		order[i] = ATTACH_BY_NVME;
+	}
+	return true;
 }
 
 /* One after the other, until one can be done. One that can, and fails, is a failure and no reason to take a lesser one. */
 static int any_way_make(struct work *w, const struct found *f, struct attach_record *r, const char *owner)
 {
-	static const enum attach_by order[] = {ATTACH_BY_NVME, ATTACH_BY_UBLK, ATTACH_BY_NBD};
+	enum attach_by order[ATTACH_BY_COUNT] = {0};
+	const size_t count = ways_order(w->cli, order);
 	char reasons[REASONS_SIZE] = "", last_hint[sizeof(w->attach.hint)] = "";
 	const struct attach_record asked = *r;
-	for (size_t i = 0; i < ARRAY_COUNT(order); i++) {
+	if (nvme_demote(&w->attach, f, order, count))
+		snprintf(reasons, sizeof(reasons),
+			 "nvme cannot follow a fail-over: native NVMe multipath is off");
+	for (size_t i = 0; i < count; i++) {
 		size_t used = strlen(reasons);
 		*r = asked;
 		int unable = way_prepare(&w->attach, f, order[i], r);
@@ -697,10 +763,10 @@ static int any_way_make(struct work *w, const struct found *f, struct attach_rec
 
 static int one_way_make(struct work *w, const struct found *f, struct attach_record *r, const char *owner)
 {
-	enum attach_by by;
-	if (attach_by_parse(w->cli->values[OPT_BY], &by))
-		fail(EXIT_USAGE, "", "--by must be nvme, ublk or nbd, not \"%s\"", w->cli->values[OPT_BY]);
-	int err = way_prepare(&w->attach, f, by, r);
+	enum attach_by order[ATTACH_BY_COUNT];
+	if (ways_order(w->cli, order) > 1)
+		return any_way_make(w, f, r, owner);
+	int err = way_prepare(&w->attach, f, order[0], r);
 	return err ? err : attach_make(&w->attach, r, owner, false);
 }
 
@@ -889,6 +955,9 @@ static void hints_give(struct work *w, const struct attach_record *r)
 	const char *as = w->cli->values[OPT_AS];
 	if (as && strcmp(as, r->link) != 0)
 		on_note(&w->attach, "it was already attached and keeps its existing link");
+	const char *by = w->cli->values[OPT_BY];
+	if (r->by == ATTACH_BY_KNBD && (!by || strchr(by, ',')))
+		on_note(&w->attach, "using the kernel's NBD driver (knbd), through this host's daemon");
 	if (r->by == ATTACH_BY_NBD)
 		on_note(&w->attach,
 			"using the NBD fallback (nbdfuse and a loop device): it is slower, does not grow "

@@ -127,9 +127,9 @@ OX_CHECKED int node_volume_unreserve(struct node *n, const char *ref, struct nod
 
 /* Who makes them; not the node's to free. Does not suspend. */
 void node_ublk_set(struct node *n, struct ublk_server *server);
-/* As ublk_server_attach_leased and ublk_server_detach. `ref` may also be a device: /dev/ublkbN. */
-OX_CHECKED int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool *created,
-				struct ublk_info *out, struct node_why *why);
+/* As ublk_server_attach_leased and ublk_server_detach. `ref` may also be a device: /dev/ublkbN or /dev/nbdN. */
+OX_CHECKED int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool is_nbd,
+				bool *created, struct ublk_info *out, struct node_why *why);
 OX_CHECKED int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_why *why);
 /* Do not suspend, nor may fn. */
 OX_CHECKED int node_ublk_get(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why);

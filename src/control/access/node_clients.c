@@ -43,10 +43,10 @@ static bool ublk_client(void *ctx, const struct ublk_info *a)
 	const struct walk *w = ctx;
 	char device[32] = "";
 	if (a->number != UBLK_NO_NUMBER)
-		snprintf(device, sizeof(device), "/dev/ublkb%u", a->number);
+		rt_blk_path(a->number, device);
 	w->fn(w->ctx, &(struct node_client){.volume_id = uuid_is_nil(&a->volume_id) ? a->id : a->volume_id,
 					    .volume = a->name,
-					    .by = "ublk",
+					    .by = a->is_nbd ? "nbd" : "ublk",
 					    .host = "",
 					    .from = device});
 	return true;

@@ -51,7 +51,7 @@ static bool is_device_meant(const struct ublk_info *a, const char *ref)
 	char name[32];
 	if (a->number == UBLK_NO_NUMBER)
 		return false;
-	snprintf(name, sizeof(name), "/dev/ublkb%u", a->number);
+	rt_blk_path(a->number, name);
 	return strcmp(ref, name) == 0 || strcmp(ref, name + strlen("/dev/")) == 0;
 }
 
@@ -218,7 +218,7 @@ const char *node_ublk_state_name(const struct ublk_info *a)
 
 /* ---- changing --------------------------------------------------------------------------------------------------------- */
 
-int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool *created,
+int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, bool is_nbd, bool *created,
 		     struct ublk_info *out, struct node_why *why)
 {
 	struct uuid volume_id, id;
@@ -230,7 +230,7 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 	err = volume_attach_check(n, &id, ref, why);
 	if (err)
 		return err;
-	err = ublk_server_attach_of(n->access->ublk, &volume_id, &id, token, created, out);
+	err = ublk_server_attach_of(n->access->ublk, &volume_id, &id, token, is_nbd, created, out);
 	/* Only a snapshot's primary knows its name. If that is another node, it has just confirmed the name in `ref`. */
 	const char *at = strchr(ref, '@');
 	struct uuid by_id;
@@ -252,10 +252,11 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 		why_hint(why, "it is being detached: wait until 'oxbow ublk list' no longer shows it");
 	else if (err == OXE_EXISTS)
 		why_hint(why,
-			 "it already has a device with a different lease or none: run 'oxbow ublk "
+			 "it already has a device with a different driver, a different lease or none: run "
+			 "'oxbow ublk "
 			 "detach %.128s' first",
 			 ref);
-	else if (err == OXE_UNSUPPORTED)
+	else if (err == OXE_UNSUPPORTED && !is_nbd)
 		why_hint(why, "NBD works on every kernel: 'oxbow volume show %.*s' prints the address",
 			 (int)strcspn(ref, "@"), ref);
 	else if (err == OXE_PERM)
@@ -275,11 +276,12 @@ int node_ublk_detach(struct node *n, const char *ref, bool force, struct node_wh
 	if (err)
 		return err;
 	err = ublk_server_detach(n->access->ublk, &a.id, force);
-	why_failed(why, err, "cannot detach /dev/ublkb%u", a.number);
+	char device[RT_BLK_PATH_SIZE];
+	why_failed(why, err, "cannot detach %s", rt_blk_path(a.number, device));
 	if (err == OXE_BUSY)
 		why_hint(why,
-			 "unmount it first (see 'lsblk /dev/ublkb%u'); --force detaches it anyway and loses "
+			 "unmount it first (see 'lsblk %s'); --force detaches it anyway and loses "
 			 "unwritten data",
-			 a.number);
+			 device);
 	return err;
 }

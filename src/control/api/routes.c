@@ -318,8 +318,8 @@ static int ublk_attach(struct call *c)
 {
 	struct ublk_info a;
 	bool created;
-	int err = node_ublk_attach(c->api->node, arg_text(c, "volume"), &arg(c, "token")->uuid, &created, &a,
-				   &c->why);
+	int err = node_ublk_attach(c->api->node, arg_text(c, "volume"), &arg(c, "token")->uuid,
+				   arg_bool(c, "is_nbd"), &created, &a, &c->why);
 	if (!err)
 		result_created(c, created, show_ublk(&a));
 	return err;
@@ -563,7 +563,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/detached", record_only, API_OPERATE, .body = {{"by", FIELD_REF, false}, {"owner", FIELD_REF, false}}, .statuses = "204"},
 
 	{"GET",    "/v1/ublk", ublk_list, API_READ, .statuses = "200"},
-	{"POST",   "/v1/ublk", ublk_attach, API_OPERATE, .body = {{"volume", FIELD_REF, true}, {"token", FIELD_UUID, false}},
+	{"POST",   "/v1/ublk", ublk_attach, API_OPERATE, .body = {{"volume", FIELD_REF, true}, {"token", FIELD_UUID, false}, {"is_nbd", FIELD_BOOL, false}},
 	 .statuses = "200 201 403 404 409 507"},
 	{"GET",    "/v1/ublk/{volume}", ublk_show, API_READ, .statuses = "200 404"},
 	{"POST",   "/v1/ublk/{volume}/detach", ublk_detach, API_OPERATE, .body = {{"force", FIELD_BOOL, false}},

@@ -84,7 +84,7 @@ static bool push_waiting_device(void *ctx, const struct ublk_info *a)
 	    !(uuid_equal(&a->volume_id, s->volume_id) || uuid_equal(&a->id, s->volume_id)))
 		return true;
 	struct js *o = js_object();
-	snprintf(device, sizeof(device), "/dev/ublkb%u", a->number);
+	rt_blk_path(a->number, device);
 	js_set_text(o, "node", s->node);
 	js_set_text(o, "device", device);
 	js_set_text(o, "message", a->message);

@@ -491,7 +491,7 @@ struct js *show_ublk(const struct ublk_info *a)
 {
 	struct js *o = js_object();
 	char path[32];
-	snprintf(path, sizeof(path), "/dev/ublkb%u", a->number);
+	rt_blk_path(a->number, path);
 	js_set_uuid(o, "id", &a->id);
 	js_set_text(o, "volume", a->name);
 	js_set_text(o, "device", a->number == UBLK_NO_NUMBER ? "" : path);
@@ -501,6 +501,7 @@ struct js *show_ublk(const struct ublk_info *a)
 	js_set_bool(o, "read_only", a->read_only);
 	js_set_bool(o, "is_link_taken", a->is_link_taken);
 	js_set_text(o, "message", a->message);
+	js_set_bool(o, "is_nbd", a->is_nbd);
 	return o;
 }
 

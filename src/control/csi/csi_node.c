@@ -210,7 +210,7 @@ static const struct js *lease_ensure(struct csi_call *c, const struct js *volume
 	return csi_lease_reserve(c, csi_field(volume, "id"), node, is_shared);
 }
 
-/* Where several nodes answer for the volume it has to be NVMe: by that a disk stays when the volume is served by another. After a
+/* Where several nodes answer for the volume it must not be nbdfuse, and ublk comes last because it seldom can grow. After a
  * reboot the pod may be somewhere else, and must not find the volume in use here. */
 static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_shared)
 {
@@ -253,7 +253,7 @@ static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_share
 		}
 		if (js_length(js_get(js_get(volume, "mirror"), "paths")) > 1) {
 			words[count++] = "--by";
-			words[count++] = "nvme";
+			words[count++] = "nvme,knbd,ublk";
 		}
 	}
 	const char *said = "";
@@ -268,11 +268,17 @@ static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_share
 	}
 	if (csi_host_read(c, id, host) && !host->is_attached)
 		csi_fail(c, CSI_INTERNAL, "volume %s was attached, but no block device appeared", id);
+	if (strcmp(csi_field(host->attachment, "by"), "knbd") == 0)
+		LOG_INFO("csi.transport",
+			 "this node lacks NVMe/TCP or its multipath, so the volume is attached through the "
+			 "kernel's NBD driver",
+			 F_STR("of", id));
 	if (strcmp(csi_field(host->attachment, "by"), "nbd") == 0)
 		LOG_WARN("csi.weak_transport",
-			 "this node has neither NVMe/TCP nor ublk, so a restart of oxbowd or of the driver's "
+			 "this node has no NVMe/TCP, ublk or NBD driver, so a restart of oxbowd or of the "
+			 "driver's "
 			 "container "
-			 "gives the pod I/O errors: load the module nvme-tcp",
+			 "gives the pod I/O errors: load the module nvme-tcp or nbd",
 			 F_STR("of", id));
 }
 
@@ -688,6 +694,9 @@ CSI_VERB(node_expand)
 	if (required_bytes > u64_max(device_bytes, csi_number(volume, "size_bytes")))
 		csi_fail(c, CSI_OUT_OF_RANGE, "volume %s has %llu bytes: call ControllerExpandVolume first",
 			 q->volume_id, (unsigned long long)csi_number(volume, "size_bytes"));
+	/* The kubelet does not repeat a call after a failed precondition. */
+	if (required_bytes > device_bytes && strcmp(csi_field(host.attachment, "by"), "knbd") == 0)
+		csi_fail(c, CSI_UNAVAILABLE, "device %s has not got its new size yet", host.disk);
 	if (required_bytes > device_bytes)
 		csi_fail(c, CSI_PRECONDITION,
 			 "device %s cannot grow while it is attached: it gets the new size when it is staged "

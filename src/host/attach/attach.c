@@ -28,7 +28,18 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 	const struct attach_way *way = way_of(a, r);
 	*out = (struct attach_device){0};
 	return way ? way->look(a, r, out)
-		   : attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through ublk", r->volume);
+		   : attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through %s", r->volume,
+				attach_by_name(r->by));
+}
+
+int attach_device_wait(struct attach *a, const struct attach_record *r)
+{
+	const struct deadline end = deadline_in(ANSWER_TIMEOUT_MS);
+	struct attach_device d;
+	int err;
+	while ((err = look(a, r, &d)) == OXE_NOENT && deadline_wait(&end))
+		;
+	return err;
 }
 
 bool attach_is_revoked(struct attach *a, const struct attach_record *r)
@@ -67,7 +78,7 @@ static bool same_device(const char *path, const char *device)
 /* A link of the kind that is made here: another kind of thing is somebody's. */
 static bool is_link_to_device(const char *path)
 {
-	static const char *const kinds[] = {"nvme", "ublkb", "loop"};
+	static const char *const kinds[] = {"nvme", "ublkb", "nbd", "loop"};
 	char target[ATTACH_PATH_SIZE];
 	ssize_t n = readlink(path, target, sizeof(target) - 1);
 	if (n <= 0)
@@ -84,9 +95,9 @@ static bool is_link_to_device(const char *path)
 /* Made by the daemon, for a device that is still there. */
 static bool is_link_of_daemon(const char *path)
 {
-	char target[sizeof(UBLK_TARGET_OF_DAEMON) - 1];
-	return readlink(path, target, sizeof(target)) == sizeof(target) &&
-	       memcmp(target, UBLK_TARGET_OF_DAEMON, sizeof(target)) == 0 && access(path, F_OK) == 0;
+	char target[32] = "";
+	return readlink(path, target, sizeof(target) - 1) > 0 && host_link_is_of_daemon(target) &&
+	       access(path, F_OK) == 0;
 }
 
 /* udev has done with the device, and with it with its links, when it has noted it and has nothing else to do: what it has noted
@@ -121,9 +132,8 @@ static int link_make(struct attach *a, const struct attach_record *r)
 				  "%s exists and is not a link to a device", path);
 	link_beside(a, r->link, beside);
 	unlink(beside);
-	const size_t ublk_len = strlen(UBLK_TARGET_OF_DAEMON);
-	if (strncmp(r->device, UBLK_TARGET_OF_DAEMON, ublk_len) == 0)
-		path_format(target, UBLK_TARGET_OF_ATTACH "%s", r->device + ublk_len);
+	if (host_link_is_of_daemon(r->device))
+		path_format(target, LINK_TARGET_OF_ATTACH "%s", r->device + strlen(LINK_TARGET_OF_DAEMON));
 	else
 		path_format(target, "%s", r->device);
 	if (host_link_make(target, beside) != 0 || rename(beside, path) != 0)
@@ -433,7 +443,12 @@ static int make_new(struct attach *a, struct attach_record *r, const char *owner
 {
 	struct attach_device d;
 	/* Checked before there is a record, whose undoing would remove a device that somebody else made. */
-	if (r->lease && (r->by == ATTACH_BY_UBLK ? look(a, r, &d) == 0 : is_stray(a, r)))
+	const bool has_device = attach_is_by_daemon(r->by) && look(a, r, &d) == 0;
+	if (has_device && attach_knbd_is_of(a, d.path, &r->id) != (r->by == ATTACH_BY_KNBD))
+		return attach_why(a, OXE_EXISTS, "run 'oxbow ublk detach' first",
+				  "%s already has a device of another transport on this host: %s", r->volume,
+				  d.path);
+	if (r->lease && (attach_is_by_daemon(r->by) ? has_device : is_stray(a, r)))
 		return attach_why(a, OXE_EXISTS, detach_hint("run", r, "' or 'oxbow ublk detach' first"),
 				  "%s already has a device on this host, without this lease", r->volume);
 	int err = intend(a, r, owner);
@@ -476,7 +491,8 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 	if (*have->boot_id) /* else somebody wants it to stay */
 		memcpy(r->boot_id, boot_id, sizeof(boot_id));
 	if (!way_of(a, r))
-		return attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through ublk", r->volume);
+		return attach_why(a, OXE_UNSUPPORTED, "", "%s is attached through %s", r->volume,
+				  attach_by_name(r->by));
 	if (attach_owner_add(r, owner))
 		return attach_why(a, OXE_TOOBIG, "list them with 'oxbow attachment list'",
 				  "%s already has %d owners", r->volume, ATTACH_OWNERS_MAX);

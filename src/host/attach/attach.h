@@ -1,9 +1,10 @@
 /*
- * attach.h: a volume as a block device of a host that is its client. Three ways to one:
+ * attach.h: a volume as a block device of a host that is its client. Four ways to one:
  *
  *     nvme   a connection of the kernel's NVMe/TCP host: attach_nvme.c
  *     ublk   a device that the daemon on this host makes; whoever calls brings this way along
- *     nbd    nbdfuse shows the volume as a file, a loop device the file as a disk: attach_nbd.c, for kernels with neither
+ *     knbd   the same, by the kernel's NBD driver
+ *     nbd    nbdfuse shows the volume as a file, a loop device the file as a disk: attach_nbd.c, for kernels with none of those
  *
  * Whatever is made on the host is on record first (attach_record.h), one file an attachment in the state directory, replaced whole
  * and durable before what it speaks of is done. A process that is killed leaves a record that says what it was about; the next
@@ -93,7 +94,7 @@ struct attach {
 	bool has_given_paths;	     /* attach_make: r->at is the user's, and is added to what is on record */
 	bool is_by_user;	     /* set by attach_make, unless it is the keeper that attaches */
 	const char *sys, *dev, *etc; /* "/sys", "/dev", "/etc", but for tests */
-	const struct attach_way *ublk;	      /* NULL: cannot be done here */
+	const struct attach_way *ublk;	      /* also for knbd. NULL: cannot be done here */
 	const struct attach_leases *leases;   /* needed for records that have a lease */
 	const struct attach_listing *listing; /* NULL: lists are left alone */
 	/* False: no daemon can say more than the record does. NULL: the same. */
@@ -108,6 +109,14 @@ struct attach {
 
 /* OXE_UNSUPPORTED: this kernel has no NVMe/TCP host; a->why says what is missing. May load the module. */
 OX_CHECKED int attach_nvme_probe(struct attach *a);
+/* After a successful attach_nvme_probe: would the kernel use only one path to a volume? */
+bool attach_multipath_is_off(const struct attach *a);
+/* OXE_UNSUPPORTED: this kernel has no NBD driver. May load the module. */
+OX_CHECKED int attach_knbd_probe(struct attach *a);
+/* Does the kernel say that `device` is this volume's, by knbd? A recorded number may be another program's by now. */
+bool attach_knbd_is_of(const struct attach *a, const char *device, const struct uuid *id);
+/* Until way->look finds the device that the daemon is making, or 15 s have passed. Returns what that said last. */
+OX_CHECKED int attach_device_wait(struct attach *a, const struct attach_record *r);
 /* Sets a->hint to the 'oxbow volume allow' command for this attachment, between two texts. `after` closes the quote. */
 void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before,
 		       const char *after);

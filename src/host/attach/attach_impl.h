@@ -38,6 +38,8 @@ OX_CHECKED int hold_claim(struct attach *a, const char *device, int *claim);
 
 extern const struct attach_way attach_way_nvme, attach_way_nbd;
 
+void module_load(const char *name);
+
 /* Is there a mount or a loop device of this volume? */
 bool nbd_is_there(const struct attach *a, const struct uuid *id);
 /* Each volume that has a loop device of ours. */

@@ -28,7 +28,7 @@
 
 /* ---- what the kernel can --------------------------------------------------------------------------------------------- */
 
-static void module_load(const char *name)
+void module_load(const char *name)
 {
 	pid_t child = fork();
 	if (child == 0) {
@@ -498,14 +498,17 @@ bool nvme_revoked_disconnect(struct attach *a, const struct attach_record *r)
 	return true;
 }
 
-static bool multipath_is_off(const struct attach *a)
+bool attach_multipath_is_off(const struct attach *a)
 {
 	char path[ATTACH_PATH_SIZE];
 	path_format(path, "%s/module/nvme_core/parameters", a->sys);
 	bool has_parameters = access(path, F_OK) == 0;
 	path_format(path, "%s/module/nvme_core/parameters/multipath", a->sys);
-	/* A kernel that was built without multipath lacks this one parameter. */
-	return attribute_is(path, "N") || (has_parameters && access(path, F_OK) != 0);
+	if (access(path, F_OK) == 0)
+		return attribute_is(path, "N");
+	/* A kernel without multipath lacks that parameter, but so does one that always has it (RHEL 10). Only the latter has this one. */
+	path_format(path, "%s/module/nvme_core/parameters/iopolicy", a->sys);
+	return has_parameters && access(path, F_OK) != 0;
 }
 
 static int connect_all(struct attach *a, struct attach_record *r)
@@ -529,7 +532,7 @@ static int connect_all(struct attach *a, struct attach_record *r)
 			    "%s: no node answered for its lease, so this device could write again after "
 			    "another host's exclusive lease; detach it and attach it again",
 			    r->volume);
-	if (!err && !paths.is_complete && !multipath_is_off(a))
+	if (!err && !paths.is_complete && !attach_multipath_is_off(a))
 		paths_follow_nodes(a, r, &paths);
 	if (!err)
 		connections_settle(a, r, &paths);
@@ -545,7 +548,7 @@ static void adopt(struct attach *a, struct attach_record *r)
 int nvme_multipath_check(struct attach *a, const struct attach_record *r)
 {
 	static const char problem[] = "native NVMe multipath is off, so I/O would hang after a fail-over";
-	if (!multipath_is_off(a) || !strchr(r->at, ' '))
+	if (!attach_multipath_is_off(a) || !strchr(r->at, ' '))
 		return 0;
 	if (r->phase == ATTACH_MADE) { /* a device that the host had before is better than none */
 		attach_note(a, "%s: %s; boot with nvme_core.multipath=Y", r->volume, problem);

@@ -10,7 +10,7 @@
 #define LINE_MAX_BYTES (ATTACH_PATHS_SIZE + 16)
 
 static const char *const phase_names[ATTACH_PHASE_COUNT] = {"intended", "made", "leaving"};
-static const char *const by_names[ATTACH_BY_COUNT] = {"nvme", "ublk", "nbd"};
+static const char *const by_names[ATTACH_BY_COUNT] = {"nvme", "ublk", "nbd", "knbd"};
 static const char *const lease_names[ATTACH_LEASE_COUNT] = {"", "exclusive", "shared"};
 
 const char *attach_lease_name(enum attach_lease lease)
@@ -231,7 +231,7 @@ static bool is_whole(const struct attach_record *r, const struct seen *seen)
 {
 	return seen->id && seen->phase && seen->by && !uuid_is_nil(&r->id) && *r->volume && *r->link &&
 	       r->owner_count > 0 && (r->lease || !*r->lease_claim) &&
-	       (*r->lease_claim || !*r->lease_token) && (r->by == ATTACH_BY_UBLK || *r->at) &&
+	       (*r->lease_claim || !*r->lease_token) && (attach_is_by_daemon(r->by) || *r->at) &&
 	       (r->by != ATTACH_BY_NVME || (*r->host_nqn && *r->host_id));
 }
 

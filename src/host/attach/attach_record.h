@@ -33,7 +33,13 @@
 
 /* intended: being made, nobody was told of it; made: somebody was; leaving: being taken away. */
 enum attach_phase { ATTACH_INTENDED, ATTACH_MADE, ATTACH_LEAVING, ATTACH_PHASE_COUNT };
-enum attach_by { ATTACH_BY_NVME, ATTACH_BY_UBLK, ATTACH_BY_NBD, ATTACH_BY_COUNT };
+enum attach_by { ATTACH_BY_NVME, ATTACH_BY_UBLK, ATTACH_BY_NBD, ATTACH_BY_KNBD, ATTACH_BY_COUNT };
+
+/* The daemon on this host makes and keeps such a device. */
+static inline bool attach_is_by_daemon(enum attach_by by)
+{
+	return by == ATTACH_BY_UBLK || by == ATTACH_BY_KNBD;
+}
 
 enum attach_lease { ATTACH_LEASE_NONE, ATTACH_LEASE_EXCLUSIVE, ATTACH_LEASE_SHARED, ATTACH_LEASE_COUNT };
 

@@ -256,6 +256,8 @@ TEST(several_paths_are_refused_without_native_multipath)
 	CHECK_OK(nvme_multipath_check(&w.a, &r)); /* one path */
 	attach_path_add(r.at, "127.0.0.2:4420");
 	CHECK_ERR(nvme_multipath_check(&w.a, &r), OXE_UNSUPPORTED); /* built without it */
+	file_put(w.sys, "module/nvme_core/parameters/iopolicy", "numa\n");
+	CHECK_OK(nvme_multipath_check(&w.a, &r)); /* always on */
 	file_put(w.sys, "module/nvme_core/parameters/multipath", "Y\n");
 	CHECK_OK(nvme_multipath_check(&w.a, &r));
 	file_put(w.sys, "module/nvme_core/parameters/multipath", "N\n");

@@ -1,5 +1,5 @@
 /*
- * ublk.h: volumes and snapshots as block devices of this machine, by the kernel's ublk driver (rt.h: rt_blk).
+ * ublk.h: volumes and snapshots as block devices of this machine, by the kernel's ublk driver (rt.h: rt_blk) or its NBD driver (blk_nbd.h).
  *
  *     attachment     "this volume is to be a device here": wanted from attach to detach, over kills, restarts and reboots
  *     record         the list of attachments, kept durably by the caller, written whole; see ublk_record.h
@@ -29,6 +29,7 @@
 
 #include "data/export/engine.h"
 #include "data/frontend/delay.h"
+#include "rt/blk_nbd.h"
 
 #define UBLK_NO_NUMBER	 UINT32_MAX
 #define UBLK_MESSAGE_MAX 200
@@ -62,8 +63,9 @@ struct ublk_info {
 	struct uuid token;		       /* of the lease it was attached under; nil: none */
 	struct uuid volume_id;		       /* nil: it has not been seen yet */
 	char name[ENGINE_EXPORT_NAME_MAX + 1]; /* as of when it was last seen; "" if never */
-	uint32_t number;		       /* N of /dev/ublkbN, or UBLK_NO_NUMBER */
+	uint32_t number;		       /* for rt_blk_path(), or UBLK_NO_NUMBER */
 	enum ublk_state state;
+	bool is_nbd; /* its driver; else ublk */
 	bool read_only;
 	bool is_link_taken; /* the link with its name leads to another device */
 	uint32_t lba_bytes;
@@ -85,10 +87,10 @@ void ublk_server_free(struct ublk_server *s);
  * `token` is the lease's; nil: none. OXE_EXISTS: it is attached under another token, or without one. */
 OX_CHECKED int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id,
 					 const struct uuid *token, bool *created, struct ublk_info *out);
-/* The same for a snapshot of this volume, which another node may serve. */
+/* The same by either driver, and also for a snapshot of this volume, which another node may serve. */
 OX_CHECKED int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id,
-				     const struct uuid *id, const struct uuid *token, bool *created,
-				     struct ublk_info *out);
+				     const struct uuid *id, const struct uuid *token, bool is_nbd,
+				     bool *created, struct ublk_info *out);
 /* Gives a device the link with info->name, which its volume has now, and updates *info. Suspends.
  * OXE_NOTREADY: the device waits, and has its old name until it serves. */
 OX_CHECKED int ublk_server_relink(struct ublk_server *s, struct ublk_info *info);

@@ -115,7 +115,9 @@ static struct attachment *attachment_new(struct ublk_server *s, const struct ubl
 	a->info = (struct ublk_info){.id = line->id,
 				     .volume_id = line->volume_id,
 				     .token = line->token,
-				     .number = line->number,
+				     .number = line->number == RT_NBD_ANY_NUMBER ? UBLK_NO_NUMBER
+										 : line->number,
+				     .is_nbd = rt_blk_is_nbd(line->number),
 				     .state = UBLK_STARTING};
 	memcpy(a->info.name, line->name, sizeof(a->info.name));
 	a->leaving = line->leaving;
@@ -135,6 +137,13 @@ static void attachment_release(struct attachment *a)
 		free(a);
 }
 
+/* The number that it had, or any of its driver. */
+static uint32_t number_wanted(const struct attachment *a)
+{
+	static_assert(UBLK_NO_NUMBER == RT_BLK_ANY_NUMBER, "one stands for the other");
+	return a->info.is_nbd && a->info.number == UBLK_NO_NUMBER ? RT_NBD_ANY_NUMBER : a->info.number;
+}
+
 static int record_save(struct ublk_server *s)
 {
 	struct text text = {0};
@@ -145,7 +154,7 @@ static int record_save(struct ublk_server *s)
 		struct ublk_line line = {.id = a->info.id,
 					 .volume_id = a->info.volume_id,
 					 .token = a->info.token,
-					 .number = a->info.number,
+					 .number = number_wanted(a),
 					 .leaving = a->leaving,
 					 .has_content = a->has_content,
 					 .content = a->content,
@@ -314,16 +323,22 @@ static void engine_let_go(struct attachment *a)
 
 /* ---- the device ---------------------------------------------------------------------------------------------------------- */
 
-/* OXE_NOENT: there is none with the attachment's mark. */
+static int devices_list(struct rt *rt, bool is_nbd, struct rt_blk_info **infos, size_t *count)
+{
+	return (is_nbd ? rt_nbd_list : rt_blk_list)(rt, infos, count);
+}
+
+/* OXE_NOENT: there is none with the attachment's mark. An NBD device gets that only after its number is recorded. One with another number
+ * was detached by force and is still open, and must never serve again. */
 static int device_find(struct attachment *a, struct rt_blk_info *out)
 {
 	struct ublk_server *s = a->server;
 	struct rt_blk_info *infos;
 	uint64_t mark = ublk_mark(s->options.identity, &a->info.id);
 	size_t count;
-	int err = rt_blk_list(s->rt, &infos, &count), found = OXE_NOENT;
+	int err = devices_list(s->rt, a->info.is_nbd, &infos, &count), found = OXE_NOENT;
 	for (size_t i = 0; !err && i < count; i++) {
-		if (infos[i].spec.mark != mark)
+		if (infos[i].spec.mark != mark || (a->info.is_nbd && infos[i].spec.number != a->info.number))
 			continue;
 		*out = infos[i];
 		found = 0;
@@ -332,21 +347,26 @@ static int device_find(struct attachment *a, struct rt_blk_info *out)
 	return err ? err : found;
 }
 
+static int blk_make(const struct attachment *a, const struct rt_blk_spec *spec, struct rt_blk **out)
+{
+	struct rt *rt = a->server->rt;
+	return a->info.is_nbd ? rt_nbd_make(rt, spec, &a->info.id, out) : rt_blk_make(rt, spec, out);
+}
+
 /* With the number it had, if that is free: after a reboot /dev/ublkb3 is again what it was. */
 static int device_make(struct attachment *a, struct rt_blk **out)
 {
 	struct ublk_server *s = a->server;
 	const struct vol_info *v = engine_info(a->device.engine);
-	struct rt_blk_spec spec = {.number = a->info.number == UBLK_NO_NUMBER ? RT_BLK_ANY_NUMBER
-									      : a->info.number,
+	struct rt_blk_spec spec = {.number = number_wanted(a),
 				   .lba_bytes = v->lba_bytes,
 				   .size_bytes = v->size_bytes,
 				   .read_only = v->read_only,
 				   .mark = ublk_mark(s->options.identity, &a->info.id)};
-	int err = rt_blk_make(s->rt, &spec, out);
+	int err = blk_make(a, &spec, out);
 	if (err == OXE_EXISTS) {
-		spec.number = RT_BLK_ANY_NUMBER;
-		err = rt_blk_make(s->rt, &spec, out);
+		spec.number = a->info.is_nbd ? RT_NBD_ANY_NUMBER : RT_BLK_ANY_NUMBER;
+		err = blk_make(a, &spec, out);
 	}
 	if (err)
 		return err;
@@ -371,7 +391,8 @@ static int device_recover(struct attachment *a, const struct rt_blk_info *found,
 	if (!fits(found, engine_info(a->device.engine)))
 		return OXE_CORRUPT;
 	a->info.number = found->spec.number;
-	return rt_blk_recover(rt, found->spec.number, rt_now_ns(rt) + RECOVER_MAX_NS, out);
+	int err = rt_blk_recover(rt, found->spec.number, rt_now_ns(rt) + RECOVER_MAX_NS, out);
+	return err == OXE_NOENT && a->info.is_nbd ? device_make(a, out) : err;
 }
 
 /* In place of one that was never started. That is looked for again, because what is removed must still be ours. */
@@ -473,9 +494,12 @@ static int come_up(struct attachment *a)
 
 /* ---- the keeper ---------------------------------------------------------------------------------------------------------- */
 
-static const char *why_waiting(const struct ublk_server *s, int err)
+static const char *why_waiting(const struct ublk_server *s, bool is_nbd, int err)
 {
-	if (s->options.why_unable && (err == OXE_UNSUPPORTED || err == OXE_PERM))
+	if (is_nbd && err == OXE_UNSUPPORTED)
+		return "the NBD driver is not loaded ('modprobe nbd'), is older than Linux 5.14, or cannot "
+		       "be reached from oxbowd's network namespace";
+	if (!is_nbd && s->options.why_unable && (err == OXE_UNSUPPORTED || err == OXE_PERM))
 		return s->options.why_unable;
 	switch (err) {
 	case OXE_NOENT:
@@ -503,7 +527,7 @@ static const char *why_waiting(const struct ublk_server *s, int err)
 
 static const char *why_not_up(const struct attachment *a, int err)
 {
-	return *a->trouble ? a->trouble : why_waiting(a->server, err);
+	return *a->trouble ? a->trouble : why_waiting(a->server, a->info.is_nbd, err);
 }
 
 /* Until it is over or the time is up. The longer it lasts, the longer the pauses. */
@@ -617,7 +641,7 @@ static void go_down(struct attachment *a)
 	state_set(a, UBLK_LEAVING, "");
 	while ((err = device_delete(a)) != 0 && !a->server->stopping) {
 		state_say(a, UBLK_LEAVING,
-			  a->server->options.why_unable
+			  a->server->options.why_unable && !a->info.is_nbd
 				  ? a->server->options.why_unable
 				  : "the kernel has not released the device yet; retrying");
 		fiber_sleep(u64_min(u64_max((rt_now_ns(a->server->rt) - since_ns) / 8, RETRY_MIN_NS),
@@ -645,13 +669,17 @@ static void keep(struct attachment *a)
 		}
 		if (a->device.blk && a->device.ended)
 			device_lost(a);
-		if (err && a->is_trial) {
+		const bool is_number_taken = err == OXE_EXISTS && a->info.is_nbd;
+		if (err && a->is_trial && !is_number_taken) {
 			snprintf(a->info.message, sizeof(a->info.message), "%s", why_not_up(a, err));
 			a->trial_err = err;
 			a->leaving = true;
+		} else if (is_number_taken) {
+			pause_before_retry(a, since_ns);
 		} else if (err && !is_over(a)) {
 			bool is_long = rt_now_ns(a->server->rt) - since_ns > SAY_AFTER_NS;
-			(is_long ? state_say : state_set)(a, UBLK_WAITING, why_waiting(a->server, err));
+			(is_long ? state_say : state_set)(a, UBLK_WAITING,
+							  why_waiting(a->server, a->info.is_nbd, err));
 			if (*a->trouble)
 				snprintf(a->info.message, sizeof(a->info.message), "%s", a->trouble);
 			pause_before_retry(a, since_ns);
@@ -684,10 +712,12 @@ static void keeper_start(struct attachment *a)
 /* ---- attach and detach ------------------------------------------------------------------------------------------------------ */
 
 static int attach_new(struct ublk_server *s, const struct uuid *volume_id, const struct uuid *id,
-		      const struct uuid *token, struct attachment **out)
+		      const struct uuid *token, bool is_nbd, struct attachment **out)
 {
-	struct ublk_line line = {
-		.id = *id, .volume_id = *volume_id, .token = *token, .number = UBLK_NO_NUMBER};
+	struct ublk_line line = {.id = *id,
+				 .volume_id = *volume_id,
+				 .token = *token,
+				 .number = is_nbd ? RT_NBD_ANY_NUMBER : UBLK_NO_NUMBER};
 	struct attachment *a = attachment_new(s, &line);
 	a->is_trial = true;
 	int err = record_save(s);
@@ -707,14 +737,14 @@ static int attach_new(struct ublk_server *s, const struct uuid *volume_id, const
 }
 
 /* Before anything is recorded: what cannot be here at all. */
-static int attach_possible(struct ublk_server *s, struct ublk_info *out)
+static int attach_possible(struct ublk_server *s, bool is_nbd, struct ublk_info *out)
 {
 	bool can_grow;
-	int err = s->start_err ? s->start_err : rt_blk_probe(s->rt, &can_grow);
+	int err = s->start_err ? s->start_err : is_nbd ? rt_nbd_probe(s->rt) : rt_blk_probe(s->rt, &can_grow);
 	if (err)
 		snprintf(out->message, sizeof(out->message), "%s",
 			 s->start_err ? "the list of attached devices could not be read at startup"
-				      : why_waiting(s, err));
+				      : why_waiting(s, is_nbd, err));
 	return err;
 }
 
@@ -736,22 +766,24 @@ static int attach_wait(struct attachment *a, struct ublk_info *out)
 int ublk_server_attach_leased(struct ublk_server *s, const struct uuid *id, const struct uuid *token,
 			      bool *created, struct ublk_info *out)
 {
-	return ublk_server_attach_of(s, &(struct uuid){0}, id, token, created, out);
+	return ublk_server_attach_of(s, &(struct uuid){0}, id, token, false, created, out);
 }
 
 int ublk_server_attach_of(struct ublk_server *s, const struct uuid *volume_id, const struct uuid *id,
-			  const struct uuid *token, bool *created, struct ublk_info *out)
+			  const struct uuid *token, bool is_nbd, bool *created, struct ublk_info *out)
 {
 	*out = (struct ublk_info){.id = *id, .number = UBLK_NO_NUMBER};
-	int err = attach_possible(s, out);
+	int err = attach_possible(s, is_nbd, out);
 	struct attachment *a = attachment_find(s, id);
 	if (a && a->leaving)
 		return OXE_BUSY;
 	if (a && !uuid_is_nil(token) && !uuid_equal(token, &a->info.token))
 		return OXE_EXISTS;
+	if (a && !err && a->info.is_nbd != is_nbd)
+		return OXE_EXISTS;
 	*created = !err && !a;
 	if (*created)
-		err = attach_new(s, volume_id, id, token, &a);
+		err = attach_new(s, volume_id, id, token, is_nbd, &a);
 	return err ? err : attach_wait(a, out);
 }
 
@@ -859,11 +891,11 @@ static void reap_one(struct ublk_server *s, const struct rt_blk_info *i)
 }
 
 /* Devices with our mark that the record does not know. Without a driver there are none. */
-static void reap(struct ublk_server *s)
+static void reap(struct ublk_server *s, bool is_nbd)
 {
 	struct rt_blk_info *infos;
 	size_t count;
-	if (rt_blk_list(s->rt, &infos, &count))
+	if (devices_list(s->rt, is_nbd, &infos, &count))
 		count = 0;
 	for (size_t i = 0; i < count; i++) {
 		if (ublk_mark_is_ours(s->options.identity, infos[i].spec.mark) &&
@@ -879,7 +911,8 @@ int ublk_server_start(struct ublk_server *s)
 	s->start_err = record_read(s);
 	if (s->start_err)
 		return s->start_err;
-	reap(s);
+	reap(s, false);
+	reap(s, true);
 	list_for_each (a, &s->attachments, link)
 		keeper_start(a);
 	return 0;
