@@ -10,7 +10,8 @@
  * A process without a lease likewise keeps its unleased token, but only for connections that the end of a daemon has broken: while this one runs,
  * it stays connected, and gets errors.
  *
- * Nor does a process that reconnects get another volume, which has taken the name or the id of its own meanwhile.
+ * Nor does a process that reconnects get another volume, which has taken the name or the id of its own meanwhile. That has no time limit,
+ * because an idle guest reconnects only with its next request.
  */
 #include "control/access/access.h"
 
@@ -21,15 +22,11 @@
 #include "control/record/lease_user.h"
 
 /* The list changes only under `users_lock`, or before the node starts. */
-/* QEMU tries again at least every 16 s, for ever. A process that has been silent for longer means the volume that has the name now. */
-#define RETRY_NS (20 * NS_PER_S)
-
 struct user {
 	struct list link;
 	struct lease_user stored;
 	uint32_t connections;
-	bool is_earlier;   /* than this daemon */
-	uint64_t tried_ns; /* when such a one last asked for its export, or else when it was loaded */
+	bool is_earlier; /* than this daemon */
 };
 
 static uint64_t process_started(const struct node *n, uint32_t pid)
@@ -42,10 +39,7 @@ static uint64_t process_started(const struct node *n, uint32_t pid)
 static void user_add(struct node *n, const struct lease_user *stored, uint32_t connections)
 {
 	struct user *u = mem_alloc(sizeof(*u));
-	*u = (struct user){.stored = *stored,
-			   .connections = connections,
-			   .is_earlier = !connections,
-			   .tried_ns = rt_now_ns(n->options.rt)};
+	*u = (struct user){.stored = *stored, .connections = connections, .is_earlier = !connections};
 	list_add_tail(&n->access->leases.users, &u->link);
 }
 
@@ -155,12 +149,9 @@ bool lease_user_has_lost_name(void *node, const struct uuid *volume_id, uint32_t
 	bool has_lost = false;
 	fmutex_lock(&n->access->leases.users_lock);
 	list_for_each_safe (u, next, &n->access->leases.users, link) {
-		const uint64_t now_ns = rt_now_ns(n->options.rt);
 		if (!u->is_earlier || u->connections || u->stored.pid != pid ||
-		    u->stored.name_hash != name_hash || !name_hash || now_ns > u->tried_ns + RETRY_NS ||
-		    !user_review(n, u))
+		    u->stored.name_hash != name_hash || !name_hash || !user_review(n, u))
 			continue;
-		u->tried_ns = now_ns;
 		has_lost |= !uuid_equal(&u->stored.volume_id, volume_id) ||
 			    incarnation_stamps_differ(u->stored.volume_stamp, volume_stamp(n, volume_id));
 	}
