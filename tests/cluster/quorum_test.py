@@ -97,13 +97,16 @@ def writes_wait_for_the_minimum_and_say_so():
 
 def an_idle_volume_below_its_minimum_grants_no_lease_and_a_scrub_says_why_it_waits():
     with clusters.cluster() as (_, (primary, _, lost)):
-        for name in ("db", "logs"):
+        for name in ("db", "logs", "claim"):
             primary.oxbow("volume", "create", name, "--size", "8M", "--replicas", "3", "--min-in-sync", "3")
         lost.kill()
         scrub = subprocess.Popen([OXBOW, "-s", primary.socket, "volume", "scrub", "logs", "--wait"], stderr=subprocess.PIPE, text=True)
         expect("unavailable" in primary.text("lease", "take", "db", status=1), "the refusal has another cause")
         lease = primary.api.call("GET", "/v1/volumes/db/lease")
         expect(not lease["holders"], f"the refused node holds the lease: {lease}")
+        primary.text("attach", "claim", "--on", primary.name, "--exclusive", status=1)
+        lease = primary.api.call("GET", "/v1/volumes/claim/lease")
+        expect(not lease["holders"], f"the refused attachment holds the lease: {lease}")
         said = first_remark(scrub)
         scrub.kill()
         scrub.communicate()

@@ -383,7 +383,7 @@ static bool keeps_connected_holders(const struct lease *next, const struct conne
 }
 
 static int acquire_once(struct node *n, const struct uuid *volume_id, const struct lease_request *request,
-			struct lease_holder *out, struct node_why *why)
+			struct lease_holder *out, bool *is_new, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
 	uint32_t index = 0;
@@ -461,6 +461,7 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	hand_over_log(n, volume_id, name, &was, &next,
 		      request->is_forced ? "it was taken by force" : "the former holder is gone");
 	*out = *own;
+	*is_new = !lease_host(&was, lease_index_of(&was, &own->token));
 	return 0;
 }
 
@@ -494,12 +495,14 @@ static int holder_resolve(const struct node *n, const char *ref, const struct le
 static int release_store(struct node *n, const struct uuid *volume_id, enum lease_end how,
 			 const struct uuid *id, struct node_why *why);
 
-static bool holds_claim(const struct lease *l, const struct uuid *claim)
+/* A host that was refused must not keep others out. */
+static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *asked)
 {
-	lease_for_each (i, l)
-		if (uuid_equal(&lease_host(l, i)->claim, claim))
-			return true;
-	return false;
+	struct node_why ignored;
+	if (asked->is_assigned && !uuid_is_nil(&asked->node_id))
+		(void)release_store(n, volume_id, LEASE_UNASSIGNED, &asked->node_id, &ignored);
+	if (!uuid_is_nil(&asked->claim))
+		(void)release_store(n, volume_id, LEASE_DETACHED, &asked->claim, &ignored);
 }
 
 /* Taking its own lease again ends a node's time as a cut-off host. So the process that lost the lease must have ended before a guest arrives. */
@@ -545,17 +548,16 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	if (err)
 		return err;
 	fmutex_lock(&n->access->leases.changing);
-	const struct uuid *claim = &request->holder.claim;
-	const bool is_new = !uuid_is_nil(claim) && !holds_claim(node_lease(n, volume_id), claim);
+	bool is_new = false;
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
-		err = acquire_once(n, volume_id, &filled, out, why);
+		err = acquire_once(n, volume_id, &filled, out, &is_new, why);
 	fmutex_unlock(&n->access->leases.changing);
 	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id))) {
 		err = mirrored_lease_wait(n, volume_id, why);
-		/* An idle volume may only now have found out that it is unavailable. The refused host must not keep others out. */
+		/* An idle volume may only now have found out that it is unavailable. */
 		if (err && is_new && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
-			(void)release_store(n, volume_id, LEASE_DETACHED, claim, &(struct node_why){0});
+			grant_undo(n, volume_id, &filled.holder);
 	}
 	if (!err && is_grant && node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
