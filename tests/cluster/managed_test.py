@@ -509,9 +509,11 @@ def certificates_and_snapshots_do_not_depend_on_the_clock():
             ahead = snapshots / f"{generation}-21000101T00000{second}Z.db"
             ahead.touch()
             os.utime(ahead, (2 ** 32, 2 ** 32))
+            (snapshots / f"95-19700101T00000{second}Z.db").touch()  # of a generation that began under a clock at 1970
         a.start()
         wait_until(serves, "the volume under a CA that has ended", 60, 0.2)
         wait_until((snapshots / f"{generation}-21000101T000006Z.db").exists, "a snapshot after those from the future", 90, 0.2)
+        wait_until(lambda: not list(snapshots.glob("95-*")), "the deletion of the oldest snapshots", 30, 0.2)
 
 
 def certificates_are_renewed_and_the_database_is_defragmented():

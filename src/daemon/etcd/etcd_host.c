@@ -258,12 +258,17 @@ static void look_work(void *arg)
 	char *path = etcd_host_path("snapshots"), latest[ETCD_PATH_SIZE] = "";
 	DIR *snapshots = opendir(path);
 	for (const struct dirent *e; snapshots && (e = readdir(snapshots));) {
-		if (!is_our_name(e->d_name, "", ".db") || strcmp(e->d_name, latest) < 0 ||
+		/* A generation that was made under a clock at 1970 has fewer digits. */
+		const uint64_t generation = strtoull(e->d_name, NULL, 10);
+		const bool is_older = generation == out->snapshot_generation
+					      ? strcmp(e->d_name, latest) < 0
+					      : generation < out->snapshot_generation;
+		if (!is_our_name(e->d_name, "", ".db") || is_older ||
 		    fstatat(dirfd(snapshots), e->d_name, &st, 0) != 0)
 			continue;
 		snprintf(latest, sizeof(latest), "%.53s", e->d_name);
 		snprintf(out->snapshot, sizeof(out->snapshot), "snapshots/%.53s", latest);
-		out->snapshot_generation = strtoull(latest, NULL, 10);
+		out->snapshot_generation = generation;
 		out->snapshot_wall_ns = (uint64_t)st.st_mtim.tv_sec * NS_PER_S;
 	}
 	if (snapshots)
@@ -398,7 +403,8 @@ int etcd_host_snapshot_save(const char *address, uint64_t generation, char *word
 		   "mkdir -p snapshots; rm -f snapshots/*.part; " CLEAN
 		   "etcdctl --endpoints='%s' --cacert=ca.pem --cert=node.pem --key=node.pem "
 		   "snapshot save snapshots/%llu-%s.db; "
-		   "LC_ALL=C ls -r snapshots/[0-9]*Z.db | tail -n +%d | xargs -r -d '\\n' rm -f",
+		   "cd snapshots; ls [0-9]*Z.db | LC_ALL=C sort -t- -k1,1nr -k2,2r | tail -n +%d | xargs -r "
+		   "-d '\\n' rm -f",
 		   etcd_url("https://", address, ETCD_CLIENT_PORT, url), (unsigned long long)generation, when,
 		   SNAPSHOTS_KEPT + 1);
 }
