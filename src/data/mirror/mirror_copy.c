@@ -339,7 +339,7 @@ static void lacks_share(struct mirror *m)
 				continue;
 			struct replica_regions doubtful = other->state.may_lack;
 			regions_subtract(&doubtful, &c->state.intents);
-			c->only_shares_doubt |= !mirror_copy_may_lack(c);
+			c->only_shares_doubt |= !mirror_copy_may_lack(c) && !c->state.was_off;
 			regions_or(&c->state.may_lack, &doubtful);
 			c->lost_cache = mirror_copy_may_lack(c);
 		}
