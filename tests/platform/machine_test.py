@@ -265,6 +265,25 @@ def the_metrics_say_whether_the_last_backup_failed_whatever_the_clock_said_befor
         back_up("c", False)
 
 
+def a_standby_follows_again_once_a_backup_from_the_future_is_deleted():
+    def back_up(name):
+        daemon.qemu_io("db", f"write -P {ord(name)} 0 64k")
+        daemon.cli("backup", "create", "db", name, "--wait")
+
+    with checksum_test.local_volume() as (daemon, path):
+        os.mkdir(f"{path}.target")
+        daemon.cli("target", "add", "t", f"file://{path}.target")
+        back_up("a")
+        clock_set(daemon, DECADE_S)
+        back_up("b")
+        daemon.cli("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
+        clock_set(daemon, 0)
+        daemon.cli("backup", "delete", "db@b", "--yes")
+        back_up("c")
+        daemon.cli("volume", "promote", "spare")
+        daemon.qemu_io("spare", f"read -P {ord('c')} 0 64k")
+
+
 TESTS = [
     a_pool_follows_its_disk_and_not_a_clone_that_has_got_its_name,
     a_pool_that_an_older_release_listed_by_its_kernel_name_is_found,
@@ -276,6 +295,7 @@ TESTS = [
     events_are_kept_and_followed_after_the_clock_was_set_back,
     a_checksum_error_starts_a_scrub_of_a_volume_that_was_made_under_a_clock_far_ahead,
     the_metrics_say_whether_the_last_backup_failed_whatever_the_clock_said_before,
+    a_standby_follows_again_once_a_backup_from_the_future_is_deleted,
 ]
 
 if __name__ == "__main__":

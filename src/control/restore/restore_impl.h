@@ -110,6 +110,7 @@ int restore_finish(void *restores, struct job_run *run, struct node_why *why);
 struct standby_snapshot {
 	struct uuid id; /* nil: there is none yet */
 	struct incarnation backup;
+	uint64_t sequence; /* that backup's, which only the standby's job knows; 0: unknown */
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);

@@ -123,10 +123,22 @@ static const struct backup_info *backup_due(const struct backup_list *list,
 			latest = b;
 	if (!latest || uuid_is_nil(&applied->id))
 		return latest;
-	const bool is_newer = is_applied(have, applied)
-				      ? backup_age_compare(latest, have) > 0
-				      : latest->created_wall_ns >= applied->backup.created_wall_ns;
-	return is_newer ? latest : NULL;
+	if (is_applied(have, applied))
+		return backup_age_compare(latest, have) > 0 ? latest : NULL;
+	/* The applied one was deleted, perhaps because a wrong clock had dated it in the future. */
+	const bool is_later = applied->sequence && latest->sequence > applied->sequence &&
+			      backup_option_get(latest, BACKUP_OPTION_NEW_SNAPSHOT, (char[2]){0}, 2);
+	return is_later || latest->created_wall_ns >= applied->backup.created_wall_ns ? latest : NULL;
+}
+
+/* `listed` is the backup with the applied one's id, or NULL. The checkpoint keeps the number for after its deletion. */
+static uint64_t applied_sequence(const struct standby *s, const struct backup_info *listed)
+{
+	const struct js *before = job_of(s->run)->checkpoint;
+	const struct uuid before_id = document_uuid(before, "backup_id");
+	if (is_applied(listed, &s->applied))
+		return listed->sequence;
+	return uuid_equal(&before_id, &s->applied.backup.id) ? document_u64(before, "backup_sequence") : 0;
 }
 
 /* The longest time between two of the scheduled backups in the list; 0 if it has fewer. */
@@ -162,6 +174,7 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	js_set_text(status, "source_name",
 		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
 	js_set_time(status, "backup_created", s->applied.backup.created_wall_ns);
+	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
 	if (js_get(before, "namesakes"))
@@ -319,6 +332,7 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of the standby's source",
 			      s->target_name);
 	s->is_target_at_fault = err != 0;
+	s->applied.sequence = applied_sequence(s, backup_in(&list, &s->applied.backup.id));
 	const bool has_news = !err && backup_due(&list, &s->applied, NULL);
 	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;
 	     due = backup_due(&list, &s->applied, due)) {
