@@ -72,6 +72,13 @@ static int links_remove(const char *root, const char *dir, const char *ours, con
 	return err;
 }
 
+/* udev replaces the link of 'oxbow attach' to an NBD device with a relative one, and removes that itself. */
+static bool is_of_udev(const char *target, const char *device)
+{
+	return *target == '.' &&
+	       strcmp(target + strspn(target, "./"), device + strlen(LINK_TARGET_OF_DAEMON)) == 0;
+}
+
 /* The daemon's links follow the volumes' names. One that 'oxbow attach' made stays for as long as its device does. */
 static void link_work(void *arg)
 {
@@ -87,7 +94,8 @@ static void link_work(void *arg)
 	}
 	ssize_t n = readlink(path, target, sizeof(target) - 1);
 	target[n > 0 ? n : 0] = '\0';
-	const bool is_ours = strcmp(target, ours) == 0, is_attached = strcmp(target, attached) == 0;
+	const bool is_ours = strcmp(target, ours) == 0,
+		   is_attached = strcmp(target, attached) == 0 || is_of_udev(target, ours);
 	const bool is_of_daemon = host_link_is_of_daemon(target);
 	const bool is_wanted = w->change == UBLK_LINK_MAKE;
 	if (is_wanted && (is_ours || is_attached))

@@ -4,7 +4,7 @@
  *     host_nbd_control.c    netlink and sysfs: make, connect, resize, remove, list
  *     host_nbd.c            devices and their requests
  *
- * All of these are for the control reactor, and Suspend. Numbers are those of blk_nbd.h.
+ * All but the last are for the control reactor, and Suspend. Numbers are those of blk_nbd.h.
  */
 #ifndef OXBOW_HOST_HOST_NBD_H
 #define OXBOW_HOST_HOST_NBD_H
@@ -29,6 +29,8 @@ OX_CHECKED int nbd_driver_reconnect(struct rt *rt, struct nbd_device *d, int *fd
 OX_CHECKED int nbd_driver_resize(struct rt *rt, const struct nbd_device *d);
 /* Its requests fail, and it disappears once nobody has it open. */
 OX_CHECKED int nbd_driver_remove(struct rt *rt, uint32_t number);
+/* The same for a command, which has no reactor: it blocks. */
+OX_CHECKED int nbd_driver_disconnect(uint32_t number);
 
 /* The driver repeats a request of a dead socket only when the request's timer next fires. It rounds that up to a whole second. */
 #define NBD_TIMER_S	   1

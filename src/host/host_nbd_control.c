@@ -388,3 +388,12 @@ int nbd_driver_remove(struct rt *rt, uint32_t number)
 		fiber_sleep(BUSY_PAUSE_NS);
 	return failed == EINVAL ? 0 : result_of(failed);
 }
+
+int nbd_driver_disconnect(uint32_t number)
+{
+	struct message m;
+	struct call c = {.message = &m};
+	command_begin(&m, NBD_CMD_DISCONNECT, number);
+	call_work(&c);
+	return c.failed == EINVAL ? 0 : result_of(c.failed);
+}

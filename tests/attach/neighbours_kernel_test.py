@@ -10,6 +10,7 @@ import contextlib
 import glob
 import os
 import pathlib
+import shutil
 import signal
 import struct
 import subprocess
@@ -26,6 +27,7 @@ from harness import MIB, expect, wait_until  # noqa: E402
 FILTERS = f"{harness.ROOT}/dist/oxbow-host-filters"
 LIBVIRT = ("--owner", f"libvirt:{harness.new_id()}")
 CSI = ("--owner", "csi")
+KNBD = ("--by", "knbd")
 
 
 def output(*words):
@@ -42,6 +44,29 @@ def properties(device):
 def active_volumes():
     output("udevadm", "settle")
     return [pathlib.Path(name).read_text().strip() for name in glob.glob("/sys/block/dm-*/dm/name")]
+
+
+def expect_mountable(link):
+    """systemd knows a device only by the links that udev has recorded."""
+    known = properties(link)
+    expect(link in known.get("DEVLINKS", "").split() and known.get("SYSTEMD_READY") != "0", f"systemd would not mount {link}: {known}")
+
+
+def knbd_devices():
+    return [f"/dev/{path.split('/')[3]}" for path in glob.glob("/sys/block/nbd*/backend")]
+
+
+def knbd_power_cut(daemon):
+    """The daemon makes its devices again by itself, before anything has marked them."""
+    devices = knbd_devices()
+    daemon.kill()
+    for device in devices:
+        output("nbd-client", "-d", device)
+    wait_until(lambda: not any(map(os.path.exists, devices)), "end of the devices")
+    output("udevadm", "settle")
+    shutil.rmtree("/dev/oxbow-guests")
+    daemon.start()
+    wait_until(lambda: len(knbd_devices()) == len(devices), "the devices")
 
 
 def image_with_lvm(name, offset_bytes):
@@ -92,21 +117,27 @@ def udev_running(*patterns):
 def lvm_leaves_the_disks_of_guests_alone_and_answers_while_oxbow_is_down():
     with host_with_lvm() as (host, daemon):
         partitioned, whole = image_with_lvm("parted", MIB), image_with_lvm("whole", 0)
-        for volume in ("web", "lab.base-100-disk-0"):
+        for volume in ("web", "lab.base-100-disk-0", "mail"):
             daemon.oxbow("volume", "import", partitioned, volume)
-        for volume in ("lab.vm-101-disk-0", "fused"):
+        for volume in ("lab.vm-101-disk-0", "lab.vm-102-disk-0", "fused"):
             daemon.oxbow("volume", "import", whole, volume)
         daemon.oxbow("snapshot", "create", "lab.base-100-disk-0@pve-template")
-        daemon.api.volume_create("own", 16 * MIB)
+        for volume in ("nvme", "knbd"):
+            daemon.api.volume_create(volume, 16 * MIB)
         with udev_running("dist/*.rules", "deploy/proxmox/*.rules"):
             host.attach("web", *LIBVIRT)
             template = host.attach("lab.base-100-disk-0@pve-template", "--until-reboot")
             host.attach("lab.vm-101-disk-0", "--until-reboot", "--by", "ublk")
             host.attach("fused", *CSI, "--by", "nbd")
-            own = host.attach("own")
-            output("mkfs.ext4", "-q", "-L", "own", own["device"])
-            wait_until(lambda: os.path.exists("/dev/disk/by-label/own") and os.path.exists(template["link"] + "-part1"), "the links")
-            expect(properties(own["device"]).get("SYSTEMD_READY") != "0", "systemd would not mount the host's own volume")
+            mail = host.attach("mail", *LIBVIRT, *KNBD)
+            host.attach("lab.vm-102-disk-0", "--until-reboot", *KNBD)
+            wait_until(lambda: all(os.path.exists(disk["link"] + "-part1") for disk in (template, mail)), "the partitions' links")
+            for by in ("nvme", "knbd"):
+                own = host.attach(by, "--by", by)
+                output("mkfs.ext4", "-q", "-L", by, own["device"])
+                wait_until(lambda by=by: os.path.exists(f"/dev/disk/by-label/{by}"), "the label's link")
+                expect_mountable(own["link"])
+                expect_mountable(f"/dev/disk/by-id/oxbow-{own['id']}")
             expect(not active_volumes(), f"the host has activated {active_volumes()}")
             expect(not (seen := output("lvm", "pvs", "--noheadings")), f"LVM sees {seen}")
             host.detach("fused", *CSI)
@@ -122,24 +153,52 @@ def lvm_leaves_the_disks_of_guests_alone_and_answers_while_oxbow_is_down():
 
 
 def a_block_claim_is_left_alone_with_the_charts_rule_and_the_hosts_own_group_is_not():
+    published = pathlib.Path("/tmp/kubelet/plugins/kubernetes.io/csi/volumeDevices/pv/dev/pod")
+    published.parent.mkdir(parents=True)
+    published.touch()
     with host_with_lvm() as (host, daemon):
         for name in ("claim", "own"):
             daemon.oxbow("volume", "import", image_with_lvm(name, 0), name)
         with udev_running("dist/55-oxbow-guests.rules"):
-            claim = host.attach("claim", *CSI)
-            published = pathlib.Path("/tmp/kubelet/plugins/kubernetes.io/csi/volumeDevices/pv/dev/pod")
-            published.parent.mkdir(parents=True)
-            published.touch()
-            output("mount", "--bind", claim["device"], str(published))
-            loop = output("losetup", "--find", "--show", str(published)).strip()
-            host.attach("own")
-            expect(active_volumes() == ["own-root"], f"the host has activated {active_volumes()}")
-            expect(output("lvm", "vgs", "--noheadings", "--options=vg_name").split() == ["own"], "LVM sees the claim")
-            expect(properties(claim["device"])["nompath"] == "1", "multipathd may take the claim")
-            output("lvm", "vgchange", "--activate=n", "own")
-            output("losetup", "--detach", loop)
-            wait_until(lambda: not output("losetup", "--associated", str(published)), "end of the loop device")
-            output("umount", str(published))
+            for by in ("nvme", "knbd"):
+                claim = host.attach("claim", *CSI, "--by", by)
+                output("mount", "--bind", claim["device"], str(published))
+                loop = output("losetup", "--find", "--show", str(published)).strip()
+                host.attach("own", "--by", by)
+                expect(active_volumes() == ["own-root"], f"by {by}, the host has activated {active_volumes()}")
+                expect(output("lvm", "vgs", "--noheadings", "--options=vg_name").split() == ["own"], "LVM sees the claim")
+                expect(properties(claim["device"])["nompath"] == "1", "multipathd may take the claim")
+                output("lvm", "vgchange", "--activate=n", "own")
+                output("losetup", "--detach", loop)
+                wait_until(lambda: not output("losetup", "--associated", str(published)), "end of the loop device")
+                output("umount", str(published))
+                host.detach("claim", *CSI)
+                host.detach("own")
+                output("udevadm", "settle")
+                for online in glob.glob("/run/lvm/*_online"):  # LVM activates a group once per boot
+                    shutil.rmtree(online)
+
+
+def after_a_reboot_a_guests_knbd_disk_is_left_alone_and_the_hosts_own_is_mountable():
+    with host_with_lvm() as (host, daemon):
+        daemon.oxbow("volume", "import", image_with_lvm("parted", MIB), "web")
+        daemon.api.volume_create("own", 16 * MIB)
+        with udev_running("dist/*.rules"):
+            web = host.attach("web", *LIBVIRT, *KNBD)
+            own = host.attach("own", *KNBD, "--as", daemon.api.volume("own")["name"])  # the daemon's link has that name too
+            output("udevadm", "settle")
+            daemon.restart()
+            served = wait_until(lambda: (it := daemon.api.call("GET", f"/v1/ublk/{own['id']}"))["state"] == "serving" and it, "the device")
+            expect(not served.get("message"), f"{served}")
+            knbd_power_cut(daemon)
+            wait_until(lambda: os.path.exists(web["device"] + "p1"), "the partition")
+            expect(not active_volumes() and not output("lvm", "pvs", "--noheadings"), "LVM sees the guest's disk")
+            host.oxbow("attachment", "reap")
+            expect_mountable(own["link"])
+            expect(not active_volumes(), f"the host has activated {active_volumes()}")
+            host.detach("own")
+            host.detach("web", *LIBVIRT)
+            wait_until(lambda: not knbd_devices() and not os.path.lexists(web["link"] + "-part1"), "end of udev's links")
 
 
 def the_filter_keeps_the_hosts_own_and_goes_without_a_trace():
@@ -171,31 +230,33 @@ def proxmox_sees_that_a_pools_disk_is_in_use():
 
 
 def a_shutdown_disconnects_what_hangs_and_the_next_boot_attaches_it_again():
+    os.mkdir("/tmp/mnt")
     with host_and_daemon("disk") as (host, daemon):
-        device = host.attach("disk", "--exclusive")["device"]
-        output("mkfs.ext4", "-q", device)
-        os.mkdir("/tmp/mnt")
-        for wait_s in ("1", "3600"):
-            output("mount", device, "/tmp/mnt")
-            command = host.command("attachment", "shutdown", "--wait", wait_s)
-            with subprocess.Popen(command, start_new_session=True) as watch:
-                wait_until(lambda watch=watch: catchers_of_sigterm(watch.pid), "the watch")
-                pathlib.Path("/tmp/mnt/file").write_text(wait_s)
-                output("sync", "/tmp/mnt/file", "/tmp/mnt")
-                expect(connections(), "a device that responds was disconnected")
-                daemon.kill()
-                unmount = subprocess.Popen(["umount", "/tmp/mnt"])
-                if wait_s != "1":  # systemd's last step
-                    os.killpg(watch.pid, signal.SIGTERM)
-                wait_until(lambda unmount=unmount: unmount.poll() is not None and not connections(), "end of the unmount")
-            daemon.start()
-            wait_until(lambda: not glob.glob("/sys/block/nvme*"), "end of the device")
-            host.oxbow("attachment", "reap")
-            (attached,) = host.listed()
-            device = attached["device"]
-            output("mount", device, "/tmp/mnt")
-            expect(attached["lease"] == "exclusive" and pathlib.Path("/tmp/mnt/file").read_text() == wait_s, f"{attached}")
-            output("umount", "/tmp/mnt")
+        for by, devices in (("nvme", lambda: connections() + glob.glob("/sys/block/nvme*")), ("knbd", knbd_devices)):
+            device = host.attach("disk", "--exclusive", "--by", by)["device"]
+            output("mkfs.ext4", "-q", "-F", device)
+            for wait_s in ("1", "3600"):
+                output("mount", device, "/tmp/mnt")
+                command = host.command("attachment", "shutdown", "--wait", wait_s)
+                with subprocess.Popen(command, start_new_session=True) as watch:
+                    wait_until(lambda watch=watch: catchers_of_sigterm(watch.pid), "the watch")
+                    pathlib.Path("/tmp/mnt/file").write_text(wait_s)
+                    output("sync", "/tmp/mnt/file", "/tmp/mnt")
+                    expect(devices(), "a device that responds was disconnected")
+                    daemon.kill()
+                    unmount = subprocess.Popen(["umount", "/tmp/mnt"])
+                    if wait_s != "1":  # systemd's last step
+                        os.killpg(watch.pid, signal.SIGTERM)
+                    wait_until(lambda unmount=unmount: unmount.poll() is not None, "end of the unmount")
+                wait_until(lambda devices=devices: not devices(), "end of the device")
+                daemon.start()
+                host.oxbow("attachment", "reap")
+                (attached,) = host.listed()
+                device = attached["device"]
+                output("mount", device, "/tmp/mnt")
+                expect(attached["lease"] == "exclusive" and pathlib.Path("/tmp/mnt/file").read_text() == wait_s, f"{attached}")
+                output("umount", "/tmp/mnt")
+            host.detach("disk")
 
 
 def catchers_of_sigterm(parent):
@@ -210,6 +271,7 @@ def catchers_of_sigterm(parent):
 TESTS = [
     lvm_leaves_the_disks_of_guests_alone_and_answers_while_oxbow_is_down,
     a_block_claim_is_left_alone_with_the_charts_rule_and_the_hosts_own_group_is_not,
+    after_a_reboot_a_guests_knbd_disk_is_left_alone_and_the_hosts_own_is_mountable,
     the_filter_keeps_the_hosts_own_and_goes_without_a_trace,
     proxmox_sees_that_a_pools_disk_is_in_use,
     a_shutdown_disconnects_what_hangs_and_the_next_boot_attaches_it_again,
@@ -221,4 +283,5 @@ def in_guest(name, *_):
 
 
 if __name__ == "__main__":
-    guest.main(guest.booted(__file__, TESTS, "oxneighbours", 200), ("lvm", "udevadm", "mkfs.ext4", "losetup", "nbdfuse"), in_guest)
+    tools = ("lvm", "udevadm", "mkfs.ext4", "losetup", "nbdfuse", "nbd-client")
+    guest.main(guest.booted(__file__, TESTS, "oxneighbours", 200), tools, in_guest)

@@ -101,7 +101,7 @@ def a_volume_has_one_guest_unless_it_is_shareable():
         return reason
     with two_hosts("db") as (a, b, daemon):
         first, second = (domain(disk(a, daemon, "db") + FILE_DISK) for _ in range(2))
-        hook(a, "prepare", first, "needs NVMe/TCP or ublk", by=())
+        hook(a, "prepare", first, "needs NVMe/TCP, ublk or knbd", by=())
         expect(not a.listed(), "a device that does not outlast a restart was left")
         hook(a, "prepare", first)
         expect(os.path.exists(ElementTree.fromstring(first).find("devices/disk/source").get("dev")), "the disk's path leads nowhere")

@@ -3,7 +3,7 @@
 
     tests/proxmox/proxmox_kernel_test.py [NAME ...]      only the tests whose names contain NAME
 
-One kernel would join two nodes' connections to a volume into one device. So the first node uses NVMe/TCP and the others ublk, and
+One kernel would join two nodes' connections to a volume into one device. So the first node uses NVMe/TCP and the others knbd and ublk, and
 guests move in both directions. OXBOW_PVE is as for proxmox_test.py. Needs root and the guest kernel (tests/guest.py).
 """
 import os
@@ -65,7 +65,7 @@ TESTS = [
 
 
 def in_guest(name, *_):
-    proxmox_test.TRANSPORTS[:] = ["nvme", "ublk", "ublk"]
+    proxmox_test.TRANSPORTS[:] = ["nvme", "knbd", "ublk"]
     next(test for test in TESTS if test.__name__ == name)()
 
 

@@ -146,8 +146,9 @@ void guest_disk_attach(struct cli *cli, const struct guest *guest, const struct 
 	if (rival)
 		fail_for_rival(guest, disk, done.body, rival);
 	if (is_fallback)
-		fail(EXIT_FAILED, "run 'modprobe nvme-tcp' or 'modprobe ublk_drv'",
-		     "disk %s of guest %s needs NVMe/TCP or ublk to outlast a restart of the daemon: %s",
+		fail(EXIT_FAILED, "run 'modprobe nvme-tcp', 'modprobe ublk_drv' or 'modprobe nbd'",
+		     "disk %s of guest %s needs NVMe/TCP, ublk or knbd to outlast a restart of the daemon: "
+		     "%s",
 		     disk->target, guest->name, js_path_text(done.body, "notes.0"));
 	run_result_free(&done);
 }

@@ -754,8 +754,10 @@ int attach_reap(struct attach *a, told_fn told)
 
 bool attach_hang_end(struct attach *a, const struct attach_record *r, unsigned timeout_ms)
 {
+	/* The daemon may be dead or stuck, and the kernel can do both steps for a knbd device. */
+	const bool is_knbd = r->by == ATTACH_BY_KNBD;
 	struct attach_device d;
-	int fd = -1, err = look(a, r, &d);
+	int fd = -1, err = is_knbd ? knbd_look(a, r, &d) : look(a, r, &d);
 	if (!err)
 		err = hold_open(d.probe, O_RDONLY | O_DIRECT, true, timeout_ms, &fd);
 	if (err == OXE_TIMEOUT && *d.path) /* a signal ends the wait too */
@@ -767,7 +769,7 @@ bool attach_hang_end(struct attach *a, const struct attach_record *r, unsigned t
 	/* Without the volume's lock, whose holder may be waiting for this device. */
 	attach_note(a, "%s does not respond, so %s is disconnected; any unwritten data is lost", r->volume,
 		    d.path);
-	if (way_of(a, r)->unmake(a, r, -1, true) == 0)
+	if ((is_knbd ? knbd_disconnect(a, r) : way_of(a, r)->unmake(a, r, -1, true)) == 0)
 		return true;
 	attach_note(a, "%s", a->why);
 	return false;

@@ -5,7 +5,8 @@
  *     LINKS-guests/UUID         the volume is a guest's disk or a claim. An NVMe device shows that UUID
  *     LINKS-guests/new/UUID     it is about to get another kind of device, which does not
  *     LINKS-guests/guest-N      that device has the kernel's disk sequence number N
- *     LINKS-guests/host-N       this one is the host's own, although it may have appeared at such a time
+ *     LINKS-guests/host-N       this one is the host's own, although it may have appeared at such a time. A knbd device
+ *                               counts as a guest's until it has this mark
  *
  * Each is a file that holds its volume's UUID.
  */
@@ -91,7 +92,8 @@ void guest_mark_after(struct attach *a, const struct attach_record *r, bool has_
 	const char *device = has_device ? strrchr(r->device, '/') + 1 : "";
 	uuid_format(&r->id, id);
 	path_format(path, "%s-guests", a->links_dir);
-	bool is_due = has_device && (is_guest || (!is_nvme && access(path, F_OK) == 0));
+	bool is_due =
+		has_device && (is_guest || r->by == ATTACH_BY_KNBD || (!is_nvme && access(path, F_OK) == 0));
 	path_format(path, "%s/block/%s/diskseq", a->sys, device);
 	if (is_nvme) {
 		path_format(path, "%s-guests/%s", a->links_dir, id);
