@@ -53,7 +53,7 @@ struct managed_copy {
 	bool must_go;	     /* from where it is */
 	bool shares_domain;  /* with another placed replica, whether or not either will stay */
 	uint32_t obstacles;  /* of its node, to being the primary (primary_fitness.h) */
-	bool is_lost;	     /* its node is offline, and was declared so */
+	bool is_lost;	     /* its node was declared lost, or it was never made and its pool has left */
 	bool in_maintenance; /* its node is */
 	uint32_t zone_mates; /* other replicas that stay in its zone */
 	uint32_t homes;	     /* that its node has */

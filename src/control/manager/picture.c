@@ -405,6 +405,7 @@ static void copies_ask(const struct picture *p, const struct fact_volume *v, str
 		c->is_placed = true;
 		c->role = is_in ? role_of(view->roles[k]) : COPY_NOT_YET;
 		c->since_ns = is_in ? view->since_ns[k] : v->placed_ns[i];
+		c->is_lost |= view && !is_in && !facts_pool(p->facts, &v->placed[i]);
 		uint64_t silent_ns = 0;
 		c->is_kept_offline = v->wish.min_in_sync > 1 && c->role == COPY_MEMBER && !c->lives &&
 				     facts_is_silent(p->facts, &c->node_id, &silent_ns);
