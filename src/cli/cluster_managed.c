@@ -235,7 +235,8 @@ int cluster_rotate_secret(struct cli *cli)
 {
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/cluster/rotate-secret"), NULL);
 	answer_free(&a);
-	/* A join token would fetch the new secret. */
+	/* A join token would fetch the new secret. The rotation restarts etcd, which may refuse a change meanwhile. */
+	const time_t end_s = clock_s() + ROTATE_WAIT_S;
 	struct answer tokens = daemon_get(cli, "/v1/tokens", "", "");
 	const struct js *list = js_get(tokens.body, "tokens");
 	struct text left = {0};
@@ -248,6 +249,11 @@ int cluster_rotate_secret(struct cli *cli)
 			continue;
 		char *target = target_of("/v1/tokens/", name, "");
 		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
+		while (a.status == 503 && clock_s() < end_s) {
+			answer_free(&a);
+			usleep(LOOK_US);
+			client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
+		}
 		if (a.status != 204 && a.status != 404)
 			text_printf(&left, " %s", name);
 		answer_free(&a);
