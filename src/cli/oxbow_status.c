@@ -103,8 +103,9 @@ static void managed_etcd_print(struct cli *cli, const struct answer *stats)
 {
 	struct answer cluster;
 	client_call(cli->client, "GET", "/v1/cluster", NULL, CLIENT_RESEND, &cluster);
-	if (strcmp(js_path_text(cluster.body, "fault.reason"), "MetastoreTlsFailed") == 0 &&
-	    js_get(cluster.body, "managed"))
+	if (js_true(js_path(cluster.body, "managed.is_address_lost")) ||
+	    (js_path_is(cluster.body, "fault.reason", "MetastoreTlsFailed") &&
+	     js_get(cluster.body, "managed")))
 		cluster_tolerance_print(cluster.body);
 	else if (js_get(cluster.body, "managed") && js_true(js_get(stats->body, "metastore_is_away")))
 		printf("  hint: if most of etcd's voters are lost for good, run 'oxbow cluster recover'\n");

@@ -360,6 +360,9 @@ def one_command_on_each_node_follows_a_change_of_all_addresses():
         addresses = ["10.4.0.1", "10.4.0.2", "10.4.0.3"]
         for node, address in zip(everyone, addresses, strict=True):
             node.reboot_at(address)
+        a.refuses("oxbow cluster readdress", "cluster", "recover", "--yes")
+        for verb in (("status",), ("cluster", "status")):
+            wait_until(lambda v=verb: "oxbow cluster readdress" in a.cli(*v, status=None).stdout, f"the way out in {verb}", every_s=0.2)
         a.refuses("none of these addresses", "cluster", "readdress", *addresses[1:])
         a.refuses("the data of only 1 of etcd's 3 voters", "cluster", "readdress", a.address)
         for node in (c, b):

@@ -11,7 +11,8 @@
 #define LOOK_NS		(100 * NS_PER_MS)
 #define PEERS_MAX_BYTES 4096
 
-#define INSTALL_HINT "install it: apt install etcd-server etcd-client"
+#define INSTALL_HINT   "install it: apt install etcd-server etcd-client"
+#define READDRESS_HINT "run 'oxbow cluster readdress' here, with the present addresses of all nodes"
 #define REJOIN_HINT                                                                                          \
 	"run 'oxbow cluster join' here, with a token from 'oxbow cluster join-token' on another node"
 

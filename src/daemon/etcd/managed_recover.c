@@ -146,6 +146,12 @@ static int recover_in_turn(struct standing *s, const char *given_address, const 
 	if (!programs.can_restore)
 		return refuse(why, OXE_UNSUPPORTED, "etcdutl is not installed on this node",
 			      "install it: from 3.6, etcd needs it to restore its data");
+	/* If the others have moved too, they cannot be asked, and would give up their later records. */
+	if (!given_address && !etcd_host_has_address(s->ticket.address))
+		return refuse(why, OXE_INVAL,
+			      "this machine lacks its address in the cluster, so other nodes may run where "
+			      "it does not look",
+			      READDRESS_HINT ". Only if the others are gone for good, add --address IP");
 	int err =
 		managed_address_choose(given_address ? given_address : s->ticket.address, NULL, address, why);
 	if (!err)

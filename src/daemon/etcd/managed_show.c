@@ -27,7 +27,11 @@ static void outage_describe(const struct roster *roster, const struct js *cluste
 	}
 	char *message = NULL;
 	const char *hint = "start that node, or remove it with 'oxbow node forget NODE'";
-	if (strcmp(fault, "MetastoreTlsFailed") == 0) {
+	if (js_true(js_get(out, "is_address_lost"))) {
+		message = mem_printf("This machine lacks its address in the cluster, %s.",
+				     document_text(out, "address"));
+		hint = "restore that address, or " READDRESS_HINT;
+	} else if (strcmp(fault, "MetastoreTlsFailed") == 0) {
 		message = mem_strdup("This node and etcd do not share a CA. The cluster may have replaced "
 				     "its secret without it.");
 		hint = REJOIN_HINT;
@@ -130,6 +134,7 @@ void managed_show(struct js *cluster)
 	}
 	etcd_key_digest(s->ticket.cert, digest);
 	js_set_text(out, "address", s->ticket.address);
+	js_set_bool(out, "is_address_lost", !etcd_host_has_address(s->ticket.address));
 	js_set_text(out, "api_url",
 		    api_cluster_is_listening()
 			    ? etcd_url("https://", s->ticket.address, CLUSTER_API_PORT, url)
