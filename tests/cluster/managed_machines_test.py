@@ -222,6 +222,7 @@ def a_member_whose_disk_hangs_does_not_count_and_two_voters_need_attention():
         must("mkfs.ext4", "-q", image)
         must("mount", "-o", "loop", image, c.data_dir)
         stack.callback(must, "umount", "--lazy", c.data_dir)
+        stack.callback(c.power_off)  # while the file with etcd's pid can be seen
         form(a, b, c)
         must("fsfreeze", "--freeze", c.data_dir)
         try:
