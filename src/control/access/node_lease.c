@@ -382,8 +382,9 @@ static bool keeps_connected_holders(const struct lease *next, const struct conne
 	return true;
 }
 
+/* `added` gets the claim and the assignment that the node did not have before. */
 static int acquire_once(struct node *n, const struct uuid *volume_id, const struct lease_request *request,
-			struct lease_holder *out, bool *is_new, struct node_why *why)
+			struct lease_holder *out, struct lease_holder *added, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
 	uint32_t index = 0;
@@ -461,7 +462,11 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	hand_over_log(n, volume_id, name, &was, &next,
 		      request->is_forced ? "it was taken by force" : "the former holder is gone");
 	*out = *own;
-	*is_new = !lease_host(&was, lease_index_of(&was, &own->token));
+	const struct lease_holder *old = lease_host(&was, lease_index_of(&was, &own->token));
+	*added = request->holder;
+	added->is_assigned &= !old || !old->is_assigned;
+	if (old && (!old->is_assigned || !uuid_is_nil(&old->claim))) /* it held the volume by itself */
+		added->claim = (struct uuid){0};
 	return 0;
 }
 
@@ -496,13 +501,13 @@ static int release_store(struct node *n, const struct uuid *volume_id, enum leas
 			 const struct uuid *id, struct node_why *why);
 
 /* A host that was refused must not keep others out. */
-static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *asked)
+static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *added)
 {
 	struct node_why ignored;
-	if (asked->is_assigned && !uuid_is_nil(&asked->node_id))
-		(void)release_store(n, volume_id, LEASE_UNASSIGNED, &asked->node_id, &ignored);
-	if (!uuid_is_nil(&asked->claim))
-		(void)release_store(n, volume_id, LEASE_DETACHED, &asked->claim, &ignored);
+	if (added->is_assigned && !uuid_is_nil(&added->node_id))
+		(void)release_store(n, volume_id, LEASE_UNASSIGNED, &added->node_id, &ignored);
+	if (!uuid_is_nil(&added->claim))
+		(void)release_store(n, volume_id, LEASE_DETACHED, &added->claim, &ignored);
 }
 
 /* Taking its own lease again ends a node's time as a cut-off host. So the process that lost the lease must have ended before a guest arrives. */
@@ -548,16 +553,16 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	if (err)
 		return err;
 	fmutex_lock(&n->access->leases.changing);
-	bool is_new = false;
+	struct lease_holder added = {0};
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
-		err = acquire_once(n, volume_id, &filled, out, &is_new, why);
+		err = acquire_once(n, volume_id, &filled, out, &added, why);
 	fmutex_unlock(&n->access->leases.changing);
 	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id))) {
 		err = mirrored_lease_wait(n, volume_id, why);
 		/* An idle volume may only now have found out that it is unavailable. */
-		if (err && is_new && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
-			grant_undo(n, volume_id, &filled.holder);
+		if (err && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
+			grant_undo(n, volume_id, &added);
 	}
 	if (!err && is_grant && node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));

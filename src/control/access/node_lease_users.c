@@ -160,7 +160,8 @@ bool lease_user_has_lost_name(void *node, const struct uuid *volume_id, uint32_t
 		LOG_WARN(
 			"nbd.export_replaced",
 			"a process reconnects to an export name that now means another volume; it is refused",
-			F_UUID("volume", volume_id), F_U64("pid", pid));
+			F_UUID("volume", volume_id), F_U64("pid", pid),
+			F_STR("hint", "restart that process, or give it the volume's UUID"));
 	return has_lost;
 }
 
