@@ -126,8 +126,10 @@ static const struct backup_info *backup_due(const struct backup_list *list,
 	if (is_applied(have, applied))
 		return backup_age_compare(latest, have) > 0 ? latest : NULL;
 	/* The applied one was deleted, perhaps because a wrong clock had dated it in the future. */
-	const bool is_later = applied->sequence && latest->sequence > applied->sequence &&
-			      backup_option_get(latest, BACKUP_OPTION_NEW_SNAPSHOT, (char[2]){0}, 2);
+	bool is_later = false;
+	for (const struct backup_info *b = list->backups; b <= latest; b++)
+		is_later |= b->is_complete && applied->sequence && b->sequence > applied->sequence &&
+			    backup_option_get(b, BACKUP_OPTION_NEW_SNAPSHOT, (char[2]){0}, 2);
 	return is_later || latest->created_wall_ns >= applied->backup.created_wall_ns ? latest : NULL;
 }
 
