@@ -9,7 +9,8 @@
 #define MAGIC_BYTES	8
 #define STATE_BYTES_MAX (16 * MiB)
 
-static const char pack_magic[] = "OXBPACK1", record_magic[] = "OXBOWLOG";
+static const uint8_t pack_magic[MAGIC_BYTES] = {'O', 'X', 'B', 'P', 'A', 'C', 'K', '1'};
+static const char record_magic[] = "OXBOWLOG";
 
 /* ---- fields ---- */
 
