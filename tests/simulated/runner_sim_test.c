@@ -62,7 +62,9 @@ static void idle_plot(void)
 
 	AWAIT(call(w.machines, "DELETE", VOLUME, "%s", "") == 204);
 	AWAIT(owned_count() == 2);
-	days_skip(8);
+	days_skip(1); /* a longer jump would keep the jobs for a day of the node's own time */
+	AWAIT(document_count(node_facts(w.machines->node), DOCUMENT_JOB) == 0);
+	days_skip(7);
 	AWAIT(owned_count() + document_count(node_facts(w.machines->node), DOCUMENT_JOB) == 0);
 }
 
@@ -89,7 +91,7 @@ static void failure_plot(void)
 	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(3), "%s", "") == 200 &&
 	      strstr(scenario.reply, "\"state\":\"cancelled\""));
 	objects_memory_faults(scenario.store)->latency_max_ns = 0;
-	days_skip(2);
+	days_skip(1);
 	AWAIT(call(w.machines, "GET", "/v1/jobs/" ID(3), "%s", "") == 404);
 	EXPECT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 200);
 

@@ -19,8 +19,10 @@ struct jobs {
 	size_t kind_count;
 	bool is_started;
 	struct duty watching, pruning;
-	/* Records up to aged_revision have been known here for ENDED_GRACE_NS. Those up to noted_revision have been since noted_ns. */
-	uint64_t aged_revision, noted_revision, noted_ns;
+	/* Records up to aged_revision have been known here for a minute, or for a day. Those up to noted_revision have been since noted_ns. */
+	struct job_ageing {
+		uint64_t aged_revision, noted_revision, noted_ns;
+	} minute, day;
 	struct list runs; /* oldest job first */
 	struct htab runs_by_id;
 

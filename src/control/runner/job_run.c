@@ -15,6 +15,7 @@
 #define SAVERS_MAX	 16u
 #define SAVE_TRIES	 8u
 #define ENDED_KEEP_NS	 (24 * 3600 * NS_PER_S)
+#define ENDED_LATE_NS	 (3600 * NS_PER_S)
 #define ENDED_GRACE_NS	 (60 * NS_PER_S) /* so that whoever follows a job sees how it ended */
 
 struct jobs *job_service_new(struct node *n)
@@ -519,16 +520,17 @@ static const struct document *prunable(struct duty *duty)
 		}
 	}
 	const uint64_t now_ns = rt_now_ns(node_rt(n)), age_ns = node_wall_distance_ns(n, oldest_ns);
-	if (now_ns >= js->noted_ns + ENDED_GRACE_NS) {
-		js->aged_revision = js->noted_revision;
-		js->noted_revision = latest_revision;
-		js->noted_ns = now_ns;
-	}
 	const uint64_t keep_ns = ended > JOBS_ENDED_MAX ? ENDED_GRACE_NS : ENDED_KEEP_NS;
+	/* A record that is long overdue may have been dated by another clock, or before a jump. So only our own time counts for it. */
+	const bool is_doubtful = oldest && keep_ns == ENDED_KEEP_NS && age_ns > keep_ns + ENDED_LATE_NS;
+	struct job_ageing *known = is_doubtful ? &js->day : &js->minute;
+	const uint64_t span_ns = is_doubtful ? ENDED_KEEP_NS : ENDED_GRACE_NS;
+	if (!known->noted_ns || now_ns >= known->noted_ns + span_ns)
+		*known = (struct job_ageing){known->noted_revision, latest_revision, now_ns};
 	if (oldest && age_ns < keep_ns)
 		duty_due_at(duty, oldest_ns + keep_ns);
-	else if (oldest && oldest->revision > js->aged_revision) /* its time may be another clock's */
-		duty_due_in(duty, js->noted_ns + ENDED_GRACE_NS - now_ns);
+	else if (oldest && oldest->revision > known->aged_revision)
+		duty_due_in(duty, known->noted_ns + span_ns - now_ns);
 	else
 		return oldest;
 	return NULL;
