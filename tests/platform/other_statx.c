@@ -9,6 +9,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): glibc uses reserved names */
 int fstatfs64(int fd, struct statfs64 *buf)
 {
 	int result = (int)syscall(SYS_fstatfs, fd, buf);
