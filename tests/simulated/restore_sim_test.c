@@ -309,7 +309,7 @@ TEST(a_standby_catches_up_although_backups_are_deleted_under_it)
 /* A backup's id is free again once its job is forgotten. */
 static void job_expire(const char *path)
 {
-	const uint64_t wall_ns = rt_wall_ns(w.machines[0].rt) + 8 * 86400 * NS_PER_S;
+	const uint64_t wall_ns = rt_wall_ns(w.machines[0].rt) + 86400 * NS_PER_S;
 	machines_for_each (m)
 		sim_node_set_wall(m->sim_node, wall_ns);
 	AWAIT(call(&w.machines[2], "GET", path, "%s", "") == 404);
