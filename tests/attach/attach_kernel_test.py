@@ -251,7 +251,7 @@ def a_detach_does_not_need_the_daemon():
 def a_daemon_that_stands_still_does_not_hold_a_detach_up_for_good():
     with host_and_daemon("disk") as (host, daemon):
         device = host.attach("disk")["device"]
-        daemon.process.send_signal(signal.SIGSTOP)
+        daemon.freeze()
         reader = subprocess.Popen(["dd", f"if={device}", "of=/dev/null", "bs=4k", "count=1", "iflag=direct"], stderr=subprocess.DEVNULL)
         wait_until(lambda: read(f"/sys/block/{os.path.basename(device)}/inflight").split()[0] == "1", "read under way")
         expect(host.refused("detach", device)["error"] == "BUSY", "somebody reads")

@@ -543,7 +543,7 @@ def an_nbdfuse_that_has_not_mounted_yet_is_ended_too():
             text = file.read()
         host.detach("disk")
         os.mkdir(mountpoint)
-        daemon.process.send_signal(signal.SIGSTOP)  # so that it waits for an answer, and has not mounted
+        daemon.freeze()  # so that it waits for an answer, and has not mounted
         with subprocess.Popen(["nbdfuse", mountpoint, daemon.uri("default/disk")]) as late:
             try:
                 with open(record, "w", encoding="utf-8") as file:

@@ -13,7 +13,6 @@ import fcntl
 import mmap
 import os
 import shutil
-import signal
 import subprocess
 import sys
 
@@ -169,16 +168,6 @@ def xfs_holds_a_source_tree_and_trim_frees_it():
 WRITES, WRITE_BYTES = 8, 4096
 
 
-@contextlib.contextmanager
-def standing_still(daemon):
-    """Stopped, so that its clients' requests stay under way."""
-    daemon.process.send_signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        daemon.process.send_signal(signal.SIGCONT)
-
-
 def new_blocks(file):
     """How many of the blocks are what the dead one wrote, on the disk and not in a cache."""
     fd = os.open(file, os.O_RDONLY | os.O_DIRECT)
@@ -214,7 +203,7 @@ def kill_while_writing(daemon, device, file):
         os.fsync(pool.fileno())
     with harness.DiskHolder(file, WRITES) as first, contextlib.ExitStack() as later:
         first.expect_word("held")
-        with standing_still(daemon):
+        with daemon.frozen():
             first.send_writes()
             harness.wait_until(lambda: writes_under_way(device), "first write that the disk has")
             first.kill()
@@ -235,7 +224,7 @@ def kill_while_writing_on_epoll(daemon, device, file):
         os.fsync(pool.fileno())
     with harness.DiskHolder(file, WRITES, "epoll") as first:
         first.expect_word("held")
-        with standing_still(daemon):
+        with daemon.frozen():
             first.send_writes()
             harness.wait_until(lambda: writes_under_way(device), "first write that the disk has")
             first.process.kill()

@@ -8,7 +8,6 @@ tests/attach/lease_kernel_test.py has NVMe/TCP and ublk. Needs root, FUSE and lo
 import concurrent.futures
 import contextlib
 import os
-import signal
 import sqlite3
 import struct
 import subprocess
@@ -400,7 +399,7 @@ def a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device():
         expect(daemon.api.call("GET", LEASE)["mode"] == "none", "the volume was taken back without anybody asking")
         expect(device_writes(host.attach("db", "--exclusive")["device"]), "it cannot attach anew")
         expect(not daemon.api.call("GET", LEASE)["cut_off"], "its old device is gone, and would still keep a migration from beginning")
-        daemon.process.send_signal(signal.SIGSTOP)
+        daemon.freeze()
         expect(host.listed()[0]["state"] == "attached", "a frozen daemon keeps attachments from being listed")
         daemon.kill()
         expect("not released" in host.refused("detach", "db")["message"], "a lease that stays was not mentioned")

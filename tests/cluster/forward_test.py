@@ -182,7 +182,7 @@ def clients_whose_node_was_frozen_during_a_revert_or_a_restore_get_errors():
                 primary.oxbow("backup", "restore", "db@b", "--into", "db", "--wait", "--yes")
             clients[name] = node.nbd_client(name)
             clients[name].pwrite(b"x" * BLOCK, 0)
-        node.process.send_signal(signal.SIGSTOP)
+        node.freeze()
         try:
             wait_until(lambda: not any(stats_of(primary, name)["open_count"] for name in clients), "the end of the forwarded connections")
             primary.oxbow("volume", "revert", "reverted@s", "--yes")

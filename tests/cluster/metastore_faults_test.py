@@ -73,7 +73,7 @@ def after_a_restore_all_nodes_have_the_same_records_and_fail_over():
         wait_until(lambda: tags(late) == tags(first) != before, "the change on every node")
         seen = revision_of(etcd)
 
-        late.process.send_signal(signal.SIGSTOP)
+        late.freeze()
         etcd.restore(snapshot)
         wait_until(lambda: "metastore.restored" in first.log_text(), "word of the restore", 30, 0.1)
         while revision_of(etcd) <= seen + 5:
