@@ -1,7 +1,7 @@
 /*
  * csi_server.c: the driver that Kubernetes talks to, one on each node: gRPC on a unix socket in front of the verbs of src/control/csi.
  *
- * THREADS threads wait for calls, and each does one at a time, from the question to the answer. Two about one volume at once are not done: the second is told to
+ * Each call has a thread, from the question to the answer (call_slots.h). Two about one volume at once are not done: the second is told to
  * come again (ABORTED), as the specification wants it. What the driver knows is with the daemon and on the host: it may be killed at any time.
  */
 #include "csi_server/csi_server.h"
@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "control/csi/csi.h"
 #include "client/oxbow_client.h"
+#include "csi_server/call_slots.h"
 #include "csi_server/csi_files.h"
 #include "csi_server/freezer.h"
 #include "csi_server/give_way.h"
@@ -29,12 +30,13 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
-#define THREADS		 16
+#define FILES_WANTED	 (16UL * CALL_SLOTS)
 #define STREAMS_MAX	 8 /* a stream keeps its thread for as long as its reader likes */
 #define OUTPUT_MAX_BYTES (64 * MiB)
 #define NOTE_MAX_BYTES	 256
@@ -128,17 +130,15 @@ static void mounts_serve(void)
 
 /* ---- one call a volume ------------------------------------------------------------------------------------------------------------- */
 
-static struct busy {
-	pthread_mutex_t lock;
-	const char *of[THREADS]; /* by thread; NULL: nothing */
-} busy = {.lock = PTHREAD_MUTEX_INITIALIZER};
-
 /* What the question is about, by the first of these that it has. */
 static const char *subject_of(const struct csi_verb *verb, const ProtobufCMessage *in)
 {
 	static const char *const names[] = {"volume_id", "source_volume_id", "snapshot_id",
 					    "group_snapshot_id", "name"};
-	for (size_t i = 0; verb->is_of_volume && i < ARRAY_COUNT(names); i++) {
+	/* Of the calls that change nothing, only this one touches the volume's device. */
+	const bool may_wait =
+		verb->is_of_volume || strcmp(verb->path, "/csi.v1.Node/NodeGetVolumeStats") == 0;
+	for (size_t i = 0; may_wait && i < ARRAY_COUNT(names); i++) {
 		const ProtobufCFieldDescriptor *field =
 			protobuf_c_message_descriptor_get_field_by_name(verb->in, names[i]);
 		if (field)
@@ -147,43 +147,26 @@ static const char *subject_of(const struct csi_verb *verb, const ProtobufCMessag
 	return "";
 }
 
-static bool busy_begin(unsigned thread, const char *subject)
-{
-	bool is_free = true;
-	pthread_mutex_lock(&busy.lock);
-	for (unsigned i = 0; *subject && i < THREADS; i++)
-		is_free &= !busy.of[i] || strcasecmp(busy.of[i], subject) != 0;
-	busy.of[thread] = is_free && *subject ? subject : NULL;
-	pthread_mutex_unlock(&busy.lock);
-	return is_free;
-}
-
-static void busy_end(unsigned thread)
-{
-	pthread_mutex_lock(&busy.lock);
-	busy.of[thread] = NULL;
-	pthread_mutex_unlock(&busy.lock);
-}
-
 /* ---- a call ------------------------------------------------------------------------------------------------------------------------ */
 
 struct worker {
-	unsigned index;
 	grpc_completion_queue *queue;
 	struct csi_outside outside;
 	grpc_call *call;
+	char *path;
+	unsigned index;
 	bool has_sent; /* a message of this call, and so its initial metadata */
 };
 
-static bool wait_done(struct worker *w)
+static bool wait_done(grpc_completion_queue *queue)
 {
-	grpc_event event = grpc_completion_queue_next(w->queue, gpr_inf_future(GPR_CLOCK_REALTIME), NULL);
+	grpc_event event = grpc_completion_queue_next(queue, gpr_inf_future(GPR_CLOCK_REALTIME), NULL);
 	return event.type == GRPC_OP_COMPLETE && event.success;
 }
 
 static bool batch_run(struct worker *w, grpc_call *call, const grpc_op *ops, size_t count)
 {
-	return grpc_call_start_batch(call, ops, count, w, NULL) == GRPC_CALL_OK && wait_done(w);
+	return grpc_call_start_batch(call, ops, count, w, NULL) == GRPC_CALL_OK && wait_done(w->queue);
 }
 
 static ProtobufCMessage *question_read(struct worker *w, grpc_call *call, const struct csi_verb *verb)
@@ -258,14 +241,21 @@ static void verb_run(struct worker *w, grpc_call *call, const struct csi_verb *v
 	c.id = uuid_from_random(random);
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
 	verb->out->message_init(out);
-	if (!busy_begin(w->index, subject)) {
-		answer_send(w, call, NULL, CSI_ABORTED,
-			    "another operation is in progress for this volume or snapshot: retry later");
+	int64_t other_ms = 0;
+	if (!call_subject_claim(w->index, verb->is_of_volume ? CALL_CHANGES : CALL_LOOKS, subject,
+				&other_ms)) {
+		char *message = mem_printf(
+			"another operation is in progress for this volume or snapshot: retry later%s",
+			other_ms < CALL_SLOW_MS
+				? ""
+				: "; if it waits for an unavailable volume, 'oxbow status' says why");
+		answer_send(w, call, NULL, CSI_ABORTED, message);
+		free(message);
 		free(out);
 		return;
 	}
 	csi_call_run(&c, verb, in, out);
-	busy_end(w->index);
+	call_subject_release(w->index);
 	answer_send(w, call, out, (int)c.code, c.message);
 	if (verb->is_of_volume)
 		LOG_AT(c.code ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "csi.call", c.code ? c.message : "done",
@@ -279,7 +269,6 @@ static void call_serve(struct worker *w, grpc_call *call, const char *path)
 	const struct csi_verb *verb = csi_verb_find(path);
 	static atomic_uint streams;
 	bool is_stream = csi_has_prefix(path, "/csi.v1.SnapshotMetadata/");
-	w->call = call;
 	w->has_sent = false;
 	if (csi_has_prefix(path, "/csi.v1.Node/"))
 		mounts_serve();
@@ -302,26 +291,54 @@ static void call_serve(struct worker *w, grpc_call *call, const char *path)
 static void *worker_main(void *arg)
 {
 	struct worker *w = arg;
-	grpc_call_details details;
-	grpc_metadata_array metadata;
-	grpc_call *call;
-	w->outside = (struct csi_outside){outside_ask, outside_run, outside_note_get, outside_note_set,
-					  client_new(daemon_socket)};
+	if (!w->outside.ctx)
+		w->outside = (struct csi_outside){outside_ask, outside_run, outside_note_get,
+						  outside_note_set, client_new(daemon_socket)};
+	call_serve(w, w->call, w->path);
+	gpr_free(w->path);
+	grpc_call_unref(w->call);
+	if (w->index >= CALLS_WORKING_MAX) { /* only the slots in daily use keep a connection */
+		client_free(w->outside.ctx);
+		w->outside.ctx = NULL;
+	}
+	call_slot_end(w->index);
+	return NULL;
+}
+
+static _Noreturn void calls_accept(grpc_completion_queue *arrivals)
+{
+	static struct worker workers[CALL_SLOTS];
 	for (;;) {
+		const unsigned slot = call_slot_await();
+		struct worker *w = &workers[slot];
+		grpc_call_details details;
+		grpc_metadata_array metadata;
+		pthread_t thread;
+		if (!w->queue)
+			*w = (struct worker){.index = slot,
+					     .queue = grpc_completion_queue_create_for_next(NULL)};
 		grpc_call_details_init(&details);
 		grpc_metadata_array_init(&metadata);
-		if (grpc_server_request_call(server, &call, &details, &metadata, w->queue, w->queue, w) ==
-			    GRPC_CALL_OK &&
-		    wait_done(w)) {
-			char *path = grpc_slice_to_c_string(details.method);
-			call_serve(w, call, path);
-			gpr_free(path);
-			grpc_call_unref(call);
-		}
+		const bool has_call = grpc_server_request_call(server, &w->call, &details, &metadata,
+							       w->queue, arrivals, w) == GRPC_CALL_OK &&
+				      wait_done(arrivals);
+		w->path = has_call ? grpc_slice_to_c_string(details.method) : NULL;
 		grpc_call_details_destroy(&details);
 		grpc_metadata_array_destroy(&metadata);
+		if (!has_call)
+			continue;
+		call_slot_begin(slot);
+		if (pthread_create(&thread, NULL, worker_main, w) == 0) {
+			pthread_detach(thread);
+			continue;
+		}
+		grpc_call_cancel_with_status(
+			w->call, GRPC_STATUS_UNAVAILABLE,
+			"the driver cannot start a thread: check its limits on processes and memory", NULL);
+		gpr_free(w->path);
+		grpc_call_unref(w->call);
+		call_slot_end(slot);
 	}
-	return NULL;
 }
 
 /* ---- serving ------------------------------------------------------------------------------------------------------------------------ */
@@ -335,17 +352,17 @@ static const char *path_of(const char *endpoint)
 
 int csi_serve(const char *endpoint, const char *socket_path)
 {
-	static struct worker workers[THREADS];
-	pthread_t thread;
+	struct rlimit files;
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < FILES_WANTED) {
+		files.rlim_cur = u64_min(FILES_WANTED, files.rlim_max);
+		setrlimit(RLIMIT_NOFILE, &files);
+	}
 	daemon_socket = socket_path;
 	csi_settings.files = &csi_host_files;
 	grpc_init();
 	server = grpc_server_create(NULL, NULL);
-	for (unsigned i = 0; i < THREADS; i++) {
-		workers[i] =
-			(struct worker){.index = i, .queue = grpc_completion_queue_create_for_next(NULL)};
-		grpc_server_register_completion_queue(server, workers[i].queue, NULL);
-	}
+	grpc_completion_queue *arrivals = grpc_completion_queue_create_for_next(NULL);
+	grpc_server_register_completion_queue(server, arrivals, NULL);
 	snprintf(notes_dir, sizeof(notes_dir), "%s.mounts", path_of(endpoint));
 	static char frozen_dir[PATH_MAX];
 	static const struct csi_outside programs = {.run = outside_run};
@@ -367,9 +384,5 @@ int csi_serve(const char *endpoint, const char *socket_path)
 	grpc_server_start(server);
 	LOG_INFO("csi.listening", "listening for CSI calls", F_STR("address", endpoint),
 		 F_STR("daemon", daemon_socket));
-	for (unsigned i = 1; i < THREADS; i++)
-		if (pthread_create(&thread, NULL, worker_main, &workers[i]))
-			return 1;
-	worker_main(&workers[0]);
-	return 0;
+	calls_accept(arrivals);
 }

@@ -1,4 +1,5 @@
 csi_server_sources = files(
+  'call_slots.c',
   'csi_files.c',
   'csi_process.c',
   'csi_server.c',

@@ -4,12 +4,13 @@
 tests/kubernetes/one_fault_test.py [NAME ...]
 """
 
+import concurrent.futures
 import contextlib
+import fcntl
 import http.server
 import json
 import os
 import pathlib
-import signal
 import socketserver
 import subprocess
 import sys
@@ -43,13 +44,45 @@ def a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays():
             it.ask("Node/NodeGetCapabilities", "Nothing", "GetCapabilitiesResponse")
         for it in (node, host, controller):
             it.ask("Controller/ControllerGetCapabilities", "Nothing", "GetCapabilitiesResponse")
-        daemon.process.send_signal(signal.SIGSTOP)
+        daemon.freeze()
         expect([it.process.wait(120) for it in (controller, host)] == [1, 1], "their exit statuses")
         expect("csi.giving_way" in pathlib.Path(f"{controller.directory}/csi.log").read_text("utf-8"), "its log does not say why")
         daemon.kill()
         expect(node.process.poll() is None, "the kubelet's driver has ended")
         expect(not unused.ask("Identity/Probe", "Nothing", "ProbeResponse").ready.value, "restarted sidecars would stand for election")
         daemon.start()
+
+
+def calls_that_wait_for_their_volumes_hold_up_no_other_and_do_not_pile_up():
+    """A program that waits for a lock stands for one that waits for a device."""
+    with csi_test.driver() as it, concurrent.futures.ThreadPoolExecutor(64) as threads:
+        lost = [f"00000000-dead-4000-8000-{n:012}" for n in range(40)]
+        watched = csi_test.create(it, "watched", 16 * MIB).volume_id
+        script, waiting = pathlib.Path(f"{it.directory}/bin/oxbow"), pathlib.Path(f"{it.directory}/waiting")
+        wait = f'case "$*" in *00000000-dead-*|*{watched}*) echo >>{waiting}; flock --shared {waiting} true;; esac\n'
+        script.write_text(script.read_text("ascii").replace("exec ", f"{wait}exec "), "ascii")
+        staging = {"staging_target_path": f"{it.directory}/none"}
+
+        def stats():
+            return it.refused(it.node, "NodeGetVolumeStats", volume_id=watched, volume_path=it.directory)[0]
+
+        def repeat():
+            return it.refused(it.node, "NodeUnstageVolume", volume_id=lost[0], **staging)
+
+        with waiting.open("w") as gate:
+            fcntl.flock(gate, fcntl.LOCK_EX)
+            first_stats = threads.submit(stats)
+            wait_until(lambda: waiting.stat().st_size, "a call that waits")
+            unstagings = [threads.submit(it.node, "NodeUnstageVolume", volume_id=one, **staging) for one in lost]
+            wait_until(lambda: waiting.stat().st_size == 1 + len(lost), "all calls at their volumes", 90, 0.2)
+            pod = csi_test.Pod(it, csi_test.create(it, "healthy", 16 * MIB), csi_test.FILES)
+            pod.begin()
+            pod.end()
+            wait_until(lambda: "oxbow status" in repeat()[1], "a refusal that says where to look", 90, 0.5)
+            expect(repeat()[0] == stats() == "ABORTED", "a repeat is not refused")
+        for call in unstagings:
+            call.result()
+        expect(first_stats.result() == stats() == "NOT_FOUND", "the volume is not looked at again")
 
 
 def probe(socket, *words):
@@ -193,6 +226,7 @@ def the_probe_waits_for_what_waiting_can_help_and_for_faults_of_the_whole_node()
 
 
 TESTS = (
+    calls_that_wait_for_their_volumes_hold_up_no_other_and_do_not_pile_up,
     a_controllers_driver_gives_way_to_a_hung_daemon_and_a_nodes_driver_stays,
     a_volume_whose_replica_or_key_is_gone_stops_no_upgrade_and_no_controller,
     a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_nothing_yet,

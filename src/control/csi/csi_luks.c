@@ -67,10 +67,12 @@ void csi_luks_open(struct csi_call *c, struct csi_host *host, const char *passph
 				 host->volume_id);
 		return;
 	}
-	/* With its key in the kernel's keyring, the mapping could not grow without the passphrase. */
+	/* With its key in the kernel's keyring, the mapping could not grow without the passphrase. Deriving a key takes up to
+	 * 1 GiB, and a node stages many volumes at once. */
 	status = csi_try_with_input(c,
-				    CRYPTSETUP("open", "--type", "luks", "--disable-keyring", "--key-file",
-					       "-", host->disk, mapping_name(c, host)),
+				    CRYPTSETUP("open", "--type", "luks", "--disable-keyring",
+					       "--serialize-memory-hard-pbkdf", "--key-file", "-", host->disk,
+					       mapping_name(c, host)),
 				    passphrase, &said);
 	if (status == WRONG_PASSPHRASE)
 		csi_fail(c, CSI_INVALID,
