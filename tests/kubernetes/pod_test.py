@@ -7,6 +7,7 @@ The kernel that the preflight sees is a folder of files.
 """
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -22,7 +23,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
-from kubernetes import apiserver  # noqa: E402
+from kubernetes import chart_test  # noqa: E402
 
 POD = os.path.join(harness.ROOT, "deploy/image/oxbow-pod")
 KERNEL = {
@@ -289,23 +290,85 @@ def a_pattern_takes_only_unused_local_disks_and_changes_need_no_restart():
         expect(pool_files(container) == ["id-zulu"] and container.daemon_pid() == pid, f"{pool_files(container)}")
 
 
+def a_pattern_takes_no_disk_that_may_be_another_drivers():
+    def product(vendor, model):
+        return {"files": {"device/model": f"{model:16}", **({"device/vendor": f"{vendor:8}"} if vendor else {})}}
+
+    on_metal = {"ebs": product("", "Amazon Elastic Block Store"), "gce": product("", "nvme_card-pd"),
+                "azure": product("Msft", "Virtual Disk"), "vsphere": product("VMware", "Virtual disk"),
+                "proxmox": product("QEMU", "QEMU HARDDISK"), "cinder": {"device": "pci0/virtio3"}, "xen": {"device": "vbd-51792"},
+                "san": {"device": "pci0/host1/rport-1:0-0/target1"}, "array": {"files": {"device/dh_state": "alua"}},
+                "local-raid": {"files": {"device/model": "PERC H730", "device/dh_state": "detached"}}}
+    in_a_guest = {"unknown": product("ACME", "Volume"), "local-ec2": product("", "Amazon EC2 NVMe Instance Storage"),
+                  "local-gce": product("", "nvme_card"), "local-sata": product("ATA", "Samsung SSD 870")}
+    for flags, disks in (("fpu", on_metal), ("fpu hypervisor", in_a_guest)):
+        with harness.scratch_dir() as directory:
+            for name, how in disks.items():
+                disk_plug(directory, name, **how)
+            container = Container(directory, kernel={"proc/cpuinfo": f"flags : {flags}"}, pools="ssd /dev/disk/by-id/id-* +32Mi - -")
+            with harness.running(container):
+                log = pathlib.Path(container.log)
+                for name in disks:
+                    said = f"id-{name}.\n" if name.startswith("local") else f"id-{name} alone, because it may be another driver's"
+                    wait_until(lambda said=said, log=log: said in log.read_text("utf-8"), f"'{said}' in the log", every_s=0.1)
+                expect(pool_files(container) == [f"id-{name}" for name in disks if name.startswith("local")], f"{pool_files(container)}")
+
+
+@functools.cache
+def server():
+    """With the chart's rights."""
+    api = chart_test.server()
+    api.kubectl("apply", "-f-", stdin=chart_test.helm("template", chart_test.CHART, chart_test.IMAGE, "--show-only=templates/rbac.yaml"))
+    return api
+
+
+def account_mount(directory, pod_name):
+    """Returns the pod's variables."""
+    account = f"{directory}/kernel/var/run/secrets/kubernetes.io/serviceaccount"
+    os.makedirs(account)
+    shutil.copy(server().ca_file, f"{account}/ca.crt")
+    shutil.copy(server().token("oxbow", "oxbow-node"), f"{account}/token")
+    return {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(server().port),
+            "NAMESPACE": "oxbow", "POD_NAME": pod_name}
+
+
+def events_of(pod_name):
+    events = server().call("GET", f"/api/v1/namespaces/oxbow/events?fieldSelector=involvedObject.name%3D{pod_name}")["items"]
+    return [event["message"] for event in events]
+
+
+def a_new_node_gets_no_pools_under_a_taint_that_evicts_and_an_old_one_keeps_them():
+    api = server()
+    tolerations = [{"key": "team", "value": "db"}, {"key": "any", "operator": "Exists"}, {"operator": "Exists", "effect": "NoSchedule"}]
+    config = chart_test.rendered(values={"tolerations": tolerations})["ConfigMap", "oxbow-node"]["data"]
+    with harness.scratch_dir() as directory:
+        container = Container(directory, pools=f"a {directory}/a 32Mi - -", NODE_NAME="gpu", **account_mount(directory, "tainted"))
+        configure(directory, "tolerations", config["tolerations"])
+        with harness.running(container):  # its Node cannot be read yet
+            taints = [{"key": key, "value": value, "effect": "NoExecute"} for key, value in (("any", "x"), ("team", "web"), ("bare", ""))]
+            api.call("POST", "/api/v1/nodes", {"metadata": {"name": "gpu"}, "spec": {"taints": taints}})
+            wait_until(lambda: "taint team=web:NoExecute" in str(events_of("tainted")), "an event that names the taint", every_s=0.1)
+            container.stop()
+            container.start()
+            api.kubectl("taint", "--overwrite", "node", "gpu", "team=db:NoExecute")
+            wait_until(lambda: "taint bare:NoExecute" in str(events_of("tainted")), "an event of the next taint", every_s=0.1)
+            expect(not os.path.exists(f"{directory}/a"), "a pool on a tainted node")
+            api.kubectl("taint", "node", "gpu", "bare-")
+            wait_until(lambda: pool_files(container) == ["a"], "its pool, once all taints are tolerated", every_s=0.1)
+            api.kubectl("taint", "node", "gpu", "bare:NoExecute")
+            container.stop()
+            configure(directory, "pools", f"a {directory}/a 32Mi - -\nb {directory}/b 32Mi - -")
+            container.start()
+            wait_until(lambda: pool_files(container) == ["a", "b"], "the pools of a node that was tainted later", every_s=0.1)
+
+
 def a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_event():
-    with harness.scratch_dir() as directory, apiserver.apiserver_running() as api:
-        api.namespace("oxbow")
-        chart = subprocess.check_output([f"{apiserver.PROGRAMS}/helm", "template", "oxbow", f"{harness.ROOT}/deploy/helm/oxbow",
-                                         "--namespace=oxbow", "--set=image.repository=oxbow", "--kube-version=1.34.0",
-                                         "--show-only=templates/rbac.yaml"], text=True)
-        api.kubectl("apply", "-f-", stdin=chart)
-        flags = dict(flag.split("=", 1) for flag in api.flags("oxbow", api.token("oxbow", "oxbow-node")))
-        account = f"{directory}/kernel/var/run/secrets/kubernetes.io/serviceaccount"
-        os.makedirs(account)
-        shutil.copy(flags["--kube-ca"], f"{account}/ca.crt")
-        shutil.copy(flags["--kube-token-file"], f"{account}/token")
-        host, port = flags["--kube-server"].removeprefix("https://").split(":")
+    api = server()
+    with harness.scratch_dir() as directory:
         api.call("POST", "/api/v1/nodes", {"metadata": {"name": "node-a", "labels": {"example.com/zone": "z1", "size": "large"},
                                                         "annotations": {"size": "small"}}})
         container = Container(directory, pools="".join(f"{size} {directory}/{size} 32Mi - size={size}\n" for size in ("small", "large")),
-                              KUBERNETES_SERVICE_HOST=host, KUBERNETES_SERVICE_PORT=port, NAMESPACE="oxbow", POD_NAME="pod")
+                              **account_mount(directory, "pod"))
         configure(directory, "zone-label", "example.com/zone")
         with harness.running(container):
             wait_until(lambda: pool_files(container) == ["large"], "the pool that its label chooses", every_s=0.1)
@@ -315,7 +378,7 @@ def a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_
             disk_plug(directory, "c", content=b"somebody's")
             api.kubectl("annotate", "node", "node-a", 'oxbow.storage/disks=/dev/disk/by-id/id-a, /dev/c,"sdb",fast=/dev/b')
             wait_until(lambda: pool_files(container) == ["b", "id-a", "large"], "pools on the annotated disks", every_s=0.1)
-            said = [event["message"] for event in api.call("GET", "/api/v1/namespaces/oxbow/events")["items"]]
+            said = events_of("pod")
             expect(len(said) == 2 and "/dev/c contains" in str(said) and "sdb" in str(said), f"{said}")
             expect("fast" in [pool["name"] for pool in container.api.pools()], "the annotation's name was not used")
 
@@ -411,7 +474,9 @@ TESTS = (
     a_container_waits_for_the_daemon_of_the_pod_that_it_replaces,
     a_disk_that_holds_something_is_named_by_the_probe_and_left_alone,
     a_pattern_takes_only_unused_local_disks_and_changes_need_no_restart,
+    a_pattern_takes_no_disk_that_may_be_another_drivers,
     a_nodes_labels_and_annotation_choose_its_zone_and_disks_and_a_refusal_is_an_event,
+    a_new_node_gets_no_pools_under_a_taint_that_evicts_and_an_old_one_keeps_them,
     wrong_pools_and_keys_are_refused_with_their_cause,
     the_probe_passes_only_once_the_nodes_replicas_are_in_sync_and_another_key_never_does,
     metrics_are_served_on_the_pods_address,
@@ -419,4 +484,6 @@ TESTS = (
 )
 
 if __name__ == "__main__":
-    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
+    with chart_test.cleanup:
+        result = harness.run_tests(TESTS, sys.argv[1:])
+    sys.exit(result)

@@ -1,6 +1,11 @@
 {{- $kubelet := clean .Values.kubeletDir }}
 {{- $consoleSecret := and .Values.console.port (dig "console" "tlsSecret" "" .Values.AsMap) }}
 {{- $hostRules := dig "hostRules" true .Values.AsMap }}
+{{- /* A node that is being replaced needs its pod to the end. Karpenter evicts it unless it tolerates the taint. */}}
+{{- $tolerations := .Values.tolerations | default list }}
+{{- range concat (list "oxbow.storage/unreachable" "karpenter.sh/disrupted" "karpenter.sh/disruption" "ToBeDeletedByClusterAutoscaler" "eks.amazonaws.com/nodegroup" "oxbow.storage/replace") (dig "replacement" "markers" list .Values.AsMap | default list) }}
+  {{- $tolerations = append $tolerations (dict "key" (splitList "=" . | first) "operator" "Exists") }}
+{{- end }}
 {{- $folders := list }}
 {{- $targets := list }}
 {{- $targetUrls := list }}
@@ -27,6 +32,14 @@ data:
   zones: |
     {{- range $zone, $nodes := .Values.zones }}
     {{ $zone }} {{ join "," $nodes }}
+    {{- end }}
+  tolerations: |
+    node.kubernetes.io/not-ready=*
+    node.kubernetes.io/unreachable=*
+    {{- range $tolerations }}
+    {{- if eq (.effect | default "NoExecute") "NoExecute" }}
+    {{ .key | default "*" }}={{ ternary "*" (.value | default "") (eq (.operator | default "") "Exists") }}
+    {{- end }}
     {{- end }}
   zone-label: {{ include "oxbow.zoneLabel" . | quote }}
 ---
@@ -66,12 +79,8 @@ spec:
       terminationGracePeriodSeconds: 10
       {{- include "oxbow.placement" (list . dict) | nindent 6 }}
       affinity: {{ .Values.affinity | default dict | toJson }}
-      # A node that is being replaced needs this pod to the end. Karpenter evicts it unless it tolerates the taint.
-      {{- $tolerations := .Values.tolerations | default list }}
-      {{- range concat (list "oxbow.storage/unreachable" "karpenter.sh/disrupted" "karpenter.sh/disruption" "ToBeDeletedByClusterAutoscaler" "eks.amazonaws.com/nodegroup" "oxbow.storage/replace") (dig "replacement" "markers" list .Values.AsMap | default list) }}
-        {{- $tolerations = append $tolerations (dict "key" (splitList "=" . | first) "operator" "Exists") }}
-      {{- end }}
-      tolerations: {{ toJson $tolerations }}
+      # The pods that a taint evicts need this one to unmount their claims. oxbow-setup keeps pools off a node that it runs on only for this.
+      tolerations: {{ append $tolerations (dict "operator" "Exists" "effect" "NoExecute") | toJson }}
       securityContext: {runAsUser: 0, seLinuxOptions: {type: spc_t}}
       # Volumes pause until the daemon runs, so it starts first, and there is no init container.
       containers:
