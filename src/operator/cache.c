@@ -9,6 +9,7 @@ void caches_init(struct kube_operator *op)
 	struct cache *c = op->caches;
 	c[KIND_NODE].path = mem_strdup("/api/v1/nodes");
 	c[KIND_PV].path = mem_strdup("/api/v1/persistentvolumes");
+	c[KIND_CLAIM].path = mem_strdup("/api/v1/persistentvolumeclaims");
 	c[KIND_OXBOW_NODE].path = mem_strdup("/apis/" GROUP "/v1alpha1/oxbownodes");
 	c[KIND_OXBOW_POOL].path = mem_strdup("/apis/" GROUP "/v1alpha1/oxbowpools");
 	c[KIND_OXBOW_VOLUME].path = mem_strdup("/apis/" GROUP "/v1alpha1/oxbowvolumes");
@@ -28,6 +29,11 @@ void caches_init(struct kube_operator *op)
 	}
 }
 
+static const char *key_of(const struct cache *c, const struct js *object)
+{
+	return kube_metadata(object, c == &c->op->caches[KIND_CLAIM] ? "uid" : "name");
+}
+
 /* Drops the large parts that nothing reads. */
 static void object_store(struct cache *c, struct js *object)
 {
@@ -35,7 +41,7 @@ static void object_store(struct cache *c, struct js *object)
 		js_set(js_get(object, "metadata"), "managedFields", js_null());
 	if (field(object, "status.images"))
 		js_set(js_get(object, "status"), "images", js_null());
-	js_set_also(c->objects, kube_metadata(object, "name"), object);
+	js_set_also(c->objects, key_of(c, object), object);
 }
 
 static void on_event(void *ctx, const struct js *event)
@@ -45,7 +51,7 @@ static void on_event(void *ctx, const struct js *event)
 	if (field_is(event, "type", "ADDED") || field_is(event, "type", "MODIFIED"))
 		object_store(c, object);
 	else if (field_is(event, "type", "DELETED"))
-		js_set(c->objects, kube_metadata(object, "name"), js_null());
+		js_set(c->objects, key_of(c, object), js_null());
 	else if (!field_is(event, "type", "BOOKMARK"))
 		c->is_current = false;
 	if (c->wakes) {

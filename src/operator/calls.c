@@ -124,10 +124,14 @@ static struct js *daemon_call(struct kube_operator *op, const char *method, cons
 	struct daemon_request r = {.client = op->daemon, .method = method, .target = target, .body = body};
 	struct js *result = NULL;
 	rt_offload(daemon_request_run, &r);
-	if (r.answer.status / 100 == 2)
+	op->failure[0] = '\0';
+	if (r.answer.status / 100 == 2) {
 		result = r.answer.body ? js_copy(r.answer.body) : js_object();
-	else
-		complain(op, target, r.answer.status ? field_text(r.answer.body, "message") : r.answer.why);
+	} else {
+		const char *why = r.answer.status ? field_text(r.answer.body, "message") : r.answer.why;
+		complain(op, target, why);
+		text_utf8(op->failure, sizeof(op->failure), why);
+	}
 	answer_free(&r.answer);
 	return result;
 }

@@ -13,6 +13,7 @@ operator_sources = files(
   'options.c',
   'plan.c',
   'restart.c',
+  'schedules.c',
   'status.c',
 )
 test('operator_plan', executable('operator_plan_test', 'plan_test.c', 'plan.c', dependencies: [test_dep, health_dep]), suite: 'unit')

@@ -37,6 +37,7 @@ static uint32_t pass_run(struct kube_operator *op)
 
 		p.publish_until_ns = rt_now_exact_ns(op->rt) + PUBLISH_NS;
 		claims_record(&p);
+		schedules_reconcile(&p);
 		statuses_publish(&p);
 		nodes_remove(&p);
 		op->has_news |= p.is_unfinished;

@@ -37,6 +37,7 @@ int operator_run(const struct operator_options *options);
 enum kind {
 	KIND_NODE,
 	KIND_PV,
+	KIND_CLAIM, /* kept by uid instead of by name, which is unique only in a namespace */
 	KIND_OXBOW_NODE,
 	KIND_OXBOW_POOL,
 	KIND_OXBOW_VOLUME,
@@ -66,8 +67,8 @@ struct kube_operator {
 	struct waitq wake;
 	bool has_news, is_stopping;
 	char failure
-		[KUBE_MESSAGE_SIZE]; /* of the last kube_write; "" if there was none, or only a conflict */
-	struct js *complaints;	     /* message: when it was last logged */
+		[KUBE_MESSAGE_SIZE]; /* of the last kube_write or daemon_write; "" if there was none, or only a conflict */
+	struct js *complaints; /* message: when it was last logged */
 
 	/* leader.c */
 	char *identity;
@@ -216,12 +217,13 @@ const struct js *pod_reference(struct pass *p, const struct js *pod);
 
 /* ---- the steps of a pass, in order ---- */
 
-void nodes_reconcile(struct pass *p);  /* nodes.c */
-void pods_fail_over(struct pass *p);   /* fail_over.c */
-void pods_restart(struct pass *p);     /* restart.c */
-void nodes_remove(struct pass *p);     /* nodes.c */
-void claims_record(struct pass *p);    /* status.c */
-void statuses_publish(struct pass *p); /* status.c */
+void nodes_reconcile(struct pass *p);	  /* nodes.c */
+void pods_fail_over(struct pass *p);	  /* fail_over.c */
+void pods_restart(struct pass *p);	  /* restart.c */
+void nodes_remove(struct pass *p);	  /* nodes.c */
+void claims_record(struct pass *p);	  /* status.c */
+void schedules_reconcile(struct pass *p); /* schedules.c */
+void statuses_publish(struct pass *p);	  /* status.c */
 
 /* status.c: adds "health" and the condition Healthy, and sends the event. `noun` starts the event's reason. */
 void health_publish(struct pass *p, enum kind kind, const char *name, struct js *status, const char *noun,

@@ -429,6 +429,42 @@ def the_pods_of_a_broken_file_system_are_restarted_once_there_is_space():
         expect(sorted(pods(w)) == ["bare", "newer"], f"{pods(w)}")
 
 
+def a_claims_label_puts_it_under_a_schedule_and_leaves_other_labels_alone():
+    with world(SERVER, "labels") as w:
+        n0 = w.nodes[0]
+        volume_id = w.claim_make("db", "p1,p2")
+        for name in ("hourly", "daily"):
+            n0.oxbow("schedule", "create", name, "--cron", "@yearly", "--snapshot")
+        n0.oxbow("volume", "label", volume_id, "schedule/daily", "kind=claim")
+        others = {"schedule/daily": "", "kind": "claim"}
+        SERVER.call("POST", "/api/v1/namespaces/default/persistentvolumeclaims", {
+            "metadata": {"name": "db", "labels": {"schedule.oxbow.storage/namesake": "true"}},
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}})
+
+        def label(*changes):
+            SERVER.kubectl("label", "--overwrite", "-n", "labels", "pvc/db", *(f"schedule.oxbow.storage/{change}" for change in changes))
+
+        def wait_for(*names):
+            wanted = {**others, **{f"schedule/{name}": "claim" for name in names}}
+            wait(lambda: n0.api.volume(volume_id)["labels"] == wanted, f"the labels {wanted}")
+
+        label("hourly=true", "daily=true")
+        wait_for("hourly")
+        n0.oxbow("schedule", "run", "hourly", "--wait")
+        (snapshot,) = n0.oxbow("snapshot", "list", volume_id)["snapshots"]
+        expect(snapshot["name"].startswith("hourly-") and "ScheduleNotFound" not in w.events("db"), f"{snapshot}, {w.events('db')}")
+
+        w.operators["n0"].terminate()
+        label("hourly-", "daily-", "huorly=enabled")
+        wait_for("huorly")
+        wait(lambda: "ScheduleNotFound" in w.events("db"), "a warning of the misspelt name")
+        label("huorly=False")
+        wait_for()
+        label(*(f"s{i}=true" for i in range(31)))
+        wait(lambda: "ScheduleNotApplied" in w.events("db"), "a warning of too many labels")
+        expect("can have 32 labels" in SERVER.kubectl("describe", "pvc", "-n", "labels", "db"), "it does not say why")
+
+
 def wrong_options_are_named():
     for option, words in (("--pod-fail-over=5s", "--pod-fail-over"), ("--remove-nodes-after=soon", "soon"),
                           ("--replace-marker==x", "--replace-marker"), ("--zone-label=a=b", "--zone-label"),
@@ -449,6 +485,7 @@ TESTS = [wrong_options_are_named, kubectl_shows_health_and_events_and_an_idle_op
          eks_marks_all_old_nodes_and_the_only_new_one_goes_to_the_node_that_it_drains,
          zones_follow_the_label_and_a_guard_comes_with_the_data_and_is_replaced_without_a_gap,
          the_pods_of_a_broken_file_system_are_restarted_once_there_is_space,
+         a_claims_label_puts_it_under_a_schedule_and_leaves_other_labels_alone,
          an_nfs_server_holds_a_drain_only_while_another_node_could_take_it_over]
 
 if __name__ == "__main__":

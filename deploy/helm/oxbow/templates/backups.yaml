@@ -1,6 +1,6 @@
 {{- /*
 Backup targets and schedules live in the metastore. This pod puts them there, and again when a Secret changes. It is ready once
-all are stored. It outlives the last of them in the values, to delete that one.
+all are stored. A revision that has neither has no such pod, and the operator deletes the schedules that another revision left.
 */}}
 {{- $targets := .Values.backups.targets | default list }}
 {{- $schedules := .Values.schedules | default list }}
@@ -47,8 +47,12 @@ all are stored. It outlives the last of them in the values, to delete that one.
 {{- if and .Values.backups.snapshotClass.target (not .Values.snapshots.enabled) }}
   {{- fail "backups.snapshotClass needs snapshots.enabled." }}
 {{- end }}
-
-{{- if or $targets $schedules (lookup "apps/v1" "Deployment" .Release.Namespace "oxbow-backups") }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: oxbow-schedules, namespace: {{ .Release.Namespace | quote }}}
+data: {count: {{ len $schedules | quote }}}
+{{- if or $targets $schedules }}
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: oxbow-backups, namespace: {{ .Release.Namespace | quote }}}

@@ -20,6 +20,8 @@
 - {apiGroups: [storage.k8s.io], resources: [csistoragecapacities], verbs: [get, list, watch, create, update, patch, delete]}
 - {apiGroups: [""], resources: [pods], verbs: [get]}
 - {apiGroups: [apps], resources: [replicasets], verbs: [get]}
+# The operator deletes the chart's last schedules.
+- {apiGroups: [""], resources: [configmaps], resourceNames: [oxbow-schedules], verbs: [list]}
 # The operator's guard pods. It also removes them once drainProtection is off.
 - {apiGroups: [""], resources: [podtemplates], verbs: [list, watch]}
 {{- if .Values.drainProtection }}
