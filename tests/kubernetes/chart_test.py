@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 
 import yaml
 
@@ -219,6 +220,7 @@ def disks_and_zones_change_no_pod_and_no_pod_is_in_an_autoscalers_way():
     expect(not tolerates("oxbow-controller", "node.kubernetes.io/unschedulable"), "a controller may return to a cordoned node")
     expect(before["oxbow-controller"]["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "true", "it stays")
     expect(all(tolerates("oxbow-node", key) for key in ("karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler")), "it is evicted")
+    expect({"operator": "Exists", "effect": "NoExecute"} in before["oxbow-node"]["spec"]["tolerations"], "a taint evicts the storage pod")
     before = pods({"tolerations": [{"operator": "Exists"}]})
     expect(not tolerates("oxbow-guard", "karpenter.sh/disrupted"), "Karpenter would not wait for the guard")
     # As `helm upgrade --reuse-values` gives them from a release without these keys.
@@ -271,17 +273,18 @@ def controller_of(api):
     return containers(api.call("GET", "/apis/apps/v1/namespaces/oxbow/deployments/oxbow-controller"))
 
 
-def run_the_job(api):
+def run_the_job(api, job=None):
     """As its pod would, with its service account."""
-    (job,) = api.call("GET", "/apis/batch/v1/namespaces/oxbow/jobs")["items"]
-    account = f"{home()}/var/run/secrets/kubernetes.io/serviceaccount"
+    (job,) = [job] if job else api.call("GET", "/apis/batch/v1/namespaces/oxbow/jobs")["items"]
+    root = tempfile.mkdtemp(dir=home())
+    account = f"{root}/var/run/secrets/kubernetes.io/serviceaccount"
     os.makedirs(account)
     os.symlink(api.ca_file, f"{account}/ca.crt")
     os.symlink(api.token("oxbow", job["spec"]["template"]["spec"]["serviceAccountName"]), f"{account}/token")
-    container = containers(job)["apply"]
+    (container,) = containers(job).values()
     environment = {
         "PATH": f"{harness.ROOT}/deploy/image:{os.environ['PATH']}",
-        "OXBOW_ROOT": home(),
+        "OXBOW_ROOT": root,
         "KUBERNETES_SERVICE_HOST": "127.0.0.1",
         "KUBERNETES_SERVICE_PORT": str(api.port),
     }
@@ -344,30 +347,34 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     helm("uninstall", "oxbow", api=api)
 
 
+def prometheus_definitions():
+    return [
+        {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{kind.lower()}s.monitoring.coreos.com"},
+            "spec": {
+                "group": "monitoring.coreos.com",
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": f"{kind.lower()}s"},
+                "versions": [
+                    {
+                        "name": "v1",
+                        "served": True,
+                        "storage": True,
+                        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
+                    }
+                ],
+            },
+        }
+        for kind in ("ServiceMonitor", "PrometheusRule")
+    ]
+
+
 def a_clusters_own_snapshot_api_is_left_alone_and_every_object_passes_strict_validation():
     api = server()
     definitions = [o for (kind, _), o in rendered("--set=snapshots.metadata=true").items() if kind == "CustomResourceDefinition"]
-    for kind in ("ServiceMonitor", "PrometheusRule"):
-        definitions.append(
-            {
-                "apiVersion": "apiextensions.k8s.io/v1",
-                "kind": "CustomResourceDefinition",
-                "metadata": {"name": f"{kind.lower()}s.monitoring.coreos.com"},
-                "spec": {
-                    "group": "monitoring.coreos.com",
-                    "scope": "Namespaced",
-                    "names": {"kind": kind, "plural": f"{kind.lower()}s"},
-                    "versions": [
-                        {
-                            "name": "v1",
-                            "served": True,
-                            "storage": True,
-                            "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
-                        }
-                    ],
-                },
-            }
-        )
+    definitions += prometheus_definitions()
     definitions = [d for d in definitions if d["spec"]["group"] != "oxbow.storage"]
     api.kubectl(
         "apply",
@@ -399,19 +406,19 @@ def a_clusters_own_snapshot_api_is_left_alone_and_every_object_passes_strict_val
         return json.loads(helm("upgrade", "oxbow", CHART, IMAGE, "--dry-run=server", "--output=json", *words, values=EVERYTHING, api=api))
 
     expect(
-        "Job" not in [hook["kind"] for hook in upgrade_plan()["hooks"]],
+        not any("pre-upgrade" in hook["events"] for hook in upgrade_plan()["hooks"]),
         "an upgrade that keeps the image and the options checks nothing first",
     )
     for network, has_address in (("127.0.0.0/8", True), ("10.1.0.0/24", False)):
         hooks = upgrade_plan(f"--set=network.cidr={network}")["hooks"]
-        (job,) = (yaml.safe_load(hook["manifest"]) for hook in hooks if hook["kind"] == "Job")
+        (job,) = (yaml.safe_load(hook["manifest"]) for hook in hooks if "pre-upgrade" in hook["events"])
         check = containers(job)["network"]
         host = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "-"]
         done = subprocess.run(host + check["command"] + check["args"], capture_output=True, text=True, timeout=60, check=False)
         expect(job["spec"]["template"]["spec"]["hostNetwork"] and (done.returncode == 0) == has_address, f"{network}: {done}")
         api.kubectl("create", "--dry-run=server", "--validate=strict", "--filename=-", stdin=json.dumps(job))
     plan = upgrade_plan("--set=image.tag=next", "--set=drainProtection=true")
-    (job,) = (yaml.safe_load(hook["manifest"]) for hook in plan["hooks"] if hook["kind"] == "Job")
+    (job,) = (yaml.safe_load(hook["manifest"]) for hook in plan["hooks"] if "pre-upgrade" in hook["events"])
     expect(
         containers(job)["check"]["image"].endswith(":next") and '"n2"' in json.dumps(job),
         f"a new image is pulled first, on the ready node: {job}",

@@ -17,7 +17,8 @@ imagePullSecrets: []
 #   - {name: bulk, folder: /mnt/bulk, size: 500Gi}
 # A disk must be blank or hold an Oxbow pool. A folder (by default dataDir) gets the sparse file NAME.pool.
 # Its size counts when it is created, and may be a share of the file system; the default is 50%.
-# blankDisks makes a pool on each unused local disk that matches. The node annotation oxbow.storage/disks names more disks.
+# blankDisks makes a pool on each unused local disk that matches, but on no cloud volume, virtual disk or LUN.
+# The node annotation oxbow.storage/disks names more disks.
 pools:
   - name: default
 
@@ -32,6 +33,7 @@ hostRules: true
 
 # The nodes that run Oxbow. Pods can use volumes only on these.
 nodeSelector: {}
+# The storage pod outlasts every NoExecute taint. A new node gets pools only if these tolerate its taints.
 tolerations: []
 affinity: {}
 # Replicas spread across the zones that this node label names. A node without it is a zone of its own.
@@ -100,7 +102,8 @@ backups:
     # Labels it as the class that Velero uses.
     velero: true
 #   - {name: nightly, action: backup, target: offsite, cron: "0 2 * * *", timeZone: Europe/Berlin, allVolumes: true, keep: {daily: 7, weekly: 4}}
-# Also selector, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too.
+# Also selector, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too,
+# and the claims with the label schedule.oxbow.storage/NAME=true.
 schedules: []
 
 # Holds back `kubectl drain` while a node has the last in-sync replica of a volume.
@@ -134,7 +137,8 @@ monitoring:
   dashboardLabels: {grafana_dashboard: "1"}
   interval: 30s
   # Scrapes need a bearer token, which the ServiceMonitor sends.
-  authentication: true
+  # auto: yes, unless the installed release serves metrics without one and existingSecret is not set.
+  authentication: auto
   # A Secret with that token under the key `token`. By default one is generated. Name your own with `helm template` or Argo CD.
   existingSecret: ""
 

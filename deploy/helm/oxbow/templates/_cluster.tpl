@@ -1,26 +1,66 @@
 {{/* What the chart learns from the cluster. Without one, as under `helm template`, every lookup is empty. */}}
 
-{{/* How many nodes will run the daemon, by nodeSelector and taints. Node affinity is not evaluated. */}}
-{{- define "oxbow.nodeCount" -}}
-{{- $count := 0 }}
+{{- define "oxbow.seesCluster" -}}
+{{- if lookup "v1" "Namespace" "" "kube-system" }}true{{ end }}
+{{- end }}
+
+{{/*
+What the installed release does, for a default that only new installs get. Takes (list $ DAEMONSET NAME NEW OLD).
+NAME is a variable of the DaemonSet's first container, or an option that it gets as NAME=VALUE. The result is
+  its value, or "" if the DaemonSet lacks it;
+  NEW, if there is no such DaemonSet;
+  OLD, under `helm template --is-upgrade`. Argo CD renders every sync as an install, so it gets NEW.
+*/}}
+{{- define "oxbow.installed" -}}
+{{- $root := first . }}
+{{- $name := index . 2 }}
+{{- $value := ternary (index . 4) (index . 3) (and $root.Release.IsUpgrade (not (include "oxbow.seesCluster" $root))) }}
+{{- with lookup "apps/v1" "DaemonSet" $root.Release.Namespace (index . 1) }}
+  {{- $container := first .spec.template.spec.containers }}
+  {{- $value = "" }}
+  {{- range $container.env }}{{ if eq .name $name }}{{ $value = .value | default "" }}{{ end }}{{ end }}
+  {{- range $container.args }}{{ if hasPrefix (print $name "=") . }}{{ $value = trimPrefix (print $name "=") . }}{{ end }}{{ end }}
+{{- end }}
+{{- $value }}
+{{- end }}
+
+{{/* The Secret with the token that a scrape needs. Empty if it needs none, as in 0.2.0. */}}
+{{- define "oxbow.metricsSecret" -}}
+{{- $needsToken := dig "monitoring" "authentication" "auto" .Values.AsMap }}
+{{- if not (kindIs "bool" $needsToken) }}
+  {{- $needsToken = or .Values.monitoring.existingSecret (include "oxbow.installed" (list . "oxbow-metrics" "OXBOW_METRICS_TOKEN_FILE" "true" "")) }}
+{{- end }}
+{{- if $needsToken }}{{ .Values.monitoring.existingSecret | default "oxbow-metrics-token" }}{{ end }}
+{{- end }}
+
+{{/* Takes (list $ MORE-TOLERATION ...). The names of the nodes that nodeSelector and the tolerations admit. Node affinity is not evaluated. */}}
+{{- define "oxbow.nodes" -}}
+{{- $root := first . }}
+{{- $tolerations := concat ($root.Values.tolerations | default list) (rest .) }}
+{{- $names := list }}
 {{- range $node := (lookup "v1" "Node" "" "").items }}
   {{- $fits := true }}
-  {{- range $key, $value := include "oxbow.nodeSelector" $ | fromJson }}
+  {{- range $key, $value := include "oxbow.nodeSelector" $root | fromJson }}
     {{- $labels := $node.metadata.labels | default dict }}
     {{- $fits = and $fits (hasKey $labels $key) (eq (get $labels $key) $value) }}
   {{- end }}
   {{- range $taint := dig "spec" "taints" list $node }}
     {{- /* Kubernetes' own taints, such as not-ready, pass. */}}
     {{- $passes := or (eq $taint.effect "PreferNoSchedule") (regexMatch "^(node\\.(cloudprovider\\.)?kubernetes\\.io|oxbow\\.storage)/" $taint.key) }}
-    {{- range $.Values.tolerations }}
+    {{- range $tolerations }}
       {{- $matches := and (has (.key | default "") (list "" $taint.key)) (has (.effect | default "") (list "" $taint.effect)) }}
       {{- $passes = or $passes (and $matches (or (eq (.operator | default "") "Exists") (eq (.value | default "") ($taint.value | default "")))) }}
     {{- end }}
     {{- $fits = and $fits $passes }}
   {{- end }}
-  {{- if $fits }}{{ $count = add1 $count }}{{ end }}
+  {{- if $fits }}{{ $names = append $names $node.metadata.name }}{{ end }}
 {{- end }}
-{{- $count }}
+{{- toJson $names }}
+{{- end }}
+
+{{/* How many nodes will store data. */}}
+{{- define "oxbow.nodeCount" -}}
+{{- include "oxbow.nodes" (list .) | fromJsonArray | len }}
 {{- end }}
 
 {{/* The StorageClass's replica count. Its parameters cannot change, so `auto` keeps what an existing class has. */}}
@@ -32,6 +72,11 @@
 {{- $nodes := include "oxbow.nodeCount" . | int | default 3 }}
 {{- dig "parameters" "replicas" (min 3 $nodes) (lookup "storage.k8s.io/v1" "StorageClass" "" $class.name) }}
 {{- end }}
+{{- end }}
+
+{{/* allow_degraded: a claim does not wait for a node that is down. Its replica is built when the node returns. */}}
+{{- define "oxbow.classParameters" -}}
+{{- merge (include "oxbow.strings" .Values.storageClass.parameters | fromJson) (dict "replicas" (include "oxbow.replicas" .) "allow_degraded" "true") | toJson }}
 {{- end }}
 
 {{/* Takes (list $ PLURAL GROUP/VERSION). "true" if the chart provides this CRD: the cluster lacks it, or has the chart's own. */}}

@@ -9,8 +9,7 @@ spec:
   volumeLifecycleModes: [Persistent]
 {{- $class := .Values.storageClass }}
 {{- if $class.create }}
-{{- /* allow_degraded: a claim does not wait for a node that is down. Its replica is built when the node returns. */}}
-{{- $parameters := merge (include "oxbow.strings" $class.parameters | fromJson) (dict "replicas" (include "oxbow.replicas" .) "allow_degraded" "true") }}
+{{- $parameters := include "oxbow.classParameters" . | fromJson }}
 {{- with lookup "storage.k8s.io/v1" "StorageClass" "" $class.name }}
   {{- if or (ne (toJson .parameters) (toJson $parameters)) (ne .reclaimPolicy $class.reclaimPolicy) }}
     {{- fail (printf "StorageClass %s has the parameters %s and reclaimPolicy %s, and Kubernetes does not let them change. Run `kubectl delete storageclass %s`, which leaves volumes alone, and repeat this command." $class.name (toJson .parameters) .reclaimPolicy $class.name) }}

@@ -1,9 +1,6 @@
 {{- if .Values.monitoring.enabled }}
 {{- $labels := include "oxbow.strings" .Values.monitoring.labels }}
-{{- $token := "" }}
-{{- if dig "monitoring" "authentication" true .Values.AsMap }}
-{{- $token = .Values.monitoring.existingSecret | default "oxbow-metrics-token" }}
-{{- end }}
+{{- $token := include "oxbow.metricsSecret" . }}
 {{- if and $token (not .Values.monitoring.existingSecret) }}
 apiVersion: v1
 kind: Secret

@@ -6,7 +6,7 @@ Argo CD renders the chart without a cluster, and runs this hook before every syn
 */}}
 {{- $nodes := list }}
 {{- $image := include "oxbow.imageName" . }}
-{{- $isBlind := not (lookup "v1" "Namespace" "" "kube-system") }}
+{{- $isBlind := not (include "oxbow.seesCluster" .) }}
 {{- $changes := $isBlind }}
 {{- $arguments := include "oxbow.daemonArgs" . | fromYamlArray }}
 {{- $network := .Values.network.cidr | default "" }}
