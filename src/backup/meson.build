@@ -1,5 +1,5 @@
 # Backups: the formats, as images and targets on an object store.
-backup_sources = files('image.c', 'parallel.c', 'target.c', 'target_open.c',
+backup_sources = files('history.c', 'image.c', 'parallel.c', 'target.c', 'target_open.c',
   'longhorn/longhorn_blocks.c', 'longhorn/longhorn_cfg.c', 'longhorn/longhorn_codec.c', 'longhorn/longhorn_image.c', 'longhorn/longhorn_target.c',
   'longhorn/qcow2.c', 'longhorn/qcow2_cut.c',
   'repo/repo_backup.c', 'repo/repo_blob.c', 'repo/repo_collect.c', 'repo/repo_compress.c', 'repo/repo_config.c', 'repo/repo_crypto.c',

@@ -1,6 +1,7 @@
 /* target.c: what both formats share: sorted listings, and finding a backup by what a user typed. */
 #include "backup/target.h"
 
+#include "backup/history.h"
 #include "base/text.h"
 
 #include <stdio.h>
@@ -160,14 +161,16 @@ static int list_find(const struct backup_list *list, const char *volume, const c
 {
 	const struct backup_info *found = NULL, *renamed = NULL;
 	struct text choices = {0};
-	bool is_ambiguous = false, has_volume = list->count;
+	bool is_ambiguous = false, is_superseded = false, has_volume = list->count;
 	/* A backup that was made under this name goes before one that its volume made under another. */
 	for (int is_exact = 1; has_volume && is_exact >= 0 && !found; is_exact--) {
 		for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
 			char id[UUID_TEXT_LEN + 1];
 			bool is_same_volume = found && uuid_equal(&found->volume_id, &b->volume_id);
 			bool is_later = is_same_volume && !name;
-			if (!backup_fits(b, name) ||
+			if (!name && (b == list->backups || !uuid_equal(&b[-1].volume_id, &b->volume_id)))
+				is_superseded = history_is_superseded(list, &b->volume_id, volume);
+			if (is_superseded || !backup_fits(b, name) ||
 			    (is_exact && !is_later && !backup_is_of_volume(b, volume)))
 				continue;
 			/* Only suggested: VOLUME@NAME may have been another volume's backup, deleted by the request that this one repeats. */

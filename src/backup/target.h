@@ -76,7 +76,8 @@ OX_CHECKED int target_list(struct target *target, const struct uuid *volume_id, 
  * unless it finds nothing. */
 OX_CHECKED int target_list_named(struct target *target, const char *volume, struct backup_list *out,
 				 struct objects_why *why);
-/* The same, and as cheap if it finds nothing. It may miss a name that only release 0.2.0 has used. */
+/* The same, and as cheap if it finds nothing. It may miss a name that only release 0.2.0 has used. A volume that the index has under this
+ * name, and whose log is lost, counts as unreadable. */
 OX_CHECKED int target_list_indexed(struct target *target, const char *volume, struct backup_list *out,
 				   struct objects_why *why);
 /* One entry for each volume, by id: the backup that began last, with the stored_bytes of all. */
@@ -87,7 +88,8 @@ void backup_list_free(struct backup_list *list);
 bool backup_is_of_volume(const struct backup_info *info, const char *volume);
 
 /* Finds "VOLUME@NAME", complete or not, or for "VOLUME" the complete backup with the newest data. VOLUME may be any name that the volume has
- * had; before "@NAME", only the one that the backup was made under. NAME may be a backup's id.
+ * had; before "@NAME", only the one that the backup was made under. NAME may be a backup's id. Without NAME, a volume gives way to one that
+ * has superseded it (history.h).
  * OXE_NOENT; OXE_INVAL if several volumes fit, and `why` then gives their ids. */
 OX_CHECKED int target_find(struct target *target, const char *reference, struct backup_info *out,
 			   struct objects_why *why);

@@ -68,6 +68,12 @@ OX_CHECKED int repo_backup(struct target *target, const struct backup_info *info
 OX_CHECKED int repo_delete(struct target *target, const struct uuid *volume_id, const struct uuid *backup_ids,
 			   size_t count, struct objects_why *why);
 
+/* When the volume's Kubernetes claim was deleted; 0: it was not. Its backups stay as they are. */
+OX_CHECKED int repo_deletion_set(struct target *target, const struct uuid *volume_id, uint64_t wall_ns,
+				 struct objects_why *why);
+OX_CHECKED int repo_deletion_get(struct target *target, const struct uuid *volume_id, uint64_t *wall_ns,
+				 struct objects_why *why);
+
 /* Wraps the key of an encrypted target with another passphrase. Nothing else changes, and open handles go on. After an error either one may be
  * valid, now or later. No other call may be in flight on this handle. */
 OX_CHECKED int repo_passphrase_set(struct target *target, const char *passphrase, struct objects_why *why);

@@ -3,6 +3,7 @@
  *
  * The empty object names/VOLUME-HASH says that a backup of that volume has a name or claim with that keyed hash. These objects only save reading:
  * a volume that has none is always read, and so are all volumes if no other has the name.
+ * The object names/VOLUME.deleted says when that volume's claim was deleted.
  */
 #include "backup/repo/repo_impl.h"
 
@@ -13,6 +14,7 @@
 #define VOLUMES_MAX    1000000
 #define LIST_WIDTH     16
 #define NAMES_PREFIX   "names/"
+#define DELETION_SIZE  128
 #define NAME_HASH_SIZE (2 * HASH_BYTES + 1)
 
 int repo_volumes_list(struct repo *repo, struct uuid **ids, size_t *count, struct objects_why *why)
@@ -75,16 +77,33 @@ static int id_compare(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct uuid));
 }
 
-/* Sets is_other[i] for each volume that is known to have other names only. `ids` are ascending. */
-static int names_search(struct repo *repo, const char *volume, const struct uuid *ids, size_t count,
-			bool *is_other, struct objects_why *why)
+struct listing_run {
+	struct repo *repo;
+	const struct target_query *query;
+	struct uuid *ids; /* ascending */
+	bool *is_other, *is_named, reads_others;
+	struct backup_list *out;
+};
+
+static int log_lost(const struct uuid *volume_id, struct objects_why *why)
 {
+	char id[UUID_TEXT_LEN + 1];
+	return objects_fail(why, OXE_CORRUPT, "The log in volumes/%s is missing or damaged.",
+			    uuid_format(volume_id, id));
+}
+
+/* Sets is_other[i] for each volume that is known to have other names only, and is_named[i] for each that has this one. */
+static int names_search(struct listing_run *run, size_t count, struct objects_why *why)
+{
+	struct repo *repo = run->repo;
+	const char *volume = run->query->volume;
+	const struct uuid *ids = run->ids;
 	struct objects_listing listing = {.prefix = NAMES_PREFIX};
 	struct backup_info nameless = {0};
 	char wanted[NAME_HASH_SIZE], id[UUID_TEXT_LEN + 1];
 	int err = 0;
 	name_hash(repo, volume, wanted);
-	for (const struct uuid *matched = NULL; !err && !listing.is_complete;) {
+	while (!err && !listing.is_complete) {
 		err = objects_list(repo->target.store, &listing, why);
 		for (size_t i = 0; !err && i < listing.count; i++) {
 			const char *name = listing.entries[i].key + strlen(NAMES_PREFIX);
@@ -94,32 +113,92 @@ static int names_search(struct repo *repo, const char *volume, const struct uuid
 				continue;
 			const struct uuid *found =
 				bsearch(&nameless.volume_id, ids, count, sizeof(*ids), id_compare);
-			if (!strcmp(name + UUID_TEXT_LEN + 1, wanted) ||
-			    backup_is_of_volume(&nameless, volume))
-				matched = found;
-			if (found)
-				is_other[found - ids] = found != matched;
+			const bool matches = !strcmp(name + UUID_TEXT_LEN + 1, wanted) ||
+					     backup_is_of_volume(&nameless, volume);
+			if (found) {
+				run->is_named[found - ids] |= matches;
+				run->is_other[found - ids] = !run->is_named[found - ids];
+			} else if (matches && run->query->trusts_index && !run->out->unreadable_count++) {
+				log_lost(&nameless.volume_id, &run->out->unreadable_why);
+			}
 		}
 	}
 	objects_listing_free(&listing);
 	return err;
 }
 
+/* ---- deleted claims ---- */
+
+static char *deletion_key(const struct uuid *volume_id, char key[OBJECTS_KEY_MAX])
+{
+	char id[UUID_TEXT_LEN + 1];
+	snprintf(key, OBJECTS_KEY_MAX, NAMES_PREFIX "%s.deleted", uuid_format(volume_id, id));
+	return key;
+}
+
+/* The time and a keyed hash, so that neither damage nor a stranger can make a claim start empty. */
+static size_t deletion_encode(const struct repo *repo, const char *key, uint64_t wall_ns,
+			      char out[DELETION_SIZE])
+{
+	char hash[NAME_HASH_SIZE], *covered = mem_printf("%llu %s", (unsigned long long)wall_ns, key);
+	snprintf(out, DELETION_SIZE, "%llu %s\n", (unsigned long long)wall_ns,
+		 name_hash(repo, covered, hash));
+	free(covered);
+	return strlen(out);
+}
+
+int repo_deletion_set(struct target *target, const struct uuid *volume_id, uint64_t wall_ns,
+		      struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX], text[DELETION_SIZE];
+	struct repo *repo;
+	uint64_t size_bytes;
+	int err = repo_enter(target, &repo, why);
+	if (err)
+		return err;
+	deletion_key(volume_id, key);
+	if (wall_ns)
+		return objects_put(target->store, key, text, deletion_encode(repo, key, wall_ns, text), why);
+	err = objects_stat(target->store, key, &size_bytes,
+			   why); /* a bucket with versions keeps every deletion */
+	return err == OXE_NOENT ? 0 : err ? err : objects_delete(target->store, key, why);
+}
+
+int repo_deletion_get(struct target *target, const struct uuid *volume_id, uint64_t *wall_ns,
+		      struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX], expected[DELETION_SIZE];
+	struct repo *repo;
+	size_t len_bytes;
+	void *text;
+	*wall_ns = 0;
+	int err = repo_enter(target, &repo, why);
+	if (err || objects_shows_first_versions(target->store)) /* a recovery undoes deletions */
+		return err;
+	err = objects_get(target->store, deletion_key(volume_id, key), DELETION_SIZE, &text, &len_bytes, why);
+	if (err)
+		return err == OXE_NOENT ? 0 : err;
+	const uint64_t found_ns = strtoull(text, NULL, 10);
+	if (len_bytes == deletion_encode(repo, key, found_ns, expected) && !strcmp(text, expected))
+		*wall_ns = found_ns;
+	else
+		err = objects_fail(why, OXE_CORRUPT, "%s is damaged. It says that the claim was deleted.",
+				   key);
+	free(text);
+	return err;
+}
+
 /* ---- listing ---- */
 
-struct listing_run {
-	struct repo *repo;
-	const struct target_query *query;
-	struct uuid *ids;
-	bool *is_other, reads_others;
-	struct backup_list *out;
-};
-
-static int volume_backups_list(const struct listing_run *run, const struct uuid *volume_id,
+static int volume_backups_list(const struct listing_run *run, const struct uuid *volume_id, bool is_named,
 			       struct objects_why *why)
 {
 	struct volume_state state = {0};
 	int err = log_load(&(struct repo_volume){run->repo, *volume_id}, &state, why);
+	/* A name is stored after the first record, and no record is ever deleted (B1). */
+	if (!err && run->query->trusts_index && !state.count &&
+	    (state.unreadable_number || (is_named && !state.number)))
+		err = log_lost(volume_id, why);
 	bool is_wanted = !run->query->volume;
 	for (size_t i = 0; !err && !is_wanted && i < state.count; i++)
 		is_wanted = backup_is_of_volume(&state.backups[i].info, run->query->volume);
@@ -138,7 +217,7 @@ static int listing_step(void *ctx, size_t index, struct objects_why *why)
 	struct listing_run *run = ctx;
 	if (run->is_other[index] != run->reads_others)
 		return 0;
-	int err = volume_backups_list(run, &run->ids[index], why);
+	int err = volume_backups_list(run, &run->ids[index], run->is_named[index], why);
 	if (err != OXE_CORRUPT && err != OXE_VERSION)
 		return err;
 	if (!run->out->unreadable_count++)
@@ -155,18 +234,20 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 	if (err)
 		return err;
 	if (query->volume_id)
-		return volume_backups_list(&run, query->volume_id, why);
+		return volume_backups_list(&run, query->volume_id, false, why);
 	err = repo_volumes_list(run.repo, &run.ids, &count, why);
 	qsort(run.ids, count, sizeof(*run.ids), id_compare);
 	run.is_other = mem_zalloc(count + 1);
+	run.is_named = mem_zalloc(count + 1);
 	if (!err && query->volume && !objects_shows_first_versions(target->store)) /* names are not locked */
-		err = names_search(run.repo, query->volume, run.ids, count, run.is_other, why);
+		err = names_search(&run, count, why);
 	if (!err)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	run.reads_others = true; /* release 0.2.0 stores no names */
 	if (!err && query->volume && !query->trusts_index && !out->count)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	free(run.is_other);
+	free(run.is_named);
 	free(run.ids);
 	return err;
 }
