@@ -724,7 +724,10 @@ def walk_backups(check, daemon, directory):
     check.call("POST", "/v1/backup-verifications", {}, status=404)
     for method, path in (("GET", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/check")):
         check.call(method, f"/v1/targets/t{path}", status=404)
+    source = "/v1/targets/t/claim-source?claim=shop%2Fdb"
+    check.call("GET", source, status=404)
     check.call("POST", "/v1/targets", target, status=201)
+    check.call("GET", source, status=409)
     check.call("POST", "/v1/targets", target)
     check.call("POST", "/v1/targets", {**target, "id": new_id()}, status=409)
     check.call("POST", "/v1/targets", {**target, "passphrase": "x" * 32769}, status=400)
@@ -744,6 +747,8 @@ def walk_backups(check, daemon, directory):
     check.call("PATCH", job, {"limit_bytes_per_s": 0}, status=409)
     check.call("PATCH", f"/v1/jobs/{new_id()}", {"limit_bytes_per_s": 0}, status=404)
     check.call("GET", "/v1/backups/saved@b")
+    expect(check.call("GET", source)["starts_empty"], "a backup of another volume")
+    check.call("GET", "/v1/targets/t/claim-source?claim=saved", status=400)
     walk_restores(check)
     walk_transfers(check)
     verification = {"id": new_id()}

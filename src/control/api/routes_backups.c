@@ -1,6 +1,7 @@
 /* routes_backups.c: backups made, listed, verified and deleted (control/backup). */
 #include "control/api/routes_backups.h"
 
+#include "control/backup/backup_claim.h"
 #include "control/restore/restore.h"
 
 #include <stdio.h>
@@ -160,6 +161,30 @@ int backup_show(struct call *c)
 	c->result = show_backup(target, &info);
 	js_set_text(c->result, "kept_snapshot",
 		    backup_kept_snapshot(c->api->node, target, &info, kept) ? kept : NULL);
+	return 0;
+}
+
+int target_claim_source_get(struct call *c)
+{
+	char target[POOL_NAME_MAX + 1];
+	const uint64_t before_s = u64_min(arg_number(c, "before_s", 0), UINT64_MAX / NS_PER_S);
+	const struct claim_query query = {.target = target,
+					  .claim = arg_text(c, "claim"),
+					  .before_wall_ns = u64_or(before_s * NS_PER_S, UINT64_MAX),
+					  .request_id = arg_uuid_or_new(c, "request_id")};
+	struct claim_source source;
+	node_facts_catch_up(c->api->node);
+	int err = backup_target_resolve(c->api->backups, param(c, 0), target, &c->why);
+	if (!err)
+		err = backup_claim_find(c->api->backups, &query, &source, &c->why);
+	if (err)
+		return err;
+	c->result = js_object();
+	js_set_bool(c->result, "starts_empty", !source.is_found);
+	if (source.is_found) {
+		js_set(c->result, "backup", show_backup(target, &source.backup));
+		js_set_text(c->result, "content", source.content);
+	}
 	return 0;
 }
 

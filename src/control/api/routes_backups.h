@@ -19,6 +19,7 @@ int target_check_post(struct call *c);
 int volume_backups_create(struct call *c);
 int backups_list(struct call *c);
 int backup_show(struct call *c);
+int target_claim_source_get(struct call *c);
 int backup_delete_call(struct call *c);
 int backup_verifications_create(struct call *c);
 /* OXE_BUSY if an unfinished backup needs this volume or snapshot. 0 also if the reference names none. */

@@ -5,6 +5,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_restore.h"
+#include "control/backup/backup_history.h"
 #include "control/api/routes_usage.h"
 #include "control/api/salvage_hosts.h"
 #include "control/cluster/cluster.h"
@@ -251,7 +252,9 @@ int volume_limits_put(struct call *c)
 int volume_claim_put(struct call *c)
 {
 	struct node_volume v;
-	int err = node_volume_claim_set(c->api->node, param(c, 0), arg_text(c, "claim"), &v, &c->why);
+	int err = history_note_claim(c->api->node, param(c, 0), arg_text(c, "claim"), &c->why);
+	if (!err)
+		err = node_volume_claim_set(c->api->node, param(c, 0), arg_text(c, "claim"), &v, &c->why);
 	return volume_result(c, err, &v);
 }
 

@@ -1,10 +1,13 @@
 /* backup.c: the node's backup service: its state and its kinds of job. See backup.h. */
 #include "control/backup/backup_impl.h"
 
+#include "control/backup/backup_history.h"
+
 struct backups *backups_new(struct node *n)
 {
 	struct backups *b = mem_zalloc(sizeof(*b));
 	b->node = n;
+	fmutex_init(&b->survey.lock);
 	b->keys = target_key_cache_new();
 	b->jobs = job_service_new(n);
 	static const char *const backup_keys[] = {"takes_snapshot", NULL};
@@ -25,12 +28,14 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	job_service_start(b->jobs);
 	last_cleanup_start(b);
 	checks_start(b);
+	history_upkeep_start(b);
 }
 
 void backups_free(struct backups *b)
 {
 	job_service_free(b->jobs);
 	target_key_cache_free(b->keys);
+	js_free(b->survey.claims);
 	free(b);
 }
 

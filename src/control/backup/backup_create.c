@@ -9,6 +9,7 @@
  */
 #include "control/backup/backup_impl.h"
 
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
 #include "control/volume/master_keys.h"
 
@@ -431,8 +432,10 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		if (volume_key_is_set(&v->info.key))
 			snprintf(info->options + used, sizeof(info->options) - used, "master_key=%s\n",
 				 master ? master->name : MASTER_KEY_DEFAULT_NAME);
-		backup_settings_record(n, v, info);
+		err = history_note_backup(n, job->target, info, why);
 	}
+	if (!err)
+		backup_settings_record(n, v, info);
 	free(v);
 	return err;
 }

@@ -7,6 +7,8 @@
  *     backup_source.c    reading a snapshot, and which parts of it changed
  *     backup_last.c      the last-backup records and the snapshots that are kept
  *     backup_catalog.c   listing, finding and deleting backups
+ *     backup_claim.c     the backup that a new claim is filled from
+ *     backup_history.c   the records of restored volumes and deleted claims
  *     backup_damage.c    what the cluster remembers of damaged backups
  *     backup_check.c     comparing a target with what this cluster has stored there
  *     backup_upkeep.c    the "verify" and "collect" jobs
@@ -27,13 +29,30 @@ struct target_check {
 	struct node_why why;
 };
 
+/* This node's last reading of a whole target, for backup_claim.c. */
+struct claim_survey {
+	struct fmutex lock;
+	uint64_t target_revision, began_ns, ended_ns;
+	struct js *claims;   /* {CLAIM: [VOLUME_ID]} */
+	size_t volume_count; /* 0: there is nothing to reuse */
+	bool has_unreadable;
+	struct objects_why unreadable_why;
+	/* When recent requests first came: a ring, which needs no lock. */
+	struct claim_request {
+		struct uuid id;
+		uint64_t first_ns;
+	} requests[256];
+	size_t request_count;
+};
+
 struct backups {
 	struct node *node;
 	struct jobs *jobs;
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking;
+	struct duty checking, history_upkeep;
+	struct claim_survey survey;
 	uint64_t started_wall_ns;
 	uint32_t visits; /* API requests that have a target open */
 	struct target_check checks[BACKUP_TARGETS_MAX];

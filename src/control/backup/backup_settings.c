@@ -1,6 +1,7 @@
 /* backup_settings.c: see backup_settings.h. */
 #include "control/backup/backup_settings.h"
 
+#include "control/backup/backup_history.h"
 #include "control/record/document.h"
 #include "control/record/labels.h"
 #include "control/record/limits.h"
@@ -90,6 +91,14 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 	snprintf(info->labels, sizeof(info->labels), "%s", text_get(&labels.text));
 	if (labels.is_partial)
 		text_add(&options, "more_labels=1\n");
+
+	struct history history;
+	char line[HISTORY_OPTION_SIZE];
+	if (history_of_volume(n, &v->info.id, &history) &&
+	    options.len_bytes + strlen(history_format(&history, line)) +
+			    sizeof("schedules=\n" MORE_SCHEDULES) <=
+		    sizeof(info->options))
+		text_add(&options, line);
 
 	/* Everything above is bounded, and the schedules get the rest. */
 	const size_t used_bytes = options.len_bytes + sizeof("schedules=\n" MORE_SCHEDULES);

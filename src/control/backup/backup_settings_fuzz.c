@@ -1,4 +1,5 @@
 /* backup_settings_fuzz.c: any texts as a backup's options and labels. What is read from them is fit to be given to a volume. */
+#include "backup/history.h"
 #include "base/fuzz.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/labels.h"
@@ -19,5 +20,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	struct js *labels = backup_labels_read(&info);
 	assert(labels_check(labels, &why) == 0);
 	js_free(labels);
+	struct history history, again;
+	history_read(&info, &history);
+	history_format(&history, info.options);
+	const bool is_valid = history_read(&info, &again);
+	assert(is_valid && uuid_equal(&again.id, &history.id) && again.since_ms == history.since_ms);
 	return 0;
 }

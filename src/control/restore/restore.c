@@ -4,6 +4,7 @@
 #include "base/prng.h"
 #include "base/size.h"
 #include "base/uuid_derive.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
 
 #include <stdio.h>
@@ -462,6 +463,8 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 	err = repeat_encryption_check(r, volume, &source->info, &io.id, why);
 	if (!err)
 		err = resume_prepare(&io, &source->info, why);
+	if (!err)
+		err = history_note_restore(r->node, &io.id, source->target, &source->info, why);
 	if (err)
 		return err;
 	struct job job = job_for(request, source, &io);
@@ -696,6 +699,8 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 		err = why_set(why, OXE_BUSY, "standby \"%s\" has not applied its first backup yet", io.name);
 		why_hint(why, "see 'oxbow volume why %s'", io.name);
 	}
+	if (!err)
+		err = history_note_promotion(r->node, &io.id, why);
 	if (err)
 		return err;
 	const bool has_job = active_job_find(r, &io.id, out);

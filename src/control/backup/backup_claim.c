@@ -1,0 +1,270 @@
+/*
+ * backup_claim.c: see backup_claim.h.
+ *
+ * Longhorn's format has no index of claims, and that of Oxbow's may have gaps. So a survey reads the whole target, and claims that come
+ * together share it. It says only which volumes to look at: their backups are read anew for each answer.
+ */
+#include "control/backup/backup_claim.h"
+
+#include "control/backup/backup_history.h"
+#include "control/backup/backup_impl.h"
+
+#define SURVEY_KEEP_NS	       (60 * NS_PER_S)
+#define SURVEY_INDEXED_KEEP_NS (3600 * NS_PER_S) /* the index has all that came since */
+#define HEAD_BYTES	       2048u
+#define EXT4_MAGIC_OFFSET      1080
+
+/* ---- finding a claim's volumes ---- */
+
+static uint64_t first_asked_ns(struct claim_survey *s, const struct uuid *request_id, uint64_t now_ns)
+{
+	for (size_t i = 0; i < u64_min(s->request_count, ARRAY_COUNT(s->requests)); i++)
+		if (uuid_equal(&s->requests[i].id, request_id))
+			return s->requests[i].first_ns;
+	s->requests[s->request_count++ % ARRAY_COUNT(s->requests)] =
+		(struct claim_request){*request_id, now_ns};
+	return now_ns;
+}
+
+/* With the survey's lock. */
+static int survey_refresh(struct open_target *t, const char *claim, uint64_t asked_ns,
+			  struct objects_why *said)
+{
+	struct claim_survey *s = &t->backups->survey;
+	struct rt *rt = node_rt(t->backups->node);
+	const struct document *d = target_document(t->backups, t->public.name);
+	const uint64_t revision = d ? d->revision : 0, now_ns = rt_now_ns(rt);
+	const bool has_index = t->public.target->format == TARGET_OXBOW;
+	/* The claim's first backup may have been made a moment before the claim was created. */
+	const bool may_lack_claim = !has_index && !js_get(s->claims, claim) && s->began_ns < asked_ns;
+	if (s->volume_count && s->target_revision == revision && !may_lack_claim &&
+	    now_ns - s->ended_ns < (has_index ? SURVEY_INDEXED_KEEP_NS : SURVEY_KEEP_NS))
+		return 0;
+
+	struct backup_list volumes;
+	int err = target_list_volumes(t->public.target, &volumes, said);
+	js_free(s->claims);
+	s->claims = js_object();
+	for (size_t i = 0; !err && i < volumes.count; i++) {
+		char id[UUID_TEXT_LEN + 1];
+		const struct backup_info *b = &volumes.backups[i];
+		if (!claim_is_valid(b->claim))
+			continue;
+		if (!js_get(s->claims, b->claim))
+			js_set(s->claims, b->claim, js_array());
+		js_push_text(js_get(s->claims, b->claim), uuid_format(&b->volume_id, id));
+	}
+	s->target_revision = revision;
+	s->began_ns = now_ns;
+	s->ended_ns = rt_now_ns(rt);
+	s->volume_count = err ? 0 : volumes.count + volumes.unreadable_count;
+	s->has_unreadable = volumes.unreadable_count > 0;
+	s->unreadable_why = volumes.unreadable_why;
+	backup_list_free(&volumes);
+	return err;
+}
+
+/* All backups of the volumes that may have had the claim, each volume's together and by age. Free `out` in any case. */
+static int backups_gather(struct open_target *t, const char *claim, uint64_t asked_ns,
+			  struct backup_list *out, struct node_why *why)
+{
+	struct claim_survey *s = &t->backups->survey;
+	struct target *target = t->public.target;
+	struct objects_why said = {""};
+	struct js *ids = js_array();
+	fmutex_lock(&s->lock);
+	int err = survey_refresh(t, claim, asked_ns, &said);
+	const bool is_empty = !s->volume_count;
+	js_push_all(ids, js_get(s->claims, claim));
+	*out = (struct backup_list){.unreadable_count = s->has_unreadable && !js_length(ids),
+				    .unreadable_why = s->unreadable_why};
+	fmutex_unlock(&s->lock);
+
+	/* The index also knows which unreadable volumes are other claims'. */
+	if (!err && target->format == TARGET_OXBOW)
+		err = target_list_indexed(target, claim, out, &said);
+	if (!err && out->unreadable_count)
+		err = objects_fail(&said, OXE_CORRUPT, "records that may be this claim's cannot be read: %s",
+				   out->unreadable_why.text);
+	for (size_t i = 0; !err && i < js_length(ids); i++) {
+		struct backup_list more = {0};
+		struct uuid id;
+		bool is_listed = false;
+		err = uuid_parse(js_text(js_at(ids, i)), &id);
+		for (size_t k = 0; !err && k < out->count; k++)
+			is_listed |= uuid_equal(&out->backups[k].volume_id, &id);
+		if (!err && !is_listed)
+			err = target_list(target, &id, &more, &said);
+		for (size_t k = 0; !err && k < more.count; k++)
+			err = backup_list_add(out, &more.backups[k], &said);
+		backup_list_free(&more);
+	}
+	js_free(ids);
+	if (err || !is_empty)
+		return target_failed(t, err, &said, why);
+	/* Adding a target at a mistyped URL, or on a mount point with nothing mounted, makes an empty one. */
+	why_set(why, OXE_BUSY,
+		"target %s has no backups at all, so %.200s may be the wrong place, or not mounted",
+		t->public.name, objects_url(t->store));
+	why_hint(why, "if nothing was ever backed up, leave restore.fromTarget unset until the first backup");
+	return OXE_BUSY;
+}
+
+/* ---- choosing ---- */
+
+/* `last` is the last backup that its volume made under the claim. */
+static int deletion_find(struct open_target *t, const struct backup_info *last, uint64_t before_wall_ns,
+			 bool *is_deleted, struct node_why *why)
+{
+	struct objects_why said = {""};
+	uint64_t deleted_ns = 0;
+	int err = 0;
+	*is_deleted = history_claim_has_ended(t->backups->node, last);
+	if (!*is_deleted && t->public.target->format == TARGET_OXBOW)
+		err = repo_deletion_get(t->public.target, &last->volume_id, &deleted_ns, &said);
+	*is_deleted |= deleted_ns > last->created_wall_ns && deleted_ns < before_wall_ns;
+	return target_failed(t, err, &said, why);
+}
+
+/* The latest backup of the one volume that stands for the claim: an unfinished one only if there is no other. NULL: there is no such volume. */
+static int latest_choose(struct open_target *t, const char *claim, const struct backup_list *list,
+			 uint64_t before_wall_ns, const struct backup_info **out, struct node_why *why)
+{
+	*out = NULL;
+	for (size_t first = 0, end = 0; first < list->count; first = end) {
+		const struct uuid *volume_id = &list->backups[first].volume_id;
+		const struct backup_info *latest = NULL;
+		bool has_moved = false, is_deleted;
+		for (; end < list->count && uuid_equal(&list->backups[end].volume_id, volume_id); end++) {
+			const struct backup_info *b = &list->backups[end];
+			if (!*b->claim)
+				continue;
+			/* What a volume held under another claim is never given to this one. */
+			has_moved = strcmp(b->claim, claim) != 0;
+			if (!has_moved && (b->is_complete || !latest))
+				latest = b;
+		}
+		if (!latest || has_moved || history_is_superseded(list, volume_id, claim))
+			continue;
+		int err = deletion_find(t, latest, before_wall_ns, &is_deleted, why);
+		if (err)
+			return err;
+		if (is_deleted)
+			continue;
+		if (latest->is_log_damaged)
+			return why_set(why, OXE_BUSY, BACKUP_LOG_DAMAGED_FORMAT, latest->volume_name);
+		if (*out && (*out)->is_complete && latest->is_complete) {
+			why_set(why, OXE_BUSY,
+				"several volumes in target %s had this claim, and neither replaced the "
+				"other: %s and %s",
+				t->public.name, (*out)->volume_name, latest->volume_name);
+			why_hint(why, "see 'oxbow backup list %.200s'", claim);
+			return OXE_BUSY;
+		}
+		if (!*out || latest->is_complete)
+			*out = latest;
+	}
+	return 0;
+}
+
+static int usable_check(struct open_target *t, const struct backup_info *b, struct node_why *why)
+{
+	const struct document *target = target_document(t->backups, t->public.name);
+	struct history history;
+	if (!b->is_complete)
+		return why_set(why, OXE_BUSY, "backup %s@%s did not finish, and there is no complete one",
+			       b->volume_name, b->name);
+	if (b->damaged_bytes)
+		return why_set(why, OXE_BUSY, "the latest backup, %s@%s, is damaged", b->volume_name,
+			       b->name);
+	/* Such a release has left no record, and this cluster could write to the target at the time. */
+	if (target && !js_true(js_get(target->value, "is_read_only")) && !history_read(b, &history) &&
+	    b->created_wall_ns > document_u64(target->value, "created_wall_ns"))
+		return why_set(why, OXE_BUSY,
+			       "backup %s@%s was made before release 0.4.0, and its claim may have been "
+			       "deleted from this cluster on purpose",
+			       b->volume_name, b->name);
+	return 0;
+}
+
+static int backup_choose(struct open_target *t, const struct claim_query *q, const struct backup_list *all,
+			 struct claim_source *out, struct node_why *why)
+{
+	/* Its data is newer than any backup, and only a person knows whether it is still wanted. */
+	const struct fact_volume *holder =
+		all->count ? history_claim_holder(t->backups->node, q->claim) : NULL;
+	if (holder) {
+		why_set(why, OXE_BUSY, "this cluster still has the claim's previous volume, %s",
+			holder->name);
+		why_hint(why, "bind the claim to that volume, or delete the volume");
+		return OXE_BUSY;
+	}
+	const struct backup_info *chosen = NULL;
+	struct backup_list earlier = {0};
+	struct objects_why said = {""};
+	int err = 0;
+	for (size_t i = 0; !err && i < all->count; i++)
+		if (all->backups[i].created_wall_ns < q->before_wall_ns)
+			err = target_failed(t, backup_list_add(&earlier, &all->backups[i], &said), &said,
+					    why);
+	if (!err)
+		err = latest_choose(t, q->claim, &earlier, q->before_wall_ns, &chosen, why);
+	if (!err && !chosen && earlier.count < all->count) {
+		err = latest_choose(t, q->claim, all, UINT64_MAX, &chosen, why);
+		if (!err && chosen)
+			err = why_set(why, OXE_BUSY, "the claim has backups, but none from before %s",
+				      js_time_format(q->before_wall_ns, (char[JS_TIME_MAX]){0}));
+	}
+	if (!err && chosen) {
+		assert(strcmp(chosen->claim, q->claim) == 0);
+		*out = (struct claim_source){.is_found = true, .backup = *chosen};
+		err = usable_check(t, chosen, why);
+	}
+	backup_list_free(&earlier);
+	return err;
+}
+
+static int content_probe(struct open_target *t, struct claim_source *source, struct node_why *why)
+{
+	const struct backup_info *b = &source->backup;
+	uint8_t head[HEAD_BYTES] = {0};
+	struct objects_why said = {""};
+	struct image *image = NULL;
+	int err = target_image_open(t->public.target, &b->volume_id, &b->id, &image, &said);
+	if (!err) {
+		err = image_read(image, head, 0, u64_min(sizeof(head), b->size_bytes), NULL, &said);
+		image_close(image);
+	}
+	source->content = memcmp(head, "LUKS\xba\xbe", 6) == 0			 ? "luks"
+			  : memcmp(head, "XFSB", 4) == 0			 ? "xfs"
+			  : memcmp(head + EXT4_MAGIC_OFFSET, "\x53\xef", 2) == 0 ? "ext4"
+			  : b->data_bytes					 ? "other"
+										 : "empty";
+	return target_failed(t, err, &said, why);
+}
+
+int backup_claim_find(struct backups *b, const struct claim_query *query, struct claim_source *out,
+		      struct node_why *why)
+{
+	struct backup_list all = {0};
+	struct open_target *t;
+	*out = (struct claim_source){0};
+	if (!claim_is_valid(query->claim))
+		return why_set(why, OXE_INVAL, "\"%.80s\" is not a claim; use NAMESPACE/NAME in lower case",
+			       query->claim);
+	const uint64_t asked_ns = first_asked_ns(&b->survey, &query->request_id, rt_now_ns(node_rt(b->node)));
+	int err = target_visit(b, query->target, 0, &t, why);
+	if (err)
+		return err;
+	err = backups_gather(t, query->claim, asked_ns, &all, why);
+	/* Another node may have deleted the claim a moment ago. */
+	if (!err && (node_facts_catch_up(b->node) != 0 || !node_facts(b->node)))
+		err = node_meta_away(b->node, why);
+	if (!err)
+		err = backup_choose(t, query, &all, out, why);
+	if (!err && out->is_found)
+		err = content_probe(t, out, why);
+	backup_list_free(&all);
+	target_leave(t);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err == OXE_CORRUPT ? OXE_BUSY : err;
+}

@@ -1,0 +1,31 @@
+/*
+ * backup_claim.h: the backup that a new Kubernetes claim is to be filled from.
+ *
+ * The answer "none" gives an application an empty volume, so it needs proof: the target was read, and has no backup of the claim, or only
+ * those of a claim that was deleted. Every doubt is an error.
+ *
+ *   which reactor     the node's; it suspends and needs a big stack
+ */
+#ifndef OXBOW_CONTROL_BACKUP_BACKUP_CLAIM_H
+#define OXBOW_CONTROL_BACKUP_BACKUP_CLAIM_H
+
+#include "control/backup/backup.h"
+
+struct claim_query {
+	const char *target, *claim;
+	uint64_t
+		before_wall_ns; /* what the target has from this time on is ignored; UINT64_MAX: nothing is */
+	struct uuid request_id; /* the same in repeats, which may then share one reading of the target */
+};
+
+struct claim_source {
+	bool is_found;
+	struct backup_info backup;
+	const char *content; /* static: "ext4", "xfs", "luks", "empty" or "other" */
+};
+
+/* OXE_BUSY: a person must decide, or repair the target. */
+OX_CHECKED int backup_claim_find(struct backups *b, const struct claim_query *query, struct claim_source *out,
+				 struct node_why *why);
+
+#endif

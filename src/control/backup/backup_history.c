@@ -1,0 +1,343 @@
+/* backup_history.c: see backup_history.h. */
+#include "control/backup/backup_history.h"
+
+#include "base/log.h"
+#include "control/backup/backup_impl.h"
+
+#include <stdio.h>
+
+#define DELETED_PREFIX "csi-deleted-" /* of a volume that only holds snapshots (control/csi/csi.h) */
+#define DELETED_MAX    4096u	      /* records of deleted claims; the oldest goes first */
+#define REST_NS	       (2 * NS_PER_S)
+#define RETRY_NS       (15 * NS_PER_S)
+
+/* ---- reading ---- */
+
+static struct incarnation volume_of(const struct document *d)
+{
+	struct uuid id;
+	return incarnation_of_ms(uuid_parse(d->name, &id) == 0 ? id : (struct uuid){0},
+				 document_u64(d->value, "volume_created_ms"));
+}
+
+static bool is_live(const struct fact_volume *f)
+{
+	return f && f->state != FACT_DELETING &&
+	       strncmp(f->name, DELETED_PREFIX, strlen(DELETED_PREFIX)) != 0;
+}
+
+/* NULL also if the record is of an earlier volume with this id. */
+static const struct js *record_of(struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	return d && !job_volume_was_replaced(n, volume_of(d)) ? d->value : NULL;
+}
+
+bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out)
+{
+	const struct js *record = record_of(n, volume_id);
+	*out = (struct history){document_uuid(record, "history"), document_u64(record, "since_ms")};
+	return !uuid_is_nil(&out->id);
+}
+
+const struct fact_volume *history_claim_holder(const struct node *n, const char *claim)
+{
+	const struct fact_volume *f;
+	list_for_each (f, &node_facts(n)->volumes, link)
+		if (strcmp(f->claim, claim) == 0 && is_live(f))
+			return f;
+	return NULL;
+}
+
+bool history_claim_has_ended(const struct node *n, const struct backup_info *backup)
+{
+	const struct document *own = document_find_id(node_facts(n), DOCUMENT_RESTORE, &backup->volume_id);
+	if (own && *document_text(own->value, "claim"))
+		return true;
+	/* What another cluster has backed up since is not what was deleted here, as after a rehearsal. Nor does
+	 * deleting a claim that came up empty by mistake give up the backups that it should have had. */
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		if (document_is(d->value, "claim", backup->claim) &&
+		    js_true(js_get(d->value, "was_filled")) &&
+		    (backup->created_wall_ns <=
+			     u64_or(document_u64(d->value, "deleted_wall_ns"), UINT64_MAX) ||
+		     backup->created_wall_ns / NS_PER_MS < document_u64(d->value, "since_ms")))
+			return true;
+	}
+	return false;
+}
+
+/* ---- noting ---- */
+
+/* A copy of the volume's record, or a new one. Nothing may suspend between this and record_store. */
+static struct js *record_edit(struct node *n, const struct uuid *volume_id)
+{
+	if (record_of(n, volume_id))
+		return js_copy(record_of(n, volume_id));
+	struct js *record = js_object();
+	js_set_u64(record, "volume_created_ms", incarnation_ms(job_volume_find(n, volume_id)));
+	js_set_uuid(record, "node", node_id(n));
+	js_set_uuid(record, "history", volume_id);
+	return record;
+}
+
+/* Frees `record`. */
+static int record_store(struct node *n, const struct uuid *volume_id, struct js *record, struct node_why *why)
+{
+	char name[UUID_TEXT_LEN + 1];
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	if (d && js_equal(d->value, record)) {
+		js_free(record);
+		return 0;
+	}
+	int err = document_put(n, DOCUMENT_RESTORE, uuid_format(volume_id, name), record, d ? d->revision : 0,
+			       why);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+/* From now on, but after `earlier` whatever the clocks say. */
+static void take_over(const struct node *n, struct js *record, struct history earlier)
+{
+	js_set_uuid(record, "history", &earlier.id);
+	js_set_u64(record, "since_ms", u64_max(rt_wall_ns(node_rt(n)) / NS_PER_MS, earlier.since_ms + 1));
+}
+
+int history_note_restore(struct node *n, const struct uuid *volume_id, const char *target,
+			 const struct backup_info *backup, struct node_why *why)
+{
+	struct history history;
+	struct js *record = record_edit(n, volume_id);
+	history_read(backup, &history);
+	history.since_ms = u64_max(history.since_ms, backup->created_wall_ns / NS_PER_MS);
+	take_over(n, record, history);
+	js_set_bool(record, "was_filled", true);
+	if (claim_is_valid(backup->claim)) {
+		struct js *source = js_object();
+		js_set_text(source, "target", target);
+		js_set_uuid(source, "volume", &backup->volume_id);
+		js_set_text(source, "claim", backup->claim);
+		js_set(record, "source", source);
+	}
+	return record_store(n, volume_id, record, why);
+}
+
+int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	struct history history;
+	if (!history_of_volume(n, volume_id, &history))
+		return 0;
+	struct js *record = record_edit(n, volume_id);
+	take_over(n, record, history);
+	return record_store(n, volume_id, record, why);
+}
+
+/* A volume that was not restored continues the history of the claim's previous one, so that the two are not ambiguous. */
+static void claim_set(const struct node *n, struct js *record, const char *claim)
+{
+	const struct js *previous = NULL;
+	if (document_is(record, "claim", claim))
+		return;
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		if (document_is(d->value, "claim", claim) &&
+		    document_u64(d->value, "since_ms") >= document_u64(previous, "since_ms"))
+			previous = d->value;
+	}
+	if (previous && !document_u64(record, "since_ms"))
+		take_over(n, record,
+			  (struct history){document_uuid(previous, "history"),
+					   document_u64(previous, "since_ms")});
+	js_set_text(record, "claim", claim);
+}
+
+int history_note_claim(struct node *n, const char *volume_ref, const char *claim, struct node_why *why)
+{
+	struct volume_ref v;
+	struct node_why ignored;
+	if (!claim_is_valid(claim) || !document_count(node_facts(n), DOCUMENT_TARGET))
+		return 0;
+	int err = node_facts_catch_up(n); /* the volume's primary has stored the record of a restore */
+	if (err)
+		return node_meta_away(n, why);
+	if (volume_resolve(n, volume_ref, &v, &ignored) != 0 || !facts_volume(node_facts(n), &v.id))
+		return 0;
+	/* A copy of another driver's claim is made under a temporary one, and that driver may have left backups. */
+	const char *previous = facts_volume(node_facts(n), &v.id)->claim;
+	const bool is_rebound = *previous && strcmp(previous, claim) != 0;
+	if (!is_rebound && !record_of(n, &v.id))
+		return 0;
+	struct js *record = record_edit(n, &v.id);
+	if (is_rebound)
+		js_set_bool(record, "was_filled", true);
+	claim_set(n, record, claim);
+	return record_store(n, &v.id, record, why);
+}
+
+int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
+			struct node_why *why)
+{
+	if (!*backup->claim)
+		return 0;
+	struct js *record = record_edit(n, &backup->volume_id), *targets = js_array();
+	bool is_listed = false;
+	js_push_all(targets, js_get(record, "targets"));
+	for (size_t i = 0; i < js_length(targets); i++)
+		is_listed |= js_text(js_at(targets, i)) && strcmp(js_text(js_at(targets, i)), target) == 0;
+	if (!is_listed)
+		js_push_text(targets, target);
+	js_set(record, "targets", targets);
+	claim_set(n, record, backup->claim);
+	return record_store(n, &backup->volume_id, record, why);
+}
+
+/* ---- upkeep ---- */
+
+enum step { STEP_NONE, STEP_FORGET, STEP_DATE_DELETION, STEP_MARK_DELETED, STEP_UNMARK_SOURCE };
+
+/* What this node has to do for a record. */
+static enum step step_of(struct node *n, const struct document *d)
+{
+	const struct incarnation volume = volume_of(d);
+	const char *claim = document_text(d->value, "claim");
+	if (!*claim) {
+		bool is_gone;
+		const struct uuid last_node_id = document_uuid(d->value, "node");
+		const struct uuid place = job_place_of(n, volume, &last_node_id, &is_gone);
+		return is_gone && uuid_equal(&place, node_id(n)) ? STEP_FORGET : STEP_NONE;
+	}
+	if (!node_leads(n))
+		return STEP_NONE;
+	const struct fact_volume *f = facts_volume(node_facts(n), &volume.id);
+	if (is_live(f) && !incarnation_differs(INCARNATION_OF(f), volume))
+		return document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
+									       : STEP_NONE;
+	if (!document_u64(d->value, "deleted_wall_ns"))
+		return STEP_DATE_DELETION;
+	return js_length(js_get(d->value, "targets")) ? STEP_MARK_DELETED : STEP_NONE;
+}
+
+/* As repo_deletion_set. False: it is to be tried again. `failed` has the targets that this round does not wait for again. */
+static bool target_tell(struct backups *b, const char *name, const struct uuid *volume_id,
+			uint64_t deleted_wall_ns, struct js *failed)
+{
+	struct objects_why said = {""};
+	struct open_target *t;
+	struct node_why why;
+	if (!name || !target_document(b, name) || target_writable_check(b, name, &why) != 0)
+		return true;
+	if (js_get(failed, name))
+		return false;
+	int err = target_visit(b, name, 0, &t, &why);
+	if (!err)
+		err = repo_deletion_set(t->public.target, volume_id, deleted_wall_ns, &said);
+	target_leave(t);
+	if (err)
+		js_set_bool(failed, name, true);
+	else if (deleted_wall_ns)
+		LOG_INFO("backup.claim_deleted", "the target has noted that the volume's claim was deleted",
+			 F_UUID("volume", volume_id), F_STR("target", name));
+	return !err;
+}
+
+/* What fails is found again. */
+static void step_take(struct backups *b, const struct uuid *volume_id, struct js *failed)
+{
+	char name[UUID_TEXT_LEN + 1];
+	struct node *n = b->node;
+	struct node_why why;
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	const enum step step = d ? step_of(n, d) : STEP_NONE;
+	if (step == STEP_NONE)
+		return;
+	const uint64_t revision = d->revision;
+	struct js *record = step == STEP_FORGET ? NULL : js_copy(d->value);
+	bool has_changed = true;
+	if (step == STEP_DATE_DELETION) {
+		js_set_u64(record, "deleted_wall_ns", rt_wall_ns(node_rt(n)));
+	} else if (step == STEP_MARK_DELETED) {
+		const struct js *targets = js_get(record, "targets");
+		struct js *left = js_array();
+		for (size_t i = 0; i < js_length(targets); i++)
+			if (!target_tell(b, js_text(js_at(targets, i)), volume_id,
+					 document_u64(record, "deleted_wall_ns"), failed))
+				js_push_also(left, js_at(targets, i));
+		has_changed = js_length(left) < js_length(targets);
+		js_set(record, "targets", left);
+	} else if (step == STEP_UNMARK_SOURCE) {
+		/* A deleted claim was restored by hand. Until its next backup, a later cluster needs the old ones. */
+		const struct js *source = js_get(record, "source");
+		const struct uuid source_id = document_uuid(source, "volume");
+		has_changed = target_tell(b, document_text(source, "target"), &source_id, 0, failed);
+		js_set(record, "source", js_null());
+	}
+	if (has_changed)
+		(void)!document_put(n, DOCUMENT_RESTORE, uuid_format(volume_id, name), record, revision,
+				    &why);
+	else
+		js_free(record);
+}
+
+/* The oldest record of a deleted claim, if there are too many. */
+static const struct document *surplus_find(const struct node *n)
+{
+	const struct document *oldest = NULL;
+	size_t count = 0;
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		const uint64_t deleted_ns = document_u64(d->value, "deleted_wall_ns");
+		count += deleted_ns != 0;
+		if (deleted_ns && (!oldest || deleted_ns < document_u64(oldest->value, "deleted_wall_ns")))
+			oldest = d;
+	}
+	return count > DELETED_MAX ? oldest : NULL;
+}
+
+static void upkeep_work(struct duty *duty, const struct uuid *unused)
+{
+	struct node *n = duty->node;
+	struct id_list ids = {0};
+	struct js *failed = js_object();
+	struct node_why why;
+	(void)unused;
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		const struct incarnation volume = volume_of(d);
+		id_push(&ids, &volume.id);
+	}
+	/* Twice, so that a deletion reaches the targets in the round that dates it. */
+	for (size_t i = 0; i < 2 * ids.count && !node_is_stopping(n) && node_meta_is_usable(n); i++)
+		step_take(duty->ctx, &ids.ids[i % ids.count], failed);
+	for (const struct document *d; node_leads(n) && (d = surplus_find(n)) != NULL;) {
+		char name[FACT_KEY_SIZE];
+		snprintf(name, sizeof(name), "%s", d->name);
+		if (document_put(n, DOCUMENT_RESTORE, name, NULL, d->revision, &why) != 0)
+			break;
+	}
+	duty->rest_ns = js_length(failed) ? RETRY_NS : REST_NS;
+	js_free(failed);
+	free(ids.ids);
+}
+
+static void upkeep_find(struct duty *duty)
+{
+	/* A rename can be a deletion, so any change matters, but only while there are records. */
+	duty->news = document_count(node_facts(duty->node), DOCUMENT_RESTORE)
+			     ? NEWS_RECORDS | NEWS_PLACEMENT | NEWS_VOLUMES
+			     : NEWS_OF(DOCUMENT_RESTORE);
+	document_for_each(d, node_facts(duty->node), DOCUMENT_RESTORE)
+	{
+		if (step_of(duty->node, d) != STEP_NONE) {
+			duty_offer(duty, NULL, 0);
+			return;
+		}
+	}
+}
+
+void history_upkeep_start(struct backups *b)
+{
+	b->history_upkeep = (struct duty){
+		"backup-history",  b, upkeep_find, upkeep_work, .news = NEWS_OF(DOCUMENT_RESTORE),
+		.rest_ns = REST_NS};
+	duty_start(b->node, &b->history_upkeep);
+}

@@ -1,0 +1,45 @@
+/*
+ * backup_history.h: what the cluster remembers of restored volumes and of claims with backups, also after such a claim is deleted.
+ *
+ *     restore/VOLUME    {"volume_created_ms", "node",
+ *                        "history", "since_ms"        as in backup/history.h, for the volume's backups
+ *                        "claim"                      the last that it had
+ *                        "was_filled"                 it came to that claim with data, by a restore or from another claim
+ *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
+ *                        "targets": [NAME]            those with its backups that do not know of a deletion
+ *                        "deleted_wall_ns"}
+ *
+ * The record is stored before the backup or the claim that makes it matter. So a deletion needs no step of its own that a crash could lose: a
+ * record whose volume is gone says it. The leader then tells the targets, for the sake of a later cluster.
+ *
+ *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
+ */
+#ifndef OXBOW_CONTROL_BACKUP_BACKUP_HISTORY_H
+#define OXBOW_CONTROL_BACKUP_BACKUP_HISTORY_H
+
+#include "backup/history.h"
+#include "control/backup/backup.h"
+
+/* A new volume continues the history of this backup. */
+OX_CHECKED int history_note_restore(struct node *n, const struct uuid *volume_id, const char *target,
+				    const struct backup_info *backup, struct node_why *why);
+/* A standby takes over only now. */
+OX_CHECKED int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why);
+/* Before a volume gets a claim. A reference or claim that is not valid is left for the caller to refuse. */
+OX_CHECKED int history_note_claim(struct node *n, const char *volume_ref, const char *claim,
+				  struct node_why *why);
+/* Before a backup is sent. */
+OX_CHECKED int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
+				   struct node_why *why);
+
+/* ---- these do not suspend ---- */
+
+/* False: the volume has no record. */
+bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out);
+/* The volume that has this claim and is not deleted, or NULL. */
+const struct fact_volume *history_claim_holder(const struct node *n, const char *claim);
+/* For a claim without a holder: has this cluster given up the backup's claim since the backup was made? */
+bool history_claim_has_ended(const struct node *n, const struct backup_info *backup);
+void history_upkeep_start(struct backups *b);
+
+#endif
