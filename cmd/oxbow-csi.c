@@ -3,7 +3,7 @@
 #include "base/log.h"
 #include "base/quantity.h"
 #include "base/text.h"
-#include "control/csi/csi.h"
+#include "control/csi/csi_claim.h"
 #include "csi_server/csi_process.h"
 #include "csi_server/csi_server.h"
 #include "csi_server/freezer.h"
@@ -15,6 +15,7 @@
 #include <getopt.h>
 #include <signal.h>
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
 #define DEFAULT_ENDPOINT "unix:///csi/csi.sock"
@@ -36,6 +37,12 @@ static void usage(FILE *out)
 		"                      where other nodes reach ReadWriteMany file systems that this one\n"
 		"                      serves: HOST:PORT, or a port at oxbowd's address [4421]\n"
 		"  --trim-every TIME   how often to trim mounted file systems; off: only on request [24h]\n"
+		"  --restore-from TARGET\n"
+		"                      fill each new claim from its latest backup in this target\n"
+		"  --restore-before TIME\n"
+		"                      only from backups before this time, as 2026-01-31T08:00:00Z\n"
+		"  --restore-except NAMESPACE/NAME,...\n"
+		"                      claims that start empty all the same; a name may end in *\n"
 		"  --keep-attachments  also run 'oxbow attachment keep', as a container's first process\n"
 		"  --give-way          exit while oxbowd is down, so that other sidecars take over, even\n"
 		"                      if a kubelet uses this driver too\n"
@@ -72,6 +79,20 @@ static uint64_t trim_interval_parse(const char *text)
 	exit(2);
 }
 
+static uint64_t restore_time_parse(const char *text)
+{
+	struct tm parts = {0}, zone = {0};
+	const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &parts);
+	const int day = parts.tm_mday;
+	rest = rest ? strptime(rest, "%z", &zone) : NULL;
+	const time_t seconds = timegm(&parts) - zone.tm_gmtoff; /* moves a day that the month lacks */
+	if (rest && !*rest && seconds > 0 && parts.tm_mday == day)
+		return (uint64_t)seconds;
+	fprintf(stderr, "oxbow-csi: --restore-before needs a time with its zone, as "
+			"2026-01-31T08:00:00Z\nhint: oxbow-csi --help\n");
+	exit(2);
+}
+
 static void share_address_parse(const char *text)
 {
 	if (address_read(text, (struct address_form){.default_port = SHARES_PORT}, &shares_address) != 0) {
@@ -92,6 +113,9 @@ static const char *options_parse(int argc, char **argv)
 					      {"keep-attachments", no_argument, NULL, 'k'},
 					      {"share-listen", required_argument, NULL, 'l'},
 					      {"trim-every", required_argument, NULL, 'r'},
+					      {"restore-from", required_argument, NULL, 'F'},
+					      {"restore-before", required_argument, NULL, 'B'},
+					      {"restore-except", required_argument, NULL, 'X'},
 					      {"give-way", no_argument, NULL, 'g'},
 					      {"version", no_argument, NULL, 'v'},
 					      {"help", no_argument, NULL, 'h'},
@@ -113,6 +137,12 @@ static const char *options_parse(int argc, char **argv)
 			share_address_parse(optarg);
 		else if (option == 'r')
 			upkeep_trim_interval_s = trim_interval_parse(optarg);
+		else if (option == 'F')
+			csi_restore_settings.target = optarg;
+		else if (option == 'B')
+			csi_restore_settings.before_s = restore_time_parse(optarg);
+		else if (option == 'X')
+			csi_restore_settings.except = optarg;
 		else if (option == 'g')
 			give_way_always();
 		else if (option == 'v' || option == 'h') {

@@ -142,10 +142,17 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     expect((made["parameters"], made["deletionPolicy"], made["metadata"]["labels"])
            == ({"target": "nas"}, "Retain", {"velero.io/csi-volumesnapshot-class": "true"}), f"{made}")
     expect("/mnt/nas" in [m["mountPath"] for m in containers(objects["DaemonSet", "oxbow-node"])["daemon"]["volumeMounts"]], "the folder")
+    restore = {"fromTarget": "nas", "before": "2026-01-31T08:00:00+01:00", "except": ["ci/*", "shop/db"]}
+    flags = containers(rendered(values={"restore": restore})["Deployment", "oxbow-controller"])["driver"]["args"]
+    expect(flags == ["--restore-from=nas", "--restore-before=2026-01-31T08:00:00+01:00", "--restore-except=ci/*,shop/db"], f"{flags}")
+    expect("args" not in containers(rendered("--set=restore=null")["Deployment", "oxbow-controller"])["driver"], "older values")
     for values, said in (({"schedules": [NIGHTLY]}, "name its target"),
                          ({"schedules": [{**NIGHTLY, "cron": "0 2 * *"}]}, "cron"),
                          ({"schedules": [{**NIGHTLY, "keep": {"within": 30}}]}, "within"),
                          ({"backups": {"targets": [TARGET, TARGET]}}, "two targets"),
+                         ({"restore": {"before": "2026-01-31T08:00:00Z"}}, "needs restore.fromTarget"),
+                         ({"restore": {"fromTarget": "t", "before": "2026-02-31T08:00:00Z"}}, "day out of range"),
+                         ({"restore": {"fromTarget": "t", "except": ["db"]}}, "except"),
                          ({"backups": {"targets": [{**TARGET, "url": "nfs://server:/x"}]}}, "url"),
                          ({"backups": {"targets": [{**TARGET, "url": "file:///var/lib/oxbow/x"}]}}, "belongs to"),
                          ({"backups": {"targets": [TARGET]}, "schedules": [NIGHTLY],

@@ -105,6 +105,13 @@ backups:
 # Also selector, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too,
 # and the claims with the label schedule.oxbow.storage/NAME=true.
 schedules: []
+restore:
+  # A target's name. Each new claim is filled from the latest backup of its namespace and name there (docs/kubernetes-backups.md).
+  fromTarget: ""
+  # Only from backups before this time, as "2026-01-31T08:00:00Z".
+  before: ""
+  # Claims that start empty all the same, as shop/cache or "ci/*".
+  except: []
 
 # Holds back `kubectl drain` while a node has the last in-sync replica of a volume.
 drainProtection: true

@@ -6,6 +6,7 @@
  *     csi_controller.c   volumes validated, expanded, modified and deleted
  *     csi_snapshot.c     snapshots, and the deleted volumes that hold them
  *     csi_backup.c       snapshots that are backups
+ *     csi_claim.c        claims that restore themselves
  *     csi_group.c        group snapshots
  *     csi_metadata.c     allocated and changed ranges of snapshots
  *     csi_freeze.c       file systems frozen around a snapshot

@@ -38,6 +38,11 @@ bool csi_is_backup_handle(const char *snapshot_id)
 	       csi_has_prefix(snapshot_id, "bs://");
 }
 
+const char *csi_backup_handle(struct csi_call *c, const char *target, const char *reference)
+{
+	return csi_text(c, SCHEME "%s/%s", target, reference);
+}
+
 static bool has_state(const struct js *object, const char *state)
 {
 	return strcmp(csi_field(object, "state"), state) == 0;

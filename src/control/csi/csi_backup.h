@@ -10,6 +10,8 @@
 #include "control/csi/csi_request.h"
 
 bool csi_is_backup_handle(const char *snapshot_id);
+/* `reference` is VOLUME@BACKUP. */
+const char *csi_backup_handle(struct csi_call *c, const char *target, const char *reference);
 
 /* The target that a VolumeSnapshotClass names. NULL: it is a class of plain snapshots, or the call has failed. */
 const char *csi_backup_target(struct csi_call *c, Csi__Pair *const *parameters, size_t count);

@@ -10,22 +10,41 @@
  * metastore. The daemon finishes it whatever becomes of the driver, and no call hands it out before then.
  */
 #include "control/csi/csi_backup.h"
+#include "control/csi/csi_claim.h"
 
-#define XFS_MIN_BYTES  (300 * MiB) /* mkfs.xfs refuses less */
-#define SOURCE_BYTES   5u	   /* of an id, after those of the name */
+#define SOURCE_BYTES   5u /* of an id, after those of the name */
 #define RESTORE_WAIT_S 2
+#define OWN_BACKUP     "claim" /* as a source: whichever backup a claim has restored itself from */
 
 struct creation {
 	const Csi__CreateVolumeRequest *request;
 	struct csi_class class;
-	struct uuid name_id;	 /* depends on the name alone */
-	struct uuid id;		 /* and on the source, so that a repeat with another source is noticed */
-	const char *name;	 /* the daemon's for it */
-	const char *temporary;	 /* until it is complete */
-	const char *snapshot_id; /* the source, or */
-	const char *volume_id;	 /* the source; both NULL: none */
-	const char *node;	 /* that is to be its primary; NULL: this one */
+	struct uuid name_id;	  /* depends on the name alone */
+	struct uuid id;		  /* and on the source, so that a repeat with another source is noticed */
+	const char *name;	  /* the daemon's for it */
+	const char *temporary;	  /* until it is complete */
+	const char *snapshot_id;  /* the source, or */
+	const char *volume_id;	  /* the source; both NULL: none */
+	const char *node;	  /* that is to be its primary; NULL: this one */
+	const char *claim;	  /* NAMESPACE/NAME, if it is to restore itself */
+	const char *announcement; /* of the backup that this call has chosen for the claim */
 };
+
+static struct uuid id_with_source(struct uuid id, const char *source)
+{
+	const struct uuid hash = csi_id_of("source", source);
+	for (unsigned i = CSI_ID_NAME_BYTES; i < CSI_ID_NAME_BYTES + SOURCE_BYTES; i++)
+		id.b[i] ^= hash.b[i];
+	return id;
+}
+
+static bool has_restored_itself(const struct creation *w, const struct js *volume)
+{
+	const struct uuid wanted = id_with_source(w->name_id, OWN_BACKUP);
+	struct uuid id;
+	return !w->request->volume_content_source && uuid_parse(csi_field(volume, "id"), &id) == 0 &&
+	       memcmp(&id, &wanted, CSI_ID_NAME_BYTES + SOURCE_BYTES) == 0;
+}
 
 static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, struct creation *out)
 {
@@ -48,16 +67,15 @@ static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, 
 	out->name = csi_name_of(c, q->name, &out->name_id);
 	out->temporary = csi_text(c, CSI_UNFINISHED "%s", csi_uuid_text(c, &out->name_id));
 	const Csi__VolumeContentSource *source = q->volume_content_source;
+	out->claim = csi_claim_to_restore(c, q);
 	if (!source)
-		return true;
+		return !c->code;
 	bool is_snapshot = source->type_case == CSI__VOLUME_CONTENT_SOURCE__TYPE_SNAPSHOT;
 	const char *from = source->type_case ? (is_snapshot ? source->snapshot : source->volume)->id : "";
 	if (!*from)
 		return csi_fail(c, CSI_INVALID, "the content source must name a snapshot or a volume");
 	*(is_snapshot ? &out->snapshot_id : &out->volume_id) = from;
-	const struct uuid hash = csi_id_of("source", from);
-	for (unsigned i = CSI_ID_NAME_BYTES; i < CSI_ID_NAME_BYTES + SOURCE_BYTES; i++)
-		out->id.b[i] ^= hash.b[i];
+	out->id = id_with_source(out->name_id, from);
 	return true;
 }
 
@@ -76,6 +94,7 @@ static void existing_check(struct csi_call *c, const struct creation *w, const s
 	bool is_same_source = uuid_equal(&id, &w->name_id) && js_true(js_get(volume, "is_clone"))
 				      ? w->snapshot_id || w->volume_id
 				      : memcmp(&id, &w->id, CSI_ID_NAME_BYTES + SOURCE_BYTES) == 0;
+	is_same_source |= has_restored_itself(w, volume);
 	const char *difference = is_same_source ? csi_class_difference(&w->class, volume) : "content source";
 	if (difference)
 		csi_fail(c, CSI_EXISTS, "volume \"%s\" already exists and differs in: %s", w->name,
@@ -175,8 +194,8 @@ static const struct js *empty_make(struct csi_call *c, const struct creation *w,
 	for (size_t i = 0; i < q->n_volume_capabilities; i++) {
 		const Csi__VolumeCapability *how = q->volume_capabilities[i];
 		if (!csi_is_block(how) && strcmp(how->mount->fs_type, "xfs") == 0 &&
-		    size_bytes < XFS_MIN_BYTES)
-			size_bytes = csi_size_choose(c, q->capacity_range, XFS_MIN_BYTES);
+		    size_bytes < CSI_XFS_MIN_BYTES)
+			size_bytes = csi_size_choose(c, q->capacity_range, CSI_XFS_MIN_BYTES);
 	}
 	return volume_make(c, w, name, "/v1/volumes", size_bytes, false);
 }
@@ -288,6 +307,8 @@ static const struct js *restore_make(struct csi_call *c, const struct creation *
 	const struct js *volume = restore_begin(c, w), *restore = js_get(volume, "restore");
 	const char *path = csi_text(c, "/v1/volumes/%s?home=true", csi_field(volume, "id"));
 	csi_class_label(c, &w->class, volume); /* so that a mistake in them shows before the work is done */
+	if (w->announcement) /* a driver's only way to an event on the claim, however short the restore is */
+		csi_fail(c, CSI_ABORTED, "%s", w->announcement);
 	if (*csi_field(restore, "job_id") && !w->class.restores_instantly)
 		csi_find(c, csi_text(c, "/v1/jobs/%s?wait=%d", csi_field(restore, "job_id"), RESTORE_WAIT_S));
 	volume = csi_ask(c, "GET", path, NULL);
@@ -304,9 +325,37 @@ static const struct js *restore_make(struct csi_call *c, const struct creation *
 	return c->code ? NULL : volume;
 }
 
+/* Makes the claim's backup the source, if it has one. Once the restore has begun, its job holds that choice, and the target is not asked again. */
+static void own_backup_choose(struct csi_call *c, struct creation *w)
+{
+	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", w->temporary));
+	const struct js *restore = js_get(volume, "restore");
+	if (has_restored_itself(w, volume) && (js_is_null(restore) || *csi_field(restore, "job_id")) &&
+	    strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") != 0) {
+		w->id = id_with_source(w->name_id, OWN_BACKUP);
+		w->snapshot_id =
+			csi_backup_handle(c, csi_field(restore, "target"), csi_field(restore, "source"));
+		return;
+	}
+	if (volume)
+		leftovers_remove(c, w);
+	const struct js *backup = csi_claim_backup(c, w->claim, w->request, &w->class);
+	if (!backup)
+		return;
+	w->id = id_with_source(w->name_id, OWN_BACKUP);
+	w->snapshot_id = csi_backup_handle(
+		c, csi_field(backup, "target"),
+		csi_text(c, "%s@%s", csi_field(backup, "volume_id"), csi_field(backup, "id")));
+	w->announcement = csi_text(c, "restoring claim %s from backup %s of %s in target %s", w->claim,
+				   csi_field(backup, "reference"), csi_field(backup, "created"),
+				   csi_field(backup, "target"));
+}
+
 static const struct js *create(struct csi_call *c, struct creation *w)
 {
 	w->node = primary_choose(c, w);
+	if (w->claim)
+		own_backup_choose(c, w);
 	bool is_restore = w->snapshot_id && csi_is_backup_handle(w->snapshot_id), is_pending = false;
 	if (!is_restore)
 		leftovers_remove(c, w);
@@ -393,6 +442,13 @@ CSI_VERB(create_volume)
 		existing_check(c, &w, volume);
 	else
 		volume = create(c, &w);
+	/* The operator does this too, but the claim may be backed up or deleted before then. */
+	if (w.claim && js_is_object(js_get(volume, "mirror")) && !*csi_field(volume, "claim") && !c->code) {
+		struct js *body = js_object();
+		js_set_text(body, "claim", w.claim);
+		if (!csi_ask(c, "PUT", csi_text(c, "/v1/volumes/%s/claim", csi_field(volume, "id")), body))
+			c->code = CSI_UNAVAILABLE; /* not final, since the volume exists */
+	}
 	r->volume = csi_volume_describe(c, volume);
 	r->volume->content_source = q->volume_content_source;
 }

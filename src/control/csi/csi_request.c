@@ -196,6 +196,8 @@ static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_c
 		return truth_parse(c, p, &class->allows_degraded);
 	if (strcmp(p->key, "instant_restore") == 0)
 		return truth_parse(c, p, &class->restores_instantly);
+	if (strcmp(p->key, "restore_luks") == 0)
+		return truth_parse(c, p, &class->takes_luks);
 	if (strcmp(p->key, "encrypted") == 0) {
 		char word[CSI_WORD_SIZE];
 		class->has_encryption = true;

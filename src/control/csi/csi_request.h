@@ -28,6 +28,7 @@ const char *csi_topology_node(const Csi__Topology *topology);
 Csi__Topology *csi_topology_of(struct csi_call *c, const char *node);
 
 #define CSI_SIZE_MAX_BYTES (128ull << 40)
+#define CSI_XFS_MIN_BYTES  (300 * MiB) /* mkfs.xfs refuses less */
 
 /* Fails the call if the range (which may be NULL) is negative or empty. */
 bool csi_range_check(struct csi_call *c, const Csi__CapacityRange *range);
@@ -46,6 +47,7 @@ struct csi_class {
 	char quorum[CSI_WORD_SIZE]; /* "": not given */
 	bool allows_degraded;
 	bool restores_instantly;
+	bool takes_luks;		/* a claim may restore itself from a LUKS container */
 	bool encrypts, has_encryption;	/* the latter: the class says whether */
 	char master_key[CSI_WORD_SIZE]; /* the name of a Secret; "": the default key */
 	const char *labels, *schedules; /* as the request has them; NULL: not given */

@@ -39,6 +39,20 @@ spec:
         - name: driver
           {{- include "oxbow.image" . | nindent 10 }}
           command: [oxbow-csi, --endpoint=unix:///csi/csi.sock, --topology]
+          {{- $restore := .Values.restore | default dict }}
+          {{- if $restore.fromTarget }}
+          args:
+            - {{ printf "--restore-from=%s" $restore.fromTarget | quote }}
+            {{- with $restore.before }}
+            {{- $_ := mustToDate "2006-01-02T15:04:05Z07:00" . }}
+            - {{ printf "--restore-before=%s" . | quote }}
+            {{- end }}
+            {{- with $restore.except }}
+            - {{ printf "--restore-except=%s" (join "," .) | quote }}
+            {{- end }}
+          {{- else if $restore.before }}
+          {{- fail "restore.before needs restore.fromTarget." }}
+          {{- end }}
           {{- include "oxbow.confined" (list . "driver") | nindent 10 }}
           volumeMounts:
             - {name: socket, mountPath: /csi}

@@ -1,0 +1,107 @@
+/* csi_claim.c: see csi_claim.h. The daemon chooses the backup (control/backup/backup_claim.h), and this checks that it fits the claim. */
+#include "control/csi/csi_claim.h"
+
+/* Longhorn gives a claim more than it asks for. */
+#define LONGHORN_UNIT_BYTES (2 * MiB)
+#define LONGHORN_MIN_BYTES  (10 * MiB)
+#define LUKS_HEADER_BYTES   (16 * MiB)
+
+struct csi_restore_settings csi_restore_settings;
+
+const char *csi_claim_to_restore(struct csi_call *c, const Csi__CreateVolumeRequest *q)
+{
+	if (!csi_restore_settings.target || q->volume_content_source)
+		return NULL;
+	const char *space = csi_pair_find(q->parameters, q->n_parameters, "csi.storage.k8s.io/pvc/namespace");
+	const char *name = csi_pair_find(q->parameters, q->n_parameters, "csi.storage.k8s.io/pvc/name");
+	if (!space || !name) {
+		csi_fail(c, CSI_INVALID,
+			 "--restore-from needs the claim's name: run the provisioner with "
+			 "--extra-create-metadata");
+		return NULL;
+	}
+	const char *claim = csi_text(c, "%s/%s", space, name);
+	char *rest,
+		*patterns = csi_text(c, "%s", csi_restore_settings.except ? csi_restore_settings.except : "");
+	for (char *pattern = strtok_r(patterns, ",", &rest); pattern; pattern = strtok_r(NULL, ",", &rest)) {
+		const size_t last = strlen(pattern) - 1;
+		if (pattern[last] == '*' ? strncmp(pattern, claim, last) == 0 : strcmp(pattern, claim) == 0)
+			return NULL;
+	}
+	return claim;
+}
+
+/* A node would refuse most of this too. But by then the claim is bound, and deleting it to correct it would count as giving up its data. */
+static void fit_check(struct csi_call *c, const Csi__CreateVolumeRequest *q, const struct csi_class *class,
+		      const struct js *backup, const char *content)
+{
+	const char *name = csi_field(backup, "reference");
+	const bool is_luks = strcmp(content, "luks") == 0, is_empty = strcmp(content, "empty") == 0;
+	uint64_t allowed_bytes = u64_max(csi_size_choose(c, q->capacity_range, 0), LONGHORN_MIN_BYTES);
+	bool needs_opening = false;
+	for (size_t i = 0; i < q->n_volume_capabilities; i++) {
+		if (csi_is_block(q->volume_capabilities[i]))
+			continue;
+		const char *wanted = q->volume_capabilities[i]->mount->fs_type;
+		needs_opening = is_luks;
+		if (strcmp(wanted, "xfs") == 0)
+			allowed_bytes = u64_max(allowed_bytes, CSI_XFS_MIN_BYTES);
+		if (strcmp(content, "other") == 0)
+			csi_fail(c, CSI_PRECONDITION,
+				 "backup %s holds neither ext4 nor xfs; use volumeMode: Block", name);
+		else if (!is_luks && !is_empty && *wanted && strcmp(wanted, content) != 0)
+			csi_fail(c, CSI_PRECONDITION,
+				 "backup %s holds %s, not %s; use a StorageClass with "
+				 "csi.storage.k8s.io/fstype: %s",
+				 name, content, wanted, content);
+	}
+	/* Longhorn opened the containers of block claims too. In Oxbow's backup of one, it may be the application's own. */
+	if (is_luks && !needs_opening) {
+		const char *path = csi_text(c, "/v1/targets/%s", csi_field(backup, "target"));
+		needs_opening = strcmp(csi_field(csi_ask(c, "GET", path, NULL), "kind"), "longhorn") == 0;
+	}
+	/* The provisioner does not pass on whether the class names a Secret for the nodes. */
+	if (needs_opening && !class->takes_luks)
+		csi_fail(c, CSI_PRECONDITION,
+			 "backup %s is a LUKS container; use a StorageClass that names its Secret and has "
+			 "restore_luks: \"true\"",
+			 name);
+	const uint64_t size_bytes = csi_number(backup, "size_bytes");
+	if (size_bytes > u64_align_up(allowed_bytes, LONGHORN_UNIT_BYTES) + (is_luks ? LUKS_HEADER_BYTES : 0))
+		csi_fail(c, CSI_PRECONDITION, "backup %s is larger than the claim; request at least %lluMi",
+			 name, (unsigned long long)((size_bytes + MiB - 1) / MiB));
+}
+
+const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const Csi__CreateVolumeRequest *q,
+				  const struct csi_class *class)
+{
+	if (c->code)
+		return NULL;
+	if (!class->replicas)
+		csi_fail(
+			c, CSI_PRECONDITION,
+			"the backups of a local volume (replicas: 0) do not name its claim; use replicas: 1");
+	const struct uuid request_id = csi_id_of("volume", q->name);
+	const struct js *answer = csi_ask(
+		c, "GET",
+		csi_text(c, "/v1/targets/%s/claim-source?claim=%s&before_s=%llu&request_id=%s",
+			 csi_escape(c, csi_restore_settings.target), csi_escape(c, claim),
+			 (unsigned long long)csi_restore_settings.before_s, csi_uuid_text(c, &request_id)),
+		NULL);
+	const struct js *backup = js_get(answer, "backup");
+	if (js_true(js_get(answer, "starts_empty")))
+		return NULL;
+	if (!backup)
+		csi_fail(c, CSI_INTERNAL, "oxbowd's answer is incomplete");
+	else
+		fit_check(c, q, class, backup, csi_field(answer, "content"));
+	if (!c->code)
+		return backup;
+	const char *cause = csi_text(c, "%s", c->message);
+	c->code = CSI_OK;
+	csi_fail(c, CSI_PRECONDITION,
+		 "claim %s waits for its backup: %s (to go on without it, give the claim a dataSource, or "
+		 "list it in restore.except)",
+		 claim, cause);
+	return NULL;
+}

@@ -1,0 +1,378 @@
+#!/usr/bin/python3
+"""Claims that restore themselves, at oxbow-csi's socket. Each cluster is one daemon, and they share a target.
+
+    tests/kubernetes/csi_restore_test.py [NAME ...]       only the tests whose names contain NAME
+
+Needs python3-grpcio and python3-protobuf.
+"""
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import shutil
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from backup import longhorn_fixture  # noqa: E402
+from backup.backup_site import Disk, exported, refused  # noqa: E402
+from backup.s3_server import FaultyProxy, s3_running  # noqa: E402
+from cluster.mixed_versions_test import old_bin  # noqa: E402
+from harness import MIB, expect, new_id, wait_until  # noqa: E402
+from kubernetes.csi_backup_test import SIZE, content, filled, lone_driver, pairs, restored  # noqa: E402
+from kubernetes.csi_test import DISK, FILES, XFS  # noqa: E402
+
+ON = "--restore-from=t"
+EMPTY = bytes(4096)
+
+
+def request_for(claim, how=DISK, size_bytes=2 * MIB, **parameters):
+    namespace, name = claim.split("/")
+    parameters |= {"csi.storage.k8s.io/pvc/namespace": namespace, "csi.storage.k8s.io/pvc/name": name}
+    return {"name": f"pvc-{new_id()}", "capacity_range": {"required_bytes": size_bytes}, "volume_capabilities": [how],
+            "parameters": pairs(**parameters)}
+
+
+class Cluster:
+    def __init__(self, node, driver):
+        self.node, self.driver, self.volumes = node, driver, {}
+
+    def driver_restart(self, *options):
+        self.driver.kill()
+        self.driver.options = options
+        self.driver.start()
+
+    def claim(self, claim, source=None, **more):
+        """Returns its first block."""
+        request = request_for(claim, **more) | ({"volume_content_source": {"snapshot": {"id": source}}} if source else {})
+        self.volumes[claim] = request["name"]
+        volume = restored(self.driver, request)
+        expect(self.driver.controller("CreateVolume", **request).volume == volume, "a repeat differs")
+        if source or ON not in self.driver.options:  # as the operator does
+            self.node.api.call("PUT", f"/v1/volumes/{volume.volume_id}/claim", {"claim": claim})
+        return content(self.node, request["name"])[:len(EMPTY)]
+
+    def id_of(self, claim):
+        return self.node.api.call("GET", f"/v1/volumes/{self.volumes[claim]}")["id"]
+
+    def back_up(self, claim, name="b"):
+        """With a new first block, which it returns."""
+        data, client = os.urandom(len(EMPTY)), self.node.nbd_client(self.volumes[claim])
+        client.pwrite(data, 0)
+        client.shutdown()
+        self.node.oxbow("backup", "create", claim, name, "--wait")
+        return data
+
+    def delete(self, claim):
+        self.node.api.close_wait("volume", self.volumes[claim])
+        self.driver.controller("DeleteVolume", volume_id=self.id_of(claim))
+
+    def expect_pending(self, claim, cause, **more):
+        before = {v["id"] for v in self.node.api.volumes()}
+        code, said = self.driver.refused(self.driver.controller, "CreateVolume", **request_for(claim, **more))
+        expect(code == "FAILED_PRECONDITION" and claim in said and cause in said, f"{code}, without '{cause}': {said}")
+        expect({v["id"] for v in self.node.api.volumes()} <= before, "a pending claim has a volume")
+
+
+@contextlib.contextmanager
+def cluster(folder, *options):
+    with lone_driver() as (node, driver):
+        it = Cluster(node, driver)
+        if folder:
+            node.oxbow("target", "add", "t", f"file://{folder}")
+        if options:
+            it.driver_restart(*options)
+        yield it
+
+
+def deletions_wait(folder, count):
+    wait_until(lambda: len(list(pathlib.Path(folder).glob("names/*.deleted"))) == count, f"{count} deletions in the target", 120, 0.1)
+
+
+def next_second():
+    """A time after all that has happened, and before all that follows."""
+    second = int(time.time()) + 1
+    wait_until(lambda: time.time() > second, "the next second")
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(second))
+
+
+def a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            for claim in ("shop/db", "shop/old"):
+                it.claim(claim)
+                it.back_up(claim)
+            data = it.back_up("shop/db", "later")
+            it.delete("shop/old")
+            it.driver_restart(ON)
+            expect(it.claim("shop/old") == EMPTY, "a claim came back that was deleted before the option was set")
+            deletions_wait(folder, 1)
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db", iops="5000") == data, "not the latest backup")
+            expect(it.node.oxbow("volume", "show", "shop/db")["limits"]["iops"] == 5000, "not under its own class")
+            for claim in ("shop/old", "shop/new", "other/db"):
+                expect(it.claim(claim) == EMPTY, f"{claim} has data")
+            data = it.back_up("shop/db")
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == data, "not the second cluster's backup")
+            it.delete("shop/db")
+            expect(it.claim("shop/db") == EMPTY, "it was restored twice")
+            data = it.back_up("shop/db")
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == data, "not the backup of the claim that started again")
+
+
+def a_claim_waits_while_its_target_is_missing_empty_or_damaged():
+    with harness.scratch_dir() as directory:
+        folder = pathlib.Path(directory, "backups")
+        with cluster(folder) as it:
+            for claim in ("shop/web", "shop/db"):
+                it.claim(claim)
+                data = it.back_up(claim)
+            volume = folder / "volumes" / it.id_of("shop/db")
+        with cluster(None, ON) as it:
+            it.expect_pending("shop/db", "not found")
+            it.node.oxbow("target", "add", "t", f"file://{directory}/not-mounted")
+            it.expect_pending("shop/db", "no backups at all")
+            it.node.oxbow("target", "remove", "t")
+            it.node.oxbow("target", "add", "t", f"file://{folder}")
+            good = folder.rename(f"{directory}/good")
+            folder.mkdir()
+            it.expect_pending("shop/db", "mounted")
+            shutil.copytree(good, folder, dirs_exist_ok=True)
+            for record in sorted(volume.glob("log/[0-9]*")):  # from the newest on
+                record.write_bytes(b"damage")
+                it.expect_pending("shop/db", "damaged")
+            for lost in (volume / "log", volume):
+                shutil.rmtree(lost)
+                it.expect_pending("shop/db", "missing")
+            expect(it.claim("shop/web") != EMPTY and it.claim("shop/new") == EMPTY, "the other claims")
+            shutil.copytree(good, folder, dirs_exist_ok=True)
+            (forged := folder / "names" / f"{volume.name}.deleted").write_text(f"{time.time_ns()} {'0' * 32}\n")
+            it.expect_pending("shop/db", "damaged")
+            forged.unlink()
+            it.expect_pending("shop/db", "replicas: 1", replicas="0")
+            expect(it.claim("shop/db") == data, "after the repair")
+
+
+def a_gap_in_the_index_of_names_hides_no_backup():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.claim("shop/db")
+            data = it.back_up("shop/db")
+        first, second = pathlib.Path(folder).glob("names/[!.]*")
+        for entry in (first, second):
+            entry.unlink()
+            with cluster(folder, ON) as it:
+                expect(it.claim("shop/db") == data, "it is empty")
+            entry.touch()
+
+
+def unrelated_volumes_are_ambiguous_until_a_time_or_a_deletion_decides():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.claim("shop/db")
+            data = it.back_up("shop/db")
+        before = next_second()
+        with cluster(folder) as forgetful:
+            for claim in ("shop/db", "shop/late"):
+                forgetful.claim(claim)
+                forgetful.back_up(claim)
+            with cluster(folder, ON) as it:
+                it.expect_pending("shop/db", "several volumes")
+                it.driver_restart(ON, f"--restore-before={before}")
+                expect(it.claim("shop/db") == data, "not the earlier volume")
+                it.expect_pending("shop/late", "none from before")
+                it.driver_restart(ON, "--restore-except=a/b,shop/l*")
+                expect(it.claim("shop/late") == EMPTY, "an exception has data")
+            forgetful.driver_restart(ON)
+            forgetful.expect_pending("shop/db", "previous volume")
+            forgetful.delete("shop/db")
+            expect(forgetful.claim("shop/db") == data, "deleting the claim that came up empty gave up the real one")
+
+
+def a_rehearsal_costs_the_real_cluster_nothing():
+    with harness.scratch_dir() as folder, cluster(folder) as real, cluster(folder, ON) as spare:
+        real.claim("shop/db")
+        data = real.back_up("shop/db")
+        expect(spare.claim("shop/db") == data, "the rehearsal")
+        spare.back_up("shop/db")
+        real.back_up("shop/db", "meanwhile")
+        with cluster(folder, ON) as it:
+            it.expect_pending("shop/db", "several volumes")
+        spare.delete("shop/db")
+        deletions_wait(folder, 1)
+        data = real.back_up("shop/db", "last")
+        expect(spare.claim("shop/db") == data, "the disaster after the rehearsal")
+
+
+def a_deletion_reaches_a_target_that_was_away_and_is_undone_by_a_time_or_a_restore():
+    with harness.scratch_dir() as directory, cluster(folder := f"{directory}/backups") as first:
+        first.claim("shop/db")
+        data, volume_id = first.back_up("shop/db"), first.id_of("shop/db")
+        first.driver.controller("CreateSnapshot", name="keeps-the-volume", source_volume_id=volume_id)
+        before = next_second()
+        os.rename(folder, f"{directory}/away")
+        first.delete("shop/db")
+        first.node.kill()
+        first.node.start()
+        os.rename(f"{directory}/away", folder)
+        deletions_wait(folder, 1)
+        with cluster(None, ON, f"--restore-before={before}") as it:
+            it.node.oxbow("target", "add", "t", f"file://{folder}", "--read-only")
+            expect(it.claim("shop/db") == data, "as it was before the deletion")
+        expect(first.claim("shop/db", source=f"backup://t/{volume_id}@b") == data, "by hand")
+        deletions_wait(folder, 0)
+
+
+def a_volume_that_moved_to_another_namespace_gives_the_first_nothing():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.claim("shop/db")
+            it.back_up("shop/db")
+            it.volumes["bank/db"] = it.volumes["shop/db"]
+            it.node.api.call("PUT", f"/v1/volumes/{it.id_of('shop/db')}/claim", {"claim": "bank/db"})
+            data = it.back_up("bank/db", "secret")
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == EMPTY and it.claim("bank/db", instant_restore="true") == data, "the wrong claim has the data")
+
+
+def a_restore_keeps_its_backup_through_kills_and_a_later_backup():
+    with harness.scratch_dir() as folder, cluster(folder) as first, cluster(folder, ON) as it:
+        first.claim("shop/db", size_bytes=SIZE)
+        data = filled(first.node, first.volumes["shop/db"])
+        first.node.oxbow("backup", "create", "shop/db", "chosen", "--wait")
+        it.expect_pending("shop/db", "at least 17Mi")
+        it.node.oxbow("job", "throttle", "64K")
+        request = request_for("shop/db", size_bytes=SIZE)
+        for name in ("second", "third"):
+            code, said = it.driver.refused(it.driver.controller, "CreateVolume", **request)
+            expect(code == "ABORTED" and "@chosen" in said, f"{code}: {said}")
+            first.back_up("shop/db", name)
+            it.driver_restart(ON)
+        it.node.kill()
+        it.node.start()
+        it.node.oxbow("job", "throttle", "0")
+        it.node.api.jobs_wait()
+        volume = restored(it.driver, request)
+        expect(content(it.node, request["name"]) == data and len(it.node.api.volumes()) == 1, "the content differs, or something is left")
+        it.driver_restart()
+        expect(it.driver.controller("CreateVolume", **request).volume == volume, "a repeat without the option differs")
+
+
+def backups_of_0_3_0_come_back_but_not_in_the_cluster_that_deleted_their_claim():
+    with harness.scratch_dir() as directory:
+        node, folder = harness.Daemon(f"{directory}/old", program=f"{old_bin('0.3.0')}/oxbowd"), f"{directory}/backups"
+        with harness.running(node):
+            node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": harness.GIB})
+            node.oxbow("target", "add", "t", f"file://{folder}")
+            disk = Disk(node, size_bytes=MIB, replicas=1).fill()
+            node.api.call("PUT", "/v1/volumes/db/claim", {"claim": "shop/db"})
+            disk.back_up("old")
+            node.api.volume_delete("db")
+            with cluster(folder, ON) as it:
+                expect(it.claim("shop/db") == disk.content[:len(EMPTY)], "in a new cluster")
+                it.claim("shop/gone")
+                it.back_up("shop/gone")
+                it.delete("shop/gone")
+                deletions_wait(folder, 1)
+                node.oxbow("backup", "restore", "shop/gone", "read-by-0.3.0", "--wait")
+                node.kill()
+                node.program = harness.OXBOWD
+                node.start()
+                it.node = it.driver.daemon = node
+                it.driver_restart(ON)
+                it.expect_pending("shop/db", "before release 0.4.0")
+
+
+def longhorns(folder, claim, head, size_bytes=2 * MIB):
+    volume = longhorn_fixture.Volume(folder, f"pvc-{new_id()}", size_bytes, claim=claim)
+    volume.write(0, head)
+    volume.backup("backup-1")
+    return volume
+
+
+def longhorns_backups_fill_the_claims_that_they_fit():
+    ext4, xfs, luks, raw = (head.ljust(len(EMPTY), b"x") for head in (bytes(1080) + b"\x53\xef", b"XFSB", b"LUKS\xba\xbe", b""))
+    with harness.scratch_dir() as folder:
+        longhorns(folder, "a/ext4", ext4).backup("backup-2", is_finished=False)
+        longhorns(folder, "a/luks", luks, 28 * MIB)
+        for claim, head in (("a/xfs", xfs), ("a/raw", raw), ("a/twice", raw), ("a/twice", raw), ("a/copied", raw)):
+            longhorns(folder, claim, head)
+        with cluster(folder, ON) as it:
+            it.expect_pending("a/xfs", "fstype: xfs", how=FILES)
+            it.expect_pending("a/raw", "volumeMode: Block", how=FILES)
+            it.expect_pending("a/twice", "several volumes")
+            for how in (FILES, DISK):
+                it.expect_pending("a/luks", "restore_luks", how=how, size_bytes=12 * MIB)
+            expect(it.claim("a/luks", how=FILES, size_bytes=12 * MIB, restore_luks="true") == luks, "a container is larger than its claim")
+            expect([it.claim("a/ext4", how=FILES), it.claim("a/xfs", how=XFS), it.claim("b/raw")] == [ext4, xfs, EMPTY], "wrong data")
+            it.delete("a/ext4")
+            expect(it.claim("a/ext4") == EMPTY, "it came back from a read-only target")
+            it.claim("a/temporary")
+            it.node.api.call("PUT", f"/v1/volumes/{it.id_of('a/temporary')}/claim", {"claim": "a/copied"})
+            it.delete("a/temporary")
+            expect(it.claim("a/copied") == EMPTY, "a claim came back that was copied and then deleted")
+            longhorns(folder, "a/just-now", raw)
+            expect(it.claim("a/just-now") == raw, "an earlier reading of the target hid a backup")
+            longhorns(folder, "a/damaged", raw).cfg_path("backup-1").write_text("{")
+            it.expect_pending("a/damaged", "cannot be read")
+            expect(it.claim("a/raw") == raw, "another volume's damage")
+
+
+def forty_claims_and_their_retries_share_the_reading_of_a_longhorn_target():
+    claims = [f"shop/c{i}" for i in range(40)]
+    with harness.scratch_dir() as folder, s3_running() as s3, FaultyProxy(s3) as proxy, cluster(None, ON) as it:
+        url = s3.bucket()
+        for claim in claims:
+            longhorns(folder, claim, b"XFSB")
+        for path in pathlib.Path(folder).rglob("*.*"):
+            s3.put(url, str(path.relative_to(folder)), path.read_bytes())
+        it.node.oxbow("target", "add", "t", url, *proxy.flags)
+        proxy.requests.clear()
+        began = time.monotonic()
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda claim: it.expect_pending(claim, "holds xfs", how=FILES), claims * 3))
+        readings = sum("prefix=backupstore%2Fvolumes%2F&" in path + "&" for _, path in proxy.requests)
+        print(f"    120 calls: {readings} readings of the target, {len(proxy.requests)} requests")
+        expect(1 <= readings <= 1 + (time.monotonic() - began) // 60, f"{readings} readings, though each lasts a minute")
+
+
+def a_volume_that_is_restored_under_its_name_continues_that_names_history():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            disk = Disk(it.node, size_bytes=MIB).fill()
+            disk.back_up("first")
+        for name in ("second", "third"):
+            with cluster(folder) as it:
+                it.node.oxbow("backup", "restore", "db", "db", "--wait")
+                expect(content(it.node, "db") == disk.content, f"before the {name} backup")
+                disk.node = it.node
+                disk.fill().back_up(name)
+        with cluster(folder) as it:
+            it.node.oxbow("backup", "delete", "db@second", "--yes")
+            expect(exported(it.node, "db", f"file://{folder}") == disk.digest(), "without the volume in the middle")
+            expect(exported(it.node, "db@first", f"file://{folder}") != disk.digest(), "an earlier volume's backup")
+            Disk(it.node, size_bytes=MIB).back_up("unrelated")
+            refused(it.node, "Several volumes", "backup", "restore", "db", "other")
+
+
+TESTS = (
+    a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
+    a_claim_waits_while_its_target_is_missing_empty_or_damaged,
+    a_gap_in_the_index_of_names_hides_no_backup,
+    unrelated_volumes_are_ambiguous_until_a_time_or_a_deletion_decides,
+    a_rehearsal_costs_the_real_cluster_nothing,
+    a_deletion_reaches_a_target_that_was_away_and_is_undone_by_a_time_or_a_restore,
+    a_volume_that_moved_to_another_namespace_gives_the_first_nothing,
+    a_restore_keeps_its_backup_through_kills_and_a_later_backup,
+    backups_of_0_3_0_come_back_but_not_in_the_cluster_that_deleted_their_claim,
+    longhorns_backups_fill_the_claims_that_they_fit,
+    forty_claims_and_their_retries_share_the_reading_of_a_longhorn_target,
+    a_volume_that_is_restored_under_its_name_continues_that_names_history,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
