@@ -419,6 +419,7 @@ def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
         expect([node.ask("GET", "/v1/volumes/renamed", token)[0] for node in (a, b, c)] == [401] * 3, "after its revocation")
 
 
+@harness.pool_format(3)
 def an_older_node_refuses_a_token_for_attaching_and_keeps_the_others():
     releases = [folder for folder in (RELEASED, os.environ.get("OXBOW_0_3_0_BIN")) if folder]
     if not releases:
