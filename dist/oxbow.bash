@@ -81,7 +81,7 @@ _oxbow_options() {
 	"cluster leave") echo "--help --yes" ;;
 	"cluster status") echo "--help" ;;
 	"cluster settings") echo "--help" ;;
-	"cluster set") echo "--help --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds" ;;
+	"cluster set") echo "--help --safe-defaults --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds" ;;
 	"cluster rebalance") echo "--help --dry-run --cancel --wait" ;;
 	"cluster ticket") echo "--help --expires" ;;
 	"cluster rotate-secret") echo "--help" ;;

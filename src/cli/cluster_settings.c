@@ -22,8 +22,11 @@ static void duration_add(struct text *t, uint64_t seconds)
 static void replicas_add(struct text *t, const struct js *settings)
 {
 	uint64_t count = js_path_u64(settings, "default_replicas");
-	text_printf(t, "%llu%s", (unsigned long long)count,
-		    count ? "" : " (new volumes are local unless --replicas is given)");
+	if (js_true(js_get(settings, "automatic_replicas")))
+		text_add(t, "auto (one for each node, up to 3; with 3, a minimum of 2 in sync)");
+	else
+		text_printf(t, "%llu%s", (unsigned long long)count,
+			    count ? "" : " (new volumes are local unless --replicas is given)");
 }
 
 static void scrubs_add(struct text *t, const struct js *settings)
@@ -103,16 +106,22 @@ int cluster_set(struct cli *cli)
 		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER],
 		   *rebalance = cli->values[OPT_REBALANCE], *share = cli->values[OPT_BACKGROUND_SHARE],
 		   *rebuilds = cli->values[OPT_MAX_REBUILDS];
-	if (!replicas && !every && !limit && !after && !rebalance && !share && !rebuilds)
+	const bool adopts = cli->values[OPT_SAFE_DEFAULTS];
+	if (!adopts && !replicas && !every && !limit && !after && !rebalance && !share && !rebuilds)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
-		     "give --default-replicas, --scrub-every, --scrub-limit, --add-checksums-after, "
+		     "give --safe-defaults, --default-replicas, --scrub-every, --scrub-limit, "
+		     "--add-checksums-after, "
 		     "--rebalance, --background-share or --max-rebuilds");
 	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
 		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
 	struct js *body = js_object();
 	if (rebalance)
 		js_set_bool(body, "rebalance", strcasecmp(rebalance, "on") == 0);
-	if (replicas)
+	if (adopts)
+		js_set_bool(body, "safe_defaults", true);
+	if (replicas && strcmp(replicas, "auto") == 0)
+		js_set_bool(body, "automatic_replicas", true);
+	else if (replicas)
 		js_set_u64(body, "default_replicas", number_value(replicas, "--default-replicas", 1000));
 	if (every)
 		js_set_u64(body, "scrub_interval_s",
@@ -132,7 +141,7 @@ int cluster_set(struct cli *cli)
 		js_set_u64(body, "rebuilds_max", number_value(rebuilds, "--max-rebuilds", UINT32_MAX));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
 	struct text t = {0};
-	if (replicas) {
+	if (replicas || adopts) {
 		text_add(&t, "default replicas set to ");
 		replicas_add(&t, a.body);
 	}
@@ -151,6 +160,9 @@ int cluster_set(struct cli *cli)
 	if (share || rebuilds)
 		background_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
+	if (adopts)
+		show_remark(cli, "Existing volumes keep their replicas. To change one: oxbow volume set "
+				 "VOLUME --replicas auto");
 	text_free(&t);
 	return answer_done(&a);
 }

@@ -390,6 +390,26 @@ static size_t attachments_waiting(const struct js *attachments, bool print)
 	return waiting;
 }
 
+static void protection_print(const struct js *protection, size_t node_count)
+{
+	static const struct {
+		const char *key, *lack, *hint;
+		size_t nodes_min;
+	} gaps[] = {{"with_one_replica", "only one replica", "oxbow volume set VOLUME --replicas auto", 2},
+		    {"without_minimum", "no minimum of in-sync replicas",
+		     "oxbow volume set VOLUME --min-in-sync 2", 3},
+		    {"without_backup", "no backup", "oxbow schedule create --help", 1}};
+	for (size_t i = 0; i < ARRAY_COUNT(gaps); i++) {
+		const unsigned long long count = js_path_u64(protection, gaps[i].key);
+		if (count && node_count >= gaps[i].nodes_min)
+			printf("unprotected: %llu %s %s; use '%s'\n", count,
+			       count == 1 ? "volume has" : "volumes have", gaps[i].lack, gaps[i].hint);
+	}
+	if (protection && node_count > 1 && !js_true(js_get(protection, "has_safe_defaults")))
+		printf("unprotected: this cluster lacks the safe defaults of a new one; use 'oxbow cluster "
+		       "set --safe-defaults'\n");
+}
+
 /* One line for each thing that nodes leave open. It is their configuration, and no problem. */
 static void exposures_print(const struct js *nodes)
 {
@@ -465,6 +485,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	failing_schedules_print(js_get(health, "failing_schedules"));
 	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
 	exposures_print(js_get(health, "nodes"));
+	protection_print(js_get(health, "protection"), js_length(js_get(health, "nodes")));
 	conversions_print(js_get(health, "pools"));
 	if (js_true(js_get(health, "can_convert_pools")))
 		printf("pools can be converted to format 4, which has atomic writes and smaller snapshots\n"

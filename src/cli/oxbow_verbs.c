@@ -20,9 +20,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_IN_POOL] = {"pool", "POOL", "only the replicas in this pool (POOL or NODE/POOL)"},
 	[OPT_ALL_EVENTS] = {"all", NULL,
 			    "also show connections and internal steps, with all fields and UUIDs"},
-	[OPT_REPLICAS] =
-		{"replicas", "N",
-		 "keep this many replicas, placed and replaced automatically; 0: place them manually"},
+	[OPT_REPLICAS] = {"replicas", "N",
+			  "keep this many replicas, placed and replaced automatically; auto: one for each "
+			  "node, up to 3; 0: place them manually"},
 	[OPT_SPREAD] = {"spread", "DOMAIN",
 			"the failure domain that no two replicas share: node (default), zone or pool"},
 	[OPT_LOCALITY] = {"locality", "MODE",
@@ -263,8 +263,10 @@ const struct option_text option_texts[OPT_COUNT] = {
 		 "with -o json or -q, include other nodes' pools and local volumes, as tables do"},
 	[OPT_CHECK] = {"check", NULL, "exit with status 1 if anything in the cluster needs attention"},
 	[OPT_IN_SYNC] = {"in-sync", NULL, "also require that this node's replicas are in sync"},
-	[OPT_DEFAULT_REPLICAS] = {"default-replicas", "N",
-				  "replicas of a volume created without --replicas or a pool; 0: local"},
+	[OPT_SAFE_DEFAULTS] = {"safe-defaults", NULL, "adopt the defaults that a new cluster has"},
+	[OPT_DEFAULT_REPLICAS] =
+		{"default-replicas", "N",
+		 "replicas of a volume created without --replicas or a pool, or 'auto'; 0: local"},
 	[OPT_REBALANCE] = {"rebalance", "on|off",
 			   "whether replicas move by themselves to even out used space [on]"},
 	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
@@ -324,7 +326,7 @@ const struct verb verbs[] = {
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
 	{"volume", "create", "NAME --size SIZE", "create a volume",
-	 "Without --replicas or --pools the volume is local: it is in one pool and is not replicated. 'oxbow cluster set --default-replicas N' changes that default.",
+	 "Without --replicas, --pools or --pool it gets the default that 'oxbow cluster settings' shows. In a new cluster that is --replicas auto: one replica for each node, up to three. Elsewhere it is a local volume, which is not replicated.",
 	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER), 0, 0, 0, volume_list},
@@ -434,7 +436,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
-	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS), 0,
+	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points. This command goes on to 2 points, and also works after 'oxbow cluster set --rebalance off'. "

@@ -21,7 +21,9 @@ void body_set_wish(struct cli *cli, struct js *body)
 	if (cli->values[OPT_MIN_IN_SYNC])
 		js_set_u64(body, "min_in_sync",
 			   number_value(cli->values[OPT_MIN_IN_SYNC], "--min-in-sync", 1000));
-	if (cli->values[OPT_REPLICAS])
+	if (cli->values[OPT_REPLICAS] && strcmp(cli->values[OPT_REPLICAS], "auto") == 0)
+		js_set_bool(body, "automatic_replicas", true);
+	else if (cli->values[OPT_REPLICAS])
 		js_set_u64(body, "replicas", number_value(cli->values[OPT_REPLICAS], "--replicas", 1000));
 	for (size_t i = 0; i < ARRAY_COUNT(words); i++) {
 		if (cli->values[words[i].option])
@@ -44,7 +46,9 @@ int volume_set(struct cli *cli)
 			  js_path_text(a.body, "mirror.quorum_setting"));
 		return answer_done(&a);
 	}
-	if (replicas)
+	if (js_true(js_path(a.body, "mirror.wish.is_automatic")))
+		show_done(cli, &a, "volume %s: the replica count follows the nodes, up to 3", cli->args[0]);
+	else if (replicas)
 		show_done(cli, &a, "volume %s: replica count set to %llu", cli->args[0],
 			  (unsigned long long)replicas);
 	else

@@ -66,7 +66,7 @@ struct daemon_options {
 	unsigned reactors; /* 0: fitted to the process */
 	enum host_backend io_backend;
 	const char *ublk_links; /* directory */
-	bool no_discard, no_checksums, converts_pools;
+	bool no_discard, no_checksums, converts_pools, begins_new_cluster;
 	uint32_t pool_format;
 	const char *kept_pools[OPTION_LIST_MAX];
 	size_t kept_pool_count;

@@ -296,10 +296,12 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     helm("install", "oxbow", CHART, IMAGE, "--set=nodeSelector.storage=false", api=api, refusal="None of the 3 nodes")
     helm("install", "oxbow", CHART, IMAGE, values={"pools": [{"name": "a", "nodes": ["n4"]}]}, api=api, refusal="there is no node n4")
     helm("install", "oxbow", CHART, IMAGE, "--set=network.existingSecret=mine", api=api, refusal="no Secret mine")
+    notes = helm("install", "oxbow", CHART, IMAGE, "--set=storageClass.replicas=3", "--dry-run=server", api=api)
+    expect("Oxbow runs on 2 nodes" in notes, "the tainted node does not count")
     expect(
-        "get 2 replicas" in helm("install", "oxbow", CHART, IMAGE, "--set=backups.snapshotClass.target=s3", api=api)
-        and replicas_of(api) == "2",
-        "the tainted node does not count",
+        "on each node" in helm("install", "oxbow", CHART, IMAGE, "--set=backups.snapshotClass.target=s3", api=api)
+        and replicas_of(api) == "auto",
+        "the class follows the nodes",
     )
     secret, definitions = secret_of(api), api.call("GET", CRDS)["items"]
     expect("snapshot-controller" in controller_of(api), "the chart runs the snapshot controller")
@@ -330,7 +332,7 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     snapshot_class = api.call("GET", "/apis/snapshot.storage.k8s.io/v1/volumesnapshotclasses/oxbow")
     expect(snapshot_class["deletionPolicy"] == "Retain", "an upgrade takes over the class that the Job created")
     expect(
-        secret_of(api) == secret and replicas_of(api) == "2" and "snapshot-controller" in controller_of(api),
+        secret_of(api) == secret and replicas_of(api) == "auto" and "snapshot-controller" in controller_of(api),
         "an upgrade changes none of them",
     )
     helm("uninstall", "oxbow", api=api)
@@ -341,8 +343,8 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     )
     helm("install", "oxbow", CHART, IMAGE, values=tolerant, api=api)
     expect(
-        secret_of(api) == secret and replicas_of(api) == "3" and "snapshot-controller" in controller_of(api),
-        "a new install finds them, and three nodes",
+        secret_of(api) == secret and replicas_of(api) == "auto" and "snapshot-controller" in controller_of(api),
+        "a new install finds them",
     )
     helm("uninstall", "oxbow", api=api)
 

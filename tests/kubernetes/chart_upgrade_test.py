@@ -72,6 +72,11 @@ def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
         def token():
             return items("/api/v1/namespaces/oxbow/secrets")["oxbow-metrics-token"]["data"]
 
+        def expect_defaults(tls, replicas):
+            container = items(f"{APPS}/daemonsets")["oxbow-node"]["spec"]["template"]["spec"]["containers"][0]
+            expect(f"--cluster-tls={tls}" in container["args"] and chart_test.replicas_of(api) == replicas, f"{container['args']}")
+            expect(("OXBOW_NEW_CLUSTER" in str(container["env"])) == (replicas == "auto"), f"{container['env']}")
+
         with installed(charts["0.2.0"], *MONITORED):
             for words in (["--reuse-values"], ["--reset-then-reuse-values"], MONITORED):
                 expect_scrape(200, upgrade(*words))
@@ -81,6 +86,7 @@ def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
             before = token()
             expect_scrape(401, upgrade(*MONITORED))
             expect(token() == before, "the token has changed")
+            expect_defaults("off", "2")
             helm("rollback", "oxbow", "1", api=api)
             expect_scrape(401, upgrade("--reuse-values"))
             expect_scrape(200, upgrade(*MONITORED, "--set=monitoring.authentication=false"))
@@ -88,6 +94,8 @@ def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
             expect_scrape(401, upgrade(*MONITORED))
         with installed(CHART, *MONITORED) as notes:
             expect_scrape(401, notes)
+            upgrade(*MONITORED)
+            expect_defaults("required", "auto")
     return None
 
 
@@ -116,9 +124,10 @@ def rollback(revision):
 def a_rollback_across_growth_restores_the_class_and_leaves_no_schedule_or_deployment():
     api = server()
     api.kubectl("taint", "node", "n2", "dedicated:NoSchedule")
-    grown = {"tolerations": [{"key": "dedicated", "operator": "Exists"}],
+    grown = {"storageClass": {"replicas": 3}, "tolerations": [{"key": "dedicated", "operator": "Exists"}],
              "schedules": [{"name": "hourly", "action": "snapshot", "cron": "@hourly", "allVolumes": True}]}
-    with installed(CHART, IMAGE), harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
+    one = "--set=storageClass.replicas=1"
+    with installed(CHART, IMAGE, one), harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
         def schedules():
             return sorted(s["name"] for s in daemon.oxbow("schedule", "list")["schedules"])
 

@@ -9,7 +9,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
     title: "Edit the cluster's settings",
     verb: "Save",
     fields: {
-      replicas: { label: "Default replicas", options: [["0", "None: a local volume"], ...replicaOptions()], initial: String(now.default_replicas) },
+      replicas: { label: "Default replicas", options: [["auto", "One for each node, up to 3"], ["0", "None: a local volume"], ...replicaOptions()], initial: now.automatic_replicas ? "auto" : String(now.default_replicas) },
       rebalance: { label: "Automatic rebalancing", options: [["on", "On"], ["off", "Off"]], initial: now.rebalance === false ? "off" : "on" },
       every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
       limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
@@ -36,7 +36,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
     },
     async run(v, changed) {
       const body = {
-        ...("replicas" in changed && { default_replicas: Number(v.replicas) }),
+        ...("replicas" in changed && (v.replicas === "auto" ? { automatic_replicas: true } : { default_replicas: Number(v.replicas) })),
         ...("rebalance" in changed && { rebalance: v.rebalance === "on" }),
         ...("every" in changed && { scrub_interval_s: parseDuration(v.every) ?? 0 }),
         ...("limit" in changed && { scrub_bytes_per_s: parseSize(v.limit) ?? 0 }),

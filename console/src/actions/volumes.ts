@@ -43,15 +43,17 @@ function domainCount({ health }: Cluster, spread: string): number {
 
 function replicasWarning(cluster: Cluster, replicas: string, consequence: string, spread = "node"): string | undefined {
   const most = domainCount(cluster, spread);
-  if (!cluster.health || Number(replicas) <= most) return undefined;
+  if (!cluster.health || replicas === "auto" || Number(replicas) <= most) return undefined;
   return `Each replica needs a ${spread} of its own, and the cluster has room for only ${most}. ${consequence}`;
 }
 
+const replicasBody = (count: string) => (count === "auto" ? { automatic_replicas: true } : { replicas: Number(count) });
+
 /** As many as the cluster's default, or else as it has nodes for, up to three. */
 async function replicasField(cluster: Cluster): Promise<Field> {
-  const { default_replicas } = await read(source("/v1/cluster/settings", {}));
+  const { automatic_replicas, default_replicas } = await read(source("/v1/cluster/settings", {}));
   const nodes = domainCount(cluster, "node");
-  return { label: "Replicas", options: replicaOptions(), initial: String(default_replicas || Math.max(1, Math.min(3, nodes))) };
+  return { label: "Replicas", options: [["auto", "One for each node, up to 3"], ...replicaOptions()], initial: automatic_replicas ? "auto" : String(default_replicas || Math.max(1, Math.min(3, nodes))) };
 }
 
 /** "a=1, b=2". A key that `before` has and the text lacks is removed. */
@@ -92,7 +94,7 @@ export const createVolume = async (cluster: Cluster) =>
       return [oxbow("volume", "create", v.name || "NAME", sizeOption("size", v.size), option("replicas", v.replicas), option("spread", v.spread), labels, option("master-key", v.key))];
     },
     async run(v) {
-      const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, replicas: Number(v.replicas), spread: v.spread || undefined, labels: v.labels ? labelChanges(v.labels) : undefined, master_key: v.key || undefined };
+      const body = { name: v.name, size_bytes: parseSize(v.size) ?? 0, ...replicasBody(v.replicas), spread: v.spread || undefined, labels: v.labels ? labelChanges(v.labels) : undefined, master_key: v.key || undefined };
       const made = await change("post", "/v1/volumes", { query: ANY_NODE, body });
       location.hash = `#/volumes/${made.id}`;
       return withWarnings(`Created ${made.name}.`, made.warnings);

@@ -29,7 +29,9 @@ function verdictOf(health: ClusterHealth, total: number, protection?: Protection
   if (!total) return ["info", "There are no volumes yet", "Create one on the Volumes page."];
   if (unprotected === undefined) return ["good", "Every volume is healthy", `${are(total)} being served.`];
   if (unprotected) return ["warn", "Every volume is healthy, but not all are protected", `${are(unprotected)} on one disk only, without a usable backup.`];
-  return ["good", "Your data is safe", `${are(total)} healthy, with replicas or a backup.`];
+  const withoutBackup = health.protection?.without_backup;
+  if (withoutBackup) return ["warn", "Every volume is healthy, but not all are backed up", `${are(withoutBackup)} replicated, but without a usable backup.`];
+  return ["good", "Your data is safe", `${are(total)} healthy and backed up.`];
 }
 
 function Problem({ tone, title, href, children }: { tone: Tone; title: string; href?: string; children: ComponentChildren }) {
@@ -191,6 +193,12 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
     unlisted > 0 && (
       <Problem tone="info" title={`${plural(unlisted, "more volume")} with problems`} href="#/volumes?sort=health">
         <p>The list of volumes shows the worst first.</p>
+      </Problem>
+    ),
+    health.nodes.length > 1 && health.protection?.has_safe_defaults === false && (
+      <Problem tone="info" title="This cluster lacks the safe defaults of a new one">
+        <p>With them, a volume gets up to three replicas unless you name a count. To adopt them:</p>
+        <Command text={oxbow("cluster", "set", "--safe-defaults")} />
       </Problem>
     ),
     ...(health.failing_schedules ?? []).map((schedule) => (

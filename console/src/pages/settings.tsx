@@ -22,10 +22,10 @@ export function Settings() {
       <PageHead title="Settings" about={`Logged in ${session.user ? "as" : "with"} ${callerOf(session) || "a link"}, in the role ${session.role}.`} />
       <Card title="Cluster" tools={edit}>
         <Loaded from={settings}>
-          {({ default_replicas, rebalance, scrub_interval_s, scrub_bytes_per_s, add_checksums, add_checksums_after_s = 0 }) => (
+          {({ automatic_replicas, default_replicas, rebalance, scrub_interval_s, scrub_bytes_per_s, add_checksums, add_checksums_after_s = 0 }) => (
             <dl>
               <dt>New volumes</dt>
-              <dd>{default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
+              <dd>{automatic_replicas ? "a replica on each node, up to 3" : default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
               <dt>Rebalancing</dt>
               <dd>{rebalance === false ? "only on request" : "automatic"}</dd>
               <dt>Scrubs</dt>

@@ -48,7 +48,8 @@ network:
   # For ReadWriteMany file systems, between nodes. It is opened once a node uses one, and is always encrypted.
   sharePort: 4421
   # Encrypts replication: off, on or required. In a running cluster, go through "on" first.
-  tls: "off"
+  # auto: what the installed release does, and required in a new one. `helm template` and Argo CD get "on".
+  tls: auto
   # A Secret with the key `secret`, of at least 32 random characters, with which nodes authenticate each other.
   # By default one is generated and kept. Name your own if you deploy with `helm template` or Argo CD.
   # Its content must not change while nodes run.
@@ -64,7 +65,7 @@ storageClass:
   create: true
   name: oxbow
   isDefault: false
-  # auto: 3, or the number of nodes at the first install if that is less.
+  # auto: one for each node, up to 3, also as nodes join. An existing class keeps its count. `helm template` and Argo CD get 3.
   replicas: auto
   reclaimPolicy: Delete
   # More parameters (docs/csi.md).

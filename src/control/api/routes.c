@@ -386,7 +386,7 @@ static int ublk_detach(struct call *c)
 		"is_paused", FIELD_BOOL, false                                                               \
 	}
 #define QUORUM                                                                                               \
-	{"min_in_sync", FIELD_BYTES, false},                                                                 \
+	{"min_in_sync", FIELD_BYTES, false}, {"automatic_replicas", FIELD_BOOL, false},                      \
 	{                                                                                                    \
 		"quorum", FIELD_REF, false                                                                   \
 	}
@@ -599,7 +599,8 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/cluster", cluster_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"GET",    "/v1/cluster/settings", settings_get, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN,
-	 .body = {{"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
+	 .body = {{"safe_defaults", FIELD_BOOL, false}, {"automatic_replicas", FIELD_BOOL, false},
+		  {"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
 		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false},
 		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false}, {"pool_format", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},

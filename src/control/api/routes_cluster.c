@@ -87,6 +87,8 @@ int cluster_put(struct call *c)
 	}
 	int err = node_cluster_enter(c->api->node, c->ticket, arg_bool(c, "create"), NULL,
 				     arg_text_or_null(c, "address"), &c->why);
+	if (!err && arg_bool(c, "create"))
+		err = manager_new_cluster_begin(c->api->manager, &c->why);
 	err = err ? err : cluster_get(c);
 	const char *pool = err ? NULL : pool_ahead_of_cluster(c->api->node);
 	if (pool)
@@ -102,6 +104,8 @@ int cluster_post(struct call *c)
 {
 	int err = node_cluster_enter(c->api->node, NULL, true, arg_text_or_null(c, "name"),
 				     arg_text_or_null(c, "address"), &c->why);
+	if (!err)
+		err = manager_new_cluster_begin(c->api->manager, &c->why);
 	return err ? err : cluster_get(c);
 }
 

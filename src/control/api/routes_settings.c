@@ -19,6 +19,7 @@ int settings_get(struct call *c)
 	const struct scrub_settings scrubs = scrub_settings_load(c->api->node);
 	c->result = scrub_settings_encode(&scrubs);
 	js_set_u64(c->result, "default_replicas", facts->settings.default_replicas);
+	js_set_bool(c->result, "automatic_replicas", facts->settings.has_automatic_replicas);
 	js_set_bool(c->result, "rebalance", !rebalance_settings_load(c->api->node).is_off);
 	js_set_u64(c->result, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
@@ -82,7 +83,16 @@ int settings_patch(struct call *c)
 	if (!facts)
 		return node_meta_away(c->api->node, &c->why);
 	struct fact_settings next = facts->settings;
-	uint64_t replicas = arg_number(c, "default_replicas", next.default_replicas);
+	const bool sets_replicas = arg_is_set(c, "default_replicas") || arg_is_set(c, "automatic_replicas");
+	if (arg_bool(c, "safe_defaults"))
+		manager_safe_defaults_set(&next);
+	if (sets_replicas)
+		next.has_automatic_replicas = arg_bool(c, "automatic_replicas");
+	uint64_t replicas =
+		arg_number(c, "default_replicas", next.has_automatic_replicas ? 0 : next.default_replicas);
+	if (replicas && next.has_automatic_replicas)
+		return why_set(&c->why, OXE_INVAL,
+			       "give either \"default_replicas\" or \"automatic_replicas\"");
 	if (replicas > VOLUME_REPLICAS_MAX)
 		return why_set(&c->why, OXE_INVAL, "the default replica count must be 0 to %u, not %llu",
 			       VOLUME_REPLICAS_MAX, (unsigned long long)replicas);
@@ -97,7 +107,7 @@ int settings_patch(struct call *c)
 		err = background_settings_store(c->api->node, &background, &c->why);
 	if (!err)
 		err = rebalance_setting_patch(c);
-	if (!err && arg_is_set(c, "default_replicas"))
+	if (!err && (sets_replicas || arg_bool(c, "safe_defaults")))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);
 	if (!err && arg_is_set(c, "pool_format")) /* last, since it cannot be undone */

@@ -43,17 +43,32 @@ static bool limits_of(struct call *c, struct engine_limits *out)
 }
 
 /* The cluster's default applies unless the request places the volume itself, or repeats one that made a local volume. */
-static uint32_t replicas_wanted(struct call *c, const struct volume_spec *spec)
+static struct volume_wish wish_default(struct call *c, const struct volume_spec *spec)
 {
-	const struct facts *facts = node_facts(c->api->node);
+	const struct volume_wish automatic = {
+		.replicas = 1, .automatic_from = 1, .has_automatic_minimum = true};
+	struct node *n = c->api->node;
+	const struct fact_settings settings =
+		node_facts(n) ? node_facts(n)->settings : (struct fact_settings){0};
 	char id[UUID_TEXT_LEN + 1];
 	struct node_why why;
 	struct node_volume v;
-	if (arg_is_set(c, "replicas") || arg_is_set(c, "pool") || arg_is_set(c, "copies") || !facts ||
-	    !facts->settings.default_replicas ||
-	    (node_volume_get(c->api->node, uuid_format(&spec->id, id), &v, &why) == 0 && !v.is_mirrored))
-		return (uint32_t)u64_min(arg_number(c, "replicas", 0), UINT32_MAX);
-	return facts->settings.default_replicas;
+	if (arg_bool(c, "automatic_replicas"))
+		return automatic;
+	if (arg_is_set(c, "replicas") || arg_is_set(c, "pool") || arg_is_set(c, "copies") ||
+	    !(settings.default_replicas || settings.has_automatic_replicas))
+		return (struct volume_wish){
+			.replicas = (uint32_t)u64_min(arg_number(c, "replicas", 0), UINT32_MAX)};
+	const bool exists = node_volume_get(n, uuid_format(&spec->id, id), &v, &why) == 0;
+	if (exists && !v.is_mirrored)
+		return (struct volume_wish){0};
+	if (settings.default_replicas || arg_is_set(c, "automatic_replicas"))
+		return (struct volume_wish){.replicas = settings.default_replicas};
+	/* A local volume needs no metastore and has no overcommit limit, so the default must not refuse what would have been one. */
+	const bool can_replicate = exists || (node_meta_is_usable(n) &&
+					      manager_placement_check(c->api->manager, &automatic, node_id(n),
+								      spec->size_bytes, &why) == 0);
+	return can_replicate ? automatic : (struct volume_wish){0};
 }
 
 /* `replicas` may come from the call, the cluster's default or a backup. */
@@ -84,8 +99,7 @@ static int replica_options_check(struct call *c, uint32_t replicas)
 int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
 			    const struct volume_wish *policy, bool *created, struct node_volume *v)
 {
-	struct volume_wish wish =
-		policy ? *policy : (struct volume_wish){.replicas = replicas_wanted(c, asked)};
+	struct volume_wish wish = policy ? *policy : wish_default(c, asked);
 	struct volume_spec keyed = *asked;
 	const struct volume_spec *spec = &keyed;
 	int err = replica_options_check(c, wish.replicas);
@@ -116,7 +130,9 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 
 int volume_placement_check(struct call *c, const struct volume_spec *spec)
 {
-	if (arg_is_set(c, "copies") + arg_is_set(c, "pool") + (arg_number(c, "replicas", 0) > 0) > 1) {
+	if (arg_is_set(c, "copies") + arg_is_set(c, "pool") +
+		    (arg_number(c, "replicas", 0) > 0 || arg_bool(c, "automatic_replicas")) >
+	    1) {
 		c->why = (struct node_why){
 			"a volume takes either one pool, a list of pools, or a replica count",
 			"give only one of \"pool\", \"copies\" (--pools) and \"replicas\""};

@@ -39,7 +39,21 @@ int wish_take(struct call *c, struct volume_wish *w)
 		return why_set(&c->why, OXE_INVAL,
 			       "the minimum of in-sync replicas must be between 1 and the replica count");
 	w->min_in_sync = (uint32_t)arg_number(c, "min_in_sync", w->min_in_sync);
-	return placement_take(c, w);
+	const uint32_t had = w->replicas;
+	const int err = placement_take(c, w);
+	if (arg_bool(c, "automatic_replicas")) {
+		w->replicas = (uint32_t)u64_max(u64_max(w->replicas, had), 1);
+		w->has_automatic_minimum |= !w->automatic_from;
+		w->automatic_from = w->automatic_from ?: w->replicas;
+	} else if (arg_is_set(c, "replicas") || arg_is_set(c, "automatic_replicas")) {
+		/* A minimum that nobody asked for must not refuse the count, nor make every reboot a pause. */
+		if (w->has_automatic_minimum && !arg_is_set(c, "min_in_sync") &&
+		    w->replicas < AUTOMATIC_REPLICAS_MAX)
+			w->min_in_sync = 0;
+		w->automatic_from = 0;
+	}
+	w->has_automatic_minimum &= w->automatic_from && !arg_is_set(c, "min_in_sync");
+	return err;
 }
 
 /* Both settings are allowed, and seldom meant. */
@@ -59,7 +73,12 @@ int volume_wish_patch(struct call *c)
 {
 	struct node_volume v;
 	struct volume_wish wish;
-	int err = node_volume_wish(c->api->node, param(c, 0), &wish, &c->why);
+	int err = arg_bool(c, "automatic_replicas") ? node_volume_get(c->api->node, param(c, 0), &v, &c->why)
+						    : 0;
+	if (!err)
+		err = node_volume_wish(c->api->node, param(c, 0), &wish, &c->why);
+	if (!err && arg_bool(c, "automatic_replicas") && v.is_mirrored && !wish.replicas)
+		wish.replicas = v.mirror.copy_count; /* those that were placed by hand all stay */
 	if (!err)
 		err = wish_take(c, &wish);
 	if (!err)

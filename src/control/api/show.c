@@ -218,6 +218,8 @@ static struct js *show_wish(const struct volume_wish *w)
 	js_set_text(o, "spread", wish_spread_name(w->spread));
 	js_set_text(o, "locality", wish_locality_name(w->locality));
 	js_set_text(o, "tags", w->tags);
+	if (w->automatic_from)
+		js_set_bool(o, "is_automatic", true);
 	return o;
 }
 

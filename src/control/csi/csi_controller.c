@@ -142,8 +142,8 @@ CSI_VERB(controller_modify)
 				  csi_class_query(c, &class,
 						  strcmp(class.locality, "strict") == 0 ? primary : NULL)));
 	}
-	if (needs_other_pools || class.replicas != was.replicas || class.min_in_sync || *class.quorum ||
-	    strcmp(class.locality, was.locality) != 0) {
+	if (needs_other_pools || class.replicas != was.replicas || class.is_automatic != was.is_automatic ||
+	    class.min_in_sync || *class.quorum || strcmp(class.locality, was.locality) != 0) {
 		struct js *body = js_object();
 		csi_class_policy(&class, body);
 		csi_ask(c, "PATCH", csi_text(c, "%s/wish", target), body);

@@ -236,7 +236,8 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 		csi_class_policy(&w->class, body);
 		const struct js *mirror = js_get(volume, "mirror");
 		const char *quorum = csi_field(mirror, "quorum_setting");
-		if (!js_get(body, "min_in_sync") && csi_number(mirror, "min_in_sync") > 1)
+		if (!js_get(body, "min_in_sync") && !w->class.is_automatic &&
+		    csi_number(mirror, "min_in_sync") > 1)
 			js_set_u64(body, "min_in_sync", 1);
 		if (!js_get(body, "quorum") && *quorum && strcmp(quorum, "auto") != 0)
 			js_set_text(body, "quorum", "auto");
@@ -353,6 +354,9 @@ static void own_backup_choose(struct csi_call *c, struct creation *w)
 
 static const struct js *create(struct csi_call *c, struct creation *w)
 {
+	if (!w->class.has_replicas)
+		w->class.is_automatic =
+			js_true(js_get(csi_find(c, "/v1/cluster/settings"), "automatic_replicas"));
 	w->node = primary_choose(c, w);
 	if (w->claim)
 		own_backup_choose(c, w);

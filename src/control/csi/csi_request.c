@@ -184,8 +184,12 @@ static bool word_parse(struct csi_call *c, const Csi__Pair *p, char out[CSI_WORD
 static bool parameter_parse(struct csi_call *c, const Csi__Pair *p, struct csi_class *class)
 {
 	assert(p->value); /* protobuf-c gives "" for a missing one */
-	if (strcmp(p->key, "replicas") == 0)
-		return number_parse(c, p, QUANTITY_COUNT, &class->replicas);
+	if (strcmp(p->key, "replicas") == 0) {
+		class->has_replicas = true;
+		class->is_automatic = strcmp(p->value, "auto") == 0;
+		class->replicas = u64_max(class->replicas, 1);
+		return class->is_automatic || number_parse(c, p, QUANTITY_COUNT, &class->replicas);
+	}
 	if (strcmp(p->key, "min_in_sync") == 0)
 		return number_parse(c, p, QUANTITY_COUNT, &class->min_in_sync) &&
 		       (class->min_in_sync ||
@@ -267,6 +271,7 @@ struct csi_class csi_class_of(const struct js *volume)
 	const struct js *policy = js_get(js_get(volume, "mirror"), "wish"),
 			*limits = js_get(volume, "limits");
 	class.replicas = csi_number(policy, "replicas");
+	class.is_automatic = js_true(js_get(policy, "is_automatic"));
 	class.has_locality = true;
 	if (class.replicas) {
 		snprintf(class.spread, sizeof(class.spread), "%s", csi_field(policy, "spread"));
@@ -306,6 +311,8 @@ void csi_class_policy(const struct csi_class *class, struct js *body)
 	js_set_u64(body, "replicas", class->replicas);
 	if (!class->replicas)
 		return;
+	if (class->is_automatic)
+		js_set_bool(body, "automatic_replicas", true);
 	js_set_text(body, "spread", class->spread);
 	js_set_text(body, "locality", class->locality);
 	js_set_text(body, "tags", class->tags);
@@ -387,7 +394,9 @@ const char *csi_class_encryption_difference(const struct csi_class *class, const
 const char *csi_class_difference(const struct csi_class *class, const struct js *volume)
 {
 	const struct js *policy = js_get(js_get(volume, "mirror"), "wish");
-	if (csi_number(policy, "replicas") != class->replicas)
+	const bool follows_nodes =
+		class->is_automatic || (!class->has_replicas && js_true(js_get(policy, "is_automatic")));
+	if (!follows_nodes && csi_number(policy, "replicas") != class->replicas)
 		return "replicas";
 	if (class->replicas && strcmp(csi_field(policy, "spread"), class->spread) != 0)
 		return "spread";

@@ -45,6 +45,8 @@ struct csi_class {
 	bool has_locality;
 	uint64_t min_in_sync;	    /* 0: not given */
 	char quorum[CSI_WORD_SIZE]; /* "": not given */
+	bool has_replicas,
+		is_automatic; /* the class names a count; it follows the nodes, from `replicas` on */
 	bool allows_degraded;
 	bool restores_instantly;
 	bool takes_luks;		/* a claim may restore itself from a LUKS container */

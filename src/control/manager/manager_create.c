@@ -123,9 +123,14 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 	return err;
 }
 
-static int create(struct manager *m, const struct volume_wish *wish, const struct volume_spec *spec,
+static int create(struct manager *m, const struct volume_wish *asked, const struct volume_spec *spec,
 		  bool allows_degraded, bool *created, struct node_volume *out, struct node_why *why)
 {
+	struct volume_wish own = *asked, *wish = &own;
+	if (wish->automatic_from) {
+		wish->replicas = (uint32_t)u64_max(wish->replicas, AUTOMATIC_REPLICAS_MAX);
+		allows_degraded = true;
+	}
 	struct choice choice = {.allows_degraded = allows_degraded};
 	char pools[VIEW_REPLICAS_MAX * (UUID_TEXT_LEN + 1) + 1] = "";
 	const struct facts *facts = node_facts(m->node);
@@ -137,6 +142,15 @@ static int create(struct manager *m, const struct volume_wish *wish, const struc
 		if (err)
 			return err;
 		pools_print(choice.pools, choice.count, pools);
+		if (wish->automatic_from) /* what the caller has asked for may need more than there is now */
+			wish->automatic_from = wish->replicas =
+				wish->quorum == QUORUM_MAJORITY
+					? wish->replicas
+					: (uint32_t)u64_max(choice.count, wish->has_automatic_minimum
+										  ? 1
+										  : wish->min_in_sync);
+		if (wish->has_automatic_minimum)
+			wish->min_in_sync = manager_automatic_minimum(facts, choice.count);
 	}
 	err = node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
 	const bool is_fresh = choice.count && !choice.may_hold_data;

@@ -29,7 +29,7 @@ struct managed {
 /* A record to be changed. */
 struct order {
 	struct fact_volume next;
-	enum manager_todo todo;
+	enum manager_todo todo; /* MANAGER_REST: only the policy changes, and there is no deed */
 	struct fact_deed deed;
 	bool is_for_dead; /* CAUSE_HOME_DEAD, which is stored as DEED_HOME_SILENT so that every release reads it */
 	uint64_t rank; /* the highest is carried out first, */
@@ -62,6 +62,7 @@ struct manager {
 	size_t order_count, order_capacity, order_next;
 	bool awaits_fail_over; /* this look saw a volume whose fail-over is not yet due */
 	bool sees_refusal;     /* and one whose writes a full pool refuses */
+	bool begins_new_cluster;
 	struct manager_rebalancing rebalancing;
 };
 
@@ -79,6 +80,12 @@ void managed_free_all(struct manager *m);
 /* Valid until the next one is added. */
 struct order *manager_order_add(struct manager *m, const struct fact_volume *f, enum manager_todo todo,
 				enum fact_deed_kind kind);
+
+/* manager_automatic.c. True: the volume's automatic count or minimum is to become that of `out`. `step` is planned for the present one. */
+bool manager_automatic_wish(const struct picture *p, const struct fact_volume *f,
+			    const struct manager_facts *facts, const struct manager_step *step,
+			    struct volume_wish *out);
+uint32_t manager_automatic_minimum(const struct facts *facts, uint32_t replicas);
 
 /* The last steps of a look (manager_balance.c). manager_rebalance() leaves the picture unfit for use, and returns when it wants the next look. */
 void manager_relieve(struct manager *m, struct picture *p);

@@ -288,6 +288,15 @@ static void decide_drop(struct manager *m, const struct fact_volume *f, const st
 	fact_unplace(&o->next, &o->deed.id);
 }
 
+static void decide_wish(struct manager *m, const struct picture *p, const struct fact_volume *f,
+			const struct volume_wish *wish)
+{
+	if (m->stats.leads && !manager_is_backing_off(m, &f->id, p->now_ns))
+		manager_order_add(m, f, MANAGER_REST, DEED_COPY_MISSING)->next.wish = *wish;
+	verdict_keep(m, p, f,
+		     &(struct verdict){.wait = WAITS_FOR_ITSELF, .until_ns = p->now_ns + INCOMING_NS});
+}
+
 static void act(struct manager *m, struct picture *p, const struct fact_volume *f,
 		const struct manager_facts *facts, const struct manager_step *step, struct verdict *out)
 {
@@ -310,6 +319,21 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 	struct verdict d;
 	picture_ask(p, f, &facts);
 	struct manager_step step = manager_plan(&facts);
+	struct fact_volume grown;
+	struct volume_wish wish;
+	const bool follows_nodes = manager_automatic_wish(p, f, &facts, &step, &wish);
+	if (follows_nodes && wish.replicas <= f->wish.replicas) {
+		decide_wish(m, p, f, &wish);
+		return;
+	}
+	if (follows_nodes) { /* it waits for its turn as any new replica does, whose order then stores the count */
+		grown = *f;
+		grown.wish = wish;
+		f = &grown;
+		picture_ask(p, f, &facts);
+		step = manager_plan(&facts);
+	}
+	step.wants_room |= f->wish.automatic_from && f->wish.replicas < AUTOMATIC_REPLICAS_MAX;
 	if (step.todo == MANAGER_ADD && !m->gives_turns) { /* a more endangered volume may yet be found */
 		struct managed *v = managed_get(m, &f->id);
 		list_del(&v->link);
@@ -339,6 +363,8 @@ static void decide(struct manager *m, struct picture *p, const struct fact_volum
 		d.wait = WAITS_FOR_ROOM;
 		d.until_ns = u64_min(d.until_ns, p->now_ns + INCOMING_NS);
 	}
+	if (follows_nodes) /* it has all that it was promised */
+		d.condition.reason = NULL;
 	verdict_keep(m, p, f, &d);
 }
 

@@ -1,6 +1,6 @@
 # What people want of volumes, pools and nodes is made so, by whoever leads.
 manager_lib = static_library('manager',
-  'balance.c', 'balance_full.c', 'manager_balance.c',
+  'balance.c', 'balance_full.c', 'manager_automatic.c', 'manager_balance.c',
   'manager.c', 'manager_create.c', 'manager_forecast.c', 'manager_hand_over.c',
   'manager_look.c', 'manager_move.c', 'manager_plan.c', 'manager_probe.c', 'manager_say.c', 'manager_what_if.c', 'picture.c', 'placement.c',
   include_directories: inc, dependencies: node_dep)

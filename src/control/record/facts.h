@@ -22,6 +22,7 @@
  *                             "first_placement", "size_revert";
  *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
+ *                             of an automatic count "automatic_from", "automatic_minimum";
  *                             of encrypted ones "encryption" (key_record.h)}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
@@ -318,6 +319,7 @@ struct fact_local {
 };
 
 struct fact_settings {
+	bool has_automatic_replicas; /* in place of default_replicas */
 	uint64_t revision;
 	uint32_t default_replicas; /* of a volume that is created without a placement; 0: it is local */
 };

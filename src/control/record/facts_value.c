@@ -155,6 +155,10 @@ static void wish_add(struct js *o, const struct fact_volume *v)
 	js_set_text(o, "spread", wish_spread_name(v->wish.spread));
 	js_set_text(o, "locality", wish_locality_name(v->wish.locality));
 	js_set_text(o, "tags", v->wish.tags);
+	if (v->wish.automatic_from) {
+		js_set_u64(o, "automatic_from", v->wish.automatic_from);
+		js_set_bool(o, "automatic_minimum", v->wish.has_automatic_minimum);
+	}
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		js_push_text(placed, uuid_format(&v->placed[i], text));
 	js_set(o, "placed", placed);
@@ -269,6 +273,8 @@ char *fact_local_value(const struct fact_local *local)
 char *fact_settings_value(const struct fact_settings *settings)
 {
 	struct js *o = record_begin();
+	if (settings->has_automatic_replicas)
+		js_set_bool(o, "automatic_replicas", true);
 	js_set_u64(o, "default_replicas", settings->default_replicas);
 	return record_end(o);
 }
@@ -416,6 +422,7 @@ int fact_settings_decode(const struct js *o, struct fact_settings *settings)
 	uint64_t replicas;
 	if (!js_u64(js_get(o, "default_replicas"), &replicas) || replicas >= VIEW_REPLICAS_MAX)
 		return OXE_CORRUPT;
+	settings->has_automatic_replicas = !replicas && js_true(js_get(o, "automatic_replicas"));
 	settings->default_replicas = (uint32_t)replicas;
 	return 0;
 }
@@ -507,6 +514,8 @@ static int wish_decode(const struct js *o, struct fact_volume *v)
 	    wish_locality_parse(locality, &w->locality) || tags_member(o, w->tags))
 		return OXE_CORRUPT;
 	w->replicas = (uint32_t)replicas;
+	w->automatic_from = (uint32_t)u64_min(document_u64(o, "automatic_from"), replicas);
+	w->has_automatic_minimum = w->automatic_from && js_true(js_get(o, "automatic_minimum"));
 	return placed_member(o, v);
 }
 

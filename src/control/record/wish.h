@@ -2,6 +2,7 @@
  * wish.h: what people want of copies, pools and nodes, said once and kept on record (facts.h); the manager makes it so (control/manager).
  *
  *     replicas    how many copies a volume is to have; 0: its copies are placed by hand
+ *                 An automatic count follows the nodes, up to three, and brings a minimum of two with the third (manager/manager_automatic.c)
  *     spread      no two of them: on one node (the usual), in one zone, in one pool
  *     locality    a copy on the volume's home: none (no matter), best-effort (when there is a pool for it), strict (it is a wish that is not met)
  *     tags        of a volume: what its copies' pools must have, all of them. "ssd,fast"
@@ -39,6 +40,9 @@ OX_CHECKED int tags_check(const char *tags);
 /* Is each that is wanted among those there are? */
 bool tags_cover(const char *have, const char *want);
 
+#define AUTOMATIC_REPLICAS_MAX 3u
+#define AUTOMATIC_MINIMUM      2u
+
 struct volume_wish {
 	uint32_t replicas;
 	enum wish_spread spread;
@@ -47,6 +51,9 @@ struct volume_wish {
 	/* These also hold for copies that are placed by hand. */
 	uint32_t min_in_sync;
 	enum wish_quorum quorum;
+	uint32_t
+		automatic_from; /* the count that it began with, and never falls below; 0: the count is fixed */
+	bool has_automatic_minimum;
 };
 
 /* Of a policy and, if replicas are placed by hand, their pools in any order. It is stored, so every release must compute the same. Never 0. */

@@ -189,8 +189,9 @@ static void order_creation(struct volume *v)
 {
 	char body[120];
 	snprintf(body, sizeof(body),
-		 "{\"name\":\"extra-%s\",\"size_bytes\":1048576,\"replicas\":3,\"allow_degraded\":%s}",
-		 v->name, world_chance(2) ? "true" : "false");
+		 "{\"name\":\"extra-%s\",\"size_bytes\":1048576,\"replicas\":3,\"%s\":%s}", v->name,
+		 v->wanted == 2 ? "automatic_replicas" : "allow_degraded",
+		 world_chance(2) ? "true" : "false");
 	if (api(NULL, "POST", body, "/v1/volumes") == 409)
 		api(NULL, "DELETE", NULL, "/v1/volumes/extra-%s", v->name);
 }

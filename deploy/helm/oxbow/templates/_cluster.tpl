@@ -24,6 +24,20 @@ NAME is a variable of the DaemonSet's first container, or an option that it gets
 {{- $value }}
 {{- end }}
 
+{{/* "true" unless a chart of 0.3.0 or older made the cluster. Under Argo CD it always is, so the daemon checks the metastore too. */}}
+{{- define "oxbow.isNewCluster" -}}
+{{- include "oxbow.installed" (list . "oxbow-node" "OXBOW_NEW_CLUSTER" "true" "") }}
+{{- end }}
+
+{{/* What looks like an install without a cluster may be an upgrade, whose older pods "required" would refuse. */}}
+{{- define "oxbow.clusterTls" -}}
+{{- if eq (toString .Values.network.tls) "auto" }}
+{{- include "oxbow.installed" (list . "oxbow-node" "--cluster-tls" (ternary "on" "required" (empty (include "oxbow.seesCluster" .))) "") | default "off" }}
+{{- else }}
+{{- include "oxbow.onOff" .Values.network.tls }}
+{{- end }}
+{{- end }}
+
 {{/* The Secret with the token that a scrape needs. Empty if it needs none, as in 0.2.0. */}}
 {{- define "oxbow.metricsSecret" -}}
 {{- $needsToken := dig "monitoring" "authentication" "auto" .Values.AsMap }}
@@ -63,14 +77,16 @@ NAME is a variable of the DaemonSet's first container, or an option that it gets
 {{- include "oxbow.nodes" (list .) | fromJsonArray | len }}
 {{- end }}
 
-{{/* The StorageClass's replica count. Its parameters cannot change, so `auto` keeps what an existing class has. */}}
+{{/* The StorageClass's replica count. Its parameters cannot change, so `auto` keeps what an existing class has, and
+a render without a cluster keeps the 3 that it has always had. */}}
 {{- define "oxbow.replicas" -}}
 {{- $class := .Values.storageClass }}
 {{- if ne (toString $class.replicas) "auto" }}
 {{- $class.replicas }}
 {{- else }}
 {{- $nodes := include "oxbow.nodeCount" . | int | default 3 }}
-{{- dig "parameters" "replicas" (min 3 $nodes) (lookup "storage.k8s.io/v1" "StorageClass" "" $class.name) }}
+{{- $isNew := and (include "oxbow.seesCluster" .) (include "oxbow.isNewCluster" .) }}
+{{- dig "parameters" "replicas" (ternary (min 3 $nodes) "auto" (empty $isNew)) (lookup "storage.k8s.io/v1" "StorageClass" "" $class.name) }}
 {{- end }}
 {{- end }}
 

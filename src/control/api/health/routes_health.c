@@ -1,6 +1,7 @@
 /* routes_health.c: the routes that show health: of the cluster, and of its volumes, pools and nodes. */
 #include "control/api/health/assess.h"
 #include "control/api/health/backup_problems.h"
+#include "control/backup/backup_protection.h"
 #include "control/api/health/census.h"
 #include "control/api/health/exposure.h"
 #include "control/api/health/machine.h"
@@ -445,6 +446,8 @@ struct census {
 	struct backup_problems backups;
 	struct js *imports;
 	uint64_t import_count, healthy_import_count;
+	const struct api *api;
+	uint64_t with_one_replica, without_minimum, without_backup;
 	struct census_cache *entries_to; /* or NULL */
 	bool needs_attention;
 };
@@ -506,6 +509,30 @@ static void import_add(struct census *census, const struct volume_report *volume
 	free(message);
 }
 
+/* What is unprotected by choice or by neglect. It needs no attention. */
+static void protection_add(struct census *census, const struct volume_report *volume)
+{
+	const struct facts *facts = node_facts(census->api->node);
+	const struct fact_volume *f = facts ? facts_volume(facts, &volume->id) : NULL;
+	if (!facts || document_find_id(facts, DOCUMENT_STANDBY, &volume->id))
+		return;
+	const uint64_t replicas = f ? u64_or(f->wish.replicas, volume->replica_count) : 1;
+	census->with_one_replica += replicas == 1;
+	census->without_minimum += f && replicas >= AUTOMATIC_REPLICAS_MAX &&
+				   f->wish.min_in_sync < AUTOMATIC_MINIMUM && !f->wish.has_automatic_minimum;
+	census->without_backup += !backup_protection_of(census->api->backups, &volume->id).wall_ns;
+}
+
+static struct js *show_protection(const struct census *census, const struct facts *facts)
+{
+	struct js *o = js_object();
+	js_set_u64(o, "with_one_replica", census->with_one_replica);
+	js_set_u64(o, "without_minimum", census->without_minimum);
+	js_set_u64(o, "without_backup", census->without_backup);
+	js_set_bool(o, "has_safe_defaults", manager_has_safe_defaults(&facts->settings));
+	return o;
+}
+
 static void census_add(void *ctx, const struct volume_report *volume)
 {
 	struct census *census = ctx;
@@ -515,6 +542,7 @@ static void census_add(void *ctx, const struct volume_report *volume)
 		census_entry_add(census->entries_to, &volume->id, verdict.health);
 	backup_problems_add_volume(&census->backups, census->s, volume);
 	import_add(census, volume, verdict.health);
+	protection_add(census, volume);
 	census->needs_attention |= verdict.needs_attention;
 	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
@@ -537,6 +565,7 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	struct node_meta_info meta;
 	struct survey s = survey_of_all(c, REPORT_BRIEF);
 	struct census census = {.s = &s,
+				.api = c->api,
 				.entries_to = entries_to,
 				.backups.list = js_array(),
 				.imports = js_array(),
@@ -586,6 +615,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set_u64(o, "import_count", census.import_count);
 	js_set_u64(o, "healthy_import_count", census.healthy_import_count);
 	js_set(o, "imports", census.imports);
+	if (node_facts(c->api->node))
+		js_set(o, "protection", show_protection(&census, node_facts(c->api->node)));
 	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
 	js_set(o, "left_out", other_volumes_left_out(&s));
 	js_set(o, "nodes", nodes.list);

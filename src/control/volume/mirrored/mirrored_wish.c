@@ -66,7 +66,9 @@ static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *wh
 	bool was_by_hand = !f->wish.replicas;
 	if (f->wish.replicas != e->was.replicas || f->wish.spread != e->was.spread ||
 	    f->wish.locality != e->was.locality || strcmp(f->wish.tags, e->was.tags) != 0 ||
-	    f->wish.min_in_sync != e->was.min_in_sync || f->wish.quorum != e->was.quorum) {
+	    f->wish.min_in_sync != e->was.min_in_sync || f->wish.quorum != e->was.quorum ||
+	    f->wish.automatic_from != e->was.automatic_from ||
+	    f->wish.has_automatic_minimum != e->was.has_automatic_minimum) {
 		why_set(why, OXE_NOTREADY, "the placement policy of %s has just been changed", f->name);
 		why->is_conflict = true;
 		return OXE_NOTREADY;

@@ -1,0 +1,116 @@
+#!/usr/bin/python3
+"""Somebody who names nothing gets replicas in a new cluster, and an existing cluster keeps its behaviour.
+
+tests/cluster/defaults_test.py [NAME ...]
+"""
+
+import contextlib
+import os
+import sys
+import unittest.mock
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import harness  # noqa: E402
+from etcd import etcd_running  # noqa: E402
+from harness import GIB, MIB, expect, wait_until  # noqa: E402
+from kubernetes import csi_test, one_fault_test  # noqa: E402
+
+
+def policy(node, name):
+    """The replica count, the minimum, and how many are in sync."""
+    mirror = clusters.mirror_of(node, name)
+    return mirror["wish"]["replicas"], mirror["min_in_sync"], len(clusters.members_of(node, name))
+
+
+def wait_policy(node, name, *wanted):
+    wait_until(lambda: policy(node, name) == wanted, f"{name} with the count, minimum and replicas {wanted}", 90, 0.1)
+
+
+def status_says(node, text):
+    def says():
+        done = node.cli("status", "--check", check=False)
+        return done.returncode == 0 and text in done.stdout
+
+    wait_until(says, f"a passing status with '{text}'", 90, 0.2)
+
+
+def volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster():
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack, unittest.mock.patch.dict(os.environ, OXBOW_NEW_CLUSTER="true"):
+        def join(index, size_bytes=GIB):
+            node = stack.enter_context(harness.running(clusters.Node(directory, index)))
+            node.pool_make(size_bytes)
+            return node
+
+        first = join(0, 4 * GIB)
+        wait_until(lambda: first.oxbow("cluster", "settings")["automatic_replicas"], "the defaults")
+        wait_until(lambda: clusters.pools_known(first), "the pool")
+        driver = stack.enter_context(one_fault_test.driver_beside(first, "driver"))
+        claim = csi_test.create(driver, "claim", 16 * MIB)
+        for name, *options in (("db",), ("bold", "--min-in-sync", "1"), ("fixed", "--replicas", "1"), ("local", "--pool", "p0")):
+            first.cli("volume", "create", name, "--size", "16M", *options)
+        first.cli("volume", "create", "large", "--size", "3G")
+        first.cli("volume", "create", "huge", "--size", "1T")
+        expect(not first.api.volume("local")["mirror"] and not first.api.volume("huge")["mirror"], "they are not local")
+        first.cli("volume", "delete", "huge", "--yes")
+        with first.connected("db") as client:
+            client.pwrite(b"x" * 4096, 0)
+            join(1)
+            wait_policy(first, "db", 2, 1, 2)
+            third = join(2)
+            for name, minimum in (("db", 2), ("claim", 2), ("bold", 1)):
+                wait_policy(first, name, 3, minimum, 3)
+            expect(client.pread(4096, 0) == b"x" * 4096, "the data")
+        expect(policy(first, "fixed") == policy(first, "large") == (1, 1, 1), "a count rose without leave, or without space")
+        expect(csi_test.create(driver, "claim", 16 * MIB).volume_id == claim.volume_id, "a repeat after the growth")
+        status_says(first, "3 volumes have only one replica")
+
+        first.cli("node", "drain", third.name, "--wait")
+        wait_policy(first, "db", 2, 1, 2)
+        first.cli("node", "uncordon", third.name)
+        wait_policy(first, "db", 3, 2, 3)
+        first.cli("volume", "set", "db", "--replicas", "1")
+        wait_policy(first, "db", 1, 1, 1)
+
+
+def a_cluster_from_init_makes_volumes_also_while_a_node_is_down():
+    with etcd_running(1) as etcd, clusters.joined(etcd, options=()) as (first, _, third):
+        first.cli("volume", "create", "db", "--size", "16M")
+        wait_policy(first, "db", 3, 2, 3)
+        third.kill()
+        wait_until(lambda: sum(node["is_alive"] for node in first.api.nodes()) == 2, "the end of its heartbeat", 90, 0.2)
+        first.cli("volume", "create", "late", "--size", "16M")
+        expect(policy(first, "late") == (2, 1, 2) and policy(first, "db")[:2] == (3, 2), "with a node down")
+        third.start()
+        wait_policy(first, "late", 3, 2, 3)
+        first.cli("cluster", "set", "--default-replicas", "0")
+        clusters.cluster_init(first, etcd)
+        expect(not first.oxbow("volume", "create", "local", "--size", "16M")["mirror"], "a repeated init has undone the setting")
+
+
+def another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults():
+    with clusters.cluster(alive=True) as (_, (first, *_)):
+        expect(not first.oxbow("volume", "create", "old", "--size", "16M")["mirror"], "it is replicated")
+        clusters.volume_make(first, name="placed")
+        for text in ("1 volume has only one replica", "1 volume has no minimum", "2 volumes have no backup", "cluster set --safe-defaults"):
+            status_says(first, text)
+        first.cli("cluster", "set", "--safe-defaults")
+        first.cli("volume", "create", "new", "--size", "16M")
+        first.cli("volume", "set", "old", "--replicas", "auto")
+        expect(first.oxbow("volume", "set", "placed", "--replicas", "auto")["mirror"]["wish"]["replicas"] == 3, "it would lose replicas")
+        for name in ("new", "old", "placed"):
+            wait_policy(first, name, 3, 2, 3)
+        expect(first.cli("status").stdout.count("unprotected:") == 1, "more than backups is missing")
+
+
+TESTS = (
+    volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
+    a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
+    another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults,
+)
+
+if __name__ == "__main__":
+    if reason := csi_test.why_not():
+        harness.skip(reason)
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
