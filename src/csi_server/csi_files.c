@@ -9,9 +9,11 @@
 #include <glob.h>
 #include <limits.h>
 #include <linux/magic.h>
+#include <linux/mount.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/syscall.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -125,5 +127,28 @@ static bool is_broken(const char *path, bool may_wait)
 	       (errno == EIO || errno == EROFS);
 }
 
-const struct csi_files csi_host_files = {file_read, paths_find,		 path_resolve,	   directory_make,
-					 is_broken, mount_unmount_begin, mount_unmount_end};
+static bool mount_bind(const char *source, const char *target, const char *flags)
+{
+	static const struct {
+		const char *flag;
+		uint64_t attribute;
+	} known[] = {{",ro", MOUNT_ATTR_RDONLY},
+		     {",nosuid", MOUNT_ATTR_NOSUID},
+		     {",nodev", MOUNT_ATTR_NODEV},
+		     {",noexec", MOUNT_ATTR_NOEXEC},
+		     {",nosymfollow", MOUNT_ATTR_NOSYMFOLLOW}};
+	struct mount_attr wanted = {0};
+	for (size_t i = 0; i < ARRAY_COUNT(known); i++)
+		wanted.attr_set |= strstr(flags, known[i].flag) ? known[i].attribute : 0;
+	const int fd = (int)syscall(SYS_open_tree, AT_FDCWD, source, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+	if (fd < 0)
+		return false;
+	const bool is_bound =
+		syscall(SYS_mount_setattr, fd, "", AT_EMPTY_PATH, &wanted, sizeof(wanted)) == 0 &&
+		syscall(SYS_move_mount, fd, "", AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH) == 0;
+	close(fd);
+	return is_bound;
+}
+
+const struct csi_files csi_host_files = {file_read, paths_find,		 path_resolve,	    directory_make,
+					 is_broken, mount_unmount_begin, mount_unmount_end, mount_bind};

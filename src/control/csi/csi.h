@@ -84,6 +84,9 @@ struct csi_files {
 	/* Around an unmount: the driver's background work lets go of the mount, within a few seconds, and leaves it alone. */
 	void (*unmount_begin)(const char *path);
 	void (*unmount_end)(const char *path);
+	/* A bind mount that has "ro", "nosuid", "nodev", "noexec" and "nosymfollow" from the start, as far as `flags` has them after a comma.
+	 * False: nothing was mounted, as always before Linux 5.12. */
+	bool (*bind)(const char *source, const char *target, const char *flags);
 };
 
 /* Set before the first call, and constant from then on. */

@@ -119,6 +119,11 @@ static const char *directory_make(const char *path)
 	return *path && take(&in, 1) != 255 ? NULL : "no space";
 }
 
+static bool mount_bind(const char *source, const char *target, const char *flags)
+{
+	return *source && *target && *flags && take(&in, 1) % 2;
+}
+
 static char *note_get(void *ctx, const char *key)
 {
 	static const char *const notes[] = {"block,1 0", "mount,6,ext4,0 0", ID " block,6 ro", " ", "x",
@@ -195,7 +200,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 	in = (struct input){data, data + size_bytes};
 	const struct csi_verb *verb = csi_verb_at((size_t)take(&in, 1));
 	static const struct csi_files files = {file_read, paths_find,	path_resolve, directory_make,
-					       is_broken, unmount_note, unmount_note};
+					       is_broken, unmount_note, unmount_note, mount_bind};
 	csi_settings = (struct csi_settings){.files = &files,
 					     .has_topology = size_bytes % 2,
 					     .max_volumes = size_bytes % 3,

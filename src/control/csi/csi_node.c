@@ -510,15 +510,21 @@ static bool is_read_only(struct csi_call *c, const Csi__NodePublishVolumeRequest
 }
 
 /* The flags that belong to a mount point. The others belong to the file system, and were applied when it was staged. */
-static void flags_apply(struct csi_call *c, const Csi__NodePublishVolumeRequest *q,
-			const struct csi_host *host, const char *target)
+static const char *flags_of(struct csi_call *c, const Csi__NodePublishVolumeRequest *q)
 {
-	static const char *const of_mount_point[] = {"nosuid",	 "nodev",      "noexec",     "noatime",
-						     "relatime", "nodiratime", "strictatime"};
+	static const char *const of_mount_point[] = {"nosuid",	 "nodev",      "noexec",      "noatime",
+						     "relatime", "nodiratime", "strictatime", "nosymfollow"};
 	const char *flags = is_read_only(c, q) ? ",ro" : "";
 	for (size_t i = 0; !csi_is_block(q->volume_capability) && i < ARRAY_COUNT(of_mount_point); i++)
 		if (csi_mount_has_flag(c, q->volume_capability->mount, of_mount_point[i]))
 			flags = csi_text(c, "%s,%s", flags, of_mount_point[i]);
+	return flags;
+}
+
+static void flags_apply(struct csi_call *c, const Csi__NodePublishVolumeRequest *q,
+			const struct csi_host *host, const char *target)
+{
+	const char *flags = flags_of(c, q);
 	if (*flags)
 		csi_run(c,
 			CSI_WORDS("mount", "-o", csi_text(c, "remount,bind%s", flags), target, unseen(host)));
@@ -635,7 +641,10 @@ CSI_VERB(node_publish)
 		csi_run(c, CSI_WORDS("install", "-DT", "-m", "0600", "/dev/null", target));
 	else
 		csi_directory_make(c, target);
-	csi_run(c, CSI_WORDS("mount", "--bind", source, target, unseen(&host)));
+	/* A mount reaches the host from the driver's container with the flags that it is made with. A later change stays in the container. */
+	const char *flags = flags_of(c, q);
+	if (!c->code && !(*flags && csi_settings.files->bind(source, target, flags)))
+		csi_run(c, CSI_WORDS("mount", "--bind", source, target, unseen(&host)));
 	flags_apply(c, q, &host, target);
 	if (!c->code)
 		return;
