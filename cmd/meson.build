@@ -27,7 +27,8 @@ executable('oxbow-bench', 'oxbow-bench.c', bench_sources, client_sources,
 
 if products
   # It runs inside nfs-ganesha, which has no sanitizer's library.
-  ganesha_preload = shared_module('oxbow-ganesha', '../src/csi_server/ganesha_preload.c', name_prefix: '', override_options: ['b_sanitize=none'],
+  ganesha_preload = shared_module('oxbow-ganesha', '../src/csi_server/ganesha_preload.c', '../src/csi_server/fs_reserve.c',
+    include_directories: inc, name_prefix: '', override_options: ['b_sanitize=none'],
     c_args: '-fno-sanitize=all', dependencies: dependency('threads'), install: true, install_dir: 'lib/oxbow')
   executable('oxbow-csi', 'oxbow-csi.c', csi_server_sources, operator_sources, client_sources, include_directories: inc,
     dependencies: [csi_dep, nvme_dep, meta_dep, host_dep, host_text_dep, openssl_dep, dependency('libcurl'), dependency('threads'), cc.find_library('grpc'), cc.find_library('gpr')],

@@ -4,6 +4,7 @@ csi_server_sources = files(
   'csi_process.c',
   'csi_server.c',
   'freezer.c',
+  'fs_reserve.c',
   'give_way.c',
   'mount_use.c',
   'nfs_server.c',

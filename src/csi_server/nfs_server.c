@@ -5,6 +5,7 @@
  *
  *     .oxbow-share/files      what clients see
  *     .oxbow-share/clients    the server's records of who may reclaim locks: v4recov, and v4old during a grace period
+ *     .oxbow-share/record     see ganesha_preload.h
  *
  * The server is only ever killed, so each start is a recovery. File handles contain the file system's UUID, which every node sees alike.
  */
@@ -12,17 +13,21 @@
 
 #include "base/log.h"
 #include "base/wording.h"
+#include "csi_server/fs_reserve.h"
+#include "csi_server/ganesha_preload.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/mount.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -35,7 +40,8 @@
  * notice a new server at once. It ends as soon as all have reclaimed. */
 #define CONFIG                                                                                               \
 	"NFS_CORE_PARAM { NFS_Port = %d; Protocols = 4; Enable_UDP = false; Enable_NLM = false;\n"           \
-	"  Enable_RQUOTA = false; Clustered = false; RPC_Ioq_ThrdMax = 32; }\n"                              \
+	"  Enable_RQUOTA = false; Enable_NFS_Stats = false; Clustered = false;\n"                            \
+	"  RPC_Ioq_ThrdMax = 32; }\n"                                                                        \
 	"NFS_KRB5 { Active_krb5 = false; }\n"                                                                \
 	"NFSV4 { Minor_Versions = 1; Lease_Lifetime = 90; Grace_Period = 30; Only_Numeric_Owners = true;\n"  \
 	"  RecoveryBackend = fs; RecoveryRoot = \"%s/" CSI_SHARE_FOLDER "/clients\";\n"                      \
@@ -45,6 +51,12 @@
 	"  Access_Type = RW; Squash = No_Root_Squash; SecType = sys; Protocols = 4; Transports = TCP;\n"     \
 	"  MaxRead = 1048576; MaxWrite = 1048576; PrefRead = 1048576; PrefWrite = 1048576;\n"                \
 	"  FSAL { Name = VFS; } }\n"
+
+/* With padding on the heap, calloc would write to half of the server's large, empty hash tables at each start. Setting that fixes the two
+ * thresholds, which must be above the buffer of a read or a write. */
+#define MALLOC_SETTINGS                                                                                      \
+	"MALLOC_ARENA_MAX=2", "MALLOC_TOP_PAD_=0", "MALLOC_MMAP_THRESHOLD_=2097152",                         \
+		"MALLOC_TRIM_THRESHOLD_=8388608"
 
 static void pause_briefly(void)
 {
@@ -117,8 +129,9 @@ static void records_remove(int folder_fd, const struct share *s)
 {
 	DIR *dir = fdopendir(folder_open(folder_fd, "."));
 	for (struct dirent *e; dir && (e = readdir(dir));)
-		if (!is_special(e->d_name) && !(s && will_reclaim(s, e->d_name)))
-			unlinkat(folder_fd, e->d_name, AT_REMOVEDIR);
+		if (!is_special(e->d_name) && !(s && will_reclaim(s, e->d_name)) &&
+		    unlinkat(folder_fd, e->d_name, AT_REMOVEDIR) != 0)
+			unlinkat(folder_fd, e->d_name, 0);
 	if (dir)
 		closedir(dir);
 }
@@ -128,6 +141,7 @@ static void folders_prepare(struct csi_call *c, const struct share *s, const cha
 {
 	enum { ROOT, OURS, FILES, CLIENTS, RECORDS, OLD, COUNT };
 	int fds[COUNT] = {folder_open(AT_FDCWD, root), -1, -1, -1, -1, -1};
+	const uint64_t reserve = fs_reserve_lend(fds[ROOT]);
 	struct stat st;
 	bool is_done =
 		fstat(fds[ROOT], &st) == 0 && (fds[OURS] = folder_ensure(fds[ROOT], CSI_SHARE_FOLDER)) >= 0;
@@ -145,13 +159,34 @@ static void folders_prepare(struct csi_call *c, const struct share *s, const cha
 	if (is_done) {
 		records_remove(fds[OLD], NULL);
 		records_remove(fds[RECORDS], s);
+		(void)mknodat(fds[OURS], PRELOAD_SPARE_RECORD, S_IFREG | 0600, 0); /* or at a later start */
+		/* A killed server's last change may be asked for again, and then seem to need no sync. */
+		(void)syncfs(fds[ROOT]);
+	} else if (errno == ENOSPC) {
+		csi_fail(c, CSI_NO_ROOM,
+			 "volume %s has too few free inodes or blocks for the folder " CSI_SHARE_FOLDER
+			 ", which ReadWriteMany needs: expand the claim",
+			 s->volume_id);
 	} else {
 		csi_fail(c, CSI_INTERNAL, "cannot prepare the folder " CSI_SHARE_FOLDER " on volume %s: %s",
 			 s->volume_id, strerror(errno));
 	}
+	fs_reserve_restore(fds[ROOT], reserve);
 	for (size_t i = 0; i < COUNT; i++)
 		if (fds[i] >= 0)
 			close(fds[i]);
+}
+
+/* ext4 delays a commit, in the hope of more changes, whenever another thread asks than the last time. The server's threads take turns even
+ * for a single client. XFS refuses the option. */
+static void commit_delay_remove(const char *root)
+{
+	const int fd = (int)syscall(SYS_fspick, AT_FDCWD, root, FSPICK_CLOEXEC);
+	if (fd < 0)
+		return;
+	if (syscall(SYS_fsconfig, fd, FSCONFIG_SET_STRING, "max_batch_time", "0", 0) == 0)
+		syscall(SYS_fsconfig, fd, FSCONFIG_CMD_RECONFIGURE, NULL, NULL, 0);
+	close(fd);
 }
 
 /* ---- the process ---- */
@@ -242,7 +277,9 @@ void nfs_server_start(struct csi_call *c, struct share *s)
 	/* It is kept from the host's D-Bus, and from a cache that may know the device as another volume's. */
 	const char *const *environment =
 		CSI_WORDS(csi_text(c, "LD_PRELOAD=%s", preload_find(c)), "BLKID_FILE=/dev/null",
-			  "DBUS_SYSTEM_BUS_ADDRESS=unix:path=/dev/null", "MALLOC_ARENA_MAX=2");
+			  "DBUS_SYSTEM_BUS_ADDRESS=unix:path=/dev/null", MALLOC_SETTINGS,
+			  csi_text(c, PRELOAD_FOLDER_VARIABLE "=%s/" CSI_SHARE_FOLDER, root));
+	commit_delay_remove(root);
 	folders_prepare(c, s, root);
 	config_write(c, s, root, config);
 	if (c->code)
