@@ -145,9 +145,10 @@ static void serve(struct csi_call *c, struct keeper *k)
 	k->admitted = js_object();
 	has_lost_a_client(k);
 	k->generation = csi_number(lease, "generation");
+	server_drain(s);
 	server_end(c, s, false);
 	const int64_t began_ms = csi_now_ms();
-	csi_node_stage(c, s->request, NULL);
+	csi_share_disk_stage(c, s->request);
 	const int64_t staged_ms = csi_now_ms();
 	csi_mounts_read(c, &host);
 	const struct csi_mount *disk = csi_mount_at(&host, s->request->staging_target_path);

@@ -166,14 +166,27 @@ static bool nfs_mount(struct share *s, const char *node_id, const char *target)
 {
 	char source[UUID_TEXT_LEN + sizeof(CSI_SHARE_SOURCE)];
 	snprintf(source, sizeof(source), "%s" CSI_SHARE_SOURCE, s->volume_id);
-	if (setns(s->net_fd, CLONE_NEWNET) == 0 && unshare(CLONE_NEWUTS) == 0 &&
-	    sethostname(node_id, strlen(node_id)) == 0 &&
-	    mount(source, target, "nfs4", 0, MOUNT_OPTIONS) == 0)
-		return true;
-	if (errno != ETIMEDOUT && errno != EIO) /* the cause of those is known elsewhere */
+	struct csi_call c = {0};
+	list_init(&c.memory);
+	const Csi__MountVolume *how = s->request->volume_capability->mount;
+	const char *asked = csi_share_client_options(&c, how);
+	/* Pods' mounts inherit these on every kernel. */
+	const unsigned long flags = (csi_mount_has_flag(&c, how, "nosuid") ? MS_NOSUID : 0) |
+				    (csi_mount_has_flag(&c, how, "nodev") ? MS_NODEV : 0) |
+				    (csi_mount_has_flag(&c, how, "noexec") ? MS_NOEXEC : 0);
+	const bool is_mounted =
+		setns(s->net_fd, CLONE_NEWNET) == 0 && unshare(CLONE_NEWUTS) == 0 &&
+		sethostname(node_id, strlen(node_id)) == 0 &&
+		mount(source, target, "nfs4", flags, csi_text(&c, MOUNT_OPTIONS "%s", asked)) == 0;
+	/* The cause of ETIMEDOUT and EIO is known elsewhere. */
+	if (!is_mounted && errno == EINVAL && *asked)
+		share_fail(s, CSI_INVALID, "cannot mount volume %s: the kernel refuses the NFS options %s",
+			   s->volume_id, asked + 1);
+	else if (!is_mounted && errno != ETIMEDOUT && errno != EIO)
 		share_fail(s, CSI_INTERNAL, "cannot mount volume %s over NFS: %s", s->volume_id,
 			   strerror(errno));
-	return false;
+	csi_call_free(&c);
+	return is_mounted;
 }
 
 /* An idle kernel would find a new server only after a minute, too late to reclaim its locks. So it is given something to ask. */

@@ -40,7 +40,77 @@ void csi_share_admit(struct csi_call *c, const char *volume_id, const char *node
 	csi_ask(c, "PUT", csi_text(c, "/v1/volumes/%s/share/%s", volume_id, csi_escape(c, node)), body);
 }
 
-/* How the server mounts the volume. With "sync" it holds nothing that a fail-over could lose, or a planned move would have to write first. */
+/* ---- mount options ---- */
+
+enum option_use { FOR_DISK, FOR_CLIENT, ALWAYS_SET, REFUSED };
+
+/* A word that ends in "=" stands for every value. */
+static bool is_listed(struct csi_call *c, const char *option, const char *words)
+{
+	return strstr(words, csi_text(c, ",%s,", option)) ||
+	       strstr(words, csi_text(c, ",%.*s=,", (int)strcspn(option, "="), option));
+}
+
+static enum option_use option_use(struct csi_call *c, const char *option)
+{
+	if (is_listed(c, option,
+		      ",sync,async,ac,noac,actimeo=,acregmin=,acregmax=,acdirmin=,acdirmax=,cto,nocto,"
+		      "lookupcache=,rdirplus,nordirplus,rsize=,wsize=,timeo=,retrans=,"))
+		return FOR_CLIENT;
+	if (is_listed(c, option,
+		      ",vers=4,vers=4.1,nfsvers=4,nfsvers=4.1,minorversion=1,hard,intr,tcp,proto=tcp,"
+		      "noresvport,sec=sys,lock,local_lock=none,"))
+		return ALWAYS_SET;
+	if (is_listed(c, option,
+		      ",vers=,nfsvers=,minorversion=,soft,softerr,softreval,udp,rdma,proto=,port=,addr=,"
+		      "clientaddr=,resvport,nconnect=,max_connect=,sec=,xprtsec=,nolock,local_lock=,fsc=,"))
+		return REFUSED;
+	return FOR_DISK;
+}
+
+/* Each after a comma. One flag may hold several options. */
+static const char *options_for(struct csi_call *c, char *const *flags, size_t count, enum option_use use)
+{
+	size_t size_bytes = 1;
+	for (size_t i = 0; i < count; i++)
+		size_bytes += strlen(flags[i]) + 1;
+	char *options = csi_memory(c, size_bytes), *end = options;
+	for (size_t i = 0; i < count; i++)
+		for (char *rest = csi_text(c, "%s", flags[i]), *option; (option = strsep(&rest, ","));)
+			if (*option && option_use(c, option) == use)
+				end = stpcpy(stpcpy(end, ","), option);
+	return options;
+}
+
+const char *csi_share_client_options(struct csi_call *c, const Csi__MountVolume *disk)
+{
+	assert(disk->n_mount_flags > 0);
+	return options_for(c, disk->mount_flags, disk->n_mount_flags - 1, FOR_CLIENT);
+}
+
+/* "dirsync" makes changes of names durable, and the server syncs the rest itself. "sync" would commit two or three times for a call. */
+void csi_share_disk_stage(struct csi_call *c, const Csi__NodeStageVolumeRequest *disk)
+{
+	Csi__NodeStageVolumeRequest request = *disk;
+	Csi__VolumeCapability how = *disk->volume_capability;
+	Csi__MountVolume mount = *how.mount;
+	assert(mount.n_mount_flags > 0);
+	char *flags = csi_text(c, "dirsync%s,rw,nosymfollow",
+			       options_for(c, mount.mount_flags, mount.n_mount_flags - 1, FOR_DISK));
+	mount.mount_flags = &flags;
+	mount.n_mount_flags = 1;
+	how.mount = &mount;
+	request.volume_capability = &how;
+	csi_node_stage(c, &request, NULL);
+	if (c->code == CSI_EXISTS) { /* an older driver has mounted it */
+		c->code = CSI_OK;
+		csi_node_stage(c, disk, NULL);
+	}
+}
+
+/* ---- staging ---- */
+
+/* The claim's flags, and one more. Drivers up to 0.3.0 mount the volume with just these, and may resume the share after a rollback. */
 static Csi__VolumeCapability *disk_capability(struct csi_call *c, const Csi__MountVolume *asked)
 {
 	Csi__VolumeCapability *how = CSI_NEW(c, volume_capability);
@@ -66,6 +136,13 @@ void csi_share_stage(struct csi_call *c, const char *volume_id, const char *path
 			 "the staging path of a ReadWriteMany volume must have at most %u bytes, and no "
 			 "quotes, backslashes or line breaks",
 			 PATH_MAX_BYTES);
+	const char *refused = options_for(c, how->mount->mount_flags, how->mount->n_mount_flags, REFUSED);
+	if (*refused)
+		csi_fail(c, CSI_INVALID,
+			 "a ReadWriteMany volume is always a hard NFS 4.1 mount with locks, over Oxbow's own "
+			 "connection: remove %s from the mountOptions of its PersistentVolume and "
+			 "StorageClass",
+			 refused + 1);
 	bool is_staged = csi_share_read(c, volume_id, path, &host);
 	if (is_staged && strcmp(host.share, path) != 0)
 		csi_fail(c, CSI_PRECONDITION, "volume %s is staged at another path", volume_id);

@@ -44,6 +44,10 @@ bool csi_is_share(const Csi__VolumeCapability *how);
 bool csi_share_read(struct csi_call *c, const char *volume_id, const char *path, struct csi_host *out);
 void csi_share_stage(struct csi_call *c, const char *volume_id, const char *path,
 		     const Csi__VolumeCapability *how, Csi__Pair **secrets, size_t secret_count);
+/* These two take what csi_sharing->start was given. The first stages the volume for its server. */
+void csi_share_disk_stage(struct csi_call *c, const Csi__NodeStageVolumeRequest *disk);
+/* The claim's options for the NFS mount, each after a comma. */
+const char *csi_share_client_options(struct csi_call *c, const Csi__MountVolume *disk);
 /* Does nothing unless the volume was staged as a share at `path`, in this boot or an earlier one. */
 void csi_share_unstage(struct csi_call *c, const char *volume_id, const char *path);
 /* Lets the node mount it, also if it was cut off. */
