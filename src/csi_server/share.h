@@ -30,6 +30,7 @@
 #define SHARES_MAX	64 /* on one node, which may serve all of them */
 #define SHARE_PATH_SIZE 256
 #define SHARE_KILL_MS	2000 /* for a killed server to end, unless it waits for its volume */
+#define SHARE_DRAIN_MS	4000 /* for open calls. A storage pod has 10 s to end */
 /* In the share's network namespace. */
 #define SHARE_RELAY_PORT  2049
 #define SHARE_SERVER_PORT 2050
@@ -51,6 +52,8 @@ struct share {
 	/* Read by a signal handler too. */
 	atomic_int server_pid; /* 0: none */
 	atomic_uint disk_reads;
+	atomic_uint links;	 /* connections that a relay carries */
+	atomic_uint drains;	 /* while not 0, links finish their open calls and end, and none is made */
 	atomic_bool is_changing; /* the keeper mounts, grows or unmounts the volume */
 
 	/* The rest is under shares_lock(). */
@@ -109,6 +112,8 @@ const char *shares_listen(struct csi_call *c);
 int share_probe(const char *address);
 /* A connection to this node's server, or -1. */
 int share_server_connect(const struct share *s);
+/* After s->drains was raised. False: at the deadline a client may still lack an answer. Safe in a signal handler. */
+bool share_drain_await(const struct share *s, int64_t deadline_ms);
 
 /* ---- nfs_server.c ---- */
 

@@ -51,6 +51,22 @@ static void share_put(struct csi_call *c, const struct share *s, struct js *body
 		body);
 }
 
+/* Before a working server is ended: its clients get the answer to everything that it has done. */
+static void server_drain(struct share *s)
+{
+	if (!nfs_server_runs(s))
+		return;
+	s->drains++;
+	if (!share_drain_await(s, csi_now_ms() + SHARE_DRAIN_MS))
+		LOG_WARN("csi.share_interrupted",
+			 "the NFS server is stopped before every client has confirmed its answers",
+			 F_STR("of", s->volume_id));
+	shares_lock();
+	s->is_serving = false;
+	shares_unlock();
+	s->drains--;
+}
+
 /* Afterwards nothing of this driver has the volume open. A volume that is still this node's may only be pausing for a move of its primary. */
 static void server_end(struct csi_call *c, struct share *s, bool is_planned)
 {
@@ -83,6 +99,8 @@ static void retire(struct csi_call *c, struct keeper *k, bool is_planned)
 	const int64_t began_ms = csi_now_ms();
 	k->is_retiring = true;
 	s->is_changing = true;
+	if (is_planned)
+		server_drain(s);
 	server_end(c, s, is_planned);
 	const int64_t ended_ms = csi_now_ms();
 	csi_node_unstage(c, q, NULL);

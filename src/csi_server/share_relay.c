@@ -8,6 +8,7 @@
 #include "csi_server/share.h"
 
 #include "base/log.h"
+#include "csi_server/rpc_drain.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -28,6 +29,7 @@
 #define CONNECT_MS     2000
 #define HANDSHAKE_MS   5000
 #define LOOK_MS	       200 /* how soon a connection notices that it should end */
+#define DRAIN_LOOK_MS  10
 #define REDIAL_MS      50
 #define DISK_FRESH_MS  1000
 #define BUFFER_BYTES   (64 * KiB)
@@ -37,8 +39,9 @@
 
 struct end {
 	int fd;
-	SSL *tls;     /* NULL: plain */
-	short events; /* what it waits for */
+	SSL *tls;      /* NULL: plain */
+	short events;  /* what it waits for */
+	bool is_ready; /* a read may find something */
 };
 
 /* One connection, from a client to the server. */
@@ -50,6 +53,7 @@ struct link {
 	char server_id[UUID_TEXT_LEN + 1]; /* "": the server is here */
 	uint64_t generation;		   /* of the other node's lease */
 	bool is_guest;			   /* the client is another node */
+	struct rpc_drain drain;
 };
 
 static atomic_uint handshakes, guests;
@@ -58,10 +62,13 @@ static atomic_uint handshakes, guests;
 
 static void relay_thread_begin(void)
 {
-	sigset_t pipe;
-	sigemptyset(&pipe);
-	sigaddset(&pipe, SIGPIPE);
-	pthread_sigmask(SIG_BLOCK, &pipe, NULL);
+	sigset_t signals;
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGPIPE);
+	/* Their handler waits for this thread. */
+	sigaddset(&signals, SIGTERM);
+	sigaddset(&signals, SIGINT);
+	pthread_sigmask(SIG_BLOCK, &signals, NULL);
 	/* Dirty NFS pages are cleaned through this thread, so it must not wait for that when memory is short. */
 	prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
 }
@@ -240,44 +247,83 @@ static bool disk_answers(struct share *s)
 	return is_read;
 }
 
+/* One direction of a link. */
+struct flow {
+	struct end *from, *to;
+	int start, end; /* of what is still to be sent */
+	uint8_t *data;
+};
+
+/* Reads once if the buffer is empty, and writes once. False: the link has ended. */
+static bool flow_advance(struct link *l, struct flow *f)
+{
+	const bool is_from_server = f->from == &l->server;
+	if (f->start == f->end) {
+		f->start = f->end = 0;
+		if (is_from_server && rpc_drain_probe(&l->drain, f->data)) {
+			f->end = RPC_PROBE_BYTES;
+		} else if (f->from->is_ready) {
+			f->end = end_move(f->from, POLLIN, f->data, BUFFER_BYTES);
+			if (f->end < 0 ||
+			    (f->end && is_from_server && !*l->server_id && !disk_answers(l->share)))
+				return false;
+			f->from->is_ready = f->end && f->from->tls && SSL_has_pending(f->from->tls);
+			if (is_from_server)
+				rpc_drain_from_server(&l->drain, f->data, (size_t)f->end);
+			else
+				f->end = (int)rpc_drain_from_client(&l->drain, f->data, (size_t)f->end);
+		}
+	}
+	const int sent = f->end ? end_move(f->to, POLLOUT, f->data + f->start, f->end - f->start) : 0;
+	f->start += sent;
+	if (f->start == f->end)
+		f->from->events |= POLLIN;
+	else if (sent)
+		f->to->events |= POLLOUT;
+	return sent >= 0;
+}
+
 static void link_carry(struct link *l)
 {
-	struct flow {
-		struct end *from, *to;
-		int start, end;
-		uint8_t *data;
-	} flows[2] = {{&l->client, &l->server, .data = mem_alloc(BUFFER_BYTES)},
-		      {&l->server, &l->client, .data = mem_alloc(BUFFER_BYTES)}};
-	int64_t look_ms = 0;
-	for (bool is_open = true; is_open;) {
-		bool has_moved = false;
+	struct flow flows[2] = {{&l->client, &l->server, .data = mem_alloc(BUFFER_BYTES)},
+				{&l->server, &l->client, .data = mem_alloc(BUFFER_BYTES)}};
+	l->client.is_ready = l->server.is_ready = true; /* the handshake may have read ahead */
+	l->share->links++; /* before the first look at `drains`, so that no drain misses this link */
+	for (int64_t look_ms = 0;;) {
+		if (l->share->drains)
+			rpc_drain_begin(&l->drain);
 		l->client.events = l->server.events = 0;
-		for (struct flow *f = flows; is_open && f < flows + 2; f++) {
-			if (f->start == f->end) {
-				f->start = 0;
-				f->end = end_move(f->from, POLLIN, f->data, BUFFER_BYTES);
-				if (f->end > 0 && f->from == &l->server && !*l->server_id &&
-				    !disk_answers(l->share))
-					f->end = -1;
-			}
-			int sent = f->end > 0
-					   ? end_move(f->to, POLLOUT, f->data + f->start, f->end - f->start)
-					   : f->end;
-			is_open = sent >= 0;
-			has_moved |= sent > 0;
-			f->start += sent;
-		}
+		if (!flow_advance(l, &flows[0]) || !flow_advance(l, &flows[1]) ||
+		    l->drain.phase == RPC_DRAINED)
+			break;
+
+		int wait_ms = l->drain.phase == RPC_DROPPING ? DRAIN_LOOK_MS : LOOK_MS;
+		for (const struct flow *f = flows; f < flows + 2; f++)
+			if (f->start == f->end && f->from->is_ready)
+				wait_ms = 0;
 		struct pollfd fds[2] = {{l->client.fd, l->client.events, 0},
 					{l->server.fd, l->server.events, 0}};
-		if (is_open && !has_moved && poll(fds, 2, LOOK_MS) > 0)
-			is_open = !((fds[0].revents | fds[1].revents) & (POLLERR | POLLHUP));
-		if (is_open && csi_now_ms() >= look_ms) {
-			is_open = link_is_wanted(l);
+		poll(fds, 2, wait_ms);
+		if ((fds[0].revents | fds[1].revents) & (POLLERR | POLLHUP))
+			break;
+		l->client.is_ready |= fds[0].revents != 0;
+		l->server.is_ready |= fds[1].revents != 0;
+		if (csi_now_ms() >= look_ms) {
+			if (!link_is_wanted(l))
+				break;
 			look_ms = csi_now_ms() + LOOK_MS;
 		}
 	}
+	l->share->links--;
 	free(flows[0].data);
 	free(flows[1].data);
+}
+
+bool share_drain_await(const struct share *s, int64_t deadline_ms)
+{
+	while (s->links && csi_now_ms() < deadline_ms)
+		poll(NULL, 0, DRAIN_LOOK_MS);
+	return !s->links;
 }
 
 /* ---- TLS ---- */
@@ -308,7 +354,7 @@ static unsigned key_find(SSL *tls, const char *identity, unsigned char *key, uns
 	snprintf(l->node_id, sizeof(l->node_id), "%s", identity + UUID_TEXT_LEN + 1);
 	shares_lock();
 	struct share *s = share_find(volume_id);
-	if (s && s->is_serving && key_of(s, l->node_id)) {
+	if (s && s->is_serving && !s->drains && key_of(s, l->node_id)) {
 		snprintf(l->key, sizeof(l->key), "%s", key_of(s, l->node_id));
 		l->share = s;
 		s->threads++;
@@ -475,7 +521,7 @@ static bool server_dial(struct link *l)
 		shares_unlock();
 		if (is_over)
 			return false;
-		if (is_here || (is_elsewhere && *address))
+		if (!s->drains && (is_here || (is_elsewhere && *address)))
 			l->server.fd =
 				is_here ? share_server_connect(s) : socket_outside(address, socket_connect);
 		if (l->server.fd >= 0 && (is_here || handshake(l, &l->server)))

@@ -449,13 +449,20 @@ void shares_stop(void)
 {
 	pid_t children[SHARES_MAX];
 	size_t count = 0;
+	const int64_t began_ms = csi_now_ms();
+	bool is_drained = true;
+	for (struct share *s = shares; s < shares + SHARES_MAX; s++)
+		s->drains++;
+	for (const struct share *s = shares; s < shares + SHARES_MAX; s++)
+		is_drained &= share_drain_await(s, began_ms + SHARE_DRAIN_MS);
 	is_exiting = true;
-	int64_t began_ms = csi_now_ms();
+	/* A volume that hangs has been waited for already. */
+	const int64_t killed_ms = csi_now_ms() + (is_drained ? SHARE_KILL_MS : SHARE_KILL_MS / 4);
 	for (const struct share *s = shares; s < shares + SHARES_MAX; s++)
 		if (s->server_pid)
 			kill(s->server_pid, SIGKILL);
 	for (const struct share *s = shares; s < shares + SHARES_MAX; s++) {
-		pid_t child = nfs_server_kill(s, began_ms + SHARE_KILL_MS) && !s->is_changing ? -1 : _Fork();
+		pid_t child = nfs_server_kill(s, killed_ms) && !s->is_changing ? -1 : _Fork();
 		if (child == 0) {
 			execvp("oxbow", (char *const *)SHARE_DETACH_WORDS(s));
 			_exit(1);

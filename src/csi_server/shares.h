@@ -13,7 +13,7 @@ extern struct net_address shares_address;
 /* Sets csi_sharing, and resumes the shares that the notes in this directory name. The context of `programs` is replaced by a client of the daemon.
  * Returns when their servers have answered, or after 20 s. */
 void shares_start(const char *notes, const char *socket_path, const struct csi_outside *programs);
-/* Ends the NFS servers, within a few seconds even if their volumes hang. The mounts stay for the next driver. Safe in a signal handler. */
+/* Lets open calls finish and ends the NFS servers, within a few seconds even if their volumes hang. The mounts stay for the next driver. Safe in a signal handler. */
 void shares_stop(void);
 
 #endif
