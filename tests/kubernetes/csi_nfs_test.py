@@ -165,6 +165,12 @@ def stats(node, pod):
     return node.node("NodeGetVolumeStats", volume_id=pod.stage["volume_id"], volume_path=pod.path)
 
 
+def server_kill(node):
+    first = node.processes("ganesha.nfsd")
+    node.sh(f"kill -9 {' '.join(first)}")
+    until(lambda: node.processes("ganesha.nfsd") - first, "restart of the server")
+
+
 def two_nodes_share_files_and_locks_and_the_server_moves_when_its_node_unstages(a, b):
     volume, pods = mounted((a, b), "move")
     published = a.controller("ControllerGetVolume", volume_id=volume.volume_id).status.published_node_ids
@@ -257,6 +263,119 @@ def the_server_of_a_node_that_is_being_emptied_moves_after_its_replica(a, b):
     for node in (a, b):
         node.daemon.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
     all_leave((b, a), pods[::-1], [writer])
+
+
+def planned_restarts_and_moves_carry_out_no_call_twice(b, a):
+    """Each of these calls fails if it is repeated. The first server is in the container."""
+    calls = 'mkdir("d") && rename("d", "e") && symlink("x", "e/l") && link("e/l", "l") && unlink("l", "e/l") == 2 && rmdir("e")'
+    script = f'{calls} or die "$!" until -e "/tmp/node/calls.stop"'
+    volume, pods = mounted((a, b), "planned")
+    for node, pod in zip((a, b), pods):
+        node.sh(f"for i in 1 2 3; do cd $(mktemp -dp {pod.path}); perl -e '{script}' >>/tmp/node/calls.errors 2>&1 & done")
+
+    def none_failed(event):
+        for node, pod in zip((a, b), pods):
+            errors = node.sh(f"touch {pod.path}/ping; cat /tmp/node/calls.errors")
+            expect(not errors and len(node.processes("perl")) == 3, f"{node.name}, after {event}: {errors}")
+
+    for _ in range(2):
+        a.stop()
+        a.start()
+        none_failed("a restart")
+    for old, new in ((a, b), (b, a)):
+        old.daemon.api.call("PATCH", f"/v1/nodes/{old.name}", {"duty": "maintenance"})
+        until(lambda new=new: server(new, volume) == new.name, "new server")
+        none_failed("a move")
+        old.daemon.api.call("PATCH", f"/v1/nodes/{old.name}", {"duty": "serves"})
+    for node in (a, b):
+        node.sh("touch /tmp/node/calls.stop")
+        until(lambda node=node: not node.processes("perl"), "end of the calls")
+        said = node.run(f"cat /tmp/node/calls.errors; grep csi.share_interrupted.*{volume.volume_id} $OUT/csi.log")[1]
+        expect(not said, said)
+    all_leave((a, b), pods)
+
+
+def a_full_volume_becomes_shared_and_keeps_the_locks_of_a_node_that_joins(a, b):
+    """The last one is shared already, and runs out of inodes."""
+    blocks = "for size in 16M 1M 64K 4K; do while fallocate -l $size $((i += 1)); do :; done; done; perl -e '1 while mkdir \"d\" . $n++'"
+    inodes = "perl -e '1 while symlink \"x\", $n++'; [ $(stat -fc %d .) = 0 ]"
+    for name, how, mib, fill in (("ext4", FILES, 16, blocks), ("xfs", XFS, 320, blocks), ("inodes", FILES, 8, inodes)):
+        volume, (pod,) = mounted((a,), f"full-{name}", SHARED if fill == inodes else how, mib * MIB)
+        if fill == inodes:
+            a.leave(pod)
+            pod = a.pod(volume, how)
+            pod.begin()
+        a.sh(f"cd {pod.path}; touch lock; {fill}")
+        a.leave(pod)
+        pods = [node.pod(volume, mode(how, 5)) for node in (a, b)]
+        for pod in pods:
+            pod.begin()
+        lock = f"{pods[0].path}/lock"
+        holder = b.sh(f"(flock 9; exec sleep 1000) 9>>{lock} >/dev/null 2>&1 & echo $!")
+        until(lambda lock=lock: is_locked(a, lock), "lock")
+        for _ in range(2):
+            server_kill(a)
+            expect(is_locked(a, lock), f"{name}: the lock was lost")
+        expect("No space" in b.run(f"mkdir {pods[1].path}/more")[1], f"{name}: a pod has got the file system's reserve")
+        b.sh(f"kill {holder}")
+        all_leave((a, b), pods)
+
+
+def mount_options_hold_outside_the_drivers_container(_, node):
+    def flagged(how, *flags):
+        return {**how, "mount": {**how["mount"], "mount_flags": flags}}
+
+    def expect_options(path, *wanted):
+        options = node.sh(f"awk '$2 == \"{path}\" {{print $4}}' /proc/mounts").split(",")
+        expect(set(wanted) <= set(options), f"{path} has {options}")
+
+    how = flagged(SHARED, "nosuid,actimeo=7,commit=9", "nodev", "noexec", "nosymfollow", "nfsvers=4.1", "hard")
+    volume, (pod,) = mounted((node,), "options", how)
+    expect_options(pod.path, "rw", "nosuid", "nodev", "noexec", "nosymfollow", "acregmax=7")
+    expect_options(f"{pod.stage['staging_target_path']}/disk", "commit=9", "dirsync", "max_batch_time=0")
+    node.leave(pod)
+    for how, is_read_only in ((flagged(SHARED, "ro"), False), (FILES, True)):
+        pod = node.pod(volume, how)
+        pod.begin(readonly=is_read_only)
+        expect_options(pod.path, "ro")
+        node.leave(pod)
+    pod = node.pod(volume, SHARED)
+    for flag in ("nfsvers=4.2", "soft", "nolock", "addr=127.0.0.2", "actimeo=soon"):
+        said = expect_code(node, "INVALID_ARGUMENT", node.node, "NodeStageVolume", **pod.stage, volume_capability=flagged(SHARED, flag))
+        expect(flag in said, said)
+    all_leave((node,), [pod])
+
+
+def every_kind_of_change_is_committed_before_it_is_answered(a):
+    """ext4 would not commit by itself for an hour."""
+    _, (pod,) = mounted((a,), "commits", {**SHARED, "mount": {"mount_flags": ["commit=3600"]}})
+
+    def is_committed(change):
+        count = "awk '$3 ~ /^nvme/ {n += $8} END {print n}' /proc/diskstats"
+        before, after = a.sh(f"set -e; cd {pod.path}; sync; {count}; {change}; {count}").split()
+        return before != after
+
+    for change in (": >f", "echo more >>f", "truncate -s 2 f", ": >f", "chown 1 f", "chgrp 2 f", "chmod 4775 f", "chgrp 2 f", "touch -c f",
+                   "ln f g", "mv g h", "rm h", "mkdir d", "chmod 700 d", "rmdir d", "ln -s f l", "chown -h 1 l", "touch -h l",
+                   "mkfifo p", "chmod 600 p", "mknod c c 1 5", "chmod 600 c", "chown 1 c", "touch -h c"):
+        expect(is_committed(change), f"`{change}` was answered without a commit")
+    until(lambda: not is_committed("chgrp 2 f; chmod 775 f"), "repeated fsGroup without a commit")
+    all_leave((a,), [pod])
+
+
+def other_nodes_see_the_attributes_of_every_kind_of_file(a, b):
+    _, pods = mounted((a, b), "attributes")
+    here, kinds = f"set -e; cd {pods[0].path}/d", "file folder pipe device socket"
+    bind = 'perl -MSocket -e \'socket(S, AF_UNIX, SOCK_STREAM, 0); bind(S, pack_sockaddr_un("socket")) or die\''
+    b.sh(f"mkdir {pods[1].path}/d; {here}; touch file; mkdir folder; mkfifo pipe; mknod device c 1 5; {bind}; ln -s file link; ls -l")
+    server_kill(a)  # the next one gets their handles without their names
+    b.sh(f"{here}; chmod 751 {kinds}; chown -h 5:6 {kinds} link; touch -hd @1000 {kinds}; touch -hd @2000 link; touch -hmd @3000 link")
+    seen = a.sh(f"{here}; stat --cached=never -c %a,%u,%g,%Y {kinds} link").split()
+    expect(seen == ["751,5,6,1000"] * 5 + ["777,5,6,3000"], f"{seen}")
+    for text in ("one", "two"):
+        a.sh(f"{here}; echo {text} >file; touch -d 2037-01-01 file")
+        expect(b.sh(f"{here}; cat file") == text, "a file that is dated in the future has stayed in the other node's cache")
+    all_leave((a, b), pods)
 
 
 def only_the_nodes_that_mount_it_reach_it(a, b):
@@ -384,6 +503,12 @@ def it_grows_and_its_snapshots_and_clones_have_the_same_files_in_every_access_mo
     expect(a.sh(f"stat -c %u:%g {pods[0].path}/new") == "1000:2000", "the owner")
     expect(b.run(f"setpriv --reuid 1001 --regid 1001 --clear-groups touch {pods[1].path}/no")[0], "a stranger has written")
 
+    files = f"cd {pods[0].path}; stat --cached=never -c '%n %g %a %z' . old"
+    before = a.sh(files)
+    a.sh(f"chgrp -R 2000 {pods[0].path}; chmod -R g+rwX {pods[0].path}")
+    expect(a.sh(files) == before, f"a second pod's fsGroup has changed {before} to {a.sh(files)}")
+    expect(a.sh(f"stat -c %A {pods[0].path}/new").startswith("-rw-rw-"), "a second pod cannot write the first one's file")
+
     size = {"volume_id": volume.volume_id, "capacity_range": {"required_bytes": 2 * SIZE}}
     b.controller("ControllerExpandVolume", **size)
     b.node("NodeExpandVolume", **size, volume_path=pods[1].path)
@@ -476,6 +601,11 @@ TESTS = [
     restarts_of_the_server_the_drivers_and_the_daemons_cost_no_lock_and_no_handle,
     a_drain_moves_the_server_to_another_device_and_an_idle_pod_keeps_its_lock,
     the_server_of_a_node_that_is_being_emptied_moves_after_its_replica,
+    planned_restarts_and_moves_carry_out_no_call_twice,
+    a_full_volume_becomes_shared_and_keeps_the_locks_of_a_node_that_joins,
+    mount_options_hold_outside_the_drivers_container,
+    every_kind_of_change_is_committed_before_it_is_answered,
+    other_nodes_see_the_attributes_of_every_kind_of_file,
     only_the_nodes_that_mount_it_reach_it,
     no_node_hangs_when_the_volume_never_returns,
     a_driver_that_is_killed_at_any_step_finishes_the_call_next_time,
@@ -493,7 +623,7 @@ def main(names):
         keys_put(f"{directory}/key", OLD)
         with open(os.open(f"{directory}/secret", os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
             file.write("the secret of this test's cluster, and of no other")
-        options = ("--nvme-listed-hosts", f"--cluster-key-file={directory}/secret", f"--master-key-file={directory}/key")
+        options = ("--nvme-listed-hosts", "--overcommit=10000", f"--cluster-key-file={directory}/secret", f"--master-key-file={directory}/key")
         return clusters.Node(directory, index, f"10.0.9.1:{4420 + index}", options)
 
     def bound(test):
