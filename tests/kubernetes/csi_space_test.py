@@ -133,26 +133,29 @@ def a_shared_file_system_is_trimmed_and_outlives_a_full_pool():
 
 
 def a_shared_file_system_acknowledges_no_change_that_a_full_pool_loses():
-    """A volume for each change, since only the first one after the pool has filled can be lost."""
-    changes = {"mv file new": "test -e new", "unlink file": "test ! -e file", "mkdir new": "test -d new"}
+    """Each change is repeated until it fails, on a volume of its own."""
+    changes = ("rename $n, $n + 1", "mkdir $n + 1")
     with driver("--trim-every=off", "--share-listen=127.0.0.1:4421") as (it, _):
         pods = [pod_of(it, claim(it, f"v{i}", SHARED, 16), SHARED) for i in range(len(changes))]
         for pod in pods:
             pod.begin()
             os.chmod(pod.path, 0o777)
-            pod.write("kept")
+            os.mkdir(f"{pod.path}/0")
             it.daemon.api.snapshot_create(pod.id, "hourly")
         expect(pool_fill(it.daemon, POOL_MIB), "the pool is not full")
-        users = [subprocess.Popen(change.split(), cwd=pod.path, user=1000, stderr=subprocess.DEVNULL) for pod, change in zip(pods, changes)]
+        users = [subprocess.Popen(["perl", "-e", f"$n = 0; $n++ while !-e '/tmp/stop' && ({change}); print $n"], cwd=pod.path, user=1000,
+                                  stdout=subprocess.PIPE) for pod, change in zip(pods, changes)]
         wait_until(lambda: all(user.poll() is not None or f"no longer serves the volume over NFS of={pod.id}" in log_of(it)
                                for user, pod in zip(users, pods)), "the end of the changes or of their servers", 120, 0.5)
+        os.mkdir("/tmp/stop")
         it.daemon.api.volume_delete("hog")
-        for pod, user, (change, check) in zip(pods, users, changes.items()):
-            has_failed = user.wait()
+        for pod, user, change in zip(pods, users, changes):
+            count = int(user.communicate()[0])
             pod.end()
             pod.how = FILES
             pod.begin()
-            expect(has_failed or subprocess.call(check.split(), cwd=pod.path) == 0, f"`{change}` succeeded, and was lost")
+            found = max(map(int, os.listdir(pod.path)))
+            expect(found >= count, f"`{change}` succeeded {count} times, and the volume has {found}")
             pod.end()
 
 
