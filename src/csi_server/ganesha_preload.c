@@ -294,7 +294,7 @@ struct attributes {
 	struct timespec atime, creation, ctime, mtime;
 	uint64_t used_bytes, change;
 };
-enum { ATIME = 0x1000, MTIME = 0x8000, ATIME_NOW = 0x200000, MTIME_NOW = 0x400000 };
+enum { MODE = 0x80, ATIME = 0x1000, MTIME = 0x8000, ATIME_NOW = 0x200000, MTIME_NOW = 0x400000 };
 
 #define NS_PER_S  1000000000ull
 #define RECENT_NS 50000000ull /* several ticks of the clock that file times come from */
@@ -320,7 +320,7 @@ void posix2fsal_attributes_all(const struct stat *st, struct attributes *out)
 }
 
 /*
- * ---- The attributes of sockets, devices and symbolic links work. ----
+ * ---- The attributes of sockets, devices, folders and symbolic links are set as by the kernel. ----
  *
  * The server reaches a socket or a device by its folder and the name that it has last seen. That name may be another file's by now, and after a
  * restart there is none. So where it opens that folder it gets the file itself, and the name is ignored.
@@ -333,6 +333,7 @@ struct status {
 extern int posix2fsal_error(int cause) __attribute__((weak));
 int vfs_fsal_open(void *object, int flags, int *code);
 int vfs_open_by_handle(void *file_system, void *handle, int flags, int *code);
+struct status fsal_setattr(void *object, bool bypass, void *state, struct attributes *wanted);
 struct status vfs_getattr2(void *object, struct attributes *out);
 struct status vfs_setattr2(void *object, bool bypass, void *state, struct attributes *wanted);
 
@@ -389,9 +390,22 @@ struct status vfs_getattr2(void *object, struct attributes *out)
 	return status;
 }
 
+/* To a user's chgrp the server adds a mode without setuid and setgid, even for a folder. The kernel clears those itself, where it should. */
+static _Thread_local bool keeps_mode;
+
+struct status fsal_setattr(void *object, bool bypass, void *state, struct attributes *wanted)
+{
+	keeps_mode = is_layout_known && !(wanted->valid & MODE);
+	const struct status status = NEXT(fsal_setattr)(object, bypass, state, wanted);
+	keeps_mode = false;
+	return status;
+}
+
 /* The server answers that it has set a symbolic link's times, and has done nothing. */
 struct status vfs_setattr2(void *object, bool bypass, void *state, struct attributes *wanted)
 {
+	if (keeps_mode)
+		wanted->valid &= ~(uint64_t)MODE;
 	subject = (struct subject){.object = object};
 	struct status status = HIDDEN(vfs_module, vfs_setattr2)(object, bypass, state, wanted);
 	subject = (struct subject){0};

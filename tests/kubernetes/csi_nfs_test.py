@@ -372,6 +372,9 @@ def other_nodes_see_the_attributes_of_every_kind_of_file(a, b):
     b.sh(f"{here}; chmod 751 {kinds}; chown -h 5:6 {kinds} link; touch -hd @1000 {kinds}; touch -hd @2000 link; touch -hmd @3000 link")
     seen = a.sh(f"{here}; stat --cached=never -c %a,%u,%g,%Y {kinds} link").split()
     expect(seen == ["751,5,6,1000"] * 5 + ["777,5,6,3000"], f"{seen}")
+    b.sh(f"{here}; chmod 6775 file folder; setpriv --reuid 5 --regid 6 --groups 7 chgrp 7 file folder")
+    seen = a.sh(f"{here}; stat --cached=never -c %a file folder").split()
+    expect(seen == ["775", "6775"], f"after a user's chgrp: {seen}")
     for text in ("one", "two"):
         a.sh(f"{here}; echo {text} >file; touch -d 2037-01-01 file")
         expect(b.sh(f"{here}; cat file") == text, "a file that is dated in the future has stayed in the other node's cache")
@@ -623,7 +626,8 @@ def main(names):
         keys_put(f"{directory}/key", OLD)
         with open(os.open(f"{directory}/secret", os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
             file.write("the secret of this test's cluster, and of no other")
-        options = ("--nvme-listed-hosts", "--overcommit=10000", f"--cluster-key-file={directory}/secret", f"--master-key-file={directory}/key")
+        options = ("--nvme-listed-hosts", "--overcommit=10000", f"--cluster-key-file={directory}/secret",
+                   f"--master-key-file={directory}/key")
         return clusters.Node(directory, index, f"10.0.9.1:{4420 + index}", options)
 
     def bound(test):
