@@ -1,0 +1,111 @@
+"""The plugin's command line."""
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+import sys
+
+from . import adopt, console, rollback
+from .cluster import Failure, connected
+
+VERBS = {"adopt": adopt.run, "console": console.run, "restore": rollback.run, "rollback": rollback.run}
+KUBECTL_OPTIONS = ("--context", "--kubeconfig", "--as", "--as-group")
+EPILOG = """Any other command runs in a storage pod, such as `kubectl oxbow volume list`. `kubectl oxbow help` lists those.
+Every command takes kubectl's --context, --kubeconfig, --as and --as-group, and --on NODE to choose the storage pod.
+Set OXBOW_NAMESPACE if Oxbow's namespace is not found."""
+
+
+def parser_make() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="kubectl oxbow", epilog=EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter)
+    verbs = parser.add_subparsers(dest="verb", required=True, metavar="COMMAND")
+
+    def verb_add(name: str, summary: str) -> argparse.ArgumentParser:
+        return verbs.add_parser(name, help=summary, description=summary, allow_abbrev=False)
+
+    move = verb_add("adopt", "move claims from another driver to Oxbow, under their names")
+    move.add_argument("claims", nargs="*", metavar="NAMESPACE/CLAIM")
+    move.add_argument("--class", dest="old_class", metavar="CLASS", help="all claims of this StorageClass")
+    move.add_argument("--to", default="oxbow", metavar="CLASS", help="the new StorageClass [%(default)s]")
+    move.add_argument("--size", default="0", help="make the new volumes at least this large, such as 20Gi")
+    move.add_argument("--node", default="", help="the node that has the files of a hostPath volume that no pod uses")
+    move.add_argument("--verify-all", action="store_true", help="during the stop, also compare the files that have not changed")
+    end = move.add_mutually_exclusive_group()
+    end.add_argument("--finish", action="store_true", help="give up the way back, and end the protection of the new volumes")
+    end.add_argument("--undo", action="store_true", help="move the claims back to their old volumes")
+    move.add_argument("--discard-changes", action="store_true", help="with --undo: do not copy back what was written to Oxbow")
+
+    revert = verb_add("rollback", "stop a claim's pods, revert it to a snapshot, and start them")
+    revert.add_argument("claims", nargs=1, metavar="NAMESPACE/CLAIM")
+    revert.add_argument("source", metavar="SNAPSHOT", help="the name of a VolumeSnapshot, or of a snapshot in Oxbow")
+
+    restore = verb_add("restore", "stop a claim's pods, restore a backup into it, and start them")
+    restore.add_argument("claims", nargs=1, metavar="NAMESPACE/CLAIM")
+    restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's latest]")
+    restore.add_argument("--target", help="look only in this backup target")
+
+    for verb in (move, revert, restore):
+        verb.add_argument("-n", "--namespace", help="all claims of this namespace, or those named" if verb is move else "of the claim")
+        verb.add_argument("--dry-run", action="store_true", help="only show the plan")
+        verb.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+        verb.add_argument("--timeout", type=int, default=600, metavar="SECONDS", help="for each wait, except for copying [%(default)s]")
+
+    browse = verb_add("console", "open the web console")
+    browse.add_argument("--port", type=int, help="the local port [any free one]")
+    browse.add_argument("--role", default="admin", choices=("read", "operate", "admin"))
+    browse.add_argument("--no-browser", action="store_true", help="only print the link")
+    return parser
+
+
+def options_parse(words: list[str]) -> argparse.Namespace:
+    parser = parser_make()
+    options = parser.parse_args(words or ["--help"])
+    if options.verb == "adopt" and not options.claims and not options.namespace and options.old_class is None:
+        parser.error("name claims, a namespace with -n, or a StorageClass with --class")
+    if options.verb == "adopt" and options.discard_changes and not options.undo:
+        parser.error("--discard-changes needs --undo")
+    for i, word in enumerate(getattr(options, "claims", [])):
+        namespace, _, name = word.rpartition("/")
+        namespace = namespace or options.namespace
+        if not namespace or not name or options.namespace not in (None, namespace):
+            parser.error(f'"{word}": name a claim as NAMESPACE/CLAIM, or as CLAIM with -n NAMESPACE')
+        options.claims[i] = (namespace, name)
+    return options
+
+
+def run(arguments: list[str]) -> None:
+    kubectl, node, words, rest = ["kubectl"], "", [], iter(arguments)
+    for word in rest:
+        option, has_value, value = word.partition("=")
+        if word == "--":
+            words += [word, *rest]
+        elif option not in (*KUBECTL_OPTIONS, "--on"):
+            words.append(word)
+        elif not (value := value if has_value else next(rest, "")):
+            parser_make().error(f"{option} needs a value")
+        elif option == "--on":
+            node = value
+        else:
+            kubectl.append(f"{option}={value}")
+    if len(words) > 2 and words[0] in ("-n", "--namespace") and words[2] in VERBS:  # as with kubectl's own verbs
+        words = [words[2], *words[:2], *words[3:]]
+    options = options_parse(words) if not words or words[0] in (*VERBS, "-h", "--help") else None
+    with connected(kubectl, node) as cluster:
+        if options:
+            cluster.timeout_s = getattr(options, "timeout", cluster.timeout_s)
+            VERBS[options.verb](cluster, options)
+            return
+        # A terminal lets the command ask for confirmation, but would mix its two outputs and change their line ends.
+        command = cluster.oxbow_command(words, "-it" if all(map(os.isatty, (0, 1, 2))) else "-i")
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    os.execvp(command[0], command)
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        run(sys.argv[1:])
+    except (Failure, OSError) as why:
+        sys.exit(f"error: {why}")
+    except KeyboardInterrupt:
+        sys.exit(130)
