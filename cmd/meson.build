@@ -34,6 +34,13 @@ if products
     link_depends: ganesha_preload, install: true)
 endif
 
+plugin_modules = []
+foreach module : ['adopt', 'adoption', 'cluster', 'console', 'copier', 'hold', 'main', 'rollback']
+  plugin_modules += files('../deploy/kubectl/kubectl_oxbow' / module + '.py')
+endforeach
+custom_target(output: 'kubectl-oxbow', command: [find_program('../deploy/kubectl/pack'), '@OUTPUT@'], depend_files: plugin_modules,
+  install: true, install_dir: get_option('bindir'), install_mode: 'rwxr-xr-x')
+
 # dist/oxbow.1 and dist/oxbow.bash are made by `oxbow generate`; tests/cli_test.py holds them against it.
 install_man('../dist/oxbow.1', '../dist/oxbow-bench.1', '../dist/oxbow-csi.1', '../dist/oxbow-sim.1', '../dist/oxbowd.8')
 install_data('../dist/oxbow.bash', rename: 'oxbow',

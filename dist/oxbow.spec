@@ -4,6 +4,9 @@
 %global unitdir %{_prefix}/lib/systemd/system
 # Fibers switch stacks in top-level assembly, whose symbols link-time optimisation does not see.
 %global _lto_cflags %{nil}
+# The kubectl plugin is a zip file after its first line, and nothing else needs Python.
+%global __brp_mangle_shebangs_exclude_from kubectl-oxbow
+%global __requires_exclude_from kubectl-oxbow
 
 Name:           oxbow
 Version:        0.4.0~dev
@@ -33,6 +36,7 @@ oxbowd, the daemon that runs on every storage node.
 %package client
 Summary:        Replicated block store (command-line client)
 Recommends:     ca-certificates nvme-cli
+Suggests:       python3
 
 %description client
 The oxbow command, which manages daemons and attaches volumes as block devices.
@@ -63,7 +67,7 @@ with fault injection.
 # npm fetches the web console's libraries. "rpmbuild --without console" needs no network.
 export OXBOW_CONSOLE=%{?with_console:required}%{!?with_console:no}
 meson setup --prefix=%{_prefix} --buildtype=plain -Db_pie=true -Dwerror=false obj
-ninja -C obj %{?_smp_mflags} cmd/oxbowd cmd/oxbow cmd/oxbow-bench cmd/oxbow-sim cmd/oxbow-csi
+ninja -C obj %{?_smp_mflags} cmd/oxbowd cmd/oxbow cmd/oxbow-bench cmd/oxbow-sim cmd/oxbow-csi cmd/kubectl-oxbow
 
 %install
 meson install -C obj --no-rebuild --destdir %{buildroot}
@@ -138,6 +142,7 @@ fi || :
 
 %files client
 %license LICENSE
+%{_bindir}/kubectl-oxbow
 %{_bindir}/oxbow
 %config(noreplace) %{_sysconfdir}/libvirt/hooks/qemu.d/oxbow
 %{unitdir}/oxbow-attach.service
