@@ -104,6 +104,7 @@ lifetime: lab-parts released-image ## in such a cluster, upgrade from 0.2.0, cut
 kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then the driver and the host packages: an hour
 	@scripts/build release
 	@tests/kubernetes/three_nodes_test.py
+	@tests/kubernetes/plugin_lab_test.py
 	@tests/kubernetes/csi_shared_test.py
 	@tests/kubernetes/csi_nfs_test.py
 	@tests/kubernetes/csi_many_test.py
