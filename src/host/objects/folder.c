@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "host/objects/blocking.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -163,28 +164,51 @@ static bool mount_point_find(const char *table, const char *path, char out[OBJEC
 	return true;
 }
 
-/* A new target is empty anyway, so only /etc/fstab tells that it would lie under an unmounted mount point. */
-static int fstab_check(struct folder_task *t)
+/* Replaces `out` with a deeper mount point above `path`, if one has a mount unit. systemd names such a unit after its path. */
+static void mount_unit_find(const char *path, char out[OBJECTS_URL_MAX])
+{
+	struct text unit = {0};
+	text_add(&unit, "/etc/systemd/system/");
+	for (size_t len = 2; len <= strlen(path); len++) {
+		const unsigned char c = (unsigned char)path[len - 1];
+		if (isalnum(c) || strchr("/:_", c) || (c == '.' && len > 2))
+			text_printf(&unit, "%c", c == '/' ? '-' : c);
+		else
+			text_printf(&unit, "\\x%02x", c);
+		if (len <= strlen(out) || (path[len] && path[len] != '/'))
+			continue;
+		struct stat status;
+		char *file = mem_printf("%s.mount", text_get(&unit));
+		if (stat(file, &status) == 0 && status.st_size > 0) /* else it is masked */
+			snprintf(out, OBJECTS_URL_MAX, "%.*s", (int)len, path);
+		free(file);
+	}
+	text_free(&unit);
+}
+
+/* The folder's content cannot show that its mount is missing: a new target is empty, and an old one may have a copy under the mount point. */
+static int configured_mount_check(struct folder_task *t)
 {
 	char wanted[OBJECTS_URL_MAX], mounted[OBJECTS_URL_MAX];
-	if (!mount_point_find("/etc/fstab", t->root, wanted) || !*wanted)
-		return 0;
-	char *real = realpath(wanted, NULL);
+	mount_point_find("/etc/fstab", t->root, wanted);
+	const size_t fstab_len = strlen(wanted);
+	mount_unit_find(t->root, wanted);
+	char *real = *wanted ? realpath(wanted, NULL) : NULL;
 	const bool is_unmounted =
-		real && mount_point_find("/proc/self/mounts", real, mounted) && strcmp(mounted, real) != 0;
+		real ? mount_point_find("/proc/self/mounts", real, mounted) && strcmp(mounted, real) != 0
+		     : *wanted && errno == ENOENT;
 	free(real);
-	return is_unmounted
-		       ? objects_fail(
-				 &t->request.cause, OXE_INVAL,
-				 "%s is in /etc/fstab, but is not mounted on this machine. Mount it first",
-				 wanted)
-		       : 0;
+	if (!is_unmounted)
+		return 0;
+	return objects_fail(&t->request.cause, t->is_new ? OXE_INVAL : OXE_NOTREADY,
+			    "%s %s, but is not mounted on this machine. Mount it first", wanted,
+			    strlen(wanted) == fstab_len ? "is in /etc/fstab" : "has a systemd mount unit");
 }
 
 static int root_open(struct folder_task *t)
 {
 	bool is_write = t->request.op == OBJECTS_PUT || t->request.op == OBJECTS_CREATE;
-	const int err = t->is_new && is_write ? fstab_check(t) : 0;
+	const int err = is_write ? configured_mount_check(t) : 0;
 	if (err)
 		return err;
 	t->root_fd = open(t->root, O_PATH | O_DIRECTORY | O_CLOEXEC);

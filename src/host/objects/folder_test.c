@@ -137,11 +137,17 @@ static void new_and_unmounted(void)
 	CHECK_OK(objects_put(beside, "repo.json", "x", 1, &why));
 	table_write("mounts", "mnt");
 	CHECK_OK(objects_put(store, "repo.json", "x", 1, &why));
+	struct objects *added = store_open("mnt/t", false, NS_PER_S);
+	CHECK_OK(objects_put(added, "pack", "x", 1, &why));
+	table_write("mounts", "other"); /* what it now sees is a copy under the mount point */
+	CHECK_ERR(objects_put(added, "later", "x", 1, &why), OXE_NOTREADY);
+	CHECK(access(path_of("mnt/t/later"), F_OK) != 0);
+	objects_close(added);
 	objects_close(store);
 	objects_close(beside);
 }
 
-TEST(no_target_is_made_under_a_mount_point_that_is_not_mounted)
+TEST(nothing_is_written_under_a_mount_point_that_is_not_mounted)
 {
 	run(new_and_unmounted);
 }
