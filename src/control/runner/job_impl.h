@@ -50,6 +50,9 @@ struct job_run {
 	uint32_t volume_calls;	   /* in flight */
 	uint64_t volume_silent_ns; /* since when none of them has ended */
 	bool is_stalled;	   /* it has lost its turn to that silence */
+	bool has_stalled;	   /* ever, on this node */
+	uint64_t turn_done_bytes;  /* its progress when it got its turn */
+	uint64_t stalled_bytes;	   /* of the memory budget, for the buffers that it keeps without a turn */
 	struct rate_limit limit;
 
 	struct fmutex saving;

@@ -42,12 +42,13 @@ static uint64_t turn_bytes(void)
 	return budget_fit(MEMORY_PER_TURN_BYTES / 4, 4);
 }
 
-static void turns_grant(struct jobs *js)
+static void turns_grant_among(struct jobs *js, bool has_stalled)
 {
 	struct job_run *run;
 	list_for_each (run, &js->runs, link) {
 		uint32_t *held = &js->turns_held[run->kind->is_routine];
-		if (!run->wants_turn || *held >= js->turns_max || !may_have_turn(js, run))
+		if (!run->wants_turn || run->has_stalled != has_stalled || *held >= js->turns_max ||
+		    !may_have_turn(js, run))
 			continue;
 		/* One job always runs, so that clients cannot keep a node from its backups. The end of a turn is what wakes the others. */
 		if ((js->turns_held[0] || js->turns_held[1]) && !budget_has_room(turn_bytes()))
@@ -60,8 +61,17 @@ static void turns_grant(struct jobs *js)
 	}
 }
 
+/* Jobs whose volumes hang again and again would otherwise take every turn, because they are the oldest. */
+static void turns_grant(struct jobs *js)
+{
+	turns_grant_among(js, false);
+	turns_grant_among(js, true);
+}
+
 int job_turn(struct job_run *run, struct node_why *why)
 {
+	if (!run->is_stalled)
+		run->turn_done_bytes = run->job.done_bytes;
 	run->wants_turn = !run->has_turn;
 	turns_grant(run->jobs);
 	if (!run->has_turn && run->job.state == JOB_RUNNING)
@@ -95,10 +105,12 @@ int job_volume_leave(struct job_run *run, struct node_why *why)
 	run->volume_silent_ns = rt_now_ns(node_rt(run->jobs->node));
 	int err = run->is_stalled ? job_turn(run, why) : 0;
 	run->is_stalled = false;
+	budget_return(BUDGET_JOBS, run->stalled_bytes);
+	run->stalled_bytes = 0;
 	return err;
 }
 
-/* A stalled job keeps its buffers, so only as many that have filled some give up their turns as there are turns. */
+/* A stalled job keeps its buffers, so beyond as many as there are turns, those that have filled some give way only while memory lasts. */
 void job_stall_check(struct job_run *run)
 {
 	const struct job_run *other;
@@ -107,14 +119,20 @@ void job_stall_check(struct job_run *run)
 	    rt_now_ns(node_rt(run->jobs->node)) < run->volume_silent_ns + STALL_NS)
 		return;
 	list_for_each (other, &run->jobs->runs, link)
-		holders += other->is_stalled && other->job.done_bytes;
+		holders += other->stalled_bytes != 0;
 	job_state_set(run, JOB_WAITING);
 	why_set(&run->job.why, OXE_NOTREADY, "its volume has not completed a read for 15 s");
 	why_hint(&run->job.why, "see 'oxbow volume why %.*s'", (int)strcspn(run->job.subject, "@"),
 		 run->job.subject);
-	run->is_stalled = !run->job.done_bytes || holders < run->jobs->turns_max;
-	if (run->is_stalled)
-		job_turn_end(run);
+	const bool has_buffers = run->job.done_bytes != run->turn_done_bytes;
+	if (has_buffers && holders >= run->jobs->turns_max && !budget_has_room(turn_bytes()))
+		return;
+	run->is_stalled = run->has_stalled = true;
+	if (has_buffers && !run->stalled_bytes) {
+		run->stalled_bytes = turn_bytes();
+		budget_take(BUDGET_JOBS, run->stalled_bytes);
+	}
+	job_turn_end(run);
 }
 
 /* ---- speed ---- */
