@@ -68,7 +68,7 @@ OX_CHECKED int repo_backup(struct target *target, const struct backup_info *info
 OX_CHECKED int repo_delete(struct target *target, const struct uuid *volume_id, const struct uuid *backup_ids,
 			   size_t count, struct objects_why *why);
 
-/* When the volume's Kubernetes claim was deleted; 0: it was not. Its backups stay as they are. */
+/* When the volume or its Kubernetes claim was deleted; 0: it was not. Its backups stay as they are. */
 OX_CHECKED int repo_deletion_set(struct target *target, const struct uuid *volume_id, uint64_t wall_ns,
 				 struct objects_why *why);
 OX_CHECKED int repo_deletion_get(struct target *target, const struct uuid *volume_id, uint64_t *wall_ns,

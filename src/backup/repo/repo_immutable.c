@@ -3,6 +3,7 @@
 
 #include "backup/objects/objects_versions.h"
 #include "backup/repo/repo_impl.h"
+#include "backup/repo/repo_schedules.h"
 #include "base/log.h"
 
 #include <inttypes.h>
@@ -58,7 +59,7 @@ static enum key_kind kind_of(const char *key)
 		return KEY_CONFIG;
 	if (starts_with(folder, "/log/"))
 		return KEY_RECORD;
-	if (starts_with(folder, "/packs/"))
+	if (starts_with(folder, "/packs/") || starts_with(after_id(key, "names/"), REPO_SCHEDULES_SUFFIX))
 		return KEY_PACK;
 	return starts_with(folder, "/staged/") || after_id(key, "names/") || after_id(key, "probe-") ||
 			       starts_with(key, PROBE_PREFIX)

@@ -3,7 +3,7 @@
  *
  * The empty object names/VOLUME-HASH says that a backup of that volume has a name or claim with that keyed hash. These objects only save reading:
  * a volume that has none is always read, and so are all volumes if no other has the name.
- * The object names/VOLUME.deleted says when that volume's claim was deleted.
+ * The object names/VOLUME.deleted says when that volume, or its claim, was deleted.
  */
 #include "backup/repo/repo_impl.h"
 
