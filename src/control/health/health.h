@@ -272,6 +272,8 @@ struct health_explanation {
 	char advice[320];  /* a sentence that `command` completes; "" if there is nothing to do */
 	char command[320];
 	bool needs_attention; /* Oxbow cannot make it healthy by itself right now */
+	/* The replica to go on with, if only a salvage helps and the choice is clear; else NULL. */
+	const struct replica_health_facts *salvage_from;
 };
 /* `next_node`: the new primary of NEXT_FAIL_OVER. */
 void health_explain(const struct volume_health_facts *f, const struct volume_health *h, enum health_next next,

@@ -102,6 +102,7 @@ static void advise_salvage(const struct volume_health_facts *f, const struct vol
 			advise_return(f, h, offline, out);
 		return;
 	}
+	out->salvage_from = h->cause == WHY_DIVERGED ? NULL : keep;
 	if (h->cause == WHY_DIVERGED)
 		PUT(out->advice,
 		    "Choose the replica to keep; writes that only the others have are lost. To keep "
@@ -172,6 +173,8 @@ static void explain_primary(const struct volume_health_facts *f, const struct vo
 {
 	const struct replica_health_facts *older = salvageable(f, h);
 	PUT(out->message, "its %s, %s, is unreachable", f->is_replicated ? "primary" : "node", f->primary);
+	if (f->is_replicated && next != NEXT_FAIL_OVER && !f->has_heartbeat)
+		out->salvage_from = older;
 	if (next == NEXT_FAIL_OVER) {
 		PUT(out->advice, "To fail over now");
 		PUT(out->command, "oxbow volume move %s --to %s", f->ref, next_node);
@@ -688,6 +691,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->command, "oxbow node list");
 		out->needs_attention = true;
 	}
+	if (f->is_cut_off || next == NEXT_NEEDS_METASTORE)
+		out->salvage_from = NULL;
 	/* Every repair is a change in the metastore, so no other command would work. */
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,
