@@ -726,6 +726,7 @@ def walk_backups(check, daemon, directory):
         check.call(method, f"/v1/targets/t{path}", status=404)
     source = "/v1/targets/t/claim-source?claim=shop%2Fdb"
     check.call("GET", source, status=404)
+    check.call("GET", "/v1/restore-plan?target=t", status=404)
     check.call("POST", "/v1/targets", target, status=201)
     check.call("GET", source, status=409)
     check.call("POST", "/v1/targets", target)
@@ -747,6 +748,7 @@ def walk_backups(check, daemon, directory):
     check.call("PATCH", job, {"limit_bytes_per_s": 0}, status=409)
     check.call("PATCH", f"/v1/jobs/{new_id()}", {"limit_bytes_per_s": 0}, status=404)
     check.call("GET", "/v1/backups/saved@b")
+    check.call("GET", "/v1/restore-plan")
     expect(check.call("GET", source)["starts_empty"], "a backup of another volume")
     check.call("GET", "/v1/targets/t/claim-source?claim=saved", status=400)
     walk_restores(check)
@@ -1187,6 +1189,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
             jsonschema.Draft4Validator.check_schema(schema)
             expect("anyOf" in schema or schema["type"] == "object", f"{name} is no object")
         queries = {"/v1/snapshot-space": f"?volumes={daemon.api.call('GET', '/v1/volumes/v')['id']}",
+                   "/v1/targets/{target}/claim-source": "?claim=shop%2Fdb",
                    "/v1/volumes/{volume}/snapshot-space": "?first=s&last=s"}
         resolver = jsonschema.RefResolver("", document)
         for path, item in document["paths"].items():

@@ -297,6 +297,25 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
         expect_backups(node, {"db@two": disk.digest()}, node.folder)
 
 
+def a_standby_fetches_its_damaged_blocks_again():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one")
+        standbys = {"local": (), "replicated": ("--replicas", "1")}
+        for name, more in standbys.items():
+            node.oxbow("backup", "restore", "db", name, "--standby", "--interval", "1", "--wait", *more)
+        for count in (1, 2):
+            rot_in_pool(node, disk.content[count * 64 * KIB:][:64])
+            for name in standbys:
+                wait_until(lambda n=name: node.oxbow("volume", "scrub", n, check=False).returncode == 0, "a scrub")
+            wait_until(lambda c=count: len(node.api.events("standby.repaired")) == 2 * c, "the repairs", 90, 0.2)
+            wait_until(lambda: all(node.api.volume(name)["health"] == "healthy" for name in standbys), "healthy standbys", 90, 0.2)
+        for name in standbys:
+            expect("damaged" not in node.text("volume", "promote", name), "the promotion warns")
+            expect(node.nbd_client(name).pread(MIB, 0) == disk.content, f"{name} differs")
+
+
 def a_damaged_standby_is_promoted_with_a_warning():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
@@ -304,6 +323,8 @@ def a_damaged_standby_is_promoted_with_a_warning():
         disk.back_up("one")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--wait")
         rot_in_pool(node, disk.content[:64])
+        for pack in packs(node.folder):  # so that it cannot repair itself
+            pack.unlink()
         wait_until(lambda: node.oxbow("volume", "scrub", "spare", check=False).returncode == 0, "a scrub")
         wait_until(lambda: node.api.volume("spare")["scrub"]["unreadable_bytes"], "the scrub's result")
         refused(node, "--standby", "volume", "why", "spare", status=0)
@@ -360,6 +381,7 @@ TESTS = (
     retention_spares_a_snapshot_that_is_being_backed_up,
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
+    a_standby_fetches_its_damaged_blocks_again,
     a_damaged_standby_is_promoted_with_a_warning,
     a_schedule_says_that_its_backup_was_deleted,
     a_schedule_whose_target_is_made_read_only_is_failing,

@@ -567,6 +567,56 @@ static void hung_plot(void)
 		AWAIT(shows(job_paths[i], "\"state\":\"done\""));
 }
 
+static void schedules_begin(void *machine)
+{
+	api_schedules_start(((struct machine *)machine)->api, NULL);
+}
+
+/* Each hangs in the middle of a backup by hand, and their scheduled backups queue behind those. */
+static void many_hung_plot(void)
+{
+	char name[16], path[64];
+	story_begin();
+	fiber_spawn_big(w.machines[0].rt, "schedules", schedules_begin, w.machines);
+	content_set(&story.now, 0, CONTENT_BLOCKS_MAX, 9);
+	must("POST", "/v1/volumes", "{\"name\":\"far\",\"size_bytes\":4096,\"copies\":\"b\"}");
+	must("POST", "/v1/volumes/far/move", "{\"node\":\"a\"}");
+	for (unsigned i = 0; i < 4; i++) {
+		snprintf(name, sizeof(name), "h%u", i);
+		snprintf(path, sizeof(path), "/v1/volumes/%s/backups", name);
+		must("POST", "/v1/volumes", "{\"name\":\"%s\",\"size_bytes\":4096,\"pool\":\"a\"}", name);
+		content_write(name, &story.now);
+		must("POST", path, "{\"name\":\"x\",\"limit_bytes_per_s\":20000}");
+	}
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"cron\":\"@yearly\",\"action\":\"backup\",\"volumes\":[\"h0\",\"h1\",\"h2\","
+	     "\"h3\"]}");
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(shows("/v1/schedules/s", "\"running\":2"));
+	fiber_sleep(NS_PER_S);
+	struct sim_disk_faults *disk =
+		sim_disk_faults(sim_disk_find(w.machines[0].sim_node, WORLD_DISK_PATH));
+	disk->stall_one_in = 1;
+	disk->stall_ns = 1000 * NS_PER_S;
+	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":true}");
+	for (size_t runs = 1; runs <= 3; runs++) {
+		must("POST", "/v1/schedules/s/run", "{}");
+		AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":1"));
+		must("GET", "/v1/backups?volume=far", "%s", "");
+		EXPECT(js_length(js_get(scenario.json, "backups")) == runs);
+	}
+	disk->stall_one_in = 0;
+	fiber_sleep(disk->stall_ns);
+	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":6"));
+}
+
+TEST(volumes_that_hang_do_not_hold_up_later_runs_of_their_schedule)
+{
+	scenario.is_local = true;
+	scenario_play(many_hung_plot, 1);
+	scenario.is_local = false;
+}
+
 TEST(volumes_that_hang_do_not_hold_up_the_backups_of_others)
 {
 	scenario.is_local = true;

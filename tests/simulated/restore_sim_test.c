@@ -844,6 +844,32 @@ static void schedules_join(void *machine)
 	api_schedules_start(((struct machine *)machine)->api, NULL);
 }
 
+static void missed_backup_plot(void)
+{
+	story_begin();
+	backup_make(0);
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "join", schedules_join, m);
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"@hourly\",\"volumes\":[\"src\"]}");
+	must("POST", "/v1/schedules/s/run", "%s", "");
+	AWAIT(shows("/v1/schedules/s", "\"last_made\":\"s-"));
+	must("DELETE", "/v1/schedules/s", "%s", "");
+	must("POST", "/v1/backups/src/restore", "{" NEW ",\"standby\":true,%s}", placement());
+	for (unsigned step = 0; step < 3; step++) {
+		fiber_sleep(120 * NS_PER_S); /* it looks every minute */
+		EXPECT(step == 2 || shows(VOLUME, "\"behind\":null"));
+		machines_for_each (m)
+			sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + 2700 * NS_PER_S);
+	}
+	AWAIT(shows(VOLUME, "scheduled backups have stopped: the last one is 2 hours old"));
+}
+
+TEST(a_standby_is_behind_one_period_after_its_source_has_missed_a_backup)
+{
+	scenario_play(missed_backup_plot, 1);
+}
+
 /* The deletion cannot reach the metastore, and the next volume is there before its records expire. */
 static void leftover_records_plot(void)
 {

@@ -43,7 +43,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->backups = backups_new(node);
 	api->restores = restores_new(api->backups);
 	api->scrubs = scrubs_new(node);
-	api->schedules = schedules_new(api->backups, api->scrubs);
+	api->schedules = schedules_new(api->backups, api->scrubs, api->groups);
 	api->freezes = freezes_new(node_rt(node));
 	api->trims = trims_new(node_rt(node));
 	volume_space_transport_set(node, other_node_get, api);

@@ -36,6 +36,9 @@ void api_releases_start(struct api *api);
 struct objects_factory;
 /* Starts running durable jobs, with this way to reach backup targets. Does not suspend. */
 void api_backups_start(struct api *api, struct objects_factory *factory);
+/* From now on it notices targets and schedules that are lost with the metastore. Both calls are for a file in the data directory. */
+void api_backup_roster_start(struct api *api, int (*load)(const char *name, char **text),
+			     int (*save)(const char *name, const char *text));
 /* Bounds how many of them work at once by the memory that the process may use. Does not suspend. */
 void api_jobs_fit(struct api *api, uint64_t memory_bytes);
 /* Starts running schedules, after api_backups_start. `zone_read` is as in control/schedule/schedule.h, or NULL. Does not suspend. */

@@ -380,8 +380,9 @@ static int ublk_detach(struct call *c)
 		{"keep_last", FIELD_BYTES, false}, {"keep_hourly", FIELD_BYTES, false},                      \
 		{"keep_daily", FIELD_BYTES, false}, {"keep_weekly", FIELD_BYTES, false},                     \
 		{"keep_monthly", FIELD_BYTES, false}, {"keep_yearly", FIELD_BYTES, false},                   \
-		{"keep_within_s", FIELD_BYTES, false}, {"parallel", FIELD_COUNT, false},                     \
-		{"limit_bytes_per_s", FIELD_BYTES, false}, {"verify_percent", FIELD_BYTES, false},           \
+		{"keep_within_s", FIELD_BYTES, false}, {"is_group", FIELD_BOOL, false},                      \
+		{"parallel", FIELD_COUNT, false}, {"limit_bytes_per_s", FIELD_BYTES, false},                 \
+		{"verify_percent", FIELD_BYTES, false},                                                      \
 	{                                                                                                    \
 		"is_paused", FIELD_BOOL, false                                                               \
 	}
@@ -657,6 +658,7 @@ const struct route api_routes[] = {
 	 .body = {NAME, ID, TARGET, {"snapshot", FIELD_REF, false}, {"origin", FIELD_TEXT, false}, {"keep_snapshot", FIELD_BOOL, false},
 		  {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT},
 	 .statuses = "200 201 404 409 507"},
+	{"GET",    "/v1/restore-plan", restore_plan_get, API_READ, .query = {TARGET}, .statuses = "200 404"},
 	{"GET",    "/v1/backups", backups_list, API_READ, .query = {TARGET, {"volume", FIELD_REF, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET}, .statuses = "200 404"},
 	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET}, .statuses = "204 404 409"},

@@ -2,7 +2,9 @@
 #include "control/api/routes_backups.h"
 
 #include "control/backup/backup_claim.h"
+#include "control/backup/backup_roster.h"
 #include "control/restore/restore.h"
+#include "control/restore/restore_plan.h"
 
 #include <stdio.h>
 
@@ -10,6 +12,12 @@ void api_backups_start(struct api *api, struct objects_factory *factory)
 {
 	backups_start(api->backups, factory);
 	restores_start(api->restores);
+}
+
+void api_backup_roster_start(struct api *api, int (*load)(const char *name, char **text),
+			     int (*save)(const char *name, const char *text))
+{
+	backup_roster_start(api->backups, load, save);
 }
 
 void api_jobs_fit(struct api *api, uint64_t memory_bytes)
@@ -186,6 +194,11 @@ int target_claim_source_get(struct call *c)
 		js_set_text(c->result, "content", source.content);
 	}
 	return 0;
+}
+
+int restore_plan_get(struct call *c)
+{
+	return restore_plan(c->api->restores, arg_text(c, "target"), &c->result, &c->why);
 }
 
 int backup_delete_call(struct call *c)

@@ -20,6 +20,7 @@ int volume_backups_create(struct call *c);
 int backups_list(struct call *c);
 int backup_show(struct call *c);
 int target_claim_source_get(struct call *c);
+int restore_plan_get(struct call *c);
 int backup_delete_call(struct call *c);
 int backup_verifications_create(struct call *c);
 /* OXE_BUSY if an unfinished backup needs this volume or snapshot. 0 also if the reference names none. */

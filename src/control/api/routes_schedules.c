@@ -155,6 +155,7 @@ static struct js *show_schedule(const struct report *r, const struct schedule *s
 	js_set_text(o, "cron", s->cron.text);
 	js_set_text(o, "time_zone", s->zone.name);
 	js_set_bool(o, "is_paused", s->is_paused);
+	js_set_bool(o, "is_group", s->is_group);
 	js_set(o, "volumes", show_listed_volumes(r, s));
 	js_set_text(o, "selector", *s->selector ? s->selector : NULL);
 	js_set_bool(o, "all_volumes", s->selects_all);
@@ -326,6 +327,7 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 				     .volumes = c->refs ? c->refs : none,
 				     .selects_all = number_or_null(c, "all_volumes"),
 				     .is_paused = number_or_null(c, "is_paused"),
+				     .is_group = number_or_null(c, "is_group"),
 				     .parallel = number_or_null(c, "parallel"),
 				     .verify_percent = number_or_null(c, "verify_percent"),
 				     .bytes_per_s = number_or_null(c, "limit_bytes_per_s")};

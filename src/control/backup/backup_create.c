@@ -1,7 +1,8 @@
 /*
  * backup_create.c: the job that makes a backup. See backup.h.
  *
- *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure
+ *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure,
+ *                  overdue_s, group_size
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -10,6 +11,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "control/backup/backup_history.h"
+#include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
 #include "control/volume/master_keys.h"
 
@@ -210,6 +212,10 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	js_set_bool(job.spec, "keeps_snapshot", !request->drops_snapshot);
 	js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	js_set_u64(job.spec, "verify_percent", request->verify_percent);
+	if (request->overdue_s)
+		js_set_u64(job.spec, BACKUP_OPTION_OVERDUE, request->overdue_s);
+	if (request->group_size)
+		js_set_u64(job.spec, BACKUP_OPTION_GROUP, request->group_size);
 	/* Kubernetes repeats its request for ever. Once a failure is forgotten, that would back up later data under the old time. */
 	if (request->origin && strcmp(request->origin, BACKUP_ORIGIN_CSI) == 0)
 		js_set_bool(job.spec, "keeps_failure", true);
@@ -436,6 +442,12 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 	}
 	if (!err)
 		backup_settings_record(n, v, info);
+	static const char *const numbers[] = {BACKUP_OPTION_GROUP, BACKUP_OPTION_OVERDUE};
+	for (size_t i = 0; !err && i < ARRAY_COUNT(numbers); i++)
+		if (document_u64(job->spec, numbers[i]))
+			backup_option_add(
+				info, mem_printf("%s=%llu\n", numbers[i],
+						 (unsigned long long)document_u64(job->spec, numbers[i])));
 	free(v);
 	return err;
 }
@@ -453,8 +465,12 @@ static int base_choose(struct backup_source *source, const char *target, struct 
 		struct node_snapshot s;
 		if (uuid_is_nil(&candidates[i]))
 			continue;
+		job_volume_enter(source->run);
 		int err = node_snapshot_get(n, snapshot_ref_of(n, &source->volume_id, &candidates[i], ref),
 					    &s, why);
+		const int stopped = job_volume_leave(source->run, why);
+		if (stopped)
+			return stopped;
 		if (!err)
 			err = source_base_check(source, &candidates[i], why);
 		if (job_error_is_temporary(err))
@@ -618,8 +634,12 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 					&said, why)
 			      : target_failed(t, OXE_CORRUPT, &found.first_damage, why);
 	}
-	if (!err)
+	if (!err) {
+		job_volume_enter(run);
 		err = findings_report(t->backups, job, &found.backups, result, why);
+		const int stopped = job_volume_leave(run, why);
+		err = stopped ? stopped : err;
+	}
 	inventory_set(result, &check.inventory);
 	backup_list_free(&found.backups);
 	return err;
@@ -639,6 +659,10 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 		err = info_fill(b->node, job, &info, why);
 	if (!err)
 		err = target_open_for_job(b, run, &t, why);
+	struct objects_why said = {""};
+	if (!err)
+		err = target_failed(t, backup_schedules_store(b->node, t->public.target, &info, &said), &said,
+				    why);
 	struct js *result = err ? NULL : js_copy(job->checkpoint);
 	if (!err)
 		err = backup_make(t, run, &info, result, why);

@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #define DELETED_PREFIX "csi-deleted-" /* of a volume that only holds snapshots (control/csi/csi.h) */
-#define DELETED_MAX    4096u	      /* records of deleted claims; the oldest goes first */
+#define DELETED_MAX    4096u	      /* records of deleted volumes; the oldest goes first */
 #define REST_NS	       (2 * NS_PER_S)
 #define RETRY_NS       (15 * NS_PER_S)
 
@@ -38,6 +38,40 @@ bool history_of_volume(struct node *n, const struct uuid *volume_id, struct hist
 	const struct js *record = record_of(n, volume_id);
 	*out = (struct history){document_uuid(record, "history"), document_u64(record, "since_ms")};
 	return !uuid_is_nil(&out->id);
+}
+
+static bool exists(struct node *n, struct incarnation volume)
+{
+	const struct fact_volume *f = facts_volume(node_facts(n), &volume.id);
+	return (!f || is_live(f)) && !job_volume_is_gone(n, volume);
+}
+
+/* A local volume is also gone when its pool or node is lost. Only an open pool shows that it was deleted. */
+static bool is_witness(const struct node *n, const struct js *record)
+{
+	const struct uuid pool_id = document_uuid(record, "pool");
+	const struct node_pool *pool = pool_by_id(n, &pool_id);
+	return uuid_is_nil(&pool_id) || *document_text(record, "claim") ? node_leads(n)
+									: pool && pool_is_open(pool);
+}
+
+bool history_volume_was_deleted(struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	return d && !exists(n, volume_of(d)) &&
+	       (document_u64(d->value, "deleted_wall_ns") || !*document_text(d->value, "pool") ||
+		is_witness(n, d->value));
+}
+
+struct js *history_heirs(struct node *n)
+{
+	struct js *heirs = js_object();
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		if (*document_text(d->value, "original") && exists(n, volume_of(d)))
+			js_set_text(heirs, document_text(d->value, "original"), d->name);
+	}
+	return heirs;
 }
 
 const struct fact_volume *history_claim_holder(const struct node *n, const char *claim)
@@ -112,6 +146,7 @@ int history_note_restore(struct node *n, const struct uuid *volume_id, const cha
 	history.since_ms = u64_max(history.since_ms, backup->created_wall_ns / NS_PER_MS);
 	take_over(n, record, history);
 	js_set_bool(record, "was_filled", true);
+	js_set_uuid(record, "original", &backup->volume_id);
 	if (claim_is_valid(backup->claim)) {
 		struct js *source = js_object();
 		js_set_text(source, "target", target);
@@ -174,44 +209,67 @@ int history_note_claim(struct node *n, const char *volume_ref, const char *claim
 	return record_store(n, &v.id, record, why);
 }
 
+/* The record shares its lists with the table of facts, so this replaces the list. */
+static void name_add(struct js *record, const char *list, const char *name)
+{
+	struct js *names = js_array();
+	bool is_listed = !name;
+	js_push_all(names, js_get(record, list));
+	for (size_t i = 0; !is_listed && i < js_length(names); i++)
+		is_listed = js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), name) == 0;
+	if (!is_listed)
+		js_push_text(names, name);
+	js_set(record, list, names);
+}
+
 int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
 			struct node_why *why)
 {
-	if (!*backup->claim)
-		return 0;
-	struct js *record = record_edit(n, &backup->volume_id), *targets = js_array();
-	bool is_listed = false;
-	js_push_all(targets, js_get(record, "targets"));
-	for (size_t i = 0; i < js_length(targets); i++)
-		is_listed |= js_text(js_at(targets, i)) && strcmp(js_text(js_at(targets, i)), target) == 0;
-	if (!is_listed)
-		js_push_text(targets, target);
-	js_set(record, "targets", targets);
-	claim_set(n, record, backup->claim);
+	char id[UUID_TEXT_LEN + 1];
+	struct volume_ref v;
+	int err = volume_resolve(n, uuid_format(&backup->volume_id, id), &v, why);
+	if (err)
+		return err;
+	struct js *record = record_edit(n, &backup->volume_id);
+	js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
+	name_add(record, "targets", target);
+	if (*backup->claim)
+		claim_set(n, record, backup->claim);
 	return record_store(n, &backup->volume_id, record, why);
 }
 
 /* ---- upkeep ---- */
 
-enum step { STEP_NONE, STEP_FORGET, STEP_DATE_DELETION, STEP_MARK_DELETED, STEP_UNMARK_SOURCE };
+enum step {
+	STEP_NONE,
+	STEP_FORGET,
+	STEP_DATE_DELETION,
+	STEP_MARK_DELETED,
+	STEP_UNDELETE,
+	STEP_UNMARK_SOURCE
+};
 
 /* What this node has to do for a record. */
 static enum step step_of(struct node *n, const struct document *d)
 {
 	const struct incarnation volume = volume_of(d);
 	const char *claim = document_text(d->value, "claim");
-	if (!*claim) {
+	const struct uuid pool_id = document_uuid(d->value, "pool");
+	const bool has_lost_pool = !uuid_is_nil(&pool_id) && !facts_pool(node_facts(n), &pool_id);
+	if (!*claim && (!js_get(d->value, "targets") || has_lost_pool)) {
 		bool is_gone;
 		const struct uuid last_node_id = document_uuid(d->value, "node");
 		const struct uuid place = job_place_of(n, volume, &last_node_id, &is_gone);
 		return is_gone && uuid_equal(&place, node_id(n)) ? STEP_FORGET : STEP_NONE;
 	}
-	if (!node_leads(n))
+	if (!is_witness(n, d->value))
 		return STEP_NONE;
-	const struct fact_volume *f = facts_volume(node_facts(n), &volume.id);
-	if (is_live(f) && !incarnation_differs(INCARNATION_OF(f), volume))
-		return document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
-									       : STEP_NONE;
+	if (exists(n, volume)) {
+		if (document_u64(d->value, "deleted_wall_ns"))
+			return STEP_UNDELETE;
+		return *claim && document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
+											 : STEP_NONE;
+	}
 	if (!document_u64(d->value, "deleted_wall_ns"))
 		return STEP_DATE_DELETION;
 	return js_length(js_get(d->value, "targets")) ? STEP_MARK_DELETED : STEP_NONE;
@@ -235,7 +293,7 @@ static bool target_tell(struct backups *b, const char *name, const struct uuid *
 	if (err)
 		js_set_bool(failed, name, true);
 	else if (deleted_wall_ns)
-		LOG_INFO("backup.claim_deleted", "the target has noted that the volume's claim was deleted",
+		LOG_INFO("backup.deletion_noted", "the target has noted that the volume was deleted",
 			 F_UUID("volume", volume_id), F_STR("target", name));
 	return !err;
 }
@@ -255,15 +313,22 @@ static void step_take(struct backups *b, const struct uuid *volume_id, struct js
 	bool has_changed = true;
 	if (step == STEP_DATE_DELETION) {
 		js_set_u64(record, "deleted_wall_ns", rt_wall_ns(node_rt(n)));
-	} else if (step == STEP_MARK_DELETED) {
-		const struct js *targets = js_get(record, "targets");
+	} else if (step == STEP_MARK_DELETED || step == STEP_UNDELETE) {
+		const bool is_undone = step == STEP_UNDELETE;
+		const char *from = is_undone ? "told" : "targets", *to = is_undone ? "targets" : "told";
+		const uint64_t deleted_ns = is_undone ? 0 : document_u64(record, "deleted_wall_ns");
+		const struct js *targets = js_get(record, from);
 		struct js *left = js_array();
-		for (size_t i = 0; i < js_length(targets); i++)
-			if (!target_tell(b, js_text(js_at(targets, i)), volume_id,
-					 document_u64(record, "deleted_wall_ns"), failed))
+		for (size_t i = 0; i < js_length(targets); i++) {
+			if (target_tell(b, js_text(js_at(targets, i)), volume_id, deleted_ns, failed))
+				name_add(record, to, js_text(js_at(targets, i)));
+			else
 				js_push_also(left, js_at(targets, i));
-		has_changed = js_length(left) < js_length(targets);
-		js_set(record, "targets", left);
+		}
+		has_changed = !js_length(left) || js_length(left) < js_length(targets);
+		if (!js_length(left))
+			js_set_u64(record, "deleted_wall_ns", deleted_ns);
+		js_set(record, from, left);
 	} else if (step == STEP_UNMARK_SOURCE) {
 		/* A deleted claim was restored by hand. Until its next backup, a later cluster needs the old ones. */
 		const struct js *source = js_get(record, "source");
@@ -278,7 +343,7 @@ static void step_take(struct backups *b, const struct uuid *volume_id, struct js
 		js_free(record);
 }
 
-/* The oldest record of a deleted claim, if there are too many. */
+/* The oldest record of a deleted volume, if there are too many. */
 static const struct document *surplus_find(const struct node *n)
 {
 	const struct document *oldest = NULL;
@@ -308,7 +373,7 @@ static void upkeep_work(struct duty *duty, const struct uuid *unused)
 	/* Twice, so that a deletion reaches the targets in the round that dates it. */
 	for (size_t i = 0; i < 2 * ids.count && !node_is_stopping(n) && node_meta_is_usable(n); i++)
 		step_take(duty->ctx, &ids.ids[i % ids.count], failed);
-	for (const struct document *d; node_leads(n) && (d = surplus_find(n)) != NULL;) {
+	for (const struct document *d; (d = surplus_find(n)) != NULL;) {
 		char name[FACT_KEY_SIZE];
 		snprintf(name, sizeof(name), "%s", d->name);
 		if (document_put(n, DOCUMENT_RESTORE, name, NULL, d->revision, &why) != 0)

@@ -1,12 +1,15 @@
 /*
- * backup_history.h: what the cluster remembers of restored volumes and of claims with backups, also after such a claim is deleted.
+ * backup_history.h: what the cluster remembers of restored volumes and of volumes with backups, also after they are deleted.
  *
  *     restore/VOLUME    {"volume_created_ms", "node",
  *                        "history", "since_ms"        as in backup/history.h, for the volume's backups
+ *                        "original"                   the volume whose backup it was restored from
+ *                        "pool"                       of a local volume
  *                        "claim"                      the last that it had
  *                        "was_filled"                 it came to that claim with data, by a restore or from another claim
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
+ *                        "told": [NAME]               those that do, in case it is undone
  *                        "deleted_wall_ns"}
  *
  * The record is stored before the backup or the claim that makes it matter. So a deletion needs no step of its own that a crash could lose: a
@@ -36,6 +39,10 @@ OX_CHECKED int history_note_backup(struct node *n, const char *target, const str
 
 /* False: the volume has no record. */
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out);
+/* Was it backed up by this cluster, and then deleted here? */
+bool history_volume_was_deleted(struct node *n, const struct uuid *volume_id);
+/* {ORIGINAL_ID: ID} of the restored volumes that exist, for js_free. */
+struct js *history_heirs(struct node *n);
 /* The volume that has this claim and is not deleted, or NULL. */
 const struct fact_volume *history_claim_holder(const struct node *n, const char *claim);
 /* For a claim without a holder: has this cluster given up the backup's claim since the backup was made? */

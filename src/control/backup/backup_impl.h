@@ -8,7 +8,9 @@
  *     backup_last.c      the last-backup records and the snapshots that are kept
  *     backup_catalog.c   listing, finding and deleting backups
  *     backup_claim.c     the backup that a new claim is filled from
- *     backup_history.c   the records of restored volumes and deleted claims
+ *     backup_history.c   the records of restored and deleted volumes
+ *     backup_schedules.c the copy of the schedules in a target
+ *     backup_roster.c    targets and schedules that were lost with the metastore
  *     backup_damage.c    what the cluster remembers of damaged backups
  *     backup_check.c     comparing a target with what this cluster has stored there
  *     backup_upkeep.c    the "verify" and "collect" jobs
@@ -19,6 +21,7 @@
 #include "backup/repo/repo.h"
 #include "backup/repo/repo_owner.h"
 #include "control/backup/backup.h"
+#include "control/backup/backup_roster.h"
 
 /* This node's last attempt to read a target, for backup_protection.c. */
 struct target_check {
@@ -53,6 +56,7 @@ struct backups {
 	struct owned_records last_records;
 	struct duty checking, history_upkeep;
 	struct claim_survey survey;
+	struct backup_roster roster;
 	uint64_t started_wall_ns;
 	uint32_t visits; /* API requests that have a target open */
 	struct target_check checks[BACKUP_TARGETS_MAX];

@@ -120,6 +120,14 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 	text_free(&options);
 }
 
+void backup_option_add(struct backup_info *info, char *line)
+{
+	const size_t used_bytes = strlen(info->options);
+	if (used_bytes + strlen(line) < sizeof(info->options))
+		memcpy(info->options + used_bytes, line, strlen(line) + 1);
+	free(line);
+}
+
 /* ---- reading ---- */
 
 /* 0 unless it is there, and within the bounds. */
@@ -138,6 +146,8 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 	*out = (struct backup_settings){
 		.wish.replicas = (uint32_t)number_read(info, "replicas", 1, VOLUME_REPLICAS_MAX),
 		.wish.min_in_sync = (uint32_t)number_read(info, "min_in_sync", 2, VOLUME_REPLICAS_MAX),
+		.group_size = number_read(info, BACKUP_OPTION_GROUP, 1, UINT32_MAX),
+		.overdue_s = number_read(info, BACKUP_OPTION_OVERDUE, 1, INT64_MAX / NS_PER_S),
 		.had_hosts = number_read(info, "hosts", 1, 1),
 		.lacks_labels = number_read(info, "more_labels", 1, 1),
 		.lacks_schedules = number_read(info, "more_schedules", 1, 1),

@@ -9,6 +9,9 @@
  *               history=ID@MILLISECONDS            of a restored volume, or one with a claim (backup/history.h)
  *               schedules=NAME,NAME                those that named it
  *               more_labels=1, more_schedules=1    some did not fit
+ *               group_size=N                       so many volumes' backups of this name and origin are of one instant
+ *               overdue_s=SECONDS                  since 1970: if its schedule has made no other by then, it has stopped
+ *               schedule_set=ID                    backup_schedules.h
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
@@ -20,16 +23,21 @@
 #include "control/node/node.h"
 
 #define BACKUP_SCHEDULES_SIZE 200
+#define BACKUP_OPTION_GROUP   "group_size"
+#define BACKUP_OPTION_OVERDUE "overdue_s"
 
 struct backup_settings {
 	struct volume_wish wish; /* no replicas: it was a local volume, or Longhorn's */
 	struct engine_limits limits;
+	uint64_t group_size, overdue_s;
 	bool has_limits, had_hosts, lacks_labels, lacks_schedules, is_longhorns;
 	char schedules[BACKUP_SCHEDULES_SIZE];
 };
 
 /* Sets info->labels, and adds to info->options. */
 void backup_settings_record(struct node *n, const struct node_volume *v, struct backup_info *info);
+/* Frees `line`. One that does not fit is left out. Does not suspend. */
+void backup_option_add(struct backup_info *info, char *line);
 
 /* These two take any text, leave out what is not valid, and do not suspend. The labels are an object for labels_change and js_free. */
 void backup_settings_read(const struct backup_info *info, struct backup_settings *out);

@@ -335,8 +335,10 @@ int backup_target_unregister(struct backups *b, const char *ref, struct node_why
 	struct target_user user = {name, why};
 	node_facts_catch_up(b->node);
 	int err = backup_target_resolve(b, ref, name, why);
+	if (err == OXE_NOENT)
+		return uuid_parse(ref, &id) == 0 ? 0 : backup_roster_dismiss(b, DOCUMENT_TARGET, ref, why);
 	if (err)
-		return err == OXE_NOENT && uuid_parse(ref, &id) == 0 ? 0 : err;
+		return err;
 	jobs_walk(b->jobs, target_user_find, &user);
 	if (user.err)
 		return user.err;

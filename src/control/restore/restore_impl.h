@@ -3,6 +3,7 @@
  *
  *     restore.c           the requests
  *     restore_repeat.c    tells a repeated request from another with its id
+ *     restore_plan.c      what it takes to restore all of a target
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
@@ -111,6 +112,7 @@ struct standby_snapshot {
 	struct uuid id; /* nil: there is none yet */
 	struct incarnation backup;
 	uint64_t sequence; /* that backup's, which only the standby's job knows; 0: unknown */
+	bool has_suffix;   /* in its name, from a repair */
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);

@@ -28,19 +28,26 @@ static const char *state_of(const struct job *job, bool is_standby)
 	return job->state == JOB_QUEUED ? "queued" : "running";
 }
 
-/* The source's schedule is not known here, and may leave out a long weekend. NULL, or a text to be free()d. */
+/* If its backups do not say when the next is overdue, the source's schedule may leave out a long weekend. NULL, or a text to be free()d. */
 static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 {
 	const uint64_t day_s = 86400, gap_s = document_u64(job->checkpoint, "schedule_gap_s");
-	uint64_t created_wall_ns;
-	if (!gap_s || !js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns))
+	const uint64_t overdue_s = document_u64(job->checkpoint, "overdue_s");
+	uint64_t created_wall_ns, checked_wall_ns;
+	if (!js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns) ||
+	    !js_time(js_get(job->checkpoint, "checked"), &checked_wall_ns))
 		return NULL;
-	const uint64_t age_s = (u64_max(now_wall_ns, created_wall_ns) - created_wall_ns) / NS_PER_S;
-	return age_s > 4 * day_s && age_s / 3 > gap_s
-		       ? mem_printf(
-				 "its source's scheduled backups have stopped: the last one is %llu days old",
-				 (unsigned long long)(age_s / day_s))
-		       : NULL;
+	const unsigned long long age_s = (u64_max(now_wall_ns, created_wall_ns) - created_wall_ns) / NS_PER_S;
+	const bool has_stopped = overdue_s ? checked_wall_ns / NS_PER_S > overdue_s
+					   : gap_s && age_s > 4 * day_s && age_s / 3 > gap_s;
+	if (!has_stopped)
+		return NULL;
+	const uint64_t unit_s = age_s >= 2 * day_s ? day_s : age_s >= 7200 ? 3600 : 60;
+	return mem_printf("its source's scheduled backups have stopped: the last one is %llu %s old",
+			  age_s / unit_s,
+			  unit_s == day_s  ? "days"
+			  : unit_s == 3600 ? "hours"
+					   : "minutes");
 }
 
 /* A standby may take one interval to apply a backup, and may miss one look at its target. NULL, or a text to be free()d. */

@@ -14,11 +14,15 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/log.h"
+#include "control/backup/backup_settings.h"
 #include "control/scrub/scrub_record.h"
 
 #include <stdio.h>
 
 #define SNAPSHOT_PREFIX "oxbow.standby." /* then the backup's id, a dot, and its time in ms, in hex */
+#define REPAIRED_SUFFIX                                                                                      \
+	"r" /* of every other repair's snapshot, which needs another name than the one that it replaces */
+#define REPAIR_RETRY_NS (600 * NS_PER_S)
 #define NAMESAKES_MAX	64u
 #define NAMESAKE_LOOKS	5u /* one look in so many searches for them, which lists all volumes of the target */
 
@@ -32,6 +36,8 @@ struct standby {
 	struct standby_snapshot applied;
 	bool is_target_at_fault; /* of the last error */
 	uint32_t looks;
+	uint64_t repair_due_ns;
+	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */
 };
 
 /* ---- its snapshots ---- */
@@ -46,6 +52,7 @@ static bool snapshot_note(void *ctx, const struct node_snapshot *s)
 		return true;
 	snprintf(id, sizeof(id), "%.36s", text);
 	next.backup = incarnation_of_ms((struct uuid){0}, strtoull(text + UUID_TEXT_LEN + 1, NULL, 16));
+	next.has_suffix = strstr(text, REPAIRED_SUFFIX) != NULL;
 	if (uuid_parse(id, &next.backup.id) == 0)
 		*found = next;
 	return true;
@@ -157,6 +164,25 @@ static uint64_t schedule_gap_s(const struct backup_list *list)
 	return u64_div_up(gap_ns, NS_PER_S);
 }
 
+/* When the source's schedule counts as stopped, if it makes no more backups. It allows for slow ones. 0: that is not known. */
+static uint64_t overdue_s(const struct backup_list *list)
+{
+	uint64_t time_s = 0;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
+		struct backup_settings settings;
+		if (!b->is_complete)
+			continue;
+		backup_settings_read(b, &settings);
+		const uint64_t took_s =
+			(u64_max(b->finished_wall_ns, b->created_wall_ns) - b->created_wall_ns) / NS_PER_S;
+		if (settings.overdue_s)
+			time_s = settings.overdue_s + 2 * took_s;
+		else if (b->created_wall_ns / NS_PER_S > time_s) /* it is backed up in another way now */
+			time_s = 0;
+	}
+	return time_s;
+}
+
 /* What users are shown. `due`: a backup that is about to be applied, or NULL. */
 static struct js *status_of(const struct standby *s, const struct backup_info *applied,
 			    const struct backup_info *due)
@@ -246,6 +272,77 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 static bool is_to_be_promoted(const struct standby *s)
 {
 	return js_is_object(js_get(job_of(s->run)->spec, "promotion"));
+}
+
+/* Is something that the last scrub has listed still unreadable? Its result stays until the next scrub. */
+static bool has_damage(const struct standby *s, const struct scrub_result *scrub)
+{
+	void *block = mem_alloc_aligned(RT_IO_ALIGN, POOL_BLOCK_BYTES);
+	int err = 0;
+	for (uint32_t i = 0; i < scrub->range_count && err != OXE_IO && err != OXE_CORRUPT; i++)
+		if (scrub->ranges[i].is_unreadable)
+			err = volume_io_read(&s->io, &s->applied.id, block,
+					     u64_align_down(scrub->ranges[i].offset_bytes, POOL_BLOCK_BYTES),
+					     POOL_BLOCK_BYTES);
+	free(block);
+	return err == OXE_IO || err == OXE_CORRUPT;
+}
+
+/* Compares the whole volume with the applied backup, because a scrub lists only its first findings. The head equals that backup throughout. */
+static int backup_reapply(struct standby *s, const struct backup_info *applied, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1], id[UUID_TEXT_LEN + 1];
+	struct restore_source source = {0};
+	struct objects_why cause;
+	int err = target_image_open(s->target->target, &applied->volume_id, &applied->id, &source.image,
+				    &cause);
+	if (!err && !is_applied(&source.image->info, &s->applied))
+		err = objects_fail(&cause, OXE_NOTREADY, "backup %s was replaced just now", applied->name);
+	err = restore_target_failed(s->run, err, &cause, why);
+	if (!err)
+		err = head_discard(s, why);
+	if (!err && s->io.marker.done_bytes && (err = volume_io_checkpoint(&s->io, 0)) != 0)
+		err = restore_volume_failed(&s->io, err, why);
+	if (!err)
+		err = restore_copy(s->run, &s->io, &source, NULL, why);
+	image_close(source.image);
+	if (err)
+		return err;
+	snprintf(name, sizeof(name), SNAPSHOT_PREFIX "%s.%llx%s", uuid_format(&applied->id, id),
+		 (unsigned long long)incarnation_ms(s->applied.backup),
+		 s->applied.has_suffix ? "" : REPAIRED_SUFFIX);
+	err = volume_io_snapshot(&s->io, name);
+	return err ? restore_volume_failed(&s->io, err, why)
+		   : standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
+}
+
+/* A failure stops neither the following nor a promotion. The volume's health goes on showing the damage. */
+static void damage_repair(struct standby *s, const struct backup_info *applied)
+{
+	struct node *n = s->io.node;
+	struct scrub_record scrub;
+	struct node_why why;
+	scrub_record_load(n, &s->io.id, &scrub);
+	if (!is_applied(applied, &s->applied) ||
+	    (rt_now_ns(node_rt(n)) < s->repair_due_ns && !is_to_be_promoted(s)) ||
+	    !has_damage(s, &scrub.last) || job_turn(s->run, &why) != 0)
+		return;
+	const int err = backup_reapply(s, applied, &why);
+	job_turn_end(s->run);
+	if (err) {
+		s->repair_due_ns = rt_now_ns(node_rt(n)) + REPAIR_RETRY_NS;
+		LOG_WARN("standby.repair_failed", why.message, F_UUID("volume", &s->io.id),
+			 F_STR("volume_name", s->io.name), F_ERR(err));
+		return;
+	}
+	s->repaired_scrub_ms = scrub.finished_ms;
+	snapshots_delete(s, &s->applied.id);
+	LOG_INFO("standby.repaired", "the standby fetched its damaged blocks again",
+		 F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name));
+	scrub_record_load(n, &s->io.id, &scrub);
+	scrub.wants_scrub = true;
+	(void)!scrub_record_store(n, &s->io.id, &scrub,
+				  &why); /* else the daily scrub of a damaged volume notices */
 }
 
 /* A volume on Kubernetes is known by its claim. */
@@ -355,7 +452,9 @@ static int catch_up(struct standby *s, struct node_why *why)
 	}
 	if (!err) {
 		snapshots_delete(s, &s->applied.id);
+		damage_repair(s, backup_in(&list, &s->applied.backup.id));
 		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
+		js_set_u64(status, "overdue_s", overdue_s(&list));
 		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));
 		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || is_to_be_promoted(s))
 			err = successor_seek(s, &list, status, why);
@@ -454,7 +553,9 @@ static int promote(struct standby *s, struct node_why *why)
 		    *first_name && *name && strcmp(first_name, name) != 0 ? first_name : NULL);
 	struct scrub_record scrub;
 	scrub_record_load(s->io.node, &s->io.id, &scrub);
-	js_set_bool(result, "has_damaged_blocks", scrub.last.unreadable_bytes || scrub.has_lost_blocks);
+	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
+	js_set_bool(result, "has_damaged_blocks",
+		    !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks));
 	err = restore_volume_complete(s->run, &s->io, result, why);
 	if (!err)
 		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",

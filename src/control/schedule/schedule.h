@@ -12,6 +12,7 @@
  *     schedule_volumes.c   which volumes a schedule covers, and how it is doing on each
  *     scheduler.c          finding what is due
  *     schedule_action.c    one run on one volume
+ *     schedule_group.c     the group snapshots that the runs of a slot share
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
@@ -32,8 +33,9 @@ typedef int zone_read_fn(char *name, void **data, size_t *len_bytes);
 struct schedules;
 
 /* These do not suspend. Runs end when the node stops. Without a zone reader, the only zone that can be chosen here is UTC. */
+struct groups;
 struct scrubs;
-struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs);
+struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs, struct groups *groups);
 void schedules_zones_set(struct schedules *ss, zone_read_fn *read);
 void schedules_start(struct schedules *ss);
 void schedules_free(struct schedules *ss); /* nothing may be under way */
@@ -50,7 +52,8 @@ struct schedules_stats schedules_stats(const struct schedules *ss);
 struct schedule_spec {
 	const char *cron, *time_zone, *action, *target, *selector, *owner;
 	const struct js *volumes; /* an array of references, which may be empty */
-	const uint64_t *selects_all, *is_paused, *parallel, *verify_percent, *bytes_per_s, *keep[KEEP_RULES];
+	const uint64_t *selects_all, *is_paused, *is_group, *parallel, *verify_percent, *bytes_per_s,
+		*keep[KEEP_RULES];
 };
 
 enum schedule_mode {

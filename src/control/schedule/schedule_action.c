@@ -11,7 +11,8 @@
 
 #define POLL_NS		  NS_PER_S
 #define STUCK_NS	  (30 * NS_PER_S) /* the age from which a backup that waits gives way */
-#define RETRY_TEMPORARY_S 2		  /* the first wait; it doubles with each attempt */
+#define OVERDUE_MIN_S	  (10 * S_PER_MINUTE)
+#define RETRY_TEMPORARY_S 2 /* the first wait; it doubles with each attempt */
 #define RETRY_OTHER_S	  S_PER_MINUTE
 #define RETRY_MAX_S	  S_PER_HOUR
 #define ERRORS_TOLERATED                                                                                     \
@@ -19,13 +20,14 @@
 
 struct attempt {
 	struct schedules *ss;
-	const struct duty *duty;
 	struct node *node;
 	const struct schedule *s;
 	struct scheduled_volume volume;
 	char volume_ref[UUID_TEXT_LEN + 1], item_name[POOL_NAME_MAX + 1];
 	struct schedule_run run;
 	struct node_why why;
+	char group_snapshot[UUID_TEXT_LEN + 1]; /* the volume's, in the slot's group */
+	uint32_t group_size;
 	bool is_final;	 /* another attempt would not help */
 	bool is_partial; /* it has failed, and saved what could be read */
 	bool is_left;	 /* to be resumed */
@@ -72,8 +74,24 @@ static void item_add(struct attempt *a, const struct uuid *id, int64_t slot_s, b
 
 /* ---- snapshots ---- */
 
+static int group_take(struct attempt *a)
+{
+	struct uuid id;
+	int err =
+		schedule_group_take(a->ss, a->s, a->run.slot_s, &a->volume.id, &id, &a->group_size, &a->why);
+	if (err)
+		return err;
+	uuid_format(&id, a->group_snapshot);
+	a->is_final = uuid_is_nil(&id);
+	return a->is_final ? why_set(&a->why, OXE_NOENT, "group snapshot %s was taken without this volume",
+				     a->item_name)
+			   : 0;
+}
+
 static int snapshot_take(struct attempt *a)
 {
+	if (a->s->is_group)
+		return group_take(a);
 	const struct uuid id = schedule_item_id(a->s, &a->volume.id, a->run.slot_s, 0);
 	struct node_snapshot snapshot;
 	uint64_t pause_ns;
@@ -157,15 +175,49 @@ static bool backup_exists(struct attempt *a)
 	return exists;
 }
 
+bool schedule_run_is_stuck(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id,
+			   const struct schedule_run *run)
+{
+	struct jobs *jobs = backups_jobs(ss->backups);
+	struct job job = {0}, oldest = {0};
+	struct node_why why;
+	if (s->action != SCHEDULE_BACKUP || run->state != RUN_RUNNING)
+		return false;
+	const struct uuid id = schedule_item_id(s, volume_id, run->slot_s, run->attempt);
+	const bool is_old = jobs_get(jobs, &id, &job, &why) == 0 && !job_has_ended(&job) &&
+			    node_wall_distance_ns(ss->node, job.created_wall_ns) >= STUCK_NS;
+	/* A volume's backups run in order. Taking the snapshot and cleaning up both wait for the volume. */
+	const struct job *first =
+		is_old && job.state == JOB_QUEUED && jobs_of_volume(jobs, volume_id, "backup", &oldest)
+			? &oldest
+			: &job;
+	const bool is_stuck =
+		is_old && (first->state == JOB_WAITING || first->state == JOB_ENDING || !first->checkpoint);
+	job_clear(&oldest);
+	job_clear(&job);
+	return is_stuck;
+}
+
+/* The next run may be late until the one after it is due, but by a day at most. */
+static uint64_t overdue_s(const struct attempt *a)
+{
+	const int64_t next_s = cron_next(&a->s->cron, &a->s->zone, schedule_now_s(a->node));
+	const uint64_t period_s = (uint64_t)(cron_next(&a->s->cron, &a->s->zone, next_s) - next_s);
+	return a->s->is_paused ? 0 : (uint64_t)next_s + u64_max(u64_min(period_s, S_PER_DAY), OVERDUE_MIN_S);
+}
+
 static int backup_make(struct attempt *a)
 {
 	char origin[BACKUP_ORIGIN_SIZE];
-	const struct backup_request request = {
+	struct backup_request request = {
 		.id = schedule_item_id(a->s, &a->volume.id, a->run.slot_s, a->run.attempt),
 		.volume = a->volume_ref,
 		.name = a->item_name,
 		.target = a->s->target,
 		.origin = origin_of(a->s, origin),
+		.snapshot = a->s->is_group ? a->group_snapshot : NULL,
+		.drops_snapshot = a->s->is_group, /* the group's is the next backup's base */
+		.overdue_s = overdue_s(a),
 		.skips_damage = a->run.attempt > 0, /* a read error may pass */
 		.verify_percent = a->s->verify_percent,
 		.limit_bytes_per_s = a->s->bytes_per_s};
@@ -173,7 +225,11 @@ static int backup_make(struct attempt *a)
 		      has_job = document_find_id(node_facts(a->node), DOCUMENT_JOB, &request.id);
 	if (!has_job && a->run.attempt && backup_exists(a))
 		return 0;
-	int err = has_job ? 0 : backup_create(a->ss->backups, &request, &created, &a->why);
+	int err = !has_job && a->s->is_group ? group_take(a) : 0;
+	if (err)
+		return err;
+	request.group_size = a->group_size;
+	err = has_job ? 0 : backup_create(a->ss->backups, &request, &created, &a->why);
 	/* After an unknown outcome the job may exist, and the next attempt would have another id. */
 	while (err == OXE_INDOUBT && is_ours(a)) {
 		fiber_sleep(POLL_NS);
@@ -203,9 +259,8 @@ static int backup_make(struct attempt *a)
 				"backup %s lacks %s that the volume could not read; see 'oxbow volume why'",
 				a->item_name,
 				size_format(document_u64(job.checkpoint, "damaged_bytes"), size));
-		} else if (!err && !has_ended && (job.state == JOB_WAITING || !job.checkpoint)) {
-			a->is_left = node_wall_distance_ns(a->node, job.created_wall_ns) >= STUCK_NS &&
-				     duty_has_offers(a->duty);
+		} else if (!err && !has_ended) {
+			a->is_left = schedule_run_is_stuck(a->ss, a->s, &a->volume.id, &a->run);
 		}
 		job_clear(&job);
 	}
@@ -340,12 +395,12 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id, int64_t r
 	return a->run.state == RUN_RUNNING;
 }
 
-void schedule_volume_run(struct schedules *ss, const struct duty *duty, const struct schedule *s,
-			 const struct uuid *volume_id, int64_t reached_s)
+void schedule_volume_run(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id,
+			 int64_t reached_s)
 {
 	static int (*const actions[SCHEDULE_ACTIONS])(struct attempt *) = {snapshot_take, backup_make,
 									   scrub_run};
-	struct attempt a = {.ss = ss, .duty = duty, .node = ss->node, .s = s};
+	struct attempt a = {.ss = ss, .node = ss->node, .s = s};
 	if (!run_claim(&a, volume_id, reached_s) || !is_ours(&a))
 		return;
 	uuid_format(volume_id, a.volume_ref);
@@ -360,6 +415,8 @@ void schedule_volume_run(struct schedules *ss, const struct duty *duty, const st
 	a.why = failure;
 	if (!a.is_left && is_ours(&a))
 		result_store(&a, err);
+	if (s->is_group && !a.is_left && (!err || is_full || s->action == SCHEDULE_BACKUP))
+		schedule_groups_prune(ss, s, a.run.slot_s);
 	free(a.backups);
 	free(a.items);
 }

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/text.h"
+#include "control/backup/backup_roster.h"
 
 #include <stdio.h>
 #include <strings.h>
@@ -338,6 +339,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		*s = *was;
 	if (spec->is_paused)
 		s->is_paused = *spec->is_paused;
+	if (spec->is_group)
+		s->is_group = *spec->is_group;
 	if (spec->owner)
 		snprintf(s->owner, sizeof(s->owner), "%s", spec->owner);
 	int err = times_apply(ss, spec, was, s, why);
@@ -345,6 +348,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		err = action_apply(ss, spec, s, why);
 	if (!err)
 		err = selection_apply(n, spec, was, s, why);
+	if (!err && s->is_group && (spec->is_group || spec->action))
+		err = schedule_group_check(n, s, why);
 	if (err)
 		return err;
 	struct scheduled_volume refused;
@@ -422,8 +427,12 @@ int schedule_delete(struct schedules *ss, const char *ref, struct node_why *why)
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++) {
 		node_facts_catch_up(ss->node);
 		const struct document *d = record_find(ss->node, ref, &err, why);
+		if (!d && err == OXE_NOENT)
+			return i || uuid_parse(ref, &id) == 0
+				       ? 0
+				       : backup_roster_dismiss(ss->backups, DOCUMENT_SCHEDULE, ref, why);
 		if (!d)
-			return err == OXE_NOENT && (i || uuid_parse(ref, &id) == 0) ? 0 : err;
+			return err;
 		snprintf(name, sizeof(name), "%s", d->name);
 		err = document_put(ss->node, DOCUMENT_SCHEDULE, name, NULL, d->revision, why);
 		if (!err)

@@ -8,6 +8,7 @@ struct schedules {
 	struct node *node;
 	struct backups *backups;
 	struct scrubs *scrubs;
+	struct groups *groups;
 	zone_read_fn *zone_read;
 	struct list active; /* scheduler.c: one for each schedule */
 	struct duty following;
@@ -22,8 +23,22 @@ void schedule_run_load(struct node *n, const struct uuid *schedule_id, const str
 /* False: this node does not serve it, or no schedule applies to it. Does not suspend. */
 bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends.
- * A backup that is stuck is left to its job, and stays due, as soon as other volumes wait in `duty`. */
-void schedule_volume_run(struct schedules *ss, const struct duty *duty, const struct schedule *s,
-			 const struct uuid *volume_id, int64_t reached_s);
+ * A backup that is stuck is left to its job, and stays due. */
+void schedule_volume_run(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id,
+			 int64_t reached_s);
+/* Is this a run whose backup cannot go on for now? Such a run gets no worker. Does not suspend. */
+bool schedule_run_is_stuck(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id,
+			   const struct schedule_run *run);
+
+/* ---- schedule_group.c ---- */
+
+/* Can the schedule take its volumes as a group? Does not suspend. */
+OX_CHECKED int schedule_group_check(struct node *n, const struct schedule *s, struct node_why *why);
+/* Takes the slot's group snapshot, unless another volume's run has. *snapshot_id is nil if the group lacks this volume. Suspends. */
+OX_CHECKED int schedule_group_take(struct schedules *ss, const struct schedule *s, int64_t slot_s,
+				   const struct uuid *volume_id, struct uuid *snapshot_id,
+				   uint32_t *member_count, struct node_why *why);
+/* After a run's result is stored: deletes the earlier groups that no rule keeps and no volume needs. Suspends. */
+void schedule_groups_prune(struct schedules *ss, const struct schedule *s, int64_t slot_s);
 
 #endif

@@ -40,6 +40,7 @@ struct schedule {
 	uint32_t verify_percent; /* of the backups' data that each run reads */
 	uint64_t bytes_per_s;
 	bool is_paused;
+	bool is_group; /* all its volumes are taken at one instant */
 	int64_t created_s;
 	int64_t since_s;   /* it was created or resumed, or got other times: no earlier slot is made up for */
 	int64_t request_s; /* the slot of the last run that was asked for; 0: none */

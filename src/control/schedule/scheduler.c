@@ -3,8 +3,9 @@
 
 #include "base/log.h"
 
-#define REST_NS	     NS_PER_S	     /* between two scans that no slot or user has asked for */
-#define ORPHAN_AGE_S (7 * S_PER_DAY) /* a volume may be unknown only because its pool is closed */
+#define REST_NS	      NS_PER_S /* between two scans that no slot or user has asked for */
+#define STUCK_POLL_NS (5 * NS_PER_S)
+#define ORPHAN_AGE_S  (7 * S_PER_DAY) /* a volume may be unknown only because its pool is closed */
 
 struct active_schedule {
 	struct list link;
@@ -14,12 +15,13 @@ struct active_schedule {
 	bool is_deleted;	      /* it is freed when its workers have ended */
 };
 
-struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs)
+struct schedules *schedules_new(struct backups *backups, struct scrubs *scrubs, struct groups *groups)
 {
 	struct schedules *ss = mem_zalloc(sizeof(*ss));
 	ss->node = backups_node(backups);
 	ss->backups = backups;
 	ss->scrubs = scrubs;
+	ss->groups = groups;
 	list_init(&ss->active);
 	for (size_t i = 0; i < SCHEDULE_ACTIONS; i++)
 		ss->free_workers[i] = SCHEDULE_WORKERS_MAX;
@@ -50,7 +52,7 @@ static void volume_run(struct duty *d, const struct uuid *volume_id)
 	struct schedule *s = mem_alloc(sizeof(*s));
 	*s = container_of(d, struct active_schedule, duty)->schedule;
 	ss->stats.workers_peak = (uint32_t)u64_max(ss->stats.workers_peak, ++ss->stats.workers);
-	schedule_volume_run(ss, d, s, volume_id, container_of(d, struct active_schedule, duty)->reached_s);
+	schedule_volume_run(ss, s, volume_id, container_of(d, struct active_schedule, duty)->reached_s);
 	ss->stats.workers--;
 	free(s);
 }
@@ -87,7 +89,9 @@ static void runs_find(struct duty *d)
 			continue;
 		schedule_run_load(d->node, &s->id, &v->id, &run);
 		enum run_due due = schedule_run_due(s, &clock, selected_ms, &run);
-		if (due != DUE_NOTHING)
+		if (schedule_run_is_stuck(ss, s, &v->id, &run))
+			duty_due_in(d, STUCK_POLL_NS);
+		else if (due != DUE_NOTHING)
 			duty_offer(d, &v->id, due == DUE_RESUME ? -1 : run.ended_s);
 		else if (run.state == RUN_RETRYING && !s->is_paused && run.retry_s > clock.now_s)
 			duty_due_at(d, wall_ns_of(run.retry_s));

@@ -501,7 +501,9 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 	health_explain(&v->facts, &h, forecast.next, target, &e);
 	struct standby_health standby;
 	if (h.cause == WHY_BLOCKS_DAMAGED && h.in_sync >= h.wanted && standby_health_get(s, volume, &standby))
-		advice_set(&e, "a standby cannot be overwritten. Make another, and then delete this one",
+		advice_set(&e,
+			   "a standby fetches such blocks again when it next looks at its target. If this "
+			   "lasts, make another, and then delete this one",
 			   "oxbow backup restore SOURCE NAME --standby --wait");
 
 	const char *note = placement_note(s, v, volume, forecast.next, &unmet, &e.needs_attention);
@@ -544,6 +546,14 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 		js_set_bool(status, "is_verifying", true);
 	if (h.cause == WHY_TOO_FEW_REPLICAS && h.in_sync == 1 && v->facts.min_in_sync <= 1)
 		js_set_bool(status, "writes_to_one_replica", true);
+	if (e.salvage_from) {
+		struct js *salvage = js_object();
+		js_set_text(salvage, "node", e.salvage_from->node);
+		js_set_text(salvage, "pool", e.salvage_from->pool_ref);
+		js_set_bool(salvage, "was_in_sync", e.salvage_from->role == ROLE_IN_SET);
+		js_set_bool(salvage, "needs_move", h.cause == WHY_PRIMARY_UNREACHABLE);
+		js_set(status, "salvage", salvage);
+	}
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);

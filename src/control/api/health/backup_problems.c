@@ -5,6 +5,7 @@
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
 #include "control/backup/backup_damage.h"
+#include "control/backup/backup_roster.h"
 #include "control/record/key_record.h"
 #include "control/volume/target_secrets.h"
 
@@ -139,9 +140,29 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	return true;
 }
 
+static bool lost_add(void *problems, const char *key, struct js *value)
+{
+	const char *name = strchr(key, '/') + 1, *detail = js_text(value);
+	const bool is_target = strncmp(key, "target/", strlen("target/")) == 0;
+	problem_add(
+		problems, "missing",
+		mem_printf("%s %s was lost with the metastore", is_target ? "backup target" : "schedule",
+			   name),
+		is_target ? mem_printf("add it again, with its options: oxbow target add %s %s. To do "
+				       "without it: oxbow target remove %s",
+				       name, *detail ? detail : "URL", name)
+			  : mem_printf("'oxbow backup restore --all' brings it back from a target, or create "
+				       "it with --cron '%s'. To do without it: oxbow schedule delete %s",
+				       *detail ? detail : "...", name));
+	return true;
+}
+
 void backup_problems_find(struct backup_problems *p, struct api *api)
 {
 	struct problem_search search = {p, api};
+	struct js *lost = backup_roster_lost(api->backups);
+	js_walk(lost, lost_add, p);
+	js_free(lost);
 	backup_damage_walk(api->node, damage_add, &search);
 	document_for_each(d, node_facts(api->node), DOCUMENT_TARGET)
 	{

@@ -1,0 +1,172 @@
+/* backup_roster.c: see backup_roster.h. */
+#include "control/backup/backup_roster.h"
+
+#include "base/log.h"
+#include "control/backup/backup_impl.h"
+
+#define RECORD_NAME	 "backup-roster"
+#define FILE_NAME	 RECORD_NAME ".json"
+#define LOST_MAX	 320u /* as many as a cluster can have */
+#define DETAIL_MAX_BYTES 100u
+#define SWAP_TRIES	 8u
+#define RETRY_NS	 (5 * NS_PER_S)
+
+static const struct document *record_find(const struct node *n)
+{
+	return document_find(node_facts(n), DOCUMENT_BACKGROUND, RECORD_NAME);
+}
+
+static void present_add(const struct node *n, enum document_kind kind, const char *field, struct js *present)
+{
+	char key[FACT_KEY_SIZE];
+	document_for_each(d, node_facts(n), kind)
+	{
+		const char *detail = document_text(d->value, field);
+		document_key(key, kind, d->name);
+		js_set_text(present, key, strlen(detail) <= DETAIL_MAX_BYTES ? detail : "");
+	}
+}
+
+struct comparison {
+	struct js *present, *lost;
+	const char *dismissed;
+};
+
+static bool lost_add(void *ctx, const char *key, struct js *detail)
+{
+	const struct comparison *c = ctx;
+	if (js_text(detail) && strchr(key, '/') && !js_get(c->present, key) &&
+	    strcmp(key, c->dismissed) != 0 && js_length(c->lost) < LOST_MAX)
+		js_set_also(c->lost, key, detail);
+	return true;
+}
+
+static struct comparison compare(const struct backups *b, const char *dismissed)
+{
+	const struct document *d = record_find(b->node);
+	const struct js *record = d ? d->value : NULL, *kept = js_get(b->roster.copy, "record");
+	struct comparison c = {js_object(), js_object(), dismissed};
+	present_add(b->node, DOCUMENT_TARGET, "url", c.present);
+	present_add(b->node, DOCUMENT_SCHEDULE, "cron", c.present);
+	js_walk(js_get(record, "lost"), lost_add, &c);
+	const bool has_left =
+		*document_text(b->roster.copy, "cluster") && uuid_is_nil(node_meta_cluster_id(b->node));
+	if (node_facts(b->node) && !has_left &&
+	    (!document_is(record, "id", document_text(kept, "id")) ||
+	     document_u64(record, "serial") < document_u64(kept, "serial"))) {
+		js_walk(js_get(kept, "present"), lost_add, &c);
+		js_walk(js_get(kept, "lost"), lost_add, &c);
+	}
+	return c;
+}
+
+struct js *backup_roster_lost(const struct backups *b)
+{
+	const struct comparison c = compare(b, "");
+	js_free(c.present);
+	return c.lost;
+}
+
+static int record_update(struct backups *b, const char *dismissed, struct node_why *why)
+{
+	const struct document *d = record_find(b->node);
+	const struct comparison c = compare(b, dismissed);
+	struct js *record = d ? js_copy(d->value) : js_object();
+	js_set(record, "present", c.present);
+	js_set(record, "lost", c.lost);
+	if (!d) {
+		const struct uuid id = rt_random_uuid(node_rt(b->node));
+		js_set_uuid(record, "id", &id);
+	}
+	js_set_u64(record, "serial", document_u64(record, "serial") + 1);
+	return document_put(b->node, DOCUMENT_BACKGROUND, RECORD_NAME, record, d ? d->revision : 0, why);
+}
+
+int backup_roster_dismiss(struct backups *b, enum document_kind kind, const char *name, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	if (pool_name_check(name) != 0)
+		return OXE_NOENT;
+	document_key(key, kind, name);
+	struct js *lost = backup_roster_lost(b);
+	int err = js_get(lost, key) ? OXE_DIFFERS : OXE_NOENT;
+	js_free(lost);
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
+		err = record_update(b, key, why);
+	return err;
+}
+
+static bool record_is_current(const struct backups *b)
+{
+	const struct document *d = record_find(b->node);
+	const struct comparison c = compare(b, "");
+	const bool is_current = d ? js_equal(c.present, js_get(d->value, "present")) &&
+						js_equal(c.lost, js_get(d->value, "lost"))
+				  : !js_length(c.present) && !js_length(c.lost);
+	js_free(c.present);
+	js_free(c.lost);
+	return is_current;
+}
+
+/* What the node's copy should be. NULL: it is that already. */
+static struct js *copy_next(const struct backups *b)
+{
+	const struct document *d = record_find(b->node);
+	struct js *copy = js_object();
+	if (d) {
+		js_set_also(copy, "record", d->value);
+		js_set_uuid(copy, "cluster", node_meta_cluster_id(b->node));
+	}
+	if (!js_equal(copy, b->roster.copy))
+		return copy;
+	js_free(copy);
+	return NULL;
+}
+
+static void roster_work(struct duty *duty, const struct uuid *unused)
+{
+	struct backups *b = duty->ctx;
+	struct backup_roster *r = &b->roster;
+	struct node_why why;
+	char *text;
+	(void)unused;
+	if (!r->copy && r->load(FILE_NAME, &text) == 0) {
+		r->copy = js_load(text, strlen(text));
+		free(text);
+	}
+	r->copy = r->copy ? r->copy : js_object();
+	int err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES && !record_is_current(b); i++)
+		err = record_update(b, "", &why);
+	/* The copy is replaced only once the record has all that the copy shows to be lost. */
+	struct js *copy = node_facts(b->node) && record_is_current(b) ? copy_next(b) : NULL;
+	if (!copy)
+		return;
+	text = js_print(copy, false);
+	err = r->save(FILE_NAME, text);
+	free(text);
+	js_free(r->copy);
+	r->copy = copy;
+	if (err)
+		LOG_WARN("backup.roster_unsaved",
+			 "cannot save the names of targets and schedules in the data directory", F_ERR(err));
+}
+
+static void roster_find(struct duty *duty)
+{
+	struct js *copy = copy_next(duty->ctx);
+	if (copy || !record_is_current(duty->ctx))
+		duty_offer(duty, NULL, 0);
+	js_free(copy);
+}
+
+void backup_roster_start(struct backups *b, int (*load)(const char *name, char **text),
+			 int (*save)(const char *name, const char *text))
+{
+	const uint32_t news =
+		NEWS_OF(DOCUMENT_TARGET) | NEWS_OF(DOCUMENT_SCHEDULE) | NEWS_OF(DOCUMENT_BACKGROUND);
+	b->roster = (struct backup_roster){load, save,
+					   .duty = {"backup-roster", b, roster_find, roster_work,
+						    .urgent_news = news, .rest_ns = RETRY_NS}};
+	duty_start(b->node, &b->roster.duty);
+}

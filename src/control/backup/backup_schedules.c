@@ -1,0 +1,77 @@
+/* backup_schedules.c: see backup_schedules.h. */
+#include "control/backup/backup_schedules.h"
+
+#include "backup/repo/repo_schedules.h"
+#include "control/backup/backup_settings.h"
+
+#define OPTION "schedule_set"
+
+static struct js *schedule_describe(const struct node *n, const struct document *d)
+{
+	static const char *const same[] = {"id",	  "action",	  "target",	    "cron",
+					   "selector",	  "parallel",	  "verify_percent", "is_paused",
+					   "is_group",	  "keep_last",	  "keep_hourly",    "keep_daily",
+					   "keep_weekly", "keep_monthly", "keep_yearly",    "keep_within_s"};
+	const struct document *target =
+		document_find(node_facts(n), DOCUMENT_TARGET, document_text(d->value, "target"));
+	const struct js *listed = js_get(d->value, "volumes");
+	struct js *o = js_object(), *request = js_object(), *volumes = js_array();
+	js_set_text(request, "name", d->name);
+	for (size_t i = 0; i < ARRAY_COUNT(same); i++)
+		if (js_get(d->value, same[i]))
+			js_set_also(request, same[i], js_get(d->value, same[i]));
+	js_set_text(request, "time_zone", document_text(js_get(d->value, "zone"), "name"));
+	js_set_bool(request, "all_volumes", js_true(js_get(d->value, "selects_all")));
+	js_set_u64(request, "limit_bytes_per_s", document_u64(d->value, "bytes_per_s"));
+	for (size_t i = 0; i < js_length(listed); i++)
+		js_push_text(volumes, document_text(js_at(listed, i), "id"));
+	js_set(o, "request", request);
+	js_set(o, "volumes", volumes);
+	js_set_text(o, "repository", target ? document_text(target->value, "repository") : NULL);
+	return o;
+}
+
+/* By name, so that every node makes the same text. */
+static const struct document *schedule_after(const struct node *n, const char *name)
+{
+	const struct document *next = NULL;
+	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
+	{
+		if (strcmp(d->name, name) > 0 && (!next || strcmp(d->name, next->name) < 0))
+			next = d;
+	}
+	return next;
+}
+
+int backup_schedules_store(struct node *n, struct target *target, struct backup_info *info,
+			   struct objects_why *why)
+{
+	struct js *all = js_array();
+	struct uuid id;
+	for (const struct document *d = schedule_after(n, ""); d; d = schedule_after(n, d->name))
+		if (!*document_text(d->value, "owner"))
+			js_push(all, schedule_describe(n, d));
+	char *text = js_length(all) ? js_print(all, false) : NULL;
+	js_free(all);
+	int err = text ? repo_schedules_put(target, text, &id, why) : 0;
+	if (text && !err)
+		backup_option_add(info,
+				  mem_printf(OPTION "=%s\n", uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0})));
+	free(text);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+int backup_schedules_load(struct target *target, const struct backup_info *info, struct js **out,
+			  struct objects_why *why)
+{
+	char value[UUID_TEXT_LEN + 1], *text;
+	struct uuid id;
+	*out = NULL;
+	if (!backup_option_get(info, OPTION, value, sizeof(value)) || uuid_parse(value, &id) != 0)
+		return 0;
+	int err = repo_schedules_get(target, &id, &text, why);
+	if (!err && js_parse(text, strlen(text), out, why->text, sizeof(why->text)) != 0)
+		err = OXE_CORRUPT;
+	free(text);
+	return err;
+}

@@ -1,0 +1,20 @@
+/*
+ * backup_schedules.h: the cluster's schedules as they were at a backup, kept in the target for a later cluster.
+ *
+ *     [{"request": a body of POST /v1/schedules without volumes, "volumes": [ID], "repository": that of its target}]
+ *
+ * Nothing in it is secret. Schedules that a program maintains, such as the chart, are left to that program. Both calls suspend.
+ */
+#ifndef OXBOW_CONTROL_BACKUP_BACKUP_SCHEDULES_H
+#define OXBOW_CONTROL_BACKUP_BACKUP_SCHEDULES_H
+
+#include "control/backup/backup.h"
+
+/* Before the backup is sent. Adds the option that names them to `info`, unless there are none. */
+OX_CHECKED int backup_schedules_store(struct node *n, struct target *target, struct backup_info *info,
+				      struct objects_why *why);
+/* *out is for js_free, and NULL if the backup names none. Its members are not checked. */
+OX_CHECKED int backup_schedules_load(struct target *target, const struct backup_info *info, struct js **out,
+				     struct objects_why *why);
+
+#endif
