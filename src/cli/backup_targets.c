@@ -300,7 +300,14 @@ int backup_target_update(struct cli *cli)
 int backup_target_remove(struct cli *cli)
 {
 	char id[UUID_TEXT_LEN + 1];
-	struct answer found;
+	struct answer found = daemon_get_any(cli, "/v1/targets/", cli->args[0], "");
+	const bool may_be_lost = found.status == 404 && uuid_parse(cli->args[0], &(struct uuid){0}) != 0;
+	answer_free(&found);
+	if (may_be_lost) {
+		found = daemon_ask(cli, "DELETE", target_of("/v1/targets/", cli->args[0], ""), NULL);
+		show_done(cli, &found, "target %s is no longer reported as lost", cli->args[0]);
+		return answer_done(&found);
+	}
 	daemon_resolve(cli, "/v1/targets/", cli->args[0], id, &found);
 	if (js_true(js_get(found.body, "is_encrypted")) &&
 	    !confirm(cli,

@@ -47,6 +47,8 @@ bool job_is_active(const struct js *job);
 /* Follows a durable job, with a bar on a terminal and a remark whenever it waits, also while the daemon restarts. Returns the completed
  * job; if it failed or was cancelled, that is the program's error. */
 struct answer job_await(struct cli *cli, const char *job_id, const char *label);
+/* The same, but it returns the last answer, whatever that says. */
+struct answer job_end_await(struct cli *cli, const char *job_id, const char *label);
 /* --limit, if it is given, as "limit_bytes_per_s". */
 void body_set_limit(const struct cli *cli, struct js *body);
 /* Sets a durable job's own limit from text such as "100M" or "none", and says so. */

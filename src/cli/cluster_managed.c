@@ -202,7 +202,9 @@ int cluster_recover(struct cli *cli)
 			  time, time + 11);
 	else
 		show_done(cli, &a, "etcd runs again, from this node's member.");
-	show_remark(cli, "%s Check 'oxbow status', and remove lost nodes with 'oxbow node forget NODE'.",
+	show_remark(cli,
+		    "%s If volumes stay unavailable, run 'oxbow volume salvage --all'. Then remove lost "
+		    "nodes with 'oxbow node forget NODE'.",
 		    js_true(js_get(a.body, "is_readdressed"))
 			    ? "Nodes that are offline do not know the new address: run 'oxbow cluster join' "
 			      "on each of them, "

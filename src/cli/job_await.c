@@ -12,7 +12,7 @@ bool job_is_active(const struct js *job)
 	return strcmp(state, "done") != 0 && strcmp(state, "failed") != 0 && strcmp(state, "cancelled") != 0;
 }
 
-struct answer job_await(struct cli *cli, const char *job_id, const char *label)
+struct answer job_end_await(struct cli *cli, const char *job_id, const char *label)
 {
 	char *target = target_of("/v1/jobs/", job_id, "?wait=1"), said[512] = "";
 	struct answer a;
@@ -37,6 +37,12 @@ struct answer job_await(struct cli *cli, const char *job_id, const char *label)
 	if (!a.status)
 		fail(EXIT_UNREACHED, "the job goes on when its node is back; see 'oxbow job list'",
 		     "lost the daemon while waiting for %s: %s", label, a.why);
+	return a;
+}
+
+struct answer job_await(struct cli *cli, const char *job_id, const char *label)
+{
+	struct answer a = job_end_await(cli, job_id, label);
 	if (a.status == 200 && strcmp(js_path_text(a.body, "state"), "done") == 0)
 		return a;
 	if (a.status != 200 || cli->json)

@@ -59,6 +59,8 @@ cli_sources = files(
   'pool_convert.c', 'pool_replace.c',
   'remarks.c',
   'restore.c',
+  'restore_all.c',
+  'salvage_all.c',
   'schedules.c', 'scrubs.c',
   'snapshot_groups.c',
   'terminal.c',

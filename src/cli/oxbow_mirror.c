@@ -67,6 +67,12 @@ int volume_unpin(struct cli *cli)
 /* Without --accept-loss the daemon says what would be lost, as an error. It then succeeds only if there is nothing to do. */
 int volume_salvage(struct cli *cli)
 {
+	const bool is_all = cli->values[OPT_SALVAGE_ALL];
+	if (cli->arg_count + (cli->values[OPT_POOL] != NULL) != (is_all ? 0 : 2))
+		fail(EXIT_USAGE, "see 'oxbow volume salvage --help'",
+		     "give either a volume and --pool, or --all");
+	if (is_all)
+		return volume_salvage_all(cli);
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	struct js *body = js_object();

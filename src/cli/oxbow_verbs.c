@@ -73,6 +73,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2"},
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
+	[OPT_RESTORE_ALL] = {"all", NULL,
+			     "restore every volume and schedule of the target that this cluster lacks"},
 	[OPT_CONTENT_ONLY] =
 		{"content-only", NULL,
 		 "leave out the original's replica count, placement policy, labels, limits and schedules"},
@@ -134,6 +136,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_VOLUMES] = {"volume", "VOLUME", "cover this volume; repeatable", .alias = "volumes",
 			 .is_list = true},
 	[OPT_ALL_VOLUMES] = {"all-volumes", NULL, "cover every volume, present and future"},
+	[OPT_GROUP] = {"group", NULL, "take all its volumes at one instant, as a group snapshot"},
+	[OPT_NO_GROUP] = {"no-group", NULL, "take its volumes one by one (the default)"},
 	[OPT_KEEP_LAST] = {"keep-last", "N", "keep the latest N", .alias = "keep"},
 	[OPT_KEEP_HOURLY] = {"keep-hourly", "N", "keep the latest one of each of the last N hours"},
 	[OPT_KEEP_DAILY] = {"keep-daily", "N", "keep the latest one of each of the last N days"},
@@ -253,6 +257,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"take a shared lease: others may write too, but none can take it exclusively"},
 	[OPT_INCOMING] = {"incoming", NULL,
 			  "for a live migration: read now, and take over the lease at the first write"},
+	[OPT_SALVAGE_ALL] = {"all", NULL, "salvage every volume that needs it, each from its best replica"},
 	[OPT_FORCE_SALVAGE] =
 		{"force", NULL,
 		 "salvage although an NVMe host without a lease uses the volume, and may corrupt it"},
@@ -295,7 +300,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	OPT_CRON, OPT_TIME_ZONE, OPT_DO_SNAPSHOT, OPT_DO_BACKUP, OPT_DO_SCRUB, OPT_VOLUMES, OPT_SELECTOR,    \
 		OPT_ALL_VOLUMES, OPT_KEEP_LAST, OPT_KEEP_HOURLY, OPT_KEEP_DAILY, OPT_KEEP_WEEKLY,            \
 		OPT_KEEP_MONTHLY, OPT_KEEP_YEARLY, OPT_KEEP_WITHIN, OPT_VERIFY_SHARE, OPT_PARALLEL,          \
-		OPT_RUN_LIMIT
+		OPT_RUN_LIMIT, OPT_GROUP, OPT_NO_GROUP
 
 /* clang-format off */
 const struct verb verbs[] = {
@@ -383,9 +388,9 @@ const struct verb verbs[] = {
 	 volume_move},
 	{"volume", "unpin", "VOLUME", "let the primary follow its client again, after 'oxbow volume move'", NULL, 0, 0, 1, 1, volume_unpin},
 
-	{"volume", "salvage", "VOLUME --pool POOL", "recover a replicated volume from one replica when the others are permanently lost",
+	{"volume", "salvage", "[VOLUME --pool POOL]", "recover a replicated volume from one replica when the others are permanently lost",
 	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced. "
-	 "Leases are revoked, and clients get I/O errors until they attach the volume again.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS, OPT_FORCE_SALVAGE), OPTIONS(OPT_POOL), 1, 1, volume_salvage},
+	 "Leases are revoked, and clients get I/O errors until they attach the volume again.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS, OPT_FORCE_SALVAGE, OPT_SALVAGE_ALL), 0, 0, 1, volume_salvage},
 
 	{"volume", "scrub", "VOLUME...", "verify a volume and its snapshots, and repair damage from other replicas",
 	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub. "
@@ -493,12 +498,12 @@ const struct verb verbs[] = {
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
 	{"backup", "show", "VOLUME@NAME", "show a backup", NULL, OPTIONS(OPT_TARGET), 0, 1, 2, backup_show_run},
-	{"backup", "restore", "VOLUME@NAME [NEW]", "restore a backup into a new volume, or into an existing one",
+	{"backup", "restore", "[VOLUME@NAME [NEW]]", "restore a backup into a new volume, or into an existing one",
 	 "VOLUME alone means its latest backup. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
-	 "after a failure or a cancellation, the same command resumes it.",
+	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted.",
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
-		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID), 0, 1, 2, backup_restore_run},
+		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN), 0, 0, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
 	 OPTIONS(OPT_TARGET, OPT_QUICK, OPT_LIMIT, OPT_ID), 0, 0, 2, backup_verify_run},

@@ -157,6 +157,7 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref);
 int volume_move(struct cli *cli);
 int volume_unpin(struct cli *cli);
 int volume_salvage(struct cli *cli);
+int volume_salvage_all(struct cli *cli); /* salvage_all.c */
 int volume_scrub(struct cli *cli);
 int node_list(struct cli *cli);
 /* Gives each node the member "scheduling" for tables: whether it may get new replicas, which says nothing about its health. */

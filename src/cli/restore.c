@@ -21,6 +21,10 @@ static void options_check(const struct cli *cli)
 		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY, OPT_CONTENT_ONLY,
 		OPT_MIN_IN_SYNC,      OPT_QUORUM};
 	const char *into = cli->values[OPT_INTO];
+	if (!cli->arg_count)
+		fail(EXIT_USAGE, "see 'oxbow backup list'", "name a backup, or give --all");
+	if (cli->values[OPT_DRY_RUN])
+		fail(EXIT_USAGE, "", "--dry-run requires --all");
 	if ((cli->arg_count == 2) == (into != NULL))
 		fail(EXIT_USAGE,
 		     "oxbow backup restore VOLUME@NAME NEW, or oxbow backup restore VOLUME@NAME --into "
@@ -134,6 +138,8 @@ static void standby_await(struct cli *cli, const char *job_id, const char *name)
 
 int backup_restore_run(struct cli *cli)
 {
+	if (cli->values[OPT_RESTORE_ALL])
+		return backup_restore_all(cli);
 	options_check(cli);
 	const char *name = cli->values[OPT_INTO] ? cli->values[OPT_INTO] : cli->args[1];
 	struct js *body = js_object();

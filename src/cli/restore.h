@@ -5,6 +5,7 @@
 #include "oxbow_verbs.h"
 
 int backup_restore_run(struct cli *cli);
+int backup_restore_all(struct cli *cli); /* restore_all.c */
 int volume_promote_run(struct cli *cli);
 
 /* For a table: "healthy", "restoring (41%)", "degraded, standby (lag 5 min)". */

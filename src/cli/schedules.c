@@ -69,6 +69,10 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 	body_set_option(cli, body, "time_zone", OPT_TIME_ZONE);
 	body_set_option(cli, body, "selector", OPT_SELECTOR);
 	body_set_volumes(cli, body, is_new);
+	if (cli->values[OPT_GROUP] && cli->values[OPT_NO_GROUP])
+		fail(EXIT_USAGE, "", "give only one of --group and --no-group");
+	if (cli->values[OPT_GROUP] || cli->values[OPT_NO_GROUP])
+		js_set_bool(body, "is_group", cli->values[OPT_GROUP]);
 	if (cli->values[OPT_ALL_VOLUMES] && (cli->values[OPT_SELECTOR] || cli->values[OPT_VOLUMES]))
 		fail(EXIT_USAGE, "", "--all-volumes cannot be combined with --label or --volume");
 	if (cli->values[OPT_ALL_VOLUMES] || cli->values[OPT_SELECTOR] || cli->values[OPT_VOLUMES])
@@ -133,6 +137,7 @@ static void next_run_add(struct text *t, const struct js *s)
 static void action_add(struct text *t, const struct js *s)
 {
 	const char *target = js_path_text(s, "target");
+	text_add(t, js_true(js_get(s, "is_group")) ? "group " : "");
 	text_printf(t, "%s%s%s", js_path_text(s, "action"), *target ? " to " : "", target);
 }
 

@@ -65,7 +65,7 @@ def the_values_become_targets_and_schedules_and_follow_changes():
                                           {"name": "b", "url": s3.bucket(), "endpoint": endpoint, "credentialsSecret": "velero"},
                                           {"name": "nas", "url": f"file://{node.folder}"}]},
                   "schedules": [{**NIGHTLY, "target": "a", "timeZone": "Europe/Berlin", "selector": "tier=gold, !old",
-                                 "bytesPerSecond": 50000000, "keep": {"daily": 7, "within": "36h"}},
+                                 "bytesPerSecond": 50000000, "group": True, "keep": {"daily": 7, "within": "36h"}},
                                 {"name": "check", "action": "scrub", "cron": "@weekly", "allVolumes": True}]}
         node.oxbow("schedule", "create", "mine", "--cron", "@daily", "--snapshot")
         said = applied(node, values, {**secrets, "phrase": {"password": PASSPHRASE}}, status=1)
@@ -81,7 +81,7 @@ def the_values_become_targets_and_schedules_and_follow_changes():
         targets = {t["name"]: t["is_encrypted"] for t in node.oxbow("target", "list")["targets"]}
         nightly = schedules_of(node)["nightly"]
         wanted = {"target": "a", "time_zone": "Europe/Berlin", "selector": "tier=gold,!old", "keep_daily": 7, "keep_within_s": 36 * 3600,
-                  "limit_bytes_per_s": 50000000}
+                  "limit_bytes_per_s": 50000000, "is_group": True}
         expect(targets == {"a": True, "b": False, "nas": False} and wanted.items() <= nightly.items(), f"{targets}, {nightly}")
 
         pod, is_ready = pod_start(node, values, secrets), pathlib.Path(node.directory, "pod/run/oxbow-backups/applied").exists

@@ -103,7 +103,7 @@ backups:
     # Labels it as the class that Velero uses.
     velero: true
 #   - {name: nightly, action: backup, target: offsite, cron: "0 2 * * *", timeZone: Europe/Berlin, allVolumes: true, keep: {daily: 7, weekly: 4}}
-# Also selector, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too,
+# Also selector, group, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too,
 # and the claims with the label schedule.oxbow.storage/NAME=true.
 schedules: []
 restore:

@@ -19,6 +19,8 @@ all are stored. A revision that has neither has no such pod, and the operator de
     {{- fail (printf "Schedule %s: name its target, since backups.targets has %d." .name (len $targets)) }}
   {{- else if and .target (ne .action "backup") }}
     {{- fail (printf "Schedule %s: only a backup schedule has a target." .name) }}
+  {{- else if and .group (eq .action "scrub") }}
+    {{- fail (printf "Schedule %s: a scrub takes no group." .name) }}
   {{- else if and .allVolumes .selector }}
     {{- fail (printf "Schedule %s: set allVolumes or selector, not both." .name) }}
   {{- end }}
@@ -26,6 +28,7 @@ all are stored. A revision that has neither has no such pod, and the operator de
   {{- if eq .action "backup" }}{{ $_ := set $body "target" (.target | default (get (first $targets | default dict) "name")) }}{{ end }}
   {{- with .selector }}{{ $_ := set $body "selector" . }}{{ end }}
   {{- with .allVolumes }}{{ $_ := set $body "all_volumes" . }}{{ end }}
+  {{- with .group }}{{ $_ := set $body "is_group" . }}{{ end }}
   {{- with .parallel }}{{ $_ := set $body "parallel" . }}{{ end }}
   {{- with .bytesPerSecond }}{{ $_ := set $body "limit_bytes_per_s" (int64 .) }}{{ end }}
   {{- if hasKey . "paused" }}{{ $_ := set $body "is_paused" .paused }}{{ end }}

@@ -1,0 +1,217 @@
+/* restore_all.c: oxbow backup restore --all: shows the daemon's plan, and carries it out. A step that fails holds up no other. */
+#include "backups.h"
+#include "restore.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+static bool is_due(const struct js *step)
+{
+	return js_path_is(step, "action", "restore") || js_path_is(step, "action", "resume");
+}
+
+static size_t due_count(const struct js *steps)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < js_length(steps); i++)
+		count += is_due(js_at(steps, i));
+	return count;
+}
+
+static void step_fail(struct js *step, const struct answer *a)
+{
+	if (!a->status)
+		fail(EXIT_UNREACHED, "repeat the command", "lost the daemon: %s", a->why);
+	const char *message = js_path_text(a->body, "message"), *hint = js_path_text(a->body, "hint");
+	char *note = mem_printf("%s%s%s", *message ? message : js_path_text(a->body, "state"),
+				*hint ? "; " : "", hint);
+	js_set_text(step, "action", "failed");
+	js_set_text(step, "note", note);
+	free(note);
+}
+
+static void plan_show(const struct cli *cli, const struct answer *plan)
+{
+	static const struct column volumes[] = {
+		{"VOLUME", "name", COLUMN_TEXT},     {"PLAN", "action", COLUMN_TEXT},
+		{"BACKUP", "backup", COLUMN_TEXT},   {"CREATED", "backup_created", COLUMN_TIME},
+		{"DATA", "data_bytes", COLUMN_SIZE}, {"NOTE", "note", COLUMN_TEXT}};
+	static const struct column schedules[] = {
+		{"SCHEDULE", "name", COLUMN_TEXT},	   {"PLAN", "action", COLUMN_TEXT},
+		{"ACTION", "request.action", COLUMN_TEXT}, {"TARGET", "request.target", COLUMN_TEXT},
+		{"CRON", "request.cron", COLUMN_TEXT},	   {"NOTE", "note", COLUMN_TEXT}};
+	if (cli->json || cli->quiet)
+		return;
+	show_list(cli, plan, "volumes", volumes, ARRAY_COUNT(volumes));
+	if (js_length(js_get(plan->body, "schedules"))) {
+		printf("\n");
+		show_list(cli, plan, "schedules", schedules, ARRAY_COUNT(schedules));
+	}
+	fflush(stdout);
+}
+
+static void schedule_restore(struct cli *cli, struct js *step)
+{
+	struct answer a;
+	client_call(cli->client, "POST", "/v1/schedules", js_get(step, "request"), CLIENT_RESEND, &a);
+	if (a.status / 100 != 2)
+		step_fail(step, &a);
+	answer_free(&a);
+}
+
+/* A restore runs on the volume's primary, so the nodes take turns. NULL: none is eligible. */
+static const char *node_next(const struct js *nodes, size_t *turn)
+{
+	for (size_t i = 0; i < js_length(nodes); i++) {
+		const struct js *node = js_at(nodes, (*turn)++ % js_length(nodes));
+		if (js_path_is(node, "health", "healthy") && js_path_is(node, "duty", "serves") &&
+		    js_path_u64(node, "pool_count"))
+			return js_text(js_get(node, "id"));
+	}
+	return NULL;
+}
+
+/* `node` NULL: the one that is asked. */
+static void volume_restore(struct cli *cli, const struct js *options, const char *node, struct js *step)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct answer a;
+	struct js *body = js_copy(options);
+	js_set_also(body, "name", js_get(step, "name"));
+	js_set_text(body, "id", js_get(step, "id") ? js_path_text(step, "id") : new_id(id));
+	js_set_text(body, "job_id", new_id(id));
+	if (node)
+		js_set_text(body, "node", node);
+	char *backup =
+		mem_printf("%s@%s", js_path_text(step, "original_id"), js_path_text(step, "backup_id"));
+	char *target = target_of("/v1/backups/", backup, "/restore");
+	client_call(cli->client, "POST", target, body, CLIENT_RESEND, &a);
+	if (a.status / 100 == 2) {
+		js_set_text(step, "job_id", js_path_text(a.body, "id"));
+		show_warnings_of(cli, a.body);
+	} else {
+		step_fail(step, &a);
+	}
+	answer_free(&a);
+	free(target);
+	free(backup);
+	js_free(body);
+}
+
+static void volume_await(struct cli *cli, struct js *step)
+{
+	char *label = mem_printf("restore of %s", js_path_text(step, "name"));
+	struct answer a = job_end_await(cli, js_path_text(step, "job_id"), label);
+	/* Only the newest jobs that have ended are kept, and those that can be resumed. */
+	if (a.status != 404 && !js_path_is(a.body, "state", "done"))
+		step_fail(step, &a);
+	answer_free(&a);
+	free(label);
+}
+
+/* The schedules come first, so that each volume rejoins those that named its original. */
+static void plan_run(struct cli *cli, const struct js *plan, const struct js *options)
+{
+	const struct js *volumes = js_get(plan, "volumes"), *schedules = js_get(plan, "schedules");
+	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
+	size_t turn = 0;
+	for (size_t i = 0; i < js_length(schedules); i++)
+		if (is_due(js_at(schedules, i)))
+			schedule_restore(cli, js_at(schedules, i));
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		struct js *step = js_at(volumes, i);
+		const bool is_spread = js_path_is(step, "action", "restore") && !js_get(options, "pool") &&
+				       (js_path_u64(step, "replicas") || js_get(options, "replicas"));
+		if (is_due(step))
+			volume_restore(cli, options,
+				       is_spread ? node_next(js_get(nodes.body, "nodes"), &turn) : NULL,
+				       step);
+	}
+	answer_free(&nodes);
+	for (size_t i = 0; cli->values[OPT_WAIT] && i < js_length(volumes); i++)
+		if (is_due(js_at(volumes, i)))
+			volume_await(cli, js_at(volumes, i));
+}
+
+static void failures_collect(const struct js *steps, const char *kind, struct js *problems)
+{
+	for (size_t i = 0; i < js_length(steps); i++) {
+		const struct js *step = js_at(steps, i);
+		char *text = mem_printf("cannot restore %s %s: %s", kind, js_path_text(step, "name"),
+					js_path_text(step, "note"));
+		if (js_path_is(step, "action", "blocked") || js_path_is(step, "action", "failed"))
+			js_push_text(problems, text);
+		free(text);
+	}
+}
+
+/* What the requests for all volumes share. */
+static struct js *options_read(struct cli *cli)
+{
+	const enum verb_option *allowed =
+		OPTIONS(OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
+			OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM,
+			OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY);
+	if (cli->arg_count)
+		fail(EXIT_USAGE, "", "give either a backup or --all");
+	for (int option = 0; option < OPT_COUNT; option++)
+		if (cli->values[option] && !has_option(allowed, option))
+			fail(EXIT_USAGE, "", "--%s cannot be used with --all", option_texts[option].name);
+	struct js *options = js_object();
+	body_set_limit(cli, options);
+	body_set_wish(cli, options);
+	body_set_encryption(cli, options);
+	if (cli->values[OPT_POOL])
+		js_set_text(options, "pool", cli->values[OPT_POOL]);
+	return options;
+}
+
+static char *work_describe(const struct js *plan, char *out, size_t size_bytes)
+{
+	const size_t volumes = due_count(js_get(plan, "volumes")),
+		     schedules = due_count(js_get(plan, "schedules"));
+	snprintf(out, size_bytes, "%zu volume%s and %zu schedule%s", volumes, volumes == 1 ? "" : "s",
+		 schedules, schedules == 1 ? "" : "s");
+	return out;
+}
+
+int backup_restore_all(struct cli *cli)
+{
+	char work[80];
+	const char *target = cli->values[OPT_TARGET];
+	struct js *options = options_read(cli);
+	struct answer plan = daemon_get(cli, target ? "/v1/restore-plan?target=" : "/v1/restore-plan",
+					target ? target : "", "");
+	struct js *volumes = js_get(plan.body, "volumes"), *schedules = js_get(plan.body, "schedules"),
+		  *problems = js_get(plan.body, "problems");
+	if (!js_length(volumes) && !js_length(problems))
+		fail(EXIT_FAILED, "check its URL with 'oxbow target list'", "target %s has no backups",
+		     js_path_text(plan.body, "target"));
+	js_set_text(options, "target", js_path_text(plan.body, "target"));
+	plan_show(cli, &plan);
+	if (!cli->values[OPT_DRY_RUN] && due_count(volumes) + due_count(schedules)) {
+		if (!cli->values[OPT_YES] && !isatty(STDIN_FILENO)) /* confirm() would call it irreversible */
+			fail(EXIT_USAGE, "confirm with --yes",
+			     "there is no terminal to ask for confirmation");
+		if (!confirm(cli, "Restore %s?", work_describe(plan.body, work, sizeof(work))))
+			exit(EXIT_FAILED);
+		plan_run(cli, plan.body, options);
+	}
+	failures_collect(volumes, "volume", problems);
+	failures_collect(schedules, "schedule", problems);
+	answer_reprint(&plan);
+	const bool is_running = !cli->values[OPT_DRY_RUN] && !cli->values[OPT_WAIT] && due_count(volumes);
+	show_done(cli, &plan, "%s %s",
+		  cli->values[OPT_DRY_RUN] ? "would restore"
+		  : is_running		   ? "restoring"
+					   : "restored",
+		  work_describe(plan.body, work, sizeof(work)));
+	if (is_running)
+		show_remark(cli, "hint: 'oxbow job list' shows the progress");
+	const size_t problem_count = js_length(problems);
+	for (size_t i = 0; !cli->json && i < problem_count; i++)
+		fprintf(stderr, "oxbow: %s\n", terminal_line(js_text(js_at(problems, i))));
+	js_free(options);
+	answer_free(&plan);
+	return problem_count ? EXIT_FAILED : EXIT_DONE;
+}

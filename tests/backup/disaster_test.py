@@ -1,0 +1,233 @@
+#!/usr/bin/python3
+"""Getting everything back after the loss of a cluster, of two nodes or of the metastore, on real daemons.
+
+    tests/backup/disaster_test.py [NAME ...]
+"""
+import json
+import os
+import pathlib
+import sys
+import threading
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import harness  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, file_with, job_end, refused, site  # noqa: E402
+from harness import KIB, MIB, expect, wait_until  # noqa: E402
+
+NEVER = ("--cron", "0 0 29 feb *")
+ALL = ("backup", "restore", "--all")
+
+
+def read(node, name, size_bytes=MIB):
+    client = node.nbd_client(name)
+    data = client.pread(size_bytes, 0)
+    client.shutdown()
+    return data
+
+
+def planned(node, kind="volumes", member="action"):
+    return {step["name"]: step[member] for step in node.api.call("GET", "/v1/restore-plan")[kind]}
+
+
+def settings(node, name):
+    shown = node.oxbow("schedule", "show", name)
+    kept = ("id", "action", "cron", "time_zone", "selector", "all_volumes", "is_paused", "is_group", "parallel", "limit_bytes_per_s")
+    return {key: value for key, value in shown.items() if key in kept or key.startswith("keep_")}, [v["name"] for v in shown["volumes"]]
+
+
+def delete(node, disk, folder):
+    node.oxbow("volume", "delete", disk.name, "--yes")
+    wait_until(pathlib.Path(folder, "names", f"{disk.id}.deleted").exists, "the deletion in the target", 60, 0.1)
+
+
+def a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_deleted():
+    with site() as old, site() as new, site() as third:
+        location = (old.folder, "--passphrase-file", file_with(old, "passphrase", PASSPHRASE))
+        old.oxbow("target", "add", "t", *location)
+        refused(old, "has no backups", *ALL)
+        db, logs, junk = (Disk(old, name, MIB).fill() for name in ("db", "logs", "junk"))
+        old.oxbow("volume", "label", "db", "tier=gold")
+        old.oxbow("volume", "limit", "db", "--iops", "5000")
+        old.oxbow("schedule", "create", "nightly", *NEVER, "--backup", "t", "--all-volumes", "--keep-daily", "7", "--limit", "50M",
+                  "--time-zone", "Europe/Berlin")
+        old.oxbow("schedule", "create", "hourly", *NEVER, "--snapshot", "--volume", "db", "--keep-within", "2d")
+        old.oxbow("schedule", "run", "nightly", "--wait")
+        delete(old, junk, old.folder)
+        delete(old, logs, old.folder)
+        logs = Disk(old, "logs", MIB).scatter(9)
+        logs.back_up("again")
+        schedules, volume = {name: settings(old, name) for name in ("nightly", "hourly")}, old.api.volume("db")
+        old.kill()
+        stored = b"".join(path.read_bytes() for path in pathlib.Path(old.folder).rglob("*") if path.is_file())
+        expect(b"hourly" not in stored and PASSPHRASE.encode() not in stored, "the target has something in clear text")
+
+        new.oxbow("target", "add", "old", *location, "--read-only")
+        refused(new, "oxbow target update old --read-write", *ALL, "--dry-run")
+        new.oxbow("target", "update", "old", "--read-write")
+        refused(new, "it was deleted", *ALL, status=2)
+        refused(new, "cannot be used with --all", *ALL, "--standby", status=2)
+        refused(new, "requires --all", "backup", "restore", "db", "db", "--dry-run", status=2)
+        expect(not new.api.volumes() and not new.oxbow("schedule", "list")["schedules"], "a plan has changed something")
+
+        Disk(new, "logs", MIB)
+        refused(new, "cannot restore volume logs: another volume has its name", *ALL, "--yes", "--limit", "4K")
+        job = new.api.volume("db")["restore"]["job_id"]
+        new.oxbow("job", "cancel", job)
+        job_end(new, job)
+        new.oxbow("volume", "delete", "logs", "--yes")
+        expect(planned(new)["db"] == "resume", f"{planned(new)}")
+        refused(new, "restored 2 volumes and 0 schedules", *ALL, "--yes", "--wait", status=0)
+        refused(new, "restored 0 volumes and 0 schedules", *ALL, status=0)
+        expect(sorted(v["name"] for v in new.api.volumes()) == ["db", "logs"], "other volumes came back")
+        expect(read(new, "db") == db.content and read(new, "logs") == logs.content, "the data differs")
+        expect(all(new.api.volume("db")[key] == volume[key] for key in ("labels", "limits")), "the settings differ")
+        expect({name: settings(new, name) for name in schedules} == schedules, f"{settings(new, 'hourly')} is not in {schedules}")
+
+        db.node = new
+        db.scatter(5)
+        new.oxbow("schedule", "delete", "hourly")
+        new.oxbow("schedule", "run", "nightly", "--wait")
+        logs.id = new.api.volume("logs")["id"]
+        delete(new, logs, old.folder)
+        new.kill()
+        third.oxbow("target", "add", "t", *location)
+        refused(third, "restored 1 volume and 1 schedule", *ALL, "--yes", "--wait", status=0)
+        expect(read(third, "db") == db.content, "the second restore has the first cluster's data")
+
+        for path in pathlib.Path(old.folder).glob("names/*.schedules"):
+            path.write_bytes(path.read_bytes()[1:])
+        refused(third, "the schedules cannot be read", *ALL)
+
+
+def volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back():
+    with site() as node, site() as other:
+        disks = []
+        for one in (node, other):
+            one.oxbow("target", "add", "t", node.folder)
+            disks.append(Disk(one, "db", MIB).scatter(3 + len(disks)))
+            disks[-1].back_up("one")
+        node.oxbow("pool", "export", "p")
+        clusters.pools_make(node, 64 * MIB, ("q",))
+        junk = Disk(node, "junk", MIB)
+        junk.back_up("one")
+        delete(node, junk, node.folder)
+        node.oxbow(*ALL, "--yes", "--wait")
+        expect(all(read(node, f"db-{disk.id[:8]}") == disk.content for disk in disks), "the data differs")
+
+
+def status_fails_until_what_the_metastore_had_is_back_or_given_up():
+    with clusters.cluster(alive=True) as (directory, nodes):
+        node = nodes[0]
+        clusters.volume_make(node, size_bytes=MIB)
+        for name in ("t", "spare"):
+            node.oxbow("target", "add", name, f"{directory}/{name}")
+        for name in ("nightly", "unwanted", "deleted"):
+            node.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--volume", "db", "--keep-last", "1")
+        node.oxbow("schedule", "delete", "deleted")
+        node.oxbow("schedule", "run", "nightly", "--wait")
+        before = settings(node, "nightly")
+        copies = [pathlib.Path(n.data_dir, "backup-roster.json") for n in nodes]
+        wait_until(lambda: all("unwanted" in c.read_text() and "deleted" not in c.read_text() for c in copies), "the nodes' copies")
+        clusters.metastore_lose(directory, nodes)
+        clusters.start_all(nodes)
+        wait_until(lambda: clusters.copies_found(node, "db") == 3, "the replicas' reports", 60, 0.2)
+        node.oxbow("cluster", "rebuild-meta", "--yes")
+        clusters.wait_healthy(node)
+        said = refused(nodes[1], f"oxbow target add t file://{directory}/t", "status", "--check")
+        expect(said.count("was lost with the metastore") == 4, said)
+
+        node.oxbow("target", "remove", "spare")
+        node.oxbow("schedule", "delete", "unwanted")
+        refused(node, "not found", "target", "remove", "spare")
+        node.oxbow("target", "add", "t", f"{directory}/t")
+        said = refused(node, "schedule nightly was lost", "status", "--check")
+        expect(said.count("was lost with the metastore") == 1, said)
+        node.oxbow(*ALL, "--yes")
+        expect(settings(node, "nightly") == before, f"{settings(node, 'nightly')}")
+        node.oxbow("schedule", "run", "nightly", "--wait")
+        expect(len(node.oxbow("backup", "list")["backups"]) == 1, "retention does not know the earlier backup")
+        wait_until(lambda: nodes[1].oxbow("status", "--check", check=False).returncode == 0, "a good status", 60, 0.3)
+
+
+def one_command_salvages_what_two_lost_nodes_leave():
+    with clusters.cluster(options=("--fail-over", "4"), alive=True) as (_, nodes):
+        left = nodes[0]
+        refused(left, "no volume needs a salvage", "volume", "salvage", "--all", status=0)
+        stale = [Disk(node, f"db{node.index}", MIB, copies="p0,p1,p2").fill() for node in nodes[1:]]
+        Disk(nodes[1], "gone", MIB, copies="p1,p2")
+        Disk(left, "fine", MIB, copies="p0")
+        contents = {disk.name: bytes(disk.content) for disk in stale}
+        left.kill()
+        for disk in stale:
+            disk.scatter(3)
+            wait_until(lambda d=disk: "p0" not in clusters.members_of(d.node, d.name), "a degraded volume")
+        clusters.kill_all(nodes[1:])
+        left.start()
+        wait_until(lambda: sum(n["is_alive"] for n in left.api.nodes()) == 1, "the end of the heartbeats", 60, 0.2)
+
+        def salvage(*more):
+            done = left.oxbow("volume", "salvage", "--all", *more, check=False)
+            expect(done.returncode == 1, done.stdout + done.stderr)
+            return {v["name"]: v["state"] for v in json.loads(done.stdout)["volumes"]}
+        states = salvage()
+        expect(states == {"db1": "needs-salvage", "db2": "needs-salvage", "gone": "unavailable"}, f"{states}")
+        expect(clusters.home_of(left, "db1") == "n1", "a plan has moved a volume")
+        states = salvage("--accept-loss")
+        expect(states == {"db1": "salvaged", "db2": "salvaged", "gone": "unavailable"}, f"{states}")
+        expect(all(read(left, name) == content for name, content in contents.items()), "the data differs")
+        expect(salvage("--accept-loss") == {"gone": "unavailable"}, "a repeat salvages again")
+
+
+def a_group_is_backed_up_and_restored_as_of_one_instant():
+    with clusters.cluster(alive=True) as (directory, nodes):
+        node, over, has_written = nodes[0], threading.Event(), threading.Event()
+        disks = [Disk(n, name, MIB, replicas=2).fill() for n, name in ((node, "a"), (node, "b"), (nodes[1], "c"))]
+        node.oxbow("target", "add", "t", f"{directory}/t")
+        refused(node, "takes no group", "schedule", "create", "s", *NEVER, "--scrub", "--group")
+        node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--parallel", "1", "--keep-last", "2")
+        node.oxbow("schedule", "create", "snap", *NEVER, "--snapshot", "--group", "--all-volumes", "--keep-last", "2")
+
+        def count():
+            clients, number = [disk.node.nbd_client(disk.name) for disk in disks], 0
+            while not over.wait(0.002):
+                number += 1
+                for client in clients:
+                    client.pwrite(number.to_bytes(4 * KIB, "little"), 0)
+                has_written.set()
+        writer = threading.Thread(target=count, daemon=True)
+        writer.start()
+        expect(has_written.wait(60), "nothing was written")
+        made = {name: [node.oxbow("schedule", "run", name, "--wait")["results"][0]["last_made"] for _ in range(3)]
+                for name in ("s", "snap")}
+        over.set()
+        writer.join()
+        kept = sorted(made["s"][2:] + made["snap"][1:])
+        wait_until(lambda: all(sorted(disk.snapshots()) == kept for disk in disks), "the deletion of old groups", 60, 0.2)
+        jobs = [j for j in node.oxbow("job", "list", "--all")["jobs"] if j["subject"].endswith(made["s"][2])]
+        expect(len(jobs) == 3 and all(j["result"]["read_bytes"] < MIB for j in jobs), f"the backups are not incremental: {jobs}")
+        node.oxbow("backup", "delete", f"b@{made['s'][2]}", "--yes")  # as if the cluster had been lost during that run
+        clusters.kill_all(nodes)
+
+        with clusters.cluster(alive=True) as (_, new):
+            new[0].oxbow("target", "add", "t", f"{directory}/t")
+            expect(set(planned(new[0], member="backup").values()) == {made["s"][1]}, f"{planned(new[0], member='backup')}")
+            new[0].oxbow(*ALL, "--yes", "--wait")
+            expect(len({clusters.home_of(new[0], name) for name in "abc"}) == 3, "the nodes did not share the work")
+            expect(all(len(clusters.members_of(new[0], name)) == 2 for name in "abc"), "the replica count differs")
+            a, b, c = (int.from_bytes(read(new[0], name, 4 * KIB), "little") for name in "abc")
+            expect(a >= b >= c >= max(a - 1, 1), f"the volumes are of different instants: {a}, {b}, {c}")
+            expect(new[0].oxbow("schedule", "show", "s")["is_group"], "the schedule takes no group any more")
+
+
+TESTS = (
+    a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_deleted,
+    volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back,
+    status_fails_until_what_the_metastore_had_is_back_or_given_up,
+    one_command_salvages_what_two_lost_nodes_leave,
+    a_group_is_backed_up_and_restored_as_of_one_instant,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
