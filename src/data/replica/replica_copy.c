@@ -3,6 +3,7 @@
 #include "data/store/pool_checksums.h"
 
 #include "base/log.h"
+#include "data/store/pool_trash.h"
 
 #define LEASE_SLOTS 256u
 
@@ -269,7 +270,7 @@ static int copy_load(struct copy *c)
 	struct volume_info info;
 	int err = volume_get_any(c->pool, &c->volume_id, &info);
 	if (!err)
-		err = vol_open(c->pool, &c->volume_id, &c->vol);
+		err = pool_name_is_trash(info.name) ? OXE_NOENT : vol_open(c->pool, &c->volume_id, &c->vol);
 	if (err)
 		return err;
 	err = note_load(c);
@@ -547,6 +548,9 @@ int local_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id, 
 static int create_locked(struct copy *c, const struct volume_spec *spec, const struct uuid *layer_id)
 {
 	struct replica_note session = c->note;
+	/* An entry of the trash becomes the replica. It has a note of its own, which the next open loads. */
+	if (layer_id && pool_trash_has(c->pool, layer_id))
+		return volume_untrash(c->pool, layer_id, &spec->id, spec->name);
 	int err = layer_id ? volume_clone_any(c->pool, spec, layer_id, false)
 			   : volume_create_any(c->pool, spec);
 	if (err || c->vol)

@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "data/store/held_layer.h"
 #include "data/store/store.h"
+#include "data/store/trash.h"
 
 static enum space_use use_of(const struct layer *l)
 {
@@ -24,7 +25,13 @@ struct space_account *pool_accounts(const struct pool *pool, size_t *count)
 	const struct volume *v;
 	const struct layer *l;
 	*count = 0;
+	trash_count(pool);
 	list_for_each (v, catalog_volumes(pool->catalog), age) {
+		if (pool_name_is_trash(v->name)) { /* the rest of it counts as free */
+			list_for_each (l, &v->layers, in_volume)
+				deleted.bytes[SPACE_CLONES] += l->is_trash_only ? 0 : layer_bytes(l);
+			continue;
+		}
 		struct space_account one = {.volume_id = v->id};
 		memcpy(one.name, v->name, sizeof(one.name));
 		list_for_each (l, &v->layers, in_volume)
@@ -33,7 +40,7 @@ struct space_account *pool_accounts(const struct pool *pool, size_t *count)
 		all[(*count)++] = one;
 	}
 	list_for_each (l, catalog_nameless(pool->catalog), nameless)
-		if (!l->volume)
+		if (!l->volume && !(l->is_trash_only && (l->is_evicted || pool->trash.entry_count)))
 			deleted.bytes[use_of(l)] += layer_bytes(l);
 	ARRAY_MAKE_SPACE(all, *count, capacity);
 	all[(*count)++] = deleted;
@@ -80,7 +87,7 @@ struct volume_space volume_space(const struct pool *pool, const struct uuid *vol
 	struct volume_space out = {.snapshot_count = v ? v->snapshot_count : 0};
 	const struct layer *l;
 	for (l = v ? volume_origin(v) : NULL; l; l = l->parent)
-		out.deleted_origin_bytes += l->volume ? 0 : layer_bytes(l);
+		out.deleted_origin_bytes += l->volume && !layer_is_trashed(l) ? 0 : layer_bytes(l);
 	if (!out.snapshot_count)
 		return out;
 	list_for_each (l, &v->layers, in_volume)

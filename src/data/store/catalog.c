@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "data/store/pool_changes.h"
+#include "data/store/pool_trash.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
 
@@ -469,6 +470,8 @@ struct volume *catalog_volume_add(struct catalog *c, uint64_t number, uint32_t s
 	list_add_tail(&c->volumes, &v->age);
 	c->volume_changes++;
 	c->volume_count += !pool_name_is_system(name);
+	c->pool->trash.entry_count += pool_name_is_trash(name);
+	c->pool->trash.is_counted = false;
 	object_added(c, slot, SLOT_VOLUME, v, number);
 	return v;
 }
@@ -483,6 +486,7 @@ void catalog_layer_set_id(struct catalog *c, struct layer *l, const struct uuid 
 
 void catalog_layer_set_parent(struct layer *l, struct layer *parent)
 {
+	l->map.pool->trash.is_counted = false;
 	if (l->parent) {
 		list_del(&l->sibling);
 		l->parent->child_count--;
@@ -521,12 +525,23 @@ void catalog_layer_set_volume(struct layer *l, struct volume *v)
 	catalog_layer_touch(l);
 }
 
+void catalog_volume_set_id(struct catalog *c, struct volume *v, const struct uuid *id)
+{
+	htab_remove(&c->volumes_by_id, &v->id_node);
+	v->id = *id;
+	htab_insert(&c->volumes_by_id, &v->id_node, uuid_hash(id));
+	catalog_volume_touch(c, v);
+}
+
 void catalog_volume_set_name(struct catalog *c, struct volume *v, const char *name)
 {
 	htab_remove(&c->volumes_by_name, &v->name_node);
 	c->volume_changes++;
 	c->volume_count -= !pool_name_is_system(v->name);
+	c->pool->trash.entry_count -= pool_name_is_trash(v->name);
 	c->volume_count += !pool_name_is_system(name);
+	c->pool->trash.entry_count += pool_name_is_trash(name);
+	c->pool->trash.is_counted = false;
 	memcpy(v->name, name, strlen(name) + 1);
 	htab_insert(&c->volumes_by_name, &v->name_node, hash_bytes(name, strlen(name)));
 	catalog_volume_touch(c, v);
@@ -542,6 +557,7 @@ static void slot_vacate(struct catalog *c, uint32_t slot)
 
 static void layer_forget(struct catalog *c, struct layer *l)
 {
+	c->pool->trash.is_counted = false;
 	htab_remove(&c->layers_by_number, &l->number_node);
 	list_del(&l->age);
 	name_forget(c, l);
@@ -576,6 +592,8 @@ static void volume_unlist(struct catalog *c, struct volume *v)
 	htab_remove(&c->volumes_by_name, &v->name_node);
 	c->volume_changes++;
 	c->volume_count -= !pool_name_is_system(v->name);
+	c->pool->trash.entry_count -= pool_name_is_trash(v->name);
+	c->pool->trash.is_counted = false;
 }
 
 static void volume_forget(struct catalog *c, struct volume *v)

@@ -49,6 +49,9 @@ struct layer {
 	struct hnode number_node, id_node, name_node; /* the last if it is named */
 	struct list age, nameless;
 	struct frees_memo *frees; /* frees.c; NULL until somebody asks */
+	uint64_t trash_count;	  /* trash.c: the last count that came by, */
+	bool is_trash_only;	  /* and whether it found only entries of the trash to read this */
+	bool is_evicted;	  /* such an entry was deleted */
 };
 
 struct volume {
@@ -66,6 +69,10 @@ struct volume {
 	uint32_t snapshot_count;
 	struct tree notes;
 	uint64_t note_seq; /* the journal block that last changed one */
+	struct volume_trash {
+		uint64_t seen_ns, age_then_ns, held_bytes;
+		bool is_going;
+	} trash; /* of an entry; only in memory (trash.c) */
 	/* Writers pass the gate; sealing the head waits until none is inside (write.c). */
 	uint32_t writers;
 	uint64_t changes; /* writers that have left the gate */
@@ -150,6 +157,7 @@ struct volume *catalog_volume_add(struct catalog *c, uint64_t number, uint32_t s
 void catalog_layer_set_id(struct catalog *c, struct layer *l, const struct uuid *id);
 void catalog_layer_set_parent(struct layer *l, struct layer *parent);
 void catalog_layer_set_volume(struct layer *l, struct volume *v);
+void catalog_volume_set_id(struct catalog *c, struct volume *v, const struct uuid *id);
 void catalog_volume_set_name(struct catalog *c, struct volume *v, const char *name);
 void catalog_layer_remove(struct catalog *c, struct layer *l);
 void catalog_volume_remove(struct catalog *c, struct volume *v);

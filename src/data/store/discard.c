@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
+#include "data/store/trash.h"
 
 #define REST_MS_DEFAULT 2000u
 #define RUN_MAX		256u /* clusters: 16 MiB in one request */
@@ -18,12 +19,15 @@
 #define PAUSE_FACTOR	9u
 #define RESTS_MAX	10u /* while clients change things */
 #define BUSY_RECORDS	64u /* in one rest */
+#define HURRIED_REST_NS (10 * NS_PER_MS)
+#define CRAMPED_RESTS	200u /* in which a cramped pool finds out that it no longer is */
 
 struct discard {
 	struct pool *pool;
 	uint8_t **pending; /* by leaf of the bitmap; NULL: nothing */
 	uint64_t leaf_count, done_bytes;
 	bool kicked, refused, stopping, stopped;
+	uint64_t hurries, hurries_done;
 	struct waitq work, ended;
 };
 
@@ -59,6 +63,17 @@ void discard_expect(struct discard *d)
 		return;
 	d->kicked = true;
 	waitq_wake_all(&d->work);
+}
+
+void discard_hurry(struct discard *d)
+{
+	d->hurries++;
+	waitq_wake_all(&d->work);
+}
+
+bool discard_is_hurrying(const struct discard *d)
+{
+	return d->hurries != d->hurries_done && !d->stopped;
 }
 
 static uint8_t *leaf_bits(struct discard *d, uint64_t leaf)
@@ -176,7 +191,8 @@ static struct run run_find(struct discard *d, const struct page *page, uint8_t *
 
 static void pause_until(struct discard *d, uint64_t deadline_ns)
 {
-	while (!d->stopping && !d->pool->failed && waitq_wait_until(&d->work, deadline_ns))
+	while (!d->stopping && !d->pool->failed && !discard_is_hurrying(d) &&
+	       waitq_wait_until(&d->work, deadline_ns))
 		;
 }
 
@@ -265,10 +281,31 @@ static void rest(struct discard *d)
 	}
 }
 
+/* The hurry ends with a pass that began after the last cluster was freed. */
+static void hurried_pass(struct discard *d)
+{
+	struct pool *pool = d->pool;
+	const uint64_t hurries = d->hurries;
+	const bool is_last = !trash_is_evicting(pool);
+	if (space_has_quarantine(pool->space) &&
+	    (pool->is_cow ? flush_settle_changes(pool->flush) : flush_wait(pool->flush)) == 0)
+		space_drain(pool->space);
+	pass(d);
+	fiber_sleep(HURRIED_REST_NS);
+	for (unsigned i = 0; is_last && pool->is_cramped && !d->stopping && i < CRAMPED_RESTS; i++)
+		fiber_sleep(HURRIED_REST_NS);
+	if (is_last)
+		d->hurries_done = hurries;
+}
+
 static void discarder(void *arg)
 {
 	struct discard *d = arg;
 	while (!d->stopping && !d->pool->failed) {
+		if (discard_is_hurrying(d)) {
+			hurried_pass(d);
+			continue;
+		}
 		if (!d->kicked) {
 			waitq_wait(&d->work); /* idle is idle */
 			continue;

@@ -5,7 +5,7 @@
  *                            |
  *                            '-- given out meanwhile: nothing is done, it is in use
  *
- * It is advice, in the background and never in a hurry: freed space rests a while, so that what is used again at once is never
+ * It is advice, in the background and seldom in a hurry: freed space rests a while, so that what is used again at once is never
  * discarded and neighbours come together, and longer while clients allocate and free; one request is under way at a time, and the
  * device is left alone for nine times as long as it took. Nothing of it is durable or needs to be: nobody assumes anything of a free cluster's content (S1), and S4 has
  * passed before a cluster comes here. What had not been discarded at a crash is not, unless it is freed once more by the replay.
@@ -26,6 +26,9 @@ void discard_fail(struct discard *d); /* the pool has failed */
 void discard_add(struct discard *d, uint32_t cluster);
 /* A cluster went into quarantine: have it come out, though nobody needs it. Does not suspend. */
 void discard_expect(struct discard *d);
+/* S11: the trash gives up space that a file system lacks. No rest until that is back there. Neither suspends. */
+void discard_hurry(struct discard *d);
+bool discard_is_hurrying(const struct discard *d);
 uint64_t discard_bytes(const struct discard *d); /* so far */
 
 #endif

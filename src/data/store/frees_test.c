@@ -1,6 +1,7 @@
 /* frees_test.c: what the store says about space, against what deleting really frees, in both formats. */
 #include "base/prng.h"
 #include "base/test.h"
+#include "data/store/pool_trash.h"
 #include "data/store/pool_usage.h"
 #include "host/host.h"
 
@@ -254,4 +255,63 @@ FORMATS_TEST(a_rebuilt_replica_has_its_snapshots_in_the_order_of_its_chain)
 	struct uuid *ids = volume_snapshot_ids(pool, &v, &count);
 	CHECK(count == 3 && memcmp(ids, s, sizeof(s)) == 0);
 	free(ids);
+}
+
+/* ---- the trash (S11) ---- */
+
+static struct uuid trashed(const struct uuid *volume)
+{
+	const struct trash_spec spec = {.id = rt_random_uuid(rt_current()), .keep_s = 3600, .note = "note"};
+	CHECK_OK(volume_trash(pool, volume, &spec));
+	return spec.id;
+}
+
+#define WRITERS	   8u
+#define PART_BYTES (4 * MiB)
+
+static void writer_main(void *writers)
+{
+	const struct uuid volume = volume_new(PART_BYTES, NULL);
+	for (uint64_t at = 0; at < PART_BYTES; at += 64 * KiB)
+		change(&volume, at, 64 * KiB, false);
+	group_done(writers);
+}
+
+/* Nobody calls pool_trash_tend, and the only other job would never end. */
+FORMATS_TEST(writers_get_the_space_of_the_trash_and_no_more_of_it)
+{
+	struct rt_disk *disk;
+	struct rt_group writers;
+	struct pool_format_spec spec = {.version = format};
+	spec.id = id_new(spec.name);
+	CHECK_OK(pool_close(pool));
+	CHECK_OK(rt_disk_open(rt_current(), "mem:100663296:trash", 0, 0, &disk));
+	CHECK_OK(pool_format(disk, &spec, true));
+	CHECK_OK(pool_open(disk, &(struct pool_options){.background_bytes_per_s = 1}, &pool));
+	const struct uuid large = volume_new(GiB, NULL), template = volume_new(GiB, NULL);
+	for (uint64_t at = 0; at < 2 * MiB; at += 128 * KiB)
+		change(&template, at, 128 * KiB, false);
+	const struct uuid snapshot = snapshot_new(&template), clone = volume_new(GiB, &snapshot);
+	CHECK_OK(volume_flatten(pool, &clone, true));
+	const struct uuid shared_entry = trashed(&template);
+	for (uint64_t at = 0; stats().free_bytes > stats().reserve_bytes + PART_BYTES; at += 128 * KiB)
+		change(&large, at, 128 * KiB, false);
+	const struct uuid large_entry = trashed(&large);
+	CHECK(pool_trash_has(pool, &large_entry) && stats().data_bytes < 3 * MiB && !stats().snapshot_count);
+
+	group_init(&writers);
+	group_add(&writers, WRITERS);
+	for (unsigned i = 0; i < WRITERS; i++)
+		fiber_spawn(rt_current(), "writer", writer_main, &writers);
+	group_wait(&writers);
+	CHECK(!pool_trash_has(pool, &large_entry));
+
+	struct snapshot_info found;
+	struct volume_info info;
+	CHECK_OK(volume_untrash(pool, &shared_entry, &template, "back"));
+	CHECK_OK(snapshot_get(pool, &snapshot, &found));
+	pool_set_background_rate(pool, 0);
+	CHECK_EQ(settled_data_bytes(), WRITERS * PART_BYTES + 4 * MiB);
+	CHECK_OK(volume_get(pool, &clone, &info));
+	CHECK(!info.is_clone); /* the job that gave way has gone on */
 }

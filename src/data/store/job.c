@@ -22,6 +22,7 @@
 #include "data/store/held_layer.h"
 #include "data/store/inplace.h"
 #include "data/store/job.h"
+#include "data/store/trash.h"
 
 #define LOW_SPACE_PARTS 8u
 #define RETRY_AFTER_NS	(60 * NS_PER_S)
@@ -71,10 +72,13 @@ bool jobs_step_begin(struct jobs *j)
 	while (!j->stopping && !j->pool->failed) {
 		if (j->paused)
 			waitq_wait(&j->work);
-		else if (!rate_limit_wait(&j->step, j->pool->options.background_bytes_per_s, &j->work))
+		else if (j->pool->trash.is_awaited ||
+			 !rate_limit_wait(&j->step, j->pool->options.background_bytes_per_s, &j->work))
 			break;
 	}
-	j->stepping = !j->stopping && !j->pool->failed;
+	const struct layer *l = catalog_layer(j->pool->catalog, j->number);
+	const bool gives_way = j->pool->trash.is_awaited && !(l && l->is_evicted); /* S11 */
+	j->stepping = !j->stopping && !j->pool->failed && !gives_way;
 	j->step = (struct rate_limit){.begin_ns = rt_now_ns(j->pool->rt)};
 	if (j->stepping)
 		pacer_piece_begin();
@@ -211,6 +215,10 @@ static void worker(void *arg)
 		j->kicked = false;
 		while (!j->stopping && !j->pool->failed && pass(j))
 			;
+		if (!j->kicked) {
+			j->kicked = j->pool->trash.is_awaited; /* for the jobs that gave way */
+			j->pool->trash.is_awaited = j->pool->trash.is_evicting = false;
+		}
 		if (!j->stuck_err)
 			j->logged_err = 0;
 		if (!j->pool->options
@@ -286,14 +294,16 @@ void pool_job_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct p
 	struct layer *l;
 	struct volume *v;
 	list_for_each (l, catalog_layers(pool->catalog), age) {
-		const bool is_held = l->named && l->child_count == 1 && layer_name_is_held(l->name);
+		const bool is_held = l->named && l->child_count == 1 && layer_name_is_held(l->name) &&
+				     !layer_is_trashed(l);
 		if (!is_held && !layer_may_be_reaped(l))
 			continue;
 		struct pool_job job = {.id = l->id, .kind = l->child_count ? POOL_JOB_MERGE : POOL_JOB_DROP};
 		progress_of(pool->jobs, l->number, u64_div_up(layer_bytes(l), POOL_CLUSTER_BYTES), &job);
 		if (is_held)
 			job.blocked_err = OXE_BUSY;
-		copy_text(job.subject, sizeof(job.subject), l->volume ? l->volume->name : "(deleted)");
+		copy_text(job.subject, sizeof(job.subject),
+			  l->volume && !layer_is_trashed(l) ? l->volume->name : "(deleted)");
 		if (!fn(ctx, &job))
 			return;
 	}

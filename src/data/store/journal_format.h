@@ -53,6 +53,7 @@ enum record_type {
 	RECORD_GRAFT, /* the chain of a fresh volume goes upon a layer of another, in place of its head */
 	RECORD_TYPES,
 	RECORD_NOTE_PATCH = 48, /* format 4: some bytes of a NOTE leaf change */
+	RECORD_VOLUME_MOVE,	/* into the trash, or out of it */
 };
 
 /* Every record starts so; len_bytes counts the whole record and is a multiple of 4. */
@@ -220,6 +221,20 @@ struct record_note_set {
 	uint8_t data[];	    /* zeroes up to a multiple of 4 */
 };
 static_assert(sizeof(struct record_note_set) == 16, "layout");
+
+/* The volume gets this id and name, and its layers' ids follow (pool_trash.h). A whole NOTE_SET comes after it, and names the volume. */
+struct record_volume_move {
+	struct record_head head;
+	uint8_t id[16];
+	uint8_t name[64];
+	struct volume_key_disk key;
+};
+static_assert(sizeof(struct record_volume_move) == 164, "layout");
+
+static inline const struct record_note_set *record_move_note(const struct record_volume_move *r)
+{
+	return (const void *)(r + 1);
+}
 
 struct record_note_patch {
 	struct record_head head;

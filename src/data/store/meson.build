@@ -8,7 +8,7 @@ store_sources = files(
   'checksum_cache.c', 'checksum_io.c', 'checksum_journal.c', 'checksum_log.c', 'checksum_repair.c', 'checksum_scan.c', 'checksum_state.c',
   'checksum_sync.c', 'checksum_table.c',
   'cluster_op.c', 'discard.c', 'flatten.c', 'flush.c', 'flush_early.c', 'job.c', 'journal.c', 'merge.c', 'metapage.c',
-  'pool.c', 'pool_checksums.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'usage.c', 'vol.c', 'vol_repair.c', 'vol_write.c', 'volume.c',
+  'pool.c', 'pool_checksums.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c', 'resolve.c', 'space.c', 'super.c', 'sweep.c', 'trash.c', 'usage.c', 'vol.c', 'vol_repair.c', 'vol_write.c', 'volume.c',
   'write.c', 'zero.c')
 store_sources += files(
   'cow/cow_alloc.c', 'cow/cow_change.c', 'cow/cow_convert.c', 'cow/cow_copy.c', 'cow/cow_defrag.c', 'cow/cow_fetch.c', 'cow/cow_filter.c', 'cow/cow_holes.c', 'cow/cow_leaf.c',

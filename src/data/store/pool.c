@@ -11,6 +11,7 @@
 #include "data/store/readahead.h"
 #include "data/store/resolve.h"
 #include "data/store/super.h"
+#include "data/store/trash.h"
 #include "data/store/vol.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
@@ -494,7 +495,7 @@ bool pool_has_failed(const struct pool *pool)
 	return pool->failed;
 }
 
-void pool_stats(const struct pool *pool, struct pool_stats *out)
+void pool_stats_with_trash(const struct pool *pool, struct pool_stats *out)
 {
 	RT_CLAIM(pool->rt);
 	struct space_numbers n;
@@ -552,4 +553,11 @@ void pool_stats(const struct pool *pool, struct pool_stats *out)
 	out->free_bytes += hole_bytes; /* they have space under them */
 	/* Only where the file system cannot be asked does a refusal have to count for a minute. */
 	out->disk_is_full = backing_is_full(pool, out) || (out->disk_is_full && room_bytes == UINT64_MAX);
+}
+
+void pool_stats(const struct pool *pool, struct pool_stats *out)
+{
+	RT_CLAIM(pool->rt);
+	pool_stats_with_trash(pool, out);
+	trash_discount(pool, out);
 }

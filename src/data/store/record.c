@@ -10,6 +10,7 @@
 #include "data/store/journal.h"
 #include "data/store/resolve.h"
 #include "data/store/store.h"
+#include "data/store/trash.h"
 
 void pins_release(struct pins *pins)
 {
@@ -142,6 +143,8 @@ static int apply_volume_delete(struct pool *pool, uint64_t seq, const void *reco
 	if (!v)
 		return OXE_CORRUPT;
 	pool->records_lost += v->lost;
+	if (!pool->replaying && pool_name_is_trash(v->name))
+		trash_entry_going(pool, v);
 	while (!list_empty(&v->layers))
 		layer_orphan(pool, list_first(&v->layers, struct layer, in_volume));
 	tree_give_back_lost(&v->notes);
@@ -404,6 +407,40 @@ static int apply_note_set(struct pool *pool, uint64_t seq, const void *record)
 	return 0;
 }
 
+static int prepare_volume_move(struct pool *pool, const void *record, struct pins *pins)
+{
+	return prepare_note_set(pool, record_move_note(record), pins);
+}
+
+static int apply_volume_move(struct pool *pool, uint64_t seq, const void *record)
+{
+	const struct record_volume_move *r = record;
+	struct volume *v = catalog_volume(pool->catalog, number_get(record_move_note(r)->volume));
+	struct layer *l;
+	struct uuid id;
+	char name[POOL_NAME_MAX + 1];
+	memcpy(id.b, r->id, sizeof(id.b));
+	name_copy(name, r->name);
+	if (v->lost)
+		return was_lost(pool);
+	if (catalog_volume_by_id(pool->catalog, &id) || catalog_volume_by_name(pool->catalog, name))
+		return OXE_CORRUPT;
+	list_for_each (l, &v->layers, in_volume) {
+		const struct uuid layer_id = layer_id_follow(l->id, &v->id, &id);
+		if (l->map.lost || (l->sealed && !l->named))
+			continue;
+		id_make_free(pool, &layer_id);
+		catalog_layer_set_id(pool->catalog, l, &layer_id);
+	}
+	catalog_volume_set_id(pool->catalog, v, &id);
+	catalog_volume_set_name(pool->catalog, v, name);
+	v->flags &= ~(uint32_t)VOLUME_FLATTEN;
+	v->key = r->key;
+	pool->features |= be64_get(r->key.master_id) ? SUPER_HAS_KEYS : 0;
+	v->trash = (struct volume_trash){.seen_ns = pool->replaying ? 0 : rt_now_ns(pool->rt)};
+	return apply_note_set(pool, seq, record_move_note(r));
+}
+
 static int prepare_note_patch(struct pool *pool, const void *record, struct pins *pins)
 {
 	const struct record_note_patch *r = record;
@@ -478,6 +515,7 @@ static const struct {
 	[RECORD_NOTE_SET] = {prepare_note_set, apply_note_set},
 	[RECORD_GRAFT] = {prepare_graft, apply_graft},
 	[RECORD_NOTE_PATCH] = {prepare_note_patch, apply_note_patch},
+	[RECORD_VOLUME_MOVE] = {prepare_volume_move, apply_volume_move},
 };
 
 int record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins)

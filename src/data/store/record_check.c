@@ -60,6 +60,14 @@ static bool note_set_is_sane(const void *record)
 	return r->kind < NOTE_KINDS && r->head.len_bytes == sizeof(*r) + u64_align_up(r->len_bytes, 4);
 }
 
+static bool volume_move_is_sane(const void *record)
+{
+	const struct record_volume_move *r = record;
+	const struct record_note_set *note = record_move_note(r);
+	return name_is_sane(r->name) && r->head.len_bytes == sizeof(*r) + note->head.len_bytes &&
+	       note_set_is_sane(note);
+}
+
 static bool note_patch_is_sane(const void *record)
 {
 	const struct record_note_patch *r = record;
@@ -92,6 +100,8 @@ static const struct shape {
 	[RECORD_NOTE_SET] = {sizeof(struct record_note_set), NOTE_BYTES_MAX, note_set_is_sane},
 	[RECORD_GRAFT] = {sizeof(struct record_graft), 0, graft_is_sane},
 	[RECORD_NOTE_PATCH] = {sizeof(struct record_note_patch), NOTE_BYTES_MAX, note_patch_is_sane},
+	[RECORD_VOLUME_MOVE] = {sizeof(struct record_volume_move) + sizeof(struct record_note_set),
+				NOTE_BYTES_MAX, volume_move_is_sane},
 };
 
 int record_check(const struct record_head *head)

@@ -82,6 +82,13 @@ struct pool {
 	struct table table;	     /* of the next superblock */
 	struct checksums *checksums; /* NULL: data has none, or not yet */
 	struct fmutex control;	     /* one control operation at a time */
+	struct pool_trash {
+		uint32_t entry_count, snapshot_count;
+		uint64_t held_bytes, counts;
+		bool is_counted;  /* held_bytes and snapshot_count are up to date */
+		bool is_evicting; /* the jobs may still be freeing a deleted entry */
+		bool is_awaited;  /* a write has had to wait for that, so other jobs give way */
+	} trash;
 
 	uint64_t recovery_ns, recovery_records, recovery_blocks_verified, recovery_blocks_rejected;
 	uint32_t

@@ -2,6 +2,7 @@
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/inplace.h"
+#include "data/store/trash.h"
 #include "data/store/vol.h"
 
 static const _Alignas(RT_IO_ALIGN) uint8_t zeroes[POOL_CLUSTER_BYTES];
@@ -13,10 +14,14 @@ int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t
 	if (err || len_bytes == 0)
 		return err;
 	group_add(&vol->calls, 1);
-	gate_enter(vol->volume);
-	readahead_changing(vol, offset_bytes, len_bytes);
-	err = (vol->pool->is_cow ? cow_write : inplace_write)(vol, data, offset_bytes, len_bytes, flags);
-	gate_leave(vol->volume);
+	struct trash_retry retry = trash_retry_begin(vol->pool);
+	do {
+		gate_enter(vol->volume);
+		readahead_changing(vol, offset_bytes, len_bytes);
+		err = (vol->pool->is_cow ? cow_write : inplace_write)(vol, data, offset_bytes, len_bytes,
+								      flags);
+		gate_leave(vol->volume);
+	} while (unlikely(err) && trash_retry(vol->pool, &retry, err));
 	if (!err && !(flags & VOL_FUA))
 		flush_early_written(vol);
 	group_done(&vol->calls);
@@ -25,10 +30,14 @@ int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t
 
 static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost)
 {
-	gate_enter(vol->volume);
-	readahead_changing(vol, offset_bytes, len_bytes);
-	int err = (vol->pool->is_cow ? cow_zero : inplace_zero)(vol, offset_bytes, len_bytes, is_lost);
-	gate_leave(vol->volume);
+	struct trash_retry retry = trash_retry_begin(vol->pool);
+	int err;
+	do {
+		gate_enter(vol->volume);
+		readahead_changing(vol, offset_bytes, len_bytes);
+		err = (vol->pool->is_cow ? cow_zero : inplace_zero)(vol, offset_bytes, len_bytes, is_lost);
+		gate_leave(vol->volume);
+	} while (trash_retry(vol->pool, &retry, err));
 	return err;
 }
 

@@ -11,6 +11,7 @@
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
+#include "data/store/trash.h"
 #include "data/store/vol.h"
 
 /* ---- helpers -------------------------------------------------------------------------------------------------------------------- */
@@ -29,6 +30,9 @@ static int control_enter(struct pool *pool)
 /* For what makes or names something: with part of the catalog lost nobody knows whether it is there already. */
 static int control_enter_whole(struct pool *pool)
 {
+	struct trash_retry retry = trash_retry_begin(pool);
+	while (retry.may_help && trash_retry(pool, &retry, space_admit_metadata(pool->space)))
+		continue;
 	int err = control_enter(pool);
 	if (!err && catalog_is_damaged(pool->catalog)) {
 		fmutex_unlock(&pool->control);
@@ -410,6 +414,96 @@ int volume_delete(struct pool *pool, const struct uuid *volume_id)
 		err = OXE_CORRUPT;
 	jobs_kick(pool->jobs); /* also when it was done before: asked again, a stuck job is tried again */
 	return control_leave(pool, err);
+}
+
+/* ---- the trash ---- */
+
+static bool move_fits(const struct pool *pool, const struct volume *v, const struct uuid *id)
+{
+	const struct layer *l;
+	list_for_each (l, &v->layers, in_volume) {
+		const struct uuid layer_id = layer_id_follow(l->id, &v->id, id);
+		const struct layer *other = catalog_layer_by_id(pool->catalog, &layer_id);
+		if (other ? other->named || !other->sealed : id_is_taken(pool, &layer_id))
+			return false;
+	}
+	return !id_is_taken(pool, id);
+}
+
+static int move(struct pool *pool, const struct volume *v, const struct uuid *id, const char *name,
+		const char *note, struct volume_key_disk key)
+{
+	const size_t len_bytes = strlen(note),
+		     note_bytes = sizeof(struct record_note_set) + u64_align_up(len_bytes, 4);
+	struct record_try t;
+	if (len_bytes > NOTE_BYTES_MAX || catalog_is_damaged(pool->catalog))
+		return OXE_CORRUPT;
+	if (!move_fits(pool, v, id) || catalog_volume_by_name(pool->catalog, name))
+		return OXE_EXISTS;
+	struct record_volume_move *r = mem_zalloc(sizeof(*r) + note_bytes);
+	struct record_note_set *set = (void *)(r + 1);
+	r->head = (struct record_head){.type = RECORD_VOLUME_MOVE,
+				       .len_bytes = (uint16_t)(sizeof(*r) + note_bytes)};
+	r->key = key;
+	memcpy(r->id, id->b, sizeof(r->id));
+	name_put(r->name, name);
+	*set = (struct record_note_set){.head = {.type = RECORD_NOTE_SET, .len_bytes = (uint16_t)note_bytes},
+					.volume = number_of(v->number),
+					.kind = TRASH_NOTE,
+					.len_bytes = (uint16_t)len_bytes};
+	memcpy(set->data, note, set->len_bytes);
+	int err = record_begin(pool, &r->head, &t);
+	if (!err)
+		err = end_unless(pool, any_open(v), &r->head, &t);
+	free(r);
+	return err;
+}
+
+/* Releases up to 0.3.0 open a pool of format 3, but could not replay the record. To them an entry is a system's volume like any other. */
+static int move_leave(struct pool *pool, int err)
+{
+	jobs_kick(pool->jobs);
+	return control_leave(pool, err) || pool->is_cow ? err : checkpoint_wait(pool);
+}
+
+int volume_trash(struct pool *pool, const struct uuid *volume_id, const struct trash_spec *spec)
+{
+	RT_VISIT(pool->rt);
+	char name[POOL_NAME_MAX + 1];
+	int err = control_enter(pool);
+	if (err)
+		return err;
+	const struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
+	if (!v)
+		return control_leave(pool, catalog_is_damaged(pool->catalog) ? OXE_CORRUPT : 0);
+	trash_name(pool, spec, name);
+	err = space_admit_metadata(pool->space);
+	if (!err)
+		err = move(pool, v, &spec->id, name, spec->note,
+			   volume_key_is_set(&spec->key) ? key_to_disk(&spec->key) : v->key);
+	if (err == OXE_NOSPC || err == OXE_CORRUPT || err == OXE_EXISTS)
+		err = volume_delete_unless_open(pool, v);
+	return move_leave(pool, err);
+}
+
+bool volume_untrash_fits(const struct pool *pool, const struct uuid *entry_id, const struct uuid *id)
+{
+	RT_CLAIM(pool->rt);
+	const struct volume *v = catalog_volume_by_id(pool->catalog, entry_id);
+	return v && move_fits(pool, v, id);
+}
+
+int volume_untrash(struct pool *pool, const struct uuid *entry_id, const struct uuid *id, const char *name)
+{
+	RT_VISIT(pool->rt);
+	int err = pool_any_name_check(name);
+	if (!err)
+		err = control_enter(pool);
+	if (err)
+		return err;
+	const struct volume *v = catalog_volume_by_id(pool->catalog, entry_id);
+	return move_leave(pool,
+			  v && pool_name_is_trash(v->name) ? move(pool, v, id, name, "", v->key) : OXE_NOENT);
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------------------------------------------ */
@@ -861,7 +955,7 @@ int vol_note_get(struct vol *vol, enum pool_note_kind kind, void *data, uint32_t
 /* To users. */
 static bool is_shown(const struct layer *l)
 {
-	return l && layer_is_snapshot(l);
+	return l && layer_is_snapshot(l) && !layer_is_trashed(l);
 }
 
 static bool volume_is_shown(const struct volume *v)
@@ -952,7 +1046,7 @@ int layer_get_any(const struct pool *pool, const struct uuid *id, struct snapsho
 {
 	RT_CLAIM(pool->rt);
 	struct layer *l = catalog_layer_by_id(pool->catalog, id);
-	if (!l || !l->named)
+	if (!l || !l->named || layer_is_trashed(l))
 		return catalog_absent(pool->catalog);
 	snapshot_describe(l, out);
 	return 0;
@@ -1036,7 +1130,7 @@ static const struct layer **chain_of(const struct volume *v, uint32_t *count)
 		}
 		ARRAY_MAKE_SPACE(chain, *count, capacity);
 		chain[*count] = l;
-		*count += l->named;
+		*count += l->named && !layer_is_trashed(l);
 	}
 	return chain ? chain : mem_alloc(sizeof(*chain));
 }

@@ -17,6 +17,7 @@
 #include "data/store/metapage.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
+#include "data/store/trash.h"
 #include "rt/rt_space.h"
 
 #define NEEDED_PARTS 48u /* of the pool: the new maps, and the larger reserves for them and for overwrites */
@@ -43,7 +44,7 @@ static int obstacle_find(struct pool *pool)
 	struct pool_checksum_stats sums;
 	struct pool_stats s;
 	pool_checksum_stats(pool, &sums);
-	pool_stats(pool, &s);
+	pool_stats_with_trash(pool, &s);
 	if (pool->failed || pool->closing)
 		return pool->failed ? OXE_FAILED : OXE_SHUTDOWN;
 	if (s.metadata_pages_lost || s.catalog_damaged || s.damaged_volume_count || pool->contradictions)
