@@ -3,7 +3,7 @@
 _oxbow_verbs() {
 	case "$1" in
 	pool) echo "create import export list show usage grow tag evacuate replace clear-errors convert check" ;;
-	volume) echo "create list show delete grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
+	volume) echo "create list show delete undelete protect unprotect grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover readdress rebuild-meta" ;;
@@ -11,6 +11,7 @@ _oxbow_verbs() {
 	target) echo "add list show check update remove" ;;
 	backup) echo "create list show restore verify delete export serve cancel throttle" ;;
 	schedule) echo "create list show update pause resume run delete" ;;
+	trash) echo "list purge" ;;
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link shutdown" ;;
@@ -41,7 +42,10 @@ _oxbow_options() {
 	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --label --encrypt --master-key" ;;
 	"volume list") echo "--help --pool --all --label" ;;
 	"volume show") echo "--help --all" ;;
-	"volume delete") echo "--help --yes --wait" ;;
+	"volume delete") echo "--help --yes --wait --purge" ;;
+	"volume undelete") echo "--help" ;;
+	"volume protect") echo "--help" ;;
+	"volume unprotect") echo "--help" ;;
 	"volume grow") echo "--help --size" ;;
 	"volume limit") echo "--help --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --none" ;;
 	"volume label") echo "--help" ;;
@@ -49,7 +53,7 @@ _oxbow_options() {
 	"volume clone") echo "--help --size --id --full --wait" ;;
 	"volume flatten") echo "--help --cancel --wait" ;;
 	"volume trim") echo "--help" ;;
-	"volume revert") echo "--help --id --yes" ;;
+	"volume revert") echo "--help --id --yes --purge" ;;
 	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
 	"volume promote") echo "--help" ;;
@@ -81,7 +85,7 @@ _oxbow_options() {
 	"cluster leave") echo "--help --yes" ;;
 	"cluster status") echo "--help" ;;
 	"cluster settings") echo "--help" ;;
-	"cluster set") echo "--help --safe-defaults --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds" ;;
+	"cluster set") echo "--help --safe-defaults --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds --trash-for" ;;
 	"cluster rebalance") echo "--help --dry-run --cancel --wait" ;;
 	"cluster ticket") echo "--help --expires" ;;
 	"cluster rotate-secret") echo "--help" ;;
@@ -122,6 +126,8 @@ _oxbow_options() {
 	"schedule resume") echo "--help" ;;
 	"schedule run") echo "--help --wait" ;;
 	"schedule delete") echo "--help --yes" ;;
+	"trash list") echo "--help" ;;
+	"trash purge") echo "--help --yes" ;;
 	"nvme list") echo "--help" ;;
 	"ublk attach") echo "--help" ;;
 	"ublk detach") echo "--help --force" ;;
@@ -167,7 +173,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule nvme ublk attach detach attachment lease libvirt key token sso job events audit top ui support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule trash nvme ublk attach detach attachment lease libvirt key token sso job events audit top ui support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

@@ -86,7 +86,7 @@ OFFERED_HEADERS = {
     "control/volume/common": ("volume_ops.h", "volume_status.h"),
     "control/volume/local": ("local.h",),
     "control/volume/mirrored": ("mirrored.h",),
-    "control/volume": ("volume.h", "volume_io.h", "master_keys.h", "target_secrets.h", "snapshot_cap.h", "volume_space.h"),
+    "control/volume": ("volume.h", "volume_io.h", "master_keys.h", "target_secrets.h", "snapshot_cap.h", "volume_space.h", "trash.h"),
     "control/access": ("access.h",),
     "control/group": ("group.h",),
     "control/cluster": ("cluster.h", "ticket.h"),

@@ -67,6 +67,21 @@ static void background_add(struct text *t, const struct js *settings)
 			    (unsigned long long)js_path_u64(settings, "rebuilds_max"));
 }
 
+static void trash_add(struct text *t, const struct js *settings)
+{
+	if (!js_get(settings, "trash_s")) /* an older daemon */
+		return;
+	text_printf(t, "%strash: ", t->len_bytes ? "\n" : "");
+	if (!js_path_u64(settings, "trash_s")) {
+		text_add(t, "off");
+		return;
+	}
+	text_add(t, "keeps deleted volumes for ");
+	duration_add(t, js_path_u64(settings, "trash_s"));
+	text_add(t,
+		 js_true(js_get(settings, "has_trash")) ? "" : ", but is off until every node is upgraded");
+}
+
 int cluster_settings(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/cluster/settings", "", "");
@@ -80,6 +95,7 @@ int cluster_settings(struct cli *cli)
 	text_add(&t, "\n");
 	rebalance_add(&t, a.body);
 	background_add(&t, a.body);
+	trash_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);
 	return answer_done(&a);
@@ -105,12 +121,12 @@ int cluster_set(struct cli *cli)
 	const char *replicas = cli->values[OPT_DEFAULT_REPLICAS], *every = cli->values[OPT_SCRUB_EVERY],
 		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER],
 		   *rebalance = cli->values[OPT_REBALANCE], *share = cli->values[OPT_BACKGROUND_SHARE],
-		   *rebuilds = cli->values[OPT_MAX_REBUILDS];
+		   *rebuilds = cli->values[OPT_MAX_REBUILDS], *trash = cli->values[OPT_TRASH_FOR];
 	const bool adopts = cli->values[OPT_SAFE_DEFAULTS];
-	if (!adopts && !replicas && !every && !limit && !after && !rebalance && !share && !rebuilds)
+	if (!adopts && !replicas && !every && !limit && !after && !rebalance && !share && !rebuilds && !trash)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
 		     "give --safe-defaults, --default-replicas, --scrub-every, --scrub-limit, "
-		     "--add-checksums-after, "
+		     "--add-checksums-after, --trash-for, "
 		     "--rebalance, --background-share or --max-rebuilds");
 	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
 		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
@@ -139,6 +155,11 @@ int cluster_set(struct cli *cli)
 		js_set_u64(body, "background_share_percent", percent_value(share, "--background-share"));
 	if (rebuilds)
 		js_set_u64(body, "rebuilds_max", number_value(rebuilds, "--max-rebuilds", UINT32_MAX));
+	if (trash)
+		js_set_u64(body, "trash_s",
+			   strcasecmp(trash, "off") == 0
+				   ? 0
+				   : duration_value(trash, "--trash-for", DURATION_MAX_S, NS_PER_S));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
 	struct text t = {0};
 	if (replicas || adopts) {
@@ -159,6 +180,8 @@ int cluster_set(struct cli *cli)
 	}
 	if (share || rebuilds)
 		background_add(&t, a.body);
+	if (trash || adopts)
+		trash_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	if (adopts)
 		show_remark(cli, "Existing volumes keep their replicas. To change one: oxbow volume set "

@@ -66,6 +66,7 @@ cli_sources = files(
   'top/oxbow_top_draw.c',
   'top/oxbow_top_read.c',
   'values.c',
+  'trash.c',
   'volume_labels.c',
   'volume_why.c',
 )

@@ -51,6 +51,7 @@ static const struct {
 	{"target", "places for backups, in S3 or a folder"},
 	{"backup", "create, verify and restore backups; read them without a daemon"},
 	{"schedule", "snapshots, backups and scrubs at set times"},
+	{"trash", "deleted volumes that can be brought back"},
 	{"nvme", "hosts that are connected over NVMe/TCP"},
 	{"ublk", "ublk devices on the daemon's host"},
 	{"attachment", "the volumes that are attached to this host"},

@@ -10,6 +10,7 @@
 #include "restore.h"
 #include "schedules.h"
 #include "scrubs.h"
+#include "trash.h"
 
 #include <limits.h>
 
@@ -278,6 +279,10 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_BACKGROUND_SHARE] =
 		{"background-share", "PERCENT",
 		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},
+	[OPT_TRASH_FOR] =
+		{"trash-for", "DURATION",
+		 "how long the trash keeps what is deleted or reverted from now on, such as 1d; 0: no trash"},
+	[OPT_PURGE] = {"purge", NULL, "skip the trash, so that this cannot be undone"},
 	[OPT_MAX_REBUILDS] = {"max-rebuilds", "N",
 			      "volumes in the cluster that get a new replica at once, 1 to 256 [8]"},
 	[OPT_CAP_COUNT] = {"count", "N", "the number of snapshots; 0: no cap"},
@@ -332,9 +337,14 @@ const struct verb verbs[] = {
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER), 0, 0, 0, volume_list},
 	{"volume", "show", "VOLUME", "show a volume and how to connect to it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, volume_show},
 	{"volume", "delete", "VOLUME...", "delete a volume and its snapshots",
-	 "Clones of its snapshots are kept. The space is freed in the background. Name another node's local volume as POOL/VOLUME or by its UUID.\n"
+	 "It goes to the trash, if the cluster has one. Clones of its snapshots are kept. The space is freed in the background. Name another node's local volume as POOL/VOLUME or by its UUID.\n"
 	 "If one of several does not exist, none is deleted.",
-	 OPTIONS(OPT_YES, OPT_WAIT), 0, 1, ARGS_EACH, volume_delete},
+	 OPTIONS(OPT_YES, OPT_WAIT, OPT_PURGE), 0, 1, ARGS_EACH, volume_delete},
+	{"volume", "undelete", "NAME [NEW]", "bring a deleted volume back from the trash, or what a revert discarded",
+	 "NAME is the volume's name, UUID or claim, or an ID from 'oxbow trash list'. Nothing is replaced: if its name or UUID is in use, give it a NEW name.",
+	 0, 0, 1, 2, volume_undelete},
+	{"volume", "protect", "VOLUME...", "refuse to delete a volume", NULL, 0, 0, 1, ARGS_EACH, volume_protect},
+	{"volume", "unprotect", "VOLUME...", "allow a protected volume to be deleted", NULL, 0, 0, 1, ARGS_EACH, volume_unprotect},
 	{"volume", "grow", "VOLUME --size SIZE", "make a volume larger", NULL, OPTIONS(OPT_SIZE), OPTIONS(OPT_SIZE), 1, 1, volume_grow},
 	{"volume", "limit", "VOLUME", "set a volume's IOPS and bandwidth limits",
 	 "Replaces all limits: any that you omit become unlimited. Requests over a limit are delayed, never failed.", OPTIONS(LIMITS, OPT_NONE), 0, 1, 1,
@@ -348,7 +358,7 @@ const struct verb verbs[] = {
 	{"volume", "trim", "VOLUME", "give the space of deleted files back to the pools",
 	 "The CSI driver trims the file system where it has mounted it, and the command waits for that. Data that a snapshot holds is not freed.", 0, 0, 1, 1, volume_trim},
 	{"volume", "revert", "VOLUME@SNAPSHOT", "revert a volume to a snapshot, discarding later writes",
-	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size.", OPTIONS(OPT_YES, OPT_ID), 0, 1, 1,
+	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size. The previous content goes to the trash, if the cluster has one.", OPTIONS(OPT_YES, OPT_ID, OPT_PURGE), 0, 1, 1,
 	 volume_revert},
 	{"volume", "import", "FILE [NAME]", "create a volume from a raw or qcow2 image",
 	 "FILE is a file or block device on this host; its format is told from its content. Without NAME the volume is named after it. qcow2 needs qemu-img and qemu-nbd.",
@@ -436,7 +446,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
-	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS), 0,
+	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points. This command goes on to 2 points, and also works after 'oxbow cluster set --rebalance off'. "
@@ -528,6 +538,9 @@ const struct verb verbs[] = {
 	{"schedule", "run", "NAME", "run a schedule once now, with its retention", "With --wait, a failure on any volume is an error.", OPTIONS(OPT_WAIT), 0, 1, 1,
 	 schedule_run},
 	{"schedule", "delete", "NAME...", "delete a schedule; its snapshots and backups stay", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, schedule_delete},
+
+	{"trash", "list", "[NAME]", "list the deleted volumes that can be brought back", NULL, 0, 0, 0, 1, trash_list_run},
+	{"trash", "purge", "NAME", "delete a volume from the trash for good", "NAME is as for 'oxbow volume undelete'.", OPTIONS(OPT_YES), 0, 1, 1, trash_purge_run},
 
 	{"nvme", "list", "[VOLUME]", "list the hosts that are connected over NVMe", NULL, 0, 0, 0, 1, nvme_list},
 

@@ -6,6 +6,7 @@
 #include "health_output.h"
 
 #include "base/size.h"
+#include "trash.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -177,11 +178,14 @@ int volume_delete(struct cli *cli)
 	answer_free(&found);
 	if (!agreed)
 		return EXIT_FAILED;
-	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, ""), NULL);
+	struct answer a =
+		daemon_ask(cli, "DELETE",
+			   target_of("/v1/volumes/", id, cli->values[OPT_PURGE] ? "?purge=true" : ""), NULL);
 	while (layers.count && layer_follow(cli, &layers))
 		;
 	free(layers.ids);
 	show_done(cli, &a, "volume %s deleted", cli->args[0]);
+	undo_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0], false);
 	return answer_done(&a);
 }
 
@@ -340,17 +344,19 @@ int volume_revert(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "snapshot", snapshot);
 	body_set_id(cli, body, "head_id");
-	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/revert"), js_copy(body));
+	const char *route = cli->values[OPT_PURGE] ? "/revert?purge=true" : "/revert";
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, route), js_copy(body));
 	if (a.status == 202) { /* it is being copied */
 		struct answer job = job_await(cli, js_path_text(a.body, "restore.job_id"), cli->args[0]);
 		answer_free(&job);
 		answer_free(&a);
 		/* The repeat changes nothing, and its answer has the job's warnings. */
-		a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/revert"), js_copy(body));
+		a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, route), js_copy(body));
 	}
 	js_free(body);
 	size_remark(cli, &a, snapshot);
 	show_done(cli, &a, "volume %s reverted to %s", volume, snapshot);
+	undo_tell(cli, strchr(volume, '/') ? id : volume, true);
 	free(volume);
 	return answer_done(&a);
 }

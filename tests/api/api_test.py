@@ -714,6 +714,23 @@ def walk_restores(check):
         check.call("DELETE", f"/v1/volumes/{name}", status=204)
 
 
+def walk_trash(check):
+    check.call("PATCH", "/v1/cluster/settings", {"trash_s": 366 * 86400}, status=400)
+    check.call("PATCH", "/v1/cluster/settings", {"trash_s": 3600})
+    pool = check.call("GET", "/v1/pools")["pools"][0]["id"]
+    for _ in range(2):
+        check.call("POST", "/v1/volumes", {"name": "binned", "size_bytes": MIB, "pool": pool}, status=201)
+        check.call("DELETE", "/v1/volumes/binned", status=204)
+    one, other = (f"/v1/trash/{entry['id']}" for entry in check.call("GET", "/v1/trash?volume=binned")["entries"])
+    check.call("POST", f"{one}/undelete", {})
+    check.call("POST", f"{other}/undelete", {}, status=409)
+    check.call("DELETE", other, status=204)
+    check.call("DELETE", "/v1/trash/binned", status=404)
+    check.call("POST", f"{other}/undelete", {"name": "late"}, status=404)
+    check.call("DELETE", "/v1/volumes/binned?purge=true", status=204)
+    check.call("PATCH", "/v1/cluster/settings", {"trash_s": 0})
+
+
 def walk_backups(check, daemon, directory):
     daemon.api.volume_create("saved", 4 * MIB)
     daemon.qemu_io("saved", "write 0 4M")
@@ -1071,6 +1088,7 @@ def walk_full_file_system(check, directory):
 
 # (method, path, status) in the file that no test can bring about here, and why not.
 NEVER_HERE = {
+    ("post", "/v1/trash/{entry}/undelete", "507"): "needs a node at its limit on volumes",
     ("delete", "/v1/tokens/{token}", "200"): "needs a node that is down, as in tests/api/any_node_test.py",
     ("post", "/v1/pools/{pool}/grow", "507"): "needs a file system that allocates when a file is made longer",
     **{key: "makes a block device, which tests/frontends/ublk_kernel_test.py does in a guest" for key in (
@@ -1140,6 +1158,7 @@ def every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_
             walk_console(check)
             walk_schedules(check, daemon)
             walk_groups(check, daemon)
+            walk_trash(check)
             walk_backups(check, daemon, directory)
             walk_ublk(check)
             walk_attachments(check)

@@ -124,6 +124,30 @@ def a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted():
             expect(it.claim("shop/db") == data, "not the backup of the claim that started again")
 
 
+def a_claim_comes_back_from_the_trash_and_a_protected_one_stays():
+    with harness.scratch_dir() as folder, cluster(folder) as it:
+        it.node.oxbow("cluster", "set", "--trash-for", "1d")
+        it.claim("shop/db")
+        data, volume_id = it.back_up("shop/db"), it.id_of("shop/db")
+        it.delete("shop/db")
+        deletions_wait(folder, 1)
+        expect(it.node.oxbow("volume", "undelete", "shop/db")["id"] == volume_id, "another handle")
+        expect(content(it.node, it.volumes["shop/db"]).startswith(data), "other data")
+        deletions_wait(folder, 0)
+
+        it.claim("shop/web")
+        it.driver.controller("CreateSnapshot", name="snapshot-1", source_volume_id=it.id_of("shop/web"))
+        it.node.qemu_io(it.volumes["shop/web"], "write -P 7 0 4k")
+        for claim in ("shop/db", "shop/web"):
+            it.node.oxbow("volume", "protect", claim)
+            code, said = it.driver.refused(it.driver.controller, "DeleteVolume", volume_id=it.id_of(claim))
+            expect(code == "FAILED_PRECONDITION" and "protected" in said, f"{code}: {said}")
+        it.node.oxbow("volume", "unprotect", "shop/web")
+        it.delete("shop/web")
+        it.node.oxbow("volume", "undelete", "shop/web", "web")
+        it.node.qemu_io("web", "read -P 7 0 4k")
+
+
 def a_claim_waits_while_its_target_is_missing_empty_or_damaged():
     with harness.scratch_dir() as directory:
         folder = pathlib.Path(directory, "backups")
@@ -361,6 +385,7 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
 
 TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
+    a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
     a_claim_waits_while_its_target_is_missing_empty_or_damaged,
     a_gap_in_the_index_of_names_hides_no_backup,
     unrelated_volumes_are_ambiguous_until_a_time_or_a_deletion_decides,

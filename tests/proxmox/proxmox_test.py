@@ -162,6 +162,11 @@ def disks_are_allocated_listed_and_freed_and_each_storage_sees_only_its_own():
         for byte, volid in zip((b"a", b"b"), states, strict=True):
             a.put(volid, byte)
         expect([a.get(volid) for volid in states] == [b"a", b"b"], "two long names share a volume")
+        a.daemon.oxbow("cluster", "set", "--trash-for", "1d")
+        freed = next(iter(states))
+        a.vdisk_free(freed)
+        a.daemon.oxbow("volume", "undelete", a.daemon.oxbow("trash", "list")["entries"][0]["name"])
+        expect(freed in a.disks("two") and a.get(freed) == b"a", "a freed disk did not come back from the trash")
         for volid in (*wanted, *states, clone):
             a.vdisk_free(volid)
         expect(not a.disks() and list(a.disks("two")) == ["two:vm-100-disk-0"], "the wrong disks were freed")

@@ -11,6 +11,9 @@
 
 /* By uuid, a volume that is not there is deleted already: 0. By name it is OXE_NOENT. */
 OX_CHECKED int node_volume_delete(struct node *n, const char *ref, struct node_why *why);
+/* The same, but maybe into the trash. */
+OX_CHECKED int node_volume_dispose(struct node *n, const char *ref, const struct disposal *how,
+				   struct node_why *why);
 
 /* ---- who may connect to a volume over NVMe (node_access.c) ------------------------------------------------------------- */
 

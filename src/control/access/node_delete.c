@@ -6,7 +6,8 @@
 #include "data/export/engine_incomplete.h"
 #include "data/export/engine_instant.h"
 
-static int volume_delete_unused(struct node *n, const char *ref, struct node_why *why)
+static int volume_delete_unused(struct node *n, const char *ref, const struct disposal *how,
+				struct node_why *why)
 {
 	struct volume_ref v;
 	bool has_begun = false;
@@ -18,18 +19,20 @@ static int volume_delete_unused(struct node *n, const char *ref, struct node_why
 	if (!err && !has_begun)
 		err = attached_check(n, &v.id, v.name, why);
 	if (!err)
-		err = v.ops->destroy(&v, why);
+		err = v.ops->destroy(&v, how, why);
 	if (!err)
 		lease_forget_local(n, &v.id);
 	if (!err)
 		labels_forget(n, &v.id);
 	if (!err)
 		share_forget(n, &v.id);
+	if (!err && how->keep_s) /* so that the trash lists it, and its id is free */
+		mirrored_reaps_wait(n, &v.id);
 	return err;
 }
 
 /* The job of an instant restore has the volume open, and must give way first. */
-int node_volume_delete(struct node *n, const char *ref, struct node_why *why)
+int node_volume_dispose(struct node *n, const char *ref, const struct disposal *how, struct node_why *why)
 {
 	struct engines *engines = node_engines(n);
 	struct engine_reservation reservation;
@@ -38,10 +41,15 @@ int node_volume_delete(struct node *n, const char *ref, struct node_why *why)
 	struct node_why ignored;
 	if (volume_resolve(n, ref, &v, &ignored) || !engines_incomplete_get(engines, &v.id, &marker) ||
 	    !incomplete_is_instant(marker.kind) || engines_open_count(engines, &v.id) > 0)
-		return volume_delete_unused(n, ref, why);
+		return volume_delete_unused(n, ref, how, why);
 	engines_reserve(engines, &v.id, &reservation);
 	engines_instant_release(engines, &v.id);
-	int err = volume_delete_unused(n, ref, why);
+	int err = volume_delete_unused(n, ref, how, why);
 	engines_unreserve(&reservation);
 	return err;
+}
+
+int node_volume_delete(struct node *n, const char *ref, struct node_why *why)
+{
+	return node_volume_dispose(n, ref, &(struct disposal){0}, why);
 }

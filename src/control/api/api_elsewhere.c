@@ -106,14 +106,17 @@ static int ask(struct api *api, const struct uuid *node_id, bool is_primary,
 	return 0;
 }
 
-static void query_all_remove(char *target)
+/* `field` ends with "=". */
+static void query_remove(char *target, const char *field)
 {
-	char *all = strstr(target, "?all=") ? strstr(target, "?all=") : strstr(target, "&all=");
-	const char *next = all ? strchr(all + 1, '&') : NULL;
+	char *at = strchr(target, '?');
+	while (at && strncmp(at + 1, field, strlen(field)) != 0)
+		at = strchr(at + 1, '&');
+	const char *next = at ? strchr(at + 1, '&') : NULL;
 	if (next)
-		memmove(all + 1, next + 1, strlen(next + 1) + 1);
-	else if (all)
-		*all = '\0';
+		memmove(at + 1, next + 1, strlen(next + 1) + 1);
+	else if (at)
+		*at = '\0';
 }
 
 /* Gives an older node's error its reason, so that no client needs the words. Returns whether the route is unknown there. */
@@ -163,7 +166,9 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	char *target = mem_strdup(request.target);
 	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") ||
 	    strstr(c->route->path, "/{job}"))
-		query_all_remove(target);
+		query_remove(target, "all=");
+	if (release < RELEASE_0_4) /* it has no trash */
+		query_remove(target, "purge=");
 	request.target = target;
 	int err = ask(c->api, &node_id, !c->is_for_a_node, &request,
 		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, NULL,

@@ -13,6 +13,7 @@ api_lib = static_library('api', openapi,
   'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
   'repeated_creation.c', 'restored_settings.c', 'routes_backups.c', 'routes_durable_jobs.c', 'routes_restore.c', 'routes_targets.c', 'routes_transfer.c',
   'routes_caps.c', 'routes_usage.c',
+  'routes_trash.c',
   'routes_freezes.c', 'routes_mounts.c', 'routes_groups.c', 'routes_keys.c', 'routes_labels.c', 'routes_schedules.c', 'routes_share.c', 'metrics/metrics_backups.c',
   'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'salvage_hosts.c', 'show.c', 'tokens.c',
   include_directories: inc, dependencies: [manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep, openssl_dep])

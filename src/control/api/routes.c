@@ -16,6 +16,7 @@
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_share.h"
+#include "control/api/routes_trash.h"
 #include "control/api/routes_usage.h"
 #include "control/api/sso/sso.h"
 #include "control/record/pool_ref.h"
@@ -447,10 +448,15 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/volumes/{volume}/labels", volume_labels_patch, API_OPERATE, ANY_NODE, .body = {{"labels", FIELD_LABELS, true}}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/claim", volume_claim_put, API_OPERATE, .body = {{"claim", FIELD_TEXT, true}}, .statuses = "200 404"},
 	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .query = {ALL}, .statuses = "200 404"},
-	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, ANY_NODE, .statuses = "204 404 409"},
+	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, .reaches_other_nodes = true, .query = {ALL, {"purge", FIELD_BOOL, false}},
+	 .statuses = "204 404 409"},
+	{"GET",    "/v1/trash", trash_get, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200"},
+	{"POST",   "/v1/trash/{entry}/undelete", trash_undelete_post, API_OPERATE, .creates = true, .body = {{"name", FIELD_NAME, false}},
+	 .statuses = "200 404 409 507"},
+	{"DELETE", "/v1/trash/{entry}", trash_delete, API_OPERATE, .statuses = "204 404"},
 	{"POST",   "/v1/volumes/{volume}/flatten", volume_flatten_post, API_OPERATE, ANY_NODE, .statuses = "200 404"},
 	{"DELETE", "/v1/volumes/{volume}/flatten", volume_flatten_delete, API_OPERATE, ANY_NODE, .statuses = "200 404"},
-	{"POST",   "/v1/volumes/{volume}/revert", volume_revert_post, API_OPERATE, ANY_NODE,
+	{"POST",   "/v1/volumes/{volume}/revert", volume_revert_post, API_OPERATE, .reaches_other_nodes = true, .query = {ALL, {"purge", FIELD_BOOL, false}},
 	 .body = {{"snapshot", FIELD_REF, true}, {"head_id", FIELD_UUID, false}},
 	 .statuses = "200 202 404 409"},
 	{"GET",    "/v1/volumes/{volume}/extents", extents_get, API_READ, .reaches_other_nodes = true,
@@ -602,6 +608,7 @@ const struct route api_routes[] = {
 	 .body = {{"safe_defaults", FIELD_BOOL, false}, {"automatic_replicas", FIELD_BOOL, false},
 		  {"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
 		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false},
+		  {"trash_s", FIELD_BYTES, false},
 		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false}, {"pool_format", FIELD_BYTES, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/cluster/rebalance", rebalance_post, API_ADMIN, .statuses = "200"},

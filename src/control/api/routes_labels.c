@@ -2,6 +2,7 @@
 #include "control/api/routes_labels.h"
 
 #include "control/record/labels.h"
+#include "control/record/trash_record.h"
 
 struct js *show_labels(const struct node *n, const struct uuid *volume_id)
 {
@@ -15,7 +16,11 @@ int volume_labels_patch(struct call *c)
 	int err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
 	if (!err)
 		err = labels_change(c->api->node, &v.info.id, c->labels, &c->why);
-	if (!err)
-		c->result = show_volume(c->api, &v);
-	return err;
+	if (err)
+		return err;
+	c->result = show_volume(c->api, &v);
+	const struct fact_node *older = trash_older_node(node_facts(c->api->node));
+	if (older && js_text(js_get(c->labels, LABEL_PROTECTED)))
+		result_warn(c, "node %s ignores the protection until it is upgraded", older->name);
+	return 0;
 }

@@ -129,8 +129,8 @@ int volume_revert_post(struct call *c)
 	struct node_volume v;
 	struct job job;
 	uint64_t damaged_bytes = 0;
-	int err = restore_revert(c->api->restores, param(c, 0), arg_text(c, "snapshot"), &head_id, &job,
-				 &c->why);
+	int err = restore_revert(c->api->restores, param(c, 0), arg_text(c, "snapshot"), &head_id,
+				 arg_bool(c, "purge"), &job, &c->why);
 	if (!err && !uuid_is_nil(&job.id)) {
 		const bool had_ended = job_has_ended(&job);
 		job_clear(&job);

@@ -4,6 +4,7 @@
 #include "control/manager/manager_balance.h"
 #include "control/record/background.h"
 #include "control/record/record.h"
+#include "control/record/trash_record.h"
 #include "control/scrub/scrub.h"
 #include "control/scrub/scrub_record.h"
 
@@ -25,6 +26,8 @@ int settings_get(struct call *c)
 	const struct background_settings background = background_settings_load(facts);
 	background_settings_encode(&background, c->result);
 	js_set_u64(c->result, "pool_format", cluster_pool_format(c->api->node));
+	js_set_u64(c->result, "trash_s", facts->settings.trash_s);
+	js_set_bool(c->result, "has_trash", trash_keep_s(facts) > 0);
 	return 0;
 }
 
@@ -60,6 +63,23 @@ static int background_args(struct call *c, struct background_settings *s)
 			       BACKGROUND_REBUILDS_MAX, (unsigned long long)rebuilds);
 	s->share_percent = (uint32_t)percent;
 	s->rebuilds_max = (uint32_t)rebuilds;
+	return 0;
+}
+
+static int trash_arg(struct call *c, struct fact_settings *s)
+{
+	const uint64_t keep_s = arg_number(c, "trash_s", 0);
+	const struct fact_node *older = trash_older_node(node_facts(c->api->node));
+	if (!arg_is_set(c, "trash_s"))
+		return 0;
+	if (keep_s > TRASH_MAX_S)
+		return why_set(&c->why, OXE_INVAL, "the trash can keep volumes for at most 365 days");
+	if (keep_s && older) {
+		why_set(&c->why, OXE_INVAL, "node %s runs an older release, which has no trash", older->name);
+		why_hint(&c->why, "upgrade all nodes first");
+		return OXE_INVAL;
+	}
+	s->trash_s = (uint32_t)keep_s;
 	return 0;
 }
 
@@ -102,12 +122,14 @@ int settings_patch(struct call *c)
 		arg_is_set(c, "background_share_percent") || arg_is_set(c, "rebuilds_max");
 	int err = background_args(c, &background);
 	if (!err)
+		err = trash_arg(c, &next);
+	if (!err)
 		err = scrub_settings_patch(c);
 	if (!err && sets_background)
 		err = background_settings_store(c->api->node, &background, &c->why);
 	if (!err)
 		err = rebalance_setting_patch(c);
-	if (!err && (sets_replicas || arg_bool(c, "safe_defaults")))
+	if (!err && (sets_replicas || arg_bool(c, "safe_defaults") || arg_is_set(c, "trash_s")))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);
 	if (!err && arg_is_set(c, "pool_format")) /* last, since it cannot be undone */

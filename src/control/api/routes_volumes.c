@@ -15,6 +15,7 @@
 #include "control/scrub/scrub.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "control/volume/snapshot_cap.h"
+#include "control/volume/trash.h"
 #include "control/volume/volume_io.h"
 
 #include <stdio.h>
@@ -276,10 +277,16 @@ int volume_claim_put(struct call *c)
 
 int volume_delete_call(struct call *c)
 {
-	int err = backed_up_volume_refuse(c, param(c, 0));
+	struct node *n = c->api->node;
+	int err = volume_protection_check(n, param(c, 0), &c->why);
+	const struct disposal how = arg_bool(c, "purge") ? (struct disposal){0} : trash_disposal(n);
+	if (!err && arg_bool(c, "purge") && !node_records_wait(n)) /* it may be protected */
+		err = node_meta_away(n, &c->why);
+	if (!err)
+		err = backed_up_volume_refuse(c, param(c, 0));
 	if (!err)
 		restore_delete_prepare(c->api->restores, param(c, 0));
-	return result_none(c, err ? err : node_volume_delete(c->api->node, param(c, 0), &c->why));
+	return result_none(c, err ? err : node_volume_dispose(n, param(c, 0), &how, &c->why));
 }
 
 int volume_flatten_post(struct call *c)

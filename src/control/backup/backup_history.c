@@ -174,12 +174,9 @@ int history_note_claim(struct node *n, const char *volume_ref, const char *claim
 	return record_store(n, &v.id, record, why);
 }
 
-int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
-			struct node_why *why)
+static void record_target_add(struct js *record, const char *target)
 {
-	if (!*backup->claim)
-		return 0;
-	struct js *record = record_edit(n, &backup->volume_id), *targets = js_array();
+	struct js *targets = js_array();
 	bool is_listed = false;
 	js_push_all(targets, js_get(record, "targets"));
 	for (size_t i = 0; i < js_length(targets); i++)
@@ -187,13 +184,29 @@ int history_note_backup(struct node *n, const char *target, const struct backup_
 	if (!is_listed)
 		js_push_text(targets, target);
 	js_set(record, "targets", targets);
+}
+
+int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
+			struct node_why *why)
+{
+	if (!*backup->claim)
+		return 0;
+	struct js *record = record_edit(n, &backup->volume_id);
+	record_target_add(record, target);
 	claim_set(n, record, backup->claim);
 	return record_store(n, &backup->volume_id, record, why);
 }
 
 /* ---- upkeep ---- */
 
-enum step { STEP_NONE, STEP_FORGET, STEP_DATE_DELETION, STEP_MARK_DELETED, STEP_UNMARK_SOURCE };
+enum step {
+	STEP_NONE,
+	STEP_FORGET,
+	STEP_DATE_DELETION,
+	STEP_MARK_DELETED,
+	STEP_UNMARK_SOURCE,
+	STEP_UNDELETE
+};
 
 /* What this node has to do for a record. */
 static enum step step_of(struct node *n, const struct document *d)
@@ -210,8 +223,9 @@ static enum step step_of(struct node *n, const struct document *d)
 		return STEP_NONE;
 	const struct fact_volume *f = facts_volume(node_facts(n), &volume.id);
 	if (is_live(f) && !incarnation_differs(INCARNATION_OF(f), volume))
-		return document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
-									       : STEP_NONE;
+		return document_u64(d->value, "deleted_wall_ns")		 ? STEP_UNDELETE
+		       : document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
+										 : STEP_NONE;
 	if (!document_u64(d->value, "deleted_wall_ns"))
 		return STEP_DATE_DELETION;
 	return js_length(js_get(d->value, "targets")) ? STEP_MARK_DELETED : STEP_NONE;
@@ -255,6 +269,18 @@ static void step_take(struct backups *b, const struct uuid *volume_id, struct js
 	bool has_changed = true;
 	if (step == STEP_DATE_DELETION) {
 		js_set_u64(record, "deleted_wall_ns", rt_wall_ns(node_rt(n)));
+		js_set(record, "all_targets", js_array());
+		js_push_all(js_get(record, "all_targets"), js_get(record, "targets"));
+	} else if (step == STEP_UNDELETE) {
+		/* It is back from the trash, so a later cluster must restore it again. */
+		const struct js *targets = js_get(record, "all_targets");
+		for (size_t i = 0; i < js_length(targets); i++) {
+			const char *target = js_text(js_at(targets, i));
+			has_changed &= target_tell(b, target, volume_id, 0, failed);
+			if (target)
+				record_target_add(record, target);
+		}
+		js_set_u64(record, "deleted_wall_ns", 0);
 	} else if (step == STEP_MARK_DELETED) {
 		const struct js *targets = js_get(record, "targets");
 		struct js *left = js_array();

@@ -7,7 +7,7 @@
  *                        "was_filled"                 it came to that claim with data, by a restore or from another claim
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
- *                        "deleted_wall_ns"}
+ *                        "deleted_wall_ns", "all_targets"}    "targets" as it was then, in case it is undeleted
  *
  * The record is stored before the backup or the claim that makes it matter. So a deletion needs no step of its own that a crash could lose: a
  * record whose volume is gone says it. The leader then tells the targets, for the sake of a later cluster.

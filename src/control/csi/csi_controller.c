@@ -79,6 +79,11 @@ CSI_VERB(delete_volume)
 		csi_ask(c, "DELETE", target, NULL);
 		return;
 	}
+	const char *protection = js_text(js_get(js_get(volume, "labels"), "deletion/protected"));
+	if (protection && strcmp(protection, "false") != 0)
+		csi_fail(c, CSI_PRECONDITION,
+			 "volume %s is protected from deletion: see 'oxbow volume unprotect %s'", id,
+			 csi_field(volume, "name"));
 	if (!csi_has_prefix(csi_field(volume, "name"), CSI_DELETED)) {
 		struct js *body = js_object();
 		js_set_text(body, "name", csi_text(c, CSI_DELETED "%s", id));
@@ -87,7 +92,7 @@ CSI_VERB(delete_volume)
 	}
 	if (c->code)
 		return;
-	/* This frees what was written after the latest snapshot. If it fails, that space is freed with the last snapshot. */
+	/* This frees what was written after the latest snapshot, by way of the trash if there is one. If it fails, that space is freed with the last snapshot. */
 	struct js *body = js_object();
 	js_set_text(body, "snapshot", csi_field(js_at(snapshots, js_length(snapshots) - 1), "name"));
 	csi_ask(c, "POST", csi_text(c, "%s/revert", target), body);

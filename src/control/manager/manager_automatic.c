@@ -10,6 +10,7 @@
 #include "control/pool/pools.h"
 #include "control/record/document.h"
 #include "control/record/quorum.h"
+#include "control/record/trash_record.h"
 
 uint32_t manager_automatic_minimum(const struct facts *facts, uint32_t replicas)
 {
@@ -73,6 +74,7 @@ void manager_safe_defaults_set(struct fact_settings *settings)
 	settings->default_replicas =
 		settings->default_replicas < AUTOMATIC_REPLICAS_MAX ? 0 : settings->default_replicas;
 	settings->has_automatic_replicas = !settings->default_replicas;
+	settings->trash_s = settings->trash_s ? settings->trash_s : TRASH_DEFAULT_S;
 }
 
 bool manager_has_safe_defaults(const struct fact_settings *settings)

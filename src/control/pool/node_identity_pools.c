@@ -33,7 +33,7 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 	lasting.used_bytes = lasting.replaced_wall_ns = 0;
 	lasting.first_placement = lasting.origin_stamp = 0; /* only repeated requests need these */
 	lasting.has_local_client = false;
-	lasting.full_pool_id = lasting.size_revert_id = (struct uuid){0};
+	lasting.full_pool_id = lasting.size_revert_id = lasting.undeleted_from = (struct uuid){0};
 	const bool has_cluster =
 		node_cluster_look(n, &cluster) && cluster.has_etcd && !uuid_is_nil(&cluster.id);
 	for (int cut = WHOLE;; cut++) {

@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "data/store/pool_trash.h"
 
 #include <stdio.h>
 
@@ -465,6 +466,24 @@ static void file_look(struct node_pool *p)
 		 F_UUID("pool", &p->id), F_STR("reason", POOL_FILE_DELETED), F_STR("hint", hint));
 }
 
+static void trash_tend_main(void *arg)
+{
+	struct node_pool *p = arg;
+	pool_trash_tend(p->pool);
+	p->is_tending_trash = false;
+	pool_leave(p, 0);
+}
+
+/* In a fiber of its own, because the keeper must not wait for a disk that hangs. */
+static void trash_look(struct node_pool *p)
+{
+	struct node_why why;
+	if (p->is_tending_trash || !pool_is_open(p) || !pool_trash_is_due(p->pool) || pool_enter(p, &why))
+		return;
+	p->is_tending_trash = true;
+	fiber_spawn(p->node->options.rt, "trash", trash_tend_main, p);
+}
+
 static enum keeper_event keeper_look(struct node_pool *p)
 {
 	struct pool_stats stats = {0};
@@ -476,6 +495,7 @@ static enum keeper_event keeper_look(struct node_pool *p)
 		pool_stats(p->pool, &stats);
 		damage_look(p, &stats);
 		file_look(p);
+		trash_look(p);
 	}
 	return stats.failed ? KEEPER_FAILED : KEEPER_TICK;
 }

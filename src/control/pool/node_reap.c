@@ -14,8 +14,12 @@
  */
 #include "control/pool/pools.h"
 
+#include "base/base64.h"
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/document.h"
+#include "control/record/key_record.h"
+#include "data/store/pool_trash.h"
 
 #define RETRY_MIN_NS NS_PER_S
 #define RETRY_MAX_NS (30 * NS_PER_S)
@@ -28,7 +32,27 @@ static int record(struct node *n, const struct fact_reap *r, char *value)
 	return node_meta_put(n, key, value, r->revision, "the replica's deletion order", &why);
 }
 
-static int copy_delete(struct node *n, const struct fact_reap *r)
+/* The replica's own copy of the allowed hosts may be behind, so the order has them. 0 also if it cannot be kept: it is deleted next. */
+static int copy_trash(struct pool *pool, const struct uuid *volume_id, const struct js *trash)
+{
+	struct trash_spec spec = {.id = document_uuid(trash, "entry"),
+				  .keep_s = (uint32_t)document_u64(trash, "keep_s"),
+				  .note = document_text(trash, "note")};
+	const char *text = document_text(trash, "hosts");
+	uint8_t hosts[POOL_NOTE_BYTES_MAX];
+	size_t len_bytes;
+	if (!spec.keep_s || key_record_decode(trash, &spec.key) ||
+	    BASE64_BYTES_MAX(strlen(text)) > sizeof(hosts) ||
+	    base64_decode(text, strlen(text), hosts, &len_bytes))
+		return 0;
+	int err = pool_note_set(pool, volume_id, POOL_NOTE_ACCESS, hosts, (uint32_t)len_bytes);
+	explicit_bzero(hosts, sizeof(hosts));
+	if (err == OXE_NOENT || err == OXE_NOSPC || err == OXE_CORRUPT)
+		return 0;
+	return err ? err : volume_trash(pool, volume_id, &spec);
+}
+
+static int copy_delete(struct node *n, const struct fact_reap *r, const struct js *trash)
 {
 	struct node_why why;
 	struct node_pool *p = pool_by_id(n, &r->pool_id);
@@ -43,13 +67,13 @@ static int copy_delete(struct node *n, const struct fact_reap *r)
 			 "It was kept.",
 			 F_UUID("volume", &r->volume_id), F_STR("volume_name", info.name),
 			 F_UUID("pool", &r->pool_id));
-	else
+	else if (!p->door || (err = copy_trash(p->pool, &r->volume_id, trash)) == 0)
 		err = p->door ? replica_local_delete(p->door, &r->volume_id) : OXE_NOTREADY;
 	return pool_leave(p, err);
 }
 
 /* The table has only `begun`. OXE_DIFFERS: the record has changed since `r`. */
-static int order_read(struct node *n, const struct fact_reap *r, struct reap_order *out)
+static int order_read(struct node *n, const struct fact_reap *r, struct reap_order *out, struct js **whole)
 {
 	char key[FACT_KEY_SIZE];
 	struct meta_list found;
@@ -65,6 +89,8 @@ static int order_read(struct node *n, const struct fact_reap *r, struct reap_ord
 	err = found.count && e->mod_revision == r->revision
 		      ? reap_order_decode(e->value, e->value_len_bytes, out)
 		      : OXE_DIFFERS;
+	if (!err)
+		*whole = js_load(e->value, e->value_len_bytes);
 	meta_list_free(&found);
 	return err;
 }
@@ -109,15 +135,15 @@ static int order_drop(struct node *n, const struct fact_reap *r)
 	return 0;
 }
 
-/* OXE_BUSY: it is to be looked at again. */
-static int reap_one(struct node *n, const struct fact_reap *r)
+/* OXE_BUSY: it is to be looked at again. *whole is the order as it was read, for the caller to free. */
+static int reap_one(struct node *n, const struct fact_reap *r, struct js **whole)
 {
 	struct reap_order order;
 	bool yes, is_outdated = false;
 	int err = view_store_has_copy(&n->meta->views.store, &r->volume_id, &r->pool_id, &yes);
 	if (err || (yes && !r->begun))
 		return err;
-	err = order_read(n, r, &order);
+	err = order_read(n, r, &order, whole);
 	if (!err && !yes)
 		err = order_check(n, r, &order, &is_outdated);
 	if (err)
@@ -126,13 +152,15 @@ static int reap_one(struct node *n, const struct fact_reap *r)
 		return order_drop(n, r);
 	if (yes || !r->begun) {
 		order.has_begun = !yes;
-		return record(n, r, reap_order_encode(&order));
+		return record(n, r, reap_order_encode_with(&order, yes ? NULL : js_get(*whole, "trash")));
 	}
-	err = copy_delete(n, r);
+	err = copy_delete(n, r, js_get(*whole, "trash"));
 	if (!err)
 		err = record(n, r, NULL);
 	if (!err)
-		LOG_INFO("copy.reaped", "deleted the data of a removed replica",
+		LOG_INFO("copy.reaped",
+			 js_get(*whole, "trash") ? "moved a deleted volume's replica to the trash"
+						 : "deleted the data of a removed replica",
 			 F_UUID("volume", &r->volume_id), F_UUID("pool", &r->pool_id));
 	return err;
 }
@@ -163,8 +191,11 @@ static bool reap_all(struct node *n)
 	size_t count;
 	struct fact_reap *batch = collect(n, &count);
 	bool all_well = true;
-	for (size_t i = 0; i < count && !n->meta->leaving; i++)
-		all_well &= reap_one(n, &batch[i]) == 0;
+	for (size_t i = 0; i < count && !n->meta->leaving; i++) {
+		struct js *order = NULL;
+		all_well &= reap_one(n, &batch[i], &order) == 0;
+		js_free(order);
+	}
 	free(batch);
 	return all_well;
 }

@@ -11,7 +11,7 @@ static bool id_add(void *ctx, const struct volume_info *v)
 	return true;
 }
 
-static int limits_load(struct node_pool *p, const struct uuid *id)
+int pool_volume_limits_load(struct node_pool *p, const struct uuid *id)
 {
 	uint8_t note[POOL_NOTE_BYTES_MAX];
 	uint32_t len_bytes;
@@ -35,7 +35,7 @@ void pool_limits_load(struct node_pool *p)
 	if (pool_enter(p, &why) == 0) {
 		volume_walk(p->pool, id_add, &found);
 		for (size_t i = 0; i < found.count; i++) {
-			if (limits_load(p, &found.ids[i]) == OXE_FAILED)
+			if (pool_volume_limits_load(p, &found.ids[i]) == OXE_FAILED)
 				break;
 		}
 		(void)pool_leave(p, 0);

@@ -148,6 +148,7 @@ struct node_pool {
 	bool poked;
 	bool closing; /* nobody may enter */
 	bool keeper_running;
+	bool is_tending_trash;
 	bool has_limits;      /* those of its volumes were read since it was opened */
 	struct waitq changed; /* for the keeper: poked, leaving; for closers: users, keeper_running */
 
@@ -291,6 +292,8 @@ OX_CHECKED int keepsake_read(struct pool *pool, const struct uuid *volume_id, st
 
 /* Of the volumes in a pool that was opened. Suspends. */
 void pool_limits_load(struct node_pool *p);
+/* Of one volume; the pool is entered. OXE_NOENT: it has none. */
+int pool_volume_limits_load(struct node_pool *p, const struct uuid *id);
 
 /* ---- node_orphan.c ---- */
 

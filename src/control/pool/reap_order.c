@@ -6,11 +6,18 @@
 
 char *reap_order_encode(const struct reap_order *order)
 {
+	return reap_order_encode_with(order, NULL);
+}
+
+char *reap_order_encode_with(const struct reap_order *order, const struct js *trash)
+{
 	struct js *root = js_object();
 	js_set_u64(root, "format", FACT_FORMAT);
 	js_set_bool(root, "begun", order->has_begun);
 	js_set_u64(root, "epoch", order->epoch);
 	js_set_u64(root, "created_wall_ns", order->created_wall_ns);
+	if (trash)
+		js_set(root, "trash", js_copy(trash));
 	char *text = js_print(root, false);
 	js_free(root);
 	return text;

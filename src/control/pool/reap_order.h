@@ -3,6 +3,8 @@
  *
  *     {"format": 1, "begun": false, "epoch": 9, "created_wall_ns": 1700000000000000000}
  *
+ * With "trash": {"entry", "keep_s", "note", "hosts", "encryption"}, the replica goes to its pool's trash (node_reap.c).
+ *
  * A metastore that is restored from a backup brings back orders that were carried out or cancelled long ago. The pool may
  * since have been given a new replica of that volume, or of a new volume with the same id. So an order says which replica it
  * means, and is checked against the replica's own copy of the volume's metadata (data/engine/keepsake.h).
@@ -23,6 +25,8 @@ struct reap_order {
 
 /* Text, to be free()d. */
 char *reap_order_encode(const struct reap_order *order);
+struct js;
+char *reap_order_encode_with(const struct reap_order *order, const struct js *trash); /* which may be NULL */
 /* OXE_CORRUPT, OXE_VERSION. */
 OX_CHECKED int reap_order_decode(const void *value, size_t len_bytes, struct reap_order *out);
 

@@ -19,7 +19,7 @@
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
  *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
- *                             "first_placement", "size_revert";
+ *                             "first_placement", "size_revert", "trash", "undeleted_from";
  *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of an automatic count "automatic_from", "automatic_minimum";
@@ -34,7 +34,7 @@
  *     lease/VOLUME           {"format", "serial", "generation", "holders"}                 node_lease.c: which hosts may write
  *     local/POOL/VOLUME      {"format", "name", "size_bytes", "block_size_bytes",          the pool's node (cluster/inventory.c); only for
  *                             "created_wall_ns", "master_key"}                             showing a local volume on other nodes
- *     settings               {"format", "default_replicas"}                                people
+ *     settings               {"format", "default_replicas", "trash_s"}                     people
  *
  * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
  *
@@ -196,6 +196,13 @@ struct fact_deed {
 #define CLAIM_SIZE (63 + 1 + 253 + 1) /* a Kubernetes namespace, a slash, an object's name, the NUL */
 bool claim_is_valid(const char *claim);
 
+/* How a volume is deleted (volume/trash.h). All zero: for good. */
+struct disposal {
+	struct uuid entry_id;
+	uint32_t keep_s;
+	struct uuid reverted_id; /* not nil: it is a clone with what a revert of that volume discards */
+};
+
 struct fact_volume {
 	struct list link;
 	struct hnode by_id;
@@ -214,6 +221,8 @@ struct fact_volume {
 	uint64_t home_ns;    /* since when that is its home */
 	uint32_t homes_lost; /* in a row, none of them for long */
 	enum fact_state state;
+	struct disposal disposal;   /* while it is being deleted */
+	struct uuid undeleted_from; /* the entry of the trash that its replicas come from; else nil */
 	char name[POOL_NAME_MAX + 1];
 	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
 	char claim[CLAIM_SIZE];		    /* its PersistentVolumeClaim, as NAMESPACE/NAME; "": none */
@@ -322,6 +331,7 @@ struct fact_settings {
 	bool has_automatic_replicas; /* in place of default_replicas */
 	uint64_t revision;
 	uint32_t default_replicas; /* of a volume that is created without a placement; 0: it is local */
+	uint32_t trash_s;	   /* for which deleted volumes are kept; ask trash_keep_s() */
 };
 
 struct facts {

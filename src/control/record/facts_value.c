@@ -216,6 +216,15 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_u64(o, "used_bytes", v->used_bytes);
 	if (!uuid_is_nil(&v->full_pool_id))
 		js_set_uuid(o, "full_pool", &v->full_pool_id);
+	if (v->disposal.keep_s) {
+		struct js *trash = js_object();
+		js_set_uuid(trash, "entry", &v->disposal.entry_id);
+		js_set_u64(trash, "keep_s", v->disposal.keep_s);
+		js_set_uuid(trash, "reverted", &v->disposal.reverted_id);
+		js_set(o, "trash", trash);
+	}
+	if (!uuid_is_nil(&v->undeleted_from))
+		js_set_uuid(o, "undeleted_from", &v->undeleted_from);
 	if (!uuid_is_nil(&v->size_revert_id))
 		js_set_uuid(o, "size_revert", &v->size_revert_id);
 	if (v->replaced_wall_ns)
@@ -276,6 +285,8 @@ char *fact_settings_value(const struct fact_settings *settings)
 	if (settings->has_automatic_replicas)
 		js_set_bool(o, "automatic_replicas", true);
 	js_set_u64(o, "default_replicas", settings->default_replicas);
+	if (settings->trash_s)
+		js_set_u64(o, "trash_s", settings->trash_s);
 	return record_end(o);
 }
 
@@ -424,6 +435,7 @@ int fact_settings_decode(const struct js *o, struct fact_settings *settings)
 		return OXE_CORRUPT;
 	settings->has_automatic_replicas = !replicas && js_true(js_get(o, "automatic_replicas"));
 	settings->default_replicas = (uint32_t)replicas;
+	settings->trash_s = (uint32_t)u64_min(document_u64(o, "trash_s"), UINT32_MAX);
 	return 0;
 }
 
@@ -600,6 +612,14 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	v->first_placement = (uint32_t)document_u64(o, "first_placement");
 	v->origin_stamp = (uint32_t)document_u64(o, "origin_stamp");
 	v->has_local_client = js_true(js_get(o, "has_local_client"));
+	const struct js *trash = js_get(o, "trash");
+	uint64_t keep_s;
+	if (js_u64(js_get(trash, "keep_s"), &keep_s) && keep_s &&
+	    !uuid_member(trash, "entry", &v->disposal.entry_id)) {
+		v->disposal.keep_s = (uint32_t)u64_min(keep_s, UINT32_MAX);
+		(void)!uuid_member(trash, "reverted", &v->disposal.reverted_id);
+	}
+	(void)!uuid_member(o, "undeleted_from", &v->undeleted_from);
 	(void)!uuid_member(o, "size_revert", &v->size_revert_id);
 	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
 	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))

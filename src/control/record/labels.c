@@ -190,7 +190,7 @@ uint64_t labels_revision(const struct node *n, const struct uuid *volume_id)
 struct keeping {
 	struct js *kept;
 	size_t free_bytes;
-	bool takes_schedules; /* or the others */
+	bool takes_schedules; /* with the protection; or the others */
 };
 
 static bool label_keep(void *ctx, const char *key, struct js *value)
@@ -202,7 +202,8 @@ static bool label_keep(void *ctx, const char *key, struct js *value)
 	    number_check(key, js_text(value), &why) || js_length(k->kept) == LABELS_MAX)
 		return true;
 	const size_t bytes = strlen(key) + strlen(js_text(value)) + strlen("\"\":\"\",");
-	const bool is_schedule = strncmp(key, "schedule/", strlen("schedule/")) == 0;
+	const bool is_schedule =
+		strncmp(key, "schedule/", strlen("schedule/")) == 0 || strcmp(key, LABEL_PROTECTED) == 0;
 	if (is_schedule == k->takes_schedules && bytes <= k->free_bytes) {
 		js_set_text(k->kept, key, js_text(value));
 		k->free_bytes -= bytes;

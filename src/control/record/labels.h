@@ -22,6 +22,8 @@
 /* A snapshot cap (volume/snapshot_cap.h) is made of labels, so that replicas, backups and StorageClasses carry it. */
 #define LABEL_CAP_COUNT "snapshot-cap/count"
 #define LABEL_CAP_SIZE	"snapshot-cap/size"
+/* With any value but "false", the volume cannot be deleted. A label for the same reason. */
+#define LABEL_PROTECTED "deletion/protected"
 /* The value of one of these. 0: it is missing or invalid. `labels` may be NULL. */
 uint64_t label_number(const struct js *labels, const char *key);
 

@@ -16,7 +16,7 @@ record_sources = files(
   'record_client.c',
   'record_lookup.c',
   'share.c',
-  'views.c',
+  'trash_record.c', 'views.c',
   'planned_stop.c',
   'quorum.c',
   'wish.c',

@@ -6,6 +6,7 @@
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
+#include "control/record/trash_record.h"
 
 #include <stdio.h>
 
@@ -23,6 +24,7 @@ struct restores *restores_new(struct backups *b)
 	struct restores *r = mem_alloc(sizeof(*r));
 	*r = (struct restores){.node = backups_node(b), .backups = b, .jobs = backups_jobs(b)};
 	fmutex_init(&r->lock);
+	list_init(&r->scaffolds);
 	restore_memory_init(&r->memory);
 	jobs_kind_add(r->jobs,
 		      &(struct job_kind){
@@ -808,8 +810,41 @@ static int revert_hosts_fence(struct node *n, const struct uuid *volume_id, cons
 	return err ? err : absent_hosts_fence(n, volume_id, why);
 }
 
+/* False for a repeat, and a volume whose content is incomplete. */
+static bool revert_discards(struct node *n, const struct volume_ref *v, const struct uuid *head_id)
+{
+	struct node_why ignored;
+	if (v->ops->is_cluster_wide ? mirrored_revert_is_repeat(n, &v->id, head_id)
+				    : uuid_equal(&v->local.volume.head_id, head_id))
+		return false;
+	return volume_complete_check(n, &v->id, v->name, "revert", &ignored) == 0;
+}
+
+/* Resolves `v` again. */
+static int discarded_keep(struct restores *r, struct volume_ref *v, const char *snapshot,
+			  const struct uuid *head_id, struct node_why *why)
+{
+	struct node_snapshot target;
+	struct volume_io io;
+	int err = volume_io_open(r->node, &v->id, &io, why);
+	if (!err)
+		err = snapshot_of_volume(r->node, &io, snapshot, &target, why);
+	if (err || !revert_discards(r->node, v, head_id))
+		return err == OXE_NOENT ? 0 : err;
+	if (engines_open_count(node_engines(r->node), &v->id) > 0) {
+		why_set(why, OXE_BUSY, "cannot revert volume \"%s\" while it is in use", v->name);
+		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", v->name);
+		return OXE_BUSY;
+	}
+	err = revert_trash(r, &target, why);
+	if (!err)
+		err = volume_resolve(r->node, v->text, v, why);
+	return err || uuid_equal(&v->id, &io.id) ? err
+						 : why_set(why, OXE_NOENT, "the volume was just deleted");
+}
+
 int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
-		   const struct uuid *head_id, struct job *out, struct node_why *why)
+		   const struct uuid *head_id, bool purges, struct job *out, struct node_why *why)
 {
 	const struct restore_wanted wanted = {
 		.job_id = head_id, .kind = "revert", .volume_ref = volume_ref, .snapshot = snapshot};
@@ -821,6 +856,8 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (!err && node_lease_is_attached(r->node, &v.id))
 		err = revert_hosts_fence(r->node, &v.id, snapshot, why);
+	if (!err && !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node)))
+		err = discarded_keep(r, &v, snapshot, head_id, why);
 	if (err)
 		return err;
 	bool needs_more =

@@ -78,9 +78,9 @@ OX_CHECKED int restore_into(struct restores *r, const struct restore_request *re
 OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, struct job *out,
 			       struct node_why *why);
 /* To any snapshot, by name, uuid or full reference, and also of a volume that has a marker. If that takes copying, *out is the job, whose id is
- * head_id; otherwise its id is nil and the revert is done. */
+ * head_id; otherwise its id is nil and the revert is done. Unless it `purges`, the present content goes to the trash. */
 OX_CHECKED int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
-			      const struct uuid *head_id, struct job *out, struct node_why *why);
+			      const struct uuid *head_id, bool purges, struct job *out, struct node_why *why);
 
 /* Before a volume is deleted: ends the job that writes to a local one, which would otherwise keep it busy. */
 void restore_delete_prepare(struct restores *r, const char *volume_ref);

@@ -27,6 +27,8 @@ struct restores {
 	struct backups *backups;
 	struct jobs *jobs;
 	struct duty undoing;
+	struct duty tidying; /* revert_trash.c */
+	struct list scaffolds;
 	struct fmutex lock; /* from finding that a volume has no job until it has one */
 	struct restore_memory memory;
 };
@@ -135,5 +137,11 @@ OX_CHECKED int restore_copy(struct job_run *run, struct volume_io *io, const str
 OX_CHECKED int restore_job_snapshot(struct restores *r, const struct uuid *job_id,
 				    const struct uuid *volume_id, const char *prefix, bool as_0_2_0,
 				    struct uuid *id, char name[POOL_NAME_MAX + 1], struct node_why *why);
+
+/* ---- revert_trash.c ---- */
+
+void revert_trash_start(struct restores *r);
+/* Before a revert to `target`. 0 also if there is no trash, or no room in it. */
+OX_CHECKED int revert_trash(struct restores *r, const struct node_snapshot *target, struct node_why *why);
 
 #endif

@@ -94,4 +94,5 @@ void restores_start(struct restores *r)
 				   .rest_ns = LOOK_NS,
 				   .parallel = UNDOS_MAX};
 	duty_start(r->node, &r->undoing);
+	revert_trash_start(r);
 }

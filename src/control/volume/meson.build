@@ -12,6 +12,7 @@ volume_sources = files(
   'node_watch.c',
   'snapshot_cap.c', 'volume_space.c',
   'target_secrets.c',
+  'trash.c',
   'volume_io.c',
   'volume_resolve.c',
 )

@@ -138,7 +138,7 @@ struct volume_ops {
 			     void *ctx, struct node_why *why);
 	/* What refuses a deletion, apart from hosts that use the volume. *has_begun: an earlier call is past that. Does not suspend. */
 	int (*delete_check)(const struct volume_ref *v, bool *has_begun, struct node_why *why);
-	int (*destroy)(const struct volume_ref *v, struct node_why *why);
+	int (*destroy)(const struct volume_ref *v, const struct disposal *how, struct node_why *why);
 
 	/* Of a snapshot. */
 	int (*snapshot_get)(const struct volume_ref *v, struct node_snapshot *out, struct node_why *why);

@@ -5,7 +5,10 @@
 #include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/record/limits.h"
+#include "control/record/trash_record.h"
+#include "data/export/engine_incomplete.h"
 #include "data/mirror/incomplete.h"
+#include "data/store/pool_trash.h"
 
 /* ---- volumes ------------------------------------------------------------------------------------------- */
 
@@ -152,13 +155,39 @@ static int local_delete_check(const struct volume_ref *v, bool *has_begun, struc
 	return 0;
 }
 
-static int local_destroy(const struct volume_ref *v, struct node_why *why)
+/* The clone that a revert leaves goes there as the reverted volume, with its allowed hosts and limits. */
+static int local_trash(const struct volume_ref *v, const struct disposal *how)
+{
+	static const enum pool_note_kind inherited[] = {POOL_NOTE_ACCESS, POOL_NOTE_LIMITS};
+	struct pool *pool = v->local.p->pool;
+	struct volume_info as = v->local.volume;
+	struct incomplete marker;
+	const bool is_revert = !uuid_is_nil(&how->reverted_id);
+	int err = is_revert ? volume_get(pool, &how->reverted_id, &as) : 0;
+	for (size_t i = 0; is_revert && !err && i < ARRAY_COUNT(inherited); i++) {
+		uint8_t bytes[POOL_NOTE_BYTES_MAX];
+		uint32_t len_bytes = 0;
+		err = pool_note_get(pool, &as.id, inherited[i], bytes, &len_bytes);
+		if (!err || err == OXE_NOENT)
+			err = pool_note_set(pool, &v->id, inherited[i], bytes, len_bytes);
+		explicit_bzero(bytes, sizeof(bytes));
+	}
+	if (err)
+		return err;
+	const bool is_incomplete = engines_incomplete_get(v->node->options.engines, &v->id, &marker);
+	char *note = trash_note_end(v->node, trash_note_begin(as.name, &as.id, how, is_incomplete));
+	err = volume_trash(pool, &v->id, &(struct trash_spec){how->entry_id, how->keep_s, note});
+	free(note);
+	return err;
+}
+
+static int local_destroy(const struct volume_ref *v, const struct disposal *how, struct node_why *why)
 {
 	const struct found *f = &v->local;
 	int err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
-	err = volume_delete(f->p->pool, &f->volume.id);
+	err = how->keep_s ? local_trash(v, how) : volume_delete(f->p->pool, &f->volume.id);
 	if (!err)
 		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", f->volume.name), F_UUID("pool", &f->p->id));

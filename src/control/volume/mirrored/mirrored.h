@@ -263,7 +263,12 @@ OX_CHECKED int mirrored_grow(struct node *n, const struct uuid *id, uint64_t siz
 /* What refuses a deletion, apart from hosts that use the volume. *has_begun: it is on record as deleted. Does not suspend. */
 OX_CHECKED int mirrored_delete_check(struct node *n, const struct uuid *id, bool *has_begun,
 				     struct node_why *why);
-OX_CHECKED int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why);
+OX_CHECKED int mirrored_delete(struct node *n, const struct uuid *id, const struct disposal *how,
+			       struct node_why *why);
+/* Waits, briefly, until the pools that are online have carried out the deletion of a volume with this id. */
+void mirrored_reaps_wait(struct node *n, const struct uuid *id);
+/* Did its last revert have this id? Does not suspend. */
+bool mirrored_revert_is_repeat(const struct node *n, const struct uuid *id, const struct uuid *head_id);
 OX_CHECKED int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *snapshot,
 			       const struct uuid *head_id, struct node_why *why);
 OX_CHECKED int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const struct uuid *id,

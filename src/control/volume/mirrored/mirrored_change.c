@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #define SIGN_WAIT_NS (3 * NS_PER_S)
+#define REAP_WAIT_NS (5 * NS_PER_S)
 #define GONE_WAIT_NS (15 * NS_PER_S) /* for which a call waits for a deleted volume to be off the record */
 
 /* At which revision this key is on record; 0: it is not. */
@@ -182,14 +183,16 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 
 static int edit_deleting(struct fact_volume *f, const void *arg, struct node_why *why)
 {
-	(void)arg;
 	(void)why;
+	if (f->state == FACT_LIVE || (f->state == FACT_CREATING && !uuid_is_nil(&f->undeleted_from)))
+		f->disposal = *(const struct disposal *)arg;
 	f->state = FACT_DELETING;
 	return 0;
 }
 
 /* The engine goes first: who still holds the volume is in the way. If the record then cannot be changed the keeper starts another. */
-static int engine_give_up(struct node *n, const struct uuid *id, struct node_why *why)
+static int engine_give_up(struct node *n, const struct uuid *id, const struct disposal *how,
+			  struct node_why *why)
 {
 	struct mirrored *v = mirrored_find(n, id);
 	if (!v)
@@ -201,7 +204,7 @@ static int engine_give_up(struct node *n, const struct uuid *id, struct node_why
 	if (err)
 		why_failed(why, err, "cannot delete volume \"%s\"", v->name);
 	else
-		err = mirrored_record_edit(n, id, edit_deleting, NULL, why);
+		err = mirrored_record_edit(n, id, edit_deleting, how, why);
 	if (err == OXE_NOENT) /* it was asked for before, and the keeper has just finished that */
 		err = 0;
 	fmutex_unlock(&v->lock);
@@ -226,10 +229,28 @@ int mirrored_delete_check(struct node *n, const struct uuid *id, bool *has_begun
 	return err;
 }
 
-int mirrored_delete(struct node *n, const struct uuid *id, struct node_why *why)
+static bool is_being_reaped(const struct node *n, const struct uuid *id)
+{
+	const struct fact_pool *pool;
+	list_for_each (pool, &n->meta->facts.pools, link)
+		if (facts_reap(&n->meta->facts, &pool->id, id) && pool_is_served(n, pool) &&
+		    !pool->is_stalled)
+			return true;
+	return false;
+}
+
+void mirrored_reaps_wait(struct node *n, const struct uuid *id)
+{
+	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + REAP_WAIT_NS;
+	while (!facts_volume(&n->meta->facts, id) && is_being_reaped(n, id) &&
+	       rt_now_ns(n->options.rt) < node_meta_deadline_ns(n, deadline_ns))
+		(void)waitq_wait_until(&n->meta->facts_changed, node_meta_deadline_ns(n, deadline_ns));
+}
+
+int mirrored_delete(struct node *n, const struct uuid *id, const struct disposal *how, struct node_why *why)
 {
 	struct uuid volume_id = *id;
-	int err = engine_give_up(n, &volume_id, why);
+	int err = engine_give_up(n, &volume_id, how, why);
 	uint64_t deadline_ns = rt_now_ns(n->options.rt) + GONE_WAIT_NS;
 	while (!err && facts_volume(&n->meta->facts, &volume_id)) {
 		if (!waitq_wait_until(&n->meta->facts_changed, node_meta_deadline_ns(n, deadline_ns)) &&

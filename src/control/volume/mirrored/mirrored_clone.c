@@ -201,7 +201,10 @@ static int clone_abandon(struct mirrored *v, const struct fact_volume *f)
 	if (!mirrored_record_cancel(v->node, &v->id))
 		return OXE_NOENT;
 	LOG_WARN("volume.clone_failed",
-		 "The clone was cancelled: its source snapshot is no longer in the pools chosen for it.",
+		 uuid_is_nil(&f->undeleted_from)
+			 ? "The clone was cancelled: its source snapshot is no longer in the pools chosen "
+			   "for it."
+			 : "The volume was not undeleted: it has left the trash meanwhile.",
 		 F_UUID("volume", &v->id), F_STR("volume_name", v->name),
 		 F_UUID("origin", &f->origin_volume_id), F_UUID("snapshot", &f->origin_layer_id));
 	return OXE_DIFFERS;

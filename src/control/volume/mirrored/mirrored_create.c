@@ -272,7 +272,8 @@ void mirrored_create_cancel(struct node *n, const struct uuid *id, struct node_w
 	const struct node_condition cause = v->condition;
 	if (!mirrored_record_cancel(n, id))
 		return;
-	(void)!mirrored_delete(n, id, &ignored); /* only to wait: the keeper finishes it in any case */
+	(void)!mirrored_delete(n, id, &(struct disposal){0},
+			       &ignored); /* only to wait: the keeper finishes it in any case */
 	why_set(why, OXE_NOTREADY, "the volume was not created: %.400s", cause.message);
 	why_hint(why, "try again; 'oxbow node pools' shows the state of the pools");
 }

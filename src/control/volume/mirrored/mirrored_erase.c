@@ -4,7 +4,10 @@
  */
 #include "control/volume/mirrored/mirrored.h"
 
+#include "base/base64.h"
 #include "control/context/node_impl.h"
+#include "control/record/key_record.h"
+#include "control/record/trash_record.h"
 
 /* What one transaction takes away. Keys and values live in here. */
 struct erasure {
@@ -52,17 +55,66 @@ static int erasure_add_as_is(struct node *n, struct erasure *e)
 	return 0;
 }
 
+/* What an in-sync replica takes into the trash (pool/reap_order.h). The clone that a revert leaves goes there as the reverted volume. */
+static int trash_order_make(struct node *n, const struct fact_volume *f, const struct view *view,
+			    struct js **out)
+{
+	struct fact_volume kept = *f;
+	const struct fact_volume *reverted = facts_volume(&n->meta->facts, &f->disposal.reverted_id);
+	if (reverted) {
+		kept.id = reverted->id;
+		kept.limits = reverted->limits;
+		kept.origin_volume_id = kept.origin_layer_id = (struct uuid){0};
+		memcpy(kept.name, reverted->name, sizeof(kept.name));
+		memcpy(kept.claim, reverted->claim, sizeof(kept.claim));
+	}
+	uint8_t bytes[POOL_NOTE_BYTES_MAX];
+	uint32_t len_bytes = 0;
+	const int err = node_note_get(n, &kept.id, POOL_NOTE_ACCESS, bytes, &len_bytes);
+	if (err && err != OXE_NOENT)
+		return err == OXE_CORRUPT ? 0 : err;
+	char *text = mem_alloc(BASE64_TEXT_SIZE(sizeof(bytes)));
+	*out = js_object();
+	js_set_uuid(*out, "entry", &f->disposal.entry_id);
+	js_set_u64(*out, "keep_s", f->disposal.keep_s);
+	js_set_text(*out, "hosts", base64_encode(bytes, len_bytes, text));
+	key_record_encode(*out, &f->key); /* the pool holds it, where rotations reach it */
+
+	struct js *note = trash_note_begin(kept.name, &kept.id, &f->disposal, f->is_incomplete);
+	js_set_text(note, "view", base64_encode(bytes, keepsake_encode(view, NULL, 0, bytes), text));
+	free(text);
+	kept.key = (struct volume_key){0};
+	kept.disposal = (struct disposal){0};
+	kept.leaving_id = kept.pinned_home_id = kept.full_pool_id = kept.undeleted_from = (struct uuid){0};
+	kept.deed_count = kept.homes_lost = 0;
+	memset(kept.is_pinned, 0, sizeof(kept.is_pinned));
+	text = fact_volume_value(&kept);
+	js_set(note, "record", js_load(text, strlen(text)));
+	free(text);
+	text = trash_note_end(n, note);
+	js_set_text(*out, "note", text);
+	free(text);
+	return 0;
+}
+
 static int erasure_fill(struct node *n, struct erasure *e, const struct fact_volume *f,
 			const struct view *view, uint64_t view_revision)
 {
-	int err = 0;
+	struct js *trash = NULL;
+	int err = view && f->disposal.keep_s ? trash_order_make(n, f, view, &trash) : 0;
+	if (err)
+		return err;
 	for (uint32_t i = 0; view && f->state == FACT_DELETING && i < view->replica_count; i++) {
 		const struct uuid *pool_id = &view->replicas[i].pool_id;
 		const struct fact_reap *reap = facts_reap(&n->meta->facts, pool_id, &f->id);
 		const struct reap_order order = {.epoch = view->epoch, .created_wall_ns = f->created_wall_ns};
 		fact_reap_key(erasure_key(e), pool_id, &f->id);
-		erasure_add(e, reap ? reap->revision : 0, reap_order_encode(&order));
+		const bool is_in_sync =
+			view->replicas[i].role == VIEW_MEMBER || view->replicas[i].is_reserved;
+		erasure_add(e, reap ? reap->revision : 0,
+			    reap_order_encode_with(&order, is_in_sync ? trash : NULL));
 	}
+	js_free(trash);
 	fact_key(erasure_key(e), "volume", &f->id);
 	erasure_add(e, f->revision, NULL);
 	if (view) {

@@ -60,9 +60,9 @@ static int op_delete_check(const struct volume_ref *v, bool *has_begun, struct n
 	return mirrored_delete_check(v->node, &v->id, has_begun, why);
 }
 
-static int op_destroy(const struct volume_ref *v, struct node_why *why)
+static int op_destroy(const struct volume_ref *v, const struct disposal *how, struct node_why *why)
 {
-	return mirrored_delete(v->node, &v->id, why);
+	return mirrored_delete(v->node, &v->id, how, why);
 }
 
 static int op_snapshot_get(const struct volume_ref *v, struct node_snapshot *out, struct node_why *why)

@@ -319,6 +319,13 @@ static bool revert_is_repeated(const struct mirrored *v, const struct uuid *requ
 	return uuid_equal(&expected_id, &last_id);
 }
 
+bool mirrored_revert_is_repeat(const struct node *n, const struct uuid *id, const struct uuid *head_id)
+{
+	const struct mirrored *v = mirrored_find(n, id);
+	uint64_t digest;
+	return v && v->mirror && revert_is_repeated(v, head_id, &digest);
+}
+
 /* As a later primary, such a node would recognise only the plain id, and revert again. */
 static bool has_node_before_0_4(const struct node *n)
 {

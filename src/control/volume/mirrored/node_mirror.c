@@ -173,8 +173,9 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 {
 	char pool[POOL_NAME_MAX + NODE_NAME_SIZE + 16], hint[POOL_NAME_MAX + 80];
 	uint32_t failed = 0;
-	int err = uuid_is_nil(&f->origin_layer_id) ? copies_make(v, f, view, revision, &failed)
-						   : mirrored_clone_make(v, f, view, revision, &failed);
+	int err = uuid_is_nil(&f->origin_layer_id) && uuid_is_nil(&f->undeleted_from)
+			  ? copies_make(v, f, view, revision, &failed)
+			  : mirrored_clone_make(v, f, view, revision, &failed);
 	snprintf(hint, sizeof(hint), "Oxbow keeps retrying; to cancel, run 'oxbow volume delete %s'",
 		 f->name);
 	if (!err || err == OXE_DIFFERS)
@@ -190,7 +191,7 @@ static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, 
 	return err;
 }
 
-/* A view above the first is an engine's: the copies were all made then. */
+/* A view above the first is an engine's: the copies were all made then. An undeleted volume goes on from its old epoch. */
 static void step_create(struct mirrored *v, const struct fact_volume *known)
 {
 	struct fact_volume f = *known; /* the table may change while we wait */
@@ -199,7 +200,8 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 	struct node_why why;
 	uint64_t revision;
 	int err = views->get(views, &v->id, view, &revision);
-	if (!err && view->epoch <= CREATE_EPOCH)
+	if (!err &&
+	    (uuid_is_nil(&f.undeleted_from) ? view->epoch <= CREATE_EPOCH : uuid_is_nil(&view->engine_id)))
 		err = copies_make_or_tell(v, &f, view, revision);
 	if (err == OXE_FENCED) /* V14: an engine has had them, and the metastore went back to before that */
 		err = 0;

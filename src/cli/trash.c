@@ -1,0 +1,129 @@
+/* trash.c: see trash.h. */
+#include "trash.h"
+
+#include <stdio.h>
+
+void undo_tell(struct cli *cli, const char *name, bool is_revert)
+{
+	struct answer a;
+	if (cli->json || cli->quiet || cli->values[OPT_PURGE])
+		return;
+	client_call(cli->client, "GET", "/v1/cluster/settings", NULL, CLIENT_ONCE, &a);
+	if (js_true(js_get(a.body, "has_trash")))
+		printf(is_revert ? "To get its previous content, unless its pools need the space: oxbow "
+				   "volume undelete %s NEW\n"
+				 : "To get it back, unless its pools need the space: oxbow volume undelete "
+				   "%s\n",
+		       name);
+	answer_free(&a);
+}
+
+static void pools_add(struct text *t, const struct js *entry)
+{
+	const struct js *pools = js_get(entry, "pools");
+	for (size_t i = 0; i < js_length(pools); i++)
+		text_printf(t, "%s%s/%s", i ? "," : "", js_path_text(js_at(pools, i), "node"),
+			    js_path_text(js_at(pools, i), "pool"));
+}
+
+static struct answer entries_get(struct cli *cli)
+{
+	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/trash?volume=", cli->args[0], "")
+					 : daemon_get(cli, "/v1/trash", "", "");
+	const struct js *left_out = js_get(a.body, "left_out");
+	for (size_t i = 0; i < js_length(left_out); i++)
+		show_warning(cli, "the trash of %s cannot be read", js_text(js_at(left_out, i)));
+	return a;
+}
+
+int trash_list_run(struct cli *cli)
+{
+	static const struct column columns[] = {
+		{"ID", "id", COLUMN_TEXT},	     {"VOLUME", "name", COLUMN_TEXT},
+		{"CAUSE", "cause", COLUMN_TEXT},     {"SIZE", "size_bytes", COLUMN_SIZE},
+		{"USED", "used_bytes", COLUMN_SIZE}, {"SNAPSHOTS", "snapshot_count", COLUMN_COUNT},
+		{"DELETED", "deleted", COLUMN_TIME}, {"EXPIRES", "expires", COLUMN_TIME},
+		{"POOLS", "places", COLUMN_TEXT},    {"CLAIM", "claim", COLUMN_TEXT}};
+	struct answer a = entries_get(cli);
+	const struct js *entries = js_get(a.body, "entries");
+	for (size_t i = 0; i < js_length(entries); i++)
+		cell_set(js_at(entries, i), "places", pools_add);
+	show_rows(cli, &a, "entries", columns, ARRAY_COUNT(columns));
+	return answer_done(&a);
+}
+
+/* The nodes' clocks may differ, so which of several is the latest is for the user to say. */
+static const struct js *entry_find(struct cli *cli, struct answer *found)
+{
+	*found = entries_get(cli);
+	const struct js *entries = js_get(found->body, "entries");
+	if (!js_length(entries))
+		fail(EXIT_FAILED,
+		     "see 'oxbow trash list'; 'oxbow cluster settings' says for how long it keeps volumes",
+		     "\"%s\" is not in the trash", cli->args[0]);
+	if (js_length(entries) > 1) {
+		char hint[400];
+		snprintf(hint, sizeof(hint), "give its ID from 'oxbow trash list %s'; the latest is %s",
+			 cli->args[0], js_path_text(js_at(entries, 0), "id"));
+		fail(EXIT_FAILED, hint, "\"%s\" is in the trash %zu times", cli->args[0], js_length(entries));
+	}
+	return js_at(entries, 0);
+}
+
+int trash_purge_run(struct cli *cli)
+{
+	struct answer found;
+	const struct js *entry = entry_find(cli, &found);
+	if (!confirm(cli, "Purge %s from the trash? This cannot be undone.", js_path_text(entry, "name"))) {
+		answer_free(&found);
+		return EXIT_FAILED;
+	}
+	struct answer a =
+		daemon_ask(cli, "DELETE", target_of("/v1/trash/", js_path_text(entry, "id"), ""), NULL);
+	show_done(cli, &a, "%s purged from the trash", js_path_text(entry, "name"));
+	answer_free(&found);
+	return answer_done(&a);
+}
+
+int volume_undelete(struct cli *cli)
+{
+	struct answer found;
+	const struct js *entry = entry_find(cli, &found);
+	struct js *body = js_object();
+	if (cli->arg_count > 1)
+		js_set_text(body, "name", cli->args[1]);
+	struct answer a = daemon_ask(cli, "POST",
+				     target_of("/v1/trash/", js_path_text(entry, "id"), "/undelete"), body);
+	const bool has_old_id = js_path_is(a.body, "id", js_path_text(entry, "volume_id"));
+	show_done(cli, &a, "volume %s undeleted%s%s", js_path_text(a.body, "name"),
+		  has_old_id ? "" : ", with the new id ", has_old_id ? "" : js_path_text(a.body, "id"));
+	answer_free(&found);
+	return answer_done(&a);
+}
+
+static int protection_set(struct cli *cli, bool is_on)
+{
+	reach_other_nodes(cli);
+	struct answer settings = daemon_get(cli, "/v1/cluster/settings", "", "");
+	if (is_on && !js_get(settings.body, "trash_s")) /* it would take the label, and ignore it */
+		fail(EXIT_FAILED, "upgrade it",
+		     "this daemon runs an older release, which cannot protect volumes");
+	answer_free(&settings);
+	struct js *body = js_object();
+	js_set(body, "labels", js_object());
+	js_set_text(js_get(body, "labels"), "deletion/protected", is_on ? "true" : NULL);
+	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/labels"), body);
+	show_done(cli, &a, "volume %s is %s from deletion", js_path_text(a.body, "name"),
+		  is_on ? "protected" : "no longer protected");
+	return answer_done(&a);
+}
+
+int volume_protect(struct cli *cli)
+{
+	return protection_set(cli, true);
+}
+
+int volume_unprotect(struct cli *cli)
+{
+	return protection_set(cli, false);
+}

@@ -1,0 +1,175 @@
+/* routes_trash.c: see routes_trash.h. The node that is asked asks every node, and each answers for its own pools. */
+#include "control/api/routes_trash.h"
+
+#include "control/volume/trash.h"
+
+static struct elsewhere *nodes_with_trash(const struct node *n)
+{
+	struct elsewhere *e = elsewhere_every(n, node_id(n));
+	const struct fact_node *f;
+	if (node_facts(n))
+		list_for_each (f, &node_facts(n)->nodes, link)
+			if (f->release >= RELEASE_0_4)
+				elsewhere_put(e, &f->id);
+	return e;
+}
+
+static int field_compare(const void *a, const void *b, const char *field)
+{
+	return strcmp(document_text(*(struct js *const *)a, field),
+		      document_text(*(struct js *const *)b, field));
+}
+
+/* A pool that was offline has a later time than that of the deletion, so the first of an id counts. */
+static int by_id(const void *a, const void *b)
+{
+	return field_compare(a, b, "id") ?: field_compare(a, b, "deleted");
+}
+
+static int latest_first(const void *a, const void *b)
+{
+	return field_compare(b, a, "deleted") ?: field_compare(a, b, "id");
+}
+
+/* {"entries", "left_out"}, with one element for all replicas of a volume. */
+static struct js *entries_gather(struct call *c, const char *ref)
+{
+	struct elsewhere *nodes = nodes_with_trash(c->api->node);
+	struct text target = {0};
+	query_add(&target, *ref ? "/v1/trash?volume=" : "/v1/trash", ref);
+	elsewhere_get(c, nodes, text_get(&target));
+	text_free(&target);
+	struct js *result = js_object(), *found = js_array(), *list = js_array();
+	js_set(result, "entries", list);
+	js_set(result, "left_out", elsewhere_unknown_add(c->api, elsewhere_left_out(c->api, nodes)));
+	for (uint32_t i = 0; i < nodes->count; i++) {
+		js_push_all(found, js_get(nodes->of[i].answer, "entries"));
+		js_push_all(js_get(result, "left_out"), js_get(nodes->of[i].answer, "left_out"));
+	}
+	size_t count = 0, distinct = 0;
+	struct js **all = mem_alloc((js_length(found) + 1) * sizeof(struct js *));
+	for (size_t i = 0; i < js_length(found); i++)
+		if (js_is_array(js_get(js_at(found, i), "pools")))
+			all[count++] = js_at(found, i);
+	qsort(all, count, sizeof(struct js *), by_id);
+	for (size_t i = 0; i < count; i++) {
+		if (distinct && field_compare(&all[distinct - 1], &all[i], "id") == 0)
+			js_push_all(js_get(all[distinct - 1], "pools"), js_get(all[i], "pools"));
+		else
+			all[distinct++] = all[i];
+	}
+	qsort(all, distinct, sizeof(struct js *), latest_first);
+	for (size_t i = 0; i < distinct; i++)
+		js_push_also(list, all[i]);
+	free(all);
+	js_free(found);
+	elsewhere_free(nodes);
+	return result;
+}
+
+int trash_get(struct call *c)
+{
+	if (!c->request->is_passed_on) {
+		c->result = entries_gather(c, arg_text(c, "volume"));
+		return 0;
+	}
+	result_list(c, "entries", js_array());
+	js_set(c->result, "left_out", js_array());
+	trash_list(c->api->node, arg_text(c, "volume"), js_get(c->result, "entries"),
+		   js_get(c->result, "left_out"));
+	return 0;
+}
+
+static int entry_param(struct call *c, struct uuid *id)
+{
+	if (uuid_parse(param(c, 0), id) == 0)
+		return 0;
+	why_set(&c->why, OXE_NOENT, "\"%.80s\" is not the id of an entry in the trash", param(c, 0));
+	why_hint(&c->why, "see 'oxbow trash list'");
+	return OXE_NOENT;
+}
+
+/* A node with the entry, which becomes the primary: this one if it can, and rather one that is in service. */
+static int holder_find(struct call *c, const struct uuid *entry_id, struct uuid *holder_id)
+{
+	const struct node *n = c->api->node;
+	char id[UUID_TEXT_LEN + 1];
+	struct js *found = entries_gather(c, uuid_format(entry_id, id));
+	const struct js *pools = js_get(document_element(js_get(found, "entries"), "id", id), "pools");
+	const char *missing = js_text(js_at(js_get(found, "left_out"), 0));
+	int best = 0, err = 0;
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct uuid candidate = document_uuid(js_at(pools, i), "node_id");
+		const struct fact_node *f = node_facts(n) ? facts_node(node_facts(n), &candidate) : NULL;
+		const int rank = 1 + uuid_equal(&candidate, node_id(n)) + 2 * (f && !f->duty);
+		if (rank > best) {
+			best = rank;
+			*holder_id = candidate;
+		}
+	}
+	if (!best) {
+		err = missing ? why_set(&c->why, OXE_NOTREADY,
+					"entry %s was not found, but the trash of %s cannot be read", id,
+					missing)
+			      : why_set(&c->why, OXE_NOENT, "the trash has no entry %s", id);
+		why_hint(&c->why, "see 'oxbow trash list'");
+	}
+	js_free(found);
+	return err;
+}
+
+int trash_undelete_post(struct call *c)
+{
+	struct node *n = c->api->node;
+	const char *name = arg_text_or_null(c, "name");
+	struct uuid entry_id, holder_id = *node_id(n);
+	char id[UUID_TEXT_LEN + 1];
+	struct node_volume v;
+	int err = entry_param(c, &entry_id);
+	if (err)
+		return err;
+	node_facts_catch_up(n);
+	const struct fact_volume *earlier = trash_undeleted_find(n, &entry_id);
+	if (earlier && name && strcmp(name, earlier->name) != 0)
+		return why_set(&c->why, OXE_EXISTS, "it has already been undeleted, as \"%s\"",
+			       earlier->name);
+	if (earlier && earlier->state != FACT_LIVE)
+		return why_set(&c->why, OXE_NOTREADY, "it was undeleted as \"%s\", which is still %s",
+			       earlier->name, fact_state_name(earlier->state));
+	if (!earlier && !c->request->is_passed_on)
+		err = holder_find(c, &entry_id, &holder_id);
+	if (err)
+		return err;
+	if (!uuid_equal(&holder_id, node_id(n)))
+		return call_forward(c, &holder_id);
+	err = earlier ? node_volume_get(n, uuid_format(&earlier->id, id), &v, &c->why)
+		      : trash_undelete(n, &entry_id, name, &v, &c->why);
+	if (err)
+		return err;
+	if (!node_facts(n) || !facts_volume(node_facts(n), &v.info.id))
+		inventory_await(n, &v.pool_id, &v.info.id);
+	c->result = show_volume(c->api, &v);
+	return 0;
+}
+
+int trash_delete(struct call *c)
+{
+	struct uuid entry_id;
+	int err = entry_param(c, &entry_id);
+	if (err || c->request->is_passed_on)
+		return result_none(c, err ? err : trash_purge(c->api->node, &entry_id, &c->why));
+	struct elsewhere *nodes = nodes_with_trash(c->api->node);
+	char name[NODE_NAME_SIZE];
+	nodes->method = "DELETE";
+	elsewhere_get(c, nodes, c->request->target);
+	for (uint32_t i = 0; i < nodes->count; i++) {
+		if (nodes->of[i].status == 204)
+			continue;
+		err = why_set(&c->why, OXE_NOTREADY,
+			      "node %s has not confirmed the purge, and may keep the data until it expires",
+			      node_call(c->api->node, &nodes->of[i].id, name));
+		why_hint(&c->why, "repeat the command when that node is back");
+	}
+	elsewhere_free(nodes);
+	return result_none(c, err);
+}

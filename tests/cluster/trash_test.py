@@ -1,0 +1,241 @@
+#!/usr/bin/python3
+"""The trash and the protection of volumes, with real daemons.
+
+    tests/cluster/trash_test.py [--mixed] [NAME ...]      --mixed: the test that needs release 0.3.0
+"""
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import encryption  # noqa: E402
+import harness  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
+PLACES = {"db": ("--replicas", "3"), "solo": ("--pool", "p0")}
+
+
+def trash(node, *name):
+    return node.oxbow("trash", "list", *name)["entries"]
+
+
+def write(node, name, pattern, size="1M"):
+    node.qemu_io(name, f"write -P {pattern} 0 {size}")
+    node.api.close_wait("volume", name)
+
+
+def holds(node, name, pattern):
+    node.qemu_io(name, f"read -P {pattern} 0 1M")
+    node.api.close_wait("volume", name)
+
+
+def make(node, name, *options):
+    """Its snapshot s holds 1, and it holds 2. Returns the ids of both."""
+    volume_id = node.oxbow("volume", "create", name, "--size", "8M", *PLACES[name], *options)["id"]
+    write(node, name, 1)
+    snapshot_id = node.api.snapshot_create(name, "s")["id"]
+    write(node, name, 2)
+    return volume_id, snapshot_id
+
+
+def settings_of(node, name):
+    volume = node.api.volume(name)
+    return ([volume[key] for key in ("id", "labels", "limits", "size_bytes")], node.api.call("GET", f"/v1/volumes/{name}/hosts")["hosts"])
+
+
+def a_volume_comes_back_whole_and_replaces_nothing():
+    with clusters.cluster(alive=True) as (_, nodes):
+        first = nodes[0]
+        make(first, "solo")
+        first.api.volume_delete("solo")
+        first.refuses("is not in the trash", "volume", "undelete", "solo")
+        expect(first.oxbow("cluster", "set", "--safe-defaults")["trash_s"] == 86400, "the default is not a day")
+        for name, place in PLACES.items():
+            volume_id, snapshot_id = make(first, name, "--label", "tier=gold", "--iops", "9000")
+            nodes[1].cli("volume", "protect", volume_id)
+            for node in nodes:
+                node.refuses("is protected", "volume", "delete", volume_id, "--yes", "--purge")
+            nodes[1].cli("volume", "unprotect", volume_id)
+            first.cli("volume", "allow", name, HOST)
+            before = settings_of(first, name)
+            expect(f"oxbow volume undelete {name}" in first.text("volume", "delete", name, "--yes"), "no word of the trash")
+            expect(volume_id not in first.text("volume", "list", "-o", "json") + first.text("metrics"), "it is still listed")
+            nodes[2].cli("volume", "undelete", name)
+            wait_until(lambda n=name: n in [v["name"] for v in first.api.volumes()], "the volume")
+            expect(settings_of(first, name) == before, f"{settings_of(first, name)} was {before}")
+            expect(first.api.snapshot(f"{name}@s")["id"] == snapshot_id and not trash(first), "its snapshot, or its entry")
+
+            first.cli("volume", "delete", name, "--yes")
+            first.cli("volume", "create", name, "--size", "8M", "--id", volume_id, *place)
+            write(first, name, 3)
+            first.api.snapshot_create(name, "s", snapshot_id)
+            first.refuses("is not replaced", "volume", "undelete", name)
+            first.api.volume_rename(name, f"{name}-new")
+            first.refuses("is in use again", "volume", "undelete", name)
+            expect(first.oxbow("volume", "undelete", name, f"{name}-old")["id"] != volume_id, "one id for two volumes")
+            first.cli("volume", "disallow", f"{name}-old", "--all", "--yes")
+            first.api.clone(f"{name}-old@s", f"{name}-s")
+            for suffix, pattern in (("s", 1), ("old", 2), ("new", 3)):
+                holds(first, f"{name}-{suffix}", pattern)
+            first.cli("volume", "delete", f"{name}-new", "--yes", "--purge")
+            first.cli("volume", "delete", f"{name}-s", "--yes")
+            nodes[1].cli("trash", "purge", f"{name}-s", "--yes")
+            expect(not trash(first), f"{trash(first)}")
+        clusters.wait_healthy(first, name="db-old")
+        clusters.replicas_are_sound_and_equal(nodes, first.api.volume("db-old")["id"])
+
+
+def a_revert_is_undone_and_its_repeat_keeps_nothing_more():
+    with clusters.cluster(alive=True) as (_, nodes):
+        first = nodes[0]
+        first.cli("cluster", "set", "--trash-for", "1d")
+        for name in PLACES:
+            volume_id, head_id = make(first, name)[0], harness.new_id()
+            for _ in range(2):
+                first.api.volume_revert(name, "s", head_id)
+            expect([s["name"] for s in first.api.snapshots(name)] == ["s"], f"{first.api.snapshots(name)}")
+            first.cli("volume", "undelete", name, f"{name}-before")
+            holds(first, f"{name}-before", 2)
+            holds(first, name, 1)
+
+            first.cli("volume", "revert", f"{name}@s", "--yes", "--purge")
+            first.api.snapshot_create(name, "later")
+            write(first, name, 3)
+            first.cli("volume", "revert", f"{name}@s", "--yes")
+            (entry,) = trash(first, name)
+            first.cli("volume", "delete", name, "--yes")
+            first.refuses("2 times", "volume", "undelete", name)
+            expect(first.oxbow("volume", "undelete", entry["id"])["id"] == volume_id, "another id")
+            holds(first, name, 3)
+        first.cli("replica", "remove", "db-before", "p2", "--yes", "--wait")
+        first.cli("replica", "add", "db-before", "p2", "--wait")
+        clusters.scrub_finds_nothing(first, "db-before")
+
+
+def the_trash_outlasts_a_key_the_metastore_and_a_node():
+    with clusters.cluster(encryption.keyed_node, alive=True, options=("--fail-over", "20", "--copy-grace", "5")) as (directory, nodes):
+        first = nodes[0]
+        first.cli("cluster", "set", "--trash-for", "1d")
+        for name in PLACES:
+            make(first, name, "--encrypt")
+            first.api.volume_delete(name)
+        for node in nodes:
+            encryption.keys_put(encryption.key_file(node), encryption.NEW, encryption.OLD)
+        first.cli("key", "rotate")
+        for node, count in zip(nodes, (2, 1, 1)):
+            wait_until(lambda n=node, c=count: sum("~trash" in str(line) for line in n.logged("volume.key_stored")) == c, "the new key")
+            encryption.keys_put(encryption.key_file(node), encryption.NEW)
+        clusters.metastore_lose(directory, nodes)
+        clusters.start_all(nodes)
+        wait_until(lambda: sum(len(entry["pools"]) for entry in trash(first)) == 4, "the trash of all nodes")
+        wait_until(lambda: len(first.oxbow("node", "pools")["pools"]) == 3, "all pools")
+        expect(clusters.rebuilt(first) == {}, "a deleted volume is to be rebuilt")
+        nodes[2].kill()
+        for name in PLACES:
+            first.cli("volume", "undelete", name)
+            holds(first, name, 2)
+        write(first, "db", 3)
+        nodes[2].start()
+        clusters.wait_healthy(first)
+        expect(not trash(first), f"{trash(first)}")
+        clusters.replicas_are_sound_and_equal(nodes, first.api.volume("db")["id"])
+
+
+def the_trash_counts_as_free_gives_way_to_writes_and_expires():
+    with clusters.cluster(pool_bytes=(128 * MIB,) * 3, alive=True) as (_, (node, _, last)):
+        node.cli("cluster", "set", "--trash-for", "1d")
+        large = node.api.space()["free_bytes"] * 6 // 10 // MIB * MIB
+        make(node, "db", "--min-in-sync", "2")
+        node.api.volume_delete("db")
+        for name, size in (("oldest", large), ("small", MIB), ("next", large)):
+            node.cli("volume", "create", name, "--size", f"{size // MIB}M", "--pools", "p0,p1")
+            write(node, name, 1, size)
+            node.api.volume_delete(name)
+            wait_until(lambda: node.api.space()["data_bytes"] == 0, "free space")
+        expect([entry["name"] for entry in trash(node)] == ["next", "small", "db"], f"{trash(node)}")
+        expect([place["pool"] for place in trash(node, "db")[0]["pools"]] == ["p2"], f"{trash(node)}")
+        node.cli("volume", "undelete", "db")
+        holds(last, "db", 2)
+        wait_until(lambda: clusters.is_healthy(last), "its other replicas")
+        last.api.close_wait("volume", "db")
+        node.cli("volume", "delete", "db", "--yes", "--purge")
+
+        make(node, "solo")
+        for clone in "ab":
+            node.api.clone("solo@s", clone)
+        node.api.volume_delete("solo")
+        node.restart()
+        rows = {row["kind"]: row for row in node.oxbow("pool", "usage", "p0")["volumes"]}
+        expect(rows["deleted"]["for_clones_bytes"] == MIB == trash(node, "solo")[0]["used_bytes"], f"a deleted template: {rows}")
+        node.cli("cluster", "set", "--trash-for", "1s")
+        node.api.volume_delete("a")
+        wait_until(lambda: not trash(node, "a"), "its expiry")
+        expect(len(trash(node)) == 3 and node.logged("trash.expired"), f"{trash(node)}")
+        holds(node, "b", 1)
+        node.pool_check()
+        node.cli("pool", "export", "p0")
+
+
+def the_trash_gives_way_when_the_file_system_under_its_pool_fills_up():
+    if os.geteuid() != 0:
+        return "needs root, to mount a small file system"
+    with harness.scratch_dir() as directory, harness.small_file_system(directory, "200M") as small, \
+            harness.running_daemon(directory) as node:
+        node.cli("pool", "create", f"{small}/pool", "--size", "2G")
+        node.cli("cluster", "set", "--trash-for", "1d")
+        size = node.api.space()["free_bytes"] * 7 // 10 // MIB * MIB
+        for name in "abc":
+            node.api.volume_create(name, size)
+            write(node, name, 1, size)
+            node.api.volume_delete(name)
+            expect([entry["name"] for entry in trash(node)] == [name], f"{trash(node)}")
+        node.pool_check()
+    return None
+
+
+@harness.pool_format(3)
+def release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off():
+    folder = os.environ.get("OXBOW_0_3_0_BIN") or harness.run(os.path.join(harness.ROOT, "tests/released/build"), "0.3.0").strip()
+    with clusters.cluster(alive=True) as (_, nodes):
+        first, second = nodes[:2]
+        first.cli("cluster", "set", "--trash-for", "1d")
+        for name in PLACES:
+            make(first, name)
+            first.api.volume_delete(name)
+        first.program = os.path.join(folder, "oxbowd")
+        first.restart()
+        first.pool_check()
+        expect(first.api.volumes() == [] and not first.api.pools()[0]["conditions"], f"{first.api.pools()}")
+        wait_until(lambda: not second.oxbow("cluster", "settings")["has_trash"], "the older node")
+        second.refuses("older release", "volume", "undelete", "db")
+        second.refuses("older release", "cluster", "set", "--trash-for", "2d")
+        clusters.volume_make(first, name="other")
+        clusters.wait_known(second, "other")
+        expect("ignores the protection" in second.text("volume", "protect", "other"), "no warning")
+        second.refuses("is protected", "volume", "delete", "other", "--yes")
+        second.cli("volume", "unprotect", "other")
+        second.cli("volume", "delete", "other", "--yes", "--purge")
+        first.program = harness.OXBOWD
+        first.restart()
+        wait_until(lambda: first.oxbow("cluster", "settings")["has_trash"], "the upgrade")
+        for name in PLACES:
+            first.cli("volume", "undelete", name)
+            holds(first, name, 2)
+
+
+TESTS = [
+    a_volume_comes_back_whole_and_replaces_nothing,
+    a_revert_is_undone_and_its_repeat_keeps_nothing_more,
+    the_trash_outlasts_a_key_the_metastore_and_a_node,
+    the_trash_counts_as_free_gives_way_to_writes_and_expires,
+    harness.in_format(3, the_trash_counts_as_free_gives_way_to_writes_and_expires),
+    the_trash_gives_way_when_the_file_system_under_its_pool_fills_up,
+    harness.in_format(3, the_trash_gives_way_when_the_file_system_under_its_pool_fills_up),
+]
+
+if __name__ == "__main__":
+    if "--mixed" in sys.argv:
+        sys.exit(harness.run_tests([release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off], []))
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
