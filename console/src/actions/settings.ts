@@ -11,6 +11,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
     fields: {
       replicas: { label: "Default replicas", options: [["auto", "One for each node, up to 3"], ["0", "None: a local volume"], ...replicaOptions()], initial: now.automatic_replicas ? "auto" : String(now.default_replicas) },
       rebalance: { label: "Automatic rebalancing", options: [["on", "On"], ["off", "Off"]], initial: now.rebalance === false ? "off" : "on" },
+      trash: { label: "Keep deleted volumes for", kind: "duration", isOptional: true, initial: durationWord(now.trash_s), help: "Like 1d. Empty: no trash." },
       every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
       limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
       checksums: { label: "Add checksums to old pools after", kind: "duration", isOptional: true, initial: now.add_checksums ? durationWord(now.add_checksums_after_s) || "1s" : "", help: "Counted from the upgrade of the last node. Empty: never." },
@@ -18,6 +19,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
     isEdit: true,
     warning(v, changed) {
       const warnings = [
+        changed.trash === "" && "Without a trash, a deletion or a revert cannot be undone.",
         changed.every === "" && "Without scrubs, damage is found only when a client reads it.",
         !!changed.checksums && "Release 0.1.0 cannot open a pool that has gained checksums.",
         "replicas" in changed && Number(v.replicas) > now.node_count && `The cluster has only ${plural(now.node_count, "node")}, so creating a volume with the default will fail.`,
@@ -28,6 +30,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
       const words = [
         option("default-replicas", changed.replicas),
         option("rebalance", changed.rebalance),
+        "trash" in changed && option("trash-for", typedDuration(v.trash, "0")),
         "every" in changed && option("scrub-every", typedDuration(v.every, "never")),
         "limit" in changed && option("scrub-limit", typedRate(v.limit, "0")),
         "checksums" in changed && option("add-checksums-after", typedDuration(v.checksums, "never")),
@@ -38,6 +41,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
       const body = {
         ...("replicas" in changed && (v.replicas === "auto" ? { automatic_replicas: true } : { default_replicas: Number(v.replicas) })),
         ...("rebalance" in changed && { rebalance: v.rebalance === "on" }),
+        ...("trash" in changed && { trash_s: parseDuration(v.trash) ?? 0 }),
         ...("every" in changed && { scrub_interval_s: parseDuration(v.every) ?? 0 }),
         ...("limit" in changed && { scrub_bytes_per_s: parseSize(v.limit) ?? 0 }),
         ...("checksums" in changed && { add_checksums: !!v.checksums, add_checksums_after_s: parseDuration(v.checksums) }),

@@ -197,11 +197,13 @@ export const setLabels = (volume: Volume) =>
     },
   });
 
+const TRASH = "If the cluster has a trash, you can bring the data back from the Volumes page for a while.";
+
 export function deleteVolumes(volumes: Volume[]) {
   const each = forEach(volumes);
   const snapshots = volumes.reduce((sum, volume) => sum + (volume.snapshot_count ?? 0), 0);
   const claims = volumes.flatMap((volume) => volume.claim ?? []);
-  const what = `All data in ${volumes.map((volume) => volume.name).join(", ")} will be lost, with every replica and ${snapshots ? plural(snapshots, "snapshot") : "any snapshot"}. Backups and clones stay.`;
+  const what = `All data in ${volumes.map((volume) => volume.name).join(", ")} will be lost, with every replica and ${snapshots ? plural(snapshots, "snapshot") : "any snapshot"}. Backups and clones stay. ${TRASH}`;
   return action({
     title: `Delete ${nameOf(volumes)}`,
     verb: "Delete",
@@ -278,7 +280,7 @@ export const revertVolume = (volume: Volume, snapshot: Snapshot) =>
     verb: "Revert",
     about: "No host may be using the volume.",
     loss: () => ({
-      what: `Everything written to ${volume.name} since ${snapshot.created ? clock(snapshot.created) : "that snapshot"} will be lost, unless a newer snapshot holds it. Snapshots are kept.`,
+      what: `Everything written to ${volume.name} since ${snapshot.created ? clock(snapshot.created) : "that snapshot"} will be lost, unless a newer snapshot holds it. Snapshots are kept. ${TRASH}`,
       name: volume.name,
     }),
     commands: () => [oxbow("volume", "revert", `${refOf(volume)}@${snapshot.name}`)],

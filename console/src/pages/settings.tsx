@@ -28,6 +28,8 @@ export function Settings() {
               <dd>{automatic_replicas ? "a replica on each node, up to 3" : default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
               <dt>Rebalancing</dt>
               <dd>{rebalance === false ? "only on request" : "automatic"}</dd>
+              <dt>Trash</dt>
+              <dd>{now?.has_trash ? `keeps deleted volumes for ${duration(now.trash_s ?? 0)}` : "off"}</dd>
               <dt>Scrubs</dt>
               <dd>{scrub_interval_s ? `every ${duration(scrub_interval_s)}, ${scrub_bytes_per_s ? "at most " : "with "}${rate(scrub_bytes_per_s)}` : "never by themselves"}</dd>
               <dt>Old pools</dt>

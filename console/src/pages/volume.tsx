@@ -3,6 +3,7 @@ import { useEffect, useRef } from "preact/hooks";
 import { backUp, promoteStandby } from "../actions/backups";
 import { addReplica, movePrimary, moveReplica, removeReplica, salvageVolume, unpinPrimary } from "../actions/placement";
 import { createSchedule } from "../actions/schedules";
+import { isProtected, setProtection } from "../actions/trash";
 import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, renameVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
 import { type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
@@ -167,6 +168,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
           <ActionButton opens={() => setLabels(volume)}>Set labels</ActionButton>
           <ActionButton opens={() => createSchedule([volume])}>Schedule</ActionButton>
           <ActionButton opens={() => scrubVolume(volume)}>Scrub</ActionButton>
+          <ActionButton opens={() => setProtection(volume, !isProtected(volume))}>{isProtected(volume) ? "Allow deletion" : "Protect from deletion"}</ActionButton>
           <ActionButton look="risky" opens={() => deleteVolumes([volume])}>
             Delete volume
           </ActionButton>

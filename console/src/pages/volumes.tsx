@@ -12,6 +12,7 @@ import { type Place, setQuery } from "../location";
 import { Empty, Filter, HEALTH_TONES, HealthBadge, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, VolumeLink, offsetOf, replicasText } from "../parts/basics";
 import { ActionButton } from "../parts/dialog";
 import { Icon } from "../parts/icon";
+import { Trash } from "../parts/trash";
 
 const HEALTHS = Object.keys(HEALTH_TONES).map((name): [string, string] => [name, name]);
 const ORDERS: [string, string][] = [
@@ -135,6 +136,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
           )}
         </Loaded>
       </div>
+      <Trash />
     </>
   );
 }

@@ -58,6 +58,25 @@ export const tests: Tests = {
     assert((await a.volume("secret")).encrypted);
   },
 
+  async "a volume is protected, deleted, and brought back from the trash"({ nodes: [a, b], visit }) {
+    await a.shell("oxbow volume create db --size 1M --replicas 2; oxbow volume create junk --size 1M");
+    const { id } = await a.volume("db");
+    const page = await visit(await b.link("--role", "admin"));
+    await go(page, "settings", "Rebalancing");
+    await act(page, ["Edit settings"], { "Keep deleted volumes for": "1d" });
+    await go(page, `volumes/${id}`, "Data path");
+    await act(page, ["More actions", "Protect from deletion"], {});
+    await a.shell("! oxbow volume delete db --yes && oxbow volume delete junk --yes");
+    await act(page, ["More actions", "Allow deletion"], {});
+    await act(page, ["More actions", "Delete volume"], {}, "db");
+    await page.getByRole("heading", { name: "Trash" }).waitFor();
+    await inspect(page, "trash");
+    await act(page, ["Undelete db"], {});
+    assert.equal((await a.volume("db")).id, id);
+    await act(page, ["Purge junk"], {}, "junk");
+    assert.deepEqual((await a.api<Schemas["TrashList"]>("GET", "/v1/trash")).entries, []);
+  },
+
   async "volumes are renamed, and snapshotted as a group"({ nodes: [a, b], visit }) {
     await a.shell("oxbow volume create db --size 1M --replicas 2; oxbow volume create solo --size 1M; oxbow volume create other --size 1M --replicas 1");
     const page = await visit(await b.link("--role", "operate"));
