@@ -240,7 +240,7 @@ struct feature {
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
 	feature_groups, feature_ids, feature_keys, feature_leases, feature_primaries, feature_quorum,
-	feature_restores, feature_tokens;
+	feature_restores, feature_tokens, feature_trash;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -322,6 +322,10 @@ complaint_fn balance_goes_on;
 
 void tokens_process_begin(struct machine *m);
 void tokens_world_end(void);
+
+/* ---- nodes_trash.c ---- */
+
+void trash_empty(void);
 
 /* ---- nodes_viewer.c ---- */
 

@@ -318,6 +318,7 @@ static const char *something_is_left(void)
 	free(ids.ids);
 	if (has_records)
 		return "the deleted volumes still have records";
+	trash_empty();
 	machines_for_each (m) {
 		struct pool_stats stats;
 		const struct node_pool *own = list_first(&m->node->pools->list, struct node_pool, link);

@@ -12,18 +12,16 @@
 #define POOL_BYTES	(32 * MiB)
 #define BULK_POOL_BYTES (8 * MiB) /* for the volume of nodes_blame.c */
 #define IDS_SALT	562381u	  /* no seed that the tests keep for another story draws feature_ids */
+#define TRASH_SALT	1152744u  /* the same for feature_trash */
 #define SEED_LIMIT_NS	(3600 * NS_PER_S)
 
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores,  &feature_backups,
-					  &feature_groups,    &feature_keys,
-					  &feature_leases,    &feature_damage,
-					  &feature_quorum,    &feature_bulk,
-					  &feature_primaries, &feature_balance,
-					  &feature_tokens,    &feature_ids,
-					  &feature_clocks,    NULL};
+const struct feature *const features[] = {
+	&feature_restores, &feature_backups, &feature_groups, &feature_keys,	  &feature_leases,
+	&feature_damage,   &feature_quorum,  &feature_bulk,   &feature_primaries, &feature_balance,
+	&feature_tokens,   &feature_ids,     &feature_clocks, &feature_trash,	  NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -286,7 +284,7 @@ static void director_main(void *arg)
 }
 
 /* Each feature is in half of the seeds, so that some have few and spend their steps on those. One seed in eight has all.
- * Ids are used again in a quarter. */
+ * Ids are used again in a quarter, and another quarter has a trash. */
 static void features_draw(uint64_t seed)
 {
 	uint64_t bits = seed % 8 == 3 ? UINT64_MAX : hash_u64(~seed);
@@ -295,6 +293,8 @@ static void features_draw(uint64_t seed)
 		bool is_drawn = (bits >> i & 1) || (features[i] == &feature_backups && has_restores);
 		if (features[i] == &feature_ids)
 			is_drawn = hash_u64(seed + IDS_SALT) % 4 == 0;
+		if (features[i] == &feature_trash)
+			is_drawn = hash_u64(seed + TRASH_SALT) % 4 == 0;
 		has_restores |= is_drawn && features[i] == &feature_restores;
 		run.features |= is_drawn ? 1u << i : 0;
 		if (features[i]->reset)
