@@ -56,7 +56,13 @@
 struct io_state {
 	struct host_op op;
 	uint64_t moved_bytes;
-	struct host_msg msg; /* from the control reactor to the disk's */
+	union {
+		struct host_msg msg;	  /* from the control reactor to the disk's */
+		struct {		  /* once it is there */
+			uint64_t covered; /* by a flush: see write_cache.h */
+			bool is_fua;
+		};
+	};
 };
 static_assert(sizeof(struct io_state) <= sizeof(((struct rt_io *)0)->private),
 	      "state fits the private words");
@@ -114,6 +120,10 @@ static void io_finish(struct rt_io *io, int result)
 {
 	struct host_disk *d = disk_of(io->disk);
 	io->result = result;
+	if (io->op == RT_IO_FLUSH && !result)
+		write_cache_flush_end(&d->cache, io_state(io)->covered);
+	else if (io->op == RT_IO_WRITE || io->op == RT_IO_DISCARD)
+		write_cache_change_end(&d->cache, io_state(io)->is_fua && !result);
 	d->in_flight--;
 	host_of(d->disk.rt)->disk_in_flight--;
 	host_of(d->disk.rt)->flushes_in_flight -= needs_flush(io);
@@ -168,7 +178,7 @@ static struct transfer transfer_of(struct rt_io *io)
 	uint64_t moved_bytes = io_state(io)->moved_bytes;
 	return (struct transfer){(char *)io->data + moved_bytes, io->offset_bytes + moved_bytes,
 				 (unsigned)u64_min(io->len_bytes - moved_bytes, CHUNK_MAX_BYTES),
-				 io->op == RT_IO_WRITE && io->flags & RT_IO_FUA ? RWF_DSYNC : 0};
+				 io_state(io)->is_fua ? RWF_DSYNC : 0};
 }
 
 static void transfer_prep(struct io_uring_sqe *sqe, struct rt_io *io, int fd)
@@ -299,6 +309,25 @@ static int memory_file_io(struct host_disk *d, struct rt_io *io)
 	return 0;
 }
 
+static void io_begin(struct host *h, struct host_disk *d, struct rt_io *io)
+{
+	struct io_state *s = io_state(io);
+	if (d->cache_watch)
+		write_cache_kind_set(&d->cache, cache_watch_kind(h, d->cache_watch));
+	*s = (struct io_state){.op = {io_complete}};
+	s->is_fua = io->op == RT_IO_WRITE &&
+		    (write_cache_write_begin(&d->cache, io->len_bytes) || io->flags & RT_IO_FUA);
+	s->covered = io->op == RT_IO_FLUSH ? write_cache_flush_begin(&d->cache) : 0;
+	if (io->op == RT_IO_FLUSH && !s->covered) {
+		host_io_finish_later(h, io, 0);
+		return;
+	}
+	d->in_flight++;
+	h->disk_in_flight++;
+	h->flushes_in_flight += needs_flush(io);
+	io_issue(io);
+}
+
 static void io_arrive(struct host_msg *msg)
 {
 	host_io_submit(io_of(container_of(msg, struct io_state, msg)));
@@ -322,11 +351,7 @@ void host_io_submit(struct rt_io *io)
 	} else if (io->op == RT_IO_DISCARD && (d->disk.info.refuses_discards || io->len_bytes == 0)) {
 		host_io_finish_later(h, io, 0);
 	} else {
-		d->in_flight++;
-		h->disk_in_flight++;
-		h->flushes_in_flight += needs_flush(io);
-		*io_state(io) = (struct io_state){.op = {io_complete}};
-		io_issue(io);
+		io_begin(h, d, io);
 	}
 }
 
@@ -349,6 +374,7 @@ struct disk_task {
 	uint64_t size_bytes;
 	struct rt_disk_info info;
 	int fd, hold_fd;
+	struct cache_watch *cache_watch;
 	long fs_type; /* *_SUPER_MAGIC; 0: a block device */
 	bool buffered, copies_on_write;
 	uint64_t unsupported_align_bytes; /* what the disk needs, if that is why it was refused */
@@ -605,6 +631,7 @@ static void disk_open_work(void *arg)
 		nanosleep(&pause, NULL);
 		t->result = disk_take(t);
 	}
+	t->cache_watch = t->result ? NULL : cache_watch_new(t->fd);
 }
 
 /* A registered descriptor saves the kernel a lookup per request. There are 64 places; later disks do without. Only a reactor that has
@@ -710,11 +737,13 @@ static int kernel_disk_open(struct host_disk *d, const char *path, unsigned flag
 	d->is_memory_file = d->disk.info.never_waits = t.fs_type == TMPFS_MAGIC;
 	d->is_local_file = file_system_is_local((uint32_t)t.fs_type);
 	d->hold_fd = t.hold_fd;
+	d->cache_watch = t.cache_watch;
 	if (!host_of(d->disk.rt)->epoll || threads_start(d, !t.buffered))
 		return 0;
 	LOG_WARN("disk.no_thread", "cannot start a thread for the disk; raise the limit on processes",
 		 F_STR("path", path));
 	threads_stop(d);
+	cache_watch_release(d->cache_watch);
 	fds_close(d->fd, d->hold_fd);
 	return OXE_SYS;
 }
@@ -726,6 +755,7 @@ int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t siz
 				.fd = -1,
 				.hold_fd = -1,
 				.slot = -1,
+				.cache = WRITE_CACHE_INIT,
 				.read_only = flags & RT_DISK_READONLY};
 	int result =
 		mem_path(path) ? mem_disk_open(d, path, flags) : kernel_disk_open(d, path, flags, size_bytes);
@@ -783,6 +813,7 @@ void host_disk_close(struct rt_disk *disk)
 		host_scratch_detach(d);
 		host_disk_leave(disk);
 		threads_stop(d);
+		cache_watch_release(d->cache_watch);
 		if (!disk->info.is_block_device)
 			flock(d->hold_fd, LOCK_UN);
 		if (host_disk_is_deleted(disk))

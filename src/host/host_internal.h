@@ -5,6 +5,7 @@
 #include "base/bet.h"
 #include "host/host.h"
 #include "host/host_pages.h"
+#include "host/write_cache.h"
 #include "rt/rt_platform.h"
 
 #include <liburing.h>
@@ -207,6 +208,13 @@ void host_offload(struct rt *rt, void (*fn)(void *arg), void *arg);
 void host_offload_request(struct rt *rt, void (*fn)(void *arg), void *arg);
 void host_offload_bulk(struct rt *rt, void (*fn)(void *arg), void *arg);
 
+/* ---- host_cache_watch.c ---- */
+
+struct cache_watch *cache_watch_new(int fd); /* Blocks. NULL: it is no block device */
+void cache_watch_release(struct cache_watch *w);
+/* What was last seen. Only for the disk's reactor. */
+enum cache_kind cache_watch_kind(struct host *h, struct cache_watch *w);
+
 /* ---- host_disk.c, host_mem.c, host_probe.c ---- */
 
 struct mem_disk;
@@ -218,7 +226,9 @@ struct host_disk {
 	bool read_only, is_memory_file, is_local_file, was_slot_sought;
 	uint32_t in_flight;
 	struct mem_disk *mem;
-	struct host_scratch *scratch; /* or NULL */
+	struct host_scratch *scratch;	 /* or NULL */
+	struct cache_watch *cache_watch; /* or NULL */
+	struct write_cache cache;
 
 	/* With epoll. They are the disk's own, so that one that hangs holds up no other. */
 	struct host_workers *callers;	/* for calls that block */
