@@ -20,6 +20,7 @@
 #include <stdatomic.h>
 
 #define IN_BYTES     (64 * KiB)	 /* several records of 16 KiB, with their frames */
+#define IN_MAX_BYTES (256 * KiB) /* once a receive has filled that */
 #define BATCH_BYTES  (256 * KiB) /* ciphertext that goes out at once */
 #define RECORD_BYTES (16 * KiB)	 /* the most plaintext a record holds */
 #define OFFER_MAX    (16 * KiB)
@@ -37,8 +38,9 @@ struct tls {
 	SSL *ssl;
 	struct rt_conn *conn;
 	uint8_t *in;
-	size_t in_start, in_end;
-	bool in_ended; /* the peer's orderly end, on the socket */
+	size_t in_start, in_end, in_capacity;
+	bool is_drained; /* the last read has left nothing, here or in the library */
+	bool in_ended;	 /* the peer's orderly end, on the socket */
 	struct out_buffer out, outgoing;
 	size_t staged_bytes;
 	uint8_t stage[RECORD_BYTES];
@@ -109,14 +111,18 @@ static const BIO_METHOD *buffers_method(void)
 
 static int receive_more(struct tls *t)
 {
+	if (t->in_end == t->in_capacity && t->in_capacity < IN_MAX_BYTES) {
+		t->in_capacity = IN_MAX_BYTES;
+		t->in = mem_realloc(t->in, t->in_capacity);
+	}
 	if (t->in_start > 0) {
 		memmove(t->in, t->in + t->in_start, t->in_end - t->in_start);
 		t->in_end -= t->in_start;
 		t->in_start = 0;
 	}
 	size_t got = 0;
-	assert(t->in_end < IN_BYTES); /* the library takes all there is before it asks for more */
-	int err = rt_recv(t->conn, t->in + t->in_end, IN_BYTES - t->in_end, &got);
+	assert(t->in_end < t->in_capacity); /* the library takes all there is before it asks for more */
+	int err = rt_recv(t->conn, t->in + t->in_end, t->in_capacity - t->in_end, &got);
 	if (err)
 		return err;
 	t->in_end += got;
@@ -124,15 +130,23 @@ static int receive_more(struct tls *t)
 	return 0;
 }
 
-static int send_out(struct tls *t)
+static void out_swap(struct tls *t)
 {
 	struct out_buffer swapped = t->outgoing;
 	t->outgoing = t->out;
 	t->out = swapped;
 	t->out.len_bytes = 0;
-	if (t->outgoing.len_bytes == 0)
+}
+
+static int send_out(struct tls *t)
+{
+	if (t->out.len_bytes == 0)
 		return 0;
-	return rt_send(t->conn, &(struct rt_iovec){t->outgoing.data, t->outgoing.len_bytes}, 1);
+	out_swap(t);
+	const int err = rt_send(t->conn, &(struct rt_iovec){t->outgoing.data, t->outgoing.len_bytes}, 1);
+	if (t->out.len_bytes == 0) /* so only one of them grows, and it stays in the processor's cache */
+		out_swap(t);
+	return err;
 }
 
 /* ---- records ---------------------------------------------------------------------------------------------------------------- */
@@ -143,11 +157,23 @@ static bool is_cut_short(int error)
 	       ERR_GET_REASON(ERR_peek_error()) == SSL_R_UNEXPECTED_EOF_WHILE_READING;
 }
 
+/* Clearing an empty queue costs far more than looking at it. */
+static void errors_clear(void)
+{
+	if (ERR_peek_error())
+		ERR_clear_error();
+}
+
 int tls_recv(struct tls *t, void *data, size_t len_bytes, size_t *got_bytes)
 {
-	for (;;) {
-		ERR_clear_error();
+	*got_bytes = 0;
+	for (bool wants_more = t->is_drained;; wants_more = true) {
+		int err = wants_more ? receive_more(t) : 0;
+		if (err)
+			return err;
+		errors_clear();
 		int n = SSL_read_ex(t->ssl, data, len_bytes, got_bytes);
+		t->is_drained = n == 1 && t->in_start == t->in_end && !SSL_has_pending(t->ssl);
 		if (n == 1)
 			return 0;
 		*got_bytes = 0;
@@ -156,20 +182,22 @@ int tls_recv(struct tls *t, void *data, size_t len_bytes, size_t *got_bytes)
 			return 0;
 		if (error != SSL_ERROR_WANT_READ)
 			return is_cut_short(error) ? OXE_CLOSED : OXE_PROTO;
-		int err = receive_more(t);
-		if (err)
-			return err;
 	}
+}
+
+/* `out` takes everything, so it is all or a failure. */
+static int encrypt_record(struct tls *t, const uint8_t *data, size_t bytes)
+{
+	size_t written;
+	errors_clear();
+	return SSL_write_ex(t->ssl, data, bytes, &written) == 1 && written == bytes ? 0 : OXE_PROTO;
 }
 
 static int encrypt_staged(struct tls *t)
 {
-	size_t written, bytes = t->staged_bytes;
+	const size_t bytes = t->staged_bytes;
 	t->staged_bytes = 0;
-	if (bytes == 0)
-		return 0;
-	ERR_clear_error(); /* `out` takes everything, so it is all or a failure */
-	return SSL_write_ex(t->ssl, t->stage, bytes, &written) == 1 && written == bytes ? 0 : OXE_PROTO;
+	return bytes ? encrypt_record(t, t->stage, bytes) : 0;
 }
 
 static int encrypt_part(struct tls *t, const struct rt_iovec *part)
@@ -178,8 +206,12 @@ static int encrypt_part(struct tls *t, const struct rt_iovec *part)
 	int err = 0;
 	for (size_t at = 0, n; err == 0 && at < part->len_bytes; at += n) {
 		n = u64_min(part->len_bytes - at, RECORD_BYTES - t->staged_bytes);
-		memcpy(t->stage + t->staged_bytes, data + at, n);
-		t->staged_bytes += n;
+		if (n == RECORD_BYTES) {
+			err = encrypt_record(t, data + at, n);
+		} else {
+			memcpy(t->stage + t->staged_bytes, data + at, n);
+			t->staged_bytes += n;
+		}
 		if (t->staged_bytes == RECORD_BYTES)
 			err = encrypt_staged(t);
 		if (err == 0 && t->out.len_bytes >= BATCH_BYTES)
@@ -326,6 +358,7 @@ static struct tls *session_new(SSL_CTX *ctx, struct rt_conn *conn)
 	t->ssl = ssl;
 	t->conn = conn;
 	t->in = mem_alloc(IN_BYTES);
+	t->in_capacity = IN_BYTES;
 	BIO_set_data(bio, t);
 	BIO_set_init(bio, 1);
 	SSL_set_bio(ssl, bio, bio);
@@ -397,7 +430,6 @@ static SSL_CTX *context_make(const SSL_METHOD *method, int least_version)
 	SSL_CTX_set_min_proto_version(ctx, least_version);
 	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
-	SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
 	SSL_CTX_set_num_tickets(ctx, 0);
 	return ctx;
 }
