@@ -134,14 +134,12 @@ static int cluster_prepare(struct fetch *f, uint32_t cluster)
 static int zeroes_write(struct pool *pool, uint32_t first, uint32_t count)
 {
 	const size_t len_bytes = (size_t)count * POOL_CLUSTER_BYTES;
-	uint8_t *zeroes = io_alloc(len_bytes);
-	if (!zeroes)
-		return OXE_NOMEM;
-	memset(zeroes, 0, len_bytes);
+	/* Never written, so it takes no memory. As a constant it would be stored in the program. */
+	static _Alignas(RT_IO_ALIGN) uint8_t zeroes[STOCK_CLUSTERS * POOL_CLUSTER_BYTES];
+	assert(len_bytes <= sizeof(zeroes));
 	int err = rt_disk_write(pool->disk, zeroes, len_bytes, (uint64_t)first * POOL_CLUSTER_BYTES, 0);
 	if (!err || err == OXE_NOSPC)
 		pool->disk_full_ns = err ? rt_now_ns(pool->rt) : 0;
-	free(zeroes);
 	return err;
 }
 
