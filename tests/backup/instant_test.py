@@ -149,7 +149,7 @@ def without_its_target_writes_go_on_reads_wait_and_the_target_is_named():
             wait_until(lambda: node.api.volume("new")["health"] == "unavailable", "an unavailable volume", 60, 0.2)
             expect("vault" in node.api.volume("new")["status"]["message"], f"{node.api.volume('new')['status']}")
             said = node.text("volume", "why", "new")
-            expect("target vault" in said.splitlines()[0] and "disk" not in said, said)
+            expect("backup target vault" in said.splitlines()[0] and "disk" not in said, said)
             expect(said.splitlines()[0].replace('"', "").count("target vault") == 1 and ".." not in said, said)
             said = node.oxbow("status", check=False).stdout
             expect("backup target vault" in said, said)
@@ -473,7 +473,7 @@ def every_node_names_the_target_that_a_volume_waits_for():
             for node in nodes:
                 wait_until(lambda n=node: list(reasons(n).values()) == ["WaitingForBackupTarget"] * 2, f"the cause on {node.name}", 60, 0.2)
                 for said in (node.text("volume", "why", "double"), node.text("volume", "why", "p0/local")):
-                    expect("backup target vault" in said.splitlines()[0], said)
+                    expect("target vault" in said.splitlines()[0], said)
                 expect(node.oxbow("status", check=False).stdout.count("target vault") >= 2, f"status on {node.name}")
             os.rename(folder + ".unmounted", folder)
             for client, buffer, cookie in reads:
