@@ -20,7 +20,7 @@ struct node_attachment_told {
 	char volume[NODE_NAME_SIZE]; /* as it is called on that host */
 	char by[8];		     /* "nvme", "ublk", "nbd" */
 	char device[64], link[320], owners[320];
-	char message[480], hint[240]; /* why it is not attached, or not detached */
+	char message[480], hint[256]; /* why it is not attached, or not detached */
 };
 
 struct node_attachment {

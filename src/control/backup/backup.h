@@ -183,7 +183,7 @@ struct backup_last {
 	char foreign_name
 		[POOL_NAME_MAX +
 		 1]; /* of a backup that another cluster made of this volume before the last one; or "" */
-	char check_error[480], check_hint[240]; /* why a usable backup cannot be checked; or "" */
+	char check_error[480], check_hint[256]; /* why a usable backup cannot be checked; or "" */
 	bool check_lacked_key; /* that is because the node which tried lacks the target's master key */
 };
 /* The name of the snapshot that is kept of this backup. False: none is, as far as this node knows. */

@@ -26,7 +26,7 @@ struct text;
 /* Why a call failed, for a person: what happened, and what to do next. */
 struct node_why {
 	char message[480];
-	char hint[240];		  /* "" if there is no advice */
+	char hint[256];		  /* "" if there is no advice */
 	struct uuid elsewhere_id; /* the node that can do it, if it is another; else nil */
 	bool is_conflict; /* a record was changed between reading and writing it, so the call can be made again */
 	bool advises_repeat; /* the hint tells the user to repeat the command */
@@ -158,7 +158,7 @@ struct node_options {
 
 struct node_condition {
 	const char *reason; /* static, CamelCase: what programs match */
-	char message[480], hint[240];
+	char message[480], hint[256];
 	uint64_t since_wall_ns;
 	size_t command_at; /* of a hint that condition_advise() has made, where its command begins; else 0 */
 };

@@ -164,7 +164,7 @@ static enum pool_hold hold_needed(const struct node_pool *p)
 
 static void hold_explain(struct node_pool *p)
 {
-	char message[480], hint[240], name[NODE_NAME_SIZE] = "";
+	char message[480], hint[256], name[NODE_NAME_SIZE] = "";
 	if (p->identity.hold == POOL_HOLD_OLD_METASTORE) {
 		snprintf(message, sizeof(message),
 			 "The replicas in pool %s belong to a cluster, but this node's metastore file is "
