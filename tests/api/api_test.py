@@ -1109,7 +1109,7 @@ NEVER_HERE = {
         ("patch", "/v1/sso", "200"), ("post", "/v1/sso/login", "200"), ("post", "/v1/sso/session", "201"), ("post", "/v1/sso/session", "403"))},
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     ("patch", "/v1/targets/{target}", "409"): "needs another change at the same moment",
-    ("put", "/v1/imports/{import}/data", "507"): "tests/backup/image_test.py fills a pool with an import",
+    ("put", "/v1/imports/{import_id}/data", "507"): "tests/backup/image_test.py fills a pool with an import",
     **{("post", path, "507"): "needs 10,000 unfinished jobs" for path in ("/v1/volumes/{volume}/backups", "/v1/backup-verifications",
                                                                            "/v1/volumes/{volume}/restore")},
     **{key: "needs an etcd, which tests/cluster/etcd_test.py has" for key in (

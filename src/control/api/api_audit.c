@@ -294,7 +294,7 @@ static void call_describe(struct call *c)
 		const size_t length = *p == '{' ? strcspn(p, "}") + 1 : strcspn(p, "{");
 		if (*p != '{')
 			text_add_bytes(&c->audited, p, length);
-		else if (is_one_of(p, length, " {volume} {snapshot} {import} {backup} "))
+		else if (is_one_of(p, length, " {volume} {snapshot} {import_id} {backup} "))
 			volume_note(c, param(c, index++));
 		else
 			name_add(c, param(c, index++));
