@@ -21,6 +21,7 @@ cli_sources = files(
   'job_await.c',
   'image/image_file.c',
   'image/image_format.c',
+  'image/image_source.c',
   'image/volume_image.c',
   'libvirt/libvirt_disk.c',
   'libvirt/libvirt_hook.c',

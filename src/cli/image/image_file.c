@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/size.h"
 #include "cli/oxbow_verbs.h"
+#include "image_source.h"
 
 #include <fcntl.h>
 #include <libgen.h>
@@ -96,14 +97,16 @@ static void qemu_wait(struct image_file *f, pid_t pid, const char *program, bool
 	if (WIFEXITED(status) && WEXITSTATUS(status) == EXIT_NOT_FOUND)
 		fail(EXIT_FAILED,
 		     "install qemu-utils (Debian, Ubuntu) or qemu-img (Fedora, RHEL), or use a raw image",
-		     "qcow2 images need the program %s, which is not in PATH", program);
+		     "%s images need the program %s, which is not in PATH", image_format_name(f->format),
+		     program);
 	if (pread(f->server_messages_fd, said, sizeof(said) - 1, 0) <= 0)
 		snprintf(said, sizeof(said), "%s ended unexpectedly", program);
 	said[strcspn(said, "\n")] = '\0';
 	const char *rest = said;
 	for (const char *at; (at = strstr(rest, CHILD_IMAGE_PATH)); rest = at + strlen(CHILD_IMAGE_PATH))
 		text_printf(&message, "%.*s%s", (int)(at - rest), rest, f->path);
-	fail(EXIT_FAILED, "", "cannot use qcow2 image %s: %s%s", f->path, text_get(&message), rest);
+	fail(EXIT_FAILED, "", "cannot use %s image %s: %s%s", image_format_name(f->format), f->path,
+	     text_get(&message), rest);
 }
 
 static void server_transfer(struct image_file *f, void *data, size_t len_bytes, bool is_send)
@@ -142,8 +145,11 @@ static void server_start(struct image_file *f, bool is_read_only)
 	errno = error;
 	if (!is_connected)
 		fail_errno("make a socket in", directory);
-	const char *const args[] = {"qemu-nbd", "--format=qcow2",
-				    is_read_only ? "--read-only" : "--cache=writeback", CHILD_IMAGE_PATH,
+	const char *const args[] = {"qemu-nbd",
+				    "--format",
+				    image_format_name(f->format),
+				    is_read_only ? "--read-only" : "--cache=writeback",
+				    CHILD_IMAGE_PATH,
 				    NULL};
 	f->server_pid = qemu_start(f, args, -1, listener);
 	close(listener);
@@ -191,7 +197,7 @@ static void server_request(struct image_file *f, uint16_t type, void *data, uint
 
 static void server_stop(struct image_file *f)
 {
-	if (f->format != IMAGE_QCOW2)
+	if (f->format == IMAGE_RAW)
 		return;
 	server_request(f, NBD_DISCONNECT, NULL, 0, 0);
 	close(f->server_fd);
@@ -215,27 +221,44 @@ static void raw_read(void *file, void *data, uint64_t offset_bytes, uint64_t len
 	}
 }
 
-void image_file_open(struct image_file *f, const char *path, const enum image_format *format)
+/* Also sets the size to the file's. */
+static struct image_probe file_probe(struct image_file *f)
 {
-	uint8_t head[IMAGE_PROBE_BYTES] = {0}, tail[IMAGE_PROBE_BYTES] = {0};
-	struct stat st;
-	/* O_NONBLOCK, so that a pipe is refused instead of waited for. */
-	*f = (struct image_file){
-		.path = path, .fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK), .server_messages_fd = -1};
-	if (f->fd < 0 || fstat(f->fd, &st) != 0)
-		fail_errno("open", path);
-	if (!S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode))
-		fail(EXIT_FAILED, S_ISDIR(st.st_mode) ? "" : "save it to a file first", "%s is %s", path,
-		     S_ISDIR(st.st_mode) ? "a directory" : "neither a file nor a block device");
+	uint8_t *head = mem_zalloc(IMAGE_HEAD_BYTES), tail[IMAGE_TAIL_BYTES] = {0};
 	off_t end = lseek(f->fd, 0, SEEK_END);
 	if (end < 0)
-		fail_errno("read", path);
+		fail_errno("read", f->path);
 	f->size_bytes = (uint64_t)end;
-	uint64_t probed_bytes = u64_min(f->size_bytes, IMAGE_PROBE_BYTES);
-	raw_read(f, head, 0, probed_bytes);
-	raw_read(f, tail, f->size_bytes - probed_bytes, probed_bytes);
+	const uint64_t tail_bytes = u64_min(f->size_bytes, IMAGE_TAIL_BYTES);
+	raw_read(f, head, 0, u64_min(f->size_bytes, IMAGE_HEAD_BYTES));
+	raw_read(f, tail, f->size_bytes - tail_bytes, tail_bytes);
+	const struct image_probe probe = image_format_probe(head, tail);
+	free(head);
+	return probe;
+}
 
-	struct image_probe probe = image_format_probe(head, tail);
+static bool is_compressed(enum image_format format)
+{
+	return format == IMAGE_GZIP || format == IMAGE_XZ || format == IMAGE_ZSTD;
+}
+
+_Noreturn static void fail_truncated(const char *path)
+{
+	fail(EXIT_FAILED, "copy or download it again", "%s is truncated: it refers to data beyond its end",
+	     path);
+}
+
+void image_file_open(struct image_file *f, int fd, const char *path, const enum image_format *format)
+{
+	*f = (struct image_file){.path = path, .fd = fd, .server_messages_fd = -1};
+	struct image_probe probe = file_probe(f);
+	f->is_left_compressed = is_compressed(probe.format) && format && *format == IMAGE_RAW;
+	if (is_compressed(probe.format) && !f->is_left_compressed) {
+		f->fd = image_source_decompress(fd, image_format_name(probe.format), path);
+		probe = file_probe(f);
+		if (is_compressed(probe.format))
+			probe = (struct image_probe){IMAGE_PACKED, "compressed twice"};
+	}
 	f->format = format && *format == IMAGE_RAW ? IMAGE_RAW : probe.format;
 	if (f->format == IMAGE_CONVERTIBLE)
 		fail(EXIT_FAILED,
@@ -247,24 +270,25 @@ void image_file_open(struct image_file *f, const char *path, const enum image_fo
 		     "unpack it first; or, to import its bytes as they are, add --image-format raw",
 		     "%s is %s", path, probe.what);
 	if (format && *format != f->format)
-		fail(EXIT_FAILED, "leave out --image-format", "%s is not a qcow2 image", path);
-	if (f->format == IMAGE_QCOW2) {
-		if (qcow2_is_cut_off(&(struct qcow2_file){f->size_bytes, raw_read, f}))
-			fail(EXIT_FAILED, "copy or download it again",
-			     "%s is truncated: it refers to data beyond its end", path);
+		fail(EXIT_FAILED, "leave out --image-format", "%s is not a %s image", path,
+		     image_format_name(*format));
+	if (f->format == IMAGE_QCOW2 && qcow2_is_cut_off(&(struct qcow2_file){f->size_bytes, raw_read, f}))
+		fail_truncated(path);
+	if (f->format != IMAGE_RAW)
 		server_start(f, true);
-	}
 	if (f->size_bytes == 0)
 		fail(EXIT_FAILED, "", "%s is empty", path);
 }
 
 /* qemu-img prints one extent on each line. They must cover the disk, so that a line which is not understood loses no data. */
-static void qcow2_runs(struct image_file *f, struct data_runs *out)
+static void mapped_runs(struct image_file *f, struct data_runs *out)
 {
-	const char *const args[] = {"qemu-img",	      "map", "-f", "qcow2", "--output=json",
-				    CHILD_IMAGE_PATH, NULL};
+	const char *const args[] = {
+		"qemu-img",	  "map", "-f", image_format_name(f->format), "--output=json",
+		CHILD_IMAGE_PATH, NULL};
 	char line[512];
-	uint64_t covered_bytes = 0;
+	const uint64_t file_bytes = (uint64_t)lseek(f->fd, 0, SEEK_END);
+	uint64_t covered_bytes = 0, stored_at;
 	int ends[2];
 	FILE *map = pipe2(ends, O_CLOEXEC) == 0 ? fdopen(ends[0], "r") : NULL;
 	if (!map)
@@ -275,6 +299,10 @@ static void qcow2_runs(struct image_file *f, struct data_runs *out)
 		const char *begin = strchr(line, '{'), *end = strrchr(line, '}');
 		struct js *extent = begin && end > begin ? js_load(begin, (size_t)(end - begin) + 1) : NULL;
 		uint64_t len_bytes = js_path_u64(extent, "length");
+		/* QEMU would read zeroes there. */
+		if (f->format == IMAGE_VMDK && js_u64(js_get(extent, "offset"), &stored_at) &&
+		    stored_at + len_bytes > file_bytes)
+			fail_truncated(f->path);
 		if (js_path_u64(extent, "start") == covered_bytes) {
 			if (len_bytes && !js_true(js_get(extent, "zero")))
 				data_runs_add(out, covered_bytes, len_bytes);
@@ -291,8 +319,8 @@ static void qcow2_runs(struct image_file *f, struct data_runs *out)
 void image_file_runs(struct image_file *f, struct data_runs *out)
 {
 	*out = (struct data_runs){0};
-	if (f->format == IMAGE_QCOW2) {
-		qcow2_runs(f, out);
+	if (f->format != IMAGE_RAW) {
+		mapped_runs(f, out);
 		return;
 	}
 	for (uint64_t at = 0; at < f->size_bytes;) {

@@ -1,5 +1,5 @@
 /*
- * image_file.h: a raw or qcow2 file as a disk. A qcow2 file is read and written through a qemu-nbd child, which ends with this process.
+ * image_file.h: an image file as a disk. Unless it is raw, it is read and written through a qemu-nbd child, which ends with this process.
  *
  * Whatever goes wrong ends the program with a message that names the file.
  */
@@ -26,13 +26,15 @@ struct image_file {
 	enum image_format format;
 	uint64_t size_bytes; /* of the disk */
 	int fd;
-	int server_fd, server_messages_fd; /* of qcow2: the connection to qemu-nbd, and its standard error */
+	int server_fd,
+		server_messages_fd; /* unless raw: the connection to qemu-nbd, and its standard error */
 	pid_t server_pid;
 	bool may_replace;
+	bool is_left_compressed; /* because it was said to be raw */
 };
 
-/* `format` NULL: by its content. */
-void image_file_open(struct image_file *f, const char *path, const enum image_format *format);
+/* Takes `fd`; `path` is for messages. `format` NULL: by its content. It is decompressed first, unless `format` is raw. */
+void image_file_open(struct image_file *f, int fd, const char *path, const enum image_format *format);
 void image_file_runs(struct image_file *f, struct data_runs *out);
 /* Beyond the disk's end it gives zeroes. */
 void image_file_read(struct image_file *f, void *data, uint64_t offset_bytes, uint64_t len_bytes);

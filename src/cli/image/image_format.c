@@ -16,19 +16,19 @@ static const struct {
 	size_t offset, len_bytes;
 	struct image_probe probe;
 } signatures[] = {
-	SIGNATURE(0, "KDMV", IMAGE_CONVERTIBLE, "a VMDK image"),
-	SIGNATURE(0, "COWD", IMAGE_CONVERTIBLE, "a VMDK image"),
-	SIGNATURE(0, "# Disk DescriptorFile", IMAGE_CONVERTIBLE, "a VMDK descriptor"),
-	SIGNATURE(0, "vhdxfile", IMAGE_CONVERTIBLE, "a VHDX image"),
+	SIGNATURE(0, "COWD", IMAGE_CONVERTIBLE, "a VMDK image of an ESX snapshot"),
+	SIGNATURE(0, "# Disk DescriptorFile", IMAGE_CONVERTIBLE,
+		  "a VMDK descriptor that refers to other files"),
+	SIGNATURE(0, "vhdxfile", IMAGE_VHDX, "a VHDX image"), /* QEMU refuses one that has a parent */
 	SIGNATURE(0, "conectix", IMAGE_CONVERTIBLE, "a VHD image"),
 	SIGNATURE(64, "\x7f\x10\xda\xbe", IMAGE_CONVERTIBLE, "a VDI image"),
 	SIGNATURE(0, "QED\0", IMAGE_CONVERTIBLE, "a QED image"),
 	SIGNATURE(0, "WithoutFreeSpace", IMAGE_CONVERTIBLE, "a Parallels image"),
 	SIGNATURE(0, "WithouFreSpacExt", IMAGE_CONVERTIBLE, "a Parallels image"),
-	SIGNATURE(0, "\x1f\x8b\x08", IMAGE_PACKED, "compressed with gzip"),
-	SIGNATURE(0, "\xfd\x37zXZ\0", IMAGE_PACKED, "compressed with xz"),
-	SIGNATURE(0, "\x28\xb5\x2f\xfd", IMAGE_PACKED, "compressed with zstd"),
-	SIGNATURE(0, "\x50\x2a\x4d\x18", IMAGE_PACKED, "compressed with zstd"), /* as pzstd writes it */
+	SIGNATURE(0, "\x1f\x8b\x08", IMAGE_GZIP, "compressed with gzip"),
+	SIGNATURE(0, "\xfd\x37zXZ\0", IMAGE_XZ, "compressed with xz"),
+	SIGNATURE(0, "\x28\xb5\x2f\xfd", IMAGE_ZSTD, "compressed with zstd"),
+	SIGNATURE(0, "\x50\x2a\x4d\x18", IMAGE_ZSTD, "compressed with zstd"), /* as pzstd writes it */
 	SIGNATURE(4, "1AY&SY", IMAGE_PACKED, "compressed with bzip2"),
 	SIGNATURE(0, "\x04\x22\x4d\x18", IMAGE_PACKED, "compressed with lz4"),
 	SIGNATURE(0, "\x89LZO\0", IMAGE_PACKED, "compressed with lzop"),
@@ -64,11 +64,39 @@ static struct image_probe qcow_probe(const uint8_t *head)
 	return (struct image_probe){IMAGE_QCOW2, "a qcow2 image"};
 }
 
-struct image_probe image_format_probe(const uint8_t head[IMAGE_PROBE_BYTES],
-				      const uint8_t tail[IMAGE_PROBE_BYTES])
+static bool head_has(const uint8_t *head, const char *text)
+{
+	return memmem(head, IMAGE_HEAD_BYTES, text, strlen(text)) != NULL;
+}
+
+/* QEMU's block/vmdk.c opens other files in two cases: the extents of the descriptor if the capacity is 0, and a parent that sectors 1 to 20 name. */
+static struct image_probe vmdk_probe(const uint8_t *head)
+{
+	const bool has_capacity = !bytes_are_zero(head + 12, 8);
+	if (head_has(head, "parentFileNameHint"))
+		return (struct image_probe){IMAGE_CONVERTIBLE, "a VMDK image with a parent file"};
+	if (!has_capacity ||
+	    (!head_has(head, "\"monolithicSparse\"") && !head_has(head, "\"streamOptimized\"")))
+		return (struct image_probe){IMAGE_CONVERTIBLE, "one of several files of a VMDK image"};
+	return (struct image_probe){IMAGE_VMDK, "a VMDK image"};
+}
+
+const char *image_format_name(enum image_format format)
+{
+	static const char *const names[] = {
+		[IMAGE_RAW] = "raw",   [IMAGE_QCOW2] = "qcow2", [IMAGE_VMDK] = "vmdk", [IMAGE_VHDX] = "vhdx",
+		[IMAGE_GZIP] = "gzip", [IMAGE_XZ] = "xz",	[IMAGE_ZSTD] = "zstd"};
+	assert(format < ARRAY_COUNT(names));
+	return names[format];
+}
+
+struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
+				      const uint8_t tail[IMAGE_TAIL_BYTES])
 {
 	if (memcmp(head, "QFI\xfb", 4) == 0)
 		return qcow_probe(head);
+	if (memcmp(head, "KDMV", 4) == 0)
+		return vmdk_probe(head);
 	for (size_t i = 0; i < ARRAY_COUNT(signatures); i++)
 		if (memcmp(head + signatures[i].offset, signatures[i].bytes, signatures[i].len_bytes) == 0)
 			return signatures[i].probe;

@@ -4,13 +4,19 @@
 
 #include "base/base.h"
 
-#define IMAGE_PROBE_BYTES 512u
+#define IMAGE_HEAD_BYTES (16 * KiB) /* more than QEMU searches for the parent of a VMDK image */
+#define IMAGE_TAIL_BYTES 512u
 
 enum image_format {
 	IMAGE_RAW,
 	IMAGE_QCOW2,
-	IMAGE_CONVERTIBLE, /* qemu-img can make one of the above of it */
-	IMAGE_PACKED,	   /* compressed, or an archive */
+	IMAGE_VMDK,
+	IMAGE_VHDX,
+	IMAGE_GZIP,
+	IMAGE_XZ,
+	IMAGE_ZSTD,
+	IMAGE_CONVERTIBLE, /* qemu-img can make a qcow2 image of it */
+	IMAGE_PACKED,	   /* compressed in another way, or an archive */
 };
 
 struct image_probe {
@@ -19,7 +25,9 @@ struct image_probe {
 };
 
 /* `head` and `tail` are the file's first and last bytes, filled up with zeroes if it is shorter. */
-struct image_probe image_format_probe(const uint8_t head[IMAGE_PROBE_BYTES],
-				      const uint8_t tail[IMAGE_PROBE_BYTES]);
+struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
+				      const uint8_t tail[IMAGE_TAIL_BYTES]);
+/* As QEMU names it, or the program that decompresses it. For formats before IMAGE_CONVERTIBLE. */
+const char *image_format_name(enum image_format format);
 
 #endif

@@ -1,4 +1,4 @@
-/* image_format_fuzz.c: any bytes get a format and a name, and a qcow2 image that is accepted has no backing file. */
+/* image_format_fuzz.c: any bytes get a format and a name, and an image that is accepted has no backing file. */
 #include "image_format.h"
 
 #include "base/bytes.h"
@@ -9,11 +9,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	struct input in = {data, data + len_bytes};
-	uint8_t head[IMAGE_PROBE_BYTES], tail[IMAGE_PROBE_BYTES];
+	uint8_t head[IMAGE_HEAD_BYTES], tail[IMAGE_TAIL_BYTES];
 	take_into(&in, head, sizeof(head));
 	take_into(&in, tail, sizeof(tail));
 	struct image_probe probe = image_format_probe(head, tail);
 	assert(probe.what && *probe.what);
 	assert(probe.format != IMAGE_QCOW2 || bytes_are_zero(head + 8, 8));
+	assert(probe.format != IMAGE_VMDK || !memmem(head, sizeof(head), "parentFileNameHint", 18));
 	return 0;
 }

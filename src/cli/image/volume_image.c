@@ -9,6 +9,7 @@
 #include "base/size.h"
 #include "cli/oxbow_verbs.h"
 #include "image_file.h"
+#include "image_source.h"
 
 #include <ctype.h>
 #include <pthread.h>
@@ -109,22 +110,17 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 }
 
 /* NULL: --image-format is not given. */
-static const enum image_format *format_option(const struct cli *cli)
+static const enum image_format *format_option(const struct cli *cli, bool is_import)
 {
-	static const enum image_format raw = IMAGE_RAW, qcow2 = IMAGE_QCOW2;
+	static const enum image_format formats[] = {IMAGE_RAW, IMAGE_QCOW2, IMAGE_VMDK, IMAGE_VHDX};
 	const char *text = cli->values[OPT_IMAGE_FORMAT];
-	if (text && strcasecmp(text, "raw") != 0 && strcasecmp(text, "qcow2") != 0)
-		fail(EXIT_USAGE, "qemu-img converts other formats",
-		     "--image-format must be raw or qcow2, not \"%s\"", text);
-	return !text ? NULL : strcasecmp(text, "raw") == 0 ? &raw : &qcow2;
-}
-
-static const char *file_argument(const char *path)
-{
-	if (strcmp(path, "-") == 0)
-		fail(EXIT_USAGE, "give the name of a file",
-		     "an image cannot be read from or written to a pipe");
-	return path;
+	if (!text)
+		return NULL;
+	for (size_t i = 0; i < (is_import ? ARRAY_COUNT(formats) : 2); i++)
+		if (strcasecmp(text, image_format_name(formats[i])) == 0)
+			return &formats[i];
+	fail(EXIT_USAGE, "qemu-img converts other formats", "--image-format must be %s, not \"%s\"",
+	     is_import ? "raw, qcow2, vmdk or vhdx" : "raw or qcow2", text);
 }
 
 /* The file's name without its directory; *extension is at its last dot, or its end. */
@@ -144,11 +140,16 @@ static bool is_one_of(const char *extension, const char *const *list)
 
 /* ---- import ---- */
 
-static void name_from_file(const char *path, char name[NAME_MAX_BYTES + 1])
+/* What is imported byte for byte keeps the extension that says what it is. */
+static void name_from_file(const char *path, bool is_said_raw, char name[NAME_MAX_BYTES + 1])
 {
 	static const char *const dropped[] = {".raw", ".img", ".qcow2", ".qcow", ".iso", ".bin", ".dd", NULL};
-	const char *end, *base = base_name(path, &end);
+	static const char *const unpacked[] = {".gz", ".xz", ".zst", ".vmdk", ".vhdx", NULL};
+	char *copy = mem_strdup(path);
+	const char *end, *base = base_name(copy, &end);
 	size_t len_bytes = 0;
+	for (; !is_said_raw && is_one_of(end, unpacked); base = base_name(copy, &end))
+		copy[end - copy] = '\0';
 	if (!is_one_of(end, dropped))
 		end += strlen(end);
 	for (const char *p = base; p < end && len_bytes < NAME_MAX_BYTES; p++) {
@@ -163,6 +164,7 @@ static void name_from_file(const char *path, char name[NAME_MAX_BYTES + 1])
 	if (!len_bytes)
 		fail(EXIT_USAGE, "give a name: oxbow volume import FILE NAME",
 		     "cannot make a volume's name from \"%s\"", base);
+	free(copy);
 }
 
 static struct js *import_request(struct cli *cli, const char *name, const struct image_file *file)
@@ -233,9 +235,21 @@ int volume_import(struct cli *cli)
 	char derived[NAME_MAX_BYTES + 1], id[UUID_TEXT_LEN + 1], size[SIZE_TEXT_MAX], sent[SIZE_TEXT_MAX];
 	struct image_file file;
 	struct data_runs data;
-	image_file_open(&file, file_argument(cli->args[0]), format_option(cli));
+	const enum image_format *format = format_option(cli, true);
+	char *source = image_source_name(cli->args[0]);
+	if (cli->arg_count < 2 && strcmp(cli->args[0], "-") == 0)
+		fail(EXIT_USAGE, "oxbow volume import - NAME", "a volume from standard input needs a name");
+	struct answer reached =
+		daemon_ask(cli, "GET", mem_strdup("/v1/version"), NULL); /* before a long download */
+	answer_free(&reached);
+	image_file_open(&file, image_source_open(cli, cli->args[0], source), source, format);
+	if (file.is_left_compressed)
+		show_warning(
+			cli,
+			"%s looks compressed, and --image-format raw imports it without decompressing it.",
+			source);
 	if (cli->arg_count < 2)
-		name_from_file(file.path, derived);
+		name_from_file(source, format && *format == IMAGE_RAW, derived);
 	const char *name = cli->arg_count < 2 ? derived : cli->args[1];
 	struct js *request = import_request(cli, name, &file);
 	struct answer a;
@@ -249,6 +263,7 @@ int volume_import(struct cli *cli)
 		js_free(request);
 		free(data.runs);
 		image_file_close(&file);
+		free(source);
 		show_warnings_of(cli, a.body);
 		show_done(cli, &a, "volume %s already exists with this id; nothing was copied", name);
 		return answer_done(&a);
@@ -295,6 +310,7 @@ int volume_import(struct cli *cli)
 		  *js_path_text(a.body, "pool") ? "/" : "", js_path_text(a.body, "name"), file.path,
 		  size_format(js_path_u64(a.body, "size_bytes"), size), size_format(sent_bytes, sent),
 		  js_path_text(a.body, "uris.0"));
+	free(source);
 	return answer_done(&a);
 }
 
@@ -371,7 +387,7 @@ static enum image_format export_format(const struct cli *cli, const char *path)
 	static const char *const qcow2[] = {".qcow2", ".qcow", NULL};
 	static const char *const others[] = {".vmdk", ".vhd", ".vhdx", ".vdi", ".qed", ".ova", ".tar", ".tgz",
 					     ".zip",  ".gz",  ".xz",   ".zst", ".bz2", ".lz4", ".7z",  NULL};
-	const enum image_format *given = format_option(cli);
+	const enum image_format *given = format_option(cli, false);
 	const char *extension;
 	(void)base_name(path, &extension);
 	if (!given && is_one_of(extension, others))
@@ -420,7 +436,9 @@ static void snapshot_runs(struct cli *cli, const char *ref, struct data_runs *ou
 
 int volume_export(struct cli *cli)
 {
-	const char *path = file_argument(cli->args[1]);
+	const char *path = cli->args[1];
+	if (strcmp(path, "-") == 0)
+		fail(EXIT_USAGE, "give the name of a file", "an image cannot be written to a pipe");
 	enum image_format format = export_format(cli, path);
 	char *snapshot_name, *volume_ref = split_at(cli->args[0], &snapshot_name);
 	char size[SIZE_TEXT_MAX], copied[SIZE_TEXT_MAX];
