@@ -7,6 +7,7 @@ import concurrent.futures
 import contextlib
 import hashlib
 import json
+import keyword
 import os
 import pathlib
 import re
@@ -15,6 +16,7 @@ import struct
 import subprocess
 import sys
 import time
+import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -42,9 +44,9 @@ TYPE_SCHEMAS = {
     "reference": lambda s: s["type"] == "string" and s["minLength"] == 1,
     "path": lambda s: s["type"] == "string" and s["maxLength"] == 255,
     "uuid": lambda s: s["type"] == "string" and s["format"] == "uuid",
-    "bytes": lambda s: s["type"] == "integer" and s["minimum"] == 0 and "maximum" not in s,
+    "bytes": lambda s: s["type"] == "integer" and s["minimum"] >= 0,  # a narrower range is tried on a daemon
     "block_size": lambda s: s["type"] == "integer" and s["enum"] == [512, 4096],
-    "count": lambda s: s["type"] == "integer" and (s["minimum"], s["maximum"]) == (1, 10000),
+    "count": lambda s: s["type"] == "integer" and s["minimum"] == 1 and s["maximum"] <= 10000,
     "wait": lambda s: s["type"] == "integer" and (s["minimum"], s["maximum"]) == (0, 300),
     "bool": lambda s: s["type"] == "boolean",
     "text": lambda s: s["type"] == "string" and "minLength" not in s,
@@ -116,6 +118,63 @@ def every_reference_in_the_file_resolves_and_every_schema_is_used():
     expect(len(ids) == len(set(ids)), "an operationId twice")
 
 
+def the_file_has_nothing_that_generators_and_validators_refuse():
+    def check(thing):
+        expect("nullable" not in thing or ("type" in thing and None in thing.get("enum", [None])), f"null does not fit {thing}")
+        if thing.get("in") == "path":  # it becomes a variable
+            expect(not keyword.iskeyword(thing["name"]) and thing["name"] not in ("export", "default", "new", "delete"), f"{thing}")
+        return thing
+
+    json.loads(json.dumps(openapi()), object_hook=check)
+
+
+def the_daemon_takes_numbers_up_to_the_files_limits_and_no_further():
+    schedule = {"cron": "0 0 1 1 *", "action": "backup", "all_volumes": True}
+    volume, read = {"name": "n", "size_bytes": MIB, "replicas": 1}, {"offset_bytes": 0, "length_bytes": 4096}
+    requests = {
+        "putToken": {"role": "read"}, "createVolume": volume, "beginImport": volume, "checkPlacement": {"size_bytes": MIB, "replicas": 1},
+        "createSchedule": {"name": "x", **schedule}, "replaceSchedule": schedule, "readSnapshot": read, "readBackup": read,
+        "restoreBackup": {"name": "n", "standby": True, "replicas": 1},
+    }
+    names, wrong = {"volume": "v", "snapshot": "v@s", "backup": "v@b"}, []
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
+        daemon.oxbow("volume", "create", "v", "--size", "16M", "--replicas", "1")
+        daemon.api.snapshot_create("v", "s")
+        daemon.oxbow("target", "add", "x", f"{directory}/backups")
+        daemon.oxbow("backup", "create", "v", "b", "--wait")
+        daemon.api.call("POST", "/v1/schedules", requests["createSchedule"])
+        requests["createTarget"] = {"name": "x", "url": f"{directory}/backups"}
+        for (method, path), operation in file_operations(openapi()).items():
+            name, target = operation["operationId"], re.sub(r"{(\w+)}", lambda m: names.get(m[1], "x"), path)
+            fields = {p["name"]: p["schema"] for p in operation.get("parameters", [])} | body_schema(operation)["properties"]
+            for field, schema in fields.items():
+                if "maximum" not in schema or field == "wait":
+                    continue
+                least, most = schema["minimum"], schema["maximum"]
+                for value in (least - 1, most + schema.get("multipleOf", 1), least, most):
+                    if field == "immutable_s" and value == most:  # a folder cannot lock
+                        continue
+                    request, refusal = {**requests.get(name, {}), field: value}, None
+                    if "target" in fields and "{target}" not in path:
+                        request["target"] = "x"
+                    if "name" in request:
+                        request["name"] = f"n{new_id()[:8]}"
+                    if field == "min_in_sync" and value == most:
+                        request["replicas"] = most
+                    try:
+                        if method == "get":
+                            daemon.api.call("GET", f"{target}?{urllib.parse.urlencode(request)}")
+                        else:
+                            daemon.api.call(method.upper(), target, request)
+                    except json.JSONDecodeError:  # a volume's bytes
+                        pass
+                    except Refused as no:
+                        refusal = no
+                    if (refusal is not None and refusal.status == 400) == (least <= value <= most):
+                        wrong.append(f"{name} with {field}={value}: {refusal}")
+    expect(not wrong, "\n".join(wrong))
+
+
 # ---- answers against their schemas ---------------------------------------------------------------------------------------
 
 class Checker:
@@ -159,6 +218,8 @@ class Checker:
 
     def match(self, value, schema, where):
         schema = self.resolve(schema)
+        if "anyOf" in schema:  # a reference, or null
+            schema = self.resolve(schema["anyOf"][value is None])
         if value is None:
             expect(schema.get("nullable"), f"{where} is null")
             return
@@ -733,7 +794,7 @@ def walk_trash(check):
 
 def walk_backups(check, daemon, directory):
     daemon.api.volume_create("saved", 4 * MIB)
-    daemon.qemu_io("saved", "write 0 4M")
+    daemon.qemu_io("saved", "write -P 55 0 4M")
     daemon.api.close_wait("volume", "saved")
     backups, target = "/v1/volumes/saved/backups", {"name": "t", "url": f"{directory}/backups", "id": new_id()}
     check.call("GET", "/v1/backups", status=404)
@@ -759,12 +820,19 @@ def walk_backups(check, daemon, directory):
     check.call("POST", backups, {"name": "b"}, status=409)
     harness.wait_until(lambda: check.call("GET", "/v1/backups")["backups"], "the unfinished backup")
     check.call("DELETE", "/v1/backups/saved@b", status=409)
+    reads = ("/v1/backups/saved@b/extents?limit=1", "/v1/backups/saved@b/data?offset_bytes=0&length_bytes=1")
+    for read in reads:
+        check.call("GET", read, status=409)
     check.call("DELETE", "/v1/targets/t", status=409)
     check.call("PATCH", job, {"limit_bytes_per_s": 0})
     expect(check.call("GET", f"{job}?wait=60")["state"] == "done", "the backup")
     check.call("PATCH", job, {"limit_bytes_per_s": 0}, status=409)
     check.call("PATCH", f"/v1/jobs/{new_id()}", {"limit_bytes_per_s": 0}, status=404)
-    check.call("GET", "/v1/backups/saved@b")
+    created = check.call("GET", "/v1/backups/saved@b")["created"]
+    for read in reads:
+        check.call("GET", f"{read}&created={created}")
+        check.call("GET", f"{read}&created=2020-01-01T00:00:00.000Z", status=404)
+    check.call("GET", f"/v1/backups/saved@b/data?offset_bytes={4 * MIB}&length_bytes=1", status=400)
     check.call("GET", "/v1/restore-plan")
     expect(check.call("GET", source)["starts_empty"], "a backup of another volume")
     check.call("GET", "/v1/targets/t/claim-source?claim=saved", status=400)
@@ -1661,6 +1729,8 @@ def a_pool_that_failed_is_closed_and_comes_back_by_itself_though_a_client_was_co
 TESTS = [
     every_route_is_in_the_file_as_the_server_enforces_it_and_no_other,
     every_reference_in_the_file_resolves_and_every_schema_is_used,
+    the_file_has_nothing_that_generators_and_validators_refuse,
+    the_daemon_takes_numbers_up_to_the_files_limits_and_no_further,
     every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_is_seen,
     an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemon,
     a_status_that_no_test_sees_is_named,

@@ -668,6 +668,10 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/restore-plan", restore_plan_get, API_READ, .query = {TARGET}, .statuses = "200 404"},
 	{"GET",    "/v1/backups", backups_list, API_READ, .query = {TARGET, {"volume", FIELD_REF, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET}, .statuses = "200 404"},
+	{"GET",    "/v1/backups/{backup}/extents", backup_extents_get, API_OPERATE,
+	 .query = {TARGET, {"created", FIELD_TEXT, false}, {"offset_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}}, .statuses = "200 404 409"},
+	{"GET",    "/v1/backups/{backup}/data", backup_data_get, API_OPERATE, .returns_data = true,
+	 .query = {TARGET, {"created", FIELD_TEXT, false}, {"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET}, .statuses = "204 404 409"},
 #define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
 	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE, .creates = true,

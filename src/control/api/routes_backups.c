@@ -1,12 +1,16 @@
-/* routes_backups.c: backups made, listed, verified and deleted (control/backup). */
+/* routes_backups.c: backups made, listed, read, verified and deleted (control/backup). */
 #include "control/api/routes_backups.h"
 
 #include "control/backup/backup_claim.h"
+#include "control/backup/backup_read.h"
 #include "control/backup/backup_roster.h"
 #include "control/restore/restore.h"
 #include "control/restore/restore_plan.h"
 
 #include <stdio.h>
+
+#define READ_MAX_BYTES	   (8 * MiB)
+#define EXTENTS_SPAN_BYTES (16 * GiB) /* bounds the part of the index that one request fetches */
 
 void api_backups_start(struct api *api, struct objects_factory *factory)
 {
@@ -170,6 +174,90 @@ int backup_show(struct call *c)
 	js_set_text(c->result, "kept_snapshot",
 		    backup_kept_snapshot(c->api->node, target, &info, kept) ? kept : NULL);
 	return 0;
+}
+
+/* Nothing holds a backup between two requests, so it can be deleted and its id used again. */
+static int backup_same_check(const struct call *c, const struct backup_info *info, struct objects_why *said)
+{
+	struct js *shown = show_backup("", info);
+	const bool is_same =
+		!*arg_text(c, "created") || document_is(shown, "created", arg_text(c, "created"));
+	js_free(shown);
+	return is_same ? 0
+		       : objects_fail(said, OXE_NOENT, "backup %s@%s was replaced", info->volume_name,
+				      info->name);
+}
+
+static int extents_answer(void *call, const char *target, struct image *image, struct objects_why *said)
+{
+	struct call *c = call;
+	const uint64_t size_bytes = image->info.size_bytes,
+		       offset_bytes = u64_min(arg_number(c, "offset_bytes", 0), size_bytes);
+	uint64_t end_bytes = u64_min(offset_bytes + EXTENTS_SPAN_BYTES, size_bytes);
+	size_t limit = arg_number(c, "limit", 1000), count = 0;
+	struct image_range *ranges = mem_alloc(limit * sizeof(*ranges));
+	int err = backup_same_check(c, &image->info, said);
+	if (!err)
+		err = image_extents(image, offset_bytes, end_bytes - offset_bytes, ranges, limit, &count,
+				    said);
+	if (!err) {
+		struct js *extents = js_array();
+		for (size_t i = 0; i < count; i++) {
+			struct js *extent = js_object();
+			js_set_u64(extent, "offset_bytes", ranges[i].offset_bytes);
+			js_set_u64(extent, "length_bytes", ranges[i].len_bytes);
+			js_push(extents, extent);
+		}
+		if (count == limit)
+			end_bytes = ranges[count - 1].offset_bytes + ranges[count - 1].len_bytes;
+		result_list(c, "extents", extents);
+		js_set(c->result, "next_offset_bytes",
+		       end_bytes < size_bytes ? js_number(end_bytes) : js_null());
+		js_set(c->result, "backup", show_backup(target, &image->info));
+		if (image->info.is_log_damaged && !strchr(param(c, 0), '@'))
+			result_warn(c, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
+	}
+	free(ranges);
+	return err;
+}
+
+int backup_extents_get(struct call *c)
+{
+	char ref[REF_TEXT_MAX];
+	return backup_read(c->api->backups, arg_text(c, "target"), ref_tidy(param(c, 0), ref), extents_answer,
+			   c, &c->why);
+}
+
+static int data_answer(void *call, const char *target, struct image *image, struct objects_why *said)
+{
+	struct call *c = call;
+	const size_t len_bytes = arg_number(c, "length_bytes", 0);
+	char *data = mem_alloc(len_bytes + 1);
+	(void)target;
+	int err = backup_same_check(c, &image->info, said);
+	if (!err)
+		err = image_read(image, data, arg_number(c, "offset_bytes", 0), len_bytes, NULL, said);
+	if (err) {
+		free(data);
+		return err;
+	}
+	data[len_bytes] = '\0';
+	c->content_type = "application/octet-stream";
+	c->text = (struct text){data, len_bytes, len_bytes + 1};
+	return 0;
+}
+
+int backup_data_get(struct call *c)
+{
+	char ref[REF_TEXT_MAX];
+	const uint64_t len_bytes = arg_number(c, "length_bytes", 0);
+	if (!len_bytes || len_bytes > READ_MAX_BYTES)
+		return why_set(&c->why, OXE_INVAL, "\"length_bytes\" must be 1 to %llu",
+			       (unsigned long long)READ_MAX_BYTES);
+	const int err = call_memory_take(c, 2 * len_bytes); /* as stored, and as sent */
+	return err ? err
+		   : backup_read(c->api->backups, arg_text(c, "target"), ref_tidy(param(c, 0), ref),
+				 data_answer, c, &c->why);
 }
 
 int target_claim_source_get(struct call *c)

@@ -19,6 +19,8 @@ int target_check_post(struct call *c);
 int volume_backups_create(struct call *c);
 int backups_list(struct call *c);
 int backup_show(struct call *c);
+int backup_extents_get(struct call *c);
+int backup_data_get(struct call *c);
 int target_claim_source_get(struct call *c);
 int restore_plan_get(struct call *c);
 int backup_delete_call(struct call *c);

@@ -7,6 +7,7 @@
  *     backup_source.c    reading a snapshot, and which parts of it changed
  *     backup_last.c      the last-backup records and the snapshots that are kept
  *     backup_catalog.c   listing, finding and deleting backups
+ *     backup_read.c      a backup's content for the API
  *     backup_claim.c     the backup that a new claim is filled from
  *     backup_history.c   the records of restored and deleted volumes
  *     backup_schedules.c the copy of the schedules in a target
