@@ -7,9 +7,9 @@ _oxbow_verbs() {
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover readdress rebuild-meta" ;;
-	snapshot) echo "create list show delete rename usage cap create-group list-groups delete-group" ;;
+	snapshot) echo "create list show delete mount rename usage cap create-group list-groups delete-group" ;;
 	target) echo "add list show check update remove" ;;
-	backup) echo "create list show restore verify delete export serve cancel throttle" ;;
+	backup) echo "create list show restore verify delete export serve mount cancel throttle" ;;
 	schedule) echo "create list show update pause resume run delete" ;;
 	trash) echo "list purge" ;;
 	nvme) echo "list" ;;
@@ -54,7 +54,7 @@ _oxbow_options() {
 	"volume flatten") echo "--help --cancel --wait" ;;
 	"volume trim") echo "--help" ;;
 	"volume revert") echo "--help --id --yes --purge" ;;
-	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --encrypt --master-key" ;;
+	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --checksum --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
 	"volume promote") echo "--help" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
@@ -96,6 +96,7 @@ _oxbow_options() {
 	"snapshot list") echo "--help --all --wait" ;;
 	"snapshot show") echo "--help" ;;
 	"snapshot delete") echo "--help --yes --wait" ;;
+	"snapshot mount") echo "--help --partition" ;;
 	"snapshot rename") echo "--help" ;;
 	"snapshot usage") echo "--help" ;;
 	"snapshot cap") echo "--help --none --count --size" ;;
@@ -115,7 +116,8 @@ _oxbow_options() {
 	"backup verify") echo "--help --id --target --limit --quick" ;;
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image" ;;
-	"backup serve") echo "--help --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image --listen" ;;
+	"backup serve") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image --listen --overlay" ;;
+	"backup mount") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image --partition" ;;
 	"backup cancel") echo "--help --yes --target" ;;
 	"backup throttle") echo "--help --target" ;;
 	"schedule create") echo "--help --id --label --cron --time-zone --snapshot --backup --scrub --volume --all-volumes --group --no-group --keep-last --keep-hourly --keep-daily --keep-weekly --keep-monthly --keep-yearly --keep-within --parallel --verify --limit" ;;

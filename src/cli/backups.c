@@ -131,12 +131,8 @@ void backups_table(const struct cli *cli, const struct answer *answer)
 
 int backup_list_run(struct cli *cli)
 {
-	if (cli->values[OPT_FROM_URL])
+	if (target_is_by_url(cli))
 		return backup_list_offline(cli);
-	for (int i = 0; i < OPT_COUNT; i++)
-		if (cli->values[i] && has_option(OPTIONS(LOCATION_OPTIONS), i))
-			fail(EXIT_USAGE, "a target of the cluster has its own settings", "--%s needs --from",
-			     option_texts[i].name);
 	struct text path = {0};
 	text_add(&path, "/v1/backups");
 	query_add(&path, "target", cli->values[OPT_TARGET]);

@@ -37,9 +37,13 @@ void backups_table(const struct cli *cli, const struct answer *answer);
 	OPT_FROM_URL, OPT_ENDPOINT, OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_REGION,      \
 		OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY, OPT_RECOVER
 
+/* Is the target given by --from? Refuses the options that belong to the other way of naming it. */
+bool target_is_by_url(const struct cli *cli);
 int backup_list_offline(struct cli *cli);
 int backup_export_run(struct cli *cli);
 int backup_serve_run(struct cli *cli);
+int backup_mount_run(struct cli *cli);
+int snapshot_mount_run(struct cli *cli);
 
 /* ---- job_await.c ---- */
 

@@ -22,15 +22,15 @@ static void on_signal(int number)
 }
 
 /* Never returns: a signal stops the reactor. */
-static int serve(struct cli *cli, struct target *target)
+static int serve(struct cli *cli, struct image *image, struct js *described)
 {
-	struct image *image = offline_image_open(cli, target, cli->args[0]);
+	const bool has_overlay = cli->values[OPT_OVERLAY] != NULL;
 	const struct backup_info *info = &image->info;
 	reactor = rt_current();
 
 	char text[ADDRESS_TEXT_SIZE];
 	const char *bound;
-	int err = image_nbd_start(image, address_format(&address, "tcp:", text), &bound);
+	int err = image_nbd_start(image, has_overlay, address_format(&address, "tcp:", text), &bound);
 	if (err)
 		fail(EXIT_FAILED, "choose another address with --listen", "cannot listen on %s: %s", text,
 		     err == OXE_BUSY ? "it is in use" : err_text(err));
@@ -51,10 +51,11 @@ static int serve(struct cli *cli, struct target *target)
 			     "encryption.",
 			     uri.data);
 	struct js *body = js_object();
-	js_set(body, "backup", offline_backup_describe(target, info));
+	js_set(body, "backup", described);
 	js_set_text(body, "uri", uri.data);
 	struct answer answer = offline_answer(body);
-	show_remark(cli, "serving %s@%s read-only; stop with Ctrl-C", info->volume_name, info->name);
+	show_remark(cli, "serving %s@%s %s; stop with Ctrl-C", info->volume_name, info->name,
+		    has_overlay ? "with a temporary overlay" : "read-only");
 	if (cli->json)
 		show_json(answer.raw.data);
 	else
@@ -71,7 +72,7 @@ int backup_serve_run(struct cli *cli)
 	struct address_form form = {.schemes = "unix nbd", .default_port = NBD_PORT, .is_listener = true};
 	if (address_read(cli->values[OPT_LISTEN] ? cli->values[OPT_LISTEN] : "127.0.0.1", form, &address))
 		fail(EXIT_USAGE, "", "--listen: %s", address.message);
-	int status = offline_run(cli, serve);
+	int status = backup_image_run(cli, serve);
 	if (is_listening && address_is_unix(&address))
 		unlink(address.host);
 	return status;

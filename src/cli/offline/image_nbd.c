@@ -6,17 +6,20 @@
  */
 #include "cli/offline/image_nbd.h"
 
+#include "cli/offline/overlay.h"
 #include "data/export/engine.h"
 #include "data/export/engine_route.h"
 #include "data/frontend/nbd/nbd.h"
 
 #include <stdio.h>
+#include <syslog.h>
 
 #define EXPORT_NAME "backup"
 
 /* All clients share it. */
 struct engine {
 	struct image *image;
+	struct overlay overlay;
 	struct vol_info info;
 	struct objects_why last_reported;
 };
@@ -25,7 +28,7 @@ struct engines {
 	struct engine only;
 };
 
-int image_nbd_start(struct image *image, const char *address, const char **bound)
+int image_nbd_start(struct image *image, bool has_overlay, const char *address, const char **bound)
 {
 	static struct engines set;
 	static struct nbd_server *server;
@@ -34,7 +37,7 @@ int image_nbd_start(struct image *image, const char *address, const char **bound
 	set.only.info = (struct vol_info){.id = image->info.id,
 					  .size_bytes = image->info.size_bytes,
 					  .lba_bytes = image->info.block_bytes,
-					  .read_only = true};
+					  .read_only = !has_overlay};
 	int err = nbd_server_new(&set, &(struct nbd_options){.buffer_budget_bytes = 128 * MiB}, &server);
 	return err ? err : nbd_server_listen(server, address, bound);
 }
@@ -45,6 +48,7 @@ static int failure_report(struct engine *e, int err, const struct objects_why *w
 	if (err && strcmp(why->text, e->last_reported.text) != 0) {
 		e->last_reported = *why;
 		fprintf(stderr, "oxbow: %s\n", why->text);
+		syslog(LOG_ERR, "%s", why->text);
 	}
 	return err ? OXE_IO : 0;
 }
@@ -52,7 +56,10 @@ static int failure_report(struct engine *e, int err, const struct objects_why *w
 int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct objects_why why;
-	return failure_report(e, image_read(e->image, data, offset_bytes, len_bytes, NULL, &why), &why);
+	const int err = image_read(e->image, data, offset_bytes, len_bytes, NULL, &why);
+	if (!err)
+		overlay_apply(&e->overlay, data, offset_bytes, len_bytes);
+	return failure_report(e, err, &why);
 }
 
 int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset_bytes, uint64_t len_bytes,
@@ -63,6 +70,10 @@ int engine_extents(struct engine *e, const char *since_snapshot, uint64_t offset
 	struct objects_why why;
 	int err = 0;
 	*extent_count = 0;
+	if (!e->info.read_only) { /* any hole may have been written */
+		extents[(*extent_count)++] = (struct vol_extent){offset_bytes, len_bytes, 0};
+		return 0;
+	}
 	for (uint64_t at = offset_bytes, end = offset_bytes + len_bytes;
 	     !err && at < end && *extent_count < max_extents;) {
 		struct image_range data;
@@ -90,10 +101,10 @@ void engines_walk_cluster(struct engines *set, bool (*fn)(void *ctx, const struc
 					.volume_id = info->id,
 					.size_bytes = info->size_bytes,
 					.lba_bytes = info->lba_bytes,
-					.read_only = true});
+					.read_only = info->read_only});
 }
 
-/* ---- A backup is always ready and read-only, and has no pool, snapshots or leases. ---- */
+/* ---- A backup is always ready, and has no pool, snapshots or leases. ---- */
 
 #pragma GCC diagnostic ignored "-Wunused-parameter"
 
@@ -126,23 +137,25 @@ const struct uuid *engine_volume_id(const struct engine *e)
 
 bool engine_is_read_only(const struct engine *e)
 {
-	return true;
+	return e->info.read_only;
 }
 
 int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		 unsigned vol_flags)
 {
-	return OXE_ROFS;
+	if (e->info.read_only)
+		return OXE_ROFS;
+	return overlay_write(&e->overlay, data, offset_bytes, len_bytes) ? 0 : OXE_NOSPC;
 }
 
 int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
 {
-	return OXE_ROFS;
+	return engine_write(e, NULL, offset_bytes, len_bytes, vol_flags);
 }
 
 int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	return OXE_ROFS;
+	return e->info.read_only ? OXE_ROFS : 0;
 }
 
 int engine_flush(struct engine *e)

@@ -4,7 +4,9 @@
 
 #include "backup/image.h"
 
-/* Serves until the process ends, under any export name. `address` and *bound are as for rt_listen(). Failed reads are explained on standard error. */
-OX_CHECKED int image_nbd_start(struct image *image, const char *address, const char **bound);
+/* Serves until the process ends, under any export name. `address` and *bound are as for rt_listen(). Failed reads are explained on standard error and in the system log.
+ * With an overlay (overlay.h) it accepts writes, which all clients see. */
+OX_CHECKED int image_nbd_start(struct image *image, bool has_overlay, const char *address,
+			       const char **bound);
 
 #endif

@@ -1,8 +1,9 @@
-/* offline.c: opens a backup target from the command line's options, and lists it. */
+/* offline.c: opens the backup target or the image that the command line names, and lists a target. */
 #include "cli/offline/offline.h"
 
 #include "backup/repo/repo_immutable.h"
 #include "base/secret_text.h"
+#include "cli/offline/api_image.h"
 #include "host/host.h"
 #include "host/objects/host_objects.h"
 
@@ -13,6 +14,9 @@
 struct session {
 	struct cli *cli;
 	int (*verb)(struct cli *cli, struct target *target);
+	image_verb *image_verb; /* in place of `verb` */
+	struct image *image;
+	struct js *described;
 	int status;
 };
 
@@ -78,6 +82,12 @@ static struct objects *store_open(const struct cli *cli)
 	return store;
 }
 
+static void image_main(void *arg)
+{
+	struct session *s = arg;
+	s->status = s->image_verb(s->cli, s->image, s->described);
+}
+
 static void session_main(void *arg)
 {
 	struct session *s = arg;
@@ -100,7 +110,13 @@ static void session_main(void *arg)
 		fail(EXIT_FAILED, "", "%s", why.text);
 	secret_text_free(passphrase);
 
-	s->status = s->verb(s->cli, target);
+	if (s->verb) {
+		s->status = s->verb(s->cli, target);
+	} else {
+		s->image = offline_image_open(s->cli, target, s->cli->args[0]);
+		s->described = offline_backup_describe(target, &s->image->info);
+		image_main(s);
+	}
 	target_close(target);
 	objects_close(store);
 	if (backing_fd >= 0)
@@ -108,16 +124,48 @@ static void session_main(void *arg)
 	host_rt_stop(rt_current());
 }
 
-int offline_run(struct cli *cli, int (*verb)(struct cli *cli, struct target *target))
+static int session_run(struct session s)
 {
-	struct session s = {cli, verb, EXIT_DONE};
 	struct rt *rt =
 		host_rt_new(&(struct host_options){.ring_entries = 64, .worker_threads = IMAGE_BULK_READS});
 	if (!rt)
 		fail(EXIT_FAILED, "", "cannot start: %s", host_rt_refusal());
-	fiber_spawn_big(rt, "main", session_main, &s);
+	fiber_spawn_big(rt, "main", s.image ? image_main : session_main, &s);
 	host_rt_run(rt);
 	return s.status;
+}
+
+int offline_run(struct cli *cli, int (*verb)(struct cli *cli, struct target *target))
+{
+	return session_run((struct session){cli, verb});
+}
+
+bool target_is_by_url(const struct cli *cli)
+{
+	const bool is_by_url = cli->values[OPT_FROM_URL] != NULL;
+	if (is_by_url && cli->values[OPT_TARGET])
+		fail(EXIT_USAGE, "--target names a target of the cluster, and --from any URL",
+		     "give only one of --target and --from");
+	for (int i = 0; !is_by_url && i < OPT_COUNT; i++)
+		if (cli->values[i] && has_option(OPTIONS(LOCATION_OPTIONS, OPT_BACKING_IMAGE), i))
+			fail(EXIT_USAGE, "a target of the cluster has its own settings", "--%s needs --from",
+			     option_texts[i].name);
+	return is_by_url;
+}
+
+int backup_image_run(struct cli *cli, image_verb *verb)
+{
+	struct session s = {cli, .image_verb = verb};
+	if (!target_is_by_url(cli))
+		s.image = api_backup_open(cli, &s.described);
+	return session_run(s);
+}
+
+int snapshot_image_run(struct cli *cli, image_verb *verb)
+{
+	struct session s = {cli, .image_verb = verb};
+	s.image = api_snapshot_open(cli, &s.described);
+	return session_run(s);
 }
 
 struct image *offline_image_open(const struct cli *cli, struct target *target, const char *reference)
@@ -210,8 +258,5 @@ static int list(struct cli *cli, struct target *target)
 
 int backup_list_offline(struct cli *cli)
 {
-	if (cli->values[OPT_TARGET])
-		fail(EXIT_USAGE, "--target names a target of the cluster, and --from any URL",
-		     "give only one of --target and --from");
 	return offline_run(cli, list);
 }
