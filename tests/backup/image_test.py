@@ -5,6 +5,8 @@
 """
 import contextlib
 import gzip
+import hashlib
+import http.server
 import lzma
 import os
 import pathlib
@@ -13,6 +15,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import threading
 import time
 
 sys.dont_write_bytecode = True
@@ -105,7 +108,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
     with site() as node:
         raw = raw_file(node, "disk.raw", MIB, (0, MIB))
         content, made = pathlib.Path(raw).read_bytes(), os.path.join(node.directory, "made")
-        for wanted, options in (("VMDK", ("vmdk",)), ("VHDX", ("vhdx",)), ("VDI", ("vdi",)),
+        for wanted, options in (("refers to other files", ("vmdk", "-o", "subformat=monolithicFlat")), ("VDI", ("vdi",)),
                                 ("a VHD image", ("vpc", "-o", "subformat=fixed")),
                                 ("version 1", ("qcow",)), ("backing file", ("qcow2", "-B", raw, "-F", "raw")),
                                 ("external data file", ("qcow2", "-o", f"data_file={made}.data"))):
@@ -118,7 +121,8 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
         with tarfile.open(made, "w") as archive:
             archive.add(raw, "disk.raw")
         refused(node, "tar or OVA", "volume", "import", made)
-        for wanted, data in (("gzip", gzip.compress(content)), ("xz", lzma.compress(content, preset=0)), ("is empty", b""),
+        for wanted, data in (("gzip cannot", gzip.compress(content)[:-1]), ("xz cannot", lzma.compress(content, preset=0)[:-1]),
+                             ("twice", gzip.compress(gzip.compress(content))), ("is empty", b""),
                              ("truncated", qcow2[:-256 * KIB]), ("cannot use qcow2 image", qcow2[:20] + b"\xff" * 4 + qcow2[24:])):
             refused(node, wanted, "volume", "import", file_with(node, "made", data))
         refused(node, "No such file", "volume", "import", made + "-not")
@@ -169,6 +173,72 @@ def a_qcow2_image_that_is_cut_off_anywhere_is_refused_by_name():
                 os.truncate(made, length)
                 refused(node, "is truncated", "volume", "import", made, "cut")
         expect("cut" not in names(node), "a refused import left a volume")
+
+
+def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
+    with site() as node:
+        raw = raw_file(node, "disk.raw", 3 * MIB, (0, 100 * KIB), (2 * MIB, 128 * KIB))
+        for name, kind, program, extension, options in (("a", "raw", "gzip", "gz", ()), ("b", "qcow2", "xz", "xz", ()),
+                                                        ("c", "vhdx", "zstd", "zst", ("-o", "block_size=1M")),
+                                                        ("d", "vmdk", "gzip", "gz", ("-o", "subformat=streamOptimized")),
+                                                        ("e", "vmdk", "zstd", "zst", ())):
+            made = os.path.join(node.directory, f"{name}.{kind}")
+            qemu_img("convert", "-f", "raw", "-O", kind, *options, raw, made)
+            subprocess.run([program, "-1kq", made], check=True)
+            expect(node.oxbow("volume", "import", f"{made}.{extension}")["size_bytes"] == 3 * MIB, f"the size of {made}")
+            expect_same(raw, node.uri(name))
+            whole = pathlib.Path(made).read_bytes()
+            for missing in (100, 64 * KIB, 128 * KIB) if kind != "raw" else ():
+                refused(node, "cut", "volume", "import", file_with(node, "cut", whole.rstrip(b"\0")[:-missing]))
+        expect("the program zstd" in node.text("volume", "import", f"{made}.zst", status=1, env={"PATH": "/nonexistent"}), "without zstd")
+        expect("TMPDIR" in node.text("volume", "import", f"{made}.zst", status=1, env={"TMPDIR": "/nonexistent"}), "without TMPDIR")
+        expect("without decompressing" in node.text("volume", "import", f"{made}.zst", "--image-format", "raw"), "no warning")
+        expect_same(f"{made}.zst", node.uri("e.vmdk.zst"))
+
+        other = os.path.join(node.directory, "other")
+        qemu_img("create", "-f", "vmdk", "-b", made, "-F", "vmdk", other)
+        refused(node, "parent file", "volume", "import", other)
+        qemu_img("create", "-f", "vmdk", "-o", "subformat=twoGbMaxExtentSparse", other, "1M")
+        refused(node, "several files", "volume", "import", f"{other}-s001")
+        refused(node, "several files", "volume", "import", file_with(node, "no-capacity", whole[:12] + bytes(8) + whole[20:]))
+        expect(names(node) == [*"abcde", "e.vmdk.zst"], f"refused imports left {names(node)}")
+
+
+class Mirror(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response({"/moved": 302, "/none": 404, "/part": 206}.get(self.path, 200))
+        self.send_header("Location", "/disk")
+        self.send_header("Content-Type", "text/html" if self.path == "/page" else "application/gzip")
+        self.send_header("Content-Length", len(self.server.image) + (self.path == "/cut"))
+        self.end_headers()
+        with contextlib.suppress(ConnectionError):
+            self.wfile.write(self.server.image)
+
+    def log_message(self, *_):
+        pass
+
+
+def published_images_come_from_urls_and_pipes_and_must_match_their_checksum():
+    with site() as node, http.server.HTTPServer(("127.0.0.1", 0), Mirror) as server:
+        raw = raw_file(node, "disk.raw", MIB, (4 * KIB, 200 * KIB))
+        server.image = image = gzip.compress(pathlib.Path(raw).read_bytes())
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        url, sha256 = f"http://me:hidden@127.0.0.1:{server.server_port}", hashlib.sha256(image).hexdigest()
+        for status, wanted, *words in ((0, "imported", f"{url}/web.img.gz?key=hidden", "--checksum", f"sha256:{sha256}"),
+                                       (0, "imported", f"{url}/moved"),
+                                       (0, "imported", "-", "piped", "--checksum", hashlib.sha512(image).hexdigest().upper()),
+                                       (1, sha256, f"{url}/bad", "--checksum", "0" * 64), (1, sha256, "-", "bad", "--checksum", "0" * 64),
+                                       (1, "does not match", raw, "--checksum", sha256), (2, "SHA-256", raw, "--checksum", sha256[:32]),
+                                       (1, "404", f"{url}/none"), (1, "206", f"{url}/part"), (1, "cannot download", f"{url}/cut"),
+                                       (1, "web page", f"{url}/page"), (2, "needs a name", "-")):
+            done = subprocess.run([harness.OXBOW, "-s", node.socket, "volume", "import", *words], input=image, capture_output=True,
+                                  env={"PATH": os.environ["PATH"]}, timeout=120, check=False)  # and no proxy
+            said = (done.stdout + done.stderr).decode()
+            expect(done.returncode == status and wanted in said and "hidden" not in said, f"{words}: {done.returncode}, {said}")
+        server.shutdown()
+        expect(names(node) == ["moved", "piped", "web"], f"{names(node)}")
+        for name in names(node):
+            expect_same(raw, node.uri(name))
 
 
 def an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon():
@@ -308,6 +378,8 @@ TESTS = [
     raw_and_qcow2_images_of_any_size_go_in_and_out_sparsely,
     what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten,
     a_qcow2_image_that_is_cut_off_anywhere_is_refused_by_name,
+    published_images_go_in_unless_they_are_cut_off_or_name_other_files,
+    published_images_come_from_urls_and_pipes_and_must_match_their_checksum,
     both_work_from_elsewhere_with_a_token_that_may_operate,
     both_work_on_any_node_and_follow_the_primary,
     an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon,
