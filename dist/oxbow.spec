@@ -35,8 +35,8 @@ oxbowd, the daemon that runs on every storage node.
 
 %package client
 Summary:        Replicated block store (command-line client)
-Recommends:     ca-certificates nvme-cli
-Suggests:       python3
+Recommends:     ca-certificates gzip nbdfuse nvme-cli xz zstd
+Suggests:       python3 qemu-img
 
 %description client
 The oxbow command, which manages daemons and attaches volumes as block devices.
