@@ -117,6 +117,40 @@ def volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back(
         expect(all(read(node, f"db-{disk.id[:8]}") == disk.content for disk in disks), "the data differs")
 
 
+def what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup():
+    with site() as old, site() as new:
+        def marks_wait(*disks):
+            wait_until(lambda: {p.stem for p in pathlib.Path(old.folder).glob("names/*.deleted")} == {d.id for d in disks},
+                       f"deletions of only {[d.name for d in disks]}", 60, 0.1)
+        old.oxbow("cluster", "set", "--trash-for", "1d")
+        old.oxbow("target", "add", "t", old.folder)
+        disks = {f"{fate}{count}": Disk(old, f"{fate}{count}", MIB, replicas=count).scatter(2)
+                 for fate in ("undeleted", "reverted", "restored", "copied") for count in (0, 1)}
+        for name, disk in disks.items():
+            disk.back_up("one")
+            if name.startswith("reverted"):
+                old.oxbow("snapshot", "create", name, "s")
+                old.oxbow("volume", "revert", f"{name}@s", "--yes")
+        reverts = old.cli("-q", "trash", "list").stdout.split()
+        old.oxbow("volume", "delete", *disks, "--yes")
+        marks_wait(*disks.values())
+        for entry in ("undeleted0", "undeleted1", *reverts):
+            old.oxbow("volume", "undelete", entry)
+        for count in (0, 1):
+            old.oxbow("backup", "restore", f"restored{count}", f"restored{count}", "--wait")
+            old.oxbow("backup", "restore", f"copied{count}", f"copy{count}", "--wait")
+        marks_wait()
+        old.oxbow("volume", "delete", "copy0", "--yes")
+        old.oxbow("backup", "create", "copy1", "own", "--wait")
+        disks["copy1"] = disks.pop("copied1")
+        marks_wait(disks.pop("copied0"), disks["copy1"])
+        old.kill()
+        new.oxbow("target", "add", "t", old.folder)
+        new.oxbow(*ALL, "--yes", "--wait")
+        expect({v["name"] for v in new.api.volumes()} == set(disks), f"{planned(new)}")
+        expect(all(read(new, name) == disk.content for name, disk in disks.items()), "the data differs")
+
+
 def status_fails_until_what_the_metastore_had_is_back_or_given_up():
     with clusters.cluster(alive=True) as (directory, nodes):
         node = nodes[0]
@@ -224,6 +258,7 @@ def a_group_is_backed_up_and_restored_as_of_one_instant():
 TESTS = (
     a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_deleted,
     volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back,
+    what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup,
     status_fails_until_what_the_metastore_had_is_back_or_given_up,
     one_command_salvages_what_two_lost_nodes_leave,
     a_group_is_backed_up_and_restored_as_of_one_instant,

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/backup/backup_impl.h"
+#include "control/backup/backup_protection.h"
 
 #include <stdio.h>
 
@@ -249,8 +250,33 @@ enum step {
 	STEP_UNMARK_SOURCE
 };
 
-/* What this node has to do for a record. */
-static enum step step_of(struct node *n, const struct document *d)
+/* {ID: true} of the volumes whose backups are all that a volume restored from them has so far. For js_free. */
+static struct js *originals_needed(struct backups *b)
+{
+	struct js *needed = js_object();
+	document_for_each(d, node_facts(b->node), DOCUMENT_RESTORE)
+	{
+		const char *original = document_text(d->value, "original");
+		const struct incarnation heir = volume_of(d);
+		if (!*original || !exists(b->node, heir))
+			continue;
+		const struct backup_protection own = backup_protection_of(b, &heir.id);
+		if (!own.wall_ns && !own.is_unreadable)
+			js_set_bool(needed, original, true);
+	}
+	return needed;
+}
+
+/* What a revert has put into the trash comes back with the volume's id, but another time of creation. A local volume does not say where it
+ * came from, and restoring too much is the lesser harm. */
+static bool may_be_undeleted(struct node *n, const struct uuid *volume_id)
+{
+	const struct fact_volume *f = facts_volume(node_facts(n), volume_id);
+	return f ? is_live(f) && !uuid_is_nil(&f->undeleted_from) : job_volume_exists(n, volume_id);
+}
+
+/* What this node has to do for a record. `needed` is from originals_needed(). */
+static enum step step_of(struct node *n, const struct document *d, const struct js *needed)
 {
 	const struct incarnation volume = volume_of(d);
 	const char *claim = document_text(d->value, "claim");
@@ -264,7 +290,7 @@ static enum step step_of(struct node *n, const struct document *d)
 	}
 	if (!is_witness(n, d->value))
 		return STEP_NONE;
-	if (exists(n, volume)) {
+	if (exists(n, volume) || may_be_undeleted(n, &volume.id) || (!*claim && js_get(needed, d->name))) {
 		if (document_u64(d->value, "deleted_wall_ns"))
 			return STEP_UNDELETE;
 		return *claim && document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
@@ -299,13 +325,14 @@ static bool target_tell(struct backups *b, const char *name, const struct uuid *
 }
 
 /* What fails is found again. */
-static void step_take(struct backups *b, const struct uuid *volume_id, struct js *failed)
+static void step_take(struct backups *b, const struct uuid *volume_id, const struct js *needed,
+		      struct js *failed)
 {
 	char name[UUID_TEXT_LEN + 1];
 	struct node *n = b->node;
 	struct node_why why;
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
-	const enum step step = d ? step_of(n, d) : STEP_NONE;
+	const enum step step = d ? step_of(n, d, needed) : STEP_NONE;
 	if (step == STEP_NONE)
 		return;
 	const uint64_t revision = d->revision;
@@ -362,7 +389,7 @@ static void upkeep_work(struct duty *duty, const struct uuid *unused)
 {
 	struct node *n = duty->node;
 	struct id_list ids = {0};
-	struct js *failed = js_object();
+	struct js *failed = js_object(), *needed = originals_needed(duty->ctx);
 	struct node_why why;
 	(void)unused;
 	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
@@ -372,7 +399,7 @@ static void upkeep_work(struct duty *duty, const struct uuid *unused)
 	}
 	/* Twice, so that a deletion reaches the targets in the round that dates it. */
 	for (size_t i = 0; i < 2 * ids.count && !node_is_stopping(n) && node_meta_is_usable(n); i++)
-		step_take(duty->ctx, &ids.ids[i % ids.count], failed);
+		step_take(duty->ctx, &ids.ids[i % ids.count], needed, failed);
 	for (const struct document *d; (d = surplus_find(n)) != NULL;) {
 		char name[FACT_KEY_SIZE];
 		snprintf(name, sizeof(name), "%s", d->name);
@@ -381,6 +408,7 @@ static void upkeep_work(struct duty *duty, const struct uuid *unused)
 	}
 	duty->rest_ns = js_length(failed) ? RETRY_NS : REST_NS;
 	js_free(failed);
+	js_free(needed);
 	free(ids.ids);
 }
 
@@ -390,13 +418,15 @@ static void upkeep_find(struct duty *duty)
 	duty->news = document_count(node_facts(duty->node), DOCUMENT_RESTORE)
 			     ? NEWS_RECORDS | NEWS_PLACEMENT | NEWS_VOLUMES
 			     : NEWS_OF(DOCUMENT_RESTORE);
+	struct js *needed = originals_needed(duty->ctx);
 	document_for_each(d, node_facts(duty->node), DOCUMENT_RESTORE)
 	{
-		if (step_of(duty->node, d) != STEP_NONE) {
+		if (step_of(duty->node, d, needed) != STEP_NONE) {
 			duty_offer(duty, NULL, 0);
-			return;
+			break;
 		}
 	}
+	js_free(needed);
 }
 
 void history_upkeep_start(struct backups *b)
