@@ -148,6 +148,15 @@ def a_claim_comes_back_from_the_trash_and_a_protected_one_stays():
         it.node.qemu_io("web", "read -P 7 0 4k")
 
 
+def a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation():
+    with cluster(None) as it:
+        request = request_for("shop/db", labels="deletion/protected=true")
+        volume_id = restored(it.driver, request).volume_id
+        it.node.oxbow("volume", "rename", volume_id, f"csi-creating-{volume_id}")  # as before the driver's last step
+        volume_id = it.driver.controller("CreateVolume", **request).volume.volume_id
+        refused(it.node, "is protected", "volume", "delete", volume_id, "--yes")
+
+
 def a_claim_waits_while_its_target_is_missing_empty_or_damaged():
     with harness.scratch_dir() as directory:
         folder = pathlib.Path(directory, "backups")
@@ -386,6 +395,7 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
 TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
     a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
+    a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation,
     a_claim_waits_while_its_target_is_missing_empty_or_damaged,
     a_gap_in_the_index_of_names_hides_no_backup,
     unrelated_volumes_are_ambiguous_until_a_time_or_a_deletion_decides,

@@ -15,6 +15,8 @@
 
 #include <stdio.h>
 
+#define CSI_UNFINISHED_PREFIX "csi-creating-" /* control/csi/csi.h */
+
 struct disposal trash_disposal(struct node *n)
 {
 	/* Without the metastore, neither the setting nor a protection is known. A local volume is then kept. */
@@ -31,6 +33,9 @@ int volume_protection_check(struct node *n, const char *ref, struct node_why *wh
 	if (node_records_wait(n) && n->options.meta_is_shared)
 		node_facts_catch_up(n); /* another node may just have protected it */
 	if (volume_resolve(n, ref, &v, &ignored))
+		return 0;
+	/* The CSI driver must be able to take back what it has not handed out yet, whatever labels its class gives. */
+	if (strncmp(v.name, CSI_UNFINISHED_PREFIX, strlen(CSI_UNFINISHED_PREFIX)) == 0)
 		return 0;
 	const char *value = js_text(js_get(labels_of(n, &v.id), LABEL_PROTECTED));
 	if (!value || strcmp(value, "false") == 0)
