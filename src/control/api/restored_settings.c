@@ -58,7 +58,10 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 	struct backup_settings settings;
 	struct node_why ignored;
 	backup_settings_read(backup, &settings);
-	struct volume_wish saved = settings.wish, plain = {.replicas = saved.replicas};
+	struct volume_wish saved = settings.wish,
+			   plain = {.replicas = saved.replicas,
+				    .automatic_from = saved.automatic_from,
+				    .has_automatic_minimum = saved.has_automatic_minimum};
 	if (arg_is_set(c, "copies") && node_facts(n)) {
 		uint32_t count = 1;
 		for (const char *at = arg_text(c, "copies"); *at; at++)
@@ -108,7 +111,11 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 	const char *name = job->subject;
 	const uint32_t wanted = f ? (uint32_t)u64_or(f->wish.replicas, f->placed_count) : 1;
 	if (!arg_is_set(c, "replicas")) {
-		if (wanted < was->wish.replicas)
+		if (f && f->wish.automatic_from &&
+		    wanted < u64_min(was->wish.replicas, AUTOMATIC_REPLICAS_MAX))
+			result_warn(c, "%s has %u replica%s, and gains more as nodes join", name, wanted,
+				    wanted == 1 ? "" : "s");
+		else if (wanted < was->wish.replicas)
 			result_warn(c,
 				    "%s has %u replica%s, and its original had %u. Once there are "
 				    "pools for them: oxbow volume set %s --replicas %u",

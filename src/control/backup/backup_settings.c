@@ -115,6 +115,9 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 	if (schedules.is_partial)
 		text_add(&options, MORE_SCHEDULES);
 	snprintf(info->options, sizeof(info->options), "%s", text_get(&options));
+	if (f && f->wish.automatic_from)
+		backup_option_add(info,
+				  mem_printf("auto=%s\n", f->wish.has_automatic_minimum ? "both" : "count"));
 	text_free(&schedules.text);
 	text_free(&labels.text);
 	text_free(&options);
@@ -152,6 +155,12 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 		.lacks_labels = number_read(info, "more_labels", 1, 1),
 		.lacks_schedules = number_read(info, "more_schedules", 1, 1),
 		.is_longhorns = backup_option_get(info, "data_engine", text, sizeof(text))};
+	if (out->wish.replicas && backup_option_get(info, "auto", text, sizeof(text))) {
+		out->wish.automatic_from = 1;
+		out->wish.has_automatic_minimum = strcmp(text, "both") == 0;
+		if (out->wish.has_automatic_minimum)
+			out->wish.min_in_sync = 0;
+	}
 	if (!backup_option_get(info, "spread", text, sizeof(text)) ||
 	    wish_spread_parse(text, &out->wish.spread))
 		out->wish.spread = SPREAD_NODE;

@@ -6,6 +6,7 @@
  *               min_in_sync, quorum                if they are set
  *               iops, bytes_per_s, ...             the limits that are set (limits.h)
  *               hosts=1                            it had a list of allowed hosts, which is not recorded because it holds secrets
+ *               auto=count, auto=both              its replica count followed the nodes; so did its minimum
  *               history=ID@MILLISECONDS            of a restored volume, or one with a claim (backup/history.h)
  *               schedules=NAME,NAME                those that named it
  *               more_labels=1, more_schedules=1    some did not fit
