@@ -102,6 +102,8 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 	const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
 	if (from)
 		f.wish = from->wish;
+	if (from && from->wish.automatic_from)
+		memcpy(f.first_pool, from->first_pool, sizeof(f.first_pool));
 	memcpy(f.name, spec->name, sizeof(f.name));
 	f.replaced_wall_ns = f.created_wall_ns; /* shuts out the clients of a deleted volume with this id */
 	if (f.size_bytes < layer->size_bytes)

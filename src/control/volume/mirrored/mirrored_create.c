@@ -135,6 +135,10 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	for (uint32_t i = 0; i < view->replica_count; i++)
 		f.placed[i] = view->replicas[i].pool_id;
 	f.placed_count = f.wish.replicas ? view->replica_count : 0;
+	/* Without the default it would be a local volume in the node's only pool, which scripts may call POOL/VOLUME. */
+	struct list *own = &n->pools->list;
+	if (f.wish.automatic_from && !list_empty(own) && own->next == own->prev)
+		memcpy(f.first_pool, list_first(own, struct node_pool, link)->name, sizeof(f.first_pool));
 	f.first_placement = wish_digest(&f.wish, f.placed, view->replica_count);
 	if (!err)
 		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
