@@ -54,12 +54,16 @@ def volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster():
         first.cli("volume", "create", "huge", "--size", "1T")
         expect(not first.api.volume("local")["mirror"] and not first.api.volume("huge")["mirror"], "they are not local")
         first.cli("volume", "delete", "huge", "--yes")
+        first.cli("target", "add", "t", f"{directory}/t")
+        for name in ("db", "bold"):
+            first.cli("backup", "create", name, "b", "--wait")
+            first.cli("backup", "restore", name, f"{name}-restored", "--wait")
         with first.connected("db") as client:
             client.pwrite(b"x" * 4096, 0)
             join(1)
             wait_policy(first, "db", 2, 1, 2)
             third = join(2)
-            for name, minimum in (("db", 2), ("claim", 2), ("bold", 1)):
+            for name, minimum in (("db", 2), ("claim", 2), ("bold", 1), ("db-restored", 2), ("bold-restored", 1)):
                 wait_policy(first, name, 3, minimum, 3)
             expect(client.pread(4096, 0) == b"x" * 4096, "the data")
         expect(policy(first, "fixed") == policy(first, "large") == (1, 1, 1), "a count rose without leave, or without space")
@@ -104,10 +108,39 @@ def another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults():
         expect(first.cli("status").stdout.count("unprotected:") == 1, "more than backups is missing")
 
 
+def only_a_minimum_that_was_asked_for_refuses_anything():
+    with clusters.cluster(alive=True) as (_, (first, *_)):
+        first.cli("cluster", "set", "--safe-defaults")
+        first.cli("volume", "create", "db", "--size", "16M")
+        for count, minimum in ((3, 2), (1, 1)):
+            first.cli("volume", "set", "db", "--replicas", str(count))
+            wait_policy(first, "db", count, minimum, count)
+        first.cli("volume", "create", "asked", "--size", "16M", "--replicas", "3", "--min-in-sync", "2")
+        for count in ("auto", "2"):
+            first.cli("volume", "set", "asked", "--replicas", count)
+        expect(policy(first, "asked")[1] == 2, "the minimum was dropped")
+        said = first.text("volume", "create", "stuck", "--size", "16M", "--min-in-sync", "4", status=1)
+        expect("only 3 can be placed" in said, said)
+
+
+def a_script_may_still_name_a_default_volume_by_its_pool():
+    with clusters.cluster(alive=True) as (_, (first, second, _)):
+        first.cli("cluster", "set", "--safe-defaults")
+        expect(first.oxbow("volume", "create", "db", "--size", "16M")["mirror"], "it is local")
+        first.qemu_io("p0/db", "write -P 7 0 4k")
+        first.cli("snapshot", "create", "p0/db", "s")
+        first.cli("volume", "clone", "p0/db@s", "clone")
+        first.qemu_io("p0/clone", "read -P 7 0 4k")
+        second.cli("volume", "delete", "p1/db", "--yes", status=1)
+        second.cli("volume", "delete", "p0/db", "--yes")
+
+
 TESTS = (
     volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
     another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults,
+    only_a_minimum_that_was_asked_for_refuses_anything,
+    a_script_may_still_name_a_default_volume_by_its_pool,
 )
 
 if __name__ == "__main__":

@@ -43,7 +43,7 @@ int wish_take(struct call *c, struct volume_wish *w)
 	const int err = placement_take(c, w);
 	if (arg_bool(c, "automatic_replicas")) {
 		w->replicas = (uint32_t)u64_max(u64_max(w->replicas, had), 1);
-		w->has_automatic_minimum |= !w->automatic_from;
+		w->has_automatic_minimum |= !w->automatic_from && w->min_in_sync <= 1;
 		w->automatic_from = w->automatic_from ?: w->replicas;
 	} else if (arg_is_set(c, "replicas") || arg_is_set(c, "automatic_replicas")) {
 		/* A minimum that nobody asked for must not refuse the count, nor make every reboot a pause. */
@@ -52,7 +52,8 @@ int wish_take(struct call *c, struct volume_wish *w)
 			w->min_in_sync = 0;
 		w->automatic_from = 0;
 	}
-	w->has_automatic_minimum &= w->automatic_from && !arg_is_set(c, "min_in_sync");
+	w->has_automatic_minimum &=
+		(w->automatic_from || w->min_in_sync > 1) && !arg_is_set(c, "min_in_sync");
 	return err;
 }
 

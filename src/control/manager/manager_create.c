@@ -127,8 +127,9 @@ static int create(struct manager *m, const struct volume_wish *asked, const stru
 		  bool allows_degraded, bool *created, struct node_volume *out, struct node_why *why)
 {
 	struct volume_wish own = *asked, *wish = &own;
+	const uint32_t needed = allows_degraded || wish->has_automatic_minimum ? 0 : wish->min_in_sync;
 	if (wish->automatic_from) {
-		wish->replicas = (uint32_t)u64_max(wish->replicas, AUTOMATIC_REPLICAS_MAX);
+		wish->replicas = (uint32_t)u64_max(u64_max(wish->replicas, needed), AUTOMATIC_REPLICAS_MAX);
 		allows_degraded = true;
 	}
 	struct choice choice = {.allows_degraded = allows_degraded};
@@ -141,6 +142,13 @@ static int create(struct manager *m, const struct volume_wish *asked, const stru
 		err = pools_choose_responding(m, wish, spec, &choice, why);
 		if (err)
 			return err;
+		if (wish->automatic_from && choice.count < needed) {
+			why_set(why, OXE_NOSPC,
+				"a minimum of %u in-sync replicas cannot be met: only %u can be placed",
+				needed, choice.count);
+			why_hint(why, "add a node with a pool, or leave out --min-in-sync");
+			return OXE_NOSPC;
+		}
 		pools_print(choice.pools, choice.count, pools);
 		if (wish->automatic_from) /* what the caller has asked for may need more than there is now */
 			wish->automatic_from = wish->replicas =

@@ -155,10 +155,10 @@ static void wish_add(struct js *o, const struct fact_volume *v)
 	js_set_text(o, "spread", wish_spread_name(v->wish.spread));
 	js_set_text(o, "locality", wish_locality_name(v->wish.locality));
 	js_set_text(o, "tags", v->wish.tags);
-	if (v->wish.automatic_from) {
+	if (v->wish.automatic_from)
 		js_set_u64(o, "automatic_from", v->wish.automatic_from);
-		js_set_bool(o, "automatic_minimum", v->wish.has_automatic_minimum);
-	}
+	if (v->wish.has_automatic_minimum)
+		js_set_bool(o, "automatic_minimum", true);
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		js_push_text(placed, uuid_format(&v->placed[i], text));
 	js_set(o, "placed", placed);
@@ -527,7 +527,7 @@ static int wish_decode(const struct js *o, struct fact_volume *v)
 		return OXE_CORRUPT;
 	w->replicas = (uint32_t)replicas;
 	w->automatic_from = (uint32_t)u64_min(document_u64(o, "automatic_from"), replicas);
-	w->has_automatic_minimum = w->automatic_from && js_true(js_get(o, "automatic_minimum"));
+	w->has_automatic_minimum = js_true(js_get(o, "automatic_minimum"));
 	return placed_member(o, v);
 }
 
