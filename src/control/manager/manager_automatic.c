@@ -79,7 +79,8 @@ void manager_safe_defaults_set(struct fact_settings *settings)
 
 bool manager_has_safe_defaults(const struct fact_settings *settings)
 {
-	return settings->has_automatic_replicas || settings->default_replicas >= AUTOMATIC_REPLICAS_MAX;
+	return settings->trash_s &&
+	       (settings->has_automatic_replicas || settings->default_replicas >= AUTOMATIC_REPLICAS_MAX);
 }
 
 int manager_new_cluster_begin(struct manager *m, struct node_why *why)
