@@ -14,12 +14,25 @@ static bool is_down(const struct js *volume)
 		js_path_is(volume, "health", "unknown"));
 }
 
+static bool lacks_minimum(const struct js *volume)
+{
+	return js_path_is(volume, "status.reason", "BelowMinInSync");
+}
+
+/* One that a person has set stays. */
+static bool has_automatic_minimum(const struct js *volume)
+{
+	return js_true(js_path(volume, "mirror.wish.has_automatic_minimum")) &&
+	       js_path_u64(volume, "mirror.min_in_sync") > 1;
+}
+
 static bool is_undecided(const struct js *volume)
 {
 	return is_down(volume) && !js_path(volume, "status.salvage") &&
 	       (js_path_is(volume, "health", "unknown") ||
 		js_path_is(volume, "status.next.action", "fail-over") ||
 		js_path_is(volume, "status.reason", "Starting") ||
+		(lacks_minimum(volume) && js_path_u64(volume, "mirror.min_in_sync") <= 1) ||
 		!js_true(js_path(volume, "status.needs_attention")));
 }
 
@@ -66,7 +79,11 @@ static bool change(struct cli *cli, struct js *row, const char *method, const ch
 static void row_fill(struct js *row, const struct js *volume)
 {
 	const struct js *salvage = js_path(volume, "status.salvage");
-	js_set_text(row, "state", salvage ? "needs-salvage" : is_down(volume) ? "unavailable" : "recovered");
+	js_set_text(row, "state",
+		    salvage						     ? "needs-salvage"
+		    : lacks_minimum(volume) && has_automatic_minimum(volume) ? "below-minimum"
+		    : is_down(volume)					     ? "unavailable"
+									     : "recovered");
 	js_set_text(row, "pool", js_path_text(salvage, "pool"));
 	js_set_text(row, "note",
 		    !salvage ? js_path_text(volume, "status.message")
@@ -101,7 +118,7 @@ int volume_salvage_all(struct cli *cli)
 	const bool accepts = cli->values[OPT_ACCEPT_LOSS];
 	struct answer all = volumes_await(cli);
 	struct js *rows = js_array();
-	bool has_moved = false, is_any_left = false;
+	bool has_changed = false, is_any_left = false;
 	for (size_t i = 0; i < js_length(js_get(all.body, "volumes")); i++) {
 		const struct js *volume = js_at(js_get(all.body, "volumes"), i);
 		if (!is_down(volume))
@@ -115,10 +132,22 @@ int volume_salvage_all(struct cli *cli)
 			struct js *body = js_object();
 			js_set_text(body, "node", js_path_text(volume, "status.salvage.node"));
 			js_set_bool(row, "was_moved", change(cli, row, "POST", "/move", body));
-			has_moved = true;
+			has_changed = true;
+		}
+		if (accepts && has_automatic_minimum(volume) &&
+		    (js_path_is(row, "state", "needs-salvage") ||
+		     js_path_is(row, "state", "below-minimum"))) {
+			struct js *body = js_object();
+			js_set_bool(body, "suspend_minimum", true);
+			if (change(cli, row, "PATCH", "/wish", body))
+				show_warning(
+					cli,
+					"%s has no minimum of in-sync replicas until three are in sync again",
+					js_path_text(row, "name"));
+			has_changed = true;
 		}
 	}
-	if (has_moved) {
+	if (has_changed) {
 		answer_free(&all);
 		all = volumes_await(cli);
 	}
@@ -140,7 +169,7 @@ int volume_salvage_all(struct cli *cli)
 		show_list(cli, &all, "volumes", columns, ARRAY_COUNT(columns));
 	else
 		show_done(cli, &all, "no volume needs a salvage");
-	if (js_find(rows, "state", "needs-salvage"))
+	if (!accepts && (js_find(rows, "state", "needs-salvage") || js_find(rows, "state", "below-minimum")))
 		show_remark(cli, "Nothing was done. If the missing nodes are off for good, repeat the "
 				 "command with --accept-loss.");
 	if (js_find(rows, "state", "salvaged"))

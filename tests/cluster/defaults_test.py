@@ -106,6 +106,8 @@ def another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults():
         for name in ("new", "old", "placed"):
             wait_policy(first, name, 3, 2, 3)
         expect(first.cli("status").stdout.count("unprotected:") == 1, "more than backups is missing")
+        first.cli("cluster", "set", "--trash-for", "0")
+        status_says(first, "cluster set --safe-defaults")
 
 
 def only_a_minimum_that_was_asked_for_refuses_anything():
@@ -135,12 +137,35 @@ def a_script_may_still_name_a_default_volume_by_its_pool():
         second.cli("volume", "delete", "p0/db", "--yes")
 
 
+def one_command_lets_default_volumes_go_on_after_two_lost_nodes():
+    with clusters.cluster(options=("--fail-over", "4"), alive=True) as (_, nodes):
+        left, names = nodes[0], ("db0", "db1")
+        left.cli("cluster", "set", "--safe-defaults")
+        left.cli("volume", "create", "asked", "--size", "1M", "--min-in-sync", "2")
+        for node, name in zip(nodes, names):
+            node.cli("volume", "create", name, "--size", "1M", "--replicas", "auto")
+            node.qemu_io(name, "write -P 7 0 4k")
+        clusters.kill_all(nodes[1:])
+        wait_until(lambda: sum(node["is_alive"] for node in left.api.nodes()) == 1, "the end of the heartbeats", 90, 0.2)
+        wait_until(lambda: all(v["health"] == "unavailable" for v in left.api.volumes()), "unavailable volumes", 90, 0.2)
+        said = left.text("volume", "salvage", "--all", status=1)
+        expect("--accept-loss" in said and policy(left, "db0")[1] == 2, said)
+        said = left.text("volume", "salvage", "--all", "--accept-loss", status=1)
+        expect([policy(left, name)[1] for name in (*names, "asked")] == [1, 1, 2], said)
+        for name in names:
+            left.qemu_io(name, "read -P 7 0 4k", "write 4k 4k")
+        clusters.start_all(nodes[1:])
+        for name in names:
+            wait_policy(left, name, 3, 2, 3)
+
+
 TESTS = (
     volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
     another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults,
     only_a_minimum_that_was_asked_for_refuses_anything,
     a_script_may_still_name_a_default_volume_by_its_pool,
+    one_command_lets_default_volumes_go_on_after_two_lost_nodes,
 )
 
 if __name__ == "__main__":

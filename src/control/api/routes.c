@@ -445,7 +445,7 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/volumes/{volume}/limits", volume_limits_put, API_OPERATE, ANY_NODE, .body = {LIMITS}, .statuses = "200 404 507"},
 	{"PATCH",  "/v1/volumes/{volume}", volume_patch, API_OPERATE, ANY_NODE, .body = {{"name", FIELD_NAME, false}, SIZE},
 	 .statuses = "200 404 409 507"},
-	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, ANY_NODE, .body = {WISH, QUORUM}, .statuses = "200 404"},
+	{"PATCH",  "/v1/volumes/{volume}/wish", volume_wish_patch, API_OPERATE, ANY_NODE, .body = {WISH, QUORUM, {"suspend_minimum", FIELD_BOOL, false}}, .statuses = "200 404"},
 	{"PATCH",  "/v1/volumes/{volume}/labels", volume_labels_patch, API_OPERATE, ANY_NODE, .body = {{"labels", FIELD_LABELS, true}}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/claim", volume_claim_put, API_OPERATE, .body = {{"claim", FIELD_TEXT, true}}, .statuses = "200 404"},
 	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .query = {ALL}, .statuses = "200 404"},

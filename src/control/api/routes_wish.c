@@ -82,6 +82,13 @@ int volume_wish_patch(struct call *c)
 		wish.replicas = v.mirror.copy_count; /* those that were placed by hand all stay */
 	if (!err)
 		err = wish_take(c, &wish);
+	if (!err && arg_bool(c, "suspend_minimum")) {
+		if (!wish.automatic_from || !wish.has_automatic_minimum)
+			return why_set(
+				&c->why, OXE_INVAL,
+				"only an automatic minimum can be suspended; set \"min_in_sync\" instead");
+		wish.min_in_sync = 0; /* until the manager sees three replicas in sync */
+	}
 	if (!err)
 		err = node_volume_wish_set(c->api->node, param(c, 0), &wish, &v, &c->why);
 	if (err)

@@ -220,6 +220,8 @@ static struct js *show_wish(const struct volume_wish *w)
 	js_set_text(o, "tags", w->tags);
 	if (w->automatic_from)
 		js_set_bool(o, "is_automatic", true);
+	if (w->automatic_from && w->has_automatic_minimum)
+		js_set_bool(o, "has_automatic_minimum", true);
 	return o;
 }
 
