@@ -37,7 +37,8 @@ def status_says(node, text):
 
 
 def volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster():
-    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack, unittest.mock.patch.dict(os.environ, OXBOW_NEW_CLUSTER="true"):
+    with (harness.scratch_dir() as directory, contextlib.ExitStack() as stack,
+          unittest.mock.patch.dict(os.environ, OXBOW_NEW_CLUSTER="true")):
         def join(index, size_bytes=GIB):
             node = stack.enter_context(harness.running(clusters.Node(directory, index)))
             node.pool_make(size_bytes)

@@ -72,7 +72,7 @@ static void rules_warn(struct call *c, const struct node_mirror_info *m)
 
 int volume_wish_patch(struct call *c)
 {
-	struct node_volume v;
+	struct node_volume v = {0};
 	struct volume_wish wish;
 	int err = arg_bool(c, "automatic_replicas") ? node_volume_get(c->api->node, param(c, 0), &v, &c->why)
 						    : 0;
