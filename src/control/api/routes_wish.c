@@ -43,7 +43,7 @@ int wish_take(struct call *c, struct volume_wish *w)
 	const int err = placement_take(c, w);
 	if (arg_bool(c, "automatic_replicas")) {
 		w->replicas = (uint32_t)u64_max(u64_max(w->replicas, had), 1);
-		w->has_automatic_minimum |= !w->automatic_from;
+		w->has_automatic_minimum |= !w->automatic_from && w->min_in_sync <= 1;
 		w->automatic_from = w->automatic_from ?: w->replicas;
 	} else if (arg_is_set(c, "replicas") || arg_is_set(c, "automatic_replicas")) {
 		/* A minimum that nobody asked for must not refuse the count, nor make every reboot a pause. */
@@ -52,7 +52,8 @@ int wish_take(struct call *c, struct volume_wish *w)
 			w->min_in_sync = 0;
 		w->automatic_from = 0;
 	}
-	w->has_automatic_minimum &= w->automatic_from && !arg_is_set(c, "min_in_sync");
+	w->has_automatic_minimum &=
+		(w->automatic_from || w->min_in_sync > 1) && !arg_is_set(c, "min_in_sync");
 	return err;
 }
 
@@ -71,7 +72,7 @@ static void rules_warn(struct call *c, const struct node_mirror_info *m)
 
 int volume_wish_patch(struct call *c)
 {
-	struct node_volume v;
+	struct node_volume v = {0};
 	struct volume_wish wish;
 	int err = arg_bool(c, "automatic_replicas") ? node_volume_get(c->api->node, param(c, 0), &v, &c->why)
 						    : 0;
@@ -81,6 +82,13 @@ int volume_wish_patch(struct call *c)
 		wish.replicas = v.mirror.copy_count; /* those that were placed by hand all stay */
 	if (!err)
 		err = wish_take(c, &wish);
+	if (!err && arg_bool(c, "suspend_minimum")) {
+		if (!wish.automatic_from || !wish.has_automatic_minimum)
+			return why_set(
+				&c->why, OXE_INVAL,
+				"only an automatic minimum can be suspended; set \"min_in_sync\" instead");
+		wish.min_in_sync = 0; /* until the manager sees three replicas in sync */
+	}
 	if (!err)
 		err = node_volume_wish_set(c->api->node, param(c, 0), &wish, &v, &c->why);
 	if (err)
