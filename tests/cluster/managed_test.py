@@ -163,7 +163,7 @@ def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
         expect(len(b.api.volume("db")["mirror"]["copies"]) == 3, "a refused command removed a replica")
         a.start()
         b.cli("volume", "delete", "solo", "--yes")
-        a.oxbow("volume", "create", "cache", "--size", "4M")
+        a.oxbow("volume", "create", "cache", "--size", "4M", "--pool", "a-1")
         wait_until(lambda: "cache" in b.cli("volume", "list").stdout, "the local volume in the list")
         a.power_off()
         wait_offline(b, a)
