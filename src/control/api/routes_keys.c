@@ -495,9 +495,11 @@ int master_keys_rotate_post(struct call *c)
 		}
 		if (!err && js_true(js_get(c->result, "is_complete"))) {
 			/* A node notices a restore only after a moment, and no replica has a copy of a target's secrets. */
-			char prefix[FACT_KEY_SIZE];
+			char prefix[FACT_KEY_SIZE], channels[FACT_KEY_SIZE];
+			document_key(channels, DOCUMENT_CHANNEL, "");
 			document_key(prefix, DOCUMENT_TARGET, "");
-			if (node_meta_walk(n, prefix, 0, stored_target_check, c->result))
+			if (node_meta_walk(n, prefix, 0, stored_target_check, c->result) ||
+			    node_meta_walk(n, channels, 0, stored_target_check, c->result))
 				err = node_meta_away(n, &c->why);
 			is_requested = false; /* a restore may have undone the request too */
 		}

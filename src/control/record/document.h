@@ -34,6 +34,8 @@
 	X(SHARE, "share/")                                                                                   \
 	X(TOKEN, "token/")                                                                                   \
 	X(SSO, "sso/")                                                                                       \
+	X(CHANNEL, "channel/")                                                                               \
+	X(OUTBOX, "outbox/")                                                                                 \
 	X(BROKEN_MOUNT, "broken-mount/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")                                                                 \

@@ -505,6 +505,13 @@ void master_keys_use_walk(const struct node *n, master_key_use_fn *fn, void *ctx
 		if (target_secrets_key_id(d->value))
 			fn(ctx, target_secrets_key_id(d->value), name);
 	}
+	document_for_each(d, w.facts, DOCUMENT_CHANNEL)
+	{
+		char name[FACT_KEY_SIZE];
+		snprintf(name, sizeof(name), TARGET_KEY_USER_PREFIX "channel/%s", d->name);
+		if (target_secrets_key_id(d->value))
+			fn(ctx, target_secrets_key_id(d->value), name);
+	}
 }
 
 struct unlisted_walk {

@@ -167,11 +167,11 @@ bool target_secrets_are_exposed(const struct node *n, const struct js *record, s
 
 /* ---- storing ---- */
 
-int target_secrets_put(struct node *n, const char *name, struct js *record, uint64_t revision,
-		       struct node_why *why)
+static int secrets_put(struct node *n, enum document_kind kind, const char *name, struct js *record,
+		       uint64_t revision, struct node_why *why)
 {
 	char label[LABEL_SIZE], id[MASTER_KEY_ID_TEXT_SIZE], key[FACT_KEY_SIZE], rotation_key[FACT_KEY_SIZE];
-	const struct document *stored = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	const struct document *stored = document_find(node_facts(n), kind, name);
 	const struct master_key *master =
 		has_clear_text(record) ? key_choose(n, stored ? stored->value : NULL) : NULL;
 	assert(!target_secrets_key_id(record));
@@ -182,7 +182,7 @@ int target_secrets_put(struct node *n, const char *name, struct js *record, uint
 	}
 	js_set(record, "wrapped", master ? js_object() : js_null());
 	if (!master)
-		return document_put(n, DOCUMENT_TARGET, name, record, revision, why);
+		return document_put(n, kind, name, record, revision, why);
 
 	struct js *wrapped = js_get(record, "wrapped");
 	js_set_text(wrapped, "master_key", master_key_id_format(master->id, id));
@@ -197,7 +197,7 @@ int target_secrets_put(struct node *n, const char *name, struct js *record, uint
 
 	/* V18: a rotation that is requested meanwhile either sees this record, or makes it fail. */
 	const struct document *rotation = document_find(node_facts(n), DOCUMENT_KEY_ROTATION, master->name);
-	document_key(key, DOCUMENT_TARGET, name);
+	document_key(key, kind, name);
 	document_key(rotation_key, DOCUMENT_KEY_ROTATION, master->name);
 	char *value = document_encode(record);
 	const struct meta_compare compares[] = {{key, revision},
@@ -209,6 +209,18 @@ int target_secrets_put(struct node *n, const char *name, struct js *record, uint
 	return err;
 }
 
+int target_secrets_put(struct node *n, const char *name, struct js *record, uint64_t revision,
+		       struct node_why *why)
+{
+	return secrets_put(n, DOCUMENT_TARGET, name, record, revision, why);
+}
+
+int channel_secrets_put(struct node *n, const char *name, struct js *record, uint64_t revision,
+			struct node_why *why)
+{
+	return secrets_put(n, DOCUMENT_CHANNEL, name, record, revision, why);
+}
+
 static bool is_outdated(const struct node *n, const struct document *d)
 {
 	const bool is_wrapped = target_secrets_key_id(d->value) != 0, is_clear = has_clear_text(d->value);
@@ -216,17 +228,17 @@ static bool is_outdated(const struct node *n, const struct document *d)
 	return key && (is_clear || key->id != target_secrets_key_id(d->value));
 }
 
-void target_secrets_rotate(struct node *n)
+static void secrets_rotate(struct node *n, enum document_kind kind)
 {
 	struct js *names = js_array();
-	document_for_each(d, node_facts(n), DOCUMENT_TARGET)
+	document_for_each(d, node_facts(n), kind)
 	{
 		if (is_outdated(n, d))
 			js_push_text(names, d->name);
 	}
 	for (size_t i = 0; i < js_length(names) && node_meta_is_usable(n) && !node_is_stopping(n); i++) {
 		const char *name = js_text(js_at(names, i));
-		const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+		const struct document *d = document_find(node_facts(n), kind, name);
 		struct node_why why;
 		if (!d || !is_outdated(n, d))
 			continue;
@@ -234,13 +246,19 @@ void target_secrets_rotate(struct node *n)
 		struct js *record = js_copy(d->value);
 		if (target_secrets_unwrap(n, name, record, &why) != 0)
 			js_free(record);
-		else if (target_secrets_put(n, name, record, d->revision, &why) == 0)
+		else if (secrets_put(n, kind, name, record, d->revision, &why) == 0)
 			LOG_INFO("target.secrets_wrapped",
 				 was_clear ? "the target's secrets are now wrapped by a master key; replace "
 					     "them, because the metastore's history and snapshots still have "
 					     "them"
 					   : "the target's secrets are now wrapped by the new master key",
-				 F_STR("target", name));
+				 F_STR(kind == DOCUMENT_TARGET ? "target" : "channel", name));
 	}
 	js_free(names);
+}
+
+void target_secrets_rotate(struct node *n)
+{
+	secrets_rotate(n, DOCUMENT_TARGET);
+	secrets_rotate(n, DOCUMENT_CHANNEL);
 }
