@@ -19,6 +19,7 @@ _oxbow_verbs() {
 	libvirt) echo "disk attach snapshot hook" ;;
 	key) echo "list rotate" ;;
 	token) echo "create list revoke" ;;
+	notify) echo "add list test remove" ;;
 	sso) echo "set show disable" ;;
 	job) echo "list watch cancel throttle" ;;
 	esac
@@ -153,6 +154,10 @@ _oxbow_options() {
 	"token create") echo "--help --role --expires --volume" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help --yes" ;;
+	"notify add") echo "--help --kind --url-file --from --to --user --password-file --server-ca --delay --owner --replace" ;;
+	"notify list") echo "--help --owner" ;;
+	"notify test") echo "--help" ;;
+	"notify remove") echo "--help --yes" ;;
 	"sso set") echo "--help --issuer --client-id --client-secret-file --issuer-ca --groups-claim --scopes --audience" ;;
 	"sso show") echo "--help" ;;
 	"sso disable") echo "--help --yes" ;;
@@ -173,7 +178,7 @@ _oxbow_options() {
 	esac
 }
 
-_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule trash nvme ublk attach detach attachment lease libvirt key token sso job events audit top ui support metrics status ready version generate"
+_oxbow_nouns="help pool volume replica node cluster snapshot target backup schedule trash nvme ublk attach detach attachment lease libvirt key token notify sso job events audit top ui support metrics status ready version generate"
 
 _oxbow_objects() {
 	case "$1" in

@@ -49,6 +49,7 @@ cli_sources = files(
   'usage.c',
   'oxbow_status.c',
   'oxbow_token.c',
+  'notify.c',
   'sso.c',
   'audit.c',
   'oxbow_ublk.c',

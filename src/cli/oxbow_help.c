@@ -59,6 +59,7 @@ static const struct {
 	{"libvirt", "volumes as disks of virtual machines"},
 	{"key", "master keys of encrypted volumes"},
 	{"token", "tokens for the API and the web console"},
+	{"notify", "messages by web hook or mail when something needs you"},
 	{"sso", "single sign-on with OpenID Connect"},
 	{"job", "background work: list, watch, cancel, throttle"},
 };

@@ -482,6 +482,8 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	messages_print(js_get(health, "imports"), js_path_u64(health, "import_count"), "'oxbow volume list'");
 	messages_print(js_get(health, "at_snapshot_cap"), js_path_u64(health, "at_snapshot_cap_count"),
 		       "the snapshot-cap labels in 'oxbow volume list'");
+	messages_print(js_get(health, "failing_channels"), js_length(js_get(health, "failing_channels")),
+		       "'oxbow notify list'");
 	failing_schedules_print(js_get(health, "failing_schedules"));
 	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
 	exposures_print(js_get(health, "nodes"));

@@ -7,6 +7,7 @@
 
 #include "backups.h"
 #include "image/volume_image.h"
+#include "notify.h"
 #include "restore.h"
 #include "schedules.h"
 #include "scrubs.h"
@@ -54,6 +55,18 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"the provider lists]"},
 	[OPT_AUDIENCE] = {"audience", "NAME",
 			  "also accept bearer tokens for this audience, beside the client id"},
+	[OPT_CHANNEL_KIND] = {"kind", "KIND", "webhook, slack, ntfy, smtp or ping [from the URL]"},
+	[OPT_CHANNEL_URL_FILE] = {"url-file", "FILE", "read the URL from a file ('-': standard input)"},
+	[OPT_CHANNEL_FROM] = {"from", "ADDRESS", "the sender of mail"},
+	[OPT_CHANNEL_TO] = {"to", "ADDRESS", "a recipient of mail; repeatable", .is_list = true},
+	[OPT_CHANNEL_USER] = {"user", "NAME", "log in to the server as this user"},
+	[OPT_CHANNEL_PASSWORD_FILE] = {"password-file", "FILE",
+				       "that user's password; without a user, a bearer token"},
+	[OPT_CHANNEL_CA] = {"server-ca", "FILE", "the CA of the server's certificate [the system's CAs]"},
+	[OPT_CHANNEL_DELAY] = {"delay", "DURATION",
+			       "how long a problem must last, and the time between pings [60s]"},
+	[OPT_CHANNEL_OWNER] = {"owner", "NAME", "the program that manages the channel, such as chart"},
+	[OPT_CHANNEL_REPLACE] = {"replace", NULL, "replace all settings of the channel with that name"},
 	[OPT_AUDIT_ABOUT] = {"about", "VOLUME", "only volumes that have or had this name or UUID"},
 	[OPT_AUDIT_WHO] = {"who", "TEXT", "only callers whose description contains this"},
 	[OPT_AUDIT_SINCE] = {"since", "TIME", "only entries after a time, or a duration ago, like 1h"},
@@ -615,6 +628,14 @@ const struct verb verbs[] = {
 	 token_create},
 	{"token", "list", "", "list tokens, without their secrets", NULL, 0, 0, 0, 0, token_list},
 	{"token", "revoke", "NAME...", "revoke a token on every node, with its sessions and event streams", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, token_revoke},
+
+	{"notify", "add", "NAME [URL]", "send a message when a problem begins, and when it ends",
+	 "URL is a web hook, smtp://HOST:PORT or smtps://HOST:PORT. It is kept as a secret. With --kind ping, it is instead fetched regularly while all is well.",
+	 OPTIONS(OPT_CHANNEL_KIND, OPT_CHANNEL_URL_FILE, OPT_CHANNEL_FROM, OPT_CHANNEL_TO, OPT_CHANNEL_USER, OPT_CHANNEL_PASSWORD_FILE, OPT_CHANNEL_CA,
+		 OPT_CHANNEL_DELAY, OPT_CHANNEL_OWNER, OPT_CHANNEL_REPLACE), 0, 1, 2, notify_add},
+	{"notify", "list", "", "list the notification channels, without their secrets", NULL, OPTIONS(OPT_CHANNEL_OWNER), 0, 0, 0, notify_list},
+	{"notify", "test", "NAME", "send a test message from this node", "Exits with 1 unless the server accepts it.", 0, 0, 1, 1, notify_test},
+	{"notify", "remove", "NAME", "remove a notification channel", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, 1, notify_remove},
 
 	{"sso", "set", "[GROUP=ROLE]...", "set up or change single sign-on with an OpenID Connect provider",
 	 "ROLE is read, operate, admin or none. Settings and groups that you omit are unchanged, and '' clears an optional setting. "

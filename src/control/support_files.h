@@ -15,6 +15,7 @@ static const struct {
 	{"daemon/jobs.json", "/v1/jobs"},
 	{"daemon/ended-jobs.json", "/v1/jobs?ended=true"},
 	{"daemon/targets.json", "/v1/targets"},
+	{"daemon/channels.json", "/v1/channels"},
 	{"daemon/nvme.json", "/v1/nvme"},
 	{"daemon/ublk.json", "/v1/ublk"},
 	{"daemon/attachments.json", "/v1/attachments"},

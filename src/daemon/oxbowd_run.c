@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "daemon/oxbowd_disks.h"
+#include "daemon/oxbowd_notify.h"
 #include "control/api/http/http_server.h"
 #include "daemon/etcd/managed.h"
 #include "daemon/oxbowd_limits.h"
@@ -142,6 +143,7 @@ static void start_main(void *arg)
 	api_schedules_start(d->api, zone_file_read);
 	api_scrubs_start(d->api);
 	api_primaries_start(d->api);
+	notify_start(d->api);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
 						       etcd->key_file, etcd->ca_file});

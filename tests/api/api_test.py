@@ -358,6 +358,13 @@ def walk_mirrored(check, daemon, directory):
     check.call("GET", "/v1/jobs?all=true")
     check.call("POST", "/v1/audit-copies", {"copy": {}}, status=403)
     check.call("POST", "/v1/token-changes", {"changes": {}}, status=403)
+    channel = {"url": f"http://127.0.0.1:{harness.free_port()}", "delay_s": 3600}
+    for body, status in ((channel, 201), (channel, 200), ({**channel, "kind": "ntfy"}, 409)):
+        check.call("PUT", "/v1/channels/c", body, status=status)
+    check.call("GET", "/v1/channels")
+    for tested, deleted in ((409, 204), (404, 404)):
+        check.call("POST", "/v1/channels/c/test", status=tested)
+        check.call("DELETE", "/v1/channels/c", status=deleted)
     check.call("GET", "/v1/sso")
     check.call("DELETE", "/v1/sso", status=204)
     check.call("GET", "/v1/sso/login")
@@ -1107,6 +1114,7 @@ NEVER_HERE = {
        for path in ("/v1/token-changes", "/v1/audit-copies")},
     **{key: "needs an identity provider, which tests/api/sso_test.py has" for key in (
         ("patch", "/v1/sso", "200"), ("post", "/v1/sso/login", "200"), ("post", "/v1/sso/session", "201"), ("post", "/v1/sso/session", "403"))},
+    ("post", "/v1/channels/{channel}/test", "204"): "needs a server, which tests/cluster/notify_test.py has",
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     ("patch", "/v1/targets/{target}", "409"): "needs another change at the same moment",
     ("put", "/v1/imports/{import}/data", "507"): "tests/backup/image_test.py fills a pool with an import",

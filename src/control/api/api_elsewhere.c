@@ -9,6 +9,7 @@
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
 #include "control/api/route.h"
+#include "control/api/notify/notify.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
 #include "base/wording.h"
@@ -543,6 +544,8 @@ bool api_is_node(void *ctx, const struct uuid *id)
 uint32_t api_answer(void *ctx, const char *text, size_t len_bytes, struct text *answer)
 {
 	struct api *api = ctx;
+	if (outage_answer(api, text, len_bytes, answer))
+		return 200;
 	const char *question = node_question(api->node, text, len_bytes);
 	return question_answer(api, question, question ? len_bytes - (size_t)(question - text) : 0, answer);
 }
@@ -551,6 +554,8 @@ uint32_t api_answer(void *ctx, const char *text, size_t len_bytes, struct text *
 uint32_t api_answer_unproven(void *ctx, const char *text, size_t len_bytes, struct text *answer)
 {
 	struct api *api = ctx;
+	if (outage_answer(api, text, len_bytes, answer))
+		return 200;
 	const char *question = node_question(api->node, text, len_bytes);
 	return answer_up_to(api, API_OPERATE, question, question ? len_bytes - (size_t)(question - text) : 0,
 			    answer);

@@ -4,6 +4,7 @@ openapi = custom_target('openapi', input: '../../../docs/openapi.json', output: 
 api_lib = static_library('api', openapi,
   'api.c', 'api_attach_role.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_releases.c',
   'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c', 'audit_trail.c', 'cluster_events.c', 'routes_jobs.c', 'token_sharing.c',
+  'notify/causes.c', 'notify/compose.c', 'notify/notifier.c', 'notify/outage.c', 'notify/outbox.c', 'notify/routes_notify.c',
   'sso/jwt.c', 'sso/login.c', 'sso/provider.c', 'sso/routes_sso.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c', 'health/exposure.c', 'health/machine.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
@@ -35,8 +36,10 @@ api_double_dep = declare_dependency(
   dependencies: [api_dep, host_dep])
 test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_double_dep]), suite: 'unit')
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
+test('messages', executable('messages_test', 'notify/messages_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 if fuzzing
   executable('tokens_fuzz', 'tokens_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
+  executable('messages_fuzz', 'notify/messages_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('jwt_fuzz', 'sso/jwt_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('report_fuzz', 'health/report_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('api_fuzz', 'api_fuzz.c', dependencies: api_double_dep, link_args: '-fsanitize=fuzzer')

@@ -98,6 +98,7 @@ struct api {
 	struct scrubs *scrubs;
 	struct freezes *freezes;
 	struct trims *trims;
+	struct notifier *notifier;   /* NULL: it was not started */
 	struct primaries *primaries; /* NULL: it was not started */
 	struct events *events;
 	struct sso *sso;     /* NULL: it was not started */

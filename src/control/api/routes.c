@@ -18,6 +18,7 @@
 #include "control/api/routes_share.h"
 #include "control/api/routes_trash.h"
 #include "control/api/routes_usage.h"
+#include "control/api/notify/notify.h"
 #include "control/api/sso/sso.h"
 #include "control/record/pool_ref.h"
 #include "control/record/record.h"
@@ -631,6 +632,14 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/session", session_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/session", session_create, API_ADMIN, .also_permits = caller_has_login_link, .statuses = "201"},
 	{"DELETE", "/v1/session", session_delete, API_ADMIN, .also_permits = caller_has_session, .statuses = "204"},
+
+	{"GET",    "/v1/channels", channels_list, API_READ, .statuses = "200"},
+	{"PUT",    "/v1/channels/{channel}", channel_put, API_ADMIN,
+	 .body = {{"url", FIELD_LONG_TEXT, true}, {"kind", FIELD_TEXT, false}, {"from", FIELD_TEXT, false}, {"to", FIELD_TEXT, false},
+		  {"user", FIELD_TEXT, false}, {"password", FIELD_LONG_TEXT, false}, {"ca", FIELD_LONG_TEXT, false}, {"delay_s", FIELD_BYTES, false},
+		  {"owner", FIELD_TEXT, false}, {"replace", FIELD_BOOL, false}}, .statuses = "200 201 409"},
+	{"DELETE", "/v1/channels/{channel}", channel_delete, API_ADMIN, .statuses = "204 404"},
+	{"POST",   "/v1/channels/{channel}/test", channel_test_post, API_ADMIN, .statuses = "204 404 409"},
 
 	{"GET",    "/v1/sso", sso_get, API_ADMIN, .statuses = "200"},
 	{"PATCH",  "/v1/sso", sso_patch, API_ADMIN,

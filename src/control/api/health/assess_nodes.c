@@ -189,6 +189,9 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 		js_set_text(shown, "limit_reached", limit);
 		js_set_bool(shown, "is_cut_off", f.is_cut_off);
 		js_set(shown, "delays", delays);
+		struct js *certificates = node->is_this ? show_certificates(n) : js_array();
+		js_push_all(certificates, js_get(elsewhere_answer(s->nodes, &node->id), "certificates"));
+		js_set(shown, "certificates", certificates);
 		js_set(shown, "exposures", exposures_of(s, &node->id));
 		js_set_text(shown, "master_key_error", report.master_key_error);
 		summary_set(shown, summary);

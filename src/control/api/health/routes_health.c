@@ -5,6 +5,7 @@
 #include "control/api/health/census.h"
 #include "control/api/health/exposure.h"
 #include "control/api/health/machine.h"
+#include "control/api/notify/notify.h"
 #include "control/api/routes_caps.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
@@ -92,6 +93,7 @@ int health_report_get(struct call *c)
 	js_set(c->result, "metastore_members", show_metastore_members(c->api->node));
 	js_set(c->result, "exposures", exposures_own(c->api));
 	js_set(c->result, "master_keys", master_keys_report(c->api->node));
+	js_set(c->result, "certificates", show_certificates(c->api->node));
 	machine_report(c->api->node, c->result);
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
@@ -595,6 +597,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	struct js *schedules = show_failing_schedules(c->api);
 	backup_problems_find(&census.backups, c->api);
 	census.needs_attention |= js_length(schedules) > 0 || census.backups.count > 0;
+	struct js *channels = show_failing_channels(c->api);
+	census.needs_attention |= js_length(channels) > 0;
 	struct js *members = show_metastore_members(c->api->node);
 	for (size_t i = 0; i < js_length(members); i++)
 		census.needs_attention |= !js_true(js_get(js_at(members, i), "answers"));
@@ -610,6 +614,7 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "problems", problems);
 	js_set(o, "causes", census.causes);
 	js_set(o, "failing_schedules", schedules);
+	js_set(o, "failing_channels", channels);
 	js_set_u64(o, "backup_problem_count", census.backups.count);
 	js_set(o, "backup_problems", census.backups.list);
 	js_set_u64(o, "import_count", census.import_count);

@@ -1,0 +1,26 @@
+/* messages_fuzz.c: any report, record and outbox gives a bounded queue, and a message with only its own headers. */
+#include "control/api/notify/messages.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
+{
+	struct js *input = js_load((const char *)data, len_bytes), *timers = NULL;
+	struct js *causes = causes_find(input, input);
+	struct js *first = outbox_plan(input, &timers, &(struct outbox_look){causes, "c", 1, 1, 1});
+	struct js *second = outbox_plan(first, &timers, &(struct outbox_look){causes, "c", 1, 2, 2});
+	struct message m = message_compose(input, document_text(input, "name"), second);
+	size_t headers = 0;
+	for (const char *p = text_get(&m.headers); *p; p++)
+		headers += p[0] == '\n' && p[1] != ' ';
+	assert(headers <= (document_is(input, "kind", "smtp") ? 7 : 3));
+	assert(js_length(js_get(second, "queue")) <= OUTBOX_QUEUE_MAX);
+	text_free(&m.headers);
+	text_free(&m.body);
+	js_free(second);
+	js_free(first);
+	js_free(causes);
+	js_free(timers);
+	js_free(input);
+	return 0;
+}

@@ -1,0 +1,117 @@
+/* messages_test.c: which messages a history of health gives, second by second. */
+#include "control/api/notify/messages.h"
+
+#include "base/test.h"
+
+#define WELL	     "{}"
+#define NODE(health) "'nodes':[{'id':'1','name':'a','address':'tcp:192.0.2.1:4420','health':'" health "'}]"
+#define POOL	     "'pools':[{'node_id':'1','node':'a','name':'p','health':'unavailable'}]"
+#define DOWN	     "{" NODE("unavailable") "," POOL ",'metastore_members':[{'endpoint':'https://192.0.2.1:4423'}]}"
+
+struct story {
+	struct js *outbox, *timers;
+	uint64_t now_ns;
+};
+
+static struct js *parsed(const char *quoted)
+{
+	char *text = mem_strdup(quoted);
+	for (char *p = strchr(text, '\''); p; p = strchr(p, '\''))
+		*p = '"';
+	struct js *value = js_load(text, strlen(text));
+	free(text);
+	CHECK(value);
+	return value;
+}
+
+/* With a delay of 10 s. Returns the number of events so far. */
+static uint64_t live(struct story *s, const char *health_text, unsigned seconds)
+{
+	struct js *health = parsed(health_text), *causes = causes_find(health, NULL);
+	while (seconds--) {
+		s->now_ns += NS_PER_S;
+		struct js *next =
+			outbox_plan(s->outbox, &s->timers,
+				    &(struct outbox_look){causes, "c", 10 * NS_PER_S, s->now_ns, s->now_ns});
+		js_free(s->outbox);
+		s->outbox = next;
+	}
+	js_free(causes);
+	js_free(health);
+	return document_u64(s->outbox, "serial");
+}
+
+static void story_end(struct story *s)
+{
+	js_free(s->outbox);
+	js_free(s->timers);
+}
+
+TEST(a_node_with_its_pool_and_etcd_member_is_one_cause_and_a_blip_is_none)
+{
+	struct story s = {0};
+	live(&s, DOWN, 9);
+	CHECK(live(&s, WELL, 30) == 0);
+	CHECK(live(&s, DOWN, 9) == 0);
+	CHECK(live(&s, DOWN, 100) == 1);
+	CHECK(live(&s, "{'causes':[{'node':'a','volume_counts':{'unavailable':1}}]," NODE("unavailable") "}",
+		   50) == 2);
+	CHECK(live(&s, DOWN, 50) == 2);
+	CHECK(live(&s, WELL, 100) == 3);
+	story_end(&s);
+}
+
+TEST(a_cause_that_flaps_stays_open)
+{
+	struct story fast = {0}, slow = {0};
+	for (int i = 0; i < 50; i++) {
+		live(&fast, DOWN, 3);
+		live(&fast, WELL, 3);
+		live(&slow, DOWN, 15);
+		live(&slow, WELL, 15);
+	}
+	CHECK(live(&fast, WELL, 100) == 2);
+	CHECK(live(&slow, WELL, 100) == 4);
+	story_end(&fast);
+	story_end(&slow);
+}
+
+TEST(a_dead_disk_is_not_resolved_by_the_loss_of_its_node)
+{
+	struct story s = {0};
+	CHECK(live(&s, "{" NODE("degraded") "," POOL "}", 20) == 1);
+	CHECK(live(&s, DOWN, 100) == 2);
+	CHECK(live(&s, WELL, 20) == 4);
+	story_end(&s);
+}
+
+TEST(a_full_queue_drops_its_oldest_events_and_counts_them)
+{
+	struct story s = {0};
+	for (int i = 0; i < 40; i++) {
+		char *health = mem_printf("{'failing_schedules':[{'name':'s%d'}]}", i);
+		live(&s, health, 12);
+		free(health);
+	}
+	CHECK(live(&s, WELL, 12) == 80);
+	CHECK(js_length(js_get(s.outbox, "queue")) == OUTBOX_QUEUE_MAX);
+	CHECK(document_u64(s.outbox, "dropped") == 80 - OUTBOX_QUEUE_MAX);
+	story_end(&s);
+}
+
+TEST(a_name_stays_text_in_every_format)
+{
+	struct story s = {0};
+	CHECK(live(&s, "{'failing_schedules':[{'name':'x\\r\\nBcc: y\\r\\n.\\r\\n<!channel>'}]}", 12) == 1);
+	struct js *channels = parsed("[{'kind':'slack'},{'kind':'ntfy'},{'kind':'smtp'},{'kind':'webhook'}]");
+	for (size_t i = 0; i < js_length(channels); i++) {
+		struct message m = message_compose(js_at(channels, i), "<c>\r\nBcc: z", s.outbox);
+		CHECK(!strstr(text_get(&m.headers), "\nBcc") && !strstr(text_get(&m.body), "\n."));
+		CHECK(i ||
+		      (!strchr(text_get(&m.body), '<') && strstr(text_get(&m.body), "&lt;!channel&gt;")));
+		text_free(&m.headers);
+		text_free(&m.body);
+	}
+	js_free(channels);
+	story_end(&s);
+}

@@ -1,0 +1,89 @@
+/*
+ * notify.h: tells people when the cluster needs them.
+ *
+ *     channel/NAME    {"id", "version", "kind", "from", "to", "user", "ca", "delay_s", "owner", "credentials", "passphrase"}
+ *     outbox/NAME     an outbox of messages.h, and the channel's "id"
+ *
+ * "credentials" is the URL and "passphrase" the password, so that both are wrapped as a target's are (volume/target_secrets.h).
+ *
+ * The leader sends. It stores an event before it sends it, and removes it afterwards, so only a failure between the two repeats one.
+ *
+ * Each node has a copy of the channels and of its peers' addresses in its data directory. While no node has the metastore, the running one
+ * with the lowest id says so, through outboxes in that file. The copy also puts back what a new or restored metastore lacks. So that it does
+ * not undo a removal, that leaves a record with only a "version".
+ *
+ *   which reactor     the node's, on a big stack
+ */
+#ifndef OXBOW_CONTROL_API_NOTIFY_NOTIFY_H
+#define OXBOW_CONTROL_API_NOTIFY_NOTIFY_H
+
+#include "control/api/notify/messages.h"
+#include "control/api/route.h"
+
+#define CHANNELS_MAX	    16u
+#define CHANNEL_RECORDS_MAX 256u /* including removed channels */
+#define CHANNEL_DELAY_S	    60u
+#define CHANNEL_DELAY_MAX_S 86400u
+
+struct delivery {
+	const char *url, *user, *password, *ca, *from, *to; /* "": none. With `to`, it is a mail */
+	struct message message;				    /* without a body, it is a GET */
+	char error[200]; /* "": it was accepted. Has no part of the URL or the answer */
+};
+
+/* All suspend. */
+struct notify_platform {
+	void (*deliver)(struct delivery *d);
+	/* As state_load and state_save of struct node_platform, for the file of that name. */
+	int (*load)(const char *name, char **text);
+	int (*save)(const char *name, const char *text);
+};
+
+struct notifier {
+	const struct notify_platform *platform;
+	struct js *
+		copy; /* {"cluster", "channels": [{"name", "record"}], "peers": [{"id", "name", "address"}]} */
+	struct js *outboxes; /* about the metastore, by channel id */
+	struct js *saved;    /* both, as the file has them */
+	struct js *memory;   /* by channel id: timers and retries */
+	uint32_t tests;	     /* under way */
+	bool is_unsaved;
+};
+
+static inline bool channel_exists(const struct js *record)
+{
+	return *document_text(record, "kind") != '\0';
+}
+
+/* ---- notifier.c ---- */
+
+/* Runs until the process ends. Does not suspend. */
+void notifier_start(struct api *api, const struct notify_platform *platform);
+/* Sends the outbox's queue now. Suspends. */
+OX_CHECKED int channel_send(struct api *api, const struct js *record, const struct js *outbox,
+			    struct node_why *why);
+/* The one in the metastore, or NULL. Good until the caller suspends. */
+struct js *channel_outbox(const struct node *n, const char *name, const struct js *record);
+
+/* ---- outage.c ---- */
+
+/* [{"name", "record"}], including removed ones: the metastore's, or else the copy's. For js_free(). Does not suspend. */
+struct js *channels_known(const struct api *api);
+/* These suspend. */
+void notifier_load(struct notifier *t);
+void notifier_save(struct notifier *t);
+void notifier_copy_update(struct api *api);
+/* The metastore's outage, if there is one and this node is to tell of it; else no cause. Suspends. */
+struct js *outage_causes(struct api *api);
+/* Answers another node's question about that; false if `text` is another one. It needs no key, which a node has only from the metastore. */
+bool outage_answer(const struct api *api, const char *text, size_t len_bytes, struct text *answer);
+
+/* ---- routes_notify.c ---- */
+
+int channels_list(struct call *c);
+int channel_put(struct call *c);
+int channel_delete(struct call *c);
+int channel_test_post(struct call *c);
+struct js *show_failing_channels(const struct api *api);
+
+#endif

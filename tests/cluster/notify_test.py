@@ -1,0 +1,297 @@
+#!/usr/bin/python3
+"""Notifications from real daemons to HTTP and SMTP servers on loopback.
+
+tests/cluster/notify_test.py [NAME ...]
+"""
+
+import base64
+import contextlib
+import email
+import email.policy
+import http.server
+import json
+import os
+import pathlib
+import socketserver
+import ssl
+import sys
+import tarfile
+import threading
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import encryption  # noqa: E402
+import harness  # noqa: E402
+from etcd import certificate, etcd_running  # noqa: E402
+from harness import expect, wait_until  # noqa: E402
+
+SECRET = "zq7hush"
+os.environ["no_proxy"] = "*"
+
+
+class Hook(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        name, body = self.path.split("/")[-1], self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        is_broken = name in self.server.broken
+        if not is_broken:
+            self.server.got.append((name, self.headers, body))
+        self.send_response(500 if is_broken else 200)
+        self.end_headers()
+        self.wfile.write(self.path.encode())
+
+    def do_GET(self):
+        self.do_POST()
+
+    def log_message(self, *_):
+        pass
+
+
+class Mail(socketserver.BaseRequestHandler):
+    def handle(self):
+        with contextlib.suppress(OSError):
+            self.request.sendall(b"220 test\r\n")
+            self.converse(self.request, self.server.tls)
+
+    def converse(self, peer, tls):
+        lines, envelope = peer.makefile("rb"), []
+        for line in lines:
+            reply = b"250 ok"
+            if line.startswith(b"EHLO"):
+                reply = b"250-test\r\n" + (b"250-STARTTLS\r\n" if tls else b"") + b"250 AUTH PLAIN"
+            elif line.startswith(b"STARTTLS"):
+                peer.sendall(b"220 go\r\n")
+                self.converse(tls.wrap_socket(peer, server_side=True), None)
+                return
+            elif line.startswith(b"AUTH"):
+                peer.sendall(b"334 \r\n")
+                envelope.append(base64.b64decode(lines.readline()))
+                reply = b"235 ok"
+            elif line.startswith(b"DATA"):
+                peer.sendall(b"354 go\r\n")
+                text = b"".join(iter(lines.__next__, b".\r\n"))
+                self.server.got.append((envelope, email.message_from_bytes(text, policy=email.policy.strict)))
+            elif not line.startswith(b"QUIT"):
+                envelope.append(line.strip())
+            peer.sendall(reply + b"\r\n")
+
+
+class Server(socketserver.ThreadingTCPServer):
+    daemon_threads = True
+
+    def __init__(self, handler):
+        super().__init__(("127.0.0.1", 0), handler)
+        self.got, self.broken, self.tls, self.address = [], set(), None, f"127.0.0.1:{self.server_address[1]}"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def url(self, name):
+        return f"http://{self.address}/{SECRET}/{name}"
+
+    def add(self, node, name, *options, delay="1s"):
+        node.oxbow("notify", "add", name, self.url(name), "--delay", delay, *options)
+
+    def of(self, name):
+        return [request[1:] for request in self.got if request[0] == name]
+
+    def events(self, name="hook"):
+        return [event for _, body in self.of(name) for event in json.loads(body)["events"]]
+
+    def story(self, name="hook"):
+        return [f"{event['state']} {event['cause']}" for event in self.events(name)]
+
+    def wait(self, line, name="hook"):
+        wait_until(lambda: line in self.story(name), f"'{line}' at {name}", 90, 0.05)
+
+
+def channels(node):
+    return {channel["name"]: channel for channel in node.api.call("GET", "/v1/channels")["channels"]}
+
+
+def copy_of(node):
+    path = pathlib.Path(node.data_dir, "notifications.json")
+    return path.read_text() if path.exists() else ""
+
+
+def leader_of(nodes):
+    def leaders():
+        return [node for node in nodes if any(n["leads"] and n["is_this"] for n in node.api.nodes())]
+
+    return wait_until(leaders, "a leader", 60, 0.1)[0]
+
+
+def each_format_arrives_and_a_password_is_mailed_only_through_tls():
+    name = "<!here>&ü"
+    with (harness.scratch_dir() as directory, Server(Hook) as web, Server(Mail) as mail,
+          harness.running_daemon(directory, "--node", name) as node):
+        password = pathlib.Path(directory, "password")
+        password.write_text(SECRET + "\n")
+        for kind in ("webhook", "slack", "ntfy"):
+            web.add(node, kind, "--kind", kind, "--password-file", password, delay="1h")
+            node.cli("notify", "test", kind)
+        expect(web.story("webhook") == ["test test"], web.got)
+        expect(json.loads(web.of("slack")[0][1])["text"].startswith("[Oxbow &lt;!here&gt;&amp;ü] test"), web.got)
+        headers = web.of("ntfy")[0][0]
+        title = email.policy.strict.header_factory("Title", headers["Title"])
+        expect(title == f"[Oxbow {name}] test: this channel works" and headers["Authorization"] == f"Bearer {SECRET}", headers)
+
+        add = ("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--to=b@a.test", "--to=c@a.test", "--delay", "1h")
+        login = ("--user", "u", "--password-file", password, "--replace")
+        node.cli(*add)
+        node.cli(*add)
+        node.cli("notify", "test", "mail")
+        envelope, message = mail.got.pop()
+        expect(envelope == [b"MAIL FROM:<o@a.test>", b"RCPT TO:<b@a.test>", b"RCPT TO:<c@a.test>"], envelope)
+        expect(message["Subject"] == title and message["Date"].datetime and "this channel works" in message.get_content(), message)
+        node.refuses("--replace", *add, "--to", "d@a.test")
+        node.cli(*add, *login)
+        node.refuses("no STARTTLS", "notify", "test", "mail")
+        mail.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        mail.tls.load_cert_chain(certificate(directory, "mail"))
+        node.refuses("certificate", "notify", "test", "mail")
+        node.cli(*add, *login, "--server-ca", f"{directory}/mail.crt")
+        node.cli("notify", "test", "mail")
+        expect([envelope[0] for envelope, _ in mail.got] == [f"\0u\0{SECRET}".encode()], mail.got)
+
+        good = {"url": f"smtp://{mail.address}", "from": "o@a.test", "to": "b@a.test"}
+        for body in ({"url": f"file://{directory}/{SECRET}"}, {"url": web.url("x\r\nA:b")}, {"url": "http://"}, {**good, "delay_s": 0},
+                     {"url": web.url("x"), "password": f"{SECRET}\r\nA: b"}, {**good, "to": "b@a.test>\r\nDATA"}, {**good, "kind": "ntfy"}):
+            said = str(harness.refusal(node.api.call, "PUT", "/v1/channels/bad", body))
+            expect(said.startswith("400") and SECRET not in said, said)
+
+
+def a_failing_channel_shows_and_is_retried_and_no_secret_is_readable():
+    with (harness.scratch_dir() as directory, Server(Hook) as web,
+          harness.running(encryption.keyed_node(directory, 0, tcp_api=True)) as node):
+        web.broken = {"ping", "hook"}
+        web.add(node, "hook")
+        web.add(node, "ping", "--kind", "ping")
+        wait_until(lambda: channels(node)["hook"]["error"], "a failure", 60, 0.1)
+        said = node.text("status", "--check", status=1) + node.text("notify", "test", "hook", status=1)
+        expect("channel hook is failing" in said and "status 500" in said, said)
+        node.cli("support", f"{directory}/bundle.tar.gz")
+        with tarfile.open(f"{directory}/bundle.tar.gz") as bundle:
+            said += str([bundle.extractfile(member).read() for member in bundle if member.isfile()])
+        said += str([path.read_bytes() for path in pathlib.Path(directory).glob("metastore.db*")])
+        expect(SECRET not in said + node.text("audit") + node.log_text() + str(channels(node)) + copy_of(node), "the URL is readable")
+        expect(not os.stat(f"{node.data_dir}/notifications.json").st_mode & 0o077, "others can read the copy")
+        expect(node.ask("POST", "/v1/channels/hook/test", node.token("t", "operate"))[0] == 403, "an operator can send")
+
+        encryption.keys_put(encryption.key_file(node), encryption.NEW, encryption.OLD)
+        node.cli("key", "rotate")
+        encryption.keys_put(encryption.key_file(node), encryption.NEW)
+        node.restart()
+        web.broken = set()
+        web.wait("resolved channel/ping")
+        expect([line for line in web.story() if "channel/" in line] == ["problem channel/ping", "resolved channel/ping"], web.story())
+        wait_until(lambda: node.cli("status", "--check", status=None).returncode == 0, "a passing status", 60, 0.2)
+
+
+def a_lost_metastore_gets_its_channels_back_but_not_a_removed_one():
+    with harness.scratch_dir() as directory, Server(Hook) as web, harness.running(clusters.Node(directory, 0)) as node:
+        web.add(node, "gone", delay="1h")
+        wait_until(lambda: '"gone"' in copy_of(node), "the copy")
+        stale = copy_of(node)
+        node.cli("notify", "remove", "gone")
+        node.kill()
+        pathlib.Path(node.data_dir, "notifications.json").write_text(stale)
+        node.start()
+        web.add(node, "hook", delay="1h")
+        wait_until(lambda: '"hook"' in copy_of(node), "the copy")
+        clusters.metastore_lose(directory, [node])
+        node.start()
+        wait_until(lambda: node.logged("notify.restored"), "the channel's return")
+        node.cli("notify", "test", "hook")
+        expect(list(channels(node)) == ["hook"] and web.story() == ["test test"], channels(node))
+
+
+def a_restored_metastore_does_not_undo_a_change_and_a_pool_is_one_cause():
+    with harness.scratch_dir() as directory, Server(Hook) as web, harness.running(clusters.Node(directory, 0)) as node:
+        node.pool_make(harness.GIB)
+        for name in "ab":
+            node.api.volume_create(name, harness.MIB)
+        node.cli("notify", "add", "hook", web.url("old"), "--delay", "1h")
+        node.kill()
+        backup = {path: path.read_bytes() for path in pathlib.Path(directory).glob("metastore.db*")}
+        node.start()
+        web.add(node, "hook", "--replace", delay="4s")
+        wait_until(lambda: web.url("hook") in copy_of(node), "the copy")
+        clusters.metastore_lose(directory, [node])
+        for path, content in backup.items():
+            path.write_bytes(content)
+        os.rename(node.pool_path, f"{directory}/unplugged")
+        node.process = node.spawn()
+        web.wait("problem pool/n0/p0")
+        os.rename(f"{directory}/unplugged", node.pool_path)
+        web.wait("resolved pool/n0/p0")
+        expect(len(web.story()) == 2, web.events())
+
+
+def the_death_of_the_leader_is_one_message_and_stops_the_pings():
+    with Server(Hook) as web, clusters.cluster(options=("--fail-over", "4"), alive=True) as (_, nodes):
+        for name in "abc":
+            nodes[0].oxbow("volume", "create", name, "--size", "8M", "--replicas", "3")
+        web.add(nodes[1], "hook", delay="8s")
+        web.add(nodes[1], "ping", "--kind", "ping")
+        wait_until(lambda: len(web.of("ping")) > 1, "pings")
+        dead = leader_of(nodes)
+        others = [node for node in nodes if node is not dead]
+        dead.kill()
+        web.wait(f"problem node/{dead.name}")
+        wait_until(lambda: not channels(others[0])["hook"]["queued_count"], "the record of the delivery")
+        expect("volumes affected: 3" in web.events()[0]["message"] and "oxbow node forget" in web.events()[0]["hint"], web.events())
+        pings = len(web.of("ping"))
+        leader_of(others).restart()
+        web.add(others[0], "later", delay="10s")  # by the time that this one is told, a repetition would have come
+        web.wait(f"problem node/{dead.name}", "later")
+        expect(len(web.of("ping")) == pings, "pings during a problem")
+        dead.start()
+        web.wait(f"resolved node/{dead.name}", "later")
+        expect(web.story() == [f"problem node/{dead.name}", f"resolved node/{dead.name}"], web.events())
+        wait_until(lambda: len(web.of("ping")) > pings, "pings")
+
+
+def an_outage_of_etcd_is_one_message_also_across_restarts():
+    with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
+        def restart_all():
+            clusters.kill_all(nodes)
+            for node in nodes:
+                node.process = node.spawn()
+
+        def story(name):
+            return [line for line in web.story(name) if "certificate/" not in line]  # etcd's has 30 days left
+
+        for restarts_first in (False, True):
+            early, late = f"early-{restarts_first}", f"late-{restarts_first}"
+            web.add(nodes[0], early, delay="6s")
+            web.add(nodes[0], late, delay="12s")
+            wait_until(lambda late=late: all(late in copy_of(node) for node in nodes), "the copies")
+            etcd.members[0].kill()
+            if restarts_first:
+                restart_all()
+            web.wait("problem metastore", early)
+            if not restarts_first:
+                wait_until(lambda: any('"critical"' in copy_of(node) for node in nodes), "the record of the delivery")
+                restart_all()
+            web.wait("problem metastore", late)
+            nodes[1].cli("notify", "test", early)
+            etcd.start()
+            web.wait("resolved metastore", late)
+            expect(story(early) == ["problem metastore", "test test", "resolved metastore"], web.events(early))
+            expect(story(late) == ["problem metastore", "resolved metastore"], web.events(late))
+
+
+TESTS = (
+    each_format_arrives_and_a_password_is_mailed_only_through_tls,
+    a_failing_channel_shows_and_is_retried_and_no_secret_is_readable,
+    a_lost_metastore_gets_its_channels_back_but_not_a_removed_one,
+    a_restored_metastore_does_not_undo_a_change_and_a_pool_is_one_cause,
+    the_death_of_the_leader_is_one_message_and_stops_the_pings,
+    an_outage_of_etcd_is_one_message_also_across_restarts,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
