@@ -9,6 +9,7 @@ import { Audit } from "./pages/audit";
 import { Events } from "./pages/events";
 import { JobsPage } from "./pages/jobs";
 import { Nodes } from "./pages/nodes";
+import { Notifications } from "./pages/notifications";
 import { Overview } from "./pages/overview";
 import { Protection } from "./pages/protection";
 import { Settings } from "./pages/settings";
@@ -33,6 +34,7 @@ function Page({ place }: { place: Place }) {
   const View = PAGES.find(({ path }) => path === place.page)?.View;
   if (place.page === "volumes" && place.id) return <VolumePage key={place.id} place={place} id={place.id} />;
   if (place.page === "events" && place.id === "audit") return <Audit place={place} />;
+  if (place.page === "settings" && place.id === "notifications") return <Notifications />;
   return View ? <View place={place} /> : <PageHead title="No such page" about={<a href="#/">Go to the overview</a>} />;
 }
 

@@ -214,6 +214,11 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
         <p>{sentence(problem.hint)}</p>
       </Problem>
     )),
+    ...(health.failing_channels ?? []).map((channel) => (
+      <Problem tone="warn" title={channel.message} href="#/settings/notifications">
+        <p>{sentence(channel.hint)}</p>
+      </Problem>
+    )),
     ...(health.at_snapshot_cap ?? []).map((volume) => (
       <Problem tone="warn" title={volume.message} href={`#/volumes/${volume.id}`}>
         <p>{sentence(volume.hint)}</p>

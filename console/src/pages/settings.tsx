@@ -28,6 +28,10 @@ export function Settings() {
               <dd>{automatic_replicas ? "a replica on each node, up to 3" : default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
               <dt>Rebalancing</dt>
               <dd>{rebalance === false ? "only on request" : "automatic"}</dd>
+              <dt>Notifications</dt>
+              <dd>
+                <a href="#/settings/notifications">Channels for web hooks and mail</a>
+              </dd>
               <dt>Trash</dt>
               <dd>{now?.has_trash ? `keeps deleted volumes for ${duration(now.trash_s ?? 0)}` : "off"}</dd>
               <dt>Scrubs</dt>

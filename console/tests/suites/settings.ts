@@ -1,5 +1,8 @@
 // The cluster's settings and tokens.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import type { Schemas } from "../../src/api";
 import { until } from "../cluster";
@@ -33,6 +36,23 @@ export const tests: Tests = {
     await go(operator, "settings", "New volumes");
     assert.deepEqual(await actionsOn(operator), []);
     assert.equal(await operator.getByText("API tokens").count(), 0);
+  },
+
+  async "a notification channel is added, tested and removed"({ nodes: [a], visit }) {
+    const paths: (string | undefined)[] = [];
+    const server = createServer((request, response) => response.end(String(paths.push(request.url))));
+    await once(server.listen(0, "127.0.0.1").unref(), "listening");
+    const page = await visit(await a.link());
+    await go(page, "settings", "New volumes");
+    await page.getByRole("link", { name: "Channels for web hooks and mail" }).click();
+    await act(page, ["Add channel"], { Name: "ops", URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}/hush`, Delay: "1h" });
+    await act(page, ["Test ops"]);
+    assert.deepEqual(paths, ["/hush"]);
+    await inspect(page, "notifications");
+    await openAction(page, ["Remove ops"]);
+    await submit(page, "ops");
+    await page.getByText("There are no channels").waitFor();
+    server.close();
   },
 
   async "a token is replaced, and a session is revoked"({ nodes: [a], visit }) {

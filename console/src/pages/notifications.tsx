@@ -1,0 +1,67 @@
+// Where the cluster reports its problems.
+import { KINDS, addChannel, removeChannel, testChannel } from "../actions/channels";
+import { type Schemas, source } from "../api";
+import { byName } from "../cluster";
+import { duration } from "../format";
+import { useLive } from "../live";
+import { Badge, Card, Empty, Loaded, PageHead, Table } from "../parts/basics";
+import { ActionButton } from "../parts/dialog";
+
+function Row({ channel }: { channel: Schemas["Channel"] }) {
+  return (
+    <tr>
+      <td class="lead">
+        <strong>{channel.name}</strong> {channel.owner && <span class="tag">{channel.owner}</span>}
+        {channel.to && <small>{channel.to}</small>}
+      </td>
+      <td data-label="Kind">{KINDS.find(([kind]) => kind === channel.kind)?.[1] ?? channel.kind}</td>
+      <td data-label="State">
+        <Badge tone={channel.error ? "bad" : "good"}>{channel.state}</Badge>
+        {channel.error && <small>{channel.error}</small>}
+      </td>
+      <td data-label="Delay">{duration(channel.delay_s)}</td>
+      <td data-label="Queued">{channel.queued_count}</td>
+      <td class="actions">
+        <div class="buttons">
+          <ActionButton role="admin" label={`Test ${channel.name}`} opens={() => testChannel(channel)}>
+            Test
+          </ActionButton>
+          <ActionButton role="admin" look="risky" label={`Remove ${channel.name}`} opens={() => removeChannel(channel)}>
+            Remove
+          </ActionButton>
+        </div>
+      </td>
+    </tr>
+  );
+}
+
+export function Notifications() {
+  const list = useLive(source("/v1/channels", {}), 10_000);
+  const add = (
+    <ActionButton role="admin" opens={addChannel}>
+      Add channel
+    </ActionButton>
+  );
+  return (
+    <>
+      <PageHead title="Notifications" about="One message when a problem begins, and one when it ends." />
+      <Card title="Channels" tools={add}>
+        <Loaded from={list}>
+          {({ channels }) =>
+            channels.length ? (
+              <Table label="Channels" head={["Name", "Kind", "State", "Delay", "Queued", "Actions"]}>
+                {channels.toSorted(byName).map((channel) => (
+                  <Row key={channel.name} channel={channel} />
+                ))}
+              </Table>
+            ) : (
+              <Empty icon="events" title="There are no channels">
+                Add one to hear of a dead disk or a failed backup.
+              </Empty>
+            )
+          }
+        </Loaded>
+      </Card>
+    </>
+  );
+}
