@@ -89,15 +89,35 @@ static void claim_follow(struct pass *p, const struct js *volume, const struct j
  * The pod oxbow-backups stores and deletes the chart's schedules, but a revision without targets and schedules has no such pod. Its ConfigMap
  * says so. That is read after the schedules and from no cache, so that those of a newer revision are safe. An uninstall deletes none.
  */
-static void chart_schedules_prune(struct pass *p, const struct js *schedules)
+static bool chart_has_none(struct pass *p, const char *count_field)
 {
-	if (!js_length(schedules))
-		return;
 	const char *path = pass_text(
 		p, "/api/v1/namespaces/%s/configmaps?fieldSelector=metadata.name%%3Doxbow-schedules",
 		p->op->options.kube.namespace);
 	const struct js *config = js_at(js_get(pass_keep(p, kube_read_list(p->op, path)), "items"), 0);
-	if (!field_is(config, "data.count", "0"))
+	return field_is(config, count_field, "0");
+}
+
+/* The same pod stores the chart's notification channels. */
+static void chart_channels_prune(struct pass *p)
+{
+	const struct js *all = js_get(pass_keep(p, daemon_read(p->op, "/v1/channels")), "channels");
+	for (size_t i = 0; i < js_length(all) && pass_has_time(p); i++) {
+		const char *name = field_text(js_at(all, i), "name");
+		if (!field_is(js_at(all, i), "owner", "chart"))
+			continue;
+		if (!chart_has_none(p, "data.channels"))
+			return;
+		if (daemon_write(p->op, "DELETE", pass_text(p, "/v1/channels/%s", name), NULL))
+			LOG_INFO("operator.channel_deleted",
+				 "deleted a notification channel that the chart's values no longer have",
+				 F_STR("channel", name));
+	}
+}
+
+static void chart_schedules_prune(struct pass *p, const struct js *schedules)
+{
+	if (!js_length(schedules) || !chart_has_none(p, "data.count"))
 		return;
 	for (size_t i = 0; i < js_length(schedules) && pass_has_time(p); i++) {
 		const char *name = field_text(js_at(schedules, i), "name");
@@ -121,6 +141,7 @@ void schedules_reconcile(struct pass *p)
 			js_push_also(of_chart, schedule);
 	}
 	chart_schedules_prune(p, of_chart);
+	chart_channels_prune(p);
 	for (size_t i = 0; i < js_length(p->volumes); i++)
 		claim_follow(p, js_at(p->volumes, i), by_name);
 }

@@ -14,6 +14,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from backup.backup_site import PASSPHRASE, site  # noqa: E402
 from backup.s3_server import s3_running  # noqa: E402
+from cluster.notify_test import SECRET, Hook, Mail, Server, channels  # noqa: E402
 from encryption import NEW, OLD, key_id, keys_put  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
 from kubernetes import chart_test  # noqa: E402
@@ -125,6 +126,20 @@ def a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted():
             node.oxbow("target", "check", "t")
 
 
+def the_values_become_notification_channels_and_follow_their_secrets():
+    with site() as node, Server(Hook) as web, Server(Mail) as mail:
+        values = {"notifications": [{"name": "hook", "secret": "h", "delay": "1h"},
+                                    {"name": "mail", "secret": "m", "from": "o@a.test", "to": ["b@a.test", "c@a.test"], "delay": "1h"}]}
+        web.add(node, "mine", delay="1h")
+        expect("needs the key url" in applied(node, values, {}, status=1), "it does not say why")
+        said = applied(node, values, {"h": {"url": web.url("old")}, "m": {"url": f"smtp://{mail.address}\n"}})
+        expect(SECRET not in said and channels(node)["mail"]["to"] == "b@a.test,c@a.test", said)
+        values["notifications"].pop()
+        applied(node, values, {"h": {"url": web.url("new")}})
+        node.cli("notify", "test", "hook")
+        expect(set(channels(node)) == {"hook", "mine"} and web.of("new"), channels(node))
+
+
 def a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it():
     with site() as node:
         values = {"backups": {"targets": [{"name": "nas", "url": f"file://{node.folder}"}]}}
@@ -163,6 +178,7 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
 TESTS = (
     the_values_become_targets_and_schedules_and_follow_changes,
     a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted,
+    the_values_become_notification_channels_and_follow_their_secrets,
     a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it,
     the_class_and_the_folder_are_rendered_and_wrong_values_are_refused,
 )

@@ -146,6 +146,8 @@ def a_rollback_across_growth_restores_the_class_and_leaves_no_schedule_or_deploy
         subprocess.run([f"{harness.ROOT}/deploy/image/oxbow-backups", "--once"], stdout=subprocess.DEVNULL, check=True, env={
             "PATH": f"{os.path.dirname(harness.OXBOW)}:{os.environ['PATH']}", "OXBOW_SOCKET": daemon.socket, **variables})
         daemon.oxbow("schedule", "create", "mine", "--cron", "@daily", "--snapshot")
+        for owner in ("chart", "me"):
+            daemon.oxbow("notify", "add", owner, f"http://127.0.0.1:{harness.free_port()}", "--owner", owner, "--delay", "1h")
         with process(f"{directory}/operator.log", OXBOW_CSI, "--operator", f"--socket={daemon.socket}",
                      *api.flags("oxbow", api.token("oxbow", "oxbow-controller"))):
             operator_passes()
@@ -154,6 +156,7 @@ def a_rollback_across_growth_restores_the_class_and_leaves_no_schedule_or_deploy
             expect(schedules() == ["hourly", "mine"], f"{schedules()}")
             rollback(1)
             wait(lambda: schedules() == ["mine"], "the end of the newer revision's schedule")
+            wait(lambda: daemon.cli("-q", "notify", "list").stdout == "me\n", "the end of the channel that the values lack")
         expect(chart_test.replicas_of(api) == "1" and list(items(f"{APPS}/deployments")) == ["oxbow-controller"], "not revision 1")
         chart_test.run_the_job(api)
 

@@ -114,6 +114,12 @@ restore:
   # Claims that start empty all the same, as shop/cache or "ci/*".
   except: []
 
+# Where problems are reported (docs/notifications.md). Each Secret has the key url, and may have password and ca.crt.
+#   - {name: chat, secret: slack-hook}
+#   - {name: mail, secret: mail-server, from: oxbow@example.com, to: [ops@example.com], user: oxbow}
+# Also kind and delay.
+notifications: []
+
 # Holds back `kubectl drain` while a node has the last in-sync replica of a volume.
 drainProtection: true
 # A node that is being replaced gives its replicas away before its drain ends; one that is rebooted keeps them.

@@ -1,9 +1,15 @@
 {{- /*
-Backup targets and schedules live in the metastore. This pod puts them there, and again when a Secret changes. It is ready once
-all are stored. A revision that has neither has no such pod, and the operator deletes the schedules that another revision left.
+Backup targets, schedules and notification channels live in the metastore. This pod puts them there, and again when a Secret changes. It is ready once
+all are stored. A revision that has none has no such pod, and the operator deletes the schedules and channels that another revision left.
 */}}
 {{- $targets := .Values.backups.targets | default list }}
 {{- $schedules := .Values.schedules | default list }}
+{{- $channels := .Values.notifications | default list }}
+{{- $channelNames := dict }}
+{{- range $channels }}
+  {{- if hasKey $channelNames .name }}{{ fail (printf "notifications: two channels are named %s." .name) }}{{ end }}
+  {{- $_ := set $channelNames .name . }}
+{{- end }}
 {{- $names := dict }}
 {{- range $targets }}
   {{- if hasKey $names .name }}{{ fail (printf "backups.targets: two targets are named %s." .name) }}{{ end }}
@@ -53,8 +59,8 @@ all are stored. A revision that has neither has no such pod, and the operator de
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: oxbow-schedules, namespace: {{ .Release.Namespace | quote }}}
-data: {count: {{ len $schedules | quote }}}
-{{- if or $targets $schedules }}
+data: {count: {{ len $schedules | quote }}, channels: {{ len $channels | quote }}}
+{{- if or $targets $schedules $channels }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -99,6 +105,11 @@ spec:
                 {{- range $name, $body := $requests }}
                 {{ $name }} {{ toJson $body }}
                 {{- end }}
+            - name: OXBOW_CHANNELS
+              value: |
+                {{- range $channels }}
+                {{ .name }} --kind={{ .kind }} --from={{ .from }} --user={{ .user }} --delay={{ .delay | default "60s" }}{{ range .to }} --to={{ . }}{{ end }}
+                {{- end }}
           readinessProbe:
             exec: {command: [test, -e, /run/oxbow-backups/applied]}
             periodSeconds: 5
@@ -106,6 +117,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/oxbow, readOnly: true}
             - {name: state, mountPath: /run/oxbow-backups}
+            {{- range $i, $channel := $channels }}
+            - {name: channel-{{ $i }}, mountPath: /etc/oxbow-backups/.channels/{{ $channel.name }}, readOnly: true}
+            {{- end }}
             {{- range $i, $target := $targets }}
             {{- range $kind := list "credentials" "passphrase" }}
             {{- if get $target (printf "%sSecret" $kind) }}
@@ -116,6 +130,9 @@ spec:
       volumes:
         - {name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}
         - {name: state, emptyDir: {medium: Memory}}
+        {{- range $i, $channel := $channels }}
+        - {name: channel-{{ $i }}, secret: {secretName: {{ quote $channel.secret }}, defaultMode: 0400}}
+        {{- end }}
         {{- range $i, $target := $targets }}
         {{- range $kind := list "credentials" "passphrase" }}
         {{- with get $target (printf "%sSecret" $kind) }}
