@@ -2,6 +2,7 @@
 #include "base/log.h"
 
 #include "base/err.h"
+#include "base/host_mask.h"
 #include "base/text.h"
 
 #include <stdarg.h>
@@ -142,6 +143,7 @@ size_t log_format_text(const struct log_event *event, char *text, size_t size_by
 		line_char(&l, '=');
 		line_value(&l, &event->fields[i], false);
 	}
+	host_mask(text, l.used);
 	text[l.used] = '\0';
 	return l.used;
 }
@@ -161,6 +163,7 @@ size_t log_format_json(const struct log_event *event, char *text, size_t size_by
 		line_add(&l, "\":");
 		line_value(&l, &event->fields[i], true);
 	}
+	host_mask(text, l.used);
 	text[l.used] = '\0';
 	return l.used;
 }

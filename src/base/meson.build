@@ -2,7 +2,7 @@
 loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
   include_directories: inc, c_args: untraced, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
-  'address.c', 'base64.c', 'block_hash.c', 'budget.c', 'err.c', 'hist.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
+  'address.c', 'base64.c', 'block_hash.c', 'budget.c', 'err.c', 'hist.c', 'host_mask.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
   'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c', 'wording.c',
   dependencies: dependency('libxxhash', version: '>= 0.8'),
   objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, override_options: busy)
@@ -16,6 +16,7 @@ test_dep = declare_dependency(
 
 test('address', executable('address_test', 'address_test.c', dependencies: test_dep), suite: 'unit')
 test('base', executable('base_test', 'base_test.c', dependencies: test_dep), suite: 'unit')
+test('host_mask', executable('host_mask_test', 'host_mask_test.c', dependencies: test_dep), suite: 'unit')
 test('quantity', executable('quantity_test', 'quantity_test.c', dependencies: test_dep), suite: 'unit')
 test('redact', executable('redact_test', 'redact_test.c', dependencies: test_dep), suite: 'unit')
 test('secret_text', executable('secret_text_test', 'secret_text_test.c', dependencies: test_dep), suite: 'unit')

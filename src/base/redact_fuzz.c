@@ -1,6 +1,8 @@
 /* redact_fuzz.c: a secret is taken out whatever stands before and behind it. */
 #include "base/redact.h"
 
+#include "base/host_mask.h"
+
 #define SECRET "DHHC-1:00:c2VjcmV0"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);
@@ -15,6 +17,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	text_add_bytes(&in, data + (len_bytes > 0) + at, rest - at);
 	redact(text_get(&in), &out);
 	assert(strlen(text_get(&in)) < in.len_bytes || !strstr(text_get(&out), SECRET));
+	host_mask(in.data, in.len_bytes);
 	text_free(&in);
 	text_free(&out);
 	return 0;

@@ -9,9 +9,10 @@
 #include "oxbow_attach_listing.h"
 #include "oxbow_run.h"
 
-#include "cli/oxbow_verbs.h"
 #include "base/address.h"
 #include "base/err.h"
+#include "base/host_mask.h"
+#include "cli/oxbow_verbs.h"
 #include "cli/restore.h"
 #include "data/nvme/nvme_nqn.h"
 #include "host/attach/attach.h"
@@ -888,7 +889,8 @@ static void tls_explain(struct work *w, const struct attach_record *r)
 	const struct js *hosts = js_get(answer.body, "hosts");
 	for (size_t i = 0; i < js_length(hosts); i++) {
 		const struct js *h = js_at(hosts, i);
-		if (strcmp(js_path_text(h, "nqn"), r->host_nqn) != 0 || !js_true(js_get(h, "has_tls_key")))
+		if (!host_name_matches(js_path_text(h, "nqn"), r->host_nqn) ||
+		    !js_true(js_get(h, "has_tls_key")))
 			continue;
 		snprintf(a->why, sizeof(a->why), "%s requires TLS for this host", r->volume);
 		snprintf(a->hint, sizeof(a->hint),

@@ -1,6 +1,7 @@
 /* oxbow_attach_lease.c: see oxbow_attach_lease.h. */
 #include "oxbow_attach_lease.h"
 
+#include "base/host_mask.h"
 #include "base/lease_token.h"
 
 #include <limits.h>
@@ -31,6 +32,10 @@ static int node_add(struct attach *a, struct js *body)
 	if (node)
 		js_set_text(body, "node", js_path_text(node, "id"));
 	int err = answer.status == 200 ? 0 : attach_answer_failed(a, &answer);
+	if (!answer.status)
+		snprintf(a->hint, sizeof(a->hint),
+			 "a lease needs the API. Start oxbowd; or, outside the cluster, add -s "
+			 "https://NODE:4422 --ca-file FILE --token-file FILE");
 	answer_free(&answer);
 	if (err || js_get(body, "node"))
 		return err;
@@ -105,8 +110,8 @@ static bool is_revoked(struct attach *a, const struct attach_record *r, const st
 	const struct js *holders = js_path(answer.body, "lease.holders");
 	bool is_gone = lease_token_generation(token) <= js_path_u64(answer.body, "lease.generation");
 	for (size_t i = 0; i < js_length(holders); i++)
-		is_gone &= strcmp(js_path_text(js_at(holders, i), "token"), r->lease_token) != 0;
-	is_gone &= strcmp(js_path_text(answer.body, "lease.incoming.token"), r->lease_token) != 0;
+		is_gone &= !host_token_matches(js_path_text(js_at(holders, i), "token"), r->lease_token);
+	is_gone &= !host_token_matches(js_path_text(answer.body, "lease.incoming.token"), r->lease_token);
 	if (lease_token_is_unleased(token))
 		is_gone = lease_token_unleased_since(token) <
 			  js_path_u64(answer.body, "lease.exclusive_generation");

@@ -8,6 +8,7 @@
  */
 #include "oxbow_attach_listing.h"
 
+#include "base/host_mask.h"
 #include "cli/oxbow_verbs.h"
 #include "data/nvme/nvme_nqn.h"
 #include "host/host_text.h"
@@ -143,7 +144,7 @@ static int ensure(struct attach *a, const struct attach_record *r, bool lacks_pa
 	for (size_t i = 0; i < js_length(hosts); i++) {
 		const struct js *host = js_at(hosts, i);
 		const char *nqn = js_path_text(host, "nqn");
-		is_listed |= strcmp(nqn, r->host_nqn) == 0 || strcmp(nqn, e.nqn) == 0;
+		is_listed |= host_name_matches(nqn, r->host_nqn) || host_name_matches(nqn, e.nqn);
 		has_secrets |= js_true(js_get(host, "has_secret")) || js_true(js_get(host, "has_tls_key"));
 	}
 	const bool is_unknown = answer.status == 404; /* with --at, it may be another cluster's */

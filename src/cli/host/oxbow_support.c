@@ -2,11 +2,12 @@
  * oxbow_support.c: one archive with what somebody needs to know who is to help: what the daemon says of itself, its configuration and log, and what
  * the host says. It is made as well while the daemon does not answer; then that part is missing, and it says so.
  *
- * Secrets: the daemon never says any, and the metastore, where they are, is left out. All that goes in passes redact() besides (base/redact.h).
+ * Secrets: the metastore, where they are, is left out. All that goes in passes redact() and host_mask() besides.
  */
 #include "oxbow_archive.h"
 #include "cli/oxbow_verbs.h"
 
+#include "base/host_mask.h"
 #include "base/redact.h"
 #include "base/size.h"
 #include "control/support_files.h"
@@ -53,6 +54,7 @@ static void text_put(struct archive *a, const char *name, const char *text)
 {
 	struct text clean = {0};
 	redact(text, &clean);
+	host_mask(clean.data, clean.len_bytes);
 	archive_add(a, name, text_get(&clean), clean.len_bytes);
 	text_free(&clean);
 }

@@ -2,17 +2,18 @@
  * api.c: finds a call's row, decodes what it brings by the row's fields, runs it, and turns the outcome into a reply.
  * Everything that comes from outside passes here first (api_fuzz.c).
  */
-#include "control/api/route.h"
-#include "control/primaries/primaries.h"
+#include "base/host_mask.h"
 #include "base/secret_text.h"
 #include "control/api/health/census.h"
+#include "control/api/route.h"
 #include "control/api/routes_backups.h"
-#include "control/api/routes_restore.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
+#include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
 #include "control/cluster/ticket.h"
+#include "control/primaries/primaries.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/snapshot_cap.h"
@@ -763,6 +764,15 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 	repeat_end(repeats, first, reply);
 }
 
+/* The role "read" may not reach volumes' data. Events and the audit trail may come from an earlier release, and are masked for everybody.
+ * The node that the caller has asked does it, whichever node has made the reply. */
+static bool is_masked(const struct call *c)
+{
+	const struct api_caller *caller = c->request->caller;
+	return !c->request->is_passed_on && ((caller && caller->role == API_READ) ||
+					     c->route->fn == events_get || c->route->fn == audit_get);
+}
+
 static void call_permitted(struct call *c, struct api_reply *reply)
 {
 	bool is_change = strcmp(c->route->method, "GET") != 0;
@@ -775,6 +785,8 @@ static void call_permitted(struct call *c, struct api_reply *reply)
 		call_answer_once(c, reply);
 	else
 		call_answer(c, reply);
+	if (is_masked(c))
+		host_mask(reply->body, reply->body_len_bytes);
 	api_audit(c, reply->status);
 }
 

@@ -4,6 +4,7 @@
  * The ring of events.h is the only queue there is. A reader has one page of text, and gets the next when he has taken that. One who is so slow that the
  * ring has gone on meanwhile misses events, and is told how many. So a thousand events that nobody reads cost what one costs.
  */
+#include "base/host_mask.h"
 #include "control/api/cluster_events.h"
 #include "control/record/document.h"
 
@@ -310,6 +311,7 @@ bool api_stream_next(struct api_stream *s, struct text *out)
 		text_printf(out, "event: lost\ndata: {\"lost\":%llu}\n\n", (unsigned long long)r->lost);
 	s->api->events_lost += r->lost;
 	r->lost = 0;
+	host_mask(page.data, page.len_bytes); /* an earlier release may have logged them */
 	text_add(out, page.len_bytes ? text_get(&page) : ": nothing new\n\n");
 	text_free(&page);
 	return true;

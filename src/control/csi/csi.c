@@ -1,6 +1,7 @@
 /* csi.c: see csi.h. Which verbs there are, what they have in common, and what the driver says of itself. */
 #include "control/csi/csi.h"
 
+#include "base/host_mask.h"
 #include "base/prng.h"
 #include "control/csi/csi.pb-c.h"
 
@@ -83,6 +84,7 @@ bool csi_fail(struct csi_call *c, enum csi_code code, const char *format, ...)
 	va_start(args, format);
 	vsnprintf(c->message, sizeof(c->message), format, args);
 	va_end(args);
+	host_mask(c->message, strlen(c->message)); /* it becomes an event of Kubernetes */
 	return false;
 }
 

@@ -1,4 +1,5 @@
 /* support.c: GET /v1/support: the daemon's part of a support bundle, for a client that cannot run `oxbow support` on its host. */
+#include "base/host_mask.h"
 #include "base/redact.h"
 #include "control/api/console/routes_console.h"
 #include "control/support_files.h"
@@ -16,6 +17,7 @@ static void file_append(void *arg)
 	struct bundle_file *f = arg;
 	struct text clean = {0};
 	redact(f->reply.body ? f->reply.body : "", &clean);
+	host_mask(clean.data, clean.len_bytes);
 	assert(!f->reply.stream);
 	api_reply_free(&f->reply);
 	struct js *file = js_object();
