@@ -31,7 +31,8 @@
 static struct {
 	struct events *ring;
 	char *path, *older_path;
-	uint64_t written_id; /* the last that is in the file */
+	uint64_t written_id;	/* the last that is in the file */
+	uint64_t refusal_bytes; /* written beyond their share. Other events work that off */
 	bool has_begun;
 } file;
 
@@ -47,15 +48,21 @@ static void line_add(void *ctx, const struct event *event)
 {
 	struct page *page = ctx;
 	char numbers[48], crc[CRC_DIGITS + 2];
+	const size_t json_bytes = strlen(event->json);
+	page->last_id = event->id;
+	if (!event_is_refusal(event->json))
+		file.refusal_bytes -= u64_min(file.refusal_bytes, json_bytes / EVENTS_PER_REFUSAL);
+	else if (file.refusal_bytes < FILE_BYTES_MAX / EVENTS_PER_REFUSAL)
+		file.refusal_bytes += json_bytes;
+	else
+		return;
 	const int len = snprintf(numbers, sizeof(numbers), "%llu %llu ", (unsigned long long)event->id,
 				 (unsigned long long)event->wall_ns);
-	snprintf(crc, sizeof(crc), "%08x ",
-		 crc32c(crc32c(0, numbers, (size_t)len), event->json, strlen(event->json)));
+	snprintf(crc, sizeof(crc), "%08x ", crc32c(crc32c(0, numbers, (size_t)len), event->json, json_bytes));
 	text_add(&page->text, crc);
 	text_add(&page->text, numbers);
 	text_add(&page->text, event->json);
 	text_add(&page->text, "\n");
-	page->last_id = event->id;
 }
 
 /* By a worker, or when the reactor has ended. */
@@ -69,7 +76,7 @@ static void page_write(void *arg)
 		(void)!rename(file.path, file.older_path);
 		fd = open(file.path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
 	}
-	ssize_t written = fd < 0 ? -1 : write(fd, page->text.data, page->text.len_bytes);
+	ssize_t written = fd < 0 ? -1 : write(fd, text_get(&page->text), page->text.len_bytes);
 	page->err = written < 0				     ? err_from_errno(errno)
 		    : (size_t)written < page->text.len_bytes ? OXE_NOSPC
 							     : 0;

@@ -4,6 +4,7 @@
  */
 #include "base/host_mask.h"
 #include "base/secret_text.h"
+#include "control/api/audit_refusals.h"
 #include "control/api/health/census.h"
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
@@ -49,6 +50,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->trims = trims_new(node_rt(node));
 	volume_space_transport_set(node, other_node_get, api);
 	api->events = events;
+	api->refusals = refusals_new();
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
 	fmutex_init(&api->tokens_change);
@@ -73,6 +75,7 @@ void api_free(struct api *api)
 	restores_free(api->restores);
 	freezes_free(api->freezes);
 	trims_free(api->trims);
+	free(api->refusals);
 	free(api);
 }
 
@@ -90,6 +93,7 @@ void api_primaries_start(struct api *api)
 void api_hand_over(struct api *api)
 {
 	manager_hand_over(api->manager, other_node_get, api);
+	refusals_flush(api);
 }
 
 void api_scrubs_start(struct api *api)
@@ -777,7 +781,7 @@ static void call_permitted(struct call *c, struct api_reply *reply)
 {
 	bool is_change = strcmp(c->route->method, "GET") != 0;
 	if (has_attach_role(c) ? attach_role_permit(c) : api_permit(c->api, c->route, c->request, &c->why)) {
-		api_audit_forbidden(c);
+		api_audit_forbidden(c, c->request->caller);
 		reply_why(reply, OXE_PERM, c);
 		return;
 	}
@@ -798,6 +802,24 @@ bool api_is_public(const char *method, const char *target)
 		    memcmp(r->path, target, len_bytes) == 0)
 			return true;
 	return false;
+}
+
+void api_refusal_audit(struct api *api, const struct api_request *request)
+{
+	struct call *c = mem_zalloc(sizeof(*c));
+	unsigned methods;
+	bool bad = false;
+	c->api = api;
+	c->request = request;
+	c->route = route_find(c, request->method, request->target, strcspn(request->target, "?"), &methods,
+			      &bad);
+	if (c->route && !bad)
+		api_audit_forbidden(c, request->caller);
+	else
+		refusal_of_stranger(api);
+	text_free(&c->audited);
+	js_free(c->audited_volumes);
+	free(c);
 }
 
 void api_handle(struct api *api, const struct api_request *request, struct api_reply *reply)

@@ -47,7 +47,7 @@ void api_schedules_start(struct api *api, int (*zone_read)(char *name, void **da
 void api_scrubs_start(struct api *api);
 /* From now on this node's primaries follow their clients, and are spread (control/primaries). Does not suspend. */
 void api_primaries_start(struct api *api);
-/* As manager_hand_over. */
+/* Before the daemon stops: as manager_hand_over, and counted refusals go to the audit trail. */
 void api_hand_over(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
@@ -135,6 +135,9 @@ bool api_is_node(void *ctx, const struct uuid *id);
 /* A reply made without a route, for the server's own refusals. */
 void api_reply_error(struct api_reply *reply, int status, int err, const char *message, const char *hint);
 
+/* The server has refused a user of single sign-on who has no role. Suspends briefly. */
+void api_refusal_audit(struct api *api, const struct api_request *request);
+
 /* May anybody call this, without credentials? From any thread. */
 bool api_is_public(const char *method, const char *target);
 
@@ -146,6 +149,7 @@ struct api_fetch {
 	int status;		   /* 0: there was no answer, and `why` says why */
 	struct text body;	   /* the caller's */
 	char why[160];
+	bool is_unverified; /* the provider's certificate */
 };
 /* Both suspend, for a few seconds at most. */
 struct api_sso_platform {

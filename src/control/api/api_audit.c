@@ -4,9 +4,11 @@
  */
 #include "control/api/route.h"
 
+#include "base/host_mask.h"
 #include "base/log.h"
 #include "base/prng.h"
 #include "base/redact.h"
+#include "control/api/audit_refusals.h"
 #include "control/api/audit_store.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_groups.h"
@@ -344,6 +346,7 @@ static void entry_record(struct call *c, const char *who, enum api_role role, in
 							      : AUDIT_CHANGE;
 	if (!c->audited.len_bytes)
 		call_describe(c);
+	host_mask(c->audited.data, c->audited.len_bytes);
 	text_utf8(what, sizeof(what), text_get(&c->audited));
 	struct js *entry = js_object();
 	js_set_text(entry, "kind", audit_kind_names[kind]);
@@ -382,8 +385,15 @@ static bool is_first_read(const struct call *c, const char *what, int status)
 void api_audit(struct call *c, int status)
 {
 	char what[240];
+	if (status == 403 && (!c->request->caller || c->request->caller->role < API_OPERATE)) {
+		if (!c->is_recorded)
+			api_audit_forbidden(c, c->route->is_public ? NULL : c->request->caller);
+		return;
+	}
 	if (is_new_attachment(c))
 		entry_record(c, who_asks(c), c->request->caller->role, status);
+	else if (status == 403 && !is_logged(c->route) && !c->is_recorded)
+		api_audit_forbidden(c, c->request->caller);
 	if (!is_logged(c->route))
 		return;
 	what_print(c, what, sizeof(what));
@@ -423,39 +433,27 @@ void api_audit_login(struct call *c, const struct api_caller *user)
 {
 	const struct api_caller *caller = c->request->caller;
 	const char *from = caller && !caller->is_local ? caller->name + api_caller_who_bytes(caller) : "";
-	char *who = mem_printf("%s%s", user->name, from);
-	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", who),
+	struct api_caller who = {.role = user->role, .origin_at = (uint32_t)strlen(user->name)};
+	snprintf(who.name, sizeof(who.name), "%.90s%.69s", user->name, from);
+	c->is_recorded = true;
+	if (!user->role) {
+		api_audit_forbidden(c, &who);
+		return;
+	}
+	LOG_INFO("api.login", "a user logged in with single sign-on", F_STR("who", who.name),
 		 F_STR("role", api_role_name(user->role)));
-	entry_record(c, who, user->role, c->status);
-	free(who);
+	entry_record(c, who.name, user->role, c->status);
 }
 
-/* Whoever is refused again and again does not push out of the ring what others did: of each caller, 20 at once and one a second are told. */
-static bool is_told(const struct call *c)
-{
-	const uint64_t each_ns = NS_PER_S, saved_ns = 20 * each_ns;
-	const uint64_t now_ns = rt_now_ns(node_rt(c->api->node));
-	const struct api_caller *caller = c->request->caller; /* it may have many addresses */
-	const uint64_t hash = hash_bytes(who_asks(c), caller ? api_caller_who_bytes(caller) : 0);
-	struct logged_read *all = c->api->refusals, *r = all;
-	for (struct logged_read *other = all; other < all + LOGGED_READS_MAX && r->hash != hash; other++)
-		if (other->hash == hash || other->until_ns < r->until_ns)
-			r = other;
-	if (r->hash != hash)
-		*r = (struct logged_read){hash, 0};
-	if (r->until_ns > now_ns)
-		return false;
-	r->until_ns = u64_max(r->until_ns, now_ns > saved_ns ? now_ns - saved_ns : 0) + each_ns;
-	return true;
-}
-
-void api_audit_forbidden(struct call *c)
+void api_audit_forbidden(struct call *c, const struct api_caller *caller)
 {
 	char what[240];
-	if (!is_told(c))
+	if (!caller)
+		refusal_of_stranger(c->api);
+	if (!caller || !refusal_is_told(c->api, caller))
 		return;
 	what_print(c, what, sizeof(what));
-	LOG_WARN("api.forbidden", "request denied: insufficient role", F_STR("who", who_asks(c)),
+	LOG_WARN("api.forbidden", "request denied: insufficient role", F_STR("who", caller->name),
 		 F_STR("method", c->route->method), F_STR("what", what), F_STR("request_id", request_id(c)));
-	entry_record(c, who_asks(c), c->request->caller ? c->request->caller->role : API_NOBODY, 403);
+	entry_record(c, caller->name, caller->role, 403);
 }

@@ -960,3 +960,23 @@ TEST(a_known_pool_whose_disk_is_gone_is_a_condition_and_its_volumes_are_not_read
 	world_run(world, absent_pool);
 	world_free(world);
 }
+
+static void flooded(struct world *w)
+{
+	struct events *ring = events_new(w->rt, 100);
+	struct audited others = {.wanted = "pool.opened"}, refusals = {.wanted = "nvmf.refused"};
+	for (unsigned i = 0; i < 950; i++)
+		events_add_json(ring, 0, i % 10 ? "\"event\":\"nvmf.refused\"" : "\"event\":\"pool.opened\"");
+	events_walk(ring, 0, 1000, audit_count, &others);
+	events_walk(ring, 0, 1000, audit_count, &refusals);
+	CHECK_EQ(others.count, 95);
+	CHECK_EQ(refusals.count, 5);
+	events_free(ring);
+}
+
+TEST(a_flood_of_refusals_takes_only_its_share_of_the_events)
+{
+	world = world_new();
+	world_run(world, flooded);
+	world_free(world);
+}

@@ -8,6 +8,7 @@
 #include "control/api/audit_store.h"
 
 #include "base/log.h"
+#include "control/api/audit_refusals.h"
 #include "control/api/route.h"
 #include "control/record/document.h"
 
@@ -284,6 +285,7 @@ void api_audit_start(struct api *api, const struct audit_store *store)
 	waitq_init(&a->query_ended);
 	fiber_spawn_big(node_rt(api->node), "audit-write", writer_main, api);
 	fiber_spawn_big(node_rt(api->node), "audit-copy", copier_main, api);
+	refusals_start(api);
 }
 
 static int store_failed(struct call *c, int err)

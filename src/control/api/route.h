@@ -117,7 +117,7 @@ struct api {
 	struct logged_read {
 		uint64_t hash, until_ns; /* of caller and object; no other piece is logged before then */
 	} reads[LOGGED_READS_MAX];
-	struct logged_read refusals[LOGGED_READS_MAX]; /* of a caller: when its next refusal is logged */
+	struct refusals *refusals;
 	uint64_t started_ns, started_wall_ns;
 	uint32_t stream_count;
 	uint64_t volumes_reported; /* in GET /v1/health/report */
@@ -270,6 +270,8 @@ extern const char api_openapi[];
 int tokens_list(struct call *c);
 int token_put(struct call *c);
 int token_delete(struct call *c);
+/* Revokes the join tokens, and all tokens that were made with one. Suspends. */
+OX_CHECKED int join_tokens_revoke(struct call *c);
 /* Gives the token a secret, puts it into `next`, ends that change, and makes the token the call's result. Suspends. */
 OX_CHECKED int token_add(struct call *c, struct tokens *next, struct token *token);
 OX_CHECKED int token_remove(struct call *c, const char *name); /* Suspends. */
@@ -305,7 +307,7 @@ void api_audit_announce(struct call *c);
 /* Single sign-on has let this user in. */
 void api_audit_login(struct call *c, const struct api_caller *user);
 /* It was not permitted. */
-void api_audit_forbidden(struct call *c);
+void api_audit_forbidden(struct call *c, const struct api_caller *caller);
 
 /* audit_trail.c */
 int audit_get(struct call *c);

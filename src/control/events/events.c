@@ -8,13 +8,14 @@
 struct event_slot {
 	uint64_t id, wall_ns;
 	char *json;
+	bool is_refusal;
 };
 
 struct events {
 	struct waitq arrivals;
 	uint64_t first_id;   /* of this process */
 	uint64_t begin, end; /* events by number, from first to last; this process's begin at `capacity` */
-	uint32_t capacity;
+	uint32_t capacity, refusal_count;
 	struct event_slot slots[]; /* by number % capacity */
 };
 
@@ -61,13 +62,52 @@ char *event_format(const struct log_event *event)
 	return json;
 }
 
+bool event_is_refusal(const char *json)
+{
+	static const char key[] = "\"event\":\"";
+	static const char *const names[] = {
+		"api.forbidden", "api.refused",		 "api.connections_dropped",
+		"nbd.dropped",	 "nvmf.connect_refused", "nvmf.dropped",
+		"nvmf.refused",	 "nvmf.terminated"};
+	const char *name = strstr(json, key);
+	name = name ? name + strlen(key) : "";
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		if (strncmp(name, names[i], strlen(names[i])) == 0 && name[strlen(names[i])] == '"')
+			return true;
+	return false;
+}
+
+static void slot_fill(struct events *ring, uint64_t number, struct event_slot slot)
+{
+	slot.is_refusal = event_is_refusal(slot.json);
+	ring->refusal_count += slot.is_refusal;
+	*slot_of(ring, number) = slot;
+}
+
+/* Frees the first slot. The events before the one that goes move up. */
+static void one_drop(struct events *ring, bool is_for_refusal)
+{
+	const bool is_flooded = ring->refusal_count &&
+				ring->refusal_count + is_for_refusal > ring->capacity / EVENTS_PER_REFUSAL;
+	struct event_slot *slot = slot_of(ring, ring->begin++), dropped = *slot;
+	*slot = (struct event_slot){0};
+	while (is_flooded && !dropped.is_refusal) {
+		slot = slot + 1 == ring->slots + ring->capacity ? ring->slots : slot + 1;
+		const struct event_slot next = *slot;
+		assert(next.json);
+		*slot = dropped;
+		dropped = next;
+	}
+	ring->refusal_count -= dropped.is_refusal;
+	free(dropped.json);
+}
+
 static void events_take(struct events *ring, uint64_t wall_ns, char *json)
 {
-	struct event_slot *slot = slot_of(ring, ring->end);
-	free(slot->json);
-	*slot = (struct event_slot){events_last_id(ring) + 1, wall_ns, json};
+	if (ring->end - ring->begin == ring->capacity)
+		one_drop(ring, event_is_refusal(json));
+	slot_fill(ring, ring->end, (struct event_slot){events_last_id(ring) + 1, wall_ns, json});
 	ring->end++;
-	ring->begin = u64_max(ring->begin, ring->end > ring->capacity ? ring->end - ring->capacity : 0);
 	waitq_wake_all(&ring->arrivals);
 }
 
@@ -76,8 +116,8 @@ void events_add_earlier(struct events *ring, const struct event *event)
 	uint64_t next_id = ring->begin < ring->end ? slot_of(ring, ring->begin)->id : ring->first_id;
 	if (ring->end - ring->begin == ring->capacity || event->id >= next_id)
 		return;
-	*slot_of(ring, --ring->begin) =
-		(struct event_slot){event->id, event->wall_ns, mem_strdup(event->json)};
+	slot_fill(ring, --ring->begin,
+		  (struct event_slot){event->id, event->wall_ns, mem_strdup(event->json)});
 }
 
 void events_add_json(struct events *ring, uint64_t wall_ns, const char *json)

@@ -1,7 +1,8 @@
 /*
  * events.h: the last structured events (base/log.h), kept in memory for GET /v1/events.
  *
- * The ring is fed from the log's sink. At its bound the oldest event goes. An event's id only grows, also across restarts of
+ * The ring is fed from the log's sink. At its bound the oldest event goes, or the oldest refusal while those have more than their share.
+ * An event's id only grows, also across restarts of
  * the daemon: ids start at the microsecond the process started, or above the stored ones if the clock was set back. So `after=ID` means the same
  * before and after a restart. What an earlier process knew is put before all that (src/daemon/oxbowd_events.c).
  *
@@ -13,7 +14,8 @@
 #include "base/log.h"
 #include "rt/rt.h"
 
-#define EVENTS_CAPACITY 10000
+#define EVENTS_CAPACITY	   10000
+#define EVENTS_PER_REFUSAL 20u /* in a full ring */
 
 struct events;
 
@@ -36,6 +38,8 @@ void events_add_json(struct events *ring, uint64_t wall_ns, const char *json);
 void events_add_earlier(struct events *ring, const struct event *event);
 /* Members of an object without braces, UTF-8 throughout, to be free()d. Fields are left out if there are too many. */
 char *event_format(const struct log_event *event);
+/* Is it of a kind that somebody without access can cause at will? */
+bool event_is_refusal(const char *json);
 uint64_t events_last_id(const struct events *ring);
 uint64_t events_count(const struct events *ring); /* ever added by this process */
 /* How many events with a larger id than `after` are gone already; 0 also if that is an id of an earlier process, or 0. */

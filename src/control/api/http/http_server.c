@@ -8,6 +8,7 @@
 
 #include "base/budget.h"
 #include "base/log.h"
+#include "control/api/audit_refusals.h"
 #include "control/api/guard.h"
 #include "control/api/http/console_files.h"
 #include "control/api/http/http_socket.h"
@@ -95,6 +96,7 @@ struct http_request {
 	enum request_state state;
 	struct api_caller caller;
 	uint64_t peer;
+	char peer_text[64];
 	bool is_public;
 	const char *jwt; /* the library's; NULL: the caller showed none */
 	char *target;
@@ -127,11 +129,28 @@ static void sso_failure_count(struct http_request *r)
 	pthread_mutex_unlock(&r->server->lock);
 }
 
+static void caller_origin_add(struct http_request *r)
+{
+	const size_t used = strlen(r->caller.name);
+	r->caller.origin_at = (uint32_t)used;
+	snprintf(r->caller.name + used, sizeof(r->caller.name) - used, " from %s", r->peer_text);
+}
+
 static void prove_fiber(void *arg)
 {
 	struct http_request *r = arg;
-	if (api_jwt_prove(r->server->api, r->jwt, &r->caller, &r->reply) == OXE_CORRUPT)
+	struct api *api = r->server->api;
+	const int err = api_jwt_prove(api, r->jwt, &r->caller, &r->reply);
+	if (err == OXE_CORRUPT)
 		sso_failure_count(r);
+	if (err == OXE_PERM) {
+		caller_origin_add(r);
+		api_refusal_audit(api, &(struct api_request){.caller = &r->caller,
+							     .method = r->method,
+							     .target = r->target});
+	} else if (r->reply.status == 401) {
+		refusal_of_stranger(api);
+	}
 	MHD_resume_connection(r->connection);
 }
 
@@ -329,15 +348,9 @@ void http_server_nodes_admit(struct http_server *s, const char *token, const cha
 
 static void node_recognise(struct http_server *s, const char *authorization, struct api_caller *caller)
 {
-	const size_t len = strlen(authorization);
 	pthread_mutex_lock(&s->lock);
-	for (size_t i = 0; len && i < ARRAY_COUNT(s->node_tokens); i++) {
-		if (len != strlen(s->node_tokens[i]))
-			continue;
-		volatile unsigned differences = 0; /* so that the time does not tell how much was right */
-		for (size_t k = 0; k < len; k++)
-			differences |= (unsigned)(authorization[k] ^ s->node_tokens[i][k]);
-		if (!differences)
+	for (size_t i = 0; *authorization && i < ARRAY_COUNT(s->node_tokens); i++) {
+		if (http_secrets_equal(authorization, s->node_tokens[i]))
 			*caller = (struct api_caller){.role = API_ADMIN, .name = "a node of the cluster"};
 	}
 	pthread_mutex_unlock(&s->lock);
@@ -373,22 +386,20 @@ static enum guard_answer caller_prove(struct http_request *r, uint64_t peer)
 
 static enum guard_answer caller_remote(struct http_request *r)
 {
-	char peer[64];
 	const struct sockaddr *address =
 		MHD_get_connection_info(r->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
 	r->peer = http_peer_number(address);
 	r->is_public = api_is_public(r->method, r->target);
 	enum guard_answer answer = caller_prove(r, r->peer);
-	http_peer_text(address, peer, sizeof(peer));
-	size_t used = strlen(r->caller.name);
-	r->caller.origin_at = (uint32_t)used;
+	http_peer_text(address, r->peer_text, sizeof(r->peer_text));
 	pthread_mutex_lock(&r->server->lock);
 	connection_of(r->connection)->is_trusted |= answer == GUARD_PASSES && !r->is_public;
 	pthread_mutex_unlock(&r->server->lock);
 	if (answer == GUARD_PASSES)
-		snprintf(r->caller.name + used, sizeof(r->caller.name) - used, " from %s", peer);
+		caller_origin_add(r);
 	else if (answer == GUARD_UNKNOWN)
-		LOG_WARN("api.refused", "refused a request with an invalid token", F_STR("peer", peer));
+		LOG_WARN("api.refused", "refused a request with an invalid token",
+			 F_STR("peer", r->peer_text));
 	return answer;
 }
 
@@ -455,6 +466,8 @@ static enum MHD_Result reply_send(struct http_request *r)
 static enum MHD_Result refuse(struct http_request *r, int status, int err, const char *message,
 			      const char *hint)
 {
+	if (err == OXE_PERM)
+		refusal_of_stranger(r->server->api);
 	r->state = REQUEST_DONE;
 	api_reply_error(&r->reply, status, err, message, hint);
 	return reply_send(r);

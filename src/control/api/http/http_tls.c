@@ -152,3 +152,8 @@ void http_tls_caller(void *session, struct api_caller *out)
 	gnutls_x509_crt_deinit(certificate);
 	snprintf(out->name, sizeof(out->name), "certificate %s", subject);
 }
+
+bool http_secrets_equal(const char *a, const char *b)
+{
+	return strlen(a) == strlen(b) && gnutls_memcmp(a, b, strlen(a)) == 0;
+}

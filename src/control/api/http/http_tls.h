@@ -36,4 +36,7 @@ void http_tls_credentials_put(struct http_tls_credentials *credentials); /* NULL
 /* `session` is a gnutls_session_t. API_NOBODY: there is no certificate, or not one that counts. */
 void http_tls_caller(void *session, struct api_caller *out);
 
+/* The time that it takes tells only whether their lengths differ. */
+bool http_secrets_equal(const char *a, const char *b);
+
 #endif

@@ -236,7 +236,7 @@ int sso_session_post(struct call *c)
 		err = session_of_user(c, &user);
 	if (!err)
 		err = session_confirm(c, settings);
-	if (!err)
+	if (!err || (*user.name && !user.role))
 		api_audit_login(c, &user);
 	js_free(settings);
 	free(state);

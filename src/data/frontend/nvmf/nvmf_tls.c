@@ -201,6 +201,7 @@ bool nvmf_tls_admits(const struct nvmf_conn *c, const struct nvme_connect_data *
 	if (!c->tls_peer || (strcmp(c->tls_peer->hostnqn, data->hostnqn) == 0 &&
 			     strcmp(c->tls_peer->subnqn, data->subnqn) == 0))
 		return true;
+	c->server->stats.hosts_refused++;
 	LOG_WARN("nvmf.refused", "connection to the volume refused",
 		 F_STR("peer", rt_conn_peer(c->link.conn)), F_STR("host", data->hostnqn),
 		 F_STR("subsystem", data->subnqn),
