@@ -40,7 +40,7 @@ _oxbow_options() {
 	"pool convert") echo "--help --yes" ;;
 	"pool check") echo "--help" ;;
 	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --label --encrypt --master-key" ;;
-	"volume list") echo "--help --pool --all --label" ;;
+	"volume list") echo "--help --pool --sort --all --label" ;;
 	"volume show") echo "--help --all" ;;
 	"volume delete") echo "--help --yes --wait --purge" ;;
 	"volume undelete") echo "--help" ;;
@@ -160,7 +160,7 @@ _oxbow_options() {
 	"job watch") echo "--help" ;;
 	"job cancel") echo "--help --yes" ;;
 	"job throttle") echo "--help --node" ;;
-	"events") echo "--help --follow --since --about --all --node --all-nodes" ;;
+	"events") echo "--help --follow --since --about --all --level --node --all-nodes" ;;
 	"audit") echo "--help --about --who --since --last" ;;
 	"top") echo "--help --interval --count --sort --all" ;;
 	"ui") echo "--help --role" ;;

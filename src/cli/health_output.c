@@ -29,10 +29,14 @@ struct answer answer_checked(const struct cli *cli, struct answer answer)
 	return answer;
 }
 
+/* Texts ascend, and numbers descend. */
 static int by_members(const void *a, const void *b, void *arg)
 {
 	const struct js *x = *(struct js *const *)a, *y = *(struct js *const *)b;
 	const char *const *keys = arg;
+	const uint64_t of_x = js_path_u64(x, keys[0]), of_y = js_path_u64(y, keys[0]);
+	if (of_x != of_y)
+		return of_x > of_y ? -1 : 1;
 	int order = strcmp(js_path_text(x, keys[0]), js_path_text(y, keys[0]));
 	return order ? order : strcmp(js_path_text(x, keys[1]), js_path_text(y, keys[1]));
 }

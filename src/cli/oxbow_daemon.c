@@ -1,4 +1,5 @@
 /* oxbow_daemon.c: the daemon itself: what happened, and whether it is ready. */
+#include "base/log.h"
 #include "event_output.h"
 #include "in_sync.h"
 
@@ -9,12 +10,24 @@
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
 static uint64_t since_wall_ns; /* older events are not printed */
+static enum log_level least_level;
 static struct event_names names;
+
+/* LOG_LEVEL_DEBUG, which no event has: it is none. */
+static enum log_level level_named(const char *name)
+{
+	enum log_level level = LOG_LEVEL_ERROR;
+	while (level > LOG_LEVEL_DEBUG && strcasecmp(name, log_level_name(level)) != 0)
+		level--;
+	return strcasecmp(name, "warning") == 0 ? LOG_LEVEL_WARN : level;
+}
 
 static void event_print(const struct cli *cli, const struct js *event)
 {
 	uint64_t wall_ns;
 	if (js_time(js_get(event, "time"), &wall_ns) && wall_ns < since_wall_ns)
+		return;
+	if (level_named(js_path_text(event, "level")) < least_level)
 		return;
 	if (cli->json) {
 		char *line = js_print(event, false);
@@ -176,6 +189,10 @@ int events_run(struct cli *cli)
 			     .is_cluster = names_nodes || (!is_id && !cli->json && !cli->quiet),
 			     .after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0};
 	since_wall_ns = after_text && !is_id ? past_time_value(after_text, "--since") : 0;
+	const char *level = cli->values[OPT_EVENT_LEVEL];
+	least_level = level_named(level ? level : "");
+	if (level && least_level == LOG_LEVEL_DEBUG)
+		fail(EXIT_USAGE, "", "--level must be info, warn or error");
 	names.cli = cli;
 	if (cli->values[OPT_FOLLOW])
 		return events_follow(&f);

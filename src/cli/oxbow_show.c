@@ -45,7 +45,10 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 		fail(EXIT_UNREACHED,
 		     "give its CA with --ca-file, and use a name or address that its certificate has. 'oxbow "
 		     "cluster rotate-secret' replaces a cluster's ca.pem",
-		     "cannot verify the certificate of oxbowd at %s", socket);
+		     "cannot verify the certificate of oxbowd at %s: %s", socket, answer->why);
+	if (strstr(socket, "://"))
+		fail(EXIT_UNREACHED, "check the address, and that oxbowd runs there; or ask another node",
+		     "cannot reach oxbowd at %s: %s", socket, answer->why);
 	fail(EXIT_UNREACHED,
 	     "start it ('systemctl start oxbowd' or 'oxbowd'), or give its socket with -s or $OXBOW_SOCKET",
 	     "cannot reach oxbowd at %s: %s", socket, answer->why);

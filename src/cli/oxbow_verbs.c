@@ -19,6 +19,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"replicate the volume, with one replica in each of these pools (POOL or NODE/POOL)",
 			.alias = "copies"},
 	[OPT_IN_POOL] = {"pool", "POOL", "only the replicas in this pool (POOL or NODE/POOL)"},
+	[OPT_EVENT_LEVEL] = {"level", "LEVEL", "only events of at least this level: info, warn or error"},
+	[OPT_VOLUME_SORT] = {"sort", "KEY", "name; or size or used, the largest first [name]"},
 	[OPT_ALL_EVENTS] = {"all", NULL,
 			    "also show connections and internal steps, with all fields and UUIDs"},
 	[OPT_REPLICAS] = {"replicas", "N",
@@ -339,7 +341,7 @@ const struct verb verbs[] = {
 	 "Without --replicas, --pools or --pool it gets the default that 'oxbow cluster settings' shows. In a new cluster that is --replicas auto: one replica for each node, up to three. Elsewhere it is a local volume, which is not replicated.",
 	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
-	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER), 0, 0, 0, volume_list},
+	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER, OPT_VOLUME_SORT), 0, 0, 0, volume_list},
 	{"volume", "show", "VOLUME", "show a volume and how to connect to it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, volume_show},
 	{"volume", "delete", "VOLUME...", "delete a volume and its snapshots",
 	 "It goes to the trash, if the cluster has one. Clones of its snapshots are kept. The space is freed in the background. Name another node's local volume as POOL/VOLUME or by its UUID.\n"
@@ -631,7 +633,7 @@ const struct verb verbs[] = {
 
 	{"events", NULL, "", "print recent events of all nodes, oldest first",
 	 "Each node keeps its last 10,000 events. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
-	 OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_ALL_EVENTS, OPT_ONE_NODE, OPT_EVERY_NODE), 0, 0, 0, events_run},
+	 OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_EVENT_LEVEL, OPT_ALL_EVENTS, OPT_ONE_NODE, OPT_EVERY_NODE), 0, 0, 0, events_run},
 	{"audit", NULL, "", "show who changed, attached or read what, oldest first",
 	 "It covers all nodes, also those that are lost. A volume is found by any name that it has had, also after its deletion.",
 	 OPTIONS(OPT_AUDIT_ABOUT, OPT_AUDIT_WHO, OPT_AUDIT_SINCE, OPT_AUDIT_LAST), 0, 0, 0, audit_run},

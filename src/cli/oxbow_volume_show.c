@@ -94,6 +94,19 @@ static struct answer ask_selected(struct cli *cli, const char *pool)
 	return daemon_ask(cli, "GET", target.data, NULL);
 }
 
+/* The field that --sort names; NULL: it was not given. */
+static const char *sort_field(const char *key)
+{
+	static const char *const fields[][2] = {
+		{"name", "name"}, {"size", "size_bytes"}, {"used", "own_bytes"}};
+	for (size_t i = 0; key && i < ARRAY_COUNT(fields); i++)
+		if (strcasecmp(key, fields[i][0]) == 0)
+			return fields[i][1];
+	if (key)
+		fail(EXIT_USAGE, "", "--sort must be name, size or used");
+	return NULL;
+}
+
 int volume_list(struct cli *cli)
 {
 	static const struct column columns[] = {
@@ -102,7 +115,7 @@ int volume_list(struct cli *cli)
 		{"REPLICAS", "replicas", COLUMN_TEXT},	  {"PRIMARY", "node", COLUMN_TEXT},
 		{"ATTACHED TO", "attached", COLUMN_TEXT}, {"CLAIM", "claim", COLUMN_TEXT},
 		{"LIMITS", "limits_text", COLUMN_TEXT},	  {"LABELS", "labels_text", COLUMN_TEXT}};
-	const char *pool = cli->values[OPT_POOL];
+	const char *pool = cli->values[OPT_POOL], *order = sort_field(cli->values[OPT_VOLUME_SORT]);
 	struct answer a;
 	if (cli->values[OPT_SELECTOR])
 		a = ask_selected(cli, pool);
@@ -129,6 +142,10 @@ int volume_list(struct cli *cli)
 		has_labels |= js_length(js_get(v, "labels")) > 0;
 		has_claims |= *js_path_text(v, "claim") != '\0';
 		has_limits |= *js_path_text(v, "limits_text") != '\0';
+	}
+	if (order) {
+		list_sort(a.body, "volumes", order, "name");
+		answer_reprint(&a);
 	}
 	struct column shown[ARRAY_COUNT(columns)];
 	size_t count = 0;

@@ -104,7 +104,8 @@ bool answer_reason_is(const struct answer *answer, const char *reason)
 static void failure_note(struct answer *out, CURLcode code)
 {
 	snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
-	out->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_PINNEDPUBKEYNOTMATCH;
+	out->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION ||
+			     code == CURLE_SSL_PINNEDPUBKEYNOTMATCH || code == CURLE_SSL_CACERT_BADFILE;
 }
 
 void client_on_wait(struct client *c, void (*fn)(void *ctx), void *ctx)

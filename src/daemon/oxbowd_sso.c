@@ -58,6 +58,7 @@ static void request_perform(CURL *curl, struct api_fetch *r)
 	const CURLcode code = curl_easy_perform(curl);
 	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 	r->status = code == CURLE_OK ? (int)status : 0;
+	r->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION;
 	snprintf(r->why, sizeof(r->why), "%s",
 		 code == CURLE_WRITE_ERROR ? "its answer exceeds 256 KiB" : curl_easy_strerror(code));
 	curl_slist_free_all(headers);

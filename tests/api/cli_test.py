@@ -140,6 +140,8 @@ def tables_have_a_line_an_object_and_quiet_lists_have_names_only():
         expect(lines[0].index("HEALTH") == lines[1].index("healthy") == lines[2].index("healthy"), "columns are straight")
         expect(daemon.cli("-q", "volume", "list").stdout == "a\nbbbbbbbbbbbbbbbbbbbb\n", "names only")
         expect(daemon.cli("-q", "volume", "create", "c", "--size", "1M").stdout == "", "quiet is quiet")
+        daemon.qemu_io("c", "write 0 64K")
+        expect(daemon.cli("-q", "volume", "list", "--sort", "used").stdout.split()[:2] == ["c", "a"], "the fullest comes first")
 
 
 def options_may_stand_anywhere_and_the_environment_names_the_socket():

@@ -117,7 +117,7 @@ def a_login_begins_on_one_node_and_ends_on_another_in_a_session_with_the_users_n
         secret.write_bytes((SECRET + "\r\n").encode("utf-16"))
         ca = ("--issuer-ca", f"{a.directory}/provider.crt")
         for words, said in (
-            ((provider.issuer,), "certificate"),
+            ((provider.issuer,), "--issuer-ca"),
             ((provider.issuer + "/", *ca), "match exactly"),
             (("http://127.0.0.1.invalid",), "https://"),
             ((provider.issuer, "--issuer-ca", str(secret)), "PEM"),
@@ -235,6 +235,8 @@ def a_refusal_says_what_the_provider_sent_and_an_unverified_address_admits_nobod
         node.oxbow("sso", "set", "--groups-claim", "email")
         statuses = [node.ask("POST", "/v1/sso/session", body=provider.log_in(node, user))[0] for user in ("alice", "mallory")]
         expect(statuses == [201, 403], f"logins with a verified and an unverified address: {statuses}")
+        refused = [e for e in node.oxbow("audit")["entries"] if e["status"] == 403 and e["role"] == "nobody"]
+        expect(len(refused) == 8 and "mallory" in refused[-1]["who"], f"the audit trail has {refused}")
 
 
 def scopes_can_be_chosen_and_a_discovery_url_finds_an_issuer_with_a_slash():

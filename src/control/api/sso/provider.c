@@ -85,7 +85,10 @@ int provider_ask(struct api *api, const struct js *settings, struct api_fetch re
 			      "the identity provider answered %.160s with HTTP status %d%s", request.url,
 			      request.status, request.status == 200 ? ", but not with a JSON object" : "");
 	if (err) {
-		why_hint(why, "check the provider, and 'oxbow sso show'");
+		why_hint(why, "%s",
+			 request.is_unverified ? "if a private CA signed its certificate, give that with "
+						 "'oxbow sso set --issuer-ca FILE'"
+					       : "check the provider, and 'oxbow sso show'");
 		js_free(*out);
 		*out = NULL;
 	}
