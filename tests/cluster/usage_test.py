@@ -119,7 +119,19 @@ def a_cap_stops_users_groups_and_schedules_but_no_backup_restore_or_rebuild():
         node.cli("snapshot", "create", "db", "late")
 
 
+def every_node_shows_a_small_write_in_a_nodes_used_space():
+    with clusters.api_cluster() as (a, b, _):
+        def used(asked):
+            return next(n["used_bytes"] for n in asked.api.nodes() if n["name"] == a.name)
+
+        a.api.volume_create("db", MIB)
+        before = used(a)
+        a.qemu_io("db", "write 0 1M")
+        wait_until(lambda: used(a) == used(b) >= before + MIB, "the write in the list of nodes")
+
+
 TESTS = [
+    every_node_shows_a_small_write_in_a_nodes_used_space,
     every_node_says_what_deleting_frees_and_enforces_the_cap_with_or_without_a_replica,
     the_space_of_a_deleted_template_is_shown_with_its_pool_and_its_clones,
     a_cap_stops_users_groups_and_schedules_but_no_backup_restore_or_rebuild,

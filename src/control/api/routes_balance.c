@@ -56,7 +56,7 @@ void show_node_space(const struct api *api, const struct uuid *id, struct js *sh
 {
 	const struct facts *facts = node_facts(api->node);
 	const struct fact_pool *pool;
-	uint64_t size_bytes = 0, used_bytes = 0, provisioned_bytes = 0;
+	uint64_t size_bytes = 0, provisioned_bytes = 0;
 	if (!facts)
 		return;
 	list_for_each (pool, &facts->pools, link) {
@@ -64,11 +64,8 @@ void show_node_space(const struct api *api, const struct uuid *id, struct js *sh
 		if (!uuid_equal(&pool->node_id, id) || !manager_provisioning(api->manager, &pool->id, &p))
 			continue;
 		size_bytes += fact_pool_capacity_bytes(pool);
-		used_bytes +=
-			pool->size_bytes - u64_min(pool->free_bytes + pool->unbacked_bytes, pool->size_bytes);
 		provisioned_bytes += p.provisioned_bytes;
 	}
 	js_set_u64(shown, "size_bytes", size_bytes);
-	js_set_u64(shown, "used_bytes", used_bytes);
 	js_set_u64(shown, "provisioned_bytes", provisioned_bytes);
 }

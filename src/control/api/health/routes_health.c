@@ -1,14 +1,15 @@
 /* routes_health.c: the routes that show health: of the cluster, and of its volumes, pools and nodes. */
 #include "control/api/health/assess.h"
 #include "control/api/health/backup_problems.h"
-#include "control/backup/backup_protection.h"
 #include "control/api/health/census.h"
 #include "control/api/health/exposure.h"
 #include "control/api/health/machine.h"
+#include "control/api/routes_balance.h"
 #include "control/api/routes_caps.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_schedules.h"
-#include "control/api/routes_balance.h"
+#include "control/backup/backup_protection.h"
+#include "control/record/document.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 
@@ -408,11 +409,39 @@ struct node_list {
 	bool has_unhealthy, needs_attention;
 };
 
+/* From what the pools say now. Their records follow only large changes, and stand in for a pool that says nothing. */
+static uint64_t node_used_bytes(const struct node_list *l, const struct uuid *id)
+{
+	const struct facts *facts = node_facts(l->s->api->node);
+	uint64_t used_bytes = 0;
+	for (size_t i = 0; facts && i < l->pools->count; i++) {
+		const struct pool_verdict *p = &l->pools->of[i];
+		const struct fact_pool *record = p->has_record ? facts_pool(facts, &p->record.id) : NULL;
+		if (!record || !uuid_equal(&record->node_id, id))
+			continue;
+		const struct js *space = js_get(p->report.shown, "space");
+		uint64_t size_bytes = record->size_bytes,
+			 unused_bytes = record->free_bytes + record->unbacked_bytes;
+		if (p->is_own && p->own.has_stats) {
+			size_bytes = p->own.stats.total_bytes;
+			unused_bytes = p->own.stats.free_bytes + p->own.stats.unbacked_bytes;
+		} else if (js_is_object(space)) {
+			size_bytes = document_u64(space, "total_bytes");
+			unused_bytes =
+				document_u64(space, "free_bytes") + document_u64(space, "unbacked_bytes");
+		}
+		used_bytes += size_bytes - u64_min(unused_bytes, size_bytes);
+	}
+	return used_bytes;
+}
+
 static bool node_push(void *ctx, const struct node_info *i)
 {
 	struct node_list *l = ctx;
 	struct js *shown = show_node(i);
 	show_node_space(l->s->api, &i->id, shown);
+	if (js_get(shown, "size_bytes"))
+		js_set_u64(shown, "used_bytes", node_used_bytes(l, &i->id));
 	const struct node_verdict verdict = node_assess(l->s, l->pools, i, shown);
 	l->has_unhealthy |= verdict.health != HEALTH_HEALTHY;
 	l->needs_attention |= verdict.needs_attention;
