@@ -6,8 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define DAY_NS		 (86400 * NS_PER_S)
-#define JOIN_TOKEN_START "join-" /* of the names of the API tokens behind join tokens */
+#define DAY_NS (86400 * NS_PER_S)
 
 enum { LOOK_US = 200 * 1000, API_WAIT_S = 10, SETTLE_WAIT_S = 60, ROTATE_WAIT_S = 180 };
 
@@ -28,6 +27,9 @@ void cluster_tolerance_print(const struct js *cluster)
 	printf("%s\n", js_path_text(cluster, "managed.message"));
 	if (*js_path_text(cluster, "managed.hint"))
 		printf("  hint: %s\n", js_path_text(cluster, "managed.hint"));
+	if (*js_path_text(cluster, "managed.lock_out_waits_for"))
+		printf("A removed node's credentials still work. Their replacement waits for %s.\n",
+		       js_path_text(cluster, "managed.lock_out_waits_for"));
 }
 
 /* ---- join tokens ---- */
@@ -132,6 +134,15 @@ void cluster_settle_if_managed(struct cli *cli)
 		show_remark(cli, "Waiting for etcd to settle...");
 		members_await(cli, &cluster);
 	}
+	if (js_true(js_path(cluster.body, "managed.is_rotating"))) {
+		show_remark(cli, "Replacing the secret that the node knew. Volumes stay in use...");
+		answer_free(&cluster);
+		cluster = cluster_await(cli, "managed.is_rotating", false, ROTATE_WAIT_S);
+	}
+	const char *awaited = js_path_text(cluster.body, "managed.lock_out_waits_for");
+	if (*awaited || js_true(js_path(cluster.body, "managed.is_rotating")))
+		show_warning(cli, "the node's credentials still work. Their replacement waits for %s",
+			     *awaited ? awaited : "etcd; see 'oxbow cluster status'");
 	answer_free(&cluster);
 }
 
@@ -237,35 +248,6 @@ int cluster_rotate_secret(struct cli *cli)
 {
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/cluster/rotate-secret"), NULL);
 	answer_free(&a);
-	/* A join token would fetch the new secret. The rotation restarts etcd, which may refuse a change meanwhile. */
-	const time_t end_s = clock_s() + ROTATE_WAIT_S;
-	struct answer tokens = daemon_get(cli, "/v1/tokens", "", "");
-	const struct js *list = js_get(tokens.body, "tokens");
-	struct text left = {0};
-	for (size_t i = 0; i < js_length(list); i++) {
-		const char *name = js_path_text(js_at(list, i), "name");
-		const char *id = strncmp(name, JOIN_TOKEN_START, strlen(JOIN_TOKEN_START)) == 0
-					 ? name + strlen(JOIN_TOKEN_START)
-					 : "";
-		if (strlen(id) != 8 || strspn(id, "0123456789abcdef") != 8)
-			continue;
-		char *target = target_of("/v1/tokens/", name, "");
-		client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
-		while (a.status == 503 && clock_s() < end_s) {
-			answer_free(&a);
-			usleep(LOOK_US);
-			client_call(cli->client, "DELETE", target, NULL, CLIENT_RESEND, &a);
-		}
-		if (a.status != 204 && a.status != 404)
-			text_printf(&left, " %s", name);
-		answer_free(&a);
-		free(target);
-	}
-	answer_free(&tokens);
-	if (left.len_bytes)
-		fail(EXIT_FAILED, "revoke each with 'oxbow token revoke NAME', and rotate the secret again",
-		     "these join tokens could not be revoked, and can fetch the new secret:%s",
-		     text_get(&left));
 	show_remark(cli, "Replacing the cluster's secret and CA. Volumes stay in use...");
 	a = cluster_await(cli, "managed.is_rotating", false, ROTATE_WAIT_S);
 	if (js_true(js_path(a.body, "managed.is_rotating")))
@@ -274,7 +256,12 @@ int cluster_rotate_secret(struct cli *cli)
 		     "forget NODE'",
 		     "the old secret is not replaced yet: waiting for %s",
 		     js_path_text(a.body, "managed.rotation_waits_for"));
-	show_done(cli, &a, "The cluster has a new secret and a new CA, and earlier join tokens are revoked.");
+	const bool has_revoked = js_path(a.body, "managed.lock_out_waits_for") != NULL;
+	show_done(cli, &a, "The cluster has a new secret and a new CA%s.",
+		  has_revoked ? ", and earlier join tokens are revoked" : "");
+	if (!has_revoked)
+		show_warning(cli, "this daemon is older than 0.4.0, so join tokens can fetch the new secret. "
+				  "Run the command again with that node's own 'oxbow'");
 	show_remark(cli, "Clients of the API on port 4422 need the new %s.",
 		    js_path_text(a.body, "managed.ca_file"));
 	return answer_done(&a);

@@ -127,7 +127,7 @@ static int cluster_listen(const char *address, const char **bound)
 static void cluster_tls_work(void *arg)
 {
 	const char *file;
-	char *path = etcd_host_path("node.pem");
+	char *path = etcd_host_path("api.pem");
 	const struct http_tls_files files = {path, path};
 	int *err = arg;
 	*err = cluster.has_service ? http_server_tls_reload(server, HTTP_CLUSTER, &files, &file)

@@ -12,13 +12,16 @@ import pwd
 import shutil
 import sqlite3
 import sys
+import tarfile
 import urllib.parse
+import uuid
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
 from api import any_node_test  # noqa: E402
+from crc32c import crc32c  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 SECRET = "DHHC-1:00:ICcuNTxDSlFYX2ZtdHuCiZCXnqWss7rByM/W3eTr8vmMpzdS:"
@@ -66,7 +69,7 @@ def who_did_what_to_a_volume_is_found_after_a_rename_its_deletion_and_the_loss_o
         wanted = [
             (USER, "POST /v1/volumes name=payroll size_bytes=33554432 replicas=1"),
             (USER, "POST /v1/volumes/payroll/snapshots name=s"),
-            ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST}"),
+            ("token alice", f"PUT /v1/volumes/payroll/hosts/{any_node_test.HOST[:-28]}-xxxx-xxxx-xxxx-xxxxxxxxxxxx"),
             ("token alice", "GET /v1/snapshots/payroll@s/data"),
             ("token carol", "GET /v1/snapshots/payroll@s/data"),
             ("token alice", "PUT /v1/attachments/payroll/n1"),
@@ -199,7 +202,63 @@ def the_cluster_learns_who_joined_and_left_and_its_entries_stay_behind():
         expect({e["node"] for e in b.oxbow("audit")["entries"]} == {"n1"}, "the node that left has others' entries")
 
 
+def every_refusal_has_an_entry_or_is_counted_also_over_a_restart():
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
+        def refusals(who):
+            return [e.get("count", 1) for e in node.oxbow("audit", "--who", who)["entries"]]
+
+        bob, eve = node.token("bob", "read"), node.token("eve", "read")
+        for token, times in ((eve, 182), (bob, 1), (None, 5), ("wrong", 15)):
+            for _ in range(times):
+                expect(node.ask("DELETE", "/v1/volumes/db", token)[0] in (401, 403, 429), "it was not refused")
+        node.stop()
+        node.start()
+        expect(sum(refusals("token eve")) == 182 and len(refusals("token eve")) < 30, f"{refusals('token eve')}")
+        expect(refusals("token bob") == [1] and sum(refusals("without valid credentials")) == 20, f"{trail(node)}")
+        warnings = node.text("events", "--level", "warn")
+        expect("api.forbidden" in warnings and "api.change" not in warnings, warnings)
+
+
+def only_those_who_may_reach_the_data_see_what_admits_a_host_and_a_forgotten_node_is_unlisted():
+    with clusters.api_cluster() as (a, b, c):
+        clusters.placed_volume_make(a, 1, "db", locality="strict")
+        clusters.wait_known(b, "db")
+        tag, host_id, node_id = uuid.uuid4().hex, str(uuid.uuid4()), c.api.call("GET", "/v1/host/paths")["node_id"]
+        hosts = ["nqn.2026-01.com.example:web", f"nqn.2026-11.dev.oxbow:csi:{node_id}:{tag}",
+                 f"nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:nqn.2014-08.org.nvmexpress:uuid:{host_id}"]
+        for host in hosts:
+            a.oxbow("volume", "allow", "db", host)
+        lease = a.api.call("POST", "/v1/volumes/db/lease", {"claim": str(uuid.uuid4())})["token"]
+
+        def told(text):
+            return [secret for secret in (tag, host_id[9:], lease[9:]) if secret in text]
+
+        def seen(token, *paths):
+            answers = [node.ask("GET", f"/v1/{path}", token) for node in (a, b) for path in paths]
+            expect(all(status == 200 for status, _ in answers), f"{answers}")
+            return told(str(answers))
+
+        reader, operator = a.token("bob", "read"), a.token("alice", "operate")
+        state = ("volumes?all=true", "volumes/db", "volumes/db/hosts", "volumes/db/lease")
+        expect(len(seen(operator, *state)) == 3 and not seen(reader, *state), f"a reader sees {seen(reader, *state)}")
+        kill_when_written(a)
+        line = f'1 1 "level":"info","event":"old.line","message":"{hosts[1]}:lease:{lease}"'
+        pathlib.Path(a.data_dir, "events.1").write_text(f"{crc32c(line.encode()):08x} {line}\n", encoding="ascii")
+        a.start()
+        wait_until(lambda: "old.line" in str(a.api.call("GET", "/v1/events")), "the event of an earlier release")
+        expect(not seen(operator, "events", "events?all=true", "audit", "support") and not told(a.log_text()), "a record tells")
+        a.cli("support", f"{a.directory}/bundle.tar.gz")
+        with tarfile.open(f"{a.directory}/bundle.tar.gz") as bundle:
+            expect(not [m.name for m in bundle if m.isfile() and told(str(bundle.extractfile(m).read()))], "the bundle tells")
+
+        c.stop()
+        wait_until(lambda: b.cli("node", "forget", c.name, status=None).returncode == 0, "the node's removal", every_s=0.3)
+        wait_until(lambda: [h["nqn"] for h in a.api.call("GET", "/v1/volumes/db/hosts")["hosts"]] == hosts[:1], "a list without it")
+
+
 TESTS = [
+    every_refusal_has_an_entry_or_is_counted_also_over_a_restart,
+    only_those_who_may_reach_the_data_see_what_admits_a_host_and_a_forgotten_node_is_unlisted,
     entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret,
     pages_of_large_entries_are_shorter_and_miss_none,
     the_cluster_learns_who_joined_and_left_and_its_entries_stay_behind,

@@ -7,6 +7,7 @@ There is no systemd here, so each member is a detached process. tests/daemon/deb
 """
 import base64
 import contextlib
+import hashlib
 import itertools
 import json
 import os
@@ -163,7 +164,7 @@ def the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten():
         expect(len(b.api.volume("db")["mirror"]["copies"]) == 3, "a refused command removed a replica")
         a.start()
         b.cli("volume", "delete", "solo", "--yes")
-        a.oxbow("volume", "create", "cache", "--size", "4M")
+        a.oxbow("volume", "create", "cache", "--size", "4M", "--pool", "a-1")
         wait_until(lambda: "cache" in b.cli("volume", "list").stdout, "the local volume in the list")
         a.power_off()
         wait_offline(b, a)
@@ -350,18 +351,21 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
     with nodes((), (), (), ()) as (a, b, c, d):
         form(a, b, c, d)
         versions = volume_make(a, (a, b, c))
-        token, old = b.token(), unwrap(a.api.call("GET", "/v1/cluster/ticket")["ticket"])
         d.power_off()
         wait_offline(a, d)
         a.refuses("offline: d", "cluster", "rotate-secret")
         a.cli("node", "forget", "d")
-        expect(d.etcdctl("get", "oxbow/format", at=a).returncode == 0, "a forgotten node's certificate is refused even before")
+        token, old = b.token(), unwrap(a.api.call("GET", "/v1/cluster/ticket")["ticket"])
+        shutil.copy(a.etcd_dir / "node.pem", d.etcd_dir)
+        shutil.copy(a.etcd_dir / "ca.pem", d.etcd_dir)
+        wait_until(lambda: d.etcdctl("get", "oxbow/format", at=a).returncode == 0, "a read with a copy of a's certificate", every_s=0.2)
         a.cli("ready", "--in-sync", "--wait", "60")
         a.cli("volume", "move", "db", "--to", "a")  # which pins it
         wait_until(lambda: a.api.volume("db")["mirror"]["is_here"], "the primary", every_s=0.1)
         with writing(b, "db", versions):  # which forwards to the primary
+            ended = {n.name: n.log_text().count("the TLS setting changed") for n in (a, b, c)}
             b.cli("cluster", "rotate-secret")
-            wait_until(lambda: all("the TLS setting changed" in n.log_text() for n in (a, b, c)),
+            wait_until(lambda: all(n.log_text().count("the TLS setting changed") > ended[n.name] for n in (a, b, c)),
                        "end of the connections that proved the old secret", every_s=0.2)
         expect(not a.logged("view.removed"), "a replica has left the in-sync set")
         wait_members((a, b, c), voters=(a, b, c))
@@ -385,6 +389,44 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
         d.refuses("another key", "cluster", "join", token)
         d.cli("cluster", "join", b.token())
         wait_members((a, b, c, d), voters=(a, b, c))
+
+
+def a_forgotten_node_loses_its_access_and_the_apis_clients_keep_theirs():
+    with nodes((), (), (), ()) as (a, b, c, d):
+        def remotely(node, token, *words):
+            ca.with_suffix(".token").write_text(token)
+            return subprocess.run([harness.OXBOW, "-q", "-s", f"https://{node.address}:4422", "--ca-file", ca, "--token-file",
+                                   ca.with_suffix(".token"), *words], capture_output=True, text=True, check=False)
+
+        def admits(token):
+            return subprocess.run(["curl", "-sf", "--noproxy", "*", "--cacert", ca, "-H", f"Authorization: Bearer {token}",
+                                   f"https://{a.address}:4422/v1/version"], capture_output=True, check=False).returncode == 0
+
+        form(a, b, c)
+        wait_members((a, b, c), voters=(a, b, c))
+        versions = volume_make(a, (a, b))
+        ca = shutil.copy(a.etcd_dir / "ca.pem", a.etcd_dir.parent / "client.pem")
+        old = unwrap(c.api.call("GET", "/v1/cluster/ticket")["ticket"])
+        node_token = base64.b64encode(hashlib.sha256(f"Oxbow node token\n{json.loads(old['state'])['ca']['key']}".encode()).digest())
+        known = [node_token.decode(), unwrap(a.token())["token"]]
+        for name in ("child", "grandchild"):
+            known.append(remotely(a, known[-1], "token", "create", name, "--role", "admin").stdout.strip())
+        admin = c.oxbow("token", "create", "admin", "--role", "admin")["token"]
+        c.power_off()
+        wait_offline(a, c)
+        expect(all(map(admits, known)) and c.etcdctl("get", "oxbow/format", at=a).returncode == 0, "it is refused even before")
+        with writing(b, "db", versions):
+            done = remotely(b, admin, "node", "forget", "c")
+        expect(done.returncode == 0 and not done.stderr, f"{done}")
+        expect(admits(admin) and not any(map(admits, known)), f"admitted: {list(map(admits, known))}")
+        expect(unwrap(a.api.call("GET", "/v1/cluster/ticket")["ticket"])["secret"] != old["secret"], "the secret is the same")
+        d.join(a)
+        wait_members((a, b, d), voters=(a, b, d))
+        shutil.copy(a.etcd_dir / "ca.pem", c.etcd_dir)
+        expect(c.etcdctl("get", "oxbow/format", at=d).returncode != 0, "etcd still admits its certificate")
+        expect(remotely(d, admin, "volume", "list").returncode == 0, "a client with the old CA cannot use the new node")
+        d.cli("cluster", "rotate-secret")
+        expect("cannot verify" in remotely(a, admin, "volume", "list").stderr, "the old CA still signs for the API")
 
 
 def a_node_that_recovered_apart_from_a_cluster_with_a_new_secret_is_not_said_to_have_joined():
@@ -610,6 +652,7 @@ def a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_re
 
 TESTS = (
     the_voters_follow_the_nodes_as_they_join_die_and_are_forgotten,
+    a_forgotten_node_loses_its_access_and_the_apis_clients_keep_theirs,
     a_node_that_recovered_apart_from_a_cluster_with_a_new_secret_is_not_said_to_have_joined,
     a_join_token_expires_and_wrong_ones_change_nothing,
     init_finds_the_only_address_and_asks_among_several,

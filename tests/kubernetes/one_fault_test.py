@@ -161,10 +161,9 @@ def a_drain_does_not_call_a_node_empty_when_its_daemon_has_restarted_and_lists_n
 def a_command_fails_and_says_why_when_one_of_its_requests_is_refused():
     with harness.scratch_dir() as directory, FakeApi(f"{directory}/socket", FakeApi.Handler) as daemon:
         threading.Thread(target=daemon.serve_forever, daemon=True).start()
-        refusal, token = {"error": "refused", "message": "not now"}, "join-0123abcd"
-        daemon.answers = {"/v1/cluster/rotate-secret": {}, "/v1/cluster": {}, "/v1/tokens": {"tokens": [{"name": token}]},
-                          f"/v1/tokens/{token}": refusal, "/metrics": refusal}
-        for command, wanted in (("-q cluster rotate-secret", f"can fetch the new secret: {token}"), ("top --count 1", "not now")):
+        refusal = {"error": "refused", "message": "not now"}
+        daemon.answers = {"/v1/cluster/rotate-secret": refusal, "/metrics": refusal}
+        for command, wanted in (("-q cluster rotate-secret", "not now"), ("top --count 1", "not now")):
             done = subprocess.run([harness.OXBOW, "-s", daemon.server_address, *command.split()],
                                   capture_output=True, text=True, check=False)
             expect(done.returncode == 1 and wanted in done.stderr, f"{done}")

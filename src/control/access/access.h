@@ -42,6 +42,8 @@ OX_CHECKED int node_volume_disallow(struct node *n, const char *ref, const char 
  * on can be believed. */
 OX_CHECKED int node_volume_disallow_all(struct node *n, const char *ref, bool to_anyone,
 					struct node_why *why);
+/* Takes that node's hosts off the lists of replicated volumes, and logs each list that it cannot change. Suspends. */
+void forgotten_hosts_remove(struct node *n, const struct uuid *node_id);
 /* In the order they were put there. fn must not suspend. */
 OX_CHECKED int node_volume_hosts(struct node *n, const char *ref,
 				 void (*fn)(void *ctx, const struct node_host *host), void *ctx,

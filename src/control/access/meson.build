@@ -1,6 +1,7 @@
 access_deps = [volume_dep, nbd_dep, nvmf_dep, ublk_dep, forward_dep]
 access_sources = files(
   'access.c',
+  'forgotten_hosts.c',
   'node_access.c',
   'node_attached.c',
   'node_attachments.c',

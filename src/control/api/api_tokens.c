@@ -5,6 +5,7 @@
 #include "control/api/route.h"
 
 #include "base/log.h"
+#include "control/cluster/ticket.h"
 #include "control/record/record.h"
 
 #include <stdio.h>
@@ -101,6 +102,14 @@ static int token_from(struct call *c, struct token *out)
 	return out->role == API_ATTACH ? attach_role_volumes_take(c, out) : 0;
 }
 
+static bool comes_from_join_token(const struct token *token)
+{
+	const char *id = token->name + strlen(JOIN_TOKEN_START);
+	return token->is_of_join_token ||
+	       (strncmp(token->name, JOIN_TOKEN_START, strlen(JOIN_TOKEN_START)) == 0 && strlen(id) == 8 &&
+		strspn(id, "0123456789abcdef") == 8);
+}
+
 int token_add(struct call *c, struct tokens *next, struct token *token)
 {
 	struct rt *rt = node_rt(c->api->node);
@@ -108,8 +117,12 @@ int token_add(struct call *c, struct tokens *next, struct token *token)
 	char text[TOKEN_TEXT_SIZE];
 	size_t valid = 0;
 	bool is_everywhere;
-	for (size_t i = 0; i < next->count; i++)
-		valid += is_valid_now(c, &next->list[i]) && !next->list[i].is_link;
+	const uint64_t maker_id = c->request->caller ? c->request->caller->token_id : 0;
+	for (const struct token *t = next->list; t < next->list + next->count; t++) {
+		valid += is_valid_now(c, t) && !t->is_link;
+		if (token_id(t) == maker_id || token_id(t) == token->parent_id)
+			token->is_of_join_token |= comes_from_join_token(t);
+	}
 	assert(token->created_wall_ns); /* from the same reading of the clock as its expiry */
 	token->node_id = *node_id(c->api->node);
 	rt_random(rt, secret, sizeof(secret));
@@ -223,6 +236,20 @@ static int revoke_all(struct call *c, const char *name, struct js *missed)
 	if (err == OXE_NOENT || (!err && !was_valid))
 		return cannot(c, OXE_NOENT, "no such token", "see 'oxbow token list'");
 	return err;
+}
+
+int join_tokens_revoke(struct call *c)
+{
+	struct tokens next;
+	bool is_everywhere;
+	int err = tokens_change_begin(c, &next);
+	if (err)
+		return err;
+	for (struct token *t = next.list; t < next.list + next.count; t++)
+		if (comes_from_join_token(t))
+			token_set_revoked(t);
+	err = tokens_change_end(c, &next, 0, &is_everywhere);
+	return err || is_everywhere ? err : node_meta_away(c->api->node, &c->why);
 }
 
 int token_remove(struct call *c, const char *name)

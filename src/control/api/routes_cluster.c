@@ -138,11 +138,17 @@ int cluster_survey_post(struct call *c)
 	return managed ? managed->survey_answer(&question, c->result, &c->why) : no_managed_etcd(c);
 }
 
+/* A join token would fetch the new secret. */
+static int tokens_end(void *call)
+{
+	return join_tokens_revoke(call);
+}
+
 int cluster_rotate_post(struct call *c)
 {
 	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
 	c->status = 204;
-	return managed ? managed->rotate(&c->why) : no_managed_etcd(c);
+	return managed ? managed->rotate(tokens_end, c, &c->why) : no_managed_etcd(c);
 }
 
 int cluster_delete(struct call *c)

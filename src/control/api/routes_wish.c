@@ -147,11 +147,6 @@ int node_patch(struct call *c)
 	return err;
 }
 
-int node_delete(struct call *c)
-{
-	return result_none(c, node_gone_forget(c->api->node, param(c, 0), &c->why));
-}
-
 int pool_errors_delete(struct call *c)
 {
 	return result_none(c, pool_errors_clear(c->api->node, param(c, 0), &c->why));

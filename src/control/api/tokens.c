@@ -116,6 +116,7 @@ int tokens_put(struct tokens *t, const struct token *token)
 {
 	struct token *old = tokens_by_digest(t, token->digest);
 	if (old) {
+		old->is_of_join_token |= token->is_of_join_token; /* 0.3.0 drops it */
 		if (token->is_revoked)
 			token_set_revoked(old);
 		if (token->is_shared) /* a restored metastore may lack the revocation again */
@@ -239,6 +240,8 @@ struct js *token_encode(const struct token *token)
 		js_set_bool(o, "is_shared", true);
 	if (token->is_from_before_join)
 		js_set_bool(o, "is_from_before_join", true);
+	if (token->is_of_join_token)
+		js_set_bool(o, "is_of_join_token", true);
 	if (token->volume_count)
 		js_set(o, "volumes", token_volumes_encode(token));
 	return o;
@@ -268,6 +271,7 @@ int token_decode(const struct js *o, struct token *out)
 	out->node_id = document_uuid(o, "node");
 	out->is_link = js_true(js_get(o, "is_link"));
 	out->is_revoked = js_true(js_get(o, "is_revoked"));
+	out->is_of_join_token = js_true(js_get(o, "is_of_join_token"));
 	out->is_shared = js_true(js_get(o, "is_shared"));
 	out->is_from_before_join = js_true(js_get(o, "is_from_before_join"));
 	return 0;

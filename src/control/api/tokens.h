@@ -6,7 +6,7 @@
  *                so login links and revoked tokens are in "others". Tokens with the role "attach" are in "limited": releases before 0.4.0
  *                skip a record with that role, but would refuse a file whose other lists have one
  *     TOKEN      {"name", "role", "digest", "created_wall_ns", "expires_wall_ns", "parent", "node", "user", "is_link", "is_revoked", "is_shared",
- *                "is_from_before_join", "volumes"}
+ *                "is_from_before_join", "is_of_join_token", "volumes"}
  *
  * A token changes only once, from valid to revoked, and stays in the table until after it has expired. So tables can be merged in any order, and
  * an old one never brings a revoked token back. Several tokens may have one name.
@@ -41,6 +41,7 @@ struct token {
 		parent_id; /* of a login link or a session: the token that it came from, and ends with; 0: none */
 	struct uuid node_id; /* that made it; nil: this one, under an earlier release */
 	bool is_link, is_revoked;
+	bool is_of_join_token;	  /* it was made with one, directly or through other tokens */
 	bool is_shared;		  /* the metastore has had it in this state */
 	bool is_from_before_join; /* this node had it before it joined a cluster, and keeps it when it leaves */
 	uint64_t remove_ns;	  /* monotonic, and not stored; 0: it was not seen expired */

@@ -39,8 +39,10 @@ struct node_managed_etcd {
 	int (*survey_answer)(const struct node_survey *question, struct js *result, struct node_why *why);
 	/* Are there two voters, so that etcd stops with either? Does not suspend. */
 	bool (*lacks_voter)(void);
-	/* Begins to replace the CA and the cluster secret, unless that is under way. */
-	int (*rotate)(struct node_why *why);
+	/* Begins to replace the CA and the cluster secret, unless that is under way. `prepare` runs once nothing speaks against it. */
+	int (*rotate)(int (*prepare)(void *ctx), void *ctx, struct node_why *why);
+	/* Has them replaced as soon as that is safe, because a node that knows them is being removed. The API's clients keep their CA. */
+	int (*lock_out)(struct node_why *why);
 	/* OXE_BUSY: etcd cannot do without this node at present. */
 	int (*leave_check)(struct node_why *why);
 	/* Adds "managed" to what the API shows of the cluster; or else "addresses", for one that might be made. */
@@ -95,8 +97,11 @@ struct node_change {
 /* By name or uuid; the manager follows. OXE_BUSY: its zone is fixed, or it is online and so not lost. */
 OX_CHECKED int node_change(struct node *n, const char *ref, const struct node_change *change,
 			   struct node_info *out, struct node_why *why);
-/* Off the record, with its pools. By uuid it is 0 if there is none. OXE_BUSY: it is alive, or a volume needs it. */
-OX_CHECKED int node_gone_forget(struct node *n, const char *ref, struct node_why *why);
+/* Off the record, with its pools. By uuid it is 0 if there is none. OXE_BUSY: it is alive, or a volume needs it.
+ * `access_end` runs once nothing speaks against the removal, and before it. */
+OX_CHECKED int node_gone_forget(struct node *n, const char *ref,
+				int (*access_end)(void *ctx, const struct uuid *node_id), void *ctx,
+				struct node_why *why);
 
 /* A pool as all nodes know it. */
 struct node_pool_record {

@@ -145,7 +145,9 @@ int node_records_forget(struct node *n, const struct uuid *id, struct node_why *
 	return err || !revision ? err : forget(n, "node", id, revision, why);
 }
 
-int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
+int node_gone_forget(struct node *n, const char *ref,
+		     int (*access_end)(void *ctx, const struct uuid *node_id), void *ctx,
+		     struct node_why *why)
 {
 	struct uuid id;
 	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
@@ -164,7 +166,13 @@ int node_gone_forget(struct node *n, const char *ref, struct node_why *why)
 			 ref);
 		return OXE_BUSY;
 	}
-	err = node_records_forget(n, &id, why);
+	struct facts room;
+	err = needs_check(n, node_facts_now(n, &room), &id, why);
+	facts_clear(&room);
+	if (!err)
+		err = access_end(ctx, &id);
+	if (!err)
+		err = node_records_forget(n, &id, why);
 	if (!err)
 		LOG_INFO("node.forgotten", "lost node removed from the cluster", F_UUID("node", &id));
 	return err;

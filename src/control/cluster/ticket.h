@@ -15,6 +15,7 @@
 #include "base/uuid.h"
 
 #define TICKET_TEXT_MAX_BYTES (32 * KiB)
+#define JOIN_TOKEN_START      "join-" /* with 8 hex digits, the name of the API token behind a join token */
 #define TICKET_PREFIX	      "oxbow-cluster-1:"
 
 struct ticket {

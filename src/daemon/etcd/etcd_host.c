@@ -318,7 +318,7 @@ int etcd_host_start(const struct etcd_state *state, const struct etcd_member *me
 		etcd_host_programs().version < ETCD_3_6 ? "experimental-" : "");
 	int err = etcd_host_stop(words);
 	if (!err)
-		err = run(words, "cp ca.pem member-ca.pem; : >pid");
+		err = run(words, "cp etcd-ca.pem member-ca.pem; : >pid");
 	if (!err && unit)
 		err = run(words,
 			  CLEAN "systemd-run --quiet --collect --unit=%s " UNIT_PROPERTIES
@@ -401,7 +401,7 @@ int etcd_host_snapshot_save(const char *address, uint64_t generation, char *word
 	strftime(when, sizeof(when), form, gmtime_r(&now, &utc));
 	return run(words,
 		   "mkdir -p snapshots; rm -f snapshots/*.part; " CLEAN
-		   "etcdctl --endpoints='%s' --cacert=ca.pem --cert=node.pem --key=node.pem "
+		   "etcdctl --endpoints='%s' --cacert=etcd-ca.pem --cert=node.pem --key=node.pem "
 		   "snapshot save snapshots/%llu-%s.db; "
 		   "cd snapshots; ls [0-9]*Z.db | LC_ALL=C sort -t- -k1,1nr -k2,2r | tail -n +%d | xargs -r "
 		   "-d '\\n' rm -f",

@@ -1,9 +1,11 @@
 /*
  * etcd_host.h: this machine's part in a managed etcd: its address, the files, and the programs etcd and etcdctl.
  *
- *     DATA/etcd/ca.pem             the CAs that the cluster trusts
+ *     DATA/etcd/etcd-ca.pem        the CAs that the cluster trusts
+ *               ca.pem             those and the API's CA, for its clients
+ *               api.pem            as node.pem, for the API
  *               node.pem           this node's certificate and key. One file, so that a reader never finds half of a renewal
- *               member-ca.pem      ca.pem as it was when the member started. etcd reads that only once
+ *               member-ca.pem      etcd-ca.pem as it was when the member started. etcd reads that only once
  *               data-G-S/          the member's data: generation G, and the serial S at which it was added
  *               removed/           the data of the last member that was removed
  *               snapshots/G-TIME.db

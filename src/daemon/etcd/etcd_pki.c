@@ -152,7 +152,8 @@ static void names_format(const char *address, char *out, size_t size_bytes)
 	snprintf(out, size_bytes, "IP:%s%s%s", address, has_name ? ",DNS:" : "", has_name ? host : "");
 }
 
-int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char **certificate, char **key)
+int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, bool keeps_key, char **certificate,
+			    char **key)
 {
 	char names[160];
 	int err = 0;
@@ -172,7 +173,7 @@ int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char 
 						  "subjectAltName",
 						  names,
 						  NULL};
-		EVP_PKEY *issuer_key = key_read(ca->key), *own = is_ours ? key_read(*key) : NULL;
+		EVP_PKEY *issuer_key = key_read(ca->key), *own = is_ours || keeps_key ? key_read(*key) : NULL;
 		own = own ? own : EVP_EC_gen("P-256");
 		char *made = issuer && issuer_key && own
 				     ? certificate_make(own, address, extensions, issuer, issuer_key)

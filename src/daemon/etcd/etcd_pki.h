@@ -17,9 +17,10 @@ OX_CHECKED int etcd_ca_make(struct etcd_ca *out);
 char *etcd_ca_trusted(const struct etcd_ca *ca, const char *trusted_before);
 
 /* Leaves the PEM texts as they are while the certificate comes from `ca`, names `address`, and is valid at any time. Otherwise replaces
- * them; they may be NULL, and are for ticket_text_free. A renewal keeps the key, which join tokens name. */
-OX_CHECKED int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, char **certificate,
-				       char **key);
+ * them; they may be NULL, and are for ticket_text_free. A renewal keeps the key, which join tokens name. A change of
+ * the CA or the address does so only with `keeps_key`. */
+OX_CHECKED int etcd_certificate_ensure(const struct etcd_ca *ca, const char *address, bool keeps_key,
+				       char **certificate, char **key);
 /* The SHA-256 of the certificate's public key in base64, as curl pins it. "" if it cannot be read. */
 void etcd_key_digest(const char *certificate, char out[ETCD_KEY_DIGEST_SIZE]);
 /* What a node shows to another's API to prove that it has the CA's key. "" if there is no such CA. Needs no big stack. */

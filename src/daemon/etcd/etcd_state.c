@@ -71,6 +71,7 @@ int etcd_state_decode(const struct js *value, struct etcd_state *out)
 	}
 	if (!has_voter || !ca_take(js_get(value, "ca"), &out->ca) ||
 	    !ca_take(js_get(value, "next_ca"), &out->next_ca) ||
+	    (js_get(value, "api_ca") && !ca_take(js_get(value, "api_ca"), &out->api_ca)) ||
 	    !text_take(value, "secret", out->secret, sizeof(out->secret)) || !*out->secret)
 		return OXE_CORRUPT;
 	return 0;
@@ -95,6 +96,8 @@ struct js *etcd_state_encode(const struct etcd_state *state)
 	number_set(value, "rotation", state->rotation);
 	js_set(value, "ca", ca_encode(&state->ca));
 	js_set(value, "next_ca", ca_encode(&state->next_ca));
+	if (*state->api_ca.key)
+		js_set(value, "api_ca", ca_encode(&state->api_ca));
 	js_set_text(value, "secret", state->secret);
 	for (const struct etcd_member *m = state->members; m < state->members + state->member_count; m++) {
 		struct js *member = js_object();

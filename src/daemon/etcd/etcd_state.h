@@ -44,6 +44,9 @@ struct etcd_state {
 	uint64_t rotation_steps;
 	enum etcd_rotation rotation;
 	struct etcd_ca ca, next_ca;
+	/* A former CA that still signs the API's certificates, so that a rotation which nobody has asked for breaks no client. It admits nobody.
+	 * Empty: the API shows the node's own certificate. */
+	struct etcd_ca api_ca;
 	char secret[128];
 	struct etcd_member members[ETCD_MEMBERS_MAX];
 	size_t member_count; /* at least 1 */

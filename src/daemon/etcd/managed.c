@@ -68,7 +68,8 @@ int managed_ticket_fill(struct ticket *ticket, const struct etcd_state *state)
 	free(next_ca);
 	js_free(value);
 	return etcd_certificate_ensure(state->rotation == ROTATION_USE_NEXT ? &state->next_ca : &state->ca,
-				       ticket->address, &ticket->cert, &ticket->key);
+				       ticket->address, *state->api_ca.key != '\0', &ticket->cert,
+				       &ticket->key);
 }
 
 int managed_ticket_store(struct standing *s, char *words)
@@ -104,14 +105,49 @@ int managed_ticket_store(struct standing *s, char *words)
 	return err;
 }
 
+char *managed_api_trusted(const struct ticket *ticket, const struct etcd_state *state)
+{
+	char *former = etcd_ca_trusted(&state->api_ca, ticket->ca);
+	char *all = mem_printf("%s%s", ticket->ca, strstr(ticket->ca, former) ? "" : former);
+	free(former);
+	return all;
+}
+
+/* No two signatures are alike, so the texts are made anew only when the node's own files have changed, or the API's CA. */
+static int api_files_put(const struct ticket *ticket, bool *has_changed)
+{
+	static char *trusted, *both;
+	static bool had_api_ca;
+	struct etcd_state state;
+	struct js *value = js_load(ticket->state, strlen(ticket->state));
+	int err = etcd_state_decode(value, &state);
+	js_free(value);
+	if (!err && (*has_changed || !both || had_api_ca != (*state.api_ca.key != '\0'))) {
+		char *cert = mem_strdup(ticket->cert), *key = mem_strdup(ticket->key);
+		had_api_ca = *state.api_ca.key != '\0';
+		err = had_api_ca ? etcd_certificate_ensure(&state.api_ca, ticket->address, true, &cert, &key)
+				 : 0;
+		part_replace(&trusted, managed_api_trusted(ticket, &state));
+		part_replace(&both, err ? NULL : mem_printf("%s%s", cert, key));
+		ticket_text_free(cert);
+		ticket_text_free(key);
+	}
+	explicit_bzero(&state, sizeof(state));
+	if (!err)
+		err = etcd_host_file_put("ca.pem", trusted, has_changed);
+	return err ? err : etcd_host_file_put("api.pem", both, has_changed);
+}
+
 int managed_credentials_use(const struct ticket *ticket)
 {
 	bool has_changed = false;
 	char *both = mem_printf("%s%s", ticket->cert, ticket->key);
-	int err = etcd_host_file_put("ca.pem", ticket->ca, &has_changed);
+	int err = etcd_host_file_put("etcd-ca.pem", ticket->ca, &has_changed);
 	if (!err)
 		err = etcd_host_file_put("node.pem", both, &has_changed);
 	ticket_text_free(both);
+	if (!err)
+		err = api_files_put(ticket, &has_changed);
 	if (managed.http && !has_changed)
 		return err;
 	if (managed.http)

@@ -282,9 +282,18 @@ void managed_leave(void)
 
 /* ---- a new secret ---- */
 
-static int rotate(struct node_why *why)
+static int rotate(int (*prepare)(void *ctx), void *ctx, struct node_why *why)
 {
 	struct roster roster;
+	/* The rotation after a node's removal keeps the API's CA and the nodes' keys, so it cannot stand in for this one. */
+	for (const uint64_t end_ns = now_ns() + WAIT_NS;
+	     managed.now.is_joined && managed.now.state.rotation != ROTATION_NONE &&
+	     *managed.now.state.api_ca.key;
+	     fiber_sleep(LOOK_NS))
+		if (now_ns() > end_ns)
+			return refuse(why, OXE_BUSY,
+				      "the cluster is still replacing the secret that a removed node knows",
+				      "see 'oxbow cluster status', and try again");
 	struct etcd_state next = managed.now.state;
 	if (!managed.now.is_joined)
 		return not_managed(why);
@@ -296,7 +305,8 @@ static int rotate(struct node_why *why)
 		return OXE_NOTREADY;
 	}
 	if (next.rotation != ROTATION_NONE)
-		return 0;
+		return prepare(ctx);
+	next.api_ca = (struct etcd_ca){0};
 	roster_take(&next, &roster);
 	int err = 0;
 	if (roster.offline.len_bytes) {
@@ -308,6 +318,8 @@ static int rotate(struct node_why *why)
 		err = why_set(why, OXE_FAILED, "OpenSSL cannot make a certificate");
 	}
 	roster_free(&roster);
+	if (!err)
+		err = prepare(ctx);
 	if (!err)
 		err = managed_record_put(&next, revision, why);
 	/* The caller goes on to wait for the end, and must not take the state before for that. */
@@ -327,5 +339,6 @@ const struct node_managed_etcd managed_etcd = {.ticket_prepare = ticket_prepare,
 					       .survey_answer = managed_survey_answer,
 					       .lacks_voter = managed_lacks_voter,
 					       .rotate = rotate,
+					       .lock_out = managed_lock_out,
 					       .leave_check = leave_check,
 					       .show = managed_show};

@@ -71,6 +71,8 @@ const struct etcd_member *standing_member(const struct standing *s);
 OX_CHECKED int managed_ticket_fill(struct ticket *ticket, const struct etcd_state *state);
 /* With the turn: fills the ticket of `s` from its state, and uses it from now on. OXE_DIFFERS: another has been taken since the copy. */
 OX_CHECKED int managed_ticket_store(struct standing *s, char *words);
+/* The CAs by which to verify other nodes' API, to be free()d. */
+char *managed_api_trusted(const struct ticket *ticket, const struct etcd_state *state);
 /* With the turn: the files and `http` for that ticket. */
 OX_CHECKED int managed_credentials_use(const struct ticket *ticket);
 /* With the turn: asks etcd at these addresses, with commas between them, for the record. True: one has a newer one, which is now in `s`. */
@@ -100,6 +102,11 @@ void roster_free(struct roster *roster);
 bool managed_members_review(const struct standing *s);
 /* Puts a new CA into `state` as the next one. */
 OX_CHECKED int managed_rotation_begin(struct etcd_state *state);
+int managed_lock_out(struct node_why *why);
+/* Was a node removed that knows the CA, with no rotation begun since? Does not suspend. */
+bool managed_rotation_is_due(const struct etcd_state *state);
+/* Appends the nodes that keep such a rotation from beginning, each after ", ". Does not suspend. */
+void managed_rotation_obstacles(struct text *out);
 void managed_secret_make(struct etcd_state *state);
 /* Begins a new generation. */
 void managed_sole_member_set(struct etcd_state *state, const char *address);

@@ -22,6 +22,10 @@
 #define DEFRAGMENT_BYTES    (16 * MiB) /* unused, at least */
 #define DEFRAGMENT_RETRY_NS (3600 * NS_PER_S)
 
+/* The document that says up to which step rotations must get, so that no removed node knows the CA. */
+#define LOCK_OUT_NAME  "lock-out"
+#define ROTATION_STEPS (ROTATION_DROP_OLD + 1u)
+
 /* ---- the nodes ---- */
 
 static size_t site_find(struct roster *roster, const char *address)
@@ -268,6 +272,54 @@ int managed_rotation_begin(struct etcd_state *state)
 	return etcd_ca_make(&state->next_ca);
 }
 
+/* A rotation that is under way does not count: the node may have read its new CA. */
+int managed_lock_out(struct node_why *why)
+{
+	const struct facts *facts = node_facts(managed.node);
+	const struct document *record = document_find(facts, DOCUMENT_ETCD, ETCD_RECORD_NAME);
+	const struct document *old = document_find(facts, DOCUMENT_ETCD, LOCK_OUT_NAME);
+	if (!record)
+		return node_meta_away(managed.node, why);
+	struct js *value = js_object();
+	js_set_u64(value, "rotation_steps", etcd_number(record->value, "rotation_steps") + ROTATION_STEPS);
+	return document_put(managed.node, DOCUMENT_ETCD, LOCK_OUT_NAME, value, old ? old->revision : 0, why);
+}
+
+bool managed_rotation_is_due(const struct etcd_state *state)
+{
+	const struct document *d = document_find(node_facts(managed.node), DOCUMENT_ETCD, LOCK_OUT_NAME);
+	return d && state->rotation == ROTATION_NONE &&
+	       state->rotation_steps < document_u64(d->value, "rotation_steps");
+}
+
+/* Each member restarts, so no node may be down or about to reboot. Releases before 0.4.0 would drop the API's CA. */
+void managed_rotation_obstacles(struct text *out)
+{
+	const struct facts *facts = node_facts(managed.node);
+	const struct fact_node *node;
+	if (!facts)
+		return;
+	list_for_each (node, &facts->nodes, link) {
+		const char *obstacle = !node_is_alive(managed.node, &node->id) ? "offline"
+				       : node->duty == DUTY_MAINTENANCE	       ? "in maintenance"
+				       : node->release < RELEASE_0_4	       ? "older than 0.4.0"
+									       : NULL;
+		if (obstacle)
+			text_printf(out, ", %s (%s)", node->name, obstacle);
+	}
+}
+
+static bool may_lock_out(const struct etcd_state *state, const struct roster *roster)
+{
+	struct text obstacles = {0};
+	managed_rotation_obstacles(&obstacles);
+	bool may = !obstacles.len_bytes && !roster->unrotated.len_bytes;
+	text_free(&obstacles);
+	for (size_t i = 0; i < state->member_count; i++)
+		may &= roster->sites[i].has_node && roster->places[i].answers;
+	return may;
+}
+
 /* Every node has carried out the present step. Returns whether `state` has a next one. */
 static bool rotation_advance(struct etcd_state *state)
 {
@@ -348,6 +400,12 @@ bool managed_members_review(const struct standing *s)
 		/* etcd would promote a learner that has most of the log, even if it can store no more. */
 		if (step.action != ETCD_PROMOTE || roster.places[step.place].answers)
 			step_take(&s->state, &roster, step, leader);
+	} else if (managed_rotation_is_due(&next) && may_lock_out(&next, &roster)) {
+		if (!*next.api_ca.key)
+			next.api_ca = next.ca;
+		if (managed_rotation_begin(&next) == 0 && managed_record_put(&next, revision, &why) == 0)
+			LOG_INFO("cluster.locking_out",
+				 "replacing the secret and the CA that a removed node knows");
 	} else {
 		is_busy = stale_node_record_delete();
 		defragment(&s->state, statuses);

@@ -143,8 +143,13 @@ void managed_show(struct js *cluster)
 	js_set_text(out, "ca_file", ca_file);
 	js_set(out, "members", members);
 	js_set_bool(out, "is_settled", is_settled);
+	struct text obstacles = {0};
+	const bool is_due = managed_rotation_is_due(&s->state);
+	if (is_due)
+		managed_rotation_obstacles(&obstacles);
+	js_set_text(out, "lock_out_waits_for", obstacles.len_bytes ? text_get(&obstacles) + 2 : "");
 	js_set_bool(out, "is_rotating",
-		    s->state.rotation != ROTATION_NONE ||
+		    (is_due && !obstacles.len_bytes) || s->state.rotation != ROTATION_NONE ||
 			    (s->state.rotation_steps && roster.unrotated.len_bytes));
 	js_set_text(out, "rotation_waits_for",
 		    roster.unrotated.len_bytes ? text_get(&roster.unrotated) + 2 : "");
@@ -153,5 +158,6 @@ void managed_show(struct js *cluster)
 	outage_describe(&roster, cluster, out);
 	js_set(cluster, "managed", out);
 	roster_free(&roster);
+	text_free(&obstacles);
 	free(ca_file);
 }

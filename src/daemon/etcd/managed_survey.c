@@ -181,6 +181,14 @@ static void question_main(void *arg)
 		group_done(q->all);
 }
 
+static struct etcd_http *api_client_new(const struct ticket *ticket, const struct etcd_state *state)
+{
+	char *ca = managed_api_trusted(ticket, state);
+	struct etcd_http *http = etcd_http_new(&(struct etcd_tls){.ca = ca});
+	free(ca);
+	return http;
+}
+
 void managed_survey_take(struct survey *survey, const char *addresses)
 {
 	struct rt_group all;
@@ -207,7 +215,7 @@ void managed_survey_take(struct survey *survey, const char *addresses)
 	if (survey->wants_offers)
 		js_set_also(body, "peers", peers);
 	char *text = js_print(body, false);
-	struct etcd_http *http = etcd_http_new(&(struct etcd_tls){.ca = survey->ticket->ca});
+	struct etcd_http *http = api_client_new(survey->ticket, survey->state);
 	struct question *questions = mem_zalloc((survey->count + 1) * sizeof(*questions));
 	group_init(&all);
 	for (size_t i = 0; i < survey->count; i++) {
@@ -234,12 +242,14 @@ int managed_recover_there(const struct standing *s, const char *address, char *w
 {
 	struct survey_reply reply = {0};
 	snprintf(reply.address, sizeof(reply.address), "%s", address);
-	question_main(&(struct question){.http = managed.http,
+	struct etcd_http *http = api_client_new(&s->ticket, &s->state);
+	question_main(&(struct question){.http = http,
 					 .state = &s->state,
 					 .path = "recover",
 					 .body = "{}",
 					 .limit_ms = RECOVER_MS,
 					 .reply = &reply});
+	etcd_http_free(http);
 	snprintf(words, NODE_WORDS_SIZE, "%s", reply.words);
 	return reply.outcome == SURVEY_REPLIED ? 0 : OXE_FAILED;
 }
