@@ -66,7 +66,7 @@ export const forgetNode = (node: Node) =>
   action({
     title: `Remove ${node.name}`,
     verb: "Remove",
-    about: "For a node that is gone for good. Drain it first.",
+    about: `For a node that is gone for good. If it still has replicas, run ${oxbow("node", "forget", node.name, "--yes")} instead, which removes them too.`,
     loss: () => ({ what: "The cluster will forget the node, its pools, and the local volumes in them.", name: node.name }),
     commands: () => [oxbow("node", "forget", node.name)],
     async run() {

@@ -123,8 +123,10 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
     ...shared.map((cause) => <SharedProblem cause={cause} />),
     !health.has_metastore && !isShared("") && (
       <Problem tone="bad" title="The metastore is unreachable">
-        <p>Volumes keep serving, but nothing can fail over or be changed. To see which member is down:</p>
+        <p>Nothing can fail over or be changed, and a volume that has lost most of its replicas stops. To see which members are down:</p>
         <Command text={oxbow("cluster", "status")} />
+        <p>Start them. If most are lost for good, and Oxbow manages etcd:</p>
+        <Command text={oxbow("cluster", "recover")} />
       </Problem>
     ),
     ...health.nodes.map(
@@ -134,8 +136,9 @@ function problemsOf(health: ClusterHealth, protection?: Protection): ComponentCh
           <Problem tone={node.health === "healthy" ? "warn" : HEALTH_TONES[node.health ?? "unknown"]} title={`Node ${node.name} is ${node.health === "healthy" ? "at a limit" : node.health}`} href="#/nodes">
             <p>
               {sentence(node.health_message || node.delays?.map((delay) => delay.limit).join(", ") || "")}
-              {unreachable.has(node.id) && " Check that it is running, and that the other nodes can reach it. If it is gone for good, drain it and then remove it."}
+              {unreachable.has(node.id) && " Check that it is running, and that the other nodes can reach it. If it is gone for good, remove it with its replicas:"}
             </p>
+            {unreachable.has(node.id) && <Command text={oxbow("node", "forget", node.name, "--yes")} />}
           </Problem>
         ),
     ),

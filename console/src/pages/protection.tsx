@@ -266,12 +266,12 @@ export function Protection({ place: { query } }: { place: Place }) {
   const list = useLive(source("/v1/volumes", { query: { sort: "protection", search: query.get("search") ?? "", offset: offsetOf(query), limit: PAGE_SIZE } }), 30_000, { keepPrevious: true });
   return (
     <>
-      <PageHead title="Protection" about="The least protected volumes come first." />
-      <VolumeProtection list={list} query={query} endedJobs={endedJobs} />
-      <Schedules />
-      <GroupSnapshots />
+      <PageHead title="Protection" about="Backup targets, schedules, and the volumes, with the least protected first." />
       <Targets opened={target} failing={list.data?.failing_targets} />
       {target && <TargetBackups key={target} target={target} endedJobs={endedJobs} />}
+      <Schedules />
+      <VolumeProtection list={list} query={query} endedJobs={endedJobs} />
+      <GroupSnapshots />
     </>
   );
 }
