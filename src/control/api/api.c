@@ -2,17 +2,19 @@
  * api.c: finds a call's row, decodes what it brings by the row's fields, runs it, and turns the outcome into a reply.
  * Everything that comes from outside passes here first (api_fuzz.c).
  */
-#include "control/api/route.h"
-#include "control/primaries/primaries.h"
+#include "base/host_mask.h"
 #include "base/secret_text.h"
+#include "control/api/audit_refusals.h"
 #include "control/api/health/census.h"
+#include "control/api/route.h"
 #include "control/api/routes_backups.h"
-#include "control/api/routes_restore.h"
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
+#include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
 #include "control/cluster/ticket.h"
+#include "control/primaries/primaries.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/snapshot_cap.h"
@@ -48,6 +50,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->trims = trims_new(node_rt(node));
 	volume_space_transport_set(node, other_node_get, api);
 	api->events = events;
+	api->refusals = refusals_new();
 	api->started_ns = rt_now_ns(node_rt(node));
 	api->started_wall_ns = rt_wall_ns(node_rt(node));
 	fmutex_init(&api->tokens_change);
@@ -72,6 +75,7 @@ void api_free(struct api *api)
 	restores_free(api->restores);
 	freezes_free(api->freezes);
 	trims_free(api->trims);
+	free(api->refusals);
 	free(api);
 }
 
@@ -89,6 +93,7 @@ void api_primaries_start(struct api *api)
 void api_hand_over(struct api *api)
 {
 	manager_hand_over(api->manager, other_node_get, api);
+	refusals_flush(api);
 }
 
 void api_scrubs_start(struct api *api)
@@ -763,11 +768,20 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 	repeat_end(repeats, first, reply);
 }
 
+/* The role "read" may not reach volumes' data. Events and the audit trail may come from an earlier release, and are masked for everybody.
+ * The node that the caller has asked does it, whichever node has made the reply. */
+static bool is_masked(const struct call *c)
+{
+	const struct api_caller *caller = c->request->caller;
+	return !c->request->is_passed_on && ((caller && caller->role == API_READ) ||
+					     c->route->fn == events_get || c->route->fn == audit_get);
+}
+
 static void call_permitted(struct call *c, struct api_reply *reply)
 {
 	bool is_change = strcmp(c->route->method, "GET") != 0;
 	if (has_attach_role(c) ? attach_role_permit(c) : api_permit(c->api, c->route, c->request, &c->why)) {
-		api_audit_forbidden(c);
+		api_audit_forbidden(c, c->request->caller);
 		reply_why(reply, OXE_PERM, c);
 		return;
 	}
@@ -775,6 +789,8 @@ static void call_permitted(struct call *c, struct api_reply *reply)
 		call_answer_once(c, reply);
 	else
 		call_answer(c, reply);
+	if (is_masked(c))
+		host_mask(reply->body, reply->body_len_bytes);
 	api_audit(c, reply->status);
 }
 
@@ -786,6 +802,24 @@ bool api_is_public(const char *method, const char *target)
 		    memcmp(r->path, target, len_bytes) == 0)
 			return true;
 	return false;
+}
+
+void api_refusal_audit(struct api *api, const struct api_request *request)
+{
+	struct call *c = mem_zalloc(sizeof(*c));
+	unsigned methods;
+	bool bad = false;
+	c->api = api;
+	c->request = request;
+	c->route = route_find(c, request->method, request->target, strcspn(request->target, "?"), &methods,
+			      &bad);
+	if (c->route && !bad)
+		api_audit_forbidden(c, request->caller);
+	else
+		refusal_of_stranger(api);
+	text_free(&c->audited);
+	js_free(c->audited_volumes);
+	free(c);
 }
 
 void api_handle(struct api *api, const struct api_request *request, struct api_reply *reply)
