@@ -94,7 +94,8 @@ def system_calls(nodes, commit):
     log, counts = pathlib.Path(f"{nodes[0].directory}/calls"), []
     with subprocess.Popen(["strace", "-qq", "-o", log, "-p", ",".join(tasks)]) as tracer:
         try:
-            wait_until(lambda: all(f"TracerPid:\t{tracer.pid}\n" in pathlib.Path(f"/proc/{task}/status").read_text() for task in tasks), "strace")
+            wait_until(lambda: all(f"TracerPid:\t{tracer.pid}\n" in pathlib.Path(f"/proc/{task}/status").read_text() for task in tasks),
+                       "strace")
             for batch in range(BATCHES):
                 start = log.stat().st_size
                 for number in range(COMMITS):
