@@ -82,7 +82,7 @@ PRIVATE_HEADERS = {
 
 # room -> the only headers of it that other rooms may include.
 OFFERED_HEADERS = {
-    "control/pool": ("pools.h",),
+    "control/pool": ("pools.h", "successor.h"),
     "control/volume/common": ("volume_ops.h", "volume_status.h"),
     "control/volume/local": ("local.h",),
     "control/volume/mirrored": ("mirrored.h",),

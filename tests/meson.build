@@ -85,7 +85,7 @@ test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('balance_sim', executable('balance_sim_test', 'simulated/balance_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('quorum_sim', executable('quorum_sim_test', 'simulated/quorum_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
-test('stop_sim', executable('stop_sim_test', 'simulated/stop_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('stop_sim', executable('stop_sim_test', 'simulated/stop_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep, link_args: '-Wl,--wrap=nvme_host_upgrade'), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('primaries_sim', executable('primaries_sim_test', 'simulated/primaries_sim_test.c', 'doubles/nvmf_host_double.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('blame_sim', executable('blame_sim_test', 'simulated/blame_sim_test.c', 'doubles/nvmf_host_double.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('wishes_sim', executable('wishes_sim_test', 'simulated/wishes_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)

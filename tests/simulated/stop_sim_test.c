@@ -1,5 +1,6 @@
 /* stop_sim_test.c: announced stops (V12) on whole nodes. v has its replicas on a, b and c, or on a and b; d only watches. */
 #include "control/meta/meta_form.h"
+#include "data/nvme/host/nvme_host.h"
 #include "doubles/scenario.h"
 
 #include <stdio.h>
@@ -151,6 +152,60 @@ static void round_of_reboots(void)
 TEST(no_write_waits_a_quarter_of_a_simulated_second_while_every_node_is_rebooted)
 {
 	play(round_of_reboots, 6);
+}
+
+/* Handshakes of channels that have ended before and after any node heard that v leaves a. Its clients wait from then on. */
+static struct {
+	bool are_counted;
+	uint32_t ahead, in_pause;
+} handshakes;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker's names */
+int __real_nvme_host_upgrade(struct nvme_host *h, struct nvme_host_stream streams[2]);
+int __wrap_nvme_host_upgrade(struct nvme_host *h, struct nvme_host_stream streams[2]);
+
+int __wrap_nvme_host_upgrade(struct nvme_host *h, struct nvme_host_stream streams[2])
+{
+	const int err = __real_nvme_host_upgrade(h, streams);
+	if (!handshakes.are_counted)
+		return err;
+	bool has_moved = false;
+	machines_for_each (m) {
+		const struct facts *facts = m->rt ? node_facts(m->node) : NULL;
+		has_moved |=
+			facts &&
+			strcmp(facts_node(facts, &facts_volume_named(facts, "v")->home_id)->name, "a") != 0;
+	}
+	handshakes.ahead += !has_moved;
+	handshakes.in_pause += has_moved;
+	return err;
+}
+/* NOLINTEND(bugprone-reserved-identifier) */
+
+static void planned_move(void)
+{
+	begin("a,b,c", 1);
+	duty_set(d, "maintenance"); /* so that a drain adds no replica there */
+	EXPECT(primary() == a);
+	handshakes = (typeof(handshakes)){.are_counted = true};
+	if (scenario.variant == 0)
+		shut_down(a);
+	else if (scenario.variant <= 2)
+		duty_set(a, scenario.variant == 1 ? "maintenance" : "draining");
+	else /* asked of the primary, of its successor, and of a third node */
+		EXPECT(call(a + scenario.variant - 3, "POST", VOLUME "/move", "{\"node\":\"b\"}") / 100 == 2);
+	AWAIT(primary() != a);
+	write_once();
+	fiber_sleep(20 * NS_PER_S); /* the engine keeps the connections when their hold ends */
+	write_once();
+	handshakes.are_counted = false;
+	EXPECT(handshakes.in_pause == 0);
+	EXPECT(handshakes.ahead >= 2 && export_holds("v", &content));
+}
+
+TEST(the_next_primary_has_connected_before_a_stop_maintenance_a_drain_or_a_move_pauses_clients)
+{
+	play(planned_move, 6);
 }
 
 static void cancelled(void)

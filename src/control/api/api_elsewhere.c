@@ -9,6 +9,7 @@
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
 #include "control/api/route.h"
+#include "control/pool/successor.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
 #include "base/wording.h"
@@ -471,6 +472,11 @@ void elsewhere_free(struct elsewhere *e)
 
 static void question_run(struct api *api, const struct js *q, enum api_role most, struct api_reply *reply)
 {
+	if (js_get(q, SUCCESSOR_FIELD)) {
+		successor_connect(api->node, js_get(q, SUCCESSOR_FIELD));
+		*reply = (struct api_reply){.status = 200, .body = mem_strdup("{}"), .body_len_bytes = 2};
+		return;
+	}
 	struct api_caller caller = {0};
 	const char *body = document_text(q, "body");
 	uint8_t first_digest[DIGEST_BYTES];

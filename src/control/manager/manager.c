@@ -3,6 +3,7 @@
 
 #include "base/liveness.h"
 #include "base/log.h"
+#include "control/pool/successor.h"
 #include "control/record/background.h"
 
 #define REPLACE_NS     (600 * NS_PER_S)
@@ -52,12 +53,23 @@ static void order_log(const struct order *o)
 		 F_U64("recent_fail_overs", o->next.homes_lost));
 }
 
+/* False: the successor has become unfit meanwhile. */
+static bool order_prepare(struct manager *m, const struct order *o)
+{
+	if (o->todo != MANAGER_HOME ||
+	    (o->deed.kind != DEED_HOME_DRAINED && o->deed.kind != DEED_HOME_MAINTENANCE))
+		return true;
+	const uint32_t before = node_obstacles(m->node, NULL, &o->deed.id);
+	successor_prepare(m->node, o->next.id, o->deed.id);
+	return !primary_refusals(MOVE_PLANNED, node_obstacles(m->node, NULL, &o->deed.id) & ~before);
+}
+
 static void order_run(struct manager *m, struct order *o)
 {
 	struct node_why why;
 	if (o->todo != MANAGER_REST)
 		fact_deed_add(&o->next, &o->deed);
-	if (node_volume_record_swap(m->node, &o->next, &why) != 0) {
+	if (!order_prepare(m, o) || node_volume_record_swap(m->node, &o->next, &why) != 0) {
 		manager_refused(m, &o->next.id);
 		return;
 	}

@@ -8,11 +8,13 @@
 #include "control/manager/manager_impl.h"
 
 #include "base/log.h"
+#include "control/pool/successor.h"
 #include "control/record/planned_stop.h"
 
 #define ANNOUNCE_NS   NS_PER_S
 #define HAND_OVER_NS  (3 * NS_PER_S)
 #define RECONNECT_NS  (1200 * NS_PER_MS) /* in which a host has found a node that has just started */
+#define PREPARE_NS    (HAND_OVER_NS / 2) /* the rest is kept for the moves themselves */
 #define RETRY_NS      (50 * NS_PER_MS)
 #define POLL_NS	      (10 * NS_PER_MS) /* nothing tells when a replica was opened */
 #define MOVES_AT_ONCE 16u
@@ -105,6 +107,8 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 			successor->obstacles |= UNFIT_NO_PATH;
 			continue;
 		}
+		if (rt_now_exact_ns(node_rt(n)) < h->began_ns + PREPARE_NS)
+			successor_prepare(n, *volume_id, successor->node_id);
 		if (facts_is_about_to_stop(node_facts(n), &successor->node_id))
 			return false;
 		fact_deed_add(&next, &(struct fact_deed){.wall_ns = rt_wall_ns(node_rt(n)),

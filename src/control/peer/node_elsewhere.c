@@ -7,6 +7,7 @@
 #include "control/peer/peer.h"
 
 #include "control/context/node_impl.h"
+#include "control/peer/recent_hints.h"
 #include "control/record/record.h"
 
 /* Each is a connection or two there, where clients have theirs. The others wait; one node that hangs holds up nobody who asks another. */
@@ -17,7 +18,15 @@ struct question {
 	struct uuid node_id;
 };
 
+struct hint {
+	struct list link;
+	struct uuid node_id, pool_id;
+	uint64_t began_ns;
+	bool has_ended;
+};
+
 struct node_peers {
+	struct list hints;
 	struct list questions; /* to other nodes, under way */
 	struct waitq question_ended;
 };
@@ -25,12 +34,16 @@ struct node_peers {
 void peers_init(struct node *n)
 {
 	n->peers = mem_zalloc(sizeof(*n->peers));
+	list_init(&n->peers->hints);
 	list_init(&n->peers->questions);
 	waitq_init(&n->peers->question_ended);
 }
 
 void peers_free(struct node *n)
 {
+	struct hint *hint, *next;
+	list_for_each_safe (hint, next, &n->peers->hints, link)
+		free(hint);
 	free(n->peers);
 }
 
@@ -146,4 +159,51 @@ int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns, 
 					     .tls = node_cluster_tls(n),
 					     .connect_ns = timeout_ns};
 	return peer_probe(n->options.rt, &options, large_frames);
+}
+
+/* ---- recent_hints.h ---- */
+
+static bool has_started_since(const struct node *n, const struct uuid *node_id, uint64_t since_ns)
+{
+	const struct fact_sign *sign = facts_sign(&n->meta->facts, node_id);
+	return sign && sign->since_ns > since_ns;
+}
+
+struct hint *hint_begin(struct node *n, const struct uuid *node_id, const struct uuid *pool_id)
+{
+	const uint64_t now_ns = rt_now_ns(n->options.rt);
+	const struct fact_pool *pool = facts_pool(&n->meta->facts, pool_id);
+	struct hint *hint, *next;
+	assert(pool);
+	list_for_each_safe (hint, next, &n->peers->hints, link) {
+		if (hint->has_ended && now_ns >= hint->began_ns + HINT_VALID_NS) {
+			list_del(&hint->link);
+			free(hint);
+		} else if (uuid_equal(&hint->node_id, node_id) && uuid_equal(&hint->pool_id, pool_id) &&
+			   !has_started_since(n, node_id, hint->began_ns) &&
+			   !has_started_since(n, &pool->node_id, hint->began_ns)) {
+			return NULL;
+		}
+	}
+	hint = mem_alloc(sizeof(*hint));
+	*hint = (struct hint){.node_id = *node_id, .pool_id = *pool_id, .began_ns = now_ns};
+	list_add_tail(&n->peers->hints, &hint->link);
+	return hint;
+}
+
+void hint_end(struct node *n, struct hint *hint)
+{
+	hint->has_ended = true;
+	waitq_wake_all(&n->peers->question_ended);
+}
+
+void hints_await(struct node *n, const struct uuid *node_id, uint64_t deadline_ns)
+{
+	bool is_pending;
+	do {
+		const struct hint *hint;
+		is_pending = false;
+		list_for_each (hint, &n->peers->hints, link)
+			is_pending |= !hint->has_ended && uuid_equal(&hint->node_id, node_id);
+	} while (is_pending && waitq_wait_until(&n->peers->question_ended, deadline_ns));
 }

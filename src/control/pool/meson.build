@@ -1,4 +1,4 @@
-pools_deps = [record_dep, replica_remote_dep]
+pools_deps = [peer_dep, record_dep, replica_remote_dep]
 pools_sources = files(
   'format_choice.c',
   'keeper.c',
@@ -13,6 +13,7 @@ pools_sources = files(
   'pool_table.c',
   'pool_ways.c',
   'reap_order.c',
+  'successor.c',
 )
 pools_dep = declare_dependency(dependencies: pools_deps,
   link_with: static_library('pools', pools_sources, include_directories: inc, dependencies: pools_deps))

@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/peer/primary_fitness.h"
+#include "control/pool/successor.h"
 #include "control/primaries/path_keeper.h"
 #include "control/primaries/primary_plan.h"
 #include "control/record/document.h"
@@ -422,6 +423,7 @@ static void primaries_work(struct duty *d, const struct uuid *volume_id)
 			seen->since_ns = rt_now_ns(node_rt(p->node));
 		return;
 	}
+	successor_prepare(p->node, *volume_id, move.id);
 	/* Nothing suspends between this last look and sending the swap. */
 	nodes_observe(p);
 	clients_observe(p);

@@ -609,8 +609,7 @@ static void peer_connect(struct channel_peer *peer)
 		peer->channel = channel_new(peer, streams);
 }
 
-int channel_attach(struct channel_peer *peer, const struct channel_user *user, struct channel_session **out,
-		   char why[CHANNEL_WHY_SIZE])
+void channel_peer_connect(struct channel_peer *peer)
 {
 	if (peer->is_connecting) {
 		waitq_wait(&peer->connected); /* one attempt, and one result, for all who need it */
@@ -620,6 +619,12 @@ int channel_attach(struct channel_peer *peer, const struct channel_user *user, s
 		peer->is_connecting = false;
 		waitq_wake_all(&peer->connected);
 	}
+}
+
+int channel_attach(struct channel_peer *peer, const struct channel_user *user, struct channel_session **out,
+		   char why[CHANNEL_WHY_SIZE])
+{
+	channel_peer_connect(peer);
 	struct channel *ch = peer->channel;
 	if (!ch) {
 		memcpy(why, peer->why, CHANNEL_WHY_SIZE);

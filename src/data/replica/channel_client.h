@@ -26,6 +26,8 @@ struct channel_peer *channel_peer_get(struct channel_peers *peers, struct rt *rt
 				      const struct nvme_host_options *options, uint64_t silence_ns);
 /* The caller has detached its session. The last user closes the connections, and suspends. */
 void channel_peer_put(struct channel_peer *peer);
+/* Tries to make the channel ahead of an attach. Suspends as that does. */
+void channel_peer_connect(struct channel_peer *peer);
 /* The node may have restarted, so the next attach asks again whether it has channels. */
 void channel_peer_recheck(struct channel_peer *peer);
 

@@ -1102,6 +1102,13 @@ struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_op
 	return &m->base;
 }
 
+void replica_remote_connect(struct replica *r)
+{
+	struct remote *m = remote_of(r);
+	assert(m->peer);
+	channel_peer_connect(m->peer);
+}
+
 const char *replica_remote_why(const struct replica *r)
 {
 	return container_of(r, struct remote, base)->why;

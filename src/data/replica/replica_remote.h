@@ -38,6 +38,8 @@ struct replica_remote_options { /* 0 means the default in brackets */
 
 /* Not opened yet. NULL: an address or a secret that cannot be one. Does not suspend. */
 struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_options *options);
+/* Tries to make its shared connections, without opening it. They last until it is closed. Suspends. */
+void replica_remote_connect(struct replica *r);
 
 /* What keeps it from being opened, or ended its last session, as a sentence; "" if nothing did. Valid until its next open or close.
  * Does not suspend. */

@@ -10,6 +10,7 @@
 #include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/peer/primary_fitness.h"
+#include "control/pool/successor.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_incomplete.h"
 #include "data/mirror/incomplete.h"
@@ -360,8 +361,10 @@ int node_volume_move(struct node *n, const char *ref, const char *node_ref, bool
 				       .id = home,
 				       .from_id = f->home_id};
 	bool is_another = !err && !uuid_equal(&home, &f->home_id);
-	if (is_another)
+	if (is_another) {
+		successor_prepare(n, id, home);
 		err = home_check(n, &id, &home, node_ref, why);
+	}
 	f = facts_volume(&n->meta->facts, &id); /* the check may have waited */
 	if (!f)
 		return mirrored_missing(n, ref, why);
