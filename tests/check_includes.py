@@ -67,7 +67,7 @@ ROOMS = {
     "csi_server": ("base", "client", "control/csi", "data/nvme", "host"),
     "operator": BELOW + ("client", "control", "control/meta", "host"),
     "daemon": BELOW + ("control", "control/api", "control/cluster", "control/context", "control/meta", "control/node", "control/peer", "control/record",
-                       "control/pool", "data/export", "data/frontend", "data/nvme", "data/replica/service", "host", "host/objects"),
+                       "control/pool", "data/export", "data/frontend", "data/nvme", "data/replica/service", "data/tls", "host", "host/objects"),
     "cmd": ("base", "bench", "cli", "control/csi", "csi_server", "daemon", "host", "operator", "sim/run"),
 }
 

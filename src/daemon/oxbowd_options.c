@@ -6,7 +6,9 @@
 #include "data/export/keyring.h"
 #include "data/nvme/nvme_auth_proof.h"
 #include "data/nvme/nvme_secret.h"
+#include "data/tls/tls_offload.h"
 #include "host/host_secret.h"
+#include "host/host_tls.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -50,6 +52,8 @@ static const char help[] =
 	"                          TLS 1.3 between nodes, keyed from the cluster secret; on: use it;\n"
 	"                          required: also refuse nodes that do not [required in a cluster\n"
 	"                          whose etcd Oxbow manages, else off]\n"
+	"  --kernel-tls            let the kernel encrypt what this node sends on its own connections\n"
+	"                          to other nodes\n"
 	"  --copy-timeout SECONDS  time until an unresponsive replica counts as unreachable [3]\n"
 	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it\n"
 	"                          [2; none if its node refuses connections]\n"
@@ -350,6 +354,12 @@ static void master_key_file_option(const char *value)
 	list_add(given.master_key_files, &given.master_key_file_count, value, "master-key-file");
 }
 
+static void kernel_tls_option(const char *value)
+{
+	(void)value;
+	tls_offload_set(host_conn_encrypt);
+}
+
 static void cluster_tls_option(const char *value)
 {
 	static const char *const modes[] = {"off", "on", "required", NULL};
@@ -412,6 +422,7 @@ static const struct option_row {
 	{"copy-grace", .take = copy_grace_option},
 	{"copy-timeout", .take = copy_timeout_option},
 	{"fail-over", .take = fail_over_option},
+	{"kernel-tls", .take = kernel_tls_option, .is_bare = true},
 	{"kube-ca", .text = &given.kube.ca_file},
 	{"kube-namespace", .text = &given.kube.namespace},
 	{"kube-server", .text = &given.kube.server},

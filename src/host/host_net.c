@@ -24,8 +24,10 @@
 #include "base/log.h"
 #include "host/host_addr.h"
 #include "host/host_survivor.h"
+#include "host/host_tls.h"
 
 #include <linux/sockios.h>
+#include <linux/tls.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
@@ -54,7 +56,8 @@ struct host_conn {
 	int fd;
 	_Atomic bool shut; /* any reactor may shut a connection down */
 	bool is_unix, receiving, sending;
-	bool is_shared; /* with the survivor: host_survivor.h */
+	bool is_encrypted; /* by the kernel: host_tls.h */
+	bool is_shared;	   /* with the survivor: host_survivor.h */
 	char peer[ADDR_TEXT_SIZE], local[ADDR_TEXT_SIZE];
 };
 
@@ -220,7 +223,7 @@ static void cursor_advance(struct send_cursor *at, size_t sent_bytes)
 	}
 }
 
-/* A ring goes on until all of the window is sent, or the connection fails. */
+/* A ring goes on until all of the window is sent, or the connection fails. The kernel's TLS refuses the flag for that. */
 static int send_once(struct host_conn *c, const struct send_cursor *at)
 {
 	struct iovec window[SEND_PARTS];
@@ -230,11 +233,11 @@ static int send_once(struct host_conn *c, const struct send_cursor *at)
 		return host_epoll_send(h, c->fd, &msg);
 	struct host_wait wait;
 	struct io_uring_sqe *sqe = host_sqe(h);
+	const int flags = MSG_NOSIGNAL | (c->is_encrypted ? 0 : MSG_WAITALL);
 	if (msg.msg_iovlen == 1)
-		io_uring_prep_send(sqe, c->fd, window[0].iov_base, window[0].iov_len,
-				   MSG_NOSIGNAL | MSG_WAITALL);
+		io_uring_prep_send(sqe, c->fd, window[0].iov_base, window[0].iov_len, flags);
 	else
-		io_uring_prep_sendmsg(sqe, c->fd, &msg, MSG_NOSIGNAL | MSG_WAITALL);
+		io_uring_prep_sendmsg(sqe, c->fd, &msg, flags);
 	return host_await(sqe, &wait);
 }
 
@@ -255,6 +258,27 @@ int host_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t part_co
 	}
 	c->sending = false;
 	return result;
+}
+
+bool host_conn_encrypt(struct rt_conn *conn, const uint8_t key[16], const uint8_t iv[12])
+{
+	static _Atomic bool has_warned;
+	struct host_conn *c = conn_of(conn);
+	struct tls12_crypto_info_aes_gcm_128 crypto = {.info = {TLS_1_3_VERSION, TLS_CIPHER_AES_GCM_128}};
+	assert(!c->sending && !c->is_encrypted);
+	memcpy(crypto.key, key, sizeof(crypto.key));
+	memcpy(crypto.salt, iv, sizeof(crypto.salt));
+	memcpy(crypto.iv, iv + sizeof(crypto.salt), sizeof(crypto.iv));
+	/* A socket that has the protocol but no key still sends bytes as they are. */
+	c->is_encrypted = setsockopt(c->fd, IPPROTO_TCP, TCP_ULP, "tls", sizeof("tls")) == 0 &&
+			  setsockopt(c->fd, SOL_TLS, TLS_TX, &crypto, sizeof(crypto)) == 0;
+	const int os_errno = errno;
+	explicit_bzero(&crypto, sizeof(crypto));
+	if (!c->is_encrypted && os_errno != ENOTCONN && !atomic_exchange(&has_warned, true))
+		LOG_WARN("daemon.no_kernel_tls",
+			 "the kernel refused TLS, so oxbowd encrypts by itself; try 'modprobe tls'",
+			 F_ERR(err_from_errno(os_errno)));
+	return c->is_encrypted;
 }
 
 /* A unix socket is charged for what it has sent until that is read. Of TCP the same question tells only what has not arrived. */

@@ -14,6 +14,7 @@
 #include "data/tls/tls.h"
 
 #include "data/tls/tls_offer.h"
+#include "data/tls/tls_offload.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -50,7 +51,12 @@ struct tls {
 	bool was_offered;    /* by the client, anything */
 	struct tls_psk *psk; /* NULL: by certificates */
 	bool has_key;
+	/* tls_offload.h */
+	uint8_t send_secret[32]; /* until the handshake has ended */
+	bool has_send_secret, is_offloaded;
 };
+
+static tls_offload_fn *offload;
 
 /* ---- the library's side ---------------------------------------------------------------------------------------------------- */
 
@@ -140,6 +146,7 @@ static void out_swap(struct tls *t)
 
 static int send_out(struct tls *t)
 {
+	assert(!t->is_offloaded);
 	if (t->out.len_bytes == 0)
 		return 0;
 	out_swap(t);
@@ -223,6 +230,11 @@ static int encrypt_part(struct tls *t, const struct rt_iovec *part)
 /* Parts are staged into whole records: many small replies share one. */
 int tls_send(struct tls *t, const struct rt_iovec *parts, size_t part_count)
 {
+	if (t->is_offloaded) {
+		const bool library_would_send =
+			t->out.len_bytes || SSL_get_key_update_type(t->ssl) != SSL_KEY_UPDATE_NONE;
+		return library_would_send ? OXE_PROTO : rt_send(t->conn, parts, part_count);
+	}
 	int err = 0;
 	for (size_t i = 0; err == 0 && i < part_count; i++)
 		err = encrypt_part(t, &parts[i]);
@@ -307,6 +319,43 @@ static int look_for_key(struct tls *t, const struct tls_keys *keys)
 	return err;
 }
 
+/* ---- sending through the kernel ---- */
+
+void tls_offload_set(tls_offload_fn *fn)
+{
+	offload = fn;
+}
+
+/* The library tells its secrets only as lines of a key log: LABEL CLIENT_RANDOM SECRET. */
+static void secret_came(const SSL *ssl, const char *line)
+{
+	static const char label[] = "CLIENT_TRAFFIC_SECRET_0 ";
+	struct tls *t = SSL_get_app_data(ssl);
+	size_t bytes;
+	if (!SSL_is_server(ssl) && t->psk && t->psk->hash == TLS_SHA256 &&
+	    strncmp(line, label, sizeof(label) - 1) == 0)
+		t->has_send_secret = OPENSSL_hexstr2buf_ex(t->send_secret, sizeof(t->send_secret), &bytes,
+							   strrchr(line, ' ') + 1, '\0') == 1 &&
+				     bytes == sizeof(t->send_secret);
+}
+
+static void offload_try(struct tls *t)
+{
+	/* HKDF-Expand-Label (RFC 8446, 7.1 and 7.3) of one block: the length, the label, an empty context, and the block's number. */
+	const uint8_t key_info[] = {0, 16, 9, 't', 'l', 's', '1', '3', ' ', 'k', 'e', 'y', 0, 1};
+	const uint8_t iv_info[] = {0, 12, 8, 't', 'l', 's', '1', '3', ' ', 'i', 'v', 0, 1};
+	uint8_t key[TLS_KEY_MAX], iv[TLS_KEY_MAX];
+	assert(t->out.len_bytes == 0);
+	t->is_offloaded = tls_hmac(TLS_SHA256, t->send_secret, sizeof(t->send_secret), key_info,
+				   sizeof(key_info), key) == 0 &&
+			  tls_hmac(TLS_SHA256, t->send_secret, sizeof(t->send_secret), iv_info,
+				   sizeof(iv_info), iv) == 0 &&
+			  offload(t->conn, key, iv);
+	explicit_bzero(key, sizeof(key));
+	explicit_bzero(iv, sizeof(iv));
+	explicit_bzero(t->send_secret, sizeof(t->send_secret));
+}
+
 /* ---- a session's life --------------------------------------------------------------------------------------------------------- */
 
 static const char *why_failed(const struct tls *t, int error)
@@ -382,6 +431,8 @@ static int session_begin(struct tls *t, const struct tls_keys *keys, struct tls 
 		*because = "the pre-shared key was not used";
 		err = OXE_PROTO;
 	}
+	if (err == 0 && t->has_send_secret)
+		offload_try(t);
 	key_forget(t);
 	if (err)
 		tls_free(t);
@@ -404,7 +455,7 @@ int tls_accept(const struct tls_context *context, struct rt_conn *conn, struct t
 void tls_bye(struct tls *t)
 {
 	ERR_clear_error();
-	if (SSL_shutdown(t->ssl) >= 0 && send_out(t) != 0)
+	if (!t->is_offloaded && SSL_shutdown(t->ssl) >= 0 && send_out(t) != 0)
 		return; /* the peer left first */
 }
 
@@ -444,6 +495,8 @@ static SSL_CTX *key_context(void)
 	ctx = context_make(TLS_method(), TLS1_3_VERSION);
 	if (ctx)
 		SSL_CTX_set_client_hello_cb(ctx, hello_came, NULL);
+	if (ctx && offload)
+		SSL_CTX_set_keylog_callback(ctx, secret_came);
 	if (!ctx || SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384") != 1 ||
 	    !atomic_compare_exchange_strong(&shared, &none, ctx))
 		SSL_CTX_free(ctx);
