@@ -30,7 +30,7 @@ def wait_policy(node, name, *wanted):
 
 def status_says(node, text):
     def says():
-        done = node.cli("status", "--check", check=False)
+        done = node.cli("status", "--check", status=None)
         return done.returncode == 0 and text in done.stdout
 
     wait_until(says, f"a passing status with '{text}'", 90, 0.2)
