@@ -6,6 +6,7 @@ tests/cluster/defaults_test.py [NAME ...]
 
 import contextlib
 import os
+import pathlib
 import sys
 import unittest.mock
 
@@ -160,6 +161,28 @@ def one_command_lets_default_volumes_go_on_after_two_lost_nodes():
             wait_policy(left, name, 3, 2, 3)
 
 
+def the_trash_and_automatic_replicas_outlast_the_metastore():
+    with clusters.cluster(alive=True) as (directory, nodes):
+        first = nodes[0]
+        first.cli("cluster", "set", "--safe-defaults", "--trash-for", "72h")
+        first.cli("volume", "create", "db", "--size", "1M")
+        copies = [pathlib.Path(node.data_dir, "backup-roster.json") for node in nodes]
+        wait_until(lambda: all(copy.exists() and "259200" in copy.read_text() for copy in copies), "the nodes' copies", 60, 0.1)
+        clusters.metastore_lose(directory, nodes)
+        clusters.start_all(nodes)
+        wait_until(lambda: clusters.copies_found(first, "db") == 3, "the replicas' reports", 60, 0.2)
+        first.cli("cluster", "rebuild-meta", "--yes")
+        clusters.wait_healthy(first)
+        settings = first.oxbow("cluster", "settings")
+        expect(settings["automatic_replicas"] and settings["trash_s"] == 259200, settings)
+
+        nodes[2].kill()
+        first.cli("cluster", "set", "--trash-for", "0")
+        nodes[2].start()
+        wait_until(lambda: "259200" not in copies[2].read_text(), "a new copy", 60, 0.1)
+        expect(not first.oxbow("cluster", "settings")["trash_s"], "an old copy has undone a change")
+
+
 TESTS = (
     volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
@@ -167,6 +190,7 @@ TESTS = (
     only_a_minimum_that_was_asked_for_refuses_anything,
     a_script_may_still_name_a_default_volume_by_its_pool,
     one_command_lets_default_volumes_go_on_after_two_lost_nodes,
+    the_trash_and_automatic_replicas_outlast_the_metastore,
 )
 
 if __name__ == "__main__":

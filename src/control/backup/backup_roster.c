@@ -3,6 +3,8 @@
 
 #include "base/log.h"
 #include "control/backup/backup_impl.h"
+#include "control/record/facts_value.h"
+#include "control/record/record.h"
 
 #define RECORD_NAME	 "backup-roster"
 #define FILE_NAME	 RECORD_NAME ".json"
@@ -108,15 +110,30 @@ static bool record_is_current(const struct backups *b)
 	return is_current;
 }
 
+/* Nobody deletes the record `settings`, so only a new or restored metastore lacks it. A node that joins or leaves takes none along. */
+static bool settings_are_lost(const struct backups *b, struct fact_settings *kept)
+{
+	const struct facts *facts = node_facts(b->node);
+	const struct uuid cluster_id = document_uuid(b->roster.copy, "cluster");
+	return facts && !facts->settings.revision &&
+	       uuid_is_nil(&cluster_id) == uuid_is_nil(node_meta_cluster_id(b->node)) &&
+	       fact_settings_decode(js_get(b->roster.copy, "settings"), kept) == 0;
+}
+
 /* What the node's copy should be. NULL: it is that already. */
 static struct js *copy_next(const struct backups *b)
 {
 	const struct document *d = record_find(b->node);
 	struct js *copy = js_object();
-	if (d) {
+	if (d)
 		js_set_also(copy, "record", d->value);
-		js_set_uuid(copy, "cluster", node_meta_cluster_id(b->node));
+	if (node_facts(b->node)->settings.revision) {
+		char *text = fact_settings_value(&node_facts(b->node)->settings);
+		js_set(copy, "settings", js_load(text, strlen(text)));
+		free(text);
 	}
+	if (js_length(copy))
+		js_set_uuid(copy, "cluster", node_meta_cluster_id(b->node));
 	if (!js_equal(copy, b->roster.copy))
 		return copy;
 	js_free(copy);
@@ -135,11 +152,18 @@ static void roster_work(struct duty *duty, const struct uuid *unused)
 		free(text);
 	}
 	r->copy = r->copy ? r->copy : js_object();
+	struct fact_settings kept = {0};
+	if (settings_are_lost(b, &kept) && node_meta_put(b->node, "settings", fact_settings_value(&kept), 0,
+							 "the cluster settings", &why) == 0)
+		LOG_WARN("cluster.settings_restored", "put back the settings for default replicas and the "
+						      "trash, which the metastore lacked");
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES && !record_is_current(b); i++)
 		err = record_update(b, "", &why);
 	/* The copy is replaced only once the record has all that the copy shows to be lost. */
-	struct js *copy = node_facts(b->node) && record_is_current(b) ? copy_next(b) : NULL;
+	struct js *copy = node_facts(b->node) && record_is_current(b) && !settings_are_lost(b, &kept)
+				  ? copy_next(b)
+				  : NULL;
 	if (!copy)
 		return;
 	text = js_print(copy, false);
@@ -167,6 +191,7 @@ void backup_roster_start(struct backups *b, int (*load)(const char *name, char *
 		NEWS_OF(DOCUMENT_TARGET) | NEWS_OF(DOCUMENT_SCHEDULE) | NEWS_OF(DOCUMENT_BACKGROUND);
 	b->roster = (struct backup_roster){load, save,
 					   .duty = {"backup-roster", b, roster_find, roster_work,
-						    .urgent_news = news, .rest_ns = RETRY_NS}};
+						    .news = NEWS_RECORDS, .urgent_news = news,
+						    .rest_ns = RETRY_NS}};
 	duty_start(b->node, &b->roster.duty);
 }

@@ -6,7 +6,7 @@
  * KEY is "target/NAME" or "schedule/NAME", and DETAIL its URL or cron expression. Each node keeps a copy in its data directory. A record with
  * another id or a lower serial than the copy shows a new or restored metastore. What it lacks is lost until it is made again or given up.
  *
- * The copy puts nothing back. That would need the targets' secrets on every node, and an old copy's retention could delete backups.
+ * The copy also has the record `settings`, and puts only that back: targets would need their secrets, and an old retention could delete backups.
  */
 #ifndef OXBOW_CONTROL_BACKUP_BACKUP_ROSTER_H
 #define OXBOW_CONTROL_BACKUP_BACKUP_ROSTER_H
