@@ -120,7 +120,14 @@ static void pool_add(struct js *causes, const struct js *pool)
 	PUT(c.message, "pool %s/%s: %s", c.node, document_text(pool, "name"),
 	    text_or(condition, "message", document_text(pool, "health_message")));
 	PUT(c.hint, "on %s, %s", c.node, text_or(condition, "hint", "see 'oxbow status'"));
-	cause_add_once(causes, &c);
+	/* A lost metastore leaves orphans in every pool. */
+	if (is_healthy && document_is(condition, "reason", "CopiesUnknown") &&
+	    js_length(js_get(pool, "conditions")) == 1) {
+		PUT(c.id, "orphans");
+		cause_add(causes, &c);
+	} else {
+		cause_add_once(causes, &c);
+	}
 }
 
 static void node_add(struct js *causes, const struct js *node, const struct js *pools)

@@ -85,6 +85,17 @@ TEST(a_dead_disk_is_not_resolved_by_the_loss_of_its_node)
 	story_end(&s);
 }
 
+#define ORPHANED(name)                                                                                       \
+	"{'node_id':'1','name':'" name "','health':'healthy','conditions':[{'reason':'CopiesUnknown'}]}"
+
+TEST(the_orphans_of_all_pools_are_one_cause)
+{
+	struct story s = {0};
+	CHECK(live(&s, "{" NODE("healthy") ",'pools':[" ORPHANED("p") "," ORPHANED("q") "]}", 20) == 1);
+	CHECK(live(&s, WELL, 20) == 2);
+	story_end(&s);
+}
+
 TEST(a_full_queue_drops_its_oldest_events_and_counts_them)
 {
 	struct story s = {0};
