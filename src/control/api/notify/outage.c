@@ -204,6 +204,10 @@ struct js *outage_causes(struct api *api)
 	}
 	group_wait(&e.asked);
 	const bool is_known = node_meta_fault(e.node, &fault);
+	/* A node cannot know that it was forgotten, and its message must not have people repair a sound cluster. */
+	if (is_known && fault.kind == META_FAULT_TLS && e.silent.len_bytes)
+		fault.hint = "if this node was forgotten, the cluster is not affected: stop its oxbowd, or "
+			     "join it again. Otherwise see 'oxbow status' there";
 	struct js *causes = e.is_lost && !told.has_begun
 				    ? js_array()
 				    : causes_of_outage(node_call(e.node, node_id(e.node), name),
