@@ -63,7 +63,6 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 bench:              ## benchmark against other systems and update docs/performance.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
 	@scripts/deps build console test bench
 	@scripts/build release
-	@[ -e build/release/tests/slow_disk ] || { meson setup --reconfigure build/release >/dev/null && scripts/build release; } # it was configured without libfuse3
 	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/performance.md)) $(if $(ONLY),--only $(ONLY))
 
 field: deps         ## test with failing daemons, networks, disks, metastores and allocations, and interrupted attaches: over an hour

@@ -23,14 +23,6 @@ executable('copy_cost', 'bench/copy_cost.c',
 # What loopback TCP allows by itself, to hold the figures of oxbow-bench against.
 executable('pingpong', 'bench/pingpong.c', dependencies: [base_dep, dependency('liburing')], build_by_default: products)
 
-# The slow network and the slow disks under the comparison with other block stores.
-executable('delay_relay', 'bench/rivals/delay_relay.c', dependencies: base_dep, build_by_default: products)
-fuse_dep = dependency('fuse3', required: false)
-if fuse_dep.found()
-  executable('slow_disk', 'bench/rivals/slow_disk.c', dependencies: [base_dep, fuse_dep], c_args: '-Wno-unused-parameter',
-    build_by_default: products)
-endif
-
 # The NVMe/TCP host and target against each other, on a simulated network.
 test('nvme_sim', executable('nvme_sim_test', 'simulated/nvme_sim_test.c', '../src/bench/bench_load.c',
   dependencies: [nvmf_dep, nvme_host_dep, engine_dep, engine_test_dep, sim_dep, test_dep]), suite: ['unit', 'heavy'], timeout: 240)

@@ -1,16 +1,16 @@
 """Ceph RBD on BlueStore with its settings for flash, without authentication, debug logs or a client cache. CEPH_BIN has its programs.
 
-The image has no exclusive lock, because 16 jobs share it.
+Reads go to the nearest replica. Images have no exclusive lock, because 16 jobs share one.
 """
 import json
 import os
 import subprocess
 import uuid
 
-from harness import MIB
+from harness import MIB, expect
 from rivals.loads import Fio
 from rivals.system import System
-from rivals.testbed import NODES, Machine, run, written_file
+from rivals.testbed import NODES, Machine, run
 
 GROUPS = 32
 MONITOR = NODES[1]
@@ -21,16 +21,13 @@ SETTINGS = {
     "mgr_initial_modules": "status", "mgr_stats_period": 1, "mgr_tick_period": 1,
     "osd_crush_chooseleaf_type": 0, "osd_pool_default_pg_autoscale_mode": "off", "osd_class_update_on_start": "false",
     "osd_objectstore": "bluestore", "bluestore_debug_enforce_settings": "ssd",
-    "bluestore_rocksdb_options_annex": "write_buffer_size=33554432",  # so that its log fits on a small disk
-    "osd_recovery_sleep_hdd": 0, "osd_recovery_sleep_hybrid": 0, "osd_recovery_max_active_hdd": 10,
-    "rbd_cache": "false", "rbd_default_features": 1,
+    "rbd_cache": "false", "rbd_default_features": 1, "rbd_read_from_replica_policy": "localize",
     **{f"debug_{part}": "0/0" for part in ("ms", "osd", "bluestore", "bluefs", "rocksdb", "bdev", "auth", "optracker", "rbd", "objecter")}}
 
 
 class Ceph(System):
     name, variables = "Ceph", ("CEPH_BIN",)
-    durable = "at once"
-    has_one_primary = False
+    overhead_bytes = 2048 * MIB
     programs = os.path.abspath(os.environ.get("CEPH_BIN", ""))
 
     def start(self) -> None:
@@ -51,24 +48,19 @@ class Ceph(System):
             osd_id = str(uuid.uuid4())
             self.call("ceph", "osd", "new", osd_id, str(number))
             os.mkdir(f"{home}/osd{number}")
-            os.symlink(written_file(f"{disk}/block", self.space_bytes + 512 * MIB), f"{home}/osd{number}/block")
+            os.symlink(disk, f"{home}/osd{number}/block")
             self.call("ceph-osd", "-i", str(number), "--mkfs", "--osd-uuid", osd_id, "--no-mon-config")
         self.call("ceph", "osd", "pool", "create", "rbd", str(GROUPS))
-        self.make_whole()
-        self.call("rbd", "create", "db", "--size", str(self.volume_bytes // MIB))
+        for number, machine in enumerate(NODES):
+            self.servers[machine.name] = self.daemon("osd", str(number), machine)
+        self.wait(self.is_whole, "three replicas of Ceph in sync")
 
     def call(self, program: str, *words: str) -> str:
         return run(*MONITOR.wrapper, "env", f"CEPH_CONF={self.config}", os.path.join(self.programs, program), *words)
 
     def daemon(self, kind: str, name: str, machine: Machine) -> subprocess.Popen:
         return self.spawn(f"{kind}{name}", machine, os.path.join(self.programs, f"ceph-{kind}"), "-c", self.config, "-f", "-i", name,
-                          "--public-addr", machine.address)
-
-    def make_whole(self) -> None:
-        for number, machine in enumerate(NODES):
-            if machine.name not in self.servers or self.servers[machine.name].poll() is not None:
-                self.servers[machine.name] = self.daemon("osd", str(number), machine)
-        self.wait(self.is_whole, "three replicas of Ceph in sync")
+                          "--public-addr", machine.address, "--crush-location", f"root=default host={machine.name}")
 
     def is_whole(self) -> bool:
         status = json.loads(self.call("ceph", "status", "-f", "json"))
@@ -79,12 +71,25 @@ class Ceph(System):
     def version(self) -> str:
         return self.call("ceph-osd", "--version").split()[2]
 
-    def fio(self, machine: Machine) -> Fio:
-        return Fio(machine, "--ioengine=rbd", "--clientname=admin", "--pool=rbd", "--rbdname=db", variables=[f"CEPH_CONF={self.config}"])
+    def create(self, volume: str, size_bytes: int) -> None:
+        self.call("rbd", "create", volume, "--size", str(size_bytes // MIB))
 
-    def snapshot(self, name: str) -> None:
-        self.call("rbd", "snap", "create", f"db@{name}")
+    def snapshot(self, volume: str, name: str) -> None:
+        self.call("rbd", "snap", "create", f"{volume}@{name}")
 
-    def victim(self, primary: bool) -> subprocess.Popen:
-        self.make_whole()
-        return self.servers[NODES[2].name]
+    def clone(self, snapshot: str, volume: str) -> None:
+        self.call("rbd", "clone", "--rbd-default-clone-format=2", snapshot, volume)
+
+    def delete(self, volume: str) -> None:
+        self.call("rbd", "rm", volume)
+
+    def check(self, volume: str) -> None:
+        expect(self.is_whole(), "Ceph is degraded")
+
+    def fio(self, machine: Machine, volume: str) -> Fio:
+        return Fio(machine, "--ioengine=rbd", "--clientname=admin", "--pool=rbd", f"--rbdname={volume}",
+                   variables=[f"CEPH_CONF={self.config}", f"CEPH_ARGS=--crush-location host={machine.name}"])
+
+    def nbd_uri(self, volume: str) -> str:
+        return self.nbd_serve("qemu-nbd", "--socket", "--persistent", "--format=raw", "--cache=none",
+                              f"rbd:rbd/{volume}:conf={self.config}")

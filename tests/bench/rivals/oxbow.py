@@ -1,29 +1,25 @@
-"""Oxbow as `oxbow cluster init` sets it up: an etcd member on each node, the majority rule, checksums and the default times.
-
-TLS between nodes is off, because no peer encrypts. OXBOW_OPTIONS='--cluster-tls required' turns it on.
-"""
+"""Oxbow as `oxbow cluster init` sets it up: an etcd member on each node, TLS between nodes, checksums and the default times."""
 import os
-import subprocess
 
 import clusters
 import harness
 from harness import MIB
 from rivals.loads import Client, Fio, NvmeHost
 from rivals.system import System
-from rivals.testbed import FAR, NEAR, NODES, SUBNETS, Machine, run, written_file
+from rivals.testbed import NEAR, NODES, SUBNETS, Machine, run
 
-NVME_PORT, NBD_PORT = 4420, 10809
+NVME_PORT = 4420
 
 
 class TestbedDaemon(harness.Daemon):
     """On a machine of the testbed, with the programs of the build that is measured."""
 
-    def __init__(self, directory: str, machine: Machine, programs: str, subnet: str) -> None:
+    def __init__(self, directory: str, machine: Machine, programs: str, subnet: str, *options: str) -> None:
         self.machine, self.name, self.address = machine, machine.name, f"{subnet}.{machine.number}"
-        super().__init__(os.path.join(directory, machine.name), "--node", machine.name, "--no-discard",
-                         "--nvme", f"tcp:{self.address}:{NVME_PORT}", "--nvme-insecure", "--nbd-insecure",
-                         "--nbd", f"tcp:{self.address}:{NBD_PORT}", program=os.path.join(programs, "oxbowd"), started_by=machine.wrapper)
-        self.arguments += ["--nbd", f"unix:{self.nbd}", *([] if "--cluster-tls" in harness.OPTIONS else ["--cluster-tls", "off"])]
+        super().__init__(os.path.join(directory, machine.name), "--node", machine.name, *options,
+                         "--no-discard",  # which would make holes in the file that stands for a disk
+                         "--nvme", f"tcp:{self.address}:{NVME_PORT}", "--nvme-insecure",
+                         program=os.path.join(programs, "oxbowd"), started_by=machine.wrapper)
 
     def command(self, *words: str) -> str:
         return run(*self.wrapper(), os.path.join(os.path.dirname(self.program), "oxbow"), "-s", self.socket, "-q", *words).strip()
@@ -31,23 +27,20 @@ class TestbedDaemon(harness.Daemon):
 
 class Oxbow(System):
     name, is_peer = "Oxbow", False
-    durable = "near: after a flush. Far: at once"
+    overhead_bytes = 512 * MIB
+    options: tuple[str, ...] = ()
     programs, subnet = os.path.dirname(harness.OXBOWD), SUBNETS[0]
 
     def start(self) -> None:
         self.nodes: list[TestbedDaemon] = []
         for machine, disk in zip(NODES, self.disks):
-            pool = written_file(os.path.join(disk, "pool"), self.space_bytes + 192 * MIB)
-            self.node_add(machine).command("pool", "create", pool, "--name", machine.name)
+            self.node_add(machine).command("pool", "create", disk, "--force", "--name", machine.name)
         first = self.nodes[0]
         self.wait(lambda: clusters.pools_known(first) == len(NODES), "pools of all nodes")
         self.wait(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
-        first.command("volume", "create", "db", "--size", str(self.volume_bytes), "--block-size", "4096",
-                      "--pools", ",".join(machine.name for machine in NODES))
-        clusters.wait_healthy(first)
 
     def node_add(self, machine: Machine) -> TestbedDaemon:
-        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet)
+        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet, *self.options)
         node.start()
         self.servers[machine.name] = node.process
         words = ["join", self.nodes[0].command("cluster", "join-token")] if self.nodes else ["init"]
@@ -58,35 +51,43 @@ class Oxbow(System):
     def version(self) -> str:
         return run(self.nodes[0].program, "--version").split()[-1]
 
-    def fio(self, machine: Machine) -> Fio:
-        uri = self.nodes[0].uri("db") if machine == NEAR else f"nbd://{self.nodes[0].address}:{NBD_PORT}/db"
-        return Fio(machine, "--ioengine=nbd", f"--uri={uri}")
+    def create(self, volume: str, size_bytes: int) -> None:
+        self.nodes[0].command("volume", "create", volume, "--size", str(size_bytes), "--block-size", "4096",
+                              "--pools", ",".join(machine.name for machine in NODES), "--min-in-sync", "2")
+        clusters.wait_healthy(self.nodes[0], name=volume)
 
-    def nvme_host(self) -> Client:
+    def snapshot(self, volume: str, name: str) -> None:
+        self.nodes[0].api.snapshot_create(volume, name)
+
+    def clone(self, snapshot: str, volume: str) -> None:
+        self.nodes[0].command("volume", "clone", snapshot, volume)
+        clusters.wait_healthy(self.nodes[0], name=volume)
+
+    def delete(self, volume: str) -> None:
+        self.nodes[0].command("volume", "delete", volume, "--yes", "--purge", "--wait")
+
+    def check(self, volume: str) -> None:
+        harness.expect(clusters.serves(self.nodes[0], volume) and clusters.is_healthy(self.nodes[0], volume),
+                       f"{volume} is degraded, or its primary has moved")
+
+    def fio(self, machine: Machine, volume: str) -> Fio:
+        assert machine == NEAR
+        return Fio(machine, "--ioengine=nbd", f"--uri={self.nbd_uri(volume)}")
+
+    def nvme_host(self, volume: str) -> Client:
         return NvmeHost(os.path.join(self.programs, "oxbow-bench"), "--address", f"tcp:{self.nodes[0].address}:{NVME_PORT}",
-                        "--nqn", self.nodes[0].api.volume("db")["nqn"])
+                        "--nqn", self.nodes[0].api.volume(volume)["nqn"])
 
-    def snapshot(self, name: str) -> None:
-        self.nodes[0].api.snapshot_create("db", name)
+    def nbd_uri(self, volume: str) -> str:
+        return str(self.nodes[0].uri(volume))
 
-    def surviving_client(self) -> Fio:
-        """A daemon without a pool on the client's machine follows the primary, as the peers' client libraries do."""
-        if len(self.nodes) == len(NODES):
-            clusters.wait_known(self.node_add(FAR))
-        return Fio(FAR, "--ioengine=nbd", f"--uri={self.nodes[-1].uri('db')}")
 
-    def victim(self, primary: bool) -> subprocess.Popen:
-        for node in self.nodes:
-            if node.process.poll() is not None:
-                node.start()
-                self.servers[node.name] = node.process
-        nodes = self.nodes[:len(NODES)]
-        serving = self.wait(lambda: next((node for node in nodes if clusters.serves(node) and clusters.is_healthy(node)), None),
-                            "three replicas in sync")
-        return next(node.process for node in nodes if (node is serving) == primary)
+class WithoutTls(Oxbow):
+    """Because no peer encrypts."""
+    name, options, subnet = "without TLS", ("--cluster-tls", "off"), SUBNETS[1]
 
 
 class Trial(Oxbow):
     """Another build beside this one, to try a change."""
     name, variables = "trial build", ("OXBOW_TRIAL_BIN",)
-    programs, subnet = os.path.abspath(os.environ.get("OXBOW_TRIAL_BIN", "")), SUBNETS[1]
+    programs, subnet = os.path.abspath(os.environ.get("OXBOW_TRIAL_BIN", "")), SUBNETS[2]

@@ -1,44 +1,40 @@
-"""What is compared: the conditions, the loads under each, the clients of each load, and the goals."""
+"""What is compared: the kinds of disks, the rows on each, and their goals."""
 from typing import NamedTuple
 
 from rivals import loads
 from rivals.loads import Load
 
-SLOW_FLUSH_US = 2000
-# A near client is on a node with a replica, and a far one on a fourth machine.
-NEAR, FAR_NBD, FAR_NVME = "near", "far NBD", "far NVMe/TCP"
-EVERY = (NEAR, FAR_NBD, FAR_NVME)
+# A near client is on a node with a replica, and a far one on a fourth machine. They reach Oxbow over NBD and NVMe/TCP.
+NEAR, FAR = "", "far"
+# The volume: written all over; new in each round; a new clone of the full one's snapshot; the full one after snapshots and writes.
+FULL, THIN, CLONE, AGED = "", "thin space", "after a snapshot", "aged"
+AGED_SNAPSHOTS, AGED_WRITES = 3, loads.WRITE_32._replace(requests=2048)
+FIRST_WRITES_MAX = 16384  # in a round. Each may take a whole unit of allocation, so this decides the size of the disks
 
 
 class Row(NamedTuple):
-    """Each of its clients makes a line of the table."""
     load: Load
-    clients: tuple[str, ...]
-    near_goal: float = 1  # against the best durable peer; for a far client it is 1
+    goal: float = 1  # against the best peer
+    client: str = NEAR
+    volume: str = FULL
+    with_raw_disks: bool = False
 
 
 class Part(NamedTuple):
-    condition: str
-    rows: tuple[Row, ...] = ()
-    slow_disks: bool = False
-    round_trip_us: int = 0
+    write_through: bool
+    rows: tuple[Row, ...]  # those with snapshots come last, because they leave their traces
 
-    def title(self, load: Load, client: str) -> str:
-        return f"{self.condition}{', ' if self.condition else ''}{client}: {load.title}"
+    def title(self, row: Row) -> str:
+        kind = "write-through" if self.write_through else "write-back"
+        return f"{kind}: {', '.join(filter(None, (row.load.title, row.client, row.volume)))}"
 
 
-OVER_NETWORK = (Row(loads.COMMIT_1, EVERY), Row(loads.COMMIT_16, (NEAR, FAR_NVME)), Row(loads.READ_1, (NEAR, FAR_NVME)))
-FIRST_WRITES = (Row(loads.FIRST_COMMITS, (NEAR,)), Row(loads.FIRST_LARGE, (NEAR,)))
-# In this order, because snapshots and kills leave their traces.
 PARTS = {
-    "plain": Part("", (Row(loads.WRITE_1, EVERY, 2), Row(loads.WRITE_32, EVERY, 2), Row(loads.COMMIT_1, (NEAR, FAR_NBD), 2),
-                       Row(loads.COMMIT_16, (NEAR, FAR_NVME), 2), Row(loads.DATABASE, (NEAR, FAR_NBD)),
-                       *(Row(load, (NEAR, FAR_NVME)) for load in (loads.WRITE_LARGE, loads.READ_1, loads.READ_32, loads.READ_LARGE)))),
-    "flush": Part("2 ms flush", (Row(loads.WRITE_32, (NEAR, FAR_NVME)), Row(loads.COMMIT_1, EVERY), Row(loads.COMMIT_16, (NEAR, FAR_NVME)),
-                                 Row(loads.DATABASE, (NEAR, FAR_NBD))), slow_disks=True),
-    "net250": Part("0.25 ms network", OVER_NETWORK, round_trip_us=250),
-    "net1000": Part("1 ms network", OVER_NETWORK, round_trip_us=1000),
-    "thin": Part("thin space", FIRST_WRITES),
-    "snapshot": Part("after a snapshot", FIRST_WRITES),
-    "kill": Part(""),
+    "back": Part(False, (
+        Row(loads.COMMIT_1, 2, with_raw_disks=True), Row(loads.COMMIT_16, 3, FAR, with_raw_disks=True), Row(loads.WRITE_LARGE, 1.3),
+        Row(loads.READ_1), Row(loads.READ_32, 1.8, FAR), Row(loads.PGBENCH_1), Row(loads.PGBENCH_8),
+        Row(loads.COMMIT_1, 1.5, volume=THIN), Row(loads.COMMIT_1, 1.5, volume=CLONE))),
+    "through": Part(True, (
+        Row(loads.COMMIT_1, 1.2), Row(loads.WRITE_32, 2, FAR), Row(loads.COMMIT_1, 1.2, volume=THIN),
+        Row(loads.READ_32, volume=AGED), Row(loads.PGBENCH_8, volume=AGED))),
 }

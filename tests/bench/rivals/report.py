@@ -7,17 +7,19 @@ from typing import NamedTuple
 import headline
 import measure
 from rivals.loads import Figures
-from rivals.system import System
+from rivals.oxbow import WithoutTls
+from rivals.system import OneFile, System
 
 RAW = "raw disks"
-DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "flushes": ("flushes", 2),
-           "kib": ("KiB written", 1), "packets": ("packets", 1), "disk_us": ("a durable write just before, µs", 0)}
+VERDICT = ["compared with", "ratio", "range", "goal", "ratio without TLS"]
+DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "writes": ("writes", 2),
+           "flushes": ("flushes", 2), "kib": ("KiB written", 1)}
 Rounds = dict[int, Figures]  # without those that failed
 
 
 class Line(NamedTuple):
     goal: float
-    columns: dict[str, Rounds]  # by the name of the system. Lines share the rounds of a peer
+    columns: dict[str, Rounds]  # by the name of the system, for those that take part
 
 
 def table(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
@@ -41,41 +43,37 @@ class Report:
         self.kinds = kinds
         self.lines: dict[str, Line] = {}
         self.facts: dict[str, dict[str, str]] = collections.defaultdict(dict)  # by title, then by system
-        self.probes_us: dict[str, list[float]] = collections.defaultdict(list)
         self.failures: list[str] = []
 
-    def speed_cells(self, title: str, line: Line, durable_peers: Sequence[str], others: Sequence[str]) -> list[str]:
+    def speed_cells(self, title: str, line: Line, peers: Sequence[str], others: Sequence[str]) -> list[str]:
         ours = line.columns.get(self.kinds[0].name, {})
 
         def cell(name: str) -> str:
             if not (rounds := line.columns.get(name)):
-                return "" if name == RAW and rounds is None else "failed"
+                return "" if rounds is None else "failed"
             ratios = [a / b for a, b in zip(*paired(ours, rounds))] if name in others else []
             return f"{median(rounds):,.0f}" + (f" ({statistics.median(ratios):.2f}x)" if ratios else "")
 
-        cells = [title, *map(cell, (self.kinds[0].name, *durable_peers, *others))]
-        if not durable_peers:
+        cells = [title, *map(cell, (self.kinds[0].name, *peers, *others))]
+        if not peers:
             return cells
-        if not (measured := [name for name in durable_peers if paired(ours, line.columns.get(name, {}))[0]]):
-            return [*cells, "", "", "", ""]
+        if not (measured := [name for name in peers if paired(ours, line.columns.get(name, {}))[0]]):
+            return [*cells, *[""] * len(VERDICT)]
         best = max(measured, key=lambda name: median(line.columns[name]))
         our_rates, their_rates = paired(ours, line.columns[best])
         found = dict(zip(headline.HEADER, headline.row(title, our_rates, best, their_rates, "", headline.Goal(line.goal))))
-        return [*cells, best, found["ratio"], found["range"], found["goal"]]
+        plain = [a / b for a, b in zip(*paired(line.columns.get(WithoutTls.name, {}), line.columns[best]))]
+        return [*cells, best, found["ratio"], found["range"], found["goal"], f"{statistics.median(plain):.2f}" if plain else ""]
 
     def speed_table(self) -> str:
-        durable_peers = [kind.name for kind in self.kinds if kind.is_peer and kind.is_durable]
-        others = [*(kind.name for kind in self.kinds[1:] if kind.name not in durable_peers), RAW]
-        header = ["", self.kinds[0].name, *durable_peers, *others, *(["compared with", "ratio", "range", "goal"] if durable_peers else [])]
-        return table(header, (self.speed_cells(title, line, durable_peers, others) for title, line in self.lines.items()))
+        peers = [kind.name for kind in self.kinds if kind.is_peer]
+        others = [*(kind.name for kind in self.kinds[1:] if kind.name not in peers), OneFile.name, RAW]
+        header = ["", self.kinds[0].name, *peers, *others, *(VERDICT if peers else [])]
+        return table(header, (self.speed_cells(title, line, peers, others) for title, line in self.lines.items()))
 
     def details_table(self) -> str:
-        lines, shown = [], set()
-        for title, line in self.lines.items():
-            for name, rounds in line.columns.items():
-                if rounds and id(rounds) not in shown:
-                    shown.add(id(rounds))
-                    lines.append([title, name, *(f"{median(rounds, key):,.{digits}f}" for key, (_, digits) in DETAILS.items())])
+        lines = [[title, name, *(f"{median(rounds, key):,.{digits}f}" for key, (_, digits) in DETAILS.items())]
+                 for title, line in self.lines.items() for name, rounds in line.columns.items() if rounds]
         return table(["", "", *(heading for heading, _ in DETAILS.values())], lines)
 
     def text(self, method: str) -> str:
@@ -83,9 +81,6 @@ class Report:
         caption = f"Requests a second. {method} In parentheses: Oxbow's ratio to that column. Bold ratios miss their goal.\n"
         parts = [self.speed_table(), caption] if self.lines else []
         parts.append(table(["", *names], ([title, *(found.get(name, "failed") for name in names)] for title, found in self.facts.items())))
-        if probes := [[title, f"{statistics.median(found):,.0f}", f"{min(found):,.0f}–{max(found):,.0f}"]
-                      for title, found in self.probes_us.items() if found]:
-            parts.append(table(["", "median, µs", "range"], probes))
         parts += [f"Failed: {failure}\n" for failure in self.failures]
         if self.lines:
             parts += [measure.DETAILS.lstrip(), "CPU time and counts are for one request, and all nodes together.\n", self.details_table()]

@@ -12,14 +12,14 @@ BENCH = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:1] = [BENCH, os.path.dirname(BENCH)]
 import headline  # noqa: E402
 from harness import expect, run_tests  # noqa: E402
-from rivals import ceph, longhorn, oxbow, plan, report, vitastor  # noqa: E402
+from rivals import ceph, oxbow, plan, report, vitastor  # noqa: E402
 
 
-def table_of(**rates):
+def table_of(plain, **rates):
     """One line with a goal of 2. A rate of None is a round that failed."""
-    found = report.Report([oxbow.Oxbow, vitastor.Vitastor, ceph.Ceph, longhorn.Longhorn])
+    found = report.Report([oxbow.Oxbow, vitastor.Vitastor, ceph.Ceph, oxbow.WithoutTls])
     found.lines["commits"] = report.Line(2, {name: {number: {"rate": rate} for number, rate in enumerate(rounds) if rate}
-                                             for name, rounds in rates.items()})
+                                             for name, rounds in (rates | {oxbow.WithoutTls.name: plain}).items()})
     return found.speed_table()
 
 
@@ -27,36 +27,37 @@ def expect_line(table, wanted):
     expect(table.splitlines()[2] == wanted, f"the table is\n{table}")
 
 
-def the_ratio_is_against_the_best_peer_that_is_durable():
-    expect_line(table_of(Oxbow=[300], Vitastor=[100], Ceph=[200], Longhorn=[600]),
-                "| commits | 300 | 100 | 200 | 600 (0.50x) |  | Ceph | **1.50** | 1.50–1.50 | 2 |")
+def the_ratio_is_against_the_best_peer():
+    expect_line(table_of(Oxbow=[300], Vitastor=[100], Ceph=[200], plain=[600]),
+                "| commits | 300 | 100 | 200 | 600 (0.50x) |  |  | Ceph | **1.50** | 1.50–1.50 | 2 | 3.00 |")
 
 
 def a_failed_round_or_peer_costs_only_its_own_figures():
-    expect_line(table_of(Oxbow=[300, 900, 400], Vitastor=[100, None, 200], Ceph=[None] * 3),
-                "| commits | 400 | 150 | failed | failed |  | Vitastor | 2.50 | 2.00–3.00 | 2 |")
+    expect_line(table_of(Oxbow=[300, 900, 400], Vitastor=[100, None, 200], Ceph=[None] * 3, plain=[]),
+                "| commits | 400 | 150 | failed | failed |  |  | Vitastor | 2.50 | 2.00–3.00 | 2 |  |")
 
 
 def the_page_takes_a_row_unless_a_system_failed_in_it():
-    old, new = (table_of(Oxbow=[rate], Vitastor=[100], Ceph=[50], Longhorn=[100]) for rate in (200, 300))
+    old, new = (table_of(Oxbow=[rate], Vitastor=[100], Ceph=[50], plain=[100]) for rate in (200, 300))
     expect(headline.rows_replaced(f"Prose.\n\n{old}", new) == f"Prose.\n\n{new}", "the row was not replaced")
-    expect(headline.rows_replaced(old, table_of(Oxbow=[300], Ceph=[50], Longhorn=[100])) == old, "the best peer's absence flatters Oxbow")
+    expect(headline.rows_replaced(old, table_of(Oxbow=[300], Vitastor=[], Ceph=[50], plain=[100])) == old,
+           "the best peer's absence flatters Oxbow")
 
 
-def the_chart_shows_a_loss_and_the_ratio_to_longhorn():
-    shapes = list(xml.etree.ElementTree.fromstring(headline.chart(table_of(Oxbow=[100], Vitastor=[200], Ceph=[50], Longhorn=[400]))))
+def the_chart_shows_a_loss_and_the_ratio_without_tls():
+    shapes = list(xml.etree.ElementTree.fromstring(headline.chart(table_of(Oxbow=[100], Vitastor=[200], Ceph=[50], plain=[400]))))
     ticks = {shape.text: shape.get("x") for shape in shapes if shape.get("text-anchor") == "middle"}
     bar = next(shape for shape in shapes if shape.get("stroke-width"))
     expect(bar.get("d").endswith(f"H{ticks['0.5']}") and bar.get("stroke") == headline.BEHIND, f"the bar is {bar.attrib}")
-    expect([shape.get("cx") for shape in shapes if shape.get("cx")] == [ticks["0.25"]], "the ring is misplaced")
+    expect([shape.get("cx") for shape in shapes if shape.get("cx")] == [ticks["2"]], "the ring is misplaced")
 
 
 def no_two_lines_have_the_same_title():
-    titles = [part.title(row.load, client) for part in plan.PARTS.values() for row in part.rows for client in row.clients]
+    titles = [part.title(row) for part in plan.PARTS.values() for row in part.rows]
     expect(len(titles) == len(set(titles)), "the page could not tell them apart")
 
 
 if __name__ == "__main__":
-    sys.exit(run_tests([the_ratio_is_against_the_best_peer_that_is_durable, a_failed_round_or_peer_costs_only_its_own_figures,
-                        the_page_takes_a_row_unless_a_system_failed_in_it, the_chart_shows_a_loss_and_the_ratio_to_longhorn,
+    sys.exit(run_tests([the_ratio_is_against_the_best_peer, a_failed_round_or_peer_costs_only_its_own_figures,
+                        the_page_takes_a_row_unless_a_system_failed_in_it, the_chart_shows_a_loss_and_the_ratio_without_tls,
                         no_two_lines_have_the_same_title], sys.argv[1:]))

@@ -1,4 +1,4 @@
-"""What the comparison needs of a block store: one thin volume with a replica on each of the three nodes."""
+"""What the comparison needs of a block store: thin volumes with a replica on each of the three nodes."""
 import contextlib
 import os
 import pathlib
@@ -18,44 +18,57 @@ class System:
     name = ""
     variables: Sequence[str] = ()  # it is left out unless all are set
     is_peer = True
-    durable = ""  # when an acknowledged write is durable
-    is_durable = True  # at the latest after a flush
-    has_one_primary = True  # else each server is the primary of some data, and a replica of the rest
+    unit_bytes = 64 * harness.KIB  # what a small first write may allocate
+    overhead_bytes = 0  # of each disk, for journals and metadata
 
-    def __init__(self, directory: str, disks: Sequence[str], volume_bytes: int, space_bytes: int) -> None:
-        """`directory` takes logs and monitors' data. `space_bytes` is the most data that the volume and its snapshots will have."""
-        key = type(self).__name__.lower()
-        self.directory, self.disks = os.path.join(directory, key), [os.path.join(disk, key) for disk in disks]
-        self.volume_bytes, self.space_bytes = volume_bytes, space_bytes
+    def __init__(self, directory: str, write_through: bool) -> None:
+        """`directory` takes logs and monitors' data."""
+        self.directory, self.write_through = os.path.join(directory, type(self).__name__.lower()), write_through
+        self.disks: list[str] = []  # one for each node, before the start
         self.servers: dict[str, subprocess.Popen] = {}  # the processes that requests pass through
         self.spawned: dict[str, subprocess.Popen] = {}
-        for path in (self.directory, *self.disks):
-            os.mkdir(path)
+        os.mkdir(self.directory)
 
     def start(self) -> None:
-        """Returns when the volume has three replicas in sync."""
+        """Returns when a volume can have three replicas."""
         raise NotImplementedError
 
     def version(self) -> str:
         raise NotImplementedError
 
-    def fio(self, machine: testbed.Machine) -> Fio:
+    def create(self, volume: str, size_bytes: int) -> None:
         raise NotImplementedError
 
-    def nvme_host(self) -> Client:
-        """Only Oxbow has one."""
+    def snapshot(self, volume: str, name: str) -> None:
         raise NotImplementedError
 
-    def snapshot(self, name: str) -> None:
+    def clone(self, snapshot: str, volume: str) -> None:
+        """Of VOLUME@NAME."""
         raise NotImplementedError
 
-    def surviving_client(self) -> Fio:
-        """One that is meant to outlive any server."""
-        return self.fio(testbed.FAR)
-
-    def victim(self, primary: bool) -> subprocess.Popen:
-        """Restarts the server that was killed last, and waits for its replica. Returns the next one to kill."""
+    def delete(self, volume: str) -> None:
         raise NotImplementedError
+
+    def check(self, volume: str) -> None:
+        """Raises unless three replicas are in sync: two would be faster."""
+        raise NotImplementedError
+
+    def fio(self, machine: testbed.Machine, volume: str) -> Fio:
+        raise NotImplementedError
+
+    def nvme_host(self, volume: str) -> Client:
+        """A peer has only its own protocol."""
+        return self.fio(testbed.FAR, volume)
+
+    def nbd_uri(self, volume: str) -> str:
+        """Serves it on a Unix socket of the near node."""
+        raise NotImplementedError
+
+    def nbd_serve(self, program: str, socket_option: str, *words: str) -> str:
+        path = os.path.join(self.directory, "nbd.sock")
+        self.servers[program] = self.spawn(program, testbed.NEAR, program, socket_option, path, *words)
+        self.wait(lambda: os.path.exists(path), f"socket of {program}")
+        return f"nbd+unix:///?socket={path}"
 
     def spawn(self, name: str, machine: testbed.Machine, *command: str) -> subprocess.Popen:
         with open(os.path.join(self.directory, f"{name}.log"), "ab") as log:
@@ -70,7 +83,7 @@ class System:
         def tried() -> Any:
             nonlocal failure
             for name, process in self.spawned.items():
-                harness.expect(process.poll() in (None, -signal.SIGKILL), f"{name} ended with status {process.returncode}")
+                harness.expect(process.poll() is None, f"{name} ended with status {process.returncode}")
             try:
                 return attempt()
             except FAILURES as why:
@@ -83,12 +96,12 @@ class System:
             raise harness.Broken(f"{late}. {failure}") from None
 
     def pids(self) -> list[int]:
-        """Its servers and monitors, and what they started: all that run in its directories, or have been told of them."""
+        """Its servers and monitors, and what they started: all that run in its directory, or have been told of it."""
         found = []
         for process in pathlib.Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 words = [os.readlink(process / "cwd"), *(process / "cmdline").read_text().split("\0")]
-                if any(f"{word}/".startswith(f"{path}/") for word in words for path in (self.directory, *self.disks)):
+                if any(f"{word}/".startswith(f"{self.directory}/") for word in words):
                     found.append(int(process.name))
         return found
 
@@ -108,3 +121,14 @@ class System:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         harness.wait_until(lambda: not self.pids(), f"end of {self.name}'s processes")
+
+
+class OneFile(System):
+    """What a database gets through the same attachment with no replicas, checksums or thin space."""
+    name, is_peer = "one file", False
+
+    def check(self, volume: str) -> None:
+        pass
+
+    def nbd_uri(self, volume: str) -> str:
+        return self.nbd_serve("nbdkit", "--unix", "--foreground", "file", *self.disks)
