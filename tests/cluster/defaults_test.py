@@ -183,26 +183,6 @@ def the_trash_and_automatic_replicas_outlast_the_metastore():
         expect(not first.oxbow("cluster", "settings")["trash_s"], "an old copy has undone a change")
 
 
-def changes_are_refused_below_the_minimum_and_a_schedule_goes_on():
-    with clusters.cluster(alive=True) as (_, (first, *others)):
-        first.cli("cluster", "set", "--safe-defaults")
-        first.cli("volume", "create", "db", "--size", "1M")
-        first.cli("volume", "create", "local", "--size", "1M", "--pool", "p0")
-        first.cli("snapshot", "create", "db", "old")
-        first.cli("schedule", "create", "s", "--cron", "0 0 29 feb *", "--snapshot", "--all-volumes", "--parallel", "1")
-        clusters.kill_all(others)
-        wait_until(lambda: first.api.volume("db")["health"] != "healthy", "the loss of the replicas", 90, 0.1)
-        for words in (("snapshot", "create", "db", "new"), ("snapshot", "rename", "db@old", "new"),
-                      ("volume", "grow", "db", "--size", "2M")):
-            first.refuses("--min-in-sync", *words)
-        first.cli("schedule", "run", "s")
-        wait_until(lambda: first.oxbow("snapshot", "list", "local")["snapshots"], "the other volume's snapshot", 90, 0.2)
-        wait_until(lambda: "--min-in-sync" in first.text("schedule", "show", "s"), "the cause", 90, 0.2)
-        clusters.start_all(others)
-        clusters.wait_healthy(first)
-        first.cli("snapshot", "create", "db", "new")
-
-
 TESTS = (
     volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
@@ -211,7 +191,6 @@ TESTS = (
     a_script_may_still_name_a_default_volume_by_its_pool,
     one_command_lets_default_volumes_go_on_after_two_lost_nodes,
     the_trash_and_automatic_replicas_outlast_the_metastore,
-    changes_are_refused_below_the_minimum_and_a_schedule_goes_on,
 )
 
 if __name__ == "__main__":

@@ -135,8 +135,6 @@ static int volume_prepare(struct node *n, struct part_volume *v, struct node_why
 	err = mirrored_resync_check(n, &v->volume_id, 1, "take a snapshot of",
 				    why); /* its writes would be held meanwhile */
 	if (!err)
-		err = mirrored_minimum_check(n, &v->volume_id, "take a snapshot of", why);
-	if (!err)
 		err = snapshot_permit_take(n, id, &v->snapshot_id, v->part->name, &v->permit, why);
 	if (err)
 		return err;

@@ -13,7 +13,6 @@ volume_mirrored_sources = files(
   'mirrored_make.c',
   'mirrored_notes.c',
   'mirrored_ops.c',
-  'mirrored_minimum.c',
   'mirrored_place.c',
   'mirrored_show.c',
   'mirrored_snapshot.c',

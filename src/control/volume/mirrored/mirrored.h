@@ -546,10 +546,6 @@ void mirrored_lease_step(struct mirrored *v);
 /* On the primary: waits until it knows the replicas' lease, and they have its own. Does nothing for a local volume. OXE_NOTREADY. */
 OX_CHECKED int mirrored_lease_wait(struct node *n, const struct uuid *id, struct node_why *why);
 
-/* V23. Comes before an order, which the engine cannot take back. OXE_NOTREADY. Suspends while a silent replica is within its grace period. */
-OX_CHECKED int mirrored_minimum_check(struct node *n, const struct uuid *id, const char *verb,
-				      struct node_why *why);
-
 /* For a change that has to wait for the end of a resync, and cannot be cancelled then. OXE_NOTREADY: that is more than so long away. Does not suspend. */
 #define MIRRORED_RESYNC_PATIENCE_S 300u
 OX_CHECKED int mirrored_resync_check(struct node *n, const struct uuid *id, uint64_t patience_s,

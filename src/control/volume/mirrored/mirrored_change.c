@@ -171,8 +171,6 @@ int mirrored_grow(struct node *n, const struct uuid *id, uint64_t size_bytes, st
 		return err;
 	err = volume_complete_check(n, &v->id, v->name, "grow", why);
 	if (!err)
-		err = mirrored_minimum_check(n, &v->id, "grow", why);
-	if (!err)
 		err = mirrored_resync_check(n, id, MIRRORED_RESYNC_PATIENCE_S, "grow", why);
 	if (!err)
 		err = mirrored_engine_said(why, mirror_grow(v->mirror, size_bytes), v->name, "grow");

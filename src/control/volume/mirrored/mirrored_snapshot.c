@@ -150,8 +150,6 @@ int mirrored_snapshot_create(struct node *n, const struct uuid *volume_id, const
 	*created = !layer_find(v, uuid_format(id, text), &layer);
 	err = *created ? volume_complete_check(n, &v->id, v->name, "take a snapshot of", why) : 0;
 	if (!err)
-		err = mirrored_minimum_check(n, &v->id, "take a snapshot of", why);
-	if (!err)
 		err = mirrored_resync_check(n, volume_id, MIRRORED_RESYNC_PATIENCE_S, "take a snapshot of",
 					    why);
 	if (err)
@@ -197,9 +195,6 @@ int mirrored_snapshot_rename(struct node *n, const char *ref, const char *name, 
 		return err;
 	if (snapshot_marker_check(v->name, layer.name, why))
 		return mirrored_engine_leave(v, OXE_BUSY);
-	err = mirrored_minimum_check(n, &v->id, "rename a snapshot of", why);
-	if (err)
-		return mirrored_engine_leave(v, err);
 	err = mirror_layer_rename(v->mirror, &layer.id, name);
 	err = mirrored_engine_said(why, err, v->name, "rename a snapshot of");
 	if (!err) {
