@@ -28,6 +28,7 @@ daemon_sources = files(
   'oxbowd_log.c',
   'oxbowd_meta.c',
   'oxbowd_nbd.c',
+  'oxbowd_curl.c',
   'oxbowd_notify.c',
   'oxbowd_nvmf.c',
   'oxbowd_options.c',

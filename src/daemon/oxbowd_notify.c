@@ -1,17 +1,14 @@
 /*
  * oxbowd_notify.c: delivers a notification by HTTP or SMTP, through libcurl.
  *
- * Each delivery has a thread of its own, because a server that hangs must not hold the workers that the metastore uses.
- * control/api/notify bounds how many there are.
+ * Each delivery has a thread of its own. control/api/notify bounds how many there are.
  */
 #include "oxbowd_notify.h"
 
 #include "control/api/notify/notify.h"
 #include "oxbowd.h"
+#include "oxbowd_curl.h"
 
-#include <curl/curl.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <time.h>
 
@@ -20,8 +17,6 @@
 
 struct sending {
 	struct delivery *delivery;
-	struct rt *rt;
-	struct rt_group ended;
 	struct text mail;
 	size_t sent_bytes;
 };
@@ -52,24 +47,18 @@ static struct curl_slist *list_of(const char *text, const char *separators)
 	return list;
 }
 
-static void perform(CURL *curl, struct sending *s)
+static void perform(CURL *curl, void *arg)
 {
+	struct sending *s = arg;
 	struct delivery *d = s->delivery;
 	const bool is_mail = *d->to != '\0';
 	struct curl_slist *list =
 		is_mail ? list_of(d->to, ",") : list_of(text_get(&d->message.headers), "\r\n");
-	struct curl_blob ca = {(void *)(uintptr_t)d->ca, strlen(d->ca), CURL_BLOB_NOCOPY};
 	long status = 0;
 	curl_easy_setopt(curl, CURLOPT_URL, d->url);
 	curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, is_mail ? "smtp,smtps" : "http,https");
-	curl_easy_setopt(curl, CURLOPT_USERAGENT, "oxbowd/" OXBOW_VERSION);
-	curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
 	curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, is_mail ? SMTP_MS : HTTP_MS);
 	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_answer);
-	if (ca.len) {
-		curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &ca);
-		curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
-	}
 	if (*d->user) {
 		curl_easy_setopt(curl, CURLOPT_USERNAME, d->user);
 		curl_easy_setopt(curl, CURLOPT_PASSWORD, d->password);
@@ -79,7 +68,7 @@ static void perform(CURL *curl, struct sending *s)
 	}
 	if (is_mail) {
 		/* Where clear text would be accepted, so is a relay's self-signed certificate (RFC 7435). */
-		const bool needs_tls = *d->password || ca.len || text_has_prefix_any_case(d->url, "smtps:");
+		const bool needs_tls = *d->password || *d->ca || text_has_prefix_any_case(d->url, "smtps:");
 		curl_easy_setopt(curl, CURLOPT_USE_SSL, (long)(needs_tls ? CURLUSESSL_ALL : CURLUSESSL_TRY));
 		curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, needs_tls ? 1L : 0L);
 		curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, needs_tls ? 2L : 0L);
@@ -104,33 +93,13 @@ static void perform(CURL *curl, struct sending *s)
 	curl_slist_free_all(list);
 }
 
-static void send_end(void *arg)
-{
-	group_done(arg);
-}
-
-static void *send_main(void *arg)
-{
-	struct sending *s = arg;
-	sigset_t all;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, NULL);
-	CURL *curl = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? curl_easy_init() : NULL;
-	if (curl)
-		perform(curl, s);
-	curl_easy_cleanup(curl);
-	rt_post(s->rt, send_end, &s->ended);
-	return NULL;
-}
-
 static void deliver(struct delivery *d)
 {
-	struct sending s = {.delivery = d, .rt = rt_current()};
-	pthread_t thread;
+	struct sending s = {.delivery = d};
 	if (*d->to) {
 		char date[64], id_text[UUID_TEXT_LEN + 1];
-		const struct uuid id = rt_random_uuid(s.rt);
-		const time_t now_s = (time_t)(rt_wall_ns(s.rt) / NS_PER_S);
+		const struct uuid id = rt_random_uuid(rt_current());
+		const time_t now_s = (time_t)(rt_wall_ns(rt_current()) / NS_PER_S);
 		struct tm now;
 		strftime(date, sizeof(date), "%a, %d %b %Y %T +0000", gmtime_r(&now_s, &now));
 		text_printf(&s.mail, "Date: %s\r\nMessage-ID: <%s@oxbow.invalid>\r\n%s\r\n%s", date,
@@ -138,12 +107,7 @@ static void deliver(struct delivery *d)
 			    text_get(&d->message.body));
 	}
 	snprintf(d->error, sizeof(d->error), "it is out of memory or threads");
-	group_init(&s.ended);
-	group_add(&s.ended, 1);
-	if (pthread_create(&thread, NULL, send_main, &s) == 0) {
-		pthread_detach(thread);
-		group_wait(&s.ended);
-	}
+	curl_thread_run(d->ca, perform, &s);
 	text_free(&s.mail);
 }
 

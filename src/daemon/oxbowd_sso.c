@@ -7,21 +7,13 @@
 #include "oxbowd.h"
 
 #include "base/secret_text.h"
+#include "oxbowd_curl.h"
 
 #include <cjose/cjose.h>
-#include <curl/curl.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 
 #define FETCH_MS	 5000L
 #define ANSWER_MAX_BYTES (256 * KiB)
-
-struct fetching {
-	struct api_fetch *request;
-	struct rt *rt;
-	struct rt_group ended;
-};
 
 static size_t on_body(char *data, size_t size, size_t count, void *ctx)
 {
@@ -32,18 +24,16 @@ static size_t on_body(char *data, size_t size, size_t count, void *ctx)
 	return size * count;
 }
 
-static void request_perform(CURL *curl, struct api_fetch *r)
+static void request_perform(CURL *curl, void *arg)
 {
+	struct api_fetch *r = arg;
 	char *authorization = r->authorization ? mem_printf("Authorization: %s", r->authorization) : NULL;
 	struct curl_slist *headers = curl_slist_append(NULL, "Accept: application/json");
-	struct curl_blob ca = {(void *)(uintptr_t)r->ca, strlen(r->ca), CURL_BLOB_NOCOPY};
 	long status = 0;
 	if (authorization)
 		headers = curl_slist_append(headers, authorization);
 	curl_easy_setopt(curl, CURLOPT_URL, r->url);
 	curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
-	curl_easy_setopt(curl, CURLOPT_USERAGENT, "oxbowd/" OXBOW_VERSION);
-	curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
 	curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, FETCH_MS);
 	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_body);
 	curl_easy_setopt(curl, CURLOPT_WRITEDATA, &r->body);
@@ -51,10 +41,6 @@ static void request_perform(CURL *curl, struct api_fetch *r)
 		curl_easy_setopt(curl, CURLOPT_PROXY, "");
 	if (r->form)
 		curl_easy_setopt(curl, CURLOPT_POSTFIELDS, r->form);
-	if (ca.len) {
-		curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &ca);
-		curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
-	}
 	const CURLcode code = curl_easy_perform(curl);
 	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 	r->status = code == CURLE_OK ? (int)status : 0;
@@ -65,36 +51,10 @@ static void request_perform(CURL *curl, struct api_fetch *r)
 	secret_text_free(authorization);
 }
 
-static void fetch_end(void *arg)
-{
-	group_done(arg);
-}
-
-static void *fetch_main(void *arg)
-{
-	struct fetching *f = arg;
-	sigset_t all;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, NULL);
-	CURL *curl = curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK ? curl_easy_init() : NULL;
-	if (curl)
-		request_perform(curl, f->request);
-	curl_easy_cleanup(curl);
-	rt_post(f->rt, fetch_end, &f->ended);
-	return NULL;
-}
-
 static void fetch(struct api_fetch *request)
 {
-	struct fetching f = {.request = request, .rt = rt_current()};
-	pthread_t thread;
 	snprintf(request->why, sizeof(request->why), "this node is out of memory or threads");
-	group_init(&f.ended);
-	group_add(&f.ended, 1);
-	if (pthread_create(&thread, NULL, fetch_main, &f) != 0)
-		return;
-	pthread_detach(thread);
-	group_wait(&f.ended);
+	curl_thread_run(request->ca, request_perform, request);
 }
 
 struct verifying {
