@@ -178,6 +178,8 @@ def a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted()
         expect("Pool p2-r2 is on" in said, said)
         n2.kill()  # two listed pools have one path now
         n2.process = n2.spawn()
+        # The other nodes can still show the pool as it was before the kill, so n2 itself must have read the metastore.
+        wait_until(lambda: n2.cli("node", "list", status=None).returncode == 0, "the records on n2", every_s=0.1)
         wait_until(lambda: "p2-r2 n2 healthy" in oxbow(n0, "pool", "list"), "the new pool after a restart", every_s=0.1)
         oxbow(n0, "job", "throttle", "0")
         expect("replaced by p2-r2" in oxbow(n2, *words), "the repeat")
