@@ -4,6 +4,7 @@ Waiting is always for a condition, with a deadline that names it. Nothing here r
 """
 import argparse
 import contextlib
+import functools
 import glob
 import http.client
 import json
@@ -33,6 +34,7 @@ DISK_HOLDER = os.path.join(BUILD, "tests", "disk_holder")
 OWN_PORTS = (10000, 32768)  # below /proc/sys/net/ipv4/ip_local_port_range
 OPTIONS = shlex.split(os.environ.get("OXBOW_OPTIONS", ""))  # for every daemon, like --reactors 2
 SCRATCH = os.environ.get("OXBOW_SCRATCH", "/var/tmp")  # on a disk: tmpfs would hide what O_DIRECT and FLUSH do
+RELEASE_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN", "0.3.0": "OXBOW_0_3_0_BIN"}
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 
 
@@ -89,6 +91,17 @@ def skip(reason):
     """End this part as skipped (tests/run)."""
     print(reason)
     sys.exit(77)
+
+
+@functools.cache
+def released_bin(release):
+    """The folder with the programs of a release: the one that its variable names, or else a build from git history."""
+    if folder := os.environ.get(RELEASE_VARIABLES[release]):
+        return os.path.abspath(folder)
+    done = subprocess.run([os.path.join(ROOT, "tests/released/build"), release], stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(done.returncode)
+    return done.stdout.strip()
 
 
 def free_port(host="127.0.0.1"):
@@ -685,9 +698,16 @@ class Verifier:
 
 # ---- running named tests --------------------------------------------------------------------------------------------
 
+def tests_named(tests, names):
+    """Those whose names contain one of `names`, or all without any. A name that matches nothing is an error: its test was renamed."""
+    if unmatched := [name for name in names if not any(name in test.__name__ for test in tests)]:
+        sys.exit(f"FAILED: no test has {' or '.join(unmatched)} in its name")
+    return [test for test in tests if not names or any(name in test.__name__ for name in names)]
+
+
 def run_tests(tests, names):
     """Each test is a function whose name is the sentence it proves. Prints a line each; returns the exit status."""
-    failed, chosen = 0, [t for t in tests if not names or any(n in t.__name__ for n in names)]
+    failed, chosen = 0, tests_named(tests, names)
     for test in chosen:
         began = time.monotonic()
         try:

@@ -8,8 +8,11 @@ import os
 import sys
 import tempfile
 import unittest
+import unittest.mock
 
 sys.dont_write_bytecode = True
+import harness  # noqa: E402
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 LOADER = importlib.machinery.SourceFileLoader("runner", os.path.join(HERE, "run"))
 runner = importlib.util.module_from_spec(importlib.util.spec_from_loader("runner", LOADER))
@@ -23,9 +26,9 @@ class RunnerTest(unittest.TestCase):
         old, runner.LOGS = runner.LOGS, scratch.name
         self.addCleanup(setattr, runner, "LOGS", old)
 
-    def run_parts(self, *parts, arguments=()):
+    def run_parts(self, *parts, arguments=(), ci=""):
         output = io.StringIO()
-        with contextlib.redirect_stdout(output):
+        with contextlib.redirect_stdout(output), unittest.mock.patch.dict(os.environ, CI=ci):
             status = runner.main(list(arguments), parts)
         return status, output.getvalue()
 
@@ -63,6 +66,18 @@ class RunnerTest(unittest.TestCase):
     def test_skips_inside_a_part_are_repeated_in_the_summary(self):
         _, output = self.run_parts(self.part("a", "echo 'SKIP xfs: no mkfs.xfs'"))
         self.assertIn("a: xfs: no mkfs.xfs", output)
+
+    def test_ci_fails_on_a_skip_that_it_does_not_expect(self):
+        expected = runner.EXPECTED_SKIPS[0]
+        for part, status in ((self.part("a", "echo no FUSE here; exit 77"), 1), (self.part("b", "echo 'SKIP xfs: no mkfs.xfs'"), 1),
+                             (self.part("c", "true", tools=("no-such-tool",)), 1), (self.part("d", f"echo {expected}; exit 77"), 0),
+                             (self.part("e", f"echo 'SKIP xfs: {expected}'"), 0)):
+            self.assertEqual((self.run_parts(part, ci="true")[0], self.run_parts(part)[0]), (status, 0), part)
+
+    def test_a_name_that_matches_no_test_fails_even_beside_one_that_does(self):
+        self.assertEqual(harness.tests_named([self.setUp, self.part], ["set"]), [self.setUp])
+        with self.assertRaisesRegex(SystemExit, "no test has renamed in its name"):
+            harness.run_tests([self.setUp], ["set", "renamed"])
 
     def test_what_failed_is_named_once_more_at_the_end(self):
         _, output = self.run_parts(self.part("a", "echo 'FAILED disk_is_kept: it was not'; echo ok other; exit 1"))

@@ -22,7 +22,7 @@ const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ..
 
 const words = process.argv.slice(2).filter((word) => word !== "--quick");
 const chosen = Object.entries({ ...quick, ...(!process.argv.includes("--quick") && LONG) }).filter(([name]) => !words.length || words.some((word) => name.includes(word)));
-assert(chosen.length, "no test has such a name");
+for (const word of words) assert(chosen.some(([name]) => name.includes(word)), `no test has ${word} in its name`);
 await withBrowser(async (browser) => {
   for (const [name, test] of chosen) {
     const began = Date.now();
@@ -31,7 +31,7 @@ await withBrowser(async (browser) => {
       console.log(`ok ${name} (${((Date.now() - began) / 1000).toFixed(1)} s)`);
     } catch (error) {
       if (error instanceof Skipped) {
-        console.log(`skipped ${name}: ${error.message}`);
+        console.log(`SKIP ${name}: ${error.message}`);
         continue;
       }
       console.log(`FAILED ${name}`, error);

@@ -44,6 +44,10 @@ int main(int argc, char **argv)
 		printf("ok %s\n", t->name);
 		passed++;
 	}
+	if (!passed) {
+		fprintf(stderr, "FAILED: no test has \"%s\" in its name\n", argc > 1 ? argv[1] : "");
+		return 1;
+	}
 	printf("%u passed, 0 failed\n", passed);
 	return 0;
 }

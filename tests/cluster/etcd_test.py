@@ -21,7 +21,7 @@ import clusters  # noqa: E402
 from api import api_test  # noqa: E402
 from clusters import Pulse, cluster_init  # noqa: E402
 from etcd import etcd_running  # noqa: E402
-from harness import BUILD, ROOT, Broken, Gone, Refused, Verifier, expect, running, scratch_dir, wait_until  # noqa: E402
+from harness import BUILD, ROOT, Broken, Gone, Refused, Verifier, expect, running, scratch_dir, tests_named, wait_until  # noqa: E402
 
 META = os.path.join(BUILD, "src", "control", "meta")
 CHAOS_S = 10
@@ -319,9 +319,7 @@ TESTS = (the_contract_is_kept, members_are_killed_and_frozen, clients_do_not_not
 
 
 def main(wanted):
-    for test in TESTS:
-        if wanted and not any(word in test.__name__ for word in wanted):
-            continue
+    for test in tests_named(TESTS, wanted):
         with etcd_running() as etcd:
             test(etcd)
         print(f"ok {test.__name__}", flush=True)

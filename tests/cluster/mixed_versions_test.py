@@ -7,7 +7,6 @@ The release (default: 0.1.0) is built from git history into build/released-VERSI
 of 0.1.0 already, and OXBOW_0_2_0_BIN and OXBOW_0_3_0_BIN do so for the others.
 """
 import contextlib
-import functools
 import os
 import pathlib
 import subprocess
@@ -30,25 +29,14 @@ from clusters import VOLUME_BYTES, wait_healthy  # noqa: E402
 from crc32c import with_own_crc  # noqa: E402
 from daemon import checksum_test, conversion_test  # noqa: E402
 from etcd import etcd_running  # noqa: E402
-from harness import expect, wait_until  # noqa: E402
+from harness import expect, released_bin, wait_until  # noqa: E402
 
 OLD, NEW = "old", "new"
-FOLDER_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN", "0.3.0": "OXBOW_0_3_0_BIN"}
-RELEASE = next((word for word in sys.argv[1:] if word in FOLDER_VARIABLES), "0.1.0")
-
-
-@functools.cache
-def old_bin(release=RELEASE):
-    if folder := os.environ.get(FOLDER_VARIABLES[release]):
-        return os.path.abspath(folder)
-    done = subprocess.run([os.path.join(harness.ROOT, "tests/released/build"), release], stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode != 0:
-        sys.exit(done.returncode)
-    return done.stdout.strip()
+RELEASE = next((word for word in sys.argv[1:] if word in harness.RELEASE_VARIABLES), "0.1.0")
 
 
 def program_of(version):
-    return os.path.join(old_bin(), "oxbowd") if version == OLD else harness.OXBOWD
+    return os.path.join(released_bin(RELEASE), "oxbowd") if version == OLD else harness.OXBOWD
 
 
 class Workload:
@@ -628,7 +616,7 @@ def a_node_that_was_put_back_to_0_1_0_counts_as_that_until_it_is_upgraded():
     with mixed((NEW, NEW, NEW)) as c, harness.running(clusters.Node(os.path.dirname(c.primary.directory), 3)) as back:
         new = c.primary
         new.api.call("POST", "/v1/volumes/db/lease", {"node": new.name, "assign": True})
-        for program, is_old in ((old_bin("0.1.0"), True), (old_bin("0.2.0"), False), (old_bin("0.1.0"), True),
+        for program, is_old in ((released_bin("0.1.0"), True), (released_bin("0.2.0"), False), (released_bin("0.1.0"), True),
                                 (os.path.dirname(harness.OXBOWD), False)):
             back.kill()
             back.program = os.path.join(program, "oxbowd")
@@ -720,5 +708,5 @@ TESTS_OF = {
 }
 
 if __name__ == "__main__":
-    old_bin()
+    released_bin(RELEASE)
     sys.exit(harness.run_tests(TESTS_OF[RELEASE] + TESTS, [word for word in sys.argv[1:] if word != RELEASE]))

@@ -197,7 +197,7 @@ def the_trash_gives_way_when_the_file_system_under_its_pool_fills_up():
 
 @harness.pool_format(3)
 def release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off():
-    folder = os.environ.get("OXBOW_0_3_0_BIN") or harness.run(os.path.join(harness.ROOT, "tests/released/build"), "0.3.0").strip()
+    folder = harness.released_bin("0.3.0")
     with clusters.cluster(alive=True) as (_, nodes):
         first, second = nodes[:2]
         first.cli("cluster", "set", "--trash-for", "1d")

@@ -637,7 +637,7 @@ def main(names):
         run.__name__ = test.__name__
         return run
 
-    tests = [test for test in TESTS if not names or any(name in test.__name__ for name in names)]
+    tests = harness.tests_named(TESTS, names)
     guest.ip("link", "set", "lo", "up")
     guest.ip("addr", "add", "10.0.9.1/32", "dev", "lo")
     with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="utf-8") as setting:

@@ -19,7 +19,6 @@ import harness  # noqa: E402
 from backup import longhorn_fixture  # noqa: E402
 from backup.backup_site import Disk, exported, refused  # noqa: E402
 from backup.s3_server import FaultyProxy, s3_running  # noqa: E402
-from cluster.mixed_versions_test import old_bin  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes.csi_backup_test import SIZE, content, filled, lone_driver, pairs, restored  # noqa: E402
 from kubernetes.csi_test import DISK, FILES, XFS  # noqa: E402
@@ -297,7 +296,7 @@ def a_restore_keeps_its_backup_through_kills_and_a_later_backup():
 
 def backups_of_0_3_0_come_back_but_not_in_the_cluster_that_deleted_their_claim():
     with harness.scratch_dir() as directory:
-        node, folder = harness.Daemon(f"{directory}/old", program=f"{old_bin('0.3.0')}/oxbowd"), f"{directory}/backups"
+        node, folder = harness.Daemon(f"{directory}/old", program=f"{harness.released_bin('0.3.0')}/oxbowd"), f"{directory}/backups"
         with harness.running(node):
             node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": harness.GIB})
             node.oxbow("target", "add", "t", f"file://{folder}")

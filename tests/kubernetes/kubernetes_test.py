@@ -400,14 +400,14 @@ def why_no_guest():
 
 
 def main(names):
-    def chosen(tests):
-        return any(name in test.__name__ for test in tests for name in names or [""])
-    status = kubernetes_node.alone("here", names) if chosen(TESTS) else 0
-    if chosen(IN_GUEST_TESTS):
+    chosen = harness.tests_named(TESTS + IN_GUEST_TESTS, names)
+    here, in_guest = ([test.__name__ for test in tests if test in chosen] for tests in (TESTS, IN_GUEST_TESTS))
+    status = kubernetes_node.alone("here", here) if here else 0
+    if in_guest:
         if reason := why_no_guest():
             print(f"SKIP what a guest's kernel is needed for: {reason}")
         else:
-            status |= kubernetes_node.alone("guest", names)
+            status |= kubernetes_node.alone("guest", in_guest)
     return status
 
 
