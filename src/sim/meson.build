@@ -94,12 +94,14 @@ test('mirror_window',
   executable('mirror_window_test', '../data/mirror/mirror_window_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
 # A volume on several copies, each of which does as a test says.
-program = executable('mirror_test', '../data/mirror/mirror_test.c', dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
+mirror_tests = files('../../tests/doubles/mirror_world.c', '../data/mirror/mirror_test.c', '../data/mirror/mirror_power_test.c',
+  '../data/mirror/mirror_snapshot_test.c', '../data/mirror/mirror_rebuild_test.c', '../data/mirror/mirror_rollback_test.c',
+  '../data/mirror/mirror_second_fault_test.c', '../data/mirror/mirror_damage_test.c')
+program = executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
 test('mirror', program, suite: 'unit', timeout: 120)
 test('mirror_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
 # Two tests with bugs to plant, which they must notice (oxbow-sim-mutants --by).
-executable('mirror_mutants_test', '../data/mirror/mirror_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default:
-  false,
+executable('mirror_mutants_test', mirror_tests, 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
 executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS',
   build_by_default: false,

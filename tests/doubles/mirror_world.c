@@ -1,0 +1,1119 @@
+/* mirror_world.c: see mirror_world.h. */
+#include "doubles/mirror_world.h"
+
+struct world *the_world;
+unsigned cow_places;
+bool all_are_far;
+const struct replica_ops *real_ops;
+
+struct uuid an_id(unsigned n)
+{
+	struct uuid id = {{0x0d, (uint8_t)(n >> 8), (uint8_t)n}};
+	id.b[6] = 0x40;
+	id.b[8] = 0x80;
+	return id;
+}
+
+#define POOL_ID 10u  /* and on */
+#define BOOT	100u /* and on */
+/* ---- copies that do as they are told ---------------------------------------------------------------------------------------- */
+
+static struct place *place_of(const struct uuid *pool_id)
+{
+	for (uint32_t i = 0; i < PLACES; i++)
+		if (uuid_equal(&the_world->places[i].pool_id, pool_id))
+			return &the_world->places[i];
+	CHECK(false);
+	return NULL;
+}
+
+/* 0: it shall answer by itself. */
+static int told(struct replica *r, enum verb verb)
+{
+	struct place *p = place_of(&r->pool_id);
+	p->calls[verb]++;
+	if (verb == OPEN || verb == PING)
+		p->asked_ns = rt_now_exact_ns(rt_current());
+	p->away |= p->answer[verb] == OXE_CLOSED;
+	return p->away || (p->only && p->only != r) ? OXE_CLOSED : p->answer[verb];
+}
+
+#define TOLD(verb, ...)                                                                                      \
+	int err = told(r, verb);                                                                             \
+	return err ? err : real_ops->__VA_ARGS__
+
+static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
+		     struct replica_state *out)
+{
+	struct place *p = place_of(&r->pool_id);
+	fiber_sleep(p->open_ns);
+	int err = told(r, OPEN);
+	if (!err)
+		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->open(r, epoch, engine_id, out);
+	out->is_refused = err && p->refuses;
+	if (p->is_blank)
+		out->exists = false;
+	if (!err && p->is_old) {
+		out->keepsake_is_known = false;
+		out->keepsake_bytes = 0;
+		out->lease_wait_ns = 0;
+	}
+	if (err || !p->losses)
+		return err;
+	if (p->lost_power)
+		out->may_lack = out->intents;
+	p->lost_epoch = p->was_lost ? epoch : p->lost_epoch;
+	p->was_lost = false;
+	out->lacks_the_last = p->lost_epoch == epoch;
+	out->boot_id.b[15] = (uint8_t)p->losses;
+	return 0;
+}
+
+static int told_space(struct replica *r, enum replica_space *out)
+{
+	const int err = real_ops->space(r, out);
+	if (!err && *out == REPLICA_HAS_SPACE)
+		*out = place_of(&r->pool_id)->told_space;
+	return err;
+}
+
+static int told_made_good(struct replica *r)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (p->away)
+		return OXE_CLOSED;
+	p->lost_power = false;
+	return real_ops->made_good(r);
+}
+
+static int told_ping(struct replica *r, uint64_t lease_ns)
+{
+	TOLD(PING, ping(r, lease_ns));
+}
+
+/* V5. */
+static void lease_check(const struct world *w)
+{
+	for (uint32_t i = 0; w->reads_have_a_lease && i < w->copies; i++)
+		CHECK(rt_now_exact_ns(rt_current()) - w->places[i].asked_ns <= 2 * NS_PER_S);
+}
+
+static bool is_bad(const struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	uint64_t bad_end = place_of(&r->pool_id)->bad_end;
+	return bad_end > offset_bytes && bad_end <= offset_bytes + len_bytes;
+}
+
+static int told_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	lease_check(the_world);
+	if (is_bad(r, offset_bytes, len_bytes))
+		return OXE_IO;
+	struct place *p = place_of(&r->pool_id);
+	if (p->read_errors && *p->read_errors)
+		return *p->read_errors++;
+	if (p->garbles_reads) {
+		memset(data, 0x66, len_bytes);
+		return 0;
+	}
+	TOLD(READ, read(r, data, offset_bytes, len_bytes));
+}
+
+static int told_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
+		      unsigned vol_flags)
+{
+	struct place *p = place_of(&r->pool_id);
+	p->cached_changes += !(vol_flags & VOL_FUA);
+	CHECK(!the_world->checks_first_intent || regions_has(&p->noted, 0));
+	while (p->is_stuck && !p->away)
+		fiber_sleep(NS_PER_MS);
+	TOLD(WRITE, write(r, data, offset_bytes, len_bytes, vol_flags));
+}
+
+static int told_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+{
+	place_of(&r->pool_id)->cached_changes += !(vol_flags & VOL_FUA);
+	return real_ops->zero(r, offset_bytes, len_bytes, vol_flags);
+}
+
+static int told_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	place_of(&r->pool_id)->cached_changes++;
+	return real_ops->trim(r, offset_bytes, len_bytes);
+}
+
+static int told_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
+{
+	TOLD(KEEP, keep(r, kind, data, len_bytes));
+}
+
+static int told_flush(struct replica *r)
+{
+	TOLD(FLUSH, flush(r));
+}
+
+static int told_intents_set(struct replica *r, const struct replica_regions *regions)
+{
+	place_of(&r->pool_id)->noted = *regions;
+	TOLD(INTENTS, intents_set(r, regions));
+}
+
+static int told_list_cut(struct replica *r, const struct replica_cut *cut)
+{
+	TOLD(LIST_CUT, list_cut(r, cut));
+}
+
+static int told_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
+		     uint64_t created_wall_ns)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (p->seal_ns)
+		fiber_sleep(p->seal_ns);
+	if (p->is_unheard) {
+		p->is_unheard = false;
+		CHECK_OK(real_ops->seal(r, epoch, layer_id, name, created_wall_ns));
+		return OXE_INDOUBT;
+	}
+	TOLD(SEAL, seal(r, epoch, layer_id, name, created_wall_ns));
+}
+
+static int told_layer_delete(struct replica *r, const struct uuid *layer_id)
+{
+	struct place *p = place_of(&r->pool_id);
+	const uint64_t delete_ns = p->next_delete_ns;
+	p->next_delete_ns = 0;
+	if (delete_ns)
+		fiber_sleep(delete_ns);
+	TOLD(DELETE, layer_delete(r, layer_id));
+}
+
+static int told_grow(struct replica *r, uint64_t size_bytes)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (p->is_unheard) {
+		p->is_unheard = false;
+		CHECK_OK(real_ops->grow(r, size_bytes));
+		return OXE_INDOUBT;
+	}
+	TOLD(GROW, grow(r, size_bytes));
+}
+
+static int told_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
+{
+	TOLD(RENAME, layer_rename(r, layer_id, name));
+}
+
+static int told_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
+{
+	TOLD(REVERT, revert(r, layer_id, head_id));
+}
+
+static int told_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
+		       size_t *filled_count)
+{
+	if (place_of(&r->pool_id)->layers_ns)
+		fiber_sleep(place_of(&r->pool_id)->layers_ns);
+	TOLD(LAYERS, layers(r, layers, max, count, filled_count));
+}
+
+static int told_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
+			   uint64_t len_bytes)
+{
+	TOLD(LAYER_READ, layer_read(r, layer_id, data, offset_bytes, len_bytes));
+}
+
+static int told_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				uint64_t len_bytes, uint32_t *crcs)
+{
+	if (is_bad(r, offset_bytes, len_bytes))
+		return OXE_IO;
+	if (place_of(&r->pool_id)->sums_ns)
+		fiber_sleep(place_of(&r->pool_id)->sums_ns);
+	TOLD(SUMS, layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs));
+}
+
+static int told_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
+			     uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+{
+	if (is_bad(r, offset_bytes, len_bytes))
+		return OXE_IO;
+	if (place_of(&r->pool_id)->sums_ns)
+		fiber_sleep(place_of(&r->pool_id)->sums_ns);
+	TOLD(SUMS, layer_hashes(r, layer_id, seed, offset_bytes, len_bytes, hashes));
+}
+
+static int told_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max, size_t *count)
+{
+	while (place_of(&r->pool_id)->holds_extents)
+		fiber_sleep(NS_PER_MS);
+	TOLD(EXTENTS, layer_extents(r, layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
+}
+
+static int told_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max_extents, size_t *extent_count)
+{
+	TOLD(CHANGES, layer_changes(r, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
+				    extent_count));
+}
+
+static int told_create(struct replica *r, const struct volume_spec *spec)
+{
+	TOLD(CREATE, create(r, spec));
+}
+
+static int told_erase(struct replica *r)
+{
+	struct place *p = place_of(&r->pool_id);
+	if (!p->answer[ERASE]) {
+		p->is_damaged = false;
+		p->answer[SUMS] = p->answer[WRITE] = 0;
+	}
+	TOLD(ERASE, erase(r));
+}
+
+static int told_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	if (place_of(&r->pool_id)->is_damaged)
+		return OXE_CORRUPT;
+	TOLD(FILL, fill(r, data, offset_bytes, len_bytes));
+}
+
+static int told_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
+				 uint64_t len_bytes, uint32_t *sums)
+{
+	TOLD(STORED_SUMS, stored_checksums(r, layer_id, offset_bytes, len_bytes, sums));
+}
+
+static int told_replace(struct replica *r, const struct uuid *layer_id, const void *data,
+			uint64_t offset_bytes, uint64_t len_bytes)
+{
+	TOLD(REPLACE, replace(r, layer_id, data, offset_bytes, len_bytes));
+}
+
+static int told_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
+				    uint64_t len_bytes, bool is_fill)
+{
+	TOLD(LOSE_WITH_SUMS, lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill));
+}
+
+struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	static struct replica_ops ops;
+	struct replica *r = replica_local_new(place_of(pool_id)->door, volume_id);
+	(void)ctx;
+	real_ops = r->ops == &ops ? real_ops : r->ops;
+	ops = *real_ops;
+	ops.open = told_open;
+	ops.ping = told_ping;
+	ops.read = told_read;
+	ops.write = told_write;
+	ops.zero = told_zero;
+	ops.trim = told_trim;
+	ops.keep = told_keep;
+	ops.flush = told_flush;
+	ops.intents_set = told_intents_set;
+	ops.list_cut = told_list_cut;
+	ops.space = told_space;
+	ops.made_good = told_made_good;
+	ops.seal = told_seal;
+	ops.layer_delete = told_layer_delete;
+	ops.grow = told_grow;
+	ops.layer_rename = told_layer_rename;
+	ops.revert = told_revert;
+	ops.layers = told_layers;
+	ops.layer_read = told_layer_read;
+	ops.layer_checksums = told_layer_checksums;
+	ops.layer_hashes = told_layer_hashes;
+	ops.layer_extents = told_layer_extents;
+	ops.layer_changes = told_layer_changes;
+	ops.create = told_create;
+	ops.erase = told_erase;
+	ops.fill = told_fill;
+	ops.stored_checksums = told_stored_checksums;
+	ops.replace = told_replace;
+	ops.lose_with_checksums = told_lose_with_checksums;
+	r->ops = &ops;
+	place_of(pool_id)->replica = r;
+	r->is_local = !all_are_far || place_of(pool_id) == &the_world->places[1];
+	if (place_of(pool_id)->heard_ns)
+		r->peer_heard_ns = &place_of(pool_id)->heard_ns;
+	return r;
+}
+
+/* ---- views ------------------------------------------------------------------------------------------------------------------ */
+
+static int view_get(struct view_store *s, const struct uuid *volume_id, struct view *out, uint64_t *revision)
+{
+	struct world *w = container_of(s, struct world, store);
+	(void)volume_id;
+	*out = w->view;
+	*revision = w->revision;
+	return 0;
+}
+
+static int view_swap(struct view_store *s, const struct view *v, uint64_t revision, uint64_t *new_revision)
+{
+	struct world *w = container_of(s, struct world, store);
+	if (w->swap_ns)
+		fiber_sleep(w->swap_ns);
+	if (w->swaps_are_in_doubt)
+		return OXE_INDOUBT;
+	if (w->revision != revision)
+		return OXE_DIFFERS;
+	w->view = *v;
+	w->flushes_at_swap = w->places[0].calls[FLUSH];
+	*new_revision = ++w->revision;
+	return 0;
+}
+
+/* ---- the world -------------------------------------------------------------------------------------------------------------- */
+
+void disk_path(uint32_t index, char path[20])
+{
+	snprintf(path, 20, "/dev/sd%c", (int)('a' + index + PLACES * the_world->power_cuts));
+}
+
+void place_up(struct world *w, uint32_t index)
+{
+	struct place *p = &w->places[index];
+	struct uuid boot_id = an_id(BOOT + w->power_cuts - p->stays_up);
+	boot_id.b[14] = p->only_its_disk_fails ? 0 : (uint8_t)(w->power_cuts - p->stays_up);
+	struct pool_format_spec spec = {.id = an_id(POOL_ID + index),
+					.name = "p",
+					.version = cow_places >> index & 1 ? POOL_FORMAT_COW
+									   : test_pool_format()};
+	struct volume_spec volume = {
+		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
+	struct rt_disk *disk;
+	char path[20];
+	disk_path(index, path);
+	p->pool_id = spec.id;
+	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
+	CHECK_OK(pool_format(disk, &spec, false));
+	CHECK_OK(pool_open(disk, &(struct pool_options){.boot_id = boot_id}, &p->pool));
+	p->door = replica_door_new(p->pool, &boot_id);
+	if (index < w->copies)
+		CHECK_OK(volume_create(p->pool, &volume));
+}
+
+static void look_again(void *ctx, const struct uuid *volume_id)
+{
+	struct world *w = ctx;
+	(void)volume_id;
+	w->told++;
+}
+
+static bool may_claim(void *ctx, const struct uuid *volume_id, uint64_t revision)
+{
+	struct world *w = ctx;
+	(void)volume_id, (void)revision;
+	w->claims_refused += w->refuses_claims;
+	return !w->refuses_claims;
+}
+
+static void pool_space(void *ctx, const struct uuid *pool_id, struct mirror_pool_space *out)
+{
+	(void)ctx;
+	if (place_of(pool_id)->space.free_bytes)
+		*out = place_of(pool_id)->space;
+}
+
+static size_t pools_list(void *ctx, struct uuid **out)
+{
+	const struct world *w = ctx;
+	*out = mem_alloc(PLACES * sizeof(**out));
+	for (uint32_t i = 0; i < PLACES; i++)
+		(*out)[i] = w->places[i].pool_id;
+	return PLACES;
+}
+
+static bool is_own_keepsake(void *ctx, const struct keepsake *kept)
+{
+	(void)ctx, (void)kept;
+	return true;
+}
+
+void mirror_up(struct world *w)
+{
+	struct mirror_options options = {.volume_id = an_id(w->volume ? w->volume : VOLUME_ID),
+					 .origin_layer_id = w->origin_layer ? an_id(w->origin_layer)
+									    : (struct uuid){{0}},
+					 .views = &w->store,
+					 .replica_new = copy_find,
+					 .ctx = w,
+					 .changed = look_again,
+					 .may_claim = may_claim,
+					 .pool_space = pool_space,
+					 .pools_list = pools_list,
+					 .is_own_keepsake = is_own_keepsake,
+					 .estimates_fills = w->estimates_fills,
+					 .expects_checksums = w->expects_checksums,
+					 .intent_idle_ns = NS_PER_S,
+					 .grace_ns = w->grace_ns,
+					 .skips_grace_if_refused = w->skips_grace_if_refused,
+					 .policy.has_majority_rule = w->skips_grace_if_refused,
+					 .queues = w->queues,
+					 .absent_max_ns = w->absent_max_ns,
+					 .absent_max_bytes = w->absent_max_bytes};
+	CHECK_OK(mirror_new(rt_current(), &options, &w->m));
+	if (w->has_keepsakes)
+		mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+}
+
+void serves(struct world *w)
+{
+	CHECK_OK(mirror_wait(w->m, rt_now_ns(rt_current()) + 60 * NS_PER_S));
+}
+
+void mirror_again(struct world *w)
+{
+	mirror_close(w->m);
+	mirror_up(w);
+	serves(w);
+}
+
+void place_down(struct world *w, uint32_t index)
+{
+	replica_door_free(w->places[index].door);
+	CHECK_OK(pool_close(w->places[index].pool));
+}
+
+static void world_main(void *arg)
+{
+	struct world *w = arg;
+	w->store = (struct view_store){.get = view_get, .swap = view_swap};
+	w->revision = 1;
+	w->view = (struct view){.volume_id = an_id(VOLUME_ID), .epoch = 1, .replica_count = w->copies};
+	for (uint32_t i = 0; i < PLACES; i++) {
+		place_up(w, i);
+		if (i < w->copies)
+			w->view.replicas[i] =
+				(struct view_replica){.pool_id = w->places[i].pool_id, .role = VIEW_MEMBER};
+	}
+	mirror_up(w);
+	serves(w);
+	w->body(w);
+	mirror_close(w->m);
+	for (uint32_t i = 0; i < PLACES; i++) {
+		fiber_sleep(w->places[i].open_ns); /* an aborted open outlives its mirror */
+		place_down(w, i);
+	}
+	w->done = true;
+}
+
+void world_run(uint32_t copies, void (*body)(struct world *w))
+{
+	struct world *w = mem_zalloc(sizeof(*w));
+	*w = (struct world){.sim = sim_new(7), .body = body, .copies = copies};
+	struct sim_node *node = w->node = sim_node_new(w->sim, "a");
+	char path[20];
+	the_world = w;
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_path(i, path);
+		sim_disk_new(node, path, DISK_BYTES, 512);
+	}
+	fiber_spawn_big(sim_node_start(node), "test", world_main, w);
+	CHECK(sim_run(w->sim, &w->done, 3600 * NS_PER_S) == SIM_DONE);
+	sim_node_stop(node);
+	sim_free(w->sim);
+	free(w);
+}
+
+/* ---- small words ------------------------------------------------------------------------------------------------------------ */
+
+void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value)
+{
+	uint8_t *data = aligned_alloc(BLOCK, u64_align_up(len_bytes, BLOCK));
+	memset(data, value, len_bytes);
+	CHECK_OK(mirror_write(w->m, data, offset_bytes, len_bytes, 0));
+	free(data);
+}
+
+bool all_are(const uint8_t *data, uint64_t len_bytes, int value)
+{
+	return len_bytes == 0 || (data[0] == (uint8_t)value && memcmp(data, data + 1, len_bytes - 1) == 0);
+}
+
+bool reads_as(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value)
+{
+	uint8_t *data = aligned_alloc(BLOCK, u64_align_up(len_bytes, BLOCK));
+	CHECK_OK(mirror_read(w->m, data, offset_bytes, len_bytes));
+	bool same = all_are(data, len_bytes, value);
+	free(data);
+	return same;
+}
+
+bool snapshot_reads_as(struct world *w, unsigned layer, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct uuid id = an_id(layer);
+	CHECK_OK(mirror_layer_read(w->m, &id, data, offset_bytes, sizeof(data)));
+	return all_are(data, sizeof(data), value);
+}
+
+void snapshot(struct world *w, unsigned layer, const char *name)
+{
+	struct uuid id = an_id(layer);
+	CHECK_OK(mirror_snapshot(w->m, &id, name, NULL));
+}
+
+void second_joins(struct world *w)
+{
+	w->places[0].answer[LAYER_READ] = OXE_BUSY; /* OXE_IO would be given up after about a second */
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+}
+
+bool copy_reads_as(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, offset_bytes, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+void copy_changes(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(VOLUME_ID);
+	memset(data, value, sizeof(data));
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_write(vol, data, offset_bytes, sizeof(data), 0));
+	vol_close(vol);
+}
+
+void copy_diverges(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	struct vol *vol;
+	CHECK_OK(vol_open(w->places[index].pool, &w->view.volume_id, &vol));
+	CHECK_ERR(vol_recent_add(vol, offset_bytes, BLOCK, 0, &(bool){false}), test_is_cow() ? 0 : OXE_NOENT);
+	vol_close(vol);
+	copy_changes(w, index, offset_bytes, value);
+}
+
+static bool list_add(void *ctx, const struct replica_layer *layer)
+{
+	char *text = ctx;
+	size_t used = strlen(text);
+	snprintf(text + used, 200 - used, "%s%s", used ? " " : "", layer->name);
+	return true;
+}
+
+const char *snapshots(struct world *w)
+{
+	static char text[200];
+	text[0] = 0;
+	mirror_snapshot_walk(w->m, list_add, text);
+	return text;
+}
+
+void waits_for(struct world *w, bool (*is_so)(struct world *w))
+{
+	uint64_t until_ns = rt_now_ns(rt_current()) + 120 * NS_PER_S;
+	while (!is_so(w) && rt_now_ns(rt_current()) < until_ns)
+		fiber_sleep(10 * NS_PER_MS);
+	CHECK(is_so(w));
+}
+
+bool writes_are_cached(struct world *w)
+{
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 1);
+	return w->m->lists.has_flag;
+}
+
+void caching_begins(struct world *w)
+{
+	if (test_is_cow())
+		waits_for(w, writes_are_cached);
+}
+
+static bool lists_are_empty(struct world *w)
+{
+	return !w->m->lists.has_grown && !w->m->lists.cut.number;
+}
+
+void lists_are_trimmed(struct world *w)
+{
+	if (test_is_cow())
+		waits_for(w, lists_are_empty);
+}
+
+bool all_are_members(struct world *w)
+{
+	return view_count(&w->view, VIEW_MEMBER) == w->view.replica_count && w->view.seal_count == 0;
+}
+
+bool one_is_out(struct world *w)
+{
+	return view_count(&w->view, VIEW_ABSENT) == 1 && w->view.seal_count == 0;
+}
+
+void goes_away(struct world *w, uint32_t index)
+{
+	w->places[index].away = true;
+	waits_for(w, one_is_out);
+}
+
+/* Of what it has not flushed only the last `kept` writes have reached it. */
+static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen *frozen, size_t kept)
+{
+	size_t count = sim_frozen_unflushed(frozen);
+	uint8_t *fates = mem_zalloc(count + 1);
+	char path[20];
+	for (size_t i = 0; i < count; i++)
+		fates[i] =
+			kept == KEPT_BY_CHANCE
+				? (uint8_t)prng_below(&w->rng, w->power_cut_tears ? SIM_TORN + 1 : SIM_TORN)
+			: count - i <= kept ? SIM_KEPT
+					    : SIM_LOST;
+	disk_path(index, path);
+	sim_disk_fork_power_cut(w->node, path, frozen, fates);
+	free(fates);
+}
+
+void disks_freeze(struct world *w, struct sim_frozen *frozen[PLACES])
+{
+	char path[20];
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_path(i, path);
+		frozen[i] = sim_disk_freeze(sim_disk_find(w->node, path));
+	}
+}
+
+void power_went(struct world *w, struct sim_frozen *frozen[PLACES], size_t first_kept, size_t others_kept)
+{
+	mirror_close(w->m);
+	for (uint32_t i = 0; i < PLACES; i++)
+		place_down(w, i);
+	w->power_cuts++;
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_loses_power(w, i, frozen[i], i ? others_kept : first_kept);
+		sim_frozen_free(frozen[i]);
+		place_up(w, i);
+	}
+	mirror_up(w);
+}
+
+void power_goes(struct world *w, size_t first_kept, size_t others_kept)
+{
+	struct sim_frozen *frozen[PLACES];
+	disks_freeze(w, frozen);
+	power_went(w, frozen, first_kept, others_kept);
+}
+
+void loses_power(struct world *w, uint32_t index, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(VOLUME_ID);
+	w->places[index].lost_power = w->places[index].was_lost = w->places[index].away = true;
+	w->places[index].losses++;
+	memset(data, value, sizeof(data));
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_write(vol, data, offset_bytes, sizeof(data), 0));
+	vol_close(vol);
+}
+
+bool nobody_may_lack(struct world *w)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	for (uint32_t i = 0; i < status.copy_count; i++)
+		if (status.copies[i].may_lack || status.copies[i].session != MIRROR_OPEN)
+			return false;
+	return status.unsettled_count == 0 && status.serves;
+}
+
+void comes_back(struct world *w, uint32_t index)
+{
+	w->places[index].away = false;
+	waits_for(w, all_are_members);
+}
+
+/* Which may have more copies than this engine knows, or others. */
+MIRROR_TEST(1, an_engine_that_finds_anothers_view_is_over_and_still_tells_of_its_own_copies)
+{
+	struct mirror_status status;
+	w->view.engine_id = an_id(99);
+	w->view.epoch++;
+	w->view.replicas[w->view.replica_count++] =
+		(struct view_replica){.pool_id = w->places[1].pool_id, .role = VIEW_ABSENT};
+	w->revision++;
+	CHECK_ERR(mirror_copy_add(w->m, &w->places[2].pool_id), OXE_FENCED);
+	mirror_status(w->m, &status);
+	CHECK(status.was_fenced && status.copy_count == 1);
+	fiber_sleep(NS_PER_S);
+}
+
+void write_alone(void *arg)
+{
+	struct world *w = arg;
+	writes(w, 0, BLOCK, 2);
+	w->alone++;
+}
+
+void flush_alone(void *arg)
+{
+	struct world *w = arg;
+	CHECK_OK(mirror_flush(w->m));
+	CHECK(copy_reads_as(w, 0, 0, 2));
+	w->alone++;
+}
+
+bool one_alone_is_done(struct world *w)
+{
+	return w->alone == 1;
+}
+
+void write_cut_short(void *arg)
+{
+	struct world *w = arg;
+	uint8_t data[BLOCK];
+	memset(data, 2, sizeof(data));
+	CHECK_ERR(mirror_write(w->m, data, 0, sizeof(data), 0), OXE_SHUTDOWN);
+}
+
+void back_in_a_second(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(NS_PER_S);
+	w->places[1].away = false;
+	w->alone++;
+}
+
+void seals_there(struct world *w, uint32_t index)
+{
+	struct uuid volume_id = an_id(VOLUME_ID), layer_id = an_id(LAYER + 9);
+	uint64_t pause_ns;
+	CHECK_OK(snapshot_create(w->places[index].pool, &volume_id, &layer_id, "both", &pause_ns));
+}
+
+int salvage(struct world *w, uint32_t index)
+{
+	return mirror_salvage(w->m, &w->places[index].pool_id);
+}
+
+bool snapshot_is(struct world *w, uint32_t index, unsigned layer, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(layer);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, 0, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+static void lose_power_and_be_back(void *arg)
+{
+	struct world *w = arg;
+	w->places[1].answer[SEAL] = 0;
+	loses_power(w, 1, 0, 1);
+	w->places[1].away = false;
+}
+
+void second_is_back_without_its_last_write(void *arg)
+{
+	struct world *w = arg;
+	fiber_spawn_big(sim_node_rt(w->node), "back", lose_power_and_be_back, w);
+}
+
+void snapshot_alone(void *arg)
+{
+	struct world *w = arg;
+	snapshot(w, LAYER, "s");
+	w->alone++;
+}
+
+bool both_alone_are_done(struct world *w)
+{
+	return w->alone == 2;
+}
+
+bool layer_reads_as(struct world *w, uint32_t index, unsigned layer, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(layer);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, 0, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+int goes_back(struct world *w, unsigned layer, unsigned head)
+{
+	struct uuid layer_id = an_id(layer), head_id = an_id(head);
+	return mirror_revert(w->m, &layer_id, &head_id, NULL);
+}
+
+bool view_goes_back(struct world *w)
+{
+	return view_is_reverting(&w->view);
+}
+
+void revert_alone(void *arg)
+{
+	CHECK_ERR(goes_back(arg, LAYER, HEAD), OXE_SHUTDOWN);
+}
+
+struct mirror_scrub_status scrubbed;
+
+bool scrub_is_over(struct world *w)
+{
+	mirror_scrub_status(w->m, &scrubbed);
+	return !scrubbed.is_running;
+}
+
+void scrubs(struct world *w)
+{
+	mirror_scrub_start(w->m, 0);
+	waits_for(w, scrub_is_over);
+	waits_for(w, all_are_members);
+}
+
+void bit_flips(struct sim_disk *disk, uint64_t at)
+{
+	sim_disk_flip_bit(disk, at + 100, 3);
+}
+
+void block_is_lost(struct sim_disk *disk, uint64_t at)
+{
+	sim_disk_make_unreadable(disk, at, BLOCK);
+}
+
+void disk_is_hurt(struct world *w, uint32_t index, int value,
+		  void (*hurt)(struct sim_disk *disk, uint64_t at))
+{
+	uint8_t found[BLOCK];
+	char path[20];
+	uint32_t count = 0;
+	disk_path(index, path);
+	struct sim_disk *disk = sim_disk_find(w->node, path);
+	for (uint64_t at = 0; at < DISK_BYTES; at += BLOCK) {
+		sim_disk_peek(disk, found, BLOCK, at);
+		if (!all_are(found, BLOCK, value))
+			continue;
+		hurt(disk, at);
+		count++;
+	}
+	CHECK(count > 0);
+}
+
+void disk_rots(struct world *w, uint32_t index, int value)
+{
+	disk_is_hurt(w, index, value, bit_flips);
+}
+
+bool copy_snapshot_reads_as(struct world *w, uint32_t index, unsigned layer, uint64_t offset_bytes, int value)
+{
+	uint8_t data[BLOCK];
+	struct vol *vol;
+	struct uuid id = an_id(layer);
+	CHECK_OK(vol_open(w->places[index].pool, &id, &vol));
+	CHECK_OK(vol_read(vol, data, offset_bytes, sizeof(data)));
+	vol_close(vol);
+	return all_are(data, sizeof(data), value);
+}
+
+void writes_two_marked(struct world *w)
+{
+	writes(w, 0, CHUNK, 1);
+	writes(w, 0, BLOCK, 0xa7);
+	writes(w, 5 * BLOCK, BLOCK, 0xa8);
+}
+
+void snapshot_of_two_marked(struct world *w)
+{
+	writes_two_marked(w);
+	snapshot(w, LAYER, "one");
+	writes(w, 0, CHUNK, 3);
+}
+
+uint64_t added_within_ns(struct world *w)
+{
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	return rt_now_ns(rt_current()) - begin_ns;
+}
+
+void disks_become_slow(struct world *w)
+{
+	char path[20];
+	for (uint32_t i = 0; i < PLACES; i++) {
+		disk_path(i, path);
+		struct sim_disk_faults *f = sim_disk_faults(sim_disk_find(w->node, path));
+		f->latency_min_ns = f->latency_max_ns = 20 * NS_PER_MS;
+	}
+}
+
+static bool system_layer_count(void *ctx, const struct layer_info *layer)
+{
+	*(uint32_t *)ctx += pool_name_is_system(layer->name);
+	return true;
+}
+
+uint32_t system_layers(struct world *w, uint32_t index)
+{
+	uint32_t count = 0;
+	struct uuid id = an_id(VOLUME_ID);
+	CHECK_OK(volume_chain(w->places[index].pool, &id, system_layer_count, &count));
+	return count;
+}
+
+bool none_is_left(struct world *w)
+{
+	return system_layers(w, 0) == 0 && system_layers(w, 1) == 0;
+}
+
+void mirror_with_limits(struct world *w, uint64_t max_ns, uint64_t max_bytes)
+{
+	mirror_close(w->m);
+	w->absent_max_ns = max_ns;
+	w->absent_max_bytes = max_bytes;
+	mirror_up(w);
+	serves(w);
+}
+
+void becomes_a_clone(struct world *w, uint32_t members)
+{
+	struct volume_spec spec = {
+		.id = an_id(CLONE_ID), .name = "~clone", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
+	struct uuid layer_id = an_id(LAYER);
+	mirror_close(w->m);
+	w->volume = CLONE_ID;
+	w->origin_layer = LAYER;
+	w->view = (struct view){.volume_id = spec.id, .epoch = 1, .replica_count = PLACES};
+	w->revision++;
+	for (uint32_t i = 0; i < PLACES; i++) {
+		if (i < members)
+			CHECK_OK(volume_clone_any(w->places[i].pool, &spec, &layer_id, false));
+		w->view.replicas[i] = (struct view_replica){.pool_id = w->places[i].pool_id,
+							    .role = i < members ? VIEW_MEMBER : VIEW_ABSENT};
+	}
+	mirror_up(w);
+	serves(w);
+}
+
+struct mirror_copy_status copy_status(struct world *w, uint32_t index)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	return status.copies[index];
+}
+
+void calls_itself_damaged(struct world *w, uint32_t index)
+{
+	writes(w, 0, MiB, 1);
+	w->places[index].answer[WRITE] = OXE_CORRUPT;
+	writes(w, 0, BLOCK, 2);
+	w->places[index].answer[WRITE] = 0;
+}
+
+uint64_t data_bytes(struct world *w, uint32_t index)
+{
+	struct pool_stats stats;
+	pool_stats(w->places[index].pool, &stats);
+	return stats.data_bytes;
+}
+
+void overwrites_all(struct world *w, int value)
+{
+	for (uint64_t at = 0; at < VOLUME_BYTES; at += CHUNK)
+		writes(w, at, CHUNK, value);
+}
+
+void snapshot_is_tried(void *arg)
+{
+	struct world *w = arg;
+	struct uuid id = an_id(LAYER);
+	(void)!mirror_snapshot(w->m, &id, "s", NULL);
+}
+
+void nothing_differs(struct world *w)
+{
+	waits_for(w, all_are_members);
+	scrubs(w);
+	CHECK_EQ(scrubbed.differed_bytes, 0);
+}
+
+void marks_begin(struct world *w)
+{
+	w->has_keepsakes = true;
+	mirror_again(w);
+}
+
+void second_is_local(struct world *w)
+{
+	all_are_far = true;
+	mirror_again(w);
+	all_are_far = false;
+}
+
+static const enum pool_note_kind image_kinds[2] = {KEEPSAKE_NOTE, POOL_NOTE_REPLICA};
+
+void is_written(struct world *w, int value)
+{
+	writes(w, 0, BLOCK, value);
+	CHECK_OK(mirror_flush(w->m));
+}
+
+void image_notes_take(struct world *w, uint32_t index, struct image *out)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_get(w->places[index].pool, &id, image_kinds[i], out->notes[i],
+				       &out->note_bytes[i]));
+}
+
+void image_take(struct world *w, uint32_t index, struct image *out)
+{
+	marks_begin(w);
+	is_written(w, out->value = 1);
+	fiber_sleep(10 * NS_PER_S); /* an intent would give away where it differs */
+	image_notes_take(w, index, out);
+	is_written(w, 2);
+}
+
+void image_restore(struct world *w, uint32_t index, const struct image *image)
+{
+	struct uuid id = an_id(VOLUME_ID);
+	w->places[index].away = true;
+	copy_changes(w, index, 0, image->value);
+	for (unsigned i = 0; i < 2; i++)
+		CHECK_OK(pool_note_set(w->places[index].pool, &id, image_kinds[i], image->notes[i],
+				       image->note_bytes[i]));
+}
+
+void is_resynced(struct world *w, uint32_t index, int value)
+{
+	CHECK(reads_as(w, 0, BLOCK, value));
+	fiber_sleep(5 * NS_PER_S);
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, index, 0, value));
+	CHECK(reads_as(w, 0, BLOCK, value));
+}
+
+void write_and_count(void *arg)
+{
+	struct world *w = arg;
+	writes(w, 0, BLOCK, 1);
+	w->alone++;
+}
+
+void checksums_enable(struct world *w, uint32_t first)
+{
+	for (uint32_t i = first; i < PLACES; i++)
+		CHECK_OK(pool_checksums_enable(w->places[i].pool));
+	fiber_sleep(NS_PER_S);
+	mirror_again(w);
+}

@@ -1,0 +1,278 @@
+/*
+ * mirror_world.h: a mirror over three replicas in pools of one simulated machine. Each can be offline, refuse, or be unable to read, when a
+ * test says so. Whole clusters under a seed are in src/sim/cluster/cluster_run.c; here each story is told once, by name.
+ */
+#ifndef OXBOW_TESTS_DOUBLES_MIRROR_WORLD_H
+#define OXBOW_TESTS_DOUBLES_MIRROR_WORLD_H
+
+#include "base/prng.h"
+#include "base/test.h"
+#include "data/mirror/incomplete.h"
+#include "data/mirror/mirror_repair.h"
+#include "data/store/checksum_impl.h"
+#include "data/store/either_format_test.h"
+#include "data/store/pool_checksums.h"
+#include "data/store/pool_upkeep.h"
+#include "sim/sim.h"
+#include "sim/sim_own_crc.h"
+#include "rt/pacer.h"
+
+#include <stdio.h>
+
+#define PLACES	     3u
+#define DISK_BYTES   (96 * MiB)
+#define VOLUME_BYTES (4 * MiB)
+#define BLOCK	     4096u
+#define CHUNK	     (64 * KiB)
+
+enum verb {
+	OPEN,
+	PING,
+	READ,
+	WRITE,
+	FLUSH,
+	INTENTS,
+	LIST_CUT,
+	SEAL,
+	DELETE,
+	GROW,
+	RENAME,
+	REVERT,
+	LAYERS,
+	LAYER_READ,
+	SUMS,
+	EXTENTS,
+	CHANGES,
+	FILL,
+	ERASE,
+	KEEP,
+	STORED_SUMS,
+	REPLACE,
+	LOSE_WITH_SUMS,
+	CREATE,
+	VERBS
+};
+
+struct place {
+	struct replica *replica;    /* made last */
+	const struct replica *only; /* the one way to it that works; NULL: each does */
+	struct pool *pool;
+	struct replica_door *door;
+	struct uuid pool_id;
+	struct mirror_pool_space space; /* as reported; nothing is, without free bytes */
+	enum replica_space told_space;	/* what it answers instead of REPLICA_HAS_SPACE */
+	bool away;			/* since it was told so, or to answer OXE_CLOSED */
+	bool refuses;			/* and nothing listens on its node */
+	uint64_t bad_end;		/* it cannot read the byte before; 0: it can read all */
+	bool lost_power;		/* its machine did: it may lack what it has intents for */
+	bool was_lost;			/* the same, and nobody has opened it since */
+	uint64_t lost_epoch;
+	unsigned losses;
+	bool is_blank;	    /* it answers as a disk without the volume does */
+	bool is_stuck;	    /* it answers, but no write, until it is away */
+	bool is_unheard;    /* when it is told to grow or to seal next it does, and the answer is lost */
+	bool is_damaged;    /* nothing can be filled into what it has, until that is erased */
+	bool holds_extents; /* a question about its extents waits meanwhile */
+	bool garbles_reads; /* of the head; its checksums are right */
+	int answer[VERBS];  /* instead of its own; 0: its own */
+	uint64_t calls[VERBS];
+	const int *read_errors;	      /* of its next reads, up to a 0 */
+	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
+	bool stays_up;		      /* in a power cut only its daemon is killed, and loses its log */
+	bool only_its_disk_fails;     /* in a power cut, so its machine's clients go on */
+	bool is_old;		      /* its node runs release 0.1.0 */
+	uint64_t asked_ns;	      /* when it was asked last whether it is there */
+	struct replica_regions noted; /* the intents it was told last */
+	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
+	uint64_t sums_ns;	      /* how long it takes to sum a window */
+	uint64_t layers_ns;	      /* and to list its layers */
+	uint64_t next_delete_ns;
+	uint64_t heard_ns; /* when it answered about others; 0: that is not known */
+};
+
+struct world {
+	struct sim *sim;
+	struct sim_node *node;
+	struct place places[PLACES];
+	struct view_store store;
+	struct view view;
+	uint64_t revision, swap_ns;			    /* how long a swap takes */
+	bool swaps_are_in_doubt;			    /* and not done */
+	uint32_t copies;				    /* in the first view */
+	uint64_t grace_ns, absent_max_ns, absent_max_bytes; /* the same */
+	uint64_t flushes_at_swap; /* of the first place, when the view was changed last */
+	struct mirror *m;
+	unsigned volume, origin_layer; /* of the next mirror; 0: VOLUME_ID, none */
+	bool reads_have_a_lease;       /* it is checked when a copy is asked for one */
+	bool checks_first_intent;      /* a replica must have it when it gets a write */
+	unsigned told;		       /* that something about it has changed */
+	unsigned alone;		       /* fibers of a test's own that have ended */
+	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
+	unsigned claims_refused;
+	bool refuses_claims, estimates_fills, expects_checksums, skips_grace_if_refused;
+	struct mirror_queue *queues; /* of the next mirror */
+	bool has_keepsakes;	     /* the next mirror keeps them, and so gives progress marks */
+	bool power_cut_tears;
+	struct prng rng; /* for KEPT_BY_CHANCE */
+	void (*body)(struct world *w);
+	bool done;
+};
+
+extern struct world *the_world;
+extern unsigned cow_places; /* by bit: their pools get format 4 */
+extern bool all_are_far;    /* but the second, of the copies that are made now */
+extern const struct replica_ops *real_ops;
+
+struct uuid an_id(unsigned n);
+#define VOLUME_ID 2u
+#define LAYER	  200u /* and on */
+#define HEAD	  300u /* and on */
+
+struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id);
+void disk_path(uint32_t index, char path[20]);
+void place_up(struct world *w, uint32_t index);
+void mirror_up(struct world *w);
+void serves(struct world *w);
+void mirror_again(struct world *w);
+void place_down(struct world *w, uint32_t index);
+void world_run(uint32_t copies, void (*body)(struct world *w));
+#define MIRROR_TEST(copies, name)                                                                            \
+	static void name##_body(struct world *w);                                                            \
+	TEST(name)                                                                                           \
+	{                                                                                                    \
+		world_run(copies, name##_body);                                                              \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
+
+/* Of write intents, writes in place, or unverified blocks. */
+#define FORMAT_3_TEST(copies, name)                                                                          \
+	static void name##_body(struct world *w);                                                            \
+	FORMAT_TEST(3, name)                                                                                 \
+	{                                                                                                    \
+		world_run(copies, name##_body);                                                              \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
+
+void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value);
+bool all_are(const uint8_t *data, uint64_t len_bytes, int value);
+bool reads_as(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value);
+bool snapshot_reads_as(struct world *w, unsigned layer, uint64_t offset_bytes, int value);
+void snapshot(struct world *w, unsigned layer, const char *name);
+/* For as long as the first place cannot read its layers. */
+void second_joins(struct world *w);
+
+/* What the copy itself has; its session ends, and the mirror opens it anew. */
+bool copy_reads_as(struct world *w, uint32_t index, uint64_t offset_bytes, int value);
+
+/* Behind the mirror's back. */
+void copy_changes(struct world *w, uint32_t index, uint64_t offset_bytes, int value);
+
+/* As a write of the mirror's that only this replica got, or lost: its recent list names the block, if it keeps one. */
+void copy_diverges(struct world *w, uint32_t index, uint64_t offset_bytes, int value);
+
+const char *snapshots(struct world *w);
+void waits_for(struct world *w, bool (*is_so)(struct world *w));
+bool writes_are_cached(struct world *w);
+/* With recent lists, the first changes after a rest are written through. */
+void caching_begins(struct world *w);
+
+/* Until then they name the latest writes, although a mark has followed those. */
+void lists_are_trimmed(struct world *w);
+
+bool all_are_members(struct world *w);
+bool one_is_out(struct world *w);
+void goes_away(struct world *w, uint32_t index);
+#define KEPT_BY_CHANCE (SIZE_MAX - 1)
+
+void disks_freeze(struct world *w, struct sim_frozen *frozen[PLACES]);
+/* Everywhere, in the engine's machine, too. So many unflushed writes are kept by the first disk, and by the others. */
+void power_went(struct world *w, struct sim_frozen *frozen[PLACES], size_t first_kept, size_t others_kept);
+
+void power_goes(struct world *w, size_t first_kept, size_t others_kept);
+/* Its machine goes off, and what was written there since is gone: it is what it was before. */
+void loses_power(struct world *w, uint32_t index, uint64_t offset_bytes, int value);
+
+bool nobody_may_lack(struct world *w);
+void comes_back(struct world *w, uint32_t index);
+void write_alone(void *arg);
+void flush_alone(void *arg);
+bool one_alone_is_done(struct world *w);
+void write_cut_short(void *arg);
+#define ALWAYS_NS (3600 * NS_PER_S)
+
+void back_in_a_second(void *arg);
+/* The same layer in each copy, whatever is in it. */
+void seals_there(struct world *w, uint32_t index);
+
+int salvage(struct world *w, uint32_t index);
+/* What a copy's own snapshot has. */
+bool snapshot_is(struct world *w, uint32_t index, unsigned layer, int value);
+
+void second_is_back_without_its_last_write(void *arg);
+void snapshot_alone(void *arg);
+bool both_alone_are_done(struct world *w);
+bool layer_reads_as(struct world *w, uint32_t index, unsigned layer, int value);
+int goes_back(struct world *w, unsigned layer, unsigned head);
+bool view_goes_back(struct world *w);
+void revert_alone(void *arg);
+extern struct mirror_scrub_status scrubbed;
+
+bool scrub_is_over(struct world *w);
+void scrubs(struct world *w);
+void bit_flips(struct sim_disk *disk, uint64_t at);
+void block_is_lost(struct sim_disk *disk, uint64_t at);
+/* Wherever on the disk a block of this value lies. */
+void disk_is_hurt(struct world *w, uint32_t index, int value,
+		  void (*hurt)(struct sim_disk *disk, uint64_t at));
+
+void disk_rots(struct world *w, uint32_t index, int value);
+bool copy_snapshot_reads_as(struct world *w, uint32_t index, unsigned layer, uint64_t offset_bytes,
+			    int value);
+/* Blocks 0 and 5 have values of their own, to be found on a disk by. */
+void writes_two_marked(struct world *w);
+
+/* They are in the snapshot alone. */
+void snapshot_of_two_marked(struct world *w);
+
+uint64_t added_within_ns(struct world *w);
+void disks_become_slow(struct world *w);
+uint32_t system_layers(struct world *w, uint32_t index);
+bool none_is_left(struct world *w);
+void mirror_with_limits(struct world *w, uint64_t max_ns, uint64_t max_bytes);
+#define CLONE_ID 90u
+
+/* The mirror is from now on that of a clone: members share with the volume's copy in their pool, and one more copy is to be made in each other pool. */
+void becomes_a_clone(struct world *w, uint32_t members);
+
+struct mirror_copy_status copy_status(struct world *w, uint32_t index);
+/* A member, when it is written to. */
+void calls_itself_damaged(struct world *w, uint32_t index);
+
+uint64_t data_bytes(struct world *w, uint32_t index);
+void overwrites_all(struct world *w, int value);
+void snapshot_is_tried(void *arg);
+void nothing_differs(struct world *w);
+void marks_begin(struct world *w);
+/* Only the second place is on the engine's machine from now on. */
+void second_is_local(struct world *w);
+
+/* What a replica's disk holds, as far as these tests change it: its first block, its keepsake, and its own note. */
+struct image {
+	int value;
+	uint8_t notes[2][POOL_NOTE_BYTES_MAX];
+	uint32_t note_bytes[2];
+};
+void is_written(struct world *w, int value);
+void image_notes_take(struct world *w, uint32_t index, struct image *out);
+/* Of a volume that reads 1, and then reads 2. */
+void image_take(struct world *w, uint32_t index, struct image *out);
+
+/* The replica is away afterwards. */
+void image_restore(struct world *w, uint32_t index, const struct image *image);
+
+void is_resynced(struct world *w, uint32_t index, int value);
+void write_and_count(void *arg);
+/* Pools from `first` on get them, and the next engine hears of it. */
+void checksums_enable(struct world *w, uint32_t first);
+
+#endif
