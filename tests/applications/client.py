@@ -97,9 +97,9 @@ class Client:
 
 
 @contextlib.contextmanager
-def installed(file_system, replicas):
-    """Yields the nodes, and a client that runs on the first."""
-    with rig.cluster(replicas, VOLUME_BYTES, fail_over_s=3) as (directory, nodes):
+def installed(file_system, replicas, **more):
+    """Yields the nodes, and a client that runs on the first. The keywords are those of rig.cluster."""
+    with rig.cluster(replicas, VOLUME_BYTES, fail_over_s=3, **more) as (directory, nodes):
         client = Client(directory, file_system)
         try:
             client.install(nodes[0])

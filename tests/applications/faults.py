@@ -15,14 +15,12 @@ def database_draw(rng, client):
     return rng.choices(client.databases, weights=(2, 1, 1))[0].name
 
 
-def stall_in_a_commit(rng, victims, client):
-    """Returns the database's name."""
-    name = database_draw(rng, client)
+def stall_in_a_commit(rng, victims, name):
+    """Of the database with that name."""
     for node in victims:
         node.disk.stall_at(sectors=3, mark=name)
     wait_until(lambda: any(node.disk.has_stalled() for node in victims), f"write of {name} on a disk", rig.PATIENCE_S)
     harness.sleep_some(rng, 0, 0.1)
-    return name
 
 
 def come_back(rng, victim, client):
@@ -72,7 +70,7 @@ def restart_over_a_new_label(rng, nodes, client):
 def power_cut(rng, nodes, client):
     """If the databases were on that node, they go on from another before it returns."""
     victim = rng.choice(nodes)
-    name = stall_in_a_commit(rng, [victim], client)
+    stall_in_a_commit(rng, [victim], name := database_draw(rng, client))
     torn = rig.power_cut([victim], rng.getrandbits(32))
     if victim is client.node:
         client.crash()
@@ -83,7 +81,7 @@ def power_cut(rng, nodes, client):
 
 
 def blackout(rng, nodes, client):
-    name = stall_in_a_commit(rng, nodes, client)
+    stall_in_a_commit(rng, nodes, name := database_draw(rng, client))
     torn = rig.power_cut(nodes, rng.getrandbits(32))
     client.crash()
     clusters.start_all(nodes)

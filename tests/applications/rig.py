@@ -96,12 +96,13 @@ def stored_check(nodes, volume_id):
 
 
 @contextlib.contextmanager
-def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600):
+def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD):
     """Yields a directory and the nodes. The first is the primary."""
     with harness.scratch_dir("oxbow-applications.") as directory, contextlib.ExitStack() as stack:
         nodes = []
         for index in range(replicas):
-            nodes.append(node := Node(directory, index, 3 * volume_bytes + 128 * MIB, ("--fail-over", str(fail_over_s))))
+            nodes.append(node := Node(directory, index, disk_bytes or 3 * volume_bytes + 128 * MIB, ("--fail-over", str(fail_over_s))))
+            node.program = program
             stack.callback(lambda node=node: node.process and node.kill())
             stack.callback(node.disk.remove)  # first, because a daemon cannot end while its disk is stalled
             node.start()

@@ -128,7 +128,7 @@ def each_planted_fault_fails_a_real_cluster():
 
         for name in ("snap", "save", "scrub"):
             world.oxbow("schedule", "pause", name)
-        nbd, secret = world.volumes[3:]
+        nbd, secret = world.volumes[-2:]
         for key in world.s3.keys(world.bucket):
             if nbd.id in key and "pack" in key:
                 data = world.s3.get(world.bucket, key)

@@ -94,6 +94,19 @@ def go_back(world, rng):
             world.oxbow("snapshot", "delete", f"{volume.name}@{snapshot['name']}", done_if=GONE)
 
 
+def delete_and_undelete(world, rng):
+    """A volume that is in use is stopped and deleted, comes back from the trash, and is used again."""
+    volume = rng.choice([volume for volume in world.volumes if volume.writer])
+    world.writer_stop(volume)
+    latest = flushed(world, volume)
+    world.volume_delete(volume.name)
+
+    def entry():
+        return next((each for each in world.get("trash", "list", volume.name)["entries"] if each["cause"] == "delete"), None)
+    world.oxbow("volume", "undelete", world.wait(entry, f"{volume.name} in the trash")["id"], done_if="is not in the trash")
+    world.writer_start(volume, volume.host, *world.image_check(volume, volume.name, latest))
+
+
 def grow_rename_and_move(world, rng):
     volume = rng.choice(world.volumes)
     size_bytes = world.get("volume", "show", volume.id)["size_bytes"]
@@ -195,5 +208,5 @@ def replace_a_lost_node(world, _, server):
 
 
 ON_VOLUMES = (clone_grow_and_revert, clone_grow_and_revert, back_up_and_restore, back_up_and_restore, go_back, go_back,
-              grow_rename_and_move, snapshot_a_group, promote_a_standby)
+              delete_and_undelete, delete_and_undelete, grow_rename_and_move, snapshot_a_group, promote_a_standby)
 ON_A_SERVER = (reboot, reboot, add_or_retire_a_node, replace_a_lost_node)  # the round's faults leave that server alone

@@ -21,6 +21,7 @@ from guest import ip
 from harness import Broken, expect
 
 PATIENCE_S = 300  # for anything, counted from the end of the last fault
+TRASH_S = 2 * PATIENCE_S  # longer than an undelete may take, and short enough that entries expire within a run
 POLL_S = 1
 GONE = "not found(?! in any open pool)|has no snapshot|does not exist"
 # Nothing is cloned or restored from an image in this world.
@@ -62,6 +63,7 @@ class World:
             Volume("nvme-secret", 1, "nvme", is_encrypted=True, has_standby=True),
             Volume("nvme", 2, "nvme", is_encrypted=False),
             Volume("ublk", 3, "ublk", is_encrypted=False),
+            Volume("knbd", 6, "knbd", is_encrypted=False),
             Volume("nbd", 4, "nbd", is_encrypted=False, has_standby=True),
             Volume("nbd-secret", 5, "nbd", is_encrypted=True),
         ]
@@ -83,6 +85,7 @@ class World:
         first = self.server_new()
         self.oxbow("cluster", "init", "--address", first.address, on=first)
         self.servers.append(first)
+        self.oxbow("cluster", "set", "--trash-for", f"{TRASH_S}s")
         for server in (first, self.far):
             self.pool_create(server)
         for _ in range(2):
