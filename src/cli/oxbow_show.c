@@ -304,7 +304,7 @@ bool confirm(const struct cli *cli, const char *format, ...)
 		return true;
 	if (!isatty(STDIN_FILENO))
 		fail(EXIT_USAGE, "confirm with --yes",
-		     "this cannot be undone, and there is no terminal to ask for confirmation");
+		     "this command asks for confirmation, and there is no terminal");
 	va_start(args, format);
 	vfprintf(stderr, format, args);
 	va_end(args);

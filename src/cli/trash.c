@@ -57,6 +57,9 @@ static const struct js *entry_find(struct cli *cli, struct answer *found)
 {
 	*found = entries_get(cli);
 	const struct js *entries = js_get(found->body, "entries");
+	if (!js_length(entries) && js_length(js_get(found->body, "left_out")))
+		fail(EXIT_FAILED, "try again when those nodes and pools are back",
+		     "\"%s\" is not in the trash of the pools that can be read", cli->args[0]);
 	if (!js_length(entries))
 		fail(EXIT_FAILED,
 		     "see 'oxbow trash list'; 'oxbow cluster settings' says for how long it keeps volumes",

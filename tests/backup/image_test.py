@@ -123,6 +123,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
         refused(node, "tar or OVA", "volume", "import", made)
         for wanted, data in (("gzip cannot", gzip.compress(content)[:-1]), ("xz cannot", lzma.compress(content, preset=0)[:-1]),
                              ("twice", gzip.compress(gzip.compress(content))), ("is empty", b""),
+                             ("with lzma", lzma.compress(content, lzma.FORMAT_ALONE, preset=0)),
                              ("truncated", qcow2[:-256 * KIB]), ("cannot use qcow2 image", qcow2[:20] + b"\xff" * 4 + qcow2[24:])):
             refused(node, wanted, "volume", "import", file_with(node, "made", data))
         refused(node, "No such file", "volume", "import", made + "-not")

@@ -100,6 +100,9 @@ struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 	for (size_t i = 0; i < ARRAY_COUNT(signatures); i++)
 		if (memcmp(head + signatures[i].offset, signatures[i].bytes, signatures[i].len_bytes) == 0)
 			return signatures[i].probe;
+	/* This format has no magic number. xz writes the usual properties, a dictionary's size, and an unknown length. */
+	if (memcmp(head, "\x5d\0\0", 3) == 0 && memcmp(head + 5, "\xff\xff\xff\xff\xff\xff\xff\xff", 8) == 0)
+		return (struct image_probe){IMAGE_PACKED, "compressed with lzma"};
 	if (memcmp(tail, "conectix", 8) == 0)
 		return (struct image_probe){IMAGE_CONVERTIBLE, "a VHD image"};
 	if (memcmp(tail, "koly", 4) == 0)

@@ -79,7 +79,12 @@ static int refusal_tell(const struct mirrored *v, const char *pool_ref, int err,
 		why_hint(why, "choose another; 'oxbow replica list %s' shows them", v->name);
 		return err;
 	case OXE_NOENT:
-		return why_set(why, err, "the replica in %.80s is empty", pool_ref);
+		why_set(why, err, "the replica in %.80s is empty", pool_ref);
+		why_hint(
+			why,
+			"choose another; if none is left, delete %s, and restore a backup or create it again",
+			v->name);
+		return err;
 	case OXE_NOTREADY:
 		why_set(why, err, "the replica in %.80s is unreachable", pool_ref);
 		why_hint(why, "choose a reachable one; 'oxbow replica list %s' shows them", v->name);
