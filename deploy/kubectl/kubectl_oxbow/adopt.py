@@ -161,6 +161,10 @@ def run(cluster: Cluster, options: argparse.Namespace) -> None:
     if not options.undo and not options.finish:
         adoptions += planned(cluster, options, begun)
     if not adoptions:
+        if options.namespace and not cluster.items(CLAIMS, options.namespace):
+            raise Failure(f"the namespace {options.namespace} has no claims")
+        if options.old_class and not cluster.find("storageclasses", options.old_class):
+            raise Failure(f"there is no StorageClass named {options.old_class}, and no claim of it to adopt")
         say("No such claim has an open adoption." if options.undo or options.finish else "No such claim is on another driver.")
         return
     problems = []
