@@ -83,7 +83,8 @@ static struct nbd_server *server_make(const struct daemon_options *o, struct nod
 				      .buffer_budget_bytes = limits->buffer_bytes,
 				      .connections_max = limits->nbd_connections,
 				      .all_requests_max = limits->requests,
-				      .is_local_client = host_process_is_nbd_client};
+				      .is_local_client = host_process_is_nbd_client,
+				      .reconnects_by_itself = host_process_is_qemu};
 	struct nbd_server *made;
 	int err = nbd_server_new(engines, &options, &made);
 	if (!err)

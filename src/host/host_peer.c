@@ -53,15 +53,27 @@ static bool has_only_unix_sockets(uint32_t pid)
 	return is_so;
 }
 
+static const char *process_name(uint32_t pid, char *name, size_t size_bytes)
+{
+	char path[32];
+	snprintf(path, sizeof(path), "/proc/%u/comm", pid);
+	return line_read(path, name, size_bytes);
+}
+
+bool host_process_is_qemu(uint32_t pid)
+{
+	char name[32];
+	return fnmatch("qemu-*", process_name(pid, name, sizeof(name)), 0) == 0 || strcmp(name, "kvm") == 0;
+}
+
 bool host_process_is_nbd_client(uint32_t pid)
 {
 	/* Programs that pass on no other machine's requests, unlike qemu-nbd, qemu-storage-daemon and nbdkit. A name has at most 15 bytes. */
 	static const char *const clients[] = {"qemu-system-*", "qemu-kvm", "kvm",     "qemu-img",
 					      "qemu-io",       "nbdfuse",  "nbdcopy", "nbd-client",
 					      "fio",	       "oxbow*"};
-	char path[32], name[32];
-	snprintf(path, sizeof(path), "/proc/%u/comm", pid);
-	line_read(path, name, sizeof(name));
+	char name[32];
+	process_name(pid, name, sizeof(name));
 	for (size_t i = 0; i < ARRAY_COUNT(clients); i++)
 		if (fnmatch(clients[i], name, 0) == 0)
 			return true;

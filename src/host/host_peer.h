@@ -11,6 +11,8 @@
 
 /* Does this process (0: not known) make NBD requests of its own? */
 bool host_process_is_nbd_client(uint32_t pid);
+/* Is it one of QEMU's programs, by its name? */
+bool host_process_is_qemu(uint32_t pid);
 /* Is this machine's kernel connecting an NVMe controller under that host NQN right now? */
 bool host_kernel_is_connecting(const char *hostnqn);
 

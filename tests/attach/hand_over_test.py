@@ -20,6 +20,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
 from attach.lease_test import LEASE, can_write, connect, device_writes, move, three_nodes  # noqa: E402
+from clusters import wait_healthy  # noqa: E402
 from harness import expect, new_id, wait_until  # noqa: E402
 
 BLOCK = 4096
@@ -51,8 +52,8 @@ def events(node, name):
 class Qemu:
     """QEMU's NBD driver in a process of its own, which reconnects as a virtual machine's does."""
 
-    def __init__(self, node, reconnect_s):
-        options = f"driver=nbd,server.type=unix,server.path={node.nbd},export=db:lease:node,reconnect-delay={reconnect_s}"
+    def __init__(self, node, reconnect_s, export="db:lease:node"):
+        options = f"driver=nbd,server.type=unix,server.path={node.nbd},export={export},reconnect-delay={reconnect_s}"
         self.process = subprocess.Popen(["qemu-io", "--image-opts", options], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                         stderr=subprocess.STDOUT, bufsize=0)
         self.answer()
@@ -151,6 +152,30 @@ def qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease():
             nodes[1].start()
             expect(successor.writes(7) and not source.writes(8), "a former holder wrote after it had reconnected")
         expect(connect(nodes[2]).pread(BLOCK, 0) == b"\7" * BLOCK, "a refused write was applied")
+
+
+def qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected():
+    with three_nodes(60) as (_, nodes):
+        nodes[0].cli("snapshot", "create", "db", "old")
+        nodes[0].cli("snapshot", "create", "db", "latest")
+        for snapshot in ("latest", "old"):  # only the first is a revert in one step
+            with contextlib.closing(Qemu(nodes[1], 100, "db")) as running:
+                expect(running.writes(1), "a new process cannot write")
+                nodes[1].restart()
+                expect(running.writes(2), "a restart alone has cut it off")
+                other = connect(nodes[1])
+                expect(can_write(other), "another program cannot write")
+                nodes[1].kill()
+                wait_until(lambda: not nodes[0].api.volume("db")["open_count"], "the end of its connection")
+                nodes[1].start()  # an idle QEMU reconnects only with its next request
+                wait_healthy(nodes[0])
+                nodes[0].cli("volume", "revert", f"db@{snapshot}", "--yes")
+                expect(not running.writes(3), "it goes on with other data")
+                nodes[1].restart()
+                expect(not running.writes(4), "it goes on after the next restart")
+            other = connect(nodes[1])  # libnbd does not reconnect, so this is a new client
+            expect(other.pread(BLOCK, 0) == bytes(BLOCK), "a refused write was applied")
+            other.shutdown()
 
 
 def a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration():
@@ -267,6 +292,7 @@ TESTS = [
     a_guest_migrates_there_and_back_with_the_primary_on_either_side_or_neither,
     a_migration_ends_without_a_write_by_a_release_another_target_or_force,
     qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease,
+    qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected,
     a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration,
     the_first_write_waits_for_the_metastore_while_the_holder_goes_on,
     a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody,

@@ -172,6 +172,10 @@ void engine_use_note(struct engine *e, enum engine_use use)
 {
 }
 
+void engine_process_content_check(struct engine *e)
+{
+}
+
 int engine_refusal(const struct engine *e)
 {
 	return 0;

@@ -2,6 +2,7 @@
 #include "control/access/access.h"
 
 #include "base/prng.h"
+#include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
 #include "control/peer/peer.h"
 #include "control/record/key_record.h"
@@ -199,15 +200,17 @@ void forward_init(struct node *n)
 	n->access->forward.node = n;
 	timer_init(&n->access->forward.timer, troubles_look);
 	n->access->forward.server = forward_server_new(n->options.engines, n->options.rt, is_key, n);
-	engines_router_set(n->options.engines, &(struct engine_router){.ctx = n,
-								       .records_wait = records_wait,
-								       .find = volume_find_named,
-								       .locate = locate,
-								       .remote_new = remote_new,
-								       .reactor = replica_reactor,
-								       .awaited = awaited,
-								       .troubled = troubled,
-								       .walk = volumes_walk});
+	engines_router_set(n->options.engines,
+			   &(struct engine_router){.ctx = n,
+						   .records_wait = records_wait,
+						   .find = volume_find_named,
+						   .locate = locate,
+						   .remote_new = remote_new,
+						   .reactor = replica_reactor,
+						   .awaited = awaited,
+						   .troubled = troubled,
+						   .first_content = lease_user_first_content,
+						   .walk = volumes_walk});
 }
 
 void forward_free(struct node *n)

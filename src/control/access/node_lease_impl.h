@@ -3,6 +3,7 @@
 #define OXBOW_CONTROL_NODE_NODE_LEASE_IMPL_H
 
 #include "control/access/access.h"
+#include "data/export/engine_route.h"
 
 /* It is a local volume, or this node is its primary. */
 bool lease_is_served_here(const struct node *n, const struct uuid *volume_id);
@@ -38,6 +39,9 @@ struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, u
 bool lease_user_has_lost_name(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash);
 void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash,
 		     const struct uuid *token, enum engine_use use);
+/* As in struct engine_router. */
+struct engine_content lease_user_first_content(void *node, const struct uuid *volume_id, uint32_t pid,
+					       const struct uuid *token, const struct engine_content *now);
 /* For the data directory's copy. OXE_CORRUPT. */
 struct js *lease_users_encode(const struct node *n);
 OX_CHECKED int lease_users_decode(struct node *n, const struct js *list);

@@ -11,7 +11,8 @@
  * it stays connected, and gets errors.
  *
  * Nor does a process that reconnects get another volume, which has taken the name or the id of its own meanwhile. That has no time limit,
- * because an idle guest reconnects only with its next request.
+ * because an idle guest reconnects only with its next request. If its own was reverted, restored or salvaged meanwhile, it gets errors, as if it
+ * had stayed connected.
  */
 #include "control/access/access.h"
 
@@ -198,6 +199,24 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, uin
 		lease_table_save(n);
 	}
 	fmutex_unlock(&n->access->leases.users_lock);
+}
+
+struct engine_content lease_user_first_content(void *node, const struct uuid *volume_id, uint32_t pid,
+					       const struct uuid *token, const struct engine_content *now)
+{
+	struct node *n = node;
+	fmutex_lock(&n->access->leases.users_lock);
+	struct user *u = user_find(n, volume_id, pid, token);
+	assert(u && u->connections > 0);
+	if (!u->stored.has_content) {
+		u->stored.has_content = true;
+		u->stored.content =
+			(struct engine_content){.revert_id = now->revert_id, .replaced_ns = now->replaced_ns};
+		lease_table_save(n);
+	}
+	const struct engine_content first = u->stored.content;
+	fmutex_unlock(&n->access->leases.users_lock);
+	return first;
 }
 
 struct js *lease_users_encode(const struct node *n)

@@ -3,11 +3,14 @@
 #define OXBOW_CONTROL_RECORD_LEASE_USER_H
 
 #include "control/js.h"
+#include "data/export/engine_route.h"
 
 struct lease_user {
 	struct uuid volume_id, token;
 	/* Of the export name that it asked for, and the incarnation_stamp of the volume that it got. 0: not known. */
 	uint32_t name_hash, volume_stamp;
+	bool has_content;
+	struct engine_content content; /* that it was first served, without the stamp */
 	/* These three tell it from every other process. */
 	struct uuid boot_id;
 	uint32_t pid;

@@ -469,6 +469,15 @@ static bool is_outdated(const struct engine_route *r, int err, const struct engi
 		   : engine_content_was_replaced(first, &grant->content);
 }
 
+static void route_outdate(struct engine_route *r)
+{
+	LOG_WARN("volume.client_outdated",
+		 "a client gets I/O errors from now on, because its volume was salvaged, reverted, "
+		 "restored or replaced",
+		 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume));
+	route_revoke(r, ENGINE_OUTDATED);
+}
+
 static void path_main(void *arg)
 {
 	struct path *p = arg;
@@ -479,11 +488,7 @@ static void path_main(void *arg)
 
 	int err = path_open(p, &grant);
 	if (is_outdated(r, err, &grant)) {
-		LOG_WARN("volume.client_outdated",
-			 "a client gets I/O errors from now on, because its volume was salvaged, reverted, "
-			 "restored or replaced",
-			 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume));
-		route_revoke(r, ENGINE_OUTDATED);
+		route_outdate(r);
 	} else if (!err) {
 		path_take_over(p, &grant);
 	}
@@ -689,6 +694,18 @@ void engine_use_note(struct engine *e, enum engine_use use)
 	if (!uuid_is_nil(&r->noted_token) && policy->node_token_use)
 		policy->node_token_use(policy->ctx, &r->wanted.volume_id, r->wanted.client.pid, r->name_hash,
 				       &r->noted_token, use);
+}
+
+void engine_process_content_check(struct engine *e)
+{
+	const struct engine_router *router = &e->set->router;
+	struct engine_route *r = e->route;
+	if (uuid_is_nil(&r->noted_token) || !router->first_content)
+		return;
+	const struct engine_content first = router->first_content(
+		router->ctx, &r->wanted.volume_id, r->wanted.client.pid, &r->noted_token, &e->content);
+	if (engine_content_was_replaced(&first, &e->content))
+		route_outdate(r);
 }
 
 int engine_route_wait(struct engine *e, uint64_t deadline_ns)

@@ -37,6 +37,9 @@ OX_CHECKED int engine_connect(struct engines *set, const struct engine_ref *ref,
 /* Tells the lease policy of a process that brought no token of its own: ENGINE_USE_BEGINS before its first request, one of the others after its last.
  * Does nothing for other routes. Suspends. */
 void engine_use_note(struct engine *e, enum engine_use use);
+/* After ENGINE_USE_BEGINS, for a process that reconnects by itself. If it has not closed a connection to content that was replaced since, the
+ * route is refused with ENGINE_OUTDATED. Suspends. */
+void engine_process_content_check(struct engine *e);
 /* A route's refusal once its volume was reverted, restored or salvaged under it. Its client is told as of a revocation. */
 #define ENGINE_OUTDATED OXE_IO
 /* That or the lease's refusal, with which every request fails; 0: there is none. Also of an ordinary handle. */
@@ -174,6 +177,9 @@ struct engine_router {
 	void (*awaited)(void *ctx, const struct uuid *volume_id);
 	/* A route has begun to have trouble. May be NULL. */
 	void (*troubled)(void *ctx);
+	/* The content with which a process began to use this token, also under an earlier daemon: `now`, if it has just begun. Suspends. May be NULL. */
+	struct engine_content (*first_content)(void *ctx, const struct uuid *volume_id, uint32_t pid,
+					       const struct uuid *token, const struct engine_content *now);
 	/* As engines_walk, of all replicated volumes. */
 	void (*walk)(void *ctx, bool (*fn)(void *fn_ctx, const struct engine_export *e), void *fn_ctx);
 };

@@ -60,6 +60,8 @@ struct nbd_options { /* 0 means the default in brackets */
 	uint32_t options_max;	   /* [256] */
 	/* [none is] Is this process on a unix socket known to be the client itself, and no proxy? Only then are its writes cached (V11). */
 	bool (*is_local_client)(uint32_t pid);
+	/* [none does] Does it hide a broken connection from its users, whose caches then outlast it? */
+	bool (*reconnects_by_itself)(uint32_t pid);
 };
 
 /* `options` may be NULL. OXE_INVAL if a certificate, key or CA cannot be used (logged which, and why). */

@@ -255,6 +255,8 @@ static enum next begin(struct nbd_conn *c, struct engine *e)
 {
 	const struct nbd_options *o = &c->server->options;
 	c->is_local = c->is_unix && o->is_local_client && o->is_local_client(peer_pid(c));
+	c->reconnects_by_itself =
+		c->is_unix && o->reconnects_by_itself && o->reconnects_by_itself(peer_pid(c));
 	nbd_conn_attach(c, e);
 	if (strcmp(c->contexts_of, engine_name(e)) != 0)
 		c->context_count = 0;

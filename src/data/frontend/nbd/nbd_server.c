@@ -102,6 +102,8 @@ static void conn_run(void *arg)
 			 F_STR("export", engine_name(c->engine)), F_U64("tls", c->link.tls != NULL),
 			 F_U64("local", c->is_local));
 		engine_use_note(c->engine, ENGINE_USE_BEGINS);
+		if (c->reconnects_by_itself)
+			engine_process_content_check(c->engine);
 		c->shard = &server->shards[rt_index(engine_reactor(c->engine))];
 		link_move(&c->link, c->shard->rt);
 		fiber_move(c->shard->rt);
@@ -179,6 +181,7 @@ static struct nbd_options with_defaults(const struct nbd_options *given)
 		.all_requests_max = (uint32_t)u64_or(o->all_requests_max, 16384),
 		.options_max = (uint32_t)u64_or(o->options_max, 256),
 		.is_local_client = o->is_local_client,
+		.reconnects_by_itself = o->reconnects_by_itself,
 	};
 }
 
