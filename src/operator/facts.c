@@ -190,6 +190,7 @@ static struct plan_verdict verdict_read(void *ctx, uint32_t node, const bool *ma
 	for (size_t i = 0; i < js_length(obstacles); i++) {
 		v.is_unprepared |= field_is(js_at(obstacles, i), "state", "unprepared");
 		v.has_device |= field_is(js_at(obstacles, i), "reason", "DeviceAttached");
+		v.loses_pool |= field_is(js_at(obstacles, i), "reason", "PoolFileDeleted");
 	}
 	for (uint32_t i = 0; i < p->facts.volume_count && !field_is(worst, "state", "ready"); i++)
 		if (field_is(js_at(p->volumes, i), "id", field_text(worst, "volume_id")))

@@ -61,7 +61,7 @@ static const char *state_message(struct pass *p, uint32_t node)
 	const char *volume = plan->volume == PLAN_NONE ? "" : volume_label(p, plan->volume);
 	switch (plan->state) {
 	case PLAN_LAST_REPLICA:
-		if (strcmp(plan->verdict.reason, "PoolFileDeleted") == 0) /* a loss, not an outage */
+		if (plan->verdict.loses_pool) /* a loss, not an outage */
 			return pass_text(p, "The node must stay up: %s. Hint: %s", plan->verdict.message,
 					 plan->verdict.hint);
 		if (!*volume || strcmp(plan->verdict.reason, "LastReplica") != 0)

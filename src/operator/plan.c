@@ -181,6 +181,9 @@ static void verdict_ask(const struct plan_facts *f, struct node_plan *plans, uin
 	for (uint32_t i = 0; i < f->node_count; i++)
 		down[i] = i == node || may_go_down(&f->nodes[i], &plans[i]);
 	plans[node].verdict = f->check(f->ctx, node, down);
+	/* A person who accepts an outage has not accepted a loss. */
+	if (f->nodes[node].allows_outage && !plans[node].verdict.loses_pool)
+		plans[node].verdict = (struct plan_verdict){0};
 	plans[node].volume = plans[node].verdict.is_known ? plans[node].verdict.volume : PLAN_NONE;
 	free(down);
 }
@@ -302,8 +305,7 @@ void plan_nodes(const struct plan_facts *f, struct node_plan *plans)
 			if (!n->is_cordoned || plans[i].is_gone || plans[i].state != PLAN_IN_SERVICE ||
 			    drain_rank(n) != rank)
 				continue;
-			if (!n->allows_outage)
-				verdict_ask(f, plans, i);
+			verdict_ask(f, plans, i);
 			plans[i].state = plans[i].verdict.is_held ? PLAN_LAST_REPLICA : PLAN_MOVING;
 		}
 	}

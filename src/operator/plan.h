@@ -97,7 +97,8 @@ struct plan_volume {
 struct plan_verdict {
 	bool is_known; /* else the rest is zero */
 	bool is_held, is_unprepared, has_device;
-	uint32_t volume;		     /* the first that the worst obstacle concerns, or PLAN_NONE */
+	bool loses_pool; /* the end of its daemon would, because the pool's file was deleted */
+	uint32_t volume; /* the first that the worst obstacle concerns, or PLAN_NONE */
 	const char *reason, *message, *hint; /* of the worst obstacle */
 };
 

@@ -12,7 +12,7 @@ struct world {
 	struct plan_node nodes[NODES];
 	struct plan_volume volumes[VOLUMES];
 	struct node_plan plans[NODES];
-	bool has_device[NODES], is_being_deleted[VOLUMES], daemon_is_old;
+	bool has_device[NODES], has_deleted_file[NODES], is_being_deleted[VOLUMES], daemon_is_old;
 };
 
 static struct world w;
@@ -56,13 +56,16 @@ static struct plan_verdict check(void *ctx, uint32_t node, const bool *may_go_do
 		for (uint32_t i = 0; i < v->replica_count; i++)
 			to->replicas[i] = (struct reboot_replica){
 				v->replicas[i].node,
-				v->replicas[i].is_in_sync ? REPLICA_IN_SYNC : REPLICA_OFFLINE};
+				v->replicas[i].is_in_sync ? REPLICA_IN_SYNC : REPLICA_OFFLINE,
+				.pool_file_is_deleted = v->replicas[i].node != PLAN_NONE &&
+							w.has_deleted_file[v->replicas[i].node]};
 	}
 	reboot_check(&f, node, &verdict);
 	return (struct plan_verdict){.is_known = true,
 				     .is_held = verdict.state >= REBOOT_WAITING,
 				     .is_unprepared = verdict.obstacles[REBOOT_PRIMARY].count > 0,
 				     .has_device = w.has_device[node],
+				     .loses_pool = verdict.obstacles[REBOOT_FILE_DELETED].count > 0,
 				     .volume = PLAN_NONE};
 }
 
@@ -150,6 +153,17 @@ TEST(the_last_in_sync_replica_holds_a_drain_also_while_its_daemon_restarts)
 	w.nodes[0].allows_outage = true;
 	settle();
 	CHECK_EQ(w.plans[0].state, PLAN_DRAINED);
+}
+
+TEST(a_deleted_pool_file_holds_a_drain_even_if_an_outage_is_accepted)
+{
+	world_start(3, "P--");
+	w.nodes[0].is_cordoned = w.nodes[0].allows_outage = w.has_deleted_file[0] = true;
+	settle();
+	CHECK(w.plans[0].state == PLAN_LAST_REPLICA && w.plans[0].is_guarded);
+	w.has_deleted_file[0] = false;
+	settle();
+	CHECK(w.plans[0].state == PLAN_DRAINED && !w.plans[0].is_guarded);
 }
 
 TEST(of_two_nodes_that_count_on_each_other_one_is_drained_and_it_stays_that_one)
