@@ -270,12 +270,16 @@ int replica_add(struct cli *cli)
 	if (replica_count(a.body) > replica_count(volume.body))
 		snprintf(raised, sizeof(raised), " The replica count is now %llu.",
 			 (unsigned long long)replica_count(a.body));
+	/* If the count rose, or the replica is in sync no more, it was removed after the first request. */
+	const struct js *before = js_find(replicas_of(volume.body), "pool_id", pool.id);
+	const bool had_it =
+		before && !*raised &&
+		(!is_in_sync(before) || is_in_sync(js_find(replicas_of(a.body), "pool_id", pool.id)));
 	if (cli->values[OPT_WAIT]) {
 		pool = pool_look_up(cli, volume.body, pool.id); /* the daemon knows it by now */
 		rebuild_wait(cli, &a, &(struct goal){.added_id = pool.id});
 	}
-	/* If the count rose, that replica was removed after the first request. */
-	if (!*raised && js_find(replicas_of(volume.body), "pool_id", pool.id))
+	if (had_it)
 		show_done(cli, &a, "%s already has a replica in %s.", name, pool.label);
 	else
 		show_done(cli, &a, "%s a replica of %s in %s.%s",

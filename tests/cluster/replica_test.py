@@ -357,22 +357,32 @@ def replicas_are_replaced_and_added_on_any_node():
         expect_identical(nodes[0], nodes, volume_id)
 
 
-def an_add_that_a_removal_overtakes_says_that_it_raised_the_count():
+def an_add_that_a_removal_overtakes_says_what_it_did():
     class RemovesFirst(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             body = json.dumps(nodes[0].api.call(self.command, self.path)).encode()
             self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
         def do_PUT(self):
-            nodes[0].cli("replica", "replace", "db", "n1/default", "--wait")
+            nodes[0].cli(*meanwhile)
             self.do_GET()
 
     with cluster() as (directory, nodes), socketserver.UnixStreamServer(f"{directory}/relay.sock", RemovesFirst) as relay:
         volume_make(nodes, "--pools", "n0/default,n1/default")
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        add = ("-s", relay.server_address, "replica", "add", "db", "n1/default")
+        wait_in_sync(nodes[0], ALL[:2])
+        nodes[0].cli("job", "throttle", "1")
+        meanwhile = ("replica", "remove", "db", "n1/default", "--yes", "--force")
+        said = nodes[0].text(*add)
+        expect("Building a replica" in said, f"placed manually: {said}")
+        nodes[0].cli("job", "throttle", "none")
+        wait_in_sync(nodes[0], ALL[:2])
+
         nodes[0].cli("volume", "set", "db", "--replicas", "2")
         expect("already has a replica" in nodes[0].text("replica", "add", "db", "n1/default"), "without a removal")
-        threading.Thread(target=relay.serve_forever, daemon=True).start()
-        said = nodes[0].text("-s", relay.server_address, "replica", "add", "db", "n1/default")
+        meanwhile = ("replica", "replace", "db", "n1/default", "--wait")
+        said = nodes[0].text(*add)
         relay.shutdown()
         expect("count is now 3" in said, said)
 
@@ -503,7 +513,7 @@ TESTS = [
     a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints,
     the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,
     replicas_are_replaced_and_added_on_any_node,
-    an_add_that_a_removal_overtakes_says_that_it_raised_the_count,
+    an_add_that_a_removal_overtakes_says_what_it_did,
     a_move_that_another_one_overtakes_fails_and_names_the_primary,
     the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed,
     progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync,
