@@ -62,6 +62,7 @@ int backup_create_run(struct cli *cli)
 	reach_other_nodes(cli);
 	struct answer job = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/backups"), body);
 	free(volume);
+	show_warnings_of(cli, job.body);
 	snprintf(label, sizeof(label), "backup %s", js_path_text(job.body, "subject"));
 	if (!cli->values[OPT_WAIT] && job_is_active(job.body)) {
 		show_done(cli, &job, "%s started; follow it with 'oxbow job watch %s'", label,

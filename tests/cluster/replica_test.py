@@ -231,6 +231,16 @@ def a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held()
         expect("may be the right one" in said and held["command"] in said, said)
 
 
+def a_backup_warns_of_replicas_that_differ():
+    with cluster(options=("--no-checksums",)) as (directory, nodes):
+        differing_volume_make(nodes)
+        nodes[0].cli("target", "add", "t", f"{directory}/t")
+        expect("differ" not in nodes[0].text("backup", "create", "db", "before", "--wait"), "a warning before any scrub")
+        expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
+        said = nodes[0].text("backup", "create", "db", "after", "--wait")
+        expect("the replicas of db differ" in said and "is complete" in said, said)
+
+
 def a_drain_names_the_offline_replica_that_it_waits_for():
     with cluster() as (_, nodes):
         nodes[0].cli("node", "cordon", "n2")
@@ -507,6 +517,7 @@ TESTS = [
     a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one,
     a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten,
     a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held,
+    a_backup_warns_of_replicas_that_differ,
     a_drain_names_the_offline_replica_that_it_waits_for,
     waits_say_what_they_have_left_out_and_what_holds_them_up,
     a_replica_that_differs_is_replaced_on_request,

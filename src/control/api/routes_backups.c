@@ -4,6 +4,7 @@
 #include "control/backup/backup_claim.h"
 #include "control/backup/backup_read.h"
 #include "control/backup/backup_roster.h"
+#include "control/record/document.h"
 #include "control/restore/restore.h"
 #include "control/restore/restore_plan.h"
 
@@ -82,7 +83,20 @@ int volume_backups_create(struct call *c)
 	int err = backup_name_check(c->api->backups, &request, &c->why);
 	if (!err)
 		err = backup_create(c->api->backups, &request, &created, &c->why);
-	return err ? err : result_durable_job(c, &request.id, created);
+	if (!err)
+		err = result_durable_job(c, &request.id, created);
+	if (err)
+		return err;
+	const struct facts *facts = node_facts(c->api->node);
+	const struct uuid volume_id = document_uuid(c->result, "volume_id");
+	if (facts && document_scrub_differs(facts, &volume_id)) {
+		const char *name = facts_volume(facts, &volume_id)->name;
+		result_warn(c,
+			    "the replicas of %s differ, so the backup may get either version of some blocks; "
+			    "see 'oxbow volume why %s'",
+			    name, name);
+	}
+	return 0;
 }
 
 /* Appends one target's backups, and what could not be read. Sets *is_partial if that is a whole volume. */
