@@ -231,6 +231,15 @@ def a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held()
         expect("may be the right one" in said and held["command"] in said, said)
 
 
+def rebalancing_does_not_wait_for_such_a_removal():
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        differing_volume_make(nodes)
+        nodes[0].cli("volume", "set", "db", "--replicas", "1")
+        wait_kept(nodes[0])
+        wait_until(lambda: not nodes[0].api.call("GET", "/v1/cluster/rebalance")["waits_for"], "rebalancing without an obstacle")
+        expect(roles(nodes[0]) == dict.fromkeys(ALL[:2], "member"), f"a replica has left: {roles(nodes[0])}")
+
+
 def a_backup_warns_of_replicas_that_differ():
     with cluster(options=("--no-checksums",)) as (directory, nodes):
         differing_volume_make(nodes)
@@ -517,6 +526,7 @@ TESTS = [
     a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one,
     a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten,
     a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held,
+    rebalancing_does_not_wait_for_such_a_removal,
     a_backup_warns_of_replicas_that_differ,
     a_drain_names_the_offline_replica_that_it_waits_for,
     waits_say_what_they_have_left_out_and_what_holds_them_up,

@@ -1,11 +1,19 @@
 /* balance.c: which replicas may move, and the plan that evens out used space. See balance.h. */
 #include "control/manager/balance.h"
 
-#include "control/record/document.h"
 #include "control/record/node_bounds.h"
 #include "control/record/planned_stop.h"
+#include "control/record/volume_document.h"
 
 /* ---- when ---- */
+
+/* While the replicas differ, a removal waits for a person. */
+static bool is_removal_held(const struct facts *facts, const struct fact_volume *v)
+{
+	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, &v->id);
+	return document_scrub_differs(facts, &v->id) ||
+	       js_true(js_get(volume_document_value(d, INCARNATION_OF(v)), "holds_removal"));
+}
 
 static struct balance_obstacle volume_obstacle(const struct picture *p, const struct fact_volume *v)
 {
@@ -14,9 +22,8 @@ static struct balance_obstacle volume_obstacle(const struct picture *p, const st
 	for (uint32_t i = 0; view && v->state == FACT_LIVE && i < view->count; i++) {
 		if (view->roles[i] == VIEW_JOINING)
 			return (struct balance_obstacle){OBSTACLE_REBUILD, v->id};
-		/* While the replicas differ, the removal waits for a person. */
 		if (view->roles[i] == VIEW_MEMBER && v->wish.replicas &&
-		    !fact_is_placed(v, &view->pools[i]) && !document_scrub_differs(p->facts, &v->id))
+		    !fact_is_placed(v, &view->pools[i]) && !is_removal_held(p->facts, v))
 			found.kind = OBSTACLE_REMOVAL;
 	}
 	if (picture_is_arriving(p, v))
@@ -89,7 +96,7 @@ struct mover *movers_find(const struct picture *p, size_t *count)
 	list_for_each (v, &p->facts->volumes, link) {
 		struct manager_facts f;
 		if (v->state != FACT_LIVE || !v->wish.replicas || !v->used_bytes ||
-		    document_scrub_differs(p->facts, &v->id) ||
+		    is_removal_held(p->facts, v) ||
 		    bsearch(&v->id, origins, origin_count, sizeof(*origins), id_compare))
 			continue;
 		picture_ask(p, v, &f);

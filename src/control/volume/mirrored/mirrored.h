@@ -423,7 +423,7 @@ OX_CHECKED int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id,
 OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, uint32_t members_min,
 				    struct node_volume *out, struct node_why *why);
 
-/* ---- mirrored_verify.c. For a volume whose engine runs here; none suspends ------------------------------------------- */
+/* ---- mirrored_verify.c. For a volume whose engine runs here; none suspends unless it says so ------------------------- */
 
 /* May the replica in that pool be removed? OXE_NOTREADY: the others are being verified from now on; ask again. OXE_BUSY: they could not be repaired. */
 OX_CHECKED int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s,
@@ -448,6 +448,9 @@ bool mirrored_loss_describe(const struct mirrored *v, struct node_condition *out
 const struct mirror_copy_status *mirrored_differing_keep(const struct mirrored *v,
 							 const struct fact_volume *f,
 							 struct mirror_status *s);
+/* Stores whether there is one, if no stored scrub shows the difference: the manager's rebalancing would wait for that removal. Suspends. */
+void mirrored_differing_record(struct mirrored *v, const struct fact_volume *f,
+			       const struct mirror_status *engine);
 /* False: no removal waits for that. */
 bool mirrored_differing_describe(const struct mirrored *v, const struct mirror_status *engine,
 				 struct node_condition *out);

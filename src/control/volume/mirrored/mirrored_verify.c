@@ -180,6 +180,27 @@ const struct mirror_copy_status *mirrored_differing_keep(const struct mirrored *
 	return kept;
 }
 
+void mirrored_differing_record(struct mirrored *v, const struct fact_volume *f,
+			       const struct mirror_status *engine)
+{
+	char name[UUID_TEXT_LEN + 1];
+	struct node_why why;
+	struct mirror_status s = *engine;
+	const struct facts *facts = &v->node->meta->facts;
+	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, &v->id);
+	const struct js *record = volume_document_value(d, INCARNATION_OF(f));
+	const bool holds = mirrored_differing_keep(v, f, &s) && !document_scrub_differs(facts, &v->id);
+	if (holds == js_true(js_get(record, "holds_removal")) || !node_meta_is_usable(v->node))
+		return;
+	struct js *value = volume_document_stamp(record ? js_copy(record) : js_object(), INCARNATION_OF(f));
+	js_set_bool(value, "holds_removal", holds);
+	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
+			 &why))
+		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
+	else
+		mirrored_poke(v);
+}
+
 bool mirrored_differing_describe(const struct mirrored *v, const struct mirror_status *engine,
 				 struct node_condition *out)
 {

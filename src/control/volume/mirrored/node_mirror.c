@@ -664,8 +664,10 @@ static bool step(struct mirrored *v)
 	else if (!v->are_notes_kept)
 		notes_keep(v);
 	else if (!mirrored_cut_off_step(v, f, &s) && !mirrored_loss_record(v) &&
-		 !mirrored_usage_record(v, f, &s))
+		 !mirrored_usage_record(v, f, &s)) {
 		mirrored_place(v, f, &s);
+		mirrored_differing_record(v, f, &s);
+	}
 	return true;
 }
 
