@@ -231,6 +231,25 @@ def a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held()
         expect("may be the right one" in said and held["command"] in said, said)
 
 
+def rebalancing_does_not_wait_for_such_a_removal():
+    with cluster(options=("--no-checksums",)) as (_, nodes):
+        differing_volume_make(nodes)
+        nodes[0].cli("volume", "set", "db", "--replicas", "1")
+        wait_kept(nodes[0])
+        wait_until(lambda: not nodes[0].api.call("GET", "/v1/cluster/rebalance")["waits_for"], "rebalancing without an obstacle")
+        expect(roles(nodes[0]) == dict.fromkeys(ALL[:2], "member"), f"a replica has left: {roles(nodes[0])}")
+
+
+def a_backup_warns_of_replicas_that_differ():
+    with cluster(options=("--no-checksums",)) as (directory, nodes):
+        differing_volume_make(nodes)
+        nodes[0].cli("target", "add", "t", f"{directory}/t")
+        expect("differ" not in nodes[0].text("backup", "create", "db", "before", "--wait"), "a warning before any scrub")
+        expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
+        said = nodes[0].text("backup", "create", "db", "after", "--wait")
+        expect("the replicas of db differ" in said and "is complete" in said, said)
+
+
 def a_drain_names_the_offline_replica_that_it_waits_for():
     with cluster() as (_, nodes):
         nodes[0].cli("node", "cordon", "n2")
@@ -357,22 +376,32 @@ def replicas_are_replaced_and_added_on_any_node():
         expect_identical(nodes[0], nodes, volume_id)
 
 
-def an_add_that_a_removal_overtakes_says_that_it_raised_the_count():
+def an_add_that_a_removal_overtakes_says_what_it_did():
     class RemovesFirst(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             body = json.dumps(nodes[0].api.call(self.command, self.path)).encode()
             self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
         def do_PUT(self):
-            nodes[0].cli("replica", "replace", "db", "n1/default", "--wait")
+            nodes[0].cli(*meanwhile)
             self.do_GET()
 
     with cluster() as (directory, nodes), socketserver.UnixStreamServer(f"{directory}/relay.sock", RemovesFirst) as relay:
         volume_make(nodes, "--pools", "n0/default,n1/default")
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        add = ("-s", relay.server_address, "replica", "add", "db", "n1/default")
+        wait_in_sync(nodes[0], ALL[:2])
+        nodes[0].cli("job", "throttle", "1")
+        meanwhile = ("replica", "remove", "db", "n1/default", "--yes", "--force")
+        said = nodes[0].text(*add)
+        expect("Building a replica" in said, f"placed manually: {said}")
+        nodes[0].cli("job", "throttle", "none")
+        wait_in_sync(nodes[0], ALL[:2])
+
         nodes[0].cli("volume", "set", "db", "--replicas", "2")
         expect("already has a replica" in nodes[0].text("replica", "add", "db", "n1/default"), "without a removal")
-        threading.Thread(target=relay.serve_forever, daemon=True).start()
-        said = nodes[0].text("-s", relay.server_address, "replica", "add", "db", "n1/default")
+        meanwhile = ("replica", "replace", "db", "n1/default", "--wait")
+        said = nodes[0].text(*add)
         relay.shutdown()
         expect("count is now 3" in said, said)
 
@@ -497,13 +526,15 @@ TESTS = [
     a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one,
     a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten,
     a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held,
+    rebalancing_does_not_wait_for_such_a_removal,
+    a_backup_warns_of_replicas_that_differ,
     a_drain_names_the_offline_replica_that_it_waits_for,
     waits_say_what_they_have_left_out_and_what_holds_them_up,
     a_replica_that_differs_is_replaced_on_request,
     a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints,
     the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_nothing,
     replicas_are_replaced_and_added_on_any_node,
-    an_add_that_a_removal_overtakes_says_that_it_raised_the_count,
+    an_add_that_a_removal_overtakes_says_what_it_did,
     a_move_that_another_one_overtakes_fails_and_names_the_primary,
     the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed,
     progress_counts_the_data_of_a_thin_volume_its_snapshots_and_a_resync,
