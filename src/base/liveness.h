@@ -10,6 +10,7 @@
 
 #define PROGRESS_NS    (10 * NS_PER_S)	 /* within which a request ends while a replica works */
 #define UNAVAILABLE_NS (8 * NS_PER_S)	 /* a client that has waited so long makes its volume unavailable */
+#define SPACE_WAIT_NS  (8 * NS_PER_S)	 /* of one write, for space to come back */
 #define TCP_RESEND_NS  (200 * NS_PER_MS) /* TCP sends a lost packet again no sooner, */
 #define SYN_RESEND_NS  NS_PER_S		 /* and a lost SYN after this */
 
@@ -95,6 +96,8 @@ static inline struct replica_times replica_times_of(uint64_t grace_ns, uint64_t 
 #define REACH_TIMEOUT_NS   (1200 * NS_PER_MS) /* of each step of a probe */
 #define REACH_DENIAL_NS	   (800 * NS_PER_MS)  /* that a daemon has to deny its death, or to start again */
 #define REACH_RECONNECT_NS (5 * NS_PER_S)     /* within which engines notice that a network works again */
+/* A denial is repeated at each patrol. That takes a swap on the record as its author last saw it, so one that hears nothing more cannot. */
+#define REACH_DENIAL_LASTS_NS (4 * REACH_PATROL_NS)
 
 /* ---- a primary, as it judges itself ---- */
 
@@ -104,16 +107,28 @@ static inline struct replica_times replica_times_of(uint64_t grace_ns, uint64_t 
 #define PRIMARY_ISOLATED_NS (9 * NS_PER_S)     /* so long once the primary is cut off */
 #define PRIMARY_RETURN_NS   (8 * NS_PER_S)  /* before a volume returns to a node that gave it up; doubles */
 #define PRIMARY_SHUNNED_NS  (15 * NS_PER_S) /* before a drain sends it back there */
+#define PRIMARY_STOP_NS	    (3 * NS_PER_S)  /* in which a daemon that stops hands its volumes over */
+
+/* ---- a node's heartbeat in the metastore (control/cluster/node_alive.c) ---- */
+
+#define HEARTBEAT_LATE_NS  (750 * NS_PER_MS) /* of a renewal; etcd takes longer to elect a leader */
+#define HEARTBEAT_LAPSE_NS (2 * NS_PER_S)    /* a renewal that takes longer is reported as an outage */
+#define HEARTBEAT_END_NS   (10 * NS_PER_S) /* within which a dead node's ends, after the metastore was late */
+/* With a metastore that paces its calls: */
+#define HEARTBEAT_PACED_NS	 (2250 * NS_PER_MS) /* between renewals, at least, */
+#define HEARTBEAT_PACED_TTL_S	 3		    /* of a lease that lasts so long */
+#define HEARTBEAT_PACED_LAPSE_NS (2500 * NS_PER_MS)
 
 /* ---- a node, as the others judge it ---- */
 
 #define NODE_FAIL_OVER_NS                                                                                    \
-	(20 * NS_PER_S)			 /* --fail-over: for a node without a heartbeat that answers probes */
-#define NODE_PROBE_NS	 (2 * NS_PER_S)	 /* in which it has to answer one */
-#define NODE_STAND_IN_NS (3 * NS_PER_S)	 /* after which other nodes act in the leader's place */
-#define NODE_BACK_OFF_NS (3 * NS_PER_S)	 /* added for a volume that keeps losing its primaries */
-#define NODE_START_NS	 (6 * NS_PER_S)	 /* in which other nodes may be starting together with this one */
-#define NODE_LOOP_NS	 (4 * NS_PER_S)	 /* quick restarts that are over sooner are no crash loop */
+	(20 * NS_PER_S) /* --fail-over: for a node without a heartbeat that answers probes */
+#define NODE_REPLACE_NS	 (600 * NS_PER_S) /* --replace-after */
+#define NODE_PROBE_NS	 (2 * NS_PER_S)	  /* in which it has to answer one */
+#define NODE_STAND_IN_NS (3 * NS_PER_S)	  /* after which other nodes act in the leader's place */
+#define NODE_BACK_OFF_NS (3 * NS_PER_S)	  /* added for a volume that keeps losing its primaries */
+#define NODE_START_NS	 (6 * NS_PER_S)	  /* in which other nodes may be starting together with this one */
+#define NODE_LOOP_NS	 (4 * NS_PER_S)	  /* quick restarts that are over sooner are no crash loop */
 #define NODE_SERVED_NS	 NS_PER_S	 /* a start has succeeded once all volumes have served for so long, */
 #define NODE_STEADY_NS	 (10 * NS_PER_S) /* or the daemon has run for so long */
 
@@ -132,6 +147,12 @@ static_assert(DEFAULT_STALL_NS + REPLICA_TIMEOUT_NS < PRIMARY_ISOLATED_NS &&
 	      "a replica that hung before the cut is removed first, once the other calls have timed out");
 static_assert(PRIMARY_RETURN_NS > DEFAULT_STALL_NS && PRIMARY_SHUNNED_NS > PROGRESS_NS,
 	      "the successor has time to remove a replica that it cannot use");
+static_assert(SPACE_WAIT_NS < PROGRESS_NS, "a write that finds no space fails within the bound");
+static_assert(PRIMARY_STOP_NS < DEFAULT_STALL_NS, "a stop has ended before its replicas count as stalled");
+static_assert(HEARTBEAT_LATE_NS < HEARTBEAT_LAPSE_NS && HEARTBEAT_LAPSE_NS <= HEARTBEAT_PACED_LAPSE_NS,
+	      "a renewal is late before it lapses");
+static_assert(HEARTBEAT_PACED_NS < HEARTBEAT_PACED_TTL_S * NS_PER_S, "a lease is renewed before it ends");
+static_assert(NODE_FAIL_OVER_NS < NODE_REPLACE_NS, "a volume has a primary before its replicas are replaced");
 static_assert(NODE_STAND_IN_NS > NODE_PROBE_NS, "the leader has had time for its probe");
 static_assert(NODE_SERVED_NS < NODE_LOOP_NS && NODE_LOOP_NS < NODE_STEADY_NS, "a crash loop can be seen");
 

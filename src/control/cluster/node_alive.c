@@ -20,13 +20,8 @@
 #include "control/peer/reach.h"
 #include "control/volume/mirrored/mirrored.h"
 
-#define RETRY_NS       (200 * NS_PER_MS)
-#define LAPSE_MIN_NS   (2 * NS_PER_S)
-#define LATE_NS	       (750 * NS_PER_MS)  /* of a renewal; etcd takes longer to elect a leader */
-#define KEEPS	       4		  /* times in the life of a lease */
-#define PACED_KEEP_NS  (2250 * NS_PER_MS) /* between renewals, at least, */
-#define PACED_TTL_S    3		  /* of a lease that lasts so long */
-#define PACED_LAPSE_NS (2500 * NS_PER_MS)
+#define RETRY_NS (200 * NS_PER_MS)
+#define KEEPS	 4 /* times in the life of a lease */
 
 bool node_has_lease(const struct node *n)
 {
@@ -148,7 +143,8 @@ static void lapse_note(struct rt_timer *timer)
 static void lateness_note(struct node *n, uint64_t began_ns, bool was_slow, int err)
 {
 	struct node_membership *c = n->cluster;
-	if (!err && (c->renewal_failed || (!was_slow && rt_now_ns(n->options.rt) - began_ns >= LATE_NS))) {
+	if (!err &&
+	    (c->renewal_failed || (!was_slow && rt_now_ns(n->options.rt) - began_ns >= HEARTBEAT_LATE_NS))) {
 		c->late_renewals++;
 		waitq_wake_all(&n->meta->facts_changed);
 	}
@@ -158,7 +154,7 @@ static void lateness_note(struct node *n, uint64_t began_ns, bool was_slow, int 
 /* The caller cancels the timer of `lapse`. */
 static int lease_renew(struct node *n, struct lapse *lapse)
 {
-	*lapse = (struct lapse){.node = n, .wait_ns = LAPSE_MIN_NS};
+	*lapse = (struct lapse){.node = n, .wait_ns = HEARTBEAT_LAPSE_NS};
 	timer_init(&lapse->timer, lapse_note);
 	struct meta *m = n->meta->is_known ? node_meta_enter(n) : NULL;
 	if (!m) { /* a client that was just opened has seen no fault yet, and may never be answered */
@@ -168,10 +164,12 @@ static int lease_renew(struct node *n, struct lapse *lapse)
 	/* A lost call takes longer to fail than the lease lasts, and status must not wait for that. */
 	uint64_t began_ns = rt_now_ns(n->options.rt);
 	if (meta_pace_of(m))
-		lapse->wait_ns = u64_max(PACED_LAPSE_NS, meta_pace_slack_ns(meta_pace_of(m), began_ns));
+		lapse->wait_ns =
+			u64_max(HEARTBEAT_PACED_LAPSE_NS, meta_pace_slack_ns(meta_pace_of(m), began_ns));
 	timer_arm(n->options.rt, &lapse->timer,
 		  u64_max(n->cluster->lease_until_ns, began_ns + lapse->wait_ns));
-	bool was_slow = meta_pace_of(m) && meta_pace_slowest_ns(meta_pace_of(m), began_ns) >= LATE_NS / 2;
+	bool was_slow =
+		meta_pace_of(m) && meta_pace_slowest_ns(meta_pace_of(m), began_ns) >= HEARTBEAT_LATE_NS / 2;
 	int err = lease_keep(n, m);
 	node_meta_leave(n, err);
 	lateness_note(n, began_ns, was_slow, err);
@@ -234,9 +232,9 @@ static void renewer_main(void *arg)
 			pace->ctx = n;
 			pace->patience_ns = is_mixed ? 0 : n->options.fail_over_ns / 2;
 		}
-		uint64_t due_ns = began_ns + (err || !pace || is_mixed || ttl_s < PACED_TTL_S
+		uint64_t due_ns = began_ns + (err || !pace || is_mixed || ttl_s < HEARTBEAT_PACED_TTL_S
 						      ? keep_ns
-						      : u64_max(keep_ns, PACED_KEEP_NS));
+						      : u64_max(keep_ns, HEARTBEAT_PACED_NS));
 		bool has_ended = had_sign && !has_sign(n);
 		had_sign = has_sign(n);
 		if (!has_ended && rt_now_ns(n->options.rt) < due_ns) {

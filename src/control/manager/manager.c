@@ -6,7 +6,6 @@
 #include "control/pool/successor.h"
 #include "control/record/background.h"
 
-#define REPLACE_NS     (600 * NS_PER_S)
 #define OVERCOMMIT     200u
 #define ORDERS_AT_ONCE 16u
 #define REST_PER_LOOK  9		 /* at most a tenth of the time is spent looking, */
@@ -142,7 +141,7 @@ struct manager *manager_new(const struct manager_options *o)
 		.reach = reach_reports(o->node),
 		.node = o->node,
 		.fail_over_ns = node_silence_ns(o->node),
-		.replace_ns = o->replace_ns ? o->replace_ns : REPLACE_NS,
+		.replace_ns = o->replace_ns ? o->replace_ns : NODE_REPLACE_NS,
 		.overcommit_percent = o->overcommit_percent ? o->overcommit_percent : OVERCOMMIT,
 		.fills_max = background_settings_load(NULL).rebuilds_max};
 	list_init(&m->managed);

@@ -7,14 +7,14 @@
  */
 #include "control/manager/manager_impl.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "control/pool/successor.h"
 #include "control/record/planned_stop.h"
 
 #define ANNOUNCE_NS   NS_PER_S
-#define HAND_OVER_NS  (3 * NS_PER_S)
-#define RECONNECT_NS  (1200 * NS_PER_MS) /* in which a host has found a node that has just started */
-#define PREPARE_NS    (HAND_OVER_NS / 2) /* the rest is kept for the moves themselves */
+#define RECONNECT_NS  (1200 * NS_PER_MS)    /* in which a host has found a node that has just started */
+#define PREPARE_NS    (PRIMARY_STOP_NS / 2) /* the rest is kept for the moves themselves */
 #define RETRY_NS      (50 * NS_PER_MS)
 #define POLL_NS	      (10 * NS_PER_MS) /* nothing tells when a replica was opened */
 #define MOVES_AT_ONCE 16u
@@ -53,7 +53,7 @@ struct hand_over {
 static bool has_time(const struct hand_over *h)
 {
 	const struct node *n = h->manager->node;
-	return rt_now_exact_ns(node_rt(n)) < h->began_ns + HAND_OVER_NS && node_meta_answers(n);
+	return rt_now_exact_ns(node_rt(n)) < h->began_ns + PRIMARY_STOP_NS && node_meta_answers(n);
 }
 
 /* ---- moving primaries ---- */
@@ -282,7 +282,7 @@ void manager_hand_over(struct manager *m,
 	h->has_ended = !h->count || !facts_is_about_to_stop(node_facts(n), node_id(n));
 	if (!h->has_ended) {
 		fiber_spawn(rt, "hand-over", steps_main, h);
-		waitq_wait_until(&h->ended, h->began_ns + HAND_OVER_NS + RETRY_NS);
+		waitq_wait_until(&h->ended, h->began_ns + PRIMARY_STOP_NS + RETRY_NS);
 	}
 	if (h->count) {
 		const uint64_t took_ms = (rt_now_exact_ns(rt) - h->began_ns) / NS_PER_MS;

@@ -8,7 +8,6 @@
 #include "control/record/record.h"
 
 #define INTERVAL_NS (500 * NS_PER_MS)
-#define EARLY_NS    (10 * NS_PER_S) /* after the metastore was late, a dead node's heartbeat ends within this */
 
 struct probe {
 	struct list link;
@@ -93,7 +92,7 @@ static struct probe *probe_new(struct probes *p, const struct uuid *node_id)
 	return probe;
 }
 
-/* A node that answers is asked at most once in EARLY_NS, however long the metastore stays late. */
+/* A node that answers is asked at most once in HEARTBEAT_END_NS, however long the metastore stays late. */
 static void early_main(void *arg)
 {
 	struct probes *p = arg;
@@ -106,7 +105,7 @@ static void early_main(void *arg)
 		if (!facts)
 			continue;
 		if (is_round)
-			next_round_ns = now_ns + EARLY_NS;
+			next_round_ns = now_ns + HEARTBEAT_END_NS;
 		list_for_each (node, &facts->nodes, link) {
 			const struct fact_load *load = facts_load(facts, &node->id);
 			struct probe *probe = probe_find(p, &node->id);
@@ -114,7 +113,7 @@ static void early_main(void *arg)
 			    !uuid_equal(&node->id, node_id(p->node)))
 				probe = probe_new(p, &node->id);
 			if (probe)
-				probe->early_until_ns = now_ns + EARLY_NS;
+				probe->early_until_ns = now_ns + HEARTBEAT_END_NS;
 		}
 	}
 	group_done(p->fibers);

@@ -12,8 +12,6 @@
 #define FULL_PATROLS 3u /* each so many patrols send large frames */
 #define FEW_REPORTS  8u
 #define REPORT_NS    (500 * NS_PER_MS) /* between two reports of a node, for each report beyond those */
-/* A denial is repeated at each patrol. That takes a swap on the record as its author last saw it, so one that hears nothing more cannot. */
-#define DENIAL_LASTS_NS (4 * REACH_PATROL_NS)
 
 /* Of the record that a report was decoded from. */
 struct source {
@@ -406,7 +404,7 @@ static void reports_read(struct node *n)
 		else
 			reach_report_decode(d->value, &id, report);
 		if (report->denies_death && report->denial_round &&
-		    now_of(n) > source->seen_ns + DENIAL_LASTS_NS) {
+		    now_of(n) > source->seen_ns + REACH_DENIAL_LASTS_NS) {
 			report->denies_death = false;
 			news_tell(n);
 		}

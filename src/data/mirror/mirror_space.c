@@ -18,10 +18,10 @@
  * A full file system under a pool file is different. It is one node's fault, such as a log that grew, and the other pools are not about to fill up
  * too. So that replica is marked failed, if two others have space, and is not rebuilt until its file system has some again.
  */
+#include "base/liveness.h"
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
 
-#define WAIT_NS		  (8 * NS_PER_S) /* of one write, for space to come back */
 #define WAIT_MIN_NS	  NS_PER_S
 #define RETRY_MAX_NS	  (200 * NS_PER_MS)
 #define KNOWN_FULL_NS	  (60 * NS_PER_S) /* after a client's write failed there */
@@ -59,7 +59,7 @@ bool mirror_space_is_short(const struct copy *offline)
 
 void mirror_space_merge_began(struct mirror *m)
 {
-	m->merging_until_ns = rt_now_ns(m->rt) + WAIT_NS + m->size_bytes / MERGE_BYTES_PER_S * NS_PER_S;
+	m->merging_until_ns = rt_now_ns(m->rt) + SPACE_WAIT_NS + m->size_bytes / MERGE_BYTES_PER_S * NS_PER_S;
 }
 
 static bool rebuild_holds_layers(const struct copy *c)
@@ -148,7 +148,8 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	}
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
 	if (!q->space_until_ns && expects_space && (gives_back || !was_full))
-		q->space_until_ns = now_ns + WAIT_NS - u64_min(client_waited_ns(m), WAIT_NS - WAIT_MIN_NS);
+		q->space_until_ns =
+			now_ns + SPACE_WAIT_NS - u64_min(client_waited_ns(m), SPACE_WAIT_NS - WAIT_MIN_NS);
 	if (now_ns < q->space_until_ns)
 		return true;
 
