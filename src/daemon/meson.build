@@ -41,6 +41,7 @@ daemon_sources = files(
 )
 
 test('etcd_plan', executable('etcd_plan_test', 'etcd/etcd_plan_test.c', 'etcd/etcd_plan.c', dependencies: test_dep), suite: 'unit')
+test('etcd_state', executable('etcd_state_test', 'etcd/etcd_state_test.c', 'etcd/etcd_state.c', dependencies: [test_dep, js_dep]), suite: 'unit')
 test('smart_report', executable('smart_report_test', 'smart_report_test.c', 'smart_report.c', dependencies: [test_dep, js_dep]), suite: 'unit')
 if fuzzing
   executable('smart_report_fuzz', 'smart_report_fuzz.c', 'smart_report.c', dependencies: js_dep, link_args: '-fsanitize=fuzzer')

@@ -93,6 +93,47 @@ TEST(nodes_pools_and_copies_to_be_reaped_come_back_as_they_were_written)
 	facts_clear(&f);
 }
 
+#define AN_ID	   "01020304-0506-4708-890a-0b0c0d0e0f10"
+#define ANOTHER_ID "09020304-0506-4708-890a-0b0c0d0e0f10"
+
+TEST(the_fields_that_0_4_0_added_to_nodes_and_pools_are_read)
+{
+	static const char node[] =
+		"{\"format\":1,\"name\":\"a\",\"addresses\":[],\"zone\":\"\",\"duty\":\"serves\","
+		"\"enforces_leases\":true,\"release\":3,\"upgraded_ms\":1800000000000}";
+	static const char pool[] =
+		"{\"format\":1,\"name\":\"fast\",\"node\":\"" AN_ID "\",\"tags\":\"\","
+		"\"size_bytes\":900,\"free_bytes\":50,\"unbacked_bytes\":200,"
+		"\"is_file_system_full\":true,\"disk_errors\":7,\"disk_errors_cleared\":4}";
+	struct facts f;
+	facts_init(&f);
+	CHECK_OK(apply(&f, "node/" AN_ID, node, 1));
+	CHECK(facts_node(&f, &an_id)->release == RELEASE_0_4);
+	CHECK_EQ(facts_node(&f, &an_id)->upgraded_ms, 1800000000000);
+	CHECK_OK(apply(&f, "pool/" AN_ID, pool, 2));
+	const struct fact_pool *p = facts_pool(&f, &an_id);
+	CHECK(fact_pool_capacity_bytes(p) == 700 && p->is_file_system_full);
+	CHECK(p->disk_errors == 7 && p->disk_errors_cleared == 4);
+	facts_clear(&f);
+}
+
+TEST(the_fields_that_0_4_0_added_to_volumes_are_read)
+{
+	static const char volume[] =
+		"{\"format\":1,\"name\":\"db\",\"home\":\"" ANOTHER_ID "\",\"state\":\"deleting\","
+		"\"size_bytes\":1073741824,\"block_size_bytes\":512,\"created_wall_ns\":77,"
+		"\"trash\":{\"entry\":\"" ANOTHER_ID "\",\"keep_s\":86400,\"reverted\":\"" AN_ID "\"},"
+		"\"size_revert\":\"" ANOTHER_ID "\",\"origin_stamp\":4000000000}";
+	struct facts f;
+	facts_init(&f);
+	CHECK_OK(apply(&f, "volume/" AN_ID, volume, 1));
+	const struct fact_volume *v = facts_volume(&f, &an_id);
+	CHECK(uuid_equal(&v->disposal.entry_id, &another_id) && v->disposal.keep_s == 86400);
+	CHECK(uuid_equal(&v->disposal.reverted_id, &an_id));
+	CHECK(uuid_equal(&v->size_revert_id, &another_id) && v->origin_stamp == 4000000000u);
+	facts_clear(&f);
+}
+
 TEST(an_attachment_is_one_of_a_volume_and_a_node)
 {
 	struct facts f;

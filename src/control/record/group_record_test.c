@@ -43,6 +43,19 @@ TEST(a_record_is_read_written_back_and_found_by_its_snapshots)
 	facts_clear(&f);
 }
 
+TEST(the_stamp_that_0_4_0_added_is_read)
+{
+	struct facts f;
+	facts_init(&f);
+	/* clang-format off */
+	CHECK_OK(apply(&f, "group/monday",
+		       "{\"format\":1,\"id\":" ID("11") ",\"attempt\":" ID("00") ",\"state\":\"ready\",\"coordinator\":" ID("22")
+		       ",\"created_wall_ns\":1,\"volumes_stamp\":4000000000,\"members\":[" MEMBER("33") "]}"));
+	/* clang-format on */
+	CHECK_EQ(facts_group_named(&f, "monday")->volumes_stamp, 4000000000u);
+	facts_clear(&f);
+}
+
 TEST(a_record_that_is_not_understood_is_refused)
 {
 	struct facts f;

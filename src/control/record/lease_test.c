@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "base/test.h"
+#include "control/record/lease_user.h"
 
 #define NONE_STALE 0u
 #define ALL_STALE  UINT32_MAX
@@ -186,6 +187,23 @@ TEST(a_record_reads_back_and_one_that_breaks_the_rules_is_refused)
 		CHECK(damage || (read.serial == l.serial && lease_holder_of(&read, &token)));
 		js_free(o);
 	}
+}
+
+TEST(a_user_that_0_4_0_stored_is_read)
+{
+	static const char stored[] =
+		"{\"volume\":\"11223344-5500-0000-0000-000000000001\","
+		"\"token\":\"11223344-5500-0000-0000-000000000002\",\"name_hash\":5,"
+		"\"volume_stamp\":4000000000,\"boot\":\"11223344-5500-0000-0000-000000000003\","
+		"\"pid\":6,\"started\":7}";
+	const struct uuid volume_id = id_of(1), token = id_of(2), boot_id = id_of(3);
+	struct js *o = js_load(stored, strlen(stored));
+	struct lease_user u;
+	CHECK_OK(lease_user_decode(o, &u));
+	CHECK(uuid_equal(&u.volume_id, &volume_id) && uuid_equal(&u.token, &token));
+	CHECK(u.name_hash == 5 && u.volume_stamp == 4000000000u);
+	CHECK(uuid_equal(&u.boot_id, &boot_id) && u.pid == 6 && u.started == 7);
+	js_free(o);
 }
 
 TEST(only_a_whole_suffix_is_a_token)

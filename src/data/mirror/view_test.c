@@ -63,6 +63,41 @@ TEST(bookmarks_take_no_more_bytes_and_give_way_to_seals)
 	}
 }
 
+TEST(the_bookmarks_that_0_4_0_stored_are_read)
+{
+	/* clang-format off */
+	static const uint8_t stored[360] = {
+		[0] = 0x31, 0xb8, 0xee, 0x95, 0x4f, 0x58, 0x42, 0x56, 0x01, [12] = 0x14, [16] = 0x01,
+		[32] = 0x02, [48] = 0x07, [56] = 0x01, [60] = 0x03, [64] = 0x62, [80] = 0x09,
+		[96] = 0x06, [100] = 0x08, [104] = 0x30, [108] = 0x01, 0x01, [112] = 0x05, [128] = 0x03,
+		[132] = 0x04, [136] = 0x10, [140] = 0x02, 0x02, [160] = 0x05, [192] = 0x0a, [240] = 0x01,
+		[248] = 0x0b, [280] = 0x62, [296] = 0x02, [304] = 0x0c, [352] = 0x03,
+	};
+	/* clang-format on */
+	CHECK_OK(view_decode(stored, sizeof(stored), &view));
+	CHECK(bookmark_equal(&view.replicas[0].bookmark, &(struct bookmark){0}));
+	CHECK(bookmark_equal(&view.replicas[1].bookmark,
+			     &(struct bookmark){6, 8, {{9}}, 3 * MiB, true, false}));
+	CHECK(bookmark_equal(&view.replicas[2].bookmark, &(struct bookmark){3, 4, {{5}}, MiB, false, true}));
+	CHECK(view_encode(&view, bytes) == sizeof(stored) && memcmp(bytes, stored, sizeof(stored)) == 0);
+}
+
+TEST(the_owner_of_cached_writes_that_0_4_0_stored_is_read)
+{
+	/* clang-format off */
+	static const uint8_t stored[248] = {
+		[0] = 0x7a, 0x78, 0xba, 0xea, 0x4f, 0x58, 0x42, 0x56, 0x01, [12] = 0x24, [16] = 0x01,
+		[32] = 0x02, [48] = 0x07, [60] = 0x01, [64] = 0x0a, [80] = 0xb0, [160] = 0x05,
+		[192] = 0x0a, [240] = 0x01,
+	};
+	/* clang-format on */
+	CHECK_OK(view_decode(stored, sizeof(stored), &view));
+	CHECK(view.progress.cache.is_known);
+	CHECK(uuid_equal(&view.progress.cache.pool_id, &(struct uuid){{10}}));
+	CHECK(uuid_equal(&view.progress.cache.boot_id, &(struct uuid){{0xb0}}));
+	CHECK(view_encode(&view, bytes) == sizeof(stored) && memcmp(bytes, stored, sizeof(stored)) == 0);
+}
+
 /* Release 0.1.0 refuses a longer view, or another version. */
 TEST(progress_marks_take_no_more_bytes_and_give_way_to_seals)
 {

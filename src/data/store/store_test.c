@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/prng.h"
 #include "data/store/either_format_test.h"
+#include "data/store/placeholder.h"
 #include "data/store/pool.h"
 #include "data/store/super_format.h"
 #include "data/store/vol_changes.h"
@@ -1515,4 +1516,21 @@ STORE_TEST(a_skip_passes_old_data_and_stops_before_each_write_and_trim)
 	CHECK_ERR(vol_unchanged_skip(v, &id, &at), OXE_NOENT);
 	vol_close(v);
 	CHECK_OK(pool_close(pool));
+}
+
+/* The last four bytes follow from all the others, so they stand for those that are not listed. */
+TEST(a_placeholder_with_a_candidate_has_the_bytes_that_0_4_0_stored)
+{
+	static const uint8_t candidate[POOL_BLOCK_BYTES] = "a candidate";
+	static const uint8_t first[] = {0xeb, 0xe3, 0xf2, 0xd2, 0x77, 0xe7, 0xbf, 0x27};
+	static const uint8_t last[] = {0xcc, 0x3e, 0x11, 0x9b};
+	uint8_t block[POOL_BLOCK_BYTES];
+	memcpy(block, candidate, sizeof(block));
+	placeholder_pack(block);
+	CHECK(memcmp(block, first, sizeof(first)) == 0);
+	CHECK(memcmp(block + sizeof(block) - sizeof(last), last, sizeof(last)) == 0);
+	CHECK_EQ(crc32c(0, block, sizeof(block)), 0x0b885a5fu);
+	CHECK(placeholder_has_candidate(block));
+	placeholder_unpack(block, 0x31564bedu);
+	CHECK(memcmp(block, candidate, sizeof(block)) == 0);
 }

@@ -42,6 +42,15 @@ TEST(a_record_is_written_as_it_was_read)
 	text_free(&text);
 }
 
+TEST(the_record_that_0_4_0_stored_for_an_nbd_device_is_read)
+{
+	const struct attach_record r =
+		record_of("oxbow-attachment 1\nid " ID "\nphase made\nby knbd\nblock-size 4096\n"
+			  "volume default/disk\nlink disk\ndevice /dev/nbd3\nowner admin\nend\n");
+	CHECK(r.by == ATTACH_BY_KNBD);
+	CHECK_STR(r.device, "/dev/nbd3");
+}
+
 TEST(every_beginning_of_a_record_is_known_as_one)
 {
 	struct attach_record r;

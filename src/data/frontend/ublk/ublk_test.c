@@ -8,6 +8,7 @@
 #include "data/frontend/ublk/ublk_device.h"
 #include "base/lease_token.h"
 #include "data/frontend/ublk/ublk_record.h"
+#include "rt/blk_nbd.h"
 
 #include <stdio.h>
 
@@ -821,6 +822,20 @@ TEST(a_record_keeps_the_content_and_a_name_with_two_dots)
 }
 
 #define ID "01020304-0506-4708-890a-0b0c0d0e0f10"
+
+TEST(the_line_that_0_4_0_stored_for_an_nbd_device_is_read)
+{
+	const char *at = "oxbow-ublk 1\n" ID " 1073741827 attached " ID "_77/tank/db//5\n";
+	const struct uuid unleased_token = lease_token_make_unleased(5);
+	char path[RT_BLK_PATH_SIZE];
+	struct ublk_line line;
+	CHECK_OK(ublk_record_open(&at));
+	CHECK_OK(ublk_record_next(&at, &line));
+	CHECK_STR(rt_blk_path(line.number, path), "/dev/nbd3");
+	CHECK_STR(line.name, "tank/db");
+	CHECK(!line.leaving && line.content.replaced_ns == 77);
+	CHECK(uuid_equal(&line.unleased_token, &unleased_token));
+}
 
 TEST(a_line_that_was_not_written_by_us_is_refused)
 {
