@@ -24,6 +24,7 @@ import harness  # noqa: E402
 BIN = os.path.abspath(os.environ.get("OXBOW_BIN", os.path.join(harness.BUILD, "cmd")))
 MIB = harness.MIB
 FIXED_ROOT = "/run/oxbow-fixture"
+HOOK_PORT = 8080  # of a fixture's channels, in its own network namespace
 
 
 class Wrong(Exception):
@@ -84,6 +85,7 @@ class Node:
         self.dir, self.image = f"{root}/{folder or self.name}", f"{root}/{self.pool}.img"
         self.socket, self.port, self.options, self.process = f"{self.dir}/oxbow.sock", harness.free_port(), list(options), None
         self.host, self.metastore = "127.0.0.1", f"sqlite:{root}/metastore.db"
+        self.environment = {}
         os.makedirs(self.dir, exist_ok=True)
         Node.every.append(self)
 
@@ -91,7 +93,7 @@ class Node:
         shared = ["--metastore", self.metastore, "--nvme", f"tcp:{self.host}:{self.port}"] if self.metastore else []
         with open(f"{self.root}/{self.name}.log", "ab") as log:
             self.process = subprocess.Popen([f"{BIN}/oxbowd", "--data-dir", self.dir, "--node", self.name, *shared, *self.options],
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=os.environ | self.environment)
 
     def etcd_kill(self):
         """A member of a managed etcd outlives its daemon. It holds a lock on its pid file, which tells it from a stale one."""
@@ -197,9 +199,11 @@ def cluster(root, count, pool_bytes, *options):
 
 
 def home_of(nodes, volume):
+    """A local volume must be on the first of the nodes."""
     def find():
-        for node in nodes:
-            if node.runs() and (mirror := node.mirror(volume))["is_here"] and mirror["serves"]:
+        for node in filter(Node.runs, nodes):
+            mirror = node.api("GET", f"/v1/volumes/{volume}").get("mirror")
+            if not mirror or (mirror["is_here"] and mirror["serves"]):
                 return node
     return until(find, f"node that serves {volume}")
 
@@ -230,6 +234,13 @@ def fixed_nodes(folder):
         if is_managed:
             node.host, node.metastore = f"10.0.13.{i + 1}", None
     return nodes
+
+
+def lone_node():
+    """After fixed_nodes: a fourth daemon, which is in no cluster."""
+    node = Node(FIXED_ROOT, 3, "--master-key-file", f"{FIXED_ROOT}/master.key", folder="d3")
+    node.metastore = None
+    return node
 
 
 def scratch(limit=600):

@@ -6,27 +6,46 @@ settings, a standby, and two backup targets in folders, one of them encrypted. E
 in manifest.json, every record must be as it was, and backups must continue.
 
 From 0.3.0 on, record_features.py makes it, and says what else it holds. Its etcd is managed, and one node is behind.
+From 0.4.0 on, it also has a trash, messages that wait, a write that only one replica has, and a fourth daemon that has lost its metastore.
 
 Pools, targets and addresses are recorded as they were, so the test runs in mount and network namespaces of its own.
 """
 import hashlib
 import http.client
+import http.server
 import json
 import pathlib
 import ssl
 import subprocess
 import sys
+import threading
 
 import nbd
 
 sys.dont_write_bytecode = True
 from daemons import FIXED_ROOT as ROOT  # noqa: E402
-from daemons import Refused, Wrong, fixed_nodes, holds, home_of, namespaces_enter, need, scratch, settles, start, until  # noqa: E402
+from daemons import HOOK_PORT, Refused, Wrong, fixed_nodes, harness, holds, home_of, kill, lone_node, namespaces_enter  # noqa: E402
+from daemons import need, scratch, settles, start, until  # noqa: E402
+
+DECADE_S = 10 * 365 * 86400
+
+
+class Hook(http.server.BaseHTTPRequestHandler):
+    """The server of the fixture's channels. `got` has (path, authorization, event)."""
+    got = []
+
+    def do_POST(self):
+        events = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["events"]
+        self.got.extend((self.path, self.headers["Authorization"], event) for event in events)
+        self.send_response(200)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
 
 
 def check_export(export, wanted):
-    volume = export.partition("@")[0]
-    node = nodes[0] if volume == "local" else home_of(nodes, volume)
+    node = home_of(nodes, export.partition("@")[0])
     need(hashlib.sha256(until(lambda: node.read(export), f"read of {export}")).hexdigest() == wanted, f"{export} has other bytes")
 
 
@@ -52,8 +71,8 @@ def check_damaged_backup(backup, target, wanted):
     need(hashlib.sha256(image.read_bytes()).hexdigest() == wanted, f"the backup {backup} has other bytes")
 
 
-def check_record(question, wanted):
-    settles(lambda: holds(nodes[0].ask(question), wanted, question), f"right answer to {question}")
+def check_record(question, wanted, node=None):
+    settles(lambda: holds((node or nodes[0]).ask(question), wanted, question), f"right answer to {question}")
 
 
 def check_history(question, wanted):
@@ -64,17 +83,83 @@ def check_history(question, wanted):
     settles(check, f"right answer to {question}")
 
 
-def check_token(token, role):
-    """On every node, with the cluster's CA. Without a role, it was revoked."""
+def check_token(token, path, status, role=None):
+    """On every node, with the cluster's CA."""
     def check(node):
         tls = ssl.create_default_context(cafile=f"{node.dir}/etcd/ca.pem")
         link = http.client.HTTPSConnection(node.host, 4422, timeout=60, context=tls)
-        link.request("GET", "/v1/session", headers={"Authorization": f"Bearer {token}"})
+        link.request("GET", path, headers={"Authorization": f"Bearer {token}"})
         answer = link.getresponse()
-        holds([answer.status, json.load(answer).get("role")], [200 if role else 401, role], f"a token on {node.name}")
+        holds([answer.status, json.load(answer).get("role")], [status, role], f"a token on {node.name}")
         link.close()
     for node in nodes:
         settles(lambda node=node: check(node), f"right answer to a token on {node.name}")
+
+
+def check_delivery(channel, wanted):
+    """The event arrives at the channel's URL, with its password."""
+    bearer = "Bearer " + pathlib.Path(ROOT, "passphrase").read_text(encoding="ascii").strip()
+    until(lambda: any((path, authorization) == (f"/{channel}", bearer) and wanted.items() <= event.items()
+                      for path, authorization, event in Hook.got), f"delivery of {wanted} to {channel}")
+
+
+def check_refusal(command, wanted):
+    try:
+        oxbow(*command.split())
+    except Refused as why:
+        need(wanted in str(why), str(why))
+    else:
+        raise Wrong(f"'{command}' is not refused")
+
+
+def check_resynced(volume):
+    """The replicas that were behind have got all that they lacked."""
+    until(lambda: home_of(nodes, volume).is_whole(volume, 3), f"health of {volume}")
+    differed_bytes = home_of(nodes, volume).scrub(volume)["differed_bytes"]
+    need(differed_bytes == 0, f"the replicas of {volume} differ in {differed_bytes} bytes")
+
+
+def check_trash(trash):
+    def check_entries():
+        listed = {entry["id"]: entry | {"pool_count": len(entry["pools"])} for entry in nodes[0].ask("/v1/trash")["entries"]}
+        holds(listed, {entry["id"]: entry for entry in trash["entries"]}, "the trash")
+    settles(check_entries, "right entries in the trash")
+    for entry in trash["entries"]:
+        oxbow("volume", "undelete", entry["id"], f"back-{entry['name']}")
+    for export, wanted in trash["exports"].items():
+        check_export(f"back-{export}", wanted)
+    for entry_id, volume_id in trash["undeleted"].items():
+        holds(nodes[0].api("POST", f"/v1/trash/{entry_id}/undelete", {})["id"], volume_id, "the volume of a repeated undelete")
+
+
+def check_plan(node, wanted):
+    """`wanted` has all steps for each name. Returns the plan."""
+    plan = node.ask("/v1/restore-plan?target=sealed")
+    holds({name: [step for step in plan["volumes"] if step["name"] == name] for name in wanted}, wanted, f"the plan of {node.name}")
+    return plan
+
+
+def check_lone(lone, plans):
+    """A daemon that has lost its metastore has the copies in its data directory, and knows the cluster only from its target."""
+    node = lone_node()
+    # However new the fixture is, the next backup of its schedule is overdue by this clock.
+    node.environment = {"LD_PRELOAD": f"{harness.BUILD}/tests/platform/libother_clock.so", "OXBOW_CLOCK_S": str(DECADE_S)}
+    start(node)
+    for question, wanted in lone["records"].items():
+        check_record(question, wanted, node)
+    node.oxbow("notify", "test", lone["channel"])
+    check_delivery(lone["channel"], {"state": "test"})
+    for lost in lone["missing"]:
+        until(lambda lost=lost: any(problem["kind"] == "missing" and lost in problem["message"]
+                                    for problem in node.ask("/v1/health/cluster")["backup_problems"]), f"report of the lost {lost}")
+
+    node.oxbow("target", "add", "sealed", f"file://{ROOT}/sealed", "--read-only", "--passphrase-file", f"{ROOT}/passphrase")
+    holds(check_plan(node, plans["elsewhere"])["schedules"], plans["schedules"], "the target's schedules")
+    node.oxbow("pool", "create", node.image, "--name", node.pool, "--size", "16M")
+    node.oxbow("backup", "restore", lone["overdue"], "waiting", "--target", "sealed", "--pool", node.pool, "--standby", "--wait")
+    until(lambda: "backups have stopped" in (node.ask("volume show waiting")["restore"]["standby"]["behind"] or ""),
+          "report of the overdue backup")
+    kill(node)
 
 
 if len(sys.argv) < 2:
@@ -91,6 +176,9 @@ try:
         check_backup(name, place, digest)
     for name, (place, digest) in manifest.get("damaged_backups", {}).items():
         check_damaged_backup(name, place, digest)
+    threading.Thread(target=http.server.ThreadingHTTPServer(("127.0.0.1", HOOK_PORT), Hook).serve_forever, daemon=True).start()
+    if "lone" in manifest:
+        check_lone(manifest["lone"], manifest["plans"])
     start(*nodes)
     for name, digest in manifest["exports"].items():
         check_export(name, digest)
@@ -99,7 +187,25 @@ try:
     for name, entries in manifest.get("histories", {}).items():
         check_history(name, entries)
     for secret, its_role in manifest.get("tokens", {}).items():
-        check_token(secret, its_role)
+        check_token(secret, "/v1/session", 200 if its_role else 401, its_role)  # without a role, it was revoked
+    for secret, statuses in manifest.get("attach_tokens", {}).items():
+        for name, its_status in statuses.items():
+            check_token(secret, f"/v1/volumes/{name}", its_status)
+    for name, queue in manifest.get("outboxes", {}).items():
+        for queued in queue:
+            check_delivery(name, queued)
+    for name in manifest.get("resynced", ()):
+        check_resynced(name)
+    for request in manifest.get("repeats", ()):
+        oxbow(*request.split())
+    for request, reason in manifest.get("refusals", {}).items():
+        check_refusal(request, reason)
+    if "plans" in manifest:
+        check_plan(nodes[0], manifest["plans"]["here"])
+    if "trash" in manifest:
+        check_trash(manifest["trash"])
+    for name in manifest.get("unconverted", ()):  # only --keep-format-3 kept it from the cluster's order to convert
+        check_record(f"/v1/pools/{name}", {"format": {"version": 4}})
     for name, settings in manifest.get("restores", {}).items():
         oxbow("backup", "restore", name, name.replace("@", "-"), "--target", manifest["backups"][name][0], "--wait")
         check_record(f"volume show {name.replace('@', '-')}", settings)
