@@ -352,12 +352,15 @@ struct mirror {
 	struct replica_regions unsettled;
 	uint8_t *settle_from;
 	struct {
-		uint32_t first;		   /* the region that is taken next, */
-		bool first_is_awaited;	   /* if somebody waits for one */
-		uint32_t region;	   /* that is being compared, */
-		bool is_marked_again;	   /* and whether that has to begin anew */
-		uint32_t waiters;	   /* requests that need more than a window of it */
-		uint64_t advanced_ns;	   /* when it last took a prompt step while something waited for it */
+		uint32_t first;	       /* the region that is taken next, */
+		bool first_is_awaited; /* if somebody waits for one */
+		uint32_t region;       /* that is being compared, */
+		bool is_marked_again;  /* and whether that has to begin anew */
+		uint32_t waiters;      /* requests that need more than a window of it */
+		uint64_t advanced_ns;  /* when it last took a prompt step while something waited for it */
+		uint64_t
+			slow_ns; /* that awaited steps took which were not prompt, less the time of later prompt ones */
+		uint64_t excused_ns;	   /* waits until then were back-pressure */
 		_Atomic uint64_t began_ns; /* 0: there is none */
 		uint64_t done_regions, region_done_bytes;
 	} resync;

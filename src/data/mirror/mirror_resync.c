@@ -17,14 +17,23 @@ static bool is_awaited(const struct mirror *m)
 
 void mirror_resync_restart(struct mirror *m)
 {
-	m->resync.began_ns = m->resync.done_regions = 0;
+	m->resync.began_ns = m->resync.done_regions = m->resync.slow_ns = 0;
 }
 
 void mirror_resync_stepped(struct mirror *m, uint64_t began_ns)
 {
+	const uint64_t now_ns = rt_now_ns(m->rt), took_ns = now_ns - began_ns;
 	mirror_turn_renew(&m->turns[MIRROR_QUEUE_RESYNCS]);
-	if (is_awaited(m) && rt_now_ns(m->rt) < began_ns + PROMPT_NS)
-		m->resync.advanced_ns = rt_now_ns(m->rt);
+	if (!is_awaited(m)) {
+		m->resync.slow_ns = 0;
+	} else if (took_ns >= PROMPT_NS) {
+		m->resync.slow_ns += took_ns;
+	} else {
+		/* On a lossy link some steps get through at once. They must not excuse the others (Progress). */
+		m->resync.slow_ns -= u64_min(m->resync.slow_ns, took_ns);
+		m->resync.advanced_ns = now_ns;
+		m->resync.excused_ns = now_ns - m->resync.slow_ns;
+	}
 }
 
 struct mirror_resync_status mirror_resync_status(const struct mirror *m)

@@ -66,7 +66,7 @@ static bool keeps_reconnecting(const struct copy *c, uint64_t since_ns)
 uint64_t mirror_copy_waited_ns(const struct copy *c)
 {
 	const struct mirror *m = c->m;
-	uint64_t excused_ns = m->resync.advanced_ns;
+	uint64_t excused_ns = m->resync.excused_ns;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		if (m->copies[i]->calls)
 			excused_ns = u64_max(excused_ns, window_excused_ns(&m->copies[i]->calls->window));
