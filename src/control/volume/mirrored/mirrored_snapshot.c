@@ -5,6 +5,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/bytes.h"
+#include "base/crc32c.h"
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
@@ -300,10 +301,18 @@ static struct uuid revert_head_id(struct uuid request_id, uint64_t digest)
 	return request_id;
 }
 
-static uint64_t snapshot_digest(const struct replica_layer *layer)
+/* The digest's low half, which tells the snapshot under any name. */
+static uint32_t snapshot_digest(const struct replica_layer *layer)
 {
 	const struct uuid folded = incarnation_fold(INCARNATION_OF(layer));
-	return uuid_hash(&folded);
+	return (uint32_t)uuid_hash(&folded);
+}
+
+/* Its high half, which tells a repeat from a request for a snapshot that never was, once neither is found. */
+static uint32_t reference_digest(const char *snapshot)
+{
+	const char *at = strchr(snapshot, '@'), *name = at ? at + 1 : snapshot;
+	return crc32c(0, name, strlen(name));
 }
 
 /* Whether the last revert had this id. *digest is then that of its snapshot, or 0 if it has stored the plain id. */
@@ -347,13 +356,14 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 	uint64_t digest;
 	const bool is_repeat = revert_is_repeated(v, head_id, &digest);
 	if (!own_layer_find(v, snapshot, &layer)) {
-		if (is_repeat) /* a repeat, after the snapshot was deleted */
+		if (is_repeat &&
+		    (!digest || digest >> 32 == reference_digest(snapshot))) /* deleted or renamed since */
 			return mirrored_engine_leave(v, 0);
 		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
 		why_hint(why, "see 'oxbow snapshot list %s'", v->name);
 		return mirrored_engine_leave(v, OXE_NOENT);
 	}
-	if (is_repeat && digest && digest != snapshot_digest(&layer)) {
+	if (is_repeat && digest && (uint32_t)digest != snapshot_digest(&layer)) {
 		why_set(why, OXE_EXISTS, "this id belongs to a revert of \"%s\" to another snapshot",
 			v->name);
 		why_hint(why, "use a new id");
@@ -368,7 +378,9 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 		return mirrored_engine_leave(v, OXE_BUSY);
 	}
 	if (!is_repeat)
-		digest = has_node_before_0_4(n) || uuid_is_nil(head_id) ? 0 : snapshot_digest(&layer);
+		digest = has_node_before_0_4(n) || uuid_is_nil(head_id)
+				 ? 0
+				 : (uint64_t)reference_digest(snapshot) << 32 | snapshot_digest(&layer);
 	const struct uuid stored_id = revert_head_id(*head_id, digest);
 	err = mirror_revert(v->mirror, &layer.id, &stored_id, NULL);
 	if (err == OXE_BUSY) /* control/restore reverts to an older one by copying */
