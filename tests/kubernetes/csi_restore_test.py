@@ -147,6 +147,27 @@ def a_claim_comes_back_from_the_trash_and_a_protected_one_stays():
         it.node.qemu_io("web", "read -P 7 0 4k")
 
 
+def an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.node.oxbow("cluster", "set", "--trash-for", "1d")
+            made = []
+            for count in (1, 2):
+                it.claim("shop/db")
+                made.append((it.volumes["shop/db"], it.id_of("shop/db"), it.back_up("shop/db")))
+                it.delete("shop/db")
+                deletions_wait(folder, count)
+            name, volume_id, data = made[0]
+            it.node.oxbow("volume", "undelete", name)
+            deletions_wait(folder, 1)
+        with cluster(folder, ON) as it:
+            it.expect_pending("shop/db", name)
+            expect(it.claim("shop/db", source=f"backup://t/{volume_id}@b") == data, "by hand")
+            data = it.back_up("shop/db")
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == data, "the doubt outlasts the choice")
+
+
 def a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation():
     with cluster(None) as it:
         request = request_for("shop/db", labels="deletion/protected=true")
@@ -394,6 +415,7 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
 TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
     a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
+    an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted,
     a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation,
     a_claim_waits_while_its_target_is_missing_empty_or_damaged,
     a_gap_in_the_index_of_names_hides_no_backup,

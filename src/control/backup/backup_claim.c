@@ -126,12 +126,13 @@ static int deletion_find(struct open_target *t, const struct backup_info *last, 
 	return target_failed(t, err, &said, why);
 }
 
-/* The latest backup of the one volume that stands for the claim: an unfinished one only if there is no other. NULL: there is no such volume. */
-static int latest_choose(struct open_target *t, const char *claim, const struct backup_list *list,
-			 uint64_t before_wall_ns, const struct backup_info **out, struct node_why *why)
+/* Of each volume that may still have the claim, its latest backup: an unfinished one only if there is no other. Free `out` in any case. */
+static int holders_gather(struct open_target *t, const char *claim, const struct backup_list *list,
+			  uint64_t before_wall_ns, struct backup_list *out, struct node_why *why)
 {
-	*out = NULL;
-	for (size_t first = 0, end = 0; first < list->count; first = end) {
+	struct objects_why said = {""};
+	int err = 0;
+	for (size_t first = 0, end = 0; !err && first < list->count; first = end) {
 		const struct uuid *volume_id = &list->backups[first].volume_id;
 		const struct backup_info *latest = NULL;
 		bool has_moved = false, is_deleted;
@@ -144,13 +145,38 @@ static int latest_choose(struct open_target *t, const char *claim, const struct 
 			if (!has_moved && (b->is_complete || !latest))
 				latest = b;
 		}
-		if (!latest || has_moved || history_is_superseded(list, volume_id, claim))
+		if (!latest || has_moved)
 			continue;
-		int err = deletion_find(t, latest, before_wall_ns, &is_deleted, why);
-		if (err)
-			return err;
-		if (is_deleted)
-			continue;
+		err = deletion_find(t, latest, before_wall_ns, &is_deleted, why);
+		if (!err && !is_deleted)
+			err = target_failed(t, backup_list_add(out, latest, &said), &said, why);
+	}
+	return err;
+}
+
+/* The latest backup of the one volume that stands for the claim. It points into `holders`, which is to be freed in any case. NULL: none does. */
+static int latest_choose(struct open_target *t, const char *claim, const struct backup_list *list,
+			 uint64_t before_wall_ns, struct backup_list *holders, const struct backup_info **out,
+			 struct node_why *why)
+{
+	*out = NULL;
+	int err = holders_gather(t, claim, list, before_wall_ns, holders, why);
+	for (size_t i = 0; !err && i < holders->count; i++) {
+		const struct backup_info *latest = &holders->backups[i];
+		if (history_is_superseded(list, &latest->volume_id, claim)) {
+			if (history_is_superseded(holders, &latest->volume_id, claim))
+				continue;
+			/* An undelete only removes a mark, so it leaves the same objects as a restore in another cluster and a deletion there. */
+			why_set(why, OXE_BUSY,
+				"the claim's last volume was deleted, but an earlier one, %s, may have been "
+				"undeleted",
+				latest->volume_name);
+			why_hint(why,
+				 "restore one of 'oxbow backup list %.120s' by hand, or list the claim in "
+				 "restore.except",
+				 claim);
+			return OXE_BUSY;
+		}
 		if (latest->is_log_damaged)
 			return why_set(why, OXE_BUSY, BACKUP_LOG_DAMAGED_FORMAT, latest->volume_name);
 		if (*out && (*out)->is_complete && latest->is_complete) {
@@ -164,7 +190,7 @@ static int latest_choose(struct open_target *t, const char *claim, const struct 
 		if (!*out || latest->is_complete)
 			*out = latest;
 	}
-	return 0;
+	return err;
 }
 
 static int usable_check(struct open_target *t, const struct backup_info *b, struct node_why *why)
@@ -200,7 +226,7 @@ static int backup_choose(struct open_target *t, const struct claim_query *q, con
 		return OXE_BUSY;
 	}
 	const struct backup_info *chosen = NULL;
-	struct backup_list earlier = {0};
+	struct backup_list earlier = {0}, holders = {0}, later_holders = {0};
 	struct objects_why said = {""};
 	int err = 0;
 	for (size_t i = 0; !err && i < all->count; i++)
@@ -208,9 +234,9 @@ static int backup_choose(struct open_target *t, const struct claim_query *q, con
 			err = target_failed(t, backup_list_add(&earlier, &all->backups[i], &said), &said,
 					    why);
 	if (!err)
-		err = latest_choose(t, q->claim, &earlier, q->before_wall_ns, &chosen, why);
+		err = latest_choose(t, q->claim, &earlier, q->before_wall_ns, &holders, &chosen, why);
 	if (!err && !chosen && earlier.count < all->count) {
-		err = latest_choose(t, q->claim, all, UINT64_MAX, &chosen, why);
+		err = latest_choose(t, q->claim, all, UINT64_MAX, &later_holders, &chosen, why);
 		if (!err && chosen)
 			err = why_set(why, OXE_BUSY, "the claim has backups, but none from before %s",
 				      js_time_format(q->before_wall_ns, (char[JS_TIME_MAX]){0}));
@@ -220,6 +246,8 @@ static int backup_choose(struct open_target *t, const struct claim_query *q, con
 		*out = (struct claim_source){.is_found = true, .backup = *chosen};
 		err = usable_check(t, chosen, why);
 	}
+	backup_list_free(&later_holders);
+	backup_list_free(&holders);
 	backup_list_free(&earlier);
 	return err;
 }
