@@ -189,6 +189,7 @@ int backup_restore_all(struct cli *cli)
 		     js_path_text(plan.body, "target"));
 	js_set_text(options, "target", js_path_text(plan.body, "target"));
 	plan_show(cli, &plan);
+	show_warnings_of(cli, plan.body);
 	if (!cli->values[OPT_DRY_RUN] && due_count(volumes) + due_count(schedules)) {
 		if (!cli->values[OPT_YES] && !isatty(STDIN_FILENO)) /* confirm() would call it irreversible */
 			fail(EXIT_USAGE, "confirm with --yes",

@@ -151,6 +151,90 @@ def what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup():
         expect(all(read(new, name) == disk.content for name, disk in disks.items()), "the data differs")
 
 
+def a_volume_whose_replacement_was_deleted_is_not_left_out_in_silence():
+    with site() as old, site() as new:
+        old.oxbow("cluster", "set", "--trash-for", "1d")
+        old.oxbow("target", "add", "t", old.folder)
+        first = Disk(old, "db", MIB).scatter(2)
+        first.back_up("first")
+        old.oxbow("volume", "delete", "db", "--yes")
+        entry = old.cli("-q", "trash", "list").stdout.strip()
+        old.oxbow("backup", "restore", "db", "db", "--wait")
+        old.oxbow("backup", "create", "db", "second", "--wait")
+        second_id = old.api.volume("db")["id"]
+        old.oxbow("volume", "delete", "db", "--yes")
+        old.oxbow("volume", "undelete", entry)
+        wait_until(lambda: [p.stem for p in pathlib.Path(old.folder).glob("names/*.deleted")] == [second_id], "the marks", 60, 0.1)
+        new.oxbow("target", "add", "t", old.folder)
+        refused(new, f"oxbow backup restore {first.id} db", *ALL, "--yes", status=0)
+
+
+def a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_says_so():
+    with site() as old, site() as new:
+        for node in (old, new):
+            node.oxbow("target", "add", "t", old.folder)
+        a, _ = (Disk(old, name, MIB, replicas=1).scatter(2) for name in "ab")
+        old.oxbow("schedule", "create", "group", *NEVER, "--backup", "t", "--group", "--all-volumes")
+        old.oxbow("schedule", "create", "each", *NEVER, "--backup", "t", "--all-volumes")
+        earlier, run, each = (old.oxbow("schedule", "run", name, "--wait")["results"][0]["last_made"]
+                              for name in ("group", "group", "each"))
+        content = bytes(a.content)
+        a.scatter(2).back_up("by-hand")
+        expect(planned(new, member="backup") == {"a": run, "b": run}, f"{planned(new, member='backup')}")
+        notes = planned(new, member="note")
+        expect("by-hand" in notes["a"] and each in notes["b"], f"the later backups are not named: {notes}")
+        new.oxbow(*ALL, "--yes", "--wait")
+        expect(read(new, "a") == content, "the data differs")
+        expect(planned(new, member="note") == {"a": "", "b": ""}, f"{planned(new, member='note')}")
+
+        new.oxbow("volume", "delete", "a", "b", "--yes")
+        for backup in (f"a@{earlier}", f"b@{run}"):
+            old.oxbow("backup", "delete", backup, "--yes")
+        expect(planned(new, member="backup") == {"a": "by-hand", "b": each}, f"{planned(new, member='backup')}")
+        expect(all("different times" in note for note in planned(new, member="note").values()), f"{planned(new, member='note')}")
+
+
+def a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss():
+    with site() as old, site() as new, site() as third:
+        for node in (old, new, third):
+            node.oxbow("target", "add", "t", old.folder)
+        disks = []
+        for name in ("db1", "db2"):
+            disks.append(Disk(old, "db", MIB).scatter(2 + len(disks)))
+            disks[-1].back_up("old")
+            old.oxbow("volume", "rename", "db", name)
+        new.oxbow(*ALL, "--yes", "--wait")
+        for disk in disks:
+            disk.node, disk.name = new, f"db-{disk.id[:8]}"
+        disks[0].scatter(2).back_up("new")
+        expect(planned(third, member="backup") == {disks[0].name: "new", disks[1].name: "old"}, f"{planned(third, member='backup')}")
+        third.oxbow(*ALL, "--yes", "--wait")
+        expect(all(read(third, disk.name) == disk.content for disk in disks), "the data differs")
+
+        # The first cluster was not lost after all, so neither volume replaces the other.
+        third.oxbow("volume", "delete", disks[0].name, "--yes")
+        old.oxbow("volume", "rename", "db1", "db")
+        old.oxbow("backup", "create", "db", "meanwhile", "--wait")
+        wanted = {disks[0].name: "new", f"db-{disks[0].id}": "meanwhile", disks[1].name: "old"}
+        expect(planned(third, member="backup") == wanted, f"{planned(third, member='backup')}")
+
+
+def a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup():
+    with site() as real, site() as spare:
+        real.oxbow("target", "add", "t", real.folder)
+        db = Disk(real, "db", MIB).scatter(2)
+        db.back_up("rehearsed")
+        spare.oxbow("target", "add", "t", real.folder, "--read-only")
+        spare.oxbow(*ALL, "--yes", "--wait")
+        expect(planned(spare, member="note") == {"db": ""}, f"{planned(spare, member='note')}")
+        db.scatter(2).back_up("latest")
+        refused(spare, "volume db: it was not restored from backup latest", *ALL, "--yes", status=0)
+        expect(planned(spare, member="backup") == {"db": "rehearsed"}, f"{planned(spare, member='backup')}")
+        spare.oxbow("volume", "delete", "db", "--yes")
+        spare.oxbow(*ALL, "--yes", "--wait")
+        expect(read(spare, "db") == db.content, "the data differs")
+
+
 def status_fails_until_what_the_metastore_had_is_back_or_given_up():
     with clusters.cluster(alive=True) as (directory, nodes):
         node = nodes[0]
@@ -259,6 +343,10 @@ TESTS = (
     a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_deleted,
     volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back,
     what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup,
+    a_volume_whose_replacement_was_deleted_is_not_left_out_in_silence,
+    a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_says_so,
+    a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss,
+    a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup,
     status_fails_until_what_the_metastore_had_is_back_or_given_up,
     one_command_salvages_what_two_lost_nodes_leave,
     a_group_is_backed_up_and_restored_as_of_one_instant,

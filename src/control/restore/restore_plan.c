@@ -10,19 +10,27 @@
 
 #include <stdio.h>
 
-#define READ_WIDTH 16u
-#define RECENT_MAX 3u /* backups of a volume among which a whole group is sought */
+#define READ_WIDTH   16u
+#define RECENT_MAX   3u	    /* backups of a volume among which a whole group is sought */
+#define PAUSED_RUN_S 86400u /* for how long a paused schedule's run counts as its group's current one */
+
+/* What a plan needs of a backup. */
+struct choice {
+	struct uuid id;
+	char name[BACKUP_NAME_SIZE];
+	uint64_t created_wall_ns, finished_wall_ns, data_bytes, group_size;
+};
 
 /* A volume of the target. Only a few of its backups are kept in memory. */
 struct candidate {
 	struct backup_info first, last; /* complete ones, if it has any */
 	struct history history;
-	struct recent {
-		struct uuid id;
-		char name[BACKUP_NAME_SIZE];
-		uint64_t created_wall_ns, group_size;
-	} recent[RECENT_MAX]; /* undamaged, from the same origin as `last`; newest first */
-	bool is_unreadable, is_deleted, is_superseded;
+	char group[BACKUP_NAME_SIZE];	   /* the origin of its newest backup in a group; "": it has none */
+	struct choice recent[RECENT_MAX];  /* undamaged, from that origin; newest first */
+	const struct choice *run;	   /* the newest of those that the whole group has, or NULL */
+	const struct candidate *successor; /* it took this one's place; a deleted one only if no other did */
+	bool can_join_group;		   /* a backup in `recent` may be chosen */
+	bool is_unreadable, is_deleted;
 };
 
 struct plan {
@@ -30,10 +38,21 @@ struct plan {
 	struct backup_target *target;
 	struct candidate *volumes;
 	size_t count;
-	struct js *heirs, *problems;
+	struct js *heirs, *problems, *warnings;
 };
 
 /* ---- reading the target ---- */
+
+static struct choice choice_of(const struct backup_info *b, uint64_t group_size)
+{
+	struct choice choice = {.id = b->id,
+				.created_wall_ns = b->created_wall_ns,
+				.finished_wall_ns = b->finished_wall_ns,
+				.data_bytes = b->data_bytes,
+				.group_size = group_size};
+	memcpy(choice.name, b->name, sizeof(b->name));
+	return choice;
+}
 
 static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 {
@@ -53,11 +72,20 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 			v->last = *b;
 		v->first = *b;
 		if (recent_count == RECENT_MAX || b->damaged_bytes ||
-		    strcmp(b->schedule, v->last.schedule) != 0)
+		    (recent_count && strcmp(b->schedule, v->group) != 0))
 			continue;
 		backup_settings_read(b, &settings);
-		v->recent[recent_count] = (struct recent){b->id, "", b->created_wall_ns, settings.group_size};
-		memcpy(v->recent[recent_count++].name, b->name, sizeof(b->name));
+		if (!settings.group_size)
+			continue;
+		if (!recent_count) {
+			/* The backups of a schedule stay after it has stopped, and must not displace those of the years since. */
+			const uint64_t overdue_s =
+				u64_or(settings.overdue_s, b->created_wall_ns / NS_PER_S + PAUSED_RUN_S);
+			v->can_join_group = v->last.created_wall_ns / NS_PER_S <= overdue_s ||
+					    uuid_equal(&b->id, &v->last.id);
+			memcpy(v->group, b->schedule, sizeof(v->group));
+		}
+		v->recent[recent_count++] = choice_of(b, settings.group_size);
 	}
 	backup_list_free(&list);
 	history_read(&v->last, &v->history);
@@ -75,20 +103,70 @@ static int name_compare(const void *left, const void *right)
 	return order ? order : memcmp(&a->volume_id, &b->volume_id, sizeof(a->volume_id));
 }
 
+/* For a volume that shares its name with another. Both forms are short enough for a volume's name. */
+static const char *suffixed_name(const struct candidate *v, bool is_long, char out[BACKUP_NAME_SIZE])
+{
+	char id[UUID_TEXT_LEN + 1];
+	snprintf(out, BACKUP_NAME_SIZE, is_long ? "%.26s-%s" : "%.54s-%.8s", v->last.volume_name,
+		 uuid_format(&v->last.volume_id, id));
+	return out;
+}
+
+static bool is_suffixed_name(const struct candidate *v, const char *name)
+{
+	char own[BACKUP_NAME_SIZE];
+	return strcmp(name, suffixed_name(v, false, own)) == 0 ||
+	       strcmp(name, suffixed_name(v, true, own)) == 0;
+}
+
+/* Under its name, or one that a plan gave it. What was restored under any other may be in use beside it. */
 static int successor_seek(const struct plan *p, struct candidate *v, struct objects_why *why)
 {
-	struct backup_list line = {0};
 	int err = 0;
 	for (const struct candidate *other = p->volumes; !err && other < p->volumes + p->count; other++) {
-		if (!uuid_equal(&other->history.id, &v->history.id))
+		if (other == v || !uuid_equal(&other->history.id, &v->history.id))
 			continue;
-		err = backup_list_add(&line, &other->first, why);
-		if (!err)
-			err = backup_list_add(&line, &other->last, why);
+		const struct backup_info *ends[] = {&v->first, &v->last, &other->first, &other->last};
+		struct backup_list line = {0};
+		for (size_t i = 0; !err && i < ARRAY_COUNT(ends); i++) {
+			err = backup_list_add(&line, ends[i], why);
+			if (!err && is_suffixed_name(v, ends[i]->volume_name))
+				memcpy(line.backups[i].volume_name, v->last.volume_name, BACKUP_NAME_SIZE);
+		}
+		if (history_is_superseded(&line, &v->last.volume_id, v->last.volume_name) &&
+		    (!v->successor || v->successor->is_deleted))
+			v->successor = other;
+		backup_list_free(&line);
 	}
-	v->is_superseded = history_is_superseded(&line, &v->last.volume_id, v->last.volume_name);
-	backup_list_free(&line);
 	return err;
+}
+
+static bool is_in_group(const struct candidate *v, const struct candidate *member)
+{
+	return member->can_join_group && strcmp(member->group, v->group) == 0;
+}
+
+/* The newest backup that all volumes of its group have. NULL: no recent one is. */
+static const struct choice *common_run_find(const struct plan *p, const struct candidate *v)
+{
+	for (const struct choice *r = v->recent; r < v->recent + RECENT_MAX && r->group_size; r++) {
+		uint64_t count = 0;
+		for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
+			for (size_t i = 0; i < RECENT_MAX && is_in_group(v, other); i++)
+				count += strcmp(other->recent[i].name, r->name) == 0;
+		if (count >= r->group_size)
+			return r;
+	}
+	return NULL;
+}
+
+/* Do all volumes of that run get it? If the group's members have changed, some may have a later run in common. */
+static bool run_is_whole(const struct plan *p, const struct candidate *v)
+{
+	uint64_t count = 0;
+	for (const struct candidate *other = p->volumes; v->run && other < p->volumes + p->count; other++)
+		count += other->run && is_in_group(v, other) && strcmp(other->run->name, v->run->name) == 0;
+	return v->run && count >= v->run->group_size;
 }
 
 /* Takes `text`. */
@@ -114,9 +192,17 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 	backup_list_free(&list);
 	if (!err)
 		err = parallel_run(p->count, READ_WIDTH, candidate_read, p, why);
+	struct node *n = p->restores->node;
+	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++)
+		v->is_deleted |= history_volume_was_deleted(n, &v->last.volume_id);
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
-		v->is_deleted |= history_volume_was_deleted(p->restores->node, &v->last.volume_id);
 		err = successor_seek(p, v, why);
+		/* A volume that was replaced, or is still here, has left the instant of its group's backups. */
+		v->can_join_group &= !v->successor && !job_volume_exists(n, &v->last.volume_id);
+		fiber_yield();
+	}
+	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
+		v->run = v->can_join_group ? common_run_find(p, v) : NULL;
 		fiber_yield();
 	}
 	return err;
@@ -131,6 +217,15 @@ static struct js *step_end(struct js *step, const char *action, char *note)
 	js_set_text(step, "note", note ? note : "");
 	free(note);
 	return step;
+}
+
+/* As step_end, for a step whose data may not be what is expected. */
+static struct js *step_warn(const struct plan *p, struct js *step, const char *action, char *note)
+{
+	char *text = mem_printf("volume %s: %s", document_text(step, "name"), note);
+	js_push_text(p->warnings, text);
+	free(text);
+	return step_end(step, action, note);
 }
 
 static void backup_set(struct js *step, const struct uuid *id, const char *name, uint64_t created_wall_ns)
@@ -155,14 +250,17 @@ static bool is_incomplete(const struct volume_ref *v, struct node *n)
 	return (f && f->is_incomplete) || volume_complete_check(n, &v->id, v->name, "restore", &ignored) != 0;
 }
 
-/* An unfinished restore goes on with the backup that it began with. */
-static struct js *existing_plan(const struct plan *p, const struct uuid *id, bool is_heir, struct js *step)
+/* An unfinished restore goes on with the backup that it began with. `wanted` is what a new one would take. */
+static struct js *existing_plan(const struct plan *p, const struct candidate *original, const struct uuid *id,
+				const struct choice *wanted, struct js *step)
 {
 	char text[UUID_TEXT_LEN + 1];
 	struct node *n = p->restores->node;
 	struct node_why ignored;
 	struct volume_ref v;
+	struct history history;
 	struct job job;
+	const bool is_heir = !uuid_equal(id, &original->last.volume_id);
 	const bool is_known = volume_resolve(n, uuid_format(id, text), &v, &ignored) == 0;
 	const bool has_job = restore_job_find(p->restores, id, &job),
 		   is_restore = strcmp(job.kind, "restore") == 0;
@@ -170,10 +268,15 @@ static struct js *existing_plan(const struct plan *p, const struct uuid *id, boo
 				   (is_known ? is_incomplete(&v, n) : has_job);
 	if (is_known || is_restore)
 		js_set_text(step, "name", is_known ? v.name : job.subject);
-	if (is_unfinished && has_job) {
+	/* Ended jobs are not kept for ever. Without one, only the times tell. */
+	bool lacks_wanted = is_heir && history_of_volume(n, id, &history) &&
+			    wanted->finished_wall_ns / NS_PER_MS > history.since_ms;
+	if (is_heir && ((is_restore && (is_unfinished || job.state == JOB_DONE)) ||
+			strcmp(job.kind, "instant-restore") == 0)) {
 		const struct incarnation backup = restore_job_backup(&job);
 		const char *at = strchr(document_text(job.spec, "backup"), '@');
 		backup_set(step, &backup.id, at ? at + 1 : "", backup.created_wall_ns);
+		lacks_wanted = !uuid_equal(&backup.id, &wanted->id);
 	}
 	const bool is_standby = strcmp(job.kind, "standby") == 0 && job.state != JOB_DONE;
 	job_clear(&job);
@@ -181,56 +284,118 @@ static struct js *existing_plan(const struct plan *p, const struct uuid *id, boo
 	if (is_heir && is_standby)
 		return step_end(step, "blocked",
 				mem_strdup("it has a standby here: use 'oxbow volume promote'"));
-	return step_end(step, is_unfinished ? "resume" : "exists", NULL);
+	const char *action = is_unfinished ? "resume" : "exists";
+	if (!lacks_wanted || original->is_deleted)
+		return step_end(step, action, NULL);
+	return step_warn(
+		p, step, action,
+		mem_printf("it was not restored from backup %s of %s; to get that one instead, delete "
+			   "the volume and repeat the command",
+			   wanted->name, js_time_format(wanted->created_wall_ns, (char[JS_TIME_MAX]){0})));
 }
 
-/* The newest backup that all volumes of its group have. NULL: no recent one is. */
-static const struct recent *whole_group_find(const struct plan *p, const struct candidate *v)
+static bool is_current(const struct candidate *v)
 {
-	for (const struct recent *r = v->recent; r < v->recent + RECENT_MAX && r->group_size; r++) {
-		uint64_t count = 0;
-		for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
-			for (size_t i = 0;
-			     i < RECENT_MAX && strcmp(other->last.schedule, v->last.schedule) == 0; i++)
-				count += strcmp(other->recent[i].name, r->name) == 0;
-		if (count >= r->group_size)
-			return r;
-	}
-	return NULL;
+	return v->last.is_complete && !v->is_deleted && !v->successor;
 }
 
+/* Also one that lives on under a suffix, so that this one gets the name that the previous plan gave it. */
 static bool has_namesake(const struct plan *p, const struct candidate *v)
 {
-	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
-		if (other != v && other->last.is_complete && !other->is_deleted && !other->is_superseded &&
-		    strcmp(other->last.volume_name, v->last.volume_name) == 0)
+	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++) {
+		const struct candidate *heir = other->successor;
+		if (other != v && strcmp(other->last.volume_name, v->last.volume_name) == 0 &&
+		    (heir ? !heir->is_deleted && is_suffixed_name(other, heir->last.volume_name)
+			  : is_current(other)))
 			return true;
+	}
 	return false;
+}
+
+/* With the start of its id, or all of it if another step may have that name. */
+static const char *unique_name(const struct plan *p, const struct candidate *v, char out[BACKUP_NAME_SIZE])
+{
+	char name[BACKUP_NAME_SIZE];
+	suffixed_name(v, false, out);
+	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
+		if (other != v && is_current(other) &&
+		    (strcmp(other->last.volume_name, out) == 0 ||
+		     strcmp(suffixed_name(other, false, name), out) == 0))
+			return suffixed_name(v, true, out);
+	return out;
+}
+
+static const char *separator(const struct text *note)
+{
+	return note->len_bytes ? "; " : "";
+}
+
+/* For a volume that is to be restored: each reason why its data, or its name, may not be the expected one. */
+static struct js *restore_explain(const struct plan *p, const struct candidate *v,
+				  const struct choice *chosen, bool is_ambiguous, struct js *step)
+{
+	const struct candidate *relative = NULL, *replaced = NULL;
+	struct text note = {0};
+	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++) {
+		if (other == v || other->is_deleted || !uuid_equal(&other->history.id, &v->history.id))
+			continue;
+		if (is_current(other))
+			relative = other;
+		else if (other->successor == v)
+			replaced = other;
+	}
+	if (!uuid_equal(&chosen->id, &v->last.id))
+		text_printf(&note, "its later backup %s is passed over, so that its group is of one instant",
+			    v->last.name);
+	else if (!chosen->group_size && v->recent[0].group_size > 1)
+		text_add(&note, "its group cannot be restored as of one recent instant, so their data may be "
+				"of different times");
+	if (is_ambiguous)
+		text_printf(&note, "%sseveral volumes were named %s", separator(&note), v->last.volume_name);
+	else if (relative)
+		text_printf(&note, "%sit and %s stem from one volume, so one of them may be outdated",
+			    separator(&note), relative->last.volume_name);
+	if (note.len_bytes)
+		return step_warn(p, step, "restore", note.data);
+	return step_end(
+		step, "restore",
+		replaced ? mem_printf("it replaces the earlier volume %s",
+				      uuid_format(&replaced->last.volume_id, (char[UUID_TEXT_LEN + 1]){0}))
+			 : NULL);
 }
 
 static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 {
 	char id[UUID_TEXT_LEN + 1], name[BACKUP_NAME_SIZE];
 	const struct backup_info *b = &v->last;
+	const struct choice chosen =
+		v->recent[0].group_size > 1 && run_is_whole(p, v) ? *v->run : choice_of(b, 0);
 	struct node *n = p->restores->node;
 	struct backup_settings settings;
 	struct js *step = js_object();
 	backup_settings_read(b, &settings);
 	js_set_text(step, "name", b->volume_name);
 	js_set_text(step, "original_id", uuid_format(&b->volume_id, id));
-	js_set_u64(step, "data_bytes", b->data_bytes);
+	js_set_u64(step, "data_bytes", chosen.data_bytes);
 	js_set_u64(step, "replicas", settings.wish.replicas);
-	backup_set(step, &b->id, b->name, b->created_wall_ns);
+	backup_set(step, &chosen.id, chosen.name, chosen.created_wall_ns);
 
 	const struct uuid here = volume_here(p, &b->volume_id);
 	if (!uuid_is_nil(&here))
-		return existing_plan(p, &here, !uuid_equal(&here, &b->volume_id), step);
+		return existing_plan(p, v, &here, &chosen, step);
 	if (v->is_deleted)
 		return step_end(step, "skip", mem_strdup("it was deleted"));
 	if (*b->claim)
 		return step_end(
 			step, "skip",
 			mem_printf("claim %s is restored by the chart value restore.fromTarget", b->claim));
+	/* An undelete only removes a mark, so it leaves the same objects as a restore in another cluster and a deletion there. */
+	if (v->successor)
+		return step_warn(
+			p, step, "skip",
+			mem_printf("the volume that replaced it was deleted; if this one was undeleted "
+				   "or is still wanted, run 'oxbow backup restore %s %s'",
+				   id, b->volume_name));
 	const char *fault = v->is_unreadable || b->is_log_damaged ? "its records in the target are damaged"
 			    : !b->is_complete			  ? "it has no complete backup"
 			    : b->damaged_bytes			  ? "its latest backup is damaged"
@@ -240,9 +405,8 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 
 	/* Nothing says which of them an application expects under that name. */
 	const bool is_ambiguous = has_namesake(p, v);
-	snprintf(name, sizeof(name), "%.54s-%.8s", b->volume_name, id);
 	if (is_ambiguous)
-		js_set_text(step, "name", name);
+		js_set_text(step, "name", unique_name(p, v, name));
 	struct volume_ref holder;
 	struct node_why ignored;
 	if (volume_resolve(n, document_text(step, "name"), &holder, &ignored) == 0 &&
@@ -250,21 +414,7 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 		return step_end(
 			step, "blocked",
 			mem_printf("another volume has its name; run 'oxbow backup restore %s NEW'", id));
-
-	struct text note = {0};
-	const struct recent *whole = whole_group_find(p, v);
-	if (whole)
-		backup_set(step, &whole->id, whole->name, whole->created_wall_ns);
-	if (settings.group_size && whole != v->recent)
-		text_add(
-			&note,
-			whole ? "its latest backup is passed over, because not all of its group have that one"
-			      : "its group has no recent backup in common, so their data may be of different "
-				"times");
-	if (is_ambiguous)
-		text_printf(&note, "%sseveral volumes were named %s", note.len_bytes ? "; " : "",
-			    b->volume_name);
-	return step_end(step, "restore", note.data);
+	return restore_explain(p, v, &chosen, is_ambiguous, step);
 }
 
 /* ---- schedules ---- */
@@ -361,6 +511,7 @@ int restore_plan(struct restores *r, const char *target, struct js **out, struct
 	if (err)
 		return err;
 	p.problems = js_array();
+	p.warnings = js_array();
 	err = candidates_read(&p, &cause);
 	if (err) {
 		err = why_set(why, err == OXE_DIFFERS ? OXE_NOTREADY : err, "target %s: %.400s",
@@ -369,8 +520,9 @@ int restore_plan(struct restores *r, const char *target, struct js **out, struct
 		struct js *volumes = js_array();
 		p.heirs = history_heirs(r->node);
 		for (size_t i = 0; i < p.count; i++) {
-			if (!p.volumes[i].is_superseded)
-				js_push(volumes, volume_plan(&p, &p.volumes[i]));
+			const struct candidate *v = &p.volumes[i];
+			if (!v->successor || (v->successor->is_deleted && !v->is_deleted))
+				js_push(volumes, volume_plan(&p, v));
 			fiber_yield();
 		}
 		*out = js_object();
@@ -378,7 +530,9 @@ int restore_plan(struct restores *r, const char *target, struct js **out, struct
 		js_set(*out, "volumes", volumes);
 		js_set(*out, "schedules", schedules_plan(&p));
 		js_set_also(*out, "problems", p.problems);
+		js_set_also(*out, "warnings", p.warnings);
 	}
+	js_free(p.warnings);
 	js_free(p.problems);
 	js_free(p.heirs);
 	free(p.volumes);
