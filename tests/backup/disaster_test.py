@@ -42,6 +42,15 @@ def delete(node, disk, folder):
     wait_until(pathlib.Path(folder, "names", f"{disk.id}.deleted").exists, "the deletion in the target", 60, 0.1)
 
 
+def pool_lose(node):
+    """The disk of a site's pool p dies, with a volume's only replica. Its pool q stays."""
+    node.kill()
+    pathlib.Path(node.folder).with_name("pool").unlink()
+    node.process = node.spawn()
+    wait_until(lambda: not node.is_ready() and "it waits for pool p" in str(node.why_not_ready), "an unavailable volume", 60, 0.1)
+    wait_until(lambda: node.oxbow("pool", "show", "q")["state"] == "open", "the other pool", 60, 0.1)
+
+
 def a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_deleted():
     with site() as old, site() as new, site() as third:
         location = (old.folder, "--passphrase-file", file_with(old, "passphrase", PASSPHRASE))
@@ -219,6 +228,21 @@ def a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss():
         expect(planned(third, member="backup") == wanted, f"{planned(third, member='backup')}")
 
 
+def a_volume_that_was_deleted_without_a_reachable_replica_counts_as_lost():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        lost = Disk(node, "lost", MIB, replicas=1).scatter(2)
+        lost.back_up("one")
+        clusters.pools_make(node, 64 * MIB, ("q",))
+        junk = Disk(node, "junk", MIB, copies="q")
+        junk.back_up("one")
+        pool_lose(node)
+        node.oxbow("volume", "delete", "lost", "--yes")
+        delete(node, junk, node.folder)
+        expect(planned(node) == {"lost": "restore", "junk": "skip"}, f"{planned(node)}")
+        expect(not pathlib.Path(node.folder, "names", f"{lost.id}.deleted").exists(), "a later cluster would skip it")
+
+
 def a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup():
     with site() as real, site() as spare:
         real.oxbow("target", "add", "t", real.folder)
@@ -346,6 +370,7 @@ TESTS = (
     a_volume_whose_replacement_was_deleted_is_not_left_out_in_silence,
     a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_says_so,
     a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss,
+    a_volume_that_was_deleted_without_a_reachable_replica_counts_as_lost,
     a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup,
     status_fails_until_what_the_metastore_had_is_back_or_given_up,
     one_command_salvages_what_two_lost_nodes_leave,

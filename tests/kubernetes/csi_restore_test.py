@@ -15,9 +15,11 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup import longhorn_fixture  # noqa: E402
 from backup.backup_site import Disk, exported, refused  # noqa: E402
+from backup.disaster_test import pool_lose  # noqa: E402
 from backup.s3_server import FaultyProxy, s3_running  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes.csi_backup_test import SIZE, content, filled, lone_driver, pairs, restored  # noqa: E402
@@ -166,6 +168,18 @@ def an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted():
             data = it.back_up("shop/db")
         with cluster(folder, ON) as it:
             expect(it.claim("shop/db") == data, "the doubt outlasts the choice")
+
+
+def a_claim_that_was_deleted_without_a_reachable_replica_comes_back():
+    with harness.scratch_dir() as folder, cluster(folder) as it:
+        it.claim("shop/db")
+        data, volume_id = it.back_up("shop/db"), it.id_of("shop/db")
+        clusters.pools_make(it.node, 64 * MIB, ("q",))
+        pool_lose(it.node)
+        it.driver_restart(ON)
+        it.node.oxbow("volume", "delete", volume_id, "--yes")
+        it.node.oxbow("pool", "export", "p")
+        expect(it.claim("shop/db") == data, "it is empty")
 
 
 def a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation():
@@ -416,6 +430,7 @@ TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
     a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
     an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted,
+    a_claim_that_was_deleted_without_a_reachable_replica_comes_back,
     a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation,
     a_claim_waits_while_its_target_is_missing_empty_or_damaged,
     a_gap_in_the_index_of_names_hides_no_backup,

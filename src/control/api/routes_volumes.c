@@ -285,6 +285,8 @@ int volume_delete_call(struct call *c)
 	if (!err)
 		err = backed_up_volume_refuse(c, param(c, 0));
 	if (!err)
+		err = history_note_deletion(n, param(c, 0), &c->why);
+	if (!err)
 		restore_delete_prepare(c->api->restores, param(c, 0));
 	return result_none(c, err ? err : node_volume_dispose(n, param(c, 0), &how, &c->why));
 }

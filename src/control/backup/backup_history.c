@@ -59,7 +59,7 @@ static bool is_witness(const struct node *n, const struct js *record)
 bool history_volume_was_deleted(struct node *n, const struct uuid *volume_id)
 {
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
-	return d && !exists(n, volume_of(d)) &&
+	return d && js_is_array(js_get(d->value, "targets")) && !exists(n, volume_of(d)) &&
 	       (document_u64(d->value, "deleted_wall_ns") || !*document_text(d->value, "pool") ||
 		is_witness(n, d->value));
 }
@@ -239,6 +239,32 @@ int history_note_backup(struct node *n, const char *target, const struct backup_
 	return record_store(n, &backup->volume_id, record, why);
 }
 
+static bool has_reachable_replica(const struct node *n, const struct fact_view *view)
+{
+	for (uint32_t i = 0; i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(node_facts(n), &view->pools[i]);
+		if (view->roles[i] == VIEW_MEMBER && pool && pool_is_served(n, pool))
+			return true;
+	}
+	return false;
+}
+
+int history_note_deletion(struct node *n, const char *volume_ref, struct node_why *why)
+{
+	struct volume_ref v;
+	struct node_why ignored;
+	if (!node_facts(n) || volume_resolve(n, volume_ref, &v, &ignored) != 0 || !record_of(n, &v.id))
+		return 0;
+	const struct fact_view *view = facts_view(node_facts(n), &v.id);
+	if (!view || !is_live(facts_volume(node_facts(n), &v.id)) || has_reachable_replica(n, view))
+		return 0;
+	/* Without these two, the record goes with the volume and tells no target. If the deletion fails, the next backup sets them again. */
+	struct js *record = record_edit(n, &v.id);
+	js_set(record, "targets", js_null());
+	js_set(record, "claim", js_null());
+	return record_store(n, &v.id, record, why);
+}
+
 /* ---- upkeep ---- */
 
 enum step {
@@ -282,7 +308,7 @@ static enum step step_of(struct node *n, const struct document *d, const struct 
 	const char *claim = document_text(d->value, "claim");
 	const struct uuid pool_id = document_uuid(d->value, "pool");
 	const bool has_lost_pool = !uuid_is_nil(&pool_id) && !facts_pool(node_facts(n), &pool_id);
-	if (!*claim && (!js_get(d->value, "targets") || has_lost_pool)) {
+	if (!*claim && (!js_is_array(js_get(d->value, "targets")) || has_lost_pool)) {
 		bool is_gone;
 		const struct uuid last_node_id = document_uuid(d->value, "node");
 		const struct uuid place = job_place_of(n, volume, &last_node_id, &is_gone);

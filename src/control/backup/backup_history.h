@@ -34,6 +34,8 @@ OX_CHECKED int history_note_claim(struct node *n, const char *volume_ref, const 
 /* Before a backup is sent. */
 OX_CHECKED int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
 				   struct node_why *why);
+/* Before a volume is deleted. One without a reachable in-sync replica counts as lost instead, so its backups are still wanted. */
+OX_CHECKED int history_note_deletion(struct node *n, const char *volume_ref, struct node_why *why);
 
 /* ---- these do not suspend ---- */
 
