@@ -170,6 +170,23 @@ def an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted():
             expect(it.claim("shop/db") == data, "the doubt outlasts the choice")
 
 
+def an_undeleted_volume_leaves_its_claim_to_the_volume_that_has_it_now():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.node.oxbow("cluster", "set", "--trash-for", "1d")
+            it.claim("shop/db")
+            it.back_up("shop/db")
+            it.delete("shop/db")
+            it.claim("shop/db")
+            data = it.back_up("shop/db")
+            it.node.oxbow("volume", "undelete", "shop/db", "db-old")
+            expect(it.node.oxbow("volume", "show", "shop/db")["id"] == it.id_of("shop/db"), "the claim names another volume")
+            it.node.oxbow("backup", "create", "db-old", "later", "--wait")
+            deletions_wait(folder, 0)
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == data, "not the backup of the volume that had the claim")
+
+
 def a_claim_that_was_deleted_without_a_reachable_replica_comes_back():
     with harness.scratch_dir() as folder, cluster(folder) as it:
         it.claim("shop/db")
@@ -430,6 +447,7 @@ TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
     a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
     an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted,
+    an_undeleted_volume_leaves_its_claim_to_the_volume_that_has_it_now,
     a_claim_that_was_deleted_without_a_reachable_replica_comes_back,
     a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation,
     a_claim_waits_while_its_target_is_missing_empty_or_damaged,

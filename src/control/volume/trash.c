@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #define CSI_UNFINISHED_PREFIX "csi-creating-" /* control/csi/csi.h */
+#define CSI_DELETED_PREFIX    "csi-deleted-"
 
 struct disposal trash_disposal(struct node *n)
 {
@@ -347,6 +348,16 @@ static void view_renew(struct undeletion *u)
 	view->epoch++;
 }
 
+static bool claim_is_taken(const struct facts *facts, const char *claim)
+{
+	const struct fact_volume *f;
+	list_for_each (f, &facts->volumes, link)
+		if (strcmp(f->claim, claim) == 0 && f->state != FACT_DELETING &&
+		    strncmp(f->name, CSI_DELETED_PREFIX, strlen(CSI_DELETED_PREFIX)) != 0)
+			return true;
+	return false;
+}
+
 /* One transaction, so that a volume that admits only some hosts is never there for all. */
 static int replicated_undelete(struct undeletion *u, struct node_why *why)
 {
@@ -363,7 +374,7 @@ static int replicated_undelete(struct undeletion *u, struct node_why *why)
 	if (!view_count(&u->kept.view, VIEW_MEMBER))
 		return why_set(why, OXE_NOTREADY, "no pool that has \"%s\" in its trash is ready", u->name);
 	const struct uuid old_id = document_uuid(u->entry.note, "volume");
-	if (!uuid_equal(&old_id, &u->id))
+	if (!uuid_equal(&old_id, &u->id) || claim_is_taken(&n->meta->facts, f->claim))
 		f->claim[0] = '\0';
 	snprintf(f->name, sizeof(f->name), "%s", u->name);
 	f->id = u->id;
