@@ -15,9 +15,11 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup import longhorn_fixture  # noqa: E402
 from backup.backup_site import Disk, exported, refused  # noqa: E402
+from backup.disaster_test import pool_lose  # noqa: E402
 from backup.s3_server import FaultyProxy, s3_running  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 from kubernetes.csi_backup_test import SIZE, content, filled, lone_driver, pairs, restored  # noqa: E402
@@ -145,6 +147,56 @@ def a_claim_comes_back_from_the_trash_and_a_protected_one_stays():
         it.delete("shop/web")
         it.node.oxbow("volume", "undelete", "shop/web", "web")
         it.node.qemu_io("web", "read -P 7 0 4k")
+
+
+def an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.node.oxbow("cluster", "set", "--trash-for", "1d")
+            made = []
+            for count in (1, 2):
+                it.claim("shop/db")
+                made.append((it.volumes["shop/db"], it.id_of("shop/db"), it.back_up("shop/db")))
+                it.delete("shop/db")
+                deletions_wait(folder, count)
+            name, volume_id, data = made[0]
+            it.node.oxbow("volume", "undelete", name)
+            deletions_wait(folder, 1)
+        with cluster(folder, ON) as it:
+            it.expect_pending("shop/db", name)
+            expect(it.claim("shop/db", source=f"backup://t/{volume_id}@b") == data, "by hand")
+            data = it.back_up("shop/db")
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == data, "the doubt outlasts the choice")
+
+
+def an_undeleted_volume_leaves_its_claim_to_the_volume_that_has_it_now():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.node.oxbow("cluster", "set", "--trash-for", "1d")
+            it.claim("shop/db")
+            it.back_up("shop/db")
+            it.delete("shop/db")
+            it.claim("shop/db")
+            data = it.back_up("shop/db")
+            it.node.oxbow("volume", "undelete", "shop/db", "db-old")
+            expect(it.node.oxbow("volume", "show", "shop/db")["id"] == it.id_of("shop/db"), "the claim names another volume")
+            it.node.oxbow("backup", "create", "db-old", "later", "--wait")
+            deletions_wait(folder, 0)
+        with cluster(folder, ON) as it:
+            expect(it.claim("shop/db") == data, "not the backup of the volume that had the claim")
+
+
+def a_claim_that_was_deleted_without_a_reachable_replica_comes_back():
+    with harness.scratch_dir() as folder, cluster(folder) as it:
+        it.claim("shop/db")
+        data, volume_id = it.back_up("shop/db"), it.id_of("shop/db")
+        clusters.pools_make(it.node, 64 * MIB, ("q",))
+        pool_lose(it.node)
+        it.driver_restart(ON)
+        it.node.oxbow("volume", "delete", volume_id, "--yes")
+        it.node.oxbow("pool", "export", "p")
+        expect(it.claim("shop/db") == data, "it is empty")
 
 
 def a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation():
@@ -394,6 +446,9 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
 TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
     a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
+    an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted,
+    an_undeleted_volume_leaves_its_claim_to_the_volume_that_has_it_now,
+    a_claim_that_was_deleted_without_a_reachable_replica_comes_back,
     a_class_that_protects_its_volumes_can_repeat_an_interrupted_creation,
     a_claim_waits_while_its_target_is_missing_empty_or_damaged,
     a_gap_in_the_index_of_names_hides_no_backup,
