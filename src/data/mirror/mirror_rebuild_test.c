@@ -1,4 +1,5 @@
 /* mirror_rebuild_test.c: scrubs and rebuilds, also in full or damaged pools. */
+#include "data/mirror/mirror_skip.h"
 #include "doubles/mirror_world.h"
 
 /* ---- members compared ------------------------------------------------------------------------------------------------------- */
@@ -487,6 +488,17 @@ TEST(filling_gets_on_beside_clients_also_where_everything_takes_long)
 {
 	uint64_t at_once_ns = rebuild_under_load_ns(false, true);
 	CHECK(rebuild_under_load_ns(true, true) < at_once_ns * 3 / 2);
+}
+
+MIRROR_TEST(3, a_rebuild_passes_over_holes_although_a_further_member_lacks_the_layer)
+{
+	const struct skip_side sides[] = {{w->m->copies[0]}, {w->m->copies[1]}, {w->m->copies[2]}};
+	writes(w, MiB, BLOCK, 1);
+	w->places[2].answer[EXTENTS] = OXE_NOENT;
+	CHECK_EQ(mirror_skip(&(struct skip){.end_bytes = VOLUME_BYTES, .minds_surplus = true}, sides, 3, 0),
+		 MiB);
+	/* A scrub or a resync compares with every member. */
+	CHECK_EQ(mirror_skip(&(struct skip){.end_bytes = VOLUME_BYTES}, sides, 3, 0), 0);
 }
 
 /* ---- a copy whose own metadata is damaged -------------------------------------------------------------------------------------- */

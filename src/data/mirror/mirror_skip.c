@@ -60,7 +60,9 @@ static uint64_t common_end(struct skip *s, const struct skip_side *sides, uint32
 	for (uint32_t i = 0; i < count && end_bytes > offset_bytes; i++) {
 		struct answer *a = i ? &other : &first;
 		extents_ask(s, &sides[i], offset_bytes, end_bytes, a);
-		holes_end_bytes = u64_min(holes_end_bytes, untouched_end(a, false, offset_bytes));
+		/* A rebuild's further sides matter only where its source has data (window_touched), and may lack the layer. */
+		if (i < 2 || !s->minds_surplus)
+			holes_end_bytes = u64_min(holes_end_bytes, untouched_end(a, false, offset_bytes));
 		same_end_bytes = u64_min(same_end_bytes, untouched_end(a, s->since_id, offset_bytes));
 		if (i && s->minds_surplus)
 			same_end_bytes = surplus_begin(&first, &other, offset_bytes, same_end_bytes);
