@@ -352,12 +352,12 @@ struct mirror {
 	struct replica_regions unsettled;
 	uint8_t *settle_from;
 	struct {
-		uint32_t first;	       /* the region that is taken next, */
-		bool first_is_awaited; /* if somebody waits for one */
-		uint32_t region;       /* that is being compared, */
-		bool is_marked_again;  /* and whether that has to begin anew */
-		uint32_t waiters;      /* requests that need more than a window of it */
-		uint64_t advanced_ns;  /* when it last took a prompt step while something waited for it */
+		uint32_t first;		       /* the region that is taken next, */
+		bool first_is_awaited;	       /* if somebody waits for one */
+		uint32_t region, region_count; /* that are being compared, */
+		bool is_marked_again;	       /* and whether that has to begin anew */
+		uint32_t waiters;	       /* requests that need more than a window of it */
+		uint64_t advanced_ns; /* when it last took a prompt step while something waited for it */
 		uint64_t
 			slow_ns; /* that awaited steps took which were not prompt, less the time of later prompt ones */
 		uint64_t excused_ns;	   /* waits until then were back-pressure */
@@ -1084,6 +1084,8 @@ void mirror_unsettled_narrow(struct mirror *m, const struct replica_regions *exe
 			     const struct replica_regions *narrowed);
 /* The region to compare next. There must be one. It is removed if it was not marked again meanwhile. */
 uint32_t mirror_unsettled_take(struct mirror *m);
+/* The same for several regions that follow one another. */
+void mirror_unsettled_take_run(struct mirror *m, uint32_t first, uint32_t count);
 void mirror_unsettled_remove(struct mirror *m, uint32_t region);
 /* After a revert, when all heads are empty. */
 void mirror_unsettled_clear(struct mirror *m);

@@ -7,8 +7,9 @@
 #include "data/mirror/mirror_repair.h"
 #include "data/mirror/mirror_skip.h"
 
-#define PROMPT_NS      (500 * NS_PER_MS) /* for a window: the least speed that is back-pressure, and no stall */
-#define SHOWN_AFTER_NS NS_PER_S
+#define PROMPT_NS	  (500 * NS_PER_MS) /* for a window: the least speed that is back-pressure, and no stall */
+#define SHOWN_AFTER_NS	  NS_PER_S
+#define EMPTY_REGIONS_MAX 64u /* in one step, for which writes to them wait */
 
 static bool is_awaited(const struct mirror *m)
 {
@@ -118,6 +119,46 @@ static uint64_t step_take(struct mirror *m, struct skip *skip, uint64_t offset_b
 	return end_bytes - offset_bytes;
 }
 
+static void region_end(struct mirror *m, uint32_t region, uint16_t sessions_ended)
+{
+	mirror_unsettled_remove(m, region);
+	m->resync.done_regions++;
+	mirror_recent_gap(m);
+	mirror_lists_written(m);
+	if (regions_empty(&m->unsettled))
+		mirror_narrowing_end(m);
+	if (sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m)))
+		mirror_doubts_region_read(m, region);
+}
+
+/* All regions of a thin volume can be unsettled. Those from `first` on that no member stores anything in cost one step together. */
+static void empty_regions_settle(struct mirror *m, uint32_t first)
+{
+	const unsigned shift = replica_region_shift(m->size_bytes);
+	const uint64_t begin_bytes = (uint64_t)first << shift, region_bytes = (uint64_t)1 << shift;
+	const uint64_t lacks_seen = m->lacks_seen, size_bytes = m->size_bytes;
+	const uint16_t sessions_ended = m->sessions_ended;
+	struct skip skip = {.end_bytes = begin_bytes};
+	uint32_t count = 0;
+	for (; count < EMPTY_REGIONS_MAX && skip.end_bytes + region_bytes <= size_bytes; count++) {
+		const struct recent_extent next =
+			mirror_unsettled_next(m, skip.end_bytes, skip.end_bytes + region_bytes);
+		if (next.end_bytes - next.begin_bytes < region_bytes)
+			break;
+		skip.end_bytes += region_bytes;
+	}
+	if (count < 2)
+		return;
+	mirror_unsettled_take_run(m, first, count);
+	const uint64_t empty_count = windows_skip(m, &skip, begin_bytes) >> shift;
+	assert(empty_count <= count);
+	if (mirror_over(m) || m->resync.is_marked_again || m->lacks_seen != lacks_seen ||
+	    m->size_bytes != size_bytes)
+		return;
+	for (uint32_t i = 0; i < empty_count; i++)
+		region_end(m, first + i, sessions_ended);
+}
+
 static void region_settle(struct mirror *m, uint32_t region)
 {
 	const unsigned shift = replica_region_shift(m->size_bytes);
@@ -125,6 +166,7 @@ static void region_settle(struct mirror *m, uint32_t region)
 	const uint16_t sessions_ended = m->sessions_ended;
 	struct skip skip = {.end_bytes = u64_min(begin_bytes + ((uint64_t)1 << shift), m->size_bytes)};
 	bool is_valid = true;
+	uint64_t step_bytes = 0;
 	for (uint64_t at = begin_bytes, end_bytes = skip.end_bytes; is_valid && at < end_bytes;) {
 		if (m->lists.is_on) {
 			const struct recent_extent next = mirror_unsettled_next(m, at, end_bytes);
@@ -139,21 +181,18 @@ static void region_settle(struct mirror *m, uint32_t region)
 			skip.end_bytes = end_bytes;
 		}
 		m->resync.region_done_bytes = at - begin_bytes;
-		at += step_take(m, &skip, at);
+		step_bytes = step_take(m, &skip, at);
+		at += step_bytes;
 		/* Else windows that were equal already may differ again. */
 		is_valid = !mirror_over(m) && !m->resync.is_marked_again && m->lacks_seen == lacks_seen;
 	}
 	m->resync.region_done_bytes = 0;
 	if (!is_valid)
 		return;
-	mirror_unsettled_remove(m, region);
-	m->resync.done_regions++;
-	mirror_recent_gap(m);
-	mirror_lists_written(m);
-	if (regions_empty(&m->unsettled))
-		mirror_narrowing_end(m);
-	if (sessions_ended == m->sessions_ended && !copies_at_most_one(mirror_copies_in_view(m)))
-		mirror_doubts_region_read(m, region);
+	region_end(m, region, sessions_ended);
+	/* Only a hole is passed in one step, and holes come in runs. */
+	if (step_bytes >> shift && !m->resync.first_is_awaited)
+		empty_regions_settle(m, region + 1);
 }
 
 static void owed_settle(struct mirror *m)

@@ -17,7 +17,8 @@ static void region_mark(struct mirror *m, uint32_t region, const struct copy *fr
 {
 	regions_add(&m->unsettled, region);
 	mirror_narrowing_exempt(m, region);
-	m->resync.is_marked_again |= region == m->resync.region;
+	m->resync.is_marked_again |=
+		region >= m->resync.region && region - m->resync.region < m->resync.region_count;
 	if (!m->settle_from && from)
 		m->settle_from = mem_zalloc(REPLICA_REGIONS);
 	if (m->settle_from)
@@ -91,12 +92,19 @@ void mirror_unsettled_narrow(struct mirror *m, const struct replica_regions *exe
 	mirror_comparisons_void(m);
 }
 
+void mirror_unsettled_take_run(struct mirror *m, uint32_t first, uint32_t count)
+{
+	assert(count > 0 && first + count <= REPLICA_REGIONS);
+	m->resync.region = first;
+	m->resync.region_count = count;
+	m->resync.is_marked_again = false;
+}
+
 uint32_t mirror_unsettled_take(struct mirror *m)
 {
 	const bool is_awaited = m->resync.first_is_awaited && regions_has(&m->unsettled, m->resync.first);
-	m->resync.region = is_awaited ? m->resync.first : regions_next(&m->unsettled, 0);
-	m->resync.first_is_awaited = m->resync.is_marked_again = false;
-	assert(m->resync.region < REPLICA_REGIONS);
+	mirror_unsettled_take_run(m, is_awaited ? m->resync.first : regions_next(&m->unsettled, 0), 1);
+	m->resync.first_is_awaited = false;
 	return m->resync.region;
 }
 
