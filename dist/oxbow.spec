@@ -168,3 +168,16 @@ fi || :
 %{_bindir}/oxbow-sim
 %{_mandir}/man1/oxbow-bench.1*
 %{_mandir}/man1/oxbow-sim.1*
+
+%changelog
+* Mon Jan 04 2027 Oxbow developers <oxbow@packages.invalid> - 0.4.0-1
+- Fixes faults by which 0.3.0 and earlier releases could lose flushed data.
+  Upgrade soon, one node at a time, and read the release notes first.
+- New clusters get pool format 4, which never overwrites a live block, safe
+  defaults for replicas, and a trash. Upgraded clusters keep their format and
+  their defaults.
+- Volumes serve while they recover, and rebuilds and scrubs resume.
+- Notifications, a kubectl plugin, restores of single files, and attaching
+  through the kernel's NBD driver.
+- oxbow-client starts the new service oxbow-paths, and adds a filter to
+  /etc/lvm/lvmlocal.conf. oxbowd gains CAP_SYS_RAWIO, for smartctl.
