@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image debtest rpmtest install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -244,6 +244,10 @@ image:              ## build the container image build/image/oxbow.tar, without 
 	@case "$$(dpkg --print-architecture) $(ARCH)" in amd64*arm64*) scripts/deps arm64 image-arm64 && OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/arm64 --programs ;; esac
 	@ARCH=$(ARCH) scripts/image $(IMAGE)
 
+release:            ## build, sign and publish this commit; RELEASE_KEY, RELEASE_REGISTRY, RELEASE_SITE: see docs/internals/releasing.md
+	@scripts/deps release image
+	@scripts/release
+
 debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; follow the install page on four machines; needs root
 	@scripts/deps test debtest
 	@scripts/build release
@@ -255,6 +259,13 @@ rpmtest: rpm        ## install, upgrade and remove the RPM packages in a clean D
 	@scripts/deps test debtest
 	@scripts/build release
 	@tests/daemon/rpm_test.py
+
+releasetest:        ## release the last commit to loopback with a throw-away key, and install its packages, image and chart; needs root
+	@scripts/deps release image releasetest debtest
+	@tests/daemon/release_test.py
+
+workflows:          ## check the workflows of the hosted CI with actionlint
+	@scripts/tool actionlint
 
 install: build      ## install the programs, man pages, bash completion and systemd units (DESTDIR, PREFIX)
 	@meson configure build/release $(if $(PREFIX),--prefix $(PREFIX)) >/dev/null
