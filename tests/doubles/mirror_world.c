@@ -738,21 +738,6 @@ void comes_back(struct world *w, uint32_t index)
 	waits_for(w, all_are_members);
 }
 
-/* Which may have more copies than this engine knows, or others. */
-MIRROR_TEST(1, an_engine_that_finds_anothers_view_is_over_and_still_tells_of_its_own_copies)
-{
-	struct mirror_status status;
-	w->view.engine_id = an_id(99);
-	w->view.epoch++;
-	w->view.replicas[w->view.replica_count++] =
-		(struct view_replica){.pool_id = w->places[1].pool_id, .role = VIEW_ABSENT};
-	w->revision++;
-	CHECK_ERR(mirror_copy_add(w->m, &w->places[2].pool_id), OXE_FENCED);
-	mirror_status(w->m, &status);
-	CHECK(status.was_fenced && status.copy_count == 1);
-	fiber_sleep(NS_PER_S);
-}
-
 void write_alone(void *arg)
 {
 	struct world *w = arg;

@@ -140,6 +140,21 @@ MIRROR_TEST(2, a_copy_that_may_or_may_not_have_a_write_is_asked_until_it_has_it)
 	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
 }
 
+/* Which may have more copies than this engine knows, or others. */
+MIRROR_TEST(1, an_engine_that_finds_anothers_view_is_over_and_still_tells_of_its_own_copies)
+{
+	struct mirror_status status;
+	w->view.engine_id = an_id(99);
+	w->view.epoch++;
+	w->view.replicas[w->view.replica_count++] =
+		(struct view_replica){.pool_id = w->places[1].pool_id, .role = VIEW_ABSENT};
+	w->revision++;
+	CHECK_ERR(mirror_copy_add(w->m, &w->places[2].pool_id), OXE_FENCED);
+	mirror_status(w->m, &status);
+	CHECK(status.was_fenced && status.copy_count == 1);
+	fiber_sleep(NS_PER_S);
+}
+
 /* ---- nobody there ----------------------------------------------------------------------------------------------------------- */
 
 static uint64_t asked_in(struct world *w, uint64_t pause_ns)
