@@ -15,6 +15,7 @@ struct cause {
 	char id[ID_SIZE], message[2 * LINE_SIZE], hint[2 * LINE_SIZE];
 	const char *node; /* which must answer before the cause is known to have ended; or NULL */
 	enum severity severity;
+	const char *volume; /* the same: which must need no attention; or NULL */
 };
 
 #define PUT(field, ...) snprintf(field, sizeof(field), __VA_ARGS__)
@@ -41,6 +42,7 @@ static void cause_add(struct js *causes, const struct cause *c)
 		o = js_object();
 		js_set_text(o, "cause", c->id);
 		js_set_text(o, "node", c->node);
+		js_set_text(o, "volume", c->volume);
 		js_set_text(o, "severity", severities[c->severity]);
 		js_set_u64(o, "count", 1);
 		js_set_u64(o, "weight", 1 + 64 * (uint64_t)c->severity);
@@ -93,6 +95,7 @@ static void volume_add(struct js *causes, const struct js *v)
 	const struct js *status = js_get(v, "status");
 	const char *name = document_text(v, "name"), *note = document_text(status, "note");
 	struct cause c = {.node = document_text(v, "node"),
+			  .volume = document_text(v, "id"),
 			  .severity = is_down(v) || document_is(v, "health", "faulted") ? SEVERITY_CRITICAL
 				      : document_is(v, "health", "healthy")		? SEVERITY_WARNING
 											: SEVERITY_ERROR};

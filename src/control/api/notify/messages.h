@@ -3,7 +3,7 @@
  *
  *     health -> causes_find -> outbox_plan -> message_compose
  *
- *     a cause      {"cause", "node", "severity", "weight", "message", "hint"}    "cause" is the same for as long as it lasts
+ *     a cause      {"cause", "node", "volume", "severity", "weight", "message", "hint"}    "cause" is the same for as long as it lasts
  *     an event     {"id", "time", "state", "cause", "severity", "message", "hint"}
  *     an outbox    {"open": [cause], "queue": [event], "serial", "dropped", "error"}
  *
@@ -33,6 +33,7 @@ struct outbox_look {
 	const struct js *causes;
 	const char *channel; /* its name: it is not told of its own failure */
 	uint64_t delay_ns, now_ns, wall_ns;
+	const struct js *problems; /* the volumes that the health lists as such; may be NULL */
 };
 /* The next outbox. `*timers` begins as NULL and is replaced. Losing it only makes messages late. */
 struct js *outbox_plan(const struct js *outbox, struct js **timers, const struct outbox_look *look);

@@ -30,9 +30,9 @@ static uint64_t live(struct story *s, const char *health_text, unsigned seconds)
 	struct js *health = parsed(health_text), *causes = causes_find(health, NULL);
 	while (seconds--) {
 		s->now_ns += NS_PER_S;
-		struct js *next =
-			outbox_plan(s->outbox, &s->timers,
-				    &(struct outbox_look){causes, "c", 10 * NS_PER_S, s->now_ns, s->now_ns});
+		struct js *next = outbox_plan(s->outbox, &s->timers,
+					      &(struct outbox_look){causes, "c", 10 * NS_PER_S, s->now_ns,
+								    s->now_ns, js_get(health, "problems")});
 		js_free(s->outbox);
 		s->outbox = next;
 	}
@@ -58,6 +58,17 @@ TEST(a_node_with_its_pool_and_etcd_member_is_one_cause_and_a_blip_is_none)
 		   50) == 2);
 	CHECK(live(&s, DOWN, 50) == 2);
 	CHECK(live(&s, WELL, 100) == 3);
+	story_end(&s);
+}
+
+#define TROUBLED(reason) "{'problems':[{'id':'v','status':{'needs_attention':true,'reason':'" reason "'}}]}"
+
+TEST(a_volumes_fault_has_not_ended_while_a_worse_one_hides_it)
+{
+	struct story s = {0};
+	CHECK(live(&s, TROUBLED("FileSystemBroken"), 50) == 1);
+	CHECK(live(&s, TROUBLED("PoolFull"), 50) == 2);
+	CHECK(live(&s, WELL, 50) == 4);
 	story_end(&s);
 }
 

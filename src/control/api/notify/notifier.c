@@ -71,6 +71,7 @@ struct turn {
 	const char *name;
 	const struct js *record;
 	const struct js *outage, *causes; /* the latter is NULL unless this node is the sender */
+	const struct js *health;	  /* from which `causes` are */
 	struct js *memory;
 	struct rt_group *all;
 };
@@ -88,9 +89,10 @@ static struct js *outbox_fill(const struct turn *t, const struct js *outbox, con
 	struct rt *rt = node_rt(t->api->node);
 	struct js *timers = js_array();
 	js_push_all(timers, js_get(memory, "timers"));
-	struct js *next = outbox_plan(outbox, &timers,
-				      &(struct outbox_look){causes, t->name, delay_ns_of(t->record),
-							    rt_now_ns(rt), rt_wall_ns(rt)});
+	struct js *next =
+		outbox_plan(outbox, &timers,
+			    &(struct outbox_look){causes, t->name, delay_ns_of(t->record), rt_now_ns(rt),
+						  rt_wall_ns(rt), js_get(t->health, "problems")});
 	js_set(memory, "timers", timers);
 	js_set_text(next, "id", document_text(t->record, "id"));
 	outbox_delivered(next, document_text(memory, "delivered")); /* in case that could not be stored */
@@ -208,17 +210,16 @@ static struct js *own_get(struct api *api, const char *target)
 	return answer;
 }
 
-/* NULL: it is not for this node to say. */
-static struct js *cluster_causes(struct api *api)
+/* NULL: it is not for this node to say. The caller frees *health either way. */
+static struct js *cluster_causes(struct api *api, struct js **health)
 {
 	if (!is_sender(api->node))
 		return NULL;
-	struct js *health = own_get(api, "/v1/health/cluster"),
-		  *attachments = own_get(api, "/v1/attachments");
-	struct js *causes = health && is_sender(api->node) && !node_is_stopping(api->node)
-				    ? causes_find(health, attachments)
+	*health = own_get(api, "/v1/health/cluster");
+	struct js *attachments = own_get(api, "/v1/attachments");
+	struct js *causes = *health && is_sender(api->node) && !node_is_stopping(api->node)
+				    ? causes_find(*health, attachments)
 				    : NULL;
-	js_free(health);
 	js_free(attachments);
 	return causes;
 }
@@ -249,11 +250,13 @@ static uint64_t channels_look(struct api *api)
 	t->memory = memory;
 	t->outboxes = outboxes;
 
-	struct js *outage = count ? outage_causes(api) : NULL, *causes = count ? cluster_causes(api) : NULL;
+	struct js *outage = count ? outage_causes(api) : NULL, *health = NULL;
+	struct js *causes = count ? cluster_causes(api, &health) : NULL;
 	group_init(&all);
 	for (size_t i = 0; i < count; i++) {
 		turns[i].outage = outage;
 		turns[i].causes = causes;
+		turns[i].health = health;
 		group_add(&all, 1);
 		fiber_spawn_big(node_rt(api->node), "notify-channel", turn_main, &turns[i]);
 	}
@@ -262,6 +265,7 @@ static uint64_t channels_look(struct api *api)
 		pause_ns = u64_max(pause_ns, api_object_counts(api).replicated * LOOK_PER_VOLUME_NS);
 	js_free(outage);
 	js_free(causes);
+	js_free(health);
 	js_free(channels);
 	free(turns);
 	return count ? pause_ns : 0;

@@ -43,9 +43,15 @@ static uint64_t timer_run(struct js *timer, const char *name, bool holds, uint64
 	return holds ? now_ns - since_ns : 0;
 }
 
-/* A node that is down reports nothing, which does not mend its disks. The cause "other" shows only when it is alone. */
-static bool is_hidden(const struct js *causes, const struct js *told)
+/* A node that is down reports nothing, which does not mend its disks. The cause "other" shows only when it is alone, and a volume shows only
+ * its worst fault. */
+static bool is_hidden(const struct outbox_look *look, const struct js *told)
 {
+	const struct js *causes = look->causes;
+	const char *volume_id = document_text(told, "volume");
+	if (*volume_id && js_true(js_get(js_get(document_element(look->problems, "id", volume_id), "status"),
+					 "needs_attention")))
+		return true;
 	if (document_is(told, "cause", "other"))
 		return js_length(causes) > 0;
 	char *id = mem_printf("node/%s", document_text(told, "node"));
@@ -61,8 +67,7 @@ static void cause_step(struct plan *p, const char *id, struct js *told, const st
 	struct js *timer = old_timer ? js_copy(old_timer) : js_object();
 	const uint64_t endings = document_u64(timer, "endings");
 	const bool is_news = document_u64(cause, "weight") > document_u64(told, "weight");
-	const uint64_t gone_ns =
-		timer_run(timer, "gone", !cause && !is_hidden(p->look->causes, told), now_ns);
+	const uint64_t gone_ns = timer_run(timer, "gone", !cause && !is_hidden(p->look, told), now_ns);
 	const bool is_gap = !told && !cause && gone_ns < delay_ns;
 	const uint64_t news_ns = timer_run(timer, "news", is_news || is_gap, now_ns);
 
