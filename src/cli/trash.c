@@ -3,19 +3,34 @@
 
 #include <stdio.h>
 
+/* A revert goes ahead where its entry cannot be made, and a full pool evicts that at once. */
+static bool is_revert_known_lost(struct cli *cli, const char *name)
+{
+	struct answer a = daemon_get_any(cli, "/v1/trash?volume=", name, "");
+	const bool is_lost = a.status == 200 && !js_length(js_get(a.body, "left_out")) &&
+			     !js_find(js_get(a.body, "entries"), "cause", "revert");
+	answer_free(&a);
+	return is_lost;
+}
+
 void undo_tell(struct cli *cli, const char *name, bool is_revert)
 {
 	struct answer a;
 	if (cli->json || cli->quiet || cli->values[OPT_PURGE])
 		return;
 	client_call(cli->client, "GET", "/v1/cluster/settings", NULL, CLIENT_ONCE, &a);
-	if (js_true(js_get(a.body, "has_trash")))
-		printf(is_revert ? "To get its previous content, unless its pools need the space: oxbow "
-				   "volume undelete %s NEW\n"
-				 : "To get it back, unless its pools need the space: oxbow volume undelete "
-				   "%s\n",
-		       name);
+	const bool has_trash = js_true(js_get(a.body, "has_trash"));
 	answer_free(&a);
+	if (!has_trash)
+		return;
+	if (!is_revert)
+		printf("To get it back, unless its pools need the space: oxbow volume undelete %s\n", name);
+	else if (is_revert_known_lost(cli, name))
+		show_warning(cli, "this revert cannot be undone: what it discarded is not in the trash");
+	else
+		printf("To get its previous content, unless its pools need the space: oxbow volume undelete "
+		       "%s NEW\n",
+		       name);
 }
 
 static void pools_add(struct text *t, const struct js *entry)
