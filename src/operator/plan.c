@@ -175,17 +175,24 @@ static unsigned drain_rank(const struct plan_node *n)
 	return n->duty == PLAN_MAINTENANCE ? RANK_IN_MAINTENANCE : RANK_NEW;
 }
 
-static void verdict_ask(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
+static struct plan_verdict verdict_of(const struct plan_facts *f, const struct node_plan *plans,
+				      uint32_t node)
 {
 	bool *down = mem_zalloc(f->node_count * sizeof(*down));
 	for (uint32_t i = 0; i < f->node_count; i++)
 		down[i] = i == node || may_go_down(&f->nodes[i], &plans[i]);
-	plans[node].verdict = f->check(f->ctx, node, down);
+	const struct plan_verdict verdict = f->check(f->ctx, node, down);
+	free(down);
+	return verdict;
+}
+
+static void verdict_ask(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
+{
+	plans[node].verdict = verdict_of(f, plans, node);
 	/* A person who accepts an outage has not accepted a loss. */
 	if (f->nodes[node].allows_outage && !plans[node].verdict.loses_pool)
 		plans[node].verdict = (struct plan_verdict){0};
 	plans[node].volume = plans[node].verdict.is_known ? plans[node].verdict.volume : PLAN_NONE;
-	free(down);
 }
 
 static void leaving_plan(const struct plan_facts *f, struct node_plan *plans, uint32_t node)
@@ -247,7 +254,7 @@ static void duty_plan(const struct plan_facts *f, struct node_plan *plans, uint3
 	p->memory.duty_before = p->duty == own && n->duty == own ? PLAN_SERVES : own;
 }
 
-/* Draining the last schedulable node evicts the operator, which could then not release the guard. */
+/* Draining the last schedulable node evicts the operator, which could then not release the guard. That is still better than a lost pool. */
 static bool needs_guard(const struct plan_facts *f, const struct node_plan *plans, uint32_t node)
 {
 	const struct plan_node *n = &f->nodes[node];
@@ -255,7 +262,7 @@ static bool needs_guard(const struct plan_facts *f, const struct node_plan *plan
 	for (uint32_t i = 0; is_last && i < f->node_count; i++)
 		is_last = i == node || !f->nodes[i].is_in_kubernetes || f->nodes[i].is_cordoned;
 	return n->is_in_kubernetes && !plans[node].is_gone && plans[node].has_data &&
-	       plans[node].state != PLAN_DRAINED && !is_last;
+	       plans[node].state != PLAN_DRAINED && (!is_last || verdict_of(f, plans, node).loses_pool);
 }
 
 /* ---- dead nodes ---- */

@@ -166,6 +166,17 @@ TEST(a_deleted_pool_file_holds_a_drain_even_if_an_outage_is_accepted)
 	CHECK(w.plans[0].state == PLAN_DRAINED && !w.plans[0].is_guarded);
 }
 
+TEST(a_deleted_pool_file_guards_the_last_schedulable_node_before_its_drain)
+{
+	world_start(1, "P");
+	w.nodes[0].allows_outage = true;
+	settle();
+	CHECK(!w.plans[0].is_guarded);
+	w.has_deleted_file[0] = true;
+	settle();
+	CHECK(w.plans[0].is_guarded);
+}
+
 TEST(of_two_nodes_that_count_on_each_other_one_is_drained_and_it_stays_that_one)
 {
 	world_start(3, "Ps-");
