@@ -79,12 +79,15 @@ void health_shared_explain(const struct shared_cause *cause, struct health_expla
 		break;
 	case SHARED_METASTORE:
 		PUT(out->message, "the metastore is unreachable from the volumes' primaries");
-		PUT(out->advice, "Check it, and their network to it. To see its members");
+		PUT(out->advice,
+		    "Check it, and their network to it. To see its members, and what to do if most are lost");
 		PUT(out->command, "oxbow cluster status");
 		break;
 	case SHARED_NODE_UNREACHABLE:
 		PUT(out->message, "node %s is unreachable", node);
-		PUT(out->advice, "Start it, or repair its network. Only if it is gone for good");
+		PUT(out->advice,
+		    "Start it, or repair its network. If volumes stay unavailable, 'oxbow volume salvage "
+		    "--all' shows what can be saved. Only if it is gone for good");
 		PUT(out->command, "oxbow node forget %s --yes", node);
 		break;
 	case SHARED_NODE_CUT_OFF:
