@@ -18,19 +18,20 @@ struct answer job_end_await(struct cli *cli, const char *job_id, const char *lab
 	struct answer a;
 	for (;; answer_free(&a)) {
 		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &a);
-		if (a.status == 503) { /* the daemon has restarted, and not read the metastore yet */
-			usleep(RESTART_POLL_US);
-			continue;
-		}
-		if (a.status != 200 || !job_is_active(a.body))
+		const bool lacks_records = a.status == 503; /* as after a restart of the daemon */
+		if (!lacks_records && (a.status != 200 || !job_is_active(a.body)))
 			break;
 		const char *message = js_path_text(a.body, "message");
-		if (strcmp(js_path_text(a.body, "state"), "waiting") == 0 && strcmp(message, said) != 0) {
+		if ((lacks_records || js_path_is(a.body, "state", "waiting")) && strcmp(message, said) != 0) {
 			bar_clear(cli);
 			show_remark(cli, "%s is waiting: %s", label, message);
 			snprintf(said, sizeof(said), "%s", message);
 		}
-		bar_draw(cli, label, js_path_u64(a.body, "done_bytes"), js_path_u64(a.body, "total_bytes"));
+		if (lacks_records)
+			usleep(RESTART_POLL_US);
+		else
+			bar_draw(cli, label, js_path_u64(a.body, "done_bytes"),
+				 js_path_u64(a.body, "total_bytes"));
 	}
 	bar_clear(cli);
 	free(target);
