@@ -85,16 +85,31 @@ int node_volume_clone(struct node *n, const char *snapshot_ref, const struct vol
 	int err = volume_name_check(spec->name, why);
 	if (!err && spec->size_bytes)
 		err = volume_size_check(spec->size_bytes, why);
-	if (!err)
-		err = snapshot_resolve(n, snapshot_ref, &v, why);
-	if (!err)
-		err = v.ops->clone(&v, spec, full_copy, created, out, why);
-	/* V21: a repeat succeeds although the snapshot has been deleted since, or its volume is unavailable. */
-	bool is_out_of_reach = err == OXE_NOENT ||
-			       (err == OXE_NOTREADY &&
-				(uuid_is_nil(&why->elsewhere_id) || !node_is_alive(n, &why->elsewhere_id)));
-	if (!is_out_of_reach || !clone_exists(n, snapshot_ref, spec, out))
+	if (err)
 		return err;
+	for (bool has_caught_up = false;; has_caught_up = true) {
+		err = snapshot_resolve(n, snapshot_ref, &v, why);
+		if (!err)
+			err = v.ops->clone(&v, spec, full_copy, created, out, why);
+		/* V21: a repeat succeeds although the snapshot has been deleted since, or its volume is unavailable. */
+		bool is_out_of_reach =
+			err == OXE_NOENT || (err == OXE_NOTREADY && (uuid_is_nil(&why->elsewhere_id) ||
+								     !node_is_alive(n, &why->elsewhere_id)));
+		if (!is_out_of_reach || !clone_exists(n, snapshot_ref, spec, out))
+			return err;
+		if (!out->is_mirrored || has_caught_up)
+			break;
+		/* Records that lag may lack a new snapshot of this name, of which that volume is no clone. */
+		if (!node_facts_are_current(n)) {
+			*why = (struct node_why){0};
+			why_set(why, OXE_NOTREADY,
+				"this node cannot read the metastore, so it cannot confirm that \"%s\" is a "
+				"clone of \"%s\"",
+				spec->name, snapshot_ref);
+			why_hint(why, "try again, or ask another node");
+			return OXE_NOTREADY;
+		}
+	}
 	*created = false;
 	return 0;
 }
