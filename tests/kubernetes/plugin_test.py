@@ -154,7 +154,7 @@ def a_plan_or_a_refusal_changes_nothing(world):
         says("not a size", claim, "-y", "--size=big")
         says("not found", f"{claim}s", "-y")
         says("not the name", f"{claim}?x", "-y")
-        says("no StorageClass named Old", "--class=Old", "-y")
+        says("no StorageClass named olde", "--class=olde", "-y")
         says("has no claims", "--namespace=typo", "-y")
         says("No such claim", claim, "-y", "--undo", status=0)
         world.api.create(VOLUMES, "folder", spec={"hostPath": {"path": "/srv"}, "capacity": {"storage": "1Mi"}, "storageClassName": "old",
