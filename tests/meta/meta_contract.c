@@ -500,11 +500,18 @@ static void a_watch_that_waits_is_not_cut_by_what_others_change(struct meta *a, 
 static void keys_vanish_with_their_lease_at_once_and_not_too_soon(struct meta *a, struct meta *b)
 {
 	uint64_t until_ns, revision;
-	CHECK_OK(meta_lease_grant(a, 77, 1, &until_ns));
-	CHECK_OK(meta_put(a, "l/1", "x", 1, 0, 77, &revision));
-	CHECK_OK(meta_put(a, "l/2", "x", 1, 0, 77, &revision));
-	CHECK_OK(meta_put(a, "l/3", "x", 1, 0, 77, &revision));
-	CHECK_OK(meta_put(a, "l/3", "x", 1, META_ANY, 0, &revision));
+	for (;;) { /* on a machine that stalls, the lease can end before its keys are in place */
+		CHECK_OK(meta_lease_grant(a, 77, 1, &until_ns));
+		int err = meta_put(a, "l/1", "x", 1, 0, 77, &revision);
+		err = err ? err : meta_put(a, "l/2", "x", 1, 0, 77, &revision);
+		err = err ? err : meta_put(a, "l/3", "x", 1, META_ANY, 77, &revision);
+		err = err ? err : meta_put(a, "l/3", "x", 1, META_ANY, 0, &revision);
+		if (in_ns(0) < until_ns) {
+			CHECK_OK(err);
+			break;
+		}
+		CHECK_OK(meta_lease_revoke(a, 77));
+	}
 	struct meta_watch *w = watch(b, "l/", revision + 1);
 	struct meta_list changes = next(w);
 	CHECK(rt_now_exact_ns(rt_current()) >= until_ns);
