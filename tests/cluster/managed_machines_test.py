@@ -248,7 +248,7 @@ def two_voters_fail_the_check_although_all_nodes_are_well():
         wait_until(lambda: a.cluster()["managed"]["voter_count"] == 2, "a second voter", 60, 0.2)
         wait_until(lambda: a.api.call("GET", "/v1/health/cluster")["health"] == "healthy", "healthy nodes", every_s=0.2)
         expect("does not survive the loss of" in a.cli("status", "--check", status=1).stdout, "the status does not say why")
-        c.etcd_imitate("3.3")
+        c.program_put("etcd", '#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.3.0"\n')  # as the real one, it cannot join
         wait_voters((a, b, c), 1)
         expect("c has etcd 3.3" in a.cluster()["managed"]["hint"], a.cluster()["managed"]["hint"])
 
