@@ -260,6 +260,20 @@ def acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm():
     return None
 
 
+@harness.pool_format(3)
+def what_an_earlier_pool_with_the_same_inode_left_in_dev_shm_is_replaced():
+    with local_volume() as (daemon, pool):
+        status = os.stat(pool)
+        left = f"/dev/shm/oxbow-pool-{status.st_dev:x}-{status.st_ino:x}"
+        for what, size_bytes, mode in (("the page of format 4", 256 + BLOCK, 0o600), ("a file that is not private", MIB, 0o666)):
+            daemon.stop()
+            with open(left, "wb") as file:
+                file.truncate(size_bytes)
+            os.chmod(left, mode)
+            daemon.start()
+            expect(checksums(daemon, "p")["survives_kill"], f"{what} takes the place of the log")
+
+
 def a_write_that_a_crash_tore_reads_as_the_version_before_and_is_reported():
     with local_volume() as (daemon, pool):
         def tear():
@@ -481,6 +495,7 @@ TESTS = [
     a_local_volume_reports_what_it_accepts_unverified_without_being_read,
     unverified_writes_survive_a_backup_and_the_conversion_of_a_clone,
     acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm,
+    what_an_earlier_pool_with_the_same_inode_left_in_dev_shm_is_replaced,
     a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error,
     a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
     a_backup_stores_no_damaged_block,

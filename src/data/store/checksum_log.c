@@ -135,8 +135,9 @@ void checksum_log_open(struct checksums *cs, bool has_header, uint64_t journal_s
 	size_t len_bytes = wanted_bytes;
 	cs->log = pool->options.read_only ? NULL : rt_scratch_attach(pool->disk, &len_bytes);
 	if (cs->log && len_bytes < sizeof(*cs->log) + ENTRIES_MIN * sizeof(struct log_entry)) {
-		rt_scratch_remove(pool->disk);
-		cs->log = NULL;
+		rt_scratch_remove(pool->disk); /* not a log: a pool of format 4 was on this disk before */
+		len_bytes = wanted_bytes;
+		cs->log = rt_scratch_attach(pool->disk, &len_bytes);
 	}
 	cs->log_is_scratch = cs->log != NULL;
 	if (!cs->log) {
