@@ -4,7 +4,7 @@
  *
  * An error is right while no replica that was spared can be reached, and once the faults have stopped, only if none was spared. So a good copy that
  * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected, or
- * while it was being written (V19).
+ * while it was being written (V19). So does the version before, unless none was spared and a crash followed the commit within 200 ms (V19).
  *
  * A good copy must not be served if no record shows that it is the latest. The product must then have reported it, and a replica must keep it for accept-damage.
  */
@@ -13,8 +13,9 @@
 #include "sim/nodes/nodes_private.h"
 
 #define REPORT_NS (10 * NS_PER_S)
-#define PROMPT_NS (5 * NS_PER_S) /* from the end of a verification to the order to remove a replica */
-#define HITS_MAX  6u		 /* a pool with 16 errors takes no new replica */
+#define PROMPT_NS (5 * NS_PER_S)    /* from the end of a verification to the order to remove a replica */
+#define MARK_NS	  (200 * NS_PER_MS) /* after which a commit's flush mark is durable (V19) */
+#define HITS_MAX  6u		    /* a pool with 16 errors takes no new replica */
 #define ORDERED_NS                                                                                           \
 	(5 *                                                                                                 \
 	 NS_PER_S) /* a removal that is logged this soon after a loss was found may have been ordered before */
@@ -26,10 +27,12 @@ static struct {
 		uint32_t cell, version;
 		struct machine *spared[VIEW_REPLICAS_MAX]; /* had an in-sync replica, and keep the block */
 		uint32_t spared_count;
+		uint64_t acknowledged_ns; /* 0: it is no longer the head's version */
 		uint64_t known_lost_ns; /* from when the product must act on the loss; 0: it has not met it */
 		bool is_reported;	/* as unverified, by a volume that had no good copy */
 		bool follows_read; /* by the volume's latest verification, which therefore cannot find it */
 		bool is_unproven;  /* as the product has reported */
+		bool is_reverted;  /* likewise, and rightly */
 		uint8_t packed[CELL_BYTES]; /* the placeholder that carries the spared block */
 	} hits[HITS_MAX];
 	uint32_t count;
@@ -109,6 +112,7 @@ static void block_hit(struct volume *v, struct volume_cipher *cipher)
 	struct hit *h = &damage.hits[damage.count++];
 	const struct verification *y = &v->verification;
 	*h = (struct hit){.v = v, .cell = cell, .version = from->least[cell], .follows_read = y->is_scrub};
+	h->acknowledged_ns = h->version == v->head.least[cell] ? v->acknowledged_ns[cell] : 0;
 	const uint64_t most_spared = (uint64_t[]){0, 1, 1, 1, 1, 2}[world_chance(6)],
 		       first = world_chance(w.machine_count);
 	for (uint32_t i = 0; i < w.machine_count; i++) {
@@ -275,6 +279,15 @@ static void unproven_note(const struct log_event *event)
 				  event_field(event, "offset")->u64 == h->cell * CELL_STRIDE;
 }
 
+static void revert_note(const struct log_event *event)
+{
+	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
+	for (struct hit *h = damage.hits; m && h < damage.hits + damage.count; h++)
+		h->is_reverted |= uuid_equal(event_field(event, "volume")->uuid, &h->v->id) &&
+				  event_field(event, "offset")->u64 == h->cell * CELL_STRIDE &&
+				  !h->spared_count && m->ended_ns <= h->acknowledged_ns + MARK_NS;
+}
+
 static void damage_logged(const struct log_event *event)
 {
 	volumes_for_each (v)
@@ -287,6 +300,8 @@ static void damage_logged(const struct log_event *event)
 		report_note(event);
 	else if (strcmp(event->event, "block.unproven") == 0)
 		unproven_note(event);
+	else if (strcmp(event->event, "block.reverted") == 0)
+		revert_note(event);
 	else if (strcmp(event->event, "block.lost") == 0)
 		loss_note(event, event_field(event, "blocks")->u64 * CELL_BYTES, 0);
 	else if (strcmp(event->event, "scrub.lost") == 0)
@@ -300,6 +315,12 @@ bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, 
 			if (hit_find(v, cell, version) && hit_find(v, cell, version)->is_reported)
 				return true;
 	return false;
+}
+
+bool damage_has_reverted(const struct volume *v, uint32_t cell, uint32_t version)
+{
+	const struct hit *h = hit_find(v, cell, version);
+	return h && h->is_reverted;
 }
 
 bool damage_has_hit(const struct volume *v)

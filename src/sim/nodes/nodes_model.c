@@ -89,6 +89,7 @@ void write_acknowledged(struct volume *v, uint32_t cell)
 	struct period *write = &v->writes[cell][v->head.most[cell] - 1];
 	write->to = u64_min(write->to, ++run.moment);
 	v->head.least[cell] = v->head.most[cell];
+	v->acknowledged_ns[cell] = now_ns();
 }
 
 struct versions versions_begin(const struct volume *v)
@@ -122,6 +123,8 @@ static bool sectors_check(const uint64_t *block, const struct volume *v, const c
 			  uint32_t least, uint32_t most)
 {
 	uint64_t right[SECTOR_WORDS];
+	const bool is_reverted = damage_has_reverted(v, cell, least) &&
+				 sectors_of_version(block, cell, least - 1) == ALL_SECTORS;
 	uint32_t allowed = 0;
 	for (uint32_t version = least; version <= most; version++)
 		allowed |= sectors_of_version(block, cell, version);
@@ -133,13 +136,13 @@ static bool sectors_check(const uint64_t *block, const struct volume *v, const c
 			nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell,
 				   what, v->name);
 		}
-		if (!(allowed >> at / SECTOR_WORDS & 1))
+		if (!(allowed >> at / SECTOR_WORDS & 1) && !is_reverted)
 			nodes_fail("data: sector %zu of cell %u of the %s of %s has stamp %llu, which is not "
 				   "of versions %u to %u",
 				   at / SECTOR_WORDS, cell, what, v->name, (unsigned long long)block[at],
 				   least, most);
 	}
-	return true;
+	return !is_reverted;
 }
 
 void head_block_check(const uint64_t *block, const struct volume *v, uint32_t cell, uint32_t least)

@@ -166,6 +166,7 @@ struct volume {
 	bool is_frozen[CELLS]; /* a write to it may still be under way on an old connection */
 	struct period *writes
 		[CELLS]; /* by version less one: from when it was first sent to when it was acknowledged */
+	uint64_t acknowledged_ns[CELLS]; /* of the latest write */
 	uint32_t last_cell;
 	struct client clients[CLIENTS];
 	struct waitq pausing;
@@ -405,6 +406,8 @@ void key_file_load(void *machine, bool is_urgent, struct keyring *out, char *wor
 bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own);
 /* Did the product report that cell as unverified, when no connected replica had it right? Waits a moment for that. */
 bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most);
+/* Did that version rot on every replica, after a crash within V19's 200 ms of its commit, and did the product report that? */
+bool damage_has_reverted(const struct volume *v, uint32_t cell, uint32_t version);
 /* Has any block of it been damaged? */
 bool damage_has_hit(const struct volume *v);
 /* An entry of the problems that `oxbow status` lists. */

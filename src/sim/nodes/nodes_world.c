@@ -243,7 +243,8 @@ static void machine_end(struct machine *m, void (*how)(struct sim_node *node), u
 		meta_memory_drop(m->meta);
 	m->meta = NULL;
 	m->rt = NULL;
-	m->restart_ns = sim_now_ns(w.sim) + for_ns;
+	m->ended_ns = sim_now_ns(w.sim);
+	m->restart_ns = m->ended_ns + for_ns;
 }
 
 void machine_kill(struct machine *m, uint64_t for_ns)

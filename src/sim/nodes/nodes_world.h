@@ -58,6 +58,7 @@ struct machine {
 	struct meta_memory *own_store;	 /* NULL: it uses the world's */
 	char *state, *attached, *leases; /* the files in its data directory */
 	uint64_t starts;		 /* of its process */
+	uint64_t ended_ns;		 /* of its last process */
 	uint64_t restart_ns;		 /* as given when its process was ended; 0: it runs */
 	uint64_t changes;		 /* by the managers of earlier processes */
 	bool was_shut_down;		 /* its last process recorded a clean shutdown */
