@@ -178,6 +178,20 @@ def qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected():
             other.shutdown()
 
 
+def a_local_volume_is_not_reverted_under_a_qemu_that_has_yet_to_reconnect():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory) as node:
+        node.cli("pool", "create", f"{directory}/pool", "--name", "p", "--size", "64M")
+        node.cli("volume", "create", "db", "--size", "4M")
+        node.cli("snapshot", "create", "db", "old")
+        with contextlib.closing(Qemu(node, 100, "db")) as running:
+            expect(running.writes(1), "a new process cannot write")
+            node.restart()  # an idle QEMU reconnects only with its next request
+            node.refuses(f"in use by process {running.process.pid}", "volume", "revert", "db@old", "--yes")
+            expect(running.writes(2), "the refused revert has cut it off")
+            node.restart()
+        node.cli("volume", "revert", "db@old", "--yes")
+
+
 def a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration():
     with three_nodes(60) as (_, nodes):
         take(nodes[0])
@@ -293,6 +307,7 @@ TESTS = [
     a_migration_ends_without_a_write_by_a_release_another_target_or_force,
     qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease,
     qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected,
+    a_local_volume_is_not_reverted_under_a_qemu_that_has_yet_to_reconnect,
     a_guest_that_has_arrived_and_not_written_is_not_cut_off_by_its_next_migration,
     the_first_write_waits_for_the_metastore_while_the_holder_goes_on,
     a_dead_source_leaves_the_volume_to_its_target_and_a_dead_target_to_anybody,

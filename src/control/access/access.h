@@ -215,6 +215,12 @@ void node_attached_stop(struct node *n); /* its fiber ends by itself (n->keepers
 OX_CHECKED int attached_check(struct node *n, const struct uuid *volume_id, const char *name,
 			      struct node_why *why);
 
+/* ---- node_lease_users.c ---- */
+
+/* Before the content of a volume is replaced. OXE_BUSY: it is local, and a QEMU that has lost its connection to it still runs. Suspends. */
+OX_CHECKED int absent_guest_check(struct node *n, const struct uuid *volume_id, const char *name,
+				  struct node_why *why);
+
 /* ---- node_attachments.c ---------------------------------------------------------------------------------------------- */
 
 /* What is wanted may be another set from this revision on. Does not suspend. */

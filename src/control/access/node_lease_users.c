@@ -12,7 +12,7 @@
  *
  * Nor does a process that reconnects get another volume, which has taken the name or the id of its own meanwhile. That has no time limit,
  * because an idle guest reconnects only with its next request. If its own was reverted, restored or salvaged meanwhile, it gets errors, as if it
- * had stayed connected.
+ * had stayed connected. A local volume keeps no trace of a revert, and so is not reverted under it.
  */
 #include "control/access/access.h"
 
@@ -116,6 +116,40 @@ uint32_t lease_user_running(struct node *n, const struct uuid *volume_id)
 	return pid;
 }
 
+static uint32_t volume_stamp(struct node *n, const struct uuid *id)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct volume_ref v;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
+	if (f)
+		return incarnation_stamp(INCARNATION_OF(f));
+	const bool is_here = volume_resolve(n, uuid_format(id, text), &v, &(struct node_why){0}) == 0;
+	return is_here ? incarnation_stamp(INCARNATION_OF(&v.local.volume)) : 0;
+}
+
+int absent_guest_check(struct node *n, const struct uuid *volume_id, const char *name, struct node_why *why)
+{
+	uint32_t pid = 0;
+	struct user *u, *next;
+	if (facts_volume(&n->meta->facts, volume_id))
+		return 0;
+	fmutex_lock(&n->access->leases.users_lock);
+	list_for_each_safe (u, next, &n->access->leases.users, link)
+		if (!pid && u->stored.has_content && !u->connections &&
+		    uuid_equal(&u->stored.volume_id, volume_id) &&
+		    !incarnation_stamps_differ(u->stored.volume_stamp, volume_stamp(n, volume_id)) &&
+		    user_review(n, u))
+			pid = u->stored.pid;
+	fmutex_unlock(&n->access->leases.users_lock);
+	if (!pid)
+		return 0;
+	why_set(why, OXE_BUSY,
+		"volume \"%s\" is in use by process %u, which will reconnect with its next request", name,
+		pid);
+	why_hint(why, "stop that guest first");
+	return OXE_BUSY;
+}
+
 /* Of several, the first is the oldest, which is the safe side. */
 struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid)
 {
@@ -130,17 +164,6 @@ struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, u
 			token = u->stored.token;
 	fmutex_unlock(&n->access->leases.users_lock);
 	return token;
-}
-
-static uint32_t volume_stamp(struct node *n, const struct uuid *id)
-{
-	char text[UUID_TEXT_LEN + 1];
-	struct volume_ref v;
-	const struct fact_volume *f = facts_volume(&n->meta->facts, id);
-	if (f)
-		return incarnation_stamp(INCARNATION_OF(f));
-	const bool is_here = volume_resolve(n, uuid_format(id, text), &v, &(struct node_why){0}) == 0;
-	return is_here ? incarnation_stamp(INCARNATION_OF(&v.local.volume)) : 0;
 }
 
 bool lease_user_has_lost_name(void *node, const struct uuid *volume_id, uint32_t pid, uint32_t name_hash)

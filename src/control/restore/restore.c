@@ -109,7 +109,9 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", io->name);
 		return OXE_BUSY;
 	}
-	int err = attached_check(r->node, &io->id, io->name, why);
+	int err = absent_guest_check(r->node, &io->id, io->name, why);
+	if (!err)
+		err = attached_check(r->node, &io->id, io->name, why);
 	if (!err && uuid_is_nil(&io->pool_id) && !volume_io_is_marked(io))
 		err = volume_io_versions_check(r->node, why);
 	/* Without the metastore the volume would be closed, and get no job. */
@@ -854,6 +856,8 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return restore_repeat_find(r, &wanted, out, why);
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
+	if (!err && !v.ops->is_cluster_wide && revert_discards(r->node, &v, head_id))
+		err = absent_guest_check(r->node, &v.id, v.name, why);
 	if (!err && node_lease_is_attached(r->node, &v.id))
 		err = revert_hosts_fence(r->node, &v.id, snapshot, why);
 	if (!err && !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node)))
