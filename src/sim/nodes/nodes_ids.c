@@ -1,10 +1,12 @@
 /*
  * nodes_ids.c: a script that runs again and again with the same names and ids (V21). Each round deletes what the last one made, creates a
  * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it, and reverts it. It also
- * makes an import and a schedule. The last clone and the last jobs are sometimes left, and a request may be refused because of them. The seed fails if
+ * makes an import and a schedule, and in half of these seeds an export, a standby, a verification and a restore into the volume.
+ * The last clone and the last jobs are sometimes left, and a request may be refused because of them. The seed fails if
  *
  *     something that is reported as made holds the data of another round
  *     a backup is reported as done, and cannot be found
+ *     the verification of an earlier round's backup passes for this one's
  */
 #include "control/record/document.h"
 #include "sim/nodes/nodes_private.h"
@@ -13,6 +15,7 @@
 
 #define SETS_MAX 4u
 #define TRIES	 3u
+#define ALL_SALT 48u /* no seed that the tests keep for another story uses all kinds */
 #define IO_NS	 (5 * NS_PER_S)
 
 enum object {
@@ -27,6 +30,10 @@ enum object {
 	REVERT,
 	IMPORT,
 	SCHEDULE,
+	FIRST_OPTIONAL,
+	EXPORT = FIRST_OPTIONAL,
+	VERIFICATION,
+	OVERWRITE,
 	OBJECTS
 };
 
@@ -35,14 +42,21 @@ static struct {
 	char sets[SETS_MAX][OBJECTS][UUID_TEXT_LEN + 1];
 	uint32_t set_count;
 	uint64_t round;
+	char verified[JS_TIME_MAX]; /* when the last verification that was accepted had been created */
 	bool is_busy, is_unsure;
 } ids;
+
+static bool uses_all_kinds(void)
+{
+	return hash_u64(w.seed + ALL_SALT) % 2 == 0;
+}
 
 static void ids_reset(bool is_drawn)
 {
 	(void)is_drawn;
 	ids.set_count = 0;
 	ids.round = 0;
+	*ids.verified = '\0';
 	ids.is_busy = false;
 	ids.is_unsure = true;
 }
@@ -147,14 +161,15 @@ static bool set_delete(uint32_t set, bool keeps_clone)
 	return are_gone;
 }
 
-static void backup_and_restore(uint32_t set)
+/* False: the round has no backup. */
+static bool backup_and_restore(uint32_t set)
 {
 	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
 	char body[240];
 	if (!document_find(records(), DOCUMENT_TARGET, "t"))
-		return;
+		return false;
 	if (ids.round > 1 && !is_gone(ask(NULL, "DELETE", NULL, "/v1/backups/%s@%s", id[VOLUME], id[BACKUP])))
-		return;
+		return false;
 	if (world_chance(4))
 		job_forget(id[BACKUP]);
 	if (world_chance(4))
@@ -162,17 +177,73 @@ static void backup_and_restore(uint32_t set)
 	snprintf(body, sizeof(body), "{\"name\":\"b\",\"id\":\"%s\"}", id[BACKUP]);
 	if (ask(NULL, "POST", body, "/v1/volumes/%s/backups", id[VOLUME]) / 100 != 2 ||
 	    !job_is_done(id[BACKUP]))
-		return;
-	const bool is_instant = world_chance(2);
+		return false;
+	const bool is_standby = uses_all_kinds() && world_chance(2);
+	const bool is_instant = !is_standby && world_chance(2);
 	snprintf(body, sizeof(body),
-		 "{\"name\":\"id%u-restored\",\"id\":\"%s\",\"job_id\":\"%s\",\"replicas\":2,\"instant\":%s}",
-		 set, id[RESTORED], id[RESTORE_JOB], is_instant ? "true" : "false");
+		 "{\"name\":\"id%u-restored\",\"id\":\"%s\",\"job_id\":\"%s\",\"replicas\":2,\"instant\":%s%"
+		 "s}",
+		 set, id[RESTORED], id[RESTORE_JOB], is_instant ? "true" : "false",
+		 is_standby ? ",\"standby\":true" : "");
 	const int status = ask(NULL, "POST", body, "/v1/backups/%s@b/restore", id[VOLUME]);
 	if (status == 404 && !ids.is_unsure && !run.was_restored)
 		nodes_fail("ids: the backup of round %llu is done, and cannot be found",
 			   (unsigned long long)ids.round);
-	if (status / 100 == 2 && job_is_done(id[RESTORE_JOB]))
-		round_check("restore", id[RESTORED], id[RESTORED], NULL);
+	if (status / 100 != 2)
+		return true;
+	/* It is refused until the first backup has been applied. */
+	for (uint32_t tries = 0; is_standby && tries < TRIES &&
+				 ask(NULL, "POST", NULL, "/v1/volumes/%s/promote", id[RESTORED]) == 409;
+	     tries++)
+		fiber_sleep(NS_PER_S);
+	if (job_is_done(id[RESTORE_JOB]))
+		round_check(is_standby ? "standby" : "restore", id[RESTORED], id[RESTORED], NULL);
+	return true;
+}
+
+static void export_make(uint32_t set)
+{
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	char body[240], name[ENGINE_EXPORT_NAME_MAX + 1];
+	struct js *snapshot;
+	if (world_chance(2))
+		job_forget(id[EXPORT]);
+	snprintf(body, sizeof(body), "{\"id\":\"%s\",\"volume\":\"%s\"}", id[EXPORT], id[VOLUME]);
+	if (ask(&snapshot, "POST", body, "/v1/exports") == 200) {
+		snprintf(name, sizeof(name), "id%u@%s", set, json_text(snapshot, "name"));
+		round_check("export", id[VOLUME], json_text(snapshot, "id"), name);
+		ask(NULL, "DELETE", NULL, "/v1/exports/%s", id[EXPORT]);
+		(void)job_is_done(id[EXPORT]); /* its snapshot is gone by then */
+	}
+	js_free(snapshot);
+}
+
+static void backup_verify_and_write_back(uint32_t set)
+{
+	_Alignas(RT_IO_ALIGN) uint64_t junk[CELL_WORDS] = {UINT32_MAX};
+	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
+	char body[240];
+	struct js *job;
+	if (world_chance(2)) {
+		job_forget(id[VERIFICATION]);
+		job_forget(id[OVERWRITE]);
+	}
+	snprintf(body, sizeof(body), "{\"id\":\"%s\",\"backup\":\"%s@b\"}", id[VERIFICATION], id[VOLUME]);
+	if (ask(&job, "POST", body, "/v1/backup-verifications") / 100 == 2) {
+		if (strcmp(json_text(job, "created"), ids.verified) == 0 && !run.was_restored)
+			nodes_fail("ids: the verification that round %llu has made is an earlier round's",
+				   (unsigned long long)ids.round);
+		snprintf(ids.verified, sizeof(ids.verified), "%s", json_text(job, "created"));
+		LOG_INFO("world.round_checked", "verification", F_U64("round", ids.round));
+		(void)job_is_done(id[VERIFICATION]);
+	}
+	js_free(job);
+
+	ids.is_unsure = ids.is_unsure || !cell_io(PATH_WRITE_FUA, id[VOLUME], id[VOLUME], NULL, junk);
+	snprintf(body, sizeof(body), "{\"job_id\":\"%s\",\"backup\":\"%s@b\"}", id[OVERWRITE], id[VOLUME]);
+	if (!ids.is_unsure && ask(NULL, "POST", body, "/v1/volumes/%s/restore", id[VOLUME]) / 100 == 2 &&
+	    job_is_done(id[OVERWRITE]))
+		round_check("restore into the volume", id[VOLUME], id[VOLUME], NULL);
 }
 
 /* Both snapshots hold the round's number. The second revert has the id of the first, and must not succeed without being done. */
@@ -269,8 +340,12 @@ static void set_make(uint32_t set)
 		round_check("group snapshot", id[VOLUME],
 			    json_text(js_at(js_get(group, "snapshots"), 0), "id"), name);
 	js_free(group);
-	backup_and_restore(set);
+	if (uses_all_kinds())
+		export_make(set);
+	const bool has_backup = backup_and_restore(set);
 	revert_twice(set);
+	if (has_backup && uses_all_kinds())
+		backup_verify_and_write_back(set);
 	import_make(set);
 	schedule_make(set);
 }
@@ -282,7 +357,7 @@ static void round_play(void)
 	ids.is_busy = true;
 	if (!ids.set_count || set_delete(ids.set_count - 1, world_chance(3) == 0)) {
 		if (ids.is_unsure && ids.set_count < SETS_MAX) {
-			for (enum object o = 0; o < OBJECTS; o++) {
+			for (enum object o = 0; o < (uses_all_kinds() ? OBJECTS : FIRST_OPTIONAL); o++) {
 				const struct uuid id = rt_random_uuid(rt_current());
 				uuid_format(&id, ids.sets[ids.set_count][o]);
 			}
