@@ -212,14 +212,14 @@ static int blk_payload_put(struct rt_blk *blk, const struct rt_blk_request *r, c
 	return 0;
 }
 
-/* The driver makes EIO of every error. */
+/* The driver makes EIO of every error, but logs its number. */
 static void blk_done(struct rt_blk *blk, const struct rt_blk_request *r, int err)
 {
 	struct host_nbd *b = nbd_of(blk);
 	struct command *c = &b->commands[r->tag];
 	b->done_ns = rt_now_ns(blk->rt);
 	c->done_bytes += r->len_bytes;
-	c->reply.error = err ? htobe32(EIO) : 0;
+	c->reply.error = htobe32(err == OXE_NOSPC ? ENOSPC : err ? EIO : 0);
 	const bool is_answered = err || c->done_bytes == c->whole.len_bytes;
 	list_add_tail(is_answered ? &b->answered : &b->ready, &c->link);
 	waitq_wake_one(is_answered ? &b->sender : &b->taker);

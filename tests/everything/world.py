@@ -171,6 +171,9 @@ class World:
 
     def error_judge(self, volume, request, name, text):
         self.note(f"{volume}: {request}: {name}: {text}")
+        if (volume, name) == ("knbd", "EIO"):  # the kernel's driver makes that of every error, and logs the real one
+            codes = re.findall(r"Other side returned error \((\d+)\)", self.guest.kernel_log())
+            name = errno.errorcode[int(codes[-1])] if codes else name
         expect(any((v, r, name) in self.excuses for v in (volume, "*") for r in (request, "*")),
                f"unexplained I/O error on {volume}: {request}: {text}")
 
