@@ -3,6 +3,7 @@
 
 #include "base/size.h"
 #include "base/text.h"
+#include "control/csi_names.h"
 
 #include <ctype.h>
 
@@ -109,7 +110,7 @@ void claims_record(struct pass *p)
 		struct js *volume = js_at(p->volumes, i);
 		const char *id = field_text(volume, "id");
 		const struct js *pv = js_get(p->bound_pvs, id);
-		bool is_deleted = text_has_prefix_any_case(field_text(volume, "name"), "csi-deleted-");
+		bool is_deleted = text_has_prefix_any_case(field_text(volume, "name"), CSI_DELETED);
 		const char *claim = pv && !is_deleted ? claim_of(p, pv) : "";
 		if ((!pv && !is_deleted) || field_is(volume, "claim", claim))
 			continue;
@@ -225,7 +226,7 @@ void statuses_publish(struct pass *p)
 	for (size_t i = 0; i < js_length(p->pools); i++)
 		pool_publish(p, js_at(p->pools, i));
 	for (uint32_t i = 0; i < p->facts.volume_count; i++)
-		if (!text_has_prefix_any_case(field_text(js_at(p->volumes, i), "name"), "csi-creating-"))
+		if (!text_has_prefix_any_case(field_text(js_at(p->volumes, i), "name"), CSI_UNFINISHED))
 			volume_publish(p, i);
 	for (size_t i = 0; i < js_length(p->orphaned_pvs); i++)
 		orphan_publish(p, js_at(p->orphaned_pvs, i));

@@ -5,9 +5,8 @@
 #include "control/api/repeated_creation.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
+#include "control/csi_names.h"
 
-/* Of the CSI driver's new volumes (control/csi/csi.h), whose StorageClass decides their settings. Older drivers cannot say "content_only". */
-#define CSI_PREFIX     "csi-creating-"
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
 
 static struct restore_request request_of(struct call *c, const char *backup)
@@ -55,8 +54,9 @@ int backup_restore_post(struct call *c)
 	struct job job;
 	request.mode = is_standby ? RESTORE_STANDBY : arg_bool(c, "instant") ? RESTORE_INSTANT : RESTORE_FULL;
 	request.interval_s = arg_number(c, "interval_s", 0);
+	/* A StorageClass decides the settings of the CSI driver's volumes. Older drivers cannot say "content_only". */
 	request.takes_settings = !arg_bool(c, "content_only") &&
-				 strncmp(volume.spec.name, CSI_PREFIX, strlen(CSI_PREFIX)) != 0;
+				 strncmp(volume.spec.name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) != 0;
 	if (is_standby && arg_bool(c, "instant"))
 		return why_set(&c->why, OXE_INVAL,
 			       "a standby serves no clients, so it cannot be restored instantly");

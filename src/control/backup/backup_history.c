@@ -4,13 +4,13 @@
 #include "base/log.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_protection.h"
+#include "control/csi_names.h"
 
 #include <stdio.h>
 
-#define DELETED_PREFIX "csi-deleted-" /* of a volume that only holds snapshots (control/csi/csi.h) */
-#define DELETED_MAX    4096u	      /* records of deleted volumes; the oldest goes first */
-#define REST_NS	       (2 * NS_PER_S)
-#define RETRY_NS       (15 * NS_PER_S)
+#define DELETED_MAX 4096u /* records of deleted volumes; the oldest goes first */
+#define REST_NS	    (2 * NS_PER_S)
+#define RETRY_NS    (15 * NS_PER_S)
 
 /* ---- reading ---- */
 
@@ -23,8 +23,7 @@ static struct incarnation volume_of(const struct document *d)
 
 static bool is_live(const struct fact_volume *f)
 {
-	return f && f->state != FACT_DELETING &&
-	       strncmp(f->name, DELETED_PREFIX, strlen(DELETED_PREFIX)) != 0;
+	return f && f->state != FACT_DELETING && strncmp(f->name, CSI_DELETED, strlen(CSI_DELETED)) != 0;
 }
 
 /* NULL also if the record is of an earlier volume with this id. */

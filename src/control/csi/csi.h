@@ -30,6 +30,7 @@
 #define OXBOW_CONTROL_CSI_H
 
 #include "base/list.h"
+#include "control/csi_names.h"
 #include "control/js.h"
 
 #include <protobuf-c/protobuf-c.h>
@@ -171,10 +172,8 @@ struct csi_failure csi_cleanup_begin(struct csi_call *c);
 void csi_cleanup_end(struct csi_call *c, struct csi_failure failure);
 
 /* The driver keeps its durable state in the names of volumes and snapshots, each followed by a uuid. Every node sees a name, it changes
- * atomically, and a clone does not inherit it. */
-#define CSI_UNFINISHED "csi-creating-" /* a volume that CreateVolume has not finished */
-#define CSI_DELETED    "csi-deleted-"  /* a deleted volume that still holds snapshots */
-#define CSI_CLONING    "csi-cloning-"  /* the snapshot that a volume is being cloned from */
+ * atomically, and a clone does not inherit it. Those of volumes are in csi_names.h. */
+#define CSI_CLONING "csi-cloning-" /* the snapshot that a volume is being cloned from */
 #define CSI_FORMATTING                                                                                       \
 	"csi-formatting-" /* a snapshot that says: mkfs was started, and is not known to have finished */
 bool csi_has_prefix(const char *text, const char *prefix);

@@ -1,6 +1,7 @@
 /* schedule_volumes.c: which volumes a schedule covers, and how it is doing on each. Any node can tell, from its table of facts. */
 #include "control/schedule/schedule_impl.h"
 
+#include "control/csi_names.h"
 #include "control/record/volume_document.h"
 #include "control/runner/owned.h"
 #include "data/export/engine_incomplete.h"
@@ -12,11 +13,11 @@ int64_t schedule_now_s(const struct node *n)
 	return (int64_t)u64_min(rt_wall_ns(node_rt(n)) / NS_PER_S, TIME_MAX_S);
 }
 
-/* The CSI driver gives these names to volumes that Kubernetes has deleted, or has not been given yet (control/csi/csi.h). A restore has one too. */
+/* The CSI driver gives these names to volumes that Kubernetes has deleted, or has not been given yet. A restore has one too. */
 static bool is_hidden(const char *name)
 {
-	return strncmp(name, "csi-deleted-", 12) == 0 || strncmp(name, "csi-creating-", 13) == 0 ||
-	       incomplete_name_is(name);
+	return strncmp(name, CSI_DELETED, strlen(CSI_DELETED)) == 0 ||
+	       strncmp(name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0 || incomplete_name_is(name);
 }
 
 static bool replicated_describe(const struct fact_volume *f, struct scheduled_volume *out)

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/csi_names.h"
 #include "control/record/facts_value.h"
 #include "control/record/key_record.h"
 #include "control/record/labels.h"
@@ -14,9 +15,6 @@
 #include "data/store/pool_trash.h"
 
 #include <stdio.h>
-
-#define CSI_UNFINISHED_PREFIX "csi-creating-" /* control/csi/csi.h */
-#define CSI_DELETED_PREFIX    "csi-deleted-"
 
 struct disposal trash_disposal(struct node *n)
 {
@@ -36,7 +34,7 @@ int volume_protection_check(struct node *n, const char *ref, struct node_why *wh
 	if (volume_resolve(n, ref, &v, &ignored))
 		return 0;
 	/* The CSI driver must be able to take back what it has not handed out yet, whatever labels its class gives. */
-	if (strncmp(v.name, CSI_UNFINISHED_PREFIX, strlen(CSI_UNFINISHED_PREFIX)) == 0)
+	if (strncmp(v.name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0)
 		return 0;
 	const char *value = js_text(js_get(labels_of(n, &v.id), LABEL_PROTECTED));
 	if (!value || strcmp(value, "false") == 0)
@@ -353,7 +351,7 @@ static bool claim_is_taken(const struct facts *facts, const char *claim)
 	const struct fact_volume *f;
 	list_for_each (f, &facts->volumes, link)
 		if (strcmp(f->claim, claim) == 0 && f->state != FACT_DELETING &&
-		    strncmp(f->name, CSI_DELETED_PREFIX, strlen(CSI_DELETED_PREFIX)) != 0)
+		    strncmp(f->name, CSI_DELETED, strlen(CSI_DELETED)) != 0)
 			return true;
 	return false;
 }
