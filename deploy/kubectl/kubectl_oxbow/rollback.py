@@ -61,7 +61,7 @@ def from_snapshot(cluster: Cluster, volume_id: str, namespace: str, claim: str, 
         own = [s for s in snapshots if handle == f"{volume_id}@{s['id']}"]
     if not own:
         raise Failure(f"{namespace}/{claim} has no snapshot {wanted}. See: kubectl oxbow snapshot list {volume_id}")
-    return (f"goes back to snapshot {name}, of {own[0]['created']}. Everything written since is lost",
+    return (f"goes back to snapshot {name}, of {own[0]['created']}. Everything written since is discarded",
             ["volume", "revert", f"{volume_id}@{own[0]['id']}"])
 
 
