@@ -598,6 +598,30 @@ TEST(the_id_of_a_target_a_schedule_or_an_import_does_not_make_another_request_a_
 	scenario_play(repeated_settings_plot, 4);
 }
 
+static void retry_after_update_plot(void)
+{
+	static const struct {
+		const char *path, *first, *own_path, *update, *kept;
+	} requests[] = {
+		{"/v1/targets", TARGET "sim\",\"endpoint\":\"http://old\"}", "/v1/targets/t",
+		 "{\"endpoint\":\"http://new\"}", "http://new"},
+		{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", "/v1/schedules/n", "{\"cron\":\"0 4 * * *\"}",
+		 "0 4 * * *"},
+		{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", "/v1/volumes/v", "{\"name\":\"w\"}", NULL}};
+	const uint32_t i = scenario.variant;
+	volume_make(POOL_BLOCK_BYTES);
+	must("POST", requests[i].path, "%s", requests[i].first);
+	must("PATCH", requests[i].own_path, "%s", requests[i].update);
+	all_answer(200, requests[i].path, requests[i].first);
+	EXPECT(strstr(scenario.reply, "with other settings, and keeps them"));
+	EXPECT(!requests[i].kept || shows(requests[i].own_path, requests[i].kept));
+}
+
+TEST(the_request_that_made_a_target_or_a_schedule_succeeds_after_an_update_and_undoes_nothing)
+{
+	scenario_play(retry_after_update_plot, 3);
+}
+
 /* ---- sources that are replaced under a job ---- */
 
 static struct js *job_record_get(const char *id)

@@ -334,14 +334,19 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
 		spec.keep[rule] = number_or_null(c, keep_rule_name(rule));
 	struct schedule s;
-	bool created;
-	int err = schedule_put(c->api->schedules, name, id, mode, &spec, &created, &s, &c->why);
+	enum creation how;
+	int err = schedule_put(c->api->schedules, name, id, mode, &spec, &how, &s, &c->why);
 	js_free(none);
 	c->why.elsewhere_id = (struct uuid){0}; /* any node can do it */
 	if (err)
 		return err;
 	result_schedule(c, &s, false);
-	c->status = created ? 201 : 200;
+	if (how == CREATION_DIFFERS)
+		result_warn(c,
+			    "%s exists already with other settings, and keeps them. To change them: oxbow "
+			    "schedule update %s",
+			    s.name, s.name);
+	c->status = how == CREATION_NEW ? 201 : 200;
 	return 0;
 }
 

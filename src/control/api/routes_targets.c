@@ -195,14 +195,15 @@ int targets_create(struct call *c)
 	const char *name = arg_text(c, "name");
 	struct target_settings settings;
 	struct setting_values values;
-	bool created;
+	enum creation how;
 	struct js *body = settings_take(c, &settings, &values);
 	settings.recovers = arg_bool(c, "recover");
-	int err = backup_target_register(c->api->backups, &id, name, &settings, &created, &c->why);
+	int err = backup_target_register(c->api->backups, &id, name, &settings, &how, &c->why);
 	js_free(body);
 	if (err)
 		return err;
 
+	const bool created = how == CREATION_NEW;
 	/* The other nodes get the secrets from the metastore, so they can test the target only once it is stored. */
 	struct js *checks = nodes_check(c, name, false);
 	/* A repeated request must not remove a target that may be in use. Its answer warns instead. */
@@ -220,6 +221,11 @@ int targets_create(struct call *c)
 	js_free(checks);
 	if (!err)
 		volume_count_set(c, name);
+	if (!err && how == CREATION_DIFFERS)
+		result_warn(c,
+			    "%s exists already with other settings, and keeps them. To change them: oxbow "
+			    "target update %s",
+			    name, name);
 	return err;
 }
 

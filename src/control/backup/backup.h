@@ -49,9 +49,9 @@ struct target_settings {
 	const uint64_t *timeout_s;   /* 0: the default */
 };
 
-/* Tests the location from this node, initialises it if it is empty, and stores the record. *created is false if `id` was added before. */
+/* Tests the location from this node, initialises it if it is empty, and stores the record. */
 OX_CHECKED int backup_target_register(struct backups *b, const struct uuid *id, const char *name,
-				      const struct target_settings *settings, bool *created,
+				      const struct target_settings *settings, enum creation *how,
 				      struct node_why *why);
 /* Stores the settings only if they reach the same repository from this node. */
 OX_CHECKED int backup_target_change(struct backups *b, const char *ref,

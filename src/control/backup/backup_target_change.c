@@ -240,9 +240,9 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	return err;
 }
 
-/* 0 for a repeat of the request that added it. */
+/* 0 for what may be a repeat of the request that added it. */
 static int name_taken(const struct document *d, const struct uuid *id, const struct target_settings *settings,
-		      struct node_why *why)
+		      enum creation *how, struct node_why *why)
 {
 	const struct uuid stored_id = document_uuid(d->value, "id");
 	const bool lacks_encryption =
@@ -259,9 +259,13 @@ static int name_taken(const struct document *d, const struct uuid *id, const str
 			: "";
 	struct objects_why ignored;
 	struct objects_url url;
-	if (uuid_equal(&stored_id, id) && !*difference && settings->url &&
-	    objects_url_parse(settings->url, &url, &ignored) == 0 &&
-	    document_is(d->value, "url", url.canonical))
+	const bool is_same = !*difference && settings->url &&
+			     objects_url_parse(settings->url, &url, &ignored) == 0 &&
+			     document_is(d->value, "url", url.canonical);
+	/* No update takes the encryption away. */
+	const bool may_have_changed = !lacks_encryption && !js_true(js_get(d->value, "is_as_created"));
+	*how = is_same ? CREATION_FOUND : CREATION_DIFFERS;
+	if (uuid_equal(&stored_id, id) && (is_same || may_have_changed))
 		return 0;
 	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s%s", d->name,
 		document_text(d->value, "url"), difference);
@@ -270,25 +274,25 @@ static int name_taken(const struct document *d, const struct uuid *id, const str
 }
 
 int backup_target_register(struct backups *b, const struct uuid *id, const char *name,
-			   const struct target_settings *settings, bool *created, struct node_why *why)
+			   const struct target_settings *settings, enum creation *how, struct node_why *why)
 {
 	struct node *n = b->node;
-	*created = false;
+	*how = CREATION_NEW;
 	node_facts_catch_up(n);
 	if (!node_meta_is_usable(n))
 		return node_meta_away(n, why);
 	if (target_document(b, name))
-		return name_taken(target_document(b, name), id, settings, why);
+		return name_taken(target_document(b, name), id, settings, how, why);
 	if (document_count(node_facts(n), DOCUMENT_TARGET) >= BACKUP_TARGETS_MAX)
 		return why_set(why, OXE_NOSPC, "the cluster has %u backup targets, which is the limit",
 			       BACKUP_TARGETS_MAX);
 	struct js *record = js_object();
 	js_set_uuid(record, "id", id);
+	js_set_bool(record, "is_as_created", true);
 	js_set_u64(record, "created_wall_ns", rt_wall_ns(node_rt(n)));
 	int err = record_store(b, name, record, 0, settings, why);
 	if (err == OXE_DIFFERS && target_document(b, name))
-		return name_taken(target_document(b, name), id, settings, why);
-	*created = !err;
+		return name_taken(target_document(b, name), id, settings, how, why);
 	if (!err)
 		LOG_INFO("target.added", "backup target added", F_STR("target", name));
 	return err;
@@ -303,7 +307,9 @@ int backup_target_change(struct backups *b, const char *ref, const struct target
 	if (err)
 		return err;
 	const struct document *d = target_document(b, name);
-	err = record_store(b, name, js_copy(d->value), d->revision, settings, why);
+	struct js *record = js_copy(d->value);
+	js_set_bool(record, "is_as_created", false);
+	err = record_store(b, name, record, d->revision, settings, why);
 	if (!err)
 		LOG_INFO("target.updated", "backup target updated", F_STR("target", name));
 	return err;

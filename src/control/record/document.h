@@ -48,6 +48,13 @@ enum document_kind {
 		DOCUMENT_KIND_COUNT
 };
 
+/* How a request to create one has succeeded (V21). */
+enum creation {
+	CREATION_NEW,
+	CREATION_FOUND,
+	CREATION_DIFFERS, /* it has this id and other settings, but may have been changed since this request made it */
+};
+
 struct document {
 	struct list link;
 	struct hnode by_key;

@@ -63,7 +63,7 @@ enum schedule_mode {
 };
 /* `id` is for a new schedule. */
 OX_CHECKED int schedule_put(struct schedules *ss, const char *name, const struct uuid *id,
-			    enum schedule_mode mode, const struct schedule_spec *spec, bool *created,
+			    enum schedule_mode mode, const struct schedule_spec *spec, enum creation *how,
 			    struct schedule *out, struct node_why *why);
 /* By name or id. OXE_NOENT. */
 OX_CHECKED int schedule_get(struct schedules *ss, const char *ref, struct schedule *out,

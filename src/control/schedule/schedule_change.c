@@ -331,6 +331,7 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 			       .action = SCHEDULE_ACTIONS,
 			       .zone.name = "UTC",
 			       .is_paused = was->is_paused,
+			       .is_as_created = was->is_as_created,
 			       .created_s = was->created_s,
 			       .request_s = was->request_s,
 			       .request_ms = was->request_ms};
@@ -369,6 +370,7 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		return 0;
 	if (is_repeat)
 		return name_taken(was, ", with other settings", why);
+	s->is_as_created = !was->revision;
 	err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), was->revision, why);
 	if (!err)
 		LOG_INFO(was->revision ? "schedule.changed" : "schedule.created",
@@ -398,22 +400,31 @@ static int admission_check(struct node *n, const char *name, const struct uuid *
 }
 
 int schedule_put(struct schedules *ss, const char *name, const struct uuid *id, enum schedule_mode mode,
-		 const struct schedule_spec *spec, bool *created, struct schedule *out, struct node_why *why)
+		 const struct schedule_spec *spec, enum creation *how, struct schedule *out,
+		 struct node_why *why)
 {
 	struct schedule *was = mem_alloc(sizeof(*was));
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++) {
 		err = schedule_get(ss, name, was, why);
-		*created = err == OXE_NOENT && mode != SCHEDULE_UPDATE;
-		if (*created) {
+		*how = err == OXE_NOENT && mode != SCHEDULE_UPDATE ? CREATION_NEW : CREATION_FOUND;
+		if (*how == CREATION_NEW) {
 			*was = (struct schedule){.id = *id, .created_s = schedule_now_s(ss->node)};
 			snprintf(was->name, sizeof(was->name), "%s", name);
 			err = admission_check(ss->node, name, id, why);
 		} else if (!err && mode == SCHEDULE_CREATE && !uuid_equal(&was->id, id)) {
 			err = name_taken(was, "", why);
 		}
-		if (!err)
-			err = change_store(ss, was, mode, spec, out, why);
+		if (err)
+			continue;
+		err = change_store(ss, was, mode, spec, out, why);
+		/* It may be the original request, if the schedule was updated since, or a volume that it names was renamed. */
+		if (mode == SCHEDULE_CREATE && was->revision &&
+		    (err == OXE_NOENT || (err == OXE_EXISTS && !was->is_as_created))) {
+			*how = CREATION_DIFFERS;
+			*out = *was;
+			err = 0;
+		}
 	}
 	free(was);
 	return err;
