@@ -309,6 +309,44 @@ TEST(forgetting_a_host_that_has_a_lease_again_leaves_it_that_lease)
 	scenario_play(forgetting_plot, 1);
 }
 
+static void first_ask_main(void *unused)
+{
+	(void)unused;
+	lease_ask(a, b, &story.first);
+}
+
+static void overtaken_grant_plot(void)
+{
+	char token[UUID_TEXT_LEN + 1];
+	story = (struct story){0};
+	volume_make(MiB);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}"); /* from now on it serves */
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(b->sim_node, WORLD_DISK_PATH));
+	disk->stall_one_in = 1;
+	disk->stall_ns = NS_PER_S;
+	fiber_spawn_big(rt_current(), "first", first_ask_main, NULL);
+	AWAIT(call(c, "GET", VOLUME "/lease", "%s", "") == 200 && strcmp(replied("mode"), "exclusive") == 0);
+	EXPECT(uuid_is_nil(&story.first)); /* it waits for the slow replica */
+	sim_node_pause(a->sim_node);
+	meta_memory_faults(a->meta)->is_deaf = true; /* its request ends before it hears of the fail-over */
+	disk->stall_one_in = 0;
+	machine_kill(b, 0); /* so that replica never answers */
+	fiber_sleep(NS_PER_S);
+	machine_start(b);
+	fiber_sleep(FAULT_NS);
+	AWAIT(lease_ask(c, b, &story.successor) / 100 == 2);
+	sim_node_resume(a->sim_node);
+	fiber_sleep(100 * NS_PER_MS);
+	machine_faults_set(a);
+	fiber_sleep(FAULT_NS); /* for whatever the first request still does */
+	EXPECT(shows(VOLUME "/lease", uuid_format(&story.successor, token)));
+}
+
+TEST(a_request_that_fails_late_does_not_release_the_lease_that_its_repeat_has_got)
+{
+	scenario_play(overtaken_grant_plot, 1);
+}
+
 static void unserved_revert_plot(void)
 {
 	struct uuid token;

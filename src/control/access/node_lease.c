@@ -497,17 +497,25 @@ static int holder_resolve(const struct node *n, const char *ref, const struct le
 	return online == 1 ? 0 : err;
 }
 
-static int release_store(struct node *n, const struct uuid *volume_id, enum lease_end how,
-			 const struct uuid *id, struct node_why *why);
-
-/* A host that was refused must not keep others out. */
-static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *added)
+/* A host that was refused must not keep others out. But a repeat of its request may have got the token, here or from another primary.
+ * So this is one swap against the records of the grant, and is not tried again. */
+static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *added,
+		       uint64_t volume_revision, uint64_t serial)
 {
 	struct node_why ignored;
+	char name[POOL_NAME_MAX + 1];
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	const struct lease was = *node_lease(n, volume_id);
+	if (!f || f->revision != volume_revision || was.serial != serial || lease_was_told(n, volume_id))
+		return;
+	memcpy(name, f->name, sizeof(name));
+	struct lease next = was;
 	if (added->is_assigned && !uuid_is_nil(&added->node_id))
-		(void)release_store(n, volume_id, LEASE_UNASSIGNED, &added->node_id, &ignored);
+		lease_release(&next, LEASE_UNASSIGNED, &added->node_id, rt_random_uuid(n->options.rt));
 	if (!uuid_is_nil(&added->claim))
-		(void)release_store(n, volume_id, LEASE_DETACHED, &added->claim, &ignored);
+		lease_release(&next, LEASE_DETACHED, &added->claim, rt_random_uuid(n->options.rt));
+	if (next.serial != was.serial && lease_store(n, volume_id, &next, &ignored) == 0)
+		changes_log(n, volume_id, name, &was, &next, "lease.released", "was released");
 }
 
 /* Taking its own lease again ends a node's time as a cut-off host. So the process that lost the lease must have ended before a guest arrives. */
@@ -553,16 +561,25 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	if (err)
 		return err;
 	fmutex_lock(&n->access->leases.changing);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	const uint64_t volume_revision = f ? f->revision : 0;
 	struct lease_holder added = {0};
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 		err = acquire_once(n, volume_id, &filled, out, &added, why);
+	const uint64_t serial = node_lease(n, volume_id)->serial;
 	fmutex_unlock(&n->access->leases.changing);
 	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id))) {
 		err = mirrored_lease_wait(n, volume_id, why);
+		fmutex_lock(&n->access->leases.changing);
 		/* An idle volume may only now have found out that it is unavailable. */
 		if (err && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
-			grant_undo(n, volume_id, &added);
+			grant_undo(n, volume_id, &added, volume_revision, serial);
+		else if (!err && lease_check(node_lease(n, volume_id), &out->token) != 0)
+			err = why_set(why, OXE_NOTREADY, "the lease was released while it was being granted");
+		else if (!err)
+			lease_tell(n, volume_id);
+		fmutex_unlock(&n->access->leases.changing);
 	}
 	if (!err && is_grant && node_lease_warning(n, volume_id, warning, sizeof(warning)))
 		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));

@@ -10,6 +10,9 @@ bool lease_is_served_here(const struct node *n, const struct uuid *volume_id);
 /* For how long this node has served the volume without a holder disconnecting or asking for the lease. */
 uint64_t lease_idle_ns(const struct node *n, const struct uuid *volume_id);
 void lease_touch(struct node *n, const struct uuid *volume_id);
+/* Notes that a host gets a token of the lease as it is now; and whether one has. */
+void lease_tell(struct node *n, const struct uuid *volume_id);
+bool lease_was_told(const struct node *n, const struct uuid *volume_id);
 /* `next` must follow from node_lease() with no suspension in between. OXE_DIFFERS: decide again. Suspends. */
 OX_CHECKED int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next,
 			   struct node_why *why);

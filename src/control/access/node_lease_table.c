@@ -32,8 +32,9 @@ struct served_lease {
 	struct hnode by_id;
 	struct uuid volume_id;
 	struct lease lease;
-	bool is_local;	    /* the volume is in a pool here, and the metastore does not list it */
-	uint64_t active_ns; /* when a holder was last connected, or asked for it */
+	bool is_local;	      /* the volume is in a pool here, and the metastore does not list it */
+	uint64_t active_ns;   /* when a holder was last connected, or asked for it */
+	uint64_t told_serial; /* of the lease with which a request for a grant was last answered */
 	/* A host that was incoming writes only once the replicas know that it is the holder. */
 	struct uuid handed_token; /* the last of which they are known to */
 	uint64_t hand_over_ns;	  /* no attempt begins before this; UINT64_MAX while one runs */
@@ -103,6 +104,19 @@ void lease_touch(struct node *n, const struct uuid *volume_id)
 	struct served_lease *s = served_find(n, volume_id);
 	if (s)
 		s->active_ns = rt_now_ns(n->options.rt);
+}
+
+void lease_tell(struct node *n, const struct uuid *volume_id)
+{
+	struct served_lease *s = served_find(n, volume_id);
+	if (s)
+		s->told_serial = s->lease.serial;
+}
+
+bool lease_was_told(const struct node *n, const struct uuid *volume_id)
+{
+	const struct served_lease *s = served_find(n, volume_id);
+	return s && s->told_serial == s->lease.serial;
 }
 
 /* ---- the copy in the data directory ------------------------------------------------------------------------------------ */
