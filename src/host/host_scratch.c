@@ -25,14 +25,22 @@ struct host_scratch {
 	size_t len_bytes;
 };
 
-/* Anybody may create files in the folder, so only our own private ones count. Returns a locked descriptor, or -1. */
+/* Anybody may create files in the folder, so only our own private ones count. */
+static bool is_ours(const struct stat *st)
+{
+	return S_ISREG(st->st_mode) && st->st_uid == geteuid() && st->st_nlink == 1 && !(st->st_mode & 077);
+}
+
+/* Returns a locked descriptor, or -1. */
 static int file_open(const char *path, struct stat *st)
 {
+	/* The disk is ours alone, so no daemon needs another file of this name: inodes are used again, by other users too. */
+	if (lstat(path, st) == 0 && !is_ours(st))
+		unlink(path);
 	int fd = open(path, O_CREAT | O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return -1;
-	if (fstat(fd, st) == 0 && S_ISREG(st->st_mode) && st->st_uid == geteuid() && st->st_nlink == 1 &&
-	    !(st->st_mode & 077) && flock(fd, LOCK_EX | LOCK_NB) == 0)
+	if (fstat(fd, st) == 0 && is_ours(st) && flock(fd, LOCK_EX | LOCK_NB) == 0)
 		return fd;
 	close(fd);
 	return -1;
@@ -75,9 +83,6 @@ void *host_scratch_attach(struct rt_disk *disk, size_t *len_bytes)
 		 (unsigned long long)(is_device ? st.st_rdev : st.st_dev),
 		 (unsigned long long)(is_device ? 0 : st.st_ino));
 	s.fd = file_open(s.path, &st);
-	/* The disk is ours alone, so no daemon needs what is there: inodes are used again, by other users too. */
-	if (s.fd < 0 && (unlink(s.path) == 0 || errno == ENOENT))
-		s.fd = file_open(s.path, &st);
 	if (s.fd < 0)
 		return NULL;
 	s.len_bytes = st.st_size > PATH_BYTES ? (size_t)st.st_size : PATH_BYTES + *len_bytes;
