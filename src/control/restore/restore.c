@@ -103,15 +103,16 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 		job_clear(&job);
 		return OXE_BUSY;
 	}
+	int err = absent_guest_check(r->node, &io->id, io->name, why);
+	if (err)
+		return err;
 	if (engines_is_open(node_engines(r->node), &io->id)) {
 		why_set(why, OXE_BUSY, "cannot replace the content of volume \"%s\" while it is in use",
 			io->name);
 		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", io->name);
 		return OXE_BUSY;
 	}
-	int err = absent_guest_check(r->node, &io->id, io->name, why);
-	if (!err)
-		err = attached_check(r->node, &io->id, io->name, why);
+	err = attached_check(r->node, &io->id, io->name, why);
 	if (!err && uuid_is_nil(&io->pool_id) && !volume_io_is_marked(io))
 		err = volume_io_versions_check(r->node, why);
 	/* Without the metastore the volume would be closed, and get no job. */
