@@ -150,6 +150,7 @@ class Run:
         goals = [(volume, volume.latest["done"] + 1) for volume in world.volumes]
         world.wait(lambda: all(volume.latest["done"] > goal for volume, goal in goals), "progress of every writer")
         world.excuses.clear()
+        world.earlier_knbd_error = world.knbd_error_latest()
         world.stopped.clear()
         world.lost_power.clear()
 

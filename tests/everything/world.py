@@ -57,6 +57,7 @@ class World:
         self.stopped, self.lost_power = set(), set()  # the hosts whose daemons, or whole machines, have ended in this round
         self.longest_s, self.failure = 0.0, None
         self.rotten = None  # the server whose disk this round has damaged
+        self.earlier_knbd_error = None  # the last one before this round
         self.log_offsets = {}
         self.names = itertools.count(1)
         self.volumes = [
@@ -169,11 +170,15 @@ class World:
                     if loses_power:
                         volume.writer.may_have_lost_cache = True
 
+    def knbd_error_latest(self):
+        """Its time and number in the guest's log, or None."""
+        return (re.findall(r"(\[.*\]) .*Other side returned error \((\d+)\)", self.guest.kernel_log()) or [None])[-1]
+
     def error_judge(self, volume, request, name, text):
         self.note(f"{volume}: {request}: {name}: {text}")
         if (volume, name) == ("knbd", "EIO"):  # the kernel's driver makes that of every error, and logs the real one
-            codes = re.findall(r"Other side returned error \((\d+)\)", self.guest.kernel_log())
-            name = errno.errorcode[int(codes[-1])] if codes else name
+            latest = self.knbd_error_latest()
+            name = name if latest in (None, self.earlier_knbd_error) else errno.errorcode[int(latest[1])]
         expect(any((v, r, name) in self.excuses for v in (volume, "*") for r in (request, "*")),
                f"unexplained I/O error on {volume}: {request}: {text}")
 
