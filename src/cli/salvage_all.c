@@ -36,11 +36,25 @@ static bool is_undecided(const struct js *volume)
 		!js_true(js_path(volume, "status.needs_attention")));
 }
 
+/* Returns whether it has warned. */
+static bool metastore_warn(struct cli *cli)
+{
+	struct answer stats = daemon_get(cli, "/v1/stats", "", "");
+	const bool is_away = js_true(js_get(stats.body, "metastore_is_away"));
+	answer_free(&stats);
+	if (is_away)
+		show_warning(cli, "the metastore is unreachable, and a salvage needs it. If most of etcd's "
+				  "voters are lost for good, run 'oxbow cluster recover' first");
+	return is_away;
+}
+
 /* All volumes, once it is clear which of them need a salvage. */
 static struct answer volumes_await(struct cli *cli)
 {
 	const time_t until_s = clock_s() + SETTLE_S;
+	bool has_warned = false;
 	for (bool is_first = true;; is_first = false) {
+		has_warned = has_warned || metastore_warn(cli);
 		struct answer a = daemon_get(cli, "/v1/volumes?all=true", "", "");
 		const struct js *volumes = js_get(a.body, "volumes");
 		bool must_wait = false;
