@@ -213,8 +213,9 @@ int backup_target_add(struct cli *cli)
 		snprintf(content, sizeof(content), "%s",
 			 js_true(js_get(a.body, "was_initialised")) ? "it is new and empty"
 								    : "it holds no backups");
-	show_done(cli, &a, "target %s added: %s (%s); %s", js_path_text(a.body, "name"),
-		  js_path_text(a.body, "url"), target_label(a.body), content);
+	show_done(cli, &a, "target %s %s: %s (%s); %s", js_path_text(a.body, "name"),
+		  js_get(a.body, "differences") ? "already exists" : "added", js_path_text(a.body, "url"),
+		  target_label(a.body), content);
 	writer_explain(cli, a.body);
 	keep_advise(cli, a.body);
 	return answer_done(&a);
@@ -315,8 +316,14 @@ int backup_target_remove(struct cli *cli)
 		     "%s?",
 		     js_path_text(found.body, "name")))
 		fail(EXIT_FAILED, "", "nothing was removed");
-	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/targets/", id, ""), NULL);
-	show_done(cli, &a, "target %s removed; its backups stay in %s", js_path_text(found.body, "name"),
+	/* By its id the request is safe to send again, but earlier releases let two targets have one id. */
+	const char *name = js_path_text(found.body, "name");
+	struct answer by_id = daemon_get(cli, "/v1/targets/", id, "");
+	struct answer a = daemon_ask(
+		cli, "DELETE",
+		target_of("/v1/targets/", js_path_is(by_id.body, "name", name) ? id : name, ""), NULL);
+	answer_free(&by_id);
+	show_done(cli, &a, "target %s removed; its backups stay in %s", name,
 		  js_path_text(found.body, "url"));
 	answer_free(&found);
 	return answer_done(&a);

@@ -238,7 +238,8 @@ int schedule_create(struct cli *cli)
 	require_utf8(cli->args[0], "the name");
 	js_set_text(body, "name", cli->args[0]);
 	body_set_id(cli, body, "id");
-	return changed(cli, daemon_ask(cli, "POST", mem_strdup("/v1/schedules"), body), "created");
+	const struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/schedules"), body);
+	return changed(cli, a, js_get(a.body, "differences") ? "already exists" : "created");
 }
 
 static int patch(struct cli *cli, struct js *body, const char *what)

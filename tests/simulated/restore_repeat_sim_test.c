@@ -585,6 +585,8 @@ static void repeated_settings_plot(void)
 		const char *path, *first, *other;
 	} requests[] = {{"/v1/targets", TARGET "sim\"}", TARGET "other\"}"},
 			{"/v1/targets", TARGET "sim\"}", TARGET "sim\",\"is_read_only\":true}"},
+			{"/v1/targets", TARGET "sim\"}",
+			 "{\"name\":\"u\",\"id\":\"" ID(5) "\",\"url\":\"s3://bucket/other\"}"},
 			{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", SCHEDULE "\"0 4 * * *\"}"},
 			{"/v1/imports", IMPORT "4096,\"replicas\":1}", IMPORT "8192,\"replicas\":1}"}};
 	volume_make(POOL_BLOCK_BYTES);
@@ -595,7 +597,7 @@ static void repeated_settings_plot(void)
 
 TEST(the_id_of_a_target_a_schedule_or_an_import_does_not_make_another_request_a_repeat)
 {
-	scenario_play(repeated_settings_plot, 4);
+	scenario_play(repeated_settings_plot, 5);
 }
 
 static void retry_after_update_plot(void)
@@ -615,6 +617,10 @@ static void retry_after_update_plot(void)
 	all_answer(200, requests[i].path, requests[i].first);
 	EXPECT(strstr(scenario.reply, "with other settings, and keeps them"));
 	EXPECT(!requests[i].kept || shows(requests[i].own_path, requests[i].kept));
+	if (i == 0)
+		all_answer(409, "/v1/targets", TARGET "sim\",\"immutable_s\":86400}");
+	if (i == 2) /* a volume's new name explains no other difference */
+		all_answer(409, "/v1/schedules", SCHEDULE "\"0 4 * * *\"}");
 }
 
 TEST(the_request_that_made_a_target_or_a_schedule_succeeds_after_an_update_and_undoes_nothing)

@@ -178,3 +178,12 @@ void repeated_creation_warn(struct call *c, const struct differences *d)
 	result_warn(c, "%s exists already, and keeps its settings: %s. To change them: oxbow volume set %s",
 		    d->volume, d->text, d->volume);
 }
+
+void repeated_creation_warn_of(struct call *c, const char *kind, const char *name)
+{
+	js_set_text(c->result, "differences", "it has other settings");
+	result_warn(
+		c,
+		"%s exists already with other settings, and keeps them. To change them: oxbow %s update %s",
+		name, kind, name);
+}

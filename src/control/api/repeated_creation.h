@@ -23,5 +23,7 @@ OX_CHECKED int repeated_creation_check(struct call *c, const struct volume_spec 
 				       struct differences *out);
 /* Adds them to the call's result. */
 void repeated_creation_warn(struct call *c, const struct differences *d);
+/* The same for CREATION_DIFFERS of a "schedule" or a "target". */
+void repeated_creation_warn_of(struct call *c, const char *kind, const char *name);
 
 #endif

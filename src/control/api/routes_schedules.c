@@ -1,5 +1,7 @@
 /* routes_schedules.c: see routes_schedules.h. */
 #include "control/api/routes_schedules.h"
+
+#include "control/api/repeated_creation.h"
 #include "control/backup/backup.h"
 
 #include <stdio.h>
@@ -342,10 +344,7 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 		return err;
 	result_schedule(c, &s, false);
 	if (how == CREATION_DIFFERS)
-		result_warn(c,
-			    "%s exists already with other settings, and keeps them. To change them: oxbow "
-			    "schedule update %s",
-			    s.name, s.name);
+		repeated_creation_warn_of(c, "schedule", s.name);
 	c->status = how == CREATION_NEW ? 201 : 200;
 	return 0;
 }

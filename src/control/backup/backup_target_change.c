@@ -247,10 +247,11 @@ static int name_taken(const struct document *d, const struct uuid *id, const str
 	const struct uuid stored_id = document_uuid(d->value, "id");
 	const bool lacks_encryption =
 		settings->passphrase && *settings->passphrase && !js_true(js_get(d->value, "is_encrypted"));
+	const bool has_other_locks =
+		settings->immutable_s && *settings->immutable_s != document_u64(d->value, "immutable_s");
 	const char *difference =
-		lacks_encryption ? ", and is not encrypted"
-		: settings->immutable_s && *settings->immutable_s != document_u64(d->value, "immutable_s")
-			? ", and another period of immutability"
+		lacks_encryption  ? ", and is not encrypted"
+		: has_other_locks ? ", and another period of immutability"
 		: settings->endpoint && strcmp(settings->endpoint, document_text(d->value, "endpoint")) != 0
 			? ", and another endpoint"
 		: settings->is_read_only && *settings->is_read_only &&
@@ -259,11 +260,11 @@ static int name_taken(const struct document *d, const struct uuid *id, const str
 			: "";
 	struct objects_why ignored;
 	struct objects_url url;
-	const bool is_same = !*difference && settings->url &&
-			     objects_url_parse(settings->url, &url, &ignored) == 0 &&
-			     document_is(d->value, "url", url.canonical);
-	/* No update takes the encryption away. */
-	const bool may_have_changed = !lacks_encryption && !js_true(js_get(d->value, "is_as_created"));
+	const bool is_url = settings->url && objects_url_parse(settings->url, &url, &ignored) == 0;
+	const bool is_same = is_url && !*difference && document_is(d->value, "url", url.canonical);
+	/* Whoever asks for a protection that the target lacks must not get away with a warning. */
+	const bool may_have_changed = is_url && !lacks_encryption && !has_other_locks &&
+				      !js_true(js_get(d->value, "is_as_created"));
 	*how = is_same ? CREATION_FOUND : CREATION_DIFFERS;
 	if (uuid_equal(&stored_id, id) && (is_same || may_have_changed))
 		return 0;
@@ -283,6 +284,12 @@ int backup_target_register(struct backups *b, const struct uuid *id, const char 
 		return node_meta_away(n, why);
 	if (target_document(b, name))
 		return name_taken(target_document(b, name), id, settings, how, why);
+	char text[UUID_TEXT_LEN + 1], other[POOL_NAME_MAX + 1];
+	if (backup_target_resolve(b, uuid_format(id, text), other, &(struct node_why){0}) == 0) {
+		why_set(why, OXE_EXISTS, "this id belongs to backup target %s", other);
+		why_hint(why, "use a new id");
+		return OXE_EXISTS;
+	}
 	if (document_count(node_facts(n), DOCUMENT_TARGET) >= BACKUP_TARGETS_MAX)
 		return why_set(why, OXE_NOSPC, "the cluster has %u backup targets, which is the limit",
 			       BACKUP_TARGETS_MAX);

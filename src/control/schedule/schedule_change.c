@@ -324,9 +324,11 @@ static int name_taken(const struct schedule *s, const char *detail, struct node_
 
 /* `was` is the present record, or zeroed but for what identifies a new schedule. */
 static int change_store(struct schedules *ss, const struct schedule *was, enum schedule_mode mode,
-			const struct schedule_spec *spec, struct schedule *s, struct node_why *why)
+			const struct schedule_spec *spec, enum creation *how, struct schedule *s,
+			struct node_why *why)
 {
 	struct node *n = ss->node;
+	const bool is_repeat = was->revision && mode == SCHEDULE_CREATE;
 	*s = (struct schedule){.id = was->id,
 			       .action = SCHEDULE_ACTIONS,
 			       .zone.name = "UTC",
@@ -347,8 +349,15 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 	int err = times_apply(ss, spec, was, s, why);
 	if (!err)
 		err = action_apply(ss, spec, s, why);
-	if (!err)
-		err = selection_apply(n, spec, was, s, why);
+	if (err)
+		return err;
+	err = selection_apply(n, spec, was, s, why);
+	if (err == OXE_NOENT && is_repeat) { /* a volume that it names may have been renamed since */
+		s->volume_count = was->volume_count;
+		memcpy(s->volumes, was->volumes, sizeof(s->volumes));
+		*how = CREATION_DIFFERS;
+		err = 0;
+	}
 	if (!err && s->is_group && (spec->is_group || spec->action))
 		err = schedule_group_check(n, s, why);
 	if (err)
@@ -360,7 +369,6 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		why_hint(why, "use a target that was added with --passphrase-file");
 		return OXE_INVAL;
 	}
-	const bool is_repeat = was->revision && mode == SCHEDULE_CREATE;
 	if (is_repeat &&
 	    strcmp(s->zone.name, was->zone.name) == 0) /* this node may know other rules of that zone */
 		s->zone = was->zone;
@@ -368,8 +376,13 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		has_same_times(s, was) && s->is_paused == was->is_paused ? was->since_s : schedule_now_s(n);
 	if (was->revision && is_same_record(s, was))
 		return 0;
-	if (is_repeat)
+	if (is_repeat && was->is_as_created)
 		return name_taken(was, ", with other settings", why);
+	if (is_repeat) {
+		*how = CREATION_DIFFERS;
+		*s = *was;
+		return 0;
+	}
 	s->is_as_created = !was->revision;
 	err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), was->revision, why);
 	if (!err)
@@ -415,16 +428,8 @@ int schedule_put(struct schedules *ss, const char *name, const struct uuid *id, 
 		} else if (!err && mode == SCHEDULE_CREATE && !uuid_equal(&was->id, id)) {
 			err = name_taken(was, "", why);
 		}
-		if (err)
-			continue;
-		err = change_store(ss, was, mode, spec, out, why);
-		/* It may be the original request, if the schedule was updated since, or a volume that it names was renamed. */
-		if (mode == SCHEDULE_CREATE && was->revision &&
-		    (err == OXE_NOENT || (err == OXE_EXISTS && !was->is_as_created))) {
-			*how = CREATION_DIFFERS;
-			*out = *was;
-			err = 0;
-		}
+		if (!err)
+			err = change_store(ss, was, mode, spec, how, out, why);
 	}
 	free(was);
 	return err;
