@@ -81,8 +81,15 @@ static void perform(CURL *curl, void *arg)
 		curl_easy_setopt(curl, CURLOPT_HTTPHEADER, list);
 		curl_easy_setopt(curl, CURLOPT_POSTFIELDS, d->message.body.data);
 	}
-	const CURLcode code = curl_easy_perform(curl);
+	CURLcode code = curl_easy_perform(curl);
 	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+	/* A closed mailbox must not keep the mail from the others. A temporary refusal is retried for all. */
+	if (code == CURLE_SEND_ERROR && status >= 500 && strchr(d->to, ',') && !s->sent_bytes) {
+		curl_easy_setopt(curl, CURLOPT_MAIL_RCPT_ALLLOWFAILS, 1L);
+		code = curl_easy_perform(curl);
+		curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+		d->is_partial = code == CURLE_OK;
+	}
 	if (code == CURLE_USE_SSL_FAILED)
 		snprintf(d->error, sizeof(d->error),
 			 "the server offers no STARTTLS, which a login or a CA requires");

@@ -71,6 +71,8 @@ class Mail(socketserver.BaseRequestHandler):
                 peer.sendall(b"354 go\r\n")
                 text = b"".join(iter(lines.__next__, b".\r\n"))
                 self.server.got.append((envelope, email.message_from_bytes(text, policy=email.policy.strict)))
+            elif line.strip() in self.server.refusals:
+                reply = self.server.refusals[line.strip()]
             elif not line.startswith(b"QUIT"):
                 envelope.append(line.strip())
             peer.sendall(reply + b"\r\n")
@@ -82,6 +84,7 @@ class Server(socketserver.ThreadingTCPServer):
     def __init__(self, handler):
         super().__init__(("127.0.0.1", 0), handler)
         self.got, self.broken, self.tls, self.address = [], set(), None, f"127.0.0.1:{self.server_address[1]}"
+        self.refusals = {}
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def __exit__(self, *_):
@@ -161,6 +164,25 @@ def each_format_arrives_and_a_password_is_mailed_only_through_tls():
                      {"url": web.url("x"), "password": f"{SECRET}\r\nA: b"}, {**good, "to": "b@a.test>\r\nDATA"}, {**good, "kind": "ntfy"}):
             said = str(harness.refusal(node.api.call, "PUT", "/v1/channels/bad", body))
             expect(said.startswith("400") and SECRET not in said, said)
+
+
+def a_closed_mailbox_does_not_keep_a_mail_from_the_others():
+    with harness.scratch_dir() as directory, Server(Hook) as web, Server(Mail) as mail, harness.running_daemon(directory) as node:
+        gone, stays = b"RCPT TO:<gone@a.test>", b"RCPT TO:<ops@a.test>"
+        node.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--to=gone@a.test,ops@a.test", "--delay", "1s")
+        mail.refusals = {gone: b"450 later"}
+        node.refuses("status 450", "notify", "test", "mail")
+        mail.refusals = {gone: b"550 no such user", stays: b"550 no such user"}
+        node.refuses("status 550", "notify", "test", "mail")
+        expect(not mail.got, mail.got)
+        del mail.refusals[stays]
+        node.refuses("refused a recipient", "notify", "test", "mail")
+
+        web.broken = {"ping"}
+        web.add(node, "ping", "--kind", "ping")
+        wait_until(lambda: "notify.recipient_refused" in node.log_text(), "the warning", 60, 0.1)
+        expect([envelope[1:] for envelope, _ in mail.got] == [[stays]] * 2, mail.got)
+        expect("channel ping is failing" in mail.got[1][1].get_content(), mail.got[1][1])
 
 
 def a_failing_channel_shows_and_is_retried_and_no_secret_is_readable():
@@ -286,6 +308,7 @@ def an_outage_of_etcd_is_one_message_also_across_restarts():
 
 TESTS = (
     each_format_arrives_and_a_password_is_mailed_only_through_tls,
+    a_closed_mailbox_does_not_keep_a_mail_from_the_others,
     a_failing_channel_shows_and_is_retried_and_no_secret_is_readable,
     a_lost_metastore_gets_its_channels_back_but_not_a_removed_one,
     a_restored_metastore_does_not_undo_a_change_and_a_pool_is_one_cause,

@@ -31,11 +31,13 @@ static struct js *channel_unwrap(const struct node *n, const struct js *record, 
 	return NULL;
 }
 
-int channel_send(struct api *api, const struct js *record, const struct js *outbox, struct node_why *why)
+int channel_send(struct api *api, const struct js *record, const struct js *outbox, bool *is_partial,
+		 struct node_why *why)
 {
 	char name[NODE_NAME_SIZE];
 	struct node_cluster cluster = {0};
 	struct js *channel = channel_unwrap(api->node, record, why);
+	*is_partial = false;
 	if (!channel)
 		return OXE_NOKEY;
 	const bool has_name = node_cluster_look(api->node, &cluster) && cluster.name && *cluster.name;
@@ -50,6 +52,7 @@ int channel_send(struct api *api, const struct js *record, const struct js *outb
 				     has_name ? cluster.name : node_call(api->node, node_id(api->node), name),
 				     outbox)};
 	api->notifier->platform->deliver(&d);
+	*is_partial = d.is_partial;
 	text_free(&d.message.headers);
 	text_free(&d.message.body);
 	js_free(channel);
@@ -124,7 +127,8 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 	if (is_ping && js_length(js_get(outbox, "open")) && !*document_text(outbox, "error"))
 		return;
 
-	const int err = channel_send(t->api, t->record, outbox, &why);
+	bool is_partial;
+	const int err = channel_send(t->api, t->record, outbox, &is_partial, &why);
 	const uint64_t retry_ns =
 		err ? u64_min(u64_or(2 * document_u64(memory, "retry_ns"), NS_PER_S), RETRY_MAX_NS) : 0;
 	js_set_u64(memory, "retry_ns", retry_ns);
@@ -137,6 +141,10 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 		return;
 	LOG_INFO("notify.sent", "sent a notification", F_STR("channel", t->name),
 		 F_U64("event_count", js_length(queue)));
+	if (is_partial)
+		LOG_WARN("notify.recipient_refused",
+			 "the mail server refused a recipient; the others got the mail",
+			 F_STR("channel", t->name));
 	js_set_text(memory, "delivered", document_text(js_at(queue, js_length(queue) - 1), "id"));
 	outbox_delivered(outbox, document_text(memory, "delivered"));
 }
