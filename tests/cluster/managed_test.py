@@ -265,6 +265,7 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
         versions = volume_make(c, (a, b, c))
         with writing(c, "db", versions):
             c.refuses("has a majority", "cluster", "recover", "--yes")
+        a.oxbow("volume", "create", "far", "--size", "1M", "--copies", "a-1")
         c.oxbow("volume", "label", "db", "last=change")
         a.power_off()
         wait_until(lambda: "is going on without a." in c.cli("cluster", "status", status=None).stdout,
@@ -273,6 +274,11 @@ def one_command_recovers_a_lost_majority_and_the_old_voters_follow_when_they_ret
         wait_until(lambda: "oxbow cluster recover" in c.cli("status", status=None).stdout, "the advice to recover", every_s=0.5)
         wait_until(lambda: "reaches no majority" in c.cli("cluster", "status", status=None).stdout, "the outage in the status", every_s=0.5)
         c.refuses("metastore", "node", "forget", "b", "--yes")
+        wait_until(lambda: "'oxbow cluster status' shows what is wrong" in c.text("node", "maintenance", "c", status=1),
+                   "a refusal that is not in doubt", 60, 0.5)
+        c.refuses("run 'oxbow cluster recover' first", "volume", "salvage", "--all")
+        said = c.text("volume", "why", "far")
+        expect("its primary, a, or the metastore" in said and "oxbow cluster status" in said, said)
         c.refuses("--yes", "cluster", "recover")
         done = recover(c)
         expect("from this node's member" in done.stdout, f"{done}")

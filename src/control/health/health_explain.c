@@ -467,6 +467,14 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->command, "journalctl -u oxbowd");
 		break;
 	case WHY_NOT_KNOWN:
+		if (f->contact == CONTACT_UNKNOWN) {
+			PUT(out->message, "this node cannot reach its primary, %s, or the metastore",
+			    f->primary);
+			PUT(out->advice, "If %s is running, run this command there. To check the metastore",
+			    f->primary);
+			PUT(out->command, "oxbow cluster status");
+			break;
+		}
 		PUT(out->message, "this node cannot reach its primary, %s", f->primary);
 		PUT(out->advice, "Run this command on %s. To check what this node can reach", f->primary);
 		PUT(out->command, "oxbow node list");

@@ -190,6 +190,8 @@ int node_meta_commit(struct node *n, const struct meta_txn *txn, const char *wha
 		why_failed(why, err,
 			   *words ? "cannot update %s in the metastore (%s)" : "%s: the metastore says", what,
 			   words);
+		if (err == OXE_NOTREADY)
+			why_hint(why, "'oxbow cluster status' shows what is wrong with the metastore");
 		if (err == OXE_INDOUBT)
 			why_hint(why, "once the metastore is reachable ('oxbow cluster status'), check "
 				      "whether the change was applied");
