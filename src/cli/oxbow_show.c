@@ -126,13 +126,13 @@ const struct js *own_node(const struct js *nodes)
 	return NULL;
 }
 
-static void list_format(const struct js *list, char cell[CELL_MAX * 4])
+static void list_format(const struct js *list, const char *separator, char cell[CELL_MAX * 4])
 {
 	size_t used = 0, size = (size_t)CELL_MAX * 4;
 	cell[0] = '\0';
 	for (size_t i = 0; i < js_length(list) && used < size; i++) {
 		const char *text = js_text(js_at(list, i));
-		used += (size_t)snprintf(cell + used, size - used, "%s%s", i ? "\n" : "",
+		used += (size_t)snprintf(cell + used, size - used, "%s%s", i ? separator : "",
 					 text ? terminal_line(text) : "?");
 	}
 }
@@ -151,7 +151,7 @@ static void cell_format(const struct js *object, const struct column *c, char ce
 	uint64_t number;
 	bool known = js_u64(value, &number);
 	if (c->kind == COLUMN_LIST)
-		list_format(value, cell);
+		list_format(value, ",", cell);
 	else if (js_is_null(value))
 		snprintf(cell, CELL_MAX, "-");
 	else if (c->kind == COLUMN_SIZE && known)
@@ -275,7 +275,10 @@ void show_details(const struct cli *cli, const struct answer *answer, const stru
 	for (size_t i = 0; i < count; i++)
 		width = (int)u64_max((uint64_t)width, strlen(columns[i].title));
 	for (size_t i = 0; i < count; i++) {
-		cell_format(answer->body, &columns[i], cell);
+		if (columns[i].kind == COLUMN_LIST)
+			list_format(js_path(answer->body, columns[i].path), "\n", cell);
+		else
+			cell_format(answer->body, &columns[i], cell);
 		if (*cell && strcmp(cell, "-") != 0)
 			detail_print(columns[i].title, width, cell);
 	}

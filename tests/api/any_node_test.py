@@ -385,6 +385,9 @@ def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
         expect("not found" in c.text("token", "create", "web", "--role", "attach", "--volume", "none", status=1), "no such volume")
         token = c.oxbow("token", "create", "web", "--role", "attach", "--volume", "own")["token"]
         expect(own in b.text("token", "list"), "the list lacks its volumes")
+        c.cli("token", "create", "pair", "--role", "attach", "--volume", "own,other")
+        expect(any(line.startswith("pair ") and own in line and other in line for line in b.text("token", "list").splitlines()),
+               "a token's volumes are not in its row")
 
         claim = {"claim": harness.new_id()}
         for node in (a, b, c):
