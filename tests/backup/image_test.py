@@ -191,6 +191,10 @@ def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
             whole = pathlib.Path(made).read_bytes()
             for missing in (100, 64 * KIB, 128 * KIB) if kind != "raw" else ():
                 refused(node, "cut", "volume", "import", file_with(node, "cut", whole.rstrip(b"\0")[:-missing]))
+        wide = subprocess.run(["zstd", "-1", "--long=28"], input=pathlib.Path(raw).read_bytes(), capture_output=True, check=True).stdout
+        node.oxbow("volume", "import", file_with(node, "wide.zst", wide))
+        expect_same(raw, node.uri("wide"))
+        node.oxbow("volume", "delete", "wide", "--yes")
         expect("the program zstd" in node.text("volume", "import", f"{made}.zst", status=1, env={"PATH": "/nonexistent"}), "without zstd")
         expect("TMPDIR" in node.text("volume", "import", f"{made}.zst", status=1, env={"TMPDIR": "/nonexistent"}), "without TMPDIR")
         expect("without decompressing" in node.text("volume", "import", f"{made}.zst", "--image-format", "raw"), "no warning")

@@ -238,7 +238,8 @@ int image_source_open(const struct cli *cli, const char *source, const char *nam
 
 int image_source_decompress(int fd, const char *program, const char *name)
 {
-	const char *const args[] = {program, "-dc", NULL};
+	/* By default, zstd refuses windows over 128 MiB. It takes only the memory that the image needs. */
+	const char *const args[] = {program, "-dc", strcmp(program, "zstd") == 0 ? "--long=31" : NULL, NULL};
 	char said[300] = "";
 	int ends[2], status, messages_fd = memfd_create(program, MFD_CLOEXEC);
 	pid_t pid;
