@@ -112,6 +112,7 @@ def a_partition_is_chosen_and_a_refusal_leaves_nothing():
         refused(node, "no partition 4", *mount, "--partition", "4")
         expect("libnbd-bin" in node.text(*mount, status=1, env={"PATH": "/nonexistent"}), "without nbdfuse")
         refused(node, "no directory", *mount[:3], f"{place}/none")
+        refused(node, "not empty", *mount[:3], str(folder(node, "tree")))
         refused(node, "not found", "snapshot", "mount", "vm512@none", str(place))
         refused(node, "no backup target", "backup", "mount", "vm512", str(place))
         image = ext4_with(node, b"")

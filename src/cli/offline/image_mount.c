@@ -10,6 +10,7 @@
 #include "cli/offline/image_nbd.h"
 #include "cli/offline/offline.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
@@ -129,16 +130,29 @@ static int disk_open(const struct served *s, int server_fd)
 	return fd;
 }
 
+/* Someone who wants a file back may name the directory of the running application. */
+static void directory_check(const char *directory)
+{
+	DIR *entries = opendir(directory);
+	if (!entries && (errno == ENOENT || errno == ENOTDIR))
+		fail(EXIT_FAILED, "create it with mkdir", "there is no directory %s", directory);
+	if (!entries)
+		fail(EXIT_FAILED, "", "cannot read %s: %s", directory, strerror(errno));
+	for (const struct dirent *e; (e = readdir(entries));)
+		if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0)
+			fail(EXIT_FAILED, "choose an empty directory",
+			     "%s is not empty, and the mount would hide its files", directory);
+	closedir(entries);
+}
+
 static int image_mount(struct cli *cli, const char *kind, int (*image_run)(struct cli *cli, image_verb *verb))
 {
 	const char *directory = cli->args[1];
 	struct served s;
-	struct stat st;
 	int ends[2], status;
 	if (geteuid() != 0)
 		fail(EXIT_FAILED, "run it with sudo", "only root can mount a %s", kind);
-	if (stat(directory, &st) != 0 || !S_ISDIR(st.st_mode))
-		fail(EXIT_FAILED, "create it with mkdir", "there is no directory %s", directory);
+	directory_check(directory);
 
 	const pid_t server = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
 	if (server < 0)
