@@ -19,6 +19,7 @@ struct sending {
 	struct delivery *delivery;
 	struct text mail;
 	size_t sent_bytes;
+	size_t recipient_count; /* named to the server so far; 0 again once it is asked for the text */
 };
 
 static size_t on_answer(const char *data, size_t size, size_t count, void *ctx)
@@ -35,6 +36,36 @@ static size_t on_upload(char *data, size_t size, size_t count, void *ctx)
 	memcpy(data, s->mail.data + s->sent_bytes, len_bytes);
 	s->sent_bytes += len_bytes;
 	return len_bytes;
+}
+
+/* libcurl tells which SMTP command has failed only in its trace. */
+static int on_trace(CURL *curl, curl_infotype type, const char *data, size_t len_bytes, void *ctx)
+{
+	struct sending *s = ctx;
+	(void)curl;
+	if (type == CURLINFO_HEADER_OUT && len_bytes >= 5 && memcmp(data, "RCPT ", 5) == 0)
+		s->recipient_count++;
+	if (type == CURLINFO_HEADER_OUT && len_bytes >= 5 && memcmp(data, "DATA\r", 5) == 0)
+		s->recipient_count = 0;
+	return 0;
+}
+
+/* Takes the recipient that was named last out of `list`, and notes it as rejected. */
+static struct curl_slist *recipient_drop(struct sending *s, struct curl_slist *list)
+{
+	struct delivery *d = s->delivery;
+	struct curl_slist *rest = NULL;
+	const size_t used = strlen(d->rejected);
+	size_t number = 0;
+	for (const struct curl_slist *item = list; item; item = item->next)
+		if (++number == s->recipient_count)
+			snprintf(d->rejected + used, sizeof(d->rejected) - used, "%s%s", used ? ", " : "",
+				 item->data);
+		else
+			rest = curl_slist_append(rest, item->data);
+	s->recipient_count = 0;
+	curl_slist_free_all(list);
+	return rest;
 }
 
 static struct curl_slist *list_of(const char *text, const char *separators)
@@ -77,18 +108,22 @@ static void perform(CURL *curl, void *arg)
 		curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);
 		curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_upload);
 		curl_easy_setopt(curl, CURLOPT_READDATA, s);
+		curl_easy_setopt(curl, CURLOPT_DEBUGFUNCTION, on_trace);
+		curl_easy_setopt(curl, CURLOPT_DEBUGDATA, s);
+		curl_easy_setopt(curl, CURLOPT_VERBOSE, 1L);
 	} else if (d->message.body.len_bytes) {
 		curl_easy_setopt(curl, CURLOPT_HTTPHEADER, list);
 		curl_easy_setopt(curl, CURLOPT_POSTFIELDS, d->message.body.data);
 	}
 	CURLcode code = curl_easy_perform(curl);
 	curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
-	/* A closed mailbox must not keep the mail from the others. A temporary refusal is retried for all. */
-	if (code == CURLE_SEND_ERROR && status >= 500 && strchr(d->to, ',') && !s->sent_bytes) {
-		curl_easy_setopt(curl, CURLOPT_MAIL_RCPT_ALLLOWFAILS, 1L);
+	/* A closed mailbox must not keep the mail from the others. libcurl's option for that would also skip a recipient
+	 * that is refused only for now. */
+	while (code == CURLE_SEND_ERROR && status >= 500 && s->recipient_count && list->next) {
+		list = recipient_drop(s, list);
+		curl_easy_setopt(curl, CURLOPT_MAIL_RCPT, list);
 		code = curl_easy_perform(curl);
 		curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
-		d->is_partial = code == CURLE_OK;
 	}
 	if (code == CURLE_USE_SSL_FAILED)
 		snprintf(d->error, sizeof(d->error),

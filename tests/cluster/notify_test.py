@@ -67,12 +67,12 @@ class Mail(socketserver.BaseRequestHandler):
                 peer.sendall(b"334 \r\n")
                 envelope.append(base64.b64decode(lines.readline()))
                 reply = b"235 ok"
+            elif line.strip() in self.server.refusals:
+                reply = self.server.refusals[line.strip()]
             elif line.startswith(b"DATA"):
                 peer.sendall(b"354 go\r\n")
                 text = b"".join(iter(lines.__next__, b".\r\n"))
                 self.server.got.append((envelope, email.message_from_bytes(text, policy=email.policy.strict)))
-            elif line.strip() in self.server.refusals:
-                reply = self.server.refusals[line.strip()]
             elif not line.startswith(b"QUIT"):
                 envelope.append(line.strip())
             peer.sendall(reply + b"\r\n")
@@ -168,20 +168,23 @@ def each_format_arrives_and_a_password_is_mailed_only_through_tls():
 
 def a_closed_mailbox_does_not_keep_a_mail_from_the_others():
     with harness.scratch_dir() as directory, Server(Hook) as web, Server(Mail) as mail, harness.running_daemon(directory) as node:
-        gone, stays = b"RCPT TO:<gone@a.test>", b"RCPT TO:<ops@a.test>"
-        node.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--to=gone@a.test,ops@a.test", "--delay", "1s")
-        mail.refusals = {gone: b"450 later"}
-        node.refuses("status 450", "notify", "test", "mail")
-        mail.refusals = {gone: b"550 no such user", stays: b"550 no such user"}
-        node.refuses("status 550", "notify", "test", "mail")
+        first, gone, stays = (b"RCPT TO:<%s@a.test>" % name for name in (b"first", b"gone", b"ops"))
+        node.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--delay", "1s",
+                 "--to=first@a.test,gone@a.test,ops@a.test")
+        for replies in ((b"450 later", b"250 ok"), (b"550 no such user", b"450 later")):
+            mail.refusals = dict(zip((gone, stays), replies))
+            node.refuses("status 450", "notify", "test", "mail")
+        for commands in ((first, gone, stays), (b"MAIL FROM:<o@a.test>",), (b"DATA",)):
+            mail.refusals = dict.fromkeys(commands, b"550 no")
+            node.refuses("status 550", "notify", "test", "mail")
         expect(not mail.got, mail.got)
-        del mail.refusals[stays]
-        node.refuses("refused a recipient", "notify", "test", "mail")
+        mail.refusals = {gone: b"550 no such user"}
+        node.refuses("rejects gone@a.test;", "notify", "test", "mail")
 
         web.broken = {"ping"}
         web.add(node, "ping", "--kind", "ping")
         wait_until(lambda: "notify.recipient_refused" in node.log_text(), "the warning", 60, 0.1)
-        expect([envelope[1:] for envelope, _ in mail.got] == [[stays]] * 2, mail.got)
+        expect([envelope[1:] for envelope, _ in mail.got] == [[first, stays]] * 2, mail.got)
         expect("channel ping is failing" in mail.got[1][1].get_content(), mail.got[1][1])
 
 

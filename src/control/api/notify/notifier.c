@@ -52,7 +52,10 @@ int channel_send(struct api *api, const struct js *record, const struct js *outb
 				     has_name ? cluster.name : node_call(api->node, node_id(api->node), name),
 				     outbox)};
 	api->notifier->platform->deliver(&d);
-	*is_partial = d.is_partial;
+	*is_partial = !*d.error && *d.rejected;
+	if (*is_partial)
+		why_set(why, OXE_IO, "the mail server rejects %s; the other recipients got the mail",
+			d.rejected);
 	text_free(&d.message.headers);
 	text_free(&d.message.body);
 	js_free(channel);
@@ -142,9 +145,8 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 	LOG_INFO("notify.sent", "sent a notification", F_STR("channel", t->name),
 		 F_U64("event_count", js_length(queue)));
 	if (is_partial)
-		LOG_WARN("notify.recipient_refused",
-			 "the mail server refused a recipient; the others got the mail",
-			 F_STR("channel", t->name));
+		LOG_WARN("notify.recipient_refused", "a recipient did not get a notification",
+			 F_STR("channel", t->name), F_STR("cause", why.message));
 	js_set_text(memory, "delivered", document_text(js_at(queue, js_length(queue) - 1), "id"));
 	outbox_delivered(outbox, document_text(memory, "delivered"));
 }

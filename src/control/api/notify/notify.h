@@ -29,7 +29,8 @@ struct delivery {
 	const char *url, *user, *password, *ca, *from, *to; /* "": none. With `to`, it is a mail */
 	struct message message;				    /* without a body, it is a GET */
 	char error[200]; /* "": it was accepted. Has no part of the URL or the answer */
-	bool is_partial; /* the mail was accepted, but not for all of its recipients */
+	/* Recipients that the server refused for good. Without an error, the others got the mail. */
+	char rejected[200];
 };
 
 /* All suspend. */
@@ -60,7 +61,7 @@ static inline bool channel_exists(const struct js *record)
 
 /* Runs until the process ends. Does not suspend. */
 void notifier_start(struct api *api, const struct notify_platform *platform);
-/* Sends the outbox's queue now. *is_partial: as in struct delivery. Suspends. */
+/* Sends the outbox's queue now. *is_partial: a mail was sent, but `why` names recipients that did not get it. Suspends. */
 OX_CHECKED int channel_send(struct api *api, const struct js *record, const struct js *outbox,
 			    bool *is_partial, struct node_why *why);
 /* The one in the metastore, or NULL. Good until the caller suspends. */

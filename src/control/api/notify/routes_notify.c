@@ -300,9 +300,6 @@ int channel_test_post(struct call *c)
 	t->tests++;
 	bool is_partial;
 	if (!err && (channel_send(c->api, record, outbox, &is_partial, &c->why) != 0 || is_partial)) {
-		if (is_partial)
-			why_set(&c->why, OXE_BUSY,
-				"the mail server refused a recipient; the others got the mail");
 		why_hint(&c->why,
 			 "check the server, or correct the channel with 'oxbow notify add %s URL --replace'",
 			 param(c, 0));
