@@ -127,6 +127,24 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
         expect("found backups of 1 volume" in (said := node.text("target", "add", "t", node.folder, "--passphrase-file", secret)), said)
 
 
+def a_repeated_target_or_schedule_warns_of_what_differs():
+    with site() as node:
+        Disk(node, size_bytes=MIB)
+        add = ("target", "add", "t", node.folder, "--id", new_id())
+        secret = ("--passphrase-file", file_with(node, "secret", PASSPHRASE))
+        for more, wanted in ((secret, "added"), (secret, "added"), ((*secret, "--timeout", "50"), "already exists"),
+                             (("--passphrase-file", file_with(node, "other", "another one")), "already exists")):
+            said = node.text(*add, *more)
+            expect(f"target t {wanted}" in said and ("other settings" in said) == (wanted != "added"), said)
+
+        create = ("schedule", "create", "s", "--cron", "@yearly", "--backup", "t", "--volume", "db", "--id", new_id())
+        node.oxbow(*create)
+        node.oxbow("schedule", "update", "s", "--snapshot")
+        node.oxbow("target", "remove", "t", "--yes")
+        said = node.text(*create)
+        expect("already exists" in said and node.oxbow("schedule", "show", "s")["action"] == "snapshot", said)
+
+
 def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
@@ -551,6 +569,7 @@ def a_primary_of_the_released_version_is_refused_and_a_job_waits_for_a_newer_one
 TESTS = (
     an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_growth_and_revert,
     mistakes_are_named_and_a_repeated_request_changes_nothing,
+    a_repeated_target_or_schedule_warns_of_what_differs,
     a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar,
     two_backups_run_at_once_and_a_restore_does_not_wait_for_them,
     secrets_reach_every_node_and_appear_nowhere,

@@ -179,6 +179,17 @@ def a_backup_fails_if_a_recovery_would_read_a_planted_version_instead():
         expect_backups(node, digests, bucket, *s3.flags, "--recover")
 
 
+def a_repeated_addition_is_refused_only_if_it_asks_for_longer_locks():
+    with s3_running() as s3, site() as node:
+        add = ("target", "add", "t", locking_bucket(s3), *s3.flags, "--id", harness.new_id(), "--immutable")
+        for _ in range(2):
+            expect("target t added" in node.text(*add, "1d"), "a plain repeat was taken for another request")
+        node.oxbow("target", "update", "t", "--immutable", "30d")
+        expect("already exists" in node.text(*add, "1d"), "the original request did not get a warning")
+        refused(node, "another period", *add, "60d")
+        expect(node.oxbow("target", "show", "t")["immutable_s"] == 30 * DAY_S, "a repeat changed the period")
+
+
 def a_place_that_cannot_lock_is_refused():
     with s3_running() as s3, site() as node:
         plain = s3.bucket()
@@ -196,6 +207,7 @@ TESTS = (
     a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked,
     a_backup_fails_if_a_recovery_would_read_a_planted_version_instead,
     a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_status_passes,
+    a_repeated_addition_is_refused_only_if_it_asks_for_longer_locks,
     a_place_that_cannot_lock_is_refused,
 )
 

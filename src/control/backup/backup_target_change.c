@@ -240,9 +240,27 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	return err;
 }
 
+/* Secrets that this node cannot unwrap count as the same. */
+static bool has_other_details(const struct node *n, const struct document *d, const struct target_settings *s)
+{
+	const char *const plain[][2] = {
+		{"region", s->region}, {"addressing", s->addressing}, {"profile", s->profile}, {"ca", s->ca}};
+	const char *const secret[][2] = {
+		{"proxy", s->proxy}, {"credentials", s->credentials}, {"passphrase", s->passphrase}};
+	struct js *record = js_copy(d->value);
+	const bool has_secrets = target_secrets_unwrap(n, d->name, record, &(struct node_why){0}) == 0;
+	bool differs = s->timeout_s && *s->timeout_s != document_u64(record, "timeout_s");
+	for (size_t i = 0; i < ARRAY_COUNT(plain); i++)
+		differs |= plain[i][1] && !document_is(record, plain[i][0], plain[i][1]);
+	for (size_t i = 0; has_secrets && i < ARRAY_COUNT(secret); i++)
+		differs |= secret[i][1] && !document_is(record, secret[i][0], secret[i][1]);
+	js_free(record);
+	return differs;
+}
+
 /* 0 for what may be a repeat of the request that added it. */
-static int name_taken(const struct document *d, const struct uuid *id, const struct target_settings *settings,
-		      enum creation *how, struct node_why *why)
+static int name_taken(const struct node *n, const struct document *d, const struct uuid *id,
+		      const struct target_settings *settings, enum creation *how, struct node_why *why)
 {
 	const struct uuid stored_id = document_uuid(d->value, "id");
 	const bool lacks_encryption =
@@ -263,9 +281,11 @@ static int name_taken(const struct document *d, const struct uuid *id, const str
 	const bool is_url = settings->url && objects_url_parse(settings->url, &url, &ignored) == 0;
 	const bool is_same = is_url && !*difference && document_is(d->value, "url", url.canonical);
 	/* Whoever asks for a protection that the target lacks must not get away with a warning. */
-	const bool may_have_changed = is_url && !lacks_encryption && !has_other_locks &&
-				      !js_true(js_get(d->value, "is_as_created"));
-	*how = is_same ? CREATION_FOUND : CREATION_DIFFERS;
+	const bool lacks_locks =
+		has_other_locks && *settings->immutable_s > document_u64(d->value, "immutable_s");
+	const bool may_have_changed =
+		is_url && !lacks_encryption && !lacks_locks && !js_true(js_get(d->value, "is_as_created"));
+	*how = is_same && !has_other_details(n, d, settings) ? CREATION_FOUND : CREATION_DIFFERS;
 	if (uuid_equal(&stored_id, id) && (is_same || may_have_changed))
 		return 0;
 	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s%s", d->name,
@@ -283,7 +303,7 @@ int backup_target_register(struct backups *b, const struct uuid *id, const char 
 	if (!node_meta_is_usable(n))
 		return node_meta_away(n, why);
 	if (target_document(b, name))
-		return name_taken(target_document(b, name), id, settings, how, why);
+		return name_taken(n, target_document(b, name), id, settings, how, why);
 	char text[UUID_TEXT_LEN + 1], other[POOL_NAME_MAX + 1];
 	if (backup_target_resolve(b, uuid_format(id, text), other, &(struct node_why){0}) == 0) {
 		why_set(why, OXE_EXISTS, "this id belongs to backup target %s", other);
@@ -299,7 +319,7 @@ int backup_target_register(struct backups *b, const struct uuid *id, const char 
 	js_set_u64(record, "created_wall_ns", rt_wall_ns(node_rt(n)));
 	int err = record_store(b, name, record, 0, settings, why);
 	if (err == OXE_DIFFERS && target_document(b, name))
-		return name_taken(target_document(b, name), id, settings, how, why);
+		return name_taken(n, target_document(b, name), id, settings, how, why);
 	if (!err)
 		LOG_INFO("target.added", "backup target added", F_STR("target", name));
 	return err;

@@ -376,13 +376,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		has_same_times(s, was) && s->is_paused == was->is_paused ? was->since_s : schedule_now_s(n);
 	if (was->revision && is_same_record(s, was))
 		return 0;
-	if (is_repeat && was->is_as_created)
+	if (is_repeat)
 		return name_taken(was, ", with other settings", why);
-	if (is_repeat) {
-		*how = CREATION_DIFFERS;
-		*s = *was;
-		return 0;
-	}
 	s->is_as_created = !was->revision;
 	err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), was->revision, why);
 	if (!err)
@@ -403,8 +398,11 @@ static int admission_check(struct node *n, const char *name, const struct uuid *
 			       "starting with . "
 			       "or -; got \"%.80s\"",
 			       SCHEDULE_NAME_MAX, name);
-	if (record_find(n, uuid_format(id, text), &err, why))
-		return why_set(why, OXE_EXISTS, "another schedule has the id %s", text);
+	if (record_find(n, uuid_format(id, text), &err, why)) {
+		why_set(why, OXE_EXISTS, "another schedule has the id %s", text);
+		why_hint(why, "use a new id");
+		return OXE_EXISTS;
+	}
 	if (document_count(node_facts(n), DOCUMENT_SCHEDULE) < SCHEDULES_MAX)
 		return 0;
 	why_set(why, OXE_NOSPC, "there are %u schedules, which is the limit", SCHEDULES_MAX);
@@ -428,8 +426,15 @@ int schedule_put(struct schedules *ss, const char *name, const struct uuid *id, 
 		} else if (!err && mode == SCHEDULE_CREATE && !uuid_equal(&was->id, id)) {
 			err = name_taken(was, "", why);
 		}
-		if (!err)
-			err = change_store(ss, was, mode, spec, how, out, why);
+		if (err)
+			continue;
+		err = change_store(ss, was, mode, spec, how, out, why);
+		/* After an update, the original request may differ in anything, and name what is gone. */
+		if (err && mode == SCHEDULE_CREATE && was->revision && !was->is_as_created) {
+			*how = CREATION_DIFFERS;
+			*out = *was;
+			err = 0;
+		}
 	}
 	free(was);
 	return err;
