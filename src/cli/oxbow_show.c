@@ -135,6 +135,8 @@ static void list_format(const struct js *list, const char *separator, char cell[
 		used += (size_t)snprintf(cell + used, size - used, "%s%s", i ? separator : "",
 					 text ? terminal_line(text) : "?");
 	}
+	if (used >= size)
+		memcpy(cell + size - sizeof("..."), "...", sizeof("..."));
 }
 
 /* "2024-05-01T10:00:00.123Z" as "2024-05-01 10:00:00" */
