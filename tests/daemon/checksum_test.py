@@ -40,14 +40,14 @@ def fill(daemon):
             handle.flush()
 
 
-def flip(path, number, at=1600):
+def flip(path, number, at=1600, wrong=b"B"):
     """Wherever the pool has that block: format 4 leaves earlier writes of it in free space."""
     with open(path, "r+b") as file:
         image, wanted = file.read(), block(number)
         places = [place for place in range(0, len(image), BLOCK) if image.startswith(wanted, place)]
         expect(places, f"{path} lacks block {number}")
         for place in places:
-            os.pwrite(file.fileno(), b"B", place + at)
+            os.pwrite(file.fileno(), wrong, place + at)
         os.fsync(file.fileno())
 
 
@@ -149,9 +149,10 @@ def replicas_decide(is_late):
             handle.pwrite(block(501), 3 * MIB)
         for node in pair:
             crash(node, node.pool_path)
-        for node, own, at in zip(pair, (7, 9), (1600, 3200), strict=True):
+        # A scrub that meets the late replica before its rebuild mends a block from both disks, unless their damage overlaps.
+        for node, own, damage in zip(pair, (7, 9), ((1600,), (1600, b"BB") if is_late else (3200,)), strict=True):
             flip(node.pool_path, own)
-            flip(node.pool_path, 11, at)
+            flip(node.pool_path, 11, *damage)
         if is_late:
             nodes[0].start()
             harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(10000), "the other replica to be marked failed", every_s=0.05)
