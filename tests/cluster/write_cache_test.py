@@ -19,7 +19,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from cluster import forward_test  # noqa: E402
 from clusters import cluster, volume_make, wait_healthy  # noqa: E402
-from harness import MIB, expect  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
 
 WRITES = 200
 # The end of a tunnel: it passes one connection on to a unix socket.
@@ -61,6 +61,11 @@ def flushes_during_writes(client, replica_node):
     return device_flushes(replica_node) - before
 
 
+def wait_cached(flushes_count):
+    """Writes are durable until the next progress mark has told the replicas which machine caches them."""
+    wait_until(lambda: flushes_count() < WRITES // 2, f"run of {WRITES} writes that are cached")
+
+
 def a_primary_without_a_replica_writes_through():
     with volume("p1,p2") as nodes, nodes[0].connected("db") as client:
         for node in nodes[1:]:
@@ -70,8 +75,7 @@ def a_primary_without_a_replica_writes_through():
 
 def a_connected_client_loses_the_cache_with_the_local_replica():
     with volume("p0,p1,p2") as nodes, nodes[0].connected("db") as client:
-        flushes = flushes_during_writes(client, nodes[1])
-        expect(flushes < WRITES, f"with a local replica, {WRITES} writes cost {flushes} flushes")
+        wait_cached(lambda: flushes_during_writes(client, nodes[1]))
         nodes[0].api.call("DELETE", "/v1/volumes/db/copies/p0")
         wait_healthy(nodes[0])
         flushes = flushes_during_writes(client, nodes[1])
@@ -80,26 +84,30 @@ def a_connected_client_loses_the_cache_with_the_local_replica():
 
 def a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node():
     with volume("p0,p1,p2") as nodes, nodes[0].connected("db") as client:
-        for primary in (nodes[1], nodes[0]):
-            forward_test.move(primary)
-            flushes = flushes_during_writes(client, nodes[2])
-            expect((flushes < WRITES) == (primary is nodes[0]),
-                   f"with {primary.name} as the primary, {WRITES} writes cost {flushes} flushes")
+        forward_test.move(nodes[1])
+        with nodes[1].connected("db") as near:
+            wait_cached(lambda: flushes_during_writes(near, nodes[2]))
+        flushes = flushes_during_writes(client, nodes[2])
+        expect(flushes >= WRITES, f"with another node as the primary, {WRITES} writes cost {flushes} flushes")
+        forward_test.move(nodes[0])
+        wait_cached(lambda: flushes_during_writes(client, nodes[2]))
 
 
 def a_client_behind_a_proxy_on_the_primary_has_no_cache_and_fio_has():
     with volume("p0,p1,p2") as nodes:
+        def flushes_of_fio():
+            before = device_flushes(nodes[1])
+            subprocess.run(["fio", "--name=local", "--ioengine=nbd", f"--uri=nbd+unix:///db?socket={nodes[0].nbd}", "--rw=write", "--bs=4k",
+                            f"--size={WRITES * 4096}"], check=True, capture_output=True)
+            return device_flushes(nodes[1]) - before
+
+        wait_cached(flushes_of_fio)
         client = nbd.NBD()
         client.set_export_name("db")
         client.connect_command([sys.executable, "-c", PROXY, nodes[0].nbd])
         flushes = flushes_during_writes(client, nodes[1])
         client.shutdown()
         expect(flushes >= WRITES, f"through a proxy, {WRITES} writes cost {flushes} flushes")
-        before = device_flushes(nodes[1])
-        subprocess.run(["fio", "--name=local", "--ioengine=nbd", f"--uri=nbd+unix:///db?socket={nodes[0].nbd}", "--rw=write", "--bs=4k",
-                        f"--size={WRITES * 4096}"], check=True, capture_output=True)
-        flushes = device_flushes(nodes[1]) - before
-        expect(flushes < WRITES, f"{WRITES} writes of fio cost {flushes} flushes")
 
 
 TESTS = [a_primary_without_a_replica_writes_through, a_connected_client_loses_the_cache_with_the_local_replica,
