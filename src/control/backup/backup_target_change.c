@@ -8,16 +8,29 @@
 #define IMMUTABLE_MAX_S	 (3650ull * 24 * 3600)
 #define RECORD_MAX_BYTES (60 * KiB)
 
+/* The settings that the record stores as they are given. */
+struct text_settings {
+	struct text_setting {
+		const char *field, *value; /* a NULL value was not given */
+		bool is_secret;
+	} all[8];
+};
+
+static struct text_settings text_settings_of(const struct target_settings *s)
+{
+	return (struct text_settings){{{"endpoint", s->endpoint, false},
+				       {"region", s->region, false},
+				       {"addressing", s->addressing, false},
+				       {"profile", s->profile, false},
+				       {"ca", s->ca, false},
+				       {"proxy", s->proxy, true},
+				       {"credentials", s->credentials, true},
+				       {"passphrase", s->passphrase, true}}};
+}
+
 static int settings_apply(struct js *record, const struct target_settings *s, struct node_why *why)
 {
-	const char *const fields[][2] = {{"endpoint", s->endpoint},
-					 {"region", s->region},
-					 {"addressing", s->addressing},
-					 {"profile", s->profile},
-					 {"ca", s->ca},
-					 {"proxy", s->proxy},
-					 {"credentials", s->credentials},
-					 {"passphrase", s->passphrase}};
+	const struct text_settings texts = text_settings_of(s);
 	struct objects_why said = {""};
 	struct objects_url url;
 	if (objects_url_parse(s->url ? s->url : document_text(record, "url"), &url, &said) != 0)
@@ -26,8 +39,8 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		return why_set(why, OXE_INVAL,
 			       "the endpoint must not contain a user or password: use --credentials-file");
 	js_set_text(record, "url", url.canonical);
-	for (size_t i = 0; i < ARRAY_COUNT(fields); i++) {
-		const char *field = fields[i][0], *value = fields[i][1];
+	for (size_t i = 0; i < ARRAY_COUNT(texts.all); i++) {
+		const char *field = texts.all[i].field, *value = texts.all[i].value;
 		if (value && *value && url.kind == OBJECTS_FOLDER && strcmp(field, "passphrase") != 0)
 			return why_set(why, OXE_INVAL, "%.200s is a folder, so \"%s\" does not apply to it",
 				       url.canonical, field);
@@ -243,17 +256,13 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 /* Secrets that this node cannot unwrap count as the same. */
 static bool has_other_details(const struct node *n, const struct document *d, const struct target_settings *s)
 {
-	const char *const plain[][2] = {
-		{"region", s->region}, {"addressing", s->addressing}, {"profile", s->profile}, {"ca", s->ca}};
-	const char *const secret[][2] = {
-		{"proxy", s->proxy}, {"credentials", s->credentials}, {"passphrase", s->passphrase}};
+	const struct text_settings texts = text_settings_of(s);
 	struct js *record = js_copy(d->value);
 	const bool has_secrets = target_secrets_unwrap(n, d->name, record, &(struct node_why){0}) == 0;
 	bool differs = s->timeout_s && *s->timeout_s != document_u64(record, "timeout_s");
-	for (size_t i = 0; i < ARRAY_COUNT(plain); i++)
-		differs |= plain[i][1] && !document_is(record, plain[i][0], plain[i][1]);
-	for (size_t i = 0; has_secrets && i < ARRAY_COUNT(secret); i++)
-		differs |= secret[i][1] && !document_is(record, secret[i][0], secret[i][1]);
+	for (const struct text_setting *t = texts.all; t < texts.all + ARRAY_COUNT(texts.all); t++)
+		differs |= t->value && (has_secrets || !t->is_secret) &&
+			   !document_is(record, t->field, t->value);
 	js_free(record);
 	return differs;
 }
