@@ -207,7 +207,9 @@ def a_rotation_waits_for_live_nodes_names_what_a_dead_one_holds_back_and_reaches
             expect([key["state"] for key in keys_of(node).values()] == ["conflicting"] * 2, f"{keys_of(node)}")
         refused(first, "nodes disagree", "key", "rotate", "--timeout", "1")
         expect(keys_of(first)[key_id(NEW)]["volume_count"] == 0, "a live node could no longer take the volume over")
-        keys_set(second, NEW, OLD)
+        keys_put(key_file(second), NEW, OLD)
+        # No rotation is requested while n2's heartbeat outlives it.
+        wait_until(lambda: not keys_reload(second)["disagreement"], "agreement of the nodes that run", every_s=0.05)
         wait_until(lambda: keys_of(first)[key_id(NEW)]["volume_count"] == 1, "the rotation without the dead node")
         refused(first, "still used by solo", "key", "rotate", "--timeout", "0")
         keys_put(key_file(third), NEW, OLD)
