@@ -22,6 +22,7 @@ import harness  # noqa: E402
 from backup import s3_server  # noqa: E402
 from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, job_end, job_of, job_when, listed, packs, refused, site  # noqa: E402
 from cluster import mixed_versions_test  # noqa: E402
+from etcd import etcd_running  # noqa: E402
 from harness import KIB, MIB, expect, new_id, wait_until  # noqa: E402
 
 SERVERS = contextlib.ExitStack()
@@ -143,6 +144,18 @@ def a_repeated_target_or_schedule_warns_of_what_differs():
         node.oxbow("target", "remove", "t", "--yes")
         said = node.text(*create)
         expect("already exists" in said and node.oxbow("schedule", "show", "s")["action"] == "snapshot", said)
+
+
+def a_node_without_the_metastore_does_not_vouch_for_the_end_of_a_job():
+    with etcd_running(1) as etcd, clusters.joined(etcd, 1) as (node,):
+        node.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB})
+        node.oxbow("target", "add", "t", f"{node.directory}/t", "--passphrase-file", file_with(node, "secret", PASSPHRASE))
+        job = new_id()
+        node.oxbow("backup", "create", "db", "one", "--id", job, "--wait")
+        expect("warnings" not in job_end(node, job), "a warning although etcd runs")
+        etcd.members[0].kill()
+        shown = job_of(node, job)
+        expect(shown["state"] == "done" and "cannot confirm" in str(shown.get("warnings")), f"{shown}")
 
 
 def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
@@ -570,6 +583,7 @@ TESTS = (
     an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_growth_and_revert,
     mistakes_are_named_and_a_repeated_request_changes_nothing,
     a_repeated_target_or_schedule_warns_of_what_differs,
+    a_node_without_the_metastore_does_not_vouch_for_the_end_of_a_job,
     a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar,
     two_backups_run_at_once_and_a_restore_does_not_wait_for_them,
     secrets_reach_every_node_and_appear_nowhere,

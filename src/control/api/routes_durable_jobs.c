@@ -113,18 +113,21 @@ int durable_job_show(struct call *c, const struct uuid *id)
 {
 	struct node *n = c->api->node;
 	struct job job;
-	/* A job can run again under its id. Who waits for that run must not get the end of the earlier one from a node that lags. */
+	/* A job can run again under its id. The end of the earlier run, on a node that lags, must not pass for the end of that one. */
+	static const char doubt[] =
+		"this node cannot read the metastore, so it cannot confirm that the job has ended";
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_JOB, id);
-	if (d && document_u64(d->value, "ended_wall_ns") && arg_number(c, "wait", 0) &&
-	    !node_facts_are_current(n)) {
-		why_set(&c->why, OXE_NOTREADY,
-			"this node cannot read the metastore, so it cannot confirm that the job has ended");
+	const bool is_in_doubt = d && document_u64(d->value, "ended_wall_ns") && !node_facts_are_current(n);
+	if (is_in_doubt && arg_number(c, "wait", 0)) {
+		why_set(&c->why, OXE_NOTREADY, "%s", doubt);
 		why_hint(&c->why, "ask another node, or see 'oxbow status'");
 		return OXE_NOTREADY;
 	}
 	int err = jobs_wait(backups_jobs(c->api->backups), id, arg_deadline_ns(c), &job, &c->why);
 	if (!err && !(c->result = runner_ask(c, &job)))
 		c->result = show_durable_job(c->api, &job);
+	if (!err && is_in_doubt)
+		result_warn(c, "%s", doubt);
 	job_clear(&job);
 	return err;
 }
