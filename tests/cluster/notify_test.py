@@ -180,12 +180,24 @@ def a_closed_mailbox_does_not_keep_a_mail_from_the_others():
         expect(not mail.got, mail.got)
         mail.refusals = {gone: b"550 no such user"}
         node.refuses("rejects gone@a.test;", "notify", "test", "mail")
+        expect([envelope[1:] for envelope, _ in mail.got] == [[first, stays]], mail.got)
+        shown = channels(node)["mail"]
+        expect(shown["state"] == "warning" and "the last test failed" in shown["error"], shown)
+        mail.refusals = {}
+        node.cli("notify", "test", "mail")
+        expect(channels(node)["mail"]["state"] == "ok", channels(node))
 
+        mail.got.clear()
+        mail.refusals = {gone: b"550 no such user"}
         web.broken = {"ping"}
         web.add(node, "ping", "--kind", "ping")
         wait_until(lambda: "notify.recipient_refused" in node.log_text(), "the warning", 60, 0.1)
-        expect([envelope[1:] for envelope, _ in mail.got] == [[first, stays]] * 2, mail.got)
-        expect("channel ping is failing" in mail.got[1][1].get_content(), mail.got[1][1])
+        expect([envelope[1:] for envelope, _ in mail.got] == [[first, stays]], mail.got)
+        expect("channel ping is failing" in mail.got[0][1].get_content(), mail.got[0][1])
+        wait_until(lambda: "rejects gone@a.test;" in channels(node)["mail"]["error"], "the recipient in the list")
+        expect("channel mail" not in node.text("status", "--check", status=1), "a mail that was delivered fails the check")
+        node.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--to=ops@a.test", "--replace")
+        expect(channels(node)["mail"]["state"] == "ok", channels(node))
 
 
 def a_failing_channel_shows_and_is_retried_and_no_secret_is_readable():

@@ -7,6 +7,8 @@ import { useLive } from "../live";
 import { Badge, Card, Empty, Loaded, PageHead, Table } from "../parts/basics";
 import { ActionButton } from "../parts/dialog";
 
+const TONES = { ok: "good", warning: "warn", failing: "bad" } as const;
+
 function Row({ channel }: { channel: Schemas["Channel"] }) {
   return (
     <tr>
@@ -16,7 +18,7 @@ function Row({ channel }: { channel: Schemas["Channel"] }) {
       </td>
       <td data-label="Kind">{KINDS.find(([kind]) => kind === channel.kind)?.[1] ?? channel.kind}</td>
       <td data-label="State">
-        <Badge tone={channel.error ? "bad" : "good"}>{channel.state}</Badge>
+        <Badge tone={TONES[channel.state]}>{channel.state}</Badge>
         {channel.error && <small>{channel.error}</small>}
       </td>
       <td data-label="Delay">{duration(channel.delay_s)}</td>

@@ -70,6 +70,12 @@ struct js *channel_outbox(const struct node *n, const char *name, const struct j
 	return d && document_is(d->value, "id", document_text(record, "id")) ? d->value : NULL;
 }
 
+void outbox_warn(struct js *outbox, const struct js *record, const char *warning)
+{
+	js_set_text(outbox, "warning", warning);
+	js_set_u64(outbox, "warned_version", document_u64(record, "version"));
+}
+
 /* ---- one channel ---- */
 
 struct turn {
@@ -140,6 +146,8 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 		LOG_WARN("notify.failed", "a notification channel is failing", F_STR("channel", t->name),
 			 F_STR("cause", why.message));
 	js_set_text(outbox, "error", err ? why.message : "");
+	if (!err)
+		outbox_warn(outbox, t->record, is_partial ? why.message : "");
 	if (err || is_ping)
 		return;
 	LOG_INFO("notify.sent", "sent a notification", F_STR("channel", t->name),

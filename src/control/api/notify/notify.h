@@ -2,7 +2,7 @@
  * notify.h: tells people when the cluster needs them.
  *
  *     channel/NAME    {"id", "version", "kind", "from", "to", "user", "ca", "delay_s", "owner", "credentials", "passphrase"}
- *     outbox/NAME     an outbox of messages.h, and the channel's "id"
+ *     outbox/NAME     an outbox of messages.h, the channel's "id", and {"warning", "warned_version"}
  *
  * "credentials" is the URL and "passphrase" the password, so that both are wrapped as a target's are (volume/target_secrets.h).
  *
@@ -66,6 +66,8 @@ OX_CHECKED int channel_send(struct api *api, const struct js *record, const stru
 			    bool *is_partial, struct node_why *why);
 /* The one in the metastore, or NULL. Good until the caller suspends. */
 struct js *channel_outbox(const struct node *n, const char *name, const struct js *record);
+/* Notes a fault that no retry follows: a failed test, or a rejected recipient. "": there is none. A change of the channel ends it too. */
+void outbox_warn(struct js *outbox, const struct js *record, const char *warning);
 
 /* ---- outage.c ---- */
 

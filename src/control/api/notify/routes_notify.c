@@ -7,6 +7,7 @@
 
 #define SECRET_MAX_BYTES   4096u
 #define TESTS_MAX	   4u
+#define STORE_TRIES	   4u
 #define ADDRESS_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_+='"
 
 static struct js *show_channel(const struct api *api, const char *name, const struct js *record)
@@ -16,13 +17,16 @@ static struct js *show_channel(const struct api *api, const char *name, const st
 			*own = api->notifier ? js_get(api->notifier->outboxes, document_text(record, "id"))
 					     : NULL;
 	const char *error = document_text(*document_text(own, "error") ? own : shared, "error");
+	const char *warning = document_u64(shared, "warned_version") == document_u64(record, "version")
+				      ? document_text(shared, "warning")
+				      : "";
 	struct js *o = js_object();
 	js_set_text(o, "name", name);
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
 		js_set_text(o, texts[i], document_text(record, texts[i]));
 	js_set_u64(o, "delay_s", document_u64(record, "delay_s"));
-	js_set_text(o, "state", *error ? "failing" : "ok");
-	js_set_text(o, "error", error);
+	js_set_text(o, "state", *error ? "failing" : *warning ? "warning" : "ok");
+	js_set_text(o, "error", *error ? error : warning);
 	js_set_u64(o, "open_count", js_length(js_get(shared, "open")) + js_length(js_get(own, "open")));
 	js_set_u64(o, "queued_count", js_length(js_get(shared, "queue")) + js_length(js_get(own, "queue")));
 	return o;
@@ -47,7 +51,7 @@ struct js *show_failing_channels(const struct api *api)
 		const char *name = document_text(js_at(all, i), "name"),
 			   *error = document_text(js_at(all, i), "error");
 		char line[600];
-		if (!*error)
+		if (!document_is(js_at(all, i), "state", "failing"))
 			continue;
 		struct js *o = js_object();
 		js_set_text(o, "name", name);
@@ -275,6 +279,25 @@ int channel_delete(struct call *c)
 	return result_none(c, err);
 }
 
+/* Keeps the outcome of a test for the list. The caller has it either way, so a failure to store it is not reported. */
+static void test_outcome_store(struct node *n, const char *name, const struct js *record, const char *fault)
+{
+	struct node_why ignored;
+	int err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < STORE_TRIES && node_meta_is_usable(n); i++) {
+		const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
+				      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
+		const struct js *stored = channel_outbox(n, name, record);
+		if (!channel || document_u64(channel->value, "version") != document_u64(record, "version") ||
+		    (!*fault && !*document_text(stored, "warning")))
+			return;
+		struct js *next = stored ? js_copy(stored) : js_object();
+		js_set_text(next, "id", document_text(record, "id"));
+		outbox_warn(next, record, fault);
+		err = document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &ignored);
+	}
+}
+
 int channel_test_post(struct call *c)
 {
 	struct notifier *t = c->api->notifier;
@@ -304,6 +327,11 @@ int channel_test_post(struct call *c)
 			 "check the server, or correct the channel with 'oxbow notify add %s URL --replace'",
 			 param(c, 0));
 		err = OXE_BUSY;
+	}
+	if (channel_exists(record)) {
+		char *fault = mem_printf("the last test failed: %s", c->why.message);
+		test_outcome_store(c->api->node, param(c, 0), record, err ? fault : "");
+		free(fault);
 	}
 	t->tests--;
 	js_free(outbox);
