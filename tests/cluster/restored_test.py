@@ -254,6 +254,15 @@ def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_b
         expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
 
 
+def a_new_replica_is_not_logged_as_an_orphan():
+    with clusters.cluster(alive=True) as (_, nodes):
+        for i in range(10):
+            clusters.volume_make(nodes[0], name=f"db{i}", size_bytes=MIB)
+            # This makes n2 look for orphans, often before it has heard of the volume above.
+            nodes[2].api.call("POST", "/v1/volumes", {"name": f"local{i}", "size_bytes": MIB, "pool": "p2"})
+        expect("CopiesUnknown" not in nodes[2].log_text(), nodes[2].log_tail())
+
+
 def orphaned_replicas_fail_the_check_on_a_node_that_has_none():
     with site() as s:
         primary, other = machines = s.cluster(2)
@@ -309,6 +318,7 @@ TESTS = [
     a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id,
     a_volume_that_was_being_created_keeps_what_was_written_since,
     a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back,
+    a_new_replica_is_not_logged_as_an_orphan,
     orphaned_replicas_fail_the_check_on_a_node_that_has_none,
     a_pool_that_moved_since_the_backup_stays_with_its_new_node,
     running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back,

@@ -43,13 +43,22 @@ static bool look(void *ctx, const struct volume_info *v)
 	return true;
 }
 
-/* The volumes they are of, to be free()d; NULL: none. The pool is open. Does not suspend. */
+/* The volumes they are of, to be free()d; NULL: none. The pool is entered. Suspends. */
 static struct uuid *orphans_collect(const struct node_pool *p, size_t *count)
 {
 	struct orphans found = {.pool = p};
 	if (p->node->meta->is_known && p->identity.hold != POOL_HOLD_DUPLICATE)
 		volume_walk_any(p->pool, look, &found);
-	*count = found.volumes.count;
+	/* A pool gets a new replica a moment before this node hears of its volume. */
+	if (found.volumes.count > p->identity.orphans_logged)
+		node_facts_catch_up(p->node);
+	*count = 0;
+	for (size_t i = 0; i < found.volumes.count; i++) {
+		const struct uuid id = found.volumes.ids[i];
+		struct volume_info v;
+		if (!is_named(p->node, &p->id, &id) && volume_get_any(p->pool, &id, &v) != OXE_NOENT)
+			found.volumes.ids[(*count)++] = id;
+	}
 	return found.volumes.ids;
 }
 
