@@ -14,6 +14,7 @@
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
+#include "data/store/journal.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
 
@@ -836,6 +837,21 @@ int space_admit_metadata(const struct space *s)
 		cow_map_growth_pages(s->pool, s->pool->cluster_count) / PAGES_PER_CLUSTER;
 	bool has_room = s->free_bits + s->held > s->blocked.count + s->reserve_clusters / 2 + for_overwrites;
 	return has_room && checkpoint_is_affordable(s->pool) ? 0 : OXE_NOSPC;
+}
+
+int space_admit_metadata_wait(struct space *s)
+{
+	const struct freed_queue *q = &s->quarantine;
+	struct pool *pool = s->pool;
+	int err = space_admit_metadata(s);
+	if (!err || !q->count)
+		return err;
+	if (pool->is_cow)
+		err = flush_settle_changes(pool->flush);
+	else
+		err = journal_wait(pool->journal, q->items[q->first + q->count - 1].seq)
+			      ?: flush_wait(pool->flush);
+	return err ? err : space_admit_metadata(s);
 }
 
 /* ---- discards -------------------------------------------------------------------------------------------------------- */

@@ -71,6 +71,8 @@ void space_quarantine_cancel(struct space *s, uint64_t address);
 void space_drain(struct space *s);
 /* OXE_NOSPC unless there is room for new metadata (control operations, new map pages). */
 OX_CHECKED int space_admit_metadata(const struct space *s);
+/* The same, but before it refuses, it makes durable the records that have freed space. Suspends. */
+OX_CHECKED int space_admit_metadata_wait(struct space *s);
 /* Every record up to `seq` is durable: quarantined clusters up to there become usable once their readers are gone. */
 void space_durable(struct space *s, uint64_t seq);
 /* New clusters at the end are free. Prepare suspends, and pins the last leaf into *last, also if it fails after that; NULL: it did not. */

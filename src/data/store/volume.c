@@ -144,7 +144,7 @@ static int create(struct pool *pool, const struct volume_spec *spec, const struc
 		  uint32_t flags)
 {
 	uint32_t slot, head_slot;
-	int err = space_admit_metadata(pool->space);
+	int err = space_admit_metadata_wait(pool->space);
 	if (!err && volume_key_is_set(&spec->key) && !(pool->features & SUPER_HAS_KEYS)) {
 		pool->features |= SUPER_HAS_KEYS; /* V18: older programs are locked out first */
 		err = checkpoint_wait(pool);
@@ -477,7 +477,7 @@ int volume_trash(struct pool *pool, const struct uuid *volume_id, const struct t
 	if (!v)
 		return control_leave(pool, catalog_is_damaged(pool->catalog) ? OXE_CORRUPT : 0);
 	trash_name(pool, spec, name);
-	err = space_admit_metadata(pool->space);
+	err = space_admit_metadata_wait(pool->space);
 	if (!err)
 		err = move(pool, v, &spec->id, name, spec->note,
 			   volume_key_is_set(&spec->key) ? key_to_disk(&spec->key) : v->key);
@@ -558,7 +558,7 @@ static int snapshot_locked(struct pool *pool, const struct uuid *volume_id, cons
 		return l->volume == v && l->named && strcmp(l->name, name) == 0 ? 0 : OXE_EXISTS;
 	if ((!is_free && id_is_taken(pool, id)) || catalog_snapshot_by_name(pool->catalog, v, name))
 		return OXE_EXISTS;
-	int err = space_admit_metadata(pool->space);
+	int err = space_admit_metadata_wait(pool->space);
 	if (!err)
 		err = catalog_slot_take(pool->catalog, &slot);
 	if (err)
@@ -846,7 +846,7 @@ static int note_set(struct pool *pool, const struct volume *v, enum pool_note_ki
 	r->len_bytes = (uint16_t)len_bytes;
 	if (len_bytes)
 		memcpy(r->data, data, len_bytes);
-	int err = admit ? space_admit_metadata(pool->space) : 0;
+	int err = admit ? space_admit_metadata_wait(pool->space) : 0;
 	if (!err)
 		err = record_do(pool, &r->head, durable);
 	free(r);

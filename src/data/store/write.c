@@ -222,7 +222,7 @@ static int leaf_get(struct pool *pool, struct layer *head, uint32_t index, struc
 	int err = page_get(&head->map, 0, index / PAGE_FANOUT, false, leaf);
 	if (err != OXE_NOENT)
 		return err;
-	err = space_admit_metadata(pool->space);
+	err = space_admit_metadata_wait(pool->space);
 	if (!err)
 		err = tree_raise(&head->map, index / PAGE_FANOUT + 1);
 	return err ? err : page_get(&head->map, 0, index / PAGE_FANOUT, true, leaf);

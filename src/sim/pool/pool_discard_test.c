@@ -4,6 +4,8 @@
 #include "data/store/pool.h"
 #include "sim/sim.h"
 
+#include <stdio.h>
+
 #define DISK		 "/dev/sda"
 #define DISK_BYTES	 (16 * MiB)
 #define VOLUME_BYTES	 (32 * MiB) /* more than there is */
@@ -94,6 +96,48 @@ static void full_and_half_of_it_discarded(struct life *l, struct pool *pool, str
 TEST(nobody_is_told_that_the_pool_is_full_because_space_is_being_discarded)
 {
 	story_tell(&(struct pool_options){.discard_after_ms = 1}, full_and_half_of_it_discarded);
+}
+
+/* Uses up the space for data and for metadata, then frees the data without a flush. */
+static void fill_and_trim(struct pool *pool, struct vol *vol, struct volume_spec *refused)
+{
+	const uint64_t clusters = fill(vol, VOLUME_BYTES / POOL_CLUSTER_BYTES);
+	int err = 0;
+	for (uint32_t i = 1; !err; i++) {
+		*refused = (struct volume_spec){.size_bytes = MiB};
+		memcpy(refused->id.b, &i, sizeof(i));
+		snprintf(refused->name, sizeof(refused->name), "n%u", i);
+		err = volume_create(pool, refused);
+	}
+	CHECK_ERR(err, OXE_NOSPC);
+	CHECK_OK(vol_trim(vol, 0, clusters * POOL_CLUSTER_BYTES));
+}
+
+static void trimmed_before_a_creation(struct life *l, struct pool *pool, struct vol *vol)
+{
+	struct volume_spec spec;
+	(void)l;
+	fill_and_trim(pool, vol, &spec);
+	CHECK_OK(volume_create(pool, &spec));
+}
+
+static void trimmed_before_a_write_that_needs_a_map_page(struct life *l, struct pool *pool, struct vol *vol)
+{
+	static _Alignas(4096) uint8_t data[POOL_CLUSTER_BYTES];
+	struct volume_spec spec;
+	(void)l;
+	fill_and_trim(pool, vol, &spec);
+	CHECK_OK(vol_write(vol, data, VOLUME_BYTES - sizeof(data), sizeof(data), 0));
+}
+
+TEST(space_that_waits_for_a_flush_is_there_for_a_new_volume)
+{
+	story_tell(&(struct pool_options){0}, trimmed_before_a_creation);
+}
+
+TEST(space_that_waits_for_a_flush_is_there_for_a_new_map_page)
+{
+	story_tell(&(struct pool_options){0}, trimmed_before_a_write_that_needs_a_map_page);
 }
 
 /* When nothing is unsettled any more that would be flushed anyway. */
