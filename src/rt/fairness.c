@@ -44,6 +44,9 @@ void fairness_signal(enum fairness_hops hops)
 void fairness_request_end(struct fairness *f, bool is_read, uint64_t len_bytes, uint32_t depth,
 			  uint64_t took_ns)
 {
+	const uint64_t now_ns = rt_now_ns(rt_current());
+	if (f->signalled_ns && now_ns < f->signalled_ns + SIGNAL_NS + took_ns)
+		f->carried_ns = now_ns;
 	f->light_count = depth > LIGHT_DEPTH || len_bytes > LIGHT_BYTES
 				 ? 0
 				 : f->light_count + (f->light_count < LIGHT_COUNT);
@@ -51,7 +54,6 @@ void fairness_request_end(struct fairness *f, bool is_read, uint64_t len_bytes, 
 		return;
 
 	struct fairness_latency *l = &f->latencies[!is_read];
-	const uint64_t now_ns = rt_now_ns(rt_current());
 	/* One stall is no queue, so it counts only for so much. */
 	l->mean_ns = l->mean_ns ? (15 * l->mean_ns + u64_min(took_ns, 8 * l->mean_ns)) / 16 : took_ns;
 	if (l->mean_ns < l->usual_ns)
@@ -65,7 +67,7 @@ void fairness_request_end(struct fairness *f, bool is_read, uint64_t len_bytes, 
 		l->usual_ns = l->mean_ns * 3 / 4;
 		return;
 	}
-	f->signalled_ns = now_ns;
+	f->signalled_ns = f->carried_ns = now_ns;
 	fairness_signal(FAIRNESS_OWN);
 }
 
@@ -94,7 +96,7 @@ static void period_end(struct fairness *f, uint64_t now_ns)
 	}
 	/* Its own signal may still be on its way back. */
 	const bool is_congested = *signal_until_ns(FAIRNESS_BY_REPLY) > p.begin_ns + SIGNAL_NS &&
-				  (!f->signalled_ns || p.begin_ns > f->signalled_ns + 4 * SIGNAL_NS);
+				  (!f->carried_ns || p.begin_ns > f->carried_ns + 4 * SIGNAL_NS);
 	f->congested_ns = is_congested ? now_ns : f->congested_ns;
 
 	const uint64_t percent = 100 * bytes_per_s / u64_max(f->full_bytes_per_s, 1);

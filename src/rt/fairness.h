@@ -31,6 +31,7 @@ struct fairness {
 	} latencies[2];	       /* of reads, and of the rest */
 	uint32_t light_count;  /* requests in a row */
 	uint64_t signalled_ns; /* when it last did */
+	uint64_t carried_ns;   /* that, or the end of the last request that took the signal to the replicas */
 
 	uint64_t window_bytes; /* 0: there is none, and then nobody waits for long */
 	uint64_t in_flight_bytes;

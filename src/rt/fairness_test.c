@@ -189,6 +189,20 @@ WITH_CLIENTS(a_volume_does_not_yield_to_itself_and_is_never_cut_up_alone)
 	CHECK_EQ(light.pieces, light.done);
 }
 
+WITH_CLIENTS(a_volume_does_not_yield_to_its_own_signal_that_comes_back_late)
+{
+	clients_run(&light, NULL, 500); /* it is still signalling */
+	light.len_bytes = MiB;
+	light.fairness.period.done_count = 1000; /* so that its next request ends a period */
+	disk.hangs_until_ns = rt_now_ns(rt) + 50 * NS_PER_MS;
+	request_run(&light, 0);
+	client_start(&light, 200);
+	fiber_sleep(NS_PER_MS);
+	fairness_signal(FAIRNESS_BY_REPLY); /* from a replica that has only now seen that request */
+	group_wait(&running);
+	CHECK_EQ(light.pieces, light.done);
+}
+
 WITH_CLIENTS(a_busy_volume_has_its_whole_speed_back_once_the_light_one_has_gone)
 {
 	heavy.depth = 8;
