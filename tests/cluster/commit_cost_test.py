@@ -117,14 +117,15 @@ def commits_cost_at_most(cache, limits, calls):
         def commit(number):
             client.pwrite(os.urandom(BLOCK), number * BLOCK, FUA)
 
+        # First, because small commits that a busy machine delays signal congestion, which cuts large writes into pieces.
+        large = os.urandom(MIB)
+        found = cost(nodes, lambda number: client.pwrite(large, (8 + number) * MIB, FUA), 1)
+        expect_at_most("a first write of 1 MiB", found, {"writes": 5})
         expect_at_most("a first write", cost(nodes, commit), limits)
         nodes[0].api.snapshot_create("db", "s")
         expect_at_most("after a snapshot", cost(nodes, commit), limits)
         found = cost(nodes, commit) | {"system calls": system_calls(nodes, commit)}
         expect_at_most("an overwrite", found, limits | {"system calls": calls})
-        large = os.urandom(MIB)
-        found = cost(nodes, lambda number: client.pwrite(large, (8 + number) * MIB, FUA), 1)
-        expect_at_most("a first write of 1 MiB", found, {"writes": 5})
 
 
 def a_commit_is_two_writes_and_one_flush():
