@@ -210,10 +210,11 @@ def done_again_it_is_the_same_device_and_what_is_not_attached_is_detached():
         first, again = host.attach("disk"), host.attach("disk")
         expect(first["device"] == again["device"] and first["link"] == again["link"], f"{first} {again}")
         expect(host.refused("attach", "disk", "--by", "nvme")["error"] in ("UNSUPPORTED", "EXISTS"), "by another way")
-        for name in (first["link"], first["device"], first["id"], "default/disk"):
+        for field in ("link", "device", "id", None):
+            name = again[field] if field else "default/disk"
             host.detach(name)
             host.expect_nothing(f"detached as {name}")
-            host.attach("disk")
+            again = host.attach("disk")  # other tests use loop devices too, so its number may change
         calls = [entry["what"].split()[1] for entry in daemon.oxbow("audit", "--about", "disk")["entries"]]
         expect([calls.count(f"/v1/volumes/disk/{what}") for what in ("attached", "detached")] == [6, 4], f"the audit trail: {calls}")
 
