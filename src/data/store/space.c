@@ -844,13 +844,17 @@ int space_admit_metadata_wait(struct space *s)
 	const struct freed_queue *q = &s->quarantine;
 	struct pool *pool = s->pool;
 	int err = space_admit_metadata(s);
-	if (!err || !q->count)
+	if (!err || !space_has_quarantine(s))
 		return err;
-	if (pool->is_cow)
+	if (!q->count)
+		err = 0;
+	else if (pool->is_cow)
 		err = flush_settle_changes(pool->flush);
 	else
 		err = journal_wait(pool->journal, q->items[q->first + q->count - 1].seq)
 			      ?: flush_wait(pool->flush);
+	if (!err && s->draining[0].count + s->draining[1].count > 0)
+		space_readers_wait(s);
 	return err ? err : space_admit_metadata(s);
 }
 

@@ -71,7 +71,7 @@ void space_quarantine_cancel(struct space *s, uint64_t address);
 void space_drain(struct space *s);
 /* OXE_NOSPC unless there is room for new metadata (control operations, new map pages). */
 OX_CHECKED int space_admit_metadata(const struct space *s);
-/* The same, but before it refuses, it makes durable the records that have freed space. Suspends. */
+/* The same, but before it refuses, it waits until freed space has left the quarantine. Not with a reader's ticket. Suspends. */
 OX_CHECKED int space_admit_metadata_wait(struct space *s);
 /* Every record up to `seq` is durable: quarantined clusters up to there become usable once their readers are gone. */
 void space_durable(struct space *s, uint64_t seq);

@@ -2,6 +2,8 @@
  * discard must never touch is the affair of the runs with crashes (pool_run.c), whose disks lie about discards. */
 #include "data/store/either_format_test.h"
 #include "data/store/pool.h"
+#include "data/store/space.h"
+#include "data/store/store.h"
 #include "sim/sim.h"
 
 #include <stdio.h>
@@ -98,8 +100,8 @@ TEST(nobody_is_told_that_the_pool_is_full_because_space_is_being_discarded)
 	story_tell(&(struct pool_options){.discard_after_ms = 1}, full_and_half_of_it_discarded);
 }
 
-/* Uses up the space for data and for metadata, then frees the data without a flush. */
-static void fill_and_trim(struct pool *pool, struct vol *vol, struct volume_spec *refused)
+/* Uses up the space for data and for metadata. Returns the clusters of data. */
+static uint64_t fill_all(struct pool *pool, struct vol *vol, struct volume_spec *refused)
 {
 	const uint64_t clusters = fill(vol, VOLUME_BYTES / POOL_CLUSTER_BYTES);
 	int err = 0;
@@ -110,7 +112,12 @@ static void fill_and_trim(struct pool *pool, struct vol *vol, struct volume_spec
 		err = volume_create(pool, refused);
 	}
 	CHECK_ERR(err, OXE_NOSPC);
-	CHECK_OK(vol_trim(vol, 0, clusters * POOL_CLUSTER_BYTES));
+	return clusters;
+}
+
+static void fill_and_trim(struct pool *pool, struct vol *vol, struct volume_spec *refused)
+{
+	CHECK_OK(vol_trim(vol, 0, fill_all(pool, vol, refused) * POOL_CLUSTER_BYTES));
 }
 
 static void trimmed_before_a_creation(struct life *l, struct pool *pool, struct vol *vol)
@@ -128,6 +135,54 @@ static void trimmed_before_a_write_that_needs_a_map_page(struct life *l, struct 
 	(void)l;
 	fill_and_trim(pool, vol, &spec);
 	CHECK_OK(vol_write(vol, data, VOLUME_BYTES - sizeof(data), sizeof(data), 0));
+}
+
+static void trimmed_before_a_trim_that_hides_a_snapshot(struct life *l, struct pool *pool, struct vol *vol)
+{
+	struct volume_spec spec = {.id = {{0x0b, 0x0d, 2, 0, 0, 0, 0x40}}, .name = "w", .size_bytes = MiB};
+	struct vol *other;
+	(void)l;
+	CHECK_OK(volume_create(pool, &spec));
+	CHECK_OK(vol_open(pool, &spec.id, &other));
+	CHECK_EQ(fill(other, 1), 1);
+	CHECK_OK(snapshot_create(pool, &spec.id, &(struct uuid){{0x0b, 0x0d, 3, 0, 0, 0, 0x40}}, "s", NULL));
+	fill_and_trim(pool, vol, &spec);
+	CHECK_OK(vol_trim(other, 0, POOL_CLUSTER_BYTES));
+	vol_close(other);
+}
+
+struct reader {
+	struct pool *pool;
+	uint32_t ticket;
+};
+
+static void reader_leave_later(void *arg)
+{
+	const struct reader *r = arg;
+	fiber_sleep(NS_PER_S);
+	space_read_leave(r->pool->space, r->ticket);
+}
+
+static void trimmed_during_a_read(struct life *l, struct pool *pool, struct vol *vol)
+{
+	static struct reader reader;
+	struct volume_spec spec;
+	(void)l;
+	const uint64_t clusters = fill_all(pool, vol, &spec);
+	reader = (struct reader){pool, space_read_enter(pool->space)};
+	fiber_spawn(rt_current(), "reader", reader_leave_later, &reader);
+	CHECK_OK(vol_trim(vol, 0, clusters * POOL_CLUSTER_BYTES));
+	CHECK_OK(volume_create(pool, &spec));
+}
+
+TEST(space_that_waits_for_a_reader_is_there_for_a_new_volume)
+{
+	story_tell(&(struct pool_options){0}, trimmed_during_a_read);
+}
+
+TEST(space_that_waits_for_a_flush_is_there_for_a_trim_that_hides_a_snapshot)
+{
+	story_tell(&(struct pool_options){0}, trimmed_before_a_trim_that_hides_a_snapshot);
 }
 
 TEST(space_that_waits_for_a_flush_is_there_for_a_new_volume)
