@@ -84,9 +84,10 @@ class Machine:
 
     def pools(self):
         with contextlib.suppress(Gone, Refused):
+            was_ready = self.daemon.is_ready()  # before that, an empty list means nothing
             answer = self.daemon.api.call("GET", "/v1/pools")
             is_tried = all(p["state"] == "open" or p["conditions"] for p in answer["pools"])
-            return answer if is_tried and (answer["pools"] or self.daemon.is_ready()) else None
+            return answer if is_tried and (answer["pools"] or was_ready) else None
         return None
 
     def expect_pool_at(self, path, links=True, **disks):
