@@ -569,11 +569,19 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		PUT(out->command, "oxbow job list");
 		out->needs_attention = h->health == HEALTH_UNAVAILABLE;
 		break;
-	case WHY_NO_MAJORITY:
-		PUT(out->message, "under the majority rule, a new primary must hear from most of the in-sync "
-				  "replicas: the others may have taken writes without the metastore");
+	case WHY_NO_MAJORITY: {
+		const struct replica_health_facts *empty = first(f, h, REPLICA_FAILED);
+		if (empty && empty->role == ROLE_IN_SET && !first(f, h, REPLICA_OFFLINE))
+			PUT(out->message,
+			    "too many of its in-sync replicas are no longer in their pools, and under the "
+			    "majority rule the rest may lack writes");
+		else
+			PUT(out->message,
+			    "under the majority rule, a new primary must hear from most of the in-sync "
+			    "replicas: the others may have taken writes without the metastore");
 		advise_salvage(f, h, out);
 		break;
+	}
 	case WHY_BELOW_MINIMUM:
 		explain_minimum(f, h, out);
 		break;

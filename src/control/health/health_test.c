@@ -247,6 +247,18 @@ TEST(after_a_metastore_restore_no_salvage_is_advised_while_the_awaited_replicas_
 	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume salvage db --pool p0 --accept-loss"));
 }
 
+TEST(a_primary_that_has_heard_from_every_replica_does_not_claim_to_wait_for_one)
+{
+	struct volume_health_facts f = whole();
+	f.serves = false;
+	f.wait = WAIT_MAJORITY;
+	f.replicas[1].link = f.replicas[2].link = LINK_FAILED;
+	CHECK(is(&f, HEALTH_UNAVAILABLE, WHY_NO_MAJORITY));
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "no longer in their pools"));
+	lose(&f, 2, ROLE_IN_SET);
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "must hear from most"));
+}
+
 TEST(damage_degrades_while_another_replica_is_whole_and_faults_otherwise)
 {
 	struct volume_health_facts f = whole();
