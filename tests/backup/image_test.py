@@ -194,6 +194,7 @@ def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
         wide = subprocess.run(["zstd", "-1", "--long=28"], input=pathlib.Path(raw).read_bytes(), capture_output=True, check=True).stdout
         node.oxbow("volume", "import", file_with(node, "wide.zst", wide))
         expect_same(raw, node.uri("wide"))
+        node.api.close_wait("volume", "wide")
         node.oxbow("volume", "delete", "wide", "--yes")
         expect("the program zstd" in node.text("volume", "import", f"{made}.zst", status=1, env={"PATH": "/nonexistent"}), "without zstd")
         expect("TMPDIR" in node.text("volume", "import", f"{made}.zst", status=1, env={"TMPDIR": "/nonexistent"}), "without TMPDIR")
