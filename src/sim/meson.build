@@ -106,6 +106,15 @@ executable('mirror_mutants_test', mirror_tests, 'mutant_choice.c', c_args: '-DOX
 executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS',
   build_by_default: false,
   dependencies: [replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
+# The rules of recent lists. The second program also plants a bug in each rule.
+lists_tests = files('../../tests/doubles/mirror_world.c', '../../tests/doubles/replica_restart.c', '../data/mirror/mirror_lists_test.c')
+test('mirror_lists', executable('mirror_lists_test', lists_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
+  suite: ['unit', 'solo'], timeout: 120)
+if products
+  test('mirror_lists_mutants', executable('mirror_lists_mutants_test', lists_tests, 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS',
+    dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep]),
+    suite: ['unit', 'solo', 'planted'], timeout: 120)
+endif
 test('replica_run',
   executable('replica_run_test', 'replica_run_test.c', dependencies: [replica_dep, store_dep, sim_dep, test_dep]),
   suite: ['unit', 'solo'], timeout: 120)

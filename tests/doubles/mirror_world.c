@@ -376,11 +376,18 @@ void disk_path(uint32_t index, char path[20])
 	snprintf(path, 20, "/dev/sd%c", (int)('a' + index + PLACES * the_world->power_cuts));
 }
 
+struct uuid place_boot_id(const struct world *w, uint32_t index)
+{
+	const struct place *p = &w->places[index];
+	struct uuid boot_id = an_id(BOOT + w->power_cuts - p->stays_up);
+	boot_id.b[14] = p->only_its_disk_fails ? 0 : (uint8_t)(w->power_cuts - p->stays_up);
+	return boot_id;
+}
+
 void place_up(struct world *w, uint32_t index)
 {
 	struct place *p = &w->places[index];
-	struct uuid boot_id = an_id(BOOT + w->power_cuts - p->stays_up);
-	boot_id.b[14] = p->only_its_disk_fails ? 0 : (uint8_t)(w->power_cuts - p->stays_up);
+	const struct uuid boot_id = place_boot_id(w, index);
 	struct pool_format_spec spec = {.id = an_id(POOL_ID + index),
 					.name = "p",
 					.version = cow_places >> index & 1 ? POOL_FORMAT_COW

@@ -130,6 +130,7 @@ struct uuid an_id(unsigned n);
 
 struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id);
 void disk_path(uint32_t index, char path[20]);
+struct uuid place_boot_id(const struct world *w, uint32_t index);
 void place_up(struct world *w, uint32_t index);
 void mirror_up(struct world *w);
 void serves(struct world *w);
