@@ -37,7 +37,7 @@ bool cut_is_flushed;
 
 byte acknowledged, flushed; /* the versions that matter */
 byte crashes;
-hidden byte v, kept, found, source, rank[2];
+hidden byte v, kept, found, source, rank[2], further[2];
 
 inline flush(r) {
 	unflushed[r] = 0;
@@ -83,8 +83,9 @@ inline recover(r, upto, whole) {
 
 /* It has every write whose number, doubled, is below this. */
 inline rank_of(r) {
-	rank[r] = 2 * floor_of[r];
+	rank[r] = 2 * floor_of[r]; further[r] = false;
 	for (v : 1 .. WRITES) {
+		further[r] = (HAS(listed[r], v) -> HAS(unnumbered, v) : further[r]);
 		rank[r] = (HAS(listed[r] & ~unnumbered, v) -> 2 * v + 1 : rank[r])
 	}
 	rank[r] = (rejected[r] -> 2 * rejected[r] : rank[r])
@@ -98,7 +99,7 @@ inline rank_of(r) {
 #ifdef WITHOUT_NUMBERS
 #define IS_NEWER (rejected[source] && !rejected[OTHER])
 #else
-#define IS_NEWER ((rejected[source] && (IS_AHEAD || (HAS_ALL && (!may_lack[OTHER] || may_lack[source])))) || (HAS_ALL && IS_AHEAD && rank[OTHER] % 2))
+#define IS_NEWER ((rejected[source] && (IS_AHEAD || (HAS_ALL && (!may_lack[OTHER] || may_lack[source] || further[OTHER])))) || (HAS_ALL && IS_AHEAD && rank[OTHER] % 2))
 #endif
 
 inline one_of(n, set) {

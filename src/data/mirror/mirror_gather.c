@@ -143,18 +143,21 @@ struct recent_extent mirror_unsettled_next(const struct mirror *m, uint64_t begi
 struct standing {
 	uint64_t rank;
 	bool is_rejected;
+	bool may_be_further; /* an entry without a number follows, such as that of a region */
 };
 
 static struct standing standing_of(const struct copy *c, uint64_t offset_bytes)
 {
 	const struct recent_list *list = &c->m->lists.found->lists[__builtin_ctz(mirror_copy_bit(c))];
+	bool may_be_further = false;
 	for (size_t i = list->count; i-- > 0;) {
 		const struct recent_entry *e = &list->entries[i];
-		if (le64_get(e->rank) != RECENT_UNNUMBERED &&
-		    (recent_covers(e, offset_bytes) || !recent_len_bytes(e)))
-			return (struct standing){le64_get(e->rank), recent_is_rejection(e)};
+		if (le64_get(e->rank) == RECENT_UNNUMBERED)
+			may_be_further |= recent_covers(e, offset_bytes);
+		else if (recent_covers(e, offset_bytes) || !recent_len_bytes(e))
+			return (struct standing){le64_get(e->rank), recent_is_rejection(e), may_be_further};
 	}
-	return (struct standing){0};
+	return (struct standing){.may_be_further = may_be_further};
 }
 
 struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes)
@@ -169,20 +172,23 @@ struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes)
 		return NULL; /* it has refused the newest write */
 	struct standing best = first;
 	bool differ = false;
+	bool is_underrated = false; /* the best is a good source that may be further than its rank */
 	for (uint32_t set = mirror_copies_members(m); set; set &= set - 1) {
 		struct copy *c = m->copies[__builtin_ctz(set)];
 		const struct standing s = standing_of(c, offset_bytes);
 		const bool may_lack = regions_has(&c->state.may_lack, region), is_ahead = s.rank > best.rank;
 		const bool has_all =
 			!s.is_rejected && !(may_lack && mirror_copy_is_owed_block(c, offset_bytes));
+		/* One that lost power is owed no cached write here, but may have the flushed one that the source has rejected. */
+		const bool is_as_good = has_all && (!may_lack || all_may_lack || s.may_be_further);
 		differ |= s.rank != first.rank || s.is_rejected != first.is_rejected;
 		/* It has all that the source has; or it is as good a source, and has rejected nothing; or it has an entry that the source may have lost
 		 * with the end of its journal. */
-		if ((first.is_rejected && best.rank && is_ahead) ||
-		    (has_all && best.is_rejected && (!may_lack || all_may_lack)) ||
-		    (has_all && is_ahead && s.rank % 2)) {
+		if ((first.is_rejected && best.rank && is_ahead && !is_underrated) ||
+		    (is_as_good && best.is_rejected) || (has_all && is_ahead && s.rank % 2)) {
 			source = c;
 			best = s;
+			is_underrated = is_as_good && s.may_be_further;
 		}
 	}
 	return differ ? source : NULL;

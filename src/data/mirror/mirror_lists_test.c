@@ -829,6 +829,37 @@ ROTATING_TEST(2, a_block_is_not_listed_as_rejected_if_a_later_write_is_intact)
 
 /* ---- whose version wins (V19) ---- */
 
+/* The full pool keeps its entry only by region, so it cannot show how far it got. */
+ROTATING_TEST(2, a_source_with_a_rejection_gives_way_to_a_replica_without_one)
+{
+	pool_fills(w, other);
+	commits(w, 0, NEW);
+	rots(one, NEW);
+	CRASH(w, KILLED, KILLED);
+	CHECK(value_on(w, one, 0) == OLD && listing_of(w, other, 0).rank == RECENT_UNNUMBERED);
+	mirror_up(w);
+	ALL_HAVE(w, 0, NEW);
+}
+
+/* It has cached nothing, so it is owed nothing. */
+ROTATING_TEST(2, a_source_with_a_rejection_gives_way_to_a_full_pool_that_lost_power)
+{
+	enum fate fates[PLACES] = {RUNS};
+	fates[one] = KILLED;
+	fates[other] = LOSES_CACHE;
+	marks_begin(w);
+	pool_fills(w, other);
+	for (int i = 0; i < 30;
+	     i++) /* until commits no longer carry progress marks, with which the flush mark rides */
+		commits(w, SCRATCH, OLD);
+	commits(w, 0, NEW);
+	rots(one, NEW);
+	crash(w, fates);
+	CHECK(value_on(w, one, 0) == OLD && listing_of(w, other, 0).rank == RECENT_UNNUMBERED);
+	mirror_up(w);
+	ALL_HAVE(w, 0, NEW);
+}
+
 /* The clients' machine has started again, so its replica is owed nothing. */
 LIST_TEST(2, a_source_with_a_rejection_does_not_give_way_to_a_worse_one)
 {
@@ -1017,6 +1048,8 @@ static const struct bug {
 	{4180, "the source never gives way", a_commit_survives_a_power_cut_at_which_it_rots_on_a_majority},
 	{4181, "it does not give way to a replica that got further",
 	 of_two_replicas_that_reject_writes_the_one_that_got_further_wins},
+	{4182, "it does not give way to a replica that has rejected nothing",
+	 a_source_with_a_rejection_gives_way_to_a_replica_without_one},
 	{4183, "it gives way to a replica that alone may lack writes",
 	 a_source_with_a_rejection_does_not_give_way_to_a_worse_one},
 	{4184, "it does not give way to a later entry", a_commit_wins_over_a_replica_that_has_no_trace_of_it},
@@ -1024,6 +1057,10 @@ static const struct bug {
 	 a_later_entry_does_not_win_if_its_replica_is_owed_writes},
 	{4186, "a cut leaves no floor in place of the entries",
 	 a_replica_that_has_dropped_an_entry_still_counts_as_having_that_write},
+	{4187, "a rejection wins over a good source that keeps its entry by region",
+	 a_source_with_a_rejection_gives_way_to_a_replica_without_one},
+	{4188, "it wins over such a replica if that has lost power",
+	 a_source_with_a_rejection_gives_way_to_a_full_pool_that_lost_power},
 	{4190, "a flush does not wait for the flush mark of a resync's writes",
 	 what_a_resync_has_flushed_is_never_rejected},
 	{4191, "a progress mark does not wait for it",
