@@ -380,16 +380,21 @@ static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_
 	int err = read_all(r, e);
 	if (!err && !r->cluster.failed)
 		catalog_list_check(r, e);
-	if (!err && !r->cluster.failed)
+	const bool is_first = !v->commit.value;
+	if (!is_first)
+		commit_heal(r, v);
+	if (!err && !r->cluster.failed && is_first)
 		err = rest_check(r, e);
 	/* A replica that is alone refuses a snapshot's unverified block until its engine has read it, so a node scrubs it after a crash. */
 	const bool may_have_unverified = r->has_checksums && status->copy_count == 1;
 	if (!err && !r->cluster.failed && (r->damage_count || r->decayed_count || may_have_unverified))
 		err = damage_seek(r, e);
-	if (!err && !r->cluster.failed && chance(r, 2)) {
+	if (!err && !r->cluster.failed && is_first && chance(r, 2)) {
 		v->is_at_rest = false;
 		err = rot_one(r, e);
 	}
+	if (!err && !r->cluster.failed && commit_rot(r, e))
+		return 0;
 	if (!err && !r->cluster.failed)
 		err = copies_compare(r, v);
 	bool is_replaced = !uuid_equal(&v->view.engine_id, &e->id); /* copies have not heard of that view */
@@ -405,7 +410,11 @@ static void inspector(void *arg)
 	struct cluster_volume *v = e->volume;
 	struct mirror_status status;
 	mirror_status(e->mirror, &status);
-	if (is_over_error(inspect(r, e, &status)) && !r->cluster.failed) {
+	const uint64_t commit = v->commit.value;
+	const int err = inspect(r, e, &status);
+	if (v->commit.value != commit)
+		return; /* commit_rot has the next word */
+	if (is_over_error(err) && !r->cluster.failed) {
 		sim_trace(r->cluster.sim, "replaced", e->number, e->node->index, 0);
 		engine_over(e);
 		sim_at(r->cluster.sim, now_ns(r), judge_peace, r);

@@ -82,6 +82,7 @@ struct cluster_volume {
 	enum own_crc own_crc;	   /* of most of its data */
 	struct written earlier[4]; /* some writes, to be repeated */
 	struct written log_block;  /* as far as it has grown */
+	struct written commit;	   /* that was made to rot (cluster_rot.c); value 0: none */
 	bool awaits_blackout;	   /* which one of its next writes sets off */
 
 	/* Generations of its lease (cluster_hosts.c): the last that was granted, and the last that has completed a request. */
@@ -551,6 +552,9 @@ void scrub_end(struct cluster_engine *e);
 OX_CHECKED int rot_one(struct run *r, struct cluster_engine *e);
 /* The same, of pages that were damaged before: what nobody had read yet is found, and its copy made anew. */
 OX_CHECKED int damage_seek(struct run *r, struct cluster_engine *e);
+/* From the inspector, at most once in a seed. True: a crash follows, and the volume is inspected again afterwards. */
+bool commit_rot(struct run *r, struct cluster_engine *e);
+void commit_heal(struct run *r, const struct cluster_volume *v);
 
 /* ---- cluster_decay.c ---- */
 

@@ -4,6 +4,8 @@
  * Comparing the members must find it. Of three and more that one is repaired; of two nobody knows which is right, so that it is reported
  * and left, and healed by hand for what is looked at next.
  * With checksums it is repaired of two as well.
+ *
+ * And a commit that rots in pools of format 4 just before a crash, on all members but one.
  */
 #include "data/store/pool_checksums.h"
 #include "sim/cluster/cluster_private.h"
@@ -215,4 +217,92 @@ int rot_one(struct run *r, struct cluster_engine *e)
 	}
 	free(sector);
 	return fenced ? OXE_FENCED : 0;
+}
+
+/* ---- a commit that rots before its flush mark is durable (V19) ---- */
+
+static bool members_keep_lists(struct run *r, struct cluster_volume *v)
+{
+	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
+		if (is_member(v, n) && (n->is_old || n->has_damaged_pages || !pool_is_cow(n->pool)))
+			return false;
+	return view_count(&v->view, VIEW_MEMBER) > 1;
+}
+
+/* The one member that is spared has the commit, so the history allows no other version. */
+static void commit_strike(void *arg)
+{
+	struct run *r = the_run;
+	struct cluster_volume *v = arg;
+	uint8_t sector[HISTORY_SECTOR_BYTES];
+	const uint64_t spared = chance(r, view_count(&v->view, VIEW_MEMBER));
+	const bool power_too = chance(r, 2), spares_process = chance(r, 2);
+	uint64_t member = 0;
+	history_fill(sector, v->commit.value, v->commit.at.first);
+	r->has_rotted = true;
+	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++) {
+		if (!is_member(v, n))
+			continue;
+		if (member++ != spared) {
+			LOG_INFO("world.decay", "a commit rots", F_STR("node", n->name),
+				 F_U64("sector", v->commit.at.first));
+			sector_flip(disk_of_node(n), sector);
+		} else if (spares_process) {
+			continue;
+		}
+		node_down(r, n, power_too);
+		n->restart_ns = now_ns(r) + 1 + chance(r, NS_PER_S);
+	}
+	r->peace_ns = now_ns(r);
+	sim_at(r->cluster.sim, now_ns(r), judge_peace, r);
+}
+
+/* Where its flush mark was durable, the rot is damage that no read may have met. A scrub would also hide a replica that kept the version before. */
+void commit_heal(struct run *r, const struct cluster_volume *v)
+{
+	uint8_t sector[HISTORY_SECTOR_BYTES];
+	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++) {
+		history_fill(sector, v->commit.value, v->commit.at.first);
+		sector_flip_back(disk_of_node(n), sector);
+	}
+}
+
+bool commit_rot(struct run *r, struct cluster_engine *e)
+{
+	struct cluster_volume *v = e->volume;
+	const uint64_t count = POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES;
+	/* With --cow only, so that the recorded seeds stay as they are. The engines of inspected volumes do not start again. */
+	if (!run_is_cow || !r->has_checksums || v->commit.value || v->index + 1 < r->volume_count ||
+	    !members_keep_lists(r, v))
+		return false;
+	const uint64_t first = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
+	uint8_t *data = cluster_buffer(POOL_BLOCK_BYTES);
+	int err = 0;
+	v->is_at_rest = false;
+	v->commit.at = (struct place){u64_align_down(first, count), count};
+	/* The first few of a series carry progress marks, and the flush mark rides with those. */
+	for (uint64_t left = 1 + chance(r, 24); !err && left > 0; left--) {
+		struct history_write w;
+		v->commit.value = value_new(r, v, OWN_CRC_NONE);
+		for (uint64_t i = 0; i < count; i++)
+			history_fill(data + i * HISTORY_SECTOR_BYTES, v->commit.value,
+				     v->commit.at.first + i);
+		history_write_begin(v->history, &w, v->commit.at.first, count, v->commit.value,
+				    e->node->index);
+		err = mirror_write(e->mirror, data, w.first * HISTORY_SECTOR_BYTES, POOL_BLOCK_BYTES,
+				   VOL_FUA);
+		history_write_end(v->history, &w, !err);
+		if (!err)
+			history_write_durable(v->history, &w);
+	}
+	free(data);
+	if (err && !is_over_error(err) && !(err == OXE_NOSPC && space_may_be_short(r)))
+		cluster_fail(&r->cluster, "a commit in the end got %s", err_name(err));
+	if (is_over_error(err))
+		engine_over(e);
+	if (err)
+		sim_at(r->cluster.sim, now_ns(r), judge_peace, r);
+	else
+		sim_at(r->cluster.sim, now_ns(r), commit_strike, v);
+	return true;
 }
