@@ -1,6 +1,8 @@
 # Tests that need the real platform link it here, above the rooms: src/ rooms below never see host/.
 test('frees', executable('frees_test', '../src/data/store/frees_test.c', dependencies: [store_dep, host_dep, test_dep]),
   suite: 'unit', timeout: 300)
+test('backing', executable('backing_test', '../src/data/store/backing_test.c', dependencies: [store_dep, host_dep, test_dep],
+  link_args: '-Wl,--wrap=rt_disk_space'), suite: ['unit', 'heavy'], timeout: 120)
 program = executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep])
 test('store', program, suite: 'unit', timeout: 300)
 test('store_4', program, env: format_4, suite: ['unit', 'heavy'], timeout: 300)

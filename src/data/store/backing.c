@@ -1,30 +1,48 @@
 /* backing.c: see backing.h. */
 #include "data/store/backing.h"
 
+#include "data/store/discard.h"
 #include "data/store/store.h"
 #include "rt/rt_space.h"
 
 #define MARGIN_PARTS	 20u
 #define MARGIN_MAX_BYTES GiB
+#define SPARE_PARTS	 4u
 #define JUST_NOW_NS	 (5 * NS_PER_S) /* for a primary to ask why its write was refused */
 
-uint64_t backing_room_bytes(const struct pool *pool)
+static uint64_t excess(uint64_t bytes, uint64_t limit_bytes)
 {
+	return bytes - u64_min(bytes, limit_bytes);
+}
+
+struct backing_space backing_space(const struct pool *pool)
+{
+	struct backing_space out = {
+		.supply_bytes = UINT64_MAX, .room_bytes = UINT64_MAX, .spare_bytes = UINT64_MAX};
 	struct rt_disk_space below;
 	struct space_numbers n;
-	if (!rt_disk_space(pool->disk, &below) ||
-	    below.allocated_bytes >= pool->cluster_count * POOL_CLUSTER_BYTES)
-		return UINT64_MAX;
+	if (!rt_disk_space(pool->disk, &below))
+		return out;
 	space_numbers(pool->space, &n);
 	assert(n.free_clusters <= pool->cluster_count);
-	/* Free clusters that the file holds already count, as after fallocate or without discards. Not so those that were asked for ahead: they would
-	 * hide a full file system until somebody writes. */
-	const uint64_t taken_bytes =
-		(pool->cluster_count - n.free_clusters) * POOL_CLUSTER_BYTES + 2 * BACKING_AHEAD_BYTES;
-	const uint64_t room_bytes =
-		below.available_bytes + below.allocated_bytes - u64_min(below.allocated_bytes, taken_bytes);
+	const uint64_t unused_bytes =
+		excess(below.allocated_bytes, (pool->cluster_count - n.free_clusters) * POOL_CLUSTER_BYTES);
+	const uint64_t freed_bytes = u64_min(unused_bytes, discard_backlog_bytes(pool->discard));
+	out.allocated_bytes = below.allocated_bytes;
+	if (below.allocated_bytes >= pool->cluster_count * POOL_CLUSTER_BYTES)
+		return out;
+	/* Other free clusters that the file holds count too, as after fallocate, after a crash or without discards. Not so those that were asked for
+	 * ahead: they would hide a full file system until somebody writes. */
+	const uint64_t held_bytes =
+		u64_max(freed_bytes,
+			discard_has_swept(pool->discard) ? 0 : excess(unused_bytes, 2 * BACKING_AHEAD_BYTES));
 	const uint64_t margin_bytes = u64_min(below.total_bytes / MARGIN_PARTS, MARGIN_MAX_BYTES);
-	return u64_align_down(room_bytes - u64_min(room_bytes, margin_bytes), POOL_CLUSTER_BYTES);
+	out.supply_bytes = u64_align_down(excess(below.available_bytes, margin_bytes), POOL_CLUSTER_BYTES);
+	out.room_bytes =
+		u64_align_down(excess(below.available_bytes + held_bytes, margin_bytes), POOL_CLUSTER_BYTES);
+	out.spare_bytes = u64_align_down(excess(below.available_bytes, below.total_bytes / SPARE_PARTS),
+					 POOL_CLUSTER_BYTES);
+	return out;
 }
 
 bool backing_is_full(const struct pool *pool, const struct pool_stats *s)

@@ -11,8 +11,15 @@
 
 #define BACKING_AHEAD_BYTES (64 * MiB) /* are asked of the file system in one go, before writers get there */
 
-/* What the pool can still store for all that the file system says; UINT64_MAX: it sets no limit, or cannot be asked. Costs two system calls. */
-uint64_t backing_room_bytes(const struct pool *pool);
+/* UINT64_MAX: the file system sets no limit, or cannot be asked. */
+struct backing_space {
+	uint64_t supply_bytes; /* that the file may take now */
+	uint64_t
+		room_bytes; /* that the pool can still store: the supply, and free clusters that the file holds */
+	uint64_t spare_bytes; /* that the file may take for upkeep: they leave the file system a quarter */
+	uint64_t allocated_bytes; /* to the file */
+};
+struct backing_space backing_space(const struct pool *pool); /* Costs two system calls. */
 /* Does the pool have free space, which its file system lacks or has just refused? */
 bool backing_is_full(const struct pool *pool, const struct pool_stats *stats);
 

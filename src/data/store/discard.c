@@ -9,6 +9,7 @@
 #include "data/store/discard.h"
 
 #include "base/log.h"
+#include "data/store/backing.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/trash.h"
@@ -28,6 +29,10 @@ struct discard {
 	uint64_t leaf_count, done_bytes;
 	bool kicked, refused, stopping, stopped;
 	uint64_t hurries, hurries_done;
+	uint64_t quarantined_clusters,
+		added_clusters; /* the backlog; the second since the last finished pass began */
+	uint64_t swept_leaves;
+	bool wants_space;
 	struct waitq work, ended;
 };
 
@@ -76,6 +81,11 @@ bool discard_is_hurrying(const struct discard *d)
 	return d->hurries != d->hurries_done && !d->stopped;
 }
 
+uint64_t discard_hurry_count(const struct discard *d)
+{
+	return d->hurries;
+}
+
 static uint8_t *leaf_bits(struct discard *d, uint64_t leaf)
 {
 	if (leaf >= d->leaf_count) {
@@ -88,13 +98,25 @@ static uint8_t *leaf_bits(struct discard *d, uint64_t leaf)
 	return d->pending[leaf];
 }
 
-void discard_add(struct discard *d, uint32_t cluster)
+static void pending_set(struct discard *d, uint32_t cluster)
 {
 	uint32_t bit = cluster % BITMAP_BITS_PER_PAGE;
+	leaf_bits(d, cluster / BITMAP_BITS_PER_PAGE)[bit / 8] |= (uint8_t)(1u << bit % 8);
+}
+
+void discard_add(struct discard *d, uint32_t cluster)
+{
+	d->quarantined_clusters -= d->quarantined_clusters > 0;
 	if (is_off(d))
 		return;
-	leaf_bits(d, cluster / BITMAP_BITS_PER_PAGE)[bit / 8] |= (uint8_t)(1u << bit % 8);
+	pending_set(d, cluster);
+	d->added_clusters++;
 	discard_expect(d);
+}
+
+void discard_count_quarantined(struct discard *d)
+{
+	d->quarantined_clusters++;
 }
 
 uint64_t discard_bytes(const struct discard *d)
@@ -260,11 +282,56 @@ static void leaf_discard(struct discard *d, uint64_t leaf)
 
 static void pass(struct discard *d)
 {
+	const uint64_t added_clusters = d->added_clusters;
 	for (uint64_t leaf = 0; leaf < d->leaf_count && goes_on(d); leaf++) {
 		if (!d->pending[leaf])
 			continue;
 		leaf_discard(d, leaf);
 		fiber_yield();
+	}
+	d->added_clusters -= added_clusters;
+}
+
+/* ---- giving space to a file system that has none ---- */
+
+static bool is_working(const struct discard *d)
+{
+	return !d->stopped && goes_on(d);
+}
+
+bool discard_reclaim(struct discard *d)
+{
+	if (!is_working(d))
+		return false;
+	d->wants_space = true;
+	discard_hurry(d);
+	return true;
+}
+
+bool discard_has_swept(const struct discard *d)
+{
+	return is_working(d) && d->swept_leaves == space_bitmap_leaves(d->pool->cluster_count);
+}
+
+uint64_t discard_backlog_bytes(const struct discard *d)
+{
+	return is_working(d) ? (d->quarantined_clusters + d->added_clusters) * POOL_CLUSTER_BYTES : 0;
+}
+
+/* Each leaf once while the pool is open, and no more of them than it takes. */
+static void free_clusters_sweep(struct discard *d)
+{
+	struct pool *pool = d->pool;
+	while (goes_on(d) && !discard_has_swept(d) && !backing_space(pool).supply_bytes) {
+		const uint64_t leaf = d->swept_leaves, first = leaf * BITMAP_BITS_PER_PAGE;
+		const uint64_t end = u64_min(first + BITMAP_BITS_PER_PAGE, pool->cluster_count);
+		if (space_leaf_free(pool->space, leaf)) {
+			for (uint64_t c = u64_max(first, pool->first_cluster); c < end; c++)
+				pending_set(d, (uint32_t)c);
+			leaf_discard(d, leaf);
+			fiber_yield();
+		}
+		d->swept_leaves++;
 	}
 }
 
@@ -286,11 +353,16 @@ static void hurried_pass(struct discard *d)
 {
 	struct pool *pool = d->pool;
 	const uint64_t hurries = d->hurries;
-	const bool is_last = !trash_is_evicting(pool);
+	const bool is_last = !trash_is_evicting(pool), wants_space = d->wants_space;
+	d->wants_space = false;
+	d->added_clusters += d->quarantined_clusters; /* so that one that never comes is forgotten */
+	d->quarantined_clusters = 0;
 	if (space_has_quarantine(pool->space) &&
 	    (pool->is_cow ? flush_settle_changes(pool->flush) : flush_wait(pool->flush)) == 0)
 		space_drain(pool->space);
 	pass(d);
+	if (wants_space)
+		free_clusters_sweep(d);
 	fiber_sleep(HURRIED_REST_NS);
 	for (unsigned i = 0; is_last && pool->is_cramped && !d->stopping && i < CRAMPED_RESTS; i++)
 		fiber_sleep(HURRIED_REST_NS);

@@ -8,7 +8,8 @@
  * It is advice, in the background and seldom in a hurry: freed space rests a while, so that what is used again at once is never
  * discarded and neighbours come together, and longer while clients allocate and free; one request is under way at a time, and the
  * device is left alone for nine times as long as it took. Nothing of it is durable or needs to be: nobody assumes anything of a free cluster's content (S1), and S4 has
- * passed before a cluster comes here. What had not been discarded at a crash is not, unless it is freed once more by the replay.
+ * passed before a cluster comes here. What had not been discarded at a crash is not, unless it is freed once more by the replay,
+ * or a file system runs out of space (discard_reclaim).
  */
 #ifndef OXBOW_DATA_STORE_DISCARD_H
 #define OXBOW_DATA_STORE_DISCARD_H
@@ -29,6 +30,16 @@ void discard_expect(struct discard *d);
 /* S11: the trash gives up space that a file system lacks. No rest until that is back there. Neither suspends. */
 void discard_hurry(struct discard *d);
 bool discard_is_hurrying(const struct discard *d);
+uint64_t discard_hurry_count(const struct discard *d); /* changes with each call that asks for a hurry */
+/* Hurries for a writer that the file system has no space for. If that frees none, other free clusters are discarded too, until it does: the
+ * file may hold them since a crash or an fallocate. False: this pool discards nothing. Does not suspend. */
+bool discard_reclaim(struct discard *d);
+/* Has that been through all clusters, so that the file holds no free ones but the backlog? */
+bool discard_has_swept(const struct discard *d);
+/* At most so much has been freed and is still to be discarded. 0 after a hurry, unless more was freed. */
+uint64_t discard_backlog_bytes(const struct discard *d);
+/* For the backlog: discard_add will follow for one more cluster. */
+void discard_count_quarantined(struct discard *d);
 uint64_t discard_bytes(const struct discard *d); /* so far */
 
 #endif

@@ -541,7 +541,8 @@ void pool_stats_with_trash(const struct pool *pool, struct pool_stats *out)
 	out->reserve_bytes += cow_reserve_blocks(pool) * POOL_BLOCK_BYTES;
 	const uint64_t kept_bytes = out->reserve_bytes - cow_backed_reserve_blocks(pool) * POOL_BLOCK_BYTES;
 	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, kept_bytes);
-	uint64_t room_bytes = backing_room_bytes(pool);
+	const struct backing_space below = backing_space(pool);
+	uint64_t room_bytes = below.room_bytes;
 	if (pool->is_cow &&
 	    room_bytes != UINT64_MAX) { /* its larder is large, and is filled in the background */
 		const uint64_t pages = metapages_larder(pool->metapages);

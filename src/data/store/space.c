@@ -479,6 +479,7 @@ static void quarantine_add(struct space *s, uint32_t cluster, uint64_t seq)
 	struct freed_queue *q = &s->quarantine;
 	freed_queue_add(q, (struct freed){.cluster = cluster, .seq = seq});
 	u32map_put(&s->blocked, cluster, 0);
+	discard_count_quarantined(s->pool->discard);
 	discard_expect(s->pool->discard);
 	if (q->count == QUARANTINE_MAX)
 		flush_ask(s->pool->flush);
@@ -688,11 +689,18 @@ int space_window_fill(struct space *s, struct space_window *w)
 			return err;
 		w->want = (uint32_t)u64_min(w->want ? w->want * 2 : 1, WINDOW_MAX);
 		uint32_t want = (uint32_t)u64_min(w->want, u64_div_up(usable(s, s->reserve_clusters), 8));
-		const uint64_t backed = backing_room_bytes(s->pool) / POOL_CLUSTER_BYTES;
+		const struct backing_space below = backing_space(s->pool);
+		const uint64_t backed = (below.supply_bytes ?: below.room_bytes) / POOL_CLUSTER_BYTES;
 		if (!backed) {
 			s->pool->margin_refused_ns = rt_now_ns(s->pool->rt);
 			return OXE_NOSPC;
 		}
+		/* The only room is in free clusters that the file holds, and the next free one may be another. So they go back to the file system
+		 * while the writer waits (trash_retry). A file without discards has grown from its start, so there they are the first. */
+		if (!below.supply_bytes && discard_reclaim(s->pool->discard))
+			return OXE_NOSPC;
+		if (!below.supply_bytes)
+			s->cursor = s->pool->first_cluster;
 		want = (uint32_t)u64_min(want, (backed + 7) / 8);
 		err = find_clusters(s, want, &page, &start, &length);
 		if (err)
@@ -701,7 +709,18 @@ int space_window_fill(struct space *s, struct space_window *w)
 			page_unpin(page);
 			continue;
 		}
-		if (backed >= 4 * AHEAD_CLUSTERS)
+		if (!below.supply_bytes && start * POOL_CLUSTER_BYTES >= below.allocated_bytes) {
+			page_unpin(page);
+			/* As in make_usable. */
+			err = s->pool->is_cow || !space_has_quarantine(s) ? OXE_NOSPC
+									  : flush_wait(s->pool->flush);
+			if (err)
+				return err;
+			if (will_drain(s))
+				waitq_wait(&s->drained);
+			continue;
+		}
+		if (below.supply_bytes >= 4 * BACKING_AHEAD_BYTES)
 			expect_ahead(s, start);
 		w->next = (uint32_t)start;
 		w->end = w->next + length;

@@ -198,7 +198,8 @@ static int evict(struct pool *pool, struct volume *v)
 
 bool trash_retry(struct pool *pool, struct trash_retry *t, int err)
 {
-	if (err != OXE_NOSPC || !t->may_help || pool->failed)
+	const bool has_hurried = t->hurries != discard_hurry_count(pool->discard);
+	if (err != OXE_NOSPC || !(t->may_help || has_hurried) || pool->failed)
 		return false;
 	const bool had_room = t->had_room;
 	t->had_room = false;
@@ -207,7 +208,7 @@ bool trash_retry(struct pool *pool, struct trash_retry *t, int err)
 		pool->trash.is_awaited = true;
 		waitq_wake_all(&pool->jobs->work);
 		waitq_wait(&pool->jobs->changed);
-	} else if (discard_is_hurrying(pool->discard)) {
+	} else if (has_hurried || discard_is_hurrying(pool->discard)) {
 		fiber_sleep(DISCARD_LOOK_NS);
 	} else if (!had_room && !is_short(pool)) {
 		t->had_room = true; /* it may have come since the refusal */
@@ -216,7 +217,9 @@ bool trash_retry(struct pool *pool, struct trash_retry *t, int err)
 		if (!v || evict(pool, v))
 			return false;
 	}
-	t->may_help = trash_retry_begin(pool).may_help;
+	const struct trash_retry next = trash_retry_begin(pool);
+	t->may_help = next.may_help;
+	t->hurries = next.hurries;
 	return true;
 }
 

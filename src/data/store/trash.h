@@ -27,13 +27,15 @@ bool trash_is_evicting(const struct pool *pool);
 /* For a call that needs space:  t = trash_retry_begin(pool); do err = ...; while (trash_retry(pool, &t, err)); */
 struct trash_retry {
 	bool may_help, had_room;
+	uint64_t hurries;
 };
 static inline struct trash_retry trash_retry_begin(const struct pool *pool)
 {
 	return (struct trash_retry){.may_help = pool->trash.entry_count || pool->trash.is_evicting ||
-						discard_is_hurrying(pool->discard)};
+						discard_is_hurrying(pool->discard),
+				    .hurries = discard_hurry_count(pool->discard)};
 }
-/* After OXE_NOSPC, gives up some of the trash. Neither within a volume's gate, nor with pool->control. Suspends. */
+/* After OXE_NOSPC, waits for space that is on its way back, or gives up some of the trash. Neither within a volume's gate, nor with pool->control. Suspends. */
 bool trash_retry(struct pool *pool, struct trash_retry *t, int err);
 
 #endif

@@ -99,9 +99,9 @@ static uint64_t free_clusters(const struct pool *pool)
 	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS);
 }
 
-uint64_t alloc_whole_clusters(const struct pool *pool)
+uint64_t alloc_whole_clusters(const struct pool *pool, uint64_t free_max)
 {
-	return free_clusters(pool) + (uint64_t)holes_counts(pool)->empty_clusters;
+	return u64_min(free_clusters(pool), free_max) + (uint64_t)holes_counts(pool)->empty_clusters;
 }
 
 bool alloc_is_easy(const struct pool *pool)
@@ -196,7 +196,7 @@ static int stock_add(struct allocator *a)
 {
 	uint32_t first;
 	/* The window may be from long before the file system came down to its margin. */
-	if (spare_blocks(a->pool) >= 0 && !backing_room_bytes(a->pool))
+	if (spare_blocks(a->pool) >= 0 && !backing_space(a->pool).supply_bytes)
 		space_window_release(a->pool->space, &a->small);
 	int err = clusters_add(a, &a->small, a->pool->disk_full_ns ? 1 : stock_step(a->pool), &first);
 	a->refused_ns = err ? rt_now_ns(a->pool->rt) : 0;

@@ -35,8 +35,9 @@ static uint64_t needed_bytes(const struct pool *pool)
 	space_numbers(pool->space, &n);
 	const uint64_t used_bytes = (pool->cluster_count - n.free_clusters) * POOL_CLUSTER_BYTES;
 	const uint64_t all_bytes = bytes + used_bytes - u64_min(used_bytes, below.allocated_bytes);
-	return backing_room_bytes(pool) < all_bytes + n.reserve_clusters * POOL_CLUSTER_BYTES ? all_bytes
-											      : bytes;
+	return backing_space(pool).room_bytes < all_bytes + n.reserve_clusters * POOL_CLUSTER_BYTES
+		       ? all_bytes
+		       : bytes;
 }
 
 static int obstacle_find(struct pool *pool)

@@ -5,9 +5,12 @@
  *     compact   if nearly all free space is holes, the emptiest clusters are cleared into the holes of the others
  *
  * A layer's map is walked only after a share of its blocks has been written in small pieces, so the cost follows the change.
+ * A pool file whose file system is short of space does not grow by this: it gathers into what compacting has freed, as a full pool does.
  */
 #include "base/prng.h"
+#include "data/store/backing.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/discard.h"
 #include "data/store/job.h"
 #include "data/store/pool_upkeep.h"
 
@@ -18,6 +21,7 @@
 #define HOT_BYTES_MAX	(256 * KiB)
 #define WHOLE_PARTS	8u  /* of the free space should be whole clusters */
 #define STEP_CLUSTERS	64u /* are looked at between two pauses */
+#define DISCARD_LOOK_NS (20 * NS_PER_MS)
 
 /* ---- what has rested ---- */
 
@@ -71,14 +75,24 @@ struct pass {
 	struct pool *pool;
 	bool is_forced;
 	struct cluster_set *victims; /* that are being cleared */
+	uint64_t file_bytes;	     /* that a pool file took when the pass began */
 };
+
+/* How many free clusters it may take, as far as a file system has a say. */
+static uint64_t clusters_allowed(const struct pass *p)
+{
+	const struct backing_space below = backing_space(p->pool);
+	const uint64_t returned_bytes = p->file_bytes - u64_min(p->file_bytes, below.allocated_bytes);
+	return u64_max(below.spare_bytes, u64_min(returned_bytes, below.supply_bytes)) / POOL_CLUSTER_BYTES;
+}
 
 /* OXE_NOSPC: there is no such place. A block that does not match its checksum stays for the scrub. */
 static int blocks_move(struct pass *p, const struct lookup *q, uint16_t mask, uint64_t home)
 {
 	struct block_copy c = {.pool = p->pool, .source = *q, .place = {.home = home, .avoided = p->victims}};
 	c.source.mask = mask;
-	int err = block_copy_begin(&c, ALLOC_IDLE);
+	int err = block_copy_begin(
+		&c, ALLOC_IDLE | (home || p->victims || clusters_allowed(p) ? 0 : ALLOC_BACKED));
 	if (!err) {
 		mask = block_copy_read(&c, mask);
 		err = block_copy_commit(&c, q->ctx, &mask);
@@ -160,12 +174,12 @@ static int layer_walk(struct pass *p, struct layer *l, uint32_t *index,
 
 /* ---- compacting ---- */
 
-static bool compaction_is_due(const struct pool *pool)
+static bool compaction_is_due(const struct pool *pool, uint64_t allowed_clusters)
 {
 	const struct hole_counts *h = holes_counts(pool);
 	const uint64_t scattered = (uint64_t)(h->blocks - h->empty_clusters * COW_BLOCKS);
 	return scattered > 2 * cow_reserve_blocks(pool) &&
-	       alloc_whole_clusters(pool) * COW_BLOCKS < scattered / WHOLE_PARTS;
+	       alloc_whole_clusters(pool, allowed_clusters) * COW_BLOCKS < scattered / WHOLE_PARTS;
 }
 
 /* Counts the clusters by their number of holes; or with p->victims, marks so many of each. */
@@ -215,6 +229,18 @@ static int compact(struct pass *p)
 	return err == OXE_NOSPC ? 0 : err;
 }
 
+/* What compacting has freed is of use to a file that may not grow only once its file system has it back. */
+static int discards_await(struct pass *p)
+{
+	if (backing_space(p->pool).spare_bytes)
+		return 0;
+	jobs_step_end(p->jobs);
+	discard_hurry(p->pool->discard);
+	while (discard_is_hurrying(p->pool->discard) && !p->jobs->kicked && !p->jobs->stopping)
+		fiber_sleep(DISCARD_LOOK_NS);
+	return step_begin(p);
+}
+
 /* ---- a pass ---- */
 
 static bool gathering_is_due(const struct layer *l)
@@ -229,10 +255,10 @@ static int layer_gather(struct pass *p, struct layer *l)
 		l->passed_over = 0;
 	}
 	int err = layer_walk(p, l, &l->gathered_end, entry_gather);
-	for (uint32_t before = UINT32_MAX;
-	     err == OXE_NOSPC && l->gathered_end != before && compaction_is_due(p->pool);) {
+	for (uint32_t before = UINT32_MAX; err == OXE_NOSPC && l->gathered_end != before &&
+					   compaction_is_due(p->pool, clusters_allowed(p));) {
 		before = l->gathered_end;
-		err = compact(p) ?: layer_walk(p, l, &l->gathered_end, entry_gather);
+		err = compact(p) ?: discards_await(p) ?: layer_walk(p, l, &l->gathered_end, entry_gather);
 	}
 	if (err)
 		return err;
@@ -256,6 +282,7 @@ uint64_t cow_defrag_run(struct jobs *j)
 		return d->due_ns;
 	d->due_ns = 0;
 	d->is_running = true;
+	p.file_bytes = backing_space(pool).allocated_bytes;
 	/* Whoever looks at a damaged pool shall find its data where it was (S9). */
 	int err = cow_is_converting(pool) || pool->contradictions || catalog_is_damaged(pool->catalog)
 			  ? OXE_CORRUPT
@@ -263,7 +290,7 @@ uint64_t cow_defrag_run(struct jobs *j)
 	list_for_each (l, catalog_layers(pool->catalog), age)
 		if (!err && (p.is_forced || gathering_is_due(l)))
 			err = layer_gather(&p, l);
-	if (!err && (compaction_is_due(pool) || p.is_forced))
+	if (!err && (compaction_is_due(pool, UINT64_MAX) || p.is_forced))
 		err = compact(&p);
 	if (err == OXE_BUSY)
 		d->due_ns = rt_now_ns(pool->rt);

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/u32map.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/discard.h"
 #include "data/store/metapage.h"
 
 struct leaf_state {
@@ -301,6 +302,8 @@ void holes_add(struct pool *pool, uint32_t cluster, uint16_t mask, uint64_t seq,
 	}
 	const bool is_returned =
 		(s.holes | mask) == UINT16_MAX && !keeps_cluster && space_cluster_cool(pool->space, cluster);
+	if (is_returned)
+		discard_count_quarantined(pool->discard);
 	state_change(h, cluster, s, is_returned ? 0 : s.holes | mask, s.busy | mask);
 	if (pool->replaying) /* no data is written before what recovery found is settled */
 		holes_release(pool, cluster, mask);

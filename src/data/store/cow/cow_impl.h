@@ -237,7 +237,7 @@ void allocator_free(struct allocator *a);
 /* The most clusters that one call may ask for. */
 uint32_t alloc_clusters_max(const struct pool *pool);
 /* Empty ones, and free ones that data may have. */
-uint64_t alloc_whole_clusters(const struct pool *pool);
+uint64_t alloc_whole_clusters(const struct pool *pool, uint64_t free_max);
 /* Is there so much space that a write need not know whether it grows? */
 bool alloc_is_easy(const struct pool *pool);
 /* Should a cluster stay in the reserve if so many more free blocks make it empty? */

@@ -1,0 +1,198 @@
+/* backing_test.c: what a pool file leaves its file system. The file is real; the size of the file system, and what others take of it, are the test's. */
+#include "base/prng.h"
+#include "base/test.h"
+#include "data/store/pool_upkeep.h"
+#include "host/host.h"
+#include "rt/rt_space.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#define TOTAL_BYTES  (800 * MiB)
+#define MARGIN_BYTES (TOTAL_BYTES / 20)
+#define POOL_BYTES   (512 * MiB)
+#define SLACK_BYTES  (2 * MiB) /* for metadata, which may use the margin */
+#define ID(n)	     (&(struct uuid){{0x0b, (uint8_t)(n), [6] = 0x40, [8] = 0x80}})
+
+static struct {
+	uint32_t format;
+	struct pool_options options;
+	uint64_t pool_bytes;
+	struct rt_disk *disk;
+	struct pool *pool;
+	uint64_t others_bytes, least_bytes; /* that were ever available since others came */
+	void (*story)(void);
+} w;
+
+bool __real_rt_disk_space(struct rt_disk *disk, struct rt_disk_space *out);
+bool __wrap_rt_disk_space(struct rt_disk *disk, struct rt_disk_space *out);
+bool __wrap_rt_disk_space(struct rt_disk *disk, struct rt_disk_space *out)
+{
+	CHECK(__real_rt_disk_space(disk, out));
+	out->total_bytes = TOTAL_BYTES;
+	out->available_bytes = TOTAL_BYTES - u64_min(TOTAL_BYTES, w.others_bytes + out->allocated_bytes);
+	w.least_bytes = u64_min(w.least_bytes, out->available_bytes);
+	return true;
+}
+
+static uint64_t available_bytes(void)
+{
+	struct rt_disk_space space;
+	CHECK(__wrap_rt_disk_space(w.disk, &space));
+	return space.available_bytes;
+}
+
+static void others_leave(uint64_t bytes)
+{
+	w.others_bytes += available_bytes() - bytes;
+	w.least_bytes = bytes;
+}
+
+static void test_main(void *path)
+{
+	CHECK_OK(rt_disk_open(rt_current(), path, RT_DISK_CREATE, w.pool_bytes, &w.disk));
+	CHECK_OK(pool_format(w.disk, &(struct pool_format_spec){*ID(0), "p", 4 * MiB, w.format}, true));
+	CHECK_OK(pool_open(w.disk, &w.options, &w.pool));
+	w.story();
+	CHECK_OK(pool_close(w.pool));
+	host_rt_stop(rt_current());
+}
+
+/* Nothing is discarded unless it is hurried. */
+static void tell(void (*story)(void), uint32_t format, uint64_t pool_bytes, bool no_discard)
+{
+	char *path = mem_printf("%s/oxbow-backing.%d", getenv("TMPDIR") ?: "/tmp", (int)getpid());
+	struct rt *rt = host_rt_new(&(struct host_options){0});
+	w = (typeof(w)){
+		.format = format,
+		.options = {.cache_bytes = 4 * MiB, .no_discard = no_discard, .discard_after_ms = 3600000},
+		.pool_bytes = pool_bytes,
+		.story = story};
+	fiber_spawn(rt, "test", test_main, path);
+	host_rt_run(rt);
+	host_rt_free(rt);
+	CHECK(unlink(path) == 0);
+	free(path);
+}
+
+static void tell_in_both_formats(void (*story)(void), bool no_discard)
+{
+	for (uint32_t format = 3; format <= 4; format++)
+		tell(story, format, POOL_BYTES, no_discard);
+}
+
+static struct vol *volume_new(unsigned number)
+{
+	struct volume_spec spec = {.id = *ID(number), .size_bytes = GiB};
+	struct vol *vol;
+	snprintf(spec.name, sizeof(spec.name), "v%u", number);
+	CHECK_OK(volume_create(w.pool, &spec));
+	CHECK_OK(vol_open(w.pool, &spec.id, &vol));
+	return vol;
+}
+
+static _Alignas(RT_IO_ALIGN) uint8_t data[MiB] = {1};
+
+/* Returns how much the pool took. */
+static uint64_t fill(struct vol *vol, uint64_t len_bytes)
+{
+	uint64_t at = 0;
+	int err = 0;
+	while (at + MiB <= len_bytes && (err = vol_write(vol, data, at, MiB, 0)) == 0)
+		at += MiB;
+	CHECK(!err || err == OXE_NOSPC);
+	return at;
+}
+
+/* ---- the margin ---- */
+
+static void offer_is_good(uint64_t least_bytes)
+{
+	struct vol *vol = volume_new(9);
+	struct pool_stats s;
+	pool_stats(w.pool, &s);
+	const uint64_t offered_bytes = s.free_bytes - u64_min(s.free_bytes, s.reserve_bytes);
+	CHECK(offered_bytes >= least_bytes && !s.disk_is_full);
+	CHECK(fill(vol, GiB) + SLACK_BYTES >= offered_bytes);
+	CHECK(u64_min(available_bytes(), w.least_bytes) + SLACK_BYTES >= MARGIN_BYTES);
+	pool_stats(w.pool, &s);
+	CHECK(s.disk_is_full && s.free_bytes < s.reserve_bytes + SLACK_BYTES);
+	vol_close(vol);
+}
+
+static void write_after_trim(uint64_t len_bytes)
+{
+	struct vol *vol = volume_new(1);
+	CHECK_EQ(fill(vol, len_bytes), len_bytes);
+	CHECK_OK(pool_checkpoint(w.pool));
+	others_leave(MARGIN_BYTES + 4 * MiB);
+	CHECK_OK(vol_trim(vol, 0, len_bytes));
+	vol_close(vol);
+	offer_is_good(16 * MiB);
+}
+
+static void write_after_small_trim(void)
+{
+	write_after_trim(32 * MiB);
+}
+
+static void write_after_large_trim(void)
+{
+	write_after_trim(160 * MiB);
+}
+
+TEST(trimmed_space_is_offered_at_once_and_written_without_the_margin)
+{
+	tell_in_both_formats(write_after_small_trim, false);
+	tell_in_both_formats(write_after_large_trim, false);
+}
+
+TEST(a_file_without_discards_reuses_its_own_space_and_keeps_the_margin)
+{
+	tell_in_both_formats(write_after_large_trim, true);
+}
+
+static void write_beside_forgotten_space(void)
+{
+	CHECK_OK(rt_disk_allocate(w.disk, 160 * MiB, POOL_BYTES - 160 * MiB));
+	struct vol *vol = volume_new(1);
+	CHECK_EQ(fill(vol, MiB), MiB);
+	vol_close(vol);
+	CHECK_OK(pool_checkpoint(w.pool));
+	others_leave(MARGIN_BYTES);
+	offer_is_good(16 * MiB);
+}
+
+TEST(free_space_that_the_file_holds_since_a_crash_is_written_without_the_margin)
+{
+	tell_in_both_formats(write_beside_forgotten_space, false);
+}
+
+/* ---- defragmenting ---- */
+
+static void defragment_in_a_short_file_system(void)
+{
+	const uint64_t len_bytes = 24 * MiB, left_bytes = TOTAL_BYTES / 8;
+	struct vol *vol = volume_new(1);
+	struct pool_upkeep_stats upkeep;
+	struct prng rng;
+	prng_seed(&rng, 1);
+	others_leave(left_bytes + len_bytes);
+	CHECK_EQ(fill(vol, len_bytes), len_bytes);
+	for (uint64_t i = 0; i < 2 * len_bytes / POOL_BLOCK_BYTES; i++)
+		CHECK_OK(vol_write(vol, data,
+				   prng_below(&rng, len_bytes / POOL_BLOCK_BYTES) * POOL_BLOCK_BYTES,
+				   POOL_BLOCK_BYTES, i % 256 ? 0 : VOL_FUA));
+	CHECK_OK(pool_checkpoint(w.pool));
+	others_leave(left_bytes);
+	CHECK_OK(pool_defragment(w.pool));
+	CHECK(u64_min(available_bytes(), w.least_bytes) + SLACK_BYTES >= left_bytes);
+	pool_upkeep_stats(w.pool, &upkeep);
+	CHECK(upkeep.defragmented_bytes >= len_bytes / 2);
+	vol_close(vol);
+}
+
+TEST(a_file_is_defragmented_without_growing_if_its_file_system_is_short_of_space)
+{
+	tell(defragment_in_a_short_file_system, 4, 96 * MiB, false);
+}
