@@ -29,19 +29,20 @@ struct space_account *pool_accounts(const struct pool *pool, size_t *count)
 	list_for_each (v, catalog_volumes(pool->catalog), age) {
 		if (pool_name_is_trash(v->name)) { /* the rest of it counts as free */
 			list_for_each (l, &v->layers, in_volume)
-				deleted.bytes[SPACE_CLONES] += l->is_trash_only ? 0 : layer_bytes(l);
+				deleted.bytes[SPACE_CLONES] += layer_live_bytes(l);
 			continue;
 		}
 		struct space_account one = {.volume_id = v->id};
 		memcpy(one.name, v->name, sizeof(one.name));
 		list_for_each (l, &v->layers, in_volume)
-			one.bytes[v->flags & VOLUME_FRESH ? SPACE_RECOVERY : use_of(l)] += layer_bytes(l);
+			one.bytes[v->flags & VOLUME_FRESH ? SPACE_RECOVERY : use_of(l)] +=
+				layer_live_bytes(l);
 		ARRAY_MAKE_SPACE(all, *count, capacity);
 		all[(*count)++] = one;
 	}
 	list_for_each (l, catalog_nameless(pool->catalog), nameless)
-		if (!l->volume && !(l->is_trash_only && (l->is_evicted || pool->trash.entry_count)))
-			deleted.bytes[use_of(l)] += layer_bytes(l);
+		if (!l->volume)
+			deleted.bytes[use_of(l)] += layer_live_bytes(l);
 	ARRAY_MAKE_SPACE(all, *count, capacity);
 	all[(*count)++] = deleted;
 	return all;
@@ -86,15 +87,17 @@ struct volume_space volume_space(const struct pool *pool, const struct uuid *vol
 	const struct volume *v = catalog_volume_by_id(pool->catalog, volume_id);
 	struct volume_space out = {.snapshot_count = v ? v->snapshot_count : 0};
 	const struct layer *l;
+	if (v && v->trash.held_bytes)
+		trash_count(pool);
 	for (l = v ? volume_origin(v) : NULL; l; l = l->parent)
-		out.deleted_origin_bytes += l->volume && !layer_is_trashed(l) ? 0 : layer_bytes(l);
+		out.deleted_origin_bytes += l->volume && !layer_is_trashed(l) ? 0 : layer_live_bytes(l);
 	if (!out.snapshot_count)
 		return out;
 	list_for_each (l, &v->layers, in_volume)
-		out.delta_bytes += layer_is_unread(l) ? 0 : layer_bytes(l);
+		out.delta_bytes += layer_is_unread(l) ? 0 : layer_live_bytes(l);
 	const struct layer **all = snapshots_in_order(v);
 	for (l = all[0]; l && l->volume == v; l = l->parent)
-		out.delta_bytes -= layer_bytes(l);
+		out.delta_bytes -= layer_live_bytes(l);
 	free(all);
 	return out;
 }

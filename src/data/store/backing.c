@@ -7,6 +7,8 @@
 
 #define MARGIN_PARTS	 20u
 #define MARGIN_MAX_BYTES GiB
+#define HEADROOM_PARTS	 5u /* the kubelet evicts pods below 15 % of free space */
+#define NEGLIGIBLE_PARTS 1000u
 #define SPARE_PARTS	 4u
 #define JUST_NOW_NS	 (5 * NS_PER_S) /* for a primary to ask why its write was refused */
 
@@ -29,6 +31,10 @@ struct backing_space backing_space(const struct pool *pool)
 		excess(below.allocated_bytes, (pool->cluster_count - n.free_clusters) * POOL_CLUSTER_BYTES);
 	const uint64_t freed_bytes = u64_min(unused_bytes, discard_backlog_bytes(pool->discard));
 	out.allocated_bytes = below.allocated_bytes;
+	out.negligible_bytes = below.total_bytes / NEGLIGIBLE_PARTS;
+	if (discard_is_working(pool->discard))
+		out.lacking_bytes =
+			excess(below.total_bytes / HEADROOM_PARTS, below.available_bytes + freed_bytes);
 	if (below.allocated_bytes >= pool->cluster_count * POOL_CLUSTER_BYTES)
 		return out;
 	/* Other free clusters that the file holds count too, as after fallocate, after a crash or without discards. Not so those that were asked for

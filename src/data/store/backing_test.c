@@ -2,6 +2,7 @@
 #include "base/prng.h"
 #include "base/test.h"
 #include "data/store/pool_upkeep.h"
+#include "data/store/trash.h"
 #include "host/host.h"
 #include "rt/rt_space.h"
 
@@ -166,6 +167,61 @@ static void write_beside_forgotten_space(void)
 TEST(free_space_that_the_file_holds_since_a_crash_is_written_without_the_margin)
 {
 	tell_in_both_formats(write_beside_forgotten_space, false);
+}
+
+/* ---- the trash ---- */
+
+static void trash_settle(void)
+{
+	do {
+		pool_trash_tend(w.pool);
+		CHECK_OK(pool_jobs_wait(w.pool));
+		while (discard_is_hurrying(w.pool->discard))
+			fiber_sleep(NS_PER_MS);
+	} while (pool_trash_is_due(w.pool));
+}
+
+static uint64_t trash_limit_bytes(void)
+{
+	struct pool_stats s;
+	pool_stats(w.pool, &s);
+	return s.trash_limit_bytes;
+}
+
+static void trash_beside_others(void)
+{
+	enum { EMPTY = 1, OLDEST, MIDDLE, LATEST, TINY, ENTRY = 10 };
+	const bool gives_back = !w.options.no_discard;
+	others_leave(TOTAL_BYTES / 5 + 64 * MiB);
+	for (unsigned v = EMPTY; v <= TINY; v++) {
+		struct vol *vol = volume_new(v);
+		if (v == TINY)
+			CHECK_OK(vol_write(vol, data, 0, 64 * KiB, 0));
+		else if (v != EMPTY)
+			CHECK_EQ(fill(vol, 16 * MiB), 16 * MiB);
+		fiber_sleep(NS_PER_MS); /* entries are ordered by the millisecond */
+		vol_close(vol);
+		CHECK_OK(volume_trash(w.pool, ID(v), &(struct trash_spec){*ID(ENTRY + v), 3600, "note"}));
+	}
+	CHECK_OK(pool_checkpoint(w.pool));
+	others_leave(TOTAL_BYTES / 5 - 8 * MiB);
+	CHECK_EQ(trash_limit_bytes(), UINT64_MAX);
+	trash_settle();
+	CHECK_EQ(available_bytes() >= TOTAL_BYTES / 5, gives_back);
+	CHECK_EQ(pool_trash_has(w.pool, ID(ENTRY + OLDEST)), !gives_back);
+	CHECK(pool_trash_has(w.pool, ID(ENTRY + MIDDLE)) && pool_trash_has(w.pool, ID(ENTRY + LATEST)));
+
+	others_leave(TOTAL_BYTES / 8);
+	CHECK_EQ(trash_limit_bytes(), gives_back ? TOTAL_BYTES / 1000 : UINT64_MAX);
+	trash_settle();
+	CHECK_EQ(pool_trash_has(w.pool, ID(ENTRY + LATEST)), !gives_back);
+	CHECK(pool_trash_has(w.pool, ID(ENTRY + EMPTY)) && pool_trash_has(w.pool, ID(ENTRY + TINY)));
+}
+
+TEST(the_trash_leaves_a_file_system_a_fifth_and_gives_up_only_what_helps)
+{
+	tell_in_both_formats(trash_beside_others, false);
+	tell_in_both_formats(trash_beside_others, true);
 }
 
 /* ---- defragmenting ---- */

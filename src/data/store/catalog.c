@@ -191,6 +191,7 @@ static void name_forget(struct catalog *c, struct layer *l)
 void catalog_layer_set_name(struct catalog *c, struct layer *l, const char *name)
 {
 	assert(l->sealed);
+	c->pool->trash.is_counted = false;
 	name_forget(c, l);
 	memset(l->name, 0, sizeof(l->name));
 	if (!name) {
@@ -567,6 +568,7 @@ static void layer_forget(struct catalog *c, struct layer *l)
 	}
 	free(l->blocks);
 	free(l->frees);
+	free(l->overlap);
 	free(l);
 }
 

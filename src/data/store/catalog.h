@@ -52,6 +52,10 @@ struct layer {
 	uint64_t trash_count;	  /* trash.c: the last count that came by, */
 	bool is_trash_only;	  /* and whether it found only entries of the trash to read this */
 	bool is_evicted;	  /* such an entry was deleted */
+	struct layer *heir;	  /* that it would be merged into if there were no trash; else NULL */
+	struct volume *holder;	  /* the latest entry that keeps it from that */
+	struct overlap *overlap;  /* what that merge would free; NULL until it has had a holder */
+	uint64_t pinned_bytes;	  /* of it, that such merges would free */
 };
 
 struct volume {
@@ -72,7 +76,7 @@ struct volume {
 	struct volume_trash {
 		uint64_t seen_ns, age_then_ns, held_bytes;
 		bool is_going;
-	} trash; /* of an entry; only in memory (trash.c) */
+	} trash; /* only in memory (trash.c). Of other volumes than entries, held_bytes is what only the trash needs */
 	/* Writers pass the gate; sealing the head waits until none is inside (write.c). */
 	uint32_t writers;
 	uint64_t changes; /* writers that have left the gate */

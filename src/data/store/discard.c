@@ -294,14 +294,14 @@ static void pass(struct discard *d)
 
 /* ---- giving space to a file system that has none ---- */
 
-static bool is_working(const struct discard *d)
+bool discard_is_working(const struct discard *d)
 {
 	return !d->stopped && goes_on(d);
 }
 
 bool discard_reclaim(struct discard *d)
 {
-	if (!is_working(d))
+	if (!discard_is_working(d))
 		return false;
 	d->wants_space = true;
 	discard_hurry(d);
@@ -310,12 +310,12 @@ bool discard_reclaim(struct discard *d)
 
 bool discard_has_swept(const struct discard *d)
 {
-	return is_working(d) && d->swept_leaves == space_bitmap_leaves(d->pool->cluster_count);
+	return discard_is_working(d) && d->swept_leaves == space_bitmap_leaves(d->pool->cluster_count);
 }
 
 uint64_t discard_backlog_bytes(const struct discard *d)
 {
-	return is_working(d) ? (d->quarantined_clusters + d->added_clusters) * POOL_CLUSTER_BYTES : 0;
+	return discard_is_working(d) ? (d->quarantined_clusters + d->added_clusters) * POOL_CLUSTER_BYTES : 0;
 }
 
 /* Each leaf once while the pool is open, and no more of them than it takes. */

@@ -31,6 +31,7 @@ void discard_expect(struct discard *d);
 void discard_hurry(struct discard *d);
 bool discard_is_hurrying(const struct discard *d);
 uint64_t discard_hurry_count(const struct discard *d); /* changes with each call that asks for a hurry */
+bool discard_is_working(const struct discard *d);      /* Does what is freed go back to the device? */
 /* Hurries for a writer that the file system has no space for. If that frees none, other free clusters are discarded too, until it does: the
  * file may hold them since a crash or an fallocate. False: this pool discards nothing. Does not suspend. */
 bool discard_reclaim(struct discard *d);

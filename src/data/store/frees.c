@@ -3,7 +3,7 @@
  *
  * The jobs drop a deleted layer that has no children, merge one that has one child, and keep the others (job.c). So the catalog
  * says which runs of layers will end as one layer, both without the deletion and with it. The masks of those layers give the space
- * of each run, and the difference is the answer. Deletions that are already under way count on both sides.
+ * of each run, and the difference is the answer. Deletions that are already under way count on both sides, and so does the trash (S11).
  *
  * Only windows in which two of the layers meet are read, so the cost follows the changes. Scattered changes of a large volume meet
  * in every window. Until that count has ended, a sample of the windows gives an estimate.
@@ -13,6 +13,7 @@
 #include "base/array.h"
 #include "base/prng.h"
 #include "data/store/layer_masks.h"
+#include "data/store/trash.h"
 
 #define WINDOW_BYTES ((uint64_t)PAGE_FANOUT * POOL_CLUSTER_BYTES)
 #define STEP_WINDOWS 4u
@@ -59,7 +60,7 @@ static void member_add(struct plan *p, struct layer *l, size_t parent)
 {
 	ARRAY_MAKE_SPACE(p->members, p->count, p->capacity);
 	p->members[p->count++] = (struct member){
-		l, parent, {{layer_has_reader(l)}, {layer_has_reader(l) && !is_deleted(p, l)}}};
+		l, parent, {{layer_has_live_reader(l)}, {layer_has_live_reader(l) && !is_deleted(p, l)}}};
 }
 
 /* The snapshots, the nameless layers that are connected to them, and the children of both. */
@@ -68,7 +69,7 @@ static void members_find(struct plan *p, const struct catalog *catalog)
 	struct layer *l;
 	for (size_t i = 0; i < p->deleted_count; i++) {
 		l = catalog_layer(catalog, p->deleted[i]);
-		while (l->parent && !layer_has_reader(l->parent))
+		while (l->parent && !layer_has_live_reader(l->parent))
 			l = l->parent;
 		bool is_covered = l->parent && is_deleted(p, l->parent);
 		for (size_t k = 0; !is_covered && k < p->count; k++)
@@ -224,6 +225,62 @@ int snapshots_frees_step(struct pool *pool, const struct uuid *ids, size_t count
 	plan_free(&p);
 	layers_release(pool);
 	*offset_bytes = window == FREES_END ? FREES_END : window * WINDOW_BYTES;
+	return err;
+}
+
+/* ---- what the trash keeps from being merged ---- */
+
+/* Moves *window to the first one from there on in which one of the layers has data. */
+static int lower_window_next(struct layer *top, const struct layer *floor, uint64_t *window, uint64_t *reads)
+{
+	uint64_t first = FREES_END;
+	for (struct layer *l = top; l != floor && first != *window; l = l->parent) {
+		uint64_t next = *window;
+		int err = layer_window_next(l, false, &next);
+		if (err && err != OXE_NOENT)
+			return err;
+		first = err ? first : u64_min(first, next);
+		if (++*reads % LAYERS_A_TURN == 0)
+			fiber_yield();
+	}
+	*window = first;
+	return 0;
+}
+
+static bool masks_cover(const struct layer_masks *lower, const struct layer_masks *upper, bool counts_blocks)
+{
+	for (unsigned i = 0; i < PAGE_FANOUT; i++)
+		if (upper->defined[i] &&
+		    ((counts_blocks ? upper->defined[i] : UINT16_MAX) & ~lower->defined[i]))
+			return false;
+	return true;
+}
+
+int layers_overlap_step(struct layer *child, const struct layer *floor, uint64_t *window, uint64_t *bytes,
+			uint64_t *reads)
+{
+	const bool counts_blocks = child->map.pool->is_cow;
+	struct layer_masks upper, lower = {0}, masks;
+	int err = layer_window_next(child, true, window);
+	if (err == OXE_NOENT) {
+		*window = FREES_END;
+		return 0;
+	}
+	const uint64_t upper_window = *window;
+	err = err ?: lower_window_next(child->parent, floor, window, reads);
+	if (err || *window != upper_window)
+		return err;
+	err = layer_masks_get(child, *window, &upper);
+	uint64_t lower_bytes = 0;
+	for (struct layer *l = child->parent;
+	     !err && l != floor && !masks_cover(&lower, &upper, counts_blocks); l = l->parent) {
+		err = layer_masks_get(l, *window, &masks);
+		lower_bytes += err ? 0 : run_extend(&lower, &masks, counts_blocks);
+		if (++*reads % LAYERS_A_TURN == 0)
+			fiber_yield();
+	}
+	*bytes += err ? 0 : lower_bytes - run_extend(&upper, &lower, counts_blocks);
+	++*window;
 	return err;
 }
 

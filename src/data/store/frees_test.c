@@ -1,8 +1,10 @@
 /* frees_test.c: what the store says about space, against what deleting really frees, in both formats. */
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/store/pool_trash.h"
+#include "data/store/pool_checksums.h"
+#include "data/store/pool_upkeep.h"
 #include "data/store/pool_usage.h"
+#include "data/store/trash.h"
 #include "host/host.h"
 
 #include <stdio.h>
@@ -314,4 +316,226 @@ FORMATS_TEST(writers_get_the_space_of_the_trash_and_no_more_of_it)
 	CHECK_EQ(settled_data_bytes(), WRITERS * PART_BYTES + 4 * MiB);
 	CHECK_OK(volume_get(pool, &clone, &info));
 	CHECK(!info.is_clone); /* the job that gave way has gone on */
+}
+
+static void pool_replace(const char *path)
+{
+	struct rt_disk *disk;
+	struct pool_format_spec spec = {.version = format};
+	spec.id = id_new(spec.name);
+	CHECK_OK(pool_close(pool));
+	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
+	CHECK_OK(pool_format(disk, &spec, true));
+	CHECK_OK(pool_open(disk, NULL, &pool));
+}
+
+static void trash_settle(void)
+{
+	do {
+		pool_trash_tend(pool);
+		CHECK_OK(pool_jobs_wait(pool));
+	} while (pool_trash_is_due(pool));
+}
+
+/* A count is repeated only after a while, and a start makes it anew. */
+static void trash_recount(void)
+{
+	CHECK_OK(pool_close(pool));
+	pool_start(false);
+	trash_settle();
+}
+
+static uint64_t really_used_bytes(void)
+{
+	struct pool_stats s;
+	CHECK_OK(pool_jobs_wait(pool));
+	pool_stats_with_trash(pool, &s);
+	return s.data_bytes;
+}
+
+/* NULL: of all entries. */
+static uint64_t listed_bytes(const struct uuid *entry)
+{
+	size_t count;
+	uint64_t bytes = 0;
+	struct trash_entry *all = pool_trash_list(pool, &count);
+	for (size_t i = 0; i < count; i++)
+		bytes += !entry || uuid_equal(&all[i].id, entry) ? all[i].held_bytes : 0;
+	free(all);
+	return bytes;
+}
+
+static uint64_t own_bytes(const struct uuid *volume)
+{
+	struct volume_info info;
+	CHECK_OK(volume_get(pool, volume, &info));
+	return info.own_bytes;
+}
+
+static void write_all(const struct uuid *volume, uint64_t len_bytes)
+{
+	for (uint64_t at = 0; at < len_bytes; at += 128 * KiB)
+		change(volume, at, 128 * KiB, false);
+}
+
+/* As a backup program leaves it. */
+static struct uuid clone_trashed(const struct uuid *volume)
+{
+	const struct uuid snapshot = snapshot_new(volume), clone = volume_new(0, &snapshot),
+			  entry = trashed(&clone);
+	CHECK_OK(snapshot_delete(pool, &snapshot));
+	return entry;
+}
+
+FORMATS_TEST(snapshots_that_only_the_trash_pins_are_free_space_and_listed)
+{
+	const struct uuid volume = volume_new(GiB, NULL);
+	struct uuid entries[4];
+	write_all(&volume, 8 * MiB);
+	for (unsigned i = 0; i < ARRAY_COUNT(entries); i++) {
+		entries[i] = clone_trashed(&volume);
+		write_all(&volume, (i + 1) * MiB);
+	}
+	trash_settle();
+	CHECK_EQ(settled_data_bytes(), 8 * MiB);
+	CHECK_EQ(own_bytes(&volume), 8 * MiB);
+	for (unsigned i = 0; i < ARRAY_COUNT(entries); i++)
+		CHECK_EQ(listed_bytes(&entries[i]), (i + 1) * MiB);
+
+	write_all(&volume, 8 * MiB); /* which pays for a new count */
+	trash_settle();
+	CHECK_EQ(listed_bytes(&entries[3]), 8 * MiB);
+
+	for (unsigned i = 0; i < 2; i++) {
+		const uint64_t expected_bytes = really_used_bytes() - listed_bytes(&entries[i]);
+		CHECK_OK(volume_delete(pool, &entries[i]));
+		CHECK_EQ(stats().data_bytes, 8 * MiB);
+		CHECK_EQ(really_used_bytes(), expected_bytes);
+	}
+
+	/* The last overlap reached down into what this one reads again. */
+	const struct uuid back = rt_random_uuid(rt_current());
+	CHECK_OK(volume_untrash(pool, &entries[2], &back, "back"));
+	CHECK(listed_bytes(NULL) <= 3 * MiB);
+	trash_settle();
+	CHECK_EQ(listed_bytes(NULL), 3 * MiB);
+}
+
+FORMATS_TEST(purging_frees_what_the_trash_counted_among_clones_reverts_and_trims)
+{
+	struct uuid volumes[VOLUMES], entries[40];
+	char name[POOL_NAME_MAX + 1];
+	unsigned pinning = 0;
+	prng_seed(&rng, 2);
+	for (unsigned i = 0; i < VOLUMES; i++)
+		volumes[i] = volume_new(4 * WINDOW_BYTES, NULL);
+	for (unsigned round = 0; round < 12; round++) {
+		unsigned entry_count = 0;
+		for (unsigned step = 0; step < 150 && entry_count < ARRAY_COUNT(entries); step++) {
+			struct uuid *v = &volumes[prng_below(&rng, VOLUMES)],
+				    *other = &volumes[prng_below(&rng, VOLUMES)];
+			size_t count;
+			struct uuid *ids = volume_snapshot_ids(pool, v, &count);
+			const uint64_t roll = prng_below(&rng, 100), at = prng_below(&rng, count ? count : 1);
+			if (roll < 65) {
+				change(v,
+				       (1 + prng_below(&rng, 3)) * WINDOW_BYTES - 128 * KiB +
+					       prng_below(&rng, 48) * 4096,
+				       (1 + prng_below(&rng, 32)) * 4096, roll < 10);
+			} else if (roll < 75) {
+				entries[entry_count++] = clone_trashed(v);
+			} else if (roll < 85 || !count) {
+				(void)snapshot_new(v);
+			} else if (roll < 92) {
+				CHECK_OK(snapshot_delete(pool, &ids[at]));
+			} else if (roll < 95) {
+				const struct uuid head = id_new(name);
+				entries[entry_count++] = clone_trashed(v);
+				CHECK_OK(volume_revert(pool, v, &ids[at], &head));
+			} else {
+				const struct uuid clone = volume_new(0, &ids[at]);
+				entries[entry_count++] = trashed(other);
+				*other = clone;
+			}
+			free(ids);
+			if (step % 10 == 0)
+				trash_settle();
+		}
+		const uint64_t early_bytes = settled_data_bytes();
+		trash_recount();
+		const uint64_t used_bytes = settled_data_bytes();
+		CHECK_EQ(really_used_bytes() - listed_bytes(NULL), used_bytes);
+		CHECK(format == 3 ||
+		      early_bytes >= used_bytes); /* there, a trim can make a cluster's overlap void */
+		for (unsigned i = 0; i < VOLUMES; i++)
+			pinning += catalog_volume_by_id(pool->catalog, &volumes[i])->trash.held_bytes > 0;
+		while (entry_count)
+			CHECK_OK(volume_delete(pool, &entries[--entry_count]));
+		CHECK_EQ(really_used_bytes(), used_bytes);
+	}
+	CHECK(pinning >= 12);
+}
+
+FORMATS_TEST(a_full_pool_gives_up_no_more_pinned_snapshots_than_it_must)
+{
+	pool_replace("mem:100663296:pinned");
+	const struct uuid volume = volume_new(GiB, NULL);
+	struct uuid entries[20];
+	for (unsigned i = 0; i < ARRAY_COUNT(entries); i++) {
+		write_all(&volume, 8 * MiB);
+		trash_settle();
+		entries[i] = clone_trashed(&volume);
+	}
+	CHECK(!pool_trash_has(pool, &entries[0]) && stats().trash_limit_bytes == UINT64_MAX);
+	for (unsigned i = ARRAY_COUNT(entries) - 5; i < ARRAY_COUNT(entries); i++)
+		CHECK(pool_trash_has(pool, &entries[i]));
+}
+
+FORMATS_TEST(empty_entries_push_out_none_that_has_data)
+{
+	const struct uuid template = volume_new(GiB, NULL), volume = volume_new(GiB, NULL);
+	size_t count;
+	write_all(&template, MiB);
+	write_all(&volume, MiB);
+	const struct uuid snapshot = snapshot_new(&template), pinning = clone_trashed(&volume);
+	const struct uuid clone = volume_new(0, &snapshot), sharing = trashed(&template);
+	write_all(&volume, MiB);
+	for (unsigned i = 0; i < TRASH_ENTRIES_MAX + 10; i++) {
+		const struct uuid empty = volume_new(GiB, NULL);
+		(void)trashed(&empty);
+	}
+	(void)trashed(&clone); /* the template's data counts for this one */
+	trash_settle();
+	free(pool_trash_list(pool, &count));
+	CHECK(count == TRASH_ENTRIES_MAX && pool_trash_has(pool, &pinning) && pool_trash_has(pool, &sharing));
+}
+
+FORMATS_TEST(the_metadata_of_empty_entries_pushes_out_none_that_has_data)
+{
+	pool_replace("mem:67108864:empties");
+	const struct uuid volume = volume_new(GiB, NULL);
+	write_all(&volume, stats().free_bytes - stats().reserve_bytes - 6 * MiB);
+	const struct uuid entry = trashed(&volume);
+	for (unsigned i = 0; i < 2000; i++) {
+		const struct uuid empty = volume_new(GiB, NULL);
+		(void)trashed(&empty);
+		if (i % 20 == 0) {
+			CHECK_OK(pool_checkpoint(pool));
+			trash_settle();
+		}
+	}
+	CHECK(pool_trash_has(pool, &entry));
+}
+
+FORMATS_TEST(the_trash_gives_way_to_a_conversion)
+{
+	pool_replace("mem:134217728:conversion");
+	CHECK_OK(pool_checksums_enable(pool));
+	const struct uuid volume = volume_new(GiB, NULL);
+	write_all(&volume, stats().free_bytes - stats().reserve_bytes - 2 * MiB);
+	CHECK_EQ(stats().trash_limit_bytes, 0);
+	CHECK_ERR(pool_convert(pool), format == 3 ? OXE_NOSPC : 0);
+	const struct uuid entry = trashed(&volume);
+	CHECK_OK(pool_convert(pool));
+	CHECK_EQ(pool_trash_has(pool, &entry), format == 4);
 }

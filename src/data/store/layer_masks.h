@@ -22,5 +22,9 @@ void layers_release(struct pool *pool);
 OX_CHECKED int layer_masks_get(struct layer *l, uint64_t window, struct layer_masks *out);
 /* The first window at or after *window in which the layer may have data, or zeroes if those count. OXE_NOENT: there is none. */
 OX_CHECKED int layer_window_next(struct layer *l, bool with_zeroes, uint64_t *window);
+/* frees.c. Adds to *bytes what merging the layers between `child` and `floor`, an ancestor or NULL, into the child frees beyond what merging them
+ * into each other does. Counts the next window that may matter, and moves *window past it, or to FREES_END. Adds the maps it looks at to *reads. */
+OX_CHECKED int layers_overlap_step(struct layer *child, const struct layer *floor, uint64_t *window,
+				   uint64_t *bytes, uint64_t *reads);
 
 #endif

@@ -543,6 +543,8 @@ void pool_stats_with_trash(const struct pool *pool, struct pool_stats *out)
 	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, kept_bytes);
 	const struct backing_space below = backing_space(pool);
 	uint64_t room_bytes = below.room_bytes;
+	out->lacking_bytes = below.lacking_bytes;
+	out->negligible_bytes = below.negligible_bytes;
 	if (pool->is_cow &&
 	    room_bytes != UINT64_MAX) { /* its larder is large, and is filled in the background */
 		const uint64_t pages = metapages_larder(pool->metapages);

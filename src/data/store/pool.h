@@ -108,6 +108,9 @@ struct pool_stats { /* bytes unless named otherwise; total = data + metadata + j
 	uint64_t total_bytes, data_bytes, metadata_bytes, journal_bytes, free_bytes, reserve_bytes;
 	uint64_t
 		unbacked_bytes; /* unused, but the file system under the pool's file cannot supply them (backing.h) */
+	uint64_t lacking_bytes, negligible_bytes; /* as in backing_space, for the trash */
+	/* A volume with more data that is deleted now leaves the trash at once; with 0, any volume. UINT64_MAX: it would stay. */
+	uint64_t trash_limit_bytes;
 	uint64_t journal_used_bytes, journal_blocks_written, journal_records_written;
 	uint64_t checkpoints, device_flushes, discarded_bytes, cache_used_bytes, cache_misses;
 	uint64_t readahead_bytes; /* read by clients from what had been read ahead for them */
@@ -159,7 +162,8 @@ struct volume_info {
 	char name[POOL_NAME_MAX + 1];
 	uint64_t size_bytes, created_wall_ns;
 	uint32_t lba_bytes, snapshot_count, open_count;
-	uint64_t own_bytes;    /* clusters in the volume's head and snapshots */
+	uint64_t
+		own_bytes; /* clusters in the volume's head and snapshots, but for those that only the trash needs */
 	uint64_t head_bytes;   /* of these, in the head */
 	bool is_clone;	       /* its chain ends in another volume's layers */
 	struct uuid origin_id; /* the snapshot layer cloned from, if is_clone */

@@ -11,7 +11,7 @@
 #include "data/store/pool.h"
 
 #define TRASH_PREFIX	  "~trash-"
-#define TRASH_ENTRIES_MAX 4096u			/* in a pool; the oldest go */
+#define TRASH_ENTRIES_MAX 4096u			/* in a pool; empty ones go first, then the oldest */
 #define TRASH_NOTE	  POOL_NOTE_RESERVATION /* a reservation ends with its volume */
 
 static inline bool pool_name_is_trash(const char *name)
@@ -39,7 +39,7 @@ struct uuid layer_id_follow(struct uuid layer_id, const struct uuid *was, const 
 struct trash_entry {
 	struct uuid id;
 	uint64_t deleted_wall_ns, left_ns;
-	uint64_t held_bytes; /* that no volume needs */
+	uint64_t held_bytes; /* that no volume needs. What several entries hold counts for the latest */
 };
 /* To be free()d. Does not suspend. */
 struct trash_entry *pool_trash_list(struct pool *pool, size_t *count);
@@ -47,7 +47,8 @@ bool pool_trash_has(const struct pool *pool, const struct uuid *entry_id); /* Do
 
 /* To be asked about once a second. Does not suspend. */
 bool pool_trash_is_due(struct pool *pool);
-/* Deletes the entries whose time is over, and the oldest while the pool is nearly full. */
+/* Counts for a bounded time what entries keep in the layers of volumes. Then deletes the entries whose time is over, and the oldest while the
+ * pool is nearly full or its file system is short of space. */
 void pool_trash_tend(struct pool *pool);
 
 #endif

@@ -86,6 +86,7 @@ struct pool {
 		uint32_t entry_count, snapshot_count;
 		uint64_t held_bytes, counts;
 		bool is_counted;  /* held_bytes and snapshot_count are up to date */
+		bool had_entries; /* at the last count */
 		bool is_evicting; /* the jobs may still be freeing a deleted entry */
 		bool is_awaited;  /* a write has had to wait for that, so other jobs give way */
 	} trash;

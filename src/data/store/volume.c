@@ -481,8 +481,14 @@ int volume_trash(struct pool *pool, const struct uuid *volume_id, const struct t
 	if (!err)
 		err = move(pool, v, &spec->id, name, spec->note,
 			   volume_key_is_set(&spec->key) ? key_to_disk(&spec->key) : v->key);
-	if (err == OXE_NOSPC || err == OXE_CORRUPT || err == OXE_EXISTS)
+	if (err == OXE_NOSPC || err == OXE_CORRUPT || err == OXE_EXISTS) {
+		const int cause = err;
 		err = volume_delete_unless_open(pool, v);
+		if (!err)
+			LOG_WARN("trash.skipped",
+				 "the pool's trash could not take a volume, so it was deleted for good",
+				 F_UUID("pool", &pool->ident.id), F_UUID("volume", volume_id), F_ERR(cause));
+	}
 	return move_leave(pool, err);
 }
 
@@ -502,8 +508,10 @@ int volume_untrash(struct pool *pool, const struct uuid *entry_id, const struct 
 	if (err)
 		return err;
 	const struct volume *v = catalog_volume_by_id(pool->catalog, entry_id);
-	return move_leave(pool,
-			  v && pool_name_is_trash(v->name) ? move(pool, v, id, name, "", v->key) : OXE_NOENT);
+	err = v && pool_name_is_trash(v->name) ? move(pool, v, id, name, "", v->key) : OXE_NOENT;
+	trash_count(
+		pool); /* forgets the overlaps that it has made void, before another change can hide that */
+	return move_leave(pool, err);
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------------------------------------------ */
@@ -973,8 +981,7 @@ static void volume_describe(const struct volume *v, struct volume_info *out)
 				    .lba_bytes = v->lba_bytes,
 				    .open_count = v->open_count,
 				    .snapshot_count = v->snapshot_count,
-				    .own_bytes = v->cluster_count * POOL_CLUSTER_BYTES +
-						 v->block_count * POOL_BLOCK_BYTES,
+				    .own_bytes = volume_live_bytes(v),
 				    .head_bytes = layer_bytes(v->head),
 				    .is_flattening = v->flags & VOLUME_FLATTEN,
 				    .key = key_from_disk(&v->key)};

@@ -40,6 +40,19 @@ static uint64_t needed_bytes(const struct pool *pool)
 		       : bytes;
 }
 
+/* S11: the trash gives way, if that is enough. */
+static void trash_shrink(struct pool *pool)
+{
+	struct trash_retry retry = trash_retry_begin(pool);
+	struct pool_stats really, without;
+	do {
+		pool_stats_with_trash(pool, &really);
+		pool_stats(pool, &without);
+		without.reserve_bytes += needed_bytes(pool);
+	} while (really.free_bytes < without.reserve_bytes && without.free_bytes >= without.reserve_bytes &&
+		 trash_retry(pool, &retry, OXE_NOSPC));
+}
+
 static int obstacle_find(struct pool *pool)
 {
 	struct pool_checksum_stats sums;
@@ -186,13 +199,17 @@ int pool_convert(struct pool *pool)
 	if (pool->is_cow || pool->options.read_only)
 		return pool->is_cow ? 0 : OXE_ROFS;
 	int err = pool->cow->is_deciding ? OXE_BUSY : obstacle_find(pool);
-	if (err)
+	if (err && err != OXE_NOSPC)
 		return err;
 	pool->cow->is_deciding = true;
 	pool->cow->is_cancelled = false;
 	pool->open_handles++;
+	if (err) {
+		trash_shrink(pool);
+		err = obstacle_find(pool);
+	}
 	const uint64_t doubts = checksum_doubts(pool);
-	err = maps_verify(pool) ?: checksum_doubts_resolve(pool, &pool->cow->is_cancelled);
+	err = err ?: maps_verify(pool) ?: checksum_doubts_resolve(pool, &pool->cow->is_cancelled);
 	struct late_clusters late = {0};
 	if (!err && pool_is_thin(pool)) {
 		pool->cow->late = &late;
