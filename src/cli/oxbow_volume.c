@@ -170,6 +170,7 @@ int volume_delete(struct cli *cli)
 	bool is_known = js_u64(js_get(found.body, "snapshot_count"), &snapshot_count);
 	if (is_known)
 		snprintf(count, sizeof(count), "%llu ", (unsigned long long)snapshot_count);
+	const bool has_undo = undo_foresee(cli, found.body, false);
 	bool agreed = confirm(cli, "Delete volume %s%s%s (%s) and its %ssnapshots?",
 			      js_path_text(found.body, "pool"), pool_slash(&found),
 			      js_path_text(found.body, "name"), answer_size(&found, "size_bytes"), count);
@@ -185,7 +186,8 @@ int volume_delete(struct cli *cli)
 		;
 	free(layers.ids);
 	show_done(cli, &a, "volume %s deleted", cli->args[0]);
-	undo_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0], false);
+	if (has_undo)
+		undo_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0], false);
 	return answer_done(&a);
 }
 
@@ -338,6 +340,7 @@ int volume_revert(struct cli *cli)
 	if (!snapshot || !*snapshot)
 		fail(EXIT_USAGE, "use VOLUME@SNAPSHOT", "\"%s\" does not name a snapshot", cli->args[0]);
 	daemon_resolve(cli, "/v1/volumes/", volume, id, &found);
+	const bool has_undo = undo_foresee(cli, found.body, true);
 	answer_free(&found);
 	if (!confirm(cli, "Discard everything written to %s since snapshot %s?", volume, snapshot))
 		return EXIT_FAILED;
@@ -356,7 +359,8 @@ int volume_revert(struct cli *cli)
 	js_free(body);
 	size_remark(cli, &a, snapshot);
 	show_done(cli, &a, "volume %s reverted to %s", volume, snapshot);
-	undo_tell(cli, strchr(volume, '/') ? id : volume, true);
+	if (has_undo)
+		undo_tell(cli, strchr(volume, '/') ? id : volume, true);
 	free(volume);
 	return answer_done(&a);
 }

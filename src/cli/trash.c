@@ -13,15 +13,59 @@ static bool is_revert_known_lost(struct cli *cli, const char *name)
 	return is_lost;
 }
 
-void undo_tell(struct cli *cli, const char *name, bool is_revert)
+/* A pool that cannot be asked, or whose daemon is older, may have space. */
+static bool is_trash_known_full(struct cli *cli, const struct js *place, uint64_t data_bytes)
 {
 	struct answer a;
-	if (cli->json || cli->quiet || cli->values[OPT_PURGE])
-		return;
+	uint64_t limit_bytes;
+	char *target = target_of("/v1/pools/", js_path_text(place, "pool_id"), "?all=true");
+	client_call(cli->client, "GET", target, NULL, CLIENT_ONCE, &a);
+	const bool is_full = js_u64(js_get(js_get(a.body, "space"), "trash_limit_bytes"), &limit_bytes) &&
+			     (!limit_bytes || data_bytes > limit_bytes);
+	answer_free(&a);
+	free(target);
+	return is_full;
+}
+
+/* One in-sync replica in the trash is enough. */
+static bool lacks_space(struct cli *cli, const struct js *volume, bool is_revert)
+{
+	const struct js *copies = js_get(js_get(volume, "mirror"), "copies");
+	uint64_t data_bytes;
+	/* A node without a replica may not know the usage. */
+	if (!js_u64(js_get(volume, is_revert ? "head_bytes" : "own_bytes"), &data_bytes))
+		data_bytes = js_path_u64(volume, "size_bytes");
+	bool is_full = !copies && is_trash_known_full(cli, volume, data_bytes);
+	for (size_t i = 0; i < js_length(copies); i++) {
+		if (!js_path_is(js_at(copies, i), "role", "member"))
+			continue;
+		is_full = is_trash_known_full(cli, js_at(copies, i), data_bytes);
+		if (!is_full)
+			break;
+	}
+	return is_full;
+}
+
+bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert)
+{
+	struct answer a;
+	if (cli->values[OPT_PURGE])
+		return false;
 	client_call(cli->client, "GET", "/v1/cluster/settings", NULL, CLIENT_ONCE, &a);
 	const bool has_trash = js_true(js_get(a.body, "has_trash"));
 	answer_free(&a);
-	if (!has_trash)
+	if (!has_trash || !lacks_space(cli, volume, is_revert))
+		return has_trash;
+	show_warning(cli,
+		     "%s %s cannot be undone: its pools, or the file systems that hold them, have too little "
+		     "free space for the trash; see 'oxbow pool list'",
+		     is_revert ? "reverting" : "deleting", js_path_text(volume, "name"));
+	return false;
+}
+
+void undo_tell(struct cli *cli, const char *name, bool is_revert)
+{
+	if (cli->json || cli->quiet)
 		return;
 	if (!is_revert)
 		printf("To get it back, unless its pools need the space: oxbow volume undelete %s\n", name);

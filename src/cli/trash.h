@@ -10,7 +10,9 @@ int volume_undelete(struct cli *cli);
 int volume_protect(struct cli *cli);
 int volume_unprotect(struct cli *cli);
 
-/* After a deletion or a revert of that volume: says how to undo it, if there is a trash. */
+/* Before a deletion or a revert of that volume: will the trash keep its data? Warns if there is a trash that has no space for it. */
+bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert);
+/* Afterwards, if so: says how to undo it. */
 void undo_tell(struct cli *cli, const char *name, bool is_revert);
 
 #endif

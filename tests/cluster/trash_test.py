@@ -4,6 +4,7 @@
     tests/cluster/trash_test.py [--mixed] [NAME ...]      --mixed: the test that needs release 0.3.0
 """
 import os
+import shutil
 import sys
 
 sys.dont_write_bytecode = True
@@ -187,14 +188,65 @@ def the_trash_gives_way_when_the_file_system_under_its_pool_fills_up():
             harness.running_daemon(directory) as node:
         node.cli("pool", "create", f"{small}/pool", "--size", "2G")
         node.cli("cluster", "set", "--trash-for", "1d")
-        size = node.api.space()["free_bytes"] * 7 // 10 // MIB * MIB
+        size = node.api.space()["free_bytes"] * 55 // 100 // MIB * MIB
         for name in "abc":
             node.api.volume_create(name, size)
             write(node, name, 1, size)
             node.api.volume_delete(name)
             expect([entry["name"] for entry in trash(node)] == [name], f"{trash(node)}")
+        node.api.volume_create("d", 8 * MIB)
+        write(node, "d", 1)
+        with open(f"{small}/log", "wb") as log:
+            os.posix_fallocate(log.fileno(), 0, shutil.disk_usage(small).free - 35 * MIB)
+            wait_until(lambda: not trash(node) and shutil.disk_usage(small).free >= 35 * MIB + size - MIB, "the trash's space in the file system")
+            os.posix_fallocate(log.fileno(), log.seek(0, os.SEEK_END), shutil.disk_usage(small).free - 30 * MIB)
+            wait_until(lambda: "cannot be undone" in node.text("volume", "delete", "d", status=2), "the warning")
         node.pool_check()
     return None
+
+
+def what_deleted_clones_pin_is_listed_and_does_not_keep_a_replica_from_moving():
+    with clusters.cluster(pool_bytes=(256 * MIB, 256 * MIB, 64 * MIB), alive=True) as (_, (first, _, _)):
+        first.cli("cluster", "set", "--trash-for", "1d", "--rebalance", "off")
+        first.cli("volume", "create", "db", "--size", "16M", "--replicas", "2")
+        write(first, "db", 1, "12M")
+        for run in range(7):
+            first.api.snapshot_create("db", f"s{run}")
+            first.api.clone(f"db@s{run}", f"export-{run}")
+            first.api.volume_delete(f"export-{run}")
+            first.cli("snapshot", "delete", f"db@s{run}", "--yes")
+            write(first, "db", 2 + run, "12M")
+        wait_until(lambda: [entry["used_bytes"] for entry in trash(first)] == [12 * MIB] * 7, "what purging frees")
+        expect(first.api.space()["data_bytes"] == 12 * MIB == first.api.volume("db")["own_bytes"], f"{first.api.space()}")
+        first.cli("pool", "evacuate", "p1", "--wait")
+        wait_until(lambda: {(c["pool"], c["role"]) for c in first.api.volume("db")["mirror"]["copies"]} == {("p0", "member"), ("p2", "member")},
+                   "a replica in the small pool")
+        first.cli("volume", "undelete", "export-3")
+        holds(first, "export-3", 4)
+        holds(first, "db", 8)
+
+
+def a_deletion_or_revert_that_cannot_be_undone_says_so_beforehand():
+    with clusters.cluster(pool_bytes=(64 * MIB, 64 * MIB, 128 * MIB), alive=True) as (_, (first, second, last)):
+        first.cli("cluster", "set", "--trash-for", "1d", "--rebalance", "off")
+        for name, place in (("final", ("--pools", "p0,p1")), ("kept", ("--pools", "p0,p1,p2")), ("solo", ("--pool", "p0"))):
+            first.cli("volume", "create", name, "--size", "8M", *place)
+            write(first, name, 1, "64K")
+        first.api.snapshot_create("final", "s")
+        expect("undone" not in first.text("volume", "delete", "final", status=2), "a warning in an empty pool")
+        for node, pool in ((first, "p0"), (second, "p1")):
+            node.cli("volume", "create", "filler", "--size", "64M", "--pool", pool)
+            space = node.api.space()
+            write(node, "filler", 1, (space["free_bytes"] - space["reserve_bytes"]) // MIB * MIB - MIB)
+        # Without a terminal, the command ends where it would ask.
+        clusters.wait_known(last, "final")
+        for node, words, warning in ((last, ("delete", "final"), "deleting final"), (first, ("revert", "final@s"), "reverting final"),
+                                     (first, ("delete", "solo"), "deleting solo")):
+            expect(f"{warning} cannot be undone" in (said := node.text("volume", *words, status=2)), said)
+        expect("cannot be undone" in first.oxbow("volume", "delete", "solo", "--yes")["warnings"][0], "no warning in JSON")
+        expect("undelete" not in (said := first.text("volume", "delete", "final", "--yes")) and "cannot be undone" in said, said)
+        expect("undelete" in (said := first.text("volume", "delete", "kept", "--yes")) and "cannot be undone" not in said, said)
+        wait_until(lambda: [(e["name"], len(e["pools"])) for e in trash(first)] == [("kept", 1)], "what was foreseen")
 
 
 @harness.pool_format(3)
@@ -235,6 +287,8 @@ TESTS = [
     harness.in_format(3, the_trash_counts_as_free_gives_way_to_writes_and_expires),
     the_trash_gives_way_when_the_file_system_under_its_pool_fills_up,
     harness.in_format(3, the_trash_gives_way_when_the_file_system_under_its_pool_fills_up),
+    what_deleted_clones_pin_is_listed_and_does_not_keep_a_replica_from_moving,
+    a_deletion_or_revert_that_cannot_be_undone_says_so_beforehand,
 ]
 
 if __name__ == "__main__":

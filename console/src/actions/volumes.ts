@@ -197,7 +197,7 @@ export const setLabels = (volume: Volume) =>
     },
   });
 
-const TRASH = "If the cluster has a trash, you can bring the data back from the Volumes page for a while.";
+const TRASH = "If the cluster has a trash and the pools are not nearly full, you can bring the data back from the Volumes page for a while.";
 
 export function deleteVolumes(volumes: Volume[]) {
   const each = forEach(volumes);

@@ -38,6 +38,8 @@ static struct js *show_pool_space(const struct pool_stats *s)
 	js_set_u64(o, "reserve_bytes", s->reserve_bytes);
 	js_set_u64(o, "unbacked_bytes", s->unbacked_bytes);
 	js_set_bool(o, "is_file_system_full", s->disk_is_full);
+	if (s->trash_limit_bytes != UINT64_MAX)
+		js_set_u64(o, "trash_limit_bytes", s->trash_limit_bytes);
 	return o;
 }
 
