@@ -52,6 +52,7 @@ static void others_leave(uint64_t bytes)
 static void test_main(void *path)
 {
 	CHECK_OK(rt_disk_open(rt_current(), path, RT_DISK_CREATE, w.pool_bytes, &w.disk));
+	CHECK(unlink(path) == 0);
 	CHECK_OK(pool_format(w.disk, &(struct pool_format_spec){*ID(0), "p", 4 * MiB, w.format}, true));
 	CHECK_OK(pool_open(w.disk, &w.options, &w.pool));
 	w.story();
@@ -72,7 +73,6 @@ static void tell(void (*story)(void), uint32_t format, uint64_t pool_bytes, bool
 	fiber_spawn(rt, "test", test_main, path);
 	host_rt_run(rt);
 	host_rt_free(rt);
-	CHECK(unlink(path) == 0);
 	free(path);
 }
 
@@ -151,6 +151,66 @@ TEST(trimmed_space_is_offered_at_once_and_written_without_the_margin)
 TEST(a_file_without_discards_reuses_its_own_space_and_keeps_the_margin)
 {
 	tell_in_both_formats(write_after_large_trim, true);
+}
+
+#define CHURNERS 6u
+
+static struct rt_group churners;
+
+static void churner_main(void *vol)
+{
+	for (uint64_t round = 0; round < 12; round++) {
+		const uint64_t step_bytes = round % 3 ? 256 * KiB : 16 * KiB;
+		for (uint64_t at = 0; at < 2 * MiB; at += step_bytes)
+			CHECK_OK(vol_write(vol, data, at, step_bytes, 0));
+		CHECK_OK(vol_trim(vol, 0, 2 * MiB));
+	}
+	vol_close(vol);
+	group_done(&churners);
+}
+
+static void churn_at_the_margin(void)
+{
+	struct vol *vol = volume_new(1);
+	CHECK_EQ(fill(vol, MiB), MiB);
+	vol_close(vol);
+	CHECK_OK(pool_checkpoint(w.pool));
+	others_leave(MARGIN_BYTES + 32 * MiB);
+	group_init(&churners);
+	group_add(&churners, CHURNERS);
+	for (unsigned i = 0; i < CHURNERS; i++)
+		fiber_spawn(rt_current(), "churner", churner_main, volume_new(2 + i));
+	group_wait(&churners);
+	CHECK(w.least_bytes + SLACK_BYTES >= MARGIN_BYTES);
+}
+
+TEST(clients_that_write_and_trim_at_the_margin_are_never_refused)
+{
+	tell_in_both_formats(churn_at_the_margin, false);
+}
+
+static void write_to_many_volumes(void)
+{
+	struct vol *vols[24];
+	others_leave(MARGIN_BYTES + 160 * MiB);
+	for (unsigned i = 0; i < ARRAY_COUNT(vols); i++) {
+		vols[i] = volume_new(1 + i);
+		CHECK_EQ(fill(vols[i], 4 * MiB), 4 * MiB);
+	}
+	for (uint64_t at = 4 * MiB; at < 16 * MiB; at += 256 * KiB)
+		for (unsigned i = 0; i < ARRAY_COUNT(vols); i++) {
+			const int err = vol_write(vols[i], data, at, 256 * KiB, 0);
+			CHECK(!err || err == OXE_NOSPC);
+		}
+	CHECK(available_bytes() + SLACK_BYTES >= MARGIN_BYTES &&
+	      available_bytes() <= MARGIN_BYTES + SLACK_BYTES);
+	for (unsigned i = 0; i < ARRAY_COUNT(vols); i++)
+		vol_close(vols[i]);
+}
+
+TEST(what_is_set_aside_for_many_volumes_is_not_taken_from_the_margin)
+{
+	tell_in_both_formats(write_to_many_volumes, false);
 }
 
 static void write_beside_forgotten_space(void)

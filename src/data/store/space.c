@@ -695,6 +695,8 @@ int space_window_fill(struct space *s, struct space_window *w)
 			s->pool->margin_refused_ns = rt_now_ns(s->pool->rt);
 			return OXE_NOSPC;
 		}
+		if (backed < s->blocked.count) /* windows have no space under them yet */
+			windows_take_back(s);
 		/* The only room is in free clusters that the file holds, and the next free one may be another. So they go back to the file system
 		 * while the writer waits (trash_retry). A file without discards has grown from its start, so there they are the first. */
 		if (!below.supply_bytes && discard_reclaim(s->pool->discard))
