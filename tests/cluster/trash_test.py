@@ -198,7 +198,8 @@ def the_trash_gives_way_when_the_file_system_under_its_pool_fills_up():
         write(node, "d", 1)
         with open(f"{small}/log", "wb") as log:
             os.posix_fallocate(log.fileno(), 0, shutil.disk_usage(small).free - 35 * MIB)
-            wait_until(lambda: not trash(node) and shutil.disk_usage(small).free >= 35 * MIB + size - MIB, "the trash's space in the file system")
+            wait_until(lambda: not trash(node) and shutil.disk_usage(small).free >= 35 * MIB + size - MIB,
+                       "the trash's space in the file system")
             os.posix_fallocate(log.fileno(), log.seek(0, os.SEEK_END), shutil.disk_usage(small).free - 30 * MIB)
             wait_until(lambda: "cannot be undone" in node.text("volume", "delete", "d", status=2), "the warning")
         node.pool_check()
@@ -219,7 +220,8 @@ def what_deleted_clones_pin_is_listed_and_does_not_keep_a_replica_from_moving():
         wait_until(lambda: [entry["used_bytes"] for entry in trash(first)] == [12 * MIB] * 7, "what purging frees")
         expect(first.api.space()["data_bytes"] == 12 * MIB == first.api.volume("db")["own_bytes"], f"{first.api.space()}")
         first.cli("pool", "evacuate", "p1", "--wait")
-        wait_until(lambda: {(c["pool"], c["role"]) for c in first.api.volume("db")["mirror"]["copies"]} == {("p0", "member"), ("p2", "member")},
+        moved = {("p0", "member"), ("p2", "member")}
+        wait_until(lambda: {(c["pool"], c["role"]) for c in first.api.volume("db")["mirror"]["copies"]} == moved,
                    "a replica in the small pool")
         first.cli("volume", "undelete", "export-3")
         holds(first, "export-3", 4)

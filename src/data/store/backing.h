@@ -14,9 +14,8 @@
 /* UINT64_MAX: the file system sets no limit, or cannot be asked. */
 struct backing_space {
 	uint64_t supply_bytes; /* that the file may take now */
-	uint64_t
-		room_bytes; /* that the pool can still store: the supply, and free clusters that the file holds */
-	uint64_t spare_bytes; /* that the file may take for upkeep: they leave the file system a quarter */
+	uint64_t room_bytes;   /* the supply, and the free clusters that the file holds */
+	uint64_t spare_bytes;  /* that the file may take for upkeep: they leave the file system a quarter */
 	/* S11: for the file system to have a fifth free, if the file can give space back; and what is too little to matter to it. */
 	uint64_t lacking_bytes, negligible_bytes;
 	uint64_t allocated_bytes; /* to the file */

@@ -486,9 +486,34 @@ FORMATS_TEST(a_full_pool_gives_up_no_more_pinned_snapshots_than_it_must)
 		trash_settle();
 		entries[i] = clone_trashed(&volume);
 	}
-	CHECK(!pool_trash_has(pool, &entries[0]) && stats().trash_limit_bytes == UINT64_MAX);
-	for (unsigned i = ARRAY_COUNT(entries) - 5; i < ARRAY_COUNT(entries); i++)
-		CHECK(pool_trash_has(pool, &entries[i]));
+	unsigned oldest = 0;
+	while (!pool_trash_has(pool, &entries[oldest]))
+		oldest++;
+	CHECK(oldest > 0 && oldest + 5 <= ARRAY_COUNT(entries) && stats().trash_limit_bytes == UINT64_MAX);
+
+	/* So far, writers have made space for themselves. This one never has to. */
+	const struct uuid other = volume_new(GiB, NULL);
+	for (uint64_t at = 0; pool_trash_has(pool, &entries[oldest]); at += 128 * KiB) {
+		change(&other, at, 128 * KiB, false);
+		trash_settle();
+	}
+	CHECK(pool_trash_has(pool, &entries[oldest + 1]));
+}
+
+FORMATS_TEST(what_the_trash_pins_of_2_tib_is_counted_at_the_cost_of_the_changes)
+{
+	const struct uuid volume = volume_new(2 * TiB, NULL);
+	for (uint64_t at = 0; at < 2 * TiB; at += GiB)
+		change(&volume, at, 64 * KiB, false);
+	const struct uuid entry = clone_trashed(&volume);
+	for (uint64_t at = 0; at < 2 * TiB; at += 512 * GiB)
+		change(&volume, at, 64 * KiB, false);
+	CHECK_OK(pool_close(pool));
+	pool_start(false);
+	const uint64_t misses = stats().cache_misses;
+	trash_settle();
+	CHECK_EQ(listed_bytes(&entry), 4 * 64 * KiB);
+	CHECK(stats().cache_misses - misses <= 40);
 }
 
 FORMATS_TEST(empty_entries_push_out_none_that_has_data)

@@ -236,6 +236,7 @@ static struct layer *overlap_due_find(const struct pool *pool)
 /* With the layers held. A map that cannot be read ends the count with what is known. */
 static void overlap_advance(struct pool *pool, struct layer *l)
 {
+	assert(l->heir && l->overlap);
 	struct layer *const heir = l->heir, *floor = l;
 	struct overlap o = *l->overlap; /* a trash_count may come by */
 	while (floor && floor->heir)
