@@ -144,9 +144,11 @@ crowd: deps         ## send random concurrent commands to three ASan daemons whi
 	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow cmd/oxbow-bench
 	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/cluster/crowd_test.py --for $(FOR)
 
-compat: deps        ## test replication between this tree and each release, built from git history or taken from OXBOW_OLD_BIN (0.1.0), OXBOW_0_2_0_BIN and OXBOW_0_3_0_BIN
+compat: deps        ## test replication between this tree and each release, built from git history or taken from OXBOW_OLD_BIN (0.1.0), OXBOW_0_2_0_BIN, OXBOW_0_3_0_BIN and OXBOW_0_4_0_BIN
 	@scripts/build release
+	@tests/cluster/mixed_versions_test.py 0.4.0
 	@tests/cluster/mixed_versions_test.py 0.3.0
+	@tests/cluster/trash_test.py --mixed
 	@tests/cluster/mixed_versions_test.py 0.2.0
 	@tests/cluster/mixed_versions_test.py 0.1.0
 	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/kubernetes/csi_safety_test.py released_driver

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """Daemons of a release and of this build in one cluster, as during a rolling upgrade: each replicates to the other.
 
-    tests/cluster/mixed_versions_test.py [0.1.0|0.2.0|0.3.0] [NAME ...]
+    tests/cluster/mixed_versions_test.py [0.1.0|0.2.0|0.3.0|0.4.0] [NAME ...]
 
 The release (default: 0.1.0) is built from git history into build/released-VERSION. OXBOW_OLD_BIN names a folder that has the programs
-of 0.1.0 already, and OXBOW_0_2_0_BIN and OXBOW_0_3_0_BIN do so for the others.
+of 0.1.0 already, and OXBOW_0_2_0_BIN, OXBOW_0_3_0_BIN and OXBOW_0_4_0_BIN do so for the others.
 """
 import contextlib
 import os
@@ -545,6 +545,32 @@ def pools_keep_format_3_beside_the_release_and_until_they_are_converted():
         c.finish()
 
 
+@harness.pool_format(3)
+def pools_are_converted_beside_the_release():
+    with mixed((OLD, NEW, NEW)) as c:
+        c.write()
+        c.snapshot("before", c.primary)
+        expect([conversion_test.format_of(node)["version"] for node in c.nodes] == [3, 3, 3], "the formats at first")
+        c.nodes[1].oxbow("pool", "convert", "--yes")
+        wait_until(lambda: all(map(conversion_test.is_converted, c.nodes)), "the conversion", 120, 0.1)
+        c.served_by(clusters.wait_primary(c.nodes))
+        c.finish()
+
+
+def a_volume_comes_back_from_the_trash_by_the_other_version(versions):
+    with mixed(versions) as c:
+        first, other, _ = c.nodes
+        own_oxbow(first, "cluster", "set", "--trash-for", "1d")
+        c.write()
+        c.snapshot("kept", first)
+        first.api.close_wait("volume", "db")
+        own_oxbow(first, "volume", "delete", "db", "--yes")
+        wait_until(lambda: [len(e["pools"]) for e in other.api.call("GET", "/v1/trash")["entries"]] == [3], "three replicas in the trash", 60)
+        own_oxbow(other, "volume", "undelete", "db")
+        c.served_by(clusters.wait_primary(c.nodes))
+        c.finish()
+
+
 def the_snapshots_of_an_old_primary_are_listed_by_name():
     with mixed((OLD, NEW, NEW)) as c:
         for name in ("s1", "s2"):
@@ -671,6 +697,8 @@ TESTS = [
     *both_ways(a_deleted_volume_is_freed_on_every_node),
     the_snapshots_of_an_old_primary_are_listed_by_name,
     a_rolling_upgrade_and_its_rollback_keep_the_data,
+]
+TESTS_BEFORE_0_4_0 = [
     pools_keep_format_3_beside_the_release_and_until_they_are_converted,
     # As when a node of the release joins a new cluster.
     *(harness.in_format(4, variant) for test in (a_killed_replica_is_resynced, kills_of_the_primary_and_of_all_nodes_lose_nothing,
@@ -682,6 +710,7 @@ TESTS_BEFORE_0_3_0 = [
     a_node_takes_the_primary_from_an_old_one_for_which_its_client_waits,
     a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_again,
     the_release_refuses_volumes_with_a_majority_rule_or_a_minimum,
+    *TESTS_BEFORE_0_4_0,
 ]
 TESTS_OF = {
     "0.1.0": [
@@ -704,6 +733,18 @@ TESTS_OF = {
         an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
         *both_ways(a_forwarded_client_follows_the_primary_between_versions),
         a_loaded_cluster_is_upgraded_goes_back_with_all_its_settings_and_is_upgraded_again,
+        *TESTS_BEFORE_0_4_0,
+    ],
+    "0.4.0": [
+        what_needs_every_node_works_beside_the_release,
+        an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
+        *both_ways(a_forwarded_client_follows_the_primary_between_versions),
+        a_loaded_cluster_is_upgraded_goes_back_with_all_its_settings_and_is_upgraded_again,
+        *both_ways(a_volume_comes_back_from_the_trash_by_the_other_version),
+        pools_are_converted_beside_the_release,
+        # As in a cluster that was never converted.
+        *(harness.in_format(3, variant) for test in (a_killed_replica_is_resynced, kills_of_the_primary_and_of_all_nodes_lose_nothing,
+                                                     a_new_replica_is_rebuilt_with_its_snapshots_under_load) for variant in both_ways(test)),
     ],
 }
 

@@ -21,6 +21,9 @@ SIZE = 16 * MIB
 # Its daemon was killed with records in the journal. In the snapshot "s" of the local volume "db", block n is 4,096 times the byte n.
 # Then "db" got the byte 200 in every third block, and blocks 32 to 47 were trimmed. The pool also has a replica with a recent list.
 FIXTURE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fixtures", "pool-format-4.xz")
+# Release 0.4.0 was killed while it converted this pool. The map of the snapshot "s" is rewritten, and that of its volume "db" only
+# where it was written during the conversion.
+HALF_CONVERTED = os.path.join(os.path.dirname(FIXTURE), "pool-half-converted.xz")
 
 
 def format_of(node, pool=None):
@@ -166,11 +169,43 @@ def a_stored_pool_of_format_4_opens_whole():
         daemon.oxbow("pool", "check", "p0")
 
 
+def half_converted_content():
+    """By export."""
+    cluster = 64 * harness.KIB
+    snapshot = b"".join(bytes([0 if n % 2 else n // 2 + 1]) * cluster for n in range(256))
+    head = bytearray(snapshot)
+    for every, offset, value in ((3, 4096, 200), (16, 8192, 201)):  # before the conversion; during it, like the trim
+        for at in range(offset, SIZE, every * cluster):
+            head[at:at + 4096] = bytes([value]) * 4096
+    head[64 * cluster:72 * cluster] = bytes(8 * cluster)
+    return {"db@s": snapshot, "db": head}
+
+
+def a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on():
+    def check(when):
+        for export, wanted in half_converted_content().items():
+            with daemon.connected(export) as handle:
+                expect(handle.pread(SIZE, 0) == wanted, f"{export} has changed {when}")
+
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        with lzma.open(HALF_CONVERTED) as stored, open(f"{directory}/pool", "wb") as pool:
+            pool.write(stored.read())
+        daemon.oxbow("pool", "import", f"{directory}/pool")
+        check("at first")
+        daemon.wait_logged("pool.converted")
+        daemon.restart()
+        found = format_of(daemon, "p0")
+        expect(found["version"] == 4 and not found["is_converting"], str(found))
+        check("by the conversion")
+        daemon.oxbow("pool", "check", "p0")
+
+
 TESTS = [
     a_fresh_daemon_makes_format_4_and_converts_nothing_unasked,
     a_fresh_node_follows_an_upgraded_cluster,
     a_first_pool_waits_for_the_metastore_that_knows_its_format,
     a_stored_pool_of_format_4_opens_whole,
+    a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on,
     pools_are_converted_under_a_writer_and_new_ones_get_the_format,
     a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other,
 ]

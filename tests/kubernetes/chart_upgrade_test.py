@@ -17,7 +17,8 @@ from kubernetes import apiserver, chart_test  # noqa: E402
 from kubernetes.chart_test import CHART, IMAGE, containers, helm, rendered, server  # noqa: E402
 from kubernetes.operator_world import CONTAINERS, MERGE, OXBOW_CSI, process, wait  # noqa: E402
 
-RELEASES = {"0.2.0": "ac6894f17440b56b9b8eb93335587b6c4ca77fee", "0.3.0": "3b1ef887794f559f9b7132791f22759812933549"}
+RELEASES = {"0.2.0": "ac6894f17440b56b9b8eb93335587b6c4ca77fee", "0.3.0": "3b1ef887794f559f9b7132791f22759812933549",
+            "0.4.0": "12954edfd53400535de5c37031f822f8df0c6d25"}
 APPS = "/apis/apps/v1/namespaces/oxbow"
 JOBS = "/apis/batch/v1/namespaces/oxbow/jobs"
 PODS = "/api/v1/namespaces/oxbow/pods"
@@ -90,6 +91,11 @@ def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
             helm("rollback", "oxbow", "1", api=api)
             expect_scrape(401, upgrade("--reuse-values"))
             expect_scrape(200, upgrade(*MONITORED, "--set=monitoring.authentication=false"))
+        with installed(charts["0.4.0"], *MONITORED):
+            before = token()
+            expect_scrape(401, upgrade(*MONITORED))
+            expect(token() == before, "the token has changed")
+            expect_defaults("required", "auto")
         with installed(charts["0.2.0"], *PLAIN):
             expect_scrape(401, upgrade(*MONITORED))
         with installed(CHART, *MONITORED) as notes:

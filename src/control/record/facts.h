@@ -66,7 +66,14 @@
 #define FACT_FREE_PARTS	   16 /* a pool's free space is recorded when it has changed by this part of its size */
 
 /* What a daemon can do: that of the release, and of all before it. Stored as numbers, so only add to it. */
-enum release { RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_CURRENT = RELEASE_0_4 };
+enum release {
+	RELEASE_0_1,
+	RELEASE_0_2,
+	RELEASE_0_3,
+	RELEASE_0_4,
+	RELEASE_0_5,
+	RELEASE_CURRENT = RELEASE_0_5
+};
 
 struct fact_node {
 	struct list link;
