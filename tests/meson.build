@@ -108,6 +108,7 @@ disk_holder = executable('disk_holder', 'verify/disk_holder.c', dependencies: ho
 # Runs a command under a seccomp filter. The runtime's tests once more: where neither io_uring nor Linux AIO is to be had.
 refuse_calls = executable('refuse_calls', 'verify/refuse_calls.c', include_directories: inc, override_options: ['b_sanitize=none', 'b_coverage=false'],
   c_args: fuzzing ? ['-fno-sanitize=fuzzer-no-link'] : [])
+test('host_retry', refuse_calls, args: ['io_setup=EAGAIN', host_retry_test], suite: 'unit', timeout: 120)
 test('host_threads', refuse_calls, args: ['io_uring_setup=EPERM', 'io_setup=EAGAIN', host_test, 'request'], suite: 'unit', timeout: 120)
 
 # What the copies of a mirrored volume hold, side by side.

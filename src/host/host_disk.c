@@ -49,6 +49,7 @@
 #define ZFS_MAGIC	0x2fc12fc1u
 #define CHUNK_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
 #define CALLERS_MAX	16  /* threads of one disk; where there is no AIO, its queue depth */
+#define REFUSALS_MAX	8   /* of one request, by EAGAIN or EINTR; then it fails */
 
 /* ---- requests ------------------------------------------------------------------------------------------------------ */
 
@@ -61,6 +62,7 @@ struct io_state {
 		struct {		  /* once it is there */
 			uint64_t covered; /* by a flush: see write_cache.h */
 			bool is_fua;
+			uint8_t refusals; /* after the first, it is issued so that it may block */
 		};
 	};
 };
@@ -148,7 +150,8 @@ static void io_complete(struct host_op *op, int res, uint32_t flags)
 	(void)flags;
 	struct io_state *s = container_of(op, struct io_state, op);
 	struct rt_io *io = io_of(s);
-	if (res == -EINTR || res == -EAGAIN) {
+	/* The kernel first tries a request without blocking. Device mapper and md refuse some each time, such as one that they must split twice. */
+	if ((res == -EINTR || res == -EAGAIN) && ++s->refusals < REFUSALS_MAX) {
 		io_issue(io);
 	} else if (io->op == RT_IO_DISCARD) {
 		io_finish(io, discard_result(disk_of(io->disk), res));
@@ -249,10 +252,7 @@ static void aio_complete(struct host_op *op, int res, uint32_t flags)
 	struct rt_io *io = io_of(container_of(op, struct io_state, op));
 	if (res == -EOPNOTSUPP)
 		disk_of(io->disk)->takes_aio = false;
-	if (res == -EOPNOTSUPP || res == -EAGAIN)
-		io_call_start(io);
-	else
-		io_complete(op, res, flags);
+	io_complete(op, res == -EOPNOTSUPP ? -EAGAIN : res, flags);
 }
 
 static void aio_issue(struct host *h, struct host_disk *d, struct rt_io *io)
@@ -272,7 +272,9 @@ static void io_issue(struct rt_io *io)
 {
 	struct host_disk *d = disk_of(io->disk);
 	struct host *h = host_of(d->disk.rt);
-	if (d->takes_aio && (io->op == RT_IO_READ || io->op == RT_IO_WRITE) && host_aio_is_there(h)) {
+	const bool may_block = io_state(io)->refusals > 0;
+	if (d->takes_aio && !may_block && (io->op == RT_IO_READ || io->op == RT_IO_WRITE) &&
+	    host_aio_is_there(h)) {
 		aio_issue(h, d, io);
 		return;
 	}
@@ -285,8 +287,7 @@ static void io_issue(struct rt_io *io)
 	struct io_uring_sqe *sqe = host_sqe(h);
 	bool has_slot = d->slot >= 0;
 	io_prep(sqe, io, has_slot ? d->slot : d->fd);
-	if (has_slot)
-		io_uring_sqe_set_flags(sqe, IOSQE_FIXED_FILE);
+	io_uring_sqe_set_flags(sqe, (has_slot ? IOSQE_FIXED_FILE : 0) | (may_block ? IOSQE_ASYNC : 0));
 	io_uring_sqe_set_data(sqe, &io_state(io)->op);
 }
 
@@ -298,13 +299,14 @@ static int memory_file_io(struct host_disk *d, struct rt_io *io)
 		char *data = (char *)io->data + moved_bytes;
 		uint64_t len_bytes = u64_min(io->len_bytes - moved_bytes, CHUNK_MAX_BYTES);
 		off_t offset_bytes = (off_t)(io->offset_bytes + moved_bytes);
-		ssize_t n = io->op == RT_IO_READ ? pread(d->fd, data, len_bytes, offset_bytes)
-						 : pwrite(d->fd, data, len_bytes, offset_bytes);
-		if (n < 0 && errno != EINTR)
+		ssize_t n =
+			RETRY_ON_EINTR(io->op == RT_IO_READ ? pread(d->fd, data, len_bytes, offset_bytes)
+							    : pwrite(d->fd, data, len_bytes, offset_bytes));
+		if (n < 0)
 			return io_error(errno);
 		if (n == 0)
 			return OXE_IO;
-		moved_bytes += n > 0 ? (uint64_t)n : 0;
+		moved_bytes += (uint64_t)n;
 	}
 	return 0;
 }
@@ -499,11 +501,7 @@ static bool writes_can_be_awaited(const struct disk_task *t)
 
 static int writes_await(int fd)
 {
-	int result;
-	do
-		result = fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, RT_IO_ALIGN);
-	while (result && errno == EINTR);
-	return result ? err_from_errno(errno) : 0;
+	return RETRY_ON_EINTR(fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, RT_IO_ALIGN)) ? err_from_errno(errno) : 0;
 }
 
 static int lock_take(int fd, unsigned flags)
@@ -887,9 +885,8 @@ struct allocation {
 static void allocate_work(void *arg)
 {
 	struct allocation *a = arg;
-	do
-		a->error = fallocate(a->fd, FALLOC_FL_KEEP_SIZE, a->offset_bytes, a->len_bytes) ? errno : 0;
-	while (a->error == EINTR);
+	if (RETRY_ON_EINTR(fallocate(a->fd, FALLOC_FL_KEEP_SIZE, a->offset_bytes, a->len_bytes)))
+		a->error = errno;
 }
 
 int host_disk_allocate(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)

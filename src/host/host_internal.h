@@ -4,6 +4,7 @@
 
 #include "base/bet.h"
 #include "host/host.h"
+#include "host/host_retry.h"
 #include "host/host_pages.h"
 #include "host/write_cache.h"
 #include "rt/rt_platform.h"
@@ -36,6 +37,12 @@ struct host_msg {
 /* How long something held by somebody is asked for again before it is OXE_BUSY: a fifth of a second. */
 #define HOST_BUSY_TRIES	   40
 #define HOST_BUSY_PAUSE_NS (5 * NS_PER_MS)
+
+/* After a request that came back undone: is it to be made again? `tries` begins at 0. The first few go at once. Later ones wait in `pause`,
+ * for at least 10 s in all, and then the answer is no. */
+bool host_retry(unsigned *tries, void (*pause)(uint64_t ns));
+/* A pause for whoever may not suspend. */
+void host_thread_sleep(uint64_t ns);
 
 struct host_workers;
 

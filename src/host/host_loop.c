@@ -64,10 +64,10 @@ static void host_random(struct rt *rt, void *data, size_t len_bytes)
 {
 	(void)rt;
 	for (char *p = data, *end = p + len_bytes; p < end;) {
-		ssize_t n = getrandom(p, (size_t)(end - p), 0);
+		ssize_t n = RETRY_ON_EINTR(getrandom(p, (size_t)(end - p), 0));
 		if (n > 0)
 			p += n;
-		else if (errno != EINTR)
+		else
 			host_die("cannot get random numbers", errno);
 	}
 }
@@ -330,13 +330,29 @@ static bool ring_result_is_fatal(int ret)
 	return ret < 0 && ret != -EINTR && ret != -EBUSY && ret != -EAGAIN && ret != -ETIME;
 }
 
+bool host_retry(unsigned *tries, void (*pause)(uint64_t ns))
+{
+	enum { AT_ONCE = 16, AFTER_PAUSES = 2000 };
+	if (++*tries > AT_ONCE + AFTER_PAUSES)
+		return false;
+	if (*tries > AT_ONCE)
+		pause(HOST_BUSY_PAUSE_NS);
+	return true;
+}
+
+void host_thread_sleep(uint64_t ns)
+{
+	nanosleep(&(struct timespec){(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)}, NULL);
+}
+
 struct io_uring_sqe *host_sqe(struct host *h)
 {
 	struct io_uring_sqe *sqe;
+	unsigned tries = 0;
 	while (!(sqe = io_uring_get_sqe(&h->ring))) {
 		int ret = io_uring_submit(&h->ring);
-		if (ring_result_is_fatal(ret))
-			host_die("io_uring_submit", -ret);
+		if (ring_result_is_fatal(ret) || !host_retry(&tries, host_thread_sleep))
+			host_die("io_uring_submit", ret < 0 ? -ret : EAGAIN);
 		if (ret == -EBUSY || ret == -EAGAIN) {
 			cqes_stash(h);
 			io_uring_get_events(&h->ring);

@@ -25,6 +25,7 @@
 #define REPLIES_AT_ONCE	  32
 #define PAUSE_NS	  (2 * NS_PER_MS)
 #define FLOWING_NS	  (250 * NS_PER_MS) /* if nothing was done for so long, the volume is paused */
+#define RESIZE_TRIES	  300		    /* a second apart */
 #define GROW_WAIT_NS	  (3 * NS_PER_S)
 
 /* Not in the headers of Linux 6.1. */
@@ -242,6 +243,7 @@ static bool is_flowing(struct host_nbd *b)
 static void resizer_main(void *arg)
 {
 	struct host_nbd *b = arg;
+	unsigned failures = 0;
 	while (!b->is_stopping && b->driver_size_bytes < b->blk.spec.size_bytes) {
 		if (!is_flowing(b)) {
 			fiber_sleep(10 * PAUSE_NS);
@@ -252,6 +254,13 @@ static void resizer_main(void *arg)
 		if (!err) {
 			b->driver_size_bytes = d.spec.size_bytes;
 			continue;
+		}
+		if (++failures == RESIZE_TRIES) {
+			LOG_ERROR("ublk.resize_failed",
+				  "the NBD driver keeps refusing the device's new size; attach the volume "
+				  "again",
+				  F_UUID("volume", &b->id), F_ERR(err));
+			break;
 		}
 		LOG_WARN("ublk.resize_failed", "the NBD driver refused the device's new size; retrying",
 			 F_UUID("volume", &b->id), F_ERR(err));

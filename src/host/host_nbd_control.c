@@ -13,6 +13,7 @@
 
 #include "base/array.h"
 #include "base/log.h"
+#include "host/host_retry.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -175,11 +176,8 @@ static int exchange(int fd, uint16_t family, struct message *m, struct message *
 		return errno;
 	for (;;) {
 		got = (struct message){0};
-		if (recv(fd, &got, sizeof(got), 0) < 0) {
-			if (errno == EINTR)
-				continue;
+		if (RETRY_ON_EINTR(recv(fd, &got, sizeof(got), 0)) < 0)
 			return errno;
-		}
 		if (got.head.nlmsg_type == NLMSG_ERROR) {
 			int error;
 			memcpy(&error, (const uint8_t *)&got + sizeof(got.head), sizeof(error));

@@ -182,11 +182,13 @@ static int recv_once(struct host_conn *c, void *data, size_t len_bytes)
 int host_recv(struct rt_conn *conn, void *data, size_t len_bytes, size_t *got_bytes)
 {
 	struct host_conn *c = conn_of(conn);
-	int n = -EINTR;
+	int n;
+	unsigned tries = 0;
 	assert(!c->receiving && len_bytes > 0);
 	c->receiving = true;
-	while (!c->shut && (n == -EINTR || n == -EAGAIN))
-		n = recv_once(c, data, len_bytes);
+	do
+		n = c->shut ? -EPIPE : recv_once(c, data, len_bytes);
+	while ((n == -EINTR || n == -EAGAIN) && host_retry(&tries, fiber_sleep));
 	c->receiving = false;
 	if (n <= 0 && c->shut)
 		return OXE_CLOSED;
@@ -246,15 +248,18 @@ int host_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t part_co
 	struct host_conn *c = conn_of(conn);
 	struct send_cursor at = {parts, part_count, 0};
 	int result = 0;
+	unsigned tries = 0;
 	assert(!c->sending);
 	c->sending = true;
 	cursor_advance(&at, 0);
 	while (at.count && !result) {
 		int n = c->shut ? -EPIPE : send_once(c, &at);
-		if (n >= 0)
+		if (n > 0) {
 			cursor_advance(&at, (size_t)n);
-		else if (n != -EINTR && n != -EAGAIN)
-			result = net_error(-n);
+			tries = 0;
+		} else if ((n && n != -EINTR && n != -EAGAIN) || !host_retry(&tries, fiber_sleep)) {
+			result = net_error(n ? -n : EAGAIN);
+		}
 	}
 	c->sending = false;
 	return result;
@@ -623,6 +628,8 @@ static int accept_closed(struct host_listener *l)
 	return OXE_SHUTDOWN;
 }
 
+#define ACCEPT_FAILURES_MAX 64 /* in a row: then the listener is at fault, and its caller pauses */
+
 /* Out of descriptors or memory: the caller waits a little. Anything else befell one connection, not the listener. */
 static bool accept_is_starved(int os_errno)
 {
@@ -633,7 +640,7 @@ int host_accept(struct rt_listener *listener, struct rt_conn **out)
 {
 	struct host_listener *l = listener_of(listener);
 	l->asked = true;
-	while (!l->closed) {
+	for (unsigned failures = 0; !l->closed;) {
 		int res = accept_wait(l);
 		if (l->closed)
 			break;
@@ -649,7 +656,7 @@ int host_accept(struct rt_listener *listener, struct rt_conn **out)
 			conn_of(*out)->is_shared = host_survivor_tell(fd);
 			return 0;
 		}
-		if (accept_is_starved(errno))
+		if (accept_is_starved(errno) || ++failures == ACCEPT_FAILURES_MAX)
 			return OXE_SYS;
 	}
 	return accept_closed(l);

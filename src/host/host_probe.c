@@ -93,10 +93,11 @@ static int probe_foreign(int fd, struct probe *p)
 static int read_all(int fd, uint8_t *data, size_t len_bytes, uint64_t offset_bytes)
 {
 	for (size_t done = 0; done < len_bytes;) {
-		ssize_t n = pread(fd, data + done, len_bytes - done, (off_t)(offset_bytes + done));
-		if (n <= 0 && !(n < 0 && errno == EINTR))
+		ssize_t n = RETRY_ON_EINTR(
+			pread(fd, data + done, len_bytes - done, (off_t)(offset_bytes + done)));
+		if (n <= 0)
 			return OXE_IO;
-		done += n > 0 ? (size_t)n : 0;
+		done += (size_t)n;
 	}
 	return 0;
 }

@@ -2,6 +2,7 @@
 #include "host/host_secret.h"
 
 #include "base/text.h"
+#include "host/host_retry.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,12 +19,13 @@ char *host_secret_read(const char *path, enum secret_kind kind, char message[SEC
 	/* At a terminal, Enter ends a secret. A join token may be wrapped, so it needs Ctrl-D. */
 	bool is_one_line = !cause && kind != SECRET_JOIN_TOKEN && isatty(fd);
 	while (!cause && len_bytes <= SECRET_FILE_MAX_BYTES && !(is_one_line && len_bytes)) {
-		ssize_t n = read(fd, bytes + len_bytes, SECRET_FILE_MAX_BYTES + 1 - len_bytes);
+		ssize_t n =
+			RETRY_ON_EINTR(read(fd, bytes + len_bytes, SECRET_FILE_MAX_BYTES + 1 - len_bytes));
 		if (n == 0)
 			break;
 		if (n > 0)
 			len_bytes += (size_t)n;
-		else if (errno != EINTR)
+		else
 			cause = strerror(errno);
 	}
 	if (fd >= 0 && !is_stdin)

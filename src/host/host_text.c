@@ -2,6 +2,7 @@
 #include "host/host_text.h"
 
 #include "base/err.h"
+#include "host/host_retry.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,10 +15,10 @@ static int text_write(int fd, const char *text)
 {
 	size_t len = strlen(text), done = 0;
 	while (done < len) {
-		ssize_t n = write(fd, text + done, len - done);
-		if (n < 0 && errno != EINTR)
-			return err_from_errno(errno);
-		done += n > 0 ? (size_t)n : 0;
+		ssize_t n = RETRY_ON_EINTR(write(fd, text + done, len - done));
+		if (n <= 0)
+			return n ? err_from_errno(errno) : OXE_IO;
+		done += (size_t)n;
 	}
 	return fsync(fd) == 0 ? 0 : err_from_errno(errno);
 }

@@ -411,11 +411,11 @@ static off_t payload_place(uint32_t tag, uint64_t at_bytes)
 static int blk_payload_get(struct rt_blk *blk, const struct rt_blk_request *r, void *data)
 {
 	for (uint64_t at = 0; at < r->len_bytes;) {
-		ssize_t n = pread(blk_of(blk)->fd, (char *)data + at, r->len_bytes - at,
-				  payload_place(r->tag, at));
-		if (n <= 0 && !(n < 0 && errno == EINTR))
+		ssize_t n = RETRY_ON_EINTR(pread(blk_of(blk)->fd, (char *)data + at, r->len_bytes - at,
+						 payload_place(r->tag, at)));
+		if (n <= 0)
 			return OXE_IO;
-		at += n > 0 ? (uint64_t)n : 0;
+		at += (uint64_t)n;
 	}
 	return 0;
 }
@@ -423,11 +423,11 @@ static int blk_payload_get(struct rt_blk *blk, const struct rt_blk_request *r, v
 static int blk_payload_put(struct rt_blk *blk, const struct rt_blk_request *r, const void *data)
 {
 	for (uint64_t at = 0; at < r->len_bytes;) {
-		ssize_t n = pwrite(blk_of(blk)->fd, (const char *)data + at, r->len_bytes - at,
-				   payload_place(r->tag, at));
-		if (n <= 0 && !(n < 0 && errno == EINTR))
+		ssize_t n = RETRY_ON_EINTR(pwrite(blk_of(blk)->fd, (const char *)data + at, r->len_bytes - at,
+						  payload_place(r->tag, at)));
+		if (n <= 0)
 			return OXE_IO;
-		at += n > 0 ? (uint64_t)n : 0;
+		at += (uint64_t)n;
 	}
 	return 0;
 }
@@ -469,8 +469,12 @@ static uint16_t personality_make(struct host *h)
 static int submit_all(struct host *h)
 {
 	int res = 0;
-	while (io_uring_sq_ready(&h->ring) && (res >= 0 || res == -EINTR || res == -EAGAIN))
+	unsigned tries = 0;
+	while (io_uring_sq_ready(&h->ring) && (res >= 0 || res == -EINTR || res == -EAGAIN)) {
+		if (!host_retry(&tries, host_thread_sleep))
+			return -EAGAIN;
 		res = io_uring_submit(&h->ring);
+	}
 	return res;
 }
 
@@ -519,8 +523,8 @@ static void timeout_work(void *arg)
 	posix_spawn_file_actions_addclosefrom_np(&actions, 3);
 	int err = posix_spawn(&pid, "/bin/sh", &actions, NULL, arguments, environment);
 	posix_spawn_file_actions_destroy(&actions);
-	while (!err && waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-		;
+	if (!err)
+		(void)RETRY_ON_EINTR(waitpid(pid, NULL, 0));
 	if (err)
 		LOG_WARN("ublk.slow_recovery",
 			 "cannot lower the request timeout: if the daemon is killed under load, recovering "
@@ -559,9 +563,10 @@ static int blk_start(struct rt_blk *blk)
 		err = fetched_check(b);
 	if (err)
 		return err;
+	unsigned tries = 0;
 	do
 		res = ublk_control_simple(b->ublk, op, blk->spec.number, (uint64_t)getpid());
-	while (res == -EINTR);
+	while (res == -EINTR && host_retry(&tries, fiber_sleep));
 	if (res >= 0)
 		timeout_lower(b);
 	return result_of(res);

@@ -79,9 +79,12 @@ static int ublk_control(struct host_ublk *u, uint32_t op, const struct ublk_cont
 	memcpy(sqe->cmd, command, sizeof(*command));
 	io_uring_sqe_set_data(sqe, &w);
 	int ret;
+	unsigned tries = 0;
 	do
 		ret = io_uring_submit(&u->ring);
-	while (ret == -EINTR || ret == -EAGAIN || ret == -EBUSY);
+	while ((ret == -EINTR || ret == -EAGAIN || ret == -EBUSY) && host_retry(&tries, host_thread_sleep));
+	if (ret < 0) /* the entry cannot be taken back, and points into this stack */
+		host_die("io_uring_submit", -ret);
 	assert(ret == 1);
 	fiber_park();
 	assert(w.done);

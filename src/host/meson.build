@@ -22,5 +22,8 @@ test('host_pages', executable('host_pages_test', 'host_pages_test.c', dependenci
   link_args: ['-Wl,--wrap=sysconf', '-Wl,--wrap=madvise']), suite: 'unit', timeout: 120)
 test('host_stacks', executable('host_stacks_test', 'host_stacks_test.c', dependencies: [host_dep, test_dep],
   link_args: ['-Wl,--wrap=fopen64', '-Wl,--wrap=madvise']), suite: 'unit', timeout: 120)
+host_retry_test = executable('host_retry_test', 'host_retry_test.c', dependencies: [host_dep, test_dep],
+  link_args: ['-Wl,--wrap=preadv64v2', '-Wl,--wrap=fallocate64', '-Wl,--wrap=recv', '-Wl,--wrap=sendmsg',
+    '-Wl,--wrap=accept4', '-Wl,--wrap=fiber_sleep'])
 test('write_cache', executable('write_cache_test', 'write_cache_test.c', dependencies: [host_dep, test_dep]), suite: 'unit')
 executable('host_bench', 'host_bench.c', dependencies: host_dep)

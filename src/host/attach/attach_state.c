@@ -5,6 +5,7 @@
  */
 #include "host/attach/attach_impl.h"
 #include "host/host_clock.h"
+#include "host/host_retry.h"
 #include "host/host_text.h"
 
 #include <dirent.h>
@@ -204,9 +205,7 @@ int state_lock(struct attach *a, const struct uuid *id, int *lock)
 		return 0;
 	if (id)
 		attach_note(a, "waiting for another process that is working on this volume");
-	while (fcntl(*lock, F_OFD_SETLKW, &want) != 0) {
-		if (errno == EINTR)
-			continue;
+	if (RETRY_ON_EINTR(fcntl(*lock, F_OFD_SETLKW, &want)) != 0) {
 		close(*lock);
 		return attach_why(a, OXE_SYS, "", "cannot lock %s: %m", path);
 	}
