@@ -33,7 +33,7 @@ daemon_sources = files(
   'oxbowd_nvmf.c',
   'oxbowd_options.c',
   'oxbowd_pools.c',
-  'oxbowd_run.c',
+  'oxbowd_run.c', 'oxbowd_seek.c',
   'oxbowd_sso.c',
   'oxbowd_ublk.c',
   'oxbowd_zones.c',
@@ -42,6 +42,8 @@ daemon_sources = files(
 
 test('etcd_plan', executable('etcd_plan_test', 'etcd/etcd_plan_test.c', 'etcd/etcd_plan.c', dependencies: test_dep), suite: 'unit')
 test('etcd_state', executable('etcd_state_test', 'etcd/etcd_state_test.c', 'etcd/etcd_state.c', dependencies: [test_dep, js_dep]), suite: 'unit')
+test('oxbowd_seek', executable('oxbowd_seek_test', 'oxbowd_seek_test.c', 'oxbowd_seek.c', 'oxbowd_disks.c', dependencies: [test_dep, host_dep],
+  link_args: ['-Wl,--wrap=pread64', '-Wl,--wrap=clock_gettime']), suite: 'unit')
 test('smart_report', executable('smart_report_test', 'smart_report_test.c', 'smart_report.c', dependencies: [test_dep, js_dep]), suite: 'unit')
 if fuzzing
   executable('smart_report_fuzz', 'smart_report_fuzz.c', 'smart_report.c', dependencies: js_dep, link_args: '-fsanitize=fuzzer')

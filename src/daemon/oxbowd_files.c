@@ -398,6 +398,7 @@ struct node_platform files_platform(const struct daemon_options *o)
 				      .process_started = process_started,
 				      .paths_scan = paths_scan,
 				      .disk_look = disk_look,
+				      .disk_slow_seek_ns = disk_slow_seek_ns,
 				      .disks_like = disks_like,
 				      .system_disk = system_disk_get,
 				      .data_dir_lock = *lock_name ? lock_name : NULL,

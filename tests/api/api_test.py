@@ -341,6 +341,8 @@ def walk_pools(check, directory):
     check.call("POST", "/v1/pools/third/grow", status=404)
     check.call("POST", "/v1/pools/second/check")
     check.call("POST", "/v1/pools/third/check", status=404)
+    check.call("POST", "/v1/pools/second/measure")
+    check.call("POST", "/v1/pools/third/measure", status=404)
     check.call("POST", "/v1/volumes", {"name": "nowhere", "size_bytes": MIB}, status=400)  # which pool?
     check.call("POST", "/v1/pools/second/export", status=204)
     check.call("POST", "/v1/pools/second/export", status=404)

@@ -193,6 +193,15 @@ static int pools_create(struct call *c)
 			    "pool %s has format 3, because the metastore could not be asked; see 'oxbow pool "
 			    "convert --help'",
 			    spec.name);
+	if (!err && pool.slow_seek_ns)
+		result_warn(c,
+			    "the disk of pool %s seeks slowly (%llu ms a read), and format 4 is made for "
+			    "SSDs. For a hard "
+			    "disk, restart oxbowd with --keep-format-3 %s%s",
+			    spec.name, (unsigned long long)(pool.slow_seek_ns / NS_PER_MS), spec.name,
+			    document_u64(js_get(c->result, "format"), "version") == 4
+				    ? ", then export the pool and create it again with --force"
+				    : " before you convert pools");
 	return err;
 }
 
@@ -241,6 +250,19 @@ static int pool_grow_post(struct call *c)
 	if (!err)
 		c->result = show_pool(c->api, &pool);
 	return err;
+}
+
+static int pool_measure_post(struct call *c)
+{
+	struct node_pool_info pool;
+	int err = pool_route(c, false);
+	if (!err)
+		err = node_pool_measure(c->api->node, param(c, 0), &pool, &c->why);
+	if (err)
+		return err;
+	c->result = js_object();
+	js_set_u64(c->result, "slow_seek_us", pool.slow_seek_ns / NS_PER_US);
+	return 0;
 }
 
 #define PROBLEMS_SHOWN_MAX 1000
@@ -433,6 +455,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .statuses = "204 404 409 507"},
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
+	{"POST",   "/v1/pools/{pool}/measure", pool_measure_post, API_OPERATE, .statuses = "200 404"},
 
 	{"GET",    "/v1/volumes", volumes_list, API_READ, .lists = LISTS_RECORDS, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
 		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},

@@ -90,6 +90,7 @@ struct js *show_pool_bare(const struct node_pool_info *pool)
 	js_set_uuid(o, "id", &pool->id);
 	js_set_text(o, "name", pool->name);
 	js_set_text(o, "path", pool->path);
+	js_set_bool(o, "is_block_device", pool->is_block_device);
 	js_set_text(o, "state", node_pool_state_name(pool->state));
 	if (pool->file_deleted.reason) /* first, where other nodes look for it */
 		js_push(conditions, show_condition("", &pool->file_deleted));

@@ -77,6 +77,8 @@ struct node_platform {
 	void (*disk_look)(const char *path, struct node_disk *out);
 	/* As paths_scan: the disks that may have had this kernel name before. None is a volume. */
 	size_t (*disks_like)(const char *path, char ***paths);
+	/* Measures how long a read at a random place takes, if that is as slow as on a hard disk. 0: it is not, or cannot be told. May be NULL. */
+	uint64_t (*disk_slow_seek_ns)(const char *path);
 	/* As it was a moment ago. Does not suspend. NULL: it is not known. */
 	struct node_system_disk (*system_disk)(void);
 	void (*process_stats)(void *ctx, struct node_process *out);

@@ -138,6 +138,8 @@ struct health_summary health_of_pool(const struct pool_health_facts *f)
 		return (struct health_summary){HEALTH_DEGRADED, "its disk keeps returning wrong data"};
 	if (f->lost_pages)
 		return (struct health_summary){HEALTH_DEGRADED, "some of its metadata is damaged"};
+	if (f->file_system_is_full && f->is_block_device)
+		return (struct health_summary){HEALTH_DEGRADED, "the thin pool under its device is full"};
 	if (f->file_system_is_full)
 		return (struct health_summary){HEALTH_DEGRADED, "the file system that holds it is full"};
 	if (f->is_full)

@@ -89,6 +89,7 @@ struct pool_health_facts {
 	bool has_many_errors;	       /* of checksums */
 	bool lost_volumes, lost_pages; /* part of its volume list; other metadata */
 	bool is_full, file_system_is_full, file_is_deleted;
+	bool is_block_device; /* then what is full under it is a thin pool, and no file system */
 };
 struct health_summary health_of_pool(const struct pool_health_facts *f);
 

@@ -624,7 +624,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 				    "the file system that holds pool %s/%s is full, so %s takes no new data",
 				    r->node, r->pool, h->in_sync > 2 ? "that replica" : "the volume");
 				PUT(out->advice,
-				    "Free space in that file system, or enlarge it. To see the pool's file");
+				    "Free space in that file system, or enlarge it. For a pool on a thin "
+				    "device, extend the thin pool. To see the pool's path");
 				PUT(out->command, "oxbow pool show %s", r->pool_ref);
 			} else if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
 				PUT(out->message, "pool %s/%s is full, so writes that need new space fail",

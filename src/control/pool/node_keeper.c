@@ -18,7 +18,7 @@
 #define WATCH_NS NS_PER_S
 #define DEVICE_HINT                                                                                          \
 	"check 'dmesg' for device errors; if the pool is a file, check whether its file system is full "     \
-	"('df')"
+	"('df'); if it is on a thin logical volume, check its thin pool ('lvs')"
 
 /* ---- finding the disk ------------------------------------------------------------------------------------------------ */
 

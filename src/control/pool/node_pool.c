@@ -184,6 +184,7 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 	if (!out->has_stats)
 		return;
 	out->file_deleted = p->file_deleted;
+	out->is_block_device = rt_disk_info(p->disk)->is_block_device;
 	disk_condition(p, &out->disk_warning);
 	pool_stats(p->pool, &out->stats);
 	pool_checksum_stats(p->pool, &out->checksums);
@@ -193,6 +194,25 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 	}
 	if (!out->has_condition)
 		out->has_condition = orphans_condition(p, &out->condition);
+}
+
+static uint64_t slow_seek_ns(const struct node *n, const char *path)
+{
+	return n->options.platform.disk_slow_seek_ns ? n->options.platform.disk_slow_seek_ns(path) : 0;
+}
+
+int node_pool_measure(struct node *n, const char *ref, struct node_pool_info *out, struct node_why *why)
+{
+	int err;
+	struct node_pool *p = pool_by_ref(n, ref, &err, why);
+	if (p)
+		err = pool_enter_to_change(p, why); /* a read of a stalled disk would hold a worker */
+	if (err)
+		return err;
+	pool_info(p, out);
+	pool_leave(p, 0);
+	out->slow_seek_ns = slow_seek_ns(n, out->path);
+	return 0;
 }
 
 int node_pool_get(const struct node *n, const char *ref, struct node_pool_info *out, struct node_why *why)
@@ -481,6 +501,7 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 		err = disk_take(n, spec, &disk, why);
 	if (err)
 		return err;
+	const uint64_t seek_ns = pool_keeps_format_3(n, spec->name) ? 0 : slow_seek_ns(n, spec->path);
 	err = pool_format(disk, &format, *spec->force != '\0');
 	if (err) {
 		const bool is_file = !rt_disk_info(disk)->is_block_device;
@@ -493,7 +514,14 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 	}
 	LOG_INFO("pool.created", "pool created", F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
 		 F_STR("path", spec->path));
-	return pool_adopt(n, disk, spec->path, !n->options.no_checksums, out, why);
+	if (seek_ns)
+		LOG_WARN("pool.slow_disk",
+			 "the pool's disk seeks slowly, like a hard disk; see --keep-format-3 in oxbowd(8)",
+			 F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
+			 F_U64("seek_us", seek_ns / NS_PER_US));
+	err = pool_adopt(n, disk, spec->path, !n->options.no_checksums, out, why);
+	out->slow_seek_ns = seek_ns;
+	return err;
 }
 
 /* The same call again: the pool is known under this id. */

@@ -43,10 +43,13 @@ struct node_pool_info {
 	struct node_condition disk_warning; /* beside any other; reason NULL: there is none */
 	struct pool_stats stats;
 	struct pool_checksum_stats checksums;
-	uint64_t open_ns;  /* how long opening took the last time; 0: never opened */
-	uint64_t opens;	   /* how often it was opened since the daemon started */
-	uint64_t attempts; /* how often that was tried */
-	uint32_t failures; /* in a row; 0: it opened, and stayed open */
+	uint64_t open_ns;     /* how long opening took the last time; 0: never opened */
+	uint64_t opens;	      /* how often it was opened since the daemon started */
+	uint64_t attempts;    /* how often that was tried */
+	uint32_t failures;    /* in a row; 0: it opened, and stayed open */
+	bool is_block_device; /* known while it is open */
+	uint64_t
+		slow_seek_ns; /* as in struct node_platform. Only node_pool_create and node_pool_measure set it */
 };
 
 struct node_pool_spec {
@@ -83,6 +86,9 @@ OX_CHECKED int node_pool_grow(struct node *n, const char *ref, uint64_t size_byt
 OX_CHECKED int node_pool_check(struct node *n, const char *ref,
 			       void (*fn)(void *ctx, const struct pool_problem *p), void *ctx,
 			       struct pool_check_result *out, struct node_why *why);
+/* node_pool_get, after timing some reads of its disk. */
+OX_CHECKED int node_pool_measure(struct node *n, const char *ref, struct node_pool_info *out,
+				 struct node_why *why);
 /* Do not suspend. */
 OX_CHECKED int node_pool_get(const struct node *n, const char *ref, struct node_pool_info *out,
 			     struct node_why *why);

@@ -318,6 +318,7 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 					     .lost_volumes = s->catalog_damaged,
 					     .lost_pages = s->metadata_pages_lost > 0,
 					     .file_system_is_full = s->disk_is_full,
+					     .is_block_device = info->is_block_device,
 					     .file_is_deleted = info->file_deleted.reason != NULL,
 					     .is_full = pool_space_is_full(s->total_bytes - s->unbacked_bytes,
 									   s->free_bytes, s->reserve_bytes)};
@@ -342,6 +343,7 @@ struct pool_report pool_report_decode(struct js *pool, const struct uuid *from)
 		.lost_volumes = js_true(js_get(damage, "is_list_damaged")),
 		.lost_pages = document_u64(damage, "metadata_pages_lost") > 0,
 		.file_system_is_full = js_true(js_get(space, "is_file_system_full")),
+		.is_block_device = js_true(js_get(pool, "is_block_device")),
 		.file_is_deleted =
 			document_is(js_at(js_get(pool, "conditions"), 0), "reason", POOL_FILE_DELETED),
 		.is_full = pool_space_is_full(
