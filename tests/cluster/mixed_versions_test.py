@@ -565,7 +565,7 @@ def a_volume_comes_back_from_the_trash_by_the_other_version(versions):
         c.snapshot("kept", first)
         first.api.close_wait("volume", "db")
         own_oxbow(first, "volume", "delete", "db", "--yes")
-        wait_until(lambda: [len(e["pools"]) for e in other.api.call("GET", "/v1/trash")["entries"]] == [3], "three replicas in the trash", 60)
+        wait_until(lambda: [len(e["pools"]) for e in other.api.call("GET", "/v1/trash")["entries"]] == [3], "the entry in the trash", 60)
         own_oxbow(other, "volume", "undelete", "db")
         c.served_by(clusters.wait_primary(c.nodes))
         c.finish()
@@ -744,7 +744,8 @@ TESTS_OF = {
         pools_are_converted_beside_the_release,
         # As in a cluster that was never converted.
         *(harness.in_format(3, variant) for test in (a_killed_replica_is_resynced, kills_of_the_primary_and_of_all_nodes_lose_nothing,
-                                                     a_new_replica_is_rebuilt_with_its_snapshots_under_load) for variant in both_ways(test)),
+                                                     a_new_replica_is_rebuilt_with_its_snapshots_under_load)
+          for variant in both_ways(test)),
     ],
 }
 

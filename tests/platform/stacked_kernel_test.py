@@ -96,13 +96,14 @@ def holds(daemon, content, first=0):
 
 def serves(stack, device, size_bytes=VOLUME_BYTES):
     """On both back ends. Some of the requests cross each border between two disks."""
+    content = bytearray(size_bytes)  # one for all: each page can take one of the host's 65,530 mappings
     for backend in ("io_uring", "epoll"):
-        content = bytearray(random.randbytes(size_bytes))
         daemon = stack.daemon("--io-backend", backend)
         daemon.api.call("POST", "/v1/pools", {"name": "p", "path": device, "force": device})
         daemon.api.volume_create("v", size_bytes)
         with daemon.connected("v") as handle:
             for at, length in pieces(size_bytes):
+                content[at:at + length] = random.randbytes(length)
                 handle.pwrite(content[at:at + length], at)
             handle.trim(4 * MIB, MIB)
             handle.flush()
@@ -137,13 +138,27 @@ def a_logical_volume_on_dm_crypt_holds_one(stack):
     serves(stack, stack.logical([stack.encrypted(disk, f"secret{i}") for i, disk in enumerate(stack.disks(2))]))
 
 
-def md_arrays_hold_one(_):
-    if not os.path.exists("/proc/mdstat"):
+def array_serves(stack, level, count, size_bytes=VOLUME_BYTES):
+    if os.path.exists("/proc/mdstat"):
+        serves(stack, stack.array(level, count), size_bytes)
+    else:
         print("SKIP this guest's kernel has no md: 'make guest' builds one that has")
-        return
-    for level, count, size_bytes in ((0, 2, VOLUME_BYTES), (1, 2, 16 * MIB), (5, 3, VOLUME_BYTES), (10, 4, VOLUME_BYTES)):
-        with Stack() as stack:
-            serves(stack, stack.array(level, count), size_bytes)
+
+
+def md_raid_0_holds_one(stack):
+    array_serves(stack, 0, 2)
+
+
+def md_raid_5_holds_one(stack):
+    array_serves(stack, 5, 3)
+
+
+def md_raid_10_holds_one(stack):
+    array_serves(stack, 10, 4)
+
+
+def md_raid_1_holds_a_smaller_one(stack):
+    array_serves(stack, 1, 2, 16 * MIB)
 
 
 def a_pool_grows_with_its_logical_volume(stack):
@@ -270,12 +285,14 @@ def pool_convert_warns_of_the_slow_disks_of_every_node_that_it_would_convert(sta
     disks = {"bulk": slow_disk(stack, "one"), "hdd": slow_disk(stack, "two")}
     directory = tempfile.mkdtemp()
     with harness.pool_format(3):
-        asked, other = (stack.enter_context(harness.running(clusters.Node(directory, i, options=("--keep-format-3", "hdd")))) for i in (0, 1))
+        nodes = [clusters.Node(directory, i, options=("--keep-format-3", "hdd")) for i in (0, 1)]
+        asked, other = (stack.enter_context(harness.running(node)) for node in nodes)
     warned = [name for name, device in disks.items() if "before you convert" in create_warning(other, device, name)]
     expect(warned == ["bulk"], f"pool create warns of {warned}")
-    wait_until(lambda: sum("format" in pool for pool in asked.api.call("GET", "/v1/health/cluster")["pools"]) == 2, "the pools", every_s=0.1)
+    wait_until(lambda: sum("format" in pool for pool in asked.api.call("GET", "/v1/health/cluster")["pools"]) == 2, "the pools")
     unconfirmed = asked.cli("pool", "convert", status=2).stderr
-    expect(unconfirmed.count("seeks slowly") == 1 and "pool n1/bulk seeks" in unconfirmed and "--keep-format-3 bulk" in unconfirmed, unconfirmed)
+    expect(unconfirmed.count("seeks slowly") == 1, unconfirmed)
+    expect("pool n1/bulk seeks" in unconfirmed and "--keep-format-3 bulk" in unconfirmed, unconfirmed)
     expect("pool n1/bulk seeks" in str(asked.oxbow("pool", "convert", "--yes")["warnings"]), "no warning in JSON")
 
 
@@ -285,7 +302,10 @@ TESTS = (
     a_thin_logical_volume_holds_one,
     dm_crypt_on_a_logical_volume_holds_one,
     a_logical_volume_on_dm_crypt_holds_one,
-    md_arrays_hold_one,
+    md_raid_0_holds_one,
+    md_raid_5_holds_one,
+    md_raid_10_holds_one,
+    md_raid_1_holds_a_smaller_one,
     a_pool_grows_with_its_logical_volume,
     a_full_thin_pool_that_fails_writes_gives_enospc_and_loses_nothing,
     a_full_thin_pool_that_holds_writes_is_reported_and_they_go_on_when_it_is_extended,
