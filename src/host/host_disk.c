@@ -32,6 +32,7 @@
 #include "rt/rt_space.h"
 
 #include <fcntl.h>
+#include <glob.h>
 #include <libgen.h>
 #include <linux/falloc.h>
 #include <linux/fs.h>
@@ -41,6 +42,7 @@
 #include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
 #include <time.h>
@@ -49,6 +51,7 @@
 #define ZFS_MAGIC	0x2fc12fc1u
 #define CHUNK_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
 #define CALLERS_MAX	16  /* threads of one disk; where there is no AIO, its queue depth */
+#define STACK_DEPTH_MAX 8   /* of devices that are built on each other */
 #define REFUSALS_MAX	8   /* of one request, by EAGAIN or EINTR; then it fails */
 
 /* ---- requests ------------------------------------------------------------------------------------------------------ */
@@ -464,6 +467,25 @@ static int type_check(mode_t mode)
 	return S_ISREG(mode) || S_ISBLK(mode) ? 0 : OXE_INVAL;
 }
 
+/* Is this device of sysfs an LVM thin pool, or built on one? LVM says so in the suffix of its UUID. */
+static bool has_thin_pool(const char *dir, unsigned depth)
+{
+	char text[256] = "", *path = mem_printf("%s/dm/uuid", dir), *pattern = mem_printf("%s/slaves/*", dir);
+	FILE *file = fopen(path, "re");
+	bool has = file && fgets(text, sizeof(text), file) && strstr(text, "-tpool\n");
+	glob_t below;
+	if (file)
+		fclose(file);
+	if (!has && depth < STACK_DEPTH_MAX && glob(pattern, 0, NULL, &below) == 0) {
+		for (size_t i = 0; i < below.gl_pathc && !has; i++)
+			has = has_thin_pool(below.gl_pathv[i], depth + 1);
+		globfree(&below);
+	}
+	free(pattern);
+	free(path);
+	return has;
+}
+
 /* The type is looked at before opening, because opening some devices and pipes does things; and again after. */
 static int fd_open(struct disk_task *t)
 {
@@ -487,6 +509,9 @@ static int fd_open(struct disk_task *t)
 		return err_from_errno(errno);
 	t->fs_type = S_ISREG(st.st_mode) ? fs.f_type : 0;
 	t->info.is_block_device = S_ISBLK(st.st_mode);
+	char device[64];
+	snprintf(device, sizeof(device), "/sys/dev/block/%u:%u", major(st.st_rdev), minor(st.st_rdev));
+	t->info.is_thin_device = t->info.is_block_device && has_thin_pool(device, 0);
 	int attributes;
 	t->copies_on_write = (uint32_t)t->fs_type == BTRFS_SUPER_MAGIC &&
 			     ioctl(t->fd, FS_IOC_GETFLAGS, &attributes) == 0 && !(attributes & FS_NOCOW_FL);

@@ -158,7 +158,8 @@ struct rt_disk_info {
 	uint64_t size_bytes;
 	uint32_t lba_bytes; /* 512 or 4096: the unit of a request's offset, length and memory address */
 	bool is_block_device, is_memory;
-	bool never_waits; /* reads and writes of it take a copy and no longer: memory, a file in memory */
+	bool is_thin_device; /* a block device that may have less space than it has bytes */
+	bool never_waits;    /* reads and writes of it take a copy and no longer: memory, a file in memory */
 	bool refuses_discards; /* it has said so to one: from then on they do nothing, and are no error */
 	char path[256];	       /* as opened, for messages; never an identity */
 };

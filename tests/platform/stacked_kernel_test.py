@@ -210,6 +210,13 @@ def a_full_thin_pool_that_fails_writes_gives_enospc_and_loses_nothing(stack):
     expect(16 * MIB < written < 24 * MIB, f"it took {written} bytes")
     expect(says(daemon, "the thin pool under its device is full"), "status does not name the thin pool")
     holds(daemon, content[:written])
+    with daemon.connected("v") as handle:  # enough records to go round the journal
+        for at in range(written - 3 * MIB, written, 4 * KIB):
+            handle.trim(4 * KIB, at, nbd.CMD_FLAG_FUA)
+    written -= 3 * MIB
+    daemon.restart()
+    holds(daemon, content[:written])
+    expect(not daemon.logged("pool.failed"), "the pool has closed")
     daemon.kill()
     call("lvm", "lvextend", "--size=100M", "vg/thin")
     daemon.start()

@@ -128,11 +128,11 @@ void pool_contradicted(struct pool *pool, const char *what, uint64_t number);
 /* Metadata in memory as before anything was read: for recovery, which may have to begin again. */
 void pool_state_reset(struct pool *pool);
 
-/* Is it a file, whose file system may have less space than the file has bytes? */
+/* Is it a file or a thin device, which may have less space than it has bytes? */
 static inline bool disk_is_thin(const struct rt_disk *disk)
 {
 	const struct rt_disk_info *info = rt_disk_info(disk);
-	return !info->is_block_device && !info->is_memory;
+	return info->is_block_device ? info->is_thin_device : !info->is_memory;
 }
 
 static inline bool pool_is_thin(const struct pool *pool)
