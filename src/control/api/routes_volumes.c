@@ -97,10 +97,9 @@ static int replica_options_check(struct call *c, uint32_t replicas)
 }
 
 /* In one pool, in those that are named, or where the manager places it. */
-int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
-			    const struct volume_wish *policy, bool *created, struct node_volume *v)
+static int create_as_wished(struct call *c, const struct volume_spec *asked, const char *master_key,
+			    struct volume_wish wish, bool is_policy, bool *created, struct node_volume *v)
 {
-	struct volume_wish wish = policy ? *policy : wish_default(c, asked);
 	struct volume_spec keyed = *asked;
 	const struct volume_spec *spec = &keyed;
 	int err = replica_options_check(c, wish.replicas);
@@ -112,7 +111,7 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 		return err;
 	struct key_creation creation;
 	master_keys_creation_begin(c->api->node, &creation, spec);
-	if (wish.replicas && (arg_bool(c, "allow_degraded") || (policy && !arg_is_set(c, "replicas"))))
+	if (wish.replicas && (arg_bool(c, "allow_degraded") || (is_policy && !arg_is_set(c, "replicas"))))
 		err = manager_volume_create_degraded(c->api->manager, &wish, spec, created, v, &c->why);
 	else if (wish.replicas)
 		err = manager_volume_create(c->api->manager, &wish, spec, created, v, &c->why);
@@ -127,6 +126,32 @@ int volume_create_somewhere(struct call *c, const struct volume_spec *asked, con
 	if (!err && !v->is_mirrored)
 		inventory_await(c->api->node, &v->pool_id, &spec->id);
 	return err;
+}
+
+bool volume_has_automatic_default(struct call *c)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	return facts && facts->settings.has_automatic_replicas && !facts->settings.default_replicas &&
+	       !arg_is_set(c, "automatic_replicas") && !arg_is_set(c, "replicas") && !arg_is_set(c, "pool") &&
+	       !arg_is_set(c, "copies");
+}
+
+int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
+			    const struct volume_wish *policy, bool *created, struct node_volume *v)
+{
+	const struct volume_wish wish = policy ? *policy : wish_default(c, asked);
+	int err = create_as_wished(c, asked, master_key, wish, policy != NULL, created, v);
+	/* Other requests have taken the space since the policy was chosen. It ends as if they had come first. */
+	if (err != OXE_NOSPC || !c->why.reason || strcmp(c->why.reason, MANAGER_CANNOT_PLACE) != 0)
+		return err;
+	if (policy && !arg_is_set(c, "replicas"))
+		return volume_create_somewhere(c, asked, master_key, NULL, created, v);
+	const struct node_why refusal = c->why;
+	if (!volume_has_automatic_default(c) || replica_options_check(c, 0)) {
+		c->why = refusal;
+		return err;
+	}
+	return create_as_wished(c, asked, master_key, (struct volume_wish){0}, false, created, v);
 }
 
 int volume_placement_check(struct call *c, const struct volume_spec *spec)
@@ -247,10 +272,8 @@ int volume_patch(struct call *c)
 {
 	struct node_volume v;
 	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
-	int err = size_bytes ? manager_growth_check(c->api->manager, param(c, 0), size_bytes, &c->why) : 0;
-	if (!err)
-		err = node_volume_change(c->api->node, param(c, 0), arg_text_or_null(c, "name"), size_bytes,
-					 &v, &c->why);
+	int err = manager_volume_change(c->api->manager, param(c, 0), arg_text_or_null(c, "name"), size_bytes,
+					&v, &c->why);
 	err = volume_result(c, err, &v);
 	if (!err && arg_is_set(c, "name"))
 		namesakes_warn(c, false);

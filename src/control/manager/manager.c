@@ -144,6 +144,7 @@ struct manager *manager_new(const struct manager_options *o)
 		.replace_ns = o->replace_ns ? o->replace_ns : NODE_REPLACE_NS,
 		.overcommit_percent = o->overcommit_percent ? o->overcommit_percent : OVERCOMMIT,
 		.fills_max = background_settings_load(NULL).rebuilds_max};
+	placement_lock_init(&m->lock, m->node);
 	list_init(&m->managed);
 	for (enum danger d = 0; d < DANGERS; d++) {
 		list_init(&m->queues[d]);

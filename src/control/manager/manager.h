@@ -43,7 +43,8 @@ bool manager_has_safe_defaults(const struct fact_settings *settings);
 OX_CHECKED int manager_new_cluster_begin(struct manager *m, struct node_why *why);
 
 /* A mirrored volume with as many copies as are wanted, where they are best. Else as node_volume_create_mirrored. OXE_NOSPC: there are not enough
- * pools for them, and `why` says what is wrong with the others. */
+ * pools for them, and `why` says what is wrong with the others; its reason is MANAGER_CANNOT_PLACE. */
+#define MANAGER_CANNOT_PLACE "CannotPlace"
 OX_CHECKED int manager_volume_create(struct manager *m, const struct volume_wish *wish,
 				     const struct volume_spec *spec, bool *created, struct node_volume *out,
 				     struct node_why *why);
@@ -70,6 +71,10 @@ OX_CHECKED int manager_capacity(const struct manager *m, const struct volume_wis
 /* OXE_NOSPC: at that size more would be promised of a pool than may be. 0 for whatever is no volume with replicas. Suspends. */
 OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_ref, uint64_t size_bytes,
 				    struct node_why *why);
+
+/* node_volume_change, but a growth has to pass that check, and reserves its space first. */
+OX_CHECKED int manager_volume_change(struct manager *m, const char *volume_ref, const char *name,
+				     uint64_t size_bytes, struct node_volume *out, struct node_why *why);
 
 /* Clones are not held to the overcommit limit. True, and a warning: a pool of this replicated volume is beyond it. Does not suspend. */
 bool manager_overcommit_warning(const struct manager *m, const struct uuid *volume_id, char *text,

@@ -1,6 +1,7 @@
 /*
  * manager_create.c: a volume comes to be with as many copies as are wanted. All of its pools are chosen before anything is made: a person who asks for
  * what cannot be is told so, and has nothing half made. It grows within the same limit.
+ * Both happen under the placement lock (placement_lock.h).
  *
  * A heartbeat outlives its node, so the chosen pools are asked first. If one fails after that, the volume is deleted again. On request a volume
  * starts with the replicas that can be placed and created, and the manager adds the others when it can.
@@ -12,14 +13,18 @@
 
 #define MISSING_TEXT 320
 #define SILENT_MAX   16u
+#define PROBED_MAX   32u
+#define SWAP_TRIES   5u
 
 struct choice {
 	const struct uuid *primary_id; /* NULL: this node */
 	bool allows_degraded;
 	bool may_hold_data; /* a pool may have something under the volume's id, which must not be deleted */
-	uint32_t count, silent_count;
+	struct reservation *reservation; /* follows the choice; NULL: nothing is to be created */
+	uint32_t count, silent_count, probed_count;
 	struct uuid pools[VIEW_REPLICAS_MAX];
 	struct uuid silent[SILENT_MAX]; /* open according to the metastore, but they did not respond */
+	struct uuid probed[PROBED_MAX]; /* they did, and are not asked again */
 };
 
 static int refuse(const struct volume_wish *wish, const struct placement_tally *tally, uint32_t found,
@@ -37,6 +42,7 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 			 ? "each replica needs its own failure domain: add a node, lower --replicas, or use "
 			   "--spread pool"
 			 : "add a pool or lower --replicas; 'oxbow node pools' lists the pools");
+	why->reason = MANAGER_CANNOT_PLACE;
 	return OXE_NOSPC;
 }
 
@@ -80,8 +86,15 @@ static int pools_choose_now(const struct manager *m, const struct volume_wish *w
 	for (size_t i = 0; i < p.pool_count; i++)
 		for (uint32_t k = 0; k < choice->silent_count; k++)
 			p.pools[i].is_away |= uuid_equal(&p.pools[i].id, &choice->silent[k]);
+	struct reservation *r = choice->reservation;
+	if (r)
+		reservations_count(&m->lock, &p, &spec->id);
 	int err = pools_choose(&p, wish, spec, choice, why);
 	picture_free(&p);
+	if (r) {
+		r->pool_count = err ? 0 : choice->count;
+		memcpy(r->pools, choice->pools, sizeof(r->pools));
+	}
 	return err;
 }
 
@@ -95,6 +108,14 @@ static void pools_print(const struct uuid *placed, uint32_t count, char *text)
 	}
 }
 
+static bool was_probed(const struct choice *choice, const struct uuid *pool_id)
+{
+	for (uint32_t i = 0; i < choice->probed_count; i++)
+		if (uuid_equal(&choice->probed[i], pool_id))
+			return true;
+	return false;
+}
+
 /* Chooses again for each pool that does not respond. */
 static int pools_choose_responding(struct manager *m, const struct volume_wish *wish,
 				   const struct volume_spec *spec, struct choice *choice,
@@ -105,17 +126,22 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 	if ((err || choice->count < wish->replicas) && node_facts_have_news(m->node))
 		err = pools_choose_now(m, wish, spec, choice, why);
 	for (uint32_t i = 0; !err && i < choice->count && choice->silent_count < SILENT_MAX;) {
-		enum pool_probe found = mirrored_pool_probe(m->node, &choice->pools[i++], &spec->id);
+		const struct uuid *pool_id = &choice->pools[i++];
+		if (was_probed(choice, pool_id))
+			continue;
+		enum pool_probe found = mirrored_pool_probe(m->node, pool_id, &spec->id);
 		if (found == PROBE_LOCAL_VOLUME) {
 			why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
-				node_pool_name(m->node, &choice->pools[i - 1]));
+				node_pool_name(m->node, pool_id));
 			why_hint(why, "use a new id");
 			return OXE_EXISTS;
 		}
 		choice->may_hold_data |= found == PROBE_UNCERTAIN;
+		if (found != PROBE_SILENT && choice->probed_count < PROBED_MAX)
+			choice->probed[choice->probed_count++] = *pool_id;
 		if (found != PROBE_SILENT)
 			continue;
-		choice->silent[choice->silent_count++] = choice->pools[i - 1];
+		choice->silent[choice->silent_count++] = *pool_id;
 		err = pools_choose_now(m, wish, spec, choice, why);
 		i = 0;
 	}
@@ -123,48 +149,74 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 	return err;
 }
 
+/* Chooses the pools and stores the volume, under the lock. OXE_DIFFERS: another node has taken that, or has stored this volume. */
+static int create_attempt(struct manager *m, struct volume_wish wish, const struct volume_spec *spec,
+			  uint32_t needed, struct choice *choice, bool *created, struct node_volume *out,
+			  struct node_why *why)
+{
+	const struct facts *facts = node_facts(m->node);
+	const struct reservation *r = choice->reservation;
+	char pools[VIEW_REPLICAS_MAX * (UUID_TEXT_LEN + 1) + 1] = "";
+	if (facts_volume(facts, &spec->id))
+		return OXE_DIFFERS;
+	int err = pools_choose_responding(m, &wish, spec, choice, why);
+	if (facts_volume(facts, &spec->id) || reservation_is_fenced(&m->lock, r))
+		return OXE_DIFFERS;
+	if (err)
+		return err;
+	if (wish.automatic_from && choice->count < needed) {
+		why_set(why, OXE_NOSPC,
+			"a minimum of %u in-sync replicas cannot be met: only %u can be placed", needed,
+			choice->count);
+		why_hint(why, "add a node with a pool, or leave out --min-in-sync");
+		return OXE_NOSPC;
+	}
+	pools_print(choice->pools, choice->count, pools);
+	if (wish.automatic_from) /* what the caller has asked for may need more than there is now */
+		wish.automatic_from = wish.replicas =
+			wish.quorum == QUORUM_MAJORITY
+				? wish.replicas
+				: (uint32_t)u64_max(choice->count,
+						    wish.has_automatic_minimum ? 1 : wish.min_in_sync);
+	if (wish.has_automatic_minimum)
+		wish.min_in_sync = manager_automatic_minimum(facts, choice->count);
+	err = node_volume_create_fenced(m->node, pools, &wish, spec, &r->fence, created, out, why);
+	if (err != OXE_EXISTS || !why->is_conflict)
+		return err;
+	if (!reservation_is_fenced(&m->lock, r) && !node_facts_are_current(m->node))
+		return node_meta_away(m->node, why);
+	return reservation_is_fenced(&m->lock, r) ? OXE_DIFFERS : err;
+}
+
 static int create(struct manager *m, const struct volume_wish *asked, const struct volume_spec *spec,
 		  bool allows_degraded, bool *created, struct node_volume *out, struct node_why *why)
 {
-	struct volume_wish own = *asked, *wish = &own;
-	const uint32_t needed = allows_degraded || wish->has_automatic_minimum ? 0 : wish->min_in_sync;
-	if (wish->automatic_from) {
-		wish->replicas = (uint32_t)u64_max(u64_max(wish->replicas, needed), AUTOMATIC_REPLICAS_MAX);
+	struct volume_wish wish = *asked;
+	const uint32_t needed = allows_degraded || wish.has_automatic_minimum ? 0 : wish.min_in_sync;
+	if (wish.automatic_from) {
+		wish.replicas = (uint32_t)u64_max(u64_max(wish.replicas, needed), AUTOMATIC_REPLICAS_MAX);
 		allows_degraded = true;
 	}
-	struct choice choice = {.allows_degraded = allows_degraded};
-	char pools[VIEW_REPLICAS_MAX * (UUID_TEXT_LEN + 1) + 1] = "";
+	struct reservation r = {.volume_id = spec->id, .size_bytes = spec->size_bytes};
+	struct choice choice = {.allows_degraded = allows_degraded, .reservation = &r};
 	const struct facts *facts = node_facts(m->node);
-	int err = node_wish_check(wish, why);
+	int err = node_wish_check(&wish, why);
 	if (err)
 		return err;
-	if (facts && !facts_volume(facts, &spec->id)) {
-		err = pools_choose_responding(m, wish, spec, &choice, why);
+	do {
+		*why = (struct node_why){0};
+		if (!facts || facts_volume(facts, &spec->id))
+			return node_volume_create_mirrored(m->node, "", &wish, spec, created, out, why);
+		err = reservation_begin(&m->lock, &r, why);
 		if (err)
 			return err;
-		if (wish->automatic_from && choice.count < needed) {
-			why_set(why, OXE_NOSPC,
-				"a minimum of %u in-sync replicas cannot be met: only %u can be placed",
-				needed, choice.count);
-			why_hint(why, "add a node with a pool, or leave out --min-in-sync");
-			return OXE_NOSPC;
-		}
-		pools_print(choice.pools, choice.count, pools);
-		if (wish->automatic_from) /* what the caller has asked for may need more than there is now */
-			wish->automatic_from = wish->replicas =
-				wish->quorum == QUORUM_MAJORITY
-					? wish->replicas
-					: (uint32_t)u64_max(choice.count, wish->has_automatic_minimum
-										  ? 1
-										  : wish->min_in_sync);
-		if (wish->has_automatic_minimum)
-			wish->min_in_sync = manager_automatic_minimum(facts, choice.count);
-	}
-	err = node_volume_create_mirrored(m->node, pools, wish, spec, created, out, why);
+		err = create_attempt(m, wish, spec, needed, &choice, created, out, why);
+		reservation_end(&m->lock, &r, err);
+	} while (err == OXE_DIFFERS);
 	const bool is_fresh = choice.count && !choice.may_hold_data;
 	/* The probe reads nothing, so a disk that hung while it was idle shows only now. Strict locality cannot spare the primary's. */
 	if (err == OXE_NOTREADY && is_fresh && allows_degraded && choice.count > 1 &&
-	    wish->locality != LOCALITY_STRICT)
+	    wish.locality != LOCALITY_STRICT)
 		err = mirrored_create_degraded(m->node, &spec->id, out, why);
 	if (err == OXE_NOTREADY && is_fresh)
 		mirrored_create_cancel(m->node, &spec->id, why);
@@ -263,11 +315,16 @@ int manager_capacity(const struct manager *m, const struct volume_wish *wish, co
 	return 0;
 }
 
-static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t more_bytes,
+static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t size_bytes,
 		      struct node_why *why)
 {
 	struct manager_facts f;
-	manager_facts_now(m, v, &f);
+	struct picture p;
+	manager_picture_make(m, &p);
+	reservations_count(&m->lock, &p, &v->id);
+	picture_ask(&p, v, &f);
+	picture_free(&p);
+	const uint64_t more_bytes = size_bytes - fact_volume_provisioned_bytes(v);
 	for (const struct managed_copy *c = f.copies; c < f.copies + f.copy_count; c++) {
 		if (!manager_copy_stays(&f, c) || c->room_bytes >= more_bytes)
 			continue;
@@ -284,14 +341,67 @@ static int room_check(const struct manager *m, const struct fact_volume *v, uint
 	return 0;
 }
 
+/* The volume, if that size needs more space of its pools and the limit applies to it. Else NULL. */
+static const struct fact_volume *growing_volume(const struct manager *m, const struct uuid *id,
+						uint64_t size_bytes)
+{
+	const struct facts *facts = node_facts(m->node);
+	const struct fact_volume *v = facts ? facts_volume(facts, id) : NULL;
+	return v && v->wish.replicas && size_bytes > fact_volume_provisioned_bytes(v) ? v : NULL;
+}
+
 int manager_growth_check(const struct manager *m, const char *ref, uint64_t size_bytes, struct node_why *why)
 {
 	struct node_volume found;
 	int err = node_volume_get(m->node, ref, &found, why);
-	const struct facts *facts = err ? NULL : node_facts(m->node);
-	const struct fact_volume *v = facts ? facts_volume(facts, &found.info.id) : NULL;
-	bool grows = v && v->wish.replicas && size_bytes > v->size_bytes;
-	return grows ? room_check(m, v, size_bytes - v->size_bytes, why) : err;
+	const struct fact_volume *v = err ? NULL : growing_volume(m, &found.info.id, size_bytes);
+	return v ? room_check(m, v, size_bytes, why) : err;
+}
+
+static int growth_reserve(struct manager *m, const struct uuid *id, uint64_t size_bytes, struct node_why *why)
+{
+	struct reservation r = {.volume_id = *id, .size_bytes = size_bytes};
+	int err = OXE_DIFFERS;
+	for (uint32_t conflicts = 0; err == OXE_DIFFERS && conflicts < SWAP_TRIES;
+	     conflicts += !reservation_is_fenced(&m->lock, &r)) {
+		err = reservation_begin(&m->lock, &r, why);
+		if (err)
+			return err;
+		const struct fact_volume *v = growing_volume(m, id, size_bytes);
+		err = v ? room_check(m, v, size_bytes, why) : 0;
+		if (v && !err) {
+			r.pool_count = v->placed_count;
+			memcpy(r.pools, v->placed, sizeof(r.pools));
+			err = mirrored_growth_reserve(m->node, v, size_bytes, &r.fence, why);
+		}
+		reservation_end(&m->lock, &r, err);
+	}
+	return err;
+}
+
+/* The replicas grow before the size is recorded, and that cannot be taken back. So the space is reserved in a transaction of its own. */
+int manager_volume_change(struct manager *m, const char *ref, const char *name, uint64_t size_bytes,
+			  struct node_volume *out, struct node_why *why)
+{
+	struct mirrored *keeper;
+	int err = size_bytes ? node_volume_get(m->node, ref, out, why) : 0;
+	if (err)
+		return err;
+	const struct fact_volume *v = size_bytes ? growing_volume(m, &out->info.id, size_bytes) : NULL;
+	if (!v)
+		return node_volume_change(m->node, ref, name, size_bytes, out, why);
+	const struct uuid id = v->id;
+	err = room_check(m, v, size_bytes, why);
+	if (!err)
+		err = volume_size_check(size_bytes, why);
+	if (!err)
+		err = mirrored_engine_enter(m->node, &id, &keeper, why);
+	if (err)
+		return err;
+	err = growth_reserve(m, &id, size_bytes, why);
+	if (!err)
+		err = node_volume_change(m->node, ref, name, size_bytes, out, why);
+	return mirrored_engine_leave(keeper, err);
 }
 
 bool manager_overcommit_warning(const struct manager *m, const struct uuid *volume_id, char *text,

@@ -4,6 +4,7 @@
 
 #include "control/manager/manager.h"
 #include "control/manager/picture.h"
+#include "control/manager/placement_lock.h"
 #include "control/record/record.h"
 
 /* What a volume waits for, of which there is something to remember. */
@@ -64,6 +65,7 @@ struct manager {
 	bool sees_refusal;     /* and one whose writes a full pool refuses */
 	bool begins_new_cluster;
 	struct manager_rebalancing rebalancing;
+	struct placement_lock lock;
 };
 
 /* Looks at what has changed, and leaves in `orders` what is to be done. Returns when there is something to look at, whatever happens. */

@@ -461,6 +461,7 @@ uint64_t manager_look(struct manager *m)
 	if (moved_ns)
 		m->options.probes_count_from_ns = moved_ns + m->options.fail_over_ns;
 	manager_picture_make(m, &p);
+	reservations_count(&m->lock, &p, NULL);
 	see(m, &p, is_all || facts->change_of_table > m->seen);
 	m->seen = facts->changes;
 	if (leads && m->sees_refusal)

@@ -3,6 +3,7 @@ manager_lib = static_library('manager',
   'balance.c', 'balance_full.c', 'manager_automatic.c', 'manager_balance.c',
   'manager.c', 'manager_create.c', 'manager_forecast.c', 'manager_hand_over.c',
   'manager_look.c', 'manager_move.c', 'manager_plan.c', 'manager_probe.c', 'manager_say.c', 'manager_what_if.c', 'picture.c', 'placement.c',
+  'placement_lock.c',
   include_directories: inc, dependencies: node_dep)
 manager_dep = declare_dependency(link_with: manager_lib, dependencies: node_dep)
 test('manager_plan', executable('manager_plan_test', 'manager_plan_test.c', dependencies: [test_dep, manager_dep]), suite: 'unit')

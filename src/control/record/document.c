@@ -148,7 +148,7 @@ static void document_drop(struct documents *all, struct document *d)
 	free(d);
 }
 
-int documents_apply(struct facts *f, const struct meta_entry *e)
+int documents_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns)
 {
 	enum document_kind kind;
 	const char *name = key_parse(e->key, &kind);
@@ -171,7 +171,7 @@ int documents_apply(struct facts *f, const struct meta_entry *e)
 	if (err)
 		return err;
 	d = mem_alloc(sizeof(*d) + strlen(name) + 1);
-	*d = (struct document){.kind = kind, .revision = e->mod_revision, .value = value};
+	*d = (struct document){.kind = kind, .revision = e->mod_revision, .since_ns = now_ns, .value = value};
 	memcpy(d->name, name, strlen(name) + 1);
 	list_add_tail(&all->of[kind].list, &d->link);
 	htab_insert(&all->by_key, &d->by_key, key_hash(kind, name));

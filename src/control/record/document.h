@@ -29,6 +29,7 @@
 	X(LABELS, "labels/")                                                                                 \
 	X(KEY_ROTATION, "key-rotation/")                                                                     \
 	X(ETCD, "etcd/")                                                                                     \
+	X(PLACEMENT_LOCK, "placement-lock/")                                                                 \
 	X(REBALANCE, "rebalance/")                                                                           \
 	X(BACKGROUND, "background/")                                                                         \
 	X(SHARE, "share/")                                                                                   \
@@ -60,6 +61,7 @@ struct document {
 	struct hnode by_key;
 	enum document_kind kind;
 	uint64_t revision;
+	uint64_t since_ns; /* when the table got that revision */
 	struct js *value;
 	char name[]; /* the key without its prefix */
 };
@@ -101,7 +103,7 @@ OX_CHECKED int document_put(struct node *n, enum document_kind kind, const char 
 /* ---- for facts.c ---- */
 
 bool document_key_is(const char *key);
-OX_CHECKED int documents_apply(struct facts *f, const struct meta_entry *e);
+OX_CHECKED int documents_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns);
 void documents_free(struct facts *f);
 
 #define DOCUMENT_POOL_FORMAT_NAME "cluster"

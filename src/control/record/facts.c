@@ -380,7 +380,7 @@ static void uses_add(struct facts *f, struct fact_volume *v, const struct share 
 		home->remote_replicas++;
 	}
 	for (const struct fact_use *use = v->uses; use < v->uses + v->use_count; use++) {
-		use->load->promised_bytes += use->is_pool ? v->size_bytes : 0;
+		use->load->promised_bytes += use->is_pool ? fact_volume_provisioned_bytes(v) : 0;
 		use->load->recovering += use->is_recovering;
 		use->load->homes += use->is_home;
 		use->load->remote_replicas += use->remote_replicas;
@@ -392,7 +392,7 @@ static void uses_remove(struct facts *f, struct fact_volume *v)
 	for (uint32_t i = 0; i < v->use_count; i++) {
 		struct fact_use *use = &v->uses[i];
 		struct fact_load *load = use->load;
-		load->promised_bytes -= use->is_pool ? v->size_bytes : 0;
+		load->promised_bytes -= use->is_pool ? fact_volume_provisioned_bytes(v) : 0;
 		load->recovering -= use->is_recovering;
 		load->homes -= use->is_home;
 		load->remote_replicas -= use->remote_replicas;
@@ -907,7 +907,7 @@ int facts_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns)
 	if (fact_key_after(e->key, "note/"))
 		note_apply(f, e);
 	if (document_key_is(e->key))
-		return documents_apply(f, e);
+		return documents_apply(f, e, now_ns);
 	if (!is_record(e->key))
 		return 0;
 	f->deletions += e->deleted;

@@ -19,7 +19,7 @@
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
  *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
- *                             "first_placement", "size_revert", "trash", "undeleted_from";
+ *                             "first_placement", "size_revert", "trash", "undeleted_from", "growing_to_bytes";
  *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim";
  *                             of an automatic count "automatic_from", "automatic_minimum";
@@ -222,6 +222,7 @@ struct fact_volume {
 	struct uuid leaving_id;	    /* the home before, until it has let go; nil: there is none */
 	struct uuid pinned_home_id; /* the primary that a person chose; nil: none */
 	uint64_t revision, size_bytes, created_wall_ns;
+	uint64_t growing_to_bytes;  /* reserved for a growth under way; 0: there is none */
 	struct uuid size_revert_id; /* mirror_last_revert when the size was stored; nil: none, or not known */
 	uint64_t replaced_wall_ns;  /* of its creation, or the last restore or the like; 0: not known */
 	uint32_t lba_bytes;
@@ -252,6 +253,12 @@ struct fact_volume {
 		[VIEW_REPLICAS_MAX]; /* a user chose the pool, so rebalancing leaves the replica there */
 	struct fact_deed deeds[FACT_DEEDS_MAX];
 };
+
+/* What it counts toward the overcommit limit of each of its pools. */
+static inline uint64_t fact_volume_provisioned_bytes(const struct fact_volume *v)
+{
+	return u64_max(v->size_bytes, v->growing_to_bytes);
+}
 
 /* What is worth knowing of a view without being its engine. */
 struct fact_view {

@@ -225,6 +225,8 @@ char *fact_volume_value(const struct fact_volume *v)
 	}
 	if (!uuid_is_nil(&v->undeleted_from))
 		js_set_uuid(o, "undeleted_from", &v->undeleted_from);
+	if (v->growing_to_bytes)
+		js_set_u64(o, "growing_to_bytes", v->growing_to_bytes);
 	if (!uuid_is_nil(&v->size_revert_id))
 		js_set_uuid(o, "size_revert", &v->size_revert_id);
 	if (v->replaced_wall_ns)
@@ -608,6 +610,7 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	v->homes_lost = (uint32_t)u64_min(homes_lost, 1000);
 	(void)!js_u64(js_get(o, "used_bytes"), &v->used_bytes);
 	v->used_bytes = u64_min(v->used_bytes, 1024 * VOLUME_SIZE_MAX); /* sums of these must not overflow */
+	v->growing_to_bytes = u64_min(document_u64(o, "growing_to_bytes"), VOLUME_SIZE_MAX);
 	(void)!js_u64(js_get(o, "replaced_wall_ns"), &v->replaced_wall_ns);
 	v->first_placement = (uint32_t)document_u64(o, "first_placement");
 	v->origin_stamp = (uint32_t)document_u64(o, "origin_stamp");

@@ -35,6 +35,10 @@ extern const struct volume_ops mirrored_volume_ops;
 OX_CHECKED int node_volume_create_mirrored(struct node *n, const char *pools, const struct volume_wish *wish,
 					   const struct volume_spec *spec, bool *created,
 					   struct node_volume *out, struct node_why *why);
+/* The same, but the record is stored only if `fence` holds too (NULL: none). If it does not, that is OXE_EXISTS with why->is_conflict. */
+OX_CHECKED int node_volume_create_fenced(struct node *n, const char *pools, const struct volume_wish *wish,
+					 const struct volume_spec *spec, const struct meta_compare *fence,
+					 bool *created, struct node_volume *out, struct node_why *why);
 /* What a pool has under the id of a volume that is about to be created. */
 enum pool_probe {
 	PROBE_SILENT,
@@ -335,6 +339,10 @@ OX_CHECKED int mirrored_record_edit(struct node *n, const struct uuid *id,
 
 /* ---- mirrored_change.c ------------------------------------------------------------------------------------------------- */
 
+/* Records that it is about to grow to that size, if `fence` holds; else OXE_DIFFERS. The reservation lasts until the size is recorded, or no verb
+ * holds the volume any more (mirrored_engine_enter). */
+OX_CHECKED int mirrored_growth_reserve(struct node *n, const struct fact_volume *f, uint64_t size_bytes,
+				       const struct meta_compare *fence, struct node_why *why);
 /* The size that its engine knows is put on record, and clients are told. */
 OX_CHECKED int mirrored_size_record(struct mirrored *v, struct node_why *why);
 /* Stores in its record whether it has a marker (V16), unless that says so already. Other nodes show it, and 0.1.0 does not serve it. */

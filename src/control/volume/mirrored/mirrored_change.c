@@ -94,6 +94,23 @@ int mirrored_rename(struct node *n, const struct uuid *id, const char *name, str
 	return err;
 }
 
+int mirrored_growth_reserve(struct node *n, const struct fact_volume *f, uint64_t size_bytes,
+			    const struct meta_compare *fence, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	struct fact_volume next = *f;
+	next.growing_to_bytes = size_bytes;
+	fact_key(key, "volume", &next.id);
+	char *value = fact_volume_value(&next);
+	const struct meta_compare compares[] = {{.key = key, .mod_revision = next.revision}, *fence};
+	const struct meta_write write = {.key = key, .value = value, .value_len_bytes = strlen(value)};
+	const struct meta_txn txn = {
+		.compares = compares, .compare_count = 2, .writes = &write, .write_count = 1};
+	const int err = node_meta_commit(n, &txn, "a volume", why);
+	free(value);
+	return err;
+}
+
 /* Another home, or another engine, says it itself. */
 static int edit_size(struct fact_volume *f, const void *arg, struct node_why *why)
 {
@@ -103,6 +120,8 @@ static int edit_size(struct fact_volume *f, const void *arg, struct node_why *wh
 		return 0;
 	struct uuid head_id;
 	f->size_bytes = mirror_size_bytes(v->mirror);
+	if (f->size_bytes >= f->growing_to_bytes || !v->users)
+		f->growing_to_bytes = 0;
 	if (mirror_last_revert(v->mirror, &head_id))
 		f->size_revert_id = head_id;
 	return 0;

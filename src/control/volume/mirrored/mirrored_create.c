@@ -72,32 +72,39 @@ int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_w
 	return 0;
 }
 
-int mirrored_record_create(struct node *n, const struct fact_volume *f, const struct view *view,
-			   const struct fact_volume *origin, struct node_why *why)
+/* `also`: one more condition, or NULL. */
+static int records_store(struct node *n, const struct fact_volume *f, const struct view *view,
+			 const struct meta_compare *also, struct node_why *why)
 {
-	char keys[4][FACT_KEY_SIZE];
+	char keys[3][FACT_KEY_SIZE];
 	uint8_t *bytes = mem_alloc(VIEW_BYTES_MAX);
 	char *volume = fact_volume_value(f), *name = fact_name_value(&f->id);
 	fact_key(keys[0], "volume", &f->id);
 	fact_name_key(keys[1], f->name);
 	fact_key(keys[2], "view", &f->id);
-	fact_key(keys[3], "volume", &f->origin_volume_id);
-	const struct meta_compare compares[] = {
-		{.key = keys[0]},
-		{.key = keys[1]},
-		{.key = keys[2]},
-		{.key = keys[3], .mod_revision = origin ? origin->revision : 0}};
+	const struct meta_compare compares[] = {{.key = keys[0]},
+						{.key = keys[1]},
+						{.key = keys[2]},
+						also ? *also : (struct meta_compare){0}};
 	const struct meta_write writes[] = {
 		{.key = keys[0], .value = volume, .value_len_bytes = strlen(volume)},
 		{.key = keys[1], .value = name, .value_len_bytes = strlen(name)},
 		{.key = keys[2], .value = bytes, .value_len_bytes = view_encode(view, bytes)}};
 	const struct meta_txn txn = {
-		.compares = compares, .compare_count = origin ? 4 : 3, .writes = writes, .write_count = 3};
+		.compares = compares, .compare_count = also ? 4 : 3, .writes = writes, .write_count = 3};
 	int err = node_meta_commit(n, &txn, "the new volume", why);
 	free(volume);
 	free(name);
 	free(bytes);
 	return err;
+}
+
+int mirrored_record_create(struct node *n, const struct fact_volume *f, const struct view *view,
+			   const struct fact_volume *origin, struct node_why *why)
+{
+	char key[FACT_KEY_SIZE];
+	fact_key(key, "volume", &f->origin_volume_id);
+	return records_store(n, f, view, origin ? &(struct meta_compare){key, origin->revision} : NULL, why);
 }
 
 /* A pool cannot hold a replica with the id of one of its snapshots. Other nodes' pools do not say which those are. */
@@ -116,7 +123,7 @@ static int snapshot_id_check(struct node *n, const struct uuid *id, struct node_
 }
 
 static int create_anew(struct node *n, const char *pools, const struct volume_wish *wish,
-		       const struct volume_spec *spec, struct node_why *why)
+		       const struct volume_spec *spec, const struct meta_compare *fence, struct node_why *why)
 {
 	struct fact_volume f = {.id = spec->id,
 				.home_id = n->id,
@@ -161,7 +168,7 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	if (!err)
 		err = key_rotation_follow(node_facts(n), engines_keyring(n->options.engines), &f.key, why);
 	if (!err)
-		err = mirrored_record_create(n, &f, view, NULL, why);
+		err = records_store(n, &f, view, fence, why);
 	if (err == OXE_DIFFERS) {
 		err = why_set(why, OXE_EXISTS,
 			      "a replicated volume with this name or id was created concurrently");
@@ -191,6 +198,13 @@ int node_volume_create_mirrored(struct node *n, const char *pools, const struct 
 				const struct volume_spec *spec, bool *created, struct node_volume *out,
 				struct node_why *why)
 {
+	return node_volume_create_fenced(n, pools, wish, spec, NULL, created, out, why);
+}
+
+int node_volume_create_fenced(struct node *n, const char *pools, const struct volume_wish *wish,
+			      const struct volume_spec *spec, const struct meta_compare *fence, bool *created,
+			      struct node_volume *out, struct node_why *why)
+{
 	int err = volume_spec_check(spec, why);
 	if (err)
 		return err;
@@ -198,7 +212,7 @@ int node_volume_create_mirrored(struct node *n, const char *pools, const struct 
 		return node_meta_away(n, why);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
 	*created = !f;
-	err = f ? same_check(f, spec, why) : create_anew(n, pools, wish, spec, why);
+	err = f ? same_check(f, spec, why) : create_anew(n, pools, wish, spec, fence, why);
 	if (err == OXE_EXISTS && *created) { /* this node may not have heard of the first attempt yet */
 		node_facts_catch_up(n);
 		f = facts_volume(&n->meta->facts, &spec->id);

@@ -505,7 +505,7 @@ static bool has_size(const struct mirrored *v, const struct fact_volume *f)
 {
 	struct mirror_status s;
 	mirror_status(v->mirror, &s);
-	return !s.serves || s.size_bytes == f->size_bytes;
+	return !s.serves || (s.size_bytes == f->size_bytes && !f->growing_to_bytes);
 }
 
 /* Only a revert makes a volume smaller on purpose, and none has since the size was recorded. */
@@ -656,7 +656,7 @@ static bool step(struct mirrored *v)
 		(void)!let_go(v, &f->leaving_id); /* it did not, and is fenced */
 	else if (strcmp(v->name, f->name) != 0)
 		step_rename(v, f);
-	else if (s.serves && s.size_bytes != f->size_bytes &&
+	else if (s.serves && (s.size_bytes != f->size_bytes || f->growing_to_bytes) &&
 		 v->users == 0) /* else who changed it is about to say so */
 		step_size(v, f);
 	else if (!mirrored_incomplete_is_recorded(v, f))
