@@ -342,7 +342,8 @@ void bar_clear(const struct cli *cli);
 void show_remark(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
 /* "warning: ..." as a remark. With -o json it joins the "warnings" array of the result, so call it before that is printed. */
 void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
-/* show_warning for each text in the object's "warnings". daemon_ask does this for every answer to a change. */
+/* show_warning for each text in the object's "warnings". daemon_ask does this for every answer to a change. Its "placement_warnings"
+ * reach standard error with -q and -o json too. */
 void show_warnings_of(const struct cli *cli, const struct js *object);
 /* Prints a JSON result and a newline, with the warnings so far. */
 void show_json(const char *json);

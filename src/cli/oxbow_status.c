@@ -21,6 +21,25 @@ static const struct {
 };
 enum { HEALTH, STATS, JOBS, ATTACHMENTS, SCREEN_PARTS, PARTS = ARRAY_COUNT(parts) };
 
+static void capacity_print(const struct answer *health)
+{
+	const struct js *capacity = js_get(health->body, "capacity");
+	const unsigned long long replicas = js_path_u64(capacity, "default_replicas");
+	if (!capacity || !js_length(js_get(health->body, "pools")))
+		return;
+	printf("space: %s free", answer_size(health, "capacity.free_bytes"));
+	printf("; %s more can be stored", answer_size(health, "capacity.storable_bytes"));
+	if (replicas)
+		printf(" with %llu replica%s (the default)", replicas, replicas == 1 ? "" : "s");
+	else
+		printf(" in local volumes (the default)");
+	if (replicas &&
+	    js_path_u64(capacity, "provisionable_bytes") < js_path_u64(capacity, "storable_bytes"))
+		printf(", but new volumes may add up to only %s (oxbowd --overcommit)",
+		       answer_size(health, "capacity.provisionable_bytes"));
+	printf("\n");
+}
+
 static void summary_print(const struct js *health, bool needs_attention)
 {
 	static const char *const names[] = {"healthy", "rebuilding",  "degraded",
@@ -463,6 +482,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 						     {"LEADER", "leads", COLUMN_YES}};
 	struct js *health = all[HEALTH].body;
 	summary_print(health, needs_attention);
+	capacity_print(&all[HEALTH]);
 	daemon_print(ready, all);
 	managed_etcd_print(cli, &all[STATS]);
 	notices_print(cli, &all[STATS]);

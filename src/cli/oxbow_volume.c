@@ -100,7 +100,9 @@ int volume_create(struct cli *cli)
 		show_remark(cli, "%s has %llu replica%s, the cluster's default.", cli->args[0],
 			    (unsigned long long)replicas, replicas == 1 ? "" : "s");
 	else if (!cli->values[OPT_REPLICAS] && !cli->json && !cli->quiet &&
-		 !js_is_object(js_get(a.body, "mirror")) && is_in_a_cluster(cli))
+		 !js_is_object(js_get(a.body, "mirror")) &&
+		 !js_find(js_get(a.body, "placement_warnings"), "reason", "NotReplicated") &&
+		 is_in_a_cluster(cli))
 		show_remark(cli,
 			    "%s is not replicated: it is unavailable whenever %s is down.\n"
 			    "To replicate it: oxbow volume set %s/%s --replicas 2",

@@ -7,6 +7,7 @@
 static struct js *warnings;  /* each one given so far, once */
 static size_t printed_count; /* with -o json: how many of them a result has carried */
 static bool printed_result;
+static struct js *placement_warnings; /* those that reach standard error in every output form */
 
 static bool list_contains(const struct js *list, const char *text)
 {
@@ -52,6 +53,17 @@ void show_warnings_of(const struct cli *cli, const struct js *object)
 		if (js_text(js_at(list, i)))
 			show_warning(cli, "%s", js_text(js_at(list, i)));
 	}
+	list = js_get(object, "placement_warnings");
+	for (size_t i = 0; i < js_length(list); i++) {
+		const char *text = js_path_text(js_at(list, i), "message");
+		if (list_contains(placement_warnings, text))
+			continue;
+		if (!placement_warnings)
+			placement_warnings = js_array();
+		js_push_text(placement_warnings, text);
+		if (cli->quiet && !cli->json)
+			fprintf(stderr, "warning: %s\n", terminal_line(text));
+	}
 }
 
 /* `json` with the warnings that no result has carried yet, to be free()d. NULL if it is no object. */
@@ -90,12 +102,20 @@ void show_js(const struct js *value)
 
 void show_finish(const struct cli *cli)
 {
-	if (cli->json && printed_count < js_length(warnings)) {
-		/* Standard output holds one JSON document, so a late warning cannot go there. */
-		char *text = with_warnings("{}");
-		fprintf(printed_result ? stderr : stdout, "%s\n", text);
+	if (cli->json && !printed_result && printed_count < js_length(warnings))
+		show_json("{}");
+	/* Standard output holds one JSON document, so a late warning cannot go there. Standard error gets one at most, too. */
+	if (cli->json && (placement_warnings || printed_count < js_length(warnings))) {
+		struct js *object = js_object();
+		js_set(object, "warnings", placement_warnings ? js_copy(placement_warnings) : js_array());
+		char *given = js_print(object, false), *text = with_warnings(given);
+		fprintf(stderr, "%s\n", text);
 		free(text);
+		free(given);
+		js_free(object);
 	}
+	js_free(placement_warnings);
+	placement_warnings = NULL;
 	js_free(warnings);
 	warnings = NULL;
 	printed_count = 0;

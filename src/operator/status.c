@@ -198,6 +198,19 @@ static void volume_publish(struct pass *p, uint32_t index)
 				       .about = claim,
 				       .cause = cause,
 				       .message = volume_message(p, index)});
+	/* CSI has no way to warn of a volume that it has created. */
+	if (claim && *field_text(volume, "too_small_pool"))
+		notice_send(p,
+			    &(struct notice){
+				    .subject = pass_text(p, "%s %s size", id, field_text(claim, "uid")),
+				    .about = claim,
+				    .is_warning = true,
+				    .reason = "VolumeLargerThanPool",
+				    .message = pass_text(
+					    p,
+					    "%s is larger than pool %s can hold, and a replica cannot span "
+					    "pools. Writes fail once that pool is full.",
+					    volume_label(p, index), field_text(volume, "too_small_pool"))});
 	object_put(p, KIND_OXBOW_VOLUME, name, status);
 
 	const struct js *replicas = field(volume, "status.replicas");

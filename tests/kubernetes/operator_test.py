@@ -97,6 +97,10 @@ def kubectl_shows_health_and_events_and_an_idle_operator_writes_only_its_lease()
         os.rename(n2.pool_path + ".away", n2.pool_path)
         wait(lambda: "VolumeHealthy" in w.events("data") and "OxbowPoolHealthy" in w.events("n2"), "events of the recovery")
 
+        pool_bytes = n0.api.call("GET", "/v1/pool-records")["pools"][0]["size_bytes"]
+        n0.api.call("PATCH", f"/v1/volumes/{volume_id}", {"size_bytes": pool_bytes})
+        wait(lambda: "VolumeLargerThanPool" in w.events("data"), "an event on the claim that cannot be filled")
+
         SERVER.kubectl("delete", "oxbowvolumes", "--all", "--wait=false")
         wait(lambda: w.volume("data").get("id") == volume_id, "the deleted object, written again")
         n0.api.volume_delete(volume_id)

@@ -29,7 +29,7 @@ export const undeleteVolume = ({ id, name, cause }: Schemas["TrashEntry"]) =>
     commands: (v) => [oxbow("volume", "undelete", id, v.name !== name && v.name)],
     async run(v) {
       const made = await change("post", "/v1/trash/{entry}/undelete", { path: { entry: id }, body: v.name === name ? {} : { name: v.name } });
-      return `Undeleted ${made.name}.`;
+      return withWarnings(`Undeleted ${made.name}.`, made.warnings);
     },
   });
 

@@ -110,7 +110,7 @@ export const growVolume = (volume: Volume) =>
     commands: (v) => [oxbow("volume", "grow", refOf(volume), sizeOption("size", v.size))],
     async run(v) {
       const grown = await change("patch", "/v1/volumes/{volume}", { path: { volume: volume.id }, query: ANY_NODE, body: { size_bytes: parseSize(v.size) } });
-      return `${volume.name} now has ${size(grown.size_bytes)}.`;
+      return withWarnings(`${volume.name} now has ${size(grown.size_bytes)}.`, grown.warnings);
     },
   });
 

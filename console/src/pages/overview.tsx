@@ -305,6 +305,7 @@ export function Overview({ place }: { place: Place }) {
           <small>
             {size(space.free)} free in {plural(usable.length, "pool")}
             {usable.length < health.pools.length && `, not counting ${health.pools.length - usable.length} unavailable`}
+            {health.capacity && health.capacity.default_replicas > 0 && `; ${size(health.capacity.storable_bytes)} more can be stored with ${plural(health.capacity.default_replicas, "replica")}`}
           </small>
         </Card>
       </div>

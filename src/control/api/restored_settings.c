@@ -1,6 +1,7 @@
 /* restored_settings.c: see restored_settings.h. */
 #include "control/api/restored_settings.h"
 
+#include "control/api/placement_warnings.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
 #include "control/backup/backup_settings.h"
@@ -116,11 +117,11 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 			result_warn(c, "%s has %u replica%s, and gains more as nodes join", name, wanted,
 				    wanted == 1 ? "" : "s");
 		else if (wanted < was->wish.replicas)
-			result_warn(c,
-				    "%s has %u replica%s, and its original had %u. Once there are "
-				    "pools for them: oxbow volume set %s --replicas %u",
-				    name, wanted, wanted == 1 ? "" : "s", was->wish.replicas, name,
-				    was->wish.replicas);
+			placement_warning_add(c, &job->volume_id, "FewerReplicas",
+					      "%s has %u replica%s, and its original had %u. Once there are "
+					      "pools for them: oxbow volume set %s --replicas %u",
+					      name, wanted, wanted == 1 ? "" : "s", was->wish.replicas, name,
+					      was->wish.replicas);
 		else if (!f && was->is_longhorns && domains_count(facts, SPREAD_NODE) > 1)
 			result_warn(c,
 				    "%s is not replicated: Longhorn's backups have no replica count. "
@@ -134,8 +135,9 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 	for (uint32_t i = 0; view && i < view->count; i++)
 		in_sync += view->roles[i] == VIEW_MEMBER;
 	if (in_sync < wanted)
-		result_warn(c, "%s has %u of %u replicas; Oxbow adds the rest when a pool is eligible", name,
-			    in_sync, wanted);
+		placement_warning_add(c, &job->volume_id, "FewerReplicas",
+				      "%s has %u of %u replicas; Oxbow adds the rest when a pool is eligible",
+				      name, in_sync, wanted);
 	struct text lost = {0};
 	if (!arg_is_set(c, "spread") && f->wish.spread != was->wish.spread)
 		text_printf(&lost, " --spread %s", wish_spread_name(was->wish.spread));

@@ -2,6 +2,7 @@
 #include "control/api/routes_restore.h"
 
 #include "base/size.h"
+#include "control/api/placement_warnings.h"
 #include "control/api/repeated_creation.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
@@ -45,6 +46,17 @@ struct restore_volume restore_volume_of(struct call *c)
 	return volume;
 }
 
+void restored_volume_warn(struct call *c, const struct uuid *id)
+{
+	char ref[UUID_TEXT_LEN + 1];
+	struct node_why ignored;
+	struct node_volume v;
+	if (node_volume_get(c->api->node, uuid_format(id, ref), &v, &ignored))
+		return;
+	size_warn(c, &v, v.info.size_bytes);
+	replication_warn(c, &v);
+}
+
 int backup_restore_post(struct call *c)
 {
 	struct restore_request request = request_of(c, param(c, 0));
@@ -84,29 +96,41 @@ int backup_restore_post(struct call *c)
 	result_created(c, created, show_durable_job(c->api, &job));
 	repeated_creation_warn(c, &differences);
 	restored_settings_warn(c, &job);
+	restored_volume_warn(c, &job.volume_id);
 	if (!is_standby)
 		restored_schedules_join(c, &job);
 	job_clear(&job);
 	return 0;
 }
 
-static int growth_check(void *call, uint64_t size_bytes, struct node_why *why)
+struct growth {
+	struct call *call;
+	uint64_t size_bytes; /* 0: the volume is large enough */
+};
+
+static int growth_check(void *ctx, uint64_t size_bytes, struct node_why *why)
 {
-	struct call *c = call;
-	return manager_growth_check(c->api->manager, param(c, 0), size_bytes, why);
+	struct growth *g = ctx;
+	g->size_bytes = size_bytes;
+	return manager_growth_check(g->call->api->manager, param(g->call, 0), size_bytes, why);
 }
 
 int volume_restore_post(struct call *c)
 {
 	const struct restore_request request = request_of(c, arg_text(c, "backup"));
+	struct growth growth = {.call = c};
+	struct node_why ignored;
+	struct node_volume v;
 	struct job job;
 	bool created;
-	int err = restore_into(c->api->restores, &request, param(c, 0), growth_check, c, &created, &job,
+	int err = restore_into(c->api->restores, &request, param(c, 0), growth_check, &growth, &created, &job,
 			       &c->why);
 	if (err)
 		return err;
 	result_created(c, created, show_durable_job(c->api, &job));
 	restored_into_warn(c, &job);
+	if (growth.size_bytes && node_volume_get(c->api->node, param(c, 0), &v, &ignored) == 0)
+		size_warn(c, &v, growth.size_bytes);
 	job_clear(&job);
 	return 0;
 }

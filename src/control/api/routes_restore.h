@@ -8,6 +8,9 @@
 /* The new volume of a restore or an import, by the call's id, name, size, encryption and placement. */
 struct restore_volume restore_volume_of(struct call *c);
 
+/* The placement warnings for that volume, once it exists. */
+void restored_volume_warn(struct call *c, const struct uuid *id);
+
 int backup_restore_post(struct call *c);
 int volume_restore_post(struct call *c);
 int volume_promote_post(struct call *c);

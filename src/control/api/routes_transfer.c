@@ -159,6 +159,7 @@ int imports_create(struct call *c)
 		return err;
 	repeated_creation_warn(c, &differences);
 	namesakes_warn(c, false);
+	restored_volume_warn(c, &volume.spec.id);
 	return 0;
 }
 

@@ -1,6 +1,7 @@
 /* routes_trash.c: see routes_trash.h. The node that is asked asks every node, and each answers for its own pools. */
 #include "control/api/routes_trash.h"
 
+#include "control/api/placement_warnings.h"
 #include "control/volume/trash.h"
 
 static struct elsewhere *nodes_with_trash(const struct node *n)
@@ -149,6 +150,7 @@ int trash_undelete_post(struct call *c)
 	if (!node_facts(n) || !facts_volume(node_facts(n), &v.info.id))
 		inventory_await(n, &v.pool_id, &v.info.id);
 	c->result = show_volume(c->api, &v);
+	size_warn(c, &v, v.info.size_bytes);
 	return 0;
 }
 

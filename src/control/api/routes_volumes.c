@@ -1,4 +1,5 @@
 /* routes_volumes.c: volumes and snapshots one by one, made, changed and deleted; and of mirrored volumes their copies and homes. */
+#include "control/api/placement_warnings.h"
 #include "control/api/repeated_creation.h"
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
@@ -121,6 +122,8 @@ static int create_as_wished(struct call *c, const struct volume_spec *asked, con
 	else
 		err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
 	master_keys_creation_end(&creation);
+	if (!wish.replicas && (err == OXE_INVAL || err == OXE_NOENT))
+		local_refusal_explain(c, spec->size_bytes);
 	if (!err && *created) /* a volume with this id may have been deleted while the metastore was down */
 		labels_forget(c->api->node, &spec->id);
 	if (!err && !v->is_mirrored)
@@ -227,6 +230,8 @@ int volumes_create(struct call *c)
 	namesakes_warn(c, arg_bool(c, "all"));
 	encryption_warn(c, &v);
 	move_obstacle_warn(c, &v);
+	size_warn(c, &v, v.info.size_bytes);
+	replication_warn(c, &v);
 	return 0;
 }
 
@@ -254,9 +259,9 @@ int snapshot_clone(struct call *c)
 			c,
 			"%s exists already, and is not a full copy. To make it one: oxbow volume flatten %s",
 			v.info.name, v.info.name);
-	char warning[400];
-	if (manager_overcommit_warning(c->api->manager, &v.info.id, warning, sizeof(warning)))
-		result_warn(c, "%s", warning);
+	size_warn(c, &v, v.info.size_bytes);
+	if (v.is_mirrored) /* a local volume's clone is local whatever the default */
+		replication_warn(c, &v);
 	move_obstacle_warn(c, &v);
 	return 0;
 }
@@ -277,6 +282,8 @@ int volume_patch(struct call *c)
 	err = volume_result(c, err, &v);
 	if (!err && arg_is_set(c, "name"))
 		namesakes_warn(c, false);
+	if (!err && size_bytes)
+		size_warn(c, &v, size_bytes);
 	return err;
 }
 

@@ -1,4 +1,5 @@
 /* show.c: things as JSON. One function a kind, so that lists, replies to changes and single lookups all say the same. */
+#include "control/api/placement_warnings.h"
 #include "control/api/route.h"
 #include "control/api/routes_caps.h"
 #include "control/api/routes_mounts.h"
@@ -369,6 +370,9 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set_uuid(o, "origin_id", &v->info.origin_id);
 	js_set_bool(o, "is_flattening", v->info.is_flattening);
 	js_set_bool(o, "is_damaged", v->info.is_damaged);
+	const struct fact_pool *small = volume_small_pool(node_facts(n), v, v->info.size_bytes);
+	if (small)
+		js_set_text(o, "too_small_pool", small->name);
 	encryption_show(n, v, o);
 	js_set(o, "restore", restore_show(api->restores, v));
 	js_set(o, "scrub", scrub_show(api->scrubs, v));

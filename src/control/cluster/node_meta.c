@@ -356,6 +356,7 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	is->free_bytes = stats.free_bytes;
 	is->unbacked_bytes = stats.unbacked_bytes;
 	is->is_file_system_full = stats.disk_is_full;
+	is->overhead_bytes = pool_overhead_bytes(&stats);
 	is->has_volumes = pool_has_volumes(p);
 	is->is_damaged = stats.catalog_damaged;
 	is->is_full = stats.disk_is_full || pool_space_is_full(stats.total_bytes - stats.unbacked_bytes,
@@ -380,7 +381,8 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	return !was || strcmp(was->name, is->name) != 0 || was->is_open != is->is_open ||
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
-	       was->is_stalled != is->is_stalled || was->is_file_deleted != is->is_file_deleted ||
+	       (!was->overhead_bytes && is->overhead_bytes) || was->is_stalled != is->is_stalled ||
+	       was->is_file_deleted != is->is_file_deleted ||
 	       was->is_file_system_full != is->is_file_system_full || was->disk_errors != is->disk_errors ||
 	       !is_near(was->free_bytes, is->free_bytes, fact_pool_capacity_bytes(is) / free_parts);
 }

@@ -59,6 +59,12 @@ OX_CHECKED int manager_placement_check(const struct manager *m, const struct vol
 				       const struct uuid *primary_id, uint64_t size_bytes,
 				       struct node_why *why);
 
+/* True, and what is wrong with the pools: none could take one more replica of this volume. The facts must be known. Does not suspend. */
+bool manager_placement_obstacle(const struct manager *m, const struct fact_volume *v, char *text,
+				size_t size_bytes);
+/* The automatic count that the cluster has nodes for, whether or not they work or have space. Does not suspend. */
+uint32_t manager_automatic_replicas(const struct facts *facts);
+
 /* What can still be created under this policy, within the overcommit limit. Does not suspend. */
 struct manager_capacity {
 	uint64_t available_bytes; /* the sizes of many volumes together */
@@ -68,6 +74,20 @@ OX_CHECKED int manager_capacity(const struct manager *m, const struct volume_wis
 				const struct uuid *primary_id, struct manager_capacity *out,
 				struct node_why *why);
 
+struct pool_free_space {
+	struct uuid id;
+	uint64_t bytes; /* that data can take */
+};
+struct manager_default_capacity {
+	uint32_t replicas;	 /* that a new volume gets now by default; 0: it is local */
+	uint64_t storable_bytes; /* the data that such volumes could store in that free space */
+	uint64_t
+		provisionable_bytes; /* their sizes together, within the overcommit limit; 0 if they are local */
+};
+/* The facts must be known. Does not suspend. */
+struct manager_default_capacity manager_default_capacity(const struct manager *m,
+							 const struct pool_free_space *pools, size_t count);
+
 /* OXE_NOSPC: at that size more would be promised of a pool than may be. 0 for whatever is no volume with replicas. Suspends. */
 OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_ref, uint64_t size_bytes,
 				    struct node_why *why);
@@ -76,7 +96,7 @@ OX_CHECKED int manager_growth_check(const struct manager *m, const char *volume_
 OX_CHECKED int manager_volume_change(struct manager *m, const char *volume_ref, const char *name,
 				     uint64_t size_bytes, struct node_volume *out, struct node_why *why);
 
-/* Clones are not held to the overcommit limit. True, and a warning: a pool of this replicated volume is beyond it. Does not suspend. */
+/* Clones, undeleted volumes and manual placement are not held to the overcommit limit. True, and a warning: a pool of this replicated volume is beyond it. Does not suspend. */
 bool manager_overcommit_warning(const struct manager *m, const struct uuid *volume_id, char *text,
 				size_t size_bytes);
 

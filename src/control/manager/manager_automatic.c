@@ -17,8 +17,8 @@ uint32_t manager_automatic_minimum(const struct facts *facts, uint32_t replicas)
 	return replicas >= AUTOMATIC_REPLICAS_MAX && !quorum_old_node(facts) ? AUTOMATIC_MINIMUM : 0;
 }
 
-/* Nodes with a pool that are not being drained, whether or not they work or have space. */
-static uint32_t staying_nodes_count(const struct facts *facts)
+/* Nodes with a pool that are not being drained. */
+uint32_t manager_automatic_replicas(const struct facts *facts)
 {
 	const struct fact_node *node;
 	const struct fact_pool *pool;
@@ -51,7 +51,7 @@ bool manager_automatic_wish(const struct picture *p, const struct fact_volume *f
 	struct placement_tally tally;
 	*out = f->wish;
 	if (drained && sound < out->replicas && sound >= out->automatic_from &&
-	    staying_nodes_count(p->facts) == sound) {
+	    manager_automatic_replicas(p->facts) == sound) {
 		out->replicas = sound;
 		if (out->has_automatic_minimum)
 			out->min_in_sync = manager_automatic_minimum(p->facts, sound);

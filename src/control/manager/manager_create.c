@@ -245,6 +245,21 @@ int manager_placement_check(const struct manager *m, const struct volume_wish *w
 	return err ? err : pools_choose_now(m, wish, &spec, &choice, why);
 }
 
+bool manager_placement_obstacle(const struct manager *m, const struct fact_volume *v, char *text,
+				size_t size_bytes)
+{
+	struct picture p;
+	struct manager_facts f;
+	struct placement_tally tally;
+	manager_picture_make(m, &p);
+	reservations_count(&m->lock, &p, &v->id);
+	picture_ask(&p, v, &f);
+	const bool has_pool = picture_place(&p, v, &f, NULL, &tally) != NULL;
+	picture_free(&p);
+	placement_tally_text(&tally, &v->wish, text, size_bytes);
+	return !has_pool;
+}
+
 /* The size of the largest empty replica that placement would put into this pool. */
 static uint64_t pool_capacity(const struct picture *p, const struct placement_pool *pool,
 			      const struct volume_wish *wish, const struct uuid *primary_id)
@@ -267,6 +282,56 @@ struct domain {
 	uint64_t total_bytes, largest_bytes;
 };
 
+/* What fits under this policy if p->pools[i] takes bytes[i]. */
+static struct manager_capacity capacity_of(const struct picture *p, const uint64_t *bytes,
+					   const struct volume_wish *wish, const struct uuid *primary_id)
+{
+	struct domain *domains = mem_zalloc((p->pool_count + 1) * sizeof(*domains)), local = {0};
+	size_t count = 0;
+	for (size_t i = 0; i < p->pool_count; i++) {
+		const struct placement_pool *pool = &p->pools[i];
+		struct domain *d = domains;
+		while (d < domains + count && !placement_is_near(wish->spread, d->pool, pool))
+			d++;
+		count += d == domains + count;
+		*d = (struct domain){pool, d->total_bytes + bytes[i], u64_max(d->largest_bytes, bytes[i])};
+		if (uuid_equal(&pool->node_id, primary_id))
+			local = (struct domain){pool, local.total_bytes + bytes[i],
+						u64_max(local.largest_bytes, bytes[i])};
+	}
+
+	/* Volumes of N bytes in all fit if the domains, counting at most N each, have N for every replica. */
+	struct manager_capacity out = {0};
+	for (uint64_t step = 1ull << 54; step >= 4 * KiB; step /= 2) {
+		uint64_t total_bytes = 0, large_enough = 0;
+		for (const struct domain *d = domains; d < domains + count; d++) {
+			total_bytes += u64_min(d->total_bytes, out.available_bytes + step);
+			large_enough += d->largest_bytes >= out.largest_volume_bytes + step;
+		}
+		if (total_bytes >= wish->replicas * (out.available_bytes + step))
+			out.available_bytes += step;
+		if (large_enough >= wish->replicas)
+			out.largest_volume_bytes += step;
+	}
+	if (wish->locality == LOCALITY_STRICT) {
+		out.available_bytes = u64_min(out.available_bytes, local.total_bytes);
+		out.largest_volume_bytes = u64_min(out.largest_volume_bytes, local.largest_bytes);
+	}
+	free(domains);
+	return out;
+}
+
+static struct manager_capacity provisionable(const struct picture *p, const struct volume_wish *wish,
+					     const struct uuid *primary_id)
+{
+	uint64_t *bytes = mem_zalloc((p->pool_count + 1) * sizeof(*bytes));
+	for (size_t i = 0; i < p->pool_count; i++)
+		bytes[i] = pool_capacity(p, &p->pools[i], wish, primary_id);
+	const struct manager_capacity out = capacity_of(p, bytes, wish, primary_id);
+	free(bytes);
+	return out;
+}
+
 int manager_capacity(const struct manager *m, const struct volume_wish *wish, const struct uuid *primary_id,
 		     struct manager_capacity *out, struct node_why *why)
 {
@@ -279,40 +344,33 @@ int manager_capacity(const struct manager *m, const struct volume_wish *wish, co
 	if (err)
 		return err;
 	manager_picture_make(m, &p);
-	struct domain *domains = mem_zalloc((p.pool_count + 1) * sizeof(*domains)), local = {0};
-	size_t count = 0;
-	for (const struct placement_pool *pool = p.pools; pool < p.pools + p.pool_count; pool++) {
-		uint64_t bytes = pool_capacity(&p, pool, wish, primary_id);
-		struct domain *d = domains;
-		while (d < domains + count && !placement_is_near(wish->spread, d->pool, pool))
-			d++;
-		count += d == domains + count;
-		*d = (struct domain){pool, d->total_bytes + bytes, u64_max(d->largest_bytes, bytes)};
-		if (uuid_equal(&pool->node_id, primary_id))
-			local = (struct domain){pool, local.total_bytes + bytes,
-						u64_max(local.largest_bytes, bytes)};
-	}
-
-	/* Volumes of N bytes in all fit if the domains, counting at most N each, have N for every replica. */
-	*out = (struct manager_capacity){0};
-	for (uint64_t step = 1ull << 54; step >= 4 * KiB; step /= 2) {
-		uint64_t total_bytes = 0, large_enough = 0;
-		for (const struct domain *d = domains; d < domains + count; d++) {
-			total_bytes += u64_min(d->total_bytes, out->available_bytes + step);
-			large_enough += d->largest_bytes >= out->largest_volume_bytes + step;
-		}
-		if (total_bytes >= wish->replicas * (out->available_bytes + step))
-			out->available_bytes += step;
-		if (large_enough >= wish->replicas)
-			out->largest_volume_bytes += step;
-	}
-	if (wish->locality == LOCALITY_STRICT) {
-		out->available_bytes = u64_min(out->available_bytes, local.total_bytes);
-		out->largest_volume_bytes = u64_min(out->largest_volume_bytes, local.largest_bytes);
-	}
-	free(domains);
+	*out = provisionable(&p, wish, primary_id);
 	picture_free(&p);
 	return 0;
+}
+
+struct manager_default_capacity manager_default_capacity(const struct manager *m,
+							 const struct pool_free_space *pools, size_t count)
+{
+	struct picture p;
+	manager_picture_make(m, &p);
+	const struct fact_settings *settings = &p.facts->settings;
+	struct manager_default_capacity out = {.replicas = settings->default_replicas};
+	if (!out.replicas && settings->has_automatic_replicas)
+		out.replicas = (uint32_t)u64_max(manager_automatic_replicas(p.facts), 1);
+	const struct volume_wish wish = {.replicas = (uint32_t)u64_max(out.replicas, 1)};
+	uint64_t *bytes = mem_zalloc((p.pool_count + 1) * sizeof(*bytes));
+	for (size_t i = 0; i < count; i++) {
+		const struct placement_pool *pool = picture_pool(&p, &pools[i].id);
+		if (pool && !pool->is_away && (!pool->is_closed || !out.replicas))
+			bytes[pool - p.pools] = pools[i].bytes;
+	}
+	out.storable_bytes = capacity_of(&p, bytes, &wish, &p.self_id).available_bytes;
+	if (out.replicas)
+		out.provisionable_bytes = provisionable(&p, &wish, &p.self_id).available_bytes;
+	free(bytes);
+	picture_free(&p);
+	return out;
 }
 
 static int room_check(const struct manager *m, const struct fact_volume *v, uint64_t size_bytes,

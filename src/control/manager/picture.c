@@ -107,6 +107,7 @@ static void pools_make(struct picture *p)
 						.is_limited = !bounds_replicas_left(p->facts, &f->node_id),
 						.unbacked_bytes = f->unbacked_bytes,
 						.size_bytes = fact_pool_capacity_bytes(f),
+						.usable_bytes = fact_pool_usable_bytes(f),
 						.free_bytes = f->is_full ? 0 : f->free_bytes,
 						.promised_bytes = load ? load->promised_bytes : 0};
 		pool->closure = f->is_damaged			      ? CLOSED_DAMAGED

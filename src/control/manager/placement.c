@@ -116,6 +116,8 @@ static bool is_better(const struct placement_pool *a, const struct placement_poo
 		return has_origin(a, need);
 	if (shunned_a != shunned_b)
 		return shunned_b;
+	if ((a->usable_bytes >= need->size_bytes) != (b->usable_bytes >= need->size_bytes))
+		return a->usable_bytes >= need->size_bytes;
 	if (backed_room_bytes(a, need) != backed_room_bytes(b, need))
 		return backed_room_bytes(a, need) > backed_room_bytes(b, need);
 	if (room_a != room_b)

@@ -13,7 +13,7 @@
  *     of the others the first by this order is taken
  *     a zone where the volume has no copy, then a node where it has none, then a node that is not outdated,
  *     then a pool that has a clone's origin, then a pool that had no copy of it which was given up lately, then
- *     the most room, then the smallest id
+ *     one that could hold all of the volume, then the most room, then the smallest id
  *
  * Room is what may still be promised: pools are thin, so volumes together may be larger than a pool by `overcommit_percent`; but one that is nearly full
  * takes nothing, whatever was promised. A clone may follow its origin beyond that limit, as it was created beyond it.
@@ -48,6 +48,7 @@ struct placement_pool {
 	uint64_t unbacked_bytes; /* of its file, beyond size_bytes: they may be promised, but hold no data */
 	uint64_t size_bytes, free_bytes,
 		promised_bytes;	 /* promised: the sizes of all volumes with a copy there */
+	uint64_t usable_bytes;	 /* the largest volume that could be filled there */
 	uint64_t incoming_bytes; /* the data of the replicas that are being rebuilt there */
 };
 

@@ -42,6 +42,16 @@ static unsigned pick(struct placement_tally *tally)
 	return p ? (unsigned)(p - pools) : POOLS;
 }
 
+TEST(a_pool_that_could_hold_the_whole_volume_comes_before_one_with_more_room)
+{
+	begin();
+	pools[3].promised_bytes = 5 * GiB;
+	pools[3].usable_bytes = need.size_bytes;
+	CHECK_EQ(pick(NULL), 3);
+	pools[3].usable_bytes--;
+	CHECK_EQ(pick(NULL), 0);
+}
+
 TEST(of_equals_the_first_by_id_is_taken_and_else_the_one_with_the_most_room)
 {
 	begin();

@@ -12,7 +12,7 @@
  *     pool/POOL              {"format", "name", "node", "is_open", "size_bytes",           the node that has it; tags, evacuating: people
  *                             "free_bytes", "has_volumes", "is_damaged", "tags",
  *                             "is_evacuating", "is_full", "is_stalled", "is_file_deleted",
- *                             "unbacked_bytes", "is_file_system_full",
+ *                             "unbacked_bytes", "is_file_system_full", "overhead_bytes",
  *                             "checksum_errors", "scrub_request_ms"}
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
@@ -130,6 +130,7 @@ struct fact_pool {
 	bool has_volumes; /* that are in it alone; true as long as nobody knows */
 	uint64_t size_bytes, free_bytes;	   /* as they were when it mattered last */
 	uint64_t unbacked_bytes;		   /* as in pool_stats */
+	uint64_t overhead_bytes;		   /* pool_overhead_bytes(); 0: its node does not say */
 	uint64_t checksum_errors;		   /* since a person last cleared them */
 	uint64_t disk_errors, disk_errors_cleared; /* that its disk counts: now, and at that time */
 	uint64_t
@@ -143,6 +144,25 @@ struct fact_pool {
 static inline uint64_t fact_pool_capacity_bytes(const struct fact_pool *p)
 {
 	return p->size_bytes - p->unbacked_bytes;
+}
+
+/* The part of a pool that never holds data. */
+static inline uint64_t pool_overhead_bytes(const struct pool_stats *s)
+{
+	return s->journal_bytes + s->reserve_bytes;
+}
+
+/* About how much data fits into that space, beside the maps and checksums that it needs. */
+static inline uint64_t pool_usable_bytes(uint64_t space_bytes, uint64_t overhead_bytes)
+{
+	const uint64_t bytes = space_bytes - u64_min(space_bytes, overhead_bytes);
+	return bytes - bytes / 64;
+}
+
+/* The largest volume that could be filled there. */
+static inline uint64_t fact_pool_usable_bytes(const struct fact_pool *p)
+{
+	return pool_usable_bytes(fact_pool_capacity_bytes(p), p->overhead_bytes);
 }
 
 static inline bool fact_pool_is_low(const struct fact_pool *p)

@@ -106,6 +106,8 @@ char *fact_pool_value(const struct fact_pool *pool)
 	js_set_bool(o, "is_evacuating", pool->is_evacuating);
 	if (pool->unbacked_bytes)
 		js_set_u64(o, "unbacked_bytes", pool->unbacked_bytes);
+	if (pool->overhead_bytes)
+		js_set_u64(o, "overhead_bytes", pool->overhead_bytes);
 	if (pool->is_file_system_full)
 		js_set_bool(o, "is_file_system_full", true);
 	if (pool->is_stalled)
@@ -470,6 +472,7 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	p->is_file_system_full = js_true(js_get(o, "is_file_system_full"));
 	if (!js_u64(js_get(o, "unbacked_bytes"), &p->unbacked_bytes) || p->unbacked_bytes >= p->size_bytes)
 		p->unbacked_bytes = 0;
+	p->overhead_bytes = document_u64(o, "overhead_bytes");
 	p->is_stalled = js_true(js_get(o, "is_stalled"));
 	p->is_file_deleted = js_true(js_get(o, "is_file_deleted"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));

@@ -564,6 +564,30 @@ static struct js *show_protection(const struct census *census, const struct fact
 	return o;
 }
 
+/* From the pools' own reports, which are more recent than their records. */
+static struct js *show_capacity(const struct api *api, const struct js *pools)
+{
+	struct pool_free_space *list = mem_zalloc((js_length(pools) + 1) * sizeof(*list));
+	uint64_t free_bytes = 0;
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *space = js_get(js_at(pools, i), "space");
+		free_bytes += document_u64(space, "free_bytes");
+		list[i].id = document_uuid(js_at(pools, i), "id");
+		list[i].bytes = pool_usable_bytes(document_u64(space, "free_bytes"),
+						  document_u64(space, "reserve_bytes"));
+	}
+	const struct manager_default_capacity capacity =
+		manager_default_capacity(api->manager, list, js_length(pools));
+	free(list);
+	struct js *o = js_object();
+	js_set_u64(o, "free_bytes", free_bytes);
+	js_set_u64(o, "default_replicas", capacity.replicas);
+	js_set_u64(o, "storable_bytes", capacity.storable_bytes);
+	if (capacity.replicas)
+		js_set_u64(o, "provisionable_bytes", capacity.provisionable_bytes);
+	return o;
+}
+
 static void census_add(void *ctx, const struct volume_report *volume)
 {
 	struct census *census = ctx;
@@ -655,6 +679,8 @@ struct js *census_take(struct call *c, struct census_cache *entries_to)
 	js_set(o, "left_out", other_volumes_left_out(&s));
 	js_set(o, "nodes", nodes.list);
 	js_set(o, "pools", show_pools_assessed(&s, &pools));
+	if (node_facts(c->api->node))
+		js_set(o, "capacity", show_capacity(c->api, js_get(o, "pools")));
 	js_set_bool(o, "can_convert_pools",
 		    !lacks_metastore && pool_conversion_is_suggested(c->api->node, js_get(o, "pools")));
 	if (snapshot_caps_report(c->api->node, s.nodes, o))

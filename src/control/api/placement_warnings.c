@@ -1,0 +1,125 @@
+/* placement_warnings.c: see placement_warnings.h. */
+#include "control/api/placement_warnings.h"
+
+#include "base/log.h"
+#include "base/size.h"
+#include "control/api/routes_restore.h"
+#include "control/pool/pools.h"
+#include "control/record/pool_ref.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define CAUSE_SIZE 320
+
+void placement_warning_add(struct call *c, const struct uuid *volume_id, const char *reason,
+			   const char *format, ...)
+{
+	char text[800];
+	va_list args;
+	va_start(args, format);
+	vsnprintf(text, sizeof(text), format, args);
+	va_end(args);
+	struct js *warning = js_object();
+	js_set_text(warning, "reason", reason);
+	js_set_text(warning, "message", text);
+	if (!js_get(c->result, "placement_warnings"))
+		js_set(c->result, "placement_warnings", js_array());
+	js_push(js_get(c->result, "placement_warnings"), warning);
+	result_warn(c, "%s", text);
+	LOG_WARN("volume.placement_warning", text, F_UUID("volume", volume_id), F_STR("reason", reason));
+}
+
+/* ---- size ---- */
+
+const struct fact_pool *volume_small_pool(const struct facts *facts, const struct node_volume *v,
+					  uint64_t size_bytes)
+{
+	if (!facts)
+		return NULL;
+	const struct fact_view *view = v->is_mirrored ? facts_view(facts, &v->info.id) : NULL;
+	const struct fact_pool *smallest = v->is_mirrored ? NULL : facts_pool(facts, &v->pool_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+		if (pool && (!smallest || fact_pool_usable_bytes(pool) < fact_pool_usable_bytes(smallest)))
+			smallest = pool;
+	}
+	return smallest && fact_pool_usable_bytes(smallest) < size_bytes ? smallest : NULL;
+}
+
+void size_warn(struct call *c, const struct node_volume *v, uint64_t size_bytes)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct node_pool *own = v->is_mirrored ? NULL : pool_by_id(c->api->node, &v->pool_id);
+	const struct fact_pool *small = own ? NULL : volume_small_pool(facts, v, size_bytes);
+	uint64_t usable_bytes = small ? fact_pool_usable_bytes(small) : UINT64_MAX;
+	char ref[POOL_REF_SIZE], overcommit[400];
+	if (own && pool_is_open(own)) { /* a local volume needs no metastore */
+		struct pool_stats stats;
+		pool_stats(own->pool, &stats);
+		usable_bytes = pool_usable_bytes(stats.total_bytes - stats.unbacked_bytes,
+						 pool_overhead_bytes(&stats));
+	}
+	if (usable_bytes < size_bytes)
+		placement_warning_add(c, &v->info.id, "LargerThanPool",
+				      "%s is %s, but pool %s can hold only %s, and %s cannot span pools. "
+				      "Writes fail once it is "
+				      "full. Grow the pool, or use a smaller volume",
+				      v->info.name, size_format(size_bytes, (char[SIZE_TEXT_MAX]){0}),
+				      small ? facts_pool_ref(facts, &small->id, ref) : v->pool_name,
+				      size_format(usable_bytes, (char[SIZE_TEXT_MAX]){0}),
+				      v->is_mirrored ? "a replica" : "a volume");
+	if (manager_overcommit_warning(c->api->manager, &v->info.id, overcommit, sizeof(overcommit)))
+		placement_warning_add(c, &v->info.id, "Overcommitted", "%s", overcommit);
+}
+
+/* ---- replicas ---- */
+
+/* Why the volume (NULL: a new one of that size) can get no further replica. */
+static const char *cause_of(struct call *c, const struct fact_volume *f, uint64_t size_bytes,
+			    char text[CAUSE_SIZE])
+{
+	const struct fact_volume fresh = {
+		.home_id = *node_id(c->api->node), .size_bytes = size_bytes, .state = FACT_LIVE};
+	if (!node_meta_is_usable(c->api->node))
+		return "the metastore is unreachable or unusable";
+	return manager_placement_obstacle(c->api->manager, f ? f : &fresh, text, CAUSE_SIZE)
+		       ? text
+		       : "a pool or the metastore was not available when it was created";
+}
+
+void replication_warn(struct call *c, const struct node_volume *v)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_volume *f = facts ? facts_volume(facts, &v->info.id) : NULL;
+	const char *name = v->info.name;
+	char cause[CAUSE_SIZE];
+	if (!v->is_mirrored && volume_has_automatic_default(c))
+		placement_warning_add(c, &v->info.id, "NotReplicated",
+				      "%s is not replicated, so it is unavailable whenever its node is down. "
+				      "The default had to make it a local volume: %s. Once that is resolved: "
+				      "oxbow volume set %s/%s --replicas auto",
+				      name, cause_of(c, NULL, v->info.size_bytes, cause), v->pool_name, name);
+	if (!f || !f->wish.automatic_from)
+		return;
+	/* Nodes without a pool may be meant to have none. But one replica in a cluster is never silent. */
+	const bool has_peers = facts->nodes.next != facts->nodes.prev;
+	const uint32_t expected = (uint32_t)u64_max(manager_automatic_replicas(facts), has_peers ? 2 : 1);
+	if (f->placed_count < expected)
+		placement_warning_add(
+			c, &f->id, "FewerReplicas",
+			"%s has %u replica%s instead of %u: %s. Oxbow adds the rest when a pool is "
+			"eligible",
+			name, f->placed_count, f->placed_count == 1 ? "" : "s", expected,
+			cause_of(c, f, f->size_bytes, cause));
+}
+
+void local_refusal_explain(struct call *c, uint64_t size_bytes)
+{
+	char cause[CAUSE_SIZE];
+	const size_t used = strlen(c->why.message);
+	if (volume_has_automatic_default(c) && !list_empty(&node_facts(c->api->node)->pools))
+		snprintf(c->why.message + used, sizeof(c->why.message) - used,
+			 ". The default cannot replicate the volume: %s",
+			 cause_of(c, NULL, size_bytes, cause));
+}
