@@ -77,6 +77,7 @@ test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c
 test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('placement_sim', executable('placement_sim_test', 'simulated/placement_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('balance_sim', executable('balance_sim_test', 'simulated/balance_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('quorum_sim', executable('quorum_sim_test', 'simulated/quorum_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('stop_sim', executable('stop_sim_test', 'simulated/stop_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep, link_args: '-Wl,--wrap=nvme_host_upgrade'), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)

@@ -35,6 +35,10 @@ static void plan_show(const struct cli *cli, const struct answer *a)
 		       number_of(a, "planned_spread_percent"));
 	else
 		printf(". No replica that may move would narrow that.\n");
+	if (number_of(a, "planned_provisioned_spread_percent") != number_of(a, "provisioned_spread_percent"))
+		printf("In provisioned size they differ by %llu points, and afterwards by %llu.\n",
+		       number_of(a, "provisioned_spread_percent"),
+		       number_of(a, "planned_provisioned_spread_percent"));
 	if (*js_path_text(a->body, "waits_for"))
 		printf("Rebalancing waits, and the plan may change: %s.\n",
 		       js_path_text(a->body, "waits_for"));

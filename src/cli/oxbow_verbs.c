@@ -295,7 +295,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 		{"default-replicas", "N",
 		 "replicas of a volume created without --replicas or a pool, or 'auto'; 0: local"},
 	[OPT_REBALANCE] = {"rebalance", "on|off",
-			   "whether replicas move by themselves to even out used space [on]"},
+			   "whether replicas move by themselves to even out the pools [on]"},
 	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
 	[OPT_SCRUB_LIMIT] = {"scrub-limit", "RATE",
 			     "bytes per second for automatic scrubs; 0: no limit [64M]"},
@@ -475,7 +475,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
-	 "Oxbow does this by itself when pools differ by more than 8 percentage points. This command goes on to 2 points, and also works after 'oxbow cluster set --rebalance off'. "
+	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command goes on to 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "
 	 "Replicas move one at a time, and each is rebuilt before the old one is removed.",
 	 OPTIONS(OPT_DRY_RUN, OPT_WAIT, OPT_CANCEL), 0, 0, 0, cluster_rebalance},
 	{"cluster", "ticket", "", "print a join token, which is a secret",

@@ -1,9 +1,12 @@
-/* balance.c: which replicas may move, and the plan that evens out used space. See balance.h. */
+/* balance.c: which replicas may move, and the plan that evens out used space and provisioned size. See balance.h. */
 #include "control/manager/balance.h"
 
 #include "control/record/node_bounds.h"
 #include "control/record/planned_stop.h"
 #include "control/record/volume_document.h"
+
+#define PROVISIONED_TIMES 3u /* the threshold for provisioned size, as a multiple of that for used space */
+#define EVEN		  (2 * BALANCE_POINT) /* a spread of used space that no rebalancing acts on */
 
 /* ---- when ---- */
 
@@ -79,7 +82,7 @@ static int mover_compare(const void *a, const void *b)
 	return id_compare(&((const struct mover *)a)->volume->id, &((const struct mover *)b)->volume->id);
 }
 
-struct mover *movers_find(const struct picture *p, size_t *count)
+struct mover *movers_find(const struct picture *p, bool must_hold_data, size_t *count)
 {
 	const struct fact_volume *v;
 	size_t volume_count = 0, origin_count = 0;
@@ -95,7 +98,7 @@ struct mover *movers_find(const struct picture *p, size_t *count)
 	*count = 0;
 	list_for_each (v, &p->facts->volumes, link) {
 		struct manager_facts f;
-		if (v->state != FACT_LIVE || !v->wish.replicas || !v->used_bytes ||
+		if (v->state != FACT_LIVE || !v->wish.replicas || (must_hold_data && !v->used_bytes) ||
 		    is_removal_held(p->facts, v) ||
 		    bsearch(&v->id, origins, origin_count, sizeof(*origins), id_compare))
 			continue;
@@ -233,49 +236,130 @@ static uint32_t used_share(const struct placement_pool *pool)
 	return share_of(pool, pool->size_bytes - u64_min(pool->free_bytes, pool->size_bytes));
 }
 
-uint32_t balance_spread(const struct picture *p)
+/* More than a thousand times the pool counts as that. */
+static uint32_t provisioned_share_of(const struct placement_pool *pool, uint64_t bytes)
 {
-	uint64_t most = 0, least = BALANCE_WHOLE;
-	for (const struct placement_pool *pool = p->pools; pool < p->pools + p->pool_count; pool++) {
-		if (!takes_part(pool))
-			continue;
-		most = u64_max(most, used_share(pool));
-		least = u64_min(least, used_share(pool));
-	}
-	return most > least ? (uint32_t)(most - least) : 0;
+	return (uint32_t)u64_min((uint64_t)((unsigned __int128)bytes * BALANCE_WHOLE /
+					    (pool->size_bytes + pool->unbacked_bytes)),
+				 1000ull * BALANCE_WHOLE);
 }
 
-/* A deed from the future counts too, so that a leader whose clock is behind does not move the volume back. */
-static bool is_cooling_down(const struct fact_volume *v, uint64_t wall_ns)
+static uint32_t provisioned_share(const struct placement_pool *pool)
+{
+	return provisioned_share_of(pool, pool->promised_bytes);
+}
+
+struct range {
+	uint64_t least, most;
+};
+
+static struct range range_of(const struct picture *p, uint32_t (*share)(const struct placement_pool *pool))
+{
+	struct range r = {.least = UINT64_MAX};
+	for (const struct placement_pool *pool = p->pools; pool < p->pools + p->pool_count; pool++)
+		if (takes_part(pool))
+			r = (struct range){u64_min(r.least, share(pool)), u64_max(r.most, share(pool))};
+	return (struct range){u64_min(r.least, r.most), r.most};
+}
+
+uint32_t balance_spread(const struct picture *p)
+{
+	const struct range r = range_of(p, used_share);
+	return (uint32_t)(r.most - r.least);
+}
+
+uint32_t balance_provisioned_spread(const struct picture *p)
+{
+	const struct range r = range_of(p, provisioned_share);
+	return (uint32_t)(r.most - r.least);
+}
+
+static bool is_beyond_limit(const struct picture *p, uint64_t provisioned)
+{
+	return provisioned > (uint64_t)p->options->overcommit_percent * BALANCE_POINT;
+}
+
+/* The gap is measured against the larger share, so that a few volumes on large disks are spread too. */
+static bool is_uneven(const struct picture *p, struct range provisioned, uint32_t threshold)
+{
+	const uint64_t gap = provisioned.most - u64_min(provisioned.least, provisioned.most);
+	if (is_beyond_limit(p, provisioned.most))
+		return !is_beyond_limit(p, provisioned.least);
+	return gap > BALANCE_POINT && gap * BALANCE_WHOLE > provisioned.most * PROVISIONED_TIMES * threshold;
+}
+
+bool balance_may_be_due(const struct picture *p, uint32_t threshold)
+{
+	return balance_spread(p) > threshold || is_uneven(p, range_of(p, provisioned_share), threshold);
+}
+
+/* A deed from the future counts too, so that a leader whose clock is behind does not move the volume back. `pool` NULL: for any of its replicas. */
+static bool is_cooling_down(const struct fact_volume *v, const struct placement_pool *pool, uint64_t wall_ns)
 {
 	for (const struct fact_deed *d = v->deeds; d < v->deeds + v->deed_count; d++)
-		if (d->kind == DEED_COPY_BALANCED &&
+		if (d->kind == DEED_COPY_BALANCED && (!pool || uuid_equal(&d->id, &pool->id)) &&
 		    u64_max(wall_ns, d->wall_ns) - u64_min(wall_ns, d->wall_ns) < BALANCE_COOL_DOWN_NS)
 			return true;
 	return false;
 }
 
+/* Usage may be an eighth more than is recorded, so the pools may change places only by half the gap. */
+static bool narrows(uint64_t gap, uint64_t fall, uint64_t rise)
+{
+	return fall < gap && rise < gap && 2 * (fall + rise) <= 3 * gap;
+}
+
+static bool leaves_primary(const struct fact_volume *v, const struct placement_pool *from,
+			   const struct placement_pool *to)
+{
+	return uuid_equal(&from->node_id, &v->home_id) && !uuid_equal(&to->node_id, &v->home_id);
+}
+
+struct plan {
+	struct picture *picture;
+	uint32_t threshold;
+	uint64_t wall_ns;
+	struct mover *movers;
+	struct placement_pool **pools; /* that take part */
+	struct balance_move *moves;
+	size_t mover_count, pool_count, count, max;
+};
+
+static void move_add(struct plan *plan, struct mover *m, struct placement_pool *from,
+		     struct placement_pool *to)
+{
+	const struct fact_volume *v = m->volume;
+	assert(to->free_bytes >= v->used_bytes && from->promised_bytes >= v->size_bytes);
+	plan->moves[plan->count++] = (struct balance_move){v, from, to};
+	m->is_healthy = false; /* it has had its move */
+	from->free_bytes += v->used_bytes;
+	to->free_bytes -= v->used_bytes;
+	from->promised_bytes -= v->size_bytes;
+	to->promised_bytes += v->size_bytes;
+}
+
+/* ---- used space ---- */
+
 /* The volume that leaves the smallest gap between these pools. One whose primary would lose its replica comes last. NULL: none narrows it. */
-static struct mover *mover_choose(const struct picture *p, struct mover *movers, size_t count,
-				  const struct placement_pool *from, const struct placement_pool *to)
+static struct mover *mover_choose(const struct plan *plan, const struct placement_pool *from,
+				  const struct placement_pool *to)
 {
 	const uint64_t gap = used_share(from) - used_share(to);
 	struct mover *best = NULL;
 	uint64_t best_cost = UINT64_MAX;
-	for (struct mover *m = movers; m < movers + count; m++) {
-		uint32_t index;
-		if (!m->is_healthy || !mover_index(m, from, &index))
-			continue;
+	for (struct mover *m = plan->movers; m < plan->movers + plan->mover_count; m++) {
 		const struct fact_volume *v = m->volume;
-		const uint64_t fall = share_of(from, v->used_bytes), rise = share_of(to, v->used_bytes);
-		/* Usage may be an eighth more than is recorded, so the pools may change places only by half the gap. */
-		if (fall >= gap || rise >= gap || 2 * (fall + rise) > 3 * gap)
+		uint32_t index;
+		if (!m->is_healthy || !mover_index(m, from, &index) || !v->used_bytes ||
+		    is_cooling_down(v, NULL, plan->wall_ns))
 			continue;
-		const bool leaves_primary =
-			uuid_equal(&from->node_id, &v->home_id) && !uuid_equal(&to->node_id, &v->home_id);
+		const uint64_t fall = share_of(from, v->used_bytes), rise = share_of(to, v->used_bytes);
+		if (!narrows(gap, fall, rise))
+			continue;
 		const uint64_t cost = u64_max(gap, fall + rise) - u64_min(gap, fall + rise) +
-				      (leaves_primary ? BALANCE_WHOLE : 0);
-		if (cost < best_cost && !mover_is_pinned(m, index) && mover_may_go(p, m, index, to, false)) {
+				      (leaves_primary(v, from, to) ? BALANCE_WHOLE : 0);
+		if (cost < best_cost && !mover_is_pinned(m, index) &&
+		    mover_may_go(plan->picture, m, index, to, false)) {
 			best = m;
 			best_cost = cost;
 		}
@@ -292,42 +376,186 @@ static int fullest_first(const void *a, const void *b)
 	return id_compare(&x->id, &y->id);
 }
 
+/* False: no move is left. */
+static bool used_move_add(struct plan *plan)
+{
+	struct placement_pool **pools = plan->pools;
+	qsort((void *)pools, plan->pool_count, sizeof(struct placement_pool *), fullest_first);
+	for (size_t i = 0; i < plan->pool_count; i++) {
+		for (size_t k = plan->pool_count - 1;
+		     used_share(pools[i]) > used_share(pools[k]) + plan->threshold; k--) {
+			struct mover *m = mover_choose(plan, pools[i], pools[k]);
+			if (m) {
+				move_add(plan, m, pools[i], pools[k]);
+				return true;
+			}
+		}
+	}
+	return false;
+}
+
+/* ---- provisioned size ---- */
+
+static uint64_t limit_bytes(const struct picture *p, const struct placement_pool *pool)
+{
+	return pool->size_bytes / 100 * p->options->overcommit_percent;
+}
+
+/* A pool that replicas may leave. A volume has no recorded usage if it holds little, but also if its primary has no replica. */
+struct source {
+	struct placement_pool *pool;
+	bool is_beyond_limit;
+	uint64_t unrecorded_bytes;	/* its data that no volume's record accounts for */
+	uint64_t unrecorded_size_bytes; /* the sizes of the volumes without a recorded usage */
+};
+
+static struct source source_of(const struct picture *p, struct placement_pool *pool)
+{
+	struct source s = {pool, is_beyond_limit(p, provisioned_share(pool)),
+			   pool->usable_bytes - u64_min(pool->free_bytes, pool->usable_bytes)};
+	const struct fact_load *load = facts_load(p->facts, &pool->id);
+	const struct fact_use *use;
+	if (load)
+		list_for_each (use, &load->uses, link) {
+			s.unrecorded_bytes -= u64_min(s.unrecorded_bytes, use->volume->used_bytes);
+			s.unrecorded_size_bytes += use->volume->used_bytes ? 0 : use->volume->size_bytes;
+		}
+	return s;
+}
+
+static uint64_t likely_used_bytes(const struct source *s, const struct fact_volume *v)
+{
+	if (v->used_bytes || !s->unrecorded_size_bytes)
+		return v->used_bytes;
+	return (uint64_t)((unsigned __int128)v->size_bytes *
+			  u64_min(s->unrecorded_bytes, s->unrecorded_size_bytes) / s->unrecorded_size_bytes);
+}
+
+/* Between pools of different sizes, placement must prefer the target too. */
+static bool evens_provisioned(const struct picture *p, const struct fact_volume *v, const struct source *s,
+			      const struct placement_pool *to)
+{
+	const struct placement_pool *from = s->pool;
+	if (from->usable_bytes >= v->size_bytes && to->usable_bytes < v->size_bytes)
+		return false;
+	if (s->is_beyond_limit)
+		return true;
+	if (likely_used_bytes(s, v) > v->size_bytes / 2) /* used space shows most of it already */
+		return false;
+	return provisioned_share_of(from, from->promised_bytes - v->size_bytes) >=
+		       provisioned_share_of(to, to->promised_bytes + v->size_bytes) &&
+	       limit_bytes(p, to) + from->promised_bytes >
+		       limit_bytes(p, from) + to->promised_bytes + v->size_bytes;
+}
+
+/* Does the data fit in any case, and would rebalancing by used space have nothing to undo? `used` is that of all pools. */
+static bool keeps_used_even(const struct plan *plan, struct range used, const struct fact_volume *v,
+			    const struct source *s, const struct placement_pool *to)
+{
+	const uint64_t bytes = likely_used_bytes(s, v), from_share = used_share(s->pool),
+		       to_share = used_share(to);
+	const uint64_t fall = u64_min(share_of(s->pool, bytes), from_share), rise = share_of(to, bytes);
+	if (!v->used_bytes &&
+	    to->free_bytes < u64_min(v->size_bytes, s->unrecorded_bytes) + to->size_bytes / 8)
+		return false;
+	if (!bytes || (from_share > to_share && narrows(from_share - to_share, fall, rise)))
+		return true;
+	const uint64_t after = u64_max(used.most, to_share + rise) - u64_min(used.least, from_share - fall);
+	return after <= plan->threshold &&
+	       (s->is_beyond_limit || after <= u64_max(used.most - used.least, EVEN));
+}
+
+/* Of these volumes, the one that copies the least data for its size, and then the largest. One whose primary would lose its replica comes last. */
+static struct mover *provisioned_mover_choose(const struct plan *plan, struct mover **movers, size_t count,
+					      const struct source *s, const struct placement_pool *to)
+{
+	const struct range used = range_of(plan->picture, used_share);
+	struct mover *best = NULL;
+	uint64_t best_cost = UINT64_MAX;
+	for (size_t i = 0; i < count; i++) {
+		struct mover *m = movers[i];
+		const struct fact_volume *v = m->volume;
+		const uint64_t cost = u64_min(likely_used_bytes(s, v) / (v->size_bytes / 100), 100) +
+				      (leaves_primary(v, s->pool, to) ? 101 : 0);
+		uint32_t index;
+		if ((!best || cost < best_cost ||
+		     (cost == best_cost && v->size_bytes > best->volume->size_bytes)) &&
+		    evens_provisioned(plan->picture, v, s, to) && keeps_used_even(plan, used, v, s, to) &&
+		    mover_index(m, s->pool, &index) && mover_may_go(plan->picture, m, index, to, false)) {
+			best = m;
+			best_cost = cost;
+		}
+	}
+	return best;
+}
+
+static int most_provisioned_first(const void *a, const void *b)
+{
+	const struct placement_pool *x = *(struct placement_pool *const *)a,
+				    *y = *(struct placement_pool *const *)b;
+	if (provisioned_share(x) != provisioned_share(y))
+		return provisioned_share(x) > provisioned_share(y) ? -1 : 1;
+	return id_compare(&x->id, &y->id);
+}
+
+/* False: no replica can leave that pool. `own` has space for all movers. */
+static bool provisioned_move_add(struct plan *plan, struct placement_pool *from, struct mover **own)
+{
+	const struct source s = source_of(plan->picture, from);
+	size_t count = 0;
+	for (struct mover *m = plan->movers; m < plan->movers + plan->mover_count; m++) {
+		uint32_t index;
+		if (m->is_healthy && mover_index(m, from, &index) && !mover_is_pinned(m, index) &&
+		    !is_cooling_down(m->volume, s.is_beyond_limit ? from : NULL, plan->wall_ns))
+			own[count++] = m;
+	}
+	for (size_t k = plan->pool_count; count && k-- > 0;) {
+		struct placement_pool *to = plan->pools[k];
+		if (!is_uneven(plan->picture, (struct range){provisioned_share(to), provisioned_share(from)},
+			       plan->threshold))
+			break;
+		struct mover *m = provisioned_mover_choose(plan, own, count, &s, to);
+		if (m) {
+			move_add(plan, m, from, to);
+			return true;
+		}
+	}
+	return false;
+}
+
+/* A pool that no replica could leave is not tried again, so a long plan costs one search for each move and each pool. */
+static void provisioned_moves_add(struct plan *plan)
+{
+	struct mover **own = mem_alloc((plan->mover_count + 1) * sizeof(struct mover *));
+	bool *is_done = mem_zalloc(plan->picture->pool_count + 1);
+	for (bool has_moved = true; has_moved && plan->count < plan->max;) {
+		has_moved = false;
+		qsort((void *)plan->pools, plan->pool_count, sizeof(struct placement_pool *),
+		      most_provisioned_first);
+		for (size_t i = 0; !has_moved && i < plan->pool_count; i++) {
+			bool *done = &is_done[plan->pools[i] - plan->picture->pools];
+			has_moved = !*done && provisioned_move_add(plan, plan->pools[i], own);
+			*done = !has_moved;
+		}
+	}
+	free(is_done);
+	free((void *)own);
+}
+
 size_t balance_plan(struct picture *p, uint32_t threshold, uint64_t wall_ns, struct balance_move *moves,
 		    size_t max)
 {
-	size_t mover_count, pool_count = 0, count = 0;
-	struct mover *movers = movers_find(p, &mover_count);
-	struct placement_pool **pools = mem_alloc((p->pool_count + 1) * sizeof(struct placement_pool *));
+	struct plan plan = {
+		.picture = p, .threshold = threshold, .wall_ns = wall_ns, .moves = moves, .max = max};
+	plan.movers = movers_find(p, false, &plan.mover_count);
+	plan.pools = mem_alloc((p->pool_count + 1) * sizeof(struct placement_pool *));
 	for (size_t i = 0; i < p->pool_count; i++)
 		if (takes_part(&p->pools[i]))
-			pools[pool_count++] = &p->pools[i];
-	for (size_t i = 0; i < mover_count; i++)
-		movers[i].is_healthy &= !is_cooling_down(movers[i].volume, wall_ns);
-
-	while (count < max) {
-		struct mover *m = NULL;
-		struct placement_pool *from = NULL, *to = NULL;
-		qsort((void *)pools, pool_count, sizeof(struct placement_pool *), fullest_first);
-		for (size_t i = 0; !m && i < pool_count; i++) {
-			from = pools[i];
-			for (size_t k = pool_count - 1;
-			     !m && used_share(from) > used_share(pools[k]) + threshold; k--) {
-				to = pools[k];
-				m = mover_choose(p, movers, mover_count, from, to);
-			}
-		}
-		if (!m)
-			break;
-		const struct fact_volume *v = m->volume;
-		assert(to->free_bytes >= v->used_bytes && from->promised_bytes >= v->size_bytes);
-		moves[count++] = (struct balance_move){v, from, to};
-		m->is_healthy = false; /* it has had its move */
-		from->free_bytes += v->used_bytes;
-		to->free_bytes -= v->used_bytes;
-		from->promised_bytes -= v->size_bytes;
-		to->promised_bytes += v->size_bytes;
-	}
-	free((void *)pools);
-	free(movers);
-	return count;
+			plan.pools[plan.pool_count++] = &p->pools[i];
+	while (plan.count < max && used_move_add(&plan))
+		continue;
+	provisioned_moves_add(&plan);
+	free((void *)plan.pools);
+	free(plan.movers);
+	return plan.count;
 }

@@ -215,7 +215,7 @@ size_t balance_plan_full(struct picture *p, struct balance_move moves[BALANCE_FU
 {
 	static const uint64_t ample_parts[] = {8, 64};
 	size_t mover_count, count = 0;
-	struct mover *movers = movers_find(p, &mover_count);
+	struct mover *movers = movers_find(p, true, &mover_count);
 	struct search *s = mem_zalloc(sizeof(*s));
 	s->picture = p;
 	s->targets = mem_alloc((p->pool_count + 1) * sizeof(struct placement_pool *));

@@ -370,6 +370,138 @@ TEST(rebalancing_ends_and_never_widens_the_spread_by_its_records)
 	}
 }
 
+/* ---- provisioned size ---- */
+
+static struct fact_volume *thin_add(uint64_t size_mib, uint64_t used_mib, uint32_t set)
+{
+	struct fact_volume *v = volume_add(used_mib, set);
+	v->size_bytes = size_mib * MiB;
+	return v;
+}
+
+/* Carries out one move after another, each from new records, all at the same time of day. Returns how many there were. */
+static uint32_t moves_make(uint32_t threshold, bool cools_down)
+{
+	for (uint32_t count = 0;; count++) {
+		CHECK(count <= 6 * w.volume_count);
+		look();
+		const bool is_due = balance_may_be_due(&picture, threshold);
+		if (!balance_plan(&picture, threshold, WALL_NS, moves, 1)) {
+			end();
+			return count;
+		}
+		CHECK(is_due);
+		const uint32_t from = pool_of(moves[0].from), to = pool_of(moves[0].to);
+		struct fact_volume *v = &w.volumes[volume_of(&moves[0])];
+		struct facts_double_volume *view = &w.views[volume_of(&moves[0])];
+		for (uint32_t i = 0; i < v->placed_count; i++) {
+			view->placed[i] =
+				view->placed[i] == FIRST_POOL + from ? FIRST_POOL + to : view->placed[i];
+			v->placed[i] = facts_double_id(view->placed[i]);
+		}
+		if (cools_down)
+			fact_deed_add(v, &(struct fact_deed){WALL_NS, DEED_COPY_BALANCED, w.pools[to].id,
+							     w.pools[from].id});
+		w.pools[from].free_bytes += v->used_bytes;
+		w.pools[to].free_bytes -= v->used_bytes;
+		end();
+	}
+}
+
+static uint64_t provisioned_mib(uint32_t pool)
+{
+	uint64_t bytes = 0;
+	for (uint32_t i = 0; i < w.volume_count; i++)
+		bytes += fact_is_placed(&w.volumes[i], &w.pools[pool].id) ? w.volumes[i].size_bytes : 0;
+	return bytes / MiB;
+}
+
+/* Three nodes have two pools each, and 20 volumes are all in the first ones. */
+static void burst(uint64_t size_mib, uint64_t used_mib)
+{
+	begin(6);
+	for (unsigned i = 0; i < 3; i++)
+		w.pools[3 + i].node_id = w.pools[i].node_id;
+	for (unsigned i = 0; i < 20; i++)
+		thin_add(size_mib, used_mib, 0x7);
+}
+
+TEST(volumes_with_little_or_no_data_are_spread_by_their_sizes)
+{
+	for (uint64_t used_mib = 0; used_mib < 2; used_mib++) {
+		burst(10, used_mib);
+		CHECK_EQ(moves_make(THRESHOLD, false), 3 * 9);
+		CHECK_EQ(moves_make(2 * BALANCE_POINT, false), 3);
+		for (uint32_t i = 0; i < 6; i++)
+			CHECK_EQ(provisioned_mib(i), 100);
+	}
+}
+
+TEST(only_a_pool_beyond_the_limit_does_not_wait_for_a_volume_to_cool_down)
+{
+	burst(10, 0);
+	CHECK_EQ(moves_make(THRESHOLD, true), 20);
+	burst(190, 0);
+	CHECK_EQ(moves_make(THRESHOLD, true), 30);
+	for (uint32_t i = 0; i < 6; i++)
+		CHECK_EQ(provisioned_mib(i), 1900);
+	burst(225, 0); /* 450 %, which is more than all pools may take */
+	moves_make(THRESHOLD, true);
+	for (uint32_t i = 3; i < 6; i++)
+		CHECK_EQ(provisioned_mib(i), 1800);
+}
+
+TEST(provisioned_size_is_not_evened_out_against_used_space_or_placement)
+{
+	begin(2);
+	for (unsigned i = 0; i < 4; i++)
+		thin_add(200, 50, 0x1);
+	thin_add(200, 200, 0x2);
+	CHECK_EQ(sources(), 0);
+
+	begin(1); /* placement fills the large pool first */
+	pool_add(4000);
+	for (unsigned i = 0; i < 20; i++)
+		thin_add(100, 0, 0x2);
+	CHECK_EQ(sources(), 0);
+}
+
+TEST(volumes_without_a_recorded_usage_share_what_their_pool_holds)
+{
+	for (unsigned is_unexplained = 0; is_unexplained < 2; is_unexplained++) {
+		begin(2);
+		for (unsigned i = 0; i < 4; i++)
+			thin_add(300, 0, 0x1);
+		thin_add(400, 400, 0x2);
+		if (is_unexplained) /* the first pool's data may be theirs */
+			w.pools[0].free_bytes -= 400 * MiB;
+		else
+			thin_add(400, 400, 0x1);
+		CHECK_EQ(sources(), !is_unexplained);
+	}
+	begin(2);
+	for (unsigned i = 0; i < 4; i++)
+		thin_add(300, 0, 0x1);
+	w.pools[0].free_bytes -= 400 * MiB;
+	CHECK_EQ(sources(), 0x1);
+}
+
+TEST(the_two_kinds_of_move_do_not_undo_each_other_for_ever)
+{
+	uint32_t count = 0;
+	for (uint64_t seed = 1; seed <= 200; seed++) {
+		struct prng rng;
+		prng_seed(&rng, seed);
+		begin(0);
+		for (uint64_t left = 3 + prng_below(&rng, 4); left > 0; left--)
+			pool_add(4000 + 4000 * prng_below(&rng, 3));
+		for (uint64_t left = 1 + prng_below(&rng, 20); left > 0; left--)
+			thin_add(200 + prng_below(&rng, 1500), 10 * prng_below(&rng, 16), set_draw(&rng, 3));
+		count += moves_make(seed % 2 ? THRESHOLD : 2 * BALANCE_POINT, false);
+	}
+	CHECK(count > 200);
+}
+
 /* ---- full pools ---- */
 
 static void pools_fill(uint32_t count)

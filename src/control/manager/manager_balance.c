@@ -101,7 +101,7 @@ uint64_t manager_rebalance(struct manager *m, struct picture *p)
 	if (!r->has_led || m->order_count || p->filling)
 		r->not_before_ns = p->now_ns + PAUSE_NS;
 	r->has_led = m->stats.leads;
-	if (!m->stats.leads || (!s.is_requested && (s.is_off || balance_spread(p) <= THRESHOLD)))
+	if (!m->stats.leads || (!s.is_requested && (s.is_off || !balance_may_be_due(p, THRESHOLD))))
 		return UINT64_MAX;
 	if (p->now_ns < r->look_ns)
 		return r->look_ns;
@@ -192,6 +192,7 @@ struct js *manager_rebalance_show(const struct manager *m)
 	js_set_text(o, "waits_for", obstacle_text(m->node, &p, text, sizeof(text)));
 	js_set_u64(o, "threshold_percent", THRESHOLD / BALANCE_POINT);
 	js_set_u64(o, "spread_percent", balance_spread(&p) / BALANCE_POINT);
+	js_set_u64(o, "provisioned_spread_percent", balance_provisioned_spread(&p) / BALANCE_POINT);
 
 	const size_t count = balance_plan(&p, REQUESTED_THRESHOLD, rt_wall_ns(rt), moves, SHOWN_MAX);
 	uint64_t moved_bytes = 0;
@@ -206,6 +207,7 @@ struct js *manager_rebalance_show(const struct manager *m)
 		moved_bytes += move->volume->used_bytes;
 	}
 	js_set_u64(o, "planned_spread_percent", balance_spread(&p) / BALANCE_POINT);
+	js_set_u64(o, "planned_provisioned_spread_percent", balance_provisioned_spread(&p) / BALANCE_POINT);
 	js_set_u64(o, "moved_bytes", moved_bytes);
 	js_set_bool(o, "has_more", count == SHOWN_MAX);
 	js_set(o, "moves", list);

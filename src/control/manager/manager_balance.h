@@ -1,5 +1,5 @@
 /*
- * manager_balance.h: the leader moves replicas out of full pools, and evens out used space (balance.h).
+ * manager_balance.h: the leader moves replicas out of full pools, and evens out used space and provisioned size (balance.h).
  *
  *     rebalance/cluster    {"format", "is_off", "is_requested"}    set by people; the leader ends a request
  *
