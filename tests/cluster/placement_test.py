@@ -1,13 +1,14 @@
 #!/usr/bin/python3
-"""A volume that cannot be filled, or that the default cannot replicate, comes with a warning in every output form. `status` says what still fits.
+"""A volume that cannot be filled, or that the default cannot replicate, comes with a warning in every output form.
+`status` says what still fits.
 
     tests/cluster/placement_test.py [NAME ...]
 """
-import concurrent.futures
 import json
 import os
 import re
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -98,7 +99,8 @@ def status_says_how_much_can_be_stored_and_that_much_can():
         expect(local["default_replicas"] == 0 and 256 * MIB < local["storable_bytes"] < local["free_bytes"], f"{local}")
         defaults_set(nodes)
         before = capacity()
-        expect(before["default_replicas"] == 3 and 32 * MIB < before["storable_bytes"] < 64 * MIB, f"the smallest node does not decide: {before}")
+        expect(before["default_replicas"] == 3, f"{before}")
+        expect(32 * MIB < before["storable_bytes"] < 64 * MIB, f"the smallest node does not decide: {before}")
         text = node.cli("status").stdout
         expect(re.search(r"^space: [\d.]+ MiB free; [\d.]+ MiB more can be stored with 3 replicas \(the default\)$", text, re.M), text)
         size = before["storable_bytes"] // MIB * MIB
@@ -114,7 +116,7 @@ def status_says_how_much_can_be_stored_and_that_much_can():
 
 
 def clones_and_restores_at_once_are_placed_as_in_turn():
-    with clusters.cluster(pool_bytes=(64 * MIB,) * 3, alive=True) as (directory, nodes), concurrent.futures.ThreadPoolExecutor(20) as threads:
+    with clusters.cluster(pool_bytes=(64 * MIB,) * 3, alive=True) as (directory, nodes), ThreadPoolExecutor(20) as threads:
         node = nodes[0]
         for i, other in enumerate(nodes):
             other.oxbow("pool", "create", f"{other.pool_path}2", "--name", f"q{i}", "--size", "64M")
@@ -126,7 +128,8 @@ def clones_and_restores_at_once_are_placed_as_in_turn():
         node.oxbow("backup", "create", "db", "b", "--wait")
 
         def counts_become(wanted):
-            wait_until(lambda: sorted(p["copy_count"] for p in node.api.call("GET", "/v1/pool-records")["pools"]) == wanted, f"{wanted} replicas")
+            wait_until(lambda: sorted(p["copy_count"] for p in node.api.call("GET", "/v1/pool-records")["pools"]) == wanted,
+                       f"{wanted} replicas")
         list(threads.map(lambda i: nodes[i % 3].oxbow("volume", "clone", "db@s", f"c{i}"), range(9)))
         counts_become([0, 0, 0, 10, 10, 10])
         list(threads.map(lambda i: nodes[i % 3].oxbow("backup", "restore", "db@b", f"r{i}"), range(20)))

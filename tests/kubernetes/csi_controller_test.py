@@ -69,6 +69,28 @@ def pages(it, call, id_of, between=lambda: None, **fields):
         between()
 
 
+def forty_claims_at_once_are_spread_and_keep_the_overcommit_limit():
+    with three_nodes("--topology", pool_bytes=(128 * MIB,) * 3) as (it, nodes), concurrent.futures.ThreadPoolExecutor(40) as threads:
+        import grpc
+        for i, node in enumerate(nodes):
+            node.oxbow("pool", "create", f"{node.pool_path}2", "--name", f"q{i}", "--size", "128M")
+
+        def records(node):
+            return node.api.call("GET", "/v1/pool-records")["pools"]
+        wait_until(lambda: all(len(records(node)) == 6 for node in nodes) and clusters.all_are_alive(nodes), "six pools on every node")
+
+        def claim(name, i):
+            try:
+                create(it, f"{name}{i}", 10 * MIB, parameters=pairs(replicas=3), **on(f"n{i % 3}"))
+            except grpc.RpcError as refusal:
+                return refusal.code().name
+            return "OK"
+        for name, created, each in (("first", 40, 20), ("second", 10, 25)):
+            codes = sorted(threads.map(claim, [name] * 40, range(40)))
+            expect(codes == ["OK"] * created + ["RESOURCE_EXHAUSTED"] * (40 - created), f"{codes}")
+            wait_until(lambda n=each: [p["copy_count"] for p in records(nodes[0])] == [n] * 6, f"{each} replicas in each pool")
+
+
 def a_volume_is_created_on_its_pods_node():
     with three_nodes("--topology") as (it, nodes):
         services = [
@@ -356,6 +378,7 @@ def as_a_containers_first_process_it_keeps_the_attachment_service_running():
 
 TESTS = [
     a_volume_is_created_on_its_pods_node,
+    forty_claims_at_once_are_spread_and_keep_the_overcommit_limit,
     capacity_is_what_can_be_created,
     lists_have_each_entry_once_and_none_of_the_drivers_own,
     publishing_is_reported_and_keeps_modes_apart,

@@ -1,7 +1,7 @@
 /* placement_sim_test.c: volumes that are created or grown at once, through several nodes. OXBOW_TELL=1 prints the nodes' logs. */
 #include "base/log.h"
 #include "base/test.h"
-#include "control/js.h"
+#include "control/manager/placement_lock.h"
 #include "doubles/nodes_double.h"
 
 #include <stdio.h>
@@ -232,6 +232,36 @@ static void limit_with_faults(void)
 TEST(the_limit_holds_when_a_node_dies_and_the_metastore_loses_answers)
 {
 	story_run(limit_with_faults, 3, 4 * SEEDS);
+}
+
+/* Returns the revision that the transaction of a request with that result has compared. */
+static uint64_t fence_of(struct placement_lock *lock, int result)
+{
+	struct reservation r = {.volume_id = {{1}}, .size_bytes = MiB};
+	struct node_why why;
+	CHECK_OK(reservation_begin(lock, &r, &why));
+	r.pool_count = 1;
+	reservation_end(lock, &r, result);
+	return r.fence.mod_revision;
+}
+
+static void doubt_on_node(void *node)
+{
+	struct placement_lock lock;
+	placement_lock_init(&lock, node);
+	const uint64_t first = fence_of(&lock, OXE_EXISTS);
+	CHECK_EQ(fence_of(&lock, OXE_INDOUBT), first);
+	CHECK(fence_of(&lock, OXE_EXISTS) > first);
+}
+
+static void doubt(void)
+{
+	rt_call(a->rt, doubt_on_node, a->node);
+}
+
+TEST(a_node_keeps_the_lock_until_it_has_to_fence_a_transaction_in_doubt)
+{
+	story_run(doubt, 1, 1);
 }
 
 /* 40 MiB are taken, and twice a pool has space for five times 4 MiB more. */
