@@ -158,7 +158,8 @@ struct copy {
 		bool rejoins;	   /* it leaves only to get a newer join layer (mirror_bookmark.c), */
 		uint64_t rejoined_bytes; /* and last did so at this offset */
 		bool source_was_full;	 /* when the rebuild began, */
-		uint64_t written_bytes;	 /* and the mirror's count at that time */
+		uint64_t written_bytes;	 /* the mirror's count at that time, */
+		uint64_t free_bytes;	 /* and the free space of all pools that it involves */
 		bool awaits_resync; /* it has left a block to a resync, which writes only to this attempt's new head */
 				    /* Of a rebuild that puts the seal off (mirror_seal.c). */
 		bool defers_seal;
@@ -539,6 +540,8 @@ struct request {
 	 * has to happen first, see `outside`; or another error, which ends it. */
 	int (*inside)(struct mirror *m, struct request *q);
 	int (*outside)(struct mirror *m, struct request *q);
+	/* Called inside the gate when all have answered, and the answer is OXE_NOSPC. May be NULL. */
+	void (*undo)(struct mirror *m, struct request *q);
 
 	uint32_t pending, done, refused; /* copies by bit: not asked or not answered, did it, said no */
 	bool has_begun;
@@ -839,6 +842,8 @@ int mirror_copy_erase(struct copy *c);
 
 /* ---- mirror_seal.c: the deferred seal. Only mirror_seal_forgo suspends ---- */
 
+/* V24: has a member refused this snapshot for space? Then it is given up, and mirror_layers_agree deletes it on the others. Does not suspend. */
+bool mirror_snapshot_lacks_space(const struct mirror *m, const struct request *seal);
 /* Decides whether this rebuild defers its seal. */
 void mirror_seal_rebuild_begin(struct copy *c, bool space_is_tight);
 /* The rebuilding replica whose join layer the members have not sealed. NULL: there is none. */
@@ -855,6 +860,10 @@ bool mirror_space_is_short(const struct copy *offline);
 void mirror_space_merge_began(struct mirror *m);
 /* Inside the gate, after in-sync replicas refused a request for space. Marks them failed if the volume is to go on without them. */
 void mirror_space_fail_over(struct mirror *m, struct request *q);
+/* Has recovery give back what it holds. True: space is on its way back. */
+bool mirror_space_give_back(struct mirror *m);
+/* Do writes wait for a rebuild (V23), and has every replica that could be rebuilt run out of space? */
+bool mirror_space_blocks_minimum(const struct mirror *m);
 /* Before this time no rebuild of the replica begins. */
 uint64_t mirror_space_join_not_before_ns(const struct copy *c);
 /* Inside the gate, after the replicas answered. True: the request was refused for space that is on its way back, and is to be repeated. */
@@ -953,7 +962,7 @@ void mirror_majority_ask(struct mirror *m);
 
 /* After a change of the view or the policy. */
 void mirror_minimum_follow(struct mirror *m);
-/* Until a write, or else any other answer, may be given. OXE_FENCED, OXE_SHUTDOWN. */
+/* Until a write, or else any other answer, may be given. OXE_FENCED, OXE_SHUTDOWN; for a write OXE_NOSPC, if no rebuild has space. */
 OX_CHECKED int mirror_minimum_wait(struct mirror *m, bool is_write);
 /* As in mirror_status. */
 bool mirror_minimum_is_lacking(const struct mirror *m);
@@ -1106,6 +1115,9 @@ uint32_t mirror_settle_all_sources(struct mirror *m, uint64_t offset_bytes);
 uint32_t mirror_settle_next_sources(struct mirror *m, uint64_t offset_bytes, uint32_t tried);
 /* Makes whole blocks equal on all replicas, durably, unless m->lacks_seen changes meanwhile. The caller has locked them for a change. */
 void mirror_settle_blocks(struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes);
+/* V24: the same, once and inside the gate, for a write that this member has refused for space. The members were equal there before it.
+ * False: they may still differ. */
+bool mirror_settle_undo(struct copy *refuser, uint64_t offset_bytes, uint64_t len_bytes);
 /* A step of the resync that began then has ended. */
 void mirror_resync_stepped(struct mirror *m, uint64_t began_ns);
 /* Its progress counts from nothing again. */

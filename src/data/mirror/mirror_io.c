@@ -320,6 +320,8 @@ struct change {
 	const struct range *range; /* which it holds */
 	uint8_t *whole;		   /* of m->buffers: the request's blocks in full */
 	uint64_t whole_bytes;
+	uint64_t lacks_seen; /* of the mirror, when its blocks were locked and equal */
+	bool is_undone;
 };
 
 static bool somebody_joins(const struct mirror *m)
@@ -470,6 +472,18 @@ static int change_outside(struct mirror *m, struct request *q)
 	return 0;
 }
 
+/* V24. A client in a full pool repeats its write again and again, so that must cost its own blocks, and not a resync of their region. */
+static void change_undo(struct mirror *m, struct request *q)
+{
+	struct change *ch = container_of(q, struct change, q);
+	const uint32_t refusers = q->refused & mirror_copies_members(m);
+	ch->is_undone =
+		refusers && !copies_at_most_one(mirror_copies_in_view(m)) &&
+		ch->lacks_seen == m->lacks_seen &&
+		mirror_settle_undo(m->copies[__builtin_ctz(refusers)], q->offset_bytes, q->len_bytes) &&
+		ch->lacks_seen == m->lacks_seen;
+}
+
 /* Some copies said no, and others may have done it, or part of it: equal again before anybody reads there. The one that said no is what
  * the others can be made equal to without needing room. */
 static void change_failed(struct mirror *m, const struct request *q)
@@ -499,12 +513,15 @@ static int change_run(struct mirror *m, struct change *ch)
 	mirror_lists_number(m, &ch->q);
 	const bool overwrites = ch->q.kind == REQUEST_WRITE ||
 				(ch->q.flags & (VOL_NO_HOLE | REQUEST_ZERO_LOSES)) == VOL_NO_HOLE;
+	ch->lacks_seen = m->lacks_seen;
+	ch->q.undo = overwrites ? change_undo : NULL; /* a trim can be long, and the resync skips holes */
 	int err = overwrites ? mirror_rewrite_prepare(m, offset_bytes, len_bytes) : 0;
 	if (!err)
 		err = mirror_request_run(m, &ch->q);
 	if (err && ch->q.must_widen) /* those that were to be asked again have not done all of it */
 		ch->q.refused |= ch->q.pending;
-	change_failed(m, &ch->q);
+	if (!ch->is_undone)
+		change_failed(m, &ch->q);
 	m->written_bytes += err ? 0 : len_bytes;
 	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
 	if (!err && !(ch->q.flags & VOL_FUA) && overwrites)
@@ -536,8 +553,9 @@ static int change_checked(struct mirror *m, enum request_kind kind, const void *
 			      .len_bytes = len_bytes}};
 		err = change_run(m, &ch);
 		/* V23. With its blocks unlocked, because the rebuild may need a resync of them. */
-		if (unlikely(m->minimum.is_unmet) && mirror_minimum_wait(m, true))
-			return mirror_over(m);
+		const int wait_err = unlikely(m->minimum.is_unmet) ? mirror_minimum_wait(m, true) : 0;
+		if (wait_err)
+			return wait_err;
 		if (!err && unlikely(ch.q.salvages_seen != m->salvages))
 			err = CHANGE_LATER; /* V1: the salvaged replica may lack it */
 	}

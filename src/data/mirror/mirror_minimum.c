@@ -40,8 +40,11 @@ void mirror_policy_set(struct mirror *m, struct mirror_policy policy)
 
 int mirror_minimum_wait(struct mirror *m, bool is_write)
 {
-	while ((is_write ? m->minimum.is_unmet : m->minimum.has_reserved) && !mirror_over(m))
+	while ((is_write ? m->minimum.is_unmet : m->minimum.has_reserved) && !mirror_over(m)) {
+		if (is_write && mirror_space_blocks_minimum(m))
+			return OXE_NOSPC;
 		mirror_pause(m, UINT64_MAX);
+	}
 	return mirror_over(m);
 }
 

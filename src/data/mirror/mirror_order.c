@@ -49,6 +49,10 @@ static int order_snapshot(struct mirror *m, struct order *o)
 	mirror_layers_agreement_set(m, false);
 	mirror_agreement_end(m);
 	order_ask(m, &q);
+	if (mirror_snapshot_lacks_space(m, &q)) {
+		o->has_begun = false;
+		return OXE_NOSPC;
+	}
 	if (q.refused && q.done)
 		(void)mirror_all_answered(m, &q, q.pending); /* those that refused are put out */
 	o->has_begun |= q.done != 0;

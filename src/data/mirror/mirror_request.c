@@ -336,6 +336,8 @@ static int ask_all(struct mirror *m, struct request *q, bool *first)
 		q->err = 0;
 	}
 	doubt(m, q);
+	if (unlikely(q->err == OXE_NOSPC) && !q->pending && q->undo)
+		q->undo(m, q);
 	return 0;
 }
 

@@ -147,6 +147,11 @@ static bool snapshot_would_lack(struct mirror *m, const struct order *o, uint32_
 	return answered && lacks_seen == m->lacks_seen;
 }
 
+bool mirror_snapshot_lacks_space(const struct mirror *m, const struct request *seal)
+{
+	return seal->err == OXE_NOSPC && (seal->refused & mirror_copies_members(m));
+}
+
 /* A snapshot that some copies have made when another was lost: what is written next is in it nowhere, so it is made in all that are left
  * before the gate opens, and before anything is sealed upon it. Who would make another one of it is filled with it instead. Should there be nobody
  * else, it is begun anew when all is settled. */
@@ -174,8 +179,10 @@ static bool snapshot_end(struct mirror *m, struct order *o)
 			    .name = o->name,
 			    .created_wall_ns = o->created_wall_ns,
 			    .epoch = m->view.epoch};
+	q.pending = mirror_copies_in_view(m); /* who joins later is filled with it */
+	mirror_request_ask(m, &q, q.pending);
 	o->has_begun =
-		!mirror_hold_ask(m, &q, mirror_copies_in_view(m)); /* who joins later is filled with it */
+		!mirror_snapshot_lacks_space(m, &q) && !mirror_all_answered(m, &q, mirror_copies_in_view(m));
 	return !o->has_begun;
 }
 

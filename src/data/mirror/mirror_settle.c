@@ -12,6 +12,9 @@
  *
  * Everywhere: also where it is right already, and there first. Members may have sealed while they differed. Then their layers differ, and a
  * copy that is filled with one layer from one of them and the next from another must find in some later layer of each what is right.
+ *
+ * A replica that has no space for a block keeps its own version, and the others take that (V24). It has every acknowledged write, so the version
+ * that it refuses was promised to nobody. And the others hold that block in their heads, so overwriting it needs no space.
  */
 #include "base/bytes.h"
 #include "base/log.h"
@@ -32,7 +35,13 @@ struct window {
 	bool is_spared[WINDOW_BLOCKS]; /* the joining copy at hand need not get it */
 
 	uint32_t lost_sums[WINDOW_BLOCKS]; /* of the unread blocks, as the sources have stored them */
+
+	/* V24. Sets of members, for each block. */
+	uint8_t lacking[WINDOW_BLOCKS];	 /* have another version than `data` */
+	uint8_t no_space[WINDOW_BLOCKS]; /* and have refused that one */
+	bool is_undo;			 /* of a refused write, before which the members were equal */
 };
+static_assert(VIEW_REPLICAS_MAX <= 8, "a set of replicas fits a byte");
 
 static int blocks_write(const struct window *w, struct copy *c, uint64_t first, uint64_t count)
 {
@@ -68,6 +77,7 @@ static int differences_look(struct window *w, struct copy *c)
 					     mirror_hash(w->m, w->data + at + i * POOL_BLOCK_BYTES)))
 				continue;
 			w->differs[first + i] = true;
+			w->lacking[first + i] |= (uint8_t)mirror_copy_bit(c);
 			w->differing |= mirror_copy_bit(c);
 		}
 	}
@@ -193,7 +203,21 @@ static void spared_find(struct window *w, struct copy *c)
 	}
 }
 
-/* One that is right already need not have room to say it again. */
+/* A pool refuses a run of blocks whole, so each block that the member lacks is offered by itself. Where it is right already, it need not have
+ * space to say so again. */
+static int lacking_write(struct window *w, struct copy *c)
+{
+	const uint32_t bit = mirror_copy_bit(c);
+	for (uint64_t b = 0; b < block_count(w); b++) {
+		const int err = w->lacking[b] & bit ? blocks_write(w, c, b, 1) : 0;
+		if (err == OXE_NOSPC)
+			w->no_space[b] |= (uint8_t)bit;
+		else if (err)
+			return err;
+	}
+	return 0;
+}
+
 static bool copy_even(struct window *w, uint32_t region, uint32_t index)
 {
 	struct copy *c = w->m->copies[index];
@@ -202,8 +226,8 @@ static bool copy_even(struct window *w, uint32_t region, uint32_t index)
 	if (joins)
 		spared_find(w, c);
 	int err = runs_write(w, c, joins ? THE_UNSPARED : THE_DIFFERENT);
-	if (err == OXE_NOSPC && !joins && !(w->differing >> index & 1))
-		err = 0;
+	if (err == OXE_NOSPC && !joins)
+		err = lacking_write(w, c);
 	if (err == OXE_CORRUPT && !joins && is_as_even_as_it_gets(w, region, c))
 		err = 0;
 	if (!err && (joins || (regions_has(&c->state.may_lack, region) && members_that_have(w->m, region))))
@@ -342,7 +366,7 @@ static bool members_compare(struct window *w)
 	struct mirror *m = w->m;
 	uint32_t members = mirror_copies_members(m);
 	bool answered = true;
-	memset(w->differs, 0, sizeof(w->differs));
+	memset(w->lacking, 0, sizeof(w->lacking));
 	w->differing = 0;
 	for (uint32_t i = 0; answered && i < m->view.replica_count; i++)
 		if ((members >> i & 1) && m->copies[i] != w->source)
@@ -394,6 +418,88 @@ static bool newest_take(struct window *w, uint32_t region)
 	if (has_changed)
 		w->source = NULL;
 	return has_answers && (!has_changed || members_compare(w)) && !m->lists.must_gather;
+}
+
+/* ---- a version that fits (V24) ---- */
+
+static bool has_acknowledged_writes(const struct window *w, const struct copy *c, uint64_t offset_bytes)
+{
+	const bool may_lack = regions_has(&c->state.may_lack, region_of(w->m, offset_bytes));
+	return w->is_undo || (!(may_lack && mirror_copy_is_owed_block(c, offset_bytes)) &&
+			      !mirror_copy_has_rejected(c, offset_bytes));
+}
+
+/* Replaces each refused block of w->data with the version of a member that has refused it. `tried` has the members whose versions each block has
+ * had, so that this ends. False: a replica has not answered. */
+static bool refused_blocks_replace(struct window *w, uint8_t *tried, bool *has_changed)
+{
+	uint8_t *block = mem_alloc(POOL_BLOCK_BYTES);
+	bool has_answers = true;
+	for (uint64_t b = 0; has_answers && b < block_count(w); b++) {
+		const uint64_t at = b * POOL_BLOCK_BYTES, offset_bytes = w->offset_bytes + at;
+		for (uint32_t set = w->no_space[b] & ~tried[b]; has_answers && set; set &= set - 1) {
+			struct copy *c = w->m->copies[__builtin_ctz(set)];
+			const uint64_t session = c->session_number;
+			int err = c->session == MIRROR_OPEN
+					  ? c->replica->ops->read(c->replica, block, offset_bytes,
+								  POOL_BLOCK_BYTES)
+					  : OXE_CLOSED;
+			if (!err && session == c->session_number &&
+			    has_acknowledged_writes(w, c, offset_bytes)) {
+				memcpy(w->data + at, block, POOL_BLOCK_BYTES);
+				tried[b] |= (uint8_t)mirror_copy_bit(c);
+				*has_changed = true;
+				break;
+			}
+			/* It has no version to keep. A mark that the block is lost there needs no space, and sends reads to the others. */
+			if (mirror_is_unreadable(err)) {
+				err = c->replica->ops->lose(c->replica, offset_bytes, POOL_BLOCK_BYTES,
+							    false);
+				w->no_space[b] &= (uint8_t) ~(err ? 0 : mirror_copy_bit(c));
+			}
+			has_answers = mirror_copy_answered(c, session, err) && session == c->session_number;
+		}
+	}
+	free(block);
+	return has_answers;
+}
+
+/* No version fits every member. After a seal even going back needs space, until that layer is merged. If there is no such layer, those that have
+ * refused lack acknowledged writes, or no pool can take even a map page. Then they cannot be in sync. */
+static void misfit_resolve(const struct window *w)
+{
+	uint32_t set = 0;
+	if (w->is_undo || mirror_space_give_back(w->m))
+		return;
+	for (uint64_t b = 0; b < block_count(w); b++)
+		set |= w->no_space[b];
+	for (; set; set &= set - 1)
+		(void)mirror_copy_fail(w->m->copies[__builtin_ctz(set)], OXE_NOSPC,
+				       "the replica's pool has no space for writes that it has lost");
+}
+
+/* Gives every replica w->data, or in a block for which one has no space, a version that fits all. */
+static bool window_write(struct window *w, uint32_t region)
+{
+	const uint32_t members = mirror_copies_members(w->m);
+	uint8_t tried[WINDOW_BLOCKS] = {0};
+	for (;;) {
+		bool has_changed = false;
+		w->needs_flush |= w->differing != 0;
+		memset(w->no_space, 0, sizeof(w->no_space));
+		if (!copies_even(w, region, members & ~w->differing) ||
+		    !copies_even(w, region, w->differing) || !refused_blocks_replace(w, tried, &has_changed))
+			return false;
+		if (!has_changed)
+			break;
+		w->source = NULL;
+		if (!members_compare(w))
+			return false;
+	}
+	if (bytes_are_zero(w->no_space, sizeof(w->no_space)))
+		return copies_even(w, region, mirror_copies_in_view(w->m) & ~members);
+	misfit_resolve(w);
+	return false;
 }
 
 struct hashing {
@@ -457,12 +563,11 @@ static bool window_even(struct window *w, uint32_t region)
 	    !mirror_stored_checksums(m, mirror_settle_sources(m, w->offset_bytes), NULL, w->offset_bytes,
 				     w->len_bytes, w->lost_sums))
 		return false;
-	uint32_t members = mirror_copies_members(m);
+	memset(w->differs, 0, sizeof(w->differs));
 	bool even = members_compare(w) && majority_take(w, region);
 	even = even && newest_take(w, region);
 	w->needs_flush |= w->differing != 0;
-	return even && copies_even(w, region, members & ~w->differing) &&
-	       copies_even(w, region, w->differing) && copies_even(w, region, in_view & ~members);
+	return even && window_write(w, region);
 }
 
 /* ---- a range -------------------------------------------------------------------------------------------------------------- */
@@ -535,4 +640,67 @@ void mirror_settle_blocks(struct mirror *m, uint64_t begin_bytes, uint64_t end_b
 	group_add(&s.group, 1);
 	fiber_spawn(m->rt, "mirror-settle", settling_run, &s);
 	group_wait(&s.group);
+}
+
+/* ---- a write that some members have refused for space ---- */
+
+struct undo {
+	struct mirror *m;
+	struct copy *refuser;
+	uint64_t begin_bytes, end_bytes;
+	bool is_done;
+	struct rt_group group;
+};
+
+static bool window_undo(struct window *w, struct copy *refuser)
+{
+	struct mirror *m = w->m;
+	const uint32_t in_view = mirror_copies_in_view(m);
+	if (in_view == mirror_copies_members(m) && members_are_equal(w))
+		return true;
+	const uint64_t session = refuser->session_number;
+	if (in_view & ~mirror_copies_open(m))
+		return false;
+	const int err = refuser->replica->ops->read(refuser->replica, w->data, w->offset_bytes, w->len_bytes);
+	w->source = refuser;
+	memset(w->differs, 0, sizeof(w->differs));
+	return mirror_copy_answered(refuser, session, err) && !err && members_compare(w) &&
+	       window_write(w, region_of(m, w->offset_bytes));
+}
+
+static void undo_run(void *arg)
+{
+	struct undo *u = arg;
+	struct mirror *m = u->m;
+	/* Whoever holds one of m->buffers may be waiting for the gate, so none is waited for inside it. */
+	struct window w = {.m = m, .data = mem_alloc_aligned(RT_IO_ALIGN, WINDOW_BYTES), .is_undo = true};
+	u->is_done = true;
+	for (w.offset_bytes = u->begin_bytes; u->is_done && w.offset_bytes < u->end_bytes;
+	     w.offset_bytes += w.len_bytes) {
+		w.len_bytes =
+			u64_min(WINDOW_BYTES - w.offset_bytes % WINDOW_BYTES, u->end_bytes - w.offset_bytes);
+		u->is_done = window_undo(&w, u->refuser);
+	}
+	free(w.data);
+	mirror_lists_written(m);
+	/* V11: a power cut must not bring back what a client has seen undone. */
+	if (u->is_done && w.needs_flush) {
+		struct request flush = {.kind = REQUEST_FLUSH, .pending = mirror_copies_in_view(m)};
+		mirror_request_ask(m, &flush, flush.pending);
+		u->is_done = !flush.pending && !flush.refused;
+	}
+	group_done(&u->group);
+}
+
+bool mirror_settle_undo(struct copy *refuser, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct mirror *m = refuser->m;
+	struct undo u = {m, refuser, u64_align_down(offset_bytes, POOL_BLOCK_BYTES),
+			 u64_min(u64_align_up(offset_bytes + len_bytes, POOL_BLOCK_BYTES), m->size_bytes)};
+	assert(m->inside > 0 && mirror_copy_entry(refuser)->role == VIEW_MEMBER);
+	group_init(&u.group);
+	group_add(&u.group, 1);
+	fiber_spawn(m->rt, "mirror-undo", undo_run, &u); /* a client's fiber has little stack left */
+	group_wait(&u.group);
+	return u.is_done;
 }

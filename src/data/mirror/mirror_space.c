@@ -108,6 +108,17 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 	return any;
 }
 
+static bool merge_is_expected(const struct mirror *m)
+{
+	const bool will_clean = m->cleaned_epoch != m->view.epoch && !mirror_seal_deferred_for(m);
+	return will_clean || rt_now_ns(m->rt) < m->merging_until_ns;
+}
+
+bool mirror_space_give_back(struct mirror *m)
+{
+	return give_back(m, true) || merge_is_expected(m);
+}
+
 /* A client that was connecting, or had queued its request, until a replica was given up just now has waited for that too. */
 static uint64_t client_waited_ns(const struct mirror *m)
 {
@@ -135,8 +146,7 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		was_full |= (refused >> i & 1) && is_known_full(m->copies[i]);
 	bool gives_back = give_back(m, !was_full);
-	bool will_clean = m->cleaned_epoch != m->view.epoch && !mirror_seal_deferred_for(m);
-	bool expects_space = gives_back || will_clean || now_ns < m->merging_until_ns;
+	bool expects_space = gives_back || merge_is_expected(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (!(refused >> i & 1))
@@ -238,7 +248,7 @@ void mirror_space_fail_over(struct mirror *m, struct request *q)
 }
 
 /* A rebuild that fails for space gives up the layers that were kept for the replica, so the next one would compare the whole volume. */
-uint64_t mirror_space_join_not_before_ns(const struct copy *c)
+static uint64_t file_system_wait_until_ns(const struct copy *c)
 {
 	const struct mirror *m = c->m;
 	if (mirror_copy_entry(c)->role != VIEW_ABSENT || !are_enough(m, mirror_copies_members(m)))
@@ -249,6 +259,44 @@ uint64_t mirror_space_join_not_before_ns(const struct copy *c)
 }
 
 /* ---- rebuilds ---- */
+
+/* In the pools of that replica and of its sources, as far as it is known. */
+static uint64_t rebuild_free_bytes(const struct copy *c)
+{
+	const struct mirror *m = c->m;
+	uint64_t sum_bytes = 0;
+	for (uint32_t set = mirror_copies_members(m) | mirror_copy_bit(c); set; set &= set - 1) {
+		const uint64_t free_bytes = space_of(m->copies[__builtin_ctz(set)]).free_bytes;
+		sum_bytes += free_bytes == UINT64_MAX ? 0 : free_bytes;
+	}
+	return sum_bytes;
+}
+
+/* The back-off after a lack of space ends early once there is more than when that attempt began, so it cannot loop. */
+uint64_t mirror_space_join_not_before_ns(const struct copy *c)
+{
+	const uint64_t now_ns = rt_now_ns(c->m->rt);
+	uint64_t until_ns = c->join_not_before_ns;
+	if (c->refused_err == OXE_NOSPC && c->rebuild.lacked_space && now_ns < until_ns)
+		until_ns = rebuild_free_bytes(c) > c->rebuild.free_bytes
+				   ? 0
+				   : u64_min(until_ns, now_ns + NS_PER_S);
+	return u64_max(until_ns, file_system_wait_until_ns(c));
+}
+
+bool mirror_space_blocks_minimum(const struct mirror *m)
+{
+	bool any = false;
+	for (uint32_t i = 0; i < m->view.replica_count; i++) {
+		const struct copy *c = m->copies[i];
+		if (m->view.replicas[i].role == VIEW_MEMBER || c->session != MIRROR_OPEN)
+			continue;
+		if (m->view.replicas[i].role == VIEW_JOINING || c->refused_err != OXE_NOSPC)
+			return false;
+		any = true;
+	}
+	return any && !m->minimum.has_reserved;
+}
 
 static bool any_source_is_full(const struct mirror *m)
 {
@@ -271,6 +319,7 @@ static void rebuild_begin(struct copy *c)
 	c->rebuild.gave_way = false;
 	c->rebuild.source_was_full = any_source_is_full(c->m);
 	c->rebuild.written_bytes = c->m->written_bytes;
+	c->rebuild.free_bytes = rebuild_free_bytes(c);
 }
 
 void mirror_space_role_changed(struct copy *c, enum view_role before, enum view_role now)
