@@ -73,7 +73,7 @@ sim_cluster_lib = static_library('sim_cluster',
   'cluster/cluster_hosts.c', 'cluster/cluster_link.c', 'cluster/cluster_lost.c', 'cluster/cluster_mutants.c',
   'cluster/cluster_peace.c', 'cluster/cluster_plan.c', 'cluster/cluster_probe.c', 'cluster/cluster_process.c',
   'cluster/cluster_progress.c', 'cluster/cluster_quorum.c', 'cluster/cluster_refuse.c', 'cluster/cluster_repair.c', 'cluster/cluster_rest.c', 'cluster/cluster_rollback.c',
-  'cluster/cluster_decay.c', 'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_status.c',
+  'cluster/cluster_decay.c', 'cluster/cluster_rot.c', 'cluster/cluster_run.c', 'cluster/cluster_shape.c', 'cluster/cluster_space.c', 'cluster/cluster_status.c',
   'cluster/cluster_story.c', 'cluster/cluster_views.c',
   c_args: ['-DOXBOW_MUTANTS'] + untraced, # it aims at the regions and map pages of narrow pools, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)

@@ -13,57 +13,6 @@
 
 /* ---- climates ------------------------------------------------------------------------------------------------------------------------------ */
 
-static struct uuid filler_id(void)
-{
-	return (struct uuid){{0xf1, 0x11}};
-}
-
-static void filler_delete(void *arg)
-{
-	struct cluster_node *n = arg;
-	struct uuid id = filler_id();
-	int err = volume_delete(n->pool, &id);
-	if (err)
-		n->has_filler = true;
-}
-
-/* There is room again. */
-void fillers_delete(struct run *r)
-{
-	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
-		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!n->has_filler || !n->is_up || !n->pool)
-			continue;
-		n->has_filler = false;
-		fiber_spawn(sim_node_rt(n->machine), "filler-delete", filler_delete, n);
-	}
-}
-
-/* A few MiB are left. */
-int filler_make(struct cluster_node *n, struct pool *pool)
-{
-	struct pool_stats stats;
-	struct volume_spec spec = {.id = filler_id(), .name = "filler", .size_bytes = the_run->disk_bytes};
-	struct vol *vol = NULL;
-	uint8_t *data = cluster_buffer(MiB);
-	int err = volume_create(pool, &spec);
-	if (!err)
-		err = vol_open(pool, &spec.id, &vol);
-	memset(data, 1, MiB);
-	pool_stats(pool, &stats);
-	uint64_t left_bytes = (4 + chance(the_run, 16)) * MiB;
-	uint64_t room_bytes =
-		stats.free_bytes -
-		(narrow_active || pool_is_cow(pool) ? stats.reserve_bytes + 2 * MiB : 0); /* for its maps */
-	for (uint64_t at = 0; !err && at + left_bytes < room_bytes; at += MiB)
-		err = vol_write(vol, data, at, MiB, 0);
-	if (vol)
-		vol_close(vol);
-	free(data);
-	n->has_filler = true;
-	return err;
-}
-
 /* On one disk at a time: what two lose together may be lost. */
 static void disk_errors(struct run *r, struct sim_disk *disk)
 {
@@ -187,8 +136,11 @@ static void disk_act(struct run *r)
 		if (another_has_all(r, &r->cluster.nodes[0]))
 			page_damage(r, &r->cluster.nodes[0]);
 		break;
-	case FAIR:
 	case SMALL_POOLS:
+		if (r->fills)
+			fillers_act(r);
+		break;
+	case FAIR:
 		break;
 	}
 }

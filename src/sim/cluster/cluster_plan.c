@@ -18,6 +18,8 @@ static void faults_draw(struct run *r)
 	r->climate = climates[chance(r, ARRAY_COUNT(climates))];
 	if (run_has_checksums && chance(r, 2))
 		r->climate = LOST_SECTORS;
+	if (r->fills)
+		r->climate = SMALL_POOLS;
 	/* Lost sectors are another fault without checksums, which needs its share of the seeds. */
 	r->has_checksums =
 		run_has_checksums || (!narrow_active && chance(r, r->climate == LOST_SECTORS ? 2 : 5) > 0);
@@ -40,7 +42,7 @@ static void faults_draw(struct run *r)
 			!r->loses_machines && !r->has_old;
 	r->revokes_hosts = chance(r, 3) == 0;
 	r->has_ailments = chance(r, r->climate == FAIR ? 2 : 6) == 0 && !r->rolls_back;
-	r->refuses = chance(r, 4) == 0;
+	r->refuses = chance(r, 4) == 0 && !r->fills; /* those pools refuse by themselves */
 	r->scatters_left = chance(r, 8) == 0;
 	r->call_max_ns = chance(r, 4) ? 2 * NS_PER_MS : 200 * NS_PER_US;
 	r->cluster.call_begins = r->ambushes ? ambush_lay : NULL;

@@ -234,6 +234,7 @@ struct run {
 	bool rolls_back;      /* disks and the store of views go back in time */
 	bool serves_remotely; /* engines start where the volume has no replica, if they can */
 	bool revokes_hosts;   /* the lease goes from host to host */
+	bool fills;	      /* all pools fill up at once, again and again */
 	bool refuses;	      /* replicas refuse control operations */
 	uint32_t
 		scatters_left; /* bursts of changes to many regions, which the write-intent bitmap marks ahead */
@@ -481,11 +482,18 @@ void ambush_set(struct run *r, struct cluster_node *n, uint64_t within_ns);
 void blackout_set(struct run *r, struct cluster_volume *v);
 /* As cluster.call_begins. */
 void ambush_lay(struct cluster_node *n, uint32_t nth);
-/* A volume that takes nearly all the room there is. */
-OX_CHECKED int filler_make(struct cluster_node *n, struct pool *pool);
-void fillers_delete(struct run *r);
 void heal_all(struct run *r);
 void director(void *arg);
+
+/* ---- cluster_space.c ---- */
+
+/* A volume that takes nearly all the room there is. */
+OX_CHECKED int filler_make(struct cluster_node *n, struct pool *pool);
+/* All pools fill up, or have space again. */
+void fillers_act(struct run *r);
+void fillers_delete(struct run *r);
+/* An engine has logged "copy.out". */
+void space_removal_check(struct run *r, const struct cluster_volume *v, const struct log_event *event);
 
 /* ---- cluster_peace.c ---- */
 

@@ -95,15 +95,15 @@ static bool works_for(const struct run *r, const struct cluster_engine *e, const
 	       !sim_node_is_paused(n->machine) && (n == e->node || is_reachable);
 }
 
-/* Waits that safety requires, and disks that fail or are full. */
+/* Waits that safety requires, and disks that fail. */
 static bool is_exempt(const struct run *r, const struct cluster_engine *e, const struct mirror_status *s)
 {
 	bool awaits_resync = s->unsettled_count > 0;
 	for (uint32_t i = 0; i < s->copy_count; i++)
 		awaits_resync |= view_role_is_in(s->copies[i].role) && s->copies[i].may_lack;
-	return awaits_resync || !is_owner(e) || sim_node_is_paused(e->node->machine) ||
-
-	       (r->climate != FAIR && r->climate != LOST_SECTORS) || r->was_short_of_space ||
+	const bool disks_work =
+		r->fills || ((r->climate == FAIR || r->climate == LOST_SECTORS) && !r->was_short_of_space);
+	return awaits_resync || !is_owner(e) || sim_node_is_paused(e->node->machine) || !disks_work ||
 	       r->report->rollbacks;
 }
 

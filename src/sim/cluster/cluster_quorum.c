@@ -16,6 +16,8 @@ void quorum_draw(const struct run *r, struct cluster_volume *v)
 	/* Where replicas fail for good, only a person could lower it. */
 	if (v->view.replica_count >= 2 && r->climate != DAMAGED_PAGES && (bits >> 8) % 4 == 0)
 		v->options.policy.min_in_sync = 2 + (v->view.replica_count > 3 && (bits >> 16) % 2);
+	else if (v->view.replica_count >= 3 && r->fills) /* as a new cluster has it */
+		v->options.policy.min_in_sync = 2;
 }
 
 bool views_are_away(const struct run *r, const struct cluster_node *n)

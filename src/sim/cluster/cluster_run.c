@@ -56,7 +56,7 @@ static void pool_make(void *arg)
 		err = pool_checksums_enable(pool);
 	volumes_for_each (v, the_run)
 		err = err ? err : replica_make(v, n, pool);
-	if (!err && the_run->climate == SMALL_POOLS && chance(the_run, 2))
+	if (!err && the_run->climate == SMALL_POOLS && (the_run->fills || chance(the_run, 2)))
 		err = filler_make(n, pool);
 	if (!err)
 		err = pool_close(pool);
@@ -145,6 +145,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	r->cluster.wire = spec->wire;
 	r->cluster.sim = sim_new(spec->seed);
 	r->reuses_ids = spec->seed % 10 >= 6; /* not drawn, so that it changes no other seed */
+	r->fills = run_fills_pools(spec->seed);
 	r->cluster.rng = sim_prng(r->cluster.sim);
 	r->tell = spec->tell;
 	story_begin(r);

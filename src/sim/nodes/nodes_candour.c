@@ -122,7 +122,7 @@ static bool is_true_cause(const struct probe *p, const struct js *volume)
 	if (!primary)
 		return false;
 	if (strstr(message, " is full"))
-		return named && fault_of(named)->has_filler && lacks_space(p->client);
+		return named && pool_may_be_full(named) && lacks_space(p->client);
 	if (strcmp(reason, "PrimaryUnreachable") == 0 || strcmp(reason, "NotKnown") == 0)
 		return has_had_fault(primary) || link_is_impaired(primary, p->observer);
 	if (strcmp(reason, "Starting") == 0)
@@ -178,7 +178,7 @@ static bool pool_alert_fires(const struct probe *p)
 	bool fires = metrics_have(p->metrics, "oxbow_pool_health{", "\"degraded\"} 1");
 	machines_for_each (m) {
 		char *metrics;
-		if (fires || !m->rt || !fault_of(m)->has_filler || node_facts(m->node))
+		if (fires || !m->rt || !pool_may_be_full(m) || node_facts(m->node))
 			continue;
 		world_call_end(world_call_begin(m, "GET", "/metrics", NULL), now_ns() + CANDOUR_NS, &metrics);
 		fires = metrics_have(metrics, "oxbow_pool_health{", "\"degraded\"} 1");

@@ -360,7 +360,7 @@ void faults_tick(void)
 			f->disk_failed_ns = f->sound_since_ns = f->reachable_since_ns =
 				now_ns() + 2 * TICK_NS;
 		health_note(f);
-		if (f->has_filler)
+		if (pool_may_be_full(m))
 			f->filled_ns = now_ns();
 		if (f->kind && now_ns() >= f->until_ns && !is_shutting_down)
 			fault_end(m);

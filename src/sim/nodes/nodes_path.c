@@ -130,6 +130,7 @@ static int nbd_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *
 					   .flags = be16_of(op == PATH_WRITE_FUA ? NBD_CMD_FLAG_FUA : 0),
 					   .type = be16_of(writes	     ? NBD_CMD_WRITE
 							   : op == PATH_READ ? NBD_CMD_READ
+							   : op == PATH_TRIM ? NBD_CMD_TRIM
 									     : NBD_CMD_FLUSH),
 					   .offset = be64_of(offset_bytes),
 					   .length = be32_of(op == PATH_FLUSH ? 0 : len_bytes)};
@@ -178,6 +179,7 @@ static int nvme_open(struct path *p, const struct uuid *id, bool is_snapshot)
 static int nvme_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *block, uint32_t len_bytes)
 {
 	int err = op == PATH_READ    ? nvme_host_read(p->nvme, block, offset_bytes, len_bytes)
+		  : op == PATH_TRIM  ? nvme_host_trim(p->nvme, offset_bytes, len_bytes)
 		  : op == PATH_FLUSH ? nvme_host_flush(p->nvme)
 				     : nvme_host_write(p->nvme, block, offset_bytes, len_bytes,
 						       op == PATH_WRITE_FUA ? NVME_HOST_FUA : 0);
@@ -219,7 +221,12 @@ int path_sectors_io(struct path *p, enum path_op op, uint32_t cell, void *block,
 	assert(count && first + count <= CELL_SECTORS);
 	const uint32_t skipped_bytes = first * SECTOR_BYTES, len_bytes = count * SECTOR_BYTES;
 	const uint64_t offset_bytes = op == PATH_FLUSH ? 0 : cell * CELL_STRIDE + skipped_bytes;
-	void *data = op == PATH_FLUSH ? NULL : (uint8_t *)block + skipped_bytes;
+	return path_bytes_io(p, op, offset_bytes, op == PATH_FLUSH ? NULL : (uint8_t *)block + skipped_bytes,
+			     len_bytes);
+}
+
+int path_bytes_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *data, uint32_t len_bytes)
+{
 	run.report->requests++;
 	timer_arm(rt_current(), &p->timer, now_ns() + LOOK_NS);
 	int err = p->nbd ? nbd_io(p, op, offset_bytes, data, len_bytes)

@@ -76,7 +76,8 @@ struct fault {
 	uint64_t reachable_since_ns; /* the same for those that keep other nodes from its pool, */
 	uint64_t links_since_ns;     /* and those that impair its links and leave it the metastore */
 	uint64_t cache_lost_ns;	     /* last; 0: never. Its replicas may rightly be thought to lack writes */
-	uint64_t disk_failed_ns, filled_ns; /* when awaits_pool and has_filler were last true; 0: never */
+	uint64_t disk_failed_ns,
+		filled_ns; /* when awaits_pool and pool_may_be_full() were last true; 0: never */
 	uint64_t
 		unhealthy_ns; /* when it last had a fault other than FAULT_CUT and FAULT_SLOW_LINK; 0: never */
 	uint64_t cut_ns[WORLD_MACHINES_MAX]; /* the same for FAULT_CUT, by the other machine */
@@ -193,6 +194,7 @@ struct nodes_state {
 	struct nodes_report *report;
 	struct volume *volumes;
 	uint32_t volume_count;
+	uint64_t disk_bytes;
 	struct fault *faults;	/* by machine */
 	uint64_t fault_changes; /* beginnings and ends */
 	uint64_t disturbances;	/* faults, orders and restarts: the reasons that anything has to change */
@@ -241,7 +243,7 @@ struct feature {
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
 	feature_groups, feature_ids, feature_keys, feature_leases, feature_primaries, feature_quorum,
-	feature_restores, feature_tokens, feature_trash;
+	feature_restores, feature_space, feature_tokens, feature_trash;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -319,6 +321,12 @@ void balance_logged(const struct log_event *event);
 /* Once the faults have stopped: asks for rebalancing, which must come to an end. */
 complaint_fn balance_goes_on;
 
+/* ---- nodes_space.c: in every seed ---- */
+
+bool pool_may_be_full(const struct machine *m);
+/* A primary has logged "copy.out". Does not suspend. */
+void space_removed(const struct log_event *event);
+
 /* ---- nodes_tokens.c ---- */
 
 void tokens_process_begin(struct machine *m);
@@ -350,7 +358,7 @@ void feature_order_give(void);
 
 /* ---- nodes_path.c ---- */
 
-enum path_op { PATH_READ, PATH_WRITE, PATH_WRITE_FUA, PATH_FLUSH };
+enum path_op { PATH_READ, PATH_WRITE, PATH_WRITE_FUA, PATH_FLUSH, PATH_TRIM };
 
 /* Where a client looks for the volume. */
 struct machine *path_target(const struct volume *v);
@@ -361,6 +369,8 @@ int path_io(struct path *p, enum path_op op, uint32_t cell, void *block);
 /* Only these sectors of the cell, and of `block`. */
 int path_sectors_io(struct path *p, enum path_op op, uint32_t cell, void *block, uint32_t first,
 		    uint32_t count);
+/* Any range of the volume. */
+int path_bytes_io(struct path *p, enum path_op op, uint64_t offset_bytes, void *data, uint32_t len_bytes);
 void path_close(struct path *p);
 
 /* ---- nodes_clients.c ---- */

@@ -54,8 +54,7 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 		if (!m || !machine_is_sound(m) || link_is_impaired(server, m))
 			continue;
 		working++;
-		gone += c && (c->role != VIEW_MEMBER || c->was_dropped || c->is_empty ||
-			      (fault_of(m)->has_filler && c->last_err == OXE_NOSPC));
+		gone += c && (c->role != VIEW_MEMBER || c->was_dropped || c->is_empty);
 	}
 	if (min_in_sync > 1 && working - gone < min_in_sync)
 		return false;

@@ -19,9 +19,10 @@ struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
 const struct feature *const features[] = {
-	&feature_restores, &feature_backups, &feature_groups, &feature_keys,	  &feature_leases,
-	&feature_damage,   &feature_quorum,  &feature_bulk,   &feature_primaries, &feature_balance,
-	&feature_tokens,   &feature_ids,     &feature_clocks, &feature_trash,	  NULL};
+	&feature_restores,  &feature_backups, &feature_groups, &feature_keys,
+	&feature_leases,    &feature_damage,  &feature_quorum, &feature_bulk,
+	&feature_primaries, &feature_balance, &feature_tokens, &feature_ids,
+	&feature_clocks,    &feature_trash,   &feature_space,  NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -85,8 +86,9 @@ struct machine *primary_of(const struct volume *v)
 	const struct fact_volume *record = f ? facts_volume(f, &v->id) : NULL;
 	const struct fact_node *node = record ? facts_node(f, &record->home_id) : NULL;
 	if (node) {
-		run.volumes[v->index].last_primary = machine_named(node->name);
-		run.volumes[v->index].was_replicated = true;
+		struct volume *seen = (struct volume *)(uintptr_t)v;
+		seen->last_primary = machine_named(node->name);
+		seen->was_replicated = true;
 	}
 	return v->last_primary;
 }
@@ -142,8 +144,10 @@ static const struct uuid *event_id(const struct log_event *event, const char *ke
 static void set_change_take(const struct machine *speaker, const struct log_event *event)
 {
 	bool is_removal = strcmp(event->event, "copy.out") == 0;
-	if (is_removal)
+	if (is_removal) {
 		blame_removed(speaker, event);
+		space_removed(event);
+	}
 	if (!is_removal && strncmp(event->event, "view.", 5) != 0)
 		return;
 	volumes_for_each (v) {
@@ -295,6 +299,8 @@ static void features_draw(uint64_t seed)
 			is_drawn = hash_u64(seed + IDS_SALT) % 4 == 0;
 		if (features[i] == &feature_trash)
 			is_drawn = hash_u64(seed + TRASH_SALT) % 4 == 0;
+		if (features[i] == &feature_space)
+			is_drawn = run_fills_pools(seed);
 		has_restores |= is_drawn && features[i] == &feature_restores;
 		run.features |= is_drawn ? 1u << i : 0;
 		if (features[i]->reset)
@@ -311,6 +317,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 				   .report = report,
 				   .volumes = mem_zalloc(volumes * sizeof(*run.volumes)),
 				   .volume_count = volumes,
+				   .disk_bytes = POOL_BYTES * (1 + volumes / nodes) + BULK_POOL_BYTES,
 				   .objects = objects_memory_new(spec->seed),
 				   .faults =
 					   mem_zalloc((nodes + 1) * sizeof(*run.faults))}; /* one may join */
@@ -320,7 +327,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 	features_draw(spec->seed);
 	world_new(&(struct world_options){.seed = spec->seed,
 					  .machine_count = nodes,
-					  .disk_bytes = POOL_BYTES * (1 + volumes / nodes) + BULK_POOL_BYTES,
+					  .disk_bytes = run.disk_bytes,
 					  .replace_ns = REPLACE_NS,
 					  .pool_format = run_pool_format,
 					  .objects = objects_memory_factory(run.objects),

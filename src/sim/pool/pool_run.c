@@ -1063,3 +1063,11 @@ bool run_converts_pools(uint64_t seed)
 	return run_converts ||
 	       (seed % 2 && (first != run_pool_format(seed, 1) || first != run_pool_format(seed, 2)));
 }
+
+bool run_fills;
+
+bool run_fills_pools(uint64_t seed)
+{
+	const bool is_recorded = seed < 10000000 || (seed >= 1798000000000000 && seed < 1798900000000000);
+	return run_fills || (!is_recorded && hash_u64(seed + 1) % 4 == 0);
+}

@@ -45,6 +45,9 @@ extern bool run_is_mixed;
 uint32_t run_pool_format(uint64_t seed, uint32_t machine);
 /* Are that cluster's pools converted while they serve? */
 bool run_converts_pools(uint64_t seed);
+/* All pools of a cluster fill up together. Without that option, they do in a quarter of the seeds from 10,000,000 on. */
+extern bool run_fills;
+bool run_fills_pools(uint64_t seed);
 /* How many of the last events to print. */
 extern uint32_t run_event_lines;
 /* For a signal handler: where the run was, and its last events to stderr. The process must be about to end. */

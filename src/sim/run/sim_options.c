@@ -38,6 +38,8 @@ static void usage(FILE *out)
 		"  --cow           give pools format 4\n"
 		"  --convert       with --checksums: convert the pool from format 3 to 4 while it is used\n"
 		"  --mixed         with --cluster or --nodes: give two of three pools format 4\n"
+		"  --fill          with --cluster or --nodes: fill all pools together. A quarter of the\n"
+		"                  seeds from 10,000,000 on do that anyway\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
 		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
 		"  --tell          with --cluster or --nodes: print the log\n"
@@ -165,6 +167,7 @@ static const struct option_row {
 	{"cow", .flag = &run_is_cow},
 	{"convert", .flag = &run_converts},
 	{"mixed", .flag = &run_is_mixed},
+	{"fill", .flag = &run_fills},
 	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},
 	{"keep-going", .flag = &options.keep_going},

@@ -68,6 +68,8 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		fprintf(out, " --convert");
 	if (run_is_mixed)
 		fprintf(out, " --mixed");
+	if (run_fills)
+		fprintf(out, " --fill");
 	if (options.node_count)
 		fprintf(out, " --node-count %u", options.node_count);
 	if (options.volume_count)
