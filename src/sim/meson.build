@@ -96,7 +96,7 @@ test('mirror_window',
 # A volume on several copies, each of which does as a test says.
 mirror_tests = files('../../tests/doubles/mirror_world.c', '../data/mirror/mirror_test.c', '../data/mirror/mirror_power_test.c',
   '../data/mirror/mirror_snapshot_test.c', '../data/mirror/mirror_rebuild_test.c', '../data/mirror/mirror_rollback_test.c',
-  '../data/mirror/mirror_second_fault_test.c', '../data/mirror/mirror_damage_test.c')
+  '../data/mirror/mirror_second_fault_test.c', '../data/mirror/mirror_damage_test.c', '../data/mirror/mirror_space_test.c')
 program = executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
 test('mirror', program, suite: 'unit', timeout: 120)
 test('mirror_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)

@@ -113,6 +113,66 @@ def a_full_replica_is_named_and_moved_to_a_pool_with_space():
         expect(clusters.pools_with_equal_replicas(nodes, volume_id) == [home.pool, spare.pool], "a replica is left over")
 
 
+class Filler:
+    """A client of db that has 16 writes in flight at a time."""
+
+    STEP, DEPTH = 128 * 1024, 16
+
+    def __init__(self, node, size_mib):
+        self.client, self.size, self.end = node.nbd_client("db"), size_mib * MIB, 0
+        self.data = nbd.Buffer.from_bytearray(bytearray(b"\1" * self.STEP))
+
+    def refusals(self, offsets):
+        cookies, count = [self.client.aio_pwrite(self.data, at) for at in offsets], 0
+        for cookie in cookies:
+            try:
+                while not self.client.aio_command_completed(cookie):
+                    expect(self.client.poll(100_000), "a write hangs")
+            except nbd.Error as error:
+                expect(error.errno == "ENOSPC", f"{error}")
+                count += 1
+        return count
+
+    def append(self):
+        refused = self.refusals(range(self.end, self.end + self.STEP * self.DEPTH, self.STEP))
+        self.end += 0 if refused else self.STEP * self.DEPTH
+        expect(self.end < self.size, "everything fitted")
+        return refused
+
+    def fill(self, rounds=4):
+        while rounds:
+            rounds -= self.append() > 0
+
+    def overwrite(self):
+        return self.refusals(range(0, self.STEP * self.DEPTH, self.STEP))
+
+
+def pools_that_fill_together_keep_their_replicas_also_through_a_fail_over():
+    with cluster(97, 96, 96) as nodes:
+        volume_id = create(nodes[0], "db", 150, replicas=3, min_in_sync=2)
+        clusters.wait_healthy(nodes[0])
+        clusters.wait_known(nodes[1])
+        filler = Filler(nodes[1], 150)
+        filler.fill()
+        expect(filler.overwrite() == 0, "an overwrite got ENOSPC")
+        expect(len(clusters.members_of(nodes[0])) == 3, "a replica has left")
+
+        for at in range(filler.end, filler.end + 2 * MIB, Filler.STEP):  # these are in flight when the primary dies
+            filler.client.aio_pwrite(filler.data, at)
+        nodes[0].kill()
+        filler.fill()
+        harness.wait_until(lambda: filler.overwrite() == 0, "overwrites without the third replica")
+        expect(clusters.members_of(nodes[1]) == ["p1", "p2"], "a replica has left")
+        nodes[0].start()
+        filler.fill()
+        filler.client.trim(32 * MIB, 4 * MIB)
+        clusters.wait_members(nodes[1], ["p0", "p1", "p2"])
+        harness.wait_until(lambda: filler.append() == 0, "a write after the trim")
+        expect(filler.client.pread(2 * MIB, 0) == b"\1" * 2 * MIB, "the data")
+        filler.client.shutdown()
+        clusters.copies_are_the_same(nodes, volume_id)
+
+
 def one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile():
     with cluster(64, 64, 64) as nodes:
         home, names = nodes[0], ("a", "b", "c")
@@ -356,6 +416,7 @@ TESTS = [
     the_layers_kept_for_one_volume_give_way_to_another,
     a_rebuild_that_cannot_fit_is_not_placed_and_copies_nothing_when_it_is_forced,
     a_full_replica_is_named_and_moved_to_a_pool_with_space,
+    pools_that_fill_together_keep_their_replicas_also_through_a_fail_over,
     one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile,
     a_requested_rebalance_does_what_its_dry_run_showed,
     what_is_provisioned_is_shown_up_to_the_limit,

@@ -335,7 +335,7 @@ static int call_run(struct replica *r, const struct args *a)
 		/* V7: a call that has queued must not run in a later session. */
 		if (aborts == calls->aborts && opens == calls->opens)
 			err = detaches ? call_detached(calls, &call, a) : verb_run(calls->real, a);
-		window_leave(&call.window, !err);
+		window_leave(&call.window, !err || err == OXE_NOSPC); /* the data has crossed the link */
 	}
 	list_del(&call.link);
 	uint64_t now_ns = rt_now_ns(calls->rt);

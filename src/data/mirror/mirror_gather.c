@@ -160,11 +160,6 @@ static struct standing standing_of(const struct copy *c, uint64_t offset_bytes)
 	return (struct standing){.may_be_further = may_be_further};
 }
 
-bool mirror_copy_has_rejected(const struct copy *c, uint64_t offset_bytes)
-{
-	return c->m->lists.found && standing_of(c, offset_bytes).is_rejected;
-}
-
 struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes)
 {
 	const struct mirror *m = source->m;

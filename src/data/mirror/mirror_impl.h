@@ -401,9 +401,11 @@ struct mirror {
 	} rewrites;
 	struct mirror_recent recent;
 	struct mirror_lists lists;
-	uint64_t written_bytes;	   /* of clients, so far */
-	uint64_t cleaned_epoch;	   /* in which the janitor last found no layer left to delete */
-	uint64_t merging_until_ns; /* the layers that it deleted may take space until then */
+	uint64_t written_bytes;		/* of clients, so far */
+	uint64_t written_ns;		/* when their last write succeeded; 0: none has */
+	uint64_t awaited_in_vain_epoch; /* in which a write last waited for space, and got none */
+	uint64_t cleaned_epoch;		/* in which the janitor last found no layer left to delete */
+	uint64_t merging_until_ns;	/* the layers that it deleted may take space until then */
 
 	/* V14. */
 	struct mirror_progress {
@@ -853,7 +855,7 @@ bool mirror_seal_may_wait(const struct mirror *m);
 /* With the gate held, before that replica is admitted. False: not now, or not without the seal. */
 bool mirror_seal_forgo(struct mirror *m);
 
-/* ---- mirror_space.c. Only mirror_space_fail_over, mirror_space_wait and mirror_space_release suspend ---- */
+/* ---- mirror_space.c. Only mirror_space_fail_over, _may_return, _wait and _release suspend ---- */
 
 /* Do the in-sync replicas' pools need the space of the layers kept for this one? */
 bool mirror_space_is_short(const struct copy *offline);

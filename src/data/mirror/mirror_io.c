@@ -320,7 +320,7 @@ struct change {
 	const struct range *range; /* which it holds */
 	uint8_t *whole;		   /* of m->buffers: the request's blocks in full */
 	uint64_t whole_bytes;
-	uint64_t lacks_seen; /* of the mirror, when its blocks were locked and equal */
+	uint64_t lacks_seen, holds; /* of the mirror, when its blocks were locked and equal */
 	bool is_undone;
 };
 
@@ -477,9 +477,11 @@ static void change_undo(struct mirror *m, struct request *q)
 {
 	struct change *ch = container_of(q, struct change, q);
 	const uint32_t refusers = q->refused & mirror_copies_members(m);
+	/* After a seal or a power loss, it takes a resync. A hold that is only beginning waits for this request. */
+	if (!refusers || copies_at_most_one(mirror_copies_in_view(m)) || ch->lacks_seen != m->lacks_seen ||
+	    ch->holds + !m->serves != m->holds)
+		return;
 	ch->is_undone =
-		refusers && !copies_at_most_one(mirror_copies_in_view(m)) &&
-		ch->lacks_seen == m->lacks_seen &&
 		mirror_settle_undo(m->copies[__builtin_ctz(refusers)], q->offset_bytes, q->len_bytes) &&
 		ch->lacks_seen == m->lacks_seen;
 }
@@ -514,6 +516,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	const bool overwrites = ch->q.kind == REQUEST_WRITE ||
 				(ch->q.flags & (VOL_NO_HOLE | REQUEST_ZERO_LOSES)) == VOL_NO_HOLE;
 	ch->lacks_seen = m->lacks_seen;
+	ch->holds = m->holds;
 	ch->q.undo = overwrites ? change_undo : NULL; /* a trim can be long, and the resync skips holes */
 	int err = overwrites ? mirror_rewrite_prepare(m, offset_bytes, len_bytes) : 0;
 	if (!err)
@@ -523,6 +526,8 @@ static int change_run(struct mirror *m, struct change *ch)
 	if (!ch->is_undone)
 		change_failed(m, &ch->q);
 	m->written_bytes += err ? 0 : len_bytes;
+	if (!err && overwrites)
+		m->written_ns = rt_now_ns(m->rt);
 	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
 	if (!err && !(ch->q.flags & VOL_FUA) && overwrites)
 		mirror_rewrite_note(m, offset_bytes, len_bytes);

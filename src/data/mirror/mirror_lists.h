@@ -71,7 +71,5 @@ void mirror_narrowing_damage_note(struct mirror *m);
 struct recent_extent mirror_unsettled_next(const struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes);
 /* V19: whose version of a block counts, where the other rules choose `source`. NULL: the lists do not tell the members apart. */
 struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes);
-/* Has the member's recovery left out a write of that block, which may have been acknowledged? */
-bool mirror_copy_has_rejected(const struct copy *c, uint64_t offset_bytes);
 
 #endif

@@ -358,8 +358,8 @@ MIRROR_TEST(3, a_replica_that_returns_without_the_last_floor_is_compared_whereve
 MIRROR_TEST(3, a_replica_that_leaves_just_after_a_resync_is_compared_wherever_there_were_intents)
 {
 	all_is_written_and_marked(w);
-	w->places[1].answer[WRITE] = OXE_NOSPC;
-	CHECK_EQ(mirror_write(w->m, (const uint8_t[BLOCK]){0}, 0, BLOCK, 0), OXE_NOSPC);
+	w->places[1].answer[WRITE] = OXE_BUSY;
+	CHECK_EQ(mirror_write(w->m, (const uint8_t[BLOCK]){0}, 0, BLOCK, 0), OXE_BUSY);
 	w->places[1].answer[WRITE] = 0;
 	CHECK(reads_as(w, 0, BLOCK, 1)); /* which waits for the resync */
 	w->places[2].away = true;

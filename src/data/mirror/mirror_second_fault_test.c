@@ -42,7 +42,6 @@ static void resync_is_refused(struct world *w, int err)
 
 MIRROR_TEST(2, a_replica_that_differs_and_refuses_its_resync_does_not_stay_in_sync_as_it_is)
 {
-	resync_is_refused(w, OXE_NOSPC);
 	resync_is_refused(w, OXE_IO);
 	resync_is_refused(w, OXE_CORRUPT);
 }

@@ -422,11 +422,30 @@ static bool newest_take(struct window *w, uint32_t region)
 
 /* ---- a version that fits (V24) ---- */
 
-static bool has_acknowledged_writes(const struct window *w, const struct copy *c, uint64_t offset_bytes)
+/* May all take this member's version of a block, which it has just read? */
+static bool version_may_stand(const struct window *w, const struct copy *c, uint64_t b, const uint8_t *block)
 {
-	const bool may_lack = regions_has(&c->state.may_lack, region_of(w->m, offset_bytes));
-	return w->is_undo || (!(may_lack && mirror_copy_is_owed_block(c, offset_bytes)) &&
-			      !mirror_copy_has_rejected(c, offset_bytes));
+	const struct mirror *m = w->m;
+	const uint64_t offset_bytes = w->offset_bytes + b * POOL_BLOCK_BYTES;
+	const bool is_owed = regions_has(&c->state.may_lack, region_of(m, offset_bytes)) &&
+			     mirror_copy_is_owed_block(c, offset_bytes);
+	const uint32_t others = mirror_copies_members(m) & ~(uint32_t)w->lacking[b];
+	const bool may_have_rotted = !c->state.has_checksums && !bytes_are_zero(block, POOL_BLOCK_BYTES) &&
+				     copies_are_majority(others, mirror_copies_members(m));
+	return w->is_undo || !(is_owed || may_have_rotted);
+}
+
+/* V19: the lists cannot tell a write that never reached a replica from a commit that has rotted there. */
+static void revert_log(const struct window *w, struct copy *c, uint64_t offset_bytes)
+{
+	const struct copy *newest = w->is_undo ? NULL : mirror_newest_source(c, offset_bytes);
+	if (newest && newest != c && (c->lost_cache || c->state.has_rejections))
+		LOG_WARN(
+			"block.reverted",
+			"a replica has no space for a write from just before a crash, so its block keeps the "
+			"version before",
+			F_UUID("volume", &w->m->options.volume_id), F_UUID("pool", &c->pool_id),
+			F_U64("offset", offset_bytes), F_U64("blocks", 1));
 }
 
 /* Replaces each refused block of w->data with the version of a member that has refused it. `tried` has the members whose versions each block has
@@ -444,11 +463,11 @@ static bool refused_blocks_replace(struct window *w, uint8_t *tried, bool *has_c
 					  ? c->replica->ops->read(c->replica, block, offset_bytes,
 								  POOL_BLOCK_BYTES)
 					  : OXE_CLOSED;
-			if (!err && session == c->session_number &&
-			    has_acknowledged_writes(w, c, offset_bytes)) {
+			if (!err && session == c->session_number && version_may_stand(w, c, b, block)) {
 				memcpy(w->data + at, block, POOL_BLOCK_BYTES);
 				tried[b] |= (uint8_t)mirror_copy_bit(c);
 				*has_changed = true;
+				revert_log(w, c, offset_bytes);
 				break;
 			}
 			/* It has no version to keep. A mark that the block is lost there needs no space, and sends reads to the others. */
@@ -487,7 +506,7 @@ static bool window_write(struct window *w, uint32_t region)
 		bool has_changed = false;
 		w->needs_flush |= w->differing != 0;
 		memset(w->no_space, 0, sizeof(w->no_space));
-		if (!copies_even(w, region, members & ~w->differing) ||
+		if (!copies_even(w, region, w->is_undo ? 0 : members & ~w->differing) ||
 		    !copies_even(w, region, w->differing) || !refused_blocks_replace(w, tried, &has_changed))
 			return false;
 		if (!has_changed)

@@ -22,11 +22,13 @@
 #include "base/log.h"
 #include "data/mirror/mirror_impl.h"
 
-#define WAIT_MIN_NS	  NS_PER_S
-#define RETRY_MAX_NS	  (200 * NS_PER_MS)
-#define KNOWN_FULL_NS	  (60 * NS_PER_S) /* after a client's write failed there */
-#define RECORD_LAG_NS	  (5 * NS_PER_S)  /* until a pool's record says that it is full */
-#define MERGE_BYTES_PER_S (256 * MiB)	  /* replicas do not report when a merge ends, so assume a slow one */
+#define WAIT_MIN_NS	   NS_PER_S
+#define RETRY_MAX_NS	   (200 * NS_PER_MS)
+#define KNOWN_FULL_NS	   (60 * NS_PER_S) /* after a client's write failed there */
+#define RECORD_LAG_NS	   (5 * NS_PER_S)  /* until a pool's record says that it is full */
+#define WRITE_PAUSE_NS	   (10 * NS_PER_S)
+#define TRIES_IN_FULL_POOL 3u
+#define MERGE_BYTES_PER_S  (256 * MiB) /* 0.4.0 and older do not say when a merge ends, so assume a slow one */
 
 static struct mirror_pool_space space_of(const struct copy *c)
 {
@@ -108,15 +110,14 @@ static bool give_back(struct mirror *m, bool may_stop_rebuilds)
 	return any;
 }
 
-static bool merge_is_expected(const struct mirror *m)
+static bool will_clean(const struct mirror *m)
 {
-	const bool will_clean = m->cleaned_epoch != m->view.epoch && !mirror_seal_deferred_for(m);
-	return will_clean || rt_now_ns(m->rt) < m->merging_until_ns;
+	return m->cleaned_epoch != m->view.epoch && !mirror_seal_deferred_for(m);
 }
 
 bool mirror_space_give_back(struct mirror *m)
 {
-	return give_back(m, true) || merge_is_expected(m);
+	return give_back(m, true) || will_clean(m) || rt_now_ns(m->rt) < m->merging_until_ns;
 }
 
 /* A client that was connecting, or had queued its request, until a replica was given up just now has waited for that too. */
@@ -133,6 +134,36 @@ static uint64_t client_waited_ns(const struct mirror *m)
 	return waited_ns;
 }
 
+/* The replica itself is asked, because its record lags, and the metastore may lie on the same full disk. False: its session has ended. */
+static bool space_ask(struct copy *c, enum replica_space *out)
+{
+	const uint64_t session = c->session_number;
+	if (c->session != MIRROR_OPEN)
+		return false;
+	const int err = replica_space(c->replica, out);
+	if (err) /* releases up to 0.3.0 do not say */
+		*out = space_of(c).is_full ? REPLICA_POOL_FULL : REPLICA_HAS_SPACE;
+	return mirror_copy_answered(c, session, err == OXE_UNSUPPORTED ? 0 : err);
+}
+
+static bool all_stay_full(struct mirror *m, uint32_t set)
+{
+	enum replica_space space = REPLICA_POOL_STAYS_FULL;
+	for (; set && space == REPLICA_POOL_STAYS_FULL; set &= set - 1)
+		if (!space_ask(m->copies[__builtin_ctz(set)], &space))
+			return false;
+	return space == REPLICA_POOL_STAYS_FULL;
+}
+
+static bool others_recover(const struct mirror *m, uint32_t set)
+{
+	const struct mirror_options *o = &m->options;
+	bool any = false;
+	for (; set && o->others_recover_in; set &= set - 1)
+		any |= o->others_recover_in(o->ctx, &m->copies[__builtin_ctz(set)]->pool_id, &o->volume_id);
+	return any;
+}
+
 bool mirror_space_may_return(struct mirror *m, struct request *q)
 {
 	const struct mirror_options *o = &m->options;
@@ -145,24 +176,27 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	bool was_full = false;
 	for (uint32_t i = 0; i < m->view.replica_count; i++)
 		was_full |= (refused >> i & 1) && is_known_full(m->copies[i]);
-	bool gives_back = give_back(m, !was_full);
-	bool expects_space = gives_back || merge_is_expected(m);
-	for (uint32_t i = 0; i < m->view.replica_count; i++) {
-		struct copy *c = m->copies[i];
-		if (!(refused >> i & 1))
-			continue;
-		if (gives_back)
-			c->full_ns = 0;
-		if (!was_full && !expects_space && !q->space_until_ns && o->others_recover_in)
-			expects_space = o->others_recover_in(o->ctx, &c->pool_id, &o->volume_id);
-	}
+	const bool gives_back = give_back(m, !was_full);
+	for (uint32_t i = 0; gives_back && i < m->view.replica_count; i++)
+		if (refused >> i & 1)
+			m->copies[i]->full_ns = 0;
+	/* A seal makes overwrites need space, however long the pool has been full. */
+	const bool may_wait =
+		gives_back || !was_full ||
+		(m->awaited_in_vain_epoch != m->view.epoch && !view_count(&m->view, VIEW_JOINING));
+	const bool merge_is_due = gives_back || will_clean(m) || (!was_full && others_recover(m, refused));
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
-	if (!q->space_until_ns && expects_space && (gives_back || !was_full))
+	if (!q->space_until_ns && may_wait && (merge_is_due || now_ns < m->merging_until_ns))
 		q->space_until_ns =
 			now_ns + SPACE_WAIT_NS - u64_min(client_waited_ns(m), SPACE_WAIT_NS - WAIT_MIN_NS);
-	if (now_ns < q->space_until_ns)
+	if (now_ns < q->space_until_ns) {
+		if (!merge_is_due && all_stay_full(m, refused))
+			q->space_until_ns = now_ns; /* one more try, since a merge may just have ended */
 		return true;
+	}
 
+	if (q->space_until_ns)
+		m->awaited_in_vain_epoch = m->view.epoch;
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		struct copy *c = m->copies[i];
 		if (!(refused >> i & 1))
@@ -193,18 +227,6 @@ static bool are_enough(const struct mirror *m, uint32_t staying)
 			staying &= ~(1u << i);
 	return copies_size(staying & mirror_copies_members(m) & mirror_copies_open(m)) >=
 	       u64_max(2, m->options.policy.min_in_sync);
-}
-
-/* The replica itself is asked, because its record lags, and the metastore may lie on the same full disk. False: its session has ended. */
-static bool space_ask(struct copy *c, enum replica_space *out)
-{
-	const uint64_t session = c->session_number;
-	if (c->session != MIRROR_OPEN)
-		return false;
-	const int err = replica_space(c->replica, out);
-	if (err) /* releases up to 0.3.0 do not say */
-		*out = space_of(c).is_full ? REPLICA_POOL_FULL : REPLICA_HAS_SPACE;
-	return mirror_copy_answered(c, session, err == OXE_UNSUPPORTED ? 0 : err);
 }
 
 /* The request waits until the replica has left the in-sync set, or asks it again. */
@@ -272,15 +294,20 @@ static uint64_t rebuild_free_bytes(const struct copy *c)
 	return sum_bytes;
 }
 
-/* The back-off after a lack of space ends early once there is more than when that attempt began, so it cannot loop. */
+/* A rebuild that lacked space starts again as soon as there is more than when it began, which cannot loop. Without that it backs off, and in a full
+ * pool it also waits for a pause in the writes, since each of them takes new space there. Nothing tells the engine of either, so it looks. */
 uint64_t mirror_space_join_not_before_ns(const struct copy *c)
 {
-	const uint64_t now_ns = rt_now_ns(c->m->rt);
+	const struct mirror *m = c->m;
+	const uint64_t now_ns = rt_now_ns(m->rt);
 	uint64_t until_ns = c->join_not_before_ns;
-	if (c->refused_err == OXE_NOSPC && c->rebuild.lacked_space && now_ns < until_ns)
-		until_ns = rebuild_free_bytes(c) > c->rebuild.free_bytes
-				   ? 0
-				   : u64_min(until_ns, now_ns + NS_PER_S);
+	if (c->refused_err == OXE_NOSPC && c->rebuild.lacked_space) {
+		if (c->joins_failed >= TRIES_IN_FULL_POOL && space_of(c).is_full && m->written_ns)
+			until_ns = u64_max(until_ns, m->written_ns + WRITE_PAUSE_NS);
+		if (rebuild_free_bytes(c) > c->rebuild.free_bytes)
+			until_ns = 0;
+		until_ns = u64_min(until_ns, now_ns + NS_PER_S);
+	}
 	return u64_max(until_ns, file_system_wait_until_ns(c));
 }
 

@@ -156,7 +156,8 @@ struct replica_state {
 enum replica_space {
 	REPLICA_HAS_SPACE,
 	REPLICA_POOL_FULL,
-	REPLICA_FILE_SYSTEM_FULL /* the pool has free space, but the file system under its file has none */
+	REPLICA_FILE_SYSTEM_FULL, /* the pool has free space, but the file system under its file has none */
+	REPLICA_POOL_STAYS_FULL /* and no merge or deletion is under way. To 0.4.0 this is REPLICA_POOL_FULL */
 };
 
 struct replica; /* a copy, and how to reach it */

@@ -121,6 +121,7 @@ void local_close(struct replica *r);
 
 struct copy_change {
 	bool is_numbered, is_durable;
+	bool is_resync; /* it has an entry and no number: another replica has accepted it before */
 };
 /* Around each change of the head that takes the writes. */
 OX_CHECKED int copy_change_begin(struct copy *c, struct copy_change *change, uint64_t offset_bytes,

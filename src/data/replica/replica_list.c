@@ -14,6 +14,7 @@ int copy_change_begin(struct copy *c, struct copy_change *change, uint64_t offse
 	bool caches = true;
 	const int err = vol_recent_add(copy_top(c), offset_bytes, len_bytes, tag, &caches);
 	change->is_numbered = tag && !err;
+	change->is_resync = !tag && !err && !c->fresh;
 	/* Without the flag, the loss of a cached change would go unnoticed. The primary sees to that only for those that it numbers. */
 	change->is_durable = (flags & VOL_FUA) || !caches;
 	return err == OXE_NOENT ? 0 : err;

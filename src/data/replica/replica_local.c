@@ -65,7 +65,8 @@ static int local_write(struct replica *r, const void *data, uint64_t offset_byte
 	err = err ?: copy_change_begin(l->copy, &change, offset_bytes, len_bytes, vol_flags);
 	if (err)
 		return call_leave(l, err, true);
-	err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes, store_flags(vol_flags));
+	err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes,
+			store_flags(vol_flags) | (change.is_resync ? VOL_USE_RESERVE : 0));
 	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
@@ -491,10 +492,10 @@ static int local_space(struct replica *r, enum replica_space *out)
 	if (err)
 		return err;
 	pool_stats(l->copy->pool, &s);
-	*out = pool_space_is_full(s.total_bytes, s.free_bytes + s.unbacked_bytes, s.reserve_bytes)
-		       ? REPLICA_POOL_FULL
-	       : s.disk_is_full ? REPLICA_FILE_SYSTEM_FULL
-				: REPLICA_HAS_SPACE;
+	if (pool_space_is_full(s.total_bytes, s.free_bytes + s.unbacked_bytes, s.reserve_bytes))
+		*out = pool_has_jobs(l->copy->pool) ? REPLICA_POOL_FULL : REPLICA_POOL_STAYS_FULL;
+	else
+		*out = s.disk_is_full ? REPLICA_FILE_SYSTEM_FULL : REPLICA_HAS_SPACE;
 	return call_leave(l, 0, false);
 }
 

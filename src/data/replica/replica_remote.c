@@ -625,8 +625,7 @@ static int remote_space(struct replica *r, enum replica_space *out)
 	struct nvme_host_io io = io_of(&w, NULL, 0);
 	int err = do_io(remote_of(r), &io, false);
 	if (!err)
-		*out = io.value <= REPLICA_FILE_SYSTEM_FULL ? (enum replica_space)io.value
-							    : REPLICA_POOL_FULL;
+		*out = io.value <= REPLICA_POOL_STAYS_FULL ? (enum replica_space)io.value : REPLICA_POOL_FULL;
 	return err;
 }
 

@@ -256,11 +256,18 @@ void jobs_kick(struct jobs *j)
 
 /* ---- for the outside ----------------------------------------------------------------------------------------------------------------- */
 
+bool pool_has_jobs(const struct pool *pool)
+{
+	RT_CLAIM(pool->rt);
+	const struct jobs *j = pool->jobs;
+	return j->started && !j->stopped && !pool->failed && (j->kicked || !j->idle);
+}
+
 int pool_jobs_wait(struct pool *pool)
 {
 	RT_VISIT(pool->rt);
 	struct jobs *j = pool->jobs;
-	while (j->started && !j->stopped && !pool->failed && (j->kicked || !j->idle))
+	while (pool_has_jobs(pool))
 		waitq_wait(&j->changed);
 	return pool->failed ? OXE_FAILED : j->stuck_err;
 }

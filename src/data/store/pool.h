@@ -326,6 +326,8 @@ struct pool_job {
 const char *pool_job_kind_name(enum pool_job_kind kind); /* "merge", "drop", "flatten" */
 /* Does not suspend. */
 void pool_job_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct pool_job *j), void *ctx);
+/* Is one under way, or about to be? Does not suspend. */
+bool pool_has_jobs(const struct pool *pool);
 /* Suspends until there is no job left that can make progress. */
 OX_CHECKED int pool_jobs_wait(struct pool *pool);
 
@@ -341,6 +343,8 @@ struct vol_info {
 enum {
 	VOL_FUA = 1,	 /* durable when it returns */
 	VOL_NO_HOLE = 2, /* vol_zero: allocate the zeroes rather than mark them */
+	/* vol_write in format 4: it finishes what another replica has accepted, and may take half of the clusters that are kept for maps. */
+	VOL_USE_RESERVE = 32,
 	/* The checksums of overwritten blocks are sent to the disk too before it returns, so a kill that loses their log leaves no doubt. */
 	VOL_WITH_CHECKSUMS = 64,
 };

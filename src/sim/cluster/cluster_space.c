@@ -94,7 +94,9 @@ void space_removal_check(struct run *r, const struct cluster_volume *v, const st
 			       *role = &event->fields[4];
 	assert(strcmp(pool->key, "pool") == 0 && strcmp(error->key, "error") == 0 &&
 	       strcmp(role->key, "role") == 0);
-	if (!r->fills || error->err != OXE_NOSPC || strcmp(role->str, view_role_name(VIEW_MEMBER)) != 0 ||
+	/* Without checksums, a block in which one replica differs from the others could as well have rotted. */
+	if (!r->fills || !r->has_checksums || error->err != OXE_NOSPC ||
+	    strcmp(role->str, view_role_name(VIEW_MEMBER)) != 0 ||
 	    strcmp(event->fields[5].str, mirror_removal_name(REMOVAL_ERROR)) != 0)
 		return;
 	for (const struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)

@@ -8,6 +8,7 @@
  *
  * And in every seed, if an in-sync replica is marked failed because its pool is full.
  */
+#include "control/context/node_impl.h"
 #include "sim/nodes/nodes_private.h"
 
 #define GROUPS	    3u /* of CLIENTS writers, because Progress is checked for one `struct volume` */
@@ -200,11 +201,24 @@ static void writes_resume_check(struct writer *wr)
 	path_close(&wr->client->path);
 }
 
+/* A node that was down deletes its replica when it is back. */
+static bool any_pool_has_the_volume(void)
+{
+	struct volume_info info;
+	machines_for_each (m)
+		if (!pool_works(m) ||
+		    volume_get_any(list_first(&m->node->pools->list, struct node_pool, link)->pool,
+				   &hog.groups->id, &info) == 0)
+			return true;
+	return false;
+}
+
 static void story_main(void *arg)
 {
 	(void)arg;
 	fiber_sleep(world_chance(8 * NS_PER_S));
 	hog.is_filling = true;
+	faults_tick(); /* notes that */
 	fiber_spawn_big(rt_current(), "hog-progress", progress_main, NULL);
 	group_init(&hog.running);
 	group_add(&hog.running, WRITERS);
@@ -225,6 +239,8 @@ static void story_main(void *arg)
 	writes_resume_check(hog.writers);
 	for (int status = 0; status != 204 && status != 404; fiber_sleep(NS_PER_S))
 		status = api(NULL, "DELETE", NULL, "/v1/volumes/" HOG_ID_TEXT "?purge=true");
+	while (!run.was_restored && any_pool_has_the_volume())
+		fiber_sleep(TICK_NS);
 	hog.is_filling = false;
 	run.fault_changes++;
 	group_done(&run.orders);

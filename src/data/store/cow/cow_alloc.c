@@ -89,14 +89,19 @@ static int64_t spare_blocks(const struct pool *pool)
 }
 
 /* That data may have. */
-static uint64_t free_clusters(const struct pool *pool)
+static uint64_t free_clusters_for(const struct pool *pool, unsigned flags)
 {
 	const struct allocator *a = pool->cow->allocator;
 	struct space_numbers n;
 	space_numbers(pool->space, &n);
 	const uint64_t usable =
 		n.usable_clusters + (a->large.end - a->large.next) + (a->small.end - a->small.next);
-	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS);
+	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS / (flags & ALLOC_RESERVE ? 2 : 1));
+}
+
+static uint64_t free_clusters(const struct pool *pool)
+{
+	return free_clusters_for(pool, 0);
 }
 
 uint64_t alloc_whole_clusters(const struct pool *pool, uint64_t free_max)
@@ -161,12 +166,13 @@ static void stock_record(struct pool *pool, uint32_t cluster, bool is_kept)
 }
 
 /* Makes a run of free clusters empty ones. Those of the large window get no space under them, so they must be taken at once. */
-static int clusters_add(struct allocator *a, struct space_window *w, uint64_t most, uint32_t *first)
+static int clusters_add(struct allocator *a, struct space_window *w, uint64_t most, unsigned flags,
+			uint32_t *first)
 {
 	struct pool *pool = a->pool;
 	struct fetch f = {.pool = pool};
 	uint32_t count = 1;
-	most = u64_min(most, free_clusters(pool));
+	most = u64_min(most, u64_max(free_clusters(pool), free_clusters_for(pool, flags) > 0));
 	int err = most ? space_window_fill(pool->space, w) : OXE_NOSPC;
 	if (err)
 		return err;
@@ -192,13 +198,13 @@ static uint32_t stock_step(const struct pool *pool)
 	return (uint32_t)u64_min(STOCK_CLUSTERS, alloc_clusters_max(pool));
 }
 
-static int stock_add(struct allocator *a)
+static int stock_add(struct allocator *a, unsigned flags)
 {
 	uint32_t first;
 	/* The window may be from long before the file system came down to its margin. */
 	if (spare_blocks(a->pool) >= 0 && !backing_space(a->pool).supply_bytes)
 		space_window_release(a->pool->space, &a->small);
-	int err = clusters_add(a, &a->small, a->pool->disk_full_ns ? 1 : stock_step(a->pool), &first);
+	int err = clusters_add(a, &a->small, a->pool->disk_full_ns ? 1 : stock_step(a->pool), flags, &first);
 	a->refused_ns = err ? rt_now_ns(a->pool->rt) : 0;
 	return err;
 }
@@ -251,7 +257,7 @@ static void stocker_main(void *arg)
 	while (!a->is_stopping && !pool->failed) {
 		const bool rests = rt_now_ns(pool->rt) >= a->taken_ns + REST_NS;
 		ungated_enter(pool);
-		a->wants_stock = a->wants_stock && stock_is_low(a) && stock_add(a) == 0;
+		a->wants_stock = a->wants_stock && stock_is_low(a) && stock_add(a, 0) == 0;
 		a->wants_large_stock &= a->wants_stock;
 		const bool has_returned =
 			rests && stock_is_high(pool) && !pool->is_cramped && stock_return(a) == 0;
@@ -368,7 +374,7 @@ static int place_whole(struct allocator *a, struct placement *p, unsigned flags,
 	uint32_t cluster = a->empty_cursor;
 	if (err == OXE_NOENT && !(flags & ALLOC_BACKED) &&
 	    holes_counts(pool)->blocks >= (int64_t)alloc_clusters_max(pool) * COW_BLOCKS) {
-		err = clusters_add(a, &a->large, 1, &cluster);
+		err = clusters_add(a, &a->large, 1, flags, &cluster);
 		p->is_unbacked = !err && pool_is_thin(pool) && holes_usable(pool, cluster) == UINT16_MAX;
 	}
 	if (!err) /* none is usable under a lost page */
@@ -405,7 +411,7 @@ static int place_all(struct allocator *a, struct placement *places, size_t count
 			if (err == OXE_NOENT && may_use_holes)
 				err = place_in_holes(a, p);
 			if (err == OXE_NOENT)
-				err = stock_add(a);
+				err = stock_add(a, flags);
 			/* Meanwhile a trim may have replaced usable blocks of the reserve with its own. */
 			if (err == OXE_NOSPC && (!has_reclaimed || (!(flags & ALLOC_GROWS) &&
 								    space_has_quarantine(pool->space)))) {

@@ -229,7 +229,8 @@ enum {
 	/* For the defragmenter, which no write waits for: only the home if there is one, else only holes outside `avoided` if that is set, else only a
  * whole cluster. */
 	ALLOC_IDLE = 4,
-	ALLOC_GUESSED = 8, /* ALLOC_GROWS is only assumed, because its leaf is not loaded yet */
+	ALLOC_GUESSED = 8,  /* ALLOC_GROWS is only assumed, because its leaf is not loaded yet */
+	ALLOC_RESERVE = 16, /* VOL_USE_RESERVE */
 };
 
 struct allocator *allocator_new(struct pool *pool);

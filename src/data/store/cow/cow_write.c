@@ -171,7 +171,7 @@ static int pieces_write(struct write *w)
 
 /* COW_AGAIN: an overwrite was sent to blocks for which the file system has no space, and nothing has changed. */
 static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
-		       bool is_retry)
+		       unsigned flags, bool is_retry)
 {
 	struct pool *pool = vol->pool;
 	const uint64_t first = offset_bytes / POOL_BLOCK_BYTES,
@@ -184,6 +184,7 @@ static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 			  .fetch = {.pool = pool}};
 	w.count = (uint32_t)u64_div_up(end, COW_BLOCKS) - w.index;
 	w.alloc_flags = is_retry || pool->disk_full_ns ? ALLOC_BACKED : 0;
+	w.alloc_flags |= flags & VOL_USE_RESERVE ? ALLOC_RESERVE : 0;
 	int err = change_begin(pool, 2 * w.count, &w.room); /* and to undo each */
 	if (err)
 		return err;
@@ -223,7 +224,7 @@ int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint6
 	for (unsigned tries = 0; len_bytes > 0;) {
 		const uint64_t step_bytes =
 			u64_min(len_bytes, clusters * POOL_CLUSTER_BYTES - offset_bytes % POOL_CLUSTER_BYTES);
-		int err = batch_write(vol, data, offset_bytes, step_bytes, tries > 0);
+		int err = batch_write(vol, data, offset_bytes, step_bytes, flags, tries > 0);
 		if (err == COW_AGAIN && ++tries < TRIES_MAX)
 			continue;
 		if (err)
