@@ -160,7 +160,7 @@ static struct standing standing_of(const struct copy *c, uint64_t offset_bytes)
 	return (struct standing){.may_be_further = may_be_further};
 }
 
-struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes)
+struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes, uint32_t except)
 {
 	const struct mirror *m = source->m;
 	const uint32_t region = region_of(m, offset_bytes);
@@ -173,7 +173,7 @@ struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes)
 	struct standing best = first;
 	bool differ = false;
 	bool is_underrated = false; /* the best is a good source that may be further than its rank */
-	for (uint32_t set = mirror_copies_members(m); set; set &= set - 1) {
+	for (uint32_t set = mirror_copies_members(m) & ~except; set; set &= set - 1) {
 		struct copy *c = m->copies[__builtin_ctz(set)];
 		const struct standing s = standing_of(c, offset_bytes);
 		const bool may_lack = regions_has(&c->state.may_lack, region), is_ahead = s.rank > best.rank;

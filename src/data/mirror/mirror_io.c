@@ -340,12 +340,13 @@ static int block_fetch(struct mirror *m, uint8_t *block, uint64_t offset_bytes)
 	uint64_t lacks_seen = m->lacks_seen;
 	if (!sources || m->lists.must_gather)
 		return OXE_BUSY;
-	const struct copy *newest = mirror_newest_source(m->copies[__builtin_ctz(sources)], offset_bytes);
-	sources = newest ? mirror_copy_bit(newest) : sources;
 	const uint32_t members = mirror_copies_members(m);
 	const uint64_t sessions = mirror_sessions_sum(m, members);
 	uint32_t tried = 0;
 	do {
+		const struct copy *newest =
+			mirror_newest_source(m->copies[__builtin_ctz(sources)], offset_bytes, tried);
+		sources = newest ? mirror_copy_bit(newest) : sources;
 		r.could_not = members & ~sources;
 		read_once(m, &r);
 		tried |= sources & members;

@@ -69,7 +69,8 @@ void mirror_narrowing_exempt(struct mirror *m, uint32_t region);
 void mirror_narrowing_damage_note(struct mirror *m);
 /* The first part of the range that waits for the resync. It is empty, and lies at the range's end, if there is none. */
 struct recent_extent mirror_unsettled_next(const struct mirror *m, uint64_t begin_bytes, uint64_t end_bytes);
-/* V19: whose version of a block counts, where the other rules choose `source`. NULL: the lists do not tell the members apart. */
-struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes);
+/* V19: whose version of a block counts, where the other rules choose `source`, and the members `except` cannot read it.
+ * NULL: the lists do not tell the members apart. */
+struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes, uint32_t except);
 
 #endif

@@ -797,6 +797,27 @@ ROTATING_TEST(3, a_commit_survives_a_power_cut_at_which_it_rots_on_a_majority)
 	ALL_HAVE(w, 0, NEW);
 }
 
+/* Where its flush mark is durable, the same rot is damage. */
+ROTATING_TEST(3, a_commit_survives_if_one_replica_rejects_it_and_another_cannot_read_it)
+{
+	for (other = 0; other < w->copies; other++) {
+		const int value = NEW + (int)other;
+		if (other == one)
+			continue;
+		commits(w, 0, value);
+		rots(one, value);
+		journal_ends_here(one);
+		struct vol *vol = volume_open(w, other);
+		CHECK_OK(vol_settle(vol));
+		vol_close(vol);
+		rots(other, value);
+		CRASH(w, LOSES_CACHE, LOSES_CACHE, LOSES_CACHE);
+		CHECK(value_on(w, one, 0) != value && value_on(w, other, 0) == UNREADABLE);
+		mirror_up(w);
+		ALL_HAVE(w, 0, value);
+	}
+}
+
 static void two_versions_share_a_flush(struct world *w)
 {
 	caching_starts(w);
@@ -1061,6 +1082,8 @@ static const struct bug {
 	 a_source_with_a_rejection_gives_way_to_a_replica_without_one},
 	{4188, "it wins over such a replica if that has lost power",
 	 a_source_with_a_rejection_gives_way_to_a_full_pool_that_lost_power},
+	{4189, "a newest version that cannot be read is not looked for elsewhere",
+	 a_commit_survives_if_one_replica_rejects_it_and_another_cannot_read_it},
 	{4190, "a flush does not wait for the flush mark of a resync's writes",
 	 what_a_resync_has_flushed_is_never_rejected},
 	{4191, "a progress mark does not wait for it",

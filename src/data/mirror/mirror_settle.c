@@ -399,20 +399,27 @@ static bool newest_take(struct window *w, uint32_t region)
 	uint8_t *block = mem_alloc(POOL_BLOCK_BYTES);
 	for (uint64_t b = 0; has_answers && m->lists.found && b < block_count(w); b++) {
 		const uint64_t at = b * POOL_BLOCK_BYTES;
-		struct copy *c = w->differs[b] ? source_choose(m, region, 0) : NULL;
-		has_answers = c || !w->differs[b] || !m->lists.is_on;
-		c = c ? mirror_newest_source(c, w->offset_bytes + at) : NULL;
-		if (!c || c == w->source)
-			continue;
-		const uint64_t session = c->session_number;
-		const int err = c->session == MIRROR_OPEN
+		/* Where the flush mark was durable, the same rot is damage. The next newest is asked then. */
+		for (uint32_t except = 0; has_answers && w->differs[b];) {
+			struct copy *c = source_choose(m, region, except);
+			has_answers = c || except || !m->lists.is_on;
+			c = c ? mirror_newest_source(c, w->offset_bytes + at, except) : NULL;
+			if (!c || c == w->source)
+				break;
+			const uint64_t session = c->session_number;
+			const int err =
+				c->session == MIRROR_OPEN
 					? c->replica->ops->read(c->replica, block, w->offset_bytes + at,
 								POOL_BLOCK_BYTES)
 					: OXE_CLOSED;
-		has_answers = mirror_copy_answered(c, session, err);
-		if (!err)
-			memcpy(w->data + at, block, POOL_BLOCK_BYTES);
-		has_changed |= !err;
+			has_answers = mirror_copy_answered(c, session, err);
+			if (!err)
+				memcpy(w->data + at, block, POOL_BLOCK_BYTES);
+			has_changed |= !err;
+			if (!mirror_is_unreadable(err))
+				break;
+			except |= mirror_copy_bit(c);
+		}
 	}
 	free(block);
 	if (has_changed)
@@ -438,7 +445,7 @@ static bool version_may_stand(const struct window *w, const struct copy *c, uint
 /* V19: the lists cannot tell a write that never reached a replica from a commit that has rotted there. */
 static void revert_log(const struct window *w, struct copy *c, uint64_t offset_bytes)
 {
-	const struct copy *newest = w->is_undo ? NULL : mirror_newest_source(c, offset_bytes);
+	const struct copy *newest = w->is_undo ? NULL : mirror_newest_source(c, offset_bytes, 0);
 	if (newest && newest != c && (c->lost_cache || c->state.has_rejections))
 		LOG_WARN(
 			"block.reverted",

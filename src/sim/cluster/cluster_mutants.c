@@ -147,5 +147,9 @@ const struct pool_mutant cluster_mutants[] = {
 	{MUTANT_LATE_ATTACH_ACCEPTED,
 	 "an attach that comes late, by an old shared connection, begins a session (channel_test)",
 	 .rare = true},
+	{4200, "V24: a replica that has no space for a block never keeps its own version"},
+	{4201, "V24: a full replica's version stands although it is owed a write"},
+	{4202, "V24: a full replica without checksums outvotes the others"},
+	{4203, "V24: a refused write is undone without a flush"},
 	{0},
 };

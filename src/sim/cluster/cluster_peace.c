@@ -409,8 +409,14 @@ static void inspector(void *arg)
 	struct cluster_engine *e = arg;
 	struct cluster_volume *v = e->volume;
 	struct mirror_status status;
-	mirror_status(e->mirror, &status);
 	const uint64_t commit = v->commit.value;
+	/* An idle engine notices that a replica has crashed only when it asks it. */
+	if (commit && !mirror_is_deposed(e->mirror, rt_now_ns(rt_current()) + NS_PER_S) &&
+	    !all_is_even(r, v)) {
+		sim_at(r->cluster.sim, now_ns(r), judge_peace, r);
+		return;
+	}
+	mirror_status(e->mirror, &status);
 	const int err = inspect(r, e, &status);
 	if (v->commit.value != commit)
 		return; /* commit_rot has the next word */

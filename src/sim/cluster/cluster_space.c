@@ -100,7 +100,8 @@ void space_removal_check(struct run *r, const struct cluster_volume *v, const st
 	    strcmp(event->fields[5].str, mirror_removal_name(REMOVAL_ERROR)) != 0)
 		return;
 	for (const struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
-		if (uuid_equal(&n->pool_id, pool->uuid))
+		if (uuid_equal(&n->pool_id, pool->uuid) &&
+		    v->has_all[n->index]) /* else it may lack cached writes */
 			cluster_fail(&r->cluster,
 				     "V24: volume %u loses its replica on node %u to a full pool", v->index,
 				     n->index);

@@ -109,6 +109,11 @@ static void bulk_write_main(void *arg)
 	free(data);
 }
 
+bool is_bulk(const struct uuid *volume_id)
+{
+	return uuid_equal(volume_id, &bulk_id);
+}
+
 bool bulk_writes_to(const struct uuid *pool_id)
 {
 	const struct fact_volume *record = records() ? facts_volume(records(), &bulk_id) : NULL;

@@ -425,6 +425,7 @@ bool damage_explains_problem(const struct js *problem);
 
 /* nodes_blame.c: is the busy writer at work, with a replica in that pool? */
 bool bulk_writes_to(const struct uuid *pool_id);
+bool is_bulk(const struct uuid *volume_id);
 
 /* nodes_backups.c */
 struct backup {

@@ -52,6 +52,10 @@ void space_removed(const struct log_event *event)
 {
 	char id[UUID_TEXT_LEN + 1];
 	const struct machine *m = machine_of_pool(event_field(event, "pool")->uuid);
+	/* Only the busy writer's writes are cached. A replica that has lost them, and has no space to take them again, is not in sync. */
+	if (m && fault_of(m)->cache_lost_ns && run.bulk_until_ns &&
+	    is_bulk(event_field(event, "volume")->uuid))
+		return;
 	if (m && event_field(event, "error")->err == OXE_NOSPC &&
 	    strcmp(event_field(event, "role")->str, view_role_name(VIEW_MEMBER)) == 0 &&
 	    strcmp(event_field(event, "cause")->str, mirror_removal_name(REMOVAL_ERROR)) == 0)
