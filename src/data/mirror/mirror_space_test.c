@@ -231,6 +231,36 @@ MIRROR_TEST(3, overwrites_go_on_when_a_replica_leaves_pools_that_have_long_been_
 	writes(w, 0, MiB, NEW);
 }
 
+static void metadata_fills(struct world *w, uint32_t index)
+{
+	static const uint8_t note[100] = {1};
+	struct volume_spec spec = {.size_bytes = MiB};
+	struct vol *vol;
+	for (unsigned n = 1000;; n++) {
+		spec.id = an_id(n);
+		snprintf(spec.name, sizeof(spec.name), "small%u", n);
+		if (volume_create(w->places[index].pool, &spec) != 0)
+			return;
+		CHECK_OK(vol_open(w->places[index].pool, &spec.id, &vol));
+		for (unsigned kind = 0; kind < POOL_NOTE_KINDS; kind++)
+			(void)!vol_note_set(vol, kind, note, sizeof(note));
+		vol_close(vol);
+	}
+}
+
+MIRROR_TEST(3, pools_that_refuse_a_snapshot_for_space_still_seal_when_a_replica_leaves)
+{
+	const struct uuid id = an_id(LAYER);
+	writes(w, 0, MiB, OLD);
+	pools_fill(w);
+	metadata_fills(w, 0);
+	metadata_fills(w, 1);
+	CHECK_ERR(mirror_snapshot(w->m, &id, "refused", NULL), OXE_NOSPC);
+	goes_away(w, 2);
+	writes(w, 0, MiB, NEW);
+	CHECK(view_count(&w->view, VIEW_MEMBER) == 2 && members_read_as(w, 0, NEW));
+}
+
 static bool third_has_failed_thrice(struct world *w)
 {
 	writes(w, 0, CHUNK, NEW);

@@ -852,12 +852,22 @@ void space_cluster_usable(struct space *s, uint32_t cluster)
 }
 
 /* What is held will be there when it is needed. */
-int space_admit_metadata(const struct space *s)
+static int admit_above(const struct space *s, uint64_t kept_clusters)
 {
 	const uint64_t for_overwrites =
 		cow_map_growth_pages(s->pool, s->pool->cluster_count) / PAGES_PER_CLUSTER;
-	bool has_room = s->free_bits + s->held > s->blocked.count + s->reserve_clusters / 2 + for_overwrites;
+	bool has_room = s->free_bits + s->held > s->blocked.count + kept_clusters + for_overwrites;
 	return has_room && checkpoint_is_affordable(s->pool) ? 0 : OXE_NOSPC;
+}
+
+int space_admit_metadata(const struct space *s)
+{
+	return admit_above(s, s->reserve_clusters / 2);
+}
+
+int space_admit_internal_layer(const struct space *s)
+{
+	return admit_above(s, s->reserve_clusters / 4);
 }
 
 int space_admit_metadata_wait(struct space *s)

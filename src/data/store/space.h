@@ -73,6 +73,8 @@ void space_drain(struct space *s);
 OX_CHECKED int space_admit_metadata(const struct space *s);
 /* The same, but before it refuses, it waits until freed space has left the quarantine. Not with a reader's ticket. Suspends. */
 OX_CHECKED int space_admit_metadata_wait(struct space *s);
+/* The same for a layer that the replicas of a volume must seal to go on (V24). It may take half of what that keeps. Does not suspend. */
+OX_CHECKED int space_admit_internal_layer(const struct space *s);
 /* Every record up to `seq` is durable: quarantined clusters up to there become usable once their readers are gone. */
 void space_durable(struct space *s, uint64_t seq);
 /* New clusters at the end are free. Prepare suspends, and pins the last leaf into *last, also if it fails after that; NULL: it did not. */

@@ -567,6 +567,8 @@ static int snapshot_locked(struct pool *pool, const struct uuid *volume_id, cons
 	if ((!is_free && id_is_taken(pool, id)) || catalog_snapshot_by_name(pool->catalog, v, name))
 		return OXE_EXISTS;
 	int err = space_admit_metadata_wait(pool->space);
+	if (err == OXE_NOSPC && pool_name_is_system(name))
+		err = space_admit_internal_layer(pool->space);
 	if (!err)
 		err = catalog_slot_take(pool->catalog, &slot);
 	if (err)
