@@ -258,7 +258,12 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 		uint32_t possible = 0;
 		for (uint32_t i = 0; i < f->replica_count; i++)
 			possible += h->states[i] != REPLICA_OFFLINE && h->states[i] != REPLICA_FAILED;
-		if (bad && h->states[bad - f->replicas] == REPLICA_FAILED)
+		if (bad && h->states[bad - f->replicas] == REPLICA_FAILED && bad->pool_is_full)
+			PUT(out->advice,
+			    "Oxbow rebuilds %s/%s once that pool has space. Free some, or add a node or pool. "
+			    "To run with fewer replicas instead",
+			    bad->node, bad->pool);
+		else if (bad && h->states[bad - f->replicas] == REPLICA_FAILED)
 			PUT(out->advice,
 			    "Oxbow keeps retrying %s/%s. Remove the cause, or add a node or pool. To run "
 			    "with fewer replicas instead",

@@ -13,7 +13,8 @@
  * A rebuild that begins beside a pool that is low, or that has had to give way, holds no such layer: it defers its seal (mirror_seal.c).
  *
  * A refused write stays in flight meanwhile and is repeated, as it is for a replica that lost its connection. If that does not help, the pool
- * is really full: the client gets OXE_NOSPC, later writes get it at once, and they stop no rebuild, which may be what moves the replica away.
+ * is really full: the write is undone (V24), the client gets OXE_NOSPC, later writes get it at once, and they stop no rebuild, which may be what
+ * moves the replica away.
  *
  * A full file system under a pool file is different. It is one node's fault, such as a log that grew, and the other pools are not about to fill up
  * too. So that replica is marked failed, if two others have space, and is not rebuilt until its file system has some again.

@@ -149,10 +149,10 @@ void status_event_check(struct run *r, const struct log_event *event)
 	if (strcmp(event->event, "copy.failed") == 0 || strcmp(event->event, "replica.stale") == 0)
 		volumes_for_each (v, r)
 			v->has_failed_replica |= uuid_equal(event->fields[0].uuid, &v->id);
-	if (strcmp(event->event, "copy.out") == 0)
+	if (strcmp(event->event, "copy.failed") == 0)
 		volumes_for_each (v, r)
 			if (uuid_equal(event->fields[0].uuid, &v->id))
-				space_removal_check(r, v, event);
+				space_failure_check(r, v, event);
 	if (event->level < LOG_LEVEL_WARN ||
 	    r->clients_stop) /* the inspector opens replicas under an epoch of its own */
 		return;

@@ -241,10 +241,12 @@ static void story_main(void *arg)
 	hog.is_ending = true;
 	group_wait(&hog.running);
 	writes_resume_check(hog.writers);
-	for (int status = 0; status != 204 && status != 404; fiber_sleep(NS_PER_S))
-		status = api(NULL, "DELETE", NULL, "/v1/volumes/" HOG_ID_TEXT "?purge=true");
-	while (!run.was_restored && any_pool_has_the_volume())
-		fiber_sleep(TICK_NS);
+	for (; any_pool_has_the_volume(); fiber_sleep(NS_PER_S)) {
+		/* A restore leaves orphaned replicas, and the manual says to discard them so. */
+		if (run.was_restored && run.is_calm)
+			api(NULL, "POST", "{\"accept\":true,\"incomplete\":true}", "/v1/metastore/rebuild");
+		api(NULL, "DELETE", NULL, "/v1/volumes/" HOG_ID_TEXT "?purge=true");
+	}
 	hog.is_filling = false;
 	run.fault_changes++;
 	group_done(&run.orders);
