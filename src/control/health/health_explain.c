@@ -260,7 +260,8 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 			possible += h->states[i] != REPLICA_OFFLINE && h->states[i] != REPLICA_FAILED;
 		if (bad && h->states[bad - f->replicas] == REPLICA_FAILED && bad->pool_is_full)
 			PUT(out->advice,
-			    "Oxbow rebuilds %s/%s once that pool has space. Free some, or add a node or pool. "
+			    "Oxbow rebuilds %s/%s once that pool has space. Free some, or add a node or "
+			    "pool. "
 			    "To run with fewer replicas instead",
 			    bad->node, bad->pool);
 		else if (bad && h->states[bad - f->replicas] == REPLICA_FAILED)

@@ -95,7 +95,8 @@ static void copy_facts(const struct mirror *m, uint32_t index, struct mirror_cop
 		.hides_view = c->session == MIRROR_OPEN && c->state.exists && !c->state.keepsake_is_known,
 		.is_replacement = is_replacement,
 		.may_join = is_replacement && !mirror_copy_is_shut_down(c) && !c->rebuild.holds_space &&
-			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m) && !resync_goes_first(m),
+			    !mirror_rescue_is_due(c) && mirror_has_layers_to_join(m) &&
+			    !resync_goes_first(m) && !mirror_seal_may_wait(m),
 		.must_let_go = c->must_let_go && mirror_holds_layers(&m->view.replicas[index]),
 		.join_not_before_ns = mirror_space_join_not_before_ns(c)};
 }

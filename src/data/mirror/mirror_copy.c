@@ -180,6 +180,11 @@ void mirror_copy_join_later(struct copy *c, int err)
 	struct mirror *m = c->m;
 	c->joins_failed++;
 	c->join_not_before_ns = rt_now_ns(m->rt) + mirror_join_backoff_ns(m, c->joins_failed, err != 0);
+	if (!err &&
+	    c->refused_err == OXE_NOSPC) { /* this attempt got further, so there may be space by now */
+		c->refused_err = 0;
+		c->refused_since_wall_ns = 0;
+	}
 	if (!err)
 		return;
 	c->refused_err = err;
@@ -223,7 +228,7 @@ void mirror_copy_admitted(struct copy *c)
 
 void mirror_copy_lacks_nothing(struct copy *c)
 {
-	c->state.may_lack = (struct replica_regions){{0}};
+	c->state.may_lack = c->doubted = (struct replica_regions){{0}};
 	c->lost_cache = false;
 }
 
@@ -341,6 +346,7 @@ static void lacks_share(struct mirror *m)
 			regions_subtract(&doubtful, &c->state.intents);
 			c->only_shares_doubt |= !mirror_copy_may_lack(c) && !c->state.was_off;
 			regions_or(&c->state.may_lack, &doubtful);
+			regions_or(&c->doubted, &doubtful);
 			c->lost_cache = mirror_copy_may_lack(c);
 		}
 	}

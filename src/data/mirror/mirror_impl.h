@@ -100,8 +100,9 @@ struct copy {
 	bool was_opened;
 	bool lost_cache; /* mirror_copy_may_lack(), kept for the write path */
 	bool only_shares_doubt; /* it may lack something only because it is a mark behind one that lost power (V14) */
-	bool is_adopted; /* its intents of before are among the unsettled ones */
-	int failed;	 /* it answers this, and cannot be used */
+	struct replica_regions doubted; /* where it may be an image from before the last commit (V14) */
+	bool is_adopted;		/* its intents of before are among the unsettled ones */
+	int failed;			/* it answers this, and cannot be used */
 	int last_err;
 	enum mirror_removal removal; /* why it is leaving the view, if it is */
 
@@ -862,8 +863,8 @@ bool mirror_space_is_short(const struct copy *offline);
 void mirror_space_merge_began(struct mirror *m);
 /* Inside the gate, after in-sync replicas refused a request for space. Marks them failed if the volume is to go on without them. */
 void mirror_space_fail_over(struct mirror *m, struct request *q);
-/* Has recovery give back what it holds. True: space is on its way back. */
-bool mirror_space_give_back(struct mirror *m);
+/* Has recovery give back what it holds. True: space is on its way back to the pools of these replicas. */
+bool mirror_space_give_back(struct mirror *m, uint32_t refusers);
 /* Do writes wait for a rebuild (V23), and has every replica that could be rebuilt run out of space? */
 bool mirror_space_blocks_minimum(const struct mirror *m);
 /* Before this time no rebuild of the replica begins. */

@@ -479,8 +479,9 @@ static void change_undo(struct mirror *m, struct request *q)
 	struct change *ch = container_of(q, struct change, q);
 	const uint32_t refusers = q->refused & mirror_copies_members(m);
 	/* After a seal or a power loss, it takes a resync. A hold that is only beginning waits for this request. */
+	const uint64_t holds_ended = m->holds - !m->serves;
 	if (!refusers || copies_at_most_one(mirror_copies_in_view(m)) || ch->lacks_seen != m->lacks_seen ||
-	    ch->holds + !m->serves != m->holds)
+	    ch->holds != holds_ended)
 		return;
 	ch->is_undone =
 		mirror_settle_undo(m->copies[__builtin_ctz(refusers)], q->offset_bytes, q->len_bytes) &&

@@ -12,6 +12,8 @@
  *     no replica loses power     the join layer could keep a write that all members have lost
  *     the same engine serves     a successor knows neither
  *
+ * A second rebuild would need a seal, so it waits for the first, unless the volume is below its minimum.
+ *
  * The view names the seal all along. So any of these makes the members seal after all, in a successor of any release too, and the rebuild goes on
  * as an ordinary one, by comparing what it has copied. Otherwise the swap that admits the replica drops the seal. So does the swap that
  * removes it when its rebuild fails: it is compared in full at the next attempt, and so needs no layer of the members.
@@ -81,8 +83,9 @@ bool mirror_seal_may_wait(const struct mirror *m)
 		return false;
 	for (uint32_t i = 0; i < v->replica_count; i++)
 		if (m->copies[i] != c && v->replicas[i].role != VIEW_MEMBER &&
-		    (v->replicas[i].role == VIEW_JOINING || m->copies[i]->session == MIRROR_OPEN))
-			return false; /* another rebuild, now or soon */
+		    (v->replicas[i].role == VIEW_JOINING ||
+		     (m->minimum.is_unmet && m->copies[i]->session == MIRROR_OPEN)))
+			return false; /* another rebuild, or one that must not wait for its turn */
 	assert(uuid_equal(&v->seals[0], &mirror_copy_entry(c)->join_id));
 	return true;
 }

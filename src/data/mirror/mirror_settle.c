@@ -40,6 +40,8 @@ struct window {
 	uint8_t lacking[WINDOW_BLOCKS];	 /* have another version than `data` */
 	uint8_t no_space[WINDOW_BLOCKS]; /* and have refused that one */
 	bool is_undo;			 /* of a refused write, before which the members were equal */
+	uint64_t lacks_seen;		 /* when that undo began */
+	bool has_last_try;		 /* the pools have said that no merge is under way */
 };
 static_assert(VIEW_REPLICAS_MAX <= 8, "a set of replicas fits a byte");
 
@@ -429,17 +431,36 @@ static bool newest_take(struct window *w, uint32_t region)
 
 /* ---- a version that fits (V24) ---- */
 
-/* May all take this member's version of a block, which it has just read? */
-static bool version_may_stand(const struct window *w, const struct copy *c, uint64_t b, const uint8_t *block)
+/* The members were equal before the write, and none has lost its cache since. */
+static bool undo_is_safe(const struct window *w)
 {
-	const struct mirror *m = w->m;
+	return w->is_undo && w->lacks_seen == w->m->lacks_seen;
+}
+
+/* Without checksums, only the others tell a block that has rotted. A block that is not stored cannot have. */
+static bool may_have_rotted(const struct window *w, struct copy *c, uint64_t b)
+{
+	const uint32_t members = mirror_copies_members(w->m);
+	struct vol_extent extent;
+	size_t count = 0;
+	if (c->state.has_checksums || !copies_are_majority(members & ~(uint32_t)w->lacking[b], members))
+		return false;
+	const int err =
+		c->replica->ops->layer_extents(c->replica, NULL, NULL, w->offset_bytes + b * POOL_BLOCK_BYTES,
+					       POOL_BLOCK_BYTES, &extent, 1, &count);
+	return err || !count || !(extent.flags & VOL_EXTENT_ZERO);
+}
+
+/* May all take this member's version of a block? Not if it may lack an acknowledged write there (V3, V14). */
+static bool version_may_stand(const struct window *w, struct copy *c, uint64_t b)
+{
 	const uint64_t offset_bytes = w->offset_bytes + b * POOL_BLOCK_BYTES;
-	const bool is_owed = regions_has(&c->state.may_lack, region_of(m, offset_bytes)) &&
-			     mirror_copy_is_owed_block(c, offset_bytes);
-	const uint32_t others = mirror_copies_members(m) & ~(uint32_t)w->lacking[b];
-	const bool may_have_rotted = !c->state.has_checksums && !bytes_are_zero(block, POOL_BLOCK_BYTES) &&
-				     copies_are_majority(others, mirror_copies_members(m));
-	return w->is_undo || !(is_owed || may_have_rotted);
+	const uint32_t region = region_of(w->m, offset_bytes);
+	if (w->is_undo)
+		return undo_is_safe(w);
+	if (regions_has(&c->state.may_lack, region) && mirror_copy_is_owed_block(c, offset_bytes))
+		return false;
+	return !regions_has(&c->doubted, region) && !may_have_rotted(w, c, b);
 }
 
 /* V19: the lists cannot tell a write that never reached a replica from a commit that has rotted there. */
@@ -470,7 +491,8 @@ static bool refused_blocks_replace(struct window *w, uint8_t *tried, bool *has_c
 					  ? c->replica->ops->read(c->replica, block, offset_bytes,
 								  POOL_BLOCK_BYTES)
 					  : OXE_CLOSED;
-			if (!err && session == c->session_number && version_may_stand(w, c, b, block)) {
+			if (!err && session == c->session_number && c->session == MIRROR_OPEN &&
+			    version_may_stand(w, c, b) && session == c->session_number) {
 				memcpy(w->data + at, block, POOL_BLOCK_BYTES);
 				tried[b] |= (uint8_t)mirror_copy_bit(c);
 				*has_changed = true;
@@ -492,16 +514,17 @@ static bool refused_blocks_replace(struct window *w, uint8_t *tried, bool *has_c
 
 /* No version fits every member. After a seal even going back needs space, until that layer is merged. If there is no such layer, those that have
  * refused lack acknowledged writes, or no pool can take even a map page. Then they cannot be in sync. */
-static void misfit_resolve(const struct window *w)
+static void misfit_resolve(struct window *w)
 {
+	const bool was_last_try = w->has_last_try;
 	uint32_t set = 0;
-	if (w->is_undo || mirror_space_give_back(w->m))
-		return;
 	for (uint64_t b = 0; b < block_count(w); b++)
 		set |= w->no_space[b];
-	for (; set; set &= set - 1)
+	/* A merge may have ended between the refusal and the question. */
+	w->has_last_try = !w->is_undo && !mirror_space_give_back(w->m, set);
+	for (; was_last_try && w->has_last_try && set; set &= set - 1)
 		(void)mirror_copy_fail(w->m->copies[__builtin_ctz(set)], OXE_NOSPC,
-				       "the replica's pool has no space for writes that it has lost");
+				       "the replica's pool has no space for blocks that it lacks");
 }
 
 /* Gives every replica w->data, or in a block for which one has no space, a version that fits all. */
@@ -643,6 +666,7 @@ static void settling_run(void *arg)
 		w.len_bytes =
 			u64_min(WINDOW_BYTES - w.offset_bytes % WINDOW_BYTES, end_bytes - w.offset_bytes);
 		memset(w.unread, 0, sizeof(w.unread));
+		w.has_last_try = false;
 		err = window_settle(&w);
 	}
 	if (is_long)
@@ -690,7 +714,7 @@ static bool window_undo(struct window *w, struct copy *refuser)
 	const int err = refuser->replica->ops->read(refuser->replica, w->data, w->offset_bytes, w->len_bytes);
 	w->source = refuser;
 	memset(w->differs, 0, sizeof(w->differs));
-	return mirror_copy_answered(refuser, session, err) && !err && members_compare(w) &&
+	return mirror_copy_answered(refuser, session, err) && !err && undo_is_safe(w) && members_compare(w) &&
 	       window_write(w, region_of(m, w->offset_bytes));
 }
 
@@ -699,7 +723,10 @@ static void undo_run(void *arg)
 	struct undo *u = arg;
 	struct mirror *m = u->m;
 	/* Whoever holds one of m->buffers may be waiting for the gate, so none is waited for inside it. */
-	struct window w = {.m = m, .data = mem_alloc_aligned(RT_IO_ALIGN, WINDOW_BYTES), .is_undo = true};
+	struct window w = {.m = m,
+			   .data = mem_alloc_aligned(RT_IO_ALIGN, WINDOW_BYTES),
+			   .is_undo = true,
+			   .lacks_seen = m->lacks_seen};
 	u->is_done = true;
 	for (w.offset_bytes = u->begin_bytes; u->is_done && w.offset_bytes < u->end_bytes;
 	     w.offset_bytes += w.len_bytes) {

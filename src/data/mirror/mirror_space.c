@@ -116,11 +116,6 @@ static bool will_clean(const struct mirror *m)
 	return m->cleaned_epoch != m->view.epoch && !mirror_seal_deferred_for(m);
 }
 
-bool mirror_space_give_back(struct mirror *m)
-{
-	return give_back(m, true) || will_clean(m) || rt_now_ns(m->rt) < m->merging_until_ns;
-}
-
 /* A client that was connecting, or had queued its request, until a replica was given up just now has waited for that too. */
 static uint64_t client_waited_ns(const struct mirror *m)
 {
@@ -154,6 +149,12 @@ static bool all_stay_full(struct mirror *m, uint32_t set)
 		if (!space_ask(m->copies[__builtin_ctz(set)], &space))
 			return false;
 	return space == REPLICA_POOL_STAYS_FULL;
+}
+
+bool mirror_space_give_back(struct mirror *m, uint32_t refusers)
+{
+	return give_back(m, true) || will_clean(m) ||
+	       (rt_now_ns(m->rt) < m->merging_until_ns && !all_stay_full(m, refusers));
 }
 
 static bool others_recover(const struct mirror *m, uint32_t set)

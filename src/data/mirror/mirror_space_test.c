@@ -164,6 +164,102 @@ FORMAT_3_TEST(3, a_full_pool_without_checksums_does_not_outvote_the_others)
 	CHECK(copy_reads_as(w, 1, 0, OLD) && copy_reads_as(w, 2, 0, OLD));
 }
 
+static void block_is_zeroed(struct sim_disk *disk, uint64_t at)
+{
+	for (unsigned i = 0; i < BLOCK; i++)
+		sim_disk_flip_bit(disk, at + i, __builtin_ctz(OLD));
+}
+
+FORMAT_3_TEST(3, nor_does_one_whose_block_has_turned_to_zeroes)
+{
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
+	writes(w, 0, BLOCK, OLD);
+	snapshot(w, LAYER, "before");
+	writes(w, CHUNK, BLOCK, NEW);
+	pool_fills(w, 0);
+	disk_is_hurt(w, 0, OLD, block_is_zeroed);
+	mirror_again(w);
+	CHECK(reads_as(w, 0, BLOCK, OLD));
+	CHECK(copy_reads_as(w, 1, 0, OLD) && copy_reads_as(w, 2, 0, OLD));
+}
+
+FORMAT_3_TEST(3, but_one_that_a_write_never_reached_keeps_its_replica)
+{
+	writes(w, 0, BLOCK, OLD);
+	copy_diverges(w, 0, CHUNK, NEW);
+	copy_diverges(w, 1, CHUNK, NEW);
+	pool_fills(w, 2);
+	mirror_again(w);
+	CHECK(members_read_as(w, CHUNK, 0) && all_are_members(w));
+}
+
+/* Format 4 has the reserve for this. */
+FORMAT_3_TEST(2, a_full_pool_that_went_back_one_flush_does_not_take_that_commit_from_the_other)
+{
+	static struct image image;
+	image_take(w, 0, &image);
+	w->places[0].away = w->places[1].away = true;
+	power_goes(w, 0, 0);
+	mirror_close(w->m);
+	w->view.progress.floor = 0; /* the view is no witness */
+	image_restore(w, 0, &image);
+	w->places[0].answer[WRITE] = w->places[0].answer[FILL] = OXE_NOSPC;
+	w->places[0].away = w->places[1].away = false;
+	mirror_up(w);
+	CHECK(members_read_as(w, 0, 2));
+}
+
+static void first_loses_power_during_the_undo(void *arg)
+{
+	struct world *w = arg;
+	fiber_sleep(w->places[2].sums_ns / 4);
+	loses_power(w, 0, 0, OLD);
+	while (copy_status(w, 0).session == MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	w->places[0].answer[WRITE] = 0;
+	w->places[0].away = false;
+}
+
+MIRROR_TEST(3, a_write_is_not_undone_from_a_replica_that_has_lost_its_cache_meanwhile)
+{
+	second_is_local(w);
+	checksums_enable(w, 0);
+	writes(w, 0, BLOCK, OLD);
+	caching_begins(w);
+	writes(w, 0, BLOCK, NEW);
+	w->places[0].answer[WRITE] = OXE_NOSPC;
+	w->places[2].sums_ns = 2 * NS_PER_S;
+	fiber_spawn(rt_current(), "power", first_loses_power_during_the_undo, w);
+	CHECK_ERR(write_try(w, 0, BLOCK, NEW + 1), OXE_NOSPC);
+	w->places[2].sums_ns = 0;
+	while (w->places[0].answer[WRITE])
+		fiber_sleep(NS_PER_MS);
+	waits_for(w, nobody_may_lack);
+	const int value = reads_as(w, 0, BLOCK, NEW) ? NEW : NEW + 1;
+	CHECK(members_read_as(w, 0, value));
+}
+
+/* The merge of a volume of this size could take an hour. */
+MIRROR_TEST(3, a_resync_does_not_wait_for_a_merge_that_has_ended)
+{
+	second_is_local(w);
+	has_a_snapshot(w);
+	goes_away(w, 2);
+	comes_back(w, 2);
+	waits_for(w, none_is_left);
+	caching_begins(w);
+	writes(w, 0, BLOCK, NEW);
+	loses_power(w, 0, 0, OLD);
+	while (copy_status(w, 0).session == MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	w->places[0].answer[WRITE] = w->places[0].answer[FILL] = OXE_NOSPC;
+	w->places[0].told_space = REPLICA_POOL_STAYS_FULL;
+	w->places[0].away = false;
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	waits_for(w, one_is_out);
+	CHECK(rt_now_ns(rt_current()) - began_ns < 3 * NS_PER_S && members_read_as(w, 0, NEW));
+}
+
 MIRROR_TEST(3, a_full_pool_that_cannot_read_a_block_keeps_its_replica)
 {
 	has_a_snapshot(w);
@@ -281,4 +377,26 @@ MIRROR_TEST(3, a_replica_in_a_full_pool_is_not_rebuilt_again_and_again_while_cli
 	CHECK_EQ(copy_status(w, 2).joins_failed, 3);
 	waits_for(w, all_are_members); /* the writes have paused */
 	CHECK(copy_reads_as(w, 2, 0, NEW));
+}
+
+MIRROR_TEST(1, rebuilds_beside_a_full_pool_take_turns_so_that_overwrites_need_no_space)
+{
+	writes(w, 0, VOLUME_BYTES, OLD);
+	pool_fills(w, 0);
+	w->places[0].space = (struct mirror_pool_space){.free_bytes = 1, .is_low = true, .is_full = true};
+	mirror_fill_limit(w->m, VOLUME_BYTES / 60);
+	w->places[1].away = w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	w->places[1].away = w->places[2].away = false;
+	while (!view_count(&w->view, VIEW_JOINING) || copy_status(w, 1).session != MIRROR_OPEN ||
+	       copy_status(w, 2).session != MIRROR_OPEN)
+		fiber_sleep(NS_PER_MS);
+	for (int second = 0; second < 5; second++, fiber_sleep(NS_PER_S))
+		writes(w, 0, BLOCK, NEW);
+	CHECK_EQ(view_count(&w->view, VIEW_JOINING), 1);
+	mirror_fill_limit(w->m, 0);
+	waits_for(w, all_are_members);
+	CHECK_EQ(w->places[0].calls[SEAL], 0);
+	CHECK(copy_reads_as(w, 1, 0, NEW) && copy_reads_as(w, 2, 0, NEW) && copy_reads_as(w, 2, BLOCK, OLD));
 }

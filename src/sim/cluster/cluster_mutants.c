@@ -151,5 +151,7 @@ const struct pool_mutant cluster_mutants[] = {
 	{4201, "V24: a full replica's version stands although it is owed a write"},
 	{4202, "V24: a full replica without checksums outvotes the others"},
 	{4203, "V24: a refused write is undone without a flush"},
+	{4204, "V24: a full replica's version stands although it may have been rolled back"},
+	{4205, "V24: a write is undone from a replica that has lost its cache meanwhile"},
 	{0},
 };

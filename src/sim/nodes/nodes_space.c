@@ -182,9 +182,16 @@ static void writer_main(void *arg)
 static void progress_main(void *arg)
 {
 	(void)arg;
-	for (; hog.is_filling && !run.was_restored; fiber_sleep(TICK_NS))
+	for (; hog.is_filling && !run.was_restored; fiber_sleep(TICK_NS)) {
+		/* Back-pressure: one round of these writes takes a throttled primary over 5 s to send. */
+		const struct machine *primary = primary_of(hog.groups);
+		const bool is_throttled = primary && fault_of(primary)->kind == FAULT_SLOW_LINK;
 		for (struct volume *v = hog.groups; v < hog.groups + GROUPS; v++)
-			progress_check(v);
+			if (is_throttled)
+				v->servable_since_ns = now_ns();
+			else
+				progress_check(v);
+	}
 }
 
 /* With its pools as empty as they get, and while no fault explains otherwise. */
