@@ -194,6 +194,16 @@ static void progress_main(void *arg)
 	}
 }
 
+/* Writes may be waiting for a rebuild (V23), which would take ten minutes at the operator's limit. */
+static void rate_lift_main(void *arg)
+{
+	(void)arg;
+	for (; hog.is_filling; fiber_sleep(PROGRESS_NS))
+		machines_for_each (m)
+			if (run.is_calm && run.is_rate_limited && hog.is_filling)
+				api_on(m, NULL, "PUT", "{\"bytes_per_s\":0}", "/v1/jobs/rate");
+}
+
 /* With its pools as empty as they get, and while no fault explains otherwise. */
 static void writes_resume_check(struct writer *wr)
 {
@@ -231,6 +241,7 @@ static void story_main(void *arg)
 	hog.is_filling = true;
 	faults_tick(); /* notes that */
 	fiber_spawn_big(rt_current(), "hog-progress", progress_main, NULL);
+	fiber_spawn_big(rt_current(), "hog-rate", rate_lift_main, NULL);
 	group_init(&hog.running);
 	group_add(&hog.running, WRITERS);
 	for (struct writer *wr = hog.writers; wr < hog.writers + WRITERS; wr++)
