@@ -239,7 +239,7 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	}
 	out->needs_attention = next == NEXT_NO_POOL || (bad && h->health == HEALTH_DEGRADED);
 	for (uint32_t i = 0; i < f->replica_count; i++) {
-		if (!f->replicas[i].pool_is_full || h->states[i] != REPLICA_IN_SYNC)
+		if (!f->replicas[i].pool_is_full || f->replicas[i].role != ROLE_IN_SET)
 			continue;
 		size_t used = strlen(out->message);
 		snprintf(out->message + used, sizeof(out->message) - used,

@@ -553,6 +553,7 @@ struct request {
 	uint32_t refused_by;		    /* which one that was */
 	uint32_t lacks_space, space_tries;  /* replicas that refused it for now, and are asked again */
 	uint64_t space_until_ns;	    /* for so long; 0: none did */
+	uint64_t others_until_ns;	    /* of that, for other volumes to begin a merge */
 	/* A write of part of a block; a replica could not read the rest of that block, and is to get all of it. */
 	bool is_partial, must_widen;
 	bool is_staggered; /* MIRROR_WRITE_STAGGERED */

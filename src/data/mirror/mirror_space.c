@@ -27,6 +27,7 @@
 #define RETRY_MAX_NS	   (200 * NS_PER_MS)
 #define KNOWN_FULL_NS	   (60 * NS_PER_S) /* after a client's write failed there */
 #define RECORD_LAG_NS	   (5 * NS_PER_S)  /* until a pool's record says that it is full */
+#define OTHERS_LAG_NS	   (2 * NS_PER_S) /* from then until other volumes have begun to merge their kept layers */
 #define WRITE_PAUSE_NS	   (10 * NS_PER_S)
 #define TRIES_IN_FULL_POOL 3u
 #define MERGE_BYTES_PER_S  (256 * MiB) /* 0.4.0 and older do not say when a merge ends, so assume a slow one */
@@ -123,7 +124,8 @@ static uint64_t client_waited_ns(const struct mirror *m)
 	uint64_t waited_ns = mirror_waited_ns(m);
 	for (uint32_t i = 0; i < m->view.replica_count; i++) {
 		const struct copy *c = m->copies[i];
-		if (m->view.replicas[i].role == VIEW_ABSENT && c->lost_ns[0] &&
+		if (m->view.replicas[i].role == VIEW_ABSENT &&
+		    (c->lost_ns[0] || c->removal == REMOVAL_TIMEOUT) &&
 		    now_ns - c->absent_since_ns < RETRY_MAX_NS)
 			waited_ns = u64_max(waited_ns, m->times.stall_ns);
 	}
@@ -157,13 +159,18 @@ bool mirror_space_give_back(struct mirror *m, uint32_t refusers)
 	       (rt_now_ns(m->rt) < m->merging_until_ns && !all_stay_full(m, refusers));
 }
 
-static bool others_recover(const struct mirror *m, uint32_t set)
+/* Other volumes with an offline replica give their kept layers back once the pool's record says that it is full. */
+static bool others_will_merge(const struct mirror *m, struct request *q, uint32_t set)
 {
 	const struct mirror_options *o = &m->options;
-	bool any = false;
-	for (; set && o->others_recover_in; set &= set - 1)
-		any |= o->others_recover_in(o->ctx, &m->copies[__builtin_ctz(set)]->pool_id, &o->volume_id);
-	return any;
+	const uint64_t now_ns = rt_now_ns(m->rt);
+	for (; set && o->others_recover_in; set &= set - 1) {
+		const struct copy *c = m->copies[__builtin_ctz(set)];
+		if (o->others_recover_in(o->ctx, &c->pool_id, &o->volume_id) &&
+		    (!q->others_until_ns || !space_of(c).is_full))
+			q->others_until_ns = now_ns + OTHERS_LAG_NS;
+	}
+	return now_ns < q->others_until_ns;
 }
 
 bool mirror_space_may_return(struct mirror *m, struct request *q)
@@ -186,7 +193,8 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	const bool may_wait =
 		gives_back || !was_full ||
 		(m->awaited_in_vain_epoch != m->view.epoch && !view_count(&m->view, VIEW_JOINING));
-	const bool merge_is_due = gives_back || will_clean(m) || (!was_full && others_recover(m, refused));
+	const bool merge_is_due =
+		gives_back || will_clean(m) || (!was_full && others_will_merge(m, q, refused));
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
 	if (!q->space_until_ns && may_wait && (merge_is_due || now_ns < m->merging_until_ns))
 		q->space_until_ns =

@@ -323,6 +323,7 @@ complaint_fn balance_goes_on;
 
 /* ---- nodes_space.c: in every seed ---- */
 
+bool pools_are_being_filled(void);
 bool pool_may_be_full(const struct machine *m);
 /* A primary has logged "copy.out". Does not suspend. */
 void space_removed(const struct log_event *event);

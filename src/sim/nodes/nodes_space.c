@@ -43,6 +43,11 @@ static struct {
 
 /* ---- in every seed ---- */
 
+bool pools_are_being_filled(void)
+{
+	return hog.is_filling && hog.running.pending;
+}
+
 bool pool_may_be_full(const struct machine *m)
 {
 	return fault_of(m)->has_filler || hog.is_filling;
