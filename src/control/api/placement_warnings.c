@@ -50,16 +50,16 @@ const struct fact_pool *volume_small_pool(const struct facts *facts, const struc
 void size_warn(struct call *c, const struct node_volume *v, uint64_t size_bytes)
 {
 	const struct facts *facts = node_facts(c->api->node);
-	const struct node_pool *own = v->is_mirrored ? NULL : pool_by_id(c->api->node, &v->pool_id);
-	const struct fact_pool *small = own ? NULL : volume_small_pool(facts, v, size_bytes);
+	struct pool_stats stats;
+	/* A local volume needs no metastore. */
+	const bool is_here =
+		!v->is_mirrored && node_pool_stats(c->api->node, &v->pool_id, UINT64_MAX, &stats);
+	const struct fact_pool *small = is_here ? NULL : volume_small_pool(facts, v, size_bytes);
 	uint64_t usable_bytes = small ? fact_pool_usable_bytes(small) : UINT64_MAX;
 	char ref[POOL_REF_SIZE], overcommit[400];
-	if (own && pool_is_open(own)) { /* a local volume needs no metastore */
-		struct pool_stats stats;
-		pool_stats(own->pool, &stats);
+	if (is_here)
 		usable_bytes = pool_usable_bytes(stats.total_bytes - stats.unbacked_bytes,
 						 pool_overhead_bytes(&stats));
-	}
 	if (usable_bytes < size_bytes)
 		placement_warning_add(c, &v->info.id, "LargerThanPool",
 				      "%s is %s, but pool %s can hold only %s, and %s cannot span pools. "
