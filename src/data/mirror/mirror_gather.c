@@ -170,6 +170,8 @@ struct copy *mirror_newest_source(struct copy *source, uint64_t offset_bytes, ui
 	const bool all_may_lack = regions_has(&source->state.may_lack, region);
 	if (m->settle_from && m->settle_from[region] && !first.is_rejected)
 		return NULL; /* it has refused the newest write */
+	if (!source->state.can_list && !all_may_lack)
+		return NULL; /* it has every write, however far the lists of the others go */
 	struct standing best = first;
 	bool differ = false;
 	bool is_underrated = false; /* the best is a good source that may be further than its rank */
