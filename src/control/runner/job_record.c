@@ -5,7 +5,8 @@
 
 #include <stdio.h>
 
-#define EDIT_TRIES 8u
+#define EDIT_TRIES	 8u
+#define REGISTER_WAIT_NS (5 * NS_PER_S)
 
 static const char *const state_names[] = {"queued", "running", "waiting",  "ending",
 					  "done",   "failed",  "cancelled"};
@@ -379,17 +380,33 @@ static int first_store(struct jobs *js, const struct job *job, bool *created, st
 	return err;
 }
 
+/* The others take a node without a record for one that was forgotten, and end its jobs. */
+static int registration_await(struct node *n, struct node_why *why)
+{
+	const uint64_t deadline_ns = rt_now_ns(node_rt(n)) + REGISTER_WAIT_NS;
+	while (node_facts(n) && !facts_node(node_facts(n), node_id(n))) {
+		if (rt_now_ns(node_rt(n)) >= deadline_ns || node_is_stopping(n)) {
+			why_set(why, OXE_NOTREADY, "this node is not yet registered in the metastore");
+			why_hint(why, "try again; see 'oxbow cluster status'");
+			return OXE_NOTREADY;
+		}
+		node_facts_wait(n, node_facts_revision(n), deadline_ns);
+	}
+	return node_facts(n) ? 0 : node_meta_away(n, why);
+}
+
 int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why)
 {
 	*created = false;
-	if (!node_facts(js->node))
-		return node_meta_away(js->node, why);
+	int err = registration_await(js->node, why);
+	if (err)
+		return err;
 	struct job dated = *job;
 	const struct incarnation volume = job_volume_find(js->node, &job->volume_id);
 	dated.spec = job->spec ? js_copy(job->spec) : js_object();
 	if (volume.created_wall_ns)
 		js_set_u64(dated.spec, "volume_created_ms", incarnation_ms(volume));
-	const int err = first_store(js, &dated, created, why);
+	err = first_store(js, &dated, created, why);
 	js_free(dated.spec);
 	return err;
 }
