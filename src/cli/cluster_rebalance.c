@@ -26,8 +26,8 @@ static void plan_show(const struct cli *cli, const struct answer *a)
 		show_list(cli, a, "moves", columns, ARRAY_COUNT(columns));
 	if (cli->json || cli->quiet)
 		return;
-	printf("%sThe fullest and the emptiest pool differ by %llu percentage points", count ? "\n" : "",
-	       number_of(a, "spread_percent"));
+	printf("%sThe fullest and the emptiest pool differ by %llu percentage point%s", count ? "\n" : "",
+	       number_of(a, "spread_percent"), number_of(a, "spread_percent") == 1 ? "" : "s");
 	if (count)
 		printf("; after %s%zu move%s of %s, by %llu.\n",
 		       js_true(js_get(a->body, "has_more")) ? "the first " : "", count, count == 1 ? "" : "s",

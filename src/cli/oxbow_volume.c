@@ -96,7 +96,8 @@ int volume_create(struct cli *cli)
 	if (cli->values[OPT_ALLOW_DEGRADED] && placed < replicas)
 		show_warning(cli, "%s has %zu of %llu replicas; Oxbow adds the rest when a pool is eligible",
 			     cli->args[0], placed, (unsigned long long)replicas);
-	if (!cli->values[OPT_REPLICAS] && replicas)
+	if (!cli->values[OPT_REPLICAS] && replicas &&
+	    !js_find(js_get(a.body, "placement_warnings"), "reason", "FewerReplicas"))
 		show_remark(cli, "%s has %llu replica%s, the cluster's default.", cli->args[0],
 			    (unsigned long long)replicas, replicas == 1 ? "" : "s");
 	else if (!cli->values[OPT_REPLICAS] && !cli->json && !cli->quiet &&

@@ -56,10 +56,14 @@ bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert)
 	answer_free(&a);
 	if (!has_trash || !lacks_space(cli, volume, is_revert))
 		return has_trash;
-	show_warning(cli,
-		     "%s %s cannot be undone: its pools, or the file systems that hold them, have too little "
-		     "free space for the trash; see 'oxbow pool list'",
-		     is_revert ? "reverting" : "deleting", js_path_text(volume, "name"));
+	char text[512];
+	snprintf(text, sizeof(text),
+		 "%s %s cannot be undone: its pools, or the file systems that hold them, have too little "
+		 "free space for the trash; see 'oxbow pool list'",
+		 is_revert ? "reverting" : "deleting", js_path_text(volume, "name"));
+	show_warning(cli, "%s", text);
+	if (cli->quiet && !cli->json)
+		fprintf(stderr, "warning: %s\n", text);
 	return false;
 }
 

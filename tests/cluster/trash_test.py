@@ -245,6 +245,7 @@ def a_deletion_or_revert_that_cannot_be_undone_says_so_beforehand():
         for node, words, warning in ((last, ("delete", "final"), "deleting final"), (first, ("revert", "final@s"), "reverting final"),
                                      (first, ("delete", "solo"), "deleting solo")):
             expect(f"{warning} cannot be undone" in (said := node.text("volume", *words, status=2)), said)
+        expect("cannot be undone" in first.text("-q", "volume", "delete", "solo", status=2), "no warning with -q")
         expect("cannot be undone" in first.oxbow("volume", "delete", "solo", "--yes")["warnings"][0], "no warning in JSON")
         expect("undelete" not in (said := first.text("volume", "delete", "final", "--yes")) and "cannot be undone" in said, said)
         expect("undelete" in (said := first.text("volume", "delete", "kept", "--yes")) and "cannot be undone" not in said, said)

@@ -304,6 +304,29 @@ static const struct replica_health_facts *offline_last(const struct volume_healt
 	return last;
 }
 
+static void explain_pool_full(const struct volume_health_facts *f, const struct volume_health *h,
+			      struct health_explanation *out)
+{
+	uint32_t full_count = 0;
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++)
+		if (r->pool_is_full && r->file_system_is_full &&
+		    h->states[r - f->replicas] == REPLICA_IN_SYNC) {
+			PUT(out->message,
+			    "the file system that holds pool %s/%s is full, so %s takes no new data", r->node,
+			    r->pool, h->in_sync > 2 ? "that replica" : "the volume");
+			PUT(out->advice,
+			    "Free space in that file system, or enlarge it. For a pool on a thin "
+			    "device, extend the thin pool. To see the pool's path");
+			PUT(out->command, "oxbow pool show %s", r->pool_ref);
+		} else if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
+			PUT(out->message, "pool %s/%s is full, so writes that need new space fail%s", r->node,
+			    r->pool, ++full_count > 1 ? ". Other pools of its replicas are full too" : "");
+			PUT(out->advice, "Trim the volume (fstrim), delete snapshots or volumes, or grow "
+					 "each full pool or its file system. To see what is in this one");
+			PUT(out->command, "oxbow volume list --pool %s", r->pool_ref);
+		}
+}
+
 static void explain_minimum(const struct volume_health_facts *f, const struct volume_health *h,
 			    struct health_explanation *out)
 {
@@ -314,6 +337,11 @@ static void explain_minimum(const struct volume_health_facts *f, const struct vo
 	    f->min_in_sync, in_sync, in_sync == 1 ? "is" : "are");
 	if (h->is_rebuilding || first(f, h, REPLICA_WAITING))
 		PUT(out->advice, "They resume when the rebuild ends. To write to fewer replicas now");
+	else if (bad && bad->pool_is_full && h->states[bad - f->replicas] == REPLICA_FAILED)
+		PUT(out->advice,
+		    "Pool %s/%s has too little space for its replica. Free some there, grow it, or add a "
+		    "node or pool. To write to fewer replicas instead",
+		    bad->node, bad->pool);
 	else if (bad)
 		PUT(out->advice, "Bring %s/%s back. To write to fewer replicas instead", bad->node,
 		    bad->pool);
@@ -622,25 +650,7 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		explain_too_few(f, h, next, out);
 		break;
 	case WHY_POOL_FULL:
-		for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count;
-		     r++)
-			if (r->pool_is_full && r->file_system_is_full &&
-			    h->states[r - f->replicas] == REPLICA_IN_SYNC) {
-				PUT(out->message,
-				    "the file system that holds pool %s/%s is full, so %s takes no new data",
-				    r->node, r->pool, h->in_sync > 2 ? "that replica" : "the volume");
-				PUT(out->advice,
-				    "Free space in that file system, or enlarge it. For a pool on a thin "
-				    "device, extend the thin pool. To see the pool's path");
-				PUT(out->command, "oxbow pool show %s", r->pool_ref);
-			} else if (r->pool_is_full && h->states[r - f->replicas] == REPLICA_IN_SYNC) {
-				PUT(out->message, "pool %s/%s is full, so writes that need new space fail",
-				    r->node, r->pool);
-				PUT(out->advice, "Delete snapshots or volumes there, or grow the pool or its "
-						 "file system. To "
-						 "see what is in it");
-				PUT(out->command, "oxbow volume list --pool %s", r->pool_ref);
-			}
+		explain_pool_full(f, h, out);
 		break;
 	case WHY_FILE_SYSTEM_BROKEN:
 		PUT(out->advice, "It works again once all its pods have restarted. Delete those that the "
