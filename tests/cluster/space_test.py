@@ -173,6 +173,23 @@ def pools_that_fill_together_keep_their_replicas_also_through_a_fail_over():
         clusters.copies_are_the_same(nodes, volume_id)
 
 
+def a_replica_that_was_away_while_the_pools_filled_fits_into_one_of_the_same_size():
+    with cluster(128, 128, 128) as nodes:
+        volume_id = create(nodes[0], "db", 200, replicas=3, min_in_sync=2)
+        clusters.wait_healthy(nodes[0])
+        write(nodes[0], "db", 1, range(60))
+        nodes[0].oxbow("snapshot", "create", "db", "s")
+        write(nodes[0], "db", 2, range(40))
+        expect(refused_writes(nodes[0], "db", 2, range(60, 100)) > 0, "everything fitted")
+        nodes[2].stop()
+        nodes[0].oxbow("snapshot", "delete", "db@s", "--yes")
+        harness.wait_until(lambda: refused_writes(nodes[0], "db", 3, range(80, 100)) == 0, "the snapshot's space")
+        expect(refused_writes(nodes[0], "db", 3, range(100, 130)) > 0, "everything fitted")
+        nodes[2].start()
+        clusters.wait_members(nodes[0], ["p0", "p1", "p2"])
+        clusters.copies_are_the_same(nodes, volume_id)
+
+
 def one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile():
     with cluster(64, 64, 64) as nodes:
         home, names = nodes[0], ("a", "b", "c")
@@ -417,6 +434,7 @@ TESTS = [
     a_rebuild_that_cannot_fit_is_not_placed_and_copies_nothing_when_it_is_forced,
     a_full_replica_is_named_and_moved_to_a_pool_with_space,
     pools_that_fill_together_keep_their_replicas_also_through_a_fail_over,
+    a_replica_that_was_away_while_the_pools_filled_fits_into_one_of_the_same_size,
     one_new_node_relieves_three_full_pools_and_overwrites_go_on_meanwhile,
     a_requested_rebalance_does_what_its_dry_run_showed,
     what_is_provisioned_is_shown_up_to_the_limit,

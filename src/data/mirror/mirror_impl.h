@@ -402,8 +402,9 @@ struct mirror {
 	} rewrites;
 	struct mirror_recent recent;
 	struct mirror_lists lists;
-	uint64_t written_bytes;		/* of clients, so far */
-	uint64_t written_ns;		/* when their last write succeeded; 0: none has */
+	uint64_t written_bytes; /* of clients, so far */
+	uint64_t written_ns,
+		trimmed_ns;		/* when their last write and their last trim succeeded; 0: none has */
 	uint64_t awaited_in_vain_epoch; /* in which a write last waited for space, and got none */
 	uint64_t cleaned_epoch;		/* in which the janitor last found no layer left to delete */
 	uint64_t merging_until_ns;	/* the layers that it deleted may take space until then */

@@ -530,6 +530,8 @@ static int change_run(struct mirror *m, struct change *ch)
 	m->written_bytes += err ? 0 : len_bytes;
 	if (!err && overwrites)
 		m->written_ns = rt_now_ns(m->rt);
+	else if (!err)
+		m->trimmed_ns = rt_now_ns(m->rt);
 	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
 	if (!err && !(ch->q.flags & VOL_FUA) && overwrites)
 		mirror_rewrite_note(m, offset_bytes, len_bytes);

@@ -13,8 +13,8 @@
  * A rebuild that begins beside a pool that is low, or that has had to give way, holds no such layer: it defers its seal (mirror_seal.c).
  *
  * A refused write stays in flight meanwhile and is repeated, as it is for a replica that lost its connection. If that does not help, the pool
- * is really full: the write is undone (V24), the client gets OXE_NOSPC, later writes get it at once, and they stop no rebuild, which may be what
- * moves the replica away.
+ * is really full: the write is undone (V24), the client gets OXE_NOSPC, later writes get it at once, and until the next trim they stop no rebuild,
+ * which may be what moves the replica away.
  *
  * A full file system under a pool file is different. It is one node's fault, such as a log that grew, and the other pools are not about to fill up
  * too. So that replica is marked failed, if two others have space, and is not rebuilt until its file system has some again.
@@ -182,10 +182,13 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	if (q->err != OXE_NOSPC || !is_change || !refused)
 		return false;
 
-	bool was_full = false;
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		was_full |= (refused >> i & 1) && is_known_full(m->copies[i]);
-	const bool gives_back = give_back(m, !was_full);
+	bool was_full = false, was_trimmed = true;
+	for (uint32_t set = refused; set; set &= set - 1) {
+		was_full |= is_known_full(m->copies[__builtin_ctz(set)]);
+		was_trimmed &= m->trimmed_ns >= m->copies[__builtin_ctz(set)]->full_ns;
+	}
+	/* What a trim has freed since may lie in a layer that a rebuild holds. */
+	const bool gives_back = give_back(m, !was_full || was_trimmed);
 	for (uint32_t i = 0; gives_back && i < m->view.replica_count; i++)
 		if (refused >> i & 1)
 			m->copies[i]->full_ns = 0;
@@ -292,6 +295,14 @@ static uint64_t file_system_wait_until_ns(const struct copy *c)
 
 /* ---- rebuilds ---- */
 
+static bool any_source_is_full(const struct mirror *m)
+{
+	for (uint32_t i = 0; i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_MEMBER && space_of(m->copies[i]).is_full)
+			return true;
+	return false;
+}
+
 /* In the pools of that replica and of its sources, as far as it is known. */
 static uint64_t rebuild_free_bytes(const struct copy *c)
 {
@@ -318,6 +329,10 @@ uint64_t mirror_space_join_not_before_ns(const struct copy *c)
 			until_ns = 0;
 		until_ns = u64_min(until_ns, now_ns + NS_PER_S);
 	}
+	/* Nothing is merged during a rebuild, so beside a full pool the layers that a departure has left go first. */
+	for (uint32_t i = 0; will_clean(m) && i < m->view.replica_count; i++)
+		if (m->view.replicas[i].role == VIEW_ABSENT && any_source_is_full(m))
+			until_ns = u64_max(until_ns, m->copies[i]->absent_since_ns + RETRY_MAX_NS);
 	return u64_max(until_ns, file_system_wait_until_ns(c));
 }
 
@@ -333,14 +348,6 @@ bool mirror_space_blocks_minimum(const struct mirror *m)
 		any = true;
 	}
 	return any && !m->minimum.has_reserved;
-}
-
-static bool any_source_is_full(const struct mirror *m)
-{
-	for (uint32_t i = 0; i < m->view.replica_count; i++)
-		if (m->view.replicas[i].role == VIEW_MEMBER && space_of(m->copies[i]).is_full)
-			return true;
-	return false;
 }
 
 static void rebuild_begin(struct copy *c)

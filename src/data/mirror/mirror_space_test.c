@@ -400,3 +400,21 @@ MIRROR_TEST(1, rebuilds_beside_a_full_pool_take_turns_so_that_overwrites_need_no
 	CHECK_EQ(w->places[0].calls[SEAL], 0);
 	CHECK(copy_reads_as(w, 1, 0, NEW) && copy_reads_as(w, 2, 0, NEW) && copy_reads_as(w, 2, BLOCK, OLD));
 }
+
+MIRROR_TEST(1, a_rebuild_gives_way_to_writes_once_a_trim_has_freed_what_it_holds)
+{
+	writes(w, 0, VOLUME_BYTES / 2, OLD);
+	pool_fills(w, 0);
+	mirror_fill_limit(w->m, VOLUME_BYTES / 600);
+	CHECK_ERR(write_try(w, VOLUME_BYTES - CHUNK, CHUNK, NEW), OXE_NOSPC);
+	w->places[1].away = w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
+	w->places[1].away = false;
+	while (!view_count(&w->view, VIEW_JOINING))
+		fiber_sleep(NS_PER_MS);
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id)); /* which ends the deferral of the seal */
+	CHECK_ERR(write_try(w, VOLUME_BYTES - CHUNK, CHUNK, NEW), OXE_NOSPC);
+	CHECK(system_layers(w, 0) > 0 && copy_status(w, 1).joins_failed == 0);
+	CHECK_OK(mirror_trim(w->m, 0, VOLUME_BYTES / 2));
+	writes(w, VOLUME_BYTES - CHUNK, CHUNK, NEW);
+}
