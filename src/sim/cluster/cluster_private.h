@@ -440,6 +440,8 @@ void engine_over(struct cluster_engine *e);
 bool each_was_opened_since(const struct run *r, const struct cluster_volume *v);
 /* V3, V11: is there a machine that stays on, and has everything that was acknowledged, for each volume? */
 bool another_has_all(struct run *r, const struct cluster_node *cut);
+/* Its pool is open and has checksums. One that replaces a lost pool has none. */
+bool node_verifies(const struct cluster_node *n);
 /* A fiber in the engine's process. It calls group_done(&e->users) when it no longer needs the mirror. */
 void engine_spawn(struct cluster_engine *e, const char *name, void (*fn)(void *arg));
 /* Does anything account for OXE_NOSPC? */

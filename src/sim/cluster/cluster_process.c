@@ -7,6 +7,7 @@
  */
 #include "base/log.h"
 #include "data/replica/way.h"
+#include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/cluster/cluster_private.h"
 
@@ -378,6 +379,14 @@ void node_down(struct run *r, struct cluster_node *n, bool power_too)
 }
 
 /* ---- the minder ---------------------------------------------------------------------------------------------------------------------------- */
+
+bool node_verifies(const struct cluster_node *n)
+{
+	struct pool_checksum_stats stats = {0};
+	if (n->pool)
+		pool_checksum_stats(n->pool, &stats);
+	return stats.is_enabled;
+}
 
 static bool pool_failed(const struct cluster_node *n)
 {

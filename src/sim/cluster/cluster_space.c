@@ -93,10 +93,10 @@ void space_failure_check(struct run *r, struct cluster_volume *v, const struct l
 	const struct log_field *pool = &event->fields[1], *error = &event->fields[3];
 	assert(strcmp(pool->key, "pool") == 0 && strcmp(error->key, "error") == 0);
 	/* Without checksums, a block in which one replica differs from the others could as well have rotted. */
-	if (!r->fills || !r->has_checksums || error->err != OXE_NOSPC)
+	if (!r->fills || error->err != OXE_NOSPC)
 		return;
 	for (const struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
-		if (uuid_equal(&n->pool_id, pool->uuid) && is_member(v, n) &&
+		if (uuid_equal(&n->pool_id, pool->uuid) && is_member(v, n) && node_verifies(n) &&
 		    v->has_all[n->index]) /* else it may lack cached writes */
 			cluster_fail(&r->cluster,
 				     "V24: volume %u loses its replica on node %u to a full pool", v->index,

@@ -82,11 +82,11 @@ static bool was_removed_since(const struct fact_view *view, const struct mirror_
 	return true;
 }
 
-/* V12: back-pressure. That is believed only of a pool that the busy writer is writing to. */
+/* V12: back-pressure. That is believed only of a pool that the busy writer is writing to, or while pools are being filled. */
 static bool is_behind_backlog(const struct mirror_status *s)
 {
 	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
-		if (c->is_saturated && bulk_writes_to(&c->pool_id))
+		if (c->is_saturated && (bulk_writes_to(&c->pool_id) || pools_are_being_filled()))
 			return true;
 	return false;
 }
