@@ -184,7 +184,13 @@ def a_replica_that_was_away_while_the_pools_filled_fits_into_one_of_the_same_siz
         nodes[2].stop()
         nodes[0].oxbow("snapshot", "delete", "db@s", "--yes")
         harness.wait_until(lambda: refused_writes(nodes[0], "db", 3, range(80, 100)) == 0, "the snapshot's space")
-        expect(refused_writes(nodes[0], "db", 3, range(100, 130)) > 0, "everything fitted")
+        client, end = nodes[0].nbd_client("db"), 100 * MIB
+        with contextlib.suppress(nbd.Error):
+            while True:  # to the last cluster
+                client.pwrite(b"\3" * 65536, end)
+                end += 65536
+        expect(end < 130 * MIB, "everything fitted")
+        client.shutdown()
         nodes[2].start()
         clusters.wait_members(nodes[0], ["p0", "p1", "p2"])
         clusters.copies_are_the_same(nodes, volume_id)

@@ -83,6 +83,8 @@ static void copy_lost(struct copy *c, int err)
 		return;
 	mirror_copy_session_end(c, MIRROR_LOST);
 	m->sessions_ended++;
+	if (!c->lost_ns[0] || c->silent_since_ns - c->lost_ns[0] >= m->times.stall_ns)
+		c->lost_since_ns = c->silent_since_ns;
 	c->lost_ns[2] = c->lost_ns[1];
 	c->lost_ns[1] = c->lost_ns[0];
 	c->lost_ns[0] = c->silent_since_ns;
@@ -419,6 +421,8 @@ static void copy_opened(struct copy *c, const struct replica_state *state)
 		c->lost_nth = state->lacks_the_last ? ++m->losses : 0;
 	c->was_opened = true;
 	c->only_shares_doubt = false;
+	if (!mirror_copy_may_lack(c))
+		c->doubted = (struct replica_regions){{0}};
 	c->lost_cache = mirror_copy_may_lack(c);
 	mirror_tell_opened(c);
 	if (m->has_served && view_role_is_in(mirror_copy_entry(c)->role))

@@ -87,6 +87,7 @@ struct copy {
 	enum mirror_session session;
 	uint64_t session_number, silent_since_ns;
 	uint64_t lost_ns[3];	 /* when its last three sessions ended, the latest first */
+	uint64_t lost_since_ns;	 /* the first of the latest losses that followed each other closely */
 	uint64_t late_ping_ns;	 /* when a ping last came back as late as after a lost packet; 0: never */
 	uint64_t heard_ns;	 /* when the last question that it answered was asked (V5) */
 	uint64_t lease_until_ns; /* of the leases that it has granted (V5) */
@@ -403,8 +404,10 @@ struct mirror {
 	struct mirror_recent recent;
 	struct mirror_lists lists;
 	uint64_t written_bytes; /* of clients, so far */
-	uint64_t written_ns,
-		trimmed_ns;		/* when their last write and their last trim succeeded; 0: none has */
+	uint64_t written_ns;	/* when their last write succeeded; 0: none has */
+	uint64_t trimmed_bytes,
+		trimmed_due_bytes;	/* so far, and beyond which a full pool stops a rebuild again */
+	uint32_t trim_stops;		/* of rebuilds, since the last one has ended well */
 	uint64_t awaited_in_vain_epoch; /* in which a write last waited for space, and got none */
 	uint64_t cleaned_epoch;		/* in which the janitor last found no layer left to delete */
 	uint64_t merging_until_ns;	/* the layers that it deleted may take space until then */

@@ -531,7 +531,7 @@ static int change_run(struct mirror *m, struct change *ch)
 	if (!err && overwrites)
 		m->written_ns = rt_now_ns(m->rt);
 	else if (!err)
-		m->trimmed_ns = rt_now_ns(m->rt);
+		m->trimmed_bytes += len_bytes;
 	m->cached_writes += !err && !(ch->q.flags & VOL_FUA);
 	if (!err && !(ch->q.flags & VOL_FUA) && overwrites)
 		mirror_rewrite_note(m, offset_bytes, len_bytes);

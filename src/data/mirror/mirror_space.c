@@ -13,7 +13,7 @@
  * A rebuild that begins beside a pool that is low, or that has had to give way, holds no such layer: it defers its seal (mirror_seal.c).
  *
  * A refused write stays in flight meanwhile and is repeated, as it is for a replica that lost its connection. If that does not help, the pool
- * is really full: the write is undone (V24), the client gets OXE_NOSPC, later writes get it at once, and until the next trim they stop no rebuild,
+ * is really full: the write is undone (V24), the client gets OXE_NOSPC, later writes get it at once, and without trims they stop no rebuild,
  * which may be what moves the replica away.
  *
  * A full file system under a pool file is different. It is one node's fault, such as a log that grew, and the other pools are not about to fill up
@@ -182,13 +182,14 @@ bool mirror_space_may_return(struct mirror *m, struct request *q)
 	if (q->err != OXE_NOSPC || !is_change || !refused)
 		return false;
 
-	bool was_full = false, was_trimmed = true;
-	for (uint32_t set = refused; set; set &= set - 1) {
+	bool was_full = false;
+	for (uint32_t set = refused; set; set &= set - 1)
 		was_full |= is_known_full(m->copies[__builtin_ctz(set)]);
-		was_trimmed &= m->trimmed_ns >= m->copies[__builtin_ctz(set)]->full_ns;
-	}
-	/* What a trim has freed since may lie in a layer that a rebuild holds. */
+	/* What trims have freed may lie in a layer that a rebuild holds. Each stop for that takes twice the trims, so the rebuild still ends. */
+	const bool was_trimmed = m->trimmed_bytes > m->trimmed_due_bytes;
 	const bool gives_back = give_back(m, !was_full || was_trimmed);
+	if (gives_back && was_full && was_trimmed && view_count(&m->view, VIEW_JOINING))
+		m->trimmed_due_bytes = m->trimmed_bytes + (MiB << u64_min(m->trim_stops++, 32));
 	for (uint32_t i = 0; gives_back && i < m->view.replica_count; i++)
 		if (refused >> i & 1)
 			m->copies[i]->full_ns = 0;
@@ -377,6 +378,8 @@ void mirror_space_role_changed(struct copy *c, enum view_role before, enum view_
 	} else {
 		c->rebuild.holds_space = c->rebuild.lacked_space = false;
 		c->full_ns = 0;
+		c->m->trim_stops = 0;
+		c->m->trimmed_due_bytes = c->m->trimmed_bytes;
 	}
 }
 

@@ -73,7 +73,8 @@ uint64_t mirror_copy_waited_ns(const struct copy *c)
 	uint64_t now_ns = rt_now_ns(m->rt), wait_ns = whole_wait_ns(m);
 	/* One that keeps reconnecting may get the same requests again and again. */
 	if (keeps_reconnecting(c, now_ns - wait_ns))
-		excused_ns = c->lost_ns[2] > now_ns - wait_ns ? 0 : u64_min(excused_ns, c->lost_ns[1]);
+		excused_ns = u64_min(excused_ns,
+				     c->lost_ns[2] >= c->lost_since_ns ? c->lost_since_ns : c->lost_ns[1]);
 	return u64_min(wait_ns, u64_max(now_ns - excused_ns, mirror_copy_call_age_ns(c)));
 }
 

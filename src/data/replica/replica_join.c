@@ -125,7 +125,7 @@ int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint6
 	if (data && copy_would_crowd(l->copy, l->copy->vol, offset_bytes, len_bytes))
 		return call_leave(l, OXE_NOSPC, true);
 	/* The same data may take a little more space here than in a pool of the same size that was written by clients. */
-	err = data ? vol_write(l->copy->vol, data, offset_bytes, len_bytes, VOL_USE_RESERVE)
+	err = data ? vol_write(l->copy->vol, data, offset_bytes, len_bytes, VOL_IS_REBUILD)
 		   : vol_zero(l->copy->vol, offset_bytes, len_bytes, 0);
 	l->copy->fills.changes++;
 	return call_leave(l, err, true);

@@ -347,6 +347,8 @@ enum {
 	VOL_USE_RESERVE = 32,
 	/* The checksums of overwritten blocks are sent to the disk too before it returns, so a kill that loses their log leaves no doubt. */
 	VOL_WITH_CHECKSUMS = 64,
+	/* As VOL_USE_RESERVE, but only a quarter of those clusters, so that some are left for that. */
+	VOL_IS_REBUILD = 128,
 };
 
 /* Open a volume for reading and writing, or a snapshot for reading. Many handles of one volume may be open; they see each

@@ -1,5 +1,6 @@
 /*
- * nodes_blame.c: no healthy replica leaves the in-sync set while the fault is elsewhere (V12). A slow link leaves a replica healthy.
+ * nodes_blame.c: no healthy replica leaves the in-sync set while the fault is elsewhere (V12). A slow link leaves a replica healthy,
+ * unless it carries both the busy writer and the writers that fill the pools.
  *
  * The checker runs in every seed. The feature adds a volume whose writer asks for more than a slow link carries in 5 s.
  */

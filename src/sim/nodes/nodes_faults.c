@@ -164,7 +164,8 @@ static void health_note(struct fault *f)
 	if (f->kind == FAULT_CUT)
 		f->cut_ns[f->other - w.machines] = now_ns();
 	/* A slow link carries one busy writer at the rate that V12 asks for, but not two. */
-	const bool is_only_slow = f->kind == FAULT_SLOW_LINK && !pools_are_being_filled();
+	const bool is_only_slow =
+		f->kind == FAULT_SLOW_LINK && !(run.bulk_until_ns && pools_are_being_filled());
 	if ((f->kind && f->kind != FAULT_CUT && !is_only_slow) || f->awaits_pool)
 		f->unhealthy_ns = now_ns();
 }

@@ -82,12 +82,16 @@ static bool was_removed_since(const struct fact_view *view, const struct mirror_
 	return true;
 }
 
-/* V12: back-pressure. That is believed only of a pool that the busy writer is writing to, or while pools are being filled. */
+/* V12: back-pressure. That is believed only of a pool that the busy writer is writing to, or that is being filled over a slow link. */
 static bool is_behind_backlog(const struct mirror_status *s)
 {
-	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++)
-		if (c->is_saturated && (bulk_writes_to(&c->pool_id) || pools_are_being_filled()))
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		const struct machine *m = machine_of_pool(&c->pool_id);
+		const bool is_filled_slowly =
+			pools_are_being_filled() && m && fault_of(m)->kind == FAULT_SLOW_LINK;
+		if (c->is_saturated && (bulk_writes_to(&c->pool_id) || is_filled_slowly))
 			return true;
+	}
 	return false;
 }
 

@@ -96,7 +96,8 @@ static uint64_t free_clusters_for(const struct pool *pool, unsigned flags)
 	space_numbers(pool->space, &n);
 	const uint64_t usable =
 		n.usable_clusters + (a->large.end - a->large.next) + (a->small.end - a->small.next);
-	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS / (flags & ALLOC_RESERVE ? 2 : 1));
+	const uint64_t kept_quarters = flags & ALLOC_RESERVE ? 2 : flags & ALLOC_REBUILD ? 3 : 4;
+	return usable - u64_min(usable, pool->cluster_count / MAP_PARTS * kept_quarters / 4);
 }
 
 static uint64_t free_clusters(const struct pool *pool)

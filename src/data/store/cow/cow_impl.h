@@ -231,6 +231,7 @@ enum {
 	ALLOC_IDLE = 4,
 	ALLOC_GUESSED = 8,  /* ALLOC_GROWS is only assumed, because its leaf is not loaded yet */
 	ALLOC_RESERVE = 16, /* VOL_USE_RESERVE */
+	ALLOC_REBUILD = 32, /* VOL_IS_REBUILD */
 };
 
 struct allocator *allocator_new(struct pool *pool);

@@ -184,7 +184,7 @@ static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 			  .fetch = {.pool = pool}};
 	w.count = (uint32_t)u64_div_up(end, COW_BLOCKS) - w.index;
 	w.alloc_flags = is_retry || pool->disk_full_ns ? ALLOC_BACKED : 0;
-	w.alloc_flags |= flags & VOL_USE_RESERVE ? ALLOC_RESERVE : 0;
+	w.alloc_flags |= flags & VOL_USE_RESERVE ? ALLOC_RESERVE : flags & VOL_IS_REBUILD ? ALLOC_REBUILD : 0;
 	int err = change_begin(pool, 2 * w.count, &w.room); /* and to undo each */
 	if (err)
 		return err;
