@@ -348,7 +348,8 @@ static void lacks_share(struct mirror *m)
 			regions_subtract(&doubtful, &c->state.intents);
 			c->only_shares_doubt |= !mirror_copy_may_lack(c) && !c->state.was_off;
 			regions_or(&c->state.may_lack, &doubtful);
-			regions_or(&c->doubted, &doubtful);
+			if (!c->state.can_list) /* with lists, one that is merely late differs there too */
+				regions_or(&c->doubted, &doubtful);
 			c->lost_cache = mirror_copy_may_lack(c);
 		}
 	}
