@@ -682,5 +682,5 @@ TEST(each_planted_bug_is_caught_by_the_check_that_is_there_for_it)
 	scenario_catch(BACKUP_MUTANT_MISSES_ZEROES, history_plot, 0, 0, "backup_is_right");
 	scenario_catch(BACKUP_MUTANT_SNAPSHOTS_STAY, history_plot, 0, 0, "own_snapshots(path) == 1");
 	scenario_catch(JOB_MUTANT_STAYS, interrupted_plot, 0, MOVE, "never");
-	scenario_catch(BACKUP_MUTANT_RESUMED_IS_DONE, interrupted_plot, 0, RESTART, "is_listed ==");
+	scenario_catch(BACKUP_MUTANT_RESUMED_IS_DONE, interrupted_plot, 0, MOVE, "is_listed ==");
 }

@@ -8,13 +8,19 @@
 
 #define SETTLE_AFTER_NS NS_PER_S	  /* from the first, and from when some were settled last */
 #define GATHER_MIN_NS	(500 * NS_PER_US) /* a faster flush is not worth waiting for */
+#define NEXT_WRITE_NS	(500 * NS_PER_US) /* a flush waits so long for the next write at the disk to end */
+#define ALL_WRITES_NS	(4 * NS_PER_MS)
 #define CROWD_ASKERS	8u /* with fewer, a write of checksums for each costs less than one before the flush */
 
 /* Format 4. */
 #define FLUSH_WORK     NARROW(40960u, 200u) /* 8,192 overwrites of 4 KiB, or 128 MiB of large ones */
 #define UNSETTLED_WORK (3 * FLUSH_WORK)
-#define MARK_AFTER_NS  (2 * NS_PER_MS)	 /* then a commit's mark stops waiting for a record to ride with */
-#define PROMISE_NS     (150 * NS_PER_MS) /* then it stops waiting for a flush */
+#define PORTION_MIN    (FLUSH_WORK / 16)
+#define PORTION_NS                                                                                           \
+	(20 *                                                                                                \
+	 NS_PER_MS) /* that a flush of cached writes should take: many disks hold all writes back meanwhile */
+#define MARK_AFTER_NS (2 * NS_PER_MS)	/* then a commit's mark stops waiting for a record to ride with */
+#define PROMISE_NS    (150 * NS_PER_MS) /* then it stops waiting for a flush */
 
 /* Records that a client was told are durable, and when they are to be settled. 0: none. */
 struct promise {
@@ -38,6 +44,7 @@ struct flush {
 
 	uint64_t settle_at_ns;
 	uint64_t work_added, work_flushed, work_settled; /* sums of flush_work_add */
+	uint64_t portion_work;				 /* after so much, the pool flushes by itself */
 	uint64_t sample_seq, sample_work;		 /* what one flush covered, until that is settled */
 	struct promise promises[2];			 /* the oldest, and all since */
 	uint64_t mark_at_ns;				 /* 0: none is due */
@@ -50,6 +57,7 @@ struct flush *flush_new(struct pool *pool)
 	struct flush *f = mem_zalloc(sizeof(*f));
 	f->pool = pool;
 	f->stopped = true;
+	f->portion_work = FLUSH_WORK;
 	list_init(&f->defines);
 	fmutex_init(&f->settle_lock);
 	waitq_init(&f->done);
@@ -136,12 +144,26 @@ int flush_throttle(struct flush *f)
 static void flush_gather(struct flush *f)
 {
 	struct rt *rt = rt_current();
-	const uint64_t until_ns = rt_now_ns(rt) + f->took_ns / 2;
+	const uint64_t seq = journal_open_seq(f->pool->journal), begin_ns = rt_now_ns(rt);
+	const uint64_t until_ns = begin_ns + f->took_ns / 2;
 	f->is_gathering = true;
+	/* Writes that are at the disk already would just miss it, and a commit waits for their end anyway. One may be the caller's own. */
+	while (awaits_data(f, seq) && waitq_wait_until(&f->defined, u64_min(begin_ns + ALL_WRITES_NS,
+									    rt_now_ns(rt) + NEXT_WRITE_NS)))
+		continue;
 	while (f->took_ns >= GATHER_MIN_NS && f->askers < f->expected_askers && !f->pool->failed &&
 	       waitq_wait_until(&f->asked_for, u64_min(until_ns, rt_now_ns(rt) + f->took_ns / 8)))
 		continue;
 	f->is_gathering = false;
+}
+
+/* Only a flush of many cached writes shows how fast the disk takes them. */
+static void portion_learn(struct flush *f, uint64_t work, uint64_t took_ns)
+{
+	if (took_ns > PORTION_NS && work >= PORTION_MIN)
+		f->portion_work = u64_max(u64_min(work * PORTION_NS / took_ns, f->portion_work), PORTION_MIN);
+	else if (took_ns < PORTION_NS / 2 && work >= f->portion_work / 2)
+		f->portion_work = u64_min(2 * f->portion_work, FLUSH_WORK);
 }
 
 /* One device flush. What it covers is noted before it is sent. */
@@ -153,6 +175,7 @@ static void flush_run(struct flush *f)
 	unsettled_flush_begin(pool->unsettled);
 	uint64_t number = ++f->begun;
 	const uint32_t askers = f->askers;
+	const uint64_t work = f->work_added - f->work_flushed;
 	f->askers = 0;
 	f->work_flushed = f->work_added;
 	uint64_t complete = complete_seq(f), written = journal_written_seq(pool->journal);
@@ -164,6 +187,7 @@ static void flush_run(struct flush *f)
 	f->took_ns =
 		(7 * f->took_ns + u64_min(rt_now_ns(pool->rt) - begin_ns, 2 * f->took_ns + GATHER_MIN_NS)) /
 		8;
+	portion_learn(f, work, rt_now_ns(pool->rt) - begin_ns);
 	f->expected_askers = askers + f->askers;
 	f->running = false;
 	if (err) {
@@ -227,7 +251,7 @@ void flush_changed(struct flush *f, uint64_t seq)
 void flush_work_add(struct flush *f, uint32_t work)
 {
 	f->work_added += work;
-	if (f->work_added - f->work_flushed >= FLUSH_WORK)
+	if (f->work_added - f->work_flushed >= f->portion_work)
 		waitq_wake_one(&f->work);
 }
 
@@ -371,7 +395,7 @@ static enum due settler_look(const struct flush *f)
 {
 	if (f->asked)
 		return DUE_SETTLE;
-	if (unsettled_needs_flush(f->pool->unsettled) || f->work_added - f->work_flushed >= FLUSH_WORK)
+	if (unsettled_needs_flush(f->pool->unsettled) || f->work_added - f->work_flushed >= f->portion_work)
 		return DUE_FLUSH;
 	if (f->mark_at_ns && rt_now_ns(f->pool->rt) >= f->mark_at_ns)
 		return DUE_MARK;
