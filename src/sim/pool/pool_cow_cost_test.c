@@ -84,6 +84,117 @@ TEST(no_commit_meets_more_than_a_small_part_of_a_checkpoint)
 	tell(commits_beside_checkpoints, DEVICE, 512 * MiB);
 }
 
+static void committer_main(void *number)
+{
+	CHECK_OK(blocks_write((uintptr_t)number * MIB_BLOCKS, 1, VOL_FUA));
+	group_done(&w.clients);
+}
+
+static void bursts_of_commits(void)
+{
+	const unsigned bursts = 100;
+	sim_disk_faults(w.disk)->latency_min_ns = 50 * NS_PER_US;
+	sim_disk_faults(w.disk)->latency_max_ns = NS_PER_MS;
+	sim_disk_faults(w.disk)->flush_ns = 100 * NS_PER_US;
+	const uint64_t before = counts().flushes;
+	for (unsigned burst = 0; burst < bursts; burst++) {
+		for (uintptr_t i = 0; i < 16; i++)
+			client_start(committer_main, i);
+		group_wait(&w.clients);
+	}
+	CHECK(counts().flushes - before >= bursts && counts().flushes - before <= bursts * 5 / 4);
+}
+
+TEST(commits_that_arrive_together_share_a_flush)
+{
+	tell(bursts_of_commits, DEVICE, 64 * MiB);
+}
+
+static uint64_t flushes_of_a_stream(uint64_t flush_ns)
+{
+	sim_disk_faults(w.disk)->flush_ns = flush_ns;
+	uint64_t before = 0;
+	for (unsigned mib = 0; mib < 512; mib++, fiber_sleep(20 * NS_PER_MS)) {
+		before = mib == 256 ? counts().flushes : before;
+		fill(w.blocks + MIB_BLOCKS, MIB_BLOCKS);
+	}
+	return counts().flushes - before;
+}
+
+static void streams(void)
+{
+	const uint64_t slow = flushes_of_a_stream(100 * NS_PER_MS), fast = flushes_of_a_stream(NS_PER_MS);
+	printf("   256 MiB take %llu slow flushes, or %llu fast ones\n", (unsigned long long)slow,
+	       (unsigned long long)fast);
+	CHECK(slow >= 24 && slow <= 48 && fast <= 16);
+}
+
+TEST(cached_writes_are_flushed_in_smaller_portions_while_that_is_slow)
+{
+	tell(streams, DEVICE, 2 * GiB);
+}
+
+/* ---- long reads ---- */
+
+/* What reading everything takes, a MiB at a time. */
+static struct sim_disk_counts scan(void)
+{
+	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, MiB);
+	uint64_t seed;
+	const struct sim_disk_counts before = counts();
+	for (uint64_t block = 0; block < w.blocks; block++) {
+		if (block % MIB_BLOCKS == 0)
+			CHECK_OK(vol_read_exactly(w.vol, data, block * BLOCK, MiB));
+		CHECK(sim_block_seed(data + block % MIB_BLOCKS * BLOCK, &seed) &&
+		      seed == (block << 32 | w.versions[block]));
+	}
+	free(data);
+	return (struct sim_disk_counts){.reads = counts().reads - before.reads,
+					.read_bytes = counts().read_bytes - before.read_bytes};
+}
+
+static uint64_t page_blocks;
+
+static void database_ages(void)
+{
+	CHECK_OK(blocks_write(KNOWN_BLOCKS / 2, 3 * COW_BLOCKS,
+			      0)); /* the next free cluster then begins no zone */
+	fill(32 * MIB_BLOCKS, MIB_BLOCKS);
+	for (uint64_t i = 0; i < 3 * w.blocks / page_blocks; i++)
+		CHECK_OK(blocks_write(below(w.blocks / page_blocks) * page_blocks, page_blocks,
+				      i % 8 ? 0 : VOL_FUA));
+	const struct sim_disk_counts cost = scan();
+	printf("   a MiB takes %llu requests and %llu KiB\n", (unsigned long long)cost.reads / 32,
+	       (unsigned long long)(cost.read_bytes / 32 / KiB));
+	CHECK(cost.reads / 32 <= 16 && cost.read_bytes <= 32 * MiB * 5 / 4);
+	all_is_right();
+}
+
+TEST(a_long_read_of_overwritten_data_takes_few_requests)
+{
+	for (page_blocks = 1; page_blocks <= 2; page_blocks++) {
+		tell(database_ages, DEVICE, 512 * MiB);
+		tell(database_ages, SPARSE_FILE, 512 * MiB);
+	}
+}
+
+static void gap_is_unreadable(void)
+{
+	fill(MIB_BLOCKS, MIB_BLOCKS);
+	const uint64_t gap_bytes = place_of(8);
+	snapshot_take(0);
+	for (uint64_t block = 8; block < w.blocks; block += 16)
+		CHECK_OK(blocks_write(block, 1, 0));
+	CHECK(scan().reads <= 4);
+	sim_disk_make_unreadable(w.disk, gap_bytes, BLOCK);
+	scan();
+}
+
+TEST(a_long_read_spans_the_gaps_in_a_snapshot_and_a_bad_sector_there_does_not_fail_it)
+{
+	tell(gap_is_unreadable, DEVICE, 64 * MiB);
+}
+
 /* ---- snapshots ---- */
 
 #define SNAPSHOTS 24u

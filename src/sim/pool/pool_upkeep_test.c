@@ -120,7 +120,7 @@ static void aged_and_restarted(void)
 	for (uint64_t i = 0; i < 2 * BLOCKS; i++)
 		blocks_write(hash_u64(i) % BLOCKS, 1);
 	const uint64_t aged_reads = all_verify();
-	CHECK(aged_reads > 12 * CLUSTERS);
+	CHECK(aged_reads > 4 * CLUSTERS);
 	pool_stop();
 	pool_start();
 	const uint64_t before = written_bytes();
@@ -144,7 +144,7 @@ static void written_every_minute(void)
 {
 	for (uint64_t minute = 0; minute < 10; minute++) {
 		for (uint64_t cluster = 0; cluster < 256; cluster++)
-			blocks_write(cluster * 16 + minute, 1);
+			blocks_write(cluster * 16 + minute * 7 % 16, 1);
 		fiber_sleep(MINUTE_NS);
 	}
 	CHECK_EQ(upkeep().defragmented_bytes, 0);

@@ -2,7 +2,9 @@
  * cow_alloc.c: where data goes.
  *
  *     a whole cluster   to an empty cluster, else to a free one, else like a smaller write
- *     fewer blocks      beside their neighbours in the volume, else one after another into empty clusters, else into any holes
+ *     fewer blocks      beside their neighbours in the volume, else in their zone, else one after another into empty clusters, else into any holes
+ *
+ * The first overwrites in a full zone leave it, and the holes that they leave take all later ones. So a zone needs no space of its own.
  *
  * A fiber *stocks* empty clusters for small writes, until holes are an eighth of the used clusters, or half of the free space.
  * In a sparse file it fills them with zeroes, so holes have space under them (W5), and a commit does not wait for the file system's journal.
@@ -337,12 +339,39 @@ static uint16_t run_in(uint16_t holes, unsigned count)
 	return (uint16_t)((starts & (0u - starts)) * ((1u << count) - 1));
 }
 
+uint32_t entry_zone(const struct cow_entry *e)
+{
+	uint32_t zone = 0, lead = 0;
+	FOR_EACH_BLOCK (b, entry_data(e)) {
+		const uint32_t own = (uint32_t)(e->address[b] / ZONE_BLOCKS) + 1;
+		zone = lead ? zone : own;
+		lead = own == zone ? lead + 1 : lead - 1;
+	}
+	return zone;
+}
+
+/* In one piece, so that the write stays one request. Empty clusters are left to the writes that have no zone. */
+static bool place_in_zone(struct allocator *a, struct placement *p)
+{
+	for (uint32_t i = 0; p->zone && !p->taken && i < ZONE_CLUSTERS; i++) {
+		const uint32_t cluster = (p->zone - 1) * ZONE_CLUSTERS + i;
+		const uint16_t holes = holes_usable(a->pool, cluster),
+			       run = run_in(holes, mask_count(p->mask));
+		if (run && holes != UINT16_MAX) {
+			place_in(a, p, cluster, run);
+			return true;
+		}
+	}
+	return false;
+}
+
 /* Places at least one block. OXE_NOENT: no hole is usable. */
 static int place_in_holes(struct allocator *a, struct placement *p)
 {
 	struct pool *pool = a->pool;
-	if (place_at_home(a, p))
+	if (place_at_home(a, p) || place_in_zone(a, p))
 		return 0;
+	a->wants_large_stock |= p->zone != 0; /* or it would take the holes of other zones */
 	const uint32_t open = (uint32_t)(a->next_address / COW_BLOCKS), filled = a->next_address % COW_BLOCKS;
 	const uint16_t rest = filled ? (uint16_t)(holes_usable(pool, open) >> filled << filled) : 0;
 	int err = rest ? 0 : holes_find(pool, true, &a->empty_cursor);
@@ -368,9 +397,21 @@ static int place_in_holes(struct allocator *a, struct placement *p)
 	return 0;
 }
 
+/* So that a long read of this data later covers whole zones. What is passed over stays free, but a file may have space under it. */
+static void window_align(struct allocator *a)
+{
+	struct space_window *w = &a->large;
+	for (unsigned i = 1;
+	     i < ZONE_CLUSTERS && space_window_fill(a->pool->space, w) == 0 && w->next % ZONE_CLUSTERS; i++)
+		space_untake(a->pool->space, space_window_take(w));
+}
+
 static int place_whole(struct allocator *a, struct placement *p, unsigned flags, bool may_use_holes)
 {
 	struct pool *pool = a->pool;
+	if (p->begins_zone && (flags & ALLOC_GROWS) &&
+	    free_clusters(pool) > pool->cluster_count / HOLE_PARTS && backing_space(pool).spare_bytes)
+		window_align(a);
 	int err = may_use_holes ? holes_find(pool, true, &a->empty_cursor) : OXE_NOENT;
 	uint32_t cluster = a->empty_cursor;
 	if (err == OXE_NOENT && !(flags & ALLOC_BACKED) &&

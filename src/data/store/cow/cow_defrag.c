@@ -16,6 +16,7 @@
 
 #define REST_NS		(120 * NS_PER_S) /* to twice that */
 #define PIECES_MIN	4u		 /* that are worth copying a whole cluster for */
+#define ZONE_PIECES_MIN 8u		 /* or so many, if nearly all lie in one zone */
 #define SCATTERED_PARTS 64u
 #define HOT_CLUSTERS	4u /* share a bit, which says that they were written lately */
 #define HOT_BYTES_MAX	(256 * KiB)
@@ -107,7 +108,8 @@ static int blocks_move(struct pass *p, const struct lookup *q, uint16_t mask, ui
 static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
 {
 	const struct cow_entry *e = &q->found;
-	unsigned pieces = 1;
+	const uint32_t zone = entry_zone(e);
+	unsigned pieces = 1, outside = 0;
 	uint16_t strays = UINT16_MAX;
 	uint64_t home = 0;
 	if (entry_data(e) != UINT16_MAX || entry_is_contiguous(e))
@@ -119,6 +121,7 @@ static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
 	for (unsigned b = 0; b < COW_BLOCKS; b++) {
 		uint16_t others = 0;
 		pieces += b && e->address[b] != e->address[b - 1] + 1;
+		outside += e->address[b] / ZONE_BLOCKS + 1 != zone;
 		for (unsigned i = 0; i < COW_BLOCKS; i++)
 			others |= (uint16_t)((e->address[i] - i != e->address[b] - b) << i);
 		if (mask_count(others) < mask_count(strays)) {
@@ -129,7 +132,9 @@ static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
 	int err = mask_count(strays) <= COW_BLOCKS / 2 ? blocks_move(p, q, strays, home) : OXE_NOSPC;
 	if (err != OXE_NOSPC)
 		return err;
-	return pieces >= PIECES_MIN ? blocks_move(p, q, UINT16_MAX, 0) : 0;
+	return pieces >= (outside >= PIECES_MIN || p->is_forced ? PIECES_MIN : ZONE_PIECES_MIN)
+		       ? blocks_move(p, q, UINT16_MAX, 0)
+		       : 0;
 }
 
 static int entry_evacuate(struct pass *p, struct layer *l, const struct lookup *q)

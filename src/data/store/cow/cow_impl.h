@@ -35,6 +35,7 @@ struct cow {
 	struct shortcut *shortcuts; /* NULL until a chain is long */
 	struct verdicts *verdicts;  /* during recovery */
 	struct defrag defrag;
+	struct rt_bufpool *span_buffers; /* cow_scatter.c */
 	struct journal_end *journal_end; /* in scratch memory; NULL: there is none */
 	struct sums_page *sums_pages[COW_SUMS_PAGES];
 	struct late_clusters *late; /* while a conversion gives used clusters space */
@@ -201,6 +202,11 @@ uint16_t holes_usable(struct pool *pool, uint32_t cluster);
 /* Next fit: moves *cluster to one with usable holes, or with nothing else, and leaves its leaf resident. OXE_NOENT. Suspends. */
 OX_CHECKED int holes_find(struct pool *pool, bool wants_empty, uint32_t *cluster);
 
+/* ---- cow_scatter.c ---- */
+
+/* As io_batch_run, for reads. Suspends. */
+OX_CHECKED int scattered_read(struct pool *pool, struct io_batch *b);
+
 /* ---- cow_alloc.c ---- */
 
 struct cluster_set {
@@ -213,10 +219,19 @@ static inline bool cluster_is_in(const struct cluster_set *set, uint32_t cluster
 	return cluster < set->cluster_count && set->bits[cluster / 8] >> cluster % 8 & 1;
 }
 
+/* The disk is divided into zones, within which small overwrites stay, so that a long read finds their blocks together. */
+#define ZONE_CLUSTERS 8u
+#define ZONE_BLOCKS   ((uint64_t)ZONE_CLUSTERS * COW_BLOCKS)
+
+/* The zone that has most of an entry's data, plus 1, if any has more than half; else that of some block. 0: it has no data. */
+uint32_t entry_zone(const struct cow_entry *e);
+
 /* Blocks of one logical cluster that need places. */
 struct placement {
 	uint16_t mask;
-	uint64_t home; /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
+	uint64_t home;	  /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
+	uint32_t zone;	  /* as entry_zone() */
+	bool begins_zone; /* it is the first of a zone's worth of new data in a row */
 	const struct cluster_set *avoided;
 	uint16_t taken;
 	bool is_unbacked; /* they are a cluster of a sparse file that has no space until it is written */

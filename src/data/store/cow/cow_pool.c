@@ -2,12 +2,15 @@
 #include "data/store/cow/cow_impl.h"
 #include "data/store/pool_checksums.h"
 
+#define SPAN_BUFFERS_BYTES (32 * MiB)
+
 struct cow *cow_new(struct pool *pool)
 {
 	struct cow *cow = mem_zalloc(sizeof(*cow));
 	cow->holes = holes_new(pool);
 	cow->allocator = allocator_new(pool);
 	cow->filters = filters_new(pool);
+	cow->span_buffers = rt_bufpool_new(pool->rt, SPAN_BUFFERS_BYTES);
 	waitq_init(&cow->fetch_ended);
 	waitq_init(&cow->pause_changed);
 	return cow;
@@ -19,6 +22,7 @@ void cow_free(struct cow *cow)
 		sums_page_release(cow->sums_pages[i]);
 	free(cow->defrag.hot);
 	free(cow->shortcuts);
+	rt_bufpool_free(cow->span_buffers);
 	verdicts_free(cow);
 	filters_free(cow->filters);
 	allocator_free(cow->allocator);

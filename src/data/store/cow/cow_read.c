@@ -94,7 +94,7 @@ static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t 
 		entry_io_add(pool, &batch, RT_IO_READ, &q->found, c.mask, data + done);
 		done += c.len_bytes;
 	}
-	err = err ?: io_batch_run(&batch);
+	err = err ?: scattered_read(pool, &batch);
 	for (size_t i = 0; !err && (pool->features & SUPER_VERIFIES) && i < clusters; i++) {
 		err = verify(pool, &lookups[i], data);
 		data += (size_t)mask_count(lookups[i].mask) * POOL_BLOCK_BYTES;

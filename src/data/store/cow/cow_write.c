@@ -81,6 +81,8 @@ static int places_take(struct write *w, bool may_guess)
 			return err;
 		w->fetch.wanted = (struct fetched){0};
 		has_guessed |= err == COW_AGAIN;
+		p->zone = entry_zone(old);
+		p->begins_zone = (w->index + i) % ZONE_CLUSTERS == 0 && i + ZONE_CLUSTERS <= w->count;
 		if (p->mask & ~entry_data(old))
 			w->alloc_flags |= ALLOC_GROWS;
 		FOR_EACH_BLOCK (b, entry_data(old) & (uint16_t)~p->mask)
