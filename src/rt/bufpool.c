@@ -251,3 +251,68 @@ void rt_buf_put(struct rt_bufpool *p, void *buf, size_t len_bytes)
 		buf_free(p, buf, bytes);
 	waiters_serve(p);
 }
+
+/* ---- loans ---- */
+
+struct rt_loan {
+	struct list link; /* in its reactor, until its owner ends it */
+	struct rt *rt;
+	struct rt_bufpool
+		*pool; /* NULL once its owner has another buffer, and this one goes with the last borrower */
+	uint8_t *buf;
+	uint64_t bytes;
+	uint32_t borrowers;
+	bool is_large;
+};
+
+struct rt_loan *rt_loan_begin(struct rt_bufpool *p, void *buf, size_t len_bytes)
+{
+	if (!rt_may_change(p->rt))
+		return NULL;
+	struct rt_loan *loan = mem_alloc(sizeof(*loan));
+	*loan = (struct rt_loan){.rt = p->rt, .pool = p, .buf = buf, .bytes = charge_bytes(p, len_bytes)};
+	list_add_tail(&p->rt->loans, &loan->link);
+	return loan;
+}
+
+void *rt_loan_end(struct rt_loan *loan)
+{
+	struct rt_bufpool *p = loan->pool;
+	void *buf = loan->buf;
+	assert(rt_may_change(p->rt));
+	list_del(&loan->link);
+	if (likely(!loan->borrowers)) {
+		free(loan);
+		return buf;
+	}
+	loan->pool = NULL;
+	loan->is_large = is_large(p, loan->bytes);
+	p->held_bytes -= loan->bytes;
+	return memcpy(buf_alloc(p, loan->bytes), buf, loan->bytes);
+}
+
+struct rt_loan *rt_loan_borrow(struct rt *rt, const void *data, size_t len_bytes)
+{
+	struct rt_loan *loan;
+	list_for_each (loan, &rt->loans, link) {
+		const uintptr_t at = (uintptr_t)data - (uintptr_t)loan->buf;
+		if (at < loan->bytes && len_bytes <= loan->bytes - at) {
+			loan->borrowers++;
+			return loan;
+		}
+	}
+	return NULL;
+}
+
+void rt_loan_return(struct rt_loan *loan)
+{
+	assert(loan->borrowers > 0 && rt_may_change(loan->rt));
+	if (--loan->borrowers || loan->pool)
+		return;
+	budget_return(BUDGET_PAYLOADS, loan->bytes);
+	if (loan->is_large)
+		loan->rt->ops->large_buffer_free(loan->buf, loan->bytes);
+	else
+		free(loan->buf);
+	free(loan);
+}

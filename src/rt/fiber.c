@@ -238,6 +238,7 @@ void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 	list_init(&rt->run_queue);
 	list_init(&rt->fibers);
 	list_init(&rt->trimmed);
+	list_init(&rt->loans);
 	list_init(&rt->free_stacks[0]);
 	list_init(&rt->free_stacks[1]);
 }

@@ -224,6 +224,20 @@ void *rt_buf_try(struct rt_bufpool *pool, size_t len_bytes);
 /* len_bytes as given to rt_buf_get. Poisoned under ASan until given out again. */
 void rt_buf_put(struct rt_bufpool *pool, void *buf, size_t len_bytes);
 
+/*
+ * A loan lets code further down keep reading a buffer after its caller has returned, as a write to a disk that hangs must, without a copy.
+ * The owner leaves the buffer unchanged until it ends the loan. None of these suspends.
+ */
+#define RT_LOAN_BYTES_MIN (32 * KiB) /* less is copied faster than it is looked up */
+struct rt_loan;
+/* len_bytes as given to rt_buf_get. NULL: the pool is another reactor's. */
+struct rt_loan *rt_loan_begin(struct rt_bufpool *pool, void *buf, size_t len_bytes);
+/* Returns the owner's buffer from now on: the same, or a copy if that is still borrowed. */
+OX_CHECKED void *rt_loan_end(struct rt_loan *loan);
+/* NULL: no loan of this reactor has those bytes. Otherwise they stay as they are until it is returned. */
+struct rt_loan *rt_loan_borrow(struct rt *rt, const void *data, size_t len_bytes);
+void rt_loan_return(struct rt_loan *loan);
+
 /* ---- network ------------------------------------------------------------------------------------------------------- */
 
 struct rt_listener;

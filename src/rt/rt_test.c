@@ -754,6 +754,30 @@ TEST(an_empty_buffer_pool_makes_askers_wait_in_order_and_the_large_one_does_not_
 	fake_fini(&fake);
 }
 
+TEST(a_buffer_that_is_still_borrowed_keeps_its_bytes_and_its_owner_gets_a_copy)
+{
+	struct fake fake;
+	const size_t bytes = 64 * KiB;
+	fake_init(&fake);
+	struct rt_bufpool *pool = rt_bufpool_new(&fake.rt, bytes);
+	uint8_t *buf = memset(rt_buf_try(pool, bytes), 1, bytes);
+	struct rt_loan *loan = rt_loan_begin(pool, buf, bytes);
+	CHECK(!rt_loan_borrow(&fake.rt, buf + 1, bytes) && !rt_loan_borrow(&fake.rt, &fake, 1));
+	rt_loan_return(rt_loan_borrow(&fake.rt, buf + 1, bytes - 1));
+	CHECK(rt_loan_end(loan) == buf && !rt_loan_borrow(&fake.rt, buf, 1));
+
+	loan = rt_loan_begin(pool, buf, bytes);
+	CHECK(rt_loan_borrow(&fake.rt, buf, bytes) == loan && rt_loan_borrow(&fake.rt, buf, 1) == loan);
+	uint8_t *copy = rt_loan_end(loan);
+	CHECK(copy != buf && memcmp(copy, buf, bytes) == 0);
+	rt_buf_put(pool, memset(copy, 2, bytes), bytes);
+	rt_bufpool_free(pool);
+	rt_loan_return(loan);
+	CHECK(buf[0] == 1 && buf[bytes - 1] == 1);
+	rt_loan_return(loan);
+	fake_fini(&fake);
+}
+
 TEST(kept_buffers_of_one_size_make_room_for_another)
 {
 	struct fake fake;

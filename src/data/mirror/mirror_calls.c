@@ -85,6 +85,7 @@ struct detached {
 	char name[POOL_NAME_MAX + 2]; /* a name that is too long stays too long */
 	size_t count, filled_count;
 	void *data;
+	struct rt_loan *loan; /* of the caller's own data, instead */
 	bool is_pooled, is_done;
 	int result;
 };
@@ -219,7 +220,9 @@ static void *data_get(struct calls *calls, const struct args *a, bool *is_pooled
 
 static void detached_free(struct detached *d)
 {
-	if (d->is_pooled)
+	if (d->loan)
+		rt_loan_return(d->loan);
+	else if (d->is_pooled)
 		rt_buf_put(d->calls->buffers, d->data, d->args.data_bytes);
 	else
 		free(d->data);
@@ -231,11 +234,13 @@ static struct detached *detached_new(struct calls *calls, struct call *call, con
 {
 	struct detached *d = mem_alloc(sizeof(*d));
 	*d = (struct detached){.calls = calls, .call = call, .args = *a};
-	if ((a->in || a->out) && !(d->data = data_get(calls, a, &d->is_pooled))) {
+	if (a->verb == VERB_WRITE && a->data_bytes >= RT_LOAN_BYTES_MIN)
+		d->loan = rt_loan_borrow(calls->rt, a->in, a->data_bytes);
+	if ((a->in || a->out) && !d->loan && !(d->data = data_get(calls, a, &d->is_pooled))) {
 		free(d);
 		return NULL;
 	}
-	if (a->in)
+	if (a->in && !d->loan)
 		d->args.in = memcpy(d->data, a->in, a->data_bytes);
 	if (a->out)
 		d->args.out = d->data;

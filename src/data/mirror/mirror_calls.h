@@ -4,7 +4,7 @@
  *
  * A call to a remote replica ends when its connection is dropped. A request that a local disk holds cannot be taken back, and the disk may read or
  * write its buffer at any later time. So a call to a local replica runs *detached*: in a fiber of its own, on a private copy of its arguments
- * and data. An abort releases the caller, and the call ends whenever the disk lets it. To the engine that is a lost answer (OXE_INDOUBT).
+ * and data, or on a loan of a write's buffer (rt.h). An abort releases the caller, and the call ends whenever the disk lets it. To the engine that is a lost answer (OXE_INDOUBT).
  *
  * No session begins while an aborted call is in flight. So a late write cannot overtake a newer one (V4, V7), and a hung disk holds no more
  * memory than was in flight at one abort.

@@ -953,3 +953,22 @@ MIRROR_TEST(3, an_engine_that_is_closed_leaves_the_queue)
 	mirror_turn_end(turn);
 	waits_for(w, all_are_members);
 }
+
+MIRROR_TEST(3, a_lent_write_that_a_local_disk_ends_late_still_has_its_own_data)
+{
+	second_is_local(w);
+	writes(w, 0, CHUNK, 1);
+	struct rt_bufpool *pool = rt_bufpool_new(rt_current(), CHUNK);
+	uint8_t *data = memset(rt_buf_get(pool, CHUNK), 2, CHUNK);
+	struct rt_loan *loan = rt_loan_begin(pool, data, CHUNK);
+	w->places[1].is_stuck = true;
+	CHECK_OK(mirror_write(w->m, data, 0, CHUNK, 0));
+	uint8_t *own = rt_loan_end(loan);
+	CHECK(own != data && one_is_out(w));
+	rt_buf_put(pool, memset(own, 3, CHUNK), CHUNK);
+	rt_bufpool_free(pool);
+	w->places[1].is_stuck = false;
+	while (copy_reads_as(w, 1, 0, 1))
+		fiber_sleep(NS_PER_MS);
+	CHECK(one_is_out(w) && copy_reads_as(w, 1, 0, 2));
+}

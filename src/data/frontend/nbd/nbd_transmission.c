@@ -143,7 +143,8 @@ static unsigned fua_of(const struct nbd_request *r)
 static void answer_write(struct nbd_request *r)
 {
 	const struct nbd_command *c = &r->command;
-	nbd_reply_done(r, engine_write(r->conn->engine, r->payload, c->offset, c->length, fua_of(r)));
+	nbd_reply_done(r, engine_write_lent(r->conn->engine, r->conn->shard->payloads, &r->payload,
+					    r->payload_bytes, c->offset, c->length, fua_of(r)));
 }
 
 static void answer_flush(struct nbd_request *r)

@@ -99,7 +99,10 @@ static int run_read(struct nvmf_request *r)
 static int write_payload(struct nvmf_request *r)
 {
 	const struct nvmf_command *c = &r->command;
-	return engine_write(engine_of(r), r->payload, c->offset_bytes, c->len_bytes, fua_of(r));
+	if (r->payload_is_extra)
+		return engine_write(engine_of(r), r->payload, c->offset_bytes, c->len_bytes, fua_of(r));
+	return engine_write_lent(engine_of(r), r->conn->shard->payloads, &r->payload, r->payload_bytes,
+				 c->offset_bytes, c->len_bytes, fua_of(r));
 }
 
 static int run_write(struct nvmf_request *r)

@@ -54,8 +54,6 @@ static int engine_call(struct engine *e, const struct rt_blk_request *r, void *d
 	switch (r->op) {
 	case RT_BLK_READ:
 		return engine_read(e, data, r->offset_bytes, r->len_bytes);
-	case RT_BLK_WRITE:
-		return engine_write(e, data, r->offset_bytes, r->len_bytes, flags & VOL_FUA);
 	case RT_BLK_ZERO:
 		return engine_zero(e, r->offset_bytes, r->len_bytes, flags);
 	case RT_BLK_DISCARD:
@@ -104,7 +102,10 @@ static int payload_call(struct ublk_device *d, struct engine *e, const struct rt
 {
 	void *data = payload_take(d, r->len_bytes);
 	int err = r->op == RT_BLK_WRITE ? rt_blk_payload_get(d->blk, r, data) : 0;
-	if (!err)
+	if (!err && r->op == RT_BLK_WRITE)
+		err = engine_write_lent(e, d->shard->payloads, &data, shard_buffer_bytes(r->len_bytes),
+					r->offset_bytes, r->len_bytes, vol_flags_of(r) & VOL_FUA);
+	else if (!err)
 		err = engine_call(e, r, data);
 	if (!err && r->op == RT_BLK_READ)
 		err = rt_blk_payload_put(d->blk, r, data);
