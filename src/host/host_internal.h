@@ -67,6 +67,9 @@ struct host {
 	_Alignas(CACHE_LINE) int wake_fd; /* eventfd, watched by a multishot poll */
 	bool wake_armed;
 	struct host_op wake_op;
+	struct host_op alarm_op;
+	struct __kernel_timespec alarm_in;
+	uint64_t alarm_ns; /* for when the ring's timeout is set; 0: it has none */
 
 	/* With epoll: host_aio.c. */
 	aio_context_t aio; /* 0: none, or not yet */

@@ -431,16 +431,35 @@ static bool nothing_to_run(struct host *h)
 	       !atomic_load(&h->stopping);
 }
 
+static void alarm_complete(struct host_op *op, int res, uint32_t flags)
+{
+	(void)res, (void)flags;
+	container_of(op, struct host, alarm_op)->alarm_ns = 0;
+}
+
+/* One timeout stays in the ring, so that a wait costs the kernel no timer of its own. It only moves forward in time by expiring. */
+static void alarm_set(struct host *h)
+{
+	if (h->deadline_ns == UINT64_MAX || (h->alarm_ns && h->alarm_ns <= h->deadline_ns))
+		return;
+	struct io_uring_sqe *sqe = host_sqe(h);
+	/* Relative, since the kernel would not translate a deadline from a time namespace. */
+	const uint64_t wait_ns = h->deadline_ns - u64_min(h->deadline_ns, host_clock_ns(CLOCK_MONOTONIC));
+	h->alarm_in =
+		(struct __kernel_timespec){(long long)(wait_ns / NS_PER_S), (long long)(wait_ns % NS_PER_S)};
+	h->alarm_op.complete = alarm_complete;
+	if (h->alarm_ns) /* if it has just expired, its completion ends this wait */
+		io_uring_prep_timeout_update(sqe, &h->alarm_in, (uintptr_t)&h->alarm_op, 0);
+	else
+		io_uring_prep_timeout(sqe, &h->alarm_in, 0, 0);
+	io_uring_sqe_set_data(sqe, h->alarm_ns ? NULL : &h->alarm_op);
+	h->alarm_ns = u64_max(h->deadline_ns, 1);
+}
+
 static int ring_wait(struct host *h)
 {
-	struct io_uring_cqe *cqe;
-	uint64_t deadline_ns = h->deadline_ns;
-	if (deadline_ns == UINT64_MAX)
-		return io_uring_submit_and_wait(&h->ring, 1);
-	uint64_t now_ns = host_clock_ns(CLOCK_MONOTONIC);
-	uint64_t wait_ns = deadline_ns > now_ns ? deadline_ns - now_ns : 0;
-	struct __kernel_timespec ts = {(long long)(wait_ns / NS_PER_S), (long long)(wait_ns % NS_PER_S)};
-	return io_uring_submit_and_wait_timeout(&h->ring, &cqe, 1, &ts, NULL);
+	alarm_set(h);
+	return h->stash_count ? io_uring_submit(&h->ring) : io_uring_submit_and_wait(&h->ring, 1);
 }
 
 static bool ring_is_quiet(struct host *h)
