@@ -6,9 +6,7 @@
 #include "data/export/keyring.h"
 #include "data/nvme/nvme_auth_proof.h"
 #include "data/nvme/nvme_secret.h"
-#include "data/tls/tls_offload.h"
 #include "host/host_secret.h"
-#include "host/host_tls.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -52,8 +50,7 @@ static const char help[] =
 	"                          TLS 1.3 between nodes, keyed from the cluster secret; on: use it;\n"
 	"                          required: also refuse nodes that do not [required in a cluster\n"
 	"                          whose etcd Oxbow manages, else off]\n"
-	"  --kernel-tls            let the kernel encrypt what this node sends on its own connections\n"
-	"                          to other nodes\n"
+	"  --kernel-tls            has no effect; earlier releases let the kernel encrypt with it\n"
 	"  --copy-timeout SECONDS  time until an unresponsive replica counts as unreachable [3]\n"
 	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it\n"
 	"                          [2; none if its node refuses connections]\n"
@@ -357,7 +354,6 @@ static void master_key_file_option(const char *value)
 static void kernel_tls_option(const char *value)
 {
 	(void)value;
-	tls_offload_set(host_conn_encrypt);
 }
 
 static void cluster_tls_option(const char *value)

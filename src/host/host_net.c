@@ -1,9 +1,8 @@
 /*
  * host_net.c: stream sockets, unix and TCP.
  *
- * Everything goes through the ring, so that the sends and receives of a turn share its one system call. Trying the socket
- * directly first was measured (host_bench, one and 32 connections): it never won beyond the noise, and with many
- * connections it lost. Sockets stay in blocking mode, because the ring waits for those and returns EAGAIN for others.
+ * Sends and receives go through the ring, so that those of a turn share its one system call. Only a reactor with little to do sends a short
+ * message directly. Sockets stay in blocking mode, because the ring waits for those and returns EAGAIN for others.
  *
  * A reactor without a ring waits for readiness and then makes the call itself (host_epoll.c).
  *
@@ -24,10 +23,8 @@
 #include "base/log.h"
 #include "host/host_addr.h"
 #include "host/host_survivor.h"
-#include "host/host_tls.h"
 
 #include <linux/sockios.h>
-#include <linux/tls.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
@@ -36,9 +33,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define BACKLOG	       1024
-#define SEND_PARTS     128 /* of one ring entry */
-#define PART_MAX_BYTES GiB /* of one ring entry, whose length has 32 bits */
+#define BACKLOG		  1024
+#define SEND_PARTS	  128 /* of one ring entry */
+#define DIRECT_BYTES_MAX  (16 * KiB)
+#define DIRECT_REAPED_MAX 4u  /* completions in this turn */
+#define PART_MAX_BYTES	  GiB /* of one ring entry, whose length has 32 bits */
 
 /* What a unix socket holds that its peer has not read. The 208 KiB it has by default are one reply of 128 KiB: sender and reader
  * then wait for each other, twice a reply. With this, sequential reads of 128 KiB over NBD cost up to a quarter less of the server's
@@ -56,8 +55,8 @@ struct host_conn {
 	int fd;
 	_Atomic bool shut; /* any reactor may shut a connection down */
 	bool is_unix, receiving, sending;
-	bool is_encrypted; /* by the kernel: host_tls.h */
-	bool is_shared;	   /* with the survivor: host_survivor.h */
+	uint64_t direct_turn; /* in which it last sent without the ring */
+	bool is_shared;	      /* with the survivor: host_survivor.h */
 	char peer[ADDR_TEXT_SIZE], local[ADDR_TEXT_SIZE];
 };
 
@@ -225,7 +224,15 @@ static void cursor_advance(struct send_cursor *at, size_t sent_bytes)
 	}
 }
 
-/* A ring goes on until all of the window is sent, or the connection fails. The kernel's TLS refuses the flag for that. */
+static size_t message_bytes(const struct msghdr *msg)
+{
+	size_t bytes = 0;
+	for (size_t i = 0; i < msg->msg_iovlen; i++)
+		bytes += msg->msg_iov[i].iov_len;
+	return bytes;
+}
+
+/* A ring goes on until all of the window is sent, or the connection fails. */
 static int send_once(struct host_conn *c, const struct send_cursor *at)
 {
 	struct iovec window[SEND_PARTS];
@@ -233,9 +240,17 @@ static int send_once(struct host_conn *c, const struct send_cursor *at)
 	struct host *h = host_of(rt_current());
 	if (h->epoll)
 		return host_epoll_send(h, c->fd, &msg);
+	/* It then leaves before the other fibers of this turn have run, and needs no turn for its completion. Once a turn, so that a loop yields. */
+	if (h->last_reaped <= DIRECT_REAPED_MAX && c->direct_turn != h->turns &&
+	    message_bytes(&msg) <= DIRECT_BYTES_MAX) {
+		c->direct_turn = h->turns;
+		const ssize_t sent_bytes = sendmsg(c->fd, &msg, MSG_NOSIGNAL | MSG_DONTWAIT);
+		if (sent_bytes > 0 || errno != EAGAIN)
+			return sent_bytes < 0 ? -errno : (int)sent_bytes;
+	}
 	struct host_wait wait;
 	struct io_uring_sqe *sqe = host_sqe(h);
-	const int flags = MSG_NOSIGNAL | (c->is_encrypted ? 0 : MSG_WAITALL);
+	const int flags = MSG_NOSIGNAL | MSG_WAITALL;
 	if (msg.msg_iovlen == 1)
 		io_uring_prep_send(sqe, c->fd, window[0].iov_base, window[0].iov_len, flags);
 	else
@@ -263,27 +278,6 @@ int host_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t part_co
 	}
 	c->sending = false;
 	return result;
-}
-
-bool host_conn_encrypt(struct rt_conn *conn, const uint8_t key[16], const uint8_t iv[12])
-{
-	static _Atomic bool has_warned;
-	struct host_conn *c = conn_of(conn);
-	struct tls12_crypto_info_aes_gcm_128 crypto = {.info = {TLS_1_3_VERSION, TLS_CIPHER_AES_GCM_128}};
-	assert(!c->sending && !c->is_encrypted);
-	memcpy(crypto.key, key, sizeof(crypto.key));
-	memcpy(crypto.salt, iv, sizeof(crypto.salt));
-	memcpy(crypto.iv, iv + sizeof(crypto.salt), sizeof(crypto.iv));
-	/* A socket that has the protocol but no key still sends bytes as they are. */
-	c->is_encrypted = setsockopt(c->fd, IPPROTO_TCP, TCP_ULP, "tls", sizeof("tls")) == 0 &&
-			  setsockopt(c->fd, SOL_TLS, TLS_TX, &crypto, sizeof(crypto)) == 0;
-	const int os_errno = errno;
-	explicit_bzero(&crypto, sizeof(crypto));
-	if (!c->is_encrypted && os_errno != ENOTCONN && !atomic_exchange(&has_warned, true))
-		LOG_WARN("daemon.no_kernel_tls",
-			 "the kernel refused TLS, so oxbowd encrypts by itself; try 'modprobe tls'",
-			 F_ERR(err_from_errno(os_errno)));
-	return c->is_encrypted;
 }
 
 /* A unix socket is charged for what it has sent until that is read. Of TCP the same question tells only what has not arrived. */

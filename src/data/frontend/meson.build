@@ -15,6 +15,8 @@ test('listener', executable('listener_test', 'listener_test.c',
 test('tls', executable('tls_test', '../tls/tls_test.c',
   dependencies: [tls_dep, engine_test_dep, test_dep]), suite: 'unit', timeout: 60)
 
+test('tls_record', executable('tls_record_test', '../tls/tls_record_test.c', dependencies: [tls_dep, test_dep]), suite: 'unit', timeout: 60)
+
 nbd_lib = static_library('nbd',
   'nbd/nbd_command.c', 'nbd/nbd_handshake.c', 'nbd/nbd_linger.c', 'nbd/nbd_meta.c', 'nbd/nbd_reply.c',
   'nbd/nbd_server.c', 'nbd/nbd_tls.c', 'nbd/nbd_transmission.c',

@@ -4,6 +4,8 @@
  *     receive   socket -> `in` -> SSL_read -> the caller
  *     send      the caller -> SSL_write -> `out` -> `outgoing` -> socket
  *
+ * In a session by keys, tls_record.c takes the place of the library after the handshake.
+ *
  * What the library wants to say of its own accord while receiving (alerts, key updates) lands in `out` too and leaves with
  * the next send; `out` and `outgoing` are swapped for each send, because the library may add to `out` while the other is
  * still on its way.
@@ -14,7 +16,7 @@
 #include "data/tls/tls.h"
 
 #include "data/tls/tls_offer.h"
-#include "data/tls/tls_offload.h"
+#include "data/tls/tls_record.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -51,12 +53,10 @@ struct tls {
 	bool was_offered;    /* by the client, anything */
 	struct tls_psk *psk; /* NULL: by certificates */
 	bool has_key;
-	/* tls_offload.h */
-	uint8_t send_secret[32]; /* until the handshake has ended */
-	bool has_send_secret, is_offloaded;
+	uint8_t secrets[2][TLS_KEY_MAX]; /* the client's and the server's */
+	unsigned secret_count;
+	struct tls_records *records; /* then `ssl` is gone */
 };
-
-static tls_offload_fn *offload;
 
 /* ---- the library's side ---------------------------------------------------------------------------------------------------- */
 
@@ -74,17 +74,23 @@ static int pull(BIO *bio, char *data, int len_bytes)
 	return (int)n;
 }
 
-static int push(BIO *bio, const char *data, int len_bytes)
+/* Returns where so many more bytes fit. */
+static uint8_t *out_reserve(struct out_buffer *out, size_t len_bytes)
 {
-	struct out_buffer *out = &((struct tls *)BIO_get_data(bio))->out;
-	size_t needed = out->len_bytes + (size_t)len_bytes;
-	BIO_clear_retry_flags(bio);
+	const size_t needed = out->len_bytes + len_bytes;
 	if (needed > out->capacity) {
 		out->capacity = u64_max(needed, 2 * out->capacity);
 		out->data = mem_realloc(out->data, out->capacity);
 	}
-	memcpy(out->data + out->len_bytes, data, (size_t)len_bytes);
-	out->len_bytes = needed;
+	return out->data + out->len_bytes;
+}
+
+static int push(BIO *bio, const char *data, int len_bytes)
+{
+	struct out_buffer *out = &((struct tls *)BIO_get_data(bio))->out;
+	BIO_clear_retry_flags(bio);
+	memcpy(out_reserve(out, (size_t)len_bytes), data, (size_t)len_bytes);
+	out->len_bytes += (size_t)len_bytes;
 	return len_bytes;
 }
 
@@ -146,7 +152,6 @@ static void out_swap(struct tls *t)
 
 static int send_out(struct tls *t)
 {
-	assert(!t->is_offloaded);
 	if (t->out.len_bytes == 0)
 		return 0;
 	out_swap(t);
@@ -171,8 +176,46 @@ static void errors_clear(void)
 		ERR_clear_error();
 }
 
+static int records_recv(struct tls *t, void *data, size_t len_bytes, size_t *got_bytes)
+{
+	for (;;) {
+		size_t used_bytes;
+		int err = tls_records_open(t->records, t->in + t->in_start, t->in_end - t->in_start,
+					   &used_bytes, data, len_bytes, got_bytes);
+		t->in_start += used_bytes;
+		if (err || *got_bytes || !len_bytes || tls_records_have_ended(t->records))
+			return err;
+		err = t->in_ended ? OXE_CLOSED : receive_more(t);
+		if (err)
+			return err;
+	}
+}
+
+static int records_send(struct tls *t, const struct rt_iovec *parts, size_t part_count)
+{
+	struct tls_cursor from = {parts};
+	size_t left_bytes = 0;
+	int err = 0;
+	for (size_t i = 0; i < part_count; i++)
+		left_bytes += parts[i].len_bytes;
+	while (!err && left_bytes > 0) {
+		const size_t len_bytes = u64_min(left_bytes, TLS_RECORD_BYTES);
+		const size_t record_bytes = tls_records_seal(
+			t->records, &from, len_bytes, out_reserve(&t->out, len_bytes + TLS_SEAL_EXTRA));
+		if (!record_bytes)
+			return OXE_PROTO;
+		t->out.len_bytes += record_bytes;
+		left_bytes -= len_bytes;
+		if (!left_bytes || t->out.len_bytes >= BATCH_BYTES)
+			err = send_out(t);
+	}
+	return err;
+}
+
 int tls_recv(struct tls *t, void *data, size_t len_bytes, size_t *got_bytes)
 {
+	if (t->records)
+		return records_recv(t, data, len_bytes, got_bytes);
 	*got_bytes = 0;
 	for (bool wants_more = t->is_drained;; wants_more = true) {
 		int err = wants_more ? receive_more(t) : 0;
@@ -230,11 +273,8 @@ static int encrypt_part(struct tls *t, const struct rt_iovec *part)
 /* Parts are staged into whole records: many small replies share one. */
 int tls_send(struct tls *t, const struct rt_iovec *parts, size_t part_count)
 {
-	if (t->is_offloaded) {
-		const bool library_would_send =
-			t->out.len_bytes || SSL_get_key_update_type(t->ssl) != SSL_KEY_UPDATE_NONE;
-		return library_would_send ? OXE_PROTO : rt_send(t->conn, parts, part_count);
-	}
+	if (t->records)
+		return records_send(t, parts, part_count);
 	int err = 0;
 	for (size_t i = 0; err == 0 && i < part_count; i++)
 		err = encrypt_part(t, &parts[i]);
@@ -319,41 +359,36 @@ static int look_for_key(struct tls *t, const struct tls_keys *keys)
 	return err;
 }
 
-/* ---- sending through the kernel ---- */
-
-void tls_offload_set(tls_offload_fn *fn)
-{
-	offload = fn;
-}
+/* ---- leaving the library ---- */
 
 /* The library tells its secrets only as lines of a key log: LABEL CLIENT_RANDOM SECRET. */
 static void secret_came(const SSL *ssl, const char *line)
 {
-	static const char label[] = "CLIENT_TRAFFIC_SECRET_0 ";
+	static const char labels[2][25] = {"CLIENT_TRAFFIC_SECRET_0 ", "SERVER_TRAFFIC_SECRET_0 "};
 	struct tls *t = SSL_get_app_data(ssl);
 	size_t bytes;
-	if (!SSL_is_server(ssl) && t->psk && t->psk->hash == TLS_SHA256 &&
-	    strncmp(line, label, sizeof(label) - 1) == 0)
-		t->has_send_secret = OPENSSL_hexstr2buf_ex(t->send_secret, sizeof(t->send_secret), &bytes,
-							   strrchr(line, ' ') + 1, '\0') == 1 &&
-				     bytes == sizeof(t->send_secret);
+	for (size_t i = 0; i < 2; i++)
+		if (strncmp(line, labels[i], strlen(labels[i])) == 0 && t->psk)
+			t->secret_count += OPENSSL_hexstr2buf_ex(t->secrets[i], sizeof(t->secrets[i]), &bytes,
+								 strrchr(line, ' ') + 1, '\0') == 1 &&
+					   bytes == tls_hash_bytes(t->psk->hash);
 }
 
-static void offload_try(struct tls *t)
+/* The library has sent no ticket and has read no further than the handshake, so both directions begin with record 0. A peer that has asked for
+ * shorter records stays with it. */
+static int records_begin(struct tls *t)
 {
-	/* HKDF-Expand-Label (RFC 8446, 7.1 and 7.3) of one block: the length, the label, an empty context, and the block's number. */
-	const uint8_t key_info[] = {0, 16, 9, 't', 'l', 's', '1', '3', ' ', 'k', 'e', 'y', 0, 1};
-	const uint8_t iv_info[] = {0, 12, 8, 't', 'l', 's', '1', '3', ' ', 'i', 'v', 0, 1};
-	uint8_t key[TLS_KEY_MAX], iv[TLS_KEY_MAX];
-	assert(t->out.len_bytes == 0);
-	t->is_offloaded = tls_hmac(TLS_SHA256, t->send_secret, sizeof(t->send_secret), key_info,
-				   sizeof(key_info), key) == 0 &&
-			  tls_hmac(TLS_SHA256, t->send_secret, sizeof(t->send_secret), iv_info,
-				   sizeof(iv_info), iv) == 0 &&
-			  offload(t->conn, key, iv);
-	explicit_bzero(key, sizeof(key));
-	explicit_bzero(iv, sizeof(iv));
-	explicit_bzero(t->send_secret, sizeof(t->send_secret));
+	const uint8_t limit = SSL_SESSION_get_max_fragment_length(SSL_get_session(t->ssl));
+	const bool is_server = SSL_is_server(t->ssl);
+	if (t->secret_count != 2 || SSL_has_pending(t->ssl) ||
+	    (limit >= TLSEXT_max_fragment_length_512 && limit <= TLSEXT_max_fragment_length_4096))
+		return 0;
+	/* Only clients begin a key update, because Linux before 6.14 cannot follow one as an NVMe/TCP host. */
+	t->records = tls_records_new(t->psk->hash, t->secrets[is_server], t->secrets[!is_server],
+				     is_server ? UINT64_MAX : TLS_RECORDS_PER_KEY);
+	SSL_free(t->ssl);
+	t->ssl = NULL;
+	return t->records ? 0 : OXE_NOMEM;
 }
 
 /* ---- a session's life --------------------------------------------------------------------------------------------------------- */
@@ -419,6 +454,7 @@ static void key_forget(struct tls *t)
 {
 	if (t->psk)
 		explicit_bzero(t->psk, sizeof(*t->psk));
+	explicit_bzero(t->secrets, sizeof(t->secrets));
 	free(t->psk);
 	t->psk = NULL;
 	t->has_key = false;
@@ -431,8 +467,8 @@ static int session_begin(struct tls *t, const struct tls_keys *keys, struct tls 
 		*because = "the pre-shared key was not used";
 		err = OXE_PROTO;
 	}
-	if (err == 0 && t->has_send_secret)
-		offload_try(t);
+	if (err == 0 && t->psk)
+		err = records_begin(t);
 	key_forget(t);
 	if (err)
 		tls_free(t);
@@ -455,7 +491,10 @@ int tls_accept(const struct tls_context *context, struct rt_conn *conn, struct t
 void tls_bye(struct tls *t)
 {
 	ERR_clear_error();
-	if (!t->is_offloaded && SSL_shutdown(t->ssl) >= 0 && send_out(t) != 0)
+	if (t->records)
+		t->out.len_bytes +=
+			tls_records_seal_goodbye(t->records, out_reserve(&t->out, TLS_SEAL_EXTRA));
+	if ((t->records || SSL_shutdown(t->ssl) >= 0) && send_out(t) != 0)
 		return; /* the peer left first */
 }
 
@@ -463,6 +502,7 @@ void tls_free(struct tls *t)
 {
 	key_forget(t);
 	SSL_free(t->ssl);
+	tls_records_free(t->records);
 	free(t->offer);
 	free(t->out.data);
 	free(t->outgoing.data);
@@ -493,10 +533,10 @@ static SSL_CTX *key_context(void)
 	if (ctx)
 		return ctx;
 	ctx = context_make(TLS_method(), TLS1_3_VERSION);
-	if (ctx)
+	if (ctx) {
 		SSL_CTX_set_client_hello_cb(ctx, hello_came, NULL);
-	if (ctx && offload)
 		SSL_CTX_set_keylog_callback(ctx, secret_came);
+	}
 	if (!ctx || SSL_CTX_set_ciphersuites(ctx, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384") != 1 ||
 	    !atomic_compare_exchange_strong(&shared, &none, ctx))
 		SSL_CTX_free(ctx);

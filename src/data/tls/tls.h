@@ -1,6 +1,6 @@
 /*
- * tls.h: TLS over a connection, as server or client, by certificates or by a key both sides have (PSK). Only tls.c and
- * tls_hmac.c know OpenSSL.
+ * tls.h: TLS over a connection, as server or client, by certificates or by a key both sides have (PSK). Only tls.c,
+ * tls_record.c and tls_hmac.c know OpenSSL.
  *
  * A session never waits for the network inside the library: ciphertext passes through two memory buffers, and our functions move
  * those to and from the socket. So no fiber is ever suspended in there, and one receiving and one sending fiber share a session
