@@ -260,10 +260,11 @@ static int layer_gather(struct pass *p, struct layer *l)
 		l->passed_over = 0;
 	}
 	int err = layer_walk(p, l, &l->gathered_end, entry_gather);
-	for (uint32_t before = UINT32_MAX; err == OXE_NOSPC && l->gathered_end != before &&
-					   compaction_is_due(p->pool, clusters_allowed(p));) {
+	/* Gathering empties whole zones, so there may be clusters to wait for without compacting. */
+	for (uint32_t before = UINT32_MAX; err == OXE_NOSPC && l->gathered_end != before;) {
 		before = l->gathered_end;
-		err = compact(p) ?: discards_await(p) ?: layer_walk(p, l, &l->gathered_end, entry_gather);
+		err = compaction_is_due(p->pool, clusters_allowed(p)) ? compact(p) : 0;
+		err = err ?: discards_await(p) ?: layer_walk(p, l, &l->gathered_end, entry_gather);
 	}
 	if (err)
 		return err;
