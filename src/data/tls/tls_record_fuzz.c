@@ -27,6 +27,7 @@ static size_t wire_make(struct tls_records *peer, const uint8_t *data, size_t si
 		*may_differ |= memchr(content, MESSAGE_NEW_SESSION_TICKET, given_bytes) != NULL;
 		const size_t record_bytes = record_seal(&peer->sealing, type, &(struct tls_cursor){&part},
 							len_bytes, wire + wire_bytes);
+		assert(record_bytes > 0);
 		if (how & 2)
 			keys_update(peer, &peer->sealing);
 		if (how & 4)
