@@ -127,5 +127,10 @@ const struct pool_mutant pool_mutants[] = {
 	 .cow = true},
 	{2709, "new data takes the reserve for overwrites", .cow = true},
 	{2710, "a merge passes a write that is unfinished", .cow = true},
+	{2711, "a flush waits without a deadline for the write that asked for it", .cow = true},
+	{2712, "a flush counts for the writes that ended while it ran", .cow = true},
+	{2713, "the pieces of a span are copied from the wrong places", .cow = true},
+	{2714, "a span that could not be read counts as read", .cow = true},
+	{2715, "the holes that a write takes in its zone stay usable", .cow = true},
 	{0},
 };
