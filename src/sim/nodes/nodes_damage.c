@@ -207,6 +207,21 @@ static void removal_note(const struct log_event *event)
 	}
 }
 
+/* V20: only the layers that are kept for an offline replica prove its version, and a full pool has to give them up. */
+static void layers_gone_note(const struct log_event *event)
+{
+	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
+		const struct machine *primary = primary_of(h->v);
+		struct mirror_status s;
+		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) || !primary ||
+		    !pool_may_be_full(primary) || !engine_status(primary, &h->v->id, &s))
+			continue;
+		for (const struct mirror_copy_status *c = s.copies; c < s.copies + s.copy_count; c++)
+			if (c->role == VIEW_ABSENT)
+				spared_remove(h, machine_of_pool(&c->pool_id));
+	}
+}
+
 /* No verification finds damage that comes after its read. That may cost the good copy only if the removal is ordered promptly. */
 static void verification_note(const struct log_event *event, struct volume *v)
 {
@@ -296,6 +311,8 @@ static void damage_logged(const struct log_event *event)
 			verification_note(event, v);
 	if (strcmp(event->event, "copy.forgotten") == 0)
 		removal_note(event);
+	else if (strcmp(event->event, "view.let_go") == 0)
+		layers_gone_note(event);
 	else if (strcmp(event->event, "block.unverified") == 0)
 		report_note(event);
 	else if (strcmp(event->event, "block.unproven") == 0)
