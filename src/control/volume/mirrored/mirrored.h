@@ -204,7 +204,8 @@ struct mirrored {
 		errand_seen;	 /* not before, unless something has changed since (facts.changes) */
 	bool may_start_degraded; /* see mirrored_create_degraded */
 	bool is_awaited;	 /* by a client or a command, while it has no engine */
-	struct list start_link;	 /* in line for a place to start (mirrored_start.c); */
+	bool is_letting_go; /* it waits for the metastore to record the end of a hand-over, and may be the primary again by now */
+	struct list start_link; /* in line for a place to start (mirrored_start.c); */
 	uint64_t start_ns,
 		start_until_ns; /* it has had one since then, which is reviewed then; 0: it has none */
 };

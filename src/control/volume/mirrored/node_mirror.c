@@ -427,7 +427,10 @@ static int let_go(struct mirrored *v, const struct uuid *node_id)
 {
 	struct node_why why;
 	struct uuid id = *node_id; /* the table may change while we wait */
-	return mirrored_record_edit(v->node, &v->id, edit_left, &id, &why);
+	v->is_letting_go = true;
+	const int err = mirrored_record_edit(v->node, &v->id, edit_left, &id, &why);
+	v->is_letting_go = false;
+	return err;
 }
 
 /* The next home waits for that, but not for long. What has not ended then is compared there. */
