@@ -480,7 +480,9 @@ static void net_follow(struct run *r)
 /* All run the new program in the end: behind an older one a copy cannot join while members have blocks that nobody can read. */
 static void upgrade_end(struct run *r)
 {
-	for (uint32_t i = 0; (r->versions_change || r->decayed_count) && i < CLUSTER_NODES; i++) {
+	for (uint32_t i = 0;
+	     (r->versions_change || r->decayed_count || r->climate == LOST_SECTORS) && i < CLUSTER_NODES;
+	     i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
 		if (!n->is_old)
 			continue;
