@@ -257,8 +257,8 @@ void rt_buf_put(struct rt_bufpool *p, void *buf, size_t len_bytes)
 struct rt_loan {
 	struct list link; /* in its reactor, until its owner ends it */
 	struct rt *rt;
-	struct rt_bufpool
-		*pool; /* NULL once its owner has another buffer, and this one goes with the last borrower */
+	/* NULL once its owner has another buffer, and this one goes with the last borrower. */
+	struct rt_bufpool *pool;
 	uint8_t *buf;
 	uint64_t bytes;
 	uint32_t borrowers;

@@ -182,16 +182,16 @@ void mirror_copy_join_later(struct copy *c, int err)
 	struct mirror *m = c->m;
 	c->joins_failed++;
 	c->join_not_before_ns = rt_now_ns(m->rt) + mirror_join_backoff_ns(m, c->joins_failed, err != 0);
-	if (!err &&
-	    c->refused_err == OXE_NOSPC) { /* this attempt got further, so there may be space by now */
+	c->is_damaged |= err == OXE_CORRUPT;
+	if (err) {
+		c->refused_err = err;
+		if (!c->refused_since_wall_ns)
+			c->refused_since_wall_ns = rt_wall_ns(m->rt);
+	} else if (c->refused_err == OXE_NOSPC) {
+		/* This attempt got further, so there may be space by now. */
 		c->refused_err = 0;
 		c->refused_since_wall_ns = 0;
 	}
-	if (!err)
-		return;
-	c->refused_err = err;
-	c->refused_since_wall_ns = c->refused_since_wall_ns ? c->refused_since_wall_ns : rt_wall_ns(m->rt);
-	c->is_damaged |= err == OXE_CORRUPT;
 }
 
 static void refusals_forget(struct copy *c)

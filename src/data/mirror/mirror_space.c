@@ -331,7 +331,8 @@ uint64_t mirror_space_join_not_before_ns(const struct copy *c)
 		until_ns = u64_min(until_ns, now_ns + NS_PER_S);
 	}
 	/* Nothing is merged during a rebuild, so beside a full pool the layers that a departure has left go first. */
-	for (uint32_t i = 0; will_clean(m) && i < m->view.replica_count; i++)
+	const bool cleans_first = will_clean(m);
+	for (uint32_t i = 0; cleans_first && i < m->view.replica_count; i++)
 		if (m->view.replicas[i].role == VIEW_ABSENT && any_source_is_full(m))
 			until_ns = u64_max(until_ns, m->copies[i]->absent_since_ns + RETRY_MAX_NS);
 	return u64_max(until_ns, file_system_wait_until_ns(c));

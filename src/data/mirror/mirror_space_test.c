@@ -150,18 +150,23 @@ MIRROR_TEST(3, a_resync_takes_space_that_clients_cannot_have)
 	CHECK(all_are_members(w) && members_read_as(w, 0, test_is_cow() ? NEW : OLD));
 }
 
-/* Its block could as well have rotted. */
-FORMAT_3_TEST(3, a_full_pool_without_checksums_does_not_outvote_the_others)
+static void full_pool_is_outvoted(struct world *w, void (*hurt)(struct sim_disk *, uint64_t))
 {
 	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
 	writes(w, 0, BLOCK, OLD);
 	snapshot(w, LAYER, "before");
 	writes(w, CHUNK, BLOCK, NEW);
 	pool_fills(w, 0);
-	disk_rots(w, 0, OLD);
+	disk_is_hurt(w, 0, OLD, hurt);
 	mirror_again(w);
 	CHECK(reads_as(w, 0, BLOCK, OLD));
 	CHECK(copy_reads_as(w, 1, 0, OLD) && copy_reads_as(w, 2, 0, OLD));
+}
+
+/* Its block could as well have rotted. */
+FORMAT_3_TEST(3, a_full_pool_without_checksums_does_not_outvote_the_others)
+{
+	full_pool_is_outvoted(w, bit_flips);
 }
 
 static void block_is_zeroed(struct sim_disk *disk, uint64_t at)
@@ -172,15 +177,7 @@ static void block_is_zeroed(struct sim_disk *disk, uint64_t at)
 
 FORMAT_3_TEST(3, nor_does_one_whose_block_has_turned_to_zeroes)
 {
-	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
-	writes(w, 0, BLOCK, OLD);
-	snapshot(w, LAYER, "before");
-	writes(w, CHUNK, BLOCK, NEW);
-	pool_fills(w, 0);
-	disk_is_hurt(w, 0, OLD, block_is_zeroed);
-	mirror_again(w);
-	CHECK(reads_as(w, 0, BLOCK, OLD));
-	CHECK(copy_reads_as(w, 1, 0, OLD) && copy_reads_as(w, 2, 0, OLD));
+	full_pool_is_outvoted(w, block_is_zeroed);
 }
 
 FORMAT_3_TEST(3, but_one_that_a_write_never_reached_keeps_its_replica)

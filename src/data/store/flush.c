@@ -16,9 +16,8 @@
 #define FLUSH_WORK     NARROW(40960u, 200u) /* 8,192 overwrites of 4 KiB, or 128 MiB of large ones */
 #define UNSETTLED_WORK (3 * FLUSH_WORK)
 #define PORTION_MIN    (FLUSH_WORK / 16)
-#define PORTION_NS                                                                                           \
-	(20 *                                                                                                \
-	 NS_PER_MS) /* that a flush of cached writes should take: many disks hold all writes back meanwhile */
+/* How long a flush of cached writes should take: many disks hold all writes back meanwhile. */
+#define PORTION_NS    (20 * NS_PER_MS)
 #define MARK_AFTER_NS (2 * NS_PER_MS)	/* then a commit's mark stops waiting for a record to ride with */
 #define PROMISE_NS    (150 * NS_PER_MS) /* then it stops waiting for a flush */
 

@@ -509,8 +509,8 @@ int volume_untrash(struct pool *pool, const struct uuid *entry_id, const struct 
 		return err;
 	const struct volume *v = catalog_volume_by_id(pool->catalog, entry_id);
 	err = v && pool_name_is_trash(v->name) ? move(pool, v, id, name, "", v->key) : OXE_NOENT;
-	trash_count(
-		pool); /* forgets the overlaps that it has made void, before another change can hide that */
+	/* Forgets the overlaps that the move has made void, before another change can hide that. */
+	trash_count(pool);
 	return move_leave(pool, err);
 }
 
