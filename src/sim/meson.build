@@ -36,7 +36,7 @@ test('pool_format',
 test('pool_model',
   executable('pool_model_test', 'pool/pool_model_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: 'unit')
-foreach name : ['pool_cow_cost', 'pool_cow_full', 'pool_cow_hurt']
+foreach name : ['pool_cow_cost', 'pool_cow_layout', 'pool_cow_full', 'pool_cow_hurt']
   test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_dep, store_dep, test_dep]),
     suite: ['unit', 'solo'] + (name == 'pool_cow_hurt' ? [] : ['heavy']), timeout: 120)
 endforeach

@@ -12,7 +12,7 @@ store_sources = files(
   'write.c', 'zero.c')
 store_sources += files(
   'cow/cow_alloc.c', 'cow/cow_change.c', 'cow/cow_convert.c', 'cow/cow_copy.c', 'cow/cow_defrag.c', 'cow/cow_fetch.c', 'cow/cow_filter.c', 'cow/cow_holes.c', 'cow/cow_leaf.c',
-  'cow/cow_legacy.c', 'cow/cow_lookup.c', 'cow/cow_map.c', 'cow/cow_merge.c', 'cow/cow_pool.c', 'cow/cow_read.c', 'cow/cow_repair.c', 'cow/cow_replay.c', 'cow/cow_scatter.c', 'cow/cow_write.c', 'cow/cow_zero.c')
+  'cow/cow_legacy.c', 'cow/cow_lookup.c', 'cow/cow_map.c', 'cow/cow_merge.c', 'cow/cow_near.c', 'cow/cow_pool.c', 'cow/cow_read.c', 'cow/cow_repair.c', 'cow/cow_replay.c', 'cow/cow_scatter.c', 'cow/cow_write.c', 'cow/cow_zero.c')
 store_sources += files('cow/cow_journal_end.c', 'cow/cow_recent.c', 'cow/cow_rejections.c')
 store_sources += files('inplace_flatten.c', 'inplace_read.c', 'inplace_reap.c', 'inplace_record.c', 'inplace_recover.c', 'inplace_unsettled.c')
 store_lib = static_library('store', store_sources,

@@ -1,10 +1,5 @@
-/* pool_cow_cost_test.c: what commits, snapshots, merges, trims and defragmenting cost in pool format 4, counted at the disk. */
+/* pool_cow_cost_test.c: what commits, snapshots, merges and trims cost in pool format 4, counted at the disk. */
 #include "sim/pool/pool_cow_test.h"
-
-static struct sim_disk_counts counts(void)
-{
-	return *sim_disk_counts(w.disk);
-}
 
 /* ---- commits ---- */
 
@@ -134,67 +129,6 @@ TEST(cached_writes_are_flushed_in_smaller_portions_while_that_is_slow)
 	tell(streams, DEVICE, 2 * GiB);
 }
 
-/* ---- long reads ---- */
-
-/* What reading everything takes, a MiB at a time. */
-static struct sim_disk_counts scan(void)
-{
-	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, MiB);
-	uint64_t seed;
-	const struct sim_disk_counts before = counts();
-	for (uint64_t block = 0; block < w.blocks; block++) {
-		if (block % MIB_BLOCKS == 0)
-			CHECK_OK(vol_read_exactly(w.vol, data, block * BLOCK, MiB));
-		CHECK(sim_block_seed(data + block % MIB_BLOCKS * BLOCK, &seed) &&
-		      seed == (block << 32 | w.versions[block]));
-	}
-	free(data);
-	return (struct sim_disk_counts){.reads = counts().reads - before.reads,
-					.read_bytes = counts().read_bytes - before.read_bytes};
-}
-
-static uint64_t page_blocks;
-
-static void database_ages(void)
-{
-	CHECK_OK(blocks_write(KNOWN_BLOCKS / 2, 3 * COW_BLOCKS,
-			      0)); /* the next free cluster then begins no zone */
-	fill(32 * MIB_BLOCKS, MIB_BLOCKS);
-	for (uint64_t i = 0; i < 3 * w.blocks / page_blocks; i++)
-		CHECK_OK(blocks_write(below(w.blocks / page_blocks) * page_blocks, page_blocks,
-				      i % 8 ? 0 : VOL_FUA));
-	const struct sim_disk_counts cost = scan();
-	printf("   a MiB takes %llu requests and %llu KiB\n", (unsigned long long)cost.reads / 32,
-	       (unsigned long long)(cost.read_bytes / 32 / KiB));
-	CHECK(cost.reads / 32 <= 16 && cost.read_bytes <= 32 * MiB * 5 / 4);
-	all_is_right();
-}
-
-TEST(a_long_read_of_overwritten_data_takes_few_requests)
-{
-	for (page_blocks = 1; page_blocks <= 2; page_blocks++) {
-		tell(database_ages, DEVICE, 512 * MiB);
-		tell(database_ages, SPARSE_FILE, 512 * MiB);
-	}
-}
-
-static void gap_is_unreadable(void)
-{
-	fill(MIB_BLOCKS, MIB_BLOCKS);
-	const uint64_t gap_bytes = place_of(8);
-	snapshot_take(0);
-	for (uint64_t block = 8; block < w.blocks; block += 16)
-		CHECK_OK(blocks_write(block, 1, 0));
-	CHECK(scan().reads <= 4);
-	sim_disk_make_unreadable(w.disk, gap_bytes, BLOCK);
-	scan();
-}
-
-TEST(a_long_read_spans_the_gaps_in_a_snapshot_and_a_bad_sector_there_does_not_fail_it)
-{
-	tell(gap_is_unreadable, DEVICE, 64 * MiB);
-}
-
 /* ---- snapshots ---- */
 
 #define SNAPSHOTS 24u
@@ -284,38 +218,4 @@ static void all_trim(void)
 TEST(a_trim_over_a_snapshot_or_over_nothing_costs_by_extent)
 {
 	costs_the_same_at_two_sizes(all_trim);
-}
-
-/* ---- the defragmenter ---- */
-
-static uint64_t pieces(void)
-{
-	uint64_t count = 0;
-	for (uint64_t block = 0; block < w.blocks; block++)
-		count += block % COW_BLOCKS == 0 || place_of(block) != place_of(block - 1) + BLOCK;
-	return count;
-}
-
-static void age_and_rest(void)
-{
-	fill((stats().free_bytes - stats().reserve_bytes) / BLOCK * 85 / 100, COW_BLOCKS);
-	for (uint64_t i = 0; i < 2 * w.blocks; i++)
-		CHECK_OK(blocks_write(below(w.blocks), 1, 0));
-	CHECK(pieces() > w.blocks * 3 / 4);
-	const uint64_t before_bytes = counts().written_bytes;
-	fiber_sleep(900 * NS_PER_S);
-	const struct sim_disk_counts after = counts();
-	printf("   it wrote %llu %% of the data, and left %llu pieces in %llu clusters\n",
-	       (unsigned long long)((after.written_bytes - before_bytes) * 100 / (w.blocks * BLOCK)),
-	       (unsigned long long)pieces(), (unsigned long long)(w.blocks / COW_BLOCKS));
-	CHECK(after.written_bytes - before_bytes <= 2 * w.blocks * BLOCK);
-	CHECK(pieces() <= w.blocks / COW_BLOCKS * 5 / 4);
-	fiber_sleep(900 * NS_PER_S);
-	CHECK_EQ(counts().writes, after.writes);
-	all_is_right();
-}
-
-TEST(an_aged_pool_is_defragmented_by_writing_at_most_twice_its_data_and_then_rests)
-{
-	tell(age_and_rest, DEVICE, 48 * MiB);
 }

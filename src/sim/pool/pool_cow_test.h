@@ -174,6 +174,11 @@ static inline struct pool_stats stats(void)
 	return s;
 }
 
+static inline struct sim_disk_counts counts(void)
+{
+	return *sim_disk_counts(w.disk);
+}
+
 /* So often that the superblock before needs the same pages. */
 static inline void checkpoints_write(void)
 {

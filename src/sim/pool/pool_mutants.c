@@ -131,6 +131,7 @@ const struct pool_mutant pool_mutants[] = {
 	{2712, "a flush counts for the writes that ended while it ran", .cow = true},
 	{2713, "the pieces of a span are copied from the wrong places", .cow = true},
 	{2714, "a span that could not be read counts as read", .cow = true},
-	{2715, "the holes that a write takes in its zone stay usable", .cow = true},
+	{2715, "the holes that a write takes beside its neighbours or in its stream stay usable",
+	 .cow = true},
 	{0},
 };

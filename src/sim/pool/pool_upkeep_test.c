@@ -115,10 +115,17 @@ static uint64_t written_bytes(void)
 
 /* ---- defragmenting ---- */
 
+/* Overwrites would stay together, so these are first writes. */
+static void clusters_scatter(uint64_t count)
+{
+	CHECK_OK(vol_trim(w.vol, 0, count * 16 * BLOCK));
+	for (uint64_t i = 0; i < count * 16; i++)
+		blocks_write(i % count * 16 + i / count, 1);
+}
+
 static void aged_and_restarted(void)
 {
-	for (uint64_t i = 0; i < 2 * BLOCKS; i++)
-		blocks_write(hash_u64(i) % BLOCKS, 1);
+	clusters_scatter(CLUSTERS);
 	const uint64_t aged_reads = all_verify();
 	CHECK(aged_reads > 4 * CLUSTERS);
 	pool_stop();
@@ -142,9 +149,10 @@ TEST(an_aged_pool_is_defragmented_for_less_than_twice_its_data_and_then_left_alo
 
 static void written_every_minute(void)
 {
+	clusters_scatter(256);
 	for (uint64_t minute = 0; minute < 10; minute++) {
 		for (uint64_t cluster = 0; cluster < 256; cluster++)
-			blocks_write(cluster * 16 + minute * 7 % 16, 1);
+			blocks_write(cluster * 16, 1);
 		fiber_sleep(MINUTE_NS);
 	}
 	CHECK_EQ(upkeep().defragmented_bytes, 0);
@@ -162,11 +170,13 @@ static void one_block_of_each_cluster_written(void)
 	for (uint64_t cluster = 0; cluster < 256; cluster++)
 		blocks_write(cluster * 16 + 5, 1);
 	fiber_sleep(7 * MINUTE_NS);
+	CHECK_EQ(upkeep().defragmented_bytes, 0);
+	CHECK_OK(pool_defragment(w.pool));
 	CHECK_EQ(upkeep().defragmented_bytes, 256 * BLOCK);
 	CHECK_EQ(all_verify(), CLUSTERS);
 }
 
-TEST(a_stray_block_goes_home_without_a_copy_of_its_cluster)
+TEST(a_stray_block_is_left_alone_and_on_request_goes_home_without_a_copy_of_its_cluster)
 {
 	story_run(POOL_FORMAT_COW, one_block_of_each_cluster_written);
 }

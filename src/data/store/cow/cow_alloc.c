@@ -2,11 +2,13 @@
  * cow_alloc.c: where data goes.
  *
  *     a whole cluster   to an empty cluster, else to a free one, else like a smaller write
- *     fewer blocks      beside their neighbours in the volume, else in their zone, else one after another into empty clusters, else into any holes
+ *     fewer blocks      beside their neighbours in the volume, else to their stream, else into any holes
  *
- * The first overwrites in a full zone leave it, and the holes that they leave take all later ones. So a zone needs no space of its own.
+ * The first overwrite in a full cluster leaves it, and its hole takes the next. Each 512 KiB of a volume has a *stream* for the writes that find no
+ * such hole: they fill one empty cluster after another, so a long read finds them together. Where empty clusters are dear, the holes of the
+ * neighbours' whole zone come before the stream.
  *
- * A fiber *stocks* empty clusters for small writes, until holes are an eighth of the used clusters, or half of the free space.
+ * A fiber *stocks* empty clusters for small writes, until holes are an eighth of a device or of a file's used clusters, or half of the free space.
  * In a sparse file it fills them with zeroes, so holes have space under them (W5), and a commit does not wait for the file system's journal.
  * That delays other writes, so overwrites that fit into the holes whole get only a small stock there. Clusters that overwrites empty are kept,
  * so a file does not grow by them. What is not needed goes back when the pool rests.
@@ -25,6 +27,8 @@
 #define STOCK_CLUSTERS	     16u  /* at a time */
 #define SEARCH_CLUSTERS	     32u  /* that are looked at for a hole that takes a write whole */
 #define RECYCLE_CLUSTERS_MIN 256u /* that are worth the flushes */
+#define STREAM_WRITES_MIN    3u
+#define STREAMS_MAX	     (4u << 20) /* one for each 512 KiB of 2 TiB */
 #define REST_NS		     (5 * NS_PER_S)
 
 struct allocator {
@@ -32,7 +36,8 @@ struct allocator {
 	struct fmutex lock; /* so that two writes do not wait with half of the reserve each */
 	struct space_window large, small;
 	uint32_t empty_cursor, hole_cursor, idle_cursor;
-	uint64_t next_address; /* in the cluster that small writes are filling; its end: there is none */
+	uint32_t *streams, shared_stream;
+	uint64_t stream_count;
 	int64_t taken_blocks;
 	uint64_t replaced_clusters; /* by large overwrites, since they last asked for a flush */
 	uint64_t taken_ns, refused_ns;
@@ -62,6 +67,7 @@ void allocator_free(struct allocator *a)
 {
 	assert(a->taken_blocks == 0);
 	windows_release(a);
+	free(a->streams);
 	free(a);
 }
 
@@ -175,7 +181,7 @@ static int clusters_add(struct allocator *a, struct space_window *w, uint64_t mo
 	struct pool *pool = a->pool;
 	struct fetch f = {.pool = pool};
 	uint32_t count = 1;
-	most = u64_min(most, u64_max(free_clusters(pool), free_clusters_for(pool, flags) > 0));
+	most = u64_min(most, free_clusters(pool) ?: free_clusters_for(pool, flags) > 0);
 	int err = most ? space_window_fill(pool->space, w) : OXE_NOSPC;
 	if (err)
 		return err;
@@ -223,7 +229,8 @@ static bool stock_is_low(const struct allocator *a)
 	const uint64_t used_clusters =
 		pool->cluster_count - pool->first_cluster - n.free_clusters - n.metadata_clusters;
 	const uint64_t wanted_clusters =
-		u64_min(used_clusters / HOLE_PARTS, a->wants_large_stock ? UINT64_MAX : 2 * STOCK_CLUSTERS);
+		u64_min((pool_is_thin(pool) ? used_clusters : pool->cluster_count) / HOLE_PARTS,
+			a->wants_large_stock ? UINT64_MAX : 2 * STOCK_CLUSTERS);
 	return spare_blocks(pool) < (int64_t)stock_step(pool) * COW_BLOCKS ||
 	       (holes->usable_clusters < stock_step(pool) &&
 		(uint64_t)holes->usable_blocks < u64_min(wanted_clusters, free_clusters(pool)) * COW_BLOCKS);
@@ -330,54 +337,48 @@ static bool place_at_home(struct allocator *a, struct placement *p)
 	return true;
 }
 
-/* The first `count` holes in a row, or none. */
-static uint16_t run_in(uint16_t holes, unsigned count)
+static bool place_in_run(struct allocator *a, struct placement *p, struct hole_run run)
 {
-	unsigned starts = holes;
-	for (unsigned i = 1; i < count; i++)
-		starts &= (unsigned)holes >> i;
-	return (uint16_t)((starts & (0u - starts)) * ((1u << count) - 1));
+	if (run.mask)
+		place_in(a, p, run.cluster, run.mask);
+	return run.mask;
 }
 
-uint32_t entry_zone(const struct cow_entry *e)
+/* Where the cluster that this write's stream is filling is noted. Its first writes only count there, and go to the shared stream:
+ * a cluster for each lone write would be mostly holes. An entry is a hint, so two streams may share one. */
+static uint32_t *stream_of(struct allocator *a, const struct placement *p)
 {
-	uint32_t zone = 0, lead = 0;
-	FOR_EACH_BLOCK (b, entry_data(e)) {
-		const uint32_t own = (uint32_t)(e->address[b] / ZONE_BLOCKS) + 1;
-		zone = lead ? zone : own;
-		lead = own == zone ? lead + 1 : lead - 1;
+	if (!a->streams) {
+		a->stream_count = u64_min(u64_div_up(a->pool->cluster_count, ZONE_CLUSTERS / 2), STREAMS_MAX);
+		a->streams = mem_zalloc(a->stream_count * sizeof(*a->streams));
 	}
-	return zone;
+	uint32_t *own = &a->streams[p->stream % a->stream_count];
+	if (*own >= STREAM_WRITES_MIN)
+		return own;
+	++*own;
+	return &a->shared_stream;
 }
 
-/* In one piece, so that the write stays one request. Empty clusters are left to the writes that have no zone. */
-static bool place_in_zone(struct allocator *a, struct placement *p)
-{
-	for (uint32_t i = 0; p->zone && !p->taken && i < ZONE_CLUSTERS; i++) {
-		const uint32_t cluster = (p->zone - 1) * ZONE_CLUSTERS + i;
-		const uint16_t holes = holes_usable(a->pool, cluster),
-			       run = run_in(holes, mask_count(p->mask));
-		if (run && holes != UINT16_MAX) {
-			place_in(a, p, cluster, run);
-			return true;
-		}
-	}
-	return false;
-}
-
-/* Places at least one block. OXE_NOENT: no hole is usable. */
+/* Places at least one block, and all in one piece if it can, so that the write stays one request. OXE_NOENT: no hole is usable. */
 static int place_in_holes(struct allocator *a, struct placement *p)
 {
 	struct pool *pool = a->pool;
-	if (place_at_home(a, p) || place_in_zone(a, p))
+	const unsigned count = mask_count(p->mask & (uint16_t)~p->taken);
+	if (place_at_home(a, p) || place_in_run(a, p, holes_beside(pool, &p->near, count)))
 		return 0;
-	a->wants_large_stock |= p->zone != 0; /* or it would take the holes of other zones */
-	const uint32_t open = (uint32_t)(a->next_address / COW_BLOCKS), filled = a->next_address % COW_BLOCKS;
-	const uint16_t rest = filled ? (uint16_t)(holes_usable(pool, open) >> filled << filled) : 0;
-	int err = rest ? 0 : holes_find(pool, true, &a->empty_cursor);
-	if (!err)
-		a->next_address =
-			rest ? place_in(a, p, open, rest) : place_in(a, p, a->empty_cursor, UINT16_MAX);
+	const bool spares_clusters = pool_is_thin(pool) || !holes_counts(pool)->usable_clusters;
+	if (spares_clusters && place_in_run(a, p, holes_in_zone(pool, &p->near, count)))
+		return 0;
+
+	a->wants_large_stock |= entry_data(&p->near) != 0; /* or it would take the holes of other zones */
+	uint32_t *stream = stream_of(a, p);
+	if (place_in_run(a, p, (struct hole_run){*stream, holes_run(holes_usable(pool, *stream), count)}))
+		return 0;
+	int err = holes_find(pool, true, &a->empty_cursor);
+	if (!err) {
+		*stream = a->empty_cursor;
+		place_in(a, p, a->empty_cursor, UINT16_MAX);
+	}
 	if (err != OXE_NOENT)
 		return err;
 
@@ -385,10 +386,8 @@ static int place_in_holes(struct allocator *a, struct placement *p)
 	if (err)
 		return err;
 	for (uint32_t cluster = a->hole_cursor; cluster - a->hole_cursor < SEARCH_CLUSTERS; cluster++) {
-		const uint16_t run =
-			run_in(holes_usable(pool, cluster), mask_count(p->mask & (uint16_t)~p->taken));
-		if (run) {
-			place_in(a, p, cluster, run);
+		if (place_in_run(a, p,
+				 (struct hole_run){cluster, holes_run(holes_usable(pool, cluster), count)})) {
 			a->hole_cursor = cluster;
 			return 0;
 		}

@@ -1,7 +1,7 @@
 /*
  * cow_defrag.c: the defragmenter. The pool's worker runs it when it has no job, and it takes no lock that a write needs (cow_copy.c).
  *
- *     gather    a cluster of a layer that has rested gets its stray blocks back, if their homes are free; or, if it lies in many pieces, a new place
+ *     gather    a cluster of a layer that is scattered and has rested gets its stray blocks back, if their homes are free, or else a new place
  *     compact   if nearly all free space is holes, the emptiest clusters are cleared into the holes of the others
  *
  * A layer's map is walked only after a share of its blocks has been written in small pieces, so the cost follows the change.
@@ -16,7 +16,7 @@
 
 #define REST_NS		(120 * NS_PER_S) /* to twice that */
 #define PIECES_MIN	4u		 /* that are worth copying a whole cluster for */
-#define ZONE_PIECES_MIN 8u		 /* or so many, if nearly all lie in one zone */
+#define CLUSTERS_MAX	3u /* of the disk, in which overwrites normally leave a cluster's blocks */
 #define SCATTERED_PARTS 64u
 #define HOT_CLUSTERS	4u /* share a bit, which says that they were written lately */
 #define HOT_BYTES_MAX	(256 * KiB)
@@ -105,14 +105,28 @@ static int blocks_move(struct pass *p, const struct lookup *q, uint16_t mask, ui
 	return err;
 }
 
+/* Would a long read take few requests for this cluster? Its zone helps only if that has its neighbours in the volume too. */
+static bool entry_is_together(struct pool *pool, const struct lookup *q)
+{
+	if (entry_cluster_count(&q->found) <= CLUSTERS_MAX)
+		return true;
+	const struct zone_share own = entry_zone(&q->found);
+	struct lookup neighbour = {
+		.top = q->top, .ctx = q->ctx, .skips_sums = true, .index = q->index ^ 1, .mask = UINT16_MAX};
+	if (own.blocks < COW_BLOCKS * 3 / 4 || lookup_run(pool, &neighbour) != 0)
+		return false;
+	const struct zone_share other = entry_zone(&neighbour.found);
+	return !other.blocks || (other.zone <= own.zone + 1 && own.zone <= other.zone + 1);
+}
+
 static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
 {
 	const struct cow_entry *e = &q->found;
-	const uint32_t zone = entry_zone(e);
-	unsigned pieces = 1, outside = 0;
+	unsigned pieces = 1;
 	uint16_t strays = UINT16_MAX;
 	uint64_t home = 0;
-	if (entry_data(e) != UINT16_MAX || entry_is_contiguous(e))
+	if (entry_data(e) != UINT16_MAX || entry_is_contiguous(e) ||
+	    (!p->is_forced && entry_is_together(p->pool, q)))
 		return 0;
 	if (!p->is_forced && is_hot(p->pool, l, q->index)) {
 		l->passed_over++;
@@ -121,7 +135,6 @@ static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
 	for (unsigned b = 0; b < COW_BLOCKS; b++) {
 		uint16_t others = 0;
 		pieces += b && e->address[b] != e->address[b - 1] + 1;
-		outside += e->address[b] / ZONE_BLOCKS + 1 != zone;
 		for (unsigned i = 0; i < COW_BLOCKS; i++)
 			others |= (uint16_t)((e->address[i] - i != e->address[b] - b) << i);
 		if (mask_count(others) < mask_count(strays)) {
@@ -132,9 +145,7 @@ static int entry_gather(struct pass *p, struct layer *l, const struct lookup *q)
 	int err = mask_count(strays) <= COW_BLOCKS / 2 ? blocks_move(p, q, strays, home) : OXE_NOSPC;
 	if (err != OXE_NOSPC)
 		return err;
-	return pieces >= (outside >= PIECES_MIN || p->is_forced ? PIECES_MIN : ZONE_PIECES_MIN)
-		       ? blocks_move(p, q, UINT16_MAX, 0)
-		       : 0;
+	return pieces >= PIECES_MIN ? blocks_move(p, q, UINT16_MAX, 0) : 0;
 }
 
 static int entry_evacuate(struct pass *p, struct layer *l, const struct lookup *q)

@@ -202,6 +202,31 @@ uint16_t holes_usable(struct pool *pool, uint32_t cluster);
 /* Next fit: moves *cluster to one with usable holes, or with nothing else, and leaves its leaf resident. OXE_NOENT. Suspends. */
 OX_CHECKED int holes_find(struct pool *pool, bool wants_empty, uint32_t *cluster);
 
+/* ---- cow_near.c ---- */
+
+/* The disk is divided into zones, so that a long read finds the overwritten blocks of each together. */
+#define ZONE_CLUSTERS 8u
+#define ZONE_BLOCKS   ((uint64_t)ZONE_CLUSTERS * COW_BLOCKS)
+
+struct zone_share {
+	uint32_t zone;
+	unsigned blocks;
+};
+/* The zone that has most of an entry's data. */
+struct zone_share entry_zone(const struct cow_entry *e);
+/* How many clusters of the disk have some of it. */
+unsigned entry_cluster_count(const struct cow_entry *e);
+
+struct hole_run {
+	uint32_t cluster;
+	uint16_t mask; /* 0: there is none */
+};
+/* The first `count` holes in a row, or none. */
+uint16_t holes_run(uint16_t holes, unsigned count);
+/* Such a run of usable holes: in the cluster with the most of the entry's data that has one; in its zone, but not in an empty cluster. */
+struct hole_run holes_beside(struct pool *pool, const struct cow_entry *e, unsigned count);
+struct hole_run holes_in_zone(struct pool *pool, const struct cow_entry *e, unsigned count);
+
 /* ---- cow_scatter.c ---- */
 
 /* As io_batch_run, for reads. Suspends. */
@@ -219,19 +244,13 @@ static inline bool cluster_is_in(const struct cluster_set *set, uint32_t cluster
 	return cluster < set->cluster_count && set->bits[cluster / 8] >> cluster % 8 & 1;
 }
 
-/* The disk is divided into zones, within which small overwrites stay, so that a long read finds their blocks together. */
-#define ZONE_CLUSTERS 8u
-#define ZONE_BLOCKS   ((uint64_t)ZONE_CLUSTERS * COW_BLOCKS)
-
-/* The zone that has most of an entry's data, plus 1, if any has more than half; else that of some block. 0: it has no data. */
-uint32_t entry_zone(const struct cow_entry *e);
-
 /* Blocks of one logical cluster that need places. */
 struct placement {
 	uint16_t mask;
-	uint64_t home;	  /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
-	uint32_t zone;	  /* as entry_zone() */
-	bool begins_zone; /* it is the first of a zone's worth of new data in a row */
+	uint64_t home;	       /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
+	struct cow_entry near; /* what the volume has in that cluster, as far as it is known */
+	uint64_t stream;       /* the same for each 512 KiB of a volume */
+	bool begins_zone;      /* it is the first of a zone's worth of new data in a row */
 	const struct cluster_set *avoided;
 	uint16_t taken;
 	bool is_unbacked; /* they are a cluster of a sparse file that has no space until it is written */

@@ -3,6 +3,7 @@
  *
  *     lock its blocks, and fill partial ones; take free blocks; send the data; commit a record for each cluster; wait for both
  */
+#include "base/prng.h"
 #include "data/store/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
@@ -65,7 +66,25 @@ static int piece_find(struct write *w, uint32_t i)
 	return map_find(&w->fetch, w->pieces[i].layer, w->index + i, &end, &w->pieces[i].old);
 }
 
-/* Finds the homes, and whether the write grows. With `may_guess` it waits for no leaf, which then loads while the data is written. */
+/* Notes where a small write's neighbours lie, above or under a snapshot. That is a hint, so no page is loaded for it. */
+static void neighbours_find(const struct write *w, uint32_t index, const struct cow_entry *old,
+			    struct placement *p)
+{
+	p->near = *old;
+	if (old->defined != UINT16_MAX && w->head->parent) {
+		struct lookup below = {.top = resolve_from,
+				       .ctx = w->head->parent,
+				       .index = index,
+				       .mask = (uint16_t)~old->defined};
+		if (lookup_try(&(struct fetch){.pool = w->pool, .skips_sums = true}, &below) >= 0)
+			entry_copy(&p->near, &below.found, below.mask);
+	}
+	FOR_EACH_BLOCK (b, entry_data(&p->near) & (uint16_t)~p->mask)
+		if (!p->home || 1u << b < p->mask)
+			p->home = p->near.address[b] - b;
+}
+
+/* Finds the neighbours, and whether the write grows. With `may_guess` it waits for no leaf, which then loads while the data is written. */
 static int places_take(struct write *w, bool may_guess)
 {
 	bool has_guessed = false;
@@ -81,13 +100,12 @@ static int places_take(struct write *w, bool may_guess)
 			return err;
 		w->fetch.wanted = (struct fetched){0};
 		has_guessed |= err == COW_AGAIN;
-		p->zone = entry_zone(old);
+		p->stream = hash_u64(w->vol->volume->number) + (w->index + i) / ZONE_CLUSTERS;
 		p->begins_zone = (w->index + i) % ZONE_CLUSTERS == 0 && i + ZONE_CLUSTERS <= w->count;
 		if (p->mask & ~entry_data(old))
 			w->alloc_flags |= ALLOC_GROWS;
-		FOR_EACH_BLOCK (b, entry_data(old) & (uint16_t)~p->mask)
-			if (!p->home || 1u << b < p->mask)
-				p->home = old->address[b] - b;
+		if (p->mask != UINT16_MAX)
+			neighbours_find(w, w->index + i, old, p);
 	}
 	int err =
 		alloc_take(w->pool, w->places, w->count, w->alloc_flags | (has_guessed ? ALLOC_GUESSED : 0));
