@@ -23,6 +23,8 @@
 #define OX_PRINTF(fmt_index, first_arg) __attribute__((format(printf, fmt_index, first_arg)))
 #define OX_CHECKED			__attribute__((warn_unused_result))
 
+#define CACHE_LINE 64
+
 #define likely(x)   __builtin_expect(!!(x), 1)
 #define unlikely(x) __builtin_expect(!!(x), 0)
 

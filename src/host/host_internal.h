@@ -46,8 +46,6 @@ void host_thread_sleep(uint64_t ns);
 
 struct host_workers;
 
-#define CACHE_LINE 64
-
 struct host {
 	struct rt rt;
 	struct host_epoll *epoll; /* NULL: it has a ring */

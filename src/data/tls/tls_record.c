@@ -8,6 +8,7 @@
 #define TAG_BYTES	   16u
 #define IV_BYTES	   12u
 #define MESSAGE_HEAD_BYTES 4u
+#define GATHER_BYTES_MAX   4096u
 
 enum { TYPE_ALERT = 21, TYPE_HANDSHAKE = 22, TYPE_DATA = 23 };
 enum { ALERT_WARNING = 1, ALERT_CLOSE_NOTIFY = 0, ALERT_USER_CANCELED = 90 };
@@ -108,11 +109,19 @@ static bool record_begin(struct direction *d, const uint8_t *head)
 
 /* ---- sealing ---- */
 
+static bool bytes_seal(struct direction *d, uint8_t *to, const uint8_t *from, size_t len_bytes)
+{
+	int n;
+	return !len_bytes || EVP_EncryptUpdate(d->cipher, to, &n, from, (int)len_bytes) == 1;
+}
+
 static size_t record_seal(struct direction *d, uint8_t type, struct tls_cursor *from, size_t len_bytes,
 			  uint8_t *out)
 {
 	const size_t body_bytes = len_bytes + 1 + TAG_BYTES;
 	uint8_t *to = out + HEAD_BYTES, *end = to + len_bytes;
+	uint8_t *plain =
+		to; /* up to `to`: short parts, gathered because a call of the cipher costs more than their copy */
 	OSSL_PARAM tag[] = {OSSL_PARAM_octet_string(OSSL_CIPHER_PARAM_AEAD_TAG, end + 1, TAG_BYTES),
 			    OSSL_PARAM_END};
 	int n;
@@ -123,12 +132,19 @@ static size_t record_seal(struct direction *d, uint8_t type, struct tls_cursor *
 		for (; from->at == from->part->len_bytes; from->at = 0)
 			from->part++;
 		const size_t step_bytes = u64_min((size_t)(end - to), from->part->len_bytes - from->at);
-		is_done = EVP_EncryptUpdate(d->cipher, to, &n, (const uint8_t *)from->part->data + from->at,
-					    (int)step_bytes) == 1;
+		const uint8_t *data = (const uint8_t *)from->part->data + from->at;
+		if (from->part->len_bytes <= GATHER_BYTES_MAX) {
+			memcpy(to, data, step_bytes);
+		} else {
+			is_done = bytes_seal(d, plain, plain, (size_t)(to - plain)) &&
+				  bytes_seal(d, to, data, step_bytes);
+			plain = to + step_bytes;
+		}
 		from->at += step_bytes;
 		to += step_bytes;
 	}
-	d->has_failed = !is_done || EVP_EncryptUpdate(d->cipher, end, &n, &type, 1) != 1 ||
+	*end = type;
+	d->has_failed = !is_done || !bytes_seal(d, plain, plain, (size_t)(end + 1 - plain)) ||
 			EVP_EncryptFinal_ex(d->cipher, end + 1, &n) != 1 ||
 			EVP_CIPHER_CTX_get_params(d->cipher, tag) != 1;
 	return d->has_failed ? 0 : HEAD_BYTES + body_bytes;

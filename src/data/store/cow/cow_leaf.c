@@ -119,6 +119,9 @@ static size_t seek(const struct leaf_disk *leaf, uint32_t index)
 {
 	const size_t used_bytes = le16_get(leaf->used_bytes);
 	size_t at = 0;
+	/* Each step needs the one before, so the misses of a cold leaf would come one after another. */
+	for (size_t ahead = 0; ahead < used_bytes; ahead += CACHE_LINE)
+		__builtin_prefetch(leaf->entries + ahead);
 	while (at < used_bytes && stored_end(stored_at(leaf, at)) <= index)
 		at += stored_at(leaf, at)->len_bytes;
 	return at;

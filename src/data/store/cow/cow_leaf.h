@@ -17,9 +17,13 @@ struct cow_entry {
 	     block##_left && ((block) = (unsigned)__builtin_ctz(block##_left), true);                        \
 	     block##_left &= block##_left - 1)
 
+/* The oldest x86-64 has no instruction for this, and the compiler's stand-in is a call. */
 static inline unsigned mask_count(uint16_t mask)
 {
-	return (unsigned)__builtin_popcount(mask);
+	unsigned n = mask - (mask >> 1 & 0x5555u);
+	n = (n & 0x3333u) + (n >> 2 & 0x3333u);
+	n = (n + (n >> 4)) & 0x0f0fu;
+	return (n + (n >> 8)) & 0x1fu;
 }
 
 static inline uint16_t entry_data(const struct cow_entry *e)
