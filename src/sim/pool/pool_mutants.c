@@ -133,5 +133,7 @@ const struct pool_mutant pool_mutants[] = {
 	{2714, "a span that could not be read counts as read", .cow = true},
 	{2715, "the holes that a write takes beside its neighbours or in its stream stay usable",
 	 .cow = true},
+	{2716, "the last block of a run of holes is not looked at", .cow = true},
+	{2717, "a write over a snapshot counts as an overwrite, and takes the reserve", .cow = true},
 	{0},
 };
