@@ -102,6 +102,16 @@ def quick_node(directory, index, options=()):
                                            "--copy-timeout", "1", "--zone", f"z{index}", *options))
 
 
+def tls_node(directory, index, options=(), **more):
+    """With TLS to the other nodes, and no haste to give one up."""
+    key = pathlib.Path(directory, "cluster-key")
+    if not key.exists():
+        key.touch(0o600)
+        key.write_text(os.urandom(24).hex(), encoding="ascii")
+    return Node(directory, index, options=["--cluster-key-file", str(key), "--cluster-tls", "required", "--copy-timeout", "30",
+                                           "--fail-over", "120", *options], **more)
+
+
 def lone_node(directory, index, **more):
     """With a metastore of its own, and the API over TCP."""
     return Node(directory, index, f"127.0.0.1:{harness.free_port()}", metastore=None, tcp_api=True, **more)

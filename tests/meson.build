@@ -121,5 +121,8 @@ shared_module('xstate', 'uml/xstate.c', override_options: ['b_sanitize=none', 'b
 # A handler of a real daemon spins (tests/daemon/wall_test.py).
 shared_module('spinning_handler', 'verify/spinning_handler.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])
 
+# What a real daemon copies is counted (tests/cluster/cost_test.py).
+shared_module('copy_counter', 'verify/copy_counter.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])
+
 # One allocation of a real daemon fails (tests/daemon/memory_test.py).
 shared_module('no_memory', 'verify/no_memory.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])

@@ -1,0 +1,85 @@
+#!/usr/bin/python3
+"""What real daemons copy for a large write, and what they ask of a disk to read a used volume from end to end.
+
+    tests/cluster/cost_test.py [NAME ...]
+
+It counts, and does not time. With OXBOW_DAEMON, it prints the counts of another build.
+"""
+import contextlib
+import os
+import pathlib
+import random
+import struct
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import harness  # noqa: E402
+from clusters import VOLUME_BYTES  # noqa: E402
+from harness import KIB, MIB, expect  # noqa: E402
+
+PAGE_BYTES = 8 * KIB
+
+
+def a_large_write_is_copied_less_than_once_on_each_node():
+    def counted_node(directory, index):
+        counter = pathlib.Path(directory, f"copied{index}")
+        counter.write_bytes(bytes(8))
+        preload = os.path.join(harness.BUILD, "tests", "libcopy_counter.so")
+        return clusters.tls_node(directory, index, started_by=["env", f"LD_PRELOAD={preload}", f"COPY_COUNTER={counter}"])
+
+    with clusters.cluster(counted_node) as (directory, nodes):
+        def copied():
+            return [struct.unpack("Q", pathlib.Path(directory, f"copied{node.index}").read_bytes())[0] for node in nodes]
+
+        clusters.volume_make(nodes[0])
+        clusters.wait_healthy(nodes[0])
+        data, before = os.urandom(MIB), copied()
+        with nodes[0].connected("db") as client:
+            for offset in range(0, VOLUME_BYTES, MIB):
+                client.pwrite(data, offset)
+            copies = [round((after - earlier) / VOLUME_BYTES, 2) for after, earlier in zip(copied(), before, strict=True)]
+            expect(client.pread(MIB, MIB) == data and clusters.is_healthy(nodes[0]), "the data is not on three replicas")
+        print(f"copies on the primary and the other nodes: {copies}")
+        expect(all(before) and max(copies) < 1, f"a write is copied {copies} times")
+
+
+def reads_of_a_used_volume_take_few_requests():
+    if os.geteuid() != 0 or not os.path.exists("/dev/loop-control"):
+        return "needs root and loop devices"
+    with contextlib.ExitStack() as stack:
+        disks = stack.enter_context(harness.scratch_dir())
+        devices = [stack.enter_context(harness.loop_device(f"{disks}/{index}", 512 * MIB)) for index in range(clusters.NODES)]
+        directory, (primary, *_) = stack.enter_context(
+            clusters.cluster(lambda directory, index: clusters.Node(directory, index, pool_path=devices[index])))
+        clusters.volume_make(primary, "p0")
+        client = stack.enter_context(primary.connected("db"))
+        for offset in range(0, VOLUME_BYTES, MIB):
+            client.pwrite(os.urandom(MIB), offset)
+        for number, offset in enumerate(random.Random(1).sample(range(0, VOLUME_BYTES, PAGE_BYTES), VOLUME_BYTES // PAGE_BYTES)):
+            client.pwrite(os.urandom(PAGE_BYTES), offset)
+            if number % 64 == 0:
+                client.flush()
+        primary.cli("target", "add", "folder", f"file://{directory}/backups")
+
+        def requests():
+            """With those that the kernel has merged."""
+            return sum(map(int, pathlib.Path("/sys/block", os.path.basename(devices[0]), "stat").read_text().split()[:2]))
+
+        found = {}
+        for name, work in (("a client", lambda: [client.pread(MIB, offset) for offset in range(0, VOLUME_BYTES, MIB)]),
+                           ("a scrub", lambda: primary.cli("volume", "scrub", "db", "--wait")),
+                           ("a backup", lambda: primary.cli("backup", "create", "db", "first", "--wait")),
+                           ("a rebuild", lambda: primary.cli("replica", "add", "db", "p1", "--wait"))):
+            before = requests()
+            work()
+            found[name] = (requests() - before) * MIB // VOLUME_BYTES
+        print(f"requests for a MiB: {found}")
+        expect(all(0 < count <= 64 for count in found.values()), f"a MiB takes these requests: {found}")
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests([a_large_write_is_copied_less_than_once_on_each_node, reads_of_a_used_volume_take_few_requests],
+                               sys.argv[1:]))
