@@ -59,11 +59,11 @@ def keep_mounts_to_ourselves():
 
 
 @contextlib.contextmanager
-def nbdfuse(uri, directory):
+def nbdfuse(uri, directory, *options):
     """The volume as a file."""
     mountpoint = os.path.join(directory, "fuse")
     os.makedirs(mountpoint, exist_ok=True)
-    process = subprocess.Popen(["nbdfuse", mountpoint, uri], stdin=subprocess.DEVNULL)
+    process = subprocess.Popen(["nbdfuse", *options, mountpoint, uri], stdin=subprocess.DEVNULL)
     try:
         harness.wait_until(lambda: os.path.exists(os.path.join(mountpoint, "nbd")) or process.poll() is not None,
                            "file from nbdfuse")
@@ -95,8 +95,8 @@ def mounted(device, directory, kind, options="defaults"):
 
 
 @contextlib.contextmanager
-def disk_of(uri, directory):
-    with nbdfuse(uri, directory) as file, loop_device(file) as device:
+def disk_of(uri, directory, *options):
+    with nbdfuse(uri, directory, *options) as file, loop_device(file) as device:
         yield device
 
 

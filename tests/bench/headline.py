@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 HEADER = ("", "Oxbow", "compared with", "ratio", "range", "with checksums", "goal")
+EARLIER = "ratio of 0.4.0"
 MET, AHEAD, BEHIND = "#2166ac", "#c98a00", "#d6604d"
 Runs = dict[str, list[float]]
 
@@ -64,7 +65,7 @@ def rows_replaced(page: str, measured: str) -> str:
 def chart(page: str) -> str:
     """An SVG of the page's first table: a bar from 1 to each ratio on a logarithmic axis, with its range and its goal.
 
-    The ratio without TLS is a ring."""
+    The ratio of the previous release is a ring."""
     first_table = re.search(r"(^\|.*\n)+", page, re.MULTILINE)
     assert first_table
     header, _, *lines = map(cells, first_table[0].splitlines())
@@ -77,7 +78,7 @@ def chart(page: str) -> str:
     def x(ratio: float) -> float:
         return round(left + width * math.log2(min(max(ratio, ticks[0]), ticks[-1]) / ticks[0]) / (len(ticks) - 1), 1)
 
-    ring_legend = "  ○ without TLS" if "ratio without TLS" in header else ""
+    ring_legend = f"  ○ {EARLIER}" if EARLIER in header else ""
     shapes = [f'<rect width="100%" height="100%" fill="#fff"/><text x="{left + width + 50}" y="18" text-anchor="end" xml:space="preserve">'
               f'<tspan fill="{MET}">■</tspan> goal met  <tspan fill="{AHEAD}">■</tspan> ahead, but goal missed  '
               f'<tspan fill="{BEHIND}">■</tspan> behind  ◆ goal  — range of the rounds{ring_legend}</text>']
@@ -97,7 +98,7 @@ def chart(page: str) -> str:
             shapes.append(f'<path d="M{x(low)} {y}H{x(high)}" stroke="#222"/>')
         if found["goal"]:
             shapes.append(f'<path d="M{x(float(found["goal"].split()[-1]))} {y - 5}l5 5l-5 5l-5 -5z" fill="#222" stroke="#fff"/>')
-        if ring := found.get("ratio without TLS"):
+        if ring := found.get(EARLIER):
             shapes.append(f'<circle cx="{x(float(ring))}" cy="{y}" r="4" fill="#fff" stroke="#222"/>')
     return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {left + width + 60} {bottom + 10}" '
             'font-family="sans-serif" font-size="12">\n'

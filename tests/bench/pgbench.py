@@ -20,6 +20,9 @@ class Database(Postgres):
         super().__init__(folder, log)
 
     def bench(self, clients: int, seconds: int) -> dict[str, float]:
+        for file in filter(pathlib.Path.is_file, pathlib.Path(self.data).rglob("*")):
+            with contextlib.suppress(FileNotFoundError):
+                file.read_bytes()  # a machine may drop cached pages that were not used for a while, and not equally for all systems
         with tempfile.TemporaryDirectory() as logs:
             said = run(f"{POSTGRES_BIN}/pgbench", *self.ADDRESS, "--no-vacuum", f"--client={clients}", f"--time={seconds}", "--log",
                        "postgres", cwd=logs)
@@ -31,7 +34,7 @@ class Database(Postgres):
 @contextlib.contextmanager
 def running(uri: str, directory: str, port: int) -> Iterator[Database]:
     os.chmod(directory, 0o711)
-    with disk_of(uri, directory) as device:
+    with disk_of(uri, directory, "--connections=1") as device:  # not every server offers more, and a loop device uses one at a time
         run("mkfs.ext4", "-q", "-F", "-N", "8192", "-E", "nodiscard,lazy_itable_init=0", device)
         with mounted(device, directory, "ext4") as folder:
             database = Database(folder, f"{directory}/postgresql.log", port)

@@ -9,14 +9,15 @@ from rivals.system import System
 from rivals.testbed import NEAR, NODES, SUBNETS, Machine, run
 
 NVME_PORT = 4420
+SHIPPED = os.path.join(harness.ROOT, "build", "shipped", "cmd")
 
 
 class TestbedDaemon(harness.Daemon):
     """On a machine of the testbed, with the programs of the build that is measured."""
 
-    def __init__(self, directory: str, machine: Machine, programs: str, subnet: str, *options: str) -> None:
+    def __init__(self, directory: str, machine: Machine, programs: str, subnet: str) -> None:
         self.machine, self.name, self.address = machine, machine.name, f"{subnet}.{machine.number}"
-        super().__init__(os.path.join(directory, machine.name), "--node", machine.name, *options,
+        super().__init__(os.path.join(directory, machine.name), "--node", machine.name,
                          "--no-discard",  # which would make holes in the file that stands for a disk
                          "--nvme", f"tcp:{self.address}:{NVME_PORT}", "--nvme-insecure",
                          program=os.path.join(programs, "oxbowd"), started_by=machine.wrapper)
@@ -28,8 +29,7 @@ class TestbedDaemon(harness.Daemon):
 class Oxbow(System):
     name, is_peer = "Oxbow", False
     overhead_bytes = 512 * MIB
-    options: tuple[str, ...] = ()
-    programs, subnet = os.path.dirname(harness.OXBOWD), SUBNETS[0]
+    programs, subnet = SHIPPED, SUBNETS[0]
 
     def start(self) -> None:
         self.nodes: list[TestbedDaemon] = []
@@ -40,7 +40,7 @@ class Oxbow(System):
         self.wait(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
 
     def node_add(self, machine: Machine) -> TestbedDaemon:
-        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet, *self.options)
+        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet)
         node.start()
         self.servers[machine.name] = node.process
         words = ["join", self.nodes[0].command("cluster", "join-token")] if self.nodes else ["init"]
@@ -75,16 +75,17 @@ class Oxbow(System):
         return Fio(machine, "--ioengine=nbd", f"--uri={self.nbd_uri(volume)}")
 
     def nvme_host(self, volume: str) -> Client:
-        return NvmeHost(os.path.join(self.programs, "oxbow-bench"), "--address", f"tcp:{self.nodes[0].address}:{NVME_PORT}",
+        return NvmeHost(os.path.join(SHIPPED, "oxbow-bench"), "--address", f"tcp:{self.nodes[0].address}:{NVME_PORT}",
                         "--nqn", self.nodes[0].api.volume(volume)["nqn"])
 
     def nbd_uri(self, volume: str) -> str:
         return str(self.nodes[0].uri(volume))
 
 
-class WithoutTls(Oxbow):
-    """Because no peer encrypts."""
-    name, options, subnet = "without TLS", ("--cluster-tls", "off"), SUBNETS[1]
+class Released(Oxbow):
+    """The previous release."""
+    name, variables = "0.4.0", ("OXBOW_0_4_0_BIN",)
+    programs, subnet = os.path.abspath(os.environ.get("OXBOW_0_4_0_BIN", "")), SUBNETS[1]
 
 
 class Trial(Oxbow):

@@ -7,19 +7,20 @@ from typing import NamedTuple
 import headline
 import measure
 from rivals.loads import Figures
-from rivals.oxbow import WithoutTls
+from rivals.oxbow import Released
 from rivals.system import OneFile, System
 
 RAW = "raw disks"
-VERDICT = ["compared with", "ratio", "range", "goal", "ratio without TLS"]
-DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "writes": ("writes", 2),
-           "flushes": ("flushes", 2), "kib": ("KiB written", 1)}
+VERDICT = ["compared with", "ratio", "range", "goal", headline.EARLIER]
+DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "reads": ("reads", 2),
+           "writes": ("writes", 2), "flushes": ("flushes", 2), "kib": ("KiB written", 1)}
 Rounds = dict[int, Figures]  # without those that failed
 
 
 class Line(NamedTuple):
     goal: float
     columns: dict[str, Rounds]  # by the name of the system, for those that take part
+    key: str = "rate"  # of any other figure, less is better
 
 
 def table(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
@@ -27,14 +28,14 @@ def table(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
     return "".join([rows[0], "|---" + "|---:" * (len(header) - 1) + "|\n", *rows[1:]])
 
 
-def median(rounds: Rounds, key: str = "rate") -> float:
+def median(rounds: Rounds, key: str) -> float:
     return statistics.median(figures[key] for figures in rounds.values())
 
 
-def paired(ours: Rounds, theirs: Rounds) -> tuple[list[float], list[float]]:
-    """The rates of the rounds that both have."""
+def paired(ours: Rounds, theirs: Rounds, key: str) -> tuple[list[float], list[float]]:
+    """The figures of the rounds that both have."""
     both = [number for number in ours if number in theirs]
-    return [ours[number]["rate"] for number in both], [theirs[number]["rate"] for number in both]
+    return [ours[number][key] for number in both], [theirs[number][key] for number in both]
 
 
 class Report:
@@ -46,24 +47,24 @@ class Report:
         self.failures: list[str] = []
 
     def speed_cells(self, title: str, line: Line, peers: Sequence[str], others: Sequence[str]) -> list[str]:
-        ours = line.columns.get(self.kinds[0].name, {})
+        ours, is_cost = line.columns.get(self.kinds[0].name, {}), line.key != "rate"
 
         def cell(name: str) -> str:
             if not (rounds := line.columns.get(name)):
                 return "" if rounds is None else "failed"
-            ratios = [a / b for a, b in zip(*paired(ours, rounds))] if name in others else []
-            return f"{median(rounds):,.0f}" + (f" ({statistics.median(ratios):.2f}x)" if ratios else "")
+            ratios = [a / b for a, b in zip(*paired(ours, rounds, line.key))] if name in others else []
+            return f"{median(rounds, line.key):,.0f}" + (f" ({statistics.median(ratios):.2f}x)" if ratios else "")
 
         cells = [title, *map(cell, (self.kinds[0].name, *peers, *others))]
         if not peers:
             return cells
-        if not (measured := [name for name in peers if paired(ours, line.columns.get(name, {}))[0]]):
+        if not (measured := [name for name in peers if paired(ours, line.columns.get(name, {}), line.key)[0]]):
             return [*cells, *[""] * len(VERDICT)]
-        best = max(measured, key=lambda name: median(line.columns[name]))
-        our_rates, their_rates = paired(ours, line.columns[best])
-        found = dict(zip(headline.HEADER, headline.row(title, our_rates, best, their_rates, "", headline.Goal(line.goal))))
-        plain = [a / b for a, b in zip(*paired(line.columns.get(WithoutTls.name, {}), line.columns[best]))]
-        return [*cells, best, found["ratio"], found["range"], found["goal"], f"{statistics.median(plain):.2f}" if plain else ""]
+        best = (min if is_cost else max)(measured, key=lambda name: median(line.columns[name], line.key))
+        our_figures, their_figures = paired(ours, line.columns[best], line.key)
+        found = dict(zip(headline.HEADER, headline.row(title, our_figures, best, their_figures, "", headline.Goal(line.goal, is_cost))))
+        earlier = [a / b for a, b in zip(*paired(line.columns.get(Released.name, {}), line.columns[best], line.key))]
+        return [*cells, best, found["ratio"], found["range"], found["goal"], f"{statistics.median(earlier):.2f}" if earlier else ""]
 
     def speed_table(self) -> str:
         peers = [kind.name for kind in self.kinds if kind.is_peer]
@@ -73,7 +74,7 @@ class Report:
 
     def details_table(self) -> str:
         lines = [[title, name, *(f"{median(rounds, key):,.{digits}f}" for key, (_, digits) in DETAILS.items())]
-                 for title, line in self.lines.items() for name, rounds in line.columns.items() if rounds]
+                 for title, line in self.lines.items() for name, rounds in line.columns.items() if rounds and line.key == "rate"]
         return table(["", "", *(heading for heading, _ in DETAILS.values())], lines)
 
     def text(self, method: str) -> str:
@@ -83,5 +84,6 @@ class Report:
         parts.append(table(["", *names], ([title, *(found.get(name, "failed") for name in names)] for title, found in self.facts.items())))
         parts += [f"Failed: {failure}\n" for failure in self.failures]
         if self.lines:
-            parts += [measure.DETAILS.lstrip(), "CPU time and counts are for one request, and all nodes together.\n", self.details_table()]
+            note = "Figures are for one request: CPU time and reads of all nodes together, and the others of one replica.\n"
+            parts += [measure.DETAILS.lstrip(), note, self.details_table()]
         return "\n".join(parts)

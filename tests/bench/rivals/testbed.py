@@ -7,12 +7,14 @@ import itertools
 import os
 import pathlib
 import subprocess
+import time
 from typing import NamedTuple
 
 import harness
 
 SUBNETS = ("192.0.2", "198.51.100", "203.0.113")  # the others are for more clusters on the same ports
 MTU = "65520"  # in place of a network card's segmentation offload
+QUIET_S, QUIET_KIB = 0.25, 512  # heartbeats write less
 
 
 def run(*command: str, limit_s: float = 120) -> str:
@@ -89,12 +91,24 @@ class Disks(contextlib.ExitStack):
 
 
 def counters(disks: list[str]) -> dict[str, float]:
-    """The kernel's totals so far, for these devices or the one under these files."""
-    found = {"writes": 0.0, "flushes": 0.0, "kib": 0.0}
+    """The kernel's totals so far, for these devices or the one under these files. But for reads, they are those of one replica."""
+    found = {"reads": 0.0, "writes": 0.0, "flushes": 0.0, "kib": 0.0}
     for device in {status.st_rdev or status.st_dev for status in map(os.stat, disks)}:
         with contextlib.suppress(FileNotFoundError):
             fields = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()
-            found["writes"] += int(fields[4])
-            found["flushes"] += int(fields[15])
-            found["kib"] += int(fields[6]) / 2
+            found["reads"] += int(fields[0])
+            found["writes"] += int(fields[4]) / len(disks)
+            found["flushes"] += int(fields[15]) / len(disks)
+            found["kib"] += int(fields[6]) / 2 / len(disks)
     return found
+
+
+def settle(directory: str) -> None:
+    """Waits until the disk under `directory` is nearly idle, so that one system's background work does not slow the next."""
+    def is_quiet() -> bool:
+        before = counters([directory])["kib"]
+        time.sleep(QUIET_S)
+        return counters([directory])["kib"] - before < QUIET_KIB
+
+    os.sync()  # or the next flush would pay for what is in the disk's cache
+    harness.wait_until(is_quiet, "idle disk", 300)
