@@ -6,7 +6,7 @@ WORKDIR /oxbow
 COPY scripts/deps scripts/
 RUN scripts/deps build console
 COPY . .
-RUN OXBOW_CONSOLE=required scripts/build release cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/release/cmd /programs
+RUN OXBOW_CONSOLE=required scripts/build shipped cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/shipped/cmd /programs
 
 FROM $BASE
 COPY deploy/image/packages /tmp/

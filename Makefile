@@ -63,6 +63,7 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 bench:              ## benchmark against other systems and update docs/performance.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
 	@scripts/deps build console test bench
 	@scripts/build release
+	@scripts/build shipped --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-bench
 	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/performance.md)) $(if $(ONLY),--only $(ONLY))
 
 field: deps         ## test with failing daemons, networks, disks, metastores and allocations, and interrupted attaches: over an hour
@@ -242,7 +243,7 @@ rpm:                ## build RPM packages in build/rpm
 
 image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG; ARCH: amd64,arm64
 	@scripts/deps build console image
-	@OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
+	@OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/build shipped --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
 	@case "$$(dpkg --print-architecture) $(ARCH)" in amd64*arm64*) scripts/deps arm64 image-arm64 && OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/arm64 --programs ;; esac
 	@ARCH=$(ARCH) scripts/image $(IMAGE)
 

@@ -26,6 +26,16 @@ if get_option('buildtype') == 'release'
   add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong', language: 'c')
 endif
 
+# scripts/optimise sets these options. A fiber can move to another thread, and the compiler takes the addresses of errno and of other
+# thread-local variables for constants. So only code that uses none is optimised across files: the libraries that name `lto`.
+lto = get_option('lto') ? ['-flto'] : []
+add_project_link_arguments(get_option('lto') ? ['-flto=auto'] : [], language: 'c')
+if get_option('b_pgo') == 'generate'
+  add_project_link_arguments('-Wl,--undefined=__gcov_dump', language: 'c') # for cmd/oxbowd.c
+elif get_option('b_pgo') == 'use' # what the training has not run is still compiled for speed
+  add_project_arguments('-fprofile-partial-training', '-Wno-missing-profile', language: 'c')
+endif
+
 inc = include_directories('src', 'tests') # tests/ for the doubles; tests/check_includes.py keeps the product out of them
 fuzzing = get_option('fuzz')
 if fuzzing # every room is watched for new paths, not only the target's own file

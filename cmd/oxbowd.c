@@ -17,6 +17,9 @@ static int routes_print(void)
 	return 0;
 }
 
+/* Only the build for a training run has this (scripts/optimise). It writes the profile, as exit() would. */
+void __gcov_dump(void) __attribute__((weak));
+
 int main(int argc, char **argv)
 {
 	static struct daemon_options options;
@@ -33,5 +36,7 @@ int main(int argc, char **argv)
 	umask(0077); /* the metastore has secrets of hosts; what others may open says so itself */
 	int status = daemon_run(&options);
 	fflush(NULL);
+	if (__gcov_dump)
+		__gcov_dump();
 	_exit(status); /* other threads still run, and nothing is left to be done */
 }

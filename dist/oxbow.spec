@@ -2,7 +2,7 @@
 # The scriptlets call systemctl themselves, because the daemon starts at installation whatever the distribution's presets say.
 %bcond_without console
 %global unitdir %{_prefix}/lib/systemd/system
-# Fibers switch stacks in top-level assembly, whose symbols link-time optimisation does not see.
+# meson.build says which files may have link-time optimisation.
 %global _lto_cflags %{nil}
 # The kubectl plugin is a zip file after its first line, and nothing else needs Python.
 %global __brp_mangle_shebangs_exclude_from kubectl-oxbow
@@ -67,6 +67,7 @@ with fault injection.
 # npm fetches the web console's libraries. "rpmbuild --without console" needs no network.
 export OXBOW_CONSOLE=%{?with_console:required}%{!?with_console:no}
 meson setup --prefix=%{_prefix} --buildtype=plain -Db_pie=true -Dwerror=false obj
+scripts/optimise obj
 ninja -C obj %{?_smp_mflags} cmd/oxbowd cmd/oxbow cmd/oxbow-bench cmd/oxbow-sim cmd/oxbow-csi cmd/kubectl-oxbow
 
 %install

@@ -1,11 +1,11 @@
 # Every block of every test goes through these loops.
 loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
-  include_directories: inc, c_args: untraced, override_options: fuzzing ? ['optimization=2'] : [])
+  include_directories: inc, c_args: untraced + lto, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
   'address.c', 'base64.c', 'block_hash.c', 'budget.c', 'err.c', 'hist.c', 'host_mask.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
   'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c', 'wording.c',
   dependencies: dependency('libxxhash', version: '>= 0.8'),
-  objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, override_options: busy)
+  objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, c_args: lto, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)
 
 # Every *_test.c links this: main() and the CHECK macros' other half. Tests themselves are compiled in half the time, and run but once.

@@ -5,7 +5,7 @@ engine_sources = files('engine.c', 'engine_adopt.c', 'engine_hold.c', 'engine_in
   'engine_stats.c', 'engine_store.c', 'engine_waits.c', 'engine_encryption.c', 'keyring.c', 'secret_wrap.c', 'volume_cipher.c')
 crypto_dep = dependency('libcrypto', version: '>=3.0')
 engine_lib = static_library('engine', engine_sources,
-  include_directories: inc, dependencies: [mirror_dep, crypto_dep])
+  include_directories: inc, c_args: lto, dependencies: [mirror_dep, crypto_dep])
 engine_dep = declare_dependency(link_with: engine_lib, dependencies: [mirror_dep, crypto_dep])
 
 # For tests here and above: arrays behind the store's interface, and a reactor of virtual time.

@@ -1,5 +1,5 @@
 # What the network frontends share.
-frontend_lib = static_library('frontend', 'listener.c', 'shard.c', 'where.c', include_directories: inc, dependencies: [engine_dep,
+frontend_lib = static_library('frontend', 'listener.c', 'shard.c', 'where.c', include_directories: inc, c_args: lto, dependencies: [engine_dep,
   tls_dep])
 frontend_dep = declare_dependency(link_with: frontend_lib, dependencies: [engine_dep, tls_dep])
 
@@ -20,7 +20,7 @@ test('tls_record', executable('tls_record_test', '../tls/tls_record_test.c', dep
 nbd_lib = static_library('nbd',
   'nbd/nbd_command.c', 'nbd/nbd_handshake.c', 'nbd/nbd_linger.c', 'nbd/nbd_meta.c', 'nbd/nbd_reply.c',
   'nbd/nbd_server.c', 'nbd/nbd_tls.c', 'nbd/nbd_transmission.c',
-  include_directories: inc, dependencies: frontend_dep)
+  include_directories: inc, c_args: lto, dependencies: frontend_dep)
 nbd_dep = declare_dependency(link_with: nbd_lib, dependencies: frontend_dep)
 
 nbd_test_dep = declare_dependency(
@@ -51,7 +51,7 @@ nvmf_lib = static_library('nvmf',
   'nvmf/nvmf_identify.c', 'nvmf/nvmf_io.c', 'nvmf/nvmf_log.c', 'nvmf/nvmf_path.c', 'nvmf/nvmf_receive.c', 'nvmf/nvmf_reply.c',
   'nvmf/nvmf_request.c',
   'nvmf/nvmf_reservation.c', 'nvmf/nvmf_server.c', 'nvmf/nvmf_status.c', 'nvmf/nvmf_tls.c',
-  include_directories: inc, dependencies: [frontend_dep, nvme_dep])
+  include_directories: inc, c_args: lto, dependencies: [frontend_dep, nvme_dep])
 nvmf_dep = declare_dependency(link_with: nvmf_lib, dependencies: [frontend_dep, nvme_dep])
 
 nvmf_test_dep = declare_dependency(
@@ -102,7 +102,7 @@ endif
 
 ublk_lib = static_library('ublk',
   'ublk/ublk_device.c', 'ublk/ublk_record.c', 'ublk/ublk_server.c',
-  include_directories: inc, dependencies: frontend_dep)
+  include_directories: inc, c_args: lto, dependencies: frontend_dep)
 ublk_dep = declare_dependency(link_with: ublk_lib, dependencies: frontend_dep)
 
 test('ublk', executable('ublk_test', 'ublk/ublk_test.c', '../../../tests/doubles/ublk_blk_double.c',

@@ -8,7 +8,7 @@ mirror_sources = files(
   'mirror_space.c', 'mirror_evidence.c', 'mirror_verdict.c', 'mirror_waits.c', 'mirror_stall.c', 'mirror_tell.c', 'mirror_turn.c', 'mirror_unverified.c', 'mirror_window.c', 'mirror_witness.c',
   'mirror_bookmark.c', 'mirror_gather.c', 'mirror_hold.c', 'mirror_lists.c', 'mirror_scatter.c', 'mirror_drain.c', 'mirror_join.c', 'mirror_unsettled.c',
   'scrub_order.c', 'incomplete.c', 'keepsake.c', 'view.c')
-mirror_lib = static_library('mirror', mirror_sources, include_directories: inc, dependencies: rt_dep, override_options: busy)
+mirror_lib = static_library('mirror', mirror_sources, include_directories: inc, c_args: lto, dependencies: rt_dep, override_options: busy)
 mirror_dep = declare_dependency(link_with: mirror_lib, dependencies: [rt_dep, placeholder_dep])
 # With bugs to plant (oxbow-sim-mutants): never part of a product.
 mirror_mutants_dep = declare_dependency(

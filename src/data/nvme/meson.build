@@ -1,6 +1,6 @@
 nvme_lib = static_library('nvme',
   'nvme_auth_crypto.c', 'nvme_auth_proof.c', 'nvme_directory.c', 'nvme_nqn.c', 'nvme_psk.c', 'nvme_secret.c', 'nvme_status.c', 'nvme_wrap.c', 'nvmetcp_pdu.c',
-  include_directories: inc, dependencies: tls_dep)
+  include_directories: inc, c_args: lto, dependencies: tls_dep)
 nvme_dep = declare_dependency(link_with: nvme_lib, dependencies: tls_dep)
 
 test('nvmetcp_pdu', executable('nvmetcp_pdu_test', 'nvmetcp_pdu_test.c',

@@ -16,7 +16,7 @@ store_sources += files(
 store_sources += files('cow/cow_journal_end.c', 'cow/cow_recent.c', 'cow/cow_rejections.c')
 store_sources += files('inplace_flatten.c', 'inplace_read.c', 'inplace_reap.c', 'inplace_record.c', 'inplace_recover.c', 'inplace_unsettled.c')
 store_lib = static_library('store', store_sources,
-  dependencies: [base_dep, rt_dep], include_directories: inc, override_options: busy)
+  dependencies: [base_dep, rt_dep], include_directories: inc, c_args: lto, override_options: busy)
 store_dep = declare_dependency(link_with: store_lib, dependencies: [base_dep, rt_dep, placeholder_dep])
 
 # The store with bugs to plant (oxbow-sim-mutants): never part of a product.

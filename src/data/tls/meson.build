@@ -1,7 +1,7 @@
 openssl_dep = dependency('openssl', version: '>=3.0')
 gnutls_dep = dependency('gnutls') # what libmicrohttpd has inside; and the other side in tests of TLS
 
-tls_lib = static_library('tls', 'link.c', 'tls.c', 'tls_hmac.c', 'tls_offer.c', 'tls_record.c', include_directories: inc, dependencies: [rt_dep, openssl_dep])
+tls_lib = static_library('tls', 'link.c', 'tls.c', 'tls_hmac.c', 'tls_offer.c', 'tls_record.c', include_directories: inc, c_args: lto, dependencies: [rt_dep, openssl_dep])
 tls_dep = declare_dependency(link_with: tls_lib, dependencies: [rt_dep, openssl_dep])
 
 if fuzzing

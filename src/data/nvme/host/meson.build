@@ -2,7 +2,7 @@
 nvme_host_lib = static_library('nvme_host',
   'nvme_host.c', 'nvme_host_auth.c', 'nvme_host_make.c', 'nvme_host_prove.c', 'nvme_host_queue.c', 'nvme_host_receive.c',
   'nvme_host_state.c',
-  include_directories: inc, dependencies: nvme_dep)
+  include_directories: inc, c_args: lto, dependencies: nvme_dep)
 nvme_host_dep = declare_dependency(link_with: nvme_host_lib, dependencies: nvme_dep)
 
 nvme_target_double_dep = declare_dependency(
