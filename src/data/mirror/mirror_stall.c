@@ -204,10 +204,12 @@ uint64_t mirror_stall_left(struct copy *c)
 	s->admitted_ns = 0;
 	if (!s->until_ns)
 		s->trouble = MIRROR_TROUBLE_NONE;
-	/* Each try of a replica that stalls costs clients stall_ns. The first follows at once: it may have been a hiccup. */
-	if (s->trouble && s->stalls++ > 0) {
-		pause_ns = rt_backoff_ns(m->rt, t->rejoin_ns, t->rejoin_max_ns, s->stalls - 2);
-	} else if (!s->trouble && c->session == MIRROR_LOST && c->removal != REMOVAL_PLANNED &&
+	/* Each try of a replica that stalls costs clients stall_ns. The first follows soon, since it may have been a hiccup.
+	 * But an operation of several requests, which has just waited for this replica, gets time to end. */
+	if (s->trouble) {
+		pause_ns = s->stalls++ ? rt_backoff_ns(m->rt, t->rejoin_ns, t->rejoin_max_ns, s->stalls - 2)
+				       : t->late_ns;
+	} else if (c->session == MIRROR_LOST && c->removal != REMOVAL_PLANNED &&
 		   ++s->departures > FREE_FLAPS) {
 		pause_ns = rt_backoff_ns(m->rt, t->grace_ns, t->reconnect_max_ns,
 					 s->departures - FREE_FLAPS - 1);

@@ -191,3 +191,14 @@ WITH_COPIES(a_replica_that_keeps_stalling_costs_clients_less_and_less, 2)
 	fiber_sleep(200 * NS_PER_S);
 	CHECK(all_replicas_have(2, 1));
 }
+
+WITH_COPIES(requests_that_follow_a_stall_at_once_do_not_wait_for_that_replica_again, 3)
+{
+	(void)write_block(1);
+	disk_takes(0, 5500 * NS_PER_MS); /* the write ends just after it has stalled */
+	CHECK(write_block(2) > 4 * NS_PER_S);
+	disk_takes(0, 0);
+	for (unsigned i = 0; i < 100; i++, fiber_sleep(10 * NS_PER_MS))
+		CHECK(replica(0).role == VIEW_ABSENT);
+	CHECK(all_replicas_have(3, 2));
+}
