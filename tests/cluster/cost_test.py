@@ -46,6 +46,7 @@ def a_large_write_is_copied_less_than_once_on_each_node():
 
 
 def reads_of_a_used_volume_take_few_requests():
+    """Half of its overwrites come after a snapshot. A scrub reads that snapshot too, and a rebuild each layer by itself."""
     if os.geteuid() != 0 or not os.path.exists("/dev/loop-control"):
         return "needs root and loop devices"
     with contextlib.ExitStack() as stack:
@@ -57,10 +58,13 @@ def reads_of_a_used_volume_take_few_requests():
         client = stack.enter_context(primary.connected("db"))
         for offset in range(0, VOLUME_BYTES, MIB):
             client.pwrite(os.urandom(MIB), offset)
-        for number, offset in enumerate(random.Random(1).sample(range(0, VOLUME_BYTES, PAGE_BYTES), VOLUME_BYTES // PAGE_BYTES)):
+        pages = range(0, VOLUME_BYTES, PAGE_BYTES)
+        for number, offset in enumerate(random.Random(1).choices(pages, k=2 * len(pages))):
             client.pwrite(os.urandom(PAGE_BYTES), offset)
             if number % 64 == 0:
                 client.flush()
+            if number == len(pages):
+                primary.api.snapshot_create("db", "noon")
         primary.cli("target", "add", "folder", f"file://{directory}/backups")
 
         def requests():
@@ -76,7 +80,8 @@ def reads_of_a_used_volume_take_few_requests():
             work()
             found[name] = (requests() - before) * MIB // VOLUME_BYTES
         print(f"requests for a MiB: {found}")
-        expect(all(0 < count <= 64 for count in found.values()), f"a MiB takes these requests: {found}")
+        limits = {"a client": 32, "a scrub": 140, "a backup": 32, "a rebuild": 140}
+        expect(all(0 < found[name] <= limit for name, limit in limits.items()), f"a MiB takes these requests: {found}")
     return None
 
 

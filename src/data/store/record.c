@@ -5,6 +5,7 @@
  * every page resident and changes only memory. In recovery what a record is about may be lost (store.h): then a leaf is NULL.
  */
 #include "base/log.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/inplace.h"
 #include "data/store/journal.h"
@@ -148,6 +149,7 @@ static int apply_volume_delete(struct pool *pool, uint64_t seq, const void *reco
 	while (!list_empty(&v->layers))
 		layer_orphan(pool, list_first(&v->layers, struct layer, in_volume));
 	tree_give_back_lost(&v->notes);
+	cow_volume_forget(pool, v);
 	catalog_volume_remove(pool->catalog, v);
 	return 0;
 }

@@ -27,8 +27,12 @@ static void end(struct tls_records *r)
 /* Returns how many bytes it took beyond the data. */
 static size_t libssl_reads_ours(struct tls_records *r, size_t record_bytes)
 {
-	const struct rt_iovec parts[] = {
-		{sent, 7}, {sent, 0}, {sent + 7, 20000}, {sent + 20007, DATA_BYTES - 20007}};
+	const struct rt_iovec parts[] = {{sent, 7},
+					 {sent, 0},
+					 {sent + 7, 20000},
+					 {sent + 20007, 72},
+					 {sent + 20079, 4096},
+					 {sent + 24175, DATA_BYTES - 24175}};
 	struct tls_cursor from = {parts};
 	size_t wire_bytes = 0, got_bytes;
 	for (size_t at = 0; at < DATA_BYTES; at += record_bytes) {

@@ -141,7 +141,7 @@ static void read_and_rest(void)
 	all_is_right();
 }
 
-TEST(a_long_read_in_a_used_pool_takes_few_requests_and_the_defragmenter_has_little_to_do)
+TEST(a_long_read_in_a_used_pool_takes_few_requests_and_the_defragmenter_mostly_copies_only_first_writes)
 {
 	for (history = histories; history < histories + ARRAY_COUNT(histories); history++)
 		tell(read_and_rest, history->path, history->disk_mib * MiB);
@@ -150,14 +150,25 @@ TEST(a_long_read_in_a_used_pool_takes_few_requests_and_the_defragmenter_has_litt
 static void lone_writes(void)
 {
 	const uint64_t writes = 1000;
+	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK] = {1};
 	fill(VOLUME_BLOCKS * 8, MIB_BLOCKS);
-	const uint64_t before_bytes = counts().written_bytes;
-	for (uint64_t i = 0; i < writes; i++)
-		CHECK_OK(blocks_write(w.blocks + i * MIB_BLOCKS, 1, 0));
-	CHECK(counts().written_bytes - before_bytes < writes * 5 * BLOCK);
+	for (unsigned round = 0; round < 20; round++) {
+		struct vol *vol;
+		CHECK_OK(volume_create(w.pool, &(struct volume_spec){*ID(OTHER), "other", writes * MiB}));
+		CHECK_OK(vol_open(w.pool, ID(OTHER), &vol));
+		const int64_t before =
+			holes_counts(w.pool)->blocks - holes_counts(w.pool)->empty_clusters * COW_BLOCKS;
+		for (uint64_t i = 0; i < writes; i++)
+			CHECK_OK(vol_write(vol, data, i * MiB, BLOCK, 0));
+		CHECK(holes_counts(w.pool)->blocks - holes_counts(w.pool)->empty_clusters * COW_BLOCKS <
+		      before + COW_BLOCKS);
+		vol_close(vol);
+		CHECK_OK(volume_delete(w.pool, ID(OTHER)));
+		CHECK_OK(pool_jobs_wait(w.pool));
+	}
 }
 
-TEST(lone_first_writes_share_their_clusters)
+TEST(lone_first_writes_share_their_clusters_also_after_volumes_were_deleted)
 {
 	tell(lone_writes, SPARSE_FILE, GiB);
 }

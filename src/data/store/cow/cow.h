@@ -35,6 +35,8 @@ void cow_pause(struct pool *pool);
 void cow_resume(struct pool *pool);
 /* A cluster has been marked in the bitmap, perhaps just before a conversion. Does not suspend. */
 void cow_cluster_marked(struct pool *pool, uint32_t cluster);
+/* Before the volume is deleted. Does not suspend. */
+void cow_volume_forget(struct pool *pool, const struct volume *v);
 /* While a conversion switches the format. */
 void cow_switch_wait(struct pool *pool);
 

@@ -13,6 +13,7 @@
  * That delays other writes, so overwrites that fit into the holes whole get only a small stock there. Clusters that overwrites empty are kept,
  * so a file does not grow by them. What is not needed goes back when the pool rests.
  */
+#include "base/prng.h"
 #include "data/store/backing.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
@@ -307,11 +308,10 @@ void cow_stop(struct pool *pool)
 
 /* ---- taking ---- */
 
-/* Gives the blocks that still need a place as many of these holes as they can use. Returns the address after the last. */
-static uint64_t place_in(struct allocator *a, struct placement *p, uint32_t cluster, uint16_t holes)
+/* Gives the blocks that still need a place as many of these holes as they can use. */
+static void place_in(struct allocator *a, struct placement *p, uint32_t cluster, uint16_t holes)
 {
 	uint16_t taken = 0;
-	uint64_t end = 0;
 	FOR_EACH_BLOCK (hole, holes) {
 		if (p->taken == p->mask)
 			break;
@@ -319,11 +319,9 @@ static uint64_t place_in(struct allocator *a, struct placement *p, uint32_t clus
 		p->entry.address[b] = (uint64_t)cluster * COW_BLOCKS + hole;
 		p->taken |= (uint16_t)(1u << b);
 		taken |= (uint16_t)(1u << hole);
-		end = p->entry.address[b] + 1;
 	}
 	holes_take(a->pool, cluster, taken);
 	a->taken_blocks += mask_count(taken);
-	return end;
 }
 
 static bool place_at_home(struct allocator *a, struct placement *p)
@@ -344,8 +342,26 @@ static bool place_in_run(struct allocator *a, struct placement *p, struct hole_r
 	return run.mask;
 }
 
-/* Where the cluster that this write's stream is filling is noted. Its first writes only count there, and go to the shared stream:
- * a cluster for each lone write would be mostly holes. An entry is a hint, so two streams may share one. */
+uint64_t alloc_stream_number(const struct volume *v, uint64_t index)
+{
+	return hash_u64(v->number) + index / ZONE_CLUSTERS;
+}
+
+void cow_volume_forget(struct pool *pool, const struct volume *v)
+{
+	struct allocator *a = pool->cow->allocator;
+	const uint64_t count =
+		u64_min(u64_div_up(v->size_bytes, ZONE_BLOCKS * POOL_BLOCK_BYTES), a->stream_count);
+	for (uint64_t i = 0; i < count; i++) {
+		uint32_t *stream = &a->streams[(alloc_stream_number(v, 0) + i) % a->stream_count];
+		if (*stream) /* a page of the table that was never written takes no memory */
+			*stream = 0;
+	}
+}
+
+/* The entry with the cluster that this write's stream is filling. It is a hint, so two streams may share one.
+ * A cluster for each lone write would be mostly holes. So the first writes go to the shared stream, and the entry counts them:
+ * clusters with such low numbers hold the superblocks and the journal. */
 static uint32_t *stream_of(struct allocator *a, const struct placement *p)
 {
 	if (!a->streams) {

@@ -249,7 +249,7 @@ struct placement {
 	uint16_t mask;
 	uint64_t home;	       /* where block 0 would lie if they lay beside their neighbours; 0: unknown */
 	struct cow_entry near; /* what the volume has in that cluster, as far as it is known */
-	uint64_t stream;       /* the same for each 512 KiB of a volume */
+	uint64_t stream;       /* alloc_stream_number() */
 	bool begins_zone;      /* it is the first of a zone's worth of new data in a row */
 	const struct cluster_set *avoided;
 	uint16_t taken;
@@ -270,6 +270,8 @@ enum {
 
 struct allocator *allocator_new(struct pool *pool);
 void allocator_free(struct allocator *a);
+/* The same for the clusters of each 512 KiB of a volume. */
+uint64_t alloc_stream_number(const struct volume *v, uint64_t index);
 /* The most clusters that one call may ask for. */
 uint32_t alloc_clusters_max(const struct pool *pool);
 /* Empty ones, and free ones that data may have. */

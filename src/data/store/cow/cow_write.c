@@ -3,7 +3,6 @@
  *
  *     lock its blocks, and fill partial ones; take free blocks; send the data; commit a record for each cluster; wait for both
  */
-#include "base/prng.h"
 #include "data/store/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
@@ -100,7 +99,7 @@ static int places_take(struct write *w, bool may_guess)
 			return err;
 		w->fetch.wanted = (struct fetched){0};
 		has_guessed |= err == COW_AGAIN;
-		p->stream = hash_u64(w->vol->volume->number) + (w->index + i) / ZONE_CLUSTERS;
+		p->stream = alloc_stream_number(w->vol->volume, w->index + i);
 		p->begins_zone = (w->index + i) % ZONE_CLUSTERS == 0 && i + ZONE_CLUSTERS <= w->count;
 		if (p->mask & ~entry_data(old))
 			w->alloc_flags |= ALLOC_GROWS;
