@@ -26,8 +26,8 @@ if get_option('buildtype') == 'release'
   add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', '-fstack-protector-strong', language: 'c')
 endif
 
-# scripts/optimise sets these options. A fiber can move to another thread, and the compiler takes the addresses of errno and of other
-# thread-local variables for constants. So only code that uses none is optimised across files: the libraries that name `lto`.
+# scripts/optimise sets these options. A fiber can move to another thread, and the compiler takes the address of errno, or of another
+# thread-local variable, for a constant. So only the libraries that name `lto` are optimised across files (tests/check_symbols.py).
 lto = get_option('lto') ? ['-flto'] : []
 add_project_link_arguments(get_option('lto') ? ['-flto=auto'] : [], language: 'c')
 if get_option('b_pgo') == 'generate'

@@ -107,6 +107,8 @@ def source_of(room, member):
     return next((path for path in EXCEPTIONS if path.startswith(room + "/") and path.replace("/", "_").endswith(mangled)), None)
 
 def is_pure(room, member, symbol):
+    if symbol in ("__errno_location", "__tls_get_addr") and room.partition("/")[0] in ("base", "rt", "data"):
+        return False  # these rooms have link-time optimisation: see meson.build
     if symbol in PURE or any(p.match(symbol) for p in PURE_PATTERNS):
         return True
     source = source_of(room, member)
@@ -151,6 +153,7 @@ SAMPLES = (
     ("int io_uring_submit(void *); int f(void) { return io_uring_submit(0); }", "io_uring_submit: a ring"),
     ("#include <stdlib.h>\nint f(void) { return rand(); }", "rand: chance without a seed"),
     ("#include <stdlib.h>\nchar *f(void) { return getenv(\"X\"); }", "getenv: the process's surroundings"),
+    ("#include <errno.h>\nint f(void) { return errno; }", "__errno_location: not on the list"),
     ("int some_novelty(void); int f(void) { return some_novelty(); }", "some_novelty: not on the list"),
     ("int host_thing(void); int f(void) { return host_thing(); }", "host_thing is defined in host/"),
     ("int base_thing(void); int f(void) { return base_thing(); }", None),

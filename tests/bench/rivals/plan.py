@@ -6,8 +6,8 @@ from rivals.loads import Load
 
 # A near client is on a node with a replica, and a far one on a fourth machine. They reach Oxbow over NBD and NVMe/TCP.
 NEAR, FAR = "", "far"
-# The volume: written all over, and then in part again; new in each round; a new clone of the used one's snapshot; the used one after
-# snapshots and writes.
+# The volume: written all over, and then in part again; new in each round; a new clone of the first one's snapshot; the first one
+# after snapshots and writes.
 USED, THIN, CLONE, AGED = "", "thin space", "after a snapshot", "aged"
 USED_PERCENT = 20  # of its blocks are overwritten, in random order
 AGED_SNAPSHOTS, AGED_WRITES = 3, loads.WRITE_32._replace(requests=2048)
@@ -25,7 +25,7 @@ class Row(NamedTuple):
 
 class Part(NamedTuple):
     write_through: bool
-    rows: tuple[Row, ...]  # large writes would undo the use, so they follow the others. Snapshots leave their traces, and come last
+    rows: tuple[Row, ...]  # large writes lay the volume out anew, so they follow the reads. Snapshots leave their traces, and come last
 
     def title(self, row: Row) -> str:
         kind = "write-through" if self.write_through else "write-back"
