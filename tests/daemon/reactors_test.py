@@ -154,14 +154,14 @@ def a_pool_that_is_imported_after_its_primary_has_connected_rejoins():
 
 
 def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill():
-    names = [f"v{i}" for i in range(7)]
+    names = [f"v{i}" for i in range(11)]
     with clusters.cluster(node_of_three) as (_, nodes), contextlib.ExitStack() as loads:
         home = nodes[0]
         for index, name in enumerate(names):
-            clusters.volume_make(home, "p0" if index == 6 else "p0,p1,p2", name, 8 * MIB)
+            clusters.volume_make(home, "p0" if index == 10 else "p0,p1,p2", name, 8 * MIB)
             clusters.wait_healthy(home, name=name)
-        used = {logged_reactor(home, "volume.engine_started", name) for name in names}
-        expect(used == {1, 2, 3}, f"seven volumes are on the reactors {used}")
+        used = [logged_reactor(home, "volume.engine_started", name) for name in names]
+        expect(len(set(used[:8])) == 1 and set(used) == {1, 2, 3}, f"the volumes are on the reactors {used}")
         verifiers = {name: Verifier(home, home.directory, 4096, 8 * MIB) for name in names}
         for seed, (name, verifier) in enumerate(verifiers.items()):
             verifier.load_start(name, seed, 4)

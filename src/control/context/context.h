@@ -155,6 +155,8 @@ struct node_options {
 	 * replica_remote.h and mirror.h have it. */
 	uint64_t copy_timeout_ns, copy_grace_ns;
 	uint32_t turns_max; /* [64] volumes that run at once in each of the engines' queues (mirror.h) */
+	uint32_t
+		engines_skew_max; /* [8] more engines than on another reactor, before new ones leave their pool's */
 	uint32_t volumes_max, replicas_max, connections_max; /* record/node_bounds.h; 0: no bound */
 };
 

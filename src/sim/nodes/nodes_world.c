@@ -207,6 +207,7 @@ void machine_start(struct machine *m)
 				       : 0,
 		/* so that a few volumes queue */
 		.turns_max = w.options.is_plain ? 0 : m->starts % 2,
+		.engines_skew_max = 2, /* and leave their pool's reactor */
 		.platform = {.ctx = m,
 			     .state_load = state_load,
 			     .state_save = state_save,

@@ -44,7 +44,7 @@
 #define EVICT_NS	 (20 * NS_PER_MS)
 #define HAND_OVER_NS	 NS_PER_S
 #define TURNS_MAX	 64u
-#define ENGINES_SKEW_MAX 2u
+#define ENGINES_SKEW_MAX 8u
 
 /* ---- names for people -------------------------------------------------------------------------------------------------- */
 
@@ -240,11 +240,13 @@ bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 	return true;
 }
 
-/* Beside clients that have waited for it. Else beside its local replica's pool, where calls cost least, unless that reactor has many more engines than another. */
+/* Beside clients that have waited for it. Else beside its local replica's pool, where calls cost least, unless that reactor has many more engines than another.
+ * Elsewhere each call of that replica wakes two threads, and the pool's reactor still has most of the work. */
 static struct rt *engine_reactor_choose(const struct mirrored *v, const struct fact_volume *f)
 {
 	const struct node *n = v->node;
-	const uint32_t *engines = n->mirrors->engines_on;
+	const uint32_t *engines = n->mirrors->engines_on,
+		       skew_max = n->options.engines_skew_max ?: ENGINES_SKEW_MAX;
 	const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
 	struct rt *pinned = engines_pinned_reactor(n->options.engines, &v->id);
 	if (pinned && f->state != FACT_ADOPTING)
@@ -254,7 +256,7 @@ static struct rt *engine_reactor_choose(const struct mirrored *v, const struct f
 		const struct node_pool *p = pool_by_id(n, &view->pools[i]);
 		/* The clients of a volume that is being adopted are on its pool's reactor already. */
 		if (p && (f->state == FACT_ADOPTING ||
-			  engines[rt_index(p->rt)] < engines[rt_index(emptiest)] + ENGINES_SKEW_MAX))
+			  engines[rt_index(p->rt)] < engines[rt_index(emptiest)] + skew_max))
 			return p->rt;
 	}
 	return emptiest;
