@@ -1,14 +1,14 @@
 /* copy_counter.c: preloaded into a daemon, it adds up the bytes that it and its libraries copy, in the first 64 bits of the file $COPY_COUNTER. */
-#undef _FORTIFY_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+void *memcpy(void *to, const void *from, size_t len_bytes);
+void *memmove(void *to, const void *from, size_t len_bytes);
 void *__memcpy_chk(void *to, const void *from, size_t len_bytes, size_t room_bytes);
 void *__memmove_chk(void *to, const void *from, size_t len_bytes, size_t room_bytes);
 
