@@ -211,6 +211,7 @@ static void wait_for_work(struct jobs *j)
 static void worker(void *arg)
 {
 	struct jobs *j = arg;
+	(void)!sweep_resume(j->pool); /* it fails only with the pool */
 	while (!j->stopping && !j->pool->failed) {
 		j->kicked = false;
 		while (!j->stopping && !j->pool->failed && pass(j))

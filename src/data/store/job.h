@@ -38,6 +38,8 @@ OX_CHECKED int merge_step(struct jobs *j, struct layer *l, uint32_t *index, bool
 /* Give back what a layer that nobody reads counts and cannot name; then it counts none, for good. OXE_CORRUPT: there is more damage, and it
  * stays. Suspends. */
 OX_CHECKED int sweep(struct jobs *j, uint64_t layer_number);
+/* At a start, before any layer is removed: a crash may have come between a sweep's two superblocks. Suspends. */
+OX_CHECKED int sweep_resume(struct pool *pool);
 /* The last of a pool's space is for clients. */
 bool pool_is_full(const struct pool *pool);
 /* Copy everything that a volume sees of others' layers into its own, then let go of them. OXE_SHUTDOWN if stopped. */

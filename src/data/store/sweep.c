@@ -68,6 +68,15 @@ static int superblocks_write(struct jobs *j)
 	return err ? err : checkpoint_wait(j->pool);
 }
 
+int sweep_resume(struct pool *pool)
+{
+	struct layer *l;
+	list_for_each (l, catalog_layers(pool->catalog), age)
+		if (layer_may_be_reaped(l) && !l->child_count && !layer_bytes(l))
+			return checkpoint_wait(pool);
+	return 0;
+}
+
 int sweep(struct jobs *j, uint64_t number)
 {
 	int err = j->swept_in_vain ? OXE_CORRUPT : garbage_collect(j);

@@ -23,7 +23,7 @@
 #define ROOM	    4u
 #define LATER_COUNT (BELOW_COUNT + ABOVE_COUNT + ROOM - 2) /* all that there is in the end */
 #define MOMENTS_MAX 400u
-/* Of a cluster. In format 4 so much fills the pool as fast, and layers share clusters. */
+/* Of a cluster. In format 4 so much fills the pool as fast, and leaves holes. */
 #define WRITTEN_BYTES (test_is_cow() ? POOL_CLUSTER_BYTES - POOL_BLOCK_BYTES : POOL_BLOCK_BYTES)
 #define TAKEN_BYTES   u64_align_up(WRITTEN_BYTES, test_unit_bytes())
 
@@ -57,6 +57,18 @@ static void clusters_write(struct life *l, const struct uuid *id, unsigned first
 	vol_close(vol);
 }
 
+/* A sweep gives full clusters back in another way than blocks. Returns the bytes that it added. */
+static uint64_t clusters_complete(struct life *l, unsigned count)
+{
+	static _Alignas(POOL_BLOCK_BYTES) uint8_t data[POOL_BLOCK_BYTES] = {1};
+	struct vol *vol;
+	CHECK_OK(vol_open(l->pool, &old_id, &vol));
+	for (uint64_t i = 0; i < count; i++)
+		CHECK_OK(vol_write(vol, data, i * POOL_CLUSTER_BYTES + WRITTEN_BYTES, sizeof(data), VOL_FUA));
+	vol_close(vol);
+	return count * sizeof(data);
+}
+
 static struct pool_stats stats_of(const struct life *l)
 {
 	struct pool_stats stats;
@@ -85,12 +97,13 @@ static void story(void *arg)
 	clusters_write(l, &old_id, FAR, BELOW_COUNT, OLD);
 	CHECK_OK(snapshot_create(l->pool, &old_id, &snapshot_id, "s", NULL));
 	clusters_write(l, &old_id, 0, ABOVE_COUNT, NEW);
+	const uint64_t added_bytes = clusters_complete(l, test_is_cow() ? ABOVE_COUNT / 2 : 0);
 	spec = (struct volume_spec){.id = other_id, .size_bytes = 256 * MiB, .name = "other"};
 	CHECK_OK(volume_create(l->pool, &spec));
 	clusters_write(l, &other_id, OTHERS, OTHER_COUNT, OLD);
 	pool_fill(l, FILL);
 	settle(l->pool);
-	l->other_bytes = stats_of(l).data_bytes - (BELOW_COUNT + ABOVE_COUNT) * TAKEN_BYTES;
+	l->other_bytes = stats_of(l).data_bytes - (BELOW_COUNT + ABOVE_COUNT) * TAKEN_BYTES - added_bytes;
 	CHECK_OK(pool_close(l->pool));
 }
 
