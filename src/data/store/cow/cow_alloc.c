@@ -388,7 +388,7 @@ static int place_in_holes(struct allocator *a, struct placement *p)
 
 	a->wants_large_stock |= entry_data(&p->near) != 0; /* or it would take the holes of other zones */
 	uint32_t *stream = stream_of(a, p);
-	if (place_in_run(a, p, (struct hole_run){*stream, holes_run(holes_usable(pool, *stream), count)}))
+	if (place_in_run(a, p, holes_run(pool, *stream, count)))
 		return 0;
 	int err = holes_find(pool, true, &a->empty_cursor);
 	if (!err) {
@@ -402,8 +402,7 @@ static int place_in_holes(struct allocator *a, struct placement *p)
 	if (err)
 		return err;
 	for (uint32_t cluster = a->hole_cursor; cluster - a->hole_cursor < SEARCH_CLUSTERS; cluster++) {
-		if (place_in_run(a, p,
-				 (struct hole_run){cluster, holes_run(holes_usable(pool, cluster), count)})) {
+		if (place_in_run(a, p, holes_run(pool, cluster, count))) {
 			a->hole_cursor = cluster;
 			return 0;
 		}

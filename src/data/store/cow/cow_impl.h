@@ -221,9 +221,9 @@ struct hole_run {
 	uint32_t cluster;
 	uint16_t mask; /* 0: there is none */
 };
-/* The first `count` holes in a row, or none. */
-uint16_t holes_run(uint16_t holes, unsigned count);
-/* Such a run of usable holes: in the cluster with the most of the entry's data that has one; in its zone, but not in an empty cluster. */
+/* The cluster's first `count` usable holes in a row. */
+struct hole_run holes_run(struct pool *pool, uint32_t cluster, unsigned count);
+/* Such a run: in the cluster with the most of the entry's data that has one; in its zone, but not in an empty cluster. */
 struct hole_run holes_beside(struct pool *pool, const struct cow_entry *e, unsigned count);
 struct hole_run holes_in_zone(struct pool *pool, const struct cow_entry *e, unsigned count);
 

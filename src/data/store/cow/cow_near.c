@@ -1,12 +1,13 @@
 /* cow_near.c: where the blocks of one cluster of a volume lie on the disk, and the holes beside them. Nothing here suspends. */
 #include "data/store/cow/cow_impl.h"
 
-uint16_t holes_run(uint16_t holes, unsigned count)
+struct hole_run holes_run(struct pool *pool, uint32_t cluster, unsigned count)
 {
+	const uint16_t holes = holes_usable(pool, cluster);
 	unsigned starts = holes;
 	for (unsigned i = 1; i < count; i++)
 		starts &= (unsigned)holes >> i;
-	return (uint16_t)((starts & (0u - starts)) * ((1u << count) - 1));
+	return (struct hole_run){cluster, (uint16_t)((starts & (0u - starts)) * ((1u << count) - 1))};
 }
 
 /* Those of the mask that share an aligned part of the disk, of `part_blocks`, with the first of them. */
@@ -46,10 +47,11 @@ struct hole_run holes_beside(struct pool *pool, const struct cow_entry *e, unsig
 	for (uint16_t left = entry_data(e), there; mask_count(left) > most; left ^= there) {
 		const uint32_t cluster = (uint32_t)(e->address[__builtin_ctz(left)] / COW_BLOCKS);
 		there = blocks_together(e, left, COW_BLOCKS);
-		const uint16_t run =
-			mask_count(there) > most ? holes_run(holes_usable(pool, cluster), count) : 0;
-		if (run) {
-			best = (struct hole_run){cluster, run};
+		if (mask_count(there) <= most)
+			continue;
+		const struct hole_run run = holes_run(pool, cluster, count);
+		if (run.mask) {
+			best = run;
 			most = mask_count(there);
 		}
 	}
@@ -60,10 +62,9 @@ struct hole_run holes_in_zone(struct pool *pool, const struct cow_entry *e, unsi
 {
 	const struct zone_share share = entry_zone(e);
 	for (uint32_t i = 0; share.blocks && i < ZONE_CLUSTERS; i++) {
-		const uint32_t cluster = share.zone * ZONE_CLUSTERS + i;
-		const uint16_t holes = holes_usable(pool, cluster), run = holes_run(holes, count);
-		if (run && holes != UINT16_MAX)
-			return (struct hole_run){cluster, run};
+		const struct hole_run run = holes_run(pool, share.zone * ZONE_CLUSTERS + i, count);
+		if (run.mask && holes_usable(pool, run.cluster) != UINT16_MAX)
+			return run;
 	}
 	return (struct hole_run){0};
 }
