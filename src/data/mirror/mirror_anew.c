@@ -66,7 +66,9 @@ int mirror_copy_erase(struct copy *c)
 	mirror_copy_session_end(c, MIRROR_LOST);
 	mirror_kick(c->m);
 	int err = c->replica->ops->erase(c->replica);
-	if (mirror_copy_answered(c, session, err) && !err)
+	(void)mirror_copy_judge(c, session, err);
+	c->has_answered |= mirror_copy_answered(c, session, err);
+	if (!err)
 		mirror_copy_suspect(c, NULL);
 	return err;
 }

@@ -1,5 +1,5 @@
 /* mirror_calls.c: see mirror_calls.h. */
-#include "data/mirror/mirror_calls.h"
+#include "data/mirror/mirror_impl.h"
 
 #include <stdio.h>
 
@@ -353,8 +353,6 @@ static int call_run(struct replica *r, const struct args *a)
 	return err;
 }
 
-#define CALL(r, ...) call_run(r, &(const struct args){.verb = __VA_ARGS__})
-
 /* A read or write that is larger than the window goes in pieces, so that a slow pool is seen to make progress. */
 static int transfer_run(struct replica *r, struct args a)
 {
@@ -378,7 +376,20 @@ static int transfer_run(struct replica *r, struct args a)
 	}
 }
 
-#define TRANSFER(r, ...) transfer_run(r, (struct args){.verb = __VA_ARGS__})
+static int session_run(struct replica *r, const struct args *a)
+{
+	struct copy *c = calls_of(r)->copy;
+	if (a->verb == VERB_OPEN || a->verb == VERB_CREATE || a->verb == VERB_CLONE ||
+	    a->verb == VERB_ERASE || (a->verb == VERB_JOIN_END && c->session == MIRROR_STALE))
+		return call_run(r, a);
+	if (c->session != MIRROR_OPEN)
+		return OXE_CLOSED;
+	const uint64_t session = c->session_number;
+	const bool is_transfer = a->verb == VERB_READ || a->verb == VERB_WRITE || a->verb == VERB_LAYER_READ;
+	return mirror_copy_judge(c, session, is_transfer ? transfer_run(r, *a) : call_run(r, a));
+}
+
+#define CALL(r, ...) session_run(r, &(const struct args){.verb = __VA_ARGS__})
 
 uint64_t mirror_calls_age_ns(const struct calls *calls)
 {
@@ -464,14 +475,14 @@ static int calls_erase(struct replica *r)
 
 static int calls_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	return TRANSFER(r, VERB_READ, .out = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes);
+	return CALL(r, VERB_READ, .out = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes);
 }
 
 static int calls_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 		       unsigned vol_flags)
 {
-	return TRANSFER(r, VERB_WRITE, .in = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes,
-			.flags = vol_flags);
+	return CALL(r, VERB_WRITE, .in = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes,
+		    .flags = vol_flags);
 }
 
 static int calls_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
@@ -571,8 +582,8 @@ static int calls_layers(struct replica *r, struct replica_layer *layers, size_t 
 static int calls_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
 			    uint64_t len_bytes)
 {
-	return TRANSFER(r, VERB_LAYER_READ, .id = layer_id, .out = data, .offset_bytes = offset_bytes,
-			.len_bytes = len_bytes);
+	return CALL(r, VERB_LAYER_READ, .id = layer_id, .out = data, .offset_bytes = offset_bytes,
+		    .len_bytes = len_bytes);
 }
 
 static int calls_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,

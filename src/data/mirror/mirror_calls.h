@@ -26,6 +26,7 @@ struct calls {
 	/* Told of each call but a ping. False: no other replica could take over, so the call need not be detached. Does not suspend. */
 	bool (*begins)(void *ctx);
 	void *ctx;
+	struct copy *copy;		       /* whose session judges each call; NULL: none does */
 	struct list in_flight;		       /* the oldest first; without aborted detached calls */
 	uint64_t answered_ns;		       /* when a call other than a ping last ended */
 	uint64_t slowest_ns, slowest_ended_ns; /* of the calls that ended lately */

@@ -113,18 +113,26 @@ static bool way_is_broken(int err)
 	       err == OXE_FAILED || err == OXE_SHUTDOWN;
 }
 
+int mirror_copy_judge(struct copy *c, uint64_t session_number, int err)
+{
+	const bool is_present = session_number == c->session_number;
+	if (err == OXE_FENCED && is_present && !c->is_forgotten)
+		mirror_fenced(c->m, "a replica");
+	if (way_is_broken(err) && is_present)
+		copy_lost(c, err);
+	if (err == OXE_FENCED || way_is_broken(err))
+		return err;
+	if (!is_present || c->session != MIRROR_OPEN)
+		return OXE_INDOUBT;
+	c->has_answered = true;
+	return err;
+}
+
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err)
 {
-	if (err == OXE_FENCED && session_number == c->session_number && !c->is_forgotten)
-		mirror_fenced(c->m, "a replica");
-	if (err == OXE_FENCED || c->session == MIRROR_STALE)
-		return false;
-	bool is_present = session_number == c->session_number, has_answered = !way_is_broken(err);
-	if (is_present && has_answered)
-		c->has_answered = true;
-	else if (is_present)
-		copy_lost(c, err);
-	return has_answered;
+	(void)c;
+	(void)session_number;
+	return err != OXE_FENCED && !way_is_broken(err);
 }
 
 bool mirror_copy_may_lack(const struct copy *c)
@@ -477,6 +485,7 @@ static int copy_reach(struct copy *c)
 	if (!real)
 		return OXE_NOTREADY;
 	c->calls = mirror_calls_new(m->rt, real, m->options.windows, call_begins, m);
+	c->calls->copy = c;
 	c->replica = &c->calls->base;
 	c->replica->on_lost = ask_at_once;
 	c->replica->on_lost_ctx = c;

@@ -628,7 +628,9 @@ uint32_t mirror_copies_open(const struct mirror *m);
 
 /* Make m->copies be those of m->view. Suspends only if the mirror is over. */
 void mirror_copies_follow_view(struct mirror *m);
-/* What a call that began in that session returned: a lost session, somebody newer, or the copy's own word. True: the last. */
+/* Of a call that began in that session. An answer counts only while that lasts, and is otherwise OXE_INDOUBT. */
+int mirror_copy_judge(struct copy *c, uint64_t session_number, int err);
+/* Is that result the replica's own word? */
 bool mirror_copy_answered(struct copy *c, uint64_t session_number, int err);
 /* It was stale, and is to be judged anew at once. Does not suspend. */
 void mirror_copy_open_again(struct copy *c);

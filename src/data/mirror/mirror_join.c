@@ -56,7 +56,7 @@ int mirror_join_end_if_whole(struct copy *c)
 		return 0;
 	c->was_grafted = true;
 	int err = c->replica->ops->join_end(c->replica);
-	if (!mirror_copy_answered(c, session, err))
+	if (!mirror_copy_answered(c, session, err) || c->session == MIRROR_STALE)
 		return OXE_NOTREADY;
 	mirror_copy_join_set(c, err != 0, NULL);
 	c->was_grafted = was_grafted || !err;

@@ -33,7 +33,7 @@ static void stall_declare(struct copy *c)
 			 F_STR("trouble", mirror_trouble_name(c->stall.trouble)),
 			 F_U64("waited_ms",
 			       u64_max(mirror_waited_ns(m), mirror_copy_call_age_ns(c)) / NS_PER_MS));
-	(void)mirror_copy_answered(c, c->session_number, OXE_TIMEOUT);
+	(void)mirror_copy_judge(c, c->session_number, OXE_TIMEOUT);
 	if (c->calls)
 		mirror_calls_abort(c->calls);
 	mirror_kick(m);
@@ -167,7 +167,7 @@ static void tick(struct rt_timer *timer)
 		bool is_unwanted = mirror_over(m) ||
 				   (mirror_copy_entry(c)->role == VIEW_ABSENT && (c->is_filling || c->reads));
 		if (is_unwanted && mirror_copy_call_age_ns(c) >= m->times.stall_ns) {
-			(void)mirror_copy_answered(c, c->session_number, OXE_TIMEOUT);
+			(void)mirror_copy_judge(c, c->session_number, OXE_TIMEOUT);
 			mirror_calls_abort(c->calls);
 		}
 		is_busy |= mirror_copy_call_age_ns(c) || c->stall.until_ns;
