@@ -256,6 +256,15 @@ def every_node_lists_the_usage_of_a_volume_whose_primary_has_no_replica():
         harness.wait_until(lambda: " 3 MiB " in nodes[0].cli("volume", "list").stdout, "the usage of the other replica", every_s=0.1)
 
 
+def the_usage_of_a_volume_is_known_as_soon_as_it_is_created():
+    """The replicas' nodes hear of it up to a tenth of a second later."""
+    with cluster(alive=True) as (_, nodes):
+        for name in (f"v{i}" for i in range(10)):
+            volume_id = volume_make(nodes[0], copies="p1,p2", name=name)
+            volume, = nodes[0].api.call("GET", f"/v1/volumes?ids={volume_id}")["volumes"]
+            expect(volume["own_bytes"] == 0, f"{name} uses {volume['own_bytes']}")
+
+
 def a_volume_deleted_leaves_no_copy_on_any_node():
     with cluster() as (_, nodes):
         volume_id = volume_make(nodes[0])
@@ -333,6 +342,7 @@ TESTS = [
     snapshots_are_listed_by_the_home_and_elsewhere_not_known_rather_than_none,
     what_a_mirrored_volume_and_its_snapshots_use_is_said_where_a_copy_is_and_else_not_known,
     every_node_lists_the_usage_of_a_volume_whose_primary_has_no_replica,
+    the_usage_of_a_volume_is_known_as_soon_as_it_is_created,
     a_volume_deleted_leaves_no_copy_on_any_node,
     nodes_change_to_tls_one_by_one_and_then_nothing_can_be_read_between_them,
 ]

@@ -239,6 +239,17 @@ bool volumes_are_paged(const struct call *c)
 	       arg_is_set(c, "sort") || arg_is_set(c, "offset") || arg_is_set(c, "limit");
 }
 
+/* A replica takes writes before its node has heard of the volume, so a node that asks for its usage can know more than this one. */
+static void records_catch_up(const struct call *c)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	bool is_behind = false;
+	for (size_t i = 0; facts && i < c->ids.count; i++)
+		is_behind |= !facts_view(facts, &c->ids.ids[i]);
+	if (is_behind)
+		node_facts_catch_up(c->api->node);
+}
+
 int volumes_page(struct call *c)
 {
 	struct node *n = c->api->node;
@@ -247,6 +258,8 @@ int volumes_page(struct call *c)
 	int err = query_parse(c, &q);
 	if (err)
 		return err;
+	if (c->request->is_passed_on)
+		records_catch_up(c);
 	if (q.sort == SORT_PROTECTION)
 		backup_targets_check(c->api->backups);
 	const struct census_cache *census =
