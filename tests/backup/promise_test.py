@@ -316,6 +316,29 @@ def a_standby_fetches_its_damaged_blocks_again():
             expect(node.nbd_client(name).pread(MIB, 0) == disk.content, f"{name} differs")
 
 
+def a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        disk.back_up("one")
+        standbys = {"replicated": ("--replicas", "1"), "local": ()}
+        for name, more in standbys.items():
+            node.oxbow("backup", "restore", "db", name, "--standby", "--interval", "1", "--wait", *more)
+        rot_in_pool(node, disk.content[:64])
+        os.rename(node.folder, f"{node.folder}.away")  # so that they cannot repair themselves yet
+        node.oxbow("volume", "scrub", "local", "--wait", check=False)
+        wait_until(lambda: node.api.volume("db")["scrub"]["last_finished"], "scrub at the pool's request", 30, 0.1)
+        for name in standbys:
+            node.oxbow("volume", "scrub", name, "--wait", check=False)
+            node.oxbow("volume", "scrub", name, "--limit", "1K")
+        os.rename(f"{node.folder}.away", node.folder)
+        wait_until(lambda: len(node.api.events("standby.repaired")) == 2, "repairs", 90, 0.2)
+        for name in standbys:
+            expect(node.api.volume(name)["scrub"]["is_running"], f"the slow scrub of {name} has ended")
+            node.oxbow("volume", "scrub", name)  # lifts the limit
+            wait_until(lambda n=name: node.api.volume(n)["health"] == "healthy", f"healthy {name} standby", 30, 0.2)
+
+
 def a_damaged_standby_is_promoted_with_a_warning():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
@@ -382,6 +405,7 @@ TESTS = (
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
     a_standby_fetches_its_damaged_blocks_again,
+    a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another,
     a_damaged_standby_is_promoted_with_a_warning,
     a_schedule_says_that_its_backup_was_deleted,
     a_schedule_whose_target_is_made_read_only_is_failing,

@@ -43,8 +43,8 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->manager = manager;
 	api->groups = groups_new(node, &(struct group_transport){api, group_order_send});
 	api->backups = backups_new(node);
-	api->restores = restores_new(api->backups);
 	api->scrubs = scrubs_new(node);
+	api->restores = restores_new(api->backups, api->scrubs);
 	api->schedules = schedules_new(api->backups, api->scrubs, api->groups);
 	api->freezes = freezes_new(node_rt(node));
 	api->trims = trims_new(node_rt(node));

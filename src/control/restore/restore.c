@@ -19,10 +19,11 @@ static const struct {
 	     [RESTORE_STANDBY] = {"standby", INCOMPLETE_STANDBY},
 	     [RESTORE_INSTANT] = {"instant-restore", INCOMPLETE_INSTANT}};
 
-struct restores *restores_new(struct backups *b)
+struct restores *restores_new(struct backups *b, struct scrubs *scrubs)
 {
 	struct restores *r = mem_alloc(sizeof(*r));
-	*r = (struct restores){.node = backups_node(b), .backups = b, .jobs = backups_jobs(b)};
+	*r = (struct restores){
+		.node = backups_node(b), .backups = b, .scrubs = scrubs, .jobs = backups_jobs(b)};
 	fmutex_init(&r->lock);
 	list_init(&r->scaffolds);
 	restore_memory_init(&r->memory);

@@ -25,6 +25,8 @@
 #include "backup/backup_info.h"
 #include "control/backup/backup.h"
 
+struct scrubs;
+
 #define STANDBY_INTERVAL_S     60u /* between two looks for a new backup, unless the request says otherwise */
 #define STANDBY_INTERVAL_MAX_S 86400u
 
@@ -32,7 +34,7 @@ struct restore_memory;
 struct restores;
 
 /* Registers the kinds of job, so it precedes backups_start. None suspends. */
-struct restores *restores_new(struct backups *b);
+struct restores *restores_new(struct backups *b, struct scrubs *scrubs);
 void restores_start(struct restores *r);
 void restores_fit(struct restores *r, uint64_t memory_bytes); /* that the process may use */
 void restores_free(struct restores *r);			      /* nothing may be under way */

@@ -26,6 +26,7 @@
 struct restores {
 	struct node *node;
 	struct backups *backups;
+	struct scrubs *scrubs;
 	struct jobs *jobs;
 	struct duty undoing;
 	struct duty tidying; /* revert_trash.c */

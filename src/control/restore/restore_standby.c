@@ -15,7 +15,7 @@
 
 #include "base/log.h"
 #include "control/backup/backup_settings.h"
-#include "control/scrub/scrub_record.h"
+#include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
@@ -339,10 +339,8 @@ static void damage_repair(struct standby *s, const struct backup_info *applied)
 	snapshots_delete(s, &s->applied.id);
 	LOG_INFO("standby.repaired", "the standby fetched its damaged blocks again",
 		 F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name));
-	scrub_record_load(n, &s->io.id, &scrub);
-	scrub.wants_scrub = true;
-	(void)!scrub_record_store(n, &s->io.id, &scrub,
-				  &why); /* else the daily scrub of a damaged volume notices */
+	/* If this fails, the daily scrub of a damaged volume notices. */
+	(void)!scrub_result_outdate(s->restores->scrubs, &s->io.id, &why);
 }
 
 /* A volume on Kubernetes is known by its claim. */

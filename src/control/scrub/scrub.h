@@ -30,6 +30,9 @@ OX_CHECKED int scrub_start(struct scrubs *ss, const char *ref, const struct scru
 /* None starts by itself for a day then. */
 OX_CHECKED int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volume *out,
 			    struct node_why *why);
+/* After damage was repaired in a volume that this node serves: asks for a scrub that begins after now, because one that is running may have
+ * met the damage already. Suspends; errors are those of document_put. */
+OX_CHECKED int scrub_result_outdate(struct scrubs *ss, const struct uuid *volume_id, struct node_why *why);
 /* The "scrub" member of a volume in the API. Does not suspend. */
 struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v);
 

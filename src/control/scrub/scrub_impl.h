@@ -41,6 +41,7 @@ struct scrub_run {
 	uint64_t runs_before; /* that the engine had finished */
 	uint64_t begins;      /* a scrub may begin again while the result of the last is being stored */
 	bool is_automatic, is_cancelled, has_ended, accepts_damage;
+	bool is_outdated; /* damage was repaired since it began, so another scrub has to follow */
 	uint64_t stored_ns, advanced_ns;
 	struct scrub_progress progress;
 	struct scrub_result result;

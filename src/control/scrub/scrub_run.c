@@ -11,6 +11,7 @@
 #define CLONE_DEPTH_MAX 1024u /* ids that were used again could form a circle */
 #define POLL_NS		(100 * NS_PER_MS)
 #define CHECKPOINT_NS	(5 * NS_PER_S)
+#define STORE_TRIES	10u
 
 struct scrub_run *scrub_run_find(const struct scrubs *ss, const struct uuid *volume_id)
 {
@@ -108,6 +109,7 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		record = (struct scrub_record){.finished_ms = scrub_now_ms(n),
 					       .asked_ms = record.asked_ms,
 					       .has_lost_blocks = record.has_lost_blocks,
+					       .wants_scrub = run->is_outdated,
 					       .last = run->result};
 		record.last.request_ms = request_ms;
 		record.last.repaired_bytes = run->progress.repaired_bytes;
@@ -257,7 +259,7 @@ static struct scrub_run *run_begin(struct scrubs *ss, const struct uuid *volume_
 		run->history = p ? p->opens : mirror_history(m);
 		run->runs_before = s.runs_done;
 		run->begins++;
-		run->has_ended = false;
+		run->has_ended = run->is_outdated = false;
 		run->accepts_damage = options->accepts_damage;
 		run->stored_ns = 0;
 		run->advanced_ns = rt_now_ns(node_rt(n));
@@ -396,6 +398,22 @@ int scrub_start(struct scrubs *ss, const char *ref, const struct scrub_options *
 int scrub_cancel(struct scrubs *ss, const char *ref, struct node_volume *out, struct node_why *why)
 {
 	return scrub_order(ss, ref, NULL, NULL, out, why);
+}
+
+int scrub_result_outdate(struct scrubs *ss, const struct uuid *volume_id, struct node_why *why)
+{
+	struct scrub_run *run = scrub_run_find(ss, volume_id);
+	struct scrub_record record;
+	int err = OXE_DIFFERS;
+	if (run)
+		run->is_outdated = true;
+	/* Also if the record wants a scrub already: a result that clears that may be on its way to the metastore. */
+	for (unsigned tries = 0; err == OXE_DIFFERS && tries < STORE_TRIES; tries++) {
+		scrub_record_load(ss->node, volume_id, &record);
+		record.wants_scrub = true;
+		err = scrub_record_store(ss->node, volume_id, &record, why);
+	}
+	return err;
 }
 
 struct js *scrub_show(const struct scrubs *ss, const struct node_volume *v)

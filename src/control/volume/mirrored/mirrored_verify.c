@@ -94,7 +94,8 @@ bool mirrored_loss_record(struct mirrored *v)
 			  : !scrub.is_running && !scrub.lost_bytes;
 	struct js *value = volume_document_stamp(record ? js_copy(record) : js_object(), volume);
 	js_set_bool(value, "has_lost_blocks", !is_stored);
-	js_set_bool(value, "wants_scrub", wants_scrub);
+	if (wants_scrub) /* only a scrub takes a request back */
+		js_set_bool(value, "wants_scrub", true);
 	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
 			 &why))
 		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
